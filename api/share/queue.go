@@ -11,9 +11,9 @@ import (
 // places. It is safe for concurrent use.
 type Queue struct {
 	waiting *Pool
-	most    int // places of one holder, unless it is more at once
 
 	mu    sync.Mutex
+	most  int // places of one holder, unless it is more at once
 	free  int // places; less than 0: the last one to enter had more than there were
 	has   map[Holder]int
 	turns []*line // holders who wait, the next one first
@@ -33,12 +33,18 @@ type one struct {
 }
 
 // NewQueue returns a queue with so many places, in which at most as many as waiting wait.
-func NewQueue(atATime, waiting int) *Queue { return NewDividedQueue(atATime, atATime, waiting) }
+func NewQueue(atATime, waiting int) *Queue {
+	return &Queue{waiting: NewPool(int64(waiting)), most: atATime, free: atATime, has: map[Holder]int{}, lines: map[Holder]*line{}}
+}
 
-// NewDividedQueue returns a queue in which one holder has at most so many of the places. It is
-// for work that cannot yield: another holder finds a place without waiting for its end.
-func NewDividedQueue(atATime, most, waiting int) *Queue {
-	return &Queue{waiting: NewPool(int64(waiting)), most: most, free: atATime, has: map[Holder]int{}, lines: map[Holder]*line{}}
+// Divide lets one holder enter at most so many of the places from now on. It is for work that
+// cannot yield: another holder finds a place without waiting for its end.
+func (q *Queue) Divide(most int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.most = most
+	for q.free > 0 && q.next() {
+	}
 }
 
 // Enter waits until it is a holder's turn. It returns false when ctx ends. It also

@@ -179,7 +179,8 @@ func TestLargeWorkHasSeveralPlaces(t *testing.T) {
 // TestDividedQueue: what one holder does not give back does not keep another from entering.
 func TestDividedQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := share.NewDividedQueue(2, 1, 100)
+		q := share.NewQueue(2, 100)
+		q.Divide(1)
 		many, one := address("192.0.2.1"), address("192.0.2.2")
 		var entered atomic.Int32
 		for range 3 {

@@ -24,12 +24,14 @@ import (
 type Checker struct {
 	cost  int
 	slots *share.Queue
+	size  int // how many slots there are
+	alone solitude
 	dummy []byte // hash of nothing anybody knows
 	wrong *throttle.Throttle
 }
 
-// New makes a checker.
-func New(cfg Config) (*Checker, error) {
+// New makes a checker. answered returns how many requests the node has answered so far.
+func New(cfg Config, answered func() uint64) (*Checker, error) {
 	if cfg.PasswordSlots < 1 || cfg.Remembered < 1 || cfg.ThrottleAfter < 1 || cfg.AddressAfter < 1 {
 		return nil, fmt.Errorf("passwords: configuration %+v has a bound below 1", cfg)
 	}
@@ -37,7 +39,7 @@ func New(cfg Config) (*Checker, error) {
 		return nil, fmt.Errorf("bcrypt cost is %d, want %d to %d", cfg.BcryptCost, bcrypt.MinCost, bcrypt.MaxCost)
 	}
 	p := &Checker{
-		cost: cfg.BcryptCost, slots: share.NewDividedQueue(cfg.PasswordSlots, max(1, cfg.PasswordSlots/2), cfg.PasswordQueue),
+		cost: cfg.BcryptCost, slots: share.NewQueue(cfg.PasswordSlots, cfg.PasswordQueue), size: cfg.PasswordSlots, alone: solitude{answered: answered},
 		wrong: throttle.New(cfg.ThrottleAfter, cfg.AddressAfter, cfg.ThrottleMax, cfg.Remembered),
 	}
 	noise, err := Random()
@@ -60,10 +62,16 @@ func prepared(password string) []byte {
 	return []byte(base64.RawStdEncoding.EncodeToString(sum[:]))
 }
 
-// slot waits for a slot, in which addresses take turns, and returns what gives it back.
+// slot waits for a slot, in which addresses take turns, and returns what gives it back. An
+// address has half of the slots, and all while nothing else needs the processors.
 // Overloaded if too many wait already, most of them of the same address.
 func (p *Checker) slot(ctx context.Context) (func(), error) {
 	holder := share.Address(auth.AddressOf(ctx))
+	if p.alone.came(holder) {
+		p.slots.Divide(p.size)
+	} else {
+		p.slots.Divide(max(1, p.size/2))
+	}
 	if p.slots.Enter(ctx, holder, 1) {
 		return func() { p.slots.Leave(holder, 1) }, nil
 	}

@@ -20,7 +20,7 @@ func narrow(cost int) Config {
 }
 
 func TestPasswords(t *testing.T) {
-	p, err := New(narrow(bcrypt.MinCost))
+	p, err := New(narrow(bcrypt.MinCost), unasked)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestPasswords(t *testing.T) {
 	if ok, err := p.Is(ctx, []byte("imported nonsense"), "x"); ok || err != nil {
 		t.Errorf("a hash of another kind: %v, %v", ok, err)
 	}
-	if _, err := New(narrow(99)); err == nil {
+	if _, err := New(narrow(99), unasked); err == nil {
 		t.Error("cost 99 is accepted")
 	}
 }
@@ -54,7 +54,7 @@ func TestPasswords(t *testing.T) {
 // While all slots are taken one request may wait, the next is refused, and who
 // waits stops when his time is over.
 func TestPasswordSlots(t *testing.T) {
-	p, err := New(narrow(bcrypt.MinCost))
+	p, err := New(narrow(bcrypt.MinCost), unasked)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,3 +109,6 @@ func TestPasswordPolicy(t *testing.T) {
 		}
 	}
 }
+
+// unasked is how many requests a node has answered that gets none.
+func unasked() uint64 { return 0 }

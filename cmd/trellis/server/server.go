@@ -121,7 +121,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if cfg.Objects != nil {
 		s.Assets.WithObjects(cfg.Objects, cfg.NewObjects)
 	}
-	passwords, err := password.New(cfg.Accounts.Config)
+	passwords, err := password.New(cfg.Accounts.Config, s.front.Answered)
 	if err != nil {
 		return err
 	}
