@@ -236,7 +236,7 @@ func tablePath(segments []string, method string) (path []string, open bool) {
 	if last := len(segments) - 1; method == "GET" && last < 2 && segments[last] == "_changes" {
 		return segments, false
 	}
-	if len(segments) < 2 || len(segments) > 3 || inflect.Collection(segments[0]) != schema.User.Type().Collection {
+	if len(segments) < 2 || len(segments) > 3 {
 		return nil, false
 	}
 	ofUser, is := len(segments) == 3, false
@@ -249,7 +249,7 @@ func tablePath(segments []string, method string) (path []string, open bool) {
 	case "activate", "confirm", "reactivate":
 		is = ofUser && method == "GET"
 	}
-	if !is {
+	if !is || inflect.Collection(segments[0]) != schema.User.Type().Collection {
 		return nil, false
 	}
 	// The token itself is enough to revoke it, or to follow the link in a mail.
