@@ -109,15 +109,25 @@ func (b *builder) leaveOut() {
 	}
 }
 
-// order sorts the entries by key and drops all but one of those with one key.
+// order sorts the entries by key. Of those with one key it keeps the one with the smallest value.
 func (s *Set) order() {
-	slices.SortFunc(s.entries, func(a, b Entry) int {
-		if order := bytes.Compare(a.Key, b.Key); order != 0 {
-			return order
+	spans := s.sorting.spans[:0]
+	for i := range s.entries {
+		e := &s.entries[i]
+		spans = append(spans, keys.Span{Start: e.start, End: e.start + uint32(len(e.Key)), Item: uint32(i)})
+	}
+	s.sorting.Sort(s.arena, spans)
+	sorted := s.sorting.spare[:0]
+	for _, span := range spans {
+		e := &s.entries[span.Item]
+		if last := len(sorted) - 1; last < 0 || !bytes.Equal(sorted[last].Key, e.Key) {
+			sorted = append(sorted, *e)
+		} else if bytes.Compare(e.Value, sorted[last].Value) < 0 {
+			sorted[last] = *e
 		}
-		return bytes.Compare(a.Value, b.Value)
-	})
-	s.entries = slices.CompactFunc(s.entries, func(a, b Entry) bool { return bytes.Equal(a.Key, b.Key) })
+	}
+	clear(s.entries) // they may refer to larger memory than what is kept
+	s.entries, s.sorting.spare, s.sorting.spans = sorted, s.entries, spans
 }
 
 // number returns the number of a property, or false if it is not to be indexed.

@@ -40,6 +40,8 @@ type Entry struct {
 	// entity may have the key. Text is the value from which the key was made.
 	Unique string
 	Text   string
+
+	start uint32 // of the key in the arena of the set
 }
 
 // Claims reports whether no other entity may have the key.
@@ -60,6 +62,14 @@ type Set struct {
 	uses    []Use
 	leaves  bool
 	builder builder
+	sorting sorting
+}
+
+// sorting is the memory that a set needs to put its entries in order.
+type sorting struct {
+	keys.Sorter
+	spans []keys.Span
+	spare []Entry
 }
 
 // Entries returns the entries in the order of their keys, until the next Build.
@@ -98,8 +108,8 @@ const (
 
 // Reset empties the set.
 func (s *Set) Reset() {
-	if cap(s.arena) > maxKeptBytes || cap(s.entries) > maxKeptEntries {
-		s.arena, s.entries = nil, nil
+	if cap(s.arena) > maxKeptBytes || max(cap(s.entries), cap(s.sorting.spare)) > maxKeptEntries {
+		s.arena, s.entries, s.sorting = nil, nil, sorting{}
 	}
 	clear(s.entries) // they may refer to larger memory than what is kept
 	s.arena, s.entries, s.uses, s.leaves = s.arena[:0], s.entries[:0], s.uses[:0], false
@@ -129,7 +139,7 @@ func (s *Set) Build(c *Collection, plan *entity.IndexPlan, e *entity.Entity) err
 // whose value is the rest.
 func (s *Set) add(start, middle int) *Entry {
 	end := len(s.arena)
-	s.entries = append(s.entries, Entry{Key: s.arena[start:middle:middle], Value: s.arena[middle:end:end]})
+	s.entries = append(s.entries, Entry{Key: s.arena[start:middle:middle], Value: s.arena[middle:end:end], start: uint32(start)})
 	return &s.entries[len(s.entries)-1]
 }
 

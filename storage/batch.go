@@ -32,8 +32,11 @@ type Batch struct {
 	sorted int        // ops that are in runs
 	save   savepoint
 
-	order   []sortable // scratch of Commit
-	scratch []byte     // of Merge
+	gaps gaps
+
+	order   []keys.Span // scratch of Commit
+	sorter  keys.Sorter
+	scratch []byte // of Merge
 	wire    *pebble.Batch
 }
 
@@ -111,7 +114,15 @@ func (b *Batch) stored(dst, key []byte) ([]byte, bool, error) {
 	if b.cleared(key) {
 		return dst, false, nil
 	}
-	return get(b.state.db, dst, key)
+	app, id, isUUID := uuidOf(key)
+	if isUUID && b.gaps.excludes(app, id, b.state.part(b.p).commits.Load()) {
+		return dst, false, nil
+	}
+	dst, found, err := get(b.state.db, dst, key)
+	if isUUID && !found && err == nil {
+		err = b.gaps.missed(b.state.db, b.p, app, id)
+	}
+	return dst, found, err
 }
 
 // Set gives key a value. It copies both. It panics on a key of another partition.
@@ -203,11 +214,13 @@ func (b *Batch) put(key, value []byte, deleted bool) {
 	op.valueEnd = uint32(len(b.arena))
 }
 
-// dropRows forgets the rows that the batch changes, before it becomes visible.
-func (b *Batch) dropRows() {
+// invalidate tells row cache and gaps what the batch changes, before it becomes visible.
+func (b *Batch) invalidate() {
+	b.gaps.changes++
 	for i := range b.ops {
 		if key := b.keyOf(&b.ops[i]); cached(key) {
 			b.state.rows.drop(key)
+			b.gaps.wrote(key)
 		}
 	}
 	for _, r := range b.ranges {
@@ -234,7 +247,8 @@ func (b *Batch) Commit() error {
 	if err == nil {
 		part := b.state.part(b.p)
 		part.begun.Add(1)
-		b.dropRows()
+		b.invalidate()
+		b.state.pacer.wrote(len(b.arena) + memtableNode*len(b.ops) + (bulkShare-1)*large) // bulk is flushed earlier
 		err = b.wire.Commit(pebble.NoSync)
 		part.commits.Add(1)
 	}
@@ -249,6 +263,15 @@ func (b *Batch) Commit() error {
 	return err
 }
 
+// arrange makes b.order the operations in order of their keys.
+func (b *Batch) arrange() {
+	b.order = b.order[:0]
+	for n := range b.ops {
+		b.order = append(b.order, keys.Span{Start: b.ops[n].key, End: b.ops[n].keyEnd, Item: uint32(n)})
+	}
+	b.sorter.Sort(b.arena, b.order)
+}
+
 // encode fills the batch that Pebble takes, and returns how many bytes of it are bulk.
 func (b *Batch) encode() (large int, err error) {
 	for _, r := range b.ranges {
@@ -257,7 +280,7 @@ func (b *Batch) encode() (large int, err error) {
 		}
 	}
 	for i := range b.order {
-		op := &b.ops[b.order[i].op]
+		op := &b.ops[b.order[i].Item]
 		if op.deleted {
 			d := b.wire.DeleteDeferred(int(op.keyEnd - op.key))
 			copy(d.Key, b.keyOf(op))
@@ -288,7 +311,7 @@ func (b *Batch) Reset() {
 	b.ops, b.ranges = b.ops[:0], b.ranges[:0]
 	b.runs, b.sorted = nil, 0
 	if b.arena = b.arena[:0]; cap(b.arena) > maxKept {
-		b.arena, b.ops, b.order, b.table = nil, nil, nil, make([]uint32, 256)
+		b.arena, b.ops, b.order, b.sorter, b.table = nil, nil, nil, keys.Sorter{}, make([]uint32, 256)
 	}
 }
 

@@ -56,7 +56,7 @@ func setChunks(t *testing.T, s *storage.Store, blob entity.ID, count uint32, siz
 	return most
 }
 
-// TestBulkTakesLittleMemtable: what is large is flushed early, in both databases, where
+// TestBulkTakesLittleMemtable: what is large is flushed early, where
 // the same bytes in small values fill the memtables; all of it is there.
 func TestBulkTakesLittleMemtable(t *testing.T) {
 	const total = 24 << 20
@@ -66,24 +66,12 @@ func TestBulkTakesLittleMemtable(t *testing.T) {
 	if large := setChunks(t, s, blob, total/(64<<10), 64<<10); large > small*2/3 {
 		t.Errorf("large values took %d bytes of memtables, small ones %d", large, small)
 	}
-	for i := range uint64(total / (64 << 10)) {
-		if err := s.Log().Append(2, []storage.LogEntry{{Index: i + 1, Data: chunkOf(uint32(i), 64<<10)}}); err != nil {
-			t.Fatal(err)
-		}
-		if got := s.Metrics().MemtableBytes; got > small {
-			t.Fatalf("after %d large entries the memtables take %d bytes", i, got)
-		}
-	}
 	v := s.State().View(2)
 	buf := make([]byte, 64<<10)
 	for n := range uint32(total / (64 << 10)) {
 		got, found, err := v.CopyChunk(buf, 1, blob, n, 0)
 		if err != nil || !found || !bytes.Equal(buf[:got], chunkOf(n, 64<<10)) {
 			t.Fatalf("chunk %d: %v %v", n, found, err)
-		}
-		entry, err := s.Log().Get(nil, 2, uint64(n)+1)
-		if err != nil || !bytes.Equal(entry, chunkOf(n, 64<<10)) {
-			t.Fatalf("entry %d: %v", n+1, err)
 		}
 	}
 	if err := v.Close(); err != nil {

@@ -52,8 +52,9 @@ func (s *Store) finishDrop(p entity.Partition) error {
 // memtables held of it is in tables before, and tables are removed in one synced
 // step, for which no commit of another partition has to wait.
 func (s *State) drop(p entity.Partition) error {
-	if err := s.db.Flush(); err != nil {
-		return fmt.Errorf("flush state: %w", corrupt(err))
+	defer s.pacer.hurry()()
+	if err := s.Flush(); err != nil {
+		return err
 	}
 	return s.replace(p, func(span pebble.KeyRange) error { return s.db.Excise(context.Background(), span) })
 }

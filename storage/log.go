@@ -41,7 +41,6 @@ const (
 type Log struct {
 	store *Store
 	db    *pebble.DB
-	bulk  bulk
 	marks *marks
 
 	parts struct {
@@ -67,8 +66,8 @@ type logPart struct {
 	bytes       atomic.Uint64 // of entries appended since the marker
 }
 
-// openLog opens the log DB. A large memtable lets most entries be deleted
-// before they are flushed.
+// openLog opens the log DB. Its memtable is small, because Pebble keeps up to four
+// files of that size for the WAL. Entries are few and large, and cheap to flush.
 func openLog(s *Store, exists bool) (*Log, error) {
 	l := &Log{store: s}
 	l.parts.m = make(map[entity.Partition]*logPart)
@@ -78,7 +77,6 @@ func openLog(s *Store, exists bool) (*Log, error) {
 	}
 	l.db, err = pebble.Open(s.path(logName), s.options("log", s.cfg.LogMemtableBytes, exists))
 	if err == nil {
-		l.bulk = bulk{db: l.db, limit: s.cfg.LogMemtableBytes / bulkShare}
 		err = l.load()
 	}
 	if err != nil {
@@ -367,9 +365,6 @@ func (l *Log) append(p entity.Partition, entries []LogEntry, stable []KV, synced
 	part.first.Store(first)
 	part.last.Store(last)
 	part.bytes.Add(uint64(size))
-	if err := l.bulk.wrote(large); err != nil {
-		return l.failed(p, err)
-	}
 	return nil
 }
 

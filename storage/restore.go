@@ -55,6 +55,7 @@ func (s *State) restore(ctx context.Context, p entity.Partition, r io.Reader, di
 	if h.Partition != p {
 		return fault.New(fault.Corrupt, "the snapshot is of partition %d", h.Partition)
 	}
+	defer s.pacer.hurry()() // other partitions' commits wait for the flush before an ingestion
 	applied, err := s.Applied(p)
 	if err != nil {
 		return err

@@ -23,6 +23,7 @@ type State struct {
 	store *Store
 	db    *pebble.DB
 	opts  *pebble.Options
+	pacer *pacer
 	bulk  bulk
 	reads bulkReads
 
@@ -99,11 +100,13 @@ func openState(s *Store, exists bool) (*State, error) {
 	opts.Experimental.DisableIngestAsFlushable = func() bool { return true }
 	opts.Experimental.SpanPolicyFunc = splitAtPartitions
 	opts.Merger = &pebble.Merger{Name: mergeName, Merge: newMerge}
+	paced := pace(opts)
 	db, err := pebble.Open(s.path(stateName), opts)
 	if err != nil {
 		return nil, openError(err)
 	}
-	st := &State{store: s, db: db, opts: opts, rows: newRowCache(s.cfg.RowCacheBytes), stopPictures: make(chan struct{}), picturesDone: make(chan struct{})}
+	paced.db.Store(db)
+	st := &State{store: s, db: db, opts: opts, pacer: paced, rows: newRowCache(s.cfg.RowCacheBytes), stopPictures: make(chan struct{}), picturesDone: make(chan struct{})}
 	st.bulk = bulk{db: db, limit: s.cfg.StateMemtableBytes / bulkShare}
 	st.reads.state = st
 	st.parts.all.Store(&[]*statePart{})
@@ -116,6 +119,7 @@ func (s *State) close() error {
 	close(s.stopPictures)
 	<-s.picturesDone
 	s.reads.end()
+	s.pacer.db.Store(nil)
 	return s.db.Close()
 }
 
@@ -228,6 +232,7 @@ func (s *State) Flush() error {
 }
 
 func (s *State) flush() error {
+	s.pacer.awaitFlush() // one that Pebble has begun by itself
 	all := *s.parts.all.Load()
 	applied, epochs := make([]uint64, len(all)), make([]uint64, len(all))
 	for p, part := range all {

@@ -40,7 +40,7 @@ type Config struct {
 }
 
 // DefaultConfig returns a working configuration for a store in dir. Its memory
-// adds up to 272 MiB: cache 128, memtables 64 and 32 and half as much again,
+// adds up to 236 MiB: cache 128, memtables 64 and 8 and half as much again,
 // which the cache may use while nothing is flushed and lends when something is.
 func DefaultConfig(dir string) Config {
 	return Config{
@@ -48,7 +48,7 @@ func DefaultConfig(dir string) Config {
 		CacheBytes:         128 << 20,
 		RowCacheBytes:      16 << 20,
 		StateMemtableBytes: 64 << 20,
-		LogMemtableBytes:   32 << 20,
+		LogMemtableBytes:   8 << 20,
 	}
 }
 

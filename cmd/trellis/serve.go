@@ -62,7 +62,7 @@ const (
 
 	// gcPercentWithCaches leaves about as much room for garbage when the caches are in the heap.
 	gcPercentWithCaches = 50
-	memtableBytes       = 192 << 20 // at most, of both stores
+	memtableBytes       = 144 << 20 // at most, of both stores
 )
 
 func tuneCollector(cacheMB int) {

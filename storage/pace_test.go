@@ -1,0 +1,128 @@
+package storage
+
+import (
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+func TestPauses(t *testing.T) {
+	const ms = time.Millisecond
+	for name, tc := range map[string]struct {
+		flush, awaited bool
+		filled         int // of 100
+		sublevels      int32
+		worked, pause  time.Duration
+	}{
+		"flush":                         {flush: true, worked: 2 * ms, pause: 8 * ms},
+		"flush that has just paused":    {flush: true, worked: ms / 2},
+		"flush that is waited for":      {flush: true, awaited: true, worked: ms},
+		"flush that falls behind":       {flush: true, filled: 50, worked: ms},
+		"compaction":                    {filled: 50, sublevels: 4, worked: ms, pause: 4 * ms},
+		"compaction that falls behind":  {sublevels: 6, worked: ms, pause: 2 * ms},
+		"compaction that is far behind": {sublevels: 12, worked: ms},
+		"slow disk":                     {worked: 30 * ms, pause: maxPause},
+		"no writes":                     {worked: quietAfter + ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			file, err := vfs.NewMem().Create("table", ofFlush)
+			if err != nil {
+				t.Fatal(err)
+			}
+			p := &pacer{memtable: 100, start: time.Now()}
+			f := pacedFile{File: file, pacer: p, flush: tc.flush, factor: compactionFactor(tc.sublevels), since: p.start}
+			if p.wrote(tc.filled); tc.awaited {
+				defer p.hurry()()
+			}
+			time.Sleep(tc.worked)
+			_, err = f.Write([]byte("block"))
+			if pause := time.Since(p.start) - tc.worked; err != nil || pause != tc.pause {
+				t.Errorf("%s: paused %v, want %v; error %v", name, pause, tc.pause, err)
+			}
+		})
+	}
+}
+
+// tablesFS calls created before the state DB makes a table.
+type tablesFS struct {
+	vfs.FS
+	created func(vfs.DiskWriteCategory)
+}
+
+func (fs tablesFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if strings.Contains(name, stateName) && strings.HasSuffix(name, ".sst") {
+		fs.created(category)
+	}
+	return fs.FS.Create(name, category)
+}
+
+// commitSome commits a value of a size, under one of few keys.
+func commitSome(t *testing.T, s *State, n, size int) {
+	b := s.NewBatch(1)
+	b.Set(keys.AppendEntity(nil, 1, entity.FirstApp, 1, entity.Seq(n%10+1)), make([]byte, size))
+	if err := b.Commit(); err != nil {
+		t.Error(err)
+	}
+}
+
+// Pebble exports no names for these categories. With others, nothing would be paced.
+func TestTablesHaveTheCategoriesThatArePaced(t *testing.T) {
+	var compacted atomic.Bool
+	state := openSmall(t, tablesFS{vfs.NewMem(), func(category vfs.DiskWriteCategory) {
+		if category == ofCompaction {
+			compacted.Store(true)
+		} else if category != ofFlush {
+			t.Errorf("a table of category %q", category)
+		}
+	}}).State()
+	for n := 0; !compacted.Load() && !t.Failed(); n++ {
+		commitSome(t, state, n, 4<<10)
+	}
+}
+
+// A flush for a marker, beside one that Pebble has begun, would need a third memtable: Pebble
+// stops all commits until the first flush is done.
+func TestCommitsGoOnWhileFlushesMeet(t *testing.T) {
+	var hold sync.RWMutex
+	hold.Lock()
+	state := openSmall(t, tablesFS{vfs.NewMem(), func(vfs.DiskWriteCategory) {
+		hold.RLock()
+		defer hold.RUnlock()
+	}}).State()
+	for n := range 80 { // a memtable and a quarter
+		commitSome(t, state, n, 4<<10)
+	}
+	for state.pacer.flushing.TryLock() {
+		state.pacer.flushing.Unlock()
+	}
+	var work sync.WaitGroup
+	defer work.Wait()
+	defer hold.Unlock()
+	work.Go(func() {
+		if err := state.Flush(); err != nil {
+			t.Error(err)
+		}
+	})
+	done := make(chan struct{})
+	work.Go(func() {
+		defer close(done)
+		tick := time.Tick(time.Millisecond)
+		for n := range 100 {
+			<-tick
+			commitSome(t, state, n, 1)
+		}
+	})
+	select {
+	case <-done:
+	case <-time.After(time.Minute):
+		t.Error("commits wait for a flush")
+	}
+}
