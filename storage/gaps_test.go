@@ -44,7 +44,7 @@ func TestGapsChangeNoAnswer(t *testing.T) {
 	}
 	for step := range uint64(steps) {
 		var id entity.ID
-		binary.BigEndian.PutUint64(id[:], (step/2+rng.Uint64N(30))<<21) // a period has 2,048 of them
+		binary.BigEndian.PutUint64(id[:], (step/2+rng.Uint64N(150))<<21) // a period has 2,048 of them
 		app := entity.FirstApp + entity.AppID(rng.IntN(2))
 		key := keys.AppendWhere(nil, p, app, id)
 		if b.gaps.excludes(app, id, state.part(p).commits.Load()) {
@@ -70,7 +70,7 @@ func TestGapsChangeNoAnswer(t *testing.T) {
 			commit(b)
 		}
 	}
-	if spared < steps/3 {
+	if spared < steps/5 {
 		t.Errorf("gaps spared %d of %d look-ups", spared, steps)
 	}
 }
