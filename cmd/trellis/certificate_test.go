@@ -2,9 +2,12 @@ package main
 
 import (
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"os"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -14,29 +17,26 @@ import (
 func TestCertificatesAreRenewed(t *testing.T) {
 	cert, key, _ := certificate(t)
 	newCert, newKey, _ := certificate(t)
-	c, err := loadCertificate(cert, key, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	old := c.current.Load()
-	replace := func(path, by string) {
-		t.Helper()
-		if err := os.Rename(by, path); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		cfg, err := (&serveConfig{TLSCert: cert, TLSKey: key}).tls(slog.New(slog.DiscardHandler))
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	replace(cert, newCert)
-	c.renew()
-	if c.current.Load() != old || c.failure == "" {
-		t.Error("the certificate changed before its key")
-	}
-	replace(key, newKey)
-	want, err := tls.LoadX509KeyPair(cert, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	waittest.Until(t, "a handshake gets the new certificate", func() bool {
-		got, err := c.get(nil)
-		return err == nil && string(got.Certificate[0]) == string(want.Certificate[0])
+		old, _ := cfg.GetCertificate(nil)
+		replace := func(path, by string) *tls.Certificate {
+			t.Helper()
+			if err := errors.Join(os.Rename(by, path), os.Chtimes(path, time.Time{}, time.Now())); err != nil {
+				t.Fatal(err)
+			}
+			waittest.Pass(time.Second)
+			got, _ := cfg.GetCertificate(nil)
+			return got
+		}
+		if replace(cert, newCert) != old {
+			t.Error("the certificate changed before its key")
+		}
+		if replace(key, newKey).Leaf.Equal(old.Leaf) {
+			t.Error("the old certificate is still in use")
+		}
 	})
 }

@@ -61,7 +61,8 @@ var layers = map[string][]string{
 	"raftfsm/transport": vocabulary(),
 
 	"node":          {"node/...", "raftfsm/...", "query/...", "storage/..."},
-	"node/peer":     vocabulary(),
+	"node/peer":     {"node/renewed", "storage/entity", "storage/fault"},
+	"node/renewed":  {},
 	"node/nodetest": {},
 	"node/gossip":   vocabulary(),
 	"node/replica":  {"node/peer", "node/placement", "node/rpc", "raftfsm/...", "storage/..."},

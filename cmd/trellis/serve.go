@@ -26,6 +26,7 @@ import (
 	"github.com/trellisdb/trellis/cmd/trellis/version"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/peer"
+	"github.com/trellisdb/trellis/node/renewed"
 )
 
 // shutdownTimeout is how long requests and writes in flight may take to end.
@@ -189,11 +190,15 @@ func (c *serveConfig) tls(log *slog.Logger) (*tls.Config, error) {
 	if c.TLSCert == "" {
 		return nil, nil
 	}
-	cert, err := loadCertificate(c.TLSCert, c.TLSKey, log)
+	cert, err := renewed.Read(log.With("part", "serve"), func() (*tls.Certificate, error) {
+		pair, err := tls.LoadX509KeyPair(c.TLSCert, c.TLSKey)
+		return &pair, err
+	}, c.TLSCert, c.TLSKey)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("load the API's certificate: %w", err)
 	}
-	return &tls.Config{GetCertificate: cert.get, MinVersion: tls.VersionTLS12}, nil
+	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return cert.Get(), nil }
+	return &tls.Config{GetCertificate: get, MinVersion: tls.VersionTLS12}, nil
 }
 
 // greet prints the address of the API, and how to sign in.

@@ -128,7 +128,7 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }} ({{ $labels.use }}).
           meaning: After that clients refuse the API, or other nodes refuse this one.
-          action: Renew the files of --tls-cert (api), which the node reads again by itself, or of --cluster-cert (cluster), which it reads when it starts.
+          action: Renew the files of --tls-cert (api) or --cluster-cert (cluster). The node reads them again by itself.
 
       - alert: TrellisPushLate
         expr: trellis_push_oldest_seconds > 900

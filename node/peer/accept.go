@@ -97,7 +97,7 @@ func (n *Network) examine(raw net.Conn) (*lane, *conn, error) {
 	if err := raw.SetDeadline(time.Now().Add(n.cfg.HandshakeTimeout)); err != nil {
 		return nil, nil, err
 	}
-	secured := tls.Server(raw, n.tls)
+	secured := tls.Server(raw, n.tls.Get())
 	if err := secured.Handshake(); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errTLS, err)
 	}

@@ -84,11 +84,11 @@ func TestStrangers(t *testing.T) {
 		shown  []tls.Certificate
 		reason Reason
 	}{
-		{"of the cluster", b.tls.Certificates, ""},
-		{"of another secret", network(t, other).tls.Certificates, WrongSecret},
+		{"of the cluster", b.tls.Get().Certificates, ""},
+		{"of another secret", network(t, other).tls.Get().Certificates, WrongSecret},
 		{"none", nil, TLSFailed},
 		{"of the cluster, without its key", []tls.Certificate{{
-			Certificate: b.tls.Certificates[0].Certificate, PrivateKey: network(t, config("a")).tls.Certificates[0].PrivateKey,
+			Certificate: b.tls.Get().Certificates[0].Certificate, PrivateKey: network(t, config("a")).tls.Get().Certificates[0].PrivateKey,
 		}}, TLSFailed},
 		{"of an authority with the name of the cluster's", []tls.Certificate{{
 			Certificate: [][]byte{forged.Raw}, PrivateKey: forgedKey,
@@ -182,7 +182,7 @@ func TestImpostor(t *testing.T) {
 	a := start(t, config("a"))
 	other := config("b")
 	other.Secret = []byte("a guess")
-	shown := network(t, other).tls.Clone()
+	shown := network(t, other).tls.Get().Clone()
 	shown.ClientAuth = tls.RequestClientCert
 	addr := impostor(t, func(raw net.Conn) {
 		c := tls.Server(raw, shown)
@@ -218,7 +218,7 @@ func TestOtherVersion(t *testing.T) {
 	cfg := config("b")
 	cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 	a, b := network(t, config("a")), start(t, cfg)
-	a.tls.NextProtos = []string{other}
+	a.tls.Get().NextProtos = []string{other}
 	if _, err := a.Dial(t.Context(), b.Addr().String(), LaneRPC); err == nil || !strings.Contains(err.Error(), "no application protocol") {
 		t.Errorf("dial: %v", err)
 	}

@@ -72,7 +72,7 @@ func (n *Network) introduce(ctx context.Context, raw net.Conn, l Lane) (*conn, e
 }
 
 func (n *Network) greet(raw net.Conn, l Lane) (*conn, error) {
-	secured := tls.Client(raw, n.tls)
+	secured := tls.Client(raw, n.tls.Get())
 	if err := secured.Handshake(); err != nil {
 		return nil, explain(err)
 	}

@@ -3,7 +3,6 @@ package peer
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/node/renewed"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -83,8 +83,7 @@ type Config struct {
 // concurrent use.
 type Network struct {
 	cfg      Config
-	tls      *tls.Config // of both sides
-	expires  time.Time   // of the operator's certificate
+	tls      *renewed.Files[tls.Config] // of both sides
 	listener net.Listener
 	dialer   net.Dialer
 
@@ -141,24 +140,16 @@ func newNetwork(cfg Config) (*Network, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	secured, err := newTLS(cfg.Secret, cfg.TLS)
+	secured, err := renewed.Read(cfg.Log, func() (*tls.Config, error) { return newTLS(cfg.Secret, cfg.TLS) }, cfg.TLS.paths()...)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Secret = nil // from here on certificates prove it
 	n := &Network{
 		cfg:    cfg,
 		tls:    secured,
 		dialer: dialConfig(),
 		slots:  make(chan struct{}, maxHandshakes),
 		closed: make(chan struct{}),
-	}
-	if chain := secured.Certificates[0].Certificate; len(chain) > 1 {
-		operators, err := x509.ParseCertificate(chain[1])
-		if err != nil {
-			return nil, err
-		}
-		n.expires = operators.NotAfter
 	}
 	n.mu.lanes = make(map[Lane]*lane)
 	n.mu.underway = make(map[*handshake]struct{})

@@ -233,7 +233,7 @@ func TestClusters(t *testing.T) {
 func TestDiallerChecksCluster(t *testing.T) {
 	a := start(t, config("a"))
 	addr := impostor(t, func(raw net.Conn) {
-		c := tls.Server(raw, a.tls)
+		c := tls.Server(raw, a.tls.Get())
 		if _, err := readGreeting(c); err != nil {
 			t.Error(err)
 		}

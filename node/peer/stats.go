@@ -87,14 +87,14 @@ func (c *counts) refuse(r Reason, now time.Time) (total uint64, tell bool) {
 
 // Stats returns the counts up to now.
 func (n *Network) Stats() Stats {
-	c := &n.counts
+	c, expires := &n.counts, expiryOf(n.tls.Get())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := Stats{
 		Accepted:   c.mu.accepted,
 		Dialled:    c.mu.dialled,
 		Refused:    make(map[Reason]uint64),
-		Expires:    n.expires,
+		Expires:    expires,
 		Handshakes: len(n.slots),
 	}
 	for _, r := range Reasons() {

@@ -24,8 +24,8 @@ const protocol = "trellis/3"
 // certificates are for: nodes change addresses.
 const authorityName = "trellis cluster"
 
-// TLSFiles are paths of PEM files. They are read by Listen; renewed ones take a
-// new start of the node.
+// TLSFiles are paths of PEM files. They are read again when they have changed, for
+// the connections that are made from then on.
 //
 // Each side checks, besides the cluster secret, that the other holds the key of a
 // certificate which CA has signed. A certificate with an extended key usage needs
@@ -35,6 +35,23 @@ type TLSFiles struct {
 	Cert string // certificate of this node, and the chain up to CA
 	Key  string // private key of Cert
 	CA   string // certificates of the authorities that sign those of nodes
+}
+
+func (f *TLSFiles) paths() []string {
+	if f == nil {
+		return nil
+	}
+	return []string{f.Cert, f.Key, f.CA}
+}
+
+// expiryOf returns when the operator's certificate ends; zero: there is none.
+func expiryOf(cfg *tls.Config) time.Time {
+	if chain := cfg.Certificates[0].Certificate; len(chain) > 1 {
+		if operators, err := x509.ParseCertificate(chain[1]); err == nil { // it was, when it was loaded
+			return operators.NotAfter
+		}
+	}
+	return time.Time{}
 }
 
 // newTLS makes the configuration of both sides of a node's connections. The

@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // operator signs certificates of nodes.
@@ -105,6 +107,29 @@ func TestMutualTLS(t *testing.T) {
 	}
 }
 
+// TestRenewedFiles: a running node takes another certificate and another authority, on both sides of
+// its connections.
+func TestRenewedFiles(t *testing.T) {
+	old, next := newOperator(t).node(t), newOperator(t).node(t)
+	a, b := start(t, withTLS(config("a"), old)), start(t, withTLS(config("b"), next))
+	echo(t, a, LaneRPC)
+	echo(t, b, LaneRPC)
+	talk := func(from, to *Network) bool {
+		_, err := exchange(t.Context(), from, to, LaneRPC, "text")
+		return err == nil
+	}
+	if talk(a, b) || talk(b, a) {
+		t.Fatal("nodes of two authorities talk")
+	}
+	for i, path := range old.paths() {
+		text, err := os.ReadFile(next.paths()[i])
+		if err = errors.Join(err, os.WriteFile(path, text, 0o600), os.Chtimes(path, time.Time{}, time.Now().Add(time.Hour))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	waittest.Until(t, "the nodes talk", func() bool { return talk(a, b) && talk(b, a) })
+}
+
 // TestTLSAndSecret: a certificate does not stand in for the secret.
 func TestTLSAndSecret(t *testing.T) {
 	files := newOperator(t).node(t)
@@ -156,7 +181,7 @@ func TestSecretAloneIsNotEnough(t *testing.T) {
 	echo(t, b, LaneRPC)
 	alone := start(t, config("a"))
 	borrowed := network(t, config("c"))
-	borrowed.tls.Certificates[0].Certificate = append(borrowed.tls.Certificates[0].Certificate, b.tls.Certificates[0].Certificate[1])
+	borrowed.tls.Get().Certificates[0].Certificate = append(borrowed.tls.Get().Certificates[0].Certificate, b.tls.Get().Certificates[0].Certificate[1])
 	for i, a := range []*Network{alone, borrowed} {
 		if _, err := a.Dial(t.Context(), b.Addr().String(), LaneRPC); err == nil {
 			t.Error("dialled")
@@ -176,7 +201,7 @@ func TestClocks(t *testing.T) {
 	echo(t, b, LaneRPC)
 	for _, year := range []int{1971, 2038, 2500} {
 		a := network(t, config("a"))
-		a.tls.Time = func() time.Time { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC) }
+		a.tls.Get().Time = func() time.Time { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC) }
 		if _, err := exchange(t.Context(), a, b, LaneRPC, "text"); err != nil {
 			t.Errorf("in %d: %v", year, err)
 		}
