@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/replica"
 	"github.com/trellisdb/trellis/node/rpc"
+	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -172,6 +173,7 @@ func (n *Node) giveUp(ctx context.Context, place *entity.Placement, number uint3
 	}
 	if r != nil {
 		n.setHosted(p, nil)
+		n.changed(raftfsm.Altered{}) // who listens has to go elsewhere
 		if err := r.Close(); err != nil {
 			return fmt.Errorf("partition %d: close replica %d: %w", p, number, err)
 		}
