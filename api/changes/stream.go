@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/api/share"
@@ -13,81 +14,125 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// stream is a feed that goes out to a client as events.
+// stream is a feed that goes out to a client as events. It has a goroutine only while there is something
+// to do: the stack of one would be most of what a silent stream takes.
 type stream struct {
 	*feed
 	tail    *tail
 	conn    net.Conn
-	silence *time.Timer
-	open    bool // the client was told that more follows
+	roused  atomic.Int64 // calls of rouse that were not seen to; above 0: it has a goroutine, or has ended
+	silence *time.Timer  // rouses it at due
+	due     time.Time    // of the next sign of life
+	waiting bool         // for what the tail brings
+	open    bool         // the client was told that more follows
+	release func()       // gives back what it holds
 }
 
 // take returns the reply that begins with a message, and goes on until the client or the node ends
 // it.
 func (f *feed) take(first *message, pool *share.Pool, holder share.Holder) *wire.Reply {
 	return wire.Take(wire.EventStream, func(conn net.Conn, head []byte) {
-		defer func() { _ = conn.Close() }() // the client sees the end, whatever it brings
-		s := &stream{feed: f, conn: conn}
+		s := &stream{feed: f, conn: conn, open: first.more}
 		if f.h.enter() != nil {
-			_ = s.write(append(head, wire.LaterEvent(fault.Stopping)...))
+			s.refuse(head, fault.Stopping)
 			return
 		}
-		defer f.h.running.Done()
 		if !pool.Take(holder, 1) {
-			_ = s.write(append(head, wire.LaterEvent(fault.Overloaded)...))
+			s.refuse(head, fault.Overloaded)
+			f.h.running.Done()
 			return
 		}
-		defer pool.Give(holder, 1)
 		f.h.counts.streams.Add(1)
-		defer f.h.counts.streams.Add(-1)
-		unwatch := context.AfterFunc(f.h.ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // no write holds up the end
-		defer unwatch()
-		head = fmt.Appendf(head, "retry: %d\n", 500+rand.IntN(2500))
-		if err := s.write(append(head, first.encoded().event...)); err != nil {
+		s.roused.Store(1) // this is its goroutine
+		unwatch := context.AfterFunc(f.h.ctx, s.interrupt)
+		err := s.write(f.h.ctx, append(fmt.Appendf(head, "retry: %d\n", 500+rand.IntN(2500)), first.encoded().event...))
+		unwatch()
+
+		f.waiter.stream, s.tail, s.silence = s, f.h.tailOf(f.app.Number), time.AfterFunc(f.h.cfg.Silence, s.rouse)
+		unwatch = context.AfterFunc(s.tail.ctx, s.interrupt)
+		s.release = func() {
+			unwatch()
+			s.silence.Stop()
+			s.tail.forget(f)
+			f.h.leaveTail(s.tail)
+			f.h.counts.streams.Add(-1)
+			pool.Give(holder, 1)
+			f.h.running.Done()
+			_ = conn.Close() // the client sees the end, whatever it brings
+		}
+		if err != nil {
+			s.release()
 			return
 		}
-		s.open = first.more
-		if err := s.run(); err != nil && f.h.ctx.Err() == nil {
-			f.h.Log.Debug("stream ended", "application", f.app.Number, "error", err)
-		}
+		s.work()
 	})
 }
 
-func (s *stream) write(b []byte) error {
+// refuse tells the client to come back later, if it listens.
+func (s *stream) refuse(head []byte, why fault.Code) {
+	_, _ = s.write(s.h.ctx, append(head, wire.LaterEvent(why)...)), s.conn.Close()
+}
+
+// write writes to the client, unless ctx has ended.
+func (s *stream) write(ctx context.Context, b []byte) error {
 	if err := s.conn.SetWriteDeadline(time.Now().Add(s.h.cfg.Patience)); err != nil {
 		return err
 	}
-	if s.h.ctx.Err() != nil {
-		return s.h.ctx.Err()
+	if ctx.Err() != nil {
+		return ctx.Err()
 	}
 	_, err := s.conn.Write(b)
 	return err
 }
 
-// run writes message after message. Its error says why the stream ends.
-func (s *stream) run() error {
-	s.tail = s.h.tailOf(s.app.Number)
-	defer s.h.leaveTail(s.tail)
-	defer s.tail.forget(s.feed)
-	s.silence = time.NewTimer(s.h.cfg.Silence)
-	defer s.silence.Stop()
-	for {
-		m, err := s.await()
-		if err == nil && m == nil {
-			m, err = s.catchUp()
+// interrupt lets the stream see that a context has ended. No write holds that up.
+func (s *stream) interrupt() {
+	_ = s.conn.SetDeadline(time.Unix(1, 0)) // else it is closed
+	s.rouse()
+}
+
+// rouse has the stream look what there is to do. Anybody may call it, at any time.
+func (s *stream) rouse() {
+	if s.roused.Add(1) == 1 {
+		go s.work()
+	}
+}
+
+// work runs the stream until nobody has roused it meanwhile, or it ends.
+func (s *stream) work() {
+	for calls := s.roused.Load(); calls > 0; calls = s.roused.Add(-calls) {
+		if err := s.run(); err != nil {
+			if s.tail.ctx.Err() == nil {
+				s.h.Log.Debug("stream ended", "application", s.app.Number, "error", err)
+			}
+			s.release()
+			return
 		}
-		if err != nil {
+	}
+}
+
+// run writes message after message, until it has to wait. An error says why the stream ends.
+func (s *stream) run() error {
+	for s.tail.ctx.Err() == nil {
+		m, err := s.hear()
+		if err != nil || s.waiting {
 			return err
+		}
+		if m == nil {
+			if m, err = s.catchUp(); err != nil {
+				return err
+			}
 		}
 		if m.n == 0 && !m.reset && (m.more || !s.open) {
 			continue // nobody has to know
 		}
 		s.open = m.more
 		s.h.counts.messages.Add(1)
-		if err := s.write(m.encoded().event); err != nil {
+		if err := s.write(s.tail.ctx, m.encoded().event); err != nil {
 			return err
 		}
 	}
+	return s.tail.ctx.Err()
 }
 
 // catchUp makes the stream's own next message. All that is done for those who are late has its rests,
@@ -108,43 +153,32 @@ func (s *stream) catchUp() (*message, error) {
 	return s.next(s.h.ctx)
 }
 
-// await returns the next message that the tail brings; nil if the stream has to make it itself.
-// Meanwhile it tells the client that the stream is alive.
-func (s *stream) await() (*message, error) {
-	for s.tail.join(s.feed, s.open) {
-		s.silence.Reset(s.h.cfg.Silence)
-		m, silent, err := s.hear(s.silence.C)
-		if silent && !s.tail.leave(s.feed) { // a message is on its way
-			m, silent, err = s.hear(nil)
+// hear returns the message that the tail has brought; nil if the stream is waiting for it, or else has to
+// make it itself. Meanwhile it tells the client that the stream is alive.
+func (s *stream) hear() (*message, error) {
+	for s.waiting || s.tail.join(s.feed, s.open) {
+		if !s.waiting {
+			s.waiting, s.due = true, time.Now().Add(s.h.cfg.Silence)
+			s.silence.Reset(s.h.cfg.Silence)
 		}
-		if err != nil {
-			return nil, err
-		}
-		if !silent {
+		select {
+		case m := <-s.waiter.inbox:
+			s.waiting = false
 			return s.received(m)
+		default:
 		}
+		if time.Until(s.due) > 0 || !s.tail.leave(s.feed) { // or a message is on its way
+			break
+		}
+		s.waiting = false
 		if other, err := s.authorize(s.h.ctx); err != nil || other {
 			return nil, err
 		}
-		if err := s.write([]byte("id: " + s.position(&s.at) + "\n\n")); err != nil {
+		if err := s.write(s.tail.ctx, []byte("id: "+s.position(&s.at)+"\n\n")); err != nil {
 			return nil, err
 		}
 	}
 	return nil, nil
-}
-
-// hear waits for what the tail brings. It returns early, with silent, if silence comes before.
-func (s *stream) hear(silence <-chan time.Time) (m *message, silent bool, err error) {
-	select {
-	case m = <-s.waiter.inbox:
-		return m, false, nil
-	case <-silence:
-		return nil, true, nil
-	case <-s.tail.gone:
-		return nil, false, fault.New(fault.NoQuorum, "this node does not serve the application any more")
-	case <-s.h.ctx.Done():
-		return nil, false, fault.New(fault.Stopping, "the node is shutting down")
-	}
 }
 
 // received takes a message that was made for all who ask the same, unless the caller has changed.

@@ -41,7 +41,8 @@ type tail struct {
 	h    *Handlers
 	app  entity.AppID
 	wake chan struct{}
-	gone chan struct{} // closed when the node cannot serve the application any more
+	gone chan struct{}   // closed when the node cannot serve the application any more
+	ctx  context.Context // ends then, too, and when the node stops
 	stop context.CancelFunc
 	used int // listeners; guarded by Handlers.mu
 
@@ -113,6 +114,15 @@ type waiter struct {
 	told     *crowd        // nil: it is done with what it was told
 	from     uint64        // log index: what it knows, as far as the wait had to say it
 	inbox    chan *message // gets one message when the wait is over; nil: the listener has to look itself
+	stream   *stream       // is roused then; nil: a goroutine waits at the inbox
+}
+
+// tell ends the wait.
+func (w *waiter) tell(m *message) {
+	w.inbox <- m // it has room: who waits gets one message
+	if w.stream != nil {
+		w.stream.rouse()
+	}
 }
 
 // told is called by the node after changes.
@@ -145,10 +155,9 @@ func (h *Handlers) tailOf(app entity.AppID) *tail {
 	if t == nil {
 		t = &tail{h: h, app: app, wake: make(chan struct{}, 1), gone: make(chan struct{}), upToDate: time.Now()}
 		t.mu.audiences, t.mu.young = map[print]*audience{}, map[*audience]struct{}{}
-		var ctx context.Context
-		ctx, t.stop = context.WithCancel(h.ctx)
+		t.ctx, t.stop = context.WithCancel(h.ctx)
 		h.mu.tails[app] = t
-		h.running.Go(func() { t.run(ctx) })
+		h.running.Go(func() { t.run(t.ctx) })
 	}
 	t.used++
 	return t
@@ -323,7 +332,7 @@ func (t *tail) deliver(ctx context.Context, list []delivery) (work time.Duration
 			t.mu.Unlock()
 		}
 		for i, d := range step {
-			d.to.inbox <- d.message // it has room: who waits gets one message
+			d.to.tell(d.message)
 			step[i].message = nil
 		}
 		if told != nil {
@@ -355,6 +364,7 @@ func (t *tail) end() {
 	}
 	t.h.mu.Unlock()
 	close(t.gone)
+	t.stop()
 }
 
 // names returns the collections that are listened to.
@@ -562,7 +572,7 @@ func (t *tail) move(x uint64, seen versions, parcels map[*audience]*parcel, stal
 		for w := range a.waiting {
 			switch w.from = max(w.from, before); {
 			case m == nil: // looking takes its own turns, for which nobody has to wait
-				w.inbox <- nil // it has room
+				w.tell(nil)
 			case w.from < x: // else it has seen more than the round
 				list = append(list, delivery{w, m})
 			default:

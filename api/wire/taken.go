@@ -20,7 +20,7 @@ const retryLater = 5000
 
 // Take returns a reply that has no end of its own. serve gets the connection, whose last
 // request this is, with the head of the reply, which it has to write first. It runs in a goroutine
-// of its own after the request has ended, and closes the connection. So a stream costs little more
+// of its own after the request has ended, and sees to it that the connection is closed. So a stream costs little more
 // than its socket.
 func Take(contentType string, serve func(conn net.Conn, head []byte)) *Reply {
 	return &Reply{kind: takenReply, content: contentType, serve: serve}
