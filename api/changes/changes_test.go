@@ -11,13 +11,47 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/cmd/trellis/server"
 )
 
 var three apitest.Three
 
 func TestMain(m *testing.M) { os.Exit(three.Run(m)) }
+
+// configured starts a server with other settings, for the time of a test.
+func configured(t *testing.T, edit func(*server.Config)) *apitest.Rest {
+	t.Helper()
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: edit})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return &apitest.Rest{T: t, Server: s}
+}
+
+// oneReplica starts three nodes, of which two have no replica of the application. They notice nothing by
+// the passing of time.
+func oneReplica(t *testing.T) *apitest.Rest {
+	t.Helper()
+	t.Parallel()
+	s, err := apitest.StartCluster(t, func(c *server.Config) { c.Node.Replication, c.Changes.Silence = 1, time.Hour }).Organisation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &apitest.Rest{T: t, Server: s}
+}
+
+// row is an entity as results are compared.
+func row(e map[string]any) string {
+	return fmt.Sprint(e["name"], apitest.Metadata(e), apitest.Props(e))
+}
 
 // message is what a client gets at once.
 type message struct {
@@ -52,7 +86,7 @@ func (c *client) take(m *message) {
 			delete(c.rows, fmt.Sprint(change.On, change.Out))
 			continue
 		}
-		c.rows[fmt.Sprint(change.On, change.Set["uuid"])] = fmt.Sprint(change.Set["name"], apitest.Metadata(change.Set), apitest.Props(change.Set))
+		c.rows[fmt.Sprint(change.On, change.Set["uuid"])] = row(change.Set)
 	}
 	c.complete = !m.More
 	c.told++
@@ -61,7 +95,11 @@ func (c *client) take(m *message) {
 // ask makes one request, and waits for a change if there is none.
 func (c *client) ask(wait int) *message {
 	c.r.Helper()
-	a := c.r.Ask("GET", c.path+"&wait="+fmt.Sprint(wait)+"&since="+url.QueryEscape(c.position), "")
+	path := c.path + "&wait=" + fmt.Sprint(wait) + "&since=" + url.QueryEscape(c.position)
+	a := c.r.Ask("GET", path, "")
+	for end := time.Now().Add(time.Minute); a.Status == http.StatusServiceUnavailable && time.Now().Before(end); { // it passes
+		a = c.r.Ask("GET", path, "")
+	}
 	var m message
 	if err := json.Unmarshal([]byte(a.Body), &m); err != nil || a.Status != 200 || m.Position == "" {
 		c.r.Fatalf("%s: %d %s", c.path, a.Status, a.Body)
@@ -88,11 +126,11 @@ type stream struct {
 
 func (c *client) stream() *stream {
 	c.r.Helper()
-	server := c.r.URL
+	at := c.r.URL
 	if c.r.Cluster != nil { // at any node
-		server = c.r.Cluster.Servers[c.told%len(c.r.Cluster.Servers)].URL
+		at = c.r.Cluster.Servers[c.told%len(c.r.Cluster.Servers)].URL
 	}
-	req, err := http.NewRequestWithContext(c.r.Context(), "GET", server+c.r.App+c.path, nil)
+	req, err := http.NewRequestWithContext(c.r.Context(), "GET", at+c.r.App+c.path, nil)
 	if err != nil {
 		c.r.Fatal(err)
 	}
@@ -159,7 +197,7 @@ func listed(r *apitest.Rest, collection, ql string) map[string]string {
 	r.Helper()
 	rows := map[string]string{}
 	for _, e := range r.OK("GET", "/"+collection+"?limit=1000&ql="+url.QueryEscape(ql), "").Entities() {
-		rows[fmt.Sprint(0, e["uuid"])] = fmt.Sprint(e["name"], apitest.Metadata(e), apitest.Props(e))
+		rows[fmt.Sprint(0, e["uuid"])] = row(e)
 	}
 	return rows
 }

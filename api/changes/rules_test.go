@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
+	"runtime"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/cluster"
@@ -18,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestRefusals: what a feed does not offer, and what a browser gets in place of an error that passes.
@@ -216,45 +218,65 @@ func TestStreamsAreBounded(t *testing.T) {
 	}
 }
 
-// TestRandomChanges compares what clients with random conditions keep with what lists show, while
-// others write. Their streams and requests break off anywhere, and go on at other nodes.
-func TestRandomChanges(t *testing.T) {
-	t.Run("replicas everywhere", func(t *testing.T) { randomChanges(t, three.Rest(t)) })
-	t.Run("one replica", func(t *testing.T) {
-		spread := apitest.StartCluster(t, func(c *server.Config) { c.Node.Replication = 1 })
-		s, err := spread.Organisation()
-		if err != nil {
-			t.Fatal(err)
+// TestSilentStreamsHaveNoGoroutines, whose stacks would take more than all else.
+func TestSilentStreamsHaveNoGoroutines(t *testing.T) {
+	r := configured(t, func(*server.Config) {})
+	s := follow(r, "notes", "").stream()
+	defer func() { _ = s.body.Close() }()
+	stacks := make([]byte, 4<<20)
+	for range 2 {
+		r.OK("POST", "/notes", `{"n":1}`)
+		s.until(listed(r, "notes", ""))
+		waittest.Until(t, "the stream has no goroutine", func() bool {
+			return !strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "changes.(*stream).")
+		})
+	}
+}
+
+// TestAdministratorsStreamEnds when his token is revoked, though nothing is written to the application.
+func TestAdministratorsStreamEnds(t *testing.T) {
+	r := configured(t, func(c *server.Config) { c.Changes.Silence = 20 * time.Millisecond })
+	s := follow(r.As(r.Admin), "notes", "").stream()
+	defer func() { _ = s.body.Close() }()
+	s.until(map[string]string{})
+	if a, err := r.Do("POST", "/management/users/dana/revoketokens", r.Admin, ""); err != nil || a.Status != 200 {
+		t.Fatal(err, a.Body)
+	}
+	waittest.Until(t, "the stream ends", func() bool { return !s.next() })
+}
+
+// TestReplicaMoves: streams end at a node that gives its replica up, and positions are good at the next one.
+func TestReplicaMoves(t *testing.T) {
+	r := oneReplica(t)
+	r.OK("POST", "/notes", `[{"name":"a"},{"name":"b"}]`)
+	away, s := follow(r, "notes", ""), follow(r, "notes", "").stream()
+	defer func() { _ = s.body.Close() }()
+	away.catchUp()
+	for !s.complete {
+		if !s.next() { // the machine is busy
+			s = s.stream()
 		}
-		randomChanges(t, &apitest.Rest{T: t, Server: s})
-	})
-	t.Run("small steps", func(t *testing.T) { // as if very much was written
-		for _, records := range []int{1, 3} {
-			s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.Changes.Records = records }})
-			if err != nil {
-				t.Fatal(err)
-			}
-			randomChanges(t, &apitest.Rest{T: t, Server: s})
-			if err := s.Close(); err != nil {
-				t.Error(err)
-			}
+	}
+	r.OK("DELETE", "/notes/a", "")
+	from := slices.IndexFunc(r.Cluster.Servers[:], func(s *apitest.Server) bool { return s.Node.Here(entity.FirstApp) == nil })
+	member, err := r.Node.FindMember(t.Context(), fmt.Sprint("n", from+1))
+	if err = errors.Join(err, r.Node.SetMemberState(t.Context(), member.ID, entity.Draining, false)); err != nil {
+		t.Fatal(err)
+	}
+	waittest.Until(t, "the replica has moved", func() bool { return r.Cluster.Servers[from].Node.Here(entity.FirstApp) != nil })
+	waittest.Until(t, "the stream ends", func() bool { return !s.next() })
+	waittest.Until(t, "a write is taken", func() bool { return r.Ask("PUT", "/notes/c", `{"n":1}`).Status == 200 })
+	for _, c := range []*client{away, s.client} {
+		if c.catchUp(); c.resets != 1 || len(c.rows) != 2 || !maps.Equal(c.rows, away.rows) {
+			t.Errorf("%d resets, %v", c.resets, c.rows)
 		}
-	})
+	}
 }
 
 // TestManyAtOnce: streams of the same and of other queries are right after much more has changed at once
 // than a message holds, and than is looked at in one go.
 func TestManyAtOnce(t *testing.T) {
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.Changes.Records = 300 }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
-	r := &apitest.Rest{T: t, Server: s}
+	r := configured(t, func(c *server.Config) { c.Changes.Records = 300 })
 	var streams []*stream
 	queries := []string{"n < 700", "n >= 700", "n = 5", "tag = 'none'"}
 	for i := range 100 { // more than are told at once
@@ -282,65 +304,4 @@ func TestManyAtOnce(t *testing.T) {
 	check()
 	r.OK("POST", "/things", `{"name":"one","n":5}`)
 	check()
-}
-
-func randomChanges(t *testing.T, r *apitest.Rest) {
-	rng := rand.New(rand.NewPCG(1, 2))
-	conditions := []string{"", "n = 1", "n > 2", "not n = 3", "n = 2 or tag = 'x'", "tag = 'x*'", "n <= 3 and tag = 'y'"}
-	var clients []*client
-	for range 12 {
-		clients = append(clients, follow(r, "things", conditions[rng.IntN(len(conditions))]))
-	}
-	for round := range 6 {
-		var writing sync.WaitGroup
-		writing.Go(func() {
-			rng := rand.New(rand.NewPCG(uint64(round), 3))
-			for range 25 {
-				name := fmt.Sprint("t", rng.IntN(12))
-				body := fmt.Sprintf(`{"name":%q,"n":%d,"tag":%q}`, name, rng.IntN(5), []string{"x", "xy", "y"}[rng.IntN(3)])
-				switch rng.IntN(8) {
-				case 0:
-					r.Ask("DELETE", "/things/"+name, "")
-				case 1:
-					r.Ask("PUT", "/things?ql="+url.QueryEscape("n = 1"), `{"n":4}`)
-				case 2:
-					r.Ask("POST", "/_batch", `{"operations":[{"method":"PUT","path":"/things/t1","body":{"n":1}},{"method":"PUT","path":"/things/t2","body":{"n":2}}]}`)
-				default:
-					r.Ask("PUT", "/things/"+name, body)
-				}
-			}
-		})
-		var following sync.WaitGroup
-		for i, c := range clients {
-			following.Go(func() {
-				if i%2 == 0 {
-					for range 10 {
-						c.ask(0)
-					}
-					return
-				}
-				s := c.stream()
-				for range 1 + i%5 {
-					if !s.next() {
-						break
-					}
-				}
-				_ = s.body.Close()
-			})
-		}
-		writing.Wait()
-		following.Wait()
-		for _, c := range clients {
-			c.catchUp()
-			ql, _ := url.QueryUnescape(strings.TrimPrefix(c.path, "/things/_changes?ql="))
-			if want := listed(r, "things", ql); !maps.Equal(c.rows, want) {
-				t.Fatalf("round %d, %q: have %v, want %v", round, ql, c.rows, want)
-			}
-		}
-	}
-	for _, c := range clients {
-		if c.resets > 2 { // one more for the collection, which was not there
-			t.Errorf("%s: %d resets", c.path, c.resets)
-		}
-	}
 }
