@@ -57,7 +57,7 @@ func (a *audience) open(at client.Target, node int, path string, slow bool) erro
 		n := len(a.streams)
 		dialer.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 1, byte(n>>8), byte(n))}
 	}
-	conn, err := dialer.Dial("tcp", at.Addr)
+	conn, err := client.Dial(&dialer, at.Addr)
 	if err != nil {
 		return fmt.Errorf("open a stream: %w", err)
 	}
@@ -65,7 +65,11 @@ func (a *audience) open(at client.Target, node int, path string, slow bool) erro
 	a.streams = append(a.streams, l)
 	if slow {
 		l.told = map[int64]bool{}
-		if err := conn.(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
+		socket := conn
+		if secured, ok := conn.(interface{ NetConn() net.Conn }); ok {
+			socket = secured.NetConn()
+		}
+		if err := socket.(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
 			return fmt.Errorf("read slowly: %w", err)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -119,18 +118,18 @@ func (b *bed) makeScratch() (err error) {
 
 // join takes the server that runs already.
 func (b *bed) join(ctx context.Context) error {
-	u, err := url.Parse(b.url)
-	if err != nil || u.Host == "" {
-		return fmt.Errorf("--url %q: want http://host:port", b.url)
+	addr, err := client.AddrOf(b.url)
+	if err != nil {
+		return err
 	}
 	if b.token != "" {
-		b.apps = []client.Target{{Addr: u.Host, Org: b.org, App: b.app, Token: b.token}}
+		b.apps = []client.Target{{Addr: addr, Org: b.org, App: b.app, Token: b.token}}
 		return nil
 	}
 	if b.password == "" {
 		return errors.New("a running server needs --token, or the superuser's TRELLIS_SUPERUSER_PASSWORD")
 	}
-	return b.makeApps(ctx, u.Host)
+	return b.makeApps(ctx, addr)
 }
 
 // renew makes a new cluster, in place of the one there is.

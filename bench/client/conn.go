@@ -2,11 +2,15 @@ package client
 
 import (
 	"bufio"
+	"cmp"
+	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -20,6 +24,29 @@ const (
 	maxBodyBytes  = 64 << 20        // an answer above this is refused rather than stored
 	seldomRenewed = 2 * time.Second // deadlines are moved this seldom: a timer per request costs more than it brings
 )
+
+// secure stands before the HOST:PORT of an address that speaks TLS.
+const secure = "https://"
+
+// AddrOf returns the address of the server at a URL.
+func AddrOf(text string) (string, error) {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.Scheme != "http" && u.Scheme != "https" {
+		return "", fmt.Errorf("URL %q: want http://HOST[:PORT] or https://HOST[:PORT]", text)
+	}
+	if u.Scheme == "https" {
+		return secure + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")), nil
+	}
+	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80")), nil
+}
+
+// Dial connects to HOST:PORT, or to an address of AddrOf. It trusts the authorities that the system does.
+func Dial(d *net.Dialer, addr string) (net.Conn, error) {
+	if host, ok := strings.CutPrefix(addr, secure); ok {
+		return (&tls.Dialer{NetDialer: d}).Dial("tcp", host)
+	}
+	return d.Dial("tcp", addr)
+}
 
 // Conn is one keep-alive connection. It connects when first used and again
 // after an error. It is not safe for concurrent use.
@@ -82,7 +109,7 @@ func (c *Conn) Do(request []byte) (status int, body []byte, err error) {
 }
 
 func (c *Conn) dial() error {
-	nc, err := net.DialTimeout("tcp", c.addr, c.timeout)
+	nc, err := Dial(&net.Dialer{Timeout: c.timeout}, c.addr)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
@@ -108,7 +135,7 @@ func AppendRequest(dst []byte, method, path, host, token string, body []byte, he
 	dst = append(dst, ' ')
 	dst = append(dst, path...)
 	dst = append(dst, " HTTP/1.1\r\nHost: "...)
-	dst = append(dst, host...)
+	dst = append(dst, strings.TrimPrefix(host, secure)...)
 	if token != "" {
 		dst = append(dst, "\r\nAuthorization: Bearer "...)
 		dst = append(dst, token...)
