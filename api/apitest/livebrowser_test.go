@@ -3,12 +3,23 @@
 package apitest_test
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"os"
+	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/pages/browsertest"
+	"github.com/trellisdb/trellis/cmd/trellis/server"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestChatInBrowsers opens docs/examples/chat.html in two browsers at two nodes. Both show what either
@@ -49,4 +60,81 @@ func TestChatInBrowsers(t *testing.T) {
 	shown("anahello", "bo<i>hi</i>", "bostill there?")
 	say(0, "yes")
 	shown("anahello", "bo<i>hi</i>", "bostill there?", "anayes")
+}
+
+// TestEventSourceInBrowser runs the client with which docs/live.md begins. It goes on without a reset when
+// its connection breaks and another node answers at the address, also if that has no room at first.
+func TestEventSourceInBrowser(t *testing.T) {
+	cluster := apitest.StartCluster(t, func(c *server.Config) { c.API.Streams, c.Changes.Silence = 2, 200*time.Millisecond }) // one stream a client
+	org, err := cluster.Organisation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	doc, err := os.ReadFile("../../docs/live.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	script := strings.NewReplacer("/acme/todo", org.App, "&access_token=…", "").Replace(regexp.MustCompile("(?s)```js(.*?)```").FindStringSubmatch(string(doc))[1])
+	var node atomic.Int32     // that answers at the address
+	var ended [3]atomic.Int32 // answers that each has ended in good order
+	address := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/_changes") {
+			fmt.Fprintf(w, `<!doctype html><p id="list"></p><p id="resets"></p><script>%s
+				feed.addEventListener('message', e => { if (JSON.parse(e.data).reset) resets.append('reset') })
+				function render(all) { list.textContent = all.map(todo => todo.name).sort() }</script>`, script)
+			return
+		}
+		n := node.Load()
+		(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme, r.Out.URL.Host = "http", cluster.Servers[n].Addr().String()
+		}}).ServeHTTP(w, r)
+		ended[n].Add(1)
+	}))
+	t.Cleanup(address.Close)
+	move := func(to int32) {
+		node.Store(to)
+		address.CloseClientConnections()
+	}
+	put := func(name string, done bool) {
+		waittest.Until(t, "the write is taken", func() bool {
+			a, err := cluster.Servers[1].Do("PUT", org.App+"/todos/"+name, "", fmt.Sprintf(`{"done":%t}`, done))
+			return err == nil && a.Status == 200
+		})
+	}
+	browser := browsertest.Start(t)
+	shown := func(names string, before ...chromedp.Action[chromedp.Void]) {
+		t.Helper()
+		if err := chromedp.Do(browser, append(before, chromedp.WaitReady(chromedp.Search(`//body[p[1]="`+names+`" and p[2]="reset"]`)))...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put("milk", false)
+	shown("milk", chromedp.Navigate(address.URL))
+	put("bread", false)
+	shown("bread,milk")
+
+	began := time.Now()
+	move(1)
+	if err := cluster.Servers[0].Close(); err != nil {
+		t.Fatal(err)
+	}
+	cluster.Servers[0] = nil
+	put("milk", true)
+	shown("bread")
+	t.Logf("right again after %s", time.Since(began))
+
+	req, err := http.NewRequestWithContext(t.Context(), "GET", cluster.Servers[2].URL+org.App+"/todos/_changes", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Accept", "text/event-stream")
+	other, err := http.DefaultClient.Do(req) // takes the room
+	if err != nil {
+		t.Fatal(err)
+	}
+	move(2)
+	put("eggs", false)
+	waittest.Until(t, "the browser is turned away", func() bool { return ended[2].Load() > 0 })
+	other.Body.Close()
+	shown("bread,eggs")
 }

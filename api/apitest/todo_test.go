@@ -15,10 +15,11 @@ type todo struct {
 	*apitest.Server
 }
 
-func newTodo(t *testing.T) *todo {
-	w := &todo{t, apitest.Start(t)}
-	w.want(200, w.page("POST", "/management/orgs/acme/apps", w.Admin, `{"name":"todo","access":"owner"}`))
-	w.want(200, w.page("PUT", "/acme/todo/todos/_settings", w.Admin, `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}","delete":"owner = ${user}"}}`))
+func newTodo(t *testing.T, s *apitest.Server) *todo {
+	w := &todo{t, s}
+	org := strings.TrimSuffix(s.App, "/sandbox")
+	w.want(200, w.page("POST", "/management/orgs"+org+"/apps", w.Admin, `{"name":"todo","access":"owner"}`))
+	w.want(200, w.page("PUT", org+"/todo/todos/_settings", w.Admin, `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}","delete":"owner = ${user}"}}`))
 	return w
 }
 
@@ -90,7 +91,7 @@ func (w *todo) sees(token string) string {
 
 // TestTodoPage makes the requests of docs/examples/todo.html.
 func TestTodoPage(t *testing.T) {
-	w := newTodo(t)
+	w := newTodo(t, apitest.Start(t))
 	ana, bo := w.register("ana"), w.register("bo")
 	add := func(token, text string, shared bool) string {
 		t.Helper()

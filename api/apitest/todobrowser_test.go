@@ -11,6 +11,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/pages/browsertest"
 )
 
@@ -41,10 +42,19 @@ func example(t *testing.T, name string, addresses ...string) (do func(...chromed
 	return do
 }
 
-// TestTodoPageInBrowser uses docs/examples/todo.html as two people do, each in a browser.
+// TestTodoPageInBrowser uses docs/examples/todo.html as two people do, each in a browser and at a node
+// of their own. At last one of the nodes goes.
 func TestTodoPageInBrowser(t *testing.T) {
-	w := newTodo(t)
-	ana, bo := example(t, "todo.html", "http://localhost:8080", w.URL), example(t, "todo.html", "http://localhost:8080", w.URL)
+	cluster := apitest.StartCluster(t)
+	org, err := cluster.Organisation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	newTodo(t, org)
+	open := func(node int) func(...chromedp.Action[chromedp.Void]) {
+		return example(t, "todo.html", "http://localhost:8080", cluster.Servers[node].URL, "/acme/todo'", "/org1/todo', { nodes: ['"+cluster.Servers[2].URL+"'] }")
+	}
+	ana, bo := open(0), open(1)
 	// shown waits until a page has these items, and no others.
 	shown := func(texts ...string) chromedp.Action[chromedp.Void] {
 		items := "count(li)=" + string(rune('0'+len(texts)))
@@ -93,4 +103,14 @@ func TestTodoPageInBrowser(t *testing.T) {
 	ana(chromedp.Click(chromedp.CSS("#out")), shown())
 	ana(append(enter("ana", "wrong", "in"), says("invalid username or password"))...)
 	ana(append(enter("ana", "sunny-day-1", "in"), shown("milk"))...)
+
+	if err := cluster.Servers[0].Close(); err != nil {
+		t.Fatal(err)
+	}
+	cluster.Servers[0] = nil
+	ana(chromedp.Click(chromedp.Search(`//button[text()="Remove"]`)), shown(), chromedp.Click(chromedp.CSS(`[name="shared"]`)))
+	bo(chromedp.Click(chromedp.Search(`//button[text()="Remove"]`)), shown(), chromedp.Click(chromedp.CSS(`[name="shared"]`)))
+	bo(append(add("eggs"), shown("eggs"))...)
+	ana(append(add("salt"), shown("salt", "eggs"))...)
+	bo(shown("salt", "eggs"))
 }
