@@ -92,3 +92,43 @@ func TestPrintsOfScopes(t *testing.T) {
 		t.Error("without a rule, the condition alone does not decide")
 	}
 }
+
+// owners returns the network of so many conditions that differ in a value, and an entity that meets the first.
+func owners(tb testing.TB, n int) (*Network, *entity.Entity) {
+	tb.Helper()
+	var scopes []*Scope
+	for i := range n {
+		q, err := ql.Parse(fmt.Sprintf("owner = 'user%d' and done = false", i))
+		if err != nil {
+			tb.Fatal(err)
+		}
+		scopes = append(scopes, &Scope{condition: conditionOf(q), plan: entity.IndexPlan{All: true}})
+	}
+	return NewNetwork(scopes), &entity.Entity{JSON: []byte(`{"title":"milk","owner":"user0","done":false}`)}
+}
+
+// TestManyOwnersCostWhatOneDoes: of 10,000 conditions only the one is looked at that an entity meets.
+func TestManyOwnersCostWhatOneDoes(t *testing.T) {
+	n, e := owners(t, 10_000)
+	found, err := n.Match(e)
+	tried := len(n.always)
+	for _, gate := range n.lens.gates.changed {
+		tried += len(n.wait[gate])
+	}
+	if err != nil || !slices.Equal(found, []int32{0}) || tried != 1 || len(n.lens.gates.changed) != 2 {
+		t.Errorf("found %v by %d conditions and %d comparisons, %v", found, tried, len(n.lens.gates.changed), err)
+	}
+}
+
+func BenchmarkOwners(b *testing.B) {
+	for _, conditions := range []int{1, 10_000} {
+		b.Run(fmt.Sprint(conditions), func(b *testing.B) {
+			n, e := owners(b, conditions)
+			for b.Loop() {
+				if found, err := n.Match(e); err != nil || len(found) != 1 {
+					b.Fatal(found, err)
+				}
+			}
+		})
+	}
+}

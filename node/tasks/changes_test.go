@@ -27,6 +27,19 @@ func (w *world) changes() (changes, journals int) {
 	return changes, len(list)
 }
 
+// stored returns how many keys a journal has, which may have ended, and about what it takes on the disk.
+func (w *world) stored(j storage.JournalOf) (n int, bytes uint64) {
+	w.t.Helper()
+	flushErr := w.State().Flush()
+	v := w.Machines.View(appPartition)
+	lower, upper := keys.ChangeRange(appPartition, j.App, j.Collection)
+	bytes, err := v.Estimate(lower, upper)
+	if err = errors.Join(flushErr, err, v.Each(lower, upper, func(_, _ []byte) error { n++; return nil }), v.Close()); err != nil {
+		w.t.Fatal(err)
+	}
+	return n, bytes
+}
+
 // TestJournalsStaySmall: old changes go, and so do journals that nobody has asked for any more.
 func TestJournalsStaySmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -44,9 +57,24 @@ func TestJournalsStaySmall(t *testing.T) {
 		if n, journals := w.changes(); n != 5 || journals != 1 {
 			t.Errorf("of which some are old: %d changes in %d journals", n, journals)
 		}
+		w.create(17, 5000) // many blocks of a table
+		v := w.Machines.View(appPartition)
+		list, err := storage.Journals(v)
+		if err = errors.Join(err, v.Close()); err != nil {
+			t.Fatal(err)
+		}
+		_, before := w.stored(list[0])
 		waittest.Pass(20 * time.Minute)
 		if n, journals := w.changes(); n != 0 || journals != 0 {
 			t.Errorf("without listeners: %d changes in %d journals", n, journals)
+		}
+		for i := 5000; i < 5010; i++ { // new tables bring about a compaction
+			w.create(i, i+1)
+			w.stored(list[0])
+			waittest.Pass(time.Second)
+		}
+		if n, bytes := w.stored(list[0]); n != 0 || bytes >= before/2 { // blocks of its neighbours count, too
+			t.Errorf("%d keys are left, and %d of %d bytes", n, bytes, before)
 		}
 		stop()
 		w.Close()
