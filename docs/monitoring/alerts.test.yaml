@@ -10,7 +10,7 @@ tests:
       - {series: 'trellis_partition_leader{job="trellis",instance="b",partition="1"}', values: 0x180}
       - {series: 'trellis_partition_ready{job="trellis",instance="a",partition="1"}', values: 1x180}
       - {series: 'trellis_partition_term{job="trellis",instance="a",partition="1"}', values: 3x90 4x89}
-      - {series: 'trellis_partition_commit_index{job="trellis",instance="a",partition="1"}', values: 100+600x180}
+      - {series: 'trellis_partition_applied_index{job="trellis",instance="b",partition="1"}', values: 100+600x180}
       - {series: 'trellis_partition_applied_index{job="trellis",instance="a",partition="1"}', values: 90+600x180}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="a"}', values: 50000000000-1000000x180}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="0.01"}', values: 0+60x180}
@@ -39,7 +39,7 @@ tests:
       - {series: 'trellis_partition_ready{job="trellis",instance="a",partition="1"}', values: 0x60}
       - {series: 'trellis_partition_ready{job="trellis",instance="a",partition="2"}', values: 1x60}
       - {series: 'trellis_partition_term{job="trellis",instance="a",partition="1"}', values: 1+1x60}
-      - {series: 'trellis_partition_commit_index{job="trellis",instance="a",partition="1"}', values: 0+9000x60}
+      - {series: 'trellis_partition_applied_index{job="trellis",instance="b",partition="1"}', values: 0+9000x60}
       - {series: 'trellis_partition_applied_index{job="trellis",instance="a",partition="1"}', values: 0+90x60}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="a"}', values: 50000000000-200000000x60}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="b"}', values: 1000000000x60}

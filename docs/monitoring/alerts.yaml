@@ -67,13 +67,13 @@ groups:
           action: Compare the parts of a write in the dashboard. A long queue with a fast disk is more load than the partition takes.
 
       - alert: TrellisApplyBehind
-        expr: trellis_partition_commit_index - trellis_partition_applied_index > 5000
+        expr: max by (job, partition) (trellis_partition_applied_index offset 2m) - on (job, partition) group_right trellis_partition_applied_index > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: Node {{ $labels.instance }} applies partition {{ $labels.partition }} slower than it is written.
-          meaning: Reads on this node wait, and its next start takes longer.
-          action: Look at trellis_l0_files and trellis_read_amplification (compaction that falls behind) and at the processors. More memory for --cache-mb helps reads, not this.
+          summary: Node {{ $labels.instance }} is more than two minutes behind with partition {{ $labels.partition }}.
+          meaning: It gets or applies writes slower than other nodes. Reads on this node wait, and its next start takes longer.
+          action: Look at trellis_l0_files and trellis_read_amplification (compaction that falls behind), at the processors and at the network. More memory for --cache-mb helps reads, not this.
 
       - alert: TrellisServerErrors
         expr: sum by (job) (rate(trellis_http_replies_total{class="5xx"}[5m])) > 0.01 * sum by (job) (rate(trellis_http_replies_total[5m]))
