@@ -9,7 +9,7 @@ RACE_API = ./api ./api/accounts/throttle ./api/apitest ./api/assets ./api/batche
 RACE ?= ./storage ./raftfsm/raftlog ./raftfsm/transport ./node/... $(RACE_API) ./push/... ./bench/client ./bench/cluster ./bench/history ./bench/load ./bench/mesh ./bench/workload
 FUZZTIME ?= 30s
 
-.PHONY: build release alerts check format vet lint layers test race browser client test-client fuzz bench soak soak-short survive-short upgrade
+.PHONY: build release alerts alerts-faults check format vet lint layers test race browser client test-client fuzz bench soak soak-short survive-short upgrade
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -24,6 +24,10 @@ alerts:
 	promtool check rules docs/monitoring/alerts.yaml
 	promtool test rules docs/monitoring/alerts.test.yaml
 
+# Each alert under a real fault, in a quarter of an hour: wants prometheus in the path, and what `bench soak --netns --disks` does.
+alerts-faults:
+	$(GO) test -tags alerts -run TestAlerts -count 1 -timeout 1h -v ./bench
+
 check: format build vet lint layers test race soak-short survive-short upgrade
 
 format:
@@ -31,6 +35,7 @@ format:
 
 vet:
 	$(GO) vet ./...
+	$(GO) vet -tags alerts ./bench
 
 lint:
 	$(GOLANGCI) run --allow-parallel-runners ./...
