@@ -106,8 +106,25 @@ func (l *live) told(ctx context.Context, streams int) error {
 			}
 			l.report.Rows = append(l.report.Rows, row)
 		}
+		if err := l.updates(ctx, collection, connections, streams); err != nil {
+			return err
+		}
 	}
 	return l.stop(ctx, streams)
+}
+
+// updates measures changes that meet no condition: with a stream, the journal keeps what they replace.
+func (l *live) updates(ctx context.Context, collection string, connections, streams int) error {
+	name := fmt.Sprintf("update, %d streams, none concerned", streams)
+	row, _, err := measure(ctx, name, l.plan(connections), l.alone, func(connection int) (load.Worker, error) {
+		n := 0
+		return workload.NewWorker(l.target.Addr, func() []byte {
+			n++
+			return l.target.Request(http.MethodPut, l.target.Path(collection, fmt.Sprintf("e%d-%d", connection, n%10)), fmt.Appendf(nil, `{"turn":%d}`, n))
+		}, func([]byte) error { return nil }), nil
+	})
+	l.report.Rows = append(l.report.Rows, row)
+	return err
 }
 
 // note puts a sentence above the table.
