@@ -137,7 +137,12 @@ var waste [1 << 20]byte
 // discard throws away what comes next, and does not even copy it: thousands of clients on the
 // machine of the server would take more processor time than the server needs to tell them.
 func discard(conn net.Conn) bool {
-	raw, err := conn.(*net.TCPConn).SyscallConn()
+	socket, plain := conn.(*net.TCPConn)
+	if !plain { // TLS has to see all
+		_, err := conn.Read(make([]byte, 1<<10))
+		return err == nil
+	}
+	raw, err := socket.SyscallConn()
 	n := 0
 	if err == nil {
 		err = raw.Read(func(fd uintptr) bool {
