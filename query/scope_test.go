@@ -102,7 +102,7 @@ func owners(tb testing.TB, n int) (*Network, *entity.Entity) {
 		if err != nil {
 			tb.Fatal(err)
 		}
-		scopes = append(scopes, &Scope{condition: conditionOf(q), plan: entity.IndexPlan{All: true}})
+		scopes = append(scopes, &Scope{condition: conditionOf(q), plan: entity.IndexPlan{Generation: 1, All: true}})
 	}
 	return NewNetwork(scopes), &entity.Entity{JSON: []byte(`{"title":"milk","owner":"user0","done":false}`)}
 }
