@@ -202,6 +202,10 @@ func ofApplication(segments []string) bool {
 // here checks, before the request is read, that this node can answer for the
 // application in its path. Other errors of the path are found later.
 func here(req *wire.Request, parts *Parts, segments []string) error {
+	if parts.Here != nil && req.InSession() && parts.Here(entity.Management) != nil {
+		// Another node knows nothing of the cookie. Asked about the account, it would show the token.
+		return fault.New(fault.NoQuorum, "this node is starting, try again")
+	}
 	if parts.Here == nil || !ofApplication(segments) {
 		return nil
 	}

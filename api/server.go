@@ -169,26 +169,35 @@ func (s *Server) Stats() Stats {
 // serve is what fasthttp calls for each request.
 func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	defer s.survive(fh)
+	var session *wire.Session
+	if s.cfg.Portal {
+		if session = wire.OpenSession(fh); session != nil {
+			defer session.Close()
+		}
+	}
 	switch {
 	case ambiguous(&fh.Request.Header):
 		wire.Fail(fh, fault.New(fault.BadRequest, "headers leave it open where the request ends"))
 	case len(fh.Request.Header.RequestURI()) > s.cfg.URIBytes:
 		wire.Fail(fh, fault.New(fault.URITooLong, "path and query are longer than %d bytes", s.cfg.URIBytes))
-	case s.heard(fh):
+	case session == nil && s.heard(fh):
 		return
 	case fh.IsOptions():
 		wire.Preflight(fh)
 	default:
-		s.answer(fh)
+		s.answer(fh, session)
 	}
 	s.counts[min(fh.Response.StatusCode()/100, 5)].Add(1)
 }
 
-func (s *Server) answer(fh *fasthttp.RequestCtx) {
+func (s *Server) answer(fh *fasthttp.RequestCtx, session *wire.Session) {
 	ctx, span := s.cfg.Traces.Begin(s.ctx, traced{&fh.Request.Header})
 	req, err := wire.NewRequest(ctx, fh, &s.limits)
 	req.From(s.client(fh))
 	_, req.Monitoring = fh.Conn().(fromMonitor)
+	if err == nil && session != nil {
+		err = session.Admit(req)
+	}
 	var reply *wire.Reply
 	if err == nil {
 		reply, err = s.try(req)

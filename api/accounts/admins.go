@@ -20,8 +20,11 @@ func (c *Call) ShowAdmin() (*wire.Reply, error) {
 	}
 	shown := directory.ShowAdmin(c.Admin)
 	shown.Organizations = directory.ShowMemberships(list, shallow)
-	shown.Token = c.Req.Principal.Token
-	if shown.Token == "" { // Basic
+	switch {
+	case c.Req.InSession(): // it stays in the cookie
+	case c.Req.Principal.Token != "":
+		shown.Token = c.Req.Principal.Token
+	default: // Basic
 		g, err := c.issue(c.Req.Context(), c.Admin, c.Config.MaxTokenMillis)
 		if err != nil {
 			return nil, err

@@ -123,7 +123,8 @@ func (c *Call) granted(a *directory.Account, life int64) (*wire.Reply, error) {
 	return c.showToken(a, g)
 }
 
-// showToken shows a token and its account: an admin user with his organisations.
+// showToken shows a token and its account: an admin user with his organisations. In the portal his
+// token goes into the cookie instead.
 func (c *Call) showToken(a *directory.Account, g grant) (*wire.Reply, error) {
 	if a.App != entity.Management {
 		user := wire.AppendEntity(nil, &a.Entity, &wire.Shape{Type: "user", Path: "/users"}, nil)
@@ -135,7 +136,12 @@ func (c *Call) showToken(a *directory.Account, g grant) (*wire.Reply, error) {
 	}
 	shown := directory.ShowAdmin(a)
 	shown.Organizations = directory.ShowMemberships(list, false)
-	return tokenReply(g).Field("passwordChanged", a.Password.Changed).Field("user", shown), nil
+	reply := tokenReply(g)
+	if c.Req.InSession() {
+		c.Req.KeepToken(g.token, g.life)
+		reply = wire.Object().Field("expires_in", g.life)
+	}
+	return reply.Field("passwordChanged", a.Password.Changed).Field("user", shown), nil
 }
 
 func tokenReply(g grant) *wire.Reply {

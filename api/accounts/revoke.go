@@ -41,6 +41,10 @@ func (c *Call) RevokeToken() (*wire.Reply, error) {
 	if args.Err != nil {
 		return nil, args.Err
 	}
+	if text == "" && c.Req.InSession() { // the portal signs out, and cannot name its token
+		text = c.Req.Principal.Token
+		c.Req.DropToken()
+	}
 	token, err := c.possessed(c.Req.Context(), text)
 	if err != nil {
 		return nil, err

@@ -48,6 +48,10 @@ func TestBrowserPortal(t *testing.T) {
 	click("<img src=x onerror=alert(1)>")
 	fill("dialog .property:nth-of-type(3) input", "5")
 
+	if kept := v.run("document.cookie + Object.keys(JSON.parse(localStorage['trellis-portal']))"); kept != "key,expires,user" {
+		t.Errorf("scripts can read %s", kept)
+	}
+
 	// Somebody else is faster.
 	a, err := s.Do("POST", "/management/token", "", `{"grant_type":"password","username":"dana","password":"dana-secret"}`)
 	if err != nil {
@@ -88,7 +92,7 @@ func TestBrowserPortal(t *testing.T) {
 	click("Pause")
 	see(`//button[text()="Resume"]`)
 
-	// What users upload is on the same origin as the token.
+	// What users upload is on the same origin as the portal.
 	for _, kind := range []string{"text/html", "image/svg+xml"} {
 		at := upload(t, s, admin, kind, `<html xmlns="http://www.w3.org/1999/xhtml"><body><p id="end">file</p><script>document.getElementById("end").textContent = localStorage.length</script></body></html>`)
 		do(chromedp.Navigate(s.URL + at + "?access_token=" + admin))

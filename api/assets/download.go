@@ -125,7 +125,7 @@ func (c *call) send(h *held) (*wire.Reply, error) {
 }
 
 // described adds the headers that describe the data. They also keep browsers from running an
-// uploaded page as a part of the API, where it could take the token of the portal. Browsers show no
+// uploaded page as a part of the API, where it could act as the portal. Browsers show no
 // PDF in a sandbox; its scripts never reach the page around it.
 func (c *call) described(reply *wire.Reply, h *held) *wire.Reply {
 	if h.etag != "" {

@@ -1,5 +1,6 @@
 // Package portal is the web page for people who look after applications and the cluster. It is made of plain files that
-// every node serves at /portal/, and uses the public REST API alone: whatever it can do, a program can do.
+// every node serves at /portal/, and uses the public REST API alone: whatever it can do, a program can do. It
+// asks below /portal/api/, where a cookie stands for its token: see wire.Session.
 //
 // web/lib has Preact and htm as npm has them, with their licences.
 package portal

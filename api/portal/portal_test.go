@@ -114,7 +114,7 @@ func TestNoPortal(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	for path, refused := range map[string]bool{"/portal/": true, "/portal/main.js": true, "/client.js": false} {
+	for path, refused := range map[string]bool{"/portal/": true, "/portal/main.js": true, "/portal/api/status": true, "/client.js": false} {
 		if a, err := s.Do("GET", path, "", ""); err != nil || a.Status/100 == 4 != refused {
 			t.Errorf("%s: %d, %v", path, a.Status, err)
 		}

@@ -79,6 +79,7 @@ type Request struct {
 
 	fh       *fasthttp.RequestCtx
 	limits   *Limits
+	session  *Session // nil: it is no request of the portal
 	ctx      *deadlineContext
 	id       string
 	start    time.Time

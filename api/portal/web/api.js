@@ -12,7 +12,8 @@ export class ApiError extends Error {
   }
 }
 
-// Who is signed in: {token, expires, user}, or null. All tabs share it.
+// Who is signed in: {key, expires, user}, or null. All tabs share it. The token is in a cookie that no script can read, and
+// that the server can only open with the key.
 let session = read()
 const watchers = { session: new Set(), trail: new Set() }
 const tell = what => watchers[what].forEach(f => f())
@@ -20,10 +21,10 @@ const tell = what => watchers[what].forEach(f => f())
 function read() {
   try {
     const s = JSON.parse(localStorage.getItem(kept))
-    return s && s.expires > Date.now() ? s : null
-  } catch {
-    return null
-  }
+    if (s?.key && s.expires > Date.now()) return s
+    localStorage.removeItem(kept)
+  } catch {}
+  return null
 }
 
 function change(s) {
@@ -47,25 +48,25 @@ export function watch(what, f) {
 
 /** signIn takes what POST /management/token does. */
 export async function signIn(credentials) {
-  begin(await request('POST', '/management/token', { body: credentials, secret: true, token: '' }))
+  const key = Array.from(crypto.getRandomValues(new Uint8Array(32)), byte => byte.toString(16).padStart(2, '0')).join('')
+  const { expires_in, user } = await request('POST', '/management/token', { body: credentials, secret: true, key })
+  await request('GET', '/management/me', { key, quiet: true }).catch(e => {
+    if (e.status === 401) throw new ApiError(0, '', 'The browser did not keep the cookie of the portal. Allow cookies for this site.')
+  })
+  change({ key, expires: Date.now() + expires_in * 1000, user })
 }
 
-/** begin takes an answer with a token as the session of the browser. */
-export function begin(answer) {
-  change({ token: answer.access_token, expires: Date.now() + answer.expires_in * 1000, user: answer.user })
-}
-
-/** signOut revokes the token, so that a copy of it is worth nothing. */
+/** signOut revokes the token and removes the cookie. If the server does not answer, the cookie stays without its key. */
 export async function signOut() {
-  const { token, user } = session
+  await request('PUT', `/management/users/${session.user.uuid}/revoketoken`, { signal: AbortSignal.timeout(3000), quiet: true }).catch(() => {})
   change(null)
-  await request('PUT', `/management/users/${segment(user.username)}/revoketoken`, { query: { token }, token, secret: true }).catch(() => {}) // it ends by itself
+  clearTrail()
 }
 
 /** refreshUser asks again which organisations and applications the user has. */
 export async function refreshUser() {
   const { user } = await request('GET', '/management/me', { quiet: true })
-  change({ ...session, user })
+  if (session?.user.uuid === user.uuid) change({ ...session, user })
 }
 
 /** isSuperuser reports whether the user may do everything. */
@@ -78,6 +79,8 @@ export let trail = []
 export function clearTrail() { trail = []; tell('trail') }
 function follow(line) { trail = [...trail.slice(-19), line]; tell('trail') }
 
+const inside = '/portal/api' // the API, for the cookie
+
 function address(path, query = {}) {
   const url = new URL(root.pathname.replace(/\/$/, '') + path, root)
   for (const [name, value] of Object.entries(query)) {
@@ -88,14 +91,13 @@ function address(path, query = {}) {
 
 /**
  * request sends a request and returns the answer, decoded. Options: query (an object), body (a value that is sent as
- * JSON, or a Blob or FormData), headers, signal, token (another than the session's), as ('blob': the answer is a small file),
+ * JSON, or a Blob or FormData), headers, signal, key (another than the session's), as ('blob': the answer is a small file),
  * secret (the body has a password, which the trail leaves out) and quiet (it is not in the trail).
  */
 export async function request(method, path, options = {}) {
   const url = address(path, options.query)
   const headers = { Accept: options.as === 'blob' ? '*/*' : 'application/json', ...options.headers }
-  const token = options.token ?? session?.token
-  if (token) headers.Authorization = 'Bearer ' + token
+  const key = headers['X-Portal-Key'] = options.key ?? session?.key
   let body = options.body
   if (body !== undefined && !(body instanceof Blob) && !(body instanceof FormData)) {
     body = stringify(body)
@@ -105,7 +107,7 @@ export async function request(method, path, options = {}) {
   if (!options.quiet) follow(line)
   let response, text
   try {
-    response = await fetch(url, { method, headers, body, signal: options.signal, credentials: 'omit' })
+    response = await fetch(address(inside + path, options.query), { method, headers, body, signal: options.signal })
     if (response.ok && options.as === 'blob') return await response.blob()
     text = await response.text()
   } catch (e) {
@@ -123,20 +125,17 @@ export async function request(method, path, options = {}) {
     if (response.ok) return { text }
   }
   if (response.ok) return answer
-  if (response.status === 401 && token === session?.token && /token/.test(answer.error ?? '')) change(null)
+  if (response.status === 401 && key === session?.key && /token/.test(answer.error ?? '')) change(null)
   throw new ApiError(response.status, answer.error ?? 'http_' + response.status, answer.error_description ?? response.statusText)
 }
 
 /**
  * download lets the browser save a file of any size: it goes to the disk as it comes, and on when the page is left. Browsers
- * send no header for that, so a token stands in the address, which is worth nothing after a minute. failed is called with an
+ * send no header for that, so the key stands first in the query; it is worth nothing without the cookie. failed is called with an
  * ApiError if the server refuses.
  */
-export async function download(path, query, failed) {
-  const url = address(path, query)
-  follow({ method: 'GET', url: url.href, file: true })
-  const { access_token } = await request('POST', '/management/token', { body: { ttl: 60_000 }, quiet: true })
-  url.searchParams.set('access_token', access_token)
+export function download(path, query, failed) {
+  follow({ method: 'GET', url: address(path, query).href, file: true })
   const frame = document.createElement('iframe')
   frame.hidden = true
   frame.onload = () => { // with something to show, so it is no file
@@ -145,7 +144,7 @@ export async function download(path, query, failed) {
     failed(new ApiError(0, answer.error, answer.error_description ?? 'The server does not send it. Try again.'))
     frame.remove()
   }
-  frame.src = url
+  frame.src = address(inside + path, { portal_key: session.key, ...query })
   document.documentElement.append(frame)
 }
 

@@ -116,7 +116,7 @@ export function Button({ action, confirm: question, class: kind, children, ...re
 /** Download lets the browser save a file that the server makes meanwhile. */
 export function Download({ path, query, class: kind, children }) {
   const [state, setState] = useState({})
-  const start = async () => { setState({}); await download(path, query, error => setState({ error })); setState(now => now.error ? now : { began: true }) }
+  const start = () => { setState({ began: true }); download(path, query, error => setState({ error })) }
   return html`<${Button} class=${kind} action=${start}>${children}<//>
     <${Problem} error=${state.error} />
     ${state.began && html` <small role="status">Your browser saves it, and shows how far it is. You can go on here.</small>`}`

@@ -1,0 +1,215 @@
+package apitest_test
+
+import (
+	"bufio"
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/cmd/trellis/server"
+)
+
+// portalKey is 32 zero bytes. A page makes its key at random.
+const portalKey = "0000000000000000000000000000000000000000000000000000000000000000"
+
+// portalTab asks below /portal/api as the page of the portal does, and keeps its cookie.
+type portalTab struct {
+	*testing.T
+	url    string
+	cookie *http.Cookie
+}
+
+// send returns an answer that is not read yet. headers are names and values; an empty value leaves one out.
+func (p *portalTab) send(method, path, body string, headers ...string) *http.Response {
+	p.Helper()
+	req, err := http.NewRequestWithContext(p.Context(), method, p.url+"/portal/api"+path, strings.NewReader(body))
+	if err != nil {
+		p.Fatal(err)
+	}
+	req.Close = true
+	req.Header = http.Header{"X-Portal-Key": {portalKey}, "Origin": {p.url}, "Content-Type": {"application/json"}}
+	if p.cookie != nil {
+		req.AddCookie(p.cookie)
+	}
+	for i := 0; i < len(headers); i += 2 {
+		if req.Header.Set(headers[i], headers[i+1]); headers[i+1] == "" {
+			req.Header.Del(headers[i])
+		}
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		p.Fatal(err)
+	}
+	p.Cleanup(func() { resp.Body.Close() })
+	for _, c := range resp.Cookies() {
+		p.cookie = c
+	}
+	if h := resp.Header; h.Get("Access-Control-Allow-Credentials")+h.Get("WWW-Authenticate") != "" || h.Get("Cache-Control") != "no-store" {
+		p.Errorf("%s %s: headers %v", method, path, h)
+	}
+	return resp
+}
+
+// want checks the status of an answer, and returns its body.
+func (p *portalTab) want(status int, method, path, body string, headers ...string) string {
+	p.Helper()
+	resp := p.send(method, path, body, headers...)
+	text, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != status || resp.Header.Get("Access-Control-Allow-Origin") != "" {
+		p.Fatalf("%s %s %q: want %d, got %d %v %s, %v", method, path, headers, status, resp.StatusCode, resp.Header, text, err)
+	}
+	return string(text)
+}
+
+const asDana = `{"grant_type":"password","username":"dana","password":"dana-secret"}`
+
+func portalCipher(t *testing.T) cipher.AEAD {
+	t.Helper()
+	block, err := aes.NewCipher(make([]byte, 32))
+	if err != nil {
+		t.Fatal(err)
+	}
+	aead, err := cipher.NewGCMWithRandomNonce(block)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return aead
+}
+
+// token opens the cookie, as only somebody can who has both halves.
+func (p *portalTab) token() string {
+	p.Helper()
+	text, err := base64.RawURLEncoding.DecodeString(p.cookie.Value)
+	if err == nil {
+		text, err = portalCipher(p.T).Open(nil, nil, text, nil)
+	}
+	if err != nil {
+		p.Fatal(err)
+	}
+	return string(text)
+}
+
+// No answer shows the token of the portal or a renewed one, and signing out ends them all.
+func TestSessionHidesItsToken(t *testing.T) {
+	s := apitest.Start(t)
+	p := &portalTab{T: t, url: s.URL}
+	hides := func(answer string) {
+		t.Helper()
+		if strings.Contains(answer, `token":`) || strings.Contains(answer, p.token()) || !strings.Contains(answer, `"dana"`) {
+			t.Errorf("the page gets %s", answer)
+		}
+	}
+	hides(p.want(200, "POST", "/management/token", asDana))
+	first := p.cookie
+	for _, path := range []string{"/management/token", "/management/me", "/management//TOKEN/", "/management/%6de"} {
+		hides(p.want(200, "GET", path, ""))
+		hides(p.want(200, "POST", path, `{"ttl":3600000}`))
+	}
+	for _, path := range []string{"/management/users/dana", "/management/orgs/acme/users/dana"} {
+		hides(p.want(200, "GET", path, ""))
+	}
+	last := p.cookie
+	p.want(200, "PUT", "/management/users/dana/revoketoken", "")
+	if p.cookie.MaxAge >= 0 || p.cookie.Name != first.Name {
+		t.Errorf("after signing out: %s", p.cookie)
+	}
+	for _, p.cookie = range []*http.Cookie{first, last} {
+		p.want(401, "GET", "/management/me", "")
+	}
+}
+
+// The cookie is worth nothing without the key, the key nothing without the cookie, and both nothing elsewhere.
+func TestSessionRefusesOthers(t *testing.T) {
+	s := apitest.Start(t)
+	p := &portalTab{T: t, url: s.URL}
+	p.want(403, "POST", "/management/token", asDana, "X-Portal-Key", "")
+	p.want(200, "POST", "/management/token", asDana)
+	const org = "/management/orgs/acme"
+	for _, method := range []string{"GET", "HEAD", "POST", "PUT", "DELETE"} {
+		p.want(403, method, org, "", "X-Portal-Key", "")
+		p.want(403, method, org, "", "Sec-Fetch-Site", "same-site")
+		p.want(401, method, org, "", "X-Portal-Key", strings.Repeat("1", 64))
+		p.want(401, method, org, "", "Cookie", "", "Authorization", "Bearer "+s.Admin)
+	}
+	p.want(200, "OPTIONS", org, "", "Origin", "http://127.0.0.1:1", "Access-Control-Request-Headers", "x-portal-key") // allows no origin
+	p.want(403, "GET", org+"?callback=f", "")
+	p.want(403, "GET", org, "", "Accept", "application/javascript")
+	p.want(403, "GET", org+"?access_token="+s.Admin, "")
+	p.want(403, "POST", "/management/token?portal_key="+portalKey, asDana, "X-Portal-Key", "")
+	p.want(401, "GET", "/system/cluster", "")
+	p.want(200, "GET", org, "", "Cookie", p.cookie.Name+"=of-another-port; "+p.cookie.Name+"="+p.cookie.Value)
+	forged := portalCipher(t).Seal(nil, nil, []byte(s.Admin+"\r\n"), nil)
+	p.want(401, "GET", org, "", "Cookie", p.cookie.Name+"="+base64.RawURLEncoding.EncodeToString(forged))
+
+	outside := &apitest.Rest{T: t, Server: s}
+	if status, _, text := outside.Exchange("GET", org, "", "X-Portal-Key", portalKey, "Cookie", p.cookie.Name+"="+p.cookie.Value); status != 401 {
+		t.Errorf("outside of the portal: %d %s", status, text)
+	}
+
+	if a, err := s.Do("PUT", org+"/ratelimits", superToken(outside), `{"user":1000}`); err != nil || a.Status != 200 {
+		t.Fatalf("%v %s", err, a.Body)
+	}
+	if h := p.send("GET", s.App+"/items", "").Header; !strings.Contains(h.Get("RateLimit-Policy"), "q=1000") {
+		t.Errorf("the rate limit of a user does not count: %v", h)
+	}
+}
+
+func TestSessionCookie(t *testing.T) {
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
+		c.API.TrustedProxies, c.API.BaseURL = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, "https://example.test/trellis"
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	for _, tc := range []struct {
+		header, value, path string
+		secure              bool
+	}{
+		{"Origin", s.URL, "/portal/", false},
+		{"X-Forwarded-Proto", "https", "/portal/", true},
+		{"Origin", "https://other.example.test", "/portal/", true},
+		{"Origin", "https://example.test", "/trellis/portal/", true},
+	} {
+		p := &portalTab{T: t, url: s.URL}
+		p.want(200, "POST", "/management/token", asDana, tc.header, tc.value)
+		if c := p.cookie; !c.HttpOnly || c.SameSite != http.SameSiteStrictMode || c.Domain != "" || c.MaxAge <= 0 || c.Path != tc.path || c.Secure != tc.secure {
+			t.Errorf("%s: %s gets %s", tc.header, tc.value, c)
+		}
+	}
+}
+
+// One cookie serves for writes, downloads and streams on every node, of which two have no replica.
+func TestSessionOnEveryNode(t *testing.T) {
+	cluster := apitest.StartCluster(t, func(c *server.Config) { c.Node.Replication = 1 })
+	org, err := cluster.Organisation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &portalTab{T: t, url: org.URL}
+	p.want(200, "POST", "/management/token", fmt.Sprintf(`{"grant_type":"password","username":%q,"password":%q}`, apitest.SuperuserName, apitest.SuperuserPassword))
+	for i, s := range cluster.Servers {
+		p.url = s.URL
+		name := fmt.Sprint("tea", i)
+		stream := bufio.NewScanner(p.send("GET", org.App+"/items/_changes?since=now", "", "Accept", "text/event-stream").Body)
+		p.want(200, "POST", org.App+"/items", `{"name":"`+name+`"}`)
+		for !strings.Contains(stream.Text(), name) {
+			if !stream.Scan() {
+				t.Fatalf("node %d: the stream has ended: %v", i+1, stream.Err())
+			}
+		}
+		if file := p.want(200, "GET", org.App+"/export?portal_key="+portalKey+"&collection=items&format=csv", "", "X-Portal-Key", ""); !strings.Contains(file, name) {
+			t.Errorf("node %d exports %s", i+1, file)
+		}
+		if me := p.want(200, "GET", "/management/me", ""); strings.Contains(me, p.token()) {
+			t.Errorf("node %d shows the token", i+1)
+		}
+	}
+}
