@@ -8,7 +8,7 @@ export function Cluster() {
   useEvery(3000, loaded.reload)
   return html`<h1>Cluster</h1>
     <${Backups} ...${status.data?.status.node?.backups} />
-    <${Loaded} of=${loaded}>${({ data }) => html`<${Health} ...${data} /><${Nodes} ...${data} reload=${loaded.reload} /><${Partitions} ...${data} />`}<//>`
+    <${Loaded} of=${loaded}>${({ data }) => html`<${Health} ...${data} /><${Nodes} ...${data} reload=${loaded.reload} /><${Disk} /><${Partitions} ...${data} />`}<//>`
 }
 
 /** Backups saves one now, and says how those go that are made by a schedule. */
@@ -58,6 +58,14 @@ function Nodes({ nodes, partitions, reload }) {
       ${n.state === 'active' && n.alive && html`<${Button} class="plain" confirm=${drain(n)} action=${change('PUT', n, '/drain')}>Drain<//>`}
       ${(!n.alive || !held(n).length) && html`<${Button} class="plain" confirm=${remove(n)} action=${change('DELETE', n, '', { force: !n.alive })}>Remove<//>`}`, 'end']]} />
     ${members.length > 1 && html`<p class="quiet">A node can be removed when it was drained, or does not answer.</p>`}`
+}
+
+/** Disk tells of the node that answers. Of the others it only knows whether they have room. */
+function Disk() {
+  const metrics = useRequest('/metrics')
+  useEvery(30_000, metrics.reload)
+  const [used, free] = [/^trellis_disk_bytes (\S+)$/m, /^trellis_disk_free_bytes (\S+)$/m].map(line => line.exec(metrics.data?.text)?.[1])
+  return used && html`<p class="quiet">The node that answers here has ${size(used)} of data${free && `, and ${size(free)} free on its disk`}.</p>`
 }
 
 const partitionsOf = n => n === 1 ? '1 partition' : `${count(n)} partitions`

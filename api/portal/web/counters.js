@@ -1,6 +1,6 @@
 // Counters over time.
 
-import { html, useRequest, useState, count, Field, Loaded } from './ui.js'
+import { html, useRequest, useState, count, Field, Loaded, Time } from './ui.js'
 
 const spans = { // [resolution, milliseconds of a value, how many are shown]
   'last hour': ['minute', 60e3, 60], 'last day': ['half_hour', 18e5, 48], 'last month': ['day', 864e5, 30], 'last year': ['week', 6048e5, 52],
@@ -23,11 +23,12 @@ export function Counters({ path }) {
 function Plot({ path, name, span }) {
   const [resolution, width, shown] = spans[span]
   const first = Math.floor(Date.now() / width) - shown + 1
-  const loaded = useRequest(path + '/counters', { counter: name, resolution, start_time: first * width }, { quiet: true })
+  const loaded = useRequest(path + '/counters', { counter: name, resolution, start_time: first * width })
   const values = new Map((loaded.data?.counters?.[0]?.values ?? []).map(v => [Math.round(v.timestamp / width) - first, v.value]))
   const most = Math.max(1, ...values.values()), sum = [...values.values()].reduce((a, b) => a + b, 0)
   return html`<figure><figcaption>${name} <b>${count(sum)}</b></figcaption>
     <svg viewBox="0 0 ${shown} 20" preserveAspectRatio="none" role="img" aria-label=${`${name}: ${count(sum)} in the ${span}, ${count(most)} at most`}>
       ${[...values].map(([i, value]) => value > 0 && html`<rect x=${i + .1} width=".8" y=${20 - 20 * value / most} height=${20 * value / most}><title>${new Date((first + i) * width).toLocaleString()}: ${count(value)}</title></rect>`)}
-    </svg></figure>`
+    </svg>
+    <small><${Time} at=${first * width} /><span>now</span></small></figure>`
 }

@@ -1,12 +1,13 @@
 // How fast the server answers, for the superuser.
 
-import { html, useEvery, useRequest, count, Loaded, Table, Time } from './ui.js'
+import { html, useEffect, useEvery, useRequest, useState, count, Loaded, Table, Time } from './ui.js'
 
 export function Performance() {
   const slow = useRequest('/system/queries/slow'), metrics = useRequest('/metrics')
-  useEvery(10_000, () => { slow.reload(); metrics.reload() })
+  useEvery(3000, () => Promise.all([slow.reload(), metrics.reload()]))
   return html`<h1>Performance</h1>
-    <p>Of the node that answers here, since it was started.</p>
+    <p>Of the node that answers here. The plots begin when you open this page, the tables when the node was started.</p>
+    <${Latency} text=${metrics.data?.text} />
     <h2>Slow queries</h2>
     <${Loaded} of=${slow}>${({ data }) => html`<${Table} rows=${data} empty="No query took longer than the setting --slow-query." columns=${[
       ['When', q => html`<${Time} at=${q.at} />`], ['Took', q => duration(q.took / 1000)], ['Application', q => q.application && html`<a href="#/${q.application}">${q.application}</a>`],
@@ -15,6 +16,32 @@ export function Performance() {
     <${Loaded} of=${metrics}>${({ text }) => html`<${Table} rows=${routesOf(text)} columns=${[
       ['Route', r => html`<code>${r.method} ${r.route}</code>`], ['Requests', r => count(r.count), 'end'], ['From 0.1 ms to 10 s', r => html`<${Spread} ...${r} />`], ['Half within', r => within(r, .5), 'end'], ['95 % within', r => within(r, .95), 'end'], ['99 % within', r => within(r, .99), 'end'],
       ['Refused', r => count(r.refused), 'end'], ['Failed', r => r.failed ? html`<b class="bad">${count(r.failed)}</b>` : 0, 'end']]} />`}<//>`
+}
+
+const plotted = 60 // readings
+
+/** Latency plots how fast the requests were answered that came between two readings of the metrics. */
+function Latency({ text }) {
+  const [readings, setReadings] = useState([])
+  useEffect(() => {
+    if (!text) return
+    const sum = new Map()
+    for (const r of routesOf(text).filter(r => !/\/(_changes|metrics)$/.test(r.route))) { // the first wait on purpose, the others are this page's
+      for (const [le, n] of r.buckets) sum.set(le, (sum.get(le) ?? 0) + n)
+    }
+    setReadings(old => [...old.slice(-plotted), sum])
+  }, [text])
+  const steps = readings.slice(1).map((now, i) => new Map([...now].map(([le, n]) => [le, n - (readings[i].get(le) ?? 0)])))
+    .map(buckets => ({ buckets, count: buckets.get('+Inf') })).filter(step => step.count > 0) // less after a restart
+  return html`<div class="plots">${[['Half within', .5], ['95 % within', .95], ['99 % within', .99]].map(([title, share]) => {
+    const last = steps.length ? within(steps.at(-1), share) : '…'
+    return html`<figure><figcaption>${title} <b>${last}</b></figcaption>
+      <svg viewBox="0 0 ${plotted} 20" preserveAspectRatio="none" role="img" aria-label=${`${title} ${last}`}>${steps.map((step, i) => {
+        const height = 20 * ([...step.buckets.values()].findIndex(n => n >= share * step.count) + 1) / step.buckets.size
+        return html`<rect x=${plotted - steps.length + i + .1} width=".8" y=${20 - height} height=${height}><title>${within(step, share)}, of ${count(step.count)} requests</title></rect>`
+      })}</svg>
+      <small><span>3 minutes ago</span><span>now</span></small></figure>`
+  })}</div>`
 }
 
 /** routesOf reads the times of requests from the text of /metrics, the routes with most requests first. */
