@@ -13,6 +13,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/cmd/trellis/server"
+	"github.com/trellisdb/trellis/storage/objects/objectstest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -141,6 +143,44 @@ func TestBrowserPortalTable(t *testing.T) {
 	waittest.Until(t, "the table has the last change", func() bool {
 		return v.run(`[...document.querySelectorAll("tbody tr")].filter(tr => tr.children[2].textContent === "40").length`) == "50"
 	})
+	for _, complaint := range v.said() {
+		t.Errorf("the browser says: %s", complaint)
+	}
+}
+
+// TestBrowserPortalMany exports to an object store, deletes what a query finds after it was counted, and gets it back by an import.
+func TestBrowserPortalMany(t *testing.T) {
+	store := objectstest.Start(t, "exports")
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
+		c.Transfer.Endpoint, c.Transfer.Region, c.Transfer.PathStyle = store.URL, objectstest.Region, true
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Close() })
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	admin.OK("POST", "/items", `[{"price":1},{"price":2},{"price":3}]`)
+	v := visit(t, s.URL)
+	v.signIn("dana", "dana-secret")
+	transfer := func(way, says string) {
+		t.Helper()
+		v.open("#" + s.App + "/transfer")
+		for name, value := range map[string]string{"way": way, "bucket_location": "exports", "s3_access_id": objectstest.AccessKey, "s3_key": objectstest.SecretKey} {
+			v.fill("[name="+name+"]", value)
+		}
+		v.click("Begin")
+		v.see(fmt.Sprintf(`//h3[starts-with(., %q)][contains(., ": finished")]/following::td[.="finished"]`, says))
+	}
+	transfer("export", "Export to exports")
+	v.open("#" + s.App + "/data/items?ql=price%3C3")
+	v.click("Change all that match …")
+	v.see(`//dialog//b[.="2"]`)
+	v.click("Delete them")
+	v.see(`//p[.="Nothing matches."]`)
+	transfer("imports", "Import from exports")
+	v.open("#" + s.App + "/data/items")
+	v.click("Change all …")
+	v.see(`//dialog//b[.="3"]`)
 	for _, complaint := range v.said() {
 		t.Errorf("the browser says: %s", complaint)
 	}

@@ -51,8 +51,8 @@ export function Collection({ path, collection, entity, query }) {
       <label title="Show changes as they happen"><input type="checkbox" checked=${live} onChange=${e => setLive(e.target.checked)} /> Live</label>
     <//>
     <${Problem} error=${found.error} retry=${found.reload} />
-    ${rows.some(placeOf) && html`<details class="places"><summary>Map of this page</summary><${Places} rows=${rows} open=${e => show(ql, e.uuid)} /></details>`}
     ${plan && found.data?.plan && html`<${Plan} of=${found.data.plan} advice=${found.data.advice} />`}
+    ${rows.some(placeOf) && html`<details class="places"><summary>Map of this page</summary><${Places} rows=${rows} open=${e => show(ql, e.uuid)} /></details>`}
     ${picked.size > 0 && html`<p>${picked.size} picked
       <${Button} class="danger" confirm=${`Delete ${picked.size} entities?`} action=${removePicked}>Delete<//>
       <button class="plain" onClick=${() => setPicked(new Set())}>None</button></p>`}
@@ -63,7 +63,7 @@ export function Collection({ path, collection, entity, query }) {
     <${Pager} ...${{ cursors, last, turnTo }} cursor=${found.data?.cursor} ordered=${/\border by\b/i.test(ql)} />
     ${(entity || dialog === 'new') && html`<${Entity} key=${entity ?? 'new'} path=${path} collection=${collection} id=${dialog === 'new' ? undefined : entity} like=${Object.assign({}, ...rows)}
       changed=${changed} close=${() => { setDialog(); if (entity) show(ql) }} />`}
-    ${dialog === 'change' && html`<${ChangeAll} at=${at} ql=${ql} close=${() => { setDialog(); changed() }} />`}
+    ${dialog === 'change' && html`<${ChangeAll} path=${path} collection=${collection} at=${at} ql=${ql} close=${() => { setDialog(); changed() }} />`}
     ${dialog === 'import' && html`<${Import} at=${at} collection=${collection} changed=${changed} close=${() => setDialog()} />`}
     ${dialog === 'export' && html`<${Export} path=${path} collection=${collection} ql=${ql} close=${() => setDialog()} />`}`
 }
@@ -140,38 +140,35 @@ function Plan({ of: plan, advice }) {
   return html`<div class="plan"><ul>${tree(plan)}</ul>${advice && html`<p>${advice}</p>`}</div>`
 }
 
-/** pages calls f with every page that a query finds, until it returns false. */
-async function pages(at, ql, limit, f) {
-  let cursor
-  do {
-    const page = await request('GET', at, { query: { ql, limit, cursor } })
-    if (await f(page) === false) return
-    cursor = page.cursor
-  } while (cursor)
-}
-
 /** ChangeAll sets properties of everything that a query finds, or deletes it, a thousand at a time. */
-function ChangeAll({ at, ql: asked, close }) {
+function ChangeAll({ path, collection, at, ql: asked, close }) {
   const ql = asked.replace(/\s*\border by\s[^']*$/i, '') // what is changed must not move in the order that is gone through
-  const [matching, setMatching] = useState()
-  const [counting, setCounting] = useState(true)
+  const [{ found, counting, failed }, setCount] = useState({ found: 0, counting: true })
+  const matching = (counting || failed ? 'at least ' : '') + count(found)
+  const ready = counting ? found >= 10_000 : found > 0 // nobody has to wait until millions are counted
   const [patch, setPatch] = useState('{\n  \n}')
   const [done, setDone] = useState(0)
   const stopped = useRef(false)
-  useEffect(() => { // counts up to ten thousand
-    let n = 0
-    pages(at, ql, 1000, page => {
-      n += page.entities.length
-      const more = n >= 10_000 && page.cursor
-      setMatching(more ? 'more than ' + count(n) : count(n))
-      return !more && !stopped.current
-    }).catch(() => setMatching('an unknown number of')).finally(() => setCounting(false))
+  const begun = useRef(false)
+  useEffect(() => {
+    const tally = async () => {
+      const known = !ql && (await request('GET', path)).entities[0].metadata.collections[collection]?.count
+      if (known) return setCount({ found: known })
+      let cursor, found = 0
+      do {
+        const page = await request('GET', at, { query: { ql, limit: 1000, cursor }, quiet: found > 0 })
+        cursor = page.cursor
+        setCount({ found: found += page.entities.length, counting: !!cursor })
+      } while (cursor && !stopped.current && !begun.current)
+    }
+    tally().catch(failed => setCount(({ found }) => ({ found, failed })))
     return () => { stopped.current = true }
   }, [])
   const [run, busy, error] = useAction(async method => {
     const body = method === 'PUT' ? parse(patch) : undefined
     if (body && !Object.keys(body).length) throw new ApiError(0, '', 'Say what to set, such as {"price": 3}.')
     if (!confirm(`${method === 'PUT' ? 'Change' : 'Delete'} ${matching} entities?`)) return
+    begun.current = true
     let cursor, total = 0
     do {
       let answer
@@ -188,13 +185,14 @@ function ChangeAll({ at, ql: asked, close }) {
     if (!stopped.current) close()
   })
   return html`<${Dialog} title="Change all that match" close=${close}>
-    <p>${ql ? html`<code>${ql}</code> matches ` : 'Without a query that is everything: '}<b>${matching ?? ''}${counting && ' …'}</b> entities.</p>
+    <p>${ql ? html`<code>${ql}</code> matches ` : 'Without a query that is everything: '}<b>${matching}</b> entities.</p>
     <label class="field"><span>Set these properties; null removes one</span>
       <textarea class="json" rows="5" spellcheck=${false} value=${patch} onInput=${e => setPatch(e.target.value)} /></label>
-    <${Problem} error=${error} />
-    <p><button class="primary" disabled=${busy || counting || matching === '0'} onClick=${() => run('PUT')}>Set</button>
-      <button class="danger" disabled=${busy || counting || matching === '0'} onClick=${() => run('DELETE')}>Delete them</button>
-      ${done > 0 && html` ${count(done)} done`}</p>
+    <${Problem} error=${error ?? failed} />
+    <p><button class="primary" disabled=${busy || !ready} onClick=${() => run('PUT')}>Set</button>
+      <button class="danger" disabled=${busy || !ready} onClick=${() => run('DELETE')}>Delete them</button>
+      ${busy && html`<button onClick=${close}>Stop</button>`}</p>
+    ${done > 0 && html`<p role="status">${!counting && html`<progress aria-label="Progress" value=${done} max=${found} />`} ${count(done)} done</p>`}
   <//>`
 }
 

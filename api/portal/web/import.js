@@ -37,6 +37,7 @@ export function Import({ at, collection, changed, close }) {
   const stopped = useRef(false)
   useEffect(() => () => { stopped.current = true }, [])
   const [run, busy, error] = useAction(async form => {
+    stopped.current = false
     const file = form.elements.file.files[0]
     let made = 0, failed = 0, part = [], size = 0, read = 0, sending
     const errors = []
@@ -76,7 +77,7 @@ export function Import({ at, collection, changed, close }) {
     } finally {
       changed()
     }
-    if (!stopped.current) setState(now => ({ ...now, done: true }))
+    setState(now => ({ ...now, end: stopped.current ? ', then stopped.' : '.' }))
   })
   return html`<${Dialog} title="Import into ${collection}" close=${close}>
     <form onSubmit=${e => { e.preventDefault(); run(e.target) }}>
@@ -85,7 +86,7 @@ export function Import({ at, collection, changed, close }) {
         <input type="file" name="file" required accept=".csv,.tsv,.json,.jsonl,.ndjson" onChange=${e => { setCSV(/\.[ct]sv$/i.test(e.target.value)); setState() }} /><//>
       ${csv && html`<p><label><input type="checkbox" name="typed" checked /> Numbers, true and false are such, and not text</label></p>`}
       <${Problem} error=${error} />
-      <p><button class="primary" disabled=${busy}>Import</button> ${busy && html`<progress aria-label="Progress" value=${state?.read ?? 0} />`} <span role="status">${state && `${count(state.made)} imported${state.failed ? `, ${count(state.failed)} left out` : ''}${state.done ? '.' : ' …'}`}</span></p>
+      <p><button class="primary" disabled=${busy}>Import</button> ${busy && html`<button type="button" onClick=${() => { stopped.current = true }}>Stop</button> <progress aria-label="Progress" value=${state?.read ?? 0} />`} <span role="status">${state && `${count(state.made)} imported${state.failed ? `, ${count(state.failed)} left out` : ''}${state.end ?? ' …'}`}</span></p>
     </form>
     ${state?.errors.length > 0 && html`<${Table} rows=${state.errors} columns=${[['Line', ([line]) => count(line)], ['Why it is left out', ([, message]) => message, 'wrap']]} />`}
     ${state?.failed > shown && html`<p class="quiet">These are the first ${shown}.</p>`}

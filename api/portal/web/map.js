@@ -6,7 +6,7 @@ import land from './lib/land.js'
 
 /** placeOf returns where an entity is, as [latitude, longitude], or undefined. */
 export function placeOf({ location }) {
-  const { latitude, longitude } = location ?? {}
+  const { lat, lng, lon = lng, latitude = lat, longitude = lon } = location ?? {}
   return Math.abs(latitude) <= 90 && Math.abs(longitude) <= 180 ? [Number(latitude), Number(longitude)] : undefined
 }
 

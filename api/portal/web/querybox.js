@@ -2,6 +2,7 @@
 
 import { html, useEffect, useRef, useState } from './ui.js'
 
+const operators = ['=', '<', '<=', '>', '>=', 'contains', 'within']
 const words = ['and', 'or', 'not', 'contains', 'within', 'order by', 'asc', 'desc', 'select', 'where', 'true', 'false']
 
 export function QueryBox({ ql, names, run, children }) {
@@ -17,7 +18,8 @@ export function QueryBox({ ql, names, run, children }) {
     const begun = /[\w.\-]*$/.exec(before)[0].toLowerCase()
     const quoted = before.split("'").length % 2 === 0
     const fits = begun && !quoted ? [...names, ...words].filter(w => w.toLowerCase().startsWith(begun) && w.toLowerCase() !== begun) : []
-    setOffers(fits.slice(0, 8))
+    const compared = !quoted && !/\border by\b/i.test(before) && names.includes(/([\w.\-]+) +$/.exec(before)?.[1])
+    setOffers(compared ? operators : fits.slice(0, 8))
     setChosen(0)
   }
   const take = offer => {

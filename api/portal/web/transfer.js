@@ -1,7 +1,7 @@
 // A whole application as a file, and back.
 
 import { ApiError, request, segment } from './api.js'
-import { html, useEffect, useRef, useState, useAction, count, Download, Field, Problem, Table } from './ui.js'
+import { html, useEffect, useEvery, useRef, useRequest, useState, useAction, count, Download, Field, Form, Loaded, Problem, size, Table, Time } from './ui.js'
 import { lines, patiently } from './files.js'
 
 const together = 3000, bytes = 1 << 20 // of one request
@@ -26,7 +26,43 @@ export function Transfer({ path, org, app }) {
     <h2>Export</h2>
     <${Export} path=${path} />
     <h2>Import</h2>
-    <${Import} path=${`/management/orgs/${segment(org)}/apps/${segment(app)}/import`} />`
+    <${Import} path=${`/management/orgs/${segment(org)}/apps/${segment(app)}/import`} />
+    <${Store} path=${path} org=${'/management/orgs/' + segment(org)} app=${app} />`
+}
+
+/** Store begins exports to an object store and imports from one, which the cluster does by itself, and follows them. */
+function Store({ path, org, app }) {
+  const at = `${org}/apps/${segment(app)}`
+  const imports = useRequest(at + '/imports')
+  const [exports, setExports] = useState([]) // of this visit: the API has no list of them
+  const begin = async ({ way, ...storage_info }) => {
+    const answer = await request('POST', `${at}/${way}`, { body: { properties: { storage_provider: 's3', storage_info } }, secret: true })
+    if (way === 'export') setExports([`${org}/export/${answer['Export Entity']}`, ...exports])
+    else imports.reload()
+  }
+  const jobs = [...exports, ...(imports.data?.entities ?? []).toSorted((a, b) => b.created - a.created).slice(0, 5).map(job => `${at}/imports/${job.uuid}`)]
+  return html`<h2>With an object store</h2>
+    <p>These are <a href="#${path}/tasks">tasks</a>: they go on when you leave, or a node fails. The setting <code>--export-endpoint</code> names the store.</p>
+    <${Form} action=${begin} button="Begin"><div class="row">
+      <${Field} label="What"><select name="way"><option value="export">Export to</option><option value="imports">Import from</option></select><//>
+      <${Field} label="Bucket and prefix" name="bucket_location" placeholder="backups/daily" required />
+      <${Field} label="Access key" name="s3_access_id" required />
+      <${Field} label="Secret key" name="s3_key" type="password" required />
+    </div><//>
+    ${jobs.map(job => html`<${Job} key=${job} at=${job} />`)}`
+}
+
+/** Job shows how far an export or import is, file by file. */
+function Job({ at }) {
+  const loaded = useRequest(at), files = useRequest(loaded.data && at + '/files')
+  useEvery(2000, () => ['FINISHED', 'FAILED'].includes(loaded.data?.entities[0].state) || loaded.reload().then(() => { files.reload() }))
+  return html`<${Loaded} of=${loaded}>${({ entities: [job] }) => html`
+    <h3>${job.type === 'export' ? 'Export to' : 'Import from'} ${job.target}: ${job.state.toLowerCase()} <small><${Time} at=${job.created} /></small></h3>
+    ${job.errorMessage && html`<p class="bad">${job.errorMessage}</p>`}
+    <${Table} rows=${files.data?.entities ?? []} empty="It has no files so far." columns=${[
+      ['File', f => f.fileName], ['State', f => f.state.toLowerCase()],
+      ['Progress', f => f.size > 0 && f.state !== 'FINISHED' ? html`<progress aria-label=${f.fileName} value=${f.position} max=${f.size} />` : size(f.size || f.position)],
+      ['Lines', f => count(f.lines)], ['Failed', f => count(f.failedLineCount)], ['Error', f => f.errorMessage, 'wrap']]} />`}<//>`
 }
 
 function Export({ path }) {
