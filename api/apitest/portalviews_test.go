@@ -76,7 +76,7 @@ func TestBrowserPortalViews(t *testing.T) {
 		{"#/", "New organisation"}, {"#/acme", "New application"}, {"#/acme", "Add a member"}, {app, "Delete sandbox …"},
 		{app + "/data/items", "New"}, {app + "/data/items", "Change all …"}, {app + "/data/items", "Import"}, {app + "/data/items", "Download"},
 		{app + "/data/items", "plain"}, {app + "/data/items", "plain", "JSON"}, {app + "/data/items", "plain", "Connections"}, {app + "/data/items", "plain", "File"},
-		{app + "/data/users", "lee", "Account"},
+		{app + "/data/users", "lee", "Account"}, {app + "/data/groups/staff", "Members"},
 	}
 	for _, view := range views {
 		opened = append(opened, []string{view})

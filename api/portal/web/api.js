@@ -15,7 +15,7 @@ export class ApiError extends Error {
 // Who is signed in: {key, expires, user}, or null. All tabs share it. The token is in a cookie that no script can read, and
 // that the server can only open with the key.
 let session = read()
-const watchers = { session: new Set(), trail: new Set() }
+const watchers = { session: new Set(), trail: new Set(), write: new Set() }
 const tell = what => watchers[what].forEach(f => f())
 
 function read() {
@@ -40,7 +40,7 @@ addEventListener('storage', e => {
 
 export const currentSession = () => session
 
-/** watch calls f whenever the session or the trail changes, until the function it returns is called. */
+/** watch calls f whenever the session or the trail changes, or after each write, until the function it returns is called. */
 export function watch(what, f) {
   watchers[what].add(f)
   return () => watchers[what].delete(f)
@@ -65,7 +65,7 @@ export async function signOut() {
 
 /** refreshUser asks again which organisations and applications the user has. */
 export async function refreshUser() {
-  const { user } = await request('GET', '/management/me', { quiet: true })
+  const { user } = await request('GET', '/management/me')
   if (session?.user.uuid === user.uuid) change({ ...session, user })
 }
 
@@ -77,7 +77,10 @@ export const segment = encodeURIComponent
 /** trail lists the requests of the present page, the oldest first: the portal shows them as curl commands. */
 export let trail = []
 export function clearTrail() { trail = []; tell('trail') }
-function follow(line) { trail = [...trail.slice(-19), line]; tell('trail') }
+function follow(line) { // what a page reads again and again is there once
+  trail = [...trail.filter(old => old.method !== 'GET' || line.method !== 'GET' || old.url !== line.url).slice(-39), line]
+  tell('trail')
+}
 
 const inside = '/portal/api' // the API, for the cookie
 
@@ -103,7 +106,7 @@ export async function request(method, path, options = {}) {
     body = stringify(body)
     headers['Content-Type'] = 'application/json'
   }
-  const line = { method, url: url.href, body: options.secret ? '{…}' : body, condition: headers['If-Match'], began: performance.now() }
+  const line = { method, url: url.href, body: options.secret ? '{…}' : body, headers: options.headers, began: performance.now() }
   if (!options.quiet) follow(line)
   let response, text
   try {
@@ -124,6 +127,7 @@ export async function request(method, path, options = {}) {
   } catch {
     if (response.ok) return { text }
   }
+  if (response.ok && method !== 'GET') tell('write')
   if (response.ok) return answer
   if (response.status === 401 && key === session?.key && /token/.test(answer.error ?? '')) change(null)
   throw new ApiError(response.status, answer.error ?? 'http_' + response.status, answer.error_description ?? response.statusText)
@@ -149,10 +153,10 @@ export function download(path, query, failed) {
 }
 
 /** curl returns the shell command that sends a request of the trail. */
-export function curl({ method, url, body, condition, file }) {
+export function curl({ method, url, body, headers = {}, file }) {
   const quoted = text => "'" + text.replaceAll("'", `'\\''`) + "'"
   const parts = ['curl', quoted(url), '-H "Authorization: Bearer $TOKEN"']
-  if (condition) parts.push('-H ' + quoted('If-Match: ' + condition))
+  for (const [name, value] of Object.entries(headers)) parts.push('-H ' + quoted(`${name}: ${value}`))
   if (method !== (body === undefined ? 'GET' : 'POST')) parts.push('-X ' + method)
   if (typeof body === 'string') parts.push('-d ' + quoted(body))
   else if (body instanceof FormData) parts.push('-F file=@FILE')

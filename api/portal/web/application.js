@@ -1,16 +1,14 @@
 // The overview of an application: who may do what, how to call it, its credentials.
 
 import { request, segment } from './api.js'
-import { html, useRequest, useState, Button, Credentials, Dialog, Field, Form, Loaded } from './ui.js'
+import { html, useRequest, useState, useWrites, Button, Credentials, Dialog, Field, Form } from './ui.js'
 
 export function Application({ path, org, app }) {
   const management = `/management/orgs/${segment(org)}/apps/${segment(app)}`
-  const access = useRequest(management + '/access')
   const [deleting, setDeleting] = useState(false)
   const server = new URL('..', location.href).href.replace(/\/$/, '')
   const address = server + path
   return html`<h1>${app}</h1>
-    <${Loaded} of=${access}>${({ data }) => html`<${Access} ...${data} set=${async to => { await request('PUT', management + '/access', { body: { access: to } }); access.reload() }} />`}<//>
     <h2>Use it in a page</h2>
     <pre>import { App } from '${server}/client.js'
 
@@ -36,10 +34,17 @@ curl '${address}/items?ql=price%3C4' -H "Authorization: Bearer $TOKEN"</pre>
     <//>`}`
 }
 
-/** Access says what strangers and users may do, in red if that is everything. */
-function Access({ access, open = [], set }) {
-  const openTo = { guests: 'Strangers may do everything here, without signing in.', users: 'Whoever registers may read, change and delete everything here.' }
-  return html`${open.map(who => html`<div class="problem" role="alert">${openTo[who] ?? `Open to ${who}.`}
-      ${access === 'open' && who === open[0] && html` <${Button} action=${() => set('owner')}>Let users see only what is theirs<//>`}</div>`)}
-    ${!open.length && html`<p class="good">Users see and change what permissions and rules allow.</p>`}`
+const openTo = { guests: 'Strangers may do everything here, without signing in.', users: 'Whoever registers may read, change and delete everything here.' }
+
+/** Openness is a red line above each page of an application, as long as strangers or users may do everything in it. */
+export function Openness({ org, app, children }) {
+  const path = `/management/orgs/${segment(org)}/apps/${segment(app)}/access`
+  const loaded = useRequest(path, undefined, { quiet: true })
+  useWrites(loaded.reload) // of permissions or rules, perhaps
+  const { access, open } = loaded.data?.data ?? {}
+  if (!loaded.data && !loaded.error) return html`<p class="quiet">Loading …</p>` // else the page would move under the pointer
+  return html`${open?.length > 0 && html`<div class="problem openness" role="alert"><span>${open.includes('guests') ? openTo.guests : openTo.users}</span>
+    ${access === 'open' && html`<${Button} confirm="From now on users see only what is theirs. Apps that count on more stop working."
+      action=${() => request('PUT', path, { body: { access: 'owner' } })}>Close it …<//>`}</div>`}
+    ${children}`
 }

@@ -1,7 +1,7 @@
 // One entity: its properties as a form and as JSON, its connections, its file.
 
 import { parse, request, segment, stringify } from './api.js'
-import { html, intoView, save, useEffect, useRequest, useState, useAction, Button, Dialog, Field, Form, Loaded, Problem, Table, Time, Value } from './ui.js'
+import { html, intoView, save, size, useEffect, useRequest, useState, useAction, Button, Dialog, Field, Form, Loaded, Problem, Table, Time, Value } from './ui.js'
 
 const readOnly = new Set(['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata'])
 
@@ -28,7 +28,7 @@ export function Entity({ path, collection, id, like, changed, close }) {
   const [tab, setTab] = useState('Form')
   const [fresh] = useState(() => blank(collection, like))
   const entity = id ? loaded.data?.entities[0] : fresh
-  const tabs = id ? ['Form', 'JSON', ...collection === 'users' ? ['Account'] : [], 'Connections', 'File'] : ['Form', 'JSON']
+  const tabs = id ? ['Form', 'JSON', ...collection === 'users' ? ['Account'] : collection === 'groups' ? ['Members'] : [], 'Connections', 'File'] : ['Form', 'JSON']
   const remove = async () => {
     await request('DELETE', at, { headers: { 'If-Match': `"${entity.metadata.etag}"` } })
     changed()
@@ -40,10 +40,11 @@ export function Entity({ path, collection, id, like, changed, close }) {
       <div class="tabs" role="tablist">${tabs.map(name => html`<button role="tab" aria-selected=${tab === name} onClick=${() => setTab(name)}>${name}</button>`)}</div>
       ${(tab === 'Form' || tab === 'JSON') && html`<${Editor} key=${entity.metadata?.etag} at=${at} entity=${entity} as=${tab}
         saved=${() => { changed(); close() }} reload=${loaded.reload} />`}
-      ${tab === 'Account' && html`<${Account} path=${path} at=${at} user=${entity} reload=${loaded.reload} />`}
+      ${tab === 'Account' && html`<${Account} at=${at} user=${entity} reload=${loaded.reload} />`}
+      ${tab === 'Members' && html`<${Members} title="Users" at=${at + '/users'} /><${Members} title="Roles" at=${at + '/roles'} />`}
       ${tab === 'Connections' && html`<${Connections} path=${path} at=${at} />`}
       ${tab === 'File' && html`<${File} at=${at} entity=${entity} reload=${loaded.reload} />`}
-      ${id && html`<footer class="quiet"><span><code>${entity.uuid}</code> created <${Time} at=${entity.created} />, changed <${Time} at=${entity.modified} /></span>
+      ${id && html`<footer class="quiet"><span><code>${entity.uuid}</code><br />created <${Time} at=${entity.created} />, changed <${Time} at=${entity.modified} /></span>
         <${Button} class="danger" confirm=${`Delete ${titleOf(entity)}?`} action=${remove}>Delete<//></footer>`}`}
   <//>`
 }
@@ -137,35 +138,45 @@ function Property({ name, value, set }) {
 }
 
 /** Account is what only users have: a password, access that can end, and what gives them permissions. */
-function Account({ path, at, user, reload }) {
+function Account({ at, user, reload }) {
   const password = async ({ newpassword }, form) => { await request('PUT', at + '/password', { body: { newpassword }, secret: true }); form.reset() }
   return html`<p>${user.activated ? 'May sign in.' : html`<b class="bad">May not sign in.</b>`}
       ${user.activated
         ? html` <${Button} confirm="End this user's access? All his sessions end at once." action=${async () => { await request('POST', at + '/deactivate'); reload() }}>Block<//>
           <${Button} confirm="Sign this user out everywhere?" action=${() => request('POST', at + '/revoketokens')}>End his sessions<//>`
         : html` <${Button} action=${async () => { await request('PUT', at, { body: { activated: true } }); reload() }}>Let in again<//>`}</p>
-    <${Members} title="Roles" at=${at + '/roles'} user=${user} give=${name => `${path}/roles/${segment(name)}/users/`} />
-    <${Members} title="Groups" at=${at + '/groups'} user=${user} give=${name => `${path}/groups/${segment(name)}/users/`} />
+    <${Members} title="Roles" at=${at + '/roles'} />
+    <${Members} title="Groups" at=${at + '/groups'} />
+    <${Token} at=${at} />
     <h3>New password</h3>
     <${Form} action=${password} button="Set it"><${Field} label="It ends all sessions" name="newpassword" type="password" autocomplete="new-password" required /><//>`
 }
 
-/** Members are the roles or groups that a user has. */
-function Members({ title, at, user, give }) {
+/** Token makes a token of a user, and shows it once. */
+function Token({ at }) {
+  const [token, setToken] = useState()
+  const make = async () => setToken((await request('GET', at + '/token', { query: { ttl: 3600_000 } })).access_token)
+  return html`<h3>Token</h3>
+    ${token ? html`<pre>TOKEN=${token}</pre><p role="status"><b>Copy it now: it is not shown again.</b></p>`
+      : html`<p><${Button} action=${make}>Make a token<//> <small>With it you act as this user for an hour.</small></p>`}`
+}
+
+/** Members are the roles and groups of a user, or the users and roles of a group. */
+function Members({ title, at }) {
   const loaded = useRequest(at, { limit: 100 })
-  const change = (method, name) => async () => { await request(method, give(name) + user.uuid); loaded.reload() }
+  const change = (method, name) => async () => { await request(method, `${at}/${segment(name)}`); loaded.reload() }
   return html`<h3>${title}</h3>
-    <${Loaded} of=${loaded}>${({ entities }) => html`<ul class="permissions">${entities.map(e => html`<li key=${e.uuid}>${titleOf(e)}
-      <${Button} class="plain" aria-label=${`Take away ${titleOf(e)}`} action=${change('DELETE', e.name ?? e.path)}>✕<//></li>`)}${!entities.length && html`<li class="quiet">none</li>`}</ul>`}<//>
-    <${Form} button="Add" action=${async ({ name }, form) => { await change('POST', name)(); form.reset() }}><input name="name" required aria-label=${'Add to ' + title.toLowerCase()} /><//>`
+    <${Loaded} of=${loaded}>${({ entities, cursor }) => html`<ul class="permissions">${entities.map(e => html`<li key=${e.uuid}>${titleOf(e)}
+      <${Button} class="plain" aria-label=${`Take away ${titleOf(e)}`} action=${change('DELETE', e.uuid)}>✕<//></li>`)}${!entities.length && html`<li class="quiet">none</li>`}${cursor && html`<li class="quiet">and others</li>`}</ul>`}<//>
+    <${Form} button="Add" action=${async ({ name }, form) => { await change('POST', name)(); form.reset() }}><input name="name" placeholder=${title === 'Groups' ? 'path' : 'name'} required aria-label=${'Add to ' + title.toLowerCase()} /><//>`
 }
 
 /** Connections lists what an entity is connected to, in both directions, and follows it. */
 function Connections({ path, at }) {
-  const [[way, verb], choose] = useState(['', ''])
-  const out = useRequest(at + '/connections'), back = useRequest(at + '/connecting')
-  const found = useRequest(verb && `${at}${way}/${segment(verb)}`, { limit: 100 })
-  const verbs = loaded => Object.keys(loaded.data?.entities?.[0]?.metadata?.connections ?? {})
+  const [[way, verb, cursor], choose] = useState(['', ''])
+  const found = useRequest(verb && `${at}${way}/${segment(verb)}`, { limit: 100, cursor })
+  const addressOf = e => `#${path}/data/${segment(collections.find(c => c.type === e.type)?.name ?? e.type)}/${e.uuid}`
+  const collections = Object.values(useRequest(path, undefined, { quiet: true }).data?.entities[0].metadata.collections ?? {})
   const entity = useRequest(at)
   const metadata = entity.data?.entities[0].metadata ?? {}
   const link = ([name]) => html`<button type="button" aria-pressed=${verb === name && !way} onClick=${() => choose(['', name])}>${name} →</button>`
@@ -175,12 +186,13 @@ function Connections({ path, at }) {
     form.reset()
     entity.reload()
     choose(['', verb])
+    found.reload()
   }
   return html`<p>${Object.entries(metadata.connections ?? {}).map(link)} ${Object.entries(metadata.connecting ?? {}).map(linked)}
       ${!metadata.connections && !metadata.connecting && html`<span class="quiet">It is connected to nothing.</span>`}</p>
     ${verb && html`<${Loaded} of=${found}>${({ entities }) => html`<${Table} rows=${entities} empty="Nothing any more."
-      open=${e => { location.hash = `#${path}/data/${segment(e.metadata.path.split('/')[1] ?? e.type)}/${e.uuid}` }}
-      columns=${[['Type', e => e.type], ['Name', titleOf], ['', e => !way && html`<${Button} class="plain" action=${async () => { await request('DELETE', `${at}/${segment(verb)}/${e.uuid}`); found.reload(); entity.reload() }}>Disconnect<//>`, 'end']]} />`}<//>`}
+      columns=${[['Type', e => e.type], ['Name', e => html`<a href=${addressOf(e)}>${titleOf(e)}</a>`], ['', e => !way && html`<${Button} class="plain" action=${async () => { await request('DELETE', `${at}/${segment(verb)}/${e.uuid}`); found.reload(); entity.reload() }}>Disconnect<//>`, 'end']]} />`}<//>`}
+    ${found.data?.cursor && html`<p><button onClick=${() => choose([way, verb, found.data.cursor])}>Next</button></p>`}
     <h3>Connect it</h3>
     <${Form} action=${connect} button="Connect">
       <${Field} label="Verb" name="verb" placeholder="likes" required />
@@ -193,19 +205,23 @@ function File({ at, entity, reload }) {
   const about = entity['file-metadata']
   const [shown, setShown] = useState()
   useEffect(() => () => shown && URL.revokeObjectURL(shown), [shown])
-  const load = () => request('GET', at, { as: 'blob', headers: { Accept: about['content-type'] } })
+  const [text, setText] = useState()
+  const load = headers => request('GET', at, { as: 'blob', headers: { Accept: about['content-type'], ...headers } })
   useEffect(() => {
+    setShown()
+    setText()
     if (about?.['content-type']?.startsWith('image/') && about['content-length'] < 10 << 20) load().then(blob => setShown(URL.createObjectURL(blob)), () => {})
+    if (about?.['content-type']?.startsWith('text/')) load({ Range: 'bytes=0-4095' }).then(blob => blob.text()).then(setText, () => {})
   }, [about?.etag])
   const send = async (_, form) => {
     const data = new FormData()
     data.set('file', form.elements.file.files[0])
     await request('PUT', at, { body: data })
-    setShown()
     reload()
   }
-  return html`${about?.['content-type'] ? html`<p>${about['content-type']}, ${(about['content-length'] / 1024).toFixed(1)} KiB${' '}
+  return html`${about?.['content-type'] ? html`<p>${about['content-type']}, ${size(about['content-length'])}${' '}
       <${Button} action=${async () => save(titleOf(entity), await load())}>Download<//></p>
+      ${text && html`<pre class="preview" tabindex="0">${text}${about['content-length'] > 4096 && ' …'}</pre>`}
       ${shown && html`<img class="preview" src=${shown} alt="" />`}` : html`<p class="quiet">${about?.error ?? 'It has no file.'}</p>`}
     <${Form} action=${send} button="Upload"><input type="file" name="file" required aria-label="File" /><//>`
 }

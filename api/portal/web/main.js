@@ -1,10 +1,10 @@
 // The portal: a frame around one page, which the part of the address after # names.
 
 import { clearTrail, currentSession, curl, isSuperuser, refreshUser, segment, signIn, signOut, trail, watch } from './api.js'
-import { html, render, useEffect, useState, useRequest, count, Dialog } from './ui.js'
+import { html, render, useEffect, useState, useRequest, useWrites, count, Dialog } from './ui.js'
 import { SignIn, Account } from './signin.js'
 import { Home, Organization } from './home.js'
-import { Application } from './application.js'
+import { Application, Openness } from './application.js'
 import { Collection } from './collection.js'
 import { Access } from './access.js'
 import { Push } from './push.js'
@@ -56,10 +56,11 @@ function Portal() {
     let page = pageOf(place(location.hash))
     const moved = async () => {
       await begin()
-      clearTrail()
       const next = place(location.hash)
       setAt(next)
-      if (page !== (page = pageOf(next))) document.querySelector('main')?.focus() // so that the keyboard and screen readers go on there
+      if (page === (page = pageOf(next))) return // the trail keeps what was done in a dialog
+      clearTrail()
+      document.querySelector('main')?.focus() // so that the keyboard and screen readers go on there
     }
     addEventListener('hashchange', moved)
     return () => removeEventListener('hashchange', moved)
@@ -82,7 +83,9 @@ function Portal() {
     </header>
     <div class="body">
       ${at.app && html`<${Menu} ...${at} key=${at.org + '/' + at.app} />`}
-      <main tabindex="-1"><${Page} at=${at} /></main>
+      <main tabindex="-1">
+        ${at.app ? html`<${Openness} ...${at} key=${at.org + '/' + at.app}><${Page} at=${at} /><//>` : html`<${Page} at=${at} />`}
+      </main>
     </div>
     <${Trail} />`
 }
@@ -109,18 +112,7 @@ function Menu({ org, app, page, rest }) {
   const [adding, setAdding] = useState(false)
   const [unfolded, unfold] = useState(false) // on a small screen
   const [filter, setFilter] = useState('')
-  useEffect(() => { // an entity came or went: the counts are others
-    let timer
-    const stop = watch('trail', () => {
-      const last = trail.at(-1)
-      if (last && last.method !== 'GET' && last.status < 300 && !last.seen) {
-        last.seen = true
-        clearTimeout(timer)
-        timer = setTimeout(loaded.reload, 300)
-      }
-    })
-    return () => { stop(); clearTimeout(timer) }
-  }, [])
+  useWrites(loaded.reload) // the counts may be others
   const collections = Object.values(loaded.data?.entities[0]?.metadata.collections ?? {}).sort((a, b) => a.name < b.name ? -1 : 1)
   const add = e => {
     e.preventDefault()

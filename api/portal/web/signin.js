@@ -1,7 +1,7 @@
 // Signing in, and the account of who has.
 
-import { currentSession, isSuperuser, request, segment, signIn } from './api.js'
-import { html, Field, Form, Time } from './ui.js'
+import { currentSession, isSuperuser, request, segment, signIn, signOut } from './api.js'
+import { html, Button, Field, Form, Time } from './ui.js'
 
 export function SignIn() {
   const submit = ({ username, password }) => signIn({ grant_type: 'password', username, password })
@@ -23,6 +23,7 @@ export function Account() {
     await signIn({ grant_type: 'password', username: user.username, password: newpassword }) // the old token ended
     form.reset()
   }
+  const endAll = async () => { await request('PUT', `/management/users/${user.uuid}/revoketokens`); await signOut() }
   return html`<h1>${user.name || user.username}</h1>
     <p>${user.email}. You are signed in until <${Time} at=${expires} />.</p>
     <h2>Password</h2>
@@ -32,6 +33,8 @@ export function Account() {
         <${Field} label="Password now" name="oldpassword" type="password" autocomplete="current-password" required />
         <${Field} label="New password" name="newpassword" type="password" autocomplete="new-password" required />
       <//>`}
+    <h2>Tokens</h2>
+    <p><${Button} confirm="End all your tokens, in every browser and script?" action=${endAll}>Sign out everywhere<//></p>
     <h2>A token for the shell</h2>
     <pre>TOKEN=$(curl -s '${new URL('../management/token', location.href).href}' -d '{"grant_type":"password","username":"${user.username}","password":"…"}' | jq -r .access_token)</pre>`
 }

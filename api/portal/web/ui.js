@@ -3,7 +3,7 @@
 import { h, render } from 'preact'
 import { useCallback, useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import htm from 'htm'
-import { ApiError, download, request, stringify } from './api.js'
+import { ApiError, download, request, stringify, watch } from './api.js'
 
 export const html = htm.bind(h)
 export { render, useCallback, useEffect, useMemo, useRef, useState }
@@ -29,14 +29,28 @@ export function useRequest(path, query, options) {
   return { ...state, reload }
 }
 
-/** useEvery calls f regularly while the page is seen. */
+/** useEvery calls f regularly while the page is seen, but not while it waits for the last call: a slow server would never get to answer. */
 export function useEvery(milliseconds, f) {
   const newest = useRef()
   newest.current = f
   useEffect(() => {
-    const timer = setInterval(() => document.hidden || newest.current(), milliseconds)
+    let busy = false
+    const timer = setInterval(async () => {
+      if (document.hidden || busy) return
+      busy = true
+      try { await newest.current() } finally { busy = false }
+    }, milliseconds)
     return () => clearInterval(timer)
   }, [milliseconds])
+}
+
+/** useWrites calls f soon after the portal has changed something. */
+export function useWrites(f) {
+  useEffect(() => {
+    let timer
+    const stop = watch('write', () => { clearTimeout(timer); timer = setTimeout(f, 300) })
+    return () => { stop(); clearTimeout(timer) }
+  }, [f])
 }
 
 /** useAction returns [run, busy, error, done]: run calls f, once at a time, and keeps what it throws. */

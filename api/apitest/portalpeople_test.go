@@ -1,0 +1,96 @@
+//go:build browser
+
+package apitest_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/trellisdb/trellis/api/apitest"
+)
+
+// TestBrowserPortalOtherPort opens a page on another port, which is the same site to the browser. Its server gets the cookie,
+// and its requests have it. Neither leads anywhere.
+func TestBrowserPortalOtherPort(t *testing.T) {
+	s := apitest.Start(t)
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header.Get("Cookie")) }))
+	t.Cleanup(other.Close)
+	v := visit(t, s.URL)
+	v.signIn("dana", "dana-secret")
+	v.do(chromedp.Navigate(other.URL + "/portal/"))
+	_, stolen, _ := strings.Cut(v.run("document.body.textContent"), "=")
+	if a, err := s.Do("GET", "/management/me", stolen, ""); stolen == "" || err != nil || a.Status != 401 {
+		t.Errorf("with the cookie %q as a token: %v %s", stolen, err, a.Body)
+	}
+	got := v.run(fmt.Sprintf(`Promise.all([{}, {mode: "no-cors"}, {headers: {"X-Portal-Key": %q}}].map(how =>
+		fetch(%q, {method: "POST", body: '{"name":"forged"}', credentials: "include", ...how}).then(answer => answer.status, () => 0)))`, portalKey, s.URL+"/portal/api"+s.App+"/items"))
+	if made := apitest.Names((&apitest.Rest{T: t, Server: s}).OK("GET", "/items", "")); got != "0,0,0" || made != "" {
+		t.Errorf("the page reads the statuses %s, and has made %q", got, made)
+	}
+}
+
+// TestBrowserPortalPeople follows a connection there and back, puts a user into a group, makes a token of his, closes the
+// application, and signs out everywhere.
+func TestBrowserPortalPeople(t *testing.T) {
+	s := apitest.Start(t)
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	admin.OK("POST", "/users", `{"username":"lee"}`)
+	admin.OK("POST", "/groups", `{"path":"staff/tea"}`)
+	admin.OK("POST", "/items", `{"name":"tea"}`)
+	admin.OK("POST", "/users/lee/likes/items/tea", "")
+	v := visit(t, s.URL)
+	v.signIn("dana", "dana-secret")
+	v.open("#" + s.App + "/data/users/lee")
+	for _, way := range [][]string{{"likes →", "tea", "items"}, {"← likes", "lee", "users"}} {
+		v.click("Connections")
+		v.click(way[0])
+		v.click(way[1])
+		v.see(fmt.Sprintf(`//main[starts-with(h1, %q)]//dialog//h2[.=%q]`, way[2], way[1]))
+	}
+	// add sends the form of a list of members. It uses no pointer: the lists still grow.
+	add := func(list, name string) {
+		t.Helper()
+		field := fmt.Sprintf(`[aria-label="Add to %s"]`, list)
+		v.fill(field, name)
+		v.run(fmt.Sprintf(`document.querySelector(%q).form.requestSubmit()`, field))
+		v.see(fmt.Sprintf(`//dialog//li[starts-with(., %q)]`, name))
+	}
+	v.click("Account")
+	add("groups", "staff/tea")
+	add("roles", "admin")
+	v.click("Make a token")
+	v.see(`//dialog//pre`)
+	admin.As(v.run(`document.querySelector("dialog pre").textContent.slice("TOKEN=".length)`)).OK("GET", "/users/me", "")
+
+	v.open("#" + s.App + "/data/groups")
+	v.click("staff/tea")
+	v.click("Members")
+	add("roles", "admin")
+	v.do(chromedp.Click(chromedp.CSS(`[aria-label="Take away lee"]`)))
+	v.see(`//dialog//li[.="none"]`)
+	v.do(chromedp.Click(chromedp.CSS(`[aria-label="Take away admin"]`)), chromedp.WaitNotPresent(chromedp.CSS(`[aria-label="Take away admin"]`)))
+	admin.OK("GET", "/users/lee", "")
+	admin.OK("GET", "/roles/admin", "")
+
+	v.open("#" + s.App + "/data/items")
+	v.click("Close it …")
+	v.do(chromedp.WaitNotPresent(chromedp.CSS(".openness")))
+	if a := admin.As("").Ask("GET", "/items", ""); a.Status != 401 {
+		t.Errorf("a stranger gets %s", a.Body)
+	}
+
+	v.open("#account")
+	v.click("Sign out everywhere")
+	v.see(`//button[.="Sign in"]`)
+	if a := admin.Ask("GET", "/items", ""); a.Status != 401 {
+		t.Errorf("another token of hers gets %s", a.Body)
+	}
+	for _, complaint := range v.said() {
+		t.Errorf("the browser says: %s", complaint)
+	}
+}
