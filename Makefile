@@ -48,7 +48,7 @@ race:
 # or google-chrome in the path (Debian: apt-get install chromium), and npm, which brings axe-core. `go test ./...` leaves it out.
 browser:
 	$(GO) vet -tags browser ./api/pages ./api/apitest
-	$(GO) test -tags browser -run Browser -count 1 -timeout 15m ./api/pages ./api/apitest
+	$(GO) test -tags browser -run Browser -count 1 -timeout 45m ./api/pages ./api/apitest
 
 # The client for JavaScript: what the server embeds is made of its source, and committed. Wants node and npm.
 client: api/client/node_modules

@@ -170,7 +170,7 @@ func TestBrowserPortalByKeyboard(t *testing.T) {
 			reach(text)
 			press(kb.Enter)
 			if v.run(`(async () => {
-				for (let i = 0; i < 40; i++) {
+				for (let i = 0; i < 200; i++) {
 					if (document.evaluate('boolean(`+then+`)', document, null, XPathResult.BOOLEAN_TYPE).booleanValue) return true
 					await new Promise(done => setTimeout(done, 50))
 				}

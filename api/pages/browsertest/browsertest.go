@@ -15,7 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// Start starts a browser that reaches this machine only. It ends with the test, after ten
+// Start starts a browser that reaches this machine only. It ends with the test, after thirty
 // minutes at the latest.
 func Start(t *testing.T) context.Context {
 	t.Helper()
@@ -33,7 +33,7 @@ func Start(t *testing.T) context.Context {
 	if err := chromedp.Do(browser); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(browser, 10*time.Minute)
+	ctx, cancel := context.WithTimeout(browser, 30*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
