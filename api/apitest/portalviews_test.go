@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/cdproto/cdp"
+	cdpinput "github.com/chromedp/cdproto/input"
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
@@ -168,7 +169,15 @@ func TestBrowserPortalByKeyboard(t *testing.T) {
 		t.Helper()
 		for range 10 {
 			reach(text)
-			press(kb.Enter)
+			// As one event, like a keyboard. KeyEvent sends the character later, when it can hit the dialog that the key has opened.
+			v.do(chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+				var key cdpinput.DispatchKeyEventParams
+				err := json.Unmarshal([]byte(`{"type":"keyDown","key":"Enter","text":"\r","windowsVirtualKeyCode":13}`), &key)
+				if err == nil {
+					_, err = cdp.Call(ctx, tab, cdpinput.DispatchKeyEvent, key)
+				}
+				return err
+			}))
 			if v.run(`(async () => {
 				for (let i = 0; i < 200; i++) {
 					if (document.evaluate('boolean(`+then+`)', document, null, XPathResult.BOOLEAN_TYPE).booleanValue) return true
