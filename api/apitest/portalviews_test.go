@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/cdproto/cdp"
+	cdpinput "github.com/chromedp/cdproto/input"
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
@@ -76,7 +77,7 @@ func TestBrowserPortalViews(t *testing.T) {
 		{"#/", "New organisation"}, {"#/acme", "New application"}, {"#/acme", "Add a member"}, {app, "Delete sandbox …"},
 		{app + "/data/items", "New"}, {app + "/data/items", "Change all …"}, {app + "/data/items", "Import"}, {app + "/data/items", "Download"},
 		{app + "/data/items", "plain"}, {app + "/data/items", "plain", "JSON"}, {app + "/data/items", "plain", "Connections"}, {app + "/data/items", "plain", "File"},
-		{app + "/data/users", "lee", "Account"},
+		{app + "/data/users", "lee", "Account"}, {app + "/data/groups/staff", "Members"},
 	}
 	for _, view := range views {
 		opened = append(opened, []string{view})
@@ -168,9 +169,17 @@ func TestBrowserPortalByKeyboard(t *testing.T) {
 		t.Helper()
 		for range 10 {
 			reach(text)
-			press(kb.Enter)
+			// As one event, like a keyboard. KeyEvent sends the character later, when it can hit the dialog that the key has opened.
+			v.do(chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+				var key cdpinput.DispatchKeyEventParams
+				err := json.Unmarshal([]byte(`{"type":"keyDown","key":"Enter","text":"\r","windowsVirtualKeyCode":13}`), &key)
+				if err == nil {
+					_, err = cdp.Call(ctx, tab, cdpinput.DispatchKeyEvent, key)
+				}
+				return err
+			}))
 			if v.run(`(async () => {
-				for (let i = 0; i < 40; i++) {
+				for (let i = 0; i < 200; i++) {
 					if (document.evaluate('boolean(`+then+`)', document, null, XPathResult.BOOLEAN_TYPE).booleanValue) return true
 					await new Promise(done => setTimeout(done, 50))
 				}

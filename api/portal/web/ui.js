@@ -3,7 +3,7 @@
 import { h, render } from 'preact'
 import { useCallback, useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import htm from 'htm'
-import { ApiError, download, request, stringify } from './api.js'
+import { ApiError, download, request, stringify, watch } from './api.js'
 
 export const html = htm.bind(h)
 export { render, useCallback, useEffect, useMemo, useRef, useState }
@@ -29,14 +29,28 @@ export function useRequest(path, query, options) {
   return { ...state, reload }
 }
 
-/** useEvery calls f regularly while the page is seen. */
+/** useEvery calls f regularly while the page is seen, but not while it waits for the last call: a slow server would never get to answer. */
 export function useEvery(milliseconds, f) {
   const newest = useRef()
   newest.current = f
   useEffect(() => {
-    const timer = setInterval(() => document.hidden || newest.current(), milliseconds)
+    let busy = false
+    const timer = setInterval(async () => {
+      if (document.hidden || busy) return
+      busy = true
+      try { await newest.current() } finally { busy = false }
+    }, milliseconds)
     return () => clearInterval(timer)
   }, [milliseconds])
+}
+
+/** useWrites calls f soon after the portal has changed something. */
+export function useWrites(f) {
+  useEffect(() => {
+    let timer
+    const stop = watch('write', () => { clearTimeout(timer); timer = setTimeout(f, 300) })
+    return () => { stop(); clearTimeout(timer) }
+  }, [f])
 }
 
 /** useAction returns [run, busy, error, done]: run calls f, once at a time, and keeps what it throws. */
@@ -116,7 +130,7 @@ export function Button({ action, confirm: question, class: kind, children, ...re
 /** Download lets the browser save a file that the server makes meanwhile. */
 export function Download({ path, query, class: kind, children }) {
   const [state, setState] = useState({})
-  const start = async () => { setState({}); await download(path, query, error => setState({ error })); setState(now => now.error ? now : { began: true }) }
+  const start = () => { setState({ began: true }); download(path, query, error => setState({ error })) }
   return html`<${Button} class=${kind} action=${start}>${children}<//>
     <${Problem} error=${state.error} />
     ${state.began && html` <small role="status">Your browser saves it, and shows how far it is. You can go on here.</small>`}`
