@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -117,6 +118,9 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	deadline, _ := req.Context().Deadline()
 	host := string(fh.Host())
 	fh.Request.Header.SetHost(host)
+	// The other node gets the path that this one has judged. The library would decode it and resolve "..".
+	fh.URI().DisablePathNormalizing = true
+	fh.URI().SetPath("/" + strings.TrimLeft(req.Path(), "/"))
 	fh.Request.Header.Set(clientHeader, req.Address().String())
 	fh.Request.Header.Set(secureHeader, strconv.FormatBool(req.Secure()))
 	fh.Request.Header.Set(wire.IDHeader, req.ID()) // so both nodes log the same

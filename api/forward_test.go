@@ -73,8 +73,9 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 		DialContext:       func(context.Context, string, string) (net.Conn, error) { return here.ln.Dial() },
 		DisableKeepAlives: true,
 	}}
+	target := "/acme/shop/items/milk?q=1"
 	ask := func(method, body string) (int, string) {
-		req, err := http.NewRequest(method, "http://localhost/acme/shop/items/milk?q=1", strings.NewReader(body))
+		req, err := http.NewRequest(method, "http://localhost"+target, strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -99,7 +100,20 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 			t.Errorf("%s: %d %.300s", tc.method, status, answer)
 		}
 	}
-	has = false
+	// Both nodes must read a path alike, in all three ways to forward: else a client reaches what only nodes may ask.
+	for path, want := range map[string]string{
+		"/acme/shop/..%2f..%2fmeters":      "[../../meters]",
+		"/acme/shop/items/a%2Fb/data":      "[items a/b data]",
+		"/acme/shop/items/a%2Fb/_changes":  "[items a/b _changes]",
+		"/acme/shop/..%2f..%2fmeters/data": "[../../meters data]",
+		"//acme/shop/items?x=://":          "[items]",
+	} {
+		target = path
+		if status, answer := ask("GET", ""); status != 200 || !strings.Contains(answer, want) {
+			t.Errorf("%s: %d %s", path, status, answer)
+		}
+	}
+	target, has = "/acme/shop/items", false
 	if status, answer := ask("GET", ""); status != http.StatusServiceUnavailable || !strings.Contains(answer, "not_here") {
 		t.Errorf("what no node has: %d %s", status, answer)
 	}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -203,8 +204,8 @@ func (s *Server) answer(fh *fasthttp.RequestCtx, session *wire.Session) {
 	req, err := wire.NewRequest(ctx, fh, &s.limits)
 	req.From(s.client(fh))
 	_, req.Monitoring = fh.Conn().(fromMonitor)
-	if err == nil && session != nil {
-		err = session.Admit(req)
+	if session != nil {
+		err = cmp.Or(err, session.Admit(req))
 	}
 	var reply *wire.Reply
 	if err == nil {

@@ -109,7 +109,10 @@ func TestSessionHidesItsToken(t *testing.T) {
 	hides(p.want(200, "POST", "/management/token", asDana))
 	first := p.cookie
 	for _, path := range []string{"/management/token", "/management/me", "/management//TOKEN/", "/management/%6de"} {
-		hides(p.want(200, "GET", path, ""))
+		hides(p.want(200, "GET", path, "", "Origin", ""))
+		if p.cookie.Name != first.Name {
+			t.Errorf("GET %s has made a second cookie", path)
+		}
 		hides(p.want(200, "POST", path, `{"ttl":3600000}`))
 	}
 	for _, path := range []string{"/management/users/dana", "/management/orgs/acme/users/dana"} {
@@ -140,6 +143,7 @@ func TestSessionRefusesOthers(t *testing.T) {
 	}
 	p.want(200, "OPTIONS", org, "", "Origin", "http://127.0.0.1:1", "Access-Control-Request-Headers", "x-portal-key") // allows no origin
 	p.want(403, "GET", org+"?callback=f", "")
+	p.want(400, "GET", org+"?callback=f", "", "X-Trellis-Consistency", "none")
 	p.want(403, "GET", org, "", "Accept", "application/javascript")
 	p.want(403, "GET", org+"?access_token="+s.Admin, "")
 	p.want(403, "POST", "/management/token?portal_key="+portalKey, asDana, "X-Portal-Key", "")

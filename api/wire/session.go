@@ -56,7 +56,7 @@ func OpenSession(fh *fasthttp.RequestCtx) *Session {
 	s.token = s.unseal()
 	fh.Request.SetRequestURI(target)
 	h.DelAllCookies()
-	// Without an origin no answer allows credentials, not even a stream, whose head Close does not see.
+	// Without an origin no answer allows credentials, not even the stream of another node, whose head Close does not see.
 	for _, name := range []string{"Authorization", keyHeader, "Origin", "Referer"} {
 		h.Del(name)
 	}
@@ -128,9 +128,10 @@ func (s *Session) Close() {
 // InSession reports whether the request is one of a Session. Its answer must show no token of an admin user.
 func (r *Request) InSession() bool { return r.session != nil }
 
-// KeepToken puts a token into the cookie of a request that is InSession.
+// KeepToken puts a token into the cookie of a request that is InSession. Only a POST does: with a GET
+// browsers name no origin, on which the cookie depends.
 func (r *Request) KeepToken(token string, lifeSeconds int64) {
-	if s := r.session; token != s.token {
+	if s := r.session; token != s.token && r.method == "POST" {
 		r.setCookie(base64.RawURLEncoding.EncodeToString(s.key.Seal(nil, nil, []byte(token), nil)), int(lifeSeconds))
 	}
 }

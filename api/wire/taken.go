@@ -38,6 +38,9 @@ func (r *Request) take(p *Reply) {
 	h.SetContentType(p.content)
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Accel-Buffering", "no")
+	if r.session != nil {
+		r.session.Close()
+	}
 	head := fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nDate: %s\r\nConnection: close\r\n", time.Now().UTC().Format(time.RFC1123)[:26]+"GMT")
 	for name, value := range h.All() {
 		switch string(name) {
