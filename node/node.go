@@ -147,7 +147,7 @@ func (n *Node) connect(ctx context.Context) error {
 	}
 	n.gossip, err = gossip.Start(gossip.Config{
 		Bind: n.cfg.GossipAddr, Advertise: n.cfg.GossipAdvertise, Self: self, Secret: n.cfg.Secret,
-		Seeds: n.cfg.Join, Known: n.gossipAddresses, Log: n.cfg.Log.With("part", "gossip"),
+		Seeds: n.cfg.Join, Known: n.gossipAddresses, Log: n.cfg.Log,
 	})
 	if err != nil {
 		return fmt.Errorf("start gossip: %w", err)

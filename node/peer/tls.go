@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -128,6 +129,11 @@ func (f *TLSFiles) load() (tls.Certificate, func(tls.ConnectionState) error, err
 	own, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
 		return own, nil, fmt.Errorf("load certificate %s with key %s: %w", f.Cert, f.Key, err)
+	}
+	// Else only the other nodes would say why they refuse this one.
+	if uses := own.Leaf.ExtKeyUsage; len(uses) > 0 && !slices.Contains(uses, x509.ExtKeyUsageAny) &&
+		!(slices.Contains(uses, x509.ExtKeyUsageServerAuth) && slices.Contains(uses, x509.ExtKeyUsageClientAuth)) {
+		return own, nil, fmt.Errorf("certificate %s needs the extended key usages serverAuth and clientAuth: a node is both to the others", f.Cert)
 	}
 	pem, err := os.ReadFile(f.CA)
 	if err != nil {

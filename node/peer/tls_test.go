@@ -4,6 +4,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -167,10 +168,22 @@ func TestOtherAuthority(t *testing.T) {
 // TestOneUsageIsNotEnough: a certificate for clients serves no node.
 func TestOneUsageIsNotEnough(t *testing.T) {
 	ca := newOperator(t)
-	b := start(t, withTLS(config("b"), ca.node(t, x509.ExtKeyUsageClientAuth)))
-	a := start(t, withTLS(config("a"), ca.node(t)))
-	if _, err := a.Dial(t.Context(), b.Addr().String(), LaneRPC); err == nil {
-		t.Error("dialled")
+	good := ca.node(t)
+	_, verify, err := good.load()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth} {
+		files := ca.node(t, usage)
+		own, _, err := files.load()
+		if err == nil {
+			t.Errorf("a node takes a certificate for %v alone as its own", usage)
+		}
+		var invalid x509.CertificateInvalidError
+		err = verify(tls.ConnectionState{PeerCertificates: []*x509.Certificate{own.Leaf, own.Leaf}})
+		if !errors.As(err, &invalid) || invalid.Reason != x509.IncompatibleUsage {
+			t.Errorf("a peer with a certificate for %v alone: %v", usage, err)
+		}
 	}
 }
 
