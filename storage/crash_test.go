@@ -15,7 +15,7 @@ import (
 // and restores, and finds all that was acknowledged, and nothing that was undone.
 func TestCrashKeepsWhatWasAcknowledged(t *testing.T) {
 	streams := makeStreams(t)
-	for seed := range uint64(400) {
+	for seed := range uint64(400 / stride()) {
 		crashOnce(t, seed, []int{0, 50, 100}[seed%3], streams)
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)
@@ -138,4 +138,13 @@ func TestCrashOfFirstStart(t *testing.T) {
 			}
 		}
 	}
+}
+
+// stride is of how many seeds or faults one is tried. The race detector, which runs with -short, makes
+// each ten times slower, and finds in few of them what it would find in all.
+func stride() int64 {
+	if testing.Short() {
+		return 7
+	}
+	return 1
 }

@@ -178,7 +178,7 @@ func TestFailedDiskNeverAcknowledges(t *testing.T) {
 	if total < 200 {
 		t.Fatalf("the script has only %d operations", total)
 	}
-	for index := range total {
+	for index := int64(0); index < total; index += stride() {
 		failOnce(t, index, index%2 == 0, streams)
 		if t.Failed() {
 			t.Fatalf("operation %d of %d failed", index, total)

@@ -404,14 +404,14 @@ type crashes struct{ inside, whole, gone int }
 func TestCrashInsideDrop(t *testing.T) {
 	streams := makeStreams(t)
 	var seen crashes
-	for seed := range uint64(400) {
+	for seed := range uint64(400 / stride()) {
 		crashDrop(t, seed, []int{0, 50, 100}[seed%3], streams, &seen)
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)
 		}
 	}
 	t.Logf("%d crashes inside a drop: %d partitions whole, %d gone", seen.inside, seen.whole, seen.gone)
-	if seen.inside < 200 || seen.whole < 40 || seen.gone < 100 {
+	if stride() == 1 && (seen.inside < 200 || seen.whole < 40 || seen.gone < 100) {
 		t.Error("the crashes do not meet what they are meant to")
 	}
 }
