@@ -49,7 +49,7 @@ test:
 	$(GO) test ./...
 
 race:
-	$(GO) test -race -short -timeout 20m -skip '$(DAYS)' $(RACE)
+	$(GO) test -race -vet=off -short -timeout 20m -skip '$(DAYS)' $(RACE)
 
 # The HTML pages, and what a remembered password is good for, in a real browser, without a screen: wants chromium, chromium-browser
 # or google-chrome in the path (Debian: apt-get install chromium), and npm, which brings axe-core. `go test ./...` leaves it out.

@@ -40,8 +40,8 @@ type Config struct {
 }
 
 // DefaultConfig returns a working configuration for a store in dir. Its memory
-// adds up to 236 MiB: cache 128, memtables 64 and 8 and half as much again,
-// which the cache may use while nothing is flushed and lends when something is.
+// adds up to 272 MiB: cache 128, two memtables of 64 and two of 8. The cache may
+// use what the memtables have not taken yet.
 func DefaultConfig(dir string) Config {
 	return Config{
 		Dir:                dir,
@@ -189,9 +189,9 @@ func (s *Store) openStores(exists bool) (err error) {
 	if err := s.fs.MkdirAll(s.path(spoolName), 0o700); err != nil {
 		return err
 	}
-	// Pebble takes the memory of memtables out of the cache it is given. Most
-	// of the time one of each database is held, two while one is flushed.
-	memtables := 3 * int64(s.cfg.StateMemtableBytes+s.cfg.LogMemtableBytes) / 2
+	// Pebble takes the memory of memtables out of the cache it is given. Each
+	// database holds two: one that was flushed is kept for the next time.
+	memtables := 2 * int64(s.cfg.StateMemtableBytes+s.cfg.LogMemtableBytes)
 	s.cache = pebble.NewCache(s.cfg.CacheBytes + memtables)
 	if s.state, err = openState(s, exists); err != nil {
 		return fmt.Errorf("state DB: %w", err)

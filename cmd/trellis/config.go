@@ -128,7 +128,7 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.StringSlice("trusted-proxies", nil, "addresses or networks (CIDR) of proxies whose X-Forwarded-For, -Proto and -Host, or else Forwarded, are believed")
 	fs.String("pprof-addr", "", "loopback address of the profiler (default: off)")
 	fs.String("metrics-addr", "", "address of /metrics and the details of /status for everybody who reaches it, such as 127.0.0.1:8083 (default: the superuser gets them from the API)")
-	fs.Int("cache-mb", 128, "block cache in MiB, besides 108 for memtables")
+	fs.Int("cache-mb", 128, "block cache in MiB, besides 144 for memtables")
 	fs.Duration("changes-keep", 24*time.Hour, "how long changes are kept for clients that follow a query and are away")
 	fs.Int("changes-mb", 1024, "disk space in MiB that they may take of an application, about")
 	fs.Duration("slow-query", time.Second, "queries that work longer are logged, with their plan and without values; 0: none")
