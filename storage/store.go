@@ -344,14 +344,14 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// release closes the open parts, in reverse order.
+// release closes the open parts. The state DB is first: its goroutine looks at the log DB, too.
 func (s *Store) release() error {
 	var errs []error
-	if s.logDB != nil {
-		errs = append(errs, s.logDB.close())
-	}
 	if s.state != nil {
 		errs = append(errs, s.state.close())
+	}
+	if s.logDB != nil {
+		errs = append(errs, s.logDB.close())
 	}
 	if s.cache != nil {
 		s.cache.Unref()
