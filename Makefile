@@ -7,8 +7,8 @@ GOLANGCI ?= golangci-lint
 RACE_API = ./api ./api/accounts/throttle ./api/apitest ./api/assets ./api/batches ./api/changes ./api/counters/tally ./api/directory ./api/pages/challenge \
 	./api/schema ./api/share ./api/tracing ./api/transfer ./api/webhooks ./api/wire
 RACE ?= ./storage ./raftfsm/raftlog ./raftfsm/transport ./node/... $(RACE_API) ./push/... ./bench/client ./bench/cluster ./bench/history ./bench/load ./bench/mesh ./bench/workload
-# Tests that let a day pass, tick by tick: minutes under the race detector, for a runner that other tests show it. `go test ./...` runs them.
-DAYS = ^Test(OldAnswersGo|DeletedApplicationIsPurged|UndeliverableMailWaits)$$
+# What takes the race detector minutes and shows it nothing new: days that pass tick by tick, and one client's large import. `go test ./...` runs these.
+LONG = ^Test(OldAnswersGo|DeletedApplicationIsPurged|UndeliverableMailWaits|AnyNumberOfVerbs)$$
 FUZZTIME ?= 30s
 
 .PHONY: build release alerts alerts-faults check format vet lint layers test race browser client test-client fuzz bench soak soak-short survive-short upgrade
@@ -49,7 +49,7 @@ test:
 	$(GO) test ./...
 
 race:
-	$(GO) test -race -vet=off -short -timeout 20m -skip '$(DAYS)' $(RACE)
+	$(GO) test -race -vet=off -short -timeout 20m -skip '$(LONG)' $(RACE)
 
 # The HTML pages, and what a remembered password is good for, in a real browser, without a screen: wants chromium, chromium-browser
 # or google-chrome in the path (Debian: apt-get install chromium), and npm, which brings axe-core. `go test ./...` leaves it out.
