@@ -199,6 +199,23 @@ func ofApplication(segments []string) bool {
 	return segments[0] != "management" && segments[0] != "system"
 }
 
+// dataOf returns the segments that name the application whose partition a request needs, and maybe more; nil if
+// the registry is enough.
+func dataOf(segments []string) []string {
+	switch {
+	case ofApplication(segments):
+		return segments
+	case segments[0] == "system" && len(segments) > 2 && strings.EqualFold(segments[1], "applications"):
+		return segments[2:3]
+	case segments[0] == "management" && len(segments) > 5: // orgs/{org}/apps/{app}/…
+		switch strings.ToLower(segments[5]) {
+		case "access", "exports", "import", "imports", "tasks", "webhooks":
+			return []string{segments[2], segments[4]}
+		}
+	}
+	return nil
+}
+
 // here checks, before the request is read, that this node can answer for the
 // application in its path. Other errors of the path are found later.
 func here(req *wire.Request, parts *Parts, segments []string) error {
@@ -206,7 +223,7 @@ func here(req *wire.Request, parts *Parts, segments []string) error {
 		// Another node knows nothing of the cookie. Asked about the account, it would show the token.
 		return fault.New(fault.NoQuorum, "this node is starting, try again")
 	}
-	if parts.Here == nil || !ofApplication(segments) {
+	if segments = dataOf(segments); parts.Here == nil || segments == nil {
 		return nil
 	}
 	app, _, err := parts.resolve(req.Context(), segments)

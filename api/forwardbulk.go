@@ -37,7 +37,8 @@ func isBulk(fh *fasthttp.RequestCtx) bool {
 		return false
 	}
 	path, _, _ := strings.Cut(string(fh.Request.Header.RequestURI()), "?")
-	return strings.HasSuffix(strings.TrimRight(path, "/"), "/data") || assets.WantsData(string(fh.Request.Header.Peek("Accept")))
+	path = strings.ToLower(strings.TrimRight(path, "/"))
+	return strings.HasSuffix(path, "/data") || strings.HasSuffix(path, "/export") || assets.WantsData(string(fh.Request.Header.Peek("Accept")))
 }
 
 // pacedConn is a connection to another node on which each piece has the time that other

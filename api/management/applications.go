@@ -108,7 +108,8 @@ func (c *call) createApplication() (*wire.Reply, error) {
 	if c.app, err = c.dir.Application(c.Req.Context(), c.Org.ID.String(), name); err != nil {
 		return nil, err
 	}
-	shown, err := c.applicationEntity(c.app)
+	// It has no collections yet, and this node may have no replica to ask.
+	shown, err := directory.AppendApplicationEntity(nil, &c.app.Application, &c.app.Record, nil, true)
 	if err != nil {
 		return nil, err
 	}
