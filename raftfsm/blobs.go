@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -90,6 +91,37 @@ func (m *Machine) putChunk(cmd *command.Command, op *command.PutChunk) (result, 
 	}
 	m.batch.Set(key, op.Data)
 	b.Written++
+	m.putBlob(cmd.App, op.Blob, &b)
+	return result{}, nil
+}
+
+func (m *Machine) appendBlob(cmd *command.Command, op *command.AppendBlob) (result, error) {
+	b, exists, err := storage.ReadBlob(m.batch, cmd.App, op.Blob)
+	switch {
+	case err != nil:
+		return result{}, err
+	case !exists:
+		return result{}, noBlob(op.Blob)
+	case b.State != entity.BlobOpen, b.Object != "", b.Written != b.Chunks(), b.Size != op.Offset:
+		return result{}, command.Refuse(fault.Conflict, "data %s does not go on at byte %d", op.Blob, op.Offset)
+	}
+	if b.Size += uint64(len(op.Data)); !b.Valid() {
+		return result{}, command.Refuse(fault.IllegalArgument, "data of %d bytes in chunks of %d", b.Size, b.Chunk)
+	}
+	number, data := uint32(op.Offset/b.Chunk), op.Data // #nosec G115 -- at most entity.MaxBlobChunks
+	if op.Offset%b.Chunk > 0 {
+		begun, _, err := m.get(keys.AppendChunk(nil, m.cfg.Partition, cmd.App, op.Blob, number))
+		if err != nil {
+			return result{}, err
+		}
+		data = slices.Concat(begun, data)
+	}
+	for chunk := range slices.Chunk(data, int(b.Chunk)) { // #nosec G115 -- at most entity.MaxBlobChunk
+		m.key = keys.AppendChunk(m.key[:0], m.cfg.Partition, cmd.App, op.Blob, number)
+		m.batch.Set(m.key, chunk)
+		number++
+	}
+	b.Written = b.Chunks()
 	m.putBlob(cmd.App, op.Blob, &b)
 	return result{}, nil
 }

@@ -84,6 +84,28 @@ func patchThing(n int, patch string) command.UpdateEntity {
 	return command.UpdateEntity{Rules: thingRules, Target: command.Target{ID: idOf(n)}, Patch: []byte(patch)}
 }
 
+// TestBlobGrows: pieces of any length make the same chunks, and none is appended twice.
+func TestBlobGrows(t *testing.T) {
+	f := newFixture(t, 3, 64)
+	data := bytes.Repeat([]byte("0123456"), 70)
+	f.do(command.AppendBlob{Blob: idOf(7)}, fault.EntityNotFound)
+	f.do(command.BeginBlob{Blob: idOf(7), Chunk: 100, Expires: 5000}, "")
+	at := uint64(0)
+	for _, end := range []uint64{1, 99, 100, 200, 450, 490} {
+		piece := command.AppendBlob{Blob: idOf(7), Offset: at, Data: data[at:end]}
+		f.do(piece, "")
+		f.do(piece, fault.Conflict)
+		f.do(command.AppendBlob{Blob: idOf(7), Offset: end}, "")
+		if at = end; f.sound().Blobs != 1 || !bytes.Equal(f.chunksOf(idOf(7)), data[:end]) {
+			t.Fatalf("%d bytes: %q", end, f.chunksOf(idOf(7)))
+		}
+	}
+	f.do(command.BeginBlob{Blob: idOf(8), Size: 5, Chunk: 100, Expires: 5000}, "")
+	f.do(command.AppendBlob{Blob: idOf(8), Offset: 5, Data: data}, fault.Conflict) // a chunk is missing
+	f.do(command.BeginBlob{Blob: idOf(9), Chunk: 1, Expires: 5000}, "")
+	f.do(command.AppendBlob{Blob: idOf(9), Data: make([]byte, entity.MaxBlobChunks+1)}, fault.IllegalArgument)
+}
+
 // TestBlobIsWrittenAndAttached: nothing of the data shows before it is attached, and
 // then it is the entity's, with what describes it, until other data takes its place.
 func TestBlobIsWrittenAndAttached(t *testing.T) {

@@ -450,6 +450,8 @@ func (m *Machine) dispatch(cmd *command.Command) (result, error) {
 		return m.beginBlob(cmd, &op)
 	case command.PutChunk:
 		return m.putChunk(cmd, &op)
+	case command.AppendBlob:
+		return m.appendBlob(cmd, &op)
 	case command.AttachBlob:
 		return m.attachBlob(cmd, &op)
 	case command.DetachBlob:

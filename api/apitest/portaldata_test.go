@@ -83,6 +83,31 @@ func TestBrowserPortalFiles(t *testing.T) {
 	if text, err := os.ReadFile(v.saved(saves + "/lines.csv")); err != nil || strings.Count(string(text), "\n") != all/10+1 {
 		t.Errorf("%v, of a query lines.csv has %d rows", err, strings.Count(string(text), "\n"))
 	}
+
+	// As a task, whose file is fetched on another page.
+	v.open("#" + s.App + "/data/tables")
+	v.click("Download")
+	v.do(chromedp.Click(chromedp.CSS("[name=task]")))
+	v.see(`//dialog//p[contains(., "when its turn comes")]`)
+	v.click("CSV")
+	v.see(`//dialog//h3[starts-with(., "tables.csv")]`)
+	v.open("#" + s.App + "/transfer")
+	v.see(`//span[@role="status"][starts-with(., "600 entities, ")]`)
+	v.click("Save")
+	if text, err := os.ReadFile(v.saved(saves + "/tables.csv")); err != nil || strings.Count(string(text), "\n") != all+1 {
+		t.Errorf("%v, tables.csv has %d rows", err, strings.Count(string(text), "\n"))
+	}
+
+	// An upload that never ends is stopped.
+	if a, err := s.Do("POST", "/management/orgs/acme/apps/sandbox/imports", s.Admin, `{"collection":"lines","format":"csv","size":2048,"fileName":"<img src=x onerror=alert(1)>"}`); err != nil || a.Status != 200 {
+		t.Fatal(err, a.Body)
+	}
+	v.open("#" + s.App + "/data/lines")
+	v.click("Import")
+	v.see(`//dialog//h3[starts-with(., "<img src=x")]/following::span[.="0 bytes of 2 KiB uploaded …"]`)
+	v.click("Stop")
+	v.see(`//dialog//p[.="cancelled"]`)
+
 	v.open("#" + s.App + "/data/lines?ql=select%20name")
 	v.click("Download")
 	v.click("CSV")

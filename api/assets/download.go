@@ -41,7 +41,7 @@ func (Files) Wanted(accept string) (data, entity bool) {
 func (f Files) Find(c *entities.Call, v *storage.View, e *entity.Entity) (func() (*wire.Reply, error), error) {
 	of := &call{c, f.store}
 	h, err := of.dataOf(v, e)
-	return func() (*wire.Reply, error) { return of.send(&h) }, err
+	return func() (*wire.Reply, error) { return f.store.send(c.Req, c.Req.App.Number, &h) }, err
 }
 
 // held is the data of an entity, with its metadata.
@@ -95,11 +95,16 @@ func (c *call) dataOf(v *storage.View, e *entity.Entity) (h held, err error) {
 	return h, nil
 }
 
+// Send answers a request with data that no entity has, or as its conditions and its range demand.
+func (s *Store) Send(req *wire.Request, app entity.AppID, id entity.ID, b *entity.Blob, mediaType string, modified time.Time) (*wire.Reply, error) {
+	return s.send(req, app, &held{id: id, blob: *b, kind: mediaType, etag: `"` + id.String() + `"`, modified: modified})
+}
+
 // send answers with data, or as the conditions of the request demand.
-func (c *call) send(h *held) (*wire.Reply, error) {
-	req, size := c.Req, int64(h.blob.Size) // #nosec G115 -- at most entity.MaxBlobChunk × entity.MaxBlobChunks
+func (s *Store) send(req *wire.Request, app entity.AppID, h *held) (*wire.Reply, error) {
+	size := int64(h.blob.Size) // #nosec G115 -- at most entity.MaxBlobChunk × entity.MaxBlobChunks
 	if Unchanged(req.Header("If-None-Match"), req.Header("If-Modified-Since"), h.etag, h.modified) {
-		return c.described(wire.Raw(304, "", nil), h), nil
+		return described(wire.Raw(304, "", nil), h), nil
 	}
 	part, whole, ok := Range{Size: size}, true, true
 	if !req.Head() && StillSame(req.Header("If-Range"), h.etag, h.modified) {
@@ -107,9 +112,9 @@ func (c *call) send(h *held) (*wire.Reply, error) {
 	}
 	if !ok {
 		body := wire.ErrorBody(fault.New(fault.IllegalArgument, "the data has %d bytes, and none of the range", size))
-		return c.described(wire.Raw(416, "application/json", body), h).Header("Content-Range", "bytes */"+strconv.FormatInt(size, 10)), nil
+		return described(wire.Raw(416, "application/json", body), h).Header("Content-Range", "bytes */"+strconv.FormatInt(size, 10)), nil
 	}
-	body, err := c.store.Open(req.StreamContext(), req.App.Number, h.id, &h.blob, part.Offset, part.Size)
+	body, err := s.Open(req.StreamContext(), app, h.id, &h.blob, part.Offset, part.Size)
 	if err != nil {
 		return nil, err
 	}
@@ -121,13 +126,13 @@ func (c *call) send(h *held) (*wire.Reply, error) {
 	if !whole {
 		reply.Header("Content-Range", "bytes "+strconv.FormatInt(part.Offset, 10)+"-"+strconv.FormatInt(part.Offset+part.Size-1, 10)+"/"+strconv.FormatInt(size, 10))
 	}
-	return c.described(reply, h), nil
+	return described(reply, h), nil
 }
 
 // described adds the headers that describe the data. They also keep browsers from running an
 // uploaded page as a part of the API, where it could act as the portal. Browsers show no
 // PDF in a sandbox; its scripts never reach the page around it.
-func (c *call) described(reply *wire.Reply, h *held) *wire.Reply {
+func described(reply *wire.Reply, h *held) *wire.Reply {
 	if h.etag != "" {
 		reply.Header("ETag", h.etag)
 	}

@@ -15,6 +15,7 @@ const (
 	newPassword  = `{"oldpassword": "secret", "newpassword": "a better one"}`
 	aMember      = `{"username": "bo", "email": "bo@example.com", "name": "Bo", "password": "secret"}`
 	anImport     = `{"uuid": ` + anID + `, "type": "import", "state": "STARTED", "created": 1797634290000, "files": 2}`
+	anExport     = `{"uuid": ` + anID + `, "type": "export", "state": "STARTED", "created": 1797634290000, "target": "items.csv", "done": 4000, "total": 9000}`
 	aFile        = `{"fileName": "items.ndjson", "state": "FINISHED", "size": 52100, "lines": 300, "importedEntityCount": 300, "failedLineCount": 0}`
 	storeBody    = `{"properties": {"storage_provider": "s3", "storage_info": {"bucket_location": "backups", "s3_access_id": "…", "s3_key": "…"}}}`
 	newWebhook   = `{"url": "https://example.com/hook", "collection": "todos", "ql": "done = false"}`
@@ -92,7 +93,14 @@ func Descriptions() []wire.Description {
 			Answer: `{"status": "ok", "data": {"imported": 300, "existing": 0, "linked": 0, "failed": 1, "errors": [{"line": 17, "error": "json_parse", "error_description": "…"}]}}`},
 		{Routes: on(post, anApp+"/export", anApp+"/collection/{collection}/export"), Says: "Exports an application, or one collection, to an object store, in the background.", Body: storeBody, Needed: true, Status: 202, Answer: `{"Export Entity": ` + anID + `}`},
 		{Routes: on(get, anApp+"/imports"), Says: "Lists the imports of an application.", Answer: `{"entities": [` + anImport + `], "count": 1}`},
-		{Routes: on(post, anApp+"/imports"), Says: "Imports files from an object store, in the background.", Body: storeBody, Needed: true, Answer: `{"entities": [` + anImport + `]}`},
+		{Routes: on(post, anApp+"/imports"), Says: "Imports files from an object store, in the background. With `collection`, `format` (csv or json) and `size` in place of `properties` it waits for a file to be uploaded.", Body: storeBody, Needed: true, Answer: `{"entities": [` + anImport + `]}`},
+		{Routes: on(put, anApp+"/imports/{job}/data"), Says: "Uploads the file of an import, or a piece of it. The import begins with the last byte.",
+			Query: []wire.Parameter{{"offset", "0", "where in the file the piece begins"}}, Body: `{"name": "milk"}`, Answer: `{"entities": [` + anImport + `]}`},
+		{Routes: on(post, anApp+"/exports"), Says: "Writes what a query finds to a file of CSV or JSON lines, in the background.",
+			Body: `{"collection": "items", "format": "csv", "ql": "price < 4"}`, Needed: true, Answer: `{"entities": [` + anExport + `]}`},
+		{Routes: on(get, anApp+"/exports", anApp+"/exports/{job}"), Says: "Shows how far exports of collections are.", Answer: `{"entities": [` + anExport + `], "count": 1}`},
+		{Routes: on(get, anApp+"/exports/{job}/data"), Says: "Sends the file of an export, for a day after it has finished.", Content: "text/csv"},
+		{Routes: on(remove, anApp+"/exports/{job}"), Says: "Deletes an export with its file.", Answer: done},
 		{Routes: on(get, anApp+"/imports/{job}"), Says: "Shows how far an import is.", Answer: `{"entities": [` + anImport + `]}`},
 		{Routes: on(get, anApp+"/imports/{job}/files", anApp+"/imports/{job}/files/{file}"), Says: "Shows the files of an import, and what became of them.", Answer: `{"entities": [` + aFile + `], "count": 1}`},
 		{Routes: on(get, anApp+"/imports/{job}/files/{file}/errors"), Says: "Lists the lines of a file that were not imported.", Answer: `{"count": 1}`},

@@ -2,6 +2,7 @@ package management
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"strconv"
 
@@ -58,8 +59,8 @@ func (c *call) exportToStore() (*wire.Reply, error) {
 // order makes the request start one job, however often its client sends it with an Idempotency-Key.
 func (c *call) order() (transfer.Order, error) {
 	id, err := c.Req.NewID()
-	return transfer.Order{ID: id, Propose: func(app entity.AppID, op command.Op) error {
-		_, err := c.ProposeIn(app, 0, op)
+	return transfer.Order{ID: id, Propose: func(app entity.AppID, op command.Op, then ...command.Op) error {
+		_, err := c.ProposeIn(app, 0, op, then...)
 		return err
 	}}, err
 }
@@ -113,7 +114,19 @@ func (c *call) files(app entity.AppID, kind entity.JobKind) (*wire.Reply, error)
 	return wire.Management("get files").Field("entities", files).Field("count", len(files)), nil
 }
 
+// startImport begins an import from an object store, or of a file that is to be uploaded.
 func (c *call) startImport() (*wire.Reply, error) {
+	return c.startJob(func(ctx context.Context, order transfer.Order, body *fastjson.Value, app *wire.Application) (transfer.JobStatus, error) {
+		if !body.Exists("properties") && (body.Exists("collection") || body.Exists("size")) {
+			return c.Transfer.StartFileImport(ctx, order, body, app)
+		}
+		return c.Transfer.StartImport(ctx, order, body, app)
+	})
+}
+
+func (c *call) startFileExport() (*wire.Reply, error) { return c.startJob(c.Transfer.StartFileExport) }
+
+func (c *call) startJob(start func(context.Context, transfer.Order, *fastjson.Value, *wire.Application) (transfer.JobStatus, error)) (*wire.Reply, error) {
 	body, err := c.jobBody()
 	if err != nil {
 		return nil, err
@@ -122,31 +135,55 @@ func (c *call) startImport() (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	job, err := c.Transfer.StartImport(c.Req.Context(), order, body, &c.app.Application)
+	job, err := start(c.Req.Context(), order, body, &c.app.Application)
 	if err != nil {
 		return nil, err
 	}
-	return c.imports(job), nil
+	return c.jobs(job), nil
 }
 
-func (c *call) imports(jobs ...transfer.JobStatus) *wire.Reply {
+func (c *call) jobs(jobs ...transfer.JobStatus) *wire.Reply {
 	return wire.Management(c.Req.Action()).Field("application", c.app.ID.String()).Field("entities", jobs).Field("count", len(jobs))
 }
 
-func (c *call) listImports() (*wire.Reply, error) {
-	jobs, err := c.Transfer.Imports(c.Req.Context(), c.app.Number)
+func (c *call) listImports() (*wire.Reply, error)     { return c.listJobs(entity.JobImport) }
+func (c *call) listFileExports() (*wire.Reply, error) { return c.listJobs(entity.JobExport) }
+
+func (c *call) listJobs(kind entity.JobKind) (*wire.Reply, error) {
+	jobs, err := c.Transfer.Jobs(c.Req.Context(), c.app.Number, kind)
 	if err != nil {
 		return nil, err
 	}
-	return c.imports(jobs...), nil
+	return c.jobs(jobs...), nil
 }
 
-func (c *call) showImport() (*wire.Reply, error) {
-	job, err := c.Transfer.Job(c.Req.Context(), c.app.Number, entity.JobImport, c.Org.ID, c.segment("job"))
+func (c *call) showImport() (*wire.Reply, error)     { return c.showJob(entity.JobImport) }
+func (c *call) showFileExport() (*wire.Reply, error) { return c.showJob(entity.JobExport) }
+
+func (c *call) showJob(kind entity.JobKind) (*wire.Reply, error) {
+	job, err := c.Transfer.Job(c.Req.Context(), c.app.Number, kind, c.Org.ID, c.segment("job"))
 	if err != nil {
 		return nil, err
 	}
-	return c.imports(job), nil
+	return c.jobs(job), nil
+}
+
+func (c *call) uploadImport() (*wire.Reply, error) {
+	if err := c.Transfer.Upload(c.Req, &c.app.Application, c.segment("job")); err != nil {
+		return nil, err
+	}
+	return c.showImport()
+}
+
+func (c *call) downloadExport() (*wire.Reply, error) {
+	return c.Transfer.Download(c.Req, &c.app.Application, c.segment("job"))
+}
+
+func (c *call) deleteExport() (*wire.Reply, error) {
+	if err := c.Transfer.DeleteExport(c.Req.Context(), &c.app.Application, c.segment("job")); err != nil {
+		return nil, err
+	}
+	return wire.Management("delete export").Field("status", "ok"), nil
 }
 
 func (c *call) importFiles() (*wire.Reply, error) { return c.files(c.app.Number, entity.JobImport) }

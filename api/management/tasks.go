@@ -33,7 +33,7 @@ type shownTask struct {
 // What a deletion began is none of them: it would leave what nobody can see any more.
 func cancellable(kind string) bool {
 	switch kind {
-	case entity.TaskReindex, entity.TaskClear, entity.TaskImport, entity.TaskExport:
+	case entity.TaskReindex, entity.TaskClear, entity.TaskImport, entity.TaskExport, entity.TaskImportFile, entity.TaskExportFile:
 		return true
 	}
 	return false

@@ -6,18 +6,19 @@ import (
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/api/transfer"
+	"github.com/trellisdb/trellis/api/transfer/rows"
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // exportApplication streams all that an application holds, or what a query finds in a collection.
 func (c *call) exportApplication() (*wire.Reply, error) {
-	switch format := strings.ToLower(c.Req.Query("format")); format {
-	case transfer.JSON, transfer.CSV:
+	switch format := rows.Format(strings.ToLower(c.Req.Query("format"))); format {
+	case rows.JSON, rows.CSV:
 		return c.Transfer.Found(c.Req, c.Req.App, c.Req.Query("collection"), format)
 	case "", "zip", "ndjson":
 	default:
-		return nil, fault.New(fault.IllegalArgument, "no export has the format %q: there are zip, ndjson, json and csv", fault.Clip(format, 20))
+		return nil, fault.New(fault.IllegalArgument, "no export has the format %q: there are zip, ndjson, json and csv", fault.Clip(string(format), 20))
 	}
 	o, err := c.exportOptions(c.Req.Query("collection"))
 	if err != nil {

@@ -23,6 +23,8 @@ import (
 type Data interface {
 	// Open reads size bytes of data from an offset on.
 	Open(ctx context.Context, app entity.AppID, id entity.ID, b *entity.Blob, offset, size int64) (io.ReadCloser, error)
+	// Send answers a request with data that no entity has, or with a range of it.
+	Send(req *wire.Request, app entity.AppID, id entity.ID, b *entity.Blob, mediaType string, modified time.Time) (*wire.Reply, error)
 	// Remote reports whether new data goes to an object store.
 	Remote() bool
 	// PutObject stores data in the object store. It has no entity yet.

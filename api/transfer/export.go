@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"mime"
 	"strings"
 	"sync"
 	"time"
@@ -92,7 +91,7 @@ func (h *Handlers) stream(req *wire.Request, app *wire.Application, open func(*s
 	s.write = f.write
 	s.ctx, s.cancel = context.WithTimeoutCause(req.StreamContext(), h.cfg.Longest,
 		fault.New(fault.Timeout, "the export took longer than %s", h.cfg.Longest))
-	return wire.Stream(f.content, s).Header("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": f.name})), nil
+	return wire.Stream(f.content, s).Header("Content-Disposition", attachment(f.name)), nil
 }
 
 // stream is an export that is made while it is read. Its goroutine begins with the

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/trellisdb/trellis/api/transfer"
+	"github.com/trellisdb/trellis/api/transfer/rows"
 )
 
 // found returns what a query finds in a collection, as a file.
@@ -91,7 +92,7 @@ func TestFoundOfStrangers(t *testing.T) {
 func TestFoundRefuses(t *testing.T) {
 	w := newWorld(t)
 	var names []string
-	for i := range transfer.MaxColumns + 1 {
+	for i := range rows.MaxColumns + 1 {
 		names = append(names, fmt.Sprintf(`"p%d":1`, i))
 	}
 	w.in("shop", "POST", "/wides", "{"+strings.Join(names, ",")+"}")

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -33,10 +34,21 @@ type JobStatus struct {
 	State      string `json:"state"`
 	Created    int64  `json:"created"`
 	Modified   int64  `json:"modified"`
-	Target     string `json:"target"` // bucket and prefix
+	Target     string `json:"target"` // bucket and prefix, or the name of the file in the cluster
 	Collection string `json:"collection,omitempty"`
 	Files      uint32 `json:"files"` // known so far; of an export the applications
 	Message    string `json:"errorMessage,omitempty"`
+	*Progress
+}
+
+// Progress is how far a job with a file in the cluster is.
+type Progress struct {
+	// Done and Total are bytes of an import, and entities of an export, while it runs.
+	Done    uint64     `json:"done,omitempty"`
+	Total   uint64     `json:"total,omitempty"`
+	Stored  uint64     `json:"storedBytes"`       // that the cluster has of the file
+	Expires int64      `json:"expires,omitempty"` // when these are removed, ms since the epoch; 0: they are gone
+	File    FileStatus `json:"file"`
 }
 
 // FileStatus is a file of a job, or an application of an export.
@@ -59,7 +71,7 @@ type FileStatus struct {
 // further effect.
 type Order struct {
 	ID      entity.ID
-	Propose func(app entity.AppID, op command.Op) error
+	Propose func(app entity.AppID, op command.Op, then ...command.Op) error
 }
 
 // StartImport records the job of an import and its task.
@@ -76,24 +88,22 @@ func (h *Handlers) StartImport(ctx context.Context, order Order, body *fastjson.
 	}
 	job := entity.Job{Kind: entity.JobImport, Target: targetOf(&a, prefix), Organization: app.Organization, Application: app.ID}
 	task := importing{Access: a, Prefix: prefix, Replace: body.GetBool("replace"), Application: app.ID}
-	return h.start(order, app.Number, job, nil, entity.TaskImport, &task)
+	return h.start(order, app.Number, command.PutJob{Job: job, Task: &command.NewTask{Kind: entity.TaskImport}}, &task)
 }
 
-// start records a job and its task.
-func (h *Handlers) start(order Order, app entity.AppID, job entity.Job, files []entity.JobFile, kind string, body any) (JobStatus, error) {
-	id := order.ID
-	sealed, err := h.sealBody(id, body)
-	if err != nil {
+// start records a job and its task, with the id of the order.
+func (h *Handlers) start(order Order, app entity.AppID, put command.PutJob, body any, then ...command.Op) (_ JobStatus, err error) {
+	put.Job.ID, put.Job.State = order.ID, entity.JobCreated
+	put.Task.ID, put.Task.Priority = order.ID, entity.Idle
+	if put.Task.Body, err = h.sealBody(order.ID, body); err != nil {
 		return JobStatus{}, err
 	}
-	job.ID, job.State = id, entity.JobCreated
-	task := &command.NewTask{ID: id, Kind: kind, Priority: entity.Idle, Body: sealed}
-	if err := order.Propose(app, command.PutJob{Job: job, Files: files, Task: task}); err != nil {
+	if err := order.Propose(app, put, then...); err != nil {
 		return JobStatus{}, err
 	}
-	job.Created = time.Now().UnixMilli()
-	job.Modified = job.Created
-	return statusOf(&job), nil
+	put.Job.Created = time.Now().UnixMilli()
+	put.Job.Modified = put.Job.Created
+	return statusOf(&put.Job), nil
 }
 
 func targetOf(a *access, prefix string) string { return strings.TrimSuffix(a.Bucket+"/"+prefix, "/") }
@@ -120,13 +130,17 @@ func (h *Handlers) StartExport(ctx context.Context, order Order, body *fastjson.
 		Collection: o.Collection, Files: uint32(len(apps)),
 	}
 	task := exporting{Access: a, Prefix: prefix, Job: order.ID, Only: o.Collection, Credentials: o.Credentials, NoData: o.NoData, Apps: apps}
-	return h.start(order, entity.Management, job, files, entity.TaskExport, &task)
+	return h.start(order, entity.Management, command.PutJob{Job: job, Files: files, Task: &command.NewTask{Kind: entity.TaskExport}}, &task)
 }
 
 // makeRoom removes the oldest jobs that have ended if one more would be too many: of those in an
 // application, and of an organisation's if it is not zero. It refuses if they are all running.
 func (h *Handlers) makeRoom(ctx context.Context, app entity.AppID, organization entity.ID) error {
-	all, err := h.list(ctx, app, func(*entity.Job) bool { return true })
+	var all []entity.Job
+	err := h.read(ctx, app, func(v *storage.View) (err error) {
+		all, err = storage.Jobs(v, app)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -169,19 +183,6 @@ func surplus(jobs []entity.Job, most int) (ended []entity.ID, ok bool) {
 	return ended, true
 }
 
-func (h *Handlers) list(ctx context.Context, app entity.AppID, wanted func(*entity.Job) bool) (list []entity.Job, err error) {
-	err = h.read(ctx, app, func(v *storage.View) error {
-		all, err := storage.Jobs(v, app)
-		for i := range all {
-			if wanted(&all[i]) {
-				list = append(list, all[i])
-			}
-		}
-		return err
-	})
-	return list, err
-}
-
 func (h *Handlers) read(ctx context.Context, app entity.AppID, f func(*storage.View) error) error {
 	return cluster.Read(ctx, h.cluster, app, f)
 }
@@ -190,43 +191,66 @@ func (h *Handlers) do(ctx context.Context, app entity.AppID, op command.Op) (com
 	return cluster.Do(ctx, h.cluster, command.Unbound(), app, op)
 }
 
-// Imports returns the imports of an application.
-func (h *Handlers) Imports(ctx context.Context, app entity.AppID) ([]JobStatus, error) {
-	jobs, err := h.list(ctx, app, func(j *entity.Job) bool { return j.Kind == entity.JobImport })
+// Jobs returns the jobs of a kind in an application.
+func (h *Handlers) Jobs(ctx context.Context, app entity.AppID, kind entity.JobKind) ([]JobStatus, error) {
 	shown := []JobStatus{}
-	for i := range jobs {
-		shown = append(shown, statusOf(&jobs[i]))
-	}
-	return shown, err
-}
-
-// Job returns a job. Imports are in their application, exports in the management
-// application. Fault: EntityNotFound.
-func (h *Handlers) Job(ctx context.Context, app entity.AppID, kind entity.JobKind, organization entity.ID, text string) (shown JobStatus, err error) {
-	err = h.withJob(ctx, app, kind, organization, text, func(v *storage.View, job *entity.Job) error {
-		shown = statusOf(job)
-		task, running, err := storage.ReadTask(v, job.ID)
-		switch {
-		case err != nil || job.State.Ended():
-		case running && task.State == entity.TaskDead:
-			shown.State, shown.Message = entity.JobFailed.String(), task.LastError
-		case running && task.LastError != "":
-			shown.Message = "trying again"
-		case !running && kind == entity.JobImport: // the operator has cancelled its task
-			shown.State, shown.Message = entity.JobFailed.String(), cancelled
+	err := h.read(ctx, app, func(v *storage.View) error {
+		all, err := storage.Jobs(v, app)
+		for i := 0; i < len(all) && err == nil; i++ {
+			if all[i].Kind == kind {
+				var one JobStatus
+				one, err = currentStatus(v, app, &all[i])
+				shown = append(shown, one)
+			}
 		}
 		return err
 	})
 	return shown, err
 }
 
+// Job returns a job. Exports to an object store are in the management application, others in their
+// own. Fault: EntityNotFound.
+func (h *Handlers) Job(ctx context.Context, app entity.AppID, kind entity.JobKind, organization entity.ID, text string) (shown JobStatus, err error) {
+	err = h.withJob(ctx, app, kind, organization, text, func(v *storage.View, job *entity.Job) (err error) {
+		shown, err = currentStatus(v, app, job)
+		return err
+	})
+	return shown, err
+}
+
+// currentStatus returns a job with what its task, and its file in the cluster, say about it.
+func currentStatus(v *storage.View, app entity.AppID, job *entity.Job) (JobStatus, error) {
+	shown := statusOf(job)
+	task, running, err := storage.ReadTask(v, job.ID)
+	switch {
+	case err != nil || job.State.Ended():
+	case running && task.State == entity.TaskDead:
+		shown.State, shown.Message = entity.JobFailed.String(), task.LastError
+	case running && task.LastError != "":
+		shown.Message = "trying again"
+	case !running && app != entity.Management: // the operator has cancelled its task
+		shown.State, shown.Message = entity.JobFailed.String(), cancelled
+	}
+	if err != nil || app == entity.Management || job.Collection == "" {
+		return shown, err
+	}
+	f, _, errFile := storage.ReadJobFile(v, app, job.ID, 0)
+	blob, _, errBlob := storage.ReadBlob(v, app, job.ID)
+	drop, _, errDrop := storage.ReadTask(v, entity.DropBlobTask(app, job.ID))
+	file := fileStatusOf(job, &f)
+	file.State = shown.State
+	shown.Progress = &Progress{Done: task.Done, Total: task.Total, Stored: blob.Size, Expires: drop.NotBefore, File: file}
+	return shown, errors.Join(errFile, errBlob, errDrop)
+}
+
+func noJob() error { return fault.New(fault.EntityNotFound, "there is no such job") }
+
 func (h *Handlers) withJob(
 	ctx context.Context, app entity.AppID, kind entity.JobKind, organization entity.ID, text string, f func(*storage.View, *entity.Job) error,
 ) error {
-	missing := fault.New(fault.EntityNotFound, "there is no such job")
 	id, ok := entity.ParseID(text)
 	if !ok || id.IsZero() {
-		return missing
+		return noJob()
 	}
 	return h.read(ctx, app, func(v *storage.View) error {
 		job, ok, err := storage.ReadJob(v, app, id)
@@ -234,7 +258,7 @@ func (h *Handlers) withJob(
 			return err
 		}
 		if !ok || job.Kind != kind || job.Organization != organization {
-			return missing
+			return noJob()
 		}
 		return f(v, &job)
 	})
@@ -318,7 +342,18 @@ func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {
 // Cancel ends a task of an application, and its job with it, if it has one.
 func (h *Handlers) Cancel(ctx context.Context, task *entity.Task) error {
 	var op command.Op = command.CancelTask{ID: task.ID}
-	if task.Kind == entity.TaskImport {
+	switch task.Kind {
+	case entity.TaskImportFile, entity.TaskExportFile:
+		err := h.read(ctx, task.App, func(v *storage.View) error {
+			end, err := ending(v, task, fault.New(fault.Conflict, cancelled), false)
+			end.Then = append(end.Then, op)
+			op = end
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	case entity.TaskImport:
 		err := h.read(ctx, task.App, func(v *storage.View) error {
 			job, ok, err := storage.ReadJob(v, task.App, task.ID)
 			if err == nil && ok {

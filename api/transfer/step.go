@@ -32,6 +32,7 @@ type Step struct {
 	Effect command.Op // nil: none
 	Finish bool
 	Done   uint64
+	Total  uint64 // 0: as before
 	Body   []byte
 }
 
@@ -81,7 +82,11 @@ func (h *Handlers) sealBody(task entity.ID, body any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("body of a job: %w", err)
 	}
-	return h.dir.Seal(task, sealedJob, plain)
+	sealed, err := h.dir.Seal(task, sealedJob, plain)
+	if len(sealed) > entity.MaxTaskBody {
+		return nil, fault.New(fault.IllegalArgument, "the names that the job has to keep are too long, more than %d bytes", entity.MaxTaskBody)
+	}
+	return sealed, err
 }
 
 func (h *Handlers) openBody(task *entity.Task, body any) error {

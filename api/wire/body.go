@@ -30,7 +30,8 @@ const (
 type body struct {
 	read     bool
 	err      error
-	content  []byte // the handler's own copy; may be kept
+	raw      []byte // the handler's own copy; may be kept
+	content  []byte // the same, a text without its byte order mark
 	kind     BodyKind
 	form     []param
 	checked  bool
@@ -110,15 +111,21 @@ func (r *Request) Body() ([]byte, error) {
 	b := &r.body
 	if !b.read {
 		b.read = true
-		b.content, b.err = r.readBody()
+		b.raw, b.err = r.readBody()
 		if b.err == nil {
-			b.kind, b.content = kindOf(r.fh.Request.Header.ContentType(), b.content)
+			b.kind, b.content = kindOf(r.fh.Request.Header.ContentType(), b.raw)
 			if b.kind == FormBody {
 				b.form = parseParams(nil, string(b.content))
 			}
 		}
 	}
 	return b.content, b.err
+}
+
+// RawBody is Body for a piece of a file: a byte order mark stays, whatever the content type says.
+func (r *Request) RawBody() ([]byte, error) {
+	_, err := r.Body()
+	return r.body.raw, err
 }
 
 // Kind returns what the body is.

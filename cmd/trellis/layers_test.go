@@ -78,7 +78,7 @@ var layers = map[string][]string{
 	"api/tracing":    {},
 	"api/directory":  front("api/accounts/password", "api/pages/redirect"),
 	"api":            front("api/..."),
-	"api/management": front("api/accounts/...", "api/directory", "api/transfer", "api/webhooks"),
+	"api/management": front("api/accounts/...", "api/directory", "api/transfer", "api/transfer/rows", "api/webhooks"),
 	"api/entities":   front("api/directory", "api/document", "api/fit", "api/openapi", "api/projection"),
 	"api/projection": vocabulary("api/wire", "query/ql", "storage/jsontext", "storage/keys"),
 	"api/batches":    front("api/entities"),
@@ -92,7 +92,8 @@ var layers = map[string][]string{
 	"api/counters/tally": front(),
 	"api/notifications":  front("api/entities", "api/document"),
 
-	"api/transfer":        front("api/document", "api/entities", "api/fit", "api/share", "api/transfer/export", "storage/objects"),
+	"api/transfer":        front("api/document", "api/entities", "api/fit", "api/share", "api/transfer/export", "api/transfer/rows", "storage/objects"),
+	"api/transfer/rows":   vocabulary("api/wire", "storage/jsontext"),
 	"api/transfer/export": vocabulary("api/schema", "storage", "storage/jsontext", "storage/keys", "storage/transfer"),
 
 	// People: their accounts, on top of what is compared with passwords.

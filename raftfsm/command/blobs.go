@@ -43,6 +43,23 @@ func (o PutChunk) fields(c *coder) Op {
 	return o
 }
 
+// AppendBlob makes a blob longer that is being written, has all its chunks, and has Offset bytes. Faults:
+// EntityNotFound (no such blob), Conflict (it is not so), IllegalArgument (it would be too large).
+type AppendBlob struct {
+	Blob   entity.ID
+	Offset uint64
+	Data   []byte
+}
+
+func (AppendBlob) kind() Kind { return KindAppendBlob }
+
+func (o AppendBlob) fields(c *coder) Op {
+	c.Fixed(o.Blob[:])
+	c.Uvarint(&o.Offset)
+	c.Bytes(&o.Data)
+	return o
+}
+
 // AttachBlob changes or creates an entity as UpdateEntity does, or creates one if
 // Change.Target is zero, and gives it binary data in the same step. Its old data is
 // removed.

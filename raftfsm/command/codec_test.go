@@ -153,6 +153,7 @@ func samples() []Command {
 		Fitted{Fits: []Fit{{Sum: [32]byte{1}}, {Sum: [32]byte{31: 2}, Misfit: "price: too low"}}, Op: UpdateEntity{Rules: rules, Target: Target{ID: idOf(1)}, Patch: []byte(`{"a":1}`)}},
 		Keyed{Key: RequestID{1}, Selected: record.Append(nil, &Selection{Entities: []Selected{{Collection: 300, ID: idOf(1)}, {Collection: 4, ID: idOf(2)}}, Cursor: "next"}), Op: RevokeToken{Hash: [32]byte{1}}},
 		DetachBlob{Blob: idOf(7), Change: UpdateEntity{Rules: rules, Target: Target{ID: idOf(1)}, Patch: []byte(`{"file-metadata":null}`)}},
+		AppendBlob{Blob: idOf(7), Offset: 1 << 33, Data: []byte("bytes")},
 	}
 	cmds := make([]Command, len(ops))
 	for i, op := range ops {

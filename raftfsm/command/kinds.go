@@ -79,6 +79,7 @@ const (
 	KindCutChanges         Kind = 75
 	KindDetachBlob         Kind = 76
 	KindFitted             Kind = 78
+	KindAppendBlob         Kind = 79
 )
 
 // Scope is where an operation may be applied: for which applications, or for the
@@ -163,16 +164,16 @@ var specs = [...]spec{
 	KindPost:               {Post{}, base, ScopeConnections, effect | callers},
 	KindDeliver:            {Deliver{}, base, ScopeConnections, effect},
 	KindUnlist:             {Unlist{}, base, ScopeConnections, effect | callers},
-	KindBeginBlob:          {BeginBlob{}, base, ScopeBinaryData, effect},
+	KindBeginBlob:          {BeginBlob{}, base, ScopeBinaryData, effect | follows},
 	KindPutChunk:           {PutChunk{}, base, ScopeBinaryData, effect},
 	KindAttachBlob:         {AttachBlob{}, base, ScopeBinaryData, effect | callers},
-	KindDropBlob:           {DropBlob{}, base, ScopeBinaryData, effect},
+	KindDropBlob:           {DropBlob{}, base, ScopeBinaryData, effect | follows},
 	KindDoomBlob:           {DoomBlob{}, base, ScopeBinaryData, effect},
 	KindImportEntities:     {ImportEntities{}, base, ScopeConnections, effect},
 	KindImportEdges:        {ImportEdges{}, base, ScopeConnections, effect},
 	KindNoteJob:            {NoteJob{}, base, ScopeApplications, effect},
 	KindPutJob:             {PutJob{}, base, ScopeApplications, effect | follows},
-	KindDropJobs:           {DropJobs{}, base, ScopeApplications, effect},
+	KindDropJobs:           {DropJobs{}, base, ScopeApplications, effect | follows},
 	KindImportFeeds:        {ImportFeeds{}, base, ScopeApplications, effect},
 	KindImportCounters:     {ImportCounters{}, base, ScopeApplications, effect},
 	KindReviseEntity:       {ReviseEntity{}, base, ScopeApplications, effect | callers},
@@ -191,6 +192,7 @@ var specs = [...]spec{
 	KindCutChanges:         {CutChanges{}, base, ScopeConnections, 0},
 	KindDetachBlob:         {DetachBlob{}, base, ScopeBinaryData, effect | callers},
 	KindFitted:             {Fitted{}, base, ScopeAnyPartition, effect}, // that of its operation counts
+	KindAppendBlob:         {AppendBlob{}, base, ScopeBinaryData, effect},
 }
 
 // spec returns the properties of a kind. For an unknown kind, op is nil.

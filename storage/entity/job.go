@@ -13,9 +13,9 @@ type Job struct {
 	State    JobState
 	Created  int64  // ms since the epoch
 	Modified int64  // ms since the epoch
-	Target   string // where the files are: bucket and prefix
+	Target   string // where the files are: bucket and prefix; or the name of the one that the cluster keeps
 	// Organization and Application are UUIDs. If Application is zero, the job is for all
-	// applications. Collection is the only exported collection; empty: all.
+	// applications. Collection is the only collection; empty: all.
 	Organization, Application ID
 	Collection                string
 	Message                   string // why it failed
@@ -95,6 +95,8 @@ const (
 const (
 	TaskImport     = "import"
 	TaskExport     = "export"
+	TaskImportFile = "import-file"
+	TaskExportFile = "export-file"
 	TaskExpireJobs = "expire-jobs"
 )
 

@@ -1,9 +1,9 @@
 // A collection: a query, its entities by pages, and what is done with all it finds.
 
 import { ApiError, parse, request, segment, stringify } from './api.js'
-import { html, useEffect, useMemo, useRef, useRequest, useState, useAction, Button, count, Dialog, Download, Problem, Value } from './ui.js'
+import { html, useEffect, useMemo, useRef, useRequest, useState, useAction, Button, count, Dialog, Problem, Value } from './ui.js'
 import { Entity, titleOf } from './entity.js'
-import { Import } from './import.js'
+import { Export, Import } from './jobs.js'
 import { Map as Places, placeOf } from './map.js'
 import { QueryBox } from './querybox.js'
 
@@ -64,7 +64,7 @@ export function Collection({ path, collection, entity, query }) {
     ${(entity || dialog === 'new') && html`<${Entity} key=${entity ?? 'new'} path=${path} collection=${collection} id=${dialog === 'new' ? undefined : entity} like=${Object.assign({}, ...rows)}
       changed=${changed} close=${() => { setDialog(); if (entity) show(ql) }} />`}
     ${dialog === 'change' && html`<${ChangeAll} path=${path} collection=${collection} at=${at} ql=${ql} close=${() => { setDialog(); changed() }} />`}
-    ${dialog === 'import' && html`<${Import} at=${at} collection=${collection} changed=${changed} close=${() => setDialog()} />`}
+    ${dialog === 'import' && html`<${Import} path=${path} collection=${collection} changed=${changed} close=${() => setDialog()} />`}
     ${dialog === 'export' && html`<${Export} path=${path} collection=${collection} ql=${ql} close=${() => setDialog()} />`}`
 }
 
@@ -193,16 +193,5 @@ function ChangeAll({ path, collection, at, ql: asked, close }) {
       <button class="danger" disabled=${busy || !ready} onClick=${() => run('DELETE')}>Delete them</button>
       ${busy && html`<button onClick=${close}>Stop</button>`}</p>
     ${done > 0 && html`<p role="status">${!counting && html`<progress aria-label="Progress" value=${done} max=${found} />`} ${count(done)} done</p>`}
-  <//>`
-}
-
-/** Export saves what a query finds. */
-function Export({ path, collection, ql, close }) {
-  const file = (format, kind, title) => html`<p><${Download} class=${kind} path=${path + '/export'} query=${{ collection, format, ql }}>${title}<//></p>`
-  return html`<${Dialog} title="Download ${collection}" close=${close}>
-    <p>${ql ? html`What <code>${ql}</code> finds, as it is at this moment.` : 'All entities, as they are at this moment.'}</p>
-    ${file('json', 'primary', 'JSON lines')}
-    ${file('csv', '', 'CSV')}
-    <p class="quiet">Connections and files are not in it: <a href="#${path}/transfer">an export</a> has the whole application.</p>
   <//>`
 }

@@ -1,9 +1,10 @@
 // Background work: of an application for those who administer it, of the server for the superuser.
 
 import { isSuperuser, request, segment } from './api.js'
-import { html, useEvery, useRequest, Button, Loaded, Table, Time, count } from './ui.js'
+import { html, useEvery, useRequest, Button, Loaded, Table, Time, count, size } from './ui.js'
 
-const progress = t => t.total > 0 ? html`<progress aria-label=${t.kind} value=${t.done} max=${t.total} /> ${count(t.done)} of ${count(t.total)}` : t.done > 0 && count(t.done)
+const amount = (t, n) => t.kind === 'import-file' ? size(n) : count(n)
+const progress = t => t.total > 0 ? html`<progress aria-label=${t.kind} value=${t.done} max=${t.total} /> ${amount(t, t.done)} of ${amount(t, t.total)}` : t.done > 0 && count(t.done)
 const state = t => t.state === 'dead' ? html`<b class="bad">failed</b>` : t.attempts > 0 ? 'is tried again' : t.notBefore > Date.now() ? 'waiting' : 'at work'
 const next = t => t.state !== 'dead' && t.notBefore > Date.now() && html`<${Time} at=${t.notBefore} />`
 

@@ -3,6 +3,7 @@
 import { ApiError, request, segment } from './api.js'
 import { html, useEffect, useEvery, useRef, useRequest, useState, useAction, count, Download, Field, Form, Loaded, Problem, size, Table, Time } from './ui.js'
 import { lines, patiently } from './files.js'
+import { Jobs } from './jobs.js'
 
 const together = 3000, bytes = 1 << 20 // of one request
 const shown = 100 // lines that failed
@@ -27,6 +28,9 @@ export function Transfer({ path, org, app }) {
     <${Export} path=${path} />
     <h2>Import</h2>
     <${Import} path=${`/management/orgs/${segment(org)}/apps/${segment(app)}/import`} />
+    <h2>One collection, as CSV or JSON</h2>
+    <p><i>Import</i> and <i>Download</i> stand above the table of each collection. The last tasks and their files are listed here.</p>
+    <${Jobs} path=${path} />
     <${Store} path=${path} org=${'/management/orgs/' + segment(org)} app=${app} />`
 }
 
@@ -40,7 +44,7 @@ function Store({ path, org, app }) {
     if (way === 'export') setExports([`${org}/export/${answer['Export Entity']}`, ...exports])
     else imports.reload()
   }
-  const jobs = [...exports, ...(imports.data?.entities ?? []).toSorted((a, b) => b.created - a.created).slice(0, 5).map(job => `${at}/imports/${job.uuid}`)]
+  const jobs = [...exports, ...(imports.data?.entities ?? []).filter(job => !job.file).toSorted((a, b) => b.created - a.created).slice(0, 5).map(job => `${at}/imports/${job.uuid}`)]
   return html`<h2>With an object store</h2>
     <p>These are <a href="#${path}/tasks">tasks</a>: they go on when you leave, or a node fails. The setting <code>--export-endpoint</code> names the store.</p>
     <${Form} action=${begin} button="Begin"><div class="row">

@@ -22,6 +22,8 @@ func (s *Server) tasks() []tasks.Kind {
 		s.webhookTask(),
 		tasks.Kind{Name: entity.TaskImport, Timeout: jobTimeout, Run: transferStep(s.transfer.ImportStep)},
 		tasks.Kind{Name: entity.TaskExport, Timeout: jobTimeout, Run: transferStep(s.transfer.ExportStep)},
+		tasks.Kind{Name: entity.TaskImportFile, Timeout: jobTimeout, Run: transferStep(s.transfer.FileImportStep)},
+		tasks.Kind{Name: entity.TaskExportFile, Timeout: jobTimeout, Run: transferStep(s.transfer.FileExportStep)},
 	)
 	if s.cfg.Backups != nil {
 		kinds = append(kinds, s.backupTask())
@@ -39,7 +41,7 @@ func transferStep(run func(context.Context, *entity.Task, transfer.Host) (transf
 		if s.Idle {
 			return tasks.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, err
 		}
-		return tasks.Step{Effect: s.Effect, Finish: s.Finish, Done: s.Done, Total: job.Task.Total, Body: s.Body}, err
+		return tasks.Step{Effect: s.Effect, Finish: s.Finish, Done: s.Done, Total: max(s.Total, job.Task.Total), Body: s.Body}, err
 	}
 }
 

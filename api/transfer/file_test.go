@@ -1,0 +1,212 @@
+package transfer_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/transfer"
+	"github.com/trellisdb/trellis/cmd/trellis/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+const shop = "/management/orgs/acme/apps/shop"
+
+// fileJob makes a request that is answered with a job.
+func (w *world) fileJob(method, path, body string) transfer.JobStatus {
+	w.Helper()
+	var answer struct{ Entities []transfer.JobStatus }
+	if err := json.Unmarshal([]byte(w.must(method, path, w.Admin, body).Body), &answer); err != nil {
+		w.Fatal(err)
+	}
+	return answer.Entities[0]
+}
+
+// begun starts a job, and returns its path.
+func (w *world) begun(jobs, body string) string {
+	w.Helper()
+	return jobs + "/" + w.fileJob("POST", jobs, body).UUID
+}
+
+func (w *world) over(path string) (job transfer.JobStatus) {
+	w.Helper()
+	waittest.Until(w.T, "the end of the job", func() bool {
+		job = w.fileJob("GET", path, "")
+		return job.State == "FINISHED" || job.State == "FAILED"
+	})
+	return job
+}
+
+// uploaded sends a file in pieces, each twice, and returns the path of its import.
+func (w *world) uploaded(app, collection, format, text string) string {
+	w.Helper()
+	const piece = 600_001
+	job := w.begun(app+"/imports", fmt.Sprintf(`{"collection":%q,"format":%q,"size":%d}`, collection, format, len(text)))
+	for at := 0; at < len(text); at += piece {
+		end := min(at+piece, len(text))
+		w.must("PUT", fmt.Sprint(job, "/data?offset=", at), w.Admin, text[at:end-1])
+		w.must("PUT", fmt.Sprint(job, "/data?offset=", at), w.Admin, text[at:end])
+	}
+	return job
+}
+
+func (w *world) fails(status int, says, method, path, body string) {
+	w.Helper()
+	if a, err := w.Do(method, path, w.Admin, body); err != nil || a.Status != status || !strings.Contains(a.Body, says) {
+		w.Errorf("%s %s %s: %v %d %.300s, want %d and %q", method, path, body, err, a.Status, a.Body, status, says)
+	}
+}
+
+// table returns a CSV file whose rows have nothing unique: one that was imported twice would show.
+func table(rows int) string {
+	var b strings.Builder
+	b.WriteString("\ufeffn;text\r\n")
+	for i := range rows {
+		fmt.Fprintf(&b, "%d;\"%s\nü\"\r\n", i, strings.Repeat("x", 600))
+	}
+	return b.String()
+}
+
+// TestFileInAndOut takes a table in, out in both formats, and in again, by tasks of several steps.
+func TestFileInAndOut(t *testing.T) {
+	w := newWorld(t)
+	const all = 1200
+	in := w.uploaded(shop, "items", "csv", table(all)+"1;2;3\n")
+	job := w.over(in)
+	if job.State != "FINISHED" || job.File.Imported != all || job.File.Failed != 1 || job.Expires != 0 || job.Stored != 0 {
+		t.Fatalf("%+v %+v", job, job.Progress)
+	}
+	w.fails(200, fmt.Sprintf(`"line":%d`, 2*all+2), "GET", in+"/files/"+job.File.UUID+"/errors", "")
+	w.must("PUT", in+"/data", w.Admin, "late")
+
+	for _, format := range []string{"csv", "json"} {
+		out := w.begun(shop+"/exports", `{"collection":"items","format":"`+format+`","ql":"n >= 100"}`)
+		job := w.over(out)
+		file := w.must("GET", out+"/data", w.Admin, "").Body
+		if file != w.found(format, "items", "n >= 100") || job.File.Lines != all-100 || job.Stored != uint64(len(file)) {
+			t.Fatalf("%+v %+v: %d bytes", job, job.Progress, len(file))
+		}
+		if hours := (job.Expires - job.Modified + 60_000) / 3600_000; hours != 24 {
+			t.Errorf("the file stays for %d hours", hours)
+		}
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, w.URL+out+"/data?access_token="+w.Admin, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("Range", "bytes=70000-")
+		if a, err := w.Send(req); err != nil || a.Status != 206 || a.Body != file[70000:] {
+			t.Errorf("the rest of a download: %v %d", err, a.Status)
+		}
+		if job := w.over(w.uploaded(shop, format+"s", format, file)); job.File.Imported != all-100 {
+			t.Errorf("%+v %+v", job, job.Progress)
+		}
+		if last := w.found("json", format+"s", "n = 1199"); strings.Count(last, `x\nü"}`) != 1 {
+			t.Errorf("after %s: %s", format, last)
+		}
+		w.must("DELETE", out, w.Admin, "")
+		w.fails(404, "no such job", "GET", out+"/data", "")
+	}
+	w.fails(200, `"count":0`, "GET", shop+"/tasks", "")
+}
+
+// TestRowsAreChecked: a row is refused for what a POST is refused for, and what stands before a damage is imported.
+func TestRowsAreChecked(t *testing.T) {
+	w := newWorld(t)
+	w.in("shop", "POST", "/items/_settings", `{"schema":{"properties":{"price":{"type":"number"}}}}`)
+	job := w.over(w.uploaded(shop, "items", "json", `[{"name":"a"}, {"name":"A"}, {"price":"x"}, 7, {x}, {"price":1}, {"name":`))
+	if job.State != "FAILED" || !strings.Contains(job.Message, "element 7") || job.File.Imported != 2 || job.File.Failed != 4 || job.Stored != 0 {
+		t.Errorf("%+v %+v", job, job.Progress)
+	}
+	if job := w.over(w.uploaded(shop, "roles", "csv", "name\nguest\nnew")); job.File.Imported != 1 || job.File.Failed != 1 {
+		t.Errorf("%+v %+v", job, job.Progress)
+	}
+	if job := w.over(w.uploaded(shop, "users", "csv", "username,password\nlee,\nkim,kims-secret")); job.File.Imported != 1 || job.File.Failed != 1 {
+		t.Errorf("%+v %+v", job, job.Progress)
+	}
+	w.in("shop", "PUT", "/users/lee/password", `{"newpassword":"lees-secret"}`)
+	w.must("POST", "/acme/shop/token", "", `{"grant_type":"password","username":"lee","password":"lees-secret"}`)
+}
+
+func TestFileJobsRefuse(t *testing.T) {
+	w := newWorld(t)
+	const announced = `{"collection":"items","format":"csv","size":10}`
+	w.fails(400, "size", "POST", shop+"/imports", `{"collection":"items","format":"csv","size":-1}`)
+	w.fails(400, "format", "POST", shop+"/imports", `{"collection":"items","size":1}`)
+	w.fails(400, "post them", "POST", shop+"/imports", `{"collection":"events","format":"csv","size":1}`)
+	w.fails(400, "collection", "POST", shop+"/exports", `{"format":"csv"}`)
+	w.fails(400, "query_parse", "POST", shop+"/exports", `{"collection":"items","format":"csv","ql":"a = = 1"}`)
+
+	job := w.begun(shop+"/imports", announced)
+	w.must("PUT", job+"/data", w.Admin, "n\n1\n")
+	w.fails(409, "4 bytes so far", "PUT", job+"/data?offset=5", "x")
+	w.fails(400, "ends at 11", "PUT", job+"/data?offset=4", "1234567")
+	w.fails(404, "no such job", "PUT", strings.Replace(job, "shop", "sandbox", 1)+"/data", "x")
+	w.fails(404, "no such job", "GET", strings.Replace(job, "imports", "exports", 1)+"/data", "")
+	var last string
+	for range 7 {
+		last = w.fileJob("POST", shop+"/imports", announced).UUID
+	}
+	w.fails(400, "8 files", "POST", shop+"/exports", `{"collection":"items","format":"csv"}`)
+	w.must("DELETE", strings.Replace(job, "imports", "tasks", 1), w.Admin, "")
+	w.fails(409, "cancelled", "PUT", job+"/data?offset=4", "x")
+	if job := w.over(w.begun(shop+"/exports", `{"collection":"items","format":"json"}`)); job.State != "FINISHED" || job.Stored != 0 {
+		t.Errorf("%+v %+v", job, job.Progress)
+	}
+
+	// An hour passes without a piece.
+	app, err := w.Directory.Application(t.Context(), "acme", "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	id, _ := entity.ParseID(last)
+	if _, err := w.Node.Propose(t.Context(), app.Number, command.Command{Op: command.ScheduleTask{ID: id}}); err != nil {
+		t.Fatal(err)
+	}
+	if job := w.over(shop + "/imports/" + last); !strings.Contains(job.Message, "stopped after 0 of 10 bytes") || job.Expires != 0 {
+		t.Errorf("%+v %+v", job, job.Progress)
+	}
+}
+
+// TestThroughNodesWithoutReplica: what reads an application is handed on before its body is touched.
+func TestThroughNodesWithoutReplica(t *testing.T) {
+	cluster := apitest.StartCluster(t, func(c *server.Config) { c.Node.Replication = 1 })
+	org, err := cluster.Organisation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const app = "/management/orgs/org1/apps/sandbox"
+	for i, s := range cluster.Servers {
+		s.Admin = org.Admin
+		w := &world{Server: s, T: t}
+		w.over(w.uploaded(app, "items", "csv", table(200)))
+		out := w.begun(app+"/exports", `{"collection":"items","format":"json"}`)
+		w.over(out)
+		stream := w.must("GET", org.App+"/export?format=json&collection=items", w.Admin, "")
+		if file := w.must("GET", out+"/data", w.Admin, "").Body; file != stream.Body || strings.Count(file, "\n") != 200*(i+1) {
+			t.Errorf("node %d: %d and %d bytes", i, len(file), len(stream.Body))
+		}
+		if length := stream.Header.Get("Content-Length"); length != "" {
+			t.Errorf("node %d has held all %s bytes of a stream", i, length)
+		}
+		w.must("POST", app+"/import?part=entities", w.Admin, w.must("GET", org.App+"/export?format=ndjson", w.Admin, "").Body)
+	}
+}
+
+// TestNewPropertiesGetColumns: an export loses nothing of entities that come while it runs.
+func TestNewPropertiesGetColumns(t *testing.T) {
+	w := newWorld(t)
+	w.over(w.uploaded(shop, "items", "csv", table(2000)))
+	out := w.begun(shop+"/exports", `{"collection":"items","format":"csv"}`)
+	for i := range 30 {
+		w.in("shop", "POST", "/items", fmt.Sprintf(`{"n":%d,"new%d":"late"}`, 2000+i, i))
+	}
+	job := w.over(out)
+	if file := w.must("GET", out+"/data", w.Admin, "").Body; file != w.found("csv", "items", fmt.Sprint("n < ", job.File.Lines)) {
+		t.Errorf("%+v %+v: %.300s", job, job.Progress, file)
+	}
+}
