@@ -16,7 +16,7 @@ import (
 
 func (r *Replica) startTransport() error {
 	tc := transport.DefaultConfig(r.id)
-	tc.OnDisk = r.store.OnDisk
+	tc.OnDisk, tc.Entry = r.store.OnDisk, r.store.GetLog
 	if r.cfg.Network == nil {
 		tc.Stream = transport.NewAlone(r.id)
 	} else {

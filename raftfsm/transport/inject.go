@@ -27,9 +27,25 @@ type Commit struct {
 // Learn tells the Raft instance of this transport which index is committed. It
 // injects an append without entries, as the leader itself could send it.
 // Without it, a follower learns of a commit only with the next append, or after
-// one to two commit time-outs. Nothing changes if the log does not have the
-// entry. Call it only with a Commit that the leader has sent for its own term.
+// one to two commit time-outs. If the log does not reach so far, Raft is told
+// when it does. Call it only with a Commit that the leader has sent for its own term.
 func (t *Transport) Learn(ctx context.Context, c Commit) error {
+	t.learned.Store(&c) // first: either this call finds the entry, or the append that brings it finds c
+	if s := t.standing.Load(); s != nil && (*s).LastIndex() < c.Index {
+		return nil
+	}
+	return t.tell(ctx, &c)
+}
+
+// relearn tells Raft of a commit that had come before its entry, if an append has brought that.
+func (t *Transport) relearn(m *raft.AppendEntriesRequest) {
+	c := t.learned.Load()
+	if c != nil && c.Term == m.Term && max(m.PrevLogEntry, m.LeaderCommitIndex) < c.Index && c.Index <= m.PrevLogEntry+uint64(len(m.Entries)) {
+		_ = t.tell(context.Background(), c) // it fails only if Raft has shut down
+	}
+}
+
+func (t *Transport) tell(ctx context.Context, c *Commit) error {
 	_, err := t.inject(ctx, &raft.AppendEntriesRequest{
 		RPCHeader:         header(string(c.Leader)),
 		Term:              c.Term,

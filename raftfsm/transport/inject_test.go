@@ -80,6 +80,16 @@ func TestLearnCommitsWhatTheLogHolds(t *testing.T) {
 	}
 	learn(last+1, term)
 	follower.machine.await("bread")
+
+	// The commit comes before its entry, whose append does not tell of it.
+	learn(last+2, term)
+	_, err := follower.transport.receive(&raft.AppendEntriesRequest{
+		RPCHeader: header(string(leader.id)), Term: term, PrevLogEntry: last + 1, PrevLogTerm: term,
+		Entries: []*raft.Log{{Index: last + 2, Term: term}, {Index: last + 3, Term: term}}, LeaderCommitIndex: last,
+	}, nil)
+	if got := follower.raft.CommitIndex(); err != nil || got != last+2 {
+		t.Errorf("commit index %d, want %d: %v", got, last+2, err)
+	}
 }
 
 func TestInjectEndsWithTheTransport(t *testing.T) {

@@ -86,6 +86,7 @@ func (t *Transport) receive(message any, data io.Reader) (any, error) {
 				return answer, nil
 			}
 		}
+		defer t.relearn(m)
 	case *raft.TimeoutNowRequest: // Raft has left the state Follower when it answers
 		t.shutGate(true)
 		defer t.shutGate(false)

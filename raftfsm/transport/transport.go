@@ -31,6 +31,7 @@ type Config struct {
 	DialTimeout time.Duration // for resolving and dialling
 	RPCTimeout  time.Duration // for a whole exchange; a snapshot gets more by its size
 	Hold        time.Duration // longest wait of a failed append for a heartbeat that succeeds
+	Rest        time.Duration // between two appends to a follower that is not needed; so long a write waits if it is after all
 
 	// Heartbeat sends a heartbeat to a peer, and returns the peer's term and whether it
 	// follows; nil: heartbeats go through the stream layer like other messages. Who receives
@@ -40,6 +41,9 @@ type Config struct {
 	// OnDisk returns the part of a commit index that this node has on disk. A leader may count
 	// itself before that, and followers must not hear of more.
 	OnDisk func(committed uint64) uint64
+
+	// Entry reads an entry of the log; nil: appends have only those that the library gives them.
+	Entry func(index uint64, into *raft.Log) error
 }
 
 // DefaultConfig returns a configuration. Only the stream layer is missing and,
@@ -50,6 +54,7 @@ func DefaultConfig(id raft.ServerID) Config {
 		DialTimeout: time.Second,
 		RPCTimeout:  5 * time.Second,
 		Hold:        30 * time.Second,
+		Rest:        5 * time.Millisecond,
 		OnDisk:      func(committed uint64) uint64 { return committed },
 	}
 }
@@ -58,6 +63,8 @@ func DefaultConfig(id raft.ServerID) Config {
 type Standing interface {
 	State() raft.RaftState
 	CurrentTerm() uint64
+	CommitIndex() uint64
+	LastIndex() uint64
 	GetConfiguration() raft.ConfigurationFuture
 }
 
@@ -78,7 +85,8 @@ type Transport struct {
 	}
 
 	contact contacts
-	askers  sync.Map // raft.ServerID → *asker
+	askers  sync.Map               // raft.ServerID → *asker
+	learned atomic.Pointer[Commit] // the last that Learn was told
 
 	closing sync.Once
 	closed  chan struct{}
@@ -204,17 +212,27 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	return startPipeline(l, &t.cfg, t.asker(id)), nil
+	return startPipeline(l, &t.cfg, &t.standing, t.asker(id)), nil
 }
 
 func (t *Transport) asker(id raft.ServerID) *asker {
-	a, _ := t.askers.LoadOrStore(id, new(asker))
+	a, ok := t.askers.Load(id)
+	if !ok {
+		a, _ = t.askers.LoadOrStore(id, &asker{asked: make(chan struct{}, 1)})
+	}
 	return a.(*asker)
 }
 
-// Asked notes that a follower has asked for a read index. It is told sooner what is committed,
-// so that its next reads need not wait for much to be applied.
-func (t *Transport) Asked(id raft.ServerID) { t.asker(id).Store(time.Now().UnixNano()) }
+// Asked notes that a follower has asked for a read index. It gets entries without delay, and is told
+// sooner what is committed, so that its next reads need not wait for much to be applied.
+func (t *Transport) Asked(id raft.ServerID) {
+	a := t.asker(id)
+	a.Store(time.Now().UnixNano())
+	select {
+	case a.asked <- struct{}{}:
+	default:
+	}
+}
 
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(
