@@ -18,7 +18,8 @@ import (
 // A proposal takes as long as its commit; other answers come from memory.
 const (
 	dialTimeout    = time.Second
-	proposeCalls   = 4
+	proposeCalls   = 8
+	proposeGather  = 10 * time.Millisecond
 	proposeTimeout = 5 * time.Second
 	indexCalls     = 2
 	standingCalls  = 2
@@ -37,7 +38,7 @@ type link struct {
 func newLink(dial func(context.Context) (net.Conn, error)) *link {
 	l := &link{client: rpc.NewClient(dial, dialTimeout)}
 	l.propose = coalescer[rpc.Proposal, rpc.Verdict]{
-		call: l.client.Propose, calls: proposeCalls, count: rpc.MaxProposals, timeout: proposeTimeout,
+		call: l.client.Propose, calls: proposeCalls, gather: proposeGather, count: rpc.MaxProposals, timeout: proposeTimeout,
 		size: func(p rpc.Proposal) int { return len(p.Data) }, maxSize: rpc.MaxBytes,
 	}
 	l.index = coalescer[rpc.Question, rpc.Index]{call: l.client.ReadIndex, calls: indexCalls, count: 1024, timeout: replica.IndexTimeout}

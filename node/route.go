@@ -47,7 +47,7 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	}
 	ctx, cancel := bound(ctx, n.cfg.ProposeTimeout)
 	defer cancel()
-	data := command.AppendCommand(nil, &cmd)
+	data := command.AppendCommand(make([]byte, 0, 512), &cmd) // room for most
 	if n.cfg.Turns != nil {
 		leave, err := n.cfg.Turns.Enter(ctx, p, cmd.Writes(), len(data))
 		if err != nil {

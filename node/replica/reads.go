@@ -27,8 +27,7 @@ type reads struct {
 	configured atomic.Int64  // moment of the last committed change of the configuration; 0: none since the start
 	renewing   atomic.Bool   // Recent has asked for a read index
 
-	first  atomic.Uint32 // which of the other voters is asked first for its term
-	timers sync.Pool     // of stopped *time.Timer
+	first atomic.Uint32 // which of the other voters is asked first for its term
 
 	running sync.WaitGroup
 	mu      struct {
@@ -41,10 +40,12 @@ type reads struct {
 
 // Confirmation is one question for a read index, which many may wait for.
 type Confirmation struct {
-	done  chan struct{}
-	began int64 // moment: the question was sent later
-	index rpc.Index
-	err   error
+	done    chan struct{}
+	soon    chan struct{} // is closed after done, or by overdue: one timer serves all who wait
+	overdue *time.Timer
+	began   int64 // moment: the question was sent later
+	index   rpc.Index
+	err     error
 }
 
 // Wait returns the read index; false if there is none, or ctx ends before.
@@ -57,22 +58,27 @@ func (c *Confirmation) Wait(ctx context.Context) (rpc.Index, bool) {
 	}
 }
 
-// answeredSoon reports whether a question is answered within soonTimeout.
-func (s *reads) answeredSoon(c *Confirmation) bool {
-	timer, ok := s.timers.Get().(*time.Timer)
-	if ok {
-		timer.Reset(soonTimeout)
-	} else {
-		timer = time.NewTimer(soonTimeout)
+func newConfirmation() *Confirmation {
+	c := &Confirmation{done: make(chan struct{}), soon: make(chan struct{})}
+	c.overdue = time.AfterFunc(soonTimeout, func() { close(c.soon) })
+	return c
+}
+
+// finish wakes all that wait.
+func (c *Confirmation) finish() {
+	close(c.done)
+	if c.overdue.Stop() {
+		close(c.soon)
 	}
-	defer func() {
-		timer.Stop()
-		s.timers.Put(timer)
-	}()
+}
+
+// answeredSoon reports whether the question is answered within soonTimeout.
+func (c *Confirmation) answeredSoon() bool {
+	<-c.soon
 	select {
 	case <-c.done:
 		return true
-	case <-timer.C:
+	default:
 		return false
 	}
 }
@@ -208,7 +214,7 @@ func (r *Replica) AwaitWithin(ctx context.Context, timeout time.Duration, since 
 		return nil
 	}
 	c := r.Confirm()
-	if r.reads.answeredSoon(c) && c.err == nil && r.machine.Applied() >= c.index.Index {
+	if c.answeredSoon() && c.err == nil && r.machine.Applied() >= c.index.Index {
 		r.complete(c)
 		return nil
 	}
@@ -280,13 +286,13 @@ func (r *Replica) Confirm() *Confirmation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.next == nil {
-		s.mu.next = &Confirmation{done: make(chan struct{})}
+		s.mu.next = newConfirmation()
 	}
 	c := s.mu.next
 	if s.mu.closed {
 		s.mu.next = nil
 		c.err = Stopping()
-		close(c.done)
+		c.finish()
 		return c
 	}
 	if !s.mu.asking {
@@ -315,7 +321,7 @@ func (r *Replica) askIndexes() {
 		c.index, c.err = r.findIndex(ctx)
 		r.cfg.Traffic.Timings.ReadIndex.Observe(time.Since(began))
 		cancel()
-		close(c.done)
+		c.finish()
 	}
 }
 
@@ -359,10 +365,10 @@ func (r *Replica) learn(ctx context.Context, x *rpc.Index) {
 // third one need be asked. If not, the answer is false, and a Confirmation is needed.
 func (r *Replica) IndexFor(q *rpc.Question) (rpc.Index, bool) {
 	x, err := r.indexOnce(func(term uint64) error {
+		r.trans.Asked(raft.ServerID(q.Server))
 		if !majority(r.Servers(), r.id, term, q) {
 			return fault.New(fault.NoQuorum, "partition %d: others must be asked", r.cfg.Partition)
 		}
-		r.trans.Asked(raft.ServerID(q.Server))
 		return nil
 	})
 	return x, err == nil
