@@ -36,6 +36,7 @@ func (p *planner) follow(w *ordered, in *set, tries int) bool {
 	}
 	f.resumed = s.after != nil && w.inGroup != asWanted
 	if s.req.Limit > 0 {
+		f.items = make([]item, 0, min(s.req.Limit, mostFetch)+1)
 		f.run()
 	}
 	if s.err == nil && f.gaveUp {

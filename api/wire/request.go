@@ -2,6 +2,8 @@ package wire
 
 import (
 	"context"
+	"encoding/binary"
+	"math/rand/v2"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -217,12 +219,21 @@ func (r *Request) Time() time.Time { return r.start }
 // IDHeader has the id of a request, in the request and in its answer.
 const IDHeader = "X-Request-Id"
 
+// randomID returns a UUID of version 4 that is no secret, without the clock, the lock and the system's randomness that
+// entity.NewID needs.
+func randomID() (id entity.ID) {
+	binary.BigEndian.PutUint64(id[:], rand.Uint64())  // #nosec G404 -- it only names a request in logs
+	binary.BigEndian.PutUint64(id[8:], rand.Uint64()) // #nosec G404 -- likewise
+	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80
+	return id
+}
+
 // ID returns the id of the request in the log. It is the client's, in IDHeader,
 // if that is a plain word, or else a new UUID.
 func (r *Request) ID() string {
 	if r.id == "" {
 		if r.id = string(r.fh.Request.Header.Peek(IDHeader)); !plainWord(r.id) {
-			r.id = entity.NewID().String()
+			r.id = randomID().String()
 		}
 	}
 	return r.id
