@@ -63,17 +63,21 @@ func prepared(password string) []byte {
 }
 
 // slot waits for a slot, in which addresses take turns, and returns what gives it back. An
-// address has half of the slots, and all while nothing else needs the processors.
+// address has half of the slots, and all while nothing else needs the processors. While other
+// requests do, a hash takes two slots: all addresses together leave them half of the processors.
 // Overloaded if too many wait already, most of them of the same address.
 func (p *Checker) slot(ctx context.Context) (func(), error) {
 	holder := share.Address(auth.AddressOf(ctx))
-	if p.alone.came(holder) {
-		p.slots.Divide(p.size)
-	} else {
-		p.slots.Divide(max(1, p.size/2))
+	slots, most := 1, p.size
+	switch alone := p.alone.came(holder); {
+	case p.alone.busy():
+		slots = min(2, p.size)
+	case !alone:
+		most = max(1, p.size/2)
 	}
-	if p.slots.Enter(ctx, holder, 1) {
-		return func() { p.slots.Leave(holder, 1) }, nil
+	p.slots.Divide(most)
+	if p.slots.Enter(ctx, holder, slots) {
+		return func() { p.slots.Leave(holder, slots) }, nil
 	}
 	return nil, fault.Wrap(ctx.Err(), fault.Overloaded, "too many sign-ins at once; try again")
 }

@@ -25,6 +25,7 @@ type solitude struct {
 		holder  share.Holder // who came last
 		answers uint64       // until then
 		from    time.Time    // from when it is alone, if nothing happens; zero before the first hash
+		calm    time.Time    // from when the node has little else to do, likewise
 	}
 }
 
@@ -40,6 +41,16 @@ func (s *solitude) came(h share.Holder) bool {
 	case first || answers-s.mu.answers > fewAnswers && calm.After(s.mu.from):
 		s.mu.from = calm
 	}
+	if !first && answers-s.mu.answers > fewAnswers {
+		s.mu.calm = now.Add(calmFor)
+	}
 	s.mu.holder, s.mu.answers = h, answers
 	return now.After(s.mu.from)
+}
+
+// busy reports whether the node has lately answered much else between two hashes.
+func (s *solitude) busy() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Now().Before(s.mu.calm)
 }

@@ -47,5 +47,18 @@ func TestAddressHasAllSlotsOnlyWhileAlone(t *testing.T) {
 		has("soon after the other", "192.0.2.1", 2)
 		time.Sleep(aloneFor)
 		has("long after it", "192.0.2.1", 4)
+
+		release, err := p.slot(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		has("beside a hash of another", "192.0.2.1", 2)
+		release()
+		answers += 100
+		if release, err = p.slot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		has("beside that and other requests", "192.0.2.1", 1)
+		release()
 	})
 }
