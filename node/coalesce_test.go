@@ -132,6 +132,7 @@ func TestSizesBoundACall(t *testing.T) {
 		c.mu.waiting[i].answer = func(int, error) {}
 	}
 	c.mu.calling = 1
+	c.mu.closed = true // so that it ends with them
 	c.run()
 	if got := d.sizes; len(got) != 3 || got[0] != 1 || got[1] != 2 || got[2] != 1 {
 		t.Errorf("calls of %v questions, want 1 (alone too large), 2 and 1", got)
