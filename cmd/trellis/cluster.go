@@ -186,10 +186,7 @@ func redundancy(list []server.PartitionView) string {
 
 // losses is a number of nodes that can be lost.
 func losses(nodes int) string {
-	switch nodes {
-	case 0:
-		return "no loss"
-	case 1:
+	if nodes == 1 {
 		return "1 loss"
 	}
 	return fmt.Sprintf("%d losses", nodes)

@@ -1,7 +1,9 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -128,7 +130,8 @@ func (s *seeker) round(ctx context.Context, addresses []string) {
 		s.silent[address]++
 		s.log.Debug("joined", "address", address, "err", errs[i])
 		if s.silent[address] == seekLoud && ctx.Err() == nil {
-			s.log.Warn("no peer at a gossip address; it is tried further", "address", address, "err", errs[i])
+			why := cmp.Or(errs[i], errors.New("no other node answers there"))
+			s.log.Warn("no peer at a gossip address; it is tried further", "address", address, "err", why)
 		}
 	}
 }
