@@ -56,6 +56,8 @@ var made = []asked{
 	{"root", "POST", "/management/orgs/{org}/apps", `{"name":"closed","access":"owner"}`},
 	{"root", "POST", "/management/orgs/{org}/users", `{"username":"eve","name":"Eve","email":"eve@example.com","password":"pw4eve"}`},
 	{"root", "POST", "/management/orgs/{org}/apps/{name}/webhooks", `{"url":"https://example.com/hook","collection":"items","ql":"price > 5"}`},
+	{"root", "POST", "/management/orgs/{org}/apps/{name}/exports", `{"collection":"items","format":"csv","ql":"price > 5"}`},
+	{"root", "POST", "/management/orgs/{org}/apps/{name}/imports", `{"collection":"items","format":"csv","size":100}`},
 }
 
 // questions are asked before and after: their answers are the same, but for times.
@@ -88,6 +90,7 @@ var questions = []asked{
 	{who: "bob", path: "{app}/users/me"},
 	{who: "eve", path: "/management/orgs/{org}"},
 	{who: "eve", path: "/management/orgs/{org}/apps/{name}/webhooks"},
+	{who: "eve", path: "/management/orgs/{org}/apps/{name}/imports"},
 }
 
 // binary has more than a chunk, and no form that a server would recognise.

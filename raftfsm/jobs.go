@@ -178,6 +178,9 @@ func (m *Machine) dropJobs(cmd *command.Command, op *command.DropJobs) (result, 
 		if err != nil {
 			return result{}, err
 		}
+		if _, err := m.dropBlob(cmd, &command.DropBlob{Blob: id}); err != nil && command.RefusedBy(err) == nil { // its file, if it has one
+			return result{}, err
+		}
 		m.batch.DeleteRange(keys.JobRange(m.cfg.Partition, cmd.App, id))
 		m.setJobs(cmd.App, max(jobs, 1)-1)
 	}

@@ -20,7 +20,7 @@ type Identity struct {
 }
 
 // identityVersion is the format version of the whole directory.
-const identityVersion = identityPrefix + "5"
+const identityVersion = identityPrefix + "6"
 
 const identityPrefix = "trellis store "
 

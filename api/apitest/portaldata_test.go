@@ -88,7 +88,7 @@ func TestBrowserPortalFiles(t *testing.T) {
 	v.open("#" + s.App + "/data/tables")
 	v.click("Download")
 	v.do(chromedp.Click(chromedp.CSS("[name=task]")))
-	v.see(`//dialog//p[contains(., "when its turn comes")]`)
+	v.see(`//dialog//p[contains(., "during the export")]`)
 	v.click("CSV")
 	v.see(`//dialog//h3[starts-with(., "tables.csv")]`)
 	v.open("#" + s.App + "/transfer")
@@ -103,9 +103,9 @@ func TestBrowserPortalFiles(t *testing.T) {
 		t.Fatal(err, a.Body)
 	}
 	v.open("#" + s.App + "/data/lines")
-	v.click("Import")
-	v.see(`//dialog//h3[starts-with(., "<img src=x")]/following::span[.="0 bytes of 2 KiB uploaded …"]`)
+	v.see(`//main//h3[starts-with(., "<img src=x")]/following::span[.="0 bytes of 2 KiB uploaded …"]`)
 	v.click("Stop")
+	v.click("Import")
 	v.see(`//dialog//p[.="cancelled"]`)
 
 	v.open("#" + s.App + "/data/lines?ql=select%20name")

@@ -78,7 +78,7 @@ func TestBrowserPortalPeople(t *testing.T) {
 	admin.OK("GET", "/roles/admin", "")
 
 	v.open("#" + s.App + "/data/items")
-	v.click("Close it …")
+	v.click("Restrict access …")
 	v.do(chromedp.WaitNotPresent(chromedp.CSS(".openness")))
 	if a := admin.As("").Ask("GET", "/items", ""); a.Status != 401 {
 		t.Errorf("a stranger gets %s", a.Body)

@@ -88,7 +88,7 @@ func TestFileInAndOut(t *testing.T) {
 		out := w.begun(shop+"/exports", `{"collection":"items","format":"`+format+`","ql":"n >= 100"}`)
 		job := w.over(out)
 		file := w.must("GET", out+"/data", w.Admin, "").Body
-		if file != w.found(format, "items", "n >= 100") || job.File.Lines != all-100 || job.Stored != uint64(len(file)) {
+		if file != w.found(format, "items", "n >= 100") || job.Query != "n >= 100" || job.File.Lines != all-100 || job.Stored != uint64(len(file)) {
 			t.Fatalf("%+v %+v: %d bytes", job, job.Progress, len(file))
 		}
 		if hours := (job.Expires - job.Modified + 60_000) / 3600_000; hours != 24 {
@@ -137,6 +137,7 @@ func TestFileJobsRefuse(t *testing.T) {
 	const announced = `{"collection":"items","format":"csv","size":10}`
 	w.fails(400, "size", "POST", shop+"/imports", `{"collection":"items","format":"csv","size":-1}`)
 	w.fails(400, "format", "POST", shop+"/imports", `{"collection":"items","size":1}`)
+	w.fails(400, "NUL", "POST", shop+"/imports", `{"collection":"a\u0000","format":"csv","size":1}`)
 	w.fails(400, "post them", "POST", shop+"/imports", `{"collection":"events","format":"csv","size":1}`)
 	w.fails(400, "collection", "POST", shop+"/exports", `{"format":"csv"}`)
 	w.fails(400, "query_parse", "POST", shop+"/exports", `{"collection":"items","format":"csv","ql":"a = = 1"}`)

@@ -60,7 +60,7 @@ func (h *Handlers) StartFileExport(ctx context.Context, order Order, body *fastj
 	if err != nil {
 		return JobStatus{}, err
 	}
-	job := entity.Job{Kind: entity.JobExport, Target: ex.name(), Collection: ex.Collection}
+	job := entity.Job{Kind: entity.JobExport, Target: ex.name(), Collection: ex.Collection, Query: fault.Cut(ex.Query, entity.MaxJobText)}
 	return h.startWithFile(ctx, order, app, job, command.NewTask{Kind: entity.TaskExportFile}, &ex)
 }
 

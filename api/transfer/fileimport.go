@@ -170,7 +170,7 @@ func (im *fileImport) next(f *storedFile, p *planner) (*batch, error) {
 		return nil, err
 	}
 	b := &batch{}
-	for begun := im.At; !b.closed() && im.At.Offset-begun.Offset < batchBytes; im.At = r.Position() {
+	for begun, made := im.At, 0; !b.closed() && max(im.At.Offset-begun.Offset, int64(made)) < batchBytes; im.At = r.Position() {
 		row, err := r.Next()
 		if err != nil && im.At == begun {
 			return nil, err
@@ -178,6 +178,7 @@ func (im *fileImport) next(f *storedFile, p *planner) (*batch, error) {
 		if err != nil { // the next step meets it again, when the rows before it are in
 			break
 		}
+		made += len(row.JSON)
 		if err = p.addRow(b, typ, row); errors.Is(err, errFull) {
 			break
 		}

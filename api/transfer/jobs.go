@@ -36,6 +36,7 @@ type JobStatus struct {
 	Modified   int64  `json:"modified"`
 	Target     string `json:"target"` // bucket and prefix, or the name of the file in the cluster
 	Collection string `json:"collection,omitempty"`
+	Query      string `json:"ql,omitempty"`
 	Files      uint32 `json:"files"` // known so far; of an export the applications
 	Message    string `json:"errorMessage,omitempty"`
 	*Progress
@@ -297,6 +298,7 @@ func (h *Handlers) File(ctx context.Context, app entity.AppID, organization enti
 		for _, e := range list {
 			errs = append(errs, transfer.LineError{Line: e.Line, Error: string(e.Code), Description: e.Message})
 		}
+		slices.SortStableFunc(errs, func(a, b transfer.LineError) int { return cmp.Compare(a.Line, b.Line) })
 		return err
 	})
 	return shown, errs, err
@@ -321,20 +323,23 @@ func fileNumber(j *entity.Job, text string) (number uint32, ok bool) {
 	return number, ok && fileID(j, number) == id && number < j.Files
 }
 
-func statusOf(j *entity.Job) JobStatus {
-	typ := "import"
+func typeOf(j *entity.Job) string {
 	if j.Kind == entity.JobExport {
-		typ = "export"
+		return "export"
 	}
+	return "import"
+}
+
+func statusOf(j *entity.Job) JobStatus {
 	return JobStatus{
-		UUID: j.ID.String(), Type: typ, State: j.State.String(), Created: j.Created, Modified: j.Modified,
-		Target: j.Target, Collection: j.Collection, Files: j.Files, Message: j.Message,
+		UUID: j.ID.String(), Type: typeOf(j), State: j.State.String(), Created: j.Created, Modified: j.Modified,
+		Target: j.Target, Collection: j.Collection, Query: j.Query, Files: j.Files, Message: j.Message,
 	}
 }
 
 func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {
 	return FileStatus{
-		UUID: fileID(j, f.Number).String(), Type: "file_import", State: f.State.String(), Name: f.Name, Size: f.Size, Position: f.Position,
+		UUID: fileID(j, f.Number).String(), Type: "file_" + typeOf(j), State: f.State.String(), Name: f.Name, Size: f.Size, Position: f.Position,
 		Lines: f.Lines, Imported: f.Imported, Existing: f.Existing, Linked: f.Linked, Failed: f.Failed, Message: f.Message,
 	}
 }

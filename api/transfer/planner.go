@@ -320,6 +320,9 @@ func groupByID(name string) (entity.ID, error) {
 
 // offered returns the type of a collection that this version serves.
 func offered(name string) (*schema.Type, error) {
+	if strings.ContainsRune(name, 0) { // no path could name it
+		return nil, fault.New(fault.IllegalArgument, "the name of a collection cannot have a NUL")
+	}
 	typ, err := schema.Of(name)
 	if err == nil && !typ.Offered {
 		err = fault.New(fault.NotImplemented, "%s: not offered by this version", typ.Collection)

@@ -84,7 +84,7 @@ func (h *Handlers) sealBody(task entity.ID, body any) ([]byte, error) {
 	}
 	sealed, err := h.dir.Seal(task, sealedJob, plain)
 	if len(sealed) > entity.MaxTaskBody {
-		return nil, fault.New(fault.IllegalArgument, "the names that the job has to keep are too long, more than %d bytes", entity.MaxTaskBody)
+		return nil, fault.New(fault.IllegalArgument, "a job keeps %d bytes at most of its query and the names of applications or columns: a streamed export has no such limit", entity.MaxTaskBody)
 	}
 	return sealed, err
 }

@@ -120,7 +120,7 @@ func samples() []Command {
 		ImportEntities{Rules: rules, Adopt: true},
 		ImportEdges{Edges: []ImportEdge{{Source: Ref{Collection: "users", Target: Target{ID: idOf(1)}}, Target: Ref{Any: true, Target: Target{ID: idOf(2)}}, Verb: "likes", Line: 9}}},
 		NoteJob{Note: JobNote{Job: idOf(7)}},
-		PutJob{Job: entity.Job{ID: idOf(7), Kind: entity.JobImport, State: entity.JobStarted, Created: 5, Modified: 6, Target: "bucket/x", Organization: idOf(3), Application: idOf(2), Collection: "items", Message: "m", Files: 2},
+		PutJob{Job: entity.Job{ID: idOf(7), Kind: entity.JobImport, State: entity.JobStarted, Created: 5, Modified: 6, Target: "bucket/x", Organization: idOf(3), Application: idOf(2), Collection: "items", Query: "a = 1", Message: "m", Files: 2},
 			Files: []entity.JobFile{{Number: 1, State: entity.JobCreated, Name: "a.json", Size: 9, Position: 8, Lines: 7, Imported: 6, Existing: 5, Linked: 4, Failed: 3, Message: "x"}}, Recount: true, Settle: true,
 			Task: &NewTask{ID: idOf(7), Kind: "import", Priority: entity.Idle, Body: []byte("b")}},
 		PutJob{Job: entity.Job{ID: idOf(7), Kind: entity.JobExport, State: entity.JobFailed}},

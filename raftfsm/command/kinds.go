@@ -107,7 +107,7 @@ const (
 )
 
 // base is the protocol of what the first release had.
-const base = 7
+const base = 8
 
 // spec has the properties of a kind.
 type spec struct {

@@ -32,7 +32,7 @@ type Manifest struct {
 }
 
 const (
-	format        = 3
+	format        = 4
 	maxPartitions = 1 << 14
 	manifestName  = "manifest.json"
 	sumName       = "sha256"

@@ -162,7 +162,7 @@ func TestTarListsABackup(t *testing.T) {
 
 // TestOtherFormats are refused with what to do.
 func TestOtherFormats(t *testing.T) {
-	newer := bytes.Replace(write(t), []byte(`"format": 3`), []byte(`"format": 4`), 1)
+	newer := bytes.Replace(write(t), []byte(`"format": 4`), []byte(`"format": 5`), 1)
 	for text, want := range map[string]string{
 		"TRLBACK1" + strings.Repeat("\x00\x01", 1000): "restore that with the build that made it",
 		string(newer): "use version 1.2.3",

@@ -61,7 +61,7 @@ func goldenRecords() map[string][]byte {
 		"outbox 0":  entity.AppendOutbox(nil, &entity.Outbox{}),
 
 		"job 1": entity.AppendJob(nil, &entity.Job{ID: id(1), Kind: entity.JobExport, State: entity.JobFailed, Created: 1700000000000, Modified: 1700000000300, Target: "bucket/x",
-			Organization: id(2), Application: id(3), Collection: "items", Message: "m", Files: 300}),
+			Organization: id(2), Application: id(3), Collection: "items", Query: "a = 1", Message: "m", Files: 300}),
 		"job 0": entity.AppendJob(nil, &entity.Job{Kind: entity.JobImport, State: entity.JobCreated}),
 		"job file 1": entity.AppendJobFile(nil, &entity.JobFile{Number: 300, State: entity.JobFinished, Name: "a.json", Size: 301, Position: 302, Lines: 303,
 			Imported: 304, Existing: 305, Linked: 306, Failed: 307, Message: "m"}),

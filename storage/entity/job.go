@@ -18,6 +18,7 @@ type Job struct {
 	// applications. Collection is the only collection; empty: all.
 	Organization, Application ID
 	Collection                string
+	Query                     string // that selects the entities of an export
 	Message                   string // why it failed
 	Files                     uint32
 }
@@ -104,7 +105,7 @@ func (s JobState) valid() bool { return s >= JobCreated && s <= JobFailed }
 
 // Fields codes the stored form: version 1 · kind 1 · state 1 · id 16 · organisation 16 ·
 // application 16 · created varint · modified varint · files uvarint · target, collection,
-// message: texts.
+// query, message: texts.
 func (j *Job) Fields(c *record.Coder) {
 	c.Version(1)
 	c.Byte((*byte)(&j.Kind), (*byte)(&j.State))
@@ -112,8 +113,8 @@ func (j *Job) Fields(c *record.Coder) {
 	c.Fixed(j.ID[:], j.Organization[:], j.Application[:])
 	c.Varint(&j.Created, &j.Modified)
 	c.Uvarint32(&j.Files)
-	c.Text(&j.Target, &j.Collection, &j.Message)
-	c.Check(max(len(j.Target), len(j.Collection), len(j.Message)) <= MaxJobText)
+	c.Text(&j.Target, &j.Collection, &j.Query, &j.Message)
+	c.Check(max(len(j.Target), len(j.Collection), len(j.Query), len(j.Message)) <= MaxJobText)
 }
 
 // AppendJob appends the stored form.

@@ -38,6 +38,9 @@ addEventListener('storage', e => {
   if (e.key === kept) { session = read(); tell('session') }
 })
 
+/** wrote tells the page that a task has changed something. */
+export const wrote = () => tell('write')
+
 export const currentSession = () => session
 
 /** watch calls f whenever the session or the trail changes, or after each write, until the function it returns is called. */

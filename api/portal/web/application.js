@@ -45,6 +45,6 @@ export function Openness({ org, app, children }) {
   if (!loaded.data && !loaded.error) return html`<p class="quiet">Loading …</p>` // else the page would move under the pointer
   return html`${open?.length > 0 && html`<div class="problem openness" role="alert"><span>${open.includes('guests') ? openTo.guests : openTo.users}</span>
     ${access === 'open' && html`<${Button} confirm="From now on users see only what is theirs. Apps that count on more stop working."
-      action=${() => request('PUT', path, { body: { access: 'owner' } })}>Close it …<//>`}</div>`}
+      action=${() => request('PUT', path, { body: { access: 'owner' } })}>Restrict access …<//>`}</div>`}
     ${children}`
 }

@@ -46,6 +46,7 @@ export function Collection({ path, collection, entity, query }) {
       <button onClick=${() => setDialog('import')}>Import</button>
       <button onClick=${() => setDialog('export')}>Download</button>
     </h1>
+    <${Import} key=${at} path=${path} collection=${collection} open=${dialog === 'import'} changed=${changed} close=${() => setDialog()} />
     <${QueryBox} ql=${ql} names=${indexes.data?.data ?? []} run=${ql => ql === (query.ql ?? '') ? found.reload() : show(ql)}>
       <label><input type="checkbox" checked=${plan} onChange=${e => setPlan(e.target.checked)} /> Plan</label>
       <label title="Show changes as they happen"><input type="checkbox" checked=${live} onChange=${e => setLive(e.target.checked)} /> Live</label>
@@ -64,7 +65,6 @@ export function Collection({ path, collection, entity, query }) {
     ${(entity || dialog === 'new') && html`<${Entity} key=${entity ?? 'new'} path=${path} collection=${collection} id=${dialog === 'new' ? undefined : entity} like=${Object.assign({}, ...rows)}
       changed=${changed} close=${() => { setDialog(); if (entity) show(ql) }} />`}
     ${dialog === 'change' && html`<${ChangeAll} path=${path} collection=${collection} at=${at} ql=${ql} close=${() => { setDialog(); changed() }} />`}
-    ${dialog === 'import' && html`<${Import} path=${path} collection=${collection} changed=${changed} close=${() => setDialog()} />`}
     ${dialog === 'export' && html`<${Export} path=${path} collection=${collection} ql=${ql} close=${() => setDialog()} />`}`
 }
 

@@ -6,6 +6,7 @@ import { html, useEvery, useRequest, Button, Loaded, Table, Time, count, size } 
 const amount = (t, n) => t.kind === 'import-file' ? size(n) : count(n)
 const progress = t => t.total > 0 ? html`<progress aria-label=${t.kind} value=${t.done} max=${t.total} /> ${amount(t, t.done)} of ${amount(t, t.total)}` : t.done > 0 && count(t.done)
 const state = t => t.state === 'dead' ? html`<b class="bad">failed</b>` : t.attempts > 0 ? 'is tried again' : t.notBefore > Date.now() ? 'waiting' : 'at work'
+const expiry = t => t.kind === 'drop-blob' && state(t) === 'waiting' // of a file that is in use so far
 const next = t => t.state !== 'dead' && t.notBefore > Date.now() && html`<${Time} at=${t.notBefore} />`
 
 export function Tasks({ org, app }) {
@@ -14,9 +15,9 @@ export function Tasks({ org, app }) {
   useEvery(3000, loaded.reload)
   const cancel = t => t.cancellable && html`<${Button} class="plain" confirm="Cancel it? What it has done stays." action=${async () => { await request('DELETE', `${path}/${t.uuid}`); loaded.reload() }}>Cancel<//>`
   return html`<h1>Tasks</h1>
-    <p>Exports, imports, mails, notifications and large deletions are done in the background. They survive restarts. What is done is not listed any more.</p>
+    <p>Exports, imports, mails, notifications and large deletions are done in the background. They survive restarts. What is done is not listed any more, but <a href="#/${segment(org)}/${segment(app)}/transfer">imports and exports</a> are.</p>
     <${Loaded} of=${loaded}>${({ data, more }) => html`
-      <${Table} rows=${data.filter(t => t.kind !== 'mail')} empty="Nothing is under way." columns=${[
+      <${Table} rows=${data.filter(t => t.kind !== 'mail' && !expiry(t))} empty="Nothing is under way." columns=${[
         ['What', t => [t.kind, t.subject].join(' ')], ['State', state], ['Progress', progress], ['Since', t => html`<${Time} at=${t.created} />`], ['Next step', next], ['Last error', t => t.lastError, 'wrap'], ['', cancel, 'end']]} />
       <h2>Mails that are not sent yet</h2>
       <${Table} rows=${data.filter(t => t.kind === 'mail')} empty="All mails are sent." columns=${[

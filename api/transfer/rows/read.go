@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -18,10 +19,14 @@ import (
 const (
 	maxRow   = 10 << 20 // bytes, with the empty lines before it: the largest entity, with every quotation mark doubled
 	maxCells = len(system) + MaxColumns
+	maxHead  = 256 << 10 // bytes of the first line of a table, whose names each row repeats
 	buffer   = 64 << 10
 	bom      = "\xef\xbb\xbf"
 	blank    = " \t\r\n"
 )
+
+// truths are true and false as JSON, spreadsheets and Python write them.
+var truths = []string{"true", "false", "TRUE", "FALSE", "True", "False"}
 
 // Position is where a reader stands in a file; zero: at its beginning. Tasks keep it, by these names.
 type Position struct {
@@ -89,17 +94,30 @@ func (r *Reader) begin(format Format) error {
 	if format != CSV {
 		return nil
 	}
+	return r.head()
+}
+
+// head reads the first line of a table.
+func (r *Reader) head() error {
 	if _, err := r.split(); err != nil {
 		return err
+	}
+	if r.at.Offset > maxHead {
+		return fault.New(fault.IllegalArgument, "the first line has more than %d bytes", maxHead)
 	}
 	if len(r.cells) > maxCells {
 		return fault.New(fault.IllegalArgument, "the table has more than %d columns", maxCells)
 	}
+	seen := map[string]bool{}
 	for _, cell := range r.cells {
 		if !utf8.ValidString(cell) {
 			return notUTF8()
 		}
-		r.names = append(r.names, strings.TrimSpace(textOf(cell)))
+		name := strings.TrimSpace(textOf(cell))
+		if name != "" && seen[strings.ToLower(name)] {
+			return fault.New(fault.IllegalArgument, "two columns are called %.100q", name)
+		}
+		r.names, seen[strings.ToLower(name)] = append(r.names, name), true
 	}
 	return nil
 }
@@ -228,9 +246,12 @@ func (r *Reader) record() (Row, error) {
 			r.text = append(r.text, ',')
 		}
 		r.text = append(wire.AppendString(r.text, r.names[i]), ':')
-		if r.typed && strings.IndexByte("-0123456789tf[{", cell[0]) >= 0 && json.Valid([]byte(cell)) {
+		switch {
+		case r.typed && slices.Contains(truths, cell):
+			r.text = append(r.text, strings.ToLower(cell)...)
+		case r.typed && strings.IndexByte("-0123456789[{", cell[0]) >= 0 && json.Valid([]byte(cell)) && wire.CheckJSON([]byte(cell)) == nil:
 			r.text = append(r.text, cell...)
-		} else {
+		default:
 			r.text = wire.AppendString(r.text, textOf(cell))
 		}
 	}

@@ -46,6 +46,8 @@ var files = []struct {
 }{
 	{rows.CSV, "", ""},
 	{rows.CSV, "a,b", ""},
+	{rows.CSV, "a,b,c\nTRUE,12e4567", `2 {"a":true,"b":"12e4567"}`},
+	{rows.CSV, "a, A", `two columns are called "A"`},
 	{rows.CSV, "a, b\n1,x\n\n,\n-2.5e3,true", `2 {"a":1,"b":"x"} | 5 {"a":-2.5e3,"b":true}`},
 	{rows.CSV, "\ufeff\"a,,\";b\r\n1,5;007\r\n;null;;\r\n", `2 {"a,,":"1,5","b":"007"} | 3 {"b":"null"}`},
 	{rows.CSV, "a\t\tb\r[1]\tlost\t{x}\r", `2 {"a":[1],"b":"{x}"}`},
@@ -70,6 +72,9 @@ func TestRead(t *testing.T) {
 }
 
 func TestRowsAreBounded(t *testing.T) {
+	if got := read(t, strings.Repeat("a", 1<<20)+"\n1", rows.CSV, false); !strings.Contains(got, "first line has more") {
+		t.Errorf("%.100s", got)
+	}
 	for begin, format := range map[string]rows.Format{"a\n": rows.CSV, "a\n\"": rows.CSV, "{": rows.JSON, "[": rows.JSON} {
 		if got := read(t, begin+strings.Repeat(",", 11<<20), format, false); !strings.Contains(got, "does not end within") {
 			t.Errorf("%q: %.100s", begin, got)
