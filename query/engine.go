@@ -138,8 +138,8 @@ type search struct {
 	omissions []omission   // of the properties of the query
 	strays    []entity.Seq // that the plan passes over, in order
 
-	entities           *scan  // that fetch steps along
-	key, record, place []byte // scratch
+	entities   *scan  // that fetch steps along
+	key, place []byte // scratch
 }
 
 // fail stores err if it is not nil, and reports whether the search has failed.

@@ -14,17 +14,16 @@ const (
 	mostFetch  = 256 // entities fetched together at most
 )
 
-// get reads one entity, which is lent until the next call.
+// get reads one entity. Its JSON stays valid, and is shared with other readers.
 func (s *search) get(end entity.End) (e entity.Entity, found bool) {
 	if s.fail(s.meter.add(1)) {
 		return e, false
 	}
 	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, end.Collection, end.Seq)
-	raw, found, err := s.view.Get(s.record[:0], s.key)
+	raw, found, err := s.view.Shared(s.key)
 	if s.fail(err) || !found {
 		return e, false
 	}
-	s.record = raw
 	return s.decode(raw, end.Seq)
 }
 
@@ -100,7 +99,6 @@ func (s *search) row(it *item) (Row, bool) {
 		}
 		row.Distance = l.distance
 	}
-	row.Entity.JSON = s.arena.clone(e.JSON)
 	return row, true
 }
 

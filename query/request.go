@@ -71,7 +71,8 @@ type Page struct {
 	Examined int    // keys
 }
 
-// Row is one entity of a page. Its memory is the caller's.
+// Row is one entity of a page. The caller may keep it, but must not change the bytes of its JSON:
+// other readers may have them, too.
 type Row struct {
 	Collection entity.CollectionID
 	Entity     entity.Entity

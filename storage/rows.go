@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"hash/maphash"
 	"math/rand/v2"
+	"slices"
 	"sync"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -13,7 +14,7 @@ import (
 // rowShards is how many locks the row cache has.
 const rowShards = 16
 
-// maxRow is the largest value worth a place in the row cache.
+// maxRow is the size of the largest row, key and value, that is worth a place in the row cache.
 const maxRow = 8 << 10
 
 // rowOverhead is about what an entry costs besides key and value.
@@ -40,20 +41,26 @@ type rowCache struct {
 
 type rowShard struct {
 	mu    sync.RWMutex
-	rows  map[string]row
+	rows  map[uint64]row // by the hash of the key; of two keys with one hash only one is kept
 	bytes int
 }
 
-// row is the value of a key, or that it has none.
+// row is the value of a key, or that it has none. Key and value lie side by side, since reading a row
+// costs little more than waiting for memory. A row never changes, so readers share it.
 type row struct {
-	value  []byte
+	data   []byte // key, then value
+	keyLen int32
 	absent bool
 }
+
+func (r row) key() []byte   { return r.data[:r.keyLen] }
+func (r row) value() []byte { return r.data[r.keyLen:len(r.data):len(r.data)] }
+func (r row) size() int     { return len(r.data) + rowOverhead }
 
 func newRowCache(size int64) *rowCache {
 	c := &rowCache{seed: maphash.MakeSeed(), max: int(size / rowShards)}
 	for i := range c.shards {
-		c.shards[i].rows = make(map[string]row)
+		c.shards[i].rows = make(map[uint64]row)
 	}
 	return c
 }
@@ -84,58 +91,57 @@ func ofApplication(key []byte) bool {
 	return ok && app != entity.NoApp
 }
 
-func (c *rowCache) shard(key []byte) *rowShard {
-	return &c.shards[maphash.Bytes(c.seed, key)%rowShards]
+func (c *rowCache) locate(key []byte) (_ *rowShard, hash uint64) {
+	hash = maphash.Bytes(c.seed, key)
+	return &c.shards[hash%rowShards], hash
 }
 
-// get appends the value of key to dst, if it has one, and reports whether that is known.
-func (c *rowCache) get(dst, key []byte) (_ []byte, found, known bool) {
-	s := c.shard(key)
+// get returns the row of a key, if it is kept.
+func (c *rowCache) get(key []byte) (row, bool) {
+	s, hash := c.locate(key)
 	s.mu.RLock()
-	defer s.mu.RUnlock()
-	r, known := s.rows[string(key)]
-	return append(dst, r.value...), known && !r.absent, known
+	r, ok := s.rows[hash]
+	s.mu.RUnlock()
+	return r, ok && bytes.Equal(r.key(), key)
 }
 
-// put keeps a row, if still holds at a moment when no commit can drop rows of
+// put keeps a copy of a key and its value, if still holds at a moment when no commit can drop rows of
 // the shard. When the shard is full, some others go, or it is not kept.
-func (c *rowCache) put(key []byte, r row, still func() bool) {
-	size := len(key) + len(r.value) + rowOverhead
-	if len(r.value) > maxRow || size > c.max {
+func (c *rowCache) put(key, value []byte, found bool, still func() bool) {
+	size := len(key) + len(value) + rowOverhead
+	if len(key)+len(value) > maxRow || size > c.max {
 		return
 	}
-	s := c.shard(key)
+	s, hash := c.locate(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.bytes+size > c.max && rand.IntN(admission) > 0 || !still() {
 		return
 	}
-	s.drop(string(key))
+	s.drop(hash)
 	for victim := range s.rows {
 		if s.bytes+size <= c.max {
 			break
 		}
 		s.drop(victim)
 	}
-	s.rows[string(key)] = row{value: bytes.Clone(r.value), absent: r.absent}
+	s.rows[hash] = row{data: slices.Concat(key, value), keyLen: int32(len(key)), absent: !found} // #nosec G115 -- at most maxRow
 	s.bytes += size
 }
 
-func (s *rowShard) drop(key string) {
-	if r, ok := s.rows[key]; ok {
-		s.bytes -= len(key) + len(r.value) + rowOverhead
-		delete(s.rows, key)
+func (s *rowShard) drop(hash uint64) {
+	if r, ok := s.rows[hash]; ok {
+		s.bytes -= r.size()
+		delete(s.rows, hash)
 	}
 }
 
 // drop forgets the row of a key.
 func (c *rowCache) drop(key []byte) {
-	s := c.shard(key)
+	s, hash := c.locate(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, ok := s.rows[string(key)]; ok {
-		s.drop(string(key))
-	}
+	s.drop(hash)
 }
 
 // dropRange forgets all rows with keys in [lower, upper).
@@ -143,9 +149,9 @@ func (c *rowCache) dropRange(lower, upper []byte) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
-		for key := range s.rows {
-			if key >= string(lower) && key < string(upper) {
-				s.drop(key)
+		for hash, r := range s.rows {
+			if bytes.Compare(r.key(), lower) >= 0 && bytes.Compare(r.key(), upper) < 0 {
+				s.drop(hash)
 			}
 		}
 		s.mu.Unlock()

@@ -59,30 +59,48 @@ func (v *View) stale() error {
 
 // Get appends the value of key to dst and reports whether the key exists.
 func (v *View) Get(dst, key []byte) ([]byte, bool, error) {
+	if r, ok := v.cachedRow(key); ok {
+		return append(dst, r.value()...), !r.absent, nil
+	}
+	return v.fetch(dst, key)
+}
+
+// Shared is Get without a copy where the row cache has the key. The caller may keep the value, also
+// after Close, but must not change its bytes: other readers have them, too.
+func (v *View) Shared(key []byte) ([]byte, bool, error) {
+	if r, ok := v.cachedRow(key); ok {
+		return r.value(), !r.absent, nil
+	}
+	return v.fetch(nil, key)
+}
+
+// cachedRow returns the row of a key, if the cache has it and shows what the view does.
+func (v *View) cachedRow(key []byte) (row, bool) {
+	if !inPartition(key, v.p) || !cached(key) || !v.part.isCommitted(v.picture) {
+		return row{}, false
+	}
+	r, ok := v.state.rows.get(key)
+	return r, ok && v.part.isCommitted(v.picture)
+}
+
+// fetch is Get from Pebble. It offers what it finds to the row cache.
+func (v *View) fetch(dst, key []byte) ([]byte, bool, error) {
 	if !inPartition(key, v.p) {
 		return dst, false, fmt.Errorf("partition %d: key %x belongs to another", v.p, key)
 	}
-	if !cached(key) || !v.part.isCommitted(v.picture) {
-		return v.fetch(dst, key)
-	}
 	start := len(dst)
-	if dst, found, known := v.state.rows.get(dst, key); known && v.part.isCommitted(v.picture) {
-		return dst, found, nil
-	}
-	dst, found, err := v.fetch(dst[:start], key)
-	if err == nil && (found || absenceCached(key)) {
-		v.state.rows.put(key, row{dst[start:], !found}, func() bool { return v.part.isCommitted(v.picture) })
-	}
-	return dst, found, err
-}
-
-// fetch is Get from Pebble.
-func (v *View) fetch(dst, key []byte) ([]byte, bool, error) {
-	dst, ok, err := get(v.picture.snap, dst, key)
+	dst, found, err := get(v.picture.snap, dst, key)
 	if err == nil {
 		err = v.stale()
 	}
-	return dst, ok && err == nil, err
+	if err != nil {
+		return dst, false, err
+	}
+	still := func() bool { return v.part.isCommitted(v.picture) }
+	if cached(key) && (found || absenceCached(key)) && still() {
+		v.state.rows.put(key, dst[start:], found, still)
+	}
+	return dst, found, nil
 }
 
 // Applied returns the log index of the moment the view shows.

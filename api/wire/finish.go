@@ -201,7 +201,7 @@ func (r *Request) findCallback() (string, error) {
 			return name, nil
 		}
 	}
-	accept := r.fh.Request.Header.Peek("Accept")
+	accept := peek(r.fh, "Accept")
 	if len(accept) == 0 || !bytes.Contains(accept, []byte("script")) {
 		return "", nil
 	}
@@ -239,7 +239,7 @@ func validCallback(s string) bool {
 // always sets the headers of every response: browsers must not guess the content type,
 // and any page may call.
 func always(fh *fasthttp.RequestCtx) {
-	fh.Response.Header.Set("X-Content-Type-Options", "nosniff")
+	set(fh, "X-Content-Type-Options", "nosniff")
 	cors(fh)
 }
 
@@ -255,29 +255,29 @@ func (r *Request) private() {
 		return
 	}
 	if r.Principal != nil && r.Principal.Kind != auth.Anonymous && len(h.Peek("Cache-Control")) == 0 {
-		h.Set("Cache-Control", "private")
+		set(r.fh, "Cache-Control", "private")
 	}
 }
 
 // cors sets the headers that let any page call.
 func cors(fh *fasthttp.RequestCtx) {
 	h := &fh.Response.Header
-	origin := fh.Request.Header.Peek("Origin")
+	origin := peek(fh, "Origin")
 	if len(origin) == 0 {
 		origin = originOf(fh.Request.Header.Referer())
 	}
 	if len(origin) == 0 || string(origin) == "null" {
-		h.Set("Access-Control-Allow-Origin", "*")
+		set(fh, "Access-Control-Allow-Origin", "*")
 	} else {
 		h.SetBytesV("Access-Control-Allow-Origin", origin)
 		h.Set("Access-Control-Allow-Credentials", "true")
 	}
-	h.Set("Vary", "Origin")
-	h.Set("Access-Control-Expose-Headers", "ETag, RateLimit, RateLimit-Policy, Retry-After")
-	if v := fh.Request.Header.Peek("Access-Control-Request-Method"); len(v) > 0 {
+	set(fh, "Vary", "Origin")
+	set(fh, "Access-Control-Expose-Headers", "ETag, RateLimit, RateLimit-Policy, Retry-After")
+	if v := peek(fh, "Access-Control-Request-Method"); len(v) > 0 {
 		h.SetBytesV("Access-Control-Allow-Methods", v)
 	}
-	if v := fh.Request.Header.Peek("Access-Control-Request-Headers"); len(v) > 0 {
+	if v := peek(fh, "Access-Control-Request-Headers"); len(v) > 0 {
 		h.SetBytesV("Access-Control-Allow-Headers", v)
 	}
 }

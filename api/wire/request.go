@@ -90,8 +90,9 @@ type Request struct {
 	rawQuery string
 	query    []param
 	queried  bool
-	echoed   []param  // further parameters that the answer repeats
-	segments []string // decoded path; those of the application are cut off in place
+	echoed   []param   // further parameters that the answer repeats
+	segments []string  // decoded path; those of the application are cut off in place
+	room     [8]string // for the segments of most paths
 	body     body
 	callback string // JSONP function; empty: plain JSON
 	secure   bool   // the client sent it over TLS
@@ -130,7 +131,7 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 	if r.callback, err = r.findCallback(); err != nil {
 		return r, err
 	}
-	if r.segments, err = splitPath(r.segments[:0], r.path); err != nil {
+	if r.segments, err = splitPath(r.room[:0], r.path); err != nil {
 		return r, err
 	}
 	if r.method == "" {
@@ -147,10 +148,9 @@ func (r *Request) release() {
 	r.ctx.end()
 	r.body.release(r)
 	r.hold(0)
-	segments, query, entities := r.segments, r.query, r.reply.entities
-	clear(segments)
+	query, entities := r.query, r.reply.entities
 	clear(query)
-	*r = Request{segments: segments[:0], query: query[:0]}
+	*r = Request{query: query[:0]}
 	if cap(entities) <= maxKeptReply {
 		r.reply.entities = entities[:0]
 	}
@@ -232,7 +232,7 @@ func randomID() (id entity.ID) {
 // if that is a plain word, or else a new UUID.
 func (r *Request) ID() string {
 	if r.id == "" {
-		if r.id = string(r.fh.Request.Header.Peek(IDHeader)); !plainWord(r.id) {
+		if r.id = string(peek(r.fh, IDHeader)); !plainWord(r.id) {
 			r.id = randomID().String()
 		}
 	}
@@ -266,7 +266,7 @@ const (
 
 // findConsistency reads ConsistencyHeader.
 func (r *Request) findConsistency() error {
-	switch c := r.fh.Request.Header.Peek(ConsistencyHeader); {
+	switch c := peek(r.fh, ConsistencyHeader); {
 	case len(c) == 0, strings.EqualFold(string(c), "linearizable"):
 	case strings.EqualFold(string(c), "stale"):
 		r.stale = true
@@ -301,6 +301,17 @@ func (r *Request) Announce(name, value string) { r.fh.Response.Header.Set(name, 
 
 // Header returns a header's value, empty if it was not sent.
 func (r *Request) Header(name string) string { return string(r.fh.Request.Header.Peek(name)) }
+
+// peek returns a header of a request, and set sets one of the answer. The name must be spelled as in
+// "X-Request-Id". They are for the headers of every request: fasthttp spends a twentieth of a read
+// on the spelling of names otherwise.
+func peek(fh *fasthttp.RequestCtx, name string) []byte {
+	return fh.Request.Header.PeekCanonical([]byte(name))
+}
+
+func set(fh *fasthttp.RequestCtx, name, value string) {
+	fh.Response.Header.SetCanonical([]byte(name), []byte(value))
+}
 
 // From notes the address of the client, and whether it speaks TLS.
 func (r *Request) From(addr netip.Addr, secure bool) { r.ctx.address, r.secure = addr, secure }
