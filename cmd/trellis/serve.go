@@ -83,6 +83,7 @@ func tuneCollector(cacheMB int) {
 func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	log := cfg.logger(os.Stderr)
 	tuneCollector(cfg.CacheMB)
+	relaxTimers(log)
 	if os.Getenv("GOMAXPROCS") == "" {
 		share.UseProcessors()
 	}
