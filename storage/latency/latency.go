@@ -3,18 +3,25 @@
 package latency
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
 
-// bounds are the upper limits of the buckets.
-var bounds = [...]time.Duration{
-	100 * time.Microsecond, 250 * time.Microsecond, 500 * time.Microsecond,
-	time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
-	10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond,
-	100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond,
-	time.Second, 2500 * time.Millisecond, 5 * time.Second, 10 * time.Second,
-}
+// bounds are the upper limits of the buckets, from 0.1 ms to 10 s: ten for each power of ten, the preferred
+// numbers R10 of ISO 3. Prometheus finds a quantile by a straight line through its bucket. With fewer
+// buckets that is often more than a tenth off.
+var bounds = func() (all [51]time.Duration) {
+	steps := [...]time.Duration{100, 125, 160, 200, 250, 315, 400, 500, 630, 800}
+	for i := range all {
+		if i < len(steps) {
+			all[i] = steps[i] * time.Microsecond
+		} else {
+			all[i] = 10 * all[i-len(steps)]
+		}
+	}
+	return all
+}()
 
 // Histogram counts durations. Its zero value is ready for use, and it is safe for concurrent
 // use. It must not be copied.
@@ -25,10 +32,7 @@ type Histogram struct {
 
 // Observe counts a duration.
 func (h *Histogram) Observe(d time.Duration) {
-	i := 0
-	for i < len(bounds) && d > bounds[i] {
-		i++
-	}
+	i, _ := slices.BinarySearch(bounds[:], d)
 	h.buckets[i].Add(1)
 	h.sum.Add(int64(d))
 }

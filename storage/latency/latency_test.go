@@ -1,6 +1,10 @@
 package latency
 
 import (
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
@@ -14,7 +18,7 @@ func TestHistogram(t *testing.T) {
 	if count != 5 || sum < 61 || sum > 61.01 || len(within) != len(bounds) {
 		t.Errorf("%d durations, %v seconds, %v", count, sum, within)
 	}
-	for bound, want := range map[float64]uint64{0.0001: 1, 0.001: 2, 0.0025: 3, 0.5: 3, 1: 4, 10: 4} {
+	for bound, want := range map[float64]uint64{0.0001: 1, 0.001: 2, 0.00125: 3, 0.5: 3, 1: 4, 10: 4} {
 		if within[bound] != want {
 			t.Errorf("%d within %v seconds, want %d", within[bound], bound, want)
 		}
@@ -22,6 +26,38 @@ func TestHistogram(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() { h.Observe(time.Second) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
+}
+
+// Latencies are spread as those of writes are: the 99th percentile is 2.5 times the median.
+func TestQuantilesAreWithinATenth(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	for median := 0.0003; median < 2; median *= 1.1 {
+		var h Histogram
+		all := make([]float64, 10_000)
+		for i := range all {
+			all[i] = median * math.Exp(0.4*rng.NormFloat64())
+			h.Observe(time.Duration(all[i] * float64(time.Second)))
+		}
+		slices.Sort(all)
+		_, _, within := h.Figures()
+		for _, rank := range []uint64{5000, 9000, 9900} {
+			if got, want := quantile(within, rank), all[rank]; math.Abs(got/want-1) > 0.1 {
+				t.Errorf("duration %d of 10,000 is %.5f s, the buckets say %.5f", rank, want, got)
+			}
+		}
+	}
+}
+
+// quantile estimates the duration that so many others are below, as histogram_quantile of Prometheus does.
+func quantile(within map[float64]uint64, rank uint64) float64 {
+	lower := 0.0
+	for _, upper := range slices.Sorted(maps.Keys(within)) {
+		if within[upper] >= rank {
+			return lower + (upper-lower)*float64(rank-within[lower])/float64(within[upper]-within[lower])
+		}
+		lower = upper
+	}
+	return lower
 }
 
 func BenchmarkObserve(b *testing.B) {
