@@ -87,7 +87,7 @@ function Editor({ at, entity, as, saved, reload }) {
       <ul>${differences(own(entity), own(theirs)).map(name => html`<li><b>${name}</b> ${name in theirs ? html`is now <code><${Value} of=${theirs[name]} /></code>` : 'is gone'}</li>`)}</ul>
       Save again to add your changes to that, or <button type="button" onClick=${reload}>drop your changes</button></div>`}
     <${Problem} error=${error} />
-    <p><button class="primary" disabled=${busy}>Save</button></p>
+    <p class="save"><button class="primary" disabled=${busy}>Save</button></p>
   </form>`
 }
 
@@ -142,8 +142,8 @@ function Account({ at, user, reload }) {
   const password = async ({ newpassword }, form) => { await request('PUT', at + '/password', { body: { newpassword }, secret: true }); form.reset() }
   return html`<p>${user.activated ? 'May sign in.' : html`<b class="bad">May not sign in.</b>`}
       ${user.activated
-        ? html` <${Button} confirm="End this user's access? All his sessions end at once." action=${async () => { await request('POST', at + '/deactivate'); reload() }}>Block<//>
-          <${Button} confirm="Sign this user out everywhere?" action=${() => request('POST', at + '/revoketokens')}>End his sessions<//>`
+        ? html` <${Button} confirm="End this user's access? All sessions end at once." action=${async () => { await request('POST', at + '/deactivate'); reload() }}>Block<//>
+          <${Button} confirm="Sign this user out everywhere?" action=${() => request('POST', at + '/revoketokens')}>Sign out everywhere<//>`
         : html` <${Button} action=${async () => { await request('PUT', at, { body: { activated: true } }); reload() }}>Let in again<//>`}</p>
     <${Members} title="Roles" at=${at + '/roles'} />
     <${Members} title="Groups" at=${at + '/groups'} />

@@ -30,10 +30,10 @@ export function SystemTasks() {
   const loaded = useRequest('/system/tasks')
   useEvery(3000, loaded.reload)
   const act = (method, t, suffix = '') => async () => { await request(method, `/system/tasks/${t.id}${suffix}`); loaded.reload() }
-  const list = tasks => html`<${Table} rows=${tasks} empty="Nothing is under way." columns=${[
+  const list = tasks => html`<${Table} rows=${tasks.filter(t => !expiry(t))} empty="Nothing is under way." columns=${[
     ['What', t => t.kind], ['State', state], ['Partition', t => t.partition], ['Progress', progress],
     ['Next step', next], ['Failed tries', t => t.attempts > 0 && count(t.attempts)], ['Last error', t => t.lastError, 'wrap'],
-    ['', t => html`<${Button} class="plain" action=${act('PUT', t, '/retry')}>Run now<//>${t.state === 'dead' && html`<${Button} class="plain" confirm="Forget it? What it would have done is not done." action=${act('DELETE', t)}>Forget<//>`}`, 'end']]} />`
+    ['', t => html`${(t.state === 'dead' || t.attempts > 0) && html`<${Button} class="plain" action=${act('PUT', t, '/retry')}>Try again<//>`}${t.state === 'dead' && html`<${Button} class="plain" confirm="Forget it? What it would have done is not done." action=${act('DELETE', t)}>Forget<//>`}`, 'end']]} />`
   const upkeep = t => !t.application && t.state !== 'dead' && !t.attempts && !t.total // what every partition always has
   return html`<h1>Tasks of the server</h1>
     <p>Of all applications, and of the server itself. What has failed comes first, such as mails that no mail server took.</p>

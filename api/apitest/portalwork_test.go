@@ -1,0 +1,158 @@
+//go:build browser
+
+package apitest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/cmd/trellis/server"
+	"github.com/trellisdb/trellis/push/mail"
+	"github.com/trellisdb/trellis/push/noop"
+	"github.com/trellisdb/trellis/push/provider"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// refusing is a mail server that takes no mail while it is told so.
+type refusing struct {
+	mail.Sender
+	refuses atomic.Bool
+}
+
+func (r *refusing) Send(ctx context.Context, m *mail.Message) error {
+	if r.refuses.Load() {
+		return errors.New("no such mailbox")
+	}
+	return r.Sender.Send(ctx, m)
+}
+
+// TestBrowserPortalWatches looks at what happens in an application: a notification and its receipts, a mail that fails and is
+// sent again, and the plots of counters, places and times.
+func TestBrowserPortalWatches(t *testing.T) {
+	post := &refusing{}
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
+		post.Sender, c.Mail, c.Query.SlowAfter = c.Mail, post, time.Nanosecond
+		c.CheckPush, c.Push.Providers = nil, provider.Set{provider.Noop: noop.Provider{}}
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Close() })
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	v := visit(t, s.URL)
+	v.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
+
+	admin.OK("POST", "/notifiers", `{"name":"bell","provider":"noop"}`)
+	admin.OK("POST", "/devices", `[{"bell.notifier.id":"first"},{"bell.notifier.id":"second"}]`)
+	v.open("#" + s.App + "/push")
+	v.fill("[name=to]", "devices")
+	v.fill("[name=text]", "Tea is ready")
+	v.click("Send")
+	v.see(`//tr[td[2]="finished"][td[4]="2"][td[5]="0"]`)
+	v.see(`//tbody[.//code="first"][.//code="second"]`)
+
+	admin.OK("POST", "/users", `{"username":"lee","email":"lee@example.test","activated":false}`)
+	post.refuses.Store(true)
+	if a := admin.Ask("GET", "/users/lee/reactivate", ""); a.Status != 200 {
+		t.Fatal(a.Body)
+	}
+	v.open("#" + s.App + "/tasks")
+	v.see(`//h2[starts-with(., "Mails")]/following::tr[td="failed"][contains(., "no such mailbox")]`)
+	post.refuses.Store(false)
+	sent := len(s.Mails.All())
+	v.click("tasks of the server")
+	v.do(chromedp.Click(chromedp.Search(`//tr[td="failed"]//button[.="Try again"]`)))
+	waittest.Until(t, "the mail is sent", func() bool { return len(s.Mails.All()) > sent })
+
+	for _, event := range []struct {
+		ago  time.Duration
+		sold int
+	}{{3 * time.Hour, 3}, {time.Hour, 6}, {72 * time.Hour, 100}} {
+		admin.OK("POST", "/events", fmt.Sprintf(`{"timestamp":%d,"counters":{"sold":%d}}`, time.Now().Add(-event.ago).UnixMilli(), event.sold))
+	}
+	v.open("#" + s.App + "/counters")
+	v.see(`//figcaption[normalize-space()="sold 9"]`)
+	if bars := v.run(`[...document.querySelectorAll('[aria-label^="sold:"] rect')].sort((a, b) => a.x.baseVal.value - b.x.baseVal.value).map(bar => bar.height.baseVal.value)`); bars != "10,20" {
+		t.Errorf("3 and then 6 were sold, and the bars are %s high", bars)
+	}
+	v.fill("main select", "last month")
+	v.see(`//figcaption[normalize-space()="sold 109"]`)
+
+	admin.OK("POST", "/shops", `[{"name":"Oslo","location":{"latitude":59.9,"longitude":10.8}},{"name":"Lima","location":{"latitude":-12,"longitude":-77}}]`)
+	v.open("#" + s.App + "/data/shops")
+	v.do(chromedp.Click(chromedp.CSS(".places summary")))
+	if v.run(`((oslo, lima) => oslo.x > lima.x && oslo.y < lima.y)(...["Oslo", "Lima"].map(name => document.querySelector("circle[aria-label=" + name + "]").getBoundingClientRect()))`) != "true" {
+		t.Error("Oslo is not north-east of Lima")
+	}
+	v.do(chromedp.Click(chromedp.CSS("circle[aria-label=Lima]")))
+	v.see(`//dialog//h2[.="Lima"]`)
+
+	admin.OK("GET", "/shops?ql=name%3D'Lima'", "")
+	v.open("#performance")
+	v.see(`//h2[.="Slow queries"]/following::tr[td="shops"][contains(., "name = ?")]`)
+	waittest.Until(t, "three plots show the times of requests", func() bool {
+		admin.OK("GET", "/shops/Lima", "")
+		return v.run(`document.querySelectorAll(".plots svg:has(rect)").length`) == "3"
+	})
+	for _, complaint := range v.said() {
+		t.Errorf("the browser says: %s", complaint)
+	}
+}
+
+// TestBrowserPortalStops stops a change of many entities after its second request, and cancels a task.
+func TestBrowserPortalStops(t *testing.T) {
+	s := apitest.Start(t)
+	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	for range 5 {
+		admin.OK("POST", "/items", "["+strings.Repeat(`{"price":1},`, 499)+`{"price":1}]`)
+	}
+	v := visit(t, s.URL)
+	v.signIn("dana", "dana-secret")
+	v.open("#" + s.App + "/data/items")
+	v.run(`(send => {
+		window.puts = window.answers = 0
+		const stopped = new Promise(done => { window.goOn = done })
+		window.fetch = async (url, options) => {
+			if (options.method !== "PUT") return send(url, options)
+			if (++puts === 2) await stopped
+			return send(url, options).finally(() => answers++)
+		}
+	})(fetch)`)
+	v.click("Change all …")
+	v.see(`//dialog//b[translate(., ",. ", "")="2500"]`)
+	v.fill("dialog textarea", `{"price": 2}`)
+	v.click("Set")
+	v.see(`//dialog//p[@role="status"][progress/@value="1000"]`)
+	v.click("Stop")
+	v.do(chromedp.WaitNotPresent(chromedp.CSS("dialog")))
+	v.run(`goOn()`)
+	waittest.Until(t, "the second request is answered", func() bool { return v.run("answers >= 2") == "true" })
+	v.fill("[aria-label=Query]", "price = 1")
+	v.click("Find")
+	v.click("Change all that match …")
+	v.see(`//dialog//b[.="500"]`)
+	if puts := v.run("puts"); puts != "2" {
+		t.Errorf("%s requests have changed entities", puts)
+	}
+
+	if a, err := s.Do("POST", "/management/orgs/acme/apps/sandbox/imports", s.Admin, `{"collection":"items","format":"csv","size":2048}`); err != nil || a.Status != 200 {
+		t.Fatal(err, a.Body)
+	}
+	v.open("#" + s.App + "/tasks")
+	v.see(`//tr[starts-with(td, "import-file")]`)
+	v.click("Cancel")
+	v.do(chromedp.WaitNotPresent(chromedp.Search(`//tr[starts-with(td, "import-file")]`)))
+	v.open("#" + s.App + "/transfer")
+	v.see(`//p[.="cancelled"]`)
+	for _, complaint := range v.said() {
+		t.Errorf("the browser says: %s", complaint)
+	}
+}
