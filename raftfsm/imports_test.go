@@ -61,6 +61,28 @@ func TestTasksOfAnApplicationAreBounded(t *testing.T) {
 	}
 }
 
+// TestExpiredDataMakesRoomForOneTask: a replica that counts its tasks in memory refuses what one
+// refuses that has just started, and counts them anew.
+func TestExpiredDataMakesRoomForOneTask(t *testing.T) {
+	f := newFixture(t, 3, 4)
+	put := func(n int) *fault.Error {
+		return f.try(command.PutTask{Task: command.NewTask{ID: idOf(n), Kind: "x", Priority: entity.Idle}}).Fault
+	}
+	blob := idOf(100_000)
+	f.try(command.BeginBlob{Blob: blob, Chunk: 1})
+	for n := 1; n < entity.MaxTasks; n++ {
+		if got := put(n); got != nil {
+			t.Fatal(got)
+		}
+	}
+	if out := f.try(command.StepTask{ID: entity.DropBlobTask(importApp, blob), Effect: command.DropBlob{Blob: blob}, Finish: true}); out.Fault != nil {
+		t.Fatal(out.Fault)
+	}
+	if last, more := put(entity.MaxTasks), put(entity.MaxTasks+1); last != nil || more == nil {
+		t.Errorf("the last task: %v; one too many: %v", last, more)
+	}
+}
+
 // TestImportedEntities: what is imported is what was meant, once, and a random run of imports,
 // of which some are sent again, leaves the partition sound and all replicas the same.
 func TestImportedEntities(t *testing.T) {

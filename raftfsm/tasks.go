@@ -162,10 +162,9 @@ func (m *Machine) stepTask(cmd *command.Command, op *command.StepTask) (result, 
 		}
 	}
 	if op.Finish {
-		m.removeTask(&old)
-	} else {
-		m.recordTask(&old, &next)
+		return res, m.endTask(op.ID) // the effect may have removed it, and it must not be counted off twice
 	}
+	m.recordTask(&old, &next)
 	return res, nil
 }
 
