@@ -129,7 +129,7 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	if isFeed(fh) {
 		giveBack()
 		err = s.forwardStream(fh, req, node, parts.Dial)
-	} else if isBulk(fh) {
+	} else if isBulk(fh, req) {
 		err = s.forwardBulk(fh, req, node, parts.Dial, giveBack)
 	} else {
 		defer giveBack()

@@ -29,16 +29,18 @@ const (
 
 // isBulk reports whether a request brings a body, or may get a reply, of any length: it
 // takes as long as its bytes flow.
-func isBulk(fh *fasthttp.RequestCtx) bool {
-	if n := fh.Request.Header.ContentLength(); n > 0 || n == -1 {
-		return n == -1 || n > bulkBytes || !wire.MustFit(fh.Request.Header.ContentType())
+func isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
+	if n := fh.Request.Header.ContentLength(); n == -1 || n > bulkBytes || n > 0 && !wire.MustFit(fh.Request.Header.ContentType()) {
+		return true
 	}
-	if !fh.IsGet() && !fh.IsHead() {
+	if req.Method() != "GET" {
 		return false
 	}
-	path, _, _ := strings.Cut(string(fh.Request.Header.RequestURI()), "?")
-	path = strings.ToLower(strings.TrimRight(path, "/"))
-	return strings.HasSuffix(path, "/data") || strings.HasSuffix(path, "/export") || assets.WantsData(string(fh.Request.Header.Peek("Accept")))
+	last := ""
+	if segments := req.Segments(); len(segments) > 0 {
+		last = strings.ToLower(segments[len(segments)-1])
+	}
+	return last == "data" || last == "export" || assets.WantsData(req.Header("Accept"))
 }
 
 // pacedConn is a connection to another node on which each piece has the time that other

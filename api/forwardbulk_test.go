@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -135,6 +136,38 @@ func TestBulkIsForwarded(t *testing.T) {
 	}
 	if used := f.here.limits.Answers.Used() + f.there.limits.Answers.Used(); used != 0 {
 		t.Errorf("%d bytes of downloads are never given back", used)
+	}
+}
+
+// TestDownloadsAreNeverHeld: however a client asks for one, it gets the first bytes before the other node has sent the last.
+func TestDownloadsAreNeverHeld(t *testing.T) {
+	const size = 1 << 20
+	got := make(chan struct{}, 1)
+	f := forwarding(t, func(*Config) {}, func(*wire.Request) (*wire.Reply, error) {
+		r, w := io.Pipe()
+		go func() {
+			_, _ = w.Write(randomBytes(size)) // the client misses what fails
+			<-got
+			_, _ = w.Write([]byte{0})
+			_ = w.Close()
+		}()
+		return wire.Download(200, "text/csv", r, size+1), nil
+	})
+	for path, body := range map[string]string{"assets/x/d%61ta": "", "assets/x/data": "{}"} {
+		req, err := http.NewRequest(http.MethodGet, f.url+path, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("Content-Type", "application/json")
+		res, err := f.client.Do(req)
+		got <- struct{}{}
+		if err != nil {
+			t.Fatal(err)
+		}
+		n, err := io.Copy(io.Discard, res.Body)
+		if err = errors.Join(err, res.Body.Close()); err != nil || n != size+1 {
+			t.Errorf("%s %s: %v %d, %d bytes", path, body, err, res.StatusCode, n)
+		}
 	}
 }
 
