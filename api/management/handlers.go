@@ -23,7 +23,7 @@ func (h *Handlers) Authenticate(req *wire.Request) error {
 	}
 	at := placeOf(req.Segments())
 	kind := wire.NoBody
-	if req.Method() != "GET" && !at.passed && (at.management || mayBeForm(req.Header("Content-Type"))) {
+	if req.Method() != "GET" && !at.passed && !at.file && (at.management || mayBeForm(req.Header("Content-Type"))) {
 		// A body that cannot be read is refused when it is read for what it
 		// says; here it presents nothing.
 		kind, _ = req.Kind()
@@ -56,6 +56,7 @@ type place struct {
 	grants     bool // its body may hold client credentials that are exchanged for a token
 	links      bool // a link of a mail leads there
 	passed     bool // another node may have to answer, and needs the body
+	file       bool // its body is a piece of a file: what looks like credentials in it is data
 }
 
 func placeOf(segments []string) (p place) {
@@ -73,6 +74,8 @@ func placeOf(segments []string) (p place) {
 		p.grants = p.management && len(segments) == 2
 	case "activate", "confirm":
 		p.links = true
+	case "data":
+		p.file = p.management && len(segments) > 5 && strings.EqualFold(segments[5], "imports")
 	}
 	return p
 }

@@ -3,6 +3,7 @@ package transfer_test
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -130,6 +131,32 @@ func TestRowsAreChecked(t *testing.T) {
 	}
 	w.in("shop", "PUT", "/users/lee/password", `{"newpassword":"lees-secret"}`)
 	w.must("POST", "/acme/shop/token", "", `{"grant_type":"password","username":"lee","password":"lees-secret"}`)
+}
+
+// TestTokensInAFileAreData: they do not say who uploads it, whatever its content type is.
+func TestTokensInAFileAreData(t *testing.T) {
+	w := newWorld(t)
+	for format, text := range map[string]string{"json": `{"access_token":"x"}`, "csv": "link\nhttps://x.test/?a=1&access_token=x"} {
+		job := w.begun(shop+"/imports", fmt.Sprintf(`{"collection":"items","format":%q,"size":%d}`, format, len(text)))
+		w.put(job+"/data", strings.NewReader(text))
+		if job := w.over(job); job.File.Imported != 1 {
+			t.Errorf("%+v %+v", job, job.Progress)
+		}
+	}
+}
+
+// put sends a body with the content type of curl --data-binary.
+func (w *world) put(path string, body io.Reader) {
+	w.Helper()
+	req, err := http.NewRequestWithContext(w.Context(), http.MethodPut, w.URL+path, body)
+	if err != nil {
+		w.Fatal(err)
+	}
+	req.Header.Set("Authorization", "Bearer "+w.Admin)
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	if a, err := w.Send(req); err != nil || a.Status != 200 {
+		w.Fatalf("PUT %s: %v %d %.300s", path, err, a.Status, a.Body)
+	}
 }
 
 func TestFileJobsRefuse(t *testing.T) {
