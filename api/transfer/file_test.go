@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/transfer"
@@ -157,6 +158,25 @@ func (w *world) put(path string, body io.Reader) {
 	if a, err := w.Send(req); err != nil || a.Status != 200 {
 		w.Fatalf("PUT %s: %v %d %.300s", path, err, a.Status, a.Body)
 	}
+}
+
+// TestSlowPieceIsStored: the time in which a piece arrives is not taken from that in which it is stored.
+func TestSlowPieceIsStored(t *testing.T) {
+	const timeout = 3 * time.Second
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.API.RequestTimeout = timeout }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	w := &world{Server: s, T: t}
+	job := w.begun("/management/orgs/acme/apps/sandbox/imports", `{"collection":"items","format":"csv","size":4}`)
+	late, send := io.Pipe()
+	time.AfterFunc(timeout+timeout/4, func() { _ = send.Close() }) // never fails
+	w.put(job+"/data", io.MultiReader(strings.NewReader("n\n1\n"), late))
 }
 
 func TestFileJobsRefuse(t *testing.T) {

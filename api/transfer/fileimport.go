@@ -84,6 +84,7 @@ func (h *Handlers) Upload(req *wire.Request, app *wire.Application, job string) 
 	if err != nil {
 		return err
 	}
+	req.Renew() // a piece may take longer to arrive than a request to be answered
 	end := at + uint64(len(data))
 	switch {
 	case end > u.size:
