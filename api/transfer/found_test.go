@@ -80,10 +80,10 @@ func TestFound(t *testing.T) {
 // TestFoundOfStrangers: users choose names of collections and of properties, and administrators open the files.
 func TestFoundOfStrangers(t *testing.T) {
 	w := newWorld(t)
-	const name = `a.hta%22%3B%20x%3D%22s`
+	const name = `=a.hta%22%3B%20x%3D%22s`
 	w.in("shop", "POST", "/"+name, `{"=HYPERLINK(\"http://x.test\")":1,"@a":2}`)
 	rows, err := csv.NewReader(strings.NewReader(w.found("csv", name, ""))).ReadAll()
-	if err != nil || len(rows) != 2 || rows[0][4] != `'=HYPERLINK("http://x.test")` || rows[0][5] != "'@a" {
+	if err != nil || len(rows) != 2 || rows[1][1][0] != '\'' || rows[0][4] != `'=HYPERLINK("http://x.test")` || rows[0][5] != "'@a" {
 		t.Errorf("%v %q", err, rows)
 	}
 }

@@ -259,7 +259,7 @@ func (r *Reader) record() (Row, error) {
 	return Row{Line: line, JSON: r.text}, nil
 }
 
-// textOf takes away the apostrophe that cellOf gives a text.
+// textOf takes away the apostrophe that inert gives a text.
 func textOf(cell string) string {
 	if formula(cell) {
 		return strings.TrimPrefix(cell, "'")

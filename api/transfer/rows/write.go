@@ -82,7 +82,7 @@ func (w *Writer) Append(dst []byte, e *entity.Entity) ([]byte, error) {
 	if w.format != CSV {
 		return append(wire.AppendSystem(dst, e, w.typ), '\n'), nil
 	}
-	w.cells = append(w.cells[:0], e.ID.String(), w.typ, strconv.FormatInt(e.Created, 10), strconv.FormatInt(e.Modified, 10))
+	w.cells = append(w.cells[:0], e.ID.String(), inert(w.typ), strconv.FormatInt(e.Created, 10), strconv.FormatInt(e.Modified, 10))
 	w.cells = append(w.cells, make([]string, len(w.columns))...)
 	for m := range jsontext.Members(e.JSON) {
 		place, known := w.places[string(m.Key)]
@@ -109,7 +109,11 @@ func cellOf(value []byte) string {
 	if value[0] != '"' {
 		return string(value)
 	}
-	text := jsontext.Unquote(value)
+	return inert(jsontext.Unquote(value))
+}
+
+// inert returns the cell for a text, which no spreadsheet calculates.
+func inert(text string) string {
 	if formula(text) {
 		return "'" + text
 	}
