@@ -116,6 +116,18 @@ func TestFileInAndOut(t *testing.T) {
 	w.fails(200, `"count":0`, "GET", shop+"/tasks", "")
 }
 
+// TestSpellingsShareAColumn: entities may spell a property in several ways, and their table can still be imported.
+func TestSpellingsShareAColumn(t *testing.T) {
+	w := newWorld(t)
+	w.in("shop", "POST", "/items", `[{"Price":1},{"price":2},{"\u0070rice":3}]`)
+	out := w.begun(shop+"/exports", `{"collection":"items","format":"csv"}`)
+	w.over(out)
+	job := w.over(w.uploaded(shop, "copies", "csv", w.must("GET", out+"/data", w.Admin, "").Body))
+	if found := w.found("json", "copies", "price > 0"); strings.Count(found, "\n") != 3 {
+		t.Errorf("%+v: %s", job, found)
+	}
+}
+
 // TestRowsAreChecked: a row is refused for what a POST is refused for, and what stands before a damage is imported.
 func TestRowsAreChecked(t *testing.T) {
 	w := newWorld(t)

@@ -28,7 +28,7 @@ type Writer struct {
 	format  Format
 	typ     string
 	columns []string       // names of properties, as JSON
-	places  map[string]int // in columns
+	places  map[string]int // in columns, by folded names: spellings of one property share a column
 	cells   []string
 	line    bytes.Buffer
 	table   *csv.Writer // writes to line
@@ -39,7 +39,7 @@ func NewWriter(format Format, typ string, columns []string) *Writer {
 	w := &Writer{format: format, typ: typ, columns: columns, places: map[string]int{}}
 	w.table = csv.NewWriter(&w.line)
 	for i, name := range columns {
-		w.places[name] = i
+		w.places[jsontext.Member{Key: []byte(name)}.Folded()] = i
 	}
 	return w
 }
@@ -53,13 +53,13 @@ func (w *Writer) Survey(e *entity.Entity) error {
 		return nil
 	}
 	for m := range jsontext.Members(e.JSON) {
-		if _, known := w.places[string(m.Key)]; known {
+		if _, known := w.places[m.Folded()]; known {
 			continue
 		}
 		if len(w.columns) == MaxColumns {
 			return fault.New(fault.IllegalArgument, "the entities have more than %d different properties, too many for a table: export them as JSON", MaxColumns)
 		}
-		w.places[string(m.Key)] = len(w.columns)
+		w.places[m.Folded()] = len(w.columns)
 		w.columns = append(w.columns, string(m.Key))
 	}
 	return nil
@@ -85,7 +85,7 @@ func (w *Writer) Append(dst []byte, e *entity.Entity) ([]byte, error) {
 	w.cells = append(w.cells[:0], e.ID.String(), inert(w.typ), strconv.FormatInt(e.Created, 10), strconv.FormatInt(e.Modified, 10))
 	w.cells = append(w.cells, make([]string, len(w.columns))...)
 	for m := range jsontext.Members(e.JSON) {
-		place, known := w.places[string(m.Key)]
+		place, known := w.places[m.Folded()]
 		if !known {
 			return dst, ErrNoColumn
 		}
