@@ -128,6 +128,15 @@ func TestSpellingsShareAColumn(t *testing.T) {
 	}
 }
 
+// TestEmptyLinesAreSkipped: also as many as a spreadsheet has.
+func TestEmptyLinesAreSkipped(t *testing.T) {
+	w := newWorld(t)
+	job := w.over(w.uploaded(shop, "items", "csv", "n\r\n1\r\n"+strings.Repeat(",,,,,,,,,\r\n", 1<<20)+"2\r\n"))
+	if job.State != "FINISHED" || job.File.Imported != 2 || job.File.Failed != 0 {
+		t.Errorf("%+v %+v", job, job.Progress)
+	}
+}
+
 // TestRowsAreChecked: a row is refused for what a POST is refused for, and what stands before a damage is imported.
 func TestRowsAreChecked(t *testing.T) {
 	w := newWorld(t)

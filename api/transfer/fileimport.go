@@ -197,6 +197,9 @@ func (p *planner) addRow(b *batch, typ *schema.Type, row rows.Row) (err error) {
 	if row.Fault != nil {
 		return row.Fault
 	}
+	if row.JSON == nil {
+		return nil
+	}
 	if typ.Holder == schema.User && wire.CheckJSON(row.JSON) == nil && jsontext.First(row.JSON) == '{' {
 		if row.JSON, err = newUser(typ, row.JSON); err != nil {
 			return err

@@ -18,6 +18,7 @@ import (
 
 const (
 	maxRow   = 10 << 20 // bytes, with the empty lines before it: the largest entity, with every quotation mark doubled
+	maxEmpty = 1 << 20  // bytes of empty lines of a table that are skipped at a time: a spreadsheet may save a million of them
 	maxCells = len(system) + MaxColumns
 	maxHead  = 256 << 10 // bytes of the first line of a table, whose names each row repeats
 	buffer   = 64 << 10
@@ -35,7 +36,7 @@ type Position struct {
 	Closed bool   // the array has ended
 }
 
-// Row is a line of a file, or an element of its array.
+// Row is a line of a file, or an element of its array. With neither JSON nor Fault it stands for many empty lines.
 type Row struct {
 	Line  uint64       // at which it begins, from 1
 	JSON  []byte       // lent until the next row; from a file of JSON it is as it stands there, and may be anything
@@ -151,7 +152,7 @@ func separatorOf(text []byte) byte {
 // Position is behind the last row that was read.
 func (r *Reader) Position() Position { return r.at }
 
-// Next returns the next row that is not empty, and io.EOF after the last. Nothing can be read after an error. Fault:
+// Next returns the next row, and io.EOF after the last. Nothing can be read after an error. Fault:
 // IllegalArgument, if it is not clear where a row ends.
 func (r *Reader) Next() (Row, error) {
 	r.begun = r.at.Offset
@@ -228,7 +229,7 @@ func (r *Reader) element() (Row, error) {
 // record reads a row of a table. Empty cells, and columns without a name, make no properties.
 func (r *Reader) record() (Row, error) {
 	line, err := r.split()
-	if err != nil {
+	if err != nil || len(r.cells) == 0 {
 		return Row{}, err
 	}
 	if len(r.cells) > len(r.names) {
@@ -268,9 +269,9 @@ func textOf(cell string) string {
 }
 
 // split reads the cells of the next row that has something in it, up to the last that is not empty, and returns the line at
-// which it begins. It keeps one cell more than a table may have.
+// which it begins. It keeps one cell more than a table may have, and none if it has skipped maxEmpty bytes.
 func (r *Reader) split() (line uint64, err error) {
-	for r.cells = r.cells[:0]; len(r.cells) == 0 && err == nil; {
+	for r.cells = r.cells[:0]; len(r.cells) == 0 && err == nil && r.at.Offset-r.begun < maxEmpty; {
 		line = r.at.Line + 1
 		filled := 0
 		for more := true; more && err == nil; {
