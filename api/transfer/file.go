@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"strings"
@@ -37,7 +38,8 @@ func formatOf(body *fastjson.Value) (rows.Format, error) {
 
 // startWithFile records a job, its task, and its empty file.
 func (h *Handlers) startWithFile(ctx context.Context, order Order, app *wire.Application, job entity.Job, task command.NewTask, body any) (JobStatus, error) {
-	if err := h.read(ctx, app.Number, func(v *storage.View) error { return roomForFile(v, app.Number, order.ID) }); err != nil {
+	room := func(v *storage.View) error { return roomForFile(v, app.Number, order.ID) }
+	if err := h.read(ctx, app.Number, room); err != nil {
 		return JobStatus{}, err
 	}
 	if err := h.makeRoom(ctx, app.Number, entity.ID{}); err != nil {
@@ -45,7 +47,29 @@ func (h *Handlers) startWithFile(ctx context.Context, order Order, app *wire.App
 	}
 	job.Organization, job.Application, job.Files = app.Organization, app.ID, 1
 	files := []entity.JobFile{{State: entity.JobCreated, Name: job.Target, Size: task.Total}}
-	return h.start(order, app.Number, command.PutJob{Job: job, Files: files, Task: &task}, body, emptyFile(order.ID))
+	status, err := h.start(order, app.Number, command.PutJob{Job: job, Files: files, Task: &task}, body, emptyFile(order.ID))
+	if err != nil {
+		return status, err
+	}
+	full := h.read(ctx, app.Number, room) // requests that came together have not seen each other
+	if !fault.Is(full, fault.IllegalArgument) {
+		return status, nil // also if it is not known: the job is there
+	}
+	return JobStatus{}, cmp.Or(h.abandon(ctx, &entity.Task{ID: order.ID, App: app.Number}, full), full)
+}
+
+// abandon ends a job as failed, and removes its task and its file.
+func (h *Handlers) abandon(ctx context.Context, task *entity.Task, cause error) error {
+	var op command.Together
+	err := h.read(ctx, task.App, func(v *storage.View) (err error) {
+		op, err = ending(v, task, cause, false)
+		return err
+	})
+	if err == nil {
+		op.Then = append(op.Then, command.CancelTask{ID: task.ID})
+		_, err = h.do(ctx, task.App, op)
+	}
+	return err
 }
 
 func emptyFile(job entity.ID) command.BeginBlob {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -238,6 +239,42 @@ func TestFileJobsRefuse(t *testing.T) {
 	}
 	if job := w.over(shop + "/imports/" + last); !strings.Contains(job.Message, "stopped after 0 of 10 bytes") || job.Expires != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
+	}
+}
+
+// TestFilesAreBoundedInARush: requests that come together get no more files than others.
+func TestFilesAreBoundedInARush(t *testing.T) {
+	cluster := apitest.StartCluster(t)
+	org, err := cluster.Organisation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const app = "/management/orgs/org1/apps/sandbox"
+	const imports, announced = app + "/imports", `{"collection":"items","format":"csv","size":10}`
+	w := &world{Server: org, T: t}
+	for range 7 {
+		w.begun(imports, announced)
+	}
+	for range 10 {
+		var all sync.WaitGroup
+		var started [12]apitest.Answer
+		for i := range started {
+			all.Go(func() {
+				a, err := cluster.Servers[i%len(cluster.Servers)].Do("POST", imports, org.Admin, announced)
+				if started[i] = a; err != nil || a.Status != 200 && a.Status != 400 {
+					t.Errorf("%v %d %s", err, a.Status, a.Body)
+				}
+			})
+		}
+		all.Wait()
+		if files := strings.Count(w.must("GET", imports, w.Admin, "").Body, `"expires"`); files > 8 {
+			t.Fatalf("%d files", files)
+		}
+		for _, a := range started {
+			if a.Status == 200 {
+				w.must("DELETE", fmt.Sprint(app, "/tasks/", a.Entity()["uuid"]), w.Admin, "")
+			}
+		}
 	}
 }
 

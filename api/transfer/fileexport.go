@@ -73,11 +73,6 @@ func (h *Handlers) FileExportStep(ctx context.Context, task *entity.Task, host H
 			op, err := ending(file.view, task, nil, true)
 			return Step{Finish: true, Effect: op}, err
 		}
-		if task.Step == 0 { // requests that came together have not seen each other
-			if err := roomForFile(file.view, task.App, task.ID); err != nil {
-				return Step{}, err
-			}
-		}
 		f, err := h.find(file.view, task.App, ex.Collection, ex.Query)
 		if err != nil {
 			return Step{}, err

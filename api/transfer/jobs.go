@@ -349,15 +349,7 @@ func (h *Handlers) Cancel(ctx context.Context, task *entity.Task) error {
 	var op command.Op = command.CancelTask{ID: task.ID}
 	switch task.Kind {
 	case entity.TaskImportFile, entity.TaskExportFile:
-		err := h.read(ctx, task.App, func(v *storage.View) error {
-			end, err := ending(v, task, fault.New(fault.Conflict, cancelled), false)
-			end.Then = append(end.Then, op)
-			op = end
-			return err
-		})
-		if err != nil {
-			return err
-		}
+		return h.abandon(ctx, task, fault.New(fault.Conflict, cancelled))
 	case entity.TaskImport:
 		err := h.read(ctx, task.App, func(v *storage.View) error {
 			job, ok, err := storage.ReadJob(v, task.App, task.ID)
