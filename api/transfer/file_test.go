@@ -3,9 +3,12 @@ package transfer_test
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/transfer"
@@ -114,6 +117,27 @@ func TestFileInAndOut(t *testing.T) {
 	w.fails(200, `"count":0`, "GET", shop+"/tasks", "")
 }
 
+// TestSpellingsShareAColumn: entities may spell a property in several ways, and their table can still be imported.
+func TestSpellingsShareAColumn(t *testing.T) {
+	w := newWorld(t)
+	w.in("shop", "POST", "/items", `[{"Price":1},{"price":2},{"\u0070rice":3}]`)
+	out := w.begun(shop+"/exports", `{"collection":"items","format":"csv"}`)
+	w.over(out)
+	job := w.over(w.uploaded(shop, "copies", "csv", w.must("GET", out+"/data", w.Admin, "").Body))
+	if found := w.found("json", "copies", "price > 0"); strings.Count(found, "\n") != 3 {
+		t.Errorf("%+v: %s", job, found)
+	}
+}
+
+// TestEmptyLinesAreSkipped: also as many as a spreadsheet has.
+func TestEmptyLinesAreSkipped(t *testing.T) {
+	w := newWorld(t)
+	job := w.over(w.uploaded(shop, "items", "csv", "n\r\n1\r\n"+strings.Repeat(",,,,,,,,,\r\n", 1<<20)+"2\r\n"))
+	if job.State != "FINISHED" || job.File.Imported != 2 || job.File.Failed != 0 {
+		t.Errorf("%+v %+v", job, job.Progress)
+	}
+}
+
 // TestRowsAreChecked: a row is refused for what a POST is refused for, and what stands before a damage is imported.
 func TestRowsAreChecked(t *testing.T) {
 	w := newWorld(t)
@@ -130,6 +154,51 @@ func TestRowsAreChecked(t *testing.T) {
 	}
 	w.in("shop", "PUT", "/users/lee/password", `{"newpassword":"lees-secret"}`)
 	w.must("POST", "/acme/shop/token", "", `{"grant_type":"password","username":"lee","password":"lees-secret"}`)
+}
+
+// TestTokensInAFileAreData: they do not say who uploads it, whatever its content type is.
+func TestTokensInAFileAreData(t *testing.T) {
+	w := newWorld(t)
+	for format, text := range map[string]string{"json": `{"access_token":"x"}`, "csv": "link\nhttps://x.test/?a=1&access_token=x"} {
+		job := w.begun(shop+"/imports", fmt.Sprintf(`{"collection":"items","format":%q,"size":%d}`, format, len(text)))
+		w.put(job+"/data", strings.NewReader(text))
+		if job := w.over(job); job.File.Imported != 1 {
+			t.Errorf("%+v %+v", job, job.Progress)
+		}
+	}
+}
+
+// put sends a body with the content type of curl --data-binary.
+func (w *world) put(path string, body io.Reader) {
+	w.Helper()
+	req, err := http.NewRequestWithContext(w.Context(), http.MethodPut, w.URL+path, body)
+	if err != nil {
+		w.Fatal(err)
+	}
+	req.Header.Set("Authorization", "Bearer "+w.Admin)
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	if a, err := w.Send(req); err != nil || a.Status != 200 {
+		w.Fatalf("PUT %s: %v %d %.300s", path, err, a.Status, a.Body)
+	}
+}
+
+// TestSlowPieceIsStored: the time in which a piece arrives is not taken from that in which it is stored.
+func TestSlowPieceIsStored(t *testing.T) {
+	const timeout = 3 * time.Second
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.API.RequestTimeout = timeout }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	w := &world{Server: s, T: t}
+	job := w.begun("/management/orgs/acme/apps/sandbox/imports", `{"collection":"items","format":"csv","size":4}`)
+	late, send := io.Pipe()
+	time.AfterFunc(timeout+timeout/4, func() { _ = send.Close() }) // never fails
+	w.put(job+"/data", io.MultiReader(strings.NewReader("n\n1\n"), late))
 }
 
 func TestFileJobsRefuse(t *testing.T) {
@@ -170,6 +239,42 @@ func TestFileJobsRefuse(t *testing.T) {
 	}
 	if job := w.over(shop + "/imports/" + last); !strings.Contains(job.Message, "stopped after 0 of 10 bytes") || job.Expires != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
+	}
+}
+
+// TestFilesAreBoundedInARush: requests that come together get no more files than others.
+func TestFilesAreBoundedInARush(t *testing.T) {
+	cluster := apitest.StartCluster(t)
+	org, err := cluster.Organisation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const app = "/management/orgs/org1/apps/sandbox"
+	const imports, announced = app + "/imports", `{"collection":"items","format":"csv","size":10}`
+	w := &world{Server: org, T: t}
+	for range 7 {
+		w.begun(imports, announced)
+	}
+	for range 10 {
+		var all sync.WaitGroup
+		var started [12]apitest.Answer
+		for i := range started {
+			all.Go(func() {
+				a, err := cluster.Servers[i%len(cluster.Servers)].Do("POST", imports, org.Admin, announced)
+				if started[i] = a; err != nil || a.Status != 200 && a.Status != 400 {
+					t.Errorf("%v %d %s", err, a.Status, a.Body)
+				}
+			})
+		}
+		all.Wait()
+		if files := strings.Count(w.must("GET", imports, w.Admin, "").Body, `"expires"`); files > 8 {
+			t.Fatalf("%d files", files)
+		}
+		for _, a := range started {
+			if a.Status == 200 {
+				w.must("DELETE", fmt.Sprint(app, "/tasks/", a.Entity()["uuid"]), w.Admin, "")
+			}
+		}
 	}
 }
 

@@ -84,6 +84,7 @@ func (h *Handlers) Upload(req *wire.Request, app *wire.Application, job string) 
 	if err != nil {
 		return err
 	}
+	req.Renew() // a piece may take longer to arrive than a request to be answered
 	end := at + uint64(len(data))
 	switch {
 	case end > u.size:
@@ -195,6 +196,9 @@ func (im *fileImport) next(f *storedFile, p *planner) (*batch, error) {
 func (p *planner) addRow(b *batch, typ *schema.Type, row rows.Row) (err error) {
 	if row.Fault != nil {
 		return row.Fault
+	}
+	if row.JSON == nil {
+		return nil
 	}
 	if typ.Holder == schema.User && wire.CheckJSON(row.JSON) == nil && jsontext.First(row.JSON) == '{' {
 		if row.JSON, err = newUser(typ, row.JSON); err != nil {
