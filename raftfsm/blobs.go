@@ -61,16 +61,13 @@ func (m *Machine) planDrop(app entity.AppID, id entity.ID, due int64) error {
 		Created: m.time, NotBefore: max(due, 0), Body: bytes.Clone(id[:]),
 	}
 	old, known, err := storage.ReadTask(m.batch, t.ID)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case known:
-		t.Turn = old.Turn + 1
-		m.recordTask(&old, &t)
-	default:
-		m.recordTask(nil, &t)
 	}
-	return nil
+	if known {
+		t.Turn = old.Turn + 1
+	}
+	return m.recordTask(&t)
 }
 
 func (m *Machine) putChunk(cmd *command.Command, op *command.PutChunk) (result, error) {
@@ -244,15 +241,6 @@ func (m *Machine) detachBlob(cmd *command.Command, op *command.DetachBlob) (resu
 		return result{}, err
 	}
 	return res, m.exchange(cmd.App, &res, entity.ID{})
-}
-
-// endTask removes a task, if it is there.
-func (m *Machine) endTask(id entity.ID) error {
-	t, known, err := storage.ReadTask(m.batch, id)
-	if err == nil && known {
-		m.removeTask(&t)
-	}
-	return err
 }
 
 // reject adds to the entity's file metadata that its new data was too large. Other

@@ -42,8 +42,7 @@ func (m *Machine) scheduleTask(op *command.ScheduleTask) (result, error) {
 	next := old
 	next.Turn++
 	next.NotBefore = max(op.NotBefore, 0)
-	m.recordTask(&old, &next)
-	return result{}, nil
+	return result{}, m.recordTask(&next)
 }
 
 // deliveries has the figures of a notification while a command changes its

@@ -26,11 +26,10 @@ func (m *Machine) sever(cmd *command.Command, ends []entity.End) error {
 	if err != nil || len(left) == 0 {
 		return err
 	}
-	m.recordTask(nil, &entity.Task{
+	return m.recordTask(&entity.Task{
 		ID: endID(entity.TaskDropEdges, cmd.App, left[0], 0), Kind: entity.TaskDropEdges, App: cmd.App, Priority: entity.Normal, State: entity.TaskReady,
 		Created: cmd.Time, Body: command.AppendEnds(nil, left),
 	})
-	return nil
 }
 
 // endID makes the id of a task from its kind, an entity and an edge (eseq; 0: none). The

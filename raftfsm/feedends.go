@@ -47,12 +47,11 @@ func (m *Machine) followed(cmd *command.Command, e *edge) error {
 	if err != nil {
 		return err
 	}
-	m.recordTask(nil, &entity.Task{
+	return m.recordTask(&entity.Task{
 		ID: endID(entity.TaskFollow, cmd.App, e.source, e.eseq), Kind: entity.TaskFollow, App: cmd.App, Priority: entity.Normal,
 		State: entity.TaskReady, Created: cmd.Time,
 		Body: entity.AppendOutbox(nil, &entity.Outbox{Follower: e.source, Followed: e.target, After: list[len(list)-1], Until: posts.Next}),
 	})
-	return nil
 }
 
 // lists reports whether entities of a collection have lists of activities, or can be in

@@ -205,11 +205,10 @@ func (m *Machine) spread(cmd *command.Command, to *entity.FanOut, task entity.ID
 	if work <= soon {
 		priority = entity.Urgent
 	}
-	m.recordTask(nil, &entity.Task{
+	return m.recordTask(&entity.Task{
 		ID: task, Kind: entity.TaskFanOut, App: cmd.App, Priority: priority, State: entity.TaskReady,
 		Created: cmd.Time, Total: reach.Size, Body: entity.AppendFanOut(nil, to),
 	})
-	return nil
 }
 
 // reached returns the owners of all feeds that a fan-out reaches.

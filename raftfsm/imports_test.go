@@ -61,9 +61,14 @@ func TestTasksOfAnApplicationAreBounded(t *testing.T) {
 	}
 }
 
-// TestExpiredDataMakesRoomForOneTask: a replica that counts its tasks in memory refuses what one
-// refuses that has just started, and counts them anew.
-func TestExpiredDataMakesRoomForOneTask(t *testing.T) {
+// TestTasksAreCountedAsStored: a replica that counts its tasks in memory refuses what one refuses
+// that has just started, and counts them anew. The effect of a step removes the task of the step here.
+func TestTasksAreCountedAsStored(t *testing.T) {
+	t.Run("last step", func(t *testing.T) { countAfterStep(t, true, 1) })
+	t.Run("step that goes on", func(t *testing.T) { countAfterStep(t, false, 0) })
+}
+
+func countAfterStep(t *testing.T, finish bool, room int) {
 	f := newFixture(t, 3, 4)
 	put := func(n int) *fault.Error {
 		return f.try(command.PutTask{Task: command.NewTask{ID: idOf(n), Kind: "x", Priority: entity.Idle}}).Fault
@@ -75,11 +80,13 @@ func TestExpiredDataMakesRoomForOneTask(t *testing.T) {
 			t.Fatal(got)
 		}
 	}
-	if out := f.try(command.StepTask{ID: entity.DropBlobTask(importApp, blob), Effect: command.DropBlob{Blob: blob}, Finish: true}); out.Fault != nil {
+	if out := f.try(command.StepTask{ID: entity.DropBlobTask(importApp, blob), Effect: command.DropBlob{Blob: blob}, Finish: finish}); out.Fault != nil {
 		t.Fatal(out.Fault)
 	}
-	if last, more := put(entity.MaxTasks), put(entity.MaxTasks+1); last != nil || more == nil {
-		t.Errorf("the last task: %v; one too many: %v", last, more)
+	for n := range 2 {
+		if refused := put(entity.MaxTasks + n); (refused == nil) != (n < room) {
+			t.Errorf("there is room for %d tasks, and number %d gets: %v", room, n+1, refused)
+		}
 	}
 }
 

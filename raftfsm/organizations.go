@@ -158,9 +158,6 @@ func (m *Machine) restoreApplication(cmd *command.Command, op *command.RestoreAp
 	}
 	m.unlink(keys.LinkDeletedApp, op.Organization, op.Application)
 	m.link(keys.LinkApplication, op.Organization, op.Application)
-	if planned {
-		m.removeTask(&purge)
-	}
 	m.touch(cmd.App, "")
-	return res, nil
+	return res, m.endTask(op.Application)
 }

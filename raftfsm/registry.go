@@ -275,10 +275,9 @@ func (m *Machine) deleteApplication(cmd *command.Command, op *command.DeleteAppl
 	if err != nil {
 		return result{}, err
 	}
-	var replaced *entity.Task
 	var purge entity.Task
 	if op.PurgeAt != 0 {
-		if replaced, purge, err = m.planPurge(cmd, op, &e); err != nil {
+		if purge, err = m.planPurge(cmd, op, &e); err != nil {
 			return result{}, err
 		}
 	}
@@ -291,9 +290,9 @@ func (m *Machine) deleteApplication(cmd *command.Command, op *command.DeleteAppl
 	}
 	m.unlink(keys.LinkApplication, op.Organization, op.Application)
 	m.link(keys.LinkDeletedApp, op.Organization, op.Application)
-	if op.PurgeAt != 0 {
-		m.recordTask(replaced, &purge)
-	}
 	m.touch(cmd.App, "")
-	return res, nil
+	if op.PurgeAt != 0 {
+		err = m.recordTask(&purge)
+	}
+	return res, err
 }

@@ -193,7 +193,7 @@ func (m *Machine) settle(cmd *command.Command, c *catalog.Collection, next entit
 		m.alter(c.App, c.ID)
 	}
 	if job != nil {
-		m.recordTask(nil, job)
+		return m.recordTask(job)
 	}
 	return nil
 }
@@ -266,8 +266,7 @@ func (m *Machine) reindex(cmd *command.Command, op *command.Reindex) (result, er
 	next := c.Settings
 	next.Reindexed, next.Job = cmd.Time, op.Task
 	c.Settle(next, c.Older)
-	m.recordTask(nil, t)
-	return result{}, nil
+	return result{}, m.recordTask(t)
 }
 
 func tooManySeqs(seqs []entity.Seq) error {

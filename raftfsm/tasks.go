@@ -14,33 +14,41 @@ import (
 // maxQueued is for how many applications the number of tasks is kept in memory.
 const maxQueued = 4096
 
-// recordTask writes a task. It replaces old, which may be nil.
-func (m *Machine) recordTask(old, t *entity.Task) {
-	if old != nil {
-		m.unqueue(old)
+// recordTask writes a task, in place of any that has its id.
+//
+// Only recordTask and endTask change tasks, and both go by what is stored. So the number in memory is what a
+// replica counts that has just started, and all replicas refuse the same tasks.
+func (m *Machine) recordTask(t *entity.Task) error {
+	if err := m.endTask(t.ID); err != nil {
+		return err
 	}
 	m.key = keys.AppendTask(m.key[:0], m.cfg.Partition, t.ID)
 	m.value = entity.AppendTask(m.value[:0], t)
 	m.batch.Set(m.key, m.value)
 	m.key = keys.AppendQueued(m.key[:0], m.cfg.Partition, keys.QueuedOf(t))
 	m.batch.Set(m.key, []byte(t.Kind))
-	if n, known := m.queued[t.App]; known && old == nil {
-		m.queued[t.App] = n + 1
+	m.countTask(t.App, 1)
+	return nil
+}
+
+// endTask removes a task, if it is there.
+func (m *Machine) endTask(id entity.ID) error {
+	t, known, err := storage.ReadTask(m.batch, id)
+	if err != nil || !known {
+		return err
 	}
-	m.tasked = true
+	m.key = keys.AppendQueued(m.key[:0], m.cfg.Partition, keys.QueuedOf(&t))
+	m.batch.Delete(m.key)
+	m.key = keys.AppendTask(m.key[:0], m.cfg.Partition, id)
+	m.batch.Delete(m.key)
+	m.countTask(t.App, -1)
+	return nil
 }
 
-func (m *Machine) unqueue(t *entity.Task) {
-	m.key = keys.AppendQueued(m.key[:0], m.cfg.Partition, keys.QueuedOf(t))
-	m.batch.Delete(m.key)
-}
-
-func (m *Machine) removeTask(t *entity.Task) {
-	m.unqueue(t)
-	m.key = keys.AppendTask(m.key[:0], m.cfg.Partition, t.ID)
-	m.batch.Delete(m.key)
-	if n, known := m.queued[t.App]; known {
-		m.queued[t.App] = n - 1
+// countTask notes that an application has a task more, or one less.
+func (m *Machine) countTask(app entity.AppID, change int) {
+	if n, known := m.queued[app]; known {
+		m.queued[app] = n + change
 	}
 	m.tasked = true
 }
@@ -129,8 +137,7 @@ func (m *Machine) putTask(cmd *command.Command, op *command.PutTask) (result, er
 	if err := m.room(cmd.App); err != nil {
 		return result{}, err
 	}
-	m.recordTask(nil, &t)
-	return result{}, nil
+	return result{}, m.recordTask(&t)
 }
 
 // stepTask runs the effect of a step, and then moves the task on. In this order
@@ -162,10 +169,9 @@ func (m *Machine) stepTask(cmd *command.Command, op *command.StepTask) (result, 
 		}
 	}
 	if op.Finish {
-		return res, m.endTask(op.ID) // the effect may have removed it, and it must not be counted off twice
+		return res, m.endTask(op.ID)
 	}
-	m.recordTask(&old, &next)
-	return res, nil
+	return res, m.recordTask(&next)
 }
 
 func (m *Machine) failTask(op *command.FailTask) (result, error) {
@@ -184,16 +190,14 @@ func (m *Machine) failTask(op *command.FailTask) (result, error) {
 	if op.Dead {
 		next.State = entity.TaskDead
 	}
-	m.recordTask(&old, &next)
-	return result{}, nil
+	return result{}, m.recordTask(&next)
 }
 
 func (m *Machine) cancelTask(op *command.CancelTask) (result, error) {
-	t, err := m.task(op.ID)
-	if err == nil {
-		m.removeTask(&t)
+	if _, err := m.task(op.ID); err != nil {
+		return result{}, err
 	}
-	return result{}, err
+	return result{}, m.endTask(op.ID)
 }
 
 func (m *Machine) retryTask(cmd *command.Command, op *command.RetryTask) (result, error) {
@@ -207,8 +211,7 @@ func (m *Machine) retryTask(cmd *command.Command, op *command.RetryTask) (result
 	next := old
 	next.Turn++
 	next.State, next.Attempts, next.NotBefore = entity.TaskReady, 0, max(cmd.Time, 0)
-	m.recordTask(&old, &next)
-	return result{}, nil
+	return result{}, m.recordTask(&next)
 }
 
 // alive refuses commands of an application that was purged here. What they write
@@ -239,25 +242,24 @@ func (m *Machine) purgeApplication(cmd *command.Command) (result, error) {
 	return result{}, nil
 }
 
-// planPurge returns the task that purges a deleted application, and the earlier
-// task that it replaces.
-func (m *Machine) planPurge(cmd *command.Command, op *command.DeleteApplication, e *entity.Entity) (old *entity.Task, t entity.Task, err error) {
+// planPurge returns the task that purges a deleted application. It replaces an earlier one.
+func (m *Machine) planPurge(cmd *command.Command, op *command.DeleteApplication, e *entity.Entity) (t entity.Task, err error) {
 	record, err := command.ApplicationOf(e)
 	if err != nil {
-		return nil, t, err
+		return t, err
 	}
 	stored, known, err := storage.ReadTask(m.batch, op.Application)
 	if err != nil {
-		return nil, t, err
+		return t, err
 	}
 	t = entity.Task{
 		ID: op.Application, Kind: entity.TaskPurgeApplication, App: entity.Management, Priority: entity.Idle, State: entity.TaskReady,
 		Created: cmd.Time, NotBefore: max(op.PurgeAt, 0), Body: binary.AppendUvarint(nil, uint64(record.Number)),
 	}
 	if known {
-		old, t.Turn = &stored, stored.Turn+1
+		t.Turn = stored.Turn + 1
 	}
-	return old, t, nil
+	return t, nil
 }
 
 func (m *Machine) forgetApplication(cmd *command.Command, op *command.ForgetApplication) (result, error) {
