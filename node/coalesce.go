@@ -65,16 +65,24 @@ func (c *coalescer[Q, A]) submit(q Q, answer func(A, error)) {
 			close(c.mu.back)
 			c.mu.back = nil
 		}
-	} else if c.mu.calling < c.calls {
-		c.mu.calling++
-		if last := len(c.mu.parked) - 1; last >= 0 {
-			c.mu.parked[last] <- struct{}{}
-			c.mu.parked = c.mu.parked[:last]
-		} else {
-			c.running.Go(c.run)
-		}
+	} else {
+		c.addCaller()
 	}
 	c.mu.Unlock()
+}
+
+// addCaller lets one more goroutine make calls, if there may be more. The lock is held.
+func (c *coalescer[Q, A]) addCaller() {
+	if c.mu.closed || c.mu.calling >= c.calls {
+		return
+	}
+	c.mu.calling++
+	if last := len(c.mu.parked) - 1; last >= 0 {
+		c.mu.parked[last] <- struct{}{}
+		c.mu.parked = c.mu.parked[:last]
+	} else {
+		c.running.Go(c.run)
+	}
 }
 
 // askWhile asks q and waits for the answer. It stops when ctx ends, or when
@@ -188,7 +196,9 @@ func (c *coalescer[Q, A]) take(wake chan struct{}) []question[Q, A] {
 	batch := append([]question[Q, A](nil), c.mu.waiting[:n]...)
 	rest := copy(c.mu.waiting, c.mu.waiting[n:])
 	clear(c.mu.waiting[rest:])
-	c.mu.waiting = c.mu.waiting[:rest]
+	if c.mu.waiting = c.mu.waiting[:rest]; rest > 0 { // what came while calls were held has woken no goroutine
+		c.addCaller()
+	}
 	return batch
 }
 

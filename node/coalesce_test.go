@@ -121,6 +121,30 @@ func TestAnsweredClientsShareTheNextCall(t *testing.T) {
 	})
 }
 
+func TestHeldQuestionsGoSideBySide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const takes = 8 * time.Millisecond
+		c := &coalescer[int, int]{calls: 8, count: 2, timeout: time.Minute, gather: time.Second, call: func(_ context.Context, qs []int) ([]int, error) {
+			time.Sleep(takes)
+			return qs, nil
+		}}
+		defer c.close()
+		c.mu.away = 100 // who never come back
+		if _, err := c.askWhile(t.Context(), nil, 1); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		var clients sync.WaitGroup
+		for range 6 {
+			clients.Add(1)
+			c.submit(1, func(int, error) { clients.Done() })
+		}
+		if clients.Wait(); time.Since(began) != takes/gatherShare+takes {
+			t.Errorf("three calls took %v", time.Since(began))
+		}
+	})
+}
+
 func TestSizesBoundACall(t *testing.T) {
 	d := &doubler{gate: make(chan struct{})}
 	close(d.gate)

@@ -120,8 +120,9 @@ func checkTask(t *entity.Task) error {
 }
 
 func (m *Machine) putTask(cmd *command.Command, op *command.PutTask) (result, error) {
+	priority := min(max(op.Task.Priority, entity.Urgent), entity.Idle) // countTasks finds no others
 	t := entity.Task{
-		ID: op.Task.ID, Kind: op.Task.Kind, App: cmd.App, Priority: op.Task.Priority, State: entity.TaskReady,
+		ID: op.Task.ID, Kind: op.Task.Kind, App: cmd.App, Priority: priority, State: entity.TaskReady,
 		Created: cmd.Time, NotBefore: op.Task.NotBefore, Total: op.Task.Total, Body: op.Task.Body,
 	}
 	if err := checkTask(&t); err != nil {

@@ -9,8 +9,8 @@ import (
 type NewTask struct {
 	ID        entity.ID
 	Kind      string
-	Priority  entity.Priority
-	NotBefore int64 // ms since the epoch
+	Priority  entity.Priority // one that does not exist is taken as the nearest
+	NotBefore int64           // ms since the epoch
 	Total     uint64
 	Body      []byte
 }
