@@ -24,7 +24,7 @@ func (f *fixture) try(op command.Op) command.Outcome {
 func TestTasksOfAnApplicationAreBounded(t *testing.T) {
 	f := newFixture(t, 3, 4)
 	put := func(app entity.AppID, n int) *fault.Error {
-		return f.apply(command.Command{App: app, Op: command.PutTask{Task: command.NewTask{ID: idOf(int(app)*100_000 + n), Kind: "x", Priority: entity.Priority(1 + n%3)}}})[0].Fault
+		return f.apply(command.Command{App: app, Op: command.PutTask{Task: command.NewTask{ID: idOf(int(app)*100_000 + n), Kind: "x", Priority: entity.Priority(n % 5)}}})[0].Fault
 	}
 	for n := range entity.MaxTasks {
 		if f := put(16, n); f != nil {
