@@ -117,6 +117,27 @@ func TestFileInAndOut(t *testing.T) {
 	w.fails(200, `"count":0`, "GET", shop+"/tasks", "")
 }
 
+// TestColumnsWithNamesOfTheServer: what they hold is kept under another name, unless a server has written it.
+func TestColumnsWithNamesOfTheServer(t *testing.T) {
+	w := newWorld(t)
+	const id = "01a2ae96-3987-7075-90ec-e3f11a51e148"
+	job := w.over(w.uploaded(shop, "items", "csv", "name,uuid,Type,created,original_type\n"+
+		"shoe,"+id+",boot,2020-01-01\n"+
+		"exported,"+id+",item,1.79823E+12\n"+
+		"both,,boot,,sandal\n"))
+	if job.File.Imported != 2 || job.File.Failed != 1 {
+		t.Errorf("%+v", job.File)
+	}
+	for name, want := range map[string]string{
+		"shoe":     `"name":"shoe","original_uuid":"` + id + `","original_Type":"boot","original_created":"2020-01-01"}`,
+		"exported": `"name":"exported"}`,
+	} {
+		if got := w.found("json", "items", "name = '"+name+"'"); !strings.Contains(got, want) {
+			t.Errorf("%s is %s", name, got)
+		}
+	}
+}
+
 // TestSpellingsShareAColumn: entities may spell a property in several ways, and their table can still be imported.
 func TestSpellingsShareAColumn(t *testing.T) {
 	w := newWorld(t)

@@ -200,8 +200,11 @@ func (p *planner) addRow(b *batch, typ *schema.Type, row rows.Row) (err error) {
 	if row.JSON == nil {
 		return nil
 	}
-	if typ.Holder == schema.User && wire.CheckJSON(row.JSON) == nil && jsontext.First(row.JSON) == '{' {
-		if row.JSON, err = newUser(typ, row.JSON); err != nil {
+	if wire.CheckJSON(row.JSON) == nil && jsontext.First(row.JSON) == '{' { // else addEntity says what is wrong
+		if row.JSON, err = keepOriginals(row.JSON); err == nil && typ.Holder == schema.User {
+			row.JSON, err = newUser(typ, row.JSON)
+		}
+		if err != nil {
 			return err
 		}
 	}
