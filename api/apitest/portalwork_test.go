@@ -6,12 +6,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/cmd/trellis/server"
@@ -102,6 +105,37 @@ func TestBrowserPortalWatches(t *testing.T) {
 		admin.OK("GET", "/shops/Lima", "")
 		return v.run(`document.querySelectorAll(".plots svg:has(rect)").length`) == "3"
 	})
+	for _, complaint := range v.said() {
+		t.Errorf("the browser says: %s", complaint)
+	}
+}
+
+// TestBrowserPortalKeepsEdits changes an entity, gives it a file and takes that away, nearly closes it, and saves the change then.
+func TestBrowserPortalKeepsEdits(t *testing.T) {
+	s := apitest.Start(t)
+	(&apitest.Rest{T: t, Server: s, Token: s.Admin}).OK("POST", "/items", `{"name":"tea","price":3}`)
+	file := filepath.Join(t.TempDir(), "notes.txt")
+	if err := os.WriteFile(file, []byte("smoky"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	v := visit(t, s.URL)
+	v.signIn("dana", "dana-secret")
+	v.open("#" + s.App + "/data/items/tea")
+	v.fill("dialog .property:nth-of-type(2) input", "4")
+	v.click("File")
+	v.do(chromedp.SetUploadFiles(chromedp.CSS("[name=file]"), []string{file}))
+	v.run(`document.querySelector("[name=file]").dispatchEvent(new Event("cancel", {bubbles: true}))`) // as when no other file is chosen
+	v.click("Upload")
+	v.see(`//dialog//pre[.="smoky"]`)
+	v.click("Remove the file")
+	v.see(`//dialog//p[.="It has no file."]`)
+
+	v.run(`void (window.confirm = question => { window.declined = question; return false })`)
+	v.do(chromedp.KeyEvent(kb.Escape))
+	waittest.Until(t, "the portal asks before it closes", func() bool { return strings.Contains(v.run("window.declined"), "not saved") })
+	v.click("Form")
+	v.click("Save")
+	v.see(`//td[.="4"]`)
 	for _, complaint := range v.said() {
 		t.Errorf("the browser says: %s", complaint)
 	}

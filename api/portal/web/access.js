@@ -83,10 +83,11 @@ function Try({ path }) {
   const names = useCollections(path)
   const [answer, setAnswer] = useState()
   const ask = async ({ collection, as, method, entity, body }) => {
+    setAnswer() // it was about another request
     const { data } = await request('POST', `${path}/${segment(collection)}/_rules/try`, {
       body: { as: as || undefined, method, entity: entity || undefined, body: body ? JSON.parse(body) : undefined },
     })
-    setAnswer(data)
+    setAnswer({ ...data, list: method === 'GET' && !entity })
   }
   return html`<h2>Try it as somebody else</h2>
     <${Form} action=${ask} button="Try">
@@ -100,6 +101,7 @@ function Try({ path }) {
     <//>
     ${answer && html`<div class=${answer.allowed ? 'good' : 'problem'} role="status">${answer.allowed ? 'Allowed.' : 'Not allowed.'}
       ${answer.permission && html` It needs <code>${answer.permission.needed}</code>${answer.permission.granted ? html`, granted by <code>${answer.permission.granted}</code>` : ', which is not granted'}.`}
+      ${answer.allowed && answer.list && ' If the collection has the rule read, the list has only what that allows: name an entity to try it.'}
       ${answer.rule?.failed && html` The rule <b>${answer.rule.name}</b> fails: <code>${answer.rule.failed}</code>.`}</div>`}`
 }
 

@@ -28,33 +28,37 @@ export function Entity({ path, collection, id, like, changed, close }) {
   const [tab, setTab] = useState('Form')
   const [fresh] = useState(() => blank(collection, like))
   const entity = id ? loaded.data?.entities[0] : fresh
+  const [edited, setEdited] = useState() // the entity as it was at the first change that is not saved
+  const leave = () => (!edited || confirm('Close it? Your changes are not saved.')) && close()
+  const editing = tab === 'Form' || tab === 'JSON'
   const tabs = id ? ['Form', 'JSON', ...collection === 'users' ? ['Account'] : collection === 'groups' ? ['Members'] : [], 'Connections', 'File'] : ['Form', 'JSON']
   const remove = async () => {
     await request('DELETE', at, { headers: { 'If-Match': `"${entity.metadata.etag}"` } })
     changed()
     close()
   }
-  return html`<${Dialog} wide title=${id ? entity ? titleOf(entity) : '…' : `New in ${collection}`} close=${close}>
+  return html`<${Dialog} wide title=${id ? entity ? titleOf(entity) : '…' : `New in ${collection}`} close=${leave}>
     <${Problem} error=${loaded.error} retry=${loaded.reload} />
     ${entity && html`
       <div class="tabs" role="tablist">${tabs.map(name => html`<button role="tab" aria-selected=${tab === name} onClick=${() => setTab(name)}>${name}</button>`)}</div>
-      ${(tab === 'Form' || tab === 'JSON') && html`<${Editor} key=${entity.metadata?.etag} at=${at} entity=${entity} as=${tab}
-        saved=${() => { changed(); close() }} reload=${loaded.reload} />`}
+      ${(editing || edited) && html`<div hidden=${!editing}><${Editor} key=${(edited ?? entity).metadata?.etag} at=${at} entity=${edited ?? entity} newest=${entity} as=${tab}
+        edit=${() => setEdited(edited ?? entity)} saved=${() => { changed(); close() }} reload=${() => { setEdited(); loaded.reload() }} /></div>`}
       ${tab === 'Account' && html`<${Account} at=${at} user=${entity} reload=${loaded.reload} />`}
       ${tab === 'Members' && html`<${Members} title="Users" at=${at + '/users'} /><${Members} title="Roles" at=${at + '/roles'} />`}
       ${tab === 'Connections' && html`<${Connections} path=${path} at=${at} />`}
       ${tab === 'File' && html`<${File} at=${at} entity=${entity} reload=${loaded.reload} />`}
       ${id && html`<footer class="quiet"><span><code>${entity.uuid}</code><br />created <${Time} at=${entity.created} />, changed <${Time} at=${entity.modified} /></span>
-        <${Button} class="danger" confirm=${`Delete ${titleOf(entity)}?`} action=${remove}>Delete<//></footer>`}`}
+        <${Button} class="danger" confirm=${`Delete the entity ${titleOf(entity)}, with all it has?`} action=${remove}>Delete<//></footer>`}`}
   <//>`
 }
 
 /** differences names the properties in which two entities are not the same. */
 const differences = (a, b) => [...new Set([...Object.keys(a), ...Object.keys(b)])].filter(name => stringify(a[name]) !== stringify(b[name]))
 
-/** Editor changes properties, as a form or as JSON. It sends only what is different, if nobody else was faster. */
-function Editor({ at, entity, as, saved, reload }) {
-  const [draft, setDraft] = useState(own(entity))
+/** Editor changes properties, as a form or as JSON. It sends only what is different, if nobody else was faster. newest is entity after what other tabs did. */
+function Editor({ at, entity, newest, as, edit, saved, reload }) {
+  const [draft, keep] = useState(own(entity))
+  const setDraft = draft => { keep(draft); edit() }
   const [text, setText] = useState()
   const [theirs, setTheirs] = useState() // what somebody else has made of it since it was read
   useEffect(() => setText(undefined), [as])
@@ -67,8 +71,9 @@ function Editor({ at, entity, as, saved, reload }) {
     }
     const before = own(entity), patch = {}
     for (const name of differences(before, next)) patch[name] = next[name] ?? null // null removes it
+    const known = theirs ?? (differences(before, own(newest)).length ? entity : newest) // a new file is no conflict
     try {
-      if (Object.keys(patch).length) await request('PUT', at, { body: patch, headers: { 'If-Match': `"${(theirs ?? entity).metadata.etag}"` } })
+      if (Object.keys(patch).length) await request('PUT', at, { body: patch, headers: { 'If-Match': `"${known.metadata.etag}"` } })
     } catch (e) {
       if (e.status !== 412) throw e
       return setTheirs((await request('GET', at)).entities[0])
@@ -77,6 +82,7 @@ function Editor({ at, entity, as, saved, reload }) {
   })
   const typed = e => {
     setText(e.target.value)
+    edit()
     try { setDraft(parse(e.target.value)) } catch {} // not yet JSON again
   }
   return html`<form onSubmit=${e => { e.preventDefault(); store() }}>
@@ -128,7 +134,7 @@ function Property({ name, value, set }) {
       set(optional && !e.target.value.trim() ? undefined : parse(e.target.value))
       e.target.setCustomValidity('')
     } catch {
-      e.target.setCustomValidity('This is no JSON')
+      e.target.setCustomValidity('This is no JSON: write a number as 3.5, and a text in quotation marks')
     }
   }
   const shown = text ?? (optional ? '' : stringify(value, typeof value === 'object' ? 1 : 0))
@@ -220,7 +226,8 @@ function File({ at, entity, reload }) {
     reload()
   }
   return html`${about?.['content-type'] ? html`<p>${about['content-type']}, ${size(about['content-length'])}${' '}
-      <${Button} action=${async () => save(titleOf(entity), await load())}>Download<//></p>
+      <${Button} action=${async () => save(titleOf(entity), await load())}>Download<//>
+      <${Button} confirm="Remove the file? The entity stays." action=${async () => { await request('DELETE', at + '/data'); reload() }}>Remove the file<//></p>
       ${text && html`<pre class="preview" tabindex="0">${text}${about['content-length'] > 4096 && ' …'}</pre>`}
       ${shown && html`<img class="preview" src=${shown} alt="" />`}` : html`<p class="quiet">${about?.error ?? 'It has no file.'}</p>`}
     <${Form} action=${send} button="Upload"><input type="file" name="file" required aria-label="File" /><//>`

@@ -70,7 +70,7 @@ export function Import({ path, collection, open, changed, close }) {
   if (!open) return running.length > 0 && html`<${List} jobs=${{ ...jobs, list: running }} />`
   return html`<${Dialog} title="Import into ${collection}" close=${close}>
     <form onSubmit=${e => { e.preventDefault(); run(e.target) }}>
-      <p>Each line becomes a new entity. Lines whose name is taken are left out, and listed here. Once the file is uploaded you can leave: the cluster does the rest.</p>
+      <p>Each line becomes a new entity. Lines whose name is taken are left out, and listed here. Columns with a name of the server, such as <code>type</code> and <code>created</code>, become <code>original_type</code> and so on. Once the file is uploaded you can leave: the cluster does the rest.</p>
       <${Field} label="A file of CSV, JSON lines, or an array of JSON">
         <input type="file" name="file" required accept=".csv,.tsv,.json,.jsonl,.ndjson" onChange=${e => setCSV(/\.[ct]sv$/i.test(e.target.value))} /><//>
       ${csv && html`<p><label><input type="checkbox" name="typed" checked /> Detect numbers, true and false</label></p>`}

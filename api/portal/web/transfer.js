@@ -111,6 +111,7 @@ function Import({ path }) {
   return html`<form onSubmit=${e => { e.preventDefault(); run(e.target) }}>
       <${Field} label="An export: a file .ndjson or .ndjson.gz"><input type="file" name="file" required accept=".ndjson,.gz" onChange=${() => setState()} /><//>
       <p><label><input type="checkbox" name="replace" /> Entities that are there become what they are in the file; else they stay as they are</label></p>
+      <p class="quiet">Either way it can change who may do what: the file brings its roles and rules, and its roles replace those that every application begins with.</p>
       <${Problem} error=${error} />
       <p><button class="primary" disabled=${busy}>Import</button> ${busy && state?.total && html`<progress aria-label="Progress" value=${state.done} max=${state.total} />`}
         <span role="status">${state?.says ?? (state?.imported !== undefined && `${count(state.imported)} entities imported, ${count(state.existing)} were there, ${count(state.linked)} connections${state.failed ? `, ${count(state.failed)} lines failed` : ''}${state.ended ? '.' : ' …'}`)}</span></p>

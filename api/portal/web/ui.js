@@ -108,12 +108,12 @@ export function Field({ label, hint, children, ...input }) {
   </label>`
 }
 
-/** Dialog is open as long as it is there. close is called when it should go. */
+/** Dialog is open as long as it is there. close is called when it should go, and returns false if it stays. */
 export function Dialog({ title, close, wide, children }) {
   const dialog = useRef()
   useEffect(() => { dialog.current.showModal() }, [])
   return html`<dialog ref=${dialog} class=${wide ? 'wide' : ''} aria-label=${title}
-      onClose=${close} onCancel=${close} onMouseDown=${e => e.target === dialog.current && close()}>
+      onClose=${() => close() === false && dialog.current.showModal()} onMouseDown=${e => e.target === dialog.current && close()}>
     <header><h2>${title}</h2><button class="plain" aria-label="Close" onClick=${close}>✕</button></header>
     ${children}
   </dialog>`
