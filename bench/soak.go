@@ -115,6 +115,7 @@ func (s *soaker) schedule(ctx context.Context, number int) error {
 	if err != nil {
 		return err
 	}
+	s.cluster.Replicas() // nodes answer their first question slowly, which would delay the first fault
 	cfg := history.DefaultConfig()
 	cfg.Apps, cfg.Nodes, cfg.Clients, cfg.Seed = s.apps, s.cluster.Addrs(), s.clients, rng.Uint64()
 	cfg.Think = s.think

@@ -9,8 +9,9 @@ import (
 	"github.com/trellisdb/trellis/bench/client"
 )
 
-// statusTimeout bounds a question for the status: a paused node never answers.
-const statusTimeout = 400 * time.Millisecond
+// statusTimeout bounds a question for the status. The first one after a start takes long on a busy
+// machine, since the node has to hash the superuser's password.
+const statusTimeout = 5 * time.Second
 
 // leader is the role a node reports for a replica that leads.
 const leader = "leader"
