@@ -59,7 +59,7 @@ func (c *call) exportToStore() (*wire.Reply, error) {
 // order makes the request start one job, however often its client sends it with an Idempotency-Key.
 func (c *call) order() (transfer.Order, error) {
 	id, err := c.Req.NewID()
-	return transfer.Order{ID: id, Propose: func(app entity.AppID, op command.Op, then ...command.Op) error {
+	return transfer.Order{ID: id, Record: func(app entity.AppID, op command.Op, then ...command.Op) error {
 		_, err := c.ProposeIn(app, 0, op, then...)
 		return err
 	}}, err

@@ -68,11 +68,11 @@ type FileStatus struct {
 	Message  string `json:"errorMessage,omitempty"`
 }
 
-// Order is the request that starts a job. If its client sends it again, ID is the same, and Propose has no
+// Order is the request that starts a job. If its client sends it again, ID is the same, and Record has no
 // further effect.
 type Order struct {
-	ID      entity.ID
-	Propose func(app entity.AppID, op command.Op, then ...command.Op) error
+	ID     entity.ID
+	Record func(app entity.AppID, op command.Op, then ...command.Op) error
 }
 
 // StartImport records the job of an import and its task.
@@ -99,7 +99,7 @@ func (h *Handlers) start(order Order, app entity.AppID, put command.PutJob, body
 	if put.Task.Body, err = h.sealBody(order.ID, body); err != nil {
 		return JobStatus{}, err
 	}
-	if err := order.Propose(app, put, then...); err != nil {
+	if err := order.Record(app, put, then...); err != nil {
 		return JobStatus{}, err
 	}
 	put.Job.Created = time.Now().UnixMilli()
