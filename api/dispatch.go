@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/api/wire"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -39,7 +38,7 @@ type Parts struct {
 	Descriptions []wire.Description
 	Collections  func(*wire.Request) ([]openapi.Collection, error)
 
-	Cluster cluster.Viewer              // has the answers to requests that are repeated
+	Cluster cluster.Node                // has the answers to requests that are repeated
 	Healthy func(context.Context) error // whether the node can serve
 	Metrics func() (contentType string, body []byte)
 	// Status returns the node's part of /status, with details for operators; may be nil.
@@ -98,10 +97,10 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Reply, error) {
 		return nil, errors.New("authentication left no principal")
 	}
 	reply, err := parts.route(req, segments, e)
-	if err != nil {
-		return parts.repeated(req, err)
+	if req.Method() == "GET" {
+		return reply, err
 	}
-	return reply, nil
+	return parts.settle(req, segments, reply, err)
 }
 
 // route answers a request whose caller is known. e is its endpoint among those of the port, or nil.
@@ -115,33 +114,6 @@ func (p *Parts) route(req *wire.Request, segments []string, e *endpoint) (*wire.
 		return nil, wire.NoRoute(false)
 	}
 	return p.application(req, segments)
-}
-
-// repeated answers a request that was refused before any command was proposed. Handlers look at the data
-// first, and the client may have sent the same request before: then what it was to remove is gone, and
-// what it was to create is there. He is told that it is done, and not shown what it was about.
-func (p *Parts) repeated(req *wire.Request, refused error) (*wire.Reply, error) {
-	if fault.OfClient(refused) == nil {
-		return nil, refused
-	}
-	once, ok := req.Untried()
-	if !ok {
-		return nil, refused
-	}
-	app := entity.Management
-	if req.App != nil {
-		app = req.App.Number
-	}
-	done, err := cluster.Done(req.Context(), p.Cluster, app, once.Key, once.Print, command.RequestID{})
-	switch {
-	case err != nil:
-		return nil, err
-	case !done:
-		return nil, refused
-	case req.App == nil:
-		return wire.Management(req.Action()).Field("status", "ok"), nil
-	}
-	return req.Root(), nil
 }
 
 // authenticate finds the caller. If the client accepts old data, this replica may not yet

@@ -22,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/api/wire"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -139,6 +140,10 @@ type dataless struct{}
 
 func (dataless) View(context.Context, entity.AppID) (*storage.View, error) {
 	return nil, fault.New(fault.NoQuorum, "there is no data")
+}
+
+func (dataless) Propose(context.Context, entity.AppID, command.Command) (command.Outcome, error) {
+	return command.Outcome{}, fault.New(fault.NoQuorum, "there is no data")
 }
 
 func echo(name string) wire.Handler {

@@ -59,7 +59,7 @@ func (n *Node) publish(ctx context.Context) {
 
 // publishes reports whether a command can change what requests are judged by.
 func publishes(app entity.AppID, cmd *command.Command) bool {
-	return app == entity.Management && !cmd.AddsToken()
+	return app == entity.Management && !cmd.KeepsVersion()
 }
 
 // serveFreshen returns once this node's replica of the registry is up to date.

@@ -490,6 +490,11 @@ func (m *Machine) dispatch(cmd *command.Command) (result, error) {
 		return m.when(cmd, &op)
 	case command.Batch:
 		return m.runBatch(cmd, &op)
+	case command.Conclude:
+		if op.Code == "" {
+			return result{}, nil
+		}
+		return result{}, command.Refuse(op.Code, "%s", op.Message)
 	case command.ForgetAnswers:
 		return result{}, m.answers.Forget(op.Of, op.Before, command.MaxForgotten)
 	case command.KeepChanges:

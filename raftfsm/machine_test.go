@@ -155,12 +155,12 @@ func TestVersionsGrowWithPrincipals(t *testing.T) {
 	}
 	touch := command.Command{App: entity.Management, Op: command.Keyed{Op: command.TouchToken{Accessed: 1}}}
 	f.apply(touch)
-	if f.machine.Version(entity.Management) != before || !token.AddsToken() || !touch.AddsToken() {
+	if f.machine.Version(entity.Management) != before || !token.KeepsVersion() || !touch.KeepsVersion() {
 		t.Error("a token that is used changes the version")
 	}
 	token.Op = command.RevokeToken{}
 	f.apply(token)
-	if f.machine.Version(entity.Management) == before || token.AddsToken() {
+	if f.machine.Version(entity.Management) == before || token.KeepsVersion() {
 		t.Error("a revoked token leaves the version")
 	}
 }

@@ -40,7 +40,7 @@ func (c *Call) ProposeIn(app entity.AppID, now int64, op command.Op, then ...com
 		op = command.Together{First: op, Then: then}
 	}
 	cmd := command.Command{App: app, Time: now, Op: op}
-	once, named, err := c.Req.Once(c.proposed)
+	once, named, err := c.Req.Proposing(c.proposed)
 	if err != nil {
 		return command.Outcome{}, err
 	}

@@ -3,6 +3,7 @@ package apitest_test
 import (
 	"encoding/base64"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -166,3 +167,82 @@ func TestRepeatedQuery(t *testing.T) {
 		t.Errorf("%d members are left", n)
 	}
 }
+
+// TestLateTryHasNoEffect: a try that was held up, as in a node that stood still, arrives after the client has got its
+// answer from another one and has gone on. It gets that answer, too, though it would change something by now.
+func TestLateTryHasNoEffect(t *testing.T) { three.Everywhere(t, lateTryHasNoEffect) }
+
+func lateTryHasNoEffect(t *testing.T, r *apitest.Rest) {
+	r.OK("POST", "/users", `[{"username":"ana","password":"ana-secret"},{"username":"bo"}]`)
+	r.OK("POST", "/groups", `[{"path":"team"},{"path":"club"}]`)
+	r.OK("POST", "/items", `[{"name":"saw"},{"name":"axe"}]`)
+	tokens := map[string]string{"owner": r.Admin, "ana": r.Login(r.App, "ana", "ana-secret")}
+	send := func(write, key string) (int, string) {
+		words := append(strings.SplitN(write, " ", 4), "")
+		var headers []string
+		if key != "" {
+			headers = append(headers, "Idempotency-Key", key)
+		}
+		if token := tokens[words[1]]; token != "" {
+			headers = append(headers, "Authorization", "Bearer "+token)
+		}
+		path := strings.NewReplacer("{app}", r.App, "{org}", "/management/orgs/"+strings.Split(r.App, "/")[1]).Replace(words[2])
+		status, _, text := r.Exchange(words[0], path, words[3], headers...)
+		return status, text
+	}
+	do := func(write string) {
+		if status, text := send(write, ""); status != 200 {
+			t.Fatalf("%s: %d %.300s", write, status, text)
+		}
+	}
+	do(`DELETE owner {app}/roles/default/permissions?permission=get,put,post,delete:/**`)
+	do(`DELETE owner {app}/roles/guest/permissions?permission=get,put,post,delete:/**`)
+	do(`POST owner {app}/roles/guest/permissions {"permission":"get,delete:/notes"}`)
+	for _, c := range []struct {
+		write     string
+		status    int
+		meanwhile string // makes the write possible
+		look      string // shows what it would change
+	}{
+		{`DELETE owner {app}/groups/team/users/ana`, 404, `POST owner {app}/groups/team/users/ana`, `{app}/groups/team/users`},
+		{`DELETE owner {app}/groups/club/users?ql=username='bo'`, 200, `POST owner {app}/groups/club/users/bo`, `{app}/groups/club/users`},
+		{`POST owner {app}/groups/team/users/cy`, 404, `POST owner {app}/users {"username":"cy"}`, `{app}/groups/team/users`},
+		{`DELETE owner {app}/users/ana/likes/items/saw`, 200, `POST owner {app}/users/ana/likes/items/saw`, `{app}/users/ana/likes`},
+		{`DELETE owner {app}/items?ql=n=1`, 200, `PUT owner {app}/items/saw {"n":1}`, `{app}/items`},
+		{`DELETE guest {app}/notes?ql=n=1`, 200, `POST owner {app}/notes {"n":1}`, `{app}/notes`},
+		{`DELETE owner {app}/groups/band`, 404, `POST owner {app}/groups {"path":"band"}`, `{app}/groups`},
+		{`POST owner {app}/users/di/deactivate`, 404, `POST owner {app}/users {"username":"di"}`, `{app}/users/di`},
+		{`PUT ana {app}/items/axe {"n":3}`, 401, `POST owner {app}/users/ana/permissions {"permission":"put:/items/*"}`, `{app}/items/axe`},
+		{`POST ana {app}/books [{"n":1},{"n":2}]`, 401, `POST owner {app}/users/ana/permissions {"permission":"post:/books"}`, `{app}/books`},
+		{`PUT owner {org}/apps/shop/ratelimits {"address":1000}`, 404, `POST owner {org}/apps {"name":"shop"}`, `{org}/apps/shop/ratelimits`},
+	} {
+		look := func() string {
+			status, text := send("GET owner "+c.look, "")
+			return fmt.Sprint(status, passing.ReplaceAllString(text, ""))
+		}
+		if status, text := send(c.write, c.write); status != c.status {
+			t.Errorf("%s: %d, want %d: %.300s", c.write, status, c.status, text)
+		}
+		do(c.meanwhile)
+		before := look()
+		if status, text := send(c.write, c.write); status != c.status || look() != before {
+			t.Errorf("%s, late: %d, want %d: %.300s\nbefore %s\nafter  %s", c.write, status, c.status, text, before, look())
+		}
+		if status, text := send(c.write, "another "+c.write); status != 200 || look() == before {
+			t.Errorf("%s under another key has changed nothing: %d %.300s", c.write, status, text)
+		}
+	}
+
+	// Strangers have no room for answers. So what was refused to them is not remembered.
+	const knock = `POST guest {app}/letters {"n":1}`
+	if status, text := send(knock, "knock"); status != 401 {
+		t.Errorf("%s: %d %s", knock, status, text)
+	}
+	do(`POST owner {app}/roles/guest/permissions {"permission":"post:/letters"}`)
+	if status, text := send(knock, "knock"); status != 200 {
+		t.Errorf("%s with permission: %d %s", knock, status, text)
+	}
+}
+
+// passing matches what differs between two answers that say the same.
+var passing = regexp.MustCompile(`"(timestamp|duration)": ?\d+`)

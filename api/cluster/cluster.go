@@ -67,6 +67,13 @@ func Done(ctx context.Context, v Viewer, app entity.AppID, key, print, of comman
 	return of != (command.RequestID{}) || len(all.Entities) <= max(1, answer.Record.Outcome.Handled), err
 }
 
+// Recorded returns the outcome of the first command of a request with this client's key and fingerprint, without
+// the JSON of its entities.
+func Recorded(ctx context.Context, v Viewer, app entity.AppID, key, print command.RequestID) (out command.Outcome, found bool, err error) {
+	answer, found, err := answerTo(ctx, v, app, key, print, command.RequestID{})
+	return answer.Record.Outcome, found, err
+}
+
 // SelectedBefore returns what a query selected for an earlier try of a request with this client's key and
 // fingerprint. It is empty if none of its commands has run.
 func SelectedBefore(ctx context.Context, v Viewer, app entity.AppID, key, print command.RequestID) (command.Selection, error) {

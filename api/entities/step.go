@@ -158,7 +158,7 @@ func CallerOf(req *wire.Request) command.Caller {
 // proposeIn runs a command in any application.
 func (c *Call) proposeIn(app entity.AppID, by command.Caller, op command.Op, step Step) (command.Outcome, error) {
 	cmd := command.Command{App: app, Op: op}
-	once, ok, err := c.Req.Once(step.number())
+	once, ok, err := c.Req.Proposing(step.number())
 	if err != nil {
 		return command.Outcome{}, err
 	}

@@ -50,14 +50,21 @@ func (r *Request) NewID() (entity.ID, error) {
 	return entity.NewID(), nil
 }
 
-// Untried names a write that its client may have sent before, and for which no command was named this
-// time: whatever was answered to it so far, an earlier try may have been successful.
-func (r *Request) Untried() (o Once, ok bool) {
-	if r.method == "GET" || r.Principal == nil || r.named != (Once{}) {
-		return Once{}, false
-	}
-	o, ok, err := r.Once(0)
-	return o, ok && err == nil
+// Proposing is Once for a command that is proposed now.
+func (r *Request) Proposing(step int) (o Once, ok bool, err error) {
+	r.proposed = true
+	return r.Once(step)
+}
+
+// Proposed reports whether Proposing was called.
+func (r *Request) Proposed() bool { return r.proposed }
+
+// Concluded returns the name under which a request is recorded that was answered without a command. It has the
+// client's key and another fingerprint, so the state machine refuses every command of the request from then on.
+func (o Once) Concluded() Once {
+	o.Print = sum(o.Print[:])
+	o.Command = sum(o.Print[:])
+	return o
 }
 
 // keyOf returns whose key it is. Guests are not told apart: a telephone may have a new address when

@@ -98,6 +98,7 @@ type Request struct {
 	secure   bool   // the client sent it over TLS
 	basic    bool   // Basic says who calls
 	named    Once   // without a command
+	proposed bool   // a command
 	stale    bool   // the client accepts old data
 	unstored bool   // no cache may keep the answer
 	depends  bool   // a write has a condition that is not obeyed yet

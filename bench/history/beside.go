@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"sync"
 	"time"
 
@@ -14,6 +15,9 @@ import (
 
 // perSubject is how many operations a client performs on one subject, so that it can be checked.
 const perSubject = 250
+
+// heldWrites is how many writes of a client wait to be sent again.
+const heldWrites = 3
 
 // operation is one that a model of its own explains.
 type operation interface {
@@ -108,9 +112,19 @@ func (b *beside[T]) send(ctx context.Context, c *session, op *Op, method string,
 			panic(fmt.Sprintf("marshal a body: %v", err)) // strings and numbers always marshal
 		}
 	}
+	// A node that has stood still goes on with requests whose clients have their answer from another one by then.
+	// Faults make that happen too seldom. Such a try must have no effect, so it is no operation.
+	if len(c.held) > heldWrites {
+		c.ask(c.held[0])
+		c.held = c.held[1:]
+	}
 	c.next++
 	op.Client, op.Call = c.id, b.r.Now()
-	return c.send(ctx, op, c.id%len(b.r.cfg.Apps), method, b.r.cfg.Apps[0].Path(path...), text)
+	answer, answered := c.send(ctx, op, c.id%len(b.r.cfg.Apps), method, b.r.cfg.Apps[0].Path(path...), text)
+	if answered && method != http.MethodGet && (answer.status/100 != 2 || c.rng.IntN(4) == 0) {
+		c.held = append(c.held, c.last)
+	}
+	return answer, answered
 }
 
 // Wrong lists answers that nothing explains. RunWhile must have returned, as for Check.

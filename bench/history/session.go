@@ -33,6 +33,8 @@ type session struct {
 	conn      *client.Conn
 	node      int
 	awaySince time.Time
+	last      []byte   // the request that send has sent last
+	held      [][]byte // writes that were answered, and that come again later
 
 	ops      []Op
 	stale    []StaleRead
@@ -204,7 +206,8 @@ func (s *session) send(ctx context.Context, op *Op, app int, method, path string
 	header := fmt.Sprintf("Idempotency-Key: %x-%d-%d", s.r.cfg.Seed, s.id, s.next)
 	for deadline := op.Call + s.r.cfg.GiveUp; ; s.sleep(ctx) {
 		op.Node = s.node
-		answer = s.ask(s.target(app).Request(method, path, body, header))
+		s.last = s.target(app).Request(method, path, body, header)
+		answer = s.ask(s.last)
 		op.Return = s.r.Now()
 		if answer.sent {
 			op.Attempts++

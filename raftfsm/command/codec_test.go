@@ -139,6 +139,7 @@ func samples() []Command {
 		TakeCode{Code: [32]byte{1}, Token: [32]byte{31: 2}, Expires: 1700000000000},
 		Keyed{Key: RequestID{1}, Print: RequestID{15: 2}, Op: Together{First: RevokeToken{Hash: [32]byte{1}}}},
 		ForgetAnswers{Of: 300, Before: 1700000000000},
+		Conclude{Code: "conflict", Message: "no"},
 		When{Versions: []entity.ETag{{Rev: 300, Modified: 1700000000000}, {}}, If: "tree", Add: []Addend{{Property: "stock", By: entity.Int(-1)}, {Property: "sold", By: entity.Int(1<<53 + 1)}},
 			Op: UpdateEntity{Rules: rules, Target: Target{ID: idOf(1)}, Patch: []byte(`{"a":1}`)}},
 		When{Absent: true, Op: UpdateEntity{Rules: rules, Create: &item}},

@@ -440,15 +440,15 @@ func (o SetProtocol) fields(c *coder) Op {
 // in it.
 func (c *Command) Protocol() uint32 { return protocol(c.Op) }
 
-// AddsToken reports whether the command only adds a token, or says when one was used. It
-// leaves the version of an application as it is (entity.Version).
-func (c *Command) AddsToken() bool {
+// KeepsVersion reports whether the command certainly leaves the version of an application as it is
+// (entity.Version): it only adds a token, says when one was used, or records an answer.
+func (c *Command) KeepsVersion() bool {
 	op := c.Op
 	if keyed, ok := op.(Keyed); ok {
 		op = keyed.Op
 	}
 	switch op.(type) {
-	case PutToken, TouchToken:
+	case PutToken, TouchToken, Conclude:
 		return true
 	}
 	return false

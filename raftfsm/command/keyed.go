@@ -31,6 +31,21 @@ func (o Keyed) fields(c *coder) Op {
 	return o
 }
 
+// Conclude changes nothing. Inside Keyed it takes the client's key for a request that was answered
+// without a command, so that another try of it, which may still be on its way, cannot have an effect after that answer.
+// Its outcome is the refusal that the client got, and a success if Code is empty.
+type Conclude struct {
+	Code    fault.Code
+	Message string
+}
+
+func (Conclude) kind() Kind { return KindConclude }
+
+func (o Conclude) fields(c *coder) Op {
+	c.Text((*string)(&o.Code), &o.Message)
+	return o
+}
+
 // Selection is what a query has selected for a write.
 type Selection struct {
 	Entities []Selected

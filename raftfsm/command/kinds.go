@@ -80,6 +80,7 @@ const (
 	KindDetachBlob         Kind = 76
 	KindFitted             Kind = 78
 	KindAppendBlob         Kind = 79
+	KindConclude           Kind = 80
 )
 
 // Scope is where an operation may be applied: for which applications, or for the
@@ -107,7 +108,7 @@ const (
 )
 
 // base is the protocol of what the first release had.
-const base = 8
+const base = 9
 
 // spec has the properties of a kind.
 type spec struct {
@@ -193,6 +194,7 @@ var specs = [...]spec{
 	KindDetachBlob:         {DetachBlob{}, base, ScopeBinaryData, effect | callers},
 	KindFitted:             {Fitted{}, base, ScopeAnyPartition, effect}, // that of its operation counts
 	KindAppendBlob:         {AppendBlob{}, base, ScopeBinaryData, effect},
+	KindConclude:           {Conclude{}, base, ScopeApplications, 0},
 }
 
 // spec returns the properties of a kind. For an unknown kind, op is nil.

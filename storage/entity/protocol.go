@@ -7,9 +7,9 @@ import "github.com/trellisdb/trellis/storage/fault"
 // docs/versions.md says when to raise these numbers.
 const (
 	// Protocol is the newest protocol that this program understands.
-	Protocol = 8
+	Protocol = 9
 	// OldestProtocol is the oldest. Every member of this program's cluster must understand it.
-	OldestProtocol = 8
+	OldestProtocol = 9
 )
 
 // CheckProtocol returns fault.Conflict if this program must not work on data of a cluster that
