@@ -17,23 +17,29 @@ const maxRecordedRefusal = 512
 // been first, and changed what they saw; or it is held up somewhere, and would have its effect after this answer.
 func (p *Parts) settle(req *wire.Request, segments []string, reply *wire.Reply, failure error) (*wire.Reply, error) {
 	reused := fault.Is(failure, fault.KeyReused)
-	if !final(failure) || req.Proposed() && !reused {
+	// Other routes than that of data succeed without a command only if they ignore keys, as a sign-in does.
+	if !final(failure) || req.Proposed() && !reused || failure == nil && req.Route != dataRoute {
 		return reply, failure
 	}
 	once, ok, err := req.Once(0)
-	if !ok || err != nil {
+	if !final(err) { // the body, which is a part of the fingerprint, cannot be read now
+		return nil, err
+	}
+	if !ok {
 		return reply, failure
 	}
-	app, known := p.keeper(req, segments)
+	app, known := p.keeper(req, segments, failure)
 	if reused {
 		return p.asConcluded(req, app, once.Concluded(), failure)
 	}
 	if known {
-		switch first, err := p.conclude(req, app, once.Concluded(), failure); {
-		case err != nil:
-			return nil, err
-		case first:
+		switch first := p.conclude(req, app, once.Concluded(), failure); {
+		case fault.CodeOf(first) == fault.CodeOf(failure):
 			return reply, failure
+		case first == nil:
+			return done(req), nil
+		case !fault.Is(first, fault.KeyReused):
+			return nil, first
 		}
 	}
 	if failure == nil {
@@ -57,7 +63,7 @@ func final(failure error) bool {
 
 // keeper returns the application that keeps the answers to a request, and whether the caller is known there or
 // may do what he asks. Others leave no trace: they could fill its disk.
-func (p *Parts) keeper(req *wire.Request, segments []string) (_ entity.AppID, known bool) {
+func (p *Parts) keeper(req *wire.Request, segments []string, failure error) (_ entity.AppID, known bool) {
 	who := req.Principal
 	if req.App != nil {
 		return req.App.Number, who.App == req.App.ID || req.Access.May(auth.OpOf(req.Method()), req.Segments())
@@ -71,22 +77,21 @@ func (p *Parts) keeper(req *wire.Request, segments []string) (_ entity.AppID, kn
 			return app.Number, err == nil && access.Everything()
 		}
 	}
-	return entity.Management, who.Kind != auth.Anonymous && who.Kind != auth.AppUser
+	manages := who.Kind == auth.Admin || who.Kind == auth.OrgClient || who.Kind == auth.Superuser
+	return entity.Management, manages && req.Route != "" && !fault.Is(failure, fault.Unauthorized)
 }
 
-// conclude records that a request was answered without a command. first is false if a command has taken its key before.
-func (p *Parts) conclude(req *wire.Request, app entity.AppID, as wire.Once, failure error) (first bool, err error) {
+// conclude records that a request was answered without a command. It returns the refusal of the first try that was so
+// answered, or nil for its success. Fault: KeyReused, a command has taken the key before.
+func (p *Parts) conclude(req *wire.Request, app entity.AppID, as wire.Once, failure error) error {
 	var op command.Conclude
 	if f := fault.OfClient(failure); f != nil {
 		op.Code, op.Message = f.Code, fault.Clip(f.Message, maxRecordedRefusal)
 	}
-	_, err = cluster.Run(req.Context(), p.Cluster, command.Unbound(), command.Command{
+	_, err := cluster.Run(req.Context(), p.Cluster, command.Unbound(), command.Command{
 		App: app, Request: as.Command, Op: command.Keyed{Key: as.Key, Print: as.Print, Op: op},
 	})
-	if !final(err) {
-		return false, err
-	}
-	return !fault.Is(err, fault.KeyReused), nil
+	return err
 }
 
 // asConcluded answers a request whose key is taken: as before, if it was another try of it that conclude has recorded.

@@ -13,6 +13,9 @@ import (
 	"github.com/trellisdb/trellis/api/wire"
 )
 
+// dataRoute is the pattern of the data of applications.
+const dataRoute = wire.OfApplication + "/{path:*}"
+
 // tables hold all routes of the port. A path without a route leads to the data of an
 // application, or nowhere.
 type tables struct {
@@ -45,7 +48,7 @@ func (s *Server) tables(parts *Parts) tables {
 	t.applications.add(wire.Route{Method: "GET", Pattern: wire.OfApplication + "/status", Handle: parts.applicationStatus}, "/status")
 	t.applications.add(wire.Route{Method: "GET", Pattern: wire.OfApplication + "/" + describing, Handle: parts.describeApplication}, "/"+describing)
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE"} {
-		t.data.add(wire.Route{Method: method, Pattern: wire.OfApplication + "/{path:*}", Handle: parts.Data})
+		t.data.add(wire.Route{Method: method, Pattern: dataRoute, Handle: parts.Data})
 	}
 	return t
 }

@@ -39,16 +39,20 @@ func (c *Call) ProposeIn(app entity.AppID, now int64, op command.Op, then ...com
 	if len(then) > 0 {
 		op = command.Together{First: op, Then: then}
 	}
-	cmd := command.Command{App: app, Time: now, Op: op}
+	return c.run(command.Unbound(), command.Command{App: app, Time: now, Op: op})
+}
+
+// run runs the next command of the request.
+func (c *Call) run(by command.Caller, cmd command.Command) (command.Outcome, error) {
 	once, named, err := c.Req.Proposing(c.proposed)
 	if err != nil {
 		return command.Outcome{}, err
 	}
 	c.proposed++
 	if named {
-		cmd.Request, cmd.Op = once.Command, command.Keyed{Key: once.Key, Print: once.Print, Op: op}
+		cmd.Request, cmd.Op = once.Command, command.Keyed{Key: once.Key, Print: once.Print, Op: cmd.Op}
 	}
-	return cluster.Run(c.Req.Context(), c.cluster, command.Unbound(), cmd)
+	return cluster.Run(c.Req.Context(), c.cluster, by, cmd)
 }
 
 // Now is the time of the request, in ms since the epoch.

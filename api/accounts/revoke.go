@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/auth"
-	"github.com/trellisdb/trellis/api/cluster"
 	"github.com/trellisdb/trellis/api/directory"
 	"github.com/trellisdb/trellis/api/entities"
 	"github.com/trellisdb/trellis/api/wire"
@@ -23,7 +22,7 @@ func (c *Call) RevokeTokens() (*wire.Reply, error) {
 	if c.Req.App != nil { // whoever may not change a user does not sign him out either
 		by = entities.CallerOf(c.Req)
 	}
-	_, err = cluster.Do(c.Req.Context(), c.cluster, by, a.App, revokeAll(a.App, a.ID))
+	_, err = c.run(by, command.Command{App: a.App, Op: revokeAll(a.App, a.ID)})
 	if fault.Is(err, fault.ServiceResourceNotFound) {
 		err = entities.NotFound() // as of a user whom there never was
 	}

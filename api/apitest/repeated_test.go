@@ -214,7 +214,9 @@ func lateTryHasNoEffect(t *testing.T, r *apitest.Rest) {
 		{`POST owner {app}/users/di/deactivate`, 404, `POST owner {app}/users {"username":"di"}`, `{app}/users/di`},
 		{`PUT ana {app}/items/axe {"n":3}`, 401, `POST owner {app}/users/ana/permissions {"permission":"put:/items/*"}`, `{app}/items/axe`},
 		{`POST ana {app}/books [{"n":1},{"n":2}]`, 401, `POST owner {app}/users/ana/permissions {"permission":"post:/books"}`, `{app}/books`},
+		{`PUT ana {app} {"motto":"new"}`, 401, `POST owner {app}/users/ana/permissions {"permission":"put:/"}`, `{app}`},
 		{`PUT owner {org}/apps/shop/ratelimits {"address":1000}`, 404, `POST owner {org}/apps {"name":"shop"}`, `{org}/apps/shop/ratelimits`},
+		{`PUT owner {org}/apps/shop/access {"access":"open"}`, 200, `PUT owner {org}/apps/shop/access {"access":"owner"}`, `{org}/apps/shop/access`},
 	} {
 		look := func() string {
 			status, text := send("GET owner "+c.look, "")
@@ -233,14 +235,31 @@ func lateTryHasNoEffect(t *testing.T, r *apitest.Rest) {
 		}
 	}
 
-	// Strangers have no room for answers. So what was refused to them is not remembered.
-	const knock = `POST guest {app}/letters {"n":1}`
-	if status, text := send(knock, "knock"); status != 401 {
-		t.Errorf("%s: %d %s", knock, status, text)
+	const signOut = `PUT owner {app}/users/ana/revoketokens`
+	for _, want := range []int{401, 200} { // the late try leaves the later sign-in alone
+		if status, text := send(signOut, "out"); status != 200 {
+			t.Errorf("%s: %d %s", signOut, status, text)
+		}
+		if status, text := send(`PUT ana {app}/items/axe {"n":4}`, ""); status != want {
+			t.Errorf("after %s: %d, want %d: %s", signOut, status, want, text)
+		}
+		tokens["ana"] = r.Login(r.App, "ana", "ana-secret")
 	}
-	do(`POST owner {app}/roles/guest/permissions {"permission":"post:/letters"}`)
-	if status, text := send(knock, "knock"); status != 200 {
-		t.Errorf("%s with permission: %d %s", knock, status, text)
+}
+
+// TestStrangersLeaveNoTrace: they have no room for answers, so what was refused to them is not remembered.
+func TestStrangersLeaveNoTrace(t *testing.T) {
+	r := apitest.NewRest(t)
+	for _, c := range []struct {
+		method, permission string
+		status             int
+	}{{"DELETE", "get,put,post,delete:/**", 401}, {"POST", "post:/letters", 200}} {
+		if status, _, text := r.Exchange(c.method, r.App+"/roles/guest/permissions", `{"permission":"`+c.permission+`"}`, "Authorization", "Bearer "+r.Admin); status != 200 {
+			t.Fatalf("%s of a permission: %d %s", c.method, status, text)
+		}
+		if status, _, text := r.Exchange("POST", r.App+"/letters", `{"n":1}`, "Idempotency-Key", "knock"); status != c.status {
+			t.Errorf("after %s of a permission: %d, want %d: %s", c.method, status, c.status, text)
+		}
 	}
 }
 

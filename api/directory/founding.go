@@ -73,8 +73,8 @@ func (d *Directory) ResetRoles(ctx context.Context, app auth.Application, number
 }
 
 // SetAccess gives the roles of guests and users exactly the permissions that go with app.Owned,
-// and new collections what they begin with.
-func (d *Directory) SetAccess(ctx context.Context, app auth.Application, number entity.AppID) error {
+// and new collections what they begin with. propose runs the command that does it.
+func (d *Directory) SetAccess(ctx context.Context, app auth.Application, number entity.AppID, propose func(command.Op) error) error {
 	if err := d.ensureRoles(ctx, &app, number); err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (d *Directory) SetAccess(ctx context.Context, app auth.Application, number 
 			return err
 		}
 	}
-	return d.seed(ctx, app, number, command.SeedRoles{Exactly: true}, roles)
+	return seedBy(propose, app, command.SeedRoles{Exactly: true}, roles)
 }
 
 // CloseRoles gives the roles of guests and users exactly the permissions of an application whose users see
@@ -125,7 +125,14 @@ func (d *Directory) checkRoles(ctx context.Context, app auth.Application, number
 	})
 }
 
-func (d *Directory) seed(ctx context.Context, app auth.Application, number entity.AppID, op command.SeedRoles, roles []auth.Role) (err error) {
+func (d *Directory) seed(ctx context.Context, app auth.Application, number entity.AppID, op command.SeedRoles, roles []auth.Role) error {
+	return seedBy(func(op command.Op) error {
+		_, err := d.do(ctx, number, op)
+		return err
+	}, app, op, roles)
+}
+
+func seedBy(propose func(command.Op) error, app auth.Application, op command.SeedRoles, roles []auth.Role) (err error) {
 	if app.Owned {
 		if op.Founding, err = schema.Owned(); err != nil {
 			return err
@@ -142,7 +149,7 @@ func (d *Directory) seed(ctx context.Context, app auth.Application, number entit
 			Entity: command.NewEntity{ID: entity.NewID(), Created: now, Modified: now, JSON: json}, Permissions: role.Permissions,
 		})
 	}
-	_, err = d.do(ctx, number, op)
+	err = propose(op)
 	if fault.Is(err, fault.NotFound) { // deleted and purged meanwhile
 		err = fault.New(fault.OrganizationApplicationNotFound, "Could not find application")
 	}

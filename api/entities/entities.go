@@ -388,7 +388,7 @@ func (c *Call) createItems(op *command.CreateEntities) (all command.Outcome, err
 		out, err := c.ProposeStep(one, Nth(i))
 		f := fault.OfClient(err)
 		switch {
-		case f != nil:
+		case f != nil && f.Code != fault.KeyReused: // that is about the whole request
 			all.Errors = append(all.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message})
 		case err != nil:
 			return all, err

@@ -124,10 +124,9 @@ func (c *Call) change() error {
 }
 
 func (c *Call) apply(patch *document.Document, names []string) error {
-	if len(names) > 0 {
-		if _, err := c.Propose(command.CreateCollections{Names: names}); err != nil {
-			return err
-		}
+	// Also without names: the application keeps the answers to its requests.
+	if _, err := c.Propose(command.CreateCollections{Names: names}); err != nil {
+		return err
 	}
 	if !patch.Sent() {
 		return nil

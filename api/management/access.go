@@ -93,7 +93,7 @@ func (c *call) setAccess() (*wire.Reply, error) {
 	if app.Owned, err = owned(access); err != nil {
 		return nil, err
 	}
-	if err := c.dir.SetAccess(c.Req.Context(), app, c.app.Number); err != nil {
+	if err := c.dir.SetAccess(c.Req.Context(), app, c.app.Number, c.proposeInApp); err != nil {
 		return nil, err
 	}
 	return c.applicationAccess()

@@ -60,11 +60,14 @@ func (c *call) createWebhook() (*wire.Reply, error) {
 	} else if named {
 		id = entity.HashID(once.Command[:]) // a retry shows the webhook of the first try
 	}
-	shown, err := c.Webhooks.Create(c.Req.Context(), &c.app.Application, id, change, func(op command.Op) error {
-		_, err := c.ProposeIn(c.app.Number, 0, op)
-		return err
-	})
+	shown, err := c.Webhooks.Create(c.Req.Context(), &c.app.Application, id, change, c.proposeInApp)
 	return c.webhook(shown, err)
+}
+
+// proposeInApp runs a command of the request in the application that its path names.
+func (c *call) proposeInApp(op command.Op) error {
+	_, err := c.ProposeIn(c.app.Number, 0, op)
+	return err
 }
 
 func (c *call) showWebhook() (*wire.Reply, error) {
@@ -76,15 +79,15 @@ func (c *call) changeWebhook() (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.webhook(c.Webhooks.Edit(c.Req.Context(), &c.app.Application, c.segment("webhook"), change))
+	return c.webhook(c.Webhooks.Edit(c.Req.Context(), &c.app.Application, c.segment("webhook"), change, c.proposeInApp))
 }
 
 func (c *call) removeWebhook() (*wire.Reply, error) {
-	return c.webhook(c.Webhooks.Remove(c.Req.Context(), &c.app.Application, c.segment("webhook")))
+	return c.webhook(c.Webhooks.Remove(c.Req.Context(), &c.app.Application, c.segment("webhook"), c.proposeInApp))
 }
 
 func (c *call) rotateWebhook() (*wire.Reply, error) {
-	return c.webhook(c.Webhooks.Rotate(c.Req.Context(), &c.app.Application, c.segment("webhook")))
+	return c.webhook(c.Webhooks.Rotate(c.Req.Context(), &c.app.Application, c.segment("webhook"), c.proposeInApp))
 }
 
 func (c *call) webhook(shown *webhooks.Shown, err error) (*wire.Reply, error) {

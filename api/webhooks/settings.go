@@ -232,30 +232,32 @@ func (s *Service) apply(ctx context.Context, app *wire.Application, h *hook, c C
 }
 
 // Edit changes a webhook. If it has failed, it is tried again at once.
-func (s *Service) Edit(ctx context.Context, app *wire.Application, id string, c Change) (*Shown, error) {
-	return s.edit(ctx, app, id, func(h *hook) error { return s.apply(ctx, app, h, c) })
+func (s *Service) Edit(ctx context.Context, app *wire.Application, id string, c Change, propose func(command.Op) error) (*Shown, error) {
+	return s.edit(ctx, app, id, propose, func(h *hook) error { return s.apply(ctx, app, h, c) })
 }
 
 // Rotate gives a webhook a new secret, with which it is shown. The one before signs for a day, too.
-func (s *Service) Rotate(ctx context.Context, app *wire.Application, id string) (*Shown, error) {
-	var number uint64
-	shown, err := s.edit(ctx, app, id, func(h *hook) error {
+func (s *Service) Rotate(ctx context.Context, app *wire.Application, id string, propose func(command.Op) error) (*Shown, error) {
+	_, err := s.edit(ctx, app, id, propose, func(h *hook) error {
 		h.Secret++
-		number = h.Secret
 		h.FormerUntil = time.Now().Add(formerFor).UnixMilli()
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	key, _ := entity.ParseID(id)
-	shown.Secret = s.secret(key, number)
+	t, h, err := s.find(ctx, app, id) // an earlier try of the request may have made the secret
+	if err != nil {
+		return nil, err
+	}
+	shown := show(&t, &h)
+	shown.Secret = s.secret(t.ID, h.Secret)
 	return shown, nil
 }
 
 // edit changes what is stored of a webhook. Its turn keeps apart what a delivery and others change at
 // the same time.
-func (s *Service) edit(ctx context.Context, app *wire.Application, id string, change func(*hook) error) (*Shown, error) {
+func (s *Service) edit(ctx context.Context, app *wire.Application, id string, propose func(command.Op) error, change func(*hook) error) (*Shown, error) {
 	for range tries {
 		t, h, err := s.find(ctx, app, id)
 		if err != nil {
@@ -276,7 +278,7 @@ func (s *Service) edit(ctx context.Context, app *wire.Application, id string, ch
 		if err != nil {
 			return nil, err
 		}
-		_, err = cluster.Do(ctx, s.Cluster, command.Unbound(), app.Number, command.StepTask{ID: t.ID, Turn: t.Turn, Done: t.Done, NotBefore: due, Body: body})
+		err = propose(command.StepTask{ID: t.ID, Turn: t.Turn, Done: t.Done, NotBefore: due, Body: body})
 		if err == nil {
 			return show(&t, &h), nil
 		}
@@ -288,11 +290,10 @@ func (s *Service) edit(ctx context.Context, app *wire.Application, id string, ch
 }
 
 // Remove removes a webhook. A message that is on its way may still arrive.
-func (s *Service) Remove(ctx context.Context, app *wire.Application, id string) (*Shown, error) {
+func (s *Service) Remove(ctx context.Context, app *wire.Application, id string, propose func(command.Op) error) (*Shown, error) {
 	t, h, err := s.find(ctx, app, id)
 	if err != nil {
 		return nil, err
 	}
-	_, err = cluster.Do(ctx, s.Cluster, command.Unbound(), app.Number, command.CancelTask{ID: t.ID})
-	return show(&t, &h), err
+	return show(&t, &h), propose(command.CancelTask{ID: t.ID})
 }

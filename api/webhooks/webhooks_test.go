@@ -331,7 +331,15 @@ func TestPause(t *testing.T) {
 	to.until("a", "b", "c")
 
 	// Both secrets sign for a while.
-	data := ask(r, "POST", h.path+"/secret", "")
+	var data map[string]any
+	for range 2 { // a repeated request makes no further one
+		var answer struct{ Data map[string]any }
+		_, _, text := r.Exchange("POST", h.path+"/secret", "", "Authorization", "Bearer "+r.Admin, "Idempotency-Key", "rotate")
+		if err := json.Unmarshal([]byte(text), &answer); err != nil || answer.Data["secret"] == nil || data != nil && data["secret"] != answer.Data["secret"] {
+			t.Fatalf("a new secret: %s, %v; before: %v", text, err, data)
+		}
+		data = answer.Data
+	}
 	r.OK("POST", "/todos", `{"name":"d"}`)
 	to.until("a", "b", "c", "d")
 	to.with(func() { to.secrets = []string{fmt.Sprint(data["secret"])} })
