@@ -61,7 +61,7 @@ func forwarding(t *testing.T, change func(*Config), data wire.Handler) *far {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
-	go func() { done <- f.here.Serve(wire.Linger(ln)) }()
+	go func() { done <- f.here.Serve(ln) }()
 	transport := &http.Transport{}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()

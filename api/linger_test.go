@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/trellisdb/trellis/api/wire"
 )
 
 // TestRefusedWhileSending sends more than the server will read, and reads the
@@ -37,7 +36,7 @@ func TestRefusedWhileSending(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		served := wire.Linger(ln)
+		served := ln
 		if secure {
 			served = tls.NewListener(served, &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12})
 		}

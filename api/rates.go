@@ -106,13 +106,11 @@ func (p *Parts) refused(req *wire.Request, segments []string, why error) error {
 
 // tell tells the other nodes what was counted here, until ctx ends.
 func (s *Server) tell(ctx context.Context) {
-	ticker := time.NewTicker(tellEvery)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-time.After(tellEvery):
 		}
 		parts := s.parts.Load()
 		if parts == nil || parts.Others == nil {
@@ -120,6 +118,10 @@ func (s *Server) tell(ctx context.Context) {
 		}
 		news := parts.meter.Tell()
 		if news == nil {
+			select { // an idle node is not woken up
+			case <-ctx.Done():
+			case <-parts.meter.Counted():
+			}
 			continue
 		}
 		var telling sync.WaitGroup

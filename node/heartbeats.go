@@ -14,7 +14,7 @@ import (
 const (
 	// heartbeatGather is how long heartbeats wait for those of other partitions. All nodes
 	// send them at multiples of it, so that they wake each other up less often.
-	heartbeatGather = 40 * time.Millisecond
+	heartbeatGather = 80 * time.Millisecond
 	// heartbeatWait is how long a replica may take for a heartbeat that needs its main loop.
 	// The answers of the others wait for it.
 	heartbeatWait = 40 * time.Millisecond

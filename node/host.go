@@ -17,7 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// hostPause is how often the host checks whether the table of placements has
+// hostPause is how long the host rests before it checks again whether the table of placements has
 // changed, hostRound how often it checks all replicas.
 const (
 	hostPause = 50 * time.Millisecond
@@ -68,12 +68,12 @@ func (n *Node) placements() ([]entity.Placement, error) {
 
 // host opens and removes replicas as the table of placements says.
 func (n *Node) host(ctx context.Context) {
-	tick := time.NewTicker(hostPause)
-	defer tick.Stop()
 	var seen uint64
 	var last time.Time
 	for {
-		version := n.hosted(entity.System).Machine().Version(entity.Management).Principals
+		system := n.hosted(entity.System).Machine()
+		applied := system.Applied()
+		version := system.Version(entity.Management).Principals
 		if version != seen || time.Since(last) >= hostRound {
 			seen, last = version, time.Now()
 			if _, protocol, err := n.table(); err == nil {
@@ -84,8 +84,14 @@ func (n *Node) host(ctx context.Context) {
 			}
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(hostPause):
 		case <-ctx.Done():
+			return
+		}
+		round, cancel := context.WithDeadline(ctx, last.Add(hostRound))
+		_ = system.WaitApplied(round, applied+1) // or the next round is due
+		cancel()
+		if ctx.Err() != nil {
 			return
 		}
 	}

@@ -54,7 +54,7 @@ func DefaultConfig() Config {
 		Page:         500,
 		VerifyWithin: 10 * time.Second,
 		Gather:       50 * time.Millisecond,
-		Watch:        100 * time.Millisecond,
+		Watch:        250 * time.Millisecond,
 		Wait:         2 * time.Second,
 		MaxWait:      time.Minute,
 		Idle:         10 * time.Minute,

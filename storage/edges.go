@@ -156,8 +156,8 @@ func CollectionName(v *View, app entity.AppID, c entity.CollectionID) (string, b
 
 // Where returns the collection and the number of the entity of an application that has an id.
 func Where(r Reader, app entity.AppID, id entity.ID) (end entity.End, found bool, err error) {
-	var buf, val [32]byte
-	raw, found, err := r.Get(val[:0], keys.AppendWhere(buf[:0], r.Partition(), app, id))
+	var buf [32]byte
+	raw, found, err := shared(r, keys.AppendWhere(buf[:0], r.Partition(), app, id))
 	if err != nil || !found {
 		return end, false, err
 	}

@@ -154,10 +154,10 @@ func PropertyID(r Reader, app entity.AppID, c entity.CollectionID, name string) 
 	return entity.PropertyID(number), ok, err
 }
 
-// ReadEntity returns the entity with a number. Its JSON is the caller's own.
+// ReadEntity returns the entity with a number. The caller may keep its JSON, but not change it: other readers have it, too.
 func ReadEntity(r Reader, app entity.AppID, c entity.CollectionID, seq entity.Seq) (entity.Entity, bool, error) {
 	var buf [32]byte
-	raw, ok, err := r.Get(nil, keys.AppendEntity(buf[:0], r.Partition(), app, c, seq))
+	raw, ok, err := shared(r, keys.AppendEntity(buf[:0], r.Partition(), app, c, seq))
 	if err != nil || !ok {
 		return entity.Entity{}, false, err
 	}
@@ -169,6 +169,14 @@ func ReadEntity(r Reader, app entity.AppID, c entity.CollectionID, seq entity.Se
 		return entity.Entity{}, false, fault.Wrap(err, fault.Corrupt, "partition %d: entity %d of collection %d of application %d", r.Partition(), seq, c, app)
 	}
 	return e, true, nil
+}
+
+// shared returns the value of a key, from a view without a copy.
+func shared(r Reader, key []byte) ([]byte, bool, error) {
+	if v, ok := r.(*View); ok {
+		return v.Shared(key)
+	}
+	return r.Get(nil, key)
 }
 
 // referred returns the entity a key leads to; it must exist.

@@ -74,7 +74,7 @@ func New(p Parts, kinds ...Kind) *Handlers {
 // Handle answers one request. Its application is known, and its segments begin
 // after the application.
 func (h *Handlers) Handle(req *wire.Request) (*wire.Reply, error) {
-	c := &Call{Handlers: h, Req: req, later: &[]func() error{}, along: &[]command.Op{}, selected: &selected{}}
+	c := &Call{Handlers: h, Req: req, agenda: &agenda{}}
 	segments := req.Segments()
 	if len(segments) == 0 || schema.Command(segments[0]) {
 		if err := req.Unconditional(); err != nil {
@@ -95,7 +95,7 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Reply, error) {
 	}
 	c.cutData()
 	reply, err := c.answer()
-	for _, step := range *c.later {
+	for _, step := range c.later {
 		if err == nil {
 			err = step()
 		}
@@ -115,20 +115,25 @@ type Call struct {
 	DataOnly bool     // the request is only about the data of the entity
 	noData   bool     // the answer has entities, though the client would rather have data
 
-	later    *[]func() error // steps that run after the request has succeeded
-	along    *[]command.Op   // commands that run in the same step as the change of the request
-	selected *selected       // what the request changes, if a query has selected it
+	*agenda
 
 	// Rules apply to new entities that belong to another entity; nil: the kind's
 	// rules apply.
 	Rules func(doc *document.Document, item *command.NewEntity) error
 }
 
+// agenda is what a request has still to do. All its calls share it.
+type agenda struct {
+	later    []func() error // steps that run after the request has succeeded
+	along    []command.Op   // commands that run in the same step as the change of the request
+	selected selected       // what the request changes, if a query has selected it
+}
+
 // Later runs a step after the request has succeeded. i is the number of steps before it. If
 // there are most steps already, it is left out.
 func (c *Call) Later(most int, step func(i int) error) {
-	if i := len(*c.later); i < most {
-		*c.later = append(*c.later, func() error { return step(i) })
+	if i := len(c.later); i < most {
+		c.later = append(c.later, func() error { return step(i) })
 	}
 }
 

@@ -33,7 +33,7 @@ type part struct {
 
 // Operations begins with the operations of a request.
 func (h *Handlers) Operations(req *wire.Request) *Operations {
-	return &Operations{call: &Call{Handlers: h, Req: req, later: &[]func() error{}, along: &[]command.Op{}, selected: &selected{}}}
+	return &Operations{call: &Call{Handlers: h, Req: req, agenda: &agenda{}}}
 }
 
 // Add checks that the caller may do the next operation, and makes its command. It returns the UUID
@@ -42,7 +42,7 @@ func (o *Operations) Add(op *Operation) (created entity.ID, err error) {
 	parent := o.call
 	c := &Call{
 		Handlers: parent.Handlers, Req: parent.Req.As(parent.Req.Principal, parent.Req.Access, op.Method, op.Segments),
-		later: parent.later, along: parent.along, selected: parent.selected,
+		agenda: parent.agenda,
 	}
 	if len(op.Segments) == 0 || schema.Command(op.Segments[0]) {
 		return created, unfitPath()

@@ -317,5 +317,5 @@ const maxVerb = 256
 
 // Of returns a copy of the call for another collection.
 func (c *Call) Of(typ *schema.Type) *Call {
-	return &Call{Handlers: c.Handlers, Req: c.Req, Type: typ, Kind: c.kindOf(typ), Path: "/" + typ.Collection, Segments: c.Segments, later: c.later, along: c.along, selected: c.selected}
+	return &Call{Handlers: c.Handlers, Req: c.Req, Type: typ, Kind: c.kindOf(typ), Path: "/" + typ.Collection, Segments: c.Segments, agenda: c.agenda}
 }

@@ -117,12 +117,12 @@ func (s Step) number() int { return int(s.Phase)<<40 | s.Item<<20 | s.Try }
 // Propose runs the only command of a request, with those of Along. It returns a refusal as an
 // error.
 func (c *Call) Propose(op command.Op) (command.Outcome, error) {
-	return c.ProposeStep(Together(op, *c.along), Step{})
+	return c.ProposeStep(Together(op, c.along), Step{})
 }
 
 // Along has commands run in the same step as the only command of the request. The rules for
 // changes of a kind use it.
-func (c *Call) Along(ops ...command.Op) { *c.along = append(*c.along, ops...) }
+func (c *Call) Along(ops ...command.Op) { c.along = append(c.along, ops...) }
 
 // ProposeStep runs one of several commands of a request. The first is the one that the condition of
 // the request is for.

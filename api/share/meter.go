@@ -17,6 +17,7 @@ type Meter struct {
 	full    map[metered]time.Time // when a holder will be as one who did nothing; past: forgotten sooner or later
 	untold  map[metered]news      // since the last Tell; nil: nobody is told
 	refused uint64
+	counted chan struct{} // has room for one
 }
 
 // metered is one who is counted, for one who has set a limit.
@@ -36,7 +37,9 @@ const MaxLimit = 1_000_000
 func each(most int) time.Duration { return time.Second / time.Duration(most) }
 
 // NewMeter returns a meter that remembers so many holders. If there are more, it forgets others.
-func NewMeter(most int) *Meter { return &Meter{most: most, full: map[metered]time.Time{}} }
+func NewMeter(most int) *Meter {
+	return &Meter{most: most, full: map[metered]time.Time{}, counted: make(chan struct{}, 1)}
+}
 
 // Room is what a limit leaves.
 type Room struct {
@@ -68,6 +71,10 @@ func (m *Meter) Take(limits []Limit) (Room, bool) {
 		m.add(now, key, l.Most, 1)
 		if n := m.untold[key]; m.untold != nil && len(m.untold) < m.most {
 			m.untold[key] = news{key, l.Most, n.times + 1}
+			select {
+			case m.counted <- struct{}{}:
+			default:
+			}
 		}
 	}
 	least.Left--
@@ -131,6 +138,9 @@ func codeNews(c *record.Coder, all *[]news) {
 		c.Check(n.most > 0 && n.most <= MaxLimit)
 	}
 }
+
+// Counted delivers a value when there may be something to tell, once Tell has been called.
+func (m *Meter) Counted() <-chan struct{} { return m.counted }
 
 // Tell returns what was counted here since the last call, for Hear of other nodes; nil: nothing.
 func (m *Meter) Tell() []byte {

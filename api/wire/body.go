@@ -375,12 +375,12 @@ func (r *Request) finishBody(discard int64) {
 		return
 	}
 	if stream.left > discard {
-		closeUnread(r.fh)
+		CloseUnread(r.fh)
 		return
 	}
 	n, err := io.Copy(io.Discard, io.LimitReader(stream, discard+1))
 	if err != nil || stream.err != nil && !errors.Is(stream.err, io.EOF) || n > discard {
-		closeUnread(r.fh)
+		CloseUnread(r.fh)
 	}
 }
 

@@ -16,6 +16,9 @@ type Shape struct {
 	Sets        []Set    // dictionaries of the type, for metadata.sets
 }
 
+// idLength is how many bytes the text of a UUID has.
+const idLength = 36
+
 // Set is a dictionary of an entity: its name and its path segment.
 type Set struct{ Name, Segment string }
 
@@ -38,8 +41,15 @@ func AppendSystem(dst []byte, e *entity.Entity, typ string) []byte {
 	dst = e.ID.AppendText(dst)
 	dst = append(dst, `","type":`...)
 	dst = AppendString(dst, typ)
-	dst = appendInt(append(dst, `,"created":`...), e.Created)
-	dst = appendInt(append(dst, `,"modified":`...), e.Modified)
+	dst = append(dst, `,"created":`...)
+	from := len(dst)
+	dst = appendInt(dst, e.Created)
+	created := dst[from:]
+	if dst = append(dst, `,"modified":`...); e.Modified == e.Created {
+		dst = append(dst, created...)
+	} else {
+		dst = appendInt(dst, e.Modified)
+	}
 	return append(appendMembers(dst, e.JSON), '}')
 }
 
@@ -55,6 +65,7 @@ func appendMembers(dst, object []byte) []byte {
 // AppendEntity appends e as clients see it: system properties, the stored
 // bytes as they are, metadata. d may be nil.
 func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
+	from := len(dst) + len(`{"uuid":"`)
 	if d != nil && d.Properties != nil {
 		dst = append(dst, `{"uuid":"`...)
 		dst = e.ID.AppendText(dst)
@@ -64,8 +75,9 @@ func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
 		dst = AppendSystem(dst, e, s.Type)
 		dst = dst[:len(dst)-1]
 	}
+	id := dst[from : from+idLength]
 	dst = append(dst, `,"metadata":{"path":`...)
-	dst = s.appendPath(dst, e.ID, "")
+	dst = s.appendPath(dst, id, "")
 	dst = append(e.ETag().Append(append(dst, `,"etag":"`...)), '"')
 	if len(s.Sets) > 0 {
 		dst = append(dst, `,"sets":{`...)
@@ -74,7 +86,7 @@ func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
 				dst = append(dst, ',')
 			}
 			dst = append(AppendString(dst, s.Sets[i].Name), ':')
-			dst = s.appendPath(dst, e.ID, s.Sets[i].Segment)
+			dst = s.appendPath(dst, id, s.Sets[i].Segment)
 		}
 		dst = append(dst, '}')
 	}
@@ -85,13 +97,13 @@ func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
 				dst = append(dst, ',')
 			}
 			dst = append(AppendString(dst, name), ':')
-			dst = s.appendPath(dst, e.ID, name)
+			dst = s.appendPath(dst, id, name)
 		}
 		dst = append(dst, '}')
 	}
 	if d != nil {
-		dst = s.appendVerbs(dst, `,"connections":{`, "", e.ID, d.Out)
-		dst = s.appendVerbs(dst, `,"connecting":{`, "connecting/", e.ID, d.In)
+		dst = s.appendVerbs(dst, `,"connections":{`, "", id, d.Out)
+		dst = s.appendVerbs(dst, `,"connecting":{`, "connecting/", id, d.In)
 		if d.Distance != nil {
 			dst = strconv.AppendFloat(append(dst, `,"distance":`...), *d.Distance, 'f', -1, 64)
 		}
@@ -103,7 +115,7 @@ func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
 }
 
 // appendVerbs appends an object with the path of each verb.
-func (s *Shape) appendVerbs(dst []byte, begin, under string, id entity.ID, verbs []string) []byte {
+func (s *Shape) appendVerbs(dst []byte, begin, under string, id []byte, verbs []string) []byte {
 	if len(verbs) == 0 {
 		return dst
 	}
@@ -118,11 +130,11 @@ func (s *Shape) appendVerbs(dst []byte, begin, under string, id entity.ID, verbs
 	return append(dst, '}')
 }
 
-// appendPath appends the quoted path of an entity, or one below it.
-func (s *Shape) appendPath(dst []byte, id entity.ID, below string) []byte {
+// appendPath appends the quoted path of the entity whose UUID has this text, or one below it.
+func (s *Shape) appendPath(dst []byte, id []byte, below string) []byte {
 	dst = AppendString(dst, s.Path)
 	dst[len(dst)-1] = '/'
-	dst = id.AppendText(dst)
+	dst = append(dst, id...)
 	if below != "" {
 		dst = append(dst, '/')
 		dst = append(dst, below...)

@@ -299,7 +299,7 @@ func originOf(referer []byte) []byte {
 func Preflight(fh *fasthttp.RequestCtx) {
 	always(fh)
 	if fh.Request.Header.ContentLength() != 0 && fh.RequestBodyStream() != nil {
-		closeUnread(fh)
+		CloseUnread(fh)
 	}
 	fh.Response.Header.Set("Access-Control-Max-Age", "86400")
 	fh.Response.Header.SetNoDefaultContentType(true)
@@ -317,7 +317,7 @@ func Fail(fh *fasthttp.RequestCtx, err error) {
 	}
 	fh.Response.Header.SetContentType(jsonType)
 	fh.Response.SetBody(appendProblem(nil, &p, time.Now().UnixMilli(), 0))
-	closeUnread(fh)
+	CloseUnread(fh)
 }
 
 // FailUncaught answers a request whose handler panicked.

@@ -4,7 +4,8 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
-	"sync/atomic"
+	"os"
+	"sync"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -14,53 +15,48 @@ import (
 // request is unread.
 const lingerTime = 2 * time.Second
 
-// Linger returns a listener whose connections close so that a client still
-// sending reads its answer. A socket closed with bytes unread is reset, and the
-// reset overtakes the answer (RFC 9112 section 9.6): such a connection ends its
-// own side first and throws away what still comes, for at most two seconds. A
-// listener with TLS goes around this one.
-func Linger(ln net.Listener) net.Listener {
-	return lingering{ln}
-}
+// held has a second descriptor of each connection whose client may be sending still, so that its socket outlives
+// fasthttp's Close. A connection with a Close of its own would be simpler, but fasthttp writes head and body of a
+// large answer in one system call only to a plain *net.TCPConn.
+var held sync.Map // net.Conn → *os.File
 
-type lingering struct{ net.Listener }
-
-func (l lingering) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if tcp, ok := c.(*net.TCPConn); ok && err == nil {
-		return &lingeringConn{TCPConn: tcp}, nil
+// Linger lets a client that is still sending read its answer. The server must call it for every connection that
+// fasthttp has closed or given up. A socket closed with bytes unread is reset, and the reset overtakes the answer
+// (RFC 9112 section 9.6): so after CloseUnread it ends this side first and throws away what still comes, for at most
+// two seconds.
+func Linger(closed net.Conn) {
+	second, ok := held.LoadAndDelete(closed)
+	if !ok {
+		return
 	}
-	return c, err
-}
-
-// lingeringConn waits in Close if the server says that the client may be
-// sending still.
-type lingeringConn struct {
-	*net.TCPConn
-
-	unread atomic.Bool
-}
-
-func (c *lingeringConn) Close() error {
-	if c.unread.CompareAndSwap(true, false) && c.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
-		_, _ = io.Copy(io.Discard, struct{ io.Reader }{c.TCPConn}) // ends with the client's side, or the deadline
+	file := second.(*os.File)
+	conn, err := net.FileConn(file)
+	_ = file.Close() // nothing was written through it
+	if err != nil {
+		return
 	}
-	return c.TCPConn.Close()
+	if tcp, ok := conn.(*net.TCPConn); ok && tcp.CloseWrite() == nil && tcp.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
+		_, _ = io.Copy(io.Discard, struct{ io.Reader }{tcp}) // ends with the client's side, or the deadline
+	}
+	_ = conn.Close() // likewise
 }
 
-// CloseUnread closes the connection after this reply. Use it when it is not known how
-// much of the request is unread.
-func CloseUnread(fh *fasthttp.RequestCtx) { closeUnread(fh) }
-
-// closeUnread closes the connection after this reply, even if the client is
-// still sending.
-func closeUnread(fh *fasthttp.RequestCtx) {
+// CloseUnread closes the connection after this reply, even if the client is still sending. Use it when it is not
+// known how much of the request is unread.
+func CloseUnread(fh *fasthttp.RequestCtx) {
 	fh.Response.Header.SetConnectionClose()
-	c := fh.Conn()
-	if t, ok := c.(*tls.Conn); ok {
-		c = t.NetConn()
+	socket := fh.Conn()
+	if t, ok := socket.(*tls.Conn); ok {
+		socket = t.NetConn()
 	}
-	if l, ok := c.(*lingeringConn); ok {
-		l.unread.Store(true)
+	tcp, ok := socket.(*net.TCPConn)
+	if !ok {
+		return
+	}
+	if _, has := held.Load(fh.Conn()); has {
+		return
+	}
+	if file, err := tcp.File(); err == nil { // else there is no descriptor left, and the client may miss its answer
+		held.Store(fh.Conn(), file)
 	}
 }

@@ -31,6 +31,15 @@ const (
 	maxMisses = 8
 )
 
+// gatherLimit is how long the next entry may wait. What an entry of a lone replica costs, whatever is in it, is
+// only its sync. If clients need longer to come back, two groups are better: the node works for one while it syncs for the other.
+func (r *Replica) gatherLimit() time.Duration {
+	if r.Alone() {
+		return min(time.Duration(r.entries.lastSync.Load())/gatherShare, gatherMost)
+	}
+	return gatherMost
+}
+
 // sent notes an entry that starts.
 func (g *gathering) sent(size int, at time.Time) { g.size, g.at = size, at }
 
@@ -42,14 +51,14 @@ func (g *gathering) came(waiting int) {
 }
 
 // wait returns when most of those who were answered have come back, or it has been in vain. The last
-// entry has just been answered, and others wait already.
-func (g *gathering) wait(waiting int, stop <-chan struct{}) {
+// entry has just been answered, and others wait already. It waits no longer than limit.
+func (g *gathering) wait(waiting int, limit time.Duration, stop <-chan struct{}) {
 	if g.pause > 0 {
 		g.pause--
 		return
 	}
 	most := (3*g.size + 3) / 4
-	timer := time.NewTimer(min(time.Since(g.at)/gatherShare, gatherMost))
+	timer := time.NewTimer(min(time.Since(g.at)/gatherShare, limit))
 	defer timer.Stop()
 	g.goal.Store(int64(waiting + most))
 	select {

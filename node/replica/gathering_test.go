@@ -12,7 +12,7 @@ func gatherAfter(t *testing.T, g *gathering) (waits bool, done <-chan struct{}) 
 	g.sent(4, time.Now().Add(-time.Minute))
 	returned := make(chan struct{})
 	go func() {
-		g.wait(2, t.Context().Done())
+		g.wait(2, gatherMost, t.Context().Done())
 		close(returned)
 	}()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
@@ -58,7 +58,7 @@ func TestNobodyWaitsForWhoDoesNotComeBack(t *testing.T) {
 	g := gathering{full: make(chan struct{}, 1)}
 	for _, pause := range []int{2, 4, 8} {
 		g.sent(4, time.Now()) // it took no time, so the next one waits for none
-		g.wait(2, nil)
+		g.wait(2, gatherMost, nil)
 		for range pause {
 			if waits, _ := gatherAfter(t, &g); waits {
 				t.Fatalf("waits within %d entries after it was in vain", pause)

@@ -23,7 +23,30 @@ func (r *Replica) sendHeartbeat(to raft.ServerID, term uint64) (uint64, bool, er
 	ctx, cancel := context.WithTimeout(r.ctx, HeartbeatTimeout)
 	defer cancel()
 	p, err := r.cfg.Others.Heartbeat(ctx, other.Node, rpc.Heartbeat{Partition: r.cfg.Partition, To: string(to), From: string(r.id), Term: term})
+	if err == nil && p.Follows && r.queue.unanswered.Load() == 0 {
+		select {
+		case r.beaten <- struct{}{}:
+		default:
+		}
+	}
 	return p.Term, p.Follows, err
+}
+
+// keepTime has Raft hand over the next heartbeats as soon as one is answered, so that they wait for the node's next
+// call and not for timers of their own. Each of these would wake the process at a random moment, and that is most of
+// what an idle node costs: docs/decisions/0068-heartbeats-keep-time.md.
+//
+// VerifyLeader is the library's only way to ask for a heartbeat. Its answer proves nothing (decision 0010) and is not
+// looked at. It is not called while writes are under way: the calls would pile up before a main loop that waits for the disk.
+func (r *Replica) keepTime() {
+	for {
+		select {
+		case <-r.beaten:
+			r.raft.VerifyLeader()
+		case <-r.ctx.Done():
+			return
+		}
+	}
 }
 
 // TakeHeartbeat answers a heartbeat at once, if it changes nothing but the time of the last

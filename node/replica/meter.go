@@ -19,7 +19,8 @@ type meteredLog struct {
 	members  atomic.Uint64             // index of the newest configuration appended since then
 	stall    stall
 	syncs    *latency.Histogram
-	stored   func() // called after each append; must be quick
+	lastSync atomic.Int64 // how long the newest append took to be on disk, in ns
+	stored   func()       // called after each append; must be quick
 }
 
 // StoreLog implements raft.LogStore.
@@ -36,7 +37,7 @@ func (l *meteredLog) StoreLogs(entries []*raft.Log) error {
 		return err
 	}
 	if last := entries[len(entries)-1].Index; l.OnDisk(last) == last {
-		l.syncs.Observe(time.Since(began))
+		l.synced(began)
 	}
 	var n uint64
 	for _, e := range entries {
@@ -56,8 +57,15 @@ func (l *meteredLog) settle(index uint64) error {
 		return nil
 	}
 	err := l.Settle(index)
-	l.syncs.Observe(time.Since(*l.began.Load()))
+	l.synced(*l.began.Load())
 	return err
+}
+
+// synced notes that an append is on disk.
+func (l *meteredLog) synced(began time.Time) {
+	took := time.Since(began)
+	l.syncs.Observe(took)
+	l.lastSync.Store(int64(took))
 }
 
 // meteredMachine is a state machine whose applies can be seen to hang. It applies nothing

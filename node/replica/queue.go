@@ -51,6 +51,7 @@ type queue struct {
 	newest      atomic.Pointer[flight]
 	early       func(index uint64) bool // whether answers may be given before readers see what an entry did
 	gathering   gathering
+	patience    func() time.Duration // how long an entry may wait for more commands
 	stop        chan struct{}
 	stopped     chan struct{}
 	unanswered  atomic.Int64
@@ -60,8 +61,9 @@ type queue struct {
 	timings     *Timings
 }
 
-func newQueue(cfg *Config, early func(index uint64) bool) *queue {
+func newQueue(cfg *Config, early func(index uint64) bool, patience func() time.Duration) *queue {
 	return &queue{
+		patience:   patience,
 		early:      early,
 		waiting:    make(chan *Proposal, cfg.QueueCommands),
 		maxBytes:   int64(cfg.QueueBytes),
@@ -164,7 +166,7 @@ func (q *queue) run() {
 			select {
 			case q.inFlight <- struct{}{}:
 				if waiting := len(q.waiting); waiting+1 < q.entryCount {
-					q.gathering.wait(waiting, q.stop)
+					q.gathering.wait(waiting, q.patience(), q.stop)
 				}
 			case <-q.stop:
 				q.answer(first, answer{err: Stopping()})

@@ -81,7 +81,7 @@ func testQueue(r *fakeRaft, change func(*Config)) *queue {
 	if change != nil {
 		change(&cfg)
 	}
-	q := newQueue(&cfg, func(uint64) bool { return true })
+	q := newQueue(&cfg, func(uint64) bool { return true }, func() time.Duration { return gatherMost })
 	q.start(r)
 	return q
 }

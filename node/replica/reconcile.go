@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -51,9 +52,9 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 		return err
 	}
 	have := serversOf(future.Configuration().Servers)
-	if len(have) == 1 && placement.Settled(*want, have) {
+	if placement.Settled(*want, have) && (len(have) == 1 || r.rests(want, have)) {
 		r.awaited.Store(false)
-		return nil // most often: a node alone
+		return nil // most often: a node alone, or a partition without writes
 	}
 	step := placement.Reconcile(*want, have, r.standings(ctx, have), string(r.id))
 	id, at := raft.ServerID(step.Server), raft.ServerAddress(step.Server)
@@ -80,6 +81,19 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 	}
 	r.log.Info("configuration changed", "step", step.Kind.String(), "server", step.Server)
 	return nil
+}
+
+// rests reports whether there is no need to ask the others how far they are: nothing was committed since all had
+// caught up, and no answer of theirs would move the lead.
+func (r *Replica) rests(want *entity.Placement, have []placement.Server) bool {
+	if r.allHeld.Load() != r.raft.CommitIndex() || r.snaps.Sending() > 0 {
+		return false
+	}
+	well := make(map[string]placement.Standing, len(have))
+	for _, s := range have {
+		well[s.ID] = placement.Standing{Alive: true, CaughtUp: true}
+	}
+	return placement.Reconcile(*want, have, well, string(r.id)).Kind == placement.None
 }
 
 func serversOf(list []raft.Server) []placement.Server {
@@ -127,6 +141,9 @@ func (r *Replica) standings(ctx context.Context, have []placement.Server) map[st
 		case <-ctx.Done():
 			return out
 		}
+	}
+	if !slices.ContainsFunc(have, func(s placement.Server) bool { return !out[s.ID].CaughtUp }) {
+		r.allHeld.Store(commit)
 	}
 	return out
 }

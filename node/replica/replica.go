@@ -41,8 +41,8 @@ import (
 // reaches no majority gives up within the lease.
 const (
 	heartbeatTimeout = 450 * time.Millisecond
-	// Heartbeats follow each other after a round trip and up to 130 ms, so the lease leaves
-	// room for links that take 250 ms.
+	// Heartbeats follow each other after a round trip and up to 80 ms, so the lease leaves
+	// room for links that take 300 ms. While writes are under way it is up to 170 ms, and their appends count, too.
 	leaderLease = 400 * time.Millisecond
 	// commitTimeout is when followers are told what is committed if no entries follow. Who reads
 	// there asks and need not wait for it: see learn.
@@ -89,7 +89,8 @@ type Others interface {
 	ReadIndex(ctx context.Context, useless <-chan struct{}, at entity.NodeID, q rpc.Question) (rpc.Index, error)
 	// Standing asks a replica how far it is. It calls answer once, which must not block.
 	Standing(p entity.Partition, of entity.Replica, answer func(rpc.Standing, error))
-	// Heartbeat sends a heartbeat to a replica on a node, and returns the answer.
+	// Heartbeat sends a heartbeat to a replica on a node, and returns the answer. It sets their pace:
+	// the next one may follow at once.
 	Heartbeat(ctx context.Context, to entity.NodeID, h rpc.Heartbeat) (rpc.Pulse, error)
 }
 
@@ -133,6 +134,8 @@ type Replica struct {
 	leadSince    atomic.Int64           // when it was, ns since the epoch
 	alone        atomic.Bool            // no other server is in the configuration
 	awaited      atomic.Bool            // while leading: a live follower still needs much of the log
+	beaten       chan struct{}          // a heartbeat was answered; has room for one
+	allHeld      atomic.Uint64          // the commit index with which all servers were last seen to have caught up
 	leader       atomic.Pointer[Leader] // never nil
 
 	markedBytes atomic.Uint64 // entries.appended at the last marker
@@ -156,14 +159,14 @@ func Open(cfg Config, form []raft.Server) (*Replica, error) {
 		log: cfg.Log.With("partition", uint32(p)),
 	}
 	r.reads.began = time.Now()
-	r.pursuit.appended = make(chan struct{}, 1)
+	r.pursuit.appended, r.beaten = make(chan struct{}, 1), make(chan struct{}, 1)
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.leader.Store(&Leader{changed: make(chan struct{})})
 	if err := cfg.Store.Adopt(p, cfg.Replica.Number); err != nil {
 		return nil, fmt.Errorf("partition %d: adopt replica %d: %w", p, cfg.Replica.Number, err)
 	}
 	var err error
-	r.queue = newQueue(&r.cfg, r.answersEarly)
+	r.queue = newQueue(&r.cfg, r.answersEarly, r.gatherLimit)
 	r.machine, err = raftfsm.Open(raftfsm.Config{
 		Partition: p, State: cfg.Store.State(), Halt: cfg.Halt, Log: r.log,
 		Configured: r.configured, Decided: r.queue.decided, Tasked: cfg.Wake, Changed: cfg.Changed,
@@ -190,6 +193,7 @@ func Open(cfg Config, form []raft.Server) (*Replica, error) {
 	r.queue.start(r.raft)
 	r.watch()
 	r.running.Go(r.pursue)
+	r.running.Go(r.keepTime)
 	if r.SoleVoter() {
 		r.running.Go(func() {
 			if err := r.trans.Stand(r.ctx); err != nil && r.ctx.Err() == nil {

@@ -40,7 +40,8 @@ type group struct {
 	stores   []*storage.Store
 	holds    []sync.RWMutex // while one is locked, syncs of that log wait
 
-	standings atomic.Uint64 // questions for the term of a replica
+	standings atomic.Uint64                                         // questions for the term of a replica
+	beat      atomic.Pointer[func(to entity.NodeID, answered bool)] // is told when a heartbeat begins and ends
 
 	mu       sync.Mutex
 	replicas []*Replica // nil: closed
@@ -172,6 +173,11 @@ func (o others) Standing(_ entity.Partition, of entity.Replica, answer func(rpc.
 }
 
 func (o others) Heartbeat(ctx context.Context, to entity.NodeID, h rpc.Heartbeat) (rpc.Pulse, error) {
+	if beat := o.g.beat.Load(); beat != nil {
+		(*beat)(to, false)
+		defer (*beat)(to, true)
+	}
+	time.Sleep(20 * time.Millisecond) // a node gathers them
 	o.g.mu.Lock()
 	var r *Replica // also a silent one: heartbeats are Raft's
 	for i := range o.g.replicas {
@@ -437,6 +443,35 @@ func TestLeaderWritesBesideItsFollowers(t *testing.T) {
 			t.Errorf("replica %d shows %d entities, %d were acknowledged", i+1, n, created)
 		}
 	}
+}
+
+// TestHeartbeatsKeepTime: the next heartbeat of an idle leader waits for no timer of the library. While a write
+// waits for the disk it does, and nothing piles up before the main loop.
+func TestHeartbeatsKeepTime(t *testing.T) {
+	const timer = heartbeatTimeout / 10 // the library's shortest
+	g := newGroup(t, 3)
+	var answered sync.Map // entity.NodeID → time.Time
+	var prompt, timed atomic.Int64
+	beat := func(to entity.NodeID, over bool) {
+		if over {
+			answered.Store(to, time.Now())
+		} else if at, ok := answered.Load(to); ok && time.Since(at.(time.Time)) < timer {
+			prompt.Add(1)
+			timed.Store(0)
+		} else {
+			timed.Add(1)
+		}
+	}
+	g.beat.Store(&beat)
+	waittest.Until(t, "heartbeats follow at once", func() bool { return prompt.Load() >= 20 })
+
+	leader := g.leader()
+	g.holds[leader].Lock()
+	answer := make(chan error, 1)
+	go func() { answer <- g.create(leader) }()
+	waittest.Until(t, "heartbeats wait for timers", func() bool { return timed.Load() >= 10 || !g.replicas[leader].Leads() })
+	g.holds[leader].Unlock()
+	<-answer // the lead may be lost on a busy machine
 }
 
 // TestViewsHaveWhatWasAnswered: a view waits for what the replica has answered early.

@@ -5,6 +5,7 @@
 package entity
 
 import (
+	"encoding/binary"
 	"bytes"
 	"crypto/sha256"
 	"time"
@@ -117,12 +118,24 @@ func nibble(c byte) (byte, bool) {
 
 // AppendText appends the lower-case text form, 36 bytes. It never fails.
 func (id ID) AppendText(dst []byte) []byte {
-	const digits = "0123456789abcdef"
-	text := [36]byte{8: '-', 13: '-', 18: '-', 23: '-'}
-	for i, at := range [16]byte{0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34} {
-		text[at], text[at+1] = digits[id[i]>>4], digits[id[i]&0xf]
-	}
-	return append(dst, text[:]...)
+	order := binary.BigEndian
+	second, third := hexOf(id[4:]), hexOf(id[8:])
+	dst = append(order.AppendUint64(dst, hexOf(id[:])), '-')
+	dst = append(order.AppendUint32(dst, uint32(second>>32)), '-')
+	dst = append(order.AppendUint32(dst, uint32(second)), '-')
+	dst = append(order.AppendUint32(dst, uint32(third>>32)), '-')
+	return order.AppendUint64(order.AppendUint32(dst, uint32(third)), hexOf(id[12:]))
+}
+
+// hexOf returns the eight hexadecimal digits of the first four bytes of b, all made at once: a page has a hundred UUIDs.
+func hexOf(b []byte) uint64 {
+	const ones = 0x0101010101010101
+	x := uint64(binary.BigEndian.Uint32(b))
+	x = (x | x<<16) & 0x0000ffff0000ffff
+	x = (x | x<<8) & 0x00ff00ff00ff00ff
+	x = (x | x<<4) & (0x0f * ones) // each byte has a number below 16
+	letters := (x + 6*ones) >> 4 & ones
+	return x + '0'*ones + letters*('a'-'0'-10)
 }
 
 // String returns the lower-case text form.

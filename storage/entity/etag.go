@@ -18,8 +18,22 @@ func (e *Entity) ETag() ETag { return ETag{Rev: e.Rev, Modified: e.Modified} }
 
 // Append appends the text that clients see: both numbers in base 36, as in h.mxtl041b.
 func (t ETag) Append(dst []byte) []byte {
-	dst = append(strconv.AppendUint(dst, uint64(t.Rev), 36), '.')
-	return strconv.AppendInt(dst, t.Modified, 36)
+	dst = append(appendBase36(dst, uint64(t.Rev)), '.')
+	if t.Modified < 0 {
+		return strconv.AppendInt(dst, t.Modified, 36)
+	}
+	return appendBase36(dst, uint64(t.Modified))
+}
+
+// appendBase36 is strconv.AppendUint with a base that the compiler knows, which saves a division for each digit.
+func appendBase36(dst []byte, n uint64) []byte {
+	const digits = "0123456789abcdefghijklmnopqrstuvwxyz"
+	var text [13]byte
+	for i := len(text) - 1; ; i-- {
+		if text[i], n = digits[n%36], n/36; n == 0 {
+			return append(dst, text[i:]...)
+		}
+	}
 }
 
 // String returns the text that Append appends.

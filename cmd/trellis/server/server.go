@@ -204,11 +204,9 @@ func (s *Server) listen() (err error) {
 	if s.front, err = api.NewStarting(s.cfg.API, s.cfg.Log); err != nil {
 		return err
 	}
-	plain, err := net.Listen("tcp", s.cfg.Addr)
-	if err != nil {
+	if s.listener, err = net.Listen("tcp", s.cfg.Addr); err != nil {
 		return fmt.Errorf("listen for the API: %w", err)
 	}
-	s.listener = wire.Linger(plain)
 	if s.cfg.TLS != nil {
 		s.listener = tls.NewListener(s.listener, s.cfg.TLS)
 	}
