@@ -220,3 +220,12 @@ func TestJobIsSettledByItsFiles(t *testing.T) {
 	f.try(command.PutJob{Job: entity.Job{ID: idOf(2), Kind: entity.JobExport, State: entity.JobStarted}, Settle: true})
 	f.sound()
 }
+
+// TestJobIsOrderedOnce: the id of a job follows from its client's key, which he may use again when its answer is forgotten.
+func TestJobIsOrderedOnce(t *testing.T) {
+	f := newFixture(t, 3, 64)
+	order := command.PutJob{Job: entity.Job{ID: idOf(1), Kind: entity.JobImport, State: entity.JobCreated}, Task: &command.NewTask{ID: idOf(1), Kind: entity.TaskImport}}
+	f.do(order, "")
+	f.do(command.CancelTask{ID: idOf(1)}, "")
+	f.do(order, fault.KeyReused)
+}

@@ -63,6 +63,9 @@ func (m *Machine) putJob(cmd *command.Command, op *command.PutJob) (result, erro
 	if err != nil || !known && op.Settle {
 		return result{}, err
 	}
+	if known && op.Task != nil { // jobs are kept longer than the answers to the requests that have ordered them
+		return result{}, command.Refuse(fault.KeyReused, "this Idempotency-Key has ordered the job %s, more than a day ago: take a new one", op.Job.ID)
+	}
 	jobs := uint64(0)
 	if !known {
 		if jobs, err = m.countJobs(cmd.App); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/cmd/trellis/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -261,6 +262,27 @@ func TestFileJobsRefuse(t *testing.T) {
 	if job := w.over(shop + "/imports/" + last); !strings.Contains(job.Message, "stopped after 0 of 10 bytes") || job.Expires != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
+}
+
+// TestCancelComesTooLate: the task was there when the request looked, and has finished since. Its job stays finished.
+func TestCancelComesTooLate(t *testing.T) {
+	w := newWorld(t)
+	w.must("POST", "/acme/shop/items", w.Admin, `{"n":1}`)
+	path := w.begun(shop+"/exports", `{"collection":"items","format":"csv"}`)
+	id, _ := entity.ParseID(w.over(path).UUID)
+	app, err := w.Directory.Application(t.Context(), "acme", "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := transfer.New(transfer.Config{}, w.Node, w.Directory, w.Assets, nil, nil)
+	defer h.Close()
+	if err := h.Cancel(t.Context(), &entity.Task{ID: id, App: app.Number, Kind: entity.TaskExportFile}); !fault.Is(err, fault.EntityNotFound) {
+		t.Errorf("cancel: %v", err)
+	}
+	if job := w.over(path); job.State != "FINISHED" {
+		t.Errorf("%+v", job)
+	}
+	w.must("GET", path+"/data", w.Admin, "")
 }
 
 // TestFilesAreBoundedInARush: requests that come together get no more files than others.

@@ -344,24 +344,28 @@ func fileStatusOf(j *entity.Job, f *entity.JobFile) FileStatus {
 	}
 }
 
-// Cancel ends a task of an application, and its job with it, if it has one.
+// Cancel ends a task of an application, and its job with it, if it has one. Fault: EntityNotFound, the task has ended
+// meanwhile; its job stays as it is.
 func (h *Handlers) Cancel(ctx context.Context, task *entity.Task) error {
-	var op command.Op = command.CancelTask{ID: task.ID}
-	switch task.Kind {
-	case entity.TaskImportFile, entity.TaskExportFile:
-		return h.abandon(ctx, task, fault.New(fault.Conflict, cancelled))
-	case entity.TaskImport:
-		err := h.read(ctx, task.App, func(v *storage.View) error {
+	op := command.Together{First: command.CancelTask{ID: task.ID}}
+	err := h.read(ctx, task.App, func(v *storage.View) error {
+		switch task.Kind {
+		case entity.TaskImportFile, entity.TaskExportFile:
+			end, err := ending(v, task, fault.New(fault.Conflict, cancelled), false)
+			op.Then = append([]command.Op{end.First}, end.Then...)
+			return err
+		case entity.TaskImport:
 			job, ok, err := storage.ReadJob(v, task.App, task.ID)
-			if err == nil && ok {
+			if ok {
 				job.State, job.Message = entity.JobFailed, cancelled
-				op = command.Together{First: command.PutJob{Job: job}, Then: []command.Op{op}}
+				op.Then = []command.Op{command.PutJob{Job: job}}
 			}
 			return err
-		})
-		if err != nil {
-			return err
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	if _, err := h.do(ctx, task.App, op); err != nil || task.Kind != entity.TaskExport {
 		return err

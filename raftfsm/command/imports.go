@@ -117,8 +117,8 @@ func (o NoteJob) fields(c *coder) Op {
 // The figures of its files stay, unless Recount is set. At most MaxMany files may be
 // named. The times of the job are those of the commands. With Settle, only the state of
 // an existing job changes, to FINISHED or FAILED when all its files have ended. Faults:
-// IllegalArgument; TooManyRequests if the application has entity.MaxJobs already; those
-// of PutTask.
+// IllegalArgument; TooManyRequests if the application has entity.MaxJobs already; KeyReused if
+// there is a Task and the job exists; those of PutTask.
 type PutJob struct {
 	Job     entity.Job
 	Files   []entity.JobFile

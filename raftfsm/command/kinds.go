@@ -138,7 +138,7 @@ var specs = [...]spec{
 	KindPutTask:            {PutTask{}, base, ScopeOwnTasks, follows | callers},
 	KindStepTask:           {StepTask{}, base, ScopeOwnTasks, 0},
 	KindFailTask:           {FailTask{}, base, ScopeOwnTasks, 0},
-	KindCancelTask:         {CancelTask{}, base, ScopeOwnTasks, follows | callers},
+	KindCancelTask:         {CancelTask{}, base, ScopeOwnTasks, effect | follows | callers},
 	KindRetryTask:          {RetryTask{}, base, ScopeOwnTasks, 0},
 	KindPurgeApplication:   {PurgeApplication{}, base, ScopeApplications, effect},
 	KindForgetApplication:  {ForgetApplication{}, base, ScopeRegistry, effect},
