@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
 )
 
 // TestRefusedWhileSending sends more than the server will read, and reads the

@@ -345,7 +345,7 @@ func (s *Server) refuse(fh *fasthttp.RequestCtx, err error) {
 
 func (s *Server) connState(conn net.Conn, state fasthttp.ConnState) {
 	if state == fasthttp.StateClosed || state == fasthttp.StateHijacked {
-		wire.Linger(conn)
+		wire.Linger(conn, state)
 		s.open.Give(s.connected(conn), 1)
 	}
 }

@@ -286,7 +286,7 @@ func (s *Service) edit(ctx context.Context, app *wire.Application, id string, pr
 			return nil, err
 		}
 	}
-	return nil, fault.New(fault.Overloaded, "the webhook is changing too fast, try again")
+	return nil, fault.New(fault.Conflict, "the webhook is changing too fast: try again, under a new Idempotency-Key if you send one")
 }
 
 // Remove removes a webhook. A message that is on its way may still arrive.

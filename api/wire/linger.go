@@ -24,12 +24,16 @@ var held sync.Map // net.Conn → *os.File
 // fasthttp has closed or given up. A socket closed with bytes unread is reset, and the reset overtakes the answer
 // (RFC 9112 section 9.6): so after CloseUnread it ends this side first and throws away what still comes, for at most
 // two seconds.
-func Linger(closed net.Conn) {
-	second, ok := held.LoadAndDelete(closed)
+func Linger(c net.Conn, state fasthttp.ConnState) {
+	second, ok := held.LoadAndDelete(c)
 	if !ok {
 		return
 	}
 	file := second.(*os.File)
+	if state == fasthttp.StateHijacked { // it goes on, and is somebody else's
+		_ = file.Close() // nothing was written through it
+		return
+	}
 	conn, err := net.FileConn(file)
 	_ = file.Close() // nothing was written through it
 	if err != nil {

@@ -104,6 +104,8 @@ type stall struct {
 func (s *stall) begin() { s.steps.Add(1) }
 func (s *stall) end()   { s.steps.Add(1) }
 
+func (s *stall) underWay() bool { return s.steps.Load()%2 == 1 }
+
 // look returns how many looks in a row have seen the same piece of work, and the same part
 // of it done.
 func (s *stall) look(done uint64) int {

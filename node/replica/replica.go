@@ -42,8 +42,8 @@ import (
 const (
 	heartbeatTimeout = 450 * time.Millisecond
 	// Heartbeats follow each other after a round trip and up to 80 ms, so the lease leaves
-	// room for links that take 300 ms. While writes are under way it is up to 170 ms, and their appends count, too.
-	leaderLease = 400 * time.Millisecond
+	// room for links that take 250 ms, also while writes are under way and it is up to 170 ms.
+	leaderLease = heartbeatTimeout
 	// commitTimeout is when followers are told what is committed if no entries follow. Who reads
 	// there asks and need not wait for it: see learn.
 	commitTimeout = 250 * time.Millisecond

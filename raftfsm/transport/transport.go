@@ -194,6 +194,10 @@ func (t *Transport) AppendEntries(
 		req.LeaderCommitIndex = t.cfg.OnDisk(req.LeaderCommitIndex)
 		err = t.call(target, kindAppend, (*appendEntries)(req), (*appended)(resp))
 	}
+	if s := t.standing.Load(); err == nil && resp.Term > req.Term && s != nil && (*s).CurrentTerm() >= resp.Term {
+		// The library would count this against the lead that the replica may have won since.
+		return fmt.Errorf("%s has answered a message of term %d, which is over", id, req.Term)
+	}
 	switch {
 	case isHeartbeat(req):
 		if err == nil {

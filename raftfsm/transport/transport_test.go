@@ -369,6 +369,26 @@ func TestHeartbeatIsNotHeld(t *testing.T) {
 	}
 }
 
+// TestOldRefusalIsNoNews: the refusal of a later term reaches the library only while the replica has not reached that term.
+// Else it would end a lead that was won since.
+func TestOldRefusalIsNoNews(t *testing.T) {
+	cfg := withStream(DefaultConfig("a"), NewAlone("a"))
+	cfg.Heartbeat = func(raft.ServerID, uint64) (uint64, bool, error) { return 8, false, nil }
+	tr, err := Start(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tr.Close()
+	s := &stand{}
+	tr.Attach(s)
+	for term, news := range map[uint64]bool{7: true, 8: false, 9: false} {
+		s.term.Store(term)
+		if err := tr.AppendEntries("b", "b", &raft.AppendEntriesRequest{Term: 7}, &raft.AppendEntriesResponse{}); (err == nil) != news {
+			t.Errorf("in term %d: %v", term, err)
+		}
+	}
+}
+
 // TestPeerMoves restarts a follower under another port; the configuration
 // names its id and stays as it is.
 func TestPeerMoves(t *testing.T) {

@@ -5,9 +5,9 @@
 package entity
 
 import (
-	"encoding/binary"
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"time"
 
 	"github.com/google/uuid"
