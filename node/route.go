@@ -36,7 +36,11 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 			return command.Outcome{}, diskFull()
 		}
 	}
-	if needs := cmd.Protocol(); needs > max(entity.OldestProtocol, n.protocol.Load()) {
+	protocol := max(entity.OldestProtocol, n.protocol.Load())
+	if protocol >= command.MeteredProtocol {
+		cmd.Budget = command.DefaultBudget
+	}
+	if cmd.Protocol() > protocol {
 		return command.Outcome{}, fault.New(fault.NotImplemented, "not before every node of the cluster has been upgraded")
 	}
 	if cmd.Request == (command.RequestID{}) {

@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // DefaultDedupEntries is the number of log entries after which a request id is
@@ -65,6 +66,7 @@ type Machine struct {
 	queued   map[entity.AppID]int // number of tasks by application, once counted
 	time     int64                // of the command being run, ms since the epoch
 	by       caller               // of the command being run
+	budget   work.Units           // budget of the current command; zero if it is not metered
 	// maxApply is the size in bytes from which a batch is committed before its last
 	// entry. It is needed because the index entries of a command can be much larger
 	// than the command.
@@ -263,7 +265,7 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 // once runs a command and records its outcome. If the request was applied
 // before, it returns the recorded outcome instead.
 func (m *Machine) once(cmd *command.Command) (command.Outcome, error) {
-	m.by, m.fitting = callerOf(cmd), fitting{}
+	m.by, m.fitting, m.budget = callerOf(cmd), fitting{}, cmd.Budget
 	if keyed, ok := cmd.Op.(command.Keyed); ok {
 		return m.keyed(cmd, &keyed)
 	}

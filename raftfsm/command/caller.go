@@ -16,7 +16,8 @@ func Unbound() Caller { return Caller{} }
 // boundBit is set in the first byte of a command whose caller is bound. No kind has it.
 const boundBit = 1 << 7
 
-// opening codes the first byte of a command, its kind and whether its caller is bound.
+// opening encodes or decodes the start of a command: its budget if it has one, its kind, and
+// whether row-level rules apply to its caller.
 func (c *coder) opening(cmd *Command) (kind Kind) {
 	if cmd.Op != nil {
 		kind = cmd.Op.kind()
@@ -25,7 +26,18 @@ func (c *coder) opening(cmd *Command) (kind Kind) {
 	if cmd.By.Bound {
 		first |= boundBit
 	}
-	if c.Byte(&first); c.Reading() {
+	next := first
+	if cmd.Budget != 0 {
+		next = byte(KindMetered)
+	}
+	if c.Byte(&next); Kind(next) == KindMetered {
+		c.Varint((*int64)(&cmd.Budget))
+		c.Check(cmd.Budget >= MinBudget && cmd.Budget <= maxBudget)
+		c.Byte(&first)
+	} else {
+		first = next
+	}
+	if c.Reading() {
 		kind, cmd.By.Bound = Kind(first&^boundBit), first&boundBit != 0
 	}
 	return kind

@@ -92,7 +92,9 @@ type coder struct {
 //	kind 1 · request 16 · time varint · application uvarint · size of body 4 · body
 //
 // If rules bind the caller, the kind has another bit, and his UUID follows the application:
-// 16 bytes, zero for a guest.
+// 16 bytes, zero for a guest. A command with a budget is preceded by
+//
+//	KindMetered 1 · budget varint
 func (c *coder) command(cmd *Command) Kind {
 	kind := c.opening(cmd)
 	c.Fixed(cmd.Request[:])

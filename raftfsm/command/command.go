@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // RequestID identifies one request of a client through all its retries: the
@@ -24,7 +25,11 @@ type Command struct {
 	Time    int64 // proposer's clock, ms since the epoch
 	App     entity.AppID
 	By      Caller
-	Op      Op
+	// Budget is the most work that applying the command may take; see [DefaultBudget]. Zero means
+	// that the command is not metered and has the result that it has in protocol 9. Other values
+	// require [MeteredProtocol].
+	Budget work.Units
+	Op     Op
 }
 
 // Op is the operation of a command. The types of this package with a method fields
@@ -436,9 +441,13 @@ func (o SetProtocol) fields(c *coder) Op {
 	return o
 }
 
-// Protocol returns the version that a node needs to understand a command and the commands
-// in it.
-func (c *Command) Protocol() uint32 { return protocol(c.Op) }
+// Protocol returns the protocol version that a node needs to apply the command.
+func (c *Command) Protocol() uint32 {
+	if c.Budget != 0 {
+		return max(MeteredProtocol, protocol(c.Op))
+	}
+	return protocol(c.Op)
+}
 
 // KeepsVersion reports whether the command certainly leaves the version of an application as it is
 // (entity.Version): it only adds a token, says when one was used, or records an answer.

@@ -81,6 +81,8 @@ const (
 	KindFitted             Kind = 78
 	KindAppendBlob         Kind = 79
 	KindConclude           Kind = 80
+	// KindMetered has no operation of its own. It precedes a command that has a budget.
+	KindMetered Kind = 81
 )
 
 // Scope is where an operation may be applied: for which applications, or for the

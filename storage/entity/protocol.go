@@ -7,7 +7,7 @@ import "github.com/trellisdb/trellis/storage/fault"
 // docs/versions.md says when to raise these numbers.
 const (
 	// Protocol is the newest protocol that this program understands.
-	Protocol = 9
+	Protocol = 10
 	// OldestProtocol is the oldest. Every member of this program's cluster must understand it.
 	OldestProtocol = 9
 )

@@ -1,0 +1,57 @@
+// Package work measures the cost of a computation in deterministic units, so that every replica
+// stops a command at the same point regardless of its speed.
+//
+// One unit is about one nanosecond of CPU time for the most expensive input of an operation on a
+// small cloud server. Typical input is faster. The prices that callers charge decide the outcome of
+// replicated commands, so they are part of the protocol (see docs/versions.md).
+package work
+
+import "errors"
+
+// Units is an amount of work.
+type Units int64
+
+// Multiples of a unit, named after the CPU time that they approximate.
+const (
+	Microsecond Units = 1000
+	Millisecond       = 1000 * Microsecond
+)
+
+// Of returns the cost of n operations at the given price.
+func Of(n int, price Units) Units { return Units(n) * price }
+
+// ErrExceeded is returned by computations that stopped because a [Meter] reached its limit.
+var ErrExceeded = errors.New("work limit exceeded")
+
+// Meter counts work against a limit. The zero value counts without a limit. [Meter.Add] and
+// [Meter.Charge] accept a nil Meter, which neither counts nor limits. A Meter is not safe for
+// concurrent use.
+type Meter struct {
+	// Used is the work counted so far.
+	Used Units
+	// Limit is the value of Used that Charge does not exceed. Zero means no limit.
+	Limit Units
+	// Exceeded reports whether a call of Charge has failed.
+	Exceeded bool
+}
+
+// Charge counts work that the caller is about to do. If the work would exceed the limit, Charge
+// counts nothing, sets Exceeded and returns false, and the caller must not do the work.
+func (m *Meter) Charge(cost Units) bool {
+	if m == nil {
+		return true
+	}
+	if m.Limit != 0 && m.Used+cost > m.Limit {
+		m.Exceeded = true
+		return false
+	}
+	m.Used += cost
+	return true
+}
+
+// Add counts work that cannot be declined, even if it exceeds the limit. The next Charge then fails.
+func (m *Meter) Add(cost Units) {
+	if m != nil {
+		m.Used += cost
+	}
+}
