@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // builder adds to a set what an entity's values make of it.
@@ -39,7 +40,7 @@ const manyWords = 64
 // release forgets what the builder was lent, and memory beyond the usual.
 func (b *builder) release() {
 	b.set, b.c, b.plan, b.e, b.wrong = nil, nil, nil, nil, nil
-	b.flat.visitor, b.flat.skip = nil, nil
+	b.flat.visitor, b.flat.skip, b.flat.meter = nil, nil, nil
 	b.survey.plan = nil
 	if cap(b.left) > maxKeptPaths {
 		b.left = nil
@@ -70,16 +71,24 @@ func (b *builder) build() error {
 	if limits == nil {
 		limits = &usualLimits
 	}
-	b.left = b.left[:0]
+	b.left, b.flat.meter, b.flat.stopped = b.left[:0], b.c.Meter, false
 	if len(b.e.JSON) > limits.Whole && b.survey.run(&b.flat, b.plan, b.e.JSON, limits) {
 		b.left = b.survey.appendLeft(b.left)
 		b.flat.skip = b.survey.leaves
 	}
+	if b.flat.stopped {
+		return work.ErrExceeded
+	}
 	b.flat.visitor = b
 	damaged := b.flat.run(b.e.JSON)
+	if b.flat.stopped {
+		return work.ErrExceeded
+	}
 	s.order()
 	b.flag()
-	b.compose()
+	if b.compose(); b.flat.stopped {
+		return work.ErrExceeded
+	}
 	if len(b.left) > 0 {
 		b.leaveOut()
 		s.order()
@@ -132,7 +141,7 @@ func (s *Set) order() {
 
 // number returns the number of a property, or false if it is not to be indexed.
 func (b *builder) number(path []byte) (entity.PropertyID, bool) {
-	if b.wrong != nil || !b.plan.Covers(lend(path)) {
+	if b.wrong != nil || !b.flat.charge(coversCost(b.plan, path)) || !b.plan.Covers(lend(path)) {
 		return 0, false
 	}
 	number, err := b.c.Properties.Number(path)
@@ -140,6 +149,12 @@ func (b *builder) number(path []byte) (entity.PropertyID, bool) {
 		b.wrong = err
 	}
 	return number, err == nil
+}
+
+// add adds an entry as [Set.add] does. It reports whether the meter allows further entries.
+func (b *builder) add(start, middle int) bool {
+	b.set.add(start, middle)
+	return b.flat.charge(priceEntry + work.Of(len(b.set.arena)-start, priceEntryByte))
 }
 
 // Scalar implements Visitor.
@@ -152,14 +167,16 @@ func (b *builder) Scalar(path []byte, v *entity.Value) {
 	start := len(s.arena)
 	s.arena = keys.AppendOrdered(s.arena, b.c.Partition, b.c.App, b.c.ID, number)
 	s.arena = keys.AppendTail(keys.AppendValue(s.arena, v), b.e.Seq)
-	s.add(start, len(s.arena))
-	if v.Class == entity.StringClass {
+	if b.add(start, len(s.arena)) && v.Class == entity.StringClass {
 		b.addWords(number, v.String)
 	}
 }
 
 // Point implements Visitor.
 func (b *builder) Point(path []byte, lat, lng float64) {
+	if !b.flat.charge(pricePoint) {
+		return
+	}
 	cell, onEarth := Cell(lat, lng)
 	if !onEarth {
 		return
@@ -174,10 +191,13 @@ func (b *builder) Point(path []byte, lat, lng float64) {
 	s.arena = keys.AppendTail(s.arena, b.e.Seq)
 	middle := len(s.arena)
 	s.arena = keys.AppendPoint(s.arena, lat, lng)
-	s.add(start, middle)
+	b.add(start, middle)
 }
 
 func (b *builder) addWords(number entity.PropertyID, text string) {
+	if b.flat.meter != nil && !b.flat.charge(wordsCost(text)) {
+		return
+	}
 	b.words = terms(b.words[:0], text)
 	if len(b.words) == 1 && len(b.words[0]) == len(text) {
 		return // IsWord: the entry of the ordered index is enough
@@ -200,7 +220,9 @@ func (b *builder) addWords(number entity.PropertyID, text string) {
 		start := len(s.arena)
 		s.arena = keys.AppendWords(s.arena, b.c.Partition, b.c.App, b.c.ID, number)
 		s.arena = keys.AppendTail(keys.AppendWord(s.arena, word), b.e.Seq)
-		s.add(start, len(s.arena))
+		if !b.add(start, len(s.arena)) {
+			return
+		}
 	}
 }
 
@@ -261,6 +283,9 @@ func (b *builder) compose() {
 		for k := range c.Keys {
 			b.parts[k] = b.components(b.parts[k][:0], &c.Keys[k])
 			combinations *= min(len(b.parts[k]), MaxCombinations+1)
+			if !b.flat.charge(priceToken + work.Of(len(b.parts[k]), priceToken) + work.Of(len(b.forms), 1)) {
+				return
+			}
 		}
 		if combinations <= MaxCombinations {
 			b.combine(c)
@@ -332,7 +357,9 @@ func (b *builder) combine(c *entity.Composite) {
 		s.arena = keys.AppendTail(s.arena, b.e.Seq)
 		middle := len(s.arena)
 		s.arena = append(s.arena, flags)
-		s.add(start, middle)
+		if !b.add(start, middle) {
+			return
+		}
 		k := 0
 		for ; k < len(c.Keys); k++ {
 			if choice[k]++; choice[k] < len(b.parts[k]) {

@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // MaxCombinations is how many entries an entity has in one composite index, where a few arrays
@@ -21,6 +22,8 @@ type Collection struct {
 	Unique     []entity.Unique
 	Properties Properties
 	Limits     *Limits // nil: the usual ones
+	// Meter is charged for the work of [Set.Build]. It may be nil.
+	Meter *work.Meter
 }
 
 // Properties are the numbers that the property paths of a collection have.
@@ -115,8 +118,9 @@ func (s *Set) Reset() {
 	s.arena, s.entries, s.uses, s.leaves = s.arena[:0], s.entries[:0], s.uses[:0], false
 }
 
-// Build makes s the entries that e has in c by a plan. It returns fault.IllegalArgument if the
-// JSON is damaged, and any error of c.Properties.
+// Build replaces the contents of s with the entries that e has in c under a plan. It returns
+// fault.IllegalArgument if the JSON is malformed, and any error of c.Properties. If c.Meter reaches
+// its limit, Build returns [work.ErrExceeded] and s is incomplete.
 func (s *Set) Build(c *Collection, plan *entity.IndexPlan, e *entity.Entity) error {
 	s.Reset()
 	start := len(s.arena)
@@ -151,10 +155,16 @@ func (s *Set) addUnique(c *Collection, e *entity.Entity) error {
 	}
 	o := jsontext.NewObject(e.JSON)
 	for p, ok := o.Next(); ok; p, ok = o.Next() {
+		if cost := p.Cost(); !c.Meter.Charge(cost.Scan + work.Of(len(c.Unique), cost.Compare)) {
+			return work.ErrExceeded
+		}
 		for i := range c.Unique {
 			u := &c.Unique[i]
 			if !p.Is(u.Name) {
 				continue
+			}
+			if c.Meter != nil && !c.Meter.Charge(priceEntry+foldCost(p.Value)+work.Of(len(p.Value), priceEntryByte)) {
+				return work.ErrExceeded
 			}
 			text, ok := p.Text()
 			if !ok {
@@ -169,6 +179,11 @@ func (s *Set) addUnique(c *Collection, e *entity.Entity) error {
 		}
 	}
 	return o.Err()
+}
+
+// Cost returns the cost of writing or deleting all entries of the set, at the given prices.
+func (s *Set) Cost(perEntry, perByte work.Units) work.Units {
+	return work.Of(len(s.entries), perEntry) + work.Of(len(s.arena), perByte)
 }
 
 // Difference calls remove with every key that is in before and not in after,

@@ -3,7 +3,6 @@ package index
 import (
 	"bytes"
 	"encoding/json"
-	"strconv"
 	"unicode/utf8"
 	"unsafe"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // MaxPath is the largest length of a property's path in bytes. A property with a
@@ -43,11 +43,22 @@ func Flatten(json []byte, v Visitor) error {
 	return f.run(json)
 }
 
+// FlattenPaths is like [Flatten], but it skips the members that cannot contain one of the given
+// folded paths, without validating them. It charges its work to meter, which may be nil, and returns
+// [work.ErrExceeded] if the meter reaches its limit.
+func FlattenPaths(json []byte, paths []string, v Visitor, meter *work.Meter) error {
+	f := flattener{visitor: v, only: paths, meter: meter}
+	return f.run(json)
+}
+
 // flattener is a walk; its memory may be used for the next one.
 type flattener struct {
 	visitor Visitor
 	raw     bool                   // strings are shown as they were written
 	skip    func(path []byte) bool // values that are not shown; nil: all are
+	only    []string               // if not nil, members that lead to none of these paths are skipped
+	meter   *work.Meter            // may be nil
+	stopped bool                   // the meter has reached its limit
 	path    []byte
 	text    []byte // folded string
 	value   entity.Value
@@ -56,13 +67,33 @@ type flattener struct {
 }
 
 func (f *flattener) run(json []byte) error {
-	f.json, f.at, f.path = json, 0, f.path[:0]
-	ok := len(json) > 0 && json[0] == '{' && f.object(0) && f.at == len(json)
+	f.json, f.at, f.path, f.stopped = json, 0, f.path[:0], false
+	ok := f.charge(work.Of(len(json), priceByte)) && len(json) > 0 && json[0] == '{' && f.object(0) && f.at == len(json)
 	f.json = nil
-	if !ok {
+	switch {
+	case f.stopped:
+		return work.ErrExceeded
+	case !ok:
 		return fault.New(fault.IllegalArgument, "not a JSON object")
 	}
 	return nil
+}
+
+// charge charges the meter and reports whether the walk may continue. After it has returned false,
+// it always does until the next walk.
+func (f *flattener) charge(cost work.Units) bool {
+	f.stopped = f.stopped || !f.meter.Charge(cost)
+	return !f.stopped
+}
+
+// wanted reports whether the current path is one of f.only, or a prefix of one.
+func (f *flattener) wanted() bool {
+	for _, path := range f.only {
+		if len(path) >= len(f.path) && path[:len(f.path)] == string(f.path) {
+			return true
+		}
+	}
+	return f.only == nil
 }
 
 // object walks the members of the object that begins here.
@@ -99,6 +130,9 @@ func (f *flattener) object(depth int) bool {
 			return false
 		}
 		f.at++
+		if f.meter != nil && !f.charge(priceToken+foldCost(key)+work.Of(len(f.only), priceField)) {
+			return false
+		}
 		if len(f.path) <= MaxPath {
 			if depth > 0 {
 				f.path = append(f.path, '.')
@@ -106,11 +140,16 @@ func (f *flattener) object(depth int) bool {
 			f.path = appendFolded(f.path, key)
 		}
 		from := f.at
-		if !f.any(depth, false) {
+		if !f.wanted() {
+			if size = jsontext.ValueEnd(f.json[f.at:]); size <= 0 || !f.charge(jsontext.SkipCost(f.json[f.at:f.at+size])-work.Of(size, priceByte)) {
+				return false
+			}
+			f.at += size
+		} else if !f.any(depth, false) {
 			return false
 		}
 		if which := coordinateOf(key[1 : len(key)-1]); which != 0 {
-			place.add(which, f.json[from:f.at])
+			f.addCoordinate(&place, which, f.json[from:f.at])
 		}
 		f.path = f.path[:parent]
 	}
@@ -118,7 +157,7 @@ func (f *flattener) object(depth int) bool {
 
 // any walks the next value. It skips an array that is an element of another array.
 func (f *flattener) any(depth int, element bool) bool {
-	if f.at >= len(f.json) {
+	if f.at >= len(f.json) || !f.charge(priceToken) {
 		return false
 	}
 	switch f.json[f.at] {
@@ -131,7 +170,7 @@ func (f *flattener) any(depth int, element bool) bool {
 		f.at += size
 		return true
 	case '{':
-		if lat, lng, size, ok := point(f.json[f.at:]); ok {
+		if lat, lng, size, ok := f.point(f.json[f.at:]); ok {
 			f.at += size
 			if f.shown() {
 				f.visitor.Point(f.path, lat, lng)
@@ -145,7 +184,7 @@ func (f *flattener) any(depth int, element bool) bool {
 		}
 		size := jsontext.ValueEnd(f.json[f.at:])
 		f.at += max(size, 0)
-		return size > 0
+		return size > 0 && f.charge(work.Of(size, priceByte))
 	}
 	size := jsontext.ValueEnd(f.json[f.at:])
 	if size <= 0 {
@@ -189,6 +228,9 @@ func (f *flattener) string(quoted []byte) {
 	if f.raw || isFolded(quoted) {
 		f.value = entity.Value{Class: entity.StringClass, String: lend(quoted[1 : len(quoted)-1])}
 	} else {
+		if f.meter != nil && !f.charge(foldCost(quoted)) {
+			return
+		}
 		f.text = appendFolded(f.text[:0], quoted)
 		f.value = entity.Value{Class: entity.StringClass, String: lend(f.text)}
 	}
@@ -210,6 +252,9 @@ func (f *flattener) literal(b []byte) {
 	case 'n':
 		return
 	default:
+		if f.meter != nil && !f.charge(literalCost(b)) {
+			return
+		}
 		number, ok := parseNumber(b)
 		if !ok {
 			return
@@ -271,8 +316,8 @@ func parseNumber(b []byte) (entity.Number, bool) {
 }
 
 func parseFloat(b []byte) (entity.Number, bool) {
-	f, err := strconv.ParseFloat(lend(b), 64)
-	if err != nil {
+	f, ok := entity.ParseFloat(lend(b))
+	if !ok {
 		return entity.Number{}, false
 	}
 	return entity.Float(f), true
@@ -301,9 +346,19 @@ func (c *coordinates) add(which byte, value []byte) {
 	c.seen |= which
 }
 
+// addCoordinate charges for parsing a coordinate and adds it to c.
+func (f *flattener) addCoordinate(c *coordinates, which byte, value []byte) {
+	if f.meter == nil || f.charge(priceToken+literalCost(value[:min(len(value), maxCoordinate)])) {
+		c.add(which, value)
+	}
+}
+
+// maxCoordinate is the maximum length of a coordinate, in bytes.
+const maxCoordinate = 64
+
 // point reads an object that b begins with, if it has two coordinates and nothing else, and
 // how long it is.
-func point(b []byte) (lat, lng float64, size int, ok bool) {
+func (f *flattener) point(b []byte) (lat, lng float64, size int, ok bool) {
 	var c coordinates
 	at := 1
 	for _, end := range []byte{',', '}'} {
@@ -315,11 +370,14 @@ func point(b []byte) (lat, lng float64, size int, ok bool) {
 		if which == 0 {
 			return 0, 0, 0, false
 		}
-		at += n + 1
+		// Scanning a nested value at every level would take quadratic time, and it is not a coordinate.
+		if at += n + 1; at < len(b) && (b[at] == '{' || b[at] == '[') {
+			return 0, 0, 0, false
+		}
 		if n = jsontext.ValueEnd(b[at:]); n <= 0 || at+n >= len(b) || b[at+n] != end {
 			return 0, 0, 0, false
 		}
-		c.add(which, b[at:at+n])
+		f.addCoordinate(&c, which, b[at:at+n])
 		at += n + 1
 	}
 	return c.lat, c.lng, at, c.complete()
@@ -356,7 +414,7 @@ func coordinate(b []byte) (float64, bool) {
 	if b[0] == '"' {
 		b = b[1 : len(b)-1]
 	}
-	if len(b) == 0 || len(b) > 64 || b[0] != '-' && (b[0] < '0' || b[0] > '9') {
+	if len(b) == 0 || len(b) > maxCoordinate || b[0] != '-' && (b[0] < '0' || b[0] > '9') {
 		return 0, false
 	}
 	number, ok := parseNumber(b)

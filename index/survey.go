@@ -33,6 +33,7 @@ const leastWeight = 32
 // values beside a large one stay indexed.
 type survey struct {
 	plan    *entity.IndexPlan
+	flat    *flattener // charged for the work; its walk stops when a charge fails
 	paths   []surveyed
 	byHash  map[uint64]int32 // places in paths
 	objects map[uint64]int32 // by the hash of the text before the last full stop: places in members
@@ -67,12 +68,15 @@ func (s *survey) add(path []byte, weight int) {
 
 // find returns where a path is in paths; -1 if the plan does not cover it.
 func (s *survey) find(path []byte) int32 {
-	if !s.plan.Covers(lend(path)) {
+	if !s.flat.charge(coversCost(s.plan, path)+hashCost(path)) || !s.plan.Covers(lend(path)) {
 		return -1
 	}
 	hash := hashOf(path)
 	if at, ok := s.byHash[hash]; ok {
 		return at
+	}
+	if !s.flat.charge(priceNewPath) {
+		return -1
 	}
 	parent := uint64(0) // of the top level
 	if i := bytes.LastIndexByte(path, '.'); i >= 0 {
@@ -93,7 +97,7 @@ func (s *survey) find(path []byte) int32 {
 // run surveys an entity. It returns false if all of it is indexed.
 func (s *survey) run(flat *flattener, plan *entity.IndexPlan, json []byte, l *Limits) bool {
 	s.reset()
-	s.plan = plan
+	s.plan, s.flat = plan, flat
 	flat.visitor, flat.raw = s, true
 	_ = flat.run(json) // the next walk returns the same error
 	flat.raw = false
@@ -101,7 +105,7 @@ func (s *survey) run(flat *flattener, plan *entity.IndexPlan, json []byte, l *Li
 	for i := range s.paths {
 		weight += s.paths[i].weight
 	}
-	if len(s.paths) <= l.Paths && weight <= l.Weight {
+	if flat.stopped || len(s.paths) <= l.Paths && weight <= l.Weight {
 		return false
 	}
 	s.choose(l)
@@ -172,7 +176,7 @@ func (s *survey) choose(l *Limits) {
 func (s *survey) leaves(path []byte) bool {
 	if len(s.last) == 0 || !bytes.Equal(path, s.last) {
 		s.last, s.lastAt = append(s.last[:0], path...), 0
-		if !s.kept[hashOf(path)] {
+		if !s.flat.charge(hashCost(path)/2) || !s.kept[hashOf(path)] {
 			s.lastAt = -1
 		}
 	}

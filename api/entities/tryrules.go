@@ -297,7 +297,7 @@ func (t *trial) ask(which int, e *entity.Entity, version rule.Version) error {
 	if err != nil || r == nil || t.Rule != nil {
 		return err
 	}
-	part, err := r.Failed(&t.user, e, version)
+	part, err := r.Failed(nil, &t.user, e, version)
 	if err != nil || part == "" {
 		return err
 	}

@@ -26,6 +26,7 @@ const module = "github.com/trellisdb/trellis/"
 var layers = map[string][]string{
 	"storage/fault":  {},
 	"storage/record": {},
+	"storage/work":   {},
 	"storage/entity": {"storage/fault", "storage/record"},
 
 	// Pure: functions of their arguments, no disk, no clock, no goroutine.
@@ -175,7 +176,7 @@ var owners = map[string][]string{
 
 // vocabulary is what a pure package may use, and extra.
 func vocabulary(extra ...string) []string {
-	return append([]string{"storage/entity", "storage/fault", "storage/record"}, extra...)
+	return append([]string{"storage/entity", "storage/fault", "storage/record", "storage/work"}, extra...)
 }
 
 // front is what the packages behind a route may use, and extra.

@@ -1,12 +1,14 @@
 package rule
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // Version says which version of an entity a rule looks at.
@@ -30,6 +32,11 @@ type leaf struct {
 func compile(root ql.Node) *Rule {
 	r := &Rule{root: root}
 	r.add(root)
+	for i := range r.leaves {
+		if property := r.leaves[i].property; !isBeside(property) && !slices.Contains(r.paths, property) {
+			r.paths = append(r.paths, property)
+		}
+	}
 	return r
 }
 
@@ -51,24 +58,38 @@ func (r *Rule) add(n ql.Node) {
 // Holds reports whether the rule holds of an entity. It looks at all properties, whether
 // they are indexed or not. An error is damage.
 func (r *Rule) Holds(c *Caller, e *entity.Entity, v Version) (bool, error) {
-	l, err := r.look(c, e, v)
+	return r.HoldsWithin(nil, c, e, v)
+}
+
+// HoldsWithin is like [Rule.Holds], but it charges its work to meter. It returns [work.ErrExceeded]
+// if the meter reaches its limit.
+func (r *Rule) HoldsWithin(meter *work.Meter, c *Caller, e *entity.Entity, v Version) (bool, error) {
+	l, err := r.look(meter, c, e, v)
 	return err == nil && l.holds(r.root), err
 }
 
+// Prices of evaluating a rule. They are part of the protocol; see package work.
+const (
+	priceRule       work.Units = 2000 // evaluating the tree of conditions
+	priceComparison work.Units = 25   // comparing a value with one leaf
+	priceCaller     work.Units = 100  // parsing a value as a UUID
+	priceGroup      work.Units = 2    // comparing a UUID with one group of the caller
+)
+
 // look compares the properties of an entity with all that the rule says of them, in one pass: entities
 // can be large.
-func (r *Rule) look(c *Caller, e *entity.Entity, v Version) (*look, error) {
-	l := &look{rule: r, caller: c}
-	inJSON := false
+func (r *Rule) look(meter *work.Meter, c *Caller, e *entity.Entity, v Version) (*look, error) {
+	l := &look{rule: r, caller: c, meter: meter}
+	meter.Add(priceRule)
 	for i := range r.leaves {
 		if value, ok := beside(e, r.leaves[i].property); ok {
 			l.see(i, &value)
-		} else {
-			inJSON = true
 		}
 	}
-	if inJSON {
-		if err := index.Flatten(e.JSON, l); err != nil {
+	if len(r.paths) > 0 {
+		if err := index.FlattenPaths(e.JSON, r.paths, l, meter); errors.Is(err, work.ErrExceeded) {
+			return nil, err
+		} else if err != nil {
 			return nil, fault.Wrap(err, fault.Corrupt, "entity %s", e.ID)
 		}
 	}
@@ -79,9 +100,10 @@ func (r *Rule) look(c *Caller, e *entity.Entity, v Version) (*look, error) {
 }
 
 // Failed returns the part of the rule that does not hold of an entity: of several that all have
-// to, the first. It is empty if the rule holds.
-func (r *Rule) Failed(c *Caller, e *entity.Entity, v Version) (string, error) {
-	l, err := r.look(c, e, v)
+// to, the first. It is empty if the rule holds. The work is charged to meter, which may be nil, as
+// in [Rule.HoldsWithin].
+func (r *Rule) Failed(meter *work.Meter, c *Caller, e *entity.Entity, v Version) (string, error) {
+	l, err := r.look(meter, c, e, v)
 	if err != nil {
 		return "", err
 	}
@@ -116,13 +138,15 @@ func beside(e *entity.Entity, property string) (v entity.Value, ok bool) {
 type look struct {
 	rule    *Rule
 	caller  *Caller
-	held    uint32 // some value compares so
-	foreign uint32 // some value is no group of the caller, where there should be one
-	at      int    // the next comparison that holds comes to
+	meter   *work.Meter // may be nil; the walk stops at the next value once it is exceeded
+	held    uint32      // some value compares so
+	foreign uint32      // some value is no group of the caller, where there should be one
+	at      int         // the next comparison that holds comes to
 }
 
 // Scalar implements index.Visitor.
 func (l *look) Scalar(path []byte, v *entity.Value) {
+	l.meter.Add(work.Of(len(l.rule.leaves), priceComparison+work.Units(len(path)/16)))
 	for i := range l.rule.leaves {
 		if property := l.rule.leaves[i].property; property == string(path) && !isBeside(property) {
 			l.see(i, v)
@@ -148,6 +172,7 @@ func (l *look) see(i int, v *entity.Value) {
 	}
 	id, ok := entity.ID{}, false
 	if v.Class == entity.StringClass {
+		l.meter.Add(priceCaller + work.Of(len(l.caller.Groups), priceGroup))
 		id, ok = entity.ParseID(v.String)
 	}
 	switch {

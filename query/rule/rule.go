@@ -26,6 +26,8 @@ type Rule struct {
 	root   ql.Node // the groups of Members are UUIDs
 	leaves []leaf  // comparisons with a property, in the order of the text
 	groups bool    // it names groups
+	// paths are the distinct properties of leaves that are stored in an entity's JSON.
+	paths []string
 }
 
 // Parse reads the text of a rule. group returns the UUID of the group with a path or a UUID,

@@ -73,6 +73,9 @@ func (s *Stamp) has(folded string) bool {
 // Empty reports whether nothing is stamped.
 func (s *Stamp) Empty() bool { return len(s.properties) == 0 }
 
+// Len returns the number of stamped properties.
+func (s *Stamp) Len() int { return len(s.properties) }
+
 // Names returns the names of the stamped properties as they were written.
 func (s *Stamp) Names() (names []string) {
 	for i := range s.properties {
@@ -174,6 +177,9 @@ func same(a, b []byte) bool {
 		return true
 	}
 	if a[0] == '"' && b[0] == '"' {
+		if max(len(a), len(b)) > 16*min(len(a), len(b)) {
+			return false // escapes cannot explain the difference, so avoid decoding a long string
+		}
 		one, other := jsontext.Unquote(a), jsontext.Unquote(b)
 		id, isID := entity.ParseID(one)
 		otherID, otherIs := entity.ParseID(other)

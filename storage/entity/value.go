@@ -53,8 +53,8 @@ func ParseNumber(text string) (Number, bool) {
 	if i, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return Int(i), true
 	}
-	f, err := strconv.ParseFloat(text, 64)
-	if err != nil || math.IsInf(f, 0) || math.IsNaN(f) {
+	f, ok := ParseFloat(text)
+	if !ok || math.IsInf(f, 0) || math.IsNaN(f) {
 		return Number{}, false
 	}
 	return Float(f), true

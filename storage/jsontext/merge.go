@@ -24,6 +24,7 @@ type Merger struct {
 // of a name that a patch repeats, the first spelling and the last value count.
 // Values pass as the bytes they are.
 func (m *Merger) Merge(stored, patch []byte, required []string) ([]byte, error) {
+	defer m.release()
 	if err := m.read(patch); err != nil {
 		return nil, err
 	}
@@ -53,33 +54,59 @@ func (m *Merger) Merge(stored, patch []byte, required []string) ([]byte, error) 
 }
 
 func (m *Merger) read(patch []byte) error {
-	if cap(m.changes) > 16*manyChanges {
-		m.changes = nil // a long patch must not be held for ever
-	}
 	m.changes, m.byName = m.changes[:0], nil
 	o := NewObject(patch)
 	for p, ok := o.Next(); ok; p, ok = o.Next() {
-		if earlier := m.find(p); earlier != nil {
-			earlier.Value = p.Value
+		if len(m.changes) == manyChanges && m.byName == nil {
+			m.index(o)
+		}
+		name := p.Folded()
+		if earlier := m.position(name); earlier >= 0 {
+			m.changes[earlier].Value = p.Value
 			continue
 		}
-		m.changes = append(m.changes, change{Member: p, name: p.Folded()})
-		switch n := len(m.changes); {
-		case n > manyChanges:
-			m.byName[m.changes[n-1].name] = n - 1
-		case n == manyChanges:
-			m.byName = make(map[string]int)
-			for i := range m.changes {
-				m.byName[m.changes[i].name] = i
-			}
+		if m.byName != nil {
+			m.byName[name] = len(m.changes)
 		}
+		m.changes = append(m.changes, change{Member: p, name: name})
 	}
 	return o.Err()
 }
 
+// index switches to a map for a long patch. It allocates capacity for the members that remain in rest,
+// because growing the map step by step would take most of the time of a merge.
+func (m *Merger) index(rest Object) {
+	n := 1
+	for _, ok := rest.Next(); ok; _, ok = rest.Next() {
+		n++
+	}
+	m.changes, m.byName = slices.Grow(m.changes, n), make(map[string]int, len(m.changes)+n)
+	for i := range m.changes {
+		m.byName[m.changes[i].name] = i
+	}
+}
+
+// position returns the index in m.changes of a folded name, or -1.
+func (m *Merger) position(name string) int {
+	if m.byName == nil {
+		return slices.IndexFunc(m.changes, func(c change) bool { return c.name == name })
+	}
+	if i, ok := m.byName[name]; ok {
+		return i
+	}
+	return -1
+}
+
+// release frees the memory of a long patch.
+func (m *Merger) release() {
+	if cap(m.changes) > 16*manyChanges {
+		m.changes, m.byName = nil, nil
+	}
+}
+
 func (m *Merger) find(p Member) *change {
 	if m.byName != nil {
-		if i, ok := m.byName[p.Folded()]; ok {
+		if i := m.position(p.Folded()); i >= 0 {
 			return &m.changes[i]
 		}
 		return nil

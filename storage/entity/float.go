@@ -1,0 +1,79 @@
+package entity
+
+import (
+	"math"
+	"math/big"
+	"strconv"
+	"strings"
+)
+
+// ParseFloat returns the result of [strconv.ParseFloat] for 64 bits, and false if that fails.
+//
+// strconv takes 20 to 40 µs for subnormal numbers, for numbers that just overflow and for some long
+// mantissas, which is 500 times its usual cost. A client could fill an entity with such numbers, so
+// ParseFloat converts them with integer arithmetic instead, in about 1 µs.
+func ParseFloat(s string) (float64, bool) {
+	if len(s) > maxShortMantissa || strings.ContainsAny(s, "eE") {
+		if f, ok := parseHardFloat(s); ok {
+			return f, !math.IsInf(f, 0)
+		}
+	}
+	f, err := strconv.ParseFloat(s, 64)
+	return f, err == nil
+}
+
+const (
+	maxShortMantissa = 19  // digits that fit in a uint64
+	maxHardDigits    = 768 // digits that can influence the rounding of a float64
+	// Numbers of a larger decimal magnitude than maxEasyMagnitude may be subnormal or overflow.
+	// Beyond maxHardMagnitude, they are obviously zero or infinite.
+	maxEasyMagnitude = 300
+	maxHardMagnitude = 332
+)
+
+// parseHardFloat converts a decimal number that strconv would convert slowly, rounding to nearest
+// even. It returns false for all other strings.
+func parseHardFloat(s string) (float64, bool) {
+	mantissa, negative := strings.CutPrefix(s, "-")
+	exponent := 0
+	if i := strings.IndexAny(mantissa, "eE"); i >= 0 {
+		e, err := strconv.ParseInt(mantissa[i+1:], 10, 12)
+		if err != nil {
+			return 0, false
+		}
+		mantissa, exponent = mantissa[:i], int(e)
+	}
+	if len(mantissa) <= maxShortMantissa && max(exponent, -exponent)+len(mantissa) <= maxEasyMagnitude {
+		return 0, false
+	}
+	whole, fraction, _ := strings.Cut(mantissa, ".")
+	digits := strings.TrimLeft(whole+fraction, "0")
+	exponent -= len(fraction)
+	magnitude := max(exponent+len(digits), -exponent-len(digits))
+	if digits == "" || len(digits) > maxHardDigits || magnitude > maxHardMagnitude || strings.Trim(digits, "0123456789") != "" ||
+		len(digits) <= maxShortMantissa && magnitude <= maxEasyMagnitude {
+		return 0, false
+	}
+
+	// The value is digits × 5^exponent × 2^exponent.
+	var n, power big.Int
+	n.SetString(digits, 10) // cannot fail: digits were checked above
+	power.Exp(big.NewInt(5), big.NewInt(int64(max(exponent, -exponent))), nil)
+	if exponent >= 0 {
+		n.Mul(&n, &power)
+	} else {
+		// Keep at least 64 bits of the quotient, and mark an inexact result in the lowest bit.
+		shift := max(0, power.BitLen()-n.BitLen()+65)
+		var remainder big.Int
+		if n.QuoRem(n.Lsh(&n, uint(shift)), &power, &remainder); remainder.Sign() != 0 {
+			n.SetBit(&n, 0, 1)
+		}
+		exponent -= shift
+	}
+	exact := new(big.Float).SetInt(&n)
+	f, _ := exact.SetMantExp(exact, exponent).Float64()
+	if negative {
+		f = -f
+	}
+	return f, true
+}

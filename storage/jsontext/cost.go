@@ -1,0 +1,76 @@
+package jsontext
+
+import (
+	"unicode/utf8"
+
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// Prices of scanning the top level of an object. They are part of the protocol; see package work.
+const (
+	priceStringByte  work.Units = 1   // skipping a byte of a string
+	priceNestedByte  work.Units = 2   // skipping a byte of any other value
+	priceMember      work.Units = 30  // each member
+	priceName        work.Units = 6   // comparing a member's name with another name
+	priceEncodedName work.Units = 500 // the same, for a name that must be decoded first
+	priceEncodedByte work.Units = 30  // each byte of such a name
+	pricePatchMember work.Units = 400 // recording a member of a patch
+	priceLookup      work.Units = 150 // looking up a member in a long patch
+)
+
+// SkipCost returns the cost of finding the end of a value.
+func SkipCost(value []byte) work.Units {
+	if len(value) > 0 && value[0] == '"' {
+		return work.Of(len(value), priceStringByte)
+	}
+	return work.Of(len(value), priceNestedByte)
+}
+
+// Cost is the cost of visiting one or more top-level members.
+type Cost struct {
+	Scan    work.Units // finding the members
+	Compare work.Units // comparing the name of each member with one other name
+
+	members, size int
+}
+
+// Cost returns the cost of visiting the member.
+func (m Member) Cost() Cost {
+	c := Cost{Scan: priceMember + SkipCost(m.Key) + SkipCost(m.Value), Compare: priceName + work.Units(len(m.Key)), members: 1}
+	for _, b := range m.Key {
+		if b == '\\' || b >= utf8.RuneSelf {
+			c.Compare = priceEncodedName + work.Of(len(m.Key), priceEncodedByte)
+			break
+		}
+	}
+	return c
+}
+
+// Measure returns the cost of visiting all members of an object. Measuring takes one scan, which is
+// charged to meter. Measure returns false if the meter reaches its limit.
+func Measure(meter *work.Meter, object []byte) (Cost, bool) {
+	total := Cost{size: len(object)}
+	o := NewObject(object)
+	for m, ok := o.Next(); ok; m, ok = o.Next() {
+		c := m.Cost()
+		if !meter.Charge(c.Scan) {
+			return Cost{}, false
+		}
+		total.Scan, total.Compare, total.members = total.Scan+c.Scan, total.Compare+c.Compare, total.members+1
+	}
+	return total, true
+}
+
+// Find returns the cost of searching the members for n names, with one scan for each name.
+func (c Cost) Find(n int) work.Units { return work.Of(n, c.Scan+c.Compare) }
+
+// MergeCost returns the cost of [Merger.Merge] for two measured objects.
+func MergeCost(stored, patch Cost) work.Units {
+	lookup := work.Of(stored.members, priceLookup) + 2*stored.Compare
+	// A long patch with repeated names may not get a map.
+	if few := work.Of(min(patch.members, manyChanges), stored.Compare); patch.members <= manyChanges || few > lookup {
+		lookup = few
+	}
+	read := 2*patch.Scan + work.Of(patch.members, pricePatchMember) + 4*patch.Compare
+	return read + stored.Scan + lookup + work.Units(stored.size+patch.size)
+}
