@@ -30,28 +30,10 @@ func (m *Machine) runBatch(cmd *command.Command, op *command.Batch) (result, err
 	if n := len(op.Ops); n == 0 || n > command.MaxBatch {
 		return result{}, command.Refuse(fault.IllegalArgument, "a batch has 1 to %d operations, not %d", command.MaxBatch, n)
 	}
-	tasks, counted := m.queued[cmd.App]
-	changes := m.changes
-	m.batch.Save()
-	m.catalog.Save()
-	m.counters.Save()
-	steps, err := m.runAll(cmd, op.Ops)
-	if err != nil {
-		m.counters.Rollback()
-		m.catalog.Rollback()
-		m.batch.Rollback()
-		m.changes = changes
-		if counted {
-			m.queued[cmd.App] = tasks
-		} else {
-			delete(m.queued, cmd.App)
-		}
-		return result{}, err
-	}
-	m.counters.Keep()
-	m.catalog.Keep()
-	m.batch.Keep()
-	return result{Outcome: command.Outcome{Steps: steps, Handled: len(steps)}, where: m.where[:0]}, nil
+	return m.atomically(func() (result, error) {
+		steps, err := m.runAll(cmd, op.Ops)
+		return result{Outcome: command.Outcome{Steps: steps, Handled: len(steps)}, where: m.where[:0]}, err
+	})
 }
 
 func (m *Machine) runAll(cmd *command.Command, ops []command.Op) ([]command.Step, error) {

@@ -229,6 +229,9 @@ func (m *Machine) detachBlob(cmd *command.Command, op *command.DetachBlob) (resu
 		err = command.Refuse(fault.Conflict, "the file was replaced at the same time: nothing was removed")
 	}
 	if err == nil && found && old.Blob.IsZero() {
+		err = m.chargeFind(old.JSON, 1)
+	}
+	if err == nil && found && old.Blob.IsZero() {
 		if _, described := jsontext.Find(old.JSON, command.FileMetadata); !described { // else the only data was too large
 			err = command.Refuse(fault.EntityNotFound, "entity %s has no data", old.ID)
 		}
@@ -260,26 +263,26 @@ func (m *Machine) reject(cmd *command.Command, op *command.AttachBlob) error {
 	}
 	said := []byte("{}")
 	if found {
+		if err := m.chargeFind(old.JSON, 1); err != nil {
+			return err
+		}
 		if p, ok := jsontext.Find(old.JSON, command.FileMetadata); ok && p.Value[0] == '{' {
 			said = p.Value
 		}
 	}
-	meta, err := m.merger.Merge(said, op.Rejected, nil)
+	meta, err := m.merge(said, op.Rejected)
 	if err != nil {
-		return command.RefuseAs(err)
+		return err
 	}
 	patch := append(append([]byte(`{"`+command.FileMetadata+`":`), meta...), '}')
 	if found {
-		change.Patch, err = m.merger.Merge(orEmpty(change.Patch), patch, nil)
+		change.Patch, err = m.merge(orEmpty(change.Patch), patch)
 	} else if change.Create != nil {
 		create := *change.Create
-		create.JSON, err = m.merger.Merge(orEmpty(create.JSON), patch, nil)
+		create.JSON, err = m.merge(orEmpty(create.JSON), patch)
 		change.Create = &create
 	}
-	if err != nil {
-		return command.RefuseAs(err)
-	}
-	return nil
+	return err
 }
 
 func orEmpty(object []byte) []byte {

@@ -53,7 +53,7 @@ func (m *Machine) journal(c *catalog.Collection, seq entity.Seq, former *entity.
 	}
 	m.key = keys.AppendChange(m.key[:0], c.Partition, c.App, c.ID, keys.Change{Index: m.last, Number: m.changes})
 	m.value = record.Append(m.value[:0], &r)
-	m.batch.Set(m.key, m.value)
+	m.batch.Batch.Set(m.key, m.value) // the caller has charged for it
 	m.changes++
 	if cap(m.value) > maxArena {
 		m.value, m.former = nil, nil

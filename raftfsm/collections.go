@@ -5,6 +5,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // open returns a collection, prepared for the unique properties of a command. It
@@ -38,10 +39,11 @@ func (m *Machine) recallEntries(c *catalog.Collection, e *entity.Entity) error {
 	if err != nil {
 		return err
 	}
-	if err := unbuilt(m.before.Build(&c.Collection, plan, e)); command.RefusedBy(err) == nil {
-		return err
+	err = m.before.Build(&c.Collection, plan, e)
+	if fault.Is(err, fault.IllegalArgument) {
+		return nil // the JSON is malformed, and the set has the entries that were stored for it
 	}
-	return nil // the set has all that is stored
+	return overBudget(err)
 }
 
 // unbuilt makes the error of a Build a refusal, if the entity is to blame and not the disk.
@@ -49,12 +51,16 @@ func unbuilt(err error) error {
 	if fault.Is(err, fault.IllegalArgument) {
 		return command.RefuseAs(err)
 	}
-	return err
+	return overBudget(err)
 }
 
 func (m *Machine) createCollections(cmd *command.Command, op *command.CreateCollections) (result, error) {
-	for _, name := range op.Names {
+	for i, name := range op.Names {
 		if _, err := m.open(cmd.App, name, nil); err != nil {
+			return result{}, err
+		}
+		// The second loop opens every collection again and writes it.
+		if err := m.afford(work.Of(i+1, priceNewCollection)); err != nil {
 			return result{}, err
 		}
 	}
@@ -63,6 +69,7 @@ func (m *Machine) createCollections(cmd *command.Command, op *command.CreateColl
 		if err != nil {
 			return result{}, err
 		}
+		m.meter.Add(priceNewCollection / 2)
 		if err := c.Enroll(); err != nil {
 			return result{}, err
 		}

@@ -2,36 +2,62 @@ package raftfsm
 
 import (
 	"bytes"
+	"strings"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
+// tallyCost returns the cost of counting a tally.
+func tallyCost(t *command.Tally) work.Units {
+	counters := 0
+	for i := range t.Increments {
+		counters += strings.Count(t.Increments[i].Name, ".") + 1
+	}
+	// Work is an upper bound: most resolutions are written only after a reset.
+	return work.Of(counters, priceCounter) + work.Of(t.Work(), priceSet/2+work.Units(len(t.Dimensions.Category)))
+}
+
+// checkTallies rejects invalid tallies, which takes a lookup of every name.
+func (m *Machine) checkTallies(app entity.AppID, tallies []command.Tally) error {
+	names := 0
+	for i := range tallies {
+		names += len(tallies[i].Increments)
+	}
+	if err := m.charge(work.Of(names, priceGet)); err != nil {
+		return err
+	}
+	return m.counters.Check(app, tallies)
+}
+
 func (m *Machine) tally(cmd *command.Command, op *command.Count) (result, error) {
-	if err := m.counters.Check(cmd.App, op.Tallies); err != nil {
+	if err := m.checkTallies(cmd.App, op.Tallies); err != nil {
 		return result{}, err
 	}
-	for i := range op.Tallies {
-		if err := m.counters.Count(cmd.App, &op.Tallies[i]); err != nil {
-			return result{}, err
+	done, err := m.eachItem(len(op.Tallies), func(i int) error {
+		if err := m.charge(tallyCost(&op.Tallies[i])); err != nil {
+			return err
 		}
-	}
-	return result{}, nil
+		return m.counters.Count(cmd.App, &op.Tallies[i])
+	})
+	return result{Outcome: command.Outcome{Remaining: len(op.Tallies) - done}}, err
 }
 
 func (m *Machine) createEvents(cmd *command.Command, op *command.CreateEvents) (result, error) {
 	if len(op.Tallies) != len(op.Create.Items) {
 		return result{}, command.Refuse(fault.IllegalArgument, "%d tallies of %d events", len(op.Tallies), len(op.Create.Items))
 	}
-	if err := m.counters.Check(cmd.App, op.Tallies); err != nil {
+	if err := m.checkTallies(cmd.App, op.Tallies); err != nil {
 		return result{}, err
 	}
-	res, err := m.createEntities(cmd, &op.Create)
+	res, err := m.createEntities(cmd, &op.Create, func(i int) work.Units { return tallyCost(&op.Tallies[i]) })
 	if err != nil {
 		return result{}, err
 	}
 	skipped := res.Errors
-	for i := range op.Tallies {
+	for i := range len(op.Tallies) - res.Remaining {
 		if len(skipped) > 0 && skipped[0].Index == i {
 			skipped = skipped[1:]
 			continue
@@ -44,7 +70,10 @@ func (m *Machine) createEvents(cmd *command.Command, op *command.CreateEvents) (
 }
 
 func (m *Machine) countEvent(cmd *command.Command, op *command.CountEvent) (result, error) {
-	if err := m.counters.Check(cmd.App, []command.Tally{op.Tally}); err != nil {
+	if err := m.checkTallies(cmd.App, []command.Tally{op.Tally}); err != nil {
+		return result{}, err
+	}
+	if err := m.charge(tallyCost(&op.Tally)); err != nil {
 		return result{}, err
 	}
 	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
@@ -81,19 +110,24 @@ func (m *Machine) importCounters(cmd *command.Command, op *command.ImportCounter
 		return result{}, command.Refuse(fault.IllegalArgument, "%d buckets, more than the %d allowed", cells, command.MaxCells)
 	}
 	var res result
-	for i := range op.Parts {
-		taken, err := m.counters.Import(cmd.App, &op.Parts[i], op.Replace)
-		if f := command.RefusedBy(err); f != nil {
-			res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message})
-			continue
+	done, err := m.eachItem(len(op.Parts), func(i int) error {
+		part := &op.Parts[i]
+		if err := m.charge(2*priceCounter + work.Of(len(part.Cells), priceGet+priceSet)); err != nil {
+			return err
 		}
+		taken, err := m.counters.Import(cmd.App, part, op.Replace)
 		if err != nil {
-			return result{}, err
+			return m.skipItem(&res, i, err)
 		}
 		if taken {
 			res.Handled++
 		}
+		return nil
+	})
+	if err != nil {
+		return result{}, err
 	}
+	res.Remaining = len(op.Parts) - done
 	lines := func(i int) uint64 { return op.Parts[i].Line }
 	return res, m.noteJob(cmd, &op.Note, res, 0, lines, nil)
 }

@@ -136,16 +136,18 @@ func (m *Machine) settleDeliveries(cmd *command.Command, op *command.SettleDeliv
 	if err != nil {
 		return result{}, err
 	}
-	receipts := command.CreateEntities{Rules: op.Receipts, Partial: true}
 	var res result
-	for i := range op.Verdicts {
+	done, err := m.eachItem(len(op.Verdicts), func(i int) error {
 		v := &op.Verdicts[i]
 		old, ok, err := storage.ReadDelivery(m.batch, cmd.App, op.Number, v.Device)
-		if err != nil {
-			return result{}, err
+		if err != nil || !ok || old.State != entity.DeliveryOpen || old.Attempts != v.Attempts || d.figures.Of(v.State) == nil {
+			return err
 		}
-		if !ok || old.State != entity.DeliveryOpen || old.Attempts != v.Attempts || d.figures.Of(v.State) == nil {
-			continue
+		if v.Receipt != nil { // a rejected receipt must not keep the delivery open
+			_, err := m.createEntities(cmd, &command.CreateEntities{Rules: op.Receipts, Items: []command.NewEntity{*v.Receipt}}, nil)
+			if err != nil && command.RefusedBy(err) == nil || m.stopsAt(i, err) {
+				return err
+			}
 		}
 		now := old
 		now.State = v.State
@@ -154,17 +156,10 @@ func (m *Machine) settleDeliveries(cmd *command.Command, op *command.SettleDeliv
 		}
 		m.put(&d, v.Device, &old, &now)
 		res.Handled++
-		if v.Receipt != nil {
-			receipts.Items = append(receipts.Items, *v.Receipt)
-		}
-	}
-	if res.Handled == 0 {
-		return res, nil
-	}
-	if len(receipts.Items) > 0 {
-		if _, err := m.createEntities(cmd, &receipts); err != nil && command.RefusedBy(err) == nil {
-			return result{}, err
-		}
+		return nil
+	})
+	if res.Remaining = len(op.Verdicts) - done; err != nil || res.Handled == 0 {
+		return res, err
 	}
 	return res, m.tellFigures(cmd, &d, &op.Rules, op.Notification)
 }

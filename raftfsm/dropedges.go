@@ -22,7 +22,11 @@ func (m *Machine) sever(cmd *command.Command, ends []entity.End) error {
 	if room == nil {
 		room = &dropRoom{edges: maxDropped, bytes: maxDroppedBytes}
 	}
-	left, err := m.dropEnds(cmd.App, ends, room)
+	var left []entity.End
+	err := m.opportunistically(func() (err error) {
+		left, err = m.dropEnds(cmd.App, ends, room)
+		return err
+	})
 	if err != nil || len(left) == 0 {
 		return err
 	}
@@ -54,6 +58,9 @@ func (m *Machine) dropEdges(cmd *command.Command, op *command.DropEdges) (result
 	}
 	gone := make([]entity.End, 0, len(op.Ends))
 	for _, end := range op.Ends {
+		if err := m.charge(0); err != nil {
+			return result{}, err
+		}
 		m.key = keys.AppendEntity(m.key[:0], m.cfg.Partition, cmd.App, end.Collection, end.Seq)
 		if _, exists, err := m.get(m.key); err != nil {
 			return result{}, err
@@ -61,14 +68,19 @@ func (m *Machine) dropEdges(cmd *command.Command, op *command.DropEdges) (result
 			gone = append(gone, end)
 		}
 	}
-	_, err := m.dropEnds(cmd.App, gone, &dropRoom{edges: min(int(op.Limit), maxDropped), bytes: maxDroppedBytes})
-	return result{}, err
+	return result{}, m.opportunistically(func() error {
+		_, err := m.dropEnds(cmd.App, gone, &dropRoom{edges: min(int(op.Limit), maxDropped), bytes: maxDroppedBytes})
+		return err
+	})
 }
 
 // dropEnds removes edges and list entries of deleted entities, as many as there is room for. It
 // returns the entities that have more.
 func (m *Machine) dropEnds(app entity.AppID, ends []entity.End, room *dropRoom) (left []entity.End, err error) {
 	for i, end := range ends {
+		if i > 0 && !m.meter.Charge(0) {
+			return ends[i:], nil
+		}
 		for _, direction := range [...]byte{keys.Outbound, keys.Inbound} {
 			done, err := m.dropSide(app, end, direction, room)
 			if err != nil {
@@ -122,7 +134,7 @@ func (m *Machine) dropSide(app entity.AppID, end entity.End, direction byte, roo
 		return false, err
 	}
 	for i := range list {
-		if room.bytes <= 0 {
+		if room.bytes <= 0 || !m.meter.Charge(0) {
 			return false, nil
 		}
 		written, err := m.dropEdge(app, &list[i])

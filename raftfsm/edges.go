@@ -203,48 +203,40 @@ func (m *Machine) disconnect(cmd *command.Command, op *command.Disconnect) (resu
 	res := m.newResult(len(op.Targets))
 	res.Source = source.ID
 	unseen := false
-	for i := range op.Targets {
+	res.Handled, err = m.eachItem(len(op.Targets), func(i int) error {
 		target, found, err := m.resolve(cmd.App, &op.Targets[i])
-		if err != nil {
-			return result{}, err
+		if err != nil || !found {
+			return err
 		}
-		e := edge{source: from, verb: verb.id}
-		connected, seen := false, false
-		if found {
-			e.target = target.end()
-		}
-		if found && known {
+		e := edge{source: from, verb: verb.id, target: target.end()}
+		connected := false
+		if known {
 			if e.eseq, connected, err = storage.Connected(m.batch, cmd.App, e.source, e.verb, e.target); err != nil {
-				return result{}, err
+				return err
 			}
 		}
-		if found {
-			if seen, err = m.sees(&target); err != nil {
-				return result{}, err
-			}
-		}
-		if connected && !seen { // the caller may end the connection, but not see where it led
-			if err := m.cut(cmd.App, &e); err != nil {
-				return result{}, err
-			}
-			unseen = true
+		seen, err := m.sees(&target)
+		if err != nil {
+			return err
 		}
 		if seen && (connected || !op.Strict) {
 			if bytesLeft -= len(target.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
-				break
+				return errFull
 			}
 			target.JSON = bytes.Clone(target.JSON)
-			if connected {
-				if err := m.cut(cmd.App, &e); err != nil {
-					return result{}, err
-				}
-			}
 			res.add(target.in, target.Entity)
 			res.Collections = append(res.Collections, target.in.Name)
 		}
-		res.Handled = i + 1
+		if !connected {
+			return nil
+		}
+		unseen = unseen || !seen // the caller may remove the connection, but not see its target
+		return m.cut(cmd.App, &e)
+	})
+	if err != nil {
+		return result{}, err
 	}
-	if len(res.Entities) == 0 && !unseen {
+	if len(res.Entities) == 0 && !unseen && res.Handled == len(op.Targets) {
 		return result{}, noTarget()
 	}
 	m.regroup(cmd.App, verb.name)

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // draft is an entity that was checked and is not yet written.
@@ -19,7 +20,7 @@ type draft struct {
 	entity      entity.Entity
 	credentials []command.Credential
 	entries     index.Set
-	built       entity.CollectionID // entries are for this collection
+	built       entity.CollectionID // the collection ID in the keys of entries
 }
 
 // draftAt returns the i-th draft, whose memory is reused.
@@ -37,17 +38,23 @@ func (m *Machine) releaseDrafts() {
 	}
 }
 
-func (m *Machine) createEntities(cmd *command.Command, op *command.CreateEntities) (result, error) {
+// createEntities applies a [command.CreateEntities]. extraCost, which may be nil, returns the cost of
+// the work that the caller will do for item i if it is created.
+func (m *Machine) createEntities(cmd *command.Command, op *command.CreateEntities, extraCost func(i int) work.Units) (result, error) {
 	defer m.releaseDrafts()
 	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
 		return result{}, err
 	}
-	if err := m.preview(c, op.Items); err != nil {
+	validated, err := m.preview(c, op.Items, op.Partial)
+	if err != nil {
 		return result{}, err
 	}
+	if extraCost == nil {
+		extraCost = func(int) work.Units { return 0 }
+	}
 	if op.Partial {
-		return m.createEach(c, op)
+		return m.createEach(c, op, validated, extraCost)
 	}
 	var claimed map[string]int // keys of the drafts so far, and whose they are
 	if len(op.Items) > 1 {
@@ -55,6 +62,9 @@ func (m *Machine) createEntities(cmd *command.Command, op *command.CreateEntitie
 	}
 	for i := range op.Items {
 		d := m.draftAt(i)
+		if err := m.charge(extraCost(i)); err != nil {
+			return result{}, err
+		}
 		if err := m.check(d, c, &op.Rules, &op.Items[i], c.Next+entity.Seq(i)); err != nil {
 			return result{}, err
 		}
@@ -91,36 +101,33 @@ func (m *Machine) createEntities(cmd *command.Command, op *command.CreateEntitie
 	return res, nil
 }
 
-// createEach creates the valid items, and reports an error for each of the
-// others.
-func (m *Machine) createEach(c *catalog.Collection, op *command.CreateEntities) (result, error) {
+// createEach creates the valid items among the first n, and reports an error for each invalid one.
+func (m *Machine) createEach(c *catalog.Collection, op *command.CreateEntities, n int, extraCost func(i int) work.Units) (result, error) {
 	if len(op.Items) == 0 {
 		return result{}, c.Enroll()
 	}
-	res := m.newResult(len(op.Items))
-	for i := range op.Items {
+	res := m.newResult(n)
+	done, err := m.eachItem(n, func(i int) error {
 		d := m.draftAt(0)
 		c.Retract()
-		err := m.check(d, c, &op.Rules, &op.Items[i], c.Next)
-		if f := command.RefusedBy(err); f != nil {
-			res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message})
-			continue
-		}
+		err := m.charge(extraCost(i))
 		if err == nil {
-			err = c.Enroll()
-		}
-		if err == nil {
-			err = m.write(d, c)
+			err = m.check(d, c, &op.Rules, &op.Items[i], c.Next)
 		}
 		if err != nil {
-			return result{}, err
+			return m.skipItem(&res, i, err)
+		}
+		if err := c.Enroll(); err != nil {
+			return err
 		}
 		res.add(c, d.entity)
-	}
+		return m.write(d, c)
+	})
 	if len(res.Entities) > 0 {
 		m.touch(c.App, c.Name)
 	}
-	return res, nil
+	res.Remaining = len(op.Items) - done
+	return res, err
 }
 
 // newResult returns an empty result with room for n entities.
@@ -172,9 +179,13 @@ func (m *Machine) checkContent(d *draft, c *catalog.Collection, rules *command.R
 	if err := m.fits(c, d.entity.JSON); err != nil {
 		return err
 	}
-	d.built = c.ID
-	if err := d.entries.Build(&c.Collection, &c.Settings.Plan, &d.entity); err != nil {
+	layout := c.Layout()
+	d.built = layout.ID
+	if err := d.entries.Build(layout, &c.Settings.Plan, &d.entity); err != nil {
 		return unbuilt(err)
+	}
+	if err := m.charge(recordCost(&d.entity) + d.entries.Cost(priceSet, priceWriteByte)); err != nil {
+		return err
 	}
 	return m.free(c, rules, &d.entries, nil, &d.entity)
 }
@@ -230,7 +241,8 @@ func (m *Machine) otherNames(c *catalog.Collection, e *index.Entry) iter.Seq[[]b
 			if u.Name == e.Unique {
 				continue
 			}
-			m.key = keys.AppendUnique(m.key[:0], c.Partition, c.App, c.ID, u.ID, e.Text)
+			m.key = keys.AppendUnique(m.key[:0], c.Partition, c.App, c.Layout().ID, u.ID, e.Text)
+			m.meter.Add(work.Of(len(e.Text), priceUniqueByte))
 			if !yield(m.key) {
 				return
 			}
@@ -265,9 +277,10 @@ func tooLarge(json []byte) error {
 
 // write puts a checked entity into the batch. The collection is enrolled.
 func (m *Machine) write(d *draft, c *catalog.Collection) error {
-	if d.built != c.ID {
-		// This command has created the collection, so check did not know its number.
-		if err := d.entries.Build(&c.Collection, &c.Settings.Plan, &d.entity); err != nil {
+	if d.built != c.ID { // the command has created another collection since the check
+		unmetered := c.Collection
+		unmetered.Meter = nil
+		if err := d.entries.Build(&unmetered, &c.Settings.Plan, &d.entity); err != nil {
 			return err
 		}
 	}
@@ -282,7 +295,7 @@ func (m *Machine) write(d *draft, c *catalog.Collection) error {
 	m.putEntity(c, &d.entity)
 	m.effort.entries += len(d.entries.Entries())
 	for _, e := range d.entries.Entries() {
-		m.batch.Set(e.Key, e.Value)
+		m.batch.Batch.Set(e.Key, e.Value) // check has charged for it
 	}
 	c.Use(d.entity.Seq, nil, d.entries.Uses())
 	c.LeaveOut(false, d.entries.LeavesOut())
@@ -294,10 +307,16 @@ func (m *Machine) write(d *draft, c *catalog.Collection) error {
 	return nil
 }
 
+// recordCost returns the cost of writing an entity's record.
+func recordCost(e *entity.Entity) work.Units {
+	return 2*priceSet + work.Of(len(e.JSON), priceWriteByte)
+}
+
+// putEntity writes an entity's record. The caller has charged [recordCost].
 func (m *Machine) putEntity(c *catalog.Collection, e *entity.Entity) {
 	m.key = keys.AppendEntity(m.key[:0], c.Partition, c.App, c.ID, e.Seq)
 	m.value = entity.AppendRecord(m.value[:0], e)
-	m.batch.Set(m.key, m.value)
+	m.batch.Batch.Set(m.key, m.value)
 	m.effort.bytes += len(m.value)
 	if cap(m.value) > maxArena {
 		m.value = nil
@@ -432,6 +451,9 @@ func (m *Machine) revise(cmd *command.Command, d *draft, c *catalog.Collection, 
 	if err := m.mayChange(c, old); err != nil {
 		return err
 	}
+	if err := m.chargePatch(c, old, patch); err != nil {
+		return err
+	}
 	json, err := m.merged(old.JSON, patch, rules)
 	if err != nil {
 		return command.RefuseAs(err)
@@ -453,15 +475,44 @@ func (m *Machine) revise(cmd *command.Command, d *draft, c *catalog.Collection, 
 	return m.free(c, rules, &d.entries, &m.before, old)
 }
 
-// rebuild makes the entries of d for the current plan, and puts the stored ones
-// into m.before.
+// chargePatch charges for merging a patch into an entity, and for checking that the result keeps the
+// stamped properties.
+func (m *Machine) chargePatch(c *catalog.Collection, old *entity.Entity, patch []byte) error {
+	oldCost, err := m.measure(old.JSON)
+	if err != nil {
+		return err
+	}
+	patchCost, err := m.measure(patch)
+	if err != nil {
+		return err
+	}
+	cost := jsontext.MergeCost(oldCost, patchCost)
+	if c.Name == groups { // see renamed
+		cost += oldCost.Find(3) + patchCost.Find(3) + work.Of(len(patch), priceUniqueByte)
+	}
+	if m.by.bound {
+		stamped := len(c.Settings.Plan.Stamped)
+		cost += oldCost.Find(2*stamped) + patchCost.Find(stamped)
+	}
+	return m.charge(cost)
+}
+
+// rebuild builds the index entries of d for the current plan, puts the stored entries into m.before,
+// and charges for [Machine.replace].
 func (m *Machine) rebuild(d *draft, c *catalog.Collection, old *entity.Entity) error {
-	d.built = c.ID
-	d.entity.Generation = c.Settings.Plan.Generation
+	d.built, d.entity.Generation = c.ID, c.Settings.Plan.Generation
 	if err := d.entries.Build(&c.Collection, &c.Settings.Plan, &d.entity); err != nil {
 		return unbuilt(err)
 	}
-	return m.recallEntries(c, old)
+	if err := m.recallEntries(c, old); err != nil {
+		return err
+	}
+	cost := recordCost(&d.entity)
+	index.Difference(&m.before, &d.entries,
+		func(key []byte) { cost += writeCost(key, nil) },
+		func(key, value []byte) { cost += writeCost(key, value) })
+	// Charging for the journal even if there is none keeps the limit independent of live queries.
+	return m.charge(cost + recordCost(old))
 }
 
 // replace writes d over an entity. m.before has the entity's old entries.
@@ -471,7 +522,7 @@ func (m *Machine) replace(c *catalog.Collection, old *entity.Entity, d *draft) {
 	}
 	m.putEntity(c, &d.entity)
 	m.effort.entries += len(m.before.Entries()) + len(d.entries.Entries())
-	index.Difference(&m.before, &d.entries, m.batch.Delete, m.batch.Set)
+	index.Difference(&m.before, &d.entries, m.batch.Batch.Delete, m.batch.Batch.Set)
 	c.Use(old.Seq, m.before.Uses(), d.entries.Uses())
 	c.LeaveOut(m.before.LeavesOut(), d.entries.LeavesOut())
 	c.Leave(old.Generation)
@@ -542,9 +593,16 @@ func (m *Machine) deleteEntity(cmd *command.Command, op *command.DeleteEntity) (
 	}, nil
 }
 
-// remove deletes an entity with its index entries and its binary data.
+// remove deletes an entity with its index entries and its file. If it returns a rejection, it has
+// written nothing.
 func (m *Machine) remove(c *catalog.Collection, e *entity.Entity) error {
-	if err := m.recallEntries(c, e); err != nil {
+	err := m.exempt(func() error {
+		if err := m.recallEntries(c, e); err != nil {
+			return err
+		}
+		return m.charge(recordCost(e) + m.before.Cost(priceSet, priceWriteByte))
+	})
+	if err != nil {
 		return err
 	}
 	if err := m.counters.Populate(c.App, c.Name, m.time, -1); err != nil {
@@ -555,7 +613,7 @@ func (m *Machine) remove(c *catalog.Collection, e *entity.Entity) error {
 	m.batch.Delete(m.key)
 	m.effort.entries += len(m.before.Entries())
 	for _, entry := range m.before.Entries() {
-		m.batch.Delete(entry.Key)
+		m.batch.Batch.Delete(entry.Key)
 	}
 	c.Use(e.Seq, m.before.Uses(), nil)
 	c.LeaveOut(m.before.LeavesOut(), false)

@@ -40,7 +40,15 @@ func (m *Machine) followed(cmd *command.Command, e *edge) error {
 	if err != nil || len(list) == 0 {
 		return err
 	}
-	if _, err := m.deliver(cmd, &command.Deliver{Activities: list, Feeds: []entity.End{e.source}}); err != nil || !more {
+	err = m.opportunistically(func() error {
+		existing, examined, err := m.existingActivities(cmd.App, list)
+		if err != nil {
+			return err
+		}
+		more, list = more || examined < len(list), list[:examined]
+		return m.bring(cmd.App, existing, []entity.End{e.source})
+	})
+	if err != nil || !more {
 		return err
 	}
 	posts, err := m.open(cmd.App, activities, nil)

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // activities is the collection whose entities are in lists.
@@ -133,7 +134,9 @@ func (m *Machine) belongsTo(app entity.AppID, user, group entity.End) error {
 // names.
 func (m *Machine) posted(cmd *command.Command, op *command.Post) (result, error) {
 	if len(op.Create.Items) > 0 || op.Link.IsZero() {
-		return m.createEntities(cmd, &op.Create)
+		return m.createEntities(cmd, &op.Create, func(i int) work.Units {
+			return work.Of(len(op.Create.Items[i].JSON), priceFindByte) // publishedOf
+		})
 	}
 	c, err := m.open(cmd.App, activities, nil)
 	if err != nil {
@@ -145,6 +148,9 @@ func (m *Machine) posted(cmd *command.Command, op *command.Post) (result, error)
 	}
 	if err == nil {
 		err = m.mayRead(c, &e)
+	}
+	if err == nil {
+		err = m.chargeFind(e.JSON, 1) // publishedOf
 	}
 	if err != nil {
 		return result{}, err
@@ -193,16 +199,19 @@ func (m *Machine) spread(cmd *command.Command, to *entity.FanOut, task entity.ID
 	if err != nil || reach.Size == 0 || len(to.Activities) == 0 {
 		return err
 	}
-	work := reach.Size * uint64(len(to.Activities))
-	if work <= maxSpread {
+	entries := reach.Size * uint64(len(to.Activities))
+	if entries <= maxSpread {
 		feeds, err := m.reached(cmd.App, &reach)
 		if err == nil {
-			err = m.bring(cmd.App, to.Activities, feeds)
+			err = m.opportunistically(func() error { return m.bring(cmd.App, to.Activities, feeds) })
 		}
-		return err
+		if !isOverBudget(err) {
+			return err
+		}
+		// The owners of the feeds are large entities. The task repeats the finished ones, which is harmless.
 	}
 	priority := entity.Normal
-	if work <= soon {
+	if entries <= soon {
 		priority = entity.Urgent
 	}
 	return m.recordTask(&entity.Task{
@@ -232,9 +241,13 @@ func (m *Machine) reached(app entity.AppID, reach *storage.Reach) (feeds []entit
 	return feeds, err
 }
 
-// bring puts activities into feeds. It leaves out owners that no longer exist.
+// bring adds activities to feeds, skipping owners that no longer exist. It may return errOverBudget
+// after the first feed.
 func (m *Machine) bring(app entity.AppID, list []entity.Posted, feeds []entity.End) error {
-	for _, owner := range feeds {
+	for i, owner := range feeds {
+		if i > 0 && !m.meter.Charge(0) {
+			return errOverBudget
+		}
 		exists, err := m.exists(app, owner)
 		if err != nil {
 			return err
@@ -259,21 +272,38 @@ func (m *Machine) deliver(cmd *command.Command, op *command.Deliver) (result, er
 	if n := len(op.Activities); n > command.MaxDelivered || len(op.Feeds) > command.MaxDelivered || n*len(op.Feeds) > command.MaxDelivered {
 		return result{}, command.Refuse(fault.IllegalArgument, "%d activities into %d feeds, more than the %d entries allowed", n, len(op.Feeds), command.MaxDelivered)
 	}
-	c, err := m.open(cmd.App, activities, nil)
-	if err != nil || !c.Founded {
-		return result{}, err
-	}
-	list := make([]entity.Posted, 0, len(op.Activities))
-	for _, p := range op.Activities {
-		exists, err := m.exists(cmd.App, entity.End{Collection: c.ID, Seq: p.Seq})
-		if err != nil {
+	return m.atomically(func() (result, error) {
+		list, examined, err := m.existingActivities(cmd.App, op.Activities)
+		switch {
+		case err != nil:
 			return result{}, err
+		case examined < len(op.Activities):
+			return result{}, errOverBudget
+		}
+		return result{}, m.bring(cmd.App, list, op.Feeds)
+	})
+}
+
+// existingActivities returns the activities that still exist, and how many it has examined. That is
+// less than all if the meter reaches its limit after the first.
+func (m *Machine) existingActivities(app entity.AppID, all []entity.Posted) (list []entity.Posted, examined int, err error) {
+	c, err := m.open(app, activities, nil)
+	if err != nil || !c.Founded {
+		return nil, len(all), err
+	}
+	for i, p := range all {
+		if i > 0 && !m.meter.Charge(0) {
+			return list, i, nil
+		}
+		exists, err := m.exists(app, entity.End{Collection: c.ID, Seq: p.Seq})
+		if err != nil {
+			return nil, 0, err
 		}
 		if exists {
 			list = append(list, p)
 		}
 	}
-	return result{}, m.bring(cmd.App, list, op.Feeds)
+	return list, len(all), nil
 }
 
 func (m *Machine) unlist(cmd *command.Command, op *command.Unlist) (result, error) {
@@ -297,33 +327,30 @@ func (m *Machine) unlist(cmd *command.Command, op *command.Unlist) (result, erro
 	}
 	room := command.MaxManyBytes
 	res := m.newResult(len(op.IDs))
-	for i, id := range op.IDs {
-		e, found, err := m.find(c, &command.Target{ID: id})
-		if err != nil {
-			return result{}, err
+	res.Handled, err = m.eachItem(len(op.IDs), func(i int) error {
+		e, found, err := m.find(c, &command.Target{ID: op.IDs[i]})
+		if err == nil && found {
+			found, err = m.sees(&place{in: c, Entity: e})
 		}
-		if found {
-			if found, err = m.sees(&place{in: c, Entity: e}); err != nil {
-				return result{}, err
-			}
+		if err != nil || !found {
+			return err
 		}
-		if found {
-			published, listed, err := storage.Listed(m.batch, cmd.App, e.Seq, end, op.List)
-			if err != nil {
-				return result{}, err
-			}
-			if listed {
-				if room -= len(e.JSON); room < 0 && len(res.Entities) > 0 {
-					break
-				}
-				e.JSON = bytes.Clone(e.JSON)
-				m.unlistActivity(cmd.App, end, op.List, entity.Posted{Seq: e.Seq, Published: published})
-				res.add(c, e)
-			}
+		published, listed, err := storage.Listed(m.batch, cmd.App, e.Seq, end, op.List)
+		if err != nil || !listed {
+			return err
 		}
-		res.Handled = i + 1
+		if room -= len(e.JSON); room < 0 && len(res.Entities) > 0 {
+			return errFull
+		}
+		e.JSON = bytes.Clone(e.JSON)
+		m.unlistActivity(cmd.App, end, op.List, entity.Posted{Seq: e.Seq, Published: published})
+		res.add(c, e)
+		return nil
+	})
+	if err != nil {
+		return result{}, err
 	}
-	if len(res.Entities) == 0 {
+	if len(res.Entities) == 0 && res.Handled == len(op.IDs) {
 		return result{}, command.Refuse(fault.ServiceResourceNotFound, "no such activity in the list")
 	}
 	return res, nil

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // fitting is what the command that runs knows of the entities that it writes.
@@ -41,6 +42,9 @@ func (m *Machine) fits(c *catalog.Collection, json []byte) error {
 	if schema == "" {
 		return nil
 	}
+	if err := m.charge(work.Of(len(schema)+len(json), priceHashByte)); err != nil {
+		return err
+	}
 	misfit, known := m.fitting.known[command.SumOf(schema, json)]
 	switch {
 	case known && misfit == "":
@@ -54,24 +58,35 @@ func (m *Machine) fits(c *catalog.Collection, json []byte) error {
 	return errUnfitted
 }
 
-// preview refuses new entities that were not compared, all at once: a command that leaves out what is
-// refused would else have written others before it meets them.
-func (m *Machine) preview(c *catalog.Collection, items []command.NewEntity) error {
+// preview rejects the command if any new entity has not been validated against the schema, and reports
+// all such entities. Otherwise a command that skips rejected items could write some items before it
+// reaches an unvalidated one.
+//
+// preview returns the number of items that it has examined, which the caller must not exceed. That is
+// less than all only if partial is set and the command may stop.
+func (m *Machine) preview(c *catalog.Collection, items []command.NewEntity, partial bool) (examined int, err error) {
 	if c.Settings.Schema == "" {
-		return nil
+		return len(items), nil
 	}
+	defer func(limit work.Units) { m.meter.Limit = limit }(m.meter.Limit)
 	var unfitted error
 	for i := range items {
+		if i > 0 && partial && m.mayStop {
+			m.meter.Limit = command.Slice(m.budget) / 4 // leave most of the slice for the writes
+		}
 		e := entity.Entity{ID: items[i].ID, JSON: items[i].JSON}
 		err := m.mayCreate(c, &e)
 		if err == nil {
 			err = m.fits(c, e.JSON)
 		}
-		if isUnfitted(err) {
+		switch {
+		case isUnfitted(err):
 			unfitted = err
-		} else if err != nil && command.RefusedBy(err) == nil {
-			return err
+		case partial && m.stopsAt(i, err):
+			return i, unfitted
+		case err != nil && command.RefusedBy(err) == nil, isOverBudget(err) && !(partial && m.mayStop):
+			return 0, err
 		}
 	}
-	return unfitted
+	return len(items), unfitted
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // mayHold reports whether entities of a collection have permissions.
@@ -25,6 +26,9 @@ func (m *Machine) setPermissions(cmd *command.Command, op *command.SetPermission
 		if text == "" || len(text) > command.MaxPermission {
 			return result{}, command.Refuse(fault.IllegalArgument, "a permission cannot have %d bytes", len(text))
 		}
+	}
+	if err := m.afford(work.Of(len(op.Add)+len(op.Remove), priceSet+work.Of(command.MaxPermission, priceWriteByte))); err != nil {
+		return result{}, err
 	}
 	c, err := m.open(cmd.App, op.Collection, nil)
 	if err != nil {
@@ -112,6 +116,19 @@ func (m *Machine) revokeAll(app entity.AppID, owner entity.ID) error {
 }
 
 func (m *Machine) seedRoles(cmd *command.Command, op *command.SeedRoles) (result, error) {
+	if !m.metered() {
+		return m.seed(cmd, op)
+	}
+	return m.atomically(func() (result, error) {
+		res, err := m.seed(cmd, op)
+		if err == nil && m.meter.Exceeded { // seed ignores the roles that were not created
+			err = errOverBudget
+		}
+		return res, err
+	})
+}
+
+func (m *Machine) seed(cmd *command.Command, op *command.SeedRoles) (result, error) {
 	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
 	if err != nil || (c.Founded && !op.Reset && !op.Exactly) {
 		return result{}, err
@@ -130,7 +147,7 @@ func (m *Machine) seedRoles(cmd *command.Command, op *command.SeedRoles) (result
 		}
 		create.Items = append(create.Items, op.Roles[i].Entity)
 	}
-	res, err := m.createEntities(cmd, &create)
+	res, err := m.createEntities(cmd, &create, nil)
 	if err != nil {
 		return result{}, err
 	}

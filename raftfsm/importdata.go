@@ -115,9 +115,9 @@ func (m *Machine) adopt(app entity.AppID, p *place, op *command.ImportData, b *e
 	d := m.draftAt(0)
 	defer m.releaseDrafts()
 	said := append(append([]byte(`{"`+command.FileMetadata+`":`), orEmpty(op.Metadata)...), '}')
-	json, err := m.merger.Merge(p.JSON, said, nil)
+	json, err := m.merge(p.JSON, said)
 	if err != nil {
-		return command.RefuseAs(err)
+		return err
 	}
 	if err := tooLarge(json); err != nil {
 		return err
@@ -151,16 +151,15 @@ func (m *Machine) describedAs(object []byte, e *entity.Entity) ([]byte, error) {
 	if e.Blob.IsZero() {
 		return object, nil
 	}
+	if err := m.chargeFind(e.JSON, 1); err != nil {
+		return nil, err
+	}
 	p, ok := jsontext.Find(e.JSON, command.FileMetadata)
 	if !ok {
 		return object, nil
 	}
 	said := append(append([]byte(`{"`+command.FileMetadata+`":`), p.Value...), '}')
-	json, err := m.merger.Merge(object, said, nil)
-	if err != nil {
-		return nil, command.RefuseAs(err)
-	}
-	return bytes.Clone(json), nil // the merger reuses its buffer
+	return m.merge(object, said)
 }
 
 func (m *Machine) importFeeds(cmd *command.Command, op *command.ImportFeeds) (result, error) {
@@ -172,15 +171,18 @@ func (m *Machine) importFeeds(cmd *command.Command, op *command.ImportFeeds) (re
 		return result{}, command.Refuse(fault.IllegalArgument, "%d activities, more than the %d allowed", entries, command.MaxDelivered)
 	}
 	var res result
-	for i := range op.Parts {
+	done, err := m.eachItem(len(op.Parts), func(i int) error {
 		listed, err := m.importFeed(cmd.App, &op.Parts[i])
-		res.Handled += listed
-		if f := command.RefusedBy(err); f != nil {
-			res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message})
-		} else if err != nil {
-			return result{}, err
+		// If the command stops within a part, the next one repeats and counts the whole part.
+		if err = m.skipItem(&res, i, err); err == nil {
+			res.Handled += listed
 		}
+		return err
+	})
+	if err != nil {
+		return result{}, err
 	}
+	res.Remaining = len(op.Parts) - done
 	lines := func(i int) uint64 { return op.Parts[i].Line }
 	return res, m.noteJob(cmd, &op.Note, res, 0, lines, nil)
 }
@@ -212,6 +214,9 @@ func (m *Machine) importFeed(app entity.AppID, part *command.FeedPart) (listed i
 		if !found {
 			missing = command.Refuse(fault.ServiceResourceNotFound, "no activity %s", id)
 			continue
+		}
+		if err := m.chargeFind(e.JSON, 1); err != nil { // publishedOf
+			return listed, err
 		}
 		_, there, err := storage.Listed(m.batch, app, e.Seq, end, part.List)
 		if err != nil {

@@ -21,33 +21,35 @@ func (m *Machine) importEntities(cmd *command.Command, op *command.ImportEntitie
 	if err != nil {
 		return result{}, err
 	}
+	validated := len(op.Items)
 	if c.Settings.Schema != "" {
 		items := make([]command.NewEntity, len(op.Items))
 		for i := range op.Items {
 			items[i] = op.Items[i].NewEntity
 		}
-		if err := m.preview(c, items); err != nil {
+		if validated, err = m.preview(c, items, true); err != nil {
 			return result{}, err
 		}
 	}
 	var res result
 	existing := uint64(0)
-	for i := range op.Items {
+	done, err := m.eachItem(validated, func(i int) error {
 		c.Retract()
 		written, err := m.importEntity(c, op, &op.Items[i])
-		if f := command.RefusedBy(err); f != nil {
-			res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message})
-			continue
-		}
 		switch {
 		case err != nil:
-			return result{}, err
+			return m.skipItem(&res, i, err)
 		case written:
 			res.Handled++
 		default:
 			existing++
 		}
+		return nil
+	})
+	if err != nil {
+		return result{}, err
 	}
+	res.Remaining = len(op.Items) - done
 	c.Retract()
 	if res.Handled > 0 {
 		m.touch(cmd.App, c.Name)
@@ -78,7 +80,12 @@ func (m *Machine) importEntity(c *catalog.Collection, op *command.ImportEntities
 			if failed != nil {
 				return false, failed
 			}
+			// The other entity is deleted, so the limit must not reject the item now. The first check
+			// has shown that its cost is within the limit.
+			limit := m.meter.Limit
+			m.meter.Limit = 0
 			err = m.check(d, c, &op.Rules, &item.NewEntity, c.Next)
+			m.meter.Limit = limit
 		}
 	}
 	if err == nil {
@@ -195,6 +202,9 @@ func (m *Machine) giveWay(c *catalog.Collection, rules *command.Rules, item *com
 	if len(rules.Unique) != 1 {
 		return false, nil
 	}
+	if err := m.afford(m.meter.Used); err != nil { // the caller checks the item a second time
+		return false, err
+	}
 	value, ok := jsontext.FindText(item.JSON, rules.Unique[0])
 	if !ok {
 		return false, nil
@@ -215,18 +225,18 @@ func (m *Machine) importEdges(cmd *command.Command, op *command.ImportEdges) (re
 		return result{}, command.Refuse(fault.IllegalArgument, "%d edges, more than the %d allowed", len(op.Edges), command.MaxMany)
 	}
 	var res result
-	for i := range op.Edges {
+	done, err := m.eachItem(len(op.Edges), func(i int) error {
 		e := &op.Edges[i]
-		_, err := m.join(cmd, &command.Connect{Source: e.Source, Verb: e.Verb, Target: e.Target, Keep: true}, false)
-		if f := command.RefusedBy(err); f != nil {
-			res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message})
-			continue
-		}
-		if err != nil {
-			return result{}, err
+		if _, err := m.join(cmd, &command.Connect{Source: e.Source, Verb: e.Verb, Target: e.Target, Keep: true}, false); err != nil {
+			return m.skipItem(&res, i, err)
 		}
 		res.Handled++
+		return nil
+	})
+	if err != nil {
+		return result{}, err
 	}
+	res.Remaining = len(op.Edges) - done
 	lines := func(i int) uint64 { return op.Edges[i].Line }
 	return res, m.noteJob(cmd, &op.Note, res, 0, lines, func(f *entity.JobFile) { f.Linked += uint64(res.Handled) })
 }

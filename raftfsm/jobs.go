@@ -169,23 +169,22 @@ func (m *Machine) dropJobs(cmd *command.Command, op *command.DropJobs) (result, 
 	if err := tooMany(op.Jobs); err != nil {
 		return result{}, err
 	}
-	for _, id := range op.Jobs {
+	done, err := m.eachItem(len(op.Jobs), func(i int) error {
+		id := op.Jobs[i]
 		job, ok, err := storage.ReadJob(m.batch, cmd.App, id)
-		if err != nil {
-			return result{}, err
-		}
-		if !ok || id.IsZero() || !job.State.Ended() {
-			continue
+		if err != nil || !ok || id.IsZero() || !job.State.Ended() {
+			return err
 		}
 		jobs, err := m.countJobs(cmd.App)
 		if err != nil {
-			return result{}, err
+			return err
 		}
 		if _, err := m.dropBlob(cmd, &command.DropBlob{Blob: id}); err != nil && command.RefusedBy(err) == nil { // its file, if it has one
-			return result{}, err
+			return err
 		}
 		m.batch.DeleteRange(keys.JobRange(m.cfg.Partition, cmd.App, id))
 		m.setJobs(cmd.App, max(jobs, 1)-1)
-	}
-	return result{}, nil
+		return nil
+	})
+	return result{Outcome: command.Outcome{Remaining: len(op.Jobs) - done}}, err
 }

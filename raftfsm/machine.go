@@ -56,7 +56,7 @@ type Config struct {
 type Machine struct {
 	cfg      Config
 	log      *slog.Logger
-	batch    *storage.Batch
+	batch    *meteredBatch
 	dead     bool   // Halt was called
 	last     uint64 // index of the entry being applied, or of the last one applied
 	window   dedup.Window
@@ -67,6 +67,9 @@ type Machine struct {
 	time     int64                // of the command being run, ms since the epoch
 	by       caller               // of the command being run
 	budget   work.Units           // budget of the current command; zero if it is not metered
+	meter    work.Meter           // work of the current command
+	mayStop  bool                 // the current operation may stop before its last item
+	undo     undo
 	// maxApply is the size in bytes from which a batch is committed before its last
 	// entry. It is needed because the index entries of a command can be much larger
 	// than the command.
@@ -94,6 +97,7 @@ type Machine struct {
 
 	applied  progress
 	ran      atomic.Uint64 // commands
+	usage    struct{ work, rejected, deferred atomic.Uint64 }
 	versions [versionSlots]struct{ principals, grants atomic.Uint64 }
 }
 
@@ -118,10 +122,11 @@ func Open(cfg Config) (*Machine, error) {
 	if m.log == nil {
 		m.log = slog.New(slog.DiscardHandler)
 	}
-	m.batch = cfg.State.NewBatch(cfg.Partition)
-	m.answers = dedup.NewAnswers(m.batch, m.alive)
-	m.catalog = catalog.New(cfg.State, m.batch)
-	m.counters = counters.New(cfg.Partition, m.batch, m.alive)
+	batch := cfg.State.NewBatch(cfg.Partition)
+	m.batch = &meteredBatch{Batch: batch, meter: &m.meter}
+	m.answers = dedup.NewAnswers(batch, m.alive)
+	m.catalog = catalog.New(cfg.State, batch, &m.meter)
+	m.counters = counters.New(cfg.Partition, batch, m.alive, &m.meter)
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("partition %d: open state machine: %w", cfg.Partition, err), m.batch.Close())
 	}
@@ -154,6 +159,18 @@ func (m *Machine) load() error {
 // called at any time. A batch can take long: while this number rises, the machine is at
 // work.
 func (m *Machine) Ran() uint64 { return m.ran.Load() }
+
+// Usage has the totals of the work meter since a machine was opened.
+type Usage struct {
+	Work     uint64 // units of package work, for all commands
+	Rejected uint64 // commands that were rejected because they exceeded their budget
+	Deferred uint64 // commands that were left to a later log entry
+}
+
+// Usage returns the totals of the work meter. It is safe for concurrent use.
+func (m *Machine) Usage() Usage {
+	return Usage{Work: m.usage.work.Load(), Rejected: m.usage.rejected.Load(), Deferred: m.usage.deferred.Load()}
+}
 
 // Apply runs one entry, as ApplyBatch does.
 func (m *Machine) Apply(entry *raft.Log) any { return m.ApplyBatch([]*raft.Log{entry})[0] }
@@ -225,7 +242,7 @@ func (m *Machine) commit() error {
 		return err
 	}
 	m.catalog.Flush()
-	m.window.Flush(m.batch)
+	m.window.Flush(m.batch.Batch)
 	m.batch.SetApplied(m.last)
 	if err := m.batch.Commit(); err != nil {
 		return err
@@ -251,12 +268,27 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 		return nil, err
 	}
 	outcomes := make([]command.Outcome, len(cmds))
+	var used work.Units
 	for i := range cmds {
+		// An entry has up to hundreds of commands, so their budgets do not bound it by themselves.
+		if budget := cmds[i].Budget; budget != 0 && used >= command.Slice(budget) {
+			outcomes[i].Deferred = true
+			m.usage.deferred.Add(1)
+			continue
+		}
 		m.ran.Add(1)
+		m.startMeter(&cmds[i])
 		if outcomes[i], err = m.once(&cmds[i]); err != nil {
 			return nil, fmt.Errorf("command %d of kind %d: %w", i, cmds[i].Kind(), err)
 		}
+		if used += m.meter.Used; m.metered() {
+			outcomes[i].Work = m.meter.Used
+		}
+		if outcomes[i].Fault == errOverBudget.Fault {
+			m.usage.rejected.Add(1)
+		}
 	}
+	m.usage.work.Add(uint64(used))
 	clear(cmds) // they alias the entry
 	m.cmds = cmds[:0]
 	return outcomes, nil
@@ -265,14 +297,14 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 // once runs a command and records its outcome. If the request was applied
 // before, it returns the recorded outcome instead.
 func (m *Machine) once(cmd *command.Command) (command.Outcome, error) {
-	m.by, m.fitting, m.budget = callerOf(cmd), fitting{}, cmd.Budget
+	m.by, m.fitting = callerOf(cmd), fitting{}
 	if keyed, ok := cmd.Op.(command.Keyed); ok {
 		return m.keyed(cmd, &keyed)
 	}
 	cmd.Op = m.fitting.take(cmd.Op)
 	remembered := cmd.Request != command.RequestID{}
 	if remembered && m.window.Holds(cmd.Request) {
-		rec, err := m.window.Recall(m.batch, cmd.Request)
+		rec, err := m.window.Recall(m.batch.Batch, cmd.Request)
 		if err != nil {
 			return command.Outcome{}, err
 		}
@@ -320,7 +352,7 @@ func (m *Machine) keyed(cmd *command.Command, keyed *command.Keyed) (command.Out
 
 // outcome runs a command. A refusal is an outcome, too.
 func (m *Machine) outcome(cmd *command.Command) (result, error) {
-	m.time = cmd.Time
+	m.time, m.mayStop = cmd.Time, m.metered() && command.MayStop(cmd.Op)
 	res, err := m.dispatch(cmd)
 	m.where = res.where // the next command reuses it
 	if err != nil {
@@ -351,11 +383,14 @@ func (m *Machine) dispatch(cmd *command.Command) (result, error) {
 	if m.by.bound && !cmd.Kind().MayBind() {
 		return result{}, command.Refuse(fault.Unauthorized, "this is for administrators")
 	}
+	if err := m.charge(priceOperation); err != nil {
+		return result{}, err
+	}
 	switch op := cmd.Op.(type) {
 	case command.TermStart:
 		return result{}, nil // it has no effect: the leader waits until it is applied
 	case command.CreateEntities:
-		return m.createEntities(cmd, &op)
+		return m.createEntities(cmd, &op, nil)
 	case command.UpdateEntity:
 		return m.updateEntity(cmd, &op)
 	case command.DeleteEntity:

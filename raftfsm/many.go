@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -26,37 +27,33 @@ func (m *Machine) deleteEntities(cmd *command.Command, op *command.DeleteEntitie
 	var connected []entity.End
 	room := command.MaxManyBytes
 	res := m.newResult(len(op.IDs))
-	for i, id := range op.IDs {
-		e, found, err := m.find(c, &command.Target{ID: id})
-		if err != nil {
-			return result{}, err
+	res.Handled, err = m.eachItem(len(op.IDs), func(i int) error {
+		e, found, err := m.find(c, &command.Target{ID: op.IDs[i]})
+		if err != nil || !found {
+			return err
 		}
-		if found {
-			err := m.mayDelete(c, &e)
-			if command.RefusedBy(err) != nil && (ruledOut(err) || len(res.Entities) > 0) {
-				found = false
-			} else if err != nil {
-				return result{}, err
+		if err := m.mayDelete(c, &e); err != nil {
+			if command.RefusedBy(err) != nil && !isOverBudget(err) && (ruledOut(err) || len(res.Entities) > 0) {
+				return nil
 			}
+			return err
 		}
-		if found {
-			if room -= len(e.JSON); room < 0 && len(res.Entities) > 0 {
-				break
-			}
-			e.JSON = bytes.Clone(e.JSON)
-			if err := m.remove(c, &e); err != nil {
-				return result{}, err
-			}
-			if err := m.removeHeld(c, e.ID); err != nil {
-				return result{}, err
-			}
-			if severed(c, &e) {
-				connected = append(connected, entity.End{Collection: c.ID, Seq: e.Seq})
-			}
-			res.Entities = append(res.Entities, e)
-			res.where = append(res.where, 0) // 0: the record keeps the whole entity, since it cannot be read again
+		if room -= len(e.JSON); room < 0 && len(res.Entities) > 0 {
+			return errFull
 		}
-		res.Handled = i + 1
+		e.JSON = bytes.Clone(e.JSON)
+		if err := m.remove(c, &e); err != nil {
+			return err
+		}
+		if severed(c, &e) {
+			connected = append(connected, entity.End{Collection: c.ID, Seq: e.Seq})
+		}
+		res.Entities = append(res.Entities, e)
+		res.where = append(res.where, 0) // 0: the record keeps the whole entity, since it cannot be read again
+		return m.removeHeld(c, e.ID)
+	})
+	if err != nil {
+		return result{}, err
 	}
 	if len(res.Entities) > 0 {
 		m.touch(cmd.App, c.Name)
@@ -64,13 +61,64 @@ func (m *Machine) deleteEntities(cmd *command.Command, op *command.DeleteEntitie
 	return res, m.sever(cmd, connected)
 }
 
-// updateEntities first checks the change of every entity: if one is refused, the
-// whole command is. Then it updates them one by one. If one is refused now, because
-// of those before it, it is left to another command.
 func (m *Machine) updateEntities(cmd *command.Command, op *command.UpdateEntities) (result, error) {
 	if err := tooMany(op.IDs); err != nil {
 		return result{}, err
 	}
+	if !m.metered() {
+		return m.updateUnmetered(cmd, op)
+	}
+	return m.atomically(func() (result, error) { return m.updateEach(cmd, op) })
+}
+
+// updateEach patches entities one by one. It skips those that do not exist or that row-level rules
+// protect, and fails if any other entity cannot be changed.
+func (m *Machine) updateEach(cmd *command.Command, op *command.UpdateEntities) (result, error) {
+	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
+	if err != nil {
+		return result{}, err
+	}
+	seen := make(map[entity.ID]bool)
+	var unfitted error
+	room := command.MaxManyBytes
+	res := m.newResult(len(op.IDs))
+	res.Handled, err = m.eachItem(len(op.IDs), func(i int) error {
+		old, found, err := m.find(c, &command.Target{ID: op.IDs[i]})
+		if err != nil || !found || seen[old.ID] {
+			return err
+		}
+		seen[old.ID] = true
+		d := m.draftAt(0)
+		switch err := m.revise(cmd, d, c, &op.Rules, &old, op.Patch); {
+		case ruledOut(err):
+			return nil
+		case isUnfitted(err): // continue, so that the proposer can validate all entities at once
+			unfitted = err
+			return nil
+		case err != nil:
+			return err
+		}
+		if room -= len(d.entity.JSON); room < 0 && len(res.Entities) > 0 {
+			return errFull
+		}
+		if err := c.Enroll(); err != nil {
+			return err
+		}
+		c.Revised()
+		m.replace(c, &old, d)
+		res.add(c, d.entity)
+		return nil
+	})
+	if len(res.Entities) > 0 {
+		m.touch(cmd.App, c.Name)
+	}
+	return res, cmp.Or(err, unfitted)
+}
+
+// updateUnmetered applies an UpdateEntities as protocol 9 defines it. It first checks the change of
+// every entity, and rejects the command if one is invalid. It then updates the entities one by one. An
+// entity that is rejected at that point, because of the ones before it, is left to another command.
+func (m *Machine) updateUnmetered(cmd *command.Command, op *command.UpdateEntities) (result, error) {
 	places, handled, err := m.updatable(cmd, op)
 	if err != nil {
 		return result{}, err

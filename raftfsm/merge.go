@@ -9,9 +9,12 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
+// groups is the collection whose entities have a name that follows their path.
+const groups = "groups"
+
 // merged applies a patch to the properties of an entity.
 func (m *Machine) merged(stored, patch []byte, rules *command.Rules) ([]byte, error) {
-	if rules.Collection == "groups" {
+	if rules.Collection == groups {
 		patch = renamed(stored, patch)
 	}
 	return m.merger.Merge(stored, patch, rules.Required)

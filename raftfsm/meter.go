@@ -1,5 +1,232 @@
 package raftfsm
 
+import (
+	"errors"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// Prices of the state machine's work. They decide the outcome of metered commands, so changing one
+// requires a new protocol version. TestPricesArePinned detects changes, and FuzzCostPerUnit searches
+// for commands that take more time than they are charged for.
+//
+// A charge may depend only on the command and on the replicated state. In particular, it must not
+// depend on whether a cache has a value, or on how Raft divides the log into batches.
+const (
+	priceOperation     = 5 * work.Microsecond   // dispatching an operation and recording its outcome
+	priceGet           = 4 * work.Microsecond   // reading a key
+	priceSet           = 2 * work.Microsecond   // writing or deleting a key, including its commit
+	priceScan          = 12 * work.Microsecond  // opening an iterator
+	priceDeleteRange   = 100 * work.Microsecond // deleting a range of keys
+	priceNewCollection = 40 * work.Microsecond  // creating an empty collection
+	priceCounter       = 12 * work.Microsecond  // finding or creating a counter
+
+	priceScannedKey work.Units = 400 // each key of a scan
+	priceReadByte   work.Units = 2
+	priceWriteByte  work.Units = 3
+	priceUniqueByte work.Units = 25 // folding and hashing a byte of a unique value
+	priceRuleByte   work.Units = 60 // decoding a byte of a rule or a condition
+	priceFindByte   work.Units = 10 // searching a byte of an object that was not measured
+	priceHashByte   work.Units = 3  // SHA-256
+)
+
+// errOverBudget rejects a command, or one of its items, that needs more work than its budget allows.
+var errOverBudget = command.Refusal{Fault: fault.New(fault.RequestTooLarge,
+	"the write exceeds the work limit of one request; use smaller entities, fewer operations or fewer indexes")}
+
+func isOverBudget(err error) bool { return command.RefusedBy(err) == errOverBudget.Fault }
+
+// overBudget converts [work.ErrExceeded] to a rejection, and returns other errors unchanged.
+func overBudget(err error) error {
+	if err != nil && errors.Is(err, work.ErrExceeded) {
+		return errOverBudget
+	}
+	return err
+}
+
 // metered reports whether the current command has a budget. Only such commands have the behavior
 // that protocol 10 introduced.
 func (m *Machine) metered() bool { return m.budget != 0 }
+
+// startMeter resets the meter for a command. The work of a command without a budget is counted, but
+// not limited.
+func (m *Machine) startMeter(cmd *command.Command) {
+	m.budget, m.meter, m.mayStop = cmd.Budget, work.Meter{Limit: cmd.Budget}, false
+	m.catalog.StartCommand()
+}
+
+// charge charges for work that is about to be done, or rejects the command. The caller must not have
+// written anything for the current item, unless it runs in [Machine.atomically].
+func (m *Machine) charge(cost work.Units) error {
+	if !m.meter.Charge(cost) {
+		return errOverBudget
+	}
+	return nil
+}
+
+// afford rejects the command if its budget does not cover work that is counted when it is done.
+func (m *Machine) afford(cost work.Units) error {
+	err := m.charge(cost)
+	if err == nil {
+		m.meter.Used -= cost
+	}
+	return err
+}
+
+// measure returns the cost of scanning the top level of an object, and charges for one scan.
+func (m *Machine) measure(object []byte) (jsontext.Cost, error) {
+	cost, ok := jsontext.Measure(&m.meter, object)
+	if !ok {
+		return cost, errOverBudget
+	}
+	return cost, nil
+}
+
+// chargeFind charges for searching the top level of an object for n names.
+func (m *Machine) chargeFind(object []byte, n int) error {
+	cost, err := m.measure(object)
+	if err != nil {
+		return err
+	}
+	return m.charge(cost.Find(n))
+}
+
+// merge charges for merging a patch into an object, and merges it.
+func (m *Machine) merge(object, patch []byte) ([]byte, error) {
+	objectCost, err := m.measure(object)
+	if err != nil {
+		return nil, err
+	}
+	patchCost, err := m.measure(patch)
+	if err == nil {
+		err = m.charge(jsontext.MergeCost(objectCost, patchCost))
+	}
+	if err != nil {
+		return nil, err
+	}
+	json, err := m.merger.Merge(object, patch, nil)
+	if err != nil {
+		return nil, command.RefuseAs(err)
+	}
+	return json, nil
+}
+
+// errFull stops [Machine.eachItem] before the current item because the outcome is large enough.
+var errFull = errors.New("the outcome is full")
+
+// eachItem calls apply for the items of an operation in order, and returns how many it has applied.
+//
+// If the operation may stop, only its first item may use the whole budget. eachItem stops before any
+// other item that is expected to exceed the slice, or for which apply returns errOverBudget. It always
+// stops if apply returns errFull. In both cases, apply must not have written anything for the item.
+func (m *Machine) eachItem(n int, apply func(i int) error) (done int, err error) {
+	limit := m.meter.Limit
+	for ; done < n; done++ {
+		if done > 0 && m.mayStop {
+			m.meter.Limit = command.Slice(m.budget)
+			if m.meter.Used+m.meter.Used/work.Units(done) > m.meter.Limit {
+				break
+			}
+		} else if done > 0 {
+			if err = m.charge(0); err != nil {
+				break
+			}
+		}
+		if err = apply(done); err != nil {
+			if errors.Is(err, errFull) || m.stopsAt(done, err) {
+				err = nil
+			}
+			break
+		}
+	}
+	m.meter.Limit = limit
+	return done, err
+}
+
+// stopsAt reports whether an error leaves item i and the items after it to another command.
+func (m *Machine) stopsAt(i int, err error) bool { return m.mayStop && i > 0 && isOverBudget(err) }
+
+// skipItem records in res that item i was rejected, for operations that continue with the next item.
+// It returns err if that is not a rejection of the item.
+func (m *Machine) skipItem(res *result, i int, err error) error {
+	f := command.RefusedBy(err)
+	if f == nil || m.stopsAt(i, err) {
+		return err
+	}
+	res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message})
+	return nil
+}
+
+// exempt runs work that must be possible for every stored entity, such as finding the index entries
+// to delete. If it is the first substantial work of the command, the work is counted but not limited.
+// It cannot cost more than writing the entity did, which was within a budget unless the entity was
+// written by a command without one.
+func (m *Machine) exempt(run func() error) error {
+	limit := m.meter.Limit
+	if limit == m.budget && m.meter.Used < command.Slice(m.budget) {
+		m.meter.Limit = 0
+	}
+	err := run()
+	m.meter.Limit = limit
+	return err
+}
+
+// opportunistically runs work that a background task can finish, with half of the remaining budget.
+// The work must call [work.Meter.Charge] to find out when to stop, which does not fail the command.
+func (m *Machine) opportunistically(run func() error) error {
+	limit, exceeded := m.meter.Limit, m.meter.Exceeded
+	if m.metered() {
+		m.meter.Limit = m.meter.Used + (m.budget-m.meter.Used)/2
+	}
+	err := run()
+	m.meter.Limit, m.meter.Exceeded = limit, exceeded
+	return err
+}
+
+// meteredBatch is a storage batch that counts the work of each call. The calls never fail because of
+// the meter, so a loop over them must check it. Code that has charged in advance, or whose calls
+// depend on a cache, uses the embedded batch directly.
+type meteredBatch struct {
+	*storage.Batch
+	meter *work.Meter
+}
+
+func (b *meteredBatch) Get(dst, key []byte) ([]byte, bool, error) {
+	value, ok, err := b.Batch.Get(dst, key)
+	b.meter.Add(priceGet)
+	if ok {
+		b.meter.Add(work.Of(len(value)-len(dst), priceReadByte))
+	}
+	return value, ok, err
+}
+
+func (b *meteredBatch) Set(key, value []byte) {
+	b.meter.Add(writeCost(key, value))
+	b.Batch.Set(key, value)
+}
+
+func (b *meteredBatch) Delete(key []byte) {
+	b.meter.Add(writeCost(key, nil))
+	b.Batch.Delete(key)
+}
+
+func (b *meteredBatch) DeleteRange(lower, upper []byte) {
+	b.meter.Add(priceDeleteRange)
+	b.Batch.DeleteRange(lower, upper)
+}
+
+func (b *meteredBatch) Scan(lower, upper []byte, visit func(key, value []byte) bool) error {
+	b.meter.Add(priceScan)
+	return b.Batch.Scan(lower, upper, func(key, value []byte) bool {
+		b.meter.Add(priceScannedKey + work.Of(len(key)+len(value), priceReadByte))
+		return visit(key, value)
+	})
+}
+
+func writeCost(key, value []byte) work.Units {
+	return priceSet + work.Of(len(key)+len(value), priceWriteByte)
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -18,14 +19,21 @@ func (m *Machine) recall(cmd *command.Command, rec *command.Record) (command.Out
 	if rec.App != cmd.App || rec.Kind != cmd.Kind() {
 		return command.Outcome{Fault: fault.New(fault.Conflict, "the request id was used for another request")}, nil
 	}
+	changed := 0 // bytes of entities that have changed since the command
 	for i, c := range rec.Collections {
 		if c == 0 {
 			continue
 		}
 		was := &rec.Outcome.Entities[i]
-		now, ok, err := m.entityAt(nil, cmd.App, c, was.Seq)
-		if err != nil {
-			return command.Outcome{}, err
+		var now entity.Entity
+		var ok bool
+		var err error
+		// The entities can have grown far beyond what the original command was charged for. In that case,
+		// the later ones are returned like deleted ones, with only the properties from the command.
+		if !m.metered() || changed < command.MaxManyBytes && m.meter.Used < m.budget {
+			if now, ok, err = m.entityAt(nil, cmd.App, c, was.Seq); err != nil {
+				return command.Outcome{}, err
+			}
 		}
 		switch {
 		case !ok || now.ID != was.ID: // deleted
@@ -33,6 +41,7 @@ func (m *Machine) recall(cmd *command.Command, rec *command.Record) (command.Out
 		case now.Rev == was.Rev:
 			*was = now
 		default:
+			changed += len(now.JSON)
 			var properties []byte
 			if properties, err = m.readable(c, &now); err == nil {
 				was.JSON, err = m.brought(cmd.Op, was.ID, rec.Outcome.Created, properties)
@@ -129,6 +138,11 @@ func (m *Machine) brought(op command.Op, id entity.ID, created bool, now []byte)
 }
 
 func (m *Machine) patched(now, patch []byte, rules *command.Rules) ([]byte, error) {
+	nowCost, ok := jsontext.Measure(&m.meter, now)
+	patchCost, _ := jsontext.Measure(nil, patch)
+	if !ok || !m.meter.Charge(jsontext.MergeCost(nowCost, patchCost)) {
+		now = []byte("{}") // the original command could afford the patch itself
+	}
 	json, err := m.merged(now, patch, rules)
 	if err != nil {
 		return nil, fmt.Errorf("patch of a request that was applied: %w", err)

@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 var manyLogs = flag.Int("logs", 200, "how many random logs the replicas are given")
@@ -109,6 +110,9 @@ func TestReplicasAgreeWithTheModel(t *testing.T) {
 	for seed := range uint64(*manyLogs) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		log := randomLog(rng, 20+rng.IntN(60), testWindow)
+		if seed%2 == 1 {
+			log = withBudgets(t, log, func() work.Units { return command.DefaultBudget })
+		}
 
 		plain, batched := newReplica(t), newReplica(t)
 		first, second := map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}

@@ -81,7 +81,7 @@ func (m *Machine) readGroups() error {
 	if err != nil || !known {
 		return err
 	}
-	var groups []entity.End
+	var ends []entity.End
 	lower, upper := keys.EdgeRange(m.cfg.Partition, m.by.app, keys.Outbound, self, verb)
 	scanned := m.batch.Scan(lower, upper, func(key, _ []byte) bool {
 		_, _, _, _, far, ok := keys.DecodeEdge(key)
@@ -89,18 +89,22 @@ func (m *Machine) readGroups() error {
 			err = fault.New(fault.Corrupt, "edge key %x", key)
 			return false
 		}
-		groups = append(groups, far)
-		return len(groups) <= rule.MaxGroups
+		ends = append(ends, far)
+		return len(ends) <= rule.MaxGroups
 	})
 	switch {
 	case err != nil:
 		return err
 	case scanned != nil:
 		return scanned
-	case len(groups) > rule.MaxGroups:
+	case len(ends) > rule.MaxGroups:
 		return command.Refuse(fault.IllegalArgument, "a rule of the collection depends on the groups of the user, who is in more than %d", rule.MaxGroups)
 	}
-	for _, g := range groups {
+	for _, g := range ends {
+		if err := m.charge(0); err != nil {
+			m.by.who.Groups = nil
+			return err
+		}
 		e, ok, err := m.entityAt(nil, m.by.app, g.Collection, g.Seq)
 		if err != nil {
 			return err
@@ -124,7 +128,8 @@ func (m *Machine) holds(r *rule.Rule, e *entity.Entity, v rule.Version) (bool, e
 		}
 	}
 	m.effort.read += len(e.JSON)
-	return r.Holds(&m.by.who, e, v)
+	ok, err := r.HoldsWithin(&m.meter, &m.by.who, e, v)
+	return ok, overBudget(err)
 }
 
 // mayRead refuses a caller who may not read a stored entity, as if it did not exist. An app
@@ -217,6 +222,12 @@ func (m *Machine) mayCreate(c *catalog.Collection, e *entity.Entity) error {
 	if err != nil || rules == nil {
 		return err
 	}
+	if n := rules.Stamp.Len(); n > 0 {
+		// Each property is searched for, and then added to a copy.
+		if err := m.chargeFind(e.JSON, 3*n); err != nil {
+			return err
+		}
+	}
 	if e.JSON, err = rules.Stamp.Apply(e.JSON, &m.by.who); err != nil {
 		return command.RefuseAs(err)
 	}
@@ -238,10 +249,10 @@ func (m *Machine) mayBecome(c *catalog.Collection, old, e *entity.Entity) error 
 	return m.obeys(c, rules, entity.RuleUpdate, e, rule.Written)
 }
 
-// sees is mayRead for commands that may have written already, and can refuse nothing any more.
+// sees reports whether the caller may read an entity. Its only rejection is errOverBudget.
 func (m *Machine) sees(p *place) (bool, error) {
 	err := m.mayRead(p.in, &p.Entity)
-	if command.RefusedBy(err) != nil {
+	if command.RefusedBy(err) != nil && !isOverBudget(err) {
 		return false, nil
 	}
 	return err == nil, err

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/index"
@@ -11,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 func (m *Machine) putSettings(cmd *command.Command, op *command.PutSettings) (result, error) {
@@ -21,6 +23,9 @@ func (m *Machine) putSettings(cmd *command.Command, op *command.PutSettings) (re
 	next := c.Settings
 	if op.Replace {
 		next = dropped(next)
+	}
+	if err := m.charge(settingsCost(op, &c.Settings)); err != nil {
+		return result{}, err
 	}
 	if f := op.Fields; f != nil {
 		if next.Plan.Fields, err = fieldsOf(f.List); err != nil {
@@ -59,6 +64,26 @@ func (m *Machine) putSettings(cmd *command.Command, op *command.PutSettings) (re
 	}
 	next.Declared, next.Updated = true, cmd.Time
 	return result{}, m.settle(cmd, c, next, op.Task)
+}
+
+// settingsCost returns the cost of validating new settings, and of comparing them with the current ones.
+func settingsCost(op *command.PutSettings, current *entity.Settings) work.Units {
+	fields := current.Plan.Fields
+	if op.Fields != nil {
+		fields = slices.Concat(op.Fields.List, op.Fields.Declared)
+	}
+	cost := priceNewCollection
+	for _, field := range fields { // each is compared with all others several times
+		cost += work.Of(min(len(fields), entity.MaxFields), 10+work.Units(len(field)/8))
+	}
+	if op.Schema != nil {
+		cost += work.Of(len(*op.Schema), priceWriteByte)
+	}
+	rules := cmp.Or(op.Rules, &current.Rules)
+	for i := range rules {
+		cost += work.Of(len(rules[i].Tree), priceRuleByte)
+	}
+	return cost
 }
 
 func (m *Machine) clearSettings(cmd *command.Command, op *command.ClearSettings) (result, error) {
@@ -276,34 +301,29 @@ func tooManySeqs(seqs []entity.Seq) error {
 	return nil
 }
 
-// each calls visit for the entities with these numbers that exist. visit must not
-// keep them.
-func (m *Machine) each(c *catalog.Collection, seqs []entity.Seq, visit func(e *entity.Entity) error) error {
+// each calls visit for the existing entities with the given numbers, as [Machine.eachItem] does. visit
+// gets the position in seqs and must not keep the entity. The result has the number of remaining items.
+func (m *Machine) each(c *catalog.Collection, seqs []entity.Seq, visit func(i int, e *entity.Entity) error) (result, error) {
 	if !c.Founded {
-		return nil
+		return result{}, nil
 	}
-	for _, seq := range seqs {
+	done, err := m.eachItem(len(seqs), func(i int) error {
 		if cap(m.stored) > maxArena {
 			m.stored = nil
 		}
-		m.key = keys.AppendEntity(m.key[:0], c.Partition, c.App, c.ID, seq)
+		m.key = keys.AppendEntity(m.key[:0], c.Partition, c.App, c.ID, seqs[i])
 		raw, ok, err := m.batch.Get(m.stored[:0], m.key)
-		if err != nil {
+		if err != nil || !ok {
 			return err
-		}
-		if !ok {
-			continue
 		}
 		m.stored = raw
 		e, err := entity.DecodeRecord(raw)
-		if err == nil {
-			err = visit(&e)
-		}
 		if err != nil {
 			return err
 		}
-	}
-	return nil
+		return visit(i, &e)
+	})
+	return result{Outcome: command.Outcome{Remaining: len(seqs) - done}}, err
 }
 
 func (m *Machine) reindexStep(cmd *command.Command, op *command.ReindexStep) (result, error) {
@@ -314,15 +334,20 @@ func (m *Machine) reindexStep(cmd *command.Command, op *command.ReindexStep) (re
 	if err != nil {
 		return result{}, err
 	}
-	return result{}, m.each(c, op.Seqs, func(e *entity.Entity) error {
+	return m.each(c, op.Seqs, func(i int, e *entity.Entity) error {
 		if e.Generation == c.Settings.Plan.Generation {
 			return nil
 		}
 		d := m.draftAt(0)
 		d.entity = *e
 		c.Retract()
-		if err := m.rebuild(d, c, e); command.RefusedBy(err) != nil {
-			return nil // it stays as it is
+		if i == 0 && m.mayStop {
+			// Reindexing builds the entries twice. Without twice the budget, an entity that only just
+			// fits into one would keep the collection from ever finishing.
+			m.meter.Limit = 2 * m.budget
+		}
+		if err := m.rebuild(d, c, e); command.RefusedBy(err) != nil && !m.stopsAt(i, err) {
+			return nil // the entity keeps its plan, and the task reports it
 		} else if err != nil {
 			return err
 		}
@@ -346,21 +371,21 @@ func (m *Machine) clearStep(cmd *command.Command, op *command.ClearStep) (result
 		return result{}, err
 	}
 	var connected []entity.End
-	err = m.each(c, op.Seqs, func(e *entity.Entity) error {
+	res, err := m.each(c, op.Seqs, func(_ int, e *entity.Entity) error {
 		if op.Before != 0 && e.Modified >= op.Before {
 			return nil
+		}
+		if err := m.remove(c, e); err != nil {
+			return err
 		}
 		m.touch(cmd.App, c.Name)
 		if severed(c, e) {
 			connected = append(connected, entity.End{Collection: c.ID, Seq: e.Seq})
-		}
-		if err := m.remove(c, e); err != nil {
-			return err
 		}
 		return m.removeHeld(c, e.ID)
 	})
 	if err == nil {
 		err = m.sever(cmd, connected)
 	}
-	return result{}, err
+	return res, err
 }

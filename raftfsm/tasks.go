@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // maxQueued is for how many applications the number of tasks is kept in memory.
@@ -50,6 +51,9 @@ func (m *Machine) countTask(app entity.AppID, change int) {
 	if n, known := m.queued[app]; known {
 		m.queued[app] = n + change
 	}
+	if m.undo.open {
+		m.undo.tasks = append(m.undo.tasks, taskCount{app, change})
+	}
 	m.tasked = true
 }
 
@@ -81,7 +85,7 @@ func (m *Machine) countTasks(app entity.AppID) (n int, err error) {
 	for _, state := range []entity.TaskState{entity.TaskReady, entity.TaskDead} {
 		for priority := entity.Urgent; priority <= entity.Idle && err == nil; priority++ {
 			lower, upper := keys.QueuedRange(m.cfg.Partition, state, priority, app)
-			err = m.batch.Scan(lower, upper, func(_, _ []byte) bool { n++; return true })
+			err = m.batch.Batch.Scan(lower, upper, func(_, _ []byte) bool { n++; return true })
 		}
 	}
 	return n, err
@@ -165,7 +169,7 @@ func (m *Machine) stepTask(cmd *command.Command, op *command.StepTask) (result, 
 	var res result
 	if op.Effect != nil {
 		effect := command.Command{Time: cmd.Time, App: cmd.App, Op: m.fitting.take(op.Effect)}
-		if res, err = m.dispatch(&effect); err != nil {
+		if res, err = m.runEffect(&effect); err != nil {
 			return result{}, err
 		}
 	}
@@ -173,6 +177,21 @@ func (m *Machine) stepTask(cmd *command.Command, op *command.StepTask) (result, 
 		return res, m.endTask(op.ID)
 	}
 	return res, m.recordTask(&next)
+}
+
+// runEffect applies the effect of a step. A step takes effect completely or not at all, so an effect
+// that stops early is rejected, and the task's runner retries with fewer items.
+func (m *Machine) runEffect(effect *command.Command) (result, error) {
+	if m.mayStop = m.metered() && command.MayStop(effect.Op); !m.mayStop {
+		return m.dispatch(effect)
+	}
+	return m.atomically(func() (result, error) {
+		res, err := m.dispatch(effect)
+		if err == nil && res.Remaining > 0 {
+			err = errOverBudget
+		}
+		return res, err
+	})
 }
 
 func (m *Machine) failTask(op *command.FailTask) (result, error) {
@@ -221,7 +240,7 @@ func (m *Machine) alive(app entity.AppID) error {
 	if app < entity.FirstApp {
 		return nil
 	}
-	gone, err := storage.ReadGone(m.batch, app)
+	gone, err := storage.ReadGone(m.batch.Batch, app) // not metered: callers skip this read if a cache has the application
 	if err == nil && gone {
 		err = command.Refuse(fault.NotFound, "the application was deleted")
 	}
@@ -295,6 +314,9 @@ func (m *Machine) forgetApplication(cmd *command.Command, op *command.ForgetAppl
 // expireTokens checks each token again: the proposer has seen an earlier state.
 // Caches need no change: an expired token is refused because of its age.
 func (m *Machine) expireTokens(op *command.ExpireTokens) (result, error) {
+	if err := m.afford(work.Of(len(op.Tokens), priceGet+priceSet)); err != nil {
+		return result{}, err
+	}
 	for i := range op.Tokens {
 		ref := &op.Tokens[i]
 		if ref.App == entity.NoApp {

@@ -1,10 +1,25 @@
 package raftfsm
 
-import "github.com/trellisdb/trellis/raftfsm/command"
+import (
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/fault"
+)
 
-// together runs a command and then those that follow it. A refused command writes
-// nothing, so a refused follower is simply left out.
+// together runs an operation and then the operations that follow it. A rejected follower writes
+// nothing and is skipped. If the operations exceed the budget, however, all of them are reverted,
+// because the caller expects the followers to run.
 func (m *Machine) together(cmd *command.Command, op *command.Together) (result, error) {
+	if !m.metered() {
+		return m.runTogether(cmd, op)
+	}
+	switch op.First.(type) {
+	case command.PurgeApplication, command.ForgetAnswers:
+		return result{}, command.Refuse(fault.IllegalArgument, "an operation of type %T cannot be combined with others", op.First)
+	}
+	return m.atomically(func() (result, error) { return m.runTogether(cmd, op) })
+}
+
+func (m *Machine) runTogether(cmd *command.Command, op *command.Together) (result, error) {
 	if m.by.bound {
 		if err := m.mayFollow(cmd.App, op.Then); err != nil {
 			return result{}, err
@@ -26,7 +41,12 @@ func (m *Machine) together(cmd *command.Command, op *command.Together) (result, 
 		if _, err := m.dispatch(&single); err != nil && command.RefusedBy(err) == nil {
 			return result{}, err
 		}
+		if m.meter.Exceeded {
+			break
+		}
 	}
-	m.where = where
+	if m.where = where; m.meter.Exceeded {
+		return result{}, errOverBudget
+	}
 	return res, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 func (m *Machine) when(cmd *command.Command, op *command.When) (result, error) {
@@ -71,16 +72,17 @@ func (m *Machine) meets(op *command.When, change *command.UpdateEntity, e *entit
 	case op.If == "":
 		return nil
 	}
+	m.meter.Add(work.Of(len(op.If), priceRuleByte))
 	condition, err := rule.Decode(op.If)
 	if err != nil {
 		return command.Refuse(fault.IllegalArgument, "a condition is damaged")
 	}
 	m.effort.read += len(e.JSON)
-	failed, err := condition.Failed(&rule.Caller{}, e, rule.Stored)
+	failed, err := condition.Failed(&m.meter, &rule.Caller{}, e, rule.Stored)
 	if err == nil && failed != "" {
 		err = refuse(": " + failed + " does not hold")
 	}
-	return err
+	return overBudget(err)
 }
 
 // calledBy returns the name by which a command calls an entity.
@@ -100,10 +102,22 @@ func (m *Machine) addTo(change *command.UpdateEntity, add []command.Addend, e *e
 	if !found {
 		now, into = change.Create.JSON, change.Create.JSON
 	}
+	cost, err := m.measure(now)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.charge(cost.Scan + work.Of(len(add), cost.Compare+priceSet)); err != nil {
+		return nil, err
+	}
+	names := make([]string, len(add))
+	for i := range add {
+		m.meter.Add(work.Of(len(add[i].Property), priceUniqueByte))
+		names[i] = keys.Fold(add[i].Property)
+	}
 	former := make([]jsontext.Member, len(add))
 	for member := range jsontext.Members(now) { // once: entities can be large
 		for i := range add {
-			if member.Is(keys.Fold(add[i].Property)) {
+			if member.Is(names[i]) {
 				former[i] = member
 			}
 		}
@@ -112,6 +126,9 @@ func (m *Machine) addTo(change *command.UpdateEntity, add []command.Addend, e *e
 	patch := []byte{'{'}
 	for i := range add {
 		a := &add[i]
+		if err := m.charge(work.Of(len(former[i].Value), priceUniqueByte)); err != nil {
+			return nil, err
+		}
 		if sums[i], err = sumOf(&former[i], a); err != nil {
 			return nil, err
 		}
@@ -125,8 +142,8 @@ func (m *Machine) addTo(change *command.UpdateEntity, add []command.Addend, e *e
 		patch = append(append(append(patch, name...), ':'), sums[i]...)
 	}
 	patch = append(patch, '}')
-	if patch, err = m.merger.Merge(orEmpty(into), patch, nil); err != nil {
-		return nil, command.RefuseAs(err)
+	if patch, err = m.merge(orEmpty(into), patch); err != nil {
+		return nil, err
 	}
 	if found {
 		change.Patch = patch

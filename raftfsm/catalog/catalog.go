@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // Limits of the memory. They do not change the outcome of any command.
@@ -31,6 +32,9 @@ const (
 type Catalog struct {
 	state *storage.State
 	batch *storage.Batch
+	meter *work.Meter
+	// command is the serial number of the current command. It is never zero.
+	command uint64
 
 	known   map[name]*Collection
 	changed []*Collection
@@ -54,9 +58,9 @@ type numberOf struct {
 }
 
 // New returns an empty catalog, which reads what has been committed from state and
-// writes to the batch.
-func New(state *storage.State, batch *storage.Batch) *Catalog {
-	cat := &Catalog{state: state, batch: batch}
+// writes to the batch. Its work is added to meter, which may be nil.
+func New(state *storage.State, batch *storage.Batch, meter *work.Meter) *Catalog {
+	cat := &Catalog{state: state, batch: batch, meter: meter, command: 1}
 	cat.Reset()
 	return cat
 }
@@ -87,7 +91,7 @@ func (cat *Catalog) Read(app entity.AppID, collection string) (*Collection, erro
 
 func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection string) (*Collection, error) {
 	c := &Collection{
-		Collection: index.Collection{Partition: view.Partition(), App: app},
+		Collection: index.Collection{Partition: view.Partition(), App: app, Meter: cat.meter},
 		Name:       collection, Next: 1, Settings: entity.Defaults(),
 		catalog: cat, properties: make(map[string]*property), numbered: make(map[entity.PropertyID]*property),
 	}
@@ -155,6 +159,11 @@ func (cat *Catalog) Forget(app entity.AppID) {
 
 // NameOf returns the name of the collection with a number, which exists.
 func (cat *Catalog) NameOf(app entity.AppID, id entity.CollectionID) (string, error) {
+	collections, err := cat.next(app, 0)
+	if err != nil {
+		return "", err
+	}
+	cat.meter.Add(priceCollection + work.Of(int(collections), priceName))
 	at := numberOf{app, id}
 	if known, ok := cat.names[at]; ok {
 		return known, nil
@@ -164,7 +173,7 @@ func (cat *Catalog) NameOf(app entity.AppID, id entity.CollectionID) (string, er
 	}
 	found, damaged := "", error(nil)
 	lower, upper := keys.NameRange(cat.batch.Partition(), app, 0)
-	err := cat.batch.Scan(lower, upper, func(key, value []byte) bool {
+	err = cat.batch.Scan(lower, upper, func(key, value []byte) bool {
 		_, text, ok := keys.DecodeName(key)
 		n, valid := storage.DecodeNumber(value)
 		if !ok || !valid {

@@ -35,7 +35,7 @@ func newFixture(t *testing.T) *fixture {
 			t.Error(err)
 		}
 	})
-	return &fixture{t, New(state, batch)}
+	return &fixture{t, New(state, batch, nil)}
 }
 
 // begin is what a command begins with.
@@ -190,7 +190,7 @@ func TestKnowsWhatIsStored(t *testing.T) {
 			}
 		}
 		f.commit()
-		other := New(f.state, f.batch)
+		other := New(f.state, f.batch, nil)
 		for name, entities := range uses {
 			mine := f.begin(name)
 			stored, err := other.Read(app, name)
@@ -279,7 +279,7 @@ func TestOlderPlansGoWithTheirLastEntity(t *testing.T) {
 		}
 	}
 	f.commit()
-	stored, err := New(f.state, f.batch).Read(app, "things")
+	stored, err := New(f.state, f.batch, nil).Read(app, "things")
 	if err != nil {
 		t.Fatal(err)
 	}

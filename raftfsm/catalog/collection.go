@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // MaxName is how many bytes the name of a collection or of a unique property may have. It is
@@ -46,6 +47,21 @@ type Collection struct {
 	counted    []*property // whose statistics changed
 
 	saved uint64 // the last savepoint that has a copy
+	paid  uint64 // the last command that was charged for the collection
+
+	plannedID entity.CollectionID // the ID that Enroll assigns if the collection is not founded
+}
+
+// Layout returns the description that the collection's index entries are built for. If the collection
+// does not exist yet, the description has the ID that [Collection.Enroll] will assign, unless another
+// collection is enrolled first.
+func (c *Collection) Layout() *index.Collection {
+	if c.Founded {
+		return &c.Collection
+	}
+	planned := c.Collection
+	planned.ID = c.plannedID
+	return &planned
 }
 
 // Begin prepares the collection for the unique properties of a command. It writes
@@ -55,6 +71,9 @@ func (c *Collection) Begin(unique []string) error {
 	c.kept = 0
 	c.Retract()
 	c.catalog.save.copied(c)
+	if c.catalog.firstUse(&c.paid) {
+		c.Meter.Add(c.cost())
+	}
 	for _, property := range unique {
 		if _, ok := c.UniqueID(property); ok {
 			continue
@@ -126,12 +145,15 @@ func (c *Collection) read(path string) (*property, error) {
 
 // Number implements index.Properties. A new number is only planned until Enroll.
 func (c *Collection) Number(path []byte) (entity.PropertyID, error) {
-	if p := c.properties[string(path)]; p != nil {
-		return p.id, nil
+	p := c.properties[string(path)]
+	if p == nil {
+		var err error
+		if p, err = c.property(string(path)); err != nil {
+			return 0, err
+		}
 	}
-	p, err := c.property(string(path))
-	if err != nil {
-		return 0, err
+	if c.catalog.firstUse(&p.paid) {
+		c.Meter.Add(priceProperty + work.Of(len(path), priceNameByte))
 	}
 	return p.id, nil
 }
@@ -147,6 +169,11 @@ func (c *Collection) Known(path string) (entity.PropertyID, bool) {
 // begin gives a collection that does not exist yet the rules and the stamp that new ones of its
 // application have.
 func (c *Collection) begin() error {
+	next, err := c.catalog.next(c.App, 0)
+	if err != nil {
+		return err
+	}
+	c.plannedID = entity.CollectionID(next)
 	f, err := storage.ReadFounding(c.catalog.batch, c.App)
 	if err != nil {
 		return err

@@ -17,6 +17,7 @@ type property struct {
 	with, several uint64 // entities with a value in the ordered index, and with several
 	counted       bool   // is in Collection.counted
 	saved         uint64 // the last savepoint that has a copy
+	paid          uint64 // the last command that was charged for the property
 	// Entities that have gained or lost values. All are in the same block of the
 	// bitmap.
 	present *storage.Presence // nil: none

@@ -9,6 +9,7 @@ import (
 // Verb returns the number of a folded verb. If known is false, it is the number that
 // the verb would get.
 func (cat *Catalog) Verb(app entity.AppID, verb string) (id entity.VerbID, known bool, err error) {
+	cat.meter.Add(priceVerb)
 	if id, known = cat.verbs[name{app, verb}]; known {
 		return id, true, nil
 	}

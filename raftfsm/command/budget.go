@@ -1,11 +1,23 @@
 package command
 
-import "github.com/trellisdb/trellis/storage/work"
+import (
+	"crypto/sha256"
+	"encoding/binary"
+
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/work"
+)
 
 // MeteredProtocol is the protocol version that introduced [Command.Budget].
 const MeteredProtocol = 10
 
 // Budgets of commands.
+//
+// The state machine rejects a command that would exceed its budget with fault.RequestTooLarge. A
+// command for many items stops earlier: only its first item may use the whole budget, and it
+// continues with further items only within [Slice] of the budget.
 const (
 	// DefaultBudget is the budget that a node gives to every command that it proposes.
 	DefaultBudget = 250 * work.Millisecond
@@ -14,3 +26,148 @@ const (
 
 	maxBudget = 1 << 50 // prevents overflows
 )
+
+// Slice returns the part of a budget after which a command for many items stops, and after which
+// the remaining commands of a log entry are deferred.
+func Slice(budget work.Units) work.Units { return budget / 5 }
+
+// Origin identifies the application and the user that a command is for.
+type Origin struct {
+	App entity.AppID
+	// User is zero for guests, for administrators and for the server's own commands.
+	User entity.ID
+}
+
+// OriginOf returns the origin of a command that [AppendCommand] has encoded, without decoding its
+// operation. The result for malformed data is unspecified.
+func OriginOf(data []byte) Origin {
+	c := coder{Coder: record.Reader(data)}
+	var cmd Command
+	c.header(&cmd)
+	return Origin{App: cmd.App, User: cmd.By.User}
+}
+
+// divisible is an operation that may stop early and report [Outcome.Remaining].
+type divisible interface {
+	// items returns the number of items of the operation.
+	items() int
+	// only returns the operation for the items in [from, to).
+	only(from, to int) Op
+}
+
+func (o CreateEntities) items() int   { return len(o.Items) }
+func (o CreateEvents) items() int     { return len(o.Create.Items) }
+func (o Post) items() int             { return len(o.Create.Items) }
+func (o Count) items() int            { return len(o.Tallies) }
+func (o ImportEntities) items() int   { return len(o.Items) }
+func (o ImportEdges) items() int      { return len(o.Edges) }
+func (o ImportFeeds) items() int      { return len(o.Parts) }
+func (o ImportCounters) items() int   { return len(o.Parts) }
+func (o SettleDeliveries) items() int { return len(o.Verdicts) }
+func (o DropJobs) items() int         { return len(o.Jobs) }
+func (o ReindexStep) items() int      { return len(o.Seqs) }
+func (o ClearStep) items() int        { return len(o.Seqs) }
+
+func (o CreateEntities) only(from, to int) Op   { o.Items = o.Items[from:to]; return o }
+func (o Count) only(from, to int) Op            { o.Tallies = o.Tallies[from:to]; return o }
+func (o ImportEntities) only(from, to int) Op   { o.Items = o.Items[from:to]; return o }
+func (o ImportEdges) only(from, to int) Op      { o.Edges = o.Edges[from:to]; return o }
+func (o ImportFeeds) only(from, to int) Op      { o.Parts = o.Parts[from:to]; return o }
+func (o ImportCounters) only(from, to int) Op   { o.Parts = o.Parts[from:to]; return o }
+func (o SettleDeliveries) only(from, to int) Op { o.Verdicts = o.Verdicts[from:to]; return o }
+func (o DropJobs) only(from, to int) Op         { o.Jobs = o.Jobs[from:to]; return o }
+func (o ReindexStep) only(from, to int) Op      { o.Seqs = o.Seqs[from:to]; return o }
+func (o ClearStep) only(from, to int) Op        { o.Seqs = o.Seqs[from:to]; return o }
+
+func (o CreateEvents) only(from, to int) Op {
+	o.Create.Items, o.Tallies = o.Create.Items[from:to], o.Tallies[from:to]
+	return o
+}
+
+func (o Post) only(from, to int) Op {
+	o.Create.Items, o.Task = o.Create.Items[from:to], derive(o.Task, from)
+	return o
+}
+
+// MayStop reports whether a metered operation may stop before its last item. The operation then
+// reports its progress in [Outcome.Remaining] or, if its documentation says so, in [Outcome.Handled].
+func MayStop(op Op) bool {
+	switch op.(type) {
+	case divisible, UpdateEntities, DeleteEntities, Disconnect, Unlist:
+		return true
+	}
+	return false
+}
+
+// MaxContinuations is the number of further commands that [Complete] proposes for one command that
+// creates entities. It bounds the work that a small request can cause.
+const MaxContinuations = 64
+
+// Complete runs a command with propose. If the command stops early, Complete proposes further
+// commands for the remaining items and returns the combined outcome, in which Remaining is zero.
+//
+// The request IDs of those commands are derived from the first, so a repeated call with the same ID
+// applies each item at most once. If one of them fails, Complete returns that error or rejection,
+// and the effects of the earlier commands remain. New entities that are left after
+// [MaxContinuations] commands are reported in [Outcome.Errors].
+func Complete(cmd Command, propose func(Command) (Outcome, error)) (Outcome, error) {
+	all, err := propose(cmd)
+	if err != nil || all.Remaining == 0 {
+		return all, err
+	}
+	keyed, isKeyed := cmd.Op.(Keyed)
+	if !isKeyed {
+		keyed.Op = cmd.Op
+	}
+	whole, ok := keyed.Op.(divisible)
+	if !ok || all.Remaining >= whole.items() {
+		return Outcome{}, fault.New(fault.Uncaught, "a command of kind %d stopped with %d items remaining", cmd.Kind(), all.Remaining)
+	}
+	total, first := whole.items(), cmd.Request
+	done := total - all.Remaining
+	all.Remaining, keyed.Selected = 0, nil
+	for n, last := 0, done; done < total; n++ {
+		if n == MaxContinuations && createsEntities(keyed.Op) {
+			for ; done < total; done++ {
+				all.Errors = append(all.Errors, ItemError{Index: done, Code: fault.RequestTooLarge,
+					Message: "not created because the request exceeds its work limit; send this entity in another request"})
+			}
+			break
+		}
+		// Sending all remaining items every time would write a quadratic amount of data to the log.
+		end := min(total, done+2*last)
+		if cmd.Op = whole.only(done, end); isKeyed {
+			keyed.Op = cmd.Op
+			cmd.Op = keyed
+		}
+		if first != (RequestID{}) {
+			cmd.Request = derive(first, done)
+		}
+		out, err := propose(cmd)
+		if err != nil || out.Fault != nil {
+			return out, err
+		}
+		if last = end - done - out.Remaining; last < 1 {
+			return Outcome{}, fault.New(fault.Uncaught, "a command of kind %d made no progress", cmd.Kind())
+		}
+		all.Entities, all.Handled = append(all.Entities, out.Entities...), all.Handled+out.Handled
+		for _, e := range out.Errors {
+			e.Index += done
+			all.Errors = append(all.Errors, e)
+		}
+		done += last
+	}
+	return all, nil
+}
+
+func createsEntities(op Op) bool {
+	kind := op.kind()
+	return kind == KindCreateEntities || kind == KindCreateEvents || kind == KindPost
+}
+
+// derive returns an ID for the continuation of a command at an item.
+func derive[ID ~[16]byte](id ID, item int) ID {
+	sum := sha256.Sum256(binary.AppendUvarint(append([]byte("continuation"), id[:]...), uint64(item)))
+	sum[6], sum[8] = sum[6]&0x0f|0x80, sum[8]&0x3f|0x80 // a UUID of version 8
+	return ID(sum[:16])
+}

@@ -96,6 +96,13 @@ type coder struct {
 //
 //	KindMetered 1 · budget varint
 func (c *coder) command(cmd *Command) Kind {
+	kind := c.header(cmd)
+	c.Sized(func() { c.op(&cmd.Op, kind, true) })
+	return kind
+}
+
+// header encodes or decodes the fields that precede the body of a command, and returns its kind.
+func (c *coder) header(cmd *Command) Kind {
 	kind := c.opening(cmd)
 	c.Fixed(cmd.Request[:])
 	c.Varint(&cmd.Time)
@@ -103,7 +110,6 @@ func (c *coder) command(cmd *Command) Kind {
 	if cmd.By.Bound {
 		c.Fixed(cmd.By.User[:])
 	}
-	c.Sized(func() { c.op(&cmd.Op, kind, true) })
 	return kind
 }
 

@@ -529,6 +529,18 @@ type Outcome struct {
 	// entities with the schemas of their collections (Fitted). Such an outcome is not recorded: the
 	// same request may come again.
 	Unfitted []Unfitted
+	// Remaining is the number of items at the end of the operation that were not applied because the
+	// command stopped at its budget. [Complete] proposes them.
+	Remaining int
+
+	// The following fields are set only for commands with a budget. They are neither recorded nor sent
+	// to other nodes.
+
+	// Work is the work that applying the command took.
+	Work work.Units
+	// Deferred reports that the command was not run because earlier commands had used up the work of
+	// its log entry. The leader proposes it again in a later entry.
+	Deferred bool
 }
 
 // ItemError is why an item of a batch was skipped.

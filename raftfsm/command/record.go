@@ -25,19 +25,19 @@ const minRecorded = 1 + 1 + 18 + 5
 
 // Fields codes the stored form.
 //
-//	version 1 · kind 1 · flags 1: fault, created, more, steps, unfitted · application uvarint · [code · message] ·
+//	version 1 · kind 1 · flags 1: fault, created, more, steps, unfitted, stopped · application uvarint · [code · message] ·
 //	entities: count uvarint, each collection uvarint · size uvarint · record ·
 //	item errors: count uvarint, each index uvarint · code · message ·
 //	[source 16 · collections: count uvarint, each a string · handled uvarint] ·
 //	[steps: count uvarint, each did 1 · id 16 · revision uvarint · modified varint · sums: count uvarint, each a string] ·
-//	[unfitted: count uvarint, each collection · schema · JSON]
+//	[unfitted: count uvarint, each collection · schema · JSON] · [remaining uvarint]
 func (r *Record) Fields(c *record.Coder) {
 	o := &r.Outcome
 	refused, more := o.Fault != nil, !o.Source.IsZero() || len(o.Collections) > 0 || o.Handled != 0
-	stepped, unfitted := len(o.Steps) > 0, len(o.Unfitted) > 0
+	stepped, unfitted, stopped := len(o.Steps) > 0, len(o.Unfitted) > 0, o.Remaining > 0
 	c.Version(recordVersion)
 	c.Byte((*byte)(&r.Kind))
-	c.Flags(&refused, &o.Created, &more, &stepped, &unfitted)
+	c.Flags(&refused, &o.Created, &more, &stepped, &unfitted, &stopped)
 	c.Uvarint32((*uint32)(&r.App))
 	if refused {
 		if c.Reading() {
@@ -73,6 +73,9 @@ func (r *Record) Fields(c *record.Coder) {
 			c.Text(&o.Unfitted[i].Collection, &o.Unfitted[i].Schema)
 			c.Bytes(&o.Unfitted[i].JSON)
 		}
+	}
+	if stopped {
+		c.Count(&o.Remaining)
 	}
 }
 

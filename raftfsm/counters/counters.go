@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // uncounted is the name of a counter that is never counted, not even for counters below
@@ -31,6 +32,7 @@ type Counters struct {
 	partition entity.Partition
 	batch     *storage.Batch
 	alive     func(entity.AppID) error
+	meter     *work.Meter
 
 	known   map[name]storage.Counter
 	pending []population
@@ -47,9 +49,10 @@ type name struct {
 }
 
 // New returns the counters of a partition. It reads from the batch and writes to it.
-// alive refuses purged applications, whose counters must not be created again.
-func New(partition entity.Partition, batch *storage.Batch, alive func(entity.AppID) error) *Counters {
-	return &Counters{partition: partition, batch: batch, alive: alive}
+// alive refuses purged applications, whose counters must not be created again. Work that the
+// caller cannot derive from the command is added to meter.
+func New(partition entity.Partition, batch *storage.Batch, alive func(entity.AppID) error, meter *work.Meter) *Counters {
+	return &Counters{partition: partition, batch: batch, alive: alive, meter: meter}
 }
 
 // Reset forgets everything. Call it when the state was replaced, and no change

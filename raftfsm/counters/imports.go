@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // Import imports a part of a counter. It keeps existing sums, or with replace overwrites
@@ -81,6 +82,9 @@ func (n *Counters) importDay(app entity.AppID, c *storage.Counter, part *command
 	return true, nil
 }
 
+// priceClearedBucket is the cost of finding and deleting a bucket. It is part of the protocol.
+const priceClearedBucket = 3 * work.Microsecond
+
 // clearDay removes the minutes and hours of a day of a series.
 func (n *Counters) clearDay(series []byte, day int64) error {
 	last := day + entity.Day.Interval() - 1
@@ -94,6 +98,7 @@ func (n *Counters) clearDay(series []byte, day int64) error {
 		if err != nil {
 			return err
 		}
+		n.meter.Add(work.Of(len(found)+4, priceClearedBucket))
 		for _, key := range found {
 			n.batch.Delete(key)
 		}

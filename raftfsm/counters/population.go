@@ -59,6 +59,7 @@ func (n *Counters) Populate(app entity.AppID, collection string, time, change in
 
 // Flush writes the changes of Populate. Call it before every commit of the batch.
 func (n *Counters) Flush() error {
+	n.saveAll()
 	for i := range n.pending {
 		p := &n.pending[i]
 		for _, of := range p.counters() {

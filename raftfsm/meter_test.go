@@ -1,0 +1,341 @@
+package raftfsm
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/goldentest"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// withBudgets returns a copy of a log in which every command has a budget.
+func withBudgets(t *testing.T, log []*raft.Log, budget func() work.Units) []*raft.Log {
+	log = slices.Clone(log)
+	for i, entry := range log {
+		if entry.Type != raft.LogCommand {
+			continue
+		}
+		cmds, err := command.DecodeEntry(entry.Data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for k := range cmds {
+			cmds[k].Budget = budget()
+		}
+		log[i] = entryOf(entry.Index, cmds...)
+	}
+	return log
+}
+
+// tinyBudget returns budgets that the small commands of random logs exceed at every possible point.
+func tinyBudget(rng *rand.Rand) work.Units {
+	return command.MinBudget + work.Units(rng.Int64N(int64(command.MinBudget)<<rng.IntN(5)))
+}
+
+// randomCompound returns an operation that writes before it can know its whole cost.
+func randomCompound(rng *rand.Rand, now int64) command.Op {
+	ids := []entity.ID{stocked(rng).ID, stocked(rng).ID, stocked(rng).ID}
+	link := randomConnect(rng)
+	event := command.CreateEvents{
+		Create:  command.CreateEntities{Rules: modelRules[2], Items: []command.NewEntity{{ID: idOf(5000 + rng.IntN(1<<30)), JSON: []byte(`{"n":1}`)}}},
+		Tallies: []command.Tally{{Time: now, Increments: []command.Increment{{Name: command.EntitiesCounter, Reset: true}}}},
+	}
+	first := []command.Op{
+		randomBatch(rng, now), putStocked(ids[0], now), event,
+		command.UpdateEntities{Rules: modelRules[2], IDs: ids, Patch: fmt.Appendf(nil, `{"p%d":1}`, rng.IntN(9))},
+		command.DeleteEntities{Collection: "plain", IDs: ids},
+		command.Disconnect{Source: link.Source, Verb: link.Verb, Targets: []command.Ref{link.Target, link.Source}},
+		randomSettings(rng, "plain", idOf(5000+rng.IntN(1<<30))),
+	}[rng.IntN(7)]
+	if rng.IntN(2) == 0 {
+		return first
+	}
+	task := command.PutTask{Task: command.NewTask{ID: idOf(5000 + rng.IntN(1<<30)), Kind: "mail"}}
+	return command.Together{First: first, Then: []command.Op{task, link, putStocked(ids[1], now), command.DeleteEntities{Collection: "plain", IDs: ids[1:]}}}
+}
+
+// TestMeterIsDeterministic compares a replica whose caches are warm with one that restarts often and
+// applies entries in batches. The outcomes include the exact work of each command.
+func TestMeterIsDeterministic(t *testing.T) {
+	var rejected, stopped, deferred int
+	for seed := range uint64(*manyLogs) / 8 {
+		rng := rand.New(rand.NewPCG(seed, 27))
+		log := randomLog(rng, 60, testWindow)
+		for range 60 {
+			index := log[len(log)-1].Index + 1
+			log = append(log, entryOf(index, command.Command{App: 16, Time: int64(index) * 100, Op: randomCompound(rng, int64(index)*100)}))
+		}
+		log = withBudgets(t, log, func() work.Units { return tinyBudget(rng) })
+		warm, cold := newReplica(t), newReplica(t)
+		want, got := map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}
+		warm.apply(log, rng, 1, want)
+		for part := range slices.Chunk(log, 10+rng.IntN(20)) {
+			cold.apply(part, rng, 16, got)
+			cold.stop()
+			cold.start()
+		}
+		if d := cmp.Diff(want, got); d != "" || warm.digest() != cold.digest() {
+			t.Fatalf("seed %d: the replicas differ; outcomes (-warm +cold):\n%s", seed, d)
+		}
+		warm.clean()
+		for _, outcomes := range want {
+			for _, o := range outcomes {
+				if o.Remaining > 0 {
+					stopped++
+				}
+			}
+		}
+		usage := warm.machine.Usage()
+		rejected, deferred = rejected+int(usage.Rejected), deferred+int(usage.Deferred)
+		warm.stop()
+		cold.stop()
+	}
+	if rejected == 0 || stopped == 0 || deferred == 0 {
+		t.Errorf("%d commands were rejected, %d stopped early and %d were deferred; want some of each", rejected, stopped, deferred)
+	}
+}
+
+// TestCommandOverBudgetChangesNothing compares a replica with one that never sees the rejected commands.
+func TestCommandOverBudgetChangesNothing(t *testing.T) {
+	all, accepted := newFixture(t, testPartition, 0), newFixture(t, testPartition, 0)
+	rng := rand.New(rand.NewPCG(1, 27))
+	for i := range int64(1500) {
+		cmd := command.Command{App: 16, Time: 100 * i, Budget: tinyBudget(rng), Op: randomCompound(rng, 100*i)}
+		// The first command leaves uncommitted changes in the caches, which a rollback must keep.
+		first := command.Command{App: 16, Time: 100 * i, Op: putStocked(stocked(rng).ID, 100*i)}
+		all.index, accepted.index = all.index+2, accepted.index+2
+		responses := all.machine.ApplyBatch([]*raft.Log{entryOf(all.index-1, first), entryOf(all.index, cmd)})
+		if responses[1].([]command.Outcome)[0].Fault != nil {
+			cmd.Op = command.TermStart{}
+		}
+		accepted.machine.ApplyBatch([]*raft.Log{entryOf(all.index-1, first), entryOf(all.index, cmd)})
+		if i%50 == 49 && (all.digest() != accepted.digest() || !cmp.Equal(all.machine.queued[16], accepted.machine.queued[16])) {
+			t.Fatalf("the replicas differ after %d commands", i+1)
+		}
+	}
+	all.sound()
+	if all.machine.Usage().Rejected < 100 {
+		t.Errorf("only %d commands exceeded their budget", all.machine.Usage().Rejected)
+	}
+}
+
+// TestPricesArePinned fails if the work of a command changes. Replicas of different releases must
+// charge the same, so a change needs a new protocol version; see docs/versions.md.
+func TestPricesArePinned(t *testing.T) {
+	var text strings.Builder
+	for i := range len(workloadOps) + len(workloadValues) {
+		w := workload{byte(i), byte(i), byte(i), byte(i / 2), byte(i), byte(1 + i%2), 1}
+		if choose(workloadSettings, w[1]).name == "composites" && choose(workloadLayouts, w[2]).name == "cube" {
+			w[6] = 0
+		}
+		t.Run("", func(t *testing.T) {
+			f, cmd := w.prepare(t)
+			fmt.Fprintf(&text, "%v: %d\n", w, f.apply(cmd)[0].Work)
+		})
+	}
+	goldentest.Compare(t, "prices.golden", text.String())
+}
+
+// A patch that the stamp rejects used to be merged into 1,000 entities by one command, free of charge.
+func TestRejectedWorkIsCharged(t *testing.T) {
+	f, cmd := parseWorkload("steal owner members short-names zeros 250kB x500").prepare(t)
+	out := f.apply(cmd)[0]
+	if out.Fault != nil || len(out.Entities) != 0 || out.Handled == 0 || out.Handled > 5 {
+		t.Errorf("the command examined %d entities and changed %d (error: %v); want it to stop after a few", out.Handled, len(out.Entities), out.Fault)
+	}
+}
+
+// Each of these small entities has 16,000 index entries.
+func TestCreateStopsByIndexEntries(t *testing.T) {
+	f, cmd := parseWorkload("create composites cube short-names integers 10B x500").prepare(t)
+	if out := f.apply(cmd)[0]; len(out.Entities) != 1 || out.Remaining != 499 {
+		t.Errorf("created %d entities with %d remaining (error: %v); want 1 and 499", len(out.Entities), out.Remaining, out.Fault)
+	}
+}
+
+func TestBatchesAreMeteredWithoutExceptions(t *testing.T) {
+	t.Run("one operation", func(t *testing.T) {
+		f, cmd := parseWorkload("batch-update default members short-names strings 30kB x1").prepare(t)
+		cmd.Budget = work.Millisecond
+		wantFault(t, f.apply(cmd)[0], fault.RequestTooLarge, errOverBudget.Fault.Message)
+	})
+	t.Run("operations that await validation", func(t *testing.T) {
+		f, cmd := parseWorkload("batch-update default members short-names strings 250kB x500").prepare(t)
+		schema := "{}"
+		f.run(command.PutSettings{Collection: "items", Schema: &schema})
+		cmd.Budget = 20 * work.Millisecond
+		if out := f.apply(cmd)[0]; out.Work > cmd.Budget+work.Millisecond || len(out.Unfitted) == 0 {
+			t.Errorf("used %d units and reported %d entities to validate", out.Work, len(out.Unfitted))
+		}
+	})
+}
+
+func TestEntryDefersCommandsAfterItsSlice(t *testing.T) {
+	f, heavy := parseWorkload("create composites cube short-names uuids 10B x1").prepare(t)
+	light := command.Command{Request: requestOf(1), App: 17, Budget: command.DefaultBudget, Op: newItem(1, `{}`)}
+	before := f.machine.Usage()
+	if out := f.apply(heavy, light)[1]; !out.Deferred || len(out.Entities) != 0 {
+		t.Fatalf("the command after an expensive one was not deferred: %+v", out)
+	}
+	if out := f.apply(light)[0]; out.Deferred || len(out.Entities) != 1 {
+		t.Errorf("the deferred command did not run when it was proposed again: %+v", out)
+	}
+	if after := f.machine.Usage(); after.Deferred != 1 || after.Work < before.Work+uint64(command.Slice(heavy.Budget)) {
+		t.Errorf("usage went from %+v to %+v", before, after)
+	}
+}
+
+// An entity that 0.1.0 has stored may cost more than any budget.
+func TestEntityOverBudgetCanBeDeleted(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	wide := "{" + members(5000, prefixed(""), prefixed("")) + "}"
+	for i, op := range []command.Op{
+		command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}},
+		command.DeleteEntities{Collection: "items", IDs: []entity.ID{idOf(2)}},
+		command.ClearStep{Collection: "items", Seqs: []entity.Seq{3}},
+	} {
+		create := command.Command{App: 16, Budget: work.Millisecond, Op: newItem(i+1, wide)}
+		wantFault(t, f.apply(create)[0], fault.RequestTooLarge, errOverBudget.Fault.Message)
+		create.Budget = 0
+		f.apply(create)
+		if out := f.apply(command.Command{App: 16, Budget: work.Millisecond, Op: op})[0]; out.Fault != nil || f.count("items") != 0 {
+			t.Errorf("%T left %d entities (error: %v)", op, f.count("items"), out.Fault)
+		}
+	}
+	f.sound()
+}
+
+// count returns the number of entities in a collection of application 16.
+func (f *fixture) count(collection string) uint64 {
+	f.t.Helper()
+	view := f.state.View(testPartition)
+	c, _, err := storage.ReadCollection(view, 16, collection)
+	if err := errors.Join(err, view.Close()); err != nil {
+		f.t.Fatal(err)
+	}
+	return c.Count
+}
+
+func TestCompleteAppliesEveryItemOnce(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	op := command.CreateEntities{Rules: items, Partial: true}
+	for i := range 100 {
+		op.Items = append(op.Items, command.NewEntity{ID: idOf(i + 1), JSON: fmt.Appendf(nil, `{"name":"n%d"}`, i%90)})
+	}
+	op.Items[40].JSON = []byte("{" + members(5000, prefixed(""), prefixed("")) + "}")
+	cmd := command.Command{Request: requestOf(1), App: 16, Op: command.Keyed{Key: requestOf(2), Print: requestOf(3), Op: op}}
+	commands, failAt := 0, 3
+	propose := func(cmd command.Command) (command.Outcome, error) {
+		cmd.Budget = 2 * work.Millisecond
+		out := f.apply(cmd)[0]
+		if commands++; commands == failAt {
+			return command.Outcome{}, fault.New(fault.Timeout, "the response was lost")
+		}
+		return out, nil
+	}
+	if _, err := command.Complete(cmd, propose); !fault.Is(err, fault.Timeout) {
+		t.Fatalf("first attempt: %v", err)
+	}
+	out, err := command.Complete(cmd, propose)
+	var skipped []string
+	for _, e := range out.Errors {
+		skipped = append(skipped, fmt.Sprint(e.Index, " ", e.Code))
+	}
+	want := []string{fmt.Sprint("40 ", fault.RequestTooLarge)}
+	for i := 90; i < 100; i++ {
+		want = append(want, fmt.Sprint(i, " ", fault.Duplicate))
+	}
+	if d := cmp.Diff(want, skipped); d != "" || err != nil || len(out.Entities) != 89 || f.count("items") != 89 {
+		t.Errorf("returned %d entities and stored %d (error: %v), want 89; skipped items (-want +got):\n%s", len(out.Entities), f.count("items"), err, d)
+	}
+	f.sound()
+}
+
+func TestCompleteBoundsTheWorkOfOneRequest(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	op := command.CreateEntities{Rules: items, Partial: true}
+	for i := range 100 {
+		op.Items = append(op.Items, command.NewEntity{ID: idOf(i + 1), JSON: []byte(`{"a":1}`)})
+	}
+	out, err := command.Complete(command.Command{App: 16, Budget: 2 * command.MinBudget, Op: op},
+		func(cmd command.Command) (command.Outcome, error) { return f.apply(cmd)[0], nil })
+	created := 1 + command.MaxContinuations
+	if err != nil || len(out.Entities) != created || len(out.Errors) != 100-created || out.Errors[0].Index != created {
+		t.Errorf("created %d entities and reported %d (error: %v); want %d created and the others reported", len(out.Entities), len(out.Errors), err, created)
+	}
+}
+
+func TestStepOverBudgetHasNoEffect(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	f.run(command.PutTask{Task: command.NewTask{ID: idOf(7), Kind: "import"}})
+	effect := command.ImportEntities{Rules: items}
+	for i := range 50 {
+		effect.Items = append(effect.Items, command.ImportItem{NewEntity: command.NewEntity{ID: idOf(i + 1), JSON: []byte(`{"a":1}`)}})
+	}
+	step := command.Command{App: 16, Budget: 2 * work.Millisecond, Op: command.StepTask{ID: idOf(7), Effect: effect}}
+	if wantFault(t, f.apply(step)[0], fault.RequestTooLarge, errOverBudget.Fault.Message); f.count("items") != 0 {
+		t.Fatalf("the rejected step imported %d entities", f.count("items"))
+	}
+	effect.Items = effect.Items[:3]
+	step.Op = command.StepTask{ID: idOf(7), Effect: effect}
+	if out := f.apply(step)[0]; out.Fault != nil || f.count("items") != 3 {
+		t.Errorf("a smaller step imported %d entities (error: %v)", f.count("items"), out.Fault)
+	}
+}
+
+// A retry is cheap to send, and returns entities that may have grown since the first attempt.
+func TestRetryDoesNotReadGrownEntities(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	var ids []entity.ID
+	for i := range 20 {
+		ids = append(ids, f.run(newItem(i+1, `{}`)).Entities[0].ID)
+	}
+	update := command.Command{Request: requestOf(1), App: 16, Budget: command.DefaultBudget, Op: command.UpdateEntities{Rules: items, IDs: ids, Patch: []byte(`{"a":1}`)}}
+	f.apply(update)
+	for _, id := range ids {
+		f.run(patchOf(id, fmt.Appendf(nil, `{"b":"%s"}`, strings.Repeat("x", command.MaxManyBytes/2))))
+	}
+	out, size := f.apply(update)[0], 0
+	for _, e := range out.Entities {
+		size += len(e.JSON)
+	}
+	if len(out.Entities) != len(ids) || size > 2*command.MaxManyBytes {
+		t.Errorf("the retry returned %d entities with %d bytes", len(out.Entities), size)
+	}
+}
+
+// Checking that a follower exists reads the whole entity, and any user can make theirs large.
+func TestLargeFollowersDoNotPreventPosting(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	user := func(i int) command.Ref { return command.Ref{Collection: users, Target: command.Target{ID: idOf(i)}} }
+	large := fmt.Appendf(nil, `{"a":"%s"}`, strings.Repeat("x", 300_000))
+	for i := 1; i <= 8; i++ {
+		json := large
+		if i == 1 {
+			json = []byte("{}")
+		}
+		f.run(command.CreateEntities{Rules: command.Rules{Collection: users}, Items: []command.NewEntity{{ID: idOf(i), JSON: json}}})
+		f.run(command.Connect{Source: user(i), Verb: "following", Target: user(1)})
+	}
+	post := command.Post{
+		By: command.Publisher{Audience: entity.Followers, User: idOf(1)}, Task: idOf(99),
+		Create: command.CreateEntities{Rules: command.Rules{Collection: activities}, Items: []command.NewEntity{{ID: idOf(50), JSON: []byte("{}")}}},
+	}
+	out := f.apply(command.Command{App: 16, Budget: 2 * work.Millisecond, Op: post})[0]
+	view := f.state.View(testPartition)
+	_, queued, err := storage.ReadTask(view, idOf(99))
+	if err := errors.Join(err, view.Close()); err != nil || out.Fault != nil || !queued || out.Work > 2*work.Millisecond {
+		t.Errorf("used %d units, task queued: %t, errors: %v, %v", out.Work, queued, out.Fault, err)
+	}
+}

@@ -1,0 +1,44 @@
+package raftfsm
+
+import "github.com/trellisdb/trellis/storage/entity"
+
+// undo is the part of a savepoint that belongs to the machine itself.
+type undo struct {
+	open  bool
+	tasks []taskCount // changes to the numbers of tasks since the savepoint
+}
+
+type taskCount struct {
+	app    entity.AppID
+	change int
+}
+
+// atomically runs an operation that may fail after it has written, and then reverts its writes and
+// its changes to the caches. Calls may be nested if the outer call returns the error of the inner one.
+// The operation must not purge an application or remove idempotency records, which cannot be reverted.
+func (m *Machine) atomically(run func() (result, error)) (result, error) {
+	if m.undo.open {
+		return run()
+	}
+	changes := m.changes
+	m.undo = undo{open: true, tasks: m.undo.tasks[:0]}
+	m.batch.Save()
+	m.catalog.Save()
+	m.counters.Save()
+	res, err := run()
+	m.undo.open = false
+	if err == nil {
+		m.counters.Keep()
+		m.catalog.Keep()
+		m.batch.Keep()
+		return res, nil
+	}
+	m.counters.Rollback()
+	m.catalog.Rollback()
+	m.batch.Rollback()
+	m.changes = changes
+	for _, t := range m.undo.tasks {
+		m.countTask(t.app, -t.change)
+	}
+	return result{}, err
+}
