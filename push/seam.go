@@ -45,6 +45,9 @@ type Task struct {
 	Body      []byte
 	Attempts  int // steps in a row that have failed
 	Now       time.Time
+	// BatchSize reduces the usual number of items in the step's effect after earlier steps have exceeded
+	// their work budget. If it is nil, the usual number applies.
+	BatchSize func(usual int) int
 }
 
 // Step is how a task goes on: the effect on its partition, and when its next step is

@@ -139,7 +139,9 @@ func (e *Engine) settle(l *lane, g *gather) error {
 func (e *Engine) insist(app entity.AppID, cmd command.Command) error {
 	pause := 50 * time.Millisecond
 	for try := 1; ; try++ {
-		out, err := e.host.Propose(e.sending, app, cmd)
+		out, err := command.Complete(cmd, func(part command.Command) (command.Outcome, error) {
+			return e.host.Propose(e.sending, app, part)
+		})
 		switch {
 		case err == nil && out.Fault != nil:
 			return out.Fault

@@ -346,12 +346,16 @@ func (s *stepper) closing(v *storage.View, end func(attempts int) outcome) (verd
 		entity.Delivery
 	}
 	var list []open
+	most := closeItems
+	if s.task.BatchSize != nil {
+		most = s.task.BatchSize(most)
+	}
 	err = storage.OpenDeliveries(v, s.task.App, s.at.number, s.at.cursor, func(device entity.Seq, d entity.Delivery) (bool, error) {
 		if !s.lane.busy.has(place{s.at.number, device}) {
 			list = append(list, open{device, d})
 		}
 		s.at.cursor = device
-		return len(list) < closeItems, nil
+		return len(list) < most, nil
 	})
 	known := map[entity.Seq]*route{}
 	for i := 0; err == nil && i < len(list); i++ {

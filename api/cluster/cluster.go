@@ -42,12 +42,15 @@ func Do(ctx context.Context, p Proposer, by command.Caller, app entity.AppID, op
 	return Run(ctx, p, by, command.Command{App: app, Op: op})
 }
 
-// Run is Do for a command that already has a request id or a time.
+// Run is like [Do] for a command that already has a request ID or a time. Both continue a command that
+// stops at its budget; see [command.Complete].
 func Run(ctx context.Context, p Proposer, by command.Caller, cmd command.Command) (command.Outcome, error) {
 	cmd.By = by
 	defer entity.Wrote(ctx) // also after an error: the command may still be applied
 	within, end := tracing.Part(ctx, "write")
-	out, err := p.Propose(within, cmd.App, cmd)
+	out, err := command.Complete(cmd, func(part command.Command) (command.Outcome, error) {
+		return p.Propose(within, part.App, part)
+	})
 	if err == nil && out.Fault != nil {
 		err = out.Fault
 	}
@@ -60,7 +63,7 @@ func Run(ctx context.Context, p Proposer, by command.Caller, cmd command.Command
 // had selected.
 func Done(ctx context.Context, v Viewer, app entity.AppID, key, print, of command.RequestID) (bool, error) {
 	answer, found, err := answerTo(ctx, v, app, key, print, of)
-	if err != nil || !found || answer.Record.Outcome.Fault != nil {
+	if err != nil || !found || answer.Record.Outcome.Fault != nil || answer.Record.Outcome.Remaining > 0 {
 		return false, err
 	}
 	all, err := command.DecodeSelection(answer.Selected)

@@ -407,6 +407,9 @@ func (c *Call) disconnect(o *owner, r *relation, targets []command.Ref, strict b
 		out, err := c.ProposeStep(command.Disconnect{
 			Source: command.Ref{Collection: o.typ.Collection, Target: command.Target{ID: o.id}}, Verb: r.verb, Strict: strict, Targets: targets,
 		}, Nth(i))
+		if len(entities) > 0 && fault.Is(err, fault.ServiceResourceNotFound) {
+			break // the remaining targets were deleted concurrently
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -140,7 +140,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host H
 		if f.Size < task.Total {
 			return s, fault.New(fault.IllegalArgument, "the upload stopped after %d of %d bytes, and nothing was imported", f.Size, task.Total)
 		}
-		p := &planner{o: &options{now: time.Now().UnixMilli()}}
+		p := &planner{o: &options{now: time.Now().UnixMilli(), batchSize: host.BatchSize}}
 		h.checks(ctx, App{Number: task.App, ID: body.Application}, p.o)
 		b, err := body.next(f, p)
 		if errors.Is(err, io.EOF) {
@@ -170,7 +170,7 @@ func (im *fileImport) next(f *storedFile, p *planner) (*batch, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &batch{}
+	b := &batch{scale: p.o.batchSize}
 	for begun, made := im.At, 0; !b.closed() && max(im.At.Offset-begun.Offset, int64(made)) < batchBytes; im.At = r.Position() {
 		row, err := r.Next()
 		if err != nil && im.At == begun {

@@ -89,7 +89,7 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 	case body.Phase == verifying:
 		done, err = verifyFile(ctx, body, &f, bucket)
 	default:
-		done, err = h.importFile(ctx, task, body, &f, bucket, &s)
+		done, err = h.importFile(ctx, task, host, body, &f, bucket, &s)
 		if entities, ok := s.Effect.(command.ImportEntities); ok && err == nil {
 			s.Effect, err = fitted(task.App, host, &entities)
 		}
@@ -186,10 +186,10 @@ func verifyFile(ctx context.Context, body *importing, f *entity.JobFile, bucket 
 }
 
 // importFile makes the next batch of a file the effect of the step.
-func (h *Handlers) importFile(ctx context.Context, task *entity.Task, body *importing, f *entity.JobFile, bucket *objects.Bucket, s *Step) (done bool, err error) {
+func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host Host, body *importing, f *entity.JobFile, bucket *objects.Bucket, s *Step) (done bool, err error) {
 	r := &objectReader{ctx: ctx, bucket: bucket, key: f.Name, at: int64(body.Point.Position.Offset), size: int64(f.Size)}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	o := &options{part: transfer.Entities, replace: body.Replace, now: time.Now().UnixMilli()}
+	o := &options{part: transfer.Entities, replace: body.Replace, now: time.Now().UnixMilli(), batchSize: host.BatchSize}
 	h.checks(ctx, App{Number: task.App, ID: body.Application}, o)
 	if body.Phase == importingEdges {
 		o.part = transfer.Edges

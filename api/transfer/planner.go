@@ -43,6 +43,8 @@ type options struct {
 	replace     bool  // existing entities are replaced by those in the file
 	credentials bool  // hashes of passwords are imported
 	now         int64 // ms since the epoch
+	// batchSize is [Host.BatchSize] for imports that run as tasks, and nil for others.
+	batchSize func(usual int) int
 	// hasData reports whether an entity has its data already: then its pieces are
 	// skipped.
 	hasData func(*transfer.Data) (bool, error)
@@ -90,6 +92,8 @@ type batch struct {
 	refused []entity.JobError // refused lines
 	next    checkpoint
 	end     bool // the file is done
+	// scale reduces the number of items that fit into the batch. It may be nil.
+	scale func(usual int) int
 }
 
 // errFull means that a line belongs to the next batch.
@@ -98,7 +102,7 @@ var errFull = errors.New("the batch is full")
 // next returns the next batch. The last one, with end set, may still have lines. It
 // returns an error if the file cannot be read any further.
 func (p *planner) next() (*batch, error) {
-	b := &batch{}
+	b := &batch{scale: p.o.batchSize}
 	begun := p.at.Position.Offset
 	for n := 0; n < readLines && p.at.Position.Offset-begun < readBytes && !b.closed(); n++ {
 		if p.line == nil && p.invalid == nil {
@@ -171,6 +175,9 @@ func (b *batch) operation(note command.JobNote) command.Op {
 func join[T any](b *batch, line uint64, size int, most limit) (*T, error) {
 	if b.op == nil {
 		b.op = new(T)
+	}
+	if b.scale != nil {
+		most.items = b.scale(most.items)
 	}
 	op, same := b.op.(*T)
 	if !same || len(b.lines) > 0 && (len(b.lines) >= most.items || b.size+size > most.size) {

@@ -24,6 +24,8 @@ type Host interface {
 	Organization() entity.ID
 	// Release gives the worker of the step to other tasks.
 	Release()
+	// BatchSize returns the number of items that the step's effect may have, given the usual number.
+	BatchSize(usual int) int
 }
 
 // Step is the result of a step.

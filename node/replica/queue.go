@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // enqueueTimeout is how long Raft's main loop may take to accept an entry
@@ -27,6 +28,12 @@ type Proposal struct {
 	members int    // in its JSON
 	done    chan answer
 	at      time.Time // when it came
+	origin  command.Origin
+	// abandoned is set when the caller has stopped waiting. The command is then no longer sent.
+	abandoned atomic.Bool
+
+	// The scheduler sets these fields while it chooses an entry.
+	appWork, originWork, estimate work.Units
 }
 
 type answer struct {
@@ -46,7 +53,8 @@ type queue struct {
 	bytes       atomic.Int64 // of proposals not answered
 	maxBytes    int64
 	entryCount  int
-	entryBytes  int
+	scheduler   *scheduler
+	requeued    chan struct{} // signaled when deferred proposals are pending again
 	inFlight    chan struct{}
 	newest      atomic.Pointer[flight]
 	early       func(index uint64) bool // whether answers may be given before readers see what an entry did
@@ -68,7 +76,8 @@ func newQueue(cfg *Config, early func(index uint64) bool, patience func() time.D
 		waiting:    make(chan *Proposal, cfg.QueueCommands),
 		maxBytes:   int64(cfg.QueueBytes),
 		entryCount: cfg.EntryCommands,
-		entryBytes: cfg.EntryBytes,
+		scheduler:  newScheduler(cfg.EntryCommands, cfg.EntryBytes),
+		requeued:   make(chan struct{}, 1),
 		inFlight:   make(chan struct{}, maxEntriesInFlight),
 		stop:       make(chan struct{}),
 		stopped:    make(chan struct{}),
@@ -110,7 +119,7 @@ func (q *queue) enqueue(data []byte) (*Proposal, error) {
 		q.refused.Add(1)
 		return nil, fault.New(fault.Overloaded, "too many writes are waiting, try again")
 	}
-	p := &Proposal{data: data, members: command.Members(data), done: make(chan answer, 1), at: time.Now()}
+	p := &Proposal{data: data, members: command.Members(data), origin: command.OriginOf(data), done: make(chan answer, 1), at: time.Now()}
 	q.unanswered.Add(1)
 	select {
 	case q.waiting <- p:
@@ -130,6 +139,7 @@ func (p *Proposal) Wait(ctx context.Context) (command.Outcome, error) {
 	case a := <-p.done:
 		return a.outcome, a.err
 	case <-ctx.Done():
+		p.abandoned.Store(true)
 		return command.Outcome{}, fault.Wrap(context.Cause(ctx), fault.Timeout, "the write was not confirmed in time, it may still happen")
 	}
 }
@@ -144,70 +154,89 @@ func (q *queue) answer(p *Proposal, a answer) {
 	p.done <- a
 }
 
-// run forms entries until stop: it takes the first proposal, waits until an
-// entry may be sent, and only then takes what else has come meanwhile.
+// run sends entries until the queue is closed. It waits for a proposal, then until an entry may be
+// sent, and only then lets the scheduler choose among all proposals that have arrived.
 func (q *queue) run() {
 	defer close(q.stopped)
-	var held *Proposal // did not fit into the entry before
-	for {
-		first := held
-		held = nil
-		if first == nil {
-			select {
-			case first = <-q.waiting:
-			case <-q.stop:
-				q.refuseAll()
-				return
-			}
+	defer q.refuseAll()
+	var delay time.Duration
+	for q.awaitProposal(delay) && q.awaitFlight() {
+		for n := min(len(q.waiting), cap(q.waiting)-q.scheduler.len()); n > 0; n-- {
+			q.scheduler.add(<-q.waiting)
 		}
-		select {
-		case q.inFlight <- struct{}{}:
-		default:
-			select {
-			case q.inFlight <- struct{}{}:
-				if waiting := len(q.waiting); waiting+1 < q.entryCount {
-					q.gathering.wait(waiting, q.patience(), q.stop)
-				}
-			case <-q.stop:
-				q.answer(first, answer{err: Stopping()})
-				q.refuseAll()
-				return
-			}
+		var batch, abandoned []*Proposal
+		batch, abandoned, delay = q.scheduler.next(time.Now())
+		for _, p := range abandoned {
+			q.release(p)
 		}
-		batch, size, members := []*Proposal{first}, len(first.data), first.members
-	fill:
-		for len(batch) < q.entryCount {
-			select {
-			case p := <-q.waiting:
-				if members += p.members; size+len(p.data) > q.entryBytes || members > command.MaxMembers {
-					held = p
-					break fill
-				}
-				batch, size = append(batch, p), size+len(p.data)
-			default:
-				break fill
-			}
+		if len(batch) == 0 {
+			<-q.inFlight
+			continue
 		}
-		q.send(batch, size)
+		delay = 0
+		q.send(batch)
 	}
+}
+
+// awaitProposal waits until the scheduler may have a proposal to send. Pending proposals are eligible
+// after delay. It returns false if the queue is closed.
+func (q *queue) awaitProposal(delay time.Duration) bool {
+	var eligible <-chan time.Time
+	waiting := q.waiting
+	if pending := q.scheduler.len(); pending > 0 {
+		if delay == 0 {
+			return true
+		}
+		if eligible = time.After(delay); pending >= cap(q.waiting) {
+			waiting = nil
+		}
+	}
+	select {
+	case p := <-waiting:
+		q.scheduler.add(p)
+	case <-q.requeued:
+	case <-eligible:
+	case <-q.stop:
+		return false
+	}
+	return true
+}
+
+// awaitFlight waits until another entry may be sent. It returns false if the queue is closed.
+func (q *queue) awaitFlight() bool {
+	select {
+	case q.inFlight <- struct{}{}:
+		return true
+	default:
+	}
+	select {
+	case q.inFlight <- struct{}{}:
+	case <-q.stop:
+		return false
+	}
+	if waiting := len(q.waiting); waiting+q.scheduler.len() < q.entryCount {
+		q.gathering.wait(waiting, q.patience(), q.stop)
+	}
+	return true
 }
 
 // flight is an entry on its way.
 type flight struct {
 	entry    []byte
 	batch    []*Proposal
+	sent     time.Time
 	landed   atomic.Bool // the next entry may start
 	answered atomic.Bool
 }
 
-func (q *queue) send(batch []*Proposal, size int) {
+func (q *queue) send(batch []*Proposal) {
 	encoded := make([][]byte, len(batch))
-	now := time.Now()
+	now, size := time.Now(), 0
 	for i, p := range batch {
-		encoded[i] = p.data
+		encoded[i], size = p.data, size+len(p.data)
 		q.timings.Queue.Observe(now.Sub(p.at))
 	}
-	f := &flight{entry: command.AppendEncoded(make([]byte, 0, size+8*len(batch)+16), encoded), batch: batch}
+	f := &flight{entry: command.AppendEncoded(make([]byte, 0, size+8*len(batch)+16), encoded), batch: batch, sent: now}
 	q.newest.Store(f)
 	q.gathering.sent(len(batch), now)
 	future := q.raft.Apply(f.entry, enqueueTimeout)
@@ -243,7 +272,8 @@ func (q *queue) land(f *flight) {
 	}
 }
 
-// conclude answers the proposals of an entry, once.
+// conclude responds to the proposals of an entry, except for deferred ones, which are sent again. Only
+// the first call for an entry has an effect.
 func (q *queue) conclude(f *flight, outcomes []command.Outcome, err error) {
 	if !f.answered.CompareAndSwap(false, true) {
 		return
@@ -252,17 +282,29 @@ func (q *queue) conclude(f *flight, outcomes []command.Outcome, err error) {
 		err = fault.New(fault.Uncaught, "state machine gave no outcome")
 	}
 	now := time.Now()
+	open := err == nil && q.scheduler.finish(f.batch, outcomes, f.sent, now)
 	for i, p := range f.batch {
-		if err != nil {
+		switch {
+		case err != nil:
 			q.answer(p, answer{err: err})
-			continue
+		case !outcomes[i].Deferred:
+			q.timings.Proposal.Observe(now.Sub(p.at))
+			q.answer(p, answer{outcome: outcomes[i]})
+		case !open:
+			q.answer(p, answer{err: Stopping()})
+		default:
+			select {
+			case q.requeued <- struct{}{}:
+			default:
+			}
 		}
-		q.timings.Proposal.Observe(now.Sub(p.at))
-		q.answer(p, answer{outcome: outcomes[i]})
 	}
 }
 
 func (q *queue) refuseAll() {
+	for _, p := range q.scheduler.close() {
+		q.answer(p, answer{err: Stopping()})
+	}
 	for {
 		select {
 		case p := <-q.waiting:

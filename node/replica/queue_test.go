@@ -21,11 +21,12 @@ import (
 
 // fakeRaft answers entries when the test lets it.
 type fakeRaft struct {
-	mu      sync.Mutex
-	entries [][]command.Command
-	sent    [][]byte      // the same, as they came
-	gate    chan struct{} // an entry is answered for each receive
-	err     error
+	mu       sync.Mutex
+	entries  [][]command.Command
+	sent     [][]byte      // the same, as they came
+	gate     chan struct{} // an entry is answered for each receive
+	err      error
+	perEntry int // if not zero, further commands of an entry are deferred
 }
 
 type fakeFuture struct {
@@ -48,6 +49,9 @@ func (r *fakeRaft) Apply(entry []byte, _ time.Duration) raft.ApplyFuture {
 	outcomes := make([]command.Outcome, len(cmds))
 	for i, c := range cmds {
 		outcomes[i].Created = c.Time%2 == 1
+		if r.perEntry > 0 && i >= r.perEntry {
+			outcomes[i] = command.Outcome{Deferred: true}
+		}
 	}
 	return &fakeFuture{wait: r.gate, err: r.err, outcomes: outcomes}
 }
@@ -87,7 +91,12 @@ func testQueue(r *fakeRaft, change func(*Config)) *queue {
 }
 
 func TestEachCallerGetsTheOutcomeOfItsOwnCommand(t *testing.T) {
-	r := &fakeRaft{gate: make(chan struct{})}
+	t.Run("all applied", func(t *testing.T) { testOutcomes(t, &fakeRaft{}) })
+	t.Run("most deferred", func(t *testing.T) { testOutcomes(t, &fakeRaft{perEntry: 3}) })
+}
+
+func testOutcomes(t *testing.T, r *fakeRaft) {
+	r.gate = make(chan struct{})
 	close(r.gate)
 	q := testQueue(r, nil)
 	defer q.close()
@@ -95,7 +104,7 @@ func TestEachCallerGetsTheOutcomeOfItsOwnCommand(t *testing.T) {
 	for i := range int64(500) {
 		wg.Go(func() {
 			out, err := q.propose(t.Context(), encoded(i))
-			if err != nil || out.Created != (i%2 == 1) {
+			if err != nil || out.Deferred || out.Created != (i%2 == 1) {
 				t.Errorf("command %d: outcome %v, error %v", i, out.Created, err)
 			}
 		})

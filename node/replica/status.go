@@ -36,6 +36,10 @@ type Status struct {
 	Entries  uint64 `json:"entries"`  // log entries proposed since the start
 	LogBytes uint64 `json:"logBytes"` // bytes appended to the log since the start
 	Sending  int    `json:"sending"`  // followers that are being sent the whole state
+
+	Work       uint64 `json:"work"`       // units of work applied since the start
+	OverBudget uint64 `json:"overBudget"` // commands rejected since the start because of their budget
+	Deferred   uint64 `json:"deferred"`   // commands deferred to a later entry since the start
 }
 
 // Status returns the figures of now.
@@ -59,6 +63,8 @@ func (r *Replica) Status() Status {
 		LogBytes:  r.entries.appended.Load(),
 		Sending:   r.snaps.Sending(),
 	}
+	usage := r.machine.Usage()
+	s.Work, s.OverBudget, s.Deferred = usage.Work, usage.Rejected, usage.Deferred
 	if age := r.Age(); age >= 0 {
 		s.Fresh = int64(age / time.Millisecond)
 	}

@@ -47,7 +47,7 @@ func reindex(ctx context.Context, job *Job) (s Step, err error) {
 	}
 	var found walked
 	if len(settings.Older) > 0 {
-		found, err = advance(ctx, view, job.Task.App, c.ID, &w, func(e *entity.Entity) (bool, error) {
+		found, err = advance(ctx, view, job, c.ID, &w, func(e *entity.Entity) (bool, error) {
 			return e.Generation < w.Generation && e.Modified >= w.Time, nil
 		})
 		if err != nil {
@@ -66,15 +66,15 @@ func reindex(ctx context.Context, job *Job) (s Step, err error) {
 	return s, nil
 }
 
-// left returns the error for entities that could not be indexed again. Only damaged ones cannot:
-// an operator must look at them.
+// left returns the error for entities that could not be reindexed, because they are malformed or
+// because indexing them with the new settings exceeds the work limit.
 func left(c *storage.Collection, w *entity.Walk) error {
 	if w.Time != 0 {
 		return nil // not all were meant
 	}
 	for _, o := range c.Older {
 		if o.Generation < w.Generation {
-			return Permanent(fault.New(fault.Uncaught, "%d entities of collection %s cannot be indexed: their JSON is damaged", o.Count, c.Name))
+			return Permanent(fault.New(fault.Uncaught, "%d entities of collection %s cannot be indexed because they are malformed or exceed the work limit of a write; shrink or delete them, then retry", o.Count, c.Name))
 		}
 	}
 	return nil
@@ -95,7 +95,7 @@ func clearCollection(ctx context.Context, job *Job) (s Step, err error) {
 	if w.Orphans() {
 		before, meant = 0, func(e *entity.Entity) (bool, error) { return orphan(view, job.Task.App, e) }
 	}
-	found, err := advance(ctx, view, job.Task.App, c.ID, &w, meant)
+	found, err := advance(ctx, view, job, c.ID, &w, meant)
 	if err != nil {
 		return Step{}, err
 	}
@@ -169,7 +169,8 @@ type walked struct {
 }
 
 // advance looks at the next entities of a collection, from the oldest on, and moves w on.
-func advance(ctx context.Context, view *storage.View, app entity.AppID, c entity.CollectionID, w *entity.Walk, meant func(e *entity.Entity) (bool, error)) (found walked, err error) {
+func advance(ctx context.Context, view *storage.View, job *Job, c entity.CollectionID, w *entity.Walk, meant func(e *entity.Entity) (bool, error)) (found walked, err error) {
+	app := job.Task.App
 	it, err := view.Scan(keys.EntityRange(view.Partition(), app, c))
 	if err != nil {
 		return found, err
@@ -206,7 +207,7 @@ func advance(ctx context.Context, view *storage.View, app entity.AppID, c entity
 		}
 		found.looked++
 		w.Next = seq + 1
-		if len(found.seqs) == walkEntities || found.looked == walkLook {
+		if len(found.seqs) == job.BatchSize(walkEntities) || found.looked == walkLook {
 			return found, nil
 		}
 	}

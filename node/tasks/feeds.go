@@ -46,7 +46,7 @@ func fanOut(_ context.Context, job *Job) (s Step, err error) {
 	if len(f.Activities) == 0 || reach.Size == 0 {
 		return Step{Finish: true}, nil
 	}
-	feeds, looked, end, err := reached(view, job.Task.App, &reach, &f)
+	feeds, looked, end, err := reached(view, job.Task.App, &reach, &f, job.BatchSize(fanOutEntries))
 	if err != nil {
 		return Step{}, err
 	}
@@ -82,13 +82,13 @@ func present(v *storage.View, app entity.AppID, list []entity.Posted) (kept []en
 
 // reached returns the next feeds of a fan-out, how many edges it has looked at for them and
 // whether there are no more, and moves f on.
-func reached(v *storage.View, app entity.AppID, reach *storage.Reach, f *entity.FanOut) (feeds []entity.End, looked uint64, end bool, err error) {
+func reached(v *storage.View, app entity.AppID, reach *storage.Reach, f *entity.FanOut, maxEntries int) (feeds []entity.End, looked uint64, end bool, err error) {
 	it, err := v.Scan(keys.EdgeRange(v.Partition(), app, keys.Inbound, reach.Near, reach.Verb))
 	if err != nil {
 		return nil, 0, false, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	most := max(1, fanOutEntries/len(f.Activities))
+	most := max(1, maxEntries/len(f.Activities))
 	var ok bool
 	if f.Next == 0 {
 		ok = it.Last()
@@ -133,8 +133,8 @@ func followOutbox(_ context.Context, job *Job) (s Step, err error) {
 	defer func() { err = errors.Join(err, it.Close()) }()
 	from := keys.AppendListed(nil, view.Partition(), job.Task.App, o.Followed, keys.Outbox, o.After.Published, o.After.Seq)
 	var list []entity.Posted
-	looked := 0
-	for ok := it.SeekGE(append(from, 0)); ok && looked < fanOutEntries; ok = it.Next() {
+	looked, most := 0, job.BatchSize(fanOutEntries)
+	for ok := it.SeekGE(append(from, 0)); ok && looked < most; ok = it.Next() {
 		_, _, published, seq, valid := keys.DecodeListed(it.Key())
 		if !valid {
 			return Step{}, fault.New(fault.Corrupt, "partition %d: activity in a list at key %x", view.Partition(), it.Key())
@@ -150,7 +150,7 @@ func followOutbox(_ context.Context, job *Job) (s Step, err error) {
 	}
 	s = job.Keep()
 	s.Done += uint64(looked)
-	s.Finish = looked < fanOutEntries
+	s.Finish = looked < most
 	s.Body = entity.AppendOutbox(nil, &o)
 	if len(list) > 0 {
 		s.Effect = command.Deliver{Activities: list, Feeds: []entity.End{o.Follower}}

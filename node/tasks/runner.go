@@ -61,6 +61,7 @@ type lane struct {
 	next      time.Time            // when the next task is due; zero: not known to be any
 	paused    time.Time            // proposals have failed: not before this
 	pause     time.Duration
+	halvings  sync.Map // by task ID, if not zero: how often the batch size is halved; see Job.BatchSize
 }
 
 type running struct {

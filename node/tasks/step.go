@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -12,6 +13,9 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
+
+// maxHalvings reduces the largest usual batch size, 5,000 counter buckets in an import, to one item.
+const maxHalvings = 12
 
 // step runs one step of a task. It reports whether its proposals got through; the
 // task is then another one, or gone. If the task is idle, it notes until when.
@@ -38,8 +42,10 @@ func (r *Runner) step(ctx context.Context, l *lane, q queued, idle *time.Time) b
 	if timeout == 0 {
 		timeout = r.cfg.StepTimeout
 	}
+	stored, _ := l.halvings.LoadAndDelete(t.ID)
+	halvings, _ := stored.(int)
 	limited, cancel := context.WithTimeout(ctx, timeout)
-	s, err := safely(limited, kind.Run, &Job{Task: *t, Partition: p, Now: time.Now(), host: r.host, release: func() { r.ended <- ending{lane: l, id: q.ID, early: true} }})
+	s, err := safely(limited, kind.Run, &Job{Task: *t, Partition: p, Now: time.Now(), host: r.host, halvings: halvings, release: func() { r.ended <- ending{lane: l, id: q.ID, early: true} }})
 	cancel()
 	if ctx.Err() != nil {
 		return true // lost, cancelled or stopped: no failure
@@ -61,11 +67,24 @@ func (r *Runner) step(ctx context.Context, l *lane, q queued, idle *time.Time) b
 	if !s.NotBefore.IsZero() {
 		op.NotBefore = max(0, s.NotBefore.UnixMilli())
 	}
-	out, err := r.host.ProposeIn(ctx, p, command.Command{Request: requestOf("step", t.ID, t.Created, t.Turn), App: t.App, Op: op})
+	name := "step"
+	if halvings > 0 { // with the same request ID, the smaller step would get the recorded rejection
+		name += strconv.Itoa(halvings)
+	}
+	out, err := r.host.ProposeIn(ctx, p, command.Command{Request: requestOf(name, t.ID, t.Created, t.Turn), App: t.App, Op: op})
 	switch {
 	case err != nil:
 		return r.lost(ctx, p, "propose a step", err)
+	case out.Fault != nil && out.Fault.Code == fault.RequestTooLarge && halvings < maxHalvings:
+		l.halvings.Store(t.ID, halvings+1)
+		return true
 	case out.Fault == nil:
+		if out.Work < command.Slice(command.DefaultBudget)/3 {
+			halvings--
+		}
+		if halvings > 0 && !s.Finish {
+			l.halvings.Store(t.ID, halvings)
+		}
 		r.count(t.Kind, func(c *Counts) {
 			c.Steps++
 			if s.Finish {

@@ -60,7 +60,12 @@ type Job struct {
 	Now       time.Time
 	host      Host
 	release   func()
+	halvings  int // see BatchSize
 }
+
+// BatchSize returns the number of items that the effect of this step may have, given the usual number.
+// It is smaller after steps of the task have exceeded their work budget, but at least 1.
+func (j *Job) BatchSize(usual int) int { return max(1, usual>>j.halvings) }
 
 // Release gives the worker of the step to other tasks. A handler calls it, once at most, before it waits
 // for somebody who can take as long as he likes. The kind has its own bound for such steps.
@@ -77,7 +82,9 @@ func (j *Job) View() (*storage.View, error) { return j.host.View(j.Partition) }
 // step: after a crash it is repeated, and must then be harmless. A refusal is an
 // error, too.
 func (j *Job) Propose(ctx context.Context, app entity.AppID, op command.Op) error {
-	out, err := j.host.Propose(ctx, app, command.Command{Op: op})
+	out, err := command.Complete(command.Command{Op: op}, func(part command.Command) (command.Outcome, error) {
+		return j.host.Propose(ctx, app, part)
+	})
 	if err == nil && out.Fault != nil {
 		err = out.Fault
 	}

@@ -47,6 +47,6 @@ func transferStep(run func(context.Context, *entity.Task, transfer.Host) (transf
 
 // notify does the next step of a notification.
 func (s *Server) notify(ctx context.Context, job *tasks.Job) (tasks.Step, error) {
-	next, err := s.Push.Step(ctx, push.Task{App: job.Task.App, Partition: job.Partition, Body: job.Task.Body, Attempts: int(job.Task.Attempts), Now: job.Now})
+	next, err := s.Push.Step(ctx, push.Task{App: job.Task.App, Partition: job.Partition, Body: job.Task.Body, Attempts: int(job.Task.Attempts), Now: job.Now, BatchSize: job.BatchSize})
 	return tasks.Step{Effect: next.Effect, Finish: next.Finish, NotBefore: next.NotBefore, Body: next.Body}, err
 }

@@ -125,6 +125,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		send(counter("queue_refused_total", "Writes refused with 503 because the queue was full.", "partition"), float64(p.Refused), label)
 		send(counter("log_entries_total", "Entries proposed; accepted writes divided by it is how many share one sync.", "partition"), float64(p.Entries), label)
 		send(counter("log_bytes_total", "Bytes appended to the log.", "partition"), float64(p.LogBytes), label)
+		send(counter("apply_work_units_total", "Work charged by the state machine; one unit is at most about a nanosecond of CPU time.", "partition"), float64(p.Work), label)
+		send(counter("apply_over_budget_total", "Commands rejected because they exceeded their work budget, including task steps that are retried with fewer items.", "partition"), float64(p.OverBudget), label)
+		send(counter("apply_deferred_total", "Commands moved to a later log entry because earlier commands used up the work of theirs.", "partition"), float64(p.Deferred), label)
 	}
 	f := c.server.changes.Stats()
 	send(gauge("changes_streams", "Streams of changes that are open."), float64(f.Streams))

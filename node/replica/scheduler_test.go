@@ -1,0 +1,126 @@
+package replica
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// simulation applies the entries of a scheduler with a simulated clock, at one unit per nanosecond.
+type simulation struct {
+	*scheduler
+	now  time.Time
+	work map[*Proposal]work.Units
+	done map[*Proposal]time.Time
+}
+
+func newSimulation() *simulation {
+	return &simulation{scheduler: newScheduler(256, 1<<20), now: time.Unix(1e9, 0), work: map[*Proposal]work.Units{}, done: map[*Proposal]time.Time{}}
+}
+
+func (s *simulation) propose(origin command.Origin, cost work.Units) *Proposal {
+	p := &Proposal{origin: origin, at: s.now}
+	s.work[p] = cost
+	s.add(p)
+	return p
+}
+
+// step applies one entry as the state machine would, or waits. Replicating an entry takes 1 ms.
+func (s *simulation) step() (entry []*Proposal) {
+	entry, _, _ = s.next(s.now)
+	sent := s.now
+	outcomes := make([]command.Outcome, len(entry))
+	var used work.Units
+	for i, p := range entry {
+		if outcomes[i].Deferred = used >= command.Slice(command.DefaultBudget); !outcomes[i].Deferred {
+			outcomes[i].Work = s.work[p]
+			used += s.work[p]
+		}
+	}
+	s.now = s.now.Add(time.Millisecond + time.Duration(used))
+	for i, p := range entry {
+		if !outcomes[i].Deferred {
+			s.done[p] = s.now
+		}
+	}
+	s.finish(entry, outcomes, sent, s.now)
+	return entry
+}
+
+func (s *simulation) wait(p *Proposal) time.Duration {
+	for s.done[p].IsZero() {
+		s.step()
+	}
+	return s.done[p].Sub(p.at)
+}
+
+func TestCheapCommandsWaitForOneExpensiveCommandAtMost(t *testing.T) {
+	const expensive = 200 * work.Millisecond
+	for name, attacker := range map[string]func(i int) command.Origin{
+		"one application":   func(int) command.Origin { return command.Origin{App: 17} },
+		"many applications": func(i int) command.Origin { return command.Origin{App: entity.AppID(17 + i%5)} },
+		"many users":        func(i int) command.Origin { return command.Origin{App: 17, User: entity.ID{byte(i), 1}} },
+		"same application":  func(int) command.Origin { return command.Origin{App: 16, User: entity.ID{2}} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSimulation()
+			var attack []*Proposal
+			for i := range 100 {
+				attack = append(attack, s.propose(attacker(i), expensive))
+			}
+			for range 5 {
+				s.step()
+			}
+			start, attacked, writes := s.now, len(s.done), 0
+			for ; s.now.Sub(start) < 10*time.Second; writes++ {
+				if waited := s.wait(s.propose(command.Origin{App: 16}, 100*work.Microsecond)); waited > time.Duration(expensive)+5*time.Millisecond {
+					t.Fatalf("write %d waited %v", writes, waited)
+				}
+			}
+			// Half of 10 s is enough for 25 expensive commands, and for thousands of cheap ones.
+			if n := len(s.done) - writes - attacked; name != "many users" && (n < 20 || n > 30 || writes < 3000) {
+				t.Errorf("%d expensive and %d cheap commands were applied", n, writes)
+			}
+			for _, p := range attack {
+				s.wait(p) // none is lost
+			}
+		})
+	}
+}
+
+func TestExpensiveCommandsAreNotDelayedWithoutContention(t *testing.T) {
+	s := newSimulation()
+	var last *Proposal
+	for range 20 {
+		last = s.propose(command.Origin{App: 16}, 99*work.Millisecond)
+	}
+	if waited := s.wait(last); waited != 2*time.Second {
+		t.Errorf("20 commands of 100 ms took %v", waited)
+	}
+}
+
+func TestCheapCommandsShareAnEntry(t *testing.T) {
+	s := newSimulation()
+	for range 3 {
+		var all []*Proposal
+		for range 256 {
+			all = append(all, s.propose(command.Origin{App: 16}, 150*work.Microsecond))
+		}
+		if entry := s.step(); !slices.Equal(entry, all) {
+			t.Fatalf("the entry has %d of %d commands, or they were reordered", len(entry), len(all))
+		}
+	}
+}
+
+func TestAbandonedProposalsAreNotSent(t *testing.T) {
+	s := newSimulation()
+	first, second := s.propose(command.Origin{App: 16}, 1), s.propose(command.Origin{App: 16}, 1)
+	first.abandoned.Store(true)
+	if entry, abandoned, _ := s.next(s.now); !slices.Equal(entry, []*Proposal{second}) || !slices.Equal(abandoned, []*Proposal{first}) {
+		t.Errorf("sent %d proposals and dropped %d, want 1 and 1", len(entry), len(abandoned))
+	}
+}
