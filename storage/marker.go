@@ -66,7 +66,7 @@ func (l *Log) Marker(p entity.Partition) (Marker, bool, error) {
 // the same index with a spool.
 //
 // A marker without a spool is refused unless the state DB can be brought to
-// disk up to its index. If replacement is not nil, the log contradicts the
+// disk up to its index. If replacement is not nil, the log does not match the
 // marker: all entries up to its index are removed in the same step, and the
 // replacement becomes the entry at the index. Later entries stay.
 func (l *Log) SetMarker(p entity.Partition, m Marker, replacement []byte) (bool, error) {

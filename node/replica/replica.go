@@ -178,6 +178,9 @@ func Open(cfg Config, form []raft.Server) (*Replica, error) {
 	if err != nil {
 		return nil, fmt.Errorf("partition %d: open raft log: %w", p, err)
 	}
+	if err := r.store.DiscardEntriesBeforeGap(); err != nil {
+		return nil, fmt.Errorf("partition %d: discard superseded log entries: %w", p, err)
+	}
 	r.entries = &meteredLog{Store: r.store, syncs: &cfg.Traffic.Timings.LogSync, stored: r.pursuit.wake}
 	r.fsm = &meteredMachine{Machine: r.machine, settle: r.entries.settle, applies: &cfg.Traffic.Timings.Apply}
 	r.snaps = r.store.Snapshots()

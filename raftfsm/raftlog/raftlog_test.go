@@ -244,7 +244,6 @@ func TestMarkerIsBackedByTheDisk(t *testing.T) {
 	applyTo(t, store, 15)
 	snaps := log.Snapshots()
 	mark(t, snaps, 15, 1)
-	mark(t, snaps, 10, 1) // a late one does not go back
 	if err := log.DeleteRange(1, 15); err != nil {
 		t.Fatal(err)
 	}

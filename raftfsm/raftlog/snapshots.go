@@ -28,6 +28,8 @@ type Snapshots struct {
 	created atomic.Uint64 // numbers received streams and spools
 	sending atomic.Int64
 	marking sync.Mutex // held while a marker is made, and when a stream begins
+
+	superseded atomic.Bool // the current marker failed because a later snapshot was received
 }
 
 // Snapshots returns the snapshot store of the partition.
@@ -37,12 +39,16 @@ func (s *Store) Snapshots() *Snapshots { return &Snapshots{store: s} }
 // are any, make no new marker: it would truncate the log that they need next.
 func (s *Snapshots) Sending() int { return int(s.sending.Load()) }
 
-// Mark calls take, which makes a marker and truncates the log. No stream to a
-// follower begins meanwhile.
+// Mark calls take, which creates a marker and truncates the log. No stream to a follower starts
+// during the call. Mark returns nil if a received snapshot made the marker unnecessary.
 func (s *Snapshots) Mark(take func() error) error {
 	s.marking.Lock()
 	defer s.marking.Unlock()
-	return take()
+	err := take()
+	if s.superseded.Swap(false) { // the library does not wrap the sink's error
+		return nil
+	}
+	return err
 }
 
 // Create implements raft.SnapshotStore. The sink becomes a marker of this
@@ -241,8 +247,9 @@ func (s *Sink) Cancel() error {
 	return nil
 }
 
-// Close implements raft.SnapshotSink. When it returns, the marker is on disk,
-// with the received stream or the state that belongs to it.
+// Close implements [raft.SnapshotSink]. It syncs the marker together with the received stream or
+// the local state. For a local snapshot, it fails if a later snapshot was received in the
+// meantime, because the library would otherwise revert to the older index in memory.
 func (s *Sink) Close() error {
 	if s.closed {
 		return nil
@@ -250,7 +257,11 @@ func (s *Sink) Close() error {
 	s.closed = true
 	p, log := s.snaps.store.partition, s.snaps.store.log
 	if s.local {
-		_, err := log.SetMarker(p, s.marker, nil)
+		set, err := log.SetMarker(p, s.marker, nil)
+		if err == nil && !set {
+			s.snaps.superseded.Store(true)
+			err = fmt.Errorf("partition %d: marker at index %d is superseded by a later snapshot", p, s.marker.Index)
+		}
 		return err
 	}
 	if s.in == nil {
@@ -268,18 +279,24 @@ func (s *Sink) Close() error {
 	return err
 }
 
-// replacement returns the log entry to write at the snapshot's index, nil if the
-// log agrees with the snapshot. It is needed because the library keeps a log
-// that contradicts a snapshot: it would reject every append after it, and as a
-// leader it would send entries that were never committed.
+// replacement returns a placeholder that replaces all log entries up to the snapshot's index, or
+// nil if the log contains the snapshot's last entry.
+//
+// Only a matching entry proves that the entries before it were committed. Otherwise they may come
+// from a deposed leader, even if the log ends before the snapshot. The library would keep them,
+// and as leader it would replicate them with a commit index that covers them.
+//
+// The placeholder has the snapshot's term, which lets the library accept an append that follows
+// the snapshot even when the log has later entries. A leader never sends the placeholder, because
+// that would require the term of the preceding entry; it sends a snapshot instead.
 func (s *Sink) replacement() ([]byte, error) {
 	var e raft.Log
 	err := s.snaps.store.GetLog(s.marker.Index, &e)
-	if errors.Is(err, raft.ErrLogNotFound) || (err == nil && e.Term == s.marker.Term) {
-		return nil, nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		return nil, err
+	}
+	if err == nil && e.Term == s.marker.Term {
+		return nil, nil
 	}
 	return appendEntry(nil, &raft.Log{Type: raft.LogNoop, Term: s.marker.Term}), nil
 }

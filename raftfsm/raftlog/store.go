@@ -56,6 +56,37 @@ func Open(s *storage.Store, p entity.Partition) (*Store, error) {
 	return &Store{store: s, log: s.Log(), partition: p}, nil
 }
 
+// DiscardEntriesBeforeGap deletes all entries that precede a gap at or below the marker. Call it
+// before Raft starts.
+//
+// Release 0.1.0 kept the old log when it installed a snapshot beyond the log's end. Those entries
+// may never have been committed, so a leader must not send them (decision 0073). The state
+// already includes every committed entry up to the marker, so no data is lost. The deletion is
+// not synced, because the next start repeats it.
+func (s *Store) DiscardEntriesBeforeGap() error {
+	marker, _, err := s.log.Marker(s.partition)
+	first := s.log.First(s.partition)
+	if err != nil || first == 0 || first > marker.Index {
+		return err
+	}
+	var missing uint64 // the highest missing index found so far
+	next := first
+	err = s.log.Scan(s.partition, first, marker.Index, func(index uint64, _ []byte) error {
+		if index != next {
+			missing = index - 1
+		}
+		next = index + 1
+		return nil
+	})
+	if next <= marker.Index {
+		missing = marker.Index
+	}
+	if err != nil || missing == 0 {
+		return err
+	}
+	return s.log.DeletePrefix(s.partition, missing)
+}
+
 // FirstIndex implements raft.LogStore.
 func (s *Store) FirstIndex() (uint64, error) { return s.log.First(s.partition), nil }
 
