@@ -37,7 +37,9 @@ const (
 type group struct {
 	*testing.T
 	networks []*peer.Network // nil: of one who is alone
+	disks    []*storagetest.Disk
 	stores   []*storage.Store
+	trailing uint64         // Config.TrailingEntries
 	holds    []sync.RWMutex // while one is locked, syncs of that log wait
 
 	standings atomic.Uint64                                         // questions for the term of a replica
@@ -54,10 +56,21 @@ func self(i int) entity.Replica {
 	return entity.Replica{Node: name(i), Number: uint32(i + 1), Voter: true}
 }
 
+// newGroup returns a running group of the given size.
 func newGroup(t *testing.T, size int) *group {
+	g := newStoppedGroup(t, size)
+	for i := range size {
+		g.open(i, g.servers())
+	}
+	return g
+}
+
+// newStoppedGroup creates the stores and networks of a group, but opens no replica.
+func newStoppedGroup(t *testing.T, size int) *group {
 	g := &group{T: t, replicas: make([]*Replica, size), holds: make([]sync.RWMutex, size)}
 	for i := range size {
-		g.stores = append(g.stores, storagetest.Open(t, storagetest.LogHeld(storagetest.NewDisk(), &g.holds[i])))
+		g.disks = append(g.disks, storagetest.NewDisk())
+		g.stores = append(g.stores, storagetest.Open(t, storagetest.LogHeld(g.disks[i], &g.holds[i])))
 		if size == 1 {
 			g.networks = append(g.networks, nil)
 			continue
@@ -73,20 +86,24 @@ func newGroup(t *testing.T, size int) *group {
 		})
 		g.networks = append(g.networks, n)
 	}
-	var form []raft.Server
-	for i := range size {
-		id := self(i).ServerID()
-		form = append(form, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
-	}
-	for i := range size {
-		g.open(i, form)
-	}
-	t.Cleanup(func() {
-		for i := range size {
-			g.close(i)
-		}
-	})
+	t.Cleanup(g.closeAll)
 	return g
+}
+
+// servers returns the initial configuration, in which every replica is a voter.
+func (g *group) servers() []raft.Server {
+	var servers []raft.Server
+	for i := range g.stores {
+		id := self(i).ServerID()
+		servers = append(servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
+	}
+	return servers
+}
+
+func (g *group) closeAll() {
+	for i := range g.stores {
+		g.close(i)
+	}
 }
 
 func (g *group) open(i int, form []raft.Server) {
@@ -94,7 +111,7 @@ func (g *group) open(i int, form []raft.Server) {
 	r, err := Open(Config{
 		Partition: partition, Replica: self(i), Store: g.stores[i], Network: g.networks[i], Others: others{g}, Traffic: new(Traffic),
 		QueueCommands: 100, QueueBytes: 1 << 20, EntryCommands: 10, EntryBytes: 1 << 20,
-		ProposeTimeout: time.Minute, ReadTimeout: time.Minute, MarkerLogBytes: 1, MarkerMaxAge: time.Hour,
+		ProposeTimeout: time.Minute, ReadTimeout: time.Minute, MarkerLogBytes: 1, MarkerMaxAge: time.Hour, TrailingEntries: g.trailing,
 		Log: slog.New(slog.DiscardHandler), Halt: func(err error) { g.Errorf("halted: %v", err) }, Wake: func() {},
 	}, form)
 	if err != nil {

@@ -1,0 +1,297 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// TestGroupSurvivesPowerLoss repeatedly cuts the power of some or all replicas of a group during
+// concurrent writes. After each restart, every replica must have every acknowledged write, and
+// all replicas must have the same state.
+func TestGroupSurvivesPowerLoss(t *testing.T) {
+	// Replicas are identified by their distance from the current leader.
+	const leader, follower1, follower2 = 0, 1, 2
+	all := []int{leader, follower1, follower2}
+	rounds := []struct {
+		name    string
+		cut     []int // replicas that lose power
+		stalled []int // replicas whose log syncs hang shortly before that
+		late    []int // replicas that restart only after the others have committed new writes
+		percent int   // probability that an unsynced block survives
+	}{
+		{name: "all replicas", cut: all, late: []int{leader}},
+		{name: "all replicas, torn writes", cut: all, stalled: all, percent: 50},
+		{name: "all replicas, only the leader has synced", cut: all, stalled: []int{follower1, follower2}, late: []int{leader}},
+		{name: "all replicas, only a follower has synced", cut: all, stalled: []int{leader, follower1}, late: []int{follower2}},
+		{name: "both followers", cut: []int{follower1, follower2}, stalled: []int{follower1, follower2}},
+		{name: "the leader and a follower", cut: []int{leader, follower1}, stalled: []int{leader, follower1}, percent: 50},
+		{name: "the leader", cut: []int{leader}, stalled: []int{leader}, late: []int{leader}},
+		{name: "a follower", cut: []int{follower1}, late: []int{follower1}},
+	}
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	rng := rand.New(rand.NewPCG(seed, 0))
+
+	g := newStoppedGroup(t, 3)
+	defer g.closeAll() // before the cleanup functions close the stores that restart opens
+	g.trailing = 4     // a replica that restarts late then needs a snapshot
+	for i := range g.replicas {
+		g.open(i, g.servers())
+	}
+	w := startWriters(g)
+	defer w.stop()
+
+	for _, round := range rounds {
+		t.Logf("power loss: %s", round.name)
+		// The markers truncate the logs, so earlier writes survive only if the state was flushed.
+		w.awaitProgress()
+		g.markAll()
+		w.awaitProgress()
+
+		first := g.leader()
+		resolve := func(roles []int) (indexes []int) {
+			for _, role := range roles {
+				indexes = append(indexes, (first+role)%len(g.replicas))
+			}
+			return indexes
+		}
+		cut, late := resolve(round.cut), resolve(round.late)
+		g.cutPower(cut, resolve(round.stalled), round.percent, rng)
+		for _, i := range cut {
+			if !slices.Contains(late, i) {
+				g.restart(i)
+			}
+		}
+		w.awaitProgress()
+		g.markAll()
+		for _, i := range late {
+			g.restart(i)
+		}
+		w.verify()
+	}
+}
+
+// markAll creates a marker on every running replica.
+func (g *group) markAll() {
+	for i, r := range g.replicas {
+		if r == nil {
+			continue
+		}
+		// Raft rejects a marker while the replica is catching up, and a node would retry later.
+		if err := r.Mark(); err != nil {
+			g.Logf("no marker on replica %d: %v", i+1, err)
+		}
+	}
+}
+
+// cutPower stops the replicas in cut and replaces their disks with the contents that would
+// survive a power loss. The log syncs of the replicas in stalled hang for a moment before that.
+func (g *group) cutPower(cut, stalled []int, percent int, rng *rand.Rand) {
+	for _, i := range stalled {
+		g.holds[i].Lock()
+	}
+	// Give a faulty replica time to acknowledge unsynced writes. On a busy machine the test may
+	// miss such a defect, but it cannot fail because of this delay.
+	time.Sleep(50 * time.Millisecond)
+
+	// Disconnect each replica from its clients and peers before copying its disk, so that nothing
+	// it does after the power loss has any effect.
+	stopped := make(map[int]*Replica)
+	g.mu.Lock()
+	for _, i := range cut {
+		stopped[i], g.replicas[i] = g.replicas[i], nil
+	}
+	g.mu.Unlock()
+	for _, i := range cut {
+		if err := stopped[i].trans.Close(); err != nil {
+			g.Error(err)
+		}
+		g.disks[i] = storagetest.CutPower(g.disks[i], percent, rng)
+	}
+
+	for _, i := range stalled {
+		g.holds[i].Unlock()
+	}
+	for i, r := range stopped {
+		if err := errors.Join(r.Close(), g.stores[i].Close()); err != nil {
+			g.Error(err)
+		}
+	}
+}
+
+// restart opens replica i on the disk that cutPower left.
+func (g *group) restart(i int) {
+	g.Helper()
+	g.stores[i] = storagetest.Open(g.T, storagetest.LogHeld(g.disks[i], &g.holds[i]))
+	g.open(i, nil)
+}
+
+// writers are concurrent clients that create entities and record the acknowledged ones.
+type writers struct {
+	g       *group
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		acknowledged []entity.ID
+		paused       bool
+	}
+}
+
+func startWriters(g *group) *writers {
+	ctx, cancel := context.WithCancel(g.Context())
+	w := &writers{g: g, cancel: cancel}
+	for range 4 {
+		w.running.Go(func() {
+			for ctx.Err() == nil {
+				w.write(ctx)
+				time.Sleep(2 * time.Millisecond) // limits the test's CPU usage
+			}
+		})
+	}
+	return w
+}
+
+func (w *writers) stop() {
+	w.cancel()
+	w.running.Wait()
+}
+
+func (w *writers) setPaused(paused bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.paused = paused
+}
+
+// state returns the IDs of the acknowledged entities, and whether the writers are paused.
+func (w *writers) state() (acknowledged []entity.ID, paused bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.acknowledged, w.mu.paused
+}
+
+// write creates one entity on each replica that considers itself the leader.
+func (w *writers) write(ctx context.Context) {
+	if _, paused := w.state(); paused {
+		return
+	}
+	for i := range w.g.holds {
+		r, err := w.g.on(name(i))
+		if err != nil || !r.Leads() {
+			continue
+		}
+		id := entity.NewID()
+		ctx, cancel := context.WithCancel(ctx)
+		unregister := context.AfterFunc(r.ctx, cancel) // a closed replica does not respond
+		out, err := r.Propose(ctx, command.AppendCommand(nil, &command.Command{
+			Request: command.RequestID(id), Time: 1000, App: app, Op: command.CreateEntities{
+				Rules: command.Rules{Collection: "things", Type: "thing"},
+				Items: []command.NewEntity{{ID: id, Created: 1000, JSON: []byte(`{}`)}},
+			},
+		}))
+		unregister()
+		cancel()
+		// A response counts only if the replica still had power when it responded.
+		if current, _ := w.g.on(name(i)); err == nil && out.Fault == nil && current == r {
+			w.mu.Lock()
+			w.mu.acknowledged = append(w.mu.acknowledged, id)
+			w.mu.Unlock()
+		}
+	}
+}
+
+// awaitProgress waits until 20 more writes have been acknowledged.
+func (w *writers) awaitProgress() {
+	w.g.Helper()
+	before, _ := w.state()
+	waittest.Until(w.g, "the group acknowledges writes", func() bool {
+		now, _ := w.state()
+		return len(now) >= len(before)+20
+	})
+}
+
+// verify checks that the replicas' states are identical and contain all acknowledged entities.
+// All replicas must be running.
+func (w *writers) verify() {
+	g := w.g
+	g.Helper()
+	for _, r := range g.replicas {
+		waittest.Until(g, "the replica has caught up during writes", func() bool {
+			return r.AwaitWithin(g.Context(), 10*time.Second, time.Now()) == nil
+		})
+	}
+	w.setPaused(true)
+	defer w.setPaused(false)
+
+	acknowledged, _ := w.state()
+	if lost := g.countMissing(g.leader(), acknowledged); lost > 0 {
+		g.Fatalf("%d of %d acknowledged writes are lost", lost, len(acknowledged))
+	}
+	digests := make([]storage.Digest, len(g.stores))
+	waittest.Until(g, "all replicas have applied the same index", func() bool {
+		for i, store := range g.stores {
+			err := g.replicas[i].AwaitWithin(g.Context(), 10*time.Second, time.Now())
+			if err == nil {
+				digests[i], err = store.State().Digest(g.Context(), partition)
+			}
+			if err != nil {
+				g.Logf("no digest of replica %d: %v", i+1, err) // it may be installing a snapshot
+				return false
+			}
+		}
+		return !slices.ContainsFunc(digests, func(d storage.Digest) bool { return d.Applied != digests[0].Applied })
+	})
+	if slices.ContainsFunc(digests, func(d storage.Digest) bool { return d != digests[0] }) {
+		g.Fatalf("the replicas have diverged: %+v", digests)
+	}
+}
+
+// countMissing returns how many of the entities a linearizable read on replica i does not find.
+func (g *group) countMissing(i int, ids []entity.ID) (missing int) {
+	g.Helper()
+	waittest.Until(g, "the replica serves a linearizable read", func() bool {
+		var err error
+		if missing, err = readMissing(g.Context(), g.replicas[i], ids); err != nil {
+			g.Logf("read on replica %d: %v", i+1, err) // installing a snapshot invalidates open views
+		}
+		return err == nil
+	})
+	return missing
+}
+
+func readMissing(ctx context.Context, r *Replica, ids []entity.ID) (missing int, err error) {
+	if err := r.AwaitWithin(ctx, 10*time.Second, time.Now()); err != nil {
+		return 0, err
+	}
+	v, err := r.View()
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, v.Close()) }()
+	collection, _, err := storage.ReadCollectionID(v, app, "things")
+	if err != nil {
+		return 0, err
+	}
+	for _, id := range ids {
+		_, found, err := storage.ReadEntityByID(v, app, collection, id)
+		if err != nil {
+			return 0, err
+		}
+		if !found {
+			missing++
+		}
+	}
+	return missing, nil
+}
