@@ -161,18 +161,38 @@ func (c *Call) leaveOut(ask *query.Request) error {
 	return c.Kind.Select(ask)
 }
 
-// inSteps runs commands until all ids are handled. Each command handles as many as
-// its limits allow. If one fails, the changes of those before it stay, and the same request
-// with its key goes on there.
+// maxWastedPatch bounds the bytes of a patch that one request sends through the log without storing
+// them. A large patch needs one command for every entity, even if the entity is then skipped.
+const maxWastedPatch = 8 << 20
+
+// inSteps runs commands until all IDs are handled. Each command handles as many as its limits allow.
+// If a command fails, the changes of the earlier ones remain, and a retry of the request with the same
+// idempotency key continues with the failed one.
 func (c *Call) inSteps(ids []entity.ID, op func([]entity.ID) command.Op) ([]entity.Entity, error) {
 	var all []entity.Entity
+	wasted := 0
 	for i := 0; len(ids) > 0; i++ {
-		out, err := c.ProposeStep(op(ids), Nth(i))
+		if wasted > maxWastedPatch {
+			return nil, fault.New(fault.RequestTooLarge, "the update exceeds the work limit of one request after changing %d entities; "+
+				"send a smaller body, or select only entities that the caller may change", len(all))
+		}
+		step := op(ids)
+		out, err := c.ProposeStep(step, Nth(i))
+		if len(all) > 0 && fault.Is(err, fault.ServiceResourceNotFound) {
+			break // the remaining entities were removed concurrently
+		}
 		if err != nil {
 			return nil, err
 		}
 		if out.Handled < 1 {
 			return nil, fault.New(fault.Uncaught, "a command dealt with none of %d entities", len(ids))
+		}
+		if update, ok := step.(command.UpdateEntities); ok {
+			unstored := len(update.Patch)
+			for k := range out.Entities {
+				unstored -= len(out.Entities[k].JSON)
+			}
+			wasted += max(0, unstored)
 		}
 		all = append(all, out.Entities...)
 		ids = ids[min(out.Handled, len(ids)):] // a recorded outcome may be from a time whose selection is forgotten

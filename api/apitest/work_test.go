@@ -1,0 +1,66 @@
+package apitest_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+)
+
+// arrayOf returns a JSON array with n copies of a value.
+func arrayOf(n int, value string) string { return "[" + strings.Repeat(value+",", n-1) + value + "]" }
+
+// cubeIndexes declares 16 composite indexes, in each of which a cube has 1,000 entries.
+func cubeIndexes() string {
+	var indexes []string
+	for i := range 16 {
+		key := func(name string, bit int) string { return `"` + name + []string{"", " desc"}[i>>bit&1] + `"` }
+		indexes = append(indexes, "["+key("a", 0)+","+key("b", 1)+","+key("c", 2)+","+key("d", 3)+"]")
+	}
+	return `{"indexes":[` + strings.Join(indexes, ",") + `]}`
+}
+
+const cube = `{"a":[0,1,2,3,4,5,6,7,8,9],"b":[0,1,2,3,4,5,6,7,8,9],"c":[0,1,2,3,4,5,6,7,8,9],"d":1}`
+
+// One cube uses a whole slice of the work budget, so every request and task here needs several commands.
+func TestExpensiveWritesAreCompleted(t *testing.T) {
+	const n = 3
+	_, admin := apitest.Closed(t)
+	wantCount := func(what string, a apitest.Answer) {
+		t.Helper()
+		if got := len(a.Entities()); got != n {
+			t.Fatalf("%s returned %d entities, want %d: %.300s", what, got, n, a.Body)
+		}
+	}
+	admin.OK("POST", "/cubes", arrayOf(n, cube))
+	admin.OK("PUT", "/cubes/_settings", cubeIndexes())
+	admin.Await("/cubes/_reindex", "COMPLETE")
+	wantCount("update by query", admin.OK("PUT", "/cubes?ql=d=1", `{"d":2}`))
+	wantCount("delete by query", admin.OK("DELETE", "/cubes?ql=d=2", ""))
+	wantCount("create", admin.OK("POST", "/cubes", arrayOf(n, cube)))
+
+	admin.Fails("POST", "/_batch", `{"operations":`+arrayOf(6, `{"method":"POST","path":"/cubes","body":`+cube+`}`)+`}`, http.StatusRequestEntityTooLarge, "request_too_large")
+	wantCount("list after a rejected batch", admin.OK("GET", "/cubes", ""))
+
+	job := admin.Ask("POST", "/cubes/_clear", "")
+	admin.Await(fmt.Sprint("/cubes/_clear/", job.Fields["jobId"]), "COMPLETE")
+	if left := admin.OK("GET", "/cubes", "").Entities(); len(left) != 0 {
+		t.Errorf("%d entities are left after clearing", len(left))
+	}
+}
+
+// The patch is rejected only after it was merged into an entity, because it changes the owner.
+func TestRejectedUpdateByQueryIsBounded(t *testing.T) {
+	guest, admin := apitest.Closed(t)
+	admin.OK("PUT", "/notes/_settings", `{"stamp":{"owner":"${user}"}}`)
+	admin.OK("POST", "/users", `{"username":"mallory","password":"secret-password"}`)
+	user := guest.As(guest.Login(guest.Server.App, "mallory", "secret-password"))
+	user.OK("POST", "/notes", arrayOf(1000, `{"k":1}`))
+	var patch strings.Builder
+	for i := range 100_000 {
+		fmt.Fprintf(&patch, `"m%d":0,`, i)
+	}
+	user.Fails("PUT", "/notes?ql=k=1", `{`+patch.String()+`"owner":"another"}`, http.StatusRequestEntityTooLarge, "request_too_large")
+}
