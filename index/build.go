@@ -74,6 +74,7 @@ func (b *builder) build() error {
 	b.left, b.flat.meter, b.flat.stopped = b.left[:0], b.c.Meter, false
 	if len(b.e.JSON) > limits.Whole && b.survey.run(&b.flat, b.plan, b.e.JSON, limits) {
 		b.left = b.survey.appendLeft(b.left)
+		b.markOmittedRequired()
 		b.flat.skip = b.survey.leaves
 	}
 	if b.flat.stopped {

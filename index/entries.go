@@ -66,6 +66,8 @@ type Set struct {
 	leaves  bool
 	builder builder
 	sorting sorting
+
+	omittedRequired string
 }
 
 // sorting is the memory that a set needs to put its entries in order.
@@ -116,6 +118,7 @@ func (s *Set) Reset() {
 	}
 	clear(s.entries) // they may refer to larger memory than what is kept
 	s.arena, s.entries, s.uses, s.leaves = s.arena[:0], s.entries[:0], s.uses[:0], false
+	s.omittedRequired = ""
 }
 
 // Build replaces the contents of s with the entries that e has in c under a plan. It returns

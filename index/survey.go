@@ -18,7 +18,7 @@ type Limits struct {
 }
 
 // usualLimits are those that the server works with. JSON of Whole bytes cannot pass the others.
-var usualLimits = Limits{Whole: 5 << 10, Paths: 1000, Weight: 256 << 10}
+var usualLimits = Limits{Whole: 5 << 10, Paths: 1000, Weight: MaxWeight}
 
 // leastWeight is what a value weighs at least; a string weighs as many bytes as were written
 // between its quotes.
@@ -52,6 +52,8 @@ type surveyed struct {
 	members int32
 	weight  int
 	stamped bool
+
+	required bool // the path is in IndexPlan.Required
 }
 
 func (s *survey) Scalar(path []byte, v *entity.Value) { s.add(path, len(v.String)) }
@@ -60,6 +62,7 @@ func (s *survey) Point(path []byte, _, _ float64)     { s.add(path, 0) }
 func (s *survey) add(path []byte, weight int) {
 	if len(s.last) == 0 || !bytes.Equal(path, s.last) {
 		s.last, s.lastAt = append(s.last[:0], path...), s.find(path)
+		s.noteRequired(path)
 	}
 	if s.lastAt >= 0 {
 		s.paths[s.lastAt].weight += max(weight, leastWeight)
@@ -126,19 +129,14 @@ func (s *survey) reset() {
 	s.paths, s.members, s.last = s.paths[:0], s.members[:0], s.last[:0]
 }
 
-// choose fills kept.
+// choose selects the paths to index and stores them in kept. Required paths come first and stamped
+// paths second, regardless of the number of members in their objects.
 func (s *survey) choose(l *Limits) {
 	lightest := func(a, b surveyed) int {
-		if a.stamped != b.stamped {
-			if a.stamped {
-				return -1
-			}
-			return 1
-		}
-		return cmp.Or(cmp.Compare(a.weight, b.weight), cmp.Compare(a.hash, b.hash))
+		return cmp.Or(cmp.Compare(b.priority(), a.priority()), cmp.Compare(a.weight, b.weight), cmp.Compare(a.hash, b.hash))
 	}
 	first := func(a, b surveyed) int {
-		if a.stamped || b.stamped || a.members == b.members {
+		if a.priority() > 0 || b.priority() > 0 || a.members == b.members {
 			return lightest(a, b)
 		}
 		return cmp.Compare(a.members, b.members)
@@ -154,7 +152,7 @@ func (s *survey) choose(l *Limits) {
 	for i := range s.paths {
 		p := &s.paths[i]
 		p.members = s.members[p.object]
-		if int(p.members) > l.Paths && !p.stamped || full && first(*p, best[l.Paths-1]) > 0 {
+		if int(p.members) > l.Paths && p.priority() == 0 || full && first(*p, best[l.Paths-1]) > 0 {
 			continue
 		}
 		if best = append(best, *p); len(best) == cap(best) {
@@ -165,6 +163,9 @@ func (s *survey) choose(l *Limits) {
 	slices.SortFunc(best, lightest)
 	weight := 0
 	for i := range best {
+		if best[i].required && weight+best[i].weight > l.Weight {
+			continue // lighter paths follow, and they may still fit
+		}
 		if weight += best[i].weight; weight > l.Weight {
 			return
 		}

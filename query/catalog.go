@@ -17,6 +17,9 @@ type catalog struct {
 	counted  bool
 	size     uint64
 	scan     *scan // of whatever is collected
+
+	// ignoreOmissions keeps an index usable even if many entities are missing from it.
+	ignoreOmissions bool
 }
 
 // property has the indexes and statistics of one property.
@@ -52,7 +55,7 @@ func (c *catalog) property(name string) *property {
 	}
 	p := &property{name: name, covered: c.settings.Plan.Covers(name)}
 	c.known[name] = p
-	p.usable = c.settings.Usable(name) && !c.s.unindexed(name)
+	p.usable = c.settings.Usable(name) && (c.ignoreOmissions || !c.s.unindexed(name))
 	if p.usable {
 		var err error
 		p.id, p.named, err = storage.PropertyID(c.s.view, c.s.req.App, c.c, name)
@@ -92,7 +95,7 @@ func (c *catalog) entities() uint64 {
 func (c *catalog) composites() (list []*entity.Composite) {
 	for i := range c.settings.Plan.Composites {
 		x := &c.settings.Plan.Composites[i]
-		if c.settings.Ready(x) && !slices.ContainsFunc(x.Keys, func(k entity.CompositeKey) bool { return c.s.unindexed(k.Property) }) {
+		if c.settings.Ready(x) && !slices.ContainsFunc(x.Keys, func(k entity.CompositeKey) bool { return c.s.oftenOmitted(k.Property) }) {
 			list = append(list, x)
 		}
 	}

@@ -71,7 +71,7 @@ func (s *search) eachTarget(from uint64, visit func(part *part, edge *edgeHead, 
 		if s.err != nil {
 			return
 		}
-		if part == nil || part.none() || !stream.newest(edge) {
+		if part == nil || part.none() || s.excluded(edge.far) || !stream.newest(edge) {
 			continue
 		}
 		e, found := s.get(edge.far)

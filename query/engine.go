@@ -137,6 +137,7 @@ type search struct {
 
 	omissions []omission   // of the properties of the query
 	strays    []entity.Seq // that the plan passes over, in order
+	waste     waste
 
 	entities   *scan  // that fetch steps along
 	key, place []byte // scratch

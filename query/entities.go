@@ -28,8 +28,9 @@ func (s *search) scanInOrder(l *lens, from uint64, a attempt) (next uint64, done
 		return 0, true
 	}
 	distance := int64(NoDistance)
-	for ok := s.seekRank(all, c, from); ok; ok = s.stepRank(all) {
-		_, seq, _ := keys.DecodeEntity(all.key())
+	var seq entity.Seq
+	for ok := s.seekRank(all, c, from); ok; ok = s.stepReadable(all, seq) {
+		_, seq, _ = keys.DecodeEntity(all.key())
 		if a.over(len(s.rows)) {
 			return s.order.rank(seq), false
 		}
@@ -63,6 +64,9 @@ func (s *search) look(l *lens, e *entity.Entity) (matches, ok bool) {
 	matches, err := l.look(e)
 	if s.fail(err) || s.fail(s.meter.add(sizeKeys(len(e.JSON)))) {
 		return false, false
+	}
+	if !matches {
+		s.waste.total += sizeKeys(len(e.JSON))
 	}
 	if l.work >= 64 && s.fail(s.meter.add(l.takeWork())) {
 		return false, false
@@ -102,8 +106,9 @@ func (s *search) scanForTop(l *lens) {
 	if s.req.Limit == 0 {
 		return
 	}
-	for ok := all.first(); ok; ok = all.next() {
-		_, seq, _ := keys.DecodeEntity(all.key())
+	var seq entity.Seq
+	for ok := s.seekRank(all, c, 0); ok; ok = s.stepReadable(all, seq) {
+		_, seq, _ = keys.DecodeEntity(all.key())
 		e, ok := s.decode(all.value(), seq)
 		if !ok || !s.consider(found, l, &e, entity.End{Collection: c, Seq: seq}, 0) {
 			return

@@ -34,6 +34,14 @@ func (p *planner) follow(w *ordered, in *set, tries int) bool {
 	if in != nil {
 		f.filter, f.misses = in.loose, stepsOfAFetch*len(in.ranks)
 	}
+	if v, ok := w.walk.(*valueWalk); ok && s.hasReadRule() {
+		// Long arrays in hidden entities must not keep the planner from trying the rule's indexes.
+		if in != nil {
+			v.maxSkipped = f.misses + 1
+		} else if tries != unlimited {
+			v.maxSkipped = stepsOfAFetch*max(tries, 0) + 1
+		}
+	}
 	f.resumed = s.after != nil && w.inGroup != asWanted
 	if s.req.Limit > 0 {
 		f.items = make([]item, 0, min(s.req.Limit, mostFetch)+1)
@@ -64,6 +72,9 @@ func (f *follower) run() {
 		}
 		if v, ok := f.w.walk.(*plainWalk); ok && v.lost {
 			f.gaveUp, f.p.scattered = true, true
+		}
+		if v, ok := f.w.walk.(*valueWalk); ok && v.abandoned() {
+			f.gaveUp = true
 		}
 		if f.gaveUp || f.p.s.err != nil || !f.close() {
 			return
@@ -135,7 +146,11 @@ func (f *follower) matching(seqs []entity.Seq) []entity.Seq {
 	matched := make(map[entity.Seq]bool, len(sorted))
 	for _, seq := range sorted {
 		f.tries--
-		e, ok := s.fetch(entity.End{Collection: s.req.From.ID, Seq: seq})
+		end := entity.End{Collection: s.req.From.ID, Seq: seq}
+		if s.excluded(end) {
+			continue
+		}
+		e, ok := s.fetch(end)
 		if !ok {
 			return nil
 		}
@@ -185,12 +200,15 @@ func (f *follower) place(group []entity.Seq) bool {
 	slices.SortFunc(group, func(a, b entity.Seq) int { return -cmp.Compare(a, b) })
 	for _, seq := range group {
 		end := entity.End{Collection: p.s.req.From.ID, Seq: seq}
+		if f.filter {
+			f.tries--
+		}
+		if p.s.excluded(end) {
+			continue
+		}
 		e, ok := p.s.fetch(end)
 		if !ok || !p.s.consider(best, p.l, &e, end, 0) {
 			return false
-		}
-		if f.filter {
-			f.tries--
 		}
 	}
 	f.items = append(f.items, best.sorted()...)
@@ -217,6 +235,8 @@ func (p *planner) eachMissing(f *follower) bool {
 	var source rows = s.all()
 	if f.in != nil {
 		source = &list{ranks: f.in.ranks}
+	} else if r := s.readable(p.c.c); r != nil && r.finite {
+		source = r // a scan of all entities would load the hidden ones from disk
 	}
 	var present storage.Bitmap
 	block := ^entity.Seq(0)

@@ -84,9 +84,11 @@ func (s *search) eachListed(resumed bool, visit func(published int64, e *entity.
 			s.fail(fault.New(fault.Corrupt, "partition %d: activity in a list at %x", s.view.Partition(), all.key()))
 			return
 		}
-		e, found := s.get(entity.End{Collection: s.req.From.ID, Seq: seq})
-		if s.err != nil || found && !visit(published, &e) {
-			return
+		if end := (entity.End{Collection: s.req.From.ID, Seq: seq}); !s.excluded(end) {
+			e, found := s.get(end)
+			if s.err != nil || found && !visit(published, &e) {
+				return
+			}
 		}
 		if s.order.oldest {
 			ok = all.prev()

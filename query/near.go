@@ -48,6 +48,10 @@ func (p *planner) nearest() bool {
 	if s.req.Limit > 0 {
 		r.run()
 	}
+	if r.cheaper != nil {
+		p.topOf(r.cheaper)
+		return true
+	}
 	s.explain(func() *Plan {
 		return over("sort", filtered(&Plan{Kind: "rings", Index: key.property + " geo", Examined: r.examined}, true))
 	})
@@ -64,6 +68,20 @@ type rings struct {
 	best     *top
 	seen     map[entity.Seq]bool
 	examined int
+	cheaper  *set // if not nil, the search was abandoned in favor of sorting this set
+}
+
+// findCheaper reports whether sorting the entities of one factor costs less than the rings have cost
+// so far. Under a read rule, that limits the cost of hidden entities that contain many points. It
+// checks each time that the number of examined keys has doubled.
+func (r *rings) findCheaper() bool {
+	s := r.p.s
+	if r.examined < 8*s.tune.probe || r.examined&(r.examined-1) != 0 || !s.hasReadRule() {
+		return false
+	}
+	other := planner{s: s, c: s.newCatalog(r.p.c.settings)} // the ring is using the catalog's iterator
+	r.cheaper, _ = other.pickSmall(r.p.factors, min(r.examined/stepsOfAFetch, s.cfg.MaxSet))
+	return r.cheaper != nil
 }
 
 func (r *rings) run() {
@@ -82,7 +100,7 @@ func (r *rings) run() {
 		radius = min(radius, r.within.Meters)
 		outer := int64(millimetres(radius))
 		spots := r.ring(radius, inner, outer)
-		if r.p.s.err != nil || !r.take(spots) || radius >= r.within.Meters {
+		if r.p.s.err != nil || r.cheaper != nil || !r.take(spots) || radius >= r.within.Meters {
 			return
 		}
 		inner, radius = outer, radius*ringGrowth
@@ -99,7 +117,9 @@ func (r *rings) ring(radius float64, inner, outer int64) []spot {
 	for _, cells := range r.p.c.circle(prop, r.within, radius).ranges {
 		scan := k.scan(cells)
 		for ok := scan.first(); ok; ok = scan.next() {
-			r.examined++
+			if r.examined++; r.findCheaper() {
+				return nil
+			}
 			lat, lng, ok := keys.DecodePoint(scan.value())
 			if !ok {
 				continue
@@ -135,6 +155,9 @@ func (r *rings) take(spots []spot) bool {
 		}
 		r.seen[at.seq] = true
 		end := entity.End{Collection: s.req.From.ID, Seq: at.seq}
+		if s.excluded(end) {
+			continue
+		}
 		e, ok := s.fetch(end)
 		if !ok || !s.consider(r.best, r.p.l, &e, end, 0) {
 			return false

@@ -141,6 +141,9 @@ func (p *planner) topOf(found *set) {
 	best := s.newTop()
 	for _, rank := range found.ranks {
 		end := p.item(rank).end
+		if s.excluded(end) {
+			continue
+		}
 		e, ok := s.fetch(end)
 		if !ok || !s.consider(best, p.l, &e, end, 0) {
 			return

@@ -13,6 +13,8 @@ type part struct {
 	settings  *entity.Settings // nil: not read yet
 	condition ql.Node          // of the query, and of the rule that binds the viewer; nil: all match
 	lens      *lens            // nil: not needed yet
+	rule      ql.Node          // the read rule with the viewer's values; nil if it hides nothing
+	readable  *readable        // nil until it is needed
 }
 
 // none reports whether no entity can match.
@@ -55,12 +57,12 @@ func (s *search) bind(p *part) error {
 	if err != nil {
 		return err
 	}
-	switch rule := r.Condition(&s.caller.Caller); {
-	case rule == nil:
+	switch p.rule = r.Condition(&s.caller.Caller); {
+	case p.rule == nil:
 	case p.condition == nil:
-		p.condition = rule
+		p.condition = p.rule
 	default:
-		p.condition = ql.All(p.condition, rule)
+		p.condition = ql.All(p.condition, p.rule)
 	}
 	return nil
 }

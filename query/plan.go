@@ -273,7 +273,11 @@ func (p *planner) take(m *merge, from uint64, a attempt) (next uint64, done bool
 		if a.over(len(s.rows)) {
 			return at, false
 		}
-		e, ok := s.fetch(entity.End{Collection: s.req.From.ID, Seq: s.order.seq(at)})
+		end := p.item(at).end
+		if s.excluded(end) {
+			continue
+		}
+		e, ok := s.fetch(end)
 		if !ok {
 			break
 		}

@@ -27,6 +27,8 @@ func rounds(n int) int {
 type maker struct {
 	*rand.Rand
 	people []entity.ID // users and groups that entities belong to
+	// large pads some entities so that they count as large, and gives plans required properties.
+	large bool
 }
 
 func newMaker(seed uint64) maker { return maker{Rand: rand.New(rand.NewPCG(seed, 0))} }
@@ -112,6 +114,9 @@ func (m maker) object(n int) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `{"serial":%d`, n)
 	add := func(name, value string) { fmt.Fprintf(&b, `,"%s":%s`, name, value) }
+	if m.large && m.one(3) {
+		add("padding", padding(8<<10))
+	}
 	if !m.one(4) {
 		add("name", strconv.Quote("N"+strconv.Itoa(n)))
 	}
@@ -288,7 +293,7 @@ func (m maker) tune(w *world) {
 
 // settle changes the settings of a collection, or not, and indexes all of it anew, or not.
 func (m maker) settle(k *kind) {
-	if m.one(4) {
+	if m.one(4) && !m.large {
 		return
 	}
 	plan := entity.IndexPlan{All: true}
@@ -300,6 +305,9 @@ func (m maker) settle(k *kind) {
 	}
 	for range m.IntN(4) {
 		plan.Composites = append(plan.Composites, m.composite(len(plan.Composites), k))
+	}
+	if m.large && !m.one(4) {
+		plan.Required = []string{"a", "owner", pick(m, "n", "s"), pick(m, "status", "team")}
 	}
 	if plan.None {
 		plan.Composites = nil

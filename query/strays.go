@@ -9,7 +9,6 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // omission is a property of a query that is left out of the indexes of some entities.
@@ -17,6 +16,8 @@ type omission struct {
 	property string
 	entities int
 	many     bool // there are more: the indexes of the property are not used
+
+	compositeOnly bool // the entities are missing only from composite indexes
 }
 
 // String says it for people.
@@ -27,8 +28,13 @@ func (o omission) String() string {
 	return fmt.Sprintf("%q is not indexed in %d entities", o.property, o.entities)
 }
 
-// unindexed reports whether a property is left out of the indexes of many entities.
+// unindexed reports whether too many entities are missing from a property's own index to use it.
 func (s *search) unindexed(property string) bool {
+	return slices.ContainsFunc(s.omissions, func(o omission) bool { return o.many && !o.compositeOnly && o.property == property })
+}
+
+// oftenOmitted reports whether too many entities are missing from any index that contains a property.
+func (s *search) oftenOmitted(property string) bool {
 	return slices.ContainsFunc(s.omissions, func(o omission) bool { return o.many && o.property == property })
 }
 
@@ -59,8 +65,8 @@ func (s *search) collection() {
 	}
 }
 
-// findStrays fills omissions and strays. If a property is left out of too many entities, a
-// plan without its indexes is better.
+// findStrays finds the entities in which a property of the query is not indexed, and stores them in
+// s.strays and s.omissions. It ignores entities that the read rule's indexes exclude.
 func (s *search) findStrays(part *part) {
 	settings, err := s.settings(part)
 	if s.fail(err) || !settings.LeavesOut {
@@ -76,41 +82,70 @@ func (s *search) findStrays(part *part) {
 		names = append(names, s.order.keys[i].property)
 	}
 	slices.Sort(names)
-	var scan *scan
-	for _, name := range slices.Compact(names) {
-		if name == "type" || !settings.Plan.Covers(name) {
+	names = slices.Compact(names)
+	cursor := &runCursor{s: s}
+	for _, name := range names {
+		if name == "type" || !settings.Plan.Covers(name) || s.err != nil {
 			continue
 		}
-		bucket, mark := index.LeftOut(name)
-		prefix := keys.AppendLeftOut(nil, s.view.Partition(), s.req.App, part.from.ID, bucket)
-		if scan == nil {
-			scan = s.scan(prefix, keys.Successor(prefix))
-		} else {
-			scan.again(prefix, keys.Successor(prefix))
-		}
-		s.omissions = append(s.omissions, omission{property: name})
-		o, before := &s.omissions[len(s.omissions)-1], len(s.strays)
-		for ok := scan.first(); ok && !o.many; ok = scan.next() {
-			if s.fail(s.meter.add(sizeKeys(len(scan.value())))) || !mark.In(scan.value()) {
-				continue
-			}
-			if o.many = o.entities == most; !o.many {
-				s.strays = append(s.strays, keys.Tail(scan.key()))
-				o.entities++
-			}
-		}
-		switch {
-		case s.err != nil:
-			o.many = o.entities > 0 // as far as is known
-			return
-		case o.many:
-			s.strays = s.strays[:before]
-		case o.entities == 0:
-			s.omissions = s.omissions[:len(s.omissions)-1]
+		bucket, mark := omissionBucket(settings, name)
+		s.collectStrays(omission{property: name}, cursor.newOmittedRun(part.from.ID, bucket, mark), most)
+		// The ordinary bucket of a required property matters only to composite indexes.
+		if bucket == index.RequiredBucket && s.mayUseComposite(settings, name, names) {
+			bucket, _ = index.LeftOut(name)
+			s.collectStrays(omission{property: name, compositeOnly: true}, cursor.newOmittedRun(part.from.ID, bucket, mark), most)
 		}
 	}
 	slices.Sort(s.strays)
 	s.strays = slices.Compact(s.strays)
+}
+
+// collectStrays adds the entities of a run to s.strays, and records their number in s.omissions. If
+// there are more than most, it adds none, because a plan that avoids the property's indexes is
+// cheaper.
+func (s *search) collectStrays(o omission, omitted *runFilter, most int) {
+	before := len(s.strays)
+	for rank := omitted.firstKey(0); rank != endRank && !o.many && s.err == nil; {
+		next := rank
+		if r := s.readable(s.req.From.ID); r != nil {
+			next = r.filter.lowerBound(rank)
+		}
+		if next == rank {
+			next++
+			if omitted.marked() {
+				if o.many = o.entities == most; !o.many {
+					s.strays = append(s.strays, s.order.seq(rank))
+					o.entities++
+				}
+			}
+		}
+		rank = omitted.firstKey(next)
+	}
+	if o.many = o.many || s.err != nil; o.many { // after a failure, the advice names the property
+		s.strays = s.strays[:before]
+	}
+	if o.entities > 0 || o.many && s.err == nil {
+		s.omissions = append(s.omissions, o)
+	}
+}
+
+// mayUseComposite reports whether the plan of a query that names the given sorted properties could
+// use a composite index that contains property. That requires either a condition on every key of the
+// index, or the query's first sort key among its keys.
+func (s *search) mayUseComposite(settings *entity.Settings, property string, names []string) bool {
+	for _, x := range settings.Plan.Composites {
+		contains, sorts, allNamed := false, false, true
+		for _, key := range x.Keys {
+			_, named := slices.BinarySearch(names, key.Property)
+			allNamed = allNamed && named
+			contains = contains || key.Property == property
+			sorts = sorts || !s.order.plain() && key.Property == s.order.keys[0].property
+		}
+		if contains && (sorts || allNamed) {
+			return true
+		}
+	}
+	return false
 }
 
 // sizeKeys returns how many keys count for the size of what is looked at: none up to 4 KiB, else
@@ -142,6 +177,9 @@ func (s *search) addStrays(strays []entity.Seq) {
 			continue
 		}
 		end := entity.End{Collection: s.req.From.ID, Seq: seq}
+		if s.excluded(end) {
+			continue
+		}
 		if e, ok := s.fetch(end); !ok || !s.consider(best, l, &e, end, 0) {
 			return
 		}

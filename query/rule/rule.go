@@ -138,6 +138,19 @@ func (r *Rule) NamesCaller() bool {
 	return r.groups || slices.ContainsFunc(r.leaves, func(l leaf) bool { return l.compare == nil })
 }
 
+// Properties returns the sorted paths of the JSON properties that the rule compares. It omits
+// created, modified and uuid, which are stored outside an entity's JSON.
+func (r *Rule) Properties() []string {
+	var paths []string
+	for _, l := range r.leaves {
+		if !isBeside(l.property) {
+			paths = append(paths, l.property)
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
 // Groups returns the groups that the rule names.
 func (r *Rule) Groups() (ids []entity.ID) {
 	for _, m := range membersOf(nil, r.root) {

@@ -1,6 +1,9 @@
 package entity
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Settings are the index settings of a collection, with the plans of its
 // entities. An entity's record names the plan of its entries. So a change of
@@ -81,15 +84,16 @@ const FirstPlan = 1
 // be changed until a re-index has come further.
 const MaxPlans = 16
 
-// IndexPlan defines the index entries of an entity. Plans never change: new
-// settings make a new plan.
+// IndexPlan defines the index entries of an entity. A plan never changes in a way that affects
+// the entries of a stored entity; such a change creates a plan with the next generation.
 type IndexPlan struct {
 	Generation uint32
 	None       bool     // nothing: a query with conditions or an order finds no entity of the collection
 	All        bool     // every property
 	Fields     []string // if not All: these, folded, and what lies below them
-	Declared   []string // also these, which the type of the entities declares, and what lies below them
+	Declared   []string // also these, which the entity type declares or a read rule names, and their subpaths
 	Stamped    []string // these, folded, are the last that are left out of the indexes of a large entity
+	Required   []string // sorted paths of the read rule; in a large entity, they are indexed before all others
 	Composites []Composite
 }
 
@@ -126,6 +130,9 @@ func (p *IndexPlan) Covers(path string) bool {
 	}
 	return among(p.Fields, path) || among(p.Declared, path)
 }
+
+// Lacks reports whether the plan has indexes, but none for the property at a folded path.
+func (p *IndexPlan) Lacks(path string) bool { return p.Indexes() && !p.Covers(path) }
 
 // among reports whether a path is one of the fields, or lies below one.
 func among(fields []string, path string) bool {
@@ -167,6 +174,16 @@ func (s *Settings) Usable(path string) bool {
 		}
 	}
 	return s.Plan.Covers(path)
+}
+
+// Requires reports whether a folded path is a required property in the plan of every entity.
+func (s *Settings) Requires(path string) bool {
+	for i := range s.Older {
+		if !slices.Contains(s.Older[i].Required, path) {
+			return false
+		}
+	}
+	return slices.Contains(s.Plan.Required, path)
 }
 
 // Ready reports whether a composite index of the current plan holds every entity of

@@ -18,6 +18,9 @@ func drawPlan(t *rapid.T, generation uint32) entity.IndexPlan {
 	if rapid.Bool().Draw(t, "stamped") {
 		p.Stamped = []string{"owner"}
 	}
+	if rapid.Bool().Draw(t, "required") {
+		p.Required = []string{"owner", "shared"}
+	}
 	if rapid.Bool().Draw(t, "some declared") {
 		p.Declared = []string{name.Draw(t, "declared")}
 	}

@@ -48,14 +48,20 @@ func (r *RowRules) Fields(c *record.Coder) {
 // minPlan is the size of the smallest plan.
 const minPlan = 6
 
-// fields codes a plan.
+// fields encodes or decodes a plan.
 //
-//	generation · flags 1: none, all · fields, declared, stamped: lists of texts · composites: list
+//	generation · flags 1: none, all, has required · fields, declared, stamped: lists of strings ·
+//	if flagged, required: list of strings · composites: list
 //	a composite: number · keys: list, each a text · descending 1
 func (p *IndexPlan) fields(c *record.Coder) {
 	c.Uvarint32(&p.Generation)
-	c.Flags(&p.None, &p.All)
+	hasRequired := len(p.Required) > 0
+	c.Flags(&p.None, &p.All, &hasRequired)
 	c.Texts(&p.Fields, &p.Declared, &p.Stamped)
+	if hasRequired {
+		c.Texts(&p.Required)
+		c.Check(len(p.Required) > 0)
+	}
 	for i := range record.List(c, &p.Composites, 2) {
 		composite := &p.Composites[i]
 		c.Uvarint32(&composite.Number)
