@@ -41,6 +41,8 @@ var made = []asked{
 	{"app", "POST", "{app}/items", `{"name":"vase"}`},
 	{"app", "DELETE", "{app}/items/vase", ""},
 	{"app", "POST", "{app}/lean", `{"name":"one","kind":"a","other":"b"}`},
+	{"root", "PUT", "{app}/memos/_settings", `{"rules":{"read":"owner = ${user} or shared = true"}}`},
+	{"app", "POST", "{app}/memos", wideNote()},
 	{"app", "POST", "{app}/items/lamp/beside/items/chair", ""},
 	{"app", "POST", "{app}/events", `{"timestamp":1499817600000,"category":"ads","counters":{"clicks":5,"errors.db":1}}`},
 	{"app", "POST", "{app}/users", `[{"username":"ann","password":"pw4ann","email":"ann@example.com"},{"username":"bob","password":"pw4bob"}]`},
@@ -87,10 +89,21 @@ var questions = []asked{
 	{who: "root", path: "{app}/notes/_settings"},
 	{who: "ann", path: "{app}/notes"},
 	{who: "bob", path: "{app}/notes"},
+	{who: "bob", path: "{app}/memos"},
 	{who: "bob", path: "{app}/users/me"},
 	{who: "eve", path: "/management/orgs/{org}"},
 	{who: "eve", path: "/management/orgs/{org}/apps/{name}/webhooks"},
 	{who: "eve", path: "/management/orgs/{org}/apps/{name}/imports"},
+}
+
+// wideNote returns a shared note with too many members to be indexed completely. Storing it adds the
+// read rule's properties to the index plan of the collection.
+func wideNote() string {
+	var b strings.Builder
+	for i := range 1001 {
+		fmt.Fprintf(&b, `"m%d":1,`, i)
+	}
+	return `{` + b.String() + `"name":"wide","shared":true}`
 }
 
 // binary has more than a chunk, and no form that a server would recognise.

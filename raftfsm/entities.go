@@ -21,6 +21,7 @@ type draft struct {
 	credentials []command.Credential
 	entries     index.Set
 	built       entity.CollectionID // the collection ID in the keys of entries
+	draftIndexing
 }
 
 // draftAt returns the i-th draft, whose memory is reused.
@@ -179,10 +180,12 @@ func (m *Machine) checkContent(d *draft, c *catalog.Collection, rules *command.R
 	if err := m.fits(c, d.entity.JSON); err != nil {
 		return err
 	}
-	layout := c.Layout()
-	d.built = layout.ID
-	if err := d.entries.Build(layout, &c.Settings.Plan, &d.entity); err != nil {
-		return unbuilt(err)
+	d.built = c.Layout().ID
+	if err := m.buildEntries(d, c); err != nil {
+		return err
+	}
+	if err := m.checkRuleIndexed(d, c); err != nil {
+		return err
 	}
 	if err := m.charge(recordCost(&d.entity) + d.entries.Cost(priceSet, priceWriteByte)); err != nil {
 		return err
@@ -277,6 +280,7 @@ func tooLarge(json []byte) error {
 
 // write puts a checked entity into the batch. The collection is enrolled.
 func (m *Machine) write(d *draft, c *catalog.Collection) error {
+	m.trackRuleIndexes(d, c)
 	if d.built != c.ID { // the command has created another collection since the check
 		unmetered := c.Collection
 		unmetered.Meter = nil
@@ -472,6 +476,11 @@ func (m *Machine) revise(cmd *command.Command, d *draft, c *catalog.Collection, 
 	if err := m.rebuild(d, c, old); err != nil {
 		return err
 	}
+	if m.before.OmittedRequired() == "" { // an entity that is already oversized stays editable
+		if err := m.checkRuleIndexed(d, c); err != nil {
+			return err
+		}
+	}
 	return m.free(c, rules, &d.entries, &m.before, old)
 }
 
@@ -501,8 +510,8 @@ func (m *Machine) chargePatch(c *catalog.Collection, old *entity.Entity, patch [
 // and charges for [Machine.replace].
 func (m *Machine) rebuild(d *draft, c *catalog.Collection, old *entity.Entity) error {
 	d.built, d.entity.Generation = c.ID, c.Settings.Plan.Generation
-	if err := d.entries.Build(&c.Collection, &c.Settings.Plan, &d.entity); err != nil {
-		return unbuilt(err)
+	if err := m.buildEntries(d, c); err != nil {
+		return err
 	}
 	if err := m.recallEntries(c, old); err != nil {
 		return err
@@ -517,6 +526,7 @@ func (m *Machine) rebuild(d *draft, c *catalog.Collection, old *entity.Entity) e
 
 // replace writes d over an entity. m.before has the entity's old entries.
 func (m *Machine) replace(c *catalog.Collection, old *entity.Entity, d *draft) {
+	m.trackRuleIndexes(d, c)
 	if d.entity.Rev != old.Rev { // else it is only indexed anew
 		m.journal(c, old.Seq, old)
 	}

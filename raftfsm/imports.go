@@ -31,6 +31,8 @@ func (m *Machine) importEntities(cmd *command.Command, op *command.ImportEntitie
 			return result{}, err
 		}
 	}
+	m.indexing.importing = true
+	defer func() { m.indexing.importing = false }()
 	var res result
 	existing := uint64(0)
 	done, err := m.eachItem(validated, func(i int) error {

@@ -93,6 +93,7 @@ type Machine struct {
 	former    []byte         // record of the entity that a change replaces
 	effort    effort
 	fitting   fitting
+	indexing  ruleIndexing
 	dropping  *dropRoom // of all operations of the Batch that runs; nil: there is none
 
 	applied  progress
@@ -353,7 +354,11 @@ func (m *Machine) keyed(cmd *command.Command, keyed *command.Keyed) (command.Out
 // outcome runs a command. A refusal is an outcome, too.
 func (m *Machine) outcome(cmd *command.Command) (result, error) {
 	m.time, m.mayStop = cmd.Time, m.metered() && command.MayStop(cmd.Op)
+	m.indexing.outdated = m.indexing.outdated[:0]
 	res, err := m.dispatch(cmd)
+	if err == nil {
+		err = m.replanOutdated(cmd)
+	}
 	m.where = res.where // the next command reuses it
 	if err != nil {
 		refused, ok := command.Refused(err)

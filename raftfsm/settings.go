@@ -185,6 +185,9 @@ func compositesOf(list [][]entity.CompositeKey) (composites []entity.Composite, 
 // indexes the existing entities again. Until then these keep the entries of the old
 // plan.
 func (m *Machine) settle(cmd *command.Command, c *catalog.Collection, next entity.Settings, task entity.ID) error {
+	if err := m.planRuleIndexes(c, &next); err != nil {
+		return err
+	}
 	changes := numberComposites(&next, &c.Settings.Plan) || !samePlan(&next.Plan, &c.Settings.Plan)
 	current := c.Count
 	for _, o := range c.Older {
@@ -232,7 +235,8 @@ func samePlan(a, b *entity.IndexPlan) bool {
 		}
 		return !slices.ContainsFunc(a.Fields, missing) && !slices.ContainsFunc(a.Declared, missing)
 	}
-	return a.None == b.None && a.All == b.All && slices.Equal(a.Stamped, b.Stamped) && (a.All || covers(a, b) && covers(b, a))
+	return a.None == b.None && a.All == b.All && slices.Equal(a.Stamped, b.Stamped) && slices.Equal(a.Required, b.Required) &&
+		(a.All || covers(a, b) && covers(b, a))
 }
 
 // numberComposites numbers the composite indexes of settings. An index that the
@@ -280,6 +284,13 @@ func (m *Machine) reindex(cmd *command.Command, op *command.Reindex) (result, er
 	}
 	if err != nil {
 		return result{}, err
+	}
+	if replan, err := m.reindexNeedsPlan(c); err != nil {
+		return result{}, err
+	} else if replan {
+		next := c.Settings
+		next.Reindexed = cmd.Time
+		return result{}, m.settle(cmd, c, next, op.Task)
 	}
 	t, err := m.planReindex(cmd, c, c.Settings.Plan.Generation, op.Task, op.Updated)
 	if err != nil {

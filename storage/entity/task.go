@@ -144,8 +144,10 @@ const jobCountBytes = 5
 // NewJobID returns an id for one or more tasks of a job. The id contains the number of
 // entities, at most 2^40-1, because a task that is done has no record any more. Proposers
 // call it; apply never does.
-func NewJobID(count uint64) ID {
-	id := NewID()
+func NewJobID(count uint64) ID { return JobID(NewID(), count) }
+
+// JobID is the deterministic form of [NewJobID]: it stores count in the given ID.
+func JobID(id ID, count uint64) ID {
 	id[6] = id[6]&0x0f | 0x80
 	count = min(count, 1<<(8*jobCountBytes)-1)
 	for i := range jobCountBytes {

@@ -1,0 +1,31 @@
+package entities_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+// TestReadRulePropertyIsAlwaysIndexed checks through the API that a rule's property is indexed in an
+// entity with too many members, and that a write is rejected if the property itself is too large.
+func TestReadRulePropertyIsAlwaysIndexed(t *testing.T) {
+	guest, admin := closed(t)
+	admin.OK("POST", "/roles/guest/permissions", `{"permission":"get,post:/notes/**"}`)
+	admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"owner = ${user} or shared = true"}}`)
+	for name, shared := range map[string]bool{"public": true, "private": false} {
+		note := map[string]any{"name": name, "shared": shared, "status": "open"}
+		for i := range 1001 {
+			note[fmt.Sprint("m", i)] = i
+		}
+		admin.OK("POST", "/notes", object(note))
+	}
+	if indexed := admin.OK("GET", "/notes/indexes", "").Fields["data"].([]any); !slices.Contains(indexed, any("shared")) {
+		t.Errorf("indexed properties %v do not include shared", indexed)
+	}
+	for _, ql := range []string{"select *", "status = 'open'", "order by status"} {
+		if got := names(guest.Query("/notes", ql)); !slices.Equal(got, []string{"public"}) {
+			t.Errorf("%s: got %v, want the public note", ql, got)
+		}
+	}
+	guest.Fails("POST", "/notes", object(map[string]any{"shared": make([]int, 9000)}), 413, "entity_too_large")
+}

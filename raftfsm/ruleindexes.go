@@ -1,0 +1,168 @@
+package raftfsm
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/catalog"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// This file keeps the properties of a collection's read rule indexed (decision 0075). Only metered
+// commands do so.
+//
+// IndexPlan.Required affects only entities that are too large to be indexed completely. While a
+// collection has none, the first such write sets the field in the existing plans. Otherwise, the
+// collection needs a new plan and a reindex task.
+
+// ruleIndexing is the state of the current command that concerns read rule indexes.
+type ruleIndexing struct {
+	plan     entity.IndexPlan // scratch space for buildEntries
+	outdated []string         // names of the collections that need a new plan after the command
+	// importing exempts the command from checkRuleIndexed, because exports of earlier releases
+	// must remain importable.
+	importing bool
+}
+
+// draftIndexing describes how the index entries of a draft relate to the read rule.
+type draftIndexing struct {
+	required   []string // the properties of the read rule
+	oversized  string   // one of them that is too large to be indexed, or ""
+	amendsPlan bool     // the entries are valid only after the plan has been amended with required
+}
+
+// buildEntries builds the index entries of a draft for the collection's current plan.
+func (m *Machine) buildEntries(d *draft, c *catalog.Collection) error {
+	plan := &c.Settings.Plan
+	d.draftIndexing = draftIndexing{}
+	if !m.metered() {
+		return unbuilt(d.entries.Build(c.Layout(), plan, &d.entity))
+	}
+	var err error
+	if d.required, err = c.ReadRuleProperties(); err != nil {
+		return err
+	}
+	// planOutdated compares each property with the fields of the plan.
+	m.meter.Add(work.Of(len(d.required)*(len(plan.Fields)+len(plan.Declared)), priceFindByte))
+	if !slices.Equal(d.required, plan.Required) {
+		m.indexing.plan = *plan
+		plan = &m.indexing.plan
+		plan.Required = d.required
+	}
+	if err := d.entries.Build(c.Layout(), plan, &d.entity); err != nil {
+		return unbuilt(err)
+	}
+	d.oversized = d.entries.OmittedRequired()
+	switch {
+	case plan == &c.Settings.Plan || !d.entries.LeavesOut():
+		return nil // both plans produce the same entries
+	case c.LeftOut == 0:
+		d.amendsPlan = true
+		return nil
+	}
+	// The stored plan stays in effect until replanOutdated replaces it.
+	return unbuilt(d.entries.Build(c.Layout(), &c.Settings.Plan, &d.entity))
+}
+
+// checkRuleIndexed rejects a draft if a property of the read rule is too large to be indexed. The
+// queries of all other users would have to read such an entity to evaluate the rule.
+func (m *Machine) checkRuleIndexed(d *draft, c *catalog.Collection) error {
+	if d.oversized == "" || m.indexing.importing {
+		return nil
+	}
+	return command.Refuse(fault.EntityTooLarge,
+		"property %q is too large: the read rule of collection %s uses it, so it must fit in the index; the rule's properties may total at most %d bytes, and each value counts as at least %d",
+		command.Excerpt(d.oversized), c.Name, index.MaxWeight, index.MinValueWeight)
+}
+
+// trackRuleIndexes must be called whenever a draft is written. It amends the collection's plans if
+// the draft depends on that, and schedules an outdated plan for replacement.
+func (m *Machine) trackRuleIndexes(d *draft, c *catalog.Collection) {
+	if !m.metered() {
+		return
+	}
+	if d.amendsPlan {
+		c.AmendPlans(d.required)
+	}
+	if planOutdated(c, d.required) && !slices.Contains(m.indexing.outdated, c.Name) {
+		m.indexing.outdated = append(m.indexing.outdated, c.Name)
+	}
+}
+
+// planOutdated reports whether a collection must be reindexed for its read rule, which names the
+// given properties.
+func planOutdated(c *catalog.Collection, required []string) bool {
+	plan := &c.Settings.Plan
+	return c.LeftOut > 0 && !slices.Equal(required, plan.Required) || slices.ContainsFunc(required, plan.Lacks)
+}
+
+// reindexNeedsPlan reports whether a requested reindex must start a new plan. It returns false if
+// the collection has too many plans, because a reindex is the way to reduce their number.
+func (m *Machine) reindexNeedsPlan(c *catalog.Collection) (bool, error) {
+	if !m.metered() || c.Count == 0 || len(c.Settings.Older) >= entity.MaxPlans {
+		return false, nil
+	}
+	required, err := c.ReadRuleProperties()
+	return planOutdated(c, required), err
+}
+
+// replanOutdated gives a new plan to the collections that a successful command found outdated. It
+// runs after the command, because the plan must not change between building and writing a draft.
+func (m *Machine) replanOutdated(cmd *command.Command) error {
+	for _, name := range m.indexing.outdated {
+		c, err := m.open(cmd.App, name, nil)
+		if err == nil {
+			err = m.room(cmd.App)
+		}
+		// settle checks both limits, but only after an expensive comparison of the plans.
+		if err == nil && len(c.Settings.Older) < entity.MaxPlans {
+			err = m.settle(cmd, c, c.Settings, replanTaskID(c))
+		}
+		// A rejection means that too many plans or tasks are pending. It must not fail the
+		// command, which has already been applied; the next write to the collection retries.
+		if err != nil && command.RefusedBy(err) == nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replanTaskID derives the ID of the task that reindexes a collection after its current plan.
+func replanTaskID(c *catalog.Collection) entity.ID {
+	b := binary.BigEndian.AppendUint32(nil, uint32(c.App))
+	b = binary.BigEndian.AppendUint32(b, uint32(c.ID))
+	b = binary.BigEndian.AppendUint32(b, c.Settings.Plan.Generation)
+	return entity.JobID(entity.HashID([]byte(entity.TaskReindex), b), c.Count)
+}
+
+// planRuleIndexes adapts the plan of a collection's next settings to their read rule. Changing
+// IndexPlan.Required causes a reindex, so it is left to buildEntries if it affects no stored entity.
+func (m *Machine) planRuleIndexes(c *catalog.Collection, next *entity.Settings) error {
+	plan := &next.Plan
+	plan.Required = c.Settings.Plan.Required
+	if !m.metered() {
+		return nil
+	}
+	var properties []string
+	if tree := next.Rules[entity.RuleRead].Tree; tree != "" {
+		r, err := rule.Decode(tree)
+		if err != nil {
+			return err
+		}
+		properties = r.Properties()
+	}
+	if c.LeftOut > 0 {
+		plan.Required = properties
+	}
+	for _, property := range properties {
+		if plan.Lacks(property) {
+			plan.Declared = append(slices.Clip(plan.Declared), property)
+		}
+	}
+	return nil
+}
