@@ -3,12 +3,20 @@ package share
 import (
 	"context"
 	"slices"
+	"sort"
 	"sync"
+
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Queue lets so many work at a time. The others wait, and holders take turns: however many
-// one of them sends, another waits for one of each at most. Large work can have several
-// places. It is safe for concurrent use.
+// Queue limits concurrent work and serves the waiting holders in round-robin order, so a holder's
+// delay does not depend on how much work the others have queued. Large work can take several slots.
+//
+// Holders that are qualified with [Holder.In] divide the turns of their address and of their
+// application: a holder gets a turn every n rounds, where n is the number of waiting holders with
+// its address or with its application, whichever is larger.
+//
+// A Queue is safe for concurrent use.
 type Queue struct {
 	waiting *Pool
 
@@ -16,13 +24,19 @@ type Queue struct {
 	most  int // places of one holder, unless it is more at once
 	free  int // places; less than 0: the last one to enter had more than there were
 	has   map[Holder]int
-	turns []*line // holders who wait, the next one first
+	turns []*line // waiting holders, sorted by round
 	lines map[Holder]*line
+	round int64 // the round of the latest turn
+
+	// Numbers of waiting holders that have an application.
+	byAddress map[Holder]int64
+	byApp     map[entity.AppID]int64
 }
 
 // line are the waiting ones of a holder, first come first served.
 type line struct {
 	holder Holder
+	round  int64 // the round of the holder's next turn
 	ones   []one
 }
 
@@ -34,7 +48,10 @@ type one struct {
 
 // NewQueue returns a queue with so many places, in which at most as many as waiting wait.
 func NewQueue(atATime, waiting int) *Queue {
-	return &Queue{waiting: NewPool(int64(waiting)), most: atATime, free: atATime, has: map[Holder]int{}, lines: map[Holder]*line{}}
+	return &Queue{
+		waiting: NewPool(int64(waiting)), most: atATime, free: atATime, has: map[Holder]int{}, lines: map[Holder]*line{},
+		byAddress: map[Holder]int64{}, byApp: map[entity.AppID]int64{},
+	}
 }
 
 // Divide lets one holder enter at most so many of the places from now on. It is for work that
@@ -73,14 +90,19 @@ func (q *Queue) Enter(ctx context.Context, h Holder, places int) bool {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for i := range l.ones {
-		if l.ones[i].turn == turn {
-			l.ones = append(l.ones[:i], l.ones[i+1:]...)
-			return false
-		}
+	if !l.cancel(turn) {
+		q.leave(h, places) // the turn was granted concurrently
 	}
-	q.leave(h, places) // it was let go at the same moment
 	return false
+}
+
+// cancel removes a waiter from the line. It returns false if the waiter's turn was already granted.
+func (l *line) cancel(turn chan struct{}) bool {
+	i := slices.IndexFunc(l.ones, func(o one) bool { return o.turn == turn })
+	if i >= 0 {
+		l.ones = slices.Delete(l.ones, i, i+1)
+	}
+	return i >= 0
 }
 
 func (q *Queue) take(h Holder, places int) {
@@ -88,31 +110,60 @@ func (q *Queue) take(h Holder, places int) {
 	q.has[h] += places
 }
 
-// wait puts one behind the others of its holder.
+// wait appends a waiter to its holder's line. Closing the returned channel grants the turn.
 func (q *Queue) wait(h Holder, places int) (*line, chan struct{}) {
 	l := q.lines[h]
 	if l == nil {
 		l = &line{holder: h}
 		q.lines[h] = l
-		q.turns = append(q.turns, l)
+		q.schedule(l)
 	}
 	turn := make(chan struct{})
 	l.ones = append(l.ones, one{turn, places})
 	return l, turn
 }
 
-// Yield lets somebody who waits go first, and returns when it is the holder's turn again. Long
-// work with one place calls it now and then between Enter and Leave.
-func (q *Queue) Yield(h Holder) {
+// schedule assigns the round of a line's next turn and inserts the line into q.turns.
+func (q *Queue) schedule(l *line) {
+	l.round = q.round + q.count(l.holder, 1)
+	i := sort.Search(len(q.turns), func(i int) bool { return q.turns[i].round > l.round })
+	q.turns = slices.Insert(q.turns, i, l)
+}
+
+// count adds delta to the numbers of waiting holders of h's address and application, and returns
+// the larger number. It returns 1 for a holder without an application.
+func (q *Queue) count(h Holder, delta int64) int64 {
+	if h.app == entity.NoApp {
+		return 1
+	}
+	n := addTo(q.byApp, h.app, delta)
+	if h.kind != 0 {
+		n = max(n, addTo(q.byAddress, h.address(), delta))
+	}
+	return n
+}
+
+// Yield passes the caller's slot to a waiter, if there is one, and blocks until the holder's next
+// turn. Long work with one slot calls it regularly between [Queue.Enter] and [Queue.Leave]. If ctx
+// is canceled, Yield returns early; the caller must then stop working and still call Leave.
+func (q *Queue) Yield(ctx context.Context, h Holder) {
 	q.mu.Lock()
 	if len(q.turns) == 0 {
 		q.mu.Unlock()
 		return
 	}
-	_, turn := q.wait(h, 1)
+	l, turn := q.wait(h, 1)
 	q.leave(h, 1)
 	q.mu.Unlock()
-	<-turn
+	select {
+	case <-turn:
+	case <-ctx.Done():
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if l.cancel(turn) {
+			q.take(h, 1) // exceeds the limit until the caller leaves
+		}
+	}
 }
 
 // Leave gives a holder's places back, and lets others enter.
@@ -131,8 +182,8 @@ func (q *Queue) leave(h Holder, places int) {
 	}
 }
 
-// next lets the first one go of the next holder who may have more, who then waits behind the
-// other holders. It returns false if there is none.
+// next grants a turn to the first waiting holder that is below its limit, and reschedules that
+// holder if it has more waiters. It returns false if there is no such holder.
 func (q *Queue) next() bool {
 	i := slices.IndexFunc(q.turns, func(l *line) bool { return q.has[l.holder] < q.most })
 	if i < 0 {
@@ -140,13 +191,15 @@ func (q *Queue) next() bool {
 	}
 	l := q.turns[i]
 	q.turns = slices.Delete(q.turns, i, i+1)
+	q.round = max(q.round, l.round)
+	q.count(l.holder, -1)
 	if len(l.ones) > 0 { // else all of them gave up
 		q.take(l.holder, l.ones[0].places)
 		close(l.ones[0].turn)
 		l.ones = l.ones[1:]
 	}
 	if len(l.ones) > 0 {
-		q.turns = append(q.turns, l)
+		q.schedule(l)
 	} else {
 		delete(q.lines, l.holder)
 	}

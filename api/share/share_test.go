@@ -216,7 +216,7 @@ func TestLongWorkYields(t *testing.T) {
 		if !q.Enter(t.Context(), long, 1) {
 			t.Fatal("an empty queue lets nobody in")
 		}
-		q.Yield(long) // to nobody
+		q.Yield(t.Context(), long) // to nobody
 		for range 3 {
 			go func() {
 				if q.Enter(t.Context(), short, 1) {
@@ -227,7 +227,7 @@ func TestLongWorkYields(t *testing.T) {
 		}
 		synctest.Wait()
 		for range 3 {
-			q.Yield(long)
+			q.Yield(t.Context(), long)
 			order.WriteString("l")
 		}
 		q.Leave(long, 1)

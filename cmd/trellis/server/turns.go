@@ -32,7 +32,7 @@ func (t queryTurns) Enter(ctx context.Context) error {
 }
 
 // Yield implements query.Turns.
-func (t queryTurns) Yield(ctx context.Context) { t.queue.Yield(holderOf(ctx)) }
+func (t queryTurns) Yield(ctx context.Context) { t.queue.Yield(ctx, holderOf(ctx)) }
 
 // Leave implements query.Turns.
 func (t queryTurns) Leave(ctx context.Context) { t.queue.Leave(holderOf(ctx), 1) }
