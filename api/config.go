@@ -51,7 +51,7 @@ func DefaultConfig() Config {
 		BodiesBytes:    96 << 20,
 		AnswersBytes:   128 << 20,
 		Connections:    4096,
-		Streams:        10_000,
+		Streams:        12_800, // one application can use 4/5 of them
 		HeadTimeout:    15 * time.Second,
 		BodyTimeout:    45 * time.Second,
 		WriteTimeout:   30 * time.Second,

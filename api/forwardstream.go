@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/api/wire"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -29,10 +30,10 @@ func isFeed(fh *fasthttp.RequestCtx) bool {
 	return fh.IsGet() && strings.HasSuffix(strings.TrimRight(path, "/"), "/_changes")
 }
 
-// forwardStream sends a request to another node, and passes on whatever comes back until one side
-// ends.
+// forwardStream sends a request to another node and relays the response until either side closes.
+// It holds a stream slot of the client's address and of the application in the path.
 func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, node string, dial func(context.Context, string) (net.Conn, error)) error {
-	from := share.Address(req.Address())
+	from := share.Address(req.Address()).In(s.appOf(req))
 	if !s.limits.Streams.Take(from, 1) {
 		return fault.New(fault.Overloaded, "too many streams")
 	}
@@ -57,11 +58,32 @@ func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, node 
 		_ = conn.Close() // the first error counts
 		return err
 	}
+	claim := wire.Guard(s.cfg.WriteTimeout, func() {
+		giveBack()
+		_ = conn.Close() // nothing was relayed
+	})
 	wire.Hijack(fh, func(client net.Conn) {
+		if !claim() {
+			_ = client.Close() // nothing was written
+			return
+		}
 		defer giveBack()
 		s.pass(client, conn)
 	})
 	return nil
+}
+
+// appOf returns the application of a request that is being forwarded. Requests whose application
+// this node cannot resolve are attributed to the management application.
+func (s *Server) appOf(req *wire.Request) entity.AppID {
+	if req.App != nil {
+		return req.App.Number
+	}
+	app, _, err := s.parts.Load().resolve(req.Context(), req.Segments())
+	if err != nil {
+		return entity.Management
+	}
+	return app.Number
 }
 
 // pass copies what another node says to a client, and closes both connections at the end.

@@ -61,10 +61,10 @@ type Config struct {
 
 // Turns decides which writes go on while others wait. It is safe for concurrent use.
 type Turns interface {
-	// Enter waits for the turn of a command that is as much work as so many writes, and has so
-	// many bytes. The caller must call leave when its outcome is known. It returns a fault if there
-	// is no turn: then nothing was done.
-	Enter(ctx context.Context, p entity.Partition, writes, size int) (leave func(), err error)
+	// Enter blocks until a command of an application may be proposed. The command counts as the
+	// given number of writes and has size bytes. The caller must call leave when the outcome is
+	// known. If Enter returns an error, the command must not be proposed.
+	Enter(ctx context.Context, p entity.Partition, app entity.AppID, writes, size int) (leave func(), err error)
 }
 
 // DefaultConfig returns a working configuration for a data directory. The

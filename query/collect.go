@@ -116,6 +116,9 @@ func (k *collector) read(l *leaf, ranges []keyRange) (*set, bool) {
 					found.loose = true
 				}
 			}
+			if s.fail(s.meter.retain(rankSize)) {
+				return nil, false
+			}
 			found.ranks = append(found.ranks, s.order.rank(tail(scan.key())))
 		}
 		if s.err != nil {

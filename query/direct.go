@@ -34,7 +34,7 @@ func (s *search) direct() {
 	seen := make(map[entity.Seq]bool, len(targets))
 	for _, target := range targets {
 		e, ok, err := s.named(target)
-		if s.fail(err) || s.fail(s.meter.add(2)) {
+		if s.fail(err) || s.fail(s.meter.add(2)) || s.fail(s.meter.read(len(e.JSON))) {
 			return
 		}
 		if !ok || seen[e.Seq] || s.req.List != nil && !s.inList(e.Seq) || !s.matches(s.req.From.ID, &e) {

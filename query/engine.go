@@ -23,19 +23,30 @@ type Config struct {
 	MaxSet    int        // entities a set may have that a query keeps in memory
 	PageBytes int        // a page of larger entities ends early, with a cursor
 	Turns     Turns      // nil: all queries work at once
+	Memory    Memory     // nil: working memory is not limited
 
 	SlowAfter time.Duration // queries that work longer are logged; 0: none
 	Log       *slog.Logger  // nil: none is logged
 }
 
-// Turns decides which queries work while others wait.
+// Turns schedules the CPU time of queries. The context identifies the client.
 type Turns interface {
-	// Enter waits for a turn. It returns an error if there is none.
-	Enter(ctx context.Context) error
-	// Yield lets others go first that wait. A long search calls it now and then.
-	Yield(ctx context.Context)
-	// Leave ends a turn, with the context of Enter.
-	Leave(ctx context.Context)
+	// Enter blocks until the query may run. It returns an error if the query is rejected.
+	Enter(ctx context.Context, app entity.AppID) error
+	// Yield lets waiting queries run first. It returns early if ctx is canceled.
+	Yield(ctx context.Context, app entity.AppID)
+	// Leave ends the turn. It takes the arguments of Enter.
+	Leave(ctx context.Context, app entity.AppID)
+}
+
+// Memory shares working memory between queries. The context identifies the client.
+type Memory interface {
+	// Take reserves bytes without blocking and reports whether it succeeded.
+	Take(ctx context.Context, app entity.AppID, bytes int) bool
+	// Wait blocks until it has reserved bytes. It returns an error if ctx is canceled first.
+	Wait(ctx context.Context, app entity.AppID, bytes int) error
+	// Give releases reserved bytes.
+	Give(ctx context.Context, app entity.AppID, bytes int)
 }
 
 // DefaultConfig returns the usual limits.
@@ -54,25 +65,67 @@ type Engine struct {
 // New returns an engine.
 func New(cfg Config) *Engine { return &Engine{cfg: cfg, tune: defaultTuning()} }
 
-// Run answers a request on a view. It returns fault.IllegalArgument for a cursor that is
-// not one of this request, fault.QueryTooCostly for a query that would examine too many
-// keys, fault.Timeout if the context ends, and what Config.Turns returns.
-func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (page *Page, err error) {
-	if e.cfg.Turns != nil {
-		if err := e.cfg.Turns.Enter(ctx); err != nil {
+// Run executes a request on a view. It returns fault.IllegalArgument for a cursor of another
+// request, fault.QueryTooCostly for a query that needs too many keys or too much memory,
+// fault.Timeout if ctx is canceled, and the errors of [Config.Turns] and [Config.Memory].
+//
+// If the client's share of memory is exhausted, Run releases the search, waits for a larger
+// reservation and starts again.
+func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page, error) {
+	// A large query uses memory while it waits, so it is rejected instead.
+	if size := ParsedSize(req.Query); size > freeMemory/4 && e.cfg.Memory != nil {
+		if !e.cfg.Memory.Take(ctx, req.App, size) {
+			return nil, fault.New(fault.Overloaded, "too many large queries are in progress; retry later")
+		}
+		defer e.cfg.Memory.Give(ctx, req.App, size)
+	}
+	for reserved := 0; ; {
+		page, needed, err := e.attempt(ctx, v, req, reserved)
+		if !errors.Is(err, errNoMemory) {
+			return page, err
+		}
+		// The margin grows geometrically to limit the number of attempts.
+		reserved = min(max(needed+needed/4, 2*reserved), MaxMemory)
+		if err := e.cfg.Memory.Wait(ctx, req.App, reserved); err != nil {
 			return nil, err
 		}
-		defer e.cfg.Turns.Leave(ctx)
 	}
+}
+
+// attempt runs one search, which takes over and releases the memory that the caller has reserved.
+// With errNoMemory, it returns the amount that the search needed.
+func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, reserved int) (page *Page, needed int, err error) {
 	asked := *req
-	s := &search{cfg: &e.cfg, tune: &e.tune, view: v, req: &asked, meter: meter{ctx: ctx, turns: e.cfg.Turns, limit: e.cfg.MaxKeys}, began: time.Now()}
+	s := &search{cfg: &e.cfg, tune: &e.tune, view: v, req: &asked}
+	s.meter = meter{ctx: ctx, app: req.App, turns: e.cfg.Turns, memory: e.cfg.Memory, limit: e.cfg.MaxKeys, reserved: reserved}
+	defer func() {
+		if s.meter.reserved > 0 {
+			e.cfg.Memory.Give(ctx, req.App, s.meter.reserved)
+		}
+	}()
+	if e.cfg.Turns != nil {
+		if err := e.cfg.Turns.Enter(ctx, req.App); err != nil {
+			return nil, 0, err
+		}
+		defer e.cfg.Turns.Leave(ctx, req.App)
+	}
+	s.began = time.Now()
 	defer func() {
 		if closed := s.close(); err == nil && closed != nil {
 			page, err = nil, closed
 		}
-		e.counts.count(s, errors.Is(s.err, errTooCostly))
-		e.logSlow(s)
+		if !errors.Is(err, errNoMemory) {
+			e.counts.count(s, errors.Is(s.err, errTooCostly))
+			e.logSlow(s)
+		}
 	}()
+	page, err = s.execute()
+	return page, s.meter.needed(), err
+}
+
+// execute validates the request, runs the search and builds the page.
+func (s *search) execute() (page *Page, err error) {
+	req := s.req
 	if s.order, err = newOrder(req.Query, req.OldestFirst, req.Edges == nil); err != nil {
 		return nil, err
 	}
@@ -86,14 +139,16 @@ func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (page *
 	if err := s.resume(); err != nil {
 		return nil, err
 	}
-	s.run()
+	if s.run(); s.err == nil {
+		page, s.err = s.page()
+	}
 	if errors.Is(s.err, errTooCostly) {
 		return nil, s.tooCostly()
 	}
 	if s.err != nil {
 		return nil, s.err
 	}
-	return s.page()
+	return page, nil
 }
 
 // askable refuses names that no index can have.
@@ -281,9 +336,12 @@ func (s *search) full() bool {
 	return len(s.rows) >= s.req.Limit || s.bytes > s.cfg.PageBytes || s.short
 }
 
-// fits reports whether there is room for a next row of so many bytes.
+// fits reserves memory for another row of the given size and reports whether it succeeded.
 func (s *search) fits(bytes int) bool {
-	if s.req.Room != nil && !s.req.Room(len(s.rows)+1, s.bytes+bytes) && len(s.rows) > 0 {
+	if s.req.Room == nil {
+		return !s.fail(s.meter.holdRows(s.bytes + bytes))
+	}
+	if !s.req.Room(len(s.rows)+1, s.bytes+bytes) && len(s.rows) > 0 {
 		s.short = true
 	}
 	return !s.short

@@ -68,7 +68,7 @@ func (s *search) look(l *lens, e *entity.Entity) (matches, ok bool) {
 	if !matches {
 		s.waste.total += sizeKeys(len(e.JSON))
 	}
-	if l.work >= 64 && s.fail(s.meter.add(l.takeWork())) {
+	if l.work >= keySteps && s.fail(s.meter.add(l.takeWork())) {
 		return false, false
 	}
 	return matches, true
@@ -131,6 +131,9 @@ func (s *search) consider(found *top, l *lens, e *entity.Entity, end entity.End,
 		seq = eseq
 	}
 	s.place = l.place(s.place[:0], e, seq)
+	if s.fail(s.meter.retain(found.growth(s.place))) {
+		return false
+	}
 	found.offer(s.place, end, eseq)
 	return true
 }

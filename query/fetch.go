@@ -12,6 +12,8 @@ import (
 const (
 	firstFetch = 16  // entities fetched before it is known how large they are
 	mostFetch  = 256 // entities fetched together at most
+	// prefetchBytes limits the entities that are fetched before they are known to fit on the page.
+	prefetchBytes = 512 << 10
 )
 
 // get reads one entity. Its JSON stays valid, and is shared with other readers.
@@ -29,7 +31,9 @@ func (s *search) get(end entity.End) (e entity.Entity, found bool) {
 
 // decode reads a record, which the entity aliases.
 func (s *search) decode(raw []byte, seq entity.Seq) (entity.Entity, bool) {
-	s.meter.read(len(raw))
+	if s.fail(s.meter.read(len(raw))) {
+		return entity.Entity{}, false
+	}
 	e, err := entity.DecodeRecord(raw)
 	if err == nil && e.Seq != seq {
 		err = fault.New(fault.Corrupt, "entity %s stands at %d and says it is %d", e.ID, seq, e.Seq)
@@ -53,8 +57,8 @@ func (s *search) emitItems(items []item) {
 	}
 }
 
-// emitSome fetches entities in the order they are stored in, which is cheaper, and then
-// emits them. It returns false when the page is full.
+// emitSome emits the entities of items, and returns false if the page is full or the search has
+// failed. It fetches up to prefetchBytes in storage order, which is faster, and the rest on demand.
 func (s *search) emitSome(items []item) bool {
 	had, n := len(s.rows), min(len(items), max(s.req.Limit-len(s.rows), 0))
 	s.rows = slices.Grow(s.rows, n)
@@ -64,21 +68,33 @@ func (s *search) emitSome(items []item) bool {
 		order[i] = i
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(items[b].end.Seq, items[a].end.Seq) })
+	clear(fetched)
+	bytes := 0
 	for _, i := range order {
+		if bytes >= prefetchBytes {
+			break
+		}
 		row, ok := s.row(&items[i])
-		if !ok {
+		if bytes += len(row.Entity.JSON); !ok || s.fail(s.meter.holdRows(min(bytes, prefetchBytes))) {
 			return false
 		}
 		fetched[i] = row
 	}
 	for i := range fetched {
+		if fetched[i].Entity.JSON == nil && !s.full() {
+			var ok bool
+			if fetched[i], ok = s.row(&items[i]); !ok {
+				return false
+			}
+		}
 		if s.full() || !s.fits(len(fetched[i].Entity.JSON)) {
+			clear(fetched[i:]) // the page's spare capacity must not keep them alive
 			break
 		}
 		s.rows = s.rows[:had+i+1]
 		s.bytes += len(fetched[i].Entity.JSON)
 	}
-	return !s.full()
+	return !s.full() && s.err == nil
 }
 
 // row fetches the entity of an item.

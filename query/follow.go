@@ -101,6 +101,9 @@ func (f *follower) add(seq entity.Seq) bool {
 		}
 	}
 	if f.w.inGroup != asWanted {
+		if len(f.group) == cap(f.group) && f.p.s.fail(f.p.s.meter.retain(rankSize*len(f.group)/4)) {
+			return false
+		}
 		f.group = append(f.group, seq)
 		return true
 	}

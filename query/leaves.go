@@ -305,6 +305,9 @@ func (c *catalog) within(n *ql.Within) *term {
 	if without != nil {
 		return without
 	}
+	if c.s.fail(c.s.meter.yield()) { // covering a circle is slow, and a query can have hundreds
+		return constant(false)
+	}
 	return &term{kind: inRanges, leaf: c.circle(p, n, n.Meters)}
 }
 

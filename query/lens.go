@@ -28,8 +28,11 @@ type lens struct {
 	scratch []byte
 	idText  [36]byte
 	words   []string
-	parts   []index.Part
-	work    int // leaves that were tried one by one, since work was last taken
+
+	meter Meter // may be nil
+	work  int   // steps that count toward the query's limit and were not taken yet
+	steps int   // all steps since the last pause
+	err   error // from meter; it stops the evaluation of the current entity
 }
 
 // systemProperty is a property that lies beside an entity's JSON.
@@ -68,7 +71,10 @@ func (l *lens) begin(order *order, plan *entity.IndexPlan, typ string) {
 // ofType decides the comparisons with the type, once for all entities.
 func (l *lens) ofType() {
 	if w := l.system[propType]; w != nil {
+		meter := l.meter
+		l.meter, l.err = nil, nil // the result is kept, so it must not be interrupted
 		l.text(w, l.typ)
+		l.meter = meter
 		l.gates.keep()
 		l.system[propType] = nil
 	}
@@ -121,13 +127,14 @@ func (l *lens) leaf(n ql.Node, leaf int32) {
 	}
 }
 
-// look reports whether an entity satisfies the condition, and stores its sort values.
+// look reports whether an entity satisfies the condition, and stores its sort values. It returns an
+// error if the entity is corrupt or if the meter stops the evaluation.
 func (l *lens) look(e *entity.Entity) (bool, error) {
 	if l.blind {
 		return false, nil
 	}
 	l.gates.reset()
-	l.distance = NoDistance
+	l.distance, l.err = NoDistance, nil
 	for i := range l.forms {
 		l.forms[i] = l.forms[i][:0]
 	}
@@ -145,21 +152,40 @@ func (l *lens) look(e *entity.Entity) (bool, error) {
 			return false, fault.Wrap(err, fault.Corrupt, "entity %s", e.ID)
 		}
 	}
-	return l.gates.holds(), nil
+	return l.err == nil && l.gates.holds(), l.err
 }
 
-// takeWork returns how many steps the condition has needed, beyond one for each
-// entity, and sets the count to 0.
+// takeWork returns the work since the previous call, in units of one examined key.
 func (l *lens) takeWork() int {
-	steps := l.work / 64
-	l.work -= steps * 64
-	return steps
+	keys := l.work / keySteps
+	l.work -= keys * keySteps
+	return keys
+}
+
+// spend is like Pace, but also counts the steps toward the query's limit.
+func (l *lens) spend(steps int) bool {
+	l.work += steps
+	return l.Pace(steps)
+}
+
+// Pace implements [ql.Pacer]. It calls the meter after every yieldSteps steps.
+func (l *lens) Pace(steps int) bool {
+	if l.steps += steps; l.steps >= yieldSteps {
+		l.pause()
+	}
+	return l.err == nil
+}
+
+func (l *lens) pause() {
+	if l.steps = 0; l.meter != nil && l.err == nil {
+		l.err = l.meter.Pause(l.takeWork())
+	}
 }
 
 // Scalar implements index.Visitor.
 func (l *lens) Scalar(path []byte, v *entity.Value) {
 	w := l.paths[string(path)]
-	if w == nil {
+	if !l.Pace(1+(len(path)+len(v.String))/stepBytes) || w == nil {
 		return
 	}
 	switch v.Class {
@@ -173,15 +199,17 @@ func (l *lens) Scalar(path []byte, v *entity.Value) {
 	}
 	for _, key := range w.values {
 		l.sortValue(key, v)
+		l.steps++
 	}
 }
 
 // Point implements index.Visitor.
 func (l *lens) Point(path []byte, lat, lng float64) {
 	w := l.paths[string(path)]
-	if w == nil || !index.InRange(lat, lng) {
+	if !l.Pace(1+len(path)/stepBytes) || w == nil || !index.InRange(lat, lng) {
 		return
 	}
+	l.steps += 2 * (len(w.places) + len(w.distances))
 	for i := range w.places {
 		p := &w.places[i]
 		if float64(index.Distance(p.lat, p.lng, lat, lng)) <= p.mm {
@@ -201,6 +229,7 @@ func (l *lens) Point(path []byte, lat, lng float64) {
 }
 
 func (l *lens) hold(leaves []int32) {
+	l.steps += len(leaves)
 	for _, leaf := range leaves {
 		l.gates.set(leaf)
 	}
@@ -212,7 +241,7 @@ func (l *lens) inRanges(w *watch, v *entity.Value) {
 			l.gates.set(r.leaf)
 		}
 	}
-	l.work += len(w.ranges)
+	l.spend(len(w.ranges))
 }
 
 func (l *lens) number(w *watch, n entity.Number) {
@@ -224,7 +253,10 @@ func (l *lens) number(w *watch, n entity.Number) {
 	}
 }
 
-// text holds what a folded string, which is lent, makes hold.
+// longText is the length above which a string is split into words incrementally.
+const longText = 2 << 10
+
+// text sets the leaves that a folded string satisfies. It does not retain s.
 func (l *lens) text(w *watch, s string) {
 	if w.texts != nil {
 		l.hold(w.texts[s])
@@ -233,50 +265,117 @@ func (l *lens) text(w *watch, s string) {
 		l.inRanges(w, &entity.Value{Class: entity.StringClass, String: s})
 	}
 	for i := range w.globs {
-		if w.globs[i].pattern.Match(s) {
+		if !l.spend(1 + len(s)/stepBytes) {
+			return
+		}
+		if w.globs[i].pattern.MatchPaced(s, l) {
 			l.gates.set(w.globs[i].leaf)
 		}
-		l.work += 1 + len(s)/64
 	}
 	if w.words == nil {
 		return
 	}
+	if runs := len(w.runs)+len(w.wordGlobs) > 0 && index.HasRuns(s); runs || len(s) > longText {
+		l.segments(w, s, runs)
+		return
+	}
 	l.words = index.Words(l.words[:0], s)
 	for _, word := range l.words {
-		l.hold(w.words[word])
-		for i := range w.wordGlobs {
-			if w.wordGlobs[i].pattern.Match(word) {
-				l.gates.set(w.wordGlobs[i].leaf)
-			}
-		}
+		l.word(w, word)
 	}
-	l.work += len(l.words) * (1 + len(w.wordGlobs))
-	clear(l.words) // they are lent
-	if len(w.runs)+len(w.wordGlobs) > 0 && index.HasRuns(s) {
-		l.inRuns(w, s)
+	clear(l.words) // they alias s
+}
+
+// word sets the leaves that one word satisfies.
+func (l *lens) word(w *watch, word string) {
+	if !l.spend(1) {
+		return
+	}
+	l.hold(w.words[word])
+	for i := range w.wordGlobs {
+		if !l.spend(1) || !l.Pace(len(word)/stepBytes) {
+			return
+		}
+		if w.wordGlobs[i].pattern.MatchPaced(word, l) {
+			l.gates.set(w.wordGlobs[i].leaf)
+		}
 	}
 }
 
-// inRuns holds what the runs of a text make hold, in which every stretch of pieces is a word.
-func (l *lens) inRuns(w *watch, s string) {
-	l.parts = index.Parts(l.parts[:0], s)
-	for i := range l.parts {
-		run := &l.parts[i]
-		if run.Script == index.Spaced {
+// segments evaluates the words of s one at a time. If runs is true, it also evaluates the runs
+// that [index.Parts] would return.
+func (l *lens) segments(w *watch, s string, runs bool) {
+	run, start := index.Part{Pieces: l.words[:0]}, 0
+	for seg := range index.Segments(s) {
+		if !l.Pace(1 + (seg.End-seg.Start)/8) {
+			break
+		}
+		if seg.IsWord {
+			l.word(w, s[seg.Start:seg.End])
+		}
+		inRun := runs && seg.IsWord && seg.Script != index.Spaced
+		if len(run.Pieces) > 0 && (!inRun || seg.Script != run.Script) {
+			l.run(w, &run)
+			run.Pieces = run.Pieces[:0]
+		}
+		if !inRun || len(run.Pieces) == cap(run.Pieces) && !l.growRun(&run) {
 			continue
 		}
-		for j := range w.runs {
-			if run.Has(&w.runs[j].run) {
-				l.gates.set(w.runs[j].leaf)
-			}
+		if len(run.Pieces) == 0 {
+			run.Script, start = seg.Script, seg.Start
 		}
-		for j := range w.wordGlobs {
-			matches, tries := w.wordGlobs[j].in(run)
-			if l.work += tries; matches {
-				l.gates.set(w.wordGlobs[j].leaf)
-			}
-		}
-		l.work += len(run.Pieces) * len(w.runs) / 16
+		run.Text, run.Pieces = s[start:seg.End], append(run.Pieces, s[seg.Start:seg.End])
 	}
-	clear(l.parts) // they are lent
+	if len(run.Pieces) > 0 {
+		l.run(w, &run)
+	}
+	if cap(run.Pieces) <= longText {
+		l.words = run.Pieces
+	}
+	clear(l.words[:cap(l.words)]) // they alias s
+}
+
+// growRun reserves and allocates capacity for more pieces. It returns false if the meter denies it.
+func (l *lens) growRun(run *index.Part) bool {
+	const stringSize = 16
+	n := len(run.Pieces) + len(run.Pieces)/4 + 32
+	if l.meter != nil && l.err == nil {
+		l.err = l.meter.Scratch(n * stringSize)
+	}
+	if l.err == nil {
+		run.Pieces = append(make([]string, 0, n), run.Pieces...)
+	}
+	return l.err == nil
+}
+
+// run sets the leaves that a run satisfies. Every sequence of its pieces counts as a word.
+func (l *lens) run(w *watch, run *index.Part) {
+	for i := range w.runs {
+		if l.runContains(run, &w.runs[i].run) {
+			l.gates.set(w.runs[i].leaf)
+		}
+	}
+	for i := range w.wordGlobs {
+		if w.wordGlobs[i].in(run, l) {
+			l.gates.set(w.wordGlobs[i].leaf)
+		}
+	}
+	l.work += len(run.Pieces) * len(w.runs) / 16
+}
+
+// runContains is like [index.Part.Has], but searches in overlapping windows so that it can pause.
+func (l *lens) runContains(run, sought *index.Part) bool {
+	const window = 64 // start positions
+	part, n := *run, len(sought.Pieces)
+	for from := 0; from+n <= len(run.Pieces); from += window {
+		part.Pieces = run.Pieces[from:min(len(run.Pieces), from+window+n-1)]
+		if !l.Pace(1 + (len(part.Pieces)-n)*n/16) {
+			return false
+		}
+		if part.Has(sought) {
+			return true
+		}
+	}
+	l.steps++
+	return false
 }

@@ -128,6 +128,9 @@ func (r *rings) ring(radius float64, inner, outer int64) []spot {
 			if mm <= inner || mm > outer {
 				continue
 			}
+			if s.fail(s.meter.retain(spotSize)) {
+				return nil
+			}
 			if spots = append(spots, spot{keys.Tail(scan.key()), mm}); len(spots) > maxSpots {
 				s.fail(errTooCostly)
 				return nil

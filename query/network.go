@@ -41,10 +41,12 @@ const (
 	not
 )
 
-// NewNetwork returns the network of some scopes, at least one.
-func NewNetwork(scopes []*Scope) *Network {
+// NewNetwork returns the network of one or more scopes. Building the network and every call to
+// [Network.Match] report their work to meter, which may be nil.
+func NewNetwork(scopes []*Scope, meter Meter) *Network {
 	n := &Network{leaves: map[string]int32{}, tests: make([]test, len(scopes))}
 	l := &n.lens
+	l.meter = meter
 	l.begin(nil, &scopes[0].plan, scopes[0].From.Type)
 	for i, s := range scopes {
 		n.tests[i] = test{kind: all}
@@ -87,6 +89,7 @@ func (n *Network) add(node ql.Node) test {
 		return test{kind: never}
 	}
 	l, text := &n.lens, ql.Print(node)
+	l.Pace(keySteps + len(text)) // only to yield: Match reports a canceled context
 	c, compares := node.(*ql.Compare)
 	if compares && c.Stored {
 		text += " stored"
@@ -148,8 +151,8 @@ func (n *Network) needs(t *test) (gates []int32, cost int64, always bool) {
 	}
 }
 
-// Match returns the places of the scopes that have an entity, in order. It lends them until the
-// next call. An error is damage.
+// Match returns the sorted indexes of the scopes that contain an entity. The result is valid until
+// the next call. Match returns an error if the entity is corrupt or if the meter stops it.
 func (n *Network) Match(e *entity.Entity) ([]int32, error) {
 	n.found = n.found[:0]
 	if _, err := n.lens.look(e); err != nil {
@@ -159,6 +162,9 @@ func (n *Network) Match(e *entity.Entity) ([]int32, error) {
 	for _, gate := range n.lens.gates.changed {
 		n.try(n.wait[gate])
 	}
+	if n.lens.err != nil {
+		return nil, n.lens.err
+	}
 	slices.Sort(n.found)
 	n.found = slices.Compact(n.found) // a scope can wait for several comparisons
 	return n.found, nil
@@ -166,6 +172,9 @@ func (n *Network) Match(e *entity.Entity) ([]int32, error) {
 
 func (n *Network) try(scopes []int32) {
 	for _, i := range scopes {
+		if !n.lens.spend(1) {
+			return
+		}
 		if n.holds(&n.tests[i]) {
 			n.found = append(n.found, i)
 		}
@@ -175,6 +184,8 @@ func (n *Network) try(scopes []int32) {
 func (n *Network) holds(t *test) bool {
 	switch t.kind {
 	case comparison:
+		n.lens.work++
+		n.lens.steps++
 		return n.lens.gates.all[t.gate].holds()
 	case all:
 		for i := range t.parts {

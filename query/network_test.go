@@ -22,10 +22,10 @@ func BenchmarkNetwork(b *testing.B) {
 		}
 		b.Run(fmt.Sprintf("make/%d", n), func(b *testing.B) {
 			for b.Loop() {
-				NewNetwork(scopes)
+				NewNetwork(scopes, nil)
 			}
 		})
-		network := NewNetwork(scopes)
+		network := NewNetwork(scopes, nil)
 		e := entity.Entity{JSON: []byte(`{"title":"milk","owner":"user0","done":false,"price":12,"tags":["steel","hand"],"text":"a few words of text, as entities have them"}`)}
 		b.Run(fmt.Sprintf("match/%d", n), func(b *testing.B) {
 			for b.Loop() {

@@ -88,10 +88,10 @@ func (s *search) lens(c entity.CollectionID) *lens {
 	}
 	if p.lens == nil {
 		settings, err := s.settings(p)
-		if s.fail(err) {
+		if s.fail(err) || s.fail(s.meter.retain(conditionSize(p.condition))) {
 			return nil
 		}
-		p.lens = &lens{settings: settings}
+		p.lens = &lens{settings: settings, meter: &s.meter}
 		p.lens.init(p.condition, s.order, &settings.Plan, p.from.Type)
 	}
 	return p.lens

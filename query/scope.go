@@ -74,6 +74,9 @@ func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, v
 // Print is the same for all who find the same, and for nobody else.
 func (s *Scope) Print() []byte { return s.print }
 
+// Size estimates the memory in bytes that the scope and its part of a [Network] use.
+func (s *Scope) Size() int { return nodeSize + len(s.print) + conditionSize(s.condition) }
+
 // Basis returns what the scope was made under.
 func (s *Scope) Basis() Basis { return s.basis }
 

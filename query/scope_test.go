@@ -51,7 +51,7 @@ func TestNetworkDecidesForAll(t *testing.T) {
 				found[row.Entity.ID] = append(found[row.Entity.ID], int32(i))
 			}
 		}
-		n := NewNetwork(scopes)
+		n := NewNetwork(scopes, nil)
 		for _, d := range k.sorted() {
 			got, err := n.Match(&d.Entity)
 			if err != nil {
@@ -104,7 +104,7 @@ func owners(tb testing.TB, n int) (*Network, *entity.Entity) {
 		}
 		scopes = append(scopes, &Scope{condition: conditionOf(q), plan: entity.IndexPlan{Generation: 1, All: true}})
 	}
-	return NewNetwork(scopes), &entity.Entity{JSON: []byte(`{"title":"milk","owner":"user0","done":false}`)}
+	return NewNetwork(scopes, nil), &entity.Entity{JSON: []byte(`{"title":"milk","owner":"user0","done":false}`)}
 }
 
 // TestManyOwnersCostWhatOneDoes: of 10,000 conditions only the one is looked at that an entity meets.

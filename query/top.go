@@ -54,6 +54,17 @@ func (t *top) wants(place []byte) bool {
 	return !t.full() || bytes.Compare(place, t.items[0].place) < 0
 }
 
+// growth returns the number of bytes that offer would allocate for an item with this sort key.
+func (t *top) growth(place []byte) int {
+	switch {
+	case !t.wants(place):
+		return 0
+	case !t.full():
+		return itemSize + len(place)
+	}
+	return max(0, len(place)-cap(t.items[0].place))
+}
+
 // offer keeps an item if it is one of the first. Place is lent.
 func (t *top) offer(place []byte, end entity.End, eseq entity.Seq) {
 	if !t.wants(place) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // countedTurns counts what a query does with its turn.
@@ -12,9 +14,9 @@ type countedTurns struct {
 	refusal                error
 }
 
-func (t *countedTurns) Enter(context.Context) error { t.entered++; return t.refusal }
-func (t *countedTurns) Yield(context.Context)       { t.yielded++ }
-func (t *countedTurns) Leave(context.Context)       { t.left++ }
+func (t *countedTurns) Enter(context.Context, entity.AppID) error { t.entered++; return t.refusal }
+func (t *countedTurns) Yield(context.Context, entity.AppID)       { t.yielded++ }
+func (t *countedTurns) Leave(context.Context, entity.AppID)       { t.left++ }
 
 // TestLongSearchesYield: a query has one turn, which a long one gives up now and then.
 func TestLongSearchesYield(t *testing.T) {

@@ -56,21 +56,26 @@ type wordGlob struct {
 	one  bool       // it has a ?
 }
 
-// in reports whether the pattern, with a * behind it, matches what is left of a run from a piece
-// on, and how much work it was to find out. Without ? what matches from a piece on matches from
-// the first as well that begins as the pattern does.
-func (g *wordGlob) in(run *index.Part) (matches bool, work int) {
+// in reports whether the pattern, followed by *, matches the rest of a run from one of its pieces.
+// A pattern without ? is tried only at the first piece with its prefix, because it matches there if
+// it matches at a later one. The work is charged to l.
+func (g *wordGlob) in(run *index.Part, l *lens) bool {
 	head, rest := g.pattern.Prefix(), run.Text
 	for _, piece := range run.Pieces {
+		if !l.Pace(1 + len(head)/stepBytes) {
+			return false
+		}
 		if strings.HasPrefix(rest, head) {
-			work += 1 + len(rest)/64
-			if matches = g.open.Match(rest); matches || !g.one {
-				return matches, work
+			if !l.spend(1 + len(rest)/stepBytes) {
+				return false
+			}
+			if matches := g.open.MatchPaced(rest, l); matches || !g.one {
+				return matches
 			}
 		}
 		rest = rest[len(piece):]
 	}
-	return false, work
+	return false
 }
 
 // placeLeaf holds near a place.

@@ -3,7 +3,7 @@ package changes
 import (
 	"context"
 	"log/slog"
-	"runtime"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,11 +40,18 @@ type Config struct {
 	Silence  time.Duration // after which a stream says that it is alive
 	Patience time.Duration // for a client to take a message, and for a node to find out that it is up to date
 	Records  int           // of journals that are read at once
+
+	// Memory that clients share, in bytes. One client gets at most half of each amount.
+	MessageBytes   int64 // for messages that are being built or sent
+	ConditionBytes int64 // for parsed and compiled conditions
 }
 
 // DefaultConfig returns a working configuration.
 func DefaultConfig() Config {
-	return Config{Keep: 24 * time.Hour, Silence: 15 * time.Second, Patience: 30 * time.Second, Records: 10_000}
+	return Config{
+		Keep: 24 * time.Hour, Silence: 15 * time.Second, Patience: 30 * time.Second, Records: 10_000,
+		MessageBytes: 160 << 20, ConditionBytes: 96 << 20,
+	}
 }
 
 // Parts has what New needs.
@@ -53,6 +60,7 @@ type Parts struct {
 	ID        entity.ID // of the cluster: positions of another one are worth nothing
 	Directory *directory.Directory
 	Engine    *query.Engine
+	Queue     *share.Queue // schedules CPU time; live queries share it with the queries of Engine
 	Log       *slog.Logger
 }
 
@@ -61,9 +69,10 @@ type Handlers struct {
 	Parts
 	cfg    Config
 	types  schema.Cache
-	makers chan struct{} // messages that are made at the same time, but for those of tails
-	late   chan struct{} // of them, those of streams that are late
+	late   *share.Queue // replaces Queue for streams that have fallen behind their tail
 	counts counts
+
+	messages, conditions *share.Pool // see Config.MessageBytes and Config.ConditionBytes
 
 	ctx     context.Context // of all streams; its reads take the local replica as it is
 	stop    context.CancelFunc
@@ -79,6 +88,7 @@ type Handlers struct {
 type counts struct {
 	streams, behind atomic.Int64
 	messages        atomic.Uint64
+	memoryWaits     atomic.Uint64
 	resets          [whys]atomic.Uint64
 }
 
@@ -90,12 +100,16 @@ const (
 	unknown            // its position is of another query, rule or cluster, or rubbish
 	old                // the journal does not reach so far back
 	altered            // the rule, the groups in it or the indexes have changed in an open stream
+	large              // one change exceeds maxMessage
 	whys
 )
 
 // New makes handlers. The caller ends them with Close.
 func New(cfg Config, parts Parts) *Handlers {
-	h := &Handlers{Parts: parts, cfg: cfg, makers: make(chan struct{}, runtime.GOMAXPROCS(0)), late: make(chan struct{}, share.Processors)}
+	h := &Handlers{
+		Parts: parts, cfg: cfg, messages: share.NewPool(cfg.MessageBytes), conditions: share.NewPool(cfg.ConditionBytes),
+		late: share.NewQueue(share.Processors, math.MaxInt32), // the stream slots bound the waiters
+	}
 	h.Log = h.Log.With("part", "changes")
 	h.ctx, h.stop = context.WithCancel(entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}))
 	h.mu.tails = map[entity.AppID]*tail{}
@@ -154,12 +168,16 @@ type Stats struct {
 	Behind   int64             // of them, those that make their own messages
 	Messages uint64            // that were written
 	Resets   map[string]uint64 // whole results that were begun, by the reason
+
+	MessageBytes, ConditionBytes int64  // reserved memory
+	MemoryWaits                  uint64 // times that a message had to wait for memory
 }
 
 // Stats returns the figures at this moment.
 func (h *Handlers) Stats() Stats {
 	s := Stats{Streams: h.counts.streams.Load(), Behind: h.counts.behind.Load(), Messages: h.counts.messages.Load(), Resets: map[string]uint64{}}
-	for i, name := range [whys]string{begins: "new", unknown: "unknown", old: "old", altered: "altered"} {
+	s.MessageBytes, s.ConditionBytes, s.MemoryWaits = h.messages.Used(), h.conditions.Used(), h.counts.memoryWaits.Load()
+	for i, name := range [whys]string{begins: "new", unknown: "unknown", old: "old", altered: "altered", large: "large"} {
 		s.Resets[name] = h.counts.resets[i].Load()
 	}
 	return s

@@ -13,4 +13,5 @@
 //   - tail.go follows the log for all streams of an application that are up to date. It makes a
 //     message once for all that ask the same. Who is late makes his own messages until he is not.
 //   - stream.go writes to a client, and request.go answers a single request.
+//   - worker.go charges the CPU time and the memory of a message to its client.
 package changes

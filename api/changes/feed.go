@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/directory"
 	"github.com/trellisdb/trellis/api/entities"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
@@ -50,6 +51,43 @@ type feed struct {
 	print  print // of what he finds; zero: not known yet
 	at     place
 	waiter waiter
+
+	rebound bool // print has changed since the last message
+
+	holder     share.Holder      // the client's address, or a webhook's organization, in the application
+	message    share.Reservation // for the message that is being built or sent
+	conditions share.Reservation // for asks and scopes
+	parsed     int               // the part of conditions that does not depend on scopes
+}
+
+// setClient determines whose shares the feed uses. account is zero for a guest or for the server.
+func (f *feed) setClient(client share.Holder, account entity.ID) {
+	f.holder = client.In(f.app.Number)
+	f.message = f.h.messages.Reserve(f.holder.As(account), freeBytes)
+	f.conditions = f.h.conditions.Reserve(f.holder.As(account), freeBytes)
+}
+
+// reserveConditions reserves memory for the parsed queries and for scopes of the given size.
+func (f *feed) reserveConditions(scopes int) error {
+	if !f.conditions.Grow(f.parsed + scopes) {
+		return fault.New(fault.Overloaded, "too many live queries with large conditions are open; close some or retry later")
+	}
+	return nil
+}
+
+// release returns all of the feed's memory reservations.
+func (f *feed) release() {
+	f.message.Release()
+	f.conditions.Release()
+}
+
+// newWorker returns a worker that charges the feed's client. late selects the paced queue.
+func (f *feed) newWorker(ctx context.Context, late bool) *worker {
+	w := &worker{ctx: ctx, queue: f.h.Queue, holder: f.holder, memory: &f.message}
+	if late {
+		w.queue, w.paced = f.h.late, true
+	}
+	return w
 }
 
 // print is the same for all feeds that get the same messages.
@@ -86,7 +124,7 @@ func (p *place) whole() uint64 {
 // asks.
 var unwatched = map[string]bool{"roles": true, "events": true, "notifications": true, "notifiers": true, "receipts": true}
 
-// newFeed reads a request.
+// newFeed parses a request and checks its permissions. The feed holds no reservations yet.
 func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 	for _, name := range []string{"limit", "cursor", "callback"} {
 		if req.HasQuery(name) {
@@ -100,6 +138,8 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 		},
 		fresh: req.Time(), waiter: waiter{inbox: make(chan *message, 1)},
 	}
+	f.setClient(share.Address(f.address), req.Principal.ID)
+	f.parsed = 2*req.TargetSize() + len(f.credentials.Authorization)
 	var err error
 	if segments := req.Segments(); len(segments) == 2 {
 		params := entities.Params{Rest: req}
@@ -146,6 +186,7 @@ func (f *feed) add(collection string, q *ql.Query) error {
 		return fault.New(fault.IllegalArgument, "a feed of changes has whole entities that a condition selects, not single properties or names")
 	}
 	f.asks = append(f.asks, ask{typ, q})
+	f.parsed += query.ParsedSize(q)
 	return nil
 }
 

@@ -22,9 +22,9 @@ type source struct {
 	network *query.Network
 }
 
-// sourcesOf puts scopes together by their collections. Their numbers are their places. Those of
-// collections that do not exist are left out.
-func sourcesOf(scopes []*query.Scope) (list []*source) {
+// sourcesOf groups scopes by collection and numbers them by their index. It omits collections that
+// do not exist. All matching with the result is charged to w.
+func sourcesOf(scopes []*query.Scope, w *worker) (list []*source) {
 	known := map[entity.CollectionID]*source{}
 	for i, s := range scopes {
 		if s.From.ID == 0 {
@@ -38,7 +38,7 @@ func sourcesOf(scopes []*query.Scope) (list []*source) {
 		from.scopes, from.roots = append(from.scopes, s), append(from.roots, int32(i))
 	}
 	for _, from := range list {
-		from.network = query.NewNetwork(from.scopes)
+		from.network = query.NewNetwork(from.scopes, w)
 	}
 	return list
 }
@@ -64,7 +64,7 @@ type concerned struct {
 	id    entity.ID
 	shown []byte  // nil: it is in no result
 	in    []int32 // numbers of the scopes that have it now
-	out   []int32 // of those that had one of its former versions, and do not have it now
+	out   []int32 // of those that had one of its former versions, and do not have it now; sorted
 }
 
 // gathered is what a part of the log has changed.
@@ -76,14 +76,24 @@ type gathered struct {
 	changes int
 }
 
-// reading is a journal that is being read.
+// reading is a position in a journal.
 type reading struct {
 	from *source
-	it   *storage.Iterator
+	it   *storage.Iterator // nil while it is closed
 	at   keys.Change
-	more bool
+	more bool // at is the position of an unread record
 }
 
+// open opens the iterator at the first record at or after the key lower.
+func (r *reading) open(v *storage.View, app entity.AppID, lower []byte) (err error) {
+	_, upper := keys.ChangeRange(v.Partition(), app, r.from.id)
+	if r.it, err = v.Scan(lower, upper); err != nil {
+		return err
+	}
+	return r.moved(r.it.First())
+}
+
+// moved updates the position after the iterator has moved.
 func (r *reading) moved(ok bool) error {
 	if r.more = ok; !ok {
 		return r.it.Err()
@@ -96,34 +106,54 @@ func (r *reading) moved(ok bool) error {
 	return nil
 }
 
-// gather reads what has changed behind a place of the log, up to the moment of the view, in at most so
-// many records. Entities
-// are judged as they are in the view, and as they were before each change.
-func gather(v *storage.View, app entity.AppID, behind keys.Change, sources []*source, most most, records int) (g gathered, err error) {
+// suspend closes the iterator unless it is at a small record, because an open iterator keeps its
+// record in memory while other journals are read.
+func (r *reading) suspend() error {
+	if r.more && len(r.it.Value()) <= freeBytes {
+		return nil
+	}
+	return r.close()
+}
+
+func (r *reading) close() error {
+	it := r.it
+	if it == nil {
+		return nil
+	}
+	r.it = nil
+	return it.Close()
+}
+
+// gather reads the changes after a log position, up to the moment of the view. It matches each
+// entity as it is in the view and as it was before each change.
+//
+// The result is cut at the limits most and records, or when w has used up its work or memory. If
+// not even the first record can be processed, gather returns errNoMemory or errTooLarge.
+func gather(w *worker, v *storage.View, app entity.AppID, behind keys.Change, sources []*source, most most, records int) (g gathered, err error) {
 	journals := make([]*reading, 0, len(sources))
 	defer func() {
 		for _, r := range journals {
-			err = errors.Join(err, r.it.Close())
+			err = errors.Join(err, r.close())
 		}
 	}()
 	for _, from := range sources {
-		_, upper := keys.ChangeRange(v.Partition(), app, from.id)
-		it, err := v.Scan(append(keys.AppendChange(nil, v.Partition(), app, from.id, behind), 0), upper)
-		if err != nil {
-			return g, err
-		}
-		r := &reading{from: from, it: it}
+		r := &reading{from: from}
 		journals = append(journals, r)
-		if err := r.moved(it.First()); err != nil {
+		if err := r.open(v, app, append(keys.AppendChange(nil, v.Partition(), app, from.id, behind), 0)); err != nil {
+			return g, err
+		}
+		size := recordBytes
+		if r.more {
+			size += len(r.it.Value())
+		}
+		if err := errors.Join(r.suspend(), w.count(size)); err != nil {
 			return g, err
 		}
 	}
-	type end struct {
-		c   entity.CollectionID
-		seq entity.Seq
-	}
-	known := map[end]*concerned{}
-	for bytes := 0; ; records-- {
+	w.read = 0 // only records that advance the position count toward maxReadBytes
+	b := &batch{gathered: &g, w: w, view: v, app: app, limit: most, known: map[entityKey]*concerned{}}
+	var current *reading
+	for done := 0; ; done++ {
 		var next *reading // the one with the oldest change
 		for _, r := range journals {
 			if r.more && (next == nil || r.at.Before(next.at)) {
@@ -133,57 +163,137 @@ func gather(v *storage.View, app entity.AppID, behind keys.Change, sources []*so
 		if next == nil {
 			return g, nil
 		}
-		r, err := entity.DecodeReplaced(next.it.Value())
-		if err != nil {
-			return g, err
-		}
-		at := end{next.from.id, r.Seq}
-		c, fresh := known[at], false
-		if c == nil {
-			fresh = true
-			if c, err = present(v, app, next.from, r.Seq); err != nil {
+		if current != nil && current != next {
+			if err := current.suspend(); err != nil {
 				return g, err
 			}
 		}
-		left, err := next.from.left(c, r.Former)
-		if err != nil {
-			return g, err
+		current = next
+		added := false
+		if done < records && (done == 0 || !w.exhausted()) {
+			added, err = b.add(next)
+			if err != nil && (done == 0 || !errors.Is(err, errNoMemory) && !errors.Is(err, errTooLarge)) {
+				return g, err
+			}
 		}
-		adds, size := len(left), 0
-		if fresh {
-			adds, size = adds+len(c.in), len(c.shown)*max(1, min(len(c.in), maxAsks))
-		}
-		if records == 0 || g.changes > 0 && (g.changes+adds > most.changes || bytes+size > most.bytes) {
+		if !added {
 			g.cut, g.whole = true, next.at.Index-1
 			return g, nil
 		}
-		if fresh {
-			known[at], g.list = c, append(g.list, c)
-		}
-		c.out = append(c.out, left...)
-		g.changes, bytes, g.last = g.changes+adds, bytes+size, next.at
 		if err := next.moved(next.it.Next()); err != nil {
 			return g, err
 		}
 	}
 }
 
-// present finds whom an entity concerns as it is now.
-func present(v *storage.View, app entity.AppID, from *source, seq entity.Seq) (*concerned, error) {
+// entityKey identifies an entity within an application.
+type entityKey struct {
+	collection entity.CollectionID
+	seq        entity.Seq
+}
+
+// batch accumulates the result of gather.
+type batch struct {
+	*gathered
+	w     *worker
+	view  *storage.View
+	app   entity.AppID
+	limit most
+	known map[entityKey]*concerned
+
+	bytes    int // size of the entities in the encoded message
+	retained int // memory of gathered and known
+}
+
+// add processes the record at the position of journal. It returns false, and leaves the result
+// unchanged, if the record does not fit or if it fails.
+func (b *batch) add(journal *reading) (bool, error) {
+	if journal.it == nil {
+		if err := journal.open(b.view, b.app, keys.AppendChange(nil, b.view.Partition(), b.app, journal.from.id, journal.at)); err != nil {
+			return false, err
+		}
+	}
+	r, err := entity.DecodeReplaced(journal.it.Value())
+	if err != nil {
+		return false, err
+	}
+	key := entityKey{journal.from.id, r.Seq}
+	c, retained, adds, size := b.known[key], b.retained, 0, 0
+	fresh := c == nil
+	if fresh {
+		if c, err = b.present(journal.from, r.Seq, len(r.Former)); err != nil {
+			return false, err
+		}
+		retained += cap(c.shown) + 2*changeBytes
+		adds, size = len(c.in), len(c.shown)*max(1, min(len(c.in), maxAsks))
+	}
+	if !b.w.shared && size > maxMessage {
+		return false, errTooLarge
+	}
+	// Matching needs the record and a case-folded copy of a string in it.
+	if err := b.w.reserve(retained + 2*len(r.Former)); err != nil {
+		return false, err
+	}
+	if err := b.w.count(recordBytes + len(r.Former)); err != nil {
+		return false, err
+	}
+	left, err := journal.from.left(c, r.Former)
+	if err != nil {
+		return false, err
+	}
+	adds += len(left)
+	if b.changes > 0 && (b.changes+adds > b.limit.changes || b.bytes+size > b.limit.bytes) {
+		return false, nil
+	}
+	retained += adds * changeBytes
+	encoded := 0 // the streams that receive a shared message reserve its encoding
+	if !b.w.shared {
+		encoded = b.bytes + size + (b.changes+adds)*changeBytes
+	}
+	if err := b.w.reserve(retained + encoded); err != nil {
+		return false, err
+	}
+	if fresh {
+		b.known[key], b.list = c, append(b.list, c)
+	}
+	if len(left) > 0 {
+		c.out = append(c.out, left...)
+		slices.Sort(c.out)
+	}
+	b.changes, b.bytes, b.retained, b.last = b.changes+adds, b.bytes+size, retained, journal.at
+	return true, nil
+}
+
+// present finds the scopes that contain the current version of an entity. pinned is the size of
+// the journal record that the caller holds in memory.
+func (b *batch) present(from *source, seq entity.Seq, pinned int) (*concerned, error) {
 	c := &concerned{}
-	e, found, err := storage.ReadEntity(v, app, from.id, seq)
+	e, found, err := storage.ReadEntity(b.view, b.app, from.id, seq)
 	if err != nil || !found {
 		return c, err
 	}
+	// The size is known only now. The worker does not yield before it has the reservation, so the
+	// number of slots bounds the entities without one.
+	if err := b.w.reserve(b.retained + pinned + 2*len(e.JSON) + entityOverhead(&from.shape)); err != nil {
+		return nil, err
+	}
+	if err := b.w.count(len(e.JSON)); err != nil {
+		return nil, err
+	}
 	c.id = e.ID
 	if c.in, err = from.match(&e); err == nil && len(c.in) > 0 {
-		c.shown = wire.AppendEntity(nil, &e, &from.shape, nil)
+		c.shown = encodeEntity(&e, &from.shape)
 	}
 	return c, err
 }
 
-// left returns the scopes that had a former version of an entity, and neither have it now nor are
-// known to have had another.
+// encodeEntity returns an entity as it appears in a message, with a single allocation.
+func encodeEntity(e *entity.Entity, shape *wire.Shape) []byte {
+	return wire.AppendEntity(make([]byte, 0, len(e.JSON)+entityOverhead(shape)), e, shape, nil)
+}
+
+// left returns the scopes that contain a former version of an entity and are in neither c.in
+// nor c.out.
 func (s *source) left(c *concerned, record []byte) ([]int32, error) {
 	if len(record) == 0 {
 		return nil, nil
@@ -196,7 +306,8 @@ func (s *source) left(c *concerned, record []byte) ([]int32, error) {
 	had, err := s.match(&former)
 	return slices.DeleteFunc(had, func(root int32) bool {
 		_, in := slices.BinarySearch(c.in, root)
-		return in || slices.Contains(c.out, root)
+		_, out := slices.BinarySearch(c.out, root)
+		return in || out
 	}), err
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/cluster"
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/query"
@@ -23,6 +24,7 @@ var ofMessage = most{changes: 256, bytes: 1 << 20}
 type message struct {
 	at      place // that it leads to
 	n       int   // changes
+	size    int   // upper bound for the bytes of the encoding, without the position
 	reset   bool
 	more    bool
 	seen    versions         // if a tail has made it: those of what it shows
@@ -42,13 +44,11 @@ func (f *feed) newMessage(at place, reset, more bool, parts ...*parcel) *message
 	m := &message{at: at, reset: reset, more: more}
 	for _, p := range parts {
 		m.n += p.n()
+		m.size += p.bytes + 128
 	}
 	m.encoded = sync.OnceValue(func() *encoding {
-		e, size := &encoding{position: f.position(&at)}, 0
-		for _, p := range parts {
-			size += p.bytes + 128
-		}
-		b := make([]byte, 0, size+len(e.position))
+		e := &encoding{position: f.position(&at)}
+		b := make([]byte, 0, m.size+len(e.position))
 		for i, p := range parts {
 			last := i == len(parts)-1
 			if last {
@@ -75,36 +75,66 @@ type unkept struct{ collection string }
 
 func (u unkept) Error() string { return "changes of " + u.collection + " are not kept" }
 
-// next makes the next message from where the client is, and moves him there.
-func (f *feed) next(ctx context.Context) (*message, error) {
-	select {
-	case f.h.makers <- struct{}{}:
-		defer func() { <-f.h.makers }()
-	case <-ctx.Done():
-		return nil, fault.Wrap(context.Cause(ctx), fault.Timeout, "no message could be made in time")
-	}
+// next builds the client's next message and advances the feed to it. late selects the paced queue.
+// On success, f.message covers the message and one copy of it until the caller releases it.
+func (f *feed) next(ctx context.Context, late bool) (*message, error) {
+	ctx = context.WithValue(ctx, auth.AddressKey{}, f.address) // the engine charges this address
 	for {
-		m, err := f.look(ctx)
-		var u unkept
-		if !errors.As(err, &u) {
-			return m, err
+		w := f.newWorker(ctx, late)
+		m, err := f.look(w)
+		if err == nil {
+			return m, nil
 		}
-		own := entity.WithFreshness(ctx, entity.Freshness{Stale: true}) // all streams share theirs
-		if _, err := cluster.Do(own, f.h.Cluster, command.Unbound(), f.app.Number, command.KeepChanges{
-			Collection: u.collection, Until: time.Now().Add(f.h.cfg.Keep).UnixMilli(),
-		}); err != nil {
+		f.message.Release()
+		var u unkept
+		switch {
+		case errors.Is(err, errNoMemory):
+			err = f.waitForMemory(ctx, w.needed)
+		case errors.As(err, &u):
+			own := entity.WithFreshness(ctx, entity.Freshness{Stale: true}) // all streams share theirs
+			_, err = cluster.Do(own, f.h.Cluster, command.Unbound(), f.app.Number, command.KeepChanges{
+				Collection: u.collection, Until: time.Now().Add(f.h.cfg.Keep).UnixMilli(),
+			})
+			f.fresh = time.Now()
+		}
+		if err != nil {
 			return nil, err
 		}
-		f.fresh = time.Now()
 	}
 }
 
-// look makes the next message of a view.
-func (f *feed) look(ctx context.Context) (m *message, err error) {
+// listenerWait limits how long a [Listener] waits for memory, because it occupies a task worker.
+const listenerWait = 100 * time.Millisecond
+
+// waitForMemory blocks until f.message has the given size plus a margin. The margin avoids
+// another attempt if the message needs slightly more.
+func (f *feed) waitForMemory(ctx context.Context, bytes int) error {
+	f.h.counts.memoryWaits.Add(1)
+	timeout := f.h.cfg.Patience
+	if f.own {
+		timeout = listenerWait
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if !f.message.Wait(ctx, bytes+bytes/16) {
+		return fault.New(fault.Overloaded, "too many messages are waiting for their clients to read them; retry later")
+	}
+	return nil
+}
+
+// look opens a view and builds the next message from it.
+func (f *feed) look(w *worker) (m *message, err error) {
+	defer w.leave()
+	ctx := w.ctx
 	var v *storage.View
 	if f.fresh.IsZero() {
+		// Wait for the slot first, or the view could already be behind the tail again.
+		if err := w.enter(); err != nil {
+			return nil, err
+		}
 		v, _, err = f.h.Cluster.StaleView(ctx, f.app.Number)
 	} else {
+		// This can wait for a quorum, so it must not occupy a slot.
 		v, err = f.h.Cluster.View(entity.WithFreshness(ctx, entity.Freshness{Since: f.fresh}), f.app.Number)
 	}
 	if err != nil {
@@ -121,31 +151,45 @@ func (f *feed) look(ctx context.Context) (m *message, err error) {
 		if _, err := f.authorize(ctx); err != nil { // with what is in the view, at least
 			return err
 		}
-		m, err = f.read(ctx, v, x)
+		if err := w.enter(); err != nil {
+			return err
+		}
+		m, err = f.read(w, v, x)
 		return err
 	})
 	if err == nil {
 		m.encoded() // with the position of what the feed is now
-		f.at, f.fresh = m.at, time.Time{}
+		f.at, f.fresh, f.rebound = m.at, time.Time{}, false
 	}
 	return m, err
 }
 
-// bind finds out what the caller finds now. It reports whether that is what he found before.
-func (f *feed) bind(v *storage.View) (same bool, err error) {
-	scopes := make([]*query.Scope, len(f.asks))
+// bind applies the current rules and index settings to the feed's queries, and reserves memory for
+// the resulting scopes. It sets f.rebound if they differ from the previous scopes.
+func (f *feed) bind(w *worker, v *storage.View) error {
+	scopes, size := make([]*query.Scope, len(f.asks)), 0
 	for i, a := range f.asks {
 		id, _, err := storage.ReadCollectionID(v, f.app.Number, a.typ.Collection)
 		if err != nil {
-			return false, err
+			return err
 		}
 		if scopes[i], err = query.NewScope(v, f.app.Number, query.Collection{ID: id, Name: a.typ.Collection, Type: a.typ.Name}, a.query, f.viewer); err != nil {
-			return false, err
+			return err
+		}
+		bytes := scopes[i].Size()
+		size += bytes
+		if err := f.reserveConditions(size); err != nil {
+			return err
+		}
+		if err := w.count(bytes / 8); err != nil {
+			return err
 		}
 	}
+	f.conditions.Shrink(f.parsed + size)
 	before := f.print
 	f.scopes, f.print = scopes, f.printOf(scopes)
-	return before == f.print, nil
+	f.rebound = f.rebound || before != f.print
+	return nil
 }
 
 // kept returns the highest log index of which some journal of the feed knows nothing.
@@ -166,10 +210,9 @@ func (f *feed) kept(v *storage.View) (floor uint64, err error) {
 	return floor, nil
 }
 
-// read makes the next message of a view that shows the log up to x.
-func (f *feed) read(ctx context.Context, v *storage.View, x uint64) (*message, error) {
-	same, err := f.bind(v)
-	if err != nil {
+// read builds the next message from a view that includes the log up to index x.
+func (f *feed) read(w *worker, v *storage.View, x uint64) (*message, error) {
+	if err := f.bind(w, v); err != nil {
 		return nil, err
 	}
 	floor, err := f.kept(v)
@@ -187,33 +230,40 @@ func (f *feed) read(ctx context.Context, v *storage.View, x uint64) (*message, e
 		}
 	case f.at == place{}:
 		why = begins
-	case !same:
+	case f.rebound:
 		why = altered
 	}
 	if why == whys && (at.Index < floor || at.Index > x) {
 		why = old
 	}
+	var m *message
+	if why == whys && !at.listing {
+		if m, err = f.changes(w, v, x, at); errors.Is(err, errTooLarge) {
+			why = large // a listing sends the entity in a separate message for each query
+		}
+	}
 	reset := why != whys
 	if reset {
-		f.h.counts.resets[why].Add(1)
 		at = endOf(x)
 		at.listing = true
 	}
-	var m *message
 	if at.listing {
-		m, err = f.list(ctx, v, x, at, reset)
-	} else {
-		m, err = f.changes(v, x, at)
+		w.leave() // the engine takes its own slot
+		m, err = f.list(w, v, x, at, reset)
 	}
-	if err == nil {
-		f.since = ""
+	if err != nil {
+		return nil, err
 	}
-	return m, err
+	if reset {
+		f.h.counts.resets[why].Add(1)
+	}
+	f.since = ""
+	return m, nil
 }
 
-// changes makes a message of what has changed behind a place.
-func (f *feed) changes(v *storage.View, x uint64, at place) (*message, error) {
-	g, err := gather(v, f.app.Number, at.Change, sourcesOf(f.scopes), ofMessage, f.h.cfg.Records)
+// changes builds a message with the changes after a position.
+func (f *feed) changes(w *worker, v *storage.View, x uint64, at place) (*message, error) {
+	g, err := gather(w, v, f.app.Number, at.Change, sourcesOf(f.scopes, w), ofMessage, f.h.cfg.Records)
 	if err != nil {
 		return nil, err
 	}
@@ -239,27 +289,44 @@ func (f *feed) shownOn(on int) int {
 	return -1
 }
 
-// list makes a message of the next part of the whole result. What changes meanwhile follows from the
-// log, from the moment of the first part on.
-func (f *feed) list(ctx context.Context, v *storage.View, x uint64, at place, reset bool) (*message, error) {
+// list builds a message with the next part of the complete result. Changes since the first part
+// follow later from the journal. The message ends early if the client's share of memory is
+// exhausted; list returns errNoMemory only if it would be empty.
+func (f *feed) list(w *worker, v *storage.View, x uint64, at place, reset bool) (*message, error) {
 	var p parcel
 	for at.on < len(f.asks) && p.n() < ofMessage.changes && p.bytes < ofMessage.bytes {
 		s := f.scopes[at.on]
+		shape := wire.Shape{Type: s.From.Type, Path: "/" + s.From.Name}
+		// Two copies exist at a time: rows and items, and later items and the encoding.
+		reserve := func(entities, bytes int) error {
+			return w.reserve(2 * (p.bytes + bytes + entities*(entityOverhead(&shape)+changeBytes)))
+		}
 		page := &query.Page{}
 		if s.From.ID != 0 {
 			var err error
-			page, err = f.h.Engine.Run(ctx, v, &query.Request{
+			page, err = f.h.Engine.Run(w.ctx, v, &query.Request{
 				App: f.app.Number, Owner: f.app, From: s.From, For: f.viewer, Query: f.asks[at.on].query, Limit: ofMessage.changes - p.n(), Cursor: at.cursor,
-				Room: func(_, bytes int) bool { return p.bytes+bytes < ofMessage.bytes },
+				Room: func(entities, bytes int) bool {
+					return p.bytes+bytes < ofMessage.bytes && reserve(entities, bytes) == nil
+				},
 			})
 			if err != nil {
 				return nil, err
 			}
 		}
-		shape := wire.Shape{Type: s.From.Type, Path: "/" + s.From.Name}
+		bytes := 0
+		for i := range page.Rows {
+			bytes += len(page.Rows[i].Entity.JSON)
+		}
+		if err := reserve(len(page.Rows), bytes); err != nil { // the first row ignores Room
+			if p.n() > 0 {
+				break
+			}
+			return nil, err
+		}
 		for i := range page.Rows {
 			e := &page.Rows[i].Entity
-			p.add(&concerned{id: e.ID, shown: wire.AppendEntity(nil, e, &shape, nil)}, true, f.shownOn(at.on))
+			p.add(&concerned{id: e.ID, shown: encodeEntity(e, &shape)}, true, f.shownOn(at.on))
 		}
 		if at.cursor = page.Cursor; at.cursor == "" {
 			at.on++

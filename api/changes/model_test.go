@@ -29,6 +29,9 @@ func TestRandomChanges(t *testing.T) {
 	}
 	t.Run("replicas everywhere", func(t *testing.T) { randomChanges(three.Rest(t), clients, 1) })
 	t.Run("one replica", func(t *testing.T) { randomChanges(oneReplica(t), clients, 2) })
+	t.Run("little memory", func(t *testing.T) { // messages are cut, dropped and delayed
+		randomChanges(configured(t, func(c *server.Config) { c.Changes.MessageBytes = 16 << 10 }), 20, 7)
+	})
 	t.Run("small steps", func(t *testing.T) { // as if very much was written
 		for _, records := range []int{1, 3} {
 			randomChanges(configured(t, func(c *server.Config) { c.Changes.Records = records }), 20, uint64(2+records))

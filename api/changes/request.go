@@ -1,9 +1,11 @@
 package changes
 
 import (
+	"bytes"
 	"strconv"
 	"time"
 
+	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -12,8 +14,8 @@ import (
 // maxWait is how many seconds a request can wait for a change.
 const maxWait = 60
 
-// Handle answers a request for changes: with a stream if the client asks for events, else with one
-// message.
+// Handle serves a request for changes: with a stream if the client accepts events, and otherwise
+// with one message.
 func (h *Handlers) Handle(req *wire.Request) (*wire.Reply, error) {
 	f, err := h.newFeed(req)
 	if err != nil {
@@ -29,20 +31,77 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Reply, error) {
 	if last := req.Header("Last-Event-ID"); last != "" {
 		f.since = last
 	}
-	m, err := f.next(req.Context())
+	if req.WantsEvents() {
+		return f.serveStream(req)
+	}
+	defer f.release()
+	m, err := f.first(req)
+	if err == nil && wait > 0 && m.idle() {
+		m, err = f.wait(req, time.Duration(wait)*time.Second, m)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if req.WantsEvents() {
-		return f.take(m, req.Streams(), holderOf(req)), nil
-	}
-	if wait > 0 && m.idle() {
-		if m, err = f.wait(req, time.Duration(wait)*time.Second, m); err != nil {
-			return nil, err
-		}
-	}
 	h.counts.messages.Add(1)
-	return wire.Raw(200, "application/json", m.json()), nil
+	if m.size <= chunkBytes {
+		return wire.Raw(200, "application/json", m.json()), nil
+	}
+	body := &reservedBody{}
+	body.Reset(m.json())
+	body.memory = f.message.Move()
+	body.memory.Shrink(body.Len())
+	return wire.Download(200, "application/json", body, body.Size()), nil
+}
+
+// reservedBody is a response body that keeps its memory reserved until the client has read it.
+type reservedBody struct {
+	bytes.Reader
+	memory share.Reservation
+}
+
+// Close implements io.Closer.
+func (b *reservedBody) Close() error {
+	b.memory.Release()
+	return nil
+}
+
+// first builds the first message of a request.
+func (f *feed) first(req *wire.Request) (*message, error) {
+	if err := f.reserveConditions(0); err != nil {
+		return nil, err
+	}
+	return f.next(req.Context(), false)
+}
+
+// serveStream starts a stream. It takes the slot first, so that a rejected stream causes no work.
+func (f *feed) serveStream(req *wire.Request) (reply *wire.Reply, err error) {
+	freeSlot, err := f.takeSlot(req)
+	if err != nil {
+		return nil, err
+	}
+	release := func() {
+		f.release()
+		freeSlot()
+	}
+	defer func() {
+		if reply == nil {
+			release()
+		}
+	}()
+	m, err := f.first(req)
+	if err != nil {
+		return nil, err
+	}
+	return f.take(m, release), nil
+}
+
+// takeSlot takes one of the node's stream slots for the caller.
+func (f *feed) takeSlot(req *wire.Request) (free func(), err error) {
+	pool, holder := req.Streams(), f.holder.As(req.Principal.ID)
+	if !pool.Take(holder, 1) {
+		return nil, fault.New(fault.Overloaded, "too many streams and waiting requests are open; retry later")
+	}
+	return func() { pool.Give(holder, 1) }, nil
 }
 
 // idle reports whether a message says nothing.
@@ -50,11 +109,11 @@ func (m *message) idle() bool { return m.n == 0 && !m.reset }
 
 // wait returns the next message that says something, or the last one when the time is over.
 func (f *feed) wait(req *wire.Request, most time.Duration, m *message) (*message, error) {
-	holder := holderOf(req)
-	if !req.Streams().Take(holder, 1) {
-		return nil, fault.New(fault.Overloaded, "too many wait for changes, try again")
+	freeSlot, err := f.takeSlot(req)
+	if err != nil {
+		return nil, err
 	}
-	defer req.Streams().Give(holder, 1)
+	defer freeSlot()
 	if err := f.h.enter(); err != nil {
 		return nil, err
 	}
@@ -62,13 +121,14 @@ func (f *feed) wait(req *wire.Request, most time.Duration, m *message) (*message
 	if err := req.Prolong(most); err != nil {
 		return nil, err
 	}
-	t := f.h.tailOf(f.app.Number)
+	t := f.h.tailOf(f)
 	defer f.h.leaveTail(t)
 	defer t.forget(f)
 	over := time.NewTimer(most)
 	defer over.Stop()
 	ctx := entity.WithFreshness(req.Context(), entity.Freshness{Stale: true})
 	for m.idle() {
+		f.message.Release()
 		if !m.more && t.join(f, false) {
 			select {
 			case <-f.waiter.inbox: // what it is, the next message says
@@ -81,8 +141,7 @@ func (f *feed) wait(req *wire.Request, most time.Duration, m *message) (*message
 				return m, nil
 			}
 		}
-		var err error
-		if m, err = f.next(ctx); err != nil {
+		if m, err = f.next(ctx, false); err != nil {
 			return nil, err
 		}
 	}

@@ -5,12 +5,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/api/wire"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -28,27 +27,31 @@ type stream struct {
 	release func()       // gives back what it holds
 }
 
-// take returns the reply that begins with a message, and goes on until the client or the node ends
-// it.
-func (f *feed) take(first *message, pool *share.Pool, holder share.Holder) *wire.Reply {
+// take returns a reply that sends the first message and continues until the client or the node
+// closes the stream. The reply takes over the feed: it calls release when it no longer needs it.
+func (f *feed) take(first *message, release func()) *wire.Reply {
+	f.message.Shrink(first.size)
+	claim := wire.Guard(f.h.cfg.Patience, release)
 	return wire.Take(wire.EventStream, func(conn net.Conn, head []byte) {
 		s := &stream{feed: f, conn: conn, open: first.more}
-		if f.h.enter() != nil {
-			s.refuse(head, fault.Stopping)
+		if !claim() {
+			s.refuse(head, fault.Timeout)
 			return
 		}
-		if !pool.Take(holder, 1) {
-			s.refuse(head, fault.Overloaded)
-			f.h.running.Done()
+		if f.h.enter() != nil {
+			s.refuse(head, fault.Stopping)
+			release()
 			return
 		}
 		f.h.counts.streams.Add(1)
 		s.roused.Store(1) // this is its goroutine
 		unwatch := context.AfterFunc(f.h.ctx, s.interrupt)
-		err := s.write(f.h.ctx, append(fmt.Appendf(head, "retry: %d\n", 500+rand.IntN(2500)), first.encoded().event...))
+		err := s.writeFirst(fmt.Appendf(head, "retry: %d\n", 500+rand.IntN(2500)), first.encoded().event)
+		first = nil // this closure stays alive while the stream sends further messages
+		f.message.Release()
 		unwatch()
 
-		f.waiter.stream, s.tail, s.silence = s, f.h.tailOf(f.app.Number), time.AfterFunc(f.h.cfg.Silence, s.rouse)
+		f.waiter.stream, s.tail, s.silence = s, f.h.tailOf(f), time.AfterFunc(f.h.cfg.Silence, s.rouse)
 		unwatch = context.AfterFunc(s.tail.ctx, s.interrupt)
 		s.release = func() {
 			unwatch()
@@ -56,7 +59,7 @@ func (f *feed) take(first *message, pool *share.Pool, holder share.Holder) *wire
 			s.tail.forget(f)
 			f.h.leaveTail(s.tail)
 			f.h.counts.streams.Add(-1)
-			pool.Give(holder, 1)
+			release()
 			f.h.running.Done()
 			_ = conn.Close() // the client sees the end, whatever it brings
 		}
@@ -68,21 +71,47 @@ func (f *feed) take(first *message, pool *share.Pool, holder share.Holder) *wire
 	})
 }
 
+// writeFirst writes the response head and the first event. It copies only a small event.
+func (s *stream) writeFirst(head, event []byte) error {
+	if len(event) <= freeBytes {
+		return s.write(s.h.ctx, append(head, event...))
+	}
+	if err := s.write(s.h.ctx, head); err != nil {
+		return err
+	}
+	return s.write(s.h.ctx, event)
+}
+
 // refuse tells the client to come back later, if it listens.
 func (s *stream) refuse(head []byte, why fault.Code) {
 	_, _ = s.write(s.h.ctx, append(head, wire.LaterEvent(why)...)), s.conn.Close()
 }
 
-// write writes to the client, unless ctx has ended.
+// chunkBytes is the amount of data that a client must read within Config.Patience.
+const chunkBytes = 64 << 10
+
+// write sends b to the client, unless ctx is canceled. Each chunk has its own deadline, so a slow
+// client can receive a message of any size.
 func (s *stream) write(ctx context.Context, b []byte) error {
-	if err := s.conn.SetWriteDeadline(time.Now().Add(s.h.cfg.Patience)); err != nil {
-		return err
+	for chunk := range slices.Chunk(b, chunkBytes) {
+		now := time.Now()
+		if err := s.conn.SetWriteDeadline(now.Add(s.h.cfg.Patience)); err != nil {
+			return err
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if _, err := s.conn.Write(chunk); err != nil {
+			return err
+		}
+		s.due = now.Add(s.h.cfg.Silence)
 	}
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	_, err := s.conn.Write(b)
-	return err
+	return nil
+}
+
+// keepAlive sends the current position without data.
+func (s *stream) keepAlive() error {
+	return s.write(s.tail.ctx, []byte("id: "+s.position(&s.at)+"\n\n"))
 }
 
 // interrupt lets the stream see that a context has ended. No write holds that up.
@@ -123,34 +152,48 @@ func (s *stream) run() error {
 				return err
 			}
 		}
-		if m.n == 0 && !m.reset && (m.more || !s.open) {
-			continue // nobody has to know
-		}
-		s.open = m.more
-		s.h.counts.messages.Add(1)
-		if err := s.write(s.tail.ctx, m.encoded().event); err != nil {
+		err = s.send(m)
+		s.message.Release()
+		if err != nil {
 			return err
 		}
 	}
 	return s.tail.ctx.Err()
 }
 
-// catchUp makes the stream's own next message. All that is done for those who are late has its rests,
-// as the work of tails has: writes come first.
+// send writes a message, unless it contains nothing that the client needs.
+func (s *stream) send(m *message) error {
+	s.message.Shrink(m.size)
+	if m.idle() && (m.more || !s.open) {
+		if time.Until(s.due) > 0 {
+			return nil
+		}
+		return s.keepAlive() // also detects a client that disconnected during a long scan
+	}
+	s.open = m.more
+	s.h.counts.messages.Add(1)
+	return s.write(s.tail.ctx, m.encoded().event)
+}
+
+// catchUp builds the stream's next message without the tail. Except for a listing, it uses the
+// paced queue, because writes have priority.
 func (s *stream) catchUp() (*message, error) {
 	s.h.counts.behind.Add(1)
 	defer s.h.counts.behind.Add(-1)
-	if s.at.listing {
-		return s.next(s.h.ctx)
+	return s.next(s.tail.ctx, !s.at.listing)
+}
+
+// reauthorize is like feed.authorize, but does the work in a slot of the client.
+func (s *stream) reauthorize() (other bool, err error) {
+	if now, err := s.h.versions(s.h.ctx, s.app.Number); err != nil || s.authorized(now) {
+		return false, err
 	}
-	select {
-	case s.h.late <- struct{}{}:
-	case <-s.h.ctx.Done():
-		return nil, s.h.ctx.Err()
+	w := s.newWorker(s.tail.ctx, false)
+	if err := w.enter(); err != nil {
+		return false, err
 	}
-	began := time.Now()
-	defer func() { time.AfterFunc(min(restFactor*time.Since(began), longestRest), func() { <-s.h.late }) }()
-	return s.next(s.h.ctx)
+	defer w.leave()
+	return s.authorize(s.h.ctx)
 }
 
 // hear returns the message that the tail has brought; nil if the stream is waiting for it, or else has to
@@ -171,36 +214,38 @@ func (s *stream) hear() (*message, error) {
 			break
 		}
 		s.waiting = false
-		if other, err := s.authorize(s.h.ctx); err != nil || other {
+		if other, err := s.reauthorize(); err != nil || other {
 			return nil, err
 		}
-		if err := s.write(s.tail.ctx, []byte("id: "+s.position(&s.at)+"\n\n")); err != nil {
+		if err := s.keepAlive(); err != nil {
 			return nil, err
 		}
 	}
 	return nil, nil
 }
 
-// received takes a message that was made for all who ask the same, unless the caller has changed.
+// received accepts a message from the tail and reserves memory for sending it. It returns nil if
+// the stream must build its own message: the tail sent none, the client's share of memory is
+// exhausted, or the identity for read rules has changed.
 func (s *stream) received(m *message) (*message, error) {
-	if m == nil {
-		s.at = endOf(s.waiter.from)
+	s.at = endOf(s.waiter.from)
+	if m == nil || m.size > 2*maxMessage || !s.message.Grow(m.size) {
 		return nil, nil
 	}
 	if !s.authorized(m.seen) {
-		if other, err := s.authorize(s.h.ctx); err != nil || other {
-			s.at = endOf(s.waiter.from)
+		if other, err := s.reauthorize(); err != nil || other {
+			s.message.Release()
 			return nil, err
 		}
 	}
+	if m.size > sliceBytes {
+		w := s.newWorker(s.tail.ctx, false)
+		if err := w.enter(); err != nil {
+			return nil, err
+		}
+		m.encoded()
+		w.leave()
+	}
 	s.at = m.at
 	return m, nil
-}
-
-// holderOf returns whose a stream is: a user's, or that of a guest's address.
-func holderOf(req *wire.Request) share.Holder {
-	if req.Principal.ID != (entity.ID{}) {
-		return share.ID(req.Principal.ID)
-	}
-	return share.Address(req.Address())
 }

@@ -2,6 +2,7 @@ package changes
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/cluster"
+	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -57,6 +59,9 @@ type tail struct {
 	grounds  map[string]ground // of the collections that are asked for
 	version  entity.Version
 	upToDate time.Time
+	worker   worker
+	memory   share.Reservation // for a round, until its messages are delivered
+	cache    share.Reservation // for the last messages of audiences
 
 	mu struct {
 		sync.Mutex
@@ -147,8 +152,15 @@ func (t *tail) ring() {
 	}
 }
 
-// tailOf returns the tail of an application. The caller gives it back with leaveTail.
-func (h *Handlers) tailOf(app entity.AppID) *tail {
+// tailAccount separates the shares of a tail from those of the clients with the same address.
+var tailAccount = entity.ID{15: 1}
+
+// tailOf returns the tail of a feed's application. The caller must release it with leaveTail.
+//
+// A new tail is charged to the feed's address, so that one address cannot multiply its share by
+// following many applications.
+func (h *Handlers) tailOf(f *feed) *tail {
+	app := f.app.Number
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	t := h.mu.tails[app]
@@ -156,6 +168,9 @@ func (h *Handlers) tailOf(app entity.AppID) *tail {
 		t = &tail{h: h, app: app, wake: make(chan struct{}, 1), gone: make(chan struct{}), upToDate: time.Now()}
 		t.mu.audiences, t.mu.young = map[print]*audience{}, map[*audience]struct{}{}
 		t.ctx, t.stop = context.WithCancel(h.ctx)
+		holder := f.holder.As(tailAccount)
+		t.memory, t.cache = h.messages.Reserve(holder, freeBytes), h.messages.Reserve(holder, freeBytes)
+		t.worker = worker{ctx: t.ctx, queue: h.Queue, holder: holder, shared: true, memory: &t.memory}
 		h.mu.tails[app] = t
 		h.running.Go(func() { t.run(t.ctx) })
 	}
@@ -276,6 +291,8 @@ func (t *tail) run(ctx context.Context) {
 		return
 	}
 	defer enough()
+	defer t.cache.Release()
+	defer t.memory.Release()
 	confirm := time.NewTicker(t.h.cfg.Silence)
 	defer confirm.Stop()
 	var confirming chan bool // nil: nobody is being asked
@@ -294,6 +311,7 @@ func (t *tail) run(ctx context.Context) {
 				t.end()
 				return
 			}
+			t.trim()
 			if confirming == nil {
 				confirming = make(chan bool, 1)
 				answer, names := confirming, t.names()
@@ -301,7 +319,7 @@ func (t *tail) run(ctx context.Context) {
 			}
 		case <-t.wake:
 		}
-		began := time.Now()
+		t.worker.busy, t.worker.pauses = 0, 0
 		list, err := t.round(ctx)
 		if err != nil {
 			if ctx.Err() == nil {
@@ -310,10 +328,37 @@ func (t *tail) run(ctx context.Context) {
 			}
 			return
 		}
-		work := time.Since(began)
-		work += t.deliver(ctx, list)
-		wait(ctx, nil, max(shortestRest, restFactor*work-time.Since(began.Add(work))))
+		delivering := time.Now()
+		sent := t.deliver(ctx, list)
+		t.memory.Release()
+		rested := time.Since(delivering) - sent
+		wait(ctx, nil, max(shortestRest, restFactor*(t.worker.busy+sent)-rested))
 	}
+}
+
+// trim frees the memory that an idle tail would keep until its next round: the conditions of
+// audiences that have left, and the last messages.
+func (t *tail) trim() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if slices.ContainsFunc(t.mu.recent, func(a *audience) bool { return a.last != nil && a.last.more }) {
+		return // the next round is about to start
+	}
+	t.dropRecent()
+	if t.mu.changed { // the zero time makes the next round arrange the audiences again
+		t.sources, t.owners, t.arranged.audiences, t.arranged.at = nil, nil, nil, time.Time{}
+	}
+}
+
+// dropRecent discards the last messages of all audiences. The caller must hold t.mu.
+func (t *tail) dropRecent() {
+	for _, a := range t.mu.recent {
+		if a.last != nil {
+			a.known, a.last = a.last.at.Index, nil
+		}
+	}
+	t.mu.recent = nil
+	t.cache.Release()
 }
 
 // deliver gives listeners their messages, some at a time, and returns how much of the time was work.
@@ -417,7 +462,8 @@ func (t *tail) confirm(ctx context.Context, names []string) bool {
 	return err == nil
 }
 
-// round finds out what all that wait have to know to be in the present.
+// round builds the messages that bring the waiting listeners up to date. If that needs too much
+// work or memory, each listener builds its own message instead, charged to its own client.
 func (t *tail) round(ctx context.Context) (list []delivery, err error) {
 	before, err := t.h.Cluster.Version(ctx, t.app) // what changes while the round runs is for the next one
 	if err != nil {
@@ -445,24 +491,33 @@ func (t *tail) round(ctx context.Context) (list []delivery, err error) {
 		if x <= at {
 			return nil
 		}
+		if err := t.worker.enter(); err != nil {
+			return err
+		}
+		defer t.worker.leave()
 		stale, err := t.arrange(v, at, seen.app != t.version)
 		if err != nil {
 			return err
 		}
 		t.version = before
-		g, err := gather(v, t.app, endOf(at).Change, t.sources, ofRound, t.h.cfg.Records)
-		if err != nil {
+		g, err := gather(&t.worker, v, t.app, endOf(at).Change, t.sources, ofRound, t.h.cfg.Records)
+		if errors.Is(err, errNoMemory) || errors.Is(err, errTooCostly) {
+			g = gathered{cut: true}
+		} else if err != nil {
 			return err
 		}
 		parcels := make(map[*audience]*parcel)
 		for _, c := range g.list {
 			t.share(parcels, c, c.out, false)
 			t.share(parcels, c, c.in, true)
+			if err := t.worker.count(8 * (len(c.out) + len(c.in))); err != nil {
+				return err
+			}
 		}
 		if g.cut && g.whole > at {
 			x = g.whole
 			t.ring()
-		} else if g.cut { // a single entry of the log has changed too much for a round
+		} else if g.cut { // not even one log entry fits into a round
 			stale, g.cut = append(stale, t.arranged.audiences...), false
 		}
 		list = t.move(x, seen, parcels, stale, g.cut)
@@ -521,14 +576,14 @@ func (t *tail) arrange(v *storage.View, at uint64, principals bool) (stale []*au
 	if !anew {
 		return stale, nil
 	}
-	t.owners = t.owners[:0]
+	t.owners = nil
 	var scopes []*query.Scope
 	for _, a := range t.arranged.audiences {
 		for on, s := range a.feed.scopes {
 			scopes, t.owners = append(scopes, s), append(t.owners, owner{a, on})
 		}
 	}
-	t.sources = sourcesOf(scopes)
+	t.sources = sourcesOf(scopes, &t.worker)
 	t.arranged.at = time.Now()
 	t.arranged.took = t.arranged.at.Sub(began)
 	return stale, nil
@@ -594,21 +649,17 @@ func (t *tail) move(x uint64, seen versions, parcels map[*audience]*parcel, stal
 	}
 	t.mu.at = max(before, x)
 	for _, a := range t.mu.recent {
-		if a.last == nil {
-			continue
-		}
-		if a.last.more && parcels[a] == nil {
+		if a.last != nil && a.last.more && parcels[a] == nil {
 			parcels[a] = &parcel{} // it waits for the end
 		}
-		a.known, a.last = a.last.at.Index, nil
 	}
-	t.mu.recent = nil
-	room := ofRound.bytes
+	t.dropRecent()
+	cached := 0
 	for a, p := range parcels {
 		m := a.feed.newMessage(endOf(x), false, more, p.split()...)
 		m.seen = seen
 		tell(a, m)
-		if room -= p.bytes; room < 0 {
+		if cached += m.size; cached > ofRound.bytes || !t.cache.Grow(cached) {
 			a.known = x
 			continue
 		}

@@ -60,8 +60,12 @@ func (s *Service) Deliver(ctx context.Context, t *entity.Task, told, release fun
 	if err != nil {
 		return Step{}, err
 	}
+	defer listener.Close()
 	// A node that has lost the lead does not know it yet, and would post what is old.
 	next, err := listener.Next(ctx, h.Position, now)
+	if fault.Is(err, fault.Overloaded) {
+		return Step{Idle: true, NotBefore: now.Add(noRoom)}, nil
+	}
 	if err != nil {
 		return Step{}, err
 	}

@@ -211,6 +211,7 @@ func (s *Service) apply(ctx context.Context, app *wire.Application, h *hook, c C
 	if err != nil {
 		return err
 	}
+	defer listener.Close()
 	h.Run++
 	h.Half, h.Noted = false, time.Now().UnixMilli()
 	switch since {

@@ -54,6 +54,13 @@ func (r *Request) take(p *Reply) {
 	Hijack(r.fh, func(conn net.Conn) { serve(conn, head) })
 }
 
+// Guard protects resources that a handler passes to the serve function of [Take] or [Hijack].
+// The HTTP library never calls serve if the connection fails first. Unless the returned claim
+// function is called within timeout, Guard calls release, and claim returns false.
+func Guard(timeout time.Duration, release func()) (claim func() bool) {
+	return time.AfterFunc(timeout, release).Stop
+}
+
 // Hijack takes the connection of a request over from the HTTP library, which writes nothing any
 // more. serve gets it in a goroutine of its own, and closes it.
 func Hijack(fh *fasthttp.RequestCtx, serve func(net.Conn)) {
@@ -68,6 +75,10 @@ func Hijack(fh *fasthttp.RequestCtx, serve func(net.Conn)) {
 
 // Streams are the streams that a node serves, and the requests that wait for changes.
 func (r *Request) Streams() *share.Pool { return r.limits.Streams }
+
+// TargetSize returns the length of the request's path and query. Strings from [Request.Query] can
+// keep that much memory alive.
+func (r *Request) TargetSize() int { return len(r.fh.Request.Header.RequestURI()) }
 
 // Prolong gives a request that waits for something so much more time.
 func (r *Request) Prolong(by time.Duration) error {

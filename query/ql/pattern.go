@@ -46,10 +46,22 @@ func (p Pattern) Prefix() string {
 	return prefix
 }
 
-// Match reports whether all of s, which is folded, matches. It looks at each
-// place of s for one part of the pattern, the parts from left to right: what
-// is found at the first possible place leaves most room for the others.
-func (p Pattern) Match(s string) bool {
+// A Pacer can interrupt a long match.
+type Pacer interface {
+	// Pace accounts for work that is comparable to scanning 64 bytes per step. It returns false
+	// to stop the match.
+	Pace(steps int) bool
+}
+
+// Match reports whether the pattern matches all of s, which must be folded.
+func (p Pattern) Match(s string) bool { return p.MatchPaced(s, nil) }
+
+// MatchPaced is like [Pattern.Match], but reports its work to pacer, which may be nil. It returns
+// false if the pacer stops it.
+//
+// It searches for the parts of the pattern from left to right, because the leftmost match of a
+// part leaves the most text for the following parts.
+func (p Pattern) MatchPaced(s string, pacer Pacer) bool {
 	if p.literal {
 		return s == p.head
 	}
@@ -64,7 +76,7 @@ func (p Pattern) Match(s string) bool {
 	}
 	s = s[:len(s)-n]
 	for _, part := range p.middle {
-		if n = find(part, s); n < 0 {
+		if n = find(part, s, pacer); n < 0 {
 			return false
 		}
 		s = s[n:]
@@ -72,18 +84,33 @@ func (p Pattern) Match(s string) bool {
 	return true
 }
 
-// find returns where the first match of part in s ends, or -1.
-func find(part, s string) int {
+// find returns the end of the first match of part in s. It returns -1 if there is no match or if
+// pacer stops the search.
+func find(part, s string, pacer Pacer) int {
 	if strings.IndexByte(part, '?') < 0 {
-		i := strings.Index(s, part)
-		if i < 0 {
-			return -1
+		const window = 64 << 10
+		for from := 0; from < len(s); from += window {
+			text := s[from:min(len(s), from+window+len(part)-1)]
+			if i := strings.Index(text, part); i >= 0 {
+				return from + i + len(part)
+			}
+			if pacer != nil && !pacer.Pace(len(text)/64) {
+				break
+			}
 		}
-		return i + len(part)
+		return -1
 	}
+	const stepCompares = 32
+	compares := 0 // upper bound since the last call to pacer
 	for i := range s {
 		if n := matchHead(part, s[i:]); n >= 0 {
 			return i + n
+		}
+		if compares += len(part); compares >= 8*stepCompares && pacer != nil {
+			if !pacer.Pace(compares / stepCompares) {
+				break
+			}
+			compares = 0
 		}
 	}
 	return -1

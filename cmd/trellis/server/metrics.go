@@ -133,6 +133,10 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	send(gauge("changes_streams", "Streams of changes that are open."), float64(f.Streams))
 	send(gauge("changes_behind", "Streams whose next message is made for them alone: their clients are slow, or have just come."), float64(f.Behind))
 	send(counter("changes_messages_total", "Messages with changes that were written."), float64(f.Messages))
+	send(gauge("changes_message_bytes", "Memory reserved for messages of live queries and webhooks that are being built or sent."), float64(f.MessageBytes))
+	send(gauge("changes_condition_bytes", "Memory reserved for large conditions of live queries and webhooks."), float64(f.ConditionBytes))
+	send(counter("changes_memory_waits_total", "Times that a message had to wait because its client's share of memory was exhausted."), float64(f.MemoryWaits))
+	send(gauge("query_memory_bytes", "Working memory reserved by queries."), float64(c.server.queryMemory.Used()))
 	for why, n := range f.Resets {
 		send(counter("changes_resets_total", "Whole results that were sent, by the reason; a rise of old means that clients are away for longer than changes are kept.", "why"), float64(n), why)
 	}

@@ -37,6 +37,7 @@ import (
 	"github.com/trellisdb/trellis/api/management"
 	"github.com/trellisdb/trellis/api/notifications"
 	"github.com/trellisdb/trellis/api/pages"
+	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/api/tracing"
 	"github.com/trellisdb/trellis/api/transfer"
 	"github.com/trellisdb/trellis/api/webhooks"
@@ -77,6 +78,8 @@ type Server struct {
 	failed    chan error
 	closeOnce sync.Once
 	closeErr  error
+
+	queryMemory *share.Pool // working memory of queries, in bytes
 }
 
 // closeAfterFailure is how long a server that has not started may take to end.
@@ -129,7 +132,9 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
-	cfg.Query.Turns = newQueryTurns(cfg.API.Connections)
+	turns := newQueryTurns(cfg.API.Connections + cfg.API.Streams)
+	s.queryMemory = share.NewPool(queryMemoryBytes)
+	cfg.Query.Turns, cfg.Query.Memory = turns, queryMemory{s.queryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
 	queries := query.New(cfg.Query)
 	if s.accounts, err = s.openAccounts(passwords); err != nil {
@@ -137,7 +142,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, s.accounts, queries)
 	s.changes = changes.New(cfg.Changes, changes.Parts{
-		Cluster: s.Node, ID: s.Node.Cluster().ID, Directory: s.Directory, Engine: queries, Log: cfg.Log,
+		Cluster: s.Node, ID: s.Node.Cluster().ID, Directory: s.Directory, Engine: queries, Queue: turns.queue, Log: cfg.Log,
 	})
 	s.sender = webhook.New(cfg.Webhooks)
 	s.webhooks = webhooks.New(webhooks.Parts{

@@ -11,35 +11,68 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// queryTurns lets addresses take turns with their queries: a client who asks for much slows
-// down himself, and others wait for a piece of his work at most. It implements query.Turns.
+// queryMemoryBytes is the working memory of all queries. One client gets at most half of it, which
+// must exceed query.MaxMemory.
+const queryMemoryBytes = 160 << 20
+
+// queryTurns shares the CPU time for queries by address and by application. It implements
+// query.Turns.
 type queryTurns struct{ queue *share.Queue }
 
-// newQueryTurns returns turns for as many queries at a time as there are processors: one more would
-// keep others from them. connections bounds how many there are.
-func newQueryTurns(connections int) queryTurns {
-	return queryTurns{share.NewQueue(max(2, share.Processors), 2*connections)}
+// newQueryTurns returns a scheduler that runs one query per CPU, because more would delay short
+// requests. clients is the maximum number of connections and streams that can wait for a turn.
+func newQueryTurns(clients int) queryTurns {
+	return queryTurns{share.NewQueue(max(2, share.Processors), 2*clients)}
 }
 
-func holderOf(ctx context.Context) share.Holder { return share.Address(auth.AddressOf(ctx)) }
+// holderOf returns the holder for the context's client address in an application.
+func holderOf(ctx context.Context, app entity.AppID) share.Holder {
+	return share.Address(auth.AddressOf(ctx)).In(app)
+}
 
 // Enter implements query.Turns.
-func (t queryTurns) Enter(ctx context.Context) error {
-	if !t.queue.Enter(ctx, holderOf(ctx), 1) {
+func (t queryTurns) Enter(ctx context.Context, app entity.AppID) error {
+	if !t.queue.Enter(ctx, holderOf(ctx, app), 1) {
 		return fault.Wrap(ctx.Err(), fault.Overloaded, "too many queries at this moment, try again")
 	}
 	return nil
 }
 
 // Yield implements query.Turns.
-func (t queryTurns) Yield(ctx context.Context) { t.queue.Yield(ctx, holderOf(ctx)) }
+func (t queryTurns) Yield(ctx context.Context, app entity.AppID) {
+	t.queue.Yield(ctx, holderOf(ctx, app))
+}
 
 // Leave implements query.Turns.
-func (t queryTurns) Leave(ctx context.Context) { t.queue.Leave(holderOf(ctx), 1) }
+func (t queryTurns) Leave(ctx context.Context, app entity.AppID) {
+	t.queue.Leave(holderOf(ctx, app), 1)
+}
 
-// writeTurns lets addresses take turns with their writes to a partition. So however many one
-// of them sends, another waits for a log entry or two. Each partition has turns of its own: one
-// without a leader holds up no other. It implements node.Turns.
+// queryMemory shares the working memory of queries by address and by application. It implements
+// query.Memory.
+type queryMemory struct{ pool *share.Pool }
+
+// Take implements query.Memory.
+func (m queryMemory) Take(ctx context.Context, app entity.AppID, bytes int) bool {
+	return m.pool.Take(holderOf(ctx, app), int64(bytes))
+}
+
+// Wait implements query.Memory.
+func (m queryMemory) Wait(ctx context.Context, app entity.AppID, bytes int) error {
+	if !m.pool.Wait(ctx, holderOf(ctx, app), int64(bytes)) {
+		return fault.Wrap(ctx.Err(), fault.Overloaded, "other queries are using the memory that this query needs; retry later")
+	}
+	return nil
+}
+
+// Give implements query.Memory.
+func (m queryMemory) Give(ctx context.Context, app entity.AppID, bytes int) {
+	m.pool.Give(holderOf(ctx, app), int64(bytes))
+}
+
+// writeTurns shares the writes to a partition by address and by application, so a client that
+// floods the partition delays others by only one or two log entries. Each partition has its own
+// queue, so a partition without a leader does not block the others. It implements node.Turns.
 type writeTurns struct {
 	places     int // of a partition, on this node
 	placeBytes int // a larger write has several, and so has one of many entities
@@ -53,12 +86,12 @@ func newWriteTurns(cfg *node.Config, connections int) *writeTurns {
 }
 
 // Enter implements node.Turns.
-func (t *writeTurns) Enter(ctx context.Context, p entity.Partition, writes, size int) (leave func(), err error) {
+func (t *writeTurns) Enter(ctx context.Context, p entity.Partition, app entity.AppID, writes, size int) (leave func(), err error) {
 	found, ok := t.queues.Load(p)
 	if !ok {
 		found, _ = t.queues.LoadOrStore(p, share.NewQueue(t.places, t.waiting))
 	}
-	queue, holder, places := found.(*share.Queue), holderOf(ctx), max(writes, 1+size/t.placeBytes)
+	queue, holder, places := found.(*share.Queue), holderOf(ctx, app), max(writes, 1+size/t.placeBytes)
 	if !queue.Enter(ctx, holder, places) {
 		return nil, fault.Wrap(context.Cause(ctx), fault.Overloaded, "too many writes are waiting, try again")
 	}

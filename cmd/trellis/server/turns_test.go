@@ -26,7 +26,7 @@ func TestWritesTakeTurns(t *testing.T) {
 		refused := 0
 		for range 200 {
 			go func() {
-				switch end, err := turns.Enter(many, 1, 1, 100); {
+				switch end, err := turns.Enter(many, 1, entity.FirstApp, 1, 100); {
 				case err == nil:
 					leave = append(leave, end)
 				case fault.Is(err, fault.Overloaded):
@@ -38,12 +38,12 @@ func TestWritesTakeTurns(t *testing.T) {
 		if len(leave) != 4 || refused != 96 {
 			t.Fatalf("%d writes go on and %d were refused, want 4 and 96", len(leave), refused)
 		}
-		if _, err := turns.Enter(other, 2, 1, 100); err != nil {
+		if _, err := turns.Enter(other, 2, entity.FirstApp, 1, 100); err != nil {
 			t.Errorf("in another partition: %v", err)
 		}
 		entered := false
 		go func() {
-			end, err := turns.Enter(other, 1, 1, 100)
+			end, err := turns.Enter(other, 1, entity.FirstApp, 1, 100)
 			if entered = err == nil; entered {
 				end()
 			}
@@ -66,7 +66,7 @@ func TestWritesTakeTurns(t *testing.T) {
 			leave = leave[1:]
 			synctest.Wait()
 		}
-		if _, err := turns.Enter(many, entity.Partition(1), 1, 100); err != nil {
+		if _, err := turns.Enter(many, entity.Partition(1), entity.FirstApp, 1, 100); err != nil {
 			t.Errorf("afterwards: %v", err)
 		}
 	})
@@ -81,7 +81,7 @@ func TestBatchesHaveTheirTurns(t *testing.T) {
 		var leave []func()
 		for range 3 {
 			go func() {
-				if end, err := turns.Enter(t.Context(), 1, batch.Writes(), 100); err == nil {
+				if end, err := turns.Enter(t.Context(), 1, entity.FirstApp, batch.Writes(), 100); err == nil {
 					leave = append(leave, end)
 				}
 			}()
