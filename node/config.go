@@ -64,7 +64,7 @@ type Turns interface {
 	// Enter blocks until a command of an application may be proposed. The command counts as the
 	// given number of writes and has size bytes. The caller must call leave when the outcome is
 	// known. If Enter returns an error, the command must not be proposed.
-	Enter(ctx context.Context, p entity.Partition, app entity.AppID, writes, size int) (leave func(), err error)
+	Enter(ctx context.Context, app entity.AppID, writes, size int) (leave func(), err error)
 }
 
 // DefaultConfig returns a working configuration for a data directory. The

@@ -53,7 +53,7 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	defer cancel()
 	data := command.AppendCommand(make([]byte, 0, 512), &cmd) // room for most
 	if n.cfg.Turns != nil {
-		leave, err := n.cfg.Turns.Enter(ctx, p, cmd.App, cmd.Writes(), len(data))
+		leave, err := n.cfg.Turns.Enter(ctx, cmd.App, cmd.Writes(), len(data))
 		if err != nil {
 			return command.Outcome{}, err
 		}

@@ -114,7 +114,9 @@ func (q *queue) propose(ctx context.Context, data []byte) (command.Outcome, erro
 // enqueue takes a command without waiting for anything.
 func (q *queue) enqueue(data []byte) (*Proposal, error) {
 	size := int64(len(data))
-	if n := q.bytes.Add(size); n > q.maxBytes && n > size {
+	// Large commands must not crowd out small ones, whose total size is bounded by their number.
+	small := size <= q.maxBytes/int64(cap(q.waiting))
+	if n := q.bytes.Add(size); n > q.maxBytes && n > size && !small {
 		q.bytes.Add(-size)
 		q.refused.Add(1)
 		return nil, fault.New(fault.Overloaded, "too many writes are waiting, try again")

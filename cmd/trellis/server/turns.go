@@ -70,30 +70,64 @@ func (m queryMemory) Give(ctx context.Context, app entity.AppID, bytes int) {
 	m.pool.Give(holderOf(ctx, app), int64(bytes))
 }
 
-// writeTurns shares the writes to a partition by address and by application, so a client that
-// floods the partition delays others by only one or two log entries. Each partition has its own
-// queue, so a partition without a leader does not block the others. It implements node.Turns.
+// writeTurns limits the writes that this node has in flight for each application, and shares them
+// between client addresses. It implements node.Turns.
+//
+// Applications have separate queues, because the leader of a partition shares its time between them:
+// a write must not wait here for an expensive write that the leader is holding back. For the same
+// reason, a queue has capacity for two log entries, of which one address can fill only one.
 type writeTurns struct {
-	places     int // of a partition, on this node
-	placeBytes int // a larger write has several, and so has one of many entities
+	places     int // in one log entry
+	placeBytes int // a larger write takes several places, and so does a write of many entities
 	waiting    int
-	queues     sync.Map // of *share.Queue by entity.Partition
+
+	mu     sync.Mutex
+	queues map[entity.AppID]*writeQueue // only those in use
 }
 
-// newWriteTurns returns turns for as many writes at a time as one log entry can have.
+type writeQueue struct {
+	*share.Queue
+	users int
+}
+
 func newWriteTurns(cfg *node.Config, connections int) *writeTurns {
-	return &writeTurns{places: cfg.EntryCommands, placeBytes: max(1, cfg.EntryBytes/cfg.EntryCommands), waiting: 2 * connections}
+	return &writeTurns{
+		places: cfg.EntryCommands, placeBytes: max(1, cfg.EntryBytes/cfg.EntryCommands), waiting: 2 * connections,
+		queues: make(map[entity.AppID]*writeQueue),
+	}
 }
 
 // Enter implements node.Turns.
-func (t *writeTurns) Enter(ctx context.Context, p entity.Partition, app entity.AppID, writes, size int) (leave func(), err error) {
-	found, ok := t.queues.Load(p)
-	if !ok {
-		found, _ = t.queues.LoadOrStore(p, share.NewQueue(t.places, t.waiting))
-	}
-	queue, holder, places := found.(*share.Queue), holderOf(ctx, app), max(writes, 1+size/t.placeBytes)
+func (t *writeTurns) Enter(ctx context.Context, app entity.AppID, writes, size int) (leave func(), err error) {
+	queue := t.acquire(app)
+	holder, places := share.Address(auth.AddressOf(ctx)), min(max(writes, 1+size/t.placeBytes), t.places)
 	if !queue.Enter(ctx, holder, places) {
+		t.release(app, queue)
 		return nil, fault.Wrap(context.Cause(ctx), fault.Overloaded, "too many writes are waiting, try again")
 	}
-	return func() { queue.Leave(holder, places) }, nil
+	return func() {
+		queue.Leave(holder, places)
+		t.release(app, queue)
+	}, nil
+}
+
+func (t *writeTurns) acquire(app entity.AppID) *writeQueue {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	queue := t.queues[app]
+	if queue == nil {
+		queue = &writeQueue{Queue: share.NewQueue(2*t.places, t.waiting)}
+		queue.Divide(t.places)
+		t.queues[app] = queue
+	}
+	queue.users++
+	return queue
+}
+
+func (t *writeTurns) release(app entity.AppID, queue *writeQueue) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if queue.users--; queue.users == 0 {
+		delete(t.queues, app)
+	}
 }

@@ -13,61 +13,59 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// TestWritesTakeTurns: one address has filled the places of a partition and waits with many
-// more. Another one waits for the end of a single write, and in another partition for nothing.
+// One address floods an application with writes. Another address does not wait for it, unless two
+// addresses flood, and another application never does.
 func TestWritesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := newWriteTurns(&node.Config{EntryCommands: 4, EntryBytes: 4096}, 100)
-		from := func(address string) context.Context {
-			return context.WithValue(t.Context(), auth.AddressKey{}, netip.MustParseAddr(address))
-		}
-		many, other := from("192.0.2.1"), from("192.0.2.2")
 		var leave []func()
-		refused := 0
-		for range 200 {
+		rejected := 0
+		write := func(address string, app entity.AppID) (entered *bool) {
+			entered = new(bool)
 			go func() {
-				switch end, err := turns.Enter(many, 1, entity.FirstApp, 1, 100); {
-				case err == nil:
+				end, err := turns.Enter(context.WithValue(t.Context(), auth.AddressKey{}, netip.MustParseAddr(address)), app, 1, 100)
+				if *entered = err == nil; *entered {
 					leave = append(leave, end)
-				case fault.Is(err, fault.Overloaded):
-					refused++
+				} else if fault.Is(err, fault.Overloaded) {
+					rejected++
 				}
 			}()
 			synctest.Wait()
+			return entered
 		}
-		if len(leave) != 4 || refused != 96 {
-			t.Fatalf("%d writes go on and %d were refused, want 4 and 96", len(leave), refused)
-		}
-		if _, err := turns.Enter(other, 2, entity.FirstApp, 1, 100); err != nil {
-			t.Errorf("in another partition: %v", err)
-		}
-		entered := false
-		go func() {
-			end, err := turns.Enter(other, 1, entity.FirstApp, 1, 100)
-			if entered = err == nil; entered {
-				end()
-			}
-		}()
-		synctest.Wait()
-		if entered {
-			t.Error("more writes go on than there are places")
-		}
-		// Those who wait take turns: at most one more of the many goes first.
-		for range 2 {
-			leave[0]()
+		finishOldest := func() {
+			end := leave[0]
 			leave = leave[1:]
+			end()
 			synctest.Wait()
 		}
-		if !entered {
-			t.Error("the other one still waits")
+		for range 200 {
+			write("192.0.2.1", entity.FirstApp)
+		}
+		if len(leave) != 4 || rejected != 96 {
+			t.Fatalf("%d writes are in flight and %d were rejected, want 4 and 96", len(leave), rejected)
+		}
+		for i := range 4 {
+			if !*write("192.0.2.2", entity.FirstApp) {
+				t.Fatalf("write %d of a second address waits", i)
+			}
+		}
+		if !*write("192.0.2.1", entity.FirstApp+1) {
+			t.Error("a write to another application waits")
+		}
+		third := write("192.0.2.3", entity.FirstApp)
+		if *third {
+			t.Error("more writes are in flight than the queue has places")
+		}
+		finishOldest()
+		if finishOldest(); !*third {
+			t.Error("a third address waits for more than one write of the first")
 		}
 		for len(leave) > 0 {
-			leave[0]()
-			leave = leave[1:]
-			synctest.Wait()
+			finishOldest()
 		}
-		if _, err := turns.Enter(many, entity.Partition(1), entity.FirstApp, 1, 100); err != nil {
-			t.Errorf("afterwards: %v", err)
+		if len(turns.queues) != 0 {
+			t.Errorf("%d idle queues are left", len(turns.queues))
 		}
 	})
 }
@@ -81,7 +79,7 @@ func TestBatchesHaveTheirTurns(t *testing.T) {
 		var leave []func()
 		for range 3 {
 			go func() {
-				if end, err := turns.Enter(t.Context(), 1, entity.FirstApp, batch.Writes(), 100); err == nil {
+				if end, err := turns.Enter(t.Context(), entity.FirstApp, batch.Writes(), 100); err == nil {
 					leave = append(leave, end)
 				}
 			}()
