@@ -36,7 +36,7 @@ const haste = 20
 func TestAlerts(t *testing.T) {
 	w := newWatched(t)
 	const lasting = time.Hour
-	tried := []string{"Defect"} // no fault may cause a panic
+	tried := []string{"Defect", "ApplySlow"} // both report defects, which this test cannot inject
 	for _, c := range []struct {
 		alerts string
 		fault  func(context.Context) error // is repeated until the context ends, and heals then

@@ -51,7 +51,7 @@ type Config struct {
 	TrailingEntries uint64        // log entries kept behind a marker
 	MinFreeBytes    uint64        // with less free space on the disk, the node refuses writes and still reads
 	SpaceInterval   time.Duration // how often the free space is checked
-	StallLimit      time.Duration // how long a write to the disk may take; after that a node ends itself, unless it is alone
+	StallLimit      time.Duration // time after which a disk counts as hung and an apply as slow; only a hung disk halts the node
 
 	Tasks tasks.Config // how background tasks are run; its Log is set from Log
 

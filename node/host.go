@@ -53,7 +53,7 @@ func (n *Node) open(p entity.Partition, self entity.Replica, form []raft.Server)
 	return replica.Open(replica.Config{
 		Partition: p, Replica: self, Store: n.store, Network: n.network, Others: others{n}, Traffic: &n.traffic.Traffic,
 		QueueCommands: n.cfg.QueueCommands, QueueBytes: n.cfg.QueueBytes, EntryCommands: n.cfg.EntryCommands, EntryBytes: n.cfg.EntryBytes,
-		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout,
+		ProposeTimeout: n.cfg.ProposeTimeout, ReadTimeout: n.cfg.ReadTimeout, SlowApply: n.cfg.StallLimit,
 		MarkerLogBytes: n.cfg.MarkerLogBytes, MarkerMaxAge: n.cfg.MarkerMaxAge, TrailingEntries: n.cfg.TrailingEntries,
 		Log: n.cfg.Log, Halt: n.halt, Wake: func() { n.tasks.Wake(p) }, Changed: n.changed,
 	}, form)

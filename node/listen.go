@@ -37,12 +37,10 @@ func (n *Node) Pursue(ctx context.Context, app entity.AppID) (enough func(), err
 }
 
 // JournalBytes returns about how many bytes the journals of collections take on this node's disk.
+// It does not wait for a running apply, so that metrics stay available while one is slow.
 func (n *Node) JournalBytes() (sum uint64, err error) {
 	for _, r := range n.running() {
-		v, err := r.View()
-		if err != nil {
-			continue // it is being given up
-		}
+		v := n.store.State().View(r.Partition())
 		bytes, err := storage.JournalBytes(v)
 		if err = errors.Join(err, v.Close()); err != nil {
 			return 0, err

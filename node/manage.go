@@ -318,36 +318,3 @@ func (n *Node) currentPlacements(ctx context.Context) ([]entity.Placement, error
 	}
 	return n.placements()
 }
-
-// watchStalls ends the node if a write of the log or an apply hangs. Raft would
-// not notice: its heartbeats need no disk, so the node would stay leader and do
-// nothing. A node without others only logs an error.
-func (n *Node) watchStalls(ctx context.Context) {
-	tick := time.NewTicker(stallLook)
-	defer tick.Stop()
-	most := max(1, int(n.cfg.StallLimit/stallLook))
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-		for _, r := range n.running() {
-			looks := r.Stalled()
-			if looks < most {
-				continue
-			}
-			if r.Alone() {
-				if looks == most {
-					n.log.Error("the disk has not taken a write for seconds", "partition", r.Partition())
-				}
-				continue
-			}
-			n.halt(fmt.Errorf("partition %d: the disk has not taken a write for %s: others must take over", r.Partition(), n.cfg.StallLimit))
-			return
-		}
-	}
-}
-
-// stallLook is how often watchStalls checks the writes.
-const stallLook = 500 * time.Millisecond

@@ -48,6 +48,7 @@ type Node struct {
 	formed   atomic.Bool // the cluster's record is known
 	stopping atomic.Bool
 	diskFull atomic.Bool // less than Config.MinFreeBytes is left
+	diskHung atomic.Bool // set by watchDisk
 	backups  backups
 
 	tasks *tasks.Runner // of background work
@@ -61,6 +62,7 @@ type Node struct {
 	working   context.Context // context of the background work
 	stopWork  context.CancelFunc
 	work      sync.WaitGroup
+	marking   sync.WaitGroup // scheduleMarkers, which can be blocked by a slow apply
 	serving   sync.WaitGroup // goroutines that end with the port between nodes
 	closeOnce sync.Once
 	closeErr  error
@@ -86,6 +88,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n.store = store
 	n.working, n.stopWork = context.WithCancel(context.Background())
+	// Both run during startup, because replaying the log can be slow.
+	n.work.Go(func() { n.watchDisk(n.working) })
+	n.work.Go(func() { n.logSlowApplies(n.working) })
 	tc := cfg.Tasks
 	tc.Log = cfg.Log
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
@@ -99,7 +104,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.work.Wait()
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), store.Close())
 	}
-	for _, job := range []func(context.Context){n.scheduleMarkers, n.watchSpace, n.watchStalls, n.stayFresh} {
+	n.marking.Go(func() { n.scheduleMarkers(n.working) })
+	for _, job := range []func(context.Context){n.watchSpace, n.stayFresh} {
 		n.work.Go(func() { job(n.working) })
 	}
 	n.log.Info("node started", "node", n.ID(), "replicas", len(n.running()), "took", time.Since(n.started))
@@ -519,10 +525,10 @@ func (n *Node) halt(err error) {
 	n.cfg.Halt(err)
 }
 
-// Close hands over the partitions that this node leads, refuses new proposals
-// and waits for those in progress. Then it makes a marker for every replica, so
-// that the next start need not replay the log, and stops. It may be called more
-// than once.
+// Close transfers leadership of this node's partitions, rejects new proposals and waits for those
+// in progress. It then writes a marker for every replica, so that the next start does not have to
+// replay the log, and stops the node. An apply cannot be interrupted, so Close waits for it even
+// after ctx is canceled, but only after transferring leadership. Close may be called more than once.
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() {
 		n.stopWork()
@@ -533,7 +539,9 @@ func (n *Node) Close(ctx context.Context) error {
 		_ = each(list, func(r *replica.Replica) error { r.HandOver(drain); return nil })
 		n.stopping.Store(true)
 		errs := []error{each(list, func(r *replica.Replica) error { return r.Drain(drain) })}
-		errs = append(errs, n.disconnect(ctx), markAll(list), n.closeReplicas(), n.store.Close())
+		errs = append(errs, n.disconnect(ctx))
+		n.marking.Wait()
+		errs = append(errs, markAll(list), n.closeReplicas(), n.store.Close())
 		n.closeErr = errors.Join(errs...)
 		if n.closeErr == nil {
 			n.log.Info("node stopped")

@@ -204,6 +204,9 @@ func (n *Node) Healthy(context.Context) error {
 	if !n.formed.Load() {
 		return fault.New(fault.NoQuorum, "this node does not belong to a cluster yet")
 	}
+	if err := n.checkStalls(); err != nil {
+		return err
+	}
 	for _, r := range n.running() {
 		if !r.Ready() {
 			return fault.New(fault.NoQuorum, "partition %d has no leader, or this node is behind it", r.Partition())

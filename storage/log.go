@@ -72,7 +72,7 @@ func openLog(s *Store, exists bool) (*Log, error) {
 	l := &Log{store: s}
 	l.parts.m = make(map[entity.Partition]*logPart)
 	var err error
-	if l.marks, err = openMarks(s.fs, s.path(marksName), exists); err != nil {
+	if l.marks, err = openMarks(s.disk, s.path(marksName), exists); err != nil {
 		return nil, err
 	}
 	l.db, err = pebble.Open(s.path(logName), s.options("log", s.cfg.LogMemtableBytes, exists))

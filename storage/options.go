@@ -40,6 +40,7 @@ func (s *Store) options(part string, memtable uint64, exists bool) *pebble.Optio
 	log := s.log.With("part", part)
 	opts := &pebble.Options{
 		FormatMajorVersion:          pebble.FormatValueSeparation,
+		FS:                          s.disk,
 		Cache:                       s.cache,
 		MemTableSize:                memtable,
 		MemTableStopWritesThreshold: 2,
@@ -50,8 +51,8 @@ func (s *Store) options(part string, memtable uint64, exists bool) *pebble.Optio
 		Logger:                      &logger{store: s, log: log},
 		EventListener:               s.events(part, log),
 	}
-	if s.cfg.FS != nil { // else Pebble adds its own monitor of slow disks
-		opts.FS = s.fs
+	if s.cfg.FS == nil {
+		opts.WithFSDefaults() // adds Pebble's logging of slow disk operations
 	}
 	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionBalanced })
 	for i := range opts.Levels {

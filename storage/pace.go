@@ -48,11 +48,9 @@ type pacer struct {
 	flushing  sync.Mutex                // held while Pebble flushes
 }
 
-// pace makes a database with these options go by a new pacer.
+// pace wraps opts.FS in a new pacer. The pacer must be the outermost wrapper, or its delays would
+// count as slow disk operations.
 func pace(opts *pebble.Options) *pacer {
-	if opts.FS == nil {
-		opts.WithFSDefaults() // below the pacer, or pauses would count as a slow disk
-	}
 	p := &pacer{FS: opts.FS, memtable: opts.MemTableSize, start: time.Now()}
 	opts.FS = p
 	opts.EventListener.FlushBegin = func(pebble.FlushInfo) {

@@ -68,6 +68,7 @@ const (
 type Store struct {
 	cfg   Config
 	fs    FS
+	disk  *diskMonitor // wraps fs for the databases and the marks
 	log   *slog.Logger
 	lock  io.Closer
 	cache *pebble.Cache
@@ -99,6 +100,7 @@ func Open(cfg Config) (_ *Store, err error) {
 	if s.fs == nil {
 		s.fs = vfs.Default
 	}
+	s.disk = &diskMonitor{FS: s.fs}
 	if s.log == nil {
 		s.log = slog.Default()
 	}

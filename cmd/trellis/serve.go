@@ -27,10 +27,14 @@ import (
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/peer"
 	"github.com/trellisdb/trellis/node/renewed"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // shutdownTimeout is how long requests and writes in flight may take to end.
 const shutdownTimeout = 15 * time.Second
+
+// forcedExitTimeout limits the whole shutdown, which a slow apply or a hung disk can block.
+const forcedExitTimeout = 3 * shutdownTimeout / 2
 
 func newServe() *cobra.Command {
 	cmd := &cobra.Command{
@@ -98,6 +102,10 @@ func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 		}
 		defer stop()
 	}
+	// The deadline also covers a canceled start, which waits for the log entry being replayed.
+	ctx, startShutdown := context.WithCancel(ctx)
+	defer startShutdown()
+	defer exitIfShutdownHangs(ctx, log)()
 	s, err := server.Start(ctx, sc)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -106,12 +114,7 @@ func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 		return err
 	}
 	defer func() {
-		stuck := time.AfterFunc(3*shutdownTimeout/2, func() { // a stop must not take for ever
-			stacks := make([]byte, 1<<20)
-			log.Error("the node does not stop; it ends now, what it acknowledged is on disk", "goroutines", string(stacks[:runtime.Stack(stacks, true)]))
-			os.Exit(1)
-		})
-		defer stuck.Stop()
+		startShutdown()
 		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 		defer cancel()
 		err = errors.Join(err, s.Close(stop))
@@ -125,6 +128,26 @@ func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	case <-ctx.Done():
 		log.Info("stopping", "part", "serve")
 		return nil
+	}
+}
+
+// exitIfShutdownHangs logs all goroutine stacks and exits the process unless the caller calls
+// finished within forcedExitTimeout after ctx is canceled. Exiting is safe, because acknowledged
+// writes are in the log and are replayed at the next start.
+func exitIfShutdownHangs(ctx context.Context, log *slog.Logger) (finished func()) {
+	done := make(chan struct{})
+	unregister := context.AfterFunc(ctx, func() {
+		select {
+		case <-time.After(forcedExitTimeout):
+			stacks := make([]byte, 1<<20)
+			log.Error("shutdown timed out; exiting", "goroutines", string(stacks[:runtime.Stack(stacks, true)]))
+			os.Exit(1)
+		case <-done:
+		}
+	})
+	return func() {
+		unregister()
+		close(done)
 	}
 }
 
@@ -216,10 +239,12 @@ func greet(ctx context.Context, out io.Writer, cfg serveConfig, s *server.Server
 	}
 	if s.Password != "" {
 		code, err := s.SetupCode(ctx)
-		if err != nil {
+		switch {
+		case fault.Is(err, fault.NoQuorum), fault.Is(err, fault.Timeout): // for example, a slow apply
+			begin += fmt.Sprintf("\nFailed to create a setup link: %v\n", err)
+		case err != nil:
 			return fmt.Errorf("begin the setup: %w", err)
-		}
-		if code != "" && cfg.Portal {
+		case code != "" && cfg.Portal:
 			begin = fmt.Sprintf("\nBegin in your browser: %s%s#setup?code=%s\nThe link is good once, within an hour.\n", url, portal.Path, code)
 		}
 		begin += fmt.Sprintf(`

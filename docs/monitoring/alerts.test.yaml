@@ -12,6 +12,7 @@ tests:
       - {series: 'trellis_partition_term{job="trellis",instance="a",partition="1"}', values: 3x90 4x89}
       - {series: 'trellis_partition_applied_index{job="trellis",instance="b",partition="1"}', values: 100+600x180}
       - {series: 'trellis_partition_applied_index{job="trellis",instance="a",partition="1"}', values: 90+600x180}
+      - {series: 'trellis_partition_slow_apply_seconds{job="trellis",instance="a",partition="1"}', values: 0x180}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="a"}', values: 50000000000-1000000x180}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="0.01"}', values: 0+60x180}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="+Inf"}', values: 0+60x180}
@@ -41,6 +42,7 @@ tests:
       - {series: 'trellis_partition_term{job="trellis",instance="a",partition="1"}', values: 1+1x60}
       - {series: 'trellis_partition_applied_index{job="trellis",instance="b",partition="1"}', values: 0+9000x60}
       - {series: 'trellis_partition_applied_index{job="trellis",instance="a",partition="1"}', values: 0+90x60}
+      - {series: 'trellis_partition_slow_apply_seconds{job="trellis",instance="a",partition="1"}', values: 0x47 30 0x12}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="a"}', values: 50000000000-200000000x60}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="b"}', values: 1000000000x60}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="0.01"}', values: 0x60}
@@ -71,6 +73,7 @@ tests:
           - {labels: '{alertname="TrellisDiskSlow"}', value: 1}
           - {labels: '{alertname="TrellisWritesSlow"}', value: 1}
           - {labels: '{alertname="TrellisApplyBehind"}', value: 1}
+          - {labels: '{alertname="TrellisApplySlow"}', value: 1}
           - {labels: '{alertname="TrellisServerErrors"}', value: 1}
           - {labels: '{alertname="TrellisDefect"}', value: 1}
           - {labels: '{alertname="TrellisTaskGivenUp"}', value: 1}

@@ -75,6 +75,15 @@ groups:
           meaning: It gets or applies writes slower than other nodes. Reads on this node wait, and its next start takes longer.
           action: Look at trellis_l0_files and trellis_read_amplification (compaction that falls behind), at the processors and at the network. More memory for --cache-mb helps reads, not this.
 
+      - alert: TrellisApplySlow
+        expr: max by (job, partition) (max_over_time(trellis_partition_slow_apply_seconds[5m])) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: A slow apply has blocked partition {{ $labels.partition }} for {{ $value | humanizeDuration }}.
+          meaning: Requests for the partition's applications wait or get 503 until the apply finishes. No data is lost.
+          action: Do not restart the node, because it would apply the same entries again. If only one node is affected, check its CPU, memory and trellis_l0_files. Otherwise see "Slow applies" in docs/operations.md.
+
       - alert: TrellisServerErrors
         expr: sum by (job) (rate(trellis_http_replies_total{class="5xx"}[5m])) > 0.01 * sum by (job) (rate(trellis_http_replies_total[5m]))
         for: 5m

@@ -23,7 +23,7 @@ func (r *Replica) sendHeartbeat(to raft.ServerID, term uint64) (uint64, bool, er
 	ctx, cancel := context.WithTimeout(r.ctx, HeartbeatTimeout)
 	defer cancel()
 	p, err := r.cfg.Others.Heartbeat(ctx, other.Node, rpc.Heartbeat{Partition: r.cfg.Partition, To: string(to), From: string(r.id), Term: term})
-	if err == nil && p.Follows && r.queue.unanswered.Load() == 0 && !r.entries.stall.underWay() {
+	if err == nil && p.Follows && r.queue.unanswered.Load() == 0 && !r.entries.storing.Load() {
 		select {
 		case r.beaten <- struct{}{}:
 		default:

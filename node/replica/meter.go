@@ -17,7 +17,7 @@ type meteredLog struct {
 	began    atomic.Pointer[time.Time] // the newest append
 	appended atomic.Uint64             // bytes since the node started
 	members  atomic.Uint64             // index of the newest configuration appended since then
-	stall    stall
+	storing  atomic.Bool               // StoreLogs is running
 	syncs    *latency.Histogram
 	lastSync atomic.Int64 // how long the newest append took to be on disk, in ns
 	stored   func()       // called after each append; must be quick
@@ -28,11 +28,11 @@ func (l *meteredLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raf
 
 // StoreLogs implements raft.LogStore.
 func (l *meteredLog) StoreLogs(entries []*raft.Log) error {
-	l.stall.begin()
+	l.storing.Store(true)
 	began := time.Now()
 	l.began.Store(&began)
 	err := l.Store.StoreLogs(entries)
-	l.stall.end()
+	l.storing.Store(false)
 	if err != nil {
 		return err
 	}
@@ -68,58 +68,43 @@ func (l *meteredLog) synced(began time.Time) {
 	l.lastSync.Store(int64(took))
 }
 
-// meteredMachine is a state machine whose applies can be seen to hang. It applies nothing
-// that is not on this node's disk.
+// meteredMachine is a state machine that measures its applies. It applies an entry only after the
+// entry is on this node's disk.
 type meteredMachine struct {
 	*raftfsm.Machine
 	settle  func(index uint64) error
-	stall   stall
 	applies *latency.Histogram
+	opened  time.Time
+	started atomic.Int64 // start of the running apply, in nanoseconds after opened; 0 if none is running
 }
 
 // ApplyBatch implements raft.BatchingFSM.
 func (m *meteredMachine) ApplyBatch(entries []*raft.Log) []any {
-	m.stall.begin()
-	defer m.stall.end()
 	if err := m.settle(entries[len(entries)-1].Index); err != nil {
 		return make([]any, len(entries)) // the store has halted the node, and never settles again
 	}
-	began := time.Now()
-	defer func() { m.applies.Observe(time.Since(began)) }()
+	m.started.Store(max(1, int64(time.Since(m.opened))))
+	defer func() {
+		m.applies.Observe(m.elapsed())
+		m.started.Store(0)
+	}()
 	return m.Machine.ApplyBatch(entries)
 }
 
-// stall notices work that does not end. The work counts up by one when it begins
-// and by one when it ends; a watcher looks now and then. Time is measured in
-// looks, so that a process that was stopped for a while has not stalled.
-type stall struct {
-	steps atomic.Uint64 // odd: under way
-
-	// The watcher's own.
-	last  uint64
-	done  uint64
-	looks int
-}
-
-func (s *stall) begin() { s.steps.Add(1) }
-func (s *stall) end()   { s.steps.Add(1) }
-
-func (s *stall) underWay() bool { return s.steps.Load()%2 == 1 }
-
-// look returns how many looks in a row have seen the same piece of work, and the same part
-// of it done.
-func (s *stall) look(done uint64) int {
-	now := s.steps.Load()
-	if now%2 == 0 || now != s.last || done != s.done {
-		s.last, s.done, s.looks = now, done, 0
+// elapsed returns the duration of the running apply so far, or 0 if none is running.
+func (m *meteredMachine) elapsed() time.Duration {
+	started := m.started.Load()
+	if started == 0 {
 		return 0
 	}
-	s.looks++
-	return s.looks
+	return time.Since(m.opened) - time.Duration(started)
 }
 
-// Stalled returns how many calls in a row have found the same write of the log under way, or
-// the same command of an apply. One caller at a time.
-func (r *Replica) Stalled() int {
-	return max(r.entries.stall.look(0), r.fsm.stall.look(r.fsm.Machine.Ran()))
+// SlowApply returns the duration of the running apply if it exceeds [Config.SlowApply], and 0
+// otherwise. The time spent waiting for the log's sync does not count.
+func (r *Replica) SlowApply() time.Duration {
+	if elapsed := r.fsm.elapsed(); elapsed > r.cfg.SlowApply {
+		return elapsed
+	}
+	return 0
 }

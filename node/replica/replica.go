@@ -65,6 +65,7 @@ type Config struct {
 	EntryBytes      int           // bytes in one log entry, at most, unless a single command is larger
 	ProposeTimeout  time.Duration // how long a term-start command may take
 	ReadTimeout     time.Duration // how long Spool waits until the state is up to date
+	SlowApply       time.Duration // duration after which a running apply is reported as slow
 	MarkerLogBytes  uint64        // log bytes since the last marker that make one due
 	MarkerMaxAge    time.Duration // age at which any log since the last marker makes one due
 	TrailingEntries uint64        // log entries kept behind a marker
@@ -110,8 +111,7 @@ type Timings struct {
 	ReadIndex latency.Histogram // a question for a read index, which many reads share
 }
 
-// Replica is one replica of one partition. Its methods are safe for concurrent use,
-// Stalled excepted.
+// Replica is one replica of one partition. Its methods are safe for concurrent use.
 type Replica struct {
 	cfg Config
 	id  raft.ServerID
@@ -182,7 +182,7 @@ func Open(cfg Config, form []raft.Server) (*Replica, error) {
 		return nil, fmt.Errorf("partition %d: discard superseded log entries: %w", p, err)
 	}
 	r.entries = &meteredLog{Store: r.store, syncs: &cfg.Traffic.Timings.LogSync, stored: r.pursuit.wake}
-	r.fsm = &meteredMachine{Machine: r.machine, settle: r.entries.settle, applies: &cfg.Traffic.Timings.Apply}
+	r.fsm = &meteredMachine{Machine: r.machine, settle: r.entries.settle, applies: &cfg.Traffic.Timings.Apply, opened: time.Now()}
 	r.snaps = r.store.Snapshots()
 
 	logger := newRaftLogger(r.log)

@@ -29,6 +29,9 @@ type Status struct {
 	Servers   []placement.Server `json:"servers,omitempty"` // the group's configuration, from its leader
 	Changing  bool               `json:"changing"`          // that configuration is not committed yet
 
+	// SlowApply is the duration in milliseconds of the running apply if it is slow, and 0 otherwise.
+	SlowApply int64 `json:"slowApplyMs,omitempty"`
+
 	Marker   uint64 `json:"marker"`   // log index up to which the state is known to be on disk
 	Queued   int64  `json:"queued"`   // commands waiting or under way
 	Accepted uint64 `json:"accepted"` // commands taken since the start
@@ -55,6 +58,7 @@ func (r *Replica) Status() Status {
 		Held:      r.held(),
 		Commit:    r.raft.CommitIndex(),
 		Fresh:     -1,
+		SlowApply: r.SlowApply().Milliseconds(),
 		Marker:    r.markedIndex.Load(),
 		Queued:    r.queue.unanswered.Load(),
 		Accepted:  r.queue.accepted.Load(),

@@ -231,9 +231,10 @@ type partitionStatusView struct {
 	Role      string `json:"role"`   // leader, follower or nonvoter
 	Leader    string `json:"leader"` // node, empty: none is known
 	Term      uint64 `json:"term"`
-	Applied   uint64 `json:"applied"` // log index
-	Commit    uint64 `json:"commit"`  // log index
-	Fresh     int64  `json:"freshMs"` // age of the last proof that the replica was up to date; -1: none yet
+	Applied   uint64 `json:"applied"`               // log index
+	Commit    uint64 `json:"commit"`                // log index
+	Fresh     int64  `json:"freshMs"`               // age of the last proof that the replica was up to date; -1: none yet
+	SlowApply int64  `json:"slowApplyMs,omitempty"` // duration of the running apply, if it is slow
 }
 
 func (s *Server) status(details bool) any {
@@ -256,7 +257,7 @@ func statusOf(r node.Report, details bool) statusView {
 		leader, _ := entity.ParseServerID(p.Leader)
 		v.Partitions[i] = partitionStatusView{
 			Partition: uint32(p.Partition), Role: p.Role, Leader: string(leader.Node),
-			Term: p.Term, Applied: p.Applied, Commit: p.Commit, Fresh: p.Fresh,
+			Term: p.Term, Applied: p.Applied, Commit: p.Commit, Fresh: p.Fresh, SlowApply: p.SlowApply,
 		}
 	}
 	return v

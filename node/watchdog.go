@@ -1,0 +1,92 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/trellisdb/trellis/node/replica"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+const (
+	// watchdogInterval is the time between two checks of the disk, and of running applies.
+	watchdogInterval = 500 * time.Millisecond
+	// slowApplyLogInterval is the time between two log entries about the same slow apply.
+	slowApplyLogInterval = 30 * time.Second
+)
+
+// watchDisk halts the node if its disk hangs for [Config.StallLimit], so that other nodes take
+// over. Raft cannot detect this, because heartbeats do not use the disk. If none of the node's
+// partitions has another replica, watchDisk only reports the problem. See decision 0074.
+func (n *Node) watchDisk(ctx context.Context) {
+	tick := time.NewTicker(watchdogInterval)
+	defer tick.Stop()
+	limit := max(1, int(n.cfg.StallLimit/watchdogInterval))
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		hung := n.store.CheckDisk() >= limit
+		if hung && slices.ContainsFunc(n.running(), func(r *replica.Replica) bool { return !r.Alone() }) {
+			n.halt(fmt.Errorf("the disk has not taken a write for %s: others must take over", n.cfg.StallLimit))
+			return
+		}
+		switch wasHung := n.diskHung.Swap(hung); {
+		case hung && !wasHung:
+			n.log.Error("disk is not responding", "limit", n.cfg.StallLimit)
+		case wasHung && !hung:
+			n.log.Info("disk is responding again")
+		}
+	}
+}
+
+// logSlowApplies logs applies that run longer than [Config.StallLimit]. It never halts the node or
+// transfers leadership: every replica must apply the same committed entry, also after a restart,
+// so neither would help.
+func (n *Node) logSlowApplies(ctx context.Context) {
+	tick := time.NewTicker(watchdogInterval)
+	defer tick.Stop()
+	lastLogged := map[entity.Partition]time.Time{}
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		for _, r := range n.running() {
+			p, elapsed := r.Partition(), r.SlowApply()
+			last, logged := lastLogged[p]
+			switch {
+			case elapsed > 0 && (!logged || time.Since(last) >= slowApplyLogInterval):
+				lastLogged[p] = time.Now()
+				n.log.Warn("slow apply is blocking a partition", "partition", p, "applied", r.Machine().Applied(), "elapsed", elapsed)
+			case elapsed == 0 && logged:
+				delete(lastLogged, p)
+				n.log.Info("slow apply finished", "partition", p, "applied", r.Machine().Applied())
+			}
+		}
+	}
+}
+
+// checkStalls returns a NoQuorum error if the disk hangs, or if this is the cluster's only node and
+// a slow apply blocks one of its partitions. In a larger cluster a slow apply is not a failure of
+// this node, because it delays all replicas of the partition equally.
+func (n *Node) checkStalls() error {
+	if n.diskHung.Load() {
+		return fault.New(fault.NoQuorum, "the disk is not responding")
+	}
+	if !n.hosted(entity.System).Alone() {
+		return nil
+	}
+	for _, r := range n.running() {
+		if r.SlowApply() > 0 {
+			return fault.New(fault.NoQuorum, "partition %d is blocked by a slow apply", r.Partition())
+		}
+	}
+	return nil
+}
