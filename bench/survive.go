@@ -222,7 +222,7 @@ func (s *survive) revive(ctx context.Context) error {
 		}
 		stalled := false
 		for i := range c.Nodes() {
-			if c.Died(i) && strings.Contains(c.LogTail(i), "the disk has not taken a write") {
+			if c.Died(i) && strings.Contains(c.LogTail(i), watchdogMessage) {
 				fmt.Fprintf(s.out, "node %d ended: the disk stood still\n", i)
 				stalled = true
 				if err := c.Bury(i); err != nil {

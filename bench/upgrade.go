@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,26 +30,48 @@ type upgrader struct {
 	from string // the older binary
 	to   string
 
+	crashLoopFrom string // binary of release 0.1.0; see recoverCrashLoop
+
 	made *sample
 }
 
 func (u *upgrader) flags(f *pflag.FlagSet) {
 	f.StringVar(&u.from, "from", "", "binary of the older version; --server is the newer one")
+	f.StringVar(&u.crashLoopFrom, "crash-loop-from", "", "binary of release 0.1.0: drive it into its crash loop, from which --server must recover")
 }
 
 func (u *upgrader) prepare(ctx context.Context) (err error) {
-	if u.from == "" {
-		return errors.New("want --from, the binary of the older version")
+	if u.from == "" && u.crashLoopFrom == "" {
+		return errors.New("missing --from or --crash-loop-from, the binary of the older version")
 	}
 	if u.to = u.binary; u.to == "" {
 		u.to, err = server.Find(ctx, u.scratch)
 	}
-	u.binary = u.from // what the cluster begins with
+	u.binary = cmp.Or(u.from, u.crashLoopFrom) // what the cluster begins with
 	u.clients, u.think, u.decide, u.agree = 6, 20*time.Millisecond, 20*time.Second, time.Minute
 	return err
 }
 
+// run runs the scenarios whose binaries were given, each on its own cluster.
 func (u *upgrader) run(ctx context.Context) error {
+	if u.from != "" {
+		if err := u.rollingUpgrade(ctx); err != nil || u.crashLoopFrom == "" {
+			return err
+		}
+		u.binary = u.crashLoopFrom
+		if err := u.renew(ctx); err != nil {
+			return err
+		}
+	}
+	if err := u.recoverCrashLoop(ctx); err != nil {
+		return fmt.Errorf("crash loop of 0.1.0: %w", err)
+	}
+	return nil
+}
+
+// rollingUpgrade upgrades the nodes one at a time under load, and then verifies the data, the
+// downgrade, and the older version's backup and export.
+func (u *upgrader) rollingUpgrade(ctx context.Context) error {
 	used, err := u.protocol()
 	if err != nil {
 		return err

@@ -1,0 +1,213 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trellisdb/trellis/bench/client"
+)
+
+const (
+	// slowApplyCPU is the CPU time that the slow log entry is scaled to. The estimate includes each
+	// probe's fixed cost, so the entry takes about 10 seconds, well above the 4 seconds after which
+	// release 0.1.0 exits.
+	slowApplyCPU = 15 * time.Second
+	// crashLoopTimeout limits each wait of the crash loop scenario. It is generous because the
+	// machine may be busy.
+	crashLoopTimeout = 5 * time.Minute
+	// watchdogMessage is part of the error that a node logs when its watchdog stops it.
+	watchdogMessage = "the disk has not taken a write"
+)
+
+// recoverCrashLoop drives a running cluster of release 0.1.0 into a crash loop with one slow
+// command, starts the newer binary on the same data directories, and verifies the result.
+func (u *upgrader) recoverCrashLoop(ctx context.Context) error {
+	t, err := u.newTenant(ctx, "crashloop")
+	if err != nil {
+		return err
+	}
+	entities, err := u.calibrateSlowUpdate(ctx, t)
+	if err != nil {
+		return fmt.Errorf("measure the cost of the update: %w", err)
+	}
+	if err := t.createSmallEntities(ctx, "notes", entities); err != nil {
+		return err
+	}
+	// This write directly precedes the slow entry, so it survives only in the log.
+	if err := send(ctx, t.user, http.MethodPost, "notes", `{"name":"last"}`, nil); err != nil {
+		return err
+	}
+	acknowledged, err := readNotes(t.user.Target)
+	if err != nil {
+		return err
+	}
+
+	conn := client.NewConn(t.user.Addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // no request is in flight
+	if status, _, err := conn.Do(t.rejectedUpdate("notes")); err == nil && status < http.StatusInternalServerError {
+		return fmt.Errorf("the update of %d entities returned %d instead of stopping the node", entities, status)
+	}
+	if err := u.waitForWatchdogExits(ctx); err != nil {
+		return fmt.Errorf("after the update: %w", err)
+	}
+	if err := u.cluster.StartAll(); err != nil {
+		return err
+	}
+	if err := u.waitForWatchdogExits(ctx); err != nil {
+		return fmt.Errorf("after a restart: %w", err)
+	}
+
+	start := time.Now()
+	u.cluster.SetBinary(u.to)
+	if err := u.cluster.StartAll(); err != nil {
+		return err
+	}
+	for _, addr := range u.cluster.Addrs() {
+		if err := u.verifyNotes(ctx, t.user.At(addr), acknowledged); err != nil {
+			return fmt.Errorf("after the upgrade, through %s: %w", addr, err)
+		}
+	}
+	recovery := time.Since(start)
+	if err := u.cluster.WaitAllReady(ctx); err != nil {
+		return err
+	}
+	for _, addr := range u.cluster.Addrs() {
+		user := client.Application{Target: t.user.Target, Nodes: []string{addr}}
+		if err := send(ctx, user, http.MethodPost, "notes", `{"upgraded":true}`, nil); err != nil {
+			return fmt.Errorf("write through %s after the upgrade: %w", addr, err)
+		}
+	}
+	if err := errors.Join(u.waitForAgreement(ctx), u.died()); err != nil {
+		return err
+	}
+	pairs, err := u.checkStopped(ctx)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(u.out, "an update of %d entities left 0.1.0 in a crash loop; the newer version recovered in %s, with %d entities intact and %d pairs of identical replicas\n",
+		entities, recovery.Round(time.Second), len(acknowledged), pairs)
+	return nil
+}
+
+// calibrateSlowUpdate returns the number of entities for which the rejected update takes about
+// slowApplyCPU. It measures CPU time, which does not depend on the machine's load.
+func (u *upgrader) calibrateSlowUpdate(ctx context.Context, t *tenant) (int, error) {
+	// Each probe updates a single entity, so that it stays below the watchdog's limit on a busy machine.
+	const probes = 6
+	if err := t.createSmallEntities(ctx, "probes", 1); err != nil {
+		return 0, err
+	}
+	if err := u.waitForAgreement(ctx); err != nil {
+		return 0, err
+	}
+	before, err := u.cpuTimes()
+	if err != nil {
+		return 0, err
+	}
+	conn := client.NewConn(t.user.Addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // no request is in flight
+	for range probes {
+		status, body, err := conn.Do(t.rejectedUpdate("probes"))
+		if err != nil {
+			return 0, err
+		}
+		if status != http.StatusOK {
+			return 0, fmt.Errorf("status %d: %.200s", status, body)
+		}
+	}
+	if err := u.waitForAgreement(ctx); err != nil {
+		return 0, err
+	}
+	used, err := u.cpuTimes()
+	if err != nil {
+		return 0, err
+	}
+	for i := range used {
+		used[i] -= before[i]
+	}
+	// The node that used the least CPU time did little besides the apply.
+	entities := math.Ceil(probes * slowApplyCPU.Seconds() / slices.Min(used).Seconds())
+	return int(min(entities, maxEntities)), nil
+}
+
+// cpuTimes returns the CPU time that each node has used since it started.
+func (u *upgrader) cpuTimes() ([]time.Duration, error) {
+	times := make([]time.Duration, u.nodes)
+	for i := range times {
+		usage, err := u.cluster.Usage(i, "")
+		if err != nil {
+			return nil, err
+		}
+		times[i] = usage.CPU
+	}
+	return times, nil
+}
+
+// waitForAgreement waits until all replicas have applied the same entries with the same result.
+func (u *upgrader) waitForAgreement(ctx context.Context) error {
+	return client.Retry(ctx, u.agree, func() error {
+		_, err := u.compareReplicas()
+		return err
+	})
+}
+
+// waitForWatchdogExits waits until the watchdog has stopped a majority of the nodes, and kills the
+// rest. A remaining node has no quorum, so it may never learn that the slow entry is committed.
+func (u *upgrader) waitForWatchdogExits(ctx context.Context) error {
+	err := client.Retry(ctx, crashLoopTimeout, func() error {
+		exited := 0
+		for i := range u.nodes {
+			if u.cluster.Died(i) && strings.Contains(u.cluster.LogTail(i), watchdogMessage) {
+				exited++
+			}
+		}
+		if exited <= u.nodes/2 {
+			return fmt.Errorf("the watchdog stopped only %d of %d nodes", exited, u.nodes)
+		}
+		return nil
+	})
+	return errors.Join(err, u.cluster.KillAll())
+}
+
+// verifyNotes waits until one node serves the user's notes, and compares them with want. It fails
+// immediately if any node exits.
+func (u *upgrader) verifyNotes(ctx context.Context, user client.Target, want []string) error {
+	var got []string
+	err := client.Retry(ctx, crashLoopTimeout, func() (err error) {
+		if u.died() == nil {
+			got, err = readNotes(user)
+		}
+		return err
+	})
+	if err := errors.Join(err, u.died()); err != nil {
+		return err
+	}
+	if !slices.Equal(got, want) {
+		return fmt.Errorf("the %d entities differ from the %d that were acknowledged", len(got), len(want))
+	}
+	return nil
+}
+
+// readNotes returns the user's notes as JSON with sorted members.
+func readNotes(user client.Target) (notes []string, err error) {
+	conn := client.NewConn(user.Addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // no request is in flight
+	err = user.Walk(conn, "notes", maxEntities, func(raw json.RawMessage) error {
+		var note map[string]any
+		if err := json.Unmarshal(raw, &note); err != nil {
+			return err
+		}
+		delete(note, "metadata") // computed for each response, so later versions may extend it
+		normalized, err := json.Marshal(note)
+		notes = append(notes, string(normalized))
+		return err
+	})
+	return notes, err
+}

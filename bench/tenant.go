@@ -1,0 +1,128 @@
+package main
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/trellisdb/trellis/bench/client"
+)
+
+// gzipEncoding is the header of a request whose body was created by compress.
+const gzipEncoding = "Content-Encoding: gzip"
+
+// tenant is an application with the access mode "owner", in which users sign up by themselves and
+// see only their own entities.
+type tenant struct {
+	admin client.Application // authenticated with the application's client credentials
+	user  client.Application // authenticated as a self-registered user
+	other client.Application // authenticated as a second user
+
+	otherID string // UUID of the second user
+}
+
+// newTenant creates an organization with an owner application and two users.
+func (b *bed) newTenant(ctx context.Context, org string) (*tenant, error) {
+	setup := client.Setup{Addr: b.cluster.Addr(0), Org: org, App: "open", Superuser: b.superuser, Password: b.password}
+	open, err := client.Prepare(setup)
+	if err != nil {
+		return nil, err
+	}
+	conn := client.NewConn(setup.Addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // no request is in flight
+	setup.App, open.Token = "owned", ""
+	app := map[string]string{"name": setup.App, "access": "owner"}
+	if err := open.CallWith(conn, http.MethodPost, "/management/orgs/"+org+"/apps", app, nil, client.Basic(b.superuser, b.password)); err != nil {
+		return nil, err
+	}
+	t := &tenant{admin: client.Application{Nodes: b.cluster.Addrs()}}
+	if t.admin.Target, err = client.Prepare(setup); err != nil {
+		return nil, err
+	}
+	if t.user, _, err = signUp(ctx, t.admin, "user"); err != nil {
+		return nil, err
+	}
+	t.other, t.otherID, err = signUp(ctx, t.admin, "other")
+	return t, err
+}
+
+// signUp registers a user as a guest, signs in, and returns the application with the user's token.
+func signUp(ctx context.Context, app client.Application, name string) (user client.Application, id string, err error) {
+	app.Token = ""
+	if err := send(ctx, app, http.MethodPost, "users", fmt.Sprintf(`{"username":%q,"password":"secret-%s"}`, name, name), nil); err != nil {
+		return app, "", err
+	}
+	var grant struct {
+		Token string `json:"access_token"`
+		User  struct{ UUID string }
+	}
+	err = send(ctx, app, http.MethodPost, "token", signInBody(name), &grant)
+	app.Token = grant.Token
+	return app, grant.User.UUID, err
+}
+
+// signInBody returns the token request of a user that signUp has created.
+func signInBody(name string) string {
+	return fmt.Sprintf(`{"grant_type":"password","username":%q,"password":"secret-%s"}`, name, name)
+}
+
+// send sends one request to a path below the application, and retries it after 429 and 5xx.
+func send(ctx context.Context, app client.Application, method, path, body string, out any) error {
+	caller := app.Caller(0)
+	defer caller.Close() //nolint:errcheck // no request is in flight
+	var in []byte
+	var key string
+	if body != "" {
+		in, key = []byte(body), rand.Text()
+	}
+	return caller.Call(ctx, method, app.Path()+"/"+path, in, key, out)
+}
+
+// maxEntities is the number of entities that one request can create, update or list.
+const maxEntities = 1000
+
+// createSmallEntities creates n entities {"k":1} that belong to the user.
+func (t *tenant) createSmallEntities(ctx context.Context, collection string, n int) error {
+	return send(ctx, t.user, http.MethodPost, collection, "["+repeatJSON(`{"k":1}`, n)+"]", nil)
+}
+
+// updateByQuery returns a compressed request that merges body into the entities of
+// createSmallEntities.
+func (t *tenant) updateByQuery(collection, body string) []byte {
+	path := t.user.Path(collection) + "?ql=" + url.QueryEscape("k = 1")
+	return t.user.Request(http.MethodPut, path, compress(body), gzipEncoding)
+}
+
+// rejectedUpdate returns an update with 100,000 members that the stamp rejects for each entity,
+// because it names another owner. Release 0.1.0 merges the body before each rejection.
+func (t *tenant) rejectedUpdate(collection string) []byte {
+	return t.updateByQuery(collection, fmt.Sprintf(`{%s,"owner":%q}`, numberedJSON(`"m%d":0`, 100_000), t.otherID))
+}
+
+// repeatJSON returns n copies of an array element, separated by commas.
+func repeatJSON(element string, n int) string {
+	return strings.TrimSuffix(strings.Repeat(element+",", n), ",")
+}
+
+// numberedJSON formats the numbers 0 to n-1 as array elements or object members, separated by commas.
+func numberedJSON(format string, n int) string {
+	parts := make([]string, n)
+	for i := range parts {
+		parts[i] = fmt.Sprintf(format, i)
+	}
+	return strings.Join(parts, ",")
+}
+
+// compress returns body in the gzip format.
+func compress(body string) []byte {
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	_, _ = w.Write([]byte(body)) // writing to a buffer cannot fail
+	_ = w.Close()
+	return b.Bytes()
+}
