@@ -1,260 +1,317 @@
 package main
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
-	"net/url"
+	"maps"
 	"os"
-	"strconv"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/client"
 	"github.com/trellisdb/trellis/bench/load"
 	"github.com/trellisdb/trellis/bench/report"
-	"github.com/trellisdb/trellis/bench/workload"
+	"github.com/trellisdb/trellis/bench/server"
 )
 
-// attack is the attack command: others use an open application, first alone, and then beside one
-// address that does its worst without a credential.
+// The conditions and goals of the attack command.
+const (
+	attackMemoryLimit = "GOMEMLIMIT=1600MiB"
+	maxResidentBytes  = 1_500_000_000
+	maxVictimP99      = 500 * time.Millisecond
+)
+
+const (
+	// maxAddresses is the number of source addresses from 127.0.0.2 to 127.0.0.254.
+	maxAddresses = 253
+	// baselineDuration is the length of the measurement without an attack. It exceeds the 10 seconds
+	// after which a new cluster moves leadership to the preferred nodes, so that such a transfer is
+	// not attributed to the attack.
+	baselineDuration = 12 * time.Second
+)
+
+// attack is the attack command. It measures one tenant, the victim, first on an idle cluster and
+// then while clients attack another tenant's applications in the same partition.
 type attack struct {
-	meter
-	attackers int
-	only      []string
+	*bed
+	names     []string
+	clients   int
+	addresses int
+	nice      int
+	duration  time.Duration
+
+	cases []attackCase // selected by names
 }
 
-// attacks are what the address does, each on connections of its own, in the order of the report.
-var attacks = []struct{ name, does string }{
-	{"bodies", "announces 16 MB and stops before the end"},
-	{"answers", "asks for large pages and does not read them"},
-	{"writes", "creates entities"},
-	{"queries", "looks at everything and finds nothing"},
-	{"sign-ins", "tries passwords"},
-	{"idle", "opens connections and sends nothing"},
+// attackReport contains the measurements of the attack command.
+type attackReport struct {
+	names     []string
+	attacks   []attackResult // in the order of names
+	baseline  []report.Row   // in the order of victimOperations
+	attacked  []report.Row   // in the order of victimOperations
+	nodes     []nodeResult
+	elections uint64 // increase of the terms of all partitions
+	emails    int
+}
+
+// nodeResult contains the measurements of one node.
+type nodeResult struct {
+	peakBytes int64 // resident memory
+	exited    bool
 }
 
 func (a *attack) flags(f *pflag.FlagSet) {
-	a.measureFlags(f, 30*time.Second, 2*time.Second, 4)
-	names := make([]string, len(attacks))
-	for i := range attacks {
-		names[i] = attacks[i].name
+	names := make([]string, len(attackCases))
+	for i, c := range attackCases {
+		names[i] = c.name
 	}
-	f.StringSliceVar(&a.only, "attacks", names, "what the address does")
-	f.IntVar(&a.attackers, "attackers", 100, "connections of each attack")
+	f.StringSliceVar(&a.names, "attacks", names, "attacks to run")
+	f.IntVar(&a.clients, "attackers", 30, "number of attacking clients, among which the attacks are divided")
+	f.IntVar(&a.addresses, "addresses", 30, "number of loopback source addresses that the attackers share")
+	f.IntVar(&a.nice, "nice", 19, "nice level of the attacker process")
+	f.IntVar(&a.nodes, "nodes", a.nodes, "number of nodes")
+	f.DurationVar(&a.duration, "duration", time.Minute, "duration of the attack")
 }
 
-func (a *attack) prepare(context.Context) error { return a.check() }
+// prepare validates the flags, and configures the nodes with one application partition, the memory
+// limit, and a directory that receives their emails.
+func (a *attack) prepare(context.Context) error {
+	switch {
+	case a.clients < 1 || a.duration <= 0 || len(a.names) == 0:
+		return errors.New("--attackers and --duration must be positive, and --attacks must not be empty")
+	case a.addresses < 1 || a.addresses > maxAddresses:
+		return fmt.Errorf("--addresses must be 1 to %d (got %d)", maxAddresses, a.addresses)
+	}
+	for _, name := range a.names {
+		i := slices.IndexFunc(attackCases, func(c attackCase) bool { return c.name == name })
+		if i < 0 {
+			return fmt.Errorf("unknown attack %q; --help lists the attacks", name)
+		}
+		a.cases = append(a.cases, attackCases[i])
+	}
+	a.args = append(a.args, "--partitions", "1", "--base-url", "http://127.0.0.1")
+	a.env = []string{attackMemoryLimit, "TRELLIS_MAIL_SPOOL=" + a.mailDir(), "TRELLIS_MAIL_FROM=bench@example.com"}
+	return os.MkdirAll(a.mailDir(), 0o700)
+}
+
+func (a *attack) mailDir() string { return filepath.Join(a.scratch, "mail") }
 
 func (a *attack) run(ctx context.Context) error {
-	target := a.apps[0]
-	target.App, target.Token = "sandbox", "" // open to everybody
-	if err := a.fill(target); err != nil {
-		return err
+	victim, err := a.newTenant(ctx, "victim")
+	if err == nil {
+		err = createVictimData(ctx, victim.user)
 	}
-	calm, err := a.measureOthers(ctx, target, "alone")
+	if err != nil {
+		return fmt.Errorf("set up the victim: %w", err)
+	}
+	env, job, err := a.setUpAttacks(ctx)
 	if err != nil {
 		return err
 	}
-	stop, err := a.strike(ctx, target)
-	if err != nil {
+	r := &attackReport{names: a.names}
+	if r.baseline, err = measureVictim(ctx, victim.user, baselineDuration, "idle"); err != nil {
 		return err
 	}
-	beside, err := a.measureOthers(ctx, target, "attacked")
-	if err = errors.Join(err, stop()); err != nil {
+	if err := a.measureAttack(ctx, job, victim.user, r); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.out, "| others | p99 alone | p99 beside the attack | × | refused |\n|---|---|---|---|---|\n")
-	var refused uint64
-	for i := range calm {
-		before, now := calm[i].Latency.P99/1000, beside[i].Latency.P99/1000
-		failed := beside[i].Attempts - beside[i].Succeeded
-		refused += failed
-		fmt.Fprintf(a.out, "| %s | %.1f ms | %.1f ms | %.1f | %d of %d |\n", calm[i].Workload, before, now, now/before, failed, beside[i].Attempts)
-	}
-	for _, u := range a.alone() {
-		fmt.Fprintf(a.out, "\nThe server had %d MiB of memory at most.\n", u.PeakBytes>>20)
-	}
-	if refused > 0 {
-		return fmt.Errorf("%d requests of others failed", refused)
-	}
-	return a.died()
-}
-
-// strike starts the attack in a process of its own, which gets what processor time others leave:
-// an attacker does not slow down his victim's clients by working on their machine.
-func (a *attack) strike(ctx context.Context, t client.Target) (stop func() error, err error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, fmt.Errorf("find own binary: %w", err)
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	cmd, out, err := start(ctx, "nice", "-n", "19", self, "strike", t.Addr, t.Org, t.App, strconv.Itoa(a.attackers), strings.Join(a.only, ","))
-	if err != nil {
-		cancel()
-		return nil, err
-	}
-	return func() error {
-		cancel()
-		said, err := io.ReadAll(out)
-		_ = cmd.Wait() // it was killed: its status says nothing
-		if err == nil && len(said) > 0 {
-			err = fmt.Errorf("the attacker: %s", said)
-		}
-		return err
-	}, nil
-}
-
-// strikeCommand is the process that attacks until it is killed.
-func strikeCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "strike ADDRESS ORGANISATION APPLICATION CONNECTIONS ATTACKS", Short: "Attack a server: a process that attack starts", Hidden: true, Args: cobra.ExactArgs(5),
-		RunE: func(c *cobra.Command, args []string) error {
-			connections, err := strconv.Atoi(args[3])
-			if err != nil {
-				return fmt.Errorf("read the number of connections: %w", err)
-			}
-			target := client.Target{Addr: args[0], Org: args[1], App: args[2]}
-			var running sync.WaitGroup
-			for name := range strings.SplitSeq(args[4], ",") {
-				for range connections {
-					running.Go(func() { attackWith(c.Context(), name, target) })
-				}
-			}
-			running.Wait()
-			return nil
-		},
-	}
-}
-
-// fill stores what is read, and who signs in.
-func (a *attack) fill(t client.Target) error {
-	c := client.NewConn(t.Addr, client.Timeout)
-	defer c.Close() //nolint:errcheck // nothing is pending on it
-	if err := t.Call(c, http.MethodPost, t.Path("users"), map[string]string{"username": "ana", "password": "ana-secret"}, nil); err != nil {
-		return err
-	}
-	for i := range 200 {
-		page := map[string]any{"name": fmt.Sprint("p", i), "n": i, "text": strings.Repeat("x ", 20<<10)}
-		if err := t.Call(c, http.MethodPost, t.Path("pages"), page, nil); err != nil {
-			return err
+	fmt.Fprint(a.out, r)
+	missed := append(r.missedGoals(), a.died())
+	if a.died() == nil {
+		for _, check := range env.checks {
+			missed = append(missed, check())
 		}
 	}
+	if err := errors.Join(missed...); err != nil {
+		return fmt.Errorf("goals missed:\n%w", err)
+	}
+	fmt.Fprintln(a.out, "\nAll goals are met.")
 	return nil
 }
 
-// measureOthers reads, writes and signs in at the same time, at a rate that leaves the server calm.
-func (a *attack) measureOthers(ctx context.Context, t client.Target, when string) ([]report.Row, error) {
-	ask := func(method, body string, segments ...string) []byte {
-		if body == "" {
-			return t.Request(method, t.Path(segments...), nil)
+// setUpAttacks creates the attackers' organization and the data of the selected attacks.
+func (a *attack) setUpAttacks(ctx context.Context) (*attackEnv, *attackJob, error) {
+	t, err := a.newTenant(ctx, "attackers")
+	if err != nil {
+		return nil, nil, fmt.Errorf("set up the attackers: %w", err)
+	}
+	env := &attackEnv{tenant: t, bed: a.bed, sandbox: t.user}
+	env.sandbox.App, env.sandbox.Token = "sandbox", ""
+	job := &attackJob{Nodes: a.cluster.Addrs(), Clients: a.clients, Addresses: a.addresses}
+	for _, c := range a.cases {
+		plan, err := c.setUp(ctx, env)
+		if err != nil {
+			return nil, nil, fmt.Errorf("set up attack %s: %w", c.name, err)
 		}
-		return t.Request(method, t.Path(segments...), []byte(body))
+		job.Plans = append(job.Plans, plan)
 	}
-	each := []struct {
-		name    string
-		rate    float64
-		request []byte
-	}{
-		{"read", 100, ask(http.MethodGet, "", "pages", "p1")},
-		{"write", 50, ask(http.MethodPost, `{"price":3}`, "items")},
-		{"sign in", 1, ask(http.MethodPost, `{"grant_type":"password","username":"ana","password":"ana-secret"}`, "token")},
+	return env, job, nil
+}
+
+// measureAttack runs job while it measures the victim and the nodes, and stores the results in r.
+func (a *attack) measureAttack(ctx context.Context, job *attackJob, victim client.Application, r *attackReport) error {
+	termsBefore, err := a.sumOfTerms(ctx)
+	if err != nil {
+		return err
 	}
-	rows, failed := make([]report.Row, len(each)), make([]error, len(each))
-	var all sync.WaitGroup
-	for i, one := range each {
-		all.Go(func() {
-			plan := a.plan(a.connections[0])
-			plan.Rate = one.rate
-			rows[i], _, failed[i] = measure(ctx, one.name, plan, a.alone, func(int) (load.Worker, error) {
-				return workload.NewWorker(t.Addr, func() []byte { return one.request }, func([]byte) error { return nil }), nil
+	emailsBefore, err := os.ReadDir(a.mailDir())
+	if err != nil {
+		return err
+	}
+	stop, err := startAttacker(ctx, job, a.nice)
+	if err != nil {
+		return err
+	}
+	// Sample continuously, because the peak memory of a node cannot be read after it exits.
+	r.nodes = make([]nodeResult, a.nodes)
+	sampleCtx, stopSampling := context.WithCancel(ctx)
+	var sampling sync.WaitGroup
+	sampling.Go(func() {
+		for client.Sleep(sampleCtx, 200*time.Millisecond) == nil {
+			a.sampleNodes(r.nodes)
+		}
+	})
+	var measureErr error
+	r.attacked, measureErr = measureVictim(ctx, victim, a.duration, "attacked")
+	r.attacks, err = stop()
+	stopSampling()
+	sampling.Wait()
+	if err := errors.Join(measureErr, err); err != nil {
+		return err
+	}
+	termsAfter, termsErr := a.sumOfTerms(ctx)
+	a.sampleNodes(r.nodes)
+	if termsErr != nil && a.died() == nil {
+		return termsErr
+	}
+	r.elections = max(termsAfter, termsBefore) - termsBefore
+	emailsAfter, err := os.ReadDir(a.mailDir())
+	r.emails = len(emailsAfter) - len(emailsBefore)
+	return err
+}
+
+// sampleNodes updates the peak memory and the exit status of each node.
+func (a *attack) sampleNodes(nodes []nodeResult) {
+	for i := range nodes {
+		if usage, err := a.cluster.Usage(i, ""); err == nil { // fails if the node has exited
+			nodes[i].peakBytes = max(nodes[i].peakBytes, usage.PeakBytes)
+		}
+		nodes[i].exited = a.cluster.Died(i)
+	}
+}
+
+// sumOfTerms adds up the latest Raft term of each partition, as reported by all running nodes.
+// Every change of leader increases the sum.
+func (a *attack) sumOfTerms(ctx context.Context) (sum uint64, err error) {
+	terms := map[int]uint64{}
+	err = client.Retry(ctx, a.ready, func() (err error) {
+		for i, replicas := range a.cluster.Replicas() {
+			if len(replicas) == 0 && !a.cluster.Died(i) {
+				err = fmt.Errorf("node %d does not report its partitions", i)
+			}
+			for _, r := range replicas {
+				terms[r.Partition] = max(terms[r.Partition], r.Term)
+			}
+		}
+		return err
+	})
+	for _, term := range terms {
+		sum += term
+	}
+	return sum, err
+}
+
+// measureVictim runs all victimOperations concurrently, each through all nodes, and returns one row
+// for each. Latency is measured from the time at which an operation was due.
+func measureVictim(ctx context.Context, user client.Application, duration time.Duration, phase string) ([]report.Row, error) {
+	rows, errs := make([]report.Row, len(victimOperations)), make([]error, len(victimOperations))
+	var running sync.WaitGroup
+	for i, op := range victimOperations {
+		running.Go(func() {
+			// With this many connections, operations that meet the goal never wait for a free one.
+			connections := max(len(user.Nodes), int(op.rate*maxVictimP99.Seconds())+1)
+			plan := load.Plan{Connections: connections, Rate: op.rate, Duration: duration, Grace: 10 * time.Second}
+			rows[i], _, errs[i] = measure(ctx, op.name, plan, func() []server.Usage { return nil }, func(worker int) (load.Worker, error) {
+				return op.newWorker(user.At(user.Nodes[worker%len(user.Nodes)])), nil
 			})
-			progress(rows[i], when)
+			progress(rows[i], phase)
 		})
 	}
-	all.Wait()
-	return rows, errors.Join(failed...)
+	running.Wait()
+	return rows, errors.Join(errs...)
 }
 
-// attackWith does one thing again and again until ctx ends, whatever comes of it.
-func attackWith(ctx context.Context, name string, t client.Target) {
-	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-	for ctx.Err() == nil {
-		c, err := from.DialContext(ctx, "tcp", t.Addr)
-		if err == nil {
-			end := context.AfterFunc(ctx, func() { _ = c.Close() })
-			err = attackOver(ctx, c, name, t)
-			end()
-			err = errors.Join(err, c.Close())
-		}
-		if err != nil && client.Sleep(ctx, 10*time.Millisecond) != nil {
-			return
-		}
-	}
+// p99 returns the 99th percentile of a row's latency.
+func p99(row *report.Row) time.Duration {
+	return time.Duration(row.Latency.P99 * float64(time.Microsecond)).Round(100 * time.Microsecond)
 }
 
-// attackOver attacks over one connection until it ends.
-func attackOver(ctx context.Context, c net.Conn, name string, t client.Target) error {
-	var request []byte
-	switch name {
-	case "bodies":
-		const size = 16 << 20
-		if _, err := fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n{", t.Path("items"), size); err != nil {
-			return err
-		}
-		if _, err := io.CopyN(c, spaces{}, size-100); err != nil {
-			return err
-		}
-		_, err := io.Copy(io.Discard, c) // until the server gives up
-		return err
-	case "answers":
-		if _, err := c.Write(t.Request(http.MethodGet, t.Path("pages")+"?limit=200", nil)); err != nil {
-			return err
-		}
-		return client.Sleep(ctx, 5*time.Second)
-	case "idle":
-		_, err := io.Copy(io.Discard, c)
-		return err
-	case "writes":
-		request = t.Request(http.MethodPost, t.Path("floods"), []byte(`{"text":"`+strings.Repeat("x ", 500)+`"}`))
-	case "queries":
-		request = t.Request(http.MethodGet, t.Path("pages")+"?ql="+url.QueryEscape("text contains 'y' or not n >= 0"), nil)
-	case "sign-ins":
-		request = t.Request(http.MethodPost, t.Path("token"), []byte(`{"grant_type":"password","username":"bo","password":"wrong"}`))
-	default:
-		return fmt.Errorf("there is no attack %q", name)
-	}
-	r := bufio.NewReader(c)
-	for {
-		if _, err := c.Write(request); err != nil {
-			return err
-		}
-		answer, err := http.ReadResponse(r, nil)
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(io.Discard, answer.Body)
-		if err = errors.Join(err, answer.Body.Close()); err != nil || answer.Close {
-			return err
+// missedGoals returns one error for each goal that the measurements miss.
+func (r *attackReport) missedGoals() (missed []error) {
+	for i, result := range r.attacks {
+		if result.Sent == 0 {
+			missed = append(missed, fmt.Errorf("attack %s sent no request", r.names[i]))
 		}
 	}
+	for i, n := range r.nodes {
+		if n.exited {
+			missed = append(missed, fmt.Errorf("node %d exited", i))
+		}
+		if n.peakBytes >= maxResidentBytes {
+			missed = append(missed, fmt.Errorf("node %d used %d MB of memory; the goal is below %d MB", i, n.peakBytes/1e6, int(maxResidentBytes/1e6)))
+		}
+	}
+	if r.elections > 0 {
+		missed = append(missed, fmt.Errorf("%d elections took place", r.elections))
+	}
+	for i := range r.attacked {
+		row := &r.attacked[i]
+		if len(row.Errors) > 0 {
+			first := cmp.Or(row.FirstError, "all connections were waiting for responses")
+			missed = append(missed, fmt.Errorf("%s failed (%s): %s", row.Workload, formatCounts(row.Errors), first))
+		}
+		if !victimOperations[i].slow && p99(row) >= maxVictimP99 {
+			missed = append(missed, fmt.Errorf("%s has a p99 of %s; the goal is below %s", row.Workload, p99(row), maxVictimP99))
+		}
+	}
+	return missed
 }
 
-// spaces is a body without an end.
-type spaces struct{}
-
-// Read implements io.Reader.
-func (spaces) Read(p []byte) (int, error) {
-	for i := range p {
-		p[i] = ' '
+// String returns the report as Markdown.
+func (r *attackReport) String() string {
+	var b strings.Builder
+	fmt.Fprint(&b, "| attack | connections | requests | outcomes | slowest |\n|---|---|---|---|---|\n")
+	for i, a := range r.attacks {
+		fmt.Fprintf(&b, "| %s | %d | %d | %s | %s |\n", r.names[i], a.Connections, a.Sent, formatCounts(a.Outcomes), a.Slowest.Round(time.Millisecond))
 	}
-	return len(p), nil
+	fmt.Fprint(&b, "\n| victim | p99 idle | p99 attacked | succeeded | errors |\n|---|---|---|---|---|\n")
+	for i := range r.attacked {
+		row := &r.attacked[i]
+		fmt.Fprintf(&b, "| %s | %s | %s | %d | %s |\n", row.Workload, p99(&r.baseline[i]), p99(row), row.Succeeded, formatCounts(row.Errors))
+	}
+	fmt.Fprint(&b, "\n| node | peak resident memory | exited |\n|---|---|---|\n")
+	for i, n := range r.nodes {
+		fmt.Fprintf(&b, "| %d | %d MB | %t |\n", i, n.peakBytes/1e6, n.exited)
+	}
+	fmt.Fprintf(&b, "\nElections: %d. Emails sent: %d.\n", r.elections, r.emails)
+	return b.String()
+}
+
+// formatCounts lists counts in the order of their keys.
+func formatCounts[N int | uint64](counts map[string]N) string {
+	if len(counts) == 0 {
+		return "none"
+	}
+	var parts []string
+	for _, key := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprintf("%d × %s", counts[key], key))
+	}
+	return strings.Join(parts, ", ")
 }

@@ -36,6 +36,7 @@ type bed struct {
 
 	binary   string
 	args     []string
+	env      []string // added to the environment of each node
 	ready    time.Duration
 	dataDir  string
 	url      string
@@ -161,7 +162,7 @@ func (b *bed) dir() string { return filepath.Join(b.scratch, fmt.Sprintf("cluste
 func (b *bed) config() cluster.Config {
 	return cluster.Config{Nodes: b.nodes, Binary: b.binary, Dir: b.dir(), Superuser: b.superuser, Password: b.password,
 		Secret: "the secret of the harness, whose password is " + b.password, // the same if --data-dir is used again
-		Args:   b.args, Ready: b.ready, Network: b.netns, Disks: b.disks, Seed: b.seed}
+		Args:   b.args, Env: b.env, Ready: b.ready, Network: b.netns, Disks: b.disks, Seed: b.seed}
 }
 
 // start starts all nodes that do not run and waits for all.

@@ -6,7 +6,7 @@
 //	go run ./bench query    shapes of queries by size, and what indexes cost
 //	go run ./bench app      activities, feeds, counters and binary data beside entities and files
 //	go run ./bench live     what writes cost while clients follow queries, and how soon these are told
-//	go run ./bench attack   one address does its worst, and others want to be served
+//	go run ./bench attack   worst-case requests, and their effect on the nodes and on another tenant
 //	go run ./bench soak     faults strike a cluster under load, every promise is checked
 //	go run ./bench survive  the leader is killed during background work, whose end must be right
 //	go run ./bench upgrade  an older version's cluster is upgraded under load, with data of every kind
@@ -68,8 +68,8 @@ func commands() []command {
 			bed{nodes: 1, seed: 1}, func(b *bed) job { return &features{meter: meter{bed: b}} }},
 		{"live", "Measure writes while clients follow the results of queries, and how soon these are told",
 			bed{nodes: 1, seed: 1, running: true}, func(b *bed) job { return &live{meter: meter{bed: b}} }},
-		{"attack", "Let one address do its worst without a credential, and measure what others notice",
-			bed{nodes: 1, seed: 1}, func(b *bed) job { return &attack{meter: meter{bed: b}} }},
+		{"attack", "Send worst-case requests, and check that the nodes and another tenant are unaffected",
+			bed{nodes: 3, seed: 1}, func(b *bed) job { return &attack{bed: b} }},
 		{"failover", "Let faults strike a cluster at given times, and measure how long clients wait",
 			bed{nodes: 3, seed: 1, stricken: true}, func(b *bed) job { return &failover{runner: runner{meter: meter{bed: b}}} }},
 		{"soak", "Let faults strike a cluster under load, and look whether it kept every promise",
@@ -94,7 +94,7 @@ func root() *cobra.Command {
 	for _, each := range commands() {
 		c.AddCommand(each.cobra())
 	}
-	c.AddCommand(limitCommand(), strikeCommand())
+	c.AddCommand(limitCommand(), attackerCommand())
 	return c
 }
 

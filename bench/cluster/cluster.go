@@ -32,6 +32,7 @@ type Config struct {
 	Password  string
 	Secret    string        // shared by the nodes
 	Args      []string      // added to the command line of "serve"
+	Env       []string      // added to the environment of each node
 	Ready     time.Duration // how long a node may take to be ready
 	Network   bool          // a network namespace for each node
 	Disks     bool          // a file system for each node
@@ -197,6 +198,7 @@ func (c *Cluster) config(i int) server.Config {
 		Env: []string{"TRELLIS_SUPERUSER_NAME=" + c.cfg.Superuser, "TRELLIS_SUPERUSER_PASSWORD=" + c.cfg.Password,
 			"TRELLIS_CLUSTER_SECRET=" + c.cfg.Secret, fmt.Sprintf("%s=%d", server.ClockVariable, n.clock)},
 	}
+	cfg.Env = append(cfg.Env, c.cfg.Env...)
 	if c.mesh != nil {
 		cfg.Wrap = c.mesh.Wrap(i)
 	}

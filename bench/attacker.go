@@ -1,0 +1,262 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/gob"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/trellisdb/trellis/bench/client"
+)
+
+// readMode specifies how much of a response an attacker reads.
+type readMode int
+
+const (
+	readAll    readMode = iota // the whole response; the connection is then reused
+	readHeader                 // only the header of a successful response
+	readEvent                  // an event stream up to its first event
+)
+
+const (
+	// uniquePlaceholder marks the places in a request that [attackPlan.Unique] replaces.
+	uniquePlaceholder = "################"
+	// connectInterval spreads the start of an attack's connections, so that an attack with
+	// thousands of them does not starve the other attacks in this process.
+	connectInterval = time.Millisecond
+	// reconnectDelay is the delay before an attacker replaces a closed connection.
+	reconnectDelay = 10 * time.Millisecond
+	// streamRetryDelay is the delay after a rejected stream, which is the same as in a browser.
+	streamRetryDelay = 5 * time.Second
+)
+
+// attackPlan describes the traffic of one attack. The fields are exported for encoding/gob.
+type attackPlan struct {
+	Requests     [][]byte      // raw HTTP requests, which each connection sends in a loop
+	Connections  int           // minimum number of connections of all the attack's clients together
+	Read         readMode      // how much of each response is read
+	Hold         time.Duration // how long a partly read response keeps its connection open
+	Unique       bool          // replace uniquePlaceholder with a new value in each request
+	Concentrated bool          // connect from a single address to a single node
+}
+
+// attackJob is the input of the attacker process.
+type attackJob struct {
+	Plans     []attackPlan
+	Nodes     []string
+	Clients   int
+	Addresses int // number of loopback source addresses that the clients share
+}
+
+// attackResult summarizes the responses to one attack.
+type attackResult struct {
+	Connections int
+	Sent        int
+	Outcomes    map[string]int // by status and error code
+	Slowest     time.Duration  // among the requests that finished
+}
+
+// startAttacker runs job in a child process at the given nice level, so that the attack does not
+// delay the victim's clients inside this process. The caller must call stop, which returns one
+// result for each plan.
+func startAttacker(ctx context.Context, job *attackJob, nice int) (stop func() ([]attackResult, error), err error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("find own binary: %w", err)
+	}
+	var output bytes.Buffer
+	cmd := exec.CommandContext(ctx, "nice", "-n", strconv.Itoa(nice), self, "attacker")
+	cmd.Stdout, cmd.Stderr = &output, os.Stderr
+	input, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("start the attacker: %w", err)
+	}
+	stop = func() (results []attackResult, err error) {
+		if err := errors.Join(input.Close(), cmd.Wait()); err != nil {
+			return nil, fmt.Errorf("stop the attacker: %w", err)
+		}
+		err = gob.NewDecoder(&output).Decode(&results)
+		return results, err
+	}
+	if err := gob.NewEncoder(input).Encode(job); err != nil {
+		_, stopErr := stop()
+		return nil, errors.Join(fmt.Errorf("send the job to the attacker: %w", err), stopErr)
+	}
+	return stop, nil
+}
+
+// attackerCommand returns the command of the child process. It reads a job from standard input,
+// attacks until standard input is closed, and writes the results to standard output.
+func attackerCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "attacker", Short: "Send the requests of the attack command", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			var job attackJob
+			if err := gob.NewDecoder(os.Stdin).Decode(&job); err != nil {
+				return fmt.Errorf("read the job: %w", err)
+			}
+			ctx, cancel := context.WithCancel(c.Context())
+			defer cancel()
+			go func() { // exits with the process
+				_, _ = io.Copy(io.Discard, os.Stdin) // an error also means that the parent has finished
+				cancel()
+			}()
+			return gob.NewEncoder(os.Stdout).Encode(job.run(ctx))
+		},
+	}
+}
+
+// clientsOf returns the clients that run the plan with the given index. Clients and plans are
+// paired round-robin until each has been used, so all attacks run at the same time.
+func (j *attackJob) clientsOf(plan int) (clients []int) {
+	for i := plan; i < max(j.Clients, len(j.Plans)); i += len(j.Plans) {
+		clients = append(clients, i%j.Clients)
+	}
+	return clients
+}
+
+// run runs all plans until ctx is canceled.
+func (j *attackJob) run(ctx context.Context) []attackResult {
+	results := make([]attackResult, len(j.Plans))
+	var running sync.WaitGroup
+	for p, plan := range j.Plans {
+		clients := j.clientsOf(p)
+		results[p] = attackResult{Connections: max(plan.Connections, len(clients)), Outcomes: map[string]int{}}
+		a := &attacker{attackPlan: plan, result: &results[p]}
+		for i := range results[p].Connections {
+			id, node := clients[i%len(clients)], j.Nodes[(p+i)%len(j.Nodes)]
+			if plan.Concentrated {
+				id, node = clients[0], j.Nodes[0]
+			}
+			source := net.IPv4(127, 0, 0, byte(2+id%j.Addresses)) // the victim uses 127.0.0.1
+			running.Go(func() { a.run(ctx, source, node, i) })
+		}
+	}
+	running.Wait()
+	return results
+}
+
+// attacker runs one plan. It is safe for concurrent use.
+type attacker struct {
+	attackPlan
+	mu     sync.Mutex // guards result
+	result *attackResult
+}
+
+// run sends requests over one connection at a time until ctx is canceled. The index of the
+// connection within its attack selects the start time and the first request.
+func (a *attacker) run(ctx context.Context, source net.IP, node string, index int) {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: source}, Control: deferPortSelection}
+	next := index
+	for delay := time.Duration(index) * connectInterval; client.Sleep(ctx, delay) == nil; {
+		delay = reconnectDelay
+		conn, err := dialer.DialContext(ctx, "tcp", node)
+		if err != nil {
+			a.record(ctx, "connection failed", 0)
+			delay = time.Second
+			continue
+		}
+		unregister := context.AfterFunc(ctx, func() { _ = conn.Close() })
+		reader := bufio.NewReader(conn)
+		var outcome string
+		for reusable := true; reusable; next++ {
+			start := time.Now()
+			outcome, reusable = a.exchange(conn, reader, a.Requests[next%len(a.Requests)])
+			a.record(ctx, outcome, time.Since(start))
+		}
+		switch {
+		case outcome == "200":
+			_ = client.Sleep(ctx, a.Hold) // the loop condition detects cancellation
+		case a.Read == readEvent:
+			delay = streamRetryDelay
+		}
+		unregister()
+		_ = conn.Close()
+	}
+}
+
+// deferPortSelection makes the kernel select the source port when the socket connects. Selecting it
+// when the socket is bound gets slow once an address has thousands of connections.
+func deferPortSelection(_, _ string, socket syscall.RawConn) (err error) {
+	controlErr := socket.Control(func(fd uintptr) {
+		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1)
+	})
+	return errors.Join(controlErr, err)
+}
+
+// exchange sends one request and reads as much of the response as the plan specifies. It returns
+// the outcome, and whether the connection can be used for another request.
+func (a *attacker) exchange(conn net.Conn, reader *bufio.Reader, request []byte) (outcome string, reusable bool) {
+	if a.Unique {
+		request = bytes.ReplaceAll(request, []byte(uniquePlaceholder), fmt.Appendf(nil, "%016x", rand.Uint64()))
+	}
+	a.mu.Lock()
+	a.result.Sent++
+	a.mu.Unlock()
+	_, writeErr := conn.Write(request)          // the server may respond and close before it has read everything
+	resp, err := http.ReadResponse(reader, nil) //nolint:bodyclose // Close would read the rest; the caller closes conn
+	if err != nil {
+		return "no response", false
+	}
+	outcome = strconv.Itoa(resp.StatusCode)
+	switch {
+	case resp.StatusCode != http.StatusOK:
+		var envelope struct{ Error string }
+		if json.NewDecoder(resp.Body).Decode(&envelope) == nil {
+			outcome += " " + envelope.Error
+		}
+	case a.Read == readHeader:
+		return outcome, false
+	case a.Read == readEvent:
+		if _, err := nextEvent(bufio.NewReader(resp.Body)); err != nil {
+			outcome += " without an event" // this is how the server rejects a stream
+		}
+		return outcome, false
+	}
+	_, err = io.Copy(io.Discard, resp.Body)
+	return outcome, a.Read == readAll && writeErr == nil && err == nil && !resp.Close
+}
+
+// record counts an outcome, unless it was caused by the end of the attack.
+func (a *attacker) record(ctx context.Context, outcome string, elapsed time.Duration) {
+	if ctx.Err() != nil {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.result.Outcomes[outcome]++
+	a.result.Slowest = max(a.result.Slowest, elapsed)
+}
+
+// nextEvent returns the data of the next server-sent event that has any.
+func nextEvent(stream *bufio.Reader) (string, error) {
+	for {
+		line, err := stream.ReadString('\n')
+		if err != nil {
+			return "", fmt.Errorf("read event: %w", err)
+		}
+		if data, ok := strings.CutPrefix(line, "data:"); ok {
+			return data, nil
+		}
+	}
+}

@@ -1,0 +1,313 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/trellisdb/trellis/bench/client"
+)
+
+// attackCase is one attack of the attack command.
+type attackCase struct {
+	name string
+	// setUp creates the data that the attack needs, and returns its requests.
+	setUp func(context.Context, *attackEnv) (attackPlan, error)
+}
+
+// attackCases lists all attacks in the order of the report. README.md describes them.
+var attackCases = []attackCase{
+	{"rejected-update", rejectedUpdateAttack},
+	{"composite-indexes", compositeIndexAttack},
+	{"single-batch", singleBatchAttack},
+	{"schema-batch", schemaBatchAttack},
+	{"wide-json", wideJSONAttack},
+	{"deep-json", deepJSONAttack},
+	{"repeated-select", repeatedSelectAttack},
+	{"connection-pages", connectionPagesAttack},
+	{"update-response", updateResponseAttack},
+	{"unread-streams", unreadStreamsAttack},
+	{"schema-errors", schemaErrorsAttack},
+	{"schema-patterns", schemaPatternsAttack},
+	{"unindexed-rule", unindexedRuleAttack},
+	{"costly-streams", costlyStreamsAttack},
+	{"stream-slots", streamSlotsAttack},
+	{"invitations", invitationsAttack},
+	{"signup-emails", signUpEmailsAttack},
+	{"contended-add", contendedAddAttack},
+	{"huge-length", hugeLengthAttack},
+	{"bodies", incompleteBodiesAttack},
+	{"answers", unreadResponsesAttack},
+	{"writes", writeFloodAttack},
+	{"queries", queryFloodAttack},
+	{"sign-ins", signInFloodAttack},
+	{"idle", idleConnectionsAttack},
+}
+
+// attackEnv is the attackers' organization.
+type attackEnv struct {
+	*tenant
+	bed     *bed
+	sandbox client.Application // open to guests, and used without a token
+
+	hasPages bool           // createPages has run
+	checks   []func() error // goals that individual attacks add; checked after the measurement
+}
+
+const acceptEventStream = "Accept: text/event-stream"
+
+// repeating returns a plan that sends the requests in a loop and reads all responses.
+func repeating(requests ...[]byte) attackPlan { return attackPlan{Requests: requests} }
+
+// compressedRequest returns a request with a gzipped body.
+func compressedRequest(app client.Application, method, path, body string) []byte {
+	return app.Request(method, path, compress(body), gzipEncoding)
+}
+
+// largeEntity returns an entity with a string of the given size.
+func largeEntity(name string, size int) string {
+	return fmt.Sprintf(`{"name":%q,"b":%q}`, name, strings.Repeat("x", size))
+}
+
+// configure changes the settings of a collection, as the tenant's administrator.
+func (e *attackEnv) configure(ctx context.Context, collection, settings string) error {
+	return send(ctx, e.admin, http.MethodPut, collection+"/_settings", settings, nil)
+}
+
+// create stores entities as the user.
+func (e *attackEnv) create(ctx context.Context, collection, body string) error {
+	return send(ctx, e.user, http.MethodPost, collection, body, nil)
+}
+
+func rejectedUpdateAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	return repeating(e.rejectedUpdate("notes")), e.createSmallEntities(ctx, "notes", maxEntities)
+}
+
+// compositeIndexes returns settings with 16 composite indexes over the properties a, b and c.
+func compositeIndexes() string {
+	var indexes []string
+	for _, order := range []string{"abc", "acb", "bac", "bca"} {
+		for _, second := range []string{"", " desc"} {
+			for _, third := range []string{"", " desc"} {
+				indexes = append(indexes, fmt.Sprintf(`["%c","%c%s","%c%s"]`, order[0], order[1], second, order[2], third))
+			}
+		}
+	}
+	return `{"indexes":[` + strings.Join(indexes, ",") + `]}`
+}
+
+// threeArrays contains members that add 1,000 entries to each index of compositeIndexes.
+const threeArrays = `"a":[0,1,2,3,4,5,6,7,8,9],"b":[0,1,2,3,4,5,6,7,8,9],"c":[0,1,2,3,4,5,6,7,8,9]`
+
+func compositeIndexAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	body := "[" + repeatJSON("{"+threeArrays+"}", 1000) + "]"
+	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("grids"), body)), e.configure(ctx, "grids", compositeIndexes())
+}
+
+func singleBatchAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	body := fmt.Sprintf(`{"operations":[{"method":"POST","path":"/cubes","body":{%s,"map":{%s}}}]}`, threeArrays, numberedJSON(`"m%d":0`, 300_000))
+	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("_batch"), body)), e.configure(ctx, "cubes", compositeIndexes())
+}
+
+func schemaBatchAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	body := `{"operations":[` + numberedJSON(`{"method":"PUT","path":"/forms/wide","body":{"n":%d}}`, 500) + `]}`
+	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("_batch"), body)), errors.Join(
+		e.create(ctx, "forms", `{"name":"wide",`+numberedJSON(`"m%d":0`, 100_000)+`}`),
+		e.configure(ctx, "forms", `{"schema":{"type":"object"}}`))
+}
+
+func wideJSONAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
+	body := `{"a":[` + repeatJSON("0", 8_000_000) + `]}`
+	return repeating(compressedRequest(e.sandbox, http.MethodPost, "/management/token", body)), nil
+}
+
+func deepJSONAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
+	const depth = 95
+	nested := strings.Repeat(`{"a":`, depth) + `"` + strings.Repeat("x", 8_000_000) + `"` + strings.Repeat("}", depth)
+	body := `{"organization":"deep","username":"deep","email":"deep@example.com","password":"secret-deep","a":` + nested + `}`
+	return repeating(
+		compressedRequest(e.sandbox, http.MethodPost, "/management/users", body),
+		compressedRequest(e.sandbox, http.MethodPost, "/management/orgs", body),
+		compressedRequest(e.sandbox, http.MethodPost, e.user.Path("users"), body),
+	), nil
+}
+
+func repeatedSelectAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	path := e.user.Path("blobs") + "?ql=" + url.QueryEscape("select "+repeatJSON("b", 300))
+	return repeating(e.user.Request(http.MethodGet, path, nil)), e.create(ctx, "blobs", largeEntity("one", 1_000_000))
+}
+
+// connectionPagesAttack lists the connections of several sources, which lead to 300 MB of entities.
+func connectionPagesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	const boxes, parts = 10, 100
+	if err := e.create(ctx, "boxes", "["+numberedJSON(`{"name":"box%d"}`, boxes)+"]"); err != nil {
+		return attackPlan{}, err
+	}
+	for part := range parts {
+		name := fmt.Sprint("part", part)
+		if err := e.create(ctx, "parts", largeEntity(name, 3_000_000)); err != nil {
+			return attackPlan{}, err
+		}
+		if err := send(ctx, e.user, http.MethodPost, fmt.Sprintf("boxes/box%d/has/parts/%s", part%boxes, name), "", nil); err != nil {
+			return attackPlan{}, err
+		}
+	}
+	return repeating(e.user.Request(http.MethodGet, e.user.Path("boxes")+"/*/has?limit=1000", nil)), nil
+}
+
+func updateResponseAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	body := fmt.Sprintf(`{"b":%q}`, strings.Repeat("x", 2_000_000))
+	return repeating(e.updateByQuery("drafts", body)), e.createSmallEntities(ctx, "drafts", maxEntities)
+}
+
+func unreadStreamsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	plan := repeating(e.user.Request(http.MethodGet, e.user.Path("posters", "_changes"), nil, acceptEventStream))
+	plan.Connections, plan.Read, plan.Hold = 150, readHeader, 30*time.Second
+	return plan, e.create(ctx, "posters", largeEntity("one", 4_900_000))
+}
+
+// schemaErrorsAttack uses references to expand a small schema to 2,000 subschemas, each of which
+// rejects each of 2,000 array elements.
+func schemaErrorsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	schema := fmt.Sprintf(`{"schema":{"$defs":{"s":{"allOf":[%s]}},"properties":{"a":{"items":{"allOf":[%s]}}}}}`,
+		repeatJSON(`{"type":"string"}`, 50), repeatJSON(`{"$ref":"#/$defs/s"}`, 40))
+	body := `{"a":[` + repeatJSON("0", 2000) + `]}`
+	return repeating(e.user.Request(http.MethodPost, e.user.Path("lists"), []byte(body))), e.configure(ctx, "lists", schema)
+}
+
+func schemaPatternsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	body := fmt.Sprintf(`{"b":%q}`, strings.Repeat("x", 450_000))
+	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("texts"), body)),
+		e.configure(ctx, "texts", `{"schema":{"properties":{"b":{"pattern":"[a-x]{450}[yz]"}}}}`)
+}
+
+// unindexedRuleAttack stores large entities in which a property of the read rule would be left out
+// of the index. Afterward, another user must still be able to list the collection.
+func unindexedRuleAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	e.checks = append(e.checks, func() error {
+		if err := send(ctx, e.other, http.MethodGet, "todos", "", nil); err != nil {
+			return fmt.Errorf("another user cannot list the collection of unindexed-rule: %w", err)
+		}
+		return nil
+	})
+	body := fmt.Sprintf(`{"shared":false,%s,"b":%q}`, numberedJSON(`"m%d":0`, 1001), strings.Repeat("x", 4_900_000))
+	return repeating(compressedRequest(e.user, http.MethodPost, e.user.Path("todos"), body)),
+		e.configure(ctx, "todos", `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}","delete":"owner = ${user}"}}`)
+}
+
+// createPages stores 200 entities of 40 KiB in the sandbox, unless they exist.
+func (e *attackEnv) createPages(ctx context.Context) error {
+	if e.hasPages {
+		return nil
+	}
+	e.hasPages = true
+	return send(ctx, e.sandbox, http.MethodPost, "pages", "["+numberedJSON(`{"n":%d,"text":"`+strings.Repeat("x ", 20<<10)+`"}`, 200)+"]", nil)
+}
+
+// costlyStreamsAttack opens streams with the maximum of 32 queries, and reconnects after the first
+// message. The entities have too many members to be indexed, so each query has to parse them all.
+func costlyStreamsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	queries := url.Values{}
+	for i := range 32 {
+		queries.Add("on", fmt.Sprintf("maps:m%d = 1", i))
+	}
+	plan := repeating(e.user.Request(http.MethodGet, e.user.Path("_changes")+"?"+queries.Encode(), nil, acceptEventStream))
+	plan.Connections, plan.Read = 60, readEvent
+	return plan, e.create(ctx, "maps", "["+repeatJSON("{"+numberedJSON(`"m%d":0`, 2000)+"}", 100)+"]")
+}
+
+func streamSlotsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	plan := attackPlan{Connections: 10_000, Read: readEvent, Hold: time.Hour, Concentrated: true}
+	for i := range 20 {
+		user, _, err := signUp(ctx, e.user, fmt.Sprint("listener", i))
+		if err != nil {
+			return plan, err
+		}
+		plan.Requests = append(plan.Requests, user.Request(http.MethodGet, user.Path("chats", "_changes")+"?since=now", nil, acceptEventStream))
+	}
+	return plan, e.create(ctx, "chats", `{"text":"hello"}`)
+}
+
+// invitationsAttack invites an existing administrator and withdraws the invitation, in a loop.
+func invitationsAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
+	conn := client.NewConn(e.sandbox.Addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // no request is in flight
+	var grant struct {
+		Token string `json:"access_token"`
+	}
+	owner := e.sandbox.Target
+	signIn := map[string]string{"grant_type": "password", "username": owner.Org + "-owner", "password": "owner-" + e.bed.password}
+	invitee := map[string]string{"username": "invitee", "name": "Invitee", "email": "invitee@example.com", "password": "secret-invitee"}
+	err := errors.Join(owner.Call(conn, http.MethodPost, "/management/token", signIn, &grant),
+		owner.Call(conn, http.MethodPost, "/management/users", invitee, nil))
+	owner.Token = grant.Token
+	path := "/management/orgs/" + owner.Org + "/users/" + invitee["email"]
+	return repeating(owner.Request(http.MethodPut, path, []byte("{}")), owner.Request(http.MethodDelete, path, nil)), err
+}
+
+// signUpEmailsAttack registers arrays of 300 users as a guest, in an application that sends a
+// confirmation email to each new user.
+func signUpEmailsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	target, err := client.Prepare(client.Setup{Addr: e.admin.Addr, Org: e.admin.Org, App: "confirming", Superuser: e.bed.superuser, Password: e.bed.password})
+	if err != nil {
+		return attackPlan{}, err
+	}
+	app := client.Application{Target: target, Nodes: e.admin.Nodes}
+	err = send(ctx, app, http.MethodPut, "", `{"registration_requires_email_confirmation":true}`, nil)
+	app.Token = ""
+	body := "[" + numberedJSON(`{"username":"u%[1]d-`+uniquePlaceholder+`","email":"u%[1]d-`+uniquePlaceholder+`@example.com"}`, 300) + "]"
+	plan := repeating(app.Request(http.MethodPost, app.Path("users"), []byte(body)))
+	plan.Unique = true
+	return plan, err
+}
+
+func contendedAddAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	body := `{"operations":[{"method":"PUT","path":"/scores/total","add":{"n":1}}]}`
+	plan := repeating(e.user.Request(http.MethodPost, e.user.Path("_batch"), []byte(body)))
+	plan.Connections = 64
+	return plan, errors.Join(e.configure(ctx, "scores", `{"schema":{"type":"object"}}`), e.create(ctx, "scores", `{"name":"total","n":0}`))
+}
+
+// incompleteRequest returns a POST request that declares a longer body than it contains.
+func incompleteRequest(app client.Application, declared int64, body string) []byte {
+	header := app.Request(http.MethodPost, app.Path("items"), nil, "Content-Type: application/json", fmt.Sprint("Content-Length: ", declared))
+	return append(header, body...)
+}
+
+func hugeLengthAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
+	return repeating(incompleteRequest(e.sandbox, 10e12, "{")), nil
+}
+
+func incompleteBodiesAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
+	const size = 16 << 20
+	plan := repeating(incompleteRequest(e.sandbox, size, "{"+strings.Repeat(" ", size-100)))
+	plan.Connections = 100
+	return plan, nil
+}
+
+func unreadResponsesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	plan := repeating(e.sandbox.Request(http.MethodGet, e.sandbox.Path("pages")+"?limit=200", nil))
+	plan.Connections, plan.Read, plan.Hold = 100, readHeader, 5*time.Second
+	return plan, e.createPages(ctx)
+}
+
+func writeFloodAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
+	return repeating(e.sandbox.Request(http.MethodPost, e.sandbox.Path("floods"), []byte(`{"text":"`+strings.Repeat("x ", 500)+`"}`))), nil
+}
+
+func queryFloodAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
+	path := e.sandbox.Path("pages") + "?ql=" + url.QueryEscape("text contains 'y' or not n >= 0")
+	return repeating(e.sandbox.Request(http.MethodGet, path, nil)), e.createPages(ctx)
+}
+
+func signInFloodAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
+	return repeating(e.sandbox.Request(http.MethodPost, e.sandbox.Path("token"), []byte(signInBody("unknown")))), nil
+}
+
+func idleConnectionsAttack(context.Context, *attackEnv) (attackPlan, error) {
+	return attackPlan{Requests: [][]byte{{}}, Connections: 100}, nil
+}
