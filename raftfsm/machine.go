@@ -97,7 +97,6 @@ type Machine struct {
 	dropping  *dropRoom // of all operations of the Batch that runs; nil: there is none
 
 	applied  progress
-	ran      atomic.Uint64 // commands
 	usage    struct{ work, rejected, deferred atomic.Uint64 }
 	versions [versionSlots]struct{ principals, grants atomic.Uint64 }
 }
@@ -155,11 +154,6 @@ func (m *Machine) load() error {
 	m.applied.reach(applied)
 	return nil
 }
-
-// Ran returns how many commands the machine has begun since it was opened. It may be
-// called at any time. A batch can take long: while this number rises, the machine is at
-// work.
-func (m *Machine) Ran() uint64 { return m.ran.Load() }
 
 // Usage has the totals of the work meter since a machine was opened.
 type Usage struct {
@@ -277,7 +271,6 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 			m.usage.deferred.Add(1)
 			continue
 		}
-		m.ran.Add(1)
 		m.startMeter(&cmds[i])
 		if outcomes[i], err = m.once(&cmds[i]); err != nil {
 			return nil, fmt.Errorf("command %d of kind %d: %w", i, cmds[i].Kind(), err)
