@@ -1,8 +1,14 @@
 package query
 
 import (
+	"context"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // TestSlowQueriesDoNotFloodTheLog: there is one line a second, which counts those without.
@@ -19,5 +25,37 @@ func TestSlowQueriesDoNotFloodTheLog(t *testing.T) {
 	}
 	if skipped, ok := l.turn(at.Add(slowInterval)); !ok || skipped != 3 {
 		t.Errorf("a second later: %d, %v", skipped, ok)
+	}
+}
+
+// yieldHook implements [Turns] by calling a function at every yield.
+type yieldHook func()
+
+func (yieldHook) Enter(context.Context) error { return nil }
+func (h yieldHook) Yield(context.Context)     { h() }
+func (yieldHook) Leave(context.Context)       {}
+
+// A query records its plan only once it is slow, so a late step must not rely on an earlier plan.
+func TestQueryBecomesSlowWhileCheckingUnindexedEntities(t *testing.T) {
+	w := newWorld(t).limited(true)
+	k := w.kind("things", "thing")
+	cfg := &w.engine.cfg
+	cfg.Log, w.engine.tune.strays = slog.New(slog.DiscardHandler), 1000
+	w.commit(func(b *storage.Batch) {
+		for i := range 600 {
+			k.add(b, entity.ID{1, byte(i), byte(i >> 8)}, 1, 1, `{"data":"`+strings.Repeat("long ", 100)+`"}`)
+		}
+	})
+	// Make the query slow at each of its yields in turn.
+	for slowAt, yields := 1, 1; slowAt <= yields; slowAt++ {
+		yields, cfg.SlowAfter = 0, time.Hour
+		cfg.Turns = yieldHook(func() {
+			if yields++; yields == slowAt {
+				cfg.SlowAfter = time.Nanosecond
+			}
+		})
+		if _, err := w.page(&Request{From: k.source(), Limit: 10, Query: must(t, "data contains 'nothing'")}); err != nil {
+			t.Fatalf("slow from yield %d: %v", slowAt, err)
+		}
 	}
 }

@@ -166,6 +166,9 @@ func (s *search) addStrays(strays []entity.Seq) {
 	before := s.meter.examined
 	defer s.explain(func() *Plan {
 		step := &Plan{Kind: "look at", Detail: s.omitted(), Estimated: len(strays), Examined: s.meter.examined - before}
+		if s.plan == nil { // the query became slow only during this step, so the earlier ones were not recorded
+			return step
+		}
 		return &Plan{Kind: "merge", Estimated: s.plan.Estimated, Examined: s.plan.Examined + step.Examined, Parts: []*Plan{s.plan, step}}
 	})
 	if s.req.Limit == 0 {
