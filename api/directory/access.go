@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/valyala/fastjson"
-
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -263,8 +261,8 @@ func (g *granted) readRole(v *storage.View, h holder) error {
 	}
 	name := text(role, "name")
 	g.standard = name == defaultRole
-	if limit := lookup(role, "inactivity"); limit != nil && limit.Type() == fastjson.TypeNumber && name != guestRole && name != defaultRole {
-		g.inactive = max(0, limit.GetInt64())
+	if limit, ok := integer(role, "inactivity"); ok && name != guestRole && name != defaultRole {
+		g.inactive = max(0, limit)
 	}
 	return nil
 }

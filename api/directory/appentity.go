@@ -7,14 +7,14 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/valyala/fastjson"
-
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/inflect"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -39,23 +39,20 @@ func ServersOwn(property string) bool {
 // administrators alone may see is left out for others, and so is the number of entities of
 // the collections in uncounted.
 func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.Entity, collections []storage.Collection, administrator bool, uncounted ...string) ([]byte, error) {
-	v, err := parseRecord(record)
-	if err != nil {
-		return nil, err
-	}
 	dst = append(dst, `{"uuid":"`...)
 	dst = app.ID.AppendText(dst)
 	dst = append(dst, `","type":"application","name":`...)
 	dst = wire.AppendString(dst, app.OrganizationName+"/"+app.Name)
 	dst = strconv.AppendInt(append(dst, `,"created":`...), record.Created, 10)
 	dst = strconv.AppendInt(append(dst, `,"modified":`...), record.Modified, 10)
-	if o, err := v.Object(); err == nil {
-		o.Visit(func(key []byte, value *fastjson.Value) {
-			if !ServersOwn(string(key)) && (administrator || !keys.SameFold(string(key), RedirectURIs)) {
-				dst = wire.AppendString(append(dst, ','), string(key))
-				dst = wire.AppendValue(append(dst, ':'), value)
-			}
-		})
+	members := jsontext.NewObject(record.JSON)
+	for m, ok := members.Next(); ok; m, ok = members.Next() {
+		if name := m.Name(); !ServersOwn(name) && (administrator || !keys.SameFold(name, RedirectURIs)) {
+			dst = append(append(wire.AppendString(append(dst, ','), name), ':'), m.Value...)
+		}
+	}
+	if err := members.Err(); err != nil {
+		return nil, fault.Wrap(err, fault.Corrupt, "record %s is not JSON", record.ID)
 	}
 	dst = wire.AppendString(append(dst, `,"organizationName":`...), app.OrganizationName)
 	dst = wire.AppendString(append(dst, `,"applicationName":`...), app.Name)

@@ -4,16 +4,16 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/valyala/fastjson"
 
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -143,75 +143,84 @@ func WithoutEmpty(all map[string]json.RawMessage) map[string]json.RawMessage {
 	return all
 }
 
-// withoutPasswords drops members called password from objects inside value.
+// withoutPasswords returns a compact JSON value without the members called password in its nested
+// objects. The members of each object are sorted by name, and the last of repeated names counts.
 func withoutPasswords(value json.RawMessage) json.RawMessage {
-	var inner map[string]json.RawMessage
-	if json.Unmarshal(value, &inner) != nil || inner == nil {
+	if jsontext.First(value) != '{' {
 		return value
 	}
-	dst := Fields{}
-	for key, v := range inner {
-		if !strings.EqualFold(key, "password") {
-			dst[key] = withoutPasswords(v)
+	return appendWithoutPasswords(make([]byte, 0, len(value)), value)
+}
+
+func appendWithoutPasswords(dst, value []byte) []byte {
+	if value[0] != '{' {
+		return append(dst, value...)
+	}
+	members := map[string]jsontext.Member{}
+	for m := range jsontext.Members(value) {
+		if name := m.Name(); !strings.EqualFold(name, "password") {
+			members[name] = m
 		}
 	}
-	return dst.JSON()
+	dst = append(dst, '{')
+	for i, name := range slices.Sorted(maps.Keys(members)) {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		dst = appendWithoutPasswords(append(append(dst, members[name].Key...), ':'), members[name].Value)
+	}
+	return append(dst, '}')
 }
 
 // customs returns the custom properties of a record as a JSON object.
-func customs(v *fastjson.Value) []byte {
-	var a fastjson.Arena
-	all := a.NewObject()
-	if o, err := v.Object(); err == nil {
-		o.Visit(func(key []byte, value *fastjson.Value) {
-			if name, ok := strings.CutPrefix(string(key), customPrefix); ok {
-				all.Set(name, value)
+func customs(v *record) []byte {
+	dst := []byte{'{'}
+	for m := range jsontext.Members(v.json) {
+		if name, ok := strings.CutPrefix(m.Name(), customPrefix); ok {
+			if len(dst) > 1 {
+				dst = append(dst, ',')
 			}
-		})
+			dst = append(append(wire.AppendString(dst, name), ':'), m.Value...)
+		}
 	}
-	return wire.AppendValue(nil, all)
+	return append(dst, '}')
 }
 
 // SetSetting sets a setting of an organisation; empty removes it.
 func (f Fields) SetSetting(name, value string) { f.Set(settingPrefix+name, value) }
 
 // settings returns the settings of an organisation's record.
-func settings(v *fastjson.Value) map[string]string {
-	o, err := v.Object()
-	if err != nil {
-		return nil
-	}
+func settings(v *record) map[string]string {
 	var all map[string]string
-	o.Visit(func(key []byte, value *fastjson.Value) {
-		name, ok := strings.CutPrefix(string(key), settingPrefix)
-		if !ok || value.Type() != fastjson.TypeString {
-			return
+	for m := range jsontext.Members(v.json) {
+		name, ok := strings.CutPrefix(m.Name(), settingPrefix)
+		if !ok {
+			continue
 		}
-		if all == nil {
-			all = map[string]string{}
+		if value, ok := m.Text(); ok {
+			if all == nil {
+				all = map[string]string{}
+			}
+			all[name] = value
 		}
-		all[name] = string(value.GetStringBytes())
-	})
+	}
 	return all
 }
 
 // HistorySize is the property passwordHistorySize, an integer or numeric text: how many
 // former passwords of its members may not be used again.
 func (o *Organization) HistorySize() int64 {
-	v, err := fastjson.ParseBytes(o.Properties)
-	if err != nil {
-		return 0
+	for m := range jsontext.Members(o.Properties) {
+		if !m.IsExactly("passwordHistorySize") {
+			continue
+		}
+		size, ok := m.Text()
+		if !ok {
+			size = string(m.Value)
+		}
+		if n, err := strconv.ParseInt(strings.TrimSpace(size), 10, 64); err == nil {
+			return n
+		}
 	}
-	p := v.Get("passwordHistorySize")
-	if p == nil {
-		return 0
-	}
-	if n, err := p.Int64(); err == nil {
-		return n
-	}
-	n, err := strconv.ParseInt(strings.TrimSpace(string(p.GetStringBytes())), 10, 64)
-	if err != nil {
-		return 0
-	}
-	return n
+	return 0
 }

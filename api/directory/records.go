@@ -3,9 +3,9 @@ package directory
 import (
 	"bytes"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
-
-	"github.com/valyala/fastjson"
 
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/wire"
@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -54,48 +55,83 @@ type Application struct {
 // FullName is "org/app", in lower case.
 func (a *Application) FullName() string { return a.OrganizationName + "/" + a.Name }
 
-func parseRecord(e *entity.Entity) (*fastjson.Value, error) {
-	v, err := fastjson.ParseBytes(e.JSON)
-	if err != nil {
+// record is a stored JSON object. Clients control most of its content, which can be megabytes, so it
+// is never parsed into a tree.
+type record struct {
+	json    []byte
+	indexed []indexedField
+}
+
+// indexedField is a member of a record whose folded name is in indexedNames.
+type indexedField struct {
+	name  string
+	value []byte
+}
+
+// indexedNames are the properties that parseRecord finds in a single scan, because most requests
+// read several of them.
+var indexedNames = map[string]bool{
+	"name": true, "username": true, "email": true, "activated": true, "confirmed": true, "disabled": true, "deactivated": true,
+	"organization": true, "open": true, "owned": true, "number": true, "accesstokenttl": true, "inactivity": true,
+	"registration_requires_email_confirmation": true, "registration_requires_admin_approval": true, "notify_admin_of_new_users": true,
+	RateOfAddress: true, RateOfUser: true, RateOfAll: true,
+}
+
+func parseRecord(e *entity.Entity) (*record, error) {
+	v := &record{json: e.JSON, indexed: make([]indexedField, 0, 8)}
+	o := jsontext.NewObject(e.JSON)
+	for m, ok := o.Next(); ok; m, ok = o.Next() {
+		if name := m.Folded(); indexedNames[name] {
+			v.indexed = append(v.indexed, indexedField{name, m.Value})
+		}
+	}
+	if err := o.Err(); err != nil {
 		return nil, fault.Wrap(err, fault.Corrupt, "record %s is not JSON", e.ID)
 	}
 	return v, nil
 }
 
-// text returns a string property, whatever the case of its key.
-func text(v *fastjson.Value, name string) string {
-	b := lookup(v, name).GetStringBytes()
-	return string(b)
-}
-
-// lookup returns a top-level property, whose stored spelling may differ in
-// case; nil if there is none.
-func lookup(v *fastjson.Value, name string) *fastjson.Value {
-	if found := v.Get(name); found != nil {
-		return found
+// lookup returns the JSON value of a top-level property, ignoring the case of its name. It returns
+// nil if there is no such property.
+func lookup(v *record, name string) []byte {
+	if !indexedNames[name] {
+		m, _ := jsontext.Find(v.json, name)
+		return m.Value
 	}
-	o, err := v.Object()
-	if err != nil {
-		return nil
-	}
-	var found *fastjson.Value
-	o.Visit(func(key []byte, value *fastjson.Value) {
-		if keys.SameFold(string(key), name) {
-			found = value
+	for _, f := range slices.Backward(v.indexed) {
+		if f.name == name {
+			return f.value
 		}
-	})
-	return found
+	}
+	return nil
 }
 
-func flag(v *fastjson.Value, name string, missing bool) bool {
-	switch f := lookup(v, name); {
-	case f == nil:
-		return missing
-	case f.Type() == fastjson.TypeTrue:
-		return true
-	default:
-		return false
+// text returns a string property, or "" if it is missing or has another type.
+func text(v *record, name string) string {
+	s, _ := jsontext.Member{Value: lookup(v, name)}.Text()
+	return s
+}
+
+// integer returns a numeric property, and reports whether there is one. The result is 0 if the
+// number is not an integer.
+func integer(v *record, name string) (int64, bool) {
+	value := lookup(v, name)
+	if first := jsontext.First(value); first != '-' && (first < '0' || first > '9') {
+		return 0, false
 	}
+	n, err := strconv.ParseInt(string(value), 10, 64)
+	if err != nil {
+		return 0, true
+	}
+	return n, true
+}
+
+// flag reports whether a property is true. It returns missing if there is no such property.
+func flag(v *record, name string, missing bool) bool {
+	if value := lookup(v, name); value != nil {
+		return string(value) == "true"
+	}
+	return missing
 }
 
 func organizationOf(e entity.Entity) (*Organization, error) {
@@ -117,10 +153,11 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 	if !ok {
 		return nil, fault.New(fault.Corrupt, "application record %s names no organisation", e.ID)
 	}
+	number, _ := integer(v, "number")
 	a := &Application{
 		Application: wire.Application{
 			Application: auth.Application{ID: e.ID, Organization: org, Open: flag(v, "open", false), Owned: flag(v, "owned", false)},
-			Number:      entity.AppID(v.GetUint("number")),
+			Number:      entity.AppID(number),
 			Rates:       ratesOf(v),
 		},
 		Record:       e,
@@ -129,9 +166,7 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 	}
 	a.Record.JSON = bytes.Clone(e.JSON)
 	a.OrganizationName, a.Name, _ = strings.Cut(strings.ToLower(text(v, "name")), "/")
-	if ttl := lookup(v, "accesstokenttl"); ttl != nil && ttl.Type() == fastjson.TypeNumber {
-		a.TokenTTL, a.HasTTL = ttl.GetInt64(), true
-	}
+	a.TokenTTL, a.HasTTL = integer(v, "accesstokenttl")
 	p, id, ok, err := storage.ReadRoute(view, a.Number)
 	if err != nil {
 		return nil, err
@@ -159,8 +194,11 @@ const (
 	RateOfAll     = serverPrefix + "rate.all"
 )
 
-func ratesOf(v *fastjson.Value) wire.Rates {
-	return wire.Rates{Address: v.GetInt(RateOfAddress), User: v.GetInt(RateOfUser), All: v.GetInt(RateOfAll)}
+func ratesOf(v *record) wire.Rates {
+	address, _ := integer(v, RateOfAddress)
+	user, _ := integer(v, RateOfUser)
+	all, _ := integer(v, RateOfAll)
+	return wire.Rates{Address: int(address), User: int(user), All: int(all)}
 }
 
 // find returns an entity of a collection by UUID.

@@ -73,5 +73,5 @@ func (a *Application) Redirects() (redirect.Allow, error) {
 	if list == nil {
 		return redirect.Allow{}, nil
 	}
-	return ParseRedirects(list.MarshalTo(nil))
+	return ParseRedirects(list)
 }

@@ -281,6 +281,15 @@ func (m Member) Is(name string) bool {
 	return len(key) == len(name)
 }
 
+// IsExactly reports whether the member has this name, including its case.
+func (m Member) IsExactly(name string) bool {
+	key := m.Key[1 : len(m.Key)-1]
+	if bytes.IndexByte(key, '\\') < 0 {
+		return string(key) == name
+	}
+	return len(key) > len(name) && m.Name() == name // an escape is longer than its character
+}
+
 // Text returns the value if it is a string.
 func (m Member) Text() (string, bool) {
 	if len(m.Value) < 2 || m.Value[0] != '"' {
