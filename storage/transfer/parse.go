@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // record has the members of all kinds of lines.
@@ -72,11 +74,36 @@ type record struct {
 	Counters uint64 `json:"counters"`
 }
 
+// maxListValues is the maximum number of values in the lists of one line. A decoded list can take
+// forty times as much memory as its text. An export writes far shorter lists.
+const maxListValues = 1 << 17
+
+// checkLists rejects a line whose lists are too long to decode. It ignores the members that contain
+// client data, because those stay undecoded.
+func checkLists(raw []byte) error {
+	if len(raw) <= maxListValues {
+		return nil
+	}
+	values := 0
+	for m := range jsontext.Members(raw) {
+		if first := m.Value[0]; (first == '[' || first == '{') && !m.Is("data") && !m.Is("properties") {
+			values += bytes.Count(m.Value, []byte{','})
+		}
+	}
+	if values > maxListValues {
+		return fault.New(fault.IllegalArgument, "the lists of a line must have at most %d values", maxListValues)
+	}
+	return nil
+}
+
 // parseLine reads one line of the format. It only checks that the data of an entity is
 // a JSON object. Faults: JSONParse, IllegalArgument.
 func parseLine(raw []byte) (*Line, error) {
 	if !utf8.Valid(raw) {
 		return nil, fault.New(fault.JSONParse, "not UTF-8")
+	}
+	if err := checkLists(raw); err != nil {
+		return nil, err
 	}
 	var rec record
 	if err := json.Unmarshal(raw, &rec); err != nil {

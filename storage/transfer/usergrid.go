@@ -119,6 +119,9 @@ func entityAlone(raw []byte, o object, typ string) (*Line, error) {
 // flattened returns an entity as the API shows it. The tool Export of 2.x wrote most
 // properties into dynamic_properties, also those of objects within the entity.
 func flattened(raw []byte) ([]byte, object, error) {
+	if bytes.Count(raw, []byte{','}) > maxListValues { // the tree is far larger than the text
+		return nil, nil, fault.New(fault.EntityTooLarge, "an entity with dynamic_properties must have at most %d values", maxListValues)
+	}
 	var value map[string]any
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber() // so that numbers stay what they are
