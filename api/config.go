@@ -16,6 +16,7 @@ type Config struct {
 	BodyBytes      int           // one body, after decompression
 	BodiesBytes    int64         // all bodies being handled at one moment; see package share
 	AnswersBytes   int64         // all answers that clients have not taken yet, likewise
+	WorkingBytes   int           // working memory for large bodies that have arrived; further ones wait
 	Connections    int           // open at one moment, likewise; more are answered 503
 	Streams        int           // of changes at one moment, with the requests that wait for some, likewise
 	HeadTimeout    time.Duration // from the first byte of a request to the end of its headers
@@ -50,6 +51,7 @@ func DefaultConfig() Config {
 		BodyBytes:      16 << 20,
 		BodiesBytes:    96 << 20,
 		AnswersBytes:   128 << 20,
+		WorkingBytes:   96 << 20,
 		Connections:    4096,
 		Streams:        12_800, // one application can use 4/5 of them
 		HeadTimeout:    15 * time.Second,
@@ -74,6 +76,7 @@ func (c *Config) check() error {
 		{"body bytes", int64(c.BodyBytes), 1 << 10},
 		{"bytes of all bodies", c.BodiesBytes, 2 * int64(c.BodyBytes)}, // one client has a half at most
 		{"bytes of all answers", c.AnswersBytes, 1 << 20},
+		{"working bytes", int64(c.WorkingBytes), 1 << 20},
 		{"connections", int64(c.Connections), 1},
 		{"streams", int64(c.Streams), 1},
 		{"head timeout", int64(c.HeadTimeout), 1},

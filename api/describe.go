@@ -39,7 +39,9 @@ func ownDescriptions() []wire.Description {
 
 // describe answers with the description of the API.
 func describe(document []byte) wire.Handler {
-	return func(*wire.Request) (*wire.Reply, error) { return wire.Raw(200, "application/json", document), nil }
+	return func(*wire.Request) (*wire.Reply, error) {
+		return wire.Raw(200, "application/json", document).Unbudgeted(), nil
+	}
 }
 
 // describeApplication answers with the description of an application, as the caller may know it.

@@ -33,6 +33,9 @@ type Parts struct {
 	Routes []wire.Route // all but those of the server itself and of the data of applications
 	Data   wire.Handler // what else lies below an application; checks permissions
 
+	// UploadBytes is the largest Content-Length of a file upload to Data, which is not held in memory.
+	UploadBytes int64
+
 	// Descriptions describe Routes and Data to clients, and Collections the collections of the
 	// application of a request, as far as its caller may know of them.
 	Descriptions []wire.Description
@@ -89,6 +92,12 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Reply, error) {
 	}
 	if err := here(req, parts, segments); err != nil {
 		return nil, err
+	}
+	if req.MayExceedParameters() { // authentication may read the body
+		limit, _ := parts.bodyLimit(req.Context(), req.Method(), segments)
+		if err := req.LimitBody(limit); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.authenticate(req, parts); err != nil {
 		return nil, parts.refused(req, segments, err)

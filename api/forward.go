@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"net"
 	"strconv"
 	"strings"
@@ -44,6 +46,7 @@ func (p *peers) to(node string, dial func(context.Context, string) (net.Conn, er
 		MaxConns:                      maxForwarded,
 		MaxIdleConnDuration:           10 * time.Second, // less than the other side waits
 		MaxIdemponentCallAttempts:     1,
+		StreamResponseBody:            true,
 		NoDefaultUserAgentHeader:      true,
 		DisableHeaderNamesNormalizing: true,
 		DisablePathNormalizing:        true,
@@ -115,7 +118,6 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 		return false
 	}
 	giveBack := func() { s.away.Give(from, 1) }
-	deadline, _ := req.Context().Deadline()
 	host := string(fh.Host())
 	fh.Request.Header.SetHost(host)
 	// The other node gets the path that this one has judged. The library would decode it and resolve "..".
@@ -132,9 +134,7 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	} else if isBulk(fh, req) {
 		err = s.forwardBulk(fh, req, node, parts.Dial, giveBack)
 	} else {
-		defer giveBack()
-		err = s.peers.to(node, parts.Dial).DoDeadline(&fh.Request, &fh.Response, deadline)
-		fh.Response.Header.Del("Connection")
+		err = forwardPooled(fh, req, s.peers.to(node, parts.Dial), giveBack)
 	}
 	if err != nil {
 		s.log.Debug("request not forwarded", "node", node, "error", err)
@@ -146,4 +146,56 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	}
 	req.Abandon()
 	return true
+}
+
+// forwardPooled sends a request with a small body to another node over a pooled connection, and
+// passes the response on. It calls end when the connection is no longer used.
+func forwardPooled(fh *fasthttp.RequestCtx, req *wire.Request, client *fasthttp.HostClient, end func()) error {
+	deadline, _ := req.Context().Deadline()
+	resp := &peerResponse{fasthttp.AcquireResponse(), end}
+	if err := client.DoDeadline(&fh.Request, resp.Response, deadline); err != nil {
+		_ = resp.Close() // the first error counts
+		return err
+	}
+	resp.Header.CopyTo(&fh.Response.Header)
+	fh.Response.Header.Del("Connection")
+	size := resp.Header.ContentLength()
+	if fh.IsHead() || size == 0 || !resp.IsBodyStream() {
+		return resp.Close()
+	}
+	if size < 0 || req.ReserveResponse(size) != nil {
+		// The request may have been a write, so stream the response rather than fail. The client
+		// then has to read it before the request's deadline.
+		return req.Relay(resp, max(size, -1))
+	}
+	body := make([]byte, size)
+	_, err := io.ReadFull(resp, body)
+	_, _ = resp.Read(nil) // the connection is reused only if its reader has returned io.EOF
+	_ = resp.Close()      // the body is complete, or err is set
+	if err != nil {
+		return fmt.Errorf("read response: %w", err)
+	}
+	req.RelayBytes(body)
+	return nil
+}
+
+// peerResponse is the response of another node. Reading it returns its body.
+type peerResponse struct {
+	*fasthttp.Response
+	end func()
+}
+
+// Read implements io.Reader.
+func (r *peerResponse) Read(p []byte) (int, error) { return r.BodyStream().Read(p) }
+
+// Close releases the response and its connection. It may be called more than once.
+func (r *peerResponse) Close() error {
+	if r.Response == nil {
+		return nil
+	}
+	err := r.CloseBodyStream()
+	fasthttp.ReleaseResponse(r.Response)
+	r.Response = nil
+	r.end()
+	return err
 }

@@ -47,8 +47,8 @@ func (s *Server) tables(parts *Parts) tables {
 	}
 	t.applications.add(wire.Route{Method: "GET", Pattern: wire.OfApplication + "/status", Handle: parts.applicationStatus}, "/status")
 	t.applications.add(wire.Route{Method: "GET", Pattern: wire.OfApplication + "/" + describing, Handle: parts.describeApplication}, "/"+describing)
-	for _, method := range []string{"GET", "POST", "PUT", "DELETE"} {
-		t.data.add(wire.Route{Method: method, Pattern: dataRoute, Handle: parts.Data})
+	for method, limit := range map[string]int{"GET": 0, "POST": wire.LargeBody, "PUT": wire.LargeBody, "DELETE": 0} {
+		t.data.add(wire.Route{Method: method, Pattern: dataRoute, Handle: parts.Data, BodyBytes: limit})
 	}
 	return t
 }
@@ -112,6 +112,9 @@ func (e *endpoint) answer(req *wire.Request) (*wire.Reply, error) {
 	}
 	r.requests.Add(1)
 	req.Timings, req.Route = &r.timings, r.Pattern
+	if err := req.LimitBody(r.bodyLimit()); err != nil {
+		return nil, err
+	}
 	return r.Handle(req)
 }
 

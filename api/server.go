@@ -86,7 +86,10 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		Bodies:     share.NewPool(cfg.BodiesBytes),
 		Answers:    share.NewPool(cfg.AnswersBytes),
 		Streams:    share.NewPool(int64(cfg.Streams)),
+		Processing: share.NewQueue(cfg.WorkingBytes, 2*cfg.Connections),
+		CPU:        wire.NewCPUQueue(2 * cfg.Connections),
 	}
+	s.limits.Processing.Divide(cfg.WorkingBytes / 2)
 	s.http = &fasthttp.Server{
 		Handler:                      s.serve,
 		ErrorHandler:                 s.refuse,
@@ -149,6 +152,8 @@ type Stats struct {
 	Replies     [6]uint64 // by hundreds of their status
 	Panics      uint64
 	Limited     uint64  // requests beyond a rate limit
+	Denied      uint64  // reservations of memory or CPU that were denied
+	Truncated   uint64  // written entities that were returned without their properties
 	Routes      []Asked // all that there are
 	Unrouted    *wire.Timings
 	Forwarded   *wire.Timings
@@ -165,7 +170,7 @@ func (s *Server) Answered() (n uint64) {
 // Stats returns the server's figures at this moment.
 func (s *Server) Stats() Stats {
 	st := Stats{Connections: s.open.Used(), Streams: s.limits.Streams.Used(), BodyBytes: s.limits.Bodies.Used(), AnswerBytes: s.limits.Answers.Used(), Panics: s.panics.Load(),
-		Unrouted: &s.unrouted, Forwarded: &s.forwarded}
+		Denied: s.limits.Stats.Denied.Load(), Truncated: s.limits.Stats.Truncated.Load(), Unrouted: &s.unrouted, Forwarded: &s.forwarded}
 	for i := range st.Replies {
 		st.Replies[i] = s.counts[i].Load()
 	}
@@ -306,21 +311,30 @@ func ambiguous(h *fasthttp.RequestHeader) bool {
 	return false
 }
 
-// headReceived sets the time-out for the body.
+// headReceived sets the timeout for the body.
+//
+// fasthttp waits for the first bytes of a body before it calls a handler, unless the request has
+// "Expect: 100-continue". So headReceived adds that header if the declared length is too large,
+// and expect rejects the request immediately.
 func (s *Server) headReceived(h *fasthttp.RequestHeader) fasthttp.RequestConfig {
-	if n := h.ContentLength(); n > 0 || n == -1 {
-		return fasthttp.RequestConfig{ReadTimeout: s.cfg.BodyTimeout}
+	if n := h.ContentLength(); n <= 0 && n != -1 {
+		return fasthttp.RequestConfig{}
 	}
-	return fasthttp.RequestConfig{}
+	if s.checkLength(h) != nil {
+		h.SetProtocol("HTTP/1.1") // fasthttp ignores Expect in HTTP/1.0
+		h.Set("Expect", "100-continue")
+	}
+	return fasthttp.RequestConfig{ReadTimeout: s.cfg.BodyTimeout}
 }
 
-// expect answers Expect: 100-continue; it refuses a body that is too large
-// before the client sends it. Uploads have another limit.
+// expect handles "Expect: 100-continue". It rejects a body that is too large before it is read.
 func (s *Server) expect(fh *fasthttp.RequestCtx) int {
-	if ambiguous(&fh.Request.Header) || fh.Request.Header.ContentLength() <= s.cfg.BodyBytes || !wire.MustFit(fh.Request.Header.ContentType()) {
+	err := s.checkLength(&fh.Request.Header)
+	if err == nil {
 		return fasthttp.StatusContinue
 	}
-	wire.Fail(fh, fault.New(fault.RequestTooLarge, "body is larger than %d bytes", s.cfg.BodyBytes))
+	wire.Fail(fh, err)
+	s.counts[4].Add(1)
 	return fasthttp.StatusRequestEntityTooLarge
 }
 
@@ -332,7 +346,7 @@ func (s *Server) refuse(fh *fasthttp.RequestCtx, err error) {
 	case errors.As(err, &small):
 		err = fault.New(fault.HeadersTooLong, "request line and headers are longer than %d bytes", s.cfg.HeaderBytes)
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
-		err = fault.New(fault.RequestTooLarge, "body is larger than %d bytes", s.cfg.BodyBytes)
+		err = wire.TooLarge(int64(s.cfg.BodyBytes))
 	case errors.As(err, &timeout) && timeout.Timeout():
 		// Nothing may have come at all: clients open connections for later. From this status they know that it answers no request which they send just now.
 		err = fault.New(fault.RequestTimeout, "request did not arrive in time")

@@ -33,6 +33,7 @@ import (
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
 		goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.(*workerPool).Start.func2"),
+		goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.(*HostClient).connsCleaner"), // sleeps until an idle connection expires
 		goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.updateServerDate.func1"),
 		goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.updateServerDate.func1.1"),
 		goleak.IgnoreAnyFunction("github.com/valyala/fasthttp/stackless.funcWorker"))
@@ -129,9 +130,10 @@ func stubParts() Parts {
 			{Method: "GET", Pattern: "/{org}/{app}/credentials", Handle: echo("accounts")},
 			{Method: "GET", Pattern: "/{org}/{app}/users/{user}/revoketokens", Handle: echo("accounts")},
 		},
-		Data:    data,
-		Cluster: dataless{},
-		Healthy: func(context.Context) error { return nil },
+		Data:        data,
+		UploadBytes: 1 << 30,
+		Cluster:     dataless{},
+		Healthy:     func(context.Context) error { return nil },
 	}
 }
 

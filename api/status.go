@@ -92,7 +92,7 @@ func (p *Parts) metrics(*wire.Request) (*wire.Reply, error) {
 		return nil, wire.NoRoute(false)
 	}
 	contentType, body := p.Metrics()
-	return wire.Raw(200, contentType, body), nil
+	return wire.Raw(200, contentType, body).Unbudgeted(), nil
 }
 
 func megabytes(n uint64) string { return fmt.Sprintf("%.1f MB", float64(n)/(1<<20)) }

@@ -23,7 +23,12 @@ func (s *search) direct() {
 	if s.req.Limit == 0 {
 		return
 	}
-	s.req.Limit, s.req.Room = maxDirect, nil
+	s.req.Limit = maxDirect
+	defer func() {
+		if s.short {
+			s.fail(fault.New(fault.Overloaded, "not enough memory for the named entities at the moment; retry later"))
+		}
+	}()
 	if s.req.Edges != nil {
 		s.directEdges(targets)
 		return
@@ -52,6 +57,9 @@ func (s *search) direct() {
 // tooLarge ends a search for named entities that are more than a page can hold: there is
 // no cursor to go on with.
 func (s *search) tooLarge() {
+	if s.short {
+		return // the lack of memory is temporary, and direct reports it
+	}
 	s.fail(fault.New(fault.QueryTooCostly, "the entities named are larger than %d bytes together: name fewer", s.cfg.PageBytes))
 }
 

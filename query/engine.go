@@ -287,6 +287,9 @@ const positionFormat = 1
 func (s *search) page() (*Page, error) {
 	p := &Page{Rows: s.rows}
 	named := s.req.Query != nil && s.req.Query.Direct != nil // all there is, in no order
+	if !named {
+		p.search = s
+	}
 	for i := range s.rows {
 		last := i == len(s.rows)-1 && s.full()
 		if named || !last && !s.req.Cursors {

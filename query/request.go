@@ -2,7 +2,9 @@ package query
 
 import (
 	"fmt"
+	"math"
 
+	"github.com/trellisdb/trellis/query/cursor"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -27,7 +29,8 @@ type Request struct {
 	Limit int // of entities; 0: only plan
 	// Room says whether the answer may have so many entities of so many bytes together. If it
 	// may not, the page ends early, as one that is too large does. The first entity is always
-	// part of it. nil: there is room. It has no effect on a query that names entities.
+	// part of it. nil: there is room. A query that names entities has no cursor, so it fails with
+	// fault.Overloaded instead.
 	Room func(entities, bytes int) bool
 
 	Cursor  string // of the page before; empty: the first page
@@ -69,6 +72,27 @@ type Page struct {
 	Cursor   string // of a full page; empty: nothing more matches
 	Plan     *Plan  // if it was asked for
 	Examined int    // keys
+
+	search *search // that produced the page; nil if its rows have no order to continue in
+}
+
+// Truncate ends the page after its first n rows, of which there must be at least one, and sets the
+// cursor for the rest. The view of the query must still be open. Truncate returns false and changes
+// nothing if the page cannot have a cursor, because the query names its entities or because the
+// page is not the result of [Engine.Run].
+func (p *Page) Truncate(n int) (bool, error) {
+	if p.search == nil {
+		return false, nil
+	}
+	// The search has ended, so it no longer has a turn to yield.
+	p.search.meter = meter{ctx: p.search.meter.ctx, limit: math.MaxInt}
+	place, err := p.search.placeOf(&p.Rows[n-1])
+	if err != nil {
+		return false, err
+	}
+	clear(p.Rows[n:])
+	p.Rows, p.Cursor = p.Rows[:n], cursor.Encode(&p.search.cfg.CursorKey, p.search.print, place)
+	return true, nil
 }
 
 // Row is one entity of a page. The caller may keep it, but must not change the bytes of its JSON:

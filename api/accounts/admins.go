@@ -110,7 +110,7 @@ func (c *Call) customProperties(not []string) (map[string]json.RawMessage, error
 	if kind, err := c.Req.Kind(); err != nil || kind != wire.JSONBody {
 		return nil, err
 	}
-	text, _, err := c.Req.Object()
+	text, err := c.Req.ObjectText()
 	if err != nil {
 		return nil, err
 	}

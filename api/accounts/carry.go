@@ -67,14 +67,11 @@ func (s *Accounts) Carry(ctx context.Context, app entity.ID, a *transfer.Applica
 			continue
 		}
 		value, err := directory.CheckSetting(name, a.Properties[name])
-		if err == nil {
-			value, err = document.AppendValue(nil, value, name)
-		}
 		if err != nil {
 			wrong = append(wrong, err)
 			continue
 		}
-		patch[name] = value
+		patch[name] = document.AppendValue(nil, value, name)
 	}
 	if a.Rates != nil {
 		for property, rate := range map[string]int{directory.RateOfAddress: a.Rates.Address, directory.RateOfUser: a.Rates.User, directory.RateOfAll: a.Rates.All} {

@@ -144,7 +144,7 @@ func (c *Call) saysSomething() (bool, error) {
 	if err != nil || kind != wire.JSONBody {
 		return kind == wire.FormBody, err
 	}
-	text, _, err := c.Req.Object()
+	text, err := c.Req.ObjectText()
 	if err != nil {
 		return false, err
 	}

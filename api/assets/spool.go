@@ -71,6 +71,10 @@ func (s *Spool) Used() int64 { return s.room.Used() }
 // FileBytes is the limit of one file.
 func (s *Spool) FileBytes() int64 { return s.cfg.FileBytes }
 
+// UploadBytes returns the size above which an upload is rejected. An upload between FileBytes and
+// this size succeeds, as in Usergrid, and the entity reports that its file was too large.
+func (s *Spool) UploadBytes() int64 { return s.cfg.FileBytes + maxDropped }
+
 // File is a complete uploaded file. Close frees its space.
 type File struct {
 	Size     int64  // bytes; of one that is too large, too

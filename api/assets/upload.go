@@ -73,7 +73,12 @@ func (c *call) receive(up *wire.Upload) (in incoming, err error) {
 	}
 	switch {
 	case up.Multipart:
-		in.form, err = ReadForm(up, up.Boundary, take)
+		src := &formMeter{req: c.Req, src: up}
+		in.form, err = ReadForm(src, up.Boundary, func(file io.Reader) error {
+			src.inFile = true
+			defer func() { src.inFile = false }()
+			return take(file)
+		})
 	case up.Size > spool.FileBytes():
 		in.file = TooLargeFile(up.Size)
 	default:
@@ -92,6 +97,36 @@ func (c *call) receive(up *wire.Upload) (in incoming, err error) {
 		in.kind = TypeOf(in.file.Head, declared, name)
 	}
 	return in, nil
+}
+
+// formMeter reserves memory for the properties of a form while they arrive.
+type formMeter struct {
+	req    *wire.Request
+	src    io.Reader
+	inFile bool // the file is being read, which goes to disk
+	read   int  // bytes outside the file
+}
+
+const (
+	// freeFormBytes is the size of a form, without its file, that needs no reservation.
+	freeFormBytes = 8 << 10
+	// formCopies is the memory needed for each byte of a property, which is copied to a buffer, a
+	// string, a JSON object, an entity and a command.
+	formCopies = 8
+)
+
+// Read implements io.Reader.
+func (m *formMeter) Read(p []byte) (int, error) {
+	n, err := m.src.Read(p)
+	if m.inFile {
+		return n, err
+	}
+	if m.read += n; m.read > freeFormBytes && m.read <= freeFormBytes+MaxFormProperties {
+		if err := m.req.Reserve(formCopies * n); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
 }
 
 // digest returns a checksum of the whole upload.
@@ -185,7 +220,7 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Reply, error) {
 	var unfit error
 	if in.form != nil {
 		text := in.text()
-		doc, err := document.Normalize(c.Type, text, document.ForUpdate, c.Now())
+		doc, err := c.Normalize(text, document.ForUpdate, c.Now())
 		if err == nil {
 			err = c.Changed(doc, &t)
 		}
@@ -250,7 +285,7 @@ func (c *call) createWithFile(up *wire.Upload) (*wire.Reply, error) {
 		return c.CreateOne(in.text())
 	}
 	id, created := entities.NewID()
-	doc, err := document.Normalize(c.Type, in.text(), document.ForCreate, created)
+	doc, err := c.Normalize(in.text(), document.ForCreate, created)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,9 @@ import (
 // Pattern is the path that Handle answers, with POST.
 const Pattern = wire.OfApplication + "/_batch"
 
+// MaxBytes is the maximum size of the body of a batch.
+const MaxBytes = 4 << 20
+
 // Description describes the route to clients.
 func Description() wire.Description {
 	return wire.Description{
@@ -35,8 +38,6 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Reply, error) {
 		return nil, err
 	case text == nil:
 		return nil, fault.New(fault.JSONParse, "a body is required")
-	case len(text) > maxBytes:
-		return nil, fault.New(fault.RequestTooLarge, "the body of a batch is larger than %d bytes", maxBytes)
 	}
 	list, err := elements(text)
 	if err != nil {

@@ -14,10 +14,9 @@ import (
 )
 
 const (
-	maxBytes    = 4 << 20 // of a body
-	maxName     = 64      // bytes of the name of an operation
-	maxVersions = 100     // in one ifMatch
-	maxAdded    = 100     // numbers in one add
+	maxName     = 64  // bytes of the name of an operation
+	maxVersions = 100 // in one ifMatch
+	maxAdded    = 100 // numbers in one add
 )
 
 // operation is an operation as it was sent: it may still refer to entities that earlier ones create.

@@ -101,7 +101,7 @@ func (c *call) createEvent(text []byte) (*wire.Reply, error) {
 // newEvent makes an event from a body, with its tally.
 func (c *call) newEvent(text []byte) (command.NewEntity, command.Tally, error) {
 	id, created := entities.NewID()
-	doc, err := document.Normalize(c.Type, text, document.ForCreate, created)
+	doc, err := c.Normalize(text, document.ForCreate, created)
 	if err == nil {
 		err = doc.RequireAll(c.Type)
 	}
@@ -119,7 +119,7 @@ func (c *call) newEvent(text []byte) (command.NewEntity, command.Tally, error) {
 // createManyEvents creates the elements of an array in order, with as few commands as
 // possible. It leaves out those that fail, and reports them.
 func (c *call) createManyEvents(text []byte) (*wire.Reply, error) {
-	elements, err := entities.Elements(text)
+	elements, err := c.Elements(text)
 	if err != nil {
 		return nil, err
 	}
@@ -220,7 +220,7 @@ func (c *call) countAgain(t command.Target) (*wire.Reply, error) {
 	case jsontext.First(text) != '{':
 		return nil, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
-	doc, err := document.Normalize(c.Type, text, document.ForCreate, c.Now())
+	doc, err := c.Normalize(text, document.ForCreate, c.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -67,9 +67,13 @@ func (d *Directory) InvitedTo(ctx context.Context, a *Account) (list []*Organiza
 			if err != nil {
 				return err
 			}
-			if o != nil {
-				list = append(list, o)
+			if o == nil {
+				continue
 			}
+			if err := reserveRecord(ctx, len(o.Properties)); err != nil {
+				return err
+			}
+			list = append(list, o)
 		}
 		return nil
 	})

@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -232,6 +233,9 @@ func (d *Directory) AllApplications(ctx context.Context, deleted bool, limit int
 func (d *Directory) AllOrganizations(ctx context.Context, after entity.Seq, limit int) (orgs []*Organization, next entity.Seq, err error) {
 	err = d.with(ctx, entity.Management, func(v *storage.View) error {
 		return scanFrom(v, organizationsName, after, limit, func(e entity.Entity) error {
+			if err := reserveRecord(ctx, len(e.JSON)); err != nil {
+				return err
+			}
 			o, err := organizationOf(e)
 			if orgs = append(orgs, o); len(orgs) == limit {
 				next = e.Seq
@@ -278,13 +282,17 @@ func scanFrom(v *storage.View, collection string, after entity.Seq, limit int, f
 func (d *Directory) Members(ctx context.Context, org entity.ID) ([]*Account, error) {
 	var admins []*Account
 	err := d.with(ctx, entity.Management, func(v *storage.View) (err error) {
-		admins, err = readMembers(v, org)
+		admins, err = readMembers(ctx, v, org)
 		return err
 	})
 	return admins, err
 }
 
-func readMembers(v *storage.View, org entity.ID) ([]*Account, error) {
+// reserveRecord reserves memory for a record in a list, whose size a client controls through custom
+// properties. Decoding the record and encoding the response each copy it.
+func reserveRecord(ctx context.Context, size int) error { return wire.ReserveIn(ctx, 3*size) }
+
+func readMembers(ctx context.Context, v *storage.View, org entity.ID) ([]*Account, error) {
 	ids, err := storage.Links(v, entity.Management, keys.LinkMember, org)
 	if err != nil {
 		return nil, wrapRead("list members of "+org.String(), err)
@@ -297,6 +305,9 @@ func readMembers(v *storage.View, org entity.ID) ([]*Account, error) {
 		}
 		if !ok {
 			continue
+		}
+		if err := reserveRecord(ctx, len(e.JSON)); err != nil {
+			return nil, err
 		}
 		a, err := AccountOf(e, entity.Management)
 		if err == nil {
@@ -327,7 +338,7 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 			return err
 		}
 		for _, id := range ids[:min(limit, len(ids))] {
-			m, err := readMembership(v, id, members)
+			m, err := readMembership(ctx, v, id, members)
 			if err != nil {
 				return err
 			}
@@ -345,7 +356,7 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 func (d *Directory) Describe(ctx context.Context, org entity.ID, members bool) (*Membership, error) {
 	var m *Membership
 	err := d.with(ctx, entity.Management, func(v *storage.View) (err error) {
-		m, err = readMembership(v, org, members)
+		m, err = readMembership(ctx, v, org, members)
 		return err
 	})
 	if err == nil && m == nil {
@@ -354,9 +365,12 @@ func (d *Directory) Describe(ctx context.Context, org entity.ID, members bool) (
 	return m, err
 }
 
-func readMembership(v *storage.View, id entity.ID, members bool) (*Membership, error) {
+func readMembership(ctx context.Context, v *storage.View, id entity.ID, members bool) (*Membership, error) {
 	e, ok, err := find(v, entity.Management, organizationsName, id)
 	if err != nil || !ok {
+		return nil, err
+	}
+	if err := reserveRecord(ctx, len(e.JSON)); err != nil {
 		return nil, err
 	}
 	m := new(Membership)
@@ -367,7 +381,7 @@ func readMembership(v *storage.View, id entity.ID, members bool) (*Membership, e
 		return nil, err
 	}
 	if members {
-		m.Members, err = readMembers(v, id)
+		m.Members, err = readMembers(ctx, v, id)
 	}
 	return m, err
 }

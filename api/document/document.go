@@ -53,19 +53,26 @@ func Normalize(t *schema.Type, text []byte, p Purpose, now int64) (*Document, er
 		text = compact.Bytes()
 	}
 	d := &Document{}
+	if len(text) > presizeFrom {
+		d.presize(text)
+	}
 	err := EachMember(text, func(m Member) error {
 		d.named = true
 		switch {
 		case keys.SameFold(m.Key, "created"), keys.SameFold(m.Key, "modified"):
-			d.system = append(d.system, Property{Key: keys.Fold(m.Key), Value: m.Value})
+			if n, err := strconv.ParseInt(string(m.Value), 10, 64); err == nil && n >= 0 && n < 1<<53 {
+				d.system = replace(d.system, keys.Fold(m.Key), m.Value)
+			}
 			return nil
 		case keys.SameFold(m.Key, "uuid"):
-			d.system = append(d.system, Property{Key: "uuid", Value: m.Value})
+			d.system = replace(d.system, "uuid", m.Value)
 			return nil
 		case schema.Dropped(m.Key), p == ForUpdate && schema.DroppedOnUpdate(m.Key):
 			return nil
 		case t.Secret(m.Key):
-			d.secrets = append(d.secrets, Property{Key: keys.Fold(m.Key), Value: m.Value})
+			if c := m.Value[0]; c == '"' || c == '-' || c >= '0' && c <= '9' {
+				d.secrets = replace(d.secrets, keys.Fold(m.Key), m.Value)
+			}
 			return nil
 		}
 		value, err := topValue(t, m, now)
@@ -81,6 +88,33 @@ func Normalize(t *schema.Type, text []byte, p Purpose, now int64) (*Document, er
 	return d, nil
 }
 
+// presizeFrom is the size of a body above which Normalize counts its members first.
+const presizeFrom = 8 << 10
+
+// presize allocates memory for all members of an object at once. Growing step by step would
+// allocate five times as much.
+func (d *Document) presize(object []byte) {
+	n := 0
+	for range jsontext.Members(object) {
+		n++
+	}
+	if n > fewProperties {
+		const added = 8 // by the server
+		d.Properties, d.byKey = make([]Property, 0, n+added), make(map[string]int, n+added)
+	}
+}
+
+// replace sets a property in a short list.
+func replace(list []Property, key string, value []byte) []Property {
+	for i := range list {
+		if list[i].Key == key {
+			list[i].Value = value
+			return list
+		}
+	}
+	return append(list, Property{Key: key, Value: value})
+}
+
 // topValue returns the stored form of a top-level value.
 func topValue(t *schema.Type, m Member, now int64) ([]byte, error) {
 	if jsontext.IsEmpty(m.Value) {
@@ -92,7 +126,7 @@ func topValue(t *schema.Type, m Member, now int64) ([]byte, error) {
 	}
 	switch value[0] {
 	case '{', '[':
-		return AppendValue(nil, value, m.Key)
+		return AppendValue(nil, value, m.Key), nil
 	case '"':
 		if keys.AnyFold(t.Unique, m.Key) {
 			return uniqueValue(value), nil
@@ -251,7 +285,7 @@ func (d *Document) Time(key string) (int64, bool) {
 		if s.Key != key {
 			continue
 		}
-		if n, err := strconv.ParseInt(string(s.Value), 10, 64); err == nil && n >= 0 && n < 1<<53 {
+		if n, err := strconv.ParseInt(string(s.Value), 10, 64); err == nil {
 			value, found = n, true
 		}
 	}
@@ -290,125 +324,6 @@ func (d *Document) RequireAll(t *schema.Type) error {
 	for _, key := range t.Required {
 		if !d.Has(key) {
 			return t.Lacks(key)
-		}
-	}
-	return nil
-}
-
-// AppendValue appends a value compactly: the last of repeated keys, no white
-// space, geo points in their one form. key is the name it is stored under.
-func AppendValue(dst, value []byte, key string) ([]byte, error) {
-	switch value[0] {
-	case '[':
-		return appendArray(dst, value)
-	case '{':
-		return appendObject(dst, value, key)
-	}
-	return append(dst, value...), nil
-}
-
-func appendArray(dst, value []byte) ([]byte, error) {
-	dst = append(dst, '[')
-	first := len(dst)
-	for element := range jsontext.Elements(value) {
-		if len(dst) > first {
-			dst = append(dst, ',')
-		}
-		var err error
-		if dst, err = AppendValue(dst, element, ""); err != nil {
-			return dst, err
-		}
-	}
-	return append(dst, ']'), nil
-}
-
-func appendObject(dst, value []byte, key string) ([]byte, error) {
-	var members []Member
-	var places map[string]int
-	err := EachMember(value, func(m Member) error {
-		at := -1
-		if places != nil {
-			if i, ok := places[m.Key]; ok {
-				at = i
-			}
-		} else {
-			for i := range members {
-				if members[i].Key == m.Key {
-					at = i
-					break
-				}
-			}
-		}
-		if at >= 0 {
-			members[at].Value = m.Value
-			return nil
-		}
-		members = append(members, m)
-		switch n := len(members); {
-		case places != nil:
-			places[m.Key] = n - 1
-		case n > fewProperties:
-			places = make(map[string]int, 2*n)
-			for i := range members {
-				places[members[i].Key] = i
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return dst, err
-	}
-	if keys.SameFold(key, "location") {
-		if point, ok := geoPoint(members); ok {
-			return append(dst, point...), nil
-		}
-	}
-	dst = append(dst, '{')
-	for i := range members {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = append(append(dst, members[i].Quote...), ':')
-		if dst, err = AppendValue(dst, members[i].Value, members[i].Key); err != nil {
-			return dst, err
-		}
-	}
-	return append(dst, '}'), nil
-}
-
-// geoPoint returns the one form of a geo point, if an object called location has a latitude and
-// a longitude and nothing else. Any other object is stored as it was sent. The index finds
-// coordinates among other members, too.
-func geoPoint(members []Member) ([]byte, bool) {
-	if len(members) != 2 {
-		return nil, false
-	}
-	var latitude, longitude []byte
-	for _, m := range members {
-		switch strings.ToLower(m.Key) {
-		case "latitude", "lat":
-			latitude = coordinate(m.Value)
-		case "longitude", "lon":
-			longitude = coordinate(m.Value)
-		}
-	}
-	if latitude == nil || longitude == nil {
-		return nil, false
-	}
-	dst := append([]byte(`{"latitude":`), latitude...)
-	dst = append(append(dst, `,"longitude":`...), longitude...)
-	return append(dst, '}'), true
-}
-
-// coordinate returns a number, or the number that a string holds, as JSON; nil for other values.
-func coordinate(value []byte) []byte {
-	if value[0] == '-' || (value[0] >= '0' && value[0] <= '9') {
-		return value
-	}
-	if value[0] == '"' {
-		text := []byte(strings.TrimSpace(jsontext.Unquote(value)))
-		if len(text) <= 64 && len(text) > 0 && !bytes.ContainsAny(text, "\"{[tfn") && wire.CheckJSON(text) == nil {
-			return text
 		}
 	}
 	return nil

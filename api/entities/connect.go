@@ -1,6 +1,8 @@
 package entities
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/document"
 	"github.com/trellisdb/trellis/api/schema"
@@ -202,7 +204,7 @@ func (c *Call) created(text []byte, chosen entity.ID) (*command.NewEntity, error
 		return nil, err
 	}
 	id, now := NewID()
-	doc, err := document.Normalize(c.Type, text, document.ForCreate, now)
+	doc, err := c.Normalize(text, document.ForCreate, now)
 	if err != nil || (!doc.Sent() && chosen.IsZero()) {
 		return nil, err
 	}
@@ -310,9 +312,11 @@ func (c *Call) putSelected(v *storage.View, o *owner, r *relation) (func() (*wir
 			if err != nil {
 				return nil, err
 			}
-			entities = append([]entity.Entity{out.Entities[0]}, entities...)
-			names = append([]string{types[i].Collection}, names...)
+			c.Req.Retain(out.Entities[:1])
+			entities, names = append(entities, out.Entities[0]), append(names, types[i].Collection)
 		}
+		slices.Reverse(entities)
+		slices.Reverse(names)
 		if len(entities) == 0 && refused != nil {
 			return nil, refused
 		}
@@ -327,7 +331,7 @@ func (c *Call) selectConnected(v *storage.View, o *owner, r *relation, p *Params
 	if err != nil {
 		return nil, nil, err
 	}
-	page, err := c.selectOnce(func() (*query.Page, error) { return c.runEdges(v, o, r, &ask) })
+	page, err := c.selectBelow(v, o, r, &ask)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -338,6 +342,13 @@ func (c *Call) selectConnected(v *storage.View, o *owner, r *relation, p *Params
 		}
 	}
 	return page.Rows, types, nil
+}
+
+// selectBelow selects the entities of a write among the connections or in a list of an owner.
+func (c *Call) selectBelow(v *storage.View, o *owner, r *relation, ask *query.Request) (*query.Page, error) {
+	return c.selectOnce(ask, func() (*query.Page, error) {
+		return c.selectFitting(v, ask, o.path+"/"+r.below, func() (*query.Page, error) { return c.runEdges(v, o, r, ask) })
+	})
 }
 
 // disconnectOne answers DELETE of one target: it removes the connection, not
@@ -416,6 +427,7 @@ func (c *Call) disconnect(o *owner, r *relation, targets []command.Ref, strict b
 		if out.Handled < 1 {
 			return nil, fault.New(fault.Uncaught, "a command dealt with none of %d connections", len(targets))
 		}
+		c.Req.Retain(out.Entities)
 		entities, names = append(entities, out.Entities...), append(names, out.Collections...)
 		targets = targets[min(out.Handled, len(targets)):]
 	}

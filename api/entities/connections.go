@@ -56,6 +56,10 @@ func (c *Call) connections(every bool, own []Param, rest []string) (*wire.Reply,
 		}
 		return change()
 	}
+	if c.Req.Method() == "PUT" {
+		// A write by query needs the size of the body, and must not wait for it with an open view.
+		_, _ = c.Req.Body() // the error is reported when the body is parsed
+	}
 	if err := c.ReadLatest(look); err != nil {
 		return nil, err
 	}
@@ -251,12 +255,7 @@ func (c *Call) showPage(v *storage.View, o *owner, r *relation, ask *query.Reque
 	if err != nil {
 		return err
 	}
-	s := c.newShow(v, ask, reply, func(*schema.Type) string { return o.path + "/" + r.below })
-	if err := s.rows(page.Rows); err != nil {
-		return err
-	}
-	s.finish(page)
-	return nil
+	return c.newShow(v, ask, reply, func(*schema.Type) string { return o.path + "/" + r.below }).page(page)
 }
 
 // eseqOf returns the number of the newest edge between an owner and an entity. For an
@@ -313,7 +312,8 @@ func (c *Call) showTarget(v *storage.View, owners []owner, r *relation, ask *que
 
 // showMerged shows the connections of several owners, in the order of the owners, each
 // entity once. The cursor holds only how many entities the earlier pages had. So the next
-// page can repeat or miss an entity if connections change meanwhile.
+// page can repeat or miss an entity if connections change in the meantime. The page ends early if
+// memory is short.
 func (c *Call) showMerged(v *storage.View, owners []owner, r *relation, ask *query.Request, reply *wire.Reply) error {
 	binding := fmt.Appendf(nil, "%q %q %t", c.Segments, ask.Query.String(), ask.OldestFirst)
 	shown := 0
@@ -329,6 +329,8 @@ func (c *Call) showMerged(v *storage.View, owners []owner, r *relation, ask *que
 	s := c.newShow(v, ask, reply, func(*schema.Type) string { return at })
 	found := &query.Page{}
 	end := shown + ask.Limit
+	// The loaded entities stay in memory until all of them were copied to the reply.
+	ask.Room = func(_, bytes int) bool { return reply.Reserve(bytes) == nil }
 	for i := range owners {
 		if i > 0 && len(seen) == end {
 			break
@@ -351,7 +353,11 @@ func (c *Call) showMerged(v *storage.View, owners []owner, r *relation, ask *que
 					continue
 				}
 				row.Cursor = "" // it is only valid for the list of one owner
-				if err := s.row(row); err != nil {
+				if err := s.row(row); s.denied && reply.Len() > 0 {
+					delete(seen, row.Entity.ID)
+					end = len(seen)
+					break
+				} else if err != nil {
 					return err
 				}
 			}

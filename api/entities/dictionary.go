@@ -168,6 +168,9 @@ func (c *Call) removePermissions(o *owner, held, texts []string) error {
 // sentPermissions reads the permissions that a request names in its body or, failing that,
 // in its query string.
 func (c *Call) sentPermissions() ([]string, error) {
+	if err := c.Req.LimitBody(maxSettingsBody); err != nil {
+		return nil, err
+	}
 	kind, err := c.Req.Kind()
 	if err != nil {
 		return nil, err

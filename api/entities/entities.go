@@ -219,7 +219,7 @@ func (c *Call) CreateOne(text []byte) (*wire.Reply, error) {
 // creation returns the command that creates the entity of an object, nil if that has no members.
 func (c *Call) creation(text []byte) (*command.CreateEntities, error) {
 	id, created := NewID()
-	doc, err := document.Normalize(c.Type, text, document.ForCreate, created)
+	doc, err := c.Normalize(text, document.ForCreate, created)
 	if err != nil || !doc.Sent() {
 		return nil, err
 	}
@@ -262,12 +262,23 @@ type Array struct {
 	places []int      // index of each item in the array
 }
 
-// NewArray reads an array, without the elements that are not valid.
-func (c *Call) NewArray(text []byte) (*Array, error) {
-	elements, err := Elements(text)
+// NewArray reads an array, skips its invalid elements, and reserves memory for the response.
+func (c *Call) NewArray(text []byte) (b *Array, err error) {
+	elements, err := c.Elements(text)
 	if err != nil {
 		return nil, err
 	}
+	if c.Rules != nil || c.Kind.Create != nil { // these may block, so each element takes its own CPU slot
+		return c.newArray(elements)
+	}
+	err = c.Req.Compute(len(text), func() (err error) {
+		b, err = c.newArray(elements)
+		return err
+	})
+	return b, err
+}
+
+func (c *Call) newArray(elements [][]byte) (*Array, error) {
 	b := &Array{
 		Create: command.CreateEntities{Rules: c.Type.Rules(), Partial: true}, errs: make([]*Skipped, len(elements)), places: make([]int, 0, len(elements)),
 	}
@@ -286,8 +297,21 @@ func (c *Call) NewArray(text []byte) (*Array, error) {
 	return b, nil
 }
 
-// Elements returns the objects in a body that is an array.
-func Elements(text []byte) (elements [][]byte, err error) {
+// Elements returns the objects in a body that is an array of new entities, and reserves memory for
+// the response that returns them.
+func (c *Call) Elements(text []byte) (elements [][]byte, err error) {
+	err = c.Req.Compute(len(text), func() (err error) {
+		elements, err = splitArray(text)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	n := len(elements)
+	return elements, c.Req.ReserveResults(n, len(text)+n*(c.Shape().Size(&entity.Entity{}, nil)+skippedBytes))
+}
+
+func splitArray(text []byte) (elements [][]byte, err error) {
 	for value := range jsontext.Elements(text) {
 		switch {
 		case len(elements) == maxArray:
@@ -322,7 +346,7 @@ func (b *Array) Report(out *command.Outcome, reply *wire.Reply) {
 // NewItem makes an entity from a body.
 func (c *Call) NewItem(text []byte) (command.NewEntity, error) {
 	id, created := NewID()
-	doc, err := document.Normalize(c.Type, text, document.ForCreate, created)
+	doc, err := c.Normalize(text, document.ForCreate, created)
 	if err != nil {
 		return command.NewEntity{}, err
 	}
@@ -496,7 +520,7 @@ func (c *Call) update(t command.Target) (*wire.Reply, error) {
 
 // merging returns the command that merges an object into an entity, and creates none.
 func (c *Call) merging(t command.Target, text []byte) (op command.UpdateEntity, err error) {
-	doc, err := document.Normalize(c.Type, text, document.ForUpdate, c.Now())
+	doc, err := c.Normalize(text, document.ForUpdate, c.Now())
 	if err != nil {
 		return op, err
 	}
@@ -526,7 +550,7 @@ func (c *Call) Upsert(t command.Target, text []byte) (*command.NewEntity, error)
 		return nil, err
 	}
 	id, created := NewID()
-	doc, err := document.Normalize(c.Type, text, document.ForCreate, created)
+	doc, err := c.Normalize(text, document.ForCreate, created)
 	if err != nil {
 		return nil, err
 	}

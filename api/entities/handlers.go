@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Cluster is what the handlers need of a node.
@@ -100,6 +101,9 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Reply, error) {
 			err = step()
 		}
 	}
+	if err == nil && c.selected.cursor != "" {
+		reply.Cursor(c.selected.cursor)
+	}
 	return reply, err
 }
 
@@ -156,6 +160,11 @@ func (c *Call) begin(segments []string) (err error) {
 func (c *Call) answer() (*wire.Reply, error) {
 	if !c.Kind.Paths { // else the path says later what it names
 		if err := c.mayDepend(); err != nil {
+			return nil, err
+		}
+	}
+	if len(c.Segments) == 3 && !c.Kind.Paths && keys.AnyFold(c.Kind.Commands, c.Segments[2]) {
+		if err := c.Req.LimitBody(wire.MaxParameterBytes); err != nil {
 			return nil, err
 		}
 	}

@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/projection"
@@ -102,20 +103,33 @@ func (c *Call) typeOf(v *storage.View, id entity.CollectionID) (*schema.Type, er
 	return c.types.Of(name)
 }
 
-// Fill puts the result of a query of the call's collection into a reply.
+// Fill puts the result of a query of the call's collection into a reply. If memory is short, the
+// reply ends early with a cursor, provided that page is the unchanged result of [Call.Run].
 func (c *Call) Fill(v *storage.View, reply *wire.Reply, ask *query.Request, page *query.Page) error {
-	s := c.newShow(v, ask, reply, func(*schema.Type) string { return c.Path })
-	if err := s.rows(page.Rows); err != nil {
-		return err
-	}
-	s.finish(page)
-	return nil
+	return c.newShow(v, ask, reply, func(*schema.Type) string { return c.Path }).page(page)
 }
 
-// Run runs a query for the caller: it finds what he may read.
+// Run runs a query that finds only entities which the caller may read.
+//
+// Memory is reserved for the entities as they are loaded. A caller that passes the page's cursor to
+// the client sets ask.Room, so that the page ends early if memory is short. Otherwise, Run fails in
+// that case, because the caller would silently miss entities.
 func (c *Call) Run(v *storage.View, ask *query.Request) (*query.Page, error) {
 	ask.For, ask.Owner = c.Viewer(), c.Req.App
-	return c.engine.Run(c.Req.Context(), v, ask)
+	if ask.Room != nil {
+		return c.engine.Run(c.Req.Context(), v, ask)
+	}
+	var denied error
+	ask.Room = func(_, bytes int) bool {
+		denied = cmp.Or(denied, c.Req.ReserveResponse(bytes))
+		return denied == nil
+	}
+	page, err := c.engine.Run(c.Req.Context(), v, ask)
+	ask.Room = nil
+	if err = cmp.Or(err, denied); err != nil {
+		return nil, err
+	}
+	return page, nil
 }
 
 // show puts the entities that a query found into a reply.
@@ -128,6 +142,7 @@ type show struct {
 	project *projection.Projection // nil: whole
 	in, out bool                   // whether to show connections in and out
 	near    bool                   // whether to show distances
+	denied  bool                   // whether the last reservation of memory failed
 }
 
 func (c *Call) newShow(v *storage.View, ask *query.Request, reply *wire.Reply, path func(*schema.Type) string) *show {
@@ -178,22 +193,41 @@ func (s *show) shape(id entity.CollectionID) (shaped, error) {
 	return shape, nil
 }
 
-func (s *show) rows(rows []query.Row) error {
-	if s.project == nil {
-		size := 0
-		for i := range rows {
-			size += len(rows[i].Entity.JSON)
+// page adds a page to the reply and finishes it. If memory is short, the page ends early.
+func (s *show) page(page *query.Page) error {
+	if s.project == nil && len(page.Rows) > 0 {
+		shape, err := s.shape(page.Rows[0].Collection)
+		if err != nil {
+			return err
 		}
-		s.reply.Grow(len(rows), size)
+		size := 0
+		for i := range page.Rows {
+			size += shape.Size(&page.Rows[i].Entity, nil)
+		}
+		s.reply.Grow(size)
 	}
-	for i := range rows {
-		if err := s.row(&rows[i]); err != nil {
+	for i := 0; i < len(page.Rows); i++ {
+		err := s.row(&page.Rows[i])
+		if s.denied {
+			err = s.c.truncate(page, i, err)
+		}
+		if err != nil {
 			return err
 		}
 	}
+	s.finish(page)
 	return nil
 }
 
+// reserve reserves memory for n more bytes in the reply.
+func (s *show) reserve(n int) error {
+	err := s.reply.Reserve(n)
+	s.denied = err != nil
+	return err
+}
+
+// row adds an entity to the reply. If it fails for lack of memory, it sets s.denied and leaves the
+// reply unchanged.
 func (s *show) row(row *query.Row) error {
 	shape, err := s.shape(row.Collection)
 	if err != nil {
@@ -218,15 +252,36 @@ func (s *show) row(row *query.Row) error {
 	if row.Cursor != "" {
 		d.Cursor, detailed = row.Cursor, true
 	}
-	if s.project != nil {
-		d.Properties, detailed = s.project.Reduce(&row.Entity, shape.Type), true
+	details := &d
+	if !detailed && s.project == nil {
+		details = nil
 	}
-	if !detailed {
-		s.reply.Append(&row.Entity, shape.Shape, nil)
-		return nil
+	switch {
+	case s.project != nil:
+		err = s.reduce(&row.Entity, shape.Shape, details)
+	case s.c.Req.Method() == "GET": // a write has reserved its memory, and must not fail now
+		err = s.reserve(shape.Size(&row.Entity, details))
 	}
-	s.reply.Append(&row.Entity, shape.Shape, &d)
-	return nil
+	if err == nil {
+		s.reply.Append(&row.Entity, shape.Shape, details)
+	}
+	return err
+}
+
+// reduce applies the projection to an entity, and reserves memory for the result.
+func (s *show) reduce(e *entity.Entity, shape *wire.Shape, d *wire.Details) error {
+	mark := s.project.Mark()
+	err := s.c.Req.Compute(len(e.JSON), func() (err error) {
+		d.Properties, err = s.project.Reduce(e, shape.Type, s.reserve)
+		return err
+	})
+	if err == nil {
+		err = s.reserve(shape.Size(e, d) + s.project.Size())
+	}
+	if err != nil {
+		s.project.Reset(mark)
+	}
+	return err
 }
 
 // verbs adds the verbs of an entity's connections to its metadata, and reports

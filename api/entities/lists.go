@@ -145,7 +145,7 @@ func (c *Call) selectListed(v *storage.View, o *owner, r *relation, p *Params) (
 	if c.Req.Method() == "PUT" {
 		ask.Limit = MaxLimit
 	}
-	page, err := c.selectOnce(func() (*query.Page, error) { return c.runList(v, o, r, &ask) })
+	page, err := c.selectBelow(v, o, r, &ask)
 	if err != nil {
 		return nil, err
 	}

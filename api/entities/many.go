@@ -14,7 +14,7 @@ import (
 // SelectMany finds the entities that a PUT or DELETE with a query changes. All tries of a
 // request have the same ones.
 func (c *Call) SelectMany(ask *query.Request) (*query.Page, error) {
-	return c.selectOnce(func() (*query.Page, error) { return c.latest(ask) })
+	return c.selectOnce(ask, func() (*query.Page, error) { return c.latest(ask) })
 }
 
 // latest runs a query over the latest data of the collection, also if the client accepts old data.
@@ -24,7 +24,7 @@ func (c *Call) latest(ask *query.Request) (page *query.Page, err error) {
 			err = c.Kind.Order(c, v, ask)
 		}
 		if err == nil {
-			page, err = c.Run(v, ask)
+			page, err = c.selectFitting(v, ask, c.Path, func() (*query.Page, error) { return c.Run(v, ask) })
 		}
 		return err
 	})
@@ -41,7 +41,7 @@ func IDsOf(rows []query.Row) []entity.ID {
 }
 
 // updateMany answers PUT with a query. It changes up to 1000 entities, also if the client
-// sends a lower limit.
+// sends a lower limit, but only as many as the response has memory for.
 func (c *Call) updateMany(p *Params) (*wire.Reply, error) {
 	patch, unique, err := c.patch(nil)
 	if err != nil {
@@ -65,6 +65,7 @@ func (c *Call) updateMany(p *Params) (*wire.Reply, error) {
 	case unique != "" && len(page.Rows) > 1:
 		return nil, fault.New(fault.IllegalArgument, "%s is unique: it cannot be given to the %d entities that the query selects", unique, len(page.Rows))
 	}
+	cursor := page.Cursor // so that the rows can be freed during the write
 	changed, err := c.inSteps(IDsOf(page.Rows), func(ids []entity.ID) command.Op {
 		return command.UpdateEntities{Rules: c.Type.Rules(), IDs: ids, Patch: patch}
 	})
@@ -75,7 +76,7 @@ func (c *Call) updateMany(p *Params) (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	return reply.Cursor(page.Cursor), nil
+	return reply.Cursor(cursor), nil
 }
 
 // patch reads the body of a PUT as a patch. unique is a unique property that it
@@ -96,7 +97,7 @@ func (c *Call) patch(t *command.Target) (patch []byte, unique string, err error)
 	case jsontext.First(text) != '{':
 		return nil, "", fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
-	doc, err := document.Normalize(c.Type, text, document.ForUpdate, c.Now())
+	doc, err := c.Normalize(text, document.ForUpdate, c.Now())
 	if err != nil {
 		return nil, "", err
 	}
@@ -148,6 +149,7 @@ func (c *Call) deleteEach(ids []entity.ID) (*wire.Reply, error) {
 		if err != nil {
 			return nil, err
 		}
+		c.Req.Retain(gone)
 		all = append(all, gone...)
 	}
 	return c.Reply(all)
@@ -194,6 +196,7 @@ func (c *Call) inSteps(ids []entity.ID, op func([]entity.ID) command.Op) ([]enti
 			}
 			wasted += max(0, unstored)
 		}
+		c.Req.Retain(out.Entities)
 		all = append(all, out.Entities...)
 		ids = ids[min(out.Handled, len(ids)):] // a recorded outcome may be from a time whose selection is forgotten
 	}

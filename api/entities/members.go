@@ -281,7 +281,7 @@ func (c *Call) putNewMember(o *owner, r *relation, of *Call, text []byte) (*wire
 		return nil, NotFound() // a mistyped name must not create a user, group or role
 	}
 	id, now := NewID()
-	doc, err := document.Normalize(r.typ, text, document.ForCreate, now)
+	doc, err := of.Normalize(text, document.ForCreate, now)
 	if err == nil {
 		err = of.NameAfterPath(doc, *r.target)
 	}

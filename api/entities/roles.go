@@ -128,7 +128,7 @@ func roleInfoOf(e *entity.Entity) (info roleInfo) {
 // allRoles reads the roles of the application, without those of groups.
 func (c *Call) allRoles() (map[string]roleInfo, error) {
 	of := c.Of(schema.Role.Type())
-	all := map[string]roleInfo{}
+	all, size := map[string]roleInfo{}, 0
 	ask := query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: MaxLimit}
 	if err := withoutScoped(&ask); err != nil {
 		return nil, err
@@ -144,6 +144,10 @@ func (c *Call) allRoles() (map[string]roleInfo, error) {
 			}
 			for i := range found.Rows {
 				info := roleInfoOf(&found.Rows[i].Entity)
+				size += 3*len(info.Name) + len(info.Title) + 64
+				if err := c.Req.ReserveResponse(size); err != nil {
+					return err
+				}
 				all[info.Name] = info
 			}
 			ask.Cursor = found.Cursor

@@ -60,7 +60,14 @@ func (c *Call) showRoot() (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	shown, err := directory.AppendApplicationEntity(nil, c.Req.App, &record, collections, c.Req.Access.Everything(), uncounted...)
+	size := len(record.JSON)
+	for i := range collections {
+		size += 4*len(collections[i].Name) + 64
+	}
+	if err := c.Req.ReserveResponse(size); err != nil {
+		return nil, err
+	}
+	shown, err := directory.AppendApplicationEntity(make([]byte, 0, size), c.Req.App, &record, collections, c.Req.Access.Everything(), uncounted...)
 	if err != nil {
 		return nil, err
 	}
@@ -85,6 +92,9 @@ func (c *Call) record() (e entity.Entity, err error) {
 // change answers PUT of the application. It merges properties and creates
 // collections.
 func (c *Call) change() error {
+	if err := c.Req.LimitBody(maxSettingsBody); err != nil {
+		return err
+	}
 	text, err := c.Req.JSON()
 	if err != nil || text == nil {
 		return err
@@ -107,12 +117,9 @@ func (c *Call) change() error {
 		if m.Value, err = directory.CheckSetting(m.Key, m.Value); err != nil {
 			return err
 		}
-		value, err := document.AppendValue(nil, m.Value, m.Key)
+		value := document.AppendValue(nil, m.Value, m.Key)
 		if jsontext.IsEmpty(value) {
 			value = []byte("null")
-		}
-		if err != nil {
-			return err
 		}
 		patch.Set(m.Key, m.Quote, value)
 		return nil

@@ -76,6 +76,9 @@ func (c *Call) settings() (*wire.Reply, error) {
 
 // settingsOf reads a body of settings.
 func (c *Call) settingsOf() (op command.PutSettings, err error) {
+	if err := c.Req.LimitBody(maxSettingsBody); err != nil {
+		return op, err
+	}
 	text, err := c.Req.JSON()
 	if err != nil {
 		return op, err

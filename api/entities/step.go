@@ -42,11 +42,19 @@ func Nth(i int) Step { return Step{Item: i + 1} }
 type selected struct {
 	next  []byte // a command.Selection for the first command
 	again bool   // an earlier try has selected it
+	// cursor is set if the selection ended before its limit, for lack of memory. The response has it.
+	cursor string
 }
 
-// selectOnce runs the query that selects what a write changes, unless an earlier try of the request has
-// done so and begun to change it. An entity that has gone since then has only its UUID in its row.
-func (c *Call) selectOnce(run func() (*query.Page, error)) (*query.Page, error) {
+// selectOnce runs the query that selects the entities of a write, unless an earlier attempt of the
+// request has done so and started to change them. The row of an entity that was deleted since then
+// has only its UUID.
+func (c *Call) selectOnce(ask *query.Request, run func() (*query.Page, error)) (page *query.Page, err error) {
+	defer func() {
+		if err == nil && len(page.Rows) < ask.Limit {
+			c.selected.cursor = page.Cursor
+		}
+	}()
 	once, ok, err := c.Req.Once(Step{}.number())
 	if err != nil {
 		return nil, err
@@ -58,7 +66,6 @@ func (c *Call) selectOnce(run func() (*query.Page, error)) (*query.Page, error) 
 	if err != nil {
 		return nil, err
 	}
-	var page *query.Page
 	if c.selected.again = len(all.Entities) > 0; c.selected.again {
 		page, err = c.selectedAgain(&all)
 	} else if page, err = run(); err == nil {
@@ -71,9 +78,11 @@ func (c *Call) selectOnce(run func() (*query.Page, error)) (*query.Page, error) 
 	return page, err
 }
 
-// selectedAgain reads what an earlier try of the request has selected.
+// selectedAgain reads the entities that an earlier attempt of the request has selected, and reserves
+// memory for the response.
 func (c *Call) selectedAgain(all *command.Selection) (*query.Page, error) {
 	page := &query.Page{Cursor: all.Cursor, Rows: make([]query.Row, len(all.Entities))}
+	shape, growth, size := c.Shape(), c.growth(), 0
 	return page, c.ReadLatest(func(v *storage.View) error {
 		for i, s := range all.Entities {
 			e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, s.Collection, s.ID)
@@ -82,6 +91,11 @@ func (c *Call) selectedAgain(all *command.Selection) (*query.Page, error) {
 			}
 			if !found {
 				e = entity.Entity{ID: s.ID}
+			}
+			// The entity may contain the patch already.
+			size += shape.Size(&e, nil) + max(0, growth-len(e.JSON))
+			if err := c.Req.ReserveResults(i+1, size); err != nil {
+				return err
 			}
 			page.Rows[i] = query.Row{Collection: s.Collection, Entity: e, Distance: query.NoDistance}
 		}

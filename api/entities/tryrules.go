@@ -229,7 +229,7 @@ func (t *trial) change(target command.Target, stored *entity.Entity) error {
 	if err := t.ask(entity.RuleUpdate, stored, rule.Stored); err != nil {
 		return err
 	}
-	doc, err := document.Normalize(t.c.Type, t.body, document.ForUpdate, t.c.Now())
+	doc, err := t.c.Normalize(t.body, document.ForUpdate, t.c.Now())
 	if err == nil {
 		err = t.c.Changed(doc, &target)
 	}

@@ -109,7 +109,11 @@ func (h *Handlers) Routes() []wire.Route {
 	var all []wire.Route
 	for _, r := range Routes() {
 		r.names = strings.Split(strings.TrimPrefix(r.Pattern, wire.OfApplication)[1:], "/")
-		all = append(all, wire.Route{Method: r.Method, Pattern: r.Pattern, Handle: func(req *wire.Request) (*wire.Reply, error) { return h.serve(&r, req) }})
+		route := wire.Route{Method: r.Method, Pattern: r.Pattern, Handle: func(req *wire.Request) (*wire.Reply, error) { return h.serve(&r, req) }}
+		if r.is&largeBody != 0 {
+			route.BodyBytes = wire.LargeBody
+		}
+		all = append(all, route)
 	}
 	return all
 }

@@ -35,7 +35,7 @@ func TestPropertiesOfOrganizations(t *testing.T) {
 	}
 	for body, want := range map[string]string{
 		`[]`: "400 json_mapping", `{`: "400 json_parse", `{"properties":7}`: "400 json_mapping", `{"properties":{"":1}}`: arg,
-		`{"properties":{"` + strings.Repeat("x", 300) + `":1}}`: arg, `{"properties":{"a":"` + strings.Repeat("x", 70000) + `"}}`: "413 entity_too_large",
+		`{"properties":{"` + strings.Repeat("x", 300) + `":1}}`: arg, `{"properties":{"a":"` + strings.Repeat("x", 70000) + `"}}`: "413 request_too_large",
 	} {
 		w.Refused(want, call{Method: "PUT", Path: "/management/orgs/acme", Token: w.Acme.Owner, Body: body})
 	}

@@ -204,7 +204,7 @@ func (c *call) organizationProperties() (map[string]json.RawMessage, error) {
 	if kind, err := c.Req.Kind(); err != nil || kind != wire.JSONBody {
 		return nil, err
 	}
-	text, _, err := c.Req.Object()
+	text, err := c.Req.ObjectText()
 	if err != nil {
 		return nil, err
 	}
@@ -225,7 +225,7 @@ func (c *call) updateOrganization() (*wire.Reply, error) {
 	if kind, err := c.Req.Kind(); err != nil || kind == wire.NoBody {
 		return reply, err
 	}
-	if _, _, err := c.Req.Object(); err != nil {
+	if _, err := c.Req.ObjectText(); err != nil {
 		return nil, err
 	}
 	properties, err := c.organizationProperties()

@@ -38,9 +38,10 @@ type Route struct {
 type trait byte
 
 const (
-	changes trait = 1 << iota // what it does is noted in the log
-	ofOrg                     // {user} must be a member of {org}
-	asTyped                   // {user} may be nobody for those who may call it: the route says so
+	changes   trait = 1 << iota // what it does is noted in the log
+	ofOrg                       // {user} must be a member of {org}
+	asTyped                     // {user} may be nobody for those who may call it: the route says so
+	largeBody                   // the body is data, so it may exceed wire.MaxParameterBytes
 )
 
 // Routes returns the routes of this package: the access matrix is made of them.
@@ -134,7 +135,7 @@ func applicationRoutes() []Route {
 		{"GET", app + "/sia-provider", Members, 0, (*call).showProviders, nil},
 		{"POST", app + "/sia-provider", Members, changes, (*call).setProvider, nil},
 		{"DELETE", app + "/sia-provider", Members, changes, (*call).removeProvider, nil},
-		{"POST", app + "/import", Members, 0, (*call).importLines, nil},
+		{"POST", app + "/import", Members, largeBody, (*call).importLines, nil},
 		{"POST", app + "/export", Members, changes, (*call).exportToStore, nil},
 		{"POST", app + "/collection/{collection}/export", Members, changes, (*call).exportToStore, nil},
 		{"GET", app + "/imports", Members, 0, (*call).listImports, nil},
@@ -143,7 +144,7 @@ func applicationRoutes() []Route {
 		{"GET", app + "/imports/{job}/files", Members, 0, (*call).importFiles, nil},
 		{"GET", app + "/imports/{job}/files/{file}", Members, 0, (*call).importFile, nil},
 		{"GET", app + "/imports/{job}/files/{file}/errors", Members, 0, (*call).importErrors, nil},
-		{"PUT", app + "/imports/{job}/data", Members, 0, (*call).uploadImport, nil},
+		{"PUT", app + "/imports/{job}/data", Members, largeBody, (*call).uploadImport, nil},
 		{"GET", app + "/exports", Members, 0, (*call).listFileExports, nil},
 		{"POST", app + "/exports", Members, changes, (*call).startFileExport, nil},
 		{"GET", app + "/exports/{job}", Members, 0, (*call).showFileExport, nil},

@@ -174,6 +174,7 @@ func (c *call) changeNotifications(p *entities.Params) (*wire.Reply, error) {
 			return nil, err
 		}
 		changed = append(changed, e)
+		c.Req.Retain(changed[len(changed)-1:])
 	}
 	return c.Reply(changed)
 }
@@ -317,6 +318,7 @@ func (c *call) deleteNotifications(p *entities.Params) (*wire.Reply, error) {
 			return nil, err
 		}
 		gone = append(gone, e)
+		c.Req.Retain(gone[len(gone)-1:])
 	}
 	return c.Reply(gone)
 }

@@ -25,6 +25,9 @@ const (
 // notifierInput reads the body that makes or changes a notifier.
 func (c *call) notifierInput() (in NotifierInput, err error) {
 	in.secrets = c.Type.Sealed
+	if err := c.Req.LimitBody(2 * maxNotifier); err != nil {
+		return in, err
+	}
 	kind, err := c.Req.Kind()
 	if err != nil {
 		return in, err
@@ -48,11 +51,7 @@ func (c *call) notifierInput() (in NotifierInput, err error) {
 		return in, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
 	err = document.EachMember(text, func(m document.Member) error {
-		value, err := document.AppendValue(nil, m.Value, "")
-		if err != nil {
-			return err
-		}
-		return in.add(m.Key, value)
+		return in.add(m.Key, document.AppendValue(nil, m.Value, ""))
 	})
 	return in, err
 }

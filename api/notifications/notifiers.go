@@ -112,7 +112,7 @@ func (c *call) notifierDocument(properties []byte, now int64) (*document.Documen
 	if err := wire.CheckJSON(properties); err != nil {
 		return nil, err
 	}
-	doc, err := document.Normalize(c.Type, properties, document.ForCreate, now)
+	doc, err := c.Normalize(properties, document.ForCreate, now)
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func (c *call) askedOf(text []byte, p document.Purpose) (*asked, error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.doc, err = document.Normalize(c.Type, append(rest, '}'), p, c.Now()); err != nil {
+	if a.doc, err = c.Normalize(append(rest, '}'), p, c.Now()); err != nil {
 		return nil, err
 	}
 	return a, a.tidy(p)
@@ -244,7 +244,7 @@ func (c *call) notificationBodies() ([][]byte, error) {
 	default:
 		return nil, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
-	return entities.Elements(text)
+	return c.Elements(text)
 }
 
 // newNotification is a notification to be stored, and when its task is due, ms since the

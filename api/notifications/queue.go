@@ -79,6 +79,9 @@ func (c *call) queued(v *storage.View, p *entities.Picked) ([]entity.Entity, str
 			return nil, "", err
 		}
 		if found {
+			if err := c.Req.ReserveLoaded(&e); err != nil {
+				return nil, "", err
+			}
 			list = append(list, e)
 		}
 	}
@@ -211,7 +214,7 @@ func (c *call) onTheWay(v *storage.View, notification entity.Seq, position []byt
 	err = storage.OpenDeliveries(v, app, notification, after, func(device entity.Seq, _ entity.Delivery) (bool, error) {
 		e, found, err := storage.ReadEntity(v, app, col, device)
 		if found {
-			devices = append(devices, e)
+			devices, err = append(devices, e), c.Req.ReserveLoaded(&e)
 		}
 		if len(devices) == limit {
 			next = binary.BigEndian.AppendUint64([]byte{placeOnTheWay}, uint64(device))
@@ -245,6 +248,9 @@ func (c *call) wouldGet(v *storage.View, e *entity.Entity, position []byte, limi
 		}
 		for i := range some {
 			if c.hasToken(some[i].JSON, notifiers) {
+				if err := c.Req.ReserveLoaded(&some[i]); err != nil {
+					return nil, nil, err
+				}
 				devices = append(devices, some[i])
 			}
 		}

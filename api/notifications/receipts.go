@@ -130,6 +130,9 @@ func (c *call) receiptedNotifications(v *storage.View, path string) (*wire.Reply
 				return nil, err
 			}
 			if len(has) > 0 {
+				if err := c.Req.ReserveLoaded(&page.Rows[i].Entity); err != nil {
+					return nil, err
+				}
 				found.Rows = append(found.Rows, page.Rows[i])
 				wanted--
 			}

@@ -24,8 +24,25 @@ func TestProjection(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := Of(q)
-		if got := string(p.Reduce(&e, "book")); got != want[0] || string(p.list) != want[1] {
+		if got, _ := p.Reduce(&e, "book", unlimited); string(got) != want[0] || string(p.list[1:]) != want[1] {
 			t.Errorf("%s: %s and %s, want %s and %s", text, got, p.list, want[0], want[1])
+		}
+	}
+}
+
+func unlimited(int) error { return nil }
+
+func TestPathsThroughArraysKeepTheirShape(t *testing.T) {
+	for object, want := range map[string]string{
+		`{"a":[[{"b":1},{"c":0},{"b":2}],[],{"b":3},[[{"b":4}]]]}`: `[[[1,2],3,[[4]]]]`,
+		`{"a":[{"b":1,"B":2},{"b":[3]}]}`:                          `[[1,[3]]]`,
+		`{"a":[{"b":1}],"A":[{"b":2}]}`:                            `[[1]]`,
+		`{"a.b":1,"a":[{"b":2}]}`:                                  `[1]`,
+		`{"a":[{"c":1}],"a.b":2}`:                                  `[2]`,
+	} {
+		p := Of(&ql.Query{Columns: []ql.Column{{Property: "a.b"}}})
+		if _, err := p.Reduce(&entity.Entity{JSON: []byte(object)}, "book", unlimited); err != nil || string(p.list[1:]) != want {
+			t.Errorf("%s: got %s, %v; want %s", object, p.list[1:], err, want)
 		}
 	}
 }
@@ -44,10 +61,15 @@ func FuzzProjection(f *testing.F) {
 			return
 		}
 		e := entity.Entity{JSON: []byte(object)}
-		if got := p.Reduce(&e, "book"); !json.Valid(got) {
+		reserved := 0
+		got, _ := p.Reduce(&e, "book", func(n int) error { reserved = n; return nil })
+		if !json.Valid(got) {
 			t.Errorf("%s of %s: %s", text, object, got)
 		}
-		if list := "[" + string(p.list) + "]"; !json.Valid([]byte(list)) {
+		if len(p.list) > reserved {
+			t.Errorf("%s of %s: the list has %d bytes, but %d were reserved", text, object, len(p.list), reserved)
+		}
+		if list := string(p.list) + "]"; !json.Valid([]byte(list)) {
 			t.Errorf("%s of %s lists %s", text, object, list)
 		}
 	})

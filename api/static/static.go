@@ -26,9 +26,9 @@ func Serve(content []byte, contentType string, headers ...Header) wire.Handler {
 		case strings.Contains(req.Header("If-None-Match"), etag):
 			reply = wire.Raw(304, "", nil)
 		case strings.Contains(req.Header("Accept-Encoding"), "gzip"):
-			reply = wire.Raw(200, contentType, compressed).Header("Content-Encoding", "gzip")
+			reply = wire.Raw(200, contentType, compressed).Unbudgeted().Header("Content-Encoding", "gzip")
 		default:
-			reply = wire.Raw(200, contentType, content)
+			reply = wire.Raw(200, contentType, content).Unbudgeted()
 		}
 		for _, h := range headers {
 			reply.Header(h.Name, h.Value)

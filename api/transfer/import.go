@@ -45,6 +45,10 @@ func (h *Handlers) Import(req *wire.Request, app *wire.Application, credentials 
 	}
 	p := &planner{r: transfer.Resume(bytes.NewReader(body), at), o: &im.o, at: checkpoint{Position: at}}
 	for {
+		// Planning may block on reads, so it cannot hold a CPU slot. It only waits for its turn.
+		if err := req.Compute(min(len(body), batchBytes), func() error { return nil }); err != nil {
+			return nil, err
+		}
 		b, err := p.next()
 		if err == nil {
 			err = im.run(b)

@@ -3,15 +3,17 @@ package wire
 import (
 	"bytes"
 	"compress/gzip"
-	"encoding/json"
+	"encoding/binary"
 	"errors"
 	"io"
+	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/valyala/fastjson"
 
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // BodyKind is the kind of a body, after its content type was corrected.
@@ -37,8 +39,7 @@ type body struct {
 	checked  bool
 	parseErr error
 	value    *fastjson.Value
-	parser   *fastjson.Parser
-	taken    int64  // from Limits.Bodies
+	limit    int    // maximum size in memory, after decompression
 	digest   []byte // stands for content that was read as an upload
 	stream   stream
 }
@@ -87,39 +88,52 @@ func (r *Request) bodyStream() *stream {
 // BodyTouched reports whether any of the body was read.
 func (r *Request) BodyTouched() bool { return r.body.read || r.body.stream.src != nil }
 
-var parsers fastjson.ParserPool
-
-func (b *body) release(r *Request) {
-	b.giveBack(r)
-	if b.parser != nil {
-		parsers.Put(b.parser)
+// LimitBody sets the maximum size of a body that is read into memory, after decompression. The
+// limit is [MaxParameterBytes] until it is set, and never exceeds Limits.BodyBytes. LimitBody
+// returns a RequestTooLarge error if a larger body has been read already.
+func (r *Request) LimitBody(limit int) error {
+	if r.body.limit = min(limit, r.limits.BodyBytes); len(r.body.raw) > r.body.limit {
+		return TooLarge(int64(r.body.limit))
 	}
+	return nil
 }
 
-// giveBack frees the reserved memory of the body. The body may still be used for a short
-// time.
-func (b *body) giveBack(r *Request) {
-	if b.taken > 0 {
-		r.limits.Bodies.Give(r.holder(), b.taken)
-		b.taken = 0
-	}
+// MayExceedParameters reports whether the body can be larger than [MaxParameterBytes], according
+// to the headers.
+func (r *Request) MayExceedParameters() bool {
+	n := r.fh.Request.Header.ContentLength()
+	return n == -1 || n > MaxParameterBytes || n > 0 && len(peek(r.fh, "Content-Encoding")) > 0
 }
 
-// Body returns the body, decompressed; nil if there is none. The caller may
-// keep the bytes, but not change them.
+// Body returns the decompressed body, or nil if there is none. The first call reads the body and
+// reserves the memory to process it. The caller may keep the bytes, but must not change them.
 func (r *Request) Body() ([]byte, error) {
 	b := &r.body
 	if !b.read {
 		b.read = true
-		b.raw, b.err = r.readBody()
-		if b.err == nil {
-			b.kind, b.content = kindOf(r.fh.Request.Header.ContentType(), b.raw)
-			if b.kind == FormBody {
-				b.form = parseParams(nil, string(b.content))
-			}
+		if b.raw, b.err = r.readBody(); b.err == nil {
+			b.err = r.parseBody()
+		}
+		if b.err != nil {
+			b.raw, b.content, b.kind = nil, nil, NoBody
 		}
 	}
 	return b.content, b.err
+}
+
+// parseBody determines the kind of a body that has arrived, and parses it if it is a form.
+func (r *Request) parseBody() error {
+	b := &r.body
+	if err := r.admit(b.raw); err != nil {
+		return err
+	}
+	if b.kind, b.content = kindOf(r.fh.Request.Header.ContentType(), b.raw); b.kind != FormBody {
+		return nil
+	}
+	return r.Compute(len(b.content), func() error {
+		b.form = parseParams(nil, string(b.content))
+		return nil
+	})
 }
 
 // RawBody is Body for a piece of a file: a byte order mark stays, whatever the content type says.
@@ -147,7 +161,7 @@ func (r *Request) JSON() ([]byte, error) {
 		return nil, nil
 	case JSONBody:
 		if !b.checked {
-			b.checked, b.parseErr = true, CheckJSON(b.content)
+			b.checked, b.parseErr = true, r.Compute(len(b.content), func() error { return CheckJSON(b.content) })
 		}
 		return b.content, b.parseErr
 	case FormBody:
@@ -158,78 +172,114 @@ func (r *Request) JSON() ([]byte, error) {
 	return nil, fault.New(fault.NotSupported, "content type of the body is not supported here")
 }
 
-// Value returns the parsed JSON body; nil if there is no body. It lives as long
-// as the request.
+// Value returns the JSON body as a tree, or nil if there is no body. A tree can be hundreds of
+// times larger than its text, so Value reserves memory for it. Prefer package jsontext.
 func (r *Request) Value() (*fastjson.Value, error) {
 	text, err := r.JSON()
 	if err != nil || text == nil {
 		return nil, err
 	}
 	b := &r.body
-	if b.value == nil {
-		b.parser = parsers.Get()
-		v, err := b.parser.ParseBytes(text)
-		if err != nil {
-			return nil, fault.Wrap(err, fault.JSONParse, "body is not valid JSON")
+	if b.value != nil {
+		return b.value, nil
+	}
+	values := 1 + bytes.Count(text, []byte{','}) + bytes.Count(text, []byte{'['}) + bytes.Count(text, []byte{'{'})
+	if values > maxTreeValues {
+		return nil, fault.New(fault.RequestTooLarge, "body must contain at most %d JSON values", maxTreeValues)
+	}
+	if size := values * treeValueBytes; size > freeWork {
+		if err := r.Reserve(size); err != nil {
+			return nil, err
 		}
-		b.value = v
+	}
+	if b.value, err = fastjson.ParseBytes(text); err != nil {
+		return nil, fault.Wrap(err, fault.JSONParse, "body is not valid JSON")
 	}
 	return b.value, nil
 }
 
-// Object returns the body as text and as a parsed value. It must be a JSON object. Do not
-// make text from the parsed value: the parser writes control characters in a form that is
-// not JSON.
-func (r *Request) Object() ([]byte, *fastjson.Value, error) {
-	v, err := r.Value()
+// maxTreeValues is the maximum number of values in a tree. The routes that use trees take settings
+// with a few dozen values.
+const maxTreeValues = 4096
+
+// ObjectText returns the body, which must be a JSON object.
+func (r *Request) ObjectText() ([]byte, error) {
+	text, err := r.JSON()
 	switch {
 	case err != nil:
-		return nil, nil, err
-	case v == nil:
-		return nil, nil, fault.New(fault.IllegalArgument, "missing json body")
-	case v.Type() != fastjson.TypeObject:
-		return nil, nil, fault.New(fault.JSONMapping, "the body must be a JSON object")
+		return nil, err
+	case text == nil:
+		return nil, fault.New(fault.IllegalArgument, "missing json body")
+	case jsontext.First(text) != '{':
+		return nil, fault.New(fault.JSONMapping, "the body must be a JSON object")
 	}
-	text, err := r.JSON()
+	return text, nil
+}
+
+// Object returns the results of both ObjectText and Value. Do not convert the tree back to text
+// with its own methods, because they write control characters in a form that is not valid JSON.
+func (r *Request) Object() ([]byte, *fastjson.Value, error) {
+	text, err := r.ObjectText()
+	if err != nil {
+		return nil, nil, err
+	}
+	v, err := r.Value()
 	return text, v, err
 }
 
-// field returns a member of a JSON object body as text.
-func (r *Request) field(name string) (string, bool, error) {
-	v, err := r.Value()
-	if err != nil || v == nil || v.Type() != fastjson.TypeObject {
-		return "", false, err
+// member returns the value of the first member of the JSON body with exactly this name. It returns
+// nil if there is no such member, or if the body is not an object.
+func (r *Request) member(name string) (value []byte, err error) {
+	text, err := r.JSON()
+	if err != nil {
+		return nil, err
 	}
-	m := v.Get(name)
-	if m == nil || m.Type() == fastjson.TypeNull {
-		return "", false, nil
-	}
-	switch m.Type() {
-	case fastjson.TypeString:
-		return string(m.GetStringBytes()), true, nil
-	case fastjson.TypeObject, fastjson.TypeArray: // would pass for a name or an address
-		return "", false, fault.New(fault.IllegalArgument, "%s must be a text, a number or a boolean", name)
-	}
-	return string(m.MarshalTo(nil)), true, nil
+	err = r.Compute(len(text), func() error {
+		for m := range jsontext.Members(text) {
+			if m.IsExactly(name) {
+				value = m.Value
+				break
+			}
+		}
+		return nil
+	})
+	return value, err
 }
 
-// Millis returns a member of a JSON body that is a time in ms since the epoch, and 0 if there is
-// no such member or no body. Faults: JSONMapping, IllegalArgument.
+// field returns a member of a JSON object body as a string, and reports whether it has a value.
+func (r *Request) field(name string) (string, bool, error) {
+	value, err := r.member(name)
+	if err != nil || value == nil {
+		return "", false, err
+	}
+	switch value[0] {
+	case 'n':
+		return "", false, nil
+	case '"':
+		return jsontext.Unquote(value), true, nil
+	case '{', '[': // would pass for a name or an address
+		return "", false, fault.New(fault.IllegalArgument, "%s must be a text, a number or a boolean", name)
+	}
+	return string(value), true, nil
+}
+
+// Millis returns a member of a JSON body that is a time in milliseconds since the epoch, or 0 if
+// there is no such member or no body. It returns a JSONMapping or IllegalArgument error if the
+// body or the member has the wrong type.
 func (r *Request) Millis(member string) (int64, error) {
 	text, err := r.JSON()
 	if err != nil || text == nil {
 		return 0, err
 	}
-	var body map[string]json.RawMessage
-	if err := json.Unmarshal(text, &body); err != nil {
+	if first := jsontext.First(text); first != '{' && first != 'n' {
 		return 0, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
-	raw, ok := body[member]
-	if !ok || string(raw) == "null" {
-		return 0, nil
+	raw, err := r.member(member)
+	if err != nil || raw == nil || string(raw) == "null" {
+		return 0, err
 	}
-	var ms int64
-	if err := json.Unmarshal(raw, &ms); err != nil || ms < 0 {
+	ms, err := strconv.ParseInt(string(raw), 10, 64)
+	if err != nil || ms < 0 {
 		return 0, fault.New(fault.IllegalArgument, "%s must be a time in milliseconds", member)
 	}
 	return ms, nil
@@ -270,55 +320,98 @@ func mediaType(header []byte) string {
 }
 
 const (
+	// firstChunk is the initial size of a body's buffer. Up to twice as much needs no reservation.
 	firstChunk = 4 << 10
-	maxKept    = 64 << 10 // larger buffers are not kept for the next request
+	// maxDeflateRatio is the highest compression ratio that the deflate format can achieve.
+	maxDeflateRatio = 1032
 )
 
-func tooLarge(limit int) error {
+// TooLarge returns the error for a body that exceeds a limit.
+func TooLarge(limit int64) error {
 	return fault.New(fault.RequestTooLarge, "body is larger than %d bytes", limit)
 }
 
-// readBody reads and decompresses the body within the limits.
+// readBody reads the body into memory and decompresses it, within the limit of the route.
 func (r *Request) readBody() ([]byte, error) {
-	limit := r.limits.BodyBytes
-	if n := r.fh.Request.Header.ContentLength(); n > limit {
-		return nil, tooLarge(limit)
+	length := r.fh.Request.Header.ContentLength()
+	if length > r.body.limit {
+		return nil, TooLarge(int64(r.body.limit))
 	}
 	stream := r.bodyStream()
 	if stream == nil {
 		if raw := r.fh.Request.Body(); len(raw) > 0 {
-			return r.readAll(bytes.NewReader(raw), len(raw), limit)
+			return r.readAll(bytes.NewReader(raw), firstSize(len(raw)), len(raw))
 		}
 		return nil, nil
 	}
-	expect := r.fh.Request.Header.ContentLength()
 	switch encoding := string(r.fh.Request.Header.Peek("Content-Encoding")); strings.ToLower(encoding) {
 	case "", "identity":
-		return r.readAll(stream, expect, limit)
+		return r.readAll(stream, firstSize(length), length)
 	case "gzip", "x-gzip":
-		z, err := gzipReaders.Get(stream)
+		// Read first, so that a slow client cannot hold a CPU slot.
+		before := r.budget.body
+		compressed, err := r.readAll(stream, firstSize(length), length)
 		if err != nil {
-			return nil, bodyError(err)
+			return nil, err
 		}
-		defer gzipReaders.Put(z)
-		return r.readAll(z, firstChunk, limit)
+		defer r.unreserve(r.budget.body - before)
+		return r.gunzip(compressed)
 	default:
 		return nil, fault.New(fault.NotSupported, "content encoding is not supported")
 	}
 }
 
-// readAll reads to the end, in a buffer that grows with what has arrived.
-func (r *Request) readAll(src io.Reader, expect, limit int) ([]byte, error) {
-	size := firstChunk
-	if expect >= 0 && expect <= 2*firstChunk {
-		size = expect + 1 // room to see the end
+// firstSize returns the initial buffer size for a body of a declared length, which is negative if
+// it is unknown. A longer body gets memory only as it arrives, because declaring a length is free.
+func firstSize(length int) int {
+	if length >= 0 && length <= 2*firstChunk {
+		return length + 1 // one more byte to detect the end
+	}
+	return firstChunk
+}
+
+// gunzip decompresses a body.
+func (r *Request) gunzip(compressed []byte) (raw []byte, err error) {
+	read := func(size, most int) error {
+		return r.Compute(max(most, len(compressed)), func() error {
+			z, err := gzipReaders.Get(bytes.NewReader(compressed))
+			if err != nil {
+				return bodyError(err)
+			}
+			defer gzipReaders.Put(z)
+			raw, err = r.readAll(io.LimitReader(z, int64(most)+1), size+1, size)
+			return err
+		})
+	}
+	// A gzip stream ends with its decompressed size. That number is too low if the stream has
+	// several members, or if the client lies; then a second attempt pays for the whole limit.
+	size := 0
+	if n := len(compressed); n >= 4 {
+		size = int(min(int64(binary.LittleEndian.Uint32(compressed[n-4:])), int64(maxDeflateRatio*n), int64(r.body.limit)))
+	}
+	before := r.budget.body
+	if err = read(size, size); err == nil && len(raw) > size {
+		r.unreserve(r.budget.body - before)
+		err = read(firstChunk, r.body.limit)
+	}
+	return raw, err
+}
+
+// readAll reads src to its end into a buffer that starts with size bytes, and reserves memory
+// before each allocation. expect is the likely length, or negative if it is unknown.
+func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
+	limit := r.body.limit
+	if size > 2*firstChunk+1 {
+		if err := r.Reserve(size); err != nil {
+			return nil, err
+		}
 	}
 	buf := make([]byte, 0, size)
 	for {
 		n, err := src.Read(buf[len(buf):cap(buf)])
 		buf = buf[:len(buf)+n]
 		if len(buf) > limit {
-			return nil, tooLarge(limit)
+			return nil, TooLarge(int64(limit))
 		}
 		if errors.Is(err, io.EOF) {
 			if len(buf) == 0 {
@@ -330,32 +423,16 @@ func (r *Request) readAll(src io.Reader, expect, limit int) ([]byte, error) {
 			return nil, bodyError(err)
 		}
 		if len(buf) == cap(buf) {
-			next := min(2*cap(buf), limit+1)
-			if expect > len(buf) && next > expect {
+			next := min(max(2*cap(buf), firstChunk), limit+1)
+			if expect >= len(buf) && next >= expect {
 				next = expect + 1
 			}
-			if !r.reserve(next - cap(buf)) {
-				return nil, crowded()
+			if err := r.Reserve(next - cap(buf)); err != nil {
+				return nil, err
 			}
-			grown := make([]byte, len(buf), next)
-			copy(grown, buf)
-			buf = grown
+			buf = append(make([]byte, 0, next), buf...)
 		}
 	}
-}
-
-// reserve reserves memory for a body that is longer than the buffer of a
-// connection.
-func (r *Request) reserve(n int) bool {
-	if !r.limits.Bodies.Take(r.holder(), int64(n)) {
-		return false
-	}
-	r.body.taken += int64(n)
-	return true
-}
-
-func crowded() error {
-	return fault.New(fault.Overloaded, "too many large bodies at this moment")
 }
 
 func bodyError(err error) error {
@@ -366,15 +443,19 @@ func bodyError(err error) error {
 	return fault.Wrap(err, fault.BadRequest, "body cannot be read")
 }
 
-// finishBody makes sure that the next request of the connection is not read from
-// the rest of this body. It reads a short rest and discards it, so that the client
-// sees the reply. If the rest is long, the connection closes.
-func (r *Request) finishBody(discard int64) {
+// finishBody prevents the rest of this body from being read as the connection's next request. It
+// discards a short rest, so that the client sees the response. It closes the connection instead if
+// the rest is long or if the body was rejected for its size.
+func (r *Request) finishBody() {
 	stream := r.bodyStream()
 	if stream == nil {
 		return
 	}
-	if stream.left > discard {
+	discard := int64(maxDiscard)
+	if r.body.limit < r.limits.BodyBytes {
+		discard = int64(r.body.limit)
+	}
+	if stream.left > discard || stream.err == nil && r.body.err != nil && fault.Is(r.body.err, fault.RequestTooLarge) {
 		CloseUnread(r.fh)
 		return
 	}

@@ -23,6 +23,7 @@ type deadlineContext struct {
 		waited context.Context
 		cancel context.CancelFunc
 		over   bool
+		req    *Request // nil after the request has finished
 	}
 }
 
@@ -30,13 +31,20 @@ func newDeadlineContext(parent context.Context, start, deadline time.Time) *dead
 	return &deadlineContext{Context: parent, deadline: deadline, fresh: entity.Freshness{Since: start}}
 }
 
-// Value returns how fresh reads must be, and the client's address.
+// requestKey is the context key for the *Request.
+type requestKey struct{}
+
+// Value returns the required freshness of reads, the client's address, and the request.
 func (c *deadlineContext) Value(key any) any {
 	switch key {
 	case entity.FreshnessKey{}:
 		return &c.fresh
 	case auth.AddressKey{}:
 		return c.address
+	case requestKey{}:
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.mu.req
 	}
 	return c.Context.Value(key)
 }
@@ -103,7 +111,7 @@ func (c *deadlineContext) extend(by time.Duration) {
 func (c *deadlineContext) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.over = true
+	c.mu.over, c.mu.req = true, nil
 	if c.mu.cancel != nil {
 		c.mu.cancel()
 	}

@@ -14,6 +14,8 @@ type Shape struct {
 	Path        string   // of the collection, "/items"
 	Collections []string // sub-collections of the type, for metadata.collections
 	Sets        []Set    // dictionaries of the type, for metadata.sets
+
+	pathSize, fixedSize int // cached by Size, so a Shape must not be shared between goroutines
 }
 
 // idLength is how many bytes the text of a UUID has.
@@ -113,6 +115,54 @@ func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
 	}
 	return append(dst, '}', '}')
 }
+
+// Size returns an estimate of the size of e in a response, which is normally too high. d may be
+// nil.
+func (s *Shape) Size(e *entity.Entity, d *Details) int {
+	if s.pathSize == 0 {
+		s.pathSize = quotedSize(s.Path) + idLength + 8
+		s.fixedSize = 184 + quotedSize(s.Type) + s.pathSize
+		for _, set := range s.Sets {
+			s.fixedSize += len(set.Name) + len(set.Segment) + s.pathSize
+		}
+		for _, name := range s.Collections {
+			s.fixedSize += 2*len(name) + s.pathSize
+		}
+	}
+	if d == nil {
+		return s.fixedSize + len(e.JSON)
+	}
+	size := s.fixedSize + 64 + len(d.Cursor)
+	for _, verbs := range [][]string{d.Out, d.In} {
+		for _, verb := range verbs {
+			size += quotedSize(verb) + s.pathSize + len("connecting/") + 3*len(verb)
+		}
+	}
+	if d.Properties != nil {
+		return size + len(d.Properties)
+	}
+	return size + len(e.JSON)
+}
+
+// quotedSize returns an upper bound on the size of s as a JSON string, if s is valid UTF-8.
+func quotedSize(s string) int {
+	size := len(s) + 2
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c == '"' || c == '\\' || c == '<' || c == 0xe2 {
+			size += 5
+		}
+	}
+	return size
+}
+
+// appendTruncated appends an entity without its properties.
+func appendTruncated(dst []byte, e *entity.Entity, s *Shape) []byte {
+	dst = AppendSystem(dst, &entity.Entity{ID: e.ID, Created: e.Created, Modified: e.Modified}, s.Type)
+	return append(dst[:len(dst)-1], `,"metadata":{"truncated":true}}`...)
+}
+
+// truncatedSize returns an upper bound on the size of an entity that appendTruncated appends.
+func (s *Shape) truncatedSize() int { return 144 + quotedSize(s.Type) }
 
 // appendVerbs appends an object with the path of each verb.
 func (s *Shape) appendVerbs(dst []byte, begin, under string, id []byte, verbs []string) []byte {

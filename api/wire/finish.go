@@ -2,7 +2,10 @@ package wire
 
 import (
 	"bytes"
+	"compress/gzip"
+	"io"
 	"mime"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +29,10 @@ const (
 
 	// smallAnswer is the size of an answer for which every connection has memory.
 	smallAnswer = 64 << 10
+
+	// maxDescription is the maximum size of an error description, which may quote client input.
+	// Even if every byte is escaped, the response is smaller than smallAnswer.
+	maxDescription = 8 << 10
 )
 
 var buffers = sync.Pool{New: func() any { return new(buffer) }}
@@ -40,8 +47,9 @@ const envelopeBytes = 2 << 10
 // error_id, and the caller should log the error with it.
 func (r *Request) Finish(p *Reply, err error) (errorID entity.ID) {
 	defer r.release()
-	r.body.giveBack(r) // the rest of a refused body may take long
-	r.finishBody(maxDiscard)
+	r.body.raw, r.body.content, r.body.form, r.body.value = nil, nil, nil, nil
+	r.releaseBody() // discarding the rest of a rejected body may take long
+	r.finishBody()
 	if err == nil && p == nil {
 		err = fault.New(fault.Uncaught, "handler gave no reply")
 	}
@@ -55,6 +63,9 @@ func (r *Request) Finish(p *Reply, err error) (errorID entity.ID) {
 			size = downloadPiece
 		}
 		body, err = r.pieces(p.stream, size)
+	}
+	if err == nil && p.kind == rawReply && !p.shared {
+		err = r.ReserveResponse(len(p.raw))
 	}
 	always(r.fh)
 	if r.basic {
@@ -83,7 +94,14 @@ func (r *Request) Finish(p *Reply, err error) (errorID entity.ID) {
 		if p.content == "" {
 			r.fh.Response.Header.SetNoDefaultContentType(true)
 		}
-		r.fh.Response.SetBody(p.raw)
+		switch {
+		case len(p.raw) <= smallAnswer:
+			r.fh.Response.SetBody(p.raw)
+		case p.shared:
+			r.fh.Response.SetBodyRaw(p.raw)
+		default:
+			r.sendBuffers(buf, net.Buffers{p.raw}, len(p.raw))
+		}
 	case streamReply:
 		r.sendStream(p, body)
 	case takenReply:
@@ -102,8 +120,12 @@ func (r *Request) Finish(p *Reply, err error) (errorID entity.ID) {
 			var room [40]byte
 			r.fh.Response.Header.SetBytesV("ETag", append(p.etag.Append(append(room[:0], '"')), '"'))
 		}
+		if len(p.entities)+len(p.fields) > maxKeptReply {
+			r.sendLarge(buf, p)
+			break
+		}
 		b := r.openScript(slices.Grow(buf.b[:0], len(p.entities)+len(p.fields)+envelopeBytes))
-		b = r.appendReply(b, p, r.elapsed())
+		b = r.appendReply(b, p, r.elapsed(), nil)
 		r.send(buf, r.closeScript(b))
 	}
 	return entity.ID{}
@@ -119,6 +141,7 @@ func (r *Request) fail(buf *buffer, err error) entity.ID {
 	if p.code == fault.Unauthorized && !p.oauth && r.Principal != nil && r.Principal.Kind == auth.Anonymous {
 		p.description += ": the request has no access token"
 	}
+	p.description = fault.Clip(p.description, maxDescription)
 	h := &r.fh.Response.Header
 	if (p.status == fasthttp.StatusServiceUnavailable || p.status == fasthttp.StatusTooManyRequests) && r.WantsEvents() {
 		r.failStream(&p)
@@ -157,10 +180,25 @@ func (r *Request) closeScript(dst []byte) []byte {
 	return append(dst, ')')
 }
 
-// send passes the body, which was built in buf, to fasthttp without a copy. buf gets
-// the memory of an earlier body instead.
+// send passes a body that was built in buf to fasthttp without copying it. buf receives the memory
+// of an earlier body in exchange.
 func (r *Request) send(buf *buffer, b []byte) {
 	buf.b = b
+	if r.prepareHeaders(len(b)) {
+		r.fh.Response.Header.SetContentEncoding("gzip")
+		b = fasthttp.AppendGzipBytesLevel(nil, b, fasthttp.CompressBestSpeed)
+	}
+	if len(b) <= smallAnswer {
+		buf.b = r.fh.Response.SwapBody(b)
+		return
+	}
+	buf.b = nil
+	r.sendBuffers(buf, net.Buffers{b}, len(b))
+}
+
+// prepareHeaders sets the headers of a JSON response of the given size, and reports whether the
+// response should be compressed.
+func (r *Request) prepareHeaders(size int) (compress bool) {
 	h := &r.fh.Response.Header
 	h.SetNoDefaultContentType(true)
 	if r.callback != "" {
@@ -168,27 +206,74 @@ func (r *Request) send(buf *buffer, b []byte) {
 	} else {
 		h.SetContentType(jsonType)
 	}
-	if from := r.limits.GzipFrom; from > 0 && len(b) >= from {
-		h.Add("Vary", "Accept-Encoding")
-		if r.fh.Request.Header.HasAcceptEncoding("gzip") {
-			h.SetContentEncoding("gzip")
-			b = fasthttp.AppendGzipBytesLevel(nil, b, fasthttp.CompressBestSpeed)
-		}
+	if from := r.limits.GzipFrom; from <= 0 || size < from {
+		return false
 	}
-	if len(b) <= smallAnswer {
-		buf.b = r.fh.Response.SwapBody(b)
+	h.Add("Vary", "Accept-Encoding")
+	return r.fh.Request.Header.HasAcceptEncoding("gzip")
+}
+
+// sendLarge sends an envelope without copying its entities and fields.
+func (r *Request) sendLarge(buf *buffer, p *Reply) {
+	var at replySplice
+	envelope := r.closeScript(r.appendReply(r.openScript(nil), p, r.elapsed(), &at))
+	size := len(envelope) + len(p.entities)
+	parts, rest := net.Buffers{envelope[:at.entities], p.entities}, at.entities
+	if len(p.fields) > 0 {
+		parts, rest = append(parts, envelope[rest:at.fields], p.fields[2:]), at.fields
+		size += len(p.fields) - 2
+	}
+	parts = append(parts, envelope[rest:])
+	p.entities = nil // the response owns the buffer now
+	if err := r.ReserveResponse(size); err != nil {
+		r.fail(buf, err)
 		return
 	}
-	buf.b = nil
-	giveBack, ok := r.takeAnswer(int64(len(b)))
+	if r.prepareHeaders(size) {
+		// Compression is optional, so the response is sent uncompressed if no CPU slot is free.
+		var compressed bytes.Buffer
+		if r.Compute(size, func() error { return compress(&compressed, parts) }) == nil && compressed.Cap() < size {
+			r.fh.Response.Header.SetContentEncoding("gzip")
+			r.sendBuffers(buf, net.Buffers{compressed.Bytes()}, compressed.Cap())
+			return
+		}
+	}
+	r.sendBuffers(buf, parts, size)
+}
+
+var gzipWriters = sync.Pool{New: func() any {
+	z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
+	return z
+}}
+
+// compress writes the parts to dst as one gzip stream.
+func compress(dst io.Writer, parts net.Buffers) error {
+	z := gzipWriters.Get().(*gzip.Writer)
+	defer gzipWriters.Put(z)
+	defer z.Reset(nil) // do not keep dst alive
+	z.Reset(dst)
+	for _, part := range parts {
+		if _, err := z.Write(part); err != nil {
+			return err
+		}
+	}
+	return z.Close()
+}
+
+// sendBuffers sends a body that occupies the given number of bytes, which stay reserved until the
+// client has read the body or disconnected.
+func (r *Request) sendBuffers(buf *buffer, parts net.Buffers, memory int) {
+	giveBack, ok := r.takeAnswer(int64(memory))
 	if !ok {
-		h.Del("Content-Encoding")
+		r.fh.Response.Header.Del("Content-Encoding")
 		r.fail(buf, untaken())
 		return
 	}
-	answer := &whole{giveBack: giveBack}
-	answer.Reset(b)
-	r.fh.Response.SetBodyStream(answer, len(b))
+	size := 0
+	for _, part := range parts {
+		size += len(part)
+	}
+	r.fh.Response.SetBodyStream(&whole{Buffers: parts, giveBack: giveBack}, size)
 }
 
 // findCallback detects JSONP.

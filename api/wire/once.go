@@ -50,9 +50,15 @@ func (r *Request) NewID() (entity.ID, error) {
 	return entity.NewID(), nil
 }
 
-// Proposing is Once for a command that is proposed now.
+// Proposing is Once for a command that is about to be proposed. Before the first command, it
+// reserves memory for a response as large as the body, because most writes return what they store.
 func (r *Request) Proposing(step int) (o Once, ok bool, err error) {
-	r.proposed = true
+	if size := len(r.body.content); !r.budget.wrote && r.budget.results == 0 && size > 0 {
+		if err := r.ReserveResponse(size + r.envelopeSize()); err != nil {
+			return Once{}, false, err
+		}
+	}
+	r.proposed, r.budget.wrote = true, true
 	return r.Once(step)
 }
 

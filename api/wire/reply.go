@@ -29,6 +29,7 @@ const maxKeptReply = 256 << 10
 
 // Reply is the answer of a handler. The status is 200 if the kind has no other.
 type Reply struct {
+	req      *Request // pays for the memory of entities and fields; nil if Finish does that
 	kind     replyKind
 	action   string
 	path     string // of the collection; empty: the application root
@@ -43,6 +44,7 @@ type Reply struct {
 	status   int
 	content  string // content type, or the location of a redirect
 	raw      []byte
+	shared   bool // raw needs no reservation
 	stream   io.ReadCloser
 	serve    func(conn net.Conn, head []byte)
 	sized    bool // the stream is a download of size bytes
@@ -57,7 +59,7 @@ type header struct{ name, value string }
 // with this canonical path, such as "/items".
 func (r *Request) Entities(path string) *Reply {
 	p := &r.reply
-	*p = Reply{kind: entityReply, action: r.Action(), path: path, entities: p.entities[:0]}
+	*p = Reply{req: r, kind: entityReply, action: r.Action(), path: path, entities: p.entities[:0]}
 	return p
 }
 
@@ -68,26 +70,68 @@ func (r *Request) Root() *Reply {
 	return p
 }
 
-// Grow makes room for so many entities of so many bytes together. An answer that grows with each entity is
-// copied many times, and a large one then costs several times as much.
-func (p *Reply) Grow(entities, bytes int) {
-	p.entities = slices.Grow(p.entities, bytes+entities*entityExtra)
+// Reserve reserves memory for n more bytes than the reply has now. It returns the errors of
+// [Request.ReserveResponse], and leaves the reply usable, so that a list can end early instead.
+// The reply must have been created by [Request.Entities].
+func (p *Reply) Reserve(n int) error {
+	return p.req.ReserveResponse(len(p.entities) + len(p.fields) + n + p.req.envelopeSize())
 }
 
-// Append adds an entity. It keeps no reference to e. d may be nil.
-func (p *Reply) Append(e *entity.Entity, s *Shape, d *Details) *Reply {
+// Grow allocates memory for n more bytes of entities if it can be reserved. This avoids copying a
+// large response repeatedly while it grows.
+func (p *Reply) Grow(n int) {
+	if n > cap(p.entities)-len(p.entities) && p.Reserve(n) == nil {
+		p.entities = append(make([]byte, 0, len(p.entities)+n+entityExtra), p.entities...)
+	}
+}
+
+// extend reserves and allocates memory for another element of n bytes, and starts the element.
+// spare more bytes are reserved but not allocated.
+func (p *Reply) extend(n, spare int) error {
+	if err := p.Reserve(n + spare); err != nil {
+		return err
+	}
+	if n >= cap(p.entities)-len(p.entities) {
+		p.entities = slices.Grow(p.entities, n+1+len(p.entities)/4)
+	}
 	p.separate()
-	p.entities = AppendEntity(p.entities, e, s, d)
+	return nil
+}
+
+// Append adds an entity, and keeps no reference to e. d may be nil.
+//
+// If no memory is available, the client gets an error instead of the reply. After a write, that
+// error would hide the result, so the entity is instead returned without its properties and with
+// metadata.truncated set.
+func (p *Reply) Append(e *entity.Entity, s *Shape, d *Details) *Reply {
+	b := p.req.budget
+	switch {
+	case p.err != nil:
+	case !b.wrote:
+		if p.err = p.extend(s.Size(e, d), 0); p.err == nil {
+			p.entities = AppendEntity(p.entities, e, s, d)
+		}
+	case !b.omitted[e.ID] && p.extend(s.Size(e, d), max(0, b.results-p.n-1)*s.truncatedSize()) == nil:
+		p.entities = AppendEntity(p.entities, e, s, d)
+	default:
+		p.req.limits.Stats.Truncated.Add(1)
+		p.separate()
+		p.entities = appendTruncated(p.entities, e, s)
+	}
 	return p
 }
 
 // Versioned sets the header ETag to the version of e, which the reply shows and is about.
 func (p *Reply) Versioned(e *entity.Entity) *Reply { p.etag = e.ETag(); return p }
 
-// AppendRaw adds an entity that is already in its shown form.
+// AppendRaw adds an entity that is already rendered. If no memory is available, the client gets an
+// error instead of the reply.
 func (p *Reply) AppendRaw(text []byte) *Reply {
-	p.separate()
-	p.entities = append(p.entities, text...)
+	if p.err == nil {
+		if p.err = p.extend(len(text), 0); p.err == nil {
+			p.entities = append(p.entities, text...)
+		}
+	}
 	return p
 }
 
@@ -136,8 +180,15 @@ func (p *Reply) Field(name string, value any) *Reply {
 	return p.RawField(name, bytes.TrimRight(b.Bytes(), "\n"))
 }
 
-// RawField adds a top-level field whose value is JSON text already.
+// RawField adds a top-level field whose value is already JSON. If no memory is available, the
+// client gets an error instead of the reply.
 func (p *Reply) RawField(name string, value []byte) *Reply {
+	if p.err == nil && p.req != nil {
+		p.err = p.Reserve(len(value))
+	}
+	if p.err != nil {
+		return p
+	}
 	p.fields = append(p.fields, ',')
 	p.fields = append(AppendString(p.fields, name), ':')
 	p.fields = append(p.fields, value...)
@@ -149,6 +200,10 @@ func (p *Reply) RawField(name string, value []byte) *Reply {
 func Raw(status int, contentType string, body []byte) *Reply {
 	return &Reply{kind: rawReply, status: status, content: contentType, raw: body}
 }
+
+// Unbudgeted exempts the body of a raw reply from the memory budget. It is for bodies that all
+// responses share, and for metrics, which operators need most when memory is short.
+func (p *Reply) Unbudgeted() *Reply { p.shared = true; return p }
 
 // HTML returns a reply with a page.
 func HTML(page string) *Reply { return Raw(200, "text/html; charset=utf-8", []byte(page)) }
@@ -170,8 +225,12 @@ func (p *Reply) Header(name, value string) *Reply {
 	return p
 }
 
-// appendReply appends the JSON of an envelope.
-func (r *Request) appendReply(dst []byte, p *Reply, duration int64) []byte {
+// replySplice has the positions in an envelope at which its large parts belong.
+type replySplice struct{ entities, fields int }
+
+// appendReply appends the JSON of an envelope. If at is not nil, it leaves out p.entities and
+// p.fields[2:], and stores their positions in at.
+func (r *Request) appendReply(dst []byte, p *Reply, duration int64, at *replySplice) []byte {
 	dst = append(dst, '{')
 	open := len(dst)
 	if p.kind != objectReply && p.action != "" {
@@ -179,14 +238,23 @@ func (r *Request) appendReply(dst []byte, p *Reply, duration int64) []byte {
 		dst = AppendString(dst, p.action)
 	}
 	if p.kind == entityReply {
-		dst = r.appendApplication(dst, p)
+		dst = append(r.appendApplication(dst, p), `,"entities":[`...)
+		if at != nil {
+			at.entities = len(dst)
+		} else {
+			dst = append(dst, p.entities...)
+		}
+		dst = append(dst, ']')
 	}
 	if len(p.fields) > 0 {
-		fields := p.fields
-		if len(dst) == open {
-			fields = fields[1:]
+		if len(dst) > open {
+			dst = append(dst, ',')
 		}
-		dst = append(dst, fields...)
+		if dst = append(dst, '"'); at != nil {
+			at.fields = len(dst)
+		} else {
+			dst = append(dst, p.fields[2:]...)
+		}
 	}
 	if p.kind == objectReply {
 		return append(dst, '}')
@@ -216,7 +284,7 @@ func (r *Request) appendReply(dst []byte, p *Reply, duration int64) []byte {
 }
 
 // appendApplication appends the parts of an application request that the
-// envelope repeats, and the entities.
+// envelope repeats.
 func (r *Request) appendApplication(dst []byte, p *Reply) []byte {
 	if r.App != nil {
 		dst = append(dst, `,"application":"`...)
@@ -235,9 +303,7 @@ func (r *Request) appendApplication(dst []byte, p *Reply) []byte {
 		dst = append(dst, `,"uri":`...)
 		dst = r.appendURI(dst, p.path)
 	}
-	dst = append(dst, `,"entities":[`...)
-	dst = append(dst, p.entities...)
-	return append(dst, ']')
+	return dst
 }
 
 // appendURI appends base URL, organisation, application and path as one JSON

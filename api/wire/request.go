@@ -63,6 +63,9 @@ type Limits struct {
 	Bodies     *share.Pool   // bytes of memory for bodies, of all connections together
 	Answers    *share.Pool   // likewise for answers that their clients have not taken yet
 	Streams    *share.Pool   // streams of changes, and requests that wait for changes
+	Processing *share.Queue  // bytes of working memory for large bodies that have arrived
+	CPU        *share.Queue  // slots for CPU-bound work on large bodies and responses
+	Stats      BudgetStats
 }
 
 // Request is one request of a client. Handlers use it from one goroutine.
@@ -79,31 +82,32 @@ type Request struct {
 	// Monitoring is set if the request came to the port of the metrics.
 	Monitoring bool
 
-	fh       *fasthttp.RequestCtx
-	limits   *Limits
-	session  *Session // nil: it is no request of the portal
-	ctx      *deadlineContext
-	id       string
-	start    time.Time
-	method   string // GET, POST, PUT, DELETE; HEAD counts as GET
-	path     string // as sent, without query
-	rawQuery string
-	query    []param
-	queried  bool
-	echoed   []param   // further parameters that the answer repeats
-	segments []string  // decoded path; those of the application are cut off in place
-	room     [8]string // for the segments of most paths
-	body     body
-	callback string // JSONP function; empty: plain JSON
-	secure   bool   // the client sent it over TLS
-	basic    bool   // Basic says who calls
-	named    Once   // without a command
-	proposed bool   // a command
-	stale    bool   // the client accepts old data
-	unstored bool   // no cache may keep the answer
-	depends  bool   // a write has a condition that is not obeyed yet
-	reply    Reply
-	reserved int64 // memory for the answer, so far
+	fh        *fasthttp.RequestCtx
+	limits    *Limits
+	session   *Session // nil: it is no request of the portal
+	ctx       *deadlineContext
+	id        string
+	start     time.Time
+	method    string // GET, POST, PUT, DELETE; HEAD counts as GET
+	path      string // as sent, without query
+	rawQuery  string
+	query     []param
+	queried   bool
+	echoed    []param   // further parameters that the answer repeats
+	segments  []string  // decoded path; those of the application are cut off in place
+	room      [8]string // for the segments of most paths
+	body      body
+	callback  string // JSONP function; empty: plain JSON
+	secure    bool   // the client sent it over TLS
+	basic     bool   // Basic says who calls
+	named     Once   // without a command
+	proposed  bool   // a command
+	stale     bool   // the client accepts old data
+	unstored  bool   // no cache may keep the answer
+	depends   bool   // a write has a condition that is not obeyed yet
+	reply     Reply
+	budget    *budget // ownBudget, or the budget of the request from which As derived this one
+	ownBudget budget
 }
 
 var requests = sync.Pool{New: func() any { return new(Request) }}
@@ -112,21 +116,15 @@ var requests = sync.Pool{New: func() any { return new(Request) }}
 // Finish. An error refuses the request, which can still be answered with Fail.
 func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits) (*Request, error) {
 	r := requests.Get().(*Request)
-	r.fh, r.limits = fh, limits
+	r.fh, r.limits, r.budget = fh, limits, &r.ownBudget
+	r.body.limit = min(MaxParameterBytes, limits.BodyBytes)
 	r.start = fh.Time()
 	if r.start.IsZero() {
 		r.start = time.Now()
 	}
 	r.ctx = newDeadlineContext(parent, r.start, r.start.Add(limits.Timeout))
-	target := string(fh.Request.Header.RequestURI())
-	if i := strings.IndexByte(target, '#'); i >= 0 {
-		target = target[:i]
-	}
-	r.path, r.rawQuery, _ = strings.Cut(target, "?")
-	if i := strings.Index(r.path, "://"); i > 0 && r.path[0] != '/' { // absolute form
-		r.path = r.path[i+3:]
-		_, r.path, _ = strings.Cut(r.path, "/")
-	}
+	r.ctx.mu.req = r
+	r.path, r.rawQuery = splitTarget(string(fh.Request.Header.RequestURI()))
 	r.method = methodOf(fh.Method())
 	var err error
 	if r.callback, err = r.findCallback(); err != nil {
@@ -144,10 +142,34 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 	return r, r.findConsistency()
 }
 
+// splitTarget returns the path and the query of a request target.
+func splitTarget(target string) (path, query string) {
+	if i := strings.IndexByte(target, '#'); i >= 0 {
+		target = target[:i]
+	}
+	path, query, _ = strings.Cut(target, "?")
+	if i := strings.Index(path, "://"); i > 0 && path[0] != '/' { // absolute form
+		_, path, _ = strings.Cut(path[i+3:], "/")
+	}
+	return path, query
+}
+
+// Target returns the method and the path segments that a request with this header will have. It
+// returns no segments if the path is invalid.
+func Target(h *fasthttp.RequestHeader) (method string, segments []string) {
+	target := string(h.RequestURI())
+	if strings.HasPrefix(target, SessionPath) {
+		target = target[len(SessionPath)-1:]
+	}
+	path, _ := splitTarget(target)
+	segments, _ = splitPath(nil, path)
+	return methodOf(h.Method()), segments
+}
+
 // release returns the request to the pool. It must not be used afterwards.
 func (r *Request) release() {
 	r.ctx.end()
-	r.body.release(r)
+	r.releaseBody()
 	r.hold(0)
 	query, entities := r.query, r.reply.entities
 	clear(query)
@@ -182,6 +204,7 @@ func (r *Request) As(p *auth.Principal, access auth.Access, method string, segme
 	return &Request{
 		Principal: p, App: r.App, Access: access,
 		fh: r.fh, limits: r.limits, ctx: r.ctx, start: r.start, method: method, path: r.path, queried: true, segments: segments,
+		budget: r.budget, body: body{limit: r.body.limit},
 	}
 }
 

@@ -1,6 +1,10 @@
 package wire
 
-import "github.com/trellisdb/trellis/storage/fault"
+import (
+	"math"
+
+	"github.com/trellisdb/trellis/storage/fault"
+)
 
 // Route is a row of a table of routes: a method, a pattern of paths, and their handler.
 // Patterns consist of literals, and of placeholders in braces, which stand for one segment
@@ -9,7 +13,13 @@ type Route struct {
 	Method  string // GET, which stands for HEAD, too, POST, PUT or DELETE
 	Pattern string
 	Handle  Handler
+	// BodyBytes is the maximum body size after decompression, which the server's own limit caps.
+	// Zero means MaxParameterBytes.
+	BodyBytes int
 }
+
+// LargeBody is the value of Route.BodyBytes for a route that accepts the server's largest body.
+const LargeBody = math.MaxInt
 
 // OfApplication stands for every form in which a path can name an application.
 const OfApplication = "/{org}/{app}"

@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/auth"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // pieceBytes is how much of a stream is held in memory and written at a time.
@@ -47,6 +45,16 @@ func (r *Request) Relay(body io.ReadCloser, size int) error {
 	return nil
 }
 
+// RelayBytes uses body as the body of the response. The caller must have reserved its memory with
+// [Request.ReserveResponse].
+func (r *Request) RelayBytes(body []byte) {
+	if len(body) <= smallAnswer {
+		r.fh.Response.SetBodyRaw(body)
+		return
+	}
+	r.sendBuffers(new(buffer), net.Buffers{body}, len(body))
+}
+
 // pieces has memory for one piece of a body at a time. Fault: Overloaded, and the body is
 // closed.
 func (r *Request) pieces(body io.ReadCloser, size int64) (*pieces, error) {
@@ -58,54 +66,14 @@ func (r *Request) pieces(body io.ReadCloser, size int64) (*pieces, error) {
 	return p, nil
 }
 
-// entityExtra is about how much an answer shows of an entity besides its own JSON.
-const entityExtra = 256
-
-// Room reserves memory for an answer with so many entities of so many bytes together. If it
-// returns false, there is no room for more than before.
-func (r *Request) Room(entities, bytes int) bool {
-	n := int64(bytes + entities*entityExtra)
-	if n <= smallAnswer || n <= r.reserved {
-		return true
-	}
-	return r.hold(n+roomStep) || r.hold(n)
-}
-
-// roomStep is how much more is reserved than is needed now, so that not every entity asks.
-const roomStep = 128 << 10
-
-// hold changes how much memory is reserved for the answer.
-func (r *Request) hold(n int64) bool {
-	switch more := n - r.reserved; {
-	case more < 0:
-		r.limits.Answers.Give(r.holder(), -more)
-	case more > 0 && !r.limits.Answers.Take(r.holder(), more):
-		return false
-	}
-	r.reserved = n
-	return true
-}
-
-// takeAnswer reserves memory for an answer that the client has not read yet. The
-// reservation outlives the request.
-func (r *Request) takeAnswer(n int64) (giveBack func(), ok bool) {
-	if !r.hold(n) {
-		return nil, false
-	}
-	answers, holder := r.limits.Answers, r.holder()
-	r.reserved = 0
-	return func() { answers.Give(holder, n) }, true
-}
-
-func untaken() error {
-	return fault.New(fault.Overloaded, "too many answers wait for their clients to take them, try again")
-}
-
-// whole is an answer in memory that is larger than smallAnswer.
+// whole is a response in memory that is larger than smallAnswer.
 type whole struct {
-	bytes.Reader
+	net.Buffers
 	giveBack func()
 }
+
+// SupportsBodyWriteTo returns true, so that fasthttp writes the buffers without copying them.
+func (w *whole) SupportsBodyWriteTo() bool { return true }
 
 // Close is called when the client has taken all of it, or has gone.
 func (w *whole) Close() error {

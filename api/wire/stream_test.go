@@ -45,7 +45,7 @@ func TestStreamOutlastsTheWriteTimeout(t *testing.T) {
 	stream := func(body *pausing, reads bool) (n int64, err error) {
 		ln := fasthttputil.NewInmemoryListener()
 		server := &fasthttp.Server{WriteTimeout: timeout, Handler: func(fh *fasthttp.RequestCtx) {
-			r, err := NewRequest(t.Context(), fh, &Limits{Timeout: time.Second, PieceWrite: timeout, Bodies: share.NewPool(1 << 20), Answers: share.NewPool(1 << 20)})
+			r, err := NewRequest(t.Context(), fh, &Limits{Timeout: time.Second, PieceWrite: timeout, Bodies: share.NewPool(1 << 20), Answers: share.NewPool(1 << 20), CPU: NewCPUQueue(1)})
 			if err != nil {
 				t.Error(err)
 			}

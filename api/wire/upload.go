@@ -112,6 +112,9 @@ func (r *Request) looksRaw() (bool, error) {
 // open makes the body readable.
 func (u *Upload) open(encoding string) error {
 	r := u.req
+	if r.body.err != nil {
+		return r.body.err // otherwise the upload would look like an empty file
+	}
 	u.src = bytes.NewReader(r.body.content) // a form of parameters was read before, to look for credentials
 	if stream := r.bodyStream(); stream != nil && !r.body.read {
 		u.src = stream
@@ -126,7 +129,7 @@ func (u *Upload) open(encoding string) error {
 		if err != nil {
 			return bodyError(err)
 		}
-		u.src, u.Size, u.unzip = z, -1, func() { gzipReaders.Put(z) }
+		u.src, u.Size, u.unzip = pacedReader{r, z}, -1, func() { gzipReaders.Put(z) }
 	default:
 		return fault.New(fault.NotSupported, "content encoding is not supported")
 	}
@@ -135,6 +138,23 @@ func (u *Upload) open(encoding string) error {
 		_ = u.conn.SetReadDeadline(time.Unix(1, 0))
 	})
 	return u.extend()
+}
+
+// pacedReader reads a decompressed upload, which can be a thousand times larger than the data
+// that the client sends. Reading may block, so it cannot run in a CPU slot. Instead the reader
+// regularly waits for a slot, which slows it down while other large requests need the CPU.
+type pacedReader struct {
+	req *Request
+	src io.Reader
+}
+
+// Read implements io.Reader.
+func (p pacedReader) Read(b []byte) (int, error) {
+	n, err := p.src.Read(b)
+	if err == nil {
+		err = p.req.compute(p.req.ctx.Context, n, func() error { return nil })
+	}
+	return n, err
 }
 
 // extend sets the deadline for the next piece.
@@ -156,7 +176,7 @@ func (u *Upload) Read(p []byte) (int, error) {
 	if u.piece += n; u.piece >= uploadPiece && err == nil {
 		err = u.extend()
 	}
-	if err != nil && !errors.Is(err, io.EOF) {
+	if err != nil && !errors.Is(err, io.EOF) && !fault.Is(err, fault.Overloaded) {
 		err = bodyError(err)
 	}
 	return n, err

@@ -223,6 +223,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	send(gauge("http_connections", "Open connections of the API."), float64(a.Connections))
 	send(gauge("http_streams", "Streams of changes that the API serves or passes on, and requests that wait for changes; they are no open connections."), float64(a.Streams))
 	send(gauge("http_body_bytes", "Memory held for request bodies."), float64(a.BodyBytes))
+	send(counter("http_budget_denied_total", "Reservations of memory or CPU that were denied. A list then ends early; other requests may fail."), float64(a.Denied))
+	send(counter("http_truncated_entities_total", "Written entities that were returned without their properties for lack of memory."), float64(a.Truncated))
 	send(gauge("http_answer_bytes", "Memory held for answers that clients have not taken yet."), float64(a.AnswerBytes))
 	send(counter("http_panics_total", "Requests that ended in a panic; every one is a defect."), float64(a.Panics))
 	send(counter("http_rate_limited_total", "Requests refused with 429 because a rate limit of an application or organisation was reached."), float64(a.Limited))

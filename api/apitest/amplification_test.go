@@ -1,0 +1,416 @@
+package apitest_test
+
+import (
+	"bufio"
+	"bytes"
+	"compress/gzip"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"runtime/metrics"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/cmd/trellis/server"
+)
+
+var amplificationScale = flag.Int("amplification.scale", 1, "multiplier for the input sizes of TestAmplification; 100 reaches the limit of an entity")
+
+// The bound on the memory that one request may allocate, garbage and the state machine included.
+const (
+	allocFixed   = 3 << 20 // for any request
+	allocPerByte = 64      // for each byte of the decompressed request, and of the response to a write
+	// The state machine indexes stored entities, so its allocations follow its work, which has its
+	// own bound. Wide entities need about half a byte per unit.
+	allocPerWorkUnit = 1
+	// A read loads, renders and sends as much stored data as the response budget allows.
+	allocPerBudgetByte = 8
+)
+
+// The bound on the work that one request may cause in the state machine.
+const (
+	workFixed = 150_000_000 // for any request: about the budget of one command
+	// For each byte of the request and of the response. A write by query may also do this much for
+	// each byte of the response budget, because it works on entities that a rule then rejects.
+	workPerByte = 2000
+)
+
+// usage is an amount of the resources that the test measures.
+type usage struct {
+	allocated int // bytes
+	work      int // units charged by the state machine, as in trellis_apply_work_units_total
+}
+
+// usage returns the resources that the server has used since it started.
+func (w *victim) usage() (u usage) {
+	for _, p := range w.s.Node.Partitions() {
+		u.work += int(p.Work)
+	}
+	u.allocated = allocatedBytes()
+	return u
+}
+
+func (u usage) minus(v usage) usage { return usage{u.allocated - v.allocated, u.work - v.work} }
+
+func (u usage) within(limit usage) bool {
+	return u.allocated <= limit.allocated && u.work <= limit.work
+}
+
+// operation is a route, or a documented path of application data.
+type operation struct {
+	method, pattern string
+	properties      []string // of its documented body
+}
+
+// attack is a worst-case input.
+type attack struct {
+	name    string
+	query   string
+	headers string
+	body    []byte
+	size    int // of the body, after decompression
+}
+
+// TestAmplification sends worst-case inputs to every operation as every type of caller, and checks
+// that the resources used are proportional to the input. New routes are covered automatically.
+//
+// It measures the whole process, so it must not run in parallel with other tests.
+func TestAmplification(t *testing.T) {
+	size := *amplificationScale * 40 << 10
+	budget := 24 * size
+	s := newGreedy(t, func(c *server.Config) {
+		c.API.AnswersBytes = int64(max(budget, 1<<20))
+		c.API.BodyTimeout = time.Hour // a request that waits for its body fails the test
+	}).s
+	w := &victim{s: s, size: size}
+	defer w.disconnect()
+	common := bodyAttacks(size)
+	statuses := map[int]int{}
+	for _, op := range operations(t, s) {
+		attacks := queryAttacks()
+		if op.method == "POST" || op.method == "PUT" {
+			attacks = slices.Concat(common, propertyAttacks(op, size))
+		}
+		t.Run(op.method+strings.ReplaceAll(op.pattern, "/", "_"), func(t *testing.T) {
+			w.t = t
+			w.repair()
+			for _, caller := range slices.Sorted(maps.Keys(w.callers)) {
+				if status, _, _ := w.send(op, caller, attack{headers: "Content-Length: 10000000000000\r\n"}); status != http.StatusRequestEntityTooLarge {
+					t.Errorf("as %s: status %d for a Content-Length of 10 TB", caller, status)
+				}
+				for _, a := range attacks {
+					status, excess := w.measure(op, caller, a, budget)
+					statuses[status]++
+					if excess != "" {
+						t.Errorf("as %s, %s: status %d: %s", caller, a.name, status, excess)
+					}
+				}
+			}
+		})
+	}
+	t.Logf("responses by status: %v", statuses)
+	if statuses[http.StatusOK] < statuses[http.StatusNotFound]/2 {
+		t.Error("too few requests succeeded, so the inputs do not reach the handlers")
+	}
+}
+
+// measure sends an attack, and describes the bound that it exceeded, if any. Background tasks also
+// allocate, so a request must exceed a bound in each of three attempts.
+func (w *victim) measure(op operation, caller string, a attack, budget int) (status int, excess string) {
+	for range 3 {
+		var response int
+		var used usage
+		status, response, used = w.send(op, caller, a)
+		limit := usage{allocFixed + allocPerByte*(a.size+len(a.query)), workFixed + workPerByte*a.size}
+		limit.allocated += allocPerWorkUnit * used.work
+		if op.method == "PUT" && a.query != "" {
+			limit.work += workPerByte * budget
+		}
+		if op.method != "GET" {
+			limit.allocated += allocPerByte * response
+			limit.work += workPerByte * response
+		}
+		if a.query != "" {
+			limit.allocated += allocPerBudgetByte * budget
+		}
+		switch {
+		case status == http.StatusInternalServerError:
+			return status, "internal error"
+		case response > max(budget, 1<<20):
+			return status, fmt.Sprintf("a client that never reads would hold %d bytes, more than the budget", response)
+		case used.within(limit):
+			return status, ""
+		}
+		excess = fmt.Sprintf("used %+v, want at most %+v", used, limit)
+	}
+	return status, excess
+}
+
+// operations returns all routes and all documented paths. DELETE comes last, so that the fixture
+// rarely has to be rebuilt.
+func operations(t *testing.T, s *apitest.Server) (all []operation) {
+	d, err := apitest.DescriptionOf(http.DefaultClient, s.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	http.DefaultClient.CloseIdleConnections()
+	found := map[apitest.Route][]string{}
+	for pattern, item := range d.Doc["paths"].(map[string]any) {
+		for method, described := range item.(map[string]any) {
+			for _, step := range []string{"requestBody", "content", "application/json", "schema", "properties"} {
+				object, _ := described.(map[string]any)
+				described = object[step]
+			}
+			properties, _ := described.(map[string]any)
+			if method != "parameters" {
+				found[apitest.Route{Method: strings.ToUpper(method), Pattern: pattern}] = slices.Sorted(maps.Keys(properties))
+			}
+		}
+	}
+	text, err := s.Metrics()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for route := range apitest.Routes(text) {
+		if _, documented := found[route]; !documented && !strings.Contains(route.Pattern, "*") {
+			found[route] = nil
+		}
+	}
+	// The description uses placeholders for collections with their own handlers, and for paths
+	// that continue along connections.
+	for _, path := range []string{
+		"/users", "/users/{who}", "/groups", "/roles", "/devices", "/events", "/activities", "/notifiers", "/notifications", "/assets",
+		"/{collection}/*/{verb}", "/{collection}/{entity}/{verb}/{other}",
+	} {
+		for _, method := range []string{"GET", "POST", "PUT", "DELETE"} {
+			found[apitest.Route{Method: method, Pattern: "/{org}/{app}" + path}] = []string{"counters", "payloads"}
+		}
+	}
+	for route, properties := range found {
+		all = append(all, operation{route.Method, route.Pattern, properties})
+	}
+	order := func(op operation) string {
+		return fmt.Sprint(strings.Index("GET POST PUT DELETE", op.method)+10, op.pattern)
+	}
+	slices.SortFunc(all, func(a, b operation) int { return strings.Compare(order(a), order(b)) })
+	return all
+}
+
+// fill returns about size bytes of elements, separated by commas. If element contains %x, each
+// element is different.
+func fill(size int, element string) string {
+	var b strings.Builder
+	for i := 0; b.Len() < size; i++ {
+		b.WriteString(strings.Replace(element, "%x", fmt.Sprintf("%x", i), 1) + ",")
+	}
+	return strings.TrimSuffix(b.String(), ",")
+}
+
+func gzipped(text string) []byte {
+	var b bytes.Buffer
+	z := gzip.NewWriter(&b)
+	_, _ = io.WriteString(z, text)
+	_ = z.Close()
+	return b.Bytes()
+}
+
+func jsonAttack(name, text string) attack {
+	return attack{name: name, headers: "Content-Type: application/json\r\n", body: []byte(text), size: len(text)}
+}
+
+// bodyAttacks returns the bodies for all operations. They have the parameters that most routes
+// require, so that they are rejected as late as possible.
+func bodyAttacks(size int) []attack {
+	const valid = `"grant_type":"password","organization":"taken","username":"taken","email":"taken@example.test","password":"long enough",`
+	zeros := `{` + valid + `"a":[` + fill(size, "0") + `]}`
+	compressed := jsonAttack("compressed", zeros)
+	compressed.headers, compressed.body = compressed.headers+"Content-Encoding: gzip\r\n", gzipped(zeros)
+	// It decompresses to more than a route for parameters accepts.
+	bomb := attack{name: "compressed form", headers: "Content-Type: application/x-www-form-urlencoded\r\nContent-Encoding: gzip\r\n", size: size}
+	bomb.body = gzipped("a=" + strings.Repeat("\xff%", 2*size))
+	byQuery := jsonAttack("by query", `{"b":"`+strings.Repeat("-", size)+`"}`)
+	byQuery.query = "ql=" + url.QueryEscape("select * where k = 1") + "&limit=1000"
+	rejected := jsonAttack("rejected late", `{"owner":"01a2b3c4-5e11-41e7-8000-0242ac110002",`+fill(size, `"m%x":0`)+`}`)
+	rejected.query = byQuery.query
+	part := "--x\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\nb\r\n"
+	form := strings.Repeat(part, size/len(part)) + "--x--"
+	line := jsonAttack("import line", `{"kind":"counter","buckets":[`+fill(size, "[]")+`]}`)
+	line.query = "part=entities"
+	return []attack{
+		compressed, bomb, line,
+		jsonAttack("deep", `{`+valid+strings.Repeat(`"a":{`, 95)+`"a":[`+fill(size, "{}")+`]`+strings.Repeat("}", 96)),
+		jsonAttack("repeated", `{`+valid+fill(size/2, `"uuid":0`)+`,"a":{`+fill(size/2, `"":0`)+`}}`),
+		jsonAttack("array", `[`+fill(min(size, 2000)/2, "{}")+`]`),
+		{name: "multipart", headers: "Content-Type: multipart/form-data; boundary=x\r\n", body: []byte(form), size: len(form)},
+		rejected, byQuery,
+	}
+}
+
+// propertyAttacks returns bodies that put a long array into each documented property.
+func propertyAttacks(op operation, size int) (all []attack) {
+	for _, name := range op.properties {
+		all = append(all, jsonAttack("long "+name, fmt.Sprintf(`{%q:[%s]}`, name, fill(size, `""`))))
+	}
+	return all
+}
+
+// queryAttacks returns queries that request as much stored data as possible.
+func queryAttacks() []attack {
+	query := func(name, ql string) attack {
+		return attack{name: name, query: "limit=1000&ql=" + url.QueryEscape(ql)}
+	}
+	return []attack{
+		query("repeated columns", "select "+fill(600, "b")),
+		query("ordered", "select * order by n"),
+	}
+}
+
+// victim is the organization under attack.
+type victim struct {
+	t       *testing.T
+	s       *apitest.Server
+	size    int
+	n       int               // number of organizations created so far
+	org     string            // name of the current one, and of its administrator
+	callers map[string]string // access token by type of caller; see request for the superuser
+
+	conn   net.Conn
+	reader *bufio.Reader
+}
+
+func (w *victim) do(method, path, token, body string) apitest.Answer {
+	w.t.Helper()
+	a, err := w.s.Do(method, path, token, body)
+	if err != nil || a.Status != http.StatusOK {
+		w.t.Fatalf("%s %s: %v %d %.300s", method, path, err, a.Status, a.Body)
+	}
+	return a
+}
+
+// repair creates a new organization if an earlier operation has revoked a token or deleted data.
+func (w *victim) repair() {
+	intact := w.org != ""
+	for _, caller := range []string{"admin", "user"} {
+		if intact {
+			status, _, _ := w.send(operation{method: "GET", pattern: "/{org}/{app}/items/box/has/items/first"}, caller, attack{})
+			intact = status == http.StatusOK
+		}
+	}
+	if intact {
+		return
+	}
+	w.n++
+	w.org = fmt.Sprintf("victim%d", w.n)
+	app, login := "/"+w.org+"/sandbox", fmt.Sprintf(`{"grant_type":"password","username":%q,"password":"long enough"}`, w.org)
+	account := fmt.Sprintf(`"username":%q,"email":"%[1]s@example.test","password":"long enough"`, w.org)
+	w.do("POST", "/management/orgs", "", fmt.Sprintf(`{"organization":%q,%s}`, w.org, account))
+	admin := w.do("POST", "/management/token", "", login).Fields["access_token"].(string)
+	w.do("POST", app+"/users", admin, "{"+account+"}")
+	user := w.do("POST", app+"/token", "", login).Fields["access_token"].(string)
+	w.callers = map[string]string{"anonymous": "", "user": user, "admin": admin, "superuser": ""}
+
+	w.do("POST", app+"/notes/_settings", admin, `{"stamp":{"owner":"${user}"}}`)
+	w.do("POST", app+"/notes", user, `[{"name":"box"},{"name":"first"},`+fill(800, `{"k":1}`)+`]`)
+	w.do("POST", app+"/notes/box/has/notes/first", user, "")
+	w.do("POST", app+"/items", admin, `[{"name":"box"},{"name":"first"}]`)
+	w.do("POST", app+"/items/box/has/items/first", admin, "")
+	if w.n > 1 {
+		return // only the reads, which come first, need large entities
+	}
+	for i := range 32 {
+		w.do("POST", app+"/items/box/has/items", admin, fmt.Sprintf(`{"n":%d,"b":"%s"}`, i, strings.Repeat("-", w.size)))
+	}
+}
+
+var placeholder = regexp.MustCompile(`\{[^}]*\}`)
+
+// request returns the bytes of a request.
+func (w *victim) request(op operation, caller string, a attack) []byte {
+	collection := "notes" // writes get their own collection, so that reads do not depend on them
+	if op.method == "GET" {
+		collection = "items"
+	}
+	names := map[string]string{
+		"{org}": w.org, "{app}": "sandbox", "{user}": w.org, "{who}": w.org, "{collection}": collection, "{entity}": "box",
+		"{verb}": "has", "{other}": collection, "{target}": "first",
+	}
+	for kind, name := range map[string]string{"users": w.org, "roles": "guest"} {
+		if strings.Contains(op.pattern, "/"+kind+"/{entity}") {
+			names["{entity}"] = name
+		}
+	}
+	path := placeholder.ReplaceAllStringFunc(op.pattern, func(p string) string {
+		if name, ok := names[p]; ok {
+			return name
+		}
+		return "01a2b3c4-5e11-41e7-8000-0242ac110002"
+	})
+	b := fmt.Appendf(nil, "%s %s?%s HTTP/1.1\r\nHost: x\r\n%s", op.method, path, a.query, a.headers)
+	if caller == "superuser" {
+		basic := http.Request{Header: http.Header{}}
+		basic.SetBasicAuth(apitest.SuperuserName, apitest.SuperuserPassword)
+		b = fmt.Appendf(b, "Authorization: %s\r\n", basic.Header.Get("Authorization"))
+	} else if token := w.callers[caller]; token != "" {
+		b = fmt.Appendf(b, "Authorization: Bearer %s\r\n", token)
+	}
+	if a.body != nil {
+		b = fmt.Appendf(b, "Content-Length: %d\r\n", len(a.body))
+	}
+	return append(append(b, "\r\n"...), a.body...)
+}
+
+// send makes a request. It returns the size of the response unless that is streamed, and the
+// resources that were used in the meantime.
+func (w *victim) send(op operation, caller string, a attack) (status, response int, used usage) {
+	request := w.request(op, caller, a)
+	if w.conn == nil {
+		conn, err := net.Dial("tcp", strings.TrimPrefix(w.s.URL, "http://"))
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		w.conn, w.reader = conn, bufio.NewReader(conn)
+	}
+	_ = w.conn.SetDeadline(time.Now().Add(2 * time.Minute))
+	before := w.usage()
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		_, _ = w.conn.Write(request) // the server may reject the request without reading it
+	}()
+	resp, err := http.ReadResponse(w.reader, nil)
+	if err == nil {
+		_, err = io.Copy(io.Discard, resp.Body)
+	}
+	used = w.usage().minus(before)
+	if err != nil {
+		w.t.Fatalf("%s %s as %s, %s: %v", op.method, op.pattern, caller, a.name, err)
+	}
+	if resp.Close {
+		_ = w.conn.Close()
+	}
+	if <-written; resp.Close {
+		w.conn = nil
+	}
+	return resp.StatusCode, int(max(resp.ContentLength, 0)), used
+}
+
+func (w *victim) disconnect() {
+	if w.conn != nil {
+		_ = w.conn.Close()
+	}
+}
+
+// allocatedBytes returns the number of bytes that the process has allocated since it started.
+func allocatedBytes() int {
+	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(sample)
+	return int(sample[0].Value.Uint64())
+}

@@ -1,0 +1,79 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/trellisdb/trellis/api/wire"
+)
+
+// checkLength returns a RequestTooLarge error if the Content-Length of a request exceeds the limit
+// of its route. It needs only the header, so it runs before the body is read or forwarded.
+func (s *Server) checkLength(h *fasthttp.RequestHeader) error {
+	length := int64(h.ContentLength())
+	if length <= int64(min(wire.MaxParameterBytes, s.cfg.BodyBytes)) || h.IsOptions() || ambiguous(h) {
+		return nil // serve responds to the last two without reading the body
+	}
+	limit := int64(s.cfg.BodyBytes)
+	// A node that is starting has no routes, and responds with 503 to whatever could be valid.
+	if parts := s.parts.Load(); parts == nil {
+		limit = max(limit, startingBodyBytes)
+	} else if string(h.RequestURI()) != metersPath {
+		ctx, cancel := context.WithTimeout(s.ctx, s.cfg.RequestTimeout)
+		defer cancel()
+		method, segments := wire.Target(h)
+		inMemory, data := parts.bodyLimit(ctx, method, segments)
+		limit = min(limit, int64(inMemory))
+		if inMemory == wire.LargeBody && mayBeUpload(h.ContentType(), data) {
+			limit = max(limit, parts.UploadBytes)
+		}
+	}
+	if length > limit {
+		return wire.TooLarge(limit)
+	}
+	return nil
+}
+
+// startingBodyBytes is the largest Content-Length that is plausible for any route.
+const startingBodyBytes = 16 << 30
+
+// bodyLimit returns the maximum size of a body that the route of a path reads into memory. If the
+// path may refer to application data, it also returns the segments after the application.
+func (p *Parts) bodyLimit(ctx context.Context, method string, segments []string) (limit int, data []string) {
+	if e := p.tables.port.find(segments); e != nil || len(segments) == 0 || !ofApplication(segments) {
+		return e.bodyLimit(method), nil
+	}
+	_, rest, err := p.resolve(ctx, segments)
+	if err != nil {
+		// The request will most likely fail with this error, which is more useful than a 413.
+		return p.tables.data.bodyLimit(method), segments
+	}
+	if path, _ := tablePath(rest, method); path != nil {
+		return p.tables.applications.find(path).bodyLimit(method), nil
+	}
+	return p.tables.data.bodyLimit(method), rest
+}
+
+// bodyLimit returns the body size limit of the endpoint's route for a method. e may be nil.
+func (e *endpoint) bodyLimit(method string) int {
+	if e == nil || e.routes[method] == nil {
+		return wire.MaxParameterBytes
+	}
+	return e.routes[method].bodyLimit()
+}
+
+func (r *counted) bodyLimit() int { return cmp.Or(r.BodyBytes, wire.MaxParameterBytes) }
+
+// mayBeUpload reports whether a body for a path of application data can be a file.
+func mayBeUpload(contentType []byte, path []string) bool {
+	switch len(path) {
+	case 0:
+		return false
+	case 1: // a collection accepts files only in forms
+		return strings.Contains(strings.ToLower(string(contentType)), "multipart/")
+	}
+	return !wire.MustFit(contentType) || strings.EqualFold(path[len(path)-1], "data")
+}

@@ -1,0 +1,131 @@
+package api
+
+import (
+	"bufio"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/share"
+	"github.com/trellisdb/trellis/api/wire"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+func gzipped(s string) string {
+	var b bytes.Buffer
+	z := gzip.NewWriter(&b)
+	_, _ = io.WriteString(z, s)
+	_ = z.Close()
+	return b.String()
+}
+
+// The client sends no body, so a server that waits for it never responds.
+func TestDeclaredLengthIsRejectedImmediately(t *testing.T) {
+	ts := start(t, func(c *Config, _ *Parts) { c.BodyTimeout = time.Hour })
+	for _, head := range []string{
+		"POST /acme/shop/items HTTP/1.1\r\nContent-Length: 10000000000000",
+		"POST /acme/shop/items HTTP/1.0\r\nContent-Length: 10000000000000",
+		"POST /acme/shop/items HTTP/1.1\r\nContent-Length: 20000000",
+		"PUT /acme/shop/items/a HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 20000000",
+		"PUT /acme/shop/items/a HTTP/1.1\r\nContent-Type: image/png\r\nContent-Length: 2000000000",
+		"PUT /acme/shop/items/a HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 2000000000",
+		"POST /acme/unknown/items HTTP/1.1\r\nContent-Length: 10000000000000",
+		"GET /acme/shop/items HTTP/1.1\r\nContent-Length: 70000",
+		"GET /acme/shop/token HTTP/1.1\r\nContent-Length: 70000",
+		"GET /management/orgs/acme HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 70000",
+	} {
+		ts.raw(t, head+"\r\nHost: x\r\n\r\n").want(t, head, 413, "request_too_large")
+	}
+	upload := "PUT /acme/shop/assets/a/data HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nExpect: 100-continue\r\nContent-Length: 20000000\r\n\r\n"
+	if a := ts.raw(t, upload); a.status != 100 {
+		t.Errorf("an upload within its limit: status %d", a.status)
+	}
+}
+
+func TestLargeBodiesWaitForCapacityAndSmallOnesDoNot(t *testing.T) {
+	ts := start(t, func(c *Config, _ *Parts) { c.RequestTimeout = 50 * time.Millisecond })
+	large := `["` + strings.Repeat("x", 300<<10) + `"]`
+	for name, queue := range map[string]*share.Queue{"CPU": ts.limits.CPU, "working memory": ts.limits.Processing} {
+		const all = 1 << 30
+		queue.Enter(t.Context(), share.Holder{}, all)
+		ts.send(t, "POST", "/acme/shop/x", "", large).want(t, "large body without "+name, 503, "overloaded")
+		ts.send(t, "POST", "/acme/shop/x", "Content-Encoding: gzip\r\n", gzipped(large)).want(t, "compressed body without "+name, 503, "overloaded")
+		ts.send(t, "POST", "/acme/shop/x", "Content-Encoding: gzip\r\n", gzipped(large[:9000]+`"]`)).want(t, "small body without "+name, 200, "")
+		queue.Leave(share.Holder{}, all)
+		ts.send(t, "POST", "/acme/shop/x", "", large).want(t, "large body with "+name, 200, "")
+	}
+	if s := ts.Stats(); s.BodyBytes != 0 || s.Denied != 4 {
+		t.Errorf("%d bytes are still reserved, and %d reservations were denied", s.BodyBytes, s.Denied)
+	}
+}
+
+func TestGzipBodyWithSeveralMembers(t *testing.T) {
+	ts := start(t, nil)
+	a := ts.send(t, "POST", "/acme/shop/x", "Content-Encoding: gzip\r\n", gzipped(`["`+strings.Repeat("x", 20_000))+gzipped(`"]`))
+	if a.status != 200 || a.fields["size"] != 20_004.0 {
+		t.Errorf("%d %s", a.status, a.body)
+	}
+}
+
+// largeResponse responds with size bytes each in the entities and in a field.
+func largeResponse(size int) wire.Handler {
+	value := []byte(`"` + strings.Repeat("x", size) + `"`)
+	return func(req *wire.Request) (*wire.Reply, error) {
+		return req.Entities("/x").AppendRaw(value).RawField("data", value).Cursor("next"), nil
+	}
+}
+
+func TestLargeResponseIsComplete(t *testing.T) {
+	const size = 300 << 10
+	ts := start(t, func(_ *Config, p *Parts) { p.Data = largeResponse(size) })
+	for _, headers := range []string{"", "Accept-Encoding: gzip\r\n"} {
+		text := ts.send(t, "GET", "/acme/shop/x?callback=f", headers, "").body
+		if headers != "" {
+			z, err := gzip.NewReader(strings.NewReader(text))
+			if err != nil {
+				t.Fatal(err)
+			}
+			plain, _ := io.ReadAll(z)
+			text = string(plain)
+		}
+		var got struct {
+			Entities     []string
+			Data, Cursor string
+		}
+		err := json.Unmarshal([]byte(strings.TrimSuffix(strings.TrimPrefix(text, "f("), ")")), &got)
+		if err != nil || len(got.Entities) != 1 || len(got.Entities[0]) != size || len(got.Data) != size || got.Cursor != "next" {
+			t.Errorf("%q: %v in %.200s", headers, err, text)
+		}
+	}
+	waittest.Until(t, "the memory is returned", func() bool { return ts.Stats().AnswerBytes == 0 })
+}
+
+func TestForwardedResponseIsBudgeted(t *testing.T) {
+	const size = 2 << 20
+	there := start(t, func(_ *Config, p *Parts) { p.Data = largeResponse(size) })
+	for _, budget := range []int64{1 << 20, 16 << 20} {
+		here := start(t, func(c *Config, p *Parts) {
+			c.AnswersBytes, c.RequestTimeout = budget, time.Minute
+			p.Here = func(entity.AppID) error { return fault.New(fault.NotHere, "not here") }
+			p.Elsewhere = func(error) (string, bool) { return "other", true }
+			p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }
+		})
+		conn := here.dial(t)
+		if _, err := io.WriteString(conn, "GET /acme/shop/x HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		waittest.Until(t, "the unread response is accounted for", func() bool { return here.Stats().AnswerBytes > 0 })
+		if a := read(t, bufio.NewReader(conn), false); a.status != 200 || len(a.body) < 2*size {
+			t.Errorf("budget %d: status %d with %d bytes", budget, a.status, len(a.body))
+		}
+		waittest.Until(t, "the memory is returned", func() bool { return here.Stats().AnswerBytes == 0 })
+	}
+}
