@@ -1,6 +1,7 @@
 package ql
 
 import (
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -100,6 +101,12 @@ func find(part, s string, pacer Pacer) int {
 		}
 		return -1
 	}
+	if len(part) > len(s) {
+		return -1
+	}
+	if len(part) > 8 && len(s) > 128 {
+		return findParallel(part, s, pacer)
+	}
 	const stepCompares = 32
 	compares := 0 // upper bound since the last call to pacer
 	for i := range s {
@@ -111,6 +118,53 @@ func find(part, s string, pacer Pacer) int {
 				break
 			}
 			compares = 0
+		}
+	}
+	return -1
+}
+
+// findParallel is find by the shift-and algorithm. It advances all partial matches at once, and
+// takes one step per character of s and 64 characters of part. Trying each position separately
+// would take minutes for a long part and a large entity.
+func findParallel(part, s string, pacer Pacer) int {
+	runes := []rune(part)
+	words := (len(runes) + 63) / 64
+	// Bit i of a character's mask is set if the character matches runes[i].
+	wild := make([]uint64, words)
+	for i, r := range runes {
+		if r == '?' {
+			wild[i/64] |= 1 << (i % 64)
+		}
+	}
+	masks := map[rune][]uint64{}
+	for i, r := range runes {
+		if masks[r] == nil {
+			masks[r] = slices.Clone(wild)
+		}
+		masks[r][i/64] |= 1 << (i % 64)
+	}
+	// Bit i of state is set if the last i+1 characters match the start of part.
+	state, last := make([]uint64, words), uint64(1)<<((len(runes)-1)%64)
+	const stride = 256 // characters between calls to pacer
+	if pacer != nil && !pacer.Pace(len(runes)+len(masks)*words/8) {
+		return -1
+	}
+	for end, n := 0, 1; end < len(s); n++ {
+		if n%stride == 0 && pacer != nil && !pacer.Pace(stride*(16+words)/32) {
+			break
+		}
+		r, size := utf8.DecodeRuneInString(s[end:])
+		end += size
+		mask, ok := masks[r]
+		if !ok {
+			mask = wild
+		}
+		carry := uint64(1)
+		for i, bits := range state {
+			state[i], carry = (bits<<1|carry)&mask[i], bits>>63
+		}
+		if state[words-1]&last != 0 {
+			return end
 		}
 	}
 	return -1

@@ -96,3 +96,33 @@ func TestPatternDoesNotTryEveryWay(t *testing.T) {
 		}
 	}
 }
+
+func TestFindParallelAgreesWithDirectSearch(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		part := rapid.StringOfN(rapid.SampledFrom([]rune("aü????")), 1, 150, -1).Draw(t, "part")
+		noise := rapid.StringOfN(rapid.SampledFrom([]rune("aaüb?")), 0, 150, -1)
+		match := []rune(strings.ReplaceAll(part, "?", "ü"))
+		if rapid.Bool().Draw(t, "corrupt") {
+			match[rapid.IntRange(0, len(match)-1).Draw(t, "position")] = 'b'
+		}
+		s := noise.Draw(t, "before") + string(match) + noise.Draw(t, "after")
+		want := -1
+		for i := range s {
+			if n := matchHead(part, s[i:]); n >= 0 {
+				want = i + n
+				break
+			}
+		}
+		if got := findParallel(part, s, nil); got != want {
+			t.Fatalf("findParallel(%q, %q) = %d, want %d", part, s, got, want)
+		}
+	})
+}
+
+// Trying each position separately takes 8 billion comparisons here.
+func TestPatternWithManySingleWildcards(t *testing.T) {
+	s := strings.Repeat("a", 1_000_000)
+	if p := NewPattern("*" + strings.Repeat("a?", 4_000) + "b*"); p.Match(s) || !p.Match(s+"b") {
+		t.Error("wrong result")
+	}
+}
