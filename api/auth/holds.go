@@ -8,13 +8,15 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 )
 
-// Holds reports whether a caller may do all that a permission grants, so that he gives
-// nothing that he does not hold. Self says that he gives it to himself: then ${user} in it
-// stands for him. What is not clearly covered is not held: a permission is compared with
-// one of his at a time.
+// Holds reports whether the caller may do everything that p grants, and may therefore grant p. If self
+// is set, the caller is also the recipient, so ${user} in p means the caller. The check is
+// conservative: each pattern of p must be covered by a single pattern of the caller.
 func (a *Access) Holds(p *Permission, self bool) bool {
 	if a.everything {
 		return true
+	}
+	if !a.caller.budget.charge(stepsPerInflect * Size(p.text)) { // the caller has parsed p
+		return false
 	}
 	for ops := p.ops; ops != 0; ops &= ops - 1 {
 		op := ops & -ops
@@ -29,12 +31,19 @@ func (a *Access) Holds(p *Permission, self bool) bool {
 
 // covers reports whether one pattern of the caller covers a pattern for an operation.
 func (a *Access) covers(op Op, given *pattern, self bool) bool {
+	if !a.caller.budget.charge(stepsPerPattern + 20*len(a.grants)) {
+		return false
+	}
+	user := a.caller.ID.String()
 	for _, set := range a.grants {
 		if set.everything&op != 0 {
 			return true
 		}
 		for held := range set.of[bits.TrailingZeros8(byte(op))].patterns() {
-			c := cover{op: op, user: a.caller.ID.String(), self: self, own: held.user && op&(Put|Post) != 0}
+			if !a.caller.budget.charge(8 + len(held.segments)/2) {
+				return false
+			}
+			c := cover{budget: a.caller.budget, op: op, user: user, self: self, own: held.user && op&(Put|Post) != 0}
 			if held.user && a.caller.ID.IsZero() || !c.whole(held, given.segments) {
 				continue
 			}
@@ -76,6 +85,8 @@ func (o *opIndex) patterns() iter.Seq[*pattern] {
 
 // cover compares a pattern that somebody holds with one that he gives.
 type cover struct {
+	budget *budget
+
 	op   Op
 	user string // his UUID
 	self bool   // he gives to himself
@@ -90,14 +101,16 @@ func (c *cover) whole(held *pattern, given []segment) bool {
 	return held.lastAny && c.op&(Put|Delete) == 0 && c.segments(held.segments[:len(held.segments)-1], given)
 }
 
-// segments compares segment by segment. A pattern has few, so trying all ways to divide
-// it among ** is cheap enough: states remembers which were tried.
+// segments reports whether the held segments cover the given ones. It tracks all positions in held
+// at once, so ** needs no backtracking.
 func (c *cover) segments(held, given []segment) bool {
 	now := states(1).close(held)
 	for j := range given {
 		var next states
 		for left := now; left != 0; left &= left - 1 {
 			switch i := bits.TrailingZeros64(uint64(left)); {
+			case !c.budget.charge(len(held)/2 + len(given[j].parts) + segmentSteps(given[j].literal, c.own)):
+				return false
 			case i == len(held):
 			case held[i].deep:
 				if c.wild(&given[j]) {

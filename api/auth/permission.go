@@ -109,6 +109,8 @@ func (p *Permission) String() string { return p.text }
 type Caller struct {
 	Username string
 	ID       entity.ID
+
+	budget *budget // of the request; nil is unlimited
 }
 
 // Grants reports whether p covers an operation on a path. The path is given
@@ -248,16 +250,18 @@ func compileSegment(text string) segment {
 type self struct {
 	name string // in lower case
 	id   bool
+
+	budget *budget
 }
 
 func (c Caller) selves() [2]self {
-	return [2]self{{name: strings.ToLower(c.Username)}, {name: c.ID.String(), id: true}}
+	return [2]self{{name: strings.ToLower(c.Username), budget: c.budget}, {name: c.ID.String(), id: true, budget: c.budget}}
 }
 
 // at returns the name for a segment of a pattern, where before stands in front of it in the path.
 // It is empty if the variable stands for nobody there.
 func (u self) at(s *segment, before string) string {
-	if s.user && !u.id && inflect.Collection(before) != schema.User.Type().Collection {
+	if s.user && !u.id && (!u.budget.charge(stepsPerInflect+4*len(before)) || inflect.Collection(before) != schema.User.Type().Collection) {
 		return ""
 	}
 	return u.name
@@ -270,9 +274,9 @@ func (pat *pattern) matches(op Op, path []string, caller Caller) bool {
 		return true
 	}
 	if !pat.user {
-		return pat.matchesAs(op, path, self{})
+		return caller.budget.charge(2) && pat.matchesAs(op, path, self{budget: caller.budget})
 	}
-	if caller.ID.IsZero() {
+	if !caller.budget.charge(stepsPerPattern+len(caller.Username)) || caller.ID.IsZero() {
 		return false
 	}
 	for _, user := range caller.selves() {
@@ -306,6 +310,15 @@ func empowers(word string) bool {
 	return t != nil && t.Holder > schema.User
 }
 
+// segmentSteps returns the cost of comparing a segment of a path with one of a pattern, not counting
+// wildcards. own is the parameter of [matchPath], which may require inflecting the segment.
+func segmentSteps(text string, own bool) int {
+	if own {
+		return stepsPerInflect + 4*len(text)
+	}
+	return 4 + len(text)
+}
+
 // matchPath walks pattern and path together; on a mismatch it lets the last
 // ** that it passed take one segment more. own says that what empowers the user must be
 // written out.
@@ -317,10 +330,12 @@ func matchPath(pat []segment, path []string, user self, own bool) bool {
 	deep, taken := -1, 0
 	for j < len(path) {
 		switch {
+		case !user.budget.charge(segmentSteps(path[j], own) + segmentSteps(path[taken], own)):
+			return false
 		case i < len(pat) && pat[i].deep:
 			deep, taken = i, j
 			i++
-		case i < len(pat) && pat[i].matches(path[j], j == 0, user.at(&pat[i], path[max(0, j-1)])) && (pat[i].literal != "" || !written(j)):
+		case i < len(pat) && pat[i].matches(path[j], j == 0, user.at(&pat[i], path[max(0, j-1)]), user.budget) && (pat[i].literal != "" || !written(j)):
 			i++
 			j++
 		case deep >= 0 && !written(taken):
@@ -336,9 +351,12 @@ func matchPath(pat []segment, path []string, user self, own bool) bool {
 	return i == len(pat)
 }
 
-// matches reports whether one segment of a path matches. The first of a path
-// is a collection, and compared by its canonical name.
-func (s *segment) matches(text string, first bool, user string) bool {
+// matches reports whether one segment of a path matches. The first segment names a collection, and is
+// compared by its canonical name.
+func (s *segment) matches(text string, first bool, user string, b *budget) bool {
+	if first && !b.charge(stepsPerInflect+4*len(text)) {
+		return false
+	}
 	if s.data {
 		return first && schema.Data(text)
 	}
@@ -355,10 +373,11 @@ func (s *segment) matches(text string, first bool, user string) bool {
 	case s.me && text == "me":
 		return true
 	}
-	return matchParts(s.parts, text, user)
+	return matchParts(s.parts, text, user, b)
 }
 
-func matchParts(parts []part, text, user string) bool {
+// matchParts matches text against wildcards and literals, backtracking to the last *.
+func matchParts(parts []part, text, user string, b *budget) bool {
 	i, rest := 0, text
 	run, from := -1, ""
 	for {
@@ -366,7 +385,13 @@ func matchParts(parts []part, text, user string) bool {
 			return true
 		}
 		if i < len(parts) {
+			if !b.charge(2 + (len(parts[i].text)+len(user))/64) {
+				return false
+			}
 			if parts[i].kind == partRun {
+				if i == len(parts)-1 {
+					return true
+				}
 				i++
 				run, from = i, rest
 				continue

@@ -51,24 +51,22 @@ func (s states) step(pat []segment, place *Place, before, text string, first, wr
 		case i == len(pat), written && pat[i].literal == "":
 		case pat[i].deep:
 			next |= 1 << i
-		case pat[i].matchesAt(place, text, first, user.at(&pat[i], before)):
+		case !user.budget.charge(segmentSteps(text, false)):
+			return 0
+		case pat[i].matchesAt(place, text, first, user.at(&pat[i], before), user.budget):
 			next |= 1 << (i + 1)
 		}
 	}
 	return next.close(pat)
 }
 
-// matchesAt is matches for a segment in a place. Whom a place names is known: the
-// variable is not compared with what is written there.
-func (s *segment) matchesAt(place *Place, text string, first bool, user string) bool {
-	if place.User {
-		for i := range s.parts {
-			if s.parts[i].kind == partUser {
-				return place.Self && len(s.parts) == 1
-			}
-		}
+// matchesAt is [segment.matches] for one spelling of a path position. If the position names a user,
+// ${user} is compared with that user, not with the spelling.
+func (s *segment) matchesAt(place *Place, text string, first bool, user string, b *budget) bool {
+	if place.User && s.user {
+		return place.Self && len(s.parts) == 1
 	}
-	return s.matches(text, first, user)
+	return s.matches(text, first, user, b)
 }
 
 // names reports whether a place is written as the caller in one of its spellings.
@@ -90,6 +88,9 @@ func matchPlaces(pat []segment, places []Place, user self, own bool) bool {
 		for _, spelling := range places[i].Spellings {
 			at, before := now, collection
 			for j, text := range spelling {
+				if !user.budget.charge(len(pat)/2 + segmentSteps(text, own)) {
+					return false
+				}
 				at = at.step(pat, &places[i], before, text, i+j == 0, places[i].Written || below && j == 0 && empowers(text), user)
 				before = text
 			}
@@ -104,9 +105,12 @@ func matchPlaces(pat []segment, places []Place, user self, own bool) bool {
 
 // matchesPlaces is matches for all the paths that the places spell.
 func (pat *pattern) matchesPlaces(op Op, places []Place, caller Caller) bool {
-	users := [2]self{}
+	if !caller.budget.charge(2 + len(pat.segments)/2) {
+		return false
+	}
+	users := [2]self{{budget: caller.budget}}
 	if pat.user {
-		if caller.ID.IsZero() {
+		if !caller.budget.charge(stepsPerPattern+len(caller.Username)) || caller.ID.IsZero() {
 			return false
 		}
 		users = caller.selves()
@@ -134,8 +138,8 @@ func (s *Set) grantsAt(op Op, p *placed, caller Caller) bool {
 	o := &s.of[bits.TrailingZeros8(byte(op))]
 	any := func(patterns []*pattern) bool {
 		for _, pat := range patterns {
-			if pat.matchesPlaces(op, p.places, caller) {
-				return true
+			if ok := pat.matchesPlaces(op, p.places, caller); ok || !caller.budget.charge(0) {
+				return ok
 			}
 		}
 		return false
@@ -183,6 +187,9 @@ func (a *Access) MayAt(op Op, places []Place) bool {
 		return true
 	}
 	if op == 0 {
+		return false
+	}
+	if !a.caller.budget.charge(stepsPerInflect + 4*len(a.grants)) {
 		return false
 	}
 	p := place(places)

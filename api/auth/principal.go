@@ -125,13 +125,19 @@ func (p *Principal) In(app Application) (Access, error) {
 	return Access{}, fault.New(fault.Unauthorized, "No application access authorized")
 }
 
-// Permissions is what a guest may do, or an app user: sets are those of his own, his
-// roles and his groups. A user may always read himself.
+// Permissions returns the access of a guest or an app user for one request. sets are the permissions
+// of the caller and of their roles and groups. A user may always read their own entity. All copies of
+// the result share one budget (see [Access.Err]), and must not be used concurrently.
 func (p *Principal) Permissions(sets []*Set) Access {
-	a := Access{grants: sets}
+	// One allocation holds the budget and, usually, the list of sets.
+	state := new(struct {
+		budget budget
+		sets   [7]*Set
+	})
+	a := Access{grants: sets, caller: Caller{budget: &state.budget}}
 	if p.Kind == AppUser {
-		a.caller = Caller{Username: p.Username, ID: p.ID}
-		a.grants = slices.Concat(sets, []*Set{builtin})
+		a.caller.Username, a.caller.ID = p.Username, p.ID
+		a.grants = append(append(state.sets[:0], sets...), builtin)
 	} else {
 		a.refused = "Sign in first, guests may not do this"
 	}
@@ -156,6 +162,9 @@ func (a *Access) May(op Op, spellings ...[]string) bool {
 		return false
 	}
 	for _, path := range spellings {
+		if !a.caller.budget.charge(stepsPerInflect + 4*len(a.grants)) {
+			return false
+		}
 		p := spell(path)
 		for _, set := range a.grants {
 			if set.grants(op, &p, a.caller) {
@@ -174,8 +183,12 @@ func (a *Access) Check(op Op, spellings ...[]string) error {
 	return a.Refusal()
 }
 
-// Refusal is what a caller is told who may not do what he asks: Unauthorized (A9, A14).
+// Refusal returns the error for a denied operation: Unauthorized (A9, A14), or [Access.Err] if the
+// check was not completed.
 func (a *Access) Refusal() error {
+	if err := a.Err(); err != nil {
+		return err
+	}
 	if a.refused != "" {
 		return fault.New(fault.Unauthorized, "%s", a.refused)
 	}

@@ -104,8 +104,8 @@ func (s *Set) grants(op Op, p *spelling, caller Caller) bool {
 
 func anyMatches(patterns []*pattern, op Op, p *spelling, caller Caller) bool {
 	for _, pat := range patterns {
-		if pat.matches(op, p.path, caller) {
-			return true
+		if ok := pat.matches(op, p.path, caller); ok || !caller.budget.charge(0) {
+			return ok
 		}
 	}
 	return false

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -20,6 +21,8 @@ type holder struct {
 // granted has the permissions of a holder.
 type granted struct {
 	set      *auth.Set
+	size     int   // auth.Size of the permissions
+	tooLarge error // the permissions exceed auth.MaxHolderSize, and were not parsed
 	inactive int64 // of a role: its permissions end after so long without a use of the token, in ms; 0: never
 	standard bool  // it is the role default
 }
@@ -66,11 +69,18 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 	if held.missing {
 		return auth.NoGuests(), nil
 	}
-	sets := make([]*auth.Set, 0, len(held.holders))
+	sets, size := make([]*auth.Set, 0, len(held.holders)), 0
 	for _, id := range held.holders {
 		g, fresh, err := d.grantsOf(ctx, holder{number, id}, version)
 		if err != nil {
 			return auth.Access{}, err
+		}
+		if g.tooLarge != nil {
+			return auth.Access{}, g.tooLarge
+		}
+		if size += g.size; size > auth.MaxCallerSize {
+			return auth.Access{}, fault.New(fault.IllegalArgument,
+				"the permissions of a caller, including their groups and roles, must have at most %d paths, segments and wildcards in total", auth.MaxCallerSize)
 		}
 		if fresh && g.standard && g.set != nil && g.set.Everything() && (!app.Open || app.Owned) {
 			d.warn(app.ID, number)
@@ -217,6 +227,14 @@ func permissionsOf(v *storage.View, h holder) ([]*auth.Permission, error) {
 	if err != nil {
 		return nil, wrapRead("read permissions", err)
 	}
+	return parsePermissions(texts)
+}
+
+// parsePermissions parses stored permissions. It returns IllegalArgument if they are too large.
+func parsePermissions(texts []string) ([]*auth.Permission, error) {
+	if err := auth.CheckSize(texts); err != nil {
+		return nil, err
+	}
 	list := make([]*auth.Permission, 0, len(texts))
 	for _, text := range texts {
 		// A permission that cannot be parsed grants nothing.
@@ -234,17 +252,18 @@ func (d *Directory) grantsOf(ctx context.Context, h holder, version entity.Versi
 		return g, false, nil
 	}
 	err = d.with(ctx, h.app, func(v *storage.View) error {
-		list, err := permissionsOf(v, h)
+		texts, err := storage.Grants(v, h.app, h.id)
 		if err != nil {
-			return err
+			return wrapRead("read permissions", err)
 		}
-		if len(list) > 0 {
-			g.set = auth.NewSet(list)
+		var list []*auth.Permission
+		if list, g.tooLarge = parsePermissions(texts); len(list) > 0 {
+			g.set, g.size = auth.NewSet(list), auth.Size(texts...)
 		}
 		return g.readRole(v, h)
 	})
 	if err == nil {
-		d.grants.put(h, g, version.Grants)
+		d.grants.putWeighted(h, g, version.Grants, g.size)
 	}
 	return g, true, err
 }

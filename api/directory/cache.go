@@ -2,6 +2,9 @@ package directory
 
 import "sync"
 
+// maxCacheWeight limits the total weight of a cache's entries, in units of auth.Size.
+const maxCacheWeight = 500_000
+
 // cache remembers a bounded number of values, each with the version it was read
 // at. A value is valid only while this version is the current one.
 type cache[K comparable, V any] struct {
@@ -9,12 +12,14 @@ type cache[K comparable, V any] struct {
 	mu  struct {
 		sync.RWMutex
 		entries map[K]cached[V]
+		weight  int // of all entries
 	}
 }
 
 type cached[V any] struct {
 	version uint64
 	value   V
+	weight  int
 }
 
 func newCache[K comparable, V any](max int) *cache[K, V] {
@@ -34,14 +39,24 @@ func (c *cache[K, V]) get(k K) (value V, version uint64, ok bool) {
 // put stores a value. Read the version first, then open the view for the value:
 // so a change between the two makes the value invalid too early, never valid
 // too long. If the cache is full, another entry is removed.
-func (c *cache[K, V]) put(k K, v V, version uint64) {
+func (c *cache[K, V]) put(k K, v V, version uint64) { c.putWeighted(k, v, version, 0) }
+
+// putWeighted is put for values that vary in size. It evicts random entries until the new one is
+// within both limits.
+func (c *cache[K, V]) putWeighted(k K, v V, version uint64, weight int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, ok := c.mu.entries[k]; !ok && len(c.mu.entries) >= c.max {
-		for victim := range c.mu.entries {
-			delete(c.mu.entries, victim)
+	c.mu.weight += weight - c.mu.entries[k].weight
+	delete(c.mu.entries, k)
+	for victim, e := range c.mu.entries {
+		full := len(c.mu.entries) >= c.max
+		if !full && c.mu.weight <= maxCacheWeight {
 			break
 		}
+		if full || e.weight > 0 {
+			c.mu.weight -= e.weight
+			delete(c.mu.entries, victim)
+		}
 	}
-	c.mu.entries[k] = cached[V]{version, v}
+	c.mu.entries[k] = cached[V]{version, v, weight}
 }

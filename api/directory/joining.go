@@ -145,7 +145,8 @@ func joins(app auth.Application, role string, held []*auth.Permission, more []st
 	// A membership needs the permission from both ends.
 	path := []string{"groups", group, "users", user.String()}
 	if !access.May(auth.Post, path) || !access.May(auth.Post, []string{"users", user.String(), "groups", group}) {
-		return "", nil
+		return "", access.Err()
 	}
-	return access.Granting(auth.Post, path, auth.Literal(path)), nil
+	granting := access.Granting(auth.Post, path, auth.Literal(path))
+	return granting, access.Err()
 }

@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -48,7 +49,7 @@ func (c *Call) permitted(op auth.Op) (granted bool, err error) {
 		return true, nil
 	}
 	if len(path) == 1 {
-		return false, nil
+		return false, c.Req.Access.Err()
 	}
 	err = c.Read(func(v *storage.View) error {
 		places, err := c.places(v, path, nil)
@@ -57,7 +58,7 @@ func (c *Call) permitted(op auth.Op) (granted bool, err error) {
 		}
 		return err
 	})
-	return granted, err
+	return granted, cmp.Or(err, c.Req.Access.Err())
 }
 
 // pin names the entity of the path by its UUID from now on, if it has been found. The permission is
@@ -219,10 +220,11 @@ func (c *Call) PlaceOf(typ *schema.Type, e *entity.Entity) auth.Place {
 // With Get, the caller reads row, gets its file or goes on from it. With Post he connects
 // it, and with Put he changes and connects it. If row is nil, Get is for a list of entities
 // of the type, and Post and Put create one.
-func (c *Call) reach(v *storage.View, o *owner, r *relation, op auth.Op, typ *schema.Type, row *query.Row) (bool, error) {
+func (c *Call) reach(v *storage.View, o *owner, r *relation, op auth.Op, typ *schema.Type, row *query.Row) (_ bool, err error) {
 	if c.Req.Access.Everything() {
 		return true, nil
 	}
+	defer func() { err = cmp.Or(err, c.Req.Access.Err()) }() // an incomplete check must not hide a row
 	own := auth.Literal([]string{typ.Collection})
 	if row != nil {
 		own = append(own, c.PlaceOf(typ, &row.Entity))

@@ -151,7 +151,7 @@ func (c *Call) showRead(o *owner, r *relation, entities []entity.Entity, names [
 	}
 	return c.showSome(o, r, entities, names, func(v *storage.View, typ *schema.Type, row *query.Row) (bool, error) {
 		if !open && !c.Req.Access.MayAt(auth.Get, []auth.Place{auth.Literal([]string{typ.Collection})[0], c.PlaceOf(typ, &row.Entity)}) {
-			return false, nil
+			return false, c.Req.Access.Err()
 		}
 		return c.Of(typ).sees(v, row.Collection, &row.Entity)
 	})

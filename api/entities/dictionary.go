@@ -61,6 +61,9 @@ func (c *Call) changePermissions(o *owner, held []string) (*wire.Reply, error) {
 	if len(texts) > command.MaxPermissions {
 		return nil, fault.New(fault.IllegalArgument, "more than the %d permissions allowed", command.MaxPermissions)
 	}
+	if err := auth.CheckSize(texts); err != nil {
+		return nil, err
+	}
 	if c.Req.Method() == "DELETE" {
 		if !c.Req.HasQuery("permission") {
 			c.Req.Echo("permission", texts) // clients read there what was asked for
@@ -129,6 +132,9 @@ func (c *Call) addPermissions(o *owner, held, texts []string) error {
 	}
 	if len(op.Add) == 0 {
 		return nil
+	}
+	if err := auth.CheckSize(slices.Concat(held, op.Add)); err != nil {
+		return err
 	}
 	if o.typ.Holder == schema.Role {
 		if err := c.roles.CheckGrants(c.Req.Context(), c.Req.App.Application, c.Req.App.Number, o.id, op.Add); err != nil {

@@ -1,6 +1,8 @@
 package entities
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -17,7 +19,7 @@ func (c *Call) mayGrant(o *owner, p *auth.Permission) error {
 	if c.Req.Access.Holds(p, c.isCaller(o.typ, o.id)) {
 		return nil
 	}
-	return fault.New(fault.Unauthorized, "Subject does not hold the permission %s, and cannot give it", p)
+	return cmp.Or(c.Req.Access.Err(), error(fault.New(fault.Unauthorized, "Subject does not hold the permission %s, and cannot give it", p)))
 }
 
 func (c *Call) isCaller(typ *schema.Type, id entity.ID) bool {
@@ -107,7 +109,7 @@ func (c *Call) mayGive(v *storage.View, giver *owner, self bool) error {
 		for _, text := range granted {
 			// A permission that cannot be parsed grants nothing.
 			if p, err := auth.ParsePermission(text); err == nil && !c.Req.Access.Holds(p, self) {
-				return fault.New(fault.Unauthorized, "Subject does not hold all permissions of %s, and cannot give them", giver.path)
+				return cmp.Or(c.Req.Access.Err(), error(fault.New(fault.Unauthorized, "Subject does not hold all permissions of %s, and cannot give them", giver.path)))
 			}
 		}
 	}

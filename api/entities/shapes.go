@@ -53,7 +53,7 @@ func (h *Handlers) Collections(req *wire.Request) ([]openapi.Collection, error) 
 			}
 			all = append(all, described)
 		}
-		return nil
+		return req.Access.Err()
 	})
 }
 

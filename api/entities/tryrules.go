@@ -164,7 +164,7 @@ func (t *trial) permission() error {
 	}
 	text := method + ":" + t.c.Req.Access.Granting(op, path, places)
 	t.Permission.Granted = &text
-	return nil
+	return t.c.Req.Access.Err()
 }
 
 // rules asks the rules of the collection in the order in which a request meets them. c is the

@@ -227,7 +227,7 @@ func (c *call) mayBroadcast() error {
 	case c.Req.Access.Everything(),
 		may(deviceCollection, entities.Selected, notificationCollection),
 		may(deviceCollection, notificationCollection) && !may(deviceCollection, anyDevice):
-		return nil
+		return c.Req.Access.Err()
 	}
 	return c.Req.Access.Refusal()
 }
