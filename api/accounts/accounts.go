@@ -49,6 +49,8 @@ type Config struct {
 	// name of the page, such as "management.users.user.activate".
 	Views     map[string]string
 	Redirects redirect.Allow // where authorize may lead
+
+	MailLimits MailLimits
 }
 
 // DefaultConfig returns a working configuration without a superuser.
@@ -56,6 +58,7 @@ func DefaultConfig() Config {
 	return Config{
 		Config: password.DefaultConfig(), Policy: password.DefaultPolicy(), AdminPolicy: password.DefaultPolicy(),
 		MaxTokenMillis: 7 * 24 * 3600 * 1000, PublicRegistration: true, PinSignIn: true,
+		MailLimits: MailLimits{PerClient: 200, PerApplication: 1000},
 	}
 }
 
@@ -105,7 +108,19 @@ type Mail struct {
 }
 
 // Recipient is a person and where his mail goes.
-type Recipient struct{ Name, Address string }
+type Recipient struct {
+	Name, Address string
+	role          recipientRole
+}
+
+// recipientRole determines which per-recipient limits apply to an email.
+type recipientRole byte
+
+const (
+	addressee        recipientRole = iota // the email is about the recipient
+	approver                              // the email is about another person's account
+	verifiedApprover                      // likewise, and the address is verified or set by the operator
+)
 
 // Parts are what accounts work with. All are wanted.
 type Parts struct {
@@ -139,17 +154,18 @@ type Outside interface {
 type Accounts struct {
 	Config Config // not to be changed
 
-	cluster   cluster.Node
-	dir       *directory.Directory
-	tokenKey  auth.Key
-	passwords *password.Checker
-	mails     *throttle.Throttle // of those who have proved nothing
-	taken     *throttle.Window   // names that registrations found taken
-	mailer    Mailer
-	pages     *pages.Site
-	services  []Service
-	outside   Outside
-	log       *slog.Logger
+	cluster     cluster.Node
+	dir         *directory.Directory
+	tokenKey    auth.Key
+	passwords   *password.Checker
+	mails       *throttle.Throttle // of those who have proved nothing
+	taken       *throttle.Window   // names that registrations found taken
+	mailLimiter *mailLimiter
+	mailer      Mailer
+	pages       *pages.Site
+	services    []Service
+	outside     Outside
+	log         *slog.Logger
 }
 
 // Mails of one account, and of one address, before further ones have to wait.
@@ -168,9 +184,10 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 	}
 	return &Accounts{
 		Config: cfg, cluster: p.Cluster, dir: p.Directory, tokenKey: auth.DeriveKey(p.Key, "token"), passwords: p.Passwords,
-		mails:  throttle.New(mailsOfAccount, mailsOfAddress, time.Hour, cfg.Remembered),
-		taken:  throttle.NewWindow(takenNames, time.Minute, cfg.Remembered),
-		mailer: p.Mailer, pages: p.Pages, services: p.Services, outside: p.Outside, log: p.Log.With("part", "accounts"),
+		mails:       throttle.New(mailsOfAccount, mailsOfAddress, time.Hour, cfg.Remembered),
+		taken:       throttle.NewWindow(takenNames, time.Minute, cfg.Remembered),
+		mailLimiter: newMailLimiter(maxBuckets),
+		mailer:      p.Mailer, pages: p.Pages, services: p.Services, outside: p.Outside, log: p.Log.With("part", "accounts"),
 	}, nil
 }
 

@@ -186,18 +186,19 @@ func idOf(a *directory.Account) entity.ID {
 	return a.ID
 }
 
-// quietly has mails sent that somebody asks for who has proved nothing: to reset a password, to
-// activate an account. id is whom the request names; zero: nobody, and there are none. Nor are
-// there if too many were asked for, of him or from the address of the request. The answer tells
-// none of that, and takes as long.
+// quietly calls send for a password reset or an activation email, which needs no credentials. It sends
+// nothing if id is zero or a limit is exceeded. To prevent account enumeration, the response and its
+// timing are the same in every case, unless the caller may know which accounts exist.
 func (c *Call) quietly(id entity.ID, send func() error) error {
 	who, known := c.Who, !id.IsZero()
 	if known {
 		who = id.String() // one count, by whichever name
 	}
 	err := c.mails.Count(c.Req.Context(), c.app(), who)
-	if err == nil && known {
-		err = send()
+	if c.recovery = true; err == nil && known {
+		if err = send(); err != nil && !c.hidesRejection() {
+			return err
+		}
 	}
 	if err != nil && !fault.Is(err, fault.TooManyRequests) {
 		return err

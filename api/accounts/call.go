@@ -24,7 +24,8 @@ type Call struct {
 	Who   string                  // the last of {who}, a user of the application, {user} and {org}, as it was typed
 	Noted bool                    // what was done is to be noted in the log, whatever the route says
 
-	proposed int // commands so far
+	proposed int  // commands so far
+	recovery bool // the request is a password reset or a reactivation: see quietly
 }
 
 // Propose runs a command in the management application and makes a refusal of it an

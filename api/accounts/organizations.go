@@ -165,6 +165,10 @@ func (c *Call) activateOrganization(org *directory.Organization, tell bool) erro
 			}
 		}
 	}
+	if o.err != nil {
+		o.refund()
+		return o.err
+	}
 	first := setFlags(command.Organizations(), org.ID, "activated")
 	for {
 		n := min(len(o.ops), mostTogether)

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Outbox collects what goes with a change: mails as tasks, and the records of the
@@ -16,7 +17,9 @@ type Outbox struct {
 	c   *Call
 	now int64 // of the command, ms since the epoch
 	ops []command.Op
-	err error // why there is no sending: a recipient cannot be looked up, or there was no randomness
+	err error // fails the change: a failed lookup, no randomness, or an exceeded email limit
+
+	charges []mailCharge // against the email limits, for the emails in ops
 }
 
 // Outbox makes an empty one.
@@ -25,18 +28,24 @@ func (c *Call) Outbox() *Outbox { return &Outbox{c: c, now: c.Now()} }
 // Add has another command go with the change.
 func (o *Outbox) Add(op command.Op) { o.ops = append(o.ops, op) }
 
-// ProposeIn runs a command of a change in an application, together with what is in the outbox.
+// ProposeIn runs a command in an application together with the contents of the outbox. If an email
+// exceeds a limit, it writes nothing and returns TooManyRequests.
 func (o *Outbox) ProposeIn(app entity.AppID, op command.Op) (command.Outcome, error) {
 	if o.err != nil {
+		o.refund()
 		return command.Outcome{}, o.err
 	}
-	return o.c.ProposeIn(app, o.now, op, o.ops...)
+	out, err := o.c.ProposeIn(app, o.now, op, o.ops...)
+	if out.Fault != nil {
+		o.refund()
+	}
+	return out, err
 }
 
 // sendOut records mails that go with no other change.
 func (o *Outbox) sendOut() error {
-	if o.err != nil || len(o.ops) == 0 {
-		return o.err
+	if o.err == nil && len(o.ops) == 0 {
+		return nil
 	}
 	_, err := o.ProposeIn(o.c.app(), command.RevokeToken{}) // of no token
 	return err
@@ -45,8 +54,15 @@ func (o *Outbox) sendOut() error {
 // mostRecipients of one mail; more are several mails.
 const mostRecipients = 100
 
-// send adds a mail. Without recipients there is none.
+// send adds an email, unless it has no recipients. Every email passes through here, and is counted
+// against the limits. If it exceeds one, the outbox fails.
 func (o *Outbox) send(key string, to []Recipient, variables map[string]string) {
+	if len(to) == 0 || o.err != nil {
+		return
+	}
+	if o.err = o.charge(&Mail{Key: key, To: to}); o.err != nil {
+		return
+	}
 	for len(to) > 0 {
 		n := min(len(to), mostRecipients)
 		task, err := o.c.mailer.Task(Mail{Key: key, To: to[:n], Variables: variables})
@@ -57,6 +73,11 @@ func (o *Outbox) send(key string, to []Recipient, variables map[string]string) {
 		}
 		// They become due in the order in which they were added.
 		task.NotBefore = o.now + int64(len(o.ops))
+		// All organizations share the task queue of the management application, so invitations must
+		// not delay the password resets of admin users.
+		if o.c.Req.App == nil && o.c.isAdmin() && !o.c.recovery {
+			task.Priority = entity.Normal
+		}
 		o.Add(command.PutTask{Task: task})
 	}
 }
@@ -115,12 +136,12 @@ func recipientsOf(accounts []*directory.Account) []Recipient {
 	return list
 }
 
-// operator is a list of none or one.
+// operator returns the recipient for an address from the node's configuration, or nil if it is empty.
 func operator(address string) []Recipient {
 	if address == "" {
 		return nil
 	}
-	return []Recipient{{Address: address}}
+	return []Recipient{{Address: address, role: verifiedApprover}}
 }
 
 // linkTo adds a token for a purpose, in a mail that goes to an address, and returns its URL.
@@ -153,19 +174,31 @@ func (o *Outbox) confirmation(p *person) {
 	o.send(realmOf(p.App).confirmation, p.recipient(), variables)
 }
 
-// approvers are who decides about an account, and what mails to them say of it: the operator
-// about admin users, the members of its organisation about an application's users.
+// approvers returns the recipients who decide about an account, and the variables of emails to them.
+// The operator decides about admin users, and an organization's members about its applications' users.
 func (o *Outbox) approvers(p *person) ([]Recipient, map[string]string) {
 	about := map[string]string{"user_email": p.Email}
 	if p.App == entity.Management {
-		return operator(firstText(o.c.setting(p.workflow, directory.SettingOperator), o.c.Config.Registration.OperatorOfAdmins())), about
+		if own := firstText(o.c.setting(p.workflow, directory.SettingOperator)); own != "" {
+			return []Recipient{{Address: own, role: approver}}, about
+		}
+		return operator(firstText(o.c.Config.Registration.OperatorOfAdmins())), about
 	}
 	about["organization_name"] = o.c.Req.App.OrganizationName
 	members, err := o.c.dir.Members(o.c.Req.Context(), o.c.Req.App.Organization)
 	if err != nil {
 		o.err = err
 	}
-	return recipientsOf(members), about
+	var list []Recipient
+	for i, m := range members {
+		for _, to := range recipientsOf(members[i : i+1]) {
+			if to.role = approver; keys.SameFold(m.Proven, to.Address) {
+				to.role = verifiedApprover
+			}
+			list = append(list, to)
+		}
+	}
+	return list, about
 }
 
 // approval asks those who decide about an account to activate it.

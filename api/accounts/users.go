@@ -89,24 +89,28 @@ func (s *Accounts) waits(c *entities.Call) (bool, error) {
 	return !s.open(t), err
 }
 
-// welcome are the mails without which a new user cannot sign in, as tasks, and the tokens in
-// their links: who needs one is not created without it.
-func (s *Accounts) welcome(c *entities.Call, create *command.NewEntity) ([]command.Op, error) {
+// welcome returns the commands that store the emails a new user needs in order to sign in, and the
+// tokens in their links. undo refunds the email limits if the user is not created.
+func (s *Accounts) welcome(c *entities.Call, create *command.NewEntity) (ops []command.Op, undo func(), err error) {
 	t, err := s.termsOf(c.Req)
 	if err != nil || s.open(t) {
-		return nil, err
+		return nil, nil, err
 	}
 	// His number is not known yet.
 	a, err := directory.AccountOf(entity.Entity{ID: create.ID, Created: create.Created, JSON: create.JSON}, c.Req.App.Number)
 	if err != nil || (t.confirm && a.Email == "") { // only an administrator can help him
-		return nil, err
+		return nil, nil, err
 	}
 	a.Mail = a.Email
 	mails := &Call{Accounts: s, Req: c.Req}
 	o := mails.Outbox()
 	o.now = max(o.now, a.Created)
 	o.admit(mails.person(a, mails.workflow()), t)
-	return o.ops, o.err
+	if o.err != nil {
+		o.refund()
+		return nil, nil, o.err
+	}
+	return o.ops, o.refund, nil
 }
 
 // changedUser applies the rules of PUT to a document. t is the user, nil if it is not one.

@@ -403,12 +403,18 @@ func (c *Call) createItems(op *command.CreateEntities) (all command.Outcome, err
 	if len(op.Items) > 1 {
 		c.More()
 	}
+	// Prepare all commands first, so that an exceeded email limit rejects the array before any write.
+	ops, undo := make([]command.Op, len(op.Items)), make([][]func(), len(op.Items))
+	defer func() { runAll(slices.Concat(undo...)) }() // for the commands that were never proposed
 	for i := range op.Items {
 		item := &op.Items[i]
-		one, err := c.WithCreation(c.Type, item, command.CreateEntities{Rules: op.Rules, Items: []command.NewEntity{*item}})
-		if err != nil {
+		if ops[i], err = c.WithCreation(c.Type, item, command.CreateEntities{Rules: op.Rules, Items: []command.NewEntity{*item}}); err != nil {
 			return all, err
 		}
+		undo[i], c.undo = c.undo, nil
+	}
+	for i, one := range ops {
+		c.undo, undo[i] = undo[i], nil
 		out, err := c.ProposeStep(one, Nth(i))
 		f := fault.OfClient(err)
 		switch {
@@ -430,11 +436,20 @@ func (c *Call) WithCreation(typ *schema.Type, create *command.NewEntity, op comm
 	if create == nil || kind.With == nil {
 		return op, nil
 	}
-	then, err := kind.With(c, create)
+	then, undo, err := kind.With(c, create)
+	if undo != nil {
+		c.undo = append(c.undo, undo)
+	}
 	if err != nil || len(then) == 0 {
 		return op, err
 	}
 	return Together(op, then), nil
+}
+
+func runAll(functions []func()) {
+	for _, f := range functions {
+		f()
+	}
 }
 
 // Now returns when the request came, in ms since the epoch.

@@ -47,14 +47,14 @@ type Kind struct {
 	Item   func(c *Call, segment string) (*wire.Reply, error)      // answers all requests about one entity
 
 	// Functions for writes.
-	Create   func(c *Call, doc *document.Document, item *command.NewEntity) error       // the rules of new entities
-	Change   func(c *Call, doc *document.Document, t *command.Target) error             // the rules of PUT; t is nil if it changes several entities
-	With     func(c *Call, create *command.NewEntity) ([]command.Op, error)             // commands that run in the same step as a creation
-	Alone    func(c *Call) (bool, error)                                                // whether each entity of an array needs its own step
-	Delete   func(c *Call, t command.Target, step Step) (gone []entity.Entity, _ error) // deletes an entity and all that belongs to it
-	Costly   bool                                                                       // new entities are costly to make: a PUT first looks whether the entity exists
-	NoCreate error                                                                      // the error if a connection would create an entity; nil: it may
-	NoChange error                                                                      // the error if a PUT would merge a patch into an entity; nil: it may
+	Create   func(c *Call, doc *document.Document, item *command.NewEntity) error            // the rules of new entities
+	Change   func(c *Call, doc *document.Document, t *command.Target) error                  // the rules of PUT; t is nil if it changes several entities
+	With     func(c *Call, create *command.NewEntity) (_ []command.Op, undo func(), _ error) // commands that run in the same step as a creation; undo, if not nil, is called if it is rejected
+	Alone    func(c *Call) (bool, error)                                                     // whether each entity of an array needs its own step
+	Delete   func(c *Call, t command.Target, step Step) (gone []entity.Entity, _ error)      // deletes an entity and all that belongs to it
+	Costly   bool                                                                            // new entities are costly to make: a PUT first looks whether the entity exists
+	NoCreate error                                                                           // the error if a connection would create an entity; nil: it may
+	NoChange error                                                                           // the error if a PUT would merge a patch into an entity; nil: it may
 
 	// Functions for reads.
 	Select func(ask *query.Request) error                           // restricts a list to what it shows

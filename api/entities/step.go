@@ -171,6 +171,9 @@ func CallerOf(req *wire.Request) command.Caller {
 
 // proposeIn runs a command in any application.
 func (c *Call) proposeIn(app entity.AppID, by command.Caller, op command.Op, step Step) (command.Outcome, error) {
+	if err := c.Req.Access.Err(); err != nil { // op may be based on an incomplete check
+		return command.Outcome{}, err
+	}
 	cmd := command.Command{App: app, Op: op}
 	once, ok, err := c.Req.Proposing(step.number())
 	if err != nil {
@@ -180,5 +183,12 @@ func (c *Call) proposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		cmd.Request, cmd.Op = once.Command, command.Keyed{Key: once.Key, Print: once.Print, Op: op, Selected: c.selected.next}
 		c.selected.next = nil // the first command has it
 	}
-	return cluster.Run(c.Req.Context(), c.cluster, by, cmd)
+	out, err := cluster.Run(c.Req.Context(), c.cluster, by, cmd)
+	if c.agenda != nil {
+		if out.Fault != nil {
+			runAll(c.undo)
+		}
+		c.undo = nil
+	}
+	return out, err
 }

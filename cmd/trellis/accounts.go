@@ -65,6 +65,8 @@ type accountsConfig struct {
 	MailFrom      string `koanf:"mail-from"`
 	MailTemplates string `koanf:"mail-templates"`
 	MailSpool     string `koanf:"mail-spool"`
+	MailPerClient int    `koanf:"mail-per-client"`
+	MailPerApp    int    `koanf:"mail-per-application"`
 	SMTPHost      string `koanf:"smtp-host"`
 	SMTPPort      int    `koanf:"smtp-port"`
 	SMTPSecurity  string `koanf:"smtp-security"`
@@ -92,6 +94,7 @@ func defaultAccounts() accountsConfig {
 	return accountsConfig{
 		PublicRegistration: ac.PublicRegistration, PinSignIn: ac.PinSignIn,
 		PasswordLength: ac.Policy.MinLength, AdminPasswordLength: ac.AdminPolicy.MinLength,
+		MailPerClient: ac.MailLimits.PerClient, MailPerApp: ac.MailLimits.PerApplication,
 		SMTPPort: smtp.Port, SMTPSecurity: string(smtp.Security), SMTPHello: smtp.Hello,
 		TestOrganization: test.Organization, TestApplication: test.Application, TestUsername: test.Username, TestName: test.Name, TestEmail: test.Email,
 	}
@@ -125,6 +128,8 @@ func keysOf(t reflect.Type) (all, lists []string) {
 
 func (c *accountsConfig) check(baseURL string) error {
 	switch {
+	case min(c.MailPerClient, c.MailPerApp) < 0 || max(c.MailPerClient, c.MailPerApp) > 1e9:
+		return fmt.Errorf("mail-per-client and mail-per-application must be between 0 and 1000000000")
 	case c.SMTPHost != "" && c.MailSpool != "":
 		return fmt.Errorf("mails go to a server (smtp-host) or to a directory (mail-spool), not to both")
 	case (c.SMTPHost != "" || c.MailSpool != "") && c.MailFrom == "":
@@ -203,6 +208,7 @@ func (c *accountsConfig) accounts(ac *accounts.Config) (err error) {
 	ac.PublicRegistration, ac.RevealAccounts, ac.LegacyApproval = c.PublicRegistration, c.RevealAccounts, c.LegacyApproval
 	ac.KeepTokens, ac.PinSignIn = c.KeepTokens, c.PinSignIn
 	ac.LoginURL = c.LoginURL
+	ac.MailLimits = accounts.MailLimits{PerClient: c.MailPerClient, PerApplication: c.MailPerApp}
 	ac.AskPrograms = c.RecaptchaPublic != ""
 	ac.Registration = accounts.Registration{
 		ApproveOrganizations: c.ApproveOrganizations, ConfirmOrganizations: c.ConfirmOrganizations,

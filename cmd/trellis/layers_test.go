@@ -98,7 +98,7 @@ var layers = map[string][]string{
 	"api/transfer/export": vocabulary("api/schema", "storage", "storage/jsontext", "storage/keys", "storage/transfer"),
 
 	// People: their accounts, on top of what is compared with passwords.
-	"api/accounts":          front("api/accounts/...", "api/directory", "api/document", "api/entities", "api/pages/..."),
+	"api/accounts":          front("api/accounts/...", "api/directory", "api/document", "api/entities", "api/pages/...", "api/share"),
 	"api/accounts/password": vocabulary("api/auth", "api/share", "api/accounts/throttle", "storage/oldhash"),
 	"api/accounts/throttle": vocabulary("api/auth", "api/share"),
 
