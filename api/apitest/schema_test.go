@@ -77,3 +77,49 @@ func TestSchemaHoldsEveryWayIn(t *testing.T) {
 	r.OK("PUT", "/items/_settings", `{"schema":null}`)
 	r.OK("PUT", "/items/old", `{"colour":"red"}`)
 }
+
+// TestContendedWritesWithSchema has clients on three nodes change one entity, with batches that add
+// to a number and with updates of separate properties.
+func TestContendedWritesWithSchema(t *testing.T) {
+	const clients, writes = 48, 2
+	s, err := apitest.StartCluster(t).Organisation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	r.OK("PUT", "/items/_settings", `{"schema":{"type":"object"}}`)
+	r.OK("POST", "/items", `{"name":"jam","n":0}`)
+	var all sync.WaitGroup
+	for client := range clients {
+		all.Go(func() {
+			for i := range writes {
+				method, path, body := "POST", "/_batch", `{"operations":[{"method":"PUT","path":"/items/jam","add":{"n":1}}]}`
+				if client%2 == 1 {
+					method, path, body = "PUT", "/items/jam", fmt.Sprintf(`{"p%d":%d}`, client, i)
+				}
+				if a, err := r.Do(method, r.App+path, r.Token, body); err != nil || a.Status != 200 {
+					t.Errorf("%s %s: %v, %d %s", method, path, err, a.Status, a.Body)
+				}
+			}
+		})
+	}
+	all.Wait()
+	if a := r.OK("GET", "/items/jam", ""); apitest.Number(a.Entity()["n"]) != clients/2*writes {
+		t.Errorf("additions were lost: %s", a.Body)
+	}
+}
+
+func TestPermissionsAreLimitedBySize(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.Token = r.Admin
+	r.OK("POST", "/users", `{"username":"ann"}`)
+	for i := 0; ; i++ {
+		a := r.Ask("POST", "/users/ann/permissions", fmt.Sprintf(`{"permission":"get:/c%d/%s"}`, i, strings.Repeat("*?", 500)))
+		if a.Status == 400 && i > 10 {
+			break
+		}
+		if a.Status != 200 || i == 20 {
+			t.Fatalf("permission %d: %d %.200s", i, a.Status, a.Body)
+		}
+	}
+}

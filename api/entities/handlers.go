@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/cluster"
 	"github.com/trellisdb/trellis/api/document"
+	"github.com/trellisdb/trellis/api/fit"
 	"github.com/trellisdb/trellis/api/inflect"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/api/wire"
@@ -47,6 +48,7 @@ type Parts struct {
 	Roles   Roles
 	Engine  *query.Engine
 	Blobs   Blobs
+	Schemas *fit.Validator
 }
 
 // Handlers answer requests about the data of applications. They are safe for
@@ -56,6 +58,7 @@ type Handlers struct {
 	roles   Roles
 	engine  *query.Engine
 	blobs   Blobs
+	schemas *fit.Validator
 	types   schema.Cache
 	kinds   map[string]*Kind // by collection
 	order   []*Kind          // as they were added
@@ -65,7 +68,7 @@ type Handlers struct {
 // handle.
 func New(p Parts, kinds ...Kind) *Handlers {
 	h := &Handlers{
-		cluster: p.Cluster, roles: p.Roles, engine: p.Engine, blobs: p.Blobs, kinds: map[string]*Kind{},
+		cluster: p.Cluster, roles: p.Roles, engine: p.Engine, blobs: p.Blobs, schemas: p.Schemas, kinds: map[string]*Kind{},
 	}
 	h.add(holders()...)
 	h.add(kinds...)

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/auth"
-	"github.com/trellisdb/trellis/api/fit"
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -91,7 +90,7 @@ func (c *Call) settingsOf() (op command.PutSettings, err error) {
 		return err
 	})
 	if declared, ok := jsontext.Find(text, "schema"); err == nil && ok {
-		op.Schema, err = fit.Declared(c.Type, declared.Value)
+		op.Schema, err = c.schemas.Declared(c.Req.Context(), c.Type, declared.Value)
 	}
 	if err == nil {
 		err = c.roles.CheckGroupRules(c.Req.Context(), c.Req.App.Application, c.Req.App.Number, op.Rules)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/trellisdb/trellis/api/fit"
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -45,10 +44,6 @@ func (c *Call) showUnfit(v *storage.View, reply *wire.Reply) error {
 	if err != nil || settings.Schema == "" {
 		return err
 	}
-	schema, err := fit.Parse([]byte(settings.Schema))
-	if err != nil {
-		return err
-	}
 	var behind entity.Seq // 0: from the newest on
 	if text := c.Req.Query("cursor"); text != "" {
 		place, err := c.engine.Place(unfitBinding, text)
@@ -60,7 +55,7 @@ func (c *Call) showUnfit(v *storage.View, reply *wire.Reply) error {
 		}
 		behind = entity.Seq(binary.BigEndian.Uint64(place))
 	}
-	found, last, err := c.compare(v, col, schema, behind)
+	found, last, err := c.compare(v, col, settings.Schema, behind)
 	if err != nil {
 		return err
 	}
@@ -73,8 +68,9 @@ func (c *Call) showUnfit(v *storage.View, reply *wire.Reply) error {
 
 var unfitBinding = []byte("unfit")
 
-// compare compares entities behind one, and returns the last if there are more.
-func (c *Call) compare(v *storage.View, col entity.CollectionID, schema *fit.Schema, behind entity.Seq) (found unfit, last entity.Seq, err error) {
+// compare validates the entities that follow the one with sequence number behind. If it stops
+// before the end of the collection, it returns the number of the last entity that it validated.
+func (c *Call) compare(v *storage.View, col entity.CollectionID, schema string, behind entity.Seq) (found unfit, last entity.Seq, err error) {
 	found.First = []misfit{}
 	lower, upper := keys.EntityRange(v.Partition(), c.Req.App.Number, col)
 	if behind != 0 {
@@ -85,6 +81,8 @@ func (c *Call) compare(v *storage.View, col entity.CollectionID, schema *fit.Sch
 		return found, 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
+	session := c.schemas.Start(c.Req.Context())
+	defer session.Close()
 	until := time.Now().Add(compareTime)
 	for more := it.First(); more; more = it.Next() {
 		if found.Compared == maxCompared || found.Compared > 0 && time.Now().After(until) {
@@ -99,7 +97,11 @@ func (c *Call) compare(v *storage.View, col entity.CollectionID, schema *fit.Sch
 		}
 		found.Compared++
 		last = e.Seq
-		if reason := schema.Misfit(e.JSON); reason != "" {
+		reason, err := session.Validate(schema, e.JSON)
+		if err != nil {
+			return found, 0, err
+		}
+		if reason != "" {
 			if found.Count++; len(found.First) < mostMisfits {
 				found.First = append(found.First, misfit{e.ID.String(), reason})
 			}

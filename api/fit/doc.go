@@ -1,10 +1,12 @@
-// Package fit compares entities with the JSON Schemas that collections declare.
+// Package fit validates entities against the JSON Schemas that collections declare.
 //
-// A schema is checked when it is declared: it refers to nothing outside of itself, and has a bound
-// for what it costs to compare. Proposer compares all entities that a command writes, whichever way
-// they come in. The state machine says which versions those are, and writes no others: so nothing is
-// written that does not fit the schema at its place in the log.
+// [Proposer] validates every entity that a command writes. The state machine reports which versions
+// those are and writes no others, so every written entity is valid for the schema at its position in
+// the log.
 //
-// Users, groups and the other types that every application has take no schema: the server itself
-// changes them.
+// A library compiles schemas and checks formats. Evaluation is implemented here, because it must
+// stop at the first error, charge its work before doing it, and yield the CPU. [Validator] shares
+// CPU and memory between clients. See docs/decisions/0071-bound-tenant-input.md.
+//
+// Built-in types such as users and groups cannot have a schema, because the server also changes them.
 package fit

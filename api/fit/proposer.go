@@ -2,6 +2,7 @@ package fit
 
 import (
 	"context"
+	"sync/atomic"
 
 	lru "github.com/hashicorp/golang-lru"
 
@@ -12,47 +13,56 @@ import (
 )
 
 const (
-	maxKnown = 256 // schemas, and collections that have one
-	maxTries = 50  // of a command, while others change what it writes
+	maxCollections = 256 // for which the proposer remembers the schema
+	maxAttempts    = 200 // of one command
 )
 
-// Proposer runs commands such that what they write fits the schemas of its collections. It is safe for
-// concurrent use.
+// Proposer runs commands so that the entities they write are valid for their collections' schemas.
+// It is safe for concurrent use.
 type Proposer struct {
-	inner    cluster.Proposer
-	schemas  *lru.Cache // by their text
-	declared *lru.Cache // texts by place: the last that were met
+	inner     cluster.Proposer
+	validator *Validator
+	declared  *lru.Cache // last seen schema text by collectionKey
+	locks     *entityLocks
+	conflicts atomic.Uint64
 }
 
-// place is a collection of an application.
-type place struct {
+type collectionKey struct {
 	app        entity.AppID
 	collection string
 }
 
-// NewProposer makes a Proposer whose commands another one runs.
-func NewProposer(inner cluster.Proposer) *Proposer {
-	p := &Proposer{inner: inner}
-	for _, cache := range []**lru.Cache{&p.schemas, &p.declared} {
-		var err error
-		if *cache, err = lru.New(maxKnown); err != nil {
-			panic(err) // the size is a constant
-		}
-	}
-	return p
+// NewProposer returns a Proposer that passes commands to inner. others returns the other live nodes
+// of the cluster.
+func NewProposer(inner cluster.Proposer, validator *Validator, others func() []string) *Proposer {
+	declared, _ := lru.New(maxCollections) // fails only for a size below 1
+	return &Proposer{inner: inner, validator: validator, declared: declared, locks: newEntityLocks(others)}
 }
 
-// Propose runs a command. If the state machine meets versions of entities that were not compared yet,
-// it compares them and tries again: the first write of a collection with a schema, each change of an
-// entity, and whatever others have changed meanwhile.
+// Conflicts returns the number of attempts that were repeated because their verdicts did not cover
+// the versions to be written, usually after a concurrent write.
+func (p *Proposer) Conflicts() uint64 { return p.conflicts.Load() }
+
+// Propose runs a command. If the state machine reports entity versions that have no verdict, it
+// validates them and retries. An update therefore takes two attempts, and more if a concurrent write
+// changes the result. After such a conflict, the writers of the entity queue: see [entityLocks].
 func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	op := cmd.Op
 	keyed, isKeyed := op.(command.Keyed)
 	if isKeyed {
 		op = keyed.Op
 	}
-	fits := p.foreseen(app, op)
-	for range maxTries {
+	fits, err := p.validate(ctx, nil, p.newEntities(nil, app, op))
+	if err != nil {
+		return command.Outcome{}, err
+	}
+	held, err := p.locks.join(ctx, app, op)
+	if err != nil {
+		return command.Outcome{}, err
+	}
+	defer func() { held.release() }()
+	lockedFrom := 0 // first attempt made with the locks
+	for attempt := range maxAttempts {
 		with := op
 		if len(fits) > 0 {
 			with = command.Fitted{Fits: fits, Op: op}
@@ -63,33 +73,69 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 		}
 		out, err := p.inner.Propose(ctx, app, cmd)
 		if err != nil || len(out.Unfitted) == 0 {
+			held.finish(attempt + 1 - lockedFrom)
 			return out, err
 		}
-		for i := range out.Unfitted {
-			u := &out.Unfitted[i]
-			p.declared.Add(place{app, u.Collection}, u.Schema)
-			fits = append(fits, p.compare(u.Schema, u.JSON))
+		for i, u := range out.Unfitted {
+			if i == 0 || u.Collection != out.Unfitted[i-1].Collection {
+				p.declared.Add(collectionKey{app, u.Collection}, u.Schema)
+			}
+		}
+		if fits, err = p.validate(ctx, fits, out.Unfitted); err != nil {
+			return command.Outcome{}, err
+		}
+		if attempt == 0 {
+			continue
+		}
+		p.conflicts.Add(1)
+		if held == nil {
+			lockedFrom = attempt + 1
+			if held, err = p.locks.acquire(ctx, app, op); err != nil {
+				return command.Outcome{}, err
+			}
 		}
 	}
-	return command.Outcome{}, fault.New(fault.Overloaded, "others change the entity all the time: nothing was done, try again")
+	return command.Outcome{}, errContended(nil)
 }
 
-// foreseen compares the new entities of a command, if their collection is known to have a schema.
-func (p *Proposer) foreseen(app entity.AppID, op command.Op) (fits []command.Fit) {
+func errContended(cause error) error {
+	return fault.Wrap(cause, fault.Overloaded, "too many concurrent writes to the same entity; nothing was written, retry later")
+}
+
+// validate appends the verdicts for entity versions to fits.
+func (p *Proposer) validate(ctx context.Context, fits []command.Fit, versions []command.Unfitted) ([]command.Fit, error) {
+	if len(versions) == 0 {
+		return fits, nil
+	}
+	s := p.validator.Start(ctx)
+	defer s.Close()
+	for i := range versions {
+		fit, err := s.verdict(versions[i].Schema, versions[i].JSON)
+		if err != nil {
+			return nil, err
+		}
+		fits = append(fits, fit)
+	}
+	return fits, nil
+}
+
+// newEntities appends the entities that op creates in collections known to have a schema.
+// Validating them in advance saves an attempt.
+func (p *Proposer) newEntities(list []command.Unfitted, app entity.AppID, op command.Op) []command.Unfitted {
 	if p.declared.Len() == 0 {
-		return nil
+		return list
 	}
 	add := func(collection string, item *command.NewEntity) {
-		if schema, ok := p.declared.Get(place{app, collection}); ok {
-			fits = append(fits, p.compare(schema.(string), item.JSON))
+		if schema, ok := p.declared.Get(collectionKey{app, collection}); ok {
+			list = append(list, command.Unfitted{Schema: schema.(string), JSON: item.JSON})
 		}
 	}
 	switch op := op.(type) {
 	case command.Together:
-		return p.foreseen(app, op.First)
+		return p.newEntities(list, app, op.First)
 	case command.Batch:
 		for _, one := range op.Ops {
-			fits = append(fits, p.foreseen(app, one)...)
+			list = p.newEntities(list, app, one)
 		}
 	case command.CreateEntities:
 		for i := range op.Items {
@@ -100,47 +146,5 @@ func (p *Proposer) foreseen(app entity.AppID, op command.Op) (fits []command.Fit
 			add(op.Rules.Collection, &op.Items[i].NewEntity)
 		}
 	}
-	return fits
-}
-
-// compare says whether an entity fits a schema.
-func (p *Proposer) compare(schema string, json []byte) command.Fit {
-	known, ok := p.schemas.Get(schema)
-	if !ok {
-		known = stored(schema)
-		p.schemas.Add(schema, known)
-	}
-	return known.(*Schema).fit(schema, json)
-}
-
-// stored reads a schema that was declared; nil: this version cannot read it.
-func stored(text string) *Schema {
-	s, err := Parse([]byte(text))
-	if err != nil {
-		return nil
-	}
-	return s
-}
-
-func (s *Schema) fit(text string, json []byte) command.Fit {
-	fit := command.Fit{Sum: command.SumOf(text, json)}
-	if s == nil {
-		fit.Misfit = "the schema of the collection cannot be read: declare it again"
-	} else {
-		fit.Misfit = s.Misfit(json)
-	}
-	return fit
-}
-
-// Import returns the command of an import together with what is known of its entities: the effect of a
-// task does not go through a Proposer. schema is that of their collection; empty: there is none.
-func Import(schema string, op *command.ImportEntities) command.Op {
-	if schema == "" {
-		return *op
-	}
-	s, fits := stored(schema), make([]command.Fit, len(op.Items))
-	for i := range op.Items {
-		fits[i] = s.fit(schema, op.Items[i].JSON)
-	}
-	return command.Fitted{Fits: fits, Op: *op}
+	return list
 }

@@ -1,231 +1,322 @@
 package fit
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
-	"reflect"
-	"regexp"
-	"regexp/syntax"
+	"fmt"
+	"maps"
+	"math/big"
+	"slices"
 	"strings"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
-// Limits of what it costs to compare an entity.
+// Limits of a schema, in addition to entity.MaxSchema.
 const (
-	maxParts       = 5_000       // of a schema: each counts as often as something refers to it
-	maxPattern     = 1_000       // instructions of all regular expressions
-	maxComparisons = 20_000_000  // values of an entity times parts of the schema
-	maxMatching    = 500_000_000 // bytes of an entity times instructions
-	maxReason      = 500         // bytes of an error
+	maxParts        = 5_000      // subschemas and enum values, counted once per reference
+	maxCompileSteps = 40_000_000 // estimated by [compileSteps]; the same again for regular expressions
+	maxSchemaDepth  = 128        // levels of its JSON text
+	maxPointerBytes = 2 << 20    // total length of the JSON pointers of all its values
+	maxFormatted    = 64 << 10   // bytes of a string that has a format other than a URI
 )
 
-// Schema is a JSON Schema. It is safe for concurrent use.
-type Schema struct {
-	compiled *jsonschema.Schema
-	parts    int
-	pattern  int
+// schemaURL is the base URL of every schema. Nothing can be loaded from it.
+const schemaURL = "urn:trellis:schema"
+
+// compiled is the result of compiling a schema. It is immutable.
+type compiled struct {
+	problem string // why the schema is invalid; if set, only memory is meaningful
+	memory  int    // estimated bytes retained
+
+	root     *jsonschema.Schema
+	operands map[*jsonschema.Schema]*operands
+	depth    int // longest chain of subschemas
+
+	usesScratch, usesFormat, usesRegexFormat bool
 }
 
-// here is what the schema of a collection is called: it cannot be loaded from anywhere.
-const here = "urn:trellis:schema"
+// operands are the values of a subschema's keywords in the form that the evaluator compares.
+type operands struct {
+	constant string          // an encoded value
+	enum     map[string]bool // encoded values
 
-// Parse reads a JSON Schema, by default of draft 2020-12. It returns no schema for null, which removes
-// one. Fault: IllegalArgument.
-func Parse(text []byte) (*Schema, error) {
-	bad := func(format string, args ...any) error {
-		return fault.New(fault.IllegalArgument, "schema: "+format, args...)
-	}
-	switch {
-	case jsontext.IsEmpty(text):
-		return nil, nil
-	case jsontext.First(text) != '{':
-		return nil, bad("a JSON Schema is an object, and null removes it")
-	case len(text) > entity.MaxSchema:
-		return nil, bad("it has %d bytes, more than the %d allowed", len(text), entity.MaxSchema)
-	}
-	var doc any
-	if err := json.Unmarshal(text, &doc); err != nil {
-		return nil, bad("%v", err)
-	}
-	s, reads := &Schema{}, patterns{}
-	c := jsonschema.NewCompiler()
-	c.AssertFormat()
-	c.UseLoader(nowhere{})
-	c.UseRegexpEngine(reads.compile)
-	err := c.AddResource(here, doc)
-	if err == nil {
-		s.compiled, err = c.Compile(here)
-	}
-	reads.done, s.pattern = true, reads.size
-	if err == nil {
-		s.parts, err = sizeOf(reflect.ValueOf(s.compiled), map[uintptr]int{})
-	}
-	if err != nil {
-		return nil, bad("%s", fault.Clip(strings.ReplaceAll(err.Error(), here, ""), maxReason))
-	}
-	return s, nil
+	minimum, maximum, exclusiveMinimum, exclusiveMaximum, multipleOf float64
 }
 
-// nowhere loads nothing.
-type nowhere struct{}
-
-func (nowhere) Load(url string) (any, error) {
-	return nil, errors.New(fault.Clip(url, 100) + " is not in the schema, and nothing is loaded from elsewhere")
+func invalidSchema(err error) *compiled {
+	return &compiled{problem: fault.Clip(strings.ReplaceAll(err.Error(), schemaURL, ""), maxReason), memory: 2 * maxReason}
 }
 
-// patterns compiles the regular expressions of a schema, those of Go, which are matched in linear time.
-type patterns struct {
-	size int  // instructions so far
-	done bool // the schema is compiled: what follows are values of the format regex
+// document is a decoded schema, with the quantities that determine the cost of compiling it.
+type document struct {
+	root any
+	size int // of the text
+
+	values, subschemas int // subschemas counts all objects and booleans
+	depthSum           int // sum of the depths of all values
+	pointerBytes       int
+	depth              int
+	comparisons        int // that the metaschema's uniqueItems may need
+	refs               int
+	targets            map[string]bool
+	ids, idBytes       int
+	external           bool // a reference may load a metaschema
 }
 
-func (p *patterns) compile(text string) (jsonschema.Regexp, error) {
-	parsed, err := syntax.Parse(text, syntax.Perl)
-	if err != nil {
+func decodeDocument(text string) (*document, error) {
+	d := &document{size: len(text), targets: map[string]bool{}}
+	if err := json.Unmarshal([]byte(text), &d.root); err != nil {
 		return nil, err
 	}
-	if !p.done {
-		program, err := syntax.Compile(parsed.Simplify())
-		if err != nil {
-			return nil, err
-		}
-		if p.size += len(program.Inst); p.size > maxPattern {
-			return nil, errors.New("its regular expressions are too long")
-		}
+	d.measure(d.root, "", "", 0, 0)
+	if d.depth > maxSchemaDepth || d.pointerBytes > maxPointerBytes || d.compileSteps() > maxCompileSteps {
+		return nil, errors.New("too complex to compile; use fewer subschemas, references or levels, or shorter names")
 	}
-	return regexp.Compile(text)
+	return d, nil
 }
 
-var schemaType = reflect.TypeFor[*jsonschema.Schema]()
+// measure accounts for a value. name and parent are the last two property names in its path.
+func (d *document) measure(v any, parent, name string, depth, pointer int) {
+	d.depth = max(d.depth, depth)
+	d.values++
+	d.depthSum += depth
+	d.pointerBytes += pointer
+	switch v := v.(type) {
+	case bool:
+		d.subschemas++
+	case []any:
+		before, rivals := d.values, min(len(v), 20)
+		for _, element := range v {
+			n := d.values
+			if d.measure(element, "", "", depth+1, pointer+4); d.values > n+1 {
+				rivals++
+			}
+		}
+		// To check that a list is unique, the library compares all pairs of a short list, and all
+		// pairs of arrays or objects whose hashes collide, which a client can arrange.
+		if name == "enum" || name == "required" || name == "type" || strings.HasPrefix(parent, "dependen") {
+			d.comparisons += rivals * (d.values - before) / 2
+		}
+	case map[string]any:
+		d.subschemas++
+		for key, child := range v {
+			if text, ok := child.(string); ok {
+				d.measureKeyword(key, text)
+			}
+			d.measure(child, name, key, depth+1, pointer+1+len(key))
+		}
+	}
+}
 
-// sizeOf returns how many schemas are compared with a value and what is in it, at most, if each value
-// has one child of each kind. sizes are those that are known; less than 0: it is being measured.
-func sizeOf(v reflect.Value, sizes map[uintptr]int) (size int, err error) {
-	add := func(part reflect.Value) {
-		if err == nil {
-			var n int
-			if n, err = sizeOf(part, sizes); err == nil {
-				size += n
-			}
-		}
+func (d *document) measureKeyword(name, text string) {
+	switch name {
+	case "$ref", "$recursiveRef", "$dynamicRef":
+		d.refs++
+		d.targets[text] = true
+		d.external = d.external || !strings.HasPrefix(text, "#")
+	case "$id", "id":
+		d.ids++
+		d.idBytes += len(text)
 	}
-	switch v.Kind() {
-	case reflect.Interface:
-		if !v.IsNil() {
-			add(v.Elem())
-		}
-	case reflect.Slice:
-		if t := v.Type().Elem(); t == schemaType {
-			for i := range v.Len() {
-				add(v.Index(i))
-			}
-		}
-	case reflect.Map:
-		for _, key := range v.MapKeys() {
-			add(v.MapIndex(key))
-		}
-	case reflect.Pointer:
-		switch {
-		case v.IsNil():
-		case v.Type() == reflect.TypeFor[*jsonschema.DynamicRef]():
-			return 0, errors.New("$dynamicRef is not supported")
-		case v.Type() == reflect.TypeFor[*jsonschema.Enum]():
-			return v.Elem().FieldByName("Values").Len(), nil
-		case v.Type() == schemaType:
-			known := sizes[v.Pointer()]
-			if known < 0 {
-				return 0, errors.New("a schema that refers to itself is not supported")
-			}
-			if known > 0 {
-				return known, nil
-			}
-			sizes[v.Pointer()] = -1
-			size = 1
-			for i := range v.Elem().NumField() {
-				if v.Elem().Type().Field(i).IsExported() {
-					add(v.Elem().Field(i))
-				}
-			}
-			sizes[v.Pointer()] = size
-		}
+}
+
+// compileSteps estimates the work of the library's compiler, which cannot be interrupted.
+func (d *document) compileSteps() int {
+	targets := len(d.targets)
+	if d.ids > 1 { // equal references can have different base URLs
+		targets = d.refs
 	}
-	if err == nil && size > maxParts {
-		err = errors.New("it has too many parts")
+	// The compiler validates the document against the metaschema, and again below each target that
+	// is not in a standard location.
+	validation := d.subschemas*2_000 + d.values*500 + d.comparisons*100
+	steps := validation + validation*min(targets, d.depthSum/d.values)/2
+	steps += (10+d.depth/4)*d.pointerBytes + 50*d.depthSum
+	steps += d.subschemas * (d.subschemas + d.pointerBytes/256) / 2 // its work list is searched linearly
+	steps += targets * (10*d.subschemas + 50*d.ids)                 // it copies its state for each target
+	steps += (d.ids + d.refs) * (2*d.idBytes + 5*d.ids)             // it resolves URLs
+	if d.external {
+		steps += 2_000_000
 	}
+	return steps
+}
+
+// retained estimates the bytes that the compiled schema retains, without regular expressions.
+func (d *document) retained() int {
+	return 8*d.size + 128*d.values + 1024*d.subschemas + 4*d.pointerBytes
+}
+
+// compile compiles a document, by default as draft 2020-12. If the session stops, the result is
+// meaningless.
+func (s *Session) compile(d *document) *compiled {
+	patterns := &patternCompiler{session: s}
+	library := jsonschema.NewCompiler()
+	library.AssertFormat()
+	library.UseLoader(noLoader{})
+	library.UseRegexpEngine(patterns.compile)
+	c := &compiled{operands: map[*jsonschema.Schema]*operands{}}
+	err := library.AddResource(schemaURL, d.root)
+	if err == nil {
+		c.root, err = library.Compile(schemaURL)
+	}
+	patterns.session = nil // the result refers to patterns, and must not retain the request
+	if err == nil {
+		var root subtree
+		root, err = c.prepare(s, c.root, map[*jsonschema.Schema]subtree{})
+		c.depth, c.memory = root.depth, d.retained()+patterns.memory
+	}
+	if err != nil {
+		return invalidSchema(firstCause(err))
+	}
+	return c
+}
+
+// firstCause reduces a metaschema violation to its first cause, because formatting all causes can
+// take far more memory than the schema.
+func firstCause(err error) error {
+	var violation *jsonschema.SchemaValidationError
+	var cause *jsonschema.ValidationError
+	if !errors.As(err, &violation) || !errors.As(violation.Err, &cause) {
+		return err
+	}
+	for len(cause.Causes) > 0 {
+		cause = cause.Causes[0]
+	}
+	return fmt.Errorf("not valid against the metaschema: %w", cause)
+}
+
+// noLoader rejects references to other documents.
+type noLoader struct{}
+
+// Load implements [jsonschema.URLLoader].
+func (noLoader) Load(url string) (any, error) {
+	return nil, errors.New(fault.Clip(url, maxExcerpt) + " is not part of the schema, and external references are not loaded")
+}
+
+// subtree is the size of a subschema with all references expanded. It is zero during its own
+// measurement.
+type subtree struct{ parts, depth int }
+
+// prepare checks that a subschema is finite and small enough, and readies it for the evaluator.
+func (c *compiled) prepare(session *Session, s *jsonschema.Schema, known map[*jsonschema.Schema]subtree) (subtree, error) {
+	size, visited := known[s]
+	switch {
+	case visited && size.parts > 0:
+		return size, nil
+	case visited || s.RecursiveRef != nil && s.RecursiveRef.RecursiveAnchor:
+		return size, errors.New("a schema that refers to itself is not supported")
+	case s.DynamicRef != nil:
+		return size, errors.New("$dynamicRef is not supported")
+	}
+	known[s] = size
+	size = subtree{parts: 1, depth: 1}
+	if s.Enum != nil {
+		size.parts += len(s.Enum.Values)
+	}
+	for _, child := range subschemas(s) {
+		sub, err := c.prepare(session, child, known)
+		if err != nil {
+			return size, err
+		}
+		size = subtree{size.parts + sub.parts, max(size.depth, 1+sub.depth)}
+	}
+	if size.parts > maxParts {
+		return size, fmt.Errorf("exceeds %d subschemas and enum values, counted once per reference", maxParts)
+	}
+	known[s] = size
+
+	slices.Sort(s.Required)
+	for _, names := range s.DependentRequired {
+		slices.Sort(names)
+	}
+	for _, dependency := range s.Dependencies {
+		names, _ := dependency.([]string)
+		slices.Sort(names)
+	}
+	c.usesScratch = c.usesScratch || s.UniqueItems || s.UnevaluatedItems != nil || s.UnevaluatedProperties != nil
+	c.usesFormat = c.usesFormat || s.Format != nil
+	c.usesRegexFormat = c.usesRegexFormat || s.Format != nil && s.Format.Name == "regex"
+	if s.Const == nil && s.Enum == nil && !hasNumericKeyword(s) {
+		return size, nil
+	}
+	var err error
+	c.operands[s], err = operandsOf(session, s)
 	return size, err
 }
 
-// Misfit returns why an entity does not fit the schema, beginning with the property; empty: it does.
-// json has the properties without those of the system.
-func (s *Schema) Misfit(json []byte) string {
-	values := bytes.Count(json, []byte(",")) + bytes.Count(json, []byte(":"))
-	if (values+1)*s.parts > maxComparisons || len(json)*s.pattern > maxMatching {
-		return "the entity is too large to be compared with the schema of its collection"
-	}
-	value, err := decode(json)
-	if err != nil {
-		return err.Error()
-	}
-	err = s.compiled.Validate(value)
-	if err == nil {
-		return ""
-	}
-	var invalid *jsonschema.ValidationError
-	if !errors.As(err, &invalid) {
-		return "the entity cannot be compared with the schema of its collection"
-	}
-	return fault.Clip(reason(invalid), maxReason)
-}
-
-func decode(text []byte) (any, error) {
-	var value map[string]any
-	if err := json.Unmarshal(text, &value); err != nil { // a number that is none for a float64
-		return nil, errors.New("the entity has a number that is too large to be compared with the schema of its collection")
-	}
-	delete(value, command.FileMetadata)
-	return value, nil
-}
-
-// reason says what the first error is about.
-func reason(invalid *jsonschema.ValidationError) string {
-	for _, unit := range invalid.BasicOutput().Errors {
-		if unit.Error == nil {
-			continue
+// subschemas returns the schemas that s applies directly.
+func subschemas(s *jsonschema.Schema) []*jsonschema.Schema {
+	all := slices.Concat(s.AllOf, s.AnyOf, s.OneOf, s.PrefixItems, []*jsonschema.Schema{
+		s.Ref, s.RecursiveRef, s.Not, s.If, s.Then, s.Else,
+		s.PropertyNames, s.UnevaluatedProperties, s.Contains, s.Items2020, s.UnevaluatedItems,
+	})
+	all = slices.AppendSeq(all, maps.Values(s.Properties))
+	all = slices.AppendSeq(all, maps.Values(s.PatternProperties))
+	all = slices.AppendSeq(all, maps.Values(s.DependentSchemas))
+	for _, v := range slices.AppendSeq([]any{s.AdditionalProperties, s.Items, s.AdditionalItems}, maps.Values(s.Dependencies)) {
+		switch v := v.(type) {
+		case *jsonschema.Schema:
+			all = append(all, v)
+		case []*jsonschema.Schema:
+			all = append(all, v...)
 		}
-		place := strings.NewReplacer("/", ".", "~1", "/", "~0", "~").Replace(strings.TrimPrefix(unit.InstanceLocation, "/"))
-		if place == "" {
-			return unit.Error.String()
-		}
-		return place + ": " + unit.Error.String()
 	}
-	return "it does not fit"
+	return slices.DeleteFunc(all, func(s *jsonschema.Schema) bool { return s == nil })
 }
 
-// Declared reads the schema of a collection of the type out of its settings; nil: it is not among them,
-// and the collection keeps the one that it has. An empty text removes it. Faults: those of Parse.
-func Declared(t *schema.Type, text json.RawMessage) (*string, error) {
-	if len(text) == 0 {
-		return nil, nil
+func hasNumericKeyword(s *jsonschema.Schema) bool {
+	return s.Minimum != nil || s.Maximum != nil || s.ExclusiveMinimum != nil || s.ExclusiveMaximum != nil || s.MultipleOf != nil
+}
+
+func operandsOf(session *Session, s *jsonschema.Schema) (o *operands, err error) {
+	float := func(r *big.Rat) (f float64) {
+		if r != nil {
+			f, _ = r.Float64() // the schema was decoded to float64, so this restores the number
+		}
+		return f
 	}
-	s, err := Parse(text)
-	if s == nil || err != nil {
-		return new(string), err
+	encode := func(v any) string {
+		text, failed := json.Marshal(v)
+		e := newEncoder(session, extentOf(text))
+		if failed != nil || !e.encode(text, 1) {
+			err = errors.New("const or enum is too complex")
+		}
+		return string(e.out)
 	}
-	if t.Default {
-		return nil, fault.New(fault.IllegalArgument, "a schema is for collections of your own: %s are changed by the server, too", t.Collection)
+	o = &operands{
+		minimum: float(s.Minimum), maximum: float(s.Maximum), multipleOf: float(s.MultipleOf),
+		exclusiveMinimum: float(s.ExclusiveMinimum), exclusiveMaximum: float(s.ExclusiveMaximum),
 	}
-	var b bytes.Buffer
-	if err := json.Compact(&b, text); err != nil {
-		return nil, fault.New(fault.JSONParse, "schema: %v", err)
+	if s.Const != nil {
+		o.constant = encode(*s.Const)
 	}
-	compact := b.String()
-	return &compact, nil
+	if s.Enum != nil {
+		o.enum = make(map[string]bool, len(s.Enum.Values))
+		for _, v := range s.Enum.Values {
+			o.enum[encode(v)] = true
+		}
+	}
+	return o, err
+}
+
+// scratchFor returns the bytes that the evaluator may allocate for uniqueItems and for marks.
+func (c *compiled) scratchFor(x extent) int {
+	if !c.usesScratch {
+		return 0
+	}
+	return 8<<10 + 16*x.values
+}
+
+// memoryFor returns an upper bound of the bytes that the validation of an entity holds at once.
+func (c *compiled) memoryFor(x extent) int {
+	n := x.memory() + c.scratchFor(x) + 2048*c.depth // the last term is for the stack
+	if c.usesFormat {
+		n += 6*x.bytes + 20*min(x.bytes, maxFormatted)
+	}
+	if c.usesRegexFormat {
+		n += 8 << 20
+	}
+	return n
 }

@@ -81,6 +81,7 @@ func (h *Handlers) checks(ctx context.Context, app App, o *options) {
 	o.hasData, o.kept = h.hasData(ctx, app.Number, o.replace), h.kept(ctx, app.Number, o.replace)
 	o.settle = func(a *transfer.Application) error { return h.apps.Carry(ctx, app.ID, a) }
 	o.mayRule = func(rules *entity.RowRules) error { return h.dir.CheckGroupRules(ctx, of, app.Number, rules) }
+	o.checkSchema = func(t *schema.Type, text json.RawMessage) (*string, error) { return h.schemas.Declared(ctx, t, text) }
 	o.closeRoles = func() error { return h.dir.CloseRoles(ctx, of, app.Number) }
 	o.mayGrant = func(role string, permissions []string) error {
 		return h.dir.CheckRole(ctx, of, app.Number, role, permissions)

@@ -274,7 +274,7 @@ func TestCancelComesTooLate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := transfer.New(transfer.Config{}, w.Node, w.Directory, w.Assets, nil, nil)
+	h := transfer.New(transfer.Config{}, w.Node, w.Directory, w.Assets, nil, nil, nil)
 	defer h.Close()
 	if err := h.Cancel(t.Context(), &entity.Task{ID: id, App: app.Number, Kind: entity.TaskExportFile}); !fault.Is(err, fault.EntityNotFound) {
 		t.Errorf("cancel: %v", err)

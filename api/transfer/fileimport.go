@@ -154,7 +154,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host H
 		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
 		s.Effect = b.operation(command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Refused: b.refused})
 		if op, ok := s.Effect.(command.ImportEntities); ok {
-			s.Effect, err = fitted(task.App, host, &op)
+			s.Effect, err = h.validated(ctx, task.App, host, &op)
 		}
 		return s, err
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/cluster"
+	"github.com/trellisdb/trellis/api/fit"
 	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
@@ -77,6 +78,7 @@ type Handlers struct {
 	data    Data
 	apps    Settings
 	engine  *query.Engine
+	schemas *fit.Validator
 	running *share.Pool // exports
 	storing *share.Pool // steps of tasks
 	stores  struct {
@@ -86,10 +88,10 @@ type Handlers struct {
 }
 
 // New makes the handlers.
-func New(cfg Config, cluster Cluster, dir Directory, data Data, apps Settings, engine *query.Engine) *Handlers {
+func New(cfg Config, cluster Cluster, dir Directory, data Data, apps Settings, engine *query.Engine, schemas *fit.Validator) *Handlers {
 	return &Handlers{
 		running: share.NewPool(int64(cfg.Exports)), storing: share.NewPool(storing),
-		cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine,
+		cfg: cfg, cluster: cluster, dir: dir, data: data, apps: apps, engine: engine, schemas: schemas,
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/api/fit"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -91,7 +90,7 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 	default:
 		done, err = h.importFile(ctx, task, host, body, &f, bucket, &s)
 		if entities, ok := s.Effect.(command.ImportEntities); ok && err == nil {
-			s.Effect, err = fitted(task.App, host, &entities)
+			s.Effect, err = h.validated(ctx, task.App, host, &entities)
 		}
 	}
 	state := f.State
@@ -223,17 +222,20 @@ func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host Host,
 	return false, nil
 }
 
-// fitted compares entities with the schema of their collection.
-func fitted(app entity.AppID, host Host, op *command.ImportEntities) (effect command.Op, err error) {
-	err = look(host, func(v *storage.View) error {
+// validated returns op with the verdicts for its entities, if their collection has a schema.
+func (h *Handlers) validated(ctx context.Context, app entity.AppID, host Host, op *command.ImportEntities) (command.Op, error) {
+	var schema string
+	err := look(host, func(v *storage.View) error {
 		col, ok, err := storage.ReadCollectionID(v, app, op.Rules.Collection)
 		if err != nil || !ok {
-			effect = *op
 			return err
 		}
 		settings, err := storage.ReadSettings(v, app, col)
-		effect = fit.Import(settings.Schema, op)
+		schema = settings.Schema
 		return err
 	})
-	return effect, err
+	if err != nil {
+		return nil, err
+	}
+	return h.schemas.Import(ctx, schema, op)
 }

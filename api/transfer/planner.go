@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
 	"slices"
@@ -8,7 +9,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/document"
-	"github.com/trellisdb/trellis/api/fit"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -59,6 +59,8 @@ type options struct {
 	mayGrant func(role string, permissions []string) error
 	// closeRoles takes such permissions from the roles of a new application.
 	closeRoles func() error
+	// checkSchema checks the JSON Schema of a collection: see fit.Validator.Declared.
+	checkSchema func(*schema.Type, json.RawMessage) (*string, error)
 }
 
 // checkpoint is the position of an import in a file. Tasks keep it, by these
@@ -295,7 +297,7 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		if err != nil {
 			return err
 		}
-		declared, err := fit.Declared(typ, s.Schema)
+		declared, err := p.o.checkSchema(typ, s.Schema)
 		if err != nil {
 			return err
 		}
@@ -377,6 +379,9 @@ func (p *planner) item(typ *schema.Type, line *transfer.Line) (item command.Impo
 		return item, err
 	}
 	if typ.Holder != schema.NoHolder {
+		if err := auth.CheckSize(e.Permissions); err != nil {
+			return item, err
+		}
 		for _, text := range e.Permissions {
 			permission, err := auth.ParsePermission(text)
 			if err != nil {

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/trellisdb/trellis/api/fit"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -22,7 +25,10 @@ func testID(n int) string { return fmt.Sprintf("10000000-0000-4000-8000-%012d", 
 func batchesOf(t *testing.T, text string, source transfer.Source, part transfer.Part, anew bool) (all []string) {
 	t.Helper()
 	o := &options{part: part, now: 1_600_000_000_000, hasData: func(d *transfer.Data) (bool, error) { return d.Blob == (entity.ID{15: 1}), nil }, kept: func() (bool, bool, error) { return false, false, nil },
-		settle: func(*transfer.Application) error { return nil }, mayRule: func(*entity.RowRules) error { return nil }, mayGrant: func(string, []string) error { return nil }, closeRoles: func() error { return nil }}
+		settle: func(*transfer.Application) error { return nil }, mayRule: func(*entity.RowRules) error { return nil }, mayGrant: func(string, []string) error { return nil }, closeRoles: func() error { return nil },
+		checkSchema: func(typ *schema.Type, text json.RawMessage) (*string, error) {
+			return fit.NewValidator().Declared(t.Context(), typ, text)
+		}}
 	begin := func(at checkpoint) *planner {
 		return &planner{r: transfer.Resume(strings.NewReader(text[at.Position.Offset:]), at.Position), o: o, at: at}
 	}

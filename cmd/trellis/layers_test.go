@@ -74,7 +74,7 @@ var layers = map[string][]string{
 	"api/share":      vocabulary(),
 	"api/wire":       vocabulary("api/auth", "api/inflect", "api/share", "storage/jsontext", "storage/latency"),
 	"api/openapi":    vocabulary("api/wire"),
-	"api/fit":        vocabulary("api/cluster", "api/schema", "raftfsm/command", "storage/jsontext"),
+	"api/fit":        vocabulary("api/auth", "api/cluster", "api/schema", "api/share", "raftfsm/command", "storage/jsontext", "storage/keys"),
 	"api/cluster":    vocabulary("api/tracing", "raftfsm/command", "storage", "storage/keys"),
 	"api/tracing":    {},
 	"api/directory":  front("api/accounts/password", "api/pages/redirect"),

@@ -130,6 +130,16 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		send(counter("apply_over_budget_total", "Commands rejected because they exceeded their work budget, including task steps that are retried with fewer items.", "partition"), float64(p.OverBudget), label)
 		send(counter("apply_deferred_total", "Commands moved to a later log entry because earlier commands used up the work of theirs.", "partition"), float64(p.Deferred), label)
 	}
+	schemas := c.server.validator.Stats()
+	send(counter("schema_steps_total", "Work spent on compiling JSON Schemas and validating entities; a step is roughly 10 ns of CPU time."), float64(schemas.Steps))
+	send(counter("schema_too_costly_total", "Entities rejected because validating them would exceed a limit."), float64(schemas.TooCostly))
+	send(counter("schema_conflicts_total", "Writes retried because a concurrent write changed an entity during its validation."), float64(c.server.validated.Conflicts()))
+	send(gauge("schema_cache_bytes", "Estimated memory used by compiled JSON Schemas."), float64(schemas.CacheBytes))
+	mails := c.server.accounts.MailStats()
+	send(counter("mail_accepted_total", "Emails that were within the hourly limits, including those of requests that failed afterward."), float64(mails.Accepted))
+	for scope, n := range mails.Rejected {
+		send(counter("mail_rejected_total", "Emails not sent because an hourly limit was exceeded, by the scope of the limit.", "limit"), float64(n), scope)
+	}
 	f := c.server.changes.Stats()
 	send(gauge("changes_streams", "Streams of changes that are open."), float64(f.Streams))
 	send(gauge("changes_behind", "Streams whose next message is made for them alone: their clients are slow, or have just come."), float64(f.Behind))

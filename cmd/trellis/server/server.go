@@ -74,6 +74,9 @@ type Server struct {
 	webhooks *webhooks.Service
 	sender   *webhook.Sender // of webhooks
 
+	validator *fit.Validator
+	validated *fit.Proposer
+
 	serving   sync.WaitGroup
 	failed    chan error
 	closeOnce sync.Once
@@ -116,7 +119,9 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	data := dataNode{s.Node, fit.NewProposer(s.Node)}
+	s.validator = fit.NewValidator()
+	s.validated = fit.NewProposer(s.Node, s.validator, s.Node.Others)
+	data := dataNode{s.Node, s.validated}
 	if cfg.Proposer != nil {
 		data.writes = cfg.Proposer(data.writes)
 	}
@@ -140,7 +145,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if s.accounts, err = s.openAccounts(passwords); err != nil {
 		return err
 	}
-	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, s.accounts, queries)
+	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, s.accounts, queries, s.validator)
 	s.changes = changes.New(cfg.Changes, changes.Parts{
 		Cluster: s.Node, ID: s.Node.Cluster().ID, Directory: s.Directory, Engine: queries, Queue: turns.queue, Log: cfg.Log,
 	})
@@ -166,7 +171,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		notifications.Kinds(notifications.Config{Push: pushes, Secrets: s.Directory, Engine: queries, UniqueTokens: cfg.UniqueTokens}),
 	)
 	s.Data = entities.New(entities.Parts{
-		Cluster: data, Roles: s.Directory, Engine: queries, Blobs: assets.NewFiles(s.Assets),
+		Cluster: data, Roles: s.Directory, Engine: queries, Blobs: assets.NewFiles(s.Assets), Schemas: s.validator,
 	}, kinds...)
 	if err := s.Node.RunTasks(s.tasks()); err != nil {
 		return err
