@@ -52,6 +52,9 @@ func (m *Machine) fits(c *catalog.Collection, json []byte) error {
 	case known:
 		return command.Refuse(fault.IllegalArgument, "%s", misfit)
 	}
+	if m.metered() {
+		m.fitting.bytes += len(schema) // the outcome repeats it for every entity
+	}
 	if m.fitting.bytes += len(json); m.fitting.bytes <= command.MaxManyBytes || len(m.fitting.unfitted) == 0 {
 		m.fitting.unfitted = append(m.fitting.unfitted, command.Unfitted{Collection: c.Name, Schema: schema, JSON: bytes.Clone(json)})
 	}

@@ -37,6 +37,9 @@ const (
 // budget is the memory and CPU accounting of one request. Everything in it is released when the
 // request finishes, except for the memory of a response that the client has yet to read.
 type budget struct {
+	holder     share.Holder
+	identified bool // whether holder is set
+
 	body       int64 // bytes taken from Limits.Bodies
 	processing int   // bytes taken from Limits.Processing
 	response   int64 // bytes taken from Limits.Answers

@@ -347,8 +347,18 @@ func (r *Request) Secure() bool { return r.secure }
 // is the address of the nearest proxy.
 func (r *Request) Address() netip.Addr { return r.ctx.address }
 
-// holder returns the client for which the request reserves memory.
-func (r *Request) holder() share.Holder { return share.Address(r.ctx.address) }
+// holder returns the client for which the request reserves memory and CPU: its address, and its
+// application if that is known at the first reservation. Later calls return the same holder.
+func (r *Request) holder() share.Holder {
+	b := r.budget
+	if !b.identified {
+		b.holder, b.identified = share.Address(r.ctx.address), true
+		if r.App != nil {
+			b.holder = b.holder.In(r.App.Number)
+		}
+	}
+	return b.holder
+}
 
 // BaseURL is the public base URL without a trailing slash.
 func (r *Request) BaseURL() string { return string(r.appendBaseURL(nil)) }
