@@ -18,7 +18,7 @@ import (
 // A proposal takes as long as its commit; other answers come from memory.
 const (
 	dialTimeout    = time.Second
-	proposeCalls   = 8
+	proposeCalls   = 8 // for each application
 	proposeGather  = 10 * time.Millisecond
 	proposeTimeout = 5 * time.Second
 	indexCalls     = 2
@@ -28,7 +28,7 @@ const (
 // link has the client and the waiting calls for one other node.
 type link struct {
 	client   *rpc.Client
-	propose  coalescer[rpc.Proposal, rpc.Verdict]
+	propose  forwarder
 	index    coalescer[rpc.Question, rpc.Index]
 	standing coalescer[rpc.Replica, rpc.Standing]
 
@@ -37,10 +37,7 @@ type link struct {
 
 func newLink(dial func(context.Context) (net.Conn, error)) *link {
 	l := &link{client: rpc.NewClient(dial, dialTimeout)}
-	l.propose = coalescer[rpc.Proposal, rpc.Verdict]{
-		call: l.client.Propose, calls: proposeCalls, gather: proposeGather, count: rpc.MaxProposals, timeout: proposeTimeout,
-		size: func(p rpc.Proposal) int { return len(p.Data) }, maxSize: rpc.MaxBytes,
-	}
+	l.propose.call = l.client.Propose
 	l.index = coalescer[rpc.Question, rpc.Index]{call: l.client.ReadIndex, calls: indexCalls, count: 1024, timeout: replica.IndexTimeout}
 	l.standing = coalescer[rpc.Replica, rpc.Standing]{call: l.client.Standings, calls: standingCalls, count: 1024, timeout: replica.StandingTimeout}
 	l.heartbeats.call = l.client.Beat

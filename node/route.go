@@ -132,7 +132,7 @@ func (n *Node) proposeOnce(ctx context.Context, p entity.Partition, data []byte,
 	if span := trace.SpanFromContext(ctx); span.IsRecording() {
 		span.SetAttributes(attribute.String("trellis.leader", string(to)))
 	}
-	verdict, err := k.propose.askWhile(ctx, changed, rpc.Proposal{Partition: p, Data: data})
+	verdict, err := k.propose.forward(ctx, changed, rpc.Proposal{Partition: p, Data: data})
 	switch {
 	case err != nil:
 		n.guess(p, "")

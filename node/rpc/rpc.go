@@ -255,7 +255,7 @@ func NewClient(dial func(ctx context.Context) (net.Conn, error), dialTimeout tim
 	c := &Client{dial: connect, http: &fasthttp.HostClient{
 		Addr:                      "peer",
 		DialTimeout:               func(string, time.Duration) (net.Conn, error) { return connect() },
-		MaxConns:                  256,
+		MaxConns:                  4096, // each application with forwarded writes needs its own
 		MaxIdleConnDuration:       30 * time.Second,
 		MaxIdemponentCallAttempts: 2,
 		NoDefaultUserAgentHeader:  true,

@@ -1,0 +1,87 @@
+package node
+
+import (
+	"context"
+	"sync"
+
+	"github.com/trellisdb/trellis/node/replica"
+	"github.com/trellisdb/trellis/node/rpc"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// maxIdleForwards is the number of applications above which a forwarder discards idle coalescers.
+const maxIdleForwards = 64
+
+// forwarder sends proposals to one other node. It is safe for concurrent use.
+//
+// A call returns only when all of its proposals have been applied, and the leader may hold back an
+// expensive one for seconds. Each application therefore has its own calls.
+type forwarder struct {
+	call func(context.Context, []rpc.Proposal) ([]rpc.Verdict, error)
+
+	closing sync.WaitGroup // discarded coalescers whose last calls are still running
+	mu      struct {
+		sync.Mutex
+		apps   map[entity.AppID]*appForwarder
+		closed bool
+	}
+}
+
+type appForwarder struct {
+	coalescer[rpc.Proposal, rpc.Verdict]
+	users int // guarded by forwarder.mu
+}
+
+// forward sends a proposal and waits for its verdict, until ctx is canceled or leaderChanged is closed.
+func (f *forwarder) forward(ctx context.Context, leaderChanged <-chan struct{}, p rpc.Proposal) (rpc.Verdict, error) {
+	a := f.acquire(command.OriginOf(p.Data).App)
+	if a == nil {
+		return rpc.Verdict{}, replica.Stopping()
+	}
+	defer func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		a.users--
+	}()
+	return a.askWhile(ctx, leaderChanged, p)
+}
+
+// acquire returns the coalescer of an application and counts a user, or returns nil after close.
+func (f *forwarder) acquire(app entity.AppID) *appForwarder {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.mu.closed {
+		return nil
+	}
+	a := f.mu.apps[app]
+	if a == nil {
+		if f.mu.apps == nil {
+			f.mu.apps = make(map[entity.AppID]*appForwarder)
+		}
+		for other, idle := range f.mu.apps {
+			if idle.users == 0 && len(f.mu.apps) >= maxIdleForwards {
+				delete(f.mu.apps, other)
+				f.closing.Go(idle.close)
+			}
+		}
+		a = &appForwarder{coalescer: coalescer[rpc.Proposal, rpc.Verdict]{
+			call: f.call, calls: proposeCalls, gather: proposeGather, count: rpc.MaxProposals, timeout: proposeTimeout,
+			size: func(p rpc.Proposal) int { return len(p.Data) }, maxSize: rpc.MaxBytes,
+		}}
+		f.mu.apps[app] = a
+	}
+	a.users++
+	return a
+}
+
+// close rejects further proposals and waits for the running calls.
+func (f *forwarder) close() {
+	f.mu.Lock()
+	for _, a := range f.mu.apps {
+		f.closing.Go(a.close)
+	}
+	f.mu.apps, f.mu.closed = nil, true
+	f.mu.Unlock()
+	f.closing.Wait()
+}

@@ -1,0 +1,43 @@
+package node
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"github.com/trellisdb/trellis/node/rpc"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+func TestForwardedWritesDoNotWaitForOtherApplications(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const slow = entity.FirstApp
+		proposal := func(app entity.AppID) rpc.Proposal {
+			return rpc.Proposal{Data: command.AppendCommand(nil, &command.Command{App: app, Budget: command.DefaultBudget, Op: command.Conclude{}})}
+		}
+		release := make(chan struct{})
+		f := &forwarder{call: func(_ context.Context, list []rpc.Proposal) ([]rpc.Verdict, error) {
+			for _, p := range list {
+				if command.OriginOf(p.Data).App == slow {
+					<-release
+				}
+			}
+			return make([]rpc.Verdict, len(list)), nil
+		}}
+		for range 2 * proposeCalls {
+			go func() { _, _ = f.forward(t.Context(), nil, proposal(slow)) }()
+			synctest.Wait()
+		}
+		for app := slow + 1; app < slow+3*maxIdleForwards; app++ { // a write that waits is a deadlock
+			if _, err := f.forward(t.Context(), nil, proposal(app)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if n := len(f.mu.apps); n > maxIdleForwards || f.mu.apps[slow] == nil {
+			t.Errorf("%d coalescers are kept; the busy one is among them: %t", n, f.mu.apps[slow] != nil)
+		}
+		close(release)
+		f.close()
+	})
+}
