@@ -34,6 +34,7 @@ type Proposal struct {
 
 	// The scheduler sets these fields while it chooses an entry.
 	appWork, originWork, estimate work.Units
+	unknown                       bool // the origin has no recent commands to estimate from
 }
 
 type answer struct {

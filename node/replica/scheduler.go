@@ -17,20 +17,28 @@ const (
 	expensiveWork = 5 * work.Millisecond
 	// workPerByte estimates the work of a command from its encoded size.
 	workPerByte work.Units = 8
-	// usageHalfLife is the time after which past work counts half, and after which an origin that has
-	// sent no command counts as idle.
-	usageHalfLife = time.Second
+	// usageHalfLife is the time after which past work counts half.
+	usageHalfLife = 5 * time.Second
+	// lightUsage is the recent work below which applications, or users, are served in order of arrival.
+	// Otherwise a steady client would wait behind every newcomer.
+	lightUsage = 500 * work.Millisecond
+	// idleTime is the time after which an origin that has sent no cheap command counts as idle.
+	idleTime = time.Second
+	// maxRest bounds the time for which expensive commands are held back after one has run.
+	maxRest = 2 * time.Second
 )
 
 // scheduler chooses the commands of a partition's next log entry. The state machine applies commands
 // one at a time, so the scheduler shares its time between applications, and between the users of each
 // application (decision 0069):
 //
-//   - Commands are ordered by least attained service: the application that has recently caused the
-//     least work goes first, and within it the user who has.
+//   - Cheap and expensive commands go into separate entries. After an expensive entry, cheap commands
+//     have priority for at least as long as it took. If other origins are active, expensive commands wait for
+//     that time even when no cheap one is pending. That lets followers catch up, which linearizable
+//     reads wait for.
+//   - Commands of each class are ordered by least attained service: the application that has recently
+//     caused the least work goes first, and within it the user who has.
 //   - An entry gets commands until their estimated work reaches a slice of the budget.
-//   - While other origins send cheap commands, expensive commands get at most half of the time. That
-//     also lets followers catch up, which linearizable reads wait for.
 //
 // The estimates only affect the order. The state machine enforces the limits, and defers commands
 // if an estimate was too low. A scheduler is safe for concurrent use.
@@ -87,39 +95,62 @@ func (s *scheduler) next(now time.Time) (entry, abandoned []*Proposal, delay tim
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.decay(now)
-	for _, p := range s.pending {
-		u := s.origins[p.origin]
-		p.appWork, p.originWork = s.apps[p.origin.App], u.total
-		if p.estimate = max(u.estimate, work.Of(len(p.data), workPerByte)); p.estimate < expensiveWork {
-			s.noteCheap(p.origin, now)
-		}
-	}
-	slices.SortStableFunc(s.pending, func(a, b *Proposal) int {
-		return cmp.Or(cmp.Compare(a.appWork, b.appWork), cmp.Compare(a.originWork, b.originWork))
-	})
-	if s.contended(now) {
-		delay = max(0, s.expensive.at.Sub(now))
-	}
-	var size, members int
-	var estimate work.Units
-	full := false
+	var anyCheap, anyExpensive bool
 	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
 		if p.abandoned.Load() {
 			abandoned = append(abandoned, p)
 			return true
 		}
-		if full || delay > 0 && p.estimate >= expensiveWork {
+		u := s.origins[p.origin]
+		p.appWork, p.originWork = max(s.apps[p.origin.App], lightUsage), max(u.total, lightUsage)
+		p.estimate, p.unknown = max(u.estimate, work.Of(len(p.data), workPerByte)), u.estimate == 0
+		if p.estimate >= expensiveWork {
+			anyExpensive = true
+		} else {
+			anyCheap = true
+			s.noteCheap(p.origin, now)
+		}
+		return false
+	})
+	rest := s.expensive.at.Sub(now)
+	if !anyCheap && rest > 0 && s.contended(now) {
+		return nil, abandoned, rest
+	}
+	slices.SortStableFunc(s.pending, func(a, b *Proposal) int {
+		return cmp.Or(cmp.Compare(a.appWork, b.appWork), cmp.Compare(a.originWork, b.originWork))
+	})
+	entry = s.take(anyExpensive && (rest <= 0 || !anyCheap))
+	// A command of an unknown origin may turn out to be expensive and defer those after it.
+	slices.SortStableFunc(entry, func(a, b *Proposal) int {
+		switch {
+		case a.unknown == b.unknown:
+			return 0
+		case a.unknown:
+			return 1
+		}
+		return -1
+	})
+	return entry, abandoned, 0
+}
+
+// take removes and returns the first pending proposals of one class that fit into an entry.
+func (s *scheduler) take(expensive bool) (entry []*Proposal) {
+	var size, members int
+	var estimate work.Units
+	full := false
+	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
+		if full || (p.estimate >= expensiveWork) != expensive {
 			return false
 		}
-		size, members = size+len(p.data), members+p.members
+		size, members, estimate = size+len(p.data), members+p.members, estimate+p.estimate
 		full = len(entry) > 0 && (len(entry) == s.maxCommands || size > s.maxBytes || members > command.MaxMembers ||
-			estimate >= command.Slice(command.DefaultBudget))
+			estimate > command.Slice(command.DefaultBudget))
 		if !full {
-			entry, estimate = append(entry, p), estimate+p.estimate
+			entry = append(entry, p)
 		}
 		return !full
 	})
-	return entry, abandoned, delay
+	return entry
 }
 
 func (s *scheduler) noteCheap(origin command.Origin, now time.Time) {
@@ -133,7 +164,7 @@ func (s *scheduler) noteCheap(origin command.Origin, now time.Time) {
 // a cheap command.
 func (s *scheduler) contended(now time.Time) bool {
 	return slices.ContainsFunc(s.cheap[:], func(a activity) bool {
-		return a.origin != s.expensive.origin && now.Sub(a.at) < usageHalfLife
+		return a.origin != s.expensive.origin && now.Sub(a.at) < idleTime
 	})
 }
 
@@ -148,10 +179,10 @@ func (s *scheduler) decay(now time.Time) {
 		s.apps[app] >>= halvings
 	}
 	for origin, u := range s.origins {
-		s.origins[origin] = usage{total: u.total >> halvings, estimate: u.estimate >> halvings}
+		s.origins[origin] = usage{total: u.total >> halvings, estimate: u.estimate}
 	}
-	maps.DeleteFunc(s.apps, func(_ entity.AppID, total work.Units) bool { return total < work.Millisecond })
-	maps.DeleteFunc(s.origins, func(_ command.Origin, u usage) bool { return u.total < work.Millisecond })
+	maps.DeleteFunc(s.apps, func(_ entity.AppID, total work.Units) bool { return total < 10*work.Microsecond })
+	maps.DeleteFunc(s.origins, func(_ command.Origin, u usage) bool { return u.total < 10*work.Microsecond })
 }
 
 // finish records the work of an entry that was sent and applied at the given times, and makes its
@@ -166,15 +197,17 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 		if outcomes[i].Deferred {
 			deferred = append(deferred, p)
 		}
-		if used == 0 {
+		if max(used, p.estimate) >= expensiveWork && !outcomes[i].Deferred {
+			// A command that exceeds a slice delays others noticeably, so it gets a smaller share.
+			factor := max(1, used/command.Slice(command.DefaultBudget))
+			s.expensive = activity{p.origin, now.Add(min(now.Sub(sent)*time.Duration(factor), maxRest))}
+		}
+		if used == 0 { // deferred, or not metered
 			continue
 		}
 		u := s.origins[p.origin]
 		s.origins[p.origin] = usage{total: u.total + used, estimate: max(used, u.estimate/2)}
 		s.apps[p.origin.App] += used
-		if used >= expensiveWork {
-			s.expensive = activity{p.origin, now.Add(min(now.Sub(sent), usageHalfLife))}
-		}
 	}
 	if !s.closed {
 		s.pending = slices.Insert(s.pending, 0, deferred...)

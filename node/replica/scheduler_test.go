@@ -59,11 +59,11 @@ func (s *simulation) wait(p *Proposal) time.Duration {
 }
 
 func TestCheapCommandsWaitForOneExpensiveCommandAtMost(t *testing.T) {
-	const expensive = 200 * work.Millisecond
+	const expensive = 80 * work.Millisecond
 	for name, attacker := range map[string]func(i int) command.Origin{
 		"one application":   func(int) command.Origin { return command.Origin{App: 17} },
 		"many applications": func(i int) command.Origin { return command.Origin{App: entity.AppID(17 + i%5)} },
-		"many users":        func(i int) command.Origin { return command.Origin{App: 17, User: entity.ID{byte(i), 1}} },
+		"many users":        func(i int) command.Origin { return command.Origin{App: 17, User: entity.ID{byte(i % 20), 1}} },
 		"same application":  func(int) command.Origin { return command.Origin{App: 16, User: entity.ID{2}} },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestCheapCommandsWaitForOneExpensiveCommandAtMost(t *testing.T) {
 			for i := range 100 {
 				attack = append(attack, s.propose(attacker(i), expensive))
 			}
-			for range 5 {
+			for range 20 { // the scheduler learns the cost of each origin
 				s.step()
 			}
 			start, attacked, writes := s.now, len(s.done), 0
@@ -81,14 +81,31 @@ func TestCheapCommandsWaitForOneExpensiveCommandAtMost(t *testing.T) {
 					t.Fatalf("write %d waited %v", writes, waited)
 				}
 			}
-			// Half of 10 s is enough for 25 expensive commands, and for thousands of cheap ones.
-			if n := len(s.done) - writes - attacked; name != "many users" && (n < 20 || n > 30 || writes < 3000) {
+			// Half of 10 s is enough for 62 expensive commands, and for thousands of cheap ones.
+			if n := len(s.done) - writes - attacked; n < 55 || n > 70 || writes < 3000 {
 				t.Errorf("%d expensive and %d cheap commands were applied", n, writes)
 			}
 			for _, p := range attack {
 				s.wait(p) // none is lost
 			}
 		})
+	}
+}
+
+// The scheduler cannot know that the first command of an origin is expensive.
+func TestNewOriginsDoNotOvertakeASteadyClient(t *testing.T) {
+	const expensive = 200 * work.Millisecond
+	s := newSimulation()
+	for range 500 {
+		s.wait(s.propose(command.Origin{App: 16}, 200*work.Microsecond))
+	}
+	for i := range 30 {
+		s.propose(command.Origin{App: entity.AppID(17 + i)}, expensive)
+	}
+	for i := range 30 {
+		if waited := s.wait(s.propose(command.Origin{App: 16}, 200*work.Microsecond)); waited > time.Duration(expensive)+5*time.Millisecond {
+			t.Fatalf("write %d waited %v", i, waited)
+		}
 	}
 }
 
