@@ -106,6 +106,9 @@ func (b *builder) leaveOut() {
 	s.leaves = true
 	slices.Sort(b.left)
 	b.left = slices.Compact(b.left)
+	buckets := min(len(b.left), RequiredBucket+1)
+	s.entries, s.sorting.spare = slices.Grow(s.entries, buckets), slices.Grow(s.sorting.spare[:0], len(s.entries)+buckets)
+	s.arena = slices.Grow(s.arena, 32*buckets+len(Mark{})*len(b.left))
 	for i := 0; i < len(b.left); {
 		bucket := b.left[i].bucket()
 		start := len(s.arena)

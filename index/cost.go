@@ -22,15 +22,16 @@ const (
 	priceDigit     work.Units = 40   // each byte of such a float
 	priceHugeDigit work.Units = 200  // each byte of a number that is too long for entity.ParseFloat
 
-	pricePath      work.Units = 150 // looking up a path by its hash
-	pricePathByte  work.Units = 4   // each byte of such a path
-	priceNewPath   work.Units = 400 // recording a distinct path of a large entity
-	priceField     work.Units = 10  // comparing a path with one field of a plan
-	priceWordByte  work.Units = 25  // splitting a byte of ASCII into words
-	priceTextByte  work.Units = 120 // splitting a byte of other text into words
-	pricePoint     work.Units = 500 // computing the cell of a location
-	priceEntry     work.Units = 450 // building and sorting an index entry
-	priceEntryByte work.Units = 4   // each byte of such an entry
+	pricePath         work.Units = 100 // looking up a path by its hash
+	pricePathByte     work.Units = 4   // each byte of such a path
+	priceNewPath      work.Units = 250 // recording a distinct path of a large entity
+	priceReservedPath work.Units = 30  // allocating memory for a path in advance
+	priceField        work.Units = 10  // comparing a path with one field of a plan
+	priceWordByte     work.Units = 25  // splitting a byte of ASCII into words
+	priceTextByte     work.Units = 120 // splitting a byte of other text into words
+	pricePoint        work.Units = 500 // computing the cell of a location
+	priceEntry        work.Units = 450 // building and sorting an index entry
+	priceEntryByte    work.Units = 4   // each byte of such an entry
 )
 
 // foldCost returns the cost of decoding a quoted string and folding its case.

@@ -20,6 +20,10 @@ const MaxPath = 512
 // maxDepth is how deep objects may lie in one another. Stored JSON is never so deep.
 const maxDepth = 512
 
+// maxSkipDepth is the nesting depth up to which a walk looks ahead to skip an array. Deeper arrays are
+// walked, because looking ahead at every level would scan the same bytes many times.
+const maxSkipDepth = 1
+
 // Visitor gets what Flatten finds.
 type Visitor interface {
 	// Scalar gets a value: a folded string that is not empty, a number or a boolean.
@@ -54,7 +58,7 @@ func FlattenPaths(json []byte, paths []string, v Visitor, meter *work.Meter) err
 // flattener is a walk; its memory may be used for the next one.
 type flattener struct {
 	visitor Visitor
-	raw     bool                   // strings are shown as they were written
+	raw     bool                   // strings are shown as they were written, and numbers may be shown as zero
 	skip    func(path []byte) bool // values that are not shown; nil: all are
 	only    []string               // if not nil, members that lead to none of these paths are skipped
 	meter   *work.Meter            // may be nil
@@ -179,10 +183,14 @@ func (f *flattener) any(depth int, element bool) bool {
 		}
 		return f.object(depth + 1)
 	case '[':
-		if !element {
+		if !element && (f.skip == nil || depth > maxSkipDepth || f.shown()) {
 			return f.array(depth)
 		}
 		size := jsontext.ValueEnd(f.json[f.at:])
+		if !element && (size < 0 || bytes.IndexByte(f.json[f.at:f.at+size], '{') >= 0) {
+			// The values of the array are not shown, but its objects may have other paths that are.
+			return f.charge(work.Of(max(size, 0), 2*priceByte)) && f.array(depth)
+		}
 		f.at += max(size, 0)
 		return size > 0 && f.charge(work.Of(size, priceByte))
 	}
@@ -252,6 +260,10 @@ func (f *flattener) literal(b []byte) {
 	case 'n':
 		return
 	default:
+		if f.raw && isPlainNumber(b) { // the visitor only needs to know that it is valid
+			f.value = entity.Value{Class: entity.NumberClass}
+			break
+		}
 		if f.meter != nil && !f.charge(literalCost(b)) {
 			return
 		}
@@ -262,6 +274,20 @@ func (f *flattener) literal(b []byte) {
 		f.value = entity.Value{Class: entity.NumberClass, Number: number}
 	}
 	f.visitor.Scalar(f.path, &f.value)
+}
+
+// isPlainNumber reports whether b is a short decimal number without an exponent, which always parses.
+func isPlainNumber(b []byte) bool {
+	b = bytes.TrimPrefix(b, []byte("-"))
+	point := false
+	for i, c := range b {
+		if c == '.' && i > 0 && !point {
+			point = true
+		} else if c < '0' || c > '9' {
+			return false
+		}
+	}
+	return len(b) > 0 && len(b) <= 32
 }
 
 // lend returns a string that shares the bytes of b. It holds until they change.

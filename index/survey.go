@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // Limits are what is indexed of one entity at most. Entries on disk are found again by them,
@@ -39,6 +40,9 @@ type survey struct {
 	objects map[uint64]int32 // by the hash of the text before the last full stop: places in members
 	members []int32          // of each object
 	kept    map[uint64]bool
+
+	lastPrefix []byte // the argument and the result of the last call of objectOf
+	lastObject int32
 
 	last   []byte // the path that was seen last: arrays have it many times
 	lastAt int32  // -1: it is not covered; for leaves, that it is left out
@@ -81,15 +85,7 @@ func (s *survey) find(path []byte) int32 {
 	if !s.flat.charge(priceNewPath) {
 		return -1
 	}
-	parent := uint64(0) // of the top level
-	if i := bytes.LastIndexByte(path, '.'); i >= 0 {
-		parent = hashOf(path[:i])
-	}
-	object, ok := s.objects[parent]
-	if !ok {
-		object = int32(len(s.members))
-		s.objects[parent], s.members = object, append(s.members, 0)
-	}
+	object := s.objectOf(path)
 	s.members[object]++
 	at := int32(len(s.paths))
 	s.byHash[hash] = at
@@ -97,10 +93,34 @@ func (s *survey) find(path []byte) int32 {
 	return at
 }
 
+// objectOf returns the position in members of the object that contains a path.
+func (s *survey) objectOf(path []byte) int32 {
+	prefix := path[:bytes.LastIndexByte(path, '.')+1] // empty at the top level
+	if len(s.members) > 0 && bytes.Equal(prefix, s.lastPrefix) {
+		return s.lastObject
+	}
+	parent := uint64(0)
+	if len(prefix) > 0 {
+		parent = hashOf(prefix[:len(prefix)-1])
+	}
+	s.flat.meter.Add(pricePath)
+	object, ok := s.objects[parent]
+	if !ok {
+		object = int32(len(s.members))
+		s.objects[parent], s.members = object, append(s.members, 0)
+	}
+	s.lastPrefix, s.lastObject = append(s.lastPrefix[:0], prefix...), object
+	return object
+}
+
 // run surveys an entity. It returns false if all of it is indexed.
 func (s *survey) run(flat *flattener, plan *entity.IndexPlan, json []byte, l *Limits) bool {
 	s.reset()
 	s.plan, s.flat = plan, flat
+	// Growing step by step would take most of the time. There are no more paths than members.
+	if n := min(bytes.Count(json, []byte(`":`)), maxPresized); n > maxKeptPaths && flat.charge(work.Of(n, priceReservedPath)) {
+		s.paths, s.byHash = make([]surveyed, 0, n), make(map[uint64]int32, n)
+	}
 	flat.visitor, flat.raw = s, true
 	_ = flat.run(json) // the next walk returns the same error
 	flat.raw = false
@@ -119,8 +139,11 @@ func (s *survey) run(flat *flattener, plan *entity.IndexPlan, json []byte, l *Li
 // maxKeptPaths is for how many paths the memory of a survey is kept.
 const maxKeptPaths = 4096
 
+// maxPresized bounds the number of paths for which a survey allocates memory in advance.
+const maxPresized = 1 << 17
+
 func (s *survey) reset() {
-	if s.byHash == nil || len(s.paths) > maxKeptPaths {
+	if s.byHash == nil || cap(s.paths) > maxKeptPaths {
 		*s = survey{byHash: make(map[uint64]int32), objects: make(map[uint64]int32), kept: make(map[uint64]bool)}
 	}
 	clear(s.byHash)
@@ -186,6 +209,7 @@ func (s *survey) leaves(path []byte) bool {
 
 // appendLeft appends the places of all paths that are left out.
 func (s *survey) appendLeft(dst []omission) []omission {
+	dst = slices.Grow(dst, len(s.paths))
 	for i := range s.paths {
 		if p := &s.paths[i]; !s.kept[p.hash] {
 			dst = append(dst, p.place)

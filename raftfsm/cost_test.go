@@ -58,7 +58,7 @@ func (w workload) measure(t *testing.T) cost {
 	c := cost{workload: w, units: outcomes[0].Work, cpu: cpu, allocated: after.TotalAlloc - before.TotalAlloc, fault: outcomes[0].Fault != nil}
 	limit := cmd.Budget + command.Slice(cmd.Budget) // reads and small writes are counted afterwards
 	if cmd.Kind() == command.KindReindexStep {
-		limit += cmd.Budget
+		limit *= 2
 	}
 	if c.units > limit {
 		t.Errorf("%v: used %d units of a budget of %d", w, c.units, cmd.Budget)

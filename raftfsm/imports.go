@@ -37,6 +37,7 @@ func (m *Machine) importEntities(cmd *command.Command, op *command.ImportEntitie
 	existing := uint64(0)
 	done, err := m.eachItem(validated, func(i int) error {
 		c.Retract()
+		m.extendForFirstItem(i)
 		written, err := m.importEntity(c, op, &op.Items[i])
 		switch {
 		case err != nil:

@@ -125,6 +125,7 @@ func Open(cfg Config) (*Machine, error) {
 	batch := cfg.State.NewBatch(cfg.Partition)
 	m.batch = &meteredBatch{Batch: batch, meter: &m.meter}
 	m.answers = dedup.NewAnswers(batch, m.alive)
+	m.answers.Meter = &m.meter
 	m.catalog = catalog.New(cfg.State, batch, &m.meter)
 	m.counters = counters.New(cfg.Partition, batch, m.alive, &m.meter)
 	if err := m.load(); err != nil {

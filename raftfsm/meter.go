@@ -3,8 +3,10 @@ package raftfsm
 import (
 	"errors"
 
+	"github.com/trellisdb/trellis/raftfsm/catalog"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/work"
@@ -159,6 +161,30 @@ func (m *Machine) skipItem(res *result, i int, err error) error {
 	}
 	res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message})
 	return nil
+}
+
+// buildVersion builds the index entries of a new version of an entity.
+//
+// For a user or a guest, that may take only a third of the budget. An update builds the entries of two
+// versions, so a user could otherwise store an entity that administrators can no longer change, such as
+// their own account.
+func (m *Machine) buildVersion(d *draft, c *catalog.Collection, plan *entity.IndexPlan) error {
+	limit := m.meter.Limit
+	if m.by.bound && limit != 0 {
+		m.meter.Limit = min(limit, m.meter.Used+m.budget/3)
+	}
+	err := d.entries.Build(c.Layout(), plan, &d.entity)
+	m.meter.Limit = limit
+	return unbuilt(err)
+}
+
+// extendForFirstItem more than doubles the budget if i is the first item of an operation that may stop. It is for
+// imports and reindexing, which must handle nearly all entities that release 0.1.0 has accepted.
+// [Machine.eachItem] restores the limit.
+func (m *Machine) extendForFirstItem(i int) {
+	if i == 0 && m.mayStop {
+		m.meter.Limit = 2*m.budget + command.Slice(m.budget)
+	}
 }
 
 // exempt runs work that must be possible for every stored entity, such as finding the index entries

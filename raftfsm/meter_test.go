@@ -339,3 +339,47 @@ func TestLargeFollowersDoNotPreventPosting(t *testing.T) {
 		t.Errorf("used %d units, task queued: %t, errors: %v, %v", out.Work, queued, out.Fault, err)
 	}
 }
+
+// A key can be reused for a tiny request, while its record holds a whole deleted entity.
+func TestReplaysAreCharged(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	const size = 100_000
+	f.run(newItem(1, `{"a":"`+strings.Repeat("x", size)+`"}`))
+	deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
+	keyed := func(fingerprint int) command.Command {
+		return command.Command{Request: requestOf(1), App: 16, Budget: command.DefaultBudget, Op: command.Keyed{Key: requestOf(2), Print: requestOf(fingerprint), Op: deletion}}
+	}
+	f.apply(keyed(3))
+	for name, cmd := range map[string]command.Command{"same request": keyed(3), "another request": keyed(4)} {
+		if out := f.apply(cmd)[0]; out.Work < size {
+			t.Errorf("%s: charged %d units for reading %d bytes", name, out.Work, size)
+		}
+	}
+}
+
+func TestAdministratorCanChangeWhateverAUserCanStore(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	const budget = 10 * work.Millisecond
+	for n := 1; ; n++ {
+		create := newItem(n, `{"a":[`+fill(20_000*(n+1), constant("0"))+`]}`)
+		if out := f.apply(command.Command{App: 16, By: command.Caller{Bound: true}, Budget: budget, Op: create})[0]; out.Fault != nil {
+			if n == 1 {
+				t.Fatal(out.Fault)
+			}
+			return
+		}
+		if out := f.apply(command.Command{App: 16, Budget: budget, Op: patchOf(idOf(n), []byte(`{"disabled":true}`))})[0]; out.Fault != nil {
+			t.Fatalf("entity %d: %v", n, out.Fault)
+		}
+	}
+}
+
+func TestImportAcceptsEntitiesOverBudget(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	create := newItem(1, `{"a":[`+fill(300_000, constant("0"))+`]}`)
+	wantFault(t, f.apply(command.Command{App: 16, Budget: 6 * work.Millisecond, Op: create})[0], fault.RequestTooLarge, errOverBudget.Fault.Message)
+	op := command.ImportEntities{Rules: items, Items: []command.ImportItem{{NewEntity: create.Items[0]}}}
+	if out := f.apply(command.Command{App: 16, Budget: 6 * work.Millisecond, Op: op})[0]; out.Handled != 1 {
+		t.Errorf("the entity was not imported: %v %v", out.Fault, out.Errors)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // recall answers a retry with the recorded outcome. The record does not hold the
@@ -19,9 +20,11 @@ func (m *Machine) recall(cmd *command.Command, rec *command.Record) (command.Out
 	if rec.App != cmd.App || rec.Kind != cmd.Kind() {
 		return command.Outcome{Fault: fault.New(fault.Conflict, "the request id was used for another request")}, nil
 	}
+	m.meter.Add(priceOperation)
 	changed := 0 // bytes of entities that have changed since the command
 	for i, c := range rec.Collections {
-		if c == 0 {
+		if c == 0 { // the record contains the entity
+			m.meter.Add(work.Of(len(rec.Outcome.Entities[i].JSON), priceReadByte))
 			continue
 		}
 		was := &rec.Outcome.Entities[i]

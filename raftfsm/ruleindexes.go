@@ -54,8 +54,8 @@ func (m *Machine) buildEntries(d *draft, c *catalog.Collection) error {
 		plan = &m.indexing.plan
 		plan.Required = d.required
 	}
-	if err := d.entries.Build(c.Layout(), plan, &d.entity); err != nil {
-		return unbuilt(err)
+	if err := m.buildVersion(d, c, plan); err != nil {
+		return err
 	}
 	d.oversized = d.entries.OmittedRequired()
 	switch {

@@ -352,11 +352,7 @@ func (m *Machine) reindexStep(cmd *command.Command, op *command.ReindexStep) (re
 		d := m.draftAt(0)
 		d.entity = *e
 		c.Retract()
-		if i == 0 && m.mayStop {
-			// Reindexing builds the entries twice. Without twice the budget, an entity that only just
-			// fits into one would keep the collection from ever finishing.
-			m.meter.Limit = 2 * m.budget
-		}
+		m.extendForFirstItem(i)
 		if err := m.rebuild(d, c, e); command.RefusedBy(err) != nil && !m.stopsAt(i, err) {
 			return nil // the entity keeps its plan, and the task reports it
 		} else if err != nil {

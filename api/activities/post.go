@@ -108,7 +108,7 @@ func propose(c *entities.Call, p *entities.Posting, op command.Post, b *entities
 		b.Report(&out, reply)
 	}
 	if (&entities.Params{Rest: c.Req}).Is("sync", "true") {
-		return reply, await(c, op.Task)
+		return reply, await(c, op.Tasks())
 	}
 	return reply, nil
 }
@@ -121,8 +121,8 @@ const (
 	inTime    = time.Second
 )
 
-// await waits until a task is done or dead, or the time for the request is nearly over.
-func await(c *entities.Call, task entity.ID) error {
+// await waits until the tasks have finished or failed permanently, or until the request's deadline is near.
+func await(c *entities.Call, tasks []entity.ID) error {
 	end := time.Now().Add(inTime)
 	if deadline, ok := c.Req.Context().Deadline(); ok {
 		end = deadline.Add(-inTime)
@@ -130,13 +130,15 @@ func await(c *entities.Call, task entity.ID) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for pause := firstLook; ; pause = min(2*pause, lastLook) {
-		done := false
 		err := c.ReadLatest(func(v *storage.View) error {
-			t, found, err := storage.ReadTask(v, task)
-			done = !found || t.State != entity.TaskReady
-			return err
+			for ; len(tasks) > 0; tasks = tasks[1:] {
+				if t, found, err := storage.ReadTask(v, tasks[0]); err != nil || found && t.State == entity.TaskReady {
+					return err
+				}
+			}
+			return nil
 		})
-		if err != nil || done || time.Now().Add(pause).After(end) {
+		if err != nil || len(tasks) == 0 || time.Now().Add(pause).After(end) {
 			return err
 		}
 		timer.Reset(pause)

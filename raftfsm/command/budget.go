@@ -89,6 +89,15 @@ func (o Post) only(from, to int) Op {
 	return o
 }
 
+// Tasks returns the IDs of all tasks that the operation and its continuations can record.
+func (o Post) Tasks() []entity.ID {
+	ids := []entity.ID{o.Task}
+	for from := 1; from < len(o.Create.Items); from++ {
+		ids = append(ids, derive(o.Task, from))
+	}
+	return ids
+}
+
 // MayStop reports whether a metered operation may stop before its last item. The operation then
 // reports its progress in [Outcome.Remaining] or, if its documentation says so, in [Outcome.Handled].
 func MayStop(op Op) bool {

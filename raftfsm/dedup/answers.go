@@ -9,7 +9,11 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/work"
 )
+
+// priceRecordByte is the cost of reading a byte of a record. It is part of the protocol.
+const priceRecordByte work.Units = 4
 
 // lanes is how many lanes the callers of an application are spread over.
 const lanes = command.Lanes
@@ -50,6 +54,9 @@ type Answers struct {
 	Most, MostBytes uint64
 	// MostSieves is how many bytes of memory are for telling which requests are new.
 	MostSieves int
+	// Meter, which may be nil, counts the work of reading the records that Find finds. Misses are free,
+	// because the filters that avoid them differ between replicas.
+	Meter *work.Meter
 
 	totals     map[entity.AppID]*total // counted when they are first needed
 	sieves     map[lane]*sieves
@@ -94,6 +101,7 @@ func (a *Answers) read(l lane, as command.RequestID) (command.Answer, bool, erro
 	if err != nil || !ok {
 		return command.Answer{}, false, err
 	}
+	a.Meter.Add(work.Of(len(raw), priceRecordByte))
 	answer, err := command.DecodeAnswer(raw)
 	return answer, true, err
 }
