@@ -15,6 +15,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -70,7 +72,8 @@ const (
 	memtableBytes       = 144 << 20 // at most, of both stores
 )
 
-func tuneCollector(cacheMB int) {
+// tuneCollector configures the garbage collector. The caller must call stop before it returns.
+func tuneCollector(cacheMB int) (stop func()) {
 	percent, limit := gcPercent, int64(memoryLimit)
 	if cachesInHeap {
 		percent, limit = gcPercentWithCaches, limit+int64(cacheMB)<<20+memtableBytes
@@ -80,13 +83,47 @@ func tuneCollector(cacheMB int) {
 	}
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(limit)
+		return func() {}
+	}
+	// GOMEMLIMIT is an upper bound, not a target. Without a lower soft limit, garbage would fill it.
+	ceiling := debug.SetMemoryLimit(-1)
+	if ceiling <= limit {
+		return func() {}
+	}
+	debug.SetMemoryLimit(limit)
+	done := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() {
+		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+		tick := time.NewTicker(time.Second)
+		defer tick.Stop()
+		for current := limit; ; {
+			select {
+			case <-tick.C:
+			case <-done:
+				debug.SetMemoryLimit(ceiling)
+				return
+			}
+			metrics.Read(live)
+			if next := softLimit(int64(live[0].Value.Uint64()+live[1].Value.Uint64()), limit, ceiling); next != current {
+				current = next
+				debug.SetMemoryLimit(next)
+			}
+		}
+	})
+	return func() {
+		close(done)
+		running.Wait()
 	}
 }
+
+// softLimit returns a memory limit between floor and ceiling that exceeds the live memory by a third.
+func softLimit(live, floor, ceiling int64) int64 { return min(max(live+live/3, floor), ceiling) }
 
 // serve runs a node until ctx ends. Messages that a person must read go to out.
 func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	log := cfg.logger(os.Stderr)
-	tuneCollector(cfg.CacheMB)
+	defer tuneCollector(cfg.CacheMB)()
 	relaxTimers(log)
 	if os.Getenv("GOMAXPROCS") == "" {
 		share.UseProcessors()
