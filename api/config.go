@@ -11,12 +11,15 @@ import (
 
 // Config are the limits and names of a server. All limits are wanted.
 type Config struct {
-	HeaderBytes    int           // request line and headers together; also the read buffer of a connection
-	URIBytes       int           // path and query
-	BodyBytes      int           // one body, after decompression
-	BodiesBytes    int64         // all bodies being handled at one moment; see package share
-	AnswersBytes   int64         // all answers that clients have not taken yet, likewise
-	WorkingBytes   int           // working memory for large bodies that have arrived; further ones wait
+	HeaderBytes  int   // request line and headers together; also the read buffer of a connection
+	URIBytes     int   // path and query
+	BodyBytes    int   // one body, after decompression
+	BodiesBytes  int64 // all bodies being handled at one moment; see package share
+	AnswersBytes int64 // all answers that clients have not taken yet, likewise
+	WorkingBytes int   // working memory for large bodies that have arrived; further ones wait
+	// Urgent, which may be nil, reports whether CPU-heavy work for large requests should pause.
+	Urgent func() bool
+
 	Connections    int           // open at one moment, likewise; more are answered 503
 	Streams        int           // of changes at one moment, with the requests that wait for some, likewise
 	HeadTimeout    time.Duration // from the first byte of a request to the end of its headers

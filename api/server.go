@@ -89,6 +89,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		Processing: share.NewQueue(cfg.WorkingBytes, 2*cfg.Connections),
 		CPU:        wire.NewCPUQueue(2 * cfg.Connections),
 	}
+	s.limits.CPU.GiveWayTo(cfg.Urgent)
 	s.limits.Processing.Divide(cfg.WorkingBytes / 2)
 	s.http = &fasthttp.Server{
 		Handler:                      s.serve,

@@ -90,3 +90,22 @@ func (n *Node) checkStalls() error {
 	}
 	return nil
 }
+
+// An apply counts as long between these durations. A longer one is an unmetered command of release 0.1.0,
+// which must not block other partitions' queries for its whole duration.
+const (
+	minLongApply = 40 * time.Millisecond
+	maxLongApply = 2 * time.Second
+)
+
+// LongApplyRunning reports whether a replica has been applying the same entries for a noticeable time.
+// All reads and writes of its partition wait for that, so other CPU-heavy work should pause.
+func (n *Node) LongApplyRunning() bool {
+	return slices.ContainsFunc(*n.replicas.Load(), func(r *replica.Replica) bool {
+		if r == nil {
+			return false
+		}
+		elapsed := r.ApplyElapsed()
+		return elapsed > minLongApply && elapsed < maxLongApply
+	})
+}

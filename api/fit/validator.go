@@ -75,6 +75,9 @@ type Validator struct {
 	}
 }
 
+// GiveWayTo makes long validations pause while urgent returns true. Call it before the first validation.
+func (v *Validator) GiveWayTo(urgent func() bool) { v.cpu.GiveWayTo(urgent) }
+
 // NewValidator returns a validator that uses at most half of the CPUs, but at least one.
 func NewValidator() *Validator {
 	v := &Validator{
@@ -192,6 +195,7 @@ func (s *Session) reserve(n int) error {
 func (s *Session) nextSlice() error {
 	if s.hasCPU {
 		s.validator.cpu.Leave(s.client, 1)
+		s.validator.cpu.GiveWay(s.ctx)
 	}
 	err := s.enter(s.validator.cpu, 1)
 	s.hasCPU, s.sliceEnd = err == nil, s.spent+stepsPerSlice

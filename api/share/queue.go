@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -19,6 +20,7 @@ import (
 // A Queue is safe for concurrent use.
 type Queue struct {
 	waiting *Pool
+	urgent  func() bool // see GiveWayTo
 
 	mu    sync.Mutex
 	most  int // places of one holder, unless it is more at once
@@ -143,10 +145,39 @@ func (q *Queue) count(h Holder, delta int64) int64 {
 	return n
 }
 
+// GiveWayTo makes long work pause in [Queue.Yield] and [Queue.GiveWay] while urgent returns true. Go
+// has no goroutine priorities, so this is how more important work gets the CPU. urgent must be fast and
+// safe for concurrent use. Call GiveWayTo before the queue is used.
+func (q *Queue) GiveWayTo(urgent func() bool) { q.urgent = urgent }
+
+// giveWayInterval is the time between two checks for the end of urgent work.
+const giveWayInterval = 10 * time.Millisecond
+
+// GiveWay blocks until there is no urgent work or ctx is canceled. The caller must not hold a slot.
+func (q *Queue) GiveWay(ctx context.Context) {
+	for q.urgent != nil && q.urgent() {
+		select {
+		case <-time.After(giveWayInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
 // Yield passes the caller's slot to a waiter, if there is one, and blocks until the holder's next
 // turn. Long work with one slot calls it regularly between [Queue.Enter] and [Queue.Leave]. If ctx
 // is canceled, Yield returns early; the caller must then stop working and still call Leave.
 func (q *Queue) Yield(ctx context.Context, h Holder) {
+	if q.urgent != nil && q.urgent() {
+		q.Leave(h, 1)
+		q.GiveWay(ctx)
+		if !q.Enter(ctx, h, 1) {
+			q.mu.Lock()
+			defer q.mu.Unlock()
+			q.take(h, 1) // exceeds the limit until the caller leaves or yields
+		}
+		return
+	}
 	q.mu.Lock()
 	if len(q.turns) == 0 {
 		q.mu.Unlock()

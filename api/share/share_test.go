@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -234,6 +235,31 @@ func TestLongWorkYields(t *testing.T) {
 		synctest.Wait()
 		if got := order.String(); got != "slslsl" {
 			t.Errorf("they worked as %s", got)
+		}
+	})
+}
+
+func TestLongWorkGivesWayToUrgentWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var urgent, resumed atomic.Bool
+		q := share.NewQueue(1, 10)
+		q.GiveWayTo(urgent.Load)
+		long, short := share.Address(netip.MustParseAddr("192.0.2.1")), share.Address(netip.MustParseAddr("192.0.2.2"))
+		q.Enter(t.Context(), long, 1)
+		urgent.Store(true)
+		go func() {
+			q.Yield(t.Context(), long)
+			resumed.Store(true)
+		}()
+		time.Sleep(time.Second)
+		q.Enter(t.Context(), short, 1) // a deadlock if the long work has kept its slot
+		q.Leave(short, 1)
+		if synctest.Wait(); resumed.Load() {
+			t.Error("the long work resumed during urgent work")
+		}
+		urgent.Store(false)
+		if time.Sleep(time.Second); !resumed.Load() {
+			t.Error("the long work did not resume")
 		}
 	})
 }

@@ -123,6 +123,7 @@ func (r *Request) compute(ctx context.Context, size int, f func() error) error {
 	if b.computed += size; b.computed <= freeCompute {
 		return f()
 	}
+	r.limits.CPU.GiveWay(ctx)
 	if !r.limits.CPU.Enter(ctx, r.holder(), 1) {
 		r.limits.Stats.Denied.Add(1)
 		return overloaded("large requests")

@@ -100,6 +100,9 @@ func (m *meteredMachine) elapsed() time.Duration {
 	return time.Since(m.opened) - time.Duration(started)
 }
 
+// ApplyElapsed returns the duration of the running apply so far, or 0 if none is running.
+func (r *Replica) ApplyElapsed() time.Duration { return r.fsm.elapsed() }
+
 // SlowApply returns the duration of the running apply if it exceeds [Config.SlowApply], and 0
 // otherwise. The time spent waiting for the log's sync does not count.
 func (r *Replica) SlowApply() time.Duration {

@@ -18,6 +18,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/api"
@@ -102,6 +103,11 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 
 func (s *Server) start(ctx context.Context) (err error) {
 	cfg := &s.cfg
+	var started atomic.Pointer[node.Node] // the HTTP server listens before the node has started
+	cfg.API.Urgent = func() bool {
+		n := started.Load()
+		return n != nil && n.LongApplyRunning()
+	}
 	if err := s.listen(); err != nil {
 		return err
 	}
@@ -111,6 +117,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
 		return err
 	}
+	started.Store(s.Node)
 	if s.requests, err = tally.Start(cfg.Tally, s.Node, cfg.Log); err != nil {
 		return err
 	}
@@ -120,6 +127,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	s.validator = fit.NewValidator()
+	s.validator.GiveWayTo(s.Node.LongApplyRunning)
 	s.validated = fit.NewProposer(s.Node, s.validator, s.Node.Others)
 	data := dataNode{s.Node, s.validated}
 	if cfg.Proposer != nil {
@@ -138,6 +146,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	turns := newQueryTurns(cfg.API.Connections + cfg.API.Streams)
+	turns.queue.GiveWayTo(s.Node.LongApplyRunning)
 	s.queryMemory = share.NewPool(queryMemoryBytes)
 	cfg.Query.Turns, cfg.Query.Memory = turns, queryMemory{s.queryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
