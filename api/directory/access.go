@@ -124,7 +124,7 @@ func (d *Directory) held(ctx context.Context, app entity.AppID, p *auth.Principa
 		err = read(entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()}))
 	}
 	if err == nil {
-		d.holdings.put(key, h, version.Principals)
+		d.holdings.putWeighted(key, h, version.Principals, weightOf(idBytes*cap(h.holders)))
 	}
 	return h, err
 }

@@ -148,7 +148,7 @@ func (d *Directory) OfToken(ctx context.Context, text string) (*auth.Principal, 
 		return nil, err
 	}
 	p.Token, p.Expires = strings.Clone(text), t.Expires
-	d.tokens.put(hash, session{t.App, registry, p}, version)
+	d.tokens.putWeighted(hash, session{t.App, registry, p}, version, principalWeight(p))
 	return p, nil
 }
 
@@ -307,7 +307,7 @@ func (d *Directory) client(ctx context.Context, id, secret string, wrong error) 
 	if err != nil {
 		return nil, err
 	}
-	d.clients.put(key, p, version)
+	d.clients.putWeighted(key, p, version, principalWeight(p))
 	return p, nil
 }
 
@@ -349,7 +349,7 @@ func (d *Directory) basic(ctx context.Context, name, password string) (*auth.Pri
 	if err != nil {
 		return nil, err
 	}
-	d.clients.put(key, p, version)
+	d.clients.putWeighted(key, p, version, principalWeight(p))
 	return p, nil
 }
 

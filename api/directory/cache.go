@@ -1,9 +1,25 @@
 package directory
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/trellisdb/trellis/api/auth"
+)
 
 // maxCacheWeight limits the total weight of a cache's entries, in units of auth.Size.
 const maxCacheWeight = 500_000
+
+// weightOf returns the weight of an entry with the given bytes of variable data, such that a cache
+// holds about 32 MB. Entries below 1 KiB weigh nothing, so the weight limit never evicts them.
+func weightOf(bytes int) int { return bytes >> 10 * 16 }
+
+// principalWeight returns the weight of a principal. A user's names can be as large as an entity.
+func principalWeight(p *auth.Principal) int {
+	return weightOf(len(p.Username) + len(p.Email) + len(p.Name) + len(p.Token) + idBytes*len(p.Organizations))
+}
+
+// idBytes is the size of an entity.ID.
+const idBytes = 16
 
 // cache remembers a bounded number of values, each with the version it was read
 // at. A value is valid only while this version is the current one.

@@ -38,6 +38,15 @@ const (
 // half of its applications' names.
 func (o *Organization) Key() string { return strings.ToLower(o.Name) }
 
+// size returns the bytes of the organization's properties and settings.
+func (o *Organization) size() int {
+	n := cap(o.Properties)
+	for name, value := range o.Settings {
+		n += len(name) + len(value)
+	}
+	return n
+}
+
 // Application is the record of an application, with its partition.
 type Application struct {
 	wire.Application

@@ -27,7 +27,8 @@ func (d *Directory) Organization(ctx context.Context, segment string) (*Organiza
 	if err != nil {
 		return nil, err
 	}
-	if o, at, ok := d.organizations.get(segment); ok && at == version {
+	key := keys.Fold(segment)
+	if o, at, ok := d.organizations.get(key); ok && at == version {
 		return o, nil
 	}
 	var org *Organization
@@ -41,7 +42,7 @@ func (d *Directory) Organization(ctx context.Context, segment string) (*Organiza
 	if org == nil {
 		return nil, fault.New(fault.Management, "Could not find organization for ID: %s", clip(segment))
 	}
-	d.organizations.put(strings.Clone(segment), org, version)
+	d.organizations.putWeighted(strings.Clone(key), org, version, weightOf(len(key)+org.size()))
 	return org, nil
 }
 
@@ -101,7 +102,8 @@ func (d *Directory) application(ctx context.Context, r route) (*Application, err
 	if err != nil {
 		return nil, err
 	}
-	if a, at, ok := d.applications.get(r); ok && at == version {
+	key := route{keys.Fold(r.org), keys.Fold(r.app)}
+	if a, at, ok := d.applications.get(key); ok && at == version {
 		return a, nil
 	}
 	var app *Application
@@ -119,7 +121,8 @@ func (d *Directory) application(ctx context.Context, r route) (*Application, err
 		}
 		return nil, fault.New(fault.OrganizationApplicationNotFound, "Could not find application for %s", name)
 	}
-	d.applications.put(route{strings.Clone(r.org), strings.Clone(r.app)}, app, version)
+	size := len(key.org) + len(key.app) + len(app.Record.JSON) + len(app.BaseURL)
+	d.applications.putWeighted(route{strings.Clone(key.org), strings.Clone(key.app)}, app, version, weightOf(size))
 	return app, nil
 }
 
