@@ -51,7 +51,15 @@ func (p *Parts) describeApplication(req *wire.Request) (*wire.Reply, error) {
 		return nil, err
 	}
 	name := req.App.OrganizationName + "/" + req.App.Name
-	return wire.Raw(200, "application/json", p.described.Application(name, req.BaseURL()+"/"+name, collections)), nil
+	var document []byte
+	err = req.Compute(wire.MaxResponseBytes, func() error { // even the smallest description needs a slot
+		document = p.described.Application(name, req.BaseURL()+"/"+name, collections)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return wire.Raw(200, "application/json", document), nil
 }
 
 // page answers with the page that shows the description.

@@ -176,3 +176,16 @@ func TestLargeUserDoesNotAmplifyItsRequests(t *testing.T) {
 		t.Errorf("status %d; allocated %d KiB for a user of %d KiB", status, allocated>>10, size>>10)
 	}
 }
+
+func TestDescriptionDoesNotDecodeLargeEntities(t *testing.T) {
+	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
+	r = r.As(r.Admin)
+	r.OK("PUT", "/large/_settings", `{"fields":"none"}`)
+	r.OK("POST", "/large", `{"skipped":[`+fill(200<<10, `{"a":0}`)+`]}`)
+	r.OK("POST", "/small", `{"price":1}`)
+	r.OK("PUT", "/typed/_settings", `{"schema":{"type":"object"}}`)
+	_, text := described(t, r, r.App+"/openapi.json")
+	if strings.Contains(text, `"skipped"`) || !strings.Contains(text, `"price":{"type":"number"}`) || !strings.Contains(text, `{"$id":"urn:trellis:typed`) {
+		t.Errorf("unexpected description: %.3000s", text)
+	}
+}

@@ -1,6 +1,7 @@
 package openapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 type object = map[string]any
@@ -73,18 +75,23 @@ func (a *API) Application(name, base string, collections []Collection) []byte {
 	return encode(doc)
 }
 
-// resource returns the properties of a collection. A schema that somebody has declared refers to places
-// in itself, so it needs a name of its own within the document.
+// resource returns the JSON Schema of a collection. A declared schema can refer to its own parts, so
+// it needs an $id within the document. It stays text, because a tree would be many times larger.
 func resource(c *Collection) any {
 	raw, declared := c.Properties.(json.RawMessage)
-	var schema object
-	if !declared || json.Unmarshal(raw, &schema) != nil {
+	if !declared || jsontext.First(raw) != '{' {
 		return c.Properties
 	}
-	if schema["$id"] == nil {
-		schema["$id"] = "urn:trellis:" + url.PathEscape(c.Name)
+	raw = bytes.TrimSpace(raw)
+	separator := ""
+	for m := range jsontext.Members(raw) {
+		if m.IsExactly("$id") {
+			return raw
+		}
+		separator = ","
 	}
-	return schema
+	id := wire.AppendString([]byte(`{"$id":`), "urn:trellis:"+url.PathEscape(c.Name))
+	return json.RawMessage(slices.Concat(id, []byte(separator), raw[1:]))
 }
 
 // below returns a description of those of its routes that begin with a pattern, without it.

@@ -3,6 +3,7 @@ package openapi
 import (
 	"encoding/json"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 )
@@ -23,10 +24,12 @@ type Shape struct {
 	items      *Shape
 }
 
-// Add has the shape include a value as encoding/json decodes it.
-func (s *Shape) Add(value any) { s.add(value, 0) }
+// Add extends the shape to include a value that encoding/json has decoded. It subtracts the number
+// of new properties and array types from *left. Once that is used up, an object with a new property
+// is described without properties.
+func (s *Shape) Add(value any, left *int) { s.add(value, 0, left) }
 
-func (s *Shape) add(value any, depth int) {
+func (s *Shape) add(value any, depth int, left *int) {
 	if s.types == nil {
 		s.types = map[string]bool{}
 	}
@@ -41,10 +44,11 @@ func (s *Shape) add(value any, depth int) {
 		s.types["array"] = true
 		if s.items == nil {
 			s.items = &Shape{}
+			*left--
 		}
 		for _, item := range v {
 			if depth < maxDepth {
-				s.items.add(item, depth+1)
+				s.items.add(item, depth+1, left)
 			}
 		}
 	case map[string]any:
@@ -53,14 +57,15 @@ func (s *Shape) add(value any, depth int) {
 			s.properties = map[string]*Shape{}
 		}
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			if depth >= maxDepth || s.properties[name] == nil && len(s.properties) == maxProperties && depth > 0 {
+			if depth >= maxDepth || s.properties[name] == nil && (*left <= 0 || len(s.properties) == maxProperties && depth > 0) {
 				s.wide = true
 				continue
 			}
 			if s.properties[name] == nil {
 				s.properties[name] = &Shape{}
+				*left--
 			}
-			s.properties[name].add(v[name], depth+1)
+			s.properties[name].add(v[name], depth+1, left)
 		}
 	default: // float64, json.Number
 		s.types["number"] = true
@@ -95,12 +100,13 @@ func (s *Shape) Schema() map[string]any {
 // like returns the schema of values like examples, which are JSON, and the first of them.
 func like(examples string) (schema map[string]any, first any) {
 	var s Shape
+	left := math.MaxInt
 	for decoder := json.NewDecoder(strings.NewReader(examples)); decoder.More(); {
 		var value any
 		if err := decoder.Decode(&value); err != nil {
 			panic("example " + examples + ": " + err.Error()) // it is part of the program
 		}
-		if s.Add(value); first == nil {
+		if s.Add(value, &left); first == nil {
 			first = value
 		}
 	}

@@ -13,7 +13,8 @@ import (
 // TestTypes makes types of properties whose names are not made for that.
 func TestTypes(t *testing.T) {
 	var stored openapi.Shape
-	stored.Add(map[string]any{"name": "ann", "last-order": 7.5, "tags": []any{"a", nil}, "size": map[string]any{"w": 1.0}, "1st": true, "Name": "x", "entity": "y", "a`b": 1.0, "*/": 2.0})
+	left := 1000
+	stored.Add(map[string]any{"name": "ann", "last-order": 7.5, "tags": []any{"a", nil}, "size": map[string]any{"w": 1.0}, "1st": true, "Name": "x", "entity": "y", "a`b": 1.0, "*/": 2.0}, &left)
 	api := openapi.API{Version: "1"}
 	doc := api.Application("acme/shop", "https://api.example.com/acme/shop", []openapi.Collection{
 		{Name: "entity-logs", Type: "entity", Properties: stored.Schema()},
