@@ -86,11 +86,10 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		Bodies:     share.NewPool(cfg.BodiesBytes),
 		Answers:    share.NewPool(cfg.AnswersBytes),
 		Streams:    share.NewPool(int64(cfg.Streams)),
-		Processing: share.NewQueue(cfg.WorkingBytes, 2*cfg.Connections),
 		CPU:        wire.NewCPUQueue(2 * cfg.Connections),
 	}
 	s.limits.CPU.GiveWayTo(cfg.Urgent)
-	s.limits.Processing.Divide(cfg.WorkingBytes / 2)
+	s.limits.SetWorkingMemory(cfg.WorkingBytes, 2*cfg.Connections)
 	s.http = &fasthttp.Server{
 		Handler:                      s.serve,
 		ErrorHandler:                 s.refuse,

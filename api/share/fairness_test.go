@@ -142,3 +142,28 @@ func TestReservation(t *testing.T) {
 		}
 	})
 }
+
+func TestStrictLimitsLeaveSlotsForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := share.NewQueue(8, 10)
+		q.SetStrictLimits(4, 6)
+		enters := func(h share.Holder, slots int) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			return q.Enter(ctx, h, slots)
+		}
+		a, b := address("192.0.2.1"), address("192.0.2.2")
+		for i, step := range []struct {
+			holder share.Holder
+			slots  int
+			want   bool
+		}{{a.In(5), 3, true}, {a.In(5), 2, false}, {a.In(5), 1, true}, {a.In(6), 2, true}, {a.In(7), 1, false}, {b.In(5), 2, true}} {
+			if got := enters(step.holder, step.slots); got != step.want {
+				t.Errorf("step %d: entered is %t", i, got)
+			}
+		}
+		if q.Leave(a.In(5), 3); !enters(a.In(7), 2) {
+			t.Error("returned slots still count for the address")
+		}
+	})
+}

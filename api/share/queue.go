@@ -30,6 +30,9 @@ type Queue struct {
 	lines map[Holder]*line
 	round int64 // the round of the latest turn
 
+	addressLimit int              // see SetStrictLimits; 0 if the limits are not strict
+	addressHas   map[Holder]int64 // slots in use by address, only with strict limits
+
 	// Numbers of waiting holders that have an application.
 	byAddress map[Holder]int64
 	byApp     map[entity.AppID]int64
@@ -66,13 +69,29 @@ func (q *Queue) Divide(most int) {
 	}
 }
 
+// SetStrictLimits limits the slots of one holder, and of all holders with one address. Unlike with
+// [Queue.Divide], work waits if it would exceed a limit, unless none of that limit is in use. It
+// must be called before the queue is used.
+func (q *Queue) SetStrictLimits(holder, address int) {
+	q.most, q.addressLimit, q.addressHas = holder, address, map[Holder]int64{}
+}
+
+// allows reports whether the limits let h take more slots.
+func (q *Queue) allows(h Holder, places int) bool {
+	if q.addressLimit == 0 {
+		return q.has[h] < q.most
+	}
+	within := func(held, limit int) bool { return held == 0 || held+places <= limit }
+	return within(q.has[h], q.most) && within(int(q.addressHas[h.address()]), q.addressLimit)
+}
+
 // Enter waits until it is a holder's turn. It returns false when ctx ends. It also
 // returns false at once if too many wait, and most of them for this holder. After true,
 // the caller must call Leave with the same places. One who has more places than there are
 // has all of them.
 func (q *Queue) Enter(ctx context.Context, h Holder, places int) bool {
 	q.mu.Lock()
-	if q.free > 0 && q.has[h] < q.most { // then no one waits who could go
+	if q.free > 0 && q.lines[h] == nil && q.allows(h, places) { // then no one waits who could go
 		q.take(h, places)
 		q.mu.Unlock()
 		return true
@@ -95,6 +114,8 @@ func (q *Queue) Enter(ctx context.Context, h Holder, places int) bool {
 	if !l.cancel(turn) {
 		q.leave(h, places) // the turn was granted concurrently
 	}
+	for q.free > 0 && q.next() { // the holder's next waiter may need fewer slots
+	}
 	return false
 }
 
@@ -107,9 +128,15 @@ func (l *line) cancel(turn chan struct{}) bool {
 	return i >= 0
 }
 
+// take adds slots to those that h is using. A negative number returns them.
 func (q *Queue) take(h Holder, places int) {
 	q.free -= places
-	q.has[h] += places
+	if q.has[h] += places; q.has[h] == 0 {
+		delete(q.has, h)
+	}
+	if q.addressLimit > 0 {
+		addTo(q.addressHas, h.address(), int64(places))
+	}
 }
 
 // wait appends a waiter to its holder's line. Closing the returned channel grants the turn.
@@ -205,10 +232,7 @@ func (q *Queue) Leave(h Holder, places int) {
 }
 
 func (q *Queue) leave(h Holder, places int) {
-	q.free += places
-	if q.has[h] -= places; q.has[h] == 0 {
-		delete(q.has, h)
-	}
+	q.take(h, -places)
 	for q.free > 0 && q.next() {
 	}
 }
@@ -216,7 +240,7 @@ func (q *Queue) leave(h Holder, places int) {
 // next grants a turn to the first waiting holder that is below its limit, and reschedules that
 // holder if it has more waiters. It returns false if there is no such holder.
 func (q *Queue) next() bool {
-	i := slices.IndexFunc(q.turns, func(l *line) bool { return q.has[l.holder] < q.most })
+	i := slices.IndexFunc(q.turns, func(l *line) bool { return len(l.ones) == 0 || q.allows(l.holder, l.ones[0].places) })
 	if i < 0 {
 		return false
 	}

@@ -40,11 +40,12 @@ type budget struct {
 	holder     share.Holder
 	identified bool // whether holder is set
 
-	body       int64 // bytes taken from Limits.Bodies
-	processing int   // bytes taken from Limits.Processing
-	response   int64 // bytes taken from Limits.Answers
-	computed   int   // bytes processed since the request last held a CPU slot
-	computing  bool  // whether the request holds a CPU slot
+	body       int64        // bytes taken from Limits.Bodies
+	processing int          // slots taken from queue
+	queue      *share.Queue // Limits.Processing or Limits.Oversized
+	response   int64        // bytes taken from Limits.Answers
+	computed   int          // bytes processed since the request last held a CPU slot
+	computing  bool         // whether the request holds a CPU slot
 
 	wrote   bool               // whether a command was proposed
 	results int                // number of entities announced by ReserveResults
@@ -85,18 +86,58 @@ func (r *Request) unreserve(n int64) {
 // admit reserves the working memory that a handler needs to process a body. A large body waits for
 // it, and addresses take turns, because rejecting a body that has arrived wastes the transfer.
 func (r *Request) admit(content []byte) error {
-	cost := bodyCopies*len(content) + memberBytes*bytes.Count(content, []byte{':'})
+	members := bytes.Count(content, []byte{':'}) // an upper bound that is fast to compute
+	if memberBytes*members > freeWork {
+		if err := r.Compute(len(content), func() error { members = countMembers(content); return nil }); err != nil {
+			return err
+		}
+	}
+	cost := bodyCopies*len(content) + memberBytes*members
+	queue, slots := r.limits.Processing, cost
 	switch {
 	case cost <= freeWork:
 		return nil
 	case cost <= queuedWork:
 		return r.Reserve(cost)
-	case !r.limits.Processing.Enter(r.ctx, r.holder(), cost):
+	case cost > r.limits.OversizedFrom:
+		queue, slots = r.limits.Oversized, 1
+	}
+	if !queue.Enter(r.ctx, r.holder(), slots) {
 		r.limits.Stats.Denied.Add(1)
 		return overloaded("large request bodies")
 	}
-	r.budget.processing = cost
+	r.budget.queue, r.budget.processing = queue, slots
 	return nil
+}
+
+// countMembers returns the number of colons outside JSON strings. A line break also ends a string,
+// so that an invalid line of an import cannot hide the members of the following lines.
+func countMembers(content []byte) (n int) {
+	inString, escaped := false, false
+	for _, c := range content {
+		switch {
+		case c == '\n':
+			inString, escaped = false, false
+		case escaped:
+			escaped = false
+		case c == '"':
+			inString = !inString
+		case inString:
+			escaped = c == '\\'
+		case c == ':':
+			n++
+		}
+	}
+	return n
+}
+
+// SetWorkingMemory creates the queues in which large bodies wait for the given bytes of working
+// memory. One client can use half of it and one address three quarters. A body that needs more than
+// a quarter would block others, so it takes one of two separate slots, of which an address gets one.
+func (l *Limits) SetWorkingMemory(size, waiting int) {
+	l.Processing, l.Oversized, l.OversizedFrom = share.NewQueue(size, waiting), share.NewQueue(2, waiting), size/4
+	l.Processing.SetStrictLimits(size/2, size/4*3)
+	l.Oversized.SetStrictLimits(1, 1)
 }
 
 // releaseBody returns the memory of the body and the working memory. The body may still be used
@@ -104,7 +145,7 @@ func (r *Request) admit(content []byte) error {
 func (r *Request) releaseBody() {
 	r.unreserve(r.budget.body)
 	if r.budget.processing > 0 {
-		r.limits.Processing.Leave(r.holder(), r.budget.processing)
+		r.budget.queue.Leave(r.holder(), r.budget.processing)
 		r.budget.processing = 0
 	}
 }

@@ -53,19 +53,21 @@ type Rates struct {
 
 // Limits are the limits of one request.
 type Limits struct {
-	BodyBytes  int           // largest body, after decompression
-	Timeout    time.Duration // from the first byte of the request to its reply
-	BaseURL    string        // public base URL; empty: scheme and Host of the request
-	Origins    []string      // whose pages may use a password that the browser remembers
-	GzipFrom   int           // replies of at least this many bytes are compressed if asked; 0: never
-	PieceWrite time.Duration // for the client to take a piece of a stream
-	PieceRead  time.Duration // for the client to send a piece of an upload
-	Bodies     *share.Pool   // bytes of memory for bodies, of all connections together
-	Answers    *share.Pool   // likewise for answers that their clients have not taken yet
-	Streams    *share.Pool   // streams of changes, and requests that wait for changes
-	Processing *share.Queue  // bytes of working memory for large bodies that have arrived
-	CPU        *share.Queue  // slots for CPU-bound work on large bodies and responses
-	Stats      BudgetStats
+	BodyBytes     int           // largest body, after decompression
+	Timeout       time.Duration // from the first byte of the request to its reply
+	BaseURL       string        // public base URL; empty: scheme and Host of the request
+	Origins       []string      // whose pages may use a password that the browser remembers
+	GzipFrom      int           // replies of at least this many bytes are compressed if asked; 0: never
+	PieceWrite    time.Duration // for the client to take a piece of a stream
+	PieceRead     time.Duration // for the client to send a piece of an upload
+	Bodies        *share.Pool   // bytes of memory for bodies, of all connections together
+	Answers       *share.Pool   // likewise for answers that their clients have not taken yet
+	Streams       *share.Pool   // streams of changes, and requests that wait for changes
+	Processing    *share.Queue  // bytes of working memory for large bodies that have arrived
+	Oversized     *share.Queue  // slots for bodies that need more working memory than OversizedFrom
+	OversizedFrom int           // in bytes
+	CPU           *share.Queue  // slots for CPU-bound work on large bodies and responses
+	Stats         BudgetStats
 }
 
 // Request is one request of a client. Handlers use it from one goroutine.
