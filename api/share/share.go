@@ -114,11 +114,17 @@ func NewPool(size int64) *Pool {
 
 // Take takes n units for a holder and reports whether its share allowed that. After true, the
 // caller must return the units with [Pool.Give].
-func (p *Pool) Take(h Holder, n int64) bool {
+func (p *Pool) Take(h Holder, n int64) bool { return p.take(h, n, 1) }
+
+// TakeSpare is like [Pool.Take], but lets a holder use only about an eighth of the free units. It is
+// for a caller that has an alternative, and leaves most of the share to callers that have none.
+func (p *Pool) TakeSpare(h Holder, n int64) bool { return p.take(h, n, 8) }
+
+func (p *Pool) take(h Holder, n, factor int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	left := p.size - p.used - n
-	if left < 0 || h != (Holder{}) && p.load(h, n) > left {
+	if left < 0 || h != (Holder{}) && factor*p.load(h, n) > left {
 		return false
 	}
 	p.add(h, n)

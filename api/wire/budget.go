@@ -28,7 +28,7 @@ const (
 	// freeWork is the working memory that a request may use without a reservation.
 	freeWork = 64 << 10
 	// queuedWork is the amount of working memory above which a body waits in Limits.Processing.
-	// Smaller bodies never wait behind large ones.
+	// A smaller body waits only if its client already uses much of Limits.Bodies.
 	queuedWork = 1 << 20
 	// freeCompute is the number of bytes that a request may process without a CPU slot.
 	freeCompute = 128 << 10
@@ -97,8 +97,9 @@ func (r *Request) admit(content []byte) error {
 	switch {
 	case cost <= freeWork:
 		return nil
-	case cost <= queuedWork:
-		return r.Reserve(cost)
+	case cost <= queuedWork && r.limits.Bodies.TakeSpare(r.holder(), int64(cost)):
+		r.budget.body += int64(cost)
+		return nil
 	case cost > r.limits.OversizedFrom:
 		queue, slots = r.limits.Oversized, 1
 	}

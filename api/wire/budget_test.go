@@ -48,3 +48,16 @@ func TestOneBodyDoesNotBlockOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestBurstOfMediumBodiesIsAdmitted(t *testing.T) {
+	l, body := testLimits(), strings.Repeat("x", 240<<10)
+	for i := range 9 { // their working memory exceeds the client's share of Limits.Bodies
+		r, err := admitNow(t, l, 1, body)
+		if err == nil {
+			err = r.Reserve(len(body))
+		}
+		if err != nil {
+			t.Fatalf("body %d: %v", i, err)
+		}
+	}
+}
