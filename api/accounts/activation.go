@@ -245,7 +245,11 @@ func (c *Call) readmit(a *directory.Account) error {
 			return err
 		}
 		if i := slices.IndexFunc(list, func(m directory.Membership) bool { return !m.Organization.Activated }); i >= 0 {
-			return c.readmitOrganization(list[i].Organization)
+			org, err := c.dir.Organization(c.Req.Context(), list[i].Organization.ID.String()) // with its settings
+			if err != nil {
+				return err
+			}
+			return c.readmitOrganization(org)
 		}
 	}
 	if o.admit(p, t) && !a.Activated {

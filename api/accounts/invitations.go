@@ -118,8 +118,8 @@ func (c *Call) mayAnswer() error {
 	if c.Org == nil || c.Admin == nil {
 		return NoOrganizationAccess()
 	}
-	to, err := c.dir.InvitedTo(c.Req.Context(), c.Admin)
-	if err == nil && !slices.ContainsFunc(to, func(o *directory.Organization) bool { return o.ID == c.Org.ID }) {
+	invited, err := c.dir.IsInvited(c.Req.Context(), c.Org.ID, c.Admin)
+	if err == nil && !invited {
 		err = NoOrganizationAccess()
 	}
 	return err

@@ -1,6 +1,7 @@
 package apitest_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"runtime"
 	"strings"
@@ -53,4 +54,45 @@ func TestSpellingsOfANameDoNotFillTheCache(t *testing.T) {
 	if grown := liveBytes() - before; grown > 64<<20 {
 		t.Errorf("the heap grew by %d MiB", grown>>20)
 	}
+}
+
+func TestLargeRecordsDoNotPreventSignInOrInvitations(t *testing.T) {
+	r := withSmallBudget(t)
+	org, err := r.Directory.Organization(t.Context(), "acme")
+	if err != nil {
+		t.Fatal(err)
+	}
+	members, err := r.Directory.Members(t.Context(), org.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	enlarge(r, command.Organizations(), org.ID, "p:large", 400<<10)
+	enlarge(r, command.Admins(), members[0].ID, "p:large", 400<<10)
+
+	signIn := func(name, password string) string {
+		return fmt.Sprintf(`{"grant_type":"password","username":%q,"password":%q}`, name, password)
+	}
+	manage(r, 200, "POST", "/token", "", signIn(apitest.SuperuserName, apitest.SuperuserPassword), `"propertiesTruncated":true`)
+	manage(r, 200, "GET", "/orgs/acme/users", r.Admin, "", `"propertiesTruncated":true`)
+
+	manage(r, 200, "POST", "/users", "", `{"username":"kim","email":"kim@example.org","password":"kim-secret"}`, "")
+	var kim struct {
+		Token string `json:"access_token"`
+	}
+	if err := json.Unmarshal([]byte(manage(r, 200, "POST", "/token", "", signIn("kim", "kim-secret"), "")), &kim); err != nil {
+		t.Fatal(err)
+	}
+	manage(r, 200, "PUT", "/orgs/acme/users/kim", r.Admin, "", "")
+	manage(r, 200, "GET", "/users/me/organizations?invited=true", kim.Token, "", `"acme"`)
+	manage(r, 200, "PUT", "/users/me/organizations/acme", kim.Token, "", "")
+}
+
+// manage sends a management request and returns the response, which must contain want.
+func manage(r *apitest.Rest, status int, method, path, token, body, want string) string {
+	r.Helper()
+	a, err := r.Do(method, "/management"+path, token, body)
+	if err != nil || a.Status != status || !strings.Contains(a.Body, want) {
+		r.Fatalf("%s %s: %v, %d %.500s", method, path, err, a.Status, a.Body)
+	}
+	return a.Body
 }

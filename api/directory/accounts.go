@@ -21,6 +21,7 @@ type Account struct {
 	Username, Name, Email          string
 	Activated, Confirmed, Disabled bool
 	Deactivated                    bool              // an administrator has deactivated the account
+	Truncated                      bool              // JSON was left out of a list for lack of memory
 	Password                       entity.Credential // only set by FindAccount; zero: it has none
 
 	// Mail is where the mails of the account go: its proven address or, without one, what

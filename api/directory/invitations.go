@@ -50,32 +50,53 @@ func (d *Directory) Invitations(ctx context.Context, org entity.ID) (list []Invi
 	return list, err
 }
 
-// InvitedTo returns the organisations that an admin user may become a member of.
+// InvitedTo returns the organizations that an administrator may join. Only their IDs and names are
+// set, because any organization can send an invitation, however large its record is.
 func (d *Directory) InvitedTo(ctx context.Context, a *Account) (list []*Organization, err error) {
 	err = d.with(ctx, entity.Management, func(v *storage.View) error {
-		var ids []entity.ID
-		for _, whom := range InvitedAs(a) {
-			more, err := storage.Links(v, entity.Management, keys.LinkInvitedTo, whom)
-			if err != nil {
-				return wrapRead("list invitations to "+whom.String(), err)
-			}
-			ids = append(ids, more...)
+		ids, err := invitingIDs(v, a)
+		if err != nil {
+			return err
 		}
-		slices.SortFunc(ids, func(a, b entity.ID) int { return bytes.Compare(a[:], b[:]) })
-		for _, id := range slices.Compact(ids) {
-			o, err := readOrganization(v, id.String())
+		for _, id := range ids {
+			e, ok, err := find(v, entity.Management, organizationsName, id)
 			if err != nil {
 				return err
 			}
-			if o == nil {
+			if !ok {
 				continue
 			}
-			if err := reserveRecord(ctx, len(o.Properties)); err != nil {
+			name, err := recordName(&e)
+			if err != nil {
 				return err
 			}
-			list = append(list, o)
+			list = append(list, &Organization{ID: id, Name: name})
 		}
 		return nil
 	})
 	return list, err
+}
+
+// IsInvited reports whether an administrator may join an organization.
+func (d *Directory) IsInvited(ctx context.Context, org entity.ID, a *Account) (invited bool, err error) {
+	err = d.with(ctx, entity.Management, func(v *storage.View) error {
+		ids, err := invitingIDs(v, a)
+		invited = slices.Contains(ids, org)
+		return err
+	})
+	return invited, err
+}
+
+// invitingIDs returns the sorted IDs of the organizations that have invited an administrator.
+func invitingIDs(v *storage.View, a *Account) ([]entity.ID, error) {
+	var ids []entity.ID
+	for _, whom := range InvitedAs(a) {
+		more, err := storage.Links(v, entity.Management, keys.LinkInvitedTo, whom)
+		if err != nil {
+			return nil, wrapRead("list invitations to "+whom.String(), err)
+		}
+		ids = append(ids, more...)
+	}
+	slices.SortFunc(ids, func(a, b entity.ID) int { return bytes.Compare(a[:], b[:]) })
+	return slices.Compact(ids), nil
 }

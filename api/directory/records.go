@@ -25,6 +25,7 @@ type Organization struct {
 	Properties []byte            // JSON object
 	Settings   map[string]string // they come before those of the server; must not be changed
 	Rates      wire.Rates        // of all its applications together
+	Truncated  bool              // Properties was left out of a list for lack of memory
 }
 
 // Settings of an organisation that change how its applications answer.
@@ -141,6 +142,22 @@ func flag(v *record, name string, missing bool) bool {
 		return string(value) == "true"
 	}
 	return missing
+}
+
+// recordName returns the name of an organization or application. It stops scanning at the name,
+// which precedes the custom properties.
+func recordName(e *entity.Entity) (string, error) {
+	o := jsontext.NewObject(e.JSON)
+	for m, ok := o.Next(); ok; m, ok = o.Next() {
+		if m.Is("name") {
+			name, _ := m.Text()
+			return name, nil
+		}
+	}
+	if err := o.Err(); err != nil {
+		return "", fault.Wrap(err, fault.Corrupt, "record %s is not JSON", e.ID)
+	}
+	return "", nil
 }
 
 func organizationOf(e entity.Entity) (*Organization, error) {

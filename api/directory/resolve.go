@@ -199,11 +199,11 @@ func readApplicationNames(v *storage.View, org entity.ID, deleted bool) ([]AppNa
 		if !ok {
 			return nil, fault.New(fault.Corrupt, "application %s of organisation %s has no record", id, org)
 		}
-		rec, err := parseRecord(&e)
+		name, err := recordName(&e)
 		if err != nil {
 			return nil, err
 		}
-		names = append(names, AppName{ID: id, Name: strings.ToLower(text(rec, "name"))})
+		names = append(names, AppName{ID: id, Name: strings.ToLower(name)})
 	}
 	slices.SortFunc(names, func(a, b AppName) int { return strings.Compare(a.Name, b.Name) })
 	return names, nil
@@ -219,11 +219,11 @@ func (d *Directory) AllApplications(ctx context.Context, deleted bool, limit int
 	var names []AppName
 	err := d.with(ctx, entity.Management, func(v *storage.View) error {
 		return scan(v, collection, limit, func(e entity.Entity) error {
-			rec, err := parseRecord(&e)
+			name, err := recordName(&e)
 			if err != nil {
 				return err
 			}
-			names = append(names, AppName{ID: e.ID, Name: strings.ToLower(text(rec, "name"))})
+			names = append(names, AppName{ID: e.ID, Name: strings.ToLower(name)})
 			return nil
 		})
 	})
@@ -236,10 +236,7 @@ func (d *Directory) AllApplications(ctx context.Context, deleted bool, limit int
 func (d *Directory) AllOrganizations(ctx context.Context, after entity.Seq, limit int) (orgs []*Organization, next entity.Seq, err error) {
 	err = d.with(ctx, entity.Management, func(v *storage.View) error {
 		return scanFrom(v, organizationsName, after, limit, func(e entity.Entity) error {
-			if err := reserveRecord(ctx, len(e.JSON)); err != nil {
-				return err
-			}
-			o, err := organizationOf(e)
+			o, err := listedOrganization(ctx, e)
 			if orgs = append(orgs, o); len(orgs) == limit {
 				next = e.Seq
 			}
@@ -291,9 +288,28 @@ func (d *Directory) Members(ctx context.Context, org entity.ID) ([]*Account, err
 	return admins, err
 }
 
-// reserveRecord reserves memory for a record in a list, whose size a client controls through custom
-// properties. Decoding the record and encoding the response each copy it.
-func reserveRecord(ctx context.Context, size int) error { return wire.ReserveIn(ctx, 3*size) }
+// reserveRecord reserves memory for the custom properties of a record in a list, and reports whether
+// it succeeded. Decoding the record and encoding the response each copy them. Other clients control
+// their size, so a list omits properties that do not fit instead of failing.
+func reserveRecord(ctx context.Context, size int) bool { return wire.ReserveIn(ctx, 3*size) == nil }
+
+// listedOrganization decodes an organization for a list. The result has no settings. If its
+// properties do not fit into the response, it keeps only the password history size.
+func listedOrganization(ctx context.Context, e entity.Entity) (*Organization, error) {
+	o, err := organizationOf(e)
+	if err != nil {
+		return nil, err
+	}
+	o.Settings = nil
+	if !reserveRecord(ctx, len(o.Properties)) {
+		history := o.HistorySize()
+		o.Properties, o.Truncated = []byte("{}"), true
+		if history != 0 {
+			o.Properties = fmt.Appendf(nil, `{"passwordHistorySize":%d}`, history)
+		}
+	}
+	return o, nil
+}
 
 func readMembers(ctx context.Context, v *storage.View, org entity.ID) ([]*Account, error) {
 	ids, err := storage.Links(v, entity.Management, keys.LinkMember, org)
@@ -309,15 +325,15 @@ func readMembers(ctx context.Context, v *storage.View, org entity.ID) ([]*Accoun
 		if !ok {
 			continue
 		}
-		if err := reserveRecord(ctx, len(e.JSON)); err != nil {
-			return nil, err
-		}
 		a, err := AccountOf(e, entity.Management)
 		if err == nil {
 			err = a.readMail(v)
 		}
 		if err != nil {
 			return nil, err
+		}
+		if !reserveRecord(ctx, len(e.JSON)) {
+			a.JSON, a.Truncated = []byte("{}"), true
 		}
 		admins = append(admins, a)
 	}
@@ -373,11 +389,8 @@ func readMembership(ctx context.Context, v *storage.View, id entity.ID, members 
 	if err != nil || !ok {
 		return nil, err
 	}
-	if err := reserveRecord(ctx, len(e.JSON)); err != nil {
-		return nil, err
-	}
 	m := new(Membership)
-	if m.Organization, err = organizationOf(e); err != nil {
+	if m.Organization, err = listedOrganization(ctx, e); err != nil {
 		return nil, err
 	}
 	if m.Applications, err = readApplicationNames(v, id, false); err != nil {

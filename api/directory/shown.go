@@ -7,6 +7,7 @@ import (
 	"html"
 	"strings"
 
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -24,6 +25,7 @@ type AdminObject struct {
 	Display       string                        `json:"displayEmailAddress"`
 	HTMLDisplay   string                        `json:"htmldisplayEmailAddress"`
 	Properties    json.RawMessage               `json:"properties"`
+	Truncated     bool                          `json:"propertiesTruncated,omitempty"`
 	Token         string                        `json:"token,omitempty"`
 	Organizations map[string]OrganizationObject `json:"organizations,omitzero"`
 }
@@ -34,7 +36,7 @@ func ShowAdmin(a *Account) AdminObject {
 		ID: a.ID.String(), ApplicationID: entity.ManagementID.String(),
 		Username: a.Username, Name: a.Name, Email: a.Email,
 		Activated: a.Activated, Confirmed: a.Confirmed, Disabled: a.Disabled, AdminUser: true,
-		Display: a.Email, HTMLDisplay: mailLink(a.Email), Properties: a.Properties(),
+		Display: a.Email, HTMLDisplay: mailLink(a.Email), Properties: a.Properties(), Truncated: a.Truncated,
 	}
 	if strings.TrimSpace(a.Name) != "" {
 		o.Display = fmt.Sprintf("%s <%s>", a.Name, a.Email)
@@ -54,6 +56,7 @@ type OrganizationObject struct {
 	Name         string                 `json:"name"`
 	History      *int64                 `json:"passwordHistorySize,omitempty"`
 	Properties   json.RawMessage        `json:"properties"`
+	Truncated    bool                   `json:"propertiesTruncated,omitempty"`
 	Applications map[string]string      `json:"applications,omitzero"`
 	Users        map[string]AdminObject `json:"users,omitzero"`
 	Invited      bool                   `json:"invited,omitempty"` // somebody was invited to it, and is no member
@@ -61,7 +64,7 @@ type OrganizationObject struct {
 
 // ShowOrganization shows an organisation; history as in the forms that have it.
 func ShowOrganization(o *Organization, history bool) OrganizationObject {
-	shown := OrganizationObject{ID: o.ID.String(), Name: o.Name, Properties: o.Properties}
+	shown := OrganizationObject{ID: o.ID.String(), Name: o.Name, Properties: o.Properties, Truncated: o.Truncated}
 	if history {
 		n := o.HistorySize()
 		shown.History = &n
@@ -118,17 +121,15 @@ func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, members boo
 	if !a.Superuser() {
 		return d.Memberships(ctx, a.ID, members, 10_000)
 	}
-	orgs, _, err := d.AllOrganizations(ctx, 0, newestShown)
-	if err != nil {
-		return nil, err
-	}
 	var list []Membership
-	for _, o := range orgs {
-		m, err := d.Describe(ctx, o.ID, members)
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, *m)
-	}
-	return list, nil
+	err := d.with(ctx, entity.Management, func(v *storage.View) error {
+		return scan(v, organizationsName, newestShown, func(e entity.Entity) error {
+			m, err := readMembership(ctx, v, e.ID, members)
+			if m != nil {
+				list = append(list, *m)
+			}
+			return err
+		})
+	})
+	return list, err
 }
