@@ -142,6 +142,11 @@ func (c *Call) UpdateAdmin() (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}
+	done, err := c.dir.AdmitPatch(c.Req.Context(), command.Admins().Collection, c.Admin.ID, patch.JSON())
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 	switch {
 	case old != "" && next != "":
 		if err := c.SetPassword(entity.Management, c.Admin.ID.String(), NewPassword{Old: old, New: next, Token: c.Req.Principal.Token}); err != nil {

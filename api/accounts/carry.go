@@ -73,6 +73,15 @@ func (s *Accounts) Carry(ctx context.Context, app entity.ID, a *transfer.Applica
 		}
 		patch[name] = document.AppendValue(nil, value, name)
 	}
+	switch done, err := s.dir.AdmitPatch(ctx, command.Applications().Collection, app, patch.JSON()); {
+	case fault.Is(err, fault.EntityTooLarge):
+		wrong = append(wrong, err)
+		clear(patch)
+	case err != nil:
+		return err
+	default:
+		defer done()
+	}
 	if a.Rates != nil {
 		for property, rate := range map[string]int{directory.RateOfAddress: a.Rates.Address, directory.RateOfUser: a.Rates.User, directory.RateOfAll: a.Rates.All} {
 			if rate < 0 || rate > wire.MaxRate {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -95,4 +97,35 @@ func manage(r *apitest.Rest, status int, method, path, token, body, want string)
 		r.Fatalf("%s %s: %v, %d %.500s", method, path, err, a.Status, a.Body)
 	}
 	return a.Body
+}
+
+func TestCustomPropertiesAreLimitedInTotal(t *testing.T) {
+	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
+	value := strings.Repeat("x", 60<<10)
+	for path, format := range map[string]string{
+		"/management/orgs/acme": `{"properties":{"p%d":%q}}`, "/management/users/me": `{"p%d":%q}`, r.App: `{"p%d":%q}`,
+	} {
+		var accepted atomic.Int32
+		var wg sync.WaitGroup
+		for i := range 8 {
+			wg.Go(func() {
+				a, err := r.Do("PUT", path, r.Admin, fmt.Sprintf(format, i, value))
+				if a.Status == 200 {
+					accepted.Add(1)
+				} else if !strings.Contains(a.Body, "in total") {
+					t.Errorf("%s: %v, %d %.300s", path, err, a.Status, a.Body)
+				}
+			})
+		}
+		if wg.Wait(); accepted.Load() != 4 {
+			t.Errorf("%s: %d properties of 60 KiB were accepted, want 4", path, accepted.Load())
+		}
+	}
+	org, err := r.Directory.Organization(t.Context(), "acme")
+	if err != nil {
+		t.Fatal(err)
+	}
+	enlarge(r, command.Organizations(), org.ID, "p:large", 400<<10)
+	enlarge(r, command.Organizations(), org.ID, "p:small", 10)
+	manage(r, 200, "PUT", "/orgs/acme", r.Admin, `{"properties":{"small":"x"}}`, "")
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/accounts/password"
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/cluster"
+	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -49,6 +51,7 @@ type Directory struct {
 	passwords *password.Checker
 	seal      [32]byte // of the keys of remembered credentials, of this process alone
 	ring      *seal.Ring
+	patching  *share.Queue // one slot for each record; see AdmitPatch
 
 	organizations *cache[string, *Organization]
 	applications  *cache[route, *Application]
@@ -69,6 +72,7 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 	}
 	d := &Directory{
 		cfg: cfg, cluster: node, tokenKey: auth.DeriveKey(key, "token"), passwords: passwords,
+		patching:      share.NewQueue(math.MaxInt32, math.MaxInt32), // the connections bound the waiters
 		organizations: newCache[string, *Organization](cfg.CacheEntries),
 		applications:  newCache[route, *Application](cfg.CacheEntries),
 		numbers:       newCache[entity.AppID, entity.ID](cfg.CacheEntries),
@@ -80,6 +84,7 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		warned:        newCache[entity.AppID, struct{}](cfg.CacheEntries),
 		usages:        newCache[[32]byte, *usage](cfg.CacheEntries),
 	}
+	d.patching.Divide(1)
 	if _, err := rand.Read(d.seal[:]); err != nil {
 		return nil, fmt.Errorf("directory: %w", err)
 	}

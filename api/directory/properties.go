@@ -2,15 +2,19 @@ package directory
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -24,8 +28,9 @@ const (
 	customPrefix  = "p:"
 	settingPrefix = "c:"
 
-	maxCustomName  = 256      // bytes of the name of a custom property
-	maxCustomBytes = 64 << 10 // of the values in one request
+	maxCustomName   = 256       // bytes of the name of a custom property
+	maxCustomBytes  = 64 << 10  // of the values in one request
+	maxStoredCustom = 256 << 10 // total bytes of the custom properties of one record
 )
 
 // Fields are members of a record, or of a patch of one: compact JSON by name.
@@ -99,6 +104,51 @@ func (f Fields) SetCustom(properties map[string]json.RawMessage) error {
 		f[customPrefix+name] = properties[name]
 	}
 	return nil
+}
+
+// AdmitPatch checks a patch for the record of an organization, administrator or application. It
+// returns EntityTooLarge if the custom properties would grow beyond their limit. Otherwise the caller
+// must call done after proposing the patch. Until then, other patches of the record wait on this
+// node, so that concurrent requests cannot exceed the limit together.
+func (d *Directory) AdmitPatch(ctx context.Context, collection string, id entity.ID, patch []byte) (done func(), err error) {
+	if customSize(collection, patch) == 0 {
+		return func() {}, nil
+	}
+	if !d.patching.Enter(ctx, share.ID(id), 1) {
+		return nil, fault.New(fault.Overloaded, "too many concurrent changes of these properties; retry later")
+	}
+	done = func() { d.patching.Leave(share.ID(id), 1) }
+	fresh := entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
+	err = d.with(fresh, entity.Management, func(v *storage.View) error {
+		e, ok, err := find(v, entity.Management, collection, id)
+		if err != nil || !ok { // the command reports a missing record
+			return err
+		}
+		merged, err := new(jsontext.Merger).Merge(e.JSON, patch, nil)
+		if err != nil {
+			return err
+		}
+		if size := customSize(collection, merged); size > maxStoredCustom && size > customSize(collection, e.JSON) {
+			return fault.New(fault.EntityTooLarge, "custom properties must not exceed %d bytes in total (got %d)", maxStoredCustom, size)
+		}
+		return nil
+	})
+	if err != nil {
+		done()
+		return nil, err
+	}
+	return done, nil
+}
+
+// customSize returns the bytes of the custom properties in a record or patch of a collection.
+func customSize(collection string, object []byte) (size int) {
+	for m := range jsontext.Members(object) {
+		name := m.Name()
+		if strings.HasPrefix(name, customPrefix) || collection == applicationsName && !ServersOwn(name) {
+			size += len(m.Key) + len(m.Value) + len(":,")
+		}
+	}
+	return size
 }
 
 // secretFields of a body are never a custom property.

@@ -40,6 +40,8 @@ type Roles interface {
 	// join, whichever of the two comes last. Fault: IllegalArgument.
 	CheckGroupRules(ctx context.Context, app auth.Application, number entity.AppID, rules *entity.RowRules) error
 	CheckGrants(ctx context.Context, app auth.Application, number entity.AppID, role entity.ID, permissions []string) error
+	// AdmitPatch checks the size of an application's properties; see [directory.Directory.AdmitPatch].
+	AdmitPatch(ctx context.Context, collection string, id entity.ID, patch []byte) (done func(), err error)
 }
 
 // Parts has what New needs.

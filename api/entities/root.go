@@ -130,20 +130,26 @@ func (c *Call) change() error {
 	return c.apply(patch, names)
 }
 
-func (c *Call) apply(patch *document.Document, names []string) error {
+// apply creates the named collections and patches the application's properties. It checks the
+// patch first, so that a rejected request changes nothing.
+func (c *Call) apply(patch *document.Document, names []string) (err error) {
+	var text []byte
+	if patch.Sent() {
+		if text, err = patch.JSON(document.ForUpdate); err != nil {
+			return err
+		}
+		if len(text) > maxApplicationPatch {
+			return fault.New(fault.EntityTooLarge, "properties of an application are larger than %d bytes", maxApplicationPatch)
+		}
+		done, err := c.roles.AdmitPatch(c.Req.Context(), command.Applications().Collection, c.Req.App.ID, text)
+		if err != nil {
+			return err
+		}
+		defer done()
+	}
 	// Also without names: the application keeps the answers to its requests.
-	if _, err := c.Propose(command.CreateCollections{Names: names}); err != nil {
+	if _, err := c.Propose(command.CreateCollections{Names: names}); err != nil || !patch.Sent() {
 		return err
-	}
-	if !patch.Sent() {
-		return nil
-	}
-	text, err := patch.JSON(document.ForUpdate)
-	if err != nil {
-		return err
-	}
-	if len(text) > maxApplicationPatch {
-		return fault.New(fault.EntityTooLarge, "properties of an application are larger than %d bytes", maxApplicationPatch)
 	}
 	// The record is in the management application, whose entities have no rules.
 	_, err = c.proposeIn(entity.Management, command.Unbound(), command.UpdateEntity{

@@ -236,6 +236,11 @@ func (c *call) updateOrganization() (*wire.Reply, error) {
 	if err := patch.SetCustom(properties); err != nil {
 		return nil, err
 	}
+	done, err := c.dir.AdmitPatch(c.Req.Context(), command.Organizations().Collection, c.Org.ID, patch.JSON())
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 	_, err = c.Propose(command.UpdateEntity{Rules: command.Organizations(), Target: command.Target{ID: c.Org.ID}, Patch: patch.JSON()})
 	return reply, err
 }
