@@ -72,6 +72,8 @@ type Handlers struct {
 	late   *share.Queue // replaces Queue for streams that have fallen behind their tail
 	counts counts
 
+	authorizing *share.Queue // limits the streams that check their access concurrently after a change
+
 	messages, conditions *share.Pool // see Config.MessageBytes and Config.ConditionBytes
 
 	ctx     context.Context // of all streams; its reads take the local replica as it is
@@ -108,8 +110,10 @@ const (
 func New(cfg Config, parts Parts) *Handlers {
 	h := &Handlers{
 		Parts: parts, cfg: cfg, messages: share.NewPool(cfg.MessageBytes), conditions: share.NewPool(cfg.ConditionBytes),
-		late: share.NewQueue(share.Processors, math.MaxInt32), // the stream slots bound the waiters
+		late:        share.NewQueue(share.Processors, math.MaxInt32), // the stream slots bound the waiters
+		authorizing: share.NewQueue(2*share.Processors, math.MaxInt32),
 	}
+	h.authorizing.Divide(share.Processors)
 	h.Log = h.Log.With("part", "changes")
 	h.ctx, h.stop = context.WithCancel(entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}))
 	h.mu.tails = map[entity.AppID]*tail{}

@@ -200,8 +200,9 @@ func (f *feed) check(access *auth.Access) error {
 	return nil
 }
 
-// authorize finds out whether the caller may still read, if that can have changed. It reports
-// whether he sees with other eyes now.
+// authorize checks the caller's access again if credentials or permissions may have changed. It
+// reports whether the identity for read rules has changed. It can wait for a quorum, so the caller
+// must not hold a query slot.
 func (f *feed) authorize(ctx context.Context) (other bool, err error) {
 	if f.own {
 		return false, nil
@@ -210,6 +211,10 @@ func (f *feed) authorize(ctx context.Context) (other bool, err error) {
 	if err != nil || f.authorized(now) {
 		return false, err
 	}
+	if !f.h.authorizing.Enter(ctx, f.holder, 1) {
+		return false, fault.Wrap(context.Cause(ctx), fault.Overloaded, "too many live queries are waiting for authorization; retry later")
+	}
+	defer f.h.authorizing.Leave(f.holder, 1)
 	dir := f.h.Directory
 	ctx = context.WithValue(ctx, auth.AddressKey{}, f.address)
 	if f.principal, err = dir.Authenticate(ctx, f.credentials); err != nil {

@@ -2,6 +2,8 @@ package changes_test
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,7 +15,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/changes"
+	"github.com/trellisdb/trellis/api/share"
 	"github.com/trellisdb/trellis/cmd/trellis/server"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -258,4 +262,30 @@ func (c *deadlineConn) Write(b []byte) (int, error) {
 	c.written, c.current = c.written+len(b), c.current+len(b)
 	c.most = max(c.most, c.current)
 	return len(b), nil
+}
+
+// slowCluster calls wait where WaitApplied would block.
+type slowCluster struct {
+	changes.Cluster
+	wait func() error
+}
+
+func (c slowCluster) WaitApplied(ctx context.Context, _ entity.AppID, _ uint64) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return c.wait()
+}
+
+func TestWaitingForTheStateMachineHoldsNoSlot(t *testing.T) {
+	queue, errFree := share.NewQueue(1, 0), errors.New("the slot is free")
+	err := changes.BuildMessage(t.Context(), slowCluster{apitest.Start(t).Node, func() error {
+		if queue.Enter(t.Context(), share.Holder{}, 1) {
+			return errFree
+		}
+		return errors.New("the slot is in use")
+	}}, queue)
+	if !errors.Is(err, errFree) {
+		t.Error(err)
+	}
 }

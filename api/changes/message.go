@@ -145,11 +145,14 @@ func (f *feed) look(w *worker) (m *message, err error) {
 		if err != nil {
 			return err
 		}
-		if err := f.h.Cluster.WaitApplied(ctx, f.app.Number, x); err != nil {
-			return err
-		}
-		if _, err := f.authorize(ctx); err != nil { // with what is in the view, at least
-			return err
+		if !f.fresh.IsZero() || !f.isCurrent(ctx, x) {
+			w.leave() // both calls can wait for the state machine or for a quorum
+			if err := f.h.Cluster.WaitApplied(ctx, f.app.Number, x); err != nil {
+				return err
+			}
+			if _, err := f.authorize(ctx); err != nil { // with what is in the view, at least
+				return err
+			}
 		}
 		if err := w.enter(); err != nil {
 			return err
@@ -162,6 +165,21 @@ func (f *feed) look(w *worker) (m *message, err error) {
 		f.at, f.fresh, f.rebound = m.at, time.Time{}, false
 	}
 	return m, err
+}
+
+// isCurrent reports whether log index x is applied and the caller's authorization is still valid.
+// It does not block: it returns false if finding out would require waiting.
+func (f *feed) isCurrent(ctx context.Context, x uint64) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	if f.h.Cluster.WaitApplied(ctx, f.app.Number, x) != nil {
+		return false
+	}
+	if f.own {
+		return true
+	}
+	now, err := f.h.versions(ctx, f.app.Number)
+	return err == nil && f.authorized(now)
 }
 
 // bind applies the current rules and index settings to the feed's queries, and reserves memory for

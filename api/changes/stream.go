@@ -183,19 +183,6 @@ func (s *stream) catchUp() (*message, error) {
 	return s.next(s.tail.ctx, !s.at.listing)
 }
 
-// reauthorize is like feed.authorize, but does the work in a slot of the client.
-func (s *stream) reauthorize() (other bool, err error) {
-	if now, err := s.h.versions(s.h.ctx, s.app.Number); err != nil || s.authorized(now) {
-		return false, err
-	}
-	w := s.newWorker(s.tail.ctx, false)
-	if err := w.enter(); err != nil {
-		return false, err
-	}
-	defer w.leave()
-	return s.authorize(s.h.ctx)
-}
-
 // hear returns the message that the tail has brought; nil if the stream is waiting for it, or else has to
 // make it itself. Meanwhile it tells the client that the stream is alive.
 func (s *stream) hear() (*message, error) {
@@ -214,7 +201,7 @@ func (s *stream) hear() (*message, error) {
 			break
 		}
 		s.waiting = false
-		if other, err := s.reauthorize(); err != nil || other {
+		if other, err := s.authorize(s.h.ctx); err != nil || other {
 			return nil, err
 		}
 		if err := s.keepAlive(); err != nil {
@@ -233,7 +220,7 @@ func (s *stream) received(m *message) (*message, error) {
 		return nil, nil
 	}
 	if !s.authorized(m.seen) {
-		if other, err := s.reauthorize(); err != nil || other {
+		if other, err := s.authorize(s.h.ctx); err != nil || other {
 			s.message.Release()
 			return nil, err
 		}
