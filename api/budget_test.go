@@ -119,12 +119,16 @@ func TestForwardedResponseIsBudgeted(t *testing.T) {
 			p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }
 		})
 		conn := here.dial(t)
-		if _, err := io.WriteString(conn, "GET /acme/shop/x HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
+		const requests = 6 // an in-memory connection buffers four writes of any size
+		if _, err := io.WriteString(conn, strings.Repeat("GET /acme/shop/x HTTP/1.1\r\nHost: x\r\n\r\n", requests)); err != nil {
 			t.Fatal(err)
 		}
 		waittest.Until(t, "the unread response is accounted for", func() bool { return here.Stats().AnswerBytes > 0 })
-		if a := read(t, bufio.NewReader(conn), false); a.status != 200 || len(a.body) < 2*size {
-			t.Errorf("budget %d: status %d with %d bytes", budget, a.status, len(a.body))
+		responses := bufio.NewReader(conn)
+		for range requests {
+			if a := read(t, responses, false); a.status != 200 || len(a.body) < 2*size {
+				t.Errorf("budget %d: status %d with %d bytes", budget, a.status, len(a.body))
+			}
 		}
 		waittest.Until(t, "the memory is returned", func() bool { return here.Stats().AnswerBytes == 0 })
 	}

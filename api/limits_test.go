@@ -237,7 +237,7 @@ func TestAnnouncedBodies(t *testing.T) {
 
 // TestBodyBudget: bodies that are under way leave no memory for another, until they end.
 func TestBodyBudget(t *testing.T) {
-	ts := start(t, func(c *Config, _ *Parts) { c.BodyBytes, c.BodiesBytes = 1<<20, 2<<20 })
+	ts := start(t, func(c *Config, _ *Parts) { c.BodyBytes, c.BodiesBytes = 1<<20, 4<<20 }) // one client gets half
 	var held []net.Conn
 	for range 2 {
 		conn := ts.dial(t)

@@ -31,9 +31,9 @@ func TestSlowQueriesDoNotFloodTheLog(t *testing.T) {
 // yieldHook implements [Turns] by calling a function at every yield.
 type yieldHook func()
 
-func (yieldHook) Enter(context.Context) error { return nil }
-func (h yieldHook) Yield(context.Context)     { h() }
-func (yieldHook) Leave(context.Context)       {}
+func (yieldHook) Enter(context.Context, entity.AppID) error { return nil }
+func (h yieldHook) Yield(context.Context, entity.AppID)     { h() }
+func (yieldHook) Leave(context.Context, entity.AppID)       {}
 
 // A query records its plan only once it is slow, so a late step must not rely on an earlier plan.
 func TestQueryBecomesSlowWhileCheckingUnindexedEntities(t *testing.T) {

@@ -19,13 +19,13 @@ import (
 // A charge may depend only on the command and on the replicated state. In particular, it must not
 // depend on whether a cache has a value, or on how Raft divides the log into batches.
 const (
-	priceOperation     = 5 * work.Microsecond   // dispatching an operation and recording its outcome
-	priceGet           = 4 * work.Microsecond   // reading a key
-	priceSet           = 2 * work.Microsecond   // writing or deleting a key, including its commit
-	priceScan          = 12 * work.Microsecond  // opening an iterator
-	priceDeleteRange   = 100 * work.Microsecond // deleting a range of keys
-	priceNewCollection = 40 * work.Microsecond  // creating an empty collection
-	priceCounter       = 12 * work.Microsecond  // finding or creating a counter
+	priceOperation     = 5 * work.Microsecond     // dispatching an operation and recording its outcome
+	priceGet           = 4 * work.Microsecond     // reading a key
+	priceSet           = 3 * work.Microsecond / 2 // writing or deleting a key, including its commit
+	priceScan          = 12 * work.Microsecond    // opening an iterator
+	priceDeleteRange   = 100 * work.Microsecond   // deleting a range of keys
+	priceNewCollection = 40 * work.Microsecond    // creating an empty collection
+	priceCounter       = 12 * work.Microsecond    // finding or creating a counter
 
 	priceScannedKey work.Units = 400 // each key of a scan
 	priceReadByte   work.Units = 2
@@ -33,6 +33,7 @@ const (
 	priceUniqueByte work.Units = 25 // folding and hashing a byte of a unique value
 	priceRuleByte   work.Units = 60 // decoding a byte of a rule or a condition
 	priceFindByte   work.Units = 10 // searching a byte of an object that was not measured
+	priceUpdateByte work.Units = 16 // reading, scanning and writing a byte of an entity in an update
 	priceHashByte   work.Units = 3  // SHA-256
 )
 
@@ -165,13 +166,14 @@ func (m *Machine) skipItem(res *result, i int, err error) error {
 
 // buildVersion builds the index entries of a new version of an entity.
 //
-// For a user or a guest, that may take only a third of the budget. An update builds the entries of two
-// versions, so a user could otherwise store an entity that administrators can no longer change, such as
-// their own account.
+// For a user or a guest, that may take only as much as leaves the budget for a later small update, which
+// reads, merges and writes the entity and builds the entries of two versions. Otherwise a user could store
+// an entity that administrators can no longer change, such as their own account.
 func (m *Machine) buildVersion(d *draft, c *catalog.Collection, plan *entity.IndexPlan) error {
 	limit := m.meter.Limit
 	if m.by.bound && limit != 0 {
-		m.meter.Limit = min(limit, m.meter.Used+m.budget/3)
+		update := m.budget/20 + work.Of(len(d.entity.JSON), priceUpdateByte)
+		m.meter.Limit = min(limit, m.meter.Used+max(0, m.budget-update)/2)
 	}
 	err := d.entries.Build(c.Layout(), plan, &d.entity)
 	m.meter.Limit = limit

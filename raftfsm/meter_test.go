@@ -182,7 +182,7 @@ func TestBatchesAreMeteredWithoutExceptions(t *testing.T) {
 }
 
 func TestEntryDefersCommandsAfterItsSlice(t *testing.T) {
-	f, heavy := parseWorkload("create composites cube short-names uuids 10B x1").prepare(t)
+	f, heavy := parseWorkload("create default members short-names han 250kB x1").prepare(t)
 	light := command.Command{Request: requestOf(1), App: 17, Budget: command.DefaultBudget, Op: newItem(1, `{}`)}
 	before := f.machine.Usage()
 	if out := f.apply(heavy, light)[1]; !out.Deferred || len(out.Entities) != 0 {
@@ -358,18 +358,20 @@ func TestReplaysAreCharged(t *testing.T) {
 }
 
 func TestAdministratorCanChangeWhateverAUserCanStore(t *testing.T) {
-	f := newFixture(t, testPartition, 0)
-	const budget = 10 * work.Millisecond
-	for n := 1; ; n++ {
-		create := newItem(n, `{"a":[`+fill(20_000*(n+1), constant("0"))+`]}`)
-		if out := f.apply(command.Command{App: 16, By: command.Caller{Bound: true}, Budget: budget, Op: create})[0]; out.Fault != nil {
-			if n == 1 {
-				t.Fatal(out.Fault)
+	const budget = 50 * work.Millisecond
+	for _, layout := range []string{"array", "members"} {
+		f := newFixture(t, testPartition, 0)
+		for n, size := 1, 100_000; ; n, size = n+1, size*9/8 {
+			create := newItem(n, "{"+choose(workloadLayouts, geneOf(workloadLayouts, layout)).value(size, prefixed(""), constant("0"))+"}")
+			if out := f.apply(command.Command{App: 16, By: command.Caller{Bound: true}, Budget: budget, Op: create})[0]; out.Fault != nil {
+				if n == 1 {
+					t.Fatalf("%s: %v", layout, out.Fault)
+				}
+				break
 			}
-			return
-		}
-		if out := f.apply(command.Command{App: 16, Budget: budget, Op: patchOf(idOf(n), []byte(`{"disabled":true}`))})[0]; out.Fault != nil {
-			t.Fatalf("entity %d: %v", n, out.Fault)
+			if out := f.apply(command.Command{App: 16, Budget: budget, Op: patchOf(idOf(n), []byte(`{"disabled":true}`))})[0]; out.Fault != nil {
+				t.Fatalf("%s of %d bytes: %v", layout, size, out.Fault)
+			}
 		}
 	}
 }

@@ -259,7 +259,7 @@ func (o *Outbox) charge(m *Mail) error {
 	if !c.hidesRejection() {
 		c.Req.Announce("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 	}
-	return fault.New(fault.TooManyRequests, "request exceeds the limit of %d emails per hour for this %s; retry later", exceeded.perHour, exceeded.scope)
+	return fault.New(fault.TooManyRequests, "request exceeds the limit of %d emails per hour for this %s; retry later, and split an array of users that exceeds the limit", exceeded.perHour, exceeded.scope)
 }
 
 // refund reverses the charges of the outbox. Call it only if its emails are certain not to be sent.

@@ -122,7 +122,7 @@ func TestRetryOfAShortenedWriteReturnsTheSameEntities(t *testing.T) {
 
 func TestWriteIsNotReportedAsFailedForLackOfMemory(t *testing.T) {
 	r := withSmallBudget(t)
-	chunk := strings.Repeat("-", 600<<10)
+	chunk := strings.Repeat("-", 300<<10)
 	r.OK("PUT", "/notes/big", `{"a":"`+chunk+`"}`)
 	e := r.OK("PUT", "/notes/big", `{"b":"`+chunk+`"}`).Entity()
 	if metadata, _ := e["metadata"].(map[string]any); metadata["truncated"] != true || e["uuid"] == nil || e["a"] != nil {

@@ -41,7 +41,7 @@ func TestExpensiveWritesAreCompleted(t *testing.T) {
 	wantCount("delete by query", admin.OK("DELETE", "/cubes?ql=d=2", ""))
 	wantCount("create", admin.OK("POST", "/cubes", arrayOf(n, cube)))
 
-	admin.Fails("POST", "/_batch", `{"operations":`+arrayOf(6, `{"method":"POST","path":"/cubes","body":`+cube+`}`)+`}`, http.StatusRequestEntityTooLarge, "request_too_large")
+	admin.Fails("POST", "/_batch", `{"operations":`+arrayOf(8, `{"method":"POST","path":"/cubes","body":`+cube+`}`)+`}`, http.StatusRequestEntityTooLarge, "request_too_large")
 	wantCount("list after a rejected batch", admin.OK("GET", "/cubes", ""))
 
 	job := admin.Ask("POST", "/cubes/_clear", "")

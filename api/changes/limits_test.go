@@ -195,8 +195,8 @@ func TestConditionsOfIdleStreamsAreBounded(t *testing.T) {
 	}
 }
 
-// endless is a condition that takes minutes to evaluate for an entity with largeText.
-var endless = "text = '*" + strings.Repeat("x?", 2500) + "y*'"
+// endless is a condition that takes many seconds to evaluate for an entity with largeText.
+var endless = alternatives(200, "text='*x?x?x?y%d*'")
 
 func TestExpensiveLiveQueriesDoNotBlockOthers(t *testing.T) {
 	const clients = 8

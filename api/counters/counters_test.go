@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/cluster"
 	"github.com/trellisdb/trellis/cmd/trellis/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -313,10 +314,10 @@ func TestCountersAreBounded(t *testing.T) {
 			at++
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		out, err := r.Node.Propose(ctx, entity.FirstApp, command.Command{App: entity.FirstApp, Op: op})
+		_, err := cluster.Do(ctx, r.Node, command.Unbound(), entity.FirstApp, op)
 		cancel()
-		if err != nil || out.Fault != nil {
-			t.Fatal(err, out.Fault)
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
 	r.Fails("GET", "/counters?counter=n&resolution=minute", "", 400, "illegal_argument")
