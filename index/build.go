@@ -91,7 +91,10 @@ func (b *builder) build() error {
 		return work.ErrExceeded
 	}
 	if len(b.left) > 0 {
-		b.leaveOut()
+		before := len(s.entries)
+		if b.leaveOut(); !b.flat.charge(work.Of(len(s.entries)-before, priceEntry)) {
+			return work.ErrExceeded
+		}
 		s.order()
 	}
 	if damaged != nil {

@@ -24,7 +24,7 @@ const (
 
 	pricePath         work.Units = 100 // looking up a path by its hash
 	pricePathByte     work.Units = 4   // each byte of such a path
-	priceNewPath      work.Units = 250 // recording a distinct path of a large entity
+	priceNewPath      work.Units = 100 // recording a distinct path of a large entity
 	priceReservedPath work.Units = 30  // allocating memory for a path in advance
 	priceField        work.Units = 10  // comparing a path with one field of a plan
 	priceWordByte     work.Units = 25  // splitting a byte of ASCII into words

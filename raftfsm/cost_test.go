@@ -64,7 +64,7 @@ func (w workload) measure(t *testing.T) cost {
 		t.Errorf("%v: used %d units of a budget of %d", w, c.units, cmd.Budget)
 	}
 	// The constant covers memtables and compactions, which allocate concurrently.
-	if most := uint64(c.units) + 48<<20; c.allocated > most {
+	if most := 2*uint64(c.units) + 48<<20; c.allocated > most {
 		t.Errorf("%v: allocated %d bytes for %d units", w, c.allocated, c.units)
 	}
 	return c

@@ -182,7 +182,7 @@ func TestBatchesAreMeteredWithoutExceptions(t *testing.T) {
 }
 
 func TestEntryDefersCommandsAfterItsSlice(t *testing.T) {
-	f, heavy := parseWorkload("create default members short-names han 250kB x1").prepare(t)
+	f, heavy := parseWorkload("create default members short-names zeros 1MB x1").prepare(t)
 	light := command.Command{Request: requestOf(1), App: 17, Budget: command.DefaultBudget, Op: newItem(1, `{}`)}
 	before := f.machine.Usage()
 	if out := f.apply(heavy, light)[1]; !out.Deferred || len(out.Entities) != 0 {

@@ -73,11 +73,11 @@ var layers = map[string][]string{
 
 	"api/share":      vocabulary(),
 	"api/wire":       vocabulary("api/auth", "api/inflect", "api/share", "storage/jsontext", "storage/latency"),
-	"api/openapi":    vocabulary("api/wire"),
+	"api/openapi":    vocabulary("api/wire", "storage/jsontext"),
 	"api/fit":        vocabulary("api/auth", "api/cluster", "api/schema", "api/share", "raftfsm/command", "storage/jsontext", "storage/keys"),
 	"api/cluster":    vocabulary("api/tracing", "raftfsm/command", "storage", "storage/keys"),
 	"api/tracing":    {},
-	"api/directory":  front("api/accounts/password", "api/pages/redirect"),
+	"api/directory":  front("api/accounts/password", "api/pages/redirect", "api/share"),
 	"api":            front("api/..."),
 	"api/management": front("api/accounts/...", "api/directory", "api/transfer", "api/transfer/rows", "api/webhooks"),
 	"api/entities":   front("api/directory", "api/document", "api/fit", "api/openapi", "api/projection"),
