@@ -175,8 +175,8 @@ func createsEntities(op Op) bool {
 }
 
 // derive returns an ID for the continuation of a command at an item.
-func derive[ID ~[16]byte](id ID, item int) ID {
+func derive(id [16]byte, item int) [16]byte {
 	sum := sha256.Sum256(binary.AppendUvarint(append([]byte("continuation"), id[:]...), uint64(item)))
 	sum[6], sum[8] = sum[6]&0x0f|0x80, sum[8]&0x3f|0x80 // a UUID of version 8
-	return ID(sum[:16])
+	return [16]byte(sum[:16])
 }
