@@ -91,7 +91,7 @@ func resource(c *Collection) any {
 		separator = ","
 	}
 	id := wire.AppendString([]byte(`{"$id":`), "urn:trellis:"+url.PathEscape(c.Name))
-	return json.RawMessage(slices.Concat(id, []byte(separator), raw[1:]))
+	return slices.Concat(id, []byte(separator), raw[1:])
 }
 
 // below returns a description of those of its routes that begin with a pattern, without it.
