@@ -7,8 +7,10 @@ GOLANGCI ?= golangci-lint
 RACE_API = ./api ./api/accounts/throttle ./api/apitest ./api/assets ./api/batches ./api/changes ./api/counters/tally ./api/directory ./api/pages/challenge \
 	./api/schema ./api/share ./api/tracing ./api/transfer ./api/webhooks ./api/wire
 RACE ?= ./storage ./raftfsm/raftlog ./raftfsm/transport ./node/... $(RACE_API) ./push/... ./bench/client ./bench/cluster ./bench/history ./bench/load ./bench/mesh ./bench/workload
+# Tests whose requests are deliberately expensive. The race detector slows them down beyond the request timeout.
+HEAVY = Amplification|ExpensiveWritesAreCompleted|RejectedUpdateByQueryIsBounded
 # What takes the race detector minutes and shows it nothing new: days that pass tick by tick, and one client's large import. `go test ./...` runs these.
-LONG = ^Test(OldAnswersGo|DeletedApplicationIsPurged|UndeliverableMailWaits|AnyNumberOfVerbs)$$
+LONG = ^Test(OldAnswersGo|DeletedApplicationIsPurged|UndeliverableMailWaits|AnyNumberOfVerbs|$(HEAVY))$$
 FUZZTIME ?= 30s
 
 .PHONY: build release alerts alerts-faults check format vet lint layers test race browser client test-client fuzz bench soak soak-short survive-short upgrade
