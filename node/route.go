@@ -25,6 +25,10 @@ const (
 	longestPause  = 100 * time.Millisecond
 )
 
+// throttledDelay is the mean delay before a command that the leader has throttled is retried. It is
+// long enough that the work of the attempts does not keep their origin throttled.
+const throttledDelay = 2 * time.Second
+
 // proposeIn puts a command through Raft in a partition, which need not be that
 // of the command's application.
 func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Command) (command.Outcome, error) {
@@ -73,6 +77,15 @@ func (n *Node) propose(ctx context.Context, p entity.Partition, data []byte) (co
 			n.traffic.retried.Add(1)
 		}
 		out, changed, err := n.proposeOnce(ctx, p, data, try)
+		if err == nil && out.Throttled {
+			select {
+			case <-time.After(throttledDelay/2 + rand.N(throttledDelay)):
+				continue
+			case <-ctx.Done():
+				return command.Outcome{}, fault.Wrap(context.Cause(ctx), fault.Overloaded,
+					"the server is overloaded and has delayed this expensive write in favor of other clients; retry later")
+			}
+		}
 		if err == nil || !worthRetrying(err) || n.stopping.Load() {
 			return out, err
 		}

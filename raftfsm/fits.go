@@ -75,7 +75,7 @@ func (m *Machine) preview(c *catalog.Collection, items []command.NewEntity, part
 	var unfitted error
 	for i := range items {
 		if i > 0 && partial && m.mayStop {
-			m.meter.Limit = command.Slice(m.budget) / 4 // leave most of the slice for the writes
+			m.meter.Limit = m.slice / 4 // leave most of the slice for the writes
 		}
 		e := entity.Entity{ID: items[i].ID, JSON: items[i].JSON}
 		err := m.mayCreate(c, &e)

@@ -67,6 +67,7 @@ type Machine struct {
 	time     int64                // of the command being run, ms since the epoch
 	by       caller               // of the command being run
 	budget   work.Units           // budget of the current command; zero if it is not metered
+	slice    work.Units           // work after which the current command stops, if it may
 	meter    work.Meter           // work of the current command
 	mayStop  bool                 // the current operation may stop before its last item
 	undo     undo
@@ -97,7 +98,7 @@ type Machine struct {
 	dropping  *dropRoom // of all operations of the Batch that runs; nil: there is none
 
 	applied  progress
-	usage    struct{ work, rejected, deferred atomic.Uint64 }
+	usage    struct{ work, rejected, deferred, throttled atomic.Uint64 }
 	versions [versionSlots]struct{ principals, grants atomic.Uint64 }
 }
 
@@ -161,11 +162,14 @@ type Usage struct {
 	Work     uint64 // units of package work, for all commands
 	Rejected uint64 // commands that were rejected because they exceeded their budget
 	Deferred uint64 // commands that were left to a later log entry
+	// Throttled counts the throttled commands that had no effect because they needed more work.
+	Throttled uint64
 }
 
 // Usage returns the totals of the work meter. It is safe for concurrent use.
 func (m *Machine) Usage() Usage {
-	return Usage{Work: m.usage.work.Load(), Rejected: m.usage.rejected.Load(), Deferred: m.usage.deferred.Load()}
+	u := &m.usage
+	return Usage{Work: u.work.Load(), Rejected: u.rejected.Load(), Deferred: u.deferred.Load(), Throttled: u.throttled.Load()}
 }
 
 // Apply runs one entry, as ApplyBatch does.
@@ -267,7 +271,7 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 	var used work.Units
 	for i := range cmds {
 		// An entry has up to hundreds of commands, so their budgets do not bound it by themselves.
-		if budget := cmds[i].Budget; budget != 0 && used >= command.Slice(budget) {
+		if cmds[i].Budget != 0 && used >= sliceOf(&cmds[i]) {
 			outcomes[i].Deferred = true
 			m.usage.deferred.Add(1)
 			continue
@@ -306,7 +310,7 @@ func (m *Machine) once(cmd *command.Command) (command.Outcome, error) {
 		return m.recall(cmd, &rec)
 	}
 	res, err := m.outcome(cmd)
-	if err == nil && remembered && len(res.Unfitted) == 0 {
+	if err == nil && remembered && res.final() {
 		m.window.Remember(cmd.Request, &command.Record{
 			App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.where,
 		})
@@ -337,7 +341,7 @@ func (m *Machine) keyed(cmd *command.Command, keyed *command.Keyed) (command.Out
 		return m.recall(cmd, &rec)
 	}
 	res, err := m.outcome(cmd)
-	if err != nil || len(res.Unfitted) > 0 {
+	if err != nil || !res.final() {
 		return res.Outcome, err
 	}
 	return res.Outcome, m.answers.Remember(as, &command.Answer{Print: keyed.Print, Command: cmd.Request, Selected: keyed.Selected, Record: command.Record{
@@ -349,10 +353,11 @@ func (m *Machine) keyed(cmd *command.Command, keyed *command.Keyed) (command.Out
 func (m *Machine) outcome(cmd *command.Command) (result, error) {
 	m.time, m.mayStop = cmd.Time, m.metered() && command.MayStop(cmd.Op)
 	m.indexing.outdated = m.indexing.outdated[:0]
-	res, err := m.dispatch(cmd)
-	if err == nil {
-		err = m.replanOutdated(cmd)
+	run := m.execute
+	if cmd.Throttled && cmd.Kind().MayBind() {
+		run = m.executeThrottled
 	}
+	res, err := run(cmd)
 	m.where = res.where // the next command reuses it
 	if err != nil {
 		refused, ok := command.Refused(err)
@@ -366,6 +371,15 @@ func (m *Machine) outcome(cmd *command.Command) (result, error) {
 	return res, nil
 }
 
+// execute runs the operation of a command and the index changes that it requires.
+func (m *Machine) execute(cmd *command.Command) (result, error) {
+	res, err := m.dispatch(cmd)
+	if err == nil {
+		err = m.replanOutdated(cmd)
+	}
+	return res, err
+}
+
 // result is an outcome with the collections of its entities, for the dedup
 // window.
 type result struct {
@@ -373,6 +387,9 @@ type result struct {
 	where []entity.CollectionID // command.Record.Collections
 	added []string              // command.Step.Added
 }
+
+// final reports whether a retry of the command must return this result instead of running again.
+func (r *result) final() bool { return len(r.Unfitted) == 0 && !r.Throttled }
 
 // dispatch runs a command. A refused command has written nothing to the batch.
 func (m *Machine) dispatch(cmd *command.Command) (result, error) {

@@ -59,7 +59,35 @@ func (m *Machine) metered() bool { return m.budget != 0 }
 // not limited.
 func (m *Machine) startMeter(cmd *command.Command) {
 	m.budget, m.meter, m.mayStop = cmd.Budget, work.Meter{Limit: cmd.Budget}, false
+	m.slice = command.Slice(cmd.Budget)
 	m.catalog.StartCommand()
+}
+
+// sliceOf returns the work of a log entry after which a command is deferred.
+func sliceOf(cmd *command.Command) work.Units {
+	if cmd.Throttled {
+		return command.ThrottledWork(cmd.Budget) / 2
+	}
+	return command.Slice(cmd.Budget)
+}
+
+// executeThrottled is [Machine.execute] for a throttled command. All decisions use the whole budget, so
+// the command is rejected only if it would also be rejected without throttling.
+func (m *Machine) executeThrottled(cmd *command.Command) (result, error) {
+	m.meter.Ceiling, m.slice = command.ThrottledWork(m.budget), sliceOf(cmd)
+	res, err := m.atomically(func() (result, error) {
+		res, err := m.execute(cmd)
+		if err == nil && m.meter.Aborted { // the operation has skipped an item or optional work
+			err = errOverBudget
+		}
+		return res, err
+	})
+	m.meter.Ceiling = 0
+	if m.meter.Aborted && command.RefusedBy(overBudget(err)) != nil {
+		m.usage.throttled.Add(1)
+		return result{Outcome: command.Outcome{Throttled: true}}, nil
+	}
+	return res, err
 }
 
 // charge charges for work that is about to be done, or rejects the command. The caller must not have
@@ -130,7 +158,7 @@ func (m *Machine) eachItem(n int, apply func(i int) error) (done int, err error)
 	limit := m.meter.Limit
 	for ; done < n; done++ {
 		if done > 0 && m.mayStop {
-			m.meter.Limit = command.Slice(m.budget)
+			m.meter.Limit = m.slice
 			if m.meter.Used+m.meter.Used/work.Units(done) > m.meter.Limit {
 				break
 			}

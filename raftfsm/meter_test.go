@@ -32,6 +32,7 @@ func withBudgets(t *testing.T, log []*raft.Log, budget func() work.Units) []*raf
 		}
 		for k := range cmds {
 			cmds[k].Budget = budget()
+			cmds[k].Throttled = cmds[k].Budget%4 == 0
 		}
 		log[i] = entryOf(entry.Index, cmds...)
 	}
@@ -127,6 +128,55 @@ func TestCommandOverBudgetChangesNothing(t *testing.T) {
 	all.sound()
 	if all.machine.Usage().Rejected < 100 {
 		t.Errorf("only %d commands exceeded their budget", all.machine.Usage().Rejected)
+	}
+}
+
+// TestThrottlingOnlyPostponesCommands compares a replica that first attempts every command throttled
+// with one that does not. A postponed attempt must leave no trace, not even a recorded outcome.
+func TestThrottlingOnlyPostponesCommands(t *testing.T) {
+	throttled, plain := newFixture(t, testPartition, 0), newFixture(t, testPartition, 0)
+	rng := rand.New(rand.NewPCG(2, 27))
+	completed := 0
+	for i := range 1500 {
+		now := int64(100 * i)
+		cmd := command.Command{Request: requestOf(i + 1), App: 16, Time: now, Budget: 4 * tinyBudget(rng), Op: randomCompound(rng, now)}
+		attempt, idle := cmd, command.Command{App: 16, Time: now, Op: command.TermStart{}}
+		attempt.Throttled = true
+		if !throttled.apply(attempt)[0].Throttled {
+			completed++
+			plain.apply(attempt) // it may have stopped sooner than an unthrottled command would
+		} else {
+			plain.apply(idle)
+			if d := cmp.Diff(plain.apply(cmd), throttled.apply(cmd)); d != "" {
+				t.Fatalf("command %d has another outcome after a postponed attempt (-plain +throttled):\n%s", i, d)
+			}
+		}
+		if i%50 == 49 && throttled.digest() != plain.digest() {
+			t.Fatalf("the replicas differ after %d commands", i+1)
+		}
+	}
+	throttled.sound()
+	if postponed := throttled.machine.Usage().Throttled; postponed < 100 || completed < 100 {
+		t.Errorf("%d attempts were postponed and %d completed; want at least 100 of each", postponed, completed)
+	}
+}
+
+func TestThrottledCommandUsesATenthOfItsBudget(t *testing.T) {
+	f, cmd := parseWorkload("create default members short-names zeros 1MB x1").prepare(t)
+	encoded := command.AppendCommand(nil, &cmd)
+	if !command.MayThrottle(encoded) {
+		t.Fatal("a create cannot be throttled")
+	}
+	cmds, err := command.DecodeEntry(command.AppendEncoded(nil, [][]byte{command.Throttle(encoded)}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := f.apply(cmds[0])[0]
+	if !out.Throttled || out.Fault != nil || len(out.Errors) > 0 || out.Work > command.ThrottledWork(cmd.Budget) {
+		t.Errorf("the throttled command has the outcome %+v", out)
+	}
+	if out := f.apply(cmd)[0]; len(out.Entities) != 1 {
+		t.Errorf("the retry has the outcome %+v", out)
 	}
 }
 

@@ -35,6 +35,7 @@ type Proposal struct {
 	// The scheduler sets these fields while it chooses an entry.
 	appWork, originWork, estimate work.Units
 	unknown                       bool // the origin has no recent commands to estimate from
+	throttled                     bool
 }
 
 type answer struct {
@@ -167,10 +168,10 @@ func (q *queue) run() {
 		for n := min(len(q.waiting), cap(q.waiting)-q.scheduler.len()); n > 0; n-- {
 			q.scheduler.add(<-q.waiting)
 		}
-		var batch, abandoned []*Proposal
-		batch, abandoned, delay = q.scheduler.next(time.Now())
-		for _, p := range abandoned {
-			q.release(p)
+		var batch, dropped []*Proposal
+		batch, dropped, delay = q.scheduler.next(time.Now())
+		for _, p := range dropped {
+			q.answer(p, answer{outcome: command.Outcome{Throttled: true}})
 		}
 		if len(batch) == 0 {
 			<-q.inFlight
@@ -237,6 +238,9 @@ func (q *queue) send(batch []*Proposal) {
 	now, size := time.Now(), 0
 	for i, p := range batch {
 		encoded[i], size = p.data, size+len(p.data)
+		if p.throttled {
+			encoded[i] = command.Throttle(p.data)
+		}
 		q.timings.Queue.Observe(now.Sub(p.at))
 	}
 	f := &flight{entry: command.AppendEncoded(make([]byte, 0, size+8*len(batch)+16), encoded), batch: batch, sent: now}

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -26,6 +25,15 @@ const (
 	idleTime = time.Second
 	// maxRest bounds the time for which expensive commands are held back after one has run.
 	maxRest = 2 * time.Second
+	// A partition counts as congested for congestionTime after an entry has taken more than twice its
+	// work plus replicationTime.
+	congestionTime  = 10 * time.Second
+	replicationTime = 40 * time.Millisecond
+	// heavyUsage is the recent work in expensive commands from which an application or a user is
+	// throttled while the partition is congested.
+	heavyUsage = 100 * work.Millisecond
+	// maxThrottledBytes is the largest throttled command that is worth replicating.
+	maxThrottledBytes = 512 << 10
 )
 
 // scheduler chooses the commands of a partition's next log entry. The state machine applies commands
@@ -39,6 +47,9 @@ const (
 //   - Commands of each class are ordered by least attained service: the application that has recently
 //     caused the least work goes first, and within it the user who has.
 //   - An entry gets commands until their estimated work reaches a slice of the budget.
+//   - If the CPUs are overloaded, a command that uses its whole budget blocks the partition for several
+//     times as long. The commands of heavy applications and users are then throttled while others are
+//     active; see [command.Throttle].
 //
 // The estimates only affect the order. The state machine enforces the limits, and defers commands
 // if an estimate was too low. A scheduler is safe for concurrent use.
@@ -48,19 +59,21 @@ type scheduler struct {
 	mu        sync.Mutex
 	pending   []*Proposal // in order of arrival within each origin
 	closed    bool
-	apps      map[entity.AppID]work.Units
+	apps      map[entity.AppID]usage
 	origins   map[command.Origin]usage
 	decayedAt time.Time
-	// cheap has the last two distinct origins that sent a cheap command, the most recent first.
-	cheap [2]activity
+	// cheap and cheapApps have the origins and the applications that last sent a cheap command.
+	cheap, cheapApps recentActivity
+	congestedUntil   time.Time
 	// expensive has the origin of the last expensive command, and when its half of the time is over.
 	expensive activity
 }
 
-// usage is the recent work of an origin.
+// usage is the recent work of an origin or an application.
 type usage struct {
-	total    work.Units
-	estimate work.Units // expected work of the next command
+	total     work.Units
+	expensive work.Units // the part of total that was used by expensive commands
+	estimate  work.Units // expected work of the next command
 }
 
 type activity struct {
@@ -68,10 +81,43 @@ type activity struct {
 	at     time.Time
 }
 
+// recentActivity has the last two distinct origins that were active, the most recent first.
+type recentActivity [2]activity
+
+func (r *recentActivity) note(origin command.Origin, now time.Time) {
+	if r[0].origin != origin {
+		r[1] = r[0]
+	}
+	r[0] = activity{origin, now}
+}
+
+// otherThan reports whether an origin other than the given one was active within idleTime.
+func (r *recentActivity) otherThan(origin command.Origin, now time.Time) bool {
+	return slices.ContainsFunc(r[:], func(a activity) bool { return a.origin != origin && now.Sub(a.at) < idleTime })
+}
+
+func (u usage) add(used work.Units) usage {
+	if used >= expensiveWork {
+		u.expensive += used
+	}
+	u.total, u.estimate = u.total+used, max(used, u.estimate/2)
+	return u
+}
+
+// halve halves all usage in m n times, and removes the entries of which little remains.
+func halve[K comparable](m map[K]usage, n int) {
+	for key, u := range m {
+		u.total, u.expensive = u.total>>n, u.expensive>>n
+		if m[key] = u; u.total < 10*work.Microsecond {
+			delete(m, key)
+		}
+	}
+}
+
 func newScheduler(maxCommands, maxBytes int) *scheduler {
 	return &scheduler{
 		maxCommands: maxCommands, maxBytes: maxBytes,
-		apps: make(map[entity.AppID]work.Units), origins: make(map[command.Origin]usage),
+		apps: make(map[entity.AppID]usage), origins: make(map[command.Origin]usage),
 	}
 }
 
@@ -89,32 +135,34 @@ func (s *scheduler) len() int {
 	return len(s.pending)
 }
 
-// next removes and returns the proposals of the next entry, and those whose callers have stopped
-// waiting. If the entry is empty although proposals are pending, they are eligible after delay.
-func (s *scheduler) next(now time.Time) (entry, abandoned []*Proposal, delay time.Duration) {
+// next removes and returns the proposals of the next entry, and those that will not be sent because
+// their callers have stopped waiting or because they are too large to be throttled. If the entry is empty although proposals are pending, they are eligible after delay.
+func (s *scheduler) next(now time.Time) (entry, dropped []*Proposal, delay time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.decay(now)
 	var anyCheap, anyExpensive bool
 	s.pending = slices.DeleteFunc(s.pending, func(p *Proposal) bool {
-		if p.abandoned.Load() {
-			abandoned = append(abandoned, p)
+		p.throttled = now.Before(s.congestedUntil) && s.crowdsOutOthers(p.origin, now) && command.MayThrottle(p.data)
+		if p.abandoned.Load() || p.throttled && len(p.data) > maxThrottledBytes {
+			dropped = append(dropped, p)
 			return true
 		}
 		u := s.origins[p.origin]
-		p.appWork, p.originWork = max(s.apps[p.origin.App], lightUsage), max(u.total, lightUsage)
+		p.appWork, p.originWork = max(s.apps[p.origin.App].total, lightUsage), max(u.total, lightUsage)
 		p.estimate, p.unknown = max(u.estimate, work.Of(len(p.data), workPerByte)), u.estimate == 0
 		if p.estimate >= expensiveWork {
 			anyExpensive = true
 		} else {
 			anyCheap = true
-			s.noteCheap(p.origin, now)
+			s.cheap.note(p.origin, now)
+			s.cheapApps.note(command.Origin{App: p.origin.App}, now)
 		}
 		return false
 	})
 	rest := s.expensive.at.Sub(now)
-	if !anyCheap && rest > 0 && s.contended(now) {
-		return nil, abandoned, rest
+	if !anyCheap && rest > 0 && s.cheap.otherThan(s.expensive.origin, now) {
+		return nil, dropped, rest
 	}
 	slices.SortStableFunc(s.pending, func(a, b *Proposal) int {
 		return cmp.Or(cmp.Compare(a.appWork, b.appWork), cmp.Compare(a.originWork, b.originWork))
@@ -130,7 +178,7 @@ func (s *scheduler) next(now time.Time) (entry, abandoned []*Proposal, delay tim
 		}
 		return -1
 	})
-	return entry, abandoned, 0
+	return entry, dropped, 0
 }
 
 // take removes and returns the first pending proposals of one class that fit into an entry.
@@ -153,19 +201,10 @@ func (s *scheduler) take(expensive bool) (entry []*Proposal) {
 	return entry
 }
 
-func (s *scheduler) noteCheap(origin command.Origin, now time.Time) {
-	if s.cheap[0].origin != origin {
-		s.cheap[1] = s.cheap[0]
-	}
-	s.cheap[0] = activity{origin, now}
-}
-
-// contended reports whether another origin than that of the last expensive command has recently sent
-// a cheap command.
-func (s *scheduler) contended(now time.Time) bool {
-	return slices.ContainsFunc(s.cheap[:], func(a activity) bool {
-		return a.origin != s.expensive.origin && now.Sub(a.at) < idleTime
-	})
+// crowdsOutOthers reports whether an origin, or its application, is heavy while others are active.
+func (s *scheduler) crowdsOutOthers(origin command.Origin, now time.Time) bool {
+	return s.origins[origin].expensive >= heavyUsage && s.cheap.otherThan(origin, now) ||
+		s.apps[origin.App].expensive >= heavyUsage && s.cheapApps.otherThan(command.Origin{App: origin.App}, now)
 }
 
 // decay halves the recorded work for each half-life that has passed, and removes idle origins.
@@ -175,14 +214,8 @@ func (s *scheduler) decay(now time.Time) {
 		return
 	}
 	s.decayedAt = now
-	for app := range s.apps {
-		s.apps[app] >>= halvings
-	}
-	for origin, u := range s.origins {
-		s.origins[origin] = usage{total: u.total >> halvings, estimate: u.estimate}
-	}
-	maps.DeleteFunc(s.apps, func(_ entity.AppID, total work.Units) bool { return total < 10*work.Microsecond })
-	maps.DeleteFunc(s.origins, func(_ command.Origin, u usage) bool { return u.total < 10*work.Microsecond })
+	halve(s.apps, int(halvings))
+	halve(s.origins, int(halvings))
 }
 
 // finish records the work of an entry that was sent and applied at the given times, and makes its
@@ -192,6 +225,7 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var deferred []*Proposal
+	var total work.Units
 	for i, p := range entry {
 		used := outcomes[i].Work
 		if outcomes[i].Deferred {
@@ -205,9 +239,13 @@ func (s *scheduler) finish(entry []*Proposal, outcomes []command.Outcome, sent, 
 		if used == 0 { // deferred, or not metered
 			continue
 		}
-		u := s.origins[p.origin]
-		s.origins[p.origin] = usage{total: u.total + used, estimate: max(used, u.estimate/2)}
-		s.apps[p.origin.App] += used
+		if total += used; outcomes[i].Throttled { // it stopped before work that it could not afford
+			used = command.ThrottledWork(command.DefaultBudget)
+		}
+		s.origins[p.origin], s.apps[p.origin.App] = s.origins[p.origin].add(used), s.apps[p.origin.App].add(used)
+	}
+	if now.Sub(sent) > 2*time.Duration(total)+replicationTime {
+		s.congestedUntil = now.Add(congestionTime)
 	}
 	if !s.closed {
 		s.pending = slices.Insert(s.pending, 0, deferred...)

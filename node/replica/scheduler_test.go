@@ -141,3 +141,47 @@ func TestAbandonedProposalsAreNotSent(t *testing.T) {
 		t.Errorf("sent %d proposals and dropped %d, want 1 and 1", len(entry), len(abandoned))
 	}
 }
+
+func TestHeavyOriginsAreThrottledOnlyUnderCongestionAndContention(t *testing.T) {
+	heavy := command.Origin{App: 17, User: entity.ID{1}}
+	tests := []struct {
+		name     string
+		slowdown time.Duration  // time of the first command divided by its work
+		other    command.Origin // sends a cheap command; zero if there is none
+		next     command.Origin // sends the command that is examined
+		idle     time.Duration  // time between the first command and the others
+		want     bool
+	}{
+		{name: "another application", slowdown: 4, other: command.Origin{App: 16}, next: heavy, want: true},
+		{name: "another user", slowdown: 4, other: command.Origin{App: 17}, next: heavy, want: true},
+		{name: "new user of a heavy application", slowdown: 4, other: command.Origin{App: 16}, next: command.Origin{App: 17}, want: true},
+		{name: "light application", slowdown: 4, other: heavy, next: command.Origin{App: 16}},
+		{name: "no congestion", slowdown: 1, other: command.Origin{App: 16}, next: heavy},
+		{name: "no contention", slowdown: 4, next: heavy},
+		{name: "later", slowdown: 4, other: command.Origin{App: 16}, next: heavy, idle: congestionTime},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			s := newSimulation()
+			s.propose(heavy, 0)
+			entry, _, _ := s.next(s.now)
+			sent := s.now
+			s.now = sent.Add(tt.slowdown * time.Duration(command.DefaultBudget))
+			s.finish(entry, []command.Outcome{{Work: command.DefaultBudget}}, sent, s.now)
+			s.now = s.now.Add(tt.idle)
+			if tt.other != (command.Origin{}) {
+				s.wait(s.propose(tt.other, work.Microsecond))
+			}
+			p := s.propose(tt.next, work.Microsecond)
+			p.data = command.AppendCommand(nil, &command.Command{Budget: command.DefaultBudget, Op: command.Keyed{Op: command.DeleteEntity{}}})
+			throttled := false
+			for !throttled && s.done[p].IsZero() && s.now.Sub(p.at) < idleTime/2 {
+				s.step()
+				throttled = p.throttled
+			}
+			if throttled != tt.want {
+				t.Errorf("throttled = %t, want %t", throttled, tt.want)
+			}
+		})
+	}
+}

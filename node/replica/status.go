@@ -43,6 +43,7 @@ type Status struct {
 	Work       uint64 `json:"work"`       // units of work applied since the start
 	OverBudget uint64 `json:"overBudget"` // commands rejected since the start because of their budget
 	Deferred   uint64 `json:"deferred"`   // commands deferred to a later entry since the start
+	Throttled  uint64 `json:"throttled"`  // attempts of throttled commands that had no effect since the start
 }
 
 // Status returns the figures of now.
@@ -68,7 +69,7 @@ func (r *Replica) Status() Status {
 		Sending:   r.snaps.Sending(),
 	}
 	usage := r.machine.Usage()
-	s.Work, s.OverBudget, s.Deferred = usage.Work, usage.Rejected, usage.Deferred
+	s.Work, s.OverBudget, s.Deferred, s.Throttled = usage.Work, usage.Rejected, usage.Deferred, usage.Throttled
 	if age := r.Age(); age >= 0 {
 		s.Fresh = int64(age / time.Millisecond)
 	}

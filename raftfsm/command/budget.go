@@ -3,6 +3,7 @@ package command
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -30,6 +31,30 @@ const (
 // Slice returns the part of a budget after which a command for many items stops, and after which
 // the remaining commands of a log entry are deferred.
 func Slice(budget work.Units) work.Units { return budget / 5 }
+
+// ThrottledWork returns the part of a budget that a throttled command may use.
+func ThrottledWork(budget work.Units) work.Units { return budget / 10 }
+
+// MayThrottle reports whether [Throttle] can have an effect on an encoded command: it must be metered,
+// and its kind must be one that users can cause or one that wraps another.
+func MayThrottle(data []byte) bool {
+	c := coder{Coder: record.Reader(data)}
+	var cmd Command
+	kind := c.opening(&cmd)
+	return cmd.Budget != 0 && (kind.MayBind() || kind == KindKeyed || kind == KindFitted)
+}
+
+// Throttle returns a copy of an encoded command in which [Command.Throttled] is set. [MayThrottle] must
+// be true for the command.
+//
+// A throttled command for many items stops sooner. If it cannot finish its first item, or is atomic and
+// needs more work, it has no effect and reports [Outcome.Throttled]. It is never rejected because it is
+// throttled.
+func Throttle(data []byte) []byte {
+	data = slices.Clone(data)
+	data[1] |= 1
+	return data
+}
 
 // Origin identifies the application and the user that a command is for.
 type Origin struct {

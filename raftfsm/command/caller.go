@@ -31,6 +31,7 @@ func (c *coder) opening(cmd *Command) (kind Kind) {
 		next = byte(KindMetered)
 	}
 	if c.Byte(&next); Kind(next) == KindMetered {
+		c.Flags(&cmd.Throttled) // Throttle depends on this position
 		c.Varint((*int64)(&cmd.Budget))
 		c.Check(cmd.Budget >= MinBudget && cmd.Budget <= maxBudget)
 		c.Byte(&first)

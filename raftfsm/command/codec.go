@@ -94,7 +94,7 @@ type coder struct {
 // If rules bind the caller, the kind has another bit, and his UUID follows the application:
 // 16 bytes, zero for a guest. A command with a budget is preceded by
 //
-//	KindMetered 1 · budget varint
+//	KindMetered 1 · flags 1: throttled · budget varint
 func (c *coder) command(cmd *Command) Kind {
 	kind := c.header(cmd)
 	c.Sized(func() { c.op(&cmd.Op, kind, true) })

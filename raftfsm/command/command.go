@@ -29,7 +29,9 @@ type Command struct {
 	// that the command is not metered and has the result that it has in protocol 9. Other values
 	// require [MeteredProtocol].
 	Budget work.Units
-	Op     Op
+	// Throttled limits a metered command to [ThrottledWork] of its budget; see [Throttle].
+	Throttled bool
+	Op        Op
 }
 
 // Op is the operation of a command. The types of this package with a method fields
@@ -532,6 +534,9 @@ type Outcome struct {
 	// Remaining is the number of items at the end of the operation that were not applied because the
 	// command stopped at its budget. [Complete] proposes them.
 	Remaining int
+	// Throttled reports that a throttled command had no effect because it needs more work. The outcome
+	// is not recorded, so the proposer can retry the command later.
+	Throttled bool
 
 	// The following fields are set only for commands with a budget. They are neither recorded nor sent
 	// to other nodes.

@@ -25,7 +25,7 @@ const minRecorded = 1 + 1 + 18 + 5
 
 // Fields codes the stored form.
 //
-//	version 1 · kind 1 · flags 1: fault, created, more, steps, unfitted, stopped · application uvarint · [code · message] ·
+//	version 1 · kind 1 · flags 1: fault, created, more, steps, unfitted, stopped, throttled · application uvarint · [code · message] ·
 //	entities: count uvarint, each collection uvarint · size uvarint · record ·
 //	item errors: count uvarint, each index uvarint · code · message ·
 //	[source 16 · collections: count uvarint, each a string · handled uvarint] ·
@@ -37,7 +37,7 @@ func (r *Record) Fields(c *record.Coder) {
 	stepped, unfitted, stopped := len(o.Steps) > 0, len(o.Unfitted) > 0, o.Remaining > 0
 	c.Version(recordVersion)
 	c.Byte((*byte)(&r.Kind))
-	c.Flags(&refused, &o.Created, &more, &stepped, &unfitted, &stopped)
+	c.Flags(&refused, &o.Created, &more, &stepped, &unfitted, &stopped, &o.Throttled)
 	c.Uvarint32((*uint32)(&r.App))
 	if refused {
 		if c.Reading() {

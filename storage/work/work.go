@@ -33,6 +33,10 @@ type Meter struct {
 	Limit Units
 	// Exceeded reports whether a call of Charge has failed.
 	Exceeded bool
+	// Ceiling is a second limit, for a computation that changes Limit as it proceeds. Zero means none.
+	Ceiling Units
+	// Aborted reports whether a call of Charge has failed only because of Ceiling.
+	Aborted bool
 }
 
 // Charge counts work that the caller is about to do. If the work would exceed the limit, Charge
@@ -43,6 +47,10 @@ func (m *Meter) Charge(cost Units) bool {
 	}
 	if m.Limit != 0 && m.Used+cost > m.Limit {
 		m.Exceeded = true
+		return false
+	}
+	if m.Ceiling != 0 && m.Used+cost > m.Ceiling {
+		m.Exceeded, m.Aborted = true, true
 		return false
 	}
 	m.Used += cost

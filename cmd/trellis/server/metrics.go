@@ -129,6 +129,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		send(counter("apply_work_units_total", "Work charged by the state machine; one unit is at most about a nanosecond of CPU time.", "partition"), float64(p.Work), label)
 		send(counter("apply_over_budget_total", "Commands rejected because they exceeded their work budget, including task steps that are retried with fewer items.", "partition"), float64(p.OverBudget), label)
 		send(counter("apply_deferred_total", "Commands moved to a later log entry because earlier commands used up the work of theirs.", "partition"), float64(p.Deferred), label)
+		send(counter("apply_throttled_total", "Attempts of expensive writes that were postponed because the partition was congested.", "partition"), float64(p.Throttled), label)
 	}
 	schemas := c.server.validator.Stats()
 	send(counter("schema_steps_total", "Work spent on compiling JSON Schemas and validating entities; a step is roughly 10 ns of CPU time."), float64(schemas.Steps))

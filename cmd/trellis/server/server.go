@@ -104,9 +104,10 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 func (s *Server) start(ctx context.Context) (err error) {
 	cfg := &s.cfg
 	var started atomic.Pointer[node.Node] // the HTTP server listens before the node has started
+	var overload share.Overload
 	cfg.API.Urgent = func() bool {
 		n := started.Load()
-		return n != nil && n.LongApplyRunning()
+		return n != nil && n.LongApplyRunning() || overload.Active()
 	}
 	if err := s.listen(); err != nil {
 		return err
@@ -127,7 +128,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	s.validator = fit.NewValidator()
-	s.validator.GiveWayTo(s.Node.LongApplyRunning)
+	s.validator.GiveWayTo(cfg.API.Urgent)
 	s.validated = fit.NewProposer(s.Node, s.validator, s.Node.Others)
 	data := dataNode{s.Node, s.validated}
 	if cfg.Proposer != nil {
@@ -146,7 +147,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	turns := newQueryTurns(cfg.API.Connections + cfg.API.Streams)
-	turns.queue.GiveWayTo(s.Node.LongApplyRunning)
+	turns.queue.GiveWayTo(cfg.API.Urgent)
 	s.queryMemory = share.NewPool(queryMemoryBytes)
 	cfg.Query.Turns, cfg.Query.Memory = turns, queryMemory{s.queryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
