@@ -109,6 +109,11 @@ const maxArena = 1 << 20
 // partition share them.
 const versionSlots = 256
 
+// lastVersion is the source of all versions in the process. The caches that are keyed by a version
+// outlive a machine, for example when a replica leaves the node and returns, so a version must never
+// be used twice.
+var lastVersion atomic.Uint64
+
 var _ raft.BatchingFSM = (*Machine)(nil)
 
 // Open makes the machine of a partition from what the state DB holds.
@@ -153,6 +158,12 @@ func (m *Machine) load() error {
 	m.answers.Reset()
 	m.queued = nil
 	m.last = applied
+	// Invalidate all caches before waking the readers that wait for an index.
+	version := lastVersion.Add(1)
+	for i := range m.versions {
+		m.versions[i].principals.Store(version)
+		m.versions[i].grants.Store(version)
+	}
 	m.applied.reach(applied)
 	return nil
 }
@@ -224,10 +235,10 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.last, err))
 	}
 	for _, app := range m.touched {
-		m.versions[app%versionSlots].principals.Add(1)
+		m.versions[app%versionSlots].principals.Store(lastVersion.Add(1))
 	}
 	for _, app := range m.regranted {
-		m.versions[app%versionSlots].grants.Add(1)
+		m.versions[app%versionSlots].grants.Store(lastVersion.Add(1))
 	}
 	m.applied.reach(m.last)
 	if m.tasked && m.cfg.Tasked != nil {

@@ -145,6 +145,23 @@ func TestOutcomesOutliveTheBatch(t *testing.T) {
 	}
 }
 
+// A replica that leaves a node and returns gets a new machine, but the node keeps its caches.
+func TestVersionsAreNotReusedByALaterMachine(t *testing.T) {
+	seen := map[uint64]bool{}
+	for range 3 {
+		f := newFixture(t, entity.System, 0)
+		for range 3 {
+			version := f.machine.Version(entity.Management).Principals
+			if seen[version] {
+				t.Fatalf("version %d identifies two states", version)
+			}
+			seen[version] = true
+			f.apply(command.Command{App: entity.Management, Op: command.PutToken{Token: entity.Token{Kind: entity.PrincipalAdmin}}},
+				command.Command{App: entity.Management, Op: command.RevokeToken{}})
+		}
+	}
+}
+
 func TestVersionsGrowWithPrincipals(t *testing.T) {
 	f := newFixture(t, entity.System, 0)
 	token := command.Command{App: entity.Management, Op: command.PutToken{Token: entity.Token{Kind: entity.PrincipalAdmin}}}

@@ -58,11 +58,6 @@ func (m *Machine) Restore(stream io.ReadCloser) (err error) {
 	if err := m.cfg.State.Restore(context.Background(), m.cfg.Partition, stream); err != nil {
 		return fmt.Errorf("partition %d: restore snapshot: %w", m.cfg.Partition, err)
 	}
-	// Before load wakes those who wait for an index: they must not trust their caches.
-	for i := range m.versions {
-		m.versions[i].principals.Add(1)
-		m.versions[i].grants.Add(1)
-	}
 	if err := m.load(); err != nil {
 		m.halt(0, fmt.Errorf("partition %d: reload after restore: %w", m.cfg.Partition, err))
 		return fmt.Errorf("partition %d: reload after restore: %w", m.cfg.Partition, err)

@@ -37,9 +37,9 @@ func Wrote(ctx context.Context) {
 	}
 }
 
-// Version counts the committed changes of an application's principals and
-// permissions. Read it before the data for a cache: the cached value is valid
-// while the part on which it depends is unchanged.
+// Version identifies the state of an application's principals and permissions on this node. Read it
+// before the data for a cache: the cached value is valid while the part on which it depends is
+// unchanged. A process never reuses a value for another state, even if a replica is recreated.
 type Version struct {
 	// Principals grows with credentials, revoked tokens, users, groups, roles and who
 	// is in them, and in the management application with everything but new tokens.
