@@ -190,3 +190,36 @@ func TestBrowserPortalStops(t *testing.T) {
 		t.Errorf("the browser says: %s", complaint)
 	}
 }
+
+func TestBrowserUploadsRunNoScriptInThePortal(t *testing.T) {
+	s := apitest.Start(t)
+	r := &apitest.Rest{T: t, Server: s}
+	upload := func(name, contentType, content string) {
+		r.OK("POST", "/items", `{"name":"`+name+`"}`)
+		if status, _, body := r.Exchange("PUT", s.App+"/items/"+name+"/data", content, "Content-Type", contentType); status != 200 {
+			t.Fatalf("upload %s: %d %s", name, status, body)
+		}
+	}
+	upload("script", "text/javascript", `window.ran = true`)
+	upload("image", "image/svg+xml", `<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"><script>
+		try { window.stolen = localStorage.getItem("trellis-portal") } catch { window.stolen = "nothing" }</script></svg>`)
+	v := visit(t, s.URL)
+	v.signIn("dana", "dana-secret")
+	v.open("#" + s.App + "/data/items/image")
+	v.click("File")
+	v.see(`//dialog//img[@class="preview"]`)
+
+	for _, url := range []string{s.App + "/items/script/data", s.App + "/items?callback=Object"} {
+		if status, header, _ := r.Exchange("GET", url, ""); status != 200 || !strings.Contains(header.Get("Content-Type"), "javascript") {
+			t.Fatalf("%s is not a script: %d %s", url, status, header.Get("Content-Type"))
+		}
+		if got := v.run(`import("` + url + `").then(() => "loaded", () => "blocked")`); got != "blocked" {
+			t.Errorf("the portal has %s the script %s", got, url)
+		}
+	}
+
+	v.do(chromedp.Navigate(v.run(`document.querySelector("img.preview").src`))) // like "Open image in new tab"
+	if origin, stolen := v.run("window.origin"), v.run("window.stolen"); origin != "null" || stolen != "nothing" && stolen != "" {
+		t.Errorf("the image has the origin %s and has read %q", origin, stolen)
+	}
+}

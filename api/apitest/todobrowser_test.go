@@ -92,7 +92,7 @@ func TestTodoPageInBrowser(t *testing.T) {
 	const party = "<b>party</b>"
 	ana(chromedp.Click(chromedp.CSS(`[name="shared"]`)), chromedp.SetUploadFiles(chromedp.CSS(`[name="picture"]`), []string{file}))
 	ana(append(add(party), shown(party, "milk"))...)
-	bo(shown(party, "bread"), chromedp.WaitReady(chromedp.Search(`//li[span="`+party+`"]/img[starts-with(@src, "blob:")]`)),
+	bo(shown(party, "bread"), chromedp.WaitReady(chromedp.Search(`//li[span="`+party+`"]/img[starts-with(@src, "data:")]`)),
 		chromedp.WaitNotPresent(chromedp.Search(`//li[span="`+party+`"]/button`)))
 	ana(chromedp.Click(chromedp.Search(`//li[span="` + party + `"]/button[text()="Done"]`)))
 	bo(chromedp.WaitReady(chromedp.Search(`//li/span[@class="done"][text()="` + party + `"]`)))

@@ -6,13 +6,12 @@
 package portal
 
 import (
-	"crypto/sha256"
+	"crypto/rand"
 	"embed"
-	"encoding/base64"
+	"fmt"
 	"io/fs"
 	"mime"
 	"path"
-	"regexp"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/static"
@@ -60,20 +59,20 @@ func Routes() []wire.Route {
 	}
 }
 
-var importMap = regexp.MustCompile(`(?s)<script type="importmap">(.*?)</script>`)
-
-// index answers with the page. It loads nothing from elsewhere, is shown in no frame, its import map is the only script
-// that may stand in it, and no text becomes markup or a script by accident.
+// index returns the handler of the page.
+//
+// The origin also serves uploaded files and JSONP, so the policy admits scripts and styles by a nonce and
+// not by 'self'. Modules inherit the nonce from the script that imports them. Trusted types prevent a
+// string from becoming markup.
 func index(page []byte) wire.Handler {
-	sum := sha256.Sum256(importMap.FindSubmatch(page)[1])
-	show := static.Serve(page, "text/html; charset=utf-8",
-		static.Header{Name: "Content-Security-Policy", Value: "default-src 'self'; script-src 'self' 'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) +
-			"'; require-trusted-types-for 'script'; trusted-types 'none'; img-src 'self' blob: data:; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"},
-		static.Header{Name: "Referrer-Policy", Value: "no-referrer"})
 	return func(req *wire.Request) (*wire.Reply, error) {
-		if req.Path() == "/portal" { // the files would be looked for beside it
+		if req.Path() == "/portal" { // relative URLs need the trailing slash
 			return wire.Redirect(Path), nil
 		}
-		return show(req)
+		nonce := rand.Text()
+		policy := fmt.Sprintf("default-src 'none'; script-src 'nonce-%[1]s'; style-src 'nonce-%[1]s'; connect-src 'self'; img-src 'self' data:; "+
+			"require-trusted-types-for 'script'; trusted-types 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'", nonce)
+		return wire.HTML(strings.ReplaceAll(string(page), "{{nonce}}", nonce)).Header("Content-Security-Policy", policy).
+			Header("Referrer-Policy", "no-referrer").Header("Cache-Control", "no-store"), nil
 	}
 }

@@ -47,7 +47,8 @@ func TestPortal(t *testing.T) {
 		t.Errorf("a program is sent to %s", a.Header.Get("Location"))
 	}
 	page := get("/portal/")
-	if policy := page.Header.Get("Content-Security-Policy"); page.Status != 200 || !strings.Contains(policy, "default-src 'self'; script-src 'self' 'sha256-") || strings.Contains(policy, "unsafe") {
+	if policy := page.Header.Get("Content-Security-Policy"); page.Status != 200 || !strings.Contains(policy, "default-src 'none'; script-src 'nonce-") || strings.Contains(policy, "unsafe") ||
+		policy == get("/portal/").Header.Get("Content-Security-Policy") {
 		t.Errorf("%d with the policy %q", page.Status, policy)
 	}
 	for path, status := range map[string]int{"/portal/lib/preact.js": 200, "/portal/lib/preact.LICENSE": 200, "/portal/none.js": 404, "/portal/lib": 404, "/portal/lib/x/y": 404} {

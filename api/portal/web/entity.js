@@ -206,17 +206,27 @@ function Connections({ path, at }) {
     <//>`
 }
 
+/**
+ * dataURL resolves to a data: URL with the content of a blob. A blob: URL would have the origin of the portal, so an
+ * uploaded SVG that is opened in a new tab could run scripts with the session of the administrator.
+ */
+const dataURL = blob => new Promise((resolve, reject) => {
+  const reader = new FileReader()
+  reader.onload = () => resolve(reader.result)
+  reader.onerror = () => reject(reader.error)
+  reader.readAsDataURL(blob)
+})
+
 /** File shows the file that an entity has, and takes another. */
 function File({ at, entity, reload }) {
   const about = entity['file-metadata']
   const [shown, setShown] = useState()
-  useEffect(() => () => shown && URL.revokeObjectURL(shown), [shown])
   const [text, setText] = useState()
   const load = headers => request('GET', at, { as: 'blob', headers: { Accept: about['content-type'], ...headers } })
   useEffect(() => {
     setShown()
     setText()
-    if (about?.['content-type']?.startsWith('image/') && about['content-length'] < 10 << 20) load().then(blob => setShown(URL.createObjectURL(blob)), () => {})
+    if (about?.['content-type']?.startsWith('image/') && about['content-length'] < 10 << 20) load().then(dataURL).then(setShown, () => {})
     if (about?.['content-type']?.startsWith('text/')) load({ Range: 'bytes=0-4095' }).then(blob => blob.text()).then(setText, () => {})
   }, [about?.etag])
   const send = async (_, form) => {

@@ -193,7 +193,7 @@ export function size(bytes) {
 /** save hands a file to the browser. */
 export function save(name, blob) {
   const link = document.createElement('a')
-  link.href = URL.createObjectURL(blob)
+  link.href = URL.createObjectURL(blob.slice(0, blob.size, 'application/octet-stream')) // never rendered in the portal's origin
   link.download = name
   link.click()
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000)
