@@ -13,7 +13,7 @@ HEAVY = Amplification|ExpensiveWritesAreCompleted|RejectedUpdateByQueryIsBounded
 LONG = ^Test(OldAnswersGo|DeletedApplicationIsPurged|UndeliverableMailWaits|AnyNumberOfVerbs|$(HEAVY))$$
 FUZZTIME ?= 30s
 
-.PHONY: build release alerts alerts-faults check format vet lint layers test race browser client test-client fuzz bench soak soak-short survive-short upgrade
+.PHONY: build release alerts alerts-faults check format vet lint layers test forwarded race browser client test-client fuzz bench soak soak-short survive-short upgrade
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -32,7 +32,7 @@ alerts:
 alerts-faults:
 	$(GO) test -tags alerts -run TestAlerts -count 1 -timeout 1h -v ./bench
 
-check: format build vet lint layers test race soak-short survive-short upgrade
+check: format build vet lint layers test forwarded race soak-short survive-short upgrade
 
 format:
 	@unformatted="$$(gofmt -l .)"; if [ -n "$$unformatted" ]; then echo "gofmt would change:"; echo "$$unformatted"; exit 1; fi
@@ -49,6 +49,10 @@ layers:
 
 test:
 	$(GO) test ./...
+
+# The tests of the API again, with every request sent to a node that has no replica of the application.
+forwarded:
+	APITEST_FORWARDING=1 $(GO) test -vet=off -short -count 1 -parallel 8 -timeout 20m -skip '$(LONG)' $$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./api/... | awk '/api\/(apitest|orgtest)[] ]/ {print $$1}')
 
 race:
 	$(GO) test -race -vet=off -short -timeout 20m -skip '$(LONG)' $(RACE)

@@ -120,6 +120,8 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	giveBack := func() { s.away.Give(from, 1) }
 	host := string(fh.Host())
 	fh.Request.Header.SetHost(host)
+	// A missing type means JSON, and the library's default would turn the body into a file upload.
+	fh.Request.Header.SetNoDefaultContentType(true)
 	// The other node gets the path that this one has judged. The library would decode it and resolve "..".
 	fh.URI().DisablePathNormalizing = true
 	fh.URI().SetPath("/" + strings.TrimLeft(req.Path(), "/"))
@@ -152,7 +154,7 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 // passes the response on. It calls end when the connection is no longer used.
 func forwardPooled(fh *fasthttp.RequestCtx, req *wire.Request, client *fasthttp.HostClient, end func()) error {
 	deadline, _ := req.Context().Deadline()
-	resp := &peerResponse{fasthttp.AcquireResponse(), end}
+	resp := &peerResponse{newPeerResponse(), end}
 	if err := client.DoDeadline(&fh.Request, resp.Response, deadline); err != nil {
 		_ = resp.Close() // the first error counts
 		return err
@@ -177,6 +179,13 @@ func forwardPooled(fh *fasthttp.RequestCtx, req *wire.Request, client *fasthttp.
 	}
 	req.RelayBytes(body)
 	return nil
+}
+
+// newPeerResponse returns a response that gains no Content-Type if the other node sends none.
+func newPeerResponse() *fasthttp.Response {
+	resp := fasthttp.AcquireResponse()
+	resp.Header.SetNoDefaultContentType(true)
+	return resp
 }
 
 // peerResponse is the response of another node. Reading it returns its body.

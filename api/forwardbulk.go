@@ -135,7 +135,7 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, node st
 	if err := conn.SetReadDeadline(time.Now().Add(wait)); err != nil {
 		return err
 	}
-	resp := fasthttp.AcquireResponse()
+	resp := newPeerResponse()
 	resp.StreamBody, resp.SkipBody = true, fh.IsHead()
 	resp.Header.DisableNormalizing()
 	if err := resp.Read(bufio.NewReaderSize(conn, bulkBuffer)); err != nil {

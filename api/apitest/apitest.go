@@ -4,6 +4,7 @@ package apitest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,6 +36,8 @@ type Server struct {
 	Mails   *Mailbox // what was sent, unless the configuration says otherwise
 	Cluster *Cluster // what the server stands for if it is an organisation of one; nil: it is a server by itself
 	client  *http.Client
+	// forwarder is the node that URL refers to if [Forwarding] applies to the server.
+	forwarder *server.Server
 }
 
 // The superuser of every server here.
@@ -48,6 +51,11 @@ type Options struct {
 	Log    io.Writer            // takes the whole log; nil: errors go to standard error
 	Empty  bool                 // without the organisation and what goes with it
 	Config func(*server.Config) // changes the configuration; may be nil
+	// Direct exempts the server from [Forwarding]. It is for tests that examine the node that receives
+	// a request, or that need a standalone node.
+	Direct bool
+	// Forward sends the requests through a node without a replica even if [Forwarding] is false.
+	Forward bool
 }
 
 // Start starts a server that ends with the test.
@@ -92,10 +100,15 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	var err error
-	if s.Server, err = server.Start(ctx, cfg); err != nil {
+	if opts.Forward || Forwarding() && !opts.Direct && len(cfg.Node.Secret) == 0 {
+		err = s.startWithForwarder(ctx, cfg)
+	} else {
+		s.Server, err = server.Start(ctx, cfg)
+	}
+	if err != nil {
 		return s, err
 	}
-	s.URL = "http://" + s.Addr().String()
+	s.URL = "http://" + cmp.Or(s.forwarder, s.Server).Addr().String()
 	transport := &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}
 	s.client = &http.Client{Transport: transport, Timeout: time.Minute, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if !opts.Empty {
@@ -136,7 +149,11 @@ func (s *Server) Close() error {
 	s.client.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	return s.Server.Close(ctx)
+	var err error
+	if s.forwarder != nil {
+		err = s.forwarder.Close(ctx)
+	}
+	return errors.Join(err, s.Server.Close(ctx))
 }
 
 // populate makes the organisation, unless it is there, and signs its owner in.

@@ -2,6 +2,8 @@
 package nodetest
 
 import (
+	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"strconv"
@@ -22,26 +24,34 @@ var next atomic.Uint32 // how far a process has come in the range, from a random
 // each address only once in a process. Safe for concurrent use.
 func FreeAddr(tb testing.TB) string {
 	tb.Helper()
+	addr, err := FindFreeAddr(tb.Context())
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return addr
+}
+
+// FindFreeAddr is [FreeAddr] for callers without a test.
+func FindFreeAddr(ctx context.Context) (string, error) {
 	next.CompareAndSwap(0, rand.Uint32N(lastPort-firstPort)+1)
 	for range lastPort - firstPort {
 		port := firstPort + int(next.Add(1))%(lastPort-firstPort)
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-		if free(tb, addr) {
-			return addr
+		if free(ctx, addr) {
+			return addr, nil
 		}
 	}
-	tb.Fatal("no free port")
-	return ""
+	return "", errors.New("no free port")
 }
 
-func free(tb testing.TB, addr string) bool {
+func free(ctx context.Context, addr string) bool {
 	var listen net.ListenConfig
-	tcp, err := listen.Listen(tb.Context(), "tcp", addr)
+	tcp, err := listen.Listen(ctx, "tcp", addr)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = tcp.Close() }() // nothing was sent
-	udp, err := listen.ListenPacket(tb.Context(), "udp", addr)
+	udp, err := listen.ListenPacket(ctx, "udp", addr)
 	if err != nil {
 		return false
 	}

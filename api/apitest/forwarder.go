@@ -1,0 +1,64 @@
+package apitest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/cmd/trellis/server"
+	"github.com/trellisdb/trellis/node/nodetest"
+)
+
+// Forwarding reports whether the tests send their requests through a second node that has no replica
+// of any application. "make forwarded" turns this on. [Server.Server] is then the node with the data.
+func Forwarding() bool { return os.Getenv("APITEST_FORWARDING") != "" }
+
+// startWithForwarder starts a cluster of two nodes. Its only application partition stays on the first.
+func (s *Server) startWithForwarder(ctx context.Context, cfg server.Config) error {
+	var addrs [4]string
+	for i := range addrs {
+		var err error
+		if addrs[i], err = nodetest.FindFreeAddr(ctx); err != nil {
+			return err
+		}
+	}
+	cfg.Node.Secret, cfg.Node.Replication, cfg.Node.Partitions = []byte("a secret that only the tests know"), 1, 1
+	front := cfg
+	cfg.Node.Name, cfg.Node.ClusterAddr, cfg.Node.GossipAddr = "data", addrs[0], addrs[1]
+	front.Node.Name, front.Node.ClusterAddr, front.Node.GossipAddr = "forwarder", addrs[2], addrs[3]
+	front.Node.Join = []string{addrs[1]}
+	front.Node.Storage.Dir = filepath.Clean(cfg.Node.Storage.Dir) + "-forwarder"
+	front.Uploads.Dir = filepath.Join(front.Node.Storage.Dir, filepath.Base(cfg.Uploads.Dir))
+	cfg.Addr = "127.0.0.1:0"
+
+	var dataErr, frontErr error
+	startFront := func() { s.forwarder, frontErr = server.Start(ctx, front) }
+	var starting sync.WaitGroup
+	_, missing := os.Stat(front.Node.Storage.Dir)
+	if missing == nil { // after a restart, the first node may need the vote of the second
+		starting.Go(startFront)
+	}
+	if s.Server, dataErr = server.Start(ctx, cfg); dataErr == nil && missing != nil {
+		startFront()
+	}
+	starting.Wait()
+	err := errors.Join(dataErr, frontErr)
+	for err == nil && s.forwarder.Node.Healthy(ctx) != nil {
+		time.Sleep(5 * time.Millisecond)
+		err = ctx.Err()
+	}
+	if err == nil {
+		return nil
+	}
+	for _, started := range []*server.Server{s.forwarder, s.Server} {
+		if started != nil {
+			err = errors.Join(err, started.Close(ctx))
+		}
+	}
+	s.Server = nil
+	return fmt.Errorf("start a node and its forwarder: %w", err)
+}
