@@ -12,7 +12,7 @@ const (
 	maxSchedulingDelay = 15 * time.Millisecond
 	// An overload lasts backoffFactor times the measured delay, but at most maxOverload.
 	backoffFactor = 8
-	maxOverload    = 300 * time.Millisecond
+	maxOverload   = 300 * time.Millisecond
 )
 
 // Overload detects that goroutines wait long for a CPU, because of this process or of others. Long work
