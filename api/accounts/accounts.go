@@ -27,7 +27,10 @@ type Config struct {
 	SuperuserName       string          // what EnsureSuperuser calls the superuser; empty: there is none
 
 	PublicRegistration bool // anybody may make an account or an organisation; else only the superuser
-	Registration       Registration
+	// FirstRegistration allows public registration until the first organization has been created,
+	// even if PublicRegistration is false.
+	FirstRegistration bool
+	Registration      Registration
 	// LegacyApproval says that, as in Usergrid, users of an application that asks for an
 	// administrator's approval alone may sign in without it.
 	LegacyApproval bool
@@ -166,6 +169,8 @@ type Accounts struct {
 	services    []Service
 	outside     Outside
 	log         *slog.Logger
+
+	firstOrganization entity.ID // see [Call.ReservedOrganizationID]
 }
 
 // Mails of one account, and of one address, before further ones have to wait.
@@ -182,12 +187,14 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 	if cfg.MaxTokenMillis < 1 {
 		return nil, errors.New("accounts: tokens live for less than a millisecond")
 	}
+	firstKey := auth.DeriveKey(p.Key, "first organization")
 	return &Accounts{
 		Config: cfg, cluster: p.Cluster, dir: p.Directory, tokenKey: auth.DeriveKey(p.Key, "token"), passwords: p.Passwords,
 		mails:       throttle.New(mailsOfAccount, mailsOfAddress, time.Hour, cfg.Remembered),
 		taken:       throttle.NewWindow(takenNames, time.Minute, cfg.Remembered),
 		mailLimiter: newMailLimiter(maxBuckets),
 		mailer:      p.Mailer, pages: p.Pages, services: p.Services, outside: p.Outside, log: p.Log.With("part", "accounts"),
+		firstOrganization: entity.HashID(firstKey[:]),
 	}, nil
 }
 

@@ -21,7 +21,7 @@ func (c *Call) codeGrant(g *grantRequest, life int64) (*wire.Reply, error) {
 		return nil, err
 	}
 	if client == SetupClient && g.redirectURI == "" {
-		if done, err := c.setUp(c.Req.Context()); err != nil {
+		if done, err := c.dir.HasHadOrganization(c.Req.Context()); err != nil {
 			return nil, err
 		} else if done {
 			return nil, oauth(badCode())

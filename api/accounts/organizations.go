@@ -24,10 +24,26 @@ const (
 // MayRegister refuses everybody but the superuser where nobody may make an account or an
 // organisation for himself. What members do for others is not asked here.
 func (c *Call) MayRegister() error {
-	if c.Config.PublicRegistration || c.Req.Principal.Kind == auth.Superuser {
+	if c.mayAlwaysRegister() {
 		return nil
 	}
+	if c.Config.FirstRegistration {
+		if closed, err := c.dir.HasHadOrganization(c.Req.Context()); err != nil || !closed {
+			return err
+		}
+	}
 	return bad("Public registration is disabled")
+}
+
+func (c *Call) mayAlwaysRegister() bool {
+	return c.Config.PublicRegistration || c.Req.Principal.Kind == auth.Superuser
+}
+
+// ReservedOrganizationID returns the UUID that a new organization must have if the caller may create
+// only the first one. Every node derives the same UUID, so the state machine accepts only one of
+// several concurrent registrations and rejects the others with fault.Conflict.
+func (c *Call) ReservedOrganizationID() (id entity.ID, reserved bool) {
+	return c.firstOrganization, !c.mayAlwaysRegister()
 }
 
 // MayFound refuses who may not make an organisation of this name: see MayRegister. Names that are

@@ -1,36 +1,45 @@
 package accounts
 
 import (
-	"cmp"
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/api/auth"
+	"github.com/trellisdb/trellis/api/cluster"
 	"github.com/trellisdb/trellis/api/directory"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// EnsureSuperuser makes sure that the superuser's account exists, with the name of the
-// configuration and this password. Without a password an account that exists keeps its
-// own, and a new one gets the password that offer returns. taken reports whether the account
-// has that one: another node may have been faster. Changing the superuser's password ends his
-// tokens. Without a name in the configuration there is no superuser and nothing to do.
-// Duplicate if the name is another account's.
+// EnsureSuperuser makes sure that the superuser's account exists and has the configured name. It
+// does nothing if no name is configured, and returns fault.Duplicate if another account has the name.
 //
-// It waits for a majority of the cluster as long as ctx lets it.
-func (s *Accounts) EnsureSuperuser(ctx context.Context, password string, offer func() (string, error)) (taken bool, err error) {
+// password is the superuser-password setting; see [Accounts.applyPasswordSetting] for its effect on
+// an existing account. If it is empty, a new account gets the password that offer returns. inEffect
+// reports whether the account now has the configured or offered password.
+//
+// It waits for a quorum until ctx is canceled.
+func (s *Accounts) EnsureSuperuser(ctx context.Context, password string, offer func() (string, error)) (inEffect bool, err error) {
 	if s.Config.SuperuserName == "" {
 		return false, nil
 	}
 	var offered string
 	for met := false; ; {
-		taken, err = s.ensureSuperuser(ctx, password, &offered, offer)
+		inEffect, err = s.ensureSuperuser(ctx, password, &offered, offer)
+		if errors.Is(err, errSettingRace) {
+			continue
+		}
 		switch fault.CodeOf(err) {
 		case "":
-			return taken, nil
+			return inEffect, nil
+		case fault.PasswordPolicy:
+			return false, fmt.Errorf("invalid superuser-password: %w", err)
 		case fault.Conflict, fault.Duplicate:
 			if !met { // by another node that has been faster, perhaps
 				met = true
@@ -57,7 +66,7 @@ const (
 // on a new server. It is exchanged like one of authorize, and is its own code_verifier. As soon as there
 // is an organisation, a code is worth nothing, and a new one is empty.
 func (s *Accounts) SetupCode(ctx context.Context) (string, error) {
-	if done, err := s.setUp(ctx); err != nil || done {
+	if done, err := s.dir.HasHadOrganization(ctx); err != nil || done {
 		return "", err
 	}
 	a, err := s.dir.FindAccount(ctx, entity.Management, entity.SuperuserID.String())
@@ -67,12 +76,6 @@ func (s *Accounts) SetupCode(ctx context.Context) (string, error) {
 	text := auth.NewCode()
 	code := auth.Code{Text: text, Client: SetupClient, Challenge: auth.CodeChallenge(text)}
 	return text, s.putCode(ctx, a, &code, setupLife)
-}
-
-// setUp reports whether there is an organisation.
-func (s *Accounts) setUp(ctx context.Context) (bool, error) {
-	orgs, _, err := s.dir.AllOrganizations(ctx, 0, 1)
-	return len(orgs) > 0, err
 }
 
 // pause waits before something is tried again; false if ctx ends.
@@ -87,7 +90,7 @@ func pause(ctx context.Context) bool {
 
 // ensureSuperuser is one try. offered is the password of an earlier one, which may have been
 // stored although no answer came.
-func (s *Accounts) ensureSuperuser(ctx context.Context, secret string, offered *string, offer func() (string, error)) (taken bool, err error) {
+func (s *Accounts) ensureSuperuser(ctx context.Context, secret string, offered *string, offer func() (string, error)) (inEffect bool, err error) {
 	a, err := s.dir.FindAccount(ctx, entity.Management, entity.SuperuserID.String())
 	if err != nil {
 		return false, err
@@ -96,22 +99,10 @@ func (s *Accounts) ensureSuperuser(ctx context.Context, secret string, offered *
 		if err := s.renameSuperuser(ctx, a); err != nil {
 			return false, err
 		}
-		is := cmp.Or(secret, *offered)
-		if is == "" {
-			return false, nil
+		if *offered != "" {
+			return s.passwords.Is(ctx, a.Password.Value, *offered)
 		}
-		same, err := s.passwords.Is(ctx, a.Password.Value, is)
-		if err != nil || secret == "" || same {
-			return secret == "" && same, err
-		}
-		c, err := s.hash(ctx, entity.Management, secret)
-		if err != nil {
-			return false, err
-		}
-		op := revokeAll(entity.Management, a.ID)
-		op.Credential = c
-		_, err = s.do(ctx, entity.Management, op)
-		return false, err
+		return s.applyPasswordSetting(ctx, a, secret)
 	}
 	if secret == "" {
 		if *offered == "" {
@@ -119,16 +110,105 @@ func (s *Accounts) ensureSuperuser(ctx context.Context, secret string, offered *
 				return false, err
 			}
 		}
-		secret, taken = *offered, true
+		secret = *offered
 	}
 	name := s.Config.SuperuserName
 	item, err := s.NewAdmin(ctx, &directory.Account{
 		Entity: entity.Entity{ID: entity.SuperuserID}, Username: name, Name: "Super User", Email: superuserAddress(name), Activated: true, Confirmed: true,
 	}, secret, nil)
-	if err == nil {
-		_, err = s.do(ctx, entity.Management, command.CreateEntities{Rules: admins.rules, Items: []command.NewEntity{*item}})
+	if err != nil {
+		return false, err
 	}
-	return taken && err == nil, err
+	i := slices.IndexFunc(item.Credentials, func(c command.Credential) bool { return c.Kind == entity.CredentialPassword })
+	item.Credentials = append(item.Credentials, usedSettings([][]byte{item.Credentials[i].Value}))
+	_, err = s.do(ctx, entity.Management, command.CreateEntities{Rules: admins.rules, Items: []command.NewEntity{*item}})
+	return err == nil, err
+}
+
+// errSettingRace means that another node recorded its superuser-password setting concurrently.
+var errSettingRace = errors.New("another node recorded its superuser-password setting")
+
+// usedSettingsKind is the credential of the superuser that stores the hashes of the values that
+// superuser-password has had. It reuses a kind that only application users otherwise have, because
+// release 0.1.0 rejects new kinds.
+const usedSettingsKind = entity.CredentialIdentity
+
+// usedSettings returns the credential that stores the given hashes, which are ordered newest first.
+func usedSettings(hashes [][]byte) command.Credential {
+	return command.Credential{Kind: usedSettingsKind, Value: appendHistory(nil, hashes[:min(len(hashes), maxHistory)])}
+}
+
+// applyPasswordSetting makes setting the superuser's password and revokes the superuser's tokens,
+// unless the cluster has seen that value before. Otherwise a node with an outdated configuration
+// would bring back a password that was replaced because it leaked. It reports whether the account
+// now has that password. An empty setting changes no password.
+func (s *Accounts) applyPasswordSetting(ctx context.Context, a *directory.Account, setting string) (inEffect bool, err error) {
+	var stored entity.Credential
+	err = cluster.Read(ctx, s.cluster, entity.Management, func(v *storage.View) (err error) {
+		stored, _, err = storage.ReadCredential(v, entity.Management, a.ID, usedSettingsKind)
+		return err
+	})
+	if err != nil {
+		return false, err
+	}
+	used := decodeHistory(stored.Value)
+	record := func(hash []byte, then ...command.Op) error {
+		set := setSecret(entity.Management, a.ID, usedSettings(append([][]byte{hash}, used...)))
+		set.Expect = append([]byte{}, stored.Value...)
+		_, err := s.do(ctx, entity.Management, command.Together{First: set, Then: then})
+		switch {
+		case fault.Is(err, fault.Conflict):
+			return errSettingRace
+		case fault.Is(err, fault.DiskFull) && len(then) == 0:
+			// The node must start so that it can serve reads.
+			s.log.Warn("failed to record the superuser-password setting; retrying at the next start", "error", err)
+			return nil
+		}
+		return err
+	}
+	if setting == "" {
+		if len(used) > 0 {
+			return false, nil
+		}
+		return false, record(a.Password.Value)
+	}
+	if inEffect, err = s.passwords.Is(ctx, a.Password.Value, setting); err != nil {
+		return false, err
+	}
+	if inEffect {
+		if slices.ContainsFunc(used, func(hash []byte) bool { return bytes.Equal(hash, a.Password.Value) }) {
+			return true, nil
+		}
+		return true, record(a.Password.Value)
+	}
+	const advice = "to reset the password, set superuser-password to a value that it has never had"
+	for _, hash := range used {
+		if same, err := s.passwords.Is(ctx, hash, setting); err != nil {
+			return false, err
+		} else if same {
+			s.log.Warn("superuser-password setting not applied: the password was changed after this value was used", "advice", advice)
+			return false, nil
+		}
+	}
+	if len(used) == 0 {
+		// Release 0.1.0 kept no record, but applied the setting at every start. A difference
+		// therefore most likely means that the password was changed since.
+		hash, err := s.passwords.Hash(ctx, setting)
+		if err != nil {
+			return false, err
+		}
+		s.log.Warn("superuser-password setting not applied: it differs from the password at the time of the upgrade", "advice", advice)
+		return false, record(hash)
+	}
+	change := revokeAll(entity.Management, a.ID)
+	if change.Credential, err = s.hash(ctx, entity.Management, setting); err != nil {
+		return false, err
+	}
+	if err := record(change.Credential.Value, change); err != nil {
+		return false, err
+	}
+	s.log.Info("superuser-password setting changed; password replaced and tokens revoked")
+	return true, nil
 }
 
 // superuserAddress is the e-mail address that the superuser's account has at first. Every
@@ -152,5 +232,8 @@ func (s *Accounts) renameSuperuser(ctx context.Context, a *directory.Account) er
 		patch.Set("email", superuserAddress(s.Config.SuperuserName))
 	}
 	_, err := s.do(ctx, entity.Management, command.UpdateEntity{Rules: admins.rules, Target: command.Target{ID: a.ID}, Patch: patch.JSON()})
+	if err == nil {
+		s.log.Info("superuser renamed by the superuser-name setting", "from", a.Username, "to", s.Config.SuperuserName)
+	}
 	return err
 }

@@ -1,13 +1,18 @@
 package accounts_test
 
 import (
+	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/accounts"
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/orgtest"
 	"github.com/trellisdb/trellis/cmd/trellis/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // called is a server whose configuration calls the superuser so.
@@ -101,4 +106,70 @@ func TestNoPublicRegistration(t *testing.T) {
 	// Members add people, and the superuser makes whatever he wants.
 	w.OK(call{Method: "POST", Path: "/management/orgs/acme/users", Token: w.Acme.Owner, Body: eve})
 	w.OK(call{Method: "POST", Path: "/management/users/acmeowner/orgs", Token: w.Super, Body: object{"organization": "more"}})
+}
+
+func TestSuperuserPasswordSettingAppliesOnlyWhenChanged(t *testing.T) {
+	dir := t.TempDir()
+	var w *world
+	restart := func(setting, wantPassword, wantLog string) {
+		t.Helper()
+		if w != nil {
+			if err := w.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w = orgtest.BeginWith(t, dir, apitest.Options{Config: func(c *server.Config) { c.SuperuserPassword = setting }})
+		w.OK(call{Method: "PUT", Path: "/system/superuser/setup", Basic: apitest.SuperuserName + ":" + wantPassword})
+		w.Login(apitest.SuperuserName, wantPassword)
+		if !strings.Contains(w.Log.String(), wantLog) {
+			t.Errorf("setting %q: the log lacks %q", setting, wantLog)
+		}
+	}
+	restart("leaked", "leaked", "")
+	w.OK(call{Method: "PUT", Path: "/management/users/root/password", Body: object{"oldpassword": "leaked", "newpassword": "by-api"}})
+	restart("leaked", "by-api", "setting not applied")
+
+	token := w.Login(apitest.SuperuserName, "by-api")
+	restart("rotated", "rotated", "setting changed")
+	w.Refused(revoked, call{Path: "/management/orgs", Token: token})
+	restart("leaked", "rotated", "setting not applied") // like a node with an outdated configuration
+
+	// Data of release 0.1.0 has no record of used values. This record decodes to an empty list.
+	out, err := w.Node.Propose(t.Context(), entity.Management, command.Command{Op: command.SetCredential{
+		Collection: command.Admins().Collection, Owner: entity.SuperuserID,
+		Credential: command.Credential{Kind: entity.CredentialIdentity, Value: []byte{0xff}},
+	}})
+	if err != nil || out.Fault != nil {
+		t.Fatal(err, out.Fault)
+	}
+	restart("leaked", "rotated", "time of the upgrade")
+	restart("leaked", "rotated", "setting not applied")
+	restart("forgotten", "forgotten", "setting changed")
+}
+
+func TestOnlyOneConcurrentFirstRegistrationSucceeds(t *testing.T) {
+	w := orgtest.Begin(t, t.TempDir(), func(c *accounts.Config) {
+		c.PublicRegistration, c.FirstRegistration = false, true
+		c.BcryptCost = 6 // hashing separates the check from the proposal
+	})
+	var created atomic.Int32
+	var clients sync.WaitGroup
+	for i := range 6 {
+		clients.Go(func() {
+			name := fmt.Sprint("org", i)
+			a, err := w.Try(call{Method: "POST", Path: "/management/orgs", Body: object{
+				"organization": name, "username": name, "email": name + "@example.org", "password": password,
+			}})
+			switch {
+			case err == nil && a.Status == 200:
+				created.Add(1)
+			case err != nil || !strings.Contains(a.Text, "Public registration is disabled"):
+				t.Errorf("%s: %v %s", name, err, a.Text)
+			}
+		})
+	}
+	clients.Wait()
+	if n := created.Load(); n != 1 {
+		t.Errorf("%d organizations were created, want 1", n)
+	}
 }

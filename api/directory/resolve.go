@@ -246,6 +246,16 @@ func (d *Directory) AllOrganizations(ctx context.Context, after entity.Seq, limi
 	return orgs, next, err
 }
 
+// HasHadOrganization reports whether an organization has ever been created, even if it was deleted since.
+func (d *Directory) HasHadOrganization(ctx context.Context) (created bool, err error) {
+	err = d.with(ctx, entity.Management, func(v *storage.View) error {
+		c, ok, err := storage.ReadCollection(v, entity.Management, organizationsName)
+		created = ok && c.NextSeq > 1
+		return wrapRead("read collection "+organizationsName, err)
+	})
+	return created, err
+}
+
 // scan calls f for the newest entities of a collection of the management
 // application.
 func scan(v *storage.View, collection string, limit int, f func(entity.Entity) error) error {

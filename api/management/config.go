@@ -1,7 +1,6 @@
 package management
 
 import (
-	"context"
 	"log/slog"
 	"time"
 
@@ -43,15 +42,13 @@ func DefaultConfig() Config {
 	return Config{SandboxName: "sandbox", NewApplications: AccessOpen, PurgeAfter: 30 * 24 * time.Hour, SettingPrefix: "usergrid.view.", MaxMeasured: 1_000_000}
 }
 
-// Parts are what the handlers work with. All but Provision are wanted.
+// Parts are what the handlers work with. All are required.
 type Parts struct {
 	Cluster   Cluster
 	Directory *directory.Directory
 	Accounts  *accounts.Accounts
-	Passwords *password.Checker // compares the passwords of deleted applications
-	Engine    *query.Engine     // answers feeds
-	// Provision makes sure that the superuser is there; nil: that is nothing to do.
-	Provision func(context.Context) error
+	Passwords *password.Checker  // compares the passwords of deleted applications
+	Engine    *query.Engine      // answers feeds
 	Transfer  *transfer.Handlers // exports and imports
 	Webhooks  *webhooks.Service
 	Log       *slog.Logger

@@ -118,7 +118,7 @@ func Descriptions() []wire.Description {
 		{Routes: on(post, anApp+"/webhooks/{webhook}/secret"), Says: "Gives a webhook a new secret. The one before signs for a day, too.", Answer: `{"data": {"uuid": ` + anID + `, "secret": "whsec_…"}}`},
 
 		{Routes: on(put, system+"/database/setup", system+"/database/bootstrap"), Says: "Does nothing: the database is set up when a cluster begins. Installers of Usergrid ask for it.", Answer: done},
-		{Routes: on([]string{"GET", "PUT"}, system+"/superuser/setup"), Says: "Makes sure that there is a superuser. Installers of Usergrid ask for it.", Answer: done},
+		{Routes: on([]string{"GET", "PUT"}, system+"/superuser/setup"), Says: "Does nothing: a node sets up the superuser when it starts. Installers of Usergrid ask for it.", Answer: done},
 		{Routes: append(on(get, system+"/migrate/status", system+"/migrate/count"), on(put, system+"/migrate/set", system+"/migrate/run", system+"/migrate/run/{plugin}")...),
 			Says: "Answers that nothing has to be migrated.", Answer: done},
 		{Routes: on(get, system+"/queue/size"), Says: "Answers 0: indexes are written together with what they index.", Answer: `{"data": {"queueDepth": 0}}`},

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"encoding/json"
 	"strconv"
 	"strings"
@@ -157,6 +158,9 @@ func (c *call) found(n *founding, owner *directory.Account) (*directory.Organiza
 	told := organizationEvent(n.org)
 	o.Add(told.post(owner, []entity.ID{owner.ID}, c.Now()))
 	out, err := o.ProposeIn(entity.Management, *n.op)
+	if fault.Is(err, fault.Conflict) { // a concurrent request may have created the first organization
+		err = cmp.Or(c.MayRegister(), err)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -187,6 +191,9 @@ func (c *call) newOrganization(name string) (*founding, error) {
 		return nil, err
 	}
 	e := record.Entity()
+	if id, reserved := c.ReservedOrganizationID(); reserved {
+		e.ID = id
+	}
 	secret, err := c.dir.NewClientSecret(auth.OwnerOrganization, e.ID)
 	if err != nil {
 		return nil, err

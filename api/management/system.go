@@ -15,18 +15,13 @@ import (
 
 // setUp answers what a Usergrid database needs before its first use. A cluster has what
 // it needs since its first start.
-func (c *call) setUp() (*wire.Reply, error) { return c.provision("cassandra setup") }
+func (c *call) setUp() (*wire.Reply, error) {
+	return wire.Management("cassandra setup").Field("status", "ok"), nil
+}
 
-func (c *call) setUpSuperuser() (*wire.Reply, error) { return c.provision("superuser setup") }
-
-// provision makes sure that the superuser is as the configuration says.
-func (c *call) provision(action string) (*wire.Reply, error) {
-	if c.Provision != nil {
-		if err := c.Provision(c.Req.Context()); err != nil {
-			return nil, err
-		}
-	}
-	return wire.Management(action).Field("status", "ok"), nil
+// setUpSuperuser does nothing, because a node sets up the superuser when it starts.
+func (c *call) setUpSuperuser() (*wire.Reply, error) {
+	return wire.Management("superuser setup").Field("status", "ok"), nil
 }
 
 // migrations answers what of Usergrid's migrations there is here: nothing to do.

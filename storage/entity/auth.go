@@ -62,7 +62,7 @@ const (
 	CredentialSecret   byte = 2 // client secret of an organisation or application
 	CredentialPin      byte = 3 // sealed PIN of an app user
 	CredentialHistory  byte = 4 // hashes of former passwords of an admin user
-	CredentialIdentity byte = 5 // service and its id of a person it has vouched for
+	CredentialIdentity byte = 5 // service and its id of a person it has vouched for; for the superuser, hashes of configured passwords
 	CredentialProvider byte = 6 // sealed settings of an application's sign-in providers
 	CredentialNotifier byte = 7 // sealed secrets of a notifier: a JSON object by property
 	CredentialMail     byte = 8 // address for the mails of an account that has proven none

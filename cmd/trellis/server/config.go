@@ -49,8 +49,11 @@ type Config struct {
 	Push       push.Config
 	Webhooks   provider.Config // how their URLs are reached; the endpoints of services do not matter
 
-	// SuperuserPassword is the password of the superuser. Empty: the present one stays, or
-	// there is a new one, see Server.Password.
+	// RequirePartitions makes Start fail if an existing cluster does not have Node.Partitions partitions.
+	RequirePartitions bool
+
+	// SuperuserPassword becomes the superuser's password unless the cluster has used it before. If
+	// it is empty, the current password stays, or one is generated; see Server.Password.
 	SuperuserPassword string
 	TestAccount       *management.TestAccount // is set up; nil: there is none
 	Services          []accounts.Service      // that vouch for people; may be empty

@@ -12,24 +12,25 @@ import (
 	"github.com/trellisdb/trellis/api/accounts/password"
 )
 
-// passwordFile is the name of the file in the data directory that has the password of the
+// PasswordFile is the name of the file in the data directory that has the password of the
 // superuser, if a start had to make it up.
-const passwordFile = "superuser-password"
+const PasswordFile = "superuser-password"
 
 // ensureSuperuser makes sure that the superuser is there. A password that has to be made up is
 // on the disk before the account has it, so a crash in between loses nothing, and no log ever
 // shows it.
 func (s *Server) ensureSuperuser(ctx context.Context) error {
-	path := filepath.Join(s.cfg.Node.Storage.Dir, passwordFile)
+	path := filepath.Join(s.cfg.Node.Storage.Dir, PasswordFile)
 	offered := false
-	taken, err := s.accounts.EnsureSuperuser(ctx, s.cfg.SuperuserPassword, func() (string, error) {
+	inEffect, err := s.accounts.EnsureSuperuser(ctx, s.cfg.SuperuserPassword, func() (string, error) {
 		offered = true
 		return keptPassword(path)
 	})
 	if err != nil {
 		return err
 	}
-	if offered && !taken || s.cfg.SuperuserPassword != "" { // another node's is the right one, or the configuration's
+	// The file is obsolete if another node's password or the configured one is in effect.
+	if offered && !inEffect || s.cfg.SuperuserPassword != "" && inEffect {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove a password that is not the superuser's: %w", err)
 		}

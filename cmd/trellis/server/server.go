@@ -119,6 +119,10 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	started.Store(s.Node)
+	if actual := int(s.Node.Cluster().Partitions); cfg.RequirePartitions && actual != cfg.Node.Partitions {
+		return fmt.Errorf("partitions is %d, but the cluster was created with %d and the number cannot be changed; remove the setting or set it to %[2]d",
+			cfg.Node.Partitions, actual)
+	}
 	if s.requests, err = tally.Start(cfg.Tally, s.Node, cfg.Log); err != nil {
 		return err
 	}
@@ -166,7 +170,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	})
 	manage := management.New(cfg.Management, management.Parts{
 		Cluster: s.Node, Directory: s.Directory, Accounts: s.accounts, Passwords: passwords, Engine: queries,
-		Provision: s.provision, Transfer: s.transfer, Webhooks: s.webhooks, Log: cfg.Log,
+		Transfer: s.transfer, Webhooks: s.webhooks, Log: cfg.Log,
 	})
 	s.Recipients = notifications.NewRecipients(queries)
 	pushes, err := s.startPush()
@@ -268,15 +272,6 @@ func (s *Server) openAccounts(passwords *password.Checker) (*accounts.Accounts, 
 		Cluster: s.Node, Key: key, Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
 		Services: s.cfg.Services, Outside: s.cfg.Outside, Log: s.cfg.Log,
 	})
-}
-
-// provision makes sure that the superuser is there.
-func (s *Server) provision(ctx context.Context) error {
-	if s.cfg.SuperuserPassword == "" {
-		return nil // it was made at the first start
-	}
-	_, err := s.accounts.EnsureSuperuser(ctx, s.cfg.SuperuserPassword, nil)
-	return err
 }
 
 // open has the API answer.
