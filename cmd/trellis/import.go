@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,11 +34,14 @@ in a feed stay there. Lines that cannot be imported, for instance because
 another entity has a name, are told and do not stop the rest. An import that was
 interrupted is finished by running it again.
 
-Files may be compressed by gzip, or be zip files. A directory stands for all files in it.
+Files may be compressed by gzip, or be zip files. A directory stands for all files in it;
+zip files in a directory are not opened.
 
 With --from they are of another system: what servers or tools of Apache Usergrid wrote
 (usergrid), a data directory or backup of PocketBase (pocketbase), or the classes of Parse
 Server in JSON (parse). docs/coming-from.md says what is taken over, and what is not.
+The import first sets rules that allow at most what the other system allowed. It exits with 1
+if any data could not be imported.
 
 ` + signingIn,
 		Args: cobra.MinimumNArgs(1),
@@ -86,6 +90,8 @@ type supply interface {
 
 func (im *importer) run(ctx context.Context, args []string) (err error) {
 	switch {
+	case !slices.Contains([]string{"trellis", "usergrid", "pocketbase", "parse"}, im.from):
+		return fmt.Errorf("--from is %q, want trellis, usergrid, pocketbase or parse", im.from)
 	case im.users != "" && im.from != "pocketbase":
 		return errors.New("--users is for --from pocketbase alone")
 	case im.salt != "" && im.from != "usergrid":
@@ -120,12 +126,13 @@ func (im *importer) run(ctx context.Context, args []string) (err error) {
 		err = pocketbase.Read(files.List, im.users, spool)
 	case "parse":
 		err = parse.Read(files.List, spool)
-	default:
-		err = fmt.Errorf("--from is %q, want trellis, usergrid, pocketbase or parse", im.from)
 	}
 	im.shown.clear()
 	if err != nil {
 		return err
+	}
+	if err := im.restrict(ctx, spool); err != nil {
+		return fmt.Errorf("no data was imported: %w", err)
 	}
 	err = im.send(ctx, spool)
 	if err != nil && !errors.Is(err, errReported) {
@@ -141,7 +148,46 @@ func (im *importer) run(ctx context.Context, args []string) (err error) {
 	for _, what := range spool.Left() {
 		im.tell("not taken over: %s", what)
 	}
+	for _, what := range spool.Dropped() {
+		im.tell("error: data not imported: %s", what)
+		err = errReported
+	}
 	return err
+}
+
+// restrict sets the access rules for the spool's data. It must succeed before any data is sent, so
+// that the data is not exposed while the import runs or after it is interrupted.
+func (im *importer) restrict(ctx context.Context, spool *sources.Spool) error {
+	api := im.operator
+	api.media = "application/json"
+	org, app := url.PathEscape(im.org), url.PathEscape(im.app)
+	if names := spool.Unprotected(); len(names) > 0 {
+		path := fmt.Sprintf("/management/orgs/%s/apps/%s/access", org, app)
+		var access struct {
+			Open []string `json:"open"`
+		}
+		if err := im.retry(ctx, &api, http.MethodGet, path, nil, &access); err != nil {
+			return fmt.Errorf("read the access of the application: %w", err)
+		}
+		if len(access.Open) > 0 {
+			if err := im.retry(ctx, &api, http.MethodPut, path, []byte(`{"access":"owner"}`), nil); err != nil {
+				return fmt.Errorf("close the application: %w", err)
+			}
+			im.tell("changed the access of the application to owner, because rules cannot protect %s", strings.Join(names, ", "))
+		}
+	}
+	for _, r := range spool.Restrictions() {
+		body, err := json.Marshal(map[string]sources.Rules{"rules": r.Rules})
+		if err == nil {
+			path := fmt.Sprintf("/%s/%s/%s/_settings?replace_all=false", org, app, url.PathEscape(r.Collection))
+			err = im.retry(ctx, &api, http.MethodPut, path, body, nil)
+		}
+		if err != nil {
+			return fmt.Errorf("set the rules of %s: %w", r.Collection, err)
+		}
+		im.tell("%s", r)
+	}
+	return nil
 }
 
 // send sends all lines, and says what became of them.
@@ -246,9 +292,14 @@ func temporary(err error) bool {
 
 // post sends a piece until it was taken or refused for good. Sending it twice does no harm.
 func (im *importer) post(ctx context.Context, path string, body []byte, got *transfer.Result) error {
+	return im.retry(ctx, &im.operator, http.MethodPost, path, body, got)
+}
+
+// retry sends an idempotent request until it succeeds or fails permanently.
+func (im *importer) retry(ctx context.Context, api *operator, method, path string, body []byte, got any) error {
 	pause, until := firstPause, time.Now().Add(patience)
 	for {
-		err := im.doWithin(ctx, pieceTimeout, http.MethodPost, path, bytes.NewReader(body), got)
+		err := api.doWithin(ctx, pieceTimeout, method, path, bytes.NewReader(body), got)
 		if err == nil || !temporary(err) || ctx.Err() != nil || time.Now().After(until) {
 			return err
 		}

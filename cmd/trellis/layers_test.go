@@ -144,7 +144,7 @@ var layers = map[string][]string{
 
 	// What other systems wrote, for an import.
 	"cmd/trellis/sources":            vocabulary("api/schema", "storage/keys", "storage/transfer"),
-	"cmd/trellis/sources/usergrid":   vocabulary("cmd/trellis/sources", "storage/oldhash", "storage/transfer"),
+	"cmd/trellis/sources/usergrid":   vocabulary("api/schema", "cmd/trellis/sources", "storage/oldhash", "storage/transfer"),
 	"cmd/trellis/sources/parse":      vocabulary("cmd/trellis/sources", "storage/transfer"),
 	"cmd/trellis/sources/pocketbase": vocabulary("api/schema", "cmd/trellis/sources", "storage/transfer"),
 

@@ -47,7 +47,7 @@ func (a *attachment) pieces(put Put) error {
 			return err
 		}
 	}
-	r, err := a.file.Open()
+	r, err := a.file.OpenRaw()
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (a *attachment) pieces(put Put) error {
 
 // sum reads the file to its end.
 func (a *attachment) sum() (sum []byte, size uint64, kind string, err error) {
-	r, err := a.file.Open()
+	r, err := a.file.OpenRaw()
 	if err != nil {
 		return nil, 0, "", err
 	}

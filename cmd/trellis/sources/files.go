@@ -10,13 +10,17 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
 // File is a file to be imported, or one within a zip file. It can be opened several times.
 type File struct {
 	Name string
+	// Open decompresses the file if it is compressed with gzip.
 	Open func() (io.ReadCloser, error)
+	// OpenRaw returns the exact bytes of the file. Use it for uploads, which may have any format.
+	OpenRaw func() (io.ReadCloser, error)
 }
 
 // Files are the files of an import.
@@ -34,31 +38,15 @@ func (f *Files) Close() error {
 	return errors.Join(errs...)
 }
 
-// Find finds what the arguments of an import name: files, zip files, which stand for those in
-// them, and directories, which stand for all files below them. Those whose names begin with a
-// dot are left out. The caller closes the files.
+// Find returns the files that the arguments of an import name. A directory represents all files
+// below it, except those whose names start with a dot. A zip archive represents its files only if it
+// is an argument itself, because uploads such as .docx files are zip archives too. The caller must
+// close the result.
 func Find(args []string) (*Files, error) {
 	f := &Files{}
 	for _, arg := range args {
 		before := len(f.List)
-		err := filepath.WalkDir(arg, func(path string, d fs.DirEntry, err error) error {
-			if err != nil {
-				return err
-			}
-			if path != arg && strings.HasPrefix(d.Name(), ".") {
-				if d.IsDir() {
-					return filepath.SkipDir
-				}
-				return nil
-			}
-			if info, err := os.Stat(path); err != nil || info.IsDir() { // it follows links
-				return err
-			}
-			if err := f.add(path); err != nil {
-				return fmt.Errorf("%s: %w", path, err)
-			}
-			return nil
-		})
+		err := f.walk(arg, nil)
 		if err == nil && len(f.List) == before {
 			err = fmt.Errorf("there is no file in %s", arg)
 		}
@@ -69,8 +57,39 @@ func Find(args []string) (*Files, error) {
 	return f, nil
 }
 
-// add adds a file, or the files in it if it is a zip file.
-func (f *Files) add(path string) error {
+// walk adds the file or directory at path, following symbolic links. parents are the directories
+// through which path was reached; there are none for an argument.
+func (f *Files) walk(path string, parents []fs.FileInfo) error {
+	info, err := os.Stat(path)
+	switch {
+	case err != nil:
+		return err
+	case !info.IsDir():
+		if err := f.add(path, len(parents) == 0); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		return nil
+	case slices.ContainsFunc(parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) }):
+		return nil // a link to a directory that is already being read
+	}
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return err
+	}
+	parents = append(parents, info)
+	for _, entry := range entries {
+		if strings.HasPrefix(entry.Name(), ".") {
+			continue
+		}
+		if err := f.walk(filepath.Join(path, entry.Name()), parents); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// add adds a file. If unzip is set and the file is a zip archive, it adds the archive's files instead.
+func (f *Files) add(path string, unzip bool) error {
 	in, err := os.Open(path)
 	if err != nil {
 		return err
@@ -83,9 +102,13 @@ func (f *Files) add(path string) error {
 	if err = errors.Join(err, in.Close()); err != nil {
 		return err
 	}
-	if string(magic[:]) != "PK\x03\x04" {
+	if !unzip || string(magic[:]) != "PK\x03\x04" {
 		compressed := string(magic[:2]) == "\x1f\x8b"
-		f.List = append(f.List, File{path, func() (io.ReadCloser, error) { return open(path, compressed) }})
+		f.List = append(f.List, File{
+			Name:    path,
+			Open:    func() (io.ReadCloser, error) { return open(path, compressed) },
+			OpenRaw: func() (io.ReadCloser, error) { return open(path, false) },
+		})
 		return nil
 	}
 	z, err := zip.OpenReader(path)
@@ -96,7 +119,7 @@ func (f *Files) add(path string) error {
 	for _, inside := range z.File {
 		hidden := strings.HasPrefix(inside.Name, "__MACOSX/") || strings.HasPrefix(inside.FileInfo().Name(), ".")
 		if !inside.FileInfo().IsDir() && !hidden {
-			f.List = append(f.List, File{path + "/" + inside.Name, inside.Open})
+			f.List = append(f.List, File{Name: path + "/" + inside.Name, Open: inside.Open, OpenRaw: inside.Open})
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -52,6 +53,10 @@ type Spool struct {
 	Watch func(lines uint64) error
 	added uint64 // since then
 
+	// HasPermissions is set if the entities include the roles guest and default, which then
+	// control access as they did in the source system.
+	HasPermissions bool
+
 	entities, edges, others *section
 
 	rows        []row
@@ -65,6 +70,9 @@ type Spool struct {
 
 	refused []Refused
 	left    map[string]int // how many of what is not taken over
+	dropped map[string]int // data that cannot be imported, by description
+
+	restrictions map[string]Restriction // by the stored name of the collection
 }
 
 // row is where an entity stands.
@@ -84,7 +92,8 @@ const edgesInBlock = 4096
 
 // NewSpool makes a spool in the directory for temporary files. The caller closes it.
 func NewSpool() (s *Spool, err error) {
-	s = &Spool{collections: map[string]uint32{}, held: map[entity.ID]string{}, left: map[string]int{}}
+	s = &Spool{collections: map[string]uint32{}, held: map[entity.ID]string{}, left: map[string]int{},
+		dropped: map[string]int{}, restrictions: map[string]Restriction{}}
 	for _, to := range []**section{&s.entities, &s.edges, &s.others} {
 		if *to, err = newSection(); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -137,7 +146,7 @@ func (s *Spool) Add(at At, l *transfer.Line) error {
 		return nil
 	}
 	for _, what := range l.Beside.Left {
-		s.Leave(what, 1)
+		s.Drop(what, 1)
 	}
 	for i := range l.Beside.Feeds {
 		if err := s.Add(at, &transfer.Line{Kind: transfer.KindFeed, Feed: &l.Beside.Feeds[i]}); err != nil {
@@ -197,7 +206,8 @@ func (s *Spool) Refuse(at At, why error) { s.refused = append(s.refused, Refused
 // Refused returns what nothing comes of.
 func (s *Spool) Refused() []Refused { return s.refused }
 
-// Leave counts things that are not taken over.
+// Leave counts things that are deliberately not imported, such as sessions. Use [Spool.Drop] for
+// application data.
 func (s *Spool) Leave(what string, n int) {
 	if n > 0 {
 		s.left[what] += n
@@ -205,9 +215,22 @@ func (s *Spool) Leave(what string, n int) {
 }
 
 // Left says what was not taken over, in a line each.
-func (s *Spool) Left() (lines []string) {
-	for _, what := range slices.Sorted(maps.Keys(s.left)) {
-		if n := s.left[what]; n > 1 {
+func (s *Spool) Left() []string { return describeCounts(s.left) }
+
+// Drop counts application data that cannot be imported. The import then fails after it has imported
+// everything else, so that the operator does not shut down the source system.
+func (s *Spool) Drop(what string, n int) {
+	if n > 0 {
+		s.dropped[what] += n
+	}
+}
+
+// Dropped returns one line for each kind of data that cannot be imported.
+func (s *Spool) Dropped() []string { return describeCounts(s.dropped) }
+
+func describeCounts(counts map[string]int) (lines []string) {
+	for _, what := range slices.Sorted(maps.Keys(counts)) {
+		if n := counts[what]; n > 1 {
 			what += fmt.Sprintf(" (%d)", n)
 		}
 		lines = append(lines, what)
@@ -245,8 +268,16 @@ func (s *Spool) Lines(part transfer.Part, put Put) error {
 }
 
 func (s *Spool) eachEntity(put Put) error {
+	rank := make([]int, len(s.collections))
+	for name, number := range s.collections {
+		rank[number] = int(number)
+		// Permissions must be in place before the data that they protect.
+		if t, err := schema.Of(name); err == nil && t.Holder == schema.Role && s.HasPermissions {
+			rank[number] -= len(rank)
+		}
+	}
 	slices.SortFunc(s.rows, func(a, b row) int {
-		return cmp.Or(cmp.Compare(a.collection, b.collection), cmp.Compare(a.created, b.created), cmp.Compare(a.offset, b.offset))
+		return cmp.Or(cmp.Compare(rank[a.collection], rank[b.collection]), cmp.Compare(a.created, b.created), cmp.Compare(a.offset, b.offset))
 	})
 	missing := maps.Clone(s.held)
 	var b []byte
@@ -283,7 +314,7 @@ type section struct {
 func newSection() (*section, error) {
 	f, err := os.CreateTemp("", "trellis-import-")
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("create a temporary file (TMPDIR must name a writable directory): %w", err)
 	}
 	if err := os.Remove(f.Name()); err != nil { // it is gone with the command, however that ends
 		return nil, errors.Join(err, f.Close())

@@ -26,10 +26,13 @@ import (
 // classFile is the name of a file with the objects of a class, or the pairs of a relation.
 var classFile = regexp.MustCompile(`^(.+?)\.(?:json|ndjson|jsonl)(?:\.gz)?$`)
 
+// serverClasses contain the state of Parse Server itself rather than application data.
+var serverClasses = []string{"_Session", "_PushStatus", "_JobStatus", "_JobSchedule", "_Hooks", "_Idempotency", "_GraphQLConfig"}
+
 // Read puts what the files have into a spool. It fails if a file is damaged, or none is of a
 // class.
 func Read(files []sources.File, to *sources.Spool) error {
-	r := &reader{to: to, columns: map[string]map[string]string{}}
+	r := &reader{to: to, columns: map[string]map[string]string{}, permissions: map[string]classPermissions{}}
 	class := func(f sources.File) string {
 		m := classFile.FindStringSubmatch(path.Base(filepath.ToSlash(f.Name)))
 		if m == nil {
@@ -50,7 +53,7 @@ func Read(files []sources.File, to *sources.Spool) error {
 	files = slices.DeleteFunc(slices.Clone(files), func(f sources.File) bool {
 		other := class(f) == ""
 		if other {
-			to.Leave("file "+f.Name, 1)
+			to.Drop("file "+f.Name+", which is not the JSON file of a class", 1)
 		}
 		return other
 	})
@@ -70,6 +73,8 @@ func Read(files []sources.File, to *sources.Spool) error {
 type reader struct {
 	to      *sources.Spool
 	columns map[string]map[string]string // types of columns by class and name, as _SCHEMA has them
+
+	permissions map[string]classPermissions // by class, for the classes in _SCHEMA
 }
 
 // object is a record. Numbers stay as they are written.
@@ -123,7 +128,10 @@ func (r *reader) read(f sources.File, class string) error {
 				types[key], _ = typ.(string)
 			}
 			name, _ := o["_id"].(string)
-			r.columns[name] = types
+			r.columns[name], r.permissions[name] = types, permissionsOf(o)
+			if collection := collectionOf(name); name != "" && collection != "" {
+				r.restrict(name, collection, objectAccess{}) // the class may have no file
+			}
 			return nil
 		})
 	}
@@ -134,13 +142,19 @@ func (r *reader) read(f sources.File, class string) error {
 	if c.collection == "" {
 		n := 0
 		err := r.each(f, func(sources.At, object) error { n++; return nil })
-		r.to.Leave("objects of class "+class, n)
+		if slices.Contains(serverClasses, class) {
+			r.to.Leave("objects of class "+class, n)
+		} else {
+			r.to.Drop("objects of class "+class, n)
+		}
 		return err
 	}
 	if err := c.survey(f); err != nil {
 		return err
 	}
-	return r.each(f, c.add)
+	err := r.each(f, c.add)
+	r.restrict(class, c.collection, c.access)
+	return err
 }
 
 // join reads the pairs of a relation.
@@ -180,6 +194,7 @@ type classReader struct {
 	keys              map[string]bool // of all objects
 	point             string          // the key of the only point, which becomes the location; empty: there is none
 	renamed           bool            // name is kept under another name
+	access            objectAccess
 }
 
 // survey reads the objects to learn what is called how.
@@ -233,10 +248,7 @@ func (c *classReader) add(at sources.At, o object) error {
 		}
 		delete(o, name)
 	}
-	if o["ACL"] != nil {
-		c.to.Leave("access rules (ACL) of objects: see docs/rules.md", 1)
-		delete(o, "ACL")
-	}
+	c.access.add(o["ACL"])
 	switch c.class {
 	case "_User":
 		c.user(o, e)
@@ -246,6 +258,9 @@ func (c *classReader) add(at sources.At, o object) error {
 	properties := map[string]any{}
 	if c.class == "_User" {
 		properties["activated"], properties["confirmed"] = true, o["emailVerified"] == true
+		if acl, ok := o["ACL"].(map[string]any); ok && len(acl) == 0 { // Parse rejects this user's sign-in
+			properties["disabled"] = true
+		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(o)) {
 		value := c.value(o[key])

@@ -46,6 +46,8 @@ func (c *classReader) typed(v map[string]any) any {
 		}
 	case "GeoPoint":
 		return map[string]any{"latitude": v["latitude"], "longitude": v["longitude"]}
+	case "File":
+		c.to.Drop("contents of Parse files, which an export does not contain; the properties keep their names and URLs", 1)
 	case "Bytes":
 		return v["base64"]
 	case "Polygon":
@@ -116,6 +118,9 @@ func (c *classReader) fromMongo(o object) {
 	if o["_id"] == nil {
 		return
 	}
+	if acl := aclFromMongo(o); acl != nil {
+		o["ACL"] = acl
+	}
 	columns := c.columns[c.class]
 	for _, key := range slices.Sorted(maps.Keys(o)) {
 		name, value := key, o[key]
@@ -126,8 +131,6 @@ func (c *classReader) fromMongo(o object) {
 			name = "createdAt"
 		case key == "_updated_at":
 			name = "updatedAt"
-		case key == "_acl", key == "_rperm", key == "_wperm":
-			name = "ACL"
 		case strings.HasPrefix(key, "_p_"):
 			name = strings.TrimPrefix(key, "_p_")
 			text, _ := value.(string)

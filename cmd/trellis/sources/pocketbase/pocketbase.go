@@ -12,7 +12,6 @@ import (
 	"io"
 	"net/url"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -26,26 +25,28 @@ import (
 // the only one whose records sign in, become users. named is another such collection;
 // empty: there is none.
 func Read(files []sources.File, named string, to *sources.Spool) (err error) {
+	database, err := findDatabase(files)
+	if err != nil {
+		return err
+	}
 	r := &reader{to: to, files: map[string]sources.File{}}
-	var database, journal *sources.File
+	var journal *sources.File
+	storage := filepath.Join(filepath.Dir(database.Name), "storage")
 	for i, f := range files {
-		name := filepath.ToSlash(f.Name)
-		switch path.Base(name) {
-		case "data.db":
-			if database != nil {
-				return fmt.Errorf("there are two databases: %s and %s", database.Name, f.Name)
-			}
-			database = &files[i]
-		case "data.db-wal":
+		if filepath.Clean(f.Name) == filepath.Clean(database.Name)+"-wal" {
 			journal = &files[i]
 		}
-		// storage/COLLECTION/RECORD/FILE
-		if parts := strings.Split(name, "/"); len(parts) > 3 && parts[len(parts)-4] == "storage" {
-			r.files[strings.Join(parts[len(parts)-3:], "/")] = f
+		// storage/COLLECTION/RECORD/FILE. The storage may be a separate argument, but the
+		// directory next to the database takes precedence.
+		if parts := strings.Split(filepath.ToSlash(f.Name), "/"); len(parts) > 3 && parts[len(parts)-4] == "storage" {
+			key := strings.Join(parts[len(parts)-3:], "/")
+			if _, seen := r.files[key]; !seen || filepath.Clean(f.Name) == filepath.Join(storage, key) {
+				r.files[key] = f
+			}
 		}
 	}
-	if database == nil {
-		return errors.New("there is no data.db: name the directory pb_data, or a backup of it")
+	if info, err := os.Stat(database.Name + "-wal"); journal == nil && err == nil && info.Size() > 0 {
+		return fmt.Errorf("%s-wal may contain the latest changes: name the whole data directory", database.Name)
 	}
 	r.at = database.Name
 	dir, err := os.MkdirTemp("", "trellis-import-")
@@ -73,6 +74,28 @@ func Read(files []sources.File, named string, to *sources.Spool) (err error) {
 	return nil
 }
 
+// findDatabase returns the file data.db. It ignores files of that name in subdirectories of the data
+// directory, which are uploads or old copies.
+func findDatabase(files []sources.File) (*sources.File, error) {
+	var candidates []*sources.File
+	for i := range files {
+		if filepath.Base(files[i].Name) == "data.db" {
+			candidates = append(candidates, &files[i])
+		}
+	}
+	if len(candidates) == 0 {
+		return nil, errors.New("there is no data.db: name the directory pb_data, or a backup of it")
+	}
+	database := slices.MinFunc(candidates, func(a, b *sources.File) int { return len(a.Name) - len(b.Name) })
+	for _, other := range candidates {
+		rel, err := filepath.Rel(filepath.Dir(database.Name), other.Name)
+		if other != database && (err != nil || !filepath.IsLocal(rel)) {
+			return nil, fmt.Errorf("there are two databases: %s and %s", database.Name, other.Name)
+		}
+	}
+	return database, nil
+}
+
 func extract(f *sources.File, to string) error {
 	in, err := f.Open()
 	if err != nil {
@@ -94,6 +117,7 @@ type reader struct {
 	at          string                  // name of the database
 	files       map[string]sources.File // by collection, record and name
 	collections []*collection
+	hasAssets   bool // at least one file was imported
 }
 
 // rows passes the rows of a query to each, by the names of their columns.
@@ -161,6 +185,12 @@ func (r *reader) read(named string) error {
 		if err := r.records(c); err != nil {
 			return fmt.Errorf("collection %s: %w", c.name, err)
 		}
+		r.restrict(c)
+	}
+	if r.hasAssets {
+		rules := sources.Locked()
+		rules.Read = publicAsset + " = true"
+		r.to.Restrict(assets, rules, "users can read only unprotected files of collections that everyone may read")
 	}
 	return nil
 }
@@ -187,6 +217,9 @@ func (r *reader) chooseUsers(named string) error {
 	}
 	for _, c := range r.collections {
 		c.users = c.name == named
+		if c.users && !c.auth.passwordSuffices() {
+			r.to.Leave("passwords of "+c.name+", because PocketBase did not accept a password alone", 1)
+		}
 		if c.typ == "auth" && !c.users && !c.left() {
 			r.to.Leave("passwords of "+c.name+", which are no users here (--users says which are)", 1)
 		}

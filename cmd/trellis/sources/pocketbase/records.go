@@ -1,10 +1,12 @@
 package pocketbase
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -17,57 +19,68 @@ import (
 
 // field is a column of a collection.
 type field struct {
-	Name         string `json:"name"`
-	Type         string `json:"type"`
-	CollectionID string `json:"collectionId"` // to which a relation leads
-	// Options has CollectionID in versions before 0.23.
-	Options struct {
-		CollectionID string `json:"collectionId"`
-	} `json:"options"`
+	Name   string `json:"name"`
+	Type   string `json:"type"`
+	Hidden bool   `json:"hidden"` // only superusers can read the field
+	fieldOptions
+	Options fieldOptions `json:"options"` // the location of the options before version 0.23
+}
+
+type fieldOptions struct {
+	CollectionID string `json:"collectionId"` // target of a relation
+	MaxSelect    *int   `json:"maxSelect"`    // maximum number of values
+	Protected    bool   `json:"protected"`    // downloading the file requires a token
 }
 
 // collection is a collection of PocketBase.
 type collection struct {
 	id, name, typ string
-	system        bool
 	users         bool // its records become users
 	renamed       bool // names are not unique, and are kept under another name
-	ruled         bool // it has rules of access
 	fields        map[string]field
+	rules         map[string]string // API rules by column name; a locked rule is absent
+	auth          authOptions
 }
 
 func collectionOf(row map[string]any) (*collection, error) {
 	text := func(name string) string { s, _ := row[name].(string); return s }
-	c := &collection{id: text("id"), name: text("name"), typ: text("type"), fields: map[string]field{}}
-	switch s := row["system"].(type) {
-	case int64:
-		c.system = s != 0
-	case bool:
-		c.system = s
+	c := &collection{id: text("id"), name: text("name"), typ: text("type"), fields: map[string]field{}, rules: map[string]string{}}
+	for _, name := range []string{"listRule", "viewRule", "createRule", "updateRule", "deleteRule"} {
+		if rule, ok := row[name].(string); ok {
+			c.rules[name] = rule
+		}
 	}
-	for _, rule := range []string{"listRule", "viewRule", "createRule", "updateRule", "deleteRule"} {
-		c.ruled = c.ruled || row[rule] != nil
+	if options := text("options"); c.typ == "auth" && options != "" {
+		if err := json.Unmarshal([]byte(options), &c.auth); err != nil {
+			return nil, fmt.Errorf("invalid options of collection %s: %w", c.name, err)
+		}
 	}
-	fields := text("fields")
+	fields, legacy := text("fields"), false
 	if fields == "" {
-		fields = text("schema") // before 0.23
+		fields, legacy = text("schema"), true // before 0.23
 	}
 	var list []field
 	if err := json.Unmarshal([]byte(fields), &list); err != nil && c.typ != "view" {
 		return nil, fmt.Errorf("the fields of collection %s cannot be read: %w", c.name, err)
 	}
 	for _, f := range list {
-		if f.CollectionID == "" {
-			f.CollectionID = f.Options.CollectionID
+		f.CollectionID, f.Protected = cmp.Or(f.CollectionID, f.Options.CollectionID), f.Protected || f.Options.Protected
+		if legacy { // a missing limit meant "unlimited"
+			unlimited := math.MaxInt
+			f.MaxSelect = cmp.Or(f.Options.MaxSelect, &unlimited)
 		}
 		c.fields[f.Name] = f
 	}
 	return c, nil
 }
 
-// left reports whether the collection is not taken over: it is of the system, or a view.
+// internalCollections contain PocketBase's own state. Other collections contain application data,
+// even if they are marked as system collections.
+var internalCollections = []string{"_superusers", "_externalauths", "_authorigins", "_mfas", "_otps"}
+
+// left reports whether the collection is not imported, because it is internal or a view.
 func (c *collection) left() bool {
-	return c.system || c.typ == "view" || strings.HasPrefix(c.name, "_")
+	return c.typ == "view" || slices.Contains(internalCollections, strings.ToLower(c.name))
 }
 
 // called returns what the collection is called here.
@@ -104,10 +117,7 @@ func (c *collection) own() string {
 }
 
 func (r *reader) records(c *collection) error {
-	if c.ruled {
-		r.to.Leave("access rules of "+c.name+": see docs/rules.md", 1)
-	}
-	if _, named := c.fields["name"]; named && !c.users {
+	if f, named := c.fields["name"]; named && !f.Hidden && !c.users {
 		err := r.rows("SELECT name FROM "+quoted(c.name)+" WHERE name <> ''", func() func(map[string]any) error {
 			var names sources.Names
 			return func(row map[string]any) error {
@@ -142,15 +152,27 @@ func (r *reader) record(c *collection, at sources.At, id string, row map[string]
 	}
 	e := &transfer.Entity{Collection: c.called(), ID: sources.ID("pocketbase", c.id, id)}
 	line := &transfer.Line{Kind: transfer.KindEntity, Entity: e}
-	e.Created, _ = milliseconds(row["created"])
-	e.Modified, _ = milliseconds(row["updated"])
-	properties := map[string]any{}
+	if !c.fields["created"].Hidden {
+		e.Created, _ = milliseconds(row["created"])
+	}
+	if !c.fields["updated"].Hidden {
+		e.Modified, _ = milliseconds(row["updated"])
+	}
+	// Rules apply to whole entities, so hidden fields go into a separate entity in a locked collection.
+	hidden := &transfer.Line{Kind: transfer.KindEntity, Entity: &transfer.Entity{
+		Collection: c.hiddenCollection(), ID: sources.ID("pocketbase-hidden", c.id, id), Created: e.Created, Modified: e.Modified,
+	}}
+	properties, hiddenFields := map[string]any{}, map[string]any{}
 	if c.typ == "auth" {
 		account(c, e, row)
 	}
 	if c.users {
 		verified, _ := valueOf("bool", row["verified"])
 		properties["activated"], properties["confirmed"] = true, verified == true
+		if !c.auth.maySignIn(verified == true) {
+			properties["disabled"] = true
+			r.to.Leave("sign-in of users who may not match the auth rule of "+c.name+": they are disabled", 1)
+		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(row)) {
 		stored := row[key]
@@ -162,13 +184,21 @@ func (r *reader) record(c *collection, at sources.At, id string, row map[string]
 		if err != nil {
 			return fault.New(fault.IllegalArgument, "field %s: %s", key, err)
 		}
+		owner := line
+		if c.hides(key, row) {
+			owner = hidden
+		}
 		switch f.Type {
 		case "relation":
-			value = r.relate(line, f, value)
+			value = r.relate(owner, f, value)
 		case "file":
-			if err := r.attach(c, at, line, id, key, value); err != nil {
+			if err := r.attach(c, at, owner, id, key, value); err != nil {
 				return err
 			}
+		}
+		if owner == hidden {
+			hiddenFields[key] = value
+			continue
 		}
 		name := sources.Property(c.called(), key, value, c.has)
 		switch {
@@ -183,7 +213,14 @@ func (r *reader) record(c *collection, at sources.At, id string, row map[string]
 	if e.JSON, err = json.Marshal(properties); err != nil {
 		return fault.New(fault.IllegalArgument, "the record cannot be written: %s", err)
 	}
-	return r.to.Add(at, line)
+	if err := r.to.Add(at, line); err != nil || len(hiddenFields) == 0 {
+		return err
+	}
+	if hidden.Entity.JSON, err = json.Marshal(map[string]any{"record": e.ID.String(), "fields": hiddenFields}); err != nil {
+		return fault.New(fault.IllegalArgument, "failed to encode the hidden fields: %s", err)
+	}
+	r.to.Restrict(c.hiddenCollection(), sources.Locked(), "this collection contains the hidden fields of "+c.name)
+	return r.to.Add(at, hidden)
 }
 
 // nowhere is what a field for a point has until it is set.
@@ -194,7 +231,7 @@ const nowhere = `{"lon":0,"lat":0}`
 func account(c *collection, e *transfer.Entity, row map[string]any) {
 	email, _ := row["email"].(string)
 	for _, name := range []string{"password", "passwordHash"} { // the second one before 0.23
-		if hash, _ := row[name].(string); c.users && strings.HasPrefix(hash, "$2") {
+		if hash, _ := row[name].(string); c.users && c.auth.passwordSuffices() && strings.HasPrefix(hash, "$2") {
 			e.Credentials = append(e.Credentials, transfer.Credential{Kind: transfer.Password, Value: hash})
 		}
 	}
@@ -242,21 +279,24 @@ func (r *reader) attach(c *collection, at sources.At, line *transfer.Line, id, k
 	for _, name := range texts(names) {
 		f, ok := r.files[c.id+"/"+id+"/"+name]
 		if !ok {
-			r.to.Leave("files that are not below storage", 1)
+			r.to.Drop(fmt.Sprintf("files of %s that are missing from storage/%s", c.name, c.id), 1)
 			continue
 		}
-		asset := &transfer.Entity{Collection: "assets", ID: sources.ID("pocketbase", c.id+"/"+id, name), Created: owner.Created, Modified: owner.Created}
+		asset := &transfer.Entity{Collection: assets, ID: sources.ID("pocketbase", c.id+"/"+id, name), Created: owner.Created, Modified: owner.Created}
+		r.hasAssets = true
 		var err error
-		asset.JSON, err = json.Marshal(map[string]string{"path": "/" + c.called() + "/" + id + "/" + name, "owner": owner.ID.String(), "name": name})
+		asset.JSON, err = json.Marshal(map[string]any{
+			"path": "/" + c.called() + "/" + id + "/" + name, "owner": owner.ID.String(), "name": name, publicAsset: c.hasPublicFiles(key),
+		})
 		if err == nil {
 			err = r.to.Add(at, &transfer.Line{Kind: transfer.KindEntity, Entity: asset})
 		}
 		if err != nil {
 			return err
 		}
-		r.to.Attach(at, "assets", asset.ID, f, nil)
+		r.to.Attach(at, assets, asset.ID, f, nil)
 		line.Edges = append(line.Edges, transfer.Edge{
-			Source: transfer.EdgeEnd{Collection: owner.Collection, ID: owner.ID}, Target: transfer.EdgeEnd{Collection: "assets", ID: asset.ID}, Verb: key,
+			Source: transfer.EdgeEnd{Collection: owner.Collection, ID: owner.ID}, Target: transfer.EdgeEnd{Collection: assets, ID: asset.ID}, Verb: key,
 		})
 	}
 	return nil

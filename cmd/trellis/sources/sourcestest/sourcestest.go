@@ -46,6 +46,15 @@ func Show(t *testing.T, path string, read func([]sources.File, *sources.Spool) e
 	for _, what := range spool.Left() {
 		fmt.Fprintf(&b, "left: %s\n", what)
 	}
+	for _, what := range spool.Dropped() {
+		fmt.Fprintf(&b, "dropped: %s\n", what)
+	}
+	for _, r := range spool.Restrictions() {
+		fmt.Fprintln(&b, r)
+	}
+	if names := spool.Unprotected(); names != nil {
+		fmt.Fprintln(&b, "unprotected:", strings.Join(names, ", "))
+	}
 	return b.String()
 }
 

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/cmd/trellis/sources"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/oldhash"
@@ -37,13 +38,14 @@ func Read(files []sources.File, o Options, to *sources.Spool) error {
 	if err != nil {
 		return err
 	}
-	r := &reader{o: o, to: to, described: map[entity.ID]json.RawMessage{}}
+	r := &reader{o: o, to: to, described: map[entity.ID]json.RawMessage{}, roles: map[string]bool{}}
 	for _, f := range files {
 		if err := r.read(f); err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
 	}
 	r.attach()
+	r.restrict()
 	return nil
 }
 
@@ -152,6 +154,7 @@ type reader struct {
 	data      []dataFile
 	described map[entity.ID]json.RawMessage // file metadata
 	undated   int                           // entities whose data is not among the files
+	roles     map[string]bool               // lowercase names of the imported roles
 }
 
 // dataFile is the data of an entity.
@@ -218,6 +221,14 @@ func (r *reader) lines(in *transfer.Reader, file string) error {
 			if bytes.Contains(e.JSON, []byte(`"file-metadata"`)) {
 				r.undated++
 			}
+			if t, err := schema.Of(e.Collection); err == nil && t.Holder == schema.Role && line.Kind == transfer.KindEntity {
+				var role struct {
+					Name string `json:"name"`
+				}
+				if json.Unmarshal(e.JSON, &role) == nil {
+					r.roles[strings.ToLower(role.Name)] = true
+				}
+			}
 		}
 		if err := r.to.Add(sources.At{File: file, Line: line.Number}, line); err != nil {
 			return err
@@ -253,5 +264,17 @@ func (r *reader) attach() {
 	for _, d := range r.data {
 		r.to.Attach(sources.At{File: d.file.Name}, d.collection, d.id, d.file, r.described[d.id])
 	}
-	r.to.Leave("data of entities that is not among the files", r.undated-len(r.data))
+	r.to.Drop("data of entities that is not among the files", r.undated-len(r.data))
+}
+
+// restrict locks the imported collections unless the files specify what guests and users may do.
+// The target application's default roles could otherwise grant more than the source did.
+func (r *reader) restrict() {
+	if r.roles["guest"] && r.roles["default"] {
+		r.to.HasPermissions = true
+		return
+	}
+	for _, collection := range r.to.Collections() {
+		r.to.Restrict(collection, sources.Locked(), "the files do not contain both the roles guest and default")
+	}
 }
