@@ -34,6 +34,9 @@ func (n *Node) enter(ctx context.Context) (*replica.Replica, error) {
 		return nil, fmt.Errorf("look for a replica of the system partition: %w", err)
 	}
 	if number != 0 {
+		if n.cfg.Expect > 1 {
+			n.log.Info("bootstrap-expect has no effect because the node already belongs to a cluster", "cluster", n.store.Identity().Cluster.String())
+		}
 		return n.openSystem(number, nil)
 	}
 	if n.cfg.Expect == 1 && len(n.cfg.Join) == 0 {

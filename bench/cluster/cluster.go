@@ -196,7 +196,9 @@ func (c *Cluster) config(i int) server.Config {
 	cfg := server.Config{
 		Binary: c.cfg.Binary, DataDir: c.DataDir(i), Addr: n.http, Args: append(args, c.cfg.Args...), LogFile: c.LogFile(i),
 		Env: []string{"TRELLIS_SUPERUSER_NAME=" + c.cfg.Superuser, "TRELLIS_SUPERUSER_PASSWORD=" + c.cfg.Password,
-			"TRELLIS_CLUSTER_SECRET=" + c.cfg.Secret, fmt.Sprintf("%s=%d", server.ClockVariable, n.clock)},
+			"TRELLIS_CLUSTER_SECRET=" + c.cfg.Secret, fmt.Sprintf("%s=%d", server.ClockVariable, n.clock),
+			// A base URL or a network namespace makes a node exposed, but the scenarios need Usergrid's defaults.
+			"TRELLIS_PUBLIC_REGISTRATION=true", "TRELLIS_NEW_APPLICATIONS=open", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4"},
 	}
 	cfg.Env = append(cfg.Env, c.cfg.Env...)
 	if c.mesh != nil {

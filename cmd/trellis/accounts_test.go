@@ -77,7 +77,7 @@ func TestMailsGoOut(t *testing.T) {
 	if err := os.Rename(spool, spool+"-gone"); err != nil {
 		t.Fatal(err)
 	}
-	body := `{"organization":"acme","username":"dana","email":"dana@example.org","password":"pw4dana"}`
+	body := `{"organization":"acme","username":"dana","email":"dana@example.org","password":"pw4dana-long"}`
 	req, err := http.NewRequest("POST", p.url+"/management/orgs", strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
@@ -130,7 +130,7 @@ func TestMailsGoOut(t *testing.T) {
 	if err := json.NewDecoder(resp.Body).Decode(&a); err != nil || resp.StatusCode != 200 || fmt.Sprint(a["action"]) != "confirm user" {
 		t.Errorf("%d %v, %v", resp.StatusCode, a, err)
 	}
-	req, err = http.NewRequest("POST", p.url+"/management/token", strings.NewReader(`{"grant_type":"password","username":"dana","password":"pw4dana"}`))
+	req, err = http.NewRequest("POST", p.url+"/management/token", strings.NewReader(`{"grant_type":"password","username":"dana","password":"pw4dana-long"}`))
 	if err != nil {
 		t.Fatal(err)
 	}

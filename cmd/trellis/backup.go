@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -39,6 +40,9 @@ a secret. "trellis restore" makes a cluster out of it.`,
 // backUp fetches a backup into a file, or to stdout.
 func backUp(ctx context.Context, o *operator, path string, stdout, stderr io.Writer) error {
 	if path == "-" {
+		if isTerminal(stdout) {
+			return errors.New("standard output is a terminal, which would corrupt the backup; redirect it, and run docker exec or kubectl exec without -t")
+		}
 		return fetchBackup(ctx, o, stdout, stderr)
 	}
 	return backups.WriteFile(path, func(w io.Writer) error { return fetchBackup(ctx, o, w, stderr) })

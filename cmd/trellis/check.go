@@ -27,7 +27,8 @@ the directory holds; exits with 1 if anything is wrong. It repairs nothing: what
 was under way when the node stopped is finished, as the next start would do.`,
 		Args: cobra.NoArgs,
 	}
-	dir := cmd.Flags().String("data-dir", "trellis-data", "directory of the node's data")
+	dir := cmd.Flags().String("data-dir", "trellis-data", "directory of the node's data (TRELLIS_DATA_DIR)")
+	cmd.PreRunE = defaultToNodeSettings("data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return check(cmd.Context(), *dir, cmd.OutOrStdout())
 	}

@@ -88,10 +88,16 @@ type serveConfig struct {
 	Backups       backupsConfig  `koanf:",squash"`
 	SecretKeyFile string         `koanf:"secret-key-file"`
 	secretKeys    [][]byte       // what encrypts stored secrets, the newest first
+
+	explicit          map[string]bool // keys for which the operator has given a non-empty value
+	firstRegistration bool            // public registration is open until the first organization exists
 }
 
 // defaultSuperuser is the name of the superuser if none is configured.
 const defaultSuperuser = "superuser"
+
+// defaultHTTPAddr is the address of the REST API if none is configured.
+const defaultHTTPAddr = "127.0.0.1:8080"
 
 // secretKeys have no flag.
 var secretKeys = []string{"superuser-name", "superuser-password", "cluster-secret", "asset-s3-access-key", "asset-s3-secret-key", "backup-s3-access-key", "backup-s3-secret-key"}
@@ -99,25 +105,25 @@ var secretKeys = []string{"superuser-name", "superuser-password", "cluster-secre
 func addServeFlags(fs *pflag.FlagSet) {
 	fs.String("config", "", "configuration file (YAML, keys named like the flags)")
 	fs.String("data-dir", "trellis-data", "directory of the node's data")
-	fs.String("http-addr", "127.0.0.1:8080", "address of the REST API")
+	fs.String("http-addr", defaultHTTPAddr, "address of the REST API")
 	fs.String("node-id", "", "name of this node, kept in the data directory (default: random)")
 	fs.String("cluster-addr", "127.0.0.1:8081", "address between nodes")
 	fs.String("gossip-addr", "127.0.0.1:8082", "address of gossip")
 	fs.StringSlice("join", nil, "gossip addresses of other nodes")
 	fs.Int("bootstrap-expect", 1, "nodes that form a new cluster together")
-	fs.String("cluster-advertise", "", "address at which other nodes reach --cluster-addr (default: that)")
+	fs.String("cluster-advertise", "", "address at which other nodes reach --cluster-addr (default: that address; for a wildcard, the advertised gossip host)")
 	fs.String("gossip-advertise", "", "address at which other nodes reach --gossip-addr (default: that)")
 	fs.String("zone", "", "where this node stands; replicas are spread over zones")
 	fs.Duration("replace-after", 5*time.Minute, "how long a node may be gone before its replicas are made anew elsewhere")
 	fs.Duration("purge-after", 30*24*time.Hour, "how long what a deleted application holds is kept")
-	fs.String("new-applications", management.AccessOpen, "access that applications begin with: open (users may do everything, as in Usergrid) or owner (they see only what is theirs)")
+	fs.String("new-applications", management.AccessOpen, "access that applications begin with: open (users may do everything, as in Usergrid) or owner (they see only what is theirs); on an exposed server the default is owner")
 	fs.Bool("counters-zero-resets", true, "an event with 0 resets the counter; false: it adds nothing")
 	fs.String("cluster-cert", "", "certificate (PEM file) for connections between nodes; with --cluster-key and --cluster-ca")
 	fs.String("cluster-key", "", "its key")
 	fs.String("cluster-ca", "", "authority that has signed the certificates of all nodes")
 	fs.String("tls-cert", "", "certificate chain (PEM file) of the REST API; with --tls-key")
 	fs.String("tls-key", "", "its key")
-	fs.Int("partitions", 8, "application partitions, fixed at the first start")
+	fs.Int("partitions", 8, "application partitions; must match if the cluster already exists")
 	fs.String("base-url", "", "public URL of the API in answers (default: from the request)")
 	fs.StringSlice("allowed-origins", nil, "origins (https://HOST) whose pages may use a password that the browser remembers, besides the server's own")
 	fs.String("secret-key-file", "", "file of the keys that encrypt stored secrets, one a line, the newest first (default: the cluster secret)")
@@ -142,6 +148,17 @@ func addServeFlags(fs *pflag.FlagSet) {
 	addBackupFlags(fs)
 }
 
+// serveKeys returns the keys of all settings of serve, and the keys whose values are lists.
+func serveKeys() (known, lists []string) {
+	known, lists = accountsConfig{}.keys()
+	pushKeys, pushLists := pushConfig{}.keys()
+	known = slices.Concat(known, pushKeys, secretKeys)
+	fs := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	addServeFlags(fs)
+	fs.VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
+	return known, slices.Concat(lists, pushLists, []string{"join", "trusted-proxies", "allowed-origins"})
+}
+
 // loadConfig merges file, environment and flags, and checks the result.
 func loadConfig(fs *pflag.FlagSet) (serveConfig, error) {
 	cfg := serveConfig{Accounts: defaultAccounts(), Push: defaultPush()}
@@ -153,11 +170,7 @@ func loadConfig(fs *pflag.FlagSet) (serveConfig, error) {
 	if path == "" {
 		path = os.Getenv(envPrefix + "CONFIG")
 	}
-	known, lists := cfg.Accounts.keys()
-	ofPush, listsOfPush := cfg.Push.keys()
-	known, lists = append(known, ofPush...), append(lists, listsOfPush...)
-	known, lists = append(append(known, "config"), secretKeys...), append(lists, "join", "trusted-proxies", "allowed-origins")
-	fs.VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
+	known, lists := serveKeys()
 	if err := checkVariables(os.Environ(), known); err != nil {
 		return cfg, err
 	}
@@ -187,6 +200,12 @@ func loadConfig(fs *pflag.FlagSet) (serveConfig, error) {
 	if err := k.Load(posflag.Provider(fs, "\x00", k), nil); err != nil {
 		return cfg, fmt.Errorf("flags: %w", err)
 	}
+	cfg.explicit = map[string]bool{}
+	for _, key := range known {
+		// Deployment templates often leave a variable or key empty, which must not disable a safe default.
+		value := k.Get(key)
+		cfg.explicit[key] = (set[key] != "" || fs.Changed(key)) && value != nil && value != ""
+	}
 	fs.Visit(func(f *pflag.Flag) { delete(set, f.Name) }) // who gave a flag sees it
 	if err := k.Unmarshal("", &cfg); err != nil {
 		return cfg, set.explain(fmt.Errorf("configuration: %w", err))
@@ -194,6 +213,7 @@ func loadConfig(fs *pflag.FlagSet) (serveConfig, error) {
 	if cfg.SuperuserName == "" {
 		cfg.SuperuserName = defaultSuperuser
 	}
+	cfg.applyExposedDefaults()
 	if err := cfg.readKeys(); err != nil {
 		return cfg, set.explain(err)
 	}
@@ -228,6 +248,8 @@ func (c *serveConfig) check() error {
 		return fmt.Errorf("nodes authenticate each other: set TRELLIS_CLUSTER_SECRET, the same on all of them")
 	case c.ClusterSecret != "" && len(c.ClusterSecret) < seal.MinKey:
 		return fmt.Errorf("TRELLIS_CLUSTER_SECRET has %d characters, want %d at least: openssl rand -base64 32 makes a good one", len(c.ClusterSecret), seal.MinKey)
+	case c.SuperuserPassword != "" && strings.TrimSpace(c.SuperuserPassword) == "":
+		return fmt.Errorf("TRELLIS_SUPERUSER_PASSWORD must not consist only of whitespace")
 	case c.NodeID != "" && !entity.ValidNodeName(c.NodeID):
 		return fmt.Errorf("--node-id is %q, want 1 to %d letters, digits, dots, dashes and underscores", c.NodeID, entity.MaxNodeName)
 	case c.ReplaceAfter < 10*time.Second:
@@ -256,17 +278,26 @@ func (c *serveConfig) check() error {
 	if _, _, err := net.SplitHostPort(c.HTTPAddr); err != nil {
 		return fmt.Errorf("--http-addr: %w", err)
 	}
+	if c.ClusterAdvertise != "" {
+		if host, _, err := net.SplitHostPort(c.ClusterAdvertise); err != nil || isWildcard(host) {
+			return fmt.Errorf("--cluster-advertise must be a HOST:PORT that other nodes can reach (got %q)", c.ClusterAdvertise)
+		}
+	}
+	if c.BaseURL != "" {
+		if err := checkHTTPURL(c.BaseURL); err != nil {
+			return fmt.Errorf("--base-url %w", err)
+		}
+	}
 	if c.Metrics != "" {
 		if _, _, err := net.SplitHostPort(c.Metrics); err != nil {
 			return fmt.Errorf("--metrics-addr: %w", err)
 		}
 	}
 	if c.PprofAddr != "" {
-		host, _, err := net.SplitHostPort(c.PprofAddr)
-		if err != nil {
+		if _, _, err := net.SplitHostPort(c.PprofAddr); err != nil {
 			return fmt.Errorf("--pprof-addr: %w", err)
 		}
-		if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+		if !isLoopback(c.PprofAddr) {
 			return fmt.Errorf("--pprof-addr is %s, want a loopback address", c.PprofAddr)
 		}
 	}

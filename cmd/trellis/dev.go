@@ -28,6 +28,11 @@ const (
 	devGossipPort  = 2000
 )
 
+// devOverrides are the settings that [devCluster.node] sets regardless of the environment.
+var devOverrides = []string{
+	"node-id", "data-dir", "http-addr", "cluster-addr", "gossip-addr", "bootstrap-expect", "log-level", "join", "cluster-secret", "superuser-name",
+}
+
 // devCluster is a cluster of processes on this machine.
 type devCluster struct {
 	nodes   int
@@ -63,6 +68,14 @@ func (d *devCluster) run(ctx context.Context) error {
 	}
 	if d.port < 1 || d.port+devGossipPort+d.nodes > 65535 {
 		return fmt.Errorf("--port is %d, want less than %d", d.port, 65536-devGossipPort-d.nodes)
+	}
+	if _, err := os.Stat(filepath.Join(d.dataDir, fmt.Sprintf("node-%d", d.nodes+1))); err == nil {
+		return fmt.Errorf("--nodes is %d, but the cluster in %s has more nodes; start all of them or use another --data-dir", d.nodes, d.dataDir)
+	}
+	for _, key := range devOverrides {
+		if os.Getenv(variableOf(key)) != "" {
+			fmt.Fprintf(d.out, "Ignoring %s: trellis dev chooses this setting for each node.\n", variableOf(key))
+		}
 	}
 	binary, err := os.Executable()
 	if err != nil {

@@ -47,6 +47,7 @@ func newRoot() *cobra.Command {
 	}
 	root.SetVersionTemplate("trellis {{.Version}}\n")
 	root.AddCommand(newServe(), newDev(), newCluster(), newCheck(), newBackup(), newRestore(), newRecover(), newExport(), newImport(), newTypes(), newMCP(), newVersion())
+	rejectUnknownInput(root)
 	return root
 }
 

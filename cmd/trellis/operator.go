@@ -8,14 +8,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/trellisdb/trellis/cmd/trellis/server"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -23,6 +27,8 @@ import (
 type operator struct {
 	url  string
 	name string
+	// password is the superuser's password from the local node's configuration or data directory.
+	password string
 	// others lets TRELLIS_TOKEN, or TRELLIS_CLIENT_ID and TRELLIS_CLIENT_SECRET, sign in
 	// somebody else.
 	others bool
@@ -36,19 +42,71 @@ const operatorTimeout = 30 * time.Second
 // from the environment, since command lines are public. It is not the default
 // of a flag, since --help prints defaults.
 func (o *operator) flags(c *cobra.Command) {
-	c.PersistentFlags().StringVar(&o.url, "url", "http://127.0.0.1:8080", "any node's API (TRELLIS_URL)")
+	c.PersistentFlags().StringVar(&o.url, "url", "http://"+defaultHTTPAddr, "any node's API (TRELLIS_URL, or else derived from TRELLIS_HTTP_ADDR)")
 	c.PersistentFlags().StringVar(&o.name, "superuser", defaultSuperuser, "name of the superuser (TRELLIS_SUPERUSER_NAME); the password is TRELLIS_SUPERUSER_PASSWORD")
-	if url := os.Getenv(envPrefix + "URL"); url != "" {
+	c.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkInput(cmd, args); err != nil { // this hook replaces the root command's hook
+			return err
+		}
+		return o.configure(cmd.Flags())
+	}
+}
+
+// configure completes the flags from the environment and validates them. Without a URL, the command
+// addresses the node that the environment configures, so that it works in that node's container.
+func (o *operator) configure(flags *pflag.FlagSet) error {
+	node, err := nodeSettings("http-addr", "tls-cert", "data-dir", "superuser-name", "superuser-password")
+	if err != nil {
+		return err
+	}
+	token, id := os.Getenv(envPrefix+"TOKEN"), os.Getenv(envPrefix+"CLIENT_ID")
+	switch {
+	case o.others && token == "" && (id == "") != (os.Getenv(envPrefix+"CLIENT_SECRET") == ""):
+		return errors.New("TRELLIS_CLIENT_ID and TRELLIS_CLIENT_SECRET must be set together")
+	case !flags.Changed("superuser"):
+		o.name = cmp.Or(node["superuser-name"], o.name)
+	case o.others && cmp.Or(token, id) != "":
+		return errors.New("--superuser cannot be used while TRELLIS_TOKEN or TRELLIS_CLIENT_ID is set")
+	}
+	o.password = node["superuser-password"]
+	switch url := os.Getenv(envPrefix + "URL"); {
+	case flags.Changed("url"):
+	case url != "":
 		o.url = url
+	default:
+		if o.url, err = localURL(cmp.Or(node["http-addr"], defaultHTTPAddr), node["tls-cert"] != ""); err != nil {
+			return err
+		}
+		if o.password == "" && node["data-dir"] != "" {
+			// If the file cannot be read, authorize reports the missing password.
+			text, _ := os.ReadFile(filepath.Join(node["data-dir"], server.PasswordFile))
+			o.password = strings.TrimSpace(string(text))
+		}
 	}
-	if name := os.Getenv(envPrefix + "SUPERUSER_NAME"); name != "" {
-		o.name = name
+	if err := checkHTTPURL(o.url); err != nil {
+		return fmt.Errorf("--url or TRELLIS_URL %w", err)
 	}
+	return nil
+}
+
+// localURL returns the URL of a node on this machine that listens on addr.
+func localURL(addr string, useTLS bool) (string, error) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return "", fmt.Errorf("invalid http-addr setting: %w", err)
+	}
+	if isWildcard(host) {
+		host = "127.0.0.1"
+	}
+	if useTLS {
+		return "https://" + net.JoinHostPort(host, port), nil
+	}
+	return "http://" + net.JoinHostPort(host, port), nil
 }
 
 // authorize puts credentials into a request.
 func (o *operator) authorize(req *http.Request) error {
-	token, id, password := os.Getenv(envPrefix+"TOKEN"), os.Getenv(envPrefix+"CLIENT_ID"), os.Getenv(envPrefix+"SUPERUSER_PASSWORD")
+	token, id, password := os.Getenv(envPrefix+"TOKEN"), os.Getenv(envPrefix+"CLIENT_ID"), o.password
 	switch {
 	case o.others && token != "":
 		req.Header.Set("Authorization", "Bearer "+token)

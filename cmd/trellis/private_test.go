@@ -37,9 +37,11 @@ func TestHelpIsTheSameForAll(t *testing.T) {
 		}
 	}
 	look(newRoot())
-	o := &operator{}
-	if o.flags(&cobra.Command{}); o.url != mark || o.name != mark {
-		t.Errorf("the environment does not count: %q, %q", o.url, o.name)
+	t.Setenv("TRELLIS_URL", "http://example.org")
+	o, c := &operator{}, &cobra.Command{}
+	o.flags(c)
+	if err := o.configure(c.Flags()); err != nil || o.url != "http://example.org" || o.name != mark {
+		t.Errorf("the environment does not count: %q, %q, %v", o.url, o.name, err)
 	}
 }
 

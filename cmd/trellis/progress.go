@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"time"
 )
 
@@ -27,11 +26,7 @@ const (
 
 // start begins to count up to a total; 0: how much there is, is just found out.
 func (p *progress) start(to io.Writer, total uint64) {
-	*p = progress{to: to, total: total, began: time.Now()}
-	if f, ok := to.(*os.File); ok {
-		info, err := f.Stat()
-		p.terminal = err == nil && info.Mode()&os.ModeCharDevice != 0
-	}
+	*p = progress{to: to, total: total, terminal: isTerminal(to), began: time.Now()}
 	p.next = p.began.Add(p.every())
 }
 

@@ -25,10 +25,11 @@ the old one cannot come back to it. It grows again by new nodes that --join it.
 What a crash interrupts is completed by running it again.`,
 		Args: cobra.NoArgs,
 	}
-	dir := cmd.Flags().String("data-dir", "", "directory of the surviving node")
+	dir := cmd.Flags().String("data-dir", "", "directory of the surviving node (TRELLIS_DATA_DIR)")
 	accept := cmd.Flags().String("accept-data-loss", "", "do it: the node's whole id, as this command prints it")
 	recreate := cmd.Flags().Bool("recreate-missing", false, "begin partitions anew, and empty, of which this node has nothing")
 	_ = cmd.MarkFlagRequired("data-dir") // it exists
+	cmd.PreRunE = defaultToNodeSettings("data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		defer func() {
 			if err != nil && !errors.Is(err, errReported) {

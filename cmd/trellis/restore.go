@@ -28,10 +28,11 @@ killed, no node runs on what it left.`,
 		Args: cobra.NoArgs,
 	}
 	from := cmd.Flags().String("from", "", "the backup; - for standard input")
-	dir := cmd.Flags().String("data-dir", "", "directory to make, which must not exist")
-	name := cmd.Flags().String("node-id", "", "name of the new node (default: random)")
+	dir := cmd.Flags().String("data-dir", "", "directory to make, which must not exist (TRELLIS_DATA_DIR)")
+	name := cmd.Flags().String("node-id", "", "name of the new node (TRELLIS_NODE_ID; default: random)")
 	_ = cmd.MarkFlagRequired("from") // they exist
 	_ = cmd.MarkFlagRequired("data-dir")
+	cmd.PreRunE = defaultToNodeSettings("data-dir", "node-id")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return restore(cmd.Context(), *from, *dir, *name, cmd.InOrStdin(), cmd.OutOrStdout())
 	}

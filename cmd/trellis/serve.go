@@ -46,7 +46,11 @@ func newServe() *cobra.Command {
 REST API on 127.0.0.1:8080. Every flag is also an environment variable (--data-dir
 is TRELLIS_DATA_DIR) and a key of the configuration file. The superuser's name and
 password come from TRELLIS_SUPERUSER_NAME and TRELLIS_SUPERUSER_PASSWORD; without a
-password one is made up at the first start, and kept in a file of the data directory.`,
+password one is made up at the first start, and kept in a file of the data directory.
+The password is applied only when it has a value that the cluster has not used before.
+
+A node with a non-loopback address, --base-url or --trusted-proxies is exposed, and uses
+stricter defaults for registration, new applications and the passwords of administrators.`,
 		Args: cobra.NoArgs,
 	}
 	addServeFlags(cmd.Flags())
@@ -123,6 +127,8 @@ func softLimit(live, floor, ceiling int64) int64 { return min(max(live+live/3, f
 // serve runs a node until ctx ends. Messages that a person must read go to out.
 func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	log := cfg.logger(os.Stderr)
+	cfg.logExposure(log)
+	cfg.logIneffectiveSettings(log)
 	defer tuneCollector(cfg.CacheMB)()
 	relaxTimers(log)
 	if os.Getenv("GOMAXPROCS") == "" {
@@ -192,7 +198,8 @@ func exitIfShutdownHangs(ctx context.Context, log *slog.Logger) (finished func()
 func (c *serveConfig) server(log *slog.Logger) (sc server.Config, err error) {
 	sc = server.DefaultConfig(c.DataDir)
 	sc.Addr, sc.MetricsAddr, sc.Log = c.HTTPAddr, c.Metrics, log
-	sc.Node = c.node(log)
+	sc.Node, sc.RequirePartitions = c.node(log), c.explicit["partitions"]
+	sc.Accounts.FirstRegistration = c.firstRegistration
 	sc.API.BaseURL, sc.API.Origins, sc.API.Version = c.BaseURL, c.Origins, version.Number
 	sc.API.LogRequests, sc.API.Portal = c.Requests, c.Portal
 	if c.TracesTo != "" {
@@ -232,7 +239,7 @@ func (c *serveConfig) node(log *slog.Logger) node.Config {
 	nc.Partitions = c.Partitions
 	nc.Storage.CacheBytes = int64(c.CacheMB) << 20
 	nc.Secret = []byte(c.ClusterSecret)
-	nc.ClusterAddr, nc.ClusterAdvertise = c.ClusterAddr, c.ClusterAdvertise
+	nc.ClusterAddr, nc.ClusterAdvertise = c.ClusterAddr, c.clusterAdvertise()
 	nc.GossipAddr, nc.GossipAdvertise = c.GossipAddr, c.GossipAdvertise
 	nc.Join, nc.Expect = c.Join, c.BootstrapExpect
 	nc.ReplaceAfter = c.ReplaceAfter
@@ -244,6 +251,17 @@ func (c *serveConfig) node(log *slog.Logger) node.Config {
 		os.Exit(1)
 	}
 	return nc
+}
+
+// clusterAdvertise returns the cluster address to advertise, or "" for the listener's address. Other
+// nodes cannot dial a wildcard address, so the advertised gossip host replaces it.
+func (c *serveConfig) clusterAdvertise() string {
+	host, port, err := net.SplitHostPort(c.ClusterAddr)
+	if c.ClusterAdvertise != "" || err != nil || !isWildcard(host) || port == "0" {
+		return c.ClusterAdvertise
+	}
+	host, _, _ = net.SplitHostPort(cmp.Or(c.GossipAdvertise, c.GossipAddr)) // gossip rejects an invalid address
+	return net.JoinHostPort(host, port)
 }
 
 // tls is the configuration of the REST API's TLS; nil: it has none.

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"maps"
 	"os"
 	"regexp"
@@ -15,8 +18,8 @@ import (
 )
 
 // commandVariables are the variables that commands other than serve read. They may be set
-// for all of them at once.
-var commandVariables = []string{"url", "token", "client-id", "client-secret"}
+// for all of them at once. TRELLIS_VERSION selects the image in docs/install/compose.yaml.
+var commandVariables = []string{"url", "token", "client-id", "client-secret", "version"}
 
 // serviceVariable matches what Kubernetes tells containers about a service whose name begins
 // with "trellis": TRELLIS_SERVICE_HOST, TRELLIS_PORT_8080_TCP_ADDR. It is not meant for us.
@@ -77,8 +80,17 @@ func readPlaces(path string, known []string) (places, error) {
 		return nil, fmt.Errorf("configuration file: %w", err)
 	}
 	var document yaml.Node
-	if err := yaml.Unmarshal(text, &document); err != nil {
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	if err := decoder.Decode(&document); err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("configuration file %s: %w", path, err) // it names the line
+	}
+	for {
+		var extra any
+		if err := decoder.Decode(&extra); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil || extra != nil {
+			return nil, fmt.Errorf("configuration file %s must contain a single YAML document", path)
+		}
 	}
 	set := places{}
 	if len(document.Content) == 0 {
@@ -95,6 +107,8 @@ func readPlaces(path string, known []string) (places, error) {
 		switch {
 		case !slices.Contains(known, key.Value):
 			errs = append(errs, fmt.Errorf("%s: unknown key %q%s", place, key.Value, suggest(key.Value, known, strings.Clone)))
+		case key.Value == "config":
+			errs = append(errs, fmt.Errorf("%s: a configuration file cannot include another file", place))
 		case set[key.Value] != "":
 			errs = append(errs, fmt.Errorf("%s: %s is there already, at %s", place, key.Value, set[key.Value]))
 		case value.Kind == yaml.MappingNode:
@@ -122,4 +136,29 @@ func (p places) explain(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w (%s)", err, strings.Join(named, ", "))
+}
+
+// logIneffectiveSettings warns about explicit settings that have no effect without another setting.
+func (c *serveConfig) logIneffectiveSettings(log *slog.Logger) {
+	for _, group := range []struct {
+		requires string
+		enabled  bool
+		prefixes []string // of the dependent keys
+	}{
+		// The listen addresses are omitted because the container image always sets them.
+		{"cluster-secret", c.ClusterSecret != "", []string{"cluster-advertise", "gossip-advertise", "cluster-cert"}},
+		{"backup-to", c.Backups.To != "", []string{"backup-every", "backup-keep"}},
+		{"backup-to with an s3:// URL", strings.HasPrefix(c.Backups.To, "s3://"), []string{"backup-s3-"}},
+		{"asset-s3-endpoint", c.Assets.Endpoint != "", []string{"asset-s3-"}},
+		{"traces-to", c.TracesTo != "", []string{"traces-share"}},
+		{"smtp-host", c.Accounts.SMTPHost != "", []string{"smtp-"}},
+		{"setup-test-account", c.Accounts.TestAccount, []string{"test-account-"}},
+	} {
+		for _, key := range slices.Sorted(maps.Keys(c.explicit)) {
+			dependent := slices.ContainsFunc(group.prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
+			if c.explicit[key] && dependent && !group.enabled {
+				log.Warn("setting has no effect", "part", "serve", "setting", key, "requires", group.requires)
+			}
+		}
+	}
 }

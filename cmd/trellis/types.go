@@ -38,6 +38,9 @@ are stored.
 		var write func(document []byte) (string, error)
 		switch *lang {
 		case "ts":
+			if cmd.Flags().Changed("package") {
+				return errors.New("--package requires --lang go")
+			}
 			write = openapi.TypeScript
 		case "go":
 			write = func(document []byte) (string, error) { return openapi.Go(document, *pkg) }

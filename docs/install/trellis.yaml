@@ -10,7 +10,12 @@ metrics-addr: 127.0.0.1:8083
 # tls-key: /etc/trellis/api.key
 
 # The superuser's password. Without it the first start makes one up, in /var/lib/trellis/superuser-password.
+# It is applied only when it has a new value.
 # superuser-password: ...
+
+# Behind a reverse proxy, set these. Like a non-loopback address, they turn on the safe defaults for an exposed server.
+# base-url: https://api.example.org
+# trusted-proxies: [127.0.0.1]
 
 # For a cluster: the same secret (openssl rand -base64 32) and number on all nodes, and the gossip
 # addresses of the others. The host of these addresses is this machine's, as others reach it.

@@ -1,0 +1,139 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+)
+
+// rejectUnknownInput makes every command fail on input that it would otherwise ignore. By default,
+// cobra prints help and succeeds for an unknown subcommand or help topic.
+func rejectUnknownInput(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	for _, c := range root.Commands() {
+		switch {
+		case c.Name() == "help":
+			c.Args = func(_ *cobra.Command, topic []string) error {
+				if _, rest, err := root.Find(topic); err != nil || len(rest) > 0 {
+					return fmt.Errorf("unknown help topic %q", strings.Join(topic, " "))
+				}
+				return nil
+			}
+		case !c.Runnable():
+			c.Args, c.RunE = cobra.ArbitraryArgs, requireSubcommand
+		}
+	}
+	root.RunE = func(c *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return c.Help()
+		}
+		return requireSubcommand(c, args)
+	}
+	root.PersistentPreRunE = checkInput
+}
+
+// requireSubcommand returns the error for a command group that was run without a valid subcommand.
+func requireSubcommand(c *cobra.Command, args []string) error {
+	var names []string
+	for _, sub := range c.Commands() {
+		if sub.IsAvailableCommand() {
+			names = append(names, sub.Name())
+		}
+	}
+	problem := "missing command"
+	if len(args) > 0 {
+		problem = fmt.Sprintf("unknown command %q", args[0])
+	}
+	return fmt.Errorf("%s for %q; must be one of: %s", problem, c.CommandPath(), strings.Join(names, ", "))
+}
+
+// checkInput rejects unknown TRELLIS_ variables and empty values. An empty value is usually an unset
+// shell variable, and would silently select a default.
+func checkInput(c *cobra.Command, args []string) error {
+	// Serve checks its own input, and the other commands here read no settings.
+	exempt := []string{"serve", "version", "help", cobra.ShellCompRequestCmd}
+	if c.HasSubCommands() || slices.Contains(exempt, c.Name()) || c.HasParent() && c.Parent().Name() == "completion" {
+		return nil
+	}
+	known, _ := serveKeys()
+	errs := []error{checkVariables(os.Environ(), known)}
+	if slices.Contains(args, "") {
+		errs = append(errs, errors.New("arguments must not be empty"))
+	}
+	c.Flags().Visit(func(f *pflag.Flag) {
+		if f.Value.String() == "" {
+			errs = append(errs, fmt.Errorf("--%s must not be empty", f.Name))
+		}
+	})
+	return errors.Join(errs...)
+}
+
+// nodeSettings returns the values that serve would read for keys from the environment and from the
+// file that TRELLIS_CONFIG names. A command that runs in a node's container finds the node by them.
+func nodeSettings(keys ...string) (map[string]string, error) {
+	var file map[string]yaml.Node
+	if path := os.Getenv(variableOf("config")); path != "" {
+		text, err := os.ReadFile(path)
+		if err == nil {
+			err = yaml.Unmarshal(text, &file)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("TRELLIS_CONFIG: %w", err)
+		}
+	}
+	values := map[string]string{}
+	for _, key := range keys {
+		values[key] = os.Getenv(variableOf(key))
+		if node, ok := file[key]; ok && values[key] == "" && node.ShortTag() != "!!null" {
+			values[key] = node.Value
+		}
+	}
+	return values, nil
+}
+
+// defaultToNodeSettings returns a PreRunE function that sets each of the named flags to the node's
+// setting of the same name, unless the command line has the flag.
+func defaultToNodeSettings(flags ...string) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, _ []string) error {
+		values, err := nodeSettings(flags...)
+		for name, value := range values {
+			if value != "" && !c.Flags().Changed(name) {
+				err = errors.Join(err, c.Flags().Set(name, value))
+			}
+		}
+		return err
+	}
+}
+
+// checkHTTPURL checks that text is an absolute HTTP URL to which paths can be appended. The error
+// is a predicate, to which the caller adds the name of the setting.
+func checkHTTPURL(text string) error {
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.ContainsAny(text, "?#") {
+		return fmt.Errorf("must have the form http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH] (got %q)", text)
+	}
+	return nil
+}
+
+// isTerminal reports whether w is a character device other than the null device.
+func isTerminal(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
+		return false
+	}
+	null, err := os.Stat(os.DevNull)
+	return err != nil || !os.SameFile(info, null)
+}
