@@ -2,7 +2,7 @@
 // of hashicorp/raft 1.8.0, whose own one is unsafe in two places, slow in others,
 // and can leave a majority without a leader.
 //
-// It keeps six rules.
+// It keeps seven rules.
 //
 // A heartbeat takes the library's fast path, beside Raft's main loop, only at a
 // follower that is already in the heartbeat's term. There it changes only the
@@ -31,6 +31,9 @@
 //
 // Followers hear of no commit index beyond what the leader has on disk, because it may count
 // itself earlier.
+//
+// An append that directly follows an installed snapshot is not compared with the
+// log, because the library may still cache the term of an entry that the snapshot replaced.
 //
 // A Raft address is a node's id. It is resolved when dialling, so a node may
 // come back under another address without a change of configuration.

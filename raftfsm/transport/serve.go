@@ -87,6 +87,13 @@ func (t *Transport) receive(message any, data io.Reader) (any, error) {
 			}
 		}
 		defer t.relearn(m)
+		message = t.afterSnapshot(m)
+	case *raft.InstallSnapshotRequest:
+		answer, err := t.inject(context.Background(), m, data)
+		if resp, ok := answer.(*raft.InstallSnapshotResponse); ok && err == nil && resp.Success {
+			t.installed.Store(&position{m.LastLogIndex, m.LastLogTerm})
+		}
+		return answer, err
 	case *raft.TimeoutNowRequest: // Raft has left the state Follower when it answers
 		t.shutGate(true)
 		defer t.shutGate(false)
@@ -96,6 +103,24 @@ func (t *Transport) receive(message any, data io.Reader) (any, error) {
 		t.admit(m)
 	}
 	return t.inject(context.Background(), message, data)
+}
+
+// position identifies a log entry.
+type position struct{ index, term uint64 }
+
+// afterSnapshot returns the append to give to Raft in place of m. If m directly follows the
+// snapshot that was just installed, the result omits the previous entry, which is known to match.
+//
+// If the replaced log ended exactly at the snapshot's index, the library would otherwise compare
+// the term that it has cached for that entry, and reject the append. See decision 0073.
+func (t *Transport) afterSnapshot(m *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	last, s := t.installed.Load(), t.standing.Load()
+	if last == nil || *last != (position{m.PrevLogEntry, m.PrevLogTerm}) || s == nil || (*s).LastIndex() != last.index {
+		return m
+	}
+	unchecked := *m
+	unchecked.PrevLogEntry, unchecked.PrevLogTerm = 0, 0
+	return &unchecked
 }
 
 // inject sends a message to Raft's main loop, and returns the answer.

@@ -88,6 +88,8 @@ type Transport struct {
 	askers  sync.Map               // raft.ServerID → *asker
 	learned atomic.Pointer[Commit] // the last that Learn was told
 
+	installed atomic.Pointer[position] // last entry of the last snapshot that Raft has installed
+
 	closing sync.Once
 	closed  chan struct{}
 	running sync.WaitGroup
