@@ -115,7 +115,7 @@ func TestForwardedResponseIsBudgeted(t *testing.T) {
 		here := start(t, func(c *Config, p *Parts) {
 			c.AnswersBytes, c.RequestTimeout = budget, time.Minute
 			p.Here = func(entity.AppID) error { return fault.New(fault.NotHere, "not here") }
-			p.Elsewhere = func(error) (string, bool) { return "other", true }
+			p.Elsewhere = func(error) []string { return []string{"other"} }
 			p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }
 		})
 		conn := here.dial(t)

@@ -43,7 +43,12 @@ type Parts struct {
 
 	Cluster cluster.Node                // has the answers to requests that are repeated
 	Healthy func(context.Context) error // whether the node can serve
-	Metrics func() (contentType string, body []byte)
+	// CaughtUp returns nil if Healthy does and all replicas of the node are up to date. It may be nil.
+	CaughtUp func(context.Context) error
+	// Starting, which may be nil, reports whether the node is still waiting for a quorum to complete
+	// its startup. Until then it serves only diagnostics and stale reads.
+	Starting func() bool
+	Metrics  func() (contentType string, body []byte)
 	// Status returns the node's part of /status, with details for operators; may be nil.
 	Status func(details bool) any
 
@@ -55,11 +60,11 @@ type Parts struct {
 	// with rate limits together.
 	Others func() []string
 
-	// Elsewhere returns a node that can answer a request, if the error means that
-	// this one cannot. Here returns an error if this node cannot answer for an
+	// Elsewhere returns the nodes to forward a request to, best first, if the error means
+	// that this one cannot handle it. Here returns an error if this node cannot answer for an
 	// application; it is called before the request is read. Dial connects to the
 	// API of another node. All are nil if there are no other nodes.
-	Elsewhere func(error) (node string, ok bool)
+	Elsewhere func(error) (nodes []string)
 	Here      func(entity.AppID) error
 	Dial      func(ctx context.Context, node string) (net.Conn, error)
 
@@ -76,11 +81,15 @@ func (p *Parts) check() error {
 	return nil
 }
 
+func (p *Parts) starting() bool { return p.Starting != nil && p.Starting() }
+
+func errStarting() error { return fault.New(fault.NoQuorum, "this node is starting, try again") }
+
 // dispatch finds the handler of a request and calls it.
 func (s *Server) dispatch(req *wire.Request) (*wire.Reply, error) {
 	parts := s.parts.Load()
 	if parts == nil {
-		return nil, fault.New(fault.NoQuorum, "this node is starting, try again")
+		return nil, errStarting()
 	}
 	segments := req.Segments()
 	e := parts.tables.port.find(segments)
@@ -89,6 +98,10 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Reply, error) {
 		return e.answer(req)
 	case segments[0] == "status" || req.Monitoring:
 		return nil, wire.NoRoute(false)
+	}
+	diagnostic := e != nil && req.Method() == "GET" && e.routes["GET"] != nil && e.routes["GET"].Diagnostic
+	if parts.starting() && !diagnostic && !req.Stale() {
+		return nil, errStarting()
 	}
 	if err := here(req, parts, segments); err != nil {
 		return nil, err
@@ -99,7 +112,11 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Reply, error) {
 			return nil, err
 		}
 	}
-	if err := s.authenticate(req, parts); err != nil {
+	authenticate := s.authenticate
+	if diagnostic {
+		authenticate = s.authenticateWithoutQuorum
+	}
+	if err := authenticate(req, parts); err != nil {
 		return nil, parts.refused(req, segments, err)
 	}
 	if req.Principal == nil {
@@ -135,6 +152,18 @@ func (s *Server) authenticate(req *wire.Request, parts *Parts) error {
 		err = parts.Authenticate(req)
 	}
 	return err
+}
+
+// authenticateWithoutQuorum is like authenticate, but uses the local replica of the registry as it
+// is if the node cannot confirm that the replica is up to date.
+func (s *Server) authenticateWithoutQuorum(req *wire.Request, parts *Parts) error {
+	if !fault.Is(parts.Healthy(req.Context()), fault.NoQuorum) {
+		if err := s.authenticate(req, parts); !fault.Is(err, fault.NoQuorum) {
+			return err
+		}
+	}
+	req.Hurry()
+	return parts.Authenticate(req)
 }
 
 // application resolves the application a path begins with and hands over what

@@ -2,9 +2,11 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -24,10 +26,76 @@ const forwardDialTimeout = time.Second
 // maxForwarded is how many requests may be on their way to other nodes at one moment. Clients share them.
 const maxForwarded = 2048
 
+const (
+	// peerIdleTimeout is the lifetime of an idle connection to another node. It is shorter than the
+	// default shutdown delay, because a write cannot be retried if the other node closes the
+	// connection while the request is being sent.
+	peerIdleTimeout = 2 * time.Second
+	// avoidPeerFor is the time for which a node that is unreachable or shutting down is tried last.
+	avoidPeerFor = 10 * time.Second
+	// forwardRounds is the maximum number of times that each node is tried for one request.
+	forwardRounds = 5
+	// forwardBackoff is the delay before the second round. It doubles with each further round.
+	forwardBackoff = 50 * time.Millisecond
+)
+
+// Response headers between nodes. They are not relayed to clients.
+const (
+	// declinedHeader reports that the request had no effect, and that another node should be tried.
+	declinedHeader = "X-Trellis-Declined"
+	// drainingHeader reports that the node is about to shut down.
+	drainingHeader = "X-Trellis-Draining"
+)
+
+// Errors after which a forwarded request is known to have had no effect.
+var (
+	errUnreachable = errors.New("failed to connect")
+	errDeclined    = errors.New("the node declined the request")
+)
+
 // peers are the ways to the APIs of other nodes.
 type peers struct {
 	mu      sync.Mutex
 	clients map[string]*fasthttp.HostClient
+	avoided map[string]time.Time // the time until which a node is tried last
+}
+
+// avoid moves a node to the end of the order for avoidPeerFor.
+func (p *peers) avoid(node string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.avoided == nil {
+		p.avoided = make(map[string]time.Time)
+	}
+	p.avoided[node] = time.Now().Add(avoidPeerFor)
+}
+
+// order returns the nodes with the avoided ones moved to the end.
+func (p *peers) order(nodes []string) []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var first, last []string
+	for _, node := range nodes {
+		if until, ok := p.avoided[node]; ok && time.Now().Before(until) {
+			last = append(last, node)
+		} else {
+			first = append(first, node)
+		}
+	}
+	return slices.Concat(first, last)
+}
+
+// inspect removes the headers between nodes from a node's response, and acts on them. It returns
+// errDeclined if the node declined the request.
+func (p *peers) inspect(node string, h *fasthttp.ResponseHeader) error {
+	if len(h.Peek(drainingHeader)) > 0 {
+		h.Del(drainingHeader)
+		p.avoid(node)
+	}
+	if len(h.Peek(declinedHeader)) > 0 {
+		return errDeclined
+	}
+	return nil
 }
 
 func (p *peers) to(node string, dial func(context.Context, string) (net.Conn, error)) *fasthttp.HostClient {
@@ -41,10 +109,14 @@ func (p *peers) to(node string, dial func(context.Context, string) (net.Conn, er
 		DialTimeout: func(string, time.Duration) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(context.Background(), forwardDialTimeout)
 			defer cancel()
-			return dial(ctx, node)
+			conn, err := dial(ctx, node)
+			if err != nil {
+				return nil, fmt.Errorf("%w: %w", errUnreachable, err)
+			}
+			return conn, nil
 		},
 		MaxConns:                      maxForwarded,
-		MaxIdleConnDuration:           10 * time.Second, // less than the other side waits
+		MaxIdleConnDuration:           peerIdleTimeout,
 		MaxIdemponentCallAttempts:     1,
 		StreamResponseBody:            true,
 		NoDefaultUserAgentHeader:      true,
@@ -99,25 +171,31 @@ func (s *Server) ServePeers(ln net.Listener) error {
 	return s.Serve(peerListener{ln})
 }
 
-// forward lets another node answer what this one cannot, and reports whether it
-// did. A request whose body was read here already is not forwarded.
+// declines reports whether a request that another node has forwarded failed with err before it had
+// any effect, and for a reason that is specific to this node.
+func (s *Server) declines(fh *fasthttp.RequestCtx, req *wire.Request, err error) bool {
+	if _, peer := fh.Conn().(fromPeer); !peer || err == nil || req.Wrote() {
+		return false
+	}
+	parts := s.parts.Load()
+	return fault.Is(err, fault.NotHere) || parts != nil && parts.starting() && fault.Is(err, fault.NoQuorum)
+}
+
+// forward lets another node handle a request that failed here with NotHere, and reports whether one
+// did. It does not forward a request that has already written, or whose body it cannot restore.
 func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span, err error) bool {
 	parts := s.parts.Load()
-	if parts == nil || parts.Elsewhere == nil || !fault.Is(err, fault.NotHere) || req.BodyTouched() {
+	if parts == nil || parts.Elsewhere == nil || !fault.Is(err, fault.NotHere) || req.Wrote() {
 		return false
 	}
 	if _, again := fh.Conn().(fromPeer); again {
 		return false
 	}
-	node, ok := parts.Elsewhere(err)
-	if !ok {
+	repeatable, bodyErr := req.Rewind(bulkBytes)
+	if bodyErr != nil {
+		s.log.Debug("request not forwarded", "error", bodyErr)
 		return false
 	}
-	from := share.Address(req.Address())
-	if !s.away.Take(from, 1) {
-		return false
-	}
-	giveBack := func() { s.away.Give(from, 1) }
 	host := string(fh.Host())
 	fh.Request.Header.SetHost(host)
 	// The other node gets the path that this one has judged. The library would decode it and resolve "..".
@@ -127,33 +205,79 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	fh.Request.Header.Set(secureHeader, strconv.FormatBool(req.Secure()))
 	fh.Request.Header.Set(wire.IDHeader, req.ID()) // so both nodes log the same
 	span.Pass(traced{&fh.Request.Header})
-	body := fh.Request.Header.ContentLength() != 0 && fh.RequestBodyStream() != nil
-	if isFeed(fh) {
-		giveBack()
-		err = s.forwardStream(fh, req, node, parts.Dial)
-	} else if isBulk(fh, req) {
-		err = s.forwardBulk(fh, req, node, parts.Dial, giveBack)
-	} else {
-		err = forwardPooled(fh, req, s.peers.to(node, parts.Dial), giveBack)
-	}
-	if err != nil {
-		s.log.Debug("request not forwarded", "node", node, "error", err)
-		fh.Response.Reset()
-		if body { // it is not known how much of it was read, so no request can follow
-			wire.CloseUnread(fh)
-		}
+	if !s.forwardToAny(fh, req, parts, err, repeatable) {
 		return false
 	}
 	req.Abandon()
 	return true
 }
 
+// forwardToAny tries the nodes that parts.Elsewhere returns for notHere until one responds, and
+// reports whether one did. It moves on to the next node only if the request cannot take effect
+// twice. If a node declines, a replica is moving, so it starts another round after a backoff.
+func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, notHere error, repeatable bool) bool {
+	for round := 1; ; round++ {
+		declined := false
+		for _, node := range s.peers.order(parts.Elsewhere(notHere)) {
+			err := s.forwardTo(fh, req, parts, node)
+			if err == nil {
+				return true
+			}
+			s.log.Debug("request not forwarded", "node", node, "error", err)
+			fh.Response.Reset()
+			switch {
+			case errors.Is(err, errUnreachable):
+				s.peers.avoid(node)
+			case !repeatable: // it is not known how much of the body was read, so no request can follow
+				wire.CloseUnread(fh)
+				return false
+			case errors.Is(err, errDeclined):
+				declined = true
+			case req.Method() != "GET": // the write may have been applied
+				return false
+			}
+			if req.Context().Err() != nil {
+				return false
+			}
+		}
+		if !declined || round == forwardRounds {
+			return false
+		}
+		select {
+		case <-time.After(forwardBackoff << (round - 1)):
+		case <-req.Context().Done():
+			return false
+		}
+	}
+}
+
+// forwardTo sends a request to one node and relays the response.
+func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, node string) error {
+	from := share.Address(req.Address())
+	if !s.away.Take(from, 1) {
+		return fault.New(fault.Overloaded, "too many forwarded requests")
+	}
+	giveBack := func() { s.away.Give(from, 1) }
+	switch {
+	case isFeed(fh):
+		giveBack()
+		return s.forwardStream(fh, req, node, parts.Dial)
+	case isBulk(fh, req):
+		return s.forwardBulk(fh, req, node, parts.Dial, giveBack)
+	}
+	return s.forwardPooled(fh, req, node, parts.Dial, giveBack)
+}
+
 // forwardPooled sends a request with a small body to another node over a pooled connection, and
 // passes the response on. It calls end when the connection is no longer used.
-func forwardPooled(fh *fasthttp.RequestCtx, req *wire.Request, client *fasthttp.HostClient, end func()) error {
+func (s *Server) forwardPooled(fh *fasthttp.RequestCtx, req *wire.Request, node string, dial func(context.Context, string) (net.Conn, error), end func()) error {
 	deadline, _ := req.Context().Deadline()
 	resp := &peerResponse{fasthttp.AcquireResponse(), end}
-	if err := client.DoDeadline(&fh.Request, resp.Response, deadline); err != nil {
+	err := s.peers.to(node, dial).DoDeadline(&fh.Request, resp.Response, deadline)
+	if err == nil {
+		err = s.peers.inspect(node, &resp.Header)
+	}
+	if err != nil {
 		_ = resp.Close() // the first error counts
 		return err
 	}
@@ -169,7 +293,7 @@ func forwardPooled(fh *fasthttp.RequestCtx, req *wire.Request, client *fasthttp.
 		return req.Relay(resp, max(size, -1))
 	}
 	body := make([]byte, size)
-	_, err := io.ReadFull(resp, body)
+	_, err = io.ReadFull(resp, body)
 	_, _ = resp.Read(nil) // the connection is reused only if its reader has returned io.EOF
 	_ = resp.Close()      // the body is complete, or err is set
 	if err != nil {

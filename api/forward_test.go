@@ -30,7 +30,7 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 			}
 			return nil
 		}
-		p.Elsewhere = func(error) (string, bool) { return "a third", true }
+		p.Elsewhere = func(error) []string { return []string{"a third"} }
 		p.Dial = func(context.Context, string) (net.Conn, error) {
 			t.Error("a forwarded request is forwarded again")
 			return nil, errors.New("no")
@@ -57,7 +57,7 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 	})
 	here := start(t, func(_ *Config, p *Parts) {
 		p.Here = func(entity.AppID) error { return elsewhere }
-		p.Elsewhere = func(err error) (string, bool) { return "other", fault.Is(err, fault.NotHere) }
+		p.Elsewhere = func(error) []string { return []string{"other"} }
 		p.Dial = func(ctx context.Context, node string) (net.Conn, error) {
 			if node != "other" {
 				t.Errorf("%s is dialled", node)
@@ -137,7 +137,7 @@ func TestStreamsArePassedOn(t *testing.T) {
 	})
 	here := start(t, func(_ *Config, p *Parts) {
 		p.Here = func(entity.AppID) error { return elsewhere }
-		p.Elsewhere = func(error) (string, bool) { return "other", true }
+		p.Elsewhere = func(error) []string { return []string{"other"} }
 		p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }
 	})
 	client := &http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return here.ln.Dial() }}}

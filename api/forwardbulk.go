@@ -109,7 +109,7 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, node st
 	cancel()
 	if err != nil {
 		end()
-		return fmt.Errorf("dial: %w", err)
+		return fmt.Errorf("%w: %w", errUnreachable, err)
 	}
 	unwatch := context.AfterFunc(s.ctx, func() { _ = conn.Close() }) // its readers and writers get an error
 	stop := sync.OnceFunc(func() { unwatch(); end() })
@@ -141,6 +141,10 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, node st
 	if err := resp.Read(bufio.NewReaderSize(conn, bulkBuffer)); err != nil {
 		fasthttp.ReleaseResponse(resp)
 		return errors.Join(sent, err)
+	}
+	if err := s.peers.inspect(node, &resp.Header); err != nil {
+		fasthttp.ReleaseResponse(resp)
+		return err
 	}
 	unread := fh.Response.Header.ConnectionClose()
 	size := resp.Header.ContentLength()

@@ -51,7 +51,7 @@ func forwarding(t *testing.T, change func(*Config), data wire.Handler) *far {
 	f.here = start(t, func(c *Config, p *Parts) {
 		change(c)
 		p.Here = func(entity.AppID) error { return elsewhere }
-		p.Elsewhere = func(err error) (string, bool) { return "other", fault.Is(err, fault.NotHere) }
+		p.Elsewhere = func(error) []string { return []string{"other"} }
 		p.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", peers.Addr().String())
 		}

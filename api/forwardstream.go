@@ -43,7 +43,7 @@ func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, node 
 	conn, err := dial(ctx, node)
 	if err != nil {
 		giveBack()
-		return fmt.Errorf("dial: %w", err)
+		return fmt.Errorf("%w: %w", errUnreachable, err)
 	}
 	fh.Request.Header.SetConnectionClose()
 	err = conn.SetDeadline(time.Now().Add(s.cfg.RequestTimeout))

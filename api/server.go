@@ -42,6 +42,8 @@ type Server struct {
 	counts [6]atomic.Uint64 // replies by hundreds of their status
 	panics atomic.Uint64
 
+	draining atomic.Bool // set by Drain
+
 	unrouted  wire.Timings // requests that were refused before a route had them
 	forwarded wire.Timings // requests that another node answered
 }
@@ -126,6 +128,11 @@ func (s *Server) Serve(ln net.Listener) error {
 	return nil
 }
 
+// Drain prepares for [Server.Shutdown]. The server continues to handle requests, but closes each
+// connection after its next response and asks other nodes to forward their requests elsewhere.
+// Shutdown then finds no idle connection on which a client might just be sending a request.
+func (s *Server) Drain() { s.draining.Store(true) }
+
 // Shutdown stops accepting, lets requests finish until ctx ends, cancels those
 // that are still running then, and waits for them a moment longer.
 func (s *Server) Shutdown(ctx context.Context) error {
@@ -201,6 +208,12 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	default:
 		s.answer(fh, session)
 	}
+	if s.draining.Load() && !fh.Hijacked() {
+		fh.SetConnectionClose()
+		if _, peer := fh.Conn().(fromPeer); peer {
+			fh.Response.Header.Set(drainingHeader, "true")
+		}
+	}
 	s.counts[min(fh.Response.StatusCode()/100, 5)].Add(1)
 }
 
@@ -227,7 +240,11 @@ func (s *Server) answer(fh *fasthttp.RequestCtx, session *wire.Session) {
 	if timings == nil {
 		timings = &s.unrouted
 	}
+	declined := s.declines(fh, req, err)
 	s.finish(req, reply, err)
+	if declined {
+		fh.Response.Header.Set(declinedHeader, "true")
+	}
 	fh.Response.Header.Set(wire.IDHeader, id)
 	timings.Observe(fh.Response.StatusCode(), fh.Time())
 	s.logRequest(fh, about)

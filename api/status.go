@@ -65,10 +65,18 @@ func (p *Parts) operators(handle wire.Handler) wire.Handler {
 	}
 }
 
+// ready returns nil if the node can serve or forward requests.
+func (p *Parts) ready(req *wire.Request) error {
+	if p.starting() {
+		return errStarting()
+	}
+	return p.Healthy(req.Context())
+}
+
 // balanced answers a load balancer, which asks whether the node accepts
 // requests.
 func (p *Parts) balanced(req *wire.Request) (*wire.Reply, error) {
-	if p.Healthy(req.Context()) != nil {
+	if p.ready(req) != nil {
 		return wire.Raw(503, "", nil), nil
 	}
 	return wire.Raw(200, "", nil), nil
@@ -98,7 +106,14 @@ func (p *Parts) metrics(*wire.Request) (*wire.Reply, error) {
 func megabytes(n uint64) string { return fmt.Sprintf("%.1f MB", float64(n)/(1<<20)) }
 
 func (s *Server) health(req *wire.Request, parts *Parts) (*wire.Reply, error) {
-	err := parts.Healthy(req.Context())
+	caughtUp, invalid := strconv.ParseBool(req.Query("caught_up"))
+	if invalid != nil && req.HasQuery("caught_up") {
+		return nil, fault.New(fault.IllegalArgument, "caught_up must be true or false")
+	}
+	err := parts.ready(req)
+	if err == nil && caughtUp && parts.CaughtUp != nil {
+		err = parts.CaughtUp(req.Context())
+	}
 	color := "GREEN"
 	if err != nil {
 		color = "RED"

@@ -251,8 +251,6 @@ func TestGrowAndShrink(t *testing.T) {
 	t.Parallel() // it mostly waits
 	c := newCluster(t, 3, nil)
 	cfg := c.config(0, 1)
-	unwanted := make(chan error, 1)
-	cfg.Halt = func(err error) { unwanted <- err }
 	cfg.Join = nil // it forms a cluster of its own
 	var err error
 	if c.nodes[0], err = node.Start(t.Context(), cfg); err != nil {
@@ -293,6 +291,12 @@ func TestGrowAndShrink(t *testing.T) {
 	if err := c.nodes[1].SetMemberState(t.Context(), first, entity.Removed, true); err != nil {
 		t.Fatal(err)
 	}
+	select {
+	case <-c.nodes[0].Removed():
+	case <-time.After(patience):
+		t.Fatal("the removed node did not report its removal")
+	}
+	c.stop(0)
 	waittest.Until(c.t, "the partitions have two replicas", func() bool {
 		s, err := c.nodes[2].ClusterStatus(t.Context())
 		if err != nil {
@@ -305,15 +309,6 @@ func TestGrowAndShrink(t *testing.T) {
 		}
 		return true
 	})
-	select { // the removed node ends itself
-	case err := <-unwanted:
-		if !strings.Contains(err.Error(), "removed") {
-			t.Errorf("the removed node ends with %v", err)
-		}
-	case <-time.After(patience):
-		t.Error("the removed node goes on")
-	}
-	c.stop(0)
 	for i := range 10 {
 		c.write(1+i%2, app, fmt.Sprint("shrunk", i))
 	}
@@ -474,9 +469,8 @@ func TestReplicasMoveToThoseThatAreLeft(t *testing.T) {
 			continue
 		}
 		without = i
-		at, ok := n.Elsewhere(err)
-		if !fault.Is(err, fault.NotHere) || !ok || at == string(n.ID()) {
-			t.Errorf("a node without the partition says %v and names %q, %v", err, at, ok)
+		if at := n.Elsewhere(err); !fault.Is(err, fault.NotHere) || len(at) != 3 {
+			t.Errorf("a node without the partition says %v and names %q", err, at)
 		}
 		if _, err := n.View(t.Context(), app); !fault.Is(err, fault.NotHere) {
 			t.Errorf("a view of what is elsewhere: %v", err)

@@ -19,7 +19,7 @@
 // The path of a read (replica/reads.go): the leader remembers its commit index, and
 // a majority confirms its term. The local replica applies up to that index and opens
 // a Pebble snapshot. All waiting reads share one question to the leader. A node
-// without a replica returns fault.NotHere; Elsewhere then names a node that has one.
+// without a replica returns fault.NotHere; Elsewhere then lists the nodes that have one.
 //
 // The system partition has the tables of members and placements, and every node has
 // a replica of it. membership.go makes the node a member. host.go runs the replicas

@@ -4,51 +4,61 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 
 	"github.com/trellisdb/trellis/node/peer"
 	"github.com/trellisdb/trellis/node/replica"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Here returns NotHere if this node has no replica of an application's
-// partition. It ignores other errors: the next use of the application finds
-// them again.
+// Here returns NotHere if another node should handle the requests for an application, because this
+// node has no replica of its partition or the replica is catching up or about to move away. It
+// ignores other errors, because the next use of the application reports them.
 func (n *Node) Here(app entity.AppID) error {
-	if p, ok := n.routes.Load(app); ok {
-		if n.hosted(p.(entity.Partition)) == nil {
-			return replica.NotHere(p.(entity.Partition))
-		}
+	p, err := n.partitionOf(context.Background(), app)
+	if err != nil {
 		return nil
 	}
-	p, err := n.partitionOf(context.Background(), app)
-	if err == nil && n.hosted(p) == nil {
+	if r := n.hosted(p); r == nil || p != entity.System && n.unavailable(r) {
 		return replica.NotHere(p)
 	}
 	return nil
 }
 
-// Elsewhere returns a live node that has a replica of a partition, if err is
-// NotHere for this partition.
-func (n *Node) Elsewhere(err error) (string, bool) {
+// unavailable reports whether new requests should avoid a replica of an application partition.
+func (n *Node) unavailable(r *replica.Replica) bool {
+	return r.Behind() || slices.Contains(*n.leaving.Load(), r.Partition())
+}
+
+// Elsewhere returns the other nodes with a replica of the partition that a NotHere error names, in
+// the order in which to try them. The probable leader comes first. Nodes that gossip reports as
+// down come last instead of being omitted, because gossip is only a hint.
+func (n *Node) Elsewhere(err error) []string {
 	var a replica.Absent
 	if !errors.As(err, &a) {
-		return "", false
+		return nil
 	}
 	place, err := n.placement(a.Partition)
 	if err != nil {
-		return "", false
+		return nil
 	}
-	if at, ok := n.guesses.Load(a.Partition); ok && n.alive(at.(entity.NodeID)) {
-		if _, has := place.Replica(at.(entity.NodeID)); has && at != n.ID() {
-			return string(at.(entity.NodeID)), true
-		}
+	leader := n.hint(n.hosted(a.Partition))
+	if guess, ok := n.guesses.Load(a.Partition); ok && leader == "" {
+		leader = guess.(entity.NodeID)
 	}
+	var up, down []string
 	for _, r := range place.Replicas {
-		if r.Node != n.ID() && n.alive(r.Node) {
-			return string(r.Node), true
+		switch {
+		case r.Node == n.ID():
+		case !n.alive(r.Node):
+			down = append(down, string(r.Node))
+		case r.Node == leader:
+			up = slices.Insert(up, 0, string(r.Node))
+		default:
+			up = append(up, string(r.Node))
 		}
 	}
-	return "", false
+	return append(up, down...)
 }
 
 // Others returns the other nodes of the cluster that are alive.

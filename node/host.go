@@ -76,8 +76,14 @@ func (n *Node) host(ctx context.Context) {
 		version := system.Version(entity.Management).Principals
 		if version != seen || time.Since(last) >= hostRound {
 			seen, last = version, time.Now()
-			if _, protocol, err := n.table(); err == nil {
+			if members, protocol, err := n.table(); err == nil {
 				n.protocol.Store(protocol)
+				if isRemoved(members, n.ID()) {
+					select {
+					case n.removalSeen <- struct{}{}:
+					default:
+					}
+				}
 			}
 			if err := n.hostAll(ctx); err != nil && ctx.Err() == nil {
 				n.log.Warn("replicas are not as they are to be, trying again", "error", err)
@@ -104,6 +110,13 @@ func (n *Node) hostAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var leaving []entity.Partition
+	for _, place := range table {
+		if _, wanted := place.Replica(n.ID()); !wanted && n.hosted(place.Partition) != nil {
+			leaving = append(leaving, place.Partition)
+		}
+	}
+	n.leaving.Store(&leaving)
 	var errs []error
 	var opening sync.WaitGroup
 	var mu sync.Mutex

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +27,11 @@ const (
 	tendPause    = 250 * time.Millisecond
 	systemVoters = 5
 )
+
+// removalGrace is the time for which a running replica stays in its Raft group after it has left
+// the placement table. Its node forwards new requests during that time, and completes those in
+// flight. A request that has already written could not be forwarded afterward.
+const removalGrace = 500 * time.Millisecond
 
 // manage keeps the table of placements up to date while this node leads the
 // system partition. It makes shorter pauses until there is a table.
@@ -238,6 +244,7 @@ func (n *Node) replan(ctx context.Context, members []entity.Member, table []enti
 		}
 		in.Nodes = append(in.Nodes, placement.Node{
 			Member: m, Down: down, Dead: down && now.Sub(n.lastSeen[m.ID]) > n.cfg.ReplaceAfter,
+			Departing: m.State == entity.Removed && !down,
 		})
 	}
 	n.noteSettled(table, reports)
@@ -283,6 +290,11 @@ func (n *Node) noteSettled(table []entity.Placement, reports []Report) {
 func (n *Node) tend(ctx context.Context) {
 	tick := time.NewTicker(tendPause)
 	defer tick.Stop()
+	type sighting struct {
+		version uint64
+		first   time.Time
+	}
+	seen := map[entity.Partition]sighting{}
 	for {
 		table, err := n.currentPlacements(ctx)
 		if err != nil && ctx.Err() == nil {
@@ -290,7 +302,13 @@ func (n *Node) tend(ctx context.Context) {
 		}
 		var tending sync.WaitGroup
 		for _, place := range table {
+			if seen[place.Partition].version != place.Version {
+				seen[place.Partition] = sighting{place.Version, time.Now()}
+			}
 			if r := n.hosted(place.Partition); r != nil && r.Leads() {
+				if time.Since(seen[place.Partition].first) < removalGrace && n.removesLiveReplica(r, &place) {
+					continue
+				}
 				tending.Go(func() {
 					if err := r.Reconcile(ctx, &place); err != nil && ctx.Err() == nil {
 						n.log.Info("configuration is not changed, trying again", "partition", place.Partition, "error", err)
@@ -305,6 +323,15 @@ func (n *Node) tend(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// removesLiveReplica reports whether r's group has a replica on a live node that is not in place.
+func (n *Node) removesLiveReplica(r *replica.Replica, place *entity.Placement) bool {
+	return slices.ContainsFunc(r.Servers(), func(s raft.Server) bool {
+		other, ok := entity.ParseServerID(string(s.ID))
+		_, wanted := place.Replica(other.Node)
+		return ok && !wanted && n.alive(other.Node)
+	})
 }
 
 // currentPlacements waits until this node's table is up to date, and returns it. Two

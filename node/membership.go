@@ -25,6 +25,12 @@ const (
 	askTimeout    = 3 * time.Second
 )
 
+// handOverTimeout limits how long a removed node waits for others to take over its replicas.
+const handOverTimeout = 20 * time.Second
+
+// ErrRemoved reports that this node was removed from its cluster.
+var ErrRemoved = errors.New("this node was removed from the cluster")
+
 // enter returns this node's replica of the system partition. It opens the one
 // on disk, forms a cluster, or joins one. It waits for other nodes until ctx
 // ends.
@@ -284,6 +290,9 @@ func (n *Node) serveJoin(ctx context.Context, j rpc.Join) (rpc.Joined, error) {
 		return rpc.Joined{}, fault.New(fault.Conflict, "node %s belongs to cluster %s, this is %s", j.Member.ID, j.Cluster, cluster)
 	}
 	if err := n.register(ctx, j.Member, j.Replaces); err != nil {
+		if j.ReportRemoval && n.wasRemoved(j.Member.ID) {
+			return rpc.Joined{Cluster: cluster, Removed: true}, nil
+		}
 		return rpc.Joined{}, err
 	}
 	place, err := n.placement(entity.System)
@@ -355,13 +364,47 @@ func (n *Node) alive(id entity.NodeID) bool {
 	return ok
 }
 
-// keepRegistered keeps this node's record in the table of members up to date.
-// If the node was removed from the cluster, it ends here.
+func isRemoved(members []entity.Member, id entity.NodeID) bool {
+	return slices.ContainsFunc(members, func(m entity.Member) bool { return m.ID == id && m.State == entity.Removed })
+}
+
+// wasRemoved reports whether the local table of members lists a node as removed.
+func (n *Node) wasRemoved(id entity.NodeID) bool {
+	members, _, err := n.table()
+	return err == nil && isRemoved(members, id)
+}
+
+// Removed returns a channel that is closed when this node was removed from the cluster and has
+// handed over its replicas. The caller should then shut the node down.
+func (n *Node) Removed() <-chan struct{} { return n.removed }
+
+// awaitHandOver waits until no Raft group depends on this removed node, or for handOverTimeout.
+func (n *Node) awaitHandOver(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
+	for len(n.running()) > 1 || n.hosted(entity.System).Votes() {
+		select {
+		case <-time.After(gatherPause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// keepRegistered keeps this node's record in the table of members up to date. It closes n.removed
+// if the node was removed, and halts the node if the cluster rejects it for another reason.
 func (n *Node) keepRegistered(ctx context.Context) {
 	for {
 		err := n.registerSelf(ctx)
 		pause := 10 * registerPause
 		switch {
+		case n.wasRemoved(n.ID()):
+			n.awaitHandOver(ctx)
+			close(n.removed)
+			return
+		case errors.Is(err, ErrRemoved): // removed while it was down, so it is no longer in any group
+			close(n.removed)
+			return
 		case fault.Is(err, fault.Conflict):
 			n.halt(fmt.Errorf("the cluster does not want this node: %w", err))
 			return
@@ -370,6 +413,7 @@ func (n *Node) keepRegistered(ctx context.Context) {
 		}
 		select {
 		case <-time.After(pause):
+		case <-n.removalSeen:
 		case <-ctx.Done():
 			return
 		}
@@ -394,8 +438,11 @@ func (n *Node) registerSelf(ctx context.Context) error {
 			return err
 		}
 		ask, cancel := context.WithTimeout(ctx, askTimeout)
-		_, err = k.client.Join(ask, rpc.Join{Member: n.self(), Cluster: n.store.Identity().Cluster})
+		joined, err := k.client.Join(ask, rpc.Join{Member: n.self(), Cluster: n.store.Identity().Cluster, ReportRemoval: true})
 		cancel()
+		if err == nil && joined.Removed {
+			return ErrRemoved
+		}
 		if err == nil || fault.Is(err, fault.Conflict) {
 			return err
 		}

@@ -39,17 +39,22 @@ type Node struct {
 	replicas atomic.Pointer[[]*replica.Replica] // by partition; nil where none runs here
 	owners   sync.Map                           // entity.AppID → entity.ID of the organisation, for those that had tasks
 	routes   sync.Map                           // entity.AppID → entity.Partition; an application never moves
+	leaving  atomic.Pointer[[]entity.Partition] // partitions that the placement table no longer assigns to this node
 	guesses  sync.Map                           // entity.Partition → entity.NodeID: the leaders of partitions without a replica here
 
 	protocol atomic.Uint32 // the protocol of the cluster, as far as this node knows; 0: not known yet
 	traffic  traffic
 
-	forming  sync.Mutex  // held while this node forms a cluster, or promises to belong to one
-	formed   atomic.Bool // the cluster's record is known
-	stopping atomic.Bool
-	diskFull atomic.Bool // less than Config.MinFreeBytes is left
-	diskHung atomic.Bool // set by watchDisk
-	backups  backups
+	forming   sync.Mutex  // held while this node forms a cluster, or promises to belong to one
+	formed    atomic.Bool // the cluster's record is known
+	stopping  atomic.Bool
+	withdrawn atomic.Bool // set by Withdraw
+	diskFull  atomic.Bool // less than Config.MinFreeBytes is left
+	diskHung  atomic.Bool // set by watchDisk
+	backups   backups
+
+	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
+	removed     chan struct{} // see Removed
 
 	tasks *tasks.Runner // of background work
 
@@ -70,7 +75,7 @@ type Node struct {
 
 // Start opens the data directory and returns when the node belongs to a cluster
 // and runs its replicas. It waits for other nodes until ctx ends. A node that is a
-// cluster of its own is then ready; one of several is ready when Healthy returns
+// cluster of its own is then ready; one of several is ready when Serving returns
 // nil. Background tasks wait for RunTasks. The caller ends the node with Close.
 // Fault: Corrupt, with the damaged part, if stored data is missing or has changed.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
@@ -79,6 +84,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), lastSeen: map[entity.NodeID]time.Time{}, settled: map[entity.Partition]uint64{}}
 	n.replicas.Store(&[]*replica.Replica{})
+	n.leaving.Store(&[]entity.Partition{})
+	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
 	n.cfg.Storage.NodeName = cfg.Name
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
 	n.cfg.Storage.Halt = cfg.Halt
@@ -329,7 +336,8 @@ func (n *Node) replicaOf(ctx context.Context, app entity.AppID) (*replica.Replic
 	return r, n.freshen(ctx, r)
 }
 
-// freshen waits until a replica is as new as ctx needs.
+// freshen waits until a replica is as new as ctx needs. It returns NotHere if the replica moved away
+// or fell behind during the wait, so that the request can be forwarded.
 func (n *Node) freshen(ctx context.Context, r *replica.Replica) error {
 	if r.Alone() {
 		return r.Await(ctx, time.Now())
@@ -338,7 +346,11 @@ func (n *Node) freshen(ctx context.Context, r *replica.Replica) error {
 	if f.Stale || r.Shows(f.Since) {
 		return nil
 	}
-	return r.AwaitWithin(ctx, n.cfg.ReadTimeout, f.Since)
+	err := r.AwaitWithin(ctx, n.cfg.ReadTimeout, f.Since)
+	if p := r.Partition(); err != nil && p != entity.System && (n.hosted(p) != r || n.unavailable(r)) {
+		return replica.NotHere(p)
+	}
+	return err
 }
 
 // View returns a snapshot of app's partition that is as new as ctx needs. By default
@@ -455,11 +467,19 @@ func (n *Node) ChoosePartition() (entity.Partition, error) {
 func (n *Node) scheduleMarkers(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.MarkerInterval)
 	defer tick.Stop()
+	var flushed uint64 // version of the registry at the last flush
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
+			if version := n.hosted(entity.System).Machine().Version(entity.Management).Principals; version != flushed {
+				if err := n.FlushRegistry(); err != nil {
+					n.log.Warn("failed to flush the registry; retrying", "error", err)
+				} else {
+					flushed = version
+				}
+			}
 			var due []*replica.Replica
 			for _, r := range n.running() {
 				if r.MarkerDue(now) {
@@ -471,6 +491,17 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// FlushRegistry writes the applied state of the system partition to disk. After a crash, a replica
+// cannot replay its log without a quorum, and the node needs the members and accounts to serve
+// diagnostics. FlushRegistry does nothing on a single node, which can always replay its log.
+func (n *Node) FlushRegistry() error {
+	system := n.hosted(entity.System)
+	if system.Alone() {
+		return nil
+	}
+	return n.store.State().FlushTo(entity.System, system.Machine().Applied())
 }
 
 // watchSpace makes the node refuse writes before the disk is full, since the

@@ -18,7 +18,8 @@ import (
 type Report struct {
 	Node       entity.NodeID    `json:"node"`
 	Version    string           `json:"version"`
-	Ready      bool             `json:"ready"` // every replica follows a leader, or leads
+	Ready      bool             `json:"ready"`   // every replica follows a leader, or leads
+	Serving    bool             `json:"serving"` // see Node.Serving; release 0.1.0 does not send it
 	DiskFull   bool             `json:"diskFull"`
 	Partitions []replica.Status `json:"partitions"`
 }
@@ -37,7 +38,7 @@ func (n *Node) Partitions() []replica.Status {
 func (n *Node) Report() Report {
 	return Report{
 		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.diskFull.Load(),
-		Ready: n.Healthy(context.Background()) == nil, Partitions: n.Partitions(),
+		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
 	}
 }
 
@@ -195,16 +196,51 @@ func (n *Node) Storage() storage.Metrics { return n.store.Metrics() }
 // FreeBytes returns how much room the data directory's file system has left.
 func (n *Node) FreeBytes() (uint64, error) { return n.store.FreeBytes() }
 
-// Healthy returns nil if every replica here serves and the store can be read.
-// Faults: NoQuorum, Stopping, Corrupt.
-func (n *Node) Healthy(context.Context) error {
-	if n.stopping.Load() {
+// Members returns the members that have not been removed, according to the local table. It does
+// not contact other nodes, so the result has no reports.
+func (n *Node) Members() ([]MemberStatus, error) {
+	members, _, err := n.table()
+	var list []MemberStatus
+	for _, m := range members {
+		if m.State != entity.Removed {
+			list = append(list, MemberStatus{Member: m, Alive: n.alive(m.ID)})
+		}
+	}
+	return list, err
+}
+
+// Withdraw makes [Node.Serving] fail from now on, although the node continues to work. It reports
+// whether clients need time to move to other nodes: the node was serving, and is not the only one.
+func (n *Node) Withdraw() bool {
+	serving := n.Serving(context.Background()) == nil
+	n.withdrawn.Store(true)
+	return serving && !n.hosted(entity.System).Alone()
+}
+
+// Serving returns nil if the node can serve or forward requests. That requires a current replica
+// of the system partition, which every request reads, but no replica of an application partition.
+// Errors: NoQuorum, Stopping, Corrupt.
+func (n *Node) Serving(context.Context) error {
+	if n.stopping.Load() || n.withdrawn.Load() {
 		return replica.Stopping()
 	}
 	if !n.formed.Load() {
 		return fault.New(fault.NoQuorum, "this node does not belong to a cluster yet")
 	}
 	if err := n.checkStalls(); err != nil {
+		return err
+	}
+	if !n.hosted(entity.System).Current() {
+		return fault.New(fault.NoQuorum, "the system partition has no leader, or this node is behind it")
+	}
+	_, err := n.store.State().Applied(entity.System)
+	return err
+}
+
+// Healthy returns nil if the node is serving and all its replicas have caught up with their
+// leaders. Errors: NoQuorum, Stopping, Corrupt.
+func (n *Node) Healthy(ctx context.Context) error {
+	if err := n.Serving(ctx); err != nil {
 		return err
 	}
 	for _, r := range n.running() {
@@ -221,8 +257,7 @@ func (n *Node) Healthy(context.Context) error {
 			return fault.New(fault.NoQuorum, "partition %d is not open yet", place.Partition)
 		}
 	}
-	_, err = n.store.State().Applied(entity.System)
-	return err
+	return nil
 }
 
 // traffic counts the calls between this node and others.

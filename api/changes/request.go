@@ -133,10 +133,10 @@ func (f *feed) wait(req *wire.Request, most time.Duration, m *message) (*message
 			select {
 			case <-f.waiter.inbox: // what it is, the next message says
 				f.at = endOf(f.waiter.from)
-			case <-t.gone:
-				return nil, fault.New(fault.NoQuorum, "this node does not serve the application any more, try again")
-			case <-f.h.ctx.Done():
-				return nil, fault.New(fault.Stopping, "the node is shutting down")
+			case <-t.gone: // the client's next request is forwarded, or reports the problem
+				return m, nil
+			case <-f.h.ctx.Done(): // the client's next request goes to another node
+				return m, nil
 			case <-over.C:
 				return m, nil
 			}

@@ -85,8 +85,38 @@ func (r *Request) bodyStream() *stream {
 	return &r.body.stream
 }
 
-// BodyTouched reports whether any of the body was read.
-func (r *Request) BodyTouched() bool { return r.body.read || r.body.stream.src != nil }
+// Wrote reports whether the request is a write that has proposed a command. Another node must not
+// handle such a request again.
+func (r *Request) Wrote() bool { return r.method != "GET" && (r.budget.wrote || r.ctx.fresh.Wrote) }
+
+// Rewind prepares the underlying request to be sent to another node. It restores a body that a
+// handler has read into memory, and reads an unread body of at most limit bytes. It reports
+// whether the request can be sent more than once, which is false if the body is still a stream.
+// It returns an error if the body cannot be read, or was already consumed as a stream.
+func (r *Request) Rewind(limit int) (repeatable bool, err error) {
+	b, out := &r.body, &r.fh.Request
+	length, raw := out.Header.ContentLength(), b.raw
+	switch {
+	case b.err != nil:
+		return false, b.err
+	case b.digest != nil, !b.read && b.stream.src != nil:
+		return false, errors.New("request body was consumed as a stream")
+	case length == 0, !b.read && r.fh.RequestBodyStream() == nil:
+		return true, nil
+	case b.read:
+		out.Header.Del("Content-Encoding") // raw is decompressed
+	case length < 0 || length > min(limit, b.limit):
+		return false, nil
+	default:
+		if raw, err = r.readAll(r.bodyStream(), firstSize(length), length); err != nil {
+			return false, err
+		}
+		b.read, b.raw = true, raw
+	}
+	out.SetBodyRaw(raw)
+	out.Header.SetContentLength(len(raw))
+	return true, nil
+}
 
 // LimitBody sets the maximum size of a body that is read into memory, after decompression. The
 // limit is [MaxParameterBytes] until it is set, and never exceeds Limits.BodyBytes. LimitBody

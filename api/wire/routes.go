@@ -16,6 +16,9 @@ type Route struct {
 	// BodyBytes is the maximum body size after decompression, which the server's own limit caps.
 	// Zero means MaxParameterBytes.
 	BodyBytes int
+	// Diagnostic marks a GET route that must work without a quorum and while the node is starting.
+	// The caller is then authenticated against the local replica, which may be stale.
+	Diagnostic bool
 }
 
 // LargeBody is the value of Route.BodyBytes for a route that accepts the server's largest body.

@@ -163,8 +163,15 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 			leaderless++
 		}
 	}
-	fmt.Fprintf(w, "cluster %s, protocol %d: %d of %d nodes ready, %d partitions, %d of them without a leader\n%s\n\n",
+	fmt.Fprintf(w, "cluster %s, protocol %d: %d of %d nodes ready, %d partitions, %d of them without a leader\n%s\n",
 		v.Cluster, v.Protocol, ready, members, len(v.Partitions), leaderless, redundancy(v.Partitions))
+	if len(v.Missing) > 0 {
+		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
+	}
+	if len(v.Partitions) > 0 && v.Partitions[0].Leader == "" {
+		fmt.Fprintln(w, "no quorum: the system partition has no leader, so the following tables may be out of date")
+	}
+	fmt.Fprintln(w)
 }
 
 // redundancy returns, as text, how many nodes the cluster can lose now.

@@ -44,6 +44,7 @@ type serveConfig struct {
 	GossipAdvertise  string        `koanf:"gossip-advertise"`
 	Zone             string        `koanf:"zone"`
 	ReplaceAfter     time.Duration `koanf:"replace-after"`
+	ShutdownDelay    time.Duration `koanf:"shutdown-delay"`
 	PurgeAfter       time.Duration `koanf:"purge-after"`
 	NewApplications  string        `koanf:"new-applications"`
 	ZeroResets       bool          `koanf:"counters-zero-resets"`
@@ -109,6 +110,7 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.String("gossip-advertise", "", "address at which other nodes reach --gossip-addr (default: that)")
 	fs.String("zone", "", "where this node stands; replicas are spread over zones")
 	fs.Duration("replace-after", 5*time.Minute, "how long a node may be gone before its replicas are made anew elsewhere")
+	fs.Duration("shutdown-delay", 5*time.Second, "time for which a clustered node fails /status but keeps serving after SIGTERM, so that load balancers can react")
 	fs.Duration("purge-after", 30*24*time.Hour, "how long what a deleted application holds is kept")
 	fs.String("new-applications", management.AccessOpen, "access that applications begin with: open (users may do everything, as in Usergrid) or owner (they see only what is theirs)")
 	fs.Bool("counters-zero-resets", true, "an event with 0 resets the counter; false: it adds nothing")
@@ -232,6 +234,8 @@ func (c *serveConfig) check() error {
 		return fmt.Errorf("--node-id is %q, want 1 to %d letters, digits, dots, dashes and underscores", c.NodeID, entity.MaxNodeName)
 	case c.ReplaceAfter < 10*time.Second:
 		return fmt.Errorf("--replace-after is %s, want 10 seconds at least", c.ReplaceAfter)
+	case c.ShutdownDelay < 0 || c.ShutdownDelay > 10*time.Minute:
+		return fmt.Errorf("--shutdown-delay must be between 0s and 10m (got %s)", c.ShutdownDelay)
 	case c.ChangesKeep < time.Minute:
 		return fmt.Errorf("--changes-keep is %s, want a minute at least", c.ChangesKeep)
 	case c.ChangesMB < 1 || c.ChangesMB > 1<<20:

@@ -158,7 +158,7 @@ func (d *devCluster) node(ctx context.Context, binary string, i int, secret, pas
 	cmd := exec.CommandContext(ctx, binary, "serve", "--node-id", fmt.Sprintf("node-%d", i+1),
 		"--data-dir", filepath.Join(d.dataDir, fmt.Sprintf("node-%d", i+1)), "--http-addr", d.addr(0, i),
 		"--cluster-addr", d.addr(devClusterPort, i), "--gossip-addr", d.addr(devGossipPort, i),
-		"--bootstrap-expect", strconv.Itoa(d.nodes), "--log-level", "warn")
+		"--bootstrap-expect", strconv.Itoa(d.nodes), "--log-level", "warn", "--shutdown-delay", "0s")
 	cmd.Env = append(os.Environ(), envPrefix+"JOIN="+strings.Join(others, ","), envPrefix+"CLUSTER_SECRET="+secret,
 		envPrefix+"SUPERUSER_NAME="+defaultSuperuser, envPrefix+"SUPERUSER_PASSWORD="+password)
 	cmd.Stderr = os.Stderr
@@ -174,7 +174,7 @@ func (d *devCluster) node(ctx context.Context, binary string, i int, secret, pas
 func (d *devCluster) awaitReady(ctx context.Context) bool {
 	client := &http.Client{Timeout: time.Second}
 	for i := range d.nodes {
-		for !answers(ctx, client, "http://"+d.addr(0, i)+"/status") {
+		for !answers(ctx, client, "http://"+d.addr(0, i)+"/status?caught_up=true") {
 			select {
 			case <-time.After(100 * time.Millisecond):
 			case <-ctx.Done():

@@ -52,7 +52,7 @@ func begin(t *testing.T, dir string, environment ...string) *process {
 }
 
 func (p *process) serves() bool {
-	res, err := http.Get(p.url + "/status")
+	res, err := http.Get(p.url + "/status?caught_up=true")
 	if err != nil {
 		return false
 	}

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
@@ -35,7 +36,7 @@ import (
 // shutdownTimeout is how long requests and writes in flight may take to end.
 const shutdownTimeout = 15 * time.Second
 
-// forcedExitTimeout limits the whole shutdown, which a slow apply or a hung disk can block.
+// forcedExitTimeout limits the shutdown after its delay, which a slow apply or a hung disk can block.
 const forcedExitTimeout = 3 * shutdownTimeout / 2
 
 func newServe() *cobra.Command {
@@ -142,8 +143,15 @@ func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	// The deadline also covers a canceled start, which waits for the log entry being replayed.
 	ctx, startShutdown := context.WithCancel(ctx)
 	defer startShutdown()
-	defer exitIfShutdownHangs(ctx, log)()
+	defer exitIfShutdownHangs(ctx, cfg.ShutdownDelay+forcedExitTimeout, log)()
+	interrupted := make(chan os.Signal, 1)
+	signal.Notify(interrupted, os.Interrupt)
+	defer signal.Stop(interrupted)
 	s, err := server.Start(ctx, sc)
+	if errors.Is(err, node.ErrRemoved) {
+		log.Info(removedMessage, "part", "serve")
+		return nil
+	}
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil // told to stop while it waited for others
@@ -162,20 +170,32 @@ func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	select {
 	case err := <-s.Ended():
 		return err
+	case <-s.Node.Removed():
+		log.Info(removedMessage, "part", "serve")
 	case <-ctx.Done():
 		log.Info("stopping", "part", "serve")
-		return nil
 	}
+	if s.Drain() && cfg.ShutdownDelay > 0 {
+		log.Info("failing /status and serving until the shutdown delay has passed", "part", "serve", "delay", cfg.ShutdownDelay)
+		select {
+		case <-time.After(cfg.ShutdownDelay):
+		case <-interrupted: // SIGINT comes from a terminal, where the user does not want to wait
+		}
+	}
+	return nil
 }
 
+// removedMessage is logged when a removed node exits.
+const removedMessage = "this node was removed from the cluster; stopping. It can rejoin only with an empty data directory"
+
 // exitIfShutdownHangs logs all goroutine stacks and exits the process unless the caller calls
-// finished within forcedExitTimeout after ctx is canceled. Exiting is safe, because acknowledged
+// finished within timeout after ctx is canceled. Exiting is safe, because acknowledged
 // writes are in the log and are replayed at the next start.
-func exitIfShutdownHangs(ctx context.Context, log *slog.Logger) (finished func()) {
+func exitIfShutdownHangs(ctx context.Context, timeout time.Duration, log *slog.Logger) (finished func()) {
 	done := make(chan struct{})
 	unregister := context.AfterFunc(ctx, func() {
 		select {
-		case <-time.After(forcedExitTimeout):
+		case <-time.After(timeout):
 			stacks := make([]byte, 1<<20)
 			log.Error("shutdown timed out; exiting", "goroutines", string(stacks[:runtime.Stack(stacks, true)]))
 			os.Exit(1)

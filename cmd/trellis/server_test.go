@@ -41,6 +41,7 @@ func runTests(m *testing.M) int {
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // a left-over in the temporary directory does no harm
 	buildDir = dir
+	os.Setenv("TRELLIS_SHUTDOWN_DELAY", "0s") // inherited by the nodes that tests start
 	return m.Run()
 }
 

@@ -29,7 +29,7 @@ spec:
     - {name: gossip, port: 8082}
     - {name: gossip-udp, port: 8082, protocol: UDP}
 ---
-# A node counts as there when it has caught up, so a drain of machines waits for that.
+# The startup probe keeps a new pod unready until it has caught up, so a drain of machines waits for that.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -59,7 +59,7 @@ spec:
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 60 # must exceed --shutdown-delay by at least 25 seconds
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -101,6 +101,7 @@ spec:
             - --join=trellis-nodes:8082
             - --bootstrap-expect=3
             - --metrics-addr=:8083
+            - --shutdown-delay=10s
             - --log-format=json
           ports:
             - {name: http, containerPort: 8080}
@@ -114,9 +115,16 @@ spec:
             tcpSocket: {port: http}
             periodSeconds: 10
             failureThreshold: 6
+          # A rolling update must not stop the next node before this one has caught up. That can take long,
+          # and a restart would not help, so the threshold is a week.
+          startupProbe:
+            httpGet: {path: "/status?caught_up=true", port: http}
+            periodSeconds: 2
+            timeoutSeconds: 3
+            failureThreshold: 302400
           readinessProbe:
             httpGet: {path: /status, port: http}
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 3
           resources:
             requests: {cpu: "1", memory: 2Gi}

@@ -27,7 +27,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Node {{ $labels.instance }} is behind with a partition.
-          meaning: The node is up, and has a replica that has no leader or does not catch up. GET /status answers 503 there, and the loss of another node can stop the partition.
+          meaning: The node is up, and has a replica that has no leader or does not catch up. The node forwards requests for a lagging replica, so GET /status can still return 200, but the loss of another node can stop the partition.
           action: Wait while trellis_partition_sending is above 0 on another node, since the replica is being sent its data. Else look at the node's disk, its network, and its log.
 
       - alert: TrellisLeadersChange

@@ -18,6 +18,9 @@ type Node struct {
 	entity.Member
 	Dead bool // not heard of for longer than the grace time
 	Down bool // not heard of right now
+	// Departing is set for a removed member that is still running. It keeps following the system
+	// partition, which it needs to serve requests until it exits.
+	Departing bool
 }
 
 // Cluster is what a plan depends on, in any order.

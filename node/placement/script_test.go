@@ -156,6 +156,8 @@ func parseNodes(t *testing.T, input string) []Node {
 				n.State = entity.Draining
 			case word == "removed":
 				n.State = entity.Removed
+			case word == "departing":
+				n.State, n.Departing = entity.Removed, true
 			case word == "down":
 				n.Down = true
 			case word == "dead":

@@ -22,7 +22,7 @@ func (pl *planner) planSystem() (Change, bool) {
 	next := p.Next
 	var replicas []entity.Replica
 	for _, r := range p.Replicas {
-		if n := pl.node(r); n.State != entity.Removed || pl.busy(n) {
+		if n := pl.node(r); n.State != entity.Removed || n.Departing || pl.busy(n) {
 			replicas = append(replicas, r)
 		}
 	}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -39,6 +40,11 @@ func (r *Replica) Servers() []raft.Server {
 		return nil // it never fails
 	}
 	return future.Configuration().Servers
+}
+
+// Votes reports whether the replica is a voter in the newest configuration of its group.
+func (r *Replica) Votes() bool {
+	return slices.ContainsFunc(r.Servers(), func(s raft.Server) bool { return s.ID == r.id && s.Suffrage == raft.Voter })
 }
 
 // SoleVoter reports whether no other replica of the group has a vote, and this one has.

@@ -195,6 +195,41 @@ func (r *Replica) Ready() bool {
 	return age >= 0 && age < staleAfter && r.held() >= r.reads.index.Load()
 }
 
+// Current reports whether the replica leads its group or was recently confirmed to be up to date.
+// Unlike [Replica.Ready], it does not require that the replica could take over from the leader.
+func (r *Replica) Current() bool {
+	if r.Leads() {
+		return true
+	}
+	age := r.Age()
+	return age >= 0 && age < staleAfter
+}
+
+// Behind reports whether another replica can serve requests sooner than this one: this replica is
+// not current, and it either follows a leader or is not yet a member of its group. A member of a
+// leaderless group is not behind, because all other members must wait for the election as well.
+func (r *Replica) Behind() bool {
+	if r.Current() {
+		return false
+	}
+	if leader, ok := r.Leader().Replica(); ok {
+		return leader.Node != r.cfg.Replica.Node
+	}
+	return !slices.ContainsFunc(r.Servers(), func(s raft.Server) bool { return s.ID == r.id })
+}
+
+// waitApplied waits until the replica has applied an index, ctx is canceled or the replica is
+// closed. A replica that was removed from its group never receives the entry.
+func (r *Replica) waitApplied(ctx context.Context, index uint64) error {
+	if r.machine.Applied() >= index {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.ctx, cancel)()
+	return r.machine.WaitApplied(ctx, index)
+}
+
 // Await returns once the replica shows all that was acknowledged before a time.
 // Faults: NoQuorum, Stopping.
 func (r *Replica) Await(ctx context.Context, since time.Time) error {
@@ -242,7 +277,7 @@ func (r *Replica) await(ctx context.Context, since time.Time, c *Confirmation) e
 			return r.late(ctx)
 		}
 		if c.err == nil {
-			if err := r.machine.WaitApplied(ctx, c.index.Index); err != nil {
+			if err := r.waitApplied(ctx, c.index.Index); err != nil {
 				return r.late(ctx)
 			}
 			r.complete(c)

@@ -24,12 +24,15 @@ type Join struct {
 	Member   entity.Member
 	Cluster  entity.ID // that it belongs to; zero: none yet
 	Replaces bool      // take the place of a member that has its name and is not alive
+	// ReportRemoval requests Joined.Removed instead of a Conflict error. Release 0.1.0 ignores it.
+	ReportRemoval bool
 }
 
 // Joined is the answer to Join.
 type Joined struct {
 	Cluster entity.ID
 	System  entity.Replica // the node's replica of the system partition; no number: none is due yet, ask again
+	Removed bool           // the node was removed from the cluster
 }
 
 // Adopt asks a node without a cluster to belong to a new one, which the named

@@ -9,6 +9,7 @@ import (
 type Freshness struct {
 	Since time.Time // reads show all that was acknowledged before it, by the monotonic clock
 	Stale bool      // or else the local replica as it is, however old
+	Wrote bool      // the request has proposed a command; set by [Wrote]
 }
 
 // FreshnessKey is the key under which a context holds a *Freshness.
@@ -33,7 +34,7 @@ func FreshnessOf(ctx context.Context) Freshness {
 // goroutine may use the context at the same time.
 func Wrote(ctx context.Context) {
 	if f, ok := ctx.Value(FreshnessKey{}).(*Freshness); ok {
-		f.Since = time.Now()
+		f.Since, f.Wrote = time.Now(), true
 	}
 }
 

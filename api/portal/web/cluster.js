@@ -51,7 +51,7 @@ function Nodes({ nodes, partitions, reload }) {
       (lost ? ` ${partitionsOf(lost)} of them have no leader now: WHAT ONLY THIS NODE HAS IS LOST. Start it again instead, if you can.` : '')
   }
   return html`<h2>Nodes</h2>${stuck && html`<p class="problem" role="status">${stuck}</p>`}<${Table} rows=${members} columns=${[
-    ['Name', n => n.name], ['State', n => !n.alive ? html`<b class="bad">does not answer</b>` : n.state === 'active' && !n.ready ? 'catching up' : n.state],
+    ['Name', n => n.name], ['State', n => !n.alive ? html`<b class="bad">does not answer</b>` : n.state === 'active' && !n.caughtUp ? 'catching up' : n.state],
     ['Address', n => n.httpAddr], ['Zone', n => n.zone], ['Version', n => n.version], ['Replicas', n => n.replicas, 'end'], ['Leads', n => n.leads, 'end'], ['Disk', n => n.diskFull ? html`<b class="bad">full</b>` : n.alive && 'has room'],
     ['Member since', n => html`<${Time} at=${n.joined} />`],
     ['', n => members.length > 1 && html`${n.state === 'draining' && html`<${Button} class="plain" action=${change('PUT', n, '/activate')}>Activate<//>`}

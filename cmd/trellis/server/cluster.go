@@ -19,12 +19,12 @@ func systemRoutes(n *node.Node, queries *query.Engine) []wire.Route {
 	}
 	return []wire.Route{
 		{Method: "GET", Pattern: "/system/backup", Handle: with(sendBackup)},                  // all partitions of the cluster, as a stream
-		{Method: "GET", Pattern: cluster, Handle: with(showCluster)},                          // members, placements, how each node is
+		{Method: "GET", Pattern: cluster, Handle: with(showCluster), Diagnostic: true},        // members, placements, how each node is
 		{Method: "GET", Pattern: cluster + "/verify/{partition}", Handle: with(verify)},       // state hashes of all replicas
 		{Method: "PUT", Pattern: member + "/drain", Handle: with(setState(entity.Draining))},  // move its replicas to others
 		{Method: "PUT", Pattern: member + "/activate", Handle: with(setState(entity.Active))}, // take that back
 		{Method: "DELETE", Pattern: member, Handle: with(setState(entity.Removed))},           // remove it for good; ?force=true also with replicas
-		{Method: "GET", Pattern: "/system/queries/slow", Handle: func(*wire.Request) (*wire.Reply, error) { // the last ones of this node
+		{Method: "GET", Pattern: "/system/queries/slow", Diagnostic: true, Handle: func(*wire.Request) (*wire.Reply, error) { // the last ones of this node
 			return wire.Management("get slow queries").Field("data", queries.SlowQueries()), nil
 		}},
 		{Method: "GET", Pattern: tasks, Handle: with(showTasks)},                                  // state, progress, last error
@@ -112,6 +112,7 @@ type StateChange struct {
 type ClusterView struct {
 	Cluster    string          `json:"cluster"`
 	Protocol   uint32          `json:"protocol"`
+	Missing    []string        `json:"missing"` // IDs of the members that did not respond
 	Nodes      []NodeView      `json:"nodes"`
 	Partitions []PartitionView `json:"partitions"`
 }
@@ -122,7 +123,8 @@ type NodeView struct {
 	Name        string `json:"name"`
 	State       string `json:"state"` // active, draining or removed
 	Alive       bool   `json:"alive"`
-	Ready       bool   `json:"ready"`
+	Ready       bool   `json:"ready"`    // it can serve or forward requests
+	CaughtUp    bool   `json:"caughtUp"` // all its replicas are up to date
 	DiskFull    bool   `json:"diskFull"`
 	ClusterAddr string `json:"clusterAddr"`
 	GossipAddr  string `json:"gossipAddr"`
@@ -161,14 +163,18 @@ func showCluster(req *wire.Request, n *node.Node) (*wire.Reply, error) {
 }
 
 func viewOf(s *node.ClusterStatus) ClusterView {
-	v := ClusterView{Cluster: s.Cluster.String(), Protocol: s.Protocol, Nodes: []NodeView{}, Partitions: []PartitionView{}}
+	v := ClusterView{Cluster: s.Cluster.String(), Protocol: s.Protocol, Missing: []string{}, Nodes: []NodeView{}, Partitions: []PartitionView{}}
 	for _, m := range s.Members {
 		nv := NodeView{
 			ID: string(m.ID), Name: m.ID.Name(), State: m.State.String(), Alive: m.Alive, Zone: m.Zone, Version: m.Version,
 			ClusterAddr: m.ClusterAddr, GossipAddr: m.GossipAddr, HTTPAddr: m.HTTPAddr, Protocol: m.Protocol, Joined: m.Joined,
 		}
+		if m.Report == nil && m.State != entity.Removed {
+			v.Missing = append(v.Missing, nv.ID)
+		}
 		if m.Report != nil {
-			nv.Ready, nv.DiskFull, nv.Replicas = m.Report.Ready, m.Report.DiskFull, len(m.Report.Partitions)
+			nv.Ready, nv.CaughtUp = m.Report.Serving || m.Report.Ready, m.Report.Ready
+			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
 			for _, p := range m.Report.Partitions {
 				if p.Role == "leader" {
 					nv.Leads++
@@ -221,7 +227,8 @@ func partitionOf(s *node.ClusterStatus, place *entity.Placement) PartitionView {
 // statusView is the node's part of /status. Strangers see only whether it is ready.
 type statusView struct {
 	ID         string                `json:"id,omitempty"`
-	Ready      bool                  `json:"ready"` // every replica follows a leader, or leads
+	Ready      bool                  `json:"ready"`             // the node can serve or forward requests
+	Missing    []string              `json:"missing,omitempty"` // IDs of the members that gossip reports as down
 	Partitions []partitionStatusView `json:"partitions,omitempty"`
 	Backups    *backupStatus         `json:"backups,omitempty"` // nil: there is no schedule
 }
@@ -239,8 +246,17 @@ type partitionStatusView struct {
 
 func (s *Server) status(details bool) any {
 	v := statusOf(s.Node.Report(), details)
+	v.Ready = v.Ready && s.started.Load()
 	if details {
-		var err error
+		members, err := s.Node.Members()
+		if err != nil {
+			s.log.Warn("failed to read the members", "error", err)
+		}
+		for _, m := range members {
+			if !m.Alive {
+				v.Missing = append(v.Missing, string(m.ID))
+			}
+		}
 		if v.Backups, err = s.backupStatus(); err != nil {
 			s.log.Warn("state of backups not read", "error", err)
 		}
@@ -250,9 +266,9 @@ func (s *Server) status(details bool) any {
 
 func statusOf(r node.Report, details bool) statusView {
 	if !details {
-		return statusView{Ready: r.Ready}
+		return statusView{Ready: r.Serving}
 	}
-	v := statusView{ID: string(r.Node), Ready: r.Ready, Partitions: make([]partitionStatusView, len(r.Partitions))}
+	v := statusView{ID: string(r.Node), Ready: r.Serving, Partitions: make([]partitionStatusView, len(r.Partitions))}
 	for i, p := range r.Partitions {
 		leader, _ := entity.ParseServerID(p.Leader)
 		v.Partitions[i] = partitionStatusView{

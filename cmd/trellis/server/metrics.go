@@ -112,7 +112,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 	for _, p := range c.server.Node.Partitions() {
 		label := fmt.Sprint(p.Partition)
-		send(gauge("partition_ready", "1 if the partition has a leader here and serves; 0 means its requests get 503.", "partition"), toFloat(p.Ready), label)
+		send(gauge("partition_ready", "1 if the replica has a leader and is up to date. Otherwise its requests are forwarded, or get 503 if the partition has no leader.", "partition"), toFloat(p.Ready), label)
 		send(gauge("partition_leader", "1 if this node leads the partition.", "partition"), toFloat(p.Role == "leader"), label)
 		send(gauge("partition_term", "Term of the replica; a steady rise means elections that do not hold.", "partition"), float64(p.Term), label)
 		send(gauge("partition_commit_index", "Last log entry known to be committed; the applied index follows it.", "partition"), float64(p.Commit), label)
@@ -130,6 +130,11 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		send(counter("apply_over_budget_total", "Commands rejected because they exceeded their work budget, including task steps that are retried with fewer items.", "partition"), float64(p.OverBudget), label)
 		send(counter("apply_deferred_total", "Commands moved to a later log entry because earlier commands used up the work of theirs.", "partition"), float64(p.Deferred), label)
 		send(counter("apply_throttled_total", "Attempts of expensive writes that were postponed because the partition was congested.", "partition"), float64(p.Throttled), label)
+	}
+	if members, err := c.server.Node.Members(); err == nil {
+		for _, m := range members {
+			send(gauge("cluster_member_up", "1 if gossip reports the member as alive, 0 if it is missing.", "node"), toFloat(m.Alive), string(m.ID))
+		}
 	}
 	schemas := c.server.validator.Stats()
 	send(counter("schema_steps_total", "Work spent on compiling JSON Schemas and validating entities; a step is roughly 10 ns of CPU time."), float64(schemas.Steps))

@@ -3,8 +3,8 @@
 //
 // Server.start reads from top to bottom in the order in which the parts need one another:
 // the node joins its cluster, whose keys the other parts need; background tasks begin when
-// their handlers exist; the API answers when all is ready. The port is open from the
-// beginning, and until then each request gets 503. Server.Close works in the opposite order.
+// their handlers exist; the API answers when all is ready. The port is open from the beginning,
+// and until then each request gets 503, except for diagnostics and stale reads. Server.Close works in the opposite order.
 //
 // The package reads no flags, files and environment: that is cmd/trellis.
 package server
@@ -78,6 +78,7 @@ type Server struct {
 	validator *fit.Validator
 	validated *fit.Proposer
 
+	started   atomic.Bool // startup is complete
 	serving   sync.WaitGroup
 	failed    chan error
 	closeOnce sync.Once
@@ -90,12 +91,20 @@ type Server struct {
 const closeAfterFailure = 15 * time.Second
 
 // Start starts a server, and returns when it answers. Waiting for other nodes takes as long
-// as ctx allows. The caller ends the server with Close.
+// as ctx allows. The caller ends the server with Close. Start returns [node.ErrRemoved] if the
+// node was removed from its cluster.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, log: cfg.Log.With("part", "serve"), failed: make(chan error, 3)}
 	if err := s.start(ctx); err != nil {
 		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeAfterFailure)
 		defer cancel()
+		if s.Node != nil {
+			select {
+			case <-s.Node.Removed():
+				err = node.ErrRemoved
+			default:
+			}
+		}
 		return nil, errors.Join(err, s.Close(stop))
 	}
 	return s, nil
@@ -186,7 +195,20 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err := s.Node.RunTasks(s.tasks()); err != nil {
 		return err
 	}
+	if err := s.open(manage, queries); err != nil {
+		return err
+	}
 
+	// The remaining steps wait for a quorum, which a removed node never reaches.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	s.serving.Go(func() {
+		select {
+		case <-s.Node.Removed():
+			cancel()
+		case <-ctx.Done():
+		}
+	})
 	if err := s.ensureSuperuser(ctx); err != nil {
 		return err
 	}
@@ -198,7 +220,11 @@ func (s *Server) start(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return s.open(manage, queries)
+	if err := s.Node.FlushRegistry(); err != nil {
+		return fmt.Errorf("flush the registry: %w", err)
+	}
+	s.started.Store(true)
+	return nil
 }
 
 // dataNode is the node for whoever writes data of applications, which has to fit the schemas of its
@@ -298,7 +324,9 @@ func (s *Server) open(manage *management.Handlers, queries *query.Engine) error 
 		Data:         s.requests.Counting(s.Data.Handle),
 		UploadBytes:  s.Assets.Spool().UploadBytes(),
 		Cluster:      s.Node,
-		Healthy:      s.Node.Healthy,
+		Healthy:      s.Node.Serving,
+		CaughtUp:     s.Node.Healthy,
+		Starting:     func() bool { return !s.started.Load() },
 		Metrics:      metrics.render,
 		Status:       s.status,
 	}
@@ -321,6 +349,14 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 // Ended returns a channel that gets an error if the server stops without a call
 // of Close.
 func (s *Server) Ended() <-chan error { return s.failed }
+
+// Drain makes GET /status fail and asks clients to close their connections, while the server
+// continues to handle requests. It reports whether the caller should wait before Close, so that
+// load balancers can move the traffic to other nodes.
+func (s *Server) Drain() bool {
+	s.front.Drain()
+	return s.Node.Withdraw()
+}
 
 // Close stops the API first, then writes the remaining data of its requests, and stops
 // the node last. Requests and writes in progress may end until ctx does. It may be called

@@ -1,0 +1,141 @@
+package api
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/valyala/fasthttp/fasthttputil"
+
+	"github.com/trellisdb/trellis/api/wire"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// testPeers are the nodes that a test forwards to, by name. Other names are unreachable.
+type testPeers map[string]*fasthttputil.InmemoryListener
+
+// add starts a node that serves forwarded requests.
+func (peers testPeers) add(t *testing.T, name string, change func(*Parts)) *testServer {
+	t.Helper()
+	ts := start(t, func(_ *Config, p *Parts) { change(p) })
+	ln := fasthttputil.NewInmemoryListener()
+	served := make(chan error, 1)
+	go func() { served <- ts.ServePeers(ln) }()
+	t.Cleanup(func() {
+		_ = ln.Close()
+		<-served
+	})
+	peers[name] = ln
+	return ts
+}
+
+// origin starts a node that handles data with handle, and forwards to the given nodes.
+func (peers testPeers) origin(t *testing.T, handle wire.Handler, order ...string) *testServer {
+	t.Helper()
+	return start(t, func(_ *Config, p *Parts) {
+		p.Data = handle
+		p.Elsewhere = func(error) []string { return order }
+		p.Dial = func(_ context.Context, node string) (net.Conn, error) {
+			if peers[node] == nil {
+				return nil, errors.New("connection refused")
+			}
+			return peers[node].Dial()
+		}
+	})
+}
+
+func notHere(*wire.Request) (*wire.Reply, error) { return nil, elsewhere }
+
+// readThenNotHere behaves like a handler whose replica moves away after it has read the body.
+func readThenNotHere(req *wire.Request) (*wire.Reply, error) {
+	if _, err := req.Body(); err != nil {
+		return nil, err
+	}
+	return nil, elsewhere
+}
+
+// echoBody returns a handler that counts its requests and responds with their bodies.
+func echoBody(calls *atomic.Int32) wire.Handler {
+	return func(req *wire.Request) (*wire.Reply, error) {
+		calls.Add(1)
+		body, err := req.Body()
+		return wire.Management("echo").Field("body", string(body)), err
+	}
+}
+
+func TestForwardingTriesEveryNode(t *testing.T) {
+	var calls atomic.Int32
+	peers := testPeers{}
+	peers.add(t, "moved", func(p *Parts) { p.Data = readThenNotHere })
+	peers.add(t, "starting", func(p *Parts) { p.Starting = func() bool { return true } })
+	peers.add(t, "good", func(p *Parts) { p.Data = echoBody(&calls) })
+
+	const small, jsonType = `{"a":1}`, "Content-Type: application/json\r\n"
+	large := fmt.Sprintf(`{"a":%q}`, strings.Repeat("x", 2*bulkBytes))
+	var zipped bytes.Buffer
+	z := gzip.NewWriter(&zipped)
+	z.Write([]byte(small))
+	z.Close()
+	for _, tc := range []struct {
+		name, method, headers, body, want string
+		local                             wire.Handler
+	}{
+		{"no body", "GET", "", "", "", notHere},
+		{"unread body", "POST", jsonType, small, small, notHere},
+		{"unread binary body", "POST", "Content-Type: image/png\r\n", "png", "png", notHere},
+		{"unread compressed body", "POST", jsonType + "Content-Encoding: gzip\r\n", zipped.String(), small, notHere},
+		{"read body", "PUT", jsonType, small, small, readThenNotHere},
+		{"read large body", "PUT", jsonType, large, large, readThenNotHere},
+		{"read compressed body", "POST", jsonType + "Content-Encoding: gzip\r\n", zipped.String(), small, readThenNotHere},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			calls.Store(0)
+			a := peers.origin(t, tc.local, "down", "moved", "starting", "good").send(t, tc.method, "/acme/shop/items", tc.headers, tc.body)
+			if a.status != 200 || a.fields["body"] != tc.want || calls.Load() != 1 {
+				t.Errorf("status %d after %d calls: %.200s", a.status, calls.Load(), a.body)
+			}
+		})
+	}
+}
+
+func TestRequestThatWroteIsNotForwarded(t *testing.T) {
+	var calls atomic.Int32
+	wrote := func(req *wire.Request) (*wire.Reply, error) {
+		entity.Wrote(req.Context())
+		return nil, elsewhere
+	}
+	peers := testPeers{}
+	peers.add(t, "wrote", func(p *Parts) { p.Data = wrote })
+	peers.add(t, "good", func(p *Parts) { p.Data = echoBody(&calls) })
+	for name, origin := range map[string]*testServer{
+		"on the first node":  peers.origin(t, wrote, "good"),
+		"on the second node": peers.origin(t, notHere, "wrote", "good"),
+	} {
+		if a := origin.send(t, "DELETE", "/acme/shop/items?ql=a=1", "", ""); a.status != 503 || calls.Load() != 0 {
+			t.Errorf("a write %s: status %d, repeated %d times", name, a.status, calls.Load())
+		}
+	}
+}
+
+func TestDrainingNodeIsAvoided(t *testing.T) {
+	var draining, other atomic.Int32
+	peers := testPeers{}
+	peers.add(t, "draining", func(p *Parts) { p.Data = echoBody(&draining) }).Drain()
+	peers.add(t, "other", func(p *Parts) { p.Data = echoBody(&other) })
+	origin := peers.origin(t, notHere, "draining", "other")
+	a := origin.send(t, "GET", "/acme/shop/items", "", "")
+	if a.status != 200 || draining.Load() != 1 || a.header.Get(drainingHeader) != "" {
+		t.Errorf("status %d, headers %v", a.status, a.header)
+	}
+	origin.peers.mu.Lock()
+	defer origin.peers.mu.Unlock()
+	if _, avoided := origin.peers.avoided["draining"]; !avoided {
+		t.Error("the draining node is not avoided")
+	}
+}
