@@ -13,7 +13,7 @@ HEAVY = Amplification|ExpensiveWritesAreCompleted|RejectedUpdateByQueryIsBounded
 LONG = ^Test(OldAnswersGo|DeletedApplicationIsPurged|UndeliverableMailWaits|AnyNumberOfVerbs|$(HEAVY))$$
 FUZZTIME ?= 30s
 
-.PHONY: build release alerts alerts-faults check format vet lint layers test race browser client test-client fuzz bench soak soak-short survive-short upgrade
+.PHONY: build release alerts alerts-faults check format vet lint layers test race browser client test-client fuzz bench soak soak-short survive-short planned upgrade
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -32,7 +32,7 @@ alerts:
 alerts-faults:
 	$(GO) test -tags alerts -run TestAlerts -count 1 -timeout 1h -v ./bench
 
-check: format build vet lint layers test race soak-short survive-short upgrade
+check: format build vet lint layers test race soak-short survive-short planned upgrade
 
 format:
 	@unformatted="$$(gofmt -l .)"; if [ -n "$$unformatted" ]; then echo "gofmt would change:"; echo "$$unformatted"; exit 1; fi
@@ -90,6 +90,10 @@ soak-short:
 # Background work of a cluster whose leader is killed, small; without what has to be downloaded.
 survive-short:
 	$(GO) run ./bench survive --works counters,stock,transfers,feed,clear,broadcast,apns --counts 10000 --followers 3000 --entities 40000 --devices 20000 --every 1s --down 1s --ready 2m
+
+# A cluster grows, shrinks and restarts under load, and no request may fail.
+planned:
+	$(GO) run ./bench planned --ready 2m
 
 # A cluster of the last release, with data of every kind, is upgraded node by node to what is here: docs/versions.md.
 upgrade:

@@ -33,6 +33,7 @@ type bed struct {
 	seed     uint64 // of everything that is drawn
 	running  bool   // may be a server that runs already
 	stricken bool   // faults can be asked for
+	growing  bool   // only the first node is started; see cluster.Config.Growing
 
 	binary   string
 	args     []string
@@ -150,7 +151,12 @@ func (b *bed) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := b.start(ctx); err != nil {
+	if b.growing {
+		err = errors.Join(b.cluster.Start(0), b.cluster.WaitReady(ctx, 0))
+	} else {
+		err = b.start(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	return b.makeApps(ctx, b.cluster.Addr(0))
@@ -160,9 +166,13 @@ func (b *bed) renew(ctx context.Context) error {
 func (b *bed) dir() string { return filepath.Join(b.scratch, fmt.Sprintf("cluster%d", b.clusters)) }
 
 func (b *bed) config() cluster.Config {
-	return cluster.Config{Nodes: b.nodes, Binary: b.binary, Dir: b.dir(), Superuser: b.superuser, Password: b.password,
+	env := b.env
+	if server.HasFlag(b.binary, "--shutdown-delay") { // no load balancer needs it; a flag in b.args overrides this
+		env = append([]string{"TRELLIS_SHUTDOWN_DELAY=0s"}, env...)
+	}
+	return cluster.Config{Nodes: b.nodes, Growing: b.growing, Binary: b.binary, Dir: b.dir(), Superuser: b.superuser, Password: b.password,
 		Secret: "the secret of the harness, whose password is " + b.password, // the same if --data-dir is used again
-		Args:   b.args, Env: b.env, Ready: b.ready, Network: b.netns, Disks: b.disks, Seed: b.seed}
+		Args:   b.args, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, Seed: b.seed}
 }
 
 // start starts all nodes that do not run and waits for all.

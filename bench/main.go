@@ -10,6 +10,7 @@
 //	go run ./bench soak     faults strike a cluster under load, every promise is checked
 //	go run ./bench survive  the leader is killed during background work, whose end must be right
 //	go run ./bench upgrade  an older version's cluster is upgraded under load, with data of every kind
+//	go run ./bench planned  a cluster grows, shrinks and restarts under load: no request may fail
 //	go run ./bench damage   a flipped byte or a torn tail must be noticed
 //
 // It speaks HTTP and imports nothing of the server. README.md beside it says
@@ -78,6 +79,8 @@ func commands() []command {
 			bed{nodes: 3, seed: drawn, stricken: true, wanted: 3}, func(b *bed) job { return &survive{bed: b} }},
 		{"upgrade", "Upgrade the cluster of an older version node by node: is all of its data there?",
 			bed{nodes: 3, seed: drawn, wanted: 3}, func(b *bed) job { return &upgrader{soaker: soaker{bed: b}} }},
+		{"planned", "Grow, shrink, replace and restart the nodes of a cluster under load: no request may fail",
+			bed{nodes: 5, seed: 1, growing: true, wanted: 3}, func(b *bed) job { return &plannedChanges{bed: b} }},
 		{"damage", "Flip a byte or cut a tail in the data of a killed server: it must be noticed, never served",
 			bed{nodes: 1, seed: drawn}, func(b *bed) job { return &damager{bed: b} }},
 	}

@@ -26,6 +26,7 @@ const stopLimit = 30 * time.Second
 // Config says what a cluster is made of.
 type Config struct {
 	Nodes     int
+	Growing   bool // node 0 forms a cluster of its own, and the others join it when they start
 	Binary    string
 	Dir       string // data directories and logs lie below it
 	Superuser string
@@ -184,14 +185,17 @@ func (c *Cluster) Died(i int) bool {
 func (c *Cluster) config(i int) server.Config {
 	n := c.nodes[i]
 	args := []string{"--node-id", fmt.Sprintf("node%d", i), "--cluster-addr", n.peers, "--gossip-addr", n.gossip}
-	if len(c.nodes) > 1 {
+	if len(c.nodes) > 1 && (!c.cfg.Growing || i > 0) {
 		var others []string
 		for j, o := range c.nodes {
 			if j != i {
 				others = append(others, o.gossip)
 			}
 		}
-		args = append(args, "--join", strings.Join(others, ","), "--bootstrap-expect", strconv.Itoa(len(c.nodes)))
+		args = append(args, "--join", strings.Join(others, ","))
+		if !c.cfg.Growing {
+			args = append(args, "--bootstrap-expect", strconv.Itoa(len(c.nodes)))
+		}
 	}
 	cfg := server.Config{
 		Binary: c.cfg.Binary, DataDir: c.DataDir(i), Addr: n.http, Args: append(args, c.cfg.Args...), LogFile: c.LogFile(i),

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -49,6 +50,12 @@ func Build(ctx context.Context, dir string, flags ...string) (string, error) {
 	return binary, nil
 }
 
+// HasFlag reports whether "serve" of a binary has a flag. Older releases reject unknown settings.
+func HasFlag(binary, flag string) bool {
+	help, err := exec.Command(binary, "serve", "--help").Output()
+	return err == nil && bytes.Contains(help, []byte(flag))
+}
+
 // Process is a running server. Its methods are for one goroutine.
 type Process struct {
 	cmd  *exec.Cmd
@@ -86,13 +93,13 @@ func Launch(cfg Config) (*Process, error) {
 	return p, nil
 }
 
-// WaitReady waits until GET /status answers 200, at most limit.
+// WaitReady waits until the server is ready and its replicas have caught up, at most limit.
 func (p *Process) WaitReady(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	c := client.NewConn(p.addr, time.Second)
 	defer c.Close() //nolint:errcheck // nothing is pending on it
-	request := client.AppendRequest(nil, "GET", "/status", p.addr, "", nil)
+	request := client.AppendRequest(nil, "GET", "/status?caught_up=true", p.addr, "", nil)
 	poll := time.NewTicker(5 * time.Millisecond)
 	defer poll.Stop()
 	for {

@@ -1,0 +1,285 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/trellisdb/trellis/bench/client"
+	"github.com/trellisdb/trellis/bench/cluster"
+)
+
+const (
+	// healthCheckInterval is the time between two requests for a node's /status.
+	healthCheckInterval = 200 * time.Millisecond
+	// plannedStepTimeout limits each wait for the cluster. It is generous because the machine may be busy.
+	plannedStepTimeout = 3 * time.Minute
+	// maxReportedFailures is the number of failures that are printed.
+	maxReportedFailures = 20
+)
+
+// plannedChanges is the planned command. It changes the membership of a cluster while clients send
+// requests to the nodes whose /status succeeds, as a load balancer would. Clients never retry.
+type plannedChanges struct {
+	*bed
+	clients int
+	delay   time.Duration
+
+	members  []int                     // nodes of the cluster; used only by the goroutine that changes it
+	healthy  [cluster.Most]atomic.Bool // result of the last health check
+	retiring [cluster.Most]atomic.Bool // the node is expected to fail its health check
+	requests atomic.Int64
+	mu       struct {
+		sync.Mutex
+		failures []string
+	}
+}
+
+func (p *plannedChanges) flags(f *pflag.FlagSet) {
+	f.IntVar(&p.clients, "clients", 6, "concurrent clients")
+	f.DurationVar(&p.delay, "shutdown-delay", 3*time.Second, "shutdown delay of the nodes")
+}
+
+func (p *plannedChanges) prepare(context.Context) error {
+	if p.clients < 1 {
+		return fmt.Errorf("--clients must be at least 1 (got %d)", p.clients)
+	}
+	p.args = append([]string{"--partitions=3", "--cache-mb=16", "--shutdown-delay=" + p.delay.String()}, p.args...)
+	return nil
+}
+
+func (p *plannedChanges) run(ctx context.Context) error {
+	p.members = []int{0}
+	p.healthy[0].Store(true)
+	traffic, stop := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	for node, addr := range p.cluster.Addrs() {
+		running.Go(func() { p.checkHealth(traffic, node, addr) })
+	}
+	for i := range p.clients {
+		running.Go(func() { p.sendRequests(traffic, i) })
+	}
+	err := p.changeCluster(ctx)
+	stop()
+	running.Wait()
+	if failures := p.failures(); len(failures) > 0 {
+		shown := failures[:min(len(failures), maxReportedFailures)]
+		err = errors.Join(err, fmt.Errorf("%d of %d requests failed:\n%s", len(failures), p.requests.Load(), strings.Join(shown, "\n")))
+	}
+	return err
+}
+
+// changeCluster performs the changes, and prints a line for each.
+func (p *plannedChanges) changeCluster(ctx context.Context) error {
+	for _, step := range []struct {
+		name                 string
+		add, remove, restart []int
+	}{
+		{name: "grow from 1 to 3 nodes", add: []int{1, 2}},
+		{name: "grow from 3 to 5 nodes", add: []int{3, 4}},
+		{name: "shrink from 5 to 3 nodes", remove: []int{0, 1}},
+		{name: "replace a node", add: []int{1}, remove: []int{2}},
+		{name: "restart each node", restart: []int{1, 3, 4}},
+	} {
+		start, requests, failures := time.Now(), p.requests.Load(), len(p.failures())
+		err := p.add(ctx, step.add)
+		if err == nil {
+			err = p.remove(ctx, step.remove)
+		}
+		if err == nil {
+			err = p.restart(ctx, step.restart)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", step.name, err)
+		}
+		fmt.Fprintf(p.out, "%s: %s, %d requests, %d failed\n",
+			step.name, time.Since(start).Round(time.Second), p.requests.Load()-requests, len(p.failures())-failures)
+	}
+	return nil
+}
+
+// add starts new nodes and waits until they have their share of the replicas.
+func (p *plannedChanges) add(ctx context.Context, nodes []int) error {
+	for _, node := range nodes {
+		p.retiring[node].Store(false)
+		if err := errors.Join(p.cluster.Wipe(node), p.cluster.Start(node)); err != nil {
+			return err
+		}
+	}
+	p.members = append(p.members, nodes...)
+	return p.waitSettled(ctx)
+}
+
+// remove drains nodes, removes them, and waits until they have exited with status 0.
+func (p *plannedChanges) remove(ctx context.Context, nodes []int) error {
+	p.members = slices.DeleteFunc(p.members, func(node int) bool { return slices.Contains(nodes, node) })
+	for _, node := range nodes {
+		if err := p.operate(http.MethodPut, fmt.Sprintf("/nodes/node%d/drain", node), nil); err != nil {
+			return err
+		}
+	}
+	if err := p.waitSettled(ctx); err != nil {
+		return err
+	}
+	for _, node := range nodes {
+		p.retiring[node].Store(true)
+		if err := p.operate(http.MethodDelete, fmt.Sprintf("/nodes/node%d", node), nil); err != nil {
+			return err
+		}
+	}
+	for _, node := range nodes {
+		err := client.Retry(ctx, plannedStepTimeout, func() error {
+			if !p.cluster.Died(node) {
+				return fmt.Errorf("node %d is still running after its removal", node)
+			}
+			return nil
+		})
+		if err := errors.Join(err, p.cluster.Stop(node)); err != nil { // Stop checks the exit status
+			return err
+		}
+	}
+	return p.waitSettled(ctx)
+}
+
+// restart restarts nodes one at a time.
+func (p *plannedChanges) restart(ctx context.Context, nodes []int) error {
+	for _, node := range nodes {
+		p.retiring[node].Store(true)
+		if err := p.cluster.Stop(node); err != nil {
+			return err
+		}
+		p.retiring[node].Store(false)
+		if err := errors.Join(p.cluster.Start(node), p.waitSettled(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// operate sends a request below /system/cluster as the superuser.
+func (p *plannedChanges) operate(method, path string, out any) error {
+	addr := p.cluster.Addr(p.members[0])
+	conn := client.NewConn(addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // no request is in flight
+	return client.Target{Addr: addr}.CallWith(conn, method, "/system/cluster"+path, nil, out, client.Basic(p.superuser, p.password))
+}
+
+// waitSettled waits until all members receive traffic, every partition tolerates a failure, and
+// the application replicas are spread evenly over the members.
+func (p *plannedChanges) waitSettled(ctx context.Context) error {
+	return client.Retry(ctx, plannedStepTimeout, func() error {
+		var view struct {
+			Data struct {
+				Partitions []struct {
+					Partition, Survives int
+					Replicas            []struct {
+						Node, Role string
+						Wanted     bool
+					}
+				}
+			}
+		}
+		if err := p.operate(http.MethodGet, "", &view); err != nil {
+			return err
+		}
+		replicas, total := map[string]int{}, 0
+		for _, partition := range view.Data.Partitions {
+			if partition.Survives == 0 || partition.Partition > 0 && len(partition.Replicas) != 3 {
+				return fmt.Errorf("partition %d has not settled: %+v", partition.Partition, partition)
+			}
+			for _, r := range partition.Replicas {
+				if partition.Partition > 0 {
+					name, _, _ := strings.Cut(r.Node, "~")
+					replicas[name]++
+					total++
+				}
+			}
+		}
+		share := total / len(p.members)
+		for _, node := range p.members {
+			n := replicas[fmt.Sprintf("node%d", node)]
+			if total -= n; n < share || n > share+1 || !p.healthy[node].Load() {
+				return fmt.Errorf("node %d is not ready, or does not have its share of the replicas: %v", node, replicas)
+			}
+		}
+		if total > 0 {
+			return fmt.Errorf("drained nodes still have replicas: %v", replicas)
+		}
+		return nil
+	})
+}
+
+// checkHealth polls a node's /status until ctx is canceled. A node that was ready must stay ready
+// until it is stopped or removed.
+func (p *plannedChanges) checkHealth(ctx context.Context, node int, addr string) {
+	conn := client.NewConn(addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // no request is in flight
+	for client.Sleep(ctx, healthCheckInterval) == nil {
+		err := client.Target{Addr: addr}.Call(conn, http.MethodGet, "/status", nil, nil)
+		if p.healthy[node].Swap(err == nil) && err != nil && !p.retiring[node].Load() {
+			p.fail(node, err)
+		}
+	}
+}
+
+// sendRequests creates, reads, updates, connects, queries and deletes entities until ctx is
+// canceled. Each request goes to the next healthy node.
+func (p *plannedChanges) sendRequests(ctx context.Context, number int) {
+	app, addrs := p.apps[number%len(p.apps)], p.cluster.Addrs()
+	conns := make([]*client.Conn, len(addrs))
+	for node, addr := range addrs {
+		conns[node] = client.NewConn(addr, client.Timeout)
+		defer conns[node].Close() //nolint:errcheck // no request is in flight
+	}
+	node := 0
+	for i := 0; ; i++ {
+		name := fmt.Sprintf("c%d-%d", number, i)
+		for _, r := range []struct {
+			method, path string
+			body         any
+		}{
+			{http.MethodPost, app.Path("items"), map[string]string{"name": name}},
+			{http.MethodGet, app.Path("items", name), nil},
+			{http.MethodPut, app.Path("items", name), map[string]int{"n": i}},
+			{http.MethodPost, app.Path("items", name, "has", "parts"), map[string]int{"n": i}},
+			{http.MethodGet, app.Path("items") + "?ql=" + url.QueryEscape(fmt.Sprintf("n = %d", i)), nil},
+			{http.MethodDelete, app.Path("items", name), nil},
+		} {
+			if client.Sleep(ctx, 10*time.Millisecond) != nil {
+				return
+			}
+			for range addrs {
+				if node = (node + 1) % len(addrs); p.healthy[node].Load() {
+					break
+				}
+				_ = conns[node].Close() // a load balancer drops its connections to an unhealthy node
+			}
+			p.requests.Add(1)
+			if err := app.At(addrs[node]).Call(conns[node], r.method, r.path, r.body, nil); err != nil {
+				p.fail(node, err)
+				break // the remaining requests depend on this one
+			}
+		}
+	}
+}
+
+func (p *plannedChanges) fail(node int, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.failures = append(p.mu.failures, fmt.Sprintf("%s node %d: %v", time.Now().Format("15:04:05.000"), node, err))
+}
+
+func (p *plannedChanges) failures() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.mu.failures)
+}
