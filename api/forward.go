@@ -181,20 +181,21 @@ func (s *Server) declines(fh *fasthttp.RequestCtx, req *wire.Request, err error)
 	return fault.Is(err, fault.NotHere) || parts != nil && parts.starting() && fault.Is(err, fault.NoQuorum)
 }
 
-// forward lets another node handle a request that failed here with NotHere, and reports whether one
-// did. It does not forward a request that has already written, or whose body it cannot restore.
-func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span, err error) bool {
+// forward lets another node handle a request that failed here with NotHere. It returns nil if one
+// did, and otherwise the error for the client. It does not forward a request that has already written,
+// or whose body it cannot restore.
+func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span, err error) error {
 	parts := s.parts.Load()
 	if parts == nil || parts.Elsewhere == nil || !fault.Is(err, fault.NotHere) || req.Wrote() {
-		return false
+		return err
 	}
 	if _, again := fh.Conn().(fromPeer); again {
-		return false
+		return err
 	}
 	repeatable, bodyErr := req.Rewind(bulkBytes)
 	if bodyErr != nil {
 		s.log.Debug("request not forwarded", "error", bodyErr)
-		return false
+		return clientErrorOr(bodyErr, err)
 	}
 	host := string(fh.Host())
 	fh.Request.Header.SetHost(host)
@@ -207,23 +208,23 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	fh.Request.Header.Set(secureHeader, strconv.FormatBool(req.Secure()))
 	fh.Request.Header.Set(wire.IDHeader, req.ID()) // so both nodes log the same
 	span.Pass(traced{&fh.Request.Header})
-	if !s.forwardToAny(fh, req, parts, err, repeatable) {
-		return false
+	if err := s.forwardToAny(fh, req, parts, err, repeatable); err != nil {
+		return err
 	}
 	req.Abandon()
-	return true
+	return nil
 }
 
-// forwardToAny tries the nodes that parts.Elsewhere returns for notHere until one responds, and
-// reports whether one did. It moves on to the next node only if the request cannot take effect
+// forwardToAny tries the nodes that parts.Elsewhere returns for notHere until one responds. If none
+// does, it returns the error for the client. It moves on to the next node only if the request cannot take effect
 // twice. If a node declines, a replica is moving, so it starts another round after a backoff.
-func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, notHere error, repeatable bool) bool {
+func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, notHere error, repeatable bool) error {
 	for round := 1; ; round++ {
 		declined := false
 		for _, node := range s.peers.order(parts.Elsewhere(notHere)) {
 			err := s.forwardTo(fh, req, parts, node)
 			if err == nil {
-				return true
+				return nil
 			}
 			s.log.Debug("request not forwarded", "node", node, "error", err)
 			fh.Response.Reset()
@@ -232,25 +233,33 @@ func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts 
 				s.peers.avoid(node)
 			case !repeatable: // it is not known how much of the body was read, so no request can follow
 				wire.CloseUnread(fh)
-				return false
+				return clientErrorOr(err, notHere)
 			case errors.Is(err, errDeclined):
 				declined = true
 			case req.Method() != "GET": // the write may have been applied
-				return false
+				return notHere
 			}
 			if req.Context().Err() != nil {
-				return false
+				return notHere
 			}
 		}
 		if !declined || round == forwardRounds {
-			return false
+			return notHere
 		}
 		select {
 		case <-time.After(forwardBackoff << (round - 1)):
 		case <-req.Context().Done():
-			return false
+			return notHere
 		}
 	}
+}
+
+// clientErrorOr returns err if the client's body was malformed, incomplete or late, and otherwise fallback.
+func clientErrorOr(err, fallback error) error {
+	if fault.Is(err, fault.BadRequest) || fault.Is(err, fault.RequestTimeout) {
+		return err
+	}
+	return fallback
 }
 
 // forwardTo sends a request to one node and relays the response.

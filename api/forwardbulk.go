@@ -126,7 +126,7 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, node st
 		sent = writer.Flush()
 	}
 	if sent != nil && paced.failed == nil {
-		return fmt.Errorf("the client's body: %w", sent) // the client does not wait for an answer
+		return wire.BodyError(sent)
 	}
 	if sent != nil { // it may have answered before the end of the body
 		wire.CloseUnread(fh)

@@ -231,10 +231,12 @@ func (s *Server) answer(fh *fasthttp.RequestCtx, session *wire.Session) {
 	}
 	id, method, route, about := req.ID(), req.Method(), req.Route, s.describe(req) // the request ends with its answer
 	defer func() { span.End(method, route, id, fh.Response.StatusCode()) }()
-	if err != nil && s.forward(fh, req, span, err) {
-		s.forwarded.Observe(fh.Response.StatusCode(), fh.Time())
-		s.logRequest(fh, append(about, "forwarded", true))
-		return
+	if err != nil {
+		if err = s.forward(fh, req, span, err); err == nil {
+			s.forwarded.Observe(fh.Response.StatusCode(), fh.Time())
+			s.logRequest(fh, append(about, "forwarded", true))
+			return
+		}
 	}
 	timings := req.Timings
 	if timings == nil {

@@ -54,7 +54,7 @@ func TestFullDiskRefusesUploads(t *testing.T) {
 	t.Parallel()
 	var free atomic.Uint64
 	free.Store(1 << 40)
-	r := limitedRest(t, apitest.Options{Config: func(c *server.Config) {
+	r := limitedRest(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.Node.Storage.FS = storagetest.Room(storagetest.NewDisk(), &free)
 		c.Node.SpaceInterval = time.Millisecond
 	}})

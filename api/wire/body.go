@@ -406,7 +406,7 @@ func (r *Request) gunzip(compressed []byte) (raw []byte, err error) {
 		return r.Compute(max(most, len(compressed)), func() error {
 			z, err := gzipReaders.Get(bytes.NewReader(compressed))
 			if err != nil {
-				return bodyError(err)
+				return BodyError(err)
 			}
 			defer gzipReaders.Put(z)
 			raw, err = r.readAll(io.LimitReader(z, int64(most)+1), size+1, size)
@@ -450,7 +450,7 @@ func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
 			return buf, nil
 		}
 		if err != nil {
-			return nil, bodyError(err)
+			return nil, BodyError(err)
 		}
 		if len(buf) == cap(buf) {
 			next := min(max(2*cap(buf), firstChunk), limit+1)
@@ -465,7 +465,8 @@ func (r *Request) readAll(src io.Reader, size, expect int) ([]byte, error) {
 	}
 }
 
-func bodyError(err error) error {
+// BodyError returns the client error for a failure to read a request body.
+func BodyError(err error) error {
 	var timeout interface{ Timeout() bool }
 	if errors.As(err, &timeout) && timeout.Timeout() {
 		return fault.Wrap(err, fault.RequestTimeout, "body did not arrive in time")

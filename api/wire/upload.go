@@ -98,7 +98,7 @@ func (r *Request) looksRaw() (bool, error) {
 		n, err := stream.Read(ahead[len(ahead):maxAhead])
 		ahead = ahead[:len(ahead)+n]
 		if err != nil && !errors.Is(err, io.EOF) {
-			return false, bodyError(err)
+			return false, BodyError(err)
 		}
 		if err != nil || len(bytes.TrimLeft(ahead, " \t\r\n")) > 0 {
 			break
@@ -127,7 +127,7 @@ func (u *Upload) open(encoding string) error {
 		}
 		z, err := gzipReaders.Get(u.src)
 		if err != nil {
-			return bodyError(err)
+			return BodyError(err)
 		}
 		u.src, u.Size, u.unzip = pacedReader{r, z}, -1, func() { gzipReaders.Put(z) }
 	default:
@@ -177,7 +177,7 @@ func (u *Upload) Read(p []byte) (int, error) {
 		err = u.extend()
 	}
 	if err != nil && !errors.Is(err, io.EOF) && !fault.Is(err, fault.Overloaded) {
-		err = bodyError(err)
+		err = BodyError(err)
 	}
 	return n, err
 }
