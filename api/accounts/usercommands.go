@@ -73,9 +73,13 @@ func deactivate(c *entities.Call) (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}
+	changed, err := c.Redact(out.Entities)
+	if err != nil {
+		return nil, err
+	}
 	shown := []byte{'['}
-	for i := range out.Entities {
-		shown = wire.AppendEntity(shown, &out.Entities[i], c.Shape(), nil)
+	for i := range changed {
+		shown = wire.AppendEntity(shown, &changed[i], c.Shape(), nil)
 	}
 	return wire.Management("Deactivate user").RawField("entities", append(shown, ']')), nil
 }

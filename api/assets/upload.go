@@ -314,6 +314,7 @@ func (c *call) give(in *incoming, change command.UpdateEntity) (command.Outcome,
 	case in.file.TooLarge:
 		op.Rejected = append(wire.AppendString([]byte(`{"error":`),
 			fmt.Sprintf("Asset size %d is larger than max size of %d", in.file.Size, c.store.Spool().FileBytes())), '}')
+		c.Echo(command.FileMetadata, op.Rejected)
 	default:
 		var err error
 		if op.Change.Patch != nil {
@@ -326,6 +327,9 @@ func (c *call) give(in *incoming, change command.UpdateEntity) (command.Outcome,
 		}
 		if err != nil {
 			return command.Outcome{}, err
+		}
+		if metadata, ok := jsontext.Find(op.Change.Patch, command.FileMetadata); ok {
+			c.Echo(command.FileMetadata, metadata.Value)
 		}
 		stored, err := c.store.Put(c.Req.StreamContext(), c.Req.App.Number, c.Req.App.ID.String(), in.file)
 		if err != nil {

@@ -348,17 +348,17 @@ func (c *Call) writtenOut(v *storage.View, r *relation, op auth.Op) (bool, error
 	return open, nil
 }
 
-// opens reports whether the permission for the path lets the caller read all that the last
-// step leads to, also if the request does not ask for it.
-func (c *Call) opens(r *relation) (open bool, err error) {
-	if r.declared() {
-		return c.permitted(auth.Get)
+// opens reports whether a permission for the path lets the caller of a write read all entities that
+// the last step reaches from o.
+func (c *Call) opens(v *storage.View, o *owner, r *relation) (bool, error) {
+	if !r.declared() {
+		return c.writtenOut(v, r, auth.Get)
 	}
-	err = c.ReadLatest(func(v *storage.View) error {
-		open, err = c.writtenOut(v, r, auth.Get)
-		return err
-	})
-	return open, err
+	_, _, err := c.authorizeStep(v, []owner{*o}, r)
+	if fault.Is(err, fault.Unauthorized) || fault.Is(err, fault.ServiceResourceNotFound) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // enter checks that the caller may take a step from an owner to which the path has led by

@@ -105,13 +105,35 @@ func (c *Call) ofTarget(err error) error {
 	return err
 }
 
-// showTargets answers with the entities at the far ends of the changed
-// connections.
+// showTargets responds with the entities at the far ends of the changed connections. It redacts
+// those that the caller may not read.
 func (c *Call) showTargets(o *owner, r *relation, entities []entity.Entity, names []string) (*wire.Reply, error) {
-	return c.showSome(o, r, entities, names, func(*storage.View, *schema.Type, *query.Row) (bool, error) { return true, nil })
+	opens := c.opensOnce(o, r)
+	return c.showSome(o, r, entities, names, func(v *storage.View, typ *schema.Type, row *query.Row) (bool, error) {
+		if c.readsEverything() || c.mayReturn(typ, &row.Entity) || c.mayList(typ) {
+			return true, nil
+		}
+		open, err := opens(v)
+		if err == nil && !open {
+			err = c.redact(&row.Entity)
+		}
+		return true, err
+	})
 }
 
-// showSome is showTargets for those entities that show lets pass.
+// opensOnce returns a function that evaluates [Call.opens] on its first call, and caches the result.
+func (c *Call) opensOnce(o *owner, r *relation) func(*storage.View) (bool, error) {
+	var open, known bool
+	return func(v *storage.View) (_ bool, err error) {
+		if !known {
+			open, err = c.opens(v, o, r)
+			known = err == nil
+		}
+		return open, err
+	}
+}
+
+// showSome responds with the entities for which show returns true. show may modify the row.
 func (c *Call) showSome(o *owner, r *relation, entities []entity.Entity, names []string, show func(*storage.View, *schema.Type, *query.Row) (bool, error)) (*wire.Reply, error) {
 	reply := c.Req.Entities(o.path + "/" + r.shown)
 	err := c.ReadLatest(func(v *storage.View) error {
@@ -145,12 +167,13 @@ func (c *Call) showRead(o *owner, r *relation, entities []entity.Entity, names [
 	if c.Req.Access.Everything() {
 		return c.showTargets(o, r, entities, names)
 	}
-	open, err := c.opens(r)
-	if err != nil {
-		return nil, err
-	}
+	opens := c.opensOnce(o, r)
 	return c.showSome(o, r, entities, names, func(v *storage.View, typ *schema.Type, row *query.Row) (bool, error) {
-		if !open && !c.Req.Access.MayAt(auth.Get, []auth.Place{auth.Literal([]string{typ.Collection})[0], c.PlaceOf(typ, &row.Entity)}) {
+		open, err := opens(v)
+		if err != nil {
+			return false, err
+		}
+		if !open && !c.mayGet(typ, &row.Entity) {
 			return false, c.Req.Access.Err()
 		}
 		return c.Of(typ).sees(v, row.Collection, &row.Entity)
@@ -346,6 +369,9 @@ func (c *Call) selectConnected(v *storage.View, o *owner, r *relation, p *Params
 
 // selectBelow selects the entities of a write among the connections or in a list of an owner.
 func (c *Call) selectBelow(v *storage.View, o *owner, r *relation, ask *query.Request) (*query.Page, error) {
+	if _, _, err := c.authorizeStep(v, []owner{*o}, r); err != nil {
+		return nil, err
+	}
 	return c.selectOnce(ask, func() (*query.Page, error) {
 		return c.selectFitting(v, ask, o.path+"/"+r.below, func() (*query.Page, error) { return c.runEdges(v, o, r, ask) })
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -37,6 +38,8 @@ func (c *Call) connections(every bool, own []Param, rest []string) (*wire.Reply,
 			return err
 		}
 		switch {
+		case c.DataOnly && c.Req.Method() != "GET":
+			return fault.New(fault.UnsupportedAction, "the file of a connected entity can only be read with GET")
 		case c.wantsData() && !last.indexes:
 			ask, err := c.Ask(&Params{Own: last.own, Rest: c.Req}, DefaultLimit)
 			if err == nil {

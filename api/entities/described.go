@@ -41,11 +41,11 @@ func (h *Handlers) Descriptions() []wire.Description {
 
 		{Routes: []string{"GET " + aList}, Says: "Lists entities, the newest first.", Query: paged, Data: true},
 		{Routes: []string{"POST " + aList}, Says: "Creates an entity. An array of objects creates up to 1000; those that are refused are in `errors`.", Body: anExample, Data: true},
-		{Routes: []string{"PUT " + aList}, Says: "Changes up to 1000 entities that a query selects: merges the body into each.", Query: paged[:1], Body: `{"price": 3}`, Needed: true, Data: true},
-		{Routes: []string{"DELETE " + aList}, Says: "Deletes a page of the entities that a query selects.", Query: paged[:2], Data: true},
+		{Routes: []string{"PUT " + aList}, Says: "Changes up to 1000 entities that a query selects: merges the body into each. Also requires the get permission.", Query: paged[:1], Body: `{"price": 3}`, Needed: true, Data: true},
+		{Routes: []string{"DELETE " + aList}, Says: "Deletes a page of the entities that a query selects. Also requires the get permission.", Query: paged[:2], Data: true},
 
 		{Routes: []string{"GET " + anEntity}, Says: "Shows an entity, by UUID or name. `me` is the user who asks. A header such as `Accept: image/*` asks for its file.", Data: true},
-		{Routes: []string{"PUT " + anEntity}, Says: "Merges the body into an entity, and creates it if there is none. `null` removes a property.", Body: `{"price": 3}`, Needed: true, Data: true},
+		{Routes: []string{"PUT " + anEntity}, Says: "Merges the body into an entity, and creates it if there is none. `null` removes a property. Without the get permission, the response omits stored properties.", Body: `{"price": 3}`, Needed: true, Data: true},
 		{Routes: []string{"POST " + anEntity}, Says: "Shows an entity, and changes nothing.", Data: true},
 		{Routes: []string{"DELETE " + anEntity}, Says: "Deletes an entity with its connections.", Data: true},
 		{Routes: []string{"DELETE " + anEntity + "/" + dataWord}, Says: "Removes the file of an entity. The entity stays.", Data: true},

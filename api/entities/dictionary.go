@@ -2,7 +2,6 @@ package entities
 
 import (
 	"encoding/json"
-	"maps"
 	"slices"
 	"strings"
 
@@ -301,20 +300,22 @@ func (c *Call) roleNames(v *storage.View, o *owner, r *relation) (func() (*wire.
 		if err != nil {
 			return nil, c.ofTarget(err)
 		}
-		var all map[string]roleInfo
-		err := c.ReadLatest(func(v *storage.View) error {
-			all, err = c.rolesOf(v, o)
-			return err
-		})
+		readable, err := c.permitted(auth.Get)
 		if err != nil {
 			return nil, err
 		}
-		// Who may not read the names sees the one that he names.
-		readable, err := c.permitted(auth.Get)
-		if !readable {
-			named := roleInfoOf(&row.Entity).Name
-			maps.DeleteFunc(all, func(name string, _ roleInfo) bool { return name != named })
+		if !readable { // the response contains at most the name that the caller sent
+			added := map[string]any{}
+			if c.Req.Method() != "DELETE" {
+				added[role] = map[string]string{"name": role}
+			}
+			return c.Req.Entities("").Field("data", added), nil
 		}
+		var all map[string]roleInfo
+		err = c.ReadLatest(func(v *storage.View) error {
+			all, err = c.rolesOf(v, o)
+			return err
+		})
 		return c.Req.Entities("").Field("data", all), err
 	}, nil
 }

@@ -29,7 +29,8 @@ func (h *Handlers) shapeOf(typ *schema.Type, path string) *wire.Shape {
 // Reply returns the envelope with the entities that a command has changed.
 func (c *Call) Reply(entities []entity.Entity) (*wire.Reply, error) {
 	reply := c.Req.Entities(c.Path)
-	if err := c.shown(c.Kind, entities); err != nil {
+	entities, err := c.shown(entities)
+	if err != nil {
 		return nil, err
 	}
 	connected := func(e entity.Entity) bool { return e.HasOut || e.HasIn }
@@ -40,16 +41,18 @@ func (c *Call) Reply(entities []entity.Entity) (*wire.Reply, error) {
 		}
 		return reply, nil
 	}
-	err := c.Read(func(v *storage.View) error { return c.showAll(v, reply, entities) })
+	err = c.Read(func(v *storage.View) error { return c.showAll(v, reply, entities) })
 	return reply, err
 }
 
-// shown changes stored entities into what clients see of them.
-func (c *Call) shown(kind *Kind, entities []entity.Entity) error {
-	if kind.Show == nil {
-		return nil
+// shown converts stored entities of the call's collection to the form that the caller may see.
+func (c *Call) shown(entities []entity.Entity) ([]entity.Entity, error) {
+	if c.Kind.Show != nil {
+		if err := c.Kind.Show(c, entities); err != nil {
+			return nil, err
+		}
 	}
-	return kind.Show(c, entities)
+	return c.Redact(entities)
 }
 
 // showAll puts entities of the call's collection into a reply, with their connections.
@@ -82,8 +85,8 @@ func (c *Call) Show(t command.Target) (*wire.Reply, error) {
 		if !found {
 			return c.Missing()
 		}
-		shown := []entity.Entity{e}
-		if err := c.shown(c.Kind, shown); err != nil {
+		shown, err := c.shown([]entity.Entity{e})
+		if err != nil {
 			return err
 		}
 		reply.Versioned(&e)
@@ -550,8 +553,14 @@ func (c *Call) merging(t command.Target, text []byte) (op command.UpdateEntity, 
 // Changed applies the rules of PUT to a document. t is the changed entity, nil if there
 // are several.
 func (c *Call) Changed(doc *document.Document, t *command.Target) error {
+	n := len(doc.Properties) // the kind may add properties that the caller has not sent
 	if c.Kind.Change != nil {
-		return c.Kind.Change(c, doc, t)
+		if err := c.Kind.Change(c, doc, t); err != nil {
+			return err
+		}
+	}
+	if !c.readsEverything() {
+		c.sent.patch = &document.Document{Properties: doc.Properties[:n:n]}
 	}
 	return nil
 }

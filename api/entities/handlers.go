@@ -137,6 +137,7 @@ type agenda struct {
 	along    []command.Op   // commands that run in the same step as the change of the request
 	selected selected       // what the request changes, if a query has selected it
 	undo     []func()       // from Kind.With; called if the next command is rejected
+	sent     contribution   // the data that the response may contain without the get permission
 }
 
 // Later runs a step after the request has succeeded. i is the number of steps before it. If

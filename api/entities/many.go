@@ -14,6 +14,9 @@ import (
 // SelectMany finds the entities that a PUT or DELETE with a query changes. All tries of a
 // request have the same ones.
 func (c *Call) SelectMany(ask *query.Request) (*query.Page, error) {
+	if err := c.AuthorizeQuery(); err != nil {
+		return nil, err
+	}
 	return c.selectOnce(ask, func() (*query.Page, error) { return c.latest(ask) })
 }
 

@@ -1,6 +1,8 @@
 package entities
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/api/wire"
@@ -29,6 +31,8 @@ type Operations struct {
 type part struct {
 	op      command.Op
 	missing error // the answer if there is no entity; nil: that of the state machine
+	call    *Call
+	blind   bool // the operation adds to an entity that the caller may not read
 }
 
 // Operations begins with the operations of a request.
@@ -72,6 +76,7 @@ func (o *Operations) Add(op *Operation) (created entity.ID, err error) {
 	default:
 		p, err = c.conditional(op)
 	}
+	p.call = c
 	o.parts = append(o.parts, p)
 	return created, err
 }
@@ -112,7 +117,13 @@ func (o *Operations) Run() (steps []command.Step, refused int, err error) {
 	out, err := o.call.Propose(batch)
 	refused = out.Handled - 1
 	if err == nil {
-		return out.Steps, -1, nil
+		steps = slices.Clone(out.Steps)
+		for i := range min(len(steps), len(o.parts)) {
+			if o.parts[i].blind && steps[i].Did != command.Created {
+				steps[i].Added = nil
+			}
+		}
+		return steps, -1, nil
 	}
 	if refused < 0 || refused >= len(o.parts) {
 		return nil, -1, err
@@ -120,7 +131,7 @@ func (o *Operations) Run() (steps []command.Step, refused int, err error) {
 	if missing := o.parts[refused].missing; missing != nil && (fault.Is(err, fault.ServiceResourceNotFound) || fault.Is(err, fault.UnexpectedEntityType)) {
 		err = missing
 	}
-	return nil, refused, err
+	return nil, refused, o.parts[refused].call.redactError(err)
 }
 
 // addition returns the command that creates an entity.
@@ -151,20 +162,30 @@ func object(body []byte) error {
 
 // conditional returns the command that changes, deletes or looks at an entity if the conditions hold.
 func (c *Call) conditional(op *Operation) (p part, err error) {
+	readable := true
+	if len(op.Add) > 0 { // before Target, because the check can replace a name by its UUID
+		if readable, err = c.mayReadTarget(); err == nil && !readable {
+			err = c.authorizeBlindAdd(op.Add)
+		}
+		if err != nil {
+			return p, err
+		}
+	}
 	t, err := c.Target(c.Segments[1])
 	if err != nil {
 		return p, err
 	}
 	switch op.Method {
 	case "GET":
-		p = part{command.UpdateEntity{Rules: c.Type.Rules(), Target: t}, c.Missing()}
+		p = part{op: command.UpdateEntity{Rules: c.Type.Rules(), Target: t}, missing: c.Missing()}
 	case "DELETE":
-		p = part{command.DeleteEntity{Collection: c.Type.Collection, Target: t}, NotFound()}
+		p = part{op: command.DeleteEntity{Collection: c.Type.Collection, Target: t}, missing: NotFound()}
 	default:
 		if p, err = c.merge(t, op); err != nil {
 			return p, err
 		}
 	}
+	p.blind = !readable
 	p.op, err = op.around(p.op)
 	return p, err
 }

@@ -45,6 +45,12 @@ func (c *Call) showRoot() (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !c.readsEverything() && !c.Req.Access.May(auth.Get, nil) {
+		if err := c.redact(&record); err != nil {
+			return nil, err
+		}
+		return c.Req.Root().Append(&record, &wire.Shape{Type: "application", Path: "/applications"}, nil), nil
+	}
 	var collections []storage.Collection
 	var uncounted []string // their number tells of entities that the caller may not see
 	err = c.Read(func(v *storage.View) error {
@@ -127,6 +133,7 @@ func (c *Call) change() error {
 	if err != nil {
 		return err
 	}
+	c.sent.patch = patch
 	return c.apply(patch, names)
 }
 

@@ -102,6 +102,26 @@ func (c *Call) settingsOf() (op command.PutSettings, err error) {
 	return op, nil
 }
 
+// currentSettings returns the settings of the call's collection. If the collection does not exist,
+// it returns the settings that a new one would get.
+func (c *Call) currentSettings() (s entity.Settings, err error) {
+	app := c.Req.App.Number
+	err = c.ReadLatest(func(v *storage.View) error {
+		col, exists, err := storage.ReadCollectionID(v, app, c.Type.Collection)
+		if err != nil {
+			return err
+		}
+		if exists {
+			s, err = storage.ReadSettings(v, app, col)
+			return err
+		}
+		defaults, err := storage.ReadFounding(v, app)
+		defaults.Begin(c.Type.Collection, &s)
+		return err
+	})
+	return s, err
+}
+
 // who returns the caller's name for settings.
 func (c *Call) who() string {
 	switch c.Req.Principal.Kind {

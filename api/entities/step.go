@@ -145,7 +145,14 @@ func (c *Call) ProposeStep(op command.Op, step Step) (command.Outcome, error) {
 	if err != nil {
 		return command.Outcome{}, err
 	}
-	return c.proposeIn(c.Req.App.Number, c.caller(), op, step)
+	out, err := c.proposeIn(c.Req.App.Number, c.caller(), op, step)
+	switch {
+	case out.Fault != nil:
+		err = c.redactError(err)
+	case err == nil:
+		err = c.recordCreated(op, &out)
+	}
+	return out, err
 }
 
 // ProposeOwn runs a command that the server owes to its own order, whoever has sent the

@@ -45,6 +45,9 @@ func (c *Call) walk(v *storage.View, owners []owner, segments []string) ([]owner
 // sources finds the entities that a path starts from.
 func (c *Call) sources(v *storage.View, every bool, own []Param) ([]owner, error) {
 	if every {
+		if err := c.AuthorizeQuery(); err != nil {
+			return nil, err
+		}
 		ask, err := c.Ask(&Params{Own: append(own, c.Own...)}, DefaultLimit)
 		if err != nil {
 			return nil, err
@@ -98,10 +101,17 @@ func (c *Call) follow(v *storage.View, owners []owner, r *relation) ([]owner, er
 			return nil, NotFound()
 		}
 	}
+	reader, step := c, r
+	if r.target == nil {
+		var err error
+		if reader, step, err = c.authorizeStep(v, owners, r); err != nil {
+			return nil, err
+		}
+	}
 	var next []owner
 	seen := map[entity.ID]bool{}
 	for i := range owners {
-		rows, err := c.rowsOf(v, &owners[i], r)
+		rows, err := reader.rowsOf(v, &owners[i], step)
 		if err != nil {
 			return nil, err
 		}

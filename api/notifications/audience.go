@@ -1,6 +1,7 @@
 package notifications
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -63,6 +64,28 @@ func appendPathQuery(dst []byte, target []pathToken, by query.Viewer) []byte {
 // asksIn reports whether a step of a target has a query.
 func asksIn(target []pathToken) bool {
 	return slices.ContainsFunc(target, func(t pathToken) bool { return t.Query != "" })
+}
+
+// authorizeQueries checks that the caller may run the queries of a target, because the deliveries
+// and statistics of a notification reveal which entities match. A query after the first step is also
+// allowed if the caller may GET the target's path.
+func (c *call) authorizeQueries(target []pathToken) error {
+	for i := range target {
+		if target[i].Query == "" {
+			continue
+		}
+		denied := c.about(target[i].Collection).AuthorizeQuery()
+		if denied == nil {
+			continue
+		}
+		if i == 0 {
+			return denied
+		}
+		if permitted, err := c.PermitsGet(len(c.Segments) - 1); err != nil || !permitted {
+			return cmp.Or(err, denied)
+		}
+	}
+	return nil
 }
 
 // selecting returns the step of a target for parameters. Only the query counts: a

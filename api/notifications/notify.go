@@ -204,6 +204,9 @@ func (c *call) checkPayloads(v *storage.View, payloads []byte) ([]byte, error) {
 
 // notify creates the notifications in the body, for the target in the path.
 func (c *call) notify(target []pathToken, path string) (*wire.Reply, error) {
+	if err := c.authorizeQueries(target); err != nil {
+		return nil, err
+	}
 	of := c.about(notificationCollection)
 	bodies, err := of.notificationBodies()
 	if err != nil {
@@ -361,6 +364,10 @@ func (c *call) store(items []newNotification, path string) (*wire.Reply, error) 
 			return nil, err
 		}
 		created = append(created, out.Entities...)
+	}
+	created, err := c.Redact(created)
+	if err != nil {
+		return nil, err
 	}
 	return c.shownAt(path, created), nil
 }
