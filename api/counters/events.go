@@ -51,15 +51,7 @@ func (c *call) events(p *entities.Params) (*wire.Reply, error) {
 // lists reports whether parameters ask for a listing of events rather than a read of
 // their queue.
 func lists(p *entities.Params) bool {
-	if p.Every {
-		return true
-	}
-	for _, name := range []string{"ql", "q", "query", "filter", "cursor", "start", "reversed", "explain", "analyzeOnly"} {
-		if len(p.All(name)) > 0 {
-			return true
-		}
-	}
-	return false
+	return p.Every || p.HasQuery() || p.Has("cursor", "start", "reversed", "explain", "analyzeOnly")
 }
 
 // event answers a request about one event.

@@ -189,6 +189,9 @@ func (c *Call) answer() (*wire.Reply, error) {
 	if err := c.mayCompare(); err != nil {
 		return nil, err
 	}
+	if err := c.checkSelection(); err != nil {
+		return nil, err
+	}
 	if c.Kind.Answer != nil && !c.detaches() {
 		if reply, done, err := c.Kind.Answer(c); done || err != nil {
 			return reply, err
@@ -215,6 +218,19 @@ func (c *Call) answer() (*wire.Reply, error) {
 		return reply, err
 	}
 	return c.orEntity(c.common())
+}
+
+// checkSelection calls [Call.rejectUnknownParams] if the first step of the path selects from a
+// collection instead of naming one entity.
+func (c *Call) checkSelection() error {
+	if len(c.Segments) == 1 || len(c.Own) > 0 {
+		return c.rejectUnknownParams(c.Own, len(c.Segments) == 1)
+	}
+	every, own, err := c.Selection(c.Segments[1])
+	if err != nil || !every {
+		return err
+	}
+	return c.rejectUnknownParams(own, len(c.Segments) == 2)
 }
 
 // below answers a path that ends in a word in the kind's Below.

@@ -3,7 +3,9 @@ package entities
 import (
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -71,18 +73,59 @@ func (p *Params) First(name string) string {
 // Is reports whether a parameter has a value, ignoring case.
 func (p *Params) Is(name, value string) bool { return strings.EqualFold(p.First(name), value) }
 
+// Has reports whether any of the named parameters is present, even with an empty value.
+func (p *Params) Has(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return len(p.All(name)) > 0 })
+}
+
+// HasQuery reports whether a query or a filter is present, even an empty one.
+func (p *Params) HasQuery() bool { return p.Has(wire.QueryAliases...) || p.Has("filter") }
+
 // Selects reports whether a parameter such as ql or limit is there. If so, a PUT
 // or DELETE changes the entities that the query finds.
-func (p *Params) Selects() bool {
-	if p.Every {
-		return true
+func (p *Params) Selects() bool { return p.Every || p.HasQuery() || p.Has("limit", "cursor") }
+
+// writeParams are the parameters that a PUT or DELETE of a collection accepts without a query. Each
+// of them either takes effect or cannot be meant as a filter. Browser libraries add "_" to bypass caches.
+var writeParams = slices.Concat(wire.QueryAliases, []string{
+	"filter", "limit", "cursor", "reversed", "connections", "force", "callback", "_", "access_token", "client_id", "client_secret", "grant_type",
+})
+
+// unknownMember is the name of a Param whose value is the name of an unknown member of a JSON segment.
+const unknownMember = "{}"
+
+// rejectUnknownParams returns an IllegalArgument error if a PUT or DELETE selects entities without a
+// query but has an unknown parameter. The client probably meant it as a filter, so ignoring it would
+// change unrelated entities. own are the parameters of one step of the path. The query string counts
+// only for the last step.
+func (c *Call) rejectUnknownParams(own []Param, last bool) error {
+	method := c.Req.Method()
+	if method != "PUT" && method != "DELETE" {
+		return nil
 	}
-	for _, name := range []string{"ql", "q", "query", "limit", "filter", "cursor"} {
-		if len(p.All(name)) > 0 {
-			return true
+	p := &Params{Own: own}
+	var names []string
+	if last {
+		p.Rest, names = c.Req, c.Req.QueryNames()
+	}
+	if strings.TrimSpace(p.Text()) != "" || strings.TrimSpace(p.First("filter")) != "" {
+		return nil
+	}
+	for _, param := range own {
+		name := param.Name
+		if name == unknownMember {
+			name = param.Value
+		} else if _, rest, more := strings.Cut(param.Value, ";"); more && rest != "" {
+			name = rest // an unknown matrix parameter is parsed as a part of the preceding value
+		}
+		names = append(names, name)
+	}
+	for _, name := range names {
+		if !slices.Contains(writeParams, name) {
+			return fault.New(fault.IllegalArgument, "unknown parameter %.100q in a %s without a query; select entities with the parameter ql; nothing was changed", name, method)
 		}
 	}
-	return false
+	return nil
 }
 
 // CutParams separates a segment of the path, such as "likes;limit=5", from its parameters. The last
@@ -117,6 +160,10 @@ func jsonParams(segment string) ([]Param, error) {
 			text = string(raw) // a number, or a boolean
 		}
 		own = append(own, Param{name, text})
+		delete(members, name)
+	}
+	if len(members) > 0 {
+		own = append(own, Param{unknownMember, slices.Min(slices.Collect(maps.Keys(members)))})
 	}
 	return own, nil
 }
@@ -141,7 +188,7 @@ func (p *Params) Query() (*ql.Query, error) {
 
 // Text returns the text of the query.
 func (p *Params) Text() string {
-	for _, name := range []string{"ql", "q", "query"} {
+	for _, name := range wire.QueryAliases {
 		if values := p.All(name); len(values) > 0 && values[0] != "" {
 			return values[0]
 		}

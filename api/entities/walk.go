@@ -28,6 +28,11 @@ func (c *Call) walk(v *storage.View, owners []owner, segments []string) ([]owner
 				return nil, nil, err
 			}
 		}
+		if r.target == nil && r.dictionary == "" {
+			if err := c.rejectUnknownParams(r.own, r.last()); err != nil {
+				return nil, nil, err
+			}
+		}
 		if r.last() {
 			return owners, r, wrong
 		}

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"io"
 
@@ -22,7 +21,7 @@ const pageOfFound = 1000
 // Found answers with the entities that a query finds in a collection at one moment, and without what belongs to them.
 func (h *Handlers) Found(req *wire.Request, app *wire.Application, collection string, format rows.Format) (*wire.Reply, error) {
 	return h.stream(req, app, func(view *storage.View) (file, error) {
-		f, err := h.find(view, app.Number, collection, cmp.Or(req.Query("ql"), req.Query("q"), req.Query("query")))
+		f, err := h.find(view, app.Number, collection, (&entities.Params{Rest: req}).Text())
 		if err != nil {
 			return file{}, err
 		}

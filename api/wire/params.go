@@ -104,6 +104,15 @@ func appendParams(dst []byte, params []param) []byte {
 	return append(dst, '}')
 }
 
+// QueryNames returns the names of the parameters in the query string, including duplicates.
+func (r *Request) QueryNames() []string {
+	var names []string
+	for _, p := range r.params() {
+		names = append(names, p.name)
+	}
+	return names
+}
+
 // AppendParams appends the echo of the query parameters, without secrets.
 func (r *Request) AppendParams(dst []byte) []byte {
 	return appendParams(dst, append(slices.Clip(r.params()), r.echoed...))

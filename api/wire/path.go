@@ -11,8 +11,11 @@ import (
 // Bounds of a path.
 const maxSegments = 64
 
+// QueryAliases are the names of the parameter that contains a query, in order of precedence.
+var QueryAliases = []string{"ql", "q", "query", "queryStatement"}
+
 // StepParams are the parameters that a segment of a path may have, as in "likes;limit=5".
-var StepParams = []string{"ql", "q", "query", "limit", "cursor", "reversed", "filter", "start"}
+var StepParams = slices.Concat(QueryAliases, []string{"limit", "cursor", "reversed", "filter", "start"})
 
 // ParamMark stands in a decoded segment before each of its parameters, where the client has sent a
 // semicolon. An encoded semicolon is part of a name. No other text of a segment has this byte.
