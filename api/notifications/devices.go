@@ -108,27 +108,31 @@ func (c *call) takeToken(property, token string, step entities.Step) error {
 	return nil
 }
 
-// aboutDevices answers POST of a notification to what a query selects of the devices: a
-// body with payloads, and a query. It needs the permission to broadcast, for guests may
-// create devices.
+// aboutDevices handles a POST to the collection of devices that has a query and one or more
+// notifications. It requires the permission to broadcast, because guests may create devices.
 func (c *call) aboutDevices() (*wire.Reply, bool, error) {
-	if len(c.Segments) > 1 || c.Req.Method() != "POST" {
+	if c.Req.Method() != "POST" {
 		return nil, false, nil
 	}
-	p := &entities.Params{Own: c.Own, Rest: c.Req}
-	asks := false
-	for _, name := range []string{"ql", "q", "query"} {
-		asks = asks || len(p.All(name)) > 0
+	picked, rest, err := c.Pick()
+	if err != nil || !picked.Every || len(rest) > 0 {
+		return nil, false, nil // other handlers report the error
 	}
-	if !asks {
+	p := &entities.Params{Own: picked.Own, Rest: c.Req}
+	if !p.HasQuery() {
 		return nil, false, nil
 	}
 	text, err := c.Req.JSON()
-	if err != nil || text == nil || jsontext.First(text) != '{' {
+	if err != nil || text == nil {
 		return nil, false, nil // the handler that creates devices reports the mistake
 	}
-	if payloads, ok := jsontext.Find(text, "payloads"); !ok || payloads.Value[0] != '{' {
-		return nil, false, nil
+	notifies := false
+	err = c.Req.Compute(len(text), func() error {
+		notifies = containsNotification(text)
+		return nil
+	})
+	if err != nil || !notifies {
+		return nil, false, err
 	}
 	if err := c.mayBroadcast(); err != nil {
 		return nil, true, err
@@ -139,4 +143,25 @@ func (c *call) aboutDevices() (*wire.Reply, bool, error) {
 	}
 	reply, err := c.notify([]pathToken{token}, "/devices/notifications")
 	return reply, true, err
+}
+
+// containsNotification reports whether a body, or any element if it is an array, has payloads.
+func containsNotification(body []byte) bool {
+	if jsontext.First(body) != '[' {
+		return hasPayloads(body)
+	}
+	for element := range jsontext.Elements(body) {
+		if hasPayloads(element) {
+			return true
+		}
+	}
+	return false
+}
+
+func hasPayloads(value []byte) bool {
+	if jsontext.First(value) != '{' {
+		return false
+	}
+	payloads, ok := jsontext.Find(value, "payloads")
+	return ok && payloads.Value[0] == '{'
 }

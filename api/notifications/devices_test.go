@@ -199,3 +199,20 @@ func TestDevicesAreNotGuessed(t *testing.T) {
 	guest.OK("PUT", "/devices/"+phone, `{"x":1}`)
 	admin.OK("PUT", "/devices/phone", `{"x":2}`)
 }
+
+func TestPostOfNotificationArrayToDeviceQuery(t *testing.T) {
+	guest, admin := closed(t)
+	admin.OK("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
+	const array = ` [{"payloads":{"fake":"a"}}, {"payloads":{"fake":"b"}}]`
+	for _, path := range []string{"/devices?ql=n=1", "/devices;ql=n=1", "/devices/*?ql=n=1", "/devices?queryStatement=n=1", "/devices?filter=n=1"} {
+		a := admin.OK("POST", path, array)
+		if list := a.Entities(); len(list) != 2 || list[0]["type"] != "notification" || list[1]["pathQuery"] == nil {
+			t.Errorf("%s: got %s, want two notifications", path, a.Body)
+		}
+		guest.Fails("POST", path, array, 401, "unauthorized")
+	}
+	admin.Fails("POST", "/devices?ql=n=1", `[{"name":"phone"},{"payloads":{"fake":"a"}}]`, 400, "required_property_not_found")
+	if a := admin.OK("GET", "/devices", ""); len(a.Entities()) != 0 {
+		t.Errorf("devices were created: %s", a.Body)
+	}
+}
