@@ -710,3 +710,26 @@ func TestInterruptedUploadLeavesNothing(t *testing.T) {
 	}
 	r.wantBytes(r.get("/items/a", "image/jpeg"), jpeg(100), "image/jpeg")
 }
+
+func TestDeclaredFileTypeIsNotParsedAsJSON(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.OK("POST", "/items", `{"name":"a"}`)
+	path := r.App + "/items/a"
+	for declared, content := range map[string]string{
+		"image/jpeg": "{\xff\xd8", "IMAGE/PNG; x=1": `{"parsed":true}`, "audio/mpeg": "\n[\x00", "video/mp4": "  ",
+		"application/rtf": `{\rtf1}`, "text/markdown": "[link](x)", "application/x-ndjson": "{}\n{}\n",
+	} {
+		for _, method := range []string{"POST", "PUT"} {
+			status, _, text := r.Exchange(method, path, content, "Content-Type", declared)
+			if _, _, stored := r.Exchange("GET", path, "", "Accept", "application/octet-stream"); status != 200 || stored != content {
+				t.Errorf("%s as %s: got %d %s and the file %q, want %q", method, declared, status, text, stored, content)
+			}
+		}
+	}
+	for _, declared := range []string{"", "*/*", "text/plain", "text/json", "json", "application/x-www-form-urlencoded"} {
+		body := `{"sent":"as ` + declared + `"}`
+		if _, _, text := r.Exchange("PUT", path, body, "Content-Type", declared); !strings.Contains(text, body[1:len(body)-1]) {
+			t.Errorf("JSON as %q was not merged: %s", declared, text)
+		}
+	}
+}

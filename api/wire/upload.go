@@ -78,7 +78,7 @@ func (r *Request) Upload(e Expected) (*Upload, error) {
 			return nil, nil
 		}
 		if !zipped {
-			if is, err := r.looksRaw(); err != nil || !is {
+			if is, err := r.looksRaw(declared); err != nil || !is {
 				return nil, err
 			}
 		}
@@ -86,9 +86,20 @@ func (r *Request) Upload(e Expected) (*Upload, error) {
 	return u, u.open(encoding)
 }
 
-// looksRaw reports whether the first bytes of a body do not look like JSON.
-// They can still be read.
-func (r *Request) looksRaw() (bool, error) {
+// mayLabelJSON reports whether clients are known to send JSON with this wrong media type, or whether
+// the type is missing or malformed. Any other type declares a file, whatever its first byte is.
+func mayLabelJSON(declared string) bool {
+	switch declared {
+	case "text/plain", "text/json", "text/x-json", "application/x-json", "application/jsonp", "application/jsonrequest",
+		"text/javascript", "application/javascript", "application/x-javascript", "text/html", "text/xml", "application/xml":
+		return true
+	}
+	return strings.Count(declared, "/") != 1 || strings.ContainsAny(declared, "*, ")
+}
+
+// looksRaw reports whether a body with the declared media type is a file, and neither empty nor
+// JSON. The bytes that it examines can still be read afterward.
+func (r *Request) looksRaw(declared string) (bool, error) {
 	stream := r.bodyStream()
 	if stream == nil {
 		return false, nil
@@ -105,6 +116,9 @@ func (r *Request) looksRaw() (bool, error) {
 		}
 	}
 	stream.ahead = ahead
+	if !mayLabelJSON(declared) {
+		return len(ahead) > 0, nil
+	}
 	text := bytes.TrimLeft(ahead, " \t\r\n")
 	return len(text) > 0 && text[0] != '{' && text[0] != '[', nil
 }
