@@ -22,6 +22,7 @@ func TestBrowserPortalAccess(t *testing.T) {
 		admin.OK("POST", "/users", fmt.Sprintf(`{"username":%q,"email":"%s@example.test","password":"%s-secret"}`, name, name, name))
 	}
 	admin.OK("POST", "/notes", `{"name":"milk"}`)
+	admin.OK("PUT", "/notes/_settings", `{"indexes":[["owner","created desc"]]}`)
 	lee, bo := admin.As(admin.Login(s.App, "lee", "lee-secret")), admin.As(admin.Login(s.App, "bo", "bo-secret"))
 
 	v := visit(t, s.URL)
@@ -31,12 +32,18 @@ func TestBrowserPortalAccess(t *testing.T) {
 		return v.run(`document.querySelectorAll("[aria-label=Collection] option, [name=collection] option").length > 3`) == "true"
 	})
 	v.fill(`[aria-label=Collection]`, "notes")
+	waittest.Until(t, "the editor shows that missing rules allow everything", func() bool {
+		return v.run(`["read", "create", "update", "delete"].every(name => document.querySelector("input[name=" + name + "]")?.value === "true")`) == "true"
+	})
 	v.fill("[name=read]", "owner = ${user}")
 	v.fill("[name=stamp]", `{"owner": "${user}"}`)
 	v.click("Save the rules")
 	waittest.Until(t, "the rules are stored", func() bool {
 		return strings.Contains(admin.OK("GET", "/notes/_settings", "").Body, `"owner = ${user}"`)
 	})
+	if settings := admin.OK("GET", "/notes/_settings", "").Body; !strings.Contains(settings, `"created desc"`) {
+		t.Errorf("saving the rules dropped the index: %s", settings)
+	}
 	id := apitest.UUIDOf(t, lee.OK("POST", "/notes", `{"name":"of lee"}`))
 	if found := apitest.Names(bo.OK("GET", "/notes", "")); found != "" {
 		t.Errorf("bo finds %s", found)

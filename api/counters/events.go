@@ -227,7 +227,9 @@ func (c *call) countAgain(t command.Target) (*wire.Reply, error) {
 			return nil, err
 		}
 		item.ID = t.ID
-		item.Created, item.Modified = c.Times(doc, t.ID)
+		if err := c.SetTimes(&item, doc); err != nil {
+			return nil, err
+		}
 		op.Create = &item
 	}
 	out, err := c.Propose(op)

@@ -239,7 +239,9 @@ func (c *Call) created(text []byte, chosen entity.ID) (*command.NewEntity, error
 		return nil, err
 	}
 	if !chosen.IsZero() {
-		item.Created, item.Modified = c.Times(doc, chosen)
+		if err := c.SetTimes(&item, doc); err != nil {
+			return nil, err
+		}
 	}
 	return &item, nil
 }

@@ -55,8 +55,9 @@ func (h *Handlers) Descriptions() []wire.Description {
 		{Routes: []string{"DELETE " + aLink}, Says: "Ends a connection.", Data: true},
 
 		{Routes: []string{"GET " + aList + "/_settings"}, Says: "Shows the settings of a collection. For administrators.", Answer: areSet, Data: true},
-		{Routes: []string{"POST " + aList + "/_settings", "PUT " + aList + "/_settings"}, Says: "Changes what a collection indexes, its rules, and its schema. For administrators.",
-			Query: []wire.Parameter{{"replace_all", "false", "keep what is not sent"}}, Body: toSet, Needed: true, Answer: areSet, Data: true},
+		{Routes: []string{"POST " + aList + "/_settings", "PUT " + aList + "/_settings"}, Says: "Replaces the settings that the body names; `null` removes one. In an `owner` application, a missing rule becomes `false`, and a missing `create` copies `update`. For administrators.",
+			Query: []wire.Parameter{{"replace_all", "false", "true: also reset the index settings that the body does not name"}}, Body: toSet, Needed: true,
+			Answer: areSet + ` {"warnings": ["the rule create is missing and was copied from the rule update"]}`, Data: true},
 		{Routes: []string{"DELETE " + aList + "/_settings"}, Says: "Removes the index settings of a collection. Rules and schema stay.", Data: true},
 		{Routes: []string{"POST " + aList + "/_rules/try"}, Says: "Tells what somebody could do, by permissions and rules. Nothing is done. For administrators.", Body: `{"as": "ann", "method": "GET", "entity": "milk"}`, Needed: true},
 		{Routes: []string{"GET " + aList + "/indexes"}, Says: "Lists the properties that are indexed.", Query: paged[2:], Answer: `{"data": ["name", "price"]}`, Data: true},

@@ -596,25 +596,34 @@ func (c *Call) Upsert(t command.Target, text []byte) (*command.NewEntity, error)
 		return nil, err
 	}
 	if !t.ID.IsZero() {
-		item.Created, item.Modified = c.Times(doc, t.ID)
+		if err := c.SetTimes(&item, doc); err != nil {
+			return nil, err
+		}
 	}
 	return &item, nil
 }
 
-// Times returns created and modified for an entity whose UUID the client chose.
-func (c *Call) Times(doc *document.Document, id entity.ID) (created, modified int64) {
+// SetTimes sets created and modified of a new entity whose UUID the client chose. It takes them from
+// the body, or else from the UUID. In an application with the access mode owner, only administrators
+// can choose the times in either way.
+func (c *Call) SetTimes(item *command.NewEntity, doc *document.Document) error {
 	now := time.Now().UnixMilli()
-	if ms, ok := id.Time(); ok && ms >= 0 {
+	if !c.Req.Access.Everything() {
+		if owner, err := c.isOwnerApplication(); err != nil || owner {
+			item.Created, item.Modified = now, now
+			return err
+		}
+	}
+	if ms, ok := item.ID.Time(); ok && ms >= 0 {
 		now = ms
 	}
 	created, ok := doc.Time("created")
 	if !ok {
 		created = now
 	}
-	if modified, ok = doc.Time("modified"); !ok {
-		modified = created
-	}
-	return created, max(created, modified)
+	modified, _ := doc.Time("modified")
+	item.Created, item.Modified = created, max(created, modified)
+	return nil
 }
 
 // NameAfterPath gives a new entity the name in the path.

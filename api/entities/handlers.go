@@ -138,6 +138,8 @@ type agenda struct {
 	selected selected       // what the request changes, if a query has selected it
 	undo     []func()       // from Kind.With; called if the next command is rejected
 	sent     contribution   // the data that the response may contain without the get permission
+
+	ownerMode *bool // cached by isOwnerApplication
 }
 
 // Later runs a step after the request has succeeded. i is the number of steps before it. If

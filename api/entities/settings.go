@@ -7,12 +7,14 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/auth"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // administers returns an error if the caller may not do everything in the
@@ -30,6 +32,7 @@ func (c *Call) settings() (*wire.Reply, error) {
 		return nil, err
 	}
 	stamp, compare := "", false
+	var warnings []string // not nil after an update
 	switch c.Req.Method() {
 	case "GET":
 		compare = c.Req.Query("unfit") == "true"
@@ -44,6 +47,9 @@ func (c *Call) settings() (*wire.Reply, error) {
 		if err != nil {
 			return nil, err
 		}
+		if warnings, err = c.completeRules(op.Rules); err != nil {
+			return nil, err
+		}
 		if _, err := c.Propose(op); err != nil {
 			return nil, err
 		}
@@ -53,10 +59,17 @@ func (c *Call) settings() (*wire.Reply, error) {
 		compare = op.Schema != nil && *op.Schema != ""
 	}
 	reply := c.Req.Entities(c.Path)
-	err := c.ReadLatest(func(v *storage.View) error {
-		shown, err := c.shownSettings(v)
+	allRules, err := c.failsClosed()
+	if err != nil {
+		return nil, err
+	}
+	err = c.ReadLatest(func(v *storage.View) error {
+		shown, err := c.shownSettings(v, allRules)
 		if err == nil && shown != nil {
 			reply.Field("data", shown)
+		}
+		if warnings != nil {
+			reply.Field("warnings", warnings)
 		}
 		if err == nil && compare {
 			err = c.showUnfit(v, reply)
@@ -78,10 +91,15 @@ func (c *Call) settingsOf() (op command.PutSettings, err error) {
 	if err := c.Req.LimitBody(maxSettingsBody); err != nil {
 		return op, err
 	}
+	replace := c.Req.Query("replace_all")
+	if !keys.AnyFold([]string{"", "true", "false"}, replace) {
+		return op, fault.New(fault.IllegalArgument, "parameter replace_all must be true or false (got %.100q)", replace)
+	}
 	text, err := c.Req.JSON()
 	if err != nil {
 		return op, err
 	}
+	text = unwrapSettings(text)
 	err = c.ReadLatest(func(v *storage.View) error {
 		groups, err := c.groupFinder(v)
 		if err == nil {
@@ -95,11 +113,100 @@ func (c *Call) settingsOf() (op command.PutSettings, err error) {
 	if err == nil {
 		err = c.roles.CheckGroupRules(c.Req.Context(), c.Req.App.Application, c.Req.App.Number, op.Rules)
 	}
+	if err == nil {
+		err = c.keepImplicitFields(op.Fields)
+	}
 	if err != nil {
 		return op, err
 	}
-	op.Task, op.By, op.Replace = entity.NewID(), c.who(), !strings.EqualFold(c.Req.Query("replace_all"), "false")
+	// The state machine merges the update, so concurrent updates of different settings all take effect.
+	op.Task, op.By, op.Replace = entity.NewID(), c.who(), strings.EqualFold(replace, "true")
 	return op, nil
+}
+
+// unwrapSettings returns the member data if a body is the whole response to a GET of settings.
+// Otherwise it returns the body.
+func unwrapSettings(body []byte) []byte {
+	if jsontext.First(body) != '{' {
+		return body
+	}
+	var data []byte
+	for m := range jsontext.Members(body) {
+		switch m.Name() {
+		case "data":
+			data = m.Value
+		case "action", "application", "params", "path", "uri", "entities", "timestamp", "duration", "organization", "applicationName",
+			"warnings", "without", "unfit", "cursor":
+		default:
+			return body
+		}
+	}
+	if data == nil {
+		return body
+	}
+	return data
+}
+
+// keepImplicitFields keeps the properties that the server has added to the collection's list of
+// fields, if an update repeats that list. Clients do not see these properties, and dropping one that
+// an earlier rule needed would start a reindex. fields may be nil.
+func (c *Call) keepImplicitFields(fields *command.Fields) error {
+	if fields == nil || fields.All || fields.None {
+		return nil
+	}
+	current, err := c.currentSettings()
+	if err != nil {
+		return err
+	}
+	plan := &current.Plan
+	if !plan.All && !plan.None && len(plan.Declared) <= entity.MaxFields && slices.EqualFunc(fields.List, plan.Fields, keys.SameFold) {
+		fields.Declared = plan.Declared
+	}
+	return nil
+}
+
+// isOwnerApplication reports whether the application has the access mode owner. It reads the mode
+// once per request.
+func (c *Call) isOwnerApplication() (bool, error) {
+	if c.ownerMode == nil {
+		err := c.ReadLatest(func(v *storage.View) error {
+			defaults, err := storage.ReadFounding(v, c.Req.App.Number)
+			if owner := !defaults.IsZero(); err == nil {
+				c.ownerMode = &owner
+			}
+			return err
+		})
+		if err != nil {
+			return false, err
+		}
+	}
+	return *c.ownerMode, nil
+}
+
+// failsClosed reports whether an update stores a missing rule of the collection as false.
+func (c *Call) failsClosed() (bool, error) {
+	if c.Type.Default {
+		return false, nil
+	}
+	return c.isOwnerApplication()
+}
+
+// completeRules fills in the missing rules of an update if they fail closed. rules is nil if the
+// update keeps them. It returns the warnings for the response, which are never nil.
+func (c *Call) completeRules(rules *entity.RowRules) ([]string, error) {
+	warnings := []string{}
+	if rules == nil {
+		return warnings, nil
+	}
+	closed, err := c.failsClosed()
+	if err != nil {
+		return nil, err
+	}
+	if !closed {
+		return append(warnings, schema.OpenRuleWarnings(rules)...), nil
+	}
+	filled, err := schema.CloseRules(rules)
+	return append(warnings, filled...), err
 }
 
 // currentSettings returns the settings of the call's collection. If the collection does not exist,
@@ -140,20 +247,27 @@ type shownIndex struct {
 	Entries    uint64   `json:"entries"` // number of entities in it
 }
 
-// shownSettings returns settings as clients see them, nil if there are none.
-func (c *Call) shownSettings(v *storage.View) (any, error) {
+// shownSettings returns settings as clients see them, nil if there are none. If allRules is set, it
+// returns a missing rule as true, which has the same effect. The result can then be sent back even if
+// missing rules fail closed.
+func (c *Call) shownSettings(v *storage.View, allRules bool) (any, error) {
 	app := c.Req.App.Number
 	col, ok, err := storage.ReadCollection(v, app, c.Type.Collection)
 	if err != nil || !ok {
 		return nil, err
 	}
 	s, err := storage.ReadSettings(v, app, col.ID)
-	if err != nil || !s.Declared && !s.Ruled() && s.Schema == "" {
+	if err != nil || !allRules && !s.Declared && !s.Ruled() && s.Schema == "" {
 		return nil, err
 	}
 	rules, err := c.shownRules(v, &s)
 	if err != nil {
 		return nil, err
+	}
+	for _, name := range entity.RuleNames {
+		if allRules && rules[name] == "" {
+			rules[name] = "true"
+		}
 	}
 	var fields any = "all"
 	switch {

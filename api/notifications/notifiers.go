@@ -136,7 +136,9 @@ func (c *call) createNotifier(t command.Target, properties, secrets []byte) (*wi
 	}
 	item := command.NewEntity{ID: id, Created: now, Modified: now}
 	if !t.ID.IsZero() {
-		item.Created, item.Modified = c.Times(doc, id)
+		if err := c.SetTimes(&item, doc); err != nil {
+			return nil, err
+		}
 	}
 	if item.JSON, err = doc.JSON(document.ForCreate); err != nil {
 		return nil, err

@@ -291,7 +291,9 @@ func (c *call) newNotification(v *storage.View, text []byte, id entity.ID, targe
 		a.doc.SetAs("pathQuery", appendPathQuery(nil, target, c.Viewer()))
 	}
 	n.item = command.NewEntity{ID: id}
-	n.item.Created, n.item.Modified = c.Times(a.doc, id)
+	if err := c.SetTimes(&n.item, a.doc); err != nil {
+		return n, err
+	}
 	n.due = dueOf(facts, now)
 	n.item.JSON, err = a.doc.JSON(document.ForCreate)
 	return n, err

@@ -2,6 +2,7 @@ package schema
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/trellisdb/trellis/query/rule"
@@ -52,6 +53,40 @@ func (t *Type) ParseRules(text json.RawMessage, group GroupFinder) (*entity.RowR
 		rules[at] = entity.RowRule{Text: kept, Tree: r.Tree()}
 	}
 	return rules, nil
+}
+
+// CloseRules fills in the missing rules so that they fail closed: create copies update, and the
+// others become false. It returns a warning for each rule that it has filled in.
+func CloseRules(rules *entity.RowRules) (warnings []string, err error) {
+	never, text, err := rule.Parse("false", nil) // names no group
+	if err != nil {
+		return nil, err
+	}
+	for _, i := range []int{entity.RuleRead, entity.RuleUpdate, entity.RuleDelete} {
+		if rules[i].Tree == "" {
+			rules[i] = entity.RowRule{Text: text, Tree: never.Tree()}
+			warnings = append(warnings, fmt.Sprintf("the rule %[1]s is missing and was set to false, so only administrators can %[1]s entities", entity.RuleNames[i]))
+		}
+	}
+	if rules[entity.RuleCreate].Tree == "" {
+		rules[entity.RuleCreate] = rules[entity.RuleUpdate]
+		warnings = append(warnings, "the rule create is missing and was copied from the rule update")
+	}
+	return warnings, nil
+}
+
+// OpenRuleWarnings returns a warning for each missing rule that lets callers change existing
+// entities, for a collection whose rules do not fail closed. It returns none if there are no rules.
+func OpenRuleWarnings(rules *entity.RowRules) (warnings []string) {
+	if *rules == (entity.RowRules{}) {
+		return nil
+	}
+	for _, i := range []int{entity.RuleUpdate, entity.RuleDelete} {
+		if rules[i].Tree == "" {
+			warnings = append(warnings, fmt.Sprintf("the rule %[1]s is missing, so every caller with the permission can %[1]s any entity that it can read", entity.RuleNames[i]))
+		}
+	}
+	return warnings
 }
 
 // ParseStamp reads the properties that are set on what bound callers create, as clients write

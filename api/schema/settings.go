@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"bytes"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -12,9 +13,10 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// ParseSettings reads the settings of a collection of the type, as clients write them, but for the
-// JSON Schema (api/fit); nil is a request without a body. group returns the UUID of a group that a rule names. Faults:
-// NullArgument, JSONMapping, IllegalArgument, and those of ParseRules.
+// ParseSettings parses an update of the settings of a collection of the type, except for the JSON
+// Schema (api/fit). text is nil for a request without a body. A setting that text does not name is
+// nil in the result, and one that is null has its default value. group returns the UUID of a group
+// that a rule names. Errors: NullArgument, JSONMapping, IllegalArgument, and those of ParseRules.
 func (t *Type) ParseSettings(text []byte, group GroupFinder) (op command.PutSettings, err error) {
 	switch {
 	case text == nil:
@@ -26,26 +28,26 @@ func (t *Type) ParseSettings(text []byte, group GroupFinder) (op command.PutSett
 		return op, err
 	}
 	var body struct {
-		Fields              *json.RawMessage `json:"fields"`
-		Indexes             *[][]string      `json:"indexes"`
-		QueueIndex          *string          `json:"queueIndex"`
-		IndexConsistency    *string          `json:"indexConsistency"`
-		AuthoritativeRegion *string          `json:"authoritativeRegion"`
-		Region              *string          `json:"region"`
-		Rules               json.RawMessage  `json:"rules"`
-		Stamp               json.RawMessage  `json:"stamp"`
+		Fields              json.RawMessage           `json:"fields"`
+		Indexes             nullable[[]declaredIndex] `json:"indexes"`
+		QueueIndex          nullable[string]          `json:"queueIndex"`
+		IndexConsistency    nullable[string]          `json:"indexConsistency"`
+		AuthoritativeRegion nullable[string]          `json:"authoritativeRegion"`
+		Region              nullable[string]          `json:"region"`
+		Rules               json.RawMessage           `json:"rules"`
+		Stamp               json.RawMessage           `json:"stamp"`
 	}
 	if err := json.Unmarshal(text, &body); err != nil {
 		return op, fault.New(fault.IllegalArgument, "settings are malformed: fields is \"all\", \"none\" or an array of properties, indexes an array of arrays of \"property [asc|desc]\"")
 	}
 	op.Collection = t.Collection
 	if body.Fields != nil {
-		if op.Fields, err = t.fieldsOf(*body.Fields); err != nil {
+		if op.Fields, err = t.fieldsOf(body.Fields); err != nil {
 			return op, err
 		}
 	}
-	if body.Indexes != nil {
-		if op.Composites, err = compositesOf(*body.Indexes); err != nil {
+	if body.Indexes.value != nil {
+		if op.Composites, err = compositesOf(*body.Indexes.value); err != nil {
 			return op, err
 		}
 	}
@@ -55,15 +57,45 @@ func (t *Type) ParseSettings(text []byte, group GroupFinder) (op command.PutSett
 	if op.Stamp, err = t.ParseStamp(body.Stamp); err != nil {
 		return op, err
 	}
-	op.QueueIndex = oneOf(body.QueueIndex, "config", "async", "direct")
-	op.IndexConsistency = oneOf(body.IndexConsistency, "strict", "latest")
-	if op.Region = body.AuthoritativeRegion; op.Region == nil {
-		op.Region = body.Region
+	op.QueueIndex = oneOf(body.QueueIndex.value, "config", "async", "direct")
+	op.IndexConsistency = oneOf(body.IndexConsistency.value, "strict", "latest")
+	if op.Region = body.AuthoritativeRegion.value; op.Region == nil {
+		op.Region = body.Region.value
 	}
 	if op.Region != nil && *op.Region != "" {
 		return op, fault.New(fault.NullArgument, "there is no region %.100q", *op.Region)
 	}
 	return op, nil
+}
+
+// nullable is a setting whose value is nil if it is absent, and points to the zero value if it is null.
+type nullable[T any] struct{ value *T }
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (n *nullable[T]) UnmarshalJSON(text []byte) error {
+	n.value = new(T)
+	return json.Unmarshal(text, n.value)
+}
+
+// declaredIndex is the properties of a composite index. In JSON it is either an array, or the object
+// that GET returns, whose other members describe the state of the index.
+type declaredIndex []string
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (d *declaredIndex) UnmarshalJSON(text []byte) error {
+	if jsontext.First(text) != '{' {
+		return json.Unmarshal(text, (*[]string)(d))
+	}
+	var index struct {
+		Properties []string `json:"properties"`
+		State      string   `json:"state"`
+		Entries    uint64   `json:"entries"`
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields()
+	err := decoder.Decode(&index)
+	*d = index.Properties
+	return err
 }
 
 // checkSettings refuses members that are no settings: a slip would else leave a collection without the
@@ -84,10 +116,9 @@ func checkSettings(text []byte) error {
 	return nil
 }
 
-// oneOf returns a value if it is allowed, else the first allowed one. nil stays
-// nil.
+// oneOf returns a value if it is nil, empty or allowed, and otherwise the first allowed one.
 func oneOf(value *string, allowed ...string) *string {
-	if value != nil && !slices.Contains(allowed, *value) {
+	if value != nil && *value != "" && !slices.Contains(allowed, *value) {
 		return &allowed[0]
 	}
 	return value
@@ -97,7 +128,7 @@ func (t *Type) fieldsOf(raw json.RawMessage) (*command.Fields, error) {
 	var word string
 	var list []string
 	switch {
-	case json.Unmarshal(raw, &word) == nil && strings.EqualFold(word, "all"):
+	case string(raw) == "null", json.Unmarshal(raw, &word) == nil && strings.EqualFold(word, "all"):
 		return &command.Fields{All: true}, nil
 	case json.Unmarshal(raw, &word) == nil && strings.EqualFold(word, "none"):
 		return &command.Fields{None: true}, nil
@@ -108,7 +139,7 @@ func (t *Type) fieldsOf(raw json.RawMessage) (*command.Fields, error) {
 }
 
 // compositesOf reads declarations of composite indexes.
-func compositesOf(declared [][]string) (*[][]entity.CompositeKey, error) {
+func compositesOf(declared []declaredIndex) (*[][]entity.CompositeKey, error) {
 	all := make([][]entity.CompositeKey, 0, len(declared))
 	if len(declared) > entity.MaxComposites {
 		return nil, fault.New(fault.IllegalArgument, "a collection has at most %d composite indexes", entity.MaxComposites)

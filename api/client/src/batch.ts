@@ -8,7 +8,7 @@ export interface Result {
   result: string
   uuid: string
   etag?: string
-  /** The sums of `add`. */
+  /** The sums of `add`, if the caller may read the entity. */
   added?: Record<string, number>
 }
 

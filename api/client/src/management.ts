@@ -76,7 +76,10 @@ export class Management extends Client<Admin> {
     })
   }
 
-  /** Changes the settings of a collection, such as its rules. Returns all of them. */
+  /**
+   * Replaces the named settings of a collection, such as its rules, and returns all settings. `null` removes a setting. In an `owner`
+   * application, a missing rule becomes `false`, except that a missing `create` copies `update`.
+   */
   async configure(organization: string, application: string, collection: string, settings: Properties): Promise<Properties> {
     return (await this.app(organization, application).request('PUT', `/${encodeURIComponent(collection)}/_settings`, settings)).data
   }

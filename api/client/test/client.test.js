@@ -206,7 +206,7 @@ test('administrators manage organisations and applications', async () => {
   await assert.rejects(management.createApplication(org, { name: 'shop' }), client.DuplicateError)
   await shop.collection('items').create({ name: 'pen' })
   const settings = await management.configure(org, 'shop', 'items', { rules: { read: 'shared = true' } })
-  assert.equal(settings.rules?.read, 'shared = true')
+  assert.deepEqual(settings.rules, { read: 'shared = true', create: 'false', update: 'false', delete: 'false' })
   await management.deleteApplication(org, 'shop')
   assert.ok(!(await management.applications(org)).includes('shop'))
   await assert.rejects(shop.collection('items').all(), error => error.code === 'organization_application_not_found')

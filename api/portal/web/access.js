@@ -63,17 +63,20 @@ function Rules({ path }) {
   const [collection, choose] = useState()
   const at = collection && `${path}/${segment(collection)}/_settings`
   const loaded = useRequest(at)
+  const stored = loaded.data?.data?.rules ?? {}
   const store = async ({ stamp, ...typed }) => {
-    const set = Object.fromEntries(Object.entries(typed).filter(([, rule]) => rule.trim()))
+    // The server omits a rule only where a missing rule means true, so such a rule can stay missing.
+    const set = Object.fromEntries(Object.entries(typed).filter(([name, rule]) => name in stored || rule.trim() !== 'true'))
     await request('PUT', at, { body: { rules: Object.keys(set).length ? set : null, stamp: stamp.trim() ? JSON.parse(stamp) : null } })
     loaded.reload()
   }
   return html`<h2>Rules for rows</h2>
     <p><select aria-label="Collection" onChange=${e => choose(e.target.value)}><option value="">Choose a collection</option>${names.map(name => html`<option>${name}</option>`)}</select></p>
     ${collection && loaded.data && !loaded.busy && html`<${Form} key=${collection + loaded.data.timestamp} action=${store} button="Save the rules">
+      <p class="quiet">A rule is a condition such as <code>owner = \${user}</code>. <code>true</code> allows everyone who has the permission, and <code>false</code> only administrators.</p>
       ${Object.entries(rules).map(([name, hint]) => html`<${Field} label=${name} hint=${hint} class="json" name=${name}
-        value=${loaded.data.data?.rules?.[name] ?? ''} placeholder="owner = \${user}" />`)}
-      <${Field} label="stamp" hint="what the server sets when somebody creates an entity" class="json" name="stamp" value=${loaded.data.data?.stamp ? stringify(loaded.data.data.stamp) : ''} placeholder='{"owner": "\${user}"}' />
+        value=${stored[name] ?? 'true'} required />`)}
+      <${Field} label="stamp" hint=${'properties that the server sets on new entities, such as {"owner": "${user}"}'} class="json" name="stamp" value=${loaded.data.data?.stamp ? stringify(loaded.data.data.stamp) : ''} />
     <//>`}
     <${Problem} error=${loaded.error} />`
 }
