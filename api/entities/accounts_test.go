@@ -41,7 +41,7 @@ func (r *rest) super(method, path, body string) apitest.Answer {
 
 func TestDeactivate(t *testing.T) {
 	s := newStrict(t)
-	s.grant("post:/users/bo/deactivate", "get:/items")
+	s.grant("post:/users/bo/deactivate", "get:/users/bo", "get:/items")
 	s.mayNot("POST /users/ana/deactivate", "POST /users/me/deactivate")
 	a := s.ana.command("POST", "/users/BO/deactivate", "", "Deactivate user")
 	e := a.Entity()

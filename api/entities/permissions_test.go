@@ -229,7 +229,7 @@ func TestChangingShowsNothing(t *testing.T) {
 	s.admin.OK("POST", "/users/bo/roles/admin", "")
 	s.admin.OK("POST", "/roles", `{"name":"clerk"}`)
 	s.grant("put,delete:/users/*/rolenames", "put,delete:/users/*/rolenames/*", "post,delete:/users/*/roles/*", "post,delete:/roles/*/users/*")
-	if got := dataOf(s.ana.OK("PUT", "/users/bo/rolenames", `{"name":"clerk"}`)); got != `{"clerk":{"inactivity":0,"name":"clerk","title":"clerk"}}` {
+	if got := dataOf(s.ana.OK("PUT", "/users/bo/rolenames", `{"name":"clerk"}`)); got != `{"clerk":{"name":"clerk"}}` {
 		t.Errorf("roles after one was given: %s", got)
 	}
 	if got := dataOf(s.ana.OK("DELETE", "/users/bo/rolenames/clerk", "")); got != `{}` {
@@ -362,7 +362,7 @@ func TestBothEnds(t *testing.T) {
 		{"PUT /users/bo/rolenames", `{"name":"reader"}`, "DELETE /users/bo/roles/reader", "put:/users/bo/rolenames", [2]string{"post:/users/bo/roles/reader", "post:/roles/reader/users/bo"}},
 		{"DELETE /users/bo/rolenames/reader", "", "POST /users/bo/roles/reader", "delete:/users/bo/rolenames/*", [2]string{"delete:/users/bo/roles/reader", "delete:/roles/reader/users/bo"}},
 		{"DELETE /users/bo/groups/chess/club", "", "POST /users/bo/groups/chess/club", "delete:/users/bo/groups/**", [2]string{"get:/x", "delete:/groups/chess/club/users/bo"}},
-		{"DELETE /groups/chess/club/users?ql=username='bo'", "", "POST /users/bo/groups/chess/club", "delete:/groups/chess/club/users,/groups/chess/club/users/*", [2]string{"get:/x", "delete:/users/*/groups/**"}},
+		{"DELETE /groups/chess/club/users?ql=username='bo'", "", "POST /users/bo/groups/chess/club", "get,delete:/groups/chess/club/users,/groups/chess/club/users/*", [2]string{"get:/x", "delete:/users/*/groups/**"}},
 	} {
 		ask := func() apitest.Answer {
 			n++

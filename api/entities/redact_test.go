@@ -56,7 +56,6 @@ func TestWriteResponsesContainNoStoredData(t *testing.T) {
 		{"POST", "/tips/" + tip, `{"n":5}`, `{}`},
 		{"PUT", "/tips/a", `{}`, `{}`},
 		{"PUT", "/tips/a", `{"n":2,"gone":null}`, `{"n":2}`},
-		{"DELETE", "/tips/a/data", "", `{}`},
 		{"DELETE", "/tips/b", "", `{}`},
 		{"PUT", "/users/ana", `{"age":3,"activated":false}`, `{"age":3}`},
 		{"PUT", "/groups/staff", `{"n":1}`, `{"n":1}`},
@@ -89,6 +88,7 @@ func TestWriteResponsesContainNoStoredData(t *testing.T) {
 	if a := guest.sendBlind(200, "PUT", "/tips/a", form, "Content-Type", "multipart/form-data; boundary=x"); a.Entity()["file-metadata"] == nil {
 		t.Errorf("the response to an upload lacks file-metadata: %s", a.Body)
 	}
+	guest.sendBlind(200, "DELETE", "/tips/a/data", "")
 	guest.sendBlind(404, "PUT", "/tips/a", `{}`, "If-Match", `"1.1"`)
 
 	admin.grantGuests("get:/tips/a")

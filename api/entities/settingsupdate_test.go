@@ -43,7 +43,9 @@ func TestSettingsUpdateKeepsUnnamedSettings(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	isSet := func(a apitest.Answer, name string) bool { return setting(a, name) != "null" && setting(a, name) != `"all"` }
+	isSet := func(a apitest.Answer, name string) bool {
+		return setting(a, name) != "null" && setting(a, name) != `"all"`
+	}
 	for name := range updates {
 		if a := r.OK("GET", "/notes/_settings", ""); !isSet(a, name) {
 			t.Errorf("%s was lost: %s", name, a.Body)

@@ -410,6 +410,8 @@ func TestBroadcasting(t *testing.T) {
 		guest.Fails("POST", path, body, 401, "unauthorized") // it reads like the other
 	}
 	admin.OK("DELETE", "/roles/guest/permissions?permission="+url.QueryEscape("post:/devices/*"), "")
+	guest.Fails("POST", "/devices?ql=name='d'", body, 401, "unauthorized") // a condition also requires get
+	grant("get:/devices")
 	for _, path := range broadcasts {
 		guest.OK("POST", path, body)
 	}
