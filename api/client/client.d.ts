@@ -264,7 +264,7 @@ declare interface Result {
     result: string;
     uuid: string;
     etag?: string;
-    /** The sums of `add`. */
+    /** The sums of `add`, if the caller may read the entity. */
     added?: Record<string, number>;
 }
 declare interface BatchCondition extends Condition {
@@ -384,7 +384,10 @@ declare class Management extends Client<Admin> {
     deleteApplication(organization: string, application: string, options?: RequestOptions): Promise<void>;
     /** An application in the hands of the administrator who is signed in: he may do everything in it. */
     app(organization: string, application: string): App;
-    /** Changes the settings of a collection, such as its rules. Returns all of them. */
+    /**
+     * Replaces the named settings of a collection, such as its rules, and returns all settings. `null` removes a setting. In an `owner`
+     * application, a missing rule becomes `false`, except that a missing `create` copies `update`.
+     */
     configure(organization: string, application: string, collection: string, settings: Properties): Promise<Properties>;
 }
 export { App, type User, type UserProperties };
