@@ -39,6 +39,7 @@ func postToOutbox(c *entities.Call, v *storage.View, p *entities.Posting) (func(
 		if !found {
 			return nil, entities.NotFound()
 		}
+		c.CopiesFrom(schema.User.Type(), &user, "actor")
 		p.Far.Rules = func(doc *document.Document, item *command.NewEntity) error {
 			return newActivity(doc, createdAt(c, item.ID), &user)
 		}

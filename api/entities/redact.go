@@ -6,11 +6,13 @@ import (
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/document"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -25,6 +27,9 @@ type contribution struct {
 	// created has the entities that the request created. A value that is not nil replaces the
 	// entity's properties, because the request is a retry and the entity has changed since.
 	created map[entity.ID][]byte
+	// withheld is a property of the created entities that contains data which the caller may not
+	// read, or empty.
+	withheld string
 }
 
 // readsEverything reports whether the response needs no check beyond the permission for the path.
@@ -61,7 +66,7 @@ func (c *Call) mayGet(typ *schema.Type, e *entity.Entity) bool {
 // mayReturn reports whether the response to a write may contain all properties of an entity.
 func (c *Call) mayReturn(typ *schema.Type, e *entity.Entity) bool {
 	replacement, created := c.sent.created[e.ID]
-	return created && replacement == nil || c.mayGet(typ, e)
+	return created && replacement == nil && c.sent.withheld == "" || c.mayGet(typ, e)
 }
 
 // redact replaces the properties of an entity by those that the caller sent, and hides its
@@ -69,15 +74,29 @@ func (c *Call) mayReturn(typ *schema.Type, e *entity.Entity) bool {
 // entity then still has the stored value.
 func (c *Call) redact(e *entity.Entity) (err error) {
 	e.HasOut, e.HasIn = false, false
-	switch replacement := c.sent.created[e.ID]; {
-	case replacement != nil:
-		e.JSON = replacement
+	switch replacement, created := c.sent.created[e.ID]; {
+	case created:
+		if replacement != nil {
+			e.JSON = replacement
+		}
+		if c.sent.withheld != "" {
+			removal := append(wire.AppendString([]byte{'{'}, c.sent.withheld), ":null}"...)
+			e.JSON, err = new(jsontext.Merger).Merge(e.JSON, removal, nil)
+		}
 	case c.sent.patch != nil:
 		e.JSON, err = c.sent.patch.JSON(document.ForCreate)
 	default:
 		e.JSON = []byte("{}")
 	}
 	return err
+}
+
+// CopiesFrom declares that the server fills a property of the new entities from a stored entity. The
+// response omits that property if the caller may read neither the source nor the new entities.
+func (c *Call) CopiesFrom(typ *schema.Type, source *entity.Entity, property string) {
+	if !c.mayList(typ) && !c.mayGet(typ, source) {
+		c.sent.withheld = property
+	}
 }
 
 // Echo adds a property that describes the request's content to the redacted entities of the

@@ -40,7 +40,7 @@ func TestWriteResponsesContainNoStoredData(t *testing.T) {
 	}
 	tip := create("/tips", `"name":"a","n":1`)
 	create("/tips", `"name":"b"`)
-	create("/users", `"username":"ana"`)
+	create("/users", `"username":"ana","email":"`+secret+`@example.test"`)
 	create("/groups", `"path":"staff"`)
 	create("/roles", `"name":"editor","title":"`+secret+`"`)
 	create("/notifiers", `"name":"fake","provider":"noop"`)
@@ -82,6 +82,9 @@ func TestWriteResponsesContainNoStoredData(t *testing.T) {
 		if e := a.Entity(); e["uuid"] == nil || e["modified"] == nil || apitest.Props(e) != tc.want {
 			t.Errorf("%s %s %s: got %s, want the properties %s", tc.method, tc.path, tc.body, a.Body, tc.want)
 		}
+	}
+	if a := guest.sendBlind(200, "POST", "/users/ana/activities", `{"verb":"post"}`); a.Entity()["published"] == nil {
+		t.Errorf("a new activity must lack only its actor: %s", a.Body)
 	}
 	guest.sendBlind(200, "PUT", "/users/bo/rolenames", `{"name":"editor"}`)
 	const form = "--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\nabc\r\n--x--\r\n"
