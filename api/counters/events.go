@@ -51,15 +51,7 @@ func (c *call) events(p *entities.Params) (*wire.Reply, error) {
 // lists reports whether parameters ask for a listing of events rather than a read of
 // their queue.
 func lists(p *entities.Params) bool {
-	if p.Every {
-		return true
-	}
-	for _, name := range []string{"ql", "q", "query", "filter", "cursor", "start", "reversed", "explain", "analyzeOnly"} {
-		if len(p.All(name)) > 0 {
-			return true
-		}
-	}
-	return false
+	return p.Every || p.HasQuery() || p.Has("cursor", "start", "reversed", "explain", "analyzeOnly")
 }
 
 // event answers a request about one event.
@@ -235,7 +227,9 @@ func (c *call) countAgain(t command.Target) (*wire.Reply, error) {
 			return nil, err
 		}
 		item.ID = t.ID
-		item.Created, item.Modified = c.Times(doc, t.ID)
+		if err := c.SetTimes(&item, doc); err != nil {
+			return nil, err
+		}
 		op.Create = &item
 	}
 	out, err := c.Propose(op)

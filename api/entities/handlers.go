@@ -137,6 +137,9 @@ type agenda struct {
 	along    []command.Op   // commands that run in the same step as the change of the request
 	selected selected       // what the request changes, if a query has selected it
 	undo     []func()       // from Kind.With; called if the next command is rejected
+	sent     contribution   // the data that the response may contain without the get permission
+
+	ownerMode *bool // cached by isOwnerApplication
 }
 
 // Later runs a step after the request has succeeded. i is the number of steps before it. If
@@ -188,6 +191,9 @@ func (c *Call) answer() (*wire.Reply, error) {
 	if err := c.mayCompare(); err != nil {
 		return nil, err
 	}
+	if err := c.checkSelection(); err != nil {
+		return nil, err
+	}
 	if c.Kind.Answer != nil && !c.detaches() {
 		if reply, done, err := c.Kind.Answer(c); done || err != nil {
 			return reply, err
@@ -214,6 +220,19 @@ func (c *Call) answer() (*wire.Reply, error) {
 		return reply, err
 	}
 	return c.orEntity(c.common())
+}
+
+// checkSelection calls [Call.rejectUnknownParams] if the first step of the path selects from a
+// collection instead of naming one entity.
+func (c *Call) checkSelection() error {
+	if len(c.Segments) == 1 || len(c.Own) > 0 {
+		return c.rejectUnknownParams(c.Own, len(c.Segments) == 1)
+	}
+	every, own, err := c.Selection(c.Segments[1])
+	if err != nil || !every {
+		return err
+	}
+	return c.rejectUnknownParams(own, len(c.Segments) == 2)
 }
 
 // below answers a path that ends in a word in the kind's Below.

@@ -204,6 +204,9 @@ func (c *call) checkPayloads(v *storage.View, payloads []byte) ([]byte, error) {
 
 // notify creates the notifications in the body, for the target in the path.
 func (c *call) notify(target []pathToken, path string) (*wire.Reply, error) {
+	if err := c.authorizeQueries(target); err != nil {
+		return nil, err
+	}
 	of := c.about(notificationCollection)
 	bodies, err := of.notificationBodies()
 	if err != nil {
@@ -288,7 +291,9 @@ func (c *call) newNotification(v *storage.View, text []byte, id entity.ID, targe
 		a.doc.SetAs("pathQuery", appendPathQuery(nil, target, c.Viewer()))
 	}
 	n.item = command.NewEntity{ID: id}
-	n.item.Created, n.item.Modified = c.Times(a.doc, id)
+	if err := c.SetTimes(&n.item, a.doc); err != nil {
+		return n, err
+	}
 	n.due = dueOf(facts, now)
 	n.item.JSON, err = a.doc.JSON(document.ForCreate)
 	return n, err
@@ -361,6 +366,10 @@ func (c *call) store(items []newNotification, path string) (*wire.Reply, error) 
 			return nil, err
 		}
 		created = append(created, out.Entities...)
+	}
+	created, err := c.Redact(created)
+	if err != nil {
+		return nil, err
 	}
 	return c.shownAt(path, created), nil
 }
