@@ -154,7 +154,9 @@ func (c *Call) clientGrant(client *auth.Principal, life int64) (*wire.Reply, err
 	if client.Kind == auth.AppClient {
 		kind = entity.PrincipalAppClient
 	}
-	g, err := c.put(c.Req.Context(), entity.Management, entity.Token{Kind: kind, Principal: client.ID}, life)
+	record := entity.Token{Kind: kind, Principal: client.ID}
+	directory.BindToken(&record, client.Secret)
+	g, err := c.put(c.Req.Context(), entity.Management, record, life)
 	if err != nil {
 		return nil, err
 	}
@@ -286,7 +288,8 @@ func (c *Call) renewToken(life int64) (*wire.Reply, error) {
 }
 
 // UserToken answers /{org}/{app}/users/{user}/token: a token of a user for who
-// may do everything. No user gets one, not even his own (A20).
+// may do everything. No user gets one, not even his own (A20). If the caller is a client, rotating its
+// secret revokes the token.
 func (c *Call) UserToken() (*wire.Reply, error) {
 	if !c.Req.Access.Everything() {
 		if c.Req.Principal.Kind == auth.AppUser {
@@ -305,5 +308,11 @@ func (c *Call) UserToken() (*wire.Reply, error) {
 	if err := c.mayEnter(user); err != nil {
 		return nil, oauth(err)
 	}
-	return c.granted(user, life)
+	record := tokenOf(user)
+	directory.BindToken(&record, c.Req.Principal.Secret)
+	g, err := c.put(c.Req.Context(), user.App, record, life)
+	if err != nil {
+		return nil, err
+	}
+	return c.showToken(user, g)
 }

@@ -73,6 +73,19 @@ func ClientSecret(o Owner, entropy [SecretEntropy]byte) string {
 	return o.prefix() + base64.RawURLEncoding.EncodeToString(entropy[:])
 }
 
+// SecretRef identifies a client secret without revealing it. The zero value means no secret.
+type SecretRef struct {
+	Client      entity.ID // the organization or application
+	Fingerprint string
+}
+
+// NewSecretRef returns the reference to a client's secret. Token records store the fingerprint, so
+// its derivation must not change.
+func NewSecretRef(client entity.ID, secret string) SecretRef {
+	sum := sha256.Sum256([]byte("client secret\x00" + secret))
+	return SecretRef{Client: client, Fingerprint: base64.RawURLEncoding.EncodeToString(sum[:12])}
+}
+
 // Same compares two secrets in a time that depends on neither.
 func Same(a, b string) bool {
 	x, y := sha256.Sum256([]byte(a)), sha256.Sum256([]byte(b))

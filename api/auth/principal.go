@@ -60,6 +60,10 @@ type Principal struct {
 	// expiry in ms since the epoch, 0 for never. Without a token Token is empty.
 	Token   string
 	Expires int64
+
+	// Secret is the client secret that the caller's access depends on. It is set for clients, and
+	// for users whose token a client has requested.
+	Secret SecretRef
 }
 
 // Nobody is the principal of a request without credentials.

@@ -141,6 +141,9 @@ func (d *Directory) OfToken(ctx context.Context, text string) (*auth.Principal, 
 			return err
 		})
 	}
+	if err == nil && p.Kind == auth.AppUser && p.Secret != (auth.SecretRef{}) {
+		err = d.with(ctx, entity.Management, func(v *storage.View) error { return d.checkSecret(v, p.Secret) })
+	}
 	if noSuchApplication(err) {
 		return nil, fault.Wrap(err, fault.AuthInvalid, "Unable to authenticate")
 	}
@@ -196,9 +199,9 @@ func (d *Directory) principalOf(v *storage.View, t auth.Token, app entity.ID) (*
 	case entity.PrincipalAppUser, entity.PrincipalAdmin:
 		return d.accountPrincipal(v, t.App, app, record)
 	case entity.PrincipalAppClient:
-		return clientPrincipal(v, auth.OwnerApplication, record.Principal)
+		return d.clientOfToken(v, auth.OwnerApplication, &record)
 	case entity.PrincipalOrgClient:
-		return clientPrincipal(v, auth.OwnerOrganization, record.Principal)
+		return d.clientOfToken(v, auth.OwnerOrganization, &record)
 	}
 	return nil, fault.New(fault.Corrupt, "a token is of unknown kind %d", record.Kind)
 }
@@ -223,7 +226,9 @@ func (d *Directory) accountPrincipal(v *storage.View, number entity.AppID, app e
 	case !a.Activated && !always:
 		return nil, fault.New(fault.Authentication, "Unactivated identity")
 	case t.Kind == entity.PrincipalAppUser:
-		return &auth.Principal{Kind: auth.AppUser, ID: a.ID, App: app, Username: a.Username, Email: a.Email, Name: a.Name}, nil
+		return &auth.Principal{
+			Kind: auth.AppUser, ID: a.ID, App: app, Username: a.Username, Email: a.Email, Name: a.Name, Secret: tokenSecret(&t),
+		}, nil
 	}
 	return principalOfAdmin(v, a)
 }
@@ -236,6 +241,30 @@ func principalOfAdmin(v *storage.View, a *Account) (*auth.Principal, error) {
 	var err error
 	p.Organizations, err = organizationIDs(v, a.ID)
 	return p, err
+}
+
+// clientOfToken returns the client of a token. It returns AuthInvalid if the secret that obtained the
+// token has been replaced.
+func (d *Directory) clientOfToken(v *storage.View, owner auth.Owner, t *entity.Token) (*auth.Principal, error) {
+	p, err := clientPrincipal(v, owner, t.Principal)
+	if err != nil {
+		return nil, err
+	}
+	secret, stored, err := d.clientSecret(v, p.ID)
+	if err != nil {
+		return nil, err
+	}
+	p.Secret = auth.NewSecretRef(p.ID, secret)
+	valid := tokenSecret(t) == p.Secret
+	if tokenSecret(t) == (auth.SecretRef{}) {
+		// Version 0.1.0 issued the token. A rotation sets RevokedBefore, except in that version,
+		// where only the time of the change reveals it.
+		valid = stored.RevokedBefore == 0 && t.Created >= stored.Changed
+	}
+	if !valid {
+		return nil, secretReplaced()
+	}
+	return p, nil
 }
 
 // clientPrincipal returns the client of an organisation or application that
@@ -291,7 +320,7 @@ func (d *Directory) client(ctx context.Context, id, secret string, wrong error) 
 	}
 	var p *auth.Principal
 	err = d.with(ctx, entity.Management, func(v *storage.View) error {
-		stored, err := d.clientSecret(v, uuid)
+		stored, _, err := d.clientSecret(v, uuid)
 		if err != nil {
 			return err
 		}
@@ -301,6 +330,9 @@ func (d *Directory) client(ctx context.Context, id, secret string, wrong error) 
 		p, err = clientPrincipal(v, owner, uuid)
 		if fault.Is(err, fault.BadAccessToken) {
 			return wrong
+		}
+		if err == nil {
+			p.Secret = auth.NewSecretRef(uuid, stored)
 		}
 		return err
 	})

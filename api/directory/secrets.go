@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/seal"
 )
 
@@ -54,22 +56,58 @@ func (d *Directory) NewClientSecret(o auth.Owner, id entity.ID) (command.Credent
 	return command.Credential{Kind: entity.CredentialSecret, Value: sealed}, err
 }
 
-// ClientSecret returns the client secret of an organisation or application; empty if
-// it has none.
-func (d *Directory) ClientSecret(ctx context.Context, id entity.ID) (string, error) {
-	var secret string
-	err := d.with(ctx, entity.Management, func(v *storage.View) (err error) {
-		secret, err = d.clientSecret(v, id)
-		return err
+// ClientSecret returns the client secret of an organization or application, and its sealed form.
+//
+// It returns AuthInvalid if the caller's own secret has been replaced since the request was
+// authenticated, because a request that races with a rotation must not learn the new secret. A client
+// that has just rotated its own secret passes the sealed value as generated, and may read that value.
+func (d *Directory) ClientSecret(ctx context.Context, caller *auth.Principal, id entity.ID, generated []byte) (secret string, sealed []byte, err error) {
+	err = d.with(ctx, entity.Management, func(v *storage.View) error {
+		plain, stored, err := d.clientSecret(v, id)
+		if err != nil {
+			return err
+		}
+		ownRotation := generated != nil && caller.Secret.Client == id && bytes.Equal(stored.Value, generated)
+		if caller.Secret != (auth.SecretRef{}) && !ownRotation {
+			if err := d.checkSecret(v, caller.Secret); err != nil {
+				return err
+			}
+		}
+		secret, sealed = plain, stored.Value
+		return nil
 	})
-	return secret, err
+	return secret, sealed, err
 }
 
-func (d *Directory) clientSecret(v *storage.View, id entity.ID) (string, error) {
+// clientSecret returns the secret of an organization or application, and its stored credential.
+func (d *Directory) clientSecret(v *storage.View, id entity.ID) (string, entity.Credential, error) {
 	c, err := secretOf(v, entity.Management, id, entity.CredentialSecret)
 	if err != nil {
-		return "", err
+		return "", c, err
 	}
 	plain, err := d.Open(id, entity.CredentialSecret, c.Value)
-	return string(plain), err
+	return string(plain), c, err
+}
+
+// checkSecret returns AuthInvalid unless ref is the current secret of its client.
+func (d *Directory) checkSecret(v *storage.View, ref auth.SecretRef) error {
+	secret, _, err := d.clientSecret(v, ref.Client)
+	if err == nil && auth.NewSecretRef(ref.Client, secret) != ref {
+		err = secretReplaced()
+	}
+	return err
+}
+
+// secretReplaced returns the same error as for any other revoked token.
+func secretReplaced() error { return fault.New(fault.AuthInvalid, "Unable to authenticate") }
+
+// BindToken records in an access token that it is valid only as long as a client secret is. A zero
+// ref leaves the token independent of any secret.
+func BindToken(t *entity.Token, ref auth.SecretRef) {
+	t.Workflow, t.Address = ref.Client, ref.Fingerprint
+}
+
+// tokenSecret returns the secret that [BindToken] has recorded.
+func tokenSecret(t *entity.Token) auth.SecretRef {
+	return auth.SecretRef{Client: t.Workflow, Fingerprint: t.Address}
 }

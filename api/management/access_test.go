@@ -374,6 +374,9 @@ func testMatrix(t *testing.T, w *world, callers []caller) {
 				t.Errorf("%s %s as %s: %s, want %s\n%.300s", r.method, r.path, c.name, a.Error(), r.want[i], a.Text)
 			}
 		}
+		if r.method == "POST" && strings.HasSuffix(r.path, "/credentials") {
+			signInClients(w, callers)
+		}
 		// A credential that is no good is refused wherever one is looked at.
 		for _, c := range useless {
 			want := c.name
@@ -383,6 +386,16 @@ func testMatrix(t *testing.T, w *world, callers []caller) {
 			if a := w.Ask(call{Method: r.method, Path: r.path, Token: c.token, Body: r.body}); a.Error() != want {
 				t.Errorf("%s %s: %s, want %s\n%.300s", r.method, r.path, a.Error(), want, a.Text)
 			}
+		}
+	}
+}
+
+// signInClients gives the clients of acme new tokens after a row has rotated a secret.
+func signInClients(w *world, callers []caller) {
+	paths := map[string]string{"app client": "/acme/shop/credentials", "org client": "/management/orgs/acme/credentials"}
+	for i, c := range callers {
+		if path := paths[c.name]; path != "" {
+			callers[i].token = w.TokenOf("/management/token", clientOf(w.OK(call{Path: path, Token: w.Super})))
 		}
 	}
 }

@@ -251,22 +251,38 @@ func (c *call) organizationCredentials() (*wire.Reply, error) {
 }
 
 // credentials answers GET and POST of a client's credentials.
-func (c *call) credentials(collection string, owner auth.Owner, id entity.ID, get, generate string) (*wire.Reply, error) {
+func (c *call) credentials(collection string, owner auth.Owner, id entity.ID, get, generate string) (reply *wire.Reply, err error) {
 	action := get
+	var generated []byte
 	if c.Req.Method() == "POST" {
 		action = generate
-		secret, err := c.dir.NewClientSecret(owner, id)
-		if err != nil {
-			return nil, err
-		}
-		if _, err = c.Propose(command.SetCredential{Collection: collection, Owner: id, Credential: secret}); err != nil {
+		if generated, err = c.rotateSecret(collection, owner, id); err != nil {
 			return nil, err
 		}
 	}
 	// Read back what is stored: a retry made no new secret.
-	secret, err := c.dir.ClientSecret(c.Req.Context(), id)
+	secret, _, err := c.dir.ClientSecret(c.Req.Context(), c.Req.Principal, id, generated)
 	if err != nil {
 		return nil, err
 	}
 	return wire.Management(action).Field("credentials", credentialsObject{auth.ClientID(owner, id), secret}), nil
+}
+
+// rotateSecret replaces a client secret, which revokes the tokens obtained with it. It returns the
+// sealed new secret.
+func (c *call) rotateSecret(collection string, owner auth.Owner, id entity.ID) ([]byte, error) {
+	secret, err := c.dir.NewClientSecret(owner, id)
+	if err != nil {
+		return nil, err
+	}
+	op := command.SetCredential{Collection: collection, Owner: id, Credential: secret, RevokeTokens: true}
+	if caller := c.Req.Principal; caller.Secret.Client == id {
+		// A client may replace only the secret that it holds. Otherwise a request that was
+		// authenticated just before an administrator's rotation would regain access.
+		if _, op.Expect, err = c.dir.ClientSecret(c.Req.Context(), caller, id, nil); err != nil {
+			return nil, err
+		}
+	}
+	_, err = c.Propose(op)
+	return secret.Value, err
 }

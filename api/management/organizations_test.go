@@ -222,7 +222,7 @@ func TestCredentials(t *testing.T) {
 		}
 		w.Refused("401 auth_invalid_credentials", call{Path: "/acme/shop/users", Basic: before})
 		w.OK(call{Path: "/acme/shop/users", Basic: after})
-		w.Usable(old, "/acme/shop/users") // tokens outlive the secret
+		w.Refused(revoked, call{Path: "/acme/shop/users", Token: old})
 	}
 }
 

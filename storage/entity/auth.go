@@ -44,9 +44,10 @@ type Token struct {
 
 	Purpose TokenPurpose
 	// Workflow is the organisation on whose behalf a mail with the token was sent;
-	// zero: none.
+	// zero: none. In an access token, it is the client whose secret obtained the token.
 	Workflow ID
-	// Address is where the mail with the token went; empty: it was in none.
+	// Address is where the mail with the token went; empty: it was in none. In an access token, it is
+	// the fingerprint of the client secret that obtained the token (decision 0081).
 	Address string
 	// Accessed is when the token was last seen, ms since the epoch, as far as anybody
 	// asked; 0: never. Inactive is the longest time between two uses, ms.
