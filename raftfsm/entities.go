@@ -462,6 +462,9 @@ func (m *Machine) revise(cmd *command.Command, d *draft, c *catalog.Collection, 
 	if err != nil {
 		return command.RefuseAs(err)
 	}
+	if json, err = m.resetConfirmed(c, old.JSON, patch, json); err != nil {
+		return err
+	}
 	if err := tooLarge(json); err != nil {
 		return err
 	}

@@ -122,7 +122,7 @@ func (c *Call) follow(l *link, purpose entity.TokenPurpose) (*wire.Reply, error)
 		return nil, err
 	}
 	l.subject, l.workflow, l.view = pages.User, proof.Workflow, realmOf(c.app()).pages+l.view
-	if !ok {
+	if !ok || l.confirm && !keys.SameFold(proof.Address, a.Email) { // a link confirms only its own address
 		return c.broken(l)
 	}
 	t, err := c.terms()
@@ -140,18 +140,18 @@ func (c *Call) follow(l *link, purpose entity.TokenPurpose) (*wire.Reply, error)
 		}
 		o.send(realmOf(a.App).confirmed, p.recipient(), about)
 		o.approval(p)
-		err = o.setFlags(a, "confirmed")
+		_, err = o.ProposeIn(a.App, confirmEmail(a))
 	default:
 		if a.App == entity.Management {
 			t.tellHim = c.told()
 		}
-		flags := []string{"activated", "confirmed"}
-		if !l.confirm {
-			flags = flags[:1]
+		op := setFlags(realmOf(a.App).rules, a.ID, "activated")
+		if l.confirm {
+			op = confirmEmail(a, "activated")
 		}
 		o := c.Outbox()
 		o.activated(c.person(a, entity.ID{}), t)
-		err = o.setFlags(a, flags...)
+		_, err = o.ProposeIn(a.App, op)
 	}
 	if err != nil {
 		return nil, err
@@ -230,7 +230,9 @@ func (c *Call) readmit(a *directory.Account) error {
 		return err
 	}
 	o, p := c.Outbox(), c.person(a, entity.ID{})
-	if a.Email != "" && !keys.SameFold(a.Email, a.Mail) {
+	// If the application requires no confirmation, this is the only link that verifies an address.
+	unverified := a.App != entity.Management && a.Activated && !a.Confirmed && !t.confirm
+	if auth.MayBeMailAddress(a.Email) && (unverified || !keys.SameFold(a.Email, a.Mail)) {
 		o.proofMail(p, a.Email)
 	}
 	if a.App != entity.Management {

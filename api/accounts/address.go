@@ -1,7 +1,7 @@
 package accounts
 
 import (
-	"errors"
+	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/auth"
@@ -34,7 +34,8 @@ func proven(a *directory.Account, address string) command.SetCredential {
 // moved are the commands that go with a change of an account's e-mail address. If an administrator
 // makes it, mails go there unless the account has proven another. If its owner does, they go where
 // they went, so that a stolen token is not enough to get the account: he is sent a link to prove
-// the address. Only an account without an address takes the first.
+// the address. Only an account without an address takes the first. If that email exceeds a limit,
+// moved returns TooManyRequests, so that the address is not changed without it.
 func (c *Call) moved(a *directory.Account, email string, by setter) ([]command.Op, error) {
 	to, ok := mailOf(email)
 	if !ok {
@@ -47,14 +48,8 @@ func (c *Call) moved(a *directory.Account, email string, by setter) ([]command.O
 	set.Expect = []byte{}
 	o := c.Outbox()
 	o.Add(set)
-	err := c.mails.Count(c.Req.Context(), a.App, a.ID.String())
-	if fault.Is(err, fault.TooManyRequests) { // he can ask for the mail later
-		return o.ops, nil
-	}
-	if err == nil && !keys.SameFold(a.Proven, email) {
-		o.proofMail(c.person(a, c.workflow()), email)
-	}
-	return o.ops, errors.Join(err, o.err)
+	o.proofMail(c.person(a, c.workflow()), email)
+	return o.ops, o.err
 }
 
 // proofMail adds the mail with which somebody proves an address of his account. It names nobody:
@@ -64,14 +59,16 @@ func (o *Outbox) proofMail(p *person, address string) {
 	o.send(realmOf(p.App).address, []Recipient{{Address: address}}, map[string]string{"proof_url": url})
 }
 
-// movedAdmin are the commands of moved for a PUT of the admin user of the call, whose body has an
-// address or none. If the superuser says so, they prove the address.
-func (c *Call) movedAdmin(email string) (ops []command.Op, err error) {
+// movedAdmin returns the commands of [Call.moved] for a PUT of the call's admin user, and updates
+// "confirmed" in its patch. email is empty if the body has none. The superuser can mark the address as
+// verified.
+func (c *Call) movedAdmin(email string, patch directory.Fields) (ops []command.Op, err error) {
 	a, by := c.Admin, owner
 	if c.Req.Principal.Kind == auth.Superuser {
 		by = administrator
 	}
 	if email != "" && !keys.SameFold(email, a.Email) {
+		patch.Set("confirmed", false)
 		if ops, err = c.moved(a, email, by); err != nil {
 			return nil, err
 		}
@@ -80,34 +77,47 @@ func (c *Call) movedAdmin(email string) (ops []command.Op, err error) {
 	if by != administrator || args.Get("proven") != "true" {
 		return ops, args.Err
 	}
+	patch.Set("confirmed", true)
 	op, err := vouch(a, firstText(email, a.Email))
 	return append(ops, op), err
 }
 
-// movedUser has the commands of moved run with a PUT of an application's user, and proves the
-// address if an administrator says so. t is nil if the PUT is not of one user: then mails go
-// where they went.
+// movedUser checks the names in a PUT of an application's user, and adds the commands of [Call.moved].
+// An administrator can mark the address as verified. t is nil for a write by query, which leaves the
+// recipient of the user's emails unchanged.
 func (s *Accounts) movedUser(c *entities.Call, doc *document.Document, t *command.Target) error {
 	admin := c.Req.Access.Everything()
 	proves := admin && string(doc.Value("proven")) == "true"
 	doc.Remove("proven")
-	email, sent := doc.Text("email")
-	if t == nil || (!sent && !proves) {
+	if proves && t == nil {
+		return bad(`"proven" cannot be set by query; send one request for each user`)
+	}
+	username, _ := doc.Text("username")
+	email, _ := doc.Text("email")
+	sent := doc.Value("email") != nil // possibly as null
+	if !sent && !proves && (admin || username == "") {
 		return nil
 	}
-	e, found, err := c.Lookup(t)
-	if err != nil || !found {
+	a, err := s.targetAccount(c, t)
+	if err != nil {
 		return err
 	}
-	a, err := s.dir.FindAccount(c.Req.Context(), c.Req.App.Number, e.ID.String())
-	if err != nil || a == nil {
+	changes := sent && (a == nil || !keys.SameFold(email, a.Email))
+	if changes && checksAddress(c, email) && !auth.MayBeMailAddress(email) {
+		return notAddress(email)
+	}
+	// This also applies if there is no account yet, because an earlier operation of a batch can
+	// give the target's name to one.
+	if err := s.mayRename(c.Req, c.Req.App.Number, a, username, email); err != nil || a == nil {
 		return err
+	}
+	if proves || changes && a.Confirmed {
+		// This overrides the body, because clients send back the entity that they have read.
+		doc.Set("confirmed", []byte(`"confirmed"`), strconv.AppendBool(nil, proves))
 	}
 	call := &Call{Accounts: s, Req: c.Req}
 	var ops []command.Op
-	switch changes := sent && !keys.SameFold(email, a.Email); {
-	case changes && checksAddress(c, email) && !auth.MayBeMailAddress(email):
-		return notAddress(email)
+	switch {
 	case changes && admin:
 		ops, err = call.moved(a, email, administrator)
 	case changes && isOwn(c, a.ID):
@@ -123,6 +133,45 @@ func (s *Accounts) movedUser(c *entities.Call, doc *document.Document, t *comman
 	}
 	if err == nil {
 		c.Along(ops...)
+	}
+	return err
+}
+
+// targetAccount returns the user that a PUT changes. It returns nil if t is nil, or if the caller sees
+// no such user.
+func (s *Accounts) targetAccount(c *entities.Call, t *command.Target) (*directory.Account, error) {
+	if t == nil {
+		return nil, nil
+	}
+	e, found, err := c.Lookup(t)
+	if err != nil || !found {
+		return nil, err
+	}
+	return s.dir.FindAccount(c.Req.Context(), c.Req.App.Number, e.ID.String())
+}
+
+// confirmEmail returns the command that marks an account's email address as verified, and sets further
+// flags. The patch repeats the address, so that a concurrent change of it cannot inherit the mark.
+func confirmEmail(a *directory.Account, flags ...string) command.UpdateEntity {
+	patch := directory.Fields{}
+	patch.Set("email", a.Email)
+	patch.Set("confirmed", true)
+	for _, flag := range flags {
+		patch.Set(flag, true)
+	}
+	return command.UpdateEntity{Rules: realmOf(a.App).rules, Target: command.Target{ID: a.ID}, Patch: patch.JSON()}
+}
+
+// confirmProven sets "confirmed" after the owner of an account has proven its current address. It skips
+// an account that is not activated, because its confirmation link must still start the approval.
+func (c *Call) confirmProven(a *directory.Account, address string) error {
+	if a.Confirmed || !a.Activated || !keys.SameFold(address, a.Email) {
+		return nil
+	}
+	_, err := c.ProposeIn(a.App, 0, confirmEmail(a))
+	if fault.OfClient(err) != nil { // for example, the collection's schema rejects the property
+		c.log.Warn("failed to mark a proven address as confirmed", "app", a.App, "user", a.ID, "error", err)
+		return nil
 	}
 	return err
 }
@@ -210,6 +259,9 @@ func (c *Call) record(a *directory.Account, link *opened, json bool, err error) 
 		return nil, err
 	}
 	if _, err := c.ProposeIn(a.App, 0, proven(a, link.Address), command.RevokeToken{Hash: link.hash}); err != nil {
+		return nil, err
+	}
+	if err := c.confirmProven(a, link.Address); err != nil {
 		return nil, err
 	}
 	return c.claimed(json, c.pages.AddressProven())

@@ -142,6 +142,13 @@ func (c *Call) UpdateAdmin() (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := c.mayRename(c.Req, entity.Management, c.Admin, username, email); err != nil {
+		return nil, err
+	}
+	then, err := c.movedAdmin(email, patch)
+	if err != nil {
+		return nil, err
+	}
 	done, err := c.dir.AdmitPatch(c.Req.Context(), command.Admins().Collection, c.Admin.ID, patch.JSON())
 	if err != nil {
 		return nil, err
@@ -161,10 +168,6 @@ func (c *Call) UpdateAdmin() (*wire.Reply, error) {
 		} else if !has {
 			return nil, bad("password is not changed here but by PUT /management/users/{user}/password with oldpassword and newpassword; nothing was changed")
 		}
-	}
-	then, err := c.movedAdmin(email)
-	if err != nil {
-		return nil, err
 	}
 	if len(patch) > 0 || len(then) > 0 {
 		_, err := c.Propose(command.UpdateEntity{Rules: command.Admins(), Target: command.Target{ID: c.Admin.ID}, Patch: patch.JSON()}, then...)

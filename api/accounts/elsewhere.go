@@ -159,7 +159,7 @@ func (c *Call) Return(name string) (*wire.Reply, error) {
 func (c *Call) returned(w *authorization, p *Provider, person *Vouched) (*wire.Reply, error) {
 	s := c.own(p)
 	person.Service, person.Username, person.issuer = s.Name, s.Prefix+person.ID, s.issuer
-	user, err := c.vouchedUser(c.Req.Context(), c.app(), person)
+	user, err := c.vouchedUser(person)
 	if err == nil {
 		err = c.mayEnter(user)
 	}

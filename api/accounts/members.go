@@ -60,6 +60,9 @@ func (c *Call) Invite() (*wire.Reply, error) {
 		return nil, bad("email is required")
 	}
 	if existing {
+		if err := c.MayLookUp(email); err != nil {
+			return nil, err
+		}
 		admin, err := c.dir.AccountBy(c.Req.Context(), entity.Management, "email", email)
 		if err != nil {
 			return nil, err

@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"context"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/auth"
@@ -46,6 +47,20 @@ func (c *Call) MayFound(name string) error {
 	}
 	if err == nil {
 		c.taken.Count(ctx)
+	}
+	return err
+}
+
+// MayUseOrganization rejects everyone but the superuser while an organization waits for approval or
+// confirmation. Keeping its owner from signing in is not enough, because an admin user who is already
+// active can create an organization.
+func (s *Accounts) MayUseOrganization(ctx context.Context, p *auth.Principal, id entity.ID) error {
+	if s.Config.Registration.OrganizationsOpen() || p.Kind == auth.Superuser || id.IsZero() {
+		return nil
+	}
+	org, err := s.dir.Organization(ctx, id.String())
+	if err == nil && !org.Activated {
+		err = fault.New(fault.ForbiddenOperation, "organization %q must be activated before it can be used", org.Name)
 	}
 	return err
 }
@@ -147,7 +162,7 @@ func (c *Call) followOrganization(l *link) (*wire.Reply, error) {
 const mostTogether = 60
 
 // activateOrganization activates an organisation and its members, unless those have
-// to confirm their addresses.
+// to confirm their addresses or need a separate approval.
 func (c *Call) activateOrganization(org *directory.Organization, tell bool) error {
 	members, err := c.dir.Members(c.Req.Context(), org.ID)
 	if err != nil {
@@ -158,7 +173,8 @@ func (c *Call) activateOrganization(org *directory.Organization, tell bool) erro
 	if tell {
 		o.send(mailOrgActivated, recipientsOf(members), map[string]string{"organization_name": org.Name})
 	}
-	if !c.Config.Registration.ConfirmAdmins {
+	// An owner's own confirmation link must not replace the operator's approval of the members.
+	if r := &c.Config.Registration; !r.ConfirmAdmins && (!r.ApproveAdmins || r.ApproveOrganizations) {
 		for _, m := range members {
 			if !m.Activated {
 				o.Add(setFlags(admins.rules, m.ID, "activated"))

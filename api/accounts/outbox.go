@@ -165,8 +165,12 @@ func (o *Outbox) resetMail(p *person) {
 	o.send(realmOf(p.App).reset, p.recipient(), variables)
 }
 
-// confirmation adds the mail with which an address is confirmed.
+// confirmation adds the mail with which an address is confirmed. It adds none while a change of the
+// address is pending, because a link to the previous address cannot confirm the new one.
 func (o *Outbox) confirmation(p *person) {
+	if !keys.SameFold(strings.TrimSpace(p.Email), p.Mail) {
+		return
+	}
 	variables := map[string]string{"confirm_email": p.Mail, "confirmation_url": o.linkTo(p, entity.TokenConfirm, "confirm", p.Mail)}
 	if p.App == entity.Management {
 		variables["reset_url"] = o.linkTo(p, entity.TokenResetPassword, "resetpw", p.Mail)

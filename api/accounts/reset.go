@@ -205,6 +205,9 @@ func (c *Call) Reset() (*wire.Reply, error) {
 	case !ok:
 		return c.badToken(account, json)
 	}
+	if err := c.confirmProven(account, link.Address); err != nil {
+		return nil, err
+	}
 	c.Noted = true
 	if json {
 		return wire.Management(actionReset), nil

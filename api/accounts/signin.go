@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/oldhash"
 )
 
@@ -38,11 +39,12 @@ func (s *Accounts) SignIn(ctx context.Context, app entity.AppID, who string, kin
 }
 
 // mayEnter refuses accounts that are disabled or not activated (A18), and admin users who
-// have not confirmed their address though that is required (A19, with status 403).
+// have not confirmed their address though that is required (A19, with status 403). A pending change of
+// the address does not lock an admin user out, because it may be a typo or the work of a token thief.
 func (s *Accounts) mayEnter(a *directory.Account) error {
 	switch {
 	case s.dir.AlwaysEnters(a):
-	case a.App == entity.Management && s.Config.Registration.ConfirmAdmins && !a.Confirmed:
+	case a.App == entity.Management && s.Config.Registration.ConfirmAdmins && !a.Confirmed && (a.Mail == "" || keys.SameFold(a.Email, a.Mail)):
 		return &wire.OAuthError{Status: 403, Code: fault.InvalidGrant, Description: "User must be confirmed to authenticate"}
 	case a.Disabled:
 		return fault.New(fault.InvalidGrant, "user disabled")

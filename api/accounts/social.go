@@ -60,7 +60,7 @@ func (c *Call) socialGrant(s *Service) (*wire.Reply, error) {
 		return nil, err
 	}
 	person.Service, person.Username, person.issuer = s.Name, s.Prefix+person.ID, s.issuer
-	user, err := c.vouchedUser(c.Req.Context(), c.app(), &person)
+	user, err := c.vouchedUser(&person)
 	if err != nil {
 		return nil, err
 	}

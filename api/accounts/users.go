@@ -118,10 +118,10 @@ func (s *Accounts) changedUser(c *entities.Call, doc *document.Document, t *comm
 	if err := s.keepsSecrets(c, doc, t); err != nil {
 		return err
 	}
+	keepStanding(c, doc)
 	if err := s.movedUser(c, doc, t); err != nil {
 		return err
 	}
-	keepStanding(c, doc)
 	if string(doc.Value("activated")) == "true" {
 		// Who is active again was not deactivated.
 		doc.Set("deactivated", []byte(`"deactivated"`), []byte("null"))

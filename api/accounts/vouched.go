@@ -14,6 +14,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/cluster"
 	"github.com/trellisdb/trellis/api/directory"
+	"github.com/trellisdb/trellis/api/entities"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -50,13 +51,14 @@ func (p *Vouched) uuid(app entity.AppID) entity.ID {
 // vouchedUser returns the user of an application that a person is, and creates him when
 // the person comes for the first time. Somebody else who has taken the username before
 // is not him: InvalidRequest, as for a profile that no user can be made of (A21).
-func (s *Accounts) vouchedUser(ctx context.Context, app entity.AppID, p *Vouched) (*directory.Account, error) {
+func (c *Call) vouchedUser(p *Vouched) (*directory.Account, error) {
+	ctx, app := c.Req.Context(), c.app()
 	profile, err := tidyProfile(p.Profile)
 	if err != nil {
 		return nil, fault.Wrap(err, fault.InvalidRequest, "invalid user")
 	}
 	for range 2 { // the second time if another request made him meanwhile
-		u, mine, err := s.vouched(ctx, app, p)
+		u, mine, err := c.vouched(ctx, app, p)
 		if err != nil {
 			return nil, err
 		}
@@ -65,11 +67,11 @@ func (s *Accounts) vouchedUser(ctx context.Context, app entity.AppID, p *Vouched
 		}
 		if u != nil {
 			patch := directory.Fields{p.Service: profile}
-			return s.store(ctx, app, command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: u.ID}, Patch: patch.JSON()})
+			return c.store(ctx, app, command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: u.ID}, Patch: patch.JSON()})
 		}
-		u, err = s.createVouched(ctx, app, p, profile, p.Email)
+		u, err = c.createVouched(p, profile, p.Email)
 		if p.Email != "" && fault.Is(err, fault.Duplicate) { // the address, or the username
-			u, err = s.createVouched(ctx, app, p, profile, "")
+			u, err = c.createVouched(p, profile, "")
 		}
 		if !fault.Is(err, fault.Duplicate) {
 			return u, err
@@ -104,21 +106,52 @@ func (s *Accounts) cameAs(ctx context.Context, app entity.AppID, u *directory.Ac
 	return mine, err
 }
 
-func (s *Accounts) createVouched(ctx context.Context, app entity.AppID, p *Vouched, profile json.RawMessage, email string) (*directory.Account, error) {
+// createVouched creates the user for a provider's identity, under the same registration settings as any
+// other sign-up. email is an address that the provider has verified, or empty.
+func (c *Call) createVouched(p *Vouched, profile json.RawMessage, email string) (*directory.Account, error) {
+	ctx, app := c.Req.Context(), c.app()
+	t, err := c.terms()
+	if err != nil {
+		return nil, err
+	}
+	// The provider's verification replaces the confirmation link, but not the approval.
+	unconfirmed := t.confirm && email == ""
+	unapproved := t.approve && !c.Accounts.open(t)
 	record := directory.Fields{p.Service: profile}
 	record.Set("username", p.Username)
-	record.Set("activated", true)
+	record.Set("activated", !unconfirmed && !unapproved)
 	for name, value := range map[string]string{"name": p.Name, "email": email, "picture": p.Picture} {
 		if value != "" {
 			record.Set(name, value)
 		}
 	}
+	if email != "" {
+		record.Set("confirmed", true)
+	}
 	item := record.Entity()
 	item.ID = p.uuid(app)
-	if err := s.admit(ctx, &item, &applicant{app: app, email: email, identity: p.identity()}); err != nil {
+	if err := c.admit(ctx, &item, &applicant{app: app, email: email, identity: p.identity()}); err != nil {
 		return nil, err
 	}
-	return s.store(ctx, app, command.CreateEntities{Rules: users.rules, Items: []command.NewEntity{item}})
+	o := c.Outbox()
+	o.now = max(o.now, item.Created)
+	user := c.person(&directory.Account{Entity: entity.Entity{ID: item.ID}, App: app, Email: firstText(email, p.Username)}, c.workflow())
+	switch {
+	case unapproved:
+		o.approval(user)
+	case t.confirm && !unconfirmed:
+		o.activated(user, terms{tellOthers: t.tellOthers})
+	}
+	if o.err != nil {
+		o.refund()
+		return nil, o.err
+	}
+	// This bypasses Outbox.ProposeIn because sign-ins ignore idempotency keys.
+	created, err := c.store(ctx, app, entities.Together(command.CreateEntities{Rules: users.rules, Items: []command.NewEntity{item}}, o.ops))
+	if fault.OfClient(err) != nil {
+		o.refund()
+	}
+	return created, err
 }
 
 // Bounds of a profile that is kept.

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/record"
 )
 
@@ -131,7 +132,12 @@ func (s Step) number() int { return int(s.Phase)<<40 | s.Item<<20 | s.Try }
 // Propose runs the only command of a request, with those of Along. It returns a refusal as an
 // error.
 func (c *Call) Propose(op command.Op) (command.Outcome, error) {
-	return c.ProposeStep(Together(op, c.along), Step{})
+	op = Together(op, c.along)
+	if all, ok := op.(command.Together); ok && len(all.Then) > command.MaxThen {
+		return command.Outcome{}, fault.New(fault.IllegalArgument,
+			"request exceeds the limit of %d side effects, such as changes of email addresses; split it into smaller requests", command.MaxThen)
+	}
+	return c.ProposeStep(op, Step{})
 }
 
 // Along has commands run in the same step as the only command of the request. The rules for

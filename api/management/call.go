@@ -76,7 +76,7 @@ func (c *call) resolve() (err error) {
 			return err
 		}
 		if !member {
-			c.unknown = fault.New(fault.Management, "Could not find user for username: %s in organization %s", c.Admin.Username, c.Org.Name)
+			c.unknown = fault.New(fault.Management, "Could not find user for username: %s in organization %s", user, c.Org.Name)
 		}
 	}
 	if c.unknown != nil && c.route.is&ofOrg != 0 {
@@ -154,8 +154,26 @@ func (c *call) allow() error {
 			return fault.New(fault.Unauthorized, "Subject does not have permission to access this resource")
 		}
 	}
+	if told && c.Org != nil && (c.route.Who == Members || c.route.Who == Invited) {
+		if err := c.allowMember(); err != nil {
+			return err
+		}
+	}
 	if told && (c.route.is&asTyped == 0 || c.Org == nil) {
 		return c.unknown
+	}
+	return nil
+}
+
+// allowMember makes the remaining checks for a caller who manages the organization of the path.
+func (c *call) allowMember() error {
+	if c.route.is&anyState == 0 {
+		if err := c.MayUseOrganization(c.Req.Context(), c.Req.Principal, c.Org.ID); err != nil {
+			return err
+		}
+	}
+	if user := c.segment("user"); user != "" {
+		return c.MayLookUp(user)
 	}
 	return nil
 }

@@ -101,6 +101,9 @@ func (h *Handlers) ResolveID(ctx context.Context, id entity.ID) (*wire.Applicati
 
 // Access is what a principal may do in an application.
 func (h *Handlers) Access(ctx context.Context, p *auth.Principal, app *wire.Application) (auth.Access, error) {
+	if err := h.Accounts.MayUseOrganization(ctx, p, app.Organization); err != nil {
+		return auth.Access{}, err
+	}
 	return h.dir.Access(ctx, p, &app.Application, app.Number)
 }
 

@@ -42,6 +42,7 @@ const (
 	ofOrg                       // {user} must be a member of {org}
 	asTyped                     // {user} may be nobody for those who may call it: the route says so
 	largeBody                   // the body is data, so it may exceed wire.MaxParameterBytes
+	anyState                    // {org} need not be activated
 )
 
 // Routes returns the routes of this package: the access matrix is made of them.
@@ -66,7 +67,7 @@ func organizationRoutes() []Route {
 	return []Route{
 		{"POST", "/management/orgs", Public, changes, (*call).createOrganization, nil},
 		{"GET", "/management/orgs", Superuser, 0, (*call).listOrganizations, nil},
-		{"GET", "/management/orgs/{org}", Members, 0, (*call).showOrganization, nil},
+		{"GET", "/management/orgs/{org}", Members, anyState, (*call).showOrganization, nil},
 		{"PUT", "/management/orgs/{org}", Members, changes, (*call).updateOrganization, nil},
 		{"DELETE", "/management/orgs/{org}", Public, 0, (*call).deleteOrganization, nil},
 		{"GET", "/management/orgs/{org}/activate", Public, changes, (*call).ActivateOrganization, nil},

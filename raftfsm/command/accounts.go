@@ -9,7 +9,7 @@ import (
 const (
 	MaxPermission  = 1024 // bytes of one
 	MaxPermissions = 1000 // of one owner
-	maxThen        = 64   // commands that go with one
+	MaxThen        = 64   // operations in [Together.Then]; a log entry with more cannot be decoded
 
 	MaxInvitations = 1000 // open ones of an organisation
 	maxInvited     = 1024 // bytes of how somebody is named in one
@@ -31,7 +31,7 @@ func (o Together) fields(c *coder) Op {
 	for i := range record.List(&c.Coder, &o.Then, 2) {
 		c.part(&o.Then[i], Kind.MayFollow)
 	}
-	c.Check(len(o.Then) <= maxThen)
+	c.Check(len(o.Then) <= MaxThen)
 	return o
 }
 

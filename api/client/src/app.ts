@@ -8,6 +8,8 @@ import type { RequestOptions } from './transport.js'
 export interface UserProperties {
   username: string
   email?: string
+  /** Whether `email` is verified. Changing the address resets it. */
+  confirmed?: boolean
   name?: string
   picture?: string
   [property: string]: any

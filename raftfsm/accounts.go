@@ -1,0 +1,38 @@
+package raftfsm
+
+import (
+	"github.com/trellisdb/trellis/raftfsm/catalog"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
+)
+
+// resetConfirmed sets "confirmed" to false in the patched JSON of an account whose email address has
+// changed, unless the patch sets that property itself. The state machine does this because a handler
+// cannot know the stored address at the time of the write, for example in a batch or a write by query.
+func (m *Machine) resetConfirmed(c *catalog.Collection, stored, patch, patched []byte) ([]byte, error) {
+	accounts := users
+	if c.App == entity.Management {
+		accounts = command.Admins().Collection
+	}
+	if !m.metered() || c.Name != accounts {
+		return patched, nil
+	}
+	// This search is not charged separately because it costs a fraction of the merge.
+	if _, sent := jsontext.Find(patch, "email"); !sent {
+		return patched, nil
+	}
+	for _, object := range [][]byte{stored, patch, patched} {
+		if err := m.chargeFind(object, 2); err != nil {
+			return nil, err
+		}
+	}
+	_, explicit := jsontext.Find(patch, "confirmed")
+	confirmed, _ := jsontext.Find(stored, "confirmed")
+	before, _ := jsontext.Find(stored, "email")
+	after, _ := jsontext.Find(patched, "email")
+	if explicit || string(confirmed.Value) != "true" || len(before.Value)+len(after.Value) == 0 || sameText(before, after) {
+		return patched, nil
+	}
+	return m.merge(patched, []byte(`{"confirmed":false}`))
+}
