@@ -31,6 +31,7 @@ func (h *Handlers) serve(r *Route, req *wire.Request) (*wire.Reply, error) {
 		_, err := req.Principal.In(req.App.Application)
 		return nil, err
 	}
+	req.TreatNullAsEmpty()
 	c := &call{Call: accounts.Call{Accounts: h.Accounts, Req: req}, Handlers: h, route: r}
 	if err := c.resolve(); err != nil {
 		return nil, err

@@ -42,6 +42,8 @@ type body struct {
 	limit    int    // maximum size in memory, after decompression
 	digest   []byte // stands for content that was read as an upload
 	stream   stream
+
+	nullIsEmpty bool // see [Request.TreatNullAsEmpty]
 }
 
 // stream is a body as it arrives. After an error it returns only errors: bytes
@@ -144,9 +146,18 @@ func (r *Request) RawBody() ([]byte, error) {
 
 // Kind returns what the body is.
 func (r *Request) Kind() (BodyKind, error) {
-	_, err := r.Body()
+	content, err := r.Body()
+	if r.body.nullIsEmpty {
+		if text := bytes.TrimSpace(content); len(text) == 0 || string(text) == "null" {
+			return NoBody, err
+		}
+	}
 	return r.body.kind, err
 }
+
+// TreatNullAsEmpty makes [Request.Kind] report NoBody for a body that is "null" or blank, regardless
+// of its content type. Some SDKs send such a body when a call has no arguments.
+func (r *Request) TreatNullAsEmpty() { r.body.nullIsEmpty = true }
 
 // JSON returns the body as checked JSON text; nil if there is no body.
 // NotSupported if the body is something else.

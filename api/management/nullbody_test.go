@@ -1,0 +1,27 @@
+package management_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/orgtest"
+)
+
+// TestNullBodyCountsAsEmpty sends the bodies that SDKs use for "no arguments" to every management
+// route that changes data.
+func TestNullBodyCountsAsEmpty(t *testing.T) {
+	w := orgtest.New(t)
+	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/users/acmeowner", Token: w.Acme.Owner, Body: "null"})
+	for _, r := range matrix(w) {
+		if r.method == "GET" || !strings.HasPrefix(r.path, "/management/") || strings.HasSuffix(r.path, "/import") { // an import's body is a file
+			continue
+		}
+		want := w.Ask(call{Method: r.method, Path: r.path, Token: w.Super}).Error()
+		for _, body := range []call{{Body: "null"}, {Body: " \n"}, {Body: "null\n", Type: formType}, {Body: "null", Type: "text/plain"}} {
+			body.Method, body.Path, body.Token = r.method, r.path, w.Super
+			if a := w.Ask(body); a.Error() != want {
+				t.Errorf("%s %s with %q as %q: %s, want %s", r.method, r.path, body.Body, body.Type, a.Error(), want)
+			}
+		}
+	}
+}
