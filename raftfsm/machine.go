@@ -483,6 +483,12 @@ func (m *Machine) dispatch(cmd *command.Command) (result, error) {
 		return m.setInvitation(cmd, &op)
 	case command.RestoreApplication:
 		return m.restoreApplication(cmd, &op)
+	case command.DeleteOrganization:
+		return m.deleteOrganization(cmd, &op)
+	case command.RestoreOrganization:
+		return m.restoreOrganization(cmd, &op)
+	case command.ForgetOrganization:
+		return m.forgetOrganization(cmd, &op)
 	case command.TouchToken:
 		return m.touchToken(cmd, &op)
 	case command.TakeCode:

@@ -2,11 +2,14 @@ package raftfsm
 
 import (
 	"bytes"
+	"strconv"
 
+	"github.com/trellisdb/trellis/raftfsm/catalog"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -160,4 +163,118 @@ func (m *Machine) restoreApplication(cmd *command.Command, op *command.RestoreAp
 	m.link(keys.LinkApplication, op.Organization, op.Application)
 	m.touch(cmd.App, "")
 	return res, m.endTask(op.Application)
+}
+
+// organizationRecord is an organization as the commands that delete and restore it see it.
+type organizationRecord struct {
+	entity.Entity
+	collection      *catalog.Collection
+	exists, deleted bool
+}
+
+func (m *Machine) findOrganization(id entity.ID) (o organizationRecord, err error) {
+	rules := command.Organizations()
+	if o.collection, err = m.open(entity.Management, rules.Collection, rules.Unique); err != nil {
+		return o, err
+	}
+	if o.Entity, o.exists, err = m.find(o.collection, &command.Target{ID: id}); err != nil || !o.exists {
+		return o, err
+	}
+	if err := m.chargeFind(o.JSON, 1); err != nil {
+		return o, err
+	}
+	o.JSON = bytes.Clone(o.JSON)
+	_, o.deleted = jsontext.Find(o.JSON, command.DeletedAt)
+	return o, nil
+}
+
+// setDeletedAt sets [command.DeletedAt] in an organization's record to a JSON value.
+func (m *Machine) setDeletedAt(cmd *command.Command, id entity.ID, value string) error {
+	patch := []byte(`{"` + command.DeletedAt + `":` + value + `}`)
+	_, err := m.updateEntity(cmd, &command.UpdateEntity{Rules: command.Organizations(), Target: command.Target{ID: id}, Patch: patch})
+	return err
+}
+
+func (m *Machine) deleteOrganization(cmd *command.Command, op *command.DeleteOrganization) (result, error) {
+	o, err := m.findOrganization(op.Organization)
+	if err != nil {
+		return result{}, err
+	}
+	if !o.exists || o.deleted {
+		return result{}, command.Refuse(fault.EntityNotFound, "organization %s not found", op.Organization)
+	}
+	if err := m.setDeletedAt(cmd, o.ID, strconv.FormatInt(cmd.Time, 10)); err != nil {
+		return result{}, err
+	}
+	return result{}, m.recordTask(&entity.Task{
+		ID: o.ID, Kind: entity.TaskPurgeOrganization, App: entity.Management, Priority: entity.Idle, State: entity.TaskReady,
+		Created: cmd.Time, NotBefore: max(op.PurgeAt, 0),
+	})
+}
+
+func (m *Machine) restoreOrganization(cmd *command.Command, op *command.RestoreOrganization) (result, error) {
+	o, err := m.findOrganization(op.Organization)
+	if err != nil {
+		return result{}, err
+	}
+	purge, planned, err := storage.ReadTask(m.batch, op.Organization)
+	if err != nil {
+		return result{}, err
+	}
+	if !o.deleted {
+		return result{}, command.Refuse(fault.EntityNotFound, "deleted organization %s not found", op.Organization)
+	}
+	if planned && (purge.Step > 0 || cmd.Time > purge.NotBefore-purgeMargin) {
+		return result{}, command.Refuse(fault.EntityNotFound, "organization %s cannot be restored because its grace period has ended", op.Organization)
+	}
+	if err := m.setDeletedAt(cmd, o.ID, "null"); err != nil {
+		return result{}, err
+	}
+	m.putCredential(cmd.App, o.ID, entity.CredentialSecret, &entity.Credential{Changed: cmd.Time, RevokedBefore: cmd.Time, Value: op.Secret})
+	return result{}, m.endTask(o.ID)
+}
+
+// maxForgottenLinks limits the links of one relation that a ForgetOrganization removes.
+const maxForgottenLinks = 500
+
+func (m *Machine) forgetOrganization(cmd *command.Command, op *command.ForgetOrganization) (result, error) {
+	o, err := m.findOrganization(op.Organization)
+	if err != nil || !o.deleted {
+		return result{}, err
+	}
+	for _, relation := range []byte{keys.LinkApplication, keys.LinkDeletedApp} {
+		if apps, err := m.links(relation, o.ID, 1); err != nil || len(apps) > 0 {
+			return result{}, err
+		}
+	}
+	for _, relation := range [][2]byte{{keys.LinkInvited, keys.LinkInvitedTo}, {keys.LinkMember, keys.LinkMemberOf}} {
+		ids, err := m.links(relation[0], o.ID, maxForgottenLinks)
+		if err != nil {
+			return result{}, err
+		}
+		for _, id := range ids {
+			m.unlink(relation[0], o.ID, id)
+			m.unlink(relation[1], id, o.ID)
+		}
+		if len(ids) > 0 { // a later command removes the record, because that can be rejected
+			m.touch(cmd.App, "")
+			return result{}, nil
+		}
+	}
+	if err := m.remove(o.collection, &o.Entity); err != nil {
+		return result{}, err
+	}
+	m.touch(cmd.App, "")
+	return result{}, m.removeHeld(o.collection, o.ID)
+}
+
+// links returns the targets of at most limit links of the registry.
+func (m *Machine) links(relation byte, from entity.ID, limit int) (ids []entity.ID, err error) {
+	lower, upper := keys.LinkRange(m.cfg.Partition, entity.Management, relation, from)
+	err = m.batch.Scan(lower, upper, func(key, _ []byte) bool {
+		_, _, to, _ := keys.DecodeLink(key)
+		ids = append(ids, to)
+		return len(ids) < limit
+	})
+	return ids, err
 }

@@ -233,16 +233,24 @@ func (c *Call) AdminPassword() (*wire.Reply, error) {
 	return wire.Management("set user password"), nil
 }
 
-// AdminOrganizations lists the organisations of an admin user, or those that have invited him.
+// AdminOrganizations lists the organizations of an admin user: the live ones, the deleted ones, or those
+// that have sent an invitation.
 func (c *Call) AdminOrganizations() (*wire.Reply, error) {
 	const action = "get user management"
-	if c.Req.Query("invited") == "true" {
-		list, err := c.dir.InvitedTo(c.Req.Context(), c.Admin)
+	respond := func(list []*directory.Organization, err error) (*wire.Reply, error) {
 		names := make(map[string]string, len(list))
 		for _, o := range list {
 			names[o.Key()] = o.ID.String()
 		}
 		return wire.Management(action).Field("data", names), err
+	}
+	switch invited, deleted := c.Req.Query("invited") == "true", c.Req.Query("deleted") == "true"; {
+	case invited && deleted:
+		return nil, bad(`parameters "invited" and "deleted" cannot be combined`)
+	case invited:
+		return respond(c.dir.InvitedTo(c.Req.Context(), c.Admin))
+	case deleted:
+		return respond(c.dir.DeletedOrganizationsOf(c.Req.Context(), c.Admin.ID, 10_000))
 	}
 	list, err := c.dir.Memberships(c.Req.Context(), c.Admin.ID, false, 10_000)
 	if err != nil {

@@ -41,7 +41,7 @@ func (c *Call) MayFound(name string) error {
 	if err := c.taken.Check(ctx); err != nil {
 		return err
 	}
-	_, err := c.dir.Organization(ctx, name)
+	_, err := c.dir.AnyOrganization(ctx, name)
 	if fault.Is(err, fault.Management) { // there is none
 		return nil
 	}

@@ -106,6 +106,8 @@ var repeated = []string{
 	`POST guest /management/users {"username":"fay","email":"fay@example.test","password":"fay-secret"}`,
 	`POST guest /management/orgs {"organization":"fays","username":"faye","email":"faye@example.test","password":"fay-secret"}`,
 	`POST owner /management/users/me/orgs {"organization":"second"}`,
+	`DELETE owner /management/orgs/second?confirm_organization_identifier=second`,
+	`POST owner /management/orgs/second/restore`,
 }
 
 // TestRepeatedWrites: a write that is sent again with its Idempotency-Key gets the status of the first

@@ -309,6 +309,8 @@ declare class Batch {
 declare interface UserProperties {
     username: string;
     email?: string;
+    /** Whether `email` is verified. Changing the address resets it. */
+    confirmed?: boolean;
     name?: string;
     picture?: string;
     [property: string]: any;
@@ -373,6 +375,10 @@ declare class Management extends Client<Admin> {
     createOrganization(organization: NewOrganization, options?: RequestOptions): Promise<Admin>;
     /** The names of the organisations of the administrator who is signed in. */
     organizations(options?: RequestOptions): Promise<string[]>;
+    /** Deletes an organization with all its applications. It can be restored for as long as the server keeps it. */
+    deleteOrganization(organization: string, options?: RequestOptions): Promise<void>;
+    /** Restores a deleted organization. It gets a new client secret. */
+    restoreOrganization(organization: string, options?: RequestOptions): Promise<void>;
     /** Makes an application. With the access `owner` its users see only what is theirs; that is the one for pages in a browser. */
     createApplication(organization: string, application: {
         name: string;

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/auth"
 	"github.com/trellisdb/trellis/api/wire"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -268,7 +269,7 @@ func (d *Directory) clientOfToken(v *storage.View, owner auth.Owner, t *entity.T
 }
 
 // clientPrincipal returns the client of an organisation or application that
-// still exists.
+// still exists, and whose organization is not deleted.
 func clientPrincipal(v *storage.View, owner auth.Owner, id entity.ID) (*auth.Principal, error) {
 	collection := organizationsName
 	p := &auth.Principal{Kind: auth.OrgClient, ID: id, Organizations: []entity.ID{id}}
@@ -276,11 +277,17 @@ func clientPrincipal(v *storage.View, owner auth.Owner, id entity.ID) (*auth.Pri
 		collection = applicationsName
 		p = &auth.Principal{Kind: auth.AppClient, ID: id, App: id}
 	}
-	_, ok, err := find(v, entity.Management, collection, id)
+	e, ok, err := find(v, entity.Management, collection, id)
+	if err == nil && ok && owner == auth.OwnerApplication {
+		var app command.Application
+		if app, err = command.ApplicationOf(&e); err == nil {
+			e, ok, err = find(v, entity.Management, organizationsName, app.Organization)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
-	if !ok {
+	if !ok || isDeleted(&e) {
 		return nil, principalGone()
 	}
 	return p, nil

@@ -5,15 +5,18 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Properties of an application's record that only the server sets, and never shows.
 const (
-	// RestoreLock is the hash of the password by which a deleted application may be
-	// restored.
+	// RestoreLock is the hash of the password by which a deleted application or
+	// organization may be restored.
 	RestoreLock = "s:restore"
 
 	serverPrefix = "s:"
@@ -45,4 +48,49 @@ func (d *Directory) DeletedApplication(ctx context.Context, org, id entity.ID) (
 		return nil
 	})
 	return gone, err
+}
+
+// isDeleted reports whether the record of an organization is marked as deleted.
+func isDeleted(e *entity.Entity) bool {
+	_, deleted := jsontext.Find(e.JSON, command.DeletedAt)
+	return deleted
+}
+
+// AnyOrganization is like [Directory.Organization], but also finds a deleted organization.
+func (d *Directory) AnyOrganization(ctx context.Context, segment string) (org *Organization, err error) {
+	err = d.with(ctx, entity.Management, func(v *storage.View) (err error) {
+		org, err = readAnyOrganization(v, segment)
+		return err
+	})
+	if err == nil && org == nil {
+		err = fault.New(fault.Management, "Could not find organization for ID: %s", clip(segment))
+	}
+	return org, err
+}
+
+// DeletedOrganizationsOf returns the deleted organizations among the first limit memberships of an admin
+// user. Only their IDs and names are set.
+func (d *Directory) DeletedOrganizationsOf(ctx context.Context, admin entity.ID, limit int) (list []*Organization, err error) {
+	err = d.with(ctx, entity.Management, func(v *storage.View) error {
+		ids, err := organizationIDs(v, admin)
+		if err != nil {
+			return err
+		}
+		for _, id := range ids[:min(limit, len(ids))] {
+			e, ok, err := find(v, entity.Management, organizationsName, id)
+			if err != nil {
+				return err
+			}
+			if !ok || !isDeleted(&e) {
+				continue
+			}
+			name, err := recordName(&e)
+			if err != nil {
+				return err
+			}
+			list = append(list, &Organization{ID: id, Name: name})
+		}
+		return nil
+	})
+	return list, err
 }

@@ -63,7 +63,7 @@ func (d *Directory) InvitedTo(ctx context.Context, a *Account) (list []*Organiza
 			if err != nil {
 				return err
 			}
-			if !ok {
+			if !ok || isDeleted(&e) {
 				continue
 			}
 			name, err := recordName(&e)

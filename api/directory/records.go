@@ -26,6 +26,8 @@ type Organization struct {
 	Settings   map[string]string // they come before those of the server; must not be changed
 	Rates      wire.Rates        // of all its applications together
 	Truncated  bool              // Properties was left out of a list for lack of memory
+	Deleted    bool              // the organization is in its grace period or being purged
+	Lock       string            // see [RestoreLock]; only set if Deleted
 }
 
 // Settings of an organisation that change how its applications answer.
@@ -84,7 +86,7 @@ var indexedNames = map[string]bool{
 	"name": true, "username": true, "email": true, "activated": true, "confirmed": true, "disabled": true, "deactivated": true,
 	"organization": true, "open": true, "owned": true, "number": true, "accesstokenttl": true, "inactivity": true,
 	"registration_requires_email_confirmation": true, "registration_requires_admin_approval": true, "notify_admin_of_new_users": true,
-	RateOfAddress: true, RateOfUser: true, RateOfAll: true,
+	RateOfAddress: true, RateOfUser: true, RateOfAll: true, command.DeletedAt: true,
 }
 
 func parseRecord(e *entity.Entity) (*record, error) {
@@ -165,11 +167,16 @@ func organizationOf(e entity.Entity) (*Organization, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Organization{
+	o := &Organization{
 		ID: e.ID, Name: text(v, "name"), Activated: flag(v, "activated", true), Properties: customs(v), Settings: settings(v), Rates: ratesOf(v),
-	}, nil
+	}
+	if o.Deleted = lookup(v, command.DeletedAt) != nil; o.Deleted {
+		o.Lock = text(v, RestoreLock)
+	}
+	return o, nil
 }
 
+// applicationOf decodes the record of an application. It returns nil if the organization is deleted.
 func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 	v, err := parseRecord(&e)
 	if err != nil {
@@ -202,14 +209,12 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 	}
 	a.Partition = p
 	o, err := readOrganization(view, org.String())
-	if err != nil {
+	if err != nil || o == nil {
 		return nil, err
 	}
-	if o != nil {
-		a.BaseURL = strings.TrimRight(o.Settings[SettingBaseURL], "/")
-		a.Connections = o.Settings[SettingConnections]
-		a.OrganizationRates = o.Rates
-	}
+	a.BaseURL = strings.TrimRight(o.Settings[SettingBaseURL], "/")
+	a.Connections = o.Settings[SettingConnections]
+	a.OrganizationRates = o.Rates
 	return a, nil
 }
 

@@ -69,8 +69,17 @@ func CheckName(what, name string) error {
 // clip shortens a client's text for an error message.
 func clip(s string) string { return fault.Clip(s, 200) }
 
-// readOrganization returns nil if there is none.
+// readOrganization returns the organization with a name or UUID, or nil if there is none or it is deleted.
 func readOrganization(v *storage.View, segment string) (*Organization, error) {
+	o, err := readAnyOrganization(v, segment)
+	if err != nil || o == nil || o.Deleted {
+		return nil, err
+	}
+	return o, nil
+}
+
+// readAnyOrganization is like [readOrganization], but also returns a deleted organization.
+func readAnyOrganization(v *storage.View, segment string) (*Organization, error) {
 	var e entity.Entity
 	var ok bool
 	var err error
@@ -210,7 +219,7 @@ func readApplicationNames(v *storage.View, org entity.ID, deleted bool) ([]AppNa
 }
 
 // AllApplications lists the applications of the cluster, newest first: at most
-// limit of them.
+// limit of them. It omits the applications of deleted organizations.
 func (d *Directory) AllApplications(ctx context.Context, deleted bool, limit int) ([]AppName, error) {
 	collection := applicationsName
 	if deleted {
@@ -218,10 +227,22 @@ func (d *Directory) AllApplications(ctx context.Context, deleted bool, limit int
 	}
 	var names []AppName
 	err := d.with(ctx, entity.Management, func(v *storage.View) error {
+		hidden := map[string]bool{} // by name of the organization
 		return scan(v, collection, limit, func(e entity.Entity) error {
 			name, err := recordName(&e)
 			if err != nil {
 				return err
+			}
+			org, _, _ := strings.Cut(name, "/")
+			if _, known := hidden[org]; !known {
+				o, err := readOrganization(v, org)
+				if err != nil {
+					return err
+				}
+				hidden[org] = o == nil
+			}
+			if hidden[org] {
+				return nil
 			}
 			names = append(names, AppName{ID: e.ID, Name: strings.ToLower(name)})
 			return nil
@@ -233,16 +254,44 @@ func (d *Directory) AllApplications(ctx context.Context, deleted bool, limit int
 // AllOrganizations lists the organisations of the cluster, newest first, at
 // most limit of them. It begins after the one with the number after (0: with
 // the newest). next is the number for the next call, 0 if there are no more.
+// The result includes deleted organizations.
 func (d *Directory) AllOrganizations(ctx context.Context, after entity.Seq, limit int) (orgs []*Organization, next entity.Seq, err error) {
+	return d.scanOrganizations(ctx, after, limit, func(*entity.Entity) bool { return true })
+}
+
+// Organizations is like [Directory.AllOrganizations] for either the live or the deleted organizations.
+// A page can be short although more follow.
+func (d *Directory) Organizations(ctx context.Context, deleted bool, after entity.Seq, limit int) (orgs []*Organization, next entity.Seq, err error) {
+	return d.scanOrganizations(ctx, after, limit, func(e *entity.Entity) bool { return isDeleted(e) == deleted })
+}
+
+// maxScannedOrganizations limits the records that are read for one page of organizations.
+const maxScannedOrganizations = 10_000
+
+// errPageFull stops a scan.
+var errPageFull = errors.New("page is full")
+
+func (d *Directory) scanOrganizations(ctx context.Context, after entity.Seq, limit int, include func(*entity.Entity) bool) (orgs []*Organization, next entity.Seq, err error) {
+	scanned := 0
 	err = d.with(ctx, entity.Management, func(v *storage.View) error {
-		return scanFrom(v, organizationsName, after, limit, func(e entity.Entity) error {
-			o, err := listedOrganization(ctx, e)
-			if orgs = append(orgs, o); len(orgs) == limit {
-				next = e.Seq
+		return scanFrom(v, organizationsName, after, maxScannedOrganizations, func(e entity.Entity) error {
+			if include(&e) {
+				o, err := listedOrganization(ctx, e)
+				if err != nil {
+					return err
+				}
+				orgs = append(orgs, o)
 			}
-			return err
+			if scanned++; len(orgs) == limit || scanned == maxScannedOrganizations {
+				next = e.Seq
+				return errPageFull
+			}
+			return nil
 		})
 	})
+	if errors.Is(err, errPageFull) {
+		err = nil
+	}
 	return orgs, next, err
 }
 
@@ -386,7 +435,7 @@ func (d *Directory) Describe(ctx context.Context, org entity.ID, members bool) (
 
 func readMembership(ctx context.Context, v *storage.View, id entity.ID, members bool) (*Membership, error) {
 	e, ok, err := find(v, entity.Management, organizationsName, id)
-	if err != nil || !ok {
+	if err != nil || !ok || isDeleted(&e) {
 		return nil, err
 	}
 	m := new(Membership)

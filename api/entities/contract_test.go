@@ -49,7 +49,7 @@ func TestEnvelope(t *testing.T) {
 		code         string
 	}{
 		{"GET", "/acme", 405, "not_allowed"}, {"DELETE", "/acme/sandbox", 405, "unsupported_rest_operation"},
-		{"DELETE", "/management/orgs", 405, "not_allowed"}, {"DELETE", "/management/orgs/acme", 501, "not_implemented"},
+		{"DELETE", "/management/orgs", 405, "not_allowed"}, {"DELETE", "/management/orgs/acme", 400, "illegal_argument"},
 	} {
 		if a, err := r.Do(tc.method, tc.path, r.Admin, ""); err != nil || a.Status != tc.status || a.Code() != tc.code {
 			t.Errorf("%s %s: %v %d %s, want %d %s", tc.method, tc.path, err, a.Status, a.Body, tc.status, tc.code)

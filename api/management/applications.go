@@ -161,7 +161,7 @@ func (c *call) deleteApplication() (*wire.Reply, error) {
 		return nil, bad("Cannot delete application without supplying correct application name: confirm_application_identifier must be %q", named)
 	}
 	op := command.DeleteApplication{Organization: c.Org.ID, Application: c.app.ID, PurgeAt: c.Req.Time().Add(c.cfg.PurgeAfter).UnixMilli()}
-	lock, err := c.lock()
+	lock, err := c.lock(command.DeletedApplications(), c.app.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -171,10 +171,10 @@ func (c *call) deleteApplication() (*wire.Reply, error) {
 	return c.aboutApplication("delete", c.app.ID, c.app.Name), nil
 }
 
-// lock returns the command that says by which password an application that was deleted
+// lock returns the command that says by which password a deleted application or organization
 // may be restored: only the superuser can set one, and each deletion without one clears
 // it. What is stored is a hash.
-func (c *call) lock() (command.Op, error) {
+func (c *call) lock(rules command.Rules, id entity.ID) (command.Op, error) {
 	fields := directory.Fields{directory.RestoreLock: json.RawMessage("null")}
 	if password := c.Req.Query(restorePassword); password != "" && c.Req.Principal.Kind == auth.Superuser {
 		hash, err := c.Passwords.Hash(c.Req.Context(), password)
@@ -183,9 +183,19 @@ func (c *call) lock() (command.Op, error) {
 		}
 		fields.Set(directory.RestoreLock, string(hash))
 	}
-	return command.UpdateEntity{
-		Rules: command.DeletedApplications(), Target: command.Target{ID: c.app.ID}, Patch: fields.JSON(),
-	}, nil
+	return command.UpdateEntity{Rules: rules, Target: command.Target{ID: id}, Patch: fields.JSON()}, nil
+}
+
+// unlock checks the password that [call.lock] has stored. The superuser does not need it.
+func (c *call) unlock(hash string) error {
+	if hash == "" || c.Req.Principal.Kind == auth.Superuser {
+		return nil
+	}
+	right, err := c.Passwords.Is(c.Req.Context(), []byte(hash), c.Req.Query(restorePassword))
+	if err == nil && !right {
+		err = bad("restore_password is missing or wrong")
+	}
+	return err
 }
 
 // restoreApplication brings a deleted application back, named by its UUID.
@@ -201,14 +211,8 @@ func (c *call) restoreApplication() (*wire.Reply, error) {
 	if gone == nil {
 		return nil, fault.New(fault.EntityNotFound, "Deleted application ID %s not found", id)
 	}
-	if gone.Lock != "" && c.Req.Principal.Kind != auth.Superuser {
-		right, err := c.Passwords.Is(c.Req.Context(), []byte(gone.Lock), c.Req.Query(restorePassword))
-		if err != nil {
-			return nil, err
-		}
-		if !right {
-			return nil, bad("restore_password is missing or wrong")
-		}
+	if err := c.unlock(gone.Lock); err != nil {
+		return nil, err
 	}
 	secret, err := c.dir.NewClientSecret(auth.OwnerApplication, id)
 	if err != nil {

@@ -60,7 +60,11 @@ func (c *call) resolve() (err error) {
 	org, user := c.segment("org"), c.segment("user")
 	c.Who = cmp.Or(c.segment("who"), user, org)
 	if org != "" {
-		c.Org, err = c.dir.Organization(ctx, org)
+		find := c.dir.Organization
+		if c.route.is&evenDeleted != 0 {
+			find = c.dir.AnyOrganization
+		}
+		c.Org, err = find(ctx, org)
 		if err = c.missed(err); err != nil {
 			return err
 		}

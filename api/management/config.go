@@ -27,7 +27,7 @@ type Config struct {
 	// NewApplications is the access that applications begin with if nobody says another:
 	// AccessOpen or AccessOwner.
 	NewApplications string
-	// PurgeAfter is how long what a deleted application holds is kept.
+	// PurgeAfter is how long the data of a deleted application or organization is kept.
 	PurgeAfter time.Duration
 	// MaxMeasured is of how many entities at most the size is measured, at once.
 	MaxMeasured uint64

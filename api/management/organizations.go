@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 func (c *call) showOrganization() (*wire.Reply, error) {
@@ -21,8 +22,55 @@ func (c *call) showOrganization() (*wire.Reply, error) {
 	return wire.Management("").Field("organization", org.Show()), nil
 }
 
+// deleteOrganization hides an organization and its applications, and schedules their purge.
 func (c *call) deleteOrganization() (*wire.Reply, error) {
-	return nil, fault.New(fault.NotImplemented, "Organization deletion is not supported")
+	confirmation := c.Req.Query("confirm_organization_identifier")
+	if !keys.SameFold(confirmation, c.Org.Name) && !strings.EqualFold(confirmation, c.Org.ID.String()) {
+		return nil, bad("parameter confirm_organization_identifier must be the name or UUID of the organization to delete, such as %q", c.Org.Name)
+	}
+	lock, err := c.lock(command.Organizations(), c.Org.ID)
+	if err != nil {
+		return nil, err
+	}
+	activity, err := c.organizationActivity("delete", "deleted an organization named")
+	if err != nil {
+		return nil, err
+	}
+	op := command.DeleteOrganization{Organization: c.Org.ID, PurgeAt: c.Req.Time().Add(c.cfg.PurgeAfter).UnixMilli()}
+	if _, err := c.Propose(op, append(activity, lock)...); err != nil {
+		return nil, err
+	}
+	return c.aboutOrganization("delete organization"), nil
+}
+
+// restoreOrganization reverses the deletion of an organization, and gives it a new client secret.
+func (c *call) restoreOrganization() (*wire.Reply, error) {
+	if err := c.unlock(c.Org.Lock); err != nil {
+		return nil, err
+	}
+	secret, err := c.dir.NewClientSecret(auth.OwnerOrganization, c.Org.ID)
+	if err != nil {
+		return nil, err
+	}
+	activity, err := c.organizationActivity("restore", "restored an organization named")
+	if err != nil {
+		return nil, err
+	}
+	if _, err := c.Propose(command.RestoreOrganization{Organization: c.Org.ID, Secret: secret.Value}, activity...); err != nil {
+		return nil, err
+	}
+	return c.aboutOrganization("restore organization"), nil
+}
+
+// organizationActivity returns the commands that post an activity about the call's organization.
+func (c *call) organizationActivity(verb, sentence string) ([]command.Op, error) {
+	e := organizationEvent(c.Org)
+	e.verb, e.sentence = verb, sentence
+	return c.tell(e)
+}
+
+func (c *call) aboutOrganization(action string) *wire.Reply {
+	return wire.Management(action).Field("status", "ok").Field("data", map[string]string{"uuid": c.Org.ID.String(), "name": c.Org.Name})
 }
 
 func (c *call) listOrganizations() (*wire.Reply, error) {
@@ -37,7 +85,7 @@ func (c *call) listOrganizations() (*wire.Reply, error) {
 		}
 	}
 	ctx := c.Req.Context()
-	orgs, next, err := c.dir.AllOrganizations(ctx, entity.Seq(after), min(limit, 1000))
+	orgs, next, err := c.dir.Organizations(ctx, c.Req.Query("deleted") == "true", entity.Seq(after), min(limit, 1000))
 	if err != nil {
 		return nil, err
 	}

@@ -38,11 +38,12 @@ type Route struct {
 type trait byte
 
 const (
-	changes   trait = 1 << iota // what it does is noted in the log
-	ofOrg                       // {user} must be a member of {org}
-	asTyped                     // {user} may be nobody for those who may call it: the route says so
-	largeBody                   // the body is data, so it may exceed wire.MaxParameterBytes
-	anyState                    // {org} need not be activated
+	changes     trait = 1 << iota // what it does is noted in the log
+	ofOrg                         // {user} must be a member of {org}
+	asTyped                       // {user} may be nobody for those who may call it: the route says so
+	largeBody                     // the body is data, so it may exceed wire.MaxParameterBytes
+	anyState                      // {org} need not be activated
+	evenDeleted                   // {org} may be deleted
 )
 
 // Routes returns the routes of this package: the access matrix is made of them.
@@ -69,7 +70,8 @@ func organizationRoutes() []Route {
 		{"GET", "/management/orgs", Superuser, 0, (*call).listOrganizations, nil},
 		{"GET", "/management/orgs/{org}", Members, anyState, (*call).showOrganization, nil},
 		{"PUT", "/management/orgs/{org}", Members, changes, (*call).updateOrganization, nil},
-		{"DELETE", "/management/orgs/{org}", Public, 0, (*call).deleteOrganization, nil},
+		{"DELETE", "/management/orgs/{org}", Members, changes | anyState, (*call).deleteOrganization, nil},
+		{"POST", "/management/orgs/{org}/restore", Members, changes | anyState | evenDeleted, (*call).restoreOrganization, nil},
 		{"GET", "/management/orgs/{org}/activate", Public, changes, (*call).ActivateOrganization, nil},
 		{"GET", "/management/orgs/{org}/confirm", Public, changes, (*call).ConfirmOrganization, nil},
 		{"GET", "/management/orgs/{org}/reactivate", Public, changes, (*call).ReactivateOrganization, nil},

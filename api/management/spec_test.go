@@ -111,7 +111,7 @@ func TestExamplesOfManagement(t *testing.T) {
 		{"GET", "/management/orgs/acme/credentials", dana, nil, "200", "action=get_organization_client_credentials credentials.client_id credentials.client_secret"},
 		{"POST", "/management/orgs/acme/credentials", dana, nil, "200", "action=generate_organization_client_credentials credentials.client_id credentials.client_secret"},
 		{"POST", "/management/orgs/credentials", dana, nil, "405 not_allowed", ""},
-		{"DELETE", "/management/orgs/acme", "", nil, "501 not_implemented", ""},
+		{"DELETE", "/management/orgs/acme", dana, nil, "400 illegal_argument", ""},
 		{"GET", "/management/orgs/acme/config", super, nil, "200", "action=get_organization_configuration configuration"},
 		{"GET", "/management/orgs/acme/config?separate_defaults=true", super, nil, "200", "orgConfiguration defaults !configuration"},
 		{"PUT", "/management/orgs/acme/config", super, object{"usergrid.rest.default-connection-param": "none"}, "200", "action=put_organization_configuration"},

@@ -61,7 +61,7 @@ func TestExamplesOfEnvelopes(t *testing.T) {
 		{"GET", "/acme", acme.Owner, nil, "405 not_allowed", "exception=javax.ws.rs.NotAllowedException"},
 		{"DELETE", "/acme/shop/books", acme.Owner, nil, "405 unsupported_service_operation", "exception=org.apache.usergrid.services.exceptions.UnsupportedServiceOperationException"},
 		{"DELETE", "/acme/shop", acme.Owner, nil, "405 unsupported_rest_operation", "exception=" + rest + "UnsupportedRestOperationException"},
-		{"DELETE", "/management/orgs/acme", "", nil, "501 not_implemented", "exception=org.apache.commons.lang.NotImplementedException"},
+		{"GET", "/management/externaltoken", "", nil, "501 not_implemented", "exception=org.apache.commons.lang.NotImplementedException"},
 		{"POST", "/acme/shop/books", acme.Owner, object{"name": "DUNE"}, duplicate, "exception=" + persistence + "DuplicateUniquePropertyExistsException"},
 		{"POST", "/management/orgs/acme/apps", acme.Owner, object{"name": "shop"}, "409 application_already_exists", "exception=" + persistence + "ApplicationAlreadyExistsException"},
 		{"POST", "/acme/shop/users", acme.Owner, object{}, "400 required_property_not_found", "exception=" + persistence + "RequiredPropertyNotFoundException"},

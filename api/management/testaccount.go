@@ -70,7 +70,11 @@ func (h *Handlers) SetUpTestAccount(ctx context.Context, t TestAccount) error {
 
 // testAccount is one try.
 func (h *Handlers) testAccount(ctx context.Context, t *TestAccount) error {
-	org, err := h.dir.Organization(ctx, t.Organization)
+	org, err := h.dir.AnyOrganization(ctx, t.Organization)
+	if err == nil && org.Deleted {
+		h.Log.Warn("skipping the test account because its organization is deleted", "organization", org.Name)
+		return nil
+	}
 	if fault.Is(err, fault.Management) {
 		if err = h.testOrganization(ctx, t); fault.Is(err, fault.Duplicate) { // by another node, perhaps
 			if _, none := h.dir.Organization(ctx, t.Organization); none == nil {
@@ -122,10 +126,19 @@ func (h *Handlers) testOrganization(ctx context.Context, t *TestAccount) error {
 	if err != nil {
 		return err
 	}
+	op := command.CreateOrganization{Organization: org, Name: t.Organization, Owner: owner, Application: &sandbox}
+	// The owner's account outlives a purge of the organization. Its password shows that it is not the
+	// account of another person.
+	switch existing, err := h.Accounts.SignIn(ctx, entity.Management, t.Username, entity.CredentialPassword, t.Password); {
+	case err == nil:
+		admin, op.Owner, op.OwnerID = existing, nil, existing.ID
+	case !fault.Is(err, fault.InvalidGrant):
+		return err
+	}
 	told := organizationEvent(&directory.Organization{ID: org.ID, Name: t.Organization})
 	return h.proposeAtStart(ctx, command.Together{
-		First: command.CreateOrganization{Organization: org, Name: t.Organization, Owner: owner, Application: &sandbox},
-		Then:  []command.Op{told.post(admin, []entity.ID{owner.ID}, time.Now().UnixMilli())},
+		First: op,
+		Then:  []command.Op{told.post(admin, []entity.ID{admin.ID}, time.Now().UnixMilli())},
 	})
 }
 

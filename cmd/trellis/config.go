@@ -109,7 +109,7 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.String("gossip-advertise", "", "address at which other nodes reach --gossip-addr (default: that)")
 	fs.String("zone", "", "where this node stands; replicas are spread over zones")
 	fs.Duration("replace-after", 5*time.Minute, "how long a node may be gone before its replicas are made anew elsewhere")
-	fs.Duration("purge-after", 30*24*time.Hour, "how long what a deleted application holds is kept")
+	fs.Duration("purge-after", 30*24*time.Hour, "how long the data of a deleted application or organization is kept")
 	fs.String("new-applications", management.AccessOpen, "access that applications begin with: open (users may do everything, as in Usergrid) or owner (they see only what is theirs)")
 	fs.Bool("counters-zero-resets", true, "an event with 0 resets the counter; false: it adds nothing")
 	fs.String("cluster-cert", "", "certificate (PEM file) for connections between nodes; with --cluster-key and --cluster-ca")

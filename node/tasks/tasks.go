@@ -165,6 +165,6 @@ func (c *Config) check() error {
 // data may lie besides the cluster; nil: nowhere.
 func Kinds(objects Objects) []Kind {
 	return []Kind{
-		PurgeApplication(objects), ExpireTokens(), ForgetAnswers(), ExpireJobs(), DropEdges(), Reindex(), ClearCollection(), DropBlob(objects), FanOut(), Follow(),
+		PurgeApplication(objects), PurgeOrganization(), ExpireTokens(), ForgetAnswers(), ExpireJobs(), DropEdges(), Reindex(), ClearCollection(), DropBlob(objects), FanOut(), Follow(),
 	}
 }

@@ -155,6 +155,9 @@ func samples() []Command {
 		Keyed{Key: RequestID{1}, Selected: record.Append(nil, &Selection{Entities: []Selected{{Collection: 300, ID: idOf(1)}, {Collection: 4, ID: idOf(2)}}, Cursor: "next"}), Op: RevokeToken{Hash: [32]byte{1}}},
 		DetachBlob{Blob: idOf(7), Change: UpdateEntity{Rules: rules, Target: Target{ID: idOf(1)}, Patch: []byte(`{"file-metadata":null}`)}},
 		AppendBlob{Blob: idOf(7), Offset: 1 << 33, Data: []byte("bytes")},
+		DeleteOrganization{Organization: idOf(3), PurgeAt: 1700000000000},
+		RestoreOrganization{Organization: idOf(3), Secret: []byte("s")},
+		ForgetOrganization{Organization: idOf(3)},
 	}
 	cmds := make([]Command, len(ops))
 	for i, op := range ops {

@@ -83,6 +83,10 @@ const (
 	KindConclude           Kind = 80
 	// KindMetered has no operation of its own. It precedes a command that has a budget.
 	KindMetered Kind = 81
+
+	KindDeleteOrganization  Kind = 84
+	KindRestoreOrganization Kind = 85
+	KindForgetOrganization  Kind = 86
 )
 
 // Scope is where an operation may be applied: for which applications, or for the
@@ -197,6 +201,10 @@ var specs = [...]spec{
 	KindFitted:             {Fitted{}, base, ScopeAnyPartition, effect}, // that of its operation counts
 	KindAppendBlob:         {AppendBlob{}, base, ScopeBinaryData, effect},
 	KindConclude:           {Conclude{}, base, ScopeApplications, 0},
+
+	KindDeleteOrganization:  {DeleteOrganization{}, 10, ScopeRegistry, effect},
+	KindRestoreOrganization: {RestoreOrganization{}, 10, ScopeRegistry, effect},
+	KindForgetOrganization:  {ForgetOrganization{}, 10, ScopeRegistry, effect},
 }
 
 // spec returns the properties of a kind. For an unknown kind, op is nil.

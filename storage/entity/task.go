@@ -56,6 +56,8 @@ const (
 	TaskDropBlob         = "drop-blob"
 	TaskBackup           = "backup"
 	TaskWebhook          = "webhook"
+
+	TaskPurgeOrganization = "purge-organization"
 )
 
 // Priority orders the due tasks: smaller ones run first.

@@ -50,6 +50,17 @@ export class Management extends Client<Admin> {
     return Object.keys((await this.request('GET', `/users/${this.user?.uuid ?? 'me'}/orgs`, undefined, options)).data)
   }
 
+  /** Deletes an organization with all its applications. It can be restored for as long as the server keeps it. */
+  async deleteOrganization(organization: string, options?: RequestOptions): Promise<void> {
+    const query = { confirm_organization_identifier: organization }
+    await this.request('DELETE', `/orgs/${encodeURIComponent(organization)}`, undefined, { ...options, query })
+  }
+
+  /** Restores a deleted organization. It gets a new client secret. */
+  async restoreOrganization(organization: string, options?: RequestOptions): Promise<void> {
+    await this.request('POST', `/orgs/${encodeURIComponent(organization)}/restore`, undefined, options)
+  }
+
   /** Makes an application. With the access `owner` its users see only what is theirs; that is the one for pages in a browser. */
   async createApplication(organization: string, application: { name: string; access?: 'owner' | 'open' }, options?: RequestOptions): Promise<App> {
     await this.request('POST', `/orgs/${encodeURIComponent(organization)}/apps`, application, options)

@@ -210,6 +210,10 @@ test('administrators manage organisations and applications', async () => {
   await management.deleteApplication(org, 'shop')
   assert.ok(!(await management.applications(org)).includes('shop'))
   await assert.rejects(shop.collection('items').all(), error => error.code === 'organization_application_not_found')
+  await management.deleteOrganization(org)
+  assert.deepEqual(await management.organizations(), [])
+  await management.restoreOrganization(org)
+  assert.deepEqual(await management.organizations(), [org])
   const old = management.token
   await management.renew()
   assert.notEqual(management.token, old)

@@ -12,13 +12,22 @@ export function Home() {
   const all = useRequest(isSuperuser() ? '/management/orgs' : null)
   const mine = Object.values(currentSession().user.organizations ?? {})
   const organizations = isSuperuser() ? all.data?.organizations ?? mine : mine
-  if (isSuperuser() && all.data && !organizations.length) return html`<${Welcome} />`
+  const trash = useRequest(isSuperuser() ? '/management/orgs' : '/management/users/me/orgs', isSuperuser() ? { deleted: true, limit: 1000 } : { deleted: true })
+  const deleted = trash.data?.organizations?.map(o => o.name) ?? Object.keys(trash.data?.data ?? {})
+  const restore = async name => {
+    await request('POST', `/management/orgs/${segment(name)}/restore`)
+    await refreshUser()
+    location.hash = '#/' + segment(name)
+  }
+  if (isSuperuser() && all.data && !organizations.length && !deleted.length) return html`<${Welcome} />`
   return html`<h1>Organisations <button onClick=${() => setAdding(true)}>New organisation</button></h1>
     ${!organizations.length && html`<p class="quiet">An organisation holds applications, and the people who look after them. Create the first one.</p>`}
     <div class="cards">${organizations.map(o => html`<section>
       <h2><a href="#/${segment(o.name)}">${o.name}</a></h2>
       <ul>${applications(o).map(app => html`<li><a href="#/${segment(o.name)}/${segment(app)}">${app}</a></li>`)}</ul>
     </section>`)}</div>
+    ${deleted.length > 0 && html`<h2>Deleted</h2>
+      <${Table} rows=${deleted} columns=${[['Name', name => name], ['', name => html`<${Button} class="plain" action=${() => restore(name)}>Restore<//>`, 'end']]} />`}
     ${adding && html`<${NewOrganization} close=${() => setAdding(false)} />`}`
 }
 
@@ -97,8 +106,25 @@ export function Organization({ org }) {
     <h2>What happened</h2>
     <${Loaded} of=${feed}>${({ entities }) => html`<${Table} rows=${entities} columns=${[
       ['When', a => html`<${Time} at=${a.published} />`], ['Who', a => a.actor?.displayName], ['What', a => `${a.verb} ${a.object?.objectType ?? ''} ${a.object?.displayName ?? ''}`]]} />`}<//>
+    <h2>Delete this organization</h2>
+    <p><button class="danger" onClick=${() => setDialog('delete')}>Delete ${org} …</button></p>
+    ${dialog === 'delete' && html`<${DeleteOrganization} org=${org} path=${path} close=${() => setDialog()} />`}
     ${dialog === 'app' && html`<${NewApplication} org=${org} close=${close} />`}
     ${dialog === 'member' && html`<${NewMember} path=${path} close=${close} />`}`
+}
+
+function DeleteOrganization({ org, path, close }) {
+  const remove = async ({ name }) => {
+    await request('DELETE', path, { query: { confirm_organization_identifier: name } })
+    await refreshUser()
+    location.hash = '#/'
+  }
+  return html`<${Dialog} title="Delete ${org}" close=${close}>
+    <${Form} danger button="Delete it with all its applications" action=${remove}>
+      <p class="quiet">Its applications stop working immediately. Members can restore it until the server purges its data.</p>
+      <${Field} label="Type its name" name="name" required autofocus />
+    <//>
+  <//>`
 }
 
 function NewApplication({ org, close }) {

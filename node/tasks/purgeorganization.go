@@ -1,0 +1,76 @@
+package tasks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// applicationsPerStep limits the applications that one step of an organization's purge deletes.
+const applicationsPerStep = 20
+
+// PurgeOrganization removes a deleted organization after its grace period. Its task is in the system
+// partition, under the organization's ID.
+//
+// The first step changes only the task, so that the log orders the purge and a concurrent restore.
+// Later steps delete the applications without a further grace period, wait until [PurgeApplication] has
+// removed them, and then remove the memberships and the record.
+func PurgeOrganization() Kind {
+	return Kind{Name: entity.TaskPurgeOrganization, Run: purgeOrganization}
+}
+
+func purgeOrganization(ctx context.Context, job *Job) (Step, error) {
+	step, org := job.Keep(), job.Task.ID
+	if job.Task.Step == 0 {
+		return step, nil
+	}
+	exists, live, deleted, err := readOrganization(job)
+	switch {
+	case err != nil:
+		return Step{}, fmt.Errorf("read organization %s: %w", org, err)
+	case !exists:
+		return Step{Finish: true}, nil
+	case len(live) == 0 && len(deleted) == 0:
+		step.Effect = command.ForgetOrganization{Organization: org}
+		return step, nil
+	}
+	for _, app := range live[:min(len(live), applicationsPerStep)] {
+		err := job.Propose(ctx, entity.Management, command.DeleteApplication{Organization: org, Application: app, PurgeAt: job.Now.UnixMilli()})
+		switch fault.CodeOf(err) {
+		case "":
+			step.Done++
+		case fault.Conflict, fault.EntityNotFound: // a deleted application has the same name, or this one is already deleted
+		default:
+			return Step{}, fmt.Errorf("delete application %s: %w", app, err)
+		}
+	}
+	if step.Done == job.Task.Done { // poll with exponential backoff, up to about an hour
+		step.NotBefore = job.Now.Add(25 * time.Millisecond << min(job.Task.Step, 17))
+	}
+	return step, nil
+}
+
+// readOrganization reports whether the task's organization still has a record, and returns its live and
+// deleted applications.
+func readOrganization(job *Job) (exists bool, live, deleted []entity.ID, err error) {
+	v, err := job.View()
+	if err != nil {
+		return false, nil, nil, err
+	}
+	defer func() { err = errors.Join(err, v.Close()) }()
+	if _, exists, err = storage.Where(v, entity.Management, job.Task.ID); err != nil {
+		return false, nil, nil, err
+	}
+	if live, err = storage.Links(v, entity.Management, keys.LinkApplication, job.Task.ID); err != nil {
+		return false, nil, nil, err
+	}
+	deleted, err = storage.Links(v, entity.Management, keys.LinkDeletedApp, job.Task.ID)
+	return exists, live, deleted, err
+}
