@@ -142,6 +142,13 @@ func (c *Call) UpdateAdmin() (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := c.mayRename(c.Req, entity.Management, c.Admin, username, email); err != nil {
+		return nil, err
+	}
+	then, err := c.movedAdmin(email, patch)
+	if err != nil {
+		return nil, err
+	}
 	done, err := c.dir.AdmitPatch(c.Req.Context(), command.Admins().Collection, c.Admin.ID, patch.JSON())
 	if err != nil {
 		return nil, err
@@ -161,10 +168,6 @@ func (c *Call) UpdateAdmin() (*wire.Reply, error) {
 		} else if !has {
 			return nil, bad("password is not changed here but by PUT /management/users/{user}/password with oldpassword and newpassword; nothing was changed")
 		}
-	}
-	then, err := c.movedAdmin(email)
-	if err != nil {
-		return nil, err
 	}
 	if len(patch) > 0 || len(then) > 0 {
 		_, err := c.Propose(command.UpdateEntity{Rules: command.Admins(), Target: command.Target{ID: c.Admin.ID}, Patch: patch.JSON()}, then...)
@@ -230,16 +233,24 @@ func (c *Call) AdminPassword() (*wire.Reply, error) {
 	return wire.Management("set user password"), nil
 }
 
-// AdminOrganizations lists the organisations of an admin user, or those that have invited him.
+// AdminOrganizations lists the organizations of an admin user: the live ones, the deleted ones, or those
+// that have sent an invitation.
 func (c *Call) AdminOrganizations() (*wire.Reply, error) {
 	const action = "get user management"
-	if c.Req.Query("invited") == "true" {
-		list, err := c.dir.InvitedTo(c.Req.Context(), c.Admin)
+	respond := func(list []*directory.Organization, err error) (*wire.Reply, error) {
 		names := make(map[string]string, len(list))
 		for _, o := range list {
 			names[o.Key()] = o.ID.String()
 		}
 		return wire.Management(action).Field("data", names), err
+	}
+	switch invited, deleted := c.Req.Query("invited") == "true", c.Req.Query("deleted") == "true"; {
+	case invited && deleted:
+		return nil, bad(`parameters "invited" and "deleted" cannot be combined`)
+	case invited:
+		return respond(c.dir.InvitedTo(c.Req.Context(), c.Admin))
+	case deleted:
+		return respond(c.dir.DeletedOrganizationsOf(c.Req.Context(), c.Admin.ID, 10_000))
 	}
 	list, err := c.dir.Memberships(c.Req.Context(), c.Admin.ID, false, 10_000)
 	if err != nil {

@@ -31,6 +31,7 @@ func (h *Handlers) serve(r *Route, req *wire.Request) (*wire.Reply, error) {
 		_, err := req.Principal.In(req.App.Application)
 		return nil, err
 	}
+	req.TreatNullAsEmpty()
 	c := &call{Call: accounts.Call{Accounts: h.Accounts, Req: req}, Handlers: h, route: r}
 	if err := c.resolve(); err != nil {
 		return nil, err
@@ -59,7 +60,11 @@ func (c *call) resolve() (err error) {
 	org, user := c.segment("org"), c.segment("user")
 	c.Who = cmp.Or(c.segment("who"), user, org)
 	if org != "" {
-		c.Org, err = c.dir.Organization(ctx, org)
+		find := c.dir.Organization
+		if c.route.is&evenDeleted != 0 {
+			find = c.dir.AnyOrganization
+		}
+		c.Org, err = find(ctx, org)
 		if err = c.missed(err); err != nil {
 			return err
 		}
@@ -76,7 +81,7 @@ func (c *call) resolve() (err error) {
 			return err
 		}
 		if !member {
-			c.unknown = fault.New(fault.Management, "Could not find user for username: %s in organization %s", c.Admin.Username, c.Org.Name)
+			c.unknown = fault.New(fault.Management, "Could not find user for username: %s in organization %s", user, c.Org.Name)
 		}
 	}
 	if c.unknown != nil && c.route.is&ofOrg != 0 {
@@ -154,8 +159,26 @@ func (c *call) allow() error {
 			return fault.New(fault.Unauthorized, "Subject does not have permission to access this resource")
 		}
 	}
+	if told && c.Org != nil && (c.route.Who == Members || c.route.Who == Invited) {
+		if err := c.allowMember(); err != nil {
+			return err
+		}
+	}
 	if told && (c.route.is&asTyped == 0 || c.Org == nil) {
 		return c.unknown
+	}
+	return nil
+}
+
+// allowMember makes the remaining checks for a caller who manages the organization of the path.
+func (c *call) allowMember() error {
+	if c.route.is&anyState == 0 {
+		if err := c.MayUseOrganization(c.Req.Context(), c.Req.Principal, c.Org.ID); err != nil {
+			return err
+		}
+	}
+	if user := c.segment("user"); user != "" {
+		return c.MayLookUp(user)
 	}
 	return nil
 }
