@@ -14,6 +14,9 @@ import (
 // tooCostly returns the error for a query that would examine too many keys. Its message
 // has advice, and a number only for whom no rule binds: it tells of entities.
 func (s *search) tooCostly() error {
+	if s.meter.bound {
+		return fault.New(fault.QueryTooCostly, "the query needs too much memory: use a shorter condition, or name the type of the connected entities")
+	}
 	if !s.req.For.everyone {
 		return fault.New(fault.QueryTooCostly, "the query would examine too many keys: %s", s.advice())
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // catalog has the data for a plan: the indexes of a collection, and its
@@ -17,9 +18,6 @@ type catalog struct {
 	counted  bool
 	size     uint64
 	scan     *scan // of whatever is collected
-
-	// ignoreOmissions keeps an index usable even if many entities are missing from it.
-	ignoreOmissions bool
 }
 
 // property has the indexes and statistics of one property.
@@ -55,14 +53,21 @@ func (c *catalog) property(name string) *property {
 	}
 	p := &property{name: name, covered: c.settings.Plan.Covers(name)}
 	c.known[name] = p
-	p.usable = c.settings.Usable(name) && (c.ignoreOmissions || !c.s.unindexed(name))
+	p.usable = c.settings.Usable(name) && !c.s.unindexed(name)
 	if p.usable {
 		var err error
 		p.id, p.named, err = storage.PropertyID(c.s.view, c.s.req.App, c.c, name)
 		c.s.fail(err)
+		if !p.named && c.s.meter.bound { // the plan must not reveal whether a hidden entity has the property
+			p.id, p.named = emptyIndex, true
+		}
 	}
 	return p
 }
+
+// emptyIndex is a property number that has no index entries, because numbers are assigned in
+// ascending order.
+const emptyIndex = keys.PropCreated - 1
 
 // count reads the statistics of a property.
 func (c *catalog) count(p *property) {

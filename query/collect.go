@@ -20,8 +20,9 @@ func (c *set) rows() rows {
 
 // collector reads sets from indexes.
 type collector struct {
-	c     *catalog
-	bound int // keys that may still be examined
+	c        *catalog
+	bound    int  // keys that may still be examined
+	reserved bool // the caller has reserved the memory for the set
 }
 
 // collect returns the set of a term if it takes at most so many keys to read it.
@@ -91,10 +92,6 @@ func (k *collector) collectOne(t *term) (*set, bool) {
 func (k *collector) read(l *leaf, ranges []keyRange) (*set, bool) {
 	s := k.c.s
 	found := &set{index: l.index, loose: l.loose && l.test == nil}
-	tail := keys.Tail
-	if l.property != nil && (l.property.id == keys.PropCreated || l.property.id == keys.PropModified) {
-		tail = keys.TimeTail
-	}
 	for _, r := range ranges {
 		if r.empty() {
 			continue
@@ -116,10 +113,10 @@ func (k *collector) read(l *leaf, ranges []keyRange) (*set, bool) {
 					found.loose = true
 				}
 			}
-			if s.fail(s.meter.retain(rankSize)) {
+			if !k.reserved && s.fail(s.meter.retain(rankSize)) {
 				return nil, false
 			}
-			found.ranks = append(found.ranks, s.order.rank(tail(scan.key())))
+			found.ranks = append(found.ranks, s.order.rank(l.seqOf(scan.key())))
 		}
 		if s.err != nil {
 			return nil, false

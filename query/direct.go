@@ -39,10 +39,10 @@ func (s *search) direct() {
 	seen := make(map[entity.Seq]bool, len(targets))
 	for _, target := range targets {
 		e, ok, err := s.named(target)
-		if s.fail(err) || s.fail(s.meter.add(2)) || s.fail(s.meter.read(len(e.JSON))) {
+		if s.fail(err) || s.fail(s.meter.add(2)) {
 			return
 		}
-		if !ok || seen[e.Seq] || s.req.List != nil && !s.inList(e.Seq) || !s.matches(s.req.From.ID, &e) {
+		if !ok || !s.admit(s.req.From.ID, &e) || seen[e.Seq] || s.req.List != nil && !s.inList(e.Seq) || !s.matches(s.req.From.ID, &e) {
 			continue
 		}
 		seen[e.Seq] = true

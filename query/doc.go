@@ -9,9 +9,10 @@
 //
 // How a request is answered:
 //
-//   - An answer is for a Viewer (viewer.go). The rule for reading of each collection that the
-//     query meets is joined to its condition (part.go), so what the viewer may not see is left
-//     out like what does not match.
+//   - An answer is for a Viewer (viewer.go). A search that can encounter entities that are hidden
+//     from the viewer is called bound. It evaluates the read rule before the query (part.go), has no
+//     key limit, and uses its own plans (bound.go), so that its result and its errors depend only
+//     on readable entities.
 //   - A lens (lens.go) has the condition and the sort keys of a query for one
 //     collection. It reads an entity, and returns whether it matches, and its sort
 //     values. It checks every part of the condition that an index does not prove. So
@@ -24,7 +25,7 @@
 //
 // Memory is bounded by the configuration, and so is work: a query that would examine
 // more keys than it may ends with fault.QueryTooCostly, which names the index that
-// would help.
+// would help. A bound search is limited by time instead.
 //
 // The package reads keys and records; it knows nothing of HTTP, of paths, or of
 // permissions.

@@ -57,7 +57,7 @@ func (s *search) edges() {
 
 // eachTarget calls visit with the entities that the edges of the request lead to, in the
 // order of the edges from a rank on, each at its newest edge, until it returns false.
-// visit must not keep the entity. Edges to deleted entities are skipped, and those to
+// visit must not keep the entity. Edges to deleted or hidden entities are skipped, and those to
 // collections of which nothing can match.
 func (s *search) eachTarget(from uint64, visit func(part *part, edge *edgeHead, e *entity.Entity) bool) {
 	r := s.req.Edges
@@ -71,10 +71,10 @@ func (s *search) eachTarget(from uint64, visit func(part *part, edge *edgeHead, 
 		if s.err != nil {
 			return
 		}
-		if part == nil || part.none() || s.excluded(edge.far) || !stream.newest(edge) {
+		if part == nil || part.none() || !stream.newest(edge) {
 			continue
 		}
-		e, found := s.get(edge.far)
+		e, found := s.getReadable(edge.far)
 		if s.err != nil || found && !visit(part, edge, &e) {
 			return
 		}

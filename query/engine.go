@@ -19,11 +19,15 @@ import (
 // Config is what an engine allows a query.
 type Config struct {
 	CursorKey cursor.Key // authenticates cursors; derived from the cluster's
-	MaxKeys   int        // keys a query may examine
+	MaxKeys   int        // keys a query may examine, unless entities can be hidden from its viewer
 	MaxSet    int        // entities a set may have that a query keeps in memory
 	PageBytes int        // a page of larger entities ends early, with a cursor
 	Turns     Turns      // nil: all queries work at once
 	Memory    Memory     // nil: working memory is not limited
+
+	// MaxTime limits a query to which MaxKeys does not apply. It should be longer than the
+	// request timeout, and shorter than the timeout of a task's step, which would be retried.
+	MaxTime time.Duration
 
 	SlowAfter time.Duration // queries that work longer are logged; 0: none
 	Log       *slog.Logger  // nil: none is logged
@@ -51,7 +55,7 @@ type Memory interface {
 
 // DefaultConfig returns the usual limits.
 func DefaultConfig() Config {
-	return Config{MaxKeys: 1_000_000, MaxSet: 50_000, PageBytes: 16 << 20}
+	return Config{MaxKeys: 1_000_000, MaxSet: 50_000, PageBytes: 16 << 20, MaxTime: 20 * time.Second}
 }
 
 // Engine runs queries. It is safe for concurrent use.
@@ -66,8 +70,8 @@ type Engine struct {
 func New(cfg Config) *Engine { return &Engine{cfg: cfg, tune: defaultTuning()} }
 
 // Run executes a request on a view. It returns fault.IllegalArgument for a cursor of another
-// request, fault.QueryTooCostly for a query that needs too many keys or too much memory,
-// fault.Timeout if ctx is canceled, and the errors of [Config.Turns] and [Config.Memory].
+// request, fault.QueryTooCostly for a query that needs too many keys or too much memory or
+// time, fault.Timeout if ctx is canceled, and the errors of [Config.Turns] and [Config.Memory].
 //
 // If the client's share of memory is exhausted, Run releases the search, waits for a larger
 // reservation and starts again.
@@ -98,11 +102,7 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 	asked := *req
 	s := &search{cfg: &e.cfg, tune: &e.tune, view: v, req: &asked}
 	s.meter = meter{ctx: ctx, app: req.App, turns: e.cfg.Turns, memory: e.cfg.Memory, limit: e.cfg.MaxKeys, reserved: reserved}
-	defer func() {
-		if s.meter.reserved > 0 {
-			e.cfg.Memory.Give(ctx, req.App, s.meter.reserved)
-		}
-	}()
+	defer s.meter.release()
 	if e.cfg.Turns != nil {
 		if err := e.cfg.Turns.Enter(ctx, req.App); err != nil {
 			return nil, 0, err
@@ -138,6 +138,9 @@ func (s *search) execute() (page *Page, err error) {
 	}
 	if err := s.resume(); err != nil {
 		return nil, err
+	}
+	if s.bound() {
+		s.meter.bind(s.began.Add(s.cfg.MaxTime))
 	}
 	if s.run(); s.err == nil {
 		page, s.err = s.page()
@@ -192,7 +195,10 @@ type search struct {
 
 	omissions []omission   // of the properties of the query
 	strays    []entity.Seq // that the plan passes over, in order
-	waste     waste
+
+	waste  waste
+	runs   int        // index runs of all filters
+	cursor *runCursor // shared by the runs that exceed tuning.streams
 
 	entities   *scan  // that fetch steps along
 	key, place []byte // scratch
@@ -217,6 +223,7 @@ func (s *search) close() (err error) {
 // run answers the request into rows. With a limit of 0 it only plans.
 func (s *search) run() {
 	switch {
+	case s.err != nil:
 	case s.req.Query != nil && s.req.Query.Direct != nil:
 		s.direct()
 	case s.req.Edges != nil:

@@ -28,9 +28,8 @@ func (s *search) scanInOrder(l *lens, from uint64, a attempt) (next uint64, done
 		return 0, true
 	}
 	distance := int64(NoDistance)
-	var seq entity.Seq
-	for ok := s.seekRank(all, c, from); ok; ok = s.stepReadable(all, seq) {
-		_, seq, _ = keys.DecodeEntity(all.key())
+	for ok := s.seekRank(all, c, from); ok; ok = s.stepRank(all) {
+		_, seq, _ := keys.DecodeEntity(all.key())
 		if a.over(len(s.rows)) {
 			return s.order.rank(seq), false
 		}
@@ -64,9 +63,6 @@ func (s *search) look(l *lens, e *entity.Entity) (matches, ok bool) {
 	matches, err := l.look(e)
 	if s.fail(err) || s.fail(s.meter.add(sizeKeys(len(e.JSON)))) {
 		return false, false
-	}
-	if !matches {
-		s.waste.total += sizeKeys(len(e.JSON))
 	}
 	if l.work >= keySteps && s.fail(s.meter.add(l.takeWork())) {
 		return false, false
@@ -106,9 +102,8 @@ func (s *search) scanForTop(l *lens) {
 	if s.req.Limit == 0 {
 		return
 	}
-	var seq entity.Seq
-	for ok := s.seekRank(all, c, 0); ok; ok = s.stepReadable(all, seq) {
-		_, seq, _ = keys.DecodeEntity(all.key())
+	for ok := s.seekRank(all, c, 0); ok; ok = s.stepRank(all) {
+		_, seq, _ := keys.DecodeEntity(all.key())
 		e, ok := s.decode(all.value(), seq)
 		if !ok || !s.consider(found, l, &e, entity.End{Collection: c, Seq: seq}, 0) {
 			return
@@ -130,7 +125,9 @@ func (s *search) consider(found *top, l *lens, e *entity.Entity, end entity.End,
 	if eseq != 0 {
 		seq = eseq
 	}
-	s.place = l.place(s.place[:0], e, seq)
+	if s.place = l.place(s.place[:0], e, seq); found.members[end.Seq] {
+		return true
+	}
 	if s.fail(s.meter.retain(found.growth(s.place))) {
 		return false
 	}

@@ -16,8 +16,24 @@ const (
 	prefetchBytes = 512 << 10
 )
 
-// get reads one entity. Its JSON stays valid, and is shared with other readers.
+// get reads one entity that the viewer is known to be allowed to read. Its JSON stays valid, and is
+// shared with other readers.
 func (s *search) get(end entity.End) (e entity.Entity, found bool) {
+	e, found = s.getUncharged(end)
+	return e, found && !s.fail(s.meter.read(len(e.JSON)))
+}
+
+// getReadable is like [search.get] for any entity. A hidden entity is not found.
+func (s *search) getReadable(end entity.End) (e entity.Entity, found bool) {
+	if s.excluded(end) {
+		return e, false
+	}
+	e, found = s.getUncharged(end)
+	found = found && s.admit(end.Collection, &e)
+	return e, found
+}
+
+func (s *search) getUncharged(end entity.End) (e entity.Entity, found bool) {
 	if s.fail(s.meter.add(1)) {
 		return e, false
 	}
@@ -26,7 +42,7 @@ func (s *search) get(end entity.End) (e entity.Entity, found bool) {
 	if s.fail(err) || !found {
 		return e, false
 	}
-	return s.decode(raw, end.Seq)
+	return s.decodeUncharged(raw, end.Seq)
 }
 
 // decode reads a record, which the entity aliases.
@@ -34,6 +50,10 @@ func (s *search) decode(raw []byte, seq entity.Seq) (entity.Entity, bool) {
 	if s.fail(s.meter.read(len(raw))) {
 		return entity.Entity{}, false
 	}
+	return s.decodeUncharged(raw, seq)
+}
+
+func (s *search) decodeUncharged(raw []byte, seq entity.Seq) (entity.Entity, bool) {
 	e, err := entity.DecodeRecord(raw)
 	if err == nil && e.Seq != seq {
 		err = fault.New(fault.Corrupt, "entity %s stands at %d and says it is %d", e.ID, seq, e.Seq)
@@ -121,12 +141,24 @@ func (s *search) row(it *item) (Row, bool) {
 // fetch reads an entity that an index or an earlier step has found. It is valid until the
 // next call. It is fast for entities of one collection in the order of their keys.
 func (s *search) fetch(end entity.End) (e entity.Entity, ok bool) {
-	if s.req.Edges != nil {
-		if e, ok = s.get(end); !ok && s.err == nil {
-			s.fail(fault.New(fault.Corrupt, "entity %d of collection %d is gone", end.Seq, end.Collection))
-		}
-		return e, ok
+	if !s.seekEntity(end) {
+		return e, false
 	}
+	return s.decode(s.entities.value(), end.Seq)
+}
+
+// fetchReadable is like [search.fetch], but also returns false for a hidden entity.
+func (s *search) fetchReadable(end entity.End) (e entity.Entity, ok bool) {
+	if !s.seekEntity(end) {
+		return e, false
+	}
+	e, ok = s.decodeUncharged(s.entities.value(), end.Seq)
+	ok = ok && s.admit(end.Collection, &e)
+	return e, ok
+}
+
+// seekEntity moves s.entities to an entity that must exist.
+func (s *search) seekEntity(end entity.End) bool {
 	if s.entities == nil {
 		s.entities = s.scan(keys.EntityRange(s.view.Partition(), s.req.App, end.Collection))
 	}
@@ -134,7 +166,7 @@ func (s *search) fetch(end entity.End) (e entity.Entity, ok bool) {
 	if !s.entities.seek(s.key) || string(s.entities.key()) != string(s.key) {
 		s.fail(fault.New(fault.Corrupt, "partition %d: an index of collection %d of application %d leads to entity %d, which is not there",
 			s.view.Partition(), end.Collection, s.req.App, end.Seq))
-		return e, false
+		return false
 	}
-	return s.decode(s.entities.value(), end.Seq)
+	return true
 }

@@ -34,14 +34,6 @@ func (p *planner) follow(w *ordered, in *set, tries int) bool {
 	if in != nil {
 		f.filter, f.misses = in.loose, stepsOfAFetch*len(in.ranks)
 	}
-	if v, ok := w.walk.(*valueWalk); ok && s.hasReadRule() {
-		// Long arrays in hidden entities must not keep the planner from trying the rule's indexes.
-		if in != nil {
-			v.maxSkipped = f.misses + 1
-		} else if tries != unlimited {
-			v.maxSkipped = stepsOfAFetch*max(tries, 0) + 1
-		}
-	}
 	f.resumed = s.after != nil && w.inGroup != asWanted
 	if s.req.Limit > 0 {
 		f.items = make([]item, 0, min(s.req.Limit, mostFetch)+1)
@@ -73,14 +65,11 @@ func (f *follower) run() {
 		if v, ok := f.w.walk.(*plainWalk); ok && v.lost {
 			f.gaveUp, f.p.scattered = true, true
 		}
-		if v, ok := f.w.walk.(*valueWalk); ok && v.abandoned() {
-			f.gaveUp = true
-		}
 		if f.gaveUp || f.p.s.err != nil || !f.close() {
 			return
 		}
 	}
-	if f.w.missing == nil || f.p.eachMissing(f) {
+	if f.w.missing == nil || f.addMissing() {
 		_ = f.close() && f.flush()
 	}
 }
@@ -149,11 +138,7 @@ func (f *follower) matching(seqs []entity.Seq) []entity.Seq {
 	matched := make(map[entity.Seq]bool, len(sorted))
 	for _, seq := range sorted {
 		f.tries--
-		end := entity.End{Collection: s.req.From.ID, Seq: seq}
-		if s.excluded(end) {
-			continue
-		}
-		e, ok := s.fetch(end)
+		e, ok := s.fetch(entity.End{Collection: s.req.From.ID, Seq: seq})
 		if !ok {
 			return nil
 		}
@@ -206,9 +191,6 @@ func (f *follower) place(group []entity.Seq) bool {
 		if f.filter {
 			f.tries--
 		}
-		if p.s.excluded(end) {
-			continue
-		}
 		e, ok := p.s.fetch(end)
 		if !ok || !p.s.consider(best, p.l, &e, end, 0) {
 			return false
@@ -222,34 +204,39 @@ func (f *follower) place(group []entity.Seq) bool {
 	return !f.gaveUp
 }
 
-// eachMissing adds the entities that have no value of the property of a walk. It returns
+// addMissing adds the entities that have no value of the property of the walk. It returns
 // false when no more is wanted, or the search has failed.
-func (p *planner) eachMissing(f *follower) bool {
-	s := p.s
-	begin := uint64(0)
-	if s.after != nil && s.after.forms[0][0] == keys.ClassMissing && f.w.inGroup == asWanted {
-		if begin = s.after.rank + 1; begin == 0 {
-			return true
-		}
-	}
+func (f *follower) addMissing() bool {
+	s := f.p.s
 	if s.after == nil || s.after.forms[0][0] != keys.ClassMissing {
 		f.resumed = false
 	}
 	var source rows = s.all()
 	if f.in != nil {
 		source = &list{ranks: f.in.ranks}
-	} else if r := s.readable(p.c.c); r != nil && r.finite {
-		source = r // a scan of all entities would load the hidden ones from disk
+	}
+	return f.p.eachMissing(f.w, source, f.add)
+}
+
+// eachMissing calls visit with the entities of source that have no value of the property of a walk.
+// It returns false if visit does, or if the search has failed.
+func (p *planner) eachMissing(w *ordered, source rows, visit func(entity.Seq) bool) bool {
+	s := p.s
+	begin := uint64(0)
+	if s.after != nil && s.after.forms[0][0] == keys.ClassMissing && w.inGroup == asWanted {
+		if begin = s.after.rank + 1; begin == 0 {
+			return true
+		}
 	}
 	var present storage.Bitmap
 	block := ^entity.Seq(0)
 	for at, ok := source.seek(begin); ok; at, ok = source.seek(at + 1) {
 		seq := s.order.seq(at)
-		if !f.w.all {
+		if !w.all {
 			if seq/keys.PresentBlock != block {
 				block = seq / keys.PresentBlock
 				var err error
-				present, err = storage.ReadPresent(s.view, s.req.App, p.c.c, f.w.missing.id, seq)
+				present, err = storage.ReadPresent(s.view, s.req.App, p.c.c, w.missing.id, seq)
 				if s.fail(err) || s.fail(s.meter.add(1)) {
 					return false
 				}
@@ -258,7 +245,7 @@ func (p *planner) eachMissing(f *follower) bool {
 				continue
 			}
 		}
-		if !f.add(seq) {
+		if !visit(seq) {
 			return false
 		}
 		if at == ^uint64(0) {

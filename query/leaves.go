@@ -170,10 +170,14 @@ func (c *catalog) compareID(n *ql.Compare) *term {
 	}
 	s := c.s
 	end, found, err := storage.Where(s.view, s.req.App, id)
-	if s.fail(err) || s.fail(s.meter.add(1)) || !found || end.Collection != c.c {
-		return constant(false)
+	switch {
+	case s.fail(err) || s.fail(s.meter.add(1)):
+	case found && end.Collection == c.c:
+		return &term{kind: listed, leaf: &leaf{index: "uuid", ranks: []uint64{s.order.rank(end.Seq)}}}
+	case s.meter.bound: // the plan must be the same as for a hidden entity
+		return &term{kind: listed, leaf: &leaf{index: "uuid"}}
 	}
-	return &term{kind: listed, leaf: &leaf{index: "uuid", ranks: []uint64{s.order.rank(end.Seq)}}}
+	return constant(false)
 }
 
 // times are the properties of the indexes of time, of which every entity has one value.

@@ -11,7 +11,7 @@ import (
 // list.
 func (s *search) listed() {
 	part := s.part(s.req.From.ID)
-	if part == nil {
+	if part == nil || part.none() {
 		return
 	}
 	condition := part.condition
@@ -66,7 +66,8 @@ func (s *search) listedTop(l *lens) {
 }
 
 // eachListed calls visit with the activities of the list in its order, all or from where the
-// page begins on, until it returns false. The entity is lent. It skips deleted activities.
+// page begins on, until it returns false. The entity is lent. It skips deleted and hidden
+// activities.
 func (s *search) eachListed(resumed bool, visit func(published int64, e *entity.Entity) bool) {
 	r := s.req.List
 	all := s.scan(keys.ListRange(s.view.Partition(), s.req.App, r.Owner, r.List))
@@ -84,11 +85,9 @@ func (s *search) eachListed(resumed bool, visit func(published int64, e *entity.
 			s.fail(fault.New(fault.Corrupt, "partition %d: activity in a list at %x", s.view.Partition(), all.key()))
 			return
 		}
-		if end := (entity.End{Collection: s.req.From.ID, Seq: seq}); !s.excluded(end) {
-			e, found := s.get(end)
-			if s.err != nil || found && !visit(published, &e) {
-				return
-			}
+		e, found := s.getReadable(entity.End{Collection: s.req.From.ID, Seq: seq})
+		if s.err != nil || found && !visit(published, &e) {
+			return
 		}
 		if s.order.oldest {
 			ok = all.prev()

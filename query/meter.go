@@ -3,7 +3,10 @@ package query
 import (
 	"context"
 	"errors"
+	"math"
+	"math/rand/v2"
 	"runtime"
+	"time"
 
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -71,6 +74,14 @@ type meter struct {
 	check    int // value of examined at the next yield
 	bytes    int // entity bytes read since the last yield
 
+	// bound is set for a search that can encounter hidden entities. Its errors must not depend on
+	// them, so deadline replaces limit; see [meter.bind].
+	bound    bool
+	deadline time.Time
+	// switchPlan, if it is not nil, is called at each yield to let competing plans run.
+	switchPlan func() error
+	slice      int // replaces checkEvery while switchPlan is set
+
 	// Working memory. The search needs the sum of these.
 	retained int // sets, sort candidates and compiled conditions
 	rows     int // fetched entities that Request.Room does not cover
@@ -78,6 +89,13 @@ type meter struct {
 	scratch  int // largest argument of Scratch
 
 	reserved int // taken from memory
+	borrowed int // taken from memory in addition, by borrow
+}
+
+// bind replaces the key limit with a deadline. The deadline matters only to streams and background
+// tasks, whose contexts do not end in time.
+func (m *meter) bind(deadline time.Time) {
+	m.bound, m.limit, m.deadline = true, math.MaxInt, deadline
 }
 
 // read accounts for an entity of the given size.
@@ -103,6 +121,12 @@ func (m *meter) yield() error {
 	if err := m.ctx.Err(); err != nil {
 		return fault.Wrap(err, fault.Timeout, "the query took too long")
 	}
+	if m.bound && time.Now().After(m.deadline) {
+		return fault.New(fault.QueryTooCostly, "the query exceeds its time limit; use a condition that an index can narrow down")
+	}
+	if m.switchPlan != nil {
+		return m.switchPlan()
+	}
 	return nil
 }
 
@@ -118,7 +142,7 @@ func (m *meter) add(n int) error {
 // Pause implements [Meter].
 func (m *meter) Pause(cost int) error {
 	m.examined += cost
-	m.check = m.examined + checkEvery
+	m.startSlice()
 	if err := m.yield(); err != nil {
 		return err
 	}
@@ -126,6 +150,15 @@ func (m *meter) Pause(cost int) error {
 		return errTooCostly
 	}
 	return nil
+}
+
+// startSlice sets the number of keys until the next yield. Competing plans get slices of random
+// length. Otherwise a caller could pad a range so that one hidden key costs an entire slice.
+func (m *meter) startSlice() {
+	m.check = m.examined + checkEvery
+	if m.switchPlan != nil {
+		m.check = m.examined + m.slice - rand.IntN(m.slice/2+1)
+	}
 }
 
 // Scratch implements [Meter].
@@ -146,18 +179,51 @@ func (m *meter) holdRows(bytes int) error {
 	return m.reserve()
 }
 
+// borrow reserves memory for an optimization, and reports whether it is available. Unlike the other
+// methods, it never makes the search fail or wait.
+func (m *meter) borrow(bytes int) bool {
+	if m.memory == nil {
+		return true
+	}
+	if !m.memory.Take(m.ctx, m.app, bytes) {
+		return false
+	}
+	m.borrowed += bytes
+	return true
+}
+
+// release returns all reserved memory.
+func (m *meter) release() {
+	if total := m.reserved + m.borrowed; total > 0 {
+		m.memory.Give(m.ctx, m.app, total)
+	}
+	m.reserved, m.borrowed = 0, 0
+}
+
 // needed returns the amount of memory that must be reserved.
-func (m *meter) needed() int { return m.retained + m.rows + m.entity + m.scratch - freeMemory }
+//
+// Hidden entities decide which plan of a bound search finishes first, and therefore which readable
+// entities it evaluates. The memory for those evaluations must not decide between success and
+// failure, so it is capped. The size limit of an entity keeps the excess small.
+func (m *meter) needed() int {
+	n := m.retained + m.rows + m.entity + m.scratch - freeMemory
+	if m.bound {
+		return min(n, MaxMemory)
+	}
+	return n
+}
 
 // reserve extends the reservation to the needed amount. It does not block, because searches that
 // wait while they hold memory could deadlock.
 func (m *meter) reserve() error {
 	more := m.needed() - m.reserved
 	switch {
-	case more <= 0 || m.memory == nil:
+	case m.memory == nil:
 		return nil
-	case m.needed() > MaxMemory:
+	case m.needed() > MaxMemory, m.bound && m.retained > MaxMemory/2:
 		return errTooCostly
+	case more <= 0:
+		return nil
 	}
 	more += freeMemory // so that small increments do not each lock the pool
 	if !m.memory.Take(m.ctx, m.app, more) {

@@ -31,16 +31,7 @@ type spot struct {
 // one.
 func (p *planner) nearest() bool {
 	s := p.s
-	key := &s.order.keys[0]
-	if key.kind != byDistance || key.desc {
-		return false
-	}
-	var within *ql.Within
-	for _, f := range p.factors {
-		if f.kind == inRanges && f.leaf.near != nil && f.leaf.near.Property == key.property && f.leaf.near.Lat == key.lat && f.leaf.near.Lng == key.lng {
-			within = f.leaf.near
-		}
-	}
+	within := p.sortedCircle()
 	if within == nil {
 		return false
 	}
@@ -48,17 +39,27 @@ func (p *planner) nearest() bool {
 	if s.req.Limit > 0 {
 		r.run()
 	}
-	if r.cheaper != nil {
-		p.topOf(r.cheaper)
-		return true
-	}
 	s.explain(func() *Plan {
-		return over("sort", filtered(&Plan{Kind: "rings", Index: key.property + " geo", Examined: r.examined}, true))
+		return over("sort", filtered(&Plan{Kind: "rings", Index: within.Property + " geo", Examined: r.examined}, true))
 	})
 	if s.err == nil && s.req.Limit > 0 {
 		s.emitItems(r.best.sorted())
 	}
 	return true
+}
+
+// sortedCircle returns the factor around whose center the query sorts, nearest first, or nil.
+func (p *planner) sortedCircle() (within *ql.Within) {
+	key := &p.s.order.keys[0]
+	if key.kind != byDistance || key.desc {
+		return nil
+	}
+	for _, f := range p.factors {
+		if f.kind == inRanges && f.leaf.near != nil && f.leaf.near.Property == key.property && f.leaf.near.Lat == key.lat && f.leaf.near.Lng == key.lng {
+			within = f.leaf.near
+		}
+	}
+	return within
 }
 
 // rings looks for the entities nearest to a point.
@@ -68,27 +69,23 @@ type rings struct {
 	best     *top
 	seen     map[entity.Seq]bool
 	examined int
-	cheaper  *set // if not nil, the search was abandoned in favor of sorting this set
-}
-
-// findCheaper reports whether sorting the entities of one factor costs less than the rings have cost
-// so far. Under a read rule, that limits the cost of hidden entities that contain many points. It
-// checks each time that the number of examined keys has doubled.
-func (r *rings) findCheaper() bool {
-	s := r.p.s
-	if r.examined < 8*s.tune.probe || r.examined&(r.examined-1) != 0 || !s.hasReadRule() {
-		return false
-	}
-	other := planner{s: s, c: s.newCatalog(r.p.c.settings)} // the ring is using the catalog's iterator
-	r.cheaper, _ = other.pickSmall(r.p.factors, min(r.examined/stepsOfAFetch, s.cfg.MaxSet))
-	return r.cheaper != nil
 }
 
 func (r *rings) run() {
+	r.p.s.eachRing(r.within, func(radius float64, inner, outer int64) bool {
+		spots := r.ring(radius, inner, outer)
+		return r.p.s.err == nil && r.take(spots)
+	})
+}
+
+// eachRing calls visit with growing rings that cover the part of a circle after the cursor, until
+// visit returns false. A ring has the distances in (inner, outer], in millimeters; radius is outer
+// in meters.
+func (s *search) eachRing(within *ql.Within, visit func(radius float64, inner, outer int64) bool) {
 	least := int64(-1) // nearer ones were on earlier pages
-	radius := r.within.Meters / firstRing
-	if after := r.p.s.after; after != nil {
-		v, _, ok := keys.DecodeValue(after.forms[0])
+	radius := within.Meters / firstRing
+	if s.after != nil {
+		v, _, ok := keys.DecodeValue(s.after.forms[0])
 		if !ok || v.Class != entity.NumberClass {
 			return // behind all that is within
 		}
@@ -97,10 +94,9 @@ func (r *rings) run() {
 	}
 	inner := least - 1
 	for {
-		radius = min(radius, r.within.Meters)
+		radius = min(radius, within.Meters)
 		outer := int64(millimetres(radius))
-		spots := r.ring(radius, inner, outer)
-		if r.p.s.err != nil || r.cheaper != nil || !r.take(spots) || radius >= r.within.Meters {
+		if !visit(radius, inner, outer) || radius >= within.Meters {
 			return
 		}
 		inner, radius = outer, radius*ringGrowth
@@ -117,15 +113,9 @@ func (r *rings) ring(radius float64, inner, outer int64) []spot {
 	for _, cells := range r.p.c.circle(prop, r.within, radius).ranges {
 		scan := k.scan(cells)
 		for ok := scan.first(); ok; ok = scan.next() {
-			if r.examined++; r.findCheaper() {
-				return nil
-			}
-			lat, lng, ok := keys.DecodePoint(scan.value())
-			if !ok {
-				continue
-			}
-			mm := index.Distance(r.within.Lat, r.within.Lng, lat, lng)
-			if mm <= inner || mm > outer {
+			r.examined++
+			mm, ok := distanceOf(r.within, scan.value())
+			if !ok || mm <= inner || mm > outer {
 				continue
 			}
 			if s.fail(s.meter.retain(spotSize)) {
@@ -141,30 +131,41 @@ func (r *rings) ring(radius float64, inner, outer int64) []spot {
 	return spots
 }
 
+// distanceOf returns the distance in millimeters between the center of a circle and the point in
+// the value of a geo index entry.
+func distanceOf(within *ql.Within, value []byte) (mm int64, ok bool) {
+	lat, lng, ok := keys.DecodePoint(value)
+	return index.Distance(within.Lat, within.Lng, lat, lng), ok
+}
+
 // take looks at spots, nearest first. It returns false when what follows is too far to be
 // on the page.
 func (r *rings) take(spots []spot) bool {
 	s := r.p.s
-	var form []byte
 	for _, at := range spots {
 		if r.seen[at.seq] {
 			continue
 		}
-		if r.best.full() {
-			form = keys.AppendNumber(form[:0], entity.Int(at.mm))
-			if worst := r.best.items[0].place; bytes.Compare(form, worst[:len(form)]) > 0 {
-				return false
-			}
+		if r.best.tooFar(at.mm) {
+			return false
 		}
 		r.seen[at.seq] = true
 		end := entity.End{Collection: s.req.From.ID, Seq: at.seq}
-		if s.excluded(end) {
-			continue
-		}
 		e, ok := s.fetch(end)
 		if !ok || !s.consider(r.best, r.p.l, &e, end, 0) {
 			return false
 		}
 	}
 	return true
+}
+
+// tooFar reports whether t is full of entities that are nearer than a distance in millimeters. The
+// first sort key must be that distance.
+func (t *top) tooFar(mm int64) bool {
+	if !t.full() {
+		return false
+	}
+	var buf [16]byte
+	form := keys.AppendNumber(buf[:0], entity.Int(mm))
+	return bytes.Compare(form, t.items[0].place[:len(form)]) > 0
 }

@@ -3,6 +3,7 @@ package query
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -13,6 +14,9 @@ import (
 // A comparison that many scopes make is made once. Each scope waits for some of its comparisons,
 // without which it has no entity, and only those are looked at whose comparison holds: ten thousand
 // scopes of "owner = … and done = false" cost what one does.
+//
+// Patterns are the exception. The time to match one depends on the value, and the client chooses the
+// pattern, so a scope's patterns are matched only against entities that its viewer may read.
 type Network struct {
 	lens   lens
 	leaves map[string]int32 // gates of the comparisons, by their text
@@ -21,6 +25,8 @@ type Network struct {
 	wait   [][]int32        // of each gate: the scopes that wait for it
 	always []int32          // scopes that may have an entity of which no comparison holds
 	found  []int32
+
+	deferred map[int32]*lens // conditions with patterns, of scopes whose test is only the read rule
 }
 
 // test is a part of a condition.
@@ -44,14 +50,22 @@ const (
 // NewNetwork returns the network of one or more scopes. Building the network and every call to
 // [Network.Match] report their work to meter, which may be nil.
 func NewNetwork(scopes []*Scope, meter Meter) *Network {
-	n := &Network{leaves: map[string]int32{}, tests: make([]test, len(scopes))}
+	n := &Network{leaves: map[string]int32{}, tests: make([]test, len(scopes)), deferred: map[int32]*lens{}}
 	l := &n.lens
 	l.meter = meter
 	l.begin(nil, &scopes[0].plan, scopes[0].From.Type)
 	for i, s := range scopes {
 		n.tests[i] = test{kind: all}
-		if s.condition != nil {
-			n.tests[i] = n.add(s.condition)
+		if s.rule != nil { // first, so that the test of a hidden entity ends before the condition
+			n.tests[i].parts = append(n.tests[i].parts, n.add(s.rule))
+		}
+		if s.rule != nil && hasPattern(s.condition) {
+			l.Pace(conditionSize(s.condition) / 4)
+			own := &lens{meter: meter}
+			own.init(s.condition, nil, &s.plan, s.From.Type)
+			n.deferred[int32(i)] = own
+		} else if s.condition != nil {
+			n.tests[i].parts = append(n.tests[i].parts, n.add(s.condition))
 		}
 		if l.blind {
 			n.tests[i], l.blind = test{kind: never}, false
@@ -71,6 +85,24 @@ func NewNetwork(scopes []*Scope, meter Meter) *Network {
 	}
 	n.leaves, n.uses = nil, nil
 	return n
+}
+
+// hasPattern reports whether a condition, which may be nil, searches within strings: with a wildcard,
+// or for letters of a script without spaces.
+func hasPattern(n ql.Node) bool {
+	switch n := n.(type) {
+	case *ql.And:
+		return slices.ContainsFunc(n.List, hasPattern)
+	case *ql.Or:
+		return slices.ContainsFunc(n.List, hasPattern)
+	case *ql.Not:
+		return hasPattern(n.Of)
+	case *ql.Compare:
+		return n.Op == ql.Equal && ql.HasWildcard(n.Value.String)
+	case *ql.Contains:
+		return ql.HasWildcard(n.Text) || index.HasRuns(n.Text)
+	}
+	return false
 }
 
 // add makes the test of a condition.
@@ -167,7 +199,32 @@ func (n *Network) Match(e *entity.Entity) ([]int32, error) {
 	}
 	slices.Sort(n.found)
 	n.found = slices.Compact(n.found) // a scope can wait for several comparisons
-	return n.found, nil
+	if len(n.deferred) == 0 {
+		return n.found, nil
+	}
+	return n.matchDeferred(e)
+}
+
+// matchDeferred removes the scopes whose deferred condition does not match from n.found.
+func (n *Network) matchDeferred(e *entity.Entity) ([]int32, error) {
+	kept := n.found[:0]
+	for _, i := range n.found {
+		if l := n.deferred[i]; l != nil {
+			if !n.lens.Pace(keySteps) {
+				return nil, n.lens.err
+			}
+			l.steps = n.lens.steps // all lenses together must pause as often as one does
+			matches, err := l.look(e)
+			if n.lens.steps = l.steps; err != nil {
+				return nil, err
+			}
+			if !matches {
+				continue
+			}
+		}
+		kept = append(kept, i)
+	}
+	return kept, nil
 }
 
 func (n *Network) try(scopes []int32) {

@@ -141,9 +141,6 @@ func (p *planner) topOf(found *set) {
 	best := s.newTop()
 	for _, rank := range found.ranks {
 		end := p.item(rank).end
-		if s.excluded(end) {
-			continue
-		}
 		e, ok := s.fetch(end)
 		if !ok || !s.consider(best, p.l, &e, end, 0) {
 			return
@@ -293,15 +290,16 @@ func (p *planner) timeWalk(w *ordered, key *sortKey) *ordered {
 
 // uuidWalk returns the walk over the UUIDs of all entities of the application. It passes over
 // those of other collections. So a small collection is rather sorted, and any that can be as soon
-// as the walk has met more of the others than it has entities.
+// as the walk has met more of the others than it has entities. These thresholds count hidden
+// entities, so they do not apply to a bound search.
 func (p *planner) uuidWalk(w *ordered, key *sortKey) *ordered {
 	s, n := p.s, p.c.entities()
-	if n < s.tune.sorted || p.scattered {
+	if n < s.tune.sorted && !s.meter.bound || p.scattered {
 		return nil
 	}
 	lower, upper := keys.WhereRange(s.view.Partition(), s.req.App)
 	v := &plainWalk{s: s, index: "uuid", back: key.desc, bounds: keyRange{lower, upper}, passes: unlimited}
-	if left := s.cfg.MaxKeys - s.meter.examined; n < uint64(max(left, 0)) {
+	if left := s.cfg.MaxKeys - s.meter.examined; n < uint64(max(left, 0)) && !s.meter.bound {
 		v.passes = min(int(n), left-int(n))
 	}
 	v.seq = func(_, value []byte) (entity.Seq, bool) {

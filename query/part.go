@@ -2,6 +2,7 @@ package query
 
 import (
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -11,15 +12,18 @@ import (
 type part struct {
 	from      Collection
 	settings  *entity.Settings // nil: not read yet
-	condition ql.Node          // of the query, and of the rule that binds the viewer; nil: all match
+	condition ql.Node          // of the query; nil: all match
 	lens      *lens            // nil: not needed yet
-	rule      ql.Node          // the read rule with the viewer's values; nil if it hides nothing
-	readable  *readable        // nil until it is needed
+
+	// These are nil unless the read rule can hide entities from the viewer.
+	readRule *rule.Rule
+	rule     ql.Node   // readRule with the viewer's values
+	readable *superset // nil until it is needed
 }
 
-// none reports whether no entity can match.
+// none reports whether the read rule hides every entity.
 func (p *part) none() bool {
-	truth, ok := p.condition.(*ql.Truth)
+	truth, ok := p.rule.(*ql.Truth)
 	return ok && !truth.Holds
 }
 
@@ -43,7 +47,7 @@ func (s *search) part(c entity.CollectionID) *part {
 	return p
 }
 
-// bind joins the rule for reading of a collection to the condition, if it binds the viewer.
+// bind stores the read rule of a collection in p, if the rule can hide entities from the viewer.
 func (s *search) bind(p *part) error {
 	if s.req.For.everyone {
 		return nil
@@ -57,14 +61,55 @@ func (s *search) bind(p *part) error {
 	if err != nil {
 		return err
 	}
-	switch p.rule = r.Condition(&s.caller.Caller); {
-	case p.rule == nil:
-	case p.condition == nil:
-		p.condition = p.rule
-	default:
-		p.condition = ql.All(p.condition, p.rule)
+	if p.rule = r.Condition(&s.caller.Caller); p.rule != nil {
+		p.readRule = r
 	}
 	return nil
+}
+
+// bound reports whether the search can encounter entities that are hidden from the viewer.
+// Connections can lead to any collection, including those that permissions hide.
+func (s *search) bound() bool {
+	switch {
+	case s.req.For.everyone:
+		return false
+	case s.req.Edges != nil:
+		return true
+	case s.req.From.ID == 0:
+		return false
+	}
+	p := s.part(s.req.From.ID)
+	return p != nil && p.rule != nil
+}
+
+// admit reports whether the viewer may read an entity that was just loaded, and charges the entity
+// to the meter. A bound search must pass every entity through admit before it does anything else with
+// it, so that a hidden entity is never compared with the query and never needs a reservation. admit
+// clears a hidden entity, and returns false if the search has failed.
+func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
+	p := s.part(c)
+	if p == nil {
+		return false
+	}
+	readable, size := true, len(e.JSON)
+	if p.readRule != nil {
+		var err error
+		if readable, err = p.readRule.Holds(&s.caller.Caller, e, rule.Stored); s.fail(err) {
+			return false
+		}
+	}
+	if readable {
+		return !s.fail(s.meter.read(size))
+	}
+	// The entity has no reservation, so nothing may keep it in memory while the search yields.
+	*e = entity.Entity{}
+	if size > freeMemory && s.entities != nil {
+		s.fail(s.entities.close())
+		s.entities = nil
+	}
+	s.waste.total += sizeKeys(size)
+	s.fail(s.meter.add(sizeKeys(size)))
+	return false
 }
 
 // settings returns the settings of the collection of a part.
@@ -126,24 +171,12 @@ func (s *search) mayExplain() error {
 	if !s.req.Explain || s.req.For.everyone {
 		return nil
 	}
-	asked := []entity.CollectionID{s.req.From.ID}
-	if edges := s.req.Edges; edges != nil && edges.Only != 0 {
-		asked[0] = edges.Only
-	} else if edges != nil { // it must not show what there are connections to
-		all, err := storage.Collections(s.view, s.req.App)
-		if err != nil {
-			return err
-		}
-		for i := range all {
-			asked = append(asked, all[i].ID)
-		}
+	if s.req.Edges != nil {
+		return fault.New(fault.Unauthorized, "Only administrators may explain queries over connections")
 	}
-	for _, c := range asked {
-		if binds, err := s.req.For.Binds(s.view, s.req.App, c); err != nil {
-			return err
-		} else if binds {
-			return fault.New(fault.Unauthorized, "Only administrators may explain queries over a collection with a rule for reading")
-		}
+	binds, err := s.req.For.Binds(s.view, s.req.App, s.req.From.ID)
+	if err == nil && binds {
+		err = fault.New(fault.Unauthorized, "Only administrators may explain queries over a collection with a rule for reading")
 	}
-	return nil
+	return err
 }

@@ -17,10 +17,12 @@ type tuning struct {
 	patience int
 	strays   int    // entities that are looked at beside a plan, if they are no more than a sixteenth of all
 	sorted   uint64 // so many entities are not sorted by UUID if they can be met in that order
+	// The largest number of keys in a slice of the base plan and of a rival; see bound.go.
+	baseSlice, rivalSlice int
 }
 
 func defaultTuning() tuning {
-	return tuning{probe: 128, trial: 64, streams: 32, patience: 1, strays: 1000, sorted: 10_000}
+	return tuning{probe: 128, trial: 64, streams: 32, patience: 1, strays: 1000, sorted: 10_000, baseSlice: checkEvery, rivalSlice: checkEvery}
 }
 
 // planner answers a query over a collection by its indexes.
@@ -273,11 +275,7 @@ func (p *planner) take(m *merge, from uint64, a attempt) (next uint64, done bool
 		if a.over(len(s.rows)) {
 			return at, false
 		}
-		end := p.item(at).end
-		if s.excluded(end) {
-			continue
-		}
-		e, ok := s.fetch(end)
+		e, ok := s.fetch(p.item(at).end)
 		if !ok {
 			break
 		}

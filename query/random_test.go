@@ -259,6 +259,9 @@ func (m maker) query(k *kind) string {
 	if m.one(3) && len(k.settings.Plan.Composites) > 0 {
 		return m.likeComposite(k)
 	}
+	if len(m.people) > 0 && m.one(8) { // under a rule, a query with many index runs has its own plan
+		return "select * where (" + anyOfN(maxSharedRuns+1, "n = %d") + ") and " + m.condition(k, 2) + m.ordering(1)
+	}
 	text := "select *"
 	if !m.one(6) {
 		text += " where " + m.condition(k, m.IntN(4))
@@ -289,6 +292,8 @@ func (m maker) fill(k *kind, n int) {
 func (m maker) tune(w *world) {
 	w.engine.tune = tuning{strays: pick(m, 25, 1000), probe: pick(m, 0, 0, 4, 128), trial: pick(m, -1<<20, -1<<20, 4, 256), streams: pick(m, 0, 2, 32), patience: pick(m, 0, 1), sorted: pick(m, uint64(0), 10_000)}
 	w.engine.cfg.MaxSet = pick(m, 0, 30, 50_000)
+	slice := pick(m, [2]int{1, checkEvery}, [2]int{1, 4}, [2]int{checkEvery, checkEvery})
+	w.engine.tune.baseSlice, w.engine.tune.rivalSlice = slice[0], slice[1]
 }
 
 // settle changes the settings of a collection, or not, and indexes all of it anew, or not.

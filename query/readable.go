@@ -9,10 +9,9 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// This file evaluates a collection's read rule from its indexes, without reading entities, so that
-// large entities that the viewer cannot read add almost nothing to the cost of a query. The
-// evaluation only excludes entities. It never grants access: the rule remains part of the query's
-// condition, which decides for every entity that is not excluded.
+// This file evaluates conditions from indexes, without reading entities. The result is a superset
+// of the matching entities, so it only excludes entities and never grants access: [search.admit] and
+// the lens decide for every entity that is not excluded.
 
 // endRank is greater than the rank of every entity.
 const endRank = ^uint64(0)
@@ -25,14 +24,20 @@ type rankFilter interface {
 	lowerBound(rank uint64) uint64
 }
 
-// readable is a superset of the entities of one collection that the viewer may read.
-type readable struct {
+// superset contains at least the entities of one collection that match a condition.
+type superset struct {
 	filter rankFilter // nil if the indexes cannot exclude any entity
 	finite bool       // filter contains only ranks of existing entities
+	runs   int        // index runs that filter consults
 }
 
-// seek implements [rows], but accepts ranks in any order. The filter must not be nil.
-func (r *readable) seek(rank uint64) (uint64, bool) {
+// contains reports whether the set contains a rank.
+func (r *superset) contains(rank uint64) bool {
+	return r.filter == nil || r.filter.lowerBound(rank) == rank
+}
+
+// seek implements [rows], but accepts ranks in any order. The set must be finite.
+func (r *superset) seek(rank uint64) (uint64, bool) {
 	for rank != endRank {
 		next := r.filter.lowerBound(rank)
 		if next == rank {
@@ -44,85 +49,90 @@ func (r *readable) seek(rank uint64) (uint64, bool) {
 }
 
 // explain implements [rows]. Plans are never shown to a viewer that a rule binds.
-func (r *readable) explain() *Plan { return &Plan{Kind: "rule"} }
+func (r *superset) explain() *Plan { return &Plan{Kind: "rule"} }
 
-// readable returns the entities of a collection that the viewer might be allowed to read. It returns
-// nil if no rule binds the viewer, or if the indexes cannot exclude any entity.
-func (s *search) readable(c entity.CollectionID) *readable {
-	p := s.part(c)
-	if p == nil || p.rule == nil {
-		return nil
+// emptySet contains no entity.
+func emptySet() superset { return superset{filter: unionFilter{}, finite: true} }
+
+// intersect returns the intersection of sets. The earlier sets are consulted first.
+func intersect(sets ...superset) (all superset) {
+	var filters intersectionFilter
+	for _, set := range sets {
+		if set.filter != nil {
+			filters, all.finite, all.runs = append(filters, set.filter), all.finite || set.finite, all.runs+set.runs
+		}
 	}
+	if len(filters) > 0 {
+		all.filter = filters
+	}
+	return all
+}
+
+// unite returns the union of sets.
+func unite(sets ...superset) superset {
+	filters, finite, runs := unionFilter{}, true, 0
+	for _, set := range sets {
+		if set.filter == nil {
+			return superset{}
+		}
+		filters, finite, runs = append(filters, set.filter), finite && set.finite, runs+set.runs
+	}
+	return superset{filter: filters, finite: finite, runs: runs}
+}
+
+// readable returns the entities of a collection that the viewer might be allowed to read. A read
+// rule must apply to p.
+func (s *search) readable(p *part) *superset {
 	if p.readable == nil {
-		b := &filterBuilder{catalog: s.newCatalog(p.settings), cursor: &runCursor{s: s}}
-		b.catalog.c, b.catalog.ignoreOmissions = c, true
+		b := filterBuilder{catalog: s.newCatalog(p.settings), ranges: true}
+		b.catalog.c = p.from.ID
 		r := b.build(p.rule, false)
 		p.readable = &r
-	}
-	if p.readable.filter == nil {
-		return nil
 	}
 	return p.readable
 }
 
-// hasReadRule reports whether a read rule can hide entities of the queried collection.
-func (s *search) hasReadRule() bool {
-	p := s.part(s.req.From.ID)
-	return p != nil && p.rule != nil
-}
-
-// waste tracks the cost of reading large entities that did not match, in examined keys.
+// waste tracks the cost of reading large hidden entities, in examined keys.
 //
-// Checking the rule's indexes costs more than reading a small entity and much less than reading a
-// large one, and the size is unknown before the read. A search therefore spends only as many keys on
-// checks as it has wasted on large entities. Queries over small entities make no checks at all.
+// Checking the rule's indexes can cost more than reading a small entity and costs much less than
+// reading a large one, and the size is unknown before the read. A search therefore spends only as many
+// keys on optional checks as it has wasted on large entities.
 type waste struct {
 	total int
 	spent int // on checks of the rule's indexes
 }
 
-func (w *waste) justifiesCheck() bool { return w.spent < w.total }
-
 // excluded reports whether the rule's indexes show that the viewer cannot read an entity, so that
 // the caller can skip it. It returns false if a check is not worth its cost; see [waste].
 func (s *search) excluded(end entity.End) bool {
-	if !s.waste.justifiesCheck() {
+	if s.waste.spent >= s.waste.total {
 		return false
 	}
-	before, rank := s.meter.examined, s.order.rank(end.Seq)
-	r := s.readable(end.Collection)
-	excluded := r != nil && r.filter.lowerBound(rank) != rank
+	p := s.part(end.Collection)
+	if p == nil || p.rule == nil {
+		return false
+	}
+	before := s.meter.examined
+	excluded := !s.readable(p).contains(s.order.rank(end.Seq))
 	s.waste.spent += s.meter.examined - before
 	return excluded
 }
 
-// stepReadable advances a scan of entities from the entity seq to the next one in the default
-// order. Like [search.excluded], it skips entities that the viewer cannot read. It seeks past them,
-// because stepping onto an entity loads it from disk.
-func (s *search) stepReadable(all *scan, seq entity.Seq) bool {
-	if !s.waste.justifiesCheck() {
-		return s.stepRank(all)
-	}
-	before, following := s.meter.examined, s.order.rank(seq)+1
-	next, ok := following, true
-	if r := s.readable(s.req.From.ID); r != nil {
-		next, ok = r.seek(following)
-	}
-	s.waste.spent += s.meter.examined - before
-	if next == following {
-		return s.stepRank(all)
-	}
-	return ok && s.seekRank(all, s.req.From.ID, next)
-}
-
-// filterBuilder translates a read rule into a [rankFilter].
+// filterBuilder translates a condition into a [superset].
 type filterBuilder struct {
 	catalog *catalog
-	cursor  *runCursor
+	// ranges allows a [rangeFilter]. It is set only for a read rule: whether a range can be
+	// collected depends on its hidden keys, so the caller must not be able to choose the range.
+	ranges bool
+	// among, if it is not nil, restricts each index run separately; see [restrictedFilter].
+	among rankFilter
+
+	runs map[string]superset // by prefix, so that repeated comparisons share their seeks
 }
 
 // build returns a superset of the entities that match n, or that do not match n if negated is set.
-func (b *filterBuilder) build(n ql.Node, negated bool) readable {
+// n may be nil.
+func (b *filterBuilder) build(n ql.Node, negated bool) superset {
 	switch n := n.(type) {
 	case *ql.And:
 		return b.combine(n.List, negated, !negated)
@@ -132,58 +142,118 @@ func (b *filterBuilder) build(n ql.Node, negated bool) readable {
 		return b.build(n.Of, !negated)
 	case *ql.Truth:
 		if n.Holds == negated {
-			return readable{filter: unionFilter{}, finite: true}
+			return emptySet()
 		}
 	case *ql.Compare:
-		return b.compare(n, negated)
+		return b.comparison(n.Property, b.catalog.compare(n), negated)
+	case *ql.Contains:
+		return b.comparison(n.Property, b.catalog.contains(n), negated)
 	}
-	return readable{}
+	return superset{}
 }
 
 // combine returns the intersection or the union of the sets of the given conditions.
-func (b *filterBuilder) combine(list []ql.Node, negated, intersect bool) readable {
-	var filters []rankFilter
-	finite := 0
-	for _, n := range list {
-		part := b.build(n, negated)
-		if part.filter != nil {
-			filters = append(filters, part.filter)
-		}
-		if part.finite {
-			finite++
-		}
+func (b *filterBuilder) combine(list []ql.Node, negated, all bool) superset {
+	sets := make([]superset, len(list))
+	for i, n := range list {
+		sets[i] = b.build(n, negated)
 	}
-	switch {
-	case intersect && len(filters) > 0:
-		return readable{filter: intersectionFilter(filters), finite: finite > 0}
-	case !intersect && len(filters) == len(list):
-		return readable{filter: unionFilter(filters), finite: finite == len(list)}
+	if all {
+		return intersect(sets...)
 	}
-	return readable{}
+	return unite(sets...)
 }
 
-// compare returns the set for one comparison. An entity whose property is not indexed might match,
-// so it always belongs to the set.
-func (b *filterBuilder) compare(n *ql.Compare, negated bool) readable {
+// comparison returns the set for one comparison of a property. An entity in which the property is
+// not indexed might match, so it always belongs to the set.
+func (b *filterBuilder) comparison(property string, t *term, negated bool) superset {
+	var set superset
+	switch {
+	case t.kind == inRanges && b.ranges:
+		set = superset{filter: &rangeFilter{catalog: b.catalog, term: t, negated: negated}}
+	case !negated:
+		set = b.indexed(t)
+	case t.kind == atRun && !t.leaf.loose, t.kind == listed:
+		set = b.indexed(t)
+		set.filter, set.finite = complementFilter{set.filter}, false
+	}
+	if _, system := systemNames[property]; system || negated || set.filter == nil || !b.catalog.settings.LeavesOut {
+		return set
+	}
+	return unite(set, b.omitted([]string{property}, false))
+}
+
+// indexed returns a superset of the completely indexed entities that match a term. It uses only
+// index entries that are ordered by rank.
+func (b *filterBuilder) indexed(t *term) superset {
+	switch t.kind {
+	case nothing:
+		return emptySet()
+	case atRun:
+		return b.run(t.leaf.run)
+	case listed:
+		if b.among != nil {
+			ranks := slices.DeleteFunc(slices.Clone(t.leaf.ranks), func(rank uint64) bool { return b.among.lowerBound(rank) != rank })
+			return superset{filter: listFilter(ranks), finite: true}
+		}
+		return superset{filter: listFilter(t.leaf.ranks), finite: true}
+	case allOf, anyOf:
+		sets := make([]superset, len(t.parts))
+		for i, part := range t.parts {
+			sets[i] = b.indexed(part)
+		}
+		if t.kind == allOf {
+			return intersect(sets...)
+		}
+		return unite(sets...)
+	}
+	return superset{}
+}
+
+// omitted returns the entities that lack index entries for one of the properties. If composite is
+// set, it includes the entities that lack them only in a composite index.
+func (b *filterBuilder) omitted(properties []string, composite bool) superset {
 	c := b.catalog
-	var indexed readable
-	switch t := c.compare(n); {
-	case t.kind == nothing && !negated:
-		indexed = readable{filter: unionFilter{}, finite: true}
-	case t.kind == atRun && !negated:
-		indexed = readable{filter: b.cursor.newRun(t.leaf.run), finite: true}
-	case t.kind == atRun && !t.leaf.loose:
-		return readable{filter: complementFilter{b.cursor.newRun(t.leaf.run)}}
-	case t.kind == inRanges || t.kind == listed:
-		indexed = readable{filter: &rangeFilter{catalog: c, term: t, negated: negated}}
-	default:
-		return readable{}
+	if !c.settings.LeavesOut {
+		return emptySet()
 	}
-	if _, system := systemNames[n.Property]; !system && !negated && c.settings.LeavesOut {
-		bucket, mark := omissionBucket(c.settings, n.Property)
-		indexed.filter = unionFilter{indexed.filter, b.cursor.newOmittedRun(c.c, bucket, mark)}
+	var sets []superset
+	add := func(bucket uint32, mark index.Mark) {
+		sets = append(sets, superset{filter: c.s.nextCursor().newOmittedRun(c.c, bucket, mark), finite: true, runs: 1})
 	}
-	return indexed
+	for _, name := range properties {
+		bucket, mark := omissionBucket(c.settings, name)
+		add(bucket, mark)
+		if composite && bucket == index.RequiredBucket {
+			add(index.LeftOut(name))
+		}
+	}
+	return unite(sets...)
+}
+
+// run returns the entities whose keys have a common prefix.
+func (b *filterBuilder) run(prefix []byte) superset {
+	set, ok := b.runs[string(prefix)]
+	if ok {
+		return set
+	}
+	set = superset{filter: b.catalog.s.nextCursor().newRun(prefix), finite: true, runs: 1}
+	if b.among != nil {
+		set.filter = &restrictedFilter{both: superset{filter: intersectionFilter{set.filter, b.among}}, from: endRank, at: endRank}
+	}
+	if b.runs == nil {
+		b.runs = map[string]superset{}
+	}
+	b.runs[string(prefix)] = set
+	return set
+}
+
+// nextCursor returns the iterator for a new run. Only the first runs get their own.
+func (s *search) nextCursor() *runCursor {
+	if s.runs++; s.runs <= s.tune.streams+1 {
+		s.cursor = &runCursor{s: s}
+	}
+	return s.cursor
 }
 
 // omissionBucket returns the bucket and the mark of the entities that lack index entries for a
@@ -219,6 +289,34 @@ func (all intersectionFilter) lowerBound(rank uint64) uint64 {
 	return rank
 }
 
+// listFilter is a set of sorted ranks.
+type listFilter []uint64
+
+func (l listFilter) lowerBound(rank uint64) uint64 {
+	if i, _ := slices.BinarySearch(l, rank); i < len(l) {
+		return l[i]
+	}
+	return endRank
+}
+
+// restrictedFilter is the intersection of an index run and the read rule. Unlike an
+// [intersectionFilter], it never returns the rank of a key that the rule's indexes exclude. Such a key
+// would make all other runs of the query seek once more, which is measurable if there are hundreds.
+type restrictedFilter struct {
+	both     superset
+	from, at uint64 // the first member at or after from has the rank at
+}
+
+func (r *restrictedFilter) lowerBound(rank uint64) uint64 {
+	if rank < r.from || rank > r.at {
+		at, ok := r.both.seek(rank)
+		if r.from, r.at = rank, at; !ok {
+			r.at = endRank
+		}
+	}
+	return r.at
+}
+
 type complementFilter struct{ of rankFilter }
 
 func (c complementFilter) lowerBound(rank uint64) uint64 {
@@ -244,26 +342,24 @@ func (r *rangeFilter) lowerBound(rank uint64) uint64 {
 	limit := min(s.waste.total, s.cfg.MaxSet)
 	if r.collected == nil && limit > r.attempted && s.waste.total >= 2*r.attempted {
 		r.attempted = limit
-		if found, ok := r.catalog.collect(r.term, limit); ok {
-			r.collected = found
+		if s.meter.borrow(limit * rankSize) {
+			k := &collector{c: r.catalog, bound: limit, reserved: true}
+			r.collected, _ = k.collect(r.term)
 		}
 	}
 	if r.collected == nil {
 		return rank
 	}
-	i, found := slices.BinarySearch(r.collected.ranks, rank)
-	switch {
-	case r.negated && found && !r.collected.loose:
+	switch bound := listFilter(r.collected.ranks).lowerBound(rank); {
+	case !r.negated:
+		return bound
+	case bound == rank && !r.collected.loose:
 		return rank + 1
-	case r.negated:
-		return rank
-	case i == len(r.collected.ranks):
-		return endRank
 	}
-	return r.collected.ranks[i]
+	return rank
 }
 
-// runCursor is an iterator that several runs share, because a rule can have one run for each of the
+// runCursor is an iterator that several runs can share, because a rule can have one run for each of the
 // viewer's groups.
 type runCursor struct {
 	s     *search

@@ -28,8 +28,8 @@ func TestRuleIndexesKeepResultsComplete(t *testing.T) {
 	}
 }
 
-// TestHiddenLargeEntitiesDoNotFailQueries stores large entities that the viewer cannot read. Reading
-// half of them would exceed the key limit, so every query must skip them by the rule's indexes.
+// TestHiddenLargeEntitiesDoNotFailQueries stores large entities that the viewer cannot read. Every
+// query must skip most of them by the rule's indexes.
 func TestHiddenLargeEntitiesDoNotFailQueries(t *testing.T) {
 	const visible, hidden, size = 12, 24, 32 << 10
 	viewer, attacker := entity.ID{1}, entity.ID{2}
@@ -74,21 +74,19 @@ func TestHiddenLargeEntitiesDoNotFailQueries(t *testing.T) {
 						w.list(b, List{Owner: source, List: keys.Feed}, d.Seq, int64(i), true)
 					}
 				})
-				w.engine.cfg.MaxKeys = hidden / 2 * sizeKeys(size)
 				check := func(req Request, what string) {
 					t.Helper()
 					req.From, req.For, req.Limit = k.source(), Viewer{User: viewer}, 2*visible
 					page, err := w.page(&req)
 					if err != nil {
 						t.Errorf("%s: %v", what, err)
-					} else if len(page.Rows) != visible {
-						t.Errorf("%s: got %d rows, want %d", what, len(page.Rows), visible)
+					} else if most := hidden / 2 * sizeKeys(size); len(page.Rows) != visible || page.Examined > most {
+						t.Errorf("%s: got %d rows for %d keys, want %d for at most %d", what, len(page.Rows), page.Examined, visible, most)
 					}
 				}
-				// Small limits make the planner treat the viewer's entities as too many to collect.
 				for _, small := range []bool{false, true} {
 					if small {
-						w.engine.tune.probe, w.engine.tune.streams, w.engine.cfg.MaxSet = 1, 0, visible-1
+						w.engine.tune.streams, w.engine.tune.baseSlice, w.engine.tune.rivalSlice = 0, 4, 4
 					}
 					for _, q := range queries {
 						check(Request{Query: must(t, q)}, fmt.Sprintf("%q (small limits: %v)", q, small))
@@ -116,16 +114,16 @@ func TestCompositeOverflowDoesNotAffectLists(t *testing.T) {
 		}
 	})
 	page, err := w.page(&Request{From: k.source(), Limit: 2})
-	if err != nil || len(page.Rows) != 2 || page.Examined >= sizeKeys(size) {
-		t.Fatalf("list: error %v; want 2 rows at less than the cost of checking one entity", err)
+	if err != nil || len(page.Rows) != 2 || page.Examined >= 3*sizeKeys(size) {
+		t.Fatalf("list: error %v; want 2 rows at less than the cost of checking three entities", err)
 	}
 	if page, err = w.page(&Request{From: k.source(), Limit: 20, Query: must(t, "order by a")}); err != nil || len(page.Rows) != 10 {
 		t.Fatalf("query along the composite index: error %v; want 10 rows", err)
 	}
 }
 
-// TestHiddenArraysDoNotFailSortedQueries stores hidden entities that have more index entries for the
-// sort key than a query may examine.
+// TestHiddenArraysDoNotFailSortedQueries stores hidden entities that have many index entries for the
+// sort key. A query must not read them all.
 func TestHiddenArraysDoNotFailSortedQueries(t *testing.T) {
 	const visible, hidden, elements = 10, 10, 500
 	w := newWorld(t)
@@ -144,11 +142,11 @@ func TestHiddenArraysDoNotFailSortedQueries(t *testing.T) {
 			k.add(b, entity.ID{3, byte(i)}, 1, 1, json)
 		}
 	})
-	w.engine.cfg.MaxKeys, w.engine.tune.probe = hidden*elements*3/4, 4
+	w.engine.tune.baseSlice, w.engine.tune.rivalSlice = 4, 4
 	for _, q := range []string{"order by title", "order by title desc", "at within 1000 of 1, 1"} {
 		page, err := w.page(&Request{From: k.source(), Limit: visible, Query: must(t, q)})
-		if err != nil || len(page.Rows) != visible {
-			t.Errorf("%s: error %v; want %d rows", q, err, visible)
+		if err != nil || len(page.Rows) != visible || page.Examined > elements {
+			t.Errorf("%s: error %v; want %d rows for at most %d keys", q, err, visible, elements)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -13,10 +14,15 @@ import (
 type Scope struct {
 	From      Collection
 	print     []byte
-	condition ql.Node // nil: all match
+	condition ql.Node // of the query; nil: all match
 	plan      entity.IndexPlan
 	basis     Basis
 	groups    bool
+
+	// These are set only if the read rule can hide entities from the viewer.
+	readRule *rule.Rule
+	caller   rule.Caller
+	rule     ql.Node // readRule with the values of caller
 }
 
 // Basis is what scopes of a collection depend on, besides their queries and viewers. It is compared
@@ -58,24 +64,37 @@ func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, v
 		return nil, err
 	}
 	s.groups = r.NamesGroups()
-	rule := r.Condition(&caller.Caller)
-	if rule == nil {
-		return s, nil
-	}
-	s.print = append(append(s.print, 0), ql.Print(rule)...)
-	if s.condition == nil {
-		s.condition = rule
-	} else {
-		s.condition = ql.All(s.condition, rule)
+	if s.rule = r.Condition(&caller.Caller); s.rule != nil {
+		s.readRule, s.caller = r, caller.Caller
+		s.print = append(append(s.print, 0), ql.Print(s.rule)...)
 	}
 	return s, nil
+}
+
+// Bound reports whether the read rule can hide entities from the scope's viewer.
+func (s *Scope) Bound() bool { return s.rule != nil }
+
+// Hides reports whether the read rule hides a version of an entity from the scope's viewer. It does
+// not evaluate the query. It returns an error if the entity is corrupt.
+func (s *Scope) Hides(e *entity.Entity) (bool, error) {
+	if s.rule == nil {
+		return false, nil
+	}
+	readable, err := s.readRule.Holds(&s.caller, e, rule.Stored)
+	return !readable, err
 }
 
 // Print is the same for all who find the same, and for nobody else.
 func (s *Scope) Print() []byte { return s.print }
 
 // Size estimates the memory in bytes that the scope and its part of a [Network] use.
-func (s *Scope) Size() int { return nodeSize + len(s.print) + conditionSize(s.condition) }
+func (s *Scope) Size() int {
+	size := nodeSize + len(s.print) + conditionSize(s.condition)
+	if s.rule != nil {
+		size += conditionSize(s.rule) + 2*len(s.basis.rule) + nodeSize + len(entity.ID{})*len(s.caller.Groups)
+	}
+	return size
+}
 
 // Basis returns what the scope was made under.
 func (s *Scope) Basis() Basis { return s.basis }

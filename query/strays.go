@@ -55,6 +55,10 @@ func (s *search) collection() {
 	if part == nil {
 		return
 	}
+	if part.rule != nil {
+		s.underRule(part)
+		return
+	}
 	if part.condition != nil || s.order.explicit {
 		s.findStrays(part)
 	}
@@ -66,7 +70,7 @@ func (s *search) collection() {
 }
 
 // findStrays finds the entities in which a property of the query is not indexed, and stores them in
-// s.strays and s.omissions. It ignores entities that the read rule's indexes exclude.
+// s.strays and s.omissions.
 func (s *search) findStrays(part *part) {
 	settings, err := s.settings(part)
 	if s.fail(err) || !settings.LeavesOut {
@@ -77,12 +81,7 @@ func (s *search) findStrays(part *part) {
 		return
 	}
 	most := max(s.tune.strays, int(counters.Count/16))
-	names := propertiesOf(nil, part.condition)
-	for i := range s.order.keys {
-		names = append(names, s.order.keys[i].property)
-	}
-	slices.Sort(names)
-	names = slices.Compact(names)
+	names := s.queriedProperties()
 	cursor := &runCursor{s: s}
 	for _, name := range names {
 		if name == "type" || !settings.Plan.Covers(name) || s.err != nil {
@@ -100,26 +99,28 @@ func (s *search) findStrays(part *part) {
 	s.strays = slices.Compact(s.strays)
 }
 
+// queriedProperties returns the sorted, distinct properties of the query's condition and order.
+func (s *search) queriedProperties() []string {
+	names := propertiesOf(nil, conditionOf(s.req.Query))
+	for i := range s.order.keys {
+		names = append(names, s.order.keys[i].property)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // collectStrays adds the entities of a run to s.strays, and records their number in s.omissions. If
 // there are more than most, it adds none, because a plan that avoids the property's indexes is
 // cheaper.
 func (s *search) collectStrays(o omission, omitted *runFilter, most int) {
 	before := len(s.strays)
-	for rank := omitted.firstKey(0); rank != endRank && !o.many && s.err == nil; {
-		next := rank
-		if r := s.readable(s.req.From.ID); r != nil {
-			next = r.filter.lowerBound(rank)
-		}
-		if next == rank {
-			next++
-			if omitted.marked() {
-				if o.many = o.entities == most; !o.many {
-					s.strays = append(s.strays, s.order.seq(rank))
-					o.entities++
-				}
+	for rank := omitted.firstKey(0); rank != endRank && !o.many && s.err == nil; rank = omitted.firstKey(rank + 1) {
+		if omitted.marked() {
+			if o.many = o.entities == most; !o.many {
+				s.strays = append(s.strays, s.order.seq(rank))
+				o.entities++
 			}
 		}
-		rank = omitted.firstKey(next)
 	}
 	if o.many = o.many || s.err != nil; o.many { // after a failure, the advice names the property
 		s.strays = s.strays[:before]
@@ -180,9 +181,6 @@ func (s *search) addStrays(strays []entity.Seq) {
 			continue
 		}
 		end := entity.End{Collection: s.req.From.ID, Seq: seq}
-		if s.excluded(end) {
-			continue
-		}
 		if e, ok := s.fetch(end); !ok || !s.consider(best, l, &e, end, 0) {
 			return
 		}

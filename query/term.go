@@ -5,6 +5,7 @@ import (
 
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // term is a part of a condition as the indexes of a collection can help with it.
@@ -44,6 +45,14 @@ type leaf struct {
 	near   *ql.Within
 	// loose is set if a found entity may not match the leaf.
 	loose bool
+}
+
+// seqOf returns the entity of one of the leaf's index keys.
+func (l *leaf) seqOf(key []byte) entity.Seq {
+	if l.property != nil && (l.property.id == keys.PropCreated || l.property.id == keys.PropModified) {
+		return keys.TimeTail(key)
+	}
+	return keys.Tail(key)
 }
 
 // keyRange bounds keys: [lower, upper).

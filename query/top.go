@@ -21,6 +21,9 @@ type top struct {
 	after []byte // only what comes after this place; nil: everything
 	limit int
 	items []item
+	// members, if it is not nil, contains the entities of items. A plan that can encounter an
+	// entity more than once needs it. All entities must then be in one collection.
+	members map[entity.Seq]bool
 }
 
 // newTop returns an empty top for the page of a search.
@@ -69,6 +72,12 @@ func (t *top) growth(place []byte) int {
 func (t *top) offer(place []byte, end entity.End, eseq entity.Seq) {
 	if !t.wants(place) {
 		return
+	}
+	if t.members != nil {
+		if t.full() {
+			delete(t.members, t.items[0].end.Seq)
+		}
+		t.members[end.Seq] = true
 	}
 	if !t.full() {
 		heap.Push(t, item{place: bytes.Clone(place), end: end, eseq: eseq})

@@ -216,7 +216,7 @@ func TestPlansAreSecret(t *testing.T) {
 				req.Query = must(t, "")
 			}
 			_, err := w.page(&req)
-			if secret := i < 4 && viewer != Everyone; fault.Is(err, fault.Unauthorized) != secret || !secret && err != nil {
+			if secret := i != 4 && viewer != Everyone; fault.Is(err, fault.Unauthorized) != secret || !secret && err != nil {
 				t.Errorf("request %d for %v: %v", i, viewer, err)
 			}
 		}

@@ -36,10 +36,6 @@ type valueWalk struct {
 	mask   byte     // flags that an entry must have
 	bounds keyRange // of keys
 
-	// An entity has one entry for each element of an array, and the walk skips all but one of
-	// them. If maxSkipped is not 0, the walk ends prematurely after skipping that many entries.
-	skipped, maxSkipped int
-
 	group  []byte // prefix and values of the group that is read
 	seq    entity.Seq
 	flags  byte
@@ -99,15 +95,9 @@ func (w *valueWalk) next() (seq entity.Seq, fresh, ok bool) {
 		if !w.over && w.s.err == nil && w.flags&w.mask == w.mask {
 			return w.seq, fresh, true
 		}
-		if w.skipped++; w.abandoned() {
-			break
-		}
 	}
 	return 0, false, false
 }
-
-// abandoned reports whether the walk has skipped too many entries to continue.
-func (w *valueWalk) abandoned() bool { return w.maxSkipped > 0 && w.skipped > w.maxSkipped }
 
 // load reads the entry the scan stands on.
 func (w *valueWalk) load() {

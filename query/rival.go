@@ -1,0 +1,319 @@
+package query
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// This file has the plans that compete with the base plan of a query under a read rule; see
+// bound.go. Each plan handles one index entry at a time. It must not batch entries or limit their
+// number, because hidden entries would shift the batches and reach the limits.
+
+const (
+	// maxRangeRivals is the number of a query's ranges that get a plan.
+	maxRangeRivals = 3
+	// maxCheckedRuns is the largest number of index runs of a rule that a rival consults before it
+	// loads an entity. A caller in more groups would need more seeks than a load costs.
+	maxCheckedRuns = 16
+)
+
+// rivals returns the plans that could be faster than the base plan, the most promising first. The
+// choice depends only on the query, the rule and the settings. from is the first rank of a page in
+// the default order.
+func (p *planner) rivals(branches []branch, from uint64) (list []*rival) {
+	var circle *ql.Within
+	if !p.s.order.plain() {
+		list = p.orderedRivals(branches)
+		if circle = p.sortedCircle(); circle != nil {
+			r := p.newRival("rings")
+			r.run = func() bool { r.searchRings(circle); return true }
+			list = append(list, r)
+		}
+	}
+	ranges := 0
+	for _, f := range p.factors {
+		source := rangeSource(f)
+		if source == nil || source.kind != nothing && !hasRange(source) || circle != nil && f.leaf != nil && f.leaf.near == circle {
+			continue
+		}
+		r := p.newRival("range")
+		r.run = func() bool { r.readTerm(source, from); return true }
+		list = append(list, r)
+		if ranges++; ranges == maxRangeRivals {
+			break
+		}
+	}
+	return list
+}
+
+// orderedRivals returns the plans that walk indexes in the order of the query.
+func (p *planner) orderedRivals(branches []branch) (list []*rival) {
+	if p.s.order.cut < keys.MaxValue {
+		return nil // the order compares fewer bytes of a string than the indexes do
+	}
+	if len(branches) > 0 {
+		r := p.newRival("branches")
+		var walks []*ordered
+		var others []ql.Node // branches without a composite index
+		for i := range branches {
+			if w := r.branchWalk(&branches[i]); w != nil {
+				walks = append(walks, w)
+			} else {
+				others = append(others, ql.All(branches[i].equalities...))
+			}
+		}
+		p.s.fail(r.s.err)
+		p.s.fail(p.s.meter.retain(len(walks) * (nodeSize + 8*len(p.factors))))
+		r.run = func() bool { r.mergeBranches(walks, others); return true }
+		if len(others) == 0 {
+			r.first = true
+			return []*rival{r}
+		}
+		if len(walks) > 0 {
+			list = append(list, r)
+		}
+	}
+	r := p.newRival("walk")
+	r.run = func() bool {
+		w := r.bestWalk()
+		if w != nil {
+			r.walkInOrder(w)
+		}
+		return w != nil
+	}
+	return append(list, r)
+}
+
+// branchWalk returns the best walk over a composite index in which the branch fixes one of the first
+// properties, or nil. The walk is not started.
+func (r *rival) branchWalk(b *branch) (best *ordered) {
+	p := r.within(b)
+	for _, x := range p.c.composites() {
+		w := p.compositeWalk(x)
+		if w != nil && w.betterThan(best) && slices.ContainsFunc(b.terms, func(t *term) bool { return !slices.Contains(w.rest, t) }) {
+			best = w
+		}
+	}
+	return best
+}
+
+// mergeBranches finds the first entities of each walk, and evaluates all entities of the other
+// branches.
+func (r *rival) mergeBranches(walks []*ordered, others []ql.Node) {
+	for _, w := range walks {
+		w.start()
+		r.walkInOrder(w)
+		if v, ok := w.walk.(*valueWalk); ok && r.s.fail(v.scan.close()) {
+			return
+		}
+	}
+	if len(others) > 0 {
+		b := filterBuilder{catalog: r.c}
+		r.offerAll(intersect(b.build(ql.Any(others...), false), r.candidates()))
+	}
+}
+
+// walkInOrder offers the entities of a started walk until the remaining ones cannot be on the page.
+func (r *rival) walkInOrder(w *ordered) {
+	var last []byte // the greatest place of a match of this walk
+	passed := func() bool { return r.best.full() && bytes.Compare(last, r.best.items[0].place) >= 0 }
+	visit := func(seq entity.Seq) bool {
+		if place := r.offerIndexed(seq); bytes.Compare(place, last) > 0 {
+			last = append(last[:0], place...)
+		}
+		return r.s.err == nil && (w.inGroup != asWanted || !passed())
+	}
+	if w.walk != nil {
+		for seq, fresh, ok := w.walk.next(); ok; seq, fresh, ok = w.walk.next() {
+			if fresh && passed() || !visit(seq) {
+				return
+			}
+		}
+	}
+	if w.missing != nil && !passed() {
+		candidates := r.candidates()
+		r.eachMissing(w, &candidates, visit)
+	}
+}
+
+// searchRings offers the entities in growing rings until the page is full of nearer ones.
+func (r *rival) searchRings(within *ql.Within) {
+	property := r.c.property(within.Property)
+	r.s.eachRing(within, func(radius float64, inner, outer int64) bool {
+		for _, cells := range r.c.circle(property, within, radius).ranges {
+			r.eachEntry(cells, func(key, value []byte) {
+				if mm, ok := distanceOf(within, value); ok && mm > inner && mm <= outer && !r.best.tooFar(mm) {
+					r.offerOnce(keys.Tail(key))
+				}
+			})
+		}
+		return r.s.err == nil && !r.best.tooFar(outer+1)
+	})
+}
+
+// rangeSource returns a term without intersections whose index entries include all entities that
+// match t, or nil if there is none.
+func rangeSource(t *term) *term {
+	switch t.kind {
+	case nothing, listed, atRun, inRanges:
+		return t
+	case allOf:
+		for _, part := range t.parts {
+			if source := rangeSource(part); source != nil {
+				return source
+			}
+		}
+	case anyOf:
+		union := &term{kind: anyOf, parts: make([]*term, len(t.parts))}
+		for i, part := range t.parts {
+			if union.parts[i] = rangeSource(part); union.parts[i] == nil {
+				return nil
+			}
+		}
+		return union
+	}
+	return nil
+}
+
+// hasRange reports whether a term contains a range. The base plan already uses all other terms.
+func hasRange(t *term) bool { return t.kind == inRanges || slices.ContainsFunc(t.parts, hasRange) }
+
+// readTerm offers the entities of a result of rangeSource. In the default order, it skips the
+// entities that rank before from or cannot be on the page.
+func (r *rival) readTerm(t *term, from uint64) {
+	s := r.s
+	offer := func(seq entity.Seq) {
+		var place [8]byte
+		rank := s.order.rank(seq)
+		if !s.order.plain() || rank >= from && r.best.wants(binary.BigEndian.AppendUint64(place[:0], rank)) {
+			r.offerOnce(seq)
+		}
+	}
+	var u rangeUnion
+	u.add(t)
+	slices.Sort(u.ranks)
+	for _, rank := range slices.Compact(u.ranks) {
+		offer(s.order.seq(rank))
+	}
+	for _, seg := range u.disjoint() {
+		r.eachEntry(seg.keyRange, func(key, value []byte) {
+			if seg.test == nil || seg.test(key, value) != no {
+				offer(seg.leaf.seqOf(key))
+			}
+		})
+	}
+}
+
+// rangeUnion has the index entries of a result of rangeSource.
+type rangeUnion struct {
+	segments []segment
+	ranks    []uint64 // of entities that the query names by UUID
+}
+
+// segment is a range of one index.
+type segment struct {
+	keyRange
+	leaf *leaf
+	test func(key, value []byte) verdict // nil accepts all entries
+}
+
+func (u *rangeUnion) add(t *term) {
+	switch t.kind {
+	case listed:
+		u.ranks = append(u.ranks, t.leaf.ranks...)
+	case atRun:
+		u.segments = append(u.segments, segment{keyRange: keyRange{t.leaf.run, keys.Successor(t.leaf.run)}, leaf: t.leaf})
+	case inRanges:
+		for _, bounds := range t.leaf.ranges {
+			u.segments = append(u.segments, segment{keyRange: bounds, leaf: t.leaf, test: t.leaf.test})
+		}
+	case anyOf:
+		for _, part := range t.parts {
+			u.add(part)
+		}
+	}
+}
+
+// disjoint merges overlapping segments, so that a query cannot multiply the time for one hidden key
+// by repeating a comparison.
+func (u *rangeUnion) disjoint() (merged []segment) {
+	all := slices.DeleteFunc(u.segments, func(seg segment) bool { return seg.empty() })
+	slices.SortFunc(all, func(a, b segment) int { return bytes.Compare(a.lower, b.lower) })
+	for _, seg := range all {
+		if len(merged) == 0 || bytes.Compare(seg.lower, merged[len(merged)-1].upper) >= 0 {
+			merged = append(merged, seg)
+			continue
+		}
+		last := &merged[len(merged)-1]
+		if last.test = nil; bytes.Compare(seg.upper, last.upper) > 0 {
+			last.upper = seg.upper
+		}
+	}
+	return merged
+}
+
+// eachEntry calls visit with the index entries of a range. visit must not keep its arguments.
+func (r *rival) eachEntry(bounds keyRange, visit func(key, value []byte)) {
+	if bounds.empty() {
+		return
+	}
+	scan := (&collector{c: r.c}).scan(bounds)
+	for ok := scan.first(); ok; ok = scan.next() {
+		visit(scan.key(), scan.value())
+	}
+}
+
+// offerAll offers the entities of a finite set.
+func (r *rival) offerAll(set superset) {
+	s, from := r.s, uint64(0)
+	if s.order.plain() {
+		from, _ = s.firstRank()
+	}
+	for at, ok := set.seek(from); ok && s.err == nil; at, ok = set.seek(at + 1) {
+		var place [8]byte
+		if s.order.plain() && !r.best.wants(binary.BigEndian.AppendUint64(place[:0], at)) {
+			return
+		}
+		r.offer(s.order.seq(at))
+	}
+}
+
+// offerOnce is like offerIndexed, but does not load an entity that is already on the page.
+func (r *rival) offerOnce(seq entity.Seq) {
+	if !r.best.members[seq] {
+		r.offerIndexed(seq)
+	}
+}
+
+// offerIndexed is like offer for an entry of an index that includes hidden entities. It skips partly
+// indexed entities, whose entries can be misleading; [rival.execute] offers them at the end.
+func (r *rival) offerIndexed(seq entity.Seq) []byte {
+	s, rank := r.s, r.s.order.rank(seq)
+	if readable := s.readable(s.part(r.c.c)); readable.runs <= maxCheckedRuns {
+		if !readable.contains(rank) {
+			return nil
+		}
+	} else if s.excluded(r.item(rank).end) {
+		return nil
+	}
+	if r.omitted.contains(rank) {
+		return nil
+	}
+	return r.offer(seq)
+}
+
+// offer loads an entity and offers it to r.best if it is readable and matches. It returns the place
+// of a match, which is valid until the next call, and otherwise an empty slice.
+func (r *rival) offer(seq entity.Seq) []byte {
+	s, end := r.s, entity.End{Collection: r.c.c, Seq: seq}
+	s.place = s.place[:0]
+	if e, ok := s.fetchReadable(end); ok {
+		s.consider(r.best, r.l, &e, end, 0)
+	}
+	return s.place
+}
