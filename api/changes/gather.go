@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/trellisdb/trellis/api/wire"
 	"github.com/trellisdb/trellis/query"
@@ -20,6 +21,9 @@ type source struct {
 	scopes  []*query.Scope
 	roots   []int32 // numbers of the scopes
 	network *query.Network
+	// bound is one of the scopes, if they all have the same viewer and the read rule can hide
+	// entities from that viewer. Otherwise it is nil.
+	bound *query.Scope
 }
 
 // sourcesOf groups scopes by collection and numbers them by their index. It omits collections that
@@ -39,6 +43,9 @@ func sourcesOf(scopes []*query.Scope, w *worker) (list []*source) {
 	}
 	for _, from := range list {
 		from.network = query.NewNetwork(from.scopes, w)
+		if !w.shared && from.scopes[0].Bound() {
+			from.bound = from.scopes[0]
+		}
 	}
 	return list
 }
@@ -54,6 +61,14 @@ func (s *source) match(e *entity.Entity) ([]int32, error) {
 		list[i] = s.roots[at]
 	}
 	return list, nil
+}
+
+// hides reports whether a version of an entity is hidden from the only viewer of the source.
+func (s *source) hides(e *entity.Entity) (bool, error) {
+	if s.bound == nil {
+		return false, nil
+	}
+	return s.bound.Hides(e)
 }
 
 // most bounds what is gathered.
@@ -93,6 +108,14 @@ func (r *reading) open(v *storage.View, app entity.AppID, lower []byte) (err err
 	return r.moved(r.it.First())
 }
 
+// advance moves to the next record.
+func (r *reading) advance(v *storage.View, app entity.AppID) error {
+	if r.it == nil {
+		return r.open(v, app, append(keys.AppendChange(nil, v.Partition(), app, r.from.id, r.at), 0))
+	}
+	return r.moved(r.it.Next())
+}
+
 // moved updates the position after the iterator has moved.
 func (r *reading) moved(ok bool) error {
 	if r.more = ok; !ok {
@@ -129,6 +152,9 @@ func (r *reading) close() error {
 //
 // The result is cut at the limits most and records, or when w has used up its work or memory. If
 // not even the first record can be processed, gather returns errNoMemory or errTooLarge.
+//
+// Unless w is shared, versions that the read rule hides count toward none of these limits. Otherwise
+// a client could learn about them from the point at which its message ends.
 func gather(w *worker, v *storage.View, app entity.AppID, behind keys.Change, sources []*source, most most, records int) (g gathered, err error) {
 	journals := make([]*reading, 0, len(sources))
 	defer func() {
@@ -153,7 +179,8 @@ func gather(w *worker, v *storage.View, app entity.AppID, behind keys.Change, so
 	w.read = 0 // only records that advance the position count toward maxReadBytes
 	b := &batch{gathered: &g, w: w, view: v, app: app, limit: most, known: map[entityKey]*concerned{}}
 	var current *reading
-	for done := 0; ; done++ {
+	skipUntil := w.skipDeadline()
+	for done := 0; ; {
 		var next *reading // the one with the oldest change
 		for _, r := range journals {
 			if r.more && (next == nil || r.at.Before(next.at)) {
@@ -169,6 +196,15 @@ func gather(w *worker, v *storage.View, app entity.AppID, behind keys.Change, so
 			}
 		}
 		current = next
+		if skipped, err := b.skipHidden(next); err != nil {
+			return g, err
+		} else if skipped {
+			if time.Now().After(skipUntil) {
+				g.cut, g.whole = true, g.last.Index-1
+				return g, nil
+			}
+			continue
+		}
 		added := false
 		if done < records && (done == 0 || !w.exhausted()) {
 			added, err = b.add(next)
@@ -180,7 +216,8 @@ func gather(w *worker, v *storage.View, app entity.AppID, behind keys.Change, so
 			g.cut, g.whole = true, next.at.Index-1
 			return g, nil
 		}
-		if err := next.moved(next.it.Next()); err != nil {
+		done++
+		if err := next.advance(v, app); err != nil {
 			return g, err
 		}
 	}
@@ -205,15 +242,63 @@ type batch struct {
 	retained int // memory of gathered and known
 }
 
+// record returns the record at the position of journal. It omits the former version if that is
+// hidden, and returns its size as hidden instead. The result is valid until the journal moves.
+func (b *batch) record(journal *reading) (r entity.Replaced, hidden int, err error) {
+	if journal.it == nil {
+		if err := journal.open(b.view, b.app, keys.AppendChange(nil, b.view.Partition(), b.app, journal.from.id, journal.at)); err != nil {
+			return r, 0, err
+		}
+	}
+	r, err = entity.DecodeReplaced(journal.it.Value())
+	if err != nil || journal.from.bound == nil || len(r.Former) == 0 {
+		return r, 0, err
+	}
+	former, err := entity.DecodeRecord(r.Former)
+	if err != nil {
+		return r, 0, fmt.Errorf("journal of collection %d: %w", journal.from.id, err)
+	}
+	if hides, err := journal.from.hides(&former); err != nil || !hides {
+		return r, 0, err
+	}
+	hidden, r.Former = len(r.Former), nil
+	return r, hidden, journal.suspend() // the hidden version has no reservation
+}
+
+// skipHidden advances past the record at the position of journal if the viewer can read neither the
+// former nor the current version of its entity. It reports whether it did so.
+func (b *batch) skipHidden(journal *reading) (bool, error) {
+	if journal.from.bound == nil {
+		return false, nil
+	}
+	r, hidden, err := b.record(journal)
+	if err != nil || len(r.Former) > 0 {
+		return false, err
+	}
+	e, found, err := storage.ReadEntity(b.view, b.app, journal.from.id, r.Seq)
+	if err != nil {
+		return false, err
+	}
+	if found {
+		if hides, err := journal.from.hides(&e); err != nil || !hides {
+			return false, err
+		}
+		hidden += len(e.JSON)
+	}
+	b.last = journal.at
+	if err := journal.advance(b.view, b.app); err != nil {
+		return false, err
+	}
+	return true, errors.Join(journal.suspend(), b.w.skip(recordBytes+hidden))
+}
+
 // add processes the record at the position of journal. It returns false, and leaves the result
 // unchanged, if the record does not fit or if it fails.
 func (b *batch) add(journal *reading) (bool, error) {
-	if journal.it == nil {
-		if err := journal.open(b.view, b.app, keys.AppendChange(nil, b.view.Partition(), b.app, journal.from.id, journal.at)); err != nil {
-			return false, err
-		}
+	r, hidden, err := b.record(journal)
+	if err == nil && hidden > 0 {
+		err = b.w.skip(hidden)
 	}
-	r, err := entity.DecodeReplaced(journal.it.Value())
 	if err != nil {
 		return false, err
 	}
@@ -271,6 +356,11 @@ func (b *batch) present(from *source, seq entity.Seq, pinned int) (*concerned, e
 	e, found, err := storage.ReadEntity(b.view, b.app, from.id, seq)
 	if err != nil || !found {
 		return c, err
+	}
+	if hides, err := from.hides(&e); err != nil {
+		return nil, err
+	} else if hides {
+		return c, b.w.skip(len(e.JSON))
 	}
 	// The size is known only now. The worker does not yield before it has the reservation, so the
 	// number of slots bounds the entities without one.

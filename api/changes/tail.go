@@ -319,7 +319,7 @@ func (t *tail) run(ctx context.Context) {
 			}
 		case <-t.wake:
 		}
-		t.worker.busy, t.worker.pauses = 0, 0
+		t.worker.busy, t.worker.pauses, t.worker.pauseLimit = 0, 0, roundPauses()
 		list, err := t.round(ctx)
 		if err != nil {
 			if ctx.Err() == nil {

@@ -3,6 +3,7 @@ package changes
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"runtime"
 	"time"
 
@@ -33,10 +34,19 @@ const (
 // corresponds to roughly half a second of CPU time.
 const maxPauses = 1024
 
+// roundPauses returns the number of slices after which a round of a tail is abandoned. It is random
+// because a round compares conditions with hidden entities. With a fixed limit, a client could pad
+// the work to just below it and learn from the outcome whether a hidden value matches.
+func roundPauses() int { return maxPauses/2 + rand.IntN(maxPauses) }
+
+// maxSkipTime is the time after which a message ends early if its scan is still skipping hidden
+// changes. No other limit counts those changes.
+const maxSkipTime = 5 * time.Second
+
 var (
 	// errNoMemory means that the share of message memory is exhausted. worker.needed has the amount.
 	errNoMemory = errors.New("message memory is not available")
-	// errTooCostly means that a round of a tail has exceeded maxPauses.
+	// errTooCostly means that a round of a tail has exceeded its limit of pauses.
 	errTooCostly = errors.New("conditions are too costly to evaluate together")
 	// errTooLarge means that a single change exceeds maxMessage.
 	errTooLarge = errors.New("change is too large for one message")
@@ -51,11 +61,12 @@ type worker struct {
 	paced  bool // the slot stays unused for a while after each slice, so that writes get the CPU
 	shared bool // the work is done for all streams of an application
 
-	started time.Time     // start of the current slice; zero if the worker has no slot
-	busy    time.Duration // total duration of the finished slices
-	pauses  int           // calls of Pause
-	read    int           // total bytes read
-	slice   int           // bytes read in the current slice
+	started    time.Time     // start of the current slice; zero if the worker has no slot
+	busy       time.Duration // total duration of the finished slices
+	pauses     int           // calls of Pause
+	pauseLimit int           // of a shared worker in the current round
+	read       int           // total bytes read
+	slice      int           // bytes read in the current slice
 
 	memory *share.Reservation
 	inUse  int // argument of the last successful reserve
@@ -90,7 +101,7 @@ func (w *worker) leave() {
 
 // Pause implements query.Meter.
 func (w *worker) Pause(int) error {
-	if w.pauses++; w.shared && w.pauses > maxPauses {
+	if w.pauses++; w.shared && w.pauses > w.pauseLimit {
 		return errTooCostly
 	}
 	return w.yield()
@@ -112,6 +123,11 @@ func (w *worker) Scratch(bytes int) error { return w.grow(w.inUse + bytes) }
 // count accounts for processing the given number of bytes, and yields if the slice is used up.
 func (w *worker) count(bytes int) error {
 	w.read += bytes
+	return w.skip(bytes)
+}
+
+// skip is like count for hidden data, which must not affect where a message ends.
+func (w *worker) skip(bytes int) error {
 	if w.slice += bytes; w.slice < sliceBytes {
 		return nil
 	}
@@ -119,7 +135,19 @@ func (w *worker) count(bytes int) error {
 }
 
 // exhausted reports whether the worker has done enough work for one message.
-func (w *worker) exhausted() bool { return w.pauses > maxPauses || w.read > maxReadBytes }
+func (w *worker) exhausted() bool {
+	return !w.shared && w.pauses > maxPauses || w.read > maxReadBytes
+}
+
+// skipDeadline returns the time at which a scan that starts now stops skipping hidden changes. It
+// leaves enough time to respond, so that the client always makes progress.
+func (w *worker) skipDeadline() time.Time {
+	limit := maxSkipTime
+	if deadline, ok := w.ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	return time.Now().Add(limit)
+}
 
 // reserve ensures that the given total amount of memory is reserved, or returns errNoMemory. It
 // does not block, because workers that wait while they hold memory could deadlock.
