@@ -27,7 +27,7 @@ type greedy struct {
 }
 
 func newGreedy(t *testing.T, change func(*server.Config)) *greedy {
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: change})
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true, Config: change})
 	g := &greedy{t: t, s: s}
 	t.Cleanup(func() {
 		for _, c := range g.conns {

@@ -24,7 +24,18 @@ func TestMain(m *testing.M) { os.Exit(three.Run(m)) }
 // configured starts a server with other settings, for the time of a test.
 func configured(t *testing.T, edit func(*server.Config)) *apitest.Rest {
 	t.Helper()
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: edit})
+	return startWith(t, apitest.Options{Config: edit})
+}
+
+// direct is [configured] for tests that examine the resources of the node that a client connects to.
+func direct(t *testing.T, edit func(*server.Config)) *apitest.Rest {
+	t.Helper()
+	return startWith(t, apitest.Options{Direct: true, Config: edit})
+}
+
+func startWith(t *testing.T, opts apitest.Options) *apitest.Rest {
+	t.Helper()
+	s, err := apitest.OpenWith(t.TempDir(), opts)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -96,7 +96,7 @@ func TestUnreadMessagesAreBounded(t *testing.T) {
 	const clients, pool = 10, 56 << 20
 	for _, kind := range []string{"first message", "later message", "single request"} {
 		t.Run(kind, func(t *testing.T) {
-			r := configured(t, func(c *server.Config) {
+			r := direct(t, func(c *server.Config) {
 				c.Changes.MessageBytes, c.Changes.Patience, c.API.WriteTimeout, c.API.RequestTimeout = pool, time.Hour, time.Hour, time.Hour
 			})
 			other, accept := otherTenant(r), "text/event-stream"
@@ -158,7 +158,7 @@ func TestStreamSlotsAreSharedByAddressAndApplication(t *testing.T) {
 		"many addresses": {accounts: 1, addresses: slots, limit: slots * 4 / 5},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := configured(t, func(c *server.Config) { c.API.Streams = slots })
+			r := direct(t, func(c *server.Config) { c.API.Streams = slots })
 			other, open := otherTenant(r), 0
 			for account := range tc.accounts {
 				user := fmt.Sprint("user", account)
@@ -181,7 +181,7 @@ func TestStreamSlotsAreSharedByAddressAndApplication(t *testing.T) {
 }
 
 func TestConditionsOfIdleStreamsAreBounded(t *testing.T) {
-	r := configured(t, func(c *server.Config) { c.Changes.ConditionBytes = 4 << 20 })
+	r := direct(t, func(c *server.Config) { c.Changes.ConditionBytes = 4 << 20 })
 	path := "/things/_changes?ql=" + url.QueryEscape(alternatives(500, "p%d=1"))
 	open := 0
 	for open < 20 && accepted(r, 1, path) {
@@ -200,7 +200,7 @@ var endless = alternatives(200, "text='*x?x?x?y%d*'")
 
 func TestExpensiveLiveQueriesDoNotBlockOthers(t *testing.T) {
 	const clients = 8
-	r := configured(t, func(c *server.Config) { c.API.RequestTimeout = 10 * time.Minute })
+	r := direct(t, func(c *server.Config) { c.API.RequestTimeout = 10 * time.Minute })
 	other := otherTenant(r)
 	r.OK("PUT", "/things/a", `{}`)
 	cheap := follow(r, "things", "n = 1").stream()

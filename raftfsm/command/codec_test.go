@@ -166,7 +166,7 @@ func samples() []Command {
 	return append(cmds,
 		Command{App: 16, By: Caller{Bound: true}, Op: CancelTask{ID: idOf(5)}},
 		Command{App: 300, By: Caller{Bound: true, User: idOf(9)}, Op: CancelTask{ID: idOf(5)}},
-		Command{App: 300, By: Caller{Bound: true, User: idOf(9)}, Budget: DefaultBudget, Op: CancelTask{ID: idOf(5)}})
+		Command{App: 300, By: Caller{Bound: true, User: idOf(9)}, Budget: DefaultBudget, Throttled: true, Op: CancelTask{ID: idOf(5)}})
 }
 
 func sampleRecords() []Record {
