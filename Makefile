@@ -99,6 +99,6 @@ survive-short:
 planned:
 	$(GO) run ./bench planned --ready 2m
 
-# A cluster of the last release, with data of every kind, is upgraded node by node to what is here: docs/versions.md.
+# A cluster of 0.1.0 and one of the latest release, with data of every kind, are upgraded node by node to the working tree: docs/versions.md.
 upgrade:
 	.ci/upgrade
