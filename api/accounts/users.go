@@ -29,7 +29,8 @@ func (s *Accounts) Kinds() []entities.Kind {
 		Collections: []string{"activities", "devices", "feed", "groups", "roles", "following", "followers"},
 		Before:      s.before, Answer: s.answer,
 		Create: s.newUser, Change: s.changedUser, With: s.welcome, Alone: s.waits,
-		Costly: true, // a password is hashed
+		Derived: []string{"confirmed"},
+		Costly:  true, // a password is hashed
 	}}
 }
 

@@ -560,7 +560,10 @@ func (c *Call) Changed(doc *document.Document, t *command.Target) error {
 		}
 	}
 	if !c.readsEverything() {
-		c.sent.patch = &document.Document{Properties: doc.Properties[:n:n]}
+		c.sent.patch = &document.Document{Properties: slices.Clone(doc.Properties[:n])}
+		for _, property := range c.Kind.Derived {
+			c.sent.patch.Remove(property)
+		}
 	}
 	return nil
 }

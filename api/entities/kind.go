@@ -46,6 +46,10 @@ type Kind struct {
 	Whole  func(c *Call, p *Params) (*wire.Reply, error)           // answers all requests about the collection
 	Item   func(c *Call, segment string) (*wire.Reply, error)      // answers all requests about one entity
 
+	// Derived lists the properties that Change sets depending on the stored entity. The response
+	// omits them if the caller may not read the entity.
+	Derived []string
+
 	// Functions for writes.
 	Create   func(c *Call, doc *document.Document, item *command.NewEntity) error            // the rules of new entities
 	Change   func(c *Call, doc *document.Document, t *command.Target) error                  // the rules of PUT; t is nil if it changes several entities

@@ -261,7 +261,11 @@ func (c *Call) mayReadTarget() (bool, error) {
 // they can contain stored values that the caller may not read. That is the case for a schema
 // violation, because the whole new version is validated.
 func (c *Call) redactError(rejection error) error {
-	if !fault.Is(rejection, fault.IllegalArgument) || c.Type == nil || len(c.Segments) != 2 || !c.names(c.Segments[1]) {
+	if !fault.Is(rejection, fault.IllegalArgument) || c.Type == nil || len(c.Segments) != 2 {
+		return rejection
+	}
+	// Any other segment can name an entity, even one with parameters or a reserved word.
+	if every, _, _ := c.Selection(c.Segments[1]); every {
 		return rejection
 	}
 	readable, err := c.mayReadTarget()

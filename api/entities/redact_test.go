@@ -41,6 +41,7 @@ func TestWriteResponsesContainNoStoredData(t *testing.T) {
 	tip := create("/tips", `"name":"a","n":1`)
 	create("/tips", `"name":"b"`)
 	create("/users", `"username":"ana","email":"`+secret+`@example.test"`)
+	admin.OK("PUT", "/users/ana", `{"confirmed":true}`)
 	create("/groups", `"path":"staff"`)
 	create("/roles", `"name":"editor","title":"`+secret+`"`)
 	create("/notifiers", `"name":"fake","provider":"noop"`)
@@ -58,6 +59,7 @@ func TestWriteResponsesContainNoStoredData(t *testing.T) {
 		{"PUT", "/tips/a", `{"n":2,"gone":null}`, `{"n":2}`},
 		{"DELETE", "/tips/b", "", `{}`},
 		{"PUT", "/users/ana", `{"age":3,"activated":false}`, `{"age":3}`},
+		{"PUT", "/users/ana", `{"email":"new@example.test","confirmed":true}`, `{"email":"new@example.test"}`},
 		{"PUT", "/groups/staff", `{"n":1}`, `{"n":1}`},
 		{"PUT", "/roles/editor", `{"title":null}`, `{}`},
 		{"PUT", "/devices/" + device, `{"fake.notifier.id":"t"}`, `{"fake.notifier.id":"t"}`},
@@ -110,6 +112,7 @@ func TestWriteByQueryRequiresGet(t *testing.T) {
 	admin.OK("POST", "/users/ana/devices", `{"name":"phone","n":1}`)
 	admin.OK("POST", "/users/ana/activities", `{"verb":"post","n":1}`)
 	admin.OK("POST", "/users/ana/likes/tips/a", "")
+	scheduled := apitest.UUIDOf(t, admin.OK("POST", "/devices/*/notifications", `{"payloads":{"fake":"x"},"deliver":4000000000000}`))
 	const change, notification = `{"x":1}`, `{"payloads":{"fake":"x"}}`
 	requests := []struct{ method, path, body string }{
 		{"PUT", "/tips?ql=n=1", change},
@@ -124,6 +127,8 @@ func TestWriteByQueryRequiresGet(t *testing.T) {
 		{"POST", "/devices;ql=n=1/notifications", notification},
 		{"POST", "/devices?ql=n=1", notification},
 		{"POST", "/users/ana/devices;ql=n=1/notifications", notification},
+		{"POST", "/devices/*/notifications", `{"payloads":{"fake":"x"},"useGraph":true,"filters":{"n":1}}`},
+		{"PUT", "/notifications/" + scheduled, `{"useGraph":true,"filters":{"n":1}}`},
 		{"DELETE", "/notifications?ql=n=1", ""},
 		{"DELETE", "/users/ana/feed?ql=n=1", ""},
 		{"DELETE", "/groups/staff/users?ql=n=1", ""},
@@ -179,6 +184,7 @@ func TestSumsAndSchemaErrorsRequireGet(t *testing.T) {
 	admin.OK("PUT", "/tips/_settings", `{"rules":null,"schema":{"properties":{"hidden":{"pattern":"^x"}}}}`)
 	guest.sendBlind(401, "POST", "/_batch", add)
 	guest.sendBlind(400, "PUT", "/tips/a", `{}`)
+	guest.sendBlind(400, "PUT", "/tips/a;limit=1", `{}`)
 	guest.sendBlind(400, "PUT", "/tips/a", "abc", "Content-Type", "application/octet-stream")
 	guest.sendBlind(400, "POST", "/_batch", `{"operations":[{"method":"PUT","path":"/tips/a","body":{"x":1}}]}`)
 

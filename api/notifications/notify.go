@@ -73,7 +73,22 @@ func (c *call) askedOf(text []byte, p document.Purpose) (*asked, error) {
 	if a.doc, err = c.Normalize(append(rest, '}'), p, c.Now()); err != nil {
 		return nil, err
 	}
-	return a, a.tidy(p)
+	if err := a.tidy(p); err != nil {
+		return nil, err
+	}
+	return a, c.authorizeFilters(a.doc.Value("filters"))
+}
+
+// authorizeFilters treats the filters of a notification as a query of devices, because its statistics
+// reveal how many devices match. It ignores useGraph, which a later update can set.
+func (c *call) authorizeFilters(filters []byte) error {
+	if filters == nil {
+		return nil
+	}
+	for range jsontext.Members(filters) {
+		return c.about(deviceCollection).AuthorizeQuery()
+	}
+	return nil
 }
 
 // tidy changes the properties into their stored form.
