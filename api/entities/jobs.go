@@ -113,6 +113,12 @@ func (c *Call) clear(rest []string) (*wire.Reply, error) {
 }
 
 func (c *Call) beginClear() (j job, err error) {
+	p := &Params{Rest: c.Req}
+	for _, name := range c.Req.QueryNames() {
+		if !p.neutral(name) {
+			return j, fault.New(fault.IllegalArgument, "unknown parameter %.100q: _clear takes only updatedBefore, in the body; use DELETE to delete by query", name)
+		}
+	}
 	before, err := c.Req.Millis("updatedBefore")
 	if err != nil {
 		return j, err

@@ -85,45 +85,90 @@ func (p *Params) HasQuery() bool { return p.Has(wire.QueryAliases...) || p.Has("
 // or DELETE changes the entities that the query finds.
 func (p *Params) Selects() bool { return p.Every || p.HasQuery() || p.Has("limit", "cursor") }
 
-// writeParams are the parameters that a PUT or DELETE of a collection accepts without a query. Each
-// of them either takes effect or cannot be meant as a filter. Browser libraries add "_" to bypass caches.
-var writeParams = slices.Concat(wire.QueryAliases, []string{
-	"filter", "limit", "cursor", "reversed", "connections", "force", "callback", "_", "access_token", "client_id", "client_secret", "grant_type",
-})
+// selectionParams are the parameters that a PUT or DELETE of a collection accepts without a query, in
+// addition to those of [Params.neutral].
+var selectionParams = slices.Concat(wire.QueryAliases, []string{"filter", "limit", "cursor", "reversed", "connections"})
+
+// neutral reports whether a parameter cannot be meant as a filter. Browser libraries add "_" to bypass
+// caches. client_id and force are also likely names of properties, so they count only in their own meaning.
+func (p *Params) neutral(name string) bool {
+	switch name {
+	case "callback", "_", "access_token", "client_secret", "grant_type":
+		return true
+	case "client_id":
+		return p.Has("client_secret")
+	case "force":
+		return p.First(name) == "email" || p.First(name) == "name"
+	}
+	return false
+}
 
 // unknownMember is the name of a Param whose value is the name of an unknown member of a JSON segment.
 const unknownMember = "{}"
 
-// rejectUnknownParams returns an IllegalArgument error if a PUT or DELETE selects entities without a
-// query but has an unknown parameter. The client probably meant it as a filter, so ignoring it would
-// change unrelated entities. own are the parameters of one step of the path. The query string counts
-// only for the last step.
+// rejectUnknownParams returns an IllegalArgument error if a PUT or DELETE selects entities but would
+// ignore a parameter with which the client tries to restrict it. own are the parameters of one step of
+// the path. The query string counts only for the last step.
 func (c *Call) rejectUnknownParams(own []Param, last bool) error {
-	method := c.Req.Method()
-	if method != "PUT" && method != "DELETE" {
+	if method := c.Req.Method(); method != "PUT" && method != "DELETE" {
 		return nil
 	}
-	p := &Params{Own: own}
-	var names []string
-	if last {
-		p.Rest, names = c.Req, c.Req.QueryNames()
+	if !last {
+		return RejectIgnored(own, nil)
 	}
-	if strings.TrimSpace(p.Text()) != "" || strings.TrimSpace(p.First("filter")) != "" {
+	return c.RejectIgnoredParams(own)
+}
+
+// RejectIgnoredParams applies [RejectIgnored] to the last step of a path and the query string. It also
+// rejects the parameters that make a read a dry run, because a write would still take effect.
+func (c *Call) RejectIgnoredParams(own []Param) error {
+	p := &Params{Rest: c.Req}
+	if p.Is("analyzeOnly", "true") || p.Is("explain", "true") {
+		return fault.New(fault.IllegalArgument, "analyzeOnly and explain are allowed only in a GET; nothing was changed")
+	}
+	if slices.ContainsFunc(own, func(param Param) bool { return param.Name == "filter" }) && p.Has("filter") {
+		return fault.New(fault.IllegalArgument, "filter must be either in the path or in the query string; nothing was changed")
+	}
+	var rest []Param
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.Req.QueryNames()))) {
+		if p.neutral(name) {
+			continue
+		}
+		for _, value := range p.All(name) {
+			rest = append(rest, Param{name, value})
+		}
+	}
+	return RejectIgnored(own, rest)
+}
+
+// RejectIgnored checks the parameters that select the entities of a write: own from the path, and rest
+// from the query string. It returns an IllegalArgument error if they contain different queries, or an
+// unknown parameter and no query. The client probably meant that parameter as a filter, so ignoring it
+// would affect unrelated entities.
+func RejectIgnored(own, rest []Param) error {
+	p := &Params{Own: slices.Concat(own, rest)}
+	text := strings.TrimSpace(p.Text())
+	for _, param := range p.Own {
+		if value := strings.TrimSpace(param.Value); value != "" && value != text && slices.Contains(wire.QueryAliases, param.Name) {
+			return fault.New(fault.IllegalArgument, "parameter %s conflicts with another query in the request; send only one; nothing was changed", param.Name)
+		}
+	}
+	if text != "" || strings.TrimSpace(p.First("filter")) != "" {
 		return nil
 	}
-	for _, param := range own {
+	for _, param := range p.Own {
 		name := param.Name
-		if name == unknownMember {
+		_, tail, _ := strings.Cut(param.Value, ";")
+		switch {
+		case name == unknownMember:
 			name = param.Value
-		} else if _, rest, more := strings.Cut(param.Value, ";"); more && rest != "" {
-			name = rest // an unknown matrix parameter is parsed as a part of the preceding value
+		case !slices.Contains(selectionParams, name):
+		case tail != "":
+			name = tail // an unknown parameter after a semicolon is parsed as a part of the preceding value
+		default:
+			continue
 		}
-		names = append(names, name)
-	}
-	for _, name := range names {
-		if !slices.Contains(writeParams, name) {
-			return fault.New(fault.IllegalArgument, "unknown parameter %.100q in a %s without a query; select entities with the parameter ql; nothing was changed", name, method)
-		}
+		return fault.New(fault.IllegalArgument, "unknown parameter %.100q in a write without a query; select entities with the parameter ql; nothing was changed", name)
 	}
 	return nil
 }

@@ -19,6 +19,9 @@ func TestUnknownParameterRejectsBulkWrite(t *testing.T) {
 		"/cats;limit=1;name=x", "/cats/" + object, "/cats?limit=1&analyzeOnly=true", "/notifications?name=x&limit=1",
 		"/users/ana/likes?name=x&limit=1", "/users/ana/likes/cats/*?name=x", "/users/ana/likes/" + object,
 		"/users/ana/devices?name=x&limit=1", "/users/ana/feed?name=x&limit=1", "/users/" + object + "/likes/cats/tom",
+		"/cats?ql=&ql=name='x'", "/cats?ql=%20&q=name='x'", "/cats?ql=*&queryStatement=name='x'", "/cats;ql=?ql=name='x'",
+		"/cats;filter=name='tom'?filter=name='x'", "/cats?client_id=42&limit=1", "/cats?force=x&limit=1", "/cats?limit=1;name=x",
+		"/cats?ql=name='tom'&analyzeOnly=true", "/cats?ql=name='tom'&explain=true",
 	} {
 		r.Fails("PUT", path, `{"changed":true}`, 400, "illegal_argument")
 		r.Fails("DELETE", path, "", 400, "illegal_argument")
@@ -26,9 +29,13 @@ func TestUnknownParameterRejectsBulkWrite(t *testing.T) {
 	for _, path := range []string{"/cats?name=x&limit=1", "/cats;limit=1", "/cats/*", "/cats"} {
 		r.Fails("POST", "/_batch", `{"operations":[{"method":"DELETE","path":"`+path+`"}]}`, 400, "illegal_argument")
 	}
+	for _, query := range []string{"ql=name='x'", "name=x", "updatedBefore=1"} {
+		r.Fails("POST", "/cats/_clear?"+query, "", 400, "illegal_argument")
+	}
 	r.WantProps(r.OK("GET", "/users/ana/likes?name=x", "").Entity(), `{"name":"tom"}`)
 
 	r.OK("PUT", "/cats?ql=name='tom'&unknown=1", `{"n":1}`)
+	r.OK("PUT", "/cats;ql=name='tom'?q=name='tom'&query=", `{"n":1}`)
 	r.OK("PUT", "/cats/tom?unknown=1", `{"n":2}`)
 	if got := apitest.Names(r.OK("DELETE", "/cats?limit=1&reversed=false&_=1", "")); got != "tom" {
 		t.Errorf("deleted %q, want tom", got)

@@ -139,6 +139,9 @@ func (c *call) notifyPath() (*wire.Reply, bool, error) {
 			return nil, true, err
 		}
 	}
+	if p := (&entities.Params{Rest: c.Req}); strings.TrimSpace(p.Text()+p.First("filter")) != "" {
+		return nil, true, fault.New(fault.IllegalArgument, "a query that selects recipients must be in the path, as in /devices;ql=…/notifications; nothing was sent")
+	}
 	reply, err := c.notify(target, path+"/notifications")
 	return reply, true, err
 }
@@ -202,6 +205,11 @@ func (c *call) audienceStep(segments []string, first bool) (token *pathToken, re
 	}
 	if !selects && first && hops[c.Type.Collection].to != "" {
 		return nil, nil, "", nil // "notifications" is the name of a user or a group
+	}
+	if c.Req.Method() == "POST" {
+		if err := entities.RejectIgnored(own, nil); err != nil {
+			return nil, nil, "", err
+		}
 	}
 	t, err := selecting(c.Type.Collection, &entities.Params{Own: own})
 	return &t, rest, "", err

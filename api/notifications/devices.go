@@ -137,6 +137,9 @@ func (c *call) aboutDevices() (*wire.Reply, bool, error) {
 	if err := c.mayBroadcast(); err != nil {
 		return nil, true, err
 	}
+	if err := c.RejectIgnoredParams(picked.Own); err != nil {
+		return nil, true, err
+	}
 	token, err := selecting(deviceCollection, p)
 	if err != nil {
 		return nil, true, err

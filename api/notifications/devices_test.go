@@ -216,3 +216,14 @@ func TestPostOfNotificationArrayToDeviceQuery(t *testing.T) {
 		t.Errorf("devices were created: %s", a.Body)
 	}
 }
+
+func TestIgnoredFilterRejectsNotification(t *testing.T) {
+	r := newPush(t)
+	for _, path := range []string{
+		"/devices/*/notifications?ql=n=1", "/devices/notifications?queryStatement=n=1", "/users/*/notifications?filter=n=1",
+		"/devices/%7B%22name%22:%22x%22%7D/notifications", "/devices;limit=1;name=x/notifications", "/devices;ql=;q=n=1;q=n=2/notifications",
+		"/devices;ql=?ql=n=1", "/devices?ql=&name=x",
+	} {
+		r.Fails("POST", path, `{"payloads":{"fake":"x"}}`, 400, "illegal_argument")
+	}
+}
