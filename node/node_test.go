@@ -239,6 +239,18 @@ func TestRetryWithTheSameRequestIDHasOneEffect(t *testing.T) {
 	}
 }
 
+func TestUndecodableCommandIsNotProposed(t *testing.T) {
+	n := start(t, t.TempDir())
+	app := newApp(t, n, "acme")
+	nested := command.Batch{Ops: []command.Op{command.Batch{}}}
+	if _, err := n.Propose(t.Context(), app, command.Command{Op: nested}); !fault.Is(err, fault.IllegalArgument) {
+		t.Errorf("propose a nested batch: %v", err)
+	}
+	if out, err := n.Propose(t.Context(), app, create("milk")); err != nil || out.Fault != nil {
+		t.Errorf("next write: %v %v", err, out.Fault)
+	}
+}
+
 func TestStoppedNodeRefuses(t *testing.T) {
 	n := start(t, t.TempDir())
 	app := newApp(t, n, "acme")

@@ -53,9 +53,13 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	if cmd.Time == 0 {
 		cmd.Time = time.Now().UnixMilli()
 	}
+	data, err := command.Encode(make([]byte, 0, 512), &cmd) // room for most
+	if err != nil {
+		n.log.Warn("rejected a command that replicas could not decode", "kind", cmd.Kind(), "app", cmd.App)
+		return command.Outcome{}, err
+	}
 	ctx, cancel := bound(ctx, n.cfg.ProposeTimeout)
 	defer cancel()
-	data := command.AppendCommand(make([]byte, 0, 512), &cmd) // room for most
 	if n.cfg.Turns != nil {
 		leave, err := n.cfg.Turns.Enter(ctx, cmd.App, cmd.Writes(), len(data))
 		if err != nil {

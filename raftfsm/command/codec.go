@@ -39,7 +39,19 @@ func AppendEncoded(dst []byte, cmds [][]byte) []byte {
 	return dst
 }
 
-// AppendCommand appends one command of an entry.
+// Encode is like [AppendCommand], but returns fault.IllegalArgument if a decoder would reject the
+// command. Every proposer must use it for commands that depend on input, because a committed entry
+// that cannot be decoded halts all replicas of its partition, again after every restart.
+func Encode(dst []byte, cmd *Command) ([]byte, error) {
+	c := coder{Coder: record.Writer(dst)}
+	if kind := c.command(cmd); !c.Readable() {
+		return nil, fault.New(fault.IllegalArgument,
+			"request exceeds a limit of the replicated log (command kind %d); use shorter values or split it into smaller requests", kind)
+	}
+	return c.Written(), nil
+}
+
+// AppendCommand appends one command of an entry, even if it cannot be decoded; see [Encode].
 func AppendCommand(dst []byte, cmd *Command) []byte {
 	c := coder{Coder: record.Writer(dst)}
 	c.command(cmd)
@@ -126,6 +138,7 @@ func (c *coder) kind(op Op) (kind Kind) {
 // not allowed in this place. This limits how deep operations can be nested.
 func (c *coder) op(op *Op, kind Kind, allowed bool) {
 	if !c.Reading() {
+		c.Check(allowed)
 		(*op).fields(c)
 	} else if empty := kind.spec().op; allowed && empty != nil {
 		*op = empty.fields(c)

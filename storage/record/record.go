@@ -30,6 +30,9 @@ type Coder struct {
 	b       []byte // what was written, or what is left to be read
 	reading bool
 	failed  bool
+	// minEnd is the length that b must reach before the current byte string ends, so that a reader
+	// accepts the lengths of its lists. Only a writer uses it.
+	minEnd int
 }
 
 // Writer returns a coder that appends to dst.
@@ -47,10 +50,17 @@ func (c *Coder) Written() []byte { return c.b }
 // Done reports whether all was read, and nothing was missing or wrong.
 func (c *Coder) Done() bool { return !c.failed && len(c.b) == 0 }
 
-// Check marks the record as damaged if ok is false.
+// Readable reports whether a reader would accept the fields that a writer has written.
+func (c *Coder) Readable() bool { return !c.failed && len(c.b) >= c.minEnd }
+
+// Check marks the record as malformed if ok is false. A reader then reads no further. A writer
+// continues, and [Coder.Readable] reports the failure.
 func (c *Coder) Check(ok bool) {
-	if c.reading && !ok {
-		c.b, c.failed = nil, true
+	if ok {
+		return
+	}
+	if c.failed = true; c.reading {
+		c.b = nil
 	}
 }
 
@@ -193,6 +203,7 @@ func (c *Coder) Uint32(v *uint32) {
 func (c *Coder) Unsigned(list ...*int64) {
 	for _, v := range list {
 		if !c.reading {
+			c.Check(*v >= 0)
 			c.put(uint64(*v))
 			continue
 		}
@@ -273,7 +284,7 @@ func (c *Coder) Nested(fields func()) {
 		return
 	}
 	start := len(c.b)
-	fields()
+	c.writeWithin(fields)
 	var size [binary.MaxVarintLen64]byte
 	n := binary.PutUvarint(size[:], uint64(len(c.b)-start))
 	c.b = slices.Insert(c.b, start, size[:n]...)
@@ -288,8 +299,17 @@ func (c *Coder) Sized(fields func()) {
 		return
 	}
 	start := len(c.b)
-	fields()
+	c.writeWithin(fields)
 	binary.BigEndian.PutUint32(c.b[start-4:], uint32(len(c.b)-start))
+}
+
+// writeWithin writes fields that a reader reads with [Coder.within].
+func (c *Coder) writeWithin(fields func()) {
+	outer := c.minEnd
+	c.minEnd = 0
+	fields()
+	c.Check(len(c.b) >= c.minEnd)
+	c.minEnd = outer
 }
 
 // within reads fields that must be all of the next size bytes.
@@ -317,6 +337,7 @@ func (c *Coder) Count(list ...*int) {
 func (c *Coder) Len(n, size int) int {
 	if !c.reading {
 		c.put(uint64(n))
+		c.minEnd = max(c.minEnd, len(c.b)+n*size)
 		return n
 	}
 	read := c.uvarint()

@@ -1,0 +1,64 @@
+package command
+
+import (
+	"bytes"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/record"
+)
+
+// shortList has a list whose elements are smaller than the minimum size that it declares.
+type shortList struct{}
+
+func (shortList) kind() Kind { return KindRevokeToken }
+
+func (o shortList) fields(c *coder) Op {
+	list := make([]byte, 2)
+	for i := range record.List(&c.Coder, &list, 2) {
+		c.Byte(&list[i])
+	}
+	return o
+}
+
+func TestEncodeRejectsExactlyWhatDecodeRejects(t *testing.T) {
+	long := strings.Repeat("x", entity.MaxJobText+1)
+	job := entity.Job{Kind: entity.JobImport, State: entity.JobCreated}
+	longJob := job
+	longJob.Target = long
+	then := slices.Repeat([]Op{RevokeToken{}}, MaxThen+1)
+	ops := []Op{
+		Together{First: RevokeToken{}, Then: then},
+		Together{First: RevokeToken{}, Then: then[1:]},
+		SetInvitation{As: long},
+		PutJob{}, PutJob{Job: longJob},
+		PutJob{Job: job, Files: []entity.JobFile{{State: entity.JobCreated, Name: long}}},
+		NoteJob{Note: JobNote{Job: idOf(1), Refused: []entity.JobError{{Message: long}}}},
+		When{Op: DeleteEntity{}, Add: []Addend{{By: entity.Number{Float: math.NaN()}}}},
+		shortList{},
+	}
+	for _, cmd := range samples() {
+		ops = append(ops, cmd.Op)
+	}
+	cmds := []Command{{Op: RevokeToken{}, Budget: MinBudget - 1}}
+	for _, op := range ops {
+		for _, outer := range []Op{
+			op, Keyed{Op: op}, Fitted{Op: op}, When{Op: op}, StepTask{Effect: op}, Batch{Ops: []Op{op}},
+			Together{First: op}, Together{First: RevokeToken{}, Then: []Op{op}},
+		} {
+			cmds = append(cmds, Command{Op: outer})
+		}
+	}
+	for i := range cmds {
+		unchecked := AppendCommand(nil, &cmds[i])
+		_, decodeErr := DecodeEntry(AppendEncoded(nil, [][]byte{unchecked}))
+		data, err := Encode(nil, &cmds[i])
+		if decodeErr != nil && !fault.Is(err, fault.IllegalArgument) || decodeErr == nil && !bytes.Equal(data, unchecked) {
+			t.Errorf("%#.40v: Encode returned %v, but Decode returned %v", cmds[i].Op, err, decodeErr)
+		}
+	}
+}
