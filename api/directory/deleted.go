@@ -94,3 +94,22 @@ func (d *Directory) DeletedOrganizationsOf(ctx context.Context, admin entity.ID,
 	})
 	return list, err
 }
+
+// IsApplicationDeleted reports whether an application or its organization is deleted and not yet
+// purged. It reads the local replica of the registry, so it needs no quorum.
+func (d *Directory) IsApplicationDeleted(ctx context.Context, app entity.AppID) (bool, error) {
+	ctx = entity.WithFreshness(ctx, entity.Freshness{Stale: true})
+	var id entity.ID
+	var known bool
+	err := d.with(ctx, entity.Management, func(v *storage.View) (err error) {
+		_, id, known, err = storage.ReadRoute(v, app)
+		return err
+	})
+	if err != nil || !known {
+		return false, err
+	}
+	if _, err = d.ApplicationByID(ctx, id); fault.Is(err, fault.OrganizationApplicationNotFound) {
+		return true, nil
+	}
+	return false, err
+}

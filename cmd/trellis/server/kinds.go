@@ -45,8 +45,18 @@ func transferStep(run func(context.Context, *entity.Task, transfer.Host) (transf
 	}
 }
 
-// notify does the next step of a notification.
+// restorePollInterval is the interval at which a notification of a deleted application checks whether
+// the application has been restored.
+const restorePollInterval = time.Minute
+
+// notify does the next step of a notification. It sends nothing while the application or its
+// organization is deleted, because no client could cancel the notification then.
 func (s *Server) notify(ctx context.Context, job *tasks.Job) (tasks.Step, error) {
+	if deleted, err := s.Directory.IsApplicationDeleted(ctx, job.Task.App); err != nil {
+		return tasks.Step{}, err
+	} else if deleted {
+		return tasks.Step{Idle: true, NotBefore: time.Now().Add(restorePollInterval)}, nil
+	}
 	next, err := s.Push.Step(ctx, push.Task{App: job.Task.App, Partition: job.Partition, Body: job.Task.Body, Attempts: int(job.Task.Attempts), Now: job.Now, BatchSize: job.BatchSize})
 	return tasks.Step{Effect: next.Effect, Finish: next.Finish, NotBefore: next.NotBefore, Body: next.Body}, err
 }
