@@ -85,6 +85,10 @@ func (p *Parts) starting() bool { return p.Starting != nil && p.Starting() }
 
 func errStarting() error { return fault.New(fault.NoQuorum, "this node is starting, try again") }
 
+// errRequiresFresh means that a request was authenticated with stale data, which its route does not
+// allow. It never reaches the client.
+var errRequiresFresh = errors.New("route does not allow stale reads")
+
 // dispatch finds the handler of a request and calls it.
 func (s *Server) dispatch(req *wire.Request) (*wire.Reply, error) {
 	parts := s.parts.Load()
@@ -98,6 +102,9 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Reply, error) {
 		return e.answer(req)
 	case segments[0] == "status" || req.Monitoring:
 		return nil, wire.NoRoute(false)
+	}
+	if e.requiresFresh() {
+		req.IgnoreStale()
 	}
 	diagnostic := e != nil && req.Method() == "GET" && e.routes["GET"] != nil && e.routes["GET"].Diagnostic
 	if parts.starting() && !diagnostic && !req.Stale() {
@@ -123,6 +130,10 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Reply, error) {
 		return nil, errors.New("authentication left no principal")
 	}
 	reply, err := parts.route(req, segments, e)
+	if errors.Is(err, errRequiresFresh) {
+		req.IgnoreStale()
+		return s.dispatch(req)
+	}
 	if req.Method() == "GET" {
 		return reply, err
 	}
@@ -177,6 +188,10 @@ func (p *Parts) application(req *wire.Request, segments []string) (*wire.Reply, 
 	if err != nil {
 		return nil, err
 	}
+	path, open := tablePath(rest, req.Method())
+	if req.Stale() && path != nil && p.tables.applications.find(path).requiresFresh() {
+		return nil, errRequiresFresh
+	}
 	if err := p.admit(req, app); err != nil {
 		return nil, err
 	}
@@ -189,7 +204,6 @@ func (p *Parts) application(req *wire.Request, segments []string) (*wire.Reply, 
 	if err == nil {
 		req.Access = access // else it grants nothing
 	}
-	path, open := tablePath(rest, req.Method())
 	switch {
 	case err != nil && !open:
 		return nil, err

@@ -45,8 +45,8 @@ func (s *Server) tables(parts *Parts) tables {
 			t.port.add(r, r.Pattern)
 		}
 	}
-	t.applications.add(wire.Route{Method: "GET", Pattern: wire.OfApplication + "/status", Handle: parts.applicationStatus}, "/status")
-	t.applications.add(wire.Route{Method: "GET", Pattern: wire.OfApplication + "/" + describing, Handle: parts.describeApplication}, "/"+describing)
+	t.applications.add(wire.Route{Method: "GET", Pattern: wire.OfApplication + "/status", Handle: parts.applicationStatus, AllowStale: true}, "/status")
+	t.applications.add(wire.Route{Method: "GET", Pattern: wire.OfApplication + "/" + describing, Handle: parts.describeApplication, AllowStale: true}, "/"+describing)
 	for method, limit := range map[string]int{"GET": 0, "POST": wire.LargeBody, "PUT": wire.LargeBody, "DELETE": 0} {
 		t.data.add(wire.Route{Method: method, Pattern: dataRoute, Handle: parts.Data, BodyBytes: limit})
 	}
@@ -94,6 +94,15 @@ func (e *endpoint) add(r wire.Route) {
 		panic("two routes: " + r.Method + " " + r.Pattern)
 	}
 	e.routes[r.Method] = &counted{Route: r}
+}
+
+// requiresFresh reports whether a GET of the endpoint ignores [wire.ConsistencyHeader]. e may be nil.
+func (e *endpoint) requiresFresh() bool {
+	if e == nil {
+		return false
+	}
+	r := e.routes["GET"]
+	return r != nil && !r.AllowStale && !r.Diagnostic
 }
 
 // answer hands a request to the route of its method. No cache keeps what it answers, unless that

@@ -146,8 +146,8 @@ func (h *Handlers) enter() error {
 // Routes are the routes of this package.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		{Method: "GET", Pattern: wire.OfApplication + "/_changes", Handle: h.Handle},
-		{Method: "GET", Pattern: wire.OfApplication + "/{collection}/_changes", Handle: h.Handle},
+		{Method: "GET", Pattern: wire.OfApplication + "/_changes", Handle: h.Handle, AllowStale: true},
+		{Method: "GET", Pattern: wire.OfApplication + "/{collection}/_changes", Handle: h.Handle, AllowStale: true},
 	}
 }
 

@@ -306,6 +306,9 @@ func (r *Request) findConsistency() error {
 // Stale reports whether the client accepts old data. It is false for writes.
 func (r *Request) Stale() bool { return r.stale && r.method == "GET" }
 
+// IgnoreStale handles the request as if the client had not accepted old data.
+func (r *Request) IgnoreStale() { r.stale, r.ctx.fresh.Stale = false, false }
+
 // Hurry lets reads before the answer use old data, so that they need no majority.
 func (r *Request) Hurry() { r.ctx.fresh.Stale = true }
 

@@ -19,6 +19,9 @@ type Route struct {
 	// Diagnostic marks a GET route that must work without a quorum and while the node is starting.
 	// The caller is then authenticated against the local replica, which may be stale.
 	Diagnostic bool
+	// AllowStale marks a GET route that honors [ConsistencyHeader]. It must not issue tokens, return
+	// secrets or change anything, because a stale replica can accept revoked credentials.
+	AllowStale bool
 }
 
 // LargeBody is the value of Route.BodyBytes for a route that accepts the server's largest body.

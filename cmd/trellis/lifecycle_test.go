@@ -82,6 +82,26 @@ func TestShutdownDelayAndDiagnosticsWithoutQuorum(t *testing.T) {
 		}
 	}
 
+	// The local replica may accept a revoked password, which must not yield a secret or a token.
+	for _, path := range []string{
+		"/management/orgs/acme/credentials", "/acme/sandbox/credentials", "/management/token?grant_type=password", "/acme/sandbox/token?grant_type=password",
+	} {
+		req, err := http.NewRequest(http.MethodGet, last.url+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("X-Trellis-Consistency", "stale")
+		req.SetBasicAuth("superuser", testPassword)
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res.Body.Close()
+		if res.StatusCode != http.StatusServiceUnavailable {
+			t.Errorf("stale GET %s: status %d, want 503", path, res.StatusCode)
+		}
+	}
+
 	// A node that crashed cannot replay its log without a quorum.
 	_ = last.end(syscall.SIGKILL)
 	crashed := join(t, nodes[1].dir, nodes[1].name, nodes[1].gossip, 3)
