@@ -83,7 +83,9 @@ func (p *Parts) check() error {
 
 func (p *Parts) starting() bool { return p.Starting != nil && p.Starting() }
 
-func errStarting() error { return fault.New(fault.NoQuorum, "this node is starting, try again") }
+func errStarting() error {
+	return fault.New(fault.NoQuorum, "this node is starting or waiting for a majority of the nodes; retry later")
+}
 
 // errRequiresFresh means that a request was authenticated with stale data, which its route does not
 // allow. It never reaches the client.
@@ -245,7 +247,7 @@ func dataOf(segments []string) []string {
 func here(req *wire.Request, parts *Parts, segments []string) error {
 	if parts.Here != nil && req.InSession() && parts.Here(entity.Management) != nil {
 		// Another node knows nothing of the cookie. Asked about the account, it would show the token.
-		return fault.New(fault.NoQuorum, "this node is starting, try again")
+		return errStarting()
 	}
 	if segments = dataOf(segments); parts.Here == nil || segments == nil {
 		return nil

@@ -149,6 +149,9 @@ func (t traced) Get(name string) string { return string(t.Peek(name)) }
 // not forwarded once more.
 type fromPeer struct{ net.Conn }
 
+// NetConn returns the wrapped connection.
+func (c fromPeer) NetConn() net.Conn { return c.Conn }
+
 type peerListener struct{ net.Listener }
 
 // Accept marks the connection.

@@ -408,7 +408,7 @@ func (c *Call) command() (*wire.Reply, error) {
 }
 
 func notOffered(what string) error {
-	return fault.New(fault.NotImplemented, "%s: not offered by this version", what)
+	return fault.New(fault.NotImplemented, "this operation on %s is not implemented", what)
 }
 
 // Read calls f with a view, and closes it when f returns. If the client accepts old

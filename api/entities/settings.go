@@ -50,6 +50,11 @@ func (c *Call) settings() (*wire.Reply, error) {
 		if warnings, err = c.completeRules(op.Rules); err != nil {
 			return nil, err
 		}
+		dropped, err := c.droppedStampWarnings(op.Stamp)
+		if err != nil {
+			return nil, err
+		}
+		warnings = append(warnings, dropped...)
 		if _, err := c.Propose(op); err != nil {
 			return nil, err
 		}
@@ -207,6 +212,24 @@ func (c *Call) completeRules(rules *entity.RowRules) ([]string, error) {
 	}
 	filled, err := schema.CloseRules(rules)
 	return append(warnings, filled...), err
+}
+
+// droppedStampWarnings returns a warning for each stamped property that a new stamp omits. stamp is nil
+// if the update keeps the stamp, and empty if it removes the stamp.
+func (c *Call) droppedStampWarnings(stamp *string) (warnings []string, err error) {
+	if stamp == nil || *stamp == "" {
+		return nil, nil
+	}
+	current, err := c.currentSettings()
+	if err != nil || current.Stamp == "" {
+		return nil, err
+	}
+	for m := range jsontext.Members([]byte(current.Stamp)) {
+		if _, kept := jsontext.Find([]byte(*stamp), m.Name()); !kept {
+			warnings = append(warnings, fmt.Sprintf("property %q is no longer stamped, because the new stamp replaces the old one; check the rules that use it", m.Name()))
+		}
+	}
+	return warnings, nil
 }
 
 // currentSettings returns the settings of the call's collection. If the collection does not exist,

@@ -134,3 +134,13 @@ func TestUsersCannotChooseTimesInOwnerApplication(t *testing.T) {
 		t.Errorf("an administrator must be able to choose the times: %v", e)
 	}
 }
+
+func TestReplacingAStampWarnsAboutDroppedProperties(t *testing.T) {
+	r := apitest.NewRest(t)
+	admin := r.As(r.Admin)
+	admin.OK("PUT", "/notes/_settings", `{"stamp":{"owner":"${user}","approved":false}}`)
+	warnings := fmt.Sprint(admin.OK("PUT", "/notes/_settings", `{"stamp":{"approved":false}}`).Fields["warnings"])
+	if !strings.Contains(warnings, `"owner" is no longer stamped`) || strings.Contains(warnings, "approved") {
+		t.Errorf("warnings = %s", warnings)
+	}
+}

@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"crypto/tls"
 	"io"
 	"net"
 	"os"
@@ -50,8 +49,12 @@ func Linger(c net.Conn, state fasthttp.ConnState) {
 func CloseUnread(fh *fasthttp.RequestCtx) {
 	fh.Response.Header.SetConnectionClose()
 	socket := fh.Conn()
-	if t, ok := socket.(*tls.Conn); ok {
-		socket = t.NetConn()
+	for { // TLS, and the connections between nodes, wrap the socket
+		wrapper, ok := socket.(interface{ NetConn() net.Conn })
+		if !ok {
+			break
+		}
+		socket = wrapper.NetConn()
 	}
 	tcp, ok := socket.(*net.TCPConn)
 	if !ok {

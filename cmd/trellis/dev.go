@@ -58,7 +58,7 @@ TRELLIS_SUPERUSER_PASSWORD; without that one is made up, and kept in a file.`,
 	}
 	c.Flags().IntVar(&d.nodes, "nodes", 3, "nodes of the cluster, 1 to 5")
 	c.Flags().StringVar(&d.dataDir, "data-dir", "trellis-dev", "directory under which each node has its own")
-	c.Flags().IntVar(&d.port, "port", 8080, "port of the first node's API; the others follow")
+	c.Flags().IntVar(&d.port, "port", 8080, "port of the first node's API; the others follow. The nodes also use the ports 1000 and 2000 above theirs")
 	return c
 }
 

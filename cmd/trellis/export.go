@@ -85,6 +85,9 @@ func (c *transferClient) fetchExport(ctx context.Context, only string, noData bo
 	if err != nil {
 		return fmt.Errorf("export of %s/%s from %s: %w", c.org, c.app, c.url, err)
 	}
+	if only != "" && end.Collections == 0 {
+		return fmt.Errorf("application %s/%s has no collection %q", c.org, c.app, only)
+	}
 	_, err = fmt.Fprintf(stderr, "export of %s/%s: %d collections, %d entities, %d connections and memberships, %d pieces of data, %d of feeds, %d of counters, %s\n",
 		c.org, c.app, end.Collections, end.Entities, end.Edges, end.Pieces, end.Feeds, end.Counters, counted.rate(began))
 	return err

@@ -12,6 +12,9 @@ type conn struct {
 	remote entity.NodeID
 }
 
+// NetConn returns the underlying TLS connection.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 // RemoteID returns the id of the node at the other end of a connection that
 // Dial or Accept of a lane returned, and false for every other connection, even
 // if it wraps such a connection. The other node has proved that it knows the

@@ -188,6 +188,7 @@ func sampleRecords() []Record {
 		{App: 17, Kind: KindBatch, Outcome: Outcome{Fault: fault.New(fault.PreconditionFailed, "no"), Handled: 2}},
 		{App: 17, Kind: KindUpdateEntity, Outcome: Outcome{Fault: fault.New(fault.Conflict, "no"), Unfitted: []Unfitted{{Collection: "items", Schema: "{}", JSON: []byte(`{"a":1}`)}}}},
 		{App: 17, Kind: KindCreateEntities, Outcome: Outcome{Entities: []entity.Entity{e}, Remaining: 300}, Collections: []entity.CollectionID{4}},
+		{App: 17, Kind: KindUpdateEntity, Outcome: Outcome{Throttled: true}},
 	}
 }
 
