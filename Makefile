@@ -52,7 +52,7 @@ test:
 
 # The tests of the API again, with every request sent to a node that has no replica of the application.
 forwarded:
-	APITEST_FORWARDING=1 $(GO) test -vet=off -short -count 1 -parallel 8 -timeout 20m -skip '$(LONG)' $$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./api/... | awk '/api\/(apitest|orgtest)[] ]/ {print $$1}')
+	APITEST_FORWARDING=1 $(GO) test -vet=off -short -count 1 -p 4 -parallel 8 -timeout 20m -skip '$(LONG)' $$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./api/... | awk '/api\/(apitest|orgtest)[] ]/ {print $$1}')
 
 race:
 	$(GO) test -race -vet=off -short -timeout 20m -skip '$(LONG)' $(RACE)

@@ -232,6 +232,8 @@ func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts 
 			s.log.Debug("request not forwarded", "node", node, "error", err)
 			fh.Response.Reset()
 			switch {
+			case fault.Is(err, fault.Overloaded): // the client has used up its share of this node
+				return err
 			case errors.Is(err, errUnreachable):
 				s.peers.avoid(node)
 			case !repeatable: // it is not known how much of the body was read, so no request can follow

@@ -143,7 +143,7 @@ func TestBatchOfManyEmailChanges(t *testing.T) {
 
 func TestNameProbingIsLimitedOnEveryRoute(t *testing.T) {
 	t.Parallel()
-	w := orgtest.New(t)
+	w := orgtest.NewWith(t, apitest.Options{Direct: true}) // each node has its own limit
 	w.OK(call{Method: "POST", Path: "/acme/shop/users", Token: w.Acme.Owner, Body: object{"username": "ana"}})
 	probes := func(user, admin string) []call {
 		rename := object{"username": user}

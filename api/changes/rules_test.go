@@ -192,7 +192,7 @@ func TestSecrecy(t *testing.T) {
 
 // TestStreamsAreBounded, and end with the server.
 func TestStreamsAreBounded(t *testing.T) {
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.API.Streams = 4 }})
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) { c.API.Streams = 4 }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -252,7 +252,7 @@ declare class Collection<T extends object = Properties> extends Query<T> {
     upload(id: Id, file: Blob, options?: RequestOptions & {
         onProgress?: (progress: Progress) => void;
     }): Promise<Entity<T>>;
-    /** The file of an entity. `URL.createObjectURL` makes an address of it, for an `<img>`. */
+    /** Downloads the file of an entity. Display untrusted files with a `data:` URL, because an SVG at a `blob:` URL can run scripts in the page's origin. */
     download(id: Id, options?: RequestOptions & {
         onProgress?: (progress: Progress) => void;
     }): Promise<Blob>;

@@ -349,7 +349,7 @@ func TestAccess(t *testing.T) {
 	callers, before := callers(w), routes(w)
 	testMatrix(t, w, callers)
 	for r, n := range routes(w) {
-		if n == before[r] {
+		if n == before[r] && !apitest.Forwarding() { // a node does not count the routes of forwarded requests
 			t.Errorf("%s %s is not in the matrix", r.Method, r.Pattern)
 		}
 	}

@@ -157,7 +157,7 @@ func canonical(t *testing.T, text string) []string {
 // sound checks all partitions of the server.
 func (w *world) sound() {
 	w.Helper()
-	for p := range entity.Partition(3) { // the system's and two
+	for p := range entity.Partition(1 + w.Node.Cluster().Partitions) { // including the system partition
 		view, err := w.Node.Applied(p)
 		if err != nil {
 			w.Fatal(err)

@@ -33,10 +33,14 @@ func rejectUnknownInput(root *cobra.Command) {
 		}
 	}
 	root.RunE = func(c *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			return c.Help()
+		switch {
+		case len(args) > 0:
+			return requireSubcommand(c, args)
+		case c.Flags().Changed("version"):
+			_, err := fmt.Fprintln(c.OutOrStdout(), "trellis", fullVersion())
+			return err
 		}
-		return requireSubcommand(c, args)
+		return c.Help()
 	}
 	root.PersistentPreRunE = checkInput
 }

@@ -53,6 +53,7 @@ func TestCommandsRejectInputWithoutEffect(t *testing.T) {
 	}
 	for _, tc := range []struct{ variable, line, want string }{
 		{"", "cluster", "missing command"},
+		{"", "--version extra", "unknown command"},
 		{"", "cluster set replicas 5", `unknown command "set"`},
 		{"", "help cluster set", "unknown help topic"},
 		{"", "export --org a --app b -o - --collection=", "--collection must not be empty"},

@@ -43,9 +43,9 @@ func newRoot() *cobra.Command {
 		Short:         "A clustered backend-as-a-service in one binary",
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Version:       fullVersion(),
 	}
-	root.SetVersionTemplate("trellis {{.Version}}\n")
+	// Cobra's own version flag would ignore further arguments.
+	root.Flags().BoolP("version", "v", false, "print the version")
 	root.AddCommand(newServe(), newDev(), newCluster(), newCheck(), newBackup(), newRestore(), newRecover(), newExport(), newImport(), newTypes(), newMCP(), newVersion())
 	rejectUnknownInput(root)
 	return root

@@ -212,7 +212,7 @@ export class Collection<T extends object = Properties> extends Query<T> {
     return entity
   }
 
-  /** The file of an entity. `URL.createObjectURL` makes an address of it, for an `<img>`. */
+  /** Downloads the file of an entity. Display untrusted files with a `data:` URL, because an SVG at a `blob:` URL can run scripts in the page's origin. */
   download(id: Id, options: RequestOptions & { onProgress?: (progress: Progress) => void } = {}): Promise<Blob> {
     return this.app.send('GET', this.at(id), { ...options, as: 'file', headers: { Accept: 'application/octet-stream' } })
   }
