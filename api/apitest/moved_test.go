@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/cmd/trellis/server"
@@ -18,6 +19,7 @@ func TestRevokedPermissionStaysRevokedWhenAReplicaReturns(t *testing.T) {
 	t.Parallel()
 	cluster := apitest.StartCluster(t, func(c *server.Config) {
 		c.Node.Replication, c.Node.MarkerLogBytes, c.Node.TrailingEntries = 1, 1, 1
+		c.Node.MarkerInterval = 10 * time.Millisecond
 	})
 	org, err := cluster.Organisation()
 	if err != nil {
@@ -58,7 +60,8 @@ func TestRevokedPermissionStaysRevokedWhenAReplicaReturns(t *testing.T) {
 	first := slices.IndexFunc(cluster.Servers[:], hosts)
 	away, home := cluster.Servers[first], cluster.Servers[(first+1)%3]
 
-	moveTo(home) // both machines of this node start from a snapshot
+	want(away, "GET", "/items", "", http.StatusOK) // the first request creates the roles
+	moveTo(home)                                   // both machines of this node start from a snapshot
 	want(home, "GET", "/items", "", http.StatusOK)
 	moveTo(away)
 	want(away, "DELETE", "/roles/guest/permissions?permission=get,put,post,delete:/**", org.Admin, http.StatusOK)

@@ -194,14 +194,16 @@ func TestBrowserPortalStops(t *testing.T) {
 func TestBrowserUploadsRunNoScriptInThePortal(t *testing.T) {
 	s := apitest.Start(t)
 	r := &apitest.Rest{T: t, Server: s}
-	upload := func(name, contentType, content string) {
-		r.OK("POST", "/items", `{"name":"`+name+`"}`)
-		if status, _, body := r.Exchange("PUT", s.App+"/items/"+name+"/data", content, "Content-Type", contentType); status != 200 {
-			t.Fatalf("upload %s: %d %s", name, status, body)
+	upload := func(path, contentType, content string) {
+		if status, _, body := r.Exchange("PUT", path, content, "Content-Type", contentType); status != 200 {
+			t.Fatalf("upload %s: %d %s", path, status, body)
 		}
 	}
-	upload("script", "text/javascript", `window.ran = true`)
-	upload("image", "image/svg+xml", `<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"><script>
+	asset, _ := r.OK("POST", "/assets", `{"name":"script","path":"/script","owner":"01a2b3c4-5e11-41e7-8000-0242ac110002"}`).Entity()["uuid"].(string)
+	script := s.App + "/assets/" + asset + "/data"
+	upload(script, "text/javascript", "#!/usr/bin/env node\nwindow.ran = true") // the server detects the type from the first line
+	r.OK("POST", "/items", `{"name":"image"}`)
+	upload(s.App+"/items/image", "image/svg+xml", `<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"><script>
 		try { window.stolen = localStorage.getItem("trellis-portal") } catch { window.stolen = "nothing" }</script></svg>`)
 	v := visit(t, s.URL)
 	v.signIn("dana", "dana-secret")
@@ -209,7 +211,7 @@ func TestBrowserUploadsRunNoScriptInThePortal(t *testing.T) {
 	v.click("File")
 	v.see(`//dialog//img[@class="preview"]`)
 
-	for _, url := range []string{s.App + "/items/script/data", s.App + "/items?callback=Object"} {
+	for _, url := range []string{script, s.App + "/items?callback=Object"} {
 		if status, header, _ := r.Exchange("GET", url, ""); status != 200 || !strings.Contains(header.Get("Content-Type"), "javascript") {
 			t.Fatalf("%s is not a script: %d %s", url, status, header.Get("Content-Type"))
 		}
