@@ -189,3 +189,10 @@ func TestDescriptionDoesNotDecodeLargeEntities(t *testing.T) {
 		t.Errorf("unexpected description: %.3000s", text)
 	}
 }
+
+func TestExcessParametersAreRejected(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.OK("POST", "/cats", `{"name":"tom"}`)
+	r.Fails("DELETE", "/cats?"+strings.Repeat("limit=1&", 256)+"ql=name='other'", "", http.StatusBadRequest, "illegal_argument")
+	r.OK("GET", "/cats/tom?"+strings.Repeat("limit=1&", 255)+"limit=1", "")
+}

@@ -138,6 +138,9 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 	if r.method == "" {
 		return r, fault.New(fault.NotAllowed, "method is not offered")
 	}
+	if n := strings.Count(r.rawQuery, "&") + 1; n > maxParams { // parseParams would ignore the rest
+		return r, fault.New(fault.IllegalArgument, "the query string must have at most %d parameters (got %d)", maxParams, n)
+	}
 	if err := r.findCondition(); err != nil {
 		return r, err
 	}
