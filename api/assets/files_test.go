@@ -699,14 +699,15 @@ func TestInterruptedUploadLeavesNothing(t *testing.T) {
 			if err := conn.Close(); err != nil {
 				t.Fatal(err)
 			}
+			// A forwarding node responds before the other node has noticed the end.
+			waittest.Until(t, "the spool is empty", func() bool {
+				left, err := os.ReadDir(filepath.Join(dir, "uploads"))
+				return err == nil && len(left) == 0 && r.Assets.Spool().Used() == 0
+			})
 		})
 	}
 	if r.sound(1) != before {
 		t.Error("tasks are left")
-	}
-	left, err := os.ReadDir(filepath.Join(dir, "uploads"))
-	if err != nil || len(left) != 0 {
-		t.Errorf("%v %v", left, err)
 	}
 	r.wantBytes(r.get("/items/a", "image/jpeg"), jpeg(100), "image/jpeg")
 }

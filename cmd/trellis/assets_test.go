@@ -270,7 +270,8 @@ func TestLargeDataTakesLittleMemory(t *testing.T) {
 	close(stop)
 	looking.Wait()
 	t.Logf("%d MiB before, %d MiB at most", before>>20, most>>20)
-	if grown := most - before; grown > 100<<20 {
+	// Compactions and garbage add up to 100 MiB on a busy machine. Holding the files would add their whole size.
+	if grown := most - before; grown > int64(size*files)*3/4 {
 		t.Errorf("memory grew by %d MiB for %d MiB of data", grown>>20, size*files>>20)
 	}
 }
