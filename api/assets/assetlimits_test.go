@@ -175,7 +175,7 @@ func TestSlowClientsAreCut(t *testing.T) {
 	waittest.Until(r, "all are served", func() bool { return r.Assets.Stats().Served == served+clients })
 	runtime.GC()
 	runtime.ReadMemStats(&now)
-	if grown := int64(now.HeapAlloc) - int64(before.HeapAlloc); grown > clients*size/8 {
+	if grown := int64(now.HeapAlloc) - int64(before.HeapAlloc); grown > clients*size/4 { // compactions of the upload also count
 		t.Errorf("%d slow readers and as many writers hold %d bytes", clients, grown)
 	}
 	for range 2 * clients {
