@@ -63,14 +63,14 @@ func Routes() []wire.Route {
 //
 // The origin also serves uploaded files and JSONP, so the policy admits scripts and styles by a nonce and
 // not by 'self'. Modules inherit the nonce from the script that imports them. Trusted types prevent a
-// string from becoming markup.
+// string from becoming markup. Downloads use a frame.
 func index(page []byte) wire.Handler {
 	return func(req *wire.Request) (*wire.Reply, error) {
 		if req.Path() == "/portal" { // relative URLs need the trailing slash
 			return wire.Redirect(Path), nil
 		}
 		nonce := rand.Text()
-		policy := fmt.Sprintf("default-src 'none'; script-src 'nonce-%[1]s'; style-src 'nonce-%[1]s'; connect-src 'self'; img-src 'self' data:; "+
+		policy := fmt.Sprintf("default-src 'none'; script-src 'nonce-%[1]s'; style-src 'nonce-%[1]s'; connect-src 'self'; frame-src 'self'; img-src 'self' data:; "+
 			"require-trusted-types-for 'script'; trusted-types 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'", nonce)
 		return wire.HTML(strings.ReplaceAll(string(page), "{{nonce}}", nonce)).Header("Content-Security-Policy", policy).
 			Header("Referrer-Policy", "no-referrer").Header("Cache-Control", "no-store"), nil
