@@ -81,7 +81,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: trellis}
       containers:
         - name: trellis
-          image: trellisdb/trellis:0.1.0
+          image: trellisdb/trellis:0.1.1
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
