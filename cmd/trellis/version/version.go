@@ -5,7 +5,7 @@ import "runtime/debug"
 
 // Number is the version of this source. A release has one such as 0.1.0; what comes after it
 // has the next one with -dev. docs/versions.md says how a release is made.
-const Number = "0.1.1"
+const Number = "0.2.0-dev"
 
 // Commit returns the commit that the program was built from, with "+changes" if the source
 // was changed after it. It is "unknown" if the build did not record it, as in tests.
