@@ -61,7 +61,7 @@ type Parts struct {
 	Others func() []string
 
 	// Elsewhere returns the nodes to forward a request to, best first, if the error means
-	// that this one cannot handle it. Here returns an error if this node cannot answer for an
+	// that this one cannot handle it. Here returns an error if this node cannot serve an
 	// application; it is called before the request is read. Dial connects to the
 	// API of another node. All are nil if there are no other nodes.
 	Elsewhere func(error) (nodes []string)

@@ -9,7 +9,7 @@
 //
 // How a request is answered:
 //
-//   - An answer is for a Viewer (viewer.go). A search that can encounter entities that are hidden
+//   - A result is for a Viewer (viewer.go). A search that can encounter entities that are hidden
 //     from the viewer is called bound. It evaluates the read rule before the query (part.go), has no
 //     key limit, and uses its own plans (bound.go), so that its result and its errors depend only
 //     on readable entities.

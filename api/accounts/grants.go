@@ -288,7 +288,7 @@ func (c *Call) renewToken(life int64) (*wire.Reply, error) {
 }
 
 // UserToken answers /{org}/{app}/users/{user}/token: a token of a user for who
-// may do everything. No user gets one, not even his own (A20). If the caller is a client, rotating its
+// may do everything. No user gets one, not even their own (A20). If the caller is a client, rotating its
 // secret revokes the token.
 func (c *Call) UserToken() (*wire.Reply, error) {
 	if !c.Req.Access.Everything() {

@@ -171,7 +171,7 @@ func (c *call) deleteApplication() (*wire.Reply, error) {
 	return c.aboutApplication("delete", c.app.ID, c.app.Name), nil
 }
 
-// lock returns the command that says by which password a deleted application or organization
+// lock returns the command that stores the password with which a deleted application or organization
 // may be restored: only the superuser can set one, and each deletion without one clears
 // it. What is stored is a hash.
 func (c *call) lock(rules command.Rules, id entity.ID) (command.Op, error) {

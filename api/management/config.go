@@ -48,7 +48,7 @@ type Parts struct {
 	Directory *directory.Directory
 	Accounts  *accounts.Accounts
 	Passwords *password.Checker  // compares the passwords of deleted applications
-	Engine    *query.Engine      // answers feeds
+	Engine    *query.Engine      // runs feed queries
 	Transfer  *transfer.Handlers // exports and imports
 	Webhooks  *webhooks.Service
 	Log       *slog.Logger

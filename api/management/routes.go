@@ -40,7 +40,7 @@ type trait byte
 const (
 	changes     trait = 1 << iota // what it does is noted in the log
 	ofOrg                         // {user} must be a member of {org}
-	asTyped                       // {user} may be nobody for those who may call it: the route says so
+	asTyped                       // {user} need not exist; the handler reports that to authorized callers
 	largeBody                     // the body is data, so it may exceed wire.MaxParameterBytes
 	anyState                      // {org} need not be activated
 	evenDeleted                   // {org} may be deleted

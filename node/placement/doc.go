@@ -16,7 +16,7 @@
 // number of active and living members, from as many zones as possible. Present
 // voters are preferred. Draining and dead members vote only if there would be
 // fewer than three voters without them, and the living must always be a
-// majority. A removed member loses its vote at once. It still follows until it
+// majority. A removed member loses its vote immediately. It still follows until it
 // has exited and no longer belongs to another group: it has to read in the table
 // that it should hand over its replicas, and it serves requests while it shuts down.
 //

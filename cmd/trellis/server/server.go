@@ -3,7 +3,7 @@
 //
 // Server.start reads from top to bottom in the order in which the parts need one another:
 // the node joins its cluster, whose keys the other parts need; background tasks begin when
-// their handlers exist; the API answers when all is ready. The port is open from the beginning,
+// their handlers exist; the API serves requests when all is ready. The port is open from the start,
 // and until then each request gets 503, except for diagnostics and stale reads. Server.Close works in the opposite order.
 //
 // The package reads no flags, files and environment: that is cmd/trellis.
