@@ -76,21 +76,8 @@ func (d *Directory) DeletedOrganizationsOf(ctx context.Context, admin entity.ID,
 		if err != nil {
 			return err
 		}
-		for _, id := range ids[:min(limit, len(ids))] {
-			e, ok, err := find(v, entity.Management, organizationsName, id)
-			if err != nil {
-				return err
-			}
-			if !ok || !isDeleted(&e) {
-				continue
-			}
-			name, err := recordName(&e)
-			if err != nil {
-				return err
-			}
-			list = append(list, &Organization{ID: id, Name: name})
-		}
-		return nil
+		list, err = namedOrganizations(v, ids[:min(limit, len(ids))], true)
+		return err
 	})
 	return list, err
 }
@@ -112,4 +99,24 @@ func (d *Directory) IsApplicationDeleted(ctx context.Context, app entity.AppID) 
 		return true, nil
 	}
 	return false, err
+}
+
+// namedOrganizations returns the organizations with the given IDs that are deleted, or those that are
+// not. Only their IDs and names are set.
+func namedOrganizations(v *storage.View, ids []entity.ID, deleted bool) (list []*Organization, err error) {
+	for _, id := range ids {
+		e, ok, err := find(v, entity.Management, organizationsName, id)
+		if err != nil {
+			return nil, err
+		}
+		if !ok || isDeleted(&e) != deleted {
+			continue
+		}
+		name, err := recordName(&e)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, &Organization{ID: id, Name: name})
+	}
+	return list, nil
 }

@@ -58,21 +58,8 @@ func (d *Directory) InvitedTo(ctx context.Context, a *Account) (list []*Organiza
 		if err != nil {
 			return err
 		}
-		for _, id := range ids {
-			e, ok, err := find(v, entity.Management, organizationsName, id)
-			if err != nil {
-				return err
-			}
-			if !ok || isDeleted(&e) {
-				continue
-			}
-			name, err := recordName(&e)
-			if err != nil {
-				return err
-			}
-			list = append(list, &Organization{ID: id, Name: name})
-		}
-		return nil
+		list, err = namedOrganizations(v, ids, false)
+		return err
 	})
 	return list, err
 }
