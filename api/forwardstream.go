@@ -70,7 +70,11 @@ func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, node 
 			return
 		}
 		defer release()
-		s.relay(client, conn)
+		if st, ok := client.(*http2Stream); ok {
+			st.closeWithError(s.relayToStream(st, idleTimeoutConn{conn}))
+		} else {
+			s.relay(client, idleTimeoutConn{conn})
+		}
 	})
 	return nil
 }
@@ -88,6 +92,17 @@ func (s *Server) appOf(req *wire.Request) entity.AppID {
 	return app.Number
 }
 
+// idleTimeoutConn is a connection whose reads time out after relayIdleTimeout.
+type idleTimeoutConn struct{ net.Conn }
+
+// Read implements io.Reader.
+func (c idleTimeoutConn) Read(p []byte) (int, error) {
+	if err := c.SetReadDeadline(time.Now().Add(relayIdleTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Read(p)
+}
+
 // relay copies data from another node to a client until either side fails, and then closes both
 // connections.
 func (s *Server) relay(client, from net.Conn) {
@@ -96,9 +111,6 @@ func (s *Server) relay(client, from net.Conn) {
 	defer func() { _, _ = from.Close(), client.Close() }()
 	buf := make([]byte, relayBuffer)
 	for {
-		if from.SetReadDeadline(time.Now().Add(relayIdleTimeout)) != nil {
-			return
-		}
 		n, err := from.Read(buf)
 		if n > 0 {
 			if client.SetWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) != nil {

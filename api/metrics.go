@@ -16,6 +16,12 @@ type serverMetrics struct {
 	durations *prometheus.HistogramVec
 	unrouted  *wire.Timings // requests that were rejected before they reached a route
 	forwarded *wire.Timings // requests that another node handled
+
+	http1Requests, http2Requests prometheus.Counter
+	failedHandshakes             prometheus.Counter
+	floods                       prometheus.Counter
+	protocolErrors               prometheus.Counter
+	abortedStreams               prometheus.Counter
 }
 
 func newServerMetrics(reg prometheus.Registerer) serverMetrics {
@@ -25,6 +31,12 @@ func newServerMetrics(reg prometheus.Registerer) serverMetrics {
 		durations: metrics.Durations(reg, "trellis_http_request_duration_seconds", "Time from receiving the request headers until the response was ready to send, by route and status class. "+
 			"The route is \"forwarded\" if another node handled the request, and \"none\" if the request was rejected before routing or had invalid credentials.", "method", "route", "class"),
 	}
+	byProtocol := metrics.CounterVec(reg, "trellis_http_protocol_requests_total", "Requests received, by HTTP version. Requests from other nodes use http/1.1.", "protocol")
+	m.http1Requests, m.http2Requests = byProtocol.WithLabelValues(alpnHTTP1), byProtocol.WithLabelValues(alpnHTTP2)
+	m.failedHandshakes = metrics.Counter(reg, "trellis_http_tls_handshake_failures_total", "TLS handshakes with API clients that failed or timed out.")
+	m.floods = metrics.Counter(reg, "trellis_http2_floods_total", "HTTP/2 connections that were closed because the client sent too many frames without completing requests.")
+	m.protocolErrors = metrics.Counter(reg, "trellis_http2_protocol_errors_total", "Invalid or unexpected HTTP/2 frames received.")
+	m.abortedStreams = metrics.Counter(reg, "trellis_http2_aborted_streams_total", "HTTP/2 responses that were not completed because of a timeout, an error, overload or a reset by the client.")
 	m.unrouted, m.forwarded = m.timings("any", "none"), m.timings("any", "forwarded")
 	return m
 }
@@ -53,7 +65,9 @@ func statusClass(class int) string { return strconv.Itoa(class) + "xx" }
 
 // collect reports the metrics that are read from the server's state at each scrape.
 func (s *Server) collect(out metrics.Scrape) {
-	out.Gauge("trellis_http_connections", "Open API connections.", float64(s.open.Used()))
+	out.Gauge("trellis_http_connections", "Open API connections. An HTTP/2 connection with several requests in progress counts once for each.", float64(s.open.Used()))
+	out.Gauge("trellis_http2_connections", "Open HTTP/2 connections.", float64(s.http2.conns.Load()))
+	out.Gauge("trellis_http2_window_bytes", "Memory reserved for the flow control windows of HTTP/2 request bodies.", float64(s.http2.windows.Used()))
 	out.Gauge("trellis_http_streams", "Change streams and long polls that the node serves or relays. Streams are not counted as open connections.", float64(s.limits.Streams.Used()))
 	out.Gauge("trellis_http_body_bytes", "Memory held for request bodies.", float64(s.limits.Bodies.Used()))
 	out.Gauge("trellis_http_response_bytes", "Memory held for responses that clients have not yet read.", float64(s.limits.Responses.Used()))

@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"runtime/debug"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,10 +38,11 @@ type Server struct {
 	log        *slog.Logger
 	limits     wire.Limits
 	http       *fasthttp.Server
+	http2      *http2State
 	ctx        context.Context // parent of all request contexts; canceled when the server shuts down
 	stop       context.CancelFunc
 	started    time.Time
-	open       *fairshare.Pool  // open connections
+	open       *fairshare.Pool  // open connections and HTTP/2 requests
 	forwarding *fairshare.Pool  // forwarded requests in flight
 	counts     [6]atomic.Uint64 // response counts, indexed by the first digit of the status code
 
@@ -78,6 +82,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	s := &Server{cfg: cfg, log: log.With("part", "api"), started: time.Now(), metrics: newServerMetrics(cfg.Metrics)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.open, s.forwarding = fairshare.NewPool(int64(cfg.Connections)), fairshare.NewPool(maxForwarded)
+	s.http2 = newHTTP2State()
 	s.limits = wire.Limits{
 		BodyBytes:         cfg.BodyBytes,
 		Timeout:           cfg.RequestTimeout,
@@ -128,7 +133,7 @@ func (s *Server) Serve(ln net.Listener) error { return s.serveListener(wire.Ling
 // Handlers can then use a type assertion to recognize connections from other nodes and from the
 // metrics port.
 func (s *Server) serveListener(ln net.Listener) error {
-	l := &listener{Listener: ln, server: s, sniffSlots: make(chan struct{}, maxSniffers)}
+	l := s.newListener(ln)
 	defer l.sniffers.Wait()
 	if err := s.http.Serve(l); err != nil {
 		return fmt.Errorf("api: serve %s: %w", ln.Addr(), err)
@@ -139,26 +144,44 @@ func (s *Server) serveListener(ln net.Listener) error {
 // Drain prepares for [Server.Shutdown]. The server continues to handle requests, but closes each
 // connection after its next response and signals other nodes to prefer other forwarding targets.
 // This reduces the chance that Shutdown closes an idle connection while a client is sending a
-// request.
-func (s *Server) Drain() { s.draining.Store(true) }
+// request. Open HTTP/2 connections are sent GOAWAY immediately.
+func (s *Server) Drain() {
+	s.draining.Store(true)
+	s.http2.drain()
+}
 
 // Shutdown stops accepting connections and waits for active requests to finish. If ctx is canceled
 // first, it cancels the remaining requests, waits up to one more second, and returns an error if
 // any are still running.
 func (s *Server) Shutdown(ctx context.Context) error {
+	s.http2.stop()
 	err := s.http.ShutdownWithContext(ctx)
+	if !poll(ctx, func() bool { return s.http2.requests.Load() == 0 }) {
+		err = cmp.Or(err, ctx.Err())
+	}
 	s.stop()
 	s.peers.close()
-	if err != nil {
-		// Wait for the canceled requests to finish. Poll, because calling ShutdownWithContext again
-		// would return immediately.
-		for deadline := time.Now().Add(time.Second); s.http.GetCurrentConcurrency() > 0; time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				return fmt.Errorf("api: shut down server: requests are still running: %w", err)
-			}
-		}
+	// Wait for the canceled requests to finish. Poll, because calling ShutdownWithContext again
+	// would return immediately.
+	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeGrace)
+	defer cancel()
+	if err != nil && !poll(grace, func() bool { return s.http.GetCurrentConcurrency() == 0 && s.http2.requests.Load() == 0 }) {
+		return fmt.Errorf("api: shut down server: requests are still running: %w", err)
 	}
+	// Let the HTTP/2 connections send their last frames. They close themselves after closeGrace.
+	poll(grace, func() bool { return s.http2.conns.Load() == 0 })
 	return nil
+}
+
+// poll waits until done returns true or ctx is canceled, and returns the last result of done.
+func poll(ctx context.Context, done func() bool) bool {
+	for !done() {
+		if ctx.Err() != nil {
+			return false
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
+	return true
 }
 
 // serve is the fasthttp request handler.
@@ -327,6 +350,7 @@ func ambiguous(h *fasthttp.RequestHeader) bool {
 // [Server.expect] rejects the request immediately. Without that header, fasthttp waits for the
 // first bytes of the body before it calls any handler.
 func (s *Server) headReceived(h *fasthttp.RequestHeader) fasthttp.RequestConfig {
+	s.metrics.http1Requests.Inc()
 	if n := h.ContentLength(); n <= 0 && n != -1 {
 		return fasthttp.RequestConfig{}
 	}
@@ -354,7 +378,7 @@ func (s *Server) handleReadError(fh *fasthttp.RequestCtx, err error) {
 	var timeout interface{ Timeout() bool }
 	switch {
 	case errors.As(err, &small):
-		err = fault.New(fault.HeadersTooLong, "request line and headers must be at most %d bytes long", s.cfg.HeaderBytes)
+		err = errHeadersTooLong(s.cfg.HeaderBytes)
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
 		err = wire.TooLarge(int64(s.cfg.BodyBytes))
 	case errors.As(err, &timeout) && timeout.Timeout():
@@ -367,6 +391,10 @@ func (s *Server) handleReadError(fh *fasthttp.RequestCtx, err error) {
 	}
 	wire.Fail(fh, err)
 	s.counts[4].Add(1)
+}
+
+func errHeadersTooLong(limit int) error {
+	return fault.New(fault.HeadersTooLong, "request line and headers must be at most %d bytes long", limit)
 }
 
 func (s *Server) connState(conn net.Conn, state fasthttp.ConnState) {
@@ -412,6 +440,10 @@ type listener struct {
 	sniffers   sync.WaitGroup
 }
 
+func (s *Server) newListener(ln net.Listener) *listener {
+	return &listener{Listener: ln, server: s, sniffSlots: make(chan struct{}, maxSniffers)}
+}
+
 // Close closes the listener and waits up to 20 ms for fasthttp's count of open connections to reach
 // zero. If the count is not zero, fasthttp sleeps for 100 ms during shutdown.
 func (l *listener) Close() error {
@@ -436,33 +468,65 @@ func (l *listener) Accept() (net.Conn, error) {
 // reject sends an overload response on a connection that exceeds the connection limit. The response
 // is normally a 503, but browsers never reconnect to an event stream after that status. reject
 // therefore reads the request first, so that a client that wants a stream gets a suitable response.
-// If too many such reads are in progress, it sends a 503 without reading the request.
+// If too many such reads are in progress, it sends a 503 without reading the request, or closes the
+// connection if a response would require a TLS handshake.
 func (l *listener) reject(conn net.Conn) {
+	secure, isTLS := conn.(*tls.Conn)
 	select {
 	case l.sniffSlots <- struct{}{}:
 		l.sniffers.Go(func() {
 			defer func() { <-l.sniffSlots }()
-			_ = conn.SetDeadline(time.Now().Add(sniffTimeout))
-			request := make([]byte, 4<<10)
-			n, _ := conn.Read(request) // If the read fails, treat the request as an ordinary one.
-			l.respondOverloaded(conn, bytes.Contains(bytes.ToLower(request[:n]), []byte("\r\naccept: "+wire.EventStream)))
+			if isTLS {
+				l.rejectTLS(secure)
+			} else {
+				l.sniffAndReject(conn)
+			}
 		})
 	default:
-		l.respondOverloaded(conn, false)
+		if isTLS {
+			_ = conn.Close() // Nothing was written, so the error is irrelevant.
+		} else {
+			l.respondOverloaded(conn, false)
+		}
 	}
+}
+
+// sniffAndReject reads the start of an HTTP/1.1 request and sends the matching overload response.
+func (l *listener) sniffAndReject(conn net.Conn) {
+	_ = conn.SetDeadline(time.Now().Add(sniffTimeout))
+	request := make([]byte, 4<<10)
+	n, _ := conn.Read(request) // If the read fails, treat the request as an ordinary one.
+	l.respondOverloaded(conn, bytes.Contains(bytes.ToLower(request[:n]), []byte("\r\naccept: "+wire.EventStream)))
 }
 
 // respondOverloaded writes an overload response and closes the connection. The response fits in any
 // socket buffer, and a short deadline prevents blocking if it does not.
 func (l *listener) respondOverloaded(conn net.Conn, stream bool) {
-	head, body, status := "503 Service Unavailable\r\nContent-Type: application/json\r\nRetry-After: 1", wire.ErrorBody(fault.New(fault.Overloaded, "too many connections")), 5
-	if stream {
-		head, body, status = "200 OK\r\nContent-Type: "+wire.EventStream+"\r\nCache-Control: no-store", []byte(wire.RetryEvent(fault.Overloaded)), 2
-	}
+	status, header, body := overloadResponse(stream)
+	text := bytes.NewBuffer(fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nConnection: close\r\n", status, http.StatusText(status)))
+	_ = header.Write(text) // Writing to a buffer cannot fail.
+	text.WriteString("\r\n")
+	text.Write(body)
 	_ = conn.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
-	_, _ = fmt.Fprintf(conn, "HTTP/1.1 %s\r\nX-Content-Type-Options: nosniff\r\nAccess-Control-Allow-Origin: *\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", head, len(body), body)
+	_, _ = text.WriteTo(conn)
 	_ = conn.Close()
-	l.server.counts[status].Add(1)
+	l.server.counts[status/100].Add(1)
+}
+
+// overloadResponse returns the response to a request that exceeds the connection limit. The
+// argument reports whether the client wants an event stream.
+func overloadResponse(stream bool) (status int, header http.Header, body []byte) {
+	if stream {
+		status, body = http.StatusOK, []byte(wire.RetryEvent(fault.Overloaded))
+		header = http.Header{"Content-Type": {wire.EventStream}, "Cache-Control": {"no-store"}}
+	} else {
+		status, body = http.StatusServiceUnavailable, wire.ErrorBody(fault.New(fault.Overloaded, "too many connections"))
+		header = http.Header{"Content-Type": {"application/json"}, "Retry-After": {"1"}}
+	}
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Access-Control-Allow-Origin", "*")
+	header.Set("Content-Length", strconv.Itoa(len(body)))
+	return status, header, body
 }
 
 // connLogger logs fasthttp's per-connection messages. It uses debug level because clients can

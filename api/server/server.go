@@ -13,7 +13,6 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -309,9 +308,10 @@ func (s *Server) listen() (err error) {
 		return fmt.Errorf("listen on API address: %w", err)
 	}
 	if s.cfg.TLS != nil {
-		s.listener = tls.NewListener(s.listener, s.cfg.TLS)
+		s.serving.Go(func() { s.failed <- s.front.ServeTLS(s.listener, s.cfg.TLS) })
+	} else {
+		s.serving.Go(func() { s.failed <- s.front.Serve(s.listener) })
 	}
-	s.serving.Go(func() { s.failed <- s.front.Serve(s.listener) })
 	if s.cfg.MetricsAddr == "" {
 		return nil
 	}

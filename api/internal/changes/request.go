@@ -142,6 +142,8 @@ func (f *feed) longPoll(req *wire.Request, timeout time.Duration, m *message) (*
 				return m, nil
 			case <-f.h.ctx.Done(): // The node is shutting down, so the client's next request will go to another node.
 				return m, nil
+			case <-req.Abandoned():
+				return m, nil
 			case <-timer.C:
 				return m, nil
 			}

@@ -60,8 +60,10 @@ func (f *feed) streamResponse(first *message, release func()) *wire.Response {
 
 		f.waiter.stream, s.tail, s.keepAliveTimer = s, f.h.acquireTailer(f), time.AfterFunc(f.h.cfg.KeepAliveInterval, s.wake)
 		unwatch = context.AfterFunc(s.tail.ctx, s.interrupt)
+		unwatchClient := context.AfterFunc(wire.ClientContext(conn), s.wake)
 		s.release = func() {
 			unwatch()
+			unwatchClient()
 			s.keepAliveTimer.Stop()
 			s.tail.unsubscribe(f)
 			f.h.releaseTailer(s.tail)
@@ -183,6 +185,9 @@ func (s *stream) work() {
 // stream must be closed.
 func (s *stream) run() error {
 	for s.tail.ctx.Err() == nil {
+		if err := wire.ClientContext(s.conn).Err(); err != nil {
+			return err
+		}
 		m, err := s.receive()
 		if err != nil || s.waiting {
 			return err

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"strings"
@@ -19,12 +20,36 @@ const EventStream = "text/event-stream"
 // transient error.
 const streamRetryMillis = 5000
 
+// MultiplexedConn is a request's connection if the request is one of several streams on a socket,
+// as in HTTP/2. Writes send the response body, and deadlines and Close affect only the stream.
+type MultiplexedConn interface {
+	net.Conn
+	// TakeOver arranges for serve to be called after the handler has returned. The first write
+	// sends the headers of the handler's response, with status 200.
+	TakeOver(serve func(net.Conn))
+	// Context returns a context that is canceled when either side has closed the stream.
+	Context() context.Context
+}
+
+// ClientContext returns a context that is canceled when the client abandons the request on conn.
+// Only a [MultiplexedConn] can detect that; for other connections, it is never canceled.
+func ClientContext(conn net.Conn) context.Context {
+	if c, ok := conn.(MultiplexedConn); ok {
+		return c.Context()
+	}
+	return context.Background()
+}
+
+// Abandoned returns a channel that is closed when the client abandons the request. See
+// [ClientContext].
+func (r *Request) Abandoned() <-chan struct{} { return ClientContext(r.fh.Conn()).Done() }
+
 // Takeover returns a response that hands the client's connection over to the given callback. Use it
 // for long-lived streams, so that they hold few resources other than the socket.
 //
 // The callback runs in its own goroutine after the request has finished. It receives the connection
-// and the encoded status line and headers, which it must write first. It must close the connection
-// when it is done.
+// and the encoded status line and headers, which it must write first. They are empty for a
+// [MultiplexedConn]. The callback must close the connection when it is done.
 func Takeover(contentType string, serve func(conn net.Conn, head []byte)) *Response {
 	return &Response{kind: hijackResponse, content: contentType, serve: serve}
 }
@@ -44,6 +69,11 @@ func (r *Request) takeOver(p *Response) {
 	if r.session != nil {
 		r.session.Close()
 	}
+	serve := p.serve
+	if c, ok := r.fh.Conn().(MultiplexedConn); ok {
+		c.TakeOver(func(conn net.Conn) { serve(conn, nil) })
+		return
+	}
 	head := fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nDate: %s\r\nConnection: close\r\n", time.Now().UTC().Format(time.RFC1123)[:26]+"GMT")
 	for name, value := range h.All() {
 		switch string(name) {
@@ -53,7 +83,6 @@ func (r *Request) takeOver(p *Response) {
 		head = fmt.Appendf(head, "%s: %s\r\n", name, value)
 	}
 	head = append(head, "\r\n"...)
-	serve := p.serve
 	Hijack(r.fh, func(conn net.Conn) { serve(conn, head) })
 }
 
@@ -70,6 +99,10 @@ func Guard(timeout time.Duration, release func()) (claim func() bool) {
 // Hijack takes over a request's connection from fasthttp, which then writes no response. It calls
 // serve in a new goroutine, and serve must close the connection.
 func Hijack(fh *fasthttp.RequestCtx, serve func(net.Conn)) {
+	if c, ok := fh.Conn().(MultiplexedConn); ok {
+		c.TakeOver(serve)
+		return
+	}
 	fh.HijackSetNoResponse(true)
 	fh.Hijack(func(c net.Conn) {
 		if h, ok := c.(interface{ UnsafeConn() net.Conn }); ok {

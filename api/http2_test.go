@@ -1,0 +1,536 @@
+package api
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/valyala/fasthttp"
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+var testCertificates = sync.OnceValue(func() []tls.Certificate {
+	s := httptest.NewTLSServer(nil)
+	defer s.Close()
+	return s.TLS.Certificates
+})
+
+// tlsServer is a testServer that also listens for TLS on a loopback address.
+type tlsServer struct {
+	*testServer
+	t    *testing.T
+	addr string
+}
+
+func startTLS(t *testing.T, change func(*Config, *Parts)) *tlsServer {
+	t.Helper()
+	ts := start(t, func(c *Config, p *Parts) {
+		useStreamingData(c, p)
+		if change != nil {
+			change(c, p)
+		}
+	})
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := &tls.Config{NextProtos: []string{"acme-tls/1"}, GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		if hello.ServerName == "blocked.test" {
+			<-hello.Context().Done()
+		}
+		return &testCertificates()[0], nil
+	}}
+	served := make(chan error, 1)
+	go func() { served <- ts.ServeTLS(ln, config) }()
+	t.Cleanup(func() { // The test's connections have been closed by now.
+		waittest.Until(t, "all reservations are released", func() bool {
+			return ts.open.Used()+ts.http2.windows.Used()+ts.http2.rejected.Used()+ts.limits.Responses.Used()+ts.limits.Streams.Used() == 0
+		})
+		_ = ln.Close() // Shutdown may have closed the listener.
+		if err := <-served; err != nil {
+			t.Errorf("serve TLS: %v", err)
+		}
+	})
+	return &tlsServer{ts, t, ln.Addr().String()}
+}
+
+func useStreamingData(_ *Config, p *Parts) {
+	p.Data = streamingData
+	p.Routes = append(p.Routes, wire.Route{Method: "GET", Pattern: "/{org}/{app}/{collection}/_changes", Handle: streamingData})
+}
+
+// streamingData extends [data] with streamed responses.
+func streamingData(req *wire.Request) (*wire.Response, error) {
+	switch req.Segments()[0] {
+	case "download":
+		return wire.Download(200, "image/png", io.NopCloser(bytes.NewReader(make([]byte, 300_000))), 300_000), nil
+	case "short":
+		return wire.Download(200, "image/png", io.NopCloser(strings.NewReader("abc")), 10), nil
+	case "failing":
+		return wire.Stream("text/plain", io.NopCloser(io.MultiReader(strings.NewReader("abc"), iotest.ErrReader(io.ErrClosedPipe)))), nil
+	case "headers":
+		return wire.Management("headers").Field("saw", fmt.Sprint(req.Header("Host"), "|", req.Header("Cookie"), "|", req.Secure())), nil
+	case "events", "open", "partial":
+		kind := req.Segments()[0]
+		return wire.Takeover(wire.EventStream, func(conn net.Conn, head []byte) {
+			if head = append(head, "data: 1\n\n"...); kind == "partial" {
+				head = append(head, "data:"...)
+			}
+			_, _ = conn.Write(head) // The client checks what it receives.
+			if kind != "open" {
+				_ = conn.Close()
+			}
+		}), nil
+	}
+	return data(req)
+}
+
+// dialTCP connects from the address 127.0.0.host.
+func (ts *tlsServer) dialTCP(host byte) net.Conn {
+	ts.t.Helper()
+	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}).Dial("tcp", ts.addr)
+	if err != nil {
+		ts.t.Fatal(err)
+	}
+	ts.t.Cleanup(func() { _ = conn.Close() })
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	return conn
+}
+
+func (ts *tlsServer) dialTLS(host byte, protocols ...string) *tls.Conn {
+	ts.t.Helper()
+	conn := tls.Client(ts.dialTCP(host), &tls.Config{InsecureSkipVerify: true, NextProtos: protocols})
+	if err := conn.Handshake(); err != nil {
+		ts.t.Fatal(err)
+	}
+	return conn
+}
+
+// waitClosed reads from conn until the server closes it.
+func waitClosed(t *testing.T, conn net.Conn) []byte {
+	t.Helper()
+	received, err := io.ReadAll(conn)
+	if timeout := net.Error(nil); errors.As(err, &timeout) && timeout.Timeout() {
+		t.Fatal("the server did not close the connection")
+	}
+	return received
+}
+
+// frameClient is an HTTP/2 client that can send arbitrary frames. It ignores write errors, because
+// they show up as missing responses.
+type frameClient struct {
+	*http2.Framer
+	t       *testing.T
+	conn    net.Conn
+	nextID  uint32
+	streams map[uint32]*streamResult
+	goAway  bool
+}
+
+type streamResult struct {
+	testResponse
+	ended, reset bool
+}
+
+func (ts *tlsServer) dialHTTP2(host byte, window uint32) *frameClient {
+	ts.t.Helper()
+	conn := ts.dialTLS(host, "h2", "http/1.1")
+	c := &frameClient{Framer: http2.NewFramer(conn, conn), t: ts.t, conn: conn, nextID: 1, streams: map[uint32]*streamResult{}}
+	c.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
+	_, _ = io.WriteString(conn, http2.ClientPreface)
+	_ = c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: window})
+	_ = c.WriteWindowUpdate(0, 1<<30)
+	return c
+}
+
+const largeWindow = 1 << 20
+
+func headerBlock(method, path string, headers ...string) []byte {
+	var block bytes.Buffer
+	enc := hpack.NewEncoder(&block)
+	if len(headers) == 0 || headers[0] != ":authority" {
+		headers = append([]string{":authority", "api.test"}, headers...)
+	}
+	headers = append([]string{":method", method, ":scheme", "https", ":path", path}, headers...)
+	for i := 0; i < len(headers); i += 2 {
+		_ = enc.WriteField(hpack.HeaderField{Name: headers[i], Value: headers[i+1], Sensitive: true})
+	}
+	return block.Bytes()
+}
+
+// openBlock starts a stream with the given header block.
+func (c *frameClient) openBlock(block []byte, end bool) uint32 {
+	id, n := c.nextID, min(len(block), maxFrameBytes)
+	c.nextID, c.streams[id] = id+2, &streamResult{testResponse: testResponse{header: http.Header{}}}
+	_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block[:n], EndStream: end, EndHeaders: n == len(block)})
+	for block = block[n:]; len(block) > 0; block = block[n:] {
+		n = min(len(block), maxFrameBytes)
+		_ = c.WriteContinuation(id, n == len(block), block[:n])
+	}
+	return id
+}
+
+func (c *frameClient) get(path string, headers ...string) uint32 {
+	return c.openBlock(headerBlock("GET", "/acme/shop/"+path, headers...), true)
+}
+
+// post sends the headers of a request, but not its body.
+func (c *frameClient) post(length int, headers ...string) uint32 {
+	return c.openBlock(headerBlock("POST", "/acme/shop/items", append(headers, "content-length", strconv.Itoa(length))...), false)
+}
+
+func (c *frameClient) readUntil(done func() bool) {
+	c.t.Helper()
+	for !done() {
+		frame, err := c.ReadFrame()
+		if err != nil {
+			c.t.Fatalf("read frame: %v", err)
+		}
+		r := c.streams[frame.Header().StreamID]
+		switch f := frame.(type) {
+		case *http2.MetaHeadersFrame:
+			r.status, _ = strconv.Atoi(f.PseudoValue("status"))
+			for _, field := range f.RegularFields() {
+				r.header.Add(field.Name, field.Value)
+			}
+			r.ended = f.StreamEnded()
+		case *http2.DataFrame:
+			r.body, r.ended = r.body+string(f.Data()), f.StreamEnded()
+		case *http2.RSTStreamFrame:
+			r.reset = !r.ended
+		case *http2.GoAwayFrame:
+			c.goAway = true
+		}
+	}
+}
+
+// result waits until a stream has ended or has been reset.
+func (c *frameClient) result(id uint32) *streamResult {
+	c.t.Helper()
+	r := c.streams[id]
+	c.readUntil(func() bool { return r.ended || r.reset })
+	_ = json.Unmarshal([]byte(r.body), &r.fields) // Bodies that are not JSON leave the fields empty.
+	return r
+}
+
+func (c *frameClient) awaitStatus(id uint32, status int) {
+	c.t.Helper()
+	r := c.streams[id]
+	if c.readUntil(func() bool { return r.status != 0 || r.reset }); r.status != status {
+		c.t.Fatalf("got status %d, want %d", r.status, status)
+	}
+}
+
+func TestTLSNegotiation(t *testing.T) {
+	t.Parallel()
+	ts := startTLS(t, func(c *Config, _ *Parts) { c.HeadTimeout = time.Hour })
+	// Handshakes that cannot finish hold a slot, but do not delay other clients.
+	ts.dialTCP(2)
+	blocked := tls.Client(ts.dialTCP(2), &tls.Config{InsecureSkipVerify: true, ServerName: "blocked.test"})
+	go func() { _ = blocked.Handshake() }()
+	waittest.Until(t, "the handshakes are charged", func() bool { return ts.open.Used() == 2 })
+	for _, protocols := range [][]string{nil, {"http/1.1"}} {
+		conn := ts.dialTLS(1, protocols...)
+		_, _ = io.WriteString(conn, "GET /acme/shop/headers HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+		if got := waitClosed(t, conn); !bytes.Contains(got, []byte("x||true")) {
+			t.Errorf("ALPN %q: got %s", protocols, got)
+		}
+	}
+	challenge := ts.dialTLS(1, "acme-tls/1")
+	_, _ = io.WriteString(challenge, "GET /status HTTP/1.1\r\nHost: x\r\n\r\n")
+	if got := waitClosed(t, challenge); len(got) > 0 {
+		t.Errorf("a challenge connection received %s", got)
+	}
+	if err := ts.Shutdown(t.Context()); err != nil { // Shutdown cancels the pending handshakes.
+		t.Error(err)
+	}
+}
+
+// TestHTTP2Responses sends the same requests to a node that handles them and to one that forwards
+// them.
+func TestHTTP2Responses(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"direct", "forwarded"} {
+		t.Run(mode, func(t *testing.T) {
+			var change func(*Config, *Parts)
+			if mode == "forwarded" {
+				there := start(t, useStreamingData)
+				change = func(_ *Config, p *Parts) {
+					p.CheckLocal = func(entity.AppID) error { return errNotHere }
+					p.ForwardTargets = func(error) []string { return []string{"other"} }
+					p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }
+				}
+			}
+			c := startTLS(t, change).dialHTTP2(1, largeWindow)
+			r := c.result(c.get("headers", "cookie", "a=1", "cookie", "b=2"))
+			if want := fmt.Sprint("api.test|a=1; b=2|", mode == "direct"); r.fields["saw"] != want { // The stub peer listens without ServePeers.
+				t.Errorf("got %s, want %s", r.body, want)
+			}
+			if r := c.result(c.get("download/data")); !r.ended || len(r.body) != 300_000 {
+				t.Errorf("download: got %d bytes, reset %t", len(r.body), r.reset)
+			}
+			if r := c.result(c.openBlock(headerBlock("HEAD", "/acme/shop/download/data"), true)); !r.ended || r.body != "" || r.header.Get("Content-Length") != "300000" {
+				t.Errorf("HEAD: got %+v", r)
+			}
+			if r := c.result(c.get("big", "accept-encoding", "gzip")); r.header.Get("Content-Encoding") != "gzip" || !strings.HasPrefix(r.body, "\x1f\x8b") {
+				t.Errorf("gzip: got headers %v", r.header)
+			}
+			if r := c.result(c.get("events/_changes")); !r.ended || r.body != "data: 1\n\n" || r.header.Get("Content-Type") != wire.EventStream {
+				t.Errorf("event stream: got %+v", r)
+			}
+			c.result(c.get("items/_changes")).want(t, "long poll", 200, "")
+			c.result(c.get("broken/_changes")).want(t, "failed long poll", 500, "uncaught")
+			for _, path := range []string{"short/data", "failing/data", "failing/_changes", "partial/_changes"} {
+				// A forwarding node sends an error if the other node fails before its headers.
+				if r := c.result(c.get(path)); !r.reset && r.status == 200 {
+					t.Errorf("%s: a truncated response looks complete: %+v", path, r)
+				}
+			}
+			id := c.post(7, "expect", "100-continue")
+			c.awaitStatus(id, 100)
+			_ = c.WriteData(id, true, []byte(`{"a":1}`))
+			if r := c.result(id); r.fields["size"] != 7.0 {
+				t.Errorf("POST: got %s", r.body)
+			}
+			id = c.post(100)
+			_ = c.WriteData(id, true, []byte(`{"a":1}`))
+			c.result(id).want(t, "short body", 400, "bad_request")
+			id = c.get("open/_changes")
+			c.awaitStatus(id, 200)
+			_ = c.WriteRSTStream(id, http2.ErrCodeCancel)
+		})
+	}
+}
+
+func TestHTTP2RejectsInvalidRequests(t *testing.T) {
+	t.Parallel()
+	c := startTLS(t, nil).dialHTTP2(1, largeWindow)
+	c.result(c.get(strings.Repeat("x", 13<<10))).want(t, "long path", 414, "uri_too_long")
+	c.result(c.get("x", "x-long", strings.Repeat("x", 20<<10))).want(t, "long header", 431, "headers_too_long")
+	c.result(c.post(1<<40, "expect", "100-continue")).want(t, "long body", 413, "request_too_large")
+	const path = "/acme/shop/x"
+	for name, block := range map[string][]byte{
+		"method":              headerBlock("GET /system/database HTTP/1.1", path),
+		"space in the path":   headerBlock("GET", path+" HTTP/1.1"),
+		"absolute path":       headerBlock("GET", "https://other.test"+path),
+		"authority":           headerBlock("GET", path, ":authority", "a/b c"),
+		"second host":         headerBlock("GET", path, "host", "other.test"),
+		"length without data": headerBlock("POST", path, "content-length", "5"),
+		"signed length":       headerBlock("POST", path, "content-length", "+0"),
+		"two lengths":         headerBlock("POST", path, "content-length", "0", "content-length", "5"),
+		"two types":           headerBlock("POST", path, "content-type", "a/b", "content-type", "c/d"),
+	} {
+		c.result(c.openBlock(block, true)).want(t, name, 400, "bad_request")
+	}
+	// net/http rejects these requests itself.
+	for _, header := range [][]string{{"transfer-encoding", "chunked"}, {"x", "a\r\nx-trellis-client: 1.2.3.4"}, {"x: y", "z"}} {
+		if r := c.result(c.get("x", header...)); !r.reset && r.status != 400 {
+			t.Errorf("header %q: got status %d", header, r.status)
+		}
+	}
+	c.result(c.get("x")).want(t, "valid request", 200, "")
+}
+
+func TestHTTP2StreamsAreChargedLikeConnections(t *testing.T) {
+	t.Parallel()
+	ts := startTLS(t, func(c *Config, _ *Parts) { c.Connections = 8 })
+	c := ts.dialHTTP2(2, largeWindow)
+	for range 20 {
+		c.awaitStatus(c.get("open"), 200)
+		waittest.Until(t, "event streams hold no connection slot", func() bool { return ts.open.Used() == 0 })
+	}
+	for range 4 { // One client's share is half of the pool.
+		c.awaitStatus(c.post(1<<20, "expect", "100-continue"), 100)
+	}
+	if slots, window := ts.open.Used(), ts.http2.windows.Used(); slots != 4 || window != connWindow-freeWindow {
+		t.Errorf("got %d slots and %d bytes of window", slots, window)
+	}
+	for name, c := range map[string]*frameClient{"excess stream": c, "excess connection": ts.dialHTTP2(2, largeWindow)} {
+		c.result(c.get("x")).want(t, name, 503, "overloaded")
+	}
+	if r := c.result(c.get("open", "accept", wire.EventStream)); r.status != 200 || r.body != "retry: 5000\n: overloaded\n\n" {
+		t.Errorf("excess event stream: got %+v", r)
+	}
+	conn := ts.dialTLS(2, "http/1.1")
+	if got := waitClosed(t, conn); !bytes.HasPrefix(got, []byte("HTTP/1.1 503 ")) {
+		t.Errorf("excess HTTP/1.1 connection: got %s", got)
+	}
+	other := ts.dialHTTP2(3, largeWindow)
+	other.result(other.get("x")).want(t, "another client", 200, "")
+}
+
+func TestHTTP2Timeouts(t *testing.T) {
+	t.Parallel()
+	const short = 50 * time.Millisecond
+	// A stalled machine can make a short timeout fail the setup, so each case shortens only one.
+	t.Run("body", func(t *testing.T) {
+		c := startTLS(t, func(c *Config, _ *Parts) { c.BodyTimeout = short }).dialHTTP2(1, largeWindow)
+		c.result(c.post(10)).want(t, "stalled body", 408, "request_timeout")
+		c.result(c.get("x")).want(t, "next request", 200, "")
+	})
+	t.Run("zero window", func(t *testing.T) {
+		ts := startTLS(t, func(c *Config, _ *Parts) { c.WriteTimeout = time.Second })
+		c := ts.dialHTTP2(2, 0)
+		for _, id := range []uint32{c.get("x"), c.get("big"), c.get("download")} {
+			if !c.result(id).reset {
+				t.Errorf("stream %d was not reset", id)
+			}
+		}
+		waittest.Until(t, "the streams are released", func() bool { return ts.open.Used() == 1 && ts.limits.Responses.Used() == 0 })
+	})
+	t.Run("handshake", func(t *testing.T) {
+		waitClosed(t, startTLS(t, func(c *Config, _ *Parts) { c.HeadTimeout = short }).dialTCP(1))
+	})
+	t.Run("idle", func(t *testing.T) {
+		c := startTLS(t, func(c *Config, _ *Parts) { c.IdleTimeout = short }).dialHTTP2(1, largeWindow)
+		c.readUntil(func() bool { return c.goAway })
+	})
+	t.Run("preface and header block", func(t *testing.T) {
+		for _, sent := range []string{"PRI", http2.ClientPreface + "\x00\x00\x01\x01\x00\x00\x00\x00\x01\x82"} {
+			near, far := net.Pipe()
+			go func() { _, _ = io.WriteString(near, sent) }()
+			g := newFrameGuard(far, short, nil)
+			if _, err := io.ReadAll(g); !errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Errorf("after %q: got %v, want a timeout", sent, err)
+			}
+			_ = g.Close()
+		}
+	})
+}
+
+func TestHTTP2FloodsCloseOnlyTheirConnection(t *testing.T) {
+	t.Parallel()
+	ts := startTLS(t, func(c *Config, _ *Parts) { c.HeadTimeout, c.IdleTimeout = time.Hour, time.Hour })
+	// The bomb stores a header of 3 KB in the dynamic table, and then refers to it 8,000 times.
+	var bomb bytes.Buffer
+	bomb.Write(headerBlock("GET", "/status"))
+	for enc := hpack.NewEncoder(&bomb); bomb.Len() < 11_000; {
+		_ = enc.WriteField(hpack.HeaderField{Name: "x", Value: strings.Repeat("~", 3000)})
+	}
+	victim := ts.dialHTTP2(3, largeWindow)
+	for name, send := range map[string]func(*frameClient){
+		"PING":          func(c *frameClient) { _ = c.WritePing(false, [8]byte{}) },
+		"SETTINGS":      func(c *frameClient) { _ = c.WriteSettings() },
+		"WINDOW_UPDATE": func(c *frameClient) { _ = c.WriteWindowUpdate(0, 1) },
+		"HPACK bomb":    func(c *frameClient) { c.openBlock(bomb.Bytes(), true) },
+		"rapid reset":   func(c *frameClient) { _ = c.WriteRSTStream(c.post(10), http2.ErrCodeCancel) },
+		"CONTINUATION": func(c *frameClient) {
+			if c.nextID == 1 {
+				c.nextID = 3
+				_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: headerBlock("GET", "/status")})
+			}
+			_ = c.WriteContinuation(1, false, nil)
+		},
+	} {
+		t.Log(name)
+		c := ts.dialHTTP2(2, largeWindow)
+		var closed atomic.Bool
+		var attacker sync.WaitGroup
+		attacker.Go(func() {
+			for !closed.Load() {
+				send(c)
+			}
+		})
+		func() {
+			defer attacker.Wait()
+			defer c.conn.Close() //nolint:errcheck // this only interrupts the attacker
+			defer closed.Store(true)
+			victim.result(victim.get("x")).want(t, "request during the flood", 200, "")
+			waitClosed(t, c.conn) // The attacker reads all responses, so no queue overflows.
+		}()
+	}
+	// A client that completes its requests may send any number of frames.
+	for range maxFrameCredit / 4 {
+		for range 5 {
+			_ = victim.WriteWindowUpdate(0, 1)
+		}
+		victim.result(victim.get("x")).want(t, "request after the floods", 200, "")
+	}
+}
+
+func TestHTTP2DrainAndShutdown(t *testing.T) {
+	t.Parallel()
+	ts := startTLS(t, nil)
+	early := ts.dialHTTP2(1, largeWindow)
+	first := early.post(2, "expect", "100-continue")
+	early.awaitStatus(first, 100)
+	ts.Drain()
+	early.readUntil(func() bool { return early.goAway })
+
+	late := ts.dialHTTP2(1, largeWindow)
+	late.awaitStatus(late.get("open"), 200) // An event stream must not block the shutdown.
+	second := late.post(2, "expect", "100-continue")
+	if late.awaitStatus(second, 100); late.goAway {
+		t.Error("a connection that was opened during Drain received GOAWAY before Shutdown")
+	}
+	stopped := make(chan error, 1)
+	go func() { stopped <- ts.Shutdown(t.Context()) }()
+	late.readUntil(func() bool { return late.goAway })
+	for c, id := range map[*frameClient]uint32{early: first, late: second} {
+		_ = c.WriteData(id, true, []byte("{}"))
+		c.result(id).want(t, "request in progress", 200, "")
+	}
+	if err := <-stopped; err != nil {
+		t.Error(err)
+	}
+	waitClosed(t, late.conn)
+}
+
+// FuzzConvertRequest verifies that an accepted HTTP/2 request is forwarded as exactly one HTTP/1.1
+// request with the same method, target and host.
+func FuzzConvertRequest(f *testing.F) {
+	f.Add("GET", "/a?b", "api.test", "x-test", "value")
+	f.Add("POST", "/a", "api.test:1", "transfer-encoding", "chunked")
+	f.Add("GET /b", "/a HTTP/1.1", "a b", "x", "a\r\n\r\nGET / HTTP/1.1")
+	f.Add("PUT", "/", "x", "content-length", "5")
+	f.Fuzz(func(t *testing.T, method, target, host, name, value string) {
+		var req, forwarded fasthttp.Request
+		r := &http.Request{Method: method, RequestURI: target, Host: host, Header: http.Header{http.CanonicalHeaderKey(name): {value}}}
+		if _, err := convertRequest(&req, r, 1024); err != nil {
+			return
+		}
+		text := bufio.NewReader(bytes.NewReader(req.Header.Header()))
+		err := forwarded.Read(text)
+		h := &forwarded.Header
+		if err != nil || text.Buffered() > 0 || ambiguous(h) || string(h.Method()) != method || string(h.RequestURI()) != target || string(h.Host()) != host {
+			t.Errorf("forwarded as %q (error: %v)", req.Header.Header(), err)
+		}
+	})
+}
+
+// FuzzFrameGuard verifies that the guard's state does not depend on how the input is split.
+func FuzzFrameGuard(f *testing.F) {
+	f.Add([]byte("\x00\x00\x01\x01\x00\x00\x00\x00\x01\x82\x00\x00\x00\x09\x04\x00\x00\x00\x01"))
+	f.Fuzz(func(t *testing.T, frames []byte) {
+		input := append([]byte(http2.ClientPreface), frames...)
+		whole, split := newFrameGuard(nil, 0, nil), newFrameGuard(nil, 0, nil)
+		ok := whole.scan(input)
+		for i := range input {
+			ok = ok && split.scan(input[i:i+1])
+		}
+		if ok && (whole.skip != split.skip || whole.filled != split.filled || whole.inBlock != split.inBlock) {
+			t.Errorf("got %+v and %+v", whole, split)
+		}
+	})
+}

@@ -1,0 +1,143 @@
+package api
+
+import (
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// maxFrameCredit is the number of frames that a client may send in a burst without completing a
+	// request.
+	maxFrameCredit = 2000
+	// frameCreditInterval is the time in which a connection earns the credit for one frame.
+	frameCreditInterval = 10 * time.Millisecond
+	// responseCredit is the credit for a complete response. It covers the frames of the request,
+	// and leaves some for requests that the client cancels.
+	responseCredit = 8
+	// creditBytes is the payload size, in bytes, that costs or earns as much as one more frame.
+	creditBytes = 1 << 10
+)
+
+// These constants describe the parts of the wire format that [frameGuard] reads (RFC 9113).
+const (
+	prefaceBytes     = 24
+	frameHeaderBytes = 9
+
+	frameData         = 0x0
+	frameHeaders      = 0x1
+	frameContinuation = 0x9
+	flagEndHeaders    = 0x4
+)
+
+var errFrameFlood = errors.New("client sent too many HTTP/2 frames without completing requests")
+
+// frameGuard is an HTTP/2 connection that limits the work that never reaches a handler. net/http
+// bounds the memory that such work uses, but not its CPU time or its duration.
+//
+// Each received frame costs credit, except for the data of a request body. The connection earns
+// credit over time and by receiving responses, and fails when it has none left. This one rule
+// covers rapid resets, HPACK bombs, and floods of PING, SETTINGS, CONTINUATION and other frames.
+// The guard also applies a timeout to the connection preface and to each header block.
+type frameGuard struct {
+	net.Conn
+	headTimeout time.Duration
+	onFlood     func()
+	expectsData atomic.Bool   // whether a request with a body is in progress
+	closed      chan struct{} // closed by Close
+	closeOnce   sync.Once
+	earned      atomic.Int64 // credit that has not yet been added to the credit field
+
+	// Only Read uses the remaining fields.
+	credit      int64
+	refilled    time.Time
+	header      [frameHeaderBytes]byte
+	filled      int  // number of bytes of the next frame's header that have arrived
+	skip        int  // number of bytes before the next frame's header
+	inBlock     bool // whether a header block or the preface is incomplete
+	endsBlock   bool // whether the current frame completes the block
+	hasDeadline bool
+	err         error
+}
+
+func newFrameGuard(conn net.Conn, headTimeout time.Duration, onFlood func()) *frameGuard {
+	return &frameGuard{
+		Conn: conn, headTimeout: headTimeout, onFlood: onFlood, closed: make(chan struct{}),
+		credit: maxFrameCredit, refilled: time.Now(), skip: prefaceBytes, inBlock: true, endsBlock: true,
+	}
+}
+
+// earn adds credit. It is safe for concurrent use.
+func (g *frameGuard) earn(credit int) { g.earned.Add(int64(credit)) }
+
+// Read implements io.Reader.
+func (g *frameGuard) Read(p []byte) (int, error) {
+	if g.err == nil && g.inBlock != g.hasDeadline {
+		var deadline time.Time
+		if g.hasDeadline = g.inBlock; g.inBlock {
+			deadline = time.Now().Add(g.headTimeout)
+		}
+		g.err = g.SetReadDeadline(deadline)
+	}
+	if g.err != nil {
+		return 0, g.err
+	}
+	n, err := g.Conn.Read(p)
+	if !g.scan(p[:n]) {
+		g.onFlood()
+		g.err = errFrameFlood
+		return 0, g.err
+	}
+	return n, err
+}
+
+// scan follows the frame boundaries in received data, and reports whether the credit suffices.
+func (g *frameGuard) scan(data []byte) bool {
+	for len(data) > 0 {
+		if g.skip > 0 {
+			n := min(g.skip, len(data))
+			g.skip, data = g.skip-n, data[n:]
+		} else {
+			n := copy(g.header[g.filled:], data)
+			if g.filled, data = g.filled+n, data[n:]; g.filled < frameHeaderBytes {
+				break
+			}
+			if !g.startFrame() {
+				return false
+			}
+		}
+		if g.skip == 0 && g.endsBlock {
+			g.inBlock, g.endsBlock = false, false
+		}
+	}
+	return true
+}
+
+// startFrame charges the frame whose header has arrived, and reports whether the credit suffices.
+func (g *frameGuard) startFrame() bool {
+	h := &g.header
+	g.filled, g.skip = 0, int(h[0])<<16|int(h[1])<<8|int(h[2])
+	cost := int64(1 + g.skip/creditBytes)
+	switch kind, flags := h[3], h[4]; kind {
+	case frameHeaders, frameContinuation:
+		g.inBlock, g.endsBlock = true, flags&flagEndHeaders != 0
+	case frameData:
+		// A client can have a window of data in flight when its request is rejected. Such data is
+		// discarded without being parsed, so only small frames are charged.
+		if g.skip >= creditBytes || g.skip > 0 && g.expectsData.Load() {
+			return true
+		}
+	}
+	intervals := time.Since(g.refilled) / frameCreditInterval
+	g.refilled = g.refilled.Add(intervals * frameCreditInterval)
+	g.credit = min(g.credit+int64(intervals)+g.earned.Swap(0), maxFrameCredit) - cost
+	return g.credit >= 0
+}
+
+// Close implements io.Closer.
+func (g *frameGuard) Close() error {
+	defer g.closeOnce.Do(func() { close(g.closed) })
+	return g.Conn.Close()
+}
