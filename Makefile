@@ -12,6 +12,8 @@ RACE_BENCH = client cluster history load mesh workload
 RACE ?= . ./storage ./raftfsm/raftlog ./node/... ./api ./api/apitest ./api/schema ./push/... \
 	$(addprefix ./api/internal/,$(RACE_API)) $(addprefix ./bench/internal/,$(RACE_BENCH))
 E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceRapid)' --include='*_test.go' .)))
+# Packages whose tests start a server with api/apitest.
+API_TESTS = $$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./api/... | awk '/api\/apitest[] ]/ {print $$1}')
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
 HEAVY = ^(TestAmplification|TestExpandEndsThePageAtItsLimits)$$
 
@@ -21,8 +23,8 @@ JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{
 	api/client/build.js 'api/internal/functions/sandbox/js/*.js' 'api/internal/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'bench/**/*.js'
 
-.PHONY: build release check format lint layers test e2e forwarded race alerts alerts-faults browser \
-	client test-client format-js lint-js reference fuzz bench soak soak-short survive-short planned \
+.PHONY: build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
+	browser client test-client format-js lint-js reference fuzz bench soak soak-short survive-short planned \
 	upgrade
 
 build:
@@ -57,7 +59,11 @@ e2e:
 # Runs the API tests with every request sent to a node that has no replica of the application.
 forwarded:
 	APITEST_FORWARDING=1 $(GO) test -vet=off -short -count 1 -p 3 -parallel 6 -skip '$(HEAVY)' \
-		$$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./api/... | awk '/api\/apitest[] ]/ {print $$1}')
+		$(API_TESTS)
+
+# Runs the API tests over TLS and HTTP/2.
+http2:
+	APITEST_HTTP2=1 $(GO) test -vet=off -short -count 1 -p 3 -parallel 6 $(API_TESTS)
 
 # The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel.
 race:

@@ -30,6 +30,7 @@ jobs:
           - test
           - e2e
           - forwarded
+          - http2
           - race
           - alerts
           - browser

@@ -415,7 +415,7 @@ func (w *victim) request(op operation, caller string, a attack) []byte {
 func (w *victim) send(op operation, caller string, a attack) (status, response int, used usage) {
 	request := w.request(op, caller, a)
 	if w.conn == nil {
-		conn, err := net.Dial("tcp", strings.TrimPrefix(w.s.URL, "http://"))
+		conn, err := w.s.Dial(w.t.Context(), nil)
 		if err != nil {
 			w.t.Fatal(err)
 		}

@@ -99,8 +99,13 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	if err != nil {
 		return s, err
 	}
-	s.URL = "http://" + cmp.Or(s.forwarder, s.Server).Addr().String()
-	transport := &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}
+	scheme := "http://"
+	if cfg.TLS != nil {
+		scheme = "https://"
+	}
+	s.URL = scheme + cmp.Or(s.forwarder, s.Server).Addr().String()
+	transport := NewTransport()
+	transport.DisableCompression = true
 	s.client = &http.Client{Transport: transport, Timeout: time.Minute, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if !opts.Empty {
 		if err := s.populate(); err != nil {
@@ -122,6 +127,9 @@ const requestTimeout = 45 * time.Second
 func config(dir string, mailbox *Mailbox) server.Config {
 	cfg := server.DefaultConfig(dir)
 	cfg.Addr = "127.0.0.1:0"
+	if HTTP2() {
+		cfg.TLS, _ = testTLS()
+	}
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	cfg.Node.Partitions, cfg.Node.Storage.CacheBytes = 2, 16<<20
 	if !benchmarking() {

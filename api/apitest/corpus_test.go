@@ -42,14 +42,14 @@ func (in *input) String() string {
 
 // rawClient sends inputs over a single connection, which it reuses until the server closes it.
 type rawClient struct {
-	address string
-	conn    net.Conn
-	r       *bufio.Reader
+	dial func() (net.Conn, error)
+	conn net.Conn
+	r    *bufio.Reader
 }
 
 func (w *rawClient) send(in *input) (status int, header http.Header, body []byte, err error) {
 	if w.conn == nil {
-		if w.conn, err = net.DialTimeout("tcp", w.address, time.Minute); err != nil {
+		if w.conn, err = w.dial(); err != nil {
 			return 0, nil, nil, err
 		}
 		w.r = bufio.NewReader(w.conn)
@@ -123,7 +123,7 @@ func TestBadInput(t *testing.T) {
 	if len(inputs) < 2300 {
 		t.Errorf("%d inputs", len(inputs))
 	}
-	w := &rawClient{address: strings.TrimPrefix(server.URL, "http://")}
+	w := &rawClient{dial: func() (net.Conn, error) { return server.Dial(t.Context(), nil) }}
 	defer w.close()
 	for i := range inputs {
 		if (seed+uint64(i))%testscale.Pick[uint64](3, 1) != 0 { // The default suite runs only a sample of the inputs.

@@ -45,8 +45,7 @@ func newGreedyClient(t *testing.T, change func(*server.Config)) *greedyClient {
 // sendRaw opens a connection and writes as much of text as the server accepts.
 func (g *greedyClient) sendRaw(text string) net.Conn {
 	g.t.Helper()
-	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-	c, err := from.DialContext(g.t.Context(), "tcp", strings.TrimPrefix(g.s.URL, "http://"))
+	c, err := g.s.Dial(g.t.Context(), net.IPv4(127, 0, 0, 2))
 	if err != nil {
 		g.t.Fatal(err)
 	}

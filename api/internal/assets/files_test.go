@@ -8,7 +8,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"mime/multipart"
-	"net"
 	"net/http"
 	"net/textproto"
 	"os"
@@ -683,7 +682,7 @@ func TestInterruptedUploadLeavesNothing(t *testing.T) {
 		"chunked": fmt.Sprintf("PUT %s/items/a HTTP/1.1\r\nHost: x\r\nContent-Type: image/jpeg\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n", r.App, len(form)),
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn, err := net.Dial("tcp", strings.TrimPrefix(r.URL, "http://"))
+			conn, err := r.Dial(r.Context(), nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -694,7 +693,7 @@ func TestInterruptedUploadLeavesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			waittest.Until(t, "it arrives", func() bool { return r.Assets.Spool().Used() > 0 })
-			if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
+			if err := conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
 				t.Fatal(err)
 			}
 			resp, err := io.ReadAll(conn)

@@ -35,7 +35,7 @@ func newClientWithOptions(t *testing.T, opts apitest.Options) *testClient {
 // dial opens a new connection to the server and writes the given request head.
 func (r *testClient) dial(head string) net.Conn {
 	r.Helper()
-	conn, err := net.Dial("tcp", strings.TrimPrefix(r.URL, "http://"))
+	conn, err := r.Dial(r.Context(), nil)
 	if err == nil {
 		_, err = io.WriteString(conn, head)
 	}

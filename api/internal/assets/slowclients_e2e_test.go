@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"runtime"
-	"strings"
 	"testing"
 	"time"
 
@@ -59,7 +58,7 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 			// the timeout did not expire during the slow reads. In that case, retry and read slowly
 			// for longer.
 			for duration := 8 * limit; got >= size && duration < time.Minute; duration *= 2 {
-				if again, err := net.Dial("tcp", strings.TrimPrefix(r.URL, "http://")); err == nil {
+				if again, err := r.Dial(r.Context(), nil); err == nil {
 					_, _ = io.WriteString(again, request) // A failed write shows up in the following read.
 					got = readSlowly(again, duration)
 					_ = again.Close()

@@ -35,8 +35,7 @@ func otherTenant(r *apitest.Rest) *apitest.Rest {
 // where x is the given byte.
 func dial(r *apitest.Rest, host byte, path, accept string) net.Conn {
 	r.Helper()
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}
-	conn, err := dialer.DialContext(r.Context(), "tcp", strings.TrimPrefix(r.URL, "http://"))
+	conn, err := r.Dial(r.Context(), net.IPv4(127, 0, 0, host))
 	if err != nil {
 		r.Fatal(err)
 	}

@@ -139,7 +139,9 @@ func (w *testEnv) abortExport(ctx context.Context, cancel func()) {
 		w.Fatal(err)
 	}
 	req.Header.Set("Authorization", "Bearer "+w.Admin)
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	transport := apitest.NewTransport()
+	transport.DisableKeepAlives = true
+	client := &http.Client{Transport: transport}
 	resp, err := client.Do(req)
 	if err != nil {
 		w.Fatal(err)

@@ -1,0 +1,58 @@
+package apitest
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+)
+
+// HTTP2 reports whether test servers use TLS, and tests send their requests over HTTP/2. This mode
+// is enabled by "make http2".
+func HTTP2() bool { return os.Getenv("APITEST_HTTP2") != "" }
+
+// testTLS returns a server's configuration for loopback addresses, and a pool that trusts it.
+var testTLS = sync.OnceValues(func() (*tls.Config, *x509.CertPool) {
+	s := httptest.NewTLSServer(nil)
+	defer s.Close()
+	roots := x509.NewCertPool()
+	roots.AddCert(s.Certificate())
+	return &tls.Config{Certificates: s.TLS.Certificates, MinVersion: tls.VersionTLS12}, roots
+})
+
+func clientTLS() *tls.Config {
+	_, roots := testTLS()
+	return &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
+}
+
+// Many tests use the default client, so it must trust the test servers before any test starts.
+func init() {
+	if HTTP2() {
+		http.DefaultTransport.(*http.Transport).TLSClientConfig = clientTLS()
+	}
+}
+
+// NewTransport returns a transport for test servers. If [HTTP2] is true, it uses only HTTP/2.
+func NewTransport() *http.Transport {
+	t := &http.Transport{MaxIdleConnsPerHost: 64}
+	if HTTP2() {
+		t.TLSClientConfig, t.Protocols = clientTLS(), new(http.Protocols)
+		t.Protocols.SetHTTP2(true)
+	}
+	return t
+}
+
+// Dial opens a connection on which the caller can write HTTP/1.1, also if [HTTP2] is true. from is
+// the local address, and may be nil.
+func (s *Server) Dial(ctx context.Context, from net.IP) (net.Conn, error) {
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}
+	if addr, ok := strings.CutPrefix(s.URL, "https://"); ok {
+		return (&tls.Dialer{NetDialer: dialer, Config: clientTLS()}).DialContext(ctx, "tcp", addr)
+	}
+	return dialer.DialContext(ctx, "tcp", strings.TrimPrefix(s.URL, "http://"))
+}
