@@ -32,7 +32,9 @@ type runner struct {
 	limits           bool
 	mixFile          string
 	withFunctions    bool
+	withTLS          bool
 	multiNode        clusterBench
+	encrypted        tlsBench
 
 	kinds  []workload.Kind
 	mixes  []workload.Mix
@@ -45,6 +47,7 @@ func (r *runner) flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&r.workloads, "workloads", nil, "workloads to run (default: all)")
 	f.StringVar(&r.mixFile, "mixes", "", "YAML file with custom workloads, which run after those selected by --workloads, or instead of the default workloads")
 	f.BoolVar(&r.withFunctions, "functions", false, "measure server-side functions against plain requests, after the workloads selected by --workloads, or instead of the default workloads")
+	f.BoolVar(&r.withTLS, "tls", false, "also measure each built-in workload over TLS, with HTTP/1.1 and with HTTP/2")
 	f.Uint64Var(&r.operations, "operations", 0, "stop each measurement after this many operations; 0 means no limit")
 	f.Float64Var(&r.rate, "rate", 0, "operations per second for an open loop; 0 runs a closed loop")
 	f.Float64Var(&r.openLoopFraction, "open", 0, "after each closed loop, run an open loop at this fraction of its throughput; 0 disables it")
@@ -60,6 +63,8 @@ func (r *runner) prepare(context.Context) error {
 		return fmt.Errorf("--nodes must be between 1 and %d (got %d)", cluster.MaxNodes, n)
 	case n > 1 && r.url != "":
 		return fmt.Errorf("--nodes must be 1 when --url is set (got %d)", n)
+	case r.withTLS && r.url != "":
+		return errors.New("--tls cannot be combined with --url")
 	case r.withFunctions && (n > 1 || r.rate > 0 || r.openLoopFraction > 0):
 		return errors.New("--functions cannot be combined with --nodes, --rate or --open")
 	case r.withFunctions && r.url != "" && os.Getenv("TRELLIS_SUPERUSER_PASSWORD") == "":
@@ -107,6 +112,12 @@ func (r *runner) run(ctx context.Context) (err error) {
 			return fmt.Errorf("start %d-node cluster: %w", r.multiNode.nodes, err)
 		}
 	}
+	if r.withTLS {
+		defer func() { err = errors.Join(err, r.encrypted.close(err != nil)) }()
+		if err := r.encrypted.open(ctx, r); err != nil {
+			return fmt.Errorf("start server with TLS: %w", err)
+		}
+	}
 	for _, n := range r.connections {
 		limits, err := r.measureLimits(ctx, n)
 		if err != nil {
@@ -115,6 +126,11 @@ func (r *runner) run(ctx context.Context) (err error) {
 		for _, k := range r.kinds {
 			if err := r.measureKind(ctx, k, n, limits[k]); err != nil {
 				return err
+			}
+			if r.withTLS {
+				if err := r.encrypted.measureKind(ctx, k, n); err != nil {
+					return err
+				}
 			}
 		}
 		for i := range r.mixes {

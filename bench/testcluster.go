@@ -46,6 +46,7 @@ type testCluster struct {
 	netns    bool
 	disks    bool
 	clock    bool
+	tls      bool // whether args enable TLS
 
 	out       io.Writer
 	scratch   string
@@ -178,7 +179,7 @@ func (b *testCluster) config() cluster.Config {
 		// Derive the cluster secret from the password, so that a later run can reuse the same
 		// --data-dir.
 		Secret: "the secret of the harness, whose password is " + b.password,
-		Args:   b.args, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, Seed: b.seed}
+		Args:   b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, Seed: b.seed}
 }
 
 // start starts all stopped nodes and waits until every node is ready.

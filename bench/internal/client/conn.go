@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
@@ -62,6 +63,7 @@ type Conn struct {
 	br          *bufio.Reader
 	resp        fasthttp.Response
 	lastRefresh time.Time
+	http2       *http.Client // used instead of nc for an address from [HTTP2Addr]
 }
 
 // NewConn returns a connection to addr that is opened on first use. The timeout is approximate: a
@@ -75,6 +77,9 @@ func (c *Conn) Header(name string) string { return string(c.resp.Header.Peek(nam
 
 // Close closes the connection; the next request opens a new one.
 func (c *Conn) Close() error {
+	if c.http2 != nil {
+		c.http2.CloseIdleConnections()
+	}
 	if c.nc == nil {
 		return nil
 	}
@@ -87,6 +92,9 @@ func (c *Conn) Close() error {
 // connection after an error.
 func (c *Conn) Do(request []byte) (status int, body []byte, err error) {
 	if c.nc == nil {
+		if strings.HasPrefix(c.addr, http2Prefix) {
+			return c.doHTTP2(request)
+		}
 		if err := c.dial(); err != nil {
 			return 0, nil, err
 		}
@@ -138,7 +146,7 @@ func AppendRequest(dst []byte, method, path, host, token string, body []byte, he
 	dst = append(dst, ' ')
 	dst = append(dst, path...)
 	dst = append(dst, " HTTP/1.1\r\nHost: "...)
-	dst = append(dst, strings.TrimPrefix(host, tlsPrefix)...)
+	dst = append(dst, hostOf(host)...)
 	if token != "" {
 		dst = append(dst, "\r\nAuthorization: Bearer "...)
 		dst = append(dst, token...)

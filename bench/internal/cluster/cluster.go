@@ -33,6 +33,7 @@ type Config struct {
 	Password  string
 	Secret    string        // cluster secret shared by all nodes
 	Args      []string      // extra arguments for "serve"
+	TLS       bool          // whether Args enable TLS for the REST API
 	Env       []string      // extra environment variables for each node
 	Ready     time.Duration // timeout for a node to become ready
 	Network   bool          // whether each node runs in its own network namespace
@@ -137,13 +138,18 @@ func isFree(addr string) bool {
 func (c *Cluster) Nodes() int { return len(c.nodes) }
 
 // Addr returns the address of node i's REST API.
-func (c *Cluster) Addr(i int) string { return c.nodes[i].http }
+func (c *Cluster) Addr(i int) string {
+	if c.cfg.TLS {
+		return client.TLSAddr(c.nodes[i].http)
+	}
+	return c.nodes[i].http
+}
 
 // Addrs returns the REST API addresses of all nodes.
 func (c *Cluster) Addrs() []string {
 	var all []string
-	for _, n := range c.nodes {
-		all = append(all, n.http)
+	for i := range c.nodes {
+		all = append(all, c.Addr(i))
 	}
 	return all
 }
@@ -199,7 +205,7 @@ func (c *Cluster) config(i int) server.Config {
 			args = append(args, "--bootstrap-expect", strconv.Itoa(len(c.nodes)))
 		}
 	}
-	cfg := server.Config{
+	cfg := server.Config{TLS: c.cfg.TLS,
 		Binary: c.cfg.Binary, DataDir: c.DataDir(i), Addr: n.http, Args: append(args, c.cfg.Args...), LogFile: c.LogFile(i),
 		Env: []string{"TRELLIS_SUPERUSER_NAME=" + c.cfg.Superuser, "TRELLIS_SUPERUSER_PASSWORD=" + c.cfg.Password,
 			"TRELLIS_CLUSTER_SECRET=" + c.cfg.Secret, fmt.Sprintf("%s=%d", server.ClockVariable, n.clock),

@@ -20,6 +20,7 @@ type Config struct {
 	Binary  string
 	DataDir string
 	Addr    string   // HTTP listen address, as host:port
+	TLS     bool     // whether Args enable TLS
 	Args    []string // extra arguments for "serve"
 	Env     []string // extra environment variables
 	Wrap    []string // optional command-line prefix, which must exec the binary
@@ -88,6 +89,9 @@ func Launch(cfg Config) (*Process, error) {
 		return nil, fmt.Errorf("start server: %w", err)
 	}
 	p := &Process{cmd: cmd, addr: cfg.Addr, exited: make(chan struct{})}
+	if cfg.TLS {
+		p.addr = client.TLSAddr(cfg.Addr)
+	}
 	go func() {
 		p.err = cmd.Wait()
 		close(p.exited)
