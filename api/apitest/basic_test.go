@@ -79,7 +79,7 @@ func checkCachedCredentials(t *testing.T, s *apitest.Server, listed bool) {
 		{"Origin: https://evil.example\nSec-Fetch-Site: cross-site", 403, ""},
 		{"Origin: https://evil.example\nSec-Fetch-Site: same-origin", 403, ""},
 		{"Origin: null", 403, ""},
-		{"Origin: " + strings.Replace(s.URL, "http:", "https:", 1), 403, ""},
+		{"Origin: " + strings.NewReplacer("http:", "https:", "https:", "http:").Replace(s.URL), 403, ""},
 		{"Sec-Fetch-Site: cross-site", 403, ""},
 		{"Sec-Fetch-Site: same-site", 403, ""},
 		{"Sec-Fetch-Site: cross-site\nX-Trellis-Consistency: stale", 403, ""},

@@ -22,7 +22,8 @@ var testTLS = sync.OnceValues(func() (*tls.Config, *x509.CertPool) {
 	defer s.Close()
 	roots := x509.NewCertPool()
 	roots.AddCert(s.Certificate())
-	return &tls.Config{Certificates: s.TLS.Certificates, MinVersion: tls.VersionTLS12}, roots
+	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &s.TLS.Certificates[0], nil }
+	return &tls.Config{GetCertificate: get, MinVersion: tls.VersionTLS12}, roots
 })
 
 func clientTLS() *tls.Config {

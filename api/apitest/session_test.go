@@ -186,7 +186,7 @@ func TestSessionCookie(t *testing.T) {
 		header, value, path string
 		secure              bool
 	}{
-		{"Origin", s.URL, "/portal/", false},
+		{"Origin", s.URL, "/portal/", apitest.HTTP2()},
 		{"X-Forwarded-Proto", "https", "/portal/", true},
 		{"Origin", "https://other.example.test", "/portal/", true},
 		{"Origin", "https://example.test", "/trellis/portal/", true},

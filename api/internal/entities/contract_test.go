@@ -2,8 +2,10 @@ package entities_test
 
 import (
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -247,6 +249,21 @@ func (r *rest) raw(t *testing.T, method, path string) (status int, header http.H
 		t.Fatal(err)
 	}
 	req.URL.Opaque = path
+	if _, err := url.ParseRequestURI(path); apitest.HTTP2() && (err != nil || len(path) > 32<<10) {
+		// HTTP/2 rejects such a path before the API sees it, so send it over HTTP/1.1.
+		transport := apitest.NewTransport()
+		transport.Protocols, transport.DisableKeepAlives = nil, true
+		resp, err := transport.RoundTrip(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp.StatusCode, resp.Header, string(body)
+	}
 	a, err := r.Send(req)
 	if err != nil {
 		t.Fatal(err)
