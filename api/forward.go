@@ -267,6 +267,9 @@ func prepareForward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Sp
 	// The receiving node treats a body without a Content-Type as JSON. Stop fasthttp from adding
 	// its default Content-Type, which would make the request look like a file upload.
 	fh.Request.Header.SetNoDefaultContentType(true)
+	// The connection to the other node is already encrypted. fasthttp's client would reject a
+	// request that arrived over TLS, because its scheme does not match the client's.
+	fh.URI().SetScheme("http")
 	// Send the path exactly as this node checked it. By default, fasthttp would decode the path and
 	// resolve "..".
 	fh.URI().DisablePathNormalizing = true

@@ -282,7 +282,11 @@ func TestHTTP2Responses(t *testing.T) {
 					p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }
 				}
 			}
-			c := startTLS(t, change).dialHTTP2(1, largeWindow)
+			ts := startTLS(t, change)
+			conn := ts.dialTLS(1, "http/1.1")
+			_, _ = io.WriteString(conn, "POST /acme/shop/x HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}")
+			read(t, bufio.NewReader(conn), false).want(t, "HTTP/1.1 over TLS", 200, "")
+			c := ts.dialHTTP2(1, largeWindow)
 			r := c.result(c.get("headers", "cookie", "a=1", "cookie", "b=2"))
 			if want := fmt.Sprint("api.test|a=1; b=2|", mode == "direct"); r.fields["saw"] != want { // The stub peer listens without ServePeers.
 				t.Errorf("got %s, want %s", r.body, want)
