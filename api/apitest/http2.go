@@ -34,7 +34,9 @@ func clientTLS() *tls.Config {
 // Many tests use the default client, so it must trust the test servers before any test starts.
 func init() {
 	if HTTP2() {
-		http.DefaultTransport.(*http.Transport).TLSClientConfig = clientTLS()
+		config := clientTLS()
+		config.NextProtos = []string{"h2", "http/1.1"}
+		http.DefaultTransport.(*http.Transport).TLSClientConfig = config
 	}
 }
 
