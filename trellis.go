@@ -21,6 +21,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"strings"
 	"sync"
 
 	"github.com/trellisdb/trellis/api/server"
@@ -48,6 +49,12 @@ type Config struct {
 	// reports. The default is "127.0.0.1:8080".
 	HTTPAddr string
 
+	// Domains lists the public host names of the API. If it is not empty, the server also serves
+	// HTTPS on port 443 with certificates from Let's Encrypt, whose terms of service you accept, and
+	// redirects port 80 to it. Start does not wait for the certificates. HTTPAddr continues to serve
+	// local programs without TLS.
+	Domains []string
+
 	// SuperuserPassword is the password of the account "superuser". The server applies a given
 	// password only the first time it is configured, so restarting with the same configuration does
 	// not undo a later password change. If the field is empty, the server generates a password when
@@ -74,6 +81,7 @@ func (c *Config) settings() (map[string]any, error) {
 	for _, field := range []struct{ name, key, value string }{
 		{"DataDir", "data-dir", c.DataDir},
 		{"HTTPAddr", "http-addr", c.HTTPAddr},
+		{"Domains", "domain", strings.Join(c.Domains, ",")},
 		{"SuperuserPassword", "superuser-password", c.SuperuserPassword},
 	} {
 		if field.value == "" {

@@ -187,6 +187,9 @@ func poll(ctx context.Context, done func() bool) bool {
 // serve is the fasthttp request handler.
 func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	defer s.recoverPanic(fh)
+	if s.serveRedirect(fh) {
+		return
+	}
 	var session *wire.Session
 	if s.cfg.Portal {
 		if session = wire.OpenSession(fh); session != nil {

@@ -40,6 +40,9 @@ func TestAlerts(t *testing.T) {
 	// Exempt these two alerts from testing. They fire only on server bugs, which this test cannot
 	// inject.
 	covered := []string{"Defect", "ApplySlow"}
+	// These alerts need --domain, which excludes the --tls-cert of this cluster. alerts.test.yaml
+	// tests their rules, and api/server tests their metrics.
+	covered = append(covered, "CertificateMissing", "CertificateNotRenewed")
 	for _, c := range []struct {
 		alerts string
 		// fault causes the failure that should trigger the alerts, and repairs it before returning.

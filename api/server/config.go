@@ -41,6 +41,8 @@ import (
 type Config struct {
 	Addr string      // HOST:PORT on which the REST API listens
 	TLS  *tls.Config // TLS configuration of the REST API; nil means plain HTTP
+	// HTTPS, if not nil, enables automatic certificates at Addr. Start then sets TLS.
+	HTTPS *HTTPSConfig
 	// MetricsAddr is the HOST:PORT on which metrics and the node's status are served over plain
 	// HTTP, without authentication. If it is empty, they are available only to the superuser, at
 	// Addr.

@@ -18,6 +18,8 @@ const exposedAdminPasswordLength = 8
 func (c *Settings) exposedBy() string {
 	clustered := c.ClusterSecret != "" // Without a cluster secret, the node does not listen for other nodes.
 	switch {
+	case len(c.HTTPS.Domains) > 0:
+		return "domain"
 	case !IsLoopback(c.HTTPAddr):
 		return "http-addr"
 	case c.BaseURL != "":

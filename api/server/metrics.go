@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"runtime"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -73,15 +72,5 @@ func (s *Server) collect(out metrics.Scrape) {
 		out.Gauge("trellis_backup_last_timestamp_seconds", "Start time of the last scheduled backup, or of the schedule if there is no backup yet. A value older than the backup interval means that backups are failing; GET /status reports the error.", float64(last)/1000)
 		out.Gauge("trellis_backup_interval_seconds", "Interval between scheduled backups.", s.cfg.Backups.Interval.Seconds())
 	}
-	expires := func(use string, at time.Time) {
-		out.Gauge("trellis_certificate_expires_timestamp_seconds", "Expiry time of the certificate of --tls-cert (use=api) or --cluster-cert (use=cluster).", float64(at.Unix()), "use", use)
-	}
-	if at := s.Node.CertificateExpiry(); !at.IsZero() {
-		expires("cluster", at)
-	}
-	if s.cfg.TLS != nil {
-		if cert, err := s.cfg.TLS.GetCertificate(nil); err == nil {
-			expires("api", cert.Leaf.NotAfter)
-		}
-	}
+	s.collectCertificates(out)
 }

@@ -22,6 +22,8 @@ var conditionalMetrics = []string{
 	"trellis_backup_last_duration_seconds",
 	"trellis_backup_last_timestamp_seconds",
 	"trellis_certificate_expires_timestamp_seconds",
+	"trellis_certificate_order_failures",
+	"trellis_certificate_renewal_timestamp_seconds",
 	"trellis_peer_connections_refused_total",
 	"trellis_peer_connections_rejected_total",
 	"trellis_push_failed_total",

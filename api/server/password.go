@@ -57,7 +57,7 @@ func (s *Server) SetupURL(ctx context.Context) (string, error) {
 	if code == "" || err != nil {
 		return "", err
 	}
-	return s.URL() + PortalPath + "#setup?code=" + code, nil
+	return s.publicURL() + PortalPath + "#setup?code=" + code, nil
 }
 
 // loadOrCreatePassword returns the password stored in the file at path. If the file is missing or

@@ -99,6 +99,7 @@ type Server struct {
 	closeErr  error
 
 	queryMemory *fairshare.Pool // working memory of queries, in bytes
+	https       *automaticHTTPS // nil if Config.HTTPS is nil
 }
 
 // ErrRemoved reports that the node was removed from its cluster.
@@ -106,6 +107,10 @@ var ErrRemoved = node.ErrRemoved
 
 // PortalPath is the URL path of the admin portal.
 const PortalPath = portal.Path
+
+// maxListeners is the number of listeners that can report to Server.failed: the API, its local and
+// redirect ports, metrics, and other nodes.
+const maxListeners = 5
 
 // failedStartCloseTimeout is the timeout for closing a server that failed to start.
 const failedStartCloseTimeout = 15 * time.Second
@@ -117,7 +122,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, log: cfg.Log.With("part", "serve"), registry: newRegistry(), failed: make(chan error, 3)}
+	s := &Server{cfg: cfg, log: cfg.Log.With("part", "serve"), registry: newRegistry(), failed: make(chan error, maxListeners)}
 	if err := s.start(ctx); err != nil {
 		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), failedStartCloseTimeout)
 		defer cancel()
@@ -142,8 +147,12 @@ func (s *Server) start(ctx context.Context) (err error) {
 		n := started.Load()
 		return n != nil && n.LongApplyRunning() || overload.Active()
 	}
+	s.newHTTPS()
 	if err := s.listen(); err != nil {
-		return err
+		return explainListenError(err)
+	}
+	if err := s.listenPlain(); err != nil {
+		return explainListenError(err)
 	}
 
 	cfg.Node.HTTPAddr, cfg.Node.Log = s.Addr().String(), cfg.Log
@@ -244,6 +253,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		Cluster: s.Node, Directory: s.Directory, Accounts: s.accounts, Schemas: s.validator, Passwords: passwords, Engine: queries,
 		Transfer: s.transfer, Webhooks: s.webhooks, Functions: s.functions, AuditLog: s.AuditLog, Log: cfg.Log,
 	})
+	s.startCertificates(ctx)
 	s.Node.ListenForCalls(s.functions.WakeQueue)
 	if err := s.Node.RunTasks(s.tasks()); err != nil {
 		return err
@@ -364,9 +374,9 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 		ResolveID:    manage.ResolveID,
 		Access:       manage.Access,
 		Audit:        s.AuditLog.Observe,
-		Routes: append(slices.Concat(manage.Routes(), systemRoutes(s.Node, queries), counted),
+		Routes: append(slices.Concat(manage.Routes(), systemRoutes(s.Node, queries), s.certificateRoutes(), counted),
 			wire.Route{Method: "POST", Pattern: batches.Pattern, BodyBytes: batches.MaxBytes, Handle: s.requests.Counting(batches.New(s.Data).Handle)}),
-		Descriptions: slices.Concat(management.Descriptions(), systemDescriptions(), []wire.Description{batches.Description()}, changes.Descriptions(),
+		Descriptions: slices.Concat(management.Descriptions(), systemDescriptions(), certificateDescriptions(), []wire.Description{batches.Description()}, changes.Descriptions(),
 			teams.Descriptions(), functions.Descriptions(), collections.Descriptions(s.Data.Kinds())),
 		Collections: collections.Describer(s.Data),
 		Data:        s.requests.Counting(s.Data.Handle),
@@ -395,7 +405,9 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 // URL returns the base URL at which programs on this machine reach the API.
 func (s *Server) URL() string {
 	scheme, addr := "http", s.Addr().String()
-	if s.cfg.TLS != nil {
+	if s.https != nil {
+		addr = s.https.local.Addr().String()
+	} else if s.cfg.TLS != nil {
 		scheme = "https"
 	}
 	if host, port, err := net.SplitHostPort(addr); err == nil && IsWildcard(host) {
@@ -445,6 +457,9 @@ func (s *Server) close(ctx context.Context) error {
 	errs = append(errs, s.cfg.API.Traces.Close(ctx))
 	if s.metricsListener != nil {
 		_ = s.metricsListener.Close() // The listener is normally closed already, so the error is ignored.
+	}
+	if s.https != nil {
+		s.https.close()
 	}
 	var flushes sync.WaitGroup // Without a quorum, each flush takes until its timeout.
 	if s.AuditLog != nil {

@@ -94,6 +94,7 @@ type Settings struct {
 	ExportAnyEndpoint bool   `koanf:"export-any-endpoint"`
 
 	Accounts      AccountSettings `koanf:",squash"`
+	HTTPS         HTTPSSettings   `koanf:",squash"`
 	Assets        AssetSettings   `koanf:",squash"`
 	Push          PushSettings    `koanf:",squash"`
 	Backups       BackupSettings  `koanf:",squash"`
@@ -117,6 +118,7 @@ func DefaultSettings() Settings {
 		Accounts: defaultAccounts(),
 		Assets:   AssetSettings{MaxMB: 50, UploadsMB: 2048, Store: "cluster"},
 		Push:     defaultPush(),
+		HTTPS:    defaultHTTPS(),
 		Backups:  BackupSettings{Every: 24 * time.Hour, Keep: 7, Endpoint: "https://s3.amazonaws.com"},
 	}
 }
@@ -171,6 +173,9 @@ func ParseSettings(values map[string]any) (*Settings, error) {
 		return nil, fmt.Errorf("decode configuration: %w", err)
 	}
 	c.SuperuserName = cmp.Or(c.SuperuserName, defaults.SuperuserName)
+	if err := c.applyDomains(); err != nil {
+		return nil, err
+	}
 	c.applyExposedDefaults()
 	if err := c.check(); err != nil {
 		return nil, err
@@ -336,6 +341,9 @@ func (c *Settings) Config(log *slog.Logger) (sc Config, err error) {
 	if sc.TLS, err = c.tls(log); err != nil {
 		return sc, err
 	}
+	if err := c.HTTPS.apply(&sc); err != nil {
+		return sc, err
+	}
 	if err := c.Assets.apply(&sc); err != nil {
 		return sc, err
 	}
@@ -420,6 +428,7 @@ func (c *Settings) logIneffectiveSettings(log *slog.Logger) {
 		// The cluster and gossip listen addresses also have no effect without a cluster secret. Do
 		// not warn about them, because the container image always sets them.
 		{"cluster-secret", c.ClusterSecret != "", []string{"cluster-advertise", "gossip-advertise", "cluster-cert"}},
+		{"domain", len(c.HTTPS.Domains) > 0, []string{"https-addr", "redirect-addr", "acme-"}},
 		{"backup-to", c.Backups.To != "", []string{"backup-every", "backup-keep"}},
 		{"backup-to with an s3:// URL", strings.HasPrefix(c.Backups.To, "s3://"), []string{"backup-s3-"}},
 		{"asset-s3-endpoint", c.Assets.Endpoint != "", []string{"asset-s3-"}},

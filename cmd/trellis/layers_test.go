@@ -168,6 +168,8 @@ var layers = map[string][]string{
 
 	"cmd/trellis/internal/bundle": {"api/client"},
 
+	"api/internal/certificates": handlerPackages(),
+
 	"node/backup": basePackages("storage", "storage/archive", "storage/objects"),
 
 	// The server package wires all components together, and the trellis command configures it.
@@ -189,6 +191,8 @@ var libraryUsers = map[string][]string{
 	"github.com/go-jose/go-jose":      {"push/provider", "api/internal/accounts/idp", "bench/internal/apns"},
 	"github.com/minio/minio-go":       {"storage/objects"},
 	"software.sslmate.com/src":        {"push/internal/apns"},
+	"github.com/mholt/acmez":          {"api/internal/certificates"},
+	"github.com/letsencrypt/pebble":   {}, // only for test helpers
 	"github.com/robfig/cron":          {"api/internal/functions"},
 	"github.com/tetratelabs/wazero":   {"api/internal/functions/sandbox"},
 	"github.com/evanw/esbuild":        {"cmd/trellis/internal/bundle"},

@@ -53,7 +53,7 @@ func newRoot() *cobra.Command {
 	// Define --version explicitly, because Cobra's built-in version flag would silently ignore
 	// extra arguments.
 	root.Flags().BoolP("version", "v", false, "print the version")
-	root.AddCommand(newServe(), newDev(), newCluster(), newCheck(), newBackup(), newRestore(), newRecover(), newExport(), newImport(), newPull(), newDiff(), newApply(), newTypes(),
+	root.AddCommand(newServe(), newDev(), newCluster(), newCertificates(), newCheck(), newBackup(), newRestore(), newRecover(), newExport(), newImport(), newPull(), newDiff(), newApply(), newTypes(),
 		newDeploy(), newUndeploy(), newCall(), newLogs(), newCalls(), newSecrets(), newKeys(), newAudit(), newMCP(), newVersion())
 	rejectUnknownInput(root)
 	return root

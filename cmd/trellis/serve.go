@@ -40,6 +40,9 @@ func newServe() *cobra.Command {
 		Long: `Run a node. By default, the node forms a single-node cluster, stores its data in
 ./trellis-data and serves the REST API on 127.0.0.1:8080.
 
+With --domain, the node also serves HTTPS on port 443 with automatic certificates,
+and redirects port 80 to it.
+
 Every flag can also be set as an environment variable (TRELLIS_DATA_DIR for
 --data-dir) or as a key in the configuration file.
 
@@ -48,9 +51,9 @@ TRELLIS_SUPERUSER_PASSWORD. If no password is set, the node generates one on its
 first start and saves it to a file in the data directory. A configured password
 is applied only if the cluster has not used that password before.
 
-A node is considered exposed if it has a non-loopback address, --base-url or
---trusted-proxies. An exposed node uses stricter defaults for registration, new
-applications and administrator passwords.`,
+A node is considered exposed if it has a non-loopback address, --domain,
+--base-url or --trusted-proxies. An exposed node uses stricter defaults for
+registration, new applications and administrator passwords.`,
 		Args: cobra.NoArgs,
 	}
 	addServeFlags(cmd.Flags())
@@ -234,9 +237,14 @@ func printBanner(ctx context.Context, out io.Writer, cfg serveConfig, s *trellis
 	}
 	url := s.URL()
 	text := fmt.Sprintf("Trellis %s is listening on %s (data directory: %s)\n", server.Version, url, dir)
+	publicURL := url
+	if len(cfg.HTTPS.Domains) > 0 {
+		publicURL = cfg.BaseURL
+		text += fmt.Sprintf("Public URL: %s (\"trellis certificates list\" shows whether its certificate is ready)\n", publicURL)
+	}
 	var instructions string
 	if cfg.Portal {
-		instructions = "Portal: " + url + server.PortalPath + "\n"
+		instructions = "Portal: " + publicURL + server.PortalPath + "\n"
 	}
 	if passwordFile := s.PasswordFile(); passwordFile != "" {
 		link, err := s.SetupURL(ctx)

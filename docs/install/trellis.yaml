@@ -5,7 +5,11 @@ data-dir: /var/lib/trellis
 http-addr: 127.0.0.1:8080
 metrics-addr: 127.0.0.1:8083
 
-# TLS certificate and key for the API. The files must be readable by the trellis group.
+# Serve HTTPS on port 443 with automatic certificates, and redirect port 80 to it. Commands on this
+# machine continue to use http-addr.
+# domain: [api.example.org]
+
+# Alternatively, your own TLS certificate and key. The files must be readable by the trellis group.
 # The node reloads them when they change, without a restart.
 # tls-cert: /etc/trellis/api.pem
 # tls-key: /etc/trellis/api.key

@@ -26,6 +26,8 @@ tests:
       - {series: 'trellis_backup_interval_seconds{job="trellis",instance="a"}', values: 86400x180}
       - {series: 'trellis_peer_connections_rejected_total{job="trellis",instance="a",reason="tls"}', values: 0x90 1x89}
       - {series: 'trellis_certificate_expires_timestamp_seconds{job="trellis",instance="a",use="api"}', values: 2592000x180}
+      - {series: 'trellis_certificate_expires_timestamp_seconds{job="trellis",instance="a",use="acme",name="api.example.org"}', values: 0x5 86400x174}
+      - {series: 'trellis_certificate_renewal_timestamp_seconds{job="trellis",instance="a",name="api.example.org"}', values: 3000x55 57600x124}
       - {series: 'trellis_push_oldest_seconds{job="trellis",instance="a"}', values: 2x180}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 1h, exp_samples: []}
@@ -62,6 +64,13 @@ tests:
       - {series: 'trellis_audit_write_failures_total{job="trellis",instance="a"}', values: 0+6x60}
       - {series: 'trellis_audit_events_dropped_total{job="trellis",instance="b"}', values: 0+1x60}
       - {series: 'trellis_certificate_expires_timestamp_seconds{job="trellis",instance="a",use="api"}', values: 1000000x120}
+      - {series: 'trellis_certificate_expires_timestamp_seconds{job="trellis",instance="a",use="acme",name="new.example.org"}', values: 0x60}
+      - {series: 'trellis_certificate_expires_timestamp_seconds{job="trellis",instance="a",use="acme",name="api.example.org"}', values: 86400x60}
+      - {series: 'trellis_certificate_renewal_timestamp_seconds{job="trellis",instance="a",name="api.example.org"}', values: 600x60}
+      - {series: 'trellis_certificate_expires_timestamp_seconds{job="trellis",instance="b",use="acme",name="new.example.org"}', values: 0x60}
+      - {series: 'trellis_certificate_expires_timestamp_seconds{job="trellis",instance="b",use="acme",name="api.example.org"}', values: 86400x60}
+      - {series: 'trellis_certificate_renewal_timestamp_seconds{job="trellis",instance="b",name="api.example.org"}', values: 600x60}
+      - {series: 'trellis_certificate_expires_timestamp_seconds{job="trellis",instance="a",use="acme",name="old.example.org"}', values: 600x60}
       - {series: 'trellis_push_oldest_seconds{job="trellis",instance="a"}', values: 1000+60x60}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -83,4 +92,6 @@ tests:
           - {labels: '{alertname="TrellisNodeRefused"}', value: 2}
           - {labels: '{alertname="TrellisAuditEventsNotStored"}', value: 2}
           - {labels: '{alertname="TrellisCertificateEnds"}', value: 1}
+          - {labels: '{alertname="TrellisCertificateMissing"}', value: 2}
+          - {labels: '{alertname="TrellisCertificateNotRenewed"}', value: 1}
           - {labels: '{alertname="TrellisPushLate"}', value: 1}

@@ -140,13 +140,32 @@ groups:
           action: Restore the quorum or free disk space, and keep the node's log, which has the events as "audit event" entries. See docs/guides/audit-log.md#when-events-cannot-be-stored.
 
       - alert: TrellisCertificateEnds
-        expr: trellis_certificate_expires_timestamp_seconds - time() < 14 * 24 * 3600
+        expr: trellis_certificate_expires_timestamp_seconds{use!="acme"} - time() < 14 * 24 * 3600
         for: 15m
         labels: {severity: ticket}
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }} ({{ $labels.use }}).
           meaning: After the certificate expires, API clients (api) or other nodes (cluster) reject TLS connections with this node.
           action: Replace the files of --tls-cert (api) or --cluster-cert (cluster) with a renewed certificate. The node reloads them without a restart. See docs/operations/tls-proxies.md#renew-a-certificate.
+
+      - alert: TrellisCertificateMissing
+        expr: min by (job, name) (trellis_certificate_expires_timestamp_seconds{use="acme"}) < time()
+        for: 15m
+        labels: {severity: page}
+        annotations:
+          summary: Host name {{ $labels.name }} has no valid certificate.
+          meaning: The automatic certificate was never issued or has expired, so clients cannot connect to this name.
+          action: Run "trellis certificates list", fix the reported error, and run "trellis certificates retry". See docs/operations/https.md#check-the-certificates.
+
+      # The metric is the time of the renewal, so this alert works for any certificate lifetime.
+      - alert: TrellisCertificateNotRenewed
+        expr: min by (job, name) (trellis_certificate_renewal_timestamp_seconds) < time()
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: The certificate of {{ $labels.name }} is overdue for renewal.
+          meaning: Orders are failing (trellis_certificate_order_failures), or the cluster has no quorum. Clients are not affected until the certificate expires.
+          action: Run "trellis certificates list", fix the reported error, and run "trellis certificates retry". See docs/operations/https.md#check-the-certificates.
 
       - alert: TrellisPushLate
         expr: trellis_push_oldest_seconds > 900

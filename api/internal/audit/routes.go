@@ -227,6 +227,8 @@ var routes = map[string]string{
 	"PUT /system/cluster/nodes/{node}/drain":                "cluster.drain",
 	"PUT /system/cluster/nodes/{node}/activate":             "cluster.activate",
 	"DELETE /system/cluster/nodes/{node}":                   "cluster.remove",
+	"GET /system/certificates":                              notRecorded,
+	"PUT /system/certificates/{domain}/retry":               "certificate.retry",
 	"GET /system/queries/slow":                              notRecorded,
 	"GET /system/tasks":                                     notRecorded,
 	"PUT /system/tasks/{task}/retry":                        "task.retry",

@@ -288,6 +288,8 @@ func matrix(w *world) []row {
 		{"DELETE", "/system/cluster/nodes/nope", nil, super(notFound)},
 		{"GET", "/system/backup", nil, super(yes)},
 		{"GET", "/system/queries/slow", nil, super(yes)},
+		{"GET", "/system/certificates", nil, super(yes)},
+		{"PUT", "/system/certificates/api.example.org/retry", nil, super(notFound)},
 		{"GET", "/system/audit", nil, super(yes)},
 		{"GET", "/system/tasks", nil, super(yes)},
 		{"PUT", "/system/tasks/1-" + unknownID + "/retry", nil, super(notFound)},

@@ -1,0 +1,175 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/api"
+	"github.com/trellisdb/trellis/api/internal/certificates"
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/metrics"
+)
+
+// HTTPSConfig configures automatic certificates.
+type HTTPSConfig struct {
+	certificates.Config
+
+	RedirectAddr string // HOST:PORT that serves ACME challenges and redirects to HTTPS
+	// LocalAddr is the HOST:PORT that serves the API without TLS. Commands on the node's machine use
+	// it, because they must also work when there is no valid certificate.
+	LocalAddr string
+	// Names, which may be nil, returns the approved host names in addition to Domains.
+	Names func(context.Context) ([]string, error)
+}
+
+// CertificateStatus is an element of the response of GET /system/certificates.
+type CertificateStatus = certificates.Status
+
+// automaticHTTPS holds the components that exist only with automatic certificates.
+type automaticHTTPS struct {
+	manager   *certificates.Manager
+	local     net.Listener
+	redirects net.Listener
+}
+
+// newHTTPS creates the certificate manager and sets the API's TLS configuration, if automatic
+// certificates are enabled.
+func (s *Server) newHTTPS() {
+	if s.cfg.HTTPS != nil {
+		s.https = &automaticHTTPS{manager: certificates.New(s.cfg.HTTPS.Config, s.cfg.Log)}
+		s.cfg.TLS = s.https.manager.TLSConfig()
+	}
+}
+
+// listenPlain opens the two ports without TLS that accompany automatic certificates.
+func (s *Server) listenPlain() (err error) {
+	h, cfg := s.https, s.cfg.HTTPS
+	if h == nil {
+		return nil
+	}
+	base, err := url.Parse(s.cfg.API.BaseURL)
+	if err != nil {
+		return fmt.Errorf("parse base URL: %w", err)
+	}
+	// Redirects use the base URL's port, which differs from the listener's if ports are forwarded.
+	port := strings.TrimPrefix(base.Host, base.Hostname())
+	redirects := api.Redirects{Challenge: h.manager.ChallengeResponse, Origin: func(host string) (string, bool) {
+		if !h.manager.IsApproved(host) {
+			return "", false
+		}
+		return "https://" + host + port, !slices.Contains(cfg.Domains, host)
+	}}
+	if h.local, err = net.Listen("tcp", cfg.LocalAddr); err != nil {
+		return fmt.Errorf("listen on local API address: %w", err)
+	}
+	s.serving.Go(func() { s.failed <- s.front.Serve(h.local) })
+	if h.redirects, err = net.Listen("tcp", cfg.RedirectAddr); err != nil {
+		return fmt.Errorf("listen on redirect address: %w", err)
+	}
+	s.serving.Go(func() { s.failed <- s.front.ServeRedirects(h.redirects, redirects) })
+	return nil
+}
+
+// explainListenError adds the remedy to an error that is caused by a privileged port.
+func explainListenError(err error) error {
+	if errors.Is(err, os.ErrPermission) {
+		return fmt.Errorf("%w; ports below 1024 require the capability CAP_NET_BIND_SERVICE (see docs/operations/https.md)", err)
+	}
+	return err
+}
+
+// startCertificates starts serving and renewing certificates. It does not need a quorum.
+func (s *Server) startCertificates(ctx context.Context) {
+	if s.https != nil {
+		s.https.manager.Start(ctx, certificates.Parts{Node: s.Node, Sealer: s.Directory, Names: s.cfg.HTTPS.Names})
+	}
+}
+
+func (h *automaticHTTPS) close() {
+	for _, ln := range []net.Listener{h.local, h.redirects} {
+		if ln != nil {
+			_ = ln.Close() // The listener is normally closed already, so the error is ignored.
+		}
+	}
+	h.manager.Close()
+}
+
+// publicURL returns the base URL for links that an operator opens in a browser.
+func (s *Server) publicURL() string {
+	if s.https != nil {
+		return s.cfg.API.BaseURL
+	}
+	return s.URL()
+}
+
+const certificatesPath = "/system/certificates"
+
+func (s *Server) certificateRoutes() []wire.Route {
+	return []wire.Route{
+		{Method: "GET", Pattern: certificatesPath, Handle: s.listCertificates, Diagnostic: true},
+		{Method: "PUT", Pattern: certificatesPath + "/{domain}/retry", Handle: s.retryCertificate},
+	}
+}
+
+func certificateDescriptions() []wire.Description {
+	return []wire.Description{
+		{Routes: []string{"GET " + certificatesPath}, Doc: "Lists the automatic certificates that this node serves, with their expiry and last error.",
+			Response: `{"data": [{"name": "api.example.org", "state": "valid", "issuer": "CN=E7", "expires": 1806105600000, "renews": 1803513600000, "ordering": false, "failures": 1, "nextAttempt": 1803513610000, "lastError": "dns: no valid A records found"}]}`},
+		{Routes: []string{"PUT " + certificatesPath + "/{domain}/retry"}, Doc: "Retries a failed certificate order immediately.", Response: `{"status": "ok"}`},
+	}
+}
+
+// listCertificates handles GET /system/certificates.
+func (s *Server) listCertificates(*wire.Request) (*wire.Response, error) {
+	if s.Node.Protocol() < command.AuthRecordsProtocol {
+		return nil, fault.New(fault.NotImplemented, "automatic certificates are unavailable until all nodes are upgraded")
+	}
+	list := []CertificateStatus{}
+	if s.https != nil {
+		list = s.https.manager.Statuses()
+	}
+	return wire.Management("get certificates").Field("data", list), nil
+}
+
+// retryCertificate handles PUT /system/certificates/{domain}/retry.
+func (s *Server) retryCertificate(req *wire.Request) (*wire.Response, error) {
+	if s.https == nil {
+		return nil, fault.New(fault.EntityNotFound, "this node has no automatic certificates, because --domain is not set")
+	}
+	if err := s.https.manager.Retry(req.Context(), strings.ToLower(req.Segments()[2])); err != nil {
+		return nil, err
+	}
+	return wire.Management("retry certificate").Field("status", "ok"), nil
+}
+
+// collectCertificates reports the metrics of all certificates.
+func (s *Server) collectCertificates(out metrics.Scrape) {
+	expires := func(seconds int64, labels ...string) {
+		out.Gauge("trellis_certificate_expires_timestamp_seconds", "Expiry time of the certificate of --tls-cert (use=api), --cluster-cert (use=cluster) or a host name with automatic certificates (use=acme); 0 if the name has no certificate.", float64(seconds), labels...)
+	}
+	if at := s.Node.CertificateExpiry(); !at.IsZero() {
+		expires(at.Unix(), "use", "cluster")
+	}
+	switch {
+	case s.https != nil:
+		for _, c := range s.https.manager.Statuses() {
+			expires(c.Expires/1000, "name", c.Name, "use", "acme")
+			out.Gauge("trellis_certificate_order_failures", "Failed certificate orders for a host name since its last successful order.", float64(c.Failures), "name", c.Name)
+			if c.Renews != 0 {
+				out.Gauge("trellis_certificate_renewal_timestamp_seconds", "Time from which the automatic certificate of a host name is due for renewal.", float64(c.Renews/1000), "name", c.Name)
+			}
+		}
+	case s.cfg.TLS != nil:
+		if cert, err := s.cfg.TLS.GetCertificate(nil); err == nil {
+			expires(cert.Leaf.NotAfter.Unix(), "use", "api")
+		}
+	}
+}
