@@ -136,7 +136,7 @@ func (m *Machine) configureCollection(cmd *command.Command, change *command.Coll
 // derives the remaining settings from it. An existing constraint keeps its number.
 func (m *Machine) completeModel(c *catalog.Collection, next *entity.Settings) error {
 	declared := &next.Model
-	names := len(declared.ReadOnly) + len(declared.Immutable) + len(declared.Hidden) + len(declared.Public)
+	names := len(declared.ReadOnly) + len(declared.Immutable) + len(declared.Hidden) + len(declared.Public) + len(declared.Thumbnails)
 	constraints := len(declared.Keys) + len(declared.References) + len(declared.Sequences) + len(declared.Search)
 	if err := m.charge(work.Of(names+constraints*(4+constraints/4), priceDeclaration) + work.Of(len(declared.Defaults), priceRuleByte)); err != nil {
 		return err

@@ -30,6 +30,7 @@ type Model struct {
 	References map[string]Reference `json:"references,omitempty"`
 	Sequences  map[string]Sequence  `json:"sequences,omitempty"`
 	Search     []string             `json:"search,omitempty"`
+	Thumbnails []string             `json:"thumbnails,omitempty"`
 }
 
 // Reference is the JSON form of an [entity.Reference].
@@ -48,7 +49,7 @@ type Sequence struct {
 // FormatModel returns the JSON form of a model. It omits the settings that have their default
 // values.
 func FormatModel(m *entity.Model) Model {
-	f := Model{ReadOnly: m.ReadOnly, Immutable: m.Immutable, Hidden: m.Hidden, Defaults: json.RawMessage(m.Defaults), Unique: m.Keys, Search: m.Search}
+	f := Model{ReadOnly: m.ReadOnly, Immutable: m.Immutable, Hidden: m.Hidden, Defaults: json.RawMessage(m.Defaults), Unique: m.Keys, Search: m.Search, Thumbnails: m.Thumbnails}
 	if m.HasPublic {
 		public := append([]string{}, m.Public...)
 		f.Public = &public
@@ -87,6 +88,7 @@ var modelSettings = []modelSetting{
 	{"references", command.ModelReferences, "an object that maps properties to objects with collection, onDelete, match and memberOf", func(m *Model) any { return &m.References }},
 	{"sequences", command.ModelSequences, "an object that maps properties to objects with an optional per", func(m *Model) any { return &m.Sequences }},
 	{"search", command.ModelSearch, nameList, func(m *Model) any { return &m.Search }},
+	{"thumbnails", command.ModelThumbnails, `an array of sizes such as "100x100"`, func(m *Model) any { return &m.Thumbnails }},
 }
 
 // maxModelSetting is the maximum size of the JSON of one data modeling setting, in bytes.
@@ -115,7 +117,7 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 		}
 		changed |= s.field
 	}
-	m = entity.Model{ReadOnly: f.ReadOnly, Immutable: f.Immutable, Hidden: f.Hidden, Keys: f.Unique, Search: f.Search, OrdinaryName: f.UniqueName != nil && !*f.UniqueName}
+	m = entity.Model{ReadOnly: f.ReadOnly, Immutable: f.Immutable, Hidden: f.Hidden, Keys: f.Unique, Search: f.Search, Thumbnails: f.Thumbnails, OrdinaryName: f.UniqueName != nil && !*f.UniqueName}
 	if m.HasPublic = f.Public != nil; m.HasPublic {
 		m.Public = *f.Public
 	}

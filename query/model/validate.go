@@ -36,6 +36,9 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRole
 	if err := validateSearch(s); err != nil {
 		return err
 	}
+	if err := validateThumbnails(s.Model.Thumbnails); err != nil {
+		return err
+	}
 	m := Compile(s)
 	if err := m.validateConstraints(s); err != nil {
 		return err
@@ -49,8 +52,10 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRole
 // validateLimits checks that the collection supports the model's settings and that no list is too
 // long.
 func validateLimits(collection string, m *entity.Model) error {
+	restricted := *m
+	restricted.Thumbnails = nil // Every collection supports thumbnails.
 	switch builtIn := entity.IsBuiltIn(collection); {
-	case builtIn && collection != users && collection != groups && !m.IsZero():
+	case builtIn && collection != users && collection != groups && !restricted.IsZero():
 		return invalid("built-in collection %s does not support property protection, keys, references or sequences", collection)
 	case builtIn && (m.OrdinaryName || len(m.Keys)+len(m.References)+len(m.Sequences) > 0):
 		return invalid("built-in collection %s does not support unique, uniqueName, references or sequences", collection)
@@ -85,6 +90,19 @@ func validateSearch(s *entity.Settings) error {
 	for i, path := range paths {
 		if path == "" || len(path) > index.MaxPath || slices.Contains(paths[:i], path) || !s.Plan.Covers(path) {
 			return invalid("search must list distinct properties that the setting fields includes (got %.100q)", path)
+		}
+	}
+	return nil
+}
+
+// validateThumbnails checks the allowed thumbnail sizes.
+func validateThumbnails(sizes []string) error {
+	if len(sizes) > entity.MaxThumbnailSizes {
+		return invalid("thumbnails must list at most %d sizes (got %d)", entity.MaxThumbnailSizes, len(sizes))
+	}
+	for i, size := range sizes {
+		if _, ok := entity.ParseThumbnailSize(size); !ok || slices.Contains(sizes[:i], size) {
+			return invalid("thumbnails must list distinct sizes of the form WxH (crop) or WxHf (fit), with sides from 1 to %d (got %.100q)", entity.MaxThumbnailSide, size)
 		}
 	}
 	return nil

@@ -214,6 +214,9 @@ func samples() []Command {
 		Command{App: entity.Management, Op: RecordAuditEvents{ExpireBefore: 5, Events: []entity.AuditEvent{{
 			Organization: idOf(1), Pool: entity.AuditDenied, Time: 6, Last: 7, Count: 2, Actor: idOf(2), ActorType: "a", ActorName: "b", Address: "c", Action: "d",
 			Route: "e", OrganizationName: "f", Application: "g", Target: "h", Detail: "i", Result: "j", Error: "k", Request: "l",
+		}}}},
+		Command{App: 16, Op: Configure{Collections: []CollectionChange{{
+			Settings: PutSettings{Collection: "items"}, Changed: ModelThumbnails, Model: entity.Model{Thumbnails: []string{"100x100", "800x600f"}},
 		}}}})
 }
 
@@ -232,7 +235,7 @@ func sampleConfigure() Configure {
 		NameKeys: true, AutoCreate: new(true), Teams: &entity.TeamSettings{Roles: []string{"admin", "member"}, InvitationURL: "https://example.org/join"},
 		Drop: []string{"drafts"},
 		Collections: []CollectionChange{{
-			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields,
+			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields &^ ModelThumbnails,
 			Model: entity.Model{
 				ReadOnly: []string{"plan"}, Immutable: []string{"team"}, Hidden: []string{"score"}, Public: []string{"name"}, HasPublic: true,
 				Search: []string{"title"}, Defaults: `{"plan":"free"}`, OrdinaryName: true, Keys: [][]string{{"team", "name"}},

@@ -59,8 +59,9 @@ const (
 	ModelReferences
 	ModelSequences
 	ModelSearch
+	ModelThumbnails
 
-	AllModelFields = ModelSearch<<1 - 1
+	AllModelFields = ModelThumbnails<<1 - 1
 )
 
 // ApplyTo copies the changed fields of the model to m.
@@ -79,6 +80,7 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 		{ModelReferences, func() { m.References = c.Model.References }},
 		{ModelSequences, func() { m.Sequences = c.Model.Sequences }},
 		{ModelSearch, func() { m.Search = c.Model.Search }},
+		{ModelThumbnails, func() { m.Thumbnails = c.Model.Thumbnails }},
 	} {
 		if c.Changed&f.field != 0 {
 			f.copy()

@@ -26,6 +26,7 @@ type Model struct {
 	References   []Reference // sorted by property name
 	Sequences    []Sequence  // sorted by property name
 	Search       []string    // property paths that have a search index
+	Thumbnails   []string    // allowed thumbnail sizes; see [ParseThumbnailSize]
 }
 
 // Limits on a [Model]. They are not configurable, because all replicas must apply commands
@@ -142,15 +143,16 @@ func (s *Settings) UseNameKey() {
 
 // IsZero reports whether the model declares nothing.
 func (m *Model) IsZero() bool {
-	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.Keys)+len(m.References)+len(m.Sequences)+len(m.Search) == 0 &&
+	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.Keys)+len(m.References)+len(m.Sequences)+len(m.Search)+len(m.Thumbnails) == 0 &&
 		!m.HasPublic && !m.OrdinaryName && m.Defaults == ""
 }
 
-// Fields encodes or decodes the model: a flags byte (HasPublic, OrdinaryName); the string lists
-// ReadOnly, Immutable, Hidden and Public; Defaults; and the lists of keys, references and
-// sequences.
+// Fields encodes or decodes the model: a flags byte (HasPublic, OrdinaryName, whether there are
+// thumbnail sizes); the string lists ReadOnly, Immutable, Hidden, Public and Search; Defaults; the
+// lists of keys, references and sequences; and the thumbnail sizes, if there are any.
 func (m *Model) Fields(c *record.Codec) {
-	c.Flags(&m.HasPublic, &m.OrdinaryName)
+	hasThumbnails := len(m.Thumbnails) > 0
+	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails)
 	c.TextList(&m.ReadOnly, &m.Immutable, &m.Hidden, &m.Public, &m.Search)
 	c.Text(&m.Defaults)
 	for i := range record.List(c, &m.Keys, 1) {
@@ -165,6 +167,10 @@ func (m *Model) Fields(c *record.Codec) {
 	}
 	for i := range record.List(c, &m.Sequences, 2) {
 		c.Text(&m.Sequences[i].Property, &m.Sequences[i].Per)
+	}
+	if hasThumbnails {
+		c.TextList(&m.Thumbnails)
+		c.Check(len(m.Thumbnails) > 0)
 	}
 }
 
