@@ -1,0 +1,113 @@
+package thumbnail
+
+import (
+	"bytes"
+	"encoding/binary"
+	"image/jpeg"
+
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// JPEG markers (ITU T.81, table B.1).
+const (
+	markerBaseline    = 0xc0
+	markerExtended    = 0xc1
+	markerProgressive = 0xc2
+	markerRestart0    = 0xd0
+	markerRestart7    = 0xd7
+	markerEnd         = 0xd9
+	markerScan        = 0xda
+	markerJFIF        = 0xe0 // the first application segment
+	markerEXIF        = 0xe1
+	markerAdobe       = 0xee
+	markerComment     = 0xfe
+)
+
+// inspectJPEG reads the marker segments of a JPEG image, and removes the metadata from the
+// decoder's input.
+func (s *Source) inspectJPEG(data []byte) error {
+	s.decode, s.isPhoto, s.parts = jpeg.Decode, true, nil
+	var hasEXIF, isRGB bool
+	kept := 0 // start of the data that has been neither added to s.parts nor skipped
+	for at, segments := 2, 0; ; segments++ {
+		if at = nextMarker(data, at); at+2 <= len(data) && data[at+1] == markerEnd {
+			s.parts = append(s.parts, data[kept:at+2])
+			break
+		}
+		if at+4 > len(data) {
+			return malformed("JPEG is truncated")
+		}
+		marker, end := data[at+1], at+2+int(binary.BigEndian.Uint16(data[at+2:]))
+		if end < at+4 || end > len(data) || segments == maxSegments {
+			return malformed("JPEG has an invalid segment or too many segments")
+		}
+		switch body := data[at+4 : end]; {
+		case marker == markerBaseline, marker == markerExtended, marker == markerProgressive:
+			usesRGB, err := s.inspectJPEGFrame(body, marker == markerProgressive)
+			if err != nil {
+				return err
+			}
+			isRGB = isRGB || usesRGB
+		case marker == markerAdobe: // The decoder needs this segment and the JFIF segment for the color space.
+			isRGB = isRGB || len(body) >= 12 && body[11] == 0
+		case marker > markerJFIF && marker <= markerComment:
+			if marker == markerEXIF && !hasEXIF && hasPrefix(body, exifPrefix) {
+				s.orientation, hasEXIF = parseOrientation(body), true
+			}
+			s.parts, kept = append(s.parts, data[kept:at]), end
+		}
+		at = end
+	}
+	if s.width == 0 {
+		return malformed("JPEG has no baseline or progressive frame")
+	}
+	if isRGB {
+		s.decoderBytes += 4 * s.pixels() // The decoder converts the planes to a second image.
+	}
+	// Count every occurrence of the marker, so that the limit holds even if corrupt data makes the
+	// decoder find other segment boundaries.
+	scans := 0
+	for _, part := range s.parts {
+		scans += bytes.Count(part, []byte{0xff, markerScan})
+	}
+	if scans > maxScans {
+		return fault.New(fault.IllegalArgument, "JPEG image must have at most %d scans to have a thumbnail (got %d)", maxScans, scans)
+	}
+	return nil
+}
+
+// nextMarker returns the position of the first marker at or after a position, or len(data). It
+// skips compressed data, fill bytes and restart markers.
+func nextMarker(data []byte, at int) int {
+	for ; at+1 < len(data); at++ {
+		if data[at] != 0xff {
+			continue
+		}
+		if b := data[at+1]; b != 0 && b != 0xff && (b < markerRestart0 || b > markerRestart7) {
+			return at
+		}
+	}
+	return len(data)
+}
+
+// inspectJPEGFrame reads a frame header. It reports whether the components are RGB or CMYK.
+func (s *Source) inspectJPEGFrame(header []byte, progressive bool) (isRGB bool, err error) {
+	if s.width != 0 || len(header) < 9 || header[5] > 4 || len(header) != 6+3*int(header[5]) {
+		return false, malformed("JPEG has an invalid or repeated frame header")
+	}
+	if err := s.setCanvas(int64(binary.BigEndian.Uint16(header[3:])), int64(binary.BigEndian.Uint16(header[1:])), maxPixels); err != nil {
+		return false, err
+	}
+	components := header[6:] // three bytes each: ID, sampling factors and quantization table
+	factors := func(i int) int64 { return max(1, int64(components[3*i+1]>>4)*int64(components[3*i+1]&15)) }
+	padded := int64(s.width+31) * int64(s.height+31) // Blocks cover up to 32 by 32 pixels.
+	samples := padded * int64(header[5])
+	if header[5] == 3 && factors(1) == 1 && factors(2) == 1 { // The chroma planes may be subsampled.
+		samples = padded + 2*padded/factors(0)
+	}
+	s.decoderBytes = samples
+	if progressive {
+		s.decoderBytes += 4 * samples // The decoder keeps every coefficient as an int32.
+	}
+	return header[5] == 4 || components[0] == 'R', nil
+}
