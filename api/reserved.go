@@ -10,6 +10,9 @@ import (
 // changesWord is the last segment in the path of a live query.
 const changesWord = "_changes"
 
+// fileWord is the segment that follows an entity in a file URL.
+const fileWord = "_file"
+
 // reservedWords holds the fixed path segments, such as "token", of the routes under /{org}/{app}.
 // The server uses them to distinguish requests for those routes from requests for application data,
 // whose path segments are chosen by clients.
@@ -70,7 +73,7 @@ func (w *reservedWords) tablePath(segments []string, method string) (path []stri
 	if method == "GET" && last < 2 && segments[last] == changesWord {
 		return segments, false
 	}
-	if last == 0 {
+	if last == 0 || last > 1 && segments[2] == fileWord { // A file can have any name.
 		return nil, false
 	}
 	word, users := actionWord(segments), schema.User.Type().Collection

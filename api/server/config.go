@@ -81,6 +81,7 @@ type Config struct {
 	EmailSender email.Sender
 
 	Uploads    assets.SpoolConfig
+	Thumbnails assets.ThumbnailConfig
 	Objects    Objects // external object store for files; may be nil
 	NewObjects bool    // whether new files are stored in Objects
 
@@ -130,6 +131,7 @@ func DefaultConfig(dir string) Config {
 		Webhooks:       webhooks.Config{Config: egress.DefaultConfig()},
 		Functions:      functions.DefaultConfig(),
 		Uploads:        assets.DefaultSpoolConfig(filepath.Join(dir, uploadsName)),
+		Thumbnails:     assets.DefaultThumbnailConfig(),
 		CountTimeout:   3 * time.Second,
 	}
 }

@@ -230,15 +230,18 @@ func (s *Server) start(ctx context.Context) (err error) {
 	)
 	roleHandlers := roles.New(s.Directory)
 	collectionHandlers := collections.New(data, s.Directory, s.validator)
+	files := assets.NewFiles(s.Assets, assets.FilesConfig{
+		Thumbnails: cfg.Thumbnails, Key: auth.DeriveKey(s.Node.Cluster().Key, "file URL"), Protocol: s.Node.Protocol, Metrics: reg,
+	})
 	s.Data = entities.New(entities.Parts{
 		Cluster:      data,
 		Engine:       queries,
-		Blobs:        assets.NewFiles(s.Assets),
+		Blobs:        files,
 		Connections:  &connections.Handler{Dictionary: roleHandlers.Dictionary},
 		Protocol:     s.Node.Protocol,
 		Root:         collectionHandlers.Root,
 		Commands:     roleHandlers.Commands(),
-		Subresources: collectionHandlers.Subresources(),
+		Subresources: append(collectionHandlers.Subresources(), files.Subresource()),
 	}, kinds...)
 	s.functions, err = functions.New(cfg.Functions, functions.Parts{
 		Email: s.functionEmailSender(), Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
@@ -377,7 +380,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 		Routes: append(slices.Concat(manage.Routes(), systemRoutes(s.Node, queries), s.certificateRoutes(), counted),
 			wire.Route{Method: "POST", Pattern: batches.Pattern, BodyBytes: batches.MaxBytes, Handle: s.requests.Counting(batches.New(s.Data).Handle)}),
 		Descriptions: slices.Concat(management.Descriptions(), systemDescriptions(), certificateDescriptions(), []wire.Description{batches.Description()}, changes.Descriptions(),
-			teams.Descriptions(), functions.Descriptions(), collections.Descriptions(s.Data.Kinds())),
+			teams.Descriptions(), functions.Descriptions(), assets.Descriptions(), collections.Descriptions(s.Data.Kinds())),
 		Collections: collections.Describer(s.Data),
 		Data:        s.requests.Counting(s.Data.Handle),
 		UploadBytes: s.Assets.Spool().UploadBytes(),

@@ -116,7 +116,7 @@ func DefaultSettings() Settings {
 		SlowQuery: time.Second, Portal: true, TraceSampleRatio: 1,
 		Functions: true, FunctionsMB: 512, FunctionsEmails: 200,
 		Accounts: defaultAccounts(),
-		Assets:   AssetSettings{MaxMB: 50, UploadsMB: 2048, Store: "cluster"},
+		Assets:   AssetSettings{MaxMB: 50, UploadsMB: 2048, ThumbnailCacheMB: 64, ThumbnailMemoryMB: 512, Store: "cluster"},
 		Push:     defaultPush(),
 		HTTPS:    defaultHTTPS(),
 		Backups:  BackupSettings{Every: 24 * time.Hour, Keep: 7, Endpoint: "https://s3.amazonaws.com"},

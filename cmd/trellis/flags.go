@@ -71,6 +71,8 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.Float64("traces-share", defaults.TraceSampleRatio, "fraction of requests to trace, from 0 to 1; a request that is part of a client's trace follows the client's sampling decision")
 
 	fs.Int("max-asset-mb", defaults.Assets.MaxMB, "maximum size of a file uploaded to an entity, in MiB; larger files are discarded")
+	fs.Int("thumbnail-cache-mb", defaults.Assets.ThumbnailCacheMB, "size of the in-memory thumbnail cache, in MiB")
+	fs.Int("thumbnail-memory-mb", defaults.Assets.ThumbnailMemoryMB, "maximum memory for creating thumbnails, in MiB; decoding one image can use at most 3/8 of it")
 	fs.Int("uploads-mb", defaults.Assets.UploadsMB, "maximum disk space for uploads in progress, in MiB; a single client can use at most half of it")
 	fs.String("asset-store", defaults.Assets.Store, "storage backend for newly uploaded files: cluster or s3")
 	fs.String("asset-s3-endpoint", "", "URL of the S3-compatible object store for uploaded files, without bucket or path")

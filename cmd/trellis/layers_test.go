@@ -81,6 +81,7 @@ var layers = map[string][]string{
 	"api/internal/functions/sandbox/meter": {},
 
 	"api/internal/fairshare":  basePackages(),
+	"api/internal/thumbnail":  basePackages(),
 	"api/internal/wire":       basePackages("api/internal/auth", "api/internal/inflect", "api/internal/fairshare", "storage/jsontext", "storage/metrics"),
 	"api/openapi":             basePackages("api/internal/wire"),
 	"api/internal/validation": basePackages("query/model", "api/internal/document", "api/internal/wire", "api/internal/auth", "api/internal/cluster", "api/schema", "api/internal/fairshare", "raftfsm/command", "storage/jsontext", "storage/keys", "storage/metrics"),
@@ -105,7 +106,7 @@ var layers = map[string][]string{
 
 	// These packages implement special collections, such as assets and activities. Each registers
 	// its entity types with the application's HTTP handlers.
-	"api/internal/assets":            handlerPackages("api/internal/entities", "api/internal/document", "api/internal/fairshare", "storage/objects"),
+	"api/internal/assets":            handlerPackages("api/internal/entities", "api/internal/document", "api/internal/fairshare", "api/internal/thumbnail", "storage/objects"),
 	"api/internal/activities":        handlerPackages("api/internal/entities", "api/internal/document"),
 	"api/internal/counters":          handlerPackages("api/internal/entities", "api/internal/counters/requests", "api/internal/document"),
 	"api/internal/counters/requests": handlerPackages(),
@@ -196,6 +197,7 @@ var libraryUsers = map[string][]string{
 	"github.com/robfig/cron":          {"api/internal/functions"},
 	"github.com/tetratelabs/wazero":   {"api/internal/functions/sandbox"},
 	"github.com/evanw/esbuild":        {"cmd/trellis/internal/bundle"},
+	"golang.org/x/image":              {"api/internal/thumbnail"},
 	"github.com/gabriel-vasile":       {"api/internal/assets"},
 	"go.mongodb.org/mongo-driver":     {"cmd/trellis/internal/importer/parse"},
 	"modernc.org/sqlite":              {"cmd/trellis/internal/importer/pocketbase", "cmd/trellis/internal/importer/importertest"},

@@ -16,6 +16,12 @@
 // slow client does not keep a view open. The reader fails if the file is replaced during the
 // download.
 //
+// # File URLs and thumbnails
+//
+// [Files.ServeURL] serves /{collection}/{entity}/_file to callers that may read the entity, and to
+// requests with a signature from [Files.Subresource]. It creates thumbnails on demand with package
+// thumbnail, and caches them in memory.
+//
 // The package also parses multipart forms and the Range and Accept headers, independently of the
 // HTTP server library.
 package assets

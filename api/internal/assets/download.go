@@ -6,6 +6,10 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -14,14 +18,40 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/metrics"
 )
 
-// Files handles uploads and downloads of the files attached to entities, backed by a [Store]. It
-// implements entities.Blobs.
-type Files struct{ store *Store }
+// Files handles uploads, downloads, URLs and thumbnails of the files attached to entities. It
+// implements entities.Blobs, and is safe for concurrent use.
+type Files struct {
+	store      *Store
+	thumbnails *thumbnailer
+	key        auth.Key
+	protocol   func() uint32
+
+	signedURLs   prometheus.Counter
+	rejectedURLs *prometheus.CounterVec
+}
+
+// FilesConfig holds the settings and dependencies of [Files].
+type FilesConfig struct {
+	Thumbnails ThumbnailConfig
+	Key        auth.Key              // signs file URLs; must be the same on all nodes
+	Protocol   func() uint32         // returns the protocol version that the cluster uses
+	Metrics    prometheus.Registerer // may be nil
+}
 
 // NewFiles returns a Files that is backed by store.
-func NewFiles(store *Store) Files { return Files{store} }
+func NewFiles(store *Store, cfg FilesConfig) *Files {
+	f := &Files{
+		store: store, thumbnails: newThumbnailer(store, cfg.Thumbnails, cfg.Metrics), key: cfg.Key, protocol: cfg.Protocol,
+		signedURLs:   metrics.Counter(cfg.Metrics, "trellis_file_urls_signed_total", "Total number of signed file URLs issued."),
+		rejectedURLs: metrics.CounterVec(cfg.Metrics, "trellis_file_urls_rejected_total", "Total number of requests with a signed file URL that were rejected, by reason: invalid or expired.", "reason"),
+	}
+	f.rejectedURLs.WithLabelValues("invalid")
+	f.rejectedURLs.WithLabelValues("expired")
+	return f
+}
 
 // call is a request that uploads, downloads or removes the file of an entity.
 type call struct {
@@ -30,7 +60,7 @@ type call struct {
 }
 
 // Wanted implements entities.Blobs.
-func (Files) Wanted(accept string) (data, entity bool) {
+func (*Files) Wanted(accept string) (data, entity bool) {
 	if !WantsData(accept) {
 		return false, true
 	}
@@ -38,19 +68,25 @@ func (Files) Wanted(accept string) (data, entity bool) {
 }
 
 // Find implements entities.Blobs.
-func (f Files) Find(c *entities.Call, v *storage.View, e *entity.Entity) (func() (*wire.Response, error), error) {
-	fileCall := &call{c, f.store}
-	h, err := fileCall.findFile(v, e)
+func (f *Files) Find(c *entities.Call, v *storage.View, e *entity.Entity) (func() (*wire.Response, error), error) {
+	h, err := findFile(v, c.Req.App.Number, e)
 	return func() (*wire.Response, error) { return f.store.send(c.Req, c.Req.App.Number, &h) }, err
 }
 
-// storedFile describes the file attached to an entity: its blob and its metadata.
+// storedFile describes the file attached to an entity: its blob, its metadata and the options of
+// the response that contains it.
 type storedFile struct {
 	id        entity.ID
 	blob      entity.Blob
 	mediaType string
 	etag      string
 	modified  time.Time
+	name      string // original file name; may be empty
+
+	attachment bool // whether browsers save the file instead of displaying it
+	// cacheControl is the Cache-Control header of a file URL. It is empty for other downloads, which
+	// depend on the Accept header.
+	cacheControl string
 }
 
 // metadata describes the file attached to an entity. Older entities store these fields as top-level
@@ -59,6 +95,7 @@ type metadata struct {
 	Type     string `json:"content-type"`
 	Modified int64  `json:"last-modified"`
 	ETag     string `json:"etag"`
+	Name     string `json:"filename"`
 }
 
 func errNoFile(e *entity.Entity) error {
@@ -67,12 +104,12 @@ func errNoFile(e *entity.Entity) error {
 
 // findFile returns the file attached to an entity. It returns an EntityNotFound error if the entity
 // has no file.
-func (c *call) findFile(v *storage.View, e *entity.Entity) (h storedFile, err error) {
+func findFile(v *storage.View, app entity.AppID, e *entity.Entity) (h storedFile, err error) {
 	if e.Blob.IsZero() {
 		return h, errNoFile(e)
 	}
 	var found bool
-	if h.blob, found, err = storage.ReadBlob(v, c.Req.App.Number, e.Blob); err != nil || !found {
+	if h.blob, found, err = storage.ReadBlob(v, app, e.Blob); err != nil || !found {
 		if err == nil {
 			err = errNoFile(e)
 		}
@@ -87,6 +124,7 @@ func (c *call) findFile(v *storage.View, e *entity.Entity) (h storedFile, err er
 	}
 	_ = json.Unmarshal(withMetadata, &m) // Malformed fields are ignored.
 	h.id, h.mediaType, h.etag, h.modified = e.Blob, m.Type, m.ETag, time.UnixMilli(m.Modified)
+	h.name = document.CleanFileName(m.Name)
 	if h.mediaType == "" {
 		h.mediaType = "application/octet-stream"
 	}
@@ -104,27 +142,44 @@ func (s *Store) Send(req *wire.Request, app entity.AppID, id entity.ID, b *entit
 
 // send responds to req with a stored file. It honors the request's conditional and Range headers.
 func (s *Store) send(req *wire.Request, app entity.AppID, h *storedFile) (*wire.Response, error) {
-	size := int64(h.blob.Size) // #nosec G115 -- at most entity.MaxBlobChunk × entity.MaxBlobChunks
-	if NotModified(req.Header("If-None-Match"), req.Header("If-Modified-Since"), h.etag, h.modified) {
+	if h.isCachedBy(req) {
 		return withMetadata(wire.Raw(304, "", nil), h), nil
 	}
+	size := int64(h.blob.Size) // #nosec G115 -- at most entity.MaxBlobChunk × entity.MaxBlobChunks
+	return h.respond(req, size, func(status int, part Range) (*wire.Response, error) {
+		body, err := s.Open(req.StreamContext(), app, h.id, &h.blob, part.Offset, part.Size)
+		if err != nil {
+			return nil, err
+		}
+		return wire.Download(status, h.mediaType, body, part.Size), nil
+	})
+}
+
+// isCachedBy reports whether the conditional headers of req show that the client has the file.
+func (h *storedFile) isCachedBy(req *wire.Request) bool {
+	return NotModified(req.Header("If-None-Match"), req.Header("If-Modified-Since"), h.etag, h.modified)
+}
+
+// respond builds the response for the range that req selects from content of the given size. The
+// open function returns a response with the bytes of that range.
+func (h *storedFile) respond(req *wire.Request, size int64, open func(status int, part Range) (*wire.Response, error)) (*wire.Response, error) {
 	part, whole, ok := Range{Size: size}, true, true
 	if !req.Head() && IfRangeMatches(req.Header("If-Range"), h.etag, h.modified) {
 		part, whole, ok = ParseRange(req.Header("Range"), size)
 	}
 	if !ok {
 		body := wire.ErrorBody(fault.New(fault.IllegalArgument, "requested range is outside the file (size %d bytes)", size))
-		return withMetadata(wire.Raw(416, "application/json", body), h).Header("Content-Range", "bytes */"+strconv.FormatInt(size, 10)), nil
-	}
-	body, err := s.Open(req.StreamContext(), app, h.id, &h.blob, part.Offset, part.Size)
-	if err != nil {
-		return nil, err
+		failed := storedFile{mediaType: h.mediaType, etag: h.etag, modified: h.modified} // The error must not be cached or saved as the file.
+		return withMetadata(wire.Raw(416, "application/json", body), &failed).Header("Content-Range", "bytes */"+strconv.FormatInt(size, 10)), nil
 	}
 	status := 200
 	if !whole {
 		status = 206
 	}
-	resp := wire.Download(status, h.mediaType, body, part.Size)
+	resp, err := open(status, part)
+	if err != nil {
+		return nil, err
+	}
 	if !whole {
 		resp.Header("Content-Range", "bytes "+strconv.FormatInt(part.Offset, 10)+"-"+strconv.FormatInt(part.Offset+part.Size-1, 10)+"/"+strconv.FormatInt(size, 10))
 	}
@@ -142,5 +197,12 @@ func withMetadata(resp *wire.Response, h *storedFile) *wire.Response {
 	if h.mediaType != "application/pdf" {
 		resp.Header("Content-Security-Policy", "sandbox")
 	}
-	return resp.Header("Last-Modified", h.modified.UTC().Format(http.TimeFormat)).Header("Accept-Ranges", "bytes").Header("Vary", "Accept")
+	if h.name != "" || h.attachment {
+		resp.Header("Content-Disposition", contentDisposition(h.attachment, h.name)).Header("Access-Control-Expose-Headers", "Content-Disposition")
+	}
+	resp.Header("Last-Modified", h.modified.UTC().Format(http.TimeFormat)).Header("Accept-Ranges", "bytes")
+	if h.cacheControl != "" {
+		return resp.Header("Cache-Control", h.cacheControl)
+	}
+	return resp.Header("Vary", "Accept")
 }

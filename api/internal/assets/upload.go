@@ -31,15 +31,16 @@ type receivedUpload struct {
 	form      *Form
 	file      *File  // nil if the upload contains no file
 	mediaType string // media type of the file
+	name      string // sanitized file name; may be empty
 }
 
 // Create implements entities.Blobs.
-func (f Files) Create(c *entities.Call) (*wire.Response, bool, error) {
+func (f *Files) Create(c *entities.Call) (*wire.Response, bool, error) {
 	return f.handleUpload(c, wire.UploadForms, (*call).createWithFile)
 }
 
 // Attach implements entities.Blobs.
-func (f Files) Attach(c *entities.Call, t command.Target) (*wire.Response, bool, error) {
+func (f *Files) Attach(c *entities.Call, t command.Target) (*wire.Response, bool, error) {
 	expected := wire.UploadFormsAndRaw
 	if c.DataOnly() {
 		expected = wire.UploadAny
@@ -48,7 +49,7 @@ func (f Files) Attach(c *entities.Call, t command.Target) (*wire.Response, bool,
 }
 
 // handleUpload reports whether the request is an upload and, if so, passes it to the given handler.
-func (f Files) handleUpload(c *entities.Call, expected wire.UploadMode, handle func(*call, *wire.Upload) (*wire.Response, error)) (*wire.Response, bool, error) {
+func (f *Files) handleUpload(c *entities.Call, expected wire.UploadMode, handle func(*call, *wire.Upload) (*wire.Response, error)) (*wire.Response, bool, error) {
 	up, err := c.Req.Upload(expected)
 	if up == nil || err != nil {
 		return nil, err != nil, err
@@ -89,12 +90,13 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	}
 	c.Req.ResetDeadline()
 	c.Req.SetDigest(in.digest())
-	declared, name := up.Type, ""
+	declared, name := up.Type, fileNameIn(c.Req.Header("Content-Disposition"))
 	if in.form != nil {
 		declared, name = in.form.FileType, in.form.FileName
 	}
 	if in.file != nil && !in.file.TooLarge {
-		in.mediaType = TypeOf(in.file.Head, declared, name)
+		in.name = document.CleanFileName(name)
+		in.mediaType = TypeOf(in.file.Head, declared, in.name)
 	}
 	return in, nil
 }
@@ -131,7 +133,8 @@ func (m *formMeter) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// digest returns a checksum of the whole upload.
+// digest returns a checksum of the upload. It omits the file name, so that a retry matches an
+// attempt that a node of version 0.1 received.
 func (in *receivedUpload) digest() []byte {
 	h := sha256.New()
 	part := func(s string) { _, _ = fmt.Fprintf(h, "%d %s", len(s), s) } // hash.Write never returns an error.
@@ -178,7 +181,11 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 	object = strconv.AppendInt(append(object, `,"content-length":`...), in.file.Size, 10)
 	object = strconv.AppendInt(append(object, `,"last-modified":`...), now, 10)
 	object = append(append(append(object, `,"etag":"\"`...), in.file.Checksum...), `\""`...)
-	object = append(append(append(object, `,"checksum":"`...), in.file.Checksum...), `"}`...)
+	object = append(append(append(object, `,"checksum":"`...), in.file.Checksum...), '"')
+	if in.name != "" {
+		object = wire.AppendString(append(object, `,"filename":`...), in.name)
+	}
+	object = append(object, '}')
 	if in.form == nil {
 		return append(object, '}'), nil
 	}
@@ -252,7 +259,7 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 
 // Detach implements entities.Blobs. It also removes the property that contains the content of a
 // text file uploaded in a form.
-func (f Files) Detach(c *entities.Call, t command.Target) (*wire.Response, error) {
+func (f *Files) Detach(c *entities.Call, t command.Target) (*wire.Response, error) {
 	e, found, err := c.Lookup(&t)
 	if err != nil || !found {
 		return nil, errors.Join(err, (&call{c, f.store}).missingUnless(found))

@@ -18,6 +18,9 @@ type Blobs interface {
 	// Find locates an entity's file and returns a function that sends the file to the client. The
 	// caller must close the storage view v before calling that function.
 	Find(c *Call, v *storage.View, e *entity.Entity) (send func() (*wire.Response, error), err error)
+	// ServeURL handles a GET of a file URL; see [FileWord]. The call's path is the entity's path,
+	// and name is the optional file name. It must authorize the caller.
+	ServeURL(c *Call, name string) (*wire.Response, error)
 	// Create handles a form upload to a collection. It returns done == false if the request body is
 	// not a form.
 	Create(c *Call) (resp *wire.Response, done bool, err error)
@@ -66,18 +69,22 @@ func serveFile(c *Call, find func(v *storage.View) (*entity.Entity, error)) (*wi
 
 // serveEntityFile responds with the file of the entity that t identifies.
 func serveEntityFile(c *Call, t command.Target) (*wire.Response, error) {
-	return serveFile(c, func(v *storage.View) (*entity.Entity, error) {
-		e, found, err := c.Find(v, &t)
-		if err == nil && !found {
-			err = c.MissingError()
-		}
-		if err != nil {
-			return nil, err
-		}
-		mask, err := c.MaskIn(v)
-		mask.Apply(&e)
-		return &e, err
-	})
+	return serveFile(c, func(v *storage.View) (*entity.Entity, error) { return c.findMasked(v, &t) })
+}
+
+// findMasked returns the entity that t identifies, without the parts that are hidden from the
+// caller. It returns a not-found error if the caller cannot see the entity.
+func (c *Call) findMasked(v *storage.View, t *command.Target) (*entity.Entity, error) {
+	e, found, err := c.Find(v, t)
+	if err == nil && !found {
+		err = c.MissingError()
+	}
+	if err != nil {
+		return nil, err
+	}
+	mask, err := c.MaskIn(v)
+	mask.Apply(&e)
+	return &e, err
 }
 
 // serveQueryFile responds with the file of the single entity that matches a query.

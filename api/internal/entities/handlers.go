@@ -94,6 +94,9 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Response, error) {
 		}
 		return serveCommand(c)
 	}
+	if path, name, ok := h.cutFileURL(segments); ok {
+		return serveFileURL(c, path, name)
+	}
 	if err := findCollection(c); err != nil {
 		return nil, err
 	}
@@ -133,6 +136,9 @@ func serve(c *Call) (*wire.Response, error) {
 				return nil, err
 			}
 		}
+	}
+	if sub := c.resource.subresource; sub != nil && sub.AuthorizesItself {
+		return sub.Serve(c)
 	}
 	if hook, ok := c.Kind.Hooks.(SelfAuthorizer); ok && hook.AuthorizesItself(c) {
 		if resp, done, err := hook.Intercept(c); done || err != nil {

@@ -37,6 +37,8 @@ type Subresource struct {
 	// Serve handles a request for the subresource. It is called only after the caller has been
 	// authorized for the request path.
 	Serve Handler
+	// AuthorizesItself exempts the subresource from that check, so Serve must authorize the caller.
+	AuthorizesItself bool
 	// ReadOnly reports that no method changes anything. Writes to other subresources are recorded
 	// in the audit log.
 	ReadOnly bool

@@ -55,6 +55,9 @@ func sameUnlessSuperuser(s, super string) []string {
 	return []string{s, s, s, s, s, s, super, s, s, s, revoked}
 }
 
+// forgedURL is the response to a file URL with an invalid signature.
+const forgedURL = "403 forbidden_service_operation"
+
 func data(guest, user, foreign string) []string {
 	return []string{guest, user, yes, yes, yes, no, yes, no, no, foreign, revoked}
 }
@@ -351,6 +354,9 @@ func matrix(w *world) []row {
 		{"DELETE", "/acme/shop/_functions/missing", nil, []string{no, no, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"GET", "/acme/shop/_changes?on=things", nil, data(no, yes, no)},
 		{"GET", "/acme/shop/things/_changes", nil, data(no, yes, no)},
+		{"GET", "/acme/shop/things/nope/_file", nil, []string{no, notFound, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
+		{"GET", "/acme/shop/things/nope/_file/a.jpg?signature=x", nil, []string{forgedURL, forgedURL, forgedURL, forgedURL, forgedURL, no, forgedURL, no, no, no, revoked}},
+		{"GET", "/acme/shop/things/_fileurls?entity=nope", nil, data(yes, yes, no)}, // Each entity has its own result.
 		{"PUT", "/acme/shop/things/x", json, data(no, yes, no)},
 		{"DELETE", "/acme/shop/things/nope", nil, []string{no, missing, missing, missing, missing, no, missing, no, no, no, revoked}},
 		{"GET", "/acme/shop/users", nil, data(no, yes, no)},

@@ -25,7 +25,7 @@ func (w *testEnv) upload(app, path, kind string, data []byte) {
 	w.Helper()
 	var body bytes.Buffer
 	form := multipart.NewWriter(&body)
-	part, err := form.CreatePart(textproto.MIMEHeader{"Content-Disposition": {`form-data; name="file"; filename="x"`}, "Content-Type": {kind}})
+	part, err := form.CreatePart(textproto.MIMEHeader{"Content-Disposition": {`form-data; name="file"; filename="Größe"`}, "Content-Type": {kind}})
 	if err == nil {
 		_, err = part.Write(data)
 	}
@@ -57,7 +57,7 @@ func (w *testEnv) download(app, path string) string {
 	if a.Status != 200 {
 		return fmt.Sprint(a.Status)
 	}
-	return fmt.Sprintf("%x %d %s %s %s", sha256.Sum256([]byte(a.Body)), len(a.Body), a.Header.Get("Content-Type"), a.Header.Get("ETag"), a.Header.Get("Last-Modified"))
+	return fmt.Sprintf("%x %d %s %s %s %s", sha256.Sum256([]byte(a.Body)), len(a.Body), a.Header.Get("Content-Type"), a.Header.Get("ETag"), a.Header.Get("Last-Modified"), a.Header.Get("Content-Disposition"))
 }
 
 // randomBytes returns n incompressible bytes.

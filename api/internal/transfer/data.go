@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -220,6 +221,7 @@ func metadataOf(d *transfer.Data, now int64) []byte {
 		Modified int64  `json:"last-modified"`
 		ETag     string `json:"etag"`
 		Checksum string `json:"checksum"`
+		Name     string `json:"filename"`
 		Error    string `json:"error"`
 	}
 	_ = json.Unmarshal(d.Metadata, &m) // Malformed fields are ignored.
@@ -244,6 +246,9 @@ func metadataOf(d *transfer.Data, now int64) []byte {
 	b = strconv.AppendInt(append(b, `,"last-modified":`...), m.Modified, 10)
 	member("etag", m.ETag)
 	member("checksum", m.Checksum)
+	if name := document.CleanFileName(m.Name); name != "" { // A download encodes the name for its header.
+		b = wire.AppendString(append(b, `,"filename":`...), name)
+	}
 	member("error", m.Error)
 	return append(b, '}')
 }

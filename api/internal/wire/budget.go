@@ -186,6 +186,20 @@ func (r *Request) compute(ctx context.Context, size int, f func() error) error {
 	return f()
 }
 
+// Yield lets waiting clients use the request's CPU slot, and blocks until the request has a slot
+// again. A function that runs for a long time in [Request.Compute] must call it regularly. Yield
+// returns an Overloaded error after the request's deadline, and the function must then stop.
+func (r *Request) Yield() error {
+	if r.budget.computing && r.limits.CPU != nil {
+		r.limits.CPU.Yield(r.ctx, r.client())
+	}
+	if r.ctx.Err() != nil {
+		r.limits.Stats.Denied.Add(1)
+		return overloaded("large requests")
+	}
+	return nil
+}
+
 // NewCPUQueue returns a queue for Limits.CPU that leaves one CPU free for small requests.
 func NewCPUQueue(waiting int) *fairshare.Queue {
 	return fairshare.NewQueue(max(1, fairshare.NumCPU-1), waiting)

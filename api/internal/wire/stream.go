@@ -27,8 +27,9 @@ func Stream(contentType string, body io.ReadCloser) *Response {
 // downloadChunkBytes is the size of the buffer used to write a download.
 const downloadChunkBytes = 64 << 10
 
-// Download is like [Stream], but takes a status code and the size of the body in bytes. Clients may
-// cache the response, but must revalidate it before each use.
+// Download is like [Stream], but takes a status code and the size of the body in bytes. Unless the
+// handler sets Cache-Control, clients may cache the response, but must revalidate it before each
+// use.
 func Download(status int, contentType string, body io.ReadCloser, size int64) *Response {
 	return &Response{kind: streamResponse, status: status, content: contentType, stream: body, size: size, sized: true}
 }
@@ -91,7 +92,9 @@ func (r *Request) sendStream(p *Response, body *streamBody) {
 	h := &r.fh.Response.Header
 	h.SetContentType(p.content)
 	if p.sized {
-		h.Set("Cache-Control", "private, no-cache")
+		if len(h.Peek("Cache-Control")) == 0 {
+			h.Set("Cache-Control", "private, no-cache")
+		}
 		r.fh.Response.SetStatusCode(p.status)
 		r.fh.Response.SetBodyStream(body, int(p.size))
 		return

@@ -1,0 +1,122 @@
+package assets
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// urlOptions holds the query parameters of a file URL that affect the response.
+type urlOptions struct {
+	thumb    string // thumbnail size; empty for the original file
+	size     entity.ThumbnailSize
+	download bool
+}
+
+// parseOptions parses the options of a file URL or of a request for signed URLs. It returns a
+// NotImplemented error while the cluster has nodes that would not understand such URLs.
+func (f *Files) parseOptions(req *wire.Request) (o urlOptions, err error) {
+	if f.protocol() < command.ModelProtocol {
+		return o, fault.New(fault.NotImplemented, "file URLs are not available until all nodes have been upgraded")
+	}
+	for _, name := range []string{"thumb", "download", "ttl", signatureParam} {
+		if len(req.QueryAll(name)) > 1 {
+			return o, fault.New(fault.IllegalArgument, "parameter %s must not be repeated", name)
+		}
+	}
+	if req.HasQuery("thumb") {
+		var ok bool
+		o.thumb = req.Query("thumb")
+		if o.size, ok = entity.ParseThumbnailSize(o.thumb); !ok {
+			return o, fault.New(fault.IllegalArgument, "parameter thumb must be WxH (crop) or WxHf (fit), with sides from 1 to %d (got %.40q)", entity.MaxThumbnailSide, o.thumb)
+		}
+	}
+	if text := req.Query("download"); text == "" {
+		o.download = req.HasQuery("download")
+	} else if o.download, err = strconv.ParseBool(text); err != nil {
+		return o, fault.New(fault.IllegalArgument, "parameter download must be empty, true or false (got %.40q)", text)
+	}
+	return o, nil
+}
+
+// checkSize returns an IllegalArgument error if the options request a thumbnail size that the
+// call's collection does not allow.
+func (o *urlOptions) checkSize(c *entities.Call, v *storage.View) error {
+	if o.thumb == "" {
+		return nil
+	}
+	s, _, err := storage.SettingsByName(v, c.Req.App.Number, c.Type.Collection)
+	if err == nil && !slices.Contains(s.Model.Thumbnails, o.thumb) {
+		err = fault.New(fault.IllegalArgument, "thumbnail size %s must be listed in the setting thumbnails of collection %s (allowed: %v)", o.thumb, c.Type.Collection, s.Model.Thumbnails)
+	}
+	return err
+}
+
+// ServeURL implements entities.Blobs.
+func (f *Files) ServeURL(c *entities.Call, name string) (*wire.Response, error) {
+	// A link in an uploaded document must not reveal a signature or an access token to its target.
+	c.Req.SetResponseHeader("Referrer-Policy", "no-referrer")
+	o, err := f.parseOptions(c.Req)
+	if err != nil {
+		return nil, err
+	}
+	var file storedFile
+	find := func(v *storage.View, e *entity.Entity) (err error) {
+		if file, err = findFile(v, c.Req.App.Number, e); err != nil {
+			return err
+		}
+		return o.checkSize(c, v)
+	}
+	cacheControl := "private, no-cache"
+	if c.Req.HasQuery(signatureParam) {
+		var remaining time.Duration
+		remaining, err = f.readSigned(c, name, o, find)
+		cacheControl = fmt.Sprintf("private, max-age=%d, immutable", remaining/time.Second)
+	} else {
+		err = c.ReadAuthorized(find)
+	}
+	if err != nil {
+		return nil, err
+	}
+	file.attachment, file.cacheControl = o.download, cacheControl
+	if o.thumb != "" {
+		return f.sendThumbnail(c.Req, file, o.size)
+	}
+	return f.store.send(c.Req, c.Req.App.Number, &file)
+}
+
+// Descriptions returns the API description of file URLs.
+func Descriptions() []wire.Description {
+	const collection = wire.ApplicationPrefix + "/{collection}/"
+	const file = collection + "{entity}/" + entities.FileWord
+	thumb := wire.Parameter{"thumb", "100x100", "thumbnail size from the collection's setting `thumbnails`: `WxH` crops and `WxHf` fits"}
+	download := wire.Parameter{"download", "true", "if empty or true, browsers save the file instead of displaying it"}
+	return []wire.Description{
+		{
+			Routes:  []string{"GET " + file, "GET " + file + "/{filename}"},
+			Doc:     "Downloads an entity's file or a thumbnail of it, regardless of the `Accept` header. Requires the permission to read the entity, or a signature.",
+			Query:   []wire.Parameter{thumb, download, {signatureParam, "AAABo…", "signature of a signed URL"}},
+			Content: "*/*",
+		},
+		{
+			Routes: []string{"GET " + collection + signWord},
+			Doc:    "Returns short-lived signed URLs for the files of up to 100 entities. Each element of `files` has either a URL or an error, and requires the permission to read its entity.",
+			Query: []wire.Parameter{
+				{"entity", "milk", "UUID or name of an entity; repeatable"}, thumb, download,
+				{"ttl", "1800", "maximum lifetime of the URLs in seconds, up to 86400"},
+			},
+			Response: `{"files": [{"url": "https://example.org/acme/shop/items/01a2b3c4-5e11-41e7-8000-0242ac110002/_file/milk.jpg?signature=AAABo",
+				"path": "/items/01a2b3c4-5e11-41e7-8000-0242ac110002/_file/milk.jpg?signature=AAABo", "expires": 1500000000000}]}
+				{"files": [{"status": 404, "error": "entity_not_found", "error_description": "entity has no attached file"}]}`,
+			Data: true,
+		},
+	}
+}
