@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,7 @@ type attachment struct {
 	id         entity.ID
 	file       File
 	metadata   []byte
+	name       string // original file name, which is used if metadata is nil
 }
 
 // chunkBytes is the maximum number of bytes of file content in one import line.
@@ -29,7 +31,7 @@ const chunkBytes = 512 << 10
 // collection and ID. The metadata argument is a JSON object that describes the file. If metadata is
 // nil, the content type is inferred from the file's name or contents.
 func (s *Spool) Attach(at Location, collection string, id entity.ID, file File, metadata []byte) {
-	s.attached = append(s.attached, attachment{at, collection, id, file, metadata})
+	s.attached = append(s.attached, attachment{at, collection, id, file, metadata, ""})
 }
 
 // PublicAsset is the property that makes an asset readable by users if it is true.
@@ -39,6 +41,7 @@ const PublicAsset = "public"
 type Asset struct {
 	ID          entity.ID
 	Path        string // unique path, which ends with the file name
+	FileName    string // name under which the file was uploaded; the default is the end of Path
 	File        File
 	ContentType string // inferred from the file's name or contents if empty
 	Public      bool   // whether every caller could download the file from the source system
@@ -58,12 +61,13 @@ func (s *Spool) AddAsset(at Location, a Asset, owner *transfer.Entity, verb stri
 		return err
 	}
 	var metadata []byte
+	name := cmp.Or(a.FileName, path.Base(a.Path))
 	if _, _, invalid := mime.ParseMediaType(a.ContentType); invalid == nil {
-		if metadata, err = json.Marshal(map[string]string{"content-type": a.ContentType}); err != nil {
+		if metadata, err = json.Marshal(map[string]string{"content-type": a.ContentType, "filename": name}); err != nil {
 			return err
 		}
 	}
-	s.Attach(at, assets, a.ID, a.File, metadata)
+	s.attached = append(s.attached, attachment{at, assets, a.ID, a.File, metadata, name})
 	line := &transfer.Line{Kind: transfer.KindEntity, Entity: e}
 	if verb != "" {
 		line.Edges = []transfer.Edge{{
@@ -94,7 +98,11 @@ func (a *attachment) putChunks(put LineFunc) error {
 		if byExtension := mime.TypeByExtension(path.Ext(a.file.Name)); byExtension != "" {
 			contentType = byExtension
 		}
-		if d.Metadata, err = json.Marshal(map[string]string{"content-type": contentType}); err != nil {
+		metadata := map[string]string{"content-type": contentType}
+		if a.name != "" {
+			metadata["filename"] = a.name
+		}
+		if d.Metadata, err = json.Marshal(metadata); err != nil {
 			return err
 		}
 	}

@@ -206,24 +206,26 @@ func (r *reader) attach(c *collection, at importer.Location, owner *transfer.Ent
 		ID: importer.EntityID("pocketbase", c.id+"/"+id, name), Path: "/" + c.target + "/" + id + "/" + name, File: file, Public: c.hasPublicFiles(f),
 	}
 	if attributes, ok := r.files[key+".attrs"]; ok {
-		asset.ContentType = contentTypeIn(attributes)
+		asset.ContentType, asset.FileName = readAttributes(attributes)
 	}
 	return r.spool.AddAsset(at, asset, owner, verb)
 }
 
-// contentTypeIn returns the content type in the attributes file of an upload. It returns "" if the
-// file is unreadable, in which case the type is detected from the upload.
-func contentTypeIn(f importer.File) string {
+// readAttributes returns the content type and the original file name in the attributes file of an
+// upload. A value that is missing or unreadable is empty, and is then derived from the upload.
+func readAttributes(f importer.File) (contentType, fileName string) {
 	in, err := f.OpenRaw()
 	if err != nil {
-		return ""
+		return "", ""
 	}
 	defer in.Close()
 	var attributes struct {
-		ContentType string `json:"user.content_type"`
+		ContentType string            `json:"user.content_type"`
+		Metadata    map[string]string `json:"user.metadata"`
 	}
 	_ = json.NewDecoder(io.LimitReader(in, 64<<10)).Decode(&attributes)
-	return attributes.ContentType
+	// The spelling of the key depends on the version of PocketBase.
+	return attributes.ContentType, cmp.Or(attributes.Metadata["original-filename"], attributes.Metadata["original_filename"])
 }
 
 // toStrings returns the values of a relation or file field.
