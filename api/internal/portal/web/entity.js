@@ -407,8 +407,8 @@ function File({ url, entity, reload }) {
   }
   return html`${
     fileMetadata?.['content-type']
-      ? html`<p>${fileMetadata['content-type']}, ${size(fileMetadata['content-length'])}${' '}
-      <${Button} action=${async () => save(titleOf(entity), await load())}>Download<//>
+      ? html`<p>${fileMetadata.filename && fileMetadata.filename + ', '}${fileMetadata['content-type']}, ${size(fileMetadata['content-length'])}${' '}
+      <${Button} action=${async () => save(fileMetadata.filename ?? titleOf(entity), await load())}>Download<//>
       <${Button} confirm="Remove the file? The entity will be kept." action=${async () => {
         await request('DELETE', url + '/data')
         reload()
