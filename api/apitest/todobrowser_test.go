@@ -94,7 +94,7 @@ func TestTodoPageInBrowser(t *testing.T) {
 	const party = "<b>party</b>"
 	ana(chromedp.Click(chromedp.CSS(`[name="shared"]`)), chromedp.SetUploadFiles(chromedp.CSS(`[name="picture"]`), []string{file}))
 	ana(append(add(party), waitForItems(party, "milk"))...)
-	bo(waitForItems(party, "bread"), chromedp.WaitReady(chromedp.Search(`//li[span="`+party+`"]/img[starts-with(@src, "data:")]`)),
+	bo(waitForItems(party, "bread"), chromedp.WaitReady(chromedp.Search(`//li[span="`+party+`"]/img[contains(@src, "/_file/cake.png?signature=")]`)),
 		chromedp.WaitNotPresent(chromedp.Search(`//li[span="`+party+`"]/button`)))
 	ana(chromedp.Click(chromedp.Search(`//li[span="` + party + `"]/button[text()="Done"]`)))
 	bo(chromedp.WaitReady(chromedp.Search(`//li/span[@class="done"][text()="` + party + `"]`)))

@@ -425,6 +425,8 @@ declare type Entity<T = Properties> = T & {
     /** The creation time in milliseconds since the Unix epoch. `modified` uses the same unit. */
     readonly created: number;
     readonly modified: number;
+    /** Describes the entity's file, if it has one. */
+    readonly 'file-metadata'?: FileMetadata;
     readonly metadata: {
         readonly etag: string;
         readonly path: string;
@@ -433,9 +435,41 @@ declare type Entity<T = Properties> = T & {
         readonly [name: string]: unknown;
     };
 };
+/** Describes a file. If the first upload was too large, only `error` is present. */
+declare interface FileMetadata {
+    /** The name under which the file was uploaded, if it had one. */
+    readonly filename?: string;
+    readonly 'content-type'?: string;
+    readonly 'content-length'?: number;
+    /** The upload time in milliseconds since the Unix epoch. */
+    readonly 'last-modified'?: number;
+    readonly etag?: string;
+    /** The MD5 hash in hexadecimal. */
+    readonly checksum?: string;
+    /** The reason why the last upload was discarded. */
+    readonly error?: string;
+}
+/** The options of `Collection.fileUrl`. */
+declare interface FileUrlOptions {
+    /** A size from the collection's setting `thumbnails`: `'100x100'` crops, `'800x600f'` fits. */
+    thumb?: string;
+    /** Whether browsers save the file instead of displaying it. */
+    download?: boolean;
+}
+/** The options of `Collection.signFileUrl`. */
+declare interface SignOptions extends FileUrlOptions {
+    /** The maximum lifetime in seconds, up to 86,400. The default is 1,800. */
+    ttl?: number;
+}
+/** A URL that grants access to one version of a file. */
+declare interface SignedUrl {
+    url: string;
+    /** The expiry time in milliseconds since the Unix epoch, by this device's clock. */
+    expires: number;
+}
 /** The input for creating an entity: its properties, excluding the system properties. */
 declare type New<T> = {
-    [K in keyof T as K extends 'uuid' | 'type' | 'created' | 'modified' | 'metadata' ? never : K]: Input<T[K]>;
+    [K in keyof T as K extends 'uuid' | 'type' | 'created' | 'modified' | 'metadata' | 'file-metadata' ? never : K]: Input<T[K]>;
 };
 /** A value to write. A `Date` can replace a string, because it is stored as one. */
 declare type Input<V> = V | (string extends V ? Date : never);
@@ -628,12 +662,22 @@ declare class Collection<T extends object = Properties> extends Query<T> {
         onProgress?: (progress: Progress) => void;
     }): Promise<Entity<T>>;
     /**
-     * Downloads an entity's file. Display untrusted files with a `data:` URL, because an SVG at a
+     * Downloads an entity's file. Display untrusted files with `signFileUrl`, because an SVG at a
      * `blob:` URL can run scripts in the page's origin.
      */
     download(id: Id, options?: RequestOptions & {
         onProgress?: (progress: Progress) => void;
     }): Promise<Blob>;
+    /**
+     * Returns the permanent URL of an entity's file. It has no credentials, so it works in `<img>`
+     * and `<a>` only if guests can read the entity. Otherwise use `signFileUrl`.
+     */
+    fileUrl(id: Id, { thumb, download }?: FileUrlOptions): string;
+    /**
+     * Returns a short-lived URL of an entity's file that works without an access token. Calls that
+     * are made together, such as for the rows of a list, share one request per 100 entities.
+     */
+    signFileUrl(id: Id, options?: SignOptions): Promise<SignedUrl>;
     /** Deletes an entity's file and keeps the entity. */
     deleteFile(id: Id, options?: RequestOptions): Promise<Entity<T>>;
 }
@@ -1102,6 +1146,8 @@ declare interface CollectionSettings {
     }> | null;
     /** The properties that have an index for `search`. */
     search?: string[] | null;
+    /** The allowed thumbnail sizes: `'100x100'` crops, and `'800x600f'` fits. */
+    thumbnails?: string[] | null;
     /** The build state, set by the server. `examples` lists UUIDs of entities with duplicate keys. */
     readonly status?: {
         readonly state: 'building' | 'duplicates' | 'ready';
@@ -1218,7 +1264,7 @@ export { Management, type Admin, type ApplyOptions, type ApplyResult, type Colle
 export { ql, pattern, property, type Ql, type Pattern, type Value };
 export type { Client, Options, Redirect };
 export type { ClientCredentials, Store, TokenSource };
-export type { Aggregate, Changes, Collection, Condition, Entity, Id, Input, New, Page, PageOptions, Properties, Query, Ref, };
+export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, New, Page, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };
 export type { Batch, BatchCondition, Increments, Result };
 export type { Invitation, Invitations, Member, Team, TeamProperties, Teams };
 export type { Deployment, FunctionName, FunctionResult, FunctionRun, Functions, QueuedCall, };

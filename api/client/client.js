@@ -447,6 +447,10 @@ var Transport = class {
     __publicField(this, "currentNode", 0);
     Object.seal(this);
   }
+  /** The URL of the node that receives the next request. */
+  get baseUrl() {
+    return this.nodes[this.currentNode];
+  }
   fetch(url, init, { as, onProgress }) {
     const { customFetch = fetch } = this;
     if (as === "stream" && needsXhr()) return xhrFetch(url, init);
@@ -899,7 +903,7 @@ var Collection = class extends Query {
     if (!(file instanceof Blob || ArrayBuffer.isView(file)))
       throw new TypeError("Invalid file: must be a Blob, a File or a Uint8Array");
     const boundary = randomHex();
-    const filename = (file.name || "file").replace(/["\r\n\\]/g, "_");
+    const filename = (file.name || "").replace(/["\r\n\\]/g, "_");
     const type = file.type || "application/octet-stream";
     const body = new Blob([
       `--${boundary}\r
@@ -919,7 +923,7 @@ Content-Type: ${type}\r
     return entity;
   }
   /**
-   * Downloads an entity's file. Display untrusted files with a `data:` URL, because an SVG at a
+   * Downloads an entity's file. Display untrusted files with `signFileUrl`, because an SVG at a
    * `blob:` URL can run scripts in the page's origin.
    */
   download(id, options = {}) {
@@ -928,6 +932,40 @@ Content-Type: ${type}\r
       as: "file",
       headers: { Accept: "application/octet-stream" }
     });
+  }
+  /**
+   * Returns the permanent URL of an entity's file. It has no credentials, so it works in `<img>`
+   * and `<a>` only if guests can read the entity. Otherwise use `signFileUrl`.
+   */
+  fileUrl(id, { thumb, download: download2 } = {}) {
+    const query = fileQuery({ thumb, download: download2 });
+    return this.app.session.transport.baseUrl + this.entityPath(id) + "/_file" + (query && "?" + query);
+  }
+  /**
+   * Returns a short-lived URL of an entity's file that works without an access token. Calls that
+   * are made together, such as for the rows of a list, share one request per 100 entities.
+   */
+  async signFileUrl(id, options = {}) {
+    const { app } = this;
+    const path = `${this.path}/_fileurls?${fileQuery(options)}`;
+    const parameter = "&entity=" + encodeSegment(idToString(id));
+    let batch = app.signing.get(path);
+    if (!batch || batch.entities.length > 99) {
+      const entities = [];
+      const response = Promise.resolve().then(() => {
+        app.signing.delete(path);
+        return app.send("GET", path + entities.join(""));
+      });
+      app.signing.set(path, batch = { entities, response });
+    }
+    const index = batch.entities.push(parameter) - 1;
+    const { files, timestamp } = await batch.response;
+    const file = files[index];
+    if (file.error) throw errorFromBody(file, file.status);
+    return {
+      url: app.session.transport.baseUrl + file.path,
+      expires: file.expires - timestamp + Date.now()
+    };
   }
   /** Deletes an entity's file and keeps the entity. */
   async deleteFile(id, options) {
@@ -943,11 +981,14 @@ Content-Type: ${type}\r
   /** @internal */
   entityPath(id) {
     const name = idToString(id);
-    if (/^(_changes|_clear|_reindex|_rules|_settings|_size|export|indexes)$/i.test(name))
+    if (/^(_changes|_clear|_fileurls|_reindex|_rules|_settings|_size|export|indexes)$/i.test(name))
       throw new TypeError(`Invalid name "${name}": it is a path of the collection; use the UUID`);
     return this.path + "/" + encodeSegment(name);
   }
 };
+function fileQuery({ thumb, download: download2, ttl }) {
+  return queryString(Object.entries({ thumb, download: download2 ? "true" : "", ttl }));
+}
 function upsertBody(collection, id, properties) {
   const body = entityBody(properties, id);
   const isName = typeof id === "string" && !isUuid(id);
@@ -2524,6 +2565,11 @@ var App = class extends Client {
     super(server, path, options);
     /** @internal */
     __publicField(this, "feed");
+    /**
+     * The requests for signed URLs that have not been sent yet, by path.
+     * @internal
+     */
+    __publicField(this, "signing", /* @__PURE__ */ new Map());
     __publicField(this, "anonymousSignIn");
     this.feed = new Feed(this.session);
   }

@@ -1,5 +1,5 @@
 // Generated from api/client/src by `make client`. Do not edit.
-import type { Aggregate, Changes, Client, Entity, New, Query } from './client.js';
+import type { Aggregate, Changes, Client, Collection, Entity, FileMetadata, New, Query, SignOptions } from './client.js';
 /** The result of `useUser`. */
 export interface UserState<U> {
     /** The signed-in user, or `undefined`. */
@@ -69,3 +69,18 @@ export declare function useLiveQuery<Row extends object>(query: Optional<Aggrega
  * page. The page is loaded again after each write through the hook.
  */
 export declare function usePagedQuery<T extends object>(input: Optional<Query<T>>, { pageSize, total }?: PagedQueryOptions): PagedQueryState<T>;
+/** The result of `useFileUrl`. */
+export interface FileUrlState {
+    /** The signed URL, or `undefined` while it loads, if access is denied, or if there is no file. */
+    url: string | undefined;
+    error: Error | undefined;
+    loading: boolean;
+}
+/**
+ * Returns a signed URL of an entity's file. It renews the URL before it expires, and when the file
+ * or the signed-in user changes. Components that render together share one request.
+ */
+export declare function useFileUrl(collection: Collection<any>, entity: Optional<{
+    readonly uuid: string;
+    readonly 'file-metadata'?: FileMetadata;
+}>, { thumb, download, ttl }?: SignOptions): FileUrlState;

@@ -104,6 +104,43 @@ function usePagedQuery(input, { pageSize = 20, total = false } = {}) {
     ...mutations
   };
 }
+var signRetryDelay = 5e3;
+function useFileUrl(collection, entity, { thumb, download, ttl } = {}) {
+  const source = useSource(collection);
+  const { uuid, "file-metadata": file } = entity || {};
+  const version = file?.["last-modified"];
+  const request = useMemo(() => ({}), [source, uuid, version, file?.etag, thumb, download, ttl]);
+  const [state, setState] = useState({});
+  useEffect(() => {
+    if (!source || !uuid || !version) return;
+    let active = true;
+    let timer;
+    const sign = () => source.query.signFileUrl(uuid, { thumb, download, ttl }).then(
+      ({ url: url2, expires }) => {
+        if (!active) return;
+        setState({ request, url: url2 });
+        timer = setTimeout(sign, (expires - Date.now()) * 0.75);
+      },
+      (error2) => {
+        if (!active) return;
+        const keep = isOutage(error2);
+        setState((old) => ({
+          request,
+          error: error2,
+          url: keep && old.request === request ? old.url : void 0
+        }));
+        if (keep) timer = setTimeout(sign, signRetryDelay);
+      }
+    );
+    sign();
+    return () => {
+      active = false;
+      clearTimeout(timer);
+    };
+  }, [request]);
+  const { url, error } = state.request === request ? state : {};
+  return { url, error, loading: !!version && !url && !error };
+}
 var clock = 0;
 var deliveryDelay = 1e3;
 var queues = /* @__PURE__ */ new Map();
@@ -202,6 +239,7 @@ function withChanges(entity, changes) {
   return { ...Object.fromEntries(stored), uuid, type, created, modified, metadata };
 }
 export {
+  useFileUrl,
   useLiveQuery,
   usePagedQuery,
   useUser

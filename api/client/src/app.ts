@@ -35,6 +35,11 @@ export type User = Entity<UserProperties>
 export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Client<User> {
   /** @internal */
   readonly feed: Feed
+  /**
+   * The requests for signed URLs that have not been sent yet, by path.
+   * @internal
+   */
+  readonly signing = new Map<string, { entities: string[]; response: Promise<any> }>()
   private anonymousSignIn: Promise<User> | undefined
 
   /**

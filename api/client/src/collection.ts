@@ -4,6 +4,7 @@ import { entityBody, isUuid } from './json.js'
 import { comparator } from './order.js'
 import { Ql, clausesOf, ql, type Value } from './ql.js'
 import { randomHex, type Progress, type RequestOptions } from './transport.js'
+import { queryString } from './url.js'
 
 /** The properties of an entity in an untyped collection. */
 export type Properties = Record<string, any>
@@ -15,6 +16,8 @@ export type Entity<T = Properties> = T & {
   /** The creation time in milliseconds since the Unix epoch. `modified` uses the same unit. */
   readonly created: number
   readonly modified: number
+  /** Describes the entity's file, if it has one. */
+  readonly 'file-metadata'?: FileMetadata
   readonly metadata: {
     readonly etag: string
     readonly path: string
@@ -24,10 +27,49 @@ export type Entity<T = Properties> = T & {
   }
 }
 
+/** Describes a file. If the first upload was too large, only `error` is present. */
+export interface FileMetadata {
+  /** The name under which the file was uploaded, if it had one. */
+  readonly filename?: string
+  readonly 'content-type'?: string
+  readonly 'content-length'?: number
+  /** The upload time in milliseconds since the Unix epoch. */
+  readonly 'last-modified'?: number
+  readonly etag?: string
+  /** The MD5 hash in hexadecimal. */
+  readonly checksum?: string
+  /** The reason why the last upload was discarded. */
+  readonly error?: string
+}
+
+/** The options of `Collection.fileUrl`. */
+export interface FileUrlOptions {
+  /** A size from the collection's setting `thumbnails`: `'100x100'` crops, `'800x600f'` fits. */
+  thumb?: string
+  /** Whether browsers save the file instead of displaying it. */
+  download?: boolean
+}
+
+/** The options of `Collection.signFileUrl`. */
+export interface SignOptions extends FileUrlOptions {
+  /** The maximum lifetime in seconds, up to 86,400. The default is 1,800. */
+  ttl?: number
+}
+
+/** A URL that grants access to one version of a file. */
+export interface SignedUrl {
+  url: string
+  /** The expiry time in milliseconds since the Unix epoch, by this device's clock. */
+  expires: number
+}
+
 /** The input for creating an entity: its properties, excluding the system properties. */
 export type New<T> = {
   [
-    K in keyof T as K extends 'uuid' | 'type' | 'created' | 'modified' | 'metadata' ? never : K
+    K in keyof T as K extends
+      'uuid' | 'type' | 'created' | 'modified' | 'metadata' | 'file-metadata'
+      ? never
+      : K
   ]: Input<T[K]>
 }
 
@@ -498,7 +540,7 @@ export class Collection<T extends object = Properties> extends Query<T> {
     // Use multipart encoding so that the server treats any content, including JSON, as a file.
     // Build the body once so that every retry sends identical bytes.
     const boundary = randomHex()
-    const filename = ((file as File).name || 'file').replace(/["\r\n\\]/g, '_')
+    const filename = ((file as File).name || '').replace(/["\r\n\\]/g, '_')
     const type = (file as Blob).type || 'application/octet-stream'
     const body = new Blob([
       `--${boundary}\r\nContent-Disposition: form-data; name="file"; filename="${filename}"\r\nContent-Type: ${type}\r\n\r\n`,
@@ -514,7 +556,7 @@ export class Collection<T extends object = Properties> extends Query<T> {
   }
 
   /**
-   * Downloads an entity's file. Display untrusted files with a `data:` URL, because an SVG at a
+   * Downloads an entity's file. Display untrusted files with `signFileUrl`, because an SVG at a
    * `blob:` URL can run scripts in the page's origin.
    */
   download(
@@ -526,6 +568,44 @@ export class Collection<T extends object = Properties> extends Query<T> {
       as: 'file',
       headers: { Accept: 'application/octet-stream' },
     })
+  }
+
+  /**
+   * Returns the permanent URL of an entity's file. It has no credentials, so it works in `<img>`
+   * and `<a>` only if guests can read the entity. Otherwise use `signFileUrl`.
+   */
+  fileUrl(id: Id, { thumb, download }: FileUrlOptions = {}): string {
+    const query = fileQuery({ thumb, download })
+    return (
+      this.app.session.transport.baseUrl + this.entityPath(id) + '/_file' + (query && '?' + query)
+    )
+  }
+
+  /**
+   * Returns a short-lived URL of an entity's file that works without an access token. Calls that
+   * are made together, such as for the rows of a list, share one request per 100 entities.
+   */
+  async signFileUrl(id: Id, options: SignOptions = {}): Promise<SignedUrl> {
+    const { app } = this
+    const path = `${this.path}/_fileurls?${fileQuery(options)}`
+    const parameter = '&entity=' + encodeSegment(idToString(id))
+    let batch = app.signing.get(path)
+    if (!batch || batch.entities.length > 99) {
+      const entities: string[] = []
+      const response = Promise.resolve().then(() => {
+        app.signing.delete(path)
+        return app.send('GET', path + entities.join(''))
+      })
+      app.signing.set(path, (batch = { entities, response }))
+    }
+    const index = batch.entities.push(parameter) - 1
+    const { files, timestamp } = await batch.response
+    const file = files[index]
+    if (file.error) throw errorFromBody(file, file.status)
+    return {
+      url: app.session.transport.baseUrl + file.path,
+      expires: file.expires - timestamp + Date.now(),
+    }
   }
 
   /** Deletes an entity's file and keeps the entity. */
@@ -544,10 +624,14 @@ export class Collection<T extends object = Properties> extends Query<T> {
   /** @internal */
   entityPath(id: Id): string {
     const name = idToString(id)
-    if (/^(_changes|_clear|_reindex|_rules|_settings|_size|export|indexes)$/i.test(name))
+    if (/^(_changes|_clear|_fileurls|_reindex|_rules|_settings|_size|export|indexes)$/i.test(name))
       throw new TypeError(`Invalid name "${name}": it is a path of the collection; use the UUID`)
     return this.path + '/' + encodeSegment(name)
   }
+}
+
+function fileQuery({ thumb, download, ttl }: SignOptions): string {
+  return queryString(Object.entries({ thumb, download: download ? 'true' : '', ttl }))
 }
 
 /**

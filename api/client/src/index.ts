@@ -18,6 +18,8 @@ export type {
   Collection,
   Condition,
   Entity,
+  FileMetadata,
+  FileUrlOptions,
   Id,
   Input,
   New,
@@ -26,6 +28,8 @@ export type {
   Properties,
   Query,
   Ref,
+  SignedUrl,
+  SignOptions,
 } from './collection.js'
 export type { Batch, BatchCondition, Increments, Result } from './batch.js'
 export type { Invitation, Invitations, Member, Team, TeamProperties, Teams } from './teams.js'

@@ -62,6 +62,8 @@ export interface CollectionSettings {
   sequences?: Record<string, { per?: string }> | null
   /** The properties that have an index for `search`. */
   search?: string[] | null
+  /** The allowed thumbnail sizes: `'100x100'` crops, and `'800x600f'` fits. */
+  thumbnails?: string[] | null
   /** The build state, set by the server. `examples` lists UUIDs of entities with duplicate keys. */
   readonly status?: {
     readonly state: 'building' | 'duplicates' | 'ready'

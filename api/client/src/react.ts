@@ -2,7 +2,18 @@
 // React hooks for the client, published as @trellisdb/client/react. This module imports only types
 // from the client, so that an application has one copy of its classes.
 import { useCallback, useEffect, useMemo, useState, useSyncExternalStore } from 'react'
-import type { Aggregate, Changes, Client, Entity, New, Page, Query } from './index.js'
+import type {
+  Aggregate,
+  Changes,
+  Client,
+  Collection,
+  Entity,
+  FileMetadata,
+  New,
+  Page,
+  Query,
+  SignOptions,
+} from './index.js'
 
 /** The result of `useUser`. */
 export interface UserState<U> {
@@ -200,6 +211,64 @@ export function usePagedQuery<T extends object>(
     refresh,
     ...mutations,
   }
+}
+
+/** The result of `useFileUrl`. */
+export interface FileUrlState {
+  /** The signed URL, or `undefined` while it loads, if access is denied, or if there is no file. */
+  url: string | undefined
+  error: Error | undefined
+  loading: boolean
+}
+
+/** The time before `useFileUrl` retries after an outage, in milliseconds. */
+const signRetryDelay = 5000
+
+/**
+ * Returns a signed URL of an entity's file. It renews the URL before it expires, and when the file
+ * or the signed-in user changes. Components that render together share one request.
+ */
+export function useFileUrl(
+  collection: Collection<any>,
+  entity: Optional<{ readonly uuid: string; readonly 'file-metadata'?: FileMetadata }>,
+  { thumb, download, ttl }: SignOptions = {},
+): FileUrlState {
+  const source = useSource(collection)
+  const { uuid, 'file-metadata': file } = entity || {}
+  const version = file?.['last-modified']
+  const request = useMemo(() => ({}), [source, uuid, version, file?.etag, thumb, download, ttl])
+  const [state, setState] = useState<{ request?: object; url?: string; error?: Error }>({})
+  useEffect(() => {
+    if (!source || !uuid || !version) return
+    let active = true
+    let timer: ReturnType<typeof setTimeout>
+    const sign = () =>
+      source.query.signFileUrl(uuid, { thumb, download, ttl }).then(
+        ({ url, expires }) => {
+          if (!active) return
+          setState({ request, url })
+          timer = setTimeout(sign, (expires - Date.now()) * 0.75)
+        },
+        (error) => {
+          if (!active) return
+          // Keep the URL during an outage, so that a displayed image does not disappear.
+          const keep = isOutage(error)
+          setState((old) => ({
+            request,
+            error,
+            url: keep && old.request === request ? old.url : undefined,
+          }))
+          if (keep) timer = setTimeout(sign, signRetryDelay)
+        },
+      )
+    sign()
+    return () => {
+      active = false
+      clearTimeout(timer)
+    }
+  }, [request])
+  const { url, error } = state.request === request ? state : ({} as typeof state)
+  return { url, error, loading: !!version && !url && !error }
 }
 
 /** A logical clock that orders the responses to writes and the requests for pages. */

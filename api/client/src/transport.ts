@@ -66,6 +66,11 @@ export class Transport {
     Object.seal(this) // Reactive frameworks do not wrap sealed objects in proxies.
   }
 
+  /** The URL of the node that receives the next request. */
+  get baseUrl(): string {
+    return this.nodes[this.currentNode]!
+  }
+
   private fetch(url: string, init: RequestInit, { as, onProgress }: Message): Promise<Response> {
     const { customFetch = fetch } = this // Browsers reject a call of fetch as a method.
     if (as === 'stream' && needsXhr()) return xhrFetch(url, init)

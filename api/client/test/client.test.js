@@ -240,6 +240,25 @@ test('uploads, downloads and deletes files', async () => {
   await assert.rejects(items.download('picture'), { code: 'entity_not_found' })
 })
 
+test('signs the file URLs of a list in one request per 100 entities', async () => {
+  let requests = 0
+  const counting = (url, init) => ((requests += url.includes('_fileurls')), fetch(url, init))
+  const docs = connect(undefined, { fetch: counting }).collection('docs')
+  const doc = await docs.upload('offer', new File(['%PDF-1.4'], 'Größe.pdf'))
+  assert.equal(doc['file-metadata'].filename, 'Größe.pdf')
+  const plain = await fetch(docs.fileUrl(doc, { download: true }))
+  assert.match(plain.headers.get('Content-Disposition'), /^attachment.*Gr%C3%B6%C3%9Fe.pdf$/)
+  const ids = ['missing', ...Array(149).fill(doc)]
+  const results = await Promise.allSettled(ids.map((id) => docs.signFileUrl(id, { ttl: 600 })))
+  assert.equal(requests, 2)
+  assert.ok(results[0].reason instanceof client.NotFoundError)
+  const { url, expires } = results[149].value
+  assert.ok(expires > Date.now())
+  assert.equal(await (await fetch(url)).text(), '%PDF-1.4')
+  await assert.rejects(docs.signFileUrl(doc, { thumb: '9x9' }), client.InvalidError)
+  assert.equal((await docs.upload(doc, new Blob(['x'])))['file-metadata'].filename, undefined)
+})
+
 test('users sign up, sign in and sign out', async () => {
   const closed = await management.createApplication(org, { name: 'todo', access: 'owner' })
   const app = connect('todo')

@@ -4,7 +4,7 @@ import { Window } from 'happy-dom'
 import { StrictMode, createElement } from 'react'
 import { renderToString } from 'react-dom/server'
 import { NotAllowedError } from '../client.js'
-import { useLiveQuery, usePagedQuery, useUser } from '../react.js'
+import { useFileUrl, useLiveQuery, usePagedQuery, useUser } from '../react.js'
 import { until } from './latest.js'
 import { setUpOrganization } from './server.js'
 
@@ -184,4 +184,21 @@ test('usePagedQuery pages through the results', async (t) => {
   list.set('b')
   await list.shows('b c')
   assert.equal(list.view.page, 1)
+})
+
+test('useFileUrl renews the URL, and follows the file and the user', async (t) => {
+  const { app, todos } = await signUp('files')
+  const todo = await todos.create({ text: 'a' })
+  const hook = render(t, ({ entity, ttl }) => useFileUrl(todos, entity, { ttl }), { entity: todo })
+  await until(() => hook.view)
+  assert.deepEqual(hook.view, { url: undefined, error: undefined, loading: false })
+  hook.set({ entity: await todos.upload(todo, new Blob(['one'])), ttl: 1 })
+  await until(() => hook.view.url)
+  const first = hook.view.url
+  await until(() => hook.view.url !== first)
+  hook.set({ entity: await todos.upload(todo, new Blob(['two'])) })
+  while ((await (await fetch(hook.view.url ?? first)).text()) !== 'two')
+    await new Promise((done) => setTimeout(done, 10))
+  await app.signOut()
+  await until(() => hook.view.error instanceof NotAllowedError && !hook.view.url)
 })
