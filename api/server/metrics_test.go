@@ -30,6 +30,7 @@ var conditionalMetrics = []string{
 	"trellis_push_retries_total",
 	"trellis_push_sent_total",
 	"trellis_read_index_duration_seconds",
+	"trellis_thumbnails_create_seconds",
 }
 
 // TestMetricsMatchGoldenFiles pins the names, types, labels and buckets on which dashboards and

@@ -62,8 +62,6 @@ func (c *Call) ReadAuthorized(f func(v *storage.View, e *entity.Entity) error) e
 		return err
 	}
 	switch {
-	case !c.h.offered(c.Type):
-		return NotImplemented(c.Type.Collection)
 	case c.Form() == FormRelation && len(c.CollectionParams()) == 0: // Only a prefix of the name exists.
 		return NotFound()
 	case c.Form() != FormEntity:

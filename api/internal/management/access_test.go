@@ -355,8 +355,8 @@ func matrix(w *world) []row {
 		{"GET", "/acme/shop/_changes?on=things", nil, data(no, yes, no)},
 		{"GET", "/acme/shop/things/_changes", nil, data(no, yes, no)},
 		{"GET", "/acme/shop/things/nope/_file", nil, []string{no, notFound, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
-		{"GET", "/acme/shop/things/nope/_file/a.jpg?signature=x", nil, []string{forgedURL, forgedURL, forgedURL, forgedURL, forgedURL, no, forgedURL, no, no, no, revoked}},
-		{"GET", "/acme/shop/things/_fileurls?entity=nope", nil, data(yes, yes, no)}, // Each entity has its own result.
+		{"GET", "/acme/shop/things/nope/_file/a.jpg?signature=x", nil, []string{forgedURL, forgedURL, forgedURL, forgedURL, forgedURL, no, forgedURL, no, no, forgedURL, revoked}},
+		{"GET", "/acme/shop/things/_fileurls?entity=nope", nil, data(yes, yes, yes)}, // Each entity has its own result.
 		{"PUT", "/acme/shop/things/x", json, data(no, yes, no)},
 		{"DELETE", "/acme/shop/things/nope", nil, []string{no, missing, missing, missing, missing, no, missing, no, no, no, revoked}},
 		{"GET", "/acme/shop/users", nil, data(no, yes, no)},
