@@ -23,7 +23,7 @@ const (
 	markerComment     = 0xfe
 )
 
-// inspectJPEG reads the marker segments of a JPEG image, and removes the metadata from the
+// inspectJPEG reads the marker segments of a JPEG image, and empties the metadata segments in the
 // decoder's input.
 func (s *Source) inspectJPEG(data []byte) error {
 	s.decode, s.isPhoto, s.parts = jpeg.Decode, true, nil
@@ -54,7 +54,9 @@ func (s *Source) inspectJPEG(data []byte) error {
 			if marker == markerEXIF && !hasEXIF && hasPrefix(body, exifPrefix) {
 				s.orientation, hasEXIF = parseOrientation(body), true
 			}
-			s.parts, kept = append(s.parts, data[kept:at]), end
+			// Leave an empty segment. Otherwise, a fill byte before the segment would combine with the
+			// byte after it, and the decoder would see a marker that has not been inspected.
+			s.parts, kept = append(s.parts, data[kept:at+2], []byte{0, 2}), end
 		}
 		at = end
 	}
@@ -72,6 +74,14 @@ func (s *Source) inspectJPEG(data []byte) error {
 	}
 	if scans > maxScans {
 		return fault.New(fault.IllegalArgument, "JPEG image must have at most %d scans to have a thumbnail (got %d)", maxScans, scans)
+	}
+	// The memory estimate is valid only if the decoder finds the same frame header.
+	config, err := jpeg.DecodeConfig(s.input())
+	if err != nil {
+		return malformed(err)
+	}
+	if config.Width != s.width || config.Height != s.height {
+		return malformed("JPEG has conflicting frame headers")
 	}
 	return nil
 }

@@ -169,17 +169,22 @@ func (s *Source) Render(size entity.ThumbnailSize, yield func() error) (Image, e
 	return Image{Data: bytes.Clone(w.buf.Bytes()), MediaType: mediaType}, nil
 }
 
+// input returns a new reader for the input of the decoder.
+func (s *Source) input() io.Reader {
+	readers := make([]io.Reader, len(s.parts))
+	for i, part := range s.parts {
+		readers[i] = bytes.NewReader(part)
+	}
+	return io.MultiReader(readers...)
+}
+
 func (s *Source) decodeFrame(p *pacer) (m image.Image, err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			m, err = nil, malformed(v)
 		}
 	}()
-	readers := make([]io.Reader, len(s.parts))
-	for i, part := range s.parts {
-		readers[i] = bytes.NewReader(part)
-	}
-	m, err = s.decode(pacedReader{p, io.MultiReader(readers...)})
+	m, err = s.decode(pacedReader{p, s.input()})
 	switch {
 	case p.err != nil: // A decoder may replace the error of its reader.
 		return nil, p.err

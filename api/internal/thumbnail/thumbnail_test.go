@@ -222,6 +222,35 @@ func TestBombsAreRejectedBeforeDecoding(t *testing.T) {
 	}
 }
 
+// TestRemovingMetadataCreatesNoMarkers hides markers from [Inspect] by putting a comment between
+// their two bytes. They must not reappear in the decoder's input.
+func TestRemovingMetadataCreatesNoMarkers(t *testing.T) {
+	data := fixture(t, "progressive.jpg")
+	hide := func(segment []byte) []byte {
+		return slices.Concat([]byte{0xff, 0xff, markerComment, 0, 2}, segment[1:])
+	}
+	// This frame of 4096 by 4096 pixels and its scan precede the real frame.
+	frame, scan := []byte("\xff\xc2\x00\x0b\x08\x10\x00\x10\x00\x01\x01\x11\x00"), []byte("\xff\xda\x00\x08\x01\x01\x00\x00\x00\x00")
+	end := len(data) - 2
+	for name, data := range map[string][]byte{
+		"frame": slices.Concat(data[:2], hide(frame), hide(scan), data[2:]),
+		"scans": slices.Concat(data[:end], bytes.Repeat(hide(scan), 2*maxScans), data[end:]),
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, err := Inspect(data)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if scans := bytes.Count(bytes.Join(s.parts, nil), scan[:2]); scans > maxScans {
+				t.Errorf("input of the decoder has %d scans", scans)
+			}
+			if err := renderWithinEstimate(t, s, entity.ThumbnailSize{Width: 10, Height: 10}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
 // renderWithinEstimate fails the test if rendering allocates more than [Source.Memory].
 func renderWithinEstimate(t *testing.T, s *Source, size entity.ThumbnailSize) error {
 	t.Helper()
