@@ -48,6 +48,8 @@ func (s *Source) inspectJPEG(data []byte) error {
 				return err
 			}
 			isRGB = isRGB || usesRGB
+		case marker == markerScan: // A read ends with its part, so the decoder can yield before each scan.
+			s.parts, kept = append(s.parts, data[kept:at]), at
 		case marker == markerAdobe: // The decoder needs this segment and the JFIF segment for the color space.
 			isRGB = isRGB || len(body) >= 12 && body[11] == 0
 		case marker > markerJFIF && marker <= markerComment:

@@ -251,6 +251,19 @@ func TestRemovingMetadataCreatesNoMarkers(t *testing.T) {
 	}
 }
 
+func TestEachScanNeedsItsOwnRead(t *testing.T) {
+	s, err := Inspect(fixture(t, "progressive.jpg"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for input, buf := s.input(), make([]byte, maxReadBytes); err == nil; {
+		var n int
+		if n, err = input.Read(buf); bytes.LastIndex(buf[:n], []byte{0xff, markerScan}) > 0 {
+			t.Errorf("a scan starts in the middle of %x", buf[:n])
+		}
+	}
+}
+
 // renderWithinEstimate fails the test if rendering allocates more than [Source.Memory].
 func renderWithinEstimate(t *testing.T, s *Source, size entity.ThumbnailSize) error {
 	t.Helper()
