@@ -155,12 +155,18 @@ type streamResult struct {
 
 func (ts *tlsServer) dialHTTP2(host byte, window uint32) *frameClient {
 	ts.t.Helper()
-	conn := ts.dialTLS(host, "h2", "http/1.1")
-	c := &frameClient{Framer: http2.NewFramer(conn, conn), t: ts.t, conn: conn, nextID: 1, streams: map[uint32]*streamResult{}}
+	return newFrameClient(ts.t, ts.dialTLS(host, "h2", "http/1.1"), window)
+}
+
+func newFrameClient(t *testing.T, conn net.Conn, window uint32) *frameClient {
+	c := &frameClient{Framer: http2.NewFramer(conn, conn), t: t, conn: conn, nextID: 1, streams: map[uint32]*streamResult{}}
 	c.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
-	_, _ = io.WriteString(conn, http2.ClientPreface)
-	_ = c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: window})
-	_ = c.WriteWindowUpdate(0, 1<<30)
+	// Use one write, because net/http waits only two seconds for the settings.
+	opening := bytes.NewBufferString(http2.ClientPreface)
+	frames := http2.NewFramer(opening, nil)
+	_ = frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: window})
+	_ = frames.WriteWindowUpdate(0, 1<<30)
+	_, _ = opening.WriteTo(conn)
 	return c
 }
 
@@ -471,6 +477,50 @@ func TestHTTP2FloodsCloseOnlyTheirConnection(t *testing.T) {
 		}
 		victim.result(victim.get("x")).want(t, "request after the floods", 200, "")
 	}
+}
+
+// TestHTTP2LimitsStreamsOutsideTheHandler blocks the responses that net/http sends itself.
+func TestHTTP2LimitsStreamsOutsideTheHandler(t *testing.T) {
+	t.Parallel()
+	invalid := headerBlock("POST", "/acme/shop/items", "connection", "close")
+	for name, send := range map[string]func(*frameClient){
+		"streams": func(c *frameClient) {
+			for range maxBacklog + 1 {
+				c.openBlock(invalid, true)
+			}
+		},
+		"body": func(c *frameClient) {
+			id := c.openBlock(invalid, false)
+			for range freeWindow/maxFrameBytes + 1 {
+				_ = c.WriteData(id, false, make([]byte, maxFrameBytes))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ts := startTLS(t, func(c *Config, _ *Parts) { c.HeadTimeout, c.IdleTimeout = time.Second, time.Hour })
+			var conn *tls.Conn
+			waittest.Until(t, "a handshake beats the short timeout", func() bool {
+				conn = tls.Client(ts.dialTCP(2), &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
+				return conn.Handshake() == nil
+			})
+			send(newFrameClient(t, conn, 0))
+			waitClosed(t, conn)
+		})
+	}
+	t.Run("accepted responses", func(t *testing.T) {
+		c := startTLS(t, nil).dialHTTP2(1, largeWindow)
+		c.awaitStatus(c.get("open"), 200)
+		var ids []uint32
+		for range 3 * maxBacklog {
+			ids = append(ids, c.openBlock(invalid, true), c.get("x", "x: y", "z"), c.get("x"), c.openBlock(headerBlock("HEAD", "/acme/shop/x"), true))
+			_ = c.WriteRSTStream(c.post(10), http2.ErrCodeCancel)
+		}
+		for _, id := range ids {
+			c.result(id)
+		}
+		c.result(c.get("x")).want(t, "valid request", 200, "")
+	})
 }
 
 func TestHTTP2DrainAndShutdown(t *testing.T) {

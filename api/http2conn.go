@@ -170,7 +170,10 @@ func (c *http2Conn) goAway() {
 }
 
 // abort closes the socket. Unlike closing the TLS connection, this never blocks.
-func (c *http2Conn) abort() { _ = c.tls.NetConn().Close() }
+func (c *http2Conn) abort() {
+	c.frames.abort()
+	_ = c.tls.NetConn().Close()
+}
 
 // charge adds to the connection's usage, and reports whether the client's shares allow the result.
 // If they do not, the usage is unchanged.

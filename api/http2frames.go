@@ -28,7 +28,10 @@ const (
 
 	frameData         = 0x0
 	frameHeaders      = 0x1
+	frameReset        = 0x3
+	frameGoAway       = 0x7
 	frameContinuation = 0x9
+	flagEndStream     = 0x1
 	flagEndHeaders    = 0x4
 )
 
@@ -40,13 +43,17 @@ var errFrameFlood = errors.New("client sent too many HTTP/2 frames without compl
 // Each received frame costs credit, except for the data of a request body. The connection earns
 // credit over time and by receiving responses, and fails when it has none left. This one rule
 // covers rapid resets, HPACK bombs, and floods of PING, SETTINGS, CONTINUATION and other frames.
-// The guard also applies a timeout to the connection preface and to each header block.
+// The guard also applies a timeout to the connection preface and to each header block, and stops
+// reading while the connection's [streamBacklog] is too long.
 type frameGuard struct {
 	net.Conn
 	headTimeout time.Duration
 	onFlood     func()
+	backlog     *streamBacklog
 	expectsData atomic.Bool   // whether a request with a body is in progress
 	closed      chan struct{} // closed by Close
+	aborted     chan struct{} // closed by abort
+	abortOnce   sync.Once
 	closeOnce   sync.Once
 	earned      atomic.Int64 // credit that has not yet been added to the credit field
 
@@ -59,12 +66,14 @@ type frameGuard struct {
 	inBlock     bool // whether a header block or the preface is incomplete
 	endsBlock   bool // whether the current frame completes the block
 	hasDeadline bool
+	unchecked   int // number of body bytes received since the backlog was last known to be empty
 	err         error
 }
 
 func newFrameGuard(conn net.Conn, headTimeout time.Duration, onFlood func()) *frameGuard {
 	return &frameGuard{
 		Conn: conn, headTimeout: headTimeout, onFlood: onFlood, closed: make(chan struct{}),
+		backlog: newStreamBacklog(), aborted: make(chan struct{}),
 		credit: maxFrameCredit, refilled: time.Now(), skip: prefaceBytes, inBlock: true, endsBlock: true,
 	}
 }
@@ -74,6 +83,9 @@ func (g *frameGuard) earn(credit int) { g.earned.Add(int64(credit)) }
 
 // Read implements io.Reader.
 func (g *frameGuard) Read(p []byte) (int, error) {
+	if g.err == nil && g.skip == 0 && g.filled == 0 && !g.inBlock {
+		g.err = g.waitForBacklog()
+	}
 	if g.err == nil && g.inBlock != g.hasDeadline {
 		var deadline time.Time
 		if g.hasDeadline = g.inBlock; g.inBlock {
@@ -91,6 +103,22 @@ func (g *frameGuard) Read(p []byte) (int, error) {
 		return 0, g.err
 	}
 	return n, err
+}
+
+// waitForBacklog delays the next frame while streams outside the handler could hold more memory
+// than the connection's slot pays for.
+func (g *frameGuard) waitForBacklog() error {
+	limit := maxBacklog
+	if g.unchecked > freeWindow {
+		limit, g.unchecked = 0, 0
+	}
+	return g.backlog.wait(limit, g.headTimeout, g.aborted)
+}
+
+// Write implements io.Writer.
+func (g *frameGuard) Write(p []byte) (int, error) {
+	g.backlog.sent(p)
+	return g.Conn.Write(p)
 }
 
 // scan follows the frame boundaries in received data, and reports whether the credit suffices.
@@ -118,12 +146,14 @@ func (g *frameGuard) scan(data []byte) bool {
 // startFrame charges the frame whose header has arrived, and reports whether the credit suffices.
 func (g *frameGuard) startFrame() bool {
 	h := &g.header
-	g.filled, g.skip = 0, int(h[0])<<16|int(h[1])<<8|int(h[2])
+	g.filled, g.skip = 0, payloadBytes(h)
+	g.backlog.received(h)
 	cost := int64(1 + g.skip/creditBytes)
 	switch kind, flags := h[3], h[4]; kind {
 	case frameHeaders, frameContinuation:
 		g.inBlock, g.endsBlock = true, flags&flagEndHeaders != 0
 	case frameData:
+		g.unchecked += g.skip
 		// A client can have a window of data in flight when its request is rejected. Such data is
 		// discarded without being parsed, so only small frames are charged.
 		if g.skip >= creditBytes || g.skip > 0 && g.expectsData.Load() {
@@ -136,8 +166,12 @@ func (g *frameGuard) startFrame() bool {
 	return g.credit >= 0
 }
 
+// abort interrupts a Read that is waiting for the backlog.
+func (g *frameGuard) abort() { g.abortOnce.Do(func() { close(g.aborted) }) }
+
 // Close implements io.Closer.
 func (g *frameGuard) Close() error {
 	defer g.closeOnce.Do(func() { close(g.closed) })
+	g.abort()
 	return g.Conn.Close()
 }

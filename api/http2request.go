@@ -27,6 +27,8 @@ var requestContexts = sync.Pool{New: func() any { return new(fasthttp.RequestCtx
 // ServeHTTP serves one stream. If the response is incomplete, it resets the stream.
 func (c *http2Conn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.server.metrics.http2Requests.Inc()
+	c.frames.backlog.addHandlers(1)
+	defer c.frames.backlog.addHandlers(-1)
 	if err := c.serveStream(newHTTP2Stream(c, w, r), r); err != nil {
 		c.server.metrics.abortedStreams.Inc()
 		panic(http.ErrAbortHandler) // This is the only way to make net/http reset a stream.

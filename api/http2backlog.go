@@ -1,0 +1,116 @@
+package api
+
+import (
+	"encoding/binary"
+	"errors"
+	"net"
+	"sync"
+	"time"
+)
+
+// maxBacklog is the maximum number of streams in a connection's [streamBacklog].
+const maxBacklog = 8
+
+var errBacklog = errors.New("client does not accept the responses to its invalid HTTP/2 requests")
+
+// streamBacklog counts the open streams of a connection that are not in the server's handler, and
+// that therefore no budget or timeout covers. A stream is normally in this state only briefly,
+// before and after the handler. However, net/http responds to some invalid requests itself, and
+// keeps their goroutines, headers and bodies until the client accepts the responses.
+//
+// It is safe for concurrent use.
+type streamBacklog struct {
+	changed chan struct{} // signals that the backlog may have shrunk
+
+	mu       sync.Mutex
+	open     map[uint32]struct{}
+	lastID   uint32
+	handlers int
+	finished bool // whether the connection accepts no more streams
+
+	// These fields follow the frame boundaries in sent data, like those of [frameGuard].
+	header       [frameHeaderBytes]byte
+	filled, skip int
+}
+
+func newStreamBacklog() *streamBacklog {
+	return &streamBacklog{changed: make(chan struct{}, 1), open: map[uint32]struct{}{}}
+}
+
+func streamID(header *[frameHeaderBytes]byte) uint32 {
+	return binary.BigEndian.Uint32(header[5:]) &^ (1 << 31)
+}
+
+func payloadBytes(header *[frameHeaderBytes]byte) int {
+	return int(binary.BigEndian.Uint32(header[:]) >> 8)
+}
+
+// received records a frame from the client.
+func (b *streamBacklog) received(header *[frameHeaderBytes]byte) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch kind, id := header[3], streamID(header); {
+	case kind == frameHeaders && id > b.lastID && !b.finished:
+		b.lastID, b.open[id] = id, struct{}{}
+	case kind == frameReset:
+		delete(b.open, id)
+	}
+}
+
+// sent records data that is sent to the client.
+func (b *streamBacklog) sent(data []byte) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	defer b.signal()
+	for {
+		skipped := min(b.skip, len(data))
+		n := copy(b.header[b.filled:], data[skipped:])
+		b.skip, b.filled, data = b.skip-skipped, b.filled+n, data[skipped+n:]
+		if b.filled < frameHeaderBytes {
+			return
+		}
+		b.filled, b.skip = 0, payloadBytes(&b.header)
+		switch kind, flags := b.header[3], b.header[4]; {
+		case kind == frameReset, (kind == frameData || kind == frameHeaders) && flags&flagEndStream != 0:
+			delete(b.open, streamID(&b.header))
+		case kind == frameGoAway: // net/http ignores later streams without resetting them.
+			b.finished = true
+		}
+	}
+}
+
+// addHandlers changes the number of running handlers.
+func (b *streamBacklog) addHandlers(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.handlers += n
+	b.signal()
+}
+
+func (b *streamBacklog) signal() {
+	select {
+	case b.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (b *streamBacklog) exceeds(limit int) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !b.finished && len(b.open)-b.handlers > limit
+}
+
+// wait blocks until the backlog has at most limit streams. It returns an error if closed is closed,
+// or if the connection makes no progress within the timeout. Calls must not be concurrent.
+func (b *streamBacklog) wait(limit int, timeout time.Duration, closed <-chan struct{}) error {
+	for b.exceeds(limit) {
+		select {
+		case <-b.changed:
+		case <-time.After(timeout):
+			return errBacklog
+		case <-closed:
+			return net.ErrClosed
+		}
+	}
+	return nil
+}
