@@ -273,6 +273,34 @@ func TestTLSNegotiation(t *testing.T) {
 	}
 }
 
+// failingListener returns an error other than net.ErrClosed after it has been closed.
+type failingListener struct{ net.Listener }
+
+func (l failingListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, io.ErrNoProgress
+	}
+	return conn, nil
+}
+
+func TestServeTLSReportsFailureWhileConnectionsAreOpen(t *testing.T) {
+	t.Parallel()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ts, served := &tlsServer{start(t, useStreamingData), t, ln.Addr().String()}, make(chan error, 1)
+	go func() { served <- ts.ServeTLS(failingListener{ln}, &tls.Config{Certificates: testCertificates()}) }()
+	c := ts.dialHTTP2(1, largeWindow)
+	c.awaitStatus(c.get("open"), 200)
+	_ = ln.Close()
+	waittest.Until(t, "ServeTLS returns", func() bool { return len(served) > 0 })
+	if err := <-served; !errors.Is(err, io.ErrNoProgress) {
+		t.Errorf("got %v, want the listener's error", err)
+	}
+}
+
 // TestHTTP2Responses sends the same requests to a node that handles them and to one that forwards
 // them.
 func TestHTTP2Responses(t *testing.T) {

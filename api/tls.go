@@ -36,11 +36,12 @@ func (s *Server) ServeTLS(ln net.Listener, config *tls.Config) error {
 	l.running.Go(l.acceptLoop)
 	err := s.http.Serve(wire.LingerListener(l))
 	_ = l.Close() // The listener is already closed unless accepting failed.
-	l.running.Wait()
-	l.sniffers.Wait()
 	if err != nil {
+		// Do not wait for the HTTP/2 connections, which stay open until the caller calls Shutdown.
 		return fmt.Errorf("api: serve %s: %w", ln.Addr(), err)
 	}
+	l.running.Wait()
+	l.sniffers.Wait()
 	return nil
 }
 
