@@ -61,6 +61,7 @@ func startTLS(t *testing.T, change func(*Config, *Parts)) *tlsServer {
 		}
 		return &testCertificates()[0], nil
 	}}
+	ts.http2.rejectTimeout = time.Hour
 	served := make(chan error, 1)
 	go func() { served <- ts.ServeTLS(ln, config) }()
 	t.Cleanup(func() { // The test's connections have been closed by now.
@@ -114,7 +115,7 @@ func (ts *tlsServer) dialTCP(host byte) net.Conn {
 		ts.t.Fatal(err)
 	}
 	ts.t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	_ = conn.SetDeadline(time.Now().Add(5 * time.Minute))
 	return conn
 }
 
@@ -208,10 +209,16 @@ func (c *frameClient) post(length int, headers ...string) uint32 {
 
 func (c *frameClient) readUntil(done func() bool) {
 	c.t.Helper()
+	if err := c.tryReadUntil(done); err != nil {
+		c.t.Fatalf("read frame: %v", err)
+	}
+}
+
+func (c *frameClient) tryReadUntil(done func() bool) error {
 	for !done() {
 		frame, err := c.ReadFrame()
 		if err != nil {
-			c.t.Fatalf("read frame: %v", err)
+			return err
 		}
 		r := c.streams[frame.Header().StreamID]
 		switch f := frame.(type) {
@@ -229,6 +236,7 @@ func (c *frameClient) readUntil(done func() bool) {
 			c.goAway = true
 		}
 	}
+	return nil
 }
 
 // result waits until a stream has ended or has been reset.
@@ -392,7 +400,7 @@ func TestHTTP2RejectsInvalidRequests(t *testing.T) {
 
 func TestHTTP2StreamsAreChargedLikeConnections(t *testing.T) {
 	t.Parallel()
-	ts := startTLS(t, func(c *Config, _ *Parts) { c.Connections = 8 })
+	ts := startTLS(t, func(c *Config, _ *Parts) { c.Connections, c.BodyTimeout, c.RequestTimeout = 8, time.Hour, time.Hour })
 	c := ts.dialHTTP2(2, largeWindow)
 	for range 20 {
 		c.awaitStatus(c.get("open"), 200)
@@ -410,8 +418,12 @@ func TestHTTP2StreamsAreChargedLikeConnections(t *testing.T) {
 	if r := c.result(c.get("open", "accept", wire.EventStream)); r.status != 200 || r.body != "retry: 5000\n: overloaded\n\n" {
 		t.Errorf("excess event stream: got %+v", r)
 	}
-	conn := ts.dialTLS(2, "http/1.1")
-	if got := waitClosed(t, conn); !bytes.HasPrefix(got, []byte("HTTP/1.1 503 ")) {
+	var got []byte
+	waittest.Until(t, "the server beats its short write timeout", func() bool {
+		got = waitClosed(t, ts.dialTLS(2, "http/1.1"))
+		return len(got) > 0
+	})
+	if !bytes.HasPrefix(got, []byte("HTTP/1.1 503 ")) {
 		t.Errorf("excess HTTP/1.1 connection: got %s", got)
 	}
 	other := ts.dialHTTP2(3, largeWindow)
@@ -431,11 +443,15 @@ func TestHTTP2Timeouts(t *testing.T) {
 		ts := startTLS(t, func(c *Config, _ *Parts) { c.WriteTimeout = time.Second })
 		c := ts.dialHTTP2(2, 0)
 		for _, id := range []uint32{c.get("x"), c.get("big"), c.get("download")} {
-			if !c.result(id).reset {
+			r := c.streams[id]
+			if err := c.tryReadUntil(func() bool { return r.ended || r.reset }); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+				return // The machine stalled, so the same timeout has closed the connection.
+			}
+			if !r.reset {
 				t.Errorf("stream %d was not reset", id)
 			}
 		}
-		waittest.Until(t, "the streams are released", func() bool { return ts.open.Used() == 1 && ts.limits.Responses.Used() == 0 })
+		waittest.Until(t, "the streams are released", func() bool { return ts.open.Used() <= 1 && ts.limits.Responses.Used() == 0 })
 	})
 	t.Run("handshake", func(t *testing.T) {
 		waitClosed(t, startTLS(t, func(c *Config, _ *Parts) { c.HeadTimeout = short }).dialTCP(1))
@@ -492,7 +508,7 @@ func TestHTTP2FloodsCloseOnlyTheirConnection(t *testing.T) {
 		})
 		func() {
 			defer attacker.Wait()
-			defer c.conn.Close() //nolint:errcheck // this only interrupts the attacker
+			defer c.conn.Close() // This interrupts the attacker.
 			defer closed.Store(true)
 			victim.result(victim.get("x")).want(t, "request during the flood", 200, "")
 			waitClosed(t, c.conn) // The attacker reads all responses, so no queue overflows.

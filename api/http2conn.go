@@ -42,6 +42,8 @@ type http2State struct {
 	windows  *fairshare.Pool // memory reserved for flow control windows, in bytes
 	rejected *fairshare.Pool // excess streams that are being sent an overload response
 
+	rejectTimeout time.Duration // a field so that tests can extend it
+
 	conns    atomic.Int64 // open connections
 	requests atomic.Int64 // admitted streams, excluding those that were taken over
 
@@ -53,7 +55,7 @@ type http2State struct {
 func newHTTP2State() *http2State {
 	h := &http2State{
 		windows: fairshare.NewPool(totalWindows), rejected: fairshare.NewPool(maxRejectedStreams),
-		drained: make(chan struct{}), stopping: make(chan struct{}),
+		drained: make(chan struct{}), stopping: make(chan struct{}), rejectTimeout: rejectTimeout,
 	}
 	h.drain, h.stop = sync.OnceFunc(func() { close(h.drained) }), sync.OnceFunc(func() { close(h.stopping) })
 	return h
@@ -105,7 +107,7 @@ func (s *Server) serveHTTP2(conn *tls.Conn, admitted bool) {
 		c.mu.usage.open, c.mu.slots = 1, 1
 		defer c.release(connUsage{open: 1})
 	} else {
-		defer time.AfterFunc(rejectTimeout, c.abort).Stop()
+		defer time.AfterFunc(s.http2.rejectTimeout, c.abort).Stop()
 	}
 	drained := s.http2.drained
 	if s.draining.Load() {

@@ -84,7 +84,7 @@ func (c *http2Conn) rejectStream(st *http2Stream, r *http.Request) error {
 	status, header, body := overloadResponse(r.Method == "GET" && strings.Contains(strings.ToLower(r.Header.Get("Accept")), wire.EventStream))
 	s.counts[status/100].Add(1)
 	st.writeHeader(status, header)
-	st.writing.set(time.Now().Add(rejectTimeout))
+	st.writing.set(time.Now().Add(s.http2.rejectTimeout))
 	if r.Method == "HEAD" {
 		return nil
 	}

@@ -111,7 +111,7 @@ func (s *Server) handshake(ctx context.Context, conn *tls.Conn, timeout time.Dur
 
 // rejectTLS sends an overload response on an excess connection, in the protocol that it negotiates.
 func (l *listener) rejectTLS(conn *tls.Conn) {
-	switch s := l.server; s.handshake(s.ctx, conn, rejectTimeout) {
+	switch s := l.server; s.handshake(s.ctx, conn, s.http2.rejectTimeout) {
 	case alpnHTTP2:
 		s.serveHTTP2(conn, false)
 	case alpnHTTP1:
