@@ -189,7 +189,11 @@ func (m *Manager) poll(ctx context.Context) {
 		if r == nil {
 			r = &nameRecord{state: state{Name: name}}
 		}
-		next[name] = hostState{record: r, served: r.cert}
+		h := hostState{record: r, served: r.cert}
+		if r.certErr != nil { // Another node may have sealed the record with a key that this node lacks.
+			h.served = m.snapshot()[name].served
+		}
+		next[name] = h
 	}
 	for _, r := range m.loaded {
 		h, approved := next[r.Name]
