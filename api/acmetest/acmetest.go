@@ -1,6 +1,6 @@
-// Package acmetest runs Pebble, the ACME test server of Let's Encrypt, on loopback. Pebble validates
-// challenges as a real certificate authority does. A local DNS server resolves host names to a load
-// balancer, which forwards the validation requests to the nodes under test.
+// Package acmetest runs Pebble, the ACME test server of Let's Encrypt, on loopback. Pebble
+// validates challenges as a real certificate authority does. A local DNS server resolves host names
+// to a load balancer, which forwards the validation requests to the nodes under test.
 package acmetest
 
 import (
@@ -131,7 +131,7 @@ func (c *CA) Served(addr, name string) *x509.Certificate {
 	if err != nil {
 		return nil
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	return conn.ConnectionState().PeerCertificates[0]
 }
 

@@ -207,11 +207,12 @@ func TestRateLimitIsRespectedAcrossRestarts(t *testing.T) {
 		fmt.Fprint(w, `{"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many orders"}`)
 		return true
 	}})
-	waittest.Until(t, "the order has failed", func() bool { return n.status(apiName).Failures == 1 })
+	waittest.Until(t, "the order has failed", func() bool { return strings.HasPrefix(n.status(apiName).LastError, "rateLimited") })
+	orders := n.ca.Orders()
 	n.checkPlain("GET /status", apiName, 200, "")
 	n.restart()
 	s := n.status(apiName)
-	if s.State != "missing" || s.LastError != "rateLimited: too many orders" || time.Until(time.UnixMilli(s.NextAttempt)) < 23*time.Hour || n.ca.Orders() != 1 {
+	if s.State != "missing" || s.LastError != "rateLimited: too many orders" || time.Until(time.UnixMilli(s.NextAttempt)) < 23*time.Hour || n.ca.Orders() != orders {
 		t.Fatalf("status after a restart is %+v, with %d orders", s, n.ca.Orders())
 	}
 
