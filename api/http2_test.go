@@ -475,7 +475,9 @@ func TestHTTP2Timeouts(t *testing.T) {
 
 func TestHTTP2FloodsCloseOnlyTheirConnection(t *testing.T) {
 	t.Parallel()
-	ts := startTLS(t, func(c *Config, _ *Parts) { c.HeadTimeout, c.IdleTimeout = time.Hour, time.Hour })
+	ts := startTLS(t, func(c *Config, _ *Parts) {
+		c.HeadTimeout, c.BodyTimeout, c.IdleTimeout = time.Hour, time.Hour, time.Hour
+	})
 	// The bomb stores a header of 3 KB in the dynamic table, and then refers to it 8,000 times.
 	var bomb bytes.Buffer
 	bomb.Write(headerBlock("GET", "/status"))
@@ -489,6 +491,19 @@ func TestHTTP2FloodsCloseOnlyTheirConnection(t *testing.T) {
 		"WINDOW_UPDATE": func(c *frameClient) { _ = c.WriteWindowUpdate(0, 1) },
 		"HPACK bomb":    func(c *frameClient) { c.openBlock(bomb.Bytes(), true) },
 		"rapid reset":   func(c *frameClient) { _ = c.WriteRSTStream(c.post(10), http2.ErrCodeCancel) },
+		"padding": func(c *frameClient) {
+			if c.nextID == 1 {
+				c.post(10)
+			}
+			_ = c.WriteDataPadded(1, false, nil, []byte{})
+		},
+		"DATA for a closed stream": func(c *frameClient) {
+			if c.nextID == 1 {
+				_ = c.WriteRSTStream(c.post(10), http2.ErrCodeCancel)
+				c.post(10)
+			}
+			_ = c.WriteData(1, false, []byte{0})
+		},
 		"CONTINUATION": func(c *frameClient) {
 			if c.nextID == 1 {
 				c.nextID = 3

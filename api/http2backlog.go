@@ -45,16 +45,19 @@ func payloadBytes(header *[frameHeaderBytes]byte) int {
 	return int(binary.BigEndian.Uint32(header[:]) >> 8)
 }
 
-// received records a frame from the client.
-func (b *streamBacklog) received(header *[frameHeaderBytes]byte) {
+// received records a frame from the client, and reports whether its stream is open.
+func (b *streamBacklog) received(header *[frameHeaderBytes]byte) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch kind, id := header[3], streamID(header); {
+	kind, id := header[3], streamID(header)
+	switch {
 	case kind == frameHeaders && id > b.lastID && !b.finished:
 		b.lastID, b.open[id] = id, struct{}{}
 	case kind == frameReset:
 		delete(b.open, id)
 	}
+	_, isOpen := b.open[id]
+	return isOpen
 }
 
 // sent records data that is sent to the client.

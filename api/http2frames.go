@@ -33,6 +33,7 @@ const (
 	frameContinuation = 0x9
 	flagEndStream     = 0x1
 	flagEndHeaders    = 0x4
+	flagPadded        = 0x8
 )
 
 var errFrameFlood = errors.New("client sent too many HTTP/2 frames without completing requests")
@@ -147,7 +148,7 @@ func (g *frameGuard) scan(data []byte) bool {
 func (g *frameGuard) startFrame() bool {
 	h := &g.header
 	g.filled, g.skip = 0, payloadBytes(h)
-	g.backlog.received(h)
+	isOpen := g.backlog.received(h)
 	cost := int64(1 + g.skip/creditBytes)
 	switch kind, flags := h[3], h[4]; kind {
 	case frameHeaders, frameContinuation:
@@ -156,7 +157,7 @@ func (g *frameGuard) startFrame() bool {
 		g.unchecked += g.skip
 		// A client can have a window of data in flight when its request is rejected. Such data is
 		// discarded without being parsed, so only small frames are charged.
-		if g.skip >= creditBytes || g.skip > 0 && g.expectsData.Load() {
+		if g.skip >= creditBytes || g.skip > 0 && isOpen && flags&flagPadded == 0 && g.expectsData.Load() {
 			return true
 		}
 	}
