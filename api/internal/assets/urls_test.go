@@ -200,7 +200,7 @@ func TestThumbnails(t *testing.T) {
 		t.Fatal(a.Body, err)
 	}
 
-	file := photo(t, testscale.Pick(400, 8000), testscale.Pick(300, 6000))
+	file := photo(t, testscale.Pick(400, 2000), testscale.Pick(300, 1500))
 	r.upload("PUT", "/pics/p", file)
 	a := r.wantThumbnail("/pics/p/_file?thumb=20x20f", 20, 15)
 	r.wantStatus(304, "/pics/p/_file?thumb=20x20f", "If-None-Match", a.Header.Get("ETag"))
@@ -233,6 +233,15 @@ func TestThumbnails(t *testing.T) {
 		if err != nil || !strings.Contains(metrics, "trellis_thumbnails_total"+want) {
 			t.Errorf("metrics lack %s: %v", want, err)
 		}
+	}
+
+	// A photo of 48 megapixels is within the limits, so it reaches the decoder. Its pixel data is
+	// missing, because decoding it can exceed the request timeout under the race detector.
+	large := photo(t, 8, 8)
+	copy(large.content[bytes.Index(large.content, []byte("\xff\xc0"))+5:], "\x17\x70\x1f\x40")
+	r.upload("PUT", "/pics/large", large)
+	if a := r.wantStatus(400, "/pics/large/_file?thumb=20x20"); !strings.Contains(a.Body, "invalid JPEG format") {
+		t.Error(a.Body)
 	}
 	admin.OK("PUT", "/pics/_settings", `{"thumbnails":null}`)
 	r.wantStatus(400, signed)
