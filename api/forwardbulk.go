@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -40,7 +41,25 @@ func isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
 	if segments := req.Segments(); len(segments) > 0 {
 		last = strings.ToLower(segments[len(segments)-1])
 	}
-	return last == "data" || last == "export" || assets.WantsData(req.Header("Accept"))
+	return last == "data" || last == "export" || isFileURL(req) || assets.WantsData(req.Header("Accept"))
+}
+
+// isFileURL reports whether a path ends with [fileWord] and an optional file name.
+func isFileURL(req *wire.Request) bool {
+	segments := req.Segments()
+	return slices.Contains(segments[max(0, len(segments)-2):], fileWord)
+}
+
+// extraResponseTime returns the time that another node may need for a request in addition to the
+// request timeout.
+func extraResponseTime(req *wire.Request) time.Duration {
+	switch {
+	case req.Long():
+		return wire.MaxActionTime
+	case isFileURL(req) && req.HasQuery("thumb"):
+		return assets.MaxThumbnailWait
+	}
+	return 0
 }
 
 // pacedConn is a connection to another node that extends its deadline after each chunk of a request
@@ -130,10 +149,7 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, node st
 	if sendErr != nil { // Sending can fail because the other node responded early, so still read its response.
 		wire.CloseUnread(fh)
 	}
-	wait := s.cfg.RequestTimeout + time.Duration(paced.written/minBulkRate)*time.Second
-	if req.Long() {
-		wait += wire.MaxActionTime
-	}
+	wait := s.cfg.RequestTimeout + time.Duration(paced.written/minBulkRate)*time.Second + extraResponseTime(req)
 	if err := conn.SetReadDeadline(time.Now().Add(wait)); err != nil {
 		return err
 	}

@@ -15,6 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valyala/fasthttp"
+
+	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -156,7 +159,7 @@ func TestDownloadsAreNotBuffered(t *testing.T) {
 		}()
 		return wire.Download(200, "text/csv", r, size+1), nil
 	})
-	for path, body := range map[string]string{"assets/x/d%61ta": "", "assets/x/data": "{}"} {
+	for path, body := range map[string]string{"assets/x/d%61ta": "", "assets/x/data": "{}", "docs/x/_file": "", "docs/x/_file/a.pdf?download": ""} {
 		req, err := http.NewRequest(http.MethodGet, f.url+path, strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
@@ -171,6 +174,20 @@ func TestDownloadsAreNotBuffered(t *testing.T) {
 		if err = errors.Join(err, res.Body.Close()); err != nil || n != size+1 {
 			t.Errorf("%s %s: %v %d, %d bytes", path, body, err, res.StatusCode, n)
 		}
+	}
+}
+
+// TestForwardedThumbnailMayWaitInTheQueue verifies that a node waits for a thumbnail as long as the
+// node that creates it may queue the request.
+func TestForwardedThumbnailMayWaitInTheQueue(t *testing.T) {
+	for target, want := range map[string]time.Duration{"/a/b/docs/x/_file/a.jpg?thumb=8x8": assets.MaxThumbnailWait, "/a/b/docs/x/_file": 0, "/a/b/docs?thumb=8x8": 0} {
+		var fh fasthttp.RequestCtx
+		fh.Request.SetRequestURI(target)
+		req, err := wire.NewRequest(t.Context(), &fh, &wire.Limits{Timeout: time.Hour})
+		if got := extraResponseTime(req); err != nil || got != want {
+			t.Errorf("%s: got %v, %v; want %v", target, got, err, want)
+		}
+		req.Abandon()
 	}
 }
 

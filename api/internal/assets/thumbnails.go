@@ -33,10 +33,10 @@ func DefaultThumbnailConfig() ThumbnailConfig {
 }
 
 const (
-	// maxThumbnailWait is the maximum time that a request waits for memory, or for another request
+	// MaxThumbnailWait is the maximum time that a request waits for memory, or for another request
 	// that creates the same thumbnail. It exceeds the request timeout, because a gallery requests
 	// all of its thumbnails concurrently, and browsers do not retry images.
-	maxThumbnailWait = time.Minute
+	MaxThumbnailWait = time.Minute
 	// maxQueuedThumbnails is the maximum number of requests that wait for memory.
 	maxQueuedThumbnails = 2048
 	// minFileCharge is the minimum memory that is reserved for a file. It limits the number of
@@ -135,7 +135,7 @@ func thumbnailName(name, mediaType string) string {
 
 // get returns a thumbnail from the cache, or creates it.
 func (t *thumbnailer) get(req *wire.Request, file *storedFile, size entity.ThumbnailSize) (thumbnail.Image, error) {
-	ctx, cancel := context.WithTimeout(req.StreamContext(), maxThumbnailWait)
+	ctx, cancel := context.WithTimeout(req.StreamContext(), MaxThumbnailWait)
 	defer cancel()
 	key := thumbnailKey{app: req.App.ID, blob: file.id, modified: file.modified.UnixMilli(), size: size}
 	created := false
