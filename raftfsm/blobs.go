@@ -185,6 +185,11 @@ func (m *Machine) attachToEntity(app entity.AppID, op *command.AttachBlob, b *en
 	if err := m.replaceBlob(app, res, op.Blob); err != nil {
 		return err
 	}
+	return m.putAttachedBlob(app, op, b)
+}
+
+// putAttachedBlob stores a blob that [Machine.attachableBlob] returned, and cancels its removal.
+func (m *Machine) putAttachedBlob(app entity.AppID, op *command.AttachBlob, b *entity.Blob) error {
 	m.putBlob(app, op.Blob, b)
 	if op.Whole {
 		if len(op.Data) > 0 {
@@ -296,7 +301,7 @@ func orEmpty(object []byte) []byte {
 	return object
 }
 
-// removeBlob removes an entity's blob. If the contents are in an object store, it schedules a task
+// removeBlob removes an attached blob. If the contents are in an object store, it schedules a task
 // that deletes the object.
 func (m *Machine) removeBlob(app entity.AppID, id entity.ID) error {
 	b, exists, err := storage.ReadBlob(m.batch, app, id)

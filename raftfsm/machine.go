@@ -605,13 +605,17 @@ func (m *Machine) dispatch(cmd *command.Command) (result, error) {
 	return m.dispatchModel(cmd)
 }
 
-// dispatchModel calls the handler for an operation on the data model, a team or functions.
+// dispatchModel calls the handler for an operation on the data model, a team, functions or a site.
 func (m *Machine) dispatchModel(cmd *command.Command) (result, error) {
 	switch op := cmd.Op.(type) {
 	case command.Deploy, command.Commit, command.QueueCalls, command.ChangeCall, command.SetSecret:
 		return m.atomically(func() (result, error) { return m.dispatchFunctions(cmd) })
 	case command.CreateAPIKey, command.RevokeAPIKey, command.RecordUses, command.RevokeSessions:
 		return result{}, m.dispatchSessions(cmd)
+	case command.DeploySite, command.RollBackSite, command.RemoveSite:
+		return m.atomically(func() (result, error) { return m.changeSite(cmd) })
+	case command.ChangeSiteHost:
+		return result{}, m.changeSiteHost(&op)
 	case command.Configure:
 		return m.atomically(func() (result, error) { return result{}, m.configure(cmd, &op) })
 	case command.FinishDrop:

@@ -217,7 +217,11 @@ func samples() []Command {
 		}}}},
 		Command{App: 16, Op: Configure{Collections: []CollectionChange{{
 			Settings: PutSettings{Collection: "items"}, Changed: ModelThumbnails, Model: entity.Model{Thumbnails: []string{"100x100", "800x600f"}},
-		}}}})
+		}}}},
+		Command{App: 16, Op: DeploySite{Blob: idOf(1), Whole: true, Data: []byte("a"), Files: 2, Size: 3, ManifestSize: 4}},
+		Command{App: 16, Op: RollBackSite{Release: 2}},
+		Command{App: 16, Op: RemoveSite{}},
+		Command{App: entity.Management, Op: ChangeSiteHost{Change: ApproveHost, Name: "a.example", Application: idOf(1)}})
 }
 
 func TestExactIncrementsNeedProtocol11(t *testing.T) {

@@ -117,6 +117,11 @@ const (
 	KindRevokeSessions Kind = 111
 
 	KindRecordAuditEvents Kind = 112
+
+	KindDeploySite     Kind = 115
+	KindRollBackSite   Kind = 116
+	KindRemoveSite     Kind = 117
+	KindChangeSiteHost Kind = 118
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -275,6 +280,11 @@ var specs = [...]spec{
 	KindRevokeSessions: {RevokeSessions{}, SessionsProtocol, ScopeApplications, 0},
 
 	KindRecordAuditEvents: {RecordAuditEvents{}, AuditProtocol, ScopeRegistry, 0},
+
+	KindDeploySite:     {DeploySite{}, SitesProtocol, ScopeFiles, 0},
+	KindRollBackSite:   {RollBackSite{}, SitesProtocol, ScopeFiles, 0},
+	KindRemoveSite:     {RemoveSite{}, SitesProtocol, ScopeFiles, 0},
+	KindChangeSiteHost: {ChangeSiteHost{}, SitesProtocol, ScopeRegistry, 0},
 }
 
 // spec returns the description of k. Its op field is nil if k is unknown.

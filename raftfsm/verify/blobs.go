@@ -80,6 +80,9 @@ func (c *checker) blob(k, v []byte) error {
 	if b.Written != b.Chunks() {
 		c.problem(k, "attached blob has only %d of %d chunks", b.Written, b.Chunks())
 	}
+	if b.Owner == (entity.End{}) {
+		return c.releaseBlob(k, id)
+	}
 	e, found, err := storage.ReadEntity(c.view, c.app, b.Owner.Collection, b.Owner.Seq)
 	if err == nil && (!found || e.Blob != id) {
 		c.problem(k, "blob is not referenced by its owner, entity %d of collection %d", b.Owner.Seq, b.Owner.Collection)

@@ -236,6 +236,10 @@ func (c *checker) visit(k, v []byte) error {
 		return c.chunk(k, v)
 	case keys.KindBlob:
 		return c.blob(k, v)
+	case keys.KindSite:
+		return c.site(k, v)
+	case keys.KindSiteHost:
+		return c.siteHost(k, v)
 	case keys.KindCounter:
 		return c.sum(k, v)
 	case keys.KindCounterName:

@@ -15,7 +15,8 @@ type Blob struct {
 	// is the number of chunks stored so far.
 	Chunk   uint64
 	Written uint64
-	// Owner is the entity that the blob is attached to, if any.
+	// Owner is the entity that the blob is attached to, if any. It is zero for the blob of a
+	// [SiteRelease].
 	Owner End
 	// Object is the name of the object that holds the contents in an external object store. If it
 	// is set, the blob has no chunks.
@@ -28,7 +29,7 @@ type BlobState byte
 // Blob states. Every unattached blob has a background task that will delete it.
 const (
 	BlobOpen     BlobState = 1 // the blob is being written and can be attached to an entity
-	BlobAttached BlobState = 2 // the blob is attached to an entity
+	BlobAttached BlobState = 2 // the blob is attached to an entity or to a release of a site
 	BlobDeleting BlobState = 3 // the blob can no longer be attached, and its object is being deleted
 )
 

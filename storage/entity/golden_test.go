@@ -90,6 +90,11 @@ func goldenRecords() map[string][]byte {
 			Created: 1700000000000, Expires: 1800000000000, LastUsed: 1700000000300, Roles: []string{"clerk"}, Permissions: []string{"get:/a"}}),
 		"API key 0": record.Append(nil, &entity.APIKey{FullAccess: true}),
 
+		"site 1": record.Append(nil, &entity.Site{Last: 3, Active: 2, Previous: 1,
+			Releases: []entity.SiteRelease{{Number: 2, Replaced: 1, Time: 1700000000000, Blob: id(1), Files: 4, Size: 300, ManifestSize: 5}}}),
+		"site host 1":       record.Append(nil, &entity.SiteHost{Application: id(1), Revoked: true, Modified: 1700000000000}),
+		"site hosts head 1": record.Append(nil, &entity.SiteHostsHead{Generation: 300, Count: 2}),
+
 		"session 1":       record.Append(nil, &entity.Session{First: [32]byte{1, 31: 2}, Epoch: 300, Created: 1700000000000, LastUsed: 1700000000300, UserAgent: "curl"}),
 		"session 0":       record.Append(nil, &entity.Session{}),
 		"session epoch 1": record.Append(nil, new(entity.SessionEpoch(300))),
