@@ -53,7 +53,9 @@ func (s *Site) StartAuthRequest(v Visit, callbackURL string, payload []byte) (Au
 	cookie := http.Cookie{
 		Name: name, Value: value, MaxAge: int(stateLifetime / time.Second), HttpOnly: true, Secure: v.secure(), SameSite: http.SameSiteLaxMode,
 	}
-	if at, err := url.Parse(callbackURL); err == nil {
+	if v.hostOnly() {
+		cookie.Path = "/"
+	} else if at, err := url.Parse(callbackURL); err == nil {
 		cookie.Path = path.Dir(at.EscapedPath())
 	}
 	return s.authRequest(value, base64.RawURLEncoding.EncodeToString(sealed)), Header{"Set-Cookie", cookie.String()}, nil

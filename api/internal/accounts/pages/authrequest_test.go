@@ -74,3 +74,21 @@ func FuzzReturn(f *testing.F) {
 		}
 	})
 }
+
+// A site on a related domain can set any cookie for the API's host, except one with the __Host-
+// prefix. With the sign-in cookie, it could sign a visitor in to the attacker's account.
+func TestCookieOfRelatedDomainIsIgnored(t *testing.T) {
+	var c clock
+	s, v := newSite(t, &c, nil), Visit{BaseURL: "https://api.example/x", HostCookies: true}
+	a, h, err := s.StartAuthRequest(v, testCallbackURL, nil)
+	if err != nil || !strings.HasPrefix(h.Value, "__Host-trellis-signin=") || !strings.Contains(h.Value, "; Path=/;") {
+		t.Fatalf("got %q, %v", h.Value, err)
+	}
+	own, _, _ := strings.Cut(h.Value, ";")
+	for cookie, want := range map[string]bool{own: true, strings.Replace(own, "__Host-", "__Secure-", 1): false} {
+		v.Cookie = cookie
+		if _, _, ok := s.FinishAuthRequest(v, testCallbackURL, a.State); ok != want {
+			t.Errorf("cookie %s: accepted is %v", cookie, ok)
+		}
+	}
+}

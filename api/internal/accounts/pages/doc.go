@@ -10,7 +10,7 @@
 // A form posts to its own URL without the query, so the token of an email link does not appear in
 // the URL of the next page. Each form contains a CSRF token, which is an HMAC of the form's
 // purpose, path and expiry and of a random cookie value. The cookie is HttpOnly, SameSite=Strict
-// and scoped to the page's directory. Any node can verify the token without stored state. Reloading
+// and limited to the API's host. Any node can verify the token without stored state. Reloading
 // a page or opening it in a second tab reuses the cookie value, so forms that are already open stay
 // valid.
 //
@@ -35,8 +35,8 @@
 // request form only sends an email, which any client can also request directly.
 //
 // The cookie is not tied to a session, so an attacker who can set cookies (from a sibling domain,
-// or on a network without TLS) can supply a matching cookie and token. With TLS, Sec-Fetch-Site
-// blocks the sibling domain and the __Secure- cookie prefix blocks the network attacker.
+// or on a network without TLS) can supply a matching cookie and token. With TLS, the __Host-
+// cookie prefix blocks both; see [Visit.HostCookies].
 //
 // The package has no knowledge of routes, email tokens or entities, and does not log. Rendering
 // never fails.

@@ -96,6 +96,9 @@ func (s *Site) form(v Visit, purpose Purpose) (token, cookie string) {
 		Secure:   v.secure(),
 		SameSite: http.SameSiteStrictMode,
 	}
+	if v.hostOnly() {
+		c.Path = "/"
+	}
 	return base64.RawURLEncoding.EncodeToString(b), c.String()
 }
 
@@ -159,9 +162,15 @@ func (v Visit) secure() bool {
 	return len(v.BaseURL) > 8 && strings.EqualFold(v.BaseURL[:8], "https://")
 }
 
-// cookieName returns the name of a cookie. Over HTTPS it adds the __Secure- prefix, so that
-// browsers accept the cookie only over TLS.
+// hostOnly reports whether cookies have the __Host- prefix, which requires the path "/".
+func (v Visit) hostOnly() bool { return v.HostCookies && v.secure() }
+
+// cookieName returns the name of a cookie. Over HTTPS it adds a prefix, so that browsers accept the
+// cookie only over TLS. With __Host-, they also reject it from a site on a related domain.
 func (v Visit) cookieName(what string) string {
+	if v.hostOnly() {
+		return "__Host-trellis-" + what
+	}
 	if v.secure() {
 		return "__Secure-trellis-" + what
 	}
