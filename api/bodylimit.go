@@ -31,7 +31,7 @@ func (s *Server) checkLength(h *fasthttp.RequestHeader) error {
 		method, segments := wire.Target(h)
 		inMemory, data := parts.bodyLimit(ctx, method, segments)
 		limit = min(limit, int64(inMemory))
-		if inMemory == wire.LargeBody && mayBeUpload(h.ContentType(), data) {
+		if inMemory == wire.LargeBody && (mayBeUpload(h.ContentType(), data) || parts.tables.top.find(segments).isUpload(method)) {
 			limit = max(limit, parts.UploadBytes)
 		}
 	}
@@ -70,6 +70,11 @@ func (e *endpoint) bodyLimit(method string) int {
 		return wire.MaxParameterBytes
 	}
 	return e.routes[method].bodyLimit()
+}
+
+// isUpload reports whether the endpoint's route for a method streams its body. e may be nil.
+func (e *endpoint) isUpload(method string) bool {
+	return e != nil && e.routes[method] != nil && e.routes[method].Upload
 }
 
 func (r *instrumentedRoute) bodyLimit() int { return cmp.Or(r.BodyBytes, wire.MaxParameterBytes) }

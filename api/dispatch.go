@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -59,6 +60,9 @@ type Parts struct {
 	// Access returns the permissions of a principal in an application. It returns an error if the
 	// credentials belong to another application.
 	Access func(context.Context, *auth.Principal, *wire.Application) (auth.Access, error)
+
+	// Sites, which may be nil, handles all requests for the host names of static sites.
+	Sites *sites.Service
 
 	// Audit, which may be nil, receives each request that this node responds to, with its error.
 	Audit func(*wire.Request, error)
@@ -288,7 +292,7 @@ func partitionSegments(segments []string) []string {
 		return segments[2:3]
 	case segments[0] == "management" && len(segments) > 5: // orgs/{org}/apps/{app}/…
 		switch strings.ToLower(segments[5]) {
-		case "access", "collections", "config", "exports", "functions", "import", "imports", "tasks", "webhooks":
+		case "access", "collections", "config", "exports", "functions", "import", "imports", "site", "tasks", "webhooks":
 			return []string{segments[2], segments[4]}
 		}
 	}

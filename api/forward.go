@@ -344,7 +344,7 @@ func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, parts *Pa
 	}
 	release := func() { s.forwarding.Release(from, 1) }
 	switch {
-	case isFeed(fh) && !req.Function:
+	case isFeed(fh) && !req.Function && !req.IsSite():
 		release()
 		return s.forwardStream(fh, req, node, parts.Dial)
 	case req.Long() || isBulk(fh, req):

@@ -14,6 +14,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
 
@@ -33,6 +34,9 @@ const (
 func isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
 	if n := fh.Request.Header.ContentLength(); n == -1 || n > bulkBytes || n > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType()) {
 		return true
+	}
+	if req.IsSite() {
+		return sites.MayBeLarge(req.Path())
 	}
 	if req.Method() != "GET" {
 		return false

@@ -15,6 +15,7 @@ type serverMetrics struct {
 	requests  *prometheus.CounterVec
 	durations *prometheus.HistogramVec
 	unrouted  *wire.Timings // requests that were rejected before they reached a route
+	site      *wire.Timings // requests for static sites
 	forwarded *wire.Timings // requests that another node handled
 
 	http1Requests, http2Requests prometheus.Counter
@@ -38,6 +39,7 @@ func newServerMetrics(reg prometheus.Registerer) serverMetrics {
 	m.protocolErrors = metrics.Counter(reg, "trellis_http2_protocol_errors_total", "Invalid or unexpected HTTP/2 frames received.")
 	m.abortedStreams = metrics.Counter(reg, "trellis_http2_aborted_streams_total", "HTTP/2 responses that were not completed because of a timeout, an error, overload or a reset by the client.")
 	m.unrouted, m.forwarded = m.timings("any", "none"), m.timings("any", "forwarded")
+	m.site = m.timings("any", siteRoute)
 	return m
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -190,8 +191,10 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	if s.serveRedirect(fh) {
 		return
 	}
+	t := s.findTarget(fh)
+	isAPI := t.err == nil && t.host.Kind == sites.APIHost
 	var session *wire.Session
-	if s.cfg.Portal {
+	if s.cfg.Portal && isAPI {
 		if session = wire.OpenSession(fh); session != nil {
 			defer session.Close()
 		}
@@ -201,12 +204,14 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 		wire.Fail(fh, fault.New(fault.BadRequest, "ambiguous request framing: conflicting, unsupported or folded headers"))
 	case len(fh.Request.Header.RequestURI()) > s.cfg.URIBytes:
 		wire.Fail(fh, fault.New(fault.URITooLong, "path and query string must be at most %d bytes long (got %d)", s.cfg.URIBytes, len(fh.Request.Header.RequestURI())))
+	case t.err == nil && !isAPI:
+		s.handleSite(fh, &t)
 	case session == nil && (s.receiveRateCounts(fh) || s.servePeerCall(fh)):
 		return
 	case fh.IsOptions() && isPreflight(&fh.Request.Header):
 		wire.Preflight(fh)
 	default:
-		s.handle(fh, session)
+		s.handle(fh, &t, session)
 	}
 	if s.draining.Load() && !fh.Hijacked() {
 		fh.SetConnectionClose()
@@ -221,10 +226,11 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	s.counts[class].Add(1)
 }
 
-func (s *Server) handle(fh *fasthttp.RequestCtx, session *wire.Session) {
+func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Session) {
 	ctx, span := s.cfg.Traces.StartRequest(s.parentContext(fh), traceHeader{&fh.Request.Header})
 	req, err := wire.NewRequest(ctx, fh, &s.limits)
-	req.SetClient(s.clientAddress(fh))
+	err = cmp.Or(t.err, err)
+	req.SetClient(t.addr, t.secure)
 	identifyAction(fh, req)
 	_, req.Monitoring = fh.Conn().(monitorConn)
 	_, req.Forwarded = fh.Conn().(peerConn)
@@ -232,6 +238,9 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, session *wire.Session) {
 	err = cmp.Or(err, receiveMutation(fh, req))
 	if session != nil {
 		err = cmp.Or(err, session.Admit(req))
+	}
+	if t.parts == nil { // Install may have been called since, but the host name is unchecked.
+		err = cmp.Or(err, errStarting())
 	}
 	var resp *wire.Response
 	if err == nil {

@@ -61,6 +61,13 @@ func (n *Node) publish(ctx context.Context) {
 	}
 }
 
+// IsRegistryRecent reports whether this node's replica of the registry is known to contain every
+// acknowledged change. It does not block.
+func (n *Node) IsRegistryRecent() bool {
+	r := n.hosted(entity.System)
+	return r != nil && (r.Standalone() || r.Recent(time.Now()))
+}
+
 // changesRegistry reports whether cmd can change registry data that is used to authorize requests.
 func changesRegistry(app entity.AppID, cmd *command.Command) bool {
 	return app == entity.Management && !cmd.KeepsVersion()

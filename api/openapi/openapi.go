@@ -236,6 +236,7 @@ var placeholders = map[string]string{
 	"team": "UUID of the team", "member": "UUID of the member, or me", "invitation": "UUID of the invitation",
 	"other": "collection of the other entity", "target": "UUID or name of the other entity", "job": "UUID of the job", "task": "ID of the task", "file": "UUID of the file",
 	"provider": "name of the identity provider", "service": "name of the identity provider", "node": "ID or name of the node", "partition": "number of the partition",
+	"host":     "host name of a site",
 	"domain":   "host name with an automatic certificate",
 	"filename": "any file name; it does not select the file", "plugin": "ignored", "deleted": "name or UUID of the deleted application",
 }

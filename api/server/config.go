@@ -3,8 +3,10 @@ package server
 import (
 	"crypto/tls"
 	"log/slog"
+	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/api"
@@ -19,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/functions"
 	"github.com/trellisdb/trellis/api/internal/management"
 	"github.com/trellisdb/trellis/api/internal/notifications"
+	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/webhooks"
@@ -60,6 +63,7 @@ type Config struct {
 	Push           push.Config
 	Webhooks       webhooks.Config
 	Functions      functions.Config
+	Sites          sites.Config // Start adds the host of API.BaseURL to Sites.APINames
 
 	// RequirePartitions makes Start fail if the cluster already exists and its number of partitions
 	// differs from Node.Partitions.
@@ -130,10 +134,20 @@ func DefaultConfig(dir string) Config {
 		Push:           push.DefaultConfig(),
 		Webhooks:       webhooks.Config{Config: egress.DefaultConfig()},
 		Functions:      functions.DefaultConfig(),
+		Sites:          sites.Config{Development: true},
 		Uploads:        assets.DefaultSpoolConfig(filepath.Join(dir, uploadsName)),
 		Thumbnails:     assets.DefaultThumbnailConfig(),
 		CountTimeout:   3 * time.Second,
 	}
+}
+
+// sitesConfig returns c.Sites with all configured host names of the API.
+func (c *Config) sitesConfig() sites.Config {
+	sc := c.Sites
+	if base, err := url.Parse(c.API.BaseURL); err == nil && base.Host != "" {
+		sc.APINames = append(slices.Clone(sc.APINames), base.Host)
+	}
+	return sc
 }
 
 // setDefaults fills in the dependencies that the caller has left nil.

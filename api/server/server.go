@@ -47,6 +47,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/notifications"
 	"github.com/trellisdb/trellis/api/internal/portal"
 	"github.com/trellisdb/trellis/api/internal/roles"
+	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/teams"
 	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/api/internal/transfer"
@@ -69,6 +70,7 @@ type Server struct {
 	Directory  *directory.Directory
 	AuditLog   *audit.Log
 	Assets     *assets.Store
+	Sites      *sites.Service
 	Data       *entities.Handlers
 	Recipients notifications.Recipients
 	Push       *push.Engine // nil if Config.CheckPush is set
@@ -194,6 +196,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	s.stopUses = s.Directory.StartRecordingUses(cfg.Log.With("part", "directory"), reg)
 	s.AuditLog = audit.Start(s.Node, s.Directory, cfg.Log, reg)
+	s.Sites = sites.New(cfg.sitesConfig(), sites.Parts{Cluster: s.Node, Directory: s.Directory, Assets: s.Assets, Metrics: reg})
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
 	scheduler.queue.GiveWayTo(cfg.API.Urgent)
@@ -254,7 +257,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	proposer.SetHooks(s.functions)
 	manage := management.New(cfg.Management, management.Parts{
 		Cluster: s.Node, Directory: s.Directory, Accounts: s.accounts, Schemas: s.validator, Passwords: passwords, Engine: queries,
-		Transfer: s.transfer, Webhooks: s.webhooks, Functions: s.functions, AuditLog: s.AuditLog, Log: cfg.Log,
+		Transfer: s.transfer, Webhooks: s.webhooks, Functions: s.functions, Sites: s.Sites, AuditLog: s.AuditLog, Log: cfg.Log,
 	})
 	s.startCertificates(ctx)
 	s.Node.ListenForCalls(s.functions.WakeQueue)
@@ -377,6 +380,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 		ResolveID:    manage.ResolveID,
 		Access:       manage.Access,
 		Audit:        s.AuditLog.Observe,
+		Sites:        s.Sites,
 		Routes: append(slices.Concat(manage.Routes(), systemRoutes(s.Node, queries), s.certificateRoutes(), counted),
 			wire.Route{Method: "POST", Pattern: batches.Pattern, BodyBytes: batches.MaxBytes, Handle: s.requests.Counting(batches.New(s.Data).Handle)}),
 		Descriptions: slices.Concat(management.Descriptions(), systemDescriptions(), certificateDescriptions(), []wire.Description{batches.Description()}, changes.Descriptions(),

@@ -195,6 +195,10 @@ var routes = map[string]string{
 	"PUT " + app + "/functions/secrets/{name}":      "functions.secret.set",
 	"DELETE " + app + "/functions/secrets/{name}":   "functions.secret.delete",
 	"GET " + app + "/functions/logs":                notRecorded,
+	"GET " + app + "/site":                          notRecorded,
+	"PUT " + app + "/site":                          "site.deploy",
+	"DELETE " + app + "/site":                       "site.undeploy",
+	"POST " + app + "/site/rollback":                "site.rollback",
 
 	"GET " + app + "/webhooks":                   notRecorded,
 	"POST " + app + "/webhooks":                  "webhook.create",
@@ -204,6 +208,9 @@ var routes = map[string]string{
 	"POST " + app + "/webhooks/{webhook}/secret": "webhook.rotate",
 
 	"GET /system/audit":                                     notRecorded,
+	"GET /system/hosts":                                     notRecorded,
+	"PUT /system/hosts/{host}":                              "host.approve",
+	"DELETE /system/hosts/{host}":                           "host.revoke",
 	"PUT /system/database/setup":                            "system.setup",
 	"PUT /system/database/bootstrap":                        "system.setup",
 	"GET,PUT /system/superuser/setup":                       "system.superuser",

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"net/url"
 	"slices"
 	"strings"
 	"unicode"
@@ -283,6 +285,23 @@ func (d *Directory) FirstOrganization(ctx context.Context) (id entity.ID, err er
 		return wrapRead("read the first organization", err)
 	})
 	return id, err
+}
+
+// BaseURLHosts returns the hosts in the base URLs that organizations have in their settings.
+func (d *Directory) BaseURLHosts(ctx context.Context) (hosts []string, err error) {
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		return scan(v, organizationsName, math.MaxInt, func(e entity.Entity) error {
+			o, err := organizationOf(e)
+			if err != nil {
+				return err
+			}
+			if base, err := url.Parse(o.Settings[SettingBaseURL]); err == nil && base.Host != "" {
+				hosts = append(hosts, base.Host)
+			}
+			return ctx.Err()
+		})
+	})
+	return hosts, err
 }
 
 // maxScannedOrganizations is the maximum number of records read for one page of organizations.

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/functions"
+	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/webhooks"
@@ -56,6 +57,7 @@ type Parts struct {
 	Transfer  *transfer.Handlers // handles exports and imports
 	Webhooks  *webhooks.Service
 	Functions *functions.Service
+	Sites     *sites.Service
 	AuditLog  *audit.Log
 	Log       *slog.Logger
 	Schemas   *validation.Validator

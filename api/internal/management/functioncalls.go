@@ -27,7 +27,7 @@ func (c *call) deleteCall() (*wire.Response, error) {
 
 func (c *call) changeCall(action string, change command.CallChange) (*wire.Response, error) {
 	id := c.segment("call")
-	if err := c.Functions.ChangeCall(c.Req.Context(), &c.app.Application, id, change, c.proposeForFunctions); err != nil {
+	if err := c.Functions.ChangeCall(c.Req.Context(), &c.app.Application, id, change, c.proposeInApplication); err != nil {
 		return nil, err
 	}
 	return wire.Management(action).Field("data", map[string]string{"id": id}), nil

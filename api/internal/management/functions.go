@@ -5,10 +5,13 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
 
-// proposeForFunctions proposes a command in the application named in the request path.
-func (c *call) proposeForFunctions(op command.Op) (command.Outcome, error) {
+// proposeInApplication proposes a command in the application named in the request path.
+func (c *call) proposeInApplication(op command.Op) (command.Outcome, error) {
 	return c.ProposeIn(c.app.Number, 0, op)
 }
+
+// proposeInRegistry proposes a command in the management application.
+func (c *call) proposeInRegistry(op command.Op) (command.Outcome, error) { return c.Propose(op) }
 
 func (c *call) showDeployment() (*wire.Response, error) {
 	return c.deploymentResponse(c.Functions.Deployment(c.Req.Context(), &c.app.Application))
@@ -19,11 +22,11 @@ func (c *call) deploy() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.deploymentResponse(c.Functions.Deploy(c.Req.Context(), &c.app.Application, body, c.proposeForFunctions))
+	return c.deploymentResponse(c.Functions.Deploy(c.Req.Context(), &c.app.Application, body, c.proposeInApplication))
 }
 
 func (c *call) undeploy() (*wire.Response, error) {
-	number, err := c.Functions.Undeploy(c.Req.Context(), &c.app.Application, c.proposeForFunctions)
+	number, err := c.Functions.Undeploy(c.Req.Context(), &c.app.Application, c.proposeInApplication)
 	return c.deploymentResponse(map[string]uint64{"number": number}, err)
 }
 

@@ -66,7 +66,7 @@ type pathInfo struct {
 	grants     bool // the body may contain client credentials to exchange for a token
 	emailLink  bool // the path is the target of a link in an email
 	mayForward bool // the request may be forwarded to another node, so its body must not be consumed
-	file       bool // the body is a file chunk, so it must not be searched for credentials
+	file       bool // the body is a file chunk or an archive, so it must not be searched for credentials
 }
 
 func classifyPath(segments []string) (p pathInfo) {
@@ -74,7 +74,8 @@ func classifyPath(segments []string) (p pathInfo) {
 		return p
 	}
 	p.management = segments[0] == "management"
-	p.mayForward = p.management && len(segments) > 5 && (strings.EqualFold(segments[5], "webhooks") || strings.EqualFold(segments[5], "functions"))
+	p.mayForward = p.management && len(segments) > 5 && (strings.EqualFold(segments[5], "webhooks") || strings.EqualFold(segments[5], "functions") || strings.EqualFold(segments[5], "site"))
+	p.file = p.management && len(segments) == 6 && strings.EqualFold(segments[5], "site")
 	switch strings.ToLower(segments[len(segments)-1]) {
 	case "token":
 		p.grants = true
@@ -125,8 +126,8 @@ func (h *Handlers) Routes() []wire.Route {
 	for _, r := range Routes() {
 		r.names = strings.Split(strings.TrimPrefix(r.Pattern, wire.ApplicationPrefix)[1:], "/")
 		route := wire.Route{Method: r.Method, Pattern: r.Pattern, Handle: func(req *wire.Request) (*wire.Response, error) { return h.serve(&r, req) }}
-		route.Conditional = r.flags&conditional != 0
-		if r.flags&largeBody != 0 {
+		route.Conditional, route.Upload = r.flags&conditional != 0, r.flags&upload != 0
+		if r.flags&(largeBody|upload) != 0 {
 			route.BodyBytes = wire.LargeBody
 		}
 		all = append(all, route)

@@ -18,7 +18,7 @@ func (r *Route) acceptsKeys() bool {
 		first, _, _ := strings.Cut(rest, "/")
 		return slices.Contains([]string{
 			"_size", "{collection}", "collection", "collections", "status", "access", "branding", "config", "ratelimits", "sia-provider",
-			"import", "imports", "export", "exports", "tasks", "functions", "webhooks",
+			"import", "imports", "export", "exports", "tasks", "functions", "site", "webhooks",
 		}, first)
 	}
 	const org = "/management/orgs/{org}"

@@ -48,6 +48,7 @@ const (
 	orgMayBeInactive // {org} need not be activated
 	orgMayBeDeleted  // {org} may refer to a deleted organization
 	conditional      // the handler evaluates If-Match
+	upload           // the handler streams the body, which may be as large as a file upload
 )
 
 // Routes returns this package's routes. The access control tests must cover every route in the
@@ -55,7 +56,7 @@ const (
 func Routes() []Route {
 	return slices.Concat(
 		apiKeyRoutes(), sessionRoutes(), tokenRoutes(), organizationRoutes(), memberRoutes(), applicationRoutes(), adminRoutes(), systemRoutes(),
-		accountRoutes(), mfaRoutes(), passwordlessRoutes(), linkRoutes(),
+		accountRoutes(), mfaRoutes(), passwordlessRoutes(), linkRoutes(), siteRoutes(),
 	)
 }
 

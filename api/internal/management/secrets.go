@@ -21,14 +21,14 @@ func (c *call) setSecret() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.Functions.SetSecret(&c.app.Application, c.secretName(), body, c.proposeForFunctions); err != nil {
+	if err := c.Functions.SetSecret(&c.app.Application, c.secretName(), body, c.proposeInApplication); err != nil {
 		return nil, err
 	}
 	return wire.Management("set function secret"), nil
 }
 
 func (c *call) deleteSecret() (*wire.Response, error) {
-	if err := c.Functions.DeleteSecret(c.secretName(), c.proposeForFunctions); err != nil {
+	if err := c.Functions.DeleteSecret(c.secretName(), c.proposeInApplication); err != nil {
 		return nil, err
 	}
 	return wire.Management("delete function secret"), nil

@@ -2,6 +2,7 @@ package management
 
 import (
 	"encoding/json"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -96,6 +97,11 @@ func (c *call) changeSettings() (*wire.Response, error) {
 	}
 	if len(sent)+len(c.Org.Settings) > maxSettings {
 		return nil, illegalArgument("organization must have at most %d settings", maxSettings)
+	}
+	if base, err := url.Parse(sent[directory.SettingBaseURL]); err == nil {
+		if err := c.Sites.CheckAPIName(c.Req.Context(), base.Host); err != nil {
+			return nil, err
+		}
 	}
 	patch := directory.Fields{}
 	for name, value := range sent {

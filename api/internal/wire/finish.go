@@ -68,7 +68,11 @@ func (r *Request) Finish(p *Response, err error) (errorID entity.ID) {
 	if err == nil && p.kind == rawResponse && !p.shared {
 		err = r.ReserveResponse(len(p.raw))
 	}
-	setCommonHeaders(r.fh)
+	if r.site {
+		setHeader(r.fh, "X-Content-Type-Options", "nosniff")
+	} else {
+		setCommonHeaders(r.fh)
+	}
 	if r.basic {
 		r.callback = ""
 		if !r.isAllowedOrigin() {

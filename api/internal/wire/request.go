@@ -125,6 +125,7 @@ type Request struct {
 	stale          bool           // whether the client accepts stale data
 	long           bool           // whether AllowLong has been called
 	noStore        bool           // whether caching of the response is forbidden
+	site           bool           // whether the request is for a static site
 	// hasCondition is true if the request is a write with an If-Match or If-None-Match header that
 	// has not been handled yet.
 	hasCondition bool
@@ -141,17 +142,7 @@ var requests = sync.Pool{New: func() any { return new(Request) }}
 // returned Request is never nil, and the caller must always complete it with [Request.Finish] or
 // [Request.Abandon].
 func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits) (*Request, error) {
-	r := requests.Get().(*Request)
-	r.fh, r.limits, r.budget = fh, limits, &r.ownBudget
-	r.body.limit = min(MaxParameterBytes, limits.BodyBytes)
-	r.start = fh.Time()
-	if r.start.IsZero() {
-		r.start = time.Now()
-	}
-	r.ctx = newDeadlineContext(parent, r.start, r.start.Add(limits.Timeout))
-	r.ctx.mu.req = r
-	r.path, r.rawQuery = splitTarget(string(fh.Request.Header.RequestURI()))
-	r.method = methodOf(fh.Method())
+	r := newRequest(parent, fh, limits)
 	var err, pathErr error
 	r.callback, err = r.findCallback()
 	if r.segments, pathErr = splitPath(r.segmentBuf[:0], r.path); pathErr != nil {
@@ -172,6 +163,21 @@ func NewRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits)
 		return r, r.Deferred
 	}
 	return r, r.findConsistency()
+}
+
+func newRequest(parent context.Context, fh *fasthttp.RequestCtx, limits *Limits) *Request {
+	r := requests.Get().(*Request)
+	r.fh, r.limits, r.budget = fh, limits, &r.ownBudget
+	r.body.limit = min(MaxParameterBytes, limits.BodyBytes)
+	r.start = fh.Time()
+	if r.start.IsZero() {
+		r.start = time.Now()
+	}
+	r.ctx = newDeadlineContext(parent, r.start, r.start.Add(limits.Timeout))
+	r.ctx.mu.req = r
+	r.path, r.rawQuery = splitTarget(string(fh.Request.Header.RequestURI()))
+	r.method = methodOf(fh.Method())
+	return r
 }
 
 // splitTarget returns the path and the query of a request target.

@@ -16,6 +16,9 @@ type Route struct {
 	// BodyBytes is the maximum body size after decompression, capped by the server's own limit.
 	// Zero means [MaxParameterBytes].
 	BodyBytes int
+	// Upload marks a route outside an application that streams its body with [Request.Upload]. The
+	// body may be as large as a file upload.
+	Upload bool
 	// Diagnostic marks a GET route that must work without a quorum and while the node is starting.
 	// On such a route, the caller is authenticated against the local replica, which may be stale.
 	Diagnostic bool

@@ -1,0 +1,289 @@
+package resttest_test
+
+import (
+	"archive/tar"
+	"bufio"
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/storage/objects/objectstest"
+)
+
+// siteClient deploys and requests the site of a sandbox.
+type siteClient struct {
+	*apitest.Rest
+	host  string
+	turns *atomic.Int64 // selects the next node of a cluster
+}
+
+func newSiteClient(r *apitest.Rest) siteClient {
+	c := siteClient{r, strings.Split(r.App, "/")[1] + ".example.org", new(atomic.Int64)}
+	c.approve(c.host, 200)
+	return c
+}
+
+func openSiteClient(t *testing.T, opts apitest.Options) siteClient {
+	t.Parallel()
+	s, err := apitest.OpenWith(t.TempDir()+"/data", opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return newSiteClient(&apitest.Rest{T: t, Server: s})
+}
+
+// call sends an API request as the superuser.
+func (c siteClient) call(method, path, contentType, body string, status int) apitest.Response {
+	c.Helper()
+	req, err := http.NewRequestWithContext(c.Context(), method, c.URL+path, strings.NewReader(body))
+	if err != nil {
+		c.Fatal(err)
+	}
+	req.SetBasicAuth(apitest.SuperuserName, apitest.SuperuserPassword)
+	req.Header.Set("Content-Type", cmp.Or(contentType, "application/json"))
+	a, err := c.Send(req)
+	if err != nil || a.Status != status {
+		c.Fatalf("%s %s: got %d %s, %v; want %d", method, path, a.Status, a.Body, err, status)
+	}
+	return a
+}
+
+func (c siteClient) approve(host string, status int) {
+	c.Helper()
+	c.call("PUT", "/system/hosts/"+host, "", `{"application":"`+c.App[1:]+`"}`, status)
+}
+
+func (c siteClient) sitePath() string {
+	return "/management/orgs/" + strings.Split(c.App, "/")[1] + "/apps/sandbox/site"
+}
+
+// deploy deploys pairs of file names and contents.
+func (c siteClient) deploy(status int, files ...string) {
+	c.Helper()
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for f := range slices.Chunk(files, 2) {
+		if err := w.WriteHeader(&tar.Header{Name: f[0], Size: int64(len(f[1]))}); err != nil {
+			c.Fatal(err)
+		}
+		_, _ = io.WriteString(w, f[1])
+	}
+	_ = w.Close()
+	// This is the content type that curl --data-binary sends.
+	c.call("PUT", c.sitePath(), "application/x-www-form-urlencoded", archive.String(), status)
+}
+
+// want sends a request line with headers, and checks the status and a prefix of the body. It sends
+// consecutive requests to different nodes, and retries while the cluster elects a leader.
+func (c siteClient) want(request string, status int, body string, headers ...string) apitest.Response {
+	c.Helper()
+	if !slices.ContainsFunc(headers, func(h string) bool { return strings.HasPrefix(h, "Host:") }) {
+		headers = append(headers, "Host: "+c.host)
+	}
+	a := c.exchange(request, headers)
+	for attempt := 0; a.Status == 503 && attempt < 10; attempt++ {
+		a = c.exchange(request, headers)
+	}
+	if a.Status != status || !strings.HasPrefix(a.Body, body) {
+		c.Fatalf("%s %q: got %d %.200q, want %d %.200q", request, headers, a.Status, a.Body, status, body)
+	}
+	return a
+}
+
+func (c siteClient) exchange(request string, headers []string) apitest.Response {
+	c.Helper()
+	node := c.Server
+	if c.Cluster != nil {
+		node = c.Cluster.Servers[c.turns.Add(1)%3]
+	}
+	conn, err := node.Dial(c.Context(), nil)
+	if err != nil {
+		c.Fatal(err)
+	}
+	defer conn.Close()
+	_, _ = fmt.Fprintf(conn, "%s HTTP/1.1\r\n%s\r\n\r\n", request, strings.Join(headers, "\r\n"))
+	resp, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: strings.Fields(request)[0]})
+	if err != nil {
+		c.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		c.Fatal(err)
+	}
+	return apitest.NewResponse(resp.StatusCode, resp.Header, text)
+}
+
+func (c siteClient) wantHeaders(a apitest.Response, pairs ...string) {
+	c.Helper()
+	for p := range slices.Chunk(pairs, 2) {
+		if got := strings.Join(a.Header.Values(p[0]), ", "); got != p[1] {
+			c.Errorf("%s is %q, want %q", p[0], got, p[1])
+		}
+	}
+}
+
+func TestSiteServesFiles(t *testing.T) {
+	t.Run("directly", func(t *testing.T) { checkSiteFiles(openSiteClient(t, apitest.Options{})) })
+	t.Run("forwarded from an object store", func(t *testing.T) {
+		bucket, err := objects.Open(objectstest.Start(t, "data").Config("data"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(bucket.Close)
+		checkSiteFiles(openSiteClient(t, apitest.Options{Forward: true, Config: func(c *server.Config) {
+			c.Objects, c.NewObjects = assets.Bucket{Client: bucket}, true
+		}}))
+	})
+}
+
+func checkSiteFiles(c siteClient) {
+	const script = "GET /assets/index-BxK3mP9a.js"
+	code, video := strings.Repeat("let a = 1;\n", 500), strings.Repeat("0123456789", 40_000)
+	c.want("GET /", 404, "Not Found")
+	c.deploy(200, "index.html", "home", script[5:], code, "docs/index.html", "docs", "about.html", "about", "a.mp4", video, "e\u0301 1.txt", "accent", "empty.txt", "")
+
+	home := c.want("GET /?callback=1&access_token=x", 200, "home", "Origin: https://evil.example")
+	c.wantHeaders(home, "Content-Type", "text/html; charset=utf-8", "Cache-Control", "no-cache", "X-Content-Type-Options", "nosniff", "Access-Control-Allow-Origin", "")
+	c.wantHeaders(c.want("GET /", 304, "", "If-None-Match: "+home.Header.Get("ETag")), "Cache-Control", "no-cache")
+	c.wantHeaders(c.want("HEAD /a.mp4", 200, ""), "Content-Length", "400000", "Content-Type", "video/mp4")
+	c.want("GET /a.mp4", 200, video)
+	c.wantHeaders(c.want("GET /a.mp4", 206, "34567", "Range: bytes=200003-200007"), "Content-Range", "bytes 200003-200007/400000")
+	c.want("GET /a.mp4", 200, video, "Range: bytes=3-7", `If-Range: "old"`)
+	c.want("GET /a.mp4", 416, "", "Range: bytes=400000-")
+	c.want("GET /%C3%A9%201.txt", 200, "accent")
+	c.wantHeaders(c.want("GET /empty.txt", 200, ""), "Content-Length", "0")
+
+	plain, zipped := c.want(script, 200, code, "Accept-Encoding: gzip;q=0"), c.want(script, 200, "\x1f\x8b", "Accept-Encoding: br, gzip")
+	c.wantHeaders(zipped, "Content-Encoding", "gzip", "Vary", "Accept-Encoding", "Cache-Control", "public, max-age=31536000, immutable", "Content-Type", "text/javascript; charset=utf-8")
+	z, err := gzip.NewReader(strings.NewReader(zipped.Body))
+	if err != nil {
+		c.Fatal(err)
+	}
+	if got, err := io.ReadAll(z); err != nil || string(got) != code || plain.Header.Get("ETag") == zipped.Header.Get("ETag") {
+		c.Errorf("compressed copy differs, or has the same ETag: %v", err)
+	}
+
+	c.want("GET /about", 200, "about")
+	c.want("GET /docs/", 200, "docs")
+	c.wantHeaders(c.want("GET /docs?a=1", 308, ""), "Location", "/docs/?a=1")
+	c.want("GET /todos/42", 200, "home")
+	c.want("GET /users/ann.lee", 200, "home", "Accept: text/html")
+	for _, path := range []string{"/users/ann.lee", "/assets/gone.js", "/A.mp4", "/.env", "/.well-known/webfinger"} {
+		c.want("GET "+path, 404, "Not Found")
+	}
+	for _, path := range []string{"/../index.html", "/docs/%2e%2e/about.html", "//docs", "/docs%2Findex.html", "/%5Cdocs", "/a%00", "/%ff"} {
+		c.want("GET "+path, 400, "")
+	}
+	c.want("GET /sw.js", 200, "console.warn", "Service-Worker: script")
+
+	c.deploy(200, "index.html", "new home", "404.html", "lost")
+	c.want("GET /todos/42", 404, "lost")
+	c.want("GET /about.html", 404, "lost")
+	c.want(script, 200, code)
+	c.deploy(200, "index.html", "newer home", "404.html", "lost", "200.html", "shell")
+	c.want("GET /todos/42", 200, "shell")
+	c.want(script, 404, "lost")
+	c.CheckConsistency()
+}
+
+func TestSiteReleasesAreVisibleOnEveryNode(t *testing.T) {
+	c := newSiteClient(three.Rest(t))
+	wantPage := func(text string) {
+		t.Helper()
+		for range 3 {
+			c.want("GET /", 200, text)
+		}
+	}
+	rollBack := func(query string, status int) { c.call("POST", c.sitePath()+"/rollback"+query, "", "", status) }
+	for n := 1; n <= 5; n++ {
+		c.deploy(200, "index.html", fmt.Sprint("page ", n))
+		wantPage(fmt.Sprint("page ", n))
+	}
+	c.deploy(400, "index.html", "broken", "../a", "")
+	wantPage("page 5")
+	rollBack("", 200)
+	wantPage("page 4")
+	rollBack("?release=1", 200)
+	rollBack("", 404)
+	c.deploy(200, "index.html", "page 6", "large.png", strings.Repeat("x", 300_000)) // This removes release 2.
+	rollBack("?release=2", 404)
+	rollBack("", 200)
+	wantPage("page 1")
+	c.CheckConsistency()
+	c.call("DELETE", c.sitePath(), "", "", 200)
+	c.want("GET /", 404, "Not Found")
+	c.CheckConsistency()
+}
+
+func TestSiteNeverSharesAnOriginWithTheAPI(t *testing.T) {
+	c := openSiteClient(t, apitest.Options{Config: func(c *server.Config) {
+		c.API.BaseURL, c.API.TrustedProxies = "https://api.example.org", []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	}})
+	c.deploy(200, "index.html", "home", "404.html", "lost")
+	c.approve("B%C3%BCcher.example.", 200)
+	for _, host := range []string{c.host, "ACME.Example.ORG.:8443", "xn--bcher-kva.example", "sandbox.acme.localhost:8080"} {
+		for _, path := range []string{"/portal/", "/portal/api/management/me", "/client.js", "/status", "/metrics", "/docs", "/system/hosts", "/acme/sandbox/users", "/acme/sandbox/authorize"} {
+			c.want("GET "+path, 404, "lost", "Host: "+host, "Authorization: Bearer "+c.Admin)
+		}
+		for _, method := range []string{"POST", "PUT", "DELETE", "OPTIONS", "PATCH"} {
+			c.wantHeaders(c.want(method+" /acme/sandbox/items", 405, "", "Host: "+host), "Allow", "GET, HEAD")
+		}
+	}
+	for _, host := range []string{"api.example.org", "localhost", "[::1]:80", "other.example.org"} {
+		c.want("GET /status", 200, "{", "Host: "+host, "X-Trellis-Site: true")
+	}
+
+	// A proxy may replace the Host header, but no header or target crosses the boundary.
+	c.wantHeaders(c.want("GET /", 200, "home", "Host: 10.0.0.1", "X-Forwarded-Host: "+c.host), "Vary", "X-Forwarded-Host, Forwarded")
+	c.want("GET /status", 400, "", "X-Forwarded-Host: api.example.org")
+	c.want("GET /status", 400, "", "Forwarded: host=localhost")
+	c.want("GET /", 400, "", "Host: api.example.org", "X-Forwarded-Host: "+c.host)
+	c.want("GET http://api.example.org/status", 400, "")
+	c.want("GET http://"+c.host+"/", 400, "", "Host: api.example.org")
+	c.want("GET http://"+c.host+"/", 200, "home")
+	c.want("GET /", 404, "Not Found", "Host: sandbox.acme.localhost", "X-Forwarded-For: 192.0.2.1")
+
+	const settings = "/management/orgs/acme/config"
+	c.call("PUT", settings, "", `{"usergrid.api.url.base":"https://`+c.host+`"}`, 409)
+	c.call("PUT", settings, "", `{"usergrid.api.url.base":"https://own.example.org"}`, 200)
+	for _, host := range []string{"API.example.org.", "own.example.org", "localhost", "a.b.localhost", "127.0.0.1", "0x7f.1", "*.example.org", "a.example.org:80", "a..org"} {
+		c.approve(host, 400)
+	}
+
+	// A revoked name serves nothing until it is forgotten.
+	c.call("DELETE", "/system/hosts/"+c.host, "", "", 200)
+	c.wantHeaders(c.want("GET /status", 410, "Gone"), "Clear-Site-Data", `"cache", "storage"`)
+	if hosts, err := c.Sites.Hosts(t.Context()); err != nil || !slices.Equal(hosts, []string{"xn--bcher-kva.example"}) {
+		t.Errorf("approved names: %q, %v", hosts, err)
+	}
+	c.call("POST", "/management/orgs/acme/apps", "", `{"name":"other"}`, 200)
+	c.call("PUT", "/system/hosts/"+c.host, "", `{"application":"acme/other"}`, 409)
+	c.call("GET", "/system/hosts", "", "", 200)
+	c.call("DELETE", "/system/hosts/"+c.host+"?forget=true", "", "", 200)
+	c.want("GET /status", 200, "{")
+}
+
+func TestProductionServerHasNoDevelopmentHosts(t *testing.T) {
+	c := openSiteClient(t, apitest.Options{Config: func(c *server.Config) { c.Sites.Development = false }})
+	c.deploy(200, "index.html", "home")
+	c.want("GET /", 404, "Not Found", "Host: sandbox.acme.localhost")
+	c.want("GET /status", 200, "{", "Host: localhost", "X-Forwarded-Host: "+c.host) // The client is not a trusted proxy.
+}

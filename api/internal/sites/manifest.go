@@ -1,0 +1,137 @@
+package sites
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"sync"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/record"
+)
+
+const (
+	maxFiles         = 10_000  // files in one release
+	maxManifestBytes = 1 << 20 // encoded size of a manifest
+	maxCacheBytes    = 32 << 20
+	// fileOverhead is the approximate memory that a cached file needs in addition to its encoding.
+	fileOverhead = 128
+)
+
+// file is an entry of a manifest.
+type file struct {
+	path     string
+	size     int64
+	gzipSize int64    // size of the compressed copy that follows the contents; 0 if there is none
+	sum      [16]byte // start of the SHA-256 hash of the contents
+	offset   int64    // position of the contents in the blob; not stored
+}
+
+// fileList is the stored form of a manifest. The files are in the order of their contents.
+type fileList []file
+
+// Fields implements [record.Record].
+func (l *fileList) Fields(c *record.Codec) {
+	c.Version(1)
+	for i := range record.List(c, (*[]file)(l), len(file{}.sum)) {
+		f := &(*l)[i]
+		c.Text(&f.path)
+		c.Unsigned(&f.size, &f.gzipSize)
+		c.Fixed(f.sum[:])
+	}
+}
+
+// manifest maps the paths of a release to its files. It is immutable.
+type manifest struct {
+	files  map[string]*file
+	weight int64 // approximate memory use, in bytes
+}
+
+// decodeManifest decodes the manifest of a release whose files occupy contentSize bytes.
+func decodeManifest(raw []byte, contentSize int64) (*manifest, error) {
+	var list fileList
+	if err := entity.Decode(raw, &list); err != nil {
+		return nil, err
+	}
+	m := &manifest{files: make(map[string]*file, len(list)), weight: int64(len(raw) + fileOverhead*(len(list)+2))}
+	var offset int64
+	for i := range list {
+		f := &list[i]
+		if left := contentSize - offset; f.size > left || f.gzipSize > left-f.size {
+			return nil, fault.New(fault.Corrupt, "file %q exceeds the blob of its release", f.path)
+		}
+		f.offset, m.files[f.path] = offset, f
+		offset += f.size + f.gzipSize
+	}
+	return m, nil
+}
+
+// manifestCache holds the most recently used manifests, by the IDs of their blobs.
+type manifestCache struct {
+	mu struct {
+		sync.Mutex
+		entries *simplelru.LRU[entity.ID, *manifest]
+		bytes   int64
+	}
+}
+
+func newManifestCache() *manifestCache {
+	c := new(manifestCache)
+	// NewLRU fails only if the size is not positive.
+	c.mu.entries, _ = simplelru.NewLRU(math.MaxInt, func(_ entity.ID, m *manifest) { c.mu.bytes -= m.weight })
+	return c
+}
+
+func (c *manifestCache) size() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.bytes
+}
+
+func (c *manifestCache) get(blob entity.ID) (*manifest, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.entries.Get(blob)
+}
+
+func (c *manifestCache) add(blob entity.ID, m *manifest) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.entries.Remove(blob)
+	c.mu.entries.Add(blob, m)
+	for c.mu.bytes += m.weight; c.mu.bytes > maxCacheBytes; {
+		c.mu.entries.RemoveOldest()
+	}
+}
+
+// manifestOf returns the manifest of a release. Loading it is charged to the request's budgets.
+func (s *Service) manifestOf(req *wire.Request, r *release) (m *manifest, err error) {
+	if m, ok := s.manifests.get(r.Blob); ok {
+		return m, nil
+	}
+	size, total := int64(r.ManifestSize), int64(r.blob.Size)                          // #nosec G115 -- both are bounded by the size of a blob
+	if err := req.Reserve(int(2*r.ManifestSize + fileOverhead*r.Files)); err != nil { // #nosec G115 -- bounded by Deploy
+		return nil, err
+	}
+	body, err := s.parts.Assets.Open(req.Context(), req.App.Number, r.Blob, &r.blob, total-size, size)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = body.Close() }() // Closing a reader cannot lose data.
+	raw := make([]byte, size)
+	if _, err := io.ReadFull(body, raw); err != nil {
+		return nil, fmt.Errorf("read manifest of release %d: %w", r.Number, err)
+	}
+	err = req.Compute(len(raw), func() (err error) {
+		m, err = decodeManifest(raw, total-size)
+		return err
+	})
+	if err == nil {
+		s.manifests.add(r.Blob, m)
+	}
+	return m, err
+}

@@ -1,0 +1,266 @@
+package sites
+
+import (
+	"archive/tar"
+	"bufio"
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"errors"
+	"hash"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/record"
+)
+
+const (
+	minCompressBytes = 256      // size below which a file gets no compressed copy
+	maxCompressBytes = 16 << 20 // size above which a file gets no compressed copy
+	packChunkBytes   = 64 << 10
+	// maxEntries limits the files and directories of an archive.
+	maxEntries = 2 * maxFiles
+	// entryBytes is the allowance for the headers and padding of each entry of an archive.
+	entryBytes = 4 << 10
+	// packerBytes is the approximate memory use of a packer's buffers, compressor and decompressor,
+	// including the largest header that package tar accepts.
+	packerBytes = 3 << 20
+)
+
+// budget accounts for the resources that a request uses. It is implemented by [wire.Request].
+type budget interface {
+	Reserve(n int) error
+	Compute(size int, f func() error) error
+	ResetDeadline()
+}
+
+// packer is a reader that converts a tar archive into the blob of a release.
+type packer struct {
+	budget  budget
+	archive *tar.Reader
+	inputs  []*limitedReader // the archive before and after decompression
+	limit   int64            // maximum size of the blob
+
+	files        fileList
+	folded       map[string]string // paths of the files by their case-folded form
+	entries      int
+	manifestSize int   // an upper bound until done is set
+	written      int64 // size of the blob so far
+	pending      []byte
+	done         bool
+
+	// These fields describe the last entry of files.
+	reading, compressing bool
+	sum                  hash.Hash
+	compressor           *gzip.Writer
+	compressed           bytes.Buffer
+
+	chunk []byte
+}
+
+// limitedReader fails after left bytes. It also waits for its turn at the CPU after each read,
+// because decompressing and skipping headers takes time even if it yields no file contents.
+type limitedReader struct {
+	src    io.Reader
+	budget budget
+	left   int64
+}
+
+// Read implements io.Reader.
+func (r *limitedReader) Read(p []byte) (int, error) {
+	if r.left <= 0 {
+		return 0, fault.New(fault.RequestTooLarge, "archive has too many bytes of headers or padding")
+	}
+	n, err := r.src.Read(p[:min(int64(len(p)), r.left)])
+	r.left -= int64(n)
+	r.budget.ResetDeadline() // Time spent waiting for the client does not count.
+	if err == nil {
+		err = r.budget.Compute(n, func() error { return nil })
+	}
+	return n, err
+}
+
+// newPacker returns a packer for a tar archive, which may be compressed with gzip. The blob may be
+// at most limit bytes long.
+func newPacker(b budget, archive io.Reader, limit int64) (*packer, error) {
+	if err := b.Reserve(packerBytes); err != nil {
+		return nil, err
+	}
+	p := &packer{budget: b, limit: limit, folded: make(map[string]string), sum: sha256.New(), chunk: make([]byte, packChunkBytes), manifestSize: 8}
+	p.compressor = gzip.NewWriter(&p.compressed)
+	bound := func(src io.Reader) io.Reader {
+		r := &limitedReader{src, b, 1 << 20} // Each entry raises the limit; see nextFile.
+		p.inputs = append(p.inputs, r)
+		return r
+	}
+	buffered := bufio.NewReaderSize(bound(archive), packChunkBytes)
+	if magic, err := buffered.Peek(2); err != nil {
+		return nil, archiveError(err)
+	} else if string(magic) != "\x1f\x8b" {
+		p.archive = tar.NewReader(buffered)
+		return p, nil
+	}
+	z, err := gzip.NewReader(buffered)
+	if err != nil {
+		return nil, archiveError(err)
+	}
+	p.archive = tar.NewReader(bound(z))
+	return p, nil
+}
+
+// archiveError reports err as a malformed archive, unless it already has an error code.
+func archiveError(err error) error {
+	if fault.CodeOf(err) != fault.Uncaught {
+		return err
+	}
+	return fault.New(fault.IllegalArgument, "body must be a tar archive, optionally compressed with gzip: %.100s", err.Error())
+}
+
+// Read implements io.Reader.
+func (p *packer) Read(dst []byte) (n int, err error) {
+	for len(p.pending) == 0 {
+		switch {
+		case p.done:
+			return 0, io.EOF
+		case p.reading:
+			err = p.readChunk()
+		default:
+			err = p.nextFile()
+		}
+		if p.written += int64(len(p.pending)); err == nil && p.written > p.limit {
+			err = p.errTooLarge()
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	n = copy(dst, p.pending)
+	p.pending = p.pending[n:]
+	return n, nil
+}
+
+func (p *packer) errTooLarge() error {
+	return fault.New(fault.RequestTooLarge, "site exceeds the limit of %d bytes, which includes a compressed copy of each text file", p.limit)
+}
+
+// nextFile processes the next header of the archive.
+func (p *packer) nextFile() error {
+	h, err := p.archive.Next()
+	if errors.Is(err, io.EOF) {
+		return p.finish()
+	}
+	if err != nil {
+		return archiveError(err)
+	}
+	if p.entries++; p.entries > maxEntries || h.Typeflag == tar.TypeReg && len(p.files) == maxFiles {
+		return fault.New(fault.RequestTooLarge, "site must have at most %d files and as many directories", maxFiles)
+	}
+	switch h.Typeflag {
+	case tar.TypeDir, tar.TypeXGlobalHeader:
+		p.allow(entryBytes)
+		return nil
+	case tar.TypeReg:
+		return p.startFile(h)
+	}
+	return fault.New(fault.IllegalArgument, "%.200q must be a regular file or a directory; links are not supported", h.Name)
+}
+
+// allow raises the limits on the size of the archive.
+func (p *packer) allow(n int64) {
+	for _, input := range p.inputs {
+		input.left += n
+	}
+}
+
+func (p *packer) startFile(h *tar.Header) error {
+	name, err := parseFileName(h.Name)
+	if err != nil {
+		return err
+	}
+	folded := keys.Fold(name)
+	if other, exists := p.folded[folded]; exists {
+		return fault.New(fault.IllegalArgument, "file names %q and %q must differ in more than case or Unicode normalization", other, name)
+	}
+	if h.Size > p.limit-p.written {
+		return p.errTooLarge()
+	}
+	if p.manifestSize += len(name) + 32; p.manifestSize > maxManifestBytes {
+		return fault.New(fault.RequestTooLarge, "file names of the site exceed the limit of %d bytes in total", maxManifestBytes)
+	}
+	p.allow(entryBytes + h.Size + h.Size/64)
+	t, _ := typeOf(name)
+	p.compressing = t.compress && h.Size >= minCompressBytes && h.Size <= maxCompressBytes
+	memory, capacity := 3*len(name)+2*fileOverhead, 0
+	if p.compressing {
+		// Incompressible input grows slightly.
+		if capacity = int(h.Size + h.Size/64 + 1<<10); capacity > p.compressed.Cap() {
+			memory += capacity - p.compressed.Cap()
+		}
+	}
+	if err := p.budget.Reserve(memory); err != nil {
+		return err
+	}
+	if capacity > p.compressed.Cap() {
+		p.compressed = *bytes.NewBuffer(make([]byte, 0, capacity))
+	}
+	if p.compressing {
+		p.compressed.Reset()
+		p.compressor.Reset(&p.compressed)
+	}
+	// Copy the name, which may be part of a much larger header.
+	name = strings.Clone(name)
+	p.folded[keys.Fold(name)], p.files, p.reading = name, append(p.files, file{path: name, size: h.Size}), true
+	p.sum.Reset()
+	return nil
+}
+
+// readChunk emits the next chunk of the current file or, at its end, its compressed copy.
+func (p *packer) readChunk() error {
+	n, err := p.archive.Read(p.chunk)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return archiveError(err)
+	}
+	if n == 0 && err != nil {
+		return p.endFile()
+	}
+	p.pending = p.chunk[:n]
+	return p.budget.Compute(n, func() (err error) {
+		_, _ = p.sum.Write(p.pending) // hash.Write never returns an error.
+		if p.compressing {
+			_, err = p.compressor.Write(p.pending)
+		}
+		return err
+	})
+}
+
+func (p *packer) endFile() error {
+	f := &p.files[len(p.files)-1]
+	copy(f.sum[:], p.sum.Sum(nil))
+	if p.reading = false; !p.compressing {
+		return nil
+	}
+	if err := p.budget.Compute(packChunkBytes, p.compressor.Close); err != nil {
+		return err
+	}
+	if size := int64(p.compressed.Len()); size < f.size-f.size/10 {
+		f.gzipSize, p.pending = size, p.compressed.Bytes()
+	}
+	return nil
+}
+
+// finish emits the manifest.
+func (p *packer) finish() error {
+	// Read to the end, so that the checksum of a compressed archive is verified.
+	if _, err := io.Copy(io.Discard, p.inputs[len(p.inputs)-1]); err != nil {
+		return archiveError(err)
+	}
+	if !slices.ContainsFunc(p.files, func(f file) bool { return f.path == indexPage || f.path == fallbackPage }) {
+		return fault.New(fault.IllegalArgument, "missing %s at the top level of the site", indexPage)
+	}
+	p.pending, p.done = record.Append(nil, &p.files), true
+	p.manifestSize = len(p.pending)
+	return nil
+}

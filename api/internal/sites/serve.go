@@ -1,0 +1,227 @@
+package sites
+
+import (
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// These files have a special meaning.
+const (
+	indexPage    = "index.html"
+	fallbackPage = "200.html"
+	notFoundPage = "404.html"
+)
+
+// retiredWorker replaces a service worker whose file no longer exists. Browsers keep running a
+// worker if the check for an update fails, so an error response would not remove it.
+const retiredWorker = `console.warn("The script of this service worker does not exist. Unregistering the worker.");
+self.addEventListener("install", () => self.skipWaiting());
+self.addEventListener("activate", (event) => event.waitUntil(self.registration.unregister()));
+`
+
+// plain returns a response that consists of the text of a status code.
+func plain(status int) *wire.Response {
+	return wire.Raw(status, textType, []byte(http.StatusText(status)+"\n")).Header("Cache-Control", "no-store")
+}
+
+func wantsWorker(req *wire.Request) bool { return req.Header("Service-Worker") == "script" }
+
+// missing returns the response for a file that does not exist.
+func missing(req *wire.Request, status int) *wire.Response {
+	if wantsWorker(req) {
+		return wire.Raw(http.StatusOK, scriptType, []byte(retiredWorker)).Header("Cache-Control", "no-store")
+	}
+	return plain(status)
+}
+
+// Serve responds to a request for a host name that is not an [APIHost]. Once it has found the
+// application, it calls admit, which may reject the request. Serve returns a NoReplica error if
+// another node must handle the request.
+func (s *Service) Serve(req *wire.Request, host Host, admit func(*wire.Application) error) (*wire.Response, error) {
+	name, valid := parseRequestPath(req.Path())
+	switch {
+	case req.Method() != "GET":
+		return plain(http.StatusMethodNotAllowed).Header("Allow", "GET, HEAD"), nil
+	case !valid:
+		return plain(http.StatusBadRequest), nil
+	case host.Kind == RevokedHost:
+		// Do not clear cookies, because browsers would clear them for the whole registrable domain.
+		return missing(req, http.StatusGone).Header("Clear-Site-Data", `"cache", "storage"`), nil
+	case host.Kind == ConflictingHost:
+		return nil, fault.New(fault.Conflict, "this host name is configured for the API, but has been approved for a site; the superuser must revoke and forget it through another name")
+	}
+	app, err := s.applicationOf(req, host)
+	if fault.Is(err, fault.OrganizationApplicationNotFound) || err == nil && app == nil {
+		return missing(req, http.StatusNotFound), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	req.App = &app.Application
+	if err := admit(req.App); err != nil {
+		return nil, err
+	}
+	active, previous, err := s.readReleases(req.Context(), app.Number)
+	if err != nil {
+		return nil, err
+	}
+	if active == nil {
+		return missing(req, http.StatusNotFound), nil
+	}
+	return s.servePath(req, name, active, previous)
+}
+
+// applicationOf returns the application whose site a host serves to the client, or nil.
+func (s *Service) applicationOf(req *wire.Request, host Host) (*directory.Application, error) {
+	switch {
+	case host.Kind == ApprovedHost:
+		return s.parts.Directory.ApplicationByID(req.Context(), host.id)
+	// A node of an older version would treat a forwarded request as one for the API.
+	case host.Kind == DevelopmentHost && s.development && isLocal(req) && host.org != "" && s.checkProtocol() == nil:
+		return s.parts.Directory.Application(req.Context(), host.org, host.app)
+	}
+	return nil, nil
+}
+
+// isLocal reports whether a request comes from this machine, and shows no sign of a proxy.
+func isLocal(req *wire.Request) bool {
+	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"} {
+		if req.Header(name) != "" {
+			return false
+		}
+	}
+	return req.Address().IsLoopback()
+}
+
+// servePath selects the response for a decoded path.
+func (s *Service) servePath(req *wire.Request, name string, active, previous *release) (*wire.Response, error) {
+	m, err := s.manifestOf(req, active)
+	if err != nil {
+		return nil, err
+	}
+	candidates := []string{name, name + ".html"}
+	if name == "" || strings.HasSuffix(name, "/") {
+		candidates = []string{name + indexPage}
+	}
+	for _, candidate := range candidates {
+		if f := m.files[candidate]; f != nil {
+			return s.send(req, active, f, http.StatusOK)
+		}
+	}
+	if m.files[name+"/"+indexPage] != nil { // Relative links need the trailing slash.
+		location := url.URL{Path: "/" + name + "/", RawQuery: req.RawQuery()}
+		return plain(http.StatusPermanentRedirect).Header("Location", location.String()), nil
+	}
+	if wantsWorker(req) {
+		return missing(req, http.StatusNotFound), nil
+	}
+	if previous != nil && len(name) <= maxPathBytes && isHashed(name) { // Open tabs may still load these files.
+		old, err := s.manifestOf(req, previous)
+		if err != nil {
+			return nil, err
+		}
+		if f := old.files[name]; f != nil {
+			return s.send(req, previous, f, http.StatusOK)
+		}
+	}
+	return s.serveUnknown(req, name, active, m)
+}
+
+// serveUnknown responds to a path that names no file. A site is a single-page application if it has
+// a fallbackPage or has no notFoundPage.
+func (s *Service) serveUnknown(req *wire.Request, name string, r *release, m *manifest) (*wire.Response, error) {
+	fallback, notFound := m.files[fallbackPage], m.files[notFoundPage]
+	if fallback == nil && notFound == nil {
+		fallback = m.files[indexPage]
+	}
+	_, isAsset := typeOf(name)
+	isPage := !isAsset && !strings.HasPrefix(name, ".")
+	if isPage && path.Ext(name) != "" { // The path may be a route, such as /users/ann.lee.
+		req.SetResponseHeader("Vary", "Accept")
+		isPage = strings.Contains(req.Header("Accept"), "text/html")
+	}
+	switch {
+	case isPage && fallback != nil:
+		return s.send(req, r, fallback, http.StatusOK)
+	case notFound != nil:
+		return s.send(req, r, notFound, http.StatusNotFound)
+	}
+	return plain(http.StatusNotFound), nil
+}
+
+// send responds with a file. If status is 200, it honors the conditional and Range headers.
+func (s *Service) send(req *wire.Request, r *release, f *file, status int) (*wire.Response, error) {
+	t, _ := typeOf(f.path)
+	part, tag := assets.Range{Offset: f.offset, Size: f.size}, hex.EncodeToString(f.sum[:])
+	headers := [][2]string{{"Cache-Control", "no-cache"}}
+	if isHashed(f.path) {
+		headers[0][1] = "public, max-age=31536000, immutable"
+	}
+	respond := func(resp *wire.Response) (*wire.Response, error) {
+		for _, h := range headers {
+			resp.Header(h[0], h[1])
+		}
+		return resp, nil
+	}
+	// Ranges always refer to the uncompressed file.
+	ranged := status == http.StatusOK && !req.Head() && req.Header("Range") != ""
+	compressed := f.gzipSize > 0 && !ranged && acceptsGzip(req.Header("Accept-Encoding"))
+	if f.gzipSize > 0 {
+		headers = append(headers, [2]string{"Vary", "Accept-Encoding"})
+	}
+	if compressed {
+		part, tag = assets.Range{Offset: f.offset + f.size, Size: f.gzipSize}, tag+"-gzip"
+	}
+	// There is no Last-Modified header, because a rollback would move it backward.
+	etag := `"` + tag + `"`
+	if status == http.StatusOK {
+		headers = append(headers, [2]string{"ETag", etag}, [2]string{"Accept-Ranges", "bytes"})
+		if assets.NotModified(req.Header("If-None-Match"), "", etag, time.Time{}) {
+			return respond(wire.Raw(http.StatusNotModified, "", nil))
+		}
+	}
+	if ifRange := req.Header("If-Range"); ranged && (ifRange == "" || ifRange == etag) {
+		wanted, whole, ok := assets.ParseRange(req.Header("Range"), f.size)
+		if !ok {
+			return plain(http.StatusRequestedRangeNotSatisfiable).Header("Content-Range", fmt.Sprintf("bytes */%d", f.size)), nil
+		}
+		if !whole {
+			status, part = http.StatusPartialContent, assets.Range{Offset: f.offset + wanted.Offset, Size: wanted.Size}
+			headers = append(headers, [2]string{"Content-Range", fmt.Sprintf("bytes %d-%d/%d", wanted.Offset, wanted.Offset+wanted.Size-1, f.size)})
+		}
+	}
+	if compressed {
+		headers = append(headers, [2]string{"Content-Encoding", "gzip"})
+	}
+	var body io.ReadCloser = http.NoBody
+	if !req.Head() && part.Size > 0 {
+		var err error
+		if body, err = s.parts.Assets.Open(req.StreamContext(), req.App.Number, r.Blob, &r.blob, part.Offset, part.Size); err != nil {
+			return nil, err
+		}
+	}
+	return respond(wire.Download(status, t.media, body, part.Size))
+}
+
+// acceptsGzip reports whether an Accept-Encoding header lists gzip with a nonzero weight.
+func acceptsGzip(header string) bool {
+	for item := range strings.SplitSeq(strings.ToLower(header), ",") {
+		if coding, weight, weighted := strings.Cut(item, ";"); strings.TrimSpace(coding) == "gzip" {
+			q, err := strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(weight), "q="), 64)
+			return !weighted || err == nil && q > 0
+		}
+	}
+	return false
+}

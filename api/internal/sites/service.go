@@ -1,0 +1,83 @@
+package sites
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/metrics"
+)
+
+// Config configures a [Service].
+type Config struct {
+	// APINames lists the host names that the operator has configured for the API. They never serve
+	// a site.
+	APINames []string
+	// Development enables serving each site to local clients on APP.ORG.localhost.
+	Development bool
+}
+
+// Cluster is the subset of a node's methods that a [Service] uses.
+type Cluster interface {
+	cluster.Viewer
+	// Version returns the version of an application that a read with ctx would observe.
+	Version(ctx context.Context, app entity.AppID) (entity.Version, error)
+	// IsRegistryRecent reports whether the local registry is known to have all acknowledged changes.
+	IsRegistryRecent() bool
+	// Protocol returns the protocol version of the cluster.
+	Protocol() uint32
+}
+
+// Parts holds the dependencies of a [Service].
+type Parts struct {
+	Cluster   Cluster
+	Directory *directory.Directory
+	Assets    *assets.Store
+	Metrics   prometheus.Registerer // may be nil
+}
+
+// Proposer proposes the command of a management request, with the request's idempotency key.
+type Proposer func(command.Op) (command.Outcome, error)
+
+// Service deploys and serves the sites of all applications. It is safe for concurrent use.
+type Service struct {
+	parts       Parts
+	development bool
+	apiNames    map[string]bool
+	local       context.Context // selects the local replica, however stale it is
+
+	hosts     atomic.Pointer[hostTable] // nil until the first use
+	reloading sync.Mutex                // held while hosts is replaced
+	manifests *manifestCache
+
+	deployments prometheus.Counter
+}
+
+// New returns a Service.
+func New(cfg Config, parts Parts) *Service {
+	s := &Service{
+		parts: parts, development: cfg.Development, apiNames: make(map[string]bool), manifests: newManifestCache(),
+		local:       entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}),
+		deployments: metrics.Counter(parts.Metrics, "trellis_site_deployments_total", "Total number of site releases that were deployed through this node."),
+	}
+	for _, name := range cfg.APINames {
+		s.apiNames[string(normalizeHost([]byte(name)))] = true
+	}
+	metrics.GaugeFunc(parts.Metrics, "trellis_site_manifest_cache_bytes", "Memory used by the cached file lists of site releases, in bytes. The limit is 32 MiB.", s.manifests.size)
+	return s
+}
+
+func (s *Service) checkProtocol() error {
+	if s.parts.Cluster.Protocol() < command.SitesProtocol {
+		return fault.New(fault.NotImplemented, "sites are not available until all nodes have been upgraded")
+	}
+	return nil
+}

@@ -1,0 +1,149 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"net/netip"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/trellisdb/trellis/api/internal/sites"
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// siteHeader marks a forwarded request for a site, which the other node must never treat as a
+// request for the API. It is honored only on connections between nodes.
+const siteHeader = "X-Trellis-Site"
+
+// siteRoute is the route of all requests for sites in metrics, logs and traces.
+const siteRoute = "site"
+
+// target describes the client of a request and what its host name serves.
+type target struct {
+	parts *Parts // nil while the server is starting
+	host  sites.Host
+	err   error // if not nil, neither the API nor a site may handle the request
+
+	addr   netip.Addr // address of the client
+	secure bool       // whether the client uses TLS
+}
+
+// findTarget identifies the client of a request and classifies the host name. For a request to the
+// API, it normally neither allocates nor reads storage.
+func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
+	var buf [256]byte
+	header := append(buf[:0], sentHost(&fh.Request.Header)...) // clientAddress may overwrite the header.
+	t.addr, t.secure = s.clientAddress(fh)
+	if t.parts = s.parts.Load(); t.parts == nil || t.parts.Sites == nil {
+		return t
+	}
+	forwardedSite := false
+	switch fh.Conn().(type) {
+	case monitorConn, *actionConn: // Neither is the origin of a site.
+		return t
+	case peerConn:
+		forwardedSite = len(fh.Request.Header.Peek(siteHeader)) > 0
+	}
+	mayBeStale := func() bool { return t.parts.worksWithoutQuorum(&fh.Request.Header) }
+	t.host, t.err = t.parts.Sites.Classify(s.ctx, fh.Host(), mayBeStale)
+	switch {
+	case t.err != nil:
+	case forwardedSite && t.host.Kind == sites.APIHost:
+		t.err = fault.New(fault.NoReplica, "this node does not know the host name of the site; retry later")
+	case len(header) > 0 && !bytes.EqualFold(header, fh.Host()):
+		t.err = checkReplacedHost(s.ctx, t.parts.Sites, string(header), t.host, mayBeStale)
+	}
+	return t
+}
+
+// sentHost returns the Host header as the client sent it. If the request target is in absolute form,
+// fasthttp has already replaced the parsed header with the target's host.
+func sentHost(h *fasthttp.RequestHeader) []byte {
+	if uri := h.RequestURI(); len(uri) > 0 && uri[0] != '/' {
+		for line := range bytes.Lines(h.RawHeaders()) {
+			if name, value, _ := bytes.Cut(line, []byte(":")); bytes.EqualFold(name, []byte("Host")) {
+				return bytes.TrimSpace(value)
+			}
+		}
+	}
+	return h.Host()
+}
+
+// checkReplacedHost rejects a request whose Host header was overridden so as to cross the boundary
+// of a site. Otherwise, a script could send X-Forwarded-Host through a proxy that passes it on, and
+// store a response in the cache of another origin.
+func checkReplacedHost(ctx context.Context, service *sites.Service, header string, effective sites.Host, mayBeStale func() bool) error {
+	original, err := service.Classify(ctx, []byte(header), mayBeStale)
+	if err == nil && original != effective && (original.Kind != sites.APIHost || service.IsAPIName([]byte(header))) {
+		err = fault.New(fault.BadRequest, "the Host header conflicts with the forwarded host or the request target")
+	}
+	return err
+}
+
+// worksWithoutQuorum reports whether a request is a stale read, or is for a route that does not
+// need an up-to-date registry.
+func (p *Parts) worksWithoutQuorum(h *fasthttp.RequestHeader) bool {
+	if h.IsOptions() {
+		return true
+	}
+	if !h.IsGet() && !h.IsHead() {
+		return false
+	}
+	if strings.EqualFold(string(h.Peek(wire.ConsistencyHeader)), "stale") {
+		return true
+	}
+	_, segments := wire.Target(h)
+	e := p.tables.top.find(segments)
+	return e != nil && (e.open || e.routes["GET"] != nil && e.routes["GET"].Diagnostic)
+}
+
+// handleSite responds to a request whose host name does not serve the API.
+func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
+	ctx, span := s.cfg.Traces.StartRequest(s.ctx, traceHeader{&fh.Request.Header})
+	req := wire.NewSiteRequest(ctx, fh, &s.limits)
+	req.SetClient(t.addr, t.secure)
+	req.Route = siteRoute
+	id, method, attrs := req.ID(), req.Method(), s.logAttrs(req)
+	defer func() { span.End(method, siteRoute, id, fh.Response.StatusCode()) }()
+	resp, err := t.parts.Sites.Serve(req, t.host, func(app *wire.Application) error { return t.parts.admitSite(req, app) })
+	timings := s.metrics.site
+	if err != nil {
+		fh.Request.Header.Set(siteHeader, "true")
+		if err = s.forward(fh, req, span, err); err == nil {
+			timings, attrs = s.metrics.forwarded, append(attrs, "forwarded", true)
+		}
+	}
+	if resp != nil || err != nil {
+		declined := s.declines(fh, req, err)
+		s.finish(req, resp, err)
+		if declined {
+			fh.Response.Header.Set(declinedHeader, "true")
+		}
+		fh.Response.Header.Set(wire.IDHeader, id)
+	}
+	if _, peer := fh.Conn().(peerConn); !peer && len(s.cfg.TrustedProxies) > 0 {
+		// These headers may have selected the site, and a script may have sent them.
+		fh.Response.Header.Add("Vary", "X-Forwarded-Host, Forwarded")
+	}
+	timings.Observe(fh.Response.StatusCode(), fh.Time())
+	s.logRequest(fh, attrs)
+}
+
+// admitSite checks that this node may serve a request for an application's site. The rate limits of
+// the organization apply, but the application's do not: they are meant for API calls, and loading
+// one page can take dozens of requests.
+func (p *Parts) admitSite(req *wire.Request, app *wire.Application) error {
+	if p.starting() {
+		return errStarting()
+	}
+	if p.CheckLocal != nil {
+		if err := p.CheckLocal(app.Number); err != nil {
+			return err
+		}
+	}
+	limited := *app
+	limited.Rates = wire.Rates{}
+	return p.checkRateLimits(req, &limited)
+}
