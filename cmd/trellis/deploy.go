@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"sync"
@@ -15,17 +16,30 @@ import (
 func newDeploy() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "deploy DIR",
-		Short: "Deploy the functions in a directory",
+		Short: "Deploy the functions or the static site in a directory",
 		Long: `Bundle DIR/index.ts or DIR/index.js with the files and npm packages that it
 imports, and replace the application's functions with its exports. If the
 server rejects the bundle, the previous deployment stays. Types are not checked.
 
 The command writes the types of the "trellis" module to trellis.d.ts and
-trellis-client.d.ts in DIR, and refers to them in node_modules/@types/trellis.`,
+trellis-client.d.ts in DIR, and refers to them in node_modules/@types/trellis.
+
+With --site, upload the files in DIR as a new release of the application's
+static site instead. Hidden files other than .well-known are skipped. Private
+keys and symbolic links that leave DIR are rejected.`,
 		Args: cobra.ExactArgs(1),
 	}
 	watch := cmd.Flags().Bool("watch", false, "deploy again whenever a source file changes, and print the logs")
+	site := cmd.Flags().Bool("site", false, "deploy a built front end instead of functions")
+	hosts := cmd.Flags().StringArray("host", nil, "host name to approve for the site (superuser only); can be repeated")
+	cmd.MarkFlagsMutuallyExclusive("site", "watch")
 	return newFunctionsCommand(cmd, func(c *functionsClient, args []string) error {
+		if *site {
+			return c.deploySite(cmd, args[0], *hosts)
+		}
+		if len(*hosts) > 0 {
+			return errors.New("--host requires --site")
+		}
 		if err := bundle.WriteTypes(args[0]); err != nil {
 			return err
 		}
@@ -42,11 +56,16 @@ trellis-client.d.ts in DIR, and refers to them in node_modules/@types/trellis.`,
 
 func newUndeploy() *cobra.Command {
 	cmd := &cobra.Command{Use: "undeploy", Short: "Remove all functions of an application, including its hooks and triggers", Args: cobra.NoArgs}
+	site := cmd.Flags().Bool("site", false, "remove all releases of the static site instead of the functions")
 	return newFunctionsCommand(cmd, func(c *functionsClient, _ []string) error {
-		if err := c.manage(cmd.Context(), http.MethodDelete, "", nil, nil); err != nil {
+		what, path := "functions", c.functionsPath("")
+		if *site {
+			what, path = "site", c.sitePath()
+		}
+		if err := c.exchange(cmd.Context(), requestTimeout, http.MethodDelete, path, nil, nil); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "Removed the functions of %s/%s\n", c.org, c.app)
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "Removed the %s of %s/%s\n", what, c.org, c.app)
 		return err
 	})
 }

@@ -1,0 +1,221 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// siteUploadTimeout is the timeout for uploading and storing a release.
+const siteUploadTimeout = 30 * time.Minute
+
+// siteState is the server's description of a site.
+type siteState struct {
+	Active   uint64
+	Hosts    []string
+	Releases []struct {
+		Number, Files, Size uint64
+		Deployed            int64
+	}
+}
+
+// sitePath returns the management path of the application's site.
+func (c *functionsClient) sitePath() string {
+	return fmt.Sprintf("/management/orgs/%s/apps/%s/site", url.PathEscape(c.org), url.PathEscape(c.app))
+}
+
+// deploySite uploads dir as a release, and approves the given host names for it.
+func (c *functionsClient) deploySite(cmd *cobra.Command, dir string, hosts []string) error {
+	// Finish the archive first, so that nothing is sent if a file is rejected.
+	archive, err := os.CreateTemp("", "trellis-site-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(archive.Name())
+	defer archive.Close()
+	err = writeSiteArchive(archive, dir, func(name string) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: skipped hidden", escapeLine(name))
+	})
+	if err != nil {
+		return err
+	}
+	if _, err := archive.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	// Approve first, so that a caller who is not the superuser changes nothing.
+	for _, host := range hosts {
+		if err := c.approveHost(cmd, host); err != nil {
+			return err
+		}
+	}
+	var site siteState
+	c.contentType = "application/gzip"
+	if err := c.doWithTimeout(cmd.Context(), siteUploadTimeout, http.MethodPut, c.sitePath(), archive, &site); err != nil {
+		return err
+	}
+	c.printActiveRelease(cmd, site.Active)
+	if err := c.do(cmd.Context(), http.MethodGet, c.sitePath(), &site); err != nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: failed to list the site's host names:", escapeLines(err.Error()))
+		return nil
+	}
+	c.printSiteURLs(cmd, site.Hosts)
+	return nil
+}
+
+func (c *functionsClient) printActiveRelease(cmd *cobra.Command, number uint64) {
+	fmt.Fprintf(cmd.OutOrStdout(), "Release %d of the site of %s/%s is active\n", number, c.org, c.app)
+}
+
+// printSiteURLs prints the URL of each host name, assuming the scheme and port of the API.
+func (c *functionsClient) printSiteURLs(cmd *cobra.Command, hosts []string) {
+	if len(hosts) == 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "The site has no host name yet. The superuser can approve one:\n  trellis hosts approve HOST --org %s --app %s\n", c.org, c.app)
+	}
+	api, err := url.Parse(c.url)
+	for _, host := range hosts {
+		if err == nil {
+			if api.Port() != "" {
+				host = net.JoinHostPort(host, api.Port())
+			}
+			host = api.Scheme + "://" + host + "/"
+		}
+		fmt.Fprintln(cmd.OutOrStdout(), " ", escapeLine(host))
+	}
+}
+
+func newSite() *cobra.Command {
+	releases := &cobra.Command{Use: "releases", Short: "List the releases and host names of a site", Args: cobra.NoArgs}
+	rollback := &cobra.Command{
+		Use:   "rollback [RELEASE]",
+		Short: "Activate an earlier release of a site",
+		Long: `Activate the release that the active one replaced, or the stored release with the
+given number.`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	cmd := &cobra.Command{Use: "site", Short: "Manage the releases of an application's static site"}
+	cmd.AddCommand(
+		newFunctionsCommand(releases, func(c *functionsClient, _ []string) error { return c.listReleases(releases) }),
+		newFunctionsCommand(rollback, func(c *functionsClient, args []string) error {
+			path := c.sitePath() + "/rollback"
+			if len(args) > 0 {
+				path += "?release=" + url.QueryEscape(args[0])
+			}
+			var site siteState
+			if err := c.do(rollback.Context(), http.MethodPost, path, &site); err != nil {
+				return err
+			}
+			c.printActiveRelease(rollback, site.Active)
+			return nil
+		}),
+	)
+	return cmd
+}
+
+func (c *functionsClient) listReleases(cmd *cobra.Command) error {
+	var site siteState
+	if err := c.do(cmd.Context(), http.MethodGet, c.sitePath(), &site); err != nil {
+		return err
+	}
+	printTable(cmd.OutOrStdout(), func(add func(...any)) {
+		add("RELEASE", "DEPLOYED", "FILES", "BYTES", "STATE")
+		for _, r := range site.Releases {
+			state := "stored"
+			if r.Number == site.Active {
+				state = "active"
+			}
+			add(r.Number, time.UnixMilli(r.Deployed).UTC().Format(time.RFC3339), r.Files, r.Size, state)
+		}
+	})
+	c.printSiteURLs(cmd, site.Hosts)
+	return nil
+}
+
+func hostPath(host string) string { return "/system/hosts/" + url.PathEscape(host) }
+
+func (c *functionsClient) approveHost(cmd *cobra.Command, host string) error {
+	var response struct{ Data struct{ Host string } }
+	err := c.exchange(cmd.Context(), requestTimeout, http.MethodPut, hostPath(host), map[string]string{"application": c.org + "/" + c.app}, &response)
+	if r := (*requestError)(nil); errors.As(err, &r) && r.status == http.StatusUnauthorized {
+		return fmt.Errorf("%w; only the superuser can approve a host name", err)
+	}
+	if err == nil {
+		fmt.Fprintf(cmd.OutOrStdout(), "Approved %s for the site of %s/%s\n", escapeLine(response.Data.Host), c.org, c.app)
+	}
+	return err
+}
+
+func newHosts() *cobra.Command {
+	approve := &cobra.Command{
+		Use:   "approve HOST",
+		Short: "Serve an application's site on a host name",
+		Long: `Serve an application's site on a host name. The name then no longer serves the
+API or the portal. Only the superuser can approve a name.`,
+		Args: cobra.ExactArgs(1),
+	}
+	cmd := &cobra.Command{Use: "hosts", Short: "Manage the host names of static sites"}
+	cmd.AddCommand(newFunctionsCommand(approve, func(c *functionsClient, args []string) error { return c.approveHost(approve, args[0]) }), newHostsList(), newHostsRevoke())
+	approve.Long = strings.TrimSuffix(approve.Long, "\n\n"+credentialsHelp)
+	return cmd
+}
+
+func newHostsList() *cobra.Command {
+	c := &apiClient{allowTokenAuth: true}
+	cmd := &cobra.Command{Use: "list", Short: "List the approved and revoked host names", Args: cobra.NoArgs}
+	c.addFlags(cmd)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		var hosts []struct {
+			Host, Application string
+			Revoked           bool
+		}
+		if err := c.do(cmd.Context(), http.MethodGet, "/system/hosts", &hosts); err != nil {
+			return err
+		}
+		printTable(cmd.OutOrStdout(), func(add func(...any)) {
+			add("HOST", "APPLICATION", "STATE")
+			for _, h := range hosts {
+				state := "approved"
+				if h.Revoked {
+					state = "revoked"
+				}
+				if h.Application == "" {
+					h.Application = "(deleted)"
+				}
+				add(escapeLine(h.Host), escapeLine(h.Application), state)
+			}
+		})
+		return nil
+	}
+	return cmd
+}
+
+func newHostsRevoke() *cobra.Command {
+	c := &apiClient{allowTokenAuth: true}
+	cmd := &cobra.Command{
+		Use:   "revoke HOST",
+		Short: "Stop serving a site on a host name",
+		Long: `Stop serving a site on a host name. The name then responds with status 410, and
+tells browsers to delete the site's service workers and stored data. It serves
+neither the API nor another application until you revoke it with --forget.`,
+		Args: cobra.ExactArgs(1),
+	}
+	c.addFlags(cmd)
+	forget := cmd.Flags().Bool("forget", false, "release the name for other uses, although browsers may still have the site's scripts")
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		var data struct{ Host string }
+		if err := c.do(cmd.Context(), http.MethodDelete, hostPath(args[0])+"?forget="+strconv.FormatBool(*forget), &data); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), "Revoked", escapeLine(data.Host))
+		return err
+	}
+	return cmd
+}

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// writeSite creates a directory with the given files. Contents that start with "->" are the target
+// of a symbolic link.
+func writeSite(t *testing.T, files map[string]string) string {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "dist")
+	for name, content := range files {
+		name = filepath.Join(dir, name)
+		err := os.MkdirAll(filepath.Dir(name), 0o700)
+		if target, isLink := strings.CutPrefix(content, "->"); err == nil && isLink {
+			err = os.Symlink(target, name)
+		} else if err == nil {
+			err = os.WriteFile(name, []byte(content), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func TestSiteArchiveRejectsSecrets(t *testing.T) {
+	t.Parallel()
+	const begin = "-----BEGIN " + "PRIVATE KEY-----"
+	for _, c := range []struct {
+		want  string
+		files map[string]string
+	}{
+		{"symbolic link must", map[string]string{"../secret": "x", "a": "->../secret"}},
+		{"symbolic link must", map[string]string{"../outside/b": "x", "a": "->../outside"}},
+		{"symbolic link must", map[string]string{".env": "x", "a": "->.env"}},
+		{"regular file", map[string]string{"d/b": "x", "a": "->d"}},
+		{"private key", map[string]string{"tls.pem": begin + "\nMIIE"}},
+		{"private key", map[string]string{"account.json": `{"private_key": "` + begin + `\nMIIE"}`}},
+		{"node_modules", map[string]string{"node_modules/a.js": "x"}},
+	} {
+		if err := writeSiteArchive(io.Discard, writeSite(t, c.files), func(string) {}); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%v: got %v, want %q", c.files, err, c.want)
+		}
+	}
+}
+
+func TestSiteCommands(t *testing.T) {
+	t.Parallel()
+	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=1")
+	cli := func(want string, args ...string) {
+		t.Helper()
+		if args[0] != "hosts" {
+			args = append(args, "--org", "acme", "--app", "sandbox")
+		}
+		cmd := exec.CommandContext(t.Context(), binary, append(args, "--url", url)...)
+		cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
+		out, err := cmd.CombinedOutput()
+		if (err != nil) != strings.HasPrefix(want, "trellis:") || !regexp.MustCompile("(?s)"+want).Match(out) {
+			t.Fatalf("trellis %q: %v; want %s, got:\n%s", args, err, want, out)
+		}
+	}
+	send := func(method, host, path, body, want string) {
+		t.Helper()
+		req, err := http.NewRequestWithContext(t.Context(), method, url+path, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Host = host
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if got, err := io.ReadAll(resp.Body); err != nil || !strings.Contains(string(got), want) {
+			t.Fatalf("%s%s: got %q, %v; want %q", host, path, got, err, want)
+		}
+	}
+	send("POST", "localhost", "/management/orgs", `{"organization":"acme","username":"dana","email":"dana@example.com","password":"s3same-open"}`, "acme")
+
+	first := writeSite(t, map[string]string{"index.html": "first", "copy.html": "->index.html", ".env": "secret", ".git/config": "secret", ".well-known/security.txt": "contact"})
+	cli(`skipped hidden \.env.*skipped hidden \.git\n.*Release 1 .*http://sandbox\.acme\.localhost:\d+/`, "deploy", first, "--site")
+	send("GET", "sandbox.acme.localhost", "/.env", "", "Not Found")
+	send("GET", "sandbox.acme.localhost", "/.well-known/security.txt", "", "contact")
+	send("GET", "sandbox.acme.localhost", "/copy.html", "", "first")
+	cli(`Approved app\.example\.org.*Release 2 `, "deploy", writeSite(t, map[string]string{"index.html": "second"}), "--site", "--host", "App.example.org")
+	send("GET", "app.example.org", "/", "", "second")
+	cli("Release 1 ", "site", "rollback")
+	send("GET", "app.example.org", "/", "", "first")
+	cli(`\n2 .*stored\s+1 .*active`, "site", "releases")
+	cli("trellis: --host requires --site", "deploy", first, "--host", "app.example.org")
+	cli("Removed the site", "undeploy", "--site")
+	cli("Revoked app.example.org", "hosts", "revoke", "app.example.org")
+	cli(`app\.example\.org +acme/sandbox +revoked`, "hosts", "list")
+}
