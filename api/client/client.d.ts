@@ -1250,6 +1250,8 @@ declare class Management extends Client<Admin> {
     dropCollection(organization: string, application: string, name: string, options?: RequestOptions): Promise<void>;
     /** Returns the deployment, logs, queued calls and secrets of an application's functions. */
     functions(organization: string, application: string): Functions;
+    /** Returns the releases of an application's static site. */
+    site(organization: string, application: string): Site;
     /** Returns an application client that uses the administrator's token and has full access. */
     app(organization: string, application: string): App;
     /**
@@ -1267,6 +1269,7 @@ export type { ClientCredentials, Store, TokenSource };
 export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, New, Page, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };
 export type { Batch, BatchCondition, Increments, Result };
 export type { Invitation, Invitations, Member, Team, TeamProperties, Teams };
+export type { Site, SiteStatus };
 export type { Deployment, FunctionName, FunctionResult, FunctionRun, Functions, QueuedCall, };
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };
 export type { LinkedProvider, Providers, ProviderToken };

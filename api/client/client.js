@@ -2724,6 +2724,34 @@ function secretPath(name) {
   return "/secrets/" + name;
 }
 
+// src/site.ts
+var Site = class {
+  /** @internal */
+  constructor(management, path) {
+    __publicField(this, "management", management);
+    __publicField(this, "path", path);
+  }
+  async send(method, path, message) {
+    return (await this.management.send(method, this.path + path, message)).data;
+  }
+  /** Deploys a tar archive, which may be compressed with gzip, and returns the release's number. */
+  async deploy(archive, options) {
+    return (await this.send("PUT", "", { ...options, body: archive })).active;
+  }
+  /** Returns the releases and host names. */
+  status(options) {
+    return this.send("GET", "", options);
+  }
+  /** Activates a release, by default the one that the active one replaced. Returns its number. */
+  async rollBack(release, options) {
+    return (await this.send("POST", "/rollback", { ...options, query: { release } })).active;
+  }
+  /** Removes all releases. */
+  async undeploy(options) {
+    await this.send("DELETE", "", options);
+  }
+};
+
 // src/management.ts
 var Management = class extends Client {
   constructor(server, options = {}) {
@@ -2842,6 +2870,10 @@ var Management = class extends Client {
   /** Returns the deployment, logs, queued calls and secrets of an application's functions. */
   functions(organization, application) {
     return new Functions(this, applicationPath(organization, application) + "/functions");
+  }
+  /** Returns the releases of an application's static site. */
+  site(organization, application) {
+    return new Site(this, applicationPath(organization, application) + "/site");
   }
   /** Returns an application client that uses the administrator's token and has full access. */
   app(organization, application) {

@@ -33,6 +33,7 @@ export type {
 } from './collection.js'
 export type { Batch, BatchCondition, Increments, Result } from './batch.js'
 export type { Invitation, Invitations, Member, Team, TeamProperties, Teams } from './teams.js'
+export type { Site, SiteStatus } from './site.js'
 export type {
   Deployment,
   FunctionName,

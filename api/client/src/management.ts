@@ -4,6 +4,7 @@ import { ifMatchHeader, type Properties } from './collection.js'
 import { Functions } from './functions.js'
 import { Sessions } from './security.js'
 import { memoryStore } from './session.js'
+import { Site } from './site.js'
 import type { RequestOptions } from './transport.js'
 import { absoluteUrl } from './url.js'
 
@@ -279,6 +280,11 @@ export class Management extends Client<Admin> {
   /** Returns the deployment, logs, queued calls and secrets of an application's functions. */
   functions(organization: string, application: string): Functions {
     return new Functions(this, applicationPath(organization, application) + '/functions')
+  }
+
+  /** Returns the releases of an application's static site. */
+  site(organization: string, application: string): Site {
+    return new Site(this, applicationPath(organization, application) + '/site')
   }
 
   /** Returns an application client that uses the administrator's token and has full access. */

@@ -111,3 +111,18 @@ test('the functions in the guides compile in strict mode', (t) => {
     stdio: 'inherit',
   })
 })
+
+test('the client deploys and rolls back a site', async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), 'site-'))
+  t.after(() => rmSync(dir, { recursive: true }))
+  writeFileSync(join(dir, 'index.html'), 'home')
+  const archive = new Blob([execFileSync('tar', ['-czC', dir, '.'])])
+  const site = management.site(org, 'sandbox')
+  assert.equal(await site.deploy(archive), 1)
+  assert.equal(await site.deploy(archive), 2)
+  assert.equal(await site.rollBack(), 1)
+  assert.equal(await site.rollBack(2), 2)
+  assert.equal((await site.status()).releases.length, 2)
+  await site.undeploy()
+  await assert.rejects(site.rollBack(), NotFoundError)
+})

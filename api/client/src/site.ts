@@ -1,0 +1,44 @@
+import type { Management } from './management.js'
+import type { RequestOptions } from './transport.js'
+
+/** The releases and host names of a static site. */
+export interface SiteStatus {
+  /** The number of the active release, or 0 if there is none. */
+  active: number
+  hosts: string[]
+  /** The stored releases, newest first. */
+  releases: { number: number; deployed: number; files: number; size: number }[]
+}
+
+/** Manages the static site of an application. Obtain an instance from `Management.site`. */
+export class Site {
+  /** @internal */
+  constructor(
+    private readonly management: Management,
+    private readonly path: string,
+  ) {}
+
+  private async send(method: string, path: string, message?: object): Promise<any> {
+    return (await this.management.send(method, this.path + path, message)).data
+  }
+
+  /** Deploys a tar archive, which may be compressed with gzip, and returns the release's number. */
+  async deploy(archive: Blob, options?: RequestOptions): Promise<number> {
+    return (await this.send('PUT', '', { ...options, body: archive })).active
+  }
+
+  /** Returns the releases and host names. */
+  status(options?: RequestOptions): Promise<SiteStatus> {
+    return this.send('GET', '', options)
+  }
+
+  /** Activates a release, by default the one that the active one replaced. Returns its number. */
+  async rollBack(release?: number, options?: RequestOptions): Promise<number> {
+    return (await this.send('POST', '/rollback', { ...options, query: { release } })).active
+  }
+
+  /** Removes all releases. */
+  async undeploy(options?: RequestOptions): Promise<void> {
+    await this.send('DELETE', '', options)
+  }
+}
