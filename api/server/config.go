@@ -63,7 +63,7 @@ type Config struct {
 	Push           push.Config
 	Webhooks       webhooks.Config
 	Functions      functions.Config
-	Sites          sites.Config // Start adds the host of API.BaseURL to Sites.APINames
+	Sites          sites.Config // Start adds HTTPS.Domains and the host of API.BaseURL to Sites.APINames
 
 	// RequirePartitions makes Start fail if the cluster already exists and its number of partitions
 	// differs from Node.Partitions.
@@ -146,6 +146,9 @@ func (c *Config) sitesConfig() sites.Config {
 	sc := c.Sites
 	if base, err := url.Parse(c.API.BaseURL); err == nil && base.Host != "" {
 		sc.APINames = append(slices.Clone(sc.APINames), base.Host)
+	}
+	if c.HTTPS != nil {
+		sc.APINames = slices.Concat(sc.APINames, c.HTTPS.Domains)
 	}
 	return sc
 }
