@@ -58,8 +58,8 @@ func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 	return t
 }
 
-// sentHost returns the Host header as the client sent it. If the request target is in absolute form,
-// fasthttp has already replaced the parsed header with the target's host.
+// sentHost returns the Host header as the client sent it. If the request target is in absolute
+// form, fasthttp has already replaced the parsed header with the target's host.
 func sentHost(h *fasthttp.RequestHeader) []byte {
 	if uri := h.RequestURI(); len(uri) > 0 && uri[0] != '/' {
 		for line := range bytes.Lines(h.RawHeaders()) {

@@ -82,7 +82,7 @@ func fixture(t testing.TB, name string) []byte {
 	return data
 }
 
-// patched returns a copy of data with bytes replaced at an offset from the first occurrence of mark.
+// patched returns a copy of data with bytes replaced at an offset from the first mark.
 func patched(data []byte, mark string, offset int, with string) []byte {
 	data = bytes.Clone(data)
 	copy(data[bytes.Index(data, []byte(mark))+offset:], with)
