@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/objects/objectstest"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // siteClient deploys and requests the site of a sandbox.
@@ -97,10 +98,11 @@ func (c siteClient) want(request string, status int, body string, headers ...str
 	if !slices.ContainsFunc(headers, func(h string) bool { return strings.HasPrefix(h, "Host:") }) {
 		headers = append(headers, "Host: "+c.host)
 	}
-	a := c.exchange(request, headers)
-	for attempt := 0; a.Status == 503 && attempt < 10; attempt++ {
+	var a apitest.Response
+	waittest.Until(c.T, "a node can serve "+request, func() bool {
 		a = c.exchange(request, headers)
-	}
+		return a.Status != 503
+	})
 	if a.Status != status || !strings.HasPrefix(a.Body, body) {
 		c.Fatalf("%s %q: got %d %.200q, want %d %.200q", request, headers, a.Status, a.Body, status, body)
 	}
