@@ -46,7 +46,8 @@ func TestTodoPageAsSite(t *testing.T) {
 	}
 	manage("PUT", archive.String())
 
-	ctx, site := browsertest.Start(t), strings.Replace(s.URL, "127.0.0.1", "todo.acme.localhost", 1)
+	ctx := browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP todo.acme.localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
+	site := strings.Replace(s.URL, "127.0.0.1", "todo.acme.localhost", 1)
 	do := func(actions ...chromedp.Action[chromedp.Void]) {
 		t.Helper()
 		if err := chromedp.Do(ctx, actions...); err != nil {
