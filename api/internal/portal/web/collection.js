@@ -222,7 +222,8 @@ function Pager({ cursors, last, skipped, total, goToPage, cursor, ordered }) {
 
 /**
  * Calls f when the query's results change, at most once per second. Does nothing if collectionPath
- * is empty.
+ * is empty. It does not use long polling, because each tab would then occupy one of the browser's
+ * six HTTP/1.1 connections.
  */
 function useChanges(collectionPath, ql, f) {
   const callback = useRef()
@@ -242,9 +243,10 @@ function useChanges(collectionPath, ql, f) {
           // Skip to the current position so that a burst of changes causes only one reload.
           const { position } = await poll({ since: 'now' })
           await callback.current()
-          await sleep(1000)
-          for (let result; !(result?.reset || result?.changes.length);)
-            result = await poll({ since: result?.position ?? position, wait: 30 })
+          for (let result; !(result?.reset || result?.changes.length);) {
+            if (!result?.more) await sleep(1000)
+            result = await poll({ since: result?.position ?? position })
+          }
         } catch (e) {
           // A client error means that the change feed does not support this query.
           if (stop.signal.aborted || (e.status >= 400 && e.status < 500 && e.status !== 429)) return
