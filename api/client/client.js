@@ -76,7 +76,7 @@ var PartialWriteError = class extends TrellisError {
     __publicField(this, "errors", errors);
   }
 };
-for (const [name, errorClass] of Object.entries({
+var errorClasses = {
   TrellisError,
   InvalidError,
   NotFoundError,
@@ -93,9 +93,9 @@ for (const [name, errorClass] of Object.entries({
   UnavailableError,
   RejectedError,
   FunctionFailedError
-})) {
+};
+for (const [name, errorClass] of Object.entries(errorClasses))
   Object.defineProperty(errorClass.prototype, "name", { value: name });
-}
 var byCode = {
   duplicate_unique_property_exists: DuplicateError,
   application_already_exists: DuplicateError,
@@ -1328,6 +1328,7 @@ var Session = class _Session {
   async send(method, path, message, isRetry = false) {
     const token = message.anonymous ? void 0 : await this.accessToken();
     const { uuid } = this;
+    message.onToken?.(token);
     try {
       return await this.transport.send(method, path, message, token);
     } catch (error) {
@@ -2091,14 +2092,183 @@ function isPotentialField(line, field) {
   return line.length <= field.length || line.charCodeAt(field.length) === 58;
 }
 
+// src/tabs.ts
+var protocol = 1;
+var heartbeatInterval = 2e3;
+var maxMissedHeartbeats = 3;
+var linkTimeout = 15e4;
+function canShare() {
+  return !!(globalThis.document && globalThis.isSecureContext && globalThis.navigator?.locks && globalThis.BroadcastChannel && !globalThis.process?.versions?.node);
+}
+async function groupName(application, identity) {
+  const text = new TextEncoder().encode(JSON.stringify([application, identity]));
+  return `trellis:${protocol}:${new Uint32Array(await crypto.subtle.digest("SHA-256", text))}`;
+}
+var Member = class {
+  // releases the lock, or cancels the request for it
+  /** `onDenied` is called if the browser does not allow the page to use locks. */
+  constructor(name, newSource, onDenied) {
+    __publicField(this, "name", name);
+    __publicField(this, "newSource", newSource);
+    __publicField(this, "onDenied", onDenied);
+    __publicField(this, "announcements");
+    // receives a message when the owner changes
+    __publicField(this, "requests");
+    __publicField(this, "timer");
+    __publicField(this, "inbox");
+    // its name identifies the link
+    __publicField(this, "owner");
+    // the first owner that responded on the link
+    __publicField(this, "queries", /* @__PURE__ */ new Map());
+    __publicField(this, "lastId", 0);
+    __publicField(this, "missedHeartbeats", 0);
+    __publicField(this, "claim");
+    this.announcements = new BroadcastChannel(name);
+    this.announcements.onmessage = () => this.openLink();
+    this.requests = new BroadcastChannel(name + ":requests");
+    this.timer = setInterval(() => {
+      if (this.missedHeartbeats++ < maxMissedHeartbeats) return this.sendRequest();
+      this.missedHeartbeats = 0;
+      this.requestLock(true);
+    }, heartbeatInterval);
+    this.openLink();
+    this.requestLock(false);
+  }
+  /** Replaces the tab's queries. */
+  setQueries(queries) {
+    this.queries = new Map(
+      queries.map((query) => [
+        query,
+        this.queries.get(query) ?? { id: ++this.lastId, results: [] }
+      ])
+    );
+    this.sendRequest();
+  }
+  /** Leaves the group. No function of a query is called afterward. */
+  close() {
+    clearInterval(this.timer);
+    this.claim.abort();
+    this.closeLink();
+    this.announcements.close();
+    this.requests.close();
+  }
+  sendRequest(queries = [...this.queries]) {
+    this.requests.postMessage({
+      link: this.inbox.name,
+      queries: queries.map(([{ on, isList }, { id }]) => [id, on, isList])
+    });
+  }
+  closeLink() {
+    if (this.inbox) this.sendRequest([]);
+    this.inbox?.close();
+  }
+  openLink() {
+    this.closeLink();
+    this.owner = void 0;
+    this.missedHeartbeats = 0;
+    this.inbox = new BroadcastChannel(`${this.name}:${randomHex()}`);
+    this.inbox.onmessage = ({ data }) => this.receive(data);
+    this.sendRequest();
+  }
+  receive({ owner, id, results, error, isRejected }) {
+    if (owner !== (this.owner ?? (this.owner = owner))) return;
+    this.missedHeartbeats = 0;
+    const [query, state] = [...this.queries].find(([, state2]) => state2.id === id) ?? [];
+    if (!query || !state) return;
+    if (error) return query.onError(decodeError(error), !!isRejected);
+    state.results = results.map((item) => typeof item === "number" ? state.results[item] : item);
+    query.onResults(state.results);
+  }
+  /** Waits for the lock, or takes it if `steal` is true, and acts as the owner while holding it. */
+  requestLock(steal) {
+    this.claim?.abort();
+    const { signal } = this.claim = new AbortController();
+    navigator.locks.request(this.name, steal ? { steal } : { signal }, () => {
+      if (signal.aborted) return;
+      const stop = serveGroup(this.name, this.newSource());
+      return new Promise((release) => signal.onabort = () => release(stop()));
+    }).catch((error) => {
+      if (signal.aborted) return;
+      if (error.name === "AbortError")
+        this.requestLock(false);
+      else this.onDenied();
+    });
+  }
+};
+function serveGroup(name, source) {
+  const owner = randomHex();
+  const links = /* @__PURE__ */ new Map();
+  const requests = new BroadcastChannel(name + ":requests");
+  const announce = () => {
+    const channel = new BroadcastChannel(name);
+    channel.postMessage(0);
+    channel.close();
+  };
+  const update = ({ link: address, queries }) => {
+    const link = links.get(address) ?? {
+      channel: new BroadcastChannel(address),
+      cancels: /* @__PURE__ */ new Map()
+    };
+    const send = (response) => link.channel.postMessage({ owner, ...response });
+    const previous = link.cancels;
+    link.cancels = /* @__PURE__ */ new Map();
+    for (const [id, on, isList] of queries) {
+      let sent = /* @__PURE__ */ new Map();
+      link.cancels.set(
+        id,
+        previous.get(id) ?? source.serve({
+          on,
+          isList,
+          onResults(results) {
+            send({ id, results: results.map((item) => sent.get(item) ?? item) });
+            sent = new Map(results.map((item, index) => [item, index]));
+          },
+          onError: (error, isRejected) => send({ id, error: encodeError(error), isRejected })
+        })
+      );
+    }
+    for (const [id, cancel] of previous) if (!link.cancels.has(id)) cancel();
+    clearTimeout(link.timer);
+    if (queries.length) {
+      links.set(address, link);
+      link.timer = setTimeout(update, linkTimeout, { link: address, queries: [] });
+      send();
+    } else {
+      links.delete(address);
+      link.channel.close();
+    }
+  };
+  requests.onmessage = ({ data }) => update(data);
+  announce();
+  return () => {
+    requests.close();
+    for (const link of links.keys()) update({ link, queries: [] });
+    announce();
+  };
+}
+function encodeError(error) {
+  const { name, message, code, status, operation, retryAfter } = error;
+  return { name, message, code, status, operation, retryAfter };
+}
+function decodeError(fields) {
+  const { name, message, code, status, operation, retryAfter } = fields;
+  const errorClass = errorClasses[name];
+  return errorClass ? new errorClass(code, message, status, operation, retryAfter) : Object.assign(new Error(message), { name });
+}
+
 // src/live.ts
 var idleTimeout = 4e4;
 var maxQueriesPerStream = 32;
 var maxQueryBytes = 6e3;
 var maxRetained = 4 << 20;
-var Feed = class {
-  constructor(session) {
+var maxPlainStreams = 2;
+var lifecycleEvents = ["pagehide", "freeze", "pageshow", "resume"];
+var Feed = class _Feed {
+  // whether the page is frozen or in the back/forward cache
+  /** `parent` is set if this feed runs the queries of the group that `parent` has joined. */
+  constructor(session, parent) {
     __publicField(this, "session", session);
+    __publicField(this, "parent", parent);
     __publicField(this, "subscriptions", /* @__PURE__ */ new Map());
     __publicField(this, "streams");
     __publicField(this, "positions", []);
@@ -2107,6 +2277,20 @@ var Feed = class {
     __publicField(this, "token");
     // the token with which the streams were opened
     __publicField(this, "unwatch");
+    __publicField(this, "isShared");
+    // whether the results come from a group of tabs
+    __publicField(this, "member");
+    __publicField(this, "polling", Promise.resolve());
+    // the last poll in the queue
+    __publicField(this, "isSuspended", false);
+    /**
+     * Makes the parent leave its group, which aborts this feed's requests, if the `token` option has
+     * supplied a new token. The results for that token must not reach the other tabs.
+     */
+    __publicField(this, "checkToken", (token) => {
+      if (this.parent?.adoptToken(token)) this.parent.reconnect();
+    });
+    this.isShared = !parent && !session.transport.customFetch && canShare();
     Object.seal(this);
   }
   add(path, query, isAggregate, callback, onError = reportCallbackError) {
@@ -2125,8 +2309,23 @@ var Feed = class {
     const text = isList ? query : filter;
     const on = decodeURIComponent(path.slice(1)) + (text && ":" + text);
     encodeURIComponent(on);
+    return this.listen(on, isList, { order, callback, onError });
+  }
+  serve({ on, isList, onResults, onError }) {
+    const existing = this.subscriptions.get(on);
+    if (existing) {
+      existing.consistent = false;
+      existing.changed = true;
+      this.reconnect();
+    }
+    return this.listen(on, isList, {
+      order: () => 0,
+      callback: onResults,
+      onError: (error) => onError(error, !this.subscriptions.has(on))
+    });
+  }
+  listen(on, isList, listener) {
     this.unwatch ?? (this.unwatch = this.watchSession());
-    const listener = { order, callback, onError };
     const existing = this.subscriptions.get(on);
     const subscription = existing ?? {
       on,
@@ -2152,7 +2351,8 @@ var Feed = class {
     }
     return () => {
       subscription.listeners.delete(listener);
-      if ([...this.subscriptions.values()].every((sub) => !sub.listeners.size)) this.reconnect();
+      if (this.member || [...this.subscriptions.values()].every((sub) => !sub.listeners.size))
+        this.reconnect();
     };
   }
   /**
@@ -2165,7 +2365,9 @@ var Feed = class {
     if (changed) this.invalidateResults();
     return changed;
   }
+  /** Withholds the results, and leaves the group of tabs, because the user may have changed. */
   invalidateResults() {
+    this.leaveGroup();
     for (const sub of this.subscriptions.values()) {
       sub.consistent = false;
       sub.changed = true;
@@ -2187,7 +2389,16 @@ var Feed = class {
       }
       this.reconnect();
     });
+    const onLifecycle = ({ type }) => {
+      this.isSuspended = type === "pagehide" || type === "freeze";
+      if (this.isSuspended) this.leaveGroup();
+      this.reconnect();
+    };
+    const events = this.isShared ? lifecycleEvents : [];
+    for (const type of events) addEventListener(type, onLifecycle, true);
+    this.isSuspended = false;
     return () => {
+      for (const type of events) removeEventListener(type, onLifecycle, true);
       unsubscribe();
       release();
     };
@@ -2198,20 +2409,24 @@ var Feed = class {
     const { signal } = this.streams = new AbortController();
     queueMicrotask(() => {
       if (signal.aborted) return;
+      for (const sub of this.subscriptions.values())
+        if (!sub.listeners.size) this.subscriptions.delete(sub.on);
+      if (this.isShared && this.subscriptions.size) return void this.joinGroup(signal);
+      this.leaveGroup();
       const parts = [];
       for (const sub of this.subscriptions.values()) {
         const last = parts[parts.length - 1];
-        if (!sub.listeners.size) this.subscriptions.delete(sub.on);
-        else if (last && fitsInStream([...last, sub])) last.push(sub);
+        if (last && fitsInStream([...last, sub])) last.push(sub);
         else parts.push([sub]);
       }
+      const isPlain = !!this.parent && this.session.transport.nodes[0].startsWith("http:");
       const previous = this.positions;
       this.positions = parts.map((part, i) => {
         const resumes = previous[i]?.subscriptions.every(
           (old) => (this.subscriptions.get(old.on) ?? old) === old
         );
         const position = resumes ? { ...previous[i] } : { since: "", subscriptions: [] };
-        void this.keepConnected(part, position, signal);
+        void this.keepConnected(part, position, isPlain && i >= maxPlainStreams, signal);
         return position;
       });
       if (parts.length) return;
@@ -2219,8 +2434,51 @@ var Feed = class {
       this.unwatch = void 0;
     });
   }
+  /** Joins the group of the current user's tabs if necessary, and passes the queries to it. */
+  async joinGroup(signal) {
+    const { session } = this;
+    const stopSharing = () => {
+      this.isShared = false;
+      this.reconnect();
+    };
+    while (!signal.aborted && !this.isSuspended) {
+      try {
+        const token = await session.accessToken();
+        if (signal.aborted) return;
+        this.adoptToken(token);
+        const user = session.current?.user?.uuid;
+        if (!user && token !== await session.accessToken()) return stopSharing();
+        const name = await groupName(session.key, user ?? token ?? "");
+        if (signal.aborted) return;
+        if (this.member?.name !== name) this.leaveGroup();
+        this.member ?? (this.member = new Member(name, () => new _Feed(session, this), stopSharing));
+        return this.member.setQueries(
+          [...this.subscriptions.values()].map((sub) => this.share(sub))
+        );
+      } catch (error) {
+        if (signal.aborted) return;
+        const subscriptions = [...this.subscriptions.values()];
+        if (isRejection(error))
+          return this.cancel(subscriptions.map((sub) => [sub, error]));
+        reportOutage(subscriptions, error);
+        await sleep(1e3, signal);
+      }
+    }
+  }
+  leaveGroup() {
+    this.member?.close();
+    this.member = void 0;
+  }
+  share(sub) {
+    return sub.shared ?? (sub.shared = {
+      on: sub.on,
+      isList: !!sub.list,
+      onResults: (results) => replaceResults(sub, results),
+      onError: (error, isRejected) => isRejected ? this.cancel([[sub, error]]) : reportOutage([sub], error)
+    });
+  }
   /** Reads a stream, and reopens it after errors, until `signal` is aborted. */
-  async keepConnected(subscriptions, position, signal) {
+  async keepConnected(subscriptions, position, isPolled, signal) {
     const { retryTimeout } = this.session.transport;
     let retryDelay = 1e3;
     let failingSince;
@@ -2229,14 +2487,22 @@ var Feed = class {
       try {
         this.adoptToken(await this.session.accessToken());
         if (signal.aborted) return;
-        await this.readStream(subscriptions, position, signal, (delay) => retryDelay = delay);
+        const read = async () => {
+          if (!signal.aborted)
+            await this.readStream(
+              subscriptions,
+              position,
+              isPolled,
+              signal,
+              (delay) => retryDelay = delay
+            );
+        };
+        await (isPolled ? this.polling = this.polling.then(read, read) : read());
         failingSince = void 0;
       } catch (cause) {
         if (signal.aborted) return;
         const error = cause;
-        const isUnavailable = error instanceof UnavailableError || [408, 429].includes(error.status);
-        if (error instanceof TrellisError && !isUnavailable)
-          return this.cancelRejected(subscriptions, error, signal);
+        if (isRejection(error)) return this.cancelRejected(subscriptions, error, signal);
         failingSince ?? (failingSince = started);
         if (error !== emptyStream || Date.now() - failingSince >= retryTimeout)
           reportOutage(subscriptions, error);
@@ -2245,8 +2511,11 @@ var Feed = class {
       await sleep(retryDelay * (0.5 + Math.random()), signal);
     }
   }
-  /** Opens a stream and applies its messages until it ends. Throws if it delivers no event. */
-  async readStream(subscriptions, position, signal, onRetry) {
+  /**
+   * Opens a stream and applies its messages until it ends or, if `isPolled` is true, until the
+   * results are up to date. Throws if it delivers no event.
+   */
+  async readStream(subscriptions, position, isPolled, signal, onRetry) {
     const connection = new AbortController();
     const abort = () => connection.abort();
     signal.addEventListener("abort", abort);
@@ -2275,6 +2544,7 @@ var Feed = class {
           position.since = "";
           throw error;
         }
+        if (isPolled) abort();
         received || (received = 1);
         if (received > maxRetained && needsXhr()) this.reconnect();
       }
@@ -2286,6 +2556,7 @@ var Feed = class {
         {
           query: { since: position.since },
           as: "stream",
+          onToken: this.checkToken,
           needsStrict: subscriptions.some((sub) => sub.list),
           signal: connection.signal,
           headers: { Accept: "text/event-stream" }
@@ -2316,13 +2587,21 @@ var Feed = class {
     }
     if (signal.aborted) return;
     if (!rejected.size) rejected = new Map(subscriptions.map((sub) => [sub, error]));
-    for (const sub of rejected.keys()) this.subscriptions.delete(sub.on);
+    this.cancel([...rejected]);
+  }
+  /** Ends subscriptions, and reports the reasons to their listeners. */
+  cancel(rejected) {
+    for (const [sub] of rejected)
+      if (this.subscriptions.get(sub.on) === sub) this.subscriptions.delete(sub.on);
     this.reconnect();
     for (const [sub, cause] of rejected)
       for (const listener of [...sub.listeners]) reportError(sub, listener, cause);
   }
 };
 var emptyStream = new UnavailableError("no_answer", "The server closed the stream without data");
+function isRejection(error) {
+  return error instanceof TrellisError && !(error instanceof UnavailableError || [408, 429].includes(error.status));
+}
 function encodeQueries(subscriptions) {
   return queryString(subscriptions.map((sub) => ["on", sub.on]));
 }
@@ -2355,12 +2634,32 @@ function applyChanges(subscriptions, { reset, changes, more }) {
   for (const { on = 0, set, index } of changes)
     if (index !== void 0) subscriptions[on].list.splice(index, 0, set);
   for (const sub of subscriptions) {
-    sub.consistent = !more;
-    if (more || !sub.changed) continue;
-    sub.changed = false;
-    sub.outage = void 0;
-    for (const listener of [...sub.listeners]) notify(sub, listener);
+    if (more)
+      sub.consistent = false;
+    else publish(sub);
   }
+}
+function replaceResults(sub, received) {
+  const { list, entities } = sub;
+  let changed = received.length !== (list?.length ?? entities.size);
+  const results = received.map((item, index) => {
+    const old = list ? list[index] : entities.get(item.uuid);
+    if (old === item || JSON.stringify(old) === JSON.stringify(item))
+      return received[index] = old;
+    changed = true;
+    return item;
+  });
+  if (list) sub.list = results;
+  else sub.entities = new Map(results.map((entity) => [entity.uuid, entity]));
+  sub.changed || (sub.changed = changed);
+  publish(sub);
+}
+function publish(sub) {
+  sub.consistent = true;
+  if (!sub.changed) return;
+  sub.changed = false;
+  sub.outage = void 0;
+  for (const listener of [...sub.listeners]) notify(sub, listener);
 }
 function notify(subscription, listener) {
   if (!subscription.listeners.has(listener)) return;

@@ -167,8 +167,8 @@ export class PartialWriteError<E = any> extends TrellisError {
   }
 }
 
-// Set the error names explicitly, because minification renames classes.
-for (const [name, errorClass] of Object.entries({
+/** @internal */
+export const errorClasses = {
   TrellisError,
   InvalidError,
   NotFoundError,
@@ -185,9 +185,11 @@ for (const [name, errorClass] of Object.entries({
   UnavailableError,
   RejectedError,
   FunctionFailedError,
-})) {
-  Object.defineProperty(errorClass.prototype, 'name', { value: name })
 }
+
+// Set the error names explicitly, because minification renames classes.
+for (const [name, errorClass] of Object.entries(errorClasses))
+  Object.defineProperty(errorClass.prototype, 'name', { value: name })
 
 const byCode: Record<string, typeof TrellisError> = {
   duplicate_unique_property_exists: DuplicateError,

@@ -5,6 +5,7 @@ import { comparator } from './order.js'
 import { clausesOf } from './ql.js'
 import type { Session } from './session.js'
 import { needsXhr, type TextStream } from './stream.js'
+import { Member, canShare, groupName, type QuerySource, type SharedQuery } from './tabs.js'
 import { reportCallbackError, sleep } from './transport.js'
 import { queryString } from './url.js'
 
@@ -24,6 +25,7 @@ interface Subscription {
   consistent: boolean // whether the results are a consistent snapshot
   outage?: Error // the reported reason why the results are not being updated
   listeners: Set<Listener>
+  shared?: SharedQuery // the query as it was passed to the group of tabs
 }
 
 interface Message {
@@ -51,19 +53,42 @@ const maxQueryBytes = 6000
 const maxRetained = 4 << 20
 
 /**
+ * The number of streams that a group of tabs keeps open without TLS, where browsers use HTTP/1.1
+ * and six connections. Further queries are polled over one more connection. An owner that hangs
+ * keeps its connections, so two owners together must not hold all six.
+ */
+const maxPlainStreams = 2
+
+/** The events with which a browser suspends and resumes a page. */
+const lifecycleEvents = ['pagehide', 'freeze', 'pageshow', 'resume']
+
+/**
  * Multiplexes an application's live queries over shared Server-Sent Events streams, because
  * browsers limit the number of connections per server.
+ *
+ * In a browser, the feed of an `App` opens no streams. It joins a group of tabs (see tabs.ts),
+ * whose owner runs the queries of all tabs in a second feed.
  * @internal
  */
-export class Feed {
+export class Feed implements QuerySource {
   private readonly subscriptions = new Map<string, Subscription>()
   private streams: AbortController | undefined
   private positions: Position[] = []
   private user: string | undefined // UUID of the user for whom the results were loaded
   private token: string | undefined // the token with which the streams were opened
   private unwatch: (() => void) | undefined
+  private isShared: boolean // whether the results come from a group of tabs
+  private member: Member | undefined
+  private polling: Promise<unknown> = Promise.resolve() // the last poll in the queue
+  private isSuspended = false // whether the page is frozen or in the back/forward cache
 
-  constructor(private readonly session: Session<any>) {
+  /** `parent` is set if this feed runs the queries of the group that `parent` has joined. */
+  constructor(
+    private readonly session: Session<any>,
+    private readonly parent?: Feed,
+  ) {
+    // A custom fetch may add credentials, so the user of its requests is unknown.
+    this.isShared = !parent && !session.transport.customFetch && canShare()
     Object.seal(this) // Reactive frameworks do not wrap sealed objects in proxies.
   }
 
@@ -89,8 +114,26 @@ export class Feed {
     const text = isList ? query : filter // Listeners with different orders share a subscription.
     const on = decodeURIComponent(path.slice(1)) + (text && ':' + text)
     encodeURIComponent(on) // Throw now if the query has an unpaired surrogate.
+    return this.listen(on, isList, { order, callback, onError })
+  }
+
+  serve({ on, isList, onResults, onError }: SharedQuery): () => void {
+    const existing = this.subscriptions.get(on)
+    if (existing) {
+      // The results may lack a write that the tab has just made, so ask the server to update them.
+      existing.consistent = false
+      existing.changed = true
+      this.reconnect()
+    }
+    return this.listen(on, isList, {
+      order: () => 0,
+      callback: onResults,
+      onError: (error) => onError(error, !this.subscriptions.has(on)),
+    })
+  }
+
+  private listen(on: string, isList: boolean, listener: Listener): () => void {
     this.unwatch ??= this.watchSession()
-    const listener: Listener = { order, callback, onError }
     const existing = this.subscriptions.get(on)
     const subscription: Subscription = existing ?? {
       on,
@@ -117,8 +160,9 @@ export class Feed {
     return () => {
       subscription.listeners.delete(listener)
       // Keep the stream open while any query has listeners. Unused queries are dropped on the next
-      // reconnect.
-      if ([...this.subscriptions.values()].every((sub) => !sub.listeners.size)) this.reconnect()
+      // reconnect. For a member of a group, that only updates its list of queries.
+      if (this.member || [...this.subscriptions.values()].every((sub) => !sub.listeners.size))
+        this.reconnect()
     }
   }
 
@@ -133,7 +177,9 @@ export class Feed {
     return changed
   }
 
+  /** Withholds the results, and leaves the group of tabs, because the user may have changed. */
   private invalidateResults(): void {
+    this.leaveGroup()
     for (const sub of this.subscriptions.values()) {
       sub.consistent = false
       sub.changed = true
@@ -157,7 +203,17 @@ export class Feed {
       }
       this.reconnect() // The server closes a stream when its token expires.
     })
+    // A suspended page cannot serve other tabs, and holding a lock would exclude it from the cache.
+    const onLifecycle = ({ type }: Event) => {
+      this.isSuspended = type === 'pagehide' || type === 'freeze'
+      if (this.isSuspended) this.leaveGroup()
+      this.reconnect()
+    }
+    const events = this.isShared ? lifecycleEvents : []
+    for (const type of events) addEventListener(type, onLifecycle, true)
+    this.isSuspended = false
     return () => {
+      for (const type of events) removeEventListener(type, onLifecycle, true)
       unsubscribe()
       release()
     }
@@ -169,13 +225,17 @@ export class Feed {
     const { signal } = (this.streams = new AbortController())
     queueMicrotask(() => {
       if (signal.aborted) return
+      for (const sub of this.subscriptions.values())
+        if (!sub.listeners.size) this.subscriptions.delete(sub.on)
+      if (this.isShared && this.subscriptions.size) return void this.joinGroup(signal)
+      this.leaveGroup()
       const parts: Subscription[][] = []
       for (const sub of this.subscriptions.values()) {
         const last = parts[parts.length - 1]
-        if (!sub.listeners.size) this.subscriptions.delete(sub.on)
-        else if (last && fitsInStream([...last, sub])) last.push(sub)
+        if (last && fitsInStream([...last, sub])) last.push(sub)
         else parts.push([sub])
       }
+      const isPlain = !!this.parent && this.session.transport.nodes[0]!.startsWith('http:')
       const previous = this.positions
       this.positions = parts.map((part, i) => {
         // Resume, so that the server sends only the new queries' results. That is impossible if the
@@ -184,7 +244,7 @@ export class Feed {
           (old) => (this.subscriptions.get(old.on) ?? old) === old,
         )
         const position = resumes ? { ...previous[i]! } : { since: '', subscriptions: [] }
-        void this.keepConnected(part, position, signal)
+        void this.keepConnected(part, position, isPlain && i >= maxPlainStreams, signal)
         return position
       })
       if (parts.length) return
@@ -193,10 +253,67 @@ export class Feed {
     })
   }
 
+  /** Joins the group of the current user's tabs if necessary, and passes the queries to it. */
+  private async joinGroup(signal: AbortSignal): Promise<void> {
+    const { session } = this
+    const stopSharing = () => {
+      this.isShared = false
+      this.reconnect()
+    }
+    while (!signal.aborted && !this.isSuspended) {
+      try {
+        const token = await session.accessToken()
+        if (signal.aborted) return
+        this.adoptToken(token)
+        const user = session.current?.user?.uuid
+        // Without a session, only the token identifies the user, so it must be stable.
+        if (!user && token !== (await session.accessToken())) return stopSharing()
+        const name = await groupName(session.key, user ?? token ?? '')
+        if (signal.aborted) return
+        if (this.member?.name !== name) this.leaveGroup()
+        this.member ??= new Member(name, () => new Feed(session, this), stopSharing)
+        return this.member.setQueries(
+          [...this.subscriptions.values()].map((sub) => this.share(sub)),
+        )
+      } catch (error) {
+        if (signal.aborted) return
+        const subscriptions = [...this.subscriptions.values()]
+        if (isRejection(error as TrellisError))
+          return this.cancel(subscriptions.map((sub) => [sub, error as Error]))
+        reportOutage(subscriptions, error as Error)
+        await sleep(1000, signal)
+      }
+    }
+  }
+
+  private leaveGroup(): void {
+    this.member?.close()
+    this.member = undefined
+  }
+
+  private share(sub: Subscription): SharedQuery {
+    return (sub.shared ??= {
+      on: sub.on,
+      isList: !!sub.list,
+      onResults: (results) => replaceResults(sub, results as Entity[]),
+      onError: (error, isRejected) =>
+        isRejected ? this.cancel([[sub, error]]) : reportOutage([sub], error),
+    })
+  }
+
+  /**
+   * Makes the parent leave its group, which aborts this feed's requests, if the `token` option has
+   * supplied a new token. The results for that token must not reach the other tabs.
+   */
+  private readonly checkToken = (token: string | undefined): void => {
+    if (this.parent?.adoptToken(token)) this.parent.reconnect()
+  }
+
   /** Reads a stream, and reopens it after errors, until `signal` is aborted. */
   private async keepConnected(
     subscriptions: Subscription[],
     position: Position,
+    isPolled: boolean,
     signal: AbortSignal,
   ): Promise<void> {
     const { retryTimeout } = this.session.transport
@@ -207,14 +324,22 @@ export class Feed {
       try {
         this.adoptToken(await this.session.accessToken())
         if (signal.aborted) return
-        await this.readStream(subscriptions, position, signal, (delay) => (retryDelay = delay))
+        const read = async () => {
+          if (!signal.aborted)
+            await this.readStream(
+              subscriptions,
+              position,
+              isPolled,
+              signal,
+              (delay) => (retryDelay = delay),
+            )
+        }
+        await (isPolled ? (this.polling = this.polling.then(read, read)) : read())
         failingSince = undefined
       } catch (cause) {
         if (signal.aborted) return
         const error = cause as TrellisError
-        const isUnavailable = error instanceof UnavailableError || [408, 429].includes(error.status)
-        if (error instanceof TrellisError && !isUnavailable)
-          return this.cancelRejected(subscriptions, error, signal)
+        if (isRejection(error)) return this.cancelRejected(subscriptions, error, signal)
         failingSince ??= started
         // The transport has retried a failed request already, but not a stream that was empty.
         if (error !== emptyStream || Date.now() - failingSince >= retryTimeout)
@@ -225,10 +350,14 @@ export class Feed {
     }
   }
 
-  /** Opens a stream and applies its messages until it ends. Throws if it delivers no event. */
+  /**
+   * Opens a stream and applies its messages until it ends or, if `isPolled` is true, until the
+   * results are up to date. Throws if it delivers no event.
+   */
   private async readStream(
     subscriptions: Subscription[],
     position: Position,
+    isPolled: boolean,
     signal: AbortSignal,
     onRetry: (delay: number) => void,
   ): Promise<void> {
@@ -261,6 +390,7 @@ export class Feed {
           position.since = '' // The results are incomplete, so load them again.
           throw error
         }
+        if (isPolled) abort()
         received ||= 1
         if (received > maxRetained && needsXhr()) this.reconnect()
       },
@@ -272,6 +402,7 @@ export class Feed {
         {
           query: { since: position.since },
           as: 'stream',
+          onToken: this.checkToken,
           needsStrict: subscriptions.some((sub) => sub.list),
           signal: connection.signal,
           headers: { Accept: 'text/event-stream' },
@@ -310,7 +441,13 @@ export class Feed {
     }
     if (signal.aborted) return
     if (!rejected.size) rejected = new Map(subscriptions.map((sub) => [sub, error]))
-    for (const sub of rejected.keys()) this.subscriptions.delete(sub.on)
+    this.cancel([...rejected])
+  }
+
+  /** Ends subscriptions, and reports the reasons to their listeners. */
+  private cancel(rejected: [Subscription, Error][]): void {
+    for (const [sub] of rejected)
+      if (this.subscriptions.get(sub.on) === sub) this.subscriptions.delete(sub.on)
     this.reconnect()
     for (const [sub, cause] of rejected)
       for (const listener of [...sub.listeners]) reportError(sub, listener, cause)
@@ -319,6 +456,14 @@ export class Feed {
 
 /** The server ends a stream without an event if it is overloaded or has no quorum. */
 const emptyStream = new UnavailableError('no_answer', 'The server closed the stream without data')
+
+/** Reports whether repeating the request that caused an error would fail again. */
+function isRejection(error: TrellisError): boolean {
+  return (
+    error instanceof TrellisError &&
+    !(error instanceof UnavailableError || [408, 429].includes(error.status))
+  )
+}
 
 function encodeQueries(subscriptions: Subscription[]): string {
   return queryString(subscriptions.map((sub) => ['on', sub.on]))
@@ -360,12 +505,40 @@ function applyChanges(subscriptions: Subscription[], { reset, changes, more }: M
   for (const { on = 0, set, index } of changes)
     if (index !== undefined) subscriptions[on]!.list!.splice(index, 0, set!)
   for (const sub of subscriptions) {
-    sub.consistent = !more // Do not expose a partially received change.
-    if (more || !sub.changed) continue
-    sub.changed = false
-    sub.outage = undefined
-    for (const listener of [...sub.listeners]) notify(sub, listener)
+    if (more)
+      sub.consistent = false // Do not expose a partially received change.
+    else publish(sub)
   }
+}
+
+/**
+ * Applies results from the owner of a group. A new owner sends all results again, so items that are
+ * equal to the previous ones keep their identity and do not count as a change.
+ */
+function replaceResults(sub: Subscription, received: Entity[]): void {
+  const { list, entities } = sub
+  let changed = received.length !== (list?.length ?? entities.size)
+  const results = received.map((item, index) => {
+    const old = (list ? list[index] : entities.get(item.uuid)) as Entity | undefined
+    // Update `received` too, because the owner's next message refers to its items.
+    if (old === item || JSON.stringify(old) === JSON.stringify(item))
+      return (received[index] = old!)
+    changed = true
+    return item
+  })
+  if (list) sub.list = results
+  else sub.entities = new Map(results.map((entity) => [entity.uuid, entity]))
+  sub.changed ||= changed
+  publish(sub)
+}
+
+/** Marks the results as consistent, and notifies the listeners if they have changed. */
+function publish(sub: Subscription): void {
+  sub.consistent = true
+  if (!sub.changed) return
+  sub.changed = false
+  sub.outage = undefined
+  for (const listener of [...sub.listeners]) notify(sub, listener)
 }
 
 function notify(subscription: Subscription, listener: Listener): void {

@@ -126,6 +126,7 @@ export class Session<U> {
   async send(method: string, path: string, message: Message, isRetry = false): Promise<any> {
     const token = message.anonymous ? undefined : await this.accessToken()
     const { uuid } = this
+    message.onToken?.(token)
     try {
       return await this.transport.send(method, path, message, token)
     } catch (error) {

@@ -41,6 +41,8 @@ export interface Message extends RequestOptions {
   isAttempt?: boolean
   /** The timeout for each attempt, in milliseconds, for a request that may be slow. */
   timeout?: number
+  /** Receives the access token before the request is sent with it. */
+  onToken?: (token: string | undefined) => void
   /** Omits the access token. */
   anonymous?: boolean
   /** Marks a request whose parameters a node of version 0.1 would silently ignore. */
@@ -61,7 +63,7 @@ export class Transport {
   constructor(
     readonly nodes: readonly string[],
     readonly retryTimeout: number,
-    private readonly customFetch: typeof fetch | undefined,
+    readonly customFetch: typeof fetch | undefined,
   ) {
     Object.seal(this) // Reactive frameworks do not wrap sealed objects in proxies.
   }
