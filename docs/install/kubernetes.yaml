@@ -1,6 +1,5 @@
-# A three-node Trellis cluster. Create the Secret first, and keep a copy outside Kubernetes:
-#
-#   kubectl create secret generic trellis --from-literal=cluster-secret="$(openssl rand -base64 32)" --from-literal=superuser-password=...
+# A three-node Trellis cluster. docs/operations/containers.md explains how to create the Secrets
+# "trellis" and "trellis-backup", which must exist first, and how to restore a backup.
 #
 # The nodes manage membership and replica placement themselves. When the cluster grows or shrinks,
 # only the replica count of the StatefulSet needs to change.
@@ -10,6 +9,7 @@ metadata:
   name: trellis
   labels: {app.kubernetes.io/name: trellis}
 spec:
+  ipFamilyPolicy: PreferDualStack
   selector: {app.kubernetes.io/name: trellis}
   ports:
     - {name: http, port: 80, targetPort: http}
@@ -30,6 +30,31 @@ spec:
     - {name: cluster, port: 8081}
     - {name: gossip, port: 8082}
     - {name: gossip-udp, port: 8082, protocol: UDP}
+---
+# Only the API is open to all clients. The metrics port has no authentication.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: trellis
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: trellis}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - {port: 8080}
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: trellis}
+      ports:
+        - {port: 8081}
+        - {port: 8082}
+        - {port: 8082, protocol: UDP}
+    - from:
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: monitoring}
+      ports:
+        - {port: 8083}
 ---
 # The startup probe keeps a new pod unready until it has caught up, so "kubectl drain" waits for
 # that before it evicts the next pod.
@@ -85,26 +110,38 @@ spec:
       containers:
         - name: trellis
           image: trellisdb/trellis:0.1.1
+          envFrom:
+            - secretRef: {name: trellis-backup} # the settings of scheduled backups
           env:
-            - name: POD_NAME
+            - name: TRELLIS_NODE_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: TRELLIS_ZONE # empty unless Kubernetes copies this label from the machine
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: TRELLIS_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: trellis, key: cluster-secret}}
             - name: TRELLIS_SUPERUSER_PASSWORD
               valueFrom: {secretKeyRef: {name: trellis, key: superuser-password}}
-            - name: GOMEMLIMIT # below the memory limit, to leave memory for the page cache and the kernel
-              value: 1600MiB
+            - name: TRELLIS_PUBLIC_REGISTRATION # only the superuser creates organizations
+              value: "false"
+            - name: TRELLIS_NEW_APPLICATIONS # guests have no access, even to the sandbox
+              value: owner
+            # Set these to the public URL and to the network of the ingress controller's pods.
+            # - name: TRELLIS_BASE_URL
+            #   value: https://api.example.org
+            # - name: TRELLIS_TRUSTED_PROXIES
+            #   value: 10.0.8.0/24
+            - name: GOMEMLIMIT # leaves memory for functions, the page cache and the kernel
+              value: 2GiB
           args:
             - serve
-            - --node-id=$(POD_NAME)
-            - --cluster-advertise=$(POD_IP):8081
-            - --gossip-advertise=$(POD_IP):8082
+            # IPv6 requires the brackets, and IPv4 allows them. The cluster port uses the same host.
+            - --gossip-advertise=[$(POD_IP)]:8082
             - --join=trellis-nodes:8082
             - --bootstrap-expect=3
             - --metrics-addr=:8083
-            - --shutdown-delay=10s
+            - --shutdown-delay=10s # keeps serving until the Service has dropped the pod
             - --log-format=json
           ports:
             - {name: http, containerPort: 8080}
@@ -130,8 +167,8 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 3
           resources:
-            requests: {cpu: "1", memory: 2Gi}
-            limits: {memory: 2Gi}
+            requests: {cpu: "1", memory: 3Gi}
+            limits: {memory: 3Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
