@@ -4,7 +4,7 @@ version: "2"
 run:
   timeout: 10m
   tests: true
-  build-tags: [alerts, browser, e2e]
+  build-tags: [alerts, browser, e2e, proxies]
 
 linters:
   default: none

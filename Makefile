@@ -25,7 +25,7 @@ JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{
 
 .PHONY: build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-short survive-short planned \
-	upgrade
+	upgrade proxies
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -78,6 +78,10 @@ alerts:
 # of "bench soak --netns --disks".
 alerts-faults:
 	$(GO) test -tags alerts -run TestAlerts -count 1 -timeout 1h -v ./bench
+
+# Tests the proxy configurations in docs/install. Requires nginx and caddy.
+proxies:
+	$(GO) test -tags proxies -vet=off -run TestProxyConfigurations -count 1 ./cmd/trellis
 
 # Tests the portal and the hosted pages in a headless browser. Requires Chromium or Chrome, and npm.
 browser:

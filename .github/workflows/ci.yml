@@ -33,6 +33,7 @@ jobs:
           - http2
           - race
           - alerts
+          - proxies
           - browser
           - client
           - package

@@ -54,9 +54,9 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	})
 }
 
-// writeCertificate writes a self-signed certificate for the loopback address. It returns the paths
-// of the certificate and key files, and a pool that trusts the certificate.
-func writeCertificate(t *testing.T) (cert, key string, pool *x509.CertPool) {
+// writeCertificate writes a self-signed certificate for the loopback address and the given hosts. It
+// returns the paths of the certificate and key files, and a pool that trusts the certificate.
+func writeCertificate(t *testing.T, hosts ...string) (cert, key string, pool *x509.CertPool) {
 	t.Helper()
 	secret, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -65,7 +65,7 @@ func writeCertificate(t *testing.T) (cert, key string, pool *x509.CertPool) {
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "trellis"},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, DNSNames: hosts, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}

@@ -1,0 +1,223 @@
+//go:build proxies
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/node/nodetest"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+const (
+	proxiedAPI  = "https://api.example.org"
+	proxiedSite = "https://www.example.org"
+	// proxyClientIP differs from the address from which the proxies connect to the nodes.
+	proxyClientIP = "127.0.0.77"
+)
+
+// testProxy is a running reverse proxy.
+type testProxy struct {
+	name   string
+	client *http.Client // sends requests for any host to the proxy
+}
+
+// TestProxyConfigurations runs nginx and Caddy with the files in docs/install, in front of a cluster.
+func TestProxyConfigurations(t *testing.T) {
+	c := newTestCluster(t, "TRELLIS_TRUSTED_PROXIES=127.0.0.1", "TRELLIS_NEW_APPLICATIONS=open", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4", "TRELLIS_PARTITIONS=1")
+	for i := range 3 {
+		c.start(i)
+	}
+	for i := range 3 {
+		c.waitReady(i)
+	}
+	c.createOrganization(http.DefaultClient)
+	proxies := []*testProxy{startProxy(t, c, "nginx"), startProxy(t, c, "caddy")}
+	for _, p := range proxies {
+		t.Run(p.name+"/forwarding", func(t *testing.T) { p.testForwarding(t, c) })
+		t.Run(p.name+"/superuser", p.testSuperuserPaths)
+		t.Run(p.name+"/upload", p.testUpload)
+		t.Run(p.name+"/stream", p.testStream)
+	}
+	_ = c.running[0].stop(syscall.SIGKILL) // the error reports the signal
+	for _, p := range proxies {
+		t.Run(p.name+"/failover", func(t *testing.T) {
+			for range 6 {
+				p.want(t, 200, "POST", proxiedAPI+"/acme/sandbox/notes", `{}`)
+			}
+			p.testStream(t)
+		})
+	}
+}
+
+// startProxy starts a proxy. It changes only the addresses and paths in the configuration.
+func startProxy(t *testing.T, c *testCluster, name string) *testProxy {
+	t.Helper()
+	cert, key, pool := writeCertificate(t, "api.example.org", "www.example.org")
+	dir, addr := t.TempDir(), nodetest.FreeAddr(t)
+	path := filepath.Join(dir, "config")
+	replacements := []string{"10.0.0.1:8080", c.http[0], "10.0.0.2:8080", c.http[1], "10.0.0.3:8080", c.http[2]}
+	var file, wrapper string
+	var args []string
+	if name == "nginx" {
+		file, args = "nginx.conf", []string{"-e", "stderr", "-p", dir, "-c", path}
+		wrapper = "daemon off; master_process off; pid pid; events {} http { access_log off; client_body_temp_path body; " +
+			"proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;\n%s}"
+		replacements = append(replacements, "listen 80", "listen "+nodetest.FreeAddr(t), "listen 443", "listen "+addr,
+			"listen [::]:80", "listen unix:"+dir+"/80", "listen [::]:443", "listen unix:"+dir+"/443",
+			"/etc/nginx/fullchain.pem", cert, "/etc/nginx/key.pem", key, "/var/log/nginx", dir)
+	} else {
+		_, port, _ := strings.Cut(addr, ":")
+		file, args = "Caddyfile", []string{"run", "--adapter", "caddyfile", "--config", path}
+		wrapper = "{\nadmin off\nauto_https disable_redirects\nhttps_port " + port + "\n}\n%s"
+		replacements = append(replacements, "www.example.org {", "www.example.org {\nbind 127.0.0.1\ntls "+cert+" "+key)
+	}
+	text, err := os.ReadFile("../../docs/install/" + file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, fmt.Appendf(nil, wrapper, strings.NewReplacer(replacements...).Replace(string(text))), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	server := &process{t: t, cmd: exec.Command(name, args...), out: &syncBuffer{}}
+	server.cmd.Env = append(os.Environ(), "XDG_DATA_HOME="+dir, "XDG_CONFIG_HOME="+dir)
+	server.cmd.Stdout, server.cmd.Stderr = server.out, server.out
+	if err := server.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.stop(syscall.SIGKILL) }) // the exit status is irrelevant during cleanup
+
+	p := &testProxy{name: name, client: newProxyClient(addr, pool)}
+	t.Cleanup(p.client.CloseIdleConnections)
+	waittest.Until(t, name+" serves", func() bool {
+		res, err := p.client.Get(proxiedAPI + "/status")
+		return err == nil && res.Body.Close() == nil && res.StatusCode == http.StatusOK
+	}, server.out)
+	return p
+}
+
+func newProxyClient(addr string, roots *x509.CertPool) *http.Client {
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(proxyClientIP)}}
+	return &http.Client{Timeout: time.Minute, Transport: &http.Transport{
+		TLSClientConfig:   &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
+		ForceAttemptHTTP2: true,
+		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return dialer.DialContext(ctx, network, addr)
+		},
+	}}
+}
+
+// open sends a request, and retries it while the cluster is unavailable. The header argument
+// consists of names and values.
+func (p *testProxy) open(t *testing.T, method, url, body string, header ...string) (res *http.Response) {
+	t.Helper()
+	waittest.Until(t, "the cluster is available", func() bool {
+		req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := 0; i < len(header); i += 2 {
+			req.Header.Set(header[i], header[i+1])
+		}
+		if res, err = p.client.Do(req); err != nil {
+			t.Fatal(err)
+		}
+		responseBody := res.Body
+		t.Cleanup(func() { _ = responseBody.Close() }) // the test has read what it needs
+		return res.StatusCode != http.StatusServiceUnavailable
+	})
+	return res
+}
+
+// want checks the status and the HTTP version of a response, and returns its body.
+func (p *testProxy) want(t *testing.T, status int, method, url, body string, header ...string) string {
+	t.Helper()
+	res := p.open(t, method, url, body, header...)
+	text, err := io.ReadAll(res.Body)
+	if err != nil || res.StatusCode != status || res.ProtoMajor != 2 {
+		t.Errorf("%s %s: got %s %d (%v), want HTTP/2.0 %d: %.300s", method, url, res.Proto, res.StatusCode, err, status, text)
+	}
+	return string(text)
+}
+
+func (p *testProxy) testForwarding(t *testing.T, c *testCluster) {
+	forged := []string{
+		"X-Forwarded-For", "203.0.113.9", "X-Forwarded-Host", "evil.example", "X-Forwarded-Proto", "http",
+		"Forwarded", "for=203.0.113.9;host=evil.example;proto=http",
+	}
+	for _, origin := range []string{proxiedAPI, proxiedSite} {
+		if body := p.want(t, 200, "GET", origin+"/acme/sandbox/notes", "", forged...); !strings.Contains(body, `"`+origin+"/") {
+			t.Errorf("the response has no link to %s: %s", origin, body)
+		}
+	}
+	// The audit log records the address of a sign-in.
+	logged := func(ip string) (n int) {
+		for _, node := range c.running {
+			n += strings.Count(node.out.String(), ip)
+		}
+		return n
+	}
+	before := logged(proxyClientIP)
+	p.want(t, 200, "POST", proxiedAPI+"/management/token", `{"grant_type":"password","username":"dana","password":"s3same"}`, forged...)
+	waittest.Until(t, "a node logs the client's address", func() bool { return logged(proxyClientIP) > before }, c.running[0].out)
+	if logged("203.0.113.9") > 0 {
+		t.Error("a node accepted a forged address")
+	}
+}
+
+func (p *testProxy) testSuperuserPaths(t *testing.T) {
+	for _, path := range []string{
+		"/system/cluster", "//system/cluster", "/%73ystem/cluster", "/SYSTEM/cluster", "/system;a/cluster",
+		"/metrics", "/portal/api/metrics", "/portal/api/system/cluster", "/portal/api//system/cluster",
+	} {
+		for _, origin := range []string{proxiedAPI, proxiedSite} {
+			p.want(t, 403, "GET", origin+path, "")
+		}
+	}
+}
+
+func (p *testProxy) testUpload(t *testing.T) {
+	url, file := proxiedAPI+"/acme/sandbox/files/"+p.name, strings.Repeat("0123456789abcdef", 3<<16)
+	p.want(t, 200, "PUT", url, `{}`)
+	form := "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a.bin\"\r\nContent-Type: application/octet-stream\r\n\r\n" + file + "\r\n--b--\r\n"
+	p.want(t, 200, "PUT", url, form, "Content-Type", "multipart/form-data; boundary=b")
+	if got := p.want(t, 200, "GET", url, "", "Accept", "application/octet-stream"); got != file {
+		t.Errorf("the download differs from the upload: got %d bytes, want %d", len(got), len(file))
+	}
+}
+
+// testStream verifies that events arrive while the response is open. It reconnects as a client
+// does, because a node ends a stream while the cluster has no leader.
+func (p *testProxy) testStream(t *testing.T) {
+	waittest.Until(t, "a stream delivers a change", func() bool {
+		res := p.open(t, "GET", proxiedAPI+"/acme/sandbox/notes/_changes?since=now", "", "Accept", "text/event-stream")
+		if res.StatusCode != http.StatusOK {
+			t.Fatalf("got status %d, want 200", res.StatusCode)
+		}
+		p.want(t, 200, "POST", proxiedAPI+"/acme/sandbox/notes", `{"text":"streamed"}`)
+		lines := bufio.NewScanner(res.Body)
+		for lines.Scan() {
+			if strings.Contains(lines.Text(), "streamed") {
+				return true
+			}
+		}
+		if err := lines.Err(); err != nil {
+			t.Fatal(err)
+		}
+		return false
+	})
+}
