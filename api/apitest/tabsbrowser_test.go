@@ -53,7 +53,9 @@ func openTabs(t *testing.T, serverURL, html string, n int) *tabGroup {
 		}
 	}))
 	t.Cleanup(site.Close)
-	browser := browsertest.Start(t, chromedp.Flag("ignore-certificate-errors", true))
+	// Give each tab its own process, so that blocking one tab does not block others.
+	browser := browsertest.Start(t, chromedp.Flag("ignore-certificate-errors", true), chromedp.Flag("renderer-process-limit", "100"),
+		chromedp.Flag("disable-features", "Translate,ProcessPerSiteUpToMainFrameThreshold"))
 	g := &tabGroup{streaming: map[*visitor]string{}}
 	for range n {
 		tab := newTab(t, browser, strings.Replace(site.URL, "127.0.0.1", "localhost", 1))
@@ -155,17 +157,16 @@ func TestTwentyTabsInBrowser(t *testing.T) {
 		g.add(tab)
 	}
 
-	// Together, these queries would need seven streams.
+	// Together, these queries would need seven streams. They stay active during the handovers.
 	for i, tab := range g.tabs {
-		tab.run(fmt.Sprintf(`(window.sizes = [], window.stops = Array.from({length: 10}, (_, j) =>
-			app.collection('notes').find('n < ' + (%d + j)).live(all => sizes[j] = all.length)))`, 10*i+2))
+		tab.run(fmt.Sprintf("(window.sizes = [], Array.from({length: 10}, (_, j) => "+
+			"app.collection('notes').find`n < ${%d + j}`.live(all => sizes[j] = all.length)))", 10*i+2))
 	}
-	g.tabs[7].run(`app.collection('notes').find('n <').live(() => {}, error => window.failure = error.name)`)
+	g.tabs[7].run("app.collection('notes').find`n <`.live(() => {}, error => window.failure = error.name)")
 	g.tabs[7].await(`window.failure`, "InvalidError")
 	g.add(g.tabs[19])
 	for _, tab := range g.tabs {
 		tab.await(`sizes.join('')`, strings.Repeat("21", 10))
-		tab.run(`stops.forEach(stop => stop())`)
 	}
 
 	if err := chromedp.Cancel(g.removeOwner().ctx); err != nil {
@@ -201,6 +202,27 @@ func TestTwentyTabsInBrowser(t *testing.T) {
 	g.add(g.tabs[0])
 	g.add(g.tabs[1])
 	g.wantProtocol(t, "http/1.1")
+}
+
+// TestTwentyTabsInBrowserOverHTTP2 verifies that twenty tabs work over TLS, both with a shared stream
+// and with one stream each.
+func TestTwentyTabsInBrowserOverHTTP2(t *testing.T) {
+	t.Setenv("APITEST_HTTP2", "1")
+	const withoutLocks = `<script>delete Navigator.prototype.locks</script>`
+	for streams, html := range map[int]string{1: notesPage, 20: notesPage + withoutLocks} {
+		t.Run(fmt.Sprint(streams, " streams"), func(t *testing.T) {
+			g := openTabs(t, apitest.Start(t).URL, html, 20)
+			g.add(g.tabs[0])
+			g.add(g.tabs[19])
+			g.wantProtocol(t, "h2")
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			// On a busy machine, a tab may take over a shared stream.
+			if got := len(g.streaming); (got == 20) != (streams == 20) {
+				t.Errorf("%d tabs opened a stream, want %d", got, streams)
+			}
+		})
+	}
 }
 
 // TestBrowserPortalInSevenTabs verifies that live tables do not use up the browser's connections.
