@@ -69,6 +69,9 @@ func (*Files) Wanted(accept string) (data, entity bool) {
 
 // Find implements entities.Blobs.
 func (f *Files) Find(c *entities.Call, v *storage.View, e *entity.Entity) (func() (*wire.Response, error), error) {
+	if c.Req.Query("thumb") != "" {
+		return nil, fault.New(fault.IllegalArgument, "parameter \"thumb\" requires a file URL; append /%s to the path of the entity", entities.FileWord)
+	}
 	h, err := findFile(v, c.Req.App.Number, e)
 	return func() (*wire.Response, error) { return f.store.send(c.Req, c.Req.App.Number, &h) }, err
 }

@@ -208,6 +208,7 @@ func TestThumbnails(t *testing.T) {
 		t.Errorf("range is %q", got)
 	}
 	r.wantStatus(400, "/pics/p/_file?thumb=21x21")
+	r.wantStatus(400, "/pics/p?thumb=20x20", "Accept", "image/jpeg")
 	r.upload("PUT", "/pics/p", photo(t, 30, 60))
 	signed := r.sign("pics", "entity=p&thumb=20x20f")[0].Path
 	r.wantThumbnail(signed, 10, 20)
