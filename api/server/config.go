@@ -144,6 +144,7 @@ func DefaultConfig(dir string) Config {
 // sitesConfig returns c.Sites with all configured host names of the API.
 func (c *Config) sitesConfig() sites.Config {
 	sc := c.Sites
+	sc.BaseURL = c.API.BaseURL
 	if base, err := url.Parse(c.API.BaseURL); err == nil && base.Host != "" {
 		sc.APINames = append(slices.Clone(sc.APINames), base.Host)
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -32,13 +34,16 @@ keys and symbolic links that leave DIR are rejected.`,
 	watch := cmd.Flags().Bool("watch", false, "deploy again whenever a source file changes, and print the logs")
 	site := cmd.Flags().Bool("site", false, "deploy a built front end instead of functions")
 	hosts := cmd.Flags().StringArray("host", nil, "host name to approve for the site (superuser only); can be repeated")
-	cmd.MarkFlagsMutuallyExclusive("site", "watch")
 	return newFunctionsCommand(cmd, func(c *functionsClient, args []string) error {
-		if *site {
+		switch {
+		case *site && *watch:
+			return errors.New("--watch cannot be combined with --site")
+		case *site:
 			return c.deploySite(cmd, args[0], *hosts)
-		}
-		if len(*hosts) > 0 {
+		case len(*hosts) > 0:
 			return errors.New("--host requires --site")
+		case isFrontEnd(args[0]):
+			return fmt.Errorf("%s contains index.html; to deploy a front end, add --site", args[0])
 		}
 		if err := bundle.WriteTypes(args[0]); err != nil {
 			return err
@@ -52,6 +57,15 @@ keys and symbolic links that leave DIR are rejected.`,
 		}
 		return c.deploy(cmd, b)
 	})
+}
+
+// isFrontEnd reports whether dir contains a web page and no entry point of functions.
+func isFrontEnd(dir string) bool {
+	has := func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil
+	}
+	return has("index.html") && !has("index.ts") && !has("index.js")
 }
 
 func newUndeploy() *cobra.Command {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +23,7 @@ const siteUploadTimeout = 30 * time.Minute
 type siteState struct {
 	Active   uint64
 	Hosts    []string
+	BaseURL  string
 	Releases []struct {
 		Number, Files, Size uint64
 		Deployed            int64
@@ -67,7 +69,7 @@ func (c *functionsClient) deploySite(cmd *cobra.Command, dir string, hosts []str
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: failed to list the site's host names:", escapeLines(err.Error()))
 		return nil
 	}
-	c.printSiteURLs(cmd, site.Hosts)
+	c.printSiteURLs(cmd, &site)
 	return nil
 }
 
@@ -75,13 +77,13 @@ func (c *functionsClient) printActiveRelease(cmd *cobra.Command, number uint64) 
 	fmt.Fprintf(cmd.OutOrStdout(), "Release %d of the site of %s/%s is active\n", number, c.org, c.app)
 }
 
-// printSiteURLs prints the URL of each host name, assuming the scheme and port of the API.
-func (c *functionsClient) printSiteURLs(cmd *cobra.Command, hosts []string) {
-	if len(hosts) == 0 {
+// printSiteURLs prints the URL of each host name, with the scheme and port of the API's public URL.
+func (c *functionsClient) printSiteURLs(cmd *cobra.Command, site *siteState) {
+	if len(site.Hosts) == 0 {
 		fmt.Fprintf(cmd.OutOrStdout(), "The site has no host name yet. The superuser can approve one:\n  trellis hosts approve HOST --org %s --app %s\n", c.org, c.app)
 	}
-	api, err := url.Parse(c.url)
-	for _, host := range hosts {
+	api, err := url.Parse(cmp.Or(site.BaseURL, c.url))
+	for _, host := range site.Hosts {
 		if err == nil {
 			if api.Port() != "" {
 				host = net.JoinHostPort(host, api.Port())
@@ -135,7 +137,7 @@ func (c *functionsClient) listReleases(cmd *cobra.Command) error {
 			add(r.Number, time.UnixMilli(r.Deployed).UTC().Format(time.RFC3339), r.Files, r.Size, state)
 		}
 	})
-	c.printSiteURLs(cmd, site.Hosts)
+	c.printSiteURLs(cmd, &site)
 	return nil
 }
 
@@ -144,11 +146,16 @@ func hostPath(host string) string { return "/system/hosts/" + url.PathEscape(hos
 func (c *functionsClient) approveHost(cmd *cobra.Command, host string) error {
 	var response struct{ Data struct{ Host string } }
 	err := c.exchange(cmd.Context(), requestTimeout, http.MethodPut, hostPath(host), map[string]string{"application": c.org + "/" + c.app}, &response)
-	if r := (*requestError)(nil); errors.As(err, &r) && r.status == http.StatusUnauthorized {
-		return fmt.Errorf("%w; only the superuser can approve a host name", err)
-	}
 	if err == nil {
 		fmt.Fprintf(cmd.OutOrStdout(), "Approved %s for the site of %s/%s\n", escapeLine(response.Data.Host), c.org, c.app)
+	}
+	return explainHostsError(err)
+}
+
+// explainHostsError adds the required credentials to an error with status 401.
+func explainHostsError(err error) error {
+	if r := (*requestError)(nil); errors.As(err, &r) && r.status == http.StatusUnauthorized {
+		return fmt.Errorf("%w; only the superuser can manage host names, so set TRELLIS_SUPERUSER_PASSWORD and unset TRELLIS_TOKEN and TRELLIS_CLIENT_ID", err)
 	}
 	return err
 }
@@ -177,7 +184,7 @@ func newHostsList() *cobra.Command {
 			Revoked           bool
 		}
 		if err := c.do(cmd.Context(), http.MethodGet, "/system/hosts", &hosts); err != nil {
-			return err
+			return explainHostsError(err)
 		}
 		printTable(cmd.OutOrStdout(), func(add func(...any)) {
 			add("HOST", "APPLICATION", "STATE")
@@ -212,7 +219,7 @@ neither the API nor another application until you revoke it with --forget.`,
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		var data struct{ Host string }
 		if err := c.do(cmd.Context(), http.MethodDelete, hostPath(args[0])+"?forget="+strconv.FormatBool(*forget), &data); err != nil {
-			return err
+			return explainHostsError(err)
 		}
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), "Revoked", escapeLine(data.Host))
 		return err

@@ -96,7 +96,10 @@ func TestSiteCommands(t *testing.T) {
 	send("GET", "app.example.org", "/", "", "first")
 	cli(`\n2 .*stored\s+1 .*active`, "site", "releases")
 	cli("trellis: --host requires --site", "deploy", first, "--host", "app.example.org")
+	cli("trellis: .*add --site", "deploy", first)
+	cli("trellis: .*build the front end first", "deploy", first+"-missing", "--site")
 	cli("Removed the site", "undeploy", "--site")
+	send("GET", "sandbox.acme.localhost", "/", "", "No site is deployed")
 	cli("Revoked app.example.org", "hosts", "revoke", "app.example.org")
 	cli(`app\.example\.org +acme/sandbox +revoked`, "hosts", "list")
 }

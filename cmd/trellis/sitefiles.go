@@ -33,6 +33,9 @@ func writeSiteArchive(w io.Writer, dir string, skipped func(name string)) error 
 	if err == nil {
 		dir, err = filepath.EvalSymlinks(dir)
 	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w; build the front end first, and deploy its output directory", err)
+	}
 	if err != nil {
 		return err
 	}

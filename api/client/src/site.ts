@@ -6,6 +6,8 @@ export interface SiteStatus {
   /** The number of the active release, or 0 if there is none. */
   active: number
   hosts: string[]
+  /** The configured URL of the API, if any. The site has the same scheme and port. */
+  baseUrl?: string
   /** The stored releases, newest first. */
   releases: { number: number; deployed: number; files: number; size: number }[]
 }

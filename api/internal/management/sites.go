@@ -25,8 +25,9 @@ func siteRoutes() []Route {
 func siteDescriptions() []wire.Description {
 	const release, host = `{"data": {"active": 2}}`, `{"data": {"host": "app.example.org"}}`
 	return []wire.Description{
-		{Routes: on(get, anApp+"/site"), Doc: "Returns the releases and host names of an application's static site. `active` is 0 if there are no releases.",
-			Response: `{"data": {"active": 2, "hosts": ["app.example.org"], "releases": [{"number": 2, "deployed": 1797634290000, "files": 12, "size": 52100}]}}`},
+		{Routes: on(get, anApp+"/site"), Doc: "Returns the releases and host names of an application's static site. `active` is 0 if there are no releases. " +
+			"`baseUrl` is the configured URL of the API, if any, whose scheme and port the site shares.",
+			Response: `{"data": {"active": 2, "hosts": ["app.example.org"], "baseUrl": "https://api.example.org", "releases": [{"number": 2, "deployed": 1797634290000, "files": 12, "size": 52100}]}}`},
 		{Routes: on(put, anApp+"/site"), Doc: "Deploys a static site, and atomically activates the new release. The body is a tar archive, optionally compressed with gzip.", Response: release},
 		{Routes: on(remove, anApp+"/site"), Doc: "Deletes all releases of a site. Its host names remain approved.", Response: `{"data": {"active": 0}}`},
 		{Routes: on(post, anApp+"/site/rollback"), Doc: "Activates a stored release of a site.", Response: release,

@@ -17,6 +17,8 @@ type Site struct {
 	Active   uint64    `json:"active"`   // number of the active release; 0 if there is none
 	Releases []Release `json:"releases"` // newest first
 	Hosts    []string  `json:"hosts"`    // host names on which the site is served
+	// BaseURL is the configured URL of the API, if any. The site has the same scheme and port.
+	BaseURL string `json:"baseUrl,omitempty"`
 }
 
 // Release is the JSON form of a release.
@@ -33,7 +35,7 @@ func (s *Service) Describe(ctx context.Context, app *wire.Application) (Site, er
 	if err != nil {
 		return Site{}, err
 	}
-	site := Site{Releases: []Release{}, Hosts: t.approved(func(id entity.ID) bool { return id == app.ID })}
+	site := Site{Releases: []Release{}, Hosts: t.approved(func(id entity.ID) bool { return id == app.ID }), BaseURL: s.baseURL}
 	if name := developmentHost(app.OrganizationName, app.Name); s.development && name != "" {
 		site.Hosts = append(site.Hosts, name)
 	}

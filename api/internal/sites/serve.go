@@ -64,7 +64,7 @@ func (s *Service) Serve(req *wire.Request, host Host, admit func(*wire.Applicati
 	}
 	app, err := s.applicationOf(req, host)
 	if fault.Is(err, fault.OrganizationApplicationNotFound) || err == nil && app == nil {
-		return missing(req, http.StatusNotFound), nil
+		return s.noSite(req, host), nil
 	}
 	if err != nil {
 		return nil, err
@@ -78,9 +78,20 @@ func (s *Service) Serve(req *wire.Request, host Host, admit func(*wire.Applicati
 		return nil, err
 	}
 	if active == nil {
-		return missing(req, http.StatusNotFound), nil
+		return s.noSite(req, host), nil
 	}
 	return s.servePath(req, name, active, previous)
+}
+
+// noSite returns the response for a host that has no site. Only a local developer receives an
+// explanation.
+func (s *Service) noSite(req *wire.Request, host Host) *wire.Response {
+	if host.Kind != DevelopmentHost || !s.development || !isLocal(req) || wantsWorker(req) {
+		return missing(req, http.StatusNotFound)
+	}
+	const text = "Not Found\n\nNo site is deployed under this name. The format is APP.ORG.localhost.\n" +
+		"To deploy a site, run: trellis deploy DIR --site --org ORG --app APP\n"
+	return wire.Raw(http.StatusNotFound, textType, []byte(text)).Header("Cache-Control", "no-store")
 }
 
 // applicationOf returns the application whose site a host serves to the client, or nil.

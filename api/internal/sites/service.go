@@ -21,6 +21,8 @@ type Config struct {
 	// APINames lists the host names that the operator has configured for the API. They never serve
 	// a site.
 	APINames []string
+	// BaseURL is the public URL of the API, or empty if none is configured.
+	BaseURL string
 	// Development enables serving each site to local clients on APP.ORG.localhost.
 	Development bool
 }
@@ -51,6 +53,7 @@ type Proposer func(command.Op) (command.Outcome, error)
 type Service struct {
 	parts       Parts
 	development bool
+	baseURL     string
 	apiNames    map[string]bool
 	local       context.Context // selects the local replica, however stale it is
 
@@ -64,7 +67,7 @@ type Service struct {
 // New returns a Service.
 func New(cfg Config, parts Parts) *Service {
 	s := &Service{
-		parts: parts, development: cfg.Development, apiNames: make(map[string]bool), manifests: newManifestCache(),
+		parts: parts, development: cfg.Development, baseURL: cfg.BaseURL, apiNames: make(map[string]bool), manifests: newManifestCache(),
 		local:       entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}),
 		deployments: metrics.Counter(parts.Metrics, "trellis_site_deployments_total", "Total number of site releases that were deployed through this node."),
 	}
