@@ -46,9 +46,21 @@ func TestProxyConfigurations(t *testing.T) {
 		c.waitReady(i)
 	}
 	c.createOrganization(http.DefaultClient)
+	site := writeSite(t, map[string]string{"index.html": "home page"})
+	if out, err := c.trellis(0, "deploy", site, "--site", "--host", "www.example.org", "--org", "acme", "--app", "sandbox"); err != nil {
+		t.Fatalf("deploy the site: %v\n%s", err, out)
+	}
 	proxies := []*testProxy{startProxy(t, c, "nginx"), startProxy(t, c, "caddy")}
 	for _, p := range proxies {
 		t.Run(p.name+"/forwarding", func(t *testing.T) { p.testForwarding(t, c) })
+		t.Run(p.name+"/site", func(t *testing.T) {
+			for range 3 { // once for each node
+				waittest.Until(t, "the node serves the site", func() bool {
+					body, err := io.ReadAll(p.open(t, "GET", proxiedSite+"/", "").Body)
+					return err == nil && string(body) == "home page"
+				})
+			}
+		})
 		t.Run(p.name+"/superuser", p.testSuperuserPaths)
 		t.Run(p.name+"/upload", p.testUpload)
 		t.Run(p.name+"/stream", p.testStream)
@@ -57,8 +69,21 @@ func TestProxyConfigurations(t *testing.T) {
 	for _, p := range proxies {
 		t.Run(p.name+"/failover", func(t *testing.T) {
 			for range 6 {
-				p.want(t, 200, "POST", proxiedAPI+"/acme/sandbox/notes", `{}`)
+				p.want(t, 200, "GET", proxiedAPI+"/acme/sandbox/notes", "")
 			}
+			// Caddy can respond to a write with 502 until its health check has removed the node.
+			succeeded := 0
+			waittest.Until(t, "six consecutive writes succeed", func() bool {
+				switch status := p.open(t, "POST", proxiedAPI+"/acme/sandbox/notes", `{}`).StatusCode; {
+				case status == http.StatusOK:
+					succeeded++
+				case status == http.StatusBadGateway && p.name == "caddy":
+					succeeded = 0
+				default:
+					t.Fatalf("got status %d, want 200", status)
+				}
+				return succeeded == 6
+			})
 			p.testStream(t)
 		})
 	}
@@ -159,10 +184,8 @@ func (p *testProxy) testForwarding(t *testing.T, c *testCluster) {
 		"X-Forwarded-For", "203.0.113.9", "X-Forwarded-Host", "evil.example", "X-Forwarded-Proto", "http",
 		"Forwarded", "for=203.0.113.9;host=evil.example;proto=http",
 	}
-	for _, origin := range []string{proxiedAPI, proxiedSite} {
-		if body := p.want(t, 200, "GET", origin+"/acme/sandbox/notes", "", forged...); !strings.Contains(body, `"`+origin+"/") {
-			t.Errorf("the response has no link to %s: %s", origin, body)
-		}
+	if body := p.want(t, 200, "GET", proxiedAPI+"/acme/sandbox/notes", "", forged...); !strings.Contains(body, `"`+proxiedAPI+"/") {
+		t.Errorf("the response has no link to %s: %s", proxiedAPI, body)
 	}
 	// The audit log records the address of a sign-in.
 	logged := func(ip string) (n int) {
