@@ -26,8 +26,6 @@ type HTTPSConfig struct {
 	// LocalAddr is the HOST:PORT that serves the API without TLS. Commands on the node's machine use
 	// it, because they must also work when there is no valid certificate.
 	LocalAddr string
-	// Names, which may be nil, returns the approved host names in addition to Domains.
-	Names func(context.Context) ([]string, error)
 }
 
 // CertificateStatus is an element of the response of GET /system/certificates.
@@ -89,7 +87,7 @@ func explainListenError(err error) error {
 // startCertificates starts serving and renewing certificates. It does not need a quorum.
 func (s *Server) startCertificates(ctx context.Context) {
 	if s.https != nil {
-		s.https.manager.Start(ctx, certificates.Parts{Node: s.Node, Sealer: s.Directory, Names: s.cfg.HTTPS.Names})
+		s.https.manager.Start(ctx, certificates.Parts{Node: s.Node, Sealer: s.Directory, Names: s.Sites.Hosts})
 	}
 }
 

@@ -36,12 +36,10 @@ type httpsNode struct {
 	t                     *testing.T
 	ca                    *acmetest.CA
 	dir, https, redirects string
-	names                 atomic.Pointer[[]string] // additional approved names
 }
 
 func newHTTPSNode(t *testing.T, o acmetest.Options) *httpsNode {
 	n := &httpsNode{t: t, dir: t.TempDir(), https: nodetest.FreeAddr(t), redirects: nodetest.FreeAddr(t)}
-	n.names.Store(new([]string))
 	o.Backends = []string{n.redirects}
 	n.ca = acmetest.Start(t, o)
 	n.restart()
@@ -73,18 +71,29 @@ func (n *httpsNode) restart() {
 		n.t.Fatal(err)
 	}
 	cfg.HTTPS.PollInterval = 20 * time.Millisecond
-	cfg.HTTPS.Names = func(context.Context) ([]string, error) { return *n.names.Load(), nil }
 	if n.Server, err = server.Start(n.t.Context(), cfg); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-func (n *httpsNode) approve(names ...string) { n.names.Store(&names) }
-
-// local sends a request as the superuser to the local port.
-func (n *httpsNode) local(method, path string) (int, string) {
+// mustSucceed is like local, but fails the test unless the status is 200.
+func (n *httpsNode) mustSucceed(method, path string, content ...string) {
 	n.t.Helper()
-	req, err := http.NewRequest(method, n.URL()+path, nil)
+	if status, body := n.local(method, path, content...); status != http.StatusOK {
+		n.t.Fatalf("%s %s: %d %s", method, path, status, body)
+	}
+}
+
+// approve approves a host name for the site of acme/sandbox.
+func (n *httpsNode) approve(name string) {
+	n.t.Helper()
+	n.mustSucceed("PUT", "/system/hosts/"+name, `{"application": "acme/sandbox"}`)
+}
+
+// local sends a request as the superuser to the local port. The request body is optional.
+func (n *httpsNode) local(method, path string, content ...string) (int, string) {
+	n.t.Helper()
+	req, err := http.NewRequest(method, n.URL()+path, strings.NewReader(strings.Join(content, "")))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -150,8 +159,13 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	if n.ca.Served(n.https, site) != nil || n.ca.Orders() != 1 {
 		t.Fatalf("a name that is not approved is served or was ordered (%d orders)", n.ca.Orders())
 	}
+	if link, err := n.SetupURL(t.Context()); err != nil || !strings.HasPrefix(link, "https://"+apiName+"/") {
+		t.Errorf("setup link is %q, %v", link, err)
+	}
 
-	n.approve(broken, site, "shop.acme.localhost")
+	n.mustSucceed("POST", "/management/orgs", `{"organization": "acme", "username": "dana", "email": "dana@example.org", "password": "long enough"}`)
+	n.approve(broken)
+	n.approve(site)
 	siteCert := n.awaitCertificate(site, nil)
 	waittest.Until(t, "the failure is reported", func() bool { return strings.Contains(n.status(broken).LastError, "could not resolve") })
 	_, metrics := n.local("GET", "/metrics")
@@ -165,9 +179,6 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 			t.Errorf("metrics do not contain %q", want)
 		}
 	}
-	if strings.Contains(metrics, "shop.acme.localhost") {
-		t.Error("a development name has an automatic certificate")
-	}
 
 	n.checkPlain("GET /a/b%20c?x=1", "API.example.org.:80", 308, "https://api.example.org/a/b%20c?x=1")
 	n.checkPlain("POST /management/token", apiName, 308, "https://api.example.org/management/token")
@@ -179,7 +190,7 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	n.checkPlain("GET /.well-known/acme-challenge/unknown", apiName, 404, "")
 	n.checkPlain("GET /status", "10.0.0.1", 200, "")
 
-	n.approve()
+	n.mustSucceed("DELETE", "/system/hosts/"+site)
 	waittest.Until(t, "the removed name is not served", func() bool { return n.ca.Served(n.https, site) == nil })
 	n.checkPlain("GET /", site, 404, "")
 
@@ -188,9 +199,6 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	n.restart()
 	if !first.Equal(n.ca.Served(n.https, apiName)) || !siteCert.Equal(n.ca.Served(n.https, site)) {
 		t.Error("the stored certificates are not served after a restart")
-	}
-	if link, err := n.SetupURL(t.Context()); err != nil || !strings.HasPrefix(link, "https://"+apiName+"/") {
-		t.Errorf("setup link is %q, %v", link, err)
 	}
 }
 

@@ -42,7 +42,8 @@ func newHTTPSCluster(t *testing.T, o acmetest.Options) *httpsCluster {
 }
 
 func (c *httpsCluster) startHTTPS(i int) {
-	c.env = append(c.ca.Environment(), "TRELLIS_PARTITIONS=1", "TRELLIS_DOMAIN="+testDomain, "TRELLIS_HTTPS_ADDR="+c.https[i], "TRELLIS_REDIRECT_ADDR="+c.plain[i])
+	c.env = append(c.ca.Environment(), "TRELLIS_PARTITIONS=1", "TRELLIS_PUBLIC_REGISTRATION=true", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4",
+		"TRELLIS_DOMAIN="+testDomain, "TRELLIS_HTTPS_ADDR="+c.https[i], "TRELLIS_REDIRECT_ADDR="+c.plain[i])
 	c.start(i)
 }
 
@@ -77,7 +78,7 @@ func TestCertificateIsRenewedAfterLeaderFailure(t *testing.T) {
 }
 
 // TestInterruptedOrderIsTakenOver kills the ordering node during validation. It then verifies that
-// a node serves the certificate after a crash, without a quorum.
+// a node serves the certificates of the API and a site after a crash, without a quorum.
 func TestInterruptedOrderIsTakenOver(t *testing.T) {
 	t.Parallel()
 	validating, resume := make(chan struct{}), make(chan struct{})
@@ -104,11 +105,26 @@ func TestInterruptedOrderIsTakenOver(t *testing.T) {
 	}
 	last := survivors[0]
 	c.waitReady(last)
+	const site = "www.example.org"
+	c.createOrganization(http.DefaultClient)
+	waittest.Until(t, "the site's name is approved", func() bool {
+		req, err := http.NewRequest(http.MethodPut, c.running[last].url+"/system/hosts/"+site, strings.NewReader(`{"application": "acme/sandbox"}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.SetBasicAuth(defaults.SuperuserName, clusterPassword)
+		resp, err := http.DefaultClient.Do(req)
+		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
+	})
+	waittest.Until(t, "the site has a certificate", func() bool { return c.ca.Served(c.https[last], site) != nil }, c.running[last].out)
 	c.kill(survivors[1])
 	c.kill(last)
 	c.startHTTPS(last)
 	if !c.awaitCertificate(nil, last).Equal(cert) {
 		t.Error("the restarted node presents another certificate")
+	}
+	if c.ca.Served(c.https[last], site) == nil {
+		t.Error("the restarted node does not present the site's certificate")
 	}
 	waittest.Until(t, "the command lists the certificate without a quorum", func() bool {
 		out, err := c.trellis(last, "certificates", "list")
