@@ -12,7 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/browsertest"
+	"github.com/trellisdb/trellis/api/browsertest"
 )
 
 // clientPage signs in through the server and then exercises the browser-specific features of the

@@ -12,7 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/browsertest"
+	"github.com/trellisdb/trellis/api/browsertest"
 )
 
 // TestTodoPageAsSite deploys docs/examples/todo.html, which then calls the API on another host

@@ -12,7 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/browsertest"
+	"github.com/trellisdb/trellis/api/browsertest"
 )
 
 // example opens a page from docs/examples in a browser, as a local file. The addresses are pairs of
