@@ -83,9 +83,10 @@ alerts-faults:
 proxies:
 	$(GO) test -tags proxies -vet=off -run TestProxyConfigurations -count 1 ./cmd/trellis
 
-# Tests the portal and the hosted pages in a headless browser. Requires Chromium or Chrome, and npm.
+# Tests the portal, the hosted pages and a deployed site in a headless browser.
+# Requires Chromium or Chrome, and npm.
 browser:
-	$(GO) test -tags browser -vet=off -run Browser -count 1 -timeout 45m ./api/internal/accounts/pages ./api/apitest ./api/server
+	$(GO) test -tags browser -vet=off -run Browser -count 1 -timeout 45m ./api/internal/accounts/pages ./api/apitest ./api/server ./cmd/trellis
 
 # Rebuilds the committed JavaScript client that the server embeds. Requires Node.js and npm.
 client: api/client/node_modules
