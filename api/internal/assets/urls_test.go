@@ -208,7 +208,9 @@ func TestThumbnails(t *testing.T) {
 		t.Errorf("range is %q", got)
 	}
 	r.wantStatus(400, "/pics/p/_file?thumb=21x21")
-	r.wantStatus(400, "/pics/p?thumb=20x20", "Accept", "image/jpeg")
+	if a := r.get("/pics/p?thumb=20x20", "image/jpeg"); a.Status != 400 {
+		t.Errorf("download with thumb: got status %d, want 400", a.Status)
+	}
 	r.upload("PUT", "/pics/p", photo(t, 30, 60))
 	signed := r.sign("pics", "entity=p&thumb=20x20f")[0].Path
 	r.wantThumbnail(signed, 10, 20)
