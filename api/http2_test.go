@@ -597,6 +597,9 @@ func TestHTTP2DrainAndShutdown(t *testing.T) {
 	if late.awaitStatus(second, 100); late.goAway {
 		t.Error("a connection that was opened during Drain received GOAWAY before Shutdown")
 	}
+	// This request delays closeGrace until the other responses have arrived.
+	pending := late.post(2, "expect", "100-continue")
+	late.awaitStatus(pending, 100)
 	stopped := make(chan error, 1)
 	go func() { stopped <- ts.Shutdown(t.Context()) }()
 	late.readUntil(func() bool { return late.goAway })
@@ -604,6 +607,7 @@ func TestHTTP2DrainAndShutdown(t *testing.T) {
 		_ = c.WriteData(id, true, []byte("{}"))
 		c.result(id).want(t, "request in progress", 200, "")
 	}
+	_ = late.WriteRSTStream(pending, http2.ErrCodeCancel)
 	if err := <-stopped; err != nil {
 		t.Error(err)
 	}
