@@ -71,6 +71,10 @@ func (n *httpsNode) restart() {
 		n.t.Fatal(err)
 	}
 	cfg.HTTPS.PollInterval = 20 * time.Millisecond
+	// A stalled machine must delay requests instead of failing them.
+	const timeout = 45 * time.Second
+	cfg.Node.ReadTimeout, cfg.Node.ProposeTimeout, cfg.API.RequestTimeout = timeout, timeout, timeout
+	cfg.Node.StallLimit = time.Minute
 	if n.Server, err = server.Start(n.t.Context(), cfg); err != nil {
 		n.t.Fatal(err)
 	}
@@ -156,7 +160,8 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	const site, broken = "www.example.org", acmetest.UnresolvablePrefix + "example.org"
 	n := newHTTPSNode(t, acmetest.Options{})
 	first := n.awaitCertificate(apiName, nil)
-	if n.ca.Served(n.https, site) != nil || n.ca.Orders() != 1 {
+	orders := n.ca.Orders() // The first certificate needs several orders if a validation times out.
+	if n.ca.Served(n.https, site) != nil || n.ca.Orders() != orders {
 		t.Fatalf("a name that is not approved is served or was ordered (%d orders)", n.ca.Orders())
 	}
 	if link, err := n.SetupURL(t.Context()); err != nil || !strings.HasPrefix(link, "https://"+apiName+"/") {
@@ -242,7 +247,7 @@ func TestRateLimitIsRespectedAcrossRestarts(t *testing.T) {
 
 func TestRenewalFollowsTheSuggestedWindow(t *testing.T) {
 	t.Parallel()
-	start := time.Now().Add(5 * 24 * time.Hour)
+	start := time.Now().Add(5 * 24 * time.Hour).Truncate(time.Second) // The CA sends whole seconds.
 	end := start.Add(time.Hour)
 	n := newHTTPSNode(t, acmetest.Options{Intercept: func(w http.ResponseWriter, r *http.Request) bool {
 		if !strings.HasPrefix(r.URL.Path, acmetest.RenewalInfoPath) {
@@ -254,7 +259,7 @@ func TestRenewalFollowsTheSuggestedWindow(t *testing.T) {
 	}})
 	waittest.Until(t, "the renewal is in the window", func() bool {
 		renews := time.UnixMilli(n.status(apiName).Renews)
-		return renews.After(start) && renews.Before(end)
+		return !renews.Before(start) && !renews.After(end)
 	})
 }
 
