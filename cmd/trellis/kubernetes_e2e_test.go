@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -177,6 +178,7 @@ func TestKubernetesManifests(t *testing.T) {
 	} else {
 		_ = ln.Close() // the listener was only a probe
 	}
+	var exits time.Time // if not zero, the time from which the requested pod may have stopped
 	want := func(status int, method, url, password, body string) {
 		t.Helper()
 		req, err := http.NewRequest(method, url, strings.NewReader(body))
@@ -187,6 +189,10 @@ func TestKubernetesManifests(t *testing.T) {
 			req.SetBasicAuth(defaults.SuperuserName, password)
 		}
 		res, err := retryingClient.Do(req)
+		if err != nil && !exits.IsZero() && time.Now().After(exits) {
+			t.Logf("the machine stalled for the whole shutdown delay: %v", err)
+			return
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -214,11 +220,13 @@ func TestKubernetesManifests(t *testing.T) {
 	backup := pods.exec(node, "backup", "--out", "-")
 
 	// The old cluster shuts down while the new one is restored.
+	exits = time.Now().Add(10 * time.Second) // --shutdown-delay in the manifest
 	if err := old[2].cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	waittest.Until(t, "the terminating pod fails its readiness probe", func() bool { return !old[2].isServing() })
 	want(200, "GET", old[2].url+"/acme/sandbox/notes/milk", testPassword, "")
+	exits = time.Time{}
 
 	pods = newSimulatedPods(t, "127.0.0.1")
 	restorer := readContainer(t, "kubernetes-restore.yaml")

@@ -47,9 +47,12 @@ func TestProxyConfigurations(t *testing.T) {
 	}
 	c.createOrganization(http.DefaultClient)
 	site := writeSite(t, map[string]string{"index.html": "home page"})
-	if out, err := c.trellis(0, "deploy", site, "--site", "--host", "www.example.org", "--org", "acme", "--app", "sandbox"); err != nil {
-		t.Fatalf("deploy the site: %v\n%s", err, out)
-	}
+	deployLog := &syncBuffer{}
+	waittest.Until(t, "the site is deployed", func() bool { // The command fails during an election.
+		out, err := c.trellis(0, "deploy", site, "--site", "--host", "www.example.org", "--org", "acme", "--app", "sandbox")
+		fmt.Fprint(deployLog, out)
+		return err == nil
+	}, deployLog)
 	proxies := []*testProxy{startProxy(t, c, "nginx"), startProxy(t, c, "caddy")}
 	for _, p := range proxies {
 		t.Run(p.name+"/forwarding", func(t *testing.T) { p.testForwarding(t, c) })
@@ -158,12 +161,15 @@ func (p *testProxy) open(t *testing.T, method, url, body string, header ...strin
 		for i := 0; i < len(header); i += 2 {
 			req.Header.Set(header[i], header[i+1])
 		}
+		sent := time.Now()
 		if res, err = p.client.Do(req); err != nil {
 			t.Fatal(err)
 		}
 		responseBody := res.Body
 		t.Cleanup(func() { _ = responseBody.Close() }) // the test has read what it needs
-		return res.StatusCode != http.StatusServiceUnavailable
+		// Caddy reports the last node's error if no node is healthy for all of lb_try_duration.
+		timedOut := res.StatusCode == http.StatusBadGateway && time.Since(sent) >= 10*time.Second
+		return res.StatusCode != http.StatusServiceUnavailable && !timedOut
 	})
 	return res
 }

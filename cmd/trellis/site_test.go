@@ -74,7 +74,7 @@ func TestSiteCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		req.Host = host
-		resp, err := http.DefaultClient.Do(req)
+		resp, err := retryingClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
