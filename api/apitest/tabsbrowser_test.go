@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -41,7 +42,7 @@ type tabGroup struct {
 
 	mu        sync.Mutex
 	streaming map[*visitor]string // HTTP version of the last stream that each tab opened
-	owner     *visitor            // tab that opened the last stream
+	openers   []*visitor          // tab that opened each stream, oldest first
 }
 
 func openTabs(t *testing.T, serverURL, html string, n int) *tabGroup {
@@ -63,7 +64,7 @@ func openTabs(t *testing.T, serverURL, html string, n int) *tabGroup {
 			if e, ok := event.(*network.EventResponseReceived); ok && e.Response.MimeType == "text/event-stream" {
 				g.mu.Lock()
 				defer g.mu.Unlock()
-				g.streaming[tab], g.owner = e.Response.Protocol, tab
+				g.streaming[tab], g.openers = e.Response.Protocol, append(g.openers, tab)
 			}
 		})
 		if err != nil {
@@ -112,18 +113,22 @@ func (g *tabGroup) add(writer *visitor) {
 	}
 }
 
-// removeOwner removes the tab that holds the stream from the group, and returns that tab.
+// removeOwner removes the tab that holds the stream from the group, and returns that tab. It
+// ignores tabs that it has already removed, because a resumed tab takes over if the machine stalls.
 func (g *tabGroup) removeOwner() *visitor {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	var others []*visitor
-	for _, tab := range g.tabs {
-		if tab != g.owner {
-			others = append(others, tab)
+	var owner *visitor
+	waittest.Until(g.tabs[0].t, "a remaining tab has opened a stream", func() bool {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		for _, tab := range g.openers {
+			if slices.Contains(g.tabs, tab) {
+				owner = tab
+			}
 		}
-	}
-	g.tabs = others
-	return g.owner
+		return owner != nil
+	})
+	g.tabs = slices.DeleteFunc(g.tabs, func(tab *visitor) bool { return tab == owner })
+	return owner
 }
 
 // wantProtocol checks that every stream has used the given HTTP version.
@@ -241,7 +246,10 @@ func TestBrowserPortalInSevenTabs(t *testing.T) {
 		tab := newTab(t, first.ctx, s.URL)
 		tab.open("#/acme/sandbox/data/items")
 		tab.await(`document.body.innerText.includes('red')`, "true")
-		tab.run(`[...document.querySelectorAll('label')].find(label => label.textContent.includes('Live')).click()`)
+		// The text can also match a word such as "Credentials" before the table is rendered.
+		const live = `[...document.querySelectorAll('label')].find(label => label.textContent.includes('Live'))`
+		tab.await(`!!`+live, "true")
+		tab.run(live + `.click()`)
 		tabs = append(tabs, tab)
 	}
 	// Long polls would stay pending, because nothing changes.
