@@ -273,9 +273,11 @@ func TestSiteNeverSharesAnOriginWithTheAPI(t *testing.T) {
 	// A revoked name serves nothing until it is forgotten.
 	c.call("DELETE", "/system/hosts/"+c.host, "", "", 200)
 	c.wantHeaders(c.want("GET /status", 410, "Gone"), "Clear-Site-Data", `"cache", "storage"`)
-	if hosts, err := c.Sites.Hosts(t.Context()); err != nil || !slices.Equal(hosts, []string{"xn--bcher-kva.example"}) {
-		t.Errorf("approved names: %q, %v", hosts, err)
-	}
+	// Hosts reads the local replica, which can lag behind that of a forwarding node.
+	waittest.Until(t, "only the other name is approved", func() bool {
+		hosts, err := c.Sites.Hosts(t.Context())
+		return err == nil && slices.Equal(hosts, []string{"xn--bcher-kva.example"})
+	})
 	c.call("POST", "/management/orgs/acme/apps", "", `{"name":"other"}`, 200)
 	c.call("PUT", "/system/hosts/"+c.host, "", `{"application":"acme/other"}`, 409)
 	c.call("GET", "/system/hosts", "", "", 200)
