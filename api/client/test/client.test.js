@@ -241,8 +241,8 @@ test('uploads, downloads and deletes files', async () => {
 })
 
 test('signs the file URLs of a list in one request per 100 entities', async () => {
-  let requests = 0
-  const counting = (url, init) => ((requests += url.includes('_fileurls')), fetch(url, init))
+  const requests = new Set() // A retry has the same URL, so it is not counted.
+  const counting = (url, init) => (url.includes('_fileurls') && requests.add(url), fetch(url, init))
   const docs = connect(undefined, { fetch: counting }).collection('docs')
   const doc = await docs.upload('offer', new File(['%PDF-1.4'], 'Größe.pdf'))
   assert.equal(doc['file-metadata'].filename, 'Größe.pdf')
@@ -250,7 +250,7 @@ test('signs the file URLs of a list in one request per 100 entities', async () =
   assert.match(plain.headers.get('Content-Disposition'), /^attachment.*Gr%C3%B6%C3%9Fe.pdf$/)
   const ids = ['missing', ...Array(149).fill(doc)]
   const results = await Promise.allSettled(ids.map((id) => docs.signFileUrl(id, { ttl: 600 })))
-  assert.equal(requests, 2)
+  assert.equal(requests.size, 2)
   assert.ok(results[0].reason instanceof client.NotFoundError)
   const { url, expires } = results[149].value
   assert.ok(expires > Date.now())
