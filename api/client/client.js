@@ -2199,6 +2199,7 @@ function serveGroup(name, source) {
   const owner = randomHex();
   const links = /* @__PURE__ */ new Map();
   const requests = new BroadcastChannel(name + ":requests");
+  let isStopped = false;
   const announce = () => {
     const channel = new BroadcastChannel(name);
     channel.postMessage(0);
@@ -2229,7 +2230,8 @@ function serveGroup(name, source) {
     }
     for (const [id, cancel] of previous) if (!link.cancels.has(id)) cancel();
     clearTimeout(link.timer);
-    if (queries.length) {
+    if (isStopped) for (const cancel of link.cancels.values()) cancel();
+    if (queries.length && !isStopped) {
       links.set(address, link);
       link.timer = setTimeout(update, linkTimeout, { link: address, queries: [] });
       send();
@@ -2241,6 +2243,7 @@ function serveGroup(name, source) {
   requests.onmessage = ({ data }) => update(data);
   announce();
   return () => {
+    isStopped = true;
     requests.close();
     for (const link of links.keys()) update({ link, queries: [] });
     announce();
@@ -2457,6 +2460,7 @@ var Feed = class _Feed {
         );
       } catch (error) {
         if (signal.aborted) return;
+        this.leaveGroup();
         const subscriptions = [...this.subscriptions.values()];
         if (isRejection(error))
           return this.cancel(subscriptions.map((sub) => [sub, error]));

@@ -277,6 +277,7 @@ export class Feed implements QuerySource {
         )
       } catch (error) {
         if (signal.aborted) return
+        this.leaveGroup() // A new link delivers all results again, which ends the outage.
         const subscriptions = [...this.subscriptions.values()]
         if (isRejection(error as TrellisError))
           return this.cancel(subscriptions.map((sub) => [sub, error as Error]))

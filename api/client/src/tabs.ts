@@ -200,6 +200,7 @@ function serveGroup(name: string, source: QuerySource): () => void {
   const owner = randomHex()
   const links = new Map<string, Link>()
   const requests = new BroadcastChannel(name + ':requests')
+  let isStopped = false
   const announce = () => {
     const channel = new BroadcastChannel(name)
     channel.postMessage(0)
@@ -233,7 +234,9 @@ function serveGroup(name: string, source: QuerySource): () => void {
     }
     for (const [id, cancel] of previous) if (!link.cancels.has(id)) cancel()
     clearTimeout(link.timer)
-    if (queries.length) {
+    // Starting a query reads the session, which stops this owner if the user has changed.
+    if (isStopped) for (const cancel of link.cancels.values()) cancel()
+    if (queries.length && !isStopped) {
       links.set(address, link)
       link.timer = setTimeout(update, linkTimeout, { link: address, queries: [] })
       send()
@@ -246,6 +249,7 @@ function serveGroup(name: string, source: QuerySource): () => void {
   requests.onmessage = ({ data }) => update(data)
   announce()
   return () => {
+    isStopped = true
     requests.close()
     for (const link of links.keys()) update({ link, queries: [] })
     announce() // Tabs may have linked to this owner after it lost the lock.

@@ -178,6 +178,37 @@ test("a token function that switches users does not leak the new user's results"
   }
 })
 
+test('a tab reports the recovery after its token function has failed', async () => {
+  let isFailing = false
+  const token = async () => (isFailing ? Promise.reject(new Error('offline')) : undefined)
+  const [browser, , second] = await openTabs({}, { options: { token } })
+  isFailing = true
+  second.emit('pageshow') // The tab reads its token again, but its queries do not change.
+  await browser.advance(3000)
+  isFailing = false
+  await browser.advance(3000)
+  assert.deepEqual([second.notes.calls, second.notes.errors.length], [['a', 'a'], 1])
+})
+
+test("a new owner that finds another user in its store stops serving the old user's tabs", async () => {
+  let stored = null
+  const store = { getItem: () => stored, setItem: (_, text) => (stored = text) }
+  const [browser, first, second, third, bo] = await openTabs(
+    { user: 'ana' },
+    { user: 'ana', options: { store } },
+    { user: 'ana' },
+    { user: 'bo' },
+  )
+  browser.create('notes', 'B', 'bo')
+  // The lock arrives before the storage event.
+  stored = JSON.stringify(bo.app.session.current)
+  first.crash()
+  await browser.advance()
+  assertOwners(browser, third, bo)
+  assertCalls(second.notes, 'a', 'Ba')
+  assertCalls(third.notes, 'a')
+})
+
 for (const [suspend, resume] of [
   ['pagehide', 'pageshow'],
   ['freeze', 'resume'],
