@@ -15,9 +15,9 @@ import (
 	"github.com/trellisdb/trellis/api/browsertest"
 )
 
-// TestTodoPageAsSite deploys docs/examples/todo.html, which then calls the API on another host
+// TestTodoPageAsSiteInBrowser deploys docs/examples/todo.html, which then calls the API on another host
 // name. It also verifies that a service worker does not survive the removal of the site.
-func TestTodoPageAsSite(t *testing.T) {
+func TestTodoPageAsSiteInBrowser(t *testing.T) {
 	s := apitest.Start(t)
 	newTodo(t, s)
 	page, err := os.ReadFile("../../docs/examples/todo.html")
