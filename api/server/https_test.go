@@ -195,8 +195,17 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	n.checkPlain("GET /.well-known/acme-challenge/unknown", apiName, 404, "")
 	n.checkPlain("GET /status", "10.0.0.1", 200, "")
 
+	// A revoked name keeps its certificate, so that browsers receive the Clear-Site-Data header.
 	n.mustSucceed("DELETE", "/system/hosts/"+site)
-	waittest.Until(t, "the removed name is not served", func() bool { return n.ca.Served(n.https, site) == nil })
+	waittest.Until(t, "the revoked name is not renewed", func() bool {
+		status, list := n.local("GET", "/system/certificates")
+		return status == http.StatusOK && !strings.Contains(list, site)
+	})
+	if !siteCert.Equal(n.ca.Served(n.https, site)) {
+		t.Error("the certificate of a revoked name is not served")
+	}
+	n.mustSucceed("DELETE", "/system/hosts/"+site+"?forget=true")
+	waittest.Until(t, "the forgotten name is not served", func() bool { return n.ca.Served(n.https, site) == nil })
 	n.checkPlain("GET /", site, 404, "")
 
 	// Certificates are served as soon as the node has restarted, and are reused after a new approval.

@@ -71,9 +71,10 @@ type Sealer interface {
 type Parts struct {
 	Node   Node
 	Sealer Sealer
-	// Names, which may be nil, returns the approved host names in addition to Config.Domains. It
-	// should read the local replica, because these names are not served until it has succeeded.
-	Names func(ctx context.Context) ([]string, error)
+	// Names, which may be nil, returns the approved host names in addition to Config.Domains, and
+	// the retired names, whose stored certificates are served but not renewed. It should read the
+	// local replica, because these names are not served until it has succeeded.
+	Names func(ctx context.Context) (approved, retired []string, err error)
 }
 
 // Manager keeps the certificates of a set of host names current. It is safe for concurrent use.
@@ -84,11 +85,15 @@ type Manager struct {
 	parts     Parts // valid once current is not nil
 
 	current atomic.Pointer[snapshot] // nil until Start is called
+	// retiredCerts holds the certificates of the retired names, by name.
+	retiredCerts atomic.Pointer[map[string]*tls.Certificate]
+
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
 	// These fields belong to the polling goroutine.
-	additional []string               // last result of Parts.Names
+	additional []string               // approved names of the last result of Parts.Names
+	retired    []string               // retired names of that result
 	loaded     map[string]*nameRecord // records of the last poll, by record name
 	pollError  string                 // last error that was logged
 
@@ -156,6 +161,9 @@ func (m *Manager) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, err
 	if cert := m.snapshot()[name].served; cert != nil {
 		return cert, nil
 	}
+	if certs := m.retiredCerts.Load(); certs != nil && (*certs)[name] != nil {
+		return (*certs)[name], nil
+	}
 	return nil, fmt.Errorf("no certificate for %.255q", name)
 }
 
@@ -201,6 +209,13 @@ func (m *Manager) poll(ctx context.Context) {
 			next[r.Name] = hostState{record: h.record, served: r.cert}
 		}
 	}
+	retired := map[string]*tls.Certificate{}
+	for _, name := range m.retired {
+		if r := m.loaded[m.recordName(name)]; r != nil {
+			retired[name] = r.cert
+		}
+	}
+	m.retiredCerts.Store(&retired)
 	m.current.Store(&next)
 }
 
@@ -210,10 +225,11 @@ func (m *Manager) readNames(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	names, err := m.parts.Names(ctx)
+	names, retired, err := m.parts.Names(ctx)
 	if err != nil {
 		return fmt.Errorf("list approved host names: %w", err)
 	}
+	m.retired = retired
 	// No CA issues certificates for development names such as app.localhost.
 	m.additional = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return CheckName(name) != nil })
 	return nil

@@ -275,8 +275,8 @@ func TestSiteNeverSharesAnOriginWithTheAPI(t *testing.T) {
 	c.wantHeaders(c.want("GET /status", 410, "Gone"), "Clear-Site-Data", `"cache", "storage"`)
 	// Hosts reads the local replica, which can lag behind that of a forwarding node.
 	waittest.Until(t, "only the other name is approved", func() bool {
-		hosts, err := c.Sites.Hosts(t.Context())
-		return err == nil && slices.Equal(hosts, []string{"xn--bcher-kva.example"})
+		approved, revoked, err := c.Sites.Hosts(t.Context())
+		return err == nil && slices.Equal(approved, []string{"xn--bcher-kva.example"}) && slices.Contains(revoked, c.host)
 	})
 	c.call("POST", "/management/orgs/acme/apps", "", `{"name":"other"}`, 200)
 	c.call("PUT", "/system/hosts/"+c.host, "", `{"application":"acme/other"}`, 409)

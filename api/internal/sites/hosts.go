@@ -138,14 +138,20 @@ func (s *Service) CheckAPIName(ctx context.Context, host string) error {
 	return err
 }
 
-// Hosts returns the approved host names of all sites, in lowercase ASCII and in sorted order. It
-// reads the local replica, so it needs no quorum.
-func (s *Service) Hosts(ctx context.Context) ([]string, error) {
+// Hosts returns the approved and the revoked host names of all sites, in lowercase ASCII and in
+// sorted order. It reads the local replica, so it needs no quorum.
+func (s *Service) Hosts(ctx context.Context) (approved, revoked []string, err error) {
 	t, err := s.table(entity.WithFreshness(ctx, entity.Freshness{Stale: true}))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return t.approved(func(entity.ID) bool { return true }), nil
+	for name, h := range t.hosts {
+		if h.Revoked {
+			revoked = append(revoked, name)
+		}
+	}
+	slices.Sort(revoked)
+	return t.approved(func(entity.ID) bool { return true }), revoked, nil
 }
 
 // approved returns the sorted, approved names of the applications that match.
