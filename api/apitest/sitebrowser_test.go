@@ -15,8 +15,8 @@ import (
 	"github.com/trellisdb/trellis/api/browsertest"
 )
 
-// TestTodoPageAsSiteInBrowser deploys docs/examples/todo.html, which then calls the API on another host
-// name. It also verifies that a service worker does not survive the removal of the site.
+// TestTodoPageAsSiteInBrowser deploys docs/examples/todo.html, which then calls the API on another
+// host name. It also verifies that a service worker does not survive the removal of the site.
 func TestTodoPageAsSiteInBrowser(t *testing.T) {
 	s := apitest.Start(t)
 	newTodo(t, s)

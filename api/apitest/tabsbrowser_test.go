@@ -59,7 +59,7 @@ func openTabs(t *testing.T, serverURL, html string, n int) *tabGroup {
 		chromedp.Flag("disable-features", "Translate,ProcessPerSiteUpToMainFrameThreshold"))
 	g := &tabGroup{streaming: map[*visitor]string{}}
 	for range n {
-		tab := newTab(t, browser, strings.Replace(site.URL, "127.0.0.1", "localhost", 1))
+		tab := newTab(browser, t, strings.Replace(site.URL, "127.0.0.1", "localhost", 1))
 		err := chromedp.Listen(tab.ctx, func(event any) {
 			if e, ok := event.(*network.EventResponseReceived); ok && e.Response.MimeType == "text/event-stream" {
 				g.mu.Lock()
@@ -78,7 +78,7 @@ func openTabs(t *testing.T, serverURL, html string, n int) *tabGroup {
 }
 
 // newTab opens an empty tab in a browser.
-func newTab(t *testing.T, browser context.Context, url string) *visitor {
+func newTab(browser context.Context, t *testing.T, url string) *visitor {
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(browser)
 	t.Cleanup(cancel)
@@ -209,8 +209,8 @@ func TestTwentyTabsInBrowser(t *testing.T) {
 	g.wantProtocol(t, "http/1.1")
 }
 
-// TestTwentyTabsInBrowserOverHTTP2 verifies that twenty tabs work over TLS, both with a shared stream
-// and with one stream each.
+// TestTwentyTabsInBrowserOverHTTP2 verifies that twenty tabs work over TLS, both with a shared
+// stream and with one stream each.
 func TestTwentyTabsInBrowserOverHTTP2(t *testing.T) {
 	t.Setenv("APITEST_HTTP2", "1")
 	const withoutLocks = `<script>delete Navigator.prototype.locks</script>`
@@ -243,7 +243,7 @@ func TestBrowserPortalInSevenTabs(t *testing.T) {
 	first.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
 	var tabs []*visitor
 	for range 7 {
-		tab := newTab(t, first.ctx, s.URL)
+		tab := newTab(first.ctx, t, s.URL)
 		tab.open("#/acme/sandbox/data/items")
 		tab.await(`document.body.innerText.includes('red')`, "true")
 		// The text can also match a word such as "Credentials" before the table is rendered.

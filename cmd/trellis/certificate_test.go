@@ -54,8 +54,8 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	})
 }
 
-// writeCertificate writes a self-signed certificate for the loopback address and the given hosts. It
-// returns the paths of the certificate and key files, and a pool that trusts the certificate.
+// writeCertificate writes a self-signed certificate for the loopback address and the given hosts.
+// It returns the paths of the certificate and key files, and a pool that trusts the certificate.
 func writeCertificate(t *testing.T, hosts ...string) (cert, key string, pool *x509.CertPool) {
 	t.Helper()
 	secret, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -42,7 +42,7 @@ func (c *functionsClient) deploySite(cmd *cobra.Command, dir string, hosts []str
 	if err != nil {
 		return err
 	}
-	defer os.Remove(archive.Name())
+	defer os.Remove(archive.Name()) //nolint:errcheck // A leftover temporary file is harmless.
 	defer archive.Close()
 	err = writeSiteArchive(archive, dir, func(name string) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: skipped hidden", escapeLine(name))

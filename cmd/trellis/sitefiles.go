@@ -43,7 +43,7 @@ func writeSiteArchive(w io.Writer, dir string, skipped func(name string)) error 
 	if err != nil {
 		return err
 	}
-	defer root.Close()
+	defer root.Close() //nolint:errcheck // The directory is only read.
 	if _, err := root.Lstat("node_modules"); err == nil {
 		return fmt.Errorf("%s contains node_modules, so it is a project rather than a built site; deploy the output directory, such as dist", dir)
 	}

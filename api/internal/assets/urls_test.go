@@ -220,7 +220,11 @@ func TestThumbnails(t *testing.T) {
 
 	// This progressive image has an allowed number of pixels, but needs too much memory.
 	bomb := photo(t, 8, 8)
-	copy(bomb.content[bytes.Index(bomb.content, []byte("\xff\xc0")):], "\xff\xc2\x00\x11\x08\x1f\x00\x1f\x00")
+	frame := bytes.Index(bomb.content, []byte("\xff\xc0"))
+	if frame < 0 {
+		t.Fatal("photo has no frame header")
+	}
+	copy(bomb.content[frame:], "\xff\xc2\x00\x11\x08\x1f\x00\x1f\x00")
 	r.upload("PUT", "/pics/bomb", bomb)
 	if a := r.wantStatus(400, "/pics/bomb/_file?thumb=20x20"); !strings.Contains(a.Body, "MiB of memory") {
 		t.Error(a.Body)

@@ -47,7 +47,7 @@ func (c *Conn) doHTTP2(request []byte) (status int, body []byte, err error) {
 	if err != nil {
 		return 0, nil, fmt.Errorf("send request: %w", err)
 	}
-	defer resp.Body.Close() //nolint:errcheck // the body has been read
+	defer resp.Body.Close()
 	c.resp.Reset()
 	for name := range resp.Header {
 		c.resp.Header.Set(name, resp.Header.Get(name))
