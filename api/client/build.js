@@ -52,6 +52,7 @@ try {
     'functions',
     'providers',
     'app',
+    'site',
     'management',
   ]) {
     const text = readFileSync(join(types, name + '.d.ts'), 'utf8')

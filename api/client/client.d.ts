@@ -1094,6 +1094,35 @@ declare class App<C extends {
     /** Returns a new time-ordered UUID (version 7). Pass it to `upsert` to create an entity. */
     newUuid(): string;
 }
+/** The releases and host names of a static site. */
+declare interface SiteStatus {
+    /** The number of the active release, or 0 if there is none. */
+    active: number;
+    hosts: string[];
+    /** The configured URL of the API, if any. The site has the same scheme and port. */
+    baseUrl?: string;
+    /** The stored releases, newest first. */
+    releases: {
+        number: number;
+        deployed: number;
+        files: number;
+        size: number;
+    }[];
+}
+/** Manages the static site of an application. Obtain an instance from `Management.site`. */
+declare class Site {
+    private readonly management;
+    private readonly path;
+    private send;
+    /** Deploys a tar archive, which may be compressed with gzip, and returns the release's number. */
+    deploy(archive: Blob, options?: RequestOptions): Promise<number>;
+    /** Returns the releases and host names. */
+    status(options?: RequestOptions): Promise<SiteStatus>;
+    /** Activates a release, by default the one that the active one replaced. Returns its number. */
+    rollBack(release?: number, options?: RequestOptions): Promise<number>;
+    /** Removes all releases. */
+    undeploy(options?: RequestOptions): Promise<void>;
+}
 /** An administrator account. */
 declare interface Admin {
     uuid: string;
