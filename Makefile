@@ -67,7 +67,7 @@ http2:
 
 # The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel.
 race:
-	$(GO) test -race -vet=off -short -parallel 2 -timeout 20m -skip '$(HEAVY)' $(RACE)
+	$(GO) test -race -vet=off -short -parallel 2 -timeout 30m -skip '$(HEAVY)' $(RACE)
 
 # Checks and tests the Prometheus alert rules. Requires promtool.
 alerts:
