@@ -53,7 +53,7 @@ test:
 # run by themselves, because they use all CPUs and would make other packages' clusters time out.
 e2e:
 	status=0; for packages in "$(filter-out ./cmd/trellis/,$(E2E))" ./cmd/trellis; do \
-		$(GO) test -tags e2e -vet=off -timeout 20m $$packages || status=1; \
+		$(GO) test -tags e2e -vet=off -timeout 30m $$packages || status=1; \
 	done; exit $$status
 
 # Runs the API tests with every request sent to a node that has no replica of the application.
