@@ -172,6 +172,9 @@ func TestCertificatesFollowApprovedNames(t *testing.T) {
 	n.approve(broken)
 	n.approve(site)
 	siteCert := n.awaitCertificate(site, nil)
+	if !first.Equal(n.ca.Served(n.https, apiName)) {
+		t.Error("a valid certificate was replaced when another name was approved")
+	}
 	waittest.Until(t, "the failure is reported", func() bool { return strings.Contains(n.status(broken).LastError, "could not resolve") })
 	_, metrics := n.local("GET", "/metrics")
 	for _, want := range []string{
