@@ -60,6 +60,8 @@ type Node struct {
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
 	backups     backups
 
+	space atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
+
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
@@ -546,7 +548,9 @@ func (n *Node) watchSpace(ctx context.Context) {
 		if err != nil && known { // Log only the first of consecutive failures.
 			n.log.Warn("failed to read free disk space; cannot detect a full disk", "error", err)
 		}
-		known = err == nil
+		if known = err == nil; known {
+			n.space.Store(&DiskSpace{Free: free, Reserve: n.cfg.MinFreeBytes})
+		}
 		switch full := known && free < n.cfg.MinFreeBytes; {
 		case !known:
 		case full && !n.diskFull.Swap(true):

@@ -21,6 +21,8 @@ type Report struct {
 	Serving    bool             `json:"serving"`
 	DiskFull   bool             `json:"diskFull"`
 	Partitions []replica.Status `json:"partitions"`
+	// Space is nil if the node cannot measure its free disk space or runs release 0.1.0.
+	Space *DiskSpace `json:"space,omitempty"`
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -35,7 +37,7 @@ func (n *Node) Partitions() []replica.Status {
 // Report returns the current status of this node.
 func (n *Node) Report() Report {
 	return Report{
-		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.diskFull.Load(),
+		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.diskFull.Load(), Space: n.space.Load(),
 		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
 	}
 }

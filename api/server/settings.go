@@ -56,6 +56,7 @@ type Settings struct {
 	Metrics    string   `koanf:"metrics-addr"`
 	Proxies    []string `koanf:"trusted-proxies"`
 	CacheMB    int      `koanf:"cache-mb"`
+	MinFreeMB  int      `koanf:"min-free-mb"`
 
 	ChangesKeep time.Duration `koanf:"changes-keep"`
 	ChangesMB   int           `koanf:"changes-mb"`
@@ -112,7 +113,7 @@ func DefaultSettings() Settings {
 		ClusterAddr: "127.0.0.1:8081", GossipAddr: "127.0.0.1:8082", BootstrapExpect: 1,
 		ReplaceAfter: 5 * time.Minute, PurgeAfter: 30 * 24 * time.Hour,
 		NewApplications: management.AccessOpen, ZeroResets: true,
-		Partitions: 8, CacheMB: 128, ChangesKeep: 24 * time.Hour, ChangesMB: 1024,
+		Partitions: 8, CacheMB: 128, MinFreeMB: 512, ChangesKeep: 24 * time.Hour, ChangesMB: 1024,
 		SlowQuery: time.Second, Portal: true, TraceSampleRatio: 1,
 		Functions: true, FunctionsMB: 512, FunctionsEmails: 200,
 		Accounts: defaultAccounts(),
@@ -237,6 +238,8 @@ func (c *Settings) check() error {
 		return fmt.Errorf("--partitions must be between 1 and 1024 (got %d)", c.Partitions)
 	case c.CacheMB < 8 || c.CacheMB > 1<<20:
 		return fmt.Errorf("--cache-mb must be between 8 and 1048576 (got %d)", c.CacheMB)
+	case c.MinFreeMB < 64 || c.MinFreeMB > 1<<30:
+		return fmt.Errorf("--min-free-mb must be between 64 and 1073741824 (got %d)", c.MinFreeMB)
 	}
 	if _, _, err := net.SplitHostPort(c.HTTPAddr); err != nil {
 		return fmt.Errorf("invalid --http-addr: %w", err)
@@ -377,6 +380,7 @@ func (c *Settings) node() node.Config {
 	nc.Name, nc.Version, nc.Zone = c.NodeID, Version, c.Zone
 	nc.Partitions = c.Partitions
 	nc.Storage.CacheBytes = int64(c.CacheMB) << 20
+	nc.MinFreeBytes = uint64(c.MinFreeMB) << 20 // #nosec G115 -- validated to be positive
 	nc.Secret = []byte(c.ClusterSecret)
 	nc.ClusterAddr, nc.ClusterAdvertise = c.ClusterAddr, c.clusterAdvertise()
 	nc.GossipAddr, nc.GossipAdvertise = c.GossipAddr, c.GossipAdvertise

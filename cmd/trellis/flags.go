@@ -60,6 +60,7 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.String("pprof-addr", "", "loopback listen address of the pprof profiler (default: disabled)")
 	fs.String("metrics-addr", "", "listen address that serves /metrics and the detailed /status without authentication, such as 127.0.0.1:8083 (default: only the superuser can read them, through the REST API)")
 	fs.Int("cache-mb", defaults.CacheMB, "size of the block cache, in MiB; memtables use up to 144 MiB in addition")
+	fs.Int("min-free-mb", defaults.MinFreeMB, "disk space to keep in reserve, in MiB; with less free space, the node rejects writes other than sign-ins, revocations and deletes")
 	fs.Duration("changes-keep", defaults.ChangesKeep, "retention period of the change journal, from which disconnected live query clients resume")
 	fs.Int("changes-mb", defaults.ChangesMB, "approximate size limit of each application's change journal, in MiB")
 	fs.Duration("slow-query", defaults.SlowQuery, "log queries that take longer than this duration, with their plan but without their values; 0 disables the slow query log")
