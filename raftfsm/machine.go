@@ -474,6 +474,8 @@ func (m *Machine) dispatch(cmd *command.Command) (result, error) {
 		return m.setPlacements(cmd, &op)
 	case command.SetProtocol:
 		return m.setProtocol(cmd, &op)
+	case command.SetReplication:
+		return m.setReplication(&op)
 	case command.PutTask:
 		return m.putTask(cmd, &op)
 	case command.StepTask:

@@ -171,3 +171,13 @@ func (m *Machine) setProtocol(cmd *command.Command, op *command.SetProtocol) (re
 	m.touch(cmd.App, "")
 	return result{}, nil
 }
+
+func (m *Machine) setReplication(op *command.SetReplication) (result, error) {
+	if op.Replicas != 3 && op.Replicas != 5 {
+		return result{}, command.Reject(fault.IllegalArgument, "replicas must be 3 or 5 (got %d)", op.Replicas)
+	}
+	m.key = keys.AppendReplication(m.key[:0])
+	m.value = storage.AppendNumber(m.value[:0], op.Replicas)
+	m.batch.Set(m.key, m.value)
+	return result{}, nil
+}

@@ -81,3 +81,17 @@ func ReadProtocol(r Reader) (uint32, error) {
 	}
 	return uint32(v), nil
 }
+
+// ReadReplication returns the number of replicas per application partition that the operator has
+// chosen, or 0 if it has not been set. The reader must belong to the system partition.
+func ReadReplication(r Reader) (int, error) {
+	raw, ok, err := r.Get(nil, keys.AppendReplication(nil))
+	if err != nil || !ok {
+		return 0, err
+	}
+	replicas, ok := DecodeNumber(raw)
+	if !ok {
+		return 0, fault.New(fault.Corrupt, "malformed replication factor")
+	}
+	return int(replicas), nil
+}

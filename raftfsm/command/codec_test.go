@@ -221,7 +221,8 @@ func samples() []Command {
 		Command{App: 16, Op: DeploySite{Blob: idOf(1), Whole: true, Data: []byte("a"), Files: 2, Size: 3, ManifestSize: 4}},
 		Command{App: 16, Op: RollBackSite{Release: 2}},
 		Command{App: 16, Op: RemoveSite{}},
-		Command{App: entity.Management, Op: ChangeSiteHost{Change: ApproveHost, Name: "a.example", Application: idOf(1)}})
+		Command{App: entity.Management, Op: ChangeSiteHost{Change: ApproveHost, Name: "a.example", Application: idOf(1)}},
+		Command{App: entity.Management, Op: SetReplication{Replicas: 5}})
 }
 
 func TestExactIncrementsNeedProtocol11(t *testing.T) {

@@ -118,6 +118,8 @@ const (
 
 	KindRecordAuditEvents Kind = 112
 
+	KindSetReplication Kind = 114
+
 	KindDeploySite     Kind = 115
 	KindRollBackSite   Kind = 116
 	KindRemoveSite     Kind = 117
@@ -280,6 +282,8 @@ var specs = [...]spec{
 	KindRevokeSessions: {RevokeSessions{}, SessionsProtocol, ScopeApplications, 0},
 
 	KindRecordAuditEvents: {RecordAuditEvents{}, AuditProtocol, ScopeRegistry, 0},
+
+	KindSetReplication: {SetReplication{}, BalanceProtocol, ScopeRegistry, 0},
 
 	KindDeploySite:     {DeploySite{}, SitesProtocol, ScopeFiles, 0},
 	KindRollBackSite:   {RollBackSite{}, SitesProtocol, ScopeFiles, 0},

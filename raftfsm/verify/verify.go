@@ -315,6 +315,12 @@ func (c *checker) meta(k, v []byte) {
 		}
 		return
 	}
+	if p == entity.System && bytes.Equal(k, keys.AppendReplication(nil)) {
+		if replicas, ok := storage.DecodeNumber(v); !ok || replicas != 3 && replicas != 5 {
+			c.problem(k, "malformed replication factor")
+		}
+		return
+	}
 	c.problem(k, "unknown key in partition metadata")
 }
 

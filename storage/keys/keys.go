@@ -43,6 +43,7 @@ const (
 	metaNode      = 'k' // key: node name; value: ID of the latest member with that name (system partition only)
 	metaPlacement = 'p' // key: partition; value: placement record (system partition only)
 	metaProto     = 'v' // value: protocol version (system partition only)
+	metaReplicas  = 'r' // value: number of replicas per application partition (system partition only)
 	metaTask      = 't' // key: task ID; value: task record
 	metaQueue     = 'q' // task queue; key: state, priority, application, due time and task ID; value: task kind
 	metaPurged    = 'g' // key: ID of a purged application; empty value
@@ -215,6 +216,11 @@ func DecodePlacement(k []byte) (entity.Partition, bool) {
 // AppendProtocol appends the key of the cluster's protocol version.
 func AppendProtocol(dst []byte) []byte {
 	return appendApp(dst, entity.System, entity.NoApp, metaProto)
+}
+
+// AppendReplication appends the key of the cluster's replication factor.
+func AppendReplication(dst []byte) []byte {
+	return appendApp(dst, entity.System, entity.NoApp, metaReplicas)
 }
 
 // AppendEntity appends the key of an entity record. The key consists of the partition (4 bytes),
