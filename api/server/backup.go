@@ -49,7 +49,8 @@ func (s *Server) backUp(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 	s.AuditLog.RecordBackup(created.Name)
 	log := s.log.With("name", created.Name, "bytes", created.Bytes)
 	if err != nil {
-		log.Warn("failed to remove old backups", "error", err) // The removal is attempted again after the next backup.
+		// Old files are removed after the next backup instead.
+		log.Warn("failed to index backup or to remove old backups", "error", err)
 	}
 	log.Info("scheduled backup completed")
 	if step.Body, err = json.Marshal(created); err != nil {

@@ -184,7 +184,7 @@ var layers = map[string][]string{
 // package may import a library that is not listed.
 var libraryUsers = map[string][]string{
 	"github.com/cockroachdb/pebble/":  {"storage", "bench/internal/limit"},
-	"github.com/hashicorp/raft":       {"raftfsm", "raftfsm/raftlog", "node/internal/transport", "node", "node/internal/replica", "bench/internal/limit"},
+	"github.com/hashicorp/raft":       {"raftfsm", "raftfsm/raftlog", "node/internal/transport", "node", "node/backup", "node/recovery", "node/internal/replica", "bench/internal/limit"},
 	"github.com/fasthttp/router":      {"node/internal/rpc", "api"},
 	"github.com/hashicorp/memberlist": {"node/internal/gossip"},
 	"github.com/valyala/fasthttp":     {"api", "api/internal/wire", "node/internal/rpc", "bench/..."},

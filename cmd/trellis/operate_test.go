@@ -35,7 +35,7 @@ func checkBackupRetention(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 	left, err := backup.Dir(dir).List(t.Context(), "")
-	want := append([]string{made.Name}, others...)
+	want := append([]string{made.Name, strings.TrimSuffix(made.Name, ".tar") + ".json"}, others...)
 	slices.Sort(want)
 	if err != nil || !slices.Equal(left, want) {
 		t.Errorf("%q are left, want %q; %v", left, want, err)

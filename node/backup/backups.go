@@ -1,4 +1,5 @@
-// Package backup stores cluster backups in a directory or an object store bucket.
+// Package backup stores cluster backups and archived Raft logs in a directory or an object store
+// bucket. The layout is described in docs/format/archive.md.
 //
 // A backup appears under its final name only after it is complete and all of its checksums have
 // been verified. Old backups are deleted only after a new backup has been stored, and backups of
@@ -28,16 +29,6 @@ type Schedule struct {
 	Keep     int           // number of backups to retain; must be at least 1
 }
 
-// Store stores backups by name.
-type Store interface {
-	// Write atomically stores a backup under the given name. It calls the provided function once to
-	// produce the contents. If that function fails, nothing is stored.
-	Write(ctx context.Context, name string, write func(io.Writer) error) error
-	// List returns the names of the stored backups that start with prefix.
-	List(ctx context.Context, prefix string) ([]string, error)
-	Remove(ctx context.Context, name string) error
-}
-
 // Backup describes a backup in a Store.
 type Backup struct {
 	Name string `json:"name"`
@@ -48,51 +39,85 @@ type Backup struct {
 	Bytes    int64 `json:"bytes"`
 }
 
-const timeFormat = "20060102T150405Z"
+// A backup is named backupPrefix, the cluster ID, a hyphen, the start time and backupSuffix.
+const (
+	backupPrefix = "trellis-"
+	backupSuffix = ".tar"
+	timeFormat   = "20060102T150405Z"
+)
 
-// Run stores a new backup of the cluster, calling open to obtain the archive. It then deletes the
-// oldest backups until at most s.Keep remain. If the backup is stored but the deletion fails, Run
-// returns both the new backup and the error.
+// Run stores a new backup of the cluster and its [Index], calling open to obtain the archive. It
+// then deletes the oldest backups until at most s.Keep remain, and the archived log that precedes
+// them. If the backup is stored but a later step fails, Run returns both the backup and the error.
 func (s *Schedule) Run(ctx context.Context, cluster entity.ID, open func(context.Context) (io.ReadCloser, error)) (*Backup, error) {
-	prefix := "trellis-" + cluster.String() + "-"
+	// An unreadable log must not prevent a backup, so this error is reported at the end.
+	heads, headsErr := readHeads(ctx, s.Store, cluster)
 	start := time.Now()
-	b := &Backup{Name: prefix + start.UTC().Format(timeFormat) + ".tar", Started: start.UnixMilli()}
+	b := &Backup{Name: backupPrefix + cluster.String() + "-" + start.UTC().Format(timeFormat) + backupSuffix, Started: start.UnixMilli()}
 	from, err := open(ctx)
 	if err != nil {
 		return nil, err
 	}
+	index := Index{Format: metadataFormat}
 	err = s.Store.Write(ctx, b.Name, func(w io.Writer) error {
 		count := &countingWriter{w: w}
-		_, err := Verify(ctx, io.TeeReader(from, count))
+		var section Section
+		_, err := verify(ctx, io.TeeReader(from, count), func() {
+			// A partition's tar header contains its size, so its state has been captured by now.
+			section = Section{Read: time.Now().UTC(), Offset: count.n}
+		}, func(h storage.StreamHeader) {
+			section.Partition, section.Applied, section.Size = h.Partition, h.Applied, count.n-section.Offset
+			// A backup contains every entry that was archived before it started. If this one does
+			// not, the node was rolled back and the timeline describes a different history.
+			if head, ok := heads[h.Partition]; ok && head.end.Index <= h.Applied {
+				section.Timeline = head.Name
+			}
+			index.Partitions = append(index.Partitions, section)
+		})
 		b.Bytes = count.n
 		return err
 	})
 	if err = errors.Join(err, from.Close()); err != nil {
 		return nil, fmt.Errorf("back up to %s: %w", b.Name, err)
 	}
-	b.Finished = time.Now().UnixMilli()
-	return b, s.prune(ctx, prefix)
+	b.Finished, index.Bytes = time.Now().UnixMilli(), b.Bytes
+	if err := putJSON(ctx, s.Store, indexName(b.Name), &index); err != nil {
+		return b, errors.Join(headsErr, err)
+	}
+	return b, errors.Join(headsErr, s.prune(ctx, cluster))
 }
 
-// prune deletes the oldest backups with the given prefix until at most s.Keep remain.
-func (s *Schedule) prune(ctx context.Context, prefix string) error {
-	names, err := s.Store.List(ctx, prefix)
+// Stored identifies a scheduled backup in a [Store].
+type Stored struct {
+	Name    string
+	Cluster entity.ID
+	Started time.Time // start of the backup, rounded down to a second
+}
+
+// List returns the scheduled backups of all clusters in a store, oldest first. It ignores files
+// that Trellis did not create.
+func List(ctx context.Context, s Store) ([]Stored, error) {
+	names, err := s.List(ctx, backupPrefix)
 	if err != nil {
-		return fmt.Errorf("list backups: %w", err)
+		return nil, fmt.Errorf("list backups: %w", err)
 	}
-	names = slices.DeleteFunc(names, func(name string) bool {
-		at, ours := strings.CutSuffix(strings.TrimPrefix(name, prefix), ".tar")
-		_, err := time.Parse(timeFormat, at)
-		return !ours || err != nil // Ignore files that Trellis did not create.
-	})
-	slices.Sort(names) // The names sort chronologically.
-	for len(names) > s.Keep {
-		if err := s.Store.Remove(ctx, names[0]); err != nil {
-			return fmt.Errorf("remove old backup %s: %w", names[0], err)
+	var backups []Stored
+	for _, name := range names {
+		rest, isTar := strings.CutSuffix(strings.TrimPrefix(name, backupPrefix), backupSuffix)
+		dash := strings.LastIndexByte(rest, '-')
+		cluster, isID := entity.ParseID(rest[:max(dash, 0)])
+		if started, err := time.Parse(timeFormat, rest[dash+1:]); isTar && isID && err == nil {
+			backups = append(backups, Stored{Name: name, Cluster: cluster, Started: started})
 		}
-		names = names[1:]
 	}
-	return nil
+	slices.SortStableFunc(backups, func(a, b Stored) int { return a.Started.Compare(b.Started) })
+	return backups, nil
+}
+
+// listCluster is like [List], but returns only the backups of one cluster.
+func listCluster(ctx context.Context, s Store, cluster entity.ID) ([]Stored, error) {
+	backups, err := List(ctx, s)
+	return slices.DeleteFunc(backups, func(b Stored) bool { return b.Cluster != cluster }), err
 }
 
 // countingWriter counts the bytes written to w.
@@ -110,6 +135,12 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 
 // Verify reads a backup archive to the end, verifies all of its checksums and returns its manifest.
 func Verify(ctx context.Context, r io.Reader) (archive.Manifest, error) {
+	return verify(ctx, r, func() {}, func(storage.StreamHeader) {})
+}
+
+// verify implements [Verify]. It calls before when r is positioned at the start of a partition's
+// snapshot stream, and after when r is positioned at its end.
+func verify(ctx context.Context, r io.Reader, before func(), after func(storage.StreamHeader)) (archive.Manifest, error) {
 	in, err := archive.NewReader(r)
 	if err != nil {
 		return archive.Manifest{}, err
@@ -122,15 +153,19 @@ func Verify(ctx context.Context, r io.Reader) (archive.Manifest, error) {
 		if err != nil {
 			return in.Manifest, err
 		}
-		h, err := storage.VerifyStream(ctx, in, func(_ int, _ int64, table io.Reader) error {
-			_, err := io.Copy(io.Discard, table)
-			return err
-		})
+		before()
+		h, err := storage.VerifyStream(ctx, in, discardTable)
 		if err == nil && h.Partition != p {
 			err = fault.New(fault.Corrupt, "archive section contains partition %d, want partition %d", h.Partition, p)
 		}
 		if err != nil {
 			return in.Manifest, fmt.Errorf("verify backup of partition %d: %w", p, err)
 		}
+		after(h)
 	}
+}
+
+func discardTable(_ int, _ int64, table io.Reader) error {
+	_, err := io.Copy(io.Discard, table)
+	return err
 }

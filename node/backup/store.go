@@ -1,18 +1,57 @@
 package backup
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/objects"
 )
+
+// Store stores files by name. A name is a relative path with slashes as separators. All methods are
+// safe for concurrent use, and return when their context is canceled, even if the storage hangs. A
+// canceled write may still take effect.
+type Store interface {
+	// Write atomically stores a new file of any size. It calls the provided function once to
+	// produce the contents. If that function fails, nothing is stored.
+	Write(ctx context.Context, name string, write func(io.Writer) error) error
+	// Put atomically stores or replaces a file with a single request. The caller must not modify
+	// data afterward.
+	Put(ctx context.Context, name string, data []byte) error
+	// Open returns a reader for length bytes of a file, starting at offset. A negative length reads
+	// to the end. If the file does not exist, the error matches [fs.ErrNotExist].
+	Open(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
+	// List returns the sorted names that start with prefix. It does not descend into directories
+	// below the prefix, but returns their names with a trailing slash.
+	List(ctx context.Context, prefix string) ([]string, error)
+	// Remove deletes a file or an empty directory. It returns nil if the name does not exist.
+	Remove(ctx context.Context, name string) error
+}
+
+// readFile returns the contents of a file. It returns a Corrupt error if they exceed limit bytes.
+func readFile(ctx context.Context, s Store, name string, limit int64) ([]byte, error) {
+	r, err := s.Open(ctx, name, 0, -1)
+	if err != nil {
+		return nil, err
+	}
+	data, err := io.ReadAll(io.LimitReader(r, limit+1))
+	if err = errors.Join(err, r.Close()); err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	if int64(len(data)) > limit {
+		return nil, fault.New(fault.Corrupt, "%s exceeds %d bytes", name, limit)
+	}
+	return data, nil
+}
 
 // PartialSuffix is appended to the name of a file while the file is being written.
 const PartialSuffix = ".partial"
@@ -44,48 +83,7 @@ func WriteFile(path string, write func(io.Writer) error) error {
 	if err := os.Rename(partial, path); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
-
-// Dir is a [Store] backed by a directory. The directory is created if it does not exist.
-type Dir string
-
-// Write implements [Store]. It also deletes partial files left behind by a crash.
-func (d Dir) Write(_ context.Context, name string, write func(io.Writer) error) error {
-	if err := os.MkdirAll(string(d), 0o700); err != nil {
-		return err
-	}
-	leftovers, err := filepath.Glob(filepath.Join(string(d), "trellis-*.tar"+PartialSuffix))
-	for _, path := range leftovers {
-		err = errors.Join(err, os.Remove(path))
-	}
-	if err != nil {
-		return err
-	}
-	return WriteFile(filepath.Join(string(d), name), func(w io.Writer) error {
-		buffered := bufio.NewWriterSize(w, 1<<20)
-		return errors.Join(write(buffered), buffered.Flush())
-	})
-}
-
-// List implements [Store].
-func (d Dir) List(_ context.Context, prefix string) (names []string, err error) {
-	entries, err := os.ReadDir(string(d))
-	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), prefix) {
-			names = append(names, e.Name())
-		}
-	}
-	return names, err
-}
-
-// Remove implements [Store].
-func (d Dir) Remove(_ context.Context, name string) error {
-	return os.Remove(filepath.Join(string(d), name))
+	return syncDir(filepath.Dir(path))
 }
 
 // Bucket is a [Store] backed by an object store bucket.
@@ -117,8 +115,14 @@ func (b Bucket) Write(ctx context.Context, name string, write func(io.Writer) er
 		return b.Client.CompleteUpload(ctx, key, upload, w.done)
 	}
 	// Abort the upload, because the object store charges for orphaned parts.
-	return errors.Join(err, b.Client.AbortUpload(context.WithoutCancel(ctx), key, upload))
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+	defer cancel()
+	return errors.Join(err, b.Client.AbortUpload(cleanup, key, upload))
 }
+
+// abortTimeout limits the time for aborting an upload, so that an unresponsive object store cannot
+// block a shutdown.
+const abortTimeout = 3 * time.Second
 
 // partWriter buffers written data and uploads it as the parts of a multipart upload.
 type partWriter struct {
@@ -154,22 +158,31 @@ func (p *partWriter) send() error {
 	return err
 }
 
-// List implements [Store].
-func (b Bucket) List(ctx context.Context, prefix string) (names []string, err error) {
-	const page = 1000
-	for after := ""; ; {
-		found, err := b.Client.List(ctx, b.Prefix+prefix, after, page)
-		if err != nil {
-			return nil, err
-		}
-		for _, o := range found {
-			names = append(names, strings.TrimPrefix(o.Key, b.Prefix))
-			after = o.Key
-		}
-		if len(found) < page {
-			return names, nil
-		}
+// Put implements [Store].
+func (b Bucket) Put(ctx context.Context, name string, data []byte) error {
+	return b.Client.PutBytes(ctx, b.Prefix+name, data)
+}
+
+// Open implements [Store].
+func (b Bucket) Open(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	r, err := b.Client.Get(ctx, b.Prefix+name, offset, length)
+	if fault.Is(err, fault.EntityNotFound) {
+		return nil, &fs.PathError{Op: "open", Path: b.Prefix + name, Err: fs.ErrNotExist}
 	}
+	return r, err
+}
+
+// List implements [Store].
+func (b Bucket) List(ctx context.Context, prefix string) ([]string, error) {
+	names, err := b.Client.ListLevel(ctx, b.Prefix+prefix)
+	if err != nil {
+		return nil, err
+	}
+	for i, key := range names {
+		names[i] = strings.TrimPrefix(key, b.Prefix)
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
 // Remove implements [Store].

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -132,6 +133,15 @@ func (b *Bucket) Put(ctx context.Context, key string, r io.Reader, size int64) e
 	return b.classify(ctx, "put", key, err)
 }
 
+// PutBytes is like [Bucket.Put], but always stores the object with a single request.
+func (b *Bucket) PutBytes(ctx context.Context, key string, data []byte) error {
+	if err := checkKey(key); err != nil {
+		return err
+	}
+	_, err := b.core.Client.PutObject(ctx, b.name, key, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{DisableMultipart: true})
+	return b.classify(ctx, "put", key, err)
+}
+
 // Get returns a reader for length bytes of an object, starting at offset. A negative length reads
 // to the end of the object. The caller must close the reader. Connection errors returned by the
 // reader do not have an error code.
@@ -201,6 +211,20 @@ func (b *Bucket) List(ctx context.Context, prefix, after string, limit int) ([]O
 		}
 	}
 	return found, nil
+}
+
+// ListLevel returns all keys that start with prefix, in no particular order. Like a directory
+// listing, it cuts each key after the first slash that follows the prefix, and omits duplicates.
+func (b *Bucket) ListLevel(ctx context.Context, prefix string) ([]string, error) {
+	var keys []string
+	for info := range b.core.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
+		if info.Err != nil {
+			return nil, b.classify(ctx, "list", prefix, info.Err)
+		}
+		keys = append(keys, info.Key)
+	}
+	// The iterator stops without an error if the context is canceled.
+	return keys, b.classify(ctx, "list", prefix, ctx.Err())
 }
 
 func objectOf(info *minio.ObjectInfo) Object {

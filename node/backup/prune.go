@@ -1,0 +1,128 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// removeWorkers is the number of files that are deleted concurrently. A partition can write 8,640
+// segments per day at the default interval, and an object store needs one request for each.
+const removeWorkers = 8
+
+// prune deletes the cluster's oldest backups until at most s.Keep remain, and then the parts of its
+// archived logs that precede the oldest remaining backup.
+func (s *Schedule) prune(ctx context.Context, cluster entity.ID) error {
+	backups, err := listCluster(ctx, s.Store, cluster)
+	if err != nil || len(backups) == 0 {
+		return err
+	}
+	for ; len(backups) > max(s.Keep, 1); backups = backups[1:] {
+		// Delete the index first, so that an index never refers to a missing backup.
+		for _, name := range []string{indexName(backups[0].Name), backups[0].Name} {
+			if err := s.Store.Remove(ctx, name); err != nil {
+				return fmt.Errorf("remove old backup %s: %w", name, err)
+			}
+		}
+	}
+	index, err := readIndex(ctx, s.Store, backups[0].Name)
+	if err != nil {
+		return err
+	}
+	logs, err := listLogs(ctx, s.Store, cluster)
+	for _, l := range logs {
+		section, _ := index.section(l.Partition)
+		err = errors.Join(err, l.prune(ctx, backups[0].Started, section))
+	}
+	return err
+}
+
+// prune deletes the files that precede the oldest backup, which started at the given time. The
+// section is zero if the backup has no index. The partition's last segment is never deleted,
+// because a new leader compares it with its own log.
+func (l Log) prune(ctx context.Context, started time.Time, oldest Section) error {
+	all, err := l.histories(ctx)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	var obsolete []string
+	for i := range all {
+		switch h := &all[i]; {
+		case h.Name == oldest.Timeline:
+			err = errors.Join(err, removeAll(ctx, l.Store, l.superseded(h, oldest.Applied)))
+		case h != head(all) && i < len(all)-1 && h.end.Time.Before(started):
+			obsolete = append(obsolete, h.Name)
+		}
+	}
+	names, listErr := l.timelineNames(ctx)
+	for _, name := range names {
+		// An incomplete timeline is abandoned once a later one is complete.
+		complete := slices.ContainsFunc(all, func(h history) bool { return h.Name == name })
+		if !complete && name < all[len(all)-1].Name && name < started.UTC().Format(timelineFormat) {
+			obsolete = append(obsolete, name)
+		}
+	}
+	for _, name := range obsolete {
+		err = errors.Join(err, l.removeTimeline(ctx, name))
+	}
+	return errors.Join(err, listErr)
+}
+
+// superseded returns the files of a timeline that a backup with the given applied index replaces.
+func (l Log) superseded(h *history, applied uint64) []string {
+	var names []string
+	for _, name := range h.others {
+		base := path.Base(name)
+		r, ok := parseSegmentName(base[:strings.Index(base+".", ".")] + segmentSuffix)
+		if name == l.snapshotName(&h.Timeline) || ok && r.Last < applied && strings.HasSuffix(name, PartialSuffix) {
+			names = append(names, name)
+		}
+	}
+	for _, r := range h.segments {
+		if r.Last < min(applied, h.end.Index) {
+			names = append(names, l.segmentName(h.Name, r))
+		}
+	}
+	return names
+}
+
+// removeTimeline deletes a timeline. It deletes the metadata first, so that an interrupted call
+// leaves an incomplete timeline, which restores ignore and the next prune deletes.
+func (l Log) removeTimeline(ctx context.Context, name string) error {
+	dir := l.timelineDir(name)
+	if err := l.Store.Remove(ctx, dir+timelineFile); err != nil {
+		return fmt.Errorf("remove %s: %w", dir, err)
+	}
+	files, err := l.Store.List(ctx, dir)
+	if err != nil {
+		return fmt.Errorf("remove %s: %w", dir, err)
+	}
+	if err := removeAll(ctx, l.Store, files); err != nil {
+		return err
+	}
+	return l.Store.Remove(ctx, dir)
+}
+
+// removeAll deletes the named files concurrently.
+func removeAll(ctx context.Context, s Store, names []string) error {
+	var wg sync.WaitGroup
+	errs := make([]error, min(removeWorkers, len(names)))
+	for w := range errs {
+		wg.Go(func() {
+			for i := w; i < len(names) && errs[w] == nil; i += len(errs) {
+				if err := s.Remove(ctx, names[i]); err != nil {
+					errs[w] = fmt.Errorf("remove %s: %w", names[i], err)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
