@@ -324,6 +324,11 @@ func (m *Machine) removeBlob(app entity.AppID, id entity.ID) error {
 func (m *Machine) eraseBlob(app entity.AppID, id entity.ID, b *entity.Blob) {
 	m.key = keys.AppendBlob(m.key[:0], m.cfg.Partition, app, id)
 	m.batch.Delete(m.key)
+	m.eraseChunks(app, id, b)
+}
+
+// eraseChunks deletes all chunks of a blob.
+func (m *Machine) eraseChunks(app entity.AppID, id entity.ID, b *entity.Blob) {
 	if b.Chunks() > maxPointDeletes {
 		m.batch.DeleteRange(keys.ChunkRange(m.cfg.Partition, app, id))
 		return
@@ -361,4 +366,25 @@ func (m *Machine) markBlobForDeletion(cmd *command.Command, op *command.MarkBlob
 		m.putBlob(cmd.App, op.Blob, &b)
 	}
 	return result{}, err
+}
+
+func (m *Machine) moveBlob(cmd *command.Command, op *command.MoveBlob) (result, error) {
+	if op.Object == "" || len(op.Object) > entity.MaxBlobObject {
+		return result{}, command.Reject(fault.IllegalArgument, "object name must be 1 to %d bytes long", entity.MaxBlobObject)
+	}
+	b, exists, err := storage.ReadBlob(m.batch, cmd.App, op.Blob)
+	switch {
+	case err != nil:
+		return result{}, err
+	case !exists:
+		return result{}, errBlobNotFound(op.Blob)
+	case b.Object == op.Object:
+		return result{}, nil
+	case b.State != entity.BlobAttached, b.Object != "", b.Size != op.Size:
+		return result{}, command.Reject(fault.Conflict, "cannot move file %s: it has changed", op.Blob)
+	}
+	m.eraseChunks(cmd.App, op.Blob, &b)
+	b.Object, b.Written = op.Object, 0
+	m.putBlob(cmd.App, op.Blob, &b)
+	return result{}, nil
 }

@@ -476,6 +476,8 @@ func (m *Machine) dispatch(cmd *command.Command) (result, error) {
 		return m.setProtocol(cmd, &op)
 	case command.SetReplication:
 		return m.setReplication(&op)
+	case command.ResumeCluster:
+		return m.resumeCluster()
 	case command.PutTask:
 		return m.putTask(cmd, &op)
 	case command.StepTask:
@@ -558,6 +560,8 @@ func (m *Machine) dispatch(cmd *command.Command) (result, error) {
 		return m.detachBlob(cmd, &op)
 	case command.DropBlob:
 		return m.dropBlob(cmd, &op)
+	case command.MoveBlob:
+		return m.moveBlob(cmd, &op)
 	case command.MarkBlobForDeletion:
 		return m.markBlobForDeletion(cmd, &op)
 	case command.ReviseEntity:

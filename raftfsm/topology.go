@@ -15,6 +15,9 @@ type Topology struct {
 	Cluster    entity.ID
 	Members    []entity.Member
 	Placements []entity.Placement
+	// Paused pauses the cluster until a ResumeCluster command is applied. If it is false, a
+	// cluster that is already paused remains paused.
+	Paused bool
 }
 
 // ReplaceTopology replaces the cluster ID, members and placements in the system partition. It
@@ -35,6 +38,9 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 	b.DeleteRange(keys.NodeRange())
 	b.DeleteRange(keys.PlacementRange())
 	b.Set(keys.AppendCluster(nil), entity.AppendCluster(nil, &cluster))
+	if h.Paused {
+		b.Set(keys.AppendPaused(nil), nil)
+	}
 	for i := range h.Members {
 		m := &h.Members[i]
 		b.Set(keys.AppendMember(nil, m.ID), entity.AppendMember(nil, m))
@@ -47,4 +53,11 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 		b.Set(keys.AppendPlacement(nil, p.Partition), entity.AppendPlacement(nil, p))
 	}
 	return errors.Join(b.Commit(), b.Close())
+}
+
+func (m *Machine) resumeCluster() (result, error) {
+	m.key = keys.AppendPaused(m.key[:0])
+	m.batch.Delete(m.key)
+	m.tasksChanged = true // Wake the task runner, which has been skipping tasks.
+	return result{}, nil
 }

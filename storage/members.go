@@ -95,3 +95,10 @@ func ReadReplication(r Reader) (int, error) {
 	}
 	return int(replicas), nil
 }
+
+// IsPaused reports whether the cluster has been restored and not yet resumed. The reader must
+// belong to the system partition.
+func IsPaused(r Reader) (bool, error) {
+	_, paused, err := r.Get(nil, keys.AppendPaused(nil))
+	return paused, err
+}

@@ -222,6 +222,8 @@ func samples() []Command {
 		Command{App: 16, Op: RollBackSite{Release: 2}},
 		Command{App: 16, Op: RemoveSite{}},
 		Command{App: entity.Management, Op: ChangeSiteHost{Change: ApproveHost, Name: "a.example", Application: idOf(1)}},
+		Command{App: entity.Management, Op: ResumeCluster{}},
+		Command{App: 16, Op: MoveBlob{Blob: idOf(1), Size: 2, Object: "a/b"}},
 		Command{App: entity.Management, Op: SetReplication{Replicas: 5}})
 }
 

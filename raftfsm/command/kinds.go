@@ -124,6 +124,9 @@ const (
 	KindRollBackSite   Kind = 116
 	KindRemoveSite     Kind = 117
 	KindChangeSiteHost Kind = 118
+
+	KindResumeCluster Kind = 124
+	KindMoveBlob      Kind = 125
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -289,6 +292,9 @@ var specs = [...]spec{
 	KindRollBackSite:   {RollBackSite{}, SitesProtocol, ScopeFiles, 0},
 	KindRemoveSite:     {RemoveSite{}, SitesProtocol, ScopeFiles, 0},
 	KindChangeSiteHost: {ChangeSiteHost{}, SitesProtocol, ScopeRegistry, 0},
+
+	KindResumeCluster: {ResumeCluster{}, RetentionProtocol, ScopeRegistry, 0},
+	KindMoveBlob:      {MoveBlob{}, RetentionProtocol, ScopeFiles, 0},
 }
 
 // spec returns the description of k. Its op field is nil if k is unknown.

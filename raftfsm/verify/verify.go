@@ -309,6 +309,9 @@ func (c *checker) meta(k, v []byte) {
 		}
 		return
 	}
+	if p == entity.System && bytes.Equal(k, keys.AppendPaused(nil)) {
+		return
+	}
 	if p == entity.System && bytes.Equal(k, keys.AppendProtocol(nil)) {
 		if _, n := binary.Uvarint(v); n != len(v) {
 			c.problem(k, "malformed protocol version")

@@ -60,6 +60,9 @@ const (
 	TaskDropCollection   = "drop-collection"
 
 	TaskPurgeOrganization = "purge-organization"
+
+	TaskExpireObjects = "expire-objects"
+	TaskMoveFiles     = "move-files"
 )
 
 // Priority orders the tasks that are due. Lower values run first.

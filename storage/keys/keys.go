@@ -47,6 +47,7 @@ const (
 	metaTask      = 't' // key: task ID; value: task record
 	metaQueue     = 'q' // task queue; key: state, priority, application, due time and task ID; value: task kind
 	metaPurged    = 'g' // key: ID of a purged application; empty value
+	metaPaused    = 'y' // empty value; exists while a restored cluster is paused (system partition only)
 )
 
 // Relations for keys of kind [KindLink].
@@ -222,6 +223,9 @@ func AppendProtocol(dst []byte) []byte {
 func AppendReplication(dst []byte) []byte {
 	return appendApp(dst, entity.System, entity.NoApp, metaReplicas)
 }
+
+// AppendPaused appends the key that exists while the cluster is paused.
+func AppendPaused(dst []byte) []byte { return appendApp(dst, entity.System, entity.NoApp, metaPaused) }
 
 // AppendEntity appends the key of an entity record. The key consists of the partition (4 bytes),
 // application (4), 'E', collection (4) and sequence number (8). The sequence number is inverted, so
