@@ -43,6 +43,9 @@ func TestAlerts(t *testing.T) {
 	// These alerts need --domain, which excludes the --tls-cert of this cluster. alerts.test.yaml
 	// tests their rules, and api/server tests their metrics.
 	covered = append(covered, "CertificateMissing", "CertificateNotRenewed")
+	// This alert needs a restored cluster. alerts.test.yaml tests its rule, and api/internal/resttest
+	// tests its metric.
+	covered = append(covered, "ClusterPaused")
 	for _, c := range []struct {
 		alerts string
 		// fault causes the failure that should trigger the alerts, and repairs it before returning.

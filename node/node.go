@@ -55,6 +55,7 @@ type Node struct {
 	bootstrapMu sync.Mutex  // held while this node bootstraps a cluster or accepts a bootstrap request
 	formed      atomic.Bool // whether the cluster record has been read
 	stopping    atomic.Bool
+	resumed     atomic.Bool // whether Paused has found that the cluster is not paused
 	withdrawn   atomic.Bool // whether Withdraw has marked the node as not ready
 	diskFull    atomic.Bool // whether free disk space is below Config.MinFreeBytes
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
@@ -117,7 +118,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.work.Go(func() { n.watchDisk(n.workCtx) })
 	n.work.Go(func() { n.logSlowApplies(n.workCtx) })
 	tc := cfg.Tasks
-	tc.Log = cfg.Log
+	tc.Log, tc.Paused, tc.Protocol = cfg.Log, n.Paused, n.Protocol
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
 		err = n.connect(ctx)
 	}

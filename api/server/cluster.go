@@ -23,6 +23,7 @@ func systemRoutes(n *node.Node, queries *query.Engine) []wire.Route {
 		{Method: "GET", Pattern: cluster, Handle: withNode(showCluster), Diagnostic: true},
 		// This route compares the state hashes of all replicas of a partition.
 		{Method: "GET", Pattern: cluster + "/verify/{partition}", Handle: withNode(verify)},
+		{Method: "PUT", Pattern: cluster + "/resume", Handle: withNode(resume)},                   // ends the pause of a restored cluster
 		{Method: "PUT", Pattern: member + "/drain", Handle: withNode(setState(entity.Draining))},  // moves the node's replicas to other nodes
 		{Method: "PUT", Pattern: member + "/activate", Handle: withNode(setState(entity.Active))}, // cancels a drain
 		// This route removes a node permanently. It requires force=true if the node has replicas.
@@ -45,8 +46,9 @@ func systemDescriptions() []wire.Description {
 	return []wire.Description{
 		{Routes: []string{"GET /system/backup"}, Doc: "Downloads a backup of all data in the cluster. Used by `trellis backup`.", Content: backupType},
 		{Routes: []string{"GET " + cluster}, Doc: "Returns the nodes of the cluster and the placement of its partitions.",
-			Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true}], "partitions": [{"partition": 1, "leader": "n1-7f3a"}]}}`},
+			Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "paused": false, "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true}], "partitions": [{"partition": 1, "leader": "n1-7f3a"}]}}`},
 		{Routes: []string{"GET " + cluster + "/verify/{partition}"}, Doc: "Compares the data of all replicas of a partition.", Response: `{"data": {"partition": 1, "agree": true}}`},
+		{Routes: []string{"PUT " + cluster + "/resume"}, Doc: "Resumes a restored cluster, which then sends webhooks, emails and notifications, runs queued function calls and deletes objects.", Response: `{"status": "ok"}`},
 		{Routes: []string{"PUT " + member + "/drain"}, Doc: "Moves the replicas of a node to other nodes.", Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "draining"}}`},
 		{Routes: []string{"PUT " + member + "/activate"}, Doc: "Returns a drained node to service.", Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "active"}}`},
 		{Routes: []string{"DELETE " + member}, Doc: "Removes a node permanently.", Query: []wire.Parameter{{"force", "true", "remove the node even if it has replicas"}},
@@ -123,6 +125,7 @@ type StateChange struct {
 type ClusterView struct {
 	Cluster    string          `json:"cluster"`
 	Protocol   uint32          `json:"protocol"`
+	Paused     bool            `json:"paused"`  // whether the cluster has been restored and not yet resumed
 	Missing    []string        `json:"missing"` // IDs of the members that did not respond
 	Nodes      []NodeView      `json:"nodes"`
 	Partitions []PartitionView `json:"partitions"`
@@ -170,7 +173,17 @@ func showCluster(req *wire.Request, n *node.Node) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("get cluster").Field("data", viewOf(&s)), nil
+	v := viewOf(&s)
+	v.Paused = n.Paused()
+	return wire.Management("get cluster").Field("data", v), nil
+}
+
+// resume handles PUT /system/cluster/resume.
+func resume(req *wire.Request, n *node.Node) (*wire.Response, error) {
+	if err := n.Resume(req.Context()); err != nil {
+		return nil, err
+	}
+	return wire.Management("resume cluster").Field("status", "ok"), nil
 }
 
 func viewOf(s *node.ClusterStatus) ClusterView {

@@ -87,7 +87,7 @@ func explainListenError(err error) error {
 // startCertificates starts serving and renewing certificates. It does not need a quorum.
 func (s *Server) startCertificates(ctx context.Context) {
 	if s.https != nil {
-		s.https.manager.Start(ctx, certificates.Parts{Node: s.Node, Sealer: s.Directory, Names: s.Sites.Hosts})
+		s.https.manager.Start(ctx, certificates.Parts{Node: s.Node, Sealer: s.Directory, Names: s.Sites.Hosts, Paused: s.Node.Paused})
 	}
 }
 

@@ -61,6 +61,11 @@ func (s *Server) renderMetrics() (contentType string, body []byte) {
 // collect reports the metrics that belong to no single component.
 func (s *Server) collect(out metrics.Scrape) {
 	out.Gauge("trellis_build_info", "Always 1. The labels identify the running build.", 1, "version", s.cfg.API.Version, "commit", Commit(), "goversion", runtime.Version())
+	paused := 0.0
+	if s.Node.Paused() {
+		paused = 1
+	}
+	out.Gauge("trellis_cluster_paused", "1 if the cluster has been restored and not yet resumed, otherwise 0.", paused)
 	out.Gauge("trellis_query_memory_bytes", "Working memory reserved by queries.", float64(s.queryMemory.Used()))
 	if b, err := s.backupStatus(); err == nil && b != nil {
 		last := b.Since

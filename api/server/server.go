@@ -163,6 +163,9 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	started.Store(s.Node)
+	if s.Node.Paused() {
+		s.log.Warn(`cluster is paused because it was restored; run "trellis cluster resume" if it replaces the original`)
+	}
 	if actual := int(s.Node.Cluster().Partitions); cfg.RequirePartitions && actual != cfg.Node.Partitions {
 		return fmt.Errorf("--partitions must be %d to match the existing cluster (got %d)", actual, cfg.Node.Partitions)
 	}
@@ -249,7 +252,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.functions, err = functions.New(cfg.Functions, functions.Parts{
 		Email: s.functionEmailSender(), Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
 		Cluster: data, Node: string(s.Node.ID()), Directory: s.Directory, Data: s.Data, Validator: s.validator, CallPeer: s.front.CallPeer, Log: cfg.Log, Metrics: reg,
-		ServeAction: s.serveAction,
+		ServeAction: s.serveAction, Paused: s.Node.Paused,
 	})
 	if err != nil {
 		return err

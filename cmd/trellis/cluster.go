@@ -37,6 +37,7 @@ func newCluster() *cobra.Command {
 		o.newViewCommand("nodes", "List the nodes with their state and replica counts", printNodes, func(v *server.ClusterView) any { return v.Nodes }),
 		o.newViewCommand("partitions", "List the partitions with their leaders and replication progress", printPartitions, func(v *server.ClusterView) any { return v.Partitions }),
 		o.verify(),
+		o.resume(),
 		o.newStateCommand("drain", "Move a node's replicas to other nodes", `Move a node's replicas to other nodes. The node keeps serving requests while it
 is drained. You can remove or stop it once "trellis cluster nodes" shows that it
 has only a replica of the system partition.`,
@@ -169,6 +170,9 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	}
 	fmt.Fprintf(w, "cluster %s, protocol %d: %d of %d nodes ready, %d partitions, %d without a leader\n%s\n",
 		v.Cluster, v.Protocol, ready, members, len(v.Partitions), leaderless, redundancy(v.Partitions))
+	if v.Paused {
+		fmt.Fprint(w, pausedNotice)
+	}
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
 	}

@@ -26,7 +26,10 @@ the cluster, start more nodes with --join.
 
 The restored cluster has a new ID, so it cannot merge with the original cluster.
 It keeps the original keys, so tokens and cursors remain valid. If the restore
-fails or is interrupted, a node will not start from the incomplete directory.`,
+fails or is interrupted, a node will not start from the incomplete directory.
+
+The restored cluster is paused, so that it cannot repeat or undo the work of the
+original. See "trellis cluster resume".`,
 		Args: cobra.NoArgs,
 	}
 	from := cmd.Flags().String("from", "", "path of the backup file, or - for standard input")
@@ -66,6 +69,7 @@ To start the node, run: trellis serve --data-dir %s
 The node needs the original cluster's secret-key-file, or its cluster-secret if it had no key file, to decrypt stored client secrets and PINs.
 `, result.Manifest.Partitions+1, result.Manifest.Cluster, result.Manifest.Created.Format(time.RFC3339), in.throughput(startTime),
 		result.Cluster, result.Node, dir)
+	fmt.Fprint(out, pausedNotice)
 	return nil
 }
 

@@ -29,6 +29,7 @@ tests:
       - {series: 'trellis_certificate_expires_timestamp_seconds{job="trellis",instance="a",use="acme",name="api.example.org"}', values: 0x5 86400x174}
       - {series: 'trellis_certificate_renewal_timestamp_seconds{job="trellis",instance="a",name="api.example.org"}', values: 3000x55 57600x124}
       - {series: 'trellis_push_oldest_seconds{job="trellis",instance="a"}', values: 2x180}
+      - {series: 'trellis_cluster_paused{job="trellis",instance="a"}', values: 1x50 0x129}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 1h, exp_samples: []}
       - {expr: 'ALERTS', eval_time: 100m, exp_samples: []}
@@ -95,3 +96,15 @@ tests:
           - {labels: '{alertname="TrellisCertificateMissing"}', value: 2}
           - {labels: '{alertname="TrellisCertificateNotRenewed"}', value: 1}
           - {labels: '{alertname="TrellisPushLate"}', value: 1}
+
+  - name: a paused cluster fires after an hour
+    interval: 1m
+    input_series:
+      - {series: 'trellis_cluster_paused{job="trellis",instance="a"}', values: 1x90}
+      - {series: 'trellis_cluster_paused{job="trellis",instance="b"}', values: 1x90}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 59m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 61m
+        exp_samples:
+          - {labels: '{alertname="TrellisClusterPaused"}', value: 1}

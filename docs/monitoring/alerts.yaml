@@ -120,6 +120,15 @@ groups:
           meaning: Scheduled backups are failing, or take longer than the backup interval.
           action: Check the last error in the details of GET /status, or all errors in the log of the leader of partition 0. In the meantime, take a manual backup with `trellis backup --out FILE`. See docs/operations/backup.md#scheduled-backups.
 
+      - alert: TrellisClusterPaused
+        expr: max by (job) (trellis_cluster_paused) == 1
+        for: 1h
+        labels: {severity: page}
+        annotations:
+          summary: The cluster has been paused for more than an hour.
+          meaning: The cluster was restored from a backup. It sends no webhooks, emails or notifications, runs no queued function calls, and deletes no objects.
+          action: If this cluster replaces the original, run `trellis cluster resume`. If it is a temporary copy, do not resume it. See docs/operations/backup.md#a-restored-cluster-is-paused.
+
       - alert: TrellisNodeRefused
         expr: >-
           sum by (job, instance, reason) (increase(trellis_peer_connections_rejected_total{reason=~"wrong_secret|tls"}[10m])) > 3

@@ -43,8 +43,9 @@ type Restored struct {
 	Cluster  entity.ID
 }
 
-// Restore creates the data directory of a new single-node cluster from a backup. On failure, it
-// deletes the directory. It returns a Corrupt error if the backup is incomplete or corrupt.
+// Restore creates the data directory of a new single-node cluster from a backup. The cluster is
+// paused, because the original may still be running. On failure, Restore deletes the directory. It
+// returns a Corrupt error if the backup is incomplete or corrupt.
 func Restore(ctx context.Context, cfg Config, backup io.Reader) (done Restored, err error) {
 	in, err := archive.NewReader(backup)
 	if err != nil {
@@ -85,7 +86,7 @@ func restoreInto(ctx context.Context, cfg *Config, store *storage.Store, in *arc
 		}
 	}
 	self := localMember(cfg, store)
-	home := raftfsm.Topology{Cluster: cluster, Members: []entity.Member{self}}
+	home := raftfsm.Topology{Cluster: cluster, Members: []entity.Member{self}, Paused: true}
 	only := entity.Replica{Node: self.ID, Number: 1, Voter: true}
 	for p := range entity.Partition(in.Manifest.Partitions + 1) {
 		home.Placements = append(home.Placements, entity.Placement{

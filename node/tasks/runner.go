@@ -55,7 +55,7 @@ type partitionState struct {
 	picker     picker
 	steps      map[entity.ID]*running
 	apps       map[entity.AppID]int // number of running steps, by application
-	ensured    bool                 // whether the partition's periodic tasks have been created
+	ensured    uint32               // protocol version whose periodic tasks have been created; 0 if none
 	idle       map[entity.ID]idle   // tasks that are due but reported that they have no work
 	needsScan  bool                 // whether the task queue may contain due tasks
 	next       time.Time            // due time of the next task; zero if none is known
@@ -252,7 +252,7 @@ func (r *Runner) handleResult(e stepResult) {
 		now.needsScan = true
 	}
 	if e.failed && e.id.IsZero() {
-		l.ensured = false
+		l.ensured = 0
 	}
 	if s != nil {
 		s.stop()
@@ -312,9 +312,9 @@ func earlier(a, b time.Time) time.Time {
 
 // startSteps starts steps for the due tasks of a partition, up to the number of free workers.
 func (r *Runner) startSteps(l *partitionState, now time.Time) error {
-	if !l.ensured {
-		l.ensured = true
-		r.start(l, queuedTask{}, func() bool { return r.ensurePeriodicTasks(l, now) })
+	if protocol := r.cfg.Protocol(); l.ensured != protocol {
+		l.ensured = protocol
+		r.start(l, queuedTask{}, func() bool { return r.ensurePeriodicTasks(l, now, protocol) })
 		if r.freeWorkers == 0 {
 			return nil
 		}
@@ -339,6 +339,7 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 			delete(l.idle, id)
 		}
 	}
+	paused := r.cfg.Paused()
 	for again := true; again && r.freeWorkers > 0; {
 		again = false
 		overShare := false // whether an organization was skipped because it has reached its worker limit
@@ -351,6 +352,9 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 				return r.cfg.PerApp - l.apps[app]
 			},
 			func(q queuedTask) bool {
+				if paused && !runsWhilePaused(q.kind) {
+					return true
+				}
 				i, isIdle := l.idle[q.ID]
 				return r.busy[taskKey{l.partition, q.ID}] || r.kinds[q.kind] == nil || isIdle && i.notBefore == q.NotBefore
 			})
@@ -402,9 +406,9 @@ func (r *Runner) start(l *partitionState, q queuedTask, work func() bool) {
 
 // ensurePeriodicTasks creates any periodic tasks that the partition is missing. It reports whether
 // it succeeded.
-func (r *Runner) ensurePeriodicTasks(l *partitionState, now time.Time) bool {
+func (r *Runner) ensurePeriodicTasks(l *partitionState, now time.Time, protocol uint32) bool {
 	for _, k := range r.kinds {
-		if !k.isPeriodicIn(l.partition) {
+		if !k.isPeriodicIn(l.partition) || k.Protocol > protocol {
 			continue
 		}
 		known, err := r.taskExists(l.partition, PeriodicTaskID(k.Name))

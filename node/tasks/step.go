@@ -50,7 +50,10 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	halvings, _ := stored.(int)
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	release := func() { r.results <- stepResult{partitionState: l, id: q.ID, releaseOnly: true} }
-	s, err := runHandler(limited, kind.Run, &Job{Task: *t, Partition: p, Now: time.Now(), host: r.host, halvings: halvings, release: release})
+	s, err := runHandler(limited, kind.Run, &Job{
+		Task: *t, Partition: p, Now: time.Now(), Paused: r.cfg.Paused(), Protocol: r.cfg.Protocol(),
+		host: r.host, halvings: halvings, release: release,
+	})
 	cancel()
 	if ctx.Err() != nil {
 		return true // Leadership loss, cancellation and shutdown do not count as task failures.

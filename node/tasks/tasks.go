@@ -43,6 +43,9 @@ type Kind struct {
 	// task.
 	OncePerCluster bool
 	Delay          time.Duration
+	// Protocol is the protocol version that introduced a periodic task. The task is not created
+	// until the cluster uses that version.
+	Protocol uint32
 }
 
 // isPeriodicIn reports whether partition p has a periodic task of this kind.
@@ -59,6 +62,8 @@ type Job struct {
 	Task      entity.Task
 	Partition entity.Partition
 	Now       time.Time
+	Paused    bool   // whether the cluster is paused; see [Config.Paused]
+	Protocol  uint32 // protocol version that the cluster uses
 	host      Host
 	release   func()
 	halvings  int // number of times that the batch size has been halved; see BatchSize
@@ -138,6 +143,11 @@ type Config struct {
 	MaxBackoff  time.Duration
 	Poll        time.Duration // interval at which the runner scans the task queues if Wake is not called
 	Log         *slog.Logger
+	// Paused reports whether the cluster is paused, in which case the runner skips every task that
+	// can affect another system. Once it has returned false, it must never return true.
+	Paused func() bool
+	// Protocol returns the protocol version that the cluster uses.
+	Protocol func() uint32
 }
 
 // DefaultConfig returns the default configuration. The caller must set Log.
@@ -150,6 +160,8 @@ func DefaultConfig() Config {
 		Backoff:     time.Second,
 		MaxBackoff:  5 * time.Minute,
 		Poll:        5 * time.Second,
+		Paused:      func() bool { return false },
+		Protocol:    func() uint32 { return entity.Protocol },
 	}
 }
 
@@ -169,6 +181,8 @@ func (c *Config) validate() error {
 		return fmt.Errorf("tasks: poll interval must be positive (got %v)", c.Poll)
 	case c.MaxBackoff < c.Backoff:
 		return fmt.Errorf("tasks: MaxBackoff (%v) must not be less than Backoff (%v)", c.MaxBackoff, c.Backoff)
+	case c.Paused == nil, c.Protocol == nil:
+		return fmt.Errorf("tasks: Config.Paused and Config.Protocol must not be nil")
 	case c.Log == nil:
 		return fmt.Errorf("tasks: Config.Log must not be nil")
 	}

@@ -75,6 +75,9 @@ type Parts struct {
 	// the retired names, whose stored certificates are served but not renewed. It should read the
 	// local replica, because these names are not served until it has succeeded.
 	Names func(ctx context.Context) (approved, retired []string, err error)
+	// Paused, which may be nil, reports whether the cluster is a restored copy that has not been
+	// resumed.
+	Paused func() bool
 }
 
 // Manager keeps the certificates of a set of host names current. It is safe for concurrent use.
@@ -240,7 +243,14 @@ func (m *Manager) readNames(ctx context.Context) error {
 func (m *Manager) startJobs(ctx context.Context) {
 	hosts, now := m.snapshot(), time.Now()
 	var due []*nameRecord
-	for _, h := range hosts {
+	paused := m.parts.Paused != nil && m.parts.Paused()
+	for name, h := range hosts {
+		// A restored copy shares its account with the original, to which the names probably still
+		// point, so its failed orders would use up the original's rate limits. It orders only the
+		// certificates without which it cannot serve its own API.
+		if paused && (!slices.Contains(m.cfg.Domains, name) || h.served != nil && now.Before(h.served.Leaf.NotAfter)) {
+			continue
+		}
 		if h.record.isOrderDue(now) || h.record.isCheckDue(now) {
 			due = append(due, h.record)
 		}

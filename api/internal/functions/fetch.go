@@ -122,7 +122,7 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 		in, err := t.exchange(req.WithContext(ctx), &out)
 		if !out.App {
 			outcome := "ok"
-			if errors.Is(err, egress.ErrForbidden) {
+			if errors.Is(err, egress.ErrForbidden) || errors.Is(err, errPaused) {
 				outcome = "blocked"
 			} else if err != nil {
 				outcome = "failed"
@@ -173,6 +173,8 @@ func (t *transfer) deliver(in *incoming, err error) error {
 	switch {
 	case guestFailure(err) != nil:
 		return err
+	case errors.Is(err, errPaused):
+		in.Error = errPaused.Error()
 	case errors.Is(err, errRedirect):
 		in.Error = errRedirect.Error()
 	case errors.Is(err, egress.ErrForbidden):
@@ -187,10 +189,15 @@ func (t *transfer) deliver(in *incoming, err error) error {
 	return r.guest.Call(r.loop.ctx, "event", string(event))
 }
 
+var errPaused = errors.New(`the cluster is paused because it was restored; its operator must run "trellis cluster resume"`)
+
 var errRedirect = errors.New("the service redirected too often, or the request does not allow redirects")
 
 // exchange sends a request and reads the whole response.
 func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err error) {
+	if !out.App && t.r.s.parts.Paused() {
+		return in, errPaused
+	}
 	select {
 	case t.r.loop.slots <- struct{}{}:
 		defer func() { <-t.r.loop.slots }()

@@ -396,6 +396,14 @@ func TestQueueIsPausedAndSurvivesRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	open(true)
+	for range 20 {
+		if calls := s.queued(""); len(calls) != 1 || calls[0].Attempts != 0 {
+			t.Fatalf("got %+v in a restored cluster that has not been resumed", calls)
+		}
+	}
+	if err := s.Node.Resume(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	s.waitForQueue(0)
 	s.hasNotes(`["ran"]`)
 }

@@ -66,6 +66,8 @@ type Parts struct {
 	Validator *validation.Validator
 	// CallPeer calls a handler of [Service.PeerCalls] on another node.
 	CallPeer func(ctx context.Context, node, path string, body []byte) ([]byte, error)
+	// Paused reports whether the cluster is a restored copy that must not contact other systems.
+	Paused func() bool
 	// ServeAction serves a request of ctx.app in process, as the client of the application.
 	ServeAction func(app entity.ID, req *http.Request) (*http.Response, error)
 	Log         *slog.Logger

@@ -21,7 +21,7 @@ export function Cluster() {
   usePolling(3000, loaded.reload)
   return html`<h1>Cluster</h1>
     <${Backups} ...${status.data?.status.node?.backups} />
-    <${Loaded} of=${loaded}>${({ data }) => html`<${Health} ...${data} /><${Nodes} ...${data} reload=${loaded.reload} /><${Disk} /><${Partitions} ...${data} />`}<//>`
+    <${Loaded} of=${loaded}>${({ data }) => html`<${Paused} ...${data} /><${Health} ...${data} /><${Nodes} ...${data} reload=${loaded.reload} /><${Disk} /><${Partitions} ...${data} />`}<//>`
 }
 
 /** Displays a backup download button and the status of scheduled backups. */
@@ -35,6 +35,13 @@ function Backups({ since, last, error }) {
           ? 'The first scheduled backup is in progress.'
           : html`Scheduled backups are disabled. Set <code>--backup-to</code> to enable them.`
   }</p>`
+}
+
+/** Warns that a restored cluster has not been resumed. */
+function Paused({ paused }) {
+  return paused
+    ? html`<div class="problem" role="alert">This cluster was restored and is paused. It sends no webhooks, emails or notifications until you run <code>trellis cluster resume</code>.</div>`
+    : null
 }
 
 /** Displays how many node failures the cluster can currently tolerate. */
