@@ -14,9 +14,13 @@ type Caller struct {
 // the server itself.
 func Unrestricted() Caller { return Caller{} }
 
-// subjectToRulesBit is set in a command's kind byte if row-level rules apply to the caller. No
-// [Kind] uses this bit.
+// subjectToRulesBit is set in a command's kind byte if row-level rules apply to the caller. A
+// [Kind] that has this bit does not fit into the kind byte. It is stored in the next byte, and the
+// kind byte contains extendedKind instead.
 const subjectToRulesBit = 1 << 7
+
+// extendedKind is the placeholder for a kind above 127. No operation has this kind.
+const extendedKind Kind = 0
 
 // prefix encodes or decodes the first fields of a command: the optional work budget, the operation
 // kind, and the flag that indicates whether row-level rules apply to the caller.
@@ -25,6 +29,9 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		kind = cmd.Op.kind()
 	}
 	first := byte(kind)
+	if kind >= subjectToRulesBit {
+		first = byte(extendedKind)
+	}
 	if cmd.By.SubjectToRules {
 		first |= subjectToRulesBit
 	}
@@ -42,6 +49,10 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 	}
 	if c.Reading() {
 		kind, cmd.By.SubjectToRules = Kind(first&^subjectToRulesBit), first&subjectToRulesBit != 0
+	}
+	if Kind(first&^subjectToRulesBit) == extendedKind {
+		c.Byte((*byte)(&kind))
+		c.Check(kind >= subjectToRulesBit)
 	}
 	return kind
 }
