@@ -22,6 +22,7 @@ func errBlobNotFound(id entity.ID) error {
 }
 
 func (m *Machine) putBlob(app entity.AppID, id entity.ID, b *entity.Blob) {
+	m.ledger.ChangeBlob(app, id, b)
 	m.key = keys.AppendBlob(m.key[:0], m.cfg.Partition, app, id)
 	m.value = entity.AppendBlob(m.value[:0], b)
 	m.batch.Set(m.key, m.value)
@@ -322,6 +323,7 @@ func (m *Machine) removeBlob(app entity.AppID, id entity.ID) error {
 
 // eraseBlob deletes a blob's record and all of its chunks.
 func (m *Machine) eraseBlob(app entity.AppID, id entity.ID, b *entity.Blob) {
+	m.ledger.ChangeBlob(app, id, nil)
 	m.key = keys.AppendBlob(m.key[:0], m.cfg.Partition, app, id)
 	m.batch.Delete(m.key)
 	m.eraseChunks(app, id, b)

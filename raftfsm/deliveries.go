@@ -147,8 +147,11 @@ func (m *Machine) recordDeliveryResults(cmd *command.Command, op *command.Record
 		if err != nil || !ok || old.State != entity.DeliveryOpen || old.Attempts != v.Attempts || d.stats.Of(v.State) == nil {
 			return err
 		}
-		if v.Receipt != nil { // Create the receipt, but record the delivery's result even if the receipt is rejected.
-			_, err := m.createEntities(cmd, &command.CreateEntities{Rules: op.Receipts, Items: []command.NewEntity{*v.Receipt}}, nil)
+		// Record the delivery's result even if its receipt is rejected or exceeds the quota.
+		if v.Receipt != nil && m.ledger.Fits(cmd.App, int64(len(v.Receipt.JSON))+entity.EntityOverhead) {
+			m.ledger.Waive(func() {
+				_, err = m.createEntities(cmd, &command.CreateEntities{Rules: op.Receipts, Items: []command.NewEntity{*v.Receipt}}, nil)
+			})
 			if err != nil && command.RejectionCause(err) == nil || m.stopsAt(i, err) {
 				return err
 			}

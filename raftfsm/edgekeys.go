@@ -56,6 +56,9 @@ func (m *Machine) putEdge(app entity.AppID, e *edge, verb string, keep bool) (fr
 	m.key = keys.AppendConnected(m.key[:0], p, app, e.source, e.verb, e.target)
 	m.value = keys.AppendSeq(m.value[:0], e.eseq)
 	m.batch.Set(m.key, m.value)
+	if !exists {
+		m.ledger.ChangeConnection(app, m.key, 1)
+	}
 	return !exists, nil
 }
 
@@ -76,6 +79,7 @@ func (m *Machine) dropEdge(app entity.AppID, e *edge) (written int, err error) {
 	m.unlistEdge(app, e)
 	m.key = keys.AppendConnected(m.key[:0], m.cfg.Partition, app, e.source, e.verb, e.target)
 	m.batch.Delete(m.key)
+	m.ledger.ChangeConnection(app, m.key, -1)
 	out, err := m.decrementEdgeCount(app, e.source, keys.Outbound, e.verb)
 	if err != nil {
 		return 0, err

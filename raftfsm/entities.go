@@ -349,6 +349,7 @@ func (m *Machine) write(d *draft, c *catalog.Collection) error {
 		return err
 	}
 	m.putEntity(c, &d.entity)
+	m.countEntity(c, nil, &d.entity)
 	m.batchUsage.entries += len(d.entries.Entries())
 	for _, e := range d.entries.Entries() {
 		// Bypass the work meter, because checkNew has already charged the budget for this write.
@@ -636,6 +637,7 @@ func (m *Machine) replace(c *catalog.Collection, old *entity.Entity, d *draft) e
 		}
 	}
 	m.putEntity(c, &d.entity)
+	m.countEntity(c, old, &d.entity)
 	m.batchUsage.entries += len(m.before.Entries()) + len(d.entries.Entries())
 	index.Difference(&m.before, &d.entries, m.batch.Batch.Delete, m.batch.Batch.Set)
 	m.applyModelWrites(d.modelWrites)
@@ -756,9 +758,10 @@ func (m *Machine) remove(c *catalog.Collection, e *entity.Entity) error {
 	c.LeaveGeneration(e.Generation)
 	c.Deleted()
 	if !e.Blob.IsZero() {
-		return m.removeBlob(c.App, e.Blob)
+		err = m.removeBlob(c.App, e.Blob)
 	}
-	return nil
+	m.countEntity(c, e, nil)
+	return err
 }
 
 // createAll creates the items one at a time, so that the constraints of each item are checked

@@ -148,7 +148,13 @@ func (m *Machine) seed(cmd *command.Command, op *command.SeedRoles) (result, err
 		}
 		create.Items = append(create.Items, op.Roles[i].Entity)
 	}
-	res, err := m.createEntities(cmd, &create, nil)
+	var res result
+	write := func() { res, err = m.createEntities(cmd, &create, nil) }
+	if !c.Exists || op.Reset { // Every request needs the default roles, even above the quota.
+		m.ledger.Waive(write)
+	} else {
+		write()
+	}
 	if err != nil {
 		return result{}, err
 	}

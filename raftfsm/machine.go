@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/counters"
 	"github.com/trellisdb/trellis/raftfsm/internal/dedup"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -63,6 +64,7 @@ type Machine struct {
 	idempotency *dedup.IdempotencyStore
 	catalog     *catalog.Catalog
 	counters    *counters.Counters
+	ledger      *usage.Ledger
 	queued      map[entity.AppID]int // cached number of tasks per application
 	time        int64                // timestamp of the current command, in milliseconds since the epoch
 	caller      caller               // caller of the current command
@@ -106,7 +108,7 @@ type Machine struct {
 	dropQuota *dropQuota
 
 	applied  progress
-	usage    struct{ work, rejected, deferred, throttled atomic.Uint64 }
+	usage    struct{ work, rejected, deferred, throttled, overQuota atomic.Uint64 }
 	versions [versionSlots]struct{ principals, grants atomic.Uint64 }
 }
 
@@ -145,6 +147,7 @@ func Open(cfg Config) (*Machine, error) {
 	m.idempotency.Meter = &m.meter
 	m.catalog = catalog.New(cfg.State, batch, &m.meter)
 	m.counters = counters.New(cfg.Partition, batch, m.checkNotPurged, &m.meter)
+	m.ledger = usage.New(batch)
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("partition %d: open state machine: %w", cfg.Partition, err), m.batch.Close())
 	}
@@ -166,6 +169,7 @@ func (m *Machine) load() error {
 	}
 	m.catalog.Reset()
 	m.counters.Reset()
+	m.ledger.Reset()
 	m.idempotency.Reset()
 	m.queued, m.deployments = nil, nil
 	m.last = applied
@@ -188,12 +192,13 @@ type Usage struct {
 	// Throttled is the number of commands that had no effect because they were marked as throttled
 	// and exceeded the resulting lower work limit; see [command.Throttle].
 	Throttled uint64
+	OverQuota uint64 // commands that were rejected because they exceeded a storage quota
 }
 
 // Usage returns the machine's cumulative work statistics. It is safe for concurrent use.
 func (m *Machine) Usage() Usage {
 	u := &m.usage
-	return Usage{Work: u.work.Load(), Rejected: u.rejected.Load(), Deferred: u.deferred.Load(), Throttled: u.throttled.Load()}
+	return Usage{Work: u.work.Load(), Rejected: u.rejected.Load(), Deferred: u.deferred.Load(), Throttled: u.throttled.Load(), OverQuota: u.overQuota.Load()}
 }
 
 // Apply applies a single log entry. See [Machine.ApplyBatch].
@@ -385,7 +390,10 @@ func (m *Machine) applyCommand(cmd *command.Command) (result, error) {
 	if cmd.Throttled && cmd.Kind().Throttleable() {
 		run = m.executeThrottled
 	}
-	res, err := run(cmd)
+	res, err := m.executeWithinQuota(cmd, run)
+	if err := m.ledger.Err(); err != nil {
+		return result{}, err
+	}
 	m.where = res.where // Keep the buffer for the next command.
 	if err != nil {
 		rejected, ok := command.RejectedOutcome(err)
@@ -611,7 +619,8 @@ func (m *Machine) dispatch(cmd *command.Command) (result, error) {
 	return m.dispatchModel(cmd)
 }
 
-// dispatchModel calls the handler for an operation on the data model, a team, functions or a site.
+// dispatchModel calls the handler for an operation on the data model, a team, functions, a site or
+// a quota.
 func (m *Machine) dispatchModel(cmd *command.Command) (result, error) {
 	switch op := cmd.Op.(type) {
 	case command.Deploy, command.Commit, command.QueueCalls, command.ChangeCall, command.SetSecret:
@@ -620,6 +629,10 @@ func (m *Machine) dispatchModel(cmd *command.Command) (result, error) {
 		return result{}, m.dispatchSessions(cmd)
 	case command.DeploySite, command.RollBackSite, command.RemoveSite:
 		return m.atomically(func() (result, error) { return m.changeSite(cmd) })
+	case command.SetQuota:
+		return result{}, m.setQuota(cmd, &op)
+	case command.CountUsage:
+		return result{}, m.countUsage(cmd, &op)
 	case command.ChangeSiteHost:
 		return result{}, m.changeSiteHost(&op)
 	case command.Configure:

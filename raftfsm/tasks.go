@@ -275,6 +275,7 @@ func (m *Machine) purgeApplication(cmd *command.Command) (result, error) {
 	m.catalog.Forget(cmd.App)
 	delete(m.deployments, cmd.App)
 	m.counters.Forget(cmd.App)
+	m.ledger.Forget(cmd.App)
 	m.idempotency.Drop(cmd.App)
 	m.batch.DeleteRange(keys.AppRange(m.cfg.Partition, cmd.App))
 	m.batch.DeleteRange(keys.AppJournalRange(m.cfg.Partition, cmd.App))

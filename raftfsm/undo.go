@@ -37,6 +37,7 @@ func (m *Machine) atomically(run func() (result, error)) (result, error) {
 	m.counters.Rollback()
 	m.catalog.Rollback()
 	m.batch.Rollback()
+	m.ledger.Forget(m.caller.app)
 	m.changes = changes
 	for _, t := range m.undo.tasks {
 		m.adjustTaskCount(t.app, -t.change)

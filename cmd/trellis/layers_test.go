@@ -56,13 +56,14 @@ var layers = map[string][]string{
 	"index":   {"storage/..."},
 	"query":   {"query/...", "index", "storage/..."},
 
-	"raftfsm":                   {"query/model", "query/rule", "raftfsm/command", "raftfsm/internal/catalog", "raftfsm/internal/counters", "raftfsm/internal/dedup", "raftfsm/raftlog", "raftfsm/readset", "index", "storage/..."},
+	"raftfsm":                   {"query/model", "query/rule", "raftfsm/command", "raftfsm/internal/catalog", "raftfsm/internal/counters", "raftfsm/internal/dedup", "raftfsm/internal/usage", "raftfsm/raftlog", "raftfsm/readset", "index", "storage/..."},
 	"raftfsm/internal/catalog":  {"query/model", "query/rule", "index", "storage/..."},
 	"raftfsm/internal/counters": {"raftfsm/command", "storage/..."},
 	"raftfsm/internal/dedup":    {"raftfsm/command", "storage/..."},
+	"raftfsm/internal/usage":    {"raftfsm/command", "storage/..."},
 	"raftfsm/raftlog":           {"raftfsm/command", "storage/..."},
 	"raftfsm/readset":           {"query/ql", "query/rule", "raftfsm/command", "storage/..."},
-	"raftfsm/verify":            {"query/model", "raftfsm/command", "index", "storage/..."},
+	"raftfsm/verify":            {"query/model", "raftfsm/command", "raftfsm/internal/usage", "index", "storage/..."},
 	"node/internal/transport":   basePackages(),
 
 	"node":                  {"node/...", "raftfsm/...", "query/...", "storage/..."},

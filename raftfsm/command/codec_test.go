@@ -218,6 +218,9 @@ func samples() []Command {
 		Command{App: 16, Op: Configure{Collections: []CollectionChange{{
 			Settings: PutSettings{Collection: "items"}, Changed: ModelThumbnails, Model: entity.Model{Thumbnails: []string{"100x100", "800x600f"}},
 		}}}},
+		Command{App: 16, By: Caller{SubjectToRules: true}, Budget: DefaultBudget, Op: SetQuota{Bytes: new(int64(300)), UserBytes: new(int64(0)), Initial: true}},
+		Command{Op: CountUsage{App: 300, Limit: 256}},
+		Command{Op: StepTask{ID: idOf(5), Effect: CountUsage{App: 16}}},
 		Command{App: 16, Op: DeploySite{Blob: idOf(1), Whole: true, Data: []byte("a"), Files: 2, Size: 3, ManifestSize: 4}},
 		Command{App: 16, Op: RollBackSite{Release: 2}},
 		Command{App: 16, Op: RemoveSite{}},

@@ -127,6 +127,9 @@ const (
 
 	KindResumeCluster Kind = 124
 	KindMoveBlob      Kind = 125
+
+	KindSetQuota   Kind = 128
+	KindCountUsage Kind = 129
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -295,6 +298,9 @@ var specs = [...]spec{
 
 	KindResumeCluster: {ResumeCluster{}, RetentionProtocol, ScopeRegistry, 0},
 	KindMoveBlob:      {MoveBlob{}, RetentionProtocol, ScopeFiles, 0},
+
+	KindSetQuota:   {SetQuota{}, UsageProtocol, ScopeConnections, 0},
+	KindCountUsage: {CountUsage{}, UsageProtocol, ScopeOwnTasks, effect},
 }
 
 // spec returns the description of k. Its op field is nil if k is unknown.

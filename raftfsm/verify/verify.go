@@ -79,6 +79,7 @@ type checker struct {
 	counted        appCounters
 	lists          lists
 	chunks         chunkRun
+	usage          appUsage
 	idempotency    idempotencyShards
 	key, value     []byte
 	seed           maphash.Seed
@@ -122,6 +123,7 @@ func (c *checker) walk(ctx context.Context) error {
 		return err
 	}
 	c.endChunks()
+	c.endUsage()
 	c.endSeries()
 	c.finishIdempotencyShards()
 	c.compareCounters()
@@ -146,7 +148,11 @@ func (c *checker) visit(k, v []byte) error {
 	if app != c.app {
 		c.endSeries()
 		c.finishIdempotencyShards()
+		c.endUsage()
 		c.app = app
+		if err := c.startUsage(); err != nil {
+			return err
+		}
 		c.report.Applications++
 		purged, err := storage.IsPurged(c.view, app)
 		if err != nil {
@@ -162,7 +168,10 @@ func (c *checker) visit(k, v []byte) error {
 			return err
 		}
 	}
+	c.recount(k, v)
 	switch kind {
+	case keys.KindUsage:
+		return c.usageKey(k, v)
 	case keys.KindEntity:
 		return c.entity(k, v)
 	case keys.KindUUID:

@@ -92,6 +92,7 @@ func goldenRecords() map[string][]byte {
 
 		"site 1": record.Append(nil, &entity.Site{Last: 3, Active: 2, Previous: 1,
 			Releases: []entity.SiteRelease{{Number: 2, Replaced: 1, Time: 1700000000000, Blob: id(1), Files: 4, Size: 300, ManifestSize: 5}}}),
+		"usage 1":           entity.AppendUsage(nil, &entity.Usage{Quota: 300, UserQuota: 2, Bytes: 400, FileBytes: 3, Creators: 4, Cursor: "E"}),
 		"site host 1":       record.Append(nil, &entity.SiteHost{Application: id(1), Revoked: true, Modified: 1700000000000}),
 		"site hosts head 1": record.Append(nil, &entity.SiteHostsHead{Generation: 300, Count: 2}),
 

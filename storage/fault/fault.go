@@ -58,6 +58,7 @@ const (
 	EntityReferenced        Code = "entity_referenced"                // another entity's reference prevents the deletion or change
 	LastAdmin               Code = "last_admin"                       // the request would leave a team without an admin
 	PreconditionFailed      Code = "precondition_failed"              // the precondition of a conditional request is false
+	QuotaExceeded           Code = "quota_exceeded"                   // the write would exceed the storage quota of the application or of a user
 
 	// Function errors.
 	Rejected          Code = "rejected"           // a function or hook threw a Rejection

@@ -119,7 +119,7 @@ func mappingFor(code fault.Code) (errorMapping, bool) {
 
 	case fault.Rejected:
 		return errorMapping{400, "", 0}, true
-	case fault.FunctionsDisabled:
+	case fault.FunctionsDisabled, fault.QuotaExceeded:
 		return errorMapping{403, "", 0}, true
 	case fault.FunctionFailed:
 		return errorMapping{500, "", 0}, true

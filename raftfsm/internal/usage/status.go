@@ -1,0 +1,49 @@
+package usage
+
+import (
+	"slices"
+
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
+)
+
+// Properties in which the server records the status of an account or a push notification. They can
+// be set even above a quota, so that a full application can still disable a user, sign in a user
+// whose address is unconfirmed, and finish or cancel a notification. Changing these lists or limits
+// changes the outcome of commands.
+var (
+	userStatus         = []string{"activated", "confirmed", "deactivated", "disabled"}
+	notificationStatus = []string{
+		"canceled", "deviceProcessedCount", "errorMessage", "expectedCount", "finished", "processingFinished", "queued", "started", "state", "statistics",
+	}
+)
+
+// Maximum size of an entity's status properties that is exempt from quotas, in bytes. The limits
+// prevent a client from storing its own data in those properties.
+const (
+	maxUserStatus         = 128
+	maxNotificationStatus = 1024
+)
+
+// statusSize returns the number of bytes of e that are exempt from quotas. e may be nil.
+func statusSize(collection string, e *entity.Entity) int64 {
+	var names []string
+	var limit int
+	switch {
+	case e == nil:
+		return 0
+	case collection == "users":
+		names, limit = userStatus, maxUserStatus
+	case collection == "notifications":
+		names, limit = notificationStatus, maxNotificationStatus
+	default:
+		return 0
+	}
+	size := 0
+	for member := range jsontext.Members(e.JSON) {
+		if i := slices.IndexFunc(names, member.Is); i >= 0 {
+			size += len(`,"":`) + len(names[i]) + len(member.Value)
+		}
+	}
+	return int64(min(size, limit))
+}

@@ -1,0 +1,312 @@
+// Package usage maintains the usage counters of a partition's applications, and checks them against
+// storage quotas.
+//
+// The state machine reports every change of an entity, a connection or a blob to a [Ledger]. The
+// ledger ignores an application that has no [entity.Usage] record, so commands write the same bytes
+// as in earlier releases until a new command creates that record. While existing data is being
+// counted, the ledger ignores the keys that the count has not reached yet.
+//
+// Counters are written to the storage batch, which keeps only the last value of each key. A commit
+// therefore writes each counter once, and a rollback of the batch also restores the counters. The
+// ledger's work is not charged to a command's budget, because the prices of commands are frozen. It
+// is proportional to work that is charged.
+package usage
+
+import (
+	"cmp"
+	"encoding/binary"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// maxCached is the maximum number of applications whose usage record is cached.
+const maxCached = 4096
+
+// Ledger manages the usage counters of a partition. It is not safe for concurrent use.
+//
+// The methods that report a change return no error. After a storage failure they have no effect,
+// and [Ledger.Err] returns the failure.
+type Ledger struct {
+	batch *storage.Batch
+	p     entity.Partition
+	known map[entity.AppID]*entity.Usage // records as they are in batch; nil if counting is not enabled
+	err   error
+
+	// Net growth since [Ledger.StartCommand] that is subject to quotas, in bytes.
+	growth     int64
+	userGrowth map[entity.ID]int64
+
+	key, value []byte // reusable buffers
+}
+
+// New returns a ledger that reads from and writes to batch.
+func New(batch *storage.Batch) *Ledger {
+	return &Ledger{batch: batch, p: batch.Partition(), known: map[entity.AppID]*entity.Usage{}}
+}
+
+// Err returns the first storage failure that the ledger has encountered. The caller must check it
+// before committing the batch.
+func (l *Ledger) Err() error { return l.err }
+
+// failed records err and reports whether the ledger has failed.
+func (l *Ledger) failed(err error) bool {
+	l.err = cmp.Or(l.err, err)
+	return l.err != nil
+}
+
+// Reset clears the cache. Call it after the state has been replaced.
+func (l *Ledger) Reset() { clear(l.known) }
+
+// Forget evicts an application from the cache. Call it after the application has been purged, or
+// after its changes to the batch have been rolled back.
+func (l *Ledger) Forget(app entity.AppID) { delete(l.known, app) }
+
+// record returns an application's usage record, or nil if counting is not enabled. A caller that
+// modifies the record must call put.
+func (l *Ledger) record(app entity.AppID) *entity.Usage {
+	if app < entity.FirstApp {
+		return nil
+	}
+	u, known := l.known[app]
+	if known {
+		return u
+	}
+	stored, enabled, err := storage.ReadUsage(l.batch, app)
+	if l.failed(err) {
+		return nil
+	}
+	if enabled {
+		u = &stored
+	}
+	if len(l.known) >= maxCached {
+		l.Reset()
+	}
+	l.known[app] = u
+	return u
+}
+
+func (l *Ledger) put(app entity.AppID, u *entity.Usage) {
+	l.key = keys.AppendUsage(l.key[:0], l.p, app)
+	l.value = entity.AppendUsage(l.value[:0], u)
+	l.batch.Set(l.key, l.value)
+}
+
+// Get returns a copy of an application's usage record, and reports whether counting is enabled.
+func (l *Ledger) Get(app entity.AppID) (entity.Usage, bool) {
+	if u := l.record(app); u != nil {
+		return *u, true
+	}
+	return entity.Usage{}, false
+}
+
+// Set stores an application's usage record, which enables counting.
+func (l *Ledger) Set(app entity.AppID, u *entity.Usage) {
+	l.put(app, u)
+	l.Forget(app)
+}
+
+// IsCounted reports whether the counters in u include the record with the given key.
+func IsCounted(u *entity.Usage, key []byte) bool {
+	return !u.Counting() || string(key[keys.AppPrefixLen:]) < u.Cursor
+}
+
+// StartCommand resets the growth that [Ledger.Check] examines, and reports whether a quota is
+// enforced in the command's application.
+func (l *Ledger) StartCommand(app entity.AppID) (enforced bool) {
+	l.growth, l.userGrowth = 0, nil
+	u := l.record(app)
+	return u != nil && u.Enforced()
+}
+
+// Check returns a rejection if the current command has increased the usage of its application, or
+// of a user, and that usage now exceeds its quota. The messages omit the application's usage,
+// because application users receive them.
+func (l *Ledger) Check(app entity.AppID) error {
+	u := l.record(app)
+	if u == nil || !u.Enforced() {
+		return nil
+	}
+	if u.Quota != 0 && l.growth > 0 && u.Bytes > u.Quota {
+		return command.Reject(fault.QuotaExceeded, "write exceeds the application's storage quota")
+	}
+	if u.UserQuota == 0 {
+		return nil
+	}
+	for user, growth := range l.userGrowth { // The order does not affect the result.
+		if growth <= 0 {
+			continue
+		}
+		if used, err := storage.ReadUserUsage(l.batch, app, user); !l.failed(err) && used > u.UserQuota {
+			return command.Reject(fault.QuotaExceeded, "write exceeds the storage quota of %d bytes per user", u.UserQuota)
+		}
+	}
+	return nil
+}
+
+// Fits reports whether the application's quota allows its usage to grow by size bytes.
+func (l *Ledger) Fits(app entity.AppID, size int64) bool {
+	u := l.record(app)
+	return u == nil || u.Quota == 0 || u.Counting() || u.Bytes+size <= u.Quota
+}
+
+// Waive runs write and exempts the growth that it causes from the application's quota. The growth is
+// still counted.
+func (l *Ledger) Waive(write func()) {
+	growth := l.growth
+	write()
+	l.growth = growth
+}
+
+// EntityChange describes the creation, update or deletion of an entity.
+type EntityChange struct {
+	App        entity.AppID
+	Collection string
+	End        entity.End
+	Old, New   *entity.Entity // Old is nil for a creation, and New is nil for a deletion
+	Creator    entity.ID      // application user who creates the entity, if any
+}
+
+// ChangeEntity reports a change of an entity. A deletion must be reported after the removal of the
+// entity's file, so that the file's size is credited to the entity's creator.
+func (l *Ledger) ChangeEntity(c *EntityChange) {
+	u := l.record(c.App)
+	if u == nil {
+		return
+	}
+	var delta int64
+	if c.Old != nil {
+		delta -= c.Old.Usage()
+	}
+	if c.New != nil {
+		delta += c.New.Usage()
+	}
+	growth := delta
+	if u.Enforced() {
+		growth -= statusSize(c.Collection, c.New) - statusSize(c.Collection, c.Old)
+	}
+	l.growth += growth
+	if delta == 0 {
+		return
+	}
+	if l.key = keys.AppendEntity(l.key[:0], l.p, c.App, c.End.Collection, c.End.Seq); IsCounted(u, l.key) {
+		u.Bytes += delta
+	}
+	switch {
+	case c.Old != nil:
+		if l.chargeCreator(c.App, u, c.End, delta, growth) && c.New == nil {
+			l.key = keys.AppendCreator(l.key[:0], l.p, c.App, c.End)
+			l.batch.Delete(l.key)
+			u.Creators--
+		}
+	case u.UserQuota != 0 && !c.Creator.IsZero():
+		l.key = keys.AppendCreator(l.key[:0], l.p, c.App, c.End)
+		l.batch.Set(l.key, c.Creator[:])
+		u.Creators++
+		l.chargeUser(c.App, c.Creator, delta, growth)
+	}
+	l.put(c.App, u)
+}
+
+// chargeCreator charges the creator of an entity, and reports whether the creator is recorded.
+func (l *Ledger) chargeCreator(app entity.AppID, u *entity.Usage, end entity.End, delta, growth int64) bool {
+	if u.Creators == 0 {
+		return false
+	}
+	l.key = keys.AppendCreator(l.key[:0], l.p, app, end)
+	raw, found, err := l.batch.Get(l.value[:0], l.key)
+	if found && len(raw) != len(entity.ID{}) {
+		err = fault.New(fault.Corrupt, "malformed creator at key %x", l.key)
+	}
+	if l.failed(err) || !found {
+		return false
+	}
+	l.chargeUser(app, entity.ID(raw), delta, growth)
+	return true
+}
+
+// chargeUser adds delta to a user's usage, of which growth is subject to the quota.
+func (l *Ledger) chargeUser(app entity.AppID, user entity.ID, delta, growth int64) {
+	l.key = keys.AppendUserUsage(l.key[:0], l.p, app, user)
+	used, err := storage.ReadByteCount(l.batch, l.key)
+	if l.failed(err) {
+		return
+	}
+	l.putByteCount(used + delta)
+	if l.userGrowth == nil {
+		l.userGrowth = map[entity.ID]int64{}
+	}
+	l.userGrowth[user] += growth
+}
+
+// putByteCount stores n under l.key, or deletes that key if n is 0.
+func (l *Ledger) putByteCount(n int64) {
+	if n == 0 {
+		l.batch.Delete(l.key)
+		return
+	}
+	l.value = binary.AppendVarint(l.value[:0], n)
+	l.batch.Set(l.key, l.value)
+}
+
+// ChangeConnection reports that the connection with the given [keys.AppendConnected] key has been
+// created (change is 1) or deleted (change is -1).
+func (l *Ledger) ChangeConnection(app entity.AppID, key []byte, change int64) {
+	if u := l.record(app); u != nil && IsCounted(u, key) {
+		u.Bytes += change * entity.ConnectionUsage
+		l.growth += change * entity.ConnectionUsage
+		l.put(app, u)
+	}
+}
+
+// ChangeBlob reports that a blob's record is about to be replaced by next, or deleted if next is
+// nil. It must be called before the batch is changed.
+//
+// A blob counts while it is attached. Before that, the size that it was created with is reserved.
+// The files of imports and exports are created empty and never attached, so they do not count.
+func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
+	u := l.record(app)
+	if u == nil {
+		return
+	}
+	old, existed, err := storage.ReadBlob(l.batch, app, id)
+	if l.failed(err) {
+		return
+	}
+	if next == nil {
+		next = &entity.Blob{}
+	}
+	var delta int64
+	l.key = keys.AppendReservation(l.key[:0], l.p, app, id)
+	switch {
+	case !existed && next.State == entity.BlobOpen && next.Size > 0:
+		delta = next.Usage()
+		l.putByteCount(delta)
+	case old.State == entity.BlobOpen && next.State != entity.BlobOpen:
+		if reserved, err := storage.ReadByteCount(l.batch, l.key); !l.failed(err) && reserved != 0 {
+			delta = -reserved
+			l.putByteCount(0)
+		}
+	}
+	l.key = keys.AppendBlob(l.key[:0], l.p, app, id)
+	counted := IsCounted(u, l.key)
+	for _, version := range [...]struct {
+		blob *entity.Blob
+		size int64
+	}{{&old, -old.Usage()}, {next, next.Usage()}} {
+		if version.blob.State != entity.BlobAttached {
+			continue
+		}
+		if counted {
+			delta += version.size
+		}
+		l.chargeCreator(app, u, version.blob.Owner, version.size, version.size)
+	}
+	if delta != 0 {
+		u.Bytes, u.FileBytes, l.growth = u.Bytes+delta, u.FileBytes+delta, l.growth+delta
+		l.put(app, u)
+	}
+}

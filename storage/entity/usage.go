@@ -1,0 +1,68 @@
+package entity
+
+import "github.com/trellisdb/trellis/storage/record"
+
+// Fixed parts of an application's usage, in bytes. They are part of the stored format.
+const (
+	EntityOverhead  = 256 // added to the size of each entity's JSON
+	ConnectionUsage = 128
+)
+
+// MaxQuota is the largest quota, in bytes. JavaScript represents it exactly.
+const MaxQuota = 1<<53 - 1
+
+// maxFileUsage limits the usage of one file, so that a declared size cannot overflow a counter. It
+// exceeds the size of any file that can be stored.
+const maxFileUsage = 1 << 43
+
+// TaskCountUsage is the kind of the periodic task that counts the existing data of applications.
+const TaskCountUsage = "count-usage"
+
+// Usage is the record of an application's storage quotas and logical usage. Usage does not depend on
+// compression, indexes or the location of files, so it is identical on all replicas.
+type Usage struct {
+	Quota     int64 // limit of Bytes; 0 means unlimited
+	UserQuota int64 // limit of each user's usage, in bytes; 0 means unlimited
+	Bytes     int64 // usage of entities, connections and files
+	FileBytes int64 // part of Bytes that files use, including uploads in progress
+	Creators  int64 // number of entities whose creator is recorded
+	// Cursor is the first key that has not been counted yet, without its partition and application.
+	// It is empty when the count is complete.
+	Cursor string
+}
+
+// Counting reports whether existing data is still being counted. In that case, the counters are too
+// low and quotas are not enforced.
+func (u *Usage) Counting() bool { return u.Cursor != "" }
+
+// Enforced reports whether any quota is enforced.
+func (u *Usage) Enforced() bool { return (u.Quota != 0 || u.UserQuota != 0) && !u.Counting() }
+
+// Fields encodes or decodes the record: a version byte; Quota and UserQuota as uvarints; Bytes,
+// FileBytes and Creators as varints; and the length-prefixed Cursor.
+func (u *Usage) Fields(c *record.Codec) {
+	c.Version(1)
+	c.Unsigned(&u.Quota, &u.UserQuota)
+	c.Varint(&u.Bytes, &u.FileBytes, &u.Creators)
+	c.Text(&u.Cursor)
+}
+
+// AppendUsage appends the encoding of u to dst.
+func AppendUsage(dst []byte, u *Usage) []byte { return record.Append(dst, u) }
+
+// DecodeUsage decodes a record written by [AppendUsage]. It returns a Corrupt error if raw is
+// malformed.
+func DecodeUsage(raw []byte) (u Usage, err error) {
+	r := record.Reader(raw)
+	if u.Fields(&r); !r.Done() {
+		return Usage{}, errCorrupt("usage record")
+	}
+	return u, nil
+}
+
+// Usage returns the number of bytes that the entity counts toward a quota, excluding its file.
+func (e *Entity) Usage() int64 { return int64(len(e.JSON)) + EntityOverhead }
+
+// Usage returns the number of bytes that the blob counts toward a quota while it is attached or
+// while space is reserved for it.
+func (b *Blob) Usage() int64 { return int64(min(b.Size, maxFileUsage)) } // #nosec G115 -- at most maxFileUsage
