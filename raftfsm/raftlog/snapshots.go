@@ -301,7 +301,8 @@ func (s *Sink) Close() error {
 // The no-op entry has the snapshot's term, so that the Raft library accepts the leader's next
 // append even if the log has entries beyond the snapshot. The no-op entry is never replicated: to
 // send it, a leader would need the term of the preceding entry, which has been deleted, so the
-// leader sends a snapshot instead.
+// leader sends a snapshot instead. The entry has no time, which is how [Store.ReadApplied]
+// recognizes it.
 func (s *Sink) replacement() ([]byte, error) {
 	var e raft.Log
 	err := s.snaps.store.GetLog(s.marker.Index, &e)

@@ -28,6 +28,7 @@ type Store struct {
 	log       *storage.Log
 	partition entity.Partition
 	isLeader  atomic.Pointer[func() bool]
+	archive   hold
 
 	mu struct {
 		sync.Mutex
@@ -159,10 +160,10 @@ func notCommand(e *raft.Log) bool { return e.Type != raft.LogCommand }
 
 // DeleteRange implements [raft.LogStore]. The range must be a prefix or a suffix of the log. The
 // Raft library deletes only prefixes that are covered by a snapshot and suffixes that were never
-// committed.
+// committed. Deleting a prefix keeps held entries; see [Store.Hold].
 func (s *Store) DeleteRange(low, high uint64) error {
 	if low <= s.log.First(s.partition) && high < s.log.Last(s.partition) {
-		return s.log.DeletePrefix(s.partition, high)
+		return s.truncate(high)
 	}
 	if high < s.log.Last(s.partition) {
 		return fmt.Errorf("partition %d: cannot delete log entries %d to %d: the range must be a prefix or suffix of the log", s.partition, low, high)
@@ -170,6 +171,9 @@ func (s *Store) DeleteRange(low, high uint64) error {
 	marker, _, err := s.log.Marker(s.partition)
 	if err != nil {
 		return err
+	}
+	if high <= marker.Index && low <= s.log.First(s.partition) {
+		return s.truncate(high)
 	}
 	if high <= marker.Index {
 		return s.log.DeletePrefix(s.partition, high)
