@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -100,6 +101,9 @@ func (n *Node) LocalView(p entity.Partition) (*storage.View, error) { return tas
 // is separate from [Start] because task handlers may depend on a started node. RunTasks must be
 // called at most once, before [Node.Close].
 func (n *Node) RunTasks(kinds []tasks.Kind) error {
+	if n.archiver != nil {
+		kinds = append(slices.Clip(kinds), n.archiver.Task())
+	}
 	if err := n.tasks.Handle(kinds); err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 		n.backups.creating.Store(false)
 		return nil, err
 	}
-	b := &backup{node: n, ctx: ctx, startTime: startTime}
+	b := &backupReader{node: n, ctx: ctx, startTime: startTime}
 	b.archive = archive.NewWriter(archive.Manifest{
 		Cluster: n.cluster.ID.String(), Created: startTime.UTC(), Partitions: n.cluster.Partitions, Version: n.cfg.Version,
 	}, b.section)
@@ -57,8 +57,8 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 	return b, nil
 }
 
-// backup is a backup in progress. It stores a context because Read does not take one.
-type backup struct {
+// backupReader is a backup in progress. It stores a context because Read does not take one.
+type backupReader struct {
 	node      *Node
 	ctx       context.Context
 	startTime time.Time
@@ -69,7 +69,7 @@ type backup struct {
 }
 
 // Read implements io.Reader.
-func (b *backup) Read(p []byte) (n int, err error) {
+func (b *backupReader) Read(p []byte) (n int, err error) {
 	switch {
 	case b.err != nil:
 		return 0, b.err
@@ -86,7 +86,7 @@ func (b *backup) Read(p []byte) (n int, err error) {
 }
 
 // Close stops the backup and deletes its temporary files.
-func (b *backup) Close() error {
+func (b *backupReader) Close() error {
 	if b.closed {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (b *backup) Close() error {
 
 // section opens the data of partition p for inclusion in the backup archive. It uses the local
 // replica if possible, and a replica on another node otherwise.
-func (b *backup) section(p entity.Partition) (archive.Section, error) {
+func (b *backupReader) section(p entity.Partition) (archive.Section, error) {
 	errs := []error{fault.New(fault.NoQuorum, "no reachable node has an up-to-date replica")}
 	if r := b.node.hosted(p); r != nil {
 		s, err := b.node.spool(b.ctx, r, b.startTime)

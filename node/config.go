@@ -73,6 +73,9 @@ type Config struct {
 	MaxProtocol uint32
 
 	Tasks tasks.Config // background task runner configuration; Tasks.Log is overwritten with Log
+	// Archive configures the archiving of the Raft logs, which starts with [Node.RunTasks]. If it is
+	// nil, logs are not archived.
+	Archive *ArchiveConfig
 
 	Log  *slog.Logger
 	Halt func(error) // called when it is unsafe for the node to continue; in production it exits the process
@@ -160,6 +163,8 @@ func (c *Config) validate() error {
 		return fmt.Errorf("node: SpaceInterval must be positive (got %v)", c.SpaceInterval)
 	case c.StallLimit <= 0:
 		return fmt.Errorf("node: StallLimit must be positive (got %v)", c.StallLimit)
+	case c.Archive != nil && c.Archive.Interval <= 0:
+		return fmt.Errorf("node: archive interval must be positive (got %v)", c.Archive.Interval)
 	case c.Log == nil:
 		return fmt.Errorf("node: Config.Log must not be nil")
 	case c.Halt == nil:

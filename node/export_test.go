@@ -45,3 +45,6 @@ func (n *Node) CopyStateFrom(ctx context.Context, p entity.Partition, from *Node
 func (n *Node) ReadIndexRounds() uint64 {
 	return metricstest.Count(n.counters.replicas.ReadIndexRequests) + metricstest.Count(n.counters.replicas.QuorumChecks)
 }
+
+// FirstLogIndex returns the index of the first entry in the local log of partition p.
+func (n *Node) FirstLogIndex(p entity.Partition) uint64 { return n.store.Log().First(p) }

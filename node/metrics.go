@@ -31,6 +31,9 @@ func (n *Node) collect(out metrics.Scrape) {
 	n.collectStorage(out)
 	n.collectCluster(out)
 	n.collectTasks(out)
+	if n.archiver != nil {
+		n.archiver.Collect(out)
+	}
 }
 
 func (n *Node) collectPartitions(out metrics.Scrape) {

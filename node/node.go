@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/archiver"
 	"github.com/trellisdb/trellis/node/internal/gossip"
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/replica"
@@ -66,7 +67,8 @@ type Node struct {
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
-	tasks *tasks.Runner
+	tasks    *tasks.Runner
+	archiver *archiver.Archiver // nil if Config.Archive is nil
 
 	listener     atomic.Pointer[func(entity.AppID, entity.CollectionID)] // change listener registered by Listen
 	callListener atomic.Pointer[func(entity.AppID)]                      // see ListenForCalls
@@ -112,6 +114,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	n.store = store
+	if cfg.Archive != nil {
+		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
+	}
 	n.workCtx, n.stopWork = context.WithCancel(context.Background())
 	// Start the watchdogs for a hung disk and for slow commands before opening the replicas,
 	// because replaying the log can be slow.
@@ -133,6 +138,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	for _, job := range []func(context.Context){n.watchSpace, n.refreshLoop} {
 		n.work.Go(func() { job(n.workCtx) })
+	}
+	if n.archiver != nil {
+		n.work.Go(func() { n.archiver.Run(n.workCtx, cfg.SpaceInterval) })
 	}
 	metrics.OnScrape(cfg.Metrics, n.collect)
 	n.log.Info("node started", "node", n.ID(), "replicas", len(n.running()), "took", time.Since(n.started))
@@ -593,8 +601,8 @@ func (n *Node) halt(err error) {
 }
 
 // Close shuts down the node. It transfers leadership of the node's partitions, rejects new
-// proposals and waits for those in progress. It then checkpoints every replica, so that the next
-// start does not have to replay the log.
+// proposals and waits for those in progress. It then archives the logs that no other node can
+// archive, and checkpoints every replica, so that the next start does not have to replay the log.
 //
 // Applying a log entry cannot be interrupted, so Close waits for it to finish even if ctx is
 // canceled. Leadership is transferred before this wait. Close may be called more than once.
@@ -608,6 +616,9 @@ func (n *Node) Close(ctx context.Context) error {
 		_ = forEachReplica(list, func(r *replica.Replica) error { r.TransferLeadership(drain); return nil })
 		n.stopping.Store(true)
 		errs := []error{forEachReplica(list, func(r *replica.Replica) error { return r.Drain(drain) })}
+		if n.archiver != nil {
+			n.archiver.Flush(context.WithoutCancel(ctx))
+		}
 		errs = append(errs, n.disconnect(ctx))
 		n.marking.Wait()
 		errs = append(errs, markAll(list), n.closeReplicas(), n.store.Close())

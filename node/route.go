@@ -224,6 +224,7 @@ func (n *Node) services() rpc.Services {
 		SyncRegistry: n.serveSyncRegistry,
 		Digest:       func(ctx context.Context, q rpc.Digest) (any, error) { return n.serveDigest(ctx, q) },
 		Spool:        n.serveSpool,
+		LogEntries:   n.serveLogEntries,
 		Report:       func() any { return n.Report() },
 		Tasks:        func() (any, error) { return n.localTasks() },
 	}

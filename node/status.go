@@ -21,6 +21,8 @@ type Report struct {
 	Serving    bool             `json:"serving"`
 	DiskFull   bool             `json:"diskFull"`
 	Partitions []replica.Status `json:"partitions"`
+	// Archive describes the log archives of the partitions that the node leads, if it archives logs.
+	Archive []ArchiveStatus `json:"archive,omitempty"`
 	// Space is nil if the node cannot measure its free disk space or runs release 0.1.0.
 	Space *DiskSpace `json:"space,omitempty"`
 }
@@ -39,6 +41,7 @@ func (n *Node) Report() Report {
 	return Report{
 		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.diskFull.Load(), Space: n.space.Load(),
 		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
+		Archive: n.archiveStatus(),
 	}
 }
 

@@ -50,6 +50,7 @@ type SegmentRange struct{ First, Last uint64 }
 // End describes the end of a timeline.
 type End struct {
 	Index uint64    // index of the last entry, or of the snapshot if there is no segment
+	First uint64    // index of the first entry of the last segment; 0 if there is no segment
 	Hash  Hash      // hash of the last entry; zero if there is no segment
 	Time  time.Time // latest time in the last segment, but not before the start of the timeline
 }
@@ -246,6 +247,50 @@ func (l Log) End(ctx context.Context, timeline string) (End, error) {
 	return l.end(ctx, &t, segments)
 }
 
+// maxFollowed is the number of segments after which [Log.EndAfter] lists the whole timeline.
+const maxFollowed = 16
+
+// EndAfter is like [Log.End], but starts its search at a recent segment, identified by its first
+// index. It avoids listing the whole timeline, which takes one request per 1,000 segments in an
+// object store. If first is 0 or no such segment exists, it is equivalent to End.
+func (l Log) EndAfter(ctx context.Context, timeline string, first uint64) (End, error) {
+	var segments []SegmentRange
+	// Each segment starts directly after another one, but segments can overlap, so follow them all.
+	for i, starts := 0, []uint64{first}; first != 0 && i < len(starts); i++ {
+		if i == maxFollowed {
+			return l.End(ctx, timeline)
+		}
+		names, err := l.Store.List(ctx, fmt.Sprintf("%s%020d-", l.timelineDir(timeline), starts[i]))
+		if err != nil {
+			return End{}, fmt.Errorf("list %s: %w", l.timelineDir(timeline), err)
+		}
+		for _, name := range names {
+			if r, ok := parseSegmentName(path.Base(name)); ok {
+				if segments = append(segments, r); !slices.Contains(starts, r.Last+1) {
+					starts = append(starts, r.Last+1)
+				}
+			}
+		}
+	}
+	if len(segments) == 0 {
+		return l.End(ctx, timeline)
+	}
+	t, err := l.timeline(ctx, timeline)
+	if err != nil {
+		return End{}, err
+	}
+	return l.end(ctx, &t, segments)
+}
+
+// ValidEnd is like [Log.End], but ignores corrupt segments at the end of the timeline.
+func (l Log) ValidEnd(ctx context.Context, t *Timeline) (End, error) {
+	segments, err := l.Segments(ctx, t.Name)
+	if err != nil {
+		return End{}, err
+	}
+	return l.validEnd(ctx, t, segments)
+}
+
 // end returns the end of a timeline that consists of the given segments.
 func (l Log) end(ctx context.Context, t *Timeline, segments []SegmentRange) (End, error) {
 	if len(segments) == 0 {
@@ -256,5 +301,5 @@ func (l Log) end(ctx context.Context, t *Timeline, segments []SegmentRange) (End
 	if err != nil {
 		return End{}, err
 	}
-	return End{Index: last.Last, Hash: HashEntry(s.Entries[len(s.Entries)-1]), Time: later(t.Started, s.latest())}, nil
+	return End{Index: last.Last, First: last.First, Hash: HashEntry(s.Entries[len(s.Entries)-1]), Time: later(t.Started, s.latest())}, nil
 }

@@ -104,6 +104,11 @@ func TestTimelineEndsWithItsLastEntry(t *testing.T) {
 		if end, err := l.End(t.Context(), first.Name); err != nil || end.Index != 9 || end.Hash != backup.HashEntry(last) {
 			t.Errorf("%s: got end %v, error %v", kind, end, err)
 		}
+		for _, start := range []uint64{0, first.Index + 1, 1000} {
+			if end, err := l.EndAfter(t.Context(), first.Name, start); err != nil || end.Index != 9 || end.Hash != backup.HashEntry(last) {
+				t.Errorf("end after the segment at index %d = %+v, %v", start, end, err)
+			}
+		}
 		if end, err := l.End(t.Context(), second.Name); err != nil || end.Index != 9 || end.Hash != (backup.Hash{}) {
 			t.Errorf("%s: got end %v of an empty timeline, error %v", kind, end, err)
 		}

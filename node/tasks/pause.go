@@ -18,7 +18,7 @@ func runsWhilePaused(kind string) bool {
 		return true
 	// These kinds write only under the cluster's own ID. While the cluster is paused, DropBlob
 	// always writes a tombstone instead of deleting an object.
-	case entity.TaskBackup, "archive-log", entity.TaskDropBlob:
+	case entity.TaskBackup, entity.TaskArchiveLog, entity.TaskDropBlob:
 		return true
 	}
 	return false

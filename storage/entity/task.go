@@ -55,6 +55,7 @@ const (
 	TaskFollow           = "feed-follow"
 	TaskDropBlob         = "drop-blob"
 	TaskBackup           = "backup"
+	TaskArchiveLog       = "archive-log"
 	TaskWebhook          = "webhook"
 	TaskCascade          = "cascade"
 	TaskDropCollection   = "drop-collection"

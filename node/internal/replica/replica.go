@@ -71,6 +71,10 @@ type Config struct {
 	TrailingEntries uint64        // number of log entries that are kept before the truncation point
 	EarlyElection   bool          // for tests; makes a new group hold its first election without waiting for a timeout
 
+	// KeepLogFrom, if not nil, returns the index of the first entry that truncation must keep for
+	// the log archive. It is called concurrently.
+	KeepLogFrom func() uint64
+
 	Log  *slog.Logger
 	Halt func(error) // exits the process if it is unsafe to continue; see raftfsm.Config
 	// Wake notifies the task runner that it should check the partition for work. It is called when
@@ -174,6 +178,11 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 	}
 	if err := r.store.DiscardEntriesBeforeGap(); err != nil {
 		return nil, fmt.Errorf("partition %d: discard superseded log entries: %w", p, err)
+	}
+	if cfg.KeepLogFrom != nil {
+		if err := r.store.Hold(cfg.KeepLogFrom, cfg.TrailingEntries); err != nil {
+			return nil, fmt.Errorf("partition %d: hold unarchived log entries: %w", p, err)
+		}
 	}
 	r.entries = &meteredLog{Store: r.store, syncs: cfg.Metrics.logSync, onAppend: r.commitPoller.wake}
 	r.fsm = &meteredMachine{Machine: r.machine, waitDurable: r.entries.waitDurable, applies: cfg.Metrics.apply, opened: time.Now()}

@@ -12,7 +12,8 @@ import (
 )
 
 // spoolers tracks the goroutines that are copying the replica's state to a temporary directory (a
-// spool). The state must not be deleted until they finish.
+// spool), or accessing its log for the archive. The replica's data must not be deleted until they
+// finish.
 type spoolers struct {
 	mu struct {
 		sync.Mutex

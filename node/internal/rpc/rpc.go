@@ -71,6 +71,8 @@ type Services struct {
 	// encoded as JSON.
 	Tasks func() (any, error)
 	Spool func(ctx context.Context, p entity.Partition) (SpoolReader, error)
+	// LogEntries returns applied log entries to a leader that must archive them.
+	LogEntries func(ctx context.Context, q LogRequest) ([]LogEntry, error)
 }
 
 // These constants are the URL paths of the RPCs.
@@ -120,6 +122,7 @@ func NewServer(services Services, log *slog.Logger) *Server {
 	r.POST(pathSyncRegistry, jsonHandler(s, func(ctx context.Context, _ struct{}) (struct{}, error) { return struct{}{}, services.SyncRegistry(ctx) }))
 	r.POST(pathDigest, jsonHandlerWithTimeout(s, DigestTimeout, services.Digest))
 	r.POST(pathSpool, s.spool)
+	r.POST(pathLogEntries, jsonHandler(s, services.LogEntries))
 	r.POST(pathReport, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Report(), nil }))
 	r.POST(pathTasks, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Tasks() }))
 	s.http = &fasthttp.Server{

@@ -1,0 +1,145 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/node/internal/archiver"
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// ArchiveConfig configures the archiving of the Raft logs.
+type ArchiveConfig = archiver.Config
+
+// ArchiveStatus describes the log archive of a partition.
+type ArchiveStatus = archiver.Status
+
+const (
+	// servedLogBytes limits the size of the log entries in one response to another node.
+	servedLogBytes = 4 << 20
+	// fetchLogTimeout is the timeout for requesting log entries from one node.
+	fetchLogTimeout = 10 * time.Second
+)
+
+// BackupGuard returns the guard that protects this node's free disk space from writes to store.
+func (n *Node) BackupGuard(store backup.Store) backup.SpaceGuard {
+	return backup.SpaceGuard{Store: store, DataDir: n.cfg.Storage.Dir, Low: func() bool { return n.DiskSpace().Low() }}
+}
+
+// keepLogFrom returns [replica.Config.KeepLogFrom] for partition p.
+func (n *Node) keepLogFrom(p entity.Partition) func() uint64 {
+	if n.archiver == nil {
+		return nil
+	}
+	return func() uint64 { return n.archiver.KeepFrom(p) }
+}
+
+// archiveHost adapts a Node to the [archiver.Host] interface.
+type archiveHost struct{ n *Node }
+
+// Cluster implements [archiver.Host].
+func (h archiveHost) Cluster() entity.ID { return h.n.store.Identity().Cluster }
+
+// Protocol implements [archiver.Host].
+func (h archiveHost) Protocol() uint32 { return h.n.Protocol() }
+
+// Replicas implements [archiver.Host].
+func (h archiveHost) Replicas() []*replica.Replica { return h.n.running() }
+
+// Replica implements [archiver.Host].
+func (h archiveHost) Replica(p entity.Partition) *replica.Replica { return h.n.hosted(p) }
+
+// View implements [archiver.Host].
+func (h archiveHost) View(p entity.Partition) *storage.View { return h.n.store.State().View(p) }
+
+// Snapshot implements [archiver.Host].
+func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error) {
+	s, err := h.n.spool(ctx, r, time.Now())
+	return s.ReadCloser, s.Size, err
+}
+
+// FetchLog implements [archiver.Host]. It also asks nodes outside the Raft group, because a replica
+// that has just been moved away may be the only one with the entries.
+func (h archiveHost) FetchLog(ctx context.Context, r *replica.Replica, from uint64) ([]*raft.Log, error) {
+	var members []string
+	for _, s := range r.Servers() {
+		if other, ok := entity.ParseServerID(string(s.ID)); ok && other.Node != h.n.ID() {
+			members = append(members, string(other.Node))
+		}
+	}
+	others := slices.DeleteFunc(h.n.LivePeers(), func(id string) bool { return slices.Contains(members, id) })
+	var errs []error
+	for i, id := range slices.Concat(members, others) {
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
+		entries, err := h.n.fetchLog(ctx, entity.NodeID(id), rpc.LogRequest{Partition: r.Partition(), From: from})
+		if len(entries) > 0 {
+			return entries, nil
+		}
+		if err != nil && i < len(members) {
+			errs = append(errs, fmt.Errorf("request log entry %d from node %s: %w", from, id, err))
+		}
+	}
+	return nil, errors.Join(errs...)
+}
+
+// fetchLog requests applied log entries from another node.
+func (n *Node) fetchLog(ctx context.Context, from entity.NodeID, q rpc.LogRequest) ([]*raft.Log, error) {
+	k, err := n.links.to(from)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchLogTimeout)
+	defer cancel()
+	list, err := k.client.LogEntries(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	entries := make([]*raft.Log, len(list))
+	for i, e := range list {
+		if want := q.From + uint64(i); e.Index != want {
+			return nil, fmt.Errorf("response contains log entry %d instead of %d", e.Index, want)
+		}
+		entries[i] = &raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Type), Extensions: e.Extensions, Data: e.Data}
+		if e.AppendedAt != 0 {
+			entries[i].AppendedAt = time.Unix(0, e.AppendedAt)
+		}
+	}
+	return entries, nil
+}
+
+// serveLogEntries returns applied log entries to a leader that must archive them.
+func (n *Node) serveLogEntries(_ context.Context, q rpc.LogRequest) ([]rpc.LogEntry, error) {
+	r := n.hosted(q.Partition)
+	if r == nil {
+		return nil, replica.NotHere(q.Partition)
+	}
+	entries, err := r.ReadLog(q.From, servedLogBytes)
+	list := make([]rpc.LogEntry, len(entries))
+	for i, e := range entries {
+		list[i] = rpc.LogEntry{Index: e.Index, Term: e.Term, Type: uint8(e.Type), Extensions: e.Extensions, Data: e.Data}
+		if !e.AppendedAt.IsZero() {
+			list[i].AppendedAt = e.AppendedAt.UnixNano()
+		}
+	}
+	return list, err
+}
+
+// archiveStatus returns the state of the log archives of the partitions that this node leads.
+func (n *Node) archiveStatus() []ArchiveStatus {
+	if n.archiver == nil {
+		return nil
+	}
+	return n.archiver.Status()
+}

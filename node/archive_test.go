@@ -1,0 +1,302 @@
+package node_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+const archiveInterval = 20 * time.Millisecond
+
+// faultyStore is a directory whose writes can be made to fail or hang.
+type faultyStore struct {
+	backup.Dir
+	down, hung atomic.Bool
+	attempts   atomic.Int64 // number of failed or hung writes
+}
+
+func (s *faultyStore) fault(ctx context.Context) error {
+	switch {
+	case s.hung.Load():
+		s.attempts.Add(1)
+		<-ctx.Done()
+		return ctx.Err()
+	case s.down.Load():
+		s.attempts.Add(1)
+		return errors.New("store is down")
+	}
+	return nil
+}
+
+func (s *faultyStore) Put(ctx context.Context, name string, data []byte) error {
+	if err := s.fault(ctx); err != nil {
+		return err
+	}
+	return s.Dir.Put(ctx, name, data)
+}
+
+func (s *faultyStore) Write(ctx context.Context, name string, write func(io.Writer) error) error {
+	if err := s.fault(ctx); err != nil {
+		return err
+	}
+	return s.Dir.Write(ctx, name, write)
+}
+
+// archiveTo configures a node with one application partition that archives its logs to store and
+// truncates them eagerly.
+func archiveTo(store backup.Store, cfg *node.Config) {
+	cfg.Partitions = 1
+	cfg.Archive = &node.ArchiveConfig{Store: store, Interval: archiveInterval, HoldBytes: 1 << 30}
+	cfg.MarkerInterval, cfg.MarkerMaxAge, cfg.TrailingEntries = 50*time.Millisecond, 50*time.Millisecond, 1
+	cfg.SpaceInterval, cfg.MinFreeBytes = archiveInterval, 1
+}
+
+// archivingNode is a standalone node whose logs are archived.
+type archivingNode struct {
+	*node.Node
+	t     *testing.T
+	dir   string
+	store *faultyStore
+	app   entity.AppID
+}
+
+// startArchiving starts a node with one application, and waits until its logs are archived.
+func startArchiving(t *testing.T, change func(*node.Config)) *archivingNode {
+	t.Helper()
+	n := &archivingNode{t: t, dir: t.TempDir(), store: &faultyStore{Dir: backup.Dir(t.TempDir())}}
+	n.start(change)
+	n.app = newApp(t, n.Node, "acme")
+	n.awaitArchived()
+	return n
+}
+
+func (n *archivingNode) start(change func(*node.Config)) {
+	n.t.Helper()
+	cfg := testConfig(n.t, n.dir)
+	archiveTo(n.store, &cfg)
+	if change != nil {
+		change(&cfg)
+	}
+	started, err := node.Start(n.t.Context(), cfg)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(func() { stop(n.t, started) })
+	if err := started.RunTasks(nil); err != nil {
+		n.t.Fatal(err)
+	}
+	n.Node = started
+}
+
+func (n *archivingNode) write(names ...string) {
+	n.t.Helper()
+	for _, name := range names {
+		if out, err := n.Propose(n.t.Context(), n.app, create(name)); err != nil || out.Fault != nil {
+			n.t.Fatalf("create %s: %v %v", name, err, out.Fault)
+		}
+	}
+}
+
+func (n *archivingNode) awaitArchived() {
+	n.t.Helper()
+	waittest.Until(n.t, "both partitions are archived", func() bool {
+		list := n.Report().Archive
+		return len(list) == 2 && !slices.ContainsFunc(list, func(s node.ArchiveStatus) bool { return s.Lag > 0 || s.Error != "" })
+	})
+}
+
+// awaitMarker waits until Raft has tried to truncate the log of the application partition.
+func awaitMarker(t *testing.T, n *node.Node) {
+	t.Helper()
+	applied := n.Partitions()[1].Applied
+	waittest.Until(t, "the log has a new marker", func() bool { return n.Partitions()[1].Marker >= applied })
+}
+
+// archivedTimeline is a timeline of the application partition, with its entries.
+type archivedTimeline struct {
+	backup.Timeline
+	entries []*raft.Log
+}
+
+// has reports whether the timeline's entries create the entity with the given name.
+func (a *archivedTimeline) has(name string) bool {
+	return slices.ContainsFunc(a.entries, func(e *raft.Log) bool { return strings.Contains(string(e.Data), fmt.Sprintf(`"name":%q`, name)) })
+}
+
+// readArchive reads the archive of the application partition. It fails the test unless there are
+// want timelines, and each is a chain of consecutive entries.
+func readArchive(t *testing.T, store backup.Store, cluster entity.ID, want int) []archivedTimeline {
+	t.Helper()
+	log := backup.Log{Store: store, Cluster: cluster, Partition: 1}
+	timelines, err := log.Timelines(t.Context())
+	if err != nil || len(timelines) != want {
+		t.Fatalf("got timelines %+v and error %v, want %d timelines", timelines, err, want)
+	}
+	all := make([]archivedTimeline, want)
+	for i, timeline := range timelines {
+		all[i].Timeline = timeline
+		ranges, err := log.Segments(t.Context(), timeline.Name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		hashes := map[uint64]backup.Hash{timeline.Index: {}}
+		for _, r := range ranges {
+			segment, err := log.ReadSegment(t.Context(), timeline.Name, r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if previous, ok := hashes[r.First-1]; !ok || previous != segment.Previous {
+				t.Fatalf("segment %v does not continue timeline %s", r, timeline.Name)
+			}
+			for _, e := range segment.Entries {
+				hashes[e.Index] = backup.HashEntry(e)
+			}
+			all[i].entries = append(all[i].entries, segment.Entries...)
+		}
+	}
+	return all
+}
+
+func (n *archivingNode) archive(timelines int) []archivedTimeline {
+	n.t.Helper()
+	return readArchive(n.t, n.store, n.Cluster().ID, timelines)
+}
+
+func TestArchiveSurvivesAnOutageAndStaysIdle(t *testing.T) {
+	t.Parallel()
+	n := startArchiving(t, nil)
+	n.store.down.Store(true)
+	n.write("a", "b", "c", "d")
+	awaitMarker(t, n.Node)
+	waittest.Until(t, "the status reports the outage", func() bool {
+		s := n.Report().Archive[1]
+		return s.Lag > 0 && strings.Contains(s.Error, "store is down")
+	})
+	applied, attempts := n.Partitions()[1].Applied, n.store.attempts.Load()
+	waittest.Until(t, "uploads are retried", func() bool { return n.store.attempts.Load() > attempts+5 })
+	if now := n.Partitions()[1].Applied; now != applied {
+		t.Errorf("failed uploads advanced the log from index %d to %d", applied, now)
+	}
+
+	n.store.down.Store(false)
+	n.awaitArchived()
+	before := n.archive(1)[0]
+	if !before.has("a") || !before.has("d") {
+		t.Error("the writes during the outage are not archived")
+	}
+	time.Sleep(10 * archiveInterval) // An idle archiver has no event to wait for.
+	if after := n.archive(1)[0]; len(after.entries) != len(before.entries) || n.Partitions()[1].Applied > applied+1 {
+		t.Errorf("an idle partition grew from %d to %d archived entries, and from index %d to %d",
+			len(before.entries), len(after.entries), applied, n.Partitions()[1].Applied)
+	}
+}
+
+func TestExceedingTheHoldLimitCausesAGap(t *testing.T) {
+	t.Parallel()
+	n := startArchiving(t, func(cfg *node.Config) { cfg.Archive.HoldBytes = 1 })
+	n.store.down.Store(true)
+	lastGood := time.Now()
+	n.write("a")
+	firstLost := time.Now()
+	n.write("b", "c", "d")
+	waittest.Until(t, "the log is truncated", func() bool { return n.FirstLogIndex(1) == n.Partitions()[1].Applied })
+	n.store.down.Store(false)
+	n.awaitArchived()
+	n.write("e")
+	n.awaitArchived()
+	all := n.archive(2)
+	if since := all[1].GapSince; since.IsZero() || since.After(firstLost) || all[0].has("a") || !all[1].has("e") {
+		t.Errorf("gap starts at %v, but the first lost write was between %v and %v", since, lastGood, firstLost)
+	}
+}
+
+func TestShutdownArchivesTheLogAndRollbackStartsATimeline(t *testing.T) {
+	t.Parallel()
+	rarely := func(cfg *node.Config) { cfg.Archive.Interval = time.Hour }
+	n := startArchiving(t, nil)
+	stop(t, n.Node)
+	copied := filepath.Join(t.TempDir(), "copy")
+	if err := os.CopyFS(copied, os.DirFS(n.dir)); err != nil {
+		t.Fatal(err)
+	}
+	n.start(rarely)
+	n.awaitArchived()
+	n.write("original")
+	stop(t, n.Node)
+	if !n.archive(1)[0].has("original") {
+		t.Fatal("the last write was not archived at shutdown")
+	}
+	n.start(nil) // The store is ahead of the task, but agrees with the log.
+	n.awaitArchived()
+	stop(t, n.Node)
+	end := n.archive(1)[0]
+
+	// Let the copy reuse all archived indexes before it archives, so that only a hash differs.
+	rolledBack := time.Now()
+	n.dir = copied
+	n.start(func(cfg *node.Config) { cfg.Archive, cfg.TrailingEntries = nil, 1000 })
+	for i := range len(end.entries) {
+		n.write(fmt.Sprint("filler", i))
+	}
+	stop(t, n.Node)
+	n.start(func(cfg *node.Config) { cfg.TrailingEntries = 1000 })
+	n.awaitArchived()
+	n.write("copy")
+	n.awaitArchived()
+	all := n.archive(2)
+	if len(all[0].entries) != len(end.entries) || !all[1].has("copy") {
+		t.Error("the two histories are not in separate timelines")
+	}
+	if all[1].GapSince.Before(rolledBack) {
+		t.Errorf("gap starts at %v, before the copy started at %v", all[1].GapSince, rolledBack)
+	}
+}
+
+func TestStoreOnTheSameDiskIsNotWrittenWhileSpaceIsLow(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	low := true
+	guard := backup.SpaceGuard{Store: backup.Dir(filepath.Join(dir, "not", "created")), DataDir: dir, Low: func() bool { return low }}
+	if guard.Check(t.Context()) == nil {
+		t.Error("a store on the same file system is writable while space is low")
+	}
+	low = false
+	r := guard.Reader(t.Context(), io.NopCloser(strings.NewReader("ab")))
+	if _, err := r.Read(make([]byte, 1)); err != nil || guard.Check(t.Context()) != nil {
+		t.Errorf("the store is not writable while space is available: %v", err)
+	}
+	low = true
+	if _, err := r.Read(make([]byte, 1)); err == nil {
+		t.Error("a copy continues after space has become low")
+	}
+
+	n := startArchiving(t, nil)
+	free := n.DiskSpace().Free
+	stop(t, n.Node)
+	if free == math.MaxInt64 {
+		t.Fatal("free space was not measured")
+	}
+	n.start(func(cfg *node.Config) { cfg.Archive.Store, cfg.MinFreeBytes = n.store.Dir, free/4*3 })
+	waittest.Until(t, "free space is low", func() bool { return n.DiskSpace().Low() })
+	n.write("a")
+	waittest.Until(t, "the status reports the low space", func() bool { return strings.Contains(n.Report().Archive[1].Error, "min-free-mb") })
+	if n.archive(1)[0].has("a") {
+		t.Error("a segment was written while space was low")
+	}
+}
