@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"time"
 
 	"github.com/trellisdb/trellis/node/backup"
@@ -41,7 +42,7 @@ func (s *Server) backUp(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 			return step, nil
 		}
 	}
-	created, err := s.cfg.Backups.Run(ctx, s.Node.Cluster().ID, s.Node.Backup)
+	created, err := s.runBackup(ctx)
 	if created == nil {
 		s.AuditLog.RecordBackup("")
 		return tasks.Step{}, err
@@ -59,6 +60,33 @@ func (s *Server) backUp(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 	step.Done++
 	step.NotBefore = earlier(time.UnixMilli(created.Started).Add(every), time.Now().Add(backupPollInterval))
 	return step, nil
+}
+
+// runBackup stores a scheduled backup, unless that would use up the node's own disk space.
+func (s *Server) runBackup(ctx context.Context) (*backup.Backup, error) {
+	guard := s.Node.BackupGuard(s.cfg.Backups.Store)
+	if err := guard.Check(ctx); err != nil {
+		return nil, err
+	}
+	return s.cfg.Backups.Run(ctx, s.Node.Cluster().ID, func(ctx context.Context) (io.ReadCloser, error) {
+		content, err := s.Node.Backup(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return guard.Reader(ctx, content), nil
+	})
+}
+
+// warnIfBackupsShareDisk logs a warning if backups are stored on the data directory's file system.
+func (s *Server) warnIfBackupsShareDisk(ctx context.Context) {
+	if s.cfg.Backups == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // A hung mount must not prevent the start.
+	defer cancel()
+	if s.Node.BackupGuard(s.cfg.Backups.Store).Shared(ctx) {
+		s.log.Warn("backup-to is on the file system of the data directory; backups do not survive the loss of this disk, and stop while it is low on space")
+	}
 }
 
 func earlier(a, b time.Time) time.Time {

@@ -157,6 +157,8 @@ type PartitionView struct {
 	Leader    string        `json:"leader"`   // ID of the leader's node; empty if no leader is known
 	Survives  int           `json:"survives"` // number of additional node failures that the partition can tolerate
 	Replicas  []ReplicaView `json:"replicas"`
+	// Archive is the state of the partition's log archive. It is nil unless the leader archives logs.
+	Archive *node.ArchiveStatus `json:"archive,omitempty"`
 }
 
 // ReplicaView describes a replica in a [PartitionView].
@@ -221,6 +223,11 @@ func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionVi
 	for _, m := range s.Members {
 		if m.Report == nil {
 			continue
+		}
+		for i := range m.Report.Archive {
+			if a := &m.Report.Archive[i]; a.Partition == placement.Partition {
+				v.Archive = a
+			}
 		}
 		for _, p := range m.Report.Partitions {
 			if p.Partition != placement.Partition {

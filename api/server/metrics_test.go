@@ -17,6 +17,15 @@ import (
 // conditionalMetrics lists the metrics that appear only with backups, TLS, clustering or push
 // deliveries.
 var conditionalMetrics = []string{
+	"trellis_archive_dropped_bytes_total",
+	"trellis_archive_failures_total",
+	"trellis_archive_gaps_total",
+	"trellis_archive_held_bytes",
+	"trellis_archive_interval_seconds",
+	"trellis_archive_lag_seconds",
+	"trellis_archive_segments_total",
+	"trellis_archive_timelines_total",
+	"trellis_archive_written_bytes_total",
 	"trellis_backup_interval_seconds",
 	"trellis_backup_last_bytes",
 	"trellis_backup_last_duration_seconds",

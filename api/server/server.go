@@ -264,6 +264,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	})
 	s.startCertificates(ctx)
 	s.Node.ListenForCalls(s.functions.WakeQueue)
+	s.warnIfBackupsShareDisk(ctx)
 	if err := s.Node.RunTasks(s.tasks()); err != nil {
 		return err
 	}

@@ -120,7 +120,7 @@ func DefaultSettings() Settings {
 		Assets:   AssetSettings{MaxMB: 50, UploadsMB: 2048, ThumbnailCacheMB: 64, ThumbnailMemoryMB: 512, Store: "cluster"},
 		Push:     defaultPush(),
 		HTTPS:    defaultHTTPS(),
-		Backups:  BackupSettings{Every: 24 * time.Hour, Keep: 7, Endpoint: "https://s3.amazonaws.com"},
+		Backups:  BackupSettings{Every: 24 * time.Hour, Keep: 7, LogEvery: 10 * time.Second, LogHoldMB: 1024, Endpoint: "https://s3.amazonaws.com"},
 	}
 }
 
@@ -354,6 +354,7 @@ func (c *Settings) Config(log *slog.Logger) (sc Config, err error) {
 	if sc.Backups, err = c.Backups.schedule(); err != nil {
 		return sc, err
 	}
+	sc.Node.Archive = c.Backups.archive(sc.Backups)
 	sc.UniqueTokens = c.Push.UniqueTokens
 	if sc.Push, err = c.Push.engine(); err != nil {
 		return sc, err
@@ -434,7 +435,7 @@ func (c *Settings) logIneffectiveSettings(log *slog.Logger) {
 		// not warn about them, because the container image always sets them.
 		{"cluster-secret", c.ClusterSecret != "", []string{"cluster-advertise", "gossip-advertise", "cluster-cert"}},
 		{"domain", len(c.HTTPS.Domains) > 0, []string{"https-addr", "redirect-addr", "acme-"}},
-		{"backup-to", c.Backups.To != "", []string{"backup-every", "backup-keep"}},
+		{"backup-to", c.Backups.To != "", []string{"backup-every", "backup-keep", "backup-log-"}},
 		{"backup-to with an s3:// URL", strings.HasPrefix(c.Backups.To, "s3://"), []string{"backup-s3-"}},
 		{"asset-s3-endpoint", c.Assets.Endpoint != "", []string{"asset-s3-"}},
 		{"traces-to", c.TracesTo != "", []string{"traces-share"}},

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage/objects"
 )
@@ -14,6 +15,8 @@ type BackupSettings struct {
 	To        string        `koanf:"backup-to"`
 	Every     time.Duration `koanf:"backup-every"`
 	Keep      int           `koanf:"backup-keep"`
+	LogEvery  time.Duration `koanf:"backup-log-every"`
+	LogHoldMB int           `koanf:"backup-log-hold-mb"`
 	Endpoint  string        `koanf:"backup-s3-endpoint"`
 	Region    string        `koanf:"backup-s3-region"`
 	PathStyle bool          `koanf:"backup-s3-path-style"`
@@ -22,6 +25,18 @@ type BackupSettings struct {
 	AccessKey string `koanf:"backup-s3-access-key"`
 	// SecretKey is the secret access key for the backup bucket.
 	SecretKey string `koanf:"backup-s3-secret-key"`
+}
+
+// maxLogHoldMB is the largest value of backup-log-hold-mb, which is 1 TiB.
+const maxLogHoldMB = 1 << 20
+
+// archive returns the configuration for archiving logs to the store of the given schedule, or nil
+// if there is no schedule or archiving is disabled.
+func (c *BackupSettings) archive(s *backup.Schedule) *node.ArchiveConfig {
+	if s == nil || c.LogEvery == 0 {
+		return nil
+	}
+	return &node.ArchiveConfig{Store: s.Store, Interval: c.LogEvery, HoldBytes: uint64(c.LogHoldMB) << 20}
 }
 
 // schedule returns the backup schedule, or nil if scheduled backups are disabled.
@@ -33,6 +48,10 @@ func (c *BackupSettings) schedule() (*backup.Schedule, error) {
 		return nil, fmt.Errorf("--backup-every must be at least 1m (got %s)", c.Every)
 	case c.Keep < 1:
 		return nil, fmt.Errorf("--backup-keep must be at least 1 (got %d)", c.Keep)
+	case c.LogEvery != 0 && c.LogEvery < time.Second:
+		return nil, fmt.Errorf("--backup-log-every must be at least 1s, or 0 to disable archiving (got %s)", c.LogEvery)
+	case c.LogHoldMB < 1 || c.LogHoldMB > maxLogHoldMB:
+		return nil, fmt.Errorf("--backup-log-hold-mb must be between 1 and %d (got %d)", maxLogHoldMB, c.LogHoldMB)
 	}
 	s := &backup.Schedule{Interval: c.Every, Keep: c.Keep}
 	location, remote := strings.CutPrefix(c.To, "s3://")

@@ -173,6 +173,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	if v.Paused {
 		fmt.Fprint(w, pausedNotice)
 	}
+	printArchive(w, v.Partitions)
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
 	}

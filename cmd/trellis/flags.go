@@ -84,6 +84,8 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.String("backup-to", "", "destination of scheduled backups, either a directory or s3://BUCKET/PREFIX; must be the same on all nodes (default: scheduled backups are disabled)")
 	fs.Duration("backup-every", defaults.Backups.Every, "interval between scheduled backups")
 	fs.Int("backup-keep", defaults.Backups.Keep, "number of scheduled backups to retain")
+	fs.Duration("backup-log-every", defaults.Backups.LogEvery, "interval at which new writes are archived to --backup-to for point-in-time restore; at least 1s, or 0 to disable archiving")
+	fs.Int("backup-log-hold-mb", defaults.Backups.LogHoldMB, "maximum size of the log that a node keeps while it cannot be archived, in MiB; above it, the archive gets a gap")
 	fs.String("backup-s3-endpoint", defaults.Backups.Endpoint, "URL of the S3-compatible object store for scheduled backups; the credentials are read from TRELLIS_BACKUP_S3_ACCESS_KEY and TRELLIS_BACKUP_S3_SECRET_KEY")
 	fs.String("backup-s3-region", "", "region of the object store at --backup-s3-endpoint (default: detected automatically)")
 	fs.Bool("backup-s3-path-style", false, "use path-style instead of virtual-hosted-style bucket URLs for --backup-s3-endpoint")

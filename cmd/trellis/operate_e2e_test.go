@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -52,4 +53,16 @@ func TestScheduledBackup(t *testing.T) {
 		t.Errorf("/metrics lacks %s", want)
 	}
 	checkMonitoredMetricsExist(t, metrics)
+
+	var cluster struct{ Data server.ClusterView }
+	var summary strings.Builder
+	waittest.Until(t, "cluster status reports the log archive", func() bool {
+		_, body := mustGet(t, url+"/system/cluster", clusterPassword)
+		if err := json.Unmarshal([]byte(body), &cluster); err != nil {
+			t.Fatalf("%s %v", body, err)
+		}
+		summary.Reset()
+		printSummary(&summary, &cluster.Data)
+		return strings.Contains(summary.String(), fmt.Sprintf("log archive: %d of %[1]d partitions", len(cluster.Data.Partitions)))
+	}, &summary)
 }

@@ -35,6 +35,26 @@ tests:
       - {expr: 'ALERTS', eval_time: 100m, exp_samples: []}
       - {expr: 'ALERTS', eval_time: 3h, exp_samples: []}
 
+  - name: a late archive fires unless its interval explains the lag
+    interval: 1m
+    input_series:
+      - {series: 'trellis_archive_lag_seconds{job="trellis",instance="a",partition="1"}', values: 8x10 60+60x19 0x99}
+      - {series: 'trellis_archive_interval_seconds{job="trellis",instance="a"}', values: 10x130}
+      - {series: 'trellis_archive_gaps_total{job="trellis",instance="a"}', values: 0x30 1x99}
+      - {series: 'trellis_archive_lag_seconds{job="hourly",instance="b",partition="1"}', values: 3500x130}
+      - {series: 'trellis_archive_interval_seconds{job="hourly",instance="b"}', values: 3600x130}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 14m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TrellisArchiveLate"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="TrellisArchiveGap"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 2h, exp_samples: []}
+
   - name: every alert fires for its fault
     interval: 1m
     input_series:

@@ -129,6 +129,25 @@ groups:
           meaning: The cluster was restored from a backup. It sends no webhooks, emails or notifications, runs no queued function calls, and deletes no objects.
           action: If this cluster replaces the original, run `trellis cluster resume`. If it is a temporary copy, do not resume it. See docs/operations/backup.md#a-restored-cluster-is-paused.
 
+      - alert: TrellisArchiveLate
+        expr: >-
+          max by (job) (trellis_archive_lag_seconds) > 300
+          and max by (job) (trellis_archive_lag_seconds) > 2 * max by (job) (trellis_archive_interval_seconds)
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The oldest unarchived write is {{ $value | humanizeDuration }} old.
+          meaning: Writes continue, but cannot be restored from the backup store yet. When the nodes reach --backup-log-hold-mb, the archive gets a permanent gap.
+          action: Run `trellis cluster status`, which shows the last error, and repair the store or its credentials. Archiving resumes by itself. See docs/operations/backup.md#log-archiving.
+
+      - alert: TrellisArchiveGap
+        expr: sum by (job) (increase(trellis_archive_gaps_total[1h])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: The log archive has a new gap.
+          meaning: The cluster cannot be restored to a time within the gap. Earlier and later times are not affected.
+          action: Find the cause in the log entry "started archive timeline after a gap". If the store was unavailable, consider raising --backup-log-hold-mb. See docs/operations/backup.md#timelines-and-gaps.
+
       - alert: TrellisNodeRefused
         expr: >-
           sum by (job, instance, reason) (increase(trellis_peer_connections_rejected_total{reason=~"wrong_secret|tls"}[10m])) > 3
