@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -20,31 +21,72 @@ const replayEntries = 64
 // a copy of that store's state DB. The caller must ensure that the entries were committed or may be
 // treated as committed.
 func Replay(from *storage.Store, p entity.Partition, to *storage.State, last uint64) error {
-	var halted error
-	m, err := Open(Config{
-		Partition: p, State: to, Log: slog.New(slog.DiscardHandler), Halt: func(err error) { halted = err },
-	})
+	r, err := OpenReplayer(to, p)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = m.batch.Close() }() // The batch is empty, so a close error cannot lose data.
+	defer r.Close()
 	log, err := raftlog.Open(from, p)
 	if err != nil {
 		return err
 	}
-	for m.Applied() < last {
+	for r.Applied() < last {
 		var entries []*raft.Log
-		for index := m.Applied() + 1; index <= last && len(entries) < replayEntries; index++ {
+		for index := r.Applied() + 1; index <= last && len(entries) < replayEntries; index++ {
 			e := new(raft.Log)
 			if err := log.GetLog(index, e); err != nil {
 				return fmt.Errorf("partition %d: replay log entry %d: %w", p, index, err)
 			}
 			entries = append(entries, e)
 		}
-		m.ApplyBatch(entries)
-		if halted != nil {
-			return errors.Join(fmt.Errorf("partition %d: failed to replay log from entry %d", p, entries[0].Index), halted)
+		if err := r.applyBatch(entries); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// Replayer applies log entries to the state of a partition while Raft is stopped.
+type Replayer struct {
+	m      *Machine
+	halted error
+}
+
+// OpenReplayer returns a Replayer for partition p. The caller must close it.
+func OpenReplayer(state *storage.State, p entity.Partition) (r *Replayer, err error) {
+	r = new(Replayer)
+	r.m, err = Open(Config{Partition: p, State: state, Log: slog.New(slog.DiscardHandler), Halt: func(err error) { r.halted = err }})
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Close releases the Replayer's resources. It does not flush the state.
+func (r *Replayer) Close() {
+	_ = r.m.batch.Close() // The batch is empty, so a close error cannot lose data.
+}
+
+// Applied returns the index of the last entry that was applied.
+func (r *Replayer) Applied() uint64 { return r.m.Applied() }
+
+// Apply applies committed entries in order. Like Raft, it passes only commands and configurations
+// to the state machine, so that the result is a state that the partition's replicas had.
+func (r *Replayer) Apply(entries []*raft.Log) error {
+	entries = slices.DeleteFunc(slices.Clone(entries), func(e *raft.Log) bool {
+		return e.Type != raft.LogCommand && e.Type != raft.LogConfiguration
+	})
+	for batch := range slices.Chunk(entries, replayEntries) {
+		if err := r.applyBatch(batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Replayer) applyBatch(entries []*raft.Log) error {
+	if r.m.ApplyBatch(entries); r.halted != nil {
+		return errors.Join(fmt.Errorf("partition %d: failed to replay log from entry %d", r.m.cfg.Partition, entries[0].Index), r.halted)
 	}
 	return nil
 }
