@@ -1,0 +1,345 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Clusters returns the IDs of the clusters that have backups or archived logs in a store.
+func Clusters(ctx context.Context, s Store) ([]entity.ID, error) {
+	backups, err := List(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	names, err := s.List(ctx, logPrefix)
+	if err != nil {
+		return nil, fmt.Errorf("list archived logs: %w", err)
+	}
+	var ids []entity.ID
+	for _, b := range backups {
+		ids = append(ids, b.Cluster)
+	}
+	for _, name := range names {
+		if id, ok := entity.ParseID(strings.TrimPrefix(path.Base(name), logPrefix)); ok {
+			ids = append(ids, id)
+		}
+	}
+	slices.SortFunc(ids, func(a, b entity.ID) int { return slices.Compare(a[:], b[:]) })
+	return slices.Compact(ids), nil
+}
+
+// Archive reads the backups and archived logs of one cluster. It never writes to the store. It is
+// not safe for concurrent use.
+type Archive struct {
+	Cluster entity.ID
+	Backups []Indexed // oldest first
+	// Partitions is the highest partition number that appears in the store.
+	Partitions entity.Partition
+
+	store  Store
+	listed map[entity.Partition]*contents
+}
+
+// Indexed is a scheduled backup together with its index.
+type Indexed struct {
+	Stored
+	Index *Index // nil if the backup has no index; such a backup can only be restored as a file
+}
+
+// OpenArchive reads the list of a cluster's backups and partitions from a store.
+func OpenArchive(ctx context.Context, s Store, cluster entity.ID) (*Archive, error) {
+	a := &Archive{Cluster: cluster, store: s, listed: make(map[entity.Partition]*contents)}
+	backups, err := listCluster(ctx, s, cluster)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range backups {
+		index, err := readIndex(ctx, s, b.Name)
+		if err != nil {
+			return nil, err
+		}
+		a.Backups = append(a.Backups, Indexed{Stored: b, Index: index})
+		if index != nil && len(index.Partitions) > 0 {
+			a.Partitions = max(a.Partitions, entity.Partition(len(index.Partitions)-1))
+		}
+	}
+	logs, err := listLogs(ctx, s, cluster)
+	for _, l := range logs {
+		a.Partitions = max(a.Partitions, l.Partition)
+	}
+	return a, err
+}
+
+// Base is a snapshot stream from which a replay can start.
+type Base struct {
+	Name    string    // name of the backup or of the timeline's snapshot
+	Time    time.Time // time by which the snapshot had been captured
+	Applied uint64
+
+	offset, size int64 // position of the stream in the file; the size is -1 for the whole file
+}
+
+// span is the range of times to which a partition can be restored from one base.
+type span struct {
+	base    Base
+	history *history // timeline that continues the base; nil if there is none
+	until   time.Time
+	// open reports that the span extends to the end of the archive. It is then also used for later
+	// times, because an idle partition writes no segments.
+	open    bool
+	missing string // name of the missing segment that ends the span, if any
+}
+
+// contents describes the archive of one partition.
+type contents struct {
+	log       Log
+	histories []history
+	spans     []span // ordered by the time of their bases
+}
+
+// contents lists the files of a partition when it is first called for that partition.
+func (a *Archive) contents(ctx context.Context, p entity.Partition) (_ *contents, err error) {
+	if c := a.listed[p]; c != nil {
+		return c, nil
+	}
+	c := &contents{log: Log{Store: a.store, Cluster: a.Cluster, Partition: p}}
+	if c.histories, err = c.log.histories(ctx); err != nil {
+		return nil, err
+	}
+	for i := range c.histories {
+		h := &c.histories[i]
+		if name := c.log.snapshotName(&h.Timeline); slices.Contains(h.others, name) {
+			c.spans = append(c.spans, span{base: Base{Name: name, Time: h.Started, Applied: h.Index, size: -1}, history: h})
+		}
+	}
+	for _, b := range a.Backups {
+		if s, ok := b.Index.section(p); ok {
+			one := span{base: Base{Name: b.Name, Time: s.Read, Applied: s.Applied, offset: s.Offset, size: s.Size}}
+			if i := slices.IndexFunc(c.histories, func(h history) bool { return h.Name == s.Timeline }); i >= 0 {
+				one.history = &c.histories[i]
+			}
+			c.spans = append(c.spans, one)
+		}
+	}
+	slices.SortStableFunc(c.spans, func(a, b span) int { return a.base.Time.Compare(b.base.Time) })
+	for i := range c.spans {
+		if err := c.measure(ctx, &c.spans[i]); err != nil {
+			return nil, err
+		}
+	}
+	// A backup that no timeline continues is valid for a single instant, which differs between
+	// partitions. Unless it is newer than the log, it is useful only as a file.
+	c.spans = slices.DeleteFunc(c.spans, func(s span) bool { return s.history == nil && !s.open })
+	a.listed[p] = c
+	return c, nil
+}
+
+// measure determines where a span ends.
+func (c *contents) measure(ctx context.Context, s *span) error {
+	h, last := s.history, head(c.histories)
+	if h == nil {
+		s.until, s.open = s.base.Time, last == nil || s.base.Time.After(last.end.Time)
+		return nil
+	}
+	next := s.base.Applied + 1
+	for i, r := range h.segments {
+		if r.First > next {
+			end, err := c.log.validEnd(ctx, &h.Timeline, h.segments[:i])
+			s.until, s.missing = later(s.base.Time, end.Time), c.log.segmentName(h.Name, SegmentRange{First: next, Last: r.First - 1})
+			return err
+		}
+		next = max(next, r.Last+1)
+	}
+	s.until, s.open = later(s.base.Time, h.end.Time), h == last
+	for i := 1; i < len(c.histories); i++ {
+		// The successor of a timeline records how long the timeline's last state was current.
+		switch successor := &c.histories[i]; {
+		case head(c.histories[:i]) != h:
+		case successor.GapSince.IsZero():
+			s.until = later(s.until, successor.Started)
+		default:
+			s.until = later(s.until, successor.GapSince)
+		}
+	}
+	return nil
+}
+
+// Range is a range of times, including both ends.
+type Range struct {
+	From, To time.Time
+	// Open reports that To is the end of the archive. A later time restores the newest state that
+	// the archive has for that time.
+	Open bool
+}
+
+// limit returns the last time that the range accepts.
+func (r Range) limit() time.Time {
+	if r.Open {
+		return time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+	}
+	return r.To
+}
+
+// Ranges returns the times to which all partitions can be restored, in order. It detects missing
+// segments, but reads only a few files, so it does not detect corrupt ones.
+func (a *Archive) Ranges(ctx context.Context) ([]Range, error) {
+	var common []Range
+	var end time.Time // time of the last archived entry of any partition
+	for p := range a.Partitions + 1 {
+		c, err := a.contents(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		if h := head(c.histories); h != nil {
+			end = later(end, h.end.Time)
+		}
+		if p == 0 {
+			common = c.ranges()
+		} else {
+			common = intersect(common, c.ranges())
+		}
+	}
+	if n := len(common); n > 0 && common[n-1].Open {
+		common[n-1].To = later(common[n-1].From, end)
+	}
+	return common, nil
+}
+
+// ranges merges the partition's spans.
+func (c *contents) ranges() []Range {
+	var merged []Range
+	for _, s := range c.spans {
+		if n := len(merged); n > 0 && !s.base.Time.After(merged[n-1].limit()) {
+			merged[n-1].To, merged[n-1].Open = later(merged[n-1].To, s.until), merged[n-1].Open || s.open
+		} else {
+			merged = append(merged, Range{From: s.base.Time, To: s.until, Open: s.open})
+		}
+	}
+	return merged
+}
+
+func intersect(a, b []Range) []Range {
+	var both []Range
+	for _, x := range a {
+		for _, y := range b {
+			r := x
+			if y.limit().Before(x.limit()) {
+				r = y
+			}
+			if r.From = later(x.From, y.From); !r.From.After(r.limit()) {
+				both = append(both, r)
+			}
+		}
+	}
+	return both
+}
+
+// FormatTime formats a time with its full precision, so that it can be passed back to a command.
+func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+
+// Plan returns the plan for restoring a partition to the given time, or to the end of the archive
+// if the time is zero. If that is impossible, the error names the nearest valid times.
+func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (*Plan, error) {
+	c, err := a.contents(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	var covering, open, preceding *span
+	for i := range c.spans {
+		s := &c.spans[i]
+		if !at.IsZero() && s.base.Time.After(at) {
+			break
+		}
+		if !at.IsZero() && !at.After(s.until) {
+			covering = s
+		}
+		if s.open {
+			open = s
+		}
+		if preceding == nil || !s.until.Before(preceding.until) {
+			preceding = s
+		}
+	}
+	switch {
+	case covering != nil:
+		return &Plan{Base: covering.base, log: c.log, history: covering.history, at: at}, nil
+	case open != nil:
+		return &Plan{Base: open.base, log: c.log, history: open.history, at: at}, nil
+	case len(c.spans) == 0:
+		return nil, fmt.Errorf("the store has neither a snapshot nor an indexed backup of partition %d; to use a backup without an index, pass its file to --from", p)
+	case preceding == nil:
+		return nil, a.invalidTime(ctx, at, fmt.Sprintf("is before the oldest restorable time of partition %d", p))
+	case preceding.missing != "":
+		return nil, brokenLog(missingSegment(preceding.missing), preceding.until)
+	case at.IsZero():
+		return nil, brokenLog(fmt.Errorf("the snapshot of the last timeline in %s is missing", c.log.dir()), preceding.until)
+	}
+	return nil, a.invalidTime(ctx, at, fmt.Sprintf("is in a gap in the archive of partition %d", p))
+}
+
+// invalidTime returns an error that states a problem with a time and the nearest valid times.
+func (a *Archive) invalidTime(ctx context.Context, at time.Time, problem string) error {
+	text := FormatTime(at) + " " + problem
+	ranges, err := a.Ranges(ctx)
+	if err != nil {
+		return fmt.Errorf("%s; failed to find the nearest valid times: %w", text, err)
+	}
+	after := slices.IndexFunc(ranges, func(r Range) bool { return r.From.After(at) })
+	if after < 0 {
+		after = len(ranges)
+	}
+	if after > 0 {
+		text += "; the nearest earlier valid time is " + FormatTime(ranges[after-1].To)
+	}
+	if after < len(ranges) {
+		text += "; the nearest later valid time is " + FormatTime(ranges[after].From)
+	}
+	return errors.New(text)
+}
+
+// PlanBefore returns the plan for restoring a partition to the state just before the entry with the
+// given index. It also returns the time of that entry.
+func (a *Archive) PlanBefore(ctx context.Context, p entity.Partition, index uint64) (*Plan, time.Time, error) {
+	c, err := a.contents(ctx, p)
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	var found *history
+	var times []string
+	var at time.Time
+	for i := range c.histories {
+		h := &c.histories[i]
+		k := slices.IndexFunc(h.segments, func(r SegmentRange) bool { return r.First <= index && index <= r.Last })
+		if k < 0 {
+			continue
+		}
+		s, err := c.log.ReadSegment(ctx, h.Name, h.segments[k])
+		if err != nil {
+			return nil, time.Time{}, err
+		}
+		found, at = h, s.Entries[index-h.segments[k].First].AppendedAt
+		times = append(times, FormatTime(at))
+	}
+	switch {
+	case found == nil:
+		return nil, at, fmt.Errorf("the archive of partition %d does not contain entry %d", p, index)
+	case len(times) > 1:
+		return nil, at, fmt.Errorf("several timelines of partition %d have an entry %d, at %s; use --at instead", p, index, strings.Join(times, " and "))
+	}
+	for _, s := range slices.Backward(c.spans) {
+		if s.history == found && s.base.Applied < index {
+			if at.IsZero() {
+				at = s.base.Time
+			}
+			return &Plan{Base: s.base, log: c.log, history: found, before: index}, at, nil
+		}
+	}
+	return nil, at, fmt.Errorf("entry %d is before the oldest restorable time of partition %d", index, p)
+}
