@@ -75,7 +75,7 @@ var layers = map[string][]string{
 	"node/internal/archiver": {"node/backup", "node/internal/replica", "node/tasks", "raftfsm/command", "storage/..."},
 	"node/internal/rpc":      {"raftfsm/command", "storage/entity", "storage/fault"},
 	"node/tasks":             {"raftfsm/command", "query/...", "storage/..."},
-	"node/recovery":          {"raftfsm", "raftfsm/raftlog", "storage/..."},
+	"node/recovery":          {"node/backup", "raftfsm", "raftfsm/command", "raftfsm/raftlog", "storage/..."},
 
 	"api/internal/functions": handlerPackages("api/internal/batches", "api/internal/directory", "api/internal/email", "storage/backoff", "api/internal/entities", "api/internal/fairshare",
 		"api/client", "push/egress", "raftfsm/readset", "api/internal/functions/sandbox", "api/internal/teams", "api/internal/validation"),

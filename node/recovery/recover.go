@@ -35,6 +35,8 @@ type Recovery struct {
 	Replicas []LocalReplica     // local replicas, ordered by partition
 	Missing  []entity.Partition // partitions for which this node has no data
 	Others   []entity.Member    // members that the recovery removes from the cluster
+	// Orphans is set by Run. It lists the applications that were deleted because they had no route.
+	Orphans []raftfsm.Orphan
 
 	cfg        Config
 	store      *storage.Store
@@ -226,6 +228,12 @@ func (r *Recovery) Run(ctx context.Context, recreate bool) error {
 		if err := r.recoverReplica(&r.Replicas[i], home); err != nil {
 			return err
 		}
+	}
+	if r.Orphans, err = raftfsm.DeleteOrphans(r.store.State()); err != nil {
+		return err
+	}
+	if err := r.store.State().Flush(); err != nil {
+		return err
 	}
 	return r.store.FinishWork()
 }

@@ -1,5 +1,6 @@
-// Package recovery creates a single-node cluster, either from a backup or from the data directory
-// of a node whose cluster has lost its quorum.
+// Package recovery creates a single-node cluster, either from a backup and the archived log or
+// from the data directory of a node whose cluster has lost its quorum. It also restores single
+// partitions temporarily, so that an application can be exported as it was in the past.
 //
 // Both operations run offline on a data directory and assign a new cluster ID. If nodes of the old
 // cluster come back, their gossip messages and connections are rejected.
@@ -41,17 +42,40 @@ type Restored struct {
 	Manifest archive.Manifest // manifest of the restored backup
 	Node     entity.NodeID
 	Cluster  entity.ID
+	Orphans  []raftfsm.Orphan // applications that were deleted because they had no route
 }
 
 // Restore creates the data directory of a new single-node cluster from a backup. The cluster is
 // paused, because the original may still be running. On failure, Restore deletes the directory. It
 // returns a Corrupt error if the backup is incomplete or corrupt.
-func Restore(ctx context.Context, cfg Config, backup io.Reader) (done Restored, err error) {
+func Restore(ctx context.Context, cfg Config, backup io.Reader) (Restored, error) {
 	in, err := archive.NewReader(backup)
 	if err != nil {
-		return done, err
+		return Restored{}, err
 	}
-	done = Restored{Manifest: in.Manifest, Cluster: entity.NewID()}
+	return create(&cfg, in.Manifest, func(store *storage.Store) error {
+		for {
+			p, err := in.Next()
+			if errors.Is(err, io.EOF) {
+				return nil
+			}
+			if err == nil {
+				err = store.Adopt(p, 1)
+			}
+			if err == nil {
+				err = store.State().Restore(ctx, p, in)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// create creates a data directory, calls fill to load all partitions into it, and turns the result
+// into a single-node cluster. On failure, it deletes the directory.
+func create(cfg *Config, manifest archive.Manifest, fill func(*storage.Store) error) (Restored, error) {
+	done := Restored{Manifest: manifest, Cluster: entity.NewID()}
 	sc := cfg.Storage
 	sc.New = &storage.Work{Name: workRestore, Cluster: done.Cluster}
 	store, err := storage.Open(sc)
@@ -59,7 +83,10 @@ func Restore(ctx context.Context, cfg Config, backup io.Reader) (done Restored, 
 		return done, err
 	}
 	done.Node = store.Identity().NodeID
-	if err = restoreInto(ctx, &cfg, store, in, done.Cluster); err == nil {
+	if err = fill(store); err == nil {
+		err = makeCluster(cfg, store, &done)
+	}
+	if err == nil {
 		err = store.FinishWork()
 	}
 	if err = errors.Join(err, store.Close()); err != nil {
@@ -68,32 +95,21 @@ func Restore(ctx context.Context, cfg Config, backup io.Reader) (done Restored, 
 	return done, nil
 }
 
-// restoreInto loads a backup into an empty store.
-func restoreInto(ctx context.Context, cfg *Config, store *storage.Store, in *archive.Reader, cluster entity.ID) error {
-	for {
-		p, err := in.Next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err == nil {
-			err = store.Adopt(p, 1)
-		}
-		if err == nil {
-			err = store.State().Restore(ctx, p, in)
-		}
-		if err != nil {
-			return err
-		}
-	}
+// makeCluster makes the local node the only member of a new, paused cluster that consists of the
+// partitions in the store. It sets done.Orphans.
+func makeCluster(cfg *Config, store *storage.Store, done *Restored) (err error) {
 	self := localMember(cfg, store)
-	home := raftfsm.Topology{Cluster: cluster, Members: []entity.Member{self}, Paused: true}
+	home := raftfsm.Topology{Cluster: done.Cluster, Members: []entity.Member{self}, Paused: true}
 	only := entity.Replica{Node: self.ID, Number: 1, Voter: true}
-	for p := range entity.Partition(in.Manifest.Partitions + 1) {
+	for p := range entity.Partition(done.Manifest.Partitions + 1) {
 		home.Placements = append(home.Placements, entity.Placement{
 			Partition: p, Version: 1, Formed: true, Next: 2, Replicas: []entity.Replica{only},
 		})
 	}
-	if err := validateManifest(cfg, store, in.Manifest); err != nil {
+	if err := validateManifest(store, done.Manifest); err != nil {
+		return err
+	}
+	if done.Orphans, err = raftfsm.DeleteOrphans(store.State()); err != nil {
 		return err
 	}
 	if err := raftfsm.ReplaceTopology(store.State(), &home); err != nil {
@@ -102,7 +118,7 @@ func restoreInto(ctx context.Context, cfg *Config, store *storage.Store, in *arc
 	if err := store.State().Flush(); err != nil {
 		return err
 	}
-	for p := range entity.Partition(in.Manifest.Partitions + 1) {
+	for p := range entity.Partition(done.Manifest.Partitions + 1) {
 		if err := raftlog.MakeStandalone(store, p, only.ServerID()); err != nil {
 			return err
 		}
@@ -112,7 +128,7 @@ func restoreInto(ctx context.Context, cfg *Config, store *storage.Store, in *arc
 
 // validateManifest checks that the restored system partition belongs to the cluster named in the
 // manifest, and that this release supports the cluster's protocol version.
-func validateManifest(cfg *Config, store *storage.Store, m archive.Manifest) error {
+func validateManifest(store *storage.Store, m archive.Manifest) error {
 	view := store.State().View(entity.System)
 	cluster, found, err := storage.ReadCluster(view)
 	var protocol uint32
@@ -123,8 +139,10 @@ func validateManifest(cfg *Config, store *storage.Store, m archive.Manifest) err
 		return err
 	}
 	switch {
-	case !found || cluster.ID.String() != m.Cluster || cluster.Partitions != m.Partitions:
+	case !found || cluster.ID.String() != m.Cluster:
 		return fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
+	case cluster.Partitions != m.Partitions:
+		return fault.New(fault.Corrupt, "cluster has %d application partitions, but the backup or archive has %d", cluster.Partitions, m.Partitions)
 	}
 	return entity.CheckProtocol(protocol)
 }

@@ -1,0 +1,173 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/raftfsm"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/archive"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// Loaded describes a partition that was restored from an archive.
+type Loaded struct {
+	backup.Replayed
+	Partition entity.Partition
+	Base      backup.Base
+	Applied   uint64 // applied index of the restored state
+}
+
+// RestoreArchive is like [Restore], but restores the cluster to the given time, or to the end of
+// its archive if the time is zero. It calls report after each partition.
+func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.Time, report func(Loaded)) (Restored, error) {
+	// Plan all partitions first, so that an invalid time is rejected before any long replay.
+	var plans []*backup.Plan
+	for p := range a.Partitions + 1 {
+		plan, err := a.Plan(ctx, p, at)
+		if err != nil {
+			return Restored{}, err
+		}
+		plans = append(plans, plan)
+	}
+	manifest := archive.Manifest{Cluster: a.Cluster.String(), Partitions: uint32(a.Partitions)}
+	return create(&cfg, manifest, func(store *storage.Store) error {
+		for _, plan := range plans {
+			if err := store.Adopt(plan.Partition(), 1); err != nil {
+				return err
+			}
+			loaded, err := load(ctx, store.State(), plan)
+			if err != nil {
+				return err
+			}
+			report(loaded)
+		}
+		return nil
+	})
+}
+
+// load restores a partition into a state that does not contain it yet.
+func load(ctx context.Context, state *storage.State, plan *backup.Plan) (done Loaded, err error) {
+	done = Loaded{Partition: plan.Partition(), Base: plan.Base}
+	base, err := plan.OpenBase(ctx)
+	if err == nil {
+		err = errors.Join(state.Restore(ctx, done.Partition, base), base.Close())
+	}
+	if err != nil {
+		return done, fmt.Errorf("read %s: %w", plan.Base.Name, err)
+	}
+	r, err := raftfsm.OpenReplayer(state, done.Partition)
+	if err != nil {
+		return done, err
+	}
+	defer r.Close()
+	if r.Applied() != plan.Base.Applied {
+		return done, fault.New(fault.Corrupt, "%s contains partition %d at index %d, want index %d", plan.Base.Name, done.Partition, r.Applied(), plan.Base.Applied)
+	}
+	done.Replayed, err = plan.Replay(ctx, r.Apply)
+	done.Applied = r.Applied()
+	return done, err
+}
+
+// Scratch is a temporary state into which single partitions are restored in order to read them. No
+// node runs on it, so it executes no tasks. Each partition can be loaded only once.
+type Scratch struct {
+	store *storage.Store
+	dir   string
+}
+
+// OpenScratch creates a Scratch in a new subdirectory of cfg.Storage.Dir, or of the directory for
+// temporary files if that is empty. The caller must call [Scratch.Close].
+func OpenScratch(cfg Config) (*Scratch, error) {
+	sc := cfg.Storage
+	if sc.Dir != "" {
+		if err := os.MkdirAll(sc.Dir, 0o700); err != nil {
+			return nil, fmt.Errorf("create scratch directory: %w", err)
+		}
+	}
+	dir, err := os.MkdirTemp(sc.Dir, "trellis-scratch-")
+	if err != nil {
+		return nil, fmt.Errorf("create scratch directory: %w", err)
+	}
+	sc.Dir, sc.New = filepath.Join(dir, "data"), &storage.Work{Name: workRestore, Cluster: entity.NewID()}
+	store, err := storage.Open(sc)
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	return &Scratch{store: store, dir: dir}, nil
+}
+
+// Close deletes the state and its directory.
+func (s *Scratch) Close() error { return errors.Join(s.store.Close(), os.RemoveAll(s.dir)) }
+
+// State returns the state that contains the loaded partitions.
+func (s *Scratch) State() *storage.State { return s.store.State() }
+
+// Load restores a partition from an archive.
+func (s *Scratch) Load(ctx context.Context, plan *backup.Plan) (Loaded, error) {
+	return load(ctx, s.State(), plan)
+}
+
+// LoadBackup restores a partition from a backup file. The system partition is stored last, so
+// loading it also verifies the checksum of the whole file.
+func (s *Scratch) LoadBackup(ctx context.Context, file io.Reader, p entity.Partition) (archive.Manifest, error) {
+	in, err := archive.NewReader(file)
+	for err == nil {
+		var next entity.Partition
+		if next, err = in.Next(); err == nil {
+			err = ctx.Err()
+		}
+		if err == nil && next == p {
+			if err = s.State().Restore(ctx, p, in); err != nil || p != entity.System {
+				return in.Manifest, err
+			}
+		}
+	}
+	if errors.Is(err, io.EOF) && p == entity.System {
+		err = validateManifest(s.store, in.Manifest)
+	}
+	return in.Manifest, err
+}
+
+// Application describes an application in the system partition.
+type Application struct {
+	command.Application
+	ID      entity.ID
+	Deleted time.Time // time of the deletion; zero unless the application is waiting to be purged
+}
+
+// FindApplication looks up an application by its name or UUID in the system partition, which must
+// have been loaded. It prefers an existing application to a deleted one with the same name.
+func (s *Scratch) FindApplication(org, name string) (app Application, found bool, err error) {
+	view := s.State().View(entity.System)
+	defer func() { err = errors.Join(err, view.Close()) }()
+	for _, rules := range []command.Rules{command.Applications(), command.DeletedApplications()} {
+		c, exists, err := storage.ReadCollectionID(view, entity.Management, rules.Collection)
+		var e entity.Entity
+		if id, isID := entity.ParseID(name); exists && isID {
+			e, found, err = storage.ReadEntityByID(view, entity.Management, c, id)
+		} else if exists {
+			e, found, err = storage.ReadEntityByAlias(view, entity.Management, c, "name", keys.Fold(org+"/"+name))
+		}
+		if err != nil {
+			return app, false, err
+		}
+		if found {
+			if app.ID = e.ID; rules.Collection == command.DeletedApplications().Collection {
+				app.Deleted = time.UnixMilli(e.Modified)
+			}
+			app.Application, err = command.ApplicationOf(&e)
+			return app, err == nil, err
+		}
+	}
+	return app, false, nil
+}

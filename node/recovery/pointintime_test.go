@@ -1,0 +1,147 @@
+package recovery_test
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/node/recovery"
+	"github.com/trellisdb/trellis/raftfsm"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/storagetest"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// archiveCommands starts a timeline after the first command, and archives each of the other
+// commands in its own segment. Entry i is appended i hours after start.
+func archiveCommands(t *testing.T, l backup.Log, start time.Time, cmds ...command.Command) {
+	t.Helper()
+	store := storagetest.Open(t, storagetest.NewDisk())
+	entry := func(i int) []*raft.Log {
+		return []*raft.Log{{Index: uint64(i), Term: 1, AppendedAt: start.Add(time.Duration(i) * time.Hour), Data: command.AppendEntry(nil, cmds[i-1:i])}}
+	}
+	r, err := raftfsm.OpenReplayer(store.State(), l.Partition)
+	must(t, err)
+	defer r.Close()
+	must(t, r.Apply(entry(1)))
+	spool, err := store.State().Spool(t.Context(), l.Partition, store.FS().PathJoin(store.SpoolDir(), "test"))
+	must(t, err)
+	snapshot, err := spool.Open()
+	must(t, err)
+	timeline, err := l.StartTimeline(t.Context(), snapshot, time.Time{})
+	must(t, errors.Join(err, snapshot.Close()))
+	for i := 2; i <= len(cmds); i++ {
+		_, err := l.Append(t.Context(), timeline.Name, &backup.Segment{Protocol: entity.Protocol, Entries: entry(i)})
+		must(t, err)
+	}
+}
+
+func createItem(app entity.AppID) command.Command {
+	return command.Command{App: app, Time: 1000, Op: command.CreateEntities{
+		Rules: command.Rules{Collection: "items", Type: "item"}, Items: []command.NewEntity{{ID: entity.NewID(), JSON: []byte(`{}`)}},
+	}}
+}
+
+// newArchive returns the directory and the archive of a cluster whose system partition has only the
+// application entity.FirstApp. Its other partition also has data of the next application, and has
+// purged the one after that.
+func newArchive(t *testing.T, start time.Time) (string, *backup.Archive) {
+	dir, cluster := t.TempDir(), entity.NewID()
+	archiveCommands(t, backup.Log{Store: backup.Dir(dir), Cluster: cluster}, start,
+		command.Command{App: entity.Management, Time: 1000, Op: command.InitCluster{Cluster: entity.Cluster{ID: cluster, Partitions: 1}}},
+		command.Command{App: entity.Management, Time: 1000, Op: command.CreateOrganization{
+			Name: "acme", Organization: command.NewEntity{ID: entity.NewID(), JSON: []byte(`{"name":"acme"}`)},
+			Owner:       &command.NewEntity{ID: entity.NewID(), JSON: []byte(`{"username":"ada","email":"ada@example.test"}`)},
+			Application: &command.NewApplication{ID: entity.NewID(), Name: "shop", Partition: 1},
+		}})
+	archiveCommands(t, backup.Log{Store: backup.Dir(dir), Cluster: cluster, Partition: 1}, start,
+		createItem(entity.FirstApp), createItem(entity.FirstApp), createItem(entity.FirstApp+1), createItem(entity.FirstApp),
+		command.Command{App: entity.FirstApp + 2, Op: command.PurgeApplication{}})
+	a, err := backup.OpenArchive(t.Context(), backup.Dir(dir), cluster)
+	must(t, err)
+	return dir, a
+}
+
+// wantState checks the number of items of each of the first two applications, and the next
+// application number. Zero means that the application has no data.
+func wantState(t *testing.T, dir string, items [2]uint64, next entity.AppID) {
+	t.Helper()
+	store, err := storage.Open(config(dir).Storage)
+	must(t, err)
+	system, view := store.State().View(entity.System), store.State().View(1)
+	defer func() { must(t, errors.Join(system.Close(), view.Close(), store.Close())) }()
+	for i, want := range items {
+		if c, _, err := storage.ReadCollection(view, entity.FirstApp+entity.AppID(i), "items"); err != nil || c.Count != want {
+			t.Errorf("application %d has %d items, want %d; error %v", i, c.Count, want, err)
+		}
+	}
+	if got, _, err := system.Get(nil, keys.AppendNextApp(nil)); err != nil || !slices.Equal(got, []byte{byte(next)}) {
+		t.Errorf("next application number is %v, want %d; error %v", got, next, err)
+	}
+	if _, paused, err := system.Get(nil, keys.AppendPaused(nil)); err != nil || !paused {
+		t.Errorf("cluster is not paused; error %v", err)
+	}
+}
+
+func TestRestoreAndRecoverDeleteApplicationsWithoutRoute(t *testing.T) {
+	t.Parallel()
+	_, a := newArchive(t, time.Now())
+	dir := filepath.Join(t.TempDir(), "restored")
+	done, err := recovery.RestoreArchive(t.Context(), config(dir), a, time.Time{}, func(recovery.Loaded) {})
+	must(t, err)
+	if want := []raftfsm.Orphan{{Partition: 1, App: entity.FirstApp + 1}}; !slices.Equal(done.Orphans, want) {
+		t.Errorf("restore deleted %v, want %v", done.Orphans, want)
+	}
+	wantState(t, dir, [2]uint64{3, 0}, entity.FirstApp+3)
+
+	store, err := storage.Open(config(dir).Storage)
+	must(t, err)
+	replayer, err := raftfsm.OpenReplayer(store.State(), 1)
+	must(t, err)
+	must(t, replayer.Apply([]*raft.Log{{Index: 6, Term: 1, Data: command.AppendEntry(nil, []command.Command{createItem(40)})}}))
+	replayer.Close()
+	must(t, errors.Join(store.State().Flush(), store.StartWork(storage.Work{Name: "recover", Cluster: entity.NewID()}), store.Close()))
+	r := plan(t, dir)
+	must(t, errors.Join(r.Run(t.Context(), false), r.Close()))
+	if want := []raftfsm.Orphan{{Partition: 1, App: 40}}; !slices.Equal(r.Orphans, want) {
+		t.Errorf("recover deleted %v, want %v", r.Orphans, want)
+	}
+	wantState(t, dir, [2]uint64{3, 0}, 41)
+}
+
+func TestRestoreFromCorruptSegmentLeavesNoDirectory(t *testing.T) {
+	t.Parallel()
+	start := time.Now()
+	store, a := newArchive(t, start)
+	segments, err := filepath.Glob(filepath.Join(store, "log-*", "1", "*", "*3.log"))
+	must(t, err)
+	must(t, os.Truncate(segments[0], 100))
+	dir, valid := filepath.Join(t.TempDir(), "restored"), start.Add(2*time.Hour)
+	_, err = recovery.RestoreArchive(t.Context(), config(dir), a, time.Time{}, func(recovery.Loaded) {})
+	if err == nil || !strings.Contains(err.Error(), filepath.Base(segments[0])) || !strings.Contains(err.Error(), backup.FormatTime(valid)) {
+		t.Errorf("got error %v, want the segment's name and the last valid time", err)
+	}
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		t.Fatalf("failed restore left a directory; error %v", err)
+	}
+	_, err = recovery.RestoreArchive(t.Context(), config(dir), a, valid, func(recovery.Loaded) {})
+	must(t, err)
+	wantState(t, dir, [2]uint64{2, 0}, entity.FirstApp+1)
+}
