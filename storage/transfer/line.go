@@ -111,6 +111,8 @@ type Header struct {
 	// export. An export of a single collection omits edges, feeds, counters and the application's
 	// settings.
 	Only string `json:"only,omitempty"`
+	// Connections is true if the export of a single collection includes the edges from and to it.
+	Connections bool `json:"connections,omitempty"`
 }
 
 // Application holds the application-wide settings.

@@ -16,14 +16,15 @@ import (
 type record struct {
 	Kind string `json:"kind"`
 
-	Format       string `json:"format"`
-	Version      int    `json:"version"`
-	Organization string `json:"organization"`
-	Application  string `json:"application"`
-	UUID         string `json:"uuid"`
-	Exported     int64  `json:"exported"`
-	Only         string `json:"only"`
-	NoData       bool   `json:"noData"`
+	Format       string          `json:"format"`
+	Version      int             `json:"version"`
+	Organization string          `json:"organization"`
+	Application  string          `json:"application"`
+	UUID         string          `json:"uuid"`
+	Exported     int64           `json:"exported"`
+	Only         string          `json:"only"`
+	NoData       bool            `json:"noData"`
+	Connections  json.RawMessage `json:"connections"`
 
 	Access     string                     `json:"access"`
 	Properties map[string]json.RawMessage `json:"properties"`
@@ -178,6 +179,7 @@ func (rec *record) header() (*Line, error) {
 	return &Line{Kind: KindHeader, Header: &Header{
 		Kind: rec.Kind, Format: rec.Format, Version: rec.Version, Organization: rec.Organization, Application: rec.Application,
 		UUID: rec.UUID, Exported: rec.Exported, Credentials: string(rec.Credentials) == "true", Only: rec.Only, NoData: rec.NoData,
+		Connections: string(rec.Connections) == "true",
 	}}, nil
 }
 

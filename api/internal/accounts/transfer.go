@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -20,6 +21,12 @@ import (
 // providerSecrets lists the secret settings of an identity provider. They are included only in
 // exports that also include password hashes.
 var providerSecrets = []string{"client_secret", "app_secret", "private_key"}
+
+// ForExport returns an Accounts on which only [Accounts.Carried] may be called. It serves exports
+// of a restored state, for which no server is running.
+func ForExport(node cluster.Node, dir *directory.Directory) *Accounts {
+	return &Accounts{cluster: node, dir: dir}
+}
 
 // Carried returns an application's settings for an export: its properties, rate limits and identity
 // providers. Provider secrets are included only if secrets is true.

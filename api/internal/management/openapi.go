@@ -208,6 +208,7 @@ func accountDescriptions(linkToken []wire.Parameter) []wire.Description {
 		{Routes: on(get, wire.ApplicationPrefix+"/export"), Doc: "Downloads all data of the application as newline-delimited JSON, or only the entities of one collection.",
 			Query: []wire.Parameter{
 				{"collection", "items", "export only this collection"}, {"format", "csv", "ndjson for an export that can be imported; json or csv for only the entities of the collection"},
+				{"connections", "true", "with collection and the format ndjson or zip, also export the connections and memberships from and to the collection"},
 				{"ql", "price < 4", "query that selects the entities to export"}, {"decimal", ".", "decimal mark of a CSV file; a comma also selects semicolons as separators"},
 			}, Content: "application/x-ndjson"},
 		{Routes: on(getOrPost, wire.ApplicationPrefix+"/auth/{service}"), Doc: "Signs in a user with a token from an identity provider, and creates the account if it does not exist.", Query: []wire.Parameter{{"access_token", "ya29…", "token issued by the provider"}},

@@ -29,6 +29,7 @@ func (c *call) exportApplication() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	o.Connections = o.Collection != "" && c.Req.Query("connections") == "true"
 	return c.Transfer.Export(c.Req, c.Req.App, o)
 }
 

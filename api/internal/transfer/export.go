@@ -22,19 +22,26 @@ import (
 // ExportOptions selects the contents of an export.
 type ExportOptions struct {
 	Collection  string // name of the only collection to export; empty exports all collections
+	Connections bool   // true to include the connections and memberships from and to Collection
 	Credentials bool   // true to include password hashes and the secrets of identity providers
 	NoData      bool   // true to omit the files attached to entities
 }
 
 // exportOptions converts o to the options of package export.
 func (h *Handlers) exportOptions(app App, o ExportOptions, now time.Time) export.Options {
+	return o.For(app, now, h.apps, h.data.Open)
+}
+
+// For returns the options for exporting app as of the given time. The export reads the
+// application's configuration from settings, and the files in an object store from objects.
+func (o ExportOptions) For(app App, at time.Time, settings Settings, objects export.Objects) export.Options {
 	organization, name, _ := strings.Cut(app.Name, "/")
 	return export.Options{
-		App: app.Number, Only: o.Collection, Credentials: o.Credentials, NoData: o.NoData, Objects: h.data.Open,
+		App: app.Number, Only: o.Collection, Connections: o.Connections, Credentials: o.Credentials, NoData: o.NoData, Objects: objects,
 		Settings: func(ctx context.Context) (transfer.Application, error) {
-			return h.apps.Carried(ctx, app.ID, o.Credentials)
+			return settings.Carried(ctx, app.ID, o.Credentials)
 		},
-		Header: transfer.Header{Organization: organization, Application: name, UUID: app.ID.String(), Exported: now.UnixMilli()},
+		Header: transfer.Header{Organization: organization, Application: name, UUID: app.ID.String(), Exported: at.UnixMilli()},
 	}
 }
 

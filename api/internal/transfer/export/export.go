@@ -32,7 +32,8 @@ import (
 type Options struct {
 	App         entity.AppID
 	Header      transfer.Header
-	Only        string // if not empty, export only the collection with this case-folded name, and no edges
+	Only        string // if not empty, export only the collection with this case-folded name
+	Connections bool   // true to include the edges from and to the collection Only
 	Credentials bool   // true to include password hashes
 	NoData      bool   // true to omit the files attached to entities
 	// Settings returns the application's settings. If it is nil, no settings are exported.
@@ -83,7 +84,7 @@ func WriteNext(ctx context.Context, v *storage.View, o Options, at Checkpoint, w
 	if e.EdgeBatchSize == 0 {
 		e.EdgeBatchSize = 100_000
 	}
-	o.Header.Only, o.Header.Credentials, o.Header.NoData = o.Only, o.Credentials, o.NoData
+	o.Header.Only, o.Header.Credentials, o.Header.NoData, o.Header.Connections = o.Only, o.Credentials, o.NoData, o.Connections
 	if modeled, err := usesModel(v, o.App); err != nil {
 		return at, false, err
 	} else if modeled {
@@ -107,6 +108,7 @@ type exporter struct {
 	view     *storage.View
 	w        *transfer.Writer
 	names    map[entity.CollectionID][]byte // collection names as quoted JSON strings
+	onlyID   entity.CollectionID            // ID of the collection Only, if it exists
 	at       Checkpoint
 	maxBytes int64  // size limit of the current file, in bytes
 	scanned  int    // number of keys scanned
@@ -128,6 +130,9 @@ func (e *exporter) application() error {
 	}
 	if e.Only != "" {
 		collections = slices.DeleteFunc(collections, func(c storage.Collection) bool { return c.Name != e.Only })
+		if len(collections) > 0 {
+			e.onlyID = collections[0].ID
+		}
 	}
 	if !e.at.Started && e.Only == "" {
 		defaults, err := storage.ReadCollectionDefaults(e.view, e.App)
@@ -167,10 +172,10 @@ func (e *exporter) application() error {
 		}
 		e.at.Collection, e.at.Seq = c.Name, 0
 	}
-	if e.at.Edges = true; e.Only != "" {
+	if e.at.Edges = true; e.Only != "" && !e.Connections {
 		return e.sequences()
 	}
-	for i, write := range []func() error{e.edges, e.feeds, e.counters, e.teams, e.roles, e.sequences} {
+	for i, write := range e.sections() {
 		if i < e.at.Parts {
 			continue
 		}
@@ -180,6 +185,20 @@ func (e *exporter) application() error {
 		e.at.Parts, e.at.Key = i+1, nil
 	}
 	return nil
+}
+
+// sections returns the functions that write the sections after the entities. The team roles belong
+// to the memberships between users and groups, so they are exported with those edges.
+func (e *exporter) sections() []func() error {
+	switch e.Only {
+	case "":
+		return []func() error{e.edges, e.feeds, e.counters, e.teams, e.roles, e.sequences}
+	case "groups":
+		return []func() error{e.edges, e.teams, e.roles, e.sequences}
+	case "users":
+		return []func() error{e.edges, e.roles, e.sequences}
+	}
+	return []func() error{e.edges, e.sequences}
 }
 
 // checkLimits returns errFull if the current file has reached its size limit, or another error if

@@ -142,8 +142,9 @@ func abbreviate(text string) string {
 func TestWrite(t *testing.T) {
 	view := populatedView(t)
 	for name, change := range map[string]func(*export.Options){
-		"whole.txt":      func(*export.Options) {},
-		"collection.txt": func(o *export.Options) { o.Only, o.NoData, o.Credentials = "items", true, false },
+		"whole.txt":       func(*export.Options) {},
+		"collection.txt":  func(o *export.Options) { o.Only, o.NoData, o.Credentials = "items", true, false },
+		"connections.txt": func(o *export.Options) { o.Only, o.NoData, o.Connections = "items", true, true },
 	} {
 		o := options()
 		change(&o)
