@@ -53,13 +53,21 @@ func (c *BackupSettings) schedule() (*backup.Schedule, error) {
 	case c.LogHoldMB < 1 || c.LogHoldMB > maxLogHoldMB:
 		return nil, fmt.Errorf("--backup-log-hold-mb must be between 1 and %d (got %d)", maxLogHoldMB, c.LogHoldMB)
 	}
-	s := &backup.Schedule{Interval: c.Every, Keep: c.Keep}
-	location, remote := strings.CutPrefix(c.To, "s3://")
-	if !remote {
-		s.Store = backup.Dir(c.To)
-		return s, nil
+	store, err := c.OpenStore(c.To)
+	if err != nil {
+		return nil, fmt.Errorf("open --backup-to %s: %w", c.To, err)
 	}
-	bucket, prefix, _ := strings.Cut(location, "/")
+	return &backup.Schedule{Store: store, Interval: c.Every, Keep: c.Keep}, nil
+}
+
+// OpenStore returns the store at a location, which is a directory or has the form
+// s3://BUCKET/PREFIX. It does not access the store.
+func (c *BackupSettings) OpenStore(location string) (backup.Store, error) {
+	path, remote := strings.CutPrefix(location, "s3://")
+	if !remote {
+		return backup.Dir(location), nil
+	}
+	bucket, prefix, _ := strings.Cut(path, "/")
 	if prefix != "" && !strings.HasSuffix(prefix, "/") {
 		prefix += "/"
 	}
@@ -67,8 +75,7 @@ func (c *BackupSettings) schedule() (*backup.Schedule, error) {
 		Endpoint: c.Endpoint, Region: c.Region, Bucket: bucket, AccessKey: c.AccessKey, SecretKey: c.SecretKey, PathStyle: c.PathStyle,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("open --backup-to %s: %w", c.To, err)
+		return nil, err
 	}
-	s.Store = backup.Bucket{Client: client, Prefix: prefix}
-	return s, nil
+	return backup.Bucket{Client: client, Prefix: prefix}, nil
 }

@@ -32,6 +32,7 @@ to create a cluster from a backup.`,
 		Args: cobra.NoArgs,
 	}
 	o.addFlags(cmd)
+	cmd.AddCommand(newBackupList(), newBackupLog())
 	out := cmd.Flags().String("out", "", "path of the backup file, which must not exist, or - for standard output")
 	_ = cmd.MarkFlagRequired("out") // cannot fail, because the flag is defined above
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -56,6 +57,12 @@ func serveKeys() (known, lists []string) {
 // loadConfig merges the configuration file, the environment and the flags, in increasing order of
 // precedence, and validates the result.
 func loadConfig(fs *pflag.FlagSet) (serveConfig, error) {
+	return loadSelectedConfig(fs, func(string) bool { return true })
+}
+
+// loadSelectedConfig is like [loadConfig], but uses the default for each server setting whose key
+// is not selected.
+func loadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (serveConfig, error) {
 	cfg := serveConfig{processConfig: defaultProcess}
 	k := koanf.New("\x00") // Setting keys are flat, so use a path delimiter that never occurs in a key.
 	path, err := fs.GetString("config")
@@ -104,9 +111,7 @@ func loadConfig(fs *pflag.FlagSet) (serveConfig, error) {
 		return cfg, origins.annotate(fmt.Errorf("decode configuration: %w", err))
 	}
 	cfg.values = k.Raw()
-	for _, key := range processKeys {
-		delete(cfg.values, key)
-	}
+	maps.DeleteFunc(cfg.values, func(key string, _ any) bool { return slices.Contains(processKeys, key) || !selected(key) })
 	if cfg.Settings, err = server.ParseSettings(cfg.values); err != nil {
 		return cfg, origins.annotate(err)
 	}

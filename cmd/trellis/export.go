@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -31,17 +32,32 @@ The output file appears under its final name only after it is complete and synce
 to disk. It is compressed if its name ends in .gz. Use "trellis import" to load
 an export into an application.
 
-` + credentialsHelp,
+With --from, the command needs no running node and no credentials. It exports the
+application from a backup file, or from a store as it was at the time --at, just
+before the log entry --before, or by default at the end of the archive. Use
+"trellis backup log" to find the entry.
+
+` + storeHelp + "\n\n" + credentialsHelp,
 		Args: cobra.NoArgs,
 	}
 	c.addFlags(cmd)
 	out := cmd.Flags().StringP("output", "o", "", "path of the export file, which must not exist, or - for standard output")
-	collection := cmd.Flags().String("collection", "", "export only this collection, without connections")
-	noData := cmd.Flags().Bool("without-data", false, "omit the files that were uploaded to entities")
+	var o server.ExportOptions
+	cmd.Flags().StringVar(&o.Collection, "collection", "", "export only this collection")
+	cmd.Flags().BoolVar(&o.Connections, "connections", false, "also export the connections and memberships from and to the collection (requires --collection)")
+	cmd.Flags().BoolVar(&o.NoData, "without-data", false, "omit the files that were uploaded to entities")
+	past := &pastExport{client: c}
+	past.addFlags(cmd)
 	_ = cmd.MarkFlagRequired("output") // cannot fail, because the flag is defined above
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if o.Credentials = c.credentials; o.Connections && o.Collection == "" {
+			return errors.New("--connections requires --collection; an export of all collections always includes the connections")
+		}
 		fetch := func(w io.Writer) error {
-			return c.fetchExport(cmd.Context(), *collection, *noData, w, cmd.ErrOrStderr())
+			if past.from != "" {
+				return past.write(cmd.Context(), o, w, cmd.ErrOrStderr())
+			}
+			return c.fetchExport(cmd.Context(), o, w, cmd.ErrOrStderr())
 		}
 		if *out == "-" {
 			return fetch(cmd.OutOrStdout())
@@ -63,17 +79,19 @@ func compressed(write func(io.Writer) error) func(io.Writer) error {
 }
 
 // fetchExport streams an export to w while verifying it, and prints a summary to stderr.
-func (c *transferClient) fetchExport(ctx context.Context, collection string, noData bool, w, stderr io.Writer) error {
-	startTime := time.Now()
+func (c *transferClient) fetchExport(ctx context.Context, o server.ExportOptions, w, stderr io.Writer) error {
 	query := url.Values{"format": {"ndjson"}}
-	if c.credentials {
+	if o.Credentials {
 		query.Set("credentials", "true")
 	}
-	if noData {
+	if o.NoData {
 		query.Set("data", "false")
 	}
-	if collection != "" {
-		query.Set("collection", collection)
+	if o.Collection != "" {
+		query.Set("collection", o.Collection)
+	}
+	if o.Connections {
+		query.Set("connections", "true")
 	}
 	path := fmt.Sprintf("/%s/%s/export?%s", url.PathEscape(c.org), url.PathEscape(c.app), query.Encode())
 	resp, err := c.send(ctx, http.MethodGet, path, nil) // no timeout, because an export can be arbitrarily large
@@ -81,17 +99,27 @@ func (c *transferClient) fetchExport(ctx context.Context, collection string, noD
 		return err
 	}
 	defer resp.Body.Close()
+	return c.copyExport(resp.Body, c.url, o, w, stderr)
+}
+
+// copyExport copies an export from r to w while verifying it, and prints a summary to stderr. The
+// origin is the name of the export's source in error messages.
+func (c *transferClient) copyExport(r io.Reader, origin string, o server.ExportOptions, w, stderr io.Writer) error {
+	startTime := time.Now()
 	buffered := bufio.NewWriterSize(w, 1<<20)
-	counted := &countingReader{r: io.TeeReader(resp.Body, buffered)}
-	_, end, err := transfer.Verify(counted)
+	counted := &countingReader{r: io.TeeReader(r, buffered)}
+	header, end, err := transfer.Verify(counted)
 	if err == nil {
 		err = buffered.Flush()
 	}
 	if err != nil {
-		return fmt.Errorf("export %s/%s from %s: %w", c.org, c.app, c.url, err)
+		return fmt.Errorf("export %s/%s from %s: %w", c.org, c.app, origin, err)
 	}
-	if collection != "" && end.Collections == 0 {
-		return fmt.Errorf("application %s/%s has no collection %q", c.org, c.app, collection)
+	if o.Connections && !header.Connections {
+		return fmt.Errorf("%s does not support --connections; upgrade all nodes, or export the whole application", origin)
+	}
+	if o.Collection != "" && end.Collections == 0 {
+		return fmt.Errorf("application %s/%s has no collection %q", c.org, c.app, o.Collection)
 	}
 	_, err = fmt.Fprintf(stderr, "exported %s/%s: %d collections, %d entities, %d connections and memberships, %d file chunks, %d feed records, %d counter records, %s\n",
 		c.org, c.app, end.Collections, end.Entities, end.Edges, end.Chunks, end.Feeds, end.Counters, counted.throughput(startTime))

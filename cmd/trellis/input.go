@@ -66,7 +66,8 @@ func checkInput(c *cobra.Command, args []string) error {
 	// Skip the serve command, which validates its own input, and the commands that read no
 	// settings.
 	exempt := []string{"serve", "version", "help", cobra.ShellCompRequestCmd}
-	if c.HasSubCommands() || slices.Contains(exempt, c.Name()) || c.HasParent() && c.Parent().Name() == "completion" {
+	isGroup := c.HasSubCommands() && c.Name() != "backup" // "trellis backup" is also a command.
+	if isGroup || slices.Contains(exempt, c.Name()) || c.HasParent() && c.Parent().Name() == "completion" {
 		return nil
 	}
 	known, _ := serveKeys()

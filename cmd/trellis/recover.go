@@ -64,6 +64,7 @@ func recoverNode(ctx context.Context, dir, accept string, recreate bool, out io.
 	if err := r.Run(ctx, recreate); err != nil {
 		return err
 	}
+	printOrphans(out, r.Orphans)
 	fmt.Fprintf(out, "\nRecovery complete: node %s is now a single-node cluster. To start it, run: trellis serve --data-dir %s\n", r.Node, dir)
 	return nil
 }

@@ -1,0 +1,222 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/node/recovery"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// storeHelp is the help text for commands that read a store.
+const storeHelp = `A store is a value of backup-to: a directory or s3://BUCKET/PREFIX. The command never
+writes to it. The backup-s3-… and asset-s3-… settings and the keys are read from the
+environment or from --config. A time is an RFC 3339 time, such as
+2027-01-05T09:41:07Z, or a duration before now, such as 10m.`
+
+// timeFlag is a flag whose value is an RFC 3339 time or a duration before now.
+type timeFlag struct{ time.Time }
+
+// Set implements [pflag.Value].
+func (f *timeFlag) Set(text string) error {
+	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+		f.Time = time.Now().Add(-d)
+		return nil
+	}
+	t, err := time.Parse(time.RFC3339Nano, text)
+	if err != nil || t.Year() < 1970 {
+		return errors.New("must be an RFC 3339 time with a time zone, such as 2027-01-05T09:41:07Z, or a duration before now, such as 10m")
+	}
+	f.Time = t
+	return nil
+}
+
+// String implements [pflag.Value].
+func (f *timeFlag) String() string {
+	if f.IsZero() {
+		return ""
+	}
+	return backup.FormatTime(f.Time)
+}
+
+// Type implements [pflag.Value].
+func (*timeFlag) Type() string { return "time" }
+
+// archiveSource holds the flags that select a store, a cluster in it and a time.
+type archiveSource struct {
+	from, cluster, config string
+	at                    timeFlag
+}
+
+func (s *archiveSource) addFlags(cmd *cobra.Command, fromUsage string) {
+	cmd.Flags().StringVar(&s.from, "from", "", fromUsage)
+	cmd.Flags().StringVar(&s.cluster, "cluster", "", "ID of the cluster, if the store contains several")
+	cmd.Flags().StringVar(&s.config, "config", "", "configuration file of a node, for its S3 settings and keys (env: TRELLIS_CONFIG)")
+}
+
+func (s *archiveSource) addTimeFlag(cmd *cobra.Command) {
+	cmd.Flags().Var(&s.at, "at", "time to restore from the store (default: the end of the archive)")
+}
+
+// isFile reports whether --from names a backup file rather than a store.
+func (s *archiveSource) isFile() (bool, error) {
+	if strings.HasPrefix(s.from, "s3://") {
+		return false, nil
+	}
+	if s.from != "-" {
+		info, err := os.Stat(s.from)
+		if err != nil {
+			return false, fmt.Errorf("open backup or store: %w", err)
+		}
+		if info.IsDir() {
+			return false, nil
+		}
+	}
+	if !s.at.IsZero() || s.cluster != "" {
+		return false, errors.New("--at and --cluster require --from to be a store, not a backup file")
+	}
+	return true, nil
+}
+
+// settings loads the settings that are needed to read a store. It ignores all other settings, so
+// that a node's configuration file can be used on another machine.
+func (s *archiveSource) settings() (*server.Settings, error) {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.String("config", s.config, "")
+	cfg, err := loadSelectedConfig(flags, func(key string) bool {
+		return strings.HasPrefix(key, "backup-s3-") || strings.HasPrefix(key, "asset-s3-") || key == "secret-key-file" || key == "cluster-secret"
+	})
+	return cfg.Settings, err
+}
+
+// open opens the archive of the selected cluster.
+func (s *archiveSource) open(ctx context.Context) (*backup.Archive, error) {
+	if isFile, err := s.isFile(); err != nil {
+		return nil, err
+	} else if isFile {
+		return nil, fmt.Errorf("--from must be a directory or s3://BUCKET/PREFIX (got the file %s)", s.from)
+	}
+	settings, err := s.settings()
+	if err != nil {
+		return nil, err
+	}
+	store, err := settings.Backups.OpenStore(s.from)
+	if err != nil {
+		return nil, fmt.Errorf("open %s with the backup-s3-… settings: %w", s.from, err)
+	}
+	clusters, err := backup.Clusters(ctx, store)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", s.from, err)
+	}
+	id, _ := entity.ParseID(s.cluster)
+	switch {
+	case len(clusters) == 0:
+		return nil, fmt.Errorf("%s contains no scheduled backups and no archived log", s.from)
+	case s.cluster == "" && len(clusters) == 1:
+		id = clusters[0]
+	case !slices.Contains(clusters, id):
+		return nil, s.chooseCluster(ctx, store, clusters)
+	}
+	return backup.OpenArchive(ctx, store, id)
+}
+
+// chooseCluster returns an error that lists the valid values of --cluster.
+func (s *archiveSource) chooseCluster(ctx context.Context, store backup.Store, clusters []entity.ID) error {
+	backups, err := backup.List(ctx, store)
+	if err != nil {
+		return err
+	}
+	newest := make(map[entity.ID]string)
+	for _, b := range backups {
+		newest[b.Cluster] = " (last backup at " + backup.FormatTime(b.Started) + ")"
+	}
+	var list strings.Builder
+	for _, id := range clusters {
+		fmt.Fprintf(&list, "\n  %s%s", id, newest[id])
+	}
+	return fmt.Errorf("--cluster must be one of the clusters in %s:%s", s.from, list.String())
+}
+
+// printLoaded prints the point to which a partition was restored.
+func printLoaded(w io.Writer, l *recovery.Loaded) {
+	last := "last entry at"
+	if l.Entries == 0 {
+		last = "read at"
+	}
+	fmt.Fprintf(w, "partition %d: index %d, %s %s (replayed %d entries after %s)\n",
+		l.Partition, l.Applied, last, backup.FormatTime(l.Last), l.Entries, l.Base.Name)
+}
+
+// lastTime returns the latest time that any of the partitions reached.
+func lastTime(all []recovery.Loaded) time.Time {
+	return slices.MaxFunc(all, func(a, b recovery.Loaded) int { return a.Last.Compare(b.Last) }).Last
+}
+
+// warnIfAfterEnd warns if none of the partitions has an archived entry after the requested time. A
+// single partition that ends earlier is not remarkable, because it may have been idle.
+func warnIfAfterEnd(w io.Writer, at time.Time, all []recovery.Loaded) {
+	if end := lastTime(all); at.After(end) && !slices.ContainsFunc(all, func(l recovery.Loaded) bool { return !l.Exhausted }) {
+		fmt.Fprintf(w, "warning: %s is after the end of the archive at %s; any writes in between are missing\n", backup.FormatTime(at), backup.FormatTime(end))
+	}
+}
+
+// withScratch calls f with an empty temporary state below dir, and deletes the state afterward.
+func withScratch(dir string, f func(*recovery.Scratch) error) error {
+	scratch, err := recovery.OpenScratch(recoveryConfig(dir, "restore"))
+	if err != nil {
+		return err
+	}
+	err = f(scratch)
+	return errors.Join(err, scratch.Close())
+}
+
+// loadAt restores a partition to the given time, or to the end of the archive if the time is zero.
+func loadAt(ctx context.Context, scratch *recovery.Scratch, archive *backup.Archive, p entity.Partition, at time.Time) (recovery.Loaded, error) {
+	plan, err := archive.Plan(ctx, p, at)
+	if err != nil {
+		return recovery.Loaded{}, err
+	}
+	return scratch.Load(ctx, plan)
+}
+
+// locateApplication finds an application in the system partition at the first of the given times
+// at which it exists, or else at the start of a restorable range. The zero time is the end of the
+// archive.
+func locateApplication(ctx context.Context, archive *backup.Archive, scratchDir, org, name string, times ...time.Time) (app recovery.Application, err error) {
+	var found, searched bool
+	search := func(times []time.Time) {
+		for i := 0; i < len(times) && !found; i++ {
+			err = withScratch(scratchDir, func(scratch *recovery.Scratch) (err error) {
+				if _, err = loadAt(ctx, scratch, archive, entity.System, times[i]); err == nil {
+					app, found, err = scratch.FindApplication(org, name)
+				}
+				return err
+			})
+			searched = searched || err == nil
+		}
+	}
+	if search(times); !found {
+		ranges, err := archive.Ranges(ctx)
+		if err != nil {
+			return app, err
+		}
+		for _, r := range slices.Backward(ranges) {
+			search([]time.Time{r.To, r.From})
+		}
+	}
+	if !found && searched && ctx.Err() == nil {
+		return app, fmt.Errorf("application %s/%s not found in the archive", org, name)
+	}
+	return app, err
+}

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/node/recovery"
+)
+
+const scratchUsage = "directory for the temporarily restored data (default: the directory for temporary files)"
+
+// newStoreCommand completes a subcommand of "trellis backup" that reads a store instead of
+// contacting a node.
+func newStoreCommand(cmd *cobra.Command) *archiveSource {
+	source := &archiveSource{}
+	source.addFlags(cmd, "store to read")
+	_ = cmd.MarkFlagRequired("from") // cannot fail, because addFlags defines the flag
+	cmd.Args, cmd.PersistentPreRunE = cobra.NoArgs, checkOfflineInput
+	return source
+}
+
+// checkOfflineInput validates the command line of a command that does not contact a node.
+func checkOfflineInput(cmd *cobra.Command, args []string) error {
+	if cmd.Flags().Changed("url") || cmd.Flags().Changed("superuser") {
+		return errors.New("--url and --superuser cannot be used with --from")
+	}
+	return checkInput(cmd, args)
+}
+
+func newBackupList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the backups in a store and the times that can be restored",
+		Long: `List the scheduled backups in a store, and the ranges of time to which all
+partitions can be restored. The command needs no running node. It detects missing
+log segments, but only a restore verifies their contents.
+
+` + storeHelp,
+	}
+	source := newStoreCommand(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		archive, err := source.open(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return listArchive(cmd.Context(), archive, cmd.OutOrStdout())
+	}
+	return cmd
+}
+
+func listArchive(ctx context.Context, archive *backup.Archive, out io.Writer) error {
+	ranges, err := archive.Ranges(ctx)
+	if err != nil {
+		return err
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(w, "cluster %s\n\nBACKUP\tSTARTED\tBYTES\n", archive.Cluster)
+	for _, b := range archive.Backups {
+		size := "unknown (no index; pass the file to --from)"
+		if b.Index != nil {
+			size = strconv.FormatInt(b.Index.Bytes, 10)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\n", b.Name, backup.FormatTime(b.Started), size)
+	}
+	fmt.Fprintln(w)
+	for i, r := range ranges {
+		if i > 0 {
+			fmt.Fprintf(w, "gap after %s and before %s\n", backup.FormatTime(ranges[i-1].To), backup.FormatTime(r.From))
+		}
+		fmt.Fprintf(w, "restorable from %s to %s\n", backup.FormatTime(r.From), backup.FormatTime(r.To))
+	}
+	switch n := len(ranges); {
+	case n == 0:
+		fmt.Fprintln(w, "there is no time to which all partitions can be restored")
+	case !ranges[n-1].Open:
+		fmt.Fprintf(w, "gap after %s, because files are missing\n", backup.FormatTime(ranges[n-1].To))
+	}
+	return w.Flush()
+}
+
+func newBackupLog() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "log",
+		Short: "List an application's commands in the archived log",
+		Long: `List an application's commands in the archived log, to find the moment of a mistake.
+Each line has the log index, the time, the kind of command, the collection and the
+number of entities that the command names. Pass an index to "trellis export --before".
+
+The list contains no contents and no callers. It includes commands that were
+rejected, so it is not an audit log. The command needs no running node.
+
+` + storeHelp,
+	}
+	source := newStoreCommand(cmd)
+	org := cmd.Flags().String("org", "", "name of the organization")
+	name := cmd.Flags().String("app", "", "name of the application")
+	scratch := cmd.Flags().String("scratch", "", scratchUsage)
+	var since timeFlag
+	cmd.Flags().Var(&since, "since", "time of the first command to list")
+	for _, flag := range []string{"org", "app", "since"} {
+		_ = cmd.MarkFlagRequired(flag) // cannot fail, because the flags are defined above
+	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		archive, err := source.open(cmd.Context())
+		if err != nil {
+			return err
+		}
+		app, err := locateApplication(cmd.Context(), archive, *scratch, *org, *name, since.Time, time.Time{})
+		if err != nil {
+			return err
+		}
+		const row = "%-10v  %-30s  %-20s  %-20s  %v\n"
+		w := bufio.NewWriter(cmd.OutOrStdout())
+		fmt.Fprintf(w, row, "INDEX", "TIME", "KIND", "COLLECTION", "ENTITIES")
+		err = recovery.ListOperations(cmd.Context(), archive, app.Application, since.Time, func(from, to time.Time) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the archive has a gap after %s and before %s\n", backup.FormatTime(from), backup.FormatTime(to))
+		}, func(o recovery.Operation) error {
+			_, err := fmt.Fprintf(w, row, o.Index, backup.FormatTime(o.Time), o.Kind, cmp.Or(printableName(o.Collection), "-"), o.Entities)
+			return err
+		})
+		return errors.Join(err, w.Flush())
+	}
+	return cmd
+}
+
+// printableName quotes a name that a tenant has chosen if it contains characters that could control
+// the operator's terminal or be mistaken for another column.
+func printableName(name string) string {
+	if quoted := strconv.Quote(name); quoted != `"`+name+`"` || strings.Contains(name, " ") {
+		return quoted
+	}
+	return name
+}

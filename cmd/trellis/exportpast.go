@@ -1,0 +1,186 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/node/recovery"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// pastExport implements "trellis export --from". It restores the system partition and the
+// application's partition temporarily, and exports the application from them.
+type pastExport struct {
+	archiveSource
+	client  *transferClient
+	before  uint64
+	scratch string
+}
+
+// addFlags must be called after the client has added its flags.
+func (e *pastExport) addFlags(cmd *cobra.Command) {
+	e.archiveSource.addFlags(cmd, "store or backup file to export from, instead of a running node")
+	e.addTimeFlag(cmd)
+	cmd.Flags().Uint64Var(&e.before, "before", 0, "export the state just before the log entry with this index, instead of using --at")
+	cmd.Flags().StringVar(&e.scratch, "scratch", "", scratchUsage)
+	configureClient := cmd.PersistentPreRunE
+	cmd.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		flags := cmd.Flags()
+		switch {
+		case flags.Changed("before") && flags.Changed("at"):
+			return errors.New("--at and --before cannot be used together")
+		case flags.Changed("before") && e.before == 0:
+			return errors.New("--before must be at least 1")
+		case flags.Changed("from") && (e.from == "" || e.from == "-"):
+			return errors.New("--from must be a store or the path of a backup file")
+		case e.from != "":
+			return checkOfflineInput(cmd, args)
+		}
+		for _, name := range []string{"at", "before", "scratch", "cluster", "config"} {
+			if flags.Changed(name) {
+				return fmt.Errorf("--%s requires --from", name)
+			}
+		}
+		return configureClient(cmd, args)
+	}
+}
+
+// write writes the export to w, and prints the restored times and a summary to stderr.
+func (e *pastExport) write(ctx context.Context, o server.ExportOptions, w, stderr io.Writer) error {
+	settings, err := e.settings()
+	if err != nil {
+		return err
+	}
+	isFile, err := e.isFile()
+	if err != nil {
+		return err
+	}
+	load := e.loadArchive
+	if isFile {
+		load = e.loadFile
+	}
+	return withScratch(e.scratch, func(scratch *recovery.Scratch) error {
+		at, err := load(ctx, scratch, stderr)
+		if err != nil {
+			return fmt.Errorf("export from %s: %w", e.from, err)
+		}
+		// Verify and summarize the export in the same way as one that a node sends.
+		r, pipe := io.Pipe()
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			buffered := bufio.NewWriterSize(pipe, 64<<10)
+			err := settings.ExportState(ctx, scratch.State(), e.client.org, e.client.app, at, o, buffered)
+			if err == nil {
+				err = buffered.Flush()
+			}
+			pipe.CloseWithError(err)
+		}()
+		err = e.client.copyExport(r, e.from, o, w, stderr)
+		r.CloseWithError(err)
+		<-done
+		return err
+	})
+}
+
+// application looks up the application in the system partition, which was restored to the given
+// time.
+func (e *pastExport) application(scratch *recovery.Scratch, at time.Time) (recovery.Application, error) {
+	app, found, err := scratch.FindApplication(e.client.org, e.client.app)
+	switch name := e.client.org + "/" + e.client.app; {
+	case err != nil:
+		return app, err
+	case !found:
+		return app, fmt.Errorf("application %s did not exist at %s", name, backup.FormatTime(at))
+	case !app.Deleted.IsZero():
+		return app, fmt.Errorf("application %s was deleted at %s; choose an earlier time", name, backup.FormatTime(app.Deleted))
+	}
+	return app, nil
+}
+
+// loadFile restores the two partitions from a backup file and returns the time of the backup. It
+// reads the file twice, because the system partition is stored last.
+func (e *pastExport) loadFile(ctx context.Context, scratch *recovery.Scratch, stderr io.Writer) (at time.Time, err error) {
+	if e.before != 0 {
+		return at, errors.New("--before requires --from to be a store, not a backup file")
+	}
+	load := func(p entity.Partition) error {
+		f, err := os.Open(e.from)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		manifest, err := scratch.LoadBackup(ctx, bufio.NewReaderSize(f, 1<<20), p)
+		at = manifest.Created
+		return err
+	}
+	if err := load(entity.System); err != nil {
+		return at, err
+	}
+	app, err := e.application(scratch, at)
+	if err != nil {
+		return at, err
+	}
+	fmt.Fprintf(stderr, "reading the backup of %s\n", backup.FormatTime(at))
+	err = load(app.Partition)
+	return at, err
+}
+
+// loadArchive restores the two partitions from a store and returns the time that they reflect.
+func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch, stderr io.Writer) (at time.Time, err error) {
+	archive, err := e.open(ctx)
+	if err != nil {
+		return at, err
+	}
+	var plan *backup.Plan
+	if at = e.at.Time; e.before != 0 {
+		// An index belongs to a partition, so the application must be located before the time of
+		// the entry is known.
+		app, err := locateApplication(ctx, archive, e.scratch, e.client.org, e.client.app, time.Time{})
+		if err != nil {
+			return at, err
+		}
+		if plan, at, err = archive.PlanBefore(ctx, app.Partition, e.before); err != nil {
+			return at, err
+		}
+	}
+	system, err := loadAt(ctx, scratch, archive, entity.System, at)
+	if err != nil {
+		return at, err
+	}
+	printLoaded(stderr, &system)
+	if at.IsZero() {
+		at = system.Last
+	}
+	app, err := e.application(scratch, at)
+	switch {
+	case err != nil:
+	case plan == nil:
+		plan, err = archive.Plan(ctx, app.Partition, e.at.Time)
+	case plan.Partition() != app.Partition:
+		err = errors.New("the application's name has been reused, so the index is ambiguous; use --at instead")
+	}
+	if err != nil {
+		return at, err
+	}
+	loaded, err := scratch.Load(ctx, plan)
+	if err != nil {
+		return at, err
+	}
+	printLoaded(stderr, &loaded)
+	both := []recovery.Loaded{system, loaded}
+	warnIfAfterEnd(stderr, e.at.Time, both)
+	if e.before == 0 && e.at.IsZero() {
+		at = lastTime(both)
+	}
+	return at, nil
+}
