@@ -32,6 +32,9 @@ The output file appears under its final name only after it is complete and synce
 to disk. It is compressed if its name ends in .gz. Use "trellis import" to load
 an export into an application.
 
+If the objects of some files are missing from the object store, the command
+lists those files, writes the export without them, and exits with status 1.
+
 With --from, the command needs no running node and no credentials. It exports the
 application from a backup file, or from a store as it was at the time --at, just
 before the log entry --before, or by default at the end of the archive. Use
@@ -59,15 +62,47 @@ before the log entry --before, or by default at the end of the archive. Use
 			}
 			return c.fetchExport(cmd.Context(), o, w, cmd.ErrOrStderr())
 		}
-		if *out == "-" {
-			return fetch(cmd.OutOrStdout())
-		}
-		if strings.HasSuffix(*out, ".gz") {
-			fetch = compressed(fetch)
-		}
-		return backup.WriteFile(*out, fetch)
+		return writeExport(*out, cmd.OutOrStdout(), fetch)
 	}
 	return cmd
+}
+
+// errMissingFiles reports that an export is complete except for files whose objects do not exist.
+var errMissingFiles = errors.New("the export is complete except for files that are missing from the object store")
+
+// writeExport calls fetch to write an export to the file at path, or to stdout if path is "-". If
+// fetch returns errMissingFiles, writeExport keeps the file and still returns that error.
+func writeExport(path string, stdout io.Writer, fetch func(io.Writer) error) error {
+	if path == "-" {
+		return fetch(stdout)
+	}
+	var missing error
+	write := func(w io.Writer) error {
+		err := fetch(w)
+		if errors.Is(err, errMissingFiles) {
+			missing, err = err, nil
+		}
+		return err
+	}
+	if strings.HasSuffix(path, ".gz") {
+		write = compressed(write)
+	}
+	if err := backup.WriteFile(path, write); err != nil {
+		return err
+	}
+	return missing
+}
+
+// reportMissingFiles prints the files that an export lacks, and returns errMissingFiles if there are
+// any.
+func reportMissingFiles(stderr io.Writer, missing *transfer.MissingFiles) error {
+	if missing == nil {
+		return nil
+	}
+	for _, path := range missing.Entities {
+		fmt.Fprintf(stderr, "missing file: %s\n", path)
+	}
+	return fmt.Errorf("%w: %d in total", errMissingFiles, missing.Count)
 }
 
 // compressed returns a function that calls write and compresses its output with gzip.
@@ -123,5 +158,5 @@ func (c *transferClient) copyExport(r io.Reader, origin string, o server.ExportO
 	}
 	_, err = fmt.Fprintf(stderr, "exported %s/%s: %d collections, %d entities, %d connections and memberships, %d file chunks, %d feed records, %d counter records, %s\n",
 		c.org, c.app, end.Collections, end.Entities, end.Edges, end.Chunks, end.Feeds, end.Counters, counted.throughput(startTime))
-	return err
+	return errors.Join(err, reportMissingFiles(stderr, end.Missing))
 }

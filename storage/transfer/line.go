@@ -277,6 +277,15 @@ type End struct {
 	Feeds       uint64 `json:"feeds"`
 	Counters    uint64 `json:"counters"`
 	SHA256      string `json:"sha256"`
+	// Missing is nil unless the export lacks files. Older releases ignore it.
+	Missing *MissingFiles `json:"missingFiles,omitempty"`
+}
+
+// MissingFiles describes the files that an export lacks because their objects do not exist.
+type MissingFiles struct {
+	Count uint64 `json:"count"`
+	// Entities lists the files' entities as COLLECTION/UUID. It is cut off after 1 MiB.
+	Entities []string `json:"entities"`
 }
 
 // Model describes a team, the role of a user in a team, or the counter of a sequence. The trailer

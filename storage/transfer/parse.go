@@ -49,6 +49,7 @@ type record struct {
 	Entities    json.RawMessage `json:"entities"` // number of entities; present in collection lines and in the trailer
 	Edges       uint64          `json:"edges"`
 	SHA256      string          `json:"sha256"`
+	Missing     *MissingFiles   `json:"missingFiles"`
 
 	Blob     string          `json:"blob"`
 	Size     uint64          `json:"size"`
@@ -156,7 +157,7 @@ func parseLine(raw []byte) (*Line, error) {
 	case "end":
 		end := &End{
 			Kind: rec.Kind, Collections: rec.Collections, Edges: rec.Edges, SHA256: rec.SHA256,
-			Chunks: rec.Pieces, Feeds: rec.Feeds, Counters: rec.Counters,
+			Chunks: rec.Pieces, Feeds: rec.Feeds, Counters: rec.Counters, Missing: rec.Missing,
 		}
 		if json.Unmarshal(rec.Entities, &end.Entities) != nil {
 			return nil, fault.New(fault.IllegalArgument, "entity count in the trailer is missing or invalid")

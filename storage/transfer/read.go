@@ -44,6 +44,7 @@ type Reader struct {
 	header     *Header
 	seen       End // number of lines read so far, by kind
 	sawTrailer bool
+	missing    *MissingFiles // from the trailer; not part of seen, which must stay small enough to save
 	broken     bool
 }
 
@@ -134,11 +135,12 @@ func (r *Reader) count(line *Line) error {
 	case KindCounter:
 		r.seen.Counters++
 	case KindEnd:
-		r.sawTrailer = true
+		r.sawTrailer, r.missing = true, line.End.Missing
 		if r.s.sum == nil {
 			return nil // A reader created by Resume cannot verify the trailer, because it skipped the earlier lines.
 		}
 		seen := r.seen
+		seen.Missing = line.End.Missing
 		seen.Kind, seen.SHA256 = line.End.Kind, hex.EncodeToString(r.s.sum.Sum(nil))
 		if *line.End != seen {
 			r.broken = true
@@ -148,13 +150,15 @@ func (r *Reader) count(line *Line) error {
 	return nil
 }
 
-// Verify reads a whole file and returns its header and line counts. The header is nil for a
-// Usergrid export, which has no header or trailer. Verify returns a JSONParse error if a Trellis
-// export is truncated or corrupt.
+// Verify reads a whole file and returns its header, line counts and missing files. The header is nil
+// for a Usergrid export, which has no header or trailer. Verify returns a JSONParse error if a
+// Trellis export is truncated or corrupt.
 func Verify(in io.Reader) (*Header, End, error) {
 	r := NewReader(in)
 	_, err := r.Verify(func() bool { return false })
-	return r.header, r.seen, err
+	end := r.seen
+	end.Missing = r.missing
+	return r.header, end, err
 }
 
 // Verify reads the remaining lines and returns an error if the file is truncated or corrupt. It

@@ -26,6 +26,8 @@ type Writer struct {
 
 	lines uint64
 	bytes int64
+
+	missingBytes int // total length of end.Missing.Entities
 }
 
 // NewWriter returns a Writer that calls w.Write once per line.
@@ -269,6 +271,26 @@ func (w *Writer) Counter(c *Counter) {
 	}
 	w.writeObject(line)
 }
+
+// maxMissingBytes limits the list of missing files, so that the trailer is smaller than [MaxObject]
+// even if every byte must be escaped.
+const maxMissingBytes = 1 << 20
+
+// MissingFile records in the trailer that the file of an entity could not be exported.
+func (w *Writer) MissingFile(collection string, id entity.ID) {
+	if w.end.Missing == nil {
+		w.end.Missing = new(MissingFiles)
+	}
+	w.end.Missing.Count++
+	if w.missingBytes < maxMissingBytes {
+		path := collection + "/" + id.String()
+		w.end.Missing.Entities = append(w.end.Missing.Entities, path)
+		w.missingBytes += len(path)
+	}
+}
+
+// Missing returns the files recorded by [Writer.MissingFile], or nil if there are none.
+func (w *Writer) Missing() *MissingFiles { return w.end.Missing }
 
 // End writes the trailer, which must be the last line.
 func (w *Writer) End() {

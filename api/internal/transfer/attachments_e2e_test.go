@@ -71,3 +71,20 @@ func TestFilesInObjectStoreAreCopied(t *testing.T) {
 		}
 	}
 }
+
+func TestExportJobReportsMissingFiles(t *testing.T) {
+	t.Parallel()
+	w := newStoreEnv(t, 1<<20)
+	w.Assets.WithObjects(assets.Bucket{Client: w.bucket}, true)
+	w.must("POST", "/acme/shop/items", w.Admin, `{"name":"a"}`)
+	w.upload("shop", "/items/a", "text/plain", []byte("contents"))
+	for key := range w.files("") {
+		if err := w.bucket.Delete(t.Context(), key); err != nil {
+			t.Fatal(err)
+		}
+	}
+	job := w.runExport("/apps/shop/export", bucketName+"/out")
+	if files := fmt.Sprint(w.files("out/")); job["state"] != "FAILED" || !strings.Contains(files, `"missingFiles":{"count":1,"entities":["items/`) {
+		t.Errorf("job %v wrote %s", job, files)
+	}
+}

@@ -34,11 +34,13 @@ type exportTaskBody struct {
 	Next int   `json:"Next"` // parent task only: index of the next application to create a task for
 	// File is the index of this application's entity.JobFile record within the job. Only child
 	// tasks use it.
-	File  uint32            `json:"File"`
-	Slice int               `json:"Slice"` // number of files written so far
-	Bytes uint64            `json:"Bytes"`
-	Lines uint64            `json:"Lines"`
-	At    export.Checkpoint `json:"At"`
+	File  uint32 `json:"File"`
+	Slice int    `json:"Slice"` // number of files written so far
+	// Missing is the number of attached files whose objects did not exist.
+	Missing uint64            `json:"Missing,omitempty"`
+	Bytes   uint64            `json:"Bytes"`
+	Lines   uint64            `json:"Lines"`
+	At      export.Checkpoint `json:"At"`
 }
 
 // maxExportApps is the maximum number of applications in one export.
@@ -142,11 +144,18 @@ func (h *Handlers) writeFile(ctx context.Context, task *entity.Task, body *expor
 	body.Slice++
 	body.Bytes += uint64(w.Bytes())
 	body.Lines += w.Lines()
-	state := entity.JobStarted
-	if done {
+	if missing := w.Missing(); missing != nil {
+		body.Missing += missing.Count
+	}
+	state, message := entity.JobStarted, ""
+	switch {
+	case done && body.Missing > 0:
+		state = entity.JobFailed
+		message = fmt.Sprintf("the export is complete except for %d attached files whose objects are missing; the last line of each export file lists them", body.Missing)
+	case done:
 		state = entity.JobFinished
 	}
-	if err := reportExportState(ctx, body, host.Propose, state, ""); err != nil {
+	if err := reportExportState(ctx, body, host.Propose, state, message); err != nil {
 		return Step{}, err
 	}
 	return Step{Finish: done, Done: body.Lines}, nil

@@ -47,7 +47,8 @@ func (e *exporter) data(c entity.CollectionID, owner *entity.Entity) (err error)
 		line.Bytes = e.chunkBuf[:min(chunkBytes, b.Size-line.Offset)]
 		err := r.read(line.Bytes, line.Offset)
 		if b.Object != "" && fault.Is(err, fault.EntityNotFound) {
-			break // The file was deleted from the object store after the export started.
+			e.w.MissingFile(e.at.Collection, owner.ID)
+			break
 		}
 		if err != nil {
 			return fmt.Errorf("export file of entity %s: %w", owner.ID, err)
