@@ -241,6 +241,7 @@ func TestKubernetesManifests(t *testing.T) {
 		want(200, "GET", p.url+"/acme/sandbox/notes/milk", testPassword, "")
 	}
 	pods.wantNodes(node)
+	pods.exec(node, "cluster", "resume")
 	if err := old[2].cmd.Wait(); err != nil {
 		t.Errorf("graceful shutdown: %v\n%s", err, old[2].out)
 	}

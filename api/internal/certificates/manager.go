@@ -245,10 +245,7 @@ func (m *Manager) startJobs(ctx context.Context) {
 	var due []*nameRecord
 	paused := m.parts.Paused != nil && m.parts.Paused()
 	for name, h := range hosts {
-		// A restored copy shares its account with the original, to which the names probably still
-		// point, so its failed orders would use up the original's rate limits. It orders only the
-		// certificates without which it cannot serve its own API.
-		if paused && (!slices.Contains(m.cfg.Domains, name) || h.served != nil && now.Before(h.served.Leaf.NotAfter)) {
+		if paused && !m.ordersWhilePaused(name, h.served, now) {
 			continue
 		}
 		if h.record.isOrderDue(now) || h.record.isCheckDue(now) {
@@ -277,6 +274,14 @@ func (m *Manager) startJobs(ctx context.Context) {
 		}
 		m.running.Go(func() { m.runJob(ctx, r.Name, job) })
 	}
+}
+
+// ordersWhilePaused reports whether a paused cluster contacts the CA for a name, given the
+// certificate that it serves, if any. A restored copy shares its account with the original, to which
+// the names probably still point, so its failed orders would use up the original's rate limits. It
+// orders only the certificates without which it cannot serve its own API.
+func (m *Manager) ordersWhilePaused(name string, served *tls.Certificate, now time.Time) bool {
+	return slices.Contains(m.cfg.Domains, name) && (served == nil || now.After(served.Leaf.NotAfter))
 }
 
 func (m *Manager) runJob(ctx context.Context, name string, job func(context.Context, string) error) {

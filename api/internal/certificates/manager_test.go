@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -29,6 +30,27 @@ func TestCertificateIsServedAfterItsRecordBecomesUndecryptable(t *testing.T) {
 		m.poll(t.Context())
 		if got, err := m.certificate(&tls.ClientHelloInfo{ServerName: name}); got != cert {
 			t.Errorf("poll %d: the certificate is not served: %v", i, err)
+		}
+	}
+}
+
+func TestPausedClusterOrdersOnlyWhatItsAPINeeds(t *testing.T) {
+	m, now := New(Config{Domains: []string{"api.example.org"}}, slog.New(slog.DiscardHandler)), time.Now()
+	expiring := func(in time.Duration) *tls.Certificate {
+		return &tls.Certificate{Leaf: &x509.Certificate{NotAfter: now.Add(in)}}
+	}
+	for _, c := range []struct {
+		name   string
+		served *tls.Certificate
+		want   bool
+	}{
+		{"api.example.org", nil, true},
+		{"api.example.org", expiring(-time.Hour), true},
+		{"api.example.org", expiring(time.Hour), false},
+		{"site.example.org", nil, false},
+	} {
+		if got := m.ordersWhilePaused(c.name, c.served, now); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
 		}
 	}
 }

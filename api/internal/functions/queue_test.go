@@ -361,7 +361,7 @@ func TestCallOfDeletedUserWaitsForDeletedApplication(t *testing.T) {
 }
 
 func TestQueueIsPausedAndSurvivesRestore(t *testing.T) {
-	s := newQueueShop(t, "export const gated = mutation(async ctx => { await ctx.collection('notes').create({name: 'ran'}) })", nil)
+	s := newQueueShop(t, "export const gated = mutation(async ctx => { await ctx.collection('notes').create({name: 'ran'}) }); export const act = action(run);", nil)
 	s.OK(s.eval("write", "await ctx.schedule(gated, {}, {at: Date.now() + 3_600_000})"))
 	waiting, app := s.queued("")[0], s.application().Number
 	backup, err := s.Node.Backup(t.Context())
@@ -401,6 +401,7 @@ func TestQueueIsPausedAndSurvivesRestore(t *testing.T) {
 			t.Fatalf("got %+v in a restored cluster that has not been resumed", calls)
 		}
 	}
+	s.returns("true", s.eval("act", `return /paused/.test(await fetch('http://localhost:1').catch(e => e.message))`))
 	if err := s.Node.Resume(t.Context()); err != nil {
 		t.Fatal(err)
 	}
