@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // taskHost adapts a Node to the [tasks.Host] interface.
@@ -208,6 +209,19 @@ func (n *Node) CancelTask(ctx context.Context, p entity.Partition, id entity.ID)
 // error that [Node.Propose] returns.
 func (n *Node) RetryTask(ctx context.Context, p entity.Partition, id entity.ID) error {
 	return n.proposeTaskOp(ctx, p, command.RetryTask{ID: id})
+}
+
+// StartTask creates a task that belongs to partition p itself. If the task exists, StartTask only
+// retries it in case it has failed. It may return any error that [Node.Propose] returns.
+func (n *Node) StartTask(ctx context.Context, p entity.Partition, t command.NewTask) error {
+	if err := n.proposeTaskOp(ctx, p, command.PutTask{Task: t}); err != nil {
+		return err
+	}
+	err := n.RetryTask(ctx, p, t.ID)
+	if fault.Is(err, fault.Conflict) || fault.Is(err, fault.EntityNotFound) {
+		return nil // The task has not failed, or has already finished.
+	}
+	return err
 }
 
 func (n *Node) proposeTaskOp(ctx context.Context, p entity.Partition, op command.Op) error {

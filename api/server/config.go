@@ -88,6 +88,9 @@ type Config struct {
 	Thumbnails assets.ThumbnailConfig
 	Objects    Objects // external object store for files; may be nil
 	NewObjects bool    // whether new files are stored in Objects
+	// ObjectKeep is the minimum time for which an object outlives its file. Zero deletes it
+	// immediately.
+	ObjectKeep time.Duration
 
 	Traces  *tracing.Config  // export configuration for request traces; nil disables tracing
 	Backups *backup.Schedule // backup schedule, which must be the same on all nodes; nil disables scheduled backups

@@ -15,7 +15,7 @@ const jobTimeout = 2 * time.Minute
 
 // tasks returns the kinds of background tasks and their handlers.
 func (s *Server) tasks() []tasks.Kind {
-	kinds := append(tasks.Kinds(s.cfg.Objects),
+	kinds := append(tasks.Kinds(s.newFiles()),
 		tasks.Reseal(s.Directory.Reseal),
 		tasks.TrimJournals(s.cfg.Changes.Retention, s.cfg.ChangesBytes),
 		tasks.SendEmail(emailDeliverer{s.cfg.EmailSender, s.Directory, s.cfg.Log.With("part", "mail")}),

@@ -14,8 +14,8 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 )
 
-// conditionalMetrics lists the metrics that appear only with backups, TLS, clustering or push
-// deliveries.
+// conditionalMetrics lists the metrics that appear only with backups, TLS, clustering, push
+// deliveries or an object store.
 var conditionalMetrics = []string{
 	"trellis_archive_dropped_bytes_total",
 	"trellis_archive_failures_total",
@@ -33,6 +33,8 @@ var conditionalMetrics = []string{
 	"trellis_certificate_expires_timestamp_seconds",
 	"trellis_certificate_order_failures",
 	"trellis_certificate_renewal_timestamp_seconds",
+	"trellis_files_moved_bytes_total",
+	"trellis_files_moved_total",
 	"trellis_peer_connections_refused_total",
 	"trellis_peer_connections_rejected_total",
 	"trellis_push_failed_total",
@@ -40,6 +42,8 @@ var conditionalMetrics = []string{
 	"trellis_push_sent_total",
 	"trellis_read_index_duration_seconds",
 	"trellis_thumbnails_create_seconds",
+	"trellis_tombstones_expired_total",
+	"trellis_tombstones_written_total",
 }
 
 // TestMetricsMatchGoldenFiles pins the names, types, labels and buckets on which dashboards and

@@ -117,7 +117,7 @@ func DefaultSettings() Settings {
 		SlowQuery: time.Second, Portal: true, TraceSampleRatio: 1,
 		Functions: true, FunctionsMB: 512, FunctionsEmails: 200,
 		Accounts: defaultAccounts(),
-		Assets:   AssetSettings{MaxMB: 50, UploadsMB: 2048, ThumbnailCacheMB: 64, ThumbnailMemoryMB: 512, Store: "cluster"},
+		Assets:   AssetSettings{MaxMB: 50, UploadsMB: 2048, ThumbnailCacheMB: 64, ThumbnailMemoryMB: 512, Store: "cluster", Keep: 192 * time.Hour},
 		Push:     defaultPush(),
 		HTTPS:    defaultHTTPS(),
 		Backups:  BackupSettings{Every: 24 * time.Hour, Keep: 7, LogEvery: 10 * time.Second, LogHoldMB: 1024, Endpoint: "https://s3.amazonaws.com"},

@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/storage/objects"
@@ -16,6 +17,8 @@ type AssetSettings struct {
 	Region    string `koanf:"asset-s3-region"`
 	Bucket    string `koanf:"asset-s3-bucket"`
 	PathStyle bool   `koanf:"asset-s3-path-style"`
+
+	Keep time.Duration `koanf:"asset-keep"`
 
 	ThumbnailCacheMB  int `koanf:"thumbnail-cache-mb"`
 	ThumbnailMemoryMB int `koanf:"thumbnail-memory-mb"`
@@ -45,6 +48,8 @@ func (c *AssetSettings) check() error {
 		return fmt.Errorf("--thumbnail-cache-mb must be between 1 and %d (got %d)", maxThumbnailMB, c.ThumbnailCacheMB)
 	case c.ThumbnailMemoryMB < minThumbnailMemoryMB || c.ThumbnailMemoryMB > maxThumbnailMB:
 		return fmt.Errorf("--thumbnail-memory-mb must be between %d and %d (got %d)", minThumbnailMemoryMB, maxThumbnailMB, c.ThumbnailMemoryMB)
+	case c.Keep < 0:
+		return fmt.Errorf("--asset-keep must not be negative (got %s)", c.Keep)
 	case c.Store != "cluster" && c.Store != "s3":
 		return fmt.Errorf("--asset-store must be cluster or s3 (got %q)", c.Store)
 	case c.Store == "s3" && c.Endpoint == "":
@@ -74,7 +79,7 @@ func (c *AssetSettings) apply(sc *Config) error {
 	sc.Thumbnails = assets.ThumbnailConfig{CacheBytes: c.ThumbnailCacheMB << 20, MemoryBytes: c.ThumbnailMemoryMB << 20}
 	bucket, err := c.bucket()
 	if bucket != nil {
-		sc.Objects, sc.NewObjects = assets.Bucket{Client: bucket}, c.Store == "s3"
+		sc.Objects, sc.NewObjects, sc.ObjectKeep = assets.Bucket{Client: bucket}, c.Store == "s3", c.Keep
 	}
 	return err
 }

@@ -38,6 +38,7 @@ func newCluster() *cobra.Command {
 		o.newViewCommand("partitions", "List the partitions with their leaders and replication progress", printPartitions, func(v *server.ClusterView) any { return v.Partitions }),
 		o.verify(),
 		o.resume(),
+		o.moveFiles(),
 		o.newStateCommand("drain", "Move a node's replicas to other nodes", `Move a node's replicas to other nodes. The node keeps serving requests while it
 is drained. You can remove or stop it once "trellis cluster nodes" shows that it
 has only a replica of the system partition.`,

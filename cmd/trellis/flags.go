@@ -76,6 +76,7 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.Int("thumbnail-memory-mb", defaults.Assets.ThumbnailMemoryMB, "maximum memory for creating thumbnails, in MiB; decoding one image can use at most 3/8 of it")
 	fs.Int("uploads-mb", defaults.Assets.UploadsMB, "maximum disk space for uploads in progress, in MiB; a single client can use at most half of it")
 	fs.String("asset-store", defaults.Assets.Store, "storage backend for newly uploaded files: cluster or s3")
+	fs.Duration("asset-keep", defaults.Assets.Keep, "minimum time for which the S3 object of a deleted file is kept for restores; it is also kept while a scheduled backup needs it; 0 deletes it immediately")
 	fs.String("asset-s3-endpoint", "", "URL of the S3-compatible object store for uploaded files, without bucket or path")
 	fs.String("asset-s3-region", "", "region of the object store at --asset-s3-endpoint (default: detected automatically)")
 	fs.String("asset-s3-bucket", "", "S3 bucket for uploaded files; the credentials are read from TRELLIS_ASSET_S3_ACCESS_KEY and TRELLIS_ASSET_S3_SECRET_KEY")

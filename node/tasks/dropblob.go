@@ -10,24 +10,15 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// ObjectStore is the subset of the object store API that tasks use.
-type ObjectStore interface {
-	// Delete deletes an object. It returns nil if the object does not exist.
-	Delete(ctx context.Context, key string) error
-	// DeleteAll deletes objects whose keys start with prefix. It reports whether all such objects
-	// have been deleted.
-	DeleteAll(ctx context.Context, prefix string) (done bool, err error)
-}
-
 // DropBlob returns the task kind that deletes a blob that no entity references. Such a blob is
 // either an upload that was not attached in time, or a file whose entity was deleted or given a new
 // file. The command that creates or replaces the blob also creates the task. The task body is the
 // blob's ID.
 //
-// If the blob is in the object store, one step marks it for deletion and a later step deletes it,
-// so that it cannot be attached to an entity while it is being deleted. The objects argument may be
-// nil if no object store has ever been configured.
-func DropBlob(objects ObjectStore) Kind {
+// If the blob is in the object store, one step marks it for deletion and a later step deletes the
+// object or writes its tombstone, so that it cannot be attached to an entity in the meantime. The
+// files argument may be nil if no object store has ever been configured.
+func DropBlob(files *Files) Kind {
 	return Kind{Name: entity.TaskDropBlob, Run: func(ctx context.Context, job *Job) (Step, error) {
 		if len(job.Task.Body) != len(entity.ID{}) {
 			return Step{}, Permanent(fmt.Errorf("task body %x is not a valid blob ID", job.Task.Body))
@@ -45,15 +36,15 @@ func DropBlob(objects ObjectStore) Kind {
 		case !exists || b.State == entity.BlobAttached:
 			return Step{Finish: true}, nil
 		case b.Object == "":
-		case objects == nil:
+		case files == nil:
 			return Step{}, fmt.Errorf("cannot delete object %s: no object store is configured", b.Object)
 		case b.State == entity.BlobOpen:
 			step := job.Keep()
 			step.Effect = command.MarkBlobForDeletion{Blob: id}
 			return step, nil
 		default:
-			if err := objects.Delete(ctx, b.Object); err != nil {
-				return Step{}, fmt.Errorf("delete object %s: %w", b.Object, err)
+			if err := files.discard(ctx, job, b.Object); err != nil {
+				return Step{}, err
 			}
 		}
 		return Step{Effect: command.DropBlob{Blob: id}, Finish: true}, nil

@@ -3,6 +3,7 @@ package tasks
 import (
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -14,14 +15,55 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // fakeObjectStore is an in-memory object store that can simulate an outage.
 type fakeObjectStore struct {
 	mu      sync.Mutex
-	objects map[string]bool
+	objects map[string]fakeObject
 	down    bool
+	// afterPut, if not nil, is called after an object has been stored. Put returns its result.
+	afterPut func(key string) error
+}
+
+type fakeObject struct {
+	data     string
+	modified time.Time
+}
+
+func newFakeObjectStore(keys ...string) *fakeObjectStore {
+	b := &fakeObjectStore{objects: map[string]fakeObject{}}
+	for _, key := range keys {
+		b.objects[key] = fakeObject{modified: time.Now()}
+	}
+	return b
+}
+
+func (b *fakeObjectStore) Put(_ context.Context, key string, body io.Reader, _ int64) error {
+	data, err := io.ReadAll(body)
+	if err != nil {
+		return err
+	}
+	b.mu.Lock()
+	b.objects[key] = fakeObject{string(data), time.Now()}
+	b.mu.Unlock()
+	if b.afterPut != nil {
+		return b.afterPut(key)
+	}
+	return nil
+}
+
+func (b *fakeObjectStore) List(_ context.Context, prefix, after string, limit int) (list []objects.Object, _ error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, key := range slices.Sorted(maps.Keys(b.objects)) {
+		if strings.HasPrefix(key, prefix) && key > after && len(list) < limit {
+			list = append(list, objects.Object{Key: key, Modified: b.objects[key].modified})
+		}
+	}
+	return list, nil
 }
 
 func (b *fakeObjectStore) Delete(_ context.Context, key string) error {
@@ -76,8 +118,9 @@ func (w *fakeHost) blob(id entity.ID) (entity.BlobState, bool) {
 func TestUnattachedBlobsAreDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFakeHost(t, appPartition)
-		store := &fakeObjectStore{objects: map[string]bool{"o/lost": true, "o/kept": true}, down: true}
-		_, stop := w.run(nil, DropBlob(store))
+		store := newFakeObjectStore("o/lost", "o/kept")
+		store.set(true)
+		_, stop := w.run(nil, DropBlob(NewFiles(FilesConfig{Objects: store})))
 		expires := time.Now().Add(time.Hour).UnixMilli()
 		ids := map[string]entity.ID{}
 		for _, name := range []string{"lost", "kept", "object lost", "object kept"} {
@@ -136,8 +179,8 @@ func TestPurgeDeletesApplicationObjects(t *testing.T) {
 		})
 		w.do(entity.System, entity.Management, command.CreateApplication{Organization: organization,
 			Application: command.NewApplication{ID: app, Name: "shop", Partition: appPartition, Secret: "s"}})
-		store := &fakeObjectStore{objects: map[string]bool{app.String() + "/1": true, app.String() + "/2": true, "other/1": true}}
-		_, stop := w.run(nil, PurgeApplication(store))
+		store := newFakeObjectStore(app.String()+"/1", app.String()+"/2", "other/1")
+		_, stop := w.run(nil, PurgeApplication(NewFiles(FilesConfig{Objects: store})))
 		w.do(entity.System, entity.Management, command.DeleteApplication{Organization: organization, Application: app, PurgeAt: time.Now().UnixMilli()})
 		waittest.Pass(time.Minute)
 		if len(store.keys()) != 3 {

@@ -19,16 +19,16 @@ import (
 // second step clears the application's data, which is idempotent, and then deletes the
 // application's record, its route and the task.
 //
-// If objects is not nil, the application may have blobs in the object store. They are deleted after
-// a further delay, when no upload can still be in progress. In that case, the application's record
-// is deleted last.
-func PurgeApplication(objects ObjectStore) Kind {
+// If files is not nil, the application may have blobs in the object store. After a further delay,
+// when no upload can still be in progress, the task writes one tombstone for all of them or deletes
+// them. In that case, the application's record is deleted last.
+func PurgeApplication(files *Files) Kind {
 	return Kind{Name: entity.TaskPurgeApplication, Run: func(ctx context.Context, job *Job) (Step, error) {
-		if objects != nil && job.Task.Step > 1 {
-			return purgeObjects(ctx, job, objects)
+		if files != nil && job.Task.Step > 1 {
+			return purgeObjects(ctx, job, files)
 		}
 		step, err := purge(ctx, job)
-		if err == nil && objects != nil && step.Finish {
+		if err == nil && files != nil && step.Finish {
 			step = job.Keep()
 			step.NotBefore = job.Now.Add(objectPurgeDelay)
 		}
@@ -40,8 +40,14 @@ func PurgeApplication(objects ObjectStore) Kind {
 // is long enough for in-flight uploads to finish creating their objects.
 const objectPurgeDelay = time.Hour
 
-func purgeObjects(ctx context.Context, job *Job, objects ObjectStore) (Step, error) {
-	done, err := objects.DeleteAll(ctx, job.Task.ID.String()+"/")
+func purgeObjects(ctx context.Context, job *Job, files *Files) (Step, error) {
+	done := true
+	var err error
+	if files.usesTombstones(job) {
+		err = files.writeTombstone(ctx, job, job.Task.ID.String())
+	} else {
+		done, err = files.cfg.Objects.DeleteAll(ctx, job.Task.ID.String()+"/")
+	}
 	if err != nil {
 		return Step{}, fmt.Errorf("delete objects of application %s: %w", job.Task.ID, err)
 	}

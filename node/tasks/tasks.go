@@ -189,11 +189,15 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// Kinds returns the built-in task kinds that maintain the partitions. The objects argument is the
-// external object store for blobs, or nil if none is configured.
-func Kinds(objects ObjectStore) []Kind {
-	return []Kind{
-		PurgeApplication(objects), PurgeOrganization(), ExpireTokens(), ExpireResponses(), ExpireJobs(), DropEdges(), Reindex(), ClearCollection(), DropBlob(objects), FanOut(), Follow(),
-		DropCollection(), Cascade(),
+// Kinds returns the built-in task kinds that maintain the partitions. The files argument is nil if
+// no object store is configured.
+func Kinds(files *Files) []Kind {
+	kinds := []Kind{
+		PurgeApplication(files), PurgeOrganization(), ExpireTokens(), ExpireResponses(), ExpireJobs(), DropEdges(), Reindex(), ClearCollection(), DropBlob(files), FanOut(), Follow(),
+		DropCollection(), Cascade(), MoveFiles(files),
 	}
+	if files != nil {
+		kinds = append(kinds, ExpireObjects(files))
+	}
+	return kinds
 }

@@ -3,6 +3,7 @@ package objects
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -335,3 +336,8 @@ func validBucket(name string) bool {
 	}
 	return true
 }
+
+// UniqueName returns name followed by a hyphen and a random suffix. An object for a file that may
+// have been stored before needs such a name, because the tombstone of the earlier object would
+// otherwise delete it.
+func UniqueName(name string) string { return name + "-" + strings.ToLower(rand.Text()) }

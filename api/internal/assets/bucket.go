@@ -22,6 +22,11 @@ func (b Bucket) Get(ctx context.Context, key string, offset, size int64) (io.Rea
 	return b.Client.Get(ctx, key, offset, size)
 }
 
+// List returns, in key order, up to limit objects whose keys start with prefix and follow after.
+func (b Bucket) List(ctx context.Context, prefix, after string, limit int) ([]objects.Object, error) {
+	return b.Client.List(ctx, prefix, after, limit)
+}
+
 // Delete deletes an object. It returns nil if the object does not exist.
 func (b Bucket) Delete(ctx context.Context, key string) error {
 	err := b.Client.Delete(ctx, key)

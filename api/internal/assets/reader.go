@@ -6,24 +6,33 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Open returns a reader for size bytes of a blob, starting at offset. The range must be within the
 // blob. The reader does not hold a storage snapshot between reads, so a read fails if the blob has
-// been deleted in the meantime. The reader is not safe for concurrent use.
+// been deleted in the meantime. If the blob is moved to the object store, the reader continues
+// from the object. The reader is not safe for concurrent use.
 func (s *Store) Open(ctx context.Context, app entity.AppID, id entity.ID, b *entity.Blob, offset, size int64) (io.ReadCloser, error) {
 	s.served.Inc()
 	if b.Object == "" {
 		return &reader{store: s, ctx: ctx, app: app, id: id, chunk: int64(b.Chunk), at: offset, end: offset + size}, nil // #nosec G115 -- at most entity.MaxBlobChunk
 	}
+	return s.openObject(ctx, b.Object, offset, size)
+}
+
+func (s *Store) openObject(ctx context.Context, name string, offset, size int64) (io.ReadCloser, error) {
 	if s.objects == nil {
 		return nil, fault.New(fault.NotImplemented, "file is stored in an object store, but no object store is configured")
 	}
-	body, err := s.objects.Get(ctx, b.Object, offset, size)
+	body, err := s.objects.Get(ctx, name, offset, size)
+	if fault.Is(err, fault.EntityNotFound) {
+		s.missing.Inc()
+	}
 	if err != nil {
-		return nil, fmt.Errorf("get object %s: %w", b.Object, err)
+		return nil, fmt.Errorf("get object %s: %w", name, err)
 	}
 	return &meteredReader{store: s, ReadCloser: body, left: size}, nil
 }
@@ -36,17 +45,27 @@ type reader struct {
 	id      entity.ID
 	chunk   int64
 	at, end int64
+	object  io.ReadCloser // remainder of the range, once the blob has been moved to the object store
 }
 
 // Read implements io.Reader. A single call never reads past the end of the current chunk.
 func (r *reader) Read(p []byte) (n int, err error) {
+	if r.object != nil {
+		return r.object.Read(p)
+	}
 	if r.at == r.end {
 		return 0, io.EOF
 	}
 	if left := r.end - r.at; int64(len(p)) > left {
 		p = p[:left]
 	}
-	if n, err = r.read(p); err != nil {
+	n, movedTo, err := r.read(p)
+	if err == nil && movedTo != "" {
+		if r.object, err = r.store.openObject(r.ctx, movedTo, r.at, r.end-r.at); err == nil {
+			return r.object.Read(p)
+		}
+	}
+	if err != nil {
 		r.store.failed.Inc()
 		return 0, err
 	}
@@ -55,21 +74,32 @@ func (r *reader) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-func (r *reader) read(p []byte) (n int, err error) {
+// read copies from the current chunk. If the blob has been moved to the object store, it returns the
+// name of the object instead.
+func (r *reader) read(p []byte) (n int, movedTo string, err error) {
 	view, _, err := r.store.cluster.StaleView(r.ctx, r.app)
 	if err != nil {
-		return 0, err
+		return 0, "", err
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
-	n, found, err := view.CopyChunk(p, r.app, r.id, uint32(r.at/r.chunk), int(r.at%r.chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
-	if err == nil && len(p) > 0 && (!found || n == 0) {
+	n, _, err = view.CopyChunk(p, r.app, r.id, uint32(r.at/r.chunk), int(r.at%r.chunk)) // #nosec G115 -- at most entity.MaxBlobChunks
+	if err != nil || n > 0 || len(p) == 0 {
+		return n, "", err
+	}
+	b, _, err := storage.ReadBlob(view, r.app, r.id)
+	if err == nil && b.Object == "" {
 		err = fault.New(fault.EntityNotFound, "file %s was replaced or deleted during the download", r.id)
 	}
-	return n, err
+	return 0, b.Object, err
 }
 
 // Close implements io.Closer.
-func (r *reader) Close() error { return nil }
+func (r *reader) Close() error {
+	if r.object == nil {
+		return nil
+	}
+	return r.object.Close()
+}
 
 // meteredReader reads from the object store, updates the download metrics and detects truncated
 // objects.

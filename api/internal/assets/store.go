@@ -20,11 +20,14 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/objects"
 )
 
 // Cluster is the subset of a node's methods that [Store] uses.
 type Cluster interface {
-	cluster.Proposer
+	cluster.Node
+	// Protocol returns the protocol version that the cluster uses.
+	Protocol() uint32
 	// DiskFull reports whether the node's disk is too full to accept writes.
 	DiskFull() bool
 	// StaleView opens a view on the local replica.
@@ -78,7 +81,7 @@ type Store struct {
 	slots   *fairshare.Queue
 
 	uploadedBytes, downloadedBytes, failed prometheus.Counter
-	served, stored                         prometheus.Counter
+	served, stored, missing                prometheus.Counter
 	storing                                prometheus.Gauge
 }
 
@@ -93,6 +96,7 @@ func New(cluster Cluster, spool *Spool, reg prometheus.Registerer) *Store {
 		stored:          metrics.Counter(reg, "trellis_uploads_stored_total", "Total number of uploads stored."),
 		uploadedBytes:   metrics.Counter(reg, "trellis_uploads_bytes_total", "Total size of stored uploads, in bytes."),
 		served:          metrics.Counter(reg, "trellis_downloads_total", "Total number of downloads started."),
+		missing:         metrics.Counter(reg, "trellis_objects_missing_total", "Total number of downloads and exports of a file whose object does not exist in the object store."),
 		downloadedBytes: metrics.Counter(reg, "trellis_downloads_bytes_total", "Total bytes read for downloads."),
 		failed:          metrics.Counter(reg, "trellis_downloads_failed_total", "Total number of downloads that failed because the file was replaced or deleted during the download, or because its store was unavailable."),
 	}
@@ -100,8 +104,8 @@ func New(cluster Cluster, spool *Spool, reg prometheus.Registerer) *Store {
 
 // WithObjects configures an object store from which existing files can be read, and returns s. If
 // remote is true, new files are also written to that store.
-func (s *Store) WithObjects(objects Objects, remote bool) *Store {
-	s.objects, s.remote = objects, remote && objects != nil
+func (s *Store) WithObjects(bucket Objects, remote bool) *Store {
+	s.objects, s.remote = bucket, remote && bucket != nil
 	return s
 }
 
@@ -177,7 +181,12 @@ func (s *Store) PutObject(ctx context.Context, app entity.AppID, object string, 
 		return err
 	}
 	defer release()
-	err = s.putObject(ctx, app, object+"/"+id.String(), id, body, size)
+	key := object + "/" + id.String()
+	// Older nodes assume the plain name when they repeat an import, and write no tombstones.
+	if s.cluster.Protocol() >= command.RetentionProtocol {
+		key = objects.UniqueName(key) // A deleted file may have had the same ID.
+	}
+	err = s.putObject(ctx, app, key, id, body, size)
 	if err != nil {
 		return fmt.Errorf("store file of %d bytes: %w", size, err)
 	}
@@ -260,10 +269,20 @@ func (s *Store) putChunk(ctx context.Context, app entity.AppID, blob entity.ID, 
 }
 
 // putObject writes a blob to the object store. It first records the object's key in the cluster, so
-// that a cleanup task can delete the object.
+// that a cleanup task can delete the object. If an earlier attempt has recorded a key, it uses that
+// key instead.
 func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blob entity.ID, body io.Reader, size int64) error {
-	// Ignore a Conflict error, which means that an earlier attempt already recorded the blob.
-	if err := s.beginBlob(ctx, app, blob, size, key); err != nil && !fault.Is(err, fault.Conflict) {
+	err := s.beginBlob(ctx, app, blob, size, key)
+	if fault.Is(err, fault.Conflict) {
+		err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
+			b, _, err := storage.ReadBlob(v, app, blob)
+			if key = b.Object; err == nil && (b.State != entity.BlobOpen || key == "") {
+				err = fault.New(fault.Conflict, "file %s is attached to an entity or is being deleted", blob)
+			}
+			return err
+		})
+	}
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, objectBaseTimeout+time.Duration(size/minObjectRate)*time.Second)

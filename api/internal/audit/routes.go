@@ -232,6 +232,7 @@ var routes = map[string]string{
 	"GET /system/cluster":                                   notRecorded,
 	"GET /system/cluster/verify/{partition}":                "cluster.verify",
 	"PUT /system/cluster/resume":                            "cluster.resume",
+	"POST /system/files/move":                               "files.move",
 	"PUT /system/cluster/nodes/{node}/drain":                "cluster.drain",
 	"PUT /system/cluster/nodes/{node}/activate":             "cluster.activate",
 	"DELETE /system/cluster/nodes/{node}":                   "cluster.remove",

@@ -291,6 +291,7 @@ func matrix(w *world) []row {
 		{"GET", "/system/cluster", nil, super(yes)},
 		{"GET", "/system/cluster/verify/1", nil, super(yes)},
 		{"PUT", "/system/cluster/resume", nil, super(yes)},
+		{"POST", "/system/files/move", nil, super(arg)},
 		{"PUT", "/system/cluster/nodes/nope/drain", nil, super(notFound)},
 		{"PUT", "/system/cluster/nodes/nope/activate", nil, super(notFound)},
 		{"DELETE", "/system/cluster/nodes/nope", nil, super(notFound)},

@@ -1,0 +1,82 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/node/tasks"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// newFiles returns the manager of the objects that hold files, or nil if no object store is
+// configured.
+func (s *Server) newFiles() *tasks.Files {
+	if s.cfg.Objects == nil {
+		return nil
+	}
+	cfg := tasks.FilesConfig{
+		Objects: s.cfg.Objects, NewObjects: s.cfg.NewObjects, Keep: s.cfg.ObjectKeep,
+		Cluster: s.Node.Cluster().ID, View: s.Node.View, Metrics: s.registry,
+	}
+	if s.cfg.Backups != nil {
+		cfg.OldestBackup = s.oldestBackup
+	}
+	return tasks.NewFiles(cfg)
+}
+
+// oldestBackup returns the start time of this cluster's oldest scheduled backup, or the zero time if
+// there is none.
+func (s *Server) oldestBackup(ctx context.Context) (time.Time, error) {
+	stored, err := backup.List(ctx, s.cfg.Backups.Store)
+	for _, b := range stored {
+		if b.Cluster == s.Node.Cluster().ID {
+			return b.Started, err
+		}
+	}
+	return time.Time{}, err
+}
+
+const moveFilesPath = "/system/files/move"
+
+func (s *Server) fileRoutes() []wire.Route {
+	return []wire.Route{{Method: "POST", Pattern: moveFilesPath, Handle: s.moveFiles}}
+}
+
+func fileDescriptions() []wire.Description {
+	return []wire.Description{{
+		Routes:   []string{"POST " + moveFilesPath},
+		Doc:      "Starts a task in each partition that moves the files stored in the cluster to the object store. `GET /system/tasks` lists the tasks until they finish.",
+		Response: `{"status": "ok", "data": {"tasks": ["1-01a2b3c4-5e11-41e7-8000-0242ac110002"]}}`,
+	}}
+}
+
+// FileMove is the response of POST /system/files/move.
+type FileMove struct {
+	Tasks []string `json:"tasks"` // IDs of the tasks, one per application partition
+}
+
+// moveFiles handles POST /system/files/move.
+func (s *Server) moveFiles(req *wire.Request) (*wire.Response, error) {
+	switch {
+	case s.Node.Protocol() < command.RetentionProtocol:
+		return nil, fault.New(fault.NotImplemented, "files cannot be moved until all nodes are upgraded")
+	case s.cfg.Objects == nil || !s.cfg.NewObjects:
+		return nil, fault.New(fault.IllegalArgument, "to move files, every node must run with --asset-store s3")
+	case s.Node.Paused():
+		return nil, fault.New(fault.Conflict, `files cannot be moved while the cluster is paused; see "trellis cluster resume"`)
+	}
+	var move FileMove
+	task := tasks.MoveFilesTask()
+	for p := entity.System + 1; uint32(p) <= s.Node.Cluster().Partitions; p++ {
+		if err := s.Node.StartTask(req.Context(), p, task); err != nil {
+			return nil, fmt.Errorf("start moving the files of partition %d: %w", p, err)
+		}
+		move.Tasks = append(move.Tasks, taskID(p, task.ID))
+	}
+	return wire.Management("move files").Field("status", "ok").Field("data", move), nil
+}

@@ -1,0 +1,34 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/api/server"
+)
+
+func (o *clusterCommand) moveFiles() *cobra.Command {
+	return &cobra.Command{
+		Use: "move-files", Short: "Move the files stored in the cluster to the object store",
+		Long: `Move the files stored in the cluster to the object store, in the background.
+Every node must already run with --asset-store s3 and the same bucket. Files
+remain available during the move, which continues after a restart. Files cannot
+be moved back.
+
+It is safe to repeat the command. Doing so also retries a move that has failed.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			var move server.FileMove
+			if err := o.do(c.Context(), http.MethodPost, "/system/files/move", &move); err != nil {
+				return err
+			}
+			if o.json {
+				return printJSON(c.OutOrStdout(), move)
+			}
+			fmt.Fprintf(c.OutOrStdout(), "moving files in %d partitions; GET /system/tasks lists a move-files task for each until it finishes\n", len(move.Tasks))
+			return nil
+		},
+	}
+}
