@@ -767,6 +767,10 @@ func (m *Machine) remove(c *catalog.Collection, e *entity.Entity) error {
 // createAll creates the items one at a time, so that the constraints of each item are checked
 // against the earlier ones. It must run inside [Machine.atomically].
 func (m *Machine) createAll(c *catalog.Collection, op *command.CreateEntities, extraCost func(i int) work.Units) (result, error) {
+	// A savepoint covers only the collections that are prepared after it has been created.
+	if err := c.Prepare(op.Rules.Unique); err != nil {
+		return result{}, err
+	}
 	res, d := m.newResult(len(op.Items)), m.draftAt(0)
 	for i := range op.Items {
 		err := m.charge(extraCost(i))
