@@ -7,14 +7,14 @@ import (
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
-// Properties in which the server records the status of an account or a push notification. They can
-// be set even above a quota, so that a full application can still disable a user, sign in a user
-// whose address is unconfirmed, and finish or cancel a notification. Changing these lists or limits
-// changes the outcome of commands.
+// Case-folded names of the properties in which the server records the status of an account or a
+// push notification. They can be set even above a quota, so that a full application can still
+// disable a user, sign in a user whose address is unconfirmed, and finish or cancel a notification.
+// Changing these lists or limits changes the outcome of commands.
 var (
 	userStatus         = []string{"activated", "confirmed", "deactivated", "disabled"}
 	notificationStatus = []string{
-		"canceled", "deviceProcessedCount", "errorMessage", "expectedCount", "finished", "processingFinished", "queued", "started", "state", "statistics",
+		"canceled", "deviceprocessedcount", "errormessage", "expectedcount", "finished", "processingfinished", "queued", "started", "state", "statistics",
 	}
 )
 
