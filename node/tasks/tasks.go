@@ -194,7 +194,7 @@ func (c *Config) validate() error {
 func Kinds(files *Files) []Kind {
 	kinds := []Kind{
 		PurgeApplication(files), PurgeOrganization(), ExpireTokens(), ExpireResponses(), ExpireJobs(), DropEdges(), Reindex(), ClearCollection(), DropBlob(files), FanOut(), Follow(),
-		DropCollection(), Cascade(), MoveFiles(files),
+		DropCollection(), Cascade(), MoveFiles(files), CountUsage(),
 	}
 	if files != nil {
 		kinds = append(kinds, ExpireObjects(files))
