@@ -1,6 +1,6 @@
 // Generated from api/client/src by `make client`. Do not edit.
 /** A machine-readable error code. A server may return codes that are not listed here. */
-declare type ErrorCode = 'illegal_argument' | 'json_parse' | 'json_mapping' | 'null_argument' | 'not_supported' | 'not_acceptable' | 'request_too_large' | 'uri_too_long' | 'headers_too_long' | 'request_timeout' | 'bad_request' | 'not_found' | 'not_allowed' | 'not_implemented' | 'query_parse' | 'query_token' | 'too_many_direct_entities' | 'query_too_costly' | 'too_many_requests' | 'idempotency_key_reused' | 'unsupported_rest_operation' | 'unsupported_service_operation' | 'entity_not_found' | 'service_resource_not_found' | 'duplicate_unique_property_exists' | 'required_property_not_found' | 'property_type_conversion' | 'unexpected_entity_type' | 'entity_too_large' | 'forbidden_service_operation' | 'precondition_failed' | 'connection' | 'organization_application_not_found' | 'management' | 'application_already_exists' | 'conflict' | 'last_admin' | 'entity_referenced' | 'confirmation_required' | 'invalid_reference' | 'collection_not_found' | 'unable_to_leave_organization' | 'unauthorized' | 'expired_token' | 'auth_bad_access_token' | 'auth_invalid' | 'authentication' | 'auth_invalid_credentials' | 'invalid_client' | 'invalid_grant' | 'invalid_request' | 'unauthorized_client' | 'mfa_required' | 'mfa_enrollment_required' | 'mfa_invalid_code' | 'account_exists' | 'identity_in_use' | 'last_sign_in_method' | 'reauth_required' | 'auth_invalid_username_or_password' | 'error_password_policy_violation' | 'recently_used_password' | 'rejected' | 'functions_disabled' | 'function_failed' | 'no_quorum' | 'overloaded' | 'disk_full' | 'timeout' | 'not_here' | 'stopping' | 'corrupt' | 'uncaught' | 'no_answer' | 'invalid_response' | 'user_not_activated' | 'user_disabled' | 'partial_write' | (string & {});
+declare type ErrorCode = 'illegal_argument' | 'json_parse' | 'json_mapping' | 'null_argument' | 'not_supported' | 'not_acceptable' | 'request_too_large' | 'uri_too_long' | 'headers_too_long' | 'request_timeout' | 'bad_request' | 'not_found' | 'not_allowed' | 'not_implemented' | 'query_parse' | 'query_token' | 'too_many_direct_entities' | 'query_too_costly' | 'too_many_requests' | 'idempotency_key_reused' | 'unsupported_rest_operation' | 'unsupported_service_operation' | 'entity_not_found' | 'service_resource_not_found' | 'duplicate_unique_property_exists' | 'required_property_not_found' | 'property_type_conversion' | 'unexpected_entity_type' | 'entity_too_large' | 'forbidden_service_operation' | 'precondition_failed' | 'quota_exceeded' | 'connection' | 'organization_application_not_found' | 'management' | 'application_already_exists' | 'conflict' | 'last_admin' | 'entity_referenced' | 'confirmation_required' | 'invalid_reference' | 'collection_not_found' | 'unable_to_leave_organization' | 'unauthorized' | 'expired_token' | 'auth_bad_access_token' | 'auth_invalid' | 'authentication' | 'auth_invalid_credentials' | 'invalid_client' | 'invalid_grant' | 'invalid_request' | 'unauthorized_client' | 'mfa_required' | 'mfa_enrollment_required' | 'mfa_invalid_code' | 'account_exists' | 'identity_in_use' | 'last_sign_in_method' | 'reauth_required' | 'auth_invalid_username_or_password' | 'error_password_policy_violation' | 'recently_used_password' | 'rejected' | 'functions_disabled' | 'function_failed' | 'no_quorum' | 'overloaded' | 'disk_full' | 'timeout' | 'not_here' | 'stopping' | 'corrupt' | 'uncaught' | 'no_answer' | 'invalid_response' | 'user_not_activated' | 'user_disabled' | 'partial_write' | (string & {});
 /** The base class of all server and network errors. The message is intended for developers. */
 declare class TrellisError extends Error {
     readonly code: ErrorCode;
@@ -65,6 +65,9 @@ declare class NotAllowedError extends TrellisError {
 }
 /** The access token has expired or was revoked. The user must sign in again. */
 declare class SignedOutError extends NotAllowedError {
+}
+/** The write exceeds the storage quota of the application or of a user, and had no effect. */
+declare class QuotaExceededError extends TrellisError {
 }
 /** A rate limit was exceeded, and waiting for a retry would exceed `retryTimeout`. */
 declare class TooManyRequestsError extends TrellisError {
@@ -1226,6 +1229,18 @@ declare interface ApplyResult {
     unmanaged: string[];
     warnings: string[];
 }
+/** The storage quotas and usage of an application, in bytes. A quota of 0 is unlimited. */
+declare interface Quota {
+    /** The quota of the application. */
+    bytes: number;
+    /** The quota of each user. */
+    userBytes: number;
+    used: number;
+    /** The part of `used` that files and site releases use. */
+    usedByFiles: number;
+    /** Whether existing data is still being counted. If it is, quotas are not enforced. */
+    counting: boolean;
+}
 /**
  * A client for the management API, which administers organizations and applications.
  *
@@ -1277,6 +1292,18 @@ declare class Management extends Client<Admin> {
      * webhook or another collection's reference names the collection.
      */
     dropCollection(organization: string, application: string, name: string, options?: RequestOptions): Promise<void>;
+    /** Returns the storage quotas and usage of an application. */
+    getQuota(organization: string, application: string, options?: RequestOptions): Promise<Quota>;
+    /**
+     * Changes the given storage quotas of an application. The value 0 removes a quota. Only the
+     * superuser can set `bytes`.
+     */
+    setQuota(organization: string, application: string, quotas: {
+        bytes?: number;
+        userBytes?: number;
+    }, options?: RequestOptions): Promise<Quota>;
+    /** Returns the bytes that count against the quota of a user, given a name or a UUID. */
+    getUserUsage(organization: string, application: string, user: string, options?: RequestOptions): Promise<number>;
     /** Returns the deployment, logs, queued calls and secrets of an application's functions. */
     functions(organization: string, application: string): Functions;
     /** Returns the releases of an application's static site. */
@@ -1291,7 +1318,7 @@ declare class Management extends Client<Admin> {
     configure(organization: string, application: string, collection: string, settings: CollectionSettings): Promise<CollectionSettings>;
 }
 export { App, type User, type UserProperties };
-export { Management, type Admin, type ApplyOptions, type ApplyResult, type CollectionSettings, type Config, type ConfigChange, type NewOrganization, };
+export { Management, type Admin, type ApplyOptions, type ApplyResult, type CollectionSettings, type Config, type ConfigChange, type NewOrganization, type Quota, };
 export { ql, pattern, property, type Ql, type Pattern, type Value };
 export type { Client, Options, Redirect };
 export type { ClientCredentials, Store, TokenSource };
@@ -1303,4 +1330,4 @@ export type { Deployment, FunctionName, FunctionResult, FunctionRun, Functions, 
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };
 export type { LinkedProvider, Providers, ProviderToken };
 export type { Progress, RequestOptions };
-export { TrellisError, InvalidError, NotFoundError, DuplicateError, ConflictError, ChangedError, SignInError, NotActivatedError, MfaRequiredError, PartialWriteError, NotAllowedError, SignedOutError, TooManyRequestsError, UnavailableError, RejectedError, FunctionFailedError, type ErrorCode, };
+export { TrellisError, InvalidError, NotFoundError, DuplicateError, ConflictError, ChangedError, SignInError, NotActivatedError, MfaRequiredError, PartialWriteError, NotAllowedError, SignedOutError, QuotaExceededError, TooManyRequestsError, UnavailableError, RejectedError, FunctionFailedError, type ErrorCode, };

@@ -57,6 +57,8 @@ var NotAllowedError = class extends TrellisError {
 };
 var SignedOutError = class extends NotAllowedError {
 };
+var QuotaExceededError = class extends TrellisError {
+};
 var TooManyRequestsError = class extends TrellisError {
 };
 var UnavailableError = class extends TrellisError {
@@ -89,6 +91,7 @@ var errorClasses = {
   PartialWriteError,
   NotAllowedError,
   SignedOutError,
+  QuotaExceededError,
   TooManyRequestsError,
   UnavailableError,
   RejectedError,
@@ -114,6 +117,7 @@ var byCode = {
   auth_bad_access_token: SignedOutError,
   auth_invalid: SignedOutError,
   authentication: SignedOutError,
+  quota_exceeded: QuotaExceededError,
   rejected: RejectedError,
   function_failed: FunctionFailedError
 };
@@ -3170,6 +3174,23 @@ var Management = class extends Client {
     const path = `${applicationPath(organization, application)}/collections/${encodeURIComponent(name)}`;
     await this.send("DELETE", path, { ...options, query: { confirm: name } });
   }
+  /** Returns the storage quotas and usage of an application. */
+  async getQuota(organization, application, options) {
+    return (await this.send("GET", applicationPath(organization, application) + "/quota", options)).data;
+  }
+  /**
+   * Changes the given storage quotas of an application. The value 0 removes a quota. Only the
+   * superuser can set `bytes`.
+   */
+  async setQuota(organization, application, quotas, options) {
+    const path = applicationPath(organization, application) + "/quota";
+    return (await this.send("PUT", path, { ...options, body: quotas })).data;
+  }
+  /** Returns the bytes that count against the quota of a user, given a name or a UUID. */
+  async getUserUsage(organization, application, user, options) {
+    const path = `${applicationPath(organization, application)}/quota/users/${encodeURIComponent(user)}`;
+    return (await this.send("GET", path, options)).data.used;
+  }
   /** Returns the deployment, logs, queued calls and secrets of an application's functions. */
   functions(organization, application) {
     return new Functions(this, applicationPath(organization, application) + "/functions");
@@ -3218,6 +3239,7 @@ export {
   NotAllowedError,
   NotFoundError,
   PartialWriteError,
+  QuotaExceededError,
   RejectedError,
   SignInError,
   SignedOutError,

@@ -31,6 +31,7 @@ export type ErrorCode =
   | 'entity_too_large'
   | 'forbidden_service_operation'
   | 'precondition_failed'
+  | 'quota_exceeded'
   | 'connection'
   | 'organization_application_not_found'
   | 'management'
@@ -134,6 +135,8 @@ export class MfaRequiredError extends SignInError {
 export class NotAllowedError extends TrellisError {}
 /** The access token has expired or was revoked. The user must sign in again. */
 export class SignedOutError extends NotAllowedError {}
+/** The write exceeds the storage quota of the application or of a user, and had no effect. */
+export class QuotaExceededError extends TrellisError {}
 /** A rate limit was exceeded, and waiting for a retry would exceed `retryTimeout`. */
 export class TooManyRequestsError extends TrellisError {}
 /** No node completed the request in time. A write may or may not have been applied. */
@@ -181,6 +184,7 @@ export const errorClasses = {
   PartialWriteError,
   NotAllowedError,
   SignedOutError,
+  QuotaExceededError,
   TooManyRequestsError,
   UnavailableError,
   RejectedError,
@@ -209,6 +213,7 @@ const byCode: Record<string, typeof TrellisError> = {
   auth_bad_access_token: SignedOutError,
   auth_invalid: SignedOutError,
   authentication: SignedOutError,
+  quota_exceeded: QuotaExceededError,
   rejected: RejectedError,
   function_failed: FunctionFailedError,
 }

@@ -8,6 +8,7 @@ export {
   type Config,
   type ConfigChange,
   type NewOrganization,
+  type Quota,
 } from './management.js'
 export { ql, pattern, property, type Ql, type Pattern, type Value } from './ql.js'
 export type { Client, Options, Redirect } from './client.js'
@@ -67,6 +68,7 @@ export {
   PartialWriteError,
   NotAllowedError,
   SignedOutError,
+  QuotaExceededError,
   TooManyRequestsError,
   UnavailableError,
   RejectedError,

@@ -116,6 +116,19 @@ export interface ApplyResult {
   warnings: string[]
 }
 
+/** The storage quotas and usage of an application, in bytes. A quota of 0 is unlimited. */
+export interface Quota {
+  /** The quota of the application. */
+  bytes: number
+  /** The quota of each user. */
+  userBytes: number
+  used: number
+  /** The part of `used` that files and site releases use. */
+  usedByFiles: number
+  /** Whether existing data is still being counted. If it is, quotas are not enforced. */
+  counting: boolean
+}
+
 /**
  * A client for the management API, which administers organizations and applications.
  *
@@ -275,6 +288,41 @@ export class Management extends Client<Admin> {
   ): Promise<void> {
     const path = `${applicationPath(organization, application)}/collections/${encodeURIComponent(name)}`
     await this.send('DELETE', path, { ...options, query: { confirm: name } })
+  }
+
+  /** Returns the storage quotas and usage of an application. */
+  async getQuota(
+    organization: string,
+    application: string,
+    options?: RequestOptions,
+  ): Promise<Quota> {
+    return (await this.send('GET', applicationPath(organization, application) + '/quota', options))
+      .data
+  }
+
+  /**
+   * Changes the given storage quotas of an application. The value 0 removes a quota. Only the
+   * superuser can set `bytes`.
+   */
+  async setQuota(
+    organization: string,
+    application: string,
+    quotas: { bytes?: number; userBytes?: number },
+    options?: RequestOptions,
+  ): Promise<Quota> {
+    const path = applicationPath(organization, application) + '/quota'
+    return (await this.send('PUT', path, { ...options, body: quotas })).data
+  }
+
+  /** Returns the bytes that count against the quota of a user, given a name or a UUID. */
+  async getUserUsage(
+    organization: string,
+    application: string,
+    user: string,
+    options?: RequestOptions,
+  ): Promise<number> {
+    const path = `${applicationPath(organization, application)}/quota/users/${encodeURIComponent(user)}`
+    return (await this.send('GET', path, options)).data.used
   }
 
   /** Returns the deployment, logs, queued calls and secrets of an application's functions. */
