@@ -292,7 +292,7 @@ func partitionSegments(segments []string) []string {
 		return segments[2:3]
 	case segments[0] == "management" && len(segments) > 5: // orgs/{org}/apps/{app}/…
 		switch strings.ToLower(segments[5]) {
-		case "access", "collections", "config", "exports", "functions", "import", "imports", "site", "tasks", "webhooks":
+		case "access", "collections", "config", "exports", "functions", "import", "imports", "quota", "site", "tasks", "webhooks":
 			return []string{segments[2], segments[4]}
 		}
 	}

@@ -55,6 +55,7 @@ func (n *Node) collectPartitions(out metrics.Scrape) {
 		out.Counter("trellis_log_bytes_total", "Number of bytes appended to the Raft log.", float64(p.LogBytes), "partition", label)
 		out.Counter("trellis_apply_work_units_total", "Work units charged by the state machine. One unit corresponds to at most about one nanosecond of CPU time.", float64(p.Work), "partition", label)
 		out.Counter("trellis_apply_over_budget_total", "Commands rejected because they exceeded their work budget, including task steps that are retried with fewer items.", float64(p.OverBudget), "partition", label)
+		out.Counter("trellis_apply_over_quota_total", "Commands rejected because they exceeded the storage quota of an application or a user.", float64(p.OverQuota), "partition", label)
 		out.Counter("trellis_apply_deferred_total", "Commands deferred to a later log entry because earlier commands exhausted the entry's work budget.", float64(p.Deferred), "partition", label)
 		out.Counter("trellis_apply_throttled_total", "Attempts of expensive writes that were postponed because the partition was congested.", float64(p.Throttled), "partition", label)
 	}

@@ -78,4 +78,5 @@ func (s *Server) collect(out metrics.Scrape) {
 		out.Gauge("trellis_backup_interval_seconds", "Interval between scheduled backups.", s.cfg.Backups.Interval.Seconds())
 	}
 	s.collectCertificates(out)
+	s.collectQuotas(out)
 }

@@ -15,8 +15,9 @@ import (
 )
 
 // conditionalMetrics lists the metrics that appear only with backups, TLS, clustering, push
-// deliveries or an object store.
+// deliveries, quotas or an object store.
 var conditionalMetrics = []string{
+	"trellis_application_quota_used_ratio",
 	"trellis_archive_dropped_bytes_total",
 	"trellis_archive_failures_total",
 	"trellis_archive_gaps_total",

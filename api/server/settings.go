@@ -43,6 +43,7 @@ type Settings struct {
 	ReplaceAfter     time.Duration `koanf:"replace-after"`
 	PurgeAfter       time.Duration `koanf:"purge-after"`
 	NewApplications  string        `koanf:"new-applications"`
+	NewQuotaMB       int64         `koanf:"new-application-quota-mb"`
 	ZeroResets       bool          `koanf:"counters-zero-resets"`
 	ClusterCert      string        `koanf:"cluster-cert"`
 	ClusterKey       string        `koanf:"cluster-key"`
@@ -230,6 +231,8 @@ func (c *Settings) check() error {
 		return fmt.Errorf("--purge-after must not be negative (got %s)", c.PurgeAfter)
 	case c.NewApplications != management.AccessOpen && c.NewApplications != management.AccessOwner:
 		return fmt.Errorf("--new-applications must be open or owner (got %q)", c.NewApplications)
+	case c.NewQuotaMB < 0 || c.NewQuotaMB > 1<<30:
+		return fmt.Errorf("--new-application-quota-mb must be between 0 and 1073741824 (got %d)", c.NewQuotaMB)
 	case (c.ClusterCert == "") != (c.ClusterKey == "") || (c.ClusterCert == "") != (c.ClusterCA == ""):
 		return fmt.Errorf("--cluster-cert, --cluster-key and --cluster-ca must be set together")
 	case (c.TLSCert == "") != (c.TLSKey == ""):
@@ -336,6 +339,7 @@ func (c *Settings) Config(log *slog.Logger) (sc Config, err error) {
 	sc.Accounts.SuperuserName, sc.SuperuserPassword, sc.Directory.Keys = c.SuperuserName, c.SuperuserPassword, c.secretKeys
 	sc.Accounts.ResetSuperuserMFA = c.SuperuserResetMFA
 	sc.Management.PurgeAfter, sc.Management.NewApplications = c.PurgeAfter, c.NewApplications
+	sc.Directory.NewApplicationQuota = c.NewQuotaMB << 20
 	sc.Transfer, sc.Query.SlowAfter = c.transfer(), c.SlowQuery
 	sc.Changes.Retention, sc.ChangesBytes = c.ChangesKeep, uint64(c.ChangesMB)<<20
 	sc.ZeroAdds = !c.ZeroResets

@@ -80,6 +80,12 @@ func TestSignInWithIdentityProvider(t *testing.T) {
 	if a := by("of-ann&ttl=derp"); a.Status != 400 || a.Str("error") != "illegal_argument" {
 		t.Errorf("%d %s", a.Status, a.Text)
 	}
+
+	w.OK(call{Method: "PUT", Path: "/acme/sandbox/users/fb_100", Token: w.Acme.Owner, Body: object{"facebook": object{"id": "100"}}})
+	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/sandbox/quota", Token: w.Super, Body: object{"bytes": 1}})
+	if a := by("of-ann"); a.Status != 200 || len(a.Get("user", "facebook").(map[string]any)) != 1 {
+		t.Errorf("a sign-in above the quota must succeed and keep the old profile: %d %s", a.Status, a.Text)
+	}
 }
 
 // fakeProviders verifies tokens by calling check. It does not support browser sign-in.

@@ -131,6 +131,9 @@ func (s *Store) Put(ctx context.Context, app entity.AppID, object string, f *Fil
 		}
 	case s.remote:
 		err = s.putObject(ctx, app, object+"/"+op.Blob.String(), op.Blob, io.NewSectionReader(f, 0, f.Size), f.Size)
+		if err != nil && fault.ClientError(err) == nil {
+			s.Drop(context.WithoutCancel(ctx), app, &op)
+		}
 	default:
 		err = s.putChunks(ctx, app, op.Blob, f)
 	}
@@ -198,12 +201,14 @@ func (s *Store) PutObject(ctx context.Context, app entity.AppID, object string, 
 // Drop removes an unattached blob without waiting for the cleanup task. It never removes a blob
 // that is attached to an entity.
 func (s *Store) Drop(ctx context.Context, app entity.AppID, op *command.AttachBlob) {
-	// There is nothing to delete in two cases. A small file is embedded in op and has not been
-	// stored yet. A file in the object store is deleted only by the cleanup task.
-	if op.Whole || s.remote {
-		return
+	// If a proposal fails, the cleanup task removes the blob later.
+	switch {
+	case op.Whole: // A small file is embedded in op and has not been stored yet.
+	case s.remote: // Only the cleanup task deletes objects, but the reserved quota can be released.
+		_ = s.propose(ctx, app, command.MarkBlobForDeletion{Blob: op.Blob})
+	default:
+		_ = s.propose(ctx, app, command.DropBlob{Blob: op.Blob})
 	}
-	_ = s.propose(ctx, app, command.DropBlob{Blob: op.Blob}) // On failure, the cleanup task removes the blob.
 }
 
 // propose proposes a command and retries with backoff while the proposal queue is full. Waiting is

@@ -161,6 +161,9 @@ var routes = map[string]string{
 	"DELETE " + app + "/collections/{collection}": "collection.drop",
 	"GET " + app + "/ratelimits":                  notRecorded,
 	"PUT " + app + "/ratelimits":                  "ratelimits.update",
+	"GET " + app + "/quota":                       notRecorded,
+	"PUT " + app + "/quota":                       "quota.update",
+	"GET " + app + "/quota/users/{who}":           notRecorded,
 
 	"GET " + app + "/sia-provider":    notRecorded,
 	"POST " + app + "/sia-provider":   "provider.set",

@@ -55,7 +55,7 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 	if err != nil {
 		return access, err
 	}
-	if err := d.ensureRoles(ctx, app, number); err != nil {
+	if err := d.Initialize(ctx, app, number); err != nil {
 		return auth.Access{}, err
 	}
 	if access.Everything() || (p.Kind == auth.AppUser && p.App != app.ID) {

@@ -100,7 +100,7 @@ func (d *Directory) findRoles(ctx context.Context, app entity.AppID, names []str
 
 // RequireRoles returns an IllegalArgument error unless the application has all the named roles.
 func (d *Directory) RequireRoles(ctx context.Context, app *Application, names []string) error {
-	if err := d.ensureRoles(ctx, &app.Application.Application, app.Number); err != nil {
+	if err := d.Initialize(ctx, &app.Application.Application, app.Number); err != nil {
 		return err
 	}
 	_, missing, err := d.findRoles(ctx, app.Number, names)

@@ -30,7 +30,7 @@ type Cluster interface {
 	Protocol() uint32
 }
 
-// Config configures a [Directory]. TestUsername, Warn and Keys are optional.
+// Config configures a [Directory]. Only CacheEntries is required.
 type Config struct {
 	TestUsername string // username of the administrator account that is reserved for testing; empty if there is none
 	CacheEntries int    // maximum number of entries in each cache
@@ -42,6 +42,8 @@ type Config struct {
 	// cluster key is used instead. That offers less protection, because the cluster key is stored
 	// alongside the encrypted data.
 	Keys [][]byte
+	// NewApplicationQuota is the storage quota of new applications, in bytes. Zero means unlimited.
+	NewApplicationQuota int64
 }
 
 // DefaultConfig returns the default configuration.

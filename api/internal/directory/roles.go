@@ -18,7 +18,7 @@ import (
 // result can differ from app.Owned, which records the setting at the time the application was
 // created.
 func (d *Directory) Owned(ctx context.Context, app auth.Application, number entity.AppID) (owned bool, err error) {
-	if err := d.ensureRoles(ctx, &app, number); err != nil {
+	if err := d.Initialize(ctx, &app, number); err != nil {
 		return false, err
 	}
 	err = d.withView(ctx, number, func(v *storage.View) error {
@@ -29,17 +29,14 @@ func (d *Directory) Owned(ctx context.Context, app auth.Application, number enti
 	return owned, err
 }
 
-// ensureRoles creates an application's default roles if they have never been created. It runs on
-// the application's first request, so no request observes the application without them.
-func (d *Directory) ensureRoles(ctx context.Context, app *auth.Application, number entity.AppID) error {
+// Initialize stores an application's initial quota and default roles if the roles have never been
+// created. It runs on the application's first request, so no request observes the application
+// without them.
+func (d *Directory) Initialize(ctx context.Context, app *auth.Application, number entity.AppID) error {
 	if _, _, ok := d.seeded.get(number); ok {
 		return nil
 	}
-	var has bool
-	err := d.withView(ctx, number, func(v *storage.View) (err error) {
-		_, has, err = storage.ReadCollectionID(v, number, "roles")
-		return wrapRead("read collection roles", err)
-	})
+	has, err := d.hasRoles(ctx, number)
 	if err == nil && !has {
 		err = d.SeedRoles(ctx, *app, number)
 	}
@@ -49,9 +46,37 @@ func (d *Directory) ensureRoles(ctx context.Context, app *auth.Application, numb
 	return err
 }
 
-// SeedRoles creates an application's default roles. It has no effect if they have been created
-// before.
+// hasRoles reports whether an application's default roles have ever been created.
+func (d *Directory) hasRoles(ctx context.Context, number entity.AppID) (has bool, err error) {
+	err = d.withView(ctx, number, func(v *storage.View) (err error) {
+		_, has, err = storage.ReadCollectionID(v, number, "roles")
+		return wrapRead("read collection roles", err)
+	})
+	return has, err
+}
+
+// setInitialQuota enables counting for an application that has no roles yet, and gives it the quota
+// of new applications. It does nothing during a rolling upgrade.
+func (d *Directory) setInitialQuota(ctx context.Context, number entity.AppID) error {
+	if d.cluster.Protocol() < command.UsageProtocol {
+		return nil
+	}
+	has, err := d.hasRoles(ctx, number)
+	if err == nil && !has {
+		_, err = d.propose(ctx, number, command.SetQuota{Bytes: &d.cfg.NewApplicationQuota, Initial: true})
+	}
+	if fault.Is(err, fault.NotFound) {
+		return nil // The application has been purged, which the creation of the roles reports.
+	}
+	return err
+}
+
+// SeedRoles stores an application's initial quota and creates its default roles. It has no effect
+// if the roles have been created before.
 func (d *Directory) SeedRoles(ctx context.Context, app auth.Application, number entity.AppID) error {
+	if err := d.setInitialQuota(ctx, number); err != nil {
+		return err
+	}
 	propose := func(op command.Op) error {
 		_, err := d.propose(ctx, number, op)
 		return err
@@ -88,7 +113,7 @@ func (d *Directory) ResetRoles(ctx context.Context, app auth.Application, number
 // updates the default settings for new collections. It calls propose to submit the command that
 // makes these changes.
 func (d *Directory) SetAccess(ctx context.Context, app auth.Application, number entity.AppID, propose func(command.Op) error) error {
-	if err := d.ensureRoles(ctx, &app, number); err != nil {
+	if err := d.Initialize(ctx, &app, number); err != nil {
 		return err
 	}
 	roles := implicitRoles(app)

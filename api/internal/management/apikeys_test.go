@@ -143,7 +143,8 @@ func TestAPIKeysCannotObtainCredentials(t *testing.T) {
 		if r.Method == "POST" || r.Method == "PUT" {
 			c.Body = object{}
 		}
-		if a := w.Request(c); secret.MatchString(a.Text) || sensitive.MatchString(r.Pattern) && a.Error() != forbidden {
+		pattern := strings.TrimSuffix(r.Pattern, "/quota/users/{who}") // This route reveals only a size.
+		if a := w.Request(c); secret.MatchString(a.Text) || sensitive.MatchString(pattern) && a.Error() != forbidden {
 			t.Errorf("%s %s with full access: %.300s", c.Method, c.Path, a.Text)
 		}
 		c.Token = limited

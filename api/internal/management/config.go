@@ -22,6 +22,7 @@ import (
 type Cluster interface {
 	cluster.Node
 	ChoosePartition() (entity.Partition, error) // selects the partition for a new application
+	Protocol() uint32                           // returns the protocol version that the cluster uses
 }
 
 // Config configures the management API.

@@ -22,6 +22,9 @@ func (c *call) deploy() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := c.initializeApplication(); err != nil {
+		return nil, err
+	}
 	return c.deploymentResponse(c.Functions.Deploy(c.Req.Context(), &c.app.Application, body, c.proposeInApplication))
 }
 

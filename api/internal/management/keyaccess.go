@@ -17,7 +17,7 @@ func (r *Route) acceptsKeys() bool {
 	if rest, ok := strings.CutPrefix(r.Pattern, anApp+"/"); ok {
 		first, _, _ := strings.Cut(rest, "/")
 		return slices.Contains([]string{
-			"_size", "{collection}", "collection", "collections", "status", "access", "branding", "config", "ratelimits", "sia-provider",
+			"_size", "{collection}", "collection", "collections", "status", "access", "branding", "config", "quota", "ratelimits", "sia-provider",
 			"import", "imports", "export", "exports", "tasks", "functions", "site", "webhooks",
 		}, first)
 	}

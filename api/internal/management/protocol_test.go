@@ -67,7 +67,7 @@ func TestAuthenticationDuringAnUpgrade(t *testing.T) {
 		lower, upper := keys.AppRange(v.Partition(), number)
 		err = v.Each(lower, upper, func(k, _ []byte) error {
 			switch keys.KindOf(k) {
-			case keys.KindAPIKey, keys.KindSession, keys.KindSessionEpoch, keys.KindAuthRecord, keys.KindAuthOwner, keys.KindAuditEvent, keys.KindAuditIndex, keys.KindAuditState:
+			case keys.KindUsage, keys.KindAPIKey, keys.KindSession, keys.KindSessionEpoch, keys.KindAuthRecord, keys.KindAuthOwner, keys.KindAuditEvent, keys.KindAuditIndex, keys.KindAuditState:
 				t.Errorf("stored the key %q", k)
 			}
 			return nil

@@ -56,7 +56,7 @@ const (
 func Routes() []Route {
 	return slices.Concat(
 		apiKeyRoutes(), sessionRoutes(), tokenRoutes(), organizationRoutes(), memberRoutes(), applicationRoutes(), adminRoutes(), systemRoutes(),
-		accountRoutes(), mfaRoutes(), passwordlessRoutes(), linkRoutes(), siteRoutes(),
+		accountRoutes(), mfaRoutes(), passwordlessRoutes(), linkRoutes(), siteRoutes(), quotaRoutes(),
 	)
 }
 

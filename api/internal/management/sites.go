@@ -50,6 +50,9 @@ func (c *call) showSite() (*wire.Response, error) {
 }
 
 func (c *call) deploySite() (*wire.Response, error) {
+	if err := c.initializeApplication(); err != nil {
+		return nil, err
+	}
 	number, err := c.Sites.Deploy(c.Req, &c.app.Application, c.proposeInApplication)
 	return c.releaseResponse("deploy site", number, err)
 }

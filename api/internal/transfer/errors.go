@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -11,7 +12,7 @@ import (
 // as a *fault.Error. It returns false for errors that a retry may resolve.
 func asLineError(err error) (*fault.Error, bool) {
 	var f *fault.Error
-	if !errors.As(err, &f) {
+	if !errors.As(err, &f) || f.Code == fault.QuotaExceeded {
 		return nil, false
 	}
 	return f, f.Code == fault.NotImplemented || f.Code != fault.TooManyRequests && fault.ClientError(err) != nil
@@ -25,6 +26,15 @@ const maxStepAttempts = 8
 func isPermanent(task *entity.Task, err error) bool {
 	code := fault.CodeOf(err)
 	return task.Attempts+1 >= maxStepAttempts || fault.ClientError(err) != nil && code != fault.TooManyRequests && code != fault.Conflict
+}
+
+// quotaError returns a QuotaExceeded error if the effect of the task's last step was rejected by a
+// quota. The job then fails, because retries would only end in a task that needs an operator.
+func quotaError(task *entity.Task) error {
+	if message, ok := strings.CutPrefix(task.LastError, string(fault.QuotaExceeded)+": "); ok {
+		return fault.New(fault.QuotaExceeded, "%s", message)
+	}
+	return nil
 }
 
 // isBadFile reports whether err indicates a corrupt or missing input file.

@@ -71,7 +71,11 @@ func step[Body any](
 	if err := h.openBody(task, &body); err != nil {
 		return Step{}, err
 	}
-	s, err := do(&body)
+	var s Step
+	err := quotaError(task)
+	if err == nil {
+		s, err = do(&body)
+	}
 	if err == nil && !s.Finish {
 		s.Body, err = h.sealBody(task.ID, &body)
 	}

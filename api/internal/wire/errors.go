@@ -89,7 +89,7 @@ func mappingFor(code fault.Code) (errorMapping, bool) {
 		return errorMapping{413, persistence + "EntityTooLargeException", 0}, true
 	case fault.PreconditionFailed:
 		return errorMapping{412, persistence + "PreconditionFailedException", 0}, true
-	case fault.ForbiddenOperation:
+	case fault.ForbiddenOperation, fault.QuotaExceeded:
 		return errorMapping{403, services + "ForbiddenServiceOperationException", 0}, true
 
 	case fault.OrganizationApplicationNotFound:
@@ -119,7 +119,7 @@ func mappingFor(code fault.Code) (errorMapping, bool) {
 
 	case fault.Rejected:
 		return errorMapping{400, "", 0}, true
-	case fault.FunctionsDisabled, fault.QuotaExceeded:
+	case fault.FunctionsDisabled:
 		return errorMapping{403, "", 0}, true
 	case fault.FunctionFailed:
 		return errorMapping{500, "", 0}, true

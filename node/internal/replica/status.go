@@ -45,10 +45,11 @@ type Status struct {
 	LogBytes uint64 `json:"logBytes"` // bytes appended to the log since startup
 	Sending  int    `json:"sending"`  // number of followers to which a snapshot is being sent
 
-	Work       uint64 `json:"work"`       // work units applied since startup
-	OverBudget uint64 `json:"overBudget"` // number of commands rejected since startup for exceeding their work budget
-	Deferred   uint64 `json:"deferred"`   // number of commands deferred to a later entry since startup
-	Throttled  uint64 `json:"throttled"`  // number of commands aborted by throttling since startup
+	Work       uint64 `json:"work"`               // work units applied since startup
+	OverBudget uint64 `json:"overBudget"`         // number of commands rejected since startup for exceeding their work budget
+	Deferred   uint64 `json:"deferred"`           // number of commands deferred to a later entry since startup
+	Throttled  uint64 `json:"throttled"`          // number of commands aborted by throttling since startup
+	OverQuota  uint64 `json:"overQuota,omitzero"` // number of commands rejected by storage quotas since startup
 }
 
 // Status returns the replica's current state and statistics.
@@ -75,6 +76,7 @@ func (r *Replica) Status() Status {
 	}
 	usage := r.machine.Usage()
 	s.Work, s.OverBudget, s.Deferred, s.Throttled = usage.Work, usage.Rejected, usage.Deferred, usage.Throttled
+	s.OverQuota = usage.OverQuota
 	if age := r.Age(); age >= 0 {
 		s.Fresh = int64(age / time.Millisecond)
 	}
