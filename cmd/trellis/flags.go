@@ -30,6 +30,7 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.Duration("shutdown-delay", process.ShutdownDelay, "time for which a clustered node fails /status but keeps serving after SIGTERM, so that load balancers can react")
 	fs.Duration("purge-after", defaults.PurgeAfter, "retention period for the data of a deleted application or organization")
 	fs.String("new-applications", defaults.NewApplications, "initial access mode of new applications: open (users have full access, as in Usergrid) or owner (users can see only their own entities); the default is owner on an exposed server")
+	fs.Int64("new-application-quota-mb", defaults.NewQuotaMB, "storage quota of each new application, including sandboxes, in MiB; 0 means unlimited")
 	fs.Bool("counters-zero-resets", defaults.ZeroResets, "reset a counter when an event increments it by 0; if false, such an event leaves the counter unchanged")
 	fs.String("cluster-cert", "", "PEM file with the TLS certificate for connections between nodes; requires --cluster-key and --cluster-ca")
 	fs.String("cluster-key", "", "PEM file with the private key for --cluster-cert")

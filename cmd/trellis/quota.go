@@ -1,0 +1,125 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// quotaState is the server's description of an application's quotas and usage, in bytes.
+type quotaState struct {
+	Bytes, UserBytes, Used, UsedByFiles uint64
+	Counting                            bool
+}
+
+func (c *functionsClient) quotaPath() string {
+	return fmt.Sprintf("/management/orgs/%s/apps/%s/quota", url.PathEscape(c.org), url.PathEscape(c.app))
+}
+
+func newQuota() *cobra.Command {
+	cmd := &cobra.Command{Use: "quota", Short: "Show and set the storage quotas of an application"}
+	cmd.AddCommand(newQuotaShow(), newQuotaSet())
+	return cmd
+}
+
+func newQuotaShow() *cobra.Command {
+	cmd := &cobra.Command{Use: "show", Short: "Show the storage quotas and usage of an application", Args: cobra.NoArgs}
+	user := cmd.Flags().String("user", "", "also show the usage of the user with this username, email address or UUID")
+	return newFunctionsCommand(cmd, func(c *functionsClient, _ []string) error {
+		var quota, ofUser quotaState
+		err := c.do(cmd.Context(), http.MethodGet, c.quotaPath(), &quota)
+		if err == nil && *user != "" {
+			err = c.do(cmd.Context(), http.MethodGet, c.quotaPath()+"/users/"+url.PathEscape(*user), &ofUser)
+		}
+		if err != nil {
+			return err
+		}
+		printQuota(cmd, &quota)
+		if *user != "" {
+			fmt.Fprintf(cmd.OutOrStdout(), "Used by %s: %s\n", escapeLine(*user), formatBytes(ofUser.Used))
+		}
+		return nil
+	})
+}
+
+func newQuotaSet() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "set",
+		Short: "Set the storage quotas of an application",
+		Long: `Set the storage quota of an application, or of each of its users. A size is an
+integer with an optional unit: KiB, MiB, GiB or TiB. The size 0 removes a quota.`,
+		Args: cobra.NoArgs,
+	}
+	cmd.Flags().String("bytes", "", "quota of the application, such as 10GiB; only the superuser can set it")
+	cmd.Flags().String("user-bytes", "", "quota of each user, such as 100MiB")
+	return newFunctionsCommand(cmd, func(c *functionsClient, _ []string) error {
+		request := map[string]uint64{}
+		for _, quota := range [...]struct{ flag, field string }{{"bytes", "bytes"}, {"user-bytes", "userBytes"}} {
+			if flag := cmd.Flag(quota.flag); flag.Changed {
+				size, ok := parseQuotaSize(flag.Value.String())
+				if !ok {
+					return fmt.Errorf("--%s must be an integer with an optional unit (KiB, MiB, GiB or TiB), and less than 8192TiB (got %q)", quota.flag, flag.Value)
+				}
+				request[quota.field] = size
+			}
+		}
+		if len(request) == 0 {
+			return errors.New("missing --bytes or --user-bytes")
+		}
+		var response struct{ Data quotaState }
+		if err := c.exchange(cmd.Context(), requestTimeout, http.MethodPut, c.quotaPath(), request, &response); err != nil {
+			return err
+		}
+		printQuota(cmd, &response.Data)
+		return nil
+	})
+}
+
+// parseQuotaSize parses a size such as "512" or "10GiB".
+func parseQuotaSize(text string) (size uint64, ok bool) {
+	shift := 0
+	for i, unit := range [...]string{"KiB", "MiB", "GiB", "TiB"} {
+		if number, found := strings.CutSuffix(text, unit); found {
+			text, shift = number, 10*(i+1)
+			break
+		}
+	}
+	n, err := strconv.ParseUint(text, 10, 64)
+	return n << shift, err == nil && n <= entity.MaxQuota>>shift
+}
+
+func printQuota(cmd *cobra.Command, q *quotaState) {
+	limit := func(size uint64) string {
+		if size == 0 {
+			return "unlimited"
+		}
+		return formatBytes(size)
+	}
+	out := cmd.OutOrStdout()
+	fmt.Fprintf(out, "Quota: %s\nQuota per user: %s\nUsed: %s (files: %s)\n", limit(q.Bytes), limit(q.UserBytes), formatBytes(q.Used), formatBytes(q.UsedByFiles))
+	switch {
+	case q.Counting:
+		fmt.Fprintln(out, "Existing data is still being counted, so quotas are not enforced yet.")
+	case q.Bytes != 0 && q.Used >= q.Bytes:
+		fmt.Fprintln(out, "The application has reached its quota, so writes that add data are rejected.")
+	}
+}
+
+// formatBytes formats a size with a binary unit, such as "1.5 GiB".
+func formatBytes(n uint64) string {
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
+	}
+	size, units := float64(n)/1024, "KMGTPE"
+	for ; size >= 1024; units = units[1:] {
+		size /= 1024
+	}
+	return fmt.Sprintf("%.1f %ciB", size, units[0])
+}

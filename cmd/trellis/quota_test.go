@@ -1,0 +1,54 @@
+package main
+
+import (
+	"net/http"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+func FuzzParseQuotaSize(f *testing.F) {
+	for text, want := range map[string]int64{"0": 0, "512": 512, "10GiB": 10 << 30, "8191TiB": 8191 << 40, "8192TiB": -1, "1.5GiB": -1, "1GB": -1, "-1": -1, "": -1} {
+		if size, ok := parseQuotaSize(text); ok != (want >= 0) || ok && size != uint64(want) {
+			f.Errorf("%q: got %d, %v; want %d", text, size, ok, want)
+		}
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if size, ok := parseQuotaSize(text); ok && size > entity.MaxQuota {
+			t.Errorf("%q: accepted %d", text, size)
+		}
+	})
+}
+
+func TestQuotaCommands(t *testing.T) {
+	t.Parallel()
+	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=1", "TRELLIS_NEW_APPLICATION_QUOTA_MB=3")
+	req, err := http.NewRequestWithContext(t.Context(), "POST", url+"/management/orgs",
+		strings.NewReader(`{"organization":"acme","username":"dana","email":"dana@example.com","password":"s3same-open"}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := retryingClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	for _, c := range []struct{ args, want string }{
+		{"show", `Quota: 3.0 MiB\nQuota per user: unlimited\nUsed: `},
+		{"set --bytes 512 --user-bytes 1GiB", `Quota: 512 B\nQuota per user: 1.0 GiB\n.*reached its quota`},
+		{"set --bytes 0", `Quota: unlimited\nQuota per user: 1.0 GiB`},
+		{"show --user nobody", `trellis: .*not found`},
+		{"set", `trellis: missing --bytes`},
+	} {
+		cmd := exec.CommandContext(t.Context(), binary, strings.Fields("quota "+c.args+" --org acme --app sandbox --url "+url)...)
+		cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
+		if out, err := cmd.CombinedOutput(); (err != nil) != strings.HasPrefix(c.want, "trellis:") || !regexp.MustCompile("(?s)"+c.want).Match(out) {
+			t.Errorf("trellis quota %s: %v; want %s, got:\n%s", c.args, err, c.want, out)
+		}
+	}
+}
