@@ -117,6 +117,19 @@ tests:
           - {labels: '{alertname="TrellisCertificateNotRenewed"}', value: 1}
           - {labels: '{alertname="TrellisPushLate"}', value: 1}
 
+  - name: an almost full application fires across a change of leader
+    interval: 1m
+    input_series:
+      - {series: 'trellis_application_quota_used_ratio{job="trellis",instance="a",application="acme/full"}', values: 0.95x9 stale}
+      - {series: 'trellis_application_quota_used_ratio{job="trellis",instance="b",application="acme/full"}', values: _x10 0.95x20}
+      - {series: 'trellis_application_quota_used_ratio{job="trellis",instance="a",application="acme/small"}', values: 0.8x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m, exp_samples: []}
+      - expr: count by (alertname, application) (ALERTS{alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="TrellisQuotaAlmostReached",application="acme/full"}', value: 1}
+
   - name: a paused cluster fires after an hour
     interval: 1m
     input_series:

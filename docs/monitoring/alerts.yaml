@@ -159,6 +159,15 @@ groups:
           meaning: A node has a different cluster secret or lacks a valid cluster certificate, or an unauthenticated client is connecting to --cluster-addr or --gossip-addr.
           action: Find the remote address in the log entry "peer rejected" or "gossip rejected". Correct that node's secret or certificate, or block the address in the firewall. See docs/operations/troubleshooting.md#rejected-peer-connections.
 
+      - alert: TrellisQuotaAlmostReached
+        expr: max by (job, application) (trellis_application_quota_used_ratio) > 0.9
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: Application {{ $labels.application }} has used {{ $value | humanizePercentage }} of its storage quota.
+          meaning: At 100%, writes that add data fail with 403 quota_exceeded. Reads, deletes and sign-ins continue.
+          action: Raise the quota with "trellis quota set", or ask the application's owner to delete data. See docs/operations/quotas.md#monitor-quotas.
+
       - alert: TrellisAuditEventsNotStored
         expr: increase(trellis_audit_events_dropped_total[15m]) > 0 or min_over_time(rate(trellis_audit_write_failures_total[2m])[5m:1m]) > 0
         labels: {severity: ticket}
