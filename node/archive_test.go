@@ -18,6 +18,7 @@ import (
 
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -209,13 +210,19 @@ func TestArchiveSurvivesAnOutageAndStaysIdle(t *testing.T) {
 
 func TestExceedingTheHoldLimitCausesAGap(t *testing.T) {
 	t.Parallel()
-	n := startArchiving(t, func(cfg *node.Config) { cfg.Archive.HoldBytes = 1 })
+	n := startArchiving(t, func(cfg *node.Config) { cfg.Archive.HoldBytes = 32 << 10 })
 	n.store.down.Store(true)
 	lastGood := time.Now()
 	n.write("a")
 	firstLost := time.Now()
-	n.write("b", "c", "d")
-	waittest.Until(t, "the log is truncated", func() bool { return n.FirstLogIndex(1) == n.Partitions()[1].Applied })
+	large := create("large")
+	large.Op.(command.CreateEntities).Items[0].JSON = fmt.Appendf(nil, `{"padding":%q}`, strings.Repeat("x", 64<<10))
+	if out, err := n.Propose(t.Context(), n.app, large); err != nil || out.Fault != nil {
+		t.Fatal(err, out.Fault)
+	}
+	exceeding := n.Partitions()[1].Applied
+	n.write("b", "c")
+	waittest.Until(t, "the log is truncated", func() bool { return n.FirstLogIndex(1) > exceeding })
 	n.store.down.Store(false)
 	n.awaitArchived()
 	n.write("e")
