@@ -151,12 +151,14 @@ func readArchive(t *testing.T, store backup.Store, cluster entity.ID, want int) 
 	}
 	all := make([]archivedTimeline, want)
 	for i, timeline := range timelines {
-		all[i].Timeline = timeline
+		if all[i].Timeline = timeline; timeline.Hash == (backup.Hash{}) {
+			t.Errorf("timeline %s has no hash", timeline.Name)
+		}
 		ranges, err := log.Segments(t.Context(), timeline.Name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		hashes := map[uint64]backup.Hash{timeline.Index: {}}
+		hashes := map[uint64]backup.Hash{timeline.Index: timeline.Hash}
 		for _, r := range ranges {
 			segment, err := log.ReadSegment(t.Context(), timeline.Name, r)
 			if err != nil {

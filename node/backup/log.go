@@ -39,6 +39,9 @@ type Timeline struct {
 	Format  int       `json:"format"`  // version of the metadata format
 	Started time.Time `json:"started"` // time by which the snapshot had been captured
 	Index   uint64    `json:"index"`   // applied index of the snapshot
+	// Hash is the hash of the entry at Index, or zero if it is unknown. It lets a leader recognize a
+	// timeline of its own history that has no segment yet.
+	Hash Hash `json:"hash,omitzero"`
 	// GapSince is set if entries were lost before this timeline. The partition cannot be restored
 	// to a time after GapSince and before Started.
 	GapSince time.Time `json:"gapSince,omitzero"`
@@ -51,7 +54,7 @@ type SegmentRange struct{ First, Last uint64 }
 type End struct {
 	Index uint64    // index of the last entry, or of the snapshot if there is no segment
 	First uint64    // index of the first entry of the last segment; 0 if there is no segment
-	Hash  Hash      // hash of the last entry; zero if there is no segment
+	Hash  Hash      // hash of the entry at Index; may be zero if there is no segment
 	Time  time.Time // latest time in the last segment, but not before the start of the timeline
 }
 
@@ -107,7 +110,8 @@ func (l Log) Probe(ctx context.Context) error {
 // StartTimeline verifies and stores a snapshot stream as the start of a new timeline. The snapshot
 // must have been captured before the call. If entries were lost, gapSince is the time of the last
 // archived entry; otherwise it is zero. The timeline exists only after its snapshot is complete.
-func (l Log) StartTimeline(ctx context.Context, snapshot io.Reader, gapSince time.Time) (Timeline, error) {
+// If hashAt is not nil, it supplies [Timeline.Hash] for the snapshot's index.
+func (l Log) StartTimeline(ctx context.Context, snapshot io.Reader, gapSince time.Time, hashAt func(index uint64) Hash) (Timeline, error) {
 	t := Timeline{Format: metadataFormat, Started: time.Now().UTC(), GapSince: gapSince.UTC()}
 	names, err := l.timelineNames(ctx)
 	if err != nil {
@@ -127,7 +131,9 @@ func (l Log) StartTimeline(ctx context.Context, snapshot io.Reader, gapSince tim
 	if h.Partition != l.Partition {
 		return Timeline{}, fmt.Errorf("snapshot belongs to partition %d, not partition %d", h.Partition, l.Partition)
 	}
-	t.Index = h.Applied
+	if t.Index = h.Applied; hashAt != nil {
+		t.Hash = hashAt(t.Index)
+	}
 	err = l.Store.Write(ctx, l.snapshotName(&t), func(w io.Writer) error {
 		_, err := storage.VerifyStream(ctx, io.TeeReader(io.MultiReader(&head, snapshot), w), discardTable)
 		return err
@@ -294,7 +300,7 @@ func (l Log) ValidEnd(ctx context.Context, t *Timeline) (End, error) {
 // end returns the end of a timeline that consists of the given segments.
 func (l Log) end(ctx context.Context, t *Timeline, segments []SegmentRange) (End, error) {
 	if len(segments) == 0 {
-		return End{Index: t.Index, Time: t.Started}, nil
+		return End{Index: t.Index, Hash: t.Hash, Time: t.Started}, nil
 	}
 	last := slices.MaxFunc(segments, compareLast)
 	s, err := l.ReadSegment(ctx, t.Name, last)

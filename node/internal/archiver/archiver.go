@@ -92,7 +92,7 @@ type position struct {
 	Timeline string      `json:"timeline"`
 	Index    uint64      `json:"index"`
 	First    uint64      `json:"first"` // first index of the last segment; 0 if there is none
-	Hash     backup.Hash `json:"hash"`  // zero if the timeline has only its snapshot
+	Hash     backup.Hash `json:"hash"`  // zero if unknown
 }
 
 // partition is the in-memory state of one partition's archive.

@@ -252,7 +252,7 @@ func (u *upload) startTimeline(ctx context.Context, broken *interruption) error 
 		u.state.nextTimeline = started.Add(timelineInterval)
 	}
 	u.state.missingSince = time.Time{}
-	u.setEnd(position{Cluster: u.store.Cluster.String(), Timeline: timeline.Name, Index: timeline.Index}, true)
+	u.setEnd(position{Cluster: u.store.Cluster.String(), Timeline: timeline.Name, Index: timeline.Index, Hash: timeline.Hash}, true)
 	u.counters.timelines.Inc()
 	log := u.log.With("partition", u.store.Partition, "timeline", timeline.Name, "index", timeline.Index, "reason", broken.reason)
 	if broken.gapSince.IsZero() {
@@ -271,7 +271,14 @@ func (u *upload) uploadSnapshot(ctx context.Context, gapSince time.Time) (backup
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout+time.Duration(size/minSnapshotRate)*time.Second)
 	defer cancel()
-	timeline, err := u.store.StartTimeline(ctx, u.guard.Reader(ctx, snapshot), gapSince)
+	timeline, err := u.store.StartTimeline(ctx, u.guard.Reader(ctx, snapshot), gapSince, func(index uint64) backup.Hash {
+		// Ignore errors: without the hash, only the task's body can identify the timeline.
+		_ = u.replica.Machine().WaitApplied(ctx, index)
+		if entries, _ := u.replica.ReadLog(index, 0); len(entries) > 0 {
+			return backup.HashEntry(entries[0])
+		}
+		return backup.Hash{}
+	})
 	if err == nil {
 		u.counters.bytes.Add(float64(size))
 	}
