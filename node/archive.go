@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // ArchiveConfig configures the archiving of the Raft logs.
@@ -124,6 +125,10 @@ func (n *Node) serveLogEntries(_ context.Context, q rpc.LogRequest) ([]rpc.LogEn
 	r := n.hosted(q.Partition)
 	if r == nil {
 		return nil, replica.NotHere(q.Partition)
+	}
+	// An empty response would tell the leader that the entry is lost.
+	if r.Applied() < q.From {
+		return nil, fault.New(fault.NoQuorum, "replica of partition %d has not applied log entry %d yet", q.Partition, q.From)
 	}
 	entries, err := r.ReadLog(q.From, servedLogBytes)
 	list := make([]rpc.LogEntry, len(entries))

@@ -68,7 +68,8 @@ type Host interface {
 	// close the stream.
 	Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error)
 	// FetchLog requests consecutive applied entries of r's partition from other nodes. If no node
-	// supplies the first entry, it returns an error only if some replica did not respond.
+	// supplies the first entry, it returns an error only if some replica did not respond or has not
+	// applied the entry yet.
 	FetchLog(ctx context.Context, r *replica.Replica, from uint64) ([]*raft.Log, error)
 }
 
