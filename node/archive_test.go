@@ -245,7 +245,7 @@ func TestShutdownArchivesTheLogAndRollbackStartsATimeline(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.start(rarely)
-	n.awaitArchived()
+	waittest.Until(t, "the first upload is done", func() bool { return n.Report().Archive[1].Lag == 0 })
 	n.write("original")
 	stop(t, n.Node)
 	if !n.archive(1)[0].has("original") {
