@@ -1,0 +1,68 @@
+//go:build e2e
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// TestExportFromThePast covers the parts of the archive commands that the runbooks do not use.
+func TestExportFromThePast(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	const password, secret = "TRELLIS_SUPERUSER_PASSWORD=correct-horse", "TRELLIS_CLUSTER_SECRET=0123456789abcdef0123456789abcdef"
+	url := startServer(t, t.TempDir(), password, secret, "TRELLIS_PARTITIONS=2",
+		"TRELLIS_BACKUP_TO="+filepath.Join(dir, "store"), "TRELLIS_BACKUP_LOG_EVERY=1s")
+	runSteps(t, []step{
+		{command: guideSetup},
+		{command: `api() { curl -sSf -o /dev/null -H "Authorization: Bearer $TOKEN" "$TRELLIS_URL$1" "${@:2}" || echo "failed: $1"; }
+			await() { for i in $(seq 120); do eval "$1" && return; sleep 0.5; done; echo "timed out: $1"; }
+			body() { trellis export --org acme --app shop -o - "$@" 2> export.log | sed '1d;$d' | grep . || cat export.log; }
+			fails() { trellis export --org acme --app shop -o failed.ndjson "$@" 2>&1 | tail -n 1; ls failed.* 2> /dev/null; }
+			await 'trellis backup list --from store 2>&1 | grep -q ^restorable'
+			early=$(date -u +%FT%T.%NZ)
+			api /management/orgs/acme/apps -d '{"name":"shop"}'
+			api /acme/shop/orders -d '{"name":"a"}'
+			api /acme/shop/users -d '{"username":"ann","password":"0pen-sesame-9"}'
+			api /acme/shop/users/ann/placed/orders/a -X POST
+			api /acme/shop/users/ann/likes/users/ann -X POST
+			api '/management/orgs/acme/apps/shop/sia-provider?provider_key=google' \
+				-d '{"issuer":"https://accounts.google.com","client_ids":["id"],"client_secret":"s3aled-value"}'
+			trellis backup --out file.tar
+			body --credentials > whole.txt
+			body --collection order --connections > orders.txt
+			at=$(date -u +%FT%T.%NZ)
+			api '/management/orgs/acme/apps/shop/collections/orders?confirm=orders' -X DELETE
+			await 'trellis backup log --from store --org acme --app shop --since $at | grep -q "FinishDrop  *orders"'`},
+		{command: `grep -c '"kind":"connection"' orders.txt; grep -c s3aled-value whole.txt`, want: "1\n1"},
+		{command: `trellis backup log --from store --org acme --app shop --since $at | awk '$4 == "orders" { print $3 }' | uniq`,
+			want: "DropCollection\nClearStep\nFinishDrop"},
+
+		// An export of the past equals the live export of that time.
+		{command: `body --from store --at $at --credentials --scratch scratch | diff whole.txt -; ls scratch`},
+		{command: `body --from file.tar --credentials | diff whole.txt -`},
+		{command: `body --from store --at $at --collection order --connections | diff orders.txt -`},
+		{command: `body --from store --at 2999-01-01T00:00:00Z > /dev/null; grep warning export.log`, want: "warning: … is after the end of the archive at …"},
+
+		{command: `TRELLIS_CLUSTER_SECRET= fails --from store`, want: "trellis: …secret-key-file or cluster-secret…"},
+		{command: `fails --from store --at $early`, want: "trellis: …application acme/shop did not exist at …"},
+		{command: `fails --from store --at 1000h`, want: "trellis: …before the oldest restorable time…nearest later valid time is …"},
+		{command: `fails --from store --at yesterday`, want: "trellis: …must be an RFC 3339 time…"},
+		{command: `fails --from store --before 999999`, want: "trellis: …does not contain entry 999999"},
+		{command: `fails --from store --collection nothing`, want: `trellis: …has no collection "nothing…"`},
+		{command: `fails --from file.tar --at $at`, want: "trellis: --at and --cluster require --from to be a store…"},
+		{command: `fails --at $at`, want: "trellis: --at requires --from"},
+		{command: `fails --connections`, want: "trellis: --connections requires --collection…"},
+
+		// A copy of the store has no writer, so any change would come from the commands.
+		{command: `cp -r store copy 2> /dev/null; cluster=$(ls copy | sed -n 's/^log-//p')
+			mkdir copy/log-00000000-0000-1000-8000-000000000001; ls -lR --full-time copy > before.txt
+			trellis backup list --from copy 2>&1 | head -n 1
+			trellis restore --from copy --cluster $cluster --at $at --data-dir restored 2>&1 | grep -c -e 'revocations' -e '^partition'
+			body --from copy --cluster $cluster --at $at --credentials | diff whole.txt -
+			ls -lR --full-time copy | diff before.txt -`,
+			want: "trellis: --cluster must be one of the clusters in copy:\n4"},
+	}, url, dir, "PATH="+binDir+":"+os.Getenv("PATH"), "TRELLIS_URL="+url, password, secret)
+}
