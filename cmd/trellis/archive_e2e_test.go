@@ -56,6 +56,22 @@ func TestExportFromThePast(t *testing.T) {
 		{command: `fails --at $at`, want: "trellis: --at requires --from"},
 		{command: `fails --connections`, want: "trellis: --connections requires --collection…"},
 
+		// An undeleted user has the same password and the same role in a team.
+		{command: `echo '{version: 1, access: owner, teams: {roles: [admin, member]}}' > teams.yaml
+			trellis apply --yes --org acme --app shop teams.yaml > apply.log 2>&1 || cat apply.log
+			ann() {
+				token=$(curl -s $TRELLIS_URL/acme/shop/token -d '{"grant_type":"password","username":"ann","password":"0pen-sesame-9"}' |
+					sed 's/.*"access_token":"\([^"]*\)".*/\1/')
+				curl -s -H "Authorization: Bearer $token" $TRELLIS_URL/acme/shop/_teams "$@" | grep -o '"role":"admin"'
+			}
+			ann -d '{"name":"crew"}' > /dev/null
+			member=$(date -u +%FT%T.%NZ)
+			api /acme/shop/users/ann -X DELETE
+			await 'trellis backup log --from store --org acme --app shop --since $member | grep -q "DeleteEntity  *users"'
+			trellis export --from store --at $member --org acme --app shop --collection users --connections --credentials -o users.ndjson
+			trellis import --org acme --app shop --credentials users.ndjson 2> import.log || cat import.log
+			ann`, want: `"role":"admin"`},
+
 		// A copy of the store has no writer, so any change would come from the commands.
 		{command: `cp -r store copy 2> /dev/null; cluster=$(ls copy | sed -n 's/^log-//p')
 			mkdir copy/log-00000000-0000-1000-8000-000000000001; ls -lR --full-time copy > before.txt
