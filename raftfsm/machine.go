@@ -390,7 +390,7 @@ func (m *Machine) applyCommand(cmd *command.Command) (result, error) {
 	if cmd.Throttled && cmd.Kind().Throttleable() {
 		run = m.executeThrottled
 	}
-	res, err := m.executeWithinQuota(cmd, run)
+	res, err := run(cmd)
 	if err := m.ledger.Err(); err != nil {
 		return result{}, err
 	}
@@ -408,9 +408,9 @@ func (m *Machine) applyCommand(cmd *command.Command) (result, error) {
 	return res, nil
 }
 
-// execute runs a command's operation and then updates any index plans that the operation found to
-// be outdated.
-func (m *Machine) execute(cmd *command.Command) (result, error) {
+// executeOp runs a command's operation and then updates any index plans that the operation found
+// to be outdated.
+func (m *Machine) executeOp(cmd *command.Command) (result, error) {
 	res, err := m.dispatch(cmd)
 	if err == nil {
 		err = m.replanOutdated(cmd)

@@ -13,15 +13,15 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// executeWithinQuota calls run. If the command's application has a quota, it reverts and rejects a
-// command that increases usage beyond that quota. Only the net effect of the whole command matters,
-// so a batch can delete data to free space for its other operations.
-func (m *Machine) executeWithinQuota(cmd *command.Command, run func(*command.Command) (result, error)) (result, error) {
+// execute calls [Machine.executeOp]. If the command's application has a quota, it reverts and
+// rejects a command that increases usage beyond that quota. Only the net effect of the whole
+// command matters, so a batch can delete data to free space for its other operations.
+func (m *Machine) execute(cmd *command.Command) (result, error) {
 	if !m.ledger.StartCommand(cmd.App) || isIrreversible(cmd.Op) {
-		return run(cmd)
+		return m.executeOp(cmd)
 	}
 	return m.atomically(func() (result, error) {
-		res, err := run(cmd)
+		res, err := m.executeOp(cmd)
 		if err == nil {
 			if err = m.ledger.Check(cmd.App); err != nil {
 				m.usage.overQuota.Add(1)
@@ -110,8 +110,9 @@ func (m *Machine) countUsage(cmd *command.Command, op *command.CountUsage) error
 	return nil
 }
 
-// countRecords adds at most limit records to the counters in u, starting at the cursor, and advances
-// the cursor. It stops early when the command has done enough work, but counts at least one record.
+// countRecords adds at most limit records to the counters in u, starting at the cursor, and
+// advances the cursor. It stops early when the command has done enough work, but counts at least
+// one record.
 func (m *Machine) countRecords(app entity.AppID, u *entity.Usage, limit uint32) error {
 	prefix, _ := keys.AppRange(m.cfg.Partition, app)
 	from := append(prefix, u.Cursor...)

@@ -233,7 +233,16 @@ func (m *usageModel) fileOp() command.Op {
 	// Uploads have one of three IDs at a time, so that their operations often meet.
 	blob, fresh := idOf(100+int(m.index/60)%50*3+m.rng.IntN(3)), idOf(10_000+int(m.index))
 	data, change := make([]byte, 200), m.upsert()
-	switch m.rng.IntN(13) {
+	switch m.rng.IntN(14) {
+	case 13:
+		move := command.MoveBlob{Object: "moved"}
+		m.each(keys.KindBlob, func(k, v []byte) {
+			if b := valueOrPanic(entity.DecodeBlob(v)); b.State == entity.BlobAttached && b.Object == "" {
+				move.Blob, _ = keys.DecodeBlob(k)
+				move.Size = b.Size
+			}
+		})
+		return move
 	case 0:
 		return command.BeginBlob{Blob: blob, Size: 200, Chunk: 200}
 	case 1:
@@ -362,6 +371,9 @@ func TestUsageMatchesARecount(t *testing.T) {
 			t.Errorf("no %s changed usage", name)
 		}
 	}
+	if changed["MoveBlob"] {
+		t.Error("moving a file changed usage")
+	}
 	if overQuota < 20 || whileCounting < 20 {
 		t.Errorf("only %d writes exceeded a quota, and %d changed usage during the count", overQuota, whileCounting)
 	}
@@ -421,6 +433,19 @@ func TestQuotaIsNotEnforcedWhileCounting(t *testing.T) {
 	f.want(fault.QuotaExceeded, entity.ID{}, newItem(1001, `{}`))
 	if u, _ := f.usage(); u.Bytes != 258*258 {
 		t.Errorf("usage is %+v, want 258 entities of 258 bytes", u)
+	}
+}
+
+func TestThrottledWriteHasNoEffectUnderAQuota(t *testing.T) {
+	f := newUsageFixture(t)
+	f.ok(command.SetQuota{Bytes: new(int64(entity.MaxQuota))})
+	var batch command.Batch
+	for i := range 50 {
+		batch.Ops = append(batch.Ops, newItem(i+1, `{"a":1}`))
+	}
+	out := f.apply(command.Command{App: 16, Budget: 50 * command.MinBudget, Throttled: true, Op: batch})[0]
+	if u, _ := f.usage(); !out.Throttled || u.Bytes != 0 || f.mustVerify().Entities != 0 {
+		t.Errorf("outcome is %+v and usage is %+v, want a throttled command without effect", out, u)
 	}
 }
 

@@ -153,8 +153,8 @@ func (l *Ledger) Fits(app entity.AppID, size int64) bool {
 	return u == nil || u.Quota == 0 || u.Counting() || u.Bytes+size <= u.Quota
 }
 
-// Waive runs write and exempts the growth that it causes from the application's quota. The growth is
-// still counted.
+// Waive runs write and exempts the growth that it causes from the application's quota. The growth
+// is still counted.
 func (l *Ledger) Waive(write func()) {
 	growth := l.growth
 	write()
