@@ -11,9 +11,10 @@ const UsageProtocol = 11
 // MaxUsageRecords is the maximum number of records that one command adds to the usage counters.
 const MaxUsageRecords = 256
 
-// SetQuota changes an application's storage quotas, which are in bytes. A nil field keeps its quota,
-// and 0 removes it. If counting is not enabled for the application, SetQuota also has the effect of
-// a [CountUsage]. It is rejected with IllegalArgument if a quota exceeds [entity.MaxQuota].
+// SetQuota changes an application's storage quotas, which are in bytes. A nil field keeps its
+// quota, and 0 removes it. If counting is not enabled for the application, SetQuota also has the
+// effect of a [CountUsage]. It is rejected with IllegalArgument if a quota exceeds
+// [entity.MaxQuota].
 type SetQuota struct {
 	Bytes, UserBytes *int64
 	// Initial restricts the command to a new application. It then has no effect if the application's
@@ -34,8 +35,9 @@ func (o SetQuota) fields(c *codec) Op {
 }
 
 // CountUsage enables counting for an application if necessary, and adds the next Limit records, but
-// at most [MaxUsageRecords], to its counters. It counts fewer records if they are large. It has no effect
-// if the count is complete or the application has been purged. Command.App must be [entity.NoApp].
+// at most [MaxUsageRecords], to its counters. It counts fewer records if they are large. It has no
+// effect if the count is complete or the application has been purged. Command.App must be
+// [entity.NoApp].
 type CountUsage struct {
 	App   entity.AppID
 	Limit uint32

@@ -18,8 +18,8 @@ const maxFileUsage = 1 << 43
 // TaskCountUsage is the kind of the periodic task that counts the existing data of applications.
 const TaskCountUsage = "count-usage"
 
-// Usage is the record of an application's storage quotas and logical usage. Usage does not depend on
-// compression, indexes or the location of files, so it is identical on all replicas.
+// Usage is the record of an application's storage quotas and logical usage. Usage does not depend
+// on compression, indexes or the location of files, so it is identical on all replicas.
 type Usage struct {
 	Quota     int64 // limit of Bytes; 0 means unlimited
 	UserQuota int64 // limit of each user's usage, in bytes; 0 means unlimited
