@@ -13,8 +13,8 @@ type replicaMove struct {
 	p           *entity.Placement
 	from, to    *node
 	zoneOverlap int   // net change in the number of replica pairs that share a zone
+	gain        int64 // reduction of the sum of the nodes' squared weights, divided by two
 	countGap    int   // difference in replica count between the source and target nodes
-	loadGap     int64 // absolute load difference between the two nodes after the move
 	movesLeader int   // 1 if the replica is the preferred leader, 0 otherwise
 }
 
@@ -22,9 +22,9 @@ type replicaMove struct {
 func (s *replicaMove) compare(o *replicaMove) int {
 	return cmp.Or(
 		cmp.Compare(s.zoneOverlap, o.zoneOverlap),
+		-cmp.Compare(s.gain, o.gain),
 		-cmp.Compare(s.countGap, o.countGap),
 		cmp.Compare(s.movesLeader, o.movesLeader),
-		cmp.Compare(s.loadGap, o.loadGap),
 		cmp.Compare(s.p.Partition, o.p.Partition),
 		cmp.Compare(s.from.ID, o.from.ID),
 		cmp.Compare(s.to.ID, o.to.ID),
@@ -36,8 +36,8 @@ func (s *replicaMove) compare(o *replicaMove) int {
 // removes the surplus replica from the source node or an equally loaded node.
 //
 // Rebalancing terminates because every move makes progress in one of two ways. Either it reduces
-// the number of replicas that share a zone, or it leaves that number unchanged and moves a replica
-// to a node that has at least two fewer replicas than the source.
+// the number of replicas that share a zone, or it leaves that number unchanged and reduces the sum
+// of the nodes' squared weights or replica counts; see [planner.improvesBalance].
 func (pl *planner) planMove() (Change, bool) {
 	var best *replicaMove
 	for i := range pl.table {
@@ -50,11 +50,11 @@ func (pl *planner) planMove() (Change, bool) {
 				s := &replicaMove{p: p, from: pl.node(r), to: to}
 				s.countGap = s.from.replicas - to.replicas
 				s.zoneOverlap = pl.zoneOverlap(p, s.from, to)
-				if s.zoneOverlap > 0 || s.zoneOverlap == 0 && s.countGap < 2 {
+				if s.zoneOverlap > 0 || s.zoneOverlap == 0 && !pl.improvesBalance(s) {
 					continue
 				}
-				load := pl.loads[p.Partition]
-				s.loadGap = max(s.from.load-to.load-2*load, to.load-s.from.load+2*load)
+				weight := pl.weights[p.Partition]
+				s.gain = int64(weight) * int64(s.from.weight-to.weight-weight)
 				if j == 0 {
 					s.movesLeader = 1
 				}
@@ -69,11 +69,33 @@ func (pl *planner) planMove() (Change, bool) {
 	}
 	replicas := append(slices.Clone(best.p.Replicas), entity.Replica{Node: best.to.ID, Number: best.p.Next, Voter: true})
 	reason := fmt.Sprintf("which holds fewer replicas than %s", best.from.ID)
-	if best.zoneOverlap < 0 {
+	forWeight := best.zoneOverlap == 0 && pl.meanWeight > 0
+	if forWeight {
+		reason = fmt.Sprintf("which has less weight than %s", best.from.ID)
+	} else if best.zoneOverlap < 0 {
 		reason = fmt.Sprintf("since %s shares its zone with another replica", best.from.ID)
 	}
 	why := fmt.Sprintf("partition %d: add %s as voter, %s", best.p.Partition, best.to.ID, reason)
-	return Change{Placement: successor(best.p, replicas, best.p.Next+1), Why: why}, true
+	return Change{Placement: successor(best.p, replicas, best.p.Next+1), Why: why, ForWeight: forWeight}, true
+}
+
+// improvesBalance reports whether a move is worth copying a replica although it does not improve
+// the spread over zones.
+//
+// For weights, the source must be more than 10% above the mean, and the replica must have at least
+// 1% of the source's weight. The target must end up lighter than the source was by 10% of the mean.
+// Without that margin, small changes of the measurements would move a replica back and forth
+// between two nodes whose weights differ by about the replica's weight.
+func (pl *planner) improvesBalance(s *replicaMove) bool {
+	if pl.incomplete || pl.moved[s.p.Partition] {
+		return false
+	}
+	if pl.meanWeight == 0 {
+		return s.countGap >= 2
+	}
+	weight, margin := pl.weights[s.p.Partition], pl.meanWeight/10
+	return s.from.weight > pl.meanWeight+margin && 100*weight >= s.from.weight &&
+		s.to.weight+weight+margin < s.from.weight
 }
 
 // movable reports whether a partition is fully replicated on healthy nodes, which is required for a

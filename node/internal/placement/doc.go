@@ -25,7 +25,8 @@
 //
 // A partition has Replication replicas, each on a different active, live node, or fewer if there
 // are not enough nodes. A node receives replicas only after it has a replica of the system
-// partition. Nodes are chosen by zone diversity first, then by replica count, then by load.
+// partition, and only if twice the replica's size is free above its reserve. Nodes are chosen by
+// zone diversity first, then by [Weight], then by replica count.
 //
 //   - A change adds at most one replica to a partition, with the highest replica number. The next
 //     change waits until that replica is a voter.
@@ -44,7 +45,8 @@
 //     unfinished change. Second, a replica is added if the live replicas are not a majority of the
 //     planned ones, because the group could otherwise not remove any server.
 //   - Replicas are rebalanced one at a time, and only when the whole cluster is settled and needs
-//     no repair. A brief node outage never triggers a move.
+//     no repair. A brief node outage never triggers a move. Moves balance the nodes' weights, or
+//     their replica counts while all weights are 0.
 //
 // The first replica in a placement is the preferred leader. It is on an active, live node if
 // possible, and preferred leaders are distributed evenly across nodes. A brief outage does not

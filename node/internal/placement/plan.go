@@ -21,7 +21,18 @@ type Node struct {
 	// Departing is set for a removed member that is still running. Such a member keeps its replica
 	// of the system partition, which it needs to serve requests until it exits.
 	Departing bool
+	// SpareBytes is the node's free disk space above its reserve. If it is nil, the space is unknown
+	// and does not restrict placement.
+	SpareBytes *uint64
 }
+
+// spaceFactor is the free space that a node needs to receive a replica, as a multiple of the
+// replica's size. A snapshot is first spooled to a file and then copied into the database.
+const spaceFactor = 2
+
+// Fits reports whether a replica of the given size can be added to a node that has spare bytes of
+// free space above its reserve.
+func Fits(size, spare uint64) bool { return spaceFactor*size < spare }
 
 // Cluster is the input to Plan. The order of its slices does not matter.
 type Cluster struct {
@@ -31,9 +42,17 @@ type Cluster struct {
 	// If a partition has no known leader, the comparison uses the configuration that its last
 	// leader reported. A partition whose configuration has never been reported is unsettled.
 	Unsettled map[entity.Partition]bool
-	// Load is the size of each partition, in bytes or entities. If it is nil, all partitions are
-	// assumed to have the same size.
-	Load         map[entity.Partition]int64
+	// Weights holds the weight of each application partition; see [Weights]. While all weights are
+	// 0, the planner balances replica counts instead.
+	Weights map[entity.Partition]Weight
+	Bytes   map[entity.Partition]uint64 // size of one replica of each partition
+	// Incomplete is set if Weights or the nodes' free space may be wrong because a report is
+	// missing. Replicas are then not moved for balance.
+	Incomplete bool
+	// RecentlyMoved marks the partitions that were moved for weight within [MoveInterval]. They are
+	// not moved for balance.
+	RecentlyMoved map[entity.Partition]bool
+
 	Replication  int // number of voters per application partition
 	SystemVoters int // maximum number of voters in the system partition
 }
@@ -42,6 +61,7 @@ type Cluster struct {
 type Change struct {
 	Placement entity.Placement
 	Why       string // human-readable explanation for the log
+	ForWeight bool   // whether the change starts a move that balances weights
 }
 
 // Plan returns new placements for the partitions that need a change. It returns nil if no change is
@@ -62,6 +82,9 @@ func Plan(c Cluster) []Change {
 		}
 		if change, ok := pl.repair(&pl.table[i]); ok {
 			changes = append(changes, change)
+			if change.Placement.Next > pl.table[i].Next {
+				pl.reserveSpace(&change.Placement)
+			}
 			pl.replace(&pl.table[i], change.Placement)
 		}
 	}
@@ -80,9 +103,10 @@ func Plan(c Cluster) []Change {
 // node is a cluster member together with statistics about its assigned replicas.
 type node struct {
 	Node
-	replicas    int   // number of application partition replicas on the node
-	load        int64 // total load of the node's application partition replicas
-	leaderCount int   // number of application partitions whose preferred leader is on the node
+	replicas    int    // number of application partition replicas on the node
+	weight      Weight // total weight of the node's application partition replicas
+	incoming    uint64 // total size of the replicas that the node may still be receiving, in bytes
+	leaderCount int    // number of application partitions whose preferred leader is on the node
 }
 
 // usable reports whether the node is active and not dead, and can therefore host replicas
@@ -96,7 +120,11 @@ type planner struct {
 	system      *entity.Placement  // placement of the system partition; nil if unknown
 	table       []entity.Placement // application partitions, sorted by number
 	unsettled   map[entity.Partition]bool
-	loads       map[entity.Partition]int64
+	weights     map[entity.Partition]Weight
+	meanWeight  Weight // mean weight of the usable nodes; 0 if replica counts are balanced instead
+	bytes       map[entity.Partition]uint64
+	incomplete  bool
+	moved       map[entity.Partition]bool
 	replication int
 	voters      int
 	usable      int // number of usable nodes
@@ -106,7 +134,10 @@ func newPlanner(c Cluster) *planner {
 	pl := &planner{
 		byID:        make(map[entity.NodeID]*node, len(c.Nodes)),
 		unsettled:   c.Unsettled,
-		loads:       c.Load,
+		weights:     c.Weights,
+		bytes:       c.Bytes,
+		incomplete:  c.Incomplete,
+		moved:       c.RecentlyMoved,
 		replication: max(1, c.Replication),
 		voters:      max(1, c.SystemVoters),
 	}
@@ -130,8 +161,30 @@ func newPlanner(c Cluster) *planner {
 	slices.SortFunc(pl.table, func(a, b entity.Placement) int { return cmp.Compare(a.Partition, b.Partition) })
 	for i := range pl.table {
 		pl.count(&pl.table[i], 1)
+		if pl.unsettled[pl.table[i].Partition] {
+			pl.reserveSpace(&pl.table[i])
+		}
 	}
+	for _, n := range pl.nodes {
+		if n.usable() {
+			pl.meanWeight += n.weight
+		}
+	}
+	pl.meanWeight /= Weight(max(1, pl.usable))
 	return pl
+}
+
+// reserveSpace records that the newest replica of p may not have received its data yet, so that
+// concurrent changes do not rely on the same free space.
+func (pl *planner) reserveSpace(p *entity.Placement) {
+	if order := byNumber(p.Replicas); len(order) > 0 {
+		pl.node(p.Replicas[order[len(order)-1]]).incoming += pl.bytes[p.Partition]
+	}
+}
+
+// hasSpace reports whether n has enough free disk space to receive a replica of p.
+func (pl *planner) hasSpace(n *node, p *entity.Placement) bool {
+	return n.SpareBytes == nil || Fits(n.incoming+pl.bytes[p.Partition], *n.SpareBytes)
 }
 
 // node returns the node that hosts r. An unknown node is treated as removed.
@@ -150,7 +203,7 @@ func (pl *planner) count(p *entity.Placement, sign int) {
 	for i, r := range p.Replicas {
 		n := pl.node(r)
 		n.replicas += sign
-		n.load += int64(sign) * pl.loads[p.Partition]
+		n.weight += Weight(sign) * pl.weights[p.Partition]
 		if i == 0 {
 			n.leaderCount += sign
 		}

@@ -171,14 +171,19 @@ func (pl *planner) candidates(p *entity.Placement) []*node {
 		}
 	}
 	for _, n := range pl.nodes {
-		if _, hasReplica := p.Replica(n.ID); !hasReplica && n.usable() && !n.Down && pl.hasSystemReplica(n) {
+		if _, hasReplica := p.Replica(n.ID); !hasReplica && n.usable() && !n.Down && pl.hasSystemReplica(n) && pl.hasSpace(n, p) {
 			all = append(all, n)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b *node) int {
-		return cmp.Or(cmp.Compare(zone[a.Zone], zone[b.Zone]), cmp.Compare(a.replicas, b.replicas), cmp.Compare(a.load, b.load))
+		return cmp.Or(cmp.Compare(zone[a.Zone], zone[b.Zone]), compareLoad(a, b))
 	})
 	return all
+}
+
+// compareLoad orders nodes by weight, and then by their number of replicas.
+func compareLoad(a, b *node) int {
+	return cmp.Or(cmp.Compare(a.weight, b.weight), cmp.Compare(a.replicas, b.replicas))
 }
 
 // hasSystemReplica reports whether n is assigned a replica of the system partition, and therefore
@@ -192,9 +197,16 @@ func (pl *planner) hasSystemReplica(n *node) bool {
 }
 
 // leastNeeded returns the index of the replica to drop when p has too many replicas on active, live
-// nodes. It finds the zone with the most replicas of p and, within that zone, picks the replica
-// whose node hosts the most replicas. In a tie, it avoids picking the preferred leader.
+// nodes. It finds the zone with the most replicas of p and, within that zone, picks the replica on
+// the most loaded node. In a tie, it avoids picking the preferred leader.
+//
+// A replica on an unreachable node is dropped first, because the group could lose its majority if
+// it gave up a reachable replica instead.
 func (pl *planner) leastNeeded(p *entity.Placement) int {
+	down := func(r entity.Replica) bool { return pl.node(r).usable() && pl.node(r).Down }
+	if i := slices.IndexFunc(p.Replicas, down); i >= 0 {
+		return i
+	}
 	zone := make(map[string]int)
 	for _, r := range p.Replicas {
 		if n := pl.node(r); n.usable() {
@@ -212,7 +224,7 @@ func (pl *planner) leastNeeded(p *entity.Placement) int {
 			continue
 		}
 		w := pl.node(p.Replicas[worst])
-		if cmp.Or(cmp.Compare(zone[n.Zone], zone[w.Zone]), cmp.Compare(n.replicas, w.replicas), cmp.Compare(i, worst)) > 0 {
+		if cmp.Or(cmp.Compare(zone[n.Zone], zone[w.Zone]), compareLoad(n, w), cmp.Compare(i, worst)) > 0 {
 			worst = i
 		}
 	}

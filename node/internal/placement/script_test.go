@@ -22,7 +22,7 @@ import (
 //
 //	table
 //	0 a#1 b#2-
-//	1 a#1 b#2 unsettled load=7
+//	1 a#1 b#2 unsettled weight=7 bytes=100 moved
 //
 // The "plan" directive prints the changes of a single plan. "settle" applies plans, treating each
 // change as completed, until no changes remain. "initial" computes the placements for a new
@@ -41,6 +41,7 @@ func TestPlan(t *testing.T) {
 				parseTable(t, d.Input, &c)
 				return ""
 			case "plan":
+				c.Incomplete = d.HasArg("incomplete")
 				changes := Plan(c)
 				if len(changes) == 0 {
 					return "nothing"
@@ -153,7 +154,10 @@ func parseNodes(t *testing.T, input string) []Node {
 		n := Node{Member: entity.Member{ID: entity.NodeID(words[0]), State: entity.Active}}
 		for _, word := range words[1:] {
 			zone, isZone := strings.CutPrefix(word, "zone=")
+			spare, isSpare := strings.CutPrefix(word, "spare=")
 			switch {
+			case isSpare:
+				n.SpareBytes = new(parseNumber(t, spare))
 			case isZone:
 				n.Zone = zone
 			case word == "draining":
@@ -176,22 +180,21 @@ func parseNodes(t *testing.T, input string) []Node {
 }
 
 func parseTable(t *testing.T, input string, c *Cluster) {
-	c.Placements, c.Unsettled, c.Load = nil, map[entity.Partition]bool{}, map[entity.Partition]int64{}
+	c.Placements, c.Unsettled, c.RecentlyMoved = nil, map[entity.Partition]bool{}, map[entity.Partition]bool{}
+	c.Weights, c.Bytes = map[entity.Partition]Weight{}, map[entity.Partition]uint64{}
 	for line := range strings.Lines(input) {
 		words := strings.Fields(line)
-		n, err := strconv.ParseUint(words[0], 10, 32)
-		if err != nil {
-			t.Fatal(err)
-		}
-		p := entity.Placement{Partition: entity.Partition(n), Version: 1, Formed: true, Next: 1}
+		p := entity.Placement{Partition: entity.Partition(parseNumber(t, words[0])), Version: 1, Formed: true, Next: 1}
 		var replicas []string
 		for _, word := range words[1:] {
-			load, isLoad := strings.CutPrefix(word, "load=")
+			name, value, _ := strings.Cut(word, "=")
 			switch {
-			case isLoad:
-				if c.Load[p.Partition], err = strconv.ParseInt(load, 10, 64); err != nil {
-					t.Fatal(err)
-				}
+			case name == "weight":
+				c.Weights[p.Partition] = Weight(parseNumber(t, value))
+			case name == "bytes":
+				c.Bytes[p.Partition] = parseNumber(t, value)
+			case word == "moved":
+				c.RecentlyMoved[p.Partition] = true
 			case word == "unsettled":
 				c.Unsettled[p.Partition] = true
 			case word == "unformed":
@@ -206,6 +209,14 @@ func parseTable(t *testing.T, input string, c *Cluster) {
 		}
 		c.Placements = append(c.Placements, p)
 	}
+}
+
+func parseNumber(t *testing.T, text string) uint64 {
+	n, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
 }
 
 func parseReplicas(t *testing.T, words []string) []entity.Replica {

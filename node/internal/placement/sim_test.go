@@ -432,7 +432,10 @@ func (w *world) injectEvent() {
 			h.State = to
 		}
 	}
-	switch rapid.SampledFrom([]string{"join", "kill", "kill", "kill", "revive", "revive", "drain", "activate", "remove"}).Draw(w.t, "event") {
+	switch rapid.SampledFrom([]string{"join", "kill", "kill", "kill", "revive", "revive", "drain", "activate", "remove", "set replicas"}).Draw(w.t, "event") {
+	case "set replicas":
+		w.c.Replication = rapid.SampledFrom([]int{3, 5}).Draw(w.t, "replication")
+		w.logf("replication is set to %d", w.c.Replication)
 	case "join":
 		if w.groups[0].leader != "" && len(w.hosts) < 9 {
 			w.logf("%s joins", w.join().ID)
@@ -618,8 +621,9 @@ func anyCluster(t *rapid.T) Cluster {
 		Replication:  rapid.IntRange(1, 5).Draw(t, "replication"),
 		SystemVoters: rapid.IntRange(1, 7).Draw(t, "system voters"),
 		Unsettled:    map[entity.Partition]bool{},
-		Load:         map[entity.Partition]int64{},
+		Weights:      map[entity.Partition]Weight{},
 	}
+	maxWeight := rapid.SampledFrom([]int{0, 3, 1000}).Draw(t, "maximum weight")
 	zones := rapid.SampledFrom([][]string{{""}, {"north", "south"}, {"", "north", "south", "west"}}).Draw(t, "zones")
 	for i := range rapid.IntRange(1, 8).Draw(t, "nodes") {
 		n := Node{Member: entity.Member{ID: entity.NodeID(fmt.Sprintf("n%d", i+1))}}
@@ -639,7 +643,7 @@ func anyCluster(t *rapid.T) Cluster {
 		p.Next = 9
 		c.Placements = append(c.Placements, p)
 		c.Unsettled[p.Partition] = rapid.IntRange(0, 5).Draw(t, "unsettled") == 0
-		c.Load[p.Partition] = int64(rapid.IntRange(0, 3).Draw(t, "load"))
+		c.Weights[p.Partition] = Weight(rapid.IntRange(0, maxWeight).Draw(t, "weight"))
 	}
 	return c
 }
