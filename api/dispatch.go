@@ -67,6 +67,10 @@ type Parts struct {
 	// Audit, which may be nil, receives each request that this node responds to, with its error.
 	Audit func(*wire.Request, error)
 
+	// CountRequest, which may be nil, is called for each request to an application that this node
+	// serves or rejects because of a rate limit. It must not block.
+	CountRequest func(app entity.AppID, write, rateLimited bool)
+
 	// Peers returns the other live nodes. The server exchanges request counts with them to enforce
 	// rate limits across the cluster.
 	Peers func() []string
@@ -245,7 +249,7 @@ func (p *Parts) application(req *wire.Request, segments []string) (*wire.Respons
 	if req.Stale() && path != nil && p.tables.applications.find(path).requiresFresh() {
 		return nil, errRequiresFresh
 	}
-	if err := p.checkRateLimits(req, app); err != nil {
+	if err := p.admit(req, app); err != nil {
 		return nil, err
 	}
 	req.App = app

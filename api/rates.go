@@ -65,6 +65,16 @@ func policies(req *wire.Request, app *wire.Application) (all []policy) {
 	return all
 }
 
+// admit checks the rate limits of an application request, and counts the request in the
+// application's statistics.
+func (p *Parts) admit(req *wire.Request, app *wire.Application) error {
+	err := p.checkRateLimits(req, app)
+	if p.CountRequest != nil {
+		p.CountRequest(app.Number, req.Method() != "GET", err != nil)
+	}
+	return err
+}
+
 // checkRateLimits counts an application request against its rate limits and returns a
 // TooManyRequests error if any limit is exceeded. It reports the remaining quota in response
 // headers, as specified by draft-ietf-httpapi-ratelimit-headers-10.
@@ -100,7 +110,7 @@ func (p *Parts) countAuthFailure(req *wire.Request, segments []string, authErr e
 	}
 	app, _, err := p.resolve(req.Context(), segments)
 	if err == nil {
-		err = p.checkRateLimits(req, app)
+		err = p.admit(req, app)
 	}
 	if fault.Is(err, fault.TooManyRequests) {
 		return err

@@ -64,7 +64,7 @@ func TestStateWithoutItsLogIsNotCaughtUp(t *testing.T) {
 	})
 	c.start(3, 0, 1, 2)
 	c.app(0, "acme")
-	other, err := c.nodes[0].ChoosePartition()
+	other, err := c.nodes[0].ChoosePartition(false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -463,7 +463,7 @@ func TestReplicasMoveToRemainingNodes(t *testing.T) {
 	for i := range 8 {
 		c.write(i%4, app, fmt.Sprint("thing", i))
 	}
-	p, err := c.nodes[0].ChoosePartition()
+	p, err := c.nodes[0].ChoosePartition(false)
 	if err != nil {
 		t.Fatal(err)
 	}

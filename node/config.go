@@ -37,8 +37,11 @@ type Config struct {
 	// set, the node joins an existing cluster instead.
 	Expect int
 
-	Replication  int           // number of replicas per partition, if the cluster has enough nodes
+	Replication  int           // number of replicas per partition until [Node.SetReplication] is called
 	ReplaceAfter time.Duration // time that a node may be down before its replicas are moved to other nodes
+	// MinWeightBytes is the total size of the application partitions below which their sizes do not
+	// affect placement.
+	MinWeightBytes uint64
 	// NameWait is the maximum time that a joining node keeps retrying while its name is in use by
 	// another node. Waiting helps if the other node has failed and the cluster has not detected the
 	// failure yet.
@@ -98,16 +101,17 @@ type WriteScheduler interface {
 // Log and Halt.
 func DefaultConfig(dir string) Config {
 	return Config{
-		Partitions:    8,
-		Storage:       storage.DefaultConfig(dir),
-		QueueCommands: 8192,
-		QueueBytes:    64 << 20,
-		EntryCommands: 256,
-		EntryBytes:    1 << 20,
-		Expect:        1,
-		Replication:   3,
-		ReplaceAfter:  5 * time.Minute,
-		NameWait:      30 * time.Second,
+		Partitions:     8,
+		Storage:        storage.DefaultConfig(dir),
+		QueueCommands:  8192,
+		QueueBytes:     64 << 20,
+		EntryCommands:  256,
+		EntryBytes:     1 << 20,
+		Expect:         1,
+		Replication:    3,
+		ReplaceAfter:   5 * time.Minute,
+		MinWeightBytes: 1 << 30,
+		NameWait:       30 * time.Second,
 		// ProposeTimeout equals the timeout for API requests, so that a proposal can reuse the
 		// deadline of the API request that it serves instead of starting its own timer.
 		ProposeTimeout:  15 * time.Second,

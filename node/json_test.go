@@ -10,8 +10,9 @@ import (
 // not change, because nodes of different releases exchange them.
 func TestJSONMessagesAreStable(t *testing.T) {
 	goldentest.CompareJSON(t, "json.golden", map[string]any{
-		"report response": Report{},
-		"tasks response":  TaskList{},
-		"digest response": ReplicaDigest{},
+		"applications response": applicationReport{},
+		"report response":       Report{},
+		"tasks response":        TaskList{},
+		"digest response":       ReplicaDigest{},
 	})
 }

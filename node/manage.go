@@ -235,11 +235,12 @@ func (n *Node) newlyFormed(table []entity.Placement, reports []Report) []entity.
 
 // replan runs the placement planner and writes the resulting changes to the placement table.
 func (n *Node) replan(ctx context.Context, members []entity.Member, table []entity.Placement, reports []Report) error {
-	now := time.Now()
-	in := placement.Cluster{
-		Placements: table, Unsettled: map[entity.Partition]bool{}, Load: map[entity.Partition]int64{},
-		Replication: n.cfg.Replication, SystemVoters: systemVoters,
+	replication, err := n.replication()
+	if err != nil {
+		return err
 	}
+	now := time.Now()
+	in := placement.Cluster{Placements: table, Unsettled: map[entity.Partition]bool{}, Replication: replication, SystemVoters: systemVoters}
 	for _, m := range members {
 		down := !n.alive(m.ID)
 		if _, known := n.lastSeen[m.ID]; !down || !known {
@@ -256,11 +257,15 @@ func (n *Node) replan(ctx context.Context, members []entity.Member, table []enti
 			in.Unsettled[pl.Partition] = true
 		}
 	}
+	n.addLoads(&in, reports)
 	changes := placement.Plan(in)
 	list := make([]entity.Placement, len(changes))
 	for i, c := range changes {
 		n.log.Info("changing partition placement", "partition", c.Placement.Partition, "why", c.Why)
 		list[i] = c.Placement
+		if c.ForWeight {
+			n.movedForWeight[c.Placement.Partition] = now
+		}
 	}
 	return n.setPlacements(ctx, list)
 }

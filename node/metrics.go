@@ -28,6 +28,8 @@ func newCounters(reg prometheus.Registerer) counters {
 // collect reports the metrics that are read from the node's state at each scrape.
 func (n *Node) collect(out metrics.Scrape) {
 	n.collectPartitions(out)
+	n.collectLoads(out)
+	n.collectApplications(out)
 	n.collectStorage(out)
 	n.collectCluster(out)
 	n.collectTasks(out)
@@ -58,6 +60,17 @@ func (n *Node) collectPartitions(out metrics.Scrape) {
 		out.Counter("trellis_apply_over_quota_total", "Commands rejected because they exceeded the storage quota of an application or a user.", float64(p.OverQuota), "partition", label)
 		out.Counter("trellis_apply_deferred_total", "Commands deferred to a later log entry because earlier commands exhausted the entry's work budget.", float64(p.Deferred), "partition", label)
 		out.Counter("trellis_apply_throttled_total", "Attempts of expensive writes that were postponed because the partition was congested.", float64(p.Throttled), "partition", label)
+	}
+}
+
+func (n *Node) collectLoads(out metrics.Scrape) {
+	loads, weights := *n.loads.Load(), *n.weights.Load()
+	for _, r := range n.running() {
+		p := r.Partition()
+		label := fmt.Sprint(p)
+		out.Gauge("trellis_partition_bytes", "Estimated disk space used by the replica's state, in bytes. Recent writes are included after a delay.", float64(loads[p].Bytes), "partition", label)
+		out.Counter("trellis_partition_apply_seconds_total", "Time that the replica's state machine has spent applying entries. A rate near 1 means that the partition cannot accept more writes.", r.ApplyTime().Seconds(), "partition", label)
+		out.Gauge("trellis_partition_weight", "The partition's share of all data plus its share of all apply time in the last hour. Replicas are moved to balance the sums of the nodes' weights.", weights[p].Float(), "partition", label)
 	}
 }
 

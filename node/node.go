@@ -64,6 +64,11 @@ type Node struct {
 
 	space atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
 
+	loads   atomic.Pointer[Loads]   // latest measurements of the local replicas
+	weights atomic.Pointer[weights] // latest weights of all application partitions
+	traffic traffic
+	ranking applicationRanking
+
 	removalSeen chan struct{} // wakes keepRegistered; has a capacity of one
 	removed     chan struct{} // closed after the node's removal from the cluster; see Removed
 
@@ -77,7 +82,10 @@ type Node struct {
 	// converged holds, for each partition, the latest placement version that the partition's Raft
 	// configuration is known to have matched. It is used only by manageLoop.
 	converged map[entity.Partition]uint64
-	dropping  []entity.Partition // partitions whose local replica could not be deleted; used only by hostLoop
+	// movedForWeight holds the time at which each partition was last moved for its weight. It is
+	// used only by manageLoop.
+	movedForWeight map[entity.Partition]time.Time
+	dropping       []entity.Partition // partitions whose local replica could not be deleted; used only by hostLoop
 
 	workCtx  context.Context // context for background goroutines
 	stopWork context.CancelFunc
@@ -105,6 +113,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.counters = newCounters(cfg.Metrics)
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
+	n.loads.Store(&Loads{})
+	n.weights.Store(&weights{})
+	n.movedForWeight = map[entity.Partition]time.Time{}
 	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
 	n.cfg.Storage.NodeName = cfg.Name
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
@@ -136,7 +147,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), store.Close())
 	}
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
-	for _, job := range []func(context.Context){n.watchSpace, n.refreshLoop} {
+	for _, job := range []func(context.Context){n.watchSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic} {
 		n.work.Go(func() { job(n.workCtx) })
 	}
 	if n.archiver != nil {
@@ -484,22 +495,6 @@ func (n *Node) readRoute(app entity.AppID) (entity.Partition, bool, error) {
 	view := n.store.State().View(entity.System)
 	p, _, found, err := storage.ReadRoute(view, app)
 	return p, found, errors.Join(err, view.Close())
-}
-
-// ChoosePartition returns the partition with the fewest applications, for use by a new application.
-func (n *Node) ChoosePartition() (entity.Partition, error) {
-	view := n.store.State().View(entity.System)
-	counts, err := storage.ApplicationCounts(view)
-	if err = errors.Join(err, view.Close()); err != nil {
-		return 0, fmt.Errorf("count applications: %w", err)
-	}
-	best := entity.Partition(1)
-	for p := range entity.Partition(n.cluster.Partitions) {
-		if counts[p+1] < counts[best] {
-			best = p + 1
-		}
-	}
-	return best, nil
 }
 
 // scheduleMarkers periodically creates a marker (a checkpoint that allows log truncation) for each

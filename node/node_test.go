@@ -63,7 +63,7 @@ func create(name string) command.Command {
 // newApp creates an organization with one application and returns the application's ID.
 func newApp(t testing.TB, n *node.Node, name string) entity.AppID {
 	t.Helper()
-	p, err := n.ChoosePartition()
+	p, err := n.ChoosePartition(true)
 	if err != nil {
 		t.Fatal(err)
 	}

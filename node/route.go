@@ -47,7 +47,7 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 		cmd.Budget = command.DefaultBudget
 	}
 	if cmd.Protocol() > protocol {
-		return command.Outcome{}, fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
+		return command.Outcome{}, errNotUpgraded()
 	}
 	if cmd.Request == (command.RequestID{}) {
 		cmd.Request = command.RequestID(entity.NewID())
@@ -72,6 +72,10 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	out, err := n.propose(ctx, p, data)
 	out.Reword()
 	return out, err
+}
+
+func errNotUpgraded() error {
+	return fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
 }
 
 // propose sends an encoded command to the leader of partition p and retries until a leader
@@ -226,6 +230,7 @@ func (n *Node) services() rpc.Services {
 		Spool:        n.serveSpool,
 		LogEntries:   n.serveLogEntries,
 		Report:       func() any { return n.Report() },
+		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.reportApplications(q) },
 		Tasks:        func() (any, error) { return n.localTasks() },
 	}
 }

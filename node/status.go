@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -25,6 +26,7 @@ type Report struct {
 	Archive []ArchiveStatus `json:"archive,omitempty"`
 	// Space is nil if the node cannot measure its free disk space or runs release 0.1.0.
 	Space *DiskSpace `json:"space,omitempty"`
+	Loads Loads      `json:"loads,omitempty"` // measurements of the local replicas; omitted by release 0.1.0
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -42,6 +44,7 @@ func (n *Node) Report() Report {
 		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.diskFull.Load(), Space: n.space.Load(),
 		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
 		Archive: n.archiveStatus(),
+		Loads:   *n.loads.Load(),
 	}
 }
 
@@ -59,11 +62,13 @@ type ClusterStatus struct {
 	Replication int // number of replicas per application partition, if the cluster has enough nodes
 	Members     []MemberStatus
 	Placements  []entity.Placement
+	Loads       Loads                                 // measurements of the partitions, according to the reports
+	Weights     map[entity.Partition]placement.Weight // weights of the application partitions
 }
 
 // StuckPartitions returns the application partitions whose replicas cannot be moved off the given
 // draining node. A partition is stuck if every node that could take over the replica already has a
-// replica of that partition.
+// replica of that partition or lacks the disk space for it.
 func (s *ClusterStatus) StuckPartitions(from entity.NodeID) (stuck []entity.Partition) {
 	for i := range s.Placements {
 		p := &s.Placements[i]
@@ -76,13 +81,22 @@ func (s *ClusterStatus) StuckPartitions(from entity.NodeID) (stuck []entity.Part
 				continue
 			}
 			_, has := p.Replica(m.ID)
-			others, free = others+1, free || !has
+			if has {
+				others++
+			} else if s.hasSpace(m.Report, p.Partition) {
+				free = true
+			}
 		}
 		if !free && others < s.Replication {
 			stuck = append(stuck, p.Partition)
 		}
 	}
 	return stuck
+}
+
+// hasSpace reports whether the node that sent r, which may be nil, can store a replica of p.
+func (s *ClusterStatus) hasSpace(r *Report, p entity.Partition) bool {
+	return r == nil || r.spareBytes() == nil || placement.Fits(s.Loads[p].Bytes, *r.spareBytes())
 }
 
 // FailureTolerance returns the number of node failures that partition p can currently tolerate
@@ -135,9 +149,15 @@ func (n *Node) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	if err != nil {
 		return ClusterStatus{}, err
 	}
-	s := ClusterStatus{Cluster: n.store.Identity().Cluster, Protocol: protocol, Replication: n.cfg.Replication, Placements: table}
+	s := ClusterStatus{Cluster: n.store.Identity().Cluster, Protocol: protocol, Placements: table}
+	if s.Replication, err = n.replication(); err != nil {
+		return ClusterStatus{}, err
+	}
+	fetched := n.fetchReports(ctx, members)
+	s.Loads = mergeLoads(fetched)
+	s.Weights = placement.Weights(s.Loads, n.cfg.MinWeightBytes)
 	reports := map[entity.NodeID]*Report{}
-	for _, r := range n.fetchReports(ctx, members) {
+	for _, r := range fetched {
 		reports[r.Node] = &r
 	}
 	for _, m := range members {

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"strconv"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -21,6 +23,8 @@ func systemRoutes(n *node.Node, queries *query.Engine) []wire.Route {
 		{Method: "GET", Pattern: "/system/backup", Handle: withNode(sendBackup)}, // streams a backup of all partitions
 		// This route returns the cluster members, replica placement and node health.
 		{Method: "GET", Pattern: cluster, Handle: withNode(showCluster), Diagnostic: true},
+		{Method: "PUT", Pattern: cluster + "/settings", Handle: withNode(setClusterSettings)},
+		{Method: "GET", Pattern: "/system/applications", Handle: withNode(listApplications), Diagnostic: true},
 		// This route compares the state hashes of all replicas of a partition.
 		{Method: "GET", Pattern: cluster + "/verify/{partition}", Handle: withNode(verify)},
 		{Method: "PUT", Pattern: cluster + "/resume", Handle: withNode(resume)},                   // ends the pause of a restored cluster
@@ -46,7 +50,10 @@ func systemDescriptions() []wire.Description {
 	return []wire.Description{
 		{Routes: []string{"GET /system/backup"}, Doc: "Downloads a backup of all data in the cluster. Used by `trellis backup`.", Content: backupType},
 		{Routes: []string{"GET " + cluster}, Doc: "Returns the nodes of the cluster and the placement of its partitions.",
-			Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "paused": false, "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true}], "partitions": [{"partition": 1, "leader": "n1-7f3a"}]}}`},
+			Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "paused": false, "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true, "bytes": 1048576, "weight": 0.375, "freeBytes": 1073741824}], "replicas": 3, "partitions": [{"partition": 1, "leader": "n1-7f3a", "bytes": 1048576, "apply": 0.02, "weight": 0.125}]}}`},
+		{Routes: []string{"PUT " + cluster + "/settings"}, Doc: "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
+			Body: `{"replicas": 5}`, Response: `{"status": "ok", "data": {"replicas": 5, "activeNodes": 5}}`},
+		applicationsDescription(),
 		{Routes: []string{"GET " + cluster + "/verify/{partition}"}, Doc: "Compares the data of all replicas of a partition.", Response: `{"data": {"partition": 1, "agree": true}}`},
 		{Routes: []string{"PUT " + cluster + "/resume"}, Doc: "Resumes a restored cluster, which then sends webhooks, emails and notifications, runs queued function calls and deletes objects.", Response: `{"status": "ok"}`},
 		{Routes: []string{"PUT " + member + "/drain"}, Doc: "Moves the replicas of a node to other nodes.", Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "draining"}}`},
@@ -112,12 +119,45 @@ func setState(state entity.MemberState) func(*wire.Request, *node.Node) (*wire.R
 	}
 }
 
+// ClusterSettings is the response of PUT /system/cluster/settings.
+type ClusterSettings struct {
+	Replicas    uint32 `json:"replicas"`
+	ActiveNodes int    `json:"activeNodes"` // upper bound of the number of replicas that a partition gets
+}
+
+func setClusterSettings(req *wire.Request, n *node.Node) (*wire.Response, error) {
+	body, err := req.JSON()
+	if err != nil {
+		return nil, err
+	}
+	var settings map[string]uint32
+	if json.Unmarshal(body, &settings) != nil || len(settings) != 1 || settings["replicas"] == 0 {
+		return nil, fault.New(fault.IllegalArgument, `body must be {"replicas": 3} or {"replicas": 5}`)
+	}
+	result := ClusterSettings{Replicas: settings["replicas"]}
+	req.Audit.Detail = fmt.Sprint("replicas=", result.Replicas)
+	members, err := n.Members()
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range members {
+		if m.State == entity.Active {
+			result.ActiveNodes++
+		}
+	}
+	if err := n.SetReplication(req.Context(), result.Replicas); err != nil {
+		return nil, err
+	}
+	return wire.Management("set cluster settings").Field("status", "ok").Field("data", result), nil
+}
+
 // StateChange is the response to a change of a node's state.
 type StateChange struct {
 	Node  string `json:"node"`
 	State string `json:"state"`
 	// Stuck lists the partitions whose replicas cannot be moved off a draining node. This happens
-	// when every other node is down, is draining or already has a replica of the partition.
+	// when every other node is down, is draining, lacks disk space or already has a replica of the
+	// partition.
 	Stuck []entity.Partition `json:"stuck,omitempty"`
 }
 
@@ -125,30 +165,35 @@ type StateChange struct {
 type ClusterView struct {
 	Cluster    string          `json:"cluster"`
 	Protocol   uint32          `json:"protocol"`
-	Paused     bool            `json:"paused"`  // whether the cluster has been restored and not yet resumed
-	Missing    []string        `json:"missing"` // IDs of the members that did not respond
+	Paused     bool            `json:"paused"`   // whether the cluster has been restored and not yet resumed
+	Replicas   int             `json:"replicas"` // number of replicas per application partition, if there are enough nodes
+	Missing    []string        `json:"missing"`  // IDs of the members that did not respond
 	Nodes      []NodeView      `json:"nodes"`
 	Partitions []PartitionView `json:"partitions"`
 }
 
 // NodeView describes a node in a [ClusterView].
 type NodeView struct {
-	ID          string `json:"id"`
-	Name        string `json:"name"`
-	State       string `json:"state"` // active, draining or removed
-	Alive       bool   `json:"alive"`
-	Ready       bool   `json:"ready"`    // whether the node can serve or forward requests
-	CaughtUp    bool   `json:"caughtUp"` // whether all of the node's replicas are up to date
-	DiskFull    bool   `json:"diskFull"`
-	ClusterAddr string `json:"clusterAddr"`
-	GossipAddr  string `json:"gossipAddr"`
-	HTTPAddr    string `json:"httpAddr"`
-	Zone        string `json:"zone,omitempty"`
-	Version     string `json:"version"`
-	Protocol    uint32 `json:"protocol"`
-	Joined      int64  `json:"joined"` // milliseconds since the Unix epoch
-	Replicas    int    `json:"replicas"`
-	Leads       int    `json:"leads"`
+	ID          string  `json:"id"`
+	Name        string  `json:"name"`
+	State       string  `json:"state"` // active, draining or removed
+	Alive       bool    `json:"alive"`
+	Ready       bool    `json:"ready"`    // whether the node can serve or forward requests
+	CaughtUp    bool    `json:"caughtUp"` // whether all of the node's replicas are up to date
+	DiskFull    bool    `json:"diskFull"`
+	ClusterAddr string  `json:"clusterAddr"`
+	GossipAddr  string  `json:"gossipAddr"`
+	HTTPAddr    string  `json:"httpAddr"`
+	Zone        string  `json:"zone,omitempty"`
+	Version     string  `json:"version"`
+	Protocol    uint32  `json:"protocol"`
+	Joined      int64   `json:"joined"` // milliseconds since the Unix epoch
+	Replicas    int     `json:"replicas"`
+	Leads       int     `json:"leads"`
+	Bytes       uint64  `json:"bytes"`  // estimated size of the node's replicas
+	Weight      float64 `json:"weight"` // sum of the weights of the node's replicas
+	// FreeBytes is the node's free disk space, including its reserve. It is nil if unknown.
+	FreeBytes *uint64 `json:"freeBytes,omitempty"`
 }
 
 // PartitionView describes a partition in a [ClusterView].
@@ -156,6 +201,9 @@ type PartitionView struct {
 	Partition uint32        `json:"partition"`
 	Leader    string        `json:"leader"`   // ID of the leader's node; empty if no leader is known
 	Survives  int           `json:"survives"` // number of additional node failures that the partition can tolerate
+	Bytes     uint64        `json:"bytes"`    // estimated size of the largest replica
+	Apply     float64       `json:"apply"`    // fraction of the last hour that was spent applying writes
+	Weight    float64       `json:"weight"`   // share of all bytes plus share of all apply time
 	Replicas  []ReplicaView `json:"replicas"`
 	// Archive is the state of the partition's log archive. It is nil unless the leader archives logs.
 	Archive *node.ArchiveStatus `json:"archive,omitempty"`
@@ -189,7 +237,7 @@ func resume(req *wire.Request, n *node.Node) (*wire.Response, error) {
 }
 
 func viewOf(s *node.ClusterStatus) ClusterView {
-	v := ClusterView{Cluster: s.Cluster.String(), Protocol: s.Protocol, Missing: []string{}, Nodes: []NodeView{}, Partitions: []PartitionView{}}
+	v := ClusterView{Cluster: s.Cluster.String(), Protocol: s.Protocol, Replicas: s.Replication, Missing: []string{}, Nodes: []NodeView{}, Partitions: []PartitionView{}}
 	for _, m := range s.Members {
 		nv := NodeView{
 			ID: string(m.ID), Name: m.ID.Name(), State: m.State.String(), Alive: m.Alive, Zone: m.Zone, Version: m.Version,
@@ -201,10 +249,15 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 		if m.Report != nil {
 			nv.Ready, nv.CaughtUp = m.Report.Serving || m.Report.Ready, m.Report.Ready
 			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
+			if m.Report.Space != nil {
+				nv.FreeBytes = &m.Report.Space.Free
+			}
 			for _, p := range m.Report.Partitions {
 				if p.Role == "leader" {
 					nv.Leads++
 				}
+				nv.Bytes += m.Report.Loads[p.Partition].Bytes
+				nv.Weight = rounded(nv.Weight + s.Weights[p.Partition].Float())
 			}
 		}
 		v.Nodes = append(v.Nodes, nv)
@@ -217,6 +270,8 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 
 func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionView {
 	v := PartitionView{Partition: uint32(placement.Partition), Survives: s.FailureTolerance(placement.Partition), Replicas: []ReplicaView{}}
+	load := s.Loads[placement.Partition]
+	v.Bytes, v.Apply, v.Weight = load.Bytes, rounded(load.Apply), s.Weights[placement.Partition].Float()
 	var commit uint64
 	var held []uint64 // last log index of each replica that reported its status
 	reported := map[entity.NodeID]bool{}

@@ -34,8 +34,10 @@ func newCluster() *cobra.Command {
 			printNodes(w, v)
 			printPartitions(w, v)
 		}, func(v *server.ClusterView) any { return v }),
-		o.newViewCommand("nodes", "List the nodes with their state and replica counts", printNodes, func(v *server.ClusterView) any { return v.Nodes }),
-		o.newViewCommand("partitions", "List the partitions with their leaders and replication progress", printPartitions, func(v *server.ClusterView) any { return v.Partitions }),
+		o.newViewCommand("nodes", "List the nodes with their state, replicas, weight and free disk space", printNodes, func(v *server.ClusterView) any { return v.Nodes }),
+		o.newViewCommand("partitions", "List the partitions with their size, weight, leaders and replication progress", printPartitions, func(v *server.ClusterView) any { return v.Partitions }),
+		o.newApplicationsCommand(),
+		o.newSetCommand(),
 		o.verify(),
 		o.resume(),
 		o.moveFiles(),
@@ -171,6 +173,9 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	}
 	fmt.Fprintf(w, "cluster %s, protocol %d: %d of %d nodes ready, %d partitions, %d without a leader\n%s\n",
 		v.Cluster, v.Protocol, ready, members, len(v.Partitions), leaderless, redundancy(v.Partitions))
+	if v.Replicas > 0 { // Release 0.1.0 does not report the setting.
+		fmt.Fprintf(w, "replicas per application partition: up to %d\n", v.Replicas)
+	}
 	if v.Paused {
 		fmt.Fprint(w, pausedNotice)
 	}
@@ -227,23 +232,27 @@ func printTable(w io.Writer, rows func(add func(cells ...any))) {
 
 func printNodes(w io.Writer, v *server.ClusterView) {
 	printTable(w, func(add func(...any)) {
-		add("NODE", "STATE", "ALIVE", "READY", "REPLICAS", "LEADS", "ZONE", "VERSION", "CLUSTER ADDRESS", "API", "JOINED")
+		add("NODE", "STATE", "ALIVE", "READY", "REPLICAS", "LEADS", "SIZE", "WEIGHT", "FREE", "ZONE", "VERSION", "CLUSTER ADDRESS", "API", "JOINED")
 		for _, n := range v.Nodes {
-			add(n.ID, n.State, n.Alive, n.Ready, n.Replicas, n.Leads, n.Zone, n.Version, n.ClusterAddr, n.HTTPAddr, since(n.Joined).String()+" ago")
+			free := "unknown"
+			if n.FreeBytes != nil {
+				free = formatBytes(*n.FreeBytes)
+			}
+			add(n.ID, n.State, n.Alive, n.Ready, n.Replicas, n.Leads, formatBytes(n.Bytes), fmt.Sprintf("%.2f", n.Weight), free, n.Zone, n.Version, n.ClusterAddr, n.HTTPAddr, since(n.Joined).String()+" ago")
 		}
 	})
 }
 
 func printPartitions(w io.Writer, v *server.ClusterView) {
 	printTable(w, func(add func(...any)) {
-		add("PARTITION", "NODE", "ROLE", "APPLIED", "LAG", "SURVIVES", "")
+		add("PARTITION", "NODE", "ROLE", "APPLIED", "LAG", "SURVIVES", "SIZE", "BUSY", "WEIGHT", "")
 		for _, p := range v.Partitions {
 			for _, r := range p.Replicas {
 				note := ""
 				if !r.Wanted {
 					note = "leaving"
 				}
-				add(p.Partition, r.Node, r.Role, r.Applied, r.Lag, formatLosses(p.Survives), note)
+				add(p.Partition, r.Node, r.Role, r.Applied, r.Lag, formatLosses(p.Survives), formatBytes(p.Bytes), fmt.Sprintf("%.0f%%", 100*p.Apply), fmt.Sprintf("%.2f", p.Weight), note)
 			}
 		}
 	})

@@ -46,8 +46,8 @@ func checkBackupRetention(t *testing.T, path string) {
 // dashboard use.
 func checkMonitoredMetricsExist(t *testing.T, exposed string) {
 	// These metrics may be absent, because a node exposes each one only after it has used the
-	// related feature: peer connections, push notifications or TLS certificates.
-	lazy := []string{"trellis_read_index_duration_seconds", "trellis_peer_connections_rejected_total", "trellis_push_sent_total", "trellis_push_retries_total", "trellis_push_failed_total", "trellis_certificate_expires_timestamp_seconds", "trellis_certificate_order_failures", "trellis_certificate_renewal_timestamp_seconds"}
+	// related feature: applications, peer connections, push notifications or TLS certificates.
+	lazy := []string{"trellis_application_used_bytes", "trellis_application_requests_total", "trellis_read_index_duration_seconds", "trellis_peer_connections_rejected_total", "trellis_push_sent_total", "trellis_push_retries_total", "trellis_push_failed_total", "trellis_certificate_expires_timestamp_seconds", "trellis_certificate_order_failures", "trellis_certificate_renewal_timestamp_seconds"}
 	known, err := os.ReadFile("../../api/server/testdata/metrics.golden")
 	if err != nil {
 		t.Fatal(err)

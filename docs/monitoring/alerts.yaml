@@ -65,7 +65,7 @@ groups:
         annotations:
           summary: The p99 write latency is {{ $value | humanizeDuration }}.
           meaning: Clients wait for their writes. The time is spent in the write queue, in replication to a majority, or in the state machine.
-          action: Compare the components in the dashboard panel "Write latency by stage (p99)". A long queue wait with a fast disk means that the partition is overloaded. See docs/operations/monitoring.md#prometheus-metrics.
+          action: Compare the components in the dashboard panel "Write latency by stage (p99)". A long queue wait with a fast disk means that the partition is overloaded. See docs/operations/monitoring.md#prometheus-metrics. If one tenant causes the load, follow docs/operations/runbooks/tenant-overloads-the-cluster.md.
 
       - alert: TrellisApplyBehind
         expr: max by (job, partition) (trellis_partition_applied_index offset 2m) - on (job, partition) group_right trellis_partition_applied_index > 0

@@ -233,6 +233,8 @@ var routes = map[string]string{
 	"POST /system/connection/dedup/{application}":           notRecorded,
 	"GET /system/backup":                                    "backup.download",
 	"GET /system/cluster":                                   notRecorded,
+	"GET /system/applications":                              notRecorded,
+	"PUT /system/cluster/settings":                          "cluster.settings",
 	"GET /system/cluster/verify/{partition}":                "cluster.verify",
 	"PUT /system/cluster/resume":                            "cluster.resume",
 	"POST /system/files/move":                               "files.move",

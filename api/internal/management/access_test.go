@@ -292,6 +292,8 @@ func matrix(w *world) []row {
 		{"GET", "/system/nope", nil, super(nowhere)},
 
 		{"GET", "/system/cluster", nil, super(yes)},
+		{"GET", "/system/applications", nil, super(yes)},
+		{"PUT", "/system/cluster/settings", map[string]any{"replicas": 3}, super(yes)},
 		{"GET", "/system/cluster/verify/1", nil, super(yes)},
 		{"PUT", "/system/cluster/resume", nil, super(yes)},
 		{"POST", "/system/files/move", nil, super(arg)},

@@ -38,7 +38,7 @@ func (h *Handlers) newApplication(name string, sandbox bool) (command.NewApplica
 	if err != nil {
 		return command.NewApplication{}, err
 	}
-	partition, err := h.cluster.ChoosePartition()
+	partition, err := h.cluster.ChoosePartition(sandbox)
 	return command.NewApplication{ID: id, Name: name, Partition: partition, Secret: string(secret.Value), Open: sandbox, Owned: h.cfg.NewApplications == AccessOwner}, err
 }
 

@@ -36,8 +36,8 @@ func (s *replicaMove) compare(o *replicaMove) int {
 // removes the surplus replica from the source node or an equally loaded node.
 //
 // Rebalancing terminates because every move makes progress in one of two ways. Either it reduces
-// the number of replicas that share a zone, or it leaves that number unchanged and reduces the sum
-// of the nodes' squared weights or replica counts; see [planner.improvesBalance].
+// the number of replicas that share a zone, or it leaves that number unchanged and moves a replica
+// to a node with a lower weight or replica count; see [planner.improvesBalance].
 func (pl *planner) planMove() (Change, bool) {
 	var best *replicaMove
 	for i := range pl.table {
@@ -82,10 +82,13 @@ func (pl *planner) planMove() (Change, bool) {
 // improvesBalance reports whether a move is worth copying a replica although it does not improve
 // the spread over zones.
 //
-// For weights, the source must be more than 10% above the mean, and the replica must have at least
-// 1% of the source's weight. The target must end up lighter than the source was by 10% of the mean.
-// Without that margin, small changes of the measurements would move a replica back and forth
-// between two nodes whose weights differ by about the replica's weight.
+// For weights, the source must be more than 10% above the mean, and the target must end up lighter
+// than the source was by 10% of the mean. Without that margin, small changes of the measurements
+// would move a replica back and forth between two nodes whose weights differ by about the replica's
+// weight.
+//
+// A replica with less than 1% of the source's weight moves only if that also evens out the replica
+// counts. Without this exception, new nodes would stay empty if one partition had all the weight.
 func (pl *planner) improvesBalance(s *replicaMove) bool {
 	if pl.incomplete || pl.moved[s.p.Partition] {
 		return false
@@ -94,8 +97,8 @@ func (pl *planner) improvesBalance(s *replicaMove) bool {
 		return s.countGap >= 2
 	}
 	weight, margin := pl.weights[s.p.Partition], pl.meanWeight/10
-	return s.from.weight > pl.meanWeight+margin && 100*weight >= s.from.weight &&
-		s.to.weight+weight+margin < s.from.weight
+	return s.from.weight > pl.meanWeight+margin && s.to.weight+weight+margin < s.from.weight &&
+		(100*weight >= s.from.weight || s.countGap >= 2)
 }
 
 // movable reports whether a partition is fully replicated on healthy nodes, which is required for a

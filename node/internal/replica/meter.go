@@ -98,6 +98,7 @@ type meteredMachine struct {
 	waitDurable func(index uint64) error
 	applies     metrics.Timer
 	opened      time.Time
+	total       atomic.Int64 // time spent in completed ApplyBatch calls, in nanoseconds
 	started     atomic.Int64 // start time of the current ApplyBatch call, in nanoseconds since m.opened; 0 if idle
 }
 
@@ -110,7 +111,9 @@ func (m *meteredMachine) ApplyBatch(entries []*raft.Log) []any {
 	}
 	m.started.Store(max(1, int64(time.Since(m.opened))))
 	defer func() {
-		m.applies.Observe(m.elapsed())
+		elapsed := m.elapsed()
+		m.applies.Observe(elapsed)
+		m.total.Add(int64(elapsed))
 		m.started.Store(0)
 	}()
 	return m.Machine.ApplyBatch(entries)
@@ -125,6 +128,10 @@ func (m *meteredMachine) elapsed() time.Duration {
 	}
 	return time.Since(m.opened) - time.Duration(started)
 }
+
+// ApplyTime returns the total time that the state machine has spent applying entries since the
+// replica was opened.
+func (r *Replica) ApplyTime() time.Duration { return time.Duration(r.fsm.total.Load()) }
 
 // ApplyElapsed returns how long the state machine has been applying the current batch of entries,
 // or 0 if it is idle.

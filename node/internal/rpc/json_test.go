@@ -11,11 +11,12 @@ import (
 // there.
 func TestJSONMessagesAreStable(t *testing.T) {
 	goldentest.CompareJSON(t, "json.golden", map[string]any{
-		"join request":   Join{},
-		"join response":  JoinResponse{},
-		"adopt request":  Bootstrap{},
-		"placed request": Replica{},
-		"digest request": Digest{},
-		"error response": wireError{},
+		"applications request": Applications{},
+		"join request":         Join{},
+		"join response":        JoinResponse{},
+		"adopt request":        Bootstrap{},
+		"placed request":       Replica{},
+		"digest request":       Digest{},
+		"error response":       wireError{},
 	})
 }

@@ -54,6 +54,12 @@ type Digest struct {
 	MinIndex  uint64           `json:"Least"`
 }
 
+// Applications requests a node's statistics about applications.
+type Applications struct {
+	Partition entity.Partition `json:"partition"` // 0 means all partitions
+	Minutes   int              `json:"minutes"`   // period for which requests are counted
+}
+
 // Services holds the handlers for calls from other nodes. The handlers are called concurrently and
 // must return promptly when their context is canceled.
 type Services struct {
@@ -66,6 +72,7 @@ type Services struct {
 	HasReplica   func(ctx context.Context, r Replica) (bool, error)
 	SyncRegistry func(ctx context.Context) error // brings the local replica of the system partition up to date
 	Digest       func(ctx context.Context, q Digest) (any, error)
+	Applications func(ctx context.Context, q Applications) (any, error)
 	Report       func() any // returns the node's status report, which is encoded as JSON
 	// Tasks returns the background tasks of the partitions that the node leads. The result is
 	// encoded as JSON.
@@ -86,6 +93,7 @@ const (
 	pathHasReplica   = "/placed"
 	pathSyncRegistry = "/freshen"
 	pathDigest       = "/digest"
+	pathApplications = "/applications"
 	pathReport       = "/report"
 	pathTasks        = "/tasks"
 )
@@ -123,6 +131,7 @@ func NewServer(services Services, log *slog.Logger) *Server {
 	r.POST(pathDigest, jsonHandlerWithTimeout(s, DigestTimeout, services.Digest))
 	r.POST(pathSpool, s.spool)
 	r.POST(pathLogEntries, jsonHandler(s, services.LogEntries))
+	r.POST(pathApplications, jsonHandler(s, services.Applications))
 	r.POST(pathReport, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Report(), nil }))
 	r.POST(pathTasks, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Tasks() }))
 	s.http = &fasthttp.Server{
@@ -376,6 +385,12 @@ func (c *Client) Digest(ctx context.Context, q Digest, result any) error {
 // response into result, which must be a pointer.
 func (c *Client) Tasks(ctx context.Context, result any) error {
 	return c.callJSON(ctx, pathTasks, struct{}{}, result)
+}
+
+// Applications requests the remote node's statistics about applications and decodes the JSON
+// response into result, which must be a pointer.
+func (c *Client) Applications(ctx context.Context, q Applications, result any) error {
+	return c.callJSON(ctx, pathApplications, q, result)
 }
 
 // Report requests the remote node's status report and decodes the JSON response into result, which

@@ -1,0 +1,317 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/placement"
+	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/metrics"
+)
+
+// ApplicationLoad describes the size and the recent requests of an application.
+type ApplicationLoad struct {
+	command.Application
+	ID      entity.ID
+	Name    string // "organization/application"
+	Deleted bool   // whether the application is deleted, but not purged yet
+	// Usage is nil if no up-to-date replica of the application's partition responded.
+	Usage                      *ApplicationUsage
+	Reads, Writes, RateLimited Requests
+}
+
+// ApplicationUsage is an application's storage usage and quota. Nodes exchange it as JSON.
+type ApplicationUsage struct {
+	Used     int64 `json:"used,omitempty"`     // in bytes
+	Quota    int64 `json:"quota,omitempty"`    // in bytes; 0 means unlimited
+	Counting bool  `json:"counting,omitempty"` // whether Used is incomplete because existing data is still being counted
+}
+
+// Used returns the application's usage in bytes, or 0 if it is unknown.
+func (a *ApplicationLoad) Used() int64 {
+	if a.Usage == nil {
+		return 0
+	}
+	return a.Usage.Used
+}
+
+// Requests holds the number and the rate of requests in a period, summed over all nodes.
+type Requests struct {
+	Count     uint64
+	PerSecond float64
+}
+
+// applicationReport holds one node's share of the application statistics. Nodes exchange it as JSON.
+type applicationReport struct {
+	Usage    map[entity.AppID]ApplicationUsage `json:"usage"`
+	Requests map[entity.AppID]requestCounts    `json:"requests"`
+	Period   time.Duration                     `json:"period"` // period that Requests covers
+}
+
+// eachApplication calls visit for each application in the local replica of the registry, including
+// deleted applications. It passes only the fields that are stored in the application's record, and
+// whether the application is a sandbox.
+func (n *Node) eachApplication(visit func(a ApplicationLoad, sandbox bool)) (err error) {
+	view := n.store.State().View(entity.System)
+	defer func() { err = errors.Join(err, view.Close()) }()
+	for i, rules := range []command.Rules{command.Applications(), command.DeletedApplications()} {
+		records, found, err := storage.ReadCollectionID(view, entity.Management, rules.Collection)
+		if err == nil && found {
+			lower, upper := keys.EntityRange(entity.System, entity.Management, records)
+			err = view.Each(lower, upper, func(_, value []byte) error {
+				record, err := entity.DecodeRecord(value)
+				if err != nil {
+					return err
+				}
+				a, err := command.ApplicationOf(&record)
+				if err != nil {
+					return err
+				}
+				name, _ := jsontext.FindText(record.JSON, "name")
+				open, _ := jsontext.Find(record.JSON, "open")
+				visit(ApplicationLoad{Application: a, ID: record.ID, Name: strings.Clone(name), Deleted: i > 0}, string(open.Value) == "true")
+				return nil
+			})
+		}
+		if err != nil {
+			return fmt.Errorf("list applications: %w", err)
+		}
+	}
+	return nil
+}
+
+// ChoosePartition returns the partition for a new application. It considers only the partitions
+// whose weight is not above the mean. Among those, it prefers the fewest applications other than
+// sandboxes, and then the fewest applications in total. For a sandbox, only the total matters,
+// because all sandboxes would otherwise be assigned to the same partition.
+func (n *Node) ChoosePartition(sandbox bool) (entity.Partition, error) {
+	view := n.store.State().View(entity.System)
+	total, err := storage.ApplicationCounts(view)
+	regular := map[entity.Partition]int{}
+	if err = errors.Join(err, view.Close()); err == nil && !sandbox {
+		err = n.eachApplication(func(a ApplicationLoad, isSandbox bool) {
+			if !isSandbox && !a.Deleted {
+				regular[a.Partition]++
+			}
+		})
+	}
+	if err != nil {
+		return 0, fmt.Errorf("count applications: %w", err)
+	}
+	known := *n.weights.Load()
+	var sum placement.Weight
+	for _, weight := range known {
+		sum += weight
+	}
+	var candidates []entity.Partition // never empty, because not all weights can be above the mean
+	for p := entity.Partition(1); uint32(p) <= n.cluster.Partitions; p++ {
+		if known[p]*placement.Weight(n.cluster.Partitions) <= sum {
+			candidates = append(candidates, p)
+		}
+	}
+	return slices.MinFunc(candidates, func(a, b entity.Partition) int {
+		return cmp.Or(cmp.Compare(regular[a], regular[b]), cmp.Compare(total[a], total[b]))
+	}), nil
+}
+
+// listApplications returns the applications in partition p, or all applications if p is 0.
+func (n *Node) listApplications(p entity.Partition) (list []ApplicationLoad, err error) {
+	err = n.eachApplication(func(a ApplicationLoad, _ bool) {
+		if p == entity.System || a.Partition == p {
+			list = append(list, a)
+		}
+	})
+	return list, err
+}
+
+// readUsage sets the Usage of each application that has a local replica for which use returns true.
+// It skips a replica that is being replaced or removed.
+func (n *Node) readUsage(list []ApplicationLoad, use func(*replica.Replica) bool) error {
+	for i := range list {
+		r := n.hosted(list[i].Partition)
+		if r == nil || !use(r) {
+			continue
+		}
+		view, err := r.View()
+		if err != nil {
+			continue
+		}
+		usage, err := readApplicationUsage(view, list[i].Number)
+		if err = errors.Join(err, view.Close()); err == nil {
+			list[i].Usage = &usage
+		} else if ignoreNoQuorum(err) != nil {
+			return fmt.Errorf("read usage of application %s: %w", list[i].Name, err)
+		}
+	}
+	return nil
+}
+
+func readApplicationUsage(view *storage.View, app entity.AppID) (ApplicationUsage, error) {
+	u, enabled, err := storage.ReadUsage(view, app)
+	if err != nil || enabled {
+		return ApplicationUsage{Used: u.Bytes, Quota: u.Quota, Counting: u.Counting()}, err
+	}
+	// The application is either empty or has data for which counting has not started yet.
+	it, err := view.Scan(keys.AppRange(view.Partition(), app))
+	if err != nil {
+		return ApplicationUsage{}, err
+	}
+	hasData := it.First()
+	return ApplicationUsage{Counting: hasData}, errors.Join(it.Err(), it.Close())
+}
+
+// reportApplications returns the requests that this node has served, and the usage of the
+// applications for which it has an up-to-date replica.
+func (n *Node) reportApplications(q rpc.Applications) (applicationReport, error) {
+	report := applicationReport{Usage: map[entity.AppID]ApplicationUsage{}}
+	if q.Minutes < 1 || q.Minutes > MaxTrafficMinutes {
+		return report, fault.New(fault.IllegalArgument, "minutes must be between 1 and %d (got %d)", MaxTrafficMinutes, q.Minutes)
+	}
+	report.Requests, report.Period = n.traffic.recent(time.Now(), q.Minutes)
+	list, err := n.listApplications(q.Partition)
+	if err == nil {
+		err = n.readUsage(list, (*replica.Replica).Current)
+	}
+	for i := range list {
+		if list[i].Usage != nil {
+			report.Usage[list[i].Number] = *list[i].Usage
+		}
+	}
+	return report, err
+}
+
+// Applications returns the applications in partition p, or all applications if p is 0, with their
+// usage and their requests to all nodes in the last minutes. It also returns the members that did
+// not respond, whose requests are not included. It does not require a quorum.
+//
+// Possible error codes are IllegalArgument, and NotImplemented until all nodes are upgraded.
+func (n *Node) Applications(ctx context.Context, p entity.Partition, minutes int) (list []ApplicationLoad, missing []entity.NodeID, err error) {
+	switch {
+	case n.Protocol() < command.BalanceProtocol:
+		return nil, nil, errNotUpgraded()
+	case uint32(p) > n.cluster.Partitions:
+		return nil, nil, fault.New(fault.IllegalArgument, "partition must be between 1 and %d (got %d)", n.cluster.Partitions, p)
+	}
+	if list, err = n.listApplications(p); err != nil {
+		return nil, nil, err
+	}
+	q := rpc.Applications{Partition: p, Minutes: minutes}
+	local, err := n.reportApplications(q)
+	if err != nil {
+		return nil, nil, err
+	}
+	local.addTo(list)
+	members, _, err := n.readMembers()
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, m := range members {
+		if m.ID == n.ID() || m.State == entity.Removed {
+			continue
+		}
+		wg.Go(func() {
+			var report applicationReport
+			k, err := n.links.to(m.ID)
+			ok := err == nil && n.alive(m.ID) && k.client.Applications(ctx, q, &report) == nil
+			mu.Lock()
+			defer mu.Unlock()
+			if ok {
+				report.addTo(list)
+			} else {
+				missing = append(missing, m.ID)
+			}
+		})
+	}
+	wg.Wait()
+	slices.Sort(missing)
+	return list, missing, nil
+}
+
+func (r *applicationReport) addTo(list []ApplicationLoad) {
+	for i := range list {
+		a := &list[i]
+		if usage, ok := r.Usage[a.Number]; ok && a.Usage == nil {
+			a.Usage = &usage
+		}
+		counts := r.Requests[a.Number]
+		for kind, sum := range [...]*Requests{readRequests: &a.Reads, writeRequests: &a.Writes, limitedRequests: &a.RateLimited} {
+			sum.Count += counts[kind]
+			sum.PerSecond += float64(counts[kind]) / r.Period.Seconds()
+		}
+	}
+}
+
+const (
+	// topApplications is the number of largest and of busiest applications that have metrics.
+	topApplications = 20
+	// topApplicationsAge is the time for which the choice of these applications is cached, because
+	// making it reads the usage of every application.
+	topApplicationsAge = time.Minute
+)
+
+// applicationRanking caches the applications that have metrics.
+type applicationRanking struct {
+	mu   sync.Mutex
+	at   time.Time
+	apps []ApplicationLoad
+}
+
+// rankedApplications returns the largest applications that have a local replica, and the
+// applications for which this node has served the most requests.
+func (n *Node) rankedApplications() ([]ApplicationLoad, error) {
+	n.ranking.mu.Lock()
+	defer n.ranking.mu.Unlock()
+	if len(n.ranking.apps) >= topApplications && time.Since(n.ranking.at) < topApplicationsAge {
+		return slices.Clone(n.ranking.apps), nil
+	}
+	list, err := n.listApplications(entity.System)
+	if err == nil {
+		list = slices.DeleteFunc(list, func(a ApplicationLoad) bool { return a.Deleted }) // Their names can be reused.
+		err = n.readUsage(list, (*replica.Replica).Current)
+	}
+	if err != nil {
+		return nil, err
+	}
+	slices.SortStableFunc(list, func(a, b ApplicationLoad) int { return cmp.Compare(b.Used(), a.Used()) })
+	largest, others := list[:min(len(list), topApplications)], list[min(len(list), topApplications):]
+	counts, _ := n.traffic.recent(time.Now(), MaxTrafficMinutes)
+	others = slices.DeleteFunc(others, func(a ApplicationLoad) bool { return counts[a.Number].sum() == 0 })
+	slices.SortStableFunc(others, func(a, b ApplicationLoad) int { return cmp.Compare(counts[b.Number].sum(), counts[a.Number].sum()) })
+	n.ranking.at, n.ranking.apps = time.Now(), slices.Concat(largest, others[:min(len(others), topApplications)])
+	return slices.Clone(n.ranking.apps), nil
+}
+
+func (n *Node) collectApplications(out metrics.Scrape) {
+	list, err := n.rankedApplications()
+	if err != nil {
+		n.log.Debug("failed to collect application metrics", "error", err)
+		return
+	}
+	for i := range list {
+		a := &list[i]
+		if a.Usage != nil {
+			out.Gauge("trellis_application_used_bytes", "Storage usage of the largest and busiest applications that have a replica on this node, as counted for quotas. It can be up to a minute old.", float64(a.Used()), "application", a.Name)
+		}
+		totals := n.traffic.totals(a.Number)
+		for kind, label := range [...]string{readRequests: "read", writeRequests: "write", limitedRequests: "rate_limited"} {
+			out.Counter("trellis_application_requests_total", "Requests that this node served for the largest and busiest applications.", float64(totals[kind]), "application", a.Name, "kind", label)
+		}
+	}
+}
