@@ -177,13 +177,15 @@ func (p *plannedChanges) clusterRequest(method, path string, out any) error {
 }
 
 // waitBalanced waits until all members receive traffic, every partition tolerates a failure, and
-// the application replicas are spread evenly over the members.
+// the application replicas are spread evenly over the members. Once the load has given partitions
+// a weight, the cluster no longer balances replica counts, so they are not checked.
 func (p *plannedChanges) waitBalanced(ctx context.Context) error {
 	return client.Retry(ctx, plannedStepTimeout, func() error {
 		var view struct {
 			Data struct {
 				Partitions []struct {
 					Partition, Survives int
+					Weight              float64
 					Replicas            []struct {
 						Node, Role string
 						Wanted     bool
@@ -194,8 +196,9 @@ func (p *plannedChanges) waitBalanced(ctx context.Context) error {
 		if err := p.clusterRequest(http.MethodGet, "", &view); err != nil {
 			return err
 		}
-		replicas, total := map[string]int{}, 0
+		replicas, total, weighted := map[string]int{}, 0, false
 		for _, partition := range view.Data.Partitions {
+			weighted = weighted || partition.Weight > 0
 			if partition.Survives == 0 || partition.Partition > 0 && len(partition.Replicas) != 3 {
 				return fmt.Errorf("partition %d is not yet fully replicated: %+v", partition.Partition, partition)
 			}
@@ -212,7 +215,7 @@ func (p *plannedChanges) waitBalanced(ctx context.Context) error {
 			n := replicas[fmt.Sprintf("node%d", node)]
 			total -= n
 			switch {
-			case n < perNode || n > perNode+1:
+			case !weighted && (n < perNode || n > perNode+1):
 				return fmt.Errorf("replicas are unbalanced: node %d has %d, want %d or %d (all nodes: %v)", node, n, perNode, perNode+1, replicas)
 			case !p.healthy[node].Load():
 				return fmt.Errorf("node %d is not ready", node)
