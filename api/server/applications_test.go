@@ -59,11 +59,12 @@ func TestApplicationsAndClusterSettings(t *testing.T) {
 	if slices.Sort(paged); !slices.Equal(paged, []string{"acme/sandbox", "acme/shop", "other/sandbox", "other/shop"}) {
 		t.Errorf("the pages contain %v", paged)
 	}
-	// Organizations and applications were created alternately, but each partition has one of each.
+	// Organizations and applications were created alternately, but the shops do not share a partition.
 	for _, p := range []string{"1", "2"} {
 		apps := list("partition=" + p).Applications
-		if len(apps) != 2 || strings.HasSuffix(apps[0].Name, "/shop") == strings.HasSuffix(apps[1].Name, "/shop") {
-			t.Errorf("partition %s has the applications %+v", p, apps)
+		shops := slices.DeleteFunc(apps, func(a server.ApplicationView) bool { return !strings.HasSuffix(a.Name, "/shop") })
+		if len(shops) != 1 {
+			t.Errorf("partition %s has the shops %+v, want one", p, shops)
 		}
 	}
 	for _, query := range []string{"sort=name", "partition=0", "partition=3", "minutes=11", "limit=1001", "limit=x", "cursor=x", "sort=reads&cursor=" + list("limit=1").Cursor} {

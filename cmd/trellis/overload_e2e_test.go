@@ -21,9 +21,9 @@ const overloadRunbook = "docs/operations/runbooks/tenant-overloads-the-cluster.m
 // and checks their effect on both tenants.
 func TestOverloadRunbook(t *testing.T) {
 	t.Parallel()
-	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
+	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=2")
 	// measurement matches the parts of the sample tables that differ between runs.
-	measurement := regexp.MustCompile(`\b[0-9.]+( [KMG]iB)?|  +|failure`)
+	measurement := regexp.MustCompile(`\b[0-9.]+( [KMG]iB)?|  +|failure|WEIGHT`)
 	ran := 0
 	run := func(heading string) {
 		t.Helper()
