@@ -239,6 +239,8 @@ func TestShutdownArchivesTheLogAndRollbackStartsATimeline(t *testing.T) {
 	t.Parallel()
 	rarely := func(cfg *node.Config) { cfg.Archive.Interval = time.Hour }
 	n := startArchiving(t, nil)
+	n.write("shared") // Once this write is archived, the task has recorded the timeline.
+	n.awaitArchived()
 	stop(t, n.Node)
 	copied := filepath.Join(t.TempDir(), "copy")
 	if err := os.CopyFS(copied, os.DirFS(n.dir)); err != nil {

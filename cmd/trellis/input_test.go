@@ -149,3 +149,26 @@ func TestCommandsUseTheNodesEnvironment(t *testing.T) {
 		t.Error("the generated password was sent to an explicit URL")
 	}
 }
+
+func TestLogArchivingSettings(t *testing.T) {
+	for _, c := range []struct {
+		settings, wantError string
+		wantEnabled         bool
+	}{
+		{"", "", true},
+		{"backup-log-every: 0s", "", false},
+		{"backup-log-every: 0", "", false},
+		{"backup-log-every: 999ms", "--backup-log-every must be at least 1s", false},
+		{"backup-log-hold-mb: 0", "--backup-log-hold-mb must be between", false},
+	} {
+		settings, err := configure(t, "backup-to: backups\n"+c.settings)
+		enabled := false
+		if err == nil {
+			cfg, configErr := settings.Config(slog.New(slog.DiscardHandler))
+			enabled, err = cfg.Node.Archive != nil, configErr
+		}
+		if enabled != c.wantEnabled || (err != nil) != (c.wantError != "") || err != nil && !strings.Contains(err.Error(), c.wantError) {
+			t.Errorf("%q: archiving is enabled: %v, error: %v", c.settings, enabled, err)
+		}
+	}
+}
