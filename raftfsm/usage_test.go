@@ -527,9 +527,10 @@ func BenchmarkUsage(b *testing.B) {
 			modes[i].elapsed = append(modes[i].elapsed, time.Since(start))
 		}
 	}
-	median := func(d []time.Duration) float64 { slices.Sort(d); return float64(d[len(d)/2]) }
-	b.ReportMetric(median(modes[0].elapsed)/batch, "ns/op")
+	// Compare the lower quartiles, which exclude the rounds in which the process was preempted.
+	quartile := func(d []time.Duration) float64 { slices.Sort(d); return float64(d[len(d)/4]) }
+	b.ReportMetric(quartile(modes[0].elapsed)/batch, "ns/op")
 	for _, mode := range modes[1:] {
-		b.ReportMetric(median(mode.elapsed)/median(modes[0].elapsed), mode.name+"/off")
+		b.ReportMetric(quartile(mode.elapsed)/quartile(modes[0].elapsed), mode.name+"/off")
 	}
 }
