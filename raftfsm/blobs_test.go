@@ -353,3 +353,33 @@ func code(rejected bool, c fault.Code) fault.Code {
 	}
 	return ""
 }
+
+func TestMovedBlobKeepsItsUsage(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	fileBytes := func() int64 {
+		v := f.state.View(testPartition)
+		defer v.Close()
+		u, _, err := storage.ReadUsage(v, 16)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return u.FileBytes
+	}
+	f.do(command.SetQuota{}, "")
+	id, open := idOf(100), idOf(101)
+	move := command.MoveBlob{Blob: id, Size: 5, Object: "app/file"}
+	f.do(move, fault.EntityNotFound)
+	f.do(command.AttachBlob{Blob: id, Whole: true, Data: []byte("bytes"), Change: command.UpdateEntity{Rules: thingRules, Create: newThing(1, `{}`)}}, "")
+	f.do(command.MoveBlob{Blob: id, Size: 5}, fault.IllegalArgument)
+	f.do(command.MoveBlob{Blob: id, Size: 6, Object: move.Object}, fault.Conflict)
+	for range 2 {
+		f.do(move, "")
+		if b := f.blobs()[id]; b.Object != move.Object || len(f.chunksOf(id)) != 0 || fileBytes() != 5 {
+			t.Errorf("got %+v with the chunks %q and a usage of %d bytes", b, f.chunksOf(id), fileBytes())
+		}
+	}
+	f.do(command.MoveBlob{Blob: id, Size: 5, Object: "app/other"}, fault.Conflict)
+	f.do(command.BeginBlob{Blob: open, Size: 5, Chunk: 5}, "")
+	f.do(command.MoveBlob{Blob: open, Size: 5, Object: "app/open"}, fault.Conflict)
+	f.mustVerify()
+}
