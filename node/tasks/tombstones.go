@@ -132,7 +132,8 @@ func (f *Files) expire(ctx context.Context, job *Job) (Step, error) {
 	}
 	step := job.Keep()
 	for _, object := range listed {
-		if t, ok := parseTombstone(object.Key, prefix); ok {
+		// The tombstones of applications belong to the system partition, and those of files do not.
+		if t, ok := parseTombstone(object.Key, prefix); ok && t.blob.IsZero() == (job.Partition == entity.System) {
 			expired := !object.Modified.IsZero() && object.Modified.Before(cutoff)
 			if more, err := f.examine(ctx, &t, expired, &step); err != nil || more {
 				return step, err

@@ -137,7 +137,7 @@ func TestSweepDeletesOnlyUnusedObjectsOfThisCluster(t *testing.T) {
 		f.putObject(f.tombstone(entity.System, f.app.String()))
 		foreign := f.app.String() + "/" + entity.NewID().String()
 		ignored := []string{
-			used, foreign, "notes", f.tombstone(appPartition, "notes"), f.tombstone(entity.System, ""),
+			used, foreign, "notes", f.tombstone(appPartition, "notes"), f.tombstone(entity.System, ""), f.tombstone(appPartition, f.app.String()),
 			strings.Replace(f.tombstone(appPartition, foreign), f.cfg.Cluster.String(), entity.NewID().String(), 1),
 		}
 		for _, key := range ignored {
