@@ -44,3 +44,16 @@ func TestStuckPartitions(t *testing.T) {
 		}
 	}
 }
+
+func TestPartitionIsStuckWithoutDiskSpace(t *testing.T) {
+	s := node.ClusterStatus{Replication: 1, Loads: node.Loads{1: {Bytes: 100}, 2: {Bytes: 10}}, Members: []node.MemberStatus{
+		{Member: entity.Member{ID: "a", State: entity.Draining}, Alive: true},
+		{Member: entity.Member{ID: "b", State: entity.Active}, Alive: true, Report: &node.Report{Space: &node.DiskSpace{Free: 650, Reserve: 500}}},
+	}}
+	for p := range s.Loads {
+		s.Placements = append(s.Placements, entity.Placement{Partition: p, Replicas: []entity.Replica{{Node: "a"}}})
+	}
+	if stuck := s.StuckPartitions("a"); len(stuck) != 1 || stuck[0] != 1 {
+		t.Errorf("partitions %v are stuck, want [1]", stuck)
+	}
+}
