@@ -331,9 +331,13 @@ func (m *Machine) eraseBlob(app entity.AppID, id entity.ID, b *entity.Blob) {
 
 // eraseChunks deletes all chunks of a blob.
 func (m *Machine) eraseChunks(app entity.AppID, id entity.ID, b *entity.Blob) {
+	lower, upper := keys.ChunkRange(m.cfg.Partition, app, id)
 	if b.Chunks() > maxPointDeletes {
-		m.batch.DeleteRange(keys.ChunkRange(m.cfg.Partition, app, id))
+		m.batch.DeleteRange(lower, upper)
 		return
+	}
+	if b.Chunks() > 0 {
+		m.batch.NoteDeletedKeys(lower, upper, b.Size)
 	}
 	for number := range b.Chunks() {
 		m.key = keys.AppendChunk(m.key[:0], m.cfg.Partition, app, id, uint32(number)) // #nosec G115 -- at most maxPointDeletes

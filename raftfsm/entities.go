@@ -743,6 +743,7 @@ func (m *Machine) remove(c *catalog.Collection, e *entity.Entity) error {
 	if err := m.removeModelData(c, e, dependents); err != nil {
 		return err
 	}
+	m.batch.NoteDeletedEntity(c.App, len(e.JSON)+entityDiskOverhead)
 	m.journal(c, e.Seq, e)
 	if err := m.queueTrigger(c, e, nil); err != nil {
 		return err
@@ -790,3 +791,7 @@ func (m *Machine) createAll(c *catalog.Collection, op *command.CreateEntities, e
 	}
 	return res, nil
 }
+
+// entityDiskOverhead is a rough estimate of the disk space, in bytes, that an entity needs for its
+// keys and index entries. It affects only the timing of compactions.
+const entityDiskOverhead = 256

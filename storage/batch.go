@@ -28,6 +28,7 @@ type Batch struct {
 	table  []uint32 // open-addressing hash table; each slot holds 1 + an index into ops, or 0 if empty
 	seed   maphash.Seed
 	ranges [][2][]byte // range deletions, which are applied before ops
+	hints  deletionHints
 
 	runs   [][]uint32 // lists of indexes into ops, each sorted by key; used by Scan
 	sorted int        // number of elements of ops that have been sorted into runs
@@ -113,7 +114,8 @@ func (b *Batch) getStored(dst, key []byte) ([]byte, bool, error) {
 	if b.inDeletedRange(key) {
 		return dst, false, nil
 	}
-	return get(b.state.db, dst, key)
+	dst, found, err := get(b.state.db, dst, key)
+	return dst, found, b.state.store.valueError(err)
 }
 
 // Set sets key to value. It copies both slices, and panics if key belongs to a different partition.
@@ -256,6 +258,7 @@ func (b *Batch) Commit() error {
 	if err != nil {
 		return fmt.Errorf("commit batch to partition %d: %w", b.p, corrupt(err))
 	}
+	b.recordDeletions()
 	err = b.pebbleBatch.Close()
 	b.pebbleBatch = nil
 	return err
@@ -308,7 +311,7 @@ func (b *Batch) encode() (large int, err error) {
 func (b *Batch) Reset() {
 	clear(b.table)
 	b.ops, b.ranges = b.ops[:0], b.ranges[:0]
-	b.runs, b.sorted = nil, 0
+	b.runs, b.sorted, b.hints = nil, 0, deletionHints{}
 	if b.arena = b.arena[:0]; cap(b.arena) > maxRetainedArena {
 		b.arena, b.ops, b.order, b.table = nil, nil, nil, make([]uint32, 256)
 	}

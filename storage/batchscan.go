@@ -40,7 +40,7 @@ func (b *Batch) Scan(lower, upper []byte, visit func(key, value []byte) bool) (e
 		if order < 0 {
 			value, err := it.ValueAndErr()
 			if err != nil {
-				return fmt.Errorf("scan partition %d: %w", b.p, corrupt(err))
+				return fmt.Errorf("scan partition %d: %w", b.p, b.state.store.valueError(err))
 			}
 			if !b.inDeletedRange(it.Key()) && !visit(it.Key(), value) {
 				return nil

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -50,6 +51,9 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		disk, acknowledged := populatedDisk(t, 11, 150, closed)
 		rng := rand.New(rand.NewPCG(5, 5))
+		if sizeOf(disk, "state", ".blob") == 0 || sizeOf(disk, "log", ".blob") == 0 {
+			t.Errorf("closed %v: a database has no blob files to corrupt", closed)
+		}
 		detected, harmless := 0, 0
 		for _, file := range storagetest.Files(t, disk) {
 			for _, at := range positions(file, rng) {
@@ -97,6 +101,7 @@ func positions(f storagetest.File, rng *rand.Rand) []int64 {
 func readAll(d *storagetest.Disk, acknowledged map[entity.Partition]partModel) (detected, wrong error) {
 	cfg, halts := storagetest.Config(d)
 	cfg.NodeName = ""
+	cfg.BlobRewriteAge = time.Hour // Pebble crashes the process if it rewrites a corrupt blob file.
 	type result struct{ detected, wrong error }
 	done := make(chan result, 1)
 	go func() {
@@ -196,6 +201,7 @@ func failOnce(t *testing.T, index int64, all bool, streams map[entity.Partition]
 	fs, operations := storagetest.Failing(disk, index, all, halts)
 	cfg.FS = fs
 	s := newScript(rand.New(rand.NewPCG(21, 21)), streams)
+	s.keepWAL = true
 	var promise atomic.Pointer[[2]map[entity.Partition]partModel]
 	note := func() { promise.Store(&[2]map[entity.Partition]partModel{s.before, s.after}) }
 	note()

@@ -43,6 +43,7 @@ func crashOnce(t *testing.T, seed uint64, percent int, streams map[entity.Partit
 		}
 	})
 	cfg, halts := storagetest.Config(fs)
+	cfg.BlobRewriteAge = 0 // Power can then also fail while a blob file is rewritten.
 	store, err := storage.Open(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -94,6 +94,7 @@ func (l *Log) completeDrop(p entity.Partition) error {
 	if err := l.sync(part, b, 0); err != nil {
 		return err
 	}
+	l.deleted.addRanges(keyRange{lower: lower, upper: upper})
 	part.dropping = false
 	part.mark.Store(0)
 	part.first.Store(0)

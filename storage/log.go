@@ -43,6 +43,8 @@ type Log struct {
 	db    *pebble.DB
 	marks *marks
 
+	deleted deletions
+
 	parts struct {
 		sync.RWMutex
 		m map[entity.Partition]*logPart
@@ -76,7 +78,7 @@ func openLog(s *Store, exists bool) (*Log, error) {
 	if l.marks, err = openMarks(s.disk, s.path(marksName), exists); err != nil {
 		return nil, err
 	}
-	l.db, err = pebble.Open(s.path(logName), s.options("log", s.cfg.LogMemtableBytes, exists))
+	l.db, err = s.openDB(logName, s.options("log", s.cfg.LogMemtableBytes, logRewriteFactor*s.cfg.BlobRewriteAge, exists))
 	if err == nil {
 		err = l.load()
 	}
@@ -391,7 +393,7 @@ func (l *Log) Get(dst []byte, p entity.Partition, index uint64) ([]byte, error) 
 	var key [13]byte
 	dst, ok, err := get(l.db, dst, entryKey(key[:0], p, index))
 	if err != nil {
-		return dst, fmt.Errorf("read log entry %d of partition %d: %w", index, p, err)
+		return dst, fmt.Errorf("read log entry %d of partition %d: %w", index, p, l.store.valueError(err))
 	}
 	if !ok {
 		return dst, fmt.Errorf("read log entry %d of partition %d: %w", index, p, ErrNoEntry)
@@ -418,7 +420,7 @@ func (l *Log) Scan(p entity.Partition, from, to uint64, visit func(index uint64,
 		}
 		data, err := it.ValueAndErr()
 		if err != nil {
-			return fmt.Errorf("read log entry %d of partition %d: %w", index, p, corrupt(err))
+			return fmt.Errorf("read log entry %d of partition %d: %w", index, p, l.store.valueError(err))
 		}
 		if err := visit(index, data); err != nil {
 			return err
@@ -451,9 +453,11 @@ func (l *Log) DeletePrefix(p entity.Partition, through uint64) error {
 	}
 	part.mu.Lock()
 	defer part.mu.Unlock()
-	if err := l.db.DeleteRange(logKey(nil, p, kindEntry), entryKey(nil, p, through+1), pebble.NoSync); err != nil {
+	prefix := keyRange{lower: logKey(nil, p, kindEntry), upper: entryKey(nil, p, through+1)}
+	if err := l.db.DeleteRange(prefix.lower, prefix.upper, pebble.NoSync); err != nil {
 		return l.halt(p, err)
 	}
+	l.deleted.addRanges(prefix)
 	if err := l.loadBounds(part); err != nil {
 		return l.halt(p, err)
 	}

@@ -39,9 +39,14 @@ func (s *Store) Metrics() Metrics {
 	}
 }
 
-func written(m *pebble.Metrics) uint64 {
-	total := m.Total()
-	return total.TableBytesFlushed + total.TableBytesCompacted
+// written returns the bytes written by flushes and compactions. It does not use m.Total, which adds
+// the bytes of all commits, or BlobBytesFlushed, which Pebble also counts in BlobBytesCompacted.
+func written(m *pebble.Metrics) (sum uint64) {
+	for i := range m.Levels {
+		l := &m.Levels[i]
+		sum += l.TableBytesFlushed + l.TableBytesCompacted + l.BlobBytesCompacted
+	}
+	return sum
 }
 
 // FreeBytes returns the disk space available to this process on the data directory's file system.

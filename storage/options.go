@@ -24,6 +24,21 @@ const fullDiskRetryDelay = 200 * time.Millisecond
 // this size.
 const blockBytes = 8 << 10
 
+// Settings for storing large values in blob files. See decision 0105.
+const (
+	// minSeparatedBytes is the size from which a value is stored in a blob file.
+	minSeparatedBytes = 32 << 10
+	// maxBlobDepth is the number of overlapping blob files above which a compaction copies the values.
+	maxBlobDepth = 100
+	// Blob files are rewritten while deleted values make up more than garbageRatio of all blob files,
+	// or more than urgentGarbageRatio if disk space is low.
+	garbageRatio       = 0.2
+	urgentGarbageRatio = 0.02
+	// logRewriteFactor multiplies [Config.BlobRewriteAge] for the log DB, where the rest of a partly
+	// deleted file is usually deleted soon.
+	logRewriteFactor = 6
+)
+
 // options returns the Pebble options common to both databases. They were chosen as follows:
 //
 //   - FormatMajorVersion is raised from Pebble's default, the oldest format. Columnar blocks save
@@ -36,7 +51,8 @@ const blockBytes = 8 << 10
 //   - L0CompactionThreshold is 4, so that reads search few overlapping tables.
 //   - At most two compactions run concurrently, because a node may have only two cores.
 //   - Both databases share one block cache.
-func (s *Store) options(part string, memtable uint64, exists bool) *pebble.Options {
+//   - Large values are stored in blob files, so that compactions copy only references to them.
+func (s *Store) options(part string, memtable uint64, rewriteAge time.Duration, exists bool) *pebble.Options {
 	log := s.log.With("part", part)
 	opts := &pebble.Options{
 		FormatMajorVersion:          pebble.FormatValueSeparation,
@@ -53,6 +69,16 @@ func (s *Store) options(part string, memtable uint64, exists bool) *pebble.Optio
 	}
 	if s.cfg.FS == nil {
 		opts.WithFSDefaults() // Enable Pebble's logging of slow disk operations.
+	}
+	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
+		policy := pebble.ValueSeparationPolicy{
+			Enabled: true, MinimumSize: minSeparatedBytes, MaxBlobReferenceDepth: maxBlobDepth,
+			RewriteMinimumAge: rewriteAge, TargetGarbageRatio: garbageRatio,
+		}
+		if s.lowOnSpace.Load() {
+			policy.TargetGarbageRatio = urgentGarbageRatio
+		}
+		return policy
 	}
 	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionBalanced })
 	for i := range opts.Levels {
@@ -71,6 +97,12 @@ func (s *Store) events(part string, log *slog.Logger) *pebble.EventListener {
 			s.Halt(fault.Wrap(info.Details, fault.Corrupt, "%s DB: corruption in file %s, keys %s", part, info.Path, info.Bounds))
 		},
 		BackgroundError: func(err error) { s.backgroundError(part, err) },
+		// Pebble does not report a failed rewrite as a background error, and would retry it forever.
+		BlobFileRewriteEnd: func(info pebble.BlobFileRewriteInfo) {
+			if info.Err != nil {
+				s.backgroundError(part, info.Err)
+			}
+		},
 		DiskSlow: func(info pebble.DiskSlowInfo) {
 			if info.Duration >= slowDiskThreshold {
 				log.Warn("disk is slow", "file", info.Path, "took", info.Duration)
@@ -128,6 +160,17 @@ func (l *logger) Fatalf(format string, args ...any) {
 func corrupt(err error) error {
 	if err != nil && pebble.IsCorruptionError(err) && !fault.Is(err, fault.Corrupt) {
 		return fault.Wrap(err, fault.Corrupt, "stored data is corrupt")
+	}
+	return err
+}
+
+// valueError is like corrupt, but also halts the store if err reports corruption. It must be applied
+// to errors from reading values that can be large, because Pebble 2.1.7 raises its DataCorruption
+// event only for tables and not for blob files.
+func (s *Store) valueError(err error) error {
+	if err != nil && pebble.IsCorruptionError(err) {
+		err = corrupt(err)
+		s.Halt(err)
 	}
 	return err
 }

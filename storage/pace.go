@@ -56,7 +56,7 @@ type pacer struct {
 	flushing  sync.Mutex                // held while a Pebble flush is running
 }
 
-// newPacer wraps opts.FS in a new pacer. The pacer must be the outermost wrapper, or its delays
+// newPacer wraps opts.FS in a new pacer. The pacer must wrap the disk monitor, or its delays
 // would count as slow disk operations.
 func newPacer(opts *pebble.Options) *pacer {
 	p := &pacer{FS: opts.FS, memtable: opts.MemTableSize, start: time.Now()}

@@ -28,7 +28,16 @@ func stateKey(p entity.Partition, n uint64) []byte {
 }
 
 func stateValue(p entity.Partition, n uint64) []byte {
-	return bytes.Repeat(fmt.Appendf(nil, "value %d of %d;", n, p), 6)
+	return bytes.Repeat(fmt.Appendf(nil, "value %d of %d;", n, p), repeats(n, 6))
+}
+
+// repeats returns the number of repetitions in the data of entry n. Some entries and their values
+// are large enough to be stored in blob files.
+func repeats(n uint64, usual int) int {
+	if n%16 == 2 {
+		return 2600
+	}
+	return usual
 }
 
 func applyEntry(b *storage.Batch, n uint64) {
@@ -93,6 +102,9 @@ type script struct {
 	version       uint64
 	received      int
 	replicas      uint32 // number of replica numbers assigned so far
+	// keepWAL avoids flushes of the log DB. Pebble crashes the process after an I/O error while it
+	// switches to a new WAL file, which is safe but cannot be tested in this process.
+	keepWAL bool
 }
 
 const streamAt = 150
@@ -166,6 +178,9 @@ func (s *script) choose(p entity.Partition, m *partModel) func() error {
 		var entries []storage.LogEntry
 		for i := range uint64(1 + s.rng.IntN(5)) {
 			e := storage.LogEntry{Index: last + 1 + i, Data: entryData(p, last+1+i, s.version)}
+			if !s.keepWAL {
+				e.Data = bytes.Repeat(e.Data, repeats(e.Index, 4)/4)
+			}
 			m.log[e.Index] = string(e.Data)
 			entries = append(entries, e)
 		}
@@ -214,7 +229,10 @@ func (s *script) choose(p entity.Partition, m *partModel) func() error {
 		return func() error { return errors.Join(setMarker(log, p, index, ""), log.DeletePrefix(p, through)) }
 	case n < 19:
 		m.durable = m.applied
-		return state.Flush
+		if s.keepWAL {
+			return state.Flush
+		}
+		return func() error { return errors.Join(state.Flush(), s.store.Reclaim(context.Background(), true)) }
 	default:
 		return s.install(p, m)
 	}

@@ -197,6 +197,20 @@ func (s *State) Spool(ctx context.Context, p entity.Partition, dir string) (_ *S
 	return sp, err
 }
 
+// spoolCheckBytes is the amount of data that is spooled between two checks of the free disk space.
+const spoolCheckBytes = 4 << 20
+
+// checkSpoolSpace returns a DiskFull error if free space is known to be below [Config.SpoolFloor].
+func (s *Store) checkSpoolSpace() error {
+	if s.cfg.SpoolFloor == 0 {
+		return nil
+	}
+	if free, err := s.FreeBytes(); err == nil && free < s.cfg.SpoolFloor {
+		return fault.New(fault.DiskFull, "not enough free disk space for a temporary copy of the partition")
+	}
+	return nil
+}
+
 // writeTable writes one table, starting at the iterator's current position.
 func (s *State) writeTable(ctx context.Context, name string, it *Iterator) (size int64, more bool, err error) {
 	f, err := s.store.fs.Create(name, vfs.WriteCategoryUnspecified)
@@ -210,11 +224,19 @@ func (s *State) writeTable(ctx context.Context, name string, it *Iterator) (size
 	opts.MergerName = "nullptr"
 	w := sstable.NewWriter(objstorageprovider.NewFileWritable(f), opts)
 	more = true
+	unchecked := spoolCheckBytes // bytes added since free space was checked
 	for n := 0; more; n++ {
 		if n%1024 == 0 && (ctx.Err() != nil || w.Raw().EstimatedSize() >= spoolTableSize) {
 			break
 		}
-		if err := w.Set(it.Key(), it.Value()); err != nil {
+		key, value := it.Key(), it.Value()
+		if unchecked += len(key) + len(value); unchecked >= spoolCheckBytes {
+			unchecked, err = 0, s.store.checkSpoolSpace()
+		}
+		if err == nil {
+			err = w.Set(key, value)
+		}
+		if err != nil {
 			return 0, false, errors.Join(err, w.Close())
 		}
 		more = it.Next()

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 
@@ -26,6 +27,8 @@ type State struct {
 	pacer *pacer
 	bulk  bulk
 	reads bulkReads
+
+	deleted deletions
 
 	restores sync.Mutex // held while a partition is replaced
 	spools   sync.Mutex // held while a partition is written to a spool
@@ -98,13 +101,13 @@ const maxPartition = 1 << 14
 // ingested tables directly to the LSM tree. By default, Pebble may queue such a table in memory to
 // be flushed later, and without a WAL the ingestion would not be durable.
 func openState(s *Store, exists bool) (*State, error) {
-	opts := s.options("state", s.cfg.StateMemtableBytes, exists)
+	opts := s.options("state", s.cfg.StateMemtableBytes, s.cfg.BlobRewriteAge, exists)
 	opts.DisableWAL = true
 	opts.Experimental.DisableIngestAsFlushable = func() bool { return true }
 	opts.Experimental.SpanPolicyFunc = splitAtPartitions
 	opts.Merger = &pebble.Merger{Name: mergeName, Merge: newMerge}
 	paced := newPacer(opts)
-	db, err := pebble.Open(s.path(stateName), opts)
+	db, err := s.openDB(stateName, opts)
 	if err != nil {
 		return nil, openError(err)
 	}
@@ -167,9 +170,19 @@ func (s *State) part(p entity.Partition) *statePart {
 	return all[p]
 }
 
+// lookUp is like r.Get, but also reports a failure to read the value from a blob file. Pebble 2.1.7
+// returns an empty value in that case, and reports the error only when the closer is called.
+func lookUp(r pebble.Reader, key []byte) ([]byte, io.Closer, error) {
+	value, closer, err := r.Get(key)
+	if it, ok := closer.(*pebble.Iterator); ok && it.Error() != nil {
+		return nil, nil, it.Close()
+	}
+	return value, closer, err
+}
+
 // get appends the value of key to dst and reports whether the key exists.
 func get(r pebble.Reader, dst, key []byte) ([]byte, bool, error) {
-	value, closer, err := r.Get(key)
+	value, closer, err := lookUp(r, key)
 	if err != nil {
 		if errors.Is(err, pebble.ErrNotFound) {
 			return dst, false, nil
@@ -182,7 +195,7 @@ func get(r pebble.Reader, dst, key []byte) ([]byte, bool, error) {
 
 // visit calls f with the value of key, if the key exists. The value is valid only until f returns.
 func visit(r pebble.Reader, key []byte, f func(value []byte)) error {
-	value, closer, err := r.Get(key)
+	value, closer, err := lookUp(r, key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
 	}

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -38,6 +40,12 @@ type Config struct {
 	StateMemtableBytes uint64 // memtable size of the state DB, which holds up to two memtables
 	LogMemtableBytes   uint64 // memtable size of the log DB, which holds up to two memtables
 
+	// BlobRewriteAge is the minimum age of a partly deleted blob file before it is rewritten.
+	BlobRewriteAge time.Duration
+	// SpoolFloor is the free disk space, in bytes, below which [State.Spool] fails with a DiskFull
+	// error, so that a copy of a partition cannot fill the disk.
+	SpoolFloor uint64
+
 	Log *slog.Logger // logger; nil means slog.Default()
 	// Halt is called at most once, when a disk error or corruption makes it unsafe to continue. In
 	// production it exits the process. If Halt is nil, the store panics.
@@ -54,6 +62,7 @@ func DefaultConfig(dir string) Config {
 		RowCacheBytes:      16 << 20,
 		StateMemtableBytes: 64 << 20,
 		LogMemtableBytes:   8 << 20,
+		BlobRewriteAge:     10 * time.Second,
 	}
 }
 
@@ -81,6 +90,8 @@ type Store struct {
 	state    *State
 	logDB    *Log
 	received received
+
+	lowOnSpace atomic.Bool // argument of the latest call of Reclaim
 
 	identity struct {
 		sync.Mutex

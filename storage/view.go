@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -100,7 +101,7 @@ func (v *View) fetch(dst, key []byte) ([]byte, bool, error) {
 		err = v.checkEpoch()
 	}
 	if err != nil {
-		return dst, false, err
+		return dst, false, v.state.store.valueError(err)
 	}
 	stillValid := func() bool { return v.part.isCommitted(v.snapshot) }
 	if isCacheable(key) && (found || isAbsenceCacheable(key)) && stillValid() {
@@ -142,7 +143,7 @@ func (v *View) Scan(lower, upper []byte) (*Iterator, error) {
 		_ = it.Close()
 		return nil, err
 	}
-	return &Iterator{it: it, p: v.p}, nil
+	return &Iterator{it: it, p: v.p, store: v.state.store}, nil
 }
 
 // Each calls visit for each key in [lower, upper), in ascending order. The key and value are valid
@@ -154,7 +155,11 @@ func (v *View) Each(lower, upper []byte, visit func(key, value []byte) error) (e
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		if err := visit(it.Key(), it.Value()); err != nil {
+		value := it.Value()
+		if it.valueErr != nil {
+			break
+		}
+		if err := visit(it.Key(), value); err != nil {
 			return err
 		}
 	}
@@ -173,8 +178,12 @@ func inPartition(key []byte, p entity.Partition) bool {
 // false, call [Iterator.Err] to distinguish the end of the range from an error. An Iterator is not
 // safe for concurrent use.
 type Iterator struct {
-	it *pebble.Iterator
-	p  entity.Partition
+	it    *pebble.Iterator
+	p     entity.Partition
+	store *Store
+	// valueErr is the first failure to read a value from a blob file. Pebble forgets such an error at
+	// the next seek.
+	valueErr error
 }
 
 // SeekGE moves to the first key at or after key.
@@ -202,7 +211,8 @@ func (i *Iterator) Key() []byte { return i.it.Key() }
 func (i *Iterator) Value() []byte {
 	value, err := i.it.ValueAndErr()
 	if err != nil {
-		return nil // The error is not lost: Err will return it.
+		i.valueErr = cmp.Or(i.valueErr, i.store.valueError(err))
+		return nil // The error is not lost: Err and Close will return it.
 	}
 	return value
 }
@@ -222,7 +232,7 @@ func (i *Iterator) Skipped() int {
 
 // Err returns the error that stopped the iteration, if any.
 func (i *Iterator) Err() error {
-	if err := i.it.Error(); err != nil {
+	if err := cmp.Or(i.valueErr, i.it.Error()); err != nil {
 		return fmt.Errorf("scan partition %d: %w", i.p, corrupt(err))
 	}
 	return nil
@@ -230,7 +240,7 @@ func (i *Iterator) Err() error {
 
 // Close closes the iterator and returns any error that occurred during iteration.
 func (i *Iterator) Close() error {
-	if err := i.it.Close(); err != nil {
+	if err := cmp.Or(i.it.Close(), i.valueErr); err != nil {
 		return fmt.Errorf("scan partition %d: %w", i.p, corrupt(err))
 	}
 	return nil

@@ -1,0 +1,109 @@
+package storage
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"strings"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+const (
+	// blobSuffix is the extension of the files in which Pebble stores large values. They are unrelated
+	// to the blobs of applications, although they mostly contain their chunks.
+	blobSuffix = ".blob"
+	// blobFooterBytes is the size of a blob file's footer, whose first four bytes are its checksum.
+	blobFooterBytes = 38
+)
+
+// blobChecker is a file system that detects blob files that are missing or have a corrupt footer,
+// and halts the store. Pebble 2.1.7 panics when it reads such a file, and a request handler would
+// recover from the panic and leave the node running.
+type blobChecker struct {
+	vfs.FS
+	store *Store
+	files atomic.Uint64 // number of blob files that existed at startup or have been created since
+}
+
+// openDB opens a database and verifies that none of its blob files is missing, which Pebble verifies
+// only for tables. opts.FS must be the store's file system or a wrapper around it.
+func (s *Store) openDB(name string, opts *pebble.Options) (*pebble.DB, error) {
+	checker := &blobChecker{FS: opts.FS, store: s}
+	opts.FS = checker
+	names, err := s.fs.List(s.path(name))
+	if err != nil && !isNotExist(err) {
+		return nil, err
+	}
+	for _, name := range names {
+		checker.count(name)
+	}
+	db, err := pebble.Open(s.path(name), opts)
+	if err != nil {
+		return nil, err
+	}
+	if want, have := db.Metrics().BlobFiles.LiveCount, checker.files.Load(); have < want {
+		return nil, errors.Join(fault.New(fault.Corrupt, "%d of %d blob files are missing", want-have, want), db.Close())
+	}
+	return db, nil
+}
+
+func (c *blobChecker) count(name string) {
+	if strings.HasSuffix(name, blobSuffix) {
+		c.files.Add(1)
+	}
+}
+
+// Unwrap returns the underlying file system.
+func (c *blobChecker) Unwrap() vfs.FS { return c.FS }
+
+// Create implements [vfs.FS].
+func (c *blobChecker) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	c.count(name)
+	return c.FS.Create(name, category)
+}
+
+// Open implements [vfs.FS].
+func (c *blobChecker) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := c.FS.Open(name, opts...)
+	if !strings.HasSuffix(name, blobSuffix) {
+		return f, err
+	}
+	switch {
+	case isNotExist(err):
+		err = fault.New(fault.Corrupt, "blob file %s is missing", name)
+	case err == nil:
+		if err = checkBlobFooter(f, name); err == nil {
+			return f, nil
+		}
+		err = errors.Join(err, f.Close())
+	}
+	if fault.Is(err, fault.Corrupt) {
+		c.store.Halt(err)
+	}
+	return nil, err
+}
+
+func checkBlobFooter(f vfs.File, name string) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	var footer [blobFooterBytes]byte
+	if info.Size() < blobFooterBytes {
+		return fault.New(fault.Corrupt, "blob file %s is truncated", name)
+	}
+	if n, err := f.ReadAt(footer[:], info.Size()-blobFooterBytes); n < len(footer) {
+		return err
+	}
+	// The stored checksum is a CRC-32C that is masked as in LevelDB.
+	sum := crc32.Checksum(footer[4:], crc32.MakeTable(crc32.Castagnoli))
+	if binary.LittleEndian.Uint32(footer[:]) != (sum>>15|sum<<17)+0xa282ead8 {
+		return fault.New(fault.Corrupt, "blob file %s has a corrupt footer", name)
+	}
+	return nil
+}
