@@ -173,8 +173,8 @@ func (l *remoteSpool) Close() error {
 // spool writes the state of r to temporary files and opens them for reading. The state includes
 // every write acknowledged before the given time. Closing the result deletes the files.
 func (n *Node) spool(ctx context.Context, r *replica.Replica, since time.Time) (rpc.SpoolReader, error) {
-	if n.diskFull.Load() {
-		return rpc.SpoolReader{}, diskFull()
+	if n.DiskFull() {
+		return rpc.SpoolReader{}, fault.New(fault.DiskFull, "disk is nearly full; backups are rejected until space is freed")
 	}
 	dir := fmt.Sprintf("backup-%d-%d", r.Partition(), n.backups.spools.Add(1))
 	return r.Spool(ctx, since, n.store.FS().PathJoin(n.store.SpoolDir(), dir))

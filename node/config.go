@@ -61,7 +61,7 @@ type Config struct {
 	MarkerLogBytes  uint64        // log growth, in bytes, that triggers a new checkpoint
 	MarkerMaxAge    time.Duration // maximum time between checkpoints of a partition that has new log entries
 	TrailingEntries uint64        // number of log entries retained before the checkpoint when the log is truncated
-	MinFreeBytes    uint64        // free disk space, in bytes, below which the node rejects writes but still serves reads
+	MinFreeBytes    uint64        // the reserve: free disk space, in bytes, below which the node rejects ordinary writes; see command.Tier
 	SpaceInterval   time.Duration // interval at which free disk space is checked
 	// StallLimit is the time after which a disk operation is considered hung, which halts the node.
 	// A log entry that takes this long to apply is reported as slow but does not halt the node.

@@ -15,12 +15,14 @@ import (
 type counters struct {
 	replicas           *replica.Metrics
 	forwarded, retried prometheus.Counter
+	diskFull           prometheus.Counter
 }
 
 func newCounters(reg prometheus.Registerer) counters {
 	return counters{
 		replicas:  replica.NewMetrics(reg),
 		forwarded: metrics.Counter(reg, "trellis_forwarded_writes_total", "Number of writes forwarded to the leader of their partition."),
+		diskFull:  metrics.Counter(reg, "trellis_disk_full_rejected_total", "Number of commands that this node rejected as a leader because its disk, or the disks of a majority of the voters, were nearly full."),
 		retried:   metrics.Counter(reg, "trellis_retried_writes_total", "Number of write retries. An increase indicates leader changes or unresponsive leaders."),
 	}
 }
@@ -79,8 +81,9 @@ func (n *Node) collectStorage(out metrics.Scrape) {
 		out.Gauge("trellis_changes_journal_bytes", "Approximate disk space used by change journals, in bytes. Recent changes are included after a delay.", float64(size))
 	}
 	if free, err := n.store.FreeBytes(); err == nil {
-		out.Gauge("trellis_disk_free_bytes", "Free space on the data directory's file system, in bytes. The node rejects writes below 512 MiB.", float64(free))
+		out.Gauge("trellis_disk_free_bytes", "Free space on the data directory's file system, in bytes. The node rejects most writes below trellis_disk_reserve_bytes.", float64(free))
 	}
+	out.Gauge("trellis_disk_reserve_bytes", "The min-free-mb setting, in bytes.", float64(n.cfg.MinFreeBytes))
 	s := n.store.Metrics()
 	out.Gauge("trellis_disk_bytes", "Disk space used by the log and state databases, in bytes.", float64(s.DiskBytes))
 	out.Gauge("trellis_state_disk_bytes", "Disk space used by the state database, in bytes.", float64(s.StateDiskBytes))

@@ -58,11 +58,11 @@ type Node struct {
 	stopping    atomic.Bool
 	resumed     atomic.Bool // whether Paused has found that the cluster is not paused
 	withdrawn   atomic.Bool // whether Withdraw has marked the node as not ready
-	diskFull    atomic.Bool // whether free disk space is below Config.MinFreeBytes
 	diskHung    atomic.Bool // whether watchDisk has detected a hung disk
 	backups     backups
 
-	space atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
+	space     atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
+	fullPeers atomic.Pointer[fullPeers] // never nil
 
 	loads   atomic.Pointer[Loads]   // latest measurements of the local replicas
 	weights atomic.Pointer[weights] // latest weights of all application partitions
@@ -119,6 +119,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.removalSeen, n.removed = make(chan struct{}, 1), make(chan struct{})
 	n.cfg.Storage.NodeName = cfg.Name
 	n.cfg.Storage.Log = cfg.Log.With("part", "storage")
+	n.cfg.Storage.SpoolFloor = cfg.MinFreeBytes / 2
 	n.cfg.Storage.Halt = cfg.Halt
 	store, err := storage.Open(n.cfg.Storage)
 	if err != nil {
@@ -128,11 +129,14 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Archive != nil {
 		n.archiver = archiver.New(*cfg.Archive, archiveHost{n}, n.BackupGuard(cfg.Archive.Store), cfg.Log, cfg.Metrics)
 	}
+	n.fullPeers.Store(&fullPeers{})
+	_ = n.measureSpace() // watchSpace repeats the measurement and logs a failure.
 	n.workCtx, n.stopWork = context.WithCancel(context.Background())
 	// Start the watchdogs for a hung disk and for slow commands before opening the replicas,
 	// because replaying the log can be slow.
 	n.work.Go(func() { n.watchDisk(n.workCtx) })
 	n.work.Go(func() { n.logSlowApplies(n.workCtx) })
+	n.work.Go(func() { n.watchSpace(n.workCtx) })
 	tc := cfg.Tasks
 	tc.Log, tc.Paused, tc.Protocol = cfg.Log, n.Paused, n.Protocol
 	if n.tasks, err = tasks.New(tc, taskHost{n}); err == nil {
@@ -147,7 +151,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), store.Close())
 	}
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
-	for _, job := range []func(context.Context){n.watchSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic} {
+	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic} {
 		n.work.Go(func() { job(n.workCtx) })
 	}
 	if n.archiver != nil {
@@ -330,13 +334,6 @@ func (n *Node) ID() entity.NodeID { return n.store.Identity().NodeID }
 // Cluster returns the cluster's identity and master key.
 func (n *Node) Cluster() entity.Cluster { return n.cluster }
 
-func diskFull() *fault.Error {
-	return fault.New(fault.DiskFull, "disk is nearly full; writes are disabled")
-}
-
-// DiskFull reports whether the node is rejecting writes because it is low on disk space.
-func (n *Node) DiskFull() bool { return n.diskFull.Load() }
-
 // Propose replicates cmd in the partition of app and returns the outcome, forwarding the command to
 // the leader if necessary. It sets cmd.Request and cmd.Time if they are zero. A change to the
 // management application is visible on all nodes when Propose returns; see [Node.Version].
@@ -518,7 +515,7 @@ func (n *Node) scheduleMarkers(ctx context.Context) {
 			}
 			var due []*replica.Replica
 			for _, r := range n.running() {
-				if r.MarkerDue(now) {
+				if r.MarkerDue(now) || n.DiskFull() { // On a nearly full disk, keep the logs short.
 					due = append(due, r)
 				}
 			}
@@ -539,40 +536,6 @@ func (n *Node) FlushRegistry() error {
 		return nil
 	}
 	return n.store.State().FlushTo(entity.System, system.Machine().Applied())
-}
-
-// watchSpace causes the node to reject writes while free disk space is low, because the databases
-// would fail on a full disk. The node accepts writes again once space has been freed.
-func (n *Node) watchSpace(ctx context.Context) {
-	tick := time.NewTicker(n.cfg.SpaceInterval)
-	defer tick.Stop()
-	known := true
-	for {
-		free, err := n.store.FreeBytes()
-		if err != nil && known { // Log only the first of consecutive failures.
-			n.log.Warn("failed to read free disk space; cannot detect a full disk", "error", err)
-		}
-		if known = err == nil; known {
-			n.space.Store(&DiskSpace{Free: free, Reserve: n.cfg.MinFreeBytes})
-		}
-		switch full := known && free < n.cfg.MinFreeBytes; {
-		case !known:
-		case full && !n.diskFull.Swap(true):
-			n.log.Error("disk is nearly full; rejecting writes", "free", free, "wanted", n.cfg.MinFreeBytes)
-		case !full && n.diskFull.Swap(false):
-			n.log.Info("disk space recovered; accepting writes", "free", free)
-		}
-		if n.diskFull.Load() { // Transfer leadership to other nodes, which may still have free disk space.
-			wait, cancel := context.WithTimeout(ctx, replica.ChangeTimeout)
-			_ = forEachReplica(n.running(), func(r *replica.Replica) error { r.TransferLeadership(wait); return nil })
-			cancel()
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
 }
 
 func markAll(list []*replica.Replica) error { return forEachReplica(list, (*replica.Replica).Mark) }

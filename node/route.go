@@ -37,11 +37,6 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	if n.stopping.Load() {
 		return command.Outcome{}, replica.Stopping()
 	}
-	if n.diskFull.Load() {
-		if r := n.hosted(p); r != nil && r.IsLeader() {
-			return command.Outcome{}, diskFull()
-		}
-	}
 	protocol := n.Protocol()
 	if protocol >= command.MeteredProtocol {
 		cmd.Budget = command.DefaultBudget
@@ -138,6 +133,9 @@ func isRetryable(err error) bool {
 func (n *Node) proposeOnce(ctx context.Context, p entity.Partition, data []byte, attempt int) (command.Outcome, <-chan struct{}, error) {
 	r := n.hosted(p)
 	if r != nil && r.IsLeader() {
+		if full := n.checkSpace(r, data); full != nil {
+			return command.Outcome{}, nil, full
+		}
 		out, err := r.Propose(ctx, data)
 		if fault.Is(err, fault.Stopping) && !n.stopping.Load() { // The replica is being removed from this node.
 			err = retryableError{err}
@@ -231,6 +229,7 @@ func (n *Node) services() rpc.Services {
 		LogEntries:   n.serveLogEntries,
 		Report:       func() any { return n.Report() },
 		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.reportApplications(q) },
+		Space:        func() any { return n.DiskSpace() },
 		Tasks:        func() (any, error) { return n.localTasks() },
 	}
 }
@@ -242,16 +241,16 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 	waits := make([]*replica.Proposal, len(list))
 	for i := range list {
 		r := n.hosted(list[i].Partition)
-		switch {
-		case r == nil || !r.IsLeader():
+		if r == nil || !r.IsLeader() {
 			results[i] = n.notLeaderResult(r)
-		case n.diskFull.Load():
-			results[i].Fault = diskFull()
-		default:
-			var err error
-			if waits[i], err = r.Enqueue(list[i].Data); err != nil {
-				results[i].Fault = toProposalError(err)
-			}
+			continue
+		}
+		if results[i].Fault = n.checkSpace(r, list[i].Data); results[i].Fault != nil {
+			continue
+		}
+		var err error
+		if waits[i], err = r.Enqueue(list[i].Data); err != nil {
+			results[i].Fault = toProposalError(err)
 		}
 	}
 	for i, p := range waits {
@@ -330,9 +329,10 @@ func (n *Node) serveProgress(list []rpc.Replica) []rpc.ReplicaProgress {
 		if r := n.hosted(req.Partition); r != nil {
 			out[i] = r.Progress(req.Server)
 		}
-		// If this node's disk is full, report no progress, so that leaders do not rely on its
-		// replicas.
-		if n.diskFull.Load() {
+		// Report no progress if this node may reject entries, so that leaders neither rely on its
+		// replicas nor keep their logs for them. Leaders of older protocols do not know the free space
+		// of this node, and must not transfer leadership to it while it is below the reserve.
+		if n.DiskSpace().minTier() == command.TierAlways || n.DiskFull() && n.Protocol() < spaceProtocol {
 			out[i].Held = 0
 		}
 	}

@@ -41,7 +41,7 @@ func (n *Node) Partitions() []replica.Status {
 // Report returns the current status of this node.
 func (n *Node) Report() Report {
 	return Report{
-		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.diskFull.Load(), Space: n.space.Load(),
+		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.DiskFull(), Space: n.space.Load(),
 		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
 		Archive: n.archiveStatus(),
 		Loads:   *n.loads.Load(),

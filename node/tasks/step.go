@@ -19,6 +19,9 @@ import (
 // to reduce the largest batch size that any task uses, 5,000, to a single item.
 const maxHalvings = 12
 
+// diskFullDelay is the delay before a step is repeated that was rejected for lack of disk space.
+const diskFullDelay = 5 * time.Second
+
 // step runs one step of a task. It returns false if the task could not be read or a proposal
 // failed, in which case the runner backs off before running more steps in the partition. If the
 // handler reports that the task has no work, step sets *idle to the time at which the task should
@@ -83,6 +86,10 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	}
 	out, err := r.host.ProposeIn(ctx, p, command.Command{Request: requestID(name, t.ID, t.Created, t.Revision), App: t.App, Op: op})
 	switch {
+	case fault.Is(err, fault.DiskFull):
+		// Delay only this task, because other tasks of the partition may be deleting data.
+		*idle = time.Now().Add(diskFullDelay)
+		return true
 	case err != nil:
 		return r.postpone(ctx, p, "propose step", err)
 	case out.Fault != nil && out.Fault.Code == fault.RequestTooLarge && halvings < maxHalvings:

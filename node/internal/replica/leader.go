@@ -157,11 +157,20 @@ func (r *Replica) startTerm(term uint64) error {
 // TransferLeadership transfers leadership to another voter. It does nothing if this replica is not
 // the leader or is the only voter.
 func (r *Replica) TransferLeadership(ctx context.Context) {
+	r.transfer(ctx, r.raft.LeadershipTransfer)
+}
+
+// TransferLeadershipTo is like [Replica.TransferLeadership], but selects the new leader.
+func (r *Replica) TransferLeadershipTo(ctx context.Context, id raft.ServerID) {
+	r.transfer(ctx, func() raft.Future { return r.raft.LeadershipTransferToServer(id, raft.ServerAddress(id)) })
+}
+
+func (r *Replica) transfer(ctx context.Context, start func() raft.Future) {
 	if !r.IsLeader() || r.Standalone() || r.IsSoleVoter() {
 		return
 	}
 	done := make(chan error, 1)
-	go func() { done <- r.raft.LeadershipTransfer().Error() }() // The goroutine exits within one election timeout.
+	go func() { done <- start().Error() }() // The goroutine exits within one election timeout.
 	select {
 	case err := <-done:
 		if err != nil {

@@ -73,7 +73,7 @@ func (r *Replica) Reconcile(ctx context.Context, want *entity.Placement) error {
 	case placement.Remove:
 		change = r.raft.RemoveServer(id, future.Index(), ChangeTimeout)
 	case placement.Transfer:
-		if _, wanted := want.Replica(r.cfg.Replica.Node); wanted && time.Since(time.Unix(0, r.leaderSince.Load())) < minLeaderTenure {
+		if _, wanted := want.Replica(r.cfg.Replica.Node); wanted && (r.isFuller(id) || time.Since(time.Unix(0, r.leaderSince.Load())) < minLeaderTenure) {
 			return nil
 		}
 		change = r.raft.LeadershipTransferToServer(id, at)

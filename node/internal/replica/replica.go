@@ -57,6 +57,7 @@ type Config struct {
 	Store     *storage.Store // the node's store, shared by all of its replicas
 	Network   *peer.Network  // nil on a standalone node
 	Peers     Peers          // may be nil if Network is nil
+	Space     Space          // if nil, disk space is assumed to be unlimited
 	Metrics   *Metrics
 
 	QueueCommands   int           // maximum number of queued commands; Enqueue rejects further commands
@@ -120,6 +121,7 @@ type Replica struct {
 	queue        *queue
 	reads        reads
 	commitPoller commitPoller
+	allowance    allowance
 
 	// respondedIndex is the index of the latest log entry whose outcomes were returned to callers
 	// early, before the entry's effects were visible to readers.

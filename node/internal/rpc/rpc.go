@@ -74,6 +74,7 @@ type Services struct {
 	Digest       func(ctx context.Context, q Digest) (any, error)
 	Applications func(ctx context.Context, q Applications) (any, error)
 	Report       func() any // returns the node's status report, which is encoded as JSON
+	Space        func() any // returns the node's free disk space, which is encoded as JSON
 	// Tasks returns the background tasks of the partitions that the node leads. The result is
 	// encoded as JSON.
 	Tasks func() (any, error)
@@ -94,6 +95,7 @@ const (
 	pathSyncRegistry = "/freshen"
 	pathDigest       = "/digest"
 	pathApplications = "/applications"
+	pathSpace        = "/space"
 	pathReport       = "/report"
 	pathTasks        = "/tasks"
 )
@@ -133,6 +135,7 @@ func NewServer(services Services, log *slog.Logger) *Server {
 	r.POST(pathLogEntries, jsonHandler(s, services.LogEntries))
 	r.POST(pathApplications, jsonHandler(s, services.Applications))
 	r.POST(pathReport, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Report(), nil }))
+	r.POST(pathSpace, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Space(), nil }))
 	r.POST(pathTasks, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Tasks() }))
 	s.http = &fasthttp.Server{
 		Handler:               r.Handler,
@@ -397,6 +400,12 @@ func (c *Client) Applications(ctx context.Context, q Applications, result any) e
 // must be a pointer.
 func (c *Client) Report(ctx context.Context, result any) error {
 	return c.callJSON(ctx, pathReport, struct{}{}, result)
+}
+
+// Space requests the remote node's free disk space and decodes the JSON response into result, which
+// must be a pointer. It requires protocol 11.
+func (c *Client) Space(ctx context.Context, result any) error {
+	return c.callJSON(ctx, pathSpace, struct{}{}, result)
 }
 
 func (c *Client) callJSON(ctx context.Context, path string, q, a any) error {

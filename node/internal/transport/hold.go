@@ -46,21 +46,22 @@ func (c *heartbeatWaiters) notify(id raft.ServerID) {
 
 // hold delays reporting a failed RPC to Raft, so that Raft does not start a long backoff. It blocks
 // until a heartbeat to the given server succeeds, the node is no longer the leader of the given
-// term, the transport is closed, or Config.Hold elapses.
+// term, the transport is closed, or Config.Hold elapses. While Config.Rejecting reports the server,
+// neither a heartbeat nor the timeout ends the wait, because a retry could spool a whole snapshot.
 func (t *Transport) hold(id raft.ServerID, term uint64) {
 	responded := t.heartbeatWaiters.next(id)
 	limit := time.NewTimer(t.cfg.Hold)
 	defer limit.Stop()
 	poll := time.NewTicker(holdPoll)
 	defer poll.Stop()
-	for {
+	for due := false; !due || t.cfg.Rejecting != nil && t.cfg.Rejecting(id); {
 		select {
 		case <-responded:
-			return
+			due, responded = true, nil
 		case <-t.closed:
 			return
 		case <-limit.C:
-			return
+			due = true
 		case <-poll.C:
 			s := t.raftState.Load()
 			if s != nil && ((*s).State() != raft.Leader || (*s).CurrentTerm() != term) {

@@ -89,9 +89,19 @@ func (t *Transport) receive(message any, data io.Reader) (any, error) {
 				return response, nil
 			}
 		}
+		if len(m.Entries) > 0 && t.cfg.AdmitEntries != nil {
+			if err := t.cfg.AdmitEntries(m); err != nil {
+				return nil, err
+			}
+		}
 		defer t.injectPendingCommit(m)
 		message = t.afterSnapshot(m)
 	case *raft.InstallSnapshotRequest:
+		if t.cfg.AdmitSnapshot != nil {
+			if err := t.cfg.AdmitSnapshot(m); err != nil {
+				return nil, err
+			}
+		}
 		response, err := t.inject(context.Background(), m, data)
 		if resp, ok := response.(*raft.InstallSnapshotResponse); ok && err == nil && resp.Success {
 			t.installed.Store(&position{m.LastLogIndex, m.LastLogTerm})

@@ -48,6 +48,14 @@ type Config struct {
 	// Entry reads a log entry, which lets the pipeline add entries to an append. If Entry is nil,
 	// appends contain only the entries chosen by hashicorp/raft.
 	Entry func(index uint64, into *raft.Log) error
+
+	// AdmitEntries and AdmitSnapshot may reject a request that would write to the disk, before Raft
+	// sees it. The sender receives their error. If they are nil, all requests are admitted.
+	AdmitEntries  func(*raft.AppendEntriesRequest) error
+	AdmitSnapshot func(*raft.InstallSnapshotRequest) error
+	// Rejecting reports whether a peer is known to reject entries and snapshots. The error of a failed
+	// request is withheld for as long as that is the case. Rejecting may be nil.
+	Rejecting func(raft.ServerID) bool
 }
 
 // DefaultConfig returns the default configuration. The caller must set Stream, and must also set
