@@ -1274,8 +1274,13 @@ declare class Management extends Client<Admin> {
     }, options?: RequestOptions): Promise<App>;
     /** Returns the names of an organization's applications. */
     applications(organization: string, options?: RequestOptions): Promise<string[]>;
-    /** Deletes an application. It can be restored during the grace period. */
-    deleteApplication(organization: string, application: string, options?: RequestOptions): Promise<void>;
+    /**
+     * Deletes an application. It can be restored during the grace period, unless the superuser sets
+     * `purge`.
+     */
+    deleteApplication(organization: string, application: string, { purge, ...options }?: RequestOptions & {
+        purge?: boolean;
+    }): Promise<void>;
     /** Returns an application's configuration and its version, for use as `ifMatch`. */
     getConfig(organization: string, application: string, options?: RequestOptions): Promise<{
         config: Config;

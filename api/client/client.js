@@ -3126,9 +3126,12 @@ var Management = class extends Client {
     );
     return Object.keys(data).map((name) => name.slice(name.indexOf("/") + 1));
   }
-  /** Deletes an application. It can be restored during the grace period. */
-  async deleteApplication(organization, application, options) {
-    const query = { confirm_application_identifier: application };
+  /**
+   * Deletes an application. It can be restored during the grace period, unless the superuser sets
+   * `purge`.
+   */
+  async deleteApplication(organization, application, { purge, ...options } = {}) {
+    const query = { confirm_application_identifier: application, ...purge && { purge: "true" } };
     await this.send("DELETE", applicationPath(organization, application), { ...options, query });
   }
   /** Returns an application's configuration and its version, for use as `ifMatch`. */

@@ -174,24 +174,26 @@ type ClusterView struct {
 
 // NodeView describes a node in a [ClusterView].
 type NodeView struct {
-	ID          string  `json:"id"`
-	Name        string  `json:"name"`
-	State       string  `json:"state"` // active, draining or removed
-	Alive       bool    `json:"alive"`
-	Ready       bool    `json:"ready"`    // whether the node can serve or forward requests
-	CaughtUp    bool    `json:"caughtUp"` // whether all of the node's replicas are up to date
-	DiskFull    bool    `json:"diskFull"`
-	ClusterAddr string  `json:"clusterAddr"`
-	GossipAddr  string  `json:"gossipAddr"`
-	HTTPAddr    string  `json:"httpAddr"`
-	Zone        string  `json:"zone,omitempty"`
-	Version     string  `json:"version"`
-	Protocol    uint32  `json:"protocol"`
-	Joined      int64   `json:"joined"` // milliseconds since the Unix epoch
-	Replicas    int     `json:"replicas"`
-	Leads       int     `json:"leads"`
-	Bytes       uint64  `json:"bytes"`  // estimated size of the node's replicas
-	Weight      float64 `json:"weight"` // sum of the weights of the node's replicas
+	ID       string `json:"id"`
+	Name     string `json:"name"`
+	State    string `json:"state"` // active, draining or removed
+	Alive    bool   `json:"alive"`
+	Ready    bool   `json:"ready"`    // whether the node can serve or forward requests
+	CaughtUp bool   `json:"caughtUp"` // whether all of the node's replicas are up to date
+	DiskFull bool   `json:"diskFull"`
+	// AcceptedWrites is set while the disk is full, to "sign-ins and deletes", "deletes" or "none".
+	AcceptedWrites string  `json:"acceptedWrites,omitempty"`
+	ClusterAddr    string  `json:"clusterAddr"`
+	GossipAddr     string  `json:"gossipAddr"`
+	HTTPAddr       string  `json:"httpAddr"`
+	Zone           string  `json:"zone,omitempty"`
+	Version        string  `json:"version"`
+	Protocol       uint32  `json:"protocol"`
+	Joined         int64   `json:"joined"` // milliseconds since the Unix epoch
+	Replicas       int     `json:"replicas"`
+	Leads          int     `json:"leads"`
+	Bytes          uint64  `json:"bytes"`  // estimated size of the node's replicas
+	Weight         float64 `json:"weight"` // sum of the weights of the node's replicas
 	// FreeBytes is the node's free disk space, including its reserve. It is nil if unknown.
 	FreeBytes *uint64 `json:"freeBytes,omitempty"`
 }
@@ -251,6 +253,9 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
 			if m.Report.Space != nil {
 				nv.FreeBytes = &m.Report.Space.Free
+				if nv.DiskFull {
+					nv.AcceptedWrites = m.Report.Space.Accepts()
+				}
 			}
 			for _, p := range m.Report.Partitions {
 				if p.Role == "leader" {

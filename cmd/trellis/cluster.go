@@ -39,6 +39,7 @@ func newCluster() *cobra.Command {
 		o.newApplicationsCommand(),
 		o.newSetCommand(),
 		o.verify(),
+		o.purge(),
 		o.resume(),
 		o.moveFiles(),
 		o.newStateCommand("drain", "Move a node's replicas to other nodes", `Move a node's replicas to other nodes. The node keeps serving requests while it
@@ -180,6 +181,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 		fmt.Fprint(w, pausedNotice)
 	}
 	printArchive(w, v.Partitions)
+	printFullDisks(w, v.Nodes)
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
 	}

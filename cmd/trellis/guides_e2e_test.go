@@ -26,7 +26,7 @@ var serverVariables = regexp.MustCompile(`<!-- server: (.*) -->`)
 // TestGuideExamples runs the console examples of each documentation page against a new server.
 func TestGuideExamples(t *testing.T) {
 	t.Parallel()
-	testedElsewhere := []string{overloadRunbook, "README.md", "docs/tutorials/quickstart.md", "docs/guides/migration.md", "docs/guides/functions-testing.md"}
+	testedElsewhere := []string{diskFullRunbook, overloadRunbook, "README.md", "docs/tutorials/quickstart.md", "docs/guides/migration.md", "docs/guides/functions-testing.md"}
 	pages := 0
 	for _, page := range repositoryFiles(t, ".md") {
 		steps := parseSteps(t, page, "")

@@ -219,13 +219,16 @@ export class Management extends Client<Admin> {
     return Object.keys(data).map((name) => name.slice(name.indexOf('/') + 1))
   }
 
-  /** Deletes an application. It can be restored during the grace period. */
+  /**
+   * Deletes an application. It can be restored during the grace period, unless the superuser sets
+   * `purge`.
+   */
   async deleteApplication(
     organization: string,
     application: string,
-    options?: RequestOptions,
+    { purge, ...options }: RequestOptions & { purge?: boolean } = {},
   ): Promise<void> {
-    const query = { confirm_application_identifier: application }
+    const query = { confirm_application_identifier: application, ...(purge && { purge: 'true' }) }
     await this.send('DELETE', applicationPath(organization, application), { ...options, query })
   }
 

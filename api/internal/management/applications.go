@@ -166,7 +166,11 @@ func (c *call) deleteApplication() (*wire.Response, error) {
 	if !strings.EqualFold(confirmed, identifier) && (confirmed != "" || !c.cfg.DeleteUnconfirmed) {
 		return nil, illegalArgument("Cannot delete application without supplying correct application name: confirm_application_identifier must be %q", identifier)
 	}
-	op := command.DeleteApplication{Organization: c.Org.ID, Application: c.app.ID, PurgeAt: c.Req.Time().Add(c.cfg.PurgeAfter).UnixMilli()}
+	purgeAt, err := c.purgeTime()
+	if err != nil {
+		return nil, err
+	}
+	op := command.DeleteApplication{Organization: c.Org.ID, Application: c.app.ID, PurgeAt: purgeAt}
 	lock, err := c.restoreLockOp(command.DeletedApplications(), c.app.ID)
 	if err != nil {
 		return nil, err
@@ -175,6 +179,23 @@ func (c *call) deleteApplication() (*wire.Response, error) {
 		return nil, err
 	}
 	return c.applicationResponse("delete", c.app.ID, c.app.Name), nil
+}
+
+// purgeTime returns the time, in Unix milliseconds, at which the data of the application or
+// organization that the request deletes is purged. With purge=true, which only the superuser may
+// specify, there is no retention period.
+func (c *call) purgeTime() (int64, error) {
+	immediately, err := c.Req.BoolQuery("purge")
+	switch {
+	case err != nil:
+		return 0, err
+	case !immediately:
+		return c.Req.Time().Add(c.cfg.PurgeAfter).UnixMilli(), nil
+	case c.Req.Principal.Kind != auth.Superuser:
+		return 0, fault.New(fault.Unauthorized, "purge=true requires the superuser, because purged data cannot be restored")
+	}
+	c.Req.Audit.Detail = "purge=true"
+	return c.Now(), nil
 }
 
 // restoreLockOp returns the command that protects a deleted application or organization with a

@@ -38,7 +38,11 @@ func (c *call) deleteOrganization() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	op := command.DeleteOrganization{Organization: c.Org.ID, PurgeAt: c.Req.Time().Add(c.cfg.PurgeAfter).UnixMilli()}
+	purgeAt, err := c.purgeTime()
+	if err != nil {
+		return nil, err
+	}
+	op := command.DeleteOrganization{Organization: c.Org.ID, PurgeAt: purgeAt}
 	if _, err := c.Propose(op, append(activity, lock)...); err != nil {
 		return nil, err
 	}
