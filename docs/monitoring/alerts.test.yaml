@@ -14,6 +14,8 @@ tests:
       - {series: 'trellis_partition_applied_index{job="trellis",instance="a",partition="1"}', values: 90+600x180}
       - {series: 'trellis_partition_slow_apply_seconds{job="trellis",instance="a",partition="1"}', values: 0x180}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="a"}', values: 50000000000-1000000x180}
+      - {series: 'trellis_disk_reserve_bytes{job="trellis",instance="a"}', values: 536870912x180}
+      - {series: 'trellis_disk_full_rejected_total{job="trellis",instance="a"}', values: 0x60 5x119}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="0.01"}', values: 0+60x180}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="+Inf"}', values: 0+60x180}
       - {series: 'trellis_proposal_duration_seconds_bucket{job="trellis",instance="a",le="0.05"}', values: 0+60x180}
@@ -68,6 +70,7 @@ tests:
       - {series: 'trellis_partition_slow_apply_seconds{job="trellis",instance="a",partition="1"}', values: 0x47 30 0x12}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="a"}', values: 50000000000-200000000x60}
       - {series: 'trellis_disk_free_bytes{job="trellis",instance="b"}', values: 1000000000x60}
+      - {series: 'trellis_disk_full_rejected_total{job="trellis",instance="b"}', values: 0+10x60}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="0.01"}', values: 0x60}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="1"}', values: 0+60x60}
       - {series: 'trellis_log_sync_duration_seconds_bucket{job="trellis",instance="a",le="+Inf"}', values: 0+60x60}
@@ -102,6 +105,7 @@ tests:
           - {labels: '{alertname="TrellisReplicaNotReady"}', value: 1}
           - {labels: '{alertname="TrellisLeadersChange"}', value: 1}
           - {labels: '{alertname="TrellisDiskFull"}', value: 2}
+          - {labels: '{alertname="TrellisWritesRejectedForSpace"}', value: 1}
           - {labels: '{alertname="TrellisDiskSlow"}', value: 1}
           - {labels: '{alertname="TrellisWritesSlow"}', value: 1}
           - {labels: '{alertname="TrellisApplyBehind"}', value: 1}

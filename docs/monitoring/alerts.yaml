@@ -41,13 +41,22 @@ groups:
           action: Check for packet loss between nodes, disk stalls (trellis_log_sync_duration_seconds) and CPU saturation. See docs/operations/monitoring.md#prometheus-metrics.
 
       - alert: TrellisDiskFull
-        expr: trellis_disk_free_bytes < 2 * 1024 * 1024 * 1024 or predict_linear(trellis_disk_free_bytes[6h], 24 * 3600) < 0 and trellis_disk_free_bytes offset 30m
+        expr: trellis_disk_free_bytes < 2 * 1024 * 1024 * 1024 or trellis_disk_free_bytes < 2 * trellis_disk_reserve_bytes or predict_linear(trellis_disk_free_bytes[6h], 24 * 3600) < 0 and trellis_disk_free_bytes offset 30m
         for: 15m
         labels: {severity: page}
         annotations:
           summary: The disk of {{ $labels.instance }} is almost full or will be full within a day.
-          meaning: With less than 512 MiB of free space, the node transfers leadership of its partitions and rejects writes.
-          action: Enlarge the disk, or add a node so that replicas move to it. Deleted data frees its space only after --purge-after and a compaction. See docs/operations/troubleshooting.md#full-disk.
+          meaning: With less free space than --min-free-mb, the node transfers leadership of its partitions and rejects most writes.
+          action: Enlarge the disk, delete data, or add a node so that replicas move to it. See docs/operations/runbooks/disk-is-full.md.
+
+      - alert: TrellisWritesRejectedForSpace
+        expr: increase(trellis_disk_full_rejected_total[2m]) > 0
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.instance }} rejects writes because of a full disk.'
+          meaning: No majority of a partition's replicas has its reserve of free space. Clients receive 503 disk_full.
+          action: Enlarge the disks or delete data. See docs/operations/runbooks/disk-is-full.md.
 
       - alert: TrellisDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(trellis_log_sync_duration_seconds_bucket[5m]))) > 0.1
