@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -161,12 +163,12 @@ func (d *deletions) take(db *pebble.DB, urgent bool) ([]keyRange, error) {
 func (d *deletions) reclaim(ctx context.Context, db *pebble.DB, flush func() error, urgent bool) error {
 	due, err := d.take(db, urgent)
 	if err == nil && len(due) > 0 {
-		if err = flush(); err == nil {
-			err = compactRanges(ctx, db, due)
-		}
+		err = compactRanges(ctx, db, flush, due)
 	}
 	if err != nil {
-		d.addRanges(due...)
+		if d.addRanges(due...); errors.Is(err, errSnapshotOpen) {
+			return nil
+		}
 		return corrupt(err)
 	}
 	// Closing a snapshot makes Pebble check for due compactions. An idle database would otherwise
@@ -176,9 +178,29 @@ func (d *deletions) reclaim(ctx context.Context, db *pebble.DB, flush func() err
 
 // compactRanges compacts sorted ranges in slices that each overlap one table of the lowest level. A
 // compaction deletes its inputs only at the end, so a large one could need more space than is free.
-func compactRanges(ctx context.Context, db *pebble.DB, ranges []keyRange) error {
+func compactRanges(ctx context.Context, db *pebble.DB, flush func() error, ranges []keyRange) error {
+	if err := flush(); err != nil {
+		return err
+	}
 	levels, err := db.SSTables()
 	if err != nil {
+		return err
+	}
+	if err := awaitOlderSnapshots(ctx, db, levels); err != nil {
+		return err
+	}
+	// Pebble may already have moved deletions to the lowest level without applying them, because of a
+	// snapshot. Compact rewrites a table of that level only if a higher level overlaps it, so cover each
+	// range with a deletion of range keys. That changes no data, because Trellis has no range keys.
+	for _, r := range ranges {
+		if p, _ := keys.PartitionOf(r.lower); !inPartition(r.upper, p) {
+			continue // A table must not span partitions.
+		}
+		if err := db.RangeKeyDelete(r.lower, r.upper, pebble.NoSync); err != nil {
+			return err
+		}
+	}
+	if err := flush(); err != nil {
 		return err
 	}
 	tables := levels[len(levels)-1]
@@ -198,6 +220,32 @@ func compactRanges(ctx context.Context, db *pebble.DB, ranges []keyRange) error 
 		}
 	}
 	return nil
+}
+
+// errSnapshotOpen reports that a long read, such as a backup, can still see the deleted data.
+var errSnapshotOpen = errors.New("deleted data is still in use")
+
+// awaitOlderSnapshots waits until no snapshot is older than the data in the given tables. A compaction
+// would keep the deleted values that such a snapshot can see, and Pebble might never revisit them.
+func awaitOlderSnapshots(ctx context.Context, db *pebble.DB, levels [][]pebble.SSTableInfo) error {
+	const poll, attempts = 50 * time.Millisecond, 200
+	var newest pebble.SeqNum
+	for _, level := range levels {
+		for i := range level {
+			newest = max(newest, level[i].LargestSeqNum)
+		}
+	}
+	for range attempts {
+		if open := db.Metrics().Snapshots; open.Count == 0 || open.EarliestSeqNum > newest {
+			return nil
+		}
+		select {
+		case <-time.After(poll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return errSnapshotOpen
 }
 
 // deletionHints describes the data that a batch deletes key by key, whose size the batch cannot know.

@@ -117,6 +117,33 @@ func TestReclaimFreesDeletedData(t *testing.T) {
 	}
 }
 
+// TestReclaimFreesDataThatASnapshotKept lets Pebble compact a deletion while a view can see the value.
+func TestReclaimFreesDataThatASnapshotKept(t *testing.T) {
+	t.Parallel()
+	disk := storagetest.NewDisk()
+	store := storagetest.Open(t, disk)
+	fill := func(b *storage.Batch) {
+		for n := 0; n < 200; n += 2 {
+			b.Set(appKey(n), []byte("small"))
+		}
+	}
+	commit(t, store, func(b *storage.Batch) { fill(b); b.Set(appKey(51), randomBytes(1, largeValue)) })
+	view := store.State().View(1)
+	commit(t, store, func(b *storage.Batch) {
+		b.Delete(appKey(51))
+		b.NoteDeletedKeys(appKey(51), appKey(52), largeValue)
+	})
+	for range 8 {
+		commit(t, store, fill)
+	}
+	if err := view.Close(); err != nil {
+		t.Fatal(err)
+	}
+	waittest.Until(t, "the space is freed", func() bool {
+		return store.Reclaim(t.Context(), true) == nil && sizeOf(disk, "state", ".blob") == 0
+	})
+}
+
 // TestReclaimRewritesPartlyDeletedFile deletes too little for a rewrite under normal conditions, and
 // does so before the blob file is old enough.
 func TestReclaimRewritesPartlyDeletedFile(t *testing.T) {
