@@ -3,9 +3,11 @@ package storage
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"strings"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -64,8 +66,55 @@ func (c *blobChecker) Unwrap() vfs.FS { return c.FS }
 // Create implements [vfs.FS].
 func (c *blobChecker) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	c.count(name)
-	return c.FS.Create(name, category)
+	f, err := c.FS.Create(name, category)
+	if err != nil || !strings.HasSuffix(name, blobSuffix) {
+		return f, err
+	}
+	return &blobOutput{File: f, store: c.store, name: name}, nil
 }
+
+// blobOutput is a blob file that is being written. It never returns an error, because Pebble 2.1.7
+// panics if it cannot finish such a file. It waits while the disk is full, and halts the store after
+// any other failure.
+type blobOutput struct {
+	vfs.File
+	store *Store
+	name  string
+}
+
+func (f *blobOutput) check(err error) error {
+	if err != nil {
+		f.store.Halt(fmt.Errorf("write %s: %w", f.name, err))
+		f.store.park()
+	}
+	return nil
+}
+
+// Write implements [vfs.File].
+func (f *blobOutput) Write(p []byte) (int, error) {
+	for done := 0; ; {
+		n, err := f.File.Write(p[done:])
+		if done += n; !errors.Is(err, syscall.ENOSPC) {
+			return done, f.check(err)
+		}
+		f.store.backgroundError(f.name, err) // This logs the error and delays the next attempt.
+	}
+}
+
+// Sync implements [vfs.File].
+func (f *blobOutput) Sync() error { return f.check(f.File.Sync()) }
+
+// SyncData implements [vfs.File].
+func (f *blobOutput) SyncData() error { return f.check(f.File.SyncData()) }
+
+// SyncTo implements [vfs.File].
+func (f *blobOutput) SyncTo(length int64) (fullSync bool, err error) {
+	fullSync, err = f.File.SyncTo(length)
+	return fullSync, f.check(err)
+}
+
+// Close implements [vfs.File].
+func (f *blobOutput) Close() error { return f.check(f.File.Close()) }
 
 // Open implements [vfs.FS].
 func (c *blobChecker) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
