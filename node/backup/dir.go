@@ -66,8 +66,8 @@ func runIO(ctx context.Context, f func() error) error {
 
 func (d Dir) path(name string) string { return filepath.Join(string(d), filepath.FromSlash(name)) }
 
-// Write implements [Store]. Writing a backup also deletes the partial backups left behind by a
-// crash.
+// Write implements [Store]. Writing a backup also deletes the cluster's partial backups that a
+// crash left behind.
 func (d Dir) Write(ctx context.Context, name string, write func(io.Writer) error) error {
 	r, w := io.Pipe()
 	defer context.AfterFunc(ctx, func() { r.CloseWithError(ctx.Err()) })()
@@ -93,7 +93,9 @@ func (d Dir) writeFrom(name string, r io.Reader) error {
 		return err
 	}
 	if strings.HasPrefix(name, backupPrefix) {
-		leftovers, err := filepath.Glob(d.path(backupPrefix + "*" + PartialSuffix))
+		// Another cluster may be writing its own backup to the same directory.
+		cluster := name[:strings.LastIndexByte(name, '-')+1]
+		leftovers, err := filepath.Glob(d.path(cluster + "*" + PartialSuffix))
 		for _, leftover := range leftovers {
 			err = errors.Join(err, os.Remove(leftover))
 		}
@@ -110,12 +112,15 @@ func (d Dir) writeFrom(name string, r io.Reader) error {
 	})
 }
 
-// Put implements [Store].
+// Put implements [Store]. It does not create the directory of a segment. If that directory is
+// missing, the store has been emptied or is not mounted, and the segment would be useless.
 func (d Dir) Put(ctx context.Context, name string, data []byte) error {
 	return runIO(ctx, func() error {
 		dir, base := filepath.Dir(d.path(name)), path.Base(name)
-		if err := makeDir(dir); err != nil {
-			return err
+		if !strings.HasSuffix(name, segmentSuffix) {
+			if err := makeDir(dir); err != nil {
+				return err
+			}
 		}
 		// The temporary name is unique, because an old and a new leader can write the same segment.
 		f, err := os.CreateTemp(dir, base+".*"+PartialSuffix)

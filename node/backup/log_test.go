@@ -164,3 +164,26 @@ func TestBackupOfAnotherHistoryDoesNotPrune(t *testing.T) {
 		t.Errorf("got segments %v and error %v, want both segments", got, err)
 	}
 }
+
+func TestBackupDeletesOnlyItsOwnPartialFiles(t *testing.T) {
+	dir, cluster := backup.Dir(t.TempDir()), entity.NewID()
+	partial := func(id entity.ID) string { return "trellis-" + id.String() + "-20200101T000000Z.tar.partial" }
+	own, foreign := partial(cluster), partial(entity.NewID())
+	put(t, dir, own, nil)
+	put(t, dir, foreign, nil)
+	runBackup(t, dir, cluster, 1)
+	if names, err := dir.List(t.Context(), ""); err != nil || slices.Contains(names, own) || !slices.Contains(names, foreign) {
+		t.Errorf("got files %q and error %v, want only the other cluster's partial backup to remain", names, err)
+	}
+}
+
+// TestSegmentIsNotWrittenToAnUnmountedDirectory checks that segments cannot disappear under a mount
+// point, which would leave a hole in the timeline that only a restore detects.
+func TestSegmentIsNotWrittenToAnUnmountedDirectory(t *testing.T) {
+	l := backup.Log{Store: backup.Dir(t.TempDir()), Cluster: entity.NewID()}
+	timeline := startTimeline(t, l, 1).Name
+	l.Store = backup.Dir(t.TempDir())
+	if _, err := l.Append(t.Context(), timeline, &backup.Segment{Entries: []*raft.Log{{Index: 2}}}); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got error %v, want a missing directory", err)
+	}
+}
