@@ -148,3 +148,27 @@ func (n *Node) archiveStatus() []ArchiveStatus {
 	}
 	return n.archiver.Status()
 }
+
+// EntryTime returns the time at which an applied log entry of partition p was appended, or the zero
+// time if no reachable replica has the entry. It implements [backup.Schedule.EntryTime].
+func (n *Node) EntryTime(ctx context.Context, p entity.Partition, index uint64) time.Time {
+	// Errors are ignored, because a backup is valid without the time.
+	if r := n.hosted(p); r != nil {
+		wait, cancel := context.WithTimeout(ctx, time.Second) // A snapshot can be slightly ahead of Applied.
+		defer cancel()
+		_ = r.Machine().WaitApplied(wait, index)
+		if entries, _ := r.ReadLog(index, 0); len(entries) > 0 {
+			return entries[0].AppendedAt
+		}
+	}
+	pl, _ := n.placement(p)
+	for _, r := range pl.Replicas {
+		if r.Node == n.ID() || !n.alive(r.Node) {
+			continue
+		}
+		if entries, _ := n.fetchLog(ctx, r.Node, rpc.LogRequest{Partition: p, From: index}); len(entries) > 0 {
+			return entries[0].AppendedAt
+		}
+	}
+	return time.Time{}
+}

@@ -279,6 +279,55 @@ func TestShutdownArchivesTheLogAndRollbackStartsATimeline(t *testing.T) {
 	}
 }
 
+// TestBackupThatWasRolledBackIsNotABase rolls a node back to a copy that has all archived entries,
+// so that the copy continues the timeline, but not all entries of the last backup.
+func TestBackupThatWasRolledBackIsNotABase(t *testing.T) {
+	t.Parallel()
+	n := startArchiving(t, nil)
+	stop(t, n.Node)
+	copied := filepath.Join(t.TempDir(), "copy")
+	if err := os.CopyFS(copied, os.DirFS(n.dir)); err != nil {
+		t.Fatal(err)
+	}
+	n.store.down.Store(true)
+	n.start(nil)
+	n.write("abandoned")
+	schedule := backup.Schedule{Store: n.store.Dir, Keep: 2, EntryTime: n.EntryTime}
+	// An older backup without an index keeps the timeline's snapshot from being deleted.
+	if err := n.store.Dir.Put(t.Context(), "trellis-"+n.Cluster().ID.String()+"-20200101T000000Z.tar", nil); err != nil {
+		t.Fatal(err)
+	}
+	stored, err := schedule.Run(t.Context(), n.Cluster().ID, n.Backup)
+	if err != nil {
+		t.Fatal(err)
+	}
+	base := func() string {
+		t.Helper()
+		archive, err := backup.OpenArchive(t.Context(), n.store, n.Cluster().ID)
+		if err != nil {
+			t.Fatal(err)
+		}
+		plan, err := archive.Plan(t.Context(), 1, time.Time{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return plan.Base.Name
+	}
+	if got := base(); got != stored.Name {
+		t.Errorf("before the rollback, the base is %s, want %s", got, stored.Name)
+	}
+	stop(t, n.Node)
+
+	n.dir = copied
+	n.store.down.Store(false)
+	n.start(nil)
+	n.write("copy")
+	n.awaitArchived()
+	if !n.archive(1)[0].has("copy") || base() == stored.Name {
+		t.Errorf("after the rollback, the base is %s, want the snapshot of the continued timeline", base())
+	}
+}
+
 func TestStoreOnTheSameDiskIsNotWrittenWhileSpaceIsLow(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

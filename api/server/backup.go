@@ -68,7 +68,9 @@ func (s *Server) runBackup(ctx context.Context) (*backup.Backup, error) {
 	if err := guard.Check(ctx); err != nil {
 		return nil, err
 	}
-	return s.cfg.Backups.Run(ctx, s.Node.Cluster().ID, func(ctx context.Context) (io.ReadCloser, error) {
+	schedule := *s.cfg.Backups
+	schedule.EntryTime = s.Node.EntryTime
+	return schedule.Run(ctx, s.Node.Cluster().ID, func(ctx context.Context) (io.ReadCloser, error) {
 		content, err := s.Node.Backup(ctx)
 		if err != nil {
 			return nil, err

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -122,8 +124,12 @@ func (a *Archive) contents(ctx context.Context, p entity.Partition) (_ *contents
 	for _, b := range a.Backups {
 		if s, ok := b.Index.section(p); ok {
 			one := span{base: Base{Name: b.Name, Time: s.Read, Applied: s.Applied, offset: s.Offset, size: s.Size}}
-			if i := slices.IndexFunc(c.histories, func(h history) bool { return h.Name == s.Timeline }); i >= 0 {
-				one.history = &c.histories[i]
+			for i := range c.histories {
+				if ok, err := c.log.continues(ctx, &c.histories[i], s); err != nil {
+					return nil, err
+				} else if ok {
+					one.history = &c.histories[i]
+				}
 			}
 			c.spans = append(c.spans, one)
 		}
@@ -159,16 +165,36 @@ func (c *contents) measure(ctx context.Context, s *span) error {
 	}
 	s.until, s.open = later(s.base.Time, h.end.Time), h == last
 	for i := 1; i < len(c.histories); i++ {
-		// The successor of a timeline records how long the timeline's last state was current.
-		switch successor := &c.histories[i]; {
-		case head(c.histories[:i]) != h:
-		case successor.GapSince.IsZero():
+		if head(c.histories[:i]) != h {
+			continue
+		}
+		// The successor of a timeline records how long the timeline's last state was current. A
+		// successor whose leader did not see the timeline records no gap, although there may be one.
+		successor := &c.histories[i]
+		if s.until = later(s.until, successor.GapSince); successor.GapSince.IsZero() && successor.Index == h.end.Index {
 			s.until = later(s.until, successor.Started)
-		default:
-			s.until = later(s.until, successor.GapSince)
+		}
+		// An entry with a time in the future must not extend a timeline that has been replaced.
+		if !successor.unused && successor.Started.After(s.base.Time) && s.until.After(successor.Started) {
+			s.until = successor.Started
 		}
 	}
 	return nil
+}
+
+// plan returns the plan for restoring a span to the given time, or to its end if the time is zero.
+func (c *contents) plan(s *span, at time.Time) *Plan {
+	p := &Plan{Base: s.base, log: c.log, history: s.history, at: at}
+	for i := 0; i < len(c.histories) && s.history != nil; i++ {
+		older, newer := s.history, &c.histories[i]
+		if newer.Name < older.Name {
+			older, newer = newer, older
+		}
+		if older != newer && len(newer.segments) > 0 && older.end.Time.After(newer.Started) && (at.IsZero() || !at.Before(newer.Started)) {
+			p.overlapping = c.log.timelineDir(c.histories[i].Name)
+		}
+	}
+	return p
 }
 
 // Range is a range of times, including both ends.
@@ -269,9 +295,9 @@ func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (*
 	}
 	switch {
 	case covering != nil:
-		return &Plan{Base: covering.base, log: c.log, history: covering.history, at: at}, nil
+		return c.plan(covering, at), nil
 	case open != nil:
-		return &Plan{Base: open.base, log: c.log, history: open.history, at: at}, nil
+		return c.plan(open, at), nil
 	case len(c.spans) == 0:
 		return nil, fmt.Errorf("the store has neither a snapshot nor an indexed backup of partition %d; to use a backup without an index, pass its file to --from", p)
 	case preceding == nil:
@@ -312,20 +338,18 @@ func (a *Archive) PlanBefore(ctx context.Context, p entity.Partition, index uint
 		return nil, time.Time{}, err
 	}
 	var found *history
+	var next *raft.Log
 	var times []string
 	var at time.Time
 	for i := range c.histories {
-		h := &c.histories[i]
-		k := slices.IndexFunc(h.segments, func(r SegmentRange) bool { return r.First <= index && index <= r.Last })
-		if k < 0 {
-			continue
-		}
-		s, err := c.log.ReadSegment(ctx, h.Name, h.segments[k])
+		e, err := c.log.entry(ctx, &c.histories[i], index)
 		if err != nil {
 			return nil, time.Time{}, err
 		}
-		found, at = h, s.Entries[index-h.segments[k].First].AppendedAt
-		times = append(times, FormatTime(at))
+		if e != nil {
+			found, next, at = &c.histories[i], e, e.AppendedAt
+			times = append(times, FormatTime(at))
+		}
 	}
 	switch {
 	case found == nil:
@@ -338,7 +362,7 @@ func (a *Archive) PlanBefore(ctx context.Context, p entity.Partition, index uint
 			if at.IsZero() {
 				at = s.base.Time
 			}
-			return &Plan{Base: s.base, log: c.log, history: found, before: index}, at, nil
+			return &Plan{Base: s.base, Before: next, log: c.log, history: found}, at, nil
 		}
 	}
 	return nil, at, fmt.Errorf("entry %d is before the oldest restorable time of partition %d", index, p)

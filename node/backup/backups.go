@@ -27,6 +27,9 @@ type Schedule struct {
 	Store    Store
 	Interval time.Duration // time between the starts of consecutive backups
 	Keep     int           // number of backups to retain; must be at least 1
+	// EntryTime returns the time at which an applied log entry was appended, or the zero time if
+	// that is unknown. It may be nil.
+	EntryTime func(ctx context.Context, p entity.Partition, index uint64) time.Time
 }
 
 // Backup describes a backup in a Store.
@@ -70,7 +73,9 @@ func (s *Schedule) Run(ctx context.Context, cluster entity.ID, open func(context
 			// A backup contains every entry that was archived before it started. If this one does
 			// not, the node was rolled back and the timeline describes a different history.
 			if head, ok := heads[h.Partition]; ok && head.end.Index <= h.Applied {
-				section.Timeline = head.Name
+				if section.Timeline = head.Name; s.EntryTime != nil && head.end.Index < h.Applied {
+					section.Appended = s.EntryTime(ctx, h.Partition, h.Applied).UTC()
+				}
 			}
 			index.Partitions = append(index.Partitions, section)
 		})

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -33,6 +35,7 @@ type Section struct {
 	Partition entity.Partition `json:"partition"`
 	Timeline  string           `json:"timeline,omitempty"` // timeline that continues the snapshot, if any
 	Applied   uint64           `json:"applied"`            // applied index of the snapshot
+	Appended  time.Time        `json:"appended,omitzero"`  // time of the entry at Applied; zero if it is unknown
 	Read      time.Time        `json:"read"`               // time by which the snapshot had been captured
 	Offset    int64            `json:"offset"`             // position of the stream in the tar file
 	Size      int64            `json:"size"`               // length of the stream, in bytes
@@ -97,26 +100,76 @@ type history struct {
 	segments []SegmentRange
 	others   []string // names of the files that are not segments
 	end      End      // end of the last segment that is not corrupt
+	// unused reports that an earlier timeline was continued beyond this one. That happens if a
+	// deposed leader finishes creating a timeline that its successor never uses.
+	unused bool
 }
 
-// histories returns the partition's timelines and their files, oldest first.
+// histories returns the partition's timelines and their files, oldest first. It includes timelines
+// that have segments but have lost their metadata, because their segments still continue a backup.
 func (l Log) histories(ctx context.Context) ([]history, error) {
-	timelines, err := l.Timelines(ctx)
+	names, err := l.timelineNames(ctx)
 	if err != nil {
 		return nil, err
 	}
-	all := make([]history, len(timelines))
-	for i, t := range timelines {
-		h := &all[i]
-		h.Timeline = t
-		if h.segments, h.others, err = l.listTimeline(ctx, t.Name); err != nil {
+	var all []history
+	for _, name := range names {
+		var h history
+		h.Timeline, err = l.timeline(ctx, name)
+		incomplete := errors.Is(err, fs.ErrNotExist)
+		if err != nil && !incomplete {
 			return nil, err
 		}
-		if h.end, err = l.validEnd(ctx, &t, h.segments); err != nil {
+		if h.segments, h.others, err = l.listTimeline(ctx, name); err != nil {
 			return nil, err
 		}
+		if incomplete {
+			if len(h.segments) == 0 {
+				continue
+			}
+			h.Started, _ = time.Parse(timelineFormat, name) // timelineNames has validated the name.
+		}
+		if h.end, err = l.validEnd(ctx, &h.Timeline, h.segments); err != nil {
+			return nil, err
+		}
+		// Neither condition suffices: a rollback reuses indexes, and a clock can be wrong.
+		if previous := head(all); previous != nil {
+			h.unused = previous.end.Index > h.end.Index && previous.end.Time.After(h.end.Time)
+		}
+		all = append(all, h)
 	}
 	return all, nil
+}
+
+// continues reports whether a timeline continues the snapshot that s describes. A backup can be
+// ahead of the archive. If the node is then rolled back to a copy that has all archived entries,
+// the copy extends the same timeline, and reuses the backup's last indexes at a later time.
+func (l Log) continues(ctx context.Context, h *history, s Section) (bool, error) {
+	if h.Name != s.Timeline || s.Appended.IsZero() {
+		return h.Name == s.Timeline, nil
+	}
+	index := min(s.Applied, h.end.Index)
+	e, err := l.entry(ctx, h, index)
+	switch {
+	case fault.Is(err, fault.Corrupt), errors.Is(err, fs.ErrNotExist), err == nil && e == nil:
+		return true, nil // A replay reports the segment if it needs it.
+	case err != nil:
+		return false, err
+	}
+	return e.AppendedAt.Equal(s.Appended) || index < s.Applied && e.AppendedAt.Before(s.Appended), nil
+}
+
+// entry returns the entry of a timeline with the given index, or nil if no segment contains it.
+func (l Log) entry(ctx context.Context, h *history, index uint64) (*raft.Log, error) {
+	i := slices.IndexFunc(h.segments, func(r SegmentRange) bool { return r.First <= index && index <= r.Last })
+	if i < 0 {
+		return nil, nil
+	}
+	s, err := l.ReadSegment(ctx, h.Name, h.segments[i])
+	if err != nil {
+		return nil, err
+	}
+	return s.Entries[index-h.segments[i].First], nil
 }
 
 // validEnd is like end, but ignores corrupt segments at the end of the timeline, because they must
@@ -129,16 +182,14 @@ func (l Log) validEnd(ctx context.Context, t *Timeline, segments []SegmentRange)
 	}
 }
 
-// head returns the timeline that ends last, or nil if there is none. This is the newest timeline,
-// unless a deposed leader finished creating one that its successor never used.
+// head returns the newest timeline that is not unused, or nil if there is none.
 func head(all []history) *history {
-	var best *history
-	for i := range all {
-		if best == nil || !all[i].end.Time.Before(best.end.Time) {
-			best = &all[i]
+	for i := len(all) - 1; i >= 0; i-- {
+		if !all[i].unused {
+			return &all[i]
 		}
 	}
-	return best
+	return nil
 }
 
 // readHeads returns the head of each partition that has a timeline. If it cannot read the logs of

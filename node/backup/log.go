@@ -23,6 +23,9 @@ const (
 	timelineFormat = "20060102T150405.000Z"
 	timelineFile   = "timeline.json"
 	segmentSuffix  = ".log"
+	// maxPartition is the highest partition number that a backup can contain. A directory with a
+	// higher number was not created by Trellis.
+	maxPartition = 1 << 14
 )
 
 // Log is the archived Raft log of one partition. It consists of timelines.
@@ -91,7 +94,7 @@ func listLogs(ctx context.Context, s Store, cluster entity.ID) ([]Log, error) {
 	}
 	var logs []Log
 	for _, name := range names {
-		if p, err := strconv.ParseUint(path.Base(name), 10, 32); err == nil {
+		if p, err := strconv.ParseUint(path.Base(name), 10, 32); err == nil && p <= maxPartition {
 			logs = append(logs, Log{Store: s, Cluster: cluster, Partition: entity.Partition(p)})
 		}
 	}

@@ -54,8 +54,11 @@ func (l Log) prune(ctx context.Context, started time.Time, oldest Section) error
 	}
 	var obsolete []string
 	for i := range all {
-		switch h := &all[i]; {
-		case h.Name == oldest.Timeline:
+		h := &all[i]
+		switch continues, readErr := l.continues(ctx, h, oldest); {
+		case readErr != nil:
+			err = errors.Join(err, readErr)
+		case continues:
 			err = errors.Join(err, removeAll(ctx, l.Store, l.superseded(h, oldest.Applied)))
 		case h != head(all) && i < len(all)-1 && h.end.Time.Before(started):
 			obsolete = append(obsolete, h.Name)

@@ -25,12 +25,14 @@ const readAhead = 8
 
 // Plan specifies how to restore one partition: load the base, and then replay the log.
 type Plan struct {
-	Base Base
+	Base   Base
+	Before *raft.Log // if not nil, the replay stops at this entry
 
 	log     Log
 	history *history  // nil if no log continues the base
 	at      time.Time // if not zero, the replay stops at the first entry after this time
-	before  uint64    // if not zero, the replay stops at the entry with this index
+
+	overlapping string // see [Replayed.Overlapping]
 }
 
 // Partition returns the partition that the plan restores.
@@ -47,6 +49,9 @@ type Replayed struct {
 	Last    time.Time // time of the last entry replayed, or of the base if there was none
 	// Exhausted reports that the replay reached the end of the archive before it reached its target.
 	Exhausted bool
+	// Overlapping is the directory of another timeline that was written at the same time as the
+	// replayed one, if there is one. The time then does not identify a single history.
+	Overlapping string
 }
 
 // errStop ends a scan early.
@@ -56,14 +61,14 @@ var errStop = errors.New("replay reached its target")
 // segment that it needs is missing or corrupt, it returns an error with the segment's name and the
 // last time that can be restored.
 func (p *Plan) Replay(ctx context.Context, apply func([]*raft.Log) error) (Replayed, error) {
-	done := Replayed{Last: p.Base.Time, Exhausted: true}
+	done := Replayed{Last: p.Base.Time, Exhausted: true, Overlapping: p.overlapping}
 	if p.history == nil {
 		return done, nil
 	}
 	valid := p.Base.Time
 	err := p.log.scan(ctx, p.history, p.Base.Applied+1, func(entries []*raft.Log) error {
 		n := slices.IndexFunc(entries, func(e *raft.Log) bool {
-			return !p.at.IsZero() && e.AppendedAt.After(p.at) || e.Index == p.before
+			return !p.at.IsZero() && e.AppendedAt.After(p.at) || p.Before != nil && e.Index == p.Before.Index
 		})
 		if n >= 0 {
 			entries = entries[:n]

@@ -24,6 +24,7 @@ func second(n int) time.Time {
 type fakeArchive struct {
 	t *testing.T
 	Log
+	appended int // time of the last entry in the backups that are added
 }
 
 func newFakeArchive(t *testing.T) *fakeArchive {
@@ -58,7 +59,7 @@ func (f *fakeArchive) segment(timeline string, first uint64, times ...int) strin
 func (f *fakeArchive) backup(started, read int, timeline string, applied uint64) {
 	name := backupPrefix + f.Cluster.String() + "-" + second(started).Format(timeFormat) + backupSuffix
 	f.must(f.Store.Put(f.t.Context(), name, nil))
-	index := Index{Format: metadataFormat, Partitions: []Section{{Timeline: timeline, Applied: applied, Read: second(read)}}}
+	index := Index{Format: metadataFormat, Partitions: []Section{{Timeline: timeline, Applied: applied, Appended: second(f.appended), Read: second(read)}}}
 	f.must(putJSON(f.t.Context(), f.Store, indexName(name), &index))
 }
 
@@ -66,6 +67,11 @@ func (f *fakeArchive) open() *Archive {
 	a, err := OpenArchive(f.t.Context(), f.Store, f.Cluster)
 	f.must(err)
 	return a
+}
+
+// prune applies the retention rules without deleting a backup.
+func (f *fakeArchive) prune() {
+	f.must((&Schedule{Store: f.Store, Keep: 100}).prune(f.t.Context(), f.Cluster))
 }
 
 // replay returns the index of the plan's base and the replayed indexes, or the error.
@@ -83,7 +89,7 @@ func (f *fakeArchive) replay(plan *Plan, err error) string {
 	if err != nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("base %d %v exhausted=%v", plan.Base.Applied, indexes, done.Exhausted)
+	return fmt.Sprintf("base %d %v exhausted=%v overlapping=%q", plan.Base.Applied, indexes, done.Exhausted, done.Overlapping)
 }
 
 // want checks that the result of a restore to the given time contains all of the given strings.
@@ -111,7 +117,7 @@ func TestReplayStopsAtTheFirstLaterEntry(t *testing.T) {
 	f.want(50, "base 7 [8] exhausted=true")
 	f.want(0, "base 7 [8] exhausted=true")
 	plan, at, err := f.open().PlanBefore(t.Context(), 0, 7)
-	if got := f.replay(plan, err); got != "base 1 [2 3 4 5 6] exhausted=false" || !at.Equal(second(30)) {
+	if got := f.replay(plan, err); !strings.HasPrefix(got, "base 1 [2 3 4 5 6] exhausted=false") || !at.Equal(second(30)) {
 		t.Errorf("before entry 7: got %q at %v", got, at)
 	}
 	var listed []uint64
@@ -200,4 +206,67 @@ func TestSegmentOfNewerProtocolIsRejected(t *testing.T) {
 	_, err := f.Append(t.Context(), f.start(10, 1, 0), &Segment{Protocol: entity.Protocol + 1, Entries: []*raft.Log{{Index: 2}}})
 	f.must(err)
 	f.want(0, "upgrade")
+}
+
+// TestBackupOfAbandonedEntriesIsNotABase covers a node that is rolled back to a copy that has all
+// archived entries, but not all entries of the last backup. The copy continues the timeline.
+func TestBackupOfAbandonedEntriesIsNotABase(t *testing.T) {
+	f := newFakeArchive(t)
+	timeline := f.start(10, 1, 0)
+	f.segment(timeline, 2, 11, 12)
+	f.appended = 14
+	f.backup(20, 21, timeline, 5)
+	f.want(0, "base 5 [] ")
+	f.segment(timeline, 4, 30)
+	f.want(0, "base 1 [2 3 4] ")
+	f.segment(timeline, 5, 31, 32)
+	f.prune()
+	f.want(0, "base 1 [2 3 4 5 6] ")
+	f.appended = 32
+	f.backup(40, 41, timeline, 6)
+	f.want(0, "base 6 [] ")
+}
+
+func TestTimelineThatEndsInTheFutureIsReplaced(t *testing.T) {
+	f := newFakeArchive(t)
+	f.segment(f.start(10, 1, 0), 2, 11, 5000) // The clock was wrong for one entry.
+	f.segment(f.start(20, 7, 5000), 8, 21)
+	f.want(0, "base 7 [8] ", `overlapping="log-`)
+	f.want(25, "base 7 [8] ")
+	f.want(15, "base 1 [2] ", `overlapping=""`)
+}
+
+// TestConcurrentTimelinesAreReported covers a copy of a data directory that runs concurrently with
+// the original and uses the same store.
+func TestConcurrentTimelinesAreReported(t *testing.T) {
+	f := newFakeArchive(t)
+	f.segment(f.start(10, 1, 0), 2, 11, 12, 25, 40)
+	f.segment(f.start(20, 2, 12), 3, 21, 30)
+	f.want(12, `overlapping=""`)
+	f.want(26, `overlapping="log-`)
+	f.want(0, "base 1 [2 3 4 5] ", `overlapping="log-`)
+}
+
+// TestTimelineSurvivesTheLossOfItsMetadata covers a lifecycle rule that expires old objects. The
+// metadata is the only old file that a retained backup can depend on.
+func TestTimelineSurvivesTheLossOfItsMetadata(t *testing.T) {
+	f := newFakeArchive(t)
+	timeline := f.start(10, 1, 0)
+	f.segment(timeline, 2, 11, 12)
+	f.backup(20, 21, timeline, 3)
+	f.segment(timeline, 4, 22, 23)
+	f.must(f.Store.Remove(t.Context(), f.timelineDir(timeline)+timelineFile))
+	f.want(0, "base 3 [4 5] ")
+	f.start(30, 9, 0) // The leader found no timeline, so it recorded no gap.
+	f.prune()
+	f.want(22, "base 3 [4] ")
+	f.want(25, "gap")
+}
+
+func TestUnrelatedDirectoryIsNotAPartition(t *testing.T) {
+	f := newFakeArchive(t)
+	f.must(f.Store.Put(t.Context(), clusterDir(f.Cluster)+"20270105/notes", nil))
+	if got := f.open().Partitions; got != 0 {
+		t.Errorf("archive has %d application partitions, want 0", got)
+	}
 }
