@@ -163,11 +163,23 @@ func lastTime(all []recovery.Loaded) time.Time {
 	return slices.MaxFunc(all, func(a, b recovery.Loaded) int { return a.Last.Compare(b.Last) }).Last
 }
 
-// warnIfAfterEnd warns if none of the partitions has an archived entry after the requested time. A
-// single partition that ends earlier is not remarkable, because it may have been idle.
+// warnIfAfterEnd warns if the archive of a partition ends before the requested time. The store does
+// not reveal whether that partition was idle or its writes were never archived.
 func warnIfAfterEnd(w io.Writer, at time.Time, all []recovery.Loaded) {
-	if end := lastTime(all); at.After(end) && !slices.ContainsFunc(all, func(l recovery.Loaded) bool { return !l.Exhausted }) {
-		fmt.Fprintf(w, "warning: %s is after the end of the archive at %s; any writes in between are missing\n", backup.FormatTime(at), backup.FormatTime(end))
+	for _, l := range all {
+		if l.Exhausted && at.After(l.Last) {
+			fmt.Fprintf(w, "warning: %s is after the end of the archive at %s; any writes to partition %d in between are missing\n",
+				backup.FormatTime(at), backup.FormatTime(l.Last), l.Partition)
+		}
+	}
+}
+
+// warnIfOverlapping warns about partitions that have more than one history for the requested time.
+func warnIfOverlapping(w io.Writer, all []recovery.Loaded) {
+	for _, l := range all {
+		if l.Overlapping != "" {
+			fmt.Fprintf(w, "warning: the timeline %s overlaps the restored one; if a clock was wrong or a copy of a node used this store, verify the result\n", l.Overlapping)
+		}
 	}
 }
 

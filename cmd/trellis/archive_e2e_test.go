@@ -45,6 +45,9 @@ func TestExportFromThePast(t *testing.T) {
 		{command: `body --from file.tar --credentials | diff whole.txt -`},
 		{command: `body --from store --at $at --collection order --connections | diff orders.txt -`},
 		{command: `body --from store --at 2999-01-01T00:00:00Z > /dev/null; grep warning export.log`, want: "warning: … is after the end of the archive at …"},
+		// An index from "backup log" causes no warning.
+		{command: `index=$(trellis backup log --from store --org acme --app shop --since $at | awk '$3 == "DropCollection" { print $1; exit }')
+			body --from store --before $index --credentials | diff whole.txt -; grep warning export.log; true`},
 
 		{command: `TRELLIS_CLUSTER_SECRET= fails --from store`, want: "trellis: …secret-key-file or cluster-secret…"},
 		{command: `fails --from store --at $early`, want: "trellis: …application acme/shop did not exist at …"},

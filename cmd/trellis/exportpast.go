@@ -168,6 +168,8 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 		plan, err = archive.Plan(ctx, app.Partition, e.at.Time)
 	case plan.Partition() != app.Partition:
 		err = errors.New("the application's name has been reused, so the index is ambiguous; use --at instead")
+	case !recovery.HasCommand(plan.Before, app.Number):
+		fmt.Fprintf(stderr, "warning: entry %d has no command of application %s; if the index belongs to an earlier application with the same name, use --at instead\n", e.before, app.ID)
 	}
 	if err != nil {
 		return at, err
@@ -178,7 +180,8 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 	}
 	printLoaded(stderr, &loaded)
 	both := []recovery.Loaded{system, loaded}
-	warnIfAfterEnd(stderr, e.at.Time, both)
+	warnIfAfterEnd(stderr, e.at.Time, both[1:]) // The system partition is usually idle.
+	warnIfOverlapping(stderr, both)
 	if e.before == 0 && e.at.IsZero() {
 		at = lastTime(both)
 	}

@@ -109,6 +109,7 @@ func restoreArchive(ctx context.Context, source *archiveSource, dir, name string
 	fmt.Fprintf(out, "Restored %d partitions of cluster %s as of %s in %s\n",
 		len(all), archive.Cluster, backup.FormatTime(asOf), time.Since(startTime).Round(time.Millisecond))
 	warnIfAfterEnd(stderr, source.at.Time, all)
+	warnIfOverlapping(stderr, all)
 	fmt.Fprintf(stderr, "warning: revocations and password changes after %s are undone; repeat them before clients use this cluster\n", backup.FormatTime(asOf))
 	printRestored(out, &result, dir)
 	return nil

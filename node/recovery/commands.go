@@ -52,6 +52,15 @@ func ListOperations(ctx context.Context, a *backup.Archive, app command.Applicat
 	})
 }
 
+// HasCommand reports whether a log entry contains a command of the given application.
+func HasCommand(e *raft.Log, app entity.AppID) bool {
+	if e.Type != raft.LogCommand {
+		return false
+	}
+	cmds, err := command.DecodeEntry(e.Data)
+	return err == nil && slices.ContainsFunc(cmds, func(c command.Command) bool { return c.App == app })
+}
+
 // summary lists the operations of one command.
 type summary []Operation
 
