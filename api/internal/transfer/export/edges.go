@@ -78,7 +78,7 @@ func (e *exporter) oldestEdges(after entity.Seq) (list []edge, more bool, err er
 		case !known || !valid:
 			return e.corrupt("edge", key)
 		case eseq <= after:
-		case e.Only != "" && source.Collection != e.onlyID && target.Collection != e.onlyID:
+		case e.omits(source, target):
 		case len(kept) < e.EdgeBatchSize:
 			heap.Push(&kept, one)
 		default:

@@ -190,15 +190,16 @@ func (e *exporter) application() error {
 // sections returns the functions that write the sections after the entities. The team roles belong
 // to the memberships between users and groups, so they are exported with those edges.
 func (e *exporter) sections() []func() error {
-	switch e.Only {
-	case "":
-		return []func() error{e.edges, e.feeds, e.counters, e.teams, e.roles, e.sequences}
-	case "groups":
+	if e.Only != "" {
 		return []func() error{e.edges, e.teams, e.roles, e.sequences}
-	case "users":
-		return []func() error{e.edges, e.roles, e.sequences}
 	}
-	return []func() error{e.edges, e.sequences}
+	return []func() error{e.edges, e.feeds, e.counters, e.teams, e.roles, e.sequences}
+}
+
+// omits reports whether the export leaves out the relationships between a and b, because it is
+// limited to a collection that contains neither.
+func (e *exporter) omits(a, b entity.End) bool {
+	return e.Only != "" && a.Collection != e.onlyID && b.Collection != e.onlyID
 }
 
 // checkLimits returns errFull if the current file has reached its size limit, or another error if

@@ -64,6 +64,12 @@ func (e *exporter) eachModelRecord(typ byte, write func(parts, value []byte) err
 
 func (e *exporter) teams() error {
 	return e.eachModelRecord(keys.ModelTeam, func(parts, _ []byte) error {
+		if e.Only != "" {
+			team, found, err := storage.LocateID(e.view, e.App, entity.ID(parts))
+			if err != nil || !found || team.Collection != e.onlyID {
+				return err
+			}
+		}
 		e.w.Model(transfer.Model{Kind: "team", UUID: entity.ID(parts).String()})
 		return nil
 	})
@@ -78,6 +84,9 @@ func (e *exporter) roles() error {
 			return err
 		}
 		userEnd, teamEnd := keys.DecodeRoleParts(parts)
+		if e.omits(userEnd, teamEnd) {
+			return nil
+		}
 		if _, exists, err := ids.of(teamEnd); err != nil || !exists {
 			return err
 		}
