@@ -188,7 +188,11 @@ func (c *archivedCluster) restore(args ...string) *process {
 	dir := filepath.Join(c.t.TempDir(), "restored")
 	c.mustRun(append([]string{"restore", "--from", c.store, "--data-dir", dir}, args...)...)
 	c.mustRun("check", "--data-dir", dir)
-	p := c.startNode(dir)
+	var env []string
+	if len(c.dirs) > 1 { // A node with a cluster secret would listen on the default ports.
+		env = []string{"TRELLIS_CLUSTER_ADDR=" + nodetest.FreeAddr(c.t), "TRELLIS_GOSSIP_ADDR=" + nodetest.FreeAddr(c.t)}
+	}
+	p := c.startNode(dir, env...)
 	p.awaitServing()
 	return p
 }
