@@ -692,6 +692,25 @@ func TestLostResponsesDoNotDuplicateOutcomes(t *testing.T) {
 	})
 }
 
+func TestFullDiskDoesNotRepeatMessages(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.diskFull = true
+		s := &service{respond: succeed}
+		w.start(fake(s), nil)
+		w.notifier("n", "fake")
+		w.devices("n", tokens(3)...)
+		notification := w.notify(`{"n":"x"}`, "")
+		waittest.Pass(10 * time.Minute)
+		w.mu.Lock()
+		w.diskFull = false
+		w.mu.Unlock()
+		if got, want := w.awaitFinished(notification), `"FINISHED" {"sent":3,"errors":0} 3`; got != want {
+			t.Errorf("ended %s, want %s", got, want)
+		}
+		assertSentOnce(t, s, tokens(3))
+	})
+}
+
 // TestConcurrentNotifications verifies that many concurrent notifications all finish with the
 // correct results.
 func TestConcurrentNotifications(t *testing.T) {

@@ -39,6 +39,7 @@ type world struct {
 	mu           sync.Mutex
 	nodes        []*fakeNode
 	dropResponse func(command.Command) bool // reports whether to drop the response to a command; nil drops no responses
+	diskFull     bool                       // whether delivery results are rejected for lack of disk space
 }
 
 func newWorld(t testing.TB) *world {
@@ -61,6 +62,9 @@ func (w *world) view() *storage.View { return w.View(partition) }
 func (w *world) propose(cmd command.Command) (command.Outcome, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.diskFull && cmd.Kind() == command.KindRecordDeliveryResults {
+		return command.Outcome{}, fault.New(fault.DiskFull, "disk is full")
+	}
 	lost := w.dropResponse != nil && w.dropResponse(cmd)
 	out := w.Apply(partition, cmd)
 	if lost {

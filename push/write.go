@@ -141,7 +141,8 @@ func (e *Engine) writeBatch(l *appQueue, g *verdictBatch) error {
 }
 
 // proposeWithRetry proposes a command, and retries with exponential backoff while its outcome is
-// unknown.
+// unknown. It waits indefinitely for disk space, because the messages whose results are not recorded
+// would otherwise be sent again after every failed write.
 func (e *Engine) proposeWithRetry(app entity.AppID, cmd command.Command) error {
 	for attempt := 1; ; attempt++ {
 		out, err := command.Complete(cmd, func(part command.Command) (command.Outcome, error) {
@@ -152,7 +153,7 @@ func (e *Engine) proposeWithRetry(app entity.AppID, cmd command.Command) error {
 			return out.Fault
 		case err == nil:
 			return nil
-		case attempt == maxProposeAttempts || fault.Is(err, fault.NotFound) || e.sending.Err() != nil:
+		case attempt >= maxProposeAttempts && !fault.Is(err, fault.DiskFull) || fault.Is(err, fault.NotFound) || e.sending.Err() != nil:
 			return err
 		}
 		if !backoff.Sleep(e.sending, backoff.Delay(50*time.Millisecond, 5*time.Second, attempt-1)) {
