@@ -96,7 +96,10 @@ func (s *Service) attemptCall(ctx context.Context, app *wire.Application, id ent
 	if change.Call, err = call.ref(); err != nil {
 		return err
 	}
-	_, err = cluster.Do(ctx, s.parts.Cluster, command.Unrestricted(), app.Number, change)
+	// Wait for disk space, because another attempt would send the email or run the action again.
+	for again := true; again; again = fault.Is(err, fault.DiskFull) && backoff.Sleep(ctx, s.parts.Backoff) {
+		_, err = cluster.Do(ctx, s.parts.Cluster, command.Unrestricted(), app.Number, change)
+	}
 	if err == nil {
 		s.runner.outcomes.WithLabelValues(changeOutcomes[change.Change]).Inc()
 	}
