@@ -104,8 +104,8 @@ func (c *Call) updateProfile(u *directory.Account, p *ExternalIdentity, profile 
 	}
 	patch := directory.Fields{p.Service: profile}
 	updated, err := c.store(ctx, u.App, command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: u.ID}, Patch: patch.JSON()})
-	if fault.Is(err, fault.QuotaExceeded) {
-		return u, nil // Keep the old profile, because a full application must still allow sign-ins.
+	if fault.Is(err, fault.QuotaExceeded) || fault.Is(err, fault.DiskFull) {
+		return u, nil // Keep the old profile, because a full application or disk must still allow sign-ins.
 	}
 	if err == nil {
 		updated.Password = u.Password // A command's outcome has no credentials.

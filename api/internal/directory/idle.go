@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // tokenUsage records when this node has seen a token being used. It is tracked only for users who
@@ -51,10 +52,14 @@ func (d *Directory) idle(ctx context.Context, app entity.AppID, p *auth.Principa
 	u.longest = max(u.longest, now-u.last)
 	u.last = max(u.last, now)
 	if now-u.recorded > limit/recordsPerIdleTimeout || (longer && u.longest > limit) {
-		if _, err := d.propose(ctx, app, command.TouchToken{Hash: hash, Accessed: u.last, Inactive: u.longest}); err != nil {
+		// A full disk must not prevent reads. Without this record, other nodes can only overestimate
+		// the time for which the token has been idle.
+		_, err := d.propose(ctx, app, command.TouchToken{Hash: hash, Accessed: u.last, Inactive: u.longest})
+		if err == nil {
+			u.recorded = u.last
+		} else if !fault.Is(err, fault.DiskFull) {
 			return false, err
 		}
-		u.recorded = u.last
 	}
 	return u.longest > limit, nil
 }
