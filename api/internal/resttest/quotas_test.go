@@ -73,6 +73,7 @@ func (c quotaClient) check() {
 func TestApplicationQuota(t *testing.T) {
 	c := openQuotaClient(t, func(c *server.Config) { c.Directory.NewApplicationQuota = 3_000_000 })
 	c.deploy(403, "index.html", strings.Repeat("x", 3_000_001)) // This is the application's first request.
+	c.call("POST", sandboxManagement+"/imports", "", `{"collection":"items","format":"csv","size":3000001}`, 403)
 	if got := fmt.Sprint(apitest.Number(c.get("", "bytes")), c.get("", "counting")); got != "3000000 false" {
 		t.Errorf("quota and counting of a new application: %s", got)
 	}

@@ -79,10 +79,23 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body w
 	if err := h.dir.SeedRoles(ctx, app.Application, app.Number); err != nil {
 		return JobStatus{}, err
 	}
+	if err := h.read(ctx, app.Number, func(v *storage.View) error { return checkImportSize(v, app.Number, size) }); err != nil {
+		return JobStatus{}, err
+	}
 	name := fault.Truncate(cmp.Or(text(body, "fileName"), typ.Collection+format.Extension()), maxMetadataString)
 	job := entity.Job{Kind: entity.JobImport, Target: name, Collection: typ.Collection}
 	task := command.NewTask{Kind: entity.TaskImportFile, Total: size, NotBefore: time.Now().Add(uploadIdleTimeout).UnixMilli()}
 	return h.startWithFile(ctx, order, app, job, task, &fileImport{Application: app.ID, Collection: typ.Collection, Format: format, Typed: typed, Dialect: dialect})
+}
+
+// checkImportSize returns a QuotaExceeded error if a file is larger than the application's quota.
+// The file does not count as usage, so it could otherwise fill the disk regardless of the quota.
+func checkImportSize(v *storage.View, app entity.AppID, size uint64) error {
+	u, _, err := storage.ReadUsage(v, app)
+	if err == nil && u.Quota != 0 && size > uint64(u.Quota) { // #nosec G115 -- a quota is not negative
+		err = fault.New(fault.QuotaExceeded, "file of %d bytes exceeds the application's storage quota of %d bytes", size, u.Quota)
+	}
+	return err
 }
 
 // Upload writes the request body to an import's file, at the position given by the "offset"
