@@ -50,7 +50,8 @@ type delivery int
 const (
 	responseDelivered delivery = iota
 	responseLost
-	delayed // The proposal fails, but the command is applied after later commands.
+	delayed  // The proposal fails, but the command is applied after later commands.
+	diskFull // The proposal is rejected for lack of disk space.
 )
 
 type delayedCommand struct {
@@ -102,6 +103,9 @@ func (w *fakeHost) ProposeIn(ctx context.Context, p entity.Partition, cmd comman
 	become := responseDelivered
 	if w.delivery != nil {
 		become = w.delivery()
+	}
+	if become == diskFull {
+		return command.Outcome{}, fault.New(fault.DiskFull, "disk is full")
 	}
 	unknown := fault.New(fault.Timeout, "the outcome is not known")
 	if become == delayed {

@@ -143,6 +143,31 @@ func TestPermanentFailureIsFinal(t *testing.T) {
 	})
 }
 
+func TestFullDiskDoesNotRepeatExternalWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		id := w.put(someApp, "sends", entity.Normal)
+		freed := time.Now().Add(time.Minute)
+		w.delivery = func() delivery {
+			if time.Now().Before(freed) {
+				return diskFull
+			}
+			return responseDelivered
+		}
+		var sent atomic.Int64
+		_, stop := w.run(nil, Kind{Name: "sends", Run: func(context.Context, *Job) (Step, error) {
+			sent.Add(1)
+			return Step{Finish: true}, nil
+		}})
+		waittest.Pass(2 * time.Minute)
+		if _, exists := w.task(appPartition, id); exists || sent.Load() != 1 {
+			t.Errorf("handler ran %d times, want 1; task still exists: %t", sent.Load(), exists)
+		}
+		stop()
+		w.Close()
+	})
+}
+
 // TestRejectedEffectIsAFailure verifies that a step whose effect is rejected counts as a failure,
 // and is not mistaken for a conflict with another runner's step.
 func TestRejectedEffectIsAFailure(t *testing.T) {

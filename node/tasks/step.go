@@ -84,7 +84,16 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	if halvings > 0 {
 		name += strconv.Itoa(halvings)
 	}
-	out, err := r.host.ProposeIn(ctx, p, command.Command{Request: requestID(name, t.ID, t.Created, t.Revision), App: t.App, Op: op})
+	cmd := command.Command{Request: requestID(name, t.ID, t.Created, t.Revision), App: t.App, Op: op}
+	out, err := r.host.ProposeIn(ctx, p, cmd)
+	// A step without an effect has done its work elsewhere, for example by sending an email. Repeat
+	// only the proposal, so that a full disk does not cause that work to be repeated indefinitely.
+	for s.Effect == nil && fault.Is(err, fault.DiskFull) {
+		if release(); !backoff.Sleep(ctx, diskFullDelay) {
+			return true
+		}
+		out, err = r.host.ProposeIn(ctx, p, cmd)
+	}
 	switch {
 	case fault.Is(err, fault.DiskFull):
 		// Delay only this task, because other tasks of the partition may be deleting data.
