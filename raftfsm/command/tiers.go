@@ -1,6 +1,8 @@
 package command
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -97,61 +99,62 @@ var tiers = [len(specs)]Tier{
 	KindRecordUses: TierSignIn,
 	KindRecordNoOp: TierSignIn,
 
-	KindIdempotent:        tierByContent,
-	KindValidated:         tierByContent,
-	KindHooked:            tierByContent,
-	KindWhen:              tierByContent,
-	KindWhenExact:         tierByContent,
-	KindTogether:          tierByContent,
-	KindBatch:             tierByContent,
-	KindCommit:            tierByContent,
-	KindConfigure:         tierByContent,
-	KindStepTask:          tierByContent,
-	KindPutTask:           tierByContent,
-	KindCreateEntities:    tierByContent,
-	KindUpdateEntity:      tierByContent,
-	KindSetCredential:     tierByContent,
-	KindChangeAuthRecords: tierByContent,
-	KindDeploy:            tierByContent,
-	KindSetSecret:         tierByContent,
+	KindKeepChanges: TierSignIn, // Live queries and the reads of mutations need a change journal.
 
-	KindCreateCollections:     TierOrdinary,
-	KindCreateOrganization:    TierOrdinary,
-	KindCreateApplication:     TierOrdinary,
-	KindCreateAPIKey:          TierOrdinary,
-	KindConnect:               TierOrdinary,
-	KindUpdateEntities:        TierOrdinary,
-	KindReviseEntity:          TierOrdinary,
-	KindReindex:               TierOrdinary,
-	KindReindexStep:           TierOrdinary,
-	KindCount:                 TierOrdinary,
-	KindCreateEvents:          TierOrdinary,
-	KindCountEvent:            TierOrdinary,
-	KindPost:                  TierOrdinary,
-	KindDeliver:               TierOrdinary,
-	KindBeginBlob:             TierOrdinary,
-	KindPutChunk:              TierOrdinary,
-	KindAppendBlob:            TierOrdinary,
-	KindAttachBlob:            TierOrdinary,
-	KindImportEntities:        TierOrdinary,
-	KindImportEdges:           TierOrdinary,
-	KindImportFeeds:           TierOrdinary,
-	KindImportCounters:        TierOrdinary,
-	KindImportData:            TierOrdinary,
-	KindImportModel:           TierOrdinary,
-	KindNoteJob:               TierOrdinary,
-	KindPutJob:                TierOrdinary,
-	KindQueueDeliveries:       TierOrdinary,
-	KindRecordDeliveryResults: TierOrdinary,
-	KindKeepChanges:           TierOrdinary,
-	KindCreateTeam:            TierOrdinary,
-	KindUpdateTeam:            TierOrdinary,
-	KindInviteToTeam:          TierOrdinary,
-	KindRedeemTeamInvitation:  TierOrdinary,
-	KindQueueCalls:            TierOrdinary,
-	KindDeploySite:            TierOrdinary,
-	KindRollBackSite:          TierOrdinary,
-	KindChangeSiteHost:        TierOrdinary,
+	KindIdempotent:            tierByContent,
+	KindValidated:             tierByContent,
+	KindHooked:                tierByContent,
+	KindWhen:                  tierByContent,
+	KindWhenExact:             tierByContent,
+	KindTogether:              tierByContent,
+	KindBatch:                 tierByContent,
+	KindCommit:                tierByContent,
+	KindConfigure:             tierByContent,
+	KindStepTask:              tierByContent,
+	KindPutTask:               tierByContent,
+	KindCreateEntities:        tierByContent,
+	KindUpdateEntity:          tierByContent,
+	KindSetCredential:         tierByContent,
+	KindChangeAuthRecords:     tierByContent,
+	KindReviseEntity:          tierByContent,
+	KindPutJob:                tierByContent,
+	KindRecordDeliveryResults: tierByContent,
+	KindDeploy:                tierByContent,
+	KindSetSecret:             tierByContent,
+
+	KindCreateCollections:    TierOrdinary,
+	KindCreateOrganization:   TierOrdinary,
+	KindCreateApplication:    TierOrdinary,
+	KindCreateAPIKey:         TierOrdinary,
+	KindConnect:              TierOrdinary,
+	KindUpdateEntities:       TierOrdinary,
+	KindReindex:              TierOrdinary,
+	KindReindexStep:          TierOrdinary,
+	KindCount:                TierOrdinary,
+	KindCreateEvents:         TierOrdinary,
+	KindCountEvent:           TierOrdinary,
+	KindPost:                 TierOrdinary,
+	KindDeliver:              TierOrdinary,
+	KindBeginBlob:            TierOrdinary,
+	KindPutChunk:             TierOrdinary,
+	KindAppendBlob:           TierOrdinary,
+	KindAttachBlob:           TierOrdinary,
+	KindImportEntities:       TierOrdinary,
+	KindImportEdges:          TierOrdinary,
+	KindImportFeeds:          TierOrdinary,
+	KindImportCounters:       TierOrdinary,
+	KindImportData:           TierOrdinary,
+	KindImportModel:          TierOrdinary,
+	KindNoteJob:              TierOrdinary,
+	KindQueueDeliveries:      TierOrdinary,
+	KindCreateTeam:           TierOrdinary,
+	KindUpdateTeam:           TierOrdinary,
+	KindInviteToTeam:         TierOrdinary,
+	KindRedeemTeamInvitation: TierOrdinary,
+	KindQueueCalls:           TierOrdinary,
+	KindDeploySite:           TierOrdinary,
+	KindRollBackSite:         TierOrdinary,
+	KindChangeSiteHost:       TierOrdinary,
 }
 
 // maxAccountPatch is the size, in bytes, of the largest update of an account or a registry record
@@ -205,8 +208,15 @@ func contentTier(app entity.AppID, op Op) Tier {
 		if op.Task.Kind == entity.TaskEmail { // Sign-in codes and password resets are sent by email.
 			return TierSignIn
 		}
-		// A task without an application is one of the partition's permanent tasks.
-		return ordinaryIf(app != entity.NoApp && op.Task.Kind != entity.TaskClear, TierRecovery)
+		// A task without an application is one of the partition's permanent tasks. A push task also
+		// cleans up after a deleted notification.
+		return ordinaryIf(app != entity.NoApp && op.Task.Kind != entity.TaskClear && op.Task.Kind != entity.TaskPush, TierRecovery)
+	case PutJob: // The file of an import or export is deleted together with an update of its job.
+		return ordinaryIf(op.Task != nil, TierRecovery)
+	case ReviseEntity: // The deletion of a notification starts with an empty patch.
+		return ordinaryIf(string(op.Patch) != "{}", TierRecovery)
+	case RecordDeliveryResults:
+		return ordinaryIf(slices.ContainsFunc(op.Results, func(r DeliveryResult) bool { return r.Receipt != nil }), TierRecovery)
 	case CreateEntities: // Changes in the registry are recorded in the administrators' activity feed.
 		return ordinaryIf(app != entity.Management || op.Rules.Collection != "activities", TierSignIn)
 	case UpdateEntity:
@@ -254,8 +264,9 @@ func togetherTier(app entity.AppID, op *Together) Tier {
 	return ordinaryIf(lowestTier(app, op.Then) == TierOrdinary, tierOf(app, op.First))
 }
 
-// updateTier returns the tier of an update. Sign-ins update the user's profile, and rate limits,
-// sign-in settings and the status of accounts are stored as properties.
+// updateTier returns the tier of an update. Sign-ins confirm the user's address, and rate limits,
+// sign-in settings and the status of accounts are stored as properties. Other properties of users
+// are ordinary, because any user could use up the reserve by adding them.
 func updateTier(app entity.AppID, op *UpdateEntity) Tier {
 	switch {
 	case len(op.Patch) > maxAccountPatch || op.Create != nil:
@@ -265,10 +276,15 @@ func updateTier(app entity.AppID, op *UpdateEntity) Tier {
 	case op.Rules.Collection != "users":
 		return TierOrdinary
 	}
+	t := TierRecovery
 	for m := range jsontext.Members(op.Patch) {
-		if name := m.Name(); name != "disabled" && name != "activated" && name != "deactivated" {
-			return TierSignIn
+		switch m.Name() {
+		case "disabled", "activated", "deactivated":
+		case "confirmed", "email", "username":
+			t = TierSignIn
+		default:
+			return TierOrdinary
 		}
 	}
-	return TierRecovery
+	return t
 }

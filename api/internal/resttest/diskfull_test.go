@@ -85,10 +85,18 @@ func TestFullDiskAcceptsSignInsAndDeletes(t *testing.T) {
 	bob := signIn(200, app, "bob", password, "access_token")
 	secret := send(200, bob, "POST", app+"/users/me/_mfa", fmt.Sprintf(`{"password":%q}`, password), "secret")
 	send(200, bob, "PUT", app+"/users/me/_mfa", fmt.Sprintf(`{"mfa_code":%q}`, oneTimeCode(t, secret, 0)), "")
+	admin(200, "POST", app+"/roles", `{"name":"brief","inactivity":1}`)
+	admin(200, "POST", app+"/roles/brief/permissions", `{"permission":"get:/items"}`)
+	admin(200, "POST", app+"/roles/brief/users/cy", "")
+	cy := signIn(200, app, "cy", password, "access_token")
+	admin(200, "POST", app+"/notifiers", `{"name":"n","provider":"noop"}`)
+	notification := app + "/notifications/" + admin(200, "POST", app+"/users/ann/notifications", `{"payloads":{"n":"hello"},"deliver":4000000000000}`)
+	upload := admin(200, "POST", managed+"/imports", `{"collection":"rows","format":"csv","size":4}`)
 
 	setFree(256) // half of the reserve
 	admin(503, "POST", app+"/items", `{"name":"f"}`)
 	admin(503, "PUT", app+"/items/a", `{"n":1}`)
+	send(503, cy, "PUT", app+"/users/me", `{"notes":"more data"}`, "")
 	admin(503, "POST", app+"/users", `{"username":"dee"}`)
 	admin(503, "POST", app+"/_batch", `{"operations":[{"method":"DELETE","path":"/items/b"},{"method":"POST","path":"/items","body":{"n":1}}]}`)
 	challenge := signIn(403, app, "bob", password, "mfa_token")
@@ -98,6 +106,9 @@ func TestFullDiskAcceptsSignInsAndDeletes(t *testing.T) {
 
 	setFree(128) // a quarter of the reserve
 	signIn(503, app, "cy", password, "")
+	send(200, cy, "GET", app+"/items", "", "") // The role's idle timeout makes this read propose a command.
+	admin(200, "DELETE", notification, "")
+	admin(200, "DELETE", managed+"/tasks/"+upload, "")
 	root := signIn(200, "/management", apitest.SuperuserName, apitest.SuperuserPassword, "access_token")
 	admin(200, "PUT", app+"/users/ann/revoketokens", "")
 	send(401, ann, "GET", app+"/users/me", "", "")
