@@ -63,6 +63,7 @@ type Node struct {
 
 	space     atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
 	fullPeers atomic.Pointer[fullPeers] // never nil
+	peerSpace sync.Map                  // maps the ID of each live peer to its latest DiskSpace
 
 	loads   atomic.Pointer[Loads]   // latest measurements of the local replicas
 	weights atomic.Pointer[weights] // latest weights of all application partitions

@@ -198,7 +198,8 @@ func (n *Node) watchPeerSpace(ctx context.Context) {
 // spaceProtocol is the protocol version from which nodes exchange their free disk space.
 const spaceProtocol = 11
 
-// pollPeerSpace updates n.fullPeers. A live node that does not respond keeps its previous tier.
+// pollPeerSpace updates n.fullPeers and n.peerSpace. A live node that does not respond keeps its
+// previous values.
 func (n *Node) pollPeerSpace(ctx context.Context) {
 	members, protocol, err := n.readMembers()
 	if err != nil || protocol < spaceProtocol {
@@ -210,6 +211,7 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) {
+			n.peerSpace.Delete(m.ID)
 			continue
 		}
 		tiers[i] = n.tierOf(m.ID)
@@ -217,6 +219,7 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 			var s DiskSpace
 			if k, err := n.links.to(m.ID); err == nil && k.client.Space(ctx, &s) == nil {
 				tiers[i] = s.minTier()
+				n.peerSpace.Store(m.ID, s)
 			}
 		})
 	}
@@ -233,8 +236,12 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 // replicaSpace implements [replica.Space].
 type replicaSpace struct{ n *Node }
 
-// Exhausted implements [replica.Space].
-func (s replicaSpace) Exhausted(id entity.NodeID) bool { return s.n.tierOf(id) == command.TierAlways }
+// Remote implements [replica.Space].
+func (s replicaSpace) Remote(id entity.NodeID) (free, floor uint64, known bool) {
+	stored, _ := s.n.peerSpace.Load(id)
+	space, known := stored.(DiskSpace)
+	return space.Free, space.Reserve / 4, known
+}
 
 // Fuller implements [replica.Space].
 func (s replicaSpace) Fuller(id entity.NodeID) bool {

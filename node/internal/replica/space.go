@@ -14,8 +14,8 @@ type Space interface {
 	// Local returns this node's free space, and the floor below which its followers stop accepting
 	// entries and snapshots. Both are in bytes.
 	Local() (free, floor uint64)
-	// Exhausted reports whether a node's free space is below its floor.
-	Exhausted(entity.NodeID) bool
+	// Remote is like Local for another node. It also reports whether that node's space is known.
+	Remote(entity.NodeID) (free, floor uint64, known bool)
 	// Fuller reports whether a node rejects writes for which this node has enough space.
 	Fuller(entity.NodeID) bool
 }
@@ -62,19 +62,29 @@ func (r *Replica) admitEntries(req *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// admitSnapshot returns an error if the disk is too full for a snapshot, which is stored once as it
-// is received and once more as it is installed.
+// snapshotFits reports whether a snapshot fits above the floor. It is stored once as it is received
+// and once more as it is installed.
+func snapshotFits(size int64, free, floor uint64) bool {
+	return free >= floor && (free-floor)/2 >= uint64(max(0, size))
+}
+
+// admitSnapshot returns an error if the disk is too full for a snapshot.
 func (r *Replica) admitSnapshot(req *raft.InstallSnapshotRequest) error {
-	if free, floor := r.cfg.Space.Local(); free < floor || (free-floor)/2 < uint64(max(0, req.Size)) {
+	if free, floor := r.cfg.Space.Local(); !snapshotFits(req.Size, free, floor) {
 		return errDiskFull
 	}
 	return nil
 }
 
-// isExhausted reports whether the given server has stopped accepting entries.
-func (r *Replica) isExhausted(id raft.ServerID) bool {
+// isRejecting reports whether the given server lacks the space for a snapshot of the given size. If
+// the size is 0, it reports whether the server has stopped accepting entries.
+func (r *Replica) isRejecting(id raft.ServerID, snapshotBytes int64) bool {
 	other, ok := entity.ParseServerID(string(id))
-	return ok && r.cfg.Space.Exhausted(other.Node)
+	if !ok {
+		return false
+	}
+	free, floor, known := r.cfg.Space.Remote(other.Node)
+	return known && !snapshotFits(snapshotBytes, free, floor)
 }
 
 // isFuller reports whether the given server would accept fewer writes as the leader than this one.

@@ -18,7 +18,7 @@ func (r *Replica) startTransport() error {
 	tc := transport.DefaultConfig(r.id)
 	tc.OnDisk, tc.Entry = r.store.DurableIndex, r.store.GetLog
 	if r.cfg.Space != nil {
-		tc.AdmitEntries, tc.AdmitSnapshot, tc.Rejecting = r.admitEntries, r.admitSnapshot, r.isExhausted
+		tc.AdmitEntries, tc.AdmitSnapshot, tc.Rejecting = r.admitEntries, r.admitSnapshot, r.isRejecting
 	}
 	if r.cfg.Network == nil {
 		tc.Stream = transport.NewStandalone(r.id)

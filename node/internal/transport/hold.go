@@ -48,13 +48,14 @@ func (c *heartbeatWaiters) notify(id raft.ServerID) {
 // until a heartbeat to the given server succeeds, the node is no longer the leader of the given
 // term, the transport is closed, or Config.Hold elapses. While Config.Rejecting reports the server,
 // neither a heartbeat nor the timeout ends the wait, because a retry could spool a whole snapshot.
-func (t *Transport) hold(id raft.ServerID, term uint64) {
+// snapshotBytes is the size of the snapshot that failed, or 0 after a failed append.
+func (t *Transport) hold(id raft.ServerID, term uint64, snapshotBytes int64) {
 	responded := t.heartbeatWaiters.next(id)
 	limit := time.NewTimer(t.cfg.Hold)
 	defer limit.Stop()
 	poll := time.NewTicker(holdPoll)
 	defer poll.Stop()
-	for due := false; !due || t.cfg.Rejecting != nil && t.cfg.Rejecting(id); {
+	for due := false; !due || t.cfg.Rejecting != nil && t.cfg.Rejecting(id, snapshotBytes); {
 		select {
 		case <-responded:
 			due, responded = true, nil

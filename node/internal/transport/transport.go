@@ -53,9 +53,10 @@ type Config struct {
 	// sees it. The sender receives their error. If they are nil, all requests are admitted.
 	AdmitEntries  func(*raft.AppendEntriesRequest) error
 	AdmitSnapshot func(*raft.InstallSnapshotRequest) error
-	// Rejecting reports whether a peer is known to reject entries and snapshots. The error of a failed
-	// request is withheld for as long as that is the case. Rejecting may be nil.
-	Rejecting func(raft.ServerID) bool
+	// Rejecting reports whether a peer is known to reject a snapshot of the given size, or entries
+	// if the size is 0. The error of a failed request is withheld for as long as that is the case.
+	// Rejecting may be nil.
+	Rejecting func(id raft.ServerID, snapshotBytes int64) bool
 }
 
 // DefaultConfig returns the default configuration. The caller must set Stream, and must also set
@@ -222,7 +223,7 @@ func (t *Transport) AppendEntries(
 			t.heartbeatWaiters.notify(id)
 		}
 	case err != nil:
-		t.hold(id, req.Term)
+		t.hold(id, req.Term, 0)
 	}
 	return err
 }
@@ -281,7 +282,7 @@ func (t *Transport) InstallSnapshot(
 ) error {
 	err := t.sendSnapshot(target, req, resp, data)
 	if err != nil {
-		t.hold(id, req.Term)
+		t.hold(id, req.Term, req.Size)
 	}
 	return err
 }

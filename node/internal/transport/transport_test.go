@@ -332,6 +332,27 @@ func TestWithheldErrorIsReleased(t *testing.T) {
 	}
 }
 
+// TestRejectedSnapshotIsHeld verifies that Raft cannot spool another snapshot until the follower has
+// space for one.
+func TestRejectedSnapshotIsHeld(t *testing.T) {
+	checks := 0
+	cfg := withStream(DefaultConfig("a"), NewStandalone("a"))
+	cfg.Hold = time.Millisecond
+	cfg.Rejecting = func(_ raft.ServerID, snapshotBytes int64) bool {
+		checks++
+		return snapshotBytes == 1000 && checks < 3
+	}
+	tr, err := Start(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tr.Close()
+	err = tr.InstallSnapshot("b", "b", &raft.InstallSnapshotRequest{Term: 7, Size: 1000}, &raft.InstallSnapshotResponse{}, nil)
+	if err == nil || checks != 3 {
+		t.Errorf("got error %v after %d checks of the follower's space, want an error after 3", err, checks)
+	}
+}
+
 // TestHeartbeatIsNotHeld verifies that a failed heartbeat returns its error immediately. Delaying
 // the error would postpone the next heartbeat, and therefore also the failed appends that are
 // waiting for a heartbeat to succeed.
