@@ -140,7 +140,7 @@ soak:
 
 # The timeouts of the following targets are generous because CI machines may be busy.
 soak-short:
-	$(GO) run ./bench soak --schedules 6 --duration 10s --ready 2m --agree 2m $(SOAK)
+	$(GO) run ./bench soak --schedules 6 --duration 10s --restores 5 --ready 2m --agree 2m $(SOAK)
 
 # Kills the leader during background tasks and verifies their results.
 survive-short:

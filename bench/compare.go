@@ -109,9 +109,9 @@ func (c *comparer) round(ctx context.Context, sides *[2]side, round int, r *repo
 	return nil
 }
 
-// measureSide runs a workload through all nodes of one build. The reported resource usage is the
-// sum over those nodes.
-func (c *comparer) measureSide(ctx context.Context, s *side, kind workload.Kind, connections int) (report.Row, error) {
+// measure runs a workload through all nodes of the cluster. The reported resource usage is the sum
+// over those nodes.
+func (s *side) measure(ctx context.Context, name string, kind workload.Kind, plan load.Plan) (report.Row, error) {
 	nodes := make([]int, s.nodes)
 	for i := range nodes {
 		nodes[i] = i
@@ -119,13 +119,19 @@ func (c *comparer) measureSide(ctx context.Context, s *side, kind workload.Kind,
 	row := report.ClusterRow{}
 	var spent usageSpan
 	var err error
-	row.Row, spent, err = measure(ctx, string(kind), c.plan(connections), func() []server.Usage { return s.usage(nodes...) },
+	row.Row, spent, err = measure(ctx, name, plan, func() []server.Usage { return s.usage(nodes...) },
 		func(i int) (load.Worker, error) { return s.set.Worker(s.cluster.Addr(i%s.nodes), kind, i), nil })
 	row.SetUsage(nodes, spent.before, spent.after, spent.client)
+	return row.Row, err
+}
+
+// measureSide measures a workload on one build and prints a summary.
+func (c *comparer) measureSide(ctx context.Context, s *side, kind workload.Kind, connections int) (report.Row, error) {
+	row, err := s.measure(ctx, string(kind), kind, c.plan(connections))
 	label := "this"
 	if s.testCluster != c.testCluster {
 		label = "against"
 	}
-	printProgress(row.Row, label)
-	return row.Row, err
+	printProgress(row, label)
+	return row, err
 }

@@ -148,7 +148,7 @@ func createFixture(ctx context.Context, app client.Application, root string) (*u
 		}
 		s.callers[caller] = "Authorization: Bearer " + grant.Token
 	}
-	if err := s.upload(); err != nil {
+	if err := uploadFile(app.Target, app.Path("items", "lamp"), fileContent()); err != nil {
 		return nil, err
 	}
 	var page client.Page
@@ -169,13 +169,12 @@ func createFixture(ctx context.Context, app client.Application, root string) (*u
 	return s, err
 }
 
-// upload attaches a file to an entity.
-func (s *upgradeFixture) upload() error {
-	conn := client.NewConn(s.app.Addr, client.Timeout)
+// uploadFile attaches a file to the entity at path.
+func uploadFile(app client.Target, path string, content []byte) error {
+	conn := client.NewConn(app.Addr, client.Timeout)
 	defer conn.Close() //nolint:errcheck // there are no pending writes
-	head := s.request(s.app.Addr, fixtureRequest{"app", "PUT", "{app}/items/lamp", ""}, nil, s.callers["app"],
-		"Content-Type: application/octet-stream", fmt.Sprintf("Content-Length: %d", len(fileContent())))
-	status, resp, err := conn.Do(append(head, fileContent()...))
+	head := app.Request(http.MethodPut, path, nil, "Content-Type: application/octet-stream", fmt.Sprintf("Content-Length: %d", len(content)))
+	status, resp, err := conn.Do(append(head, content...))
 	if err == nil && status != http.StatusOK {
 		err = fmt.Errorf("unexpected status %d: %.300s", status, resp)
 	}
@@ -249,11 +248,18 @@ func (s *upgradeFixture) readAll(ctx context.Context, addr string) (map[string]s
 		}
 		responses[q.caller+" "+q.path] = string(text)
 	}
-	status, body, err := conn.Do(s.request(addr, fixtureRequest{"app", "GET", "{app}/items/lamp", ""}, nil, s.callers["app"], "Accept: application/octet-stream"))
-	if err != nil || status != http.StatusOK || !bytes.Equal(body, fileContent()) {
-		return nil, fmt.Errorf("downloaded file does not match the upload (status %d, %d bytes): %w", status, len(body), err)
+	return responses, compareFile(s.app.At(addr), s.app.Path("items", "lamp"), fileContent())
+}
+
+// compareFile downloads the file of the entity at path and compares it with want.
+func compareFile(app client.Target, path string, want []byte) error {
+	conn := client.NewConn(app.Addr, client.Timeout)
+	defer conn.Close() //nolint:errcheck // there are no pending writes
+	status, body, err := conn.Do(app.Request(http.MethodGet, path, nil, "Accept: application/octet-stream"))
+	if err != nil || status != http.StatusOK || !bytes.Equal(body, want) {
+		return errors.Join(fmt.Errorf("file of %s does not match the upload (status %d, %d bytes)", path, status, len(body)), err)
 	}
-	return responses, nil
+	return nil
 }
 
 // volatileFields lists the response fields that depend on the time, the serving node or the number

@@ -140,13 +140,7 @@ func (p *plannedChanges) remove(ctx context.Context, nodes []int) error {
 		}
 	}
 	for _, node := range nodes {
-		err := client.Retry(ctx, plannedStepTimeout, func() error {
-			if !p.cluster.Died(node) {
-				return fmt.Errorf("node %d is still running after its removal", node)
-			}
-			return nil
-		})
-		if err := errors.Join(err, p.cluster.Stop(node)); err != nil { // Stop returns an error if the exit status is not 0.
+		if err := p.waitForExit(ctx, node); err != nil {
 			return err
 		}
 	}
@@ -170,10 +164,7 @@ func (p *plannedChanges) restart(ctx context.Context, nodes []int) error {
 
 // clusterRequest sends a request to a path under /system/cluster as the superuser.
 func (p *plannedChanges) clusterRequest(method, path string, out any) error {
-	addr := p.cluster.Addr(p.members[0])
-	conn := client.NewConn(addr, client.Timeout)
-	defer conn.Close() //nolint:errcheck // no request is in flight
-	return client.Target{Addr: addr}.CallWith(conn, method, "/system/cluster"+path, nil, out, client.Basic(p.superuser, p.password))
+	return p.superuserRequest(p.cluster.Addr(p.members[0]), method, "/system/cluster"+path, out)
 }
 
 // waitBalanced waits until all members receive traffic, every partition tolerates a failure, and

@@ -34,9 +34,11 @@ type soaker struct {
 	keepGoing       bool
 	strict          bool
 	single          bool
+	restores        int // number of random times to restore in each round; 0 disables archiving
 
-	deployed      bool  // whether history.FunctionsModule is deployed to the applications
-	partitions    []int // partition of each application
+	archive       *restoreCheck // nil unless a round is in progress
+	deployed      bool          // whether history.FunctionsModule is deployed to the applications
+	partitions    []int         // partition of each application
 	gaps          gapTable
 	total         history.Counts
 	keys          int
@@ -57,6 +59,7 @@ func (s *soaker) flags(f *pflag.FlagSet) {
 	f.DurationVar(&s.convergeTimeout, "agree", 30*time.Second, "timeout for the nodes to converge and accept writes after the last fault is healed")
 	f.BoolVar(&s.keepGoing, "keep-going", false, "continue after a schedule fails")
 	f.BoolVar(&s.single, "single", false, "run only single-entity operations, without row-level rules, batches, change feeds or functions")
+	f.IntVar(&s.restores, "restores", 20, fmt.Sprintf("number of random times to restore from the log archive, after every %d schedules and after the last; 0, --single and --clock disable archiving", schedulesPerRound))
 	f.BoolVar(&s.strict, "strict", false, "fail if a period without acknowledged writes exceeds its goal")
 }
 
@@ -72,6 +75,17 @@ func (s *soaker) prepare(context.Context) (err error) {
 		return fmt.Errorf("--apps must be at least 1 (got %d)", s.numApps)
 	case s.clients < 1:
 		return fmt.Errorf("--clients must be at least 1 (got %d)", s.clients)
+	case s.restores < 0:
+		return fmt.Errorf("--restores must not be negative (got %d)", s.restores)
+	}
+	// With --clock, the clients cannot tell which writes precede a time in the leader's log.
+	if s.single || s.clock {
+		s.restores = 0
+	}
+	if s.restores > 0 {
+		// Retain the backups of more than one round, because a round restores only its own history.
+		s.args = append([]string{"--backup-to=" + s.storeDir(), "--backup-log-every=1s",
+			"--backup-every=" + max(time.Minute, s.duration).String(), fmt.Sprintf("--backup-keep=%d", 3*schedulesPerRound)}, s.args...)
 	}
 	s.only, err = plan.Parse(s.only)
 	return err
@@ -84,7 +98,13 @@ func (s *soaker) run(ctx context.Context) error {
 	}
 	var failures error
 	for i := s.first; i < s.first+s.schedules; i++ {
-		err := s.runSchedule(ctx, i)
+		err := s.startRound(ctx, i)
+		if err == nil {
+			err = s.runSchedule(ctx, i)
+		}
+		if done := i + 1 - s.first; err == nil && (done%schedulesPerRound == 0 || done == s.schedules) {
+			err = s.finishRound(ctx, i)
+		}
 		if err == nil {
 			continue
 		}
@@ -93,7 +113,8 @@ func (s *soaker) run(ctx context.Context) error {
 			break
 		}
 		fmt.Fprintf(s.out, "schedule %d FAILED: %v\n", i, err)
-		if err := errors.Join(s.recreateCluster(ctx), s.findPartitions(), s.deployFunctions(ctx)); err != nil {
+		s.archive = nil
+		if err := errors.Join(s.retireStore(), s.recreateCluster(ctx), s.findPartitions(), s.deployFunctions(ctx)); err != nil {
 			failures = errors.Join(failures, err)
 			break
 		}
@@ -103,6 +124,45 @@ func (s *soaker) run(ctx context.Context) error {
 		failures = errors.Join(failures, s.gaps.checkGoals(s.nodes))
 	}
 	return failures
+}
+
+// schedulesPerRound is the maximum number of schedules in a round. At the end of a round, the soak
+// test restores the cluster to random times within that round.
+const schedulesPerRound = 20
+
+// startRound starts a round before the given schedule, unless one is in progress or archiving is
+// disabled.
+func (s *soaker) startRound(ctx context.Context, schedule int) (err error) {
+	if s.restores > 0 && s.archive == nil {
+		s.archive, err = newRestoreCheck(ctx, s.testCluster, s.binary, fmt.Sprintf("ledger%ds", schedule))
+	}
+	return err
+}
+
+// finishRound grows and shrinks the cluster if possible, and then verifies the round's restores.
+func (s *soaker) finishRound(ctx context.Context, schedule int) error {
+	if s.archive == nil {
+		return nil
+	}
+	defer func() { s.archive = nil }()
+	if s.nodes >= 3 && s.nodes < cluster.MaxNodes && !s.netns {
+		if err := s.archive.runWhile(ctx, func() error { return s.growAndShrink(ctx) }); err != nil {
+			return fmt.Errorf("grow and shrink the cluster: %w", err)
+		}
+	}
+	if err := s.archive.checkpoint(ctx); err != nil {
+		return err
+	}
+	return s.archive.verify(ctx, rand.New(rand.NewPCG(uint64(schedule), s.seed)), s.restores, nil)
+}
+
+// retireStore kills the cluster and moves its store into the cluster's directory, so that the next
+// cluster starts with an empty store.
+func (s *soaker) retireStore() error {
+	if s.restores == 0 {
+		return nil
+	}
+	return errors.Join(s.cluster.KillAll(), os.Rename(s.storeDir(), filepath.Join(s.dir(), "store")))
 }
 
 // findPartitions determines the partition of each application.
@@ -191,9 +251,11 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 		return err
 	}
 	var times recovery
-	if err := runWithWorkloads(ctx, others, func() (err error) {
-		times, err = s.runFaults(ctx, recorder, injections, s.duration-warmUp)
-		return err
+	if err := runWithWorkloads(ctx, others, func() error {
+		return s.archive.runWhile(ctx, func() (err error) {
+			times, err = s.runFaults(ctx, recorder, injections, s.duration-warmUp)
+			return err
+		})
 	}); err != nil {
 		return err
 	}
@@ -209,6 +271,9 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 	}
 	h := recorder.History()
 	if err := s.checkHistories(h, others, number); err != nil {
+		return err
+	}
+	if err := s.archive.checkpoint(ctx); err != nil {
 		return err
 	}
 	pairs, err := s.checkStopped(ctx)

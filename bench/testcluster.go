@@ -176,10 +176,13 @@ func (b *testCluster) config() cluster.Config {
 		env = append([]string{"TRELLIS_SHUTDOWN_DELAY=0s"}, env...)
 	}
 	return cluster.Config{Nodes: b.nodes, Growing: b.growing, Binary: b.binary, Dir: b.dir(), Superuser: b.superuser, Password: b.password,
-		// Derive the cluster secret from the password, so that a later run can reuse the same
-		// --data-dir.
-		Secret: "the secret of the harness, whose password is " + b.password,
-		Args:   b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, Seed: b.seed}
+		Secret: b.secret(), Args: b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, Seed: b.seed}
+}
+
+// secret returns the cluster secret. It is derived from the password, so that a later run can reuse
+// the same --data-dir.
+func (b *testCluster) secret() string {
+	return "the secret of the harness, whose password is " + b.password
 }
 
 // start starts all stopped nodes and waits until every node is ready.

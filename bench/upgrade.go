@@ -17,7 +17,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
-	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/history"
 	"github.com/trellisdb/trellis/bench/internal/server"
 )
@@ -48,6 +47,9 @@ func (u *upgrader) prepare(ctx context.Context) (err error) {
 		u.to, err = server.Find(ctx, u.scratch)
 	}
 	u.binary = cmp.Or(u.from, u.crashLoopFrom) // The cluster starts with the older binary.
+	if u.from != "" {
+		u.args = append([]string{"--backup-to=" + u.storeDir()}, u.args...)
+	}
 	u.clients, u.think, u.checkTimeout, u.convergeTimeout = 6, 20*time.Millisecond, 20*time.Second, time.Minute
 	return err
 }
@@ -59,7 +61,7 @@ func (u *upgrader) run(ctx context.Context) error {
 		if err := u.rollingUpgrade(ctx); err != nil || u.crashLoopFrom == "" {
 			return err
 		}
-		u.binary = u.crashLoopFrom
+		u.binary, u.args = u.crashLoopFrom, u.args[1:] // The second cluster makes no backups.
 		if err := u.recreateCluster(ctx); err != nil {
 			return err
 		}
@@ -71,8 +73,8 @@ func (u *upgrader) run(ctx context.Context) error {
 }
 
 // rollingUpgrade upgrades the nodes one at a time under load and verifies that the data is
-// unchanged. It then tests downgrading a node, and loading a backup and an export that the older
-// version created.
+// unchanged. It then tests downgrading a node, restoring the log archive, and loading a backup and
+// an export that the older version created.
 func (u *upgrader) rollingUpgrade(ctx context.Context) error {
 	oldProtocol, err := u.protocol()
 	if err != nil {
@@ -94,8 +96,13 @@ func (u *upgrader) rollingUpgrade(ctx context.Context) error {
 			return fmt.Errorf("upgrade node %d of %d: %w", i+1, u.nodes, err)
 		}
 		if i < u.nodes-1 && oldProtocol < functionsProtocol {
-			if err := u.verifyDeployIsRejected(ctx, i+1); err != nil {
+			if err := errors.Join(u.verifyDeployIsRejected(ctx, i+1), u.verifyNothingIsArchivedOrCounted(ctx)); err != nil {
 				return err
+			}
+		}
+		if i == 0 && oldProtocol < functionsProtocol {
+			if err := u.verifyBlobFileDowngrade(ctx); err != nil {
+				return fmt.Errorf("run the older version on blob files: %w", err)
 			}
 		}
 	}
@@ -113,6 +120,12 @@ func (u *upgrader) rollingUpgrade(ctx context.Context) error {
 	if err := u.verifyFunctions(ctx); err != nil {
 		return fmt.Errorf("run functions after the upgrade: %w", err)
 	}
+	if err := u.verifyUsage(ctx); err != nil {
+		return fmt.Errorf("count the usage of existing data: %w", err)
+	}
+	if err := u.verifyPointInTimeRestore(ctx); err != nil {
+		return fmt.Errorf("restore the upgraded cluster to a point in time: %w", err)
+	}
 	pairs, err := u.checkStopped(ctx)
 	if err != nil {
 		return err
@@ -126,21 +139,27 @@ func (u *upgrader) file(name string) string { return filepath.Join(u.scratch, na
 
 // runTool runs a client subcommand of the given binary against the node at addr.
 func runTool(ctx context.Context, binary, password, addr string, args ...string) error {
+	_, err := toolOutput(ctx, binary, []string{"TRELLIS_SUPERUSER_PASSWORD=" + password, "TRELLIS_URL=http://" + addr}, args...)
+	return err
+}
+
+// toolOutput runs a subcommand of the given binary with additional environment variables, and
+// returns its standard output.
+func toolOutput(ctx context.Context, binary string, env []string, args ...string) ([]byte, error) {
+	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+password, "TRELLIS_URL=http://"+addr)
-	if output, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("trellis %s: %w: %.500s", args[0], err, output)
+	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("trellis %s: %w: %.1500s", args[0], err, stderr.Bytes())
 	}
-	return nil
+	return out, nil
 }
 
 // protocol returns the protocol version that the cluster currently uses.
 func (u *upgrader) protocol() (uint32, error) {
-	conn := client.NewConn(u.cluster.Addr(0), client.Timeout)
-	defer conn.Close() //nolint:errcheck // there are no pending writes
-	var v struct{ Data struct{ Protocol uint32 } }
-	err := client.Target{Addr: u.cluster.Addr(0)}.CallWith(conn, http.MethodGet, "/system/cluster", nil, &v, client.Basic(u.superuser, u.password))
-	return v.Data.Protocol, err
+	view, err := u.clusterView()
+	return view.Protocol, err
 }
 
 // upgrade restarts a node with the newer binary under load, and checks that old and new nodes reach
@@ -160,7 +179,7 @@ func (u *upgrader) upgrade(ctx context.Context, node int) error {
 	})
 }
 
-// functionsProtocol is the protocol version that introduced functions.
+// functionsProtocol is the protocol version that introduced functions, quotas and the log archive.
 const functionsProtocol = 11
 
 // verifyDeployIsRejected checks that no node accepts a deployment while only the given number of
@@ -284,21 +303,15 @@ var protocolInVersion = regexp.MustCompile(`protocol (\d+)`)
 // restore uses the newer binary to create a cluster from the older version's backup, and imports
 // the older version's export into it.
 func (u *upgrader) restore(ctx context.Context) error {
-	cfg := u.config()
-	cfg.Nodes, cfg.Binary, cfg.Dir = 1, u.to, u.file("restored")
-	restored, err := cluster.New(ctx, cfg)
+	restored, err := u.restoreNode(ctx, u.to, u.file("restored"), "--from", u.file("backup.tar"))
 	if err != nil {
-		return err
+		return fmt.Errorf("restore the older version's backup: %w", err)
 	}
 	defer func() { _ = restored.Close() }() // A cleanup error does not affect the test result.
 	addr := restored.Addr(0)
 	tool := func(args ...string) error { return runTool(ctx, u.to, u.password, addr, args...) }
-	if err := os.MkdirAll(filepath.Dir(restored.DataDir(0)), 0o755); err != nil {
-		return err
-	}
-	if err := errors.Join(tool("restore", "--from", u.file("backup.tar"), "--data-dir", restored.DataDir(0), "--node-id", "node0"),
-		restored.Start(0), restored.WaitReady(ctx, 0)); err != nil {
-		return fmt.Errorf("restore the older version's backup: %w", err)
+	if err := errors.Join(restored.Start(0), restored.WaitReady(ctx, 0)); err != nil {
+		return fmt.Errorf("start a node from the older version's backup: %w", err)
 	}
 	if err := u.fixture.compare(ctx, addr); err != nil {
 		return fmt.Errorf("verify data after restoring the older version's backup: %w", err)

@@ -155,6 +155,7 @@ var layers = map[string][]string{
 	"bench/internal/cluster":  {"bench/..."},
 	"bench/internal/data":     {"bench/..."},
 	"bench/internal/history":  {"bench/..."},
+	"bench/internal/ledger":   {"bench/..."},
 	"bench/internal/limit":    {"bench/..."},
 	"bench/internal/load":     {"bench/..."},
 	"bench/internal/mesh":     {},

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -134,6 +135,29 @@ func isFree(addr string) bool {
 	return errors.Join(l.Close(), u.Close()) == nil
 }
 
+// Resize appends stopped nodes, which join the cluster when they start, or drops the last nodes,
+// which must be stopped. The existing nodes must be running, so that their ports are not allocated
+// again. Resize does not support network namespaces.
+func (c *Cluster) Resize(nodes int) error {
+	switch {
+	case c.mesh != nil:
+		return errors.New("cluster: cannot resize a cluster with network namespaces")
+	case nodes < c.cfg.Nodes || nodes > MaxNodes:
+		return fmt.Errorf("cluster: node count must be between %d and %d (got %d)", c.cfg.Nodes, MaxNodes, nodes)
+	case nodes <= len(c.nodes):
+		c.nodes = c.nodes[:nodes]
+		return nil
+	}
+	addrs, err := freeAddrs(3 * (nodes - len(c.nodes)))
+	if err != nil {
+		return fmt.Errorf("cluster: allocate ports: %w", err)
+	}
+	for a := range slices.Chunk(addrs, 3) {
+		c.nodes = append(c.nodes, &node{http: a[0], peers: a[1], gossip: a[2]})
+	}
+	return nil
+}
+
 // Nodes returns the number of nodes.
 func (c *Cluster) Nodes() int { return len(c.nodes) }
 
@@ -201,8 +225,8 @@ func (c *Cluster) config(i int) server.Config {
 			}
 		}
 		args = append(args, "--join", strings.Join(others, ","))
-		if !c.cfg.Growing {
-			args = append(args, "--bootstrap-expect", strconv.Itoa(len(c.nodes)))
+		if !c.cfg.Growing && i < c.cfg.Nodes {
+			args = append(args, "--bootstrap-expect", strconv.Itoa(c.cfg.Nodes))
 		}
 	}
 	cfg := server.Config{TLS: c.cfg.TLS,

@@ -51,13 +51,21 @@ func Read(pid int, addr, metricsPath string, headers ...string) (Usage, error) {
 		u.WrittenBytes = int64(findValue(io, "write_bytes:"))
 	}
 	if metricsPath != "" {
-		c := client.NewConn(addr, 5*time.Second)
-		defer c.Close() //nolint:errcheck // there are no pending writes
-		if status, page, err := c.Do(client.AppendRequest(nil, "GET", metricsPath, addr, "", nil, headers...)); err == nil && status == 200 {
-			u.Mallocs = findValue(page, mallocsMetric)
-		}
+		u.Mallocs = ReadMetric(addr, metricsPath, mallocsMetric, headers...)
 	}
 	return u, nil
+}
+
+// ReadMetric returns the value of a metric without labels, or -1 if it is unavailable. The other
+// arguments are the same as for [Read].
+func ReadMetric(addr, metricsPath, name string, headers ...string) float64 {
+	c := client.NewConn(addr, 5*time.Second)
+	defer c.Close() //nolint:errcheck // there are no pending writes
+	status, page, err := c.Do(client.AppendRequest(nil, "GET", metricsPath, addr, "", nil, headers...))
+	if err != nil || status != 200 {
+		return -1
+	}
+	return findValue(page, name)
 }
 
 // parseCPU returns the sum of utime and stime, fields 14 and 15 of /proc/PID/stat. The command name
