@@ -97,8 +97,9 @@ func (r *Ring) Seal(plain []byte, nonce [NonceSize]byte, context string) []byte 
 }
 
 // Open decrypts a value produced by [Ring.Seal] and reports whether it was sealed with an older
-// key. Empty input decrypts to nil. Open returns a Corrupt error if the key is not in the ring, the
-// value was modified, or the context string differs from the one passed to Seal.
+// key. Empty input decrypts to nil. Open returns a Corrupt error if the value was modified or the
+// context string differs from the one passed to Seal. If the key is not in the ring, the error has
+// no code and names the settings that provide keys.
 func (r *Ring) Open(sealed []byte, context string) (plain []byte, stale bool, err error) {
 	if len(sealed) == 0 {
 		return nil, false, nil
@@ -108,7 +109,8 @@ func (r *Ring) Open(sealed []byte, context string) (plain []byte, stale bool, er
 	}
 	k := r.find([idSize]byte(sealed[1:]))
 	if k == nil {
-		return nil, false, fault.New(fault.Corrupt, "value was sealed with key %x, which is not configured on this node", sealed[1:1+idSize])
+		return nil, false, fmt.Errorf("missing encryption key %x: set secret-key-file to a file that contains the key, "+
+			"or use the cluster-secret that was in use when the value was encrypted", sealed[1:1+idSize])
 	}
 	plain, err = k.aead.Open(nil, sealed[1+idSize:headerSize], sealed[headerSize:], []byte(context))
 	if err != nil {

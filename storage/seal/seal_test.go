@@ -38,7 +38,7 @@ func TestKeyRotation(t *testing.T) {
 	}{
 		"its key":           {first, sealed, "owner", "b3U6secret", false, ""},
 		"an older key":      {both, sealed, "owner", "b3U6secret", true, ""},
-		"removed key":       {second, sealed, "owner", "", false, fault.Corrupt},
+		"removed key":       {second, sealed, "owner", "", false, fault.Uncaught},
 		"different context": {first, sealed, "other", "", false, fault.Corrupt},
 		"never sealed":      {first, []byte("b3U6secret"), "owner", "", false, fault.Corrupt},
 		"nothing":           {first, nil, "owner", "", false, ""},
@@ -50,6 +50,10 @@ func TestKeyRotation(t *testing.T) {
 		if string(plain) != tc.plain || stale != tc.stale || fault.CodeOf(err) != tc.code {
 			t.Errorf("%s: %q, stale %v, %v", name, plain, stale, err)
 		}
+	}
+	_, _, err := second.Open(sealed, "owner")
+	if text := err.Error(); strings.Contains(text, "corrupt") || !strings.Contains(text, "secret-key-file") || !strings.Contains(text, "cluster-secret") {
+		t.Errorf("error for a missing key must name the settings and must not report corruption: %v", err)
 	}
 }
 

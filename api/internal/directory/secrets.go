@@ -24,8 +24,8 @@ func (d *Directory) Seal(owner entity.ID, kind byte, secret []byte) ([]byte, err
 	return d.ring.Seal(secret, nonce, sealContext(owner, kind)), nil
 }
 
-// Open decrypts a value returned by [Directory.Seal]. It returns a Corrupt error if none of this
-// node's keys can decrypt the value.
+// Open decrypts a value returned by [Directory.Seal]. It returns an error if none of this node's
+// keys can decrypt the value.
 func (d *Directory) Open(owner entity.ID, kind byte, sealed []byte) ([]byte, error) {
 	plain, _, err := d.ring.Open(sealed, sealContext(owner, kind))
 	return plain, err
