@@ -59,9 +59,11 @@ const (
 	// maxQueuedUploads is the maximum number of files waiting to be stored. Each waiting file also
 	// holds a client connection.
 	maxQueuedUploads = 8192
-	// unattachedTTL is the time after which a stored blob is deleted if it has not been attached to
-	// an entity.
-	unattachedTTL = time.Hour
+	// minUnattachedTTL and maxUnattachedTTL bound the time after which a stored blob is deleted if
+	// it has not been attached to an entity. The minimum covers objectBaseTimeout, the command that
+	// attaches the blob, and clock skew between nodes.
+	minUnattachedTTL = 3 * time.Minute
+	maxUnattachedTTL = time.Hour
 	// proposeRetryTimeout is the maximum time spent retrying a chunk while the proposal queue is
 	// full.
 	proposeRetryTimeout = 15 * time.Second
@@ -112,10 +114,17 @@ func (s *Store) WithObjects(bucket Objects, remote bool) *Store {
 // Spool returns the spool for uploads.
 func (s *Store) Spool() *Spool { return s.spool }
 
+// uploadTTL returns the time after which the blob of an unfinished upload is deleted. It is short,
+// because the blob counts against the application's quota, and a node cannot drop the blob if it
+// crashes, loses its quorum or has no disk space even for deletes.
+func uploadTTL(size int64) time.Duration {
+	return min(minUnattachedTTL+time.Duration(size/minObjectRate)*time.Second, maxUnattachedTTL)
+}
+
 // Put stores a file for an application and returns the command that attaches it to an entity. The
 // caller must fill in the target entity and propose the command. Until the command is applied, the
-// blob is unattached and [Store.Drop] can remove it. The object argument is the application's key
-// prefix in the object store.
+// blob is unattached and [Store.Drop] can remove it. If the command fails, the caller must call
+// [Store.DropIfFailed]. The object argument is the application's key prefix in the object store.
 func (s *Store) Put(ctx context.Context, app entity.AppID, object string, f *File) (command.AttachBlob, error) {
 	op := command.AttachBlob{Blob: entity.NewID()}
 	release, err := s.acquireSlot(ctx)
@@ -130,7 +139,7 @@ func (s *Store) Put(ctx context.Context, app entity.AppID, object string, f *Fil
 			err = nil
 		}
 	case s.remote:
-		err = s.putObject(ctx, app, object+"/"+op.Blob.String(), op.Blob, io.NewSectionReader(f, 0, f.Size), f.Size)
+		err = s.putObject(ctx, app, object+"/"+op.Blob.String(), op.Blob, io.NewSectionReader(f, 0, f.Size), f.Size, uploadTTL(f.Size))
 		if err != nil && fault.ClientError(err) == nil {
 			s.Drop(context.WithoutCancel(ctx), app, &op)
 		}
@@ -189,7 +198,7 @@ func (s *Store) PutObject(ctx context.Context, app entity.AppID, object string, 
 	if s.cluster.Protocol() >= command.RetentionProtocol {
 		key = objects.UniqueName(key) // A deleted file may have had the same ID.
 	}
-	err = s.putObject(ctx, app, key, id, body, size)
+	err = s.putObject(ctx, app, key, id, body, size, maxUnattachedTTL) // A repeated import reuses the blob.
 	if err != nil {
 		return fmt.Errorf("store file of %d bytes: %w", size, err)
 	}
@@ -211,6 +220,18 @@ func (s *Store) Drop(ctx context.Context, app entity.AppID, op *command.AttachBl
 	}
 }
 
+// DropIfFailed drops the blob of op if err shows that the command that attaches it had no effect.
+// It does so even if ctx is canceled. If the command may still be applied, the blob is left to the
+// cleanup task. Dropping it could cause a rejection, which a retry with the same idempotency key
+// would then receive.
+func (s *Store) DropIfFailed(ctx context.Context, app entity.AppID, op *command.AttachBlob, err error) {
+	switch fault.CodeOf(err) {
+	case "", fault.NoQuorum, fault.Timeout, fault.Uncaught:
+	default:
+		s.Drop(context.WithoutCancel(ctx), app, op)
+	}
+}
+
 // propose proposes a command and retries with backoff while the proposal queue is full. Waiting is
 // safe because the upload is already spooled to disk. If a disk is full, propose fails immediately.
 func (s *Store) propose(ctx context.Context, app entity.AppID, op command.Op) error {
@@ -225,9 +246,9 @@ func (s *Store) propose(ctx context.Context, app entity.AppID, op command.Op) er
 	}
 }
 
-func (s *Store) beginBlob(ctx context.Context, app entity.AppID, blob entity.ID, size int64, object string) error {
+func (s *Store) beginBlob(ctx context.Context, app entity.AppID, blob entity.ID, size int64, object string, ttl time.Duration) error {
 	return s.propose(ctx, app, command.BeginBlob{
-		Blob: blob, Size: uint64(size), Chunk: uint64(chunkSize(size)), Object: object, Expires: time.Now().Add(unattachedTTL).UnixMilli(),
+		Blob: blob, Size: uint64(size), Chunk: uint64(chunkSize(size)), Object: object, Expires: time.Now().Add(ttl).UnixMilli(),
 	})
 }
 
@@ -237,7 +258,7 @@ func chunkSize(size int64) int64 { return max(chunkBytes, (size-1)/entity.MaxBlo
 
 // putChunks stores a file in the cluster, several chunks at a time.
 func (s *Store) putChunks(ctx context.Context, app entity.AppID, blob entity.ID, f *File) error {
-	if err := s.beginBlob(ctx, app, blob, f.Size, ""); err != nil {
+	if err := s.beginBlob(ctx, app, blob, f.Size, "", uploadTTL(f.Size)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -274,10 +295,10 @@ func (s *Store) putChunk(ctx context.Context, app entity.AppID, blob entity.ID, 
 }
 
 // putObject writes a blob to the object store. It first records the object's key in the cluster, so
-// that a cleanup task can delete the object. If an earlier attempt has recorded a key, it uses that
-// key instead.
-func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blob entity.ID, body io.Reader, size int64) error {
-	err := s.beginBlob(ctx, app, blob, size, key)
+// that a cleanup task can delete the object after ttl. If an earlier attempt has recorded a key, it
+// uses that key instead.
+func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blob entity.ID, body io.Reader, size int64, ttl time.Duration) error {
+	err := s.beginBlob(ctx, app, blob, size, key, ttl)
 	if fault.Is(err, fault.Conflict) {
 		err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
 			b, _, err := storage.ReadBlob(v, app, blob)

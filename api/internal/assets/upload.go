@@ -355,14 +355,14 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 	if err == nil {
 		out, err = c.Propose(all)
 	}
-	rejected := out.Fault != nil
-	if !rejected && err == nil && len(out.Entities) > 0 {
+	switch {
+	case op.Blob.IsZero():
+	case err != nil:
+		c.store.DropIfFailed(c.Req.Context(), c.Req.App.Number, &op, err)
+	case len(out.Entities) > 0 && out.Entities[0].Blob != op.Blob:
 		// If the returned entity does not refer to the blob that was just stored, this request is a
 		// retry that received the result of its first attempt. The new blob is then unused and must
 		// be deleted.
-		rejected = out.Entities[0].Blob != op.Blob
-	}
-	if rejected && !op.Blob.IsZero() {
 		c.store.Drop(context.WithoutCancel(c.Req.Context()), c.Req.App.Number, &op)
 	}
 	return out, err

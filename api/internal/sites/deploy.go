@@ -84,9 +84,9 @@ func (s *Service) Deploy(req *wire.Request, app *wire.Application, propose Propo
 	for i := range p.files {
 		op.Size += uint64(p.files[i].size) // #nosec G115 -- not negative
 	}
-	// If the command does not attach the blob, the blob's cleanup task removes it.
 	out, err := propose(op)
 	if err != nil {
+		store.DropIfFailed(req.Context(), app.Number, &blob, err)
 		return 0, err
 	}
 	s.deployments.Inc()
