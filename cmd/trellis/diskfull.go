@@ -19,7 +19,10 @@ func (o *clusterCommand) purge() *cobra.Command {
 		Use: "purge ORG/APP", Short: "Delete an application and free its disk space immediately",
 		Long: `Delete an application and purge its data without waiting for --purge-after. The
 application cannot be restored, except from a backup. The command works on a
-nearly full disk, and the space is freed in the background.`,
+nearly full disk, and the space is freed in the background.
+
+APP is a name or a UUID, and the application may already be deleted. If a live
+and a deleted application have the name, the command fails and prints their UUIDs.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			org, app, _ := strings.Cut(args[0], "/")

@@ -38,5 +38,7 @@ func TestDiskFullRunbook(t *testing.T) {
 	p = launch(t, data, password, "TRELLIS_PARTITIONS=1", fmt.Sprint("TRELLIS_MIN_FREE_MB=", reserve))
 	run(p, append(parseSteps(t, diskFullRunbook, ""),
 		step{command: curl + `/acme/sandbox/logs -d '{"line":2}'`, want: "503"},
-		step{command: "trellis cluster purge acme/sandbox 2>&1", want: "trellis: purging acme/sandbox cannot be undone; add --yes to confirm"})...)
+		step{command: "trellis cluster purge acme/sandbox 2>&1", want: "trellis: purging acme/sandbox cannot be undone; add --yes to confirm"},
+		step{command: curl + `'/management/orgs/acme/apps/sandbox?confirm_application_identifier=sandbox' -X DELETE`, want: "200"},
+		step{command: "trellis cluster purge acme/sandbox --yes", want: "deleted acme/sandbox; its data is being purged"})...)
 }

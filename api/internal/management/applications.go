@@ -170,6 +170,12 @@ func (c *call) deleteApplication() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.appDeleted {
+		if err := c.startPurge(); err != nil {
+			return nil, err
+		}
+		return c.applicationResponse("delete", c.app.ID, c.app.Name), nil
+	}
 	op := command.DeleteApplication{Organization: c.Org.ID, Application: c.app.ID, PurgeAt: purgeAt}
 	lock, err := c.restoreLockOp(command.DeletedApplications(), c.app.ID)
 	if err != nil {

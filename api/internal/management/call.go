@@ -19,9 +19,10 @@ type call struct {
 	accounts.Call
 	*Handlers
 
-	route    *Route
-	app      *directory.Application // application named by {app} in a management path
-	notFound error                  // lookup error for a name in the path that does not exist
+	route      *Route
+	app        *directory.Application // application named by {app} in a management path
+	appDeleted bool                   // whether app is already deleted; possible only for a purge
+	notFound   error                  // lookup error for a name in the path that does not exist
 }
 
 // serve handles a request to route r. It resolves the names in the path, authorizes the caller and
@@ -60,9 +61,10 @@ func (c *call) resolve() (err error) {
 	ctx := c.Req.Context()
 	org, user := c.segment("org"), c.segment("user")
 	c.Who = cmp.Or(c.segment("who"), user, org)
+	purges := c.route.flags&mayPurge != 0 && c.requestsPurge()
 	if org != "" {
 		find := c.dir.Organization
-		if c.route.flags&orgMayBeDeleted != 0 {
+		if purges || c.route.flags&orgMayBeDeleted != 0 {
 			find = c.dir.AnyOrganization
 		}
 		c.Org, err = find(ctx, org)
@@ -89,6 +91,9 @@ func (c *call) resolve() (err error) {
 		c.Admin = nil // Treat an administrator who is not a member of the organization as nonexistent.
 	}
 	if s := c.segment("app"); s != "" && c.Org != nil {
+		if purges {
+			return c.recordNotFound(c.resolvePurgeTarget(s))
+		}
 		c.app, err = c.dir.Application(ctx, c.Org.ID.String(), s)
 		if fault.Is(err, fault.OrganizationApplicationNotFound) {
 			err = fault.Wrap(err, fault.EntityNotFound, "Could not find application %s/%s", c.Org.Key(), s)

@@ -97,7 +97,7 @@ func Descriptions() []wire.Description {
 		{Routes: on(post, apps), Doc: "Creates an application.", Body: `{"name": "shop", "access": "owner"}`, BodyRequired: true, Response: someNames},
 		{Routes: on(get, anApp), Doc: "Returns an application.", Response: `{"application": ` + anID + `, "organization": "acme", "applicationName": "shop"}`},
 		{Routes: on(remove, anApp), Doc: "Deletes an application. It can be restored until its data is purged.",
-			Query: []wire.Parameter{{"confirm_application_identifier", "shop", "name or UUID of the application, as confirmation"}, {"purge", "false", "true to purge the data immediately, so that it cannot be restored; superuser only"}}},
+			Query: []wire.Parameter{{"confirm_application_identifier", "shop", "name or UUID of the application, as confirmation"}, {"purge", "false", "true to purge the data immediately, even if the application is already deleted, so that it cannot be restored; superuser only"}}},
 		{Routes: on(put, apps+"/{deleted}"), Doc: "Restores a deleted application."},
 		{Routes: on(get, anApp+"/credentials"), Doc: "Returns the client ID and secret of an application.", Response: credentials},
 		{Routes: on(post, anApp+"/credentials"), Doc: "Generates a new client secret for an application, and revokes the old secret and its tokens.", Response: credentials},

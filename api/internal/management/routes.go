@@ -49,6 +49,7 @@ const (
 	orgMayBeDeleted  // {org} may refer to a deleted organization
 	conditional      // the handler evaluates If-Match
 	upload           // the handler streams the body, which may be as large as a file upload
+	mayPurge         // with purge=true from the superuser, {org} and {app} may be deleted
 )
 
 // Routes returns this package's routes. The access control tests must cover every route in the
@@ -133,7 +134,7 @@ func applicationRoutes() []Route {
 		{"GET", apps, Members, 0, (*call).listApplications, nil},
 		{"POST", apps, Members, 0, (*call).createApplication, nil},
 		{"GET", app, Members, 0, (*call).showApplication, nil},
-		{"DELETE", app, Members, 0, (*call).deleteApplication, nil},
+		{"DELETE", app, Members, mayPurge, (*call).deleteApplication, nil},
 		{"PUT", apps + "/{deleted}", Members, 0, (*call).restoreApplication, nil},
 		{"GET", app + "/credentials", Members, 0, (*call).applicationCredentials, nil},
 		{"POST", app + "/credentials", Members, 0, (*call).applicationCredentials, nil},
