@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // ArchiveConfig configures the archiving of the Raft logs.
@@ -60,12 +61,27 @@ func (h archiveHost) Replicas() []*replica.Replica { return h.n.running() }
 // Replica implements [archiver.Host].
 func (h archiveHost) Replica(p entity.Partition) *replica.Replica { return h.n.hosted(p) }
 
+// WakeTask implements [archiver.Host].
+func (h archiveHost) WakeTask(p entity.Partition, id entity.ID) { h.n.WakeTask(p, id) }
+
 // View implements [archiver.Host].
 func (h archiveHost) View(p entity.Partition) *storage.View { return h.n.store.State().View(p) }
 
-// Snapshot implements [archiver.Host].
+// Snapshot implements [archiver.Host]. Unlike a backup, the snapshot may use half of the reserve,
+// because the deletions with which an operator frees space cannot be undone without a timeline.
 func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error) {
-	s, err := h.n.spool(ctx, r, time.Now())
+	if h.n.DiskFull() {
+		view := h.View(r.Partition())
+		size, err := view.Estimate(keys.PartitionRange(r.Partition()))
+		if err = errors.Join(err, view.Close()); err != nil {
+			return nil, 0, err
+		}
+		// Reject early, because each futile attempt would fill the disk to the limit for sign-ins.
+		if space := h.n.DiskSpace(); space.Free < size+space.Reserve/2 {
+			return nil, 0, fault.New(fault.DiskFull, "disk is nearly full; a snapshot needs about %d MiB in addition to half of min-free-mb", size>>20+1)
+		}
+	}
+	s, err := h.n.spoolIntoReserve(ctx, r, time.Now())
 	return s.ReadCloser, s.Size, err
 }
 

@@ -360,3 +360,65 @@ func TestStoreOnTheSameDiskIsNotWrittenWhileSpaceIsLow(t *testing.T) {
 		t.Error("a segment was written while space was low")
 	}
 }
+
+// restartWithReserve restarts the node with a reserve of the given percentage of its free space.
+func (n *archivingNode) restartWithReserve(percent uint64, change func(*node.ArchiveConfig)) {
+	n.t.Helper()
+	free := n.DiskSpace().Free
+	stop(n.t, n.Node)
+	n.start(func(cfg *node.Config) {
+		cfg.MinFreeBytes = free / 100 * percent
+		change(cfg.Archive)
+	})
+	waittest.Until(n.t, "free space is low", func() bool { return n.DiskSpace().Low() })
+}
+
+// writeLarge writes more than a stalled archive may keep while space is low.
+func (n *archivingNode) writeLarge(prefix string) {
+	n.t.Helper()
+	for i := range 6 {
+		name := fmt.Sprint(prefix, i)
+		large := create(name)
+		large.Op.(command.CreateEntities).Items[0].JSON = fmt.Appendf(nil, `{"name":%q,"padding":"%s"}`, name, strings.Repeat("x", 900<<10))
+		if out, err := n.Propose(n.t.Context(), n.app, large); err != nil || out.Fault != nil {
+			n.t.Fatal(err, out.Fault)
+		}
+	}
+	n.write(prefix+"-a", prefix+"-b")
+}
+
+func TestLowSpaceDropsTheLogOnlyIfTheArchiveIsStalled(t *testing.T) {
+	t.Parallel()
+	n := startArchiving(t, nil)
+	n.restartWithReserve(75, func(cfg *node.ArchiveConfig) { cfg.Interval, cfg.StallTimeout = time.Hour, time.Hour })
+	n.write("first")
+	n.store.down.Store(true) // A short outage lets the held entries exceed the limit for stalled archives.
+	first := n.Partitions()[1].Applied + 1
+	n.writeLarge("kept")
+	awaitMarker(t, n.Node)
+	time.Sleep(5 * archiveInterval) // Keeping the log has no event to wait for.
+	n.store.down.Store(false)
+	waittest.Until(t, "the log is truncated", func() bool { return n.FirstLogIndex(1) > first })
+	n.write("early")
+	early := n.Partitions()[1].Applied
+	n.write("b", "c", "d")
+	waittest.Until(t, "a write is archived before the interval ends", func() bool { return n.Report().Archive[1].Index >= early })
+	if all := n.archive(1)[0]; !all.has("kept0") || !all.has("early") {
+		t.Error("the writes on a disk with little space are not archived")
+	}
+
+	n.restartWithReserve(75, func(cfg *node.ArchiveConfig) { cfg.StallTimeout = archiveInterval })
+	n.awaitArchived()
+	n.store.down.Store(true)
+	first = n.Partitions()[1].Applied + 1
+	n.writeLarge("lost")
+	waittest.Until(t, "the stalled log is dropped", func() bool { return n.FirstLogIndex(1) > first })
+
+	// The next timeline starts although free space is below the reserve.
+	n.restartWithReserve(125, func(*node.ArchiveConfig) {})
+	n.store.down.Store(false)
+	n.awaitArchived()
+	if all := n.archive(2); !n.DiskFull() || all[1].GapSince.IsZero() {
+		t.Errorf("disk full: %t, gap since %v; want a full disk and a gap", n.DiskFull(), all[1].GapSince)
+	}
+}

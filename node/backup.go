@@ -176,6 +176,12 @@ func (n *Node) spool(ctx context.Context, r *replica.Replica, since time.Time) (
 	if n.DiskFull() {
 		return rpc.SpoolReader{}, fault.New(fault.DiskFull, "disk is nearly full; backups are rejected until space is freed")
 	}
+	return n.spoolIntoReserve(ctx, r, since)
+}
+
+// spoolIntoReserve is like [Node.spool], but also runs while free space is below the reserve. It
+// fails when half of the reserve is left.
+func (n *Node) spoolIntoReserve(ctx context.Context, r *replica.Replica, since time.Time) (rpc.SpoolReader, error) {
 	dir := fmt.Sprintf("backup-%d-%d", r.Partition(), n.backups.spools.Add(1))
 	return r.Spool(ctx, since, n.store.FS().PathJoin(n.store.SpoolDir(), dir))
 }

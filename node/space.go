@@ -22,7 +22,7 @@ type DiskSpace struct {
 }
 
 // Low reports whether free space is below twice the reserve. Optional uses of the disk, such as
-// keeping log entries for the archive, must then stop.
+// keeping log entries for a stalled archive, must then stop.
 func (s DiskSpace) Low() bool { return s.Free/2 < s.Reserve }
 
 // DiskSpace returns the latest measurement of free disk space, which is taken every

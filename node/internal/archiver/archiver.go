@@ -50,6 +50,9 @@ type Config struct {
 	Store     backup.Store
 	Interval  time.Duration // interval between the uploads of a partition
 	HoldBytes uint64        // maximum total size of the entries that the node keeps only for the archive
+	// StallTimeout is the time without progress after which a node that is low on disk space drops
+	// a partition's unarchived entries. Zero means one minute.
+	StallTimeout time.Duration
 }
 
 // Host is the interface through which an [Archiver] accesses its node.
@@ -62,6 +65,8 @@ type Host interface {
 	Replicas() []*replica.Replica
 	// Replica returns the node's replica of partition p, or nil if there is none.
 	Replica(p entity.Partition) *replica.Replica
+	// WakeTask runs an idle task of partition p, if the node leads p. It does not block.
+	WakeTask(p entity.Partition, id entity.ID)
 	// View returns a view of the local state of partition p. The caller must close it.
 	View(p entity.Partition) *storage.View
 	// Snapshot returns a snapshot stream of the current state of r and its size. The caller must
@@ -101,6 +106,13 @@ type partition struct {
 	// pinned, if not 0, is the index of the first entry that the leader needs for the archive. It
 	// protects entries that the task's body does not protect yet.
 	pinned atomic.Uint64
+	// urgent requests an upload before it is due, because the node needs the space.
+	urgent       atomic.Bool
+	snapshotting atomic.Bool // whether the snapshot of a new timeline is being uploaded
+
+	// These fields are used only by Run.
+	stallIndex uint64    // end of the archive at the last check
+	stallSince time.Time // time since which an upload after stallIndex has been overdue, or zero
 
 	// These fields are used only by the task's steps and by Flush, which never overlap.
 	stepTerm     uint64    // term of the last step
@@ -160,7 +172,8 @@ func (a *Archiver) step(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 		return tasks.Step{Idle: true, NotBefore: job.Now.Add(a.cfg.Interval)}, nil
 	}
 	recorded := a.decode(job.Task.Body)
-	if term != p.stepTerm || !job.Now.Before(p.due) {
+	urgent := p.urgent.Swap(false) && p.failures == 0 // A failing store still gets its backoff.
+	if urgent || term != p.stepTerm || !job.Now.Before(p.due) {
 		job.Release()
 		more, err := a.archive(ctx, r, term, recorded)
 		if ctx.Err() != nil {

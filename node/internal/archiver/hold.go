@@ -10,14 +10,17 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const (
-	// lowSpaceHoldBytes replaces a higher [Config.HoldBytes] while the disk is low on space. It is
+	// lowSpaceHoldBytes limits the entries of stalled archives while the disk is low on space. It is
 	// not zero, because dropping a few entries would cause a gap without freeing useful space.
 	lowSpaceHoldBytes = 4 << 20
+	// defaultStallTimeout is the default of [Config.StallTimeout].
+	defaultStallTimeout = time.Minute
 	// maxBookkeepingBytes is the size above which bookkeeping entries are archived by themselves.
 	maxBookkeepingBytes = 64 << 10
 )
@@ -29,7 +32,11 @@ func (a *Archiver) KeepFrom(id entity.Partition) uint64 {
 	if err != nil {
 		return 0 // The state is being replaced by a snapshot. Run truncates the log later.
 	}
-	return min(cmp.Or(recorded.Index, math.MaxUint64), cmp.Or(a.partition(id).pinned.Load(), math.MaxUint64))
+	pinned := a.partition(id).pinned.Load()
+	if pinned != 0 && a.guard.Low() {
+		return pinned // A full disk may reject the command that records the leader's position.
+	}
+	return min(cmp.Or(recorded.Index, math.MaxUint64), cmp.Or(pinned, math.MaxUint64))
 }
 
 // Run truncates the logs as they are archived, limits their size and measures the backlog, once per
@@ -43,64 +50,95 @@ func (a *Archiver) Run(ctx context.Context, interval time.Duration) {
 			return
 		case <-tick.C:
 		}
-		replicas := a.host.Replicas()
-		for _, r := range replicas {
-			if err := a.observe(r); err != nil {
+		low := a.guard.Low()
+		var logs []heldLog
+		for _, r := range a.host.Replicas() {
+			held := heldLog{replica: r}
+			var err error
+			if held.stalled, err = a.observe(r, low); err != nil {
 				a.log.Debug("failed to measure archive backlog; retrying", "partition", r.Partition(), "error", err)
 			}
+			if held.bytes, err = r.TrimHeldLog(); err != nil {
+				a.log.Warn("failed to truncate archived log; retrying", "partition", r.Partition(), "error", err)
+			}
+			logs = append(logs, held)
 		}
-		a.limitHeld(replicas)
+		a.limitHeld(logs, low)
 	}
 }
 
-// observe updates the backlog of a replica.
-func (a *Archiver) observe(r *replica.Replica) error {
+// heldLog describes the entries that a replica keeps only for the archive.
+type heldLog struct {
+	replica *replica.Replica
+	bytes   uint64
+	stalled bool // see [Archiver.observe]
+}
+
+// observe updates the backlog of a replica, and reports whether its archive is stalled. That is the
+// case if entries have waited for [Config.StallTimeout] without any progress, while uploads were
+// failing or disk space was low. In other periods, entries may just be waiting for the next interval.
+func (a *Archiver) observe(r *replica.Replica, low bool) (stalled bool, err error) {
 	p, term := a.partition(r.Partition()), r.LeaderTerm()
 	if term == 0 {
 		p.pinned.Store(0)
 	}
+	// Dropping the entries that follow a snapshot would break the new timeline immediately. Read the
+	// flag before the end of the archive, because a snapshot updates them in the opposite order.
+	snapshotting := p.snapshotting.Load()
 	recorded, err := a.recorded(r.Partition())
 	if err != nil || a.host.Protocol() < protocol {
-		return err
+		return false, err
 	}
-	_, err = p.backlog(r, p.end(term, recorded).Index)
-	return err
+	end := p.end(term, recorded).Index
+	b, err := p.backlog(r, end)
+	if err != nil {
+		return false, err
+	}
+	p.mu.Lock()
+	failing := term != 0 && term == p.mu.attemptTerm && p.mu.err != nil
+	p.mu.Unlock()
+	if b.since.IsZero() || !low && !failing {
+		p.stallSince = time.Time{}
+		return false, nil
+	}
+	if p.stallSince.IsZero() || end != p.stallIndex {
+		p.stallIndex, p.stallSince = end, time.Now()
+	}
+	return !snapshotting && time.Since(p.stallSince) >= cmp.Or(a.cfg.StallTimeout, defaultStallTimeout), nil
 }
 
-// limitHeld truncates the logs as far as they are archived. While the remaining entries exceed the
-// limit, it also drops the unarchived entries of the longest log.
-func (a *Archiver) limitHeld(replicas []*replica.Replica) {
-	type heldLog struct {
-		replica *replica.Replica
-		bytes   uint64
-	}
-	var logs []heldLog
-	var total uint64
-	for _, r := range replicas {
-		size, err := r.TrimHeldLog()
-		if err != nil {
-			a.log.Warn("failed to truncate archived log; retrying", "partition", r.Partition(), "error", err)
+// limitHeld limits the size of the held entries. If the disk is low on space or the entries approach
+// [Config.HoldBytes], it requests immediate uploads. It drops entries, longest log first, only
+// while they exceed that limit, or if space is low and their archive is stalled.
+func (a *Archiver) limitHeld(logs []heldLog, low bool) {
+	var total, stalled uint64
+	for _, held := range logs {
+		if total += held.bytes; held.stalled {
+			stalled += held.bytes
 		}
-		logs, total = append(logs, heldLog{r, size}), total+size
 	}
-	limit, low := a.cfg.HoldBytes, a.guard.Low()
-	if low {
-		limit = min(limit, lowSpaceHoldBytes)
-	}
+	urgent := low || total > a.cfg.HoldBytes/2
 	slices.SortFunc(logs, func(x, y heldLog) int { return cmp.Compare(y.bytes, x.bytes) })
 	for _, held := range logs {
 		id := held.replica.Partition()
-		if total > limit {
+		p := a.partition(id)
+		if urgent && held.bytes > 0 && held.replica.IsLeader() {
+			p.urgent.Store(true)
+			a.host.WakeTask(id, tasks.PeriodicTaskID(entity.TaskArchiveLog))
+		}
+		if total > a.cfg.HoldBytes || low && held.stalled && stalled > lowSpaceHoldBytes {
 			if err := held.replica.DropHeldLog(); err != nil {
 				a.log.Warn("failed to drop unarchived log; retrying", "partition", id, "error", err)
 			} else {
 				a.log.Error("dropped unarchived log entries; the archive will have a gap unless another replica has them",
-					"partition", id, "bytes", held.bytes, "limit", limit, "lowDiskSpace", low)
+					"partition", id, "bytes", held.bytes, "limit", a.cfg.HoldBytes, "lowDiskSpace", low, "stalled", held.stalled)
 				a.counters.dropped.Add(float64(held.bytes))
+				if held.stalled {
+					stalled -= held.bytes
+				}
 				total, held.bytes = total-held.bytes, 0
 			}
 		}
-		p := a.partition(id)
 		p.mu.Lock()
 		p.mu.heldBytes = held.bytes
 		p.mu.Unlock()

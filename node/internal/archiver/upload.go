@@ -239,6 +239,8 @@ func (u *upload) startTimeline(ctx context.Context, broken *interruption) error 
 		return err
 	}
 	started := time.Now()
+	u.state.snapshotting.Store(true)
+	defer u.state.snapshotting.Store(false)
 	u.state.pinned.Store(u.replica.Applied()) // Keep the entries that are written during the upload.
 	timeline, err := u.uploadSnapshot(ctx, broken.gapSince)
 	if err != nil {
