@@ -11,7 +11,7 @@ import (
 // printArchive prints a summary of the log archive, and the error of the first partition that
 // cannot be archived. It prints nothing if no leader archives logs.
 func printArchive(w io.Writer, partitions []server.PartitionView) {
-	var reported, started, failing int
+	var reported, working, failing int
 	var lag time.Duration
 	var firstError string
 	for _, p := range partitions {
@@ -19,8 +19,8 @@ func printArchive(w io.Writer, partitions []server.PartitionView) {
 			continue
 		}
 		reported++
-		if p.Archive.Timeline != "" {
-			started++
+		if p.Archive.Timeline != "" && p.Archive.Error == "" {
+			working++
 		}
 		lag = max(lag, time.Duration(p.Archive.Lag)*time.Millisecond)
 		if p.Archive.Error != "" {
@@ -36,8 +36,8 @@ func printArchive(w io.Writer, partitions []server.PartitionView) {
 	if lag > 0 {
 		state = fmt.Sprintf("oldest unarchived write is %s old", max(lag.Round(time.Second), time.Second))
 	}
-	fmt.Fprintf(w, "log archive: %d of %d partitions, %s\n", started, len(partitions), state)
+	fmt.Fprintf(w, "log archive: %d of %d partitions, %s\n", working, len(partitions), state)
 	if failing > 0 {
-		fmt.Fprintf(w, "log archiving is failing for %d partitions; %s\n", failing, firstError)
+		fmt.Fprintf(w, "log archiving is failing for %d of %d partitions; %s\n", failing, len(partitions), firstError)
 	}
 }

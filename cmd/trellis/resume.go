@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/api/server"
 )
 
 // pausedNotice is printed by "restore" and by "cluster status" for a cluster that is paused.
@@ -25,13 +27,22 @@ Resume only if the original cluster is permanently down or uses another bucket
 for files. A cluster cannot be paused again.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			var before server.ClusterView
+			if err := o.do(c.Context(), http.MethodGet, "/system/cluster", &before); err != nil {
+				return err
+			}
+			// Send the request in any case, because the node's view may be out of date.
 			if err := o.do(c.Context(), http.MethodPut, "/system/cluster/resume", nil); err != nil {
 				return err
 			}
 			if o.json {
 				return printJSON(c.OutOrStdout(), map[string]bool{"paused": false})
 			}
-			fmt.Fprintln(c.OutOrStdout(), "the cluster is no longer paused")
+			if before.Paused {
+				fmt.Fprintln(c.OutOrStdout(), "the cluster is no longer paused")
+			} else {
+				fmt.Fprintln(c.OutOrStdout(), "the cluster was not paused")
+			}
 			return nil
 		},
 	}
