@@ -25,7 +25,10 @@ writes to it. The backup-s3-… and asset-s3-… settings and the keys are read 
 environment or from --config. A time is an RFC 3339 time, such as
 2027-01-05T09:41:07Z, or a duration before now, such as 10m.`
 
-// timeFlag is a flag whose value is an RFC 3339 time or a duration before now.
+// maxClockSkew is the time by which a node's clock may be ahead of the clock of this machine.
+const maxClockSkew = time.Minute
+
+// timeFlag is a flag whose value is a past RFC 3339 time or a duration before now.
 type timeFlag struct{ time.Time }
 
 // Set implements [pflag.Value].
@@ -37,6 +40,9 @@ func (f *timeFlag) Set(text string) error {
 	t, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil || t.Year() < 1970 {
 		return errors.New("must be an RFC 3339 time with a time zone, such as 2027-01-05T09:41:07Z, or a duration before now, such as 10m")
+	}
+	if now := time.Now(); t.After(now.Add(maxClockSkew)) {
+		return fmt.Errorf("must not be in the future; the time is now %s, so check the time zone", now.UTC().Format(time.RFC3339))
 	}
 	f.Time = t
 	return nil
@@ -202,33 +208,47 @@ func loadAt(ctx context.Context, scratch *recovery.Scratch, archive *backup.Arch
 	return scratch.Load(ctx, plan)
 }
 
-// locateApplication finds an application in the system partition at the first of the given times
-// at which it exists, or else at the start of a restorable range. The zero time is the end of the
-// archive.
-func locateApplication(ctx context.Context, archive *backup.Archive, scratchDir, org, name string, times ...time.Time) (app recovery.Application, err error) {
-	var found, searched bool
-	search := func(times []time.Time) {
-		for i := 0; i < len(times) && !found; i++ {
-			err = withScratch(scratchDir, func(scratch *recovery.Scratch) (err error) {
-				if _, err = loadAt(ctx, scratch, archive, entity.System, times[i]); err == nil {
-					app, found, err = scratch.FindApplication(org, name)
+// findApplications returns the applications that had a name or UUID at any archived time from since
+// onward, oldest first. It may also return earlier ones. The result is not empty unless there is an
+// error. If it finds some although a part of the archive is unreadable, it prints a warning.
+func findApplications(ctx context.Context, archive *backup.Archive, scratchDir, org, name string, since time.Time, stderr io.Writer) ([]recovery.Application, error) {
+	plans, err := archive.PlansSince(ctx, entity.System, since)
+	if err != nil {
+		return nil, err
+	}
+	var apps []recovery.Application
+	for _, plan := range plans {
+		err = errors.Join(err, withScratch(scratchDir, func(scratch *recovery.Scratch) error {
+			return scratch.TrackApplication(ctx, plan, org, name, func(app recovery.Application) {
+				if i := slices.IndexFunc(apps, func(a recovery.Application) bool { return a.ID == app.ID }); i >= 0 {
+					apps[i] = app
+				} else {
+					apps = append(apps, app)
 				}
-				return err
 			})
-			searched = searched || err == nil
+		}))
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
 		}
 	}
-	if search(times); !found {
-		ranges, err := archive.Ranges(ctx)
+	switch {
+	case len(apps) > 0:
 		if err != nil {
-			return app, err
+			fmt.Fprintf(stderr, "warning: other applications with this name may be missing: %v\n", err)
 		}
-		for _, r := range slices.Backward(ranges) {
-			search([]time.Time{r.To, r.From})
-		}
+		return apps, nil
+	case !since.IsZero():
+		return findApplications(ctx, archive, scratchDir, org, name, time.Time{}, stderr)
+	case err != nil:
+		return nil, err
 	}
-	if !found && searched && ctx.Err() == nil {
-		return app, fmt.Errorf("application %s/%s not found in the archive", org, name)
+	return nil, fmt.Errorf("application %s/%s not found in the archive", org, name)
+}
+
+// describeApplication distinguishes an application from others with the same name.
+func describeApplication(app recovery.Application) string {
+	if app.Deleted.IsZero() {
+		return app.ID.String()
 	}
-	return app, err
+	return fmt.Sprintf("%s (deleted at %s)", app.ID, backup.FormatTime(app.Deleted))
 }

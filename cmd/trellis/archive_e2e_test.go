@@ -44,7 +44,7 @@ func TestExportFromThePast(t *testing.T) {
 		{command: `body --from store --at $at --credentials --scratch scratch | diff whole.txt -; ls scratch`},
 		{command: `body --from file.tar --credentials | diff whole.txt -`},
 		{command: `body --from store --at $at --collection order --connections | diff orders.txt -`},
-		{command: `body --from store --at 2999-01-01T00:00:00Z > /dev/null; grep warning export.log`, want: "warning: … is after the end of the archive at …"},
+		{command: `body --from store --at 0s > /dev/null; grep warning export.log`, want: "warning: … is after the end of the archive at …"},
 		// An index from "backup log" causes no warning.
 		{command: `index=$(trellis backup log --from store --org acme --app shop --since $at | awk '$3 == "DropCollection" { print $1; exit }')
 			body --from store --before $index --credentials | diff whole.txt -; grep warning export.log; true`},
@@ -53,7 +53,11 @@ func TestExportFromThePast(t *testing.T) {
 		{command: `fails --from store --at $early`, want: "trellis: …application acme/shop did not exist at …"},
 		{command: `fails --from store --at 1000h`, want: "trellis: …before the oldest restorable time…nearest later valid time is …"},
 		{command: `fails --from store --at yesterday`, want: "trellis: …must be an RFC 3339 time…"},
-		{command: `fails --from store --before 999999`, want: "trellis: …does not contain entry 999999"},
+		{command: `fails --from store --before 999999`, want: "trellis: …does not contain entry 999999; it has entries … to …; take the index from …"},
+		{command: `fails --before --from store`, want: "trellis: …must be a log index…"},
+		{command: `fails --from store --at 2999-01-01T00:00:00Z`, want: "trellis: …must not be in the future…"},
+		{command: `trellis restore --from store --at 2999-01-01T00:00:00Z --data-dir future 2>&1 | grep -c 'must not be in the future'`, want: "1"},
+		{command: `trellis cluster resume`, want: "the cluster was not paused"},
 		{command: `fails --from store --collection nothing`, want: `trellis: …has no collection "nothing…"`},
 		{command: `fails --from file.tar --at $at`, want: "trellis: --at and --cluster require --from to be a store…"},
 		{command: `fails --at $at`, want: "trellis: --at requires --from"},
@@ -74,6 +78,31 @@ func TestExportFromThePast(t *testing.T) {
 			trellis export --from store --at $member --org acme --app shop --collection users --connections --credentials -o users.ndjson
 			trellis import --org acme --app shop --credentials users.ndjson 2> import.log || cat import.log
 			ann`, want: `"role":"admin"`},
+
+		// An application that was purged, and then replaced, can be listed and exported.
+		{command: `log() { trellis backup log --from store --org acme --app blog --since 1h "$@" 2>&1; }
+			past() { trellis export --from store --org acme --app blog -o - "$@" 2>&1; }
+			api /management/orgs/acme/apps -d '{"name":"blog"}'
+			api /acme/blog/drafts -X POST
+			api /acme/blog/posts -d '{"name":"old"}'
+			api /acme/blog/posts/old -X PUT -F file=@teams.yaml
+			api /acme/blog/posts/old -X DELETE
+			trellis cluster purge acme/blog --yes > /dev/null
+			await '! trellis cluster applications | grep -q acme/blog'
+			purged=$(date -u +%FT%T.%NZ)
+			await 'log | grep -q "DeleteEntity  *posts"'
+			await 'log | grep -q "^# application .*deleted at"'
+			log | awk '$4 == "drafts" || $3 == "AttachBlob" { print $3, $4 }'`, want: "CreateCollection drafts\nAttachBlob posts"},
+		{command: `api /management/orgs/acme/apps -d '{"name":"blog"}'
+			api /acme/blog/notes -d '{"name":"new"}'
+			await 'log | grep -q "CreateEntities  *notes"'
+			log | grep '^#'`, want: "# application … (deleted at …)\n# application …"},
+		{command: `past --at $purged | tail -n 1`, want: "trellis: …application acme/blog was deleted at …"},
+		{command: `index=$(log | awk '$3 == "DeleteEntity" { print $1; exit }'); uuid=$(log | awk '$1 == "#" { print $3; exit }')
+			past --before $index | grep -c -e '"name":"old"' -e warning
+			past --before $index --app $uuid | grep -c -e '"name":"old"' -e warning
+			log --app $uuid | grep -c -e notes -e DeleteEntity`, want: "1\n1\n1"},
+		{command: `log --app typo | tail -n 1`, want: "trellis: application acme/typo not found in the archive"},
 
 		// A copy of the store has no writer, so any change would come from the commands.
 		{command: `cp -r store copy 2> /dev/null; cluster=$(ls copy | sed -n 's/^log-//p')

@@ -16,6 +16,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/recovery"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const scratchUsage = "directory for the temporarily restored data (default: the directory for temporary files)"
@@ -76,7 +77,12 @@ func listArchive(ctx context.Context, archive *backup.Archive, out io.Writer) er
 	fmt.Fprintln(w)
 	for i, r := range ranges {
 		if i > 0 {
-			fmt.Fprintf(w, "gap after %s and before %s\n", backup.FormatTime(ranges[i-1].To), backup.FormatTime(r.From))
+			gap := backup.Range{From: ranges[i-1].To, To: r.From}
+			lacking, err := archive.Lacking(ctx, gap)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(w, "gap after %s and before %s in %s\n", backup.FormatTime(gap.From), backup.FormatTime(gap.To), formatPartitions(lacking))
 		}
 		fmt.Fprintf(w, "restorable from %s to %s\n", backup.FormatTime(r.From), backup.FormatTime(r.To))
 	}
@@ -84,9 +90,26 @@ func listArchive(ctx context.Context, archive *backup.Archive, out io.Writer) er
 	case n == 0:
 		fmt.Fprintln(w, "there is no time to which all partitions can be restored")
 	case !ranges[n-1].Open:
-		fmt.Fprintf(w, "gap after %s, because files are missing\n", backup.FormatTime(ranges[n-1].To))
+		gap := backup.Range{From: ranges[n-1].To, Open: true}
+		lacking, err := archive.Lacking(ctx, gap)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(w, "gap after %s in %s, because files are missing\n", backup.FormatTime(gap.From), formatPartitions(lacking))
 	}
 	return w.Flush()
+}
+
+// formatPartitions returns a string such as "partition 4" or "partitions 1, 4".
+func formatPartitions(list []entity.Partition) string {
+	numbers := make([]string, len(list))
+	for i, p := range list {
+		numbers[i] = fmt.Sprint(p)
+	}
+	if len(list) == 1 {
+		return "partition " + numbers[0]
+	}
+	return "partitions " + strings.Join(numbers, ", ")
 }
 
 func newBackupLog() *cobra.Command {
@@ -96,6 +119,9 @@ func newBackupLog() *cobra.Command {
 		Long: `List an application's commands in the archived log, to find the moment of a mistake.
 Each line has the log index, the time, the kind of command, the collection and the
 number of entities that the command names. Pass an index to "trellis export --before".
+
+Deleted and purged applications are included. If several applications had the name,
+each list starts with a line that has the application's UUID, which --app also accepts.
 
 The list contains no contents and no callers. It includes commands that were
 rejected, so it is not an audit log. The command needs no running node.
@@ -116,19 +142,24 @@ rejected, so it is not an audit log. The command needs no running node.
 		if err != nil {
 			return err
 		}
-		app, err := locateApplication(cmd.Context(), archive, *scratch, *org, *name, since.Time, time.Time{})
+		apps, err := findApplications(cmd.Context(), archive, *scratch, *org, *name, since.Time, cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}
 		const row = "%-10v  %-30s  %-20s  %-20s  %v\n"
 		w := bufio.NewWriter(cmd.OutOrStdout())
 		fmt.Fprintf(w, row, "INDEX", "TIME", "KIND", "COLLECTION", "ENTITIES")
-		err = recovery.ListOperations(cmd.Context(), archive, app.Application, since.Time, func(from, to time.Time) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the archive has a gap after %s and before %s\n", backup.FormatTime(from), backup.FormatTime(to))
-		}, func(o recovery.Operation) error {
-			_, err := fmt.Fprintf(w, row, o.Index, backup.FormatTime(o.Time), o.Kind, cmp.Or(printableName(o.Collection), "-"), o.Entities)
-			return err
-		})
+		for _, app := range apps {
+			if len(apps) > 1 || !app.Deleted.IsZero() {
+				fmt.Fprintf(w, "# application %s\n", describeApplication(app))
+			}
+			err = errors.Join(err, recovery.ListOperations(cmd.Context(), archive, app.Application, since.Time, func(from, to time.Time) {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the archive has a gap after %s and before %s\n", backup.FormatTime(from), backup.FormatTime(to))
+			}, func(o recovery.Operation) error {
+				_, err := fmt.Fprintf(w, row, o.Index, backup.FormatTime(o.Time), o.Kind, cmp.Or(printableName(o.Collection), "-"), o.Entities)
+				return err
+			}))
+		}
 		return errors.Join(err, w.Flush())
 	}
 	return cmd

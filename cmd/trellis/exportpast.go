@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,15 +25,37 @@ import (
 type pastExport struct {
 	archiveSource
 	client  *transferClient
-	before  uint64
+	before  indexFlag
 	scratch string
 }
+
+// indexFlag is a flag whose value is a log index.
+type indexFlag uint64
+
+// Set implements [pflag.Value].
+func (f *indexFlag) Set(text string) error {
+	index, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || index == 0 {
+		return errors.New(`must be a log index from the first column of "trellis backup log"; if you passed a shell variable, it may be empty`)
+	}
+	*f = indexFlag(index)
+	return nil
+}
+
+// String implements [pflag.Value].
+func (f *indexFlag) String() string { return strconv.FormatUint(uint64(*f), 10) }
+
+// Type implements [pflag.Value].
+func (*indexFlag) Type() string { return "uint" }
+
+// errNoApplication reports that the restored system partition has no record of an application.
+var errNoApplication = errors.New("did not exist")
 
 // addFlags must be called after the client has added its flags.
 func (e *pastExport) addFlags(cmd *cobra.Command) {
 	e.archiveSource.addFlags(cmd, "store or backup file to export from, instead of a running node")
 	e.addTimeFlag(cmd)
-	cmd.Flags().Uint64Var(&e.before, "before", 0, "export the state just before the log entry with this index, instead of using --at")
+	cmd.Flags().Var(&e.before, "before", "export the state just before the log entry with this index, instead of using --at")
 	cmd.Flags().StringVar(&e.scratch, "scratch", "", scratchUsage)
 	configureClient := cmd.PersistentPreRunE
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
@@ -38,8 +63,6 @@ func (e *pastExport) addFlags(cmd *cobra.Command) {
 		switch {
 		case flags.Changed("before") && flags.Changed("at"):
 			return errors.New("--at and --before cannot be used together")
-		case flags.Changed("before") && e.before == 0:
-			return errors.New("--before must be at least 1")
 		case flags.Changed("from") && (e.from == "" || e.from == "-"):
 			return errors.New("--from must be a store or the path of a backup file")
 		case e.from != "":
@@ -100,11 +123,56 @@ func (e *pastExport) application(scratch *recovery.Scratch, at time.Time) (recov
 	case err != nil:
 		return app, err
 	case !found:
-		return app, fmt.Errorf("application %s did not exist at %s", name, backup.FormatTime(at))
+		return app, fmt.Errorf("application %s %w at %s", name, errNoApplication, backup.FormatTime(at))
 	case !app.Deleted.IsZero():
-		return app, fmt.Errorf("application %s was deleted at %s; choose an earlier time", name, backup.FormatTime(app.Deleted))
+		return app, e.deletedError(app)
 	}
 	return app, nil
+}
+
+func (e *pastExport) deletedError(app recovery.Application) error {
+	return fmt.Errorf("application %s/%s was deleted at %s; choose an earlier time", e.client.org, e.client.app, backup.FormatTime(app.Deleted))
+}
+
+// explainMissing returns the error for an application that was purged before the given time, or
+// missing if the archive has no such application.
+func (e *pastExport) explainMissing(ctx context.Context, archive *backup.Archive, at time.Time, missing error) error {
+	// A failed search only makes the message less specific.
+	apps, _ := findApplications(ctx, archive, e.scratch, e.client.org, e.client.app, time.Time{}, io.Discard)
+	for _, app := range slices.Backward(apps) {
+		if !app.Deleted.IsZero() && !app.Deleted.After(at) {
+			return e.deletedError(app)
+		}
+	}
+	return missing
+}
+
+// planBefore returns the plan for --before and the time of that entry. An index belongs to a
+// partition, so planBefore tries each application that has had the name, and prefers the one that
+// has a command in the entry.
+func (e *pastExport) planBefore(ctx context.Context, archive *backup.Archive, stderr io.Writer) (plan *backup.Plan, at time.Time, err error) {
+	apps, err := findApplications(ctx, archive, e.scratch, e.client.org, e.client.app, time.Time{}, stderr)
+	if err != nil {
+		return nil, at, err
+	}
+	var matches []string
+	for _, app := range apps {
+		candidate, appended, failure := archive.PlanBefore(ctx, app.Partition, uint64(e.before))
+		match := failure == nil && recovery.HasCommand(candidate.Before, app.Number)
+		if len(matches) == 0 {
+			plan, at, err = candidate, appended, failure
+		}
+		if match {
+			matches = append(matches, describeApplication(app))
+		}
+	}
+	switch {
+	case len(matches) > 1:
+		return nil, at, fmt.Errorf("several applications with this name have a command at index %d; pass one of these UUIDs to --app: %s", e.before, strings.Join(matches, ", "))
+	case err != nil:
+		return nil, at, fmt.Errorf(`%w; take the index from "trellis backup log" for %s/%s`, err, e.client.org, e.client.app)
+	}
+	return plan, at, nil
 }
 
 // loadFile restores the two partitions from a backup file and returns the time of the backup. It
@@ -143,13 +211,7 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 	}
 	var plan *backup.Plan
 	if at = e.at.Time; e.before != 0 {
-		// An index belongs to a partition, so the application must be located before the time of
-		// the entry is known.
-		app, err := locateApplication(ctx, archive, e.scratch, e.client.org, e.client.app, time.Time{})
-		if err != nil {
-			return at, err
-		}
-		if plan, at, err = archive.PlanBefore(ctx, app.Partition, e.before); err != nil {
+		if plan, at, err = e.planBefore(ctx, archive, stderr); err != nil {
 			return at, err
 		}
 	}
@@ -163,13 +225,15 @@ func (e *pastExport) loadArchive(ctx context.Context, scratch *recovery.Scratch,
 	}
 	app, err := e.application(scratch, at)
 	switch {
+	case errors.Is(err, errNoApplication):
+		err = e.explainMissing(ctx, archive, at, err)
 	case err != nil:
 	case plan == nil:
 		plan, err = archive.Plan(ctx, app.Partition, e.at.Time)
 	case plan.Partition() != app.Partition:
 		err = errors.New("the application's name has been reused, so the index is ambiguous; use --at instead")
 	case !recovery.HasCommand(plan.Before, app.Number):
-		fmt.Fprintf(stderr, "warning: entry %d has no command of application %s; if the index belongs to an earlier application with the same name, use --at instead\n", e.before, app.ID)
+		fmt.Fprintf(stderr, "warning: entry %d has no command of application %s; check that the index is from this application's list in \"trellis backup log\"\n", e.before, app.ID)
 	}
 	if err != nil {
 		return at, err

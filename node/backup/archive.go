@@ -238,6 +238,20 @@ func (a *Archive) Ranges(ctx context.Context) ([]Range, error) {
 	return common, nil
 }
 
+// Lacking returns the partitions that cannot be restored to every time in r.
+func (a *Archive) Lacking(ctx context.Context, r Range) (list []entity.Partition, err error) {
+	for p := range a.Partitions + 1 {
+		c, err := a.contents(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(c.ranges(), func(own Range) bool { return !own.From.After(r.From) && !own.limit().Before(r.limit()) }) {
+			list = append(list, p)
+		}
+	}
+	return list, nil
+}
+
 // ranges merges the partition's spans.
 func (c *contents) ranges() []Range {
 	var merged []Range
@@ -310,6 +324,30 @@ func (a *Archive) Plan(ctx context.Context, p entity.Partition, at time.Time) (*
 	return nil, a.invalidTime(ctx, at, fmt.Sprintf("is in a gap in the archive of partition %d", p))
 }
 
+// PlansSince returns one plan for each of a partition's timelines that reach the given time, oldest
+// first. Together, they pass through all archived states from that time onward.
+func (a *Archive) PlansSince(ctx context.Context, p entity.Partition, since time.Time) ([]*Plan, error) {
+	c, err := a.contents(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	var plans []*Plan
+	for i := range c.spans {
+		s := &c.spans[i]
+		if !s.open && s.until.Before(since) {
+			continue
+		}
+		if k := slices.IndexFunc(plans, func(plan *Plan) bool { return plan.history == s.history }); k < 0 {
+			plans = append(plans, c.plan(s, time.Time{}))
+		} else if !s.base.Time.After(since) {
+			plans[k] = c.plan(s, time.Time{})
+		} else if s.history == nil || s.missing == "" && c.spans[i-1].missing != "" {
+			plans = append(plans, c.plan(s, time.Time{})) // No replay leads to this base.
+		}
+	}
+	return plans, nil
+}
+
 // invalidTime returns an error that states a problem with a time and the nearest valid times.
 func (a *Archive) invalidTime(ctx context.Context, at time.Time, problem string) error {
 	text := FormatTime(at) + " " + problem
@@ -353,7 +391,7 @@ func (a *Archive) PlanBefore(ctx context.Context, p entity.Partition, index uint
 	}
 	switch {
 	case found == nil:
-		return nil, at, fmt.Errorf("the archive of partition %d does not contain entry %d", p, index)
+		return nil, at, fmt.Errorf("the archive of partition %d does not contain entry %d; %s", p, index, c.describeEntries())
 	case len(times) > 1:
 		return nil, at, fmt.Errorf("several timelines of partition %d have an entry %d, at %s; use --at instead", p, index, strings.Join(times, " and "))
 	}
@@ -366,4 +404,18 @@ func (a *Archive) PlanBefore(ctx context.Context, p entity.Partition, index uint
 		}
 	}
 	return nil, at, fmt.Errorf("entry %d is before the oldest restorable time of partition %d", index, p)
+}
+
+// describeEntries lists the archived indexes of each timeline, for an error message.
+func (c *contents) describeEntries() string {
+	var ranges []string
+	for i := range c.histories {
+		if h := &c.histories[i]; len(h.segments) > 0 {
+			ranges = append(ranges, fmt.Sprintf("%d to %d", h.segments[0].First, h.end.Index))
+		}
+	}
+	if len(ranges) == 0 {
+		return "it has no entries"
+	}
+	return "it has entries " + strings.Join(ranges, " and ")
 }

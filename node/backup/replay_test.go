@@ -142,6 +142,19 @@ func TestTimeInGapIsRejected(t *testing.T) {
 	if _, _, err := f.open().PlanBefore(t.Context(), 0, 3); err == nil || !strings.Contains(err.Error(), "several timelines") {
 		t.Errorf("got error %v for an ambiguous index", err)
 	}
+	if _, _, err := f.open().PlanBefore(t.Context(), 0, 9); err == nil || !strings.HasSuffix(err.Error(), "it has entries 2 to 3 and 3 to 3") {
+		t.Errorf("got error %v for an index after the end", err)
+	}
+	for from, want := range map[int]int{12: 1, 20: 0} {
+		if got, err := f.open().Lacking(t.Context(), Range{From: second(from), To: second(from + 8)}); err != nil || len(got) != want {
+			t.Errorf("partitions %v lack the range from second %d (error %v), want %d partitions", got, from, err, want)
+		}
+	}
+	for since, want := range map[int]int{11: 3, 15: 2} {
+		if got, err := f.open().PlansSince(t.Context(), 0, second(since)); err != nil || len(got) != want {
+			t.Errorf("got %d plans since second %d and error %v, want %d", len(got), since, err, want)
+		}
+	}
 	want := []Range{{From: second(10), To: second(12)}, {From: second(20), To: second(30), Open: true}}
 	equal := func(a, b Range) bool { return a.From.Equal(b.From) && a.To.Equal(b.To) && a.Open == b.Open }
 	if got, err := f.open().Ranges(t.Context()); err != nil || !slices.EqualFunc(got, want, equal) {

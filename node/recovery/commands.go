@@ -105,11 +105,18 @@ func (s *summary) addOp(op command.Op) {
 	kind := reflect.TypeOf(op).Name()
 	switch op := op.(type) {
 	case command.CreateEntities:
+		if len(op.Items) == 0 {
+			kind = "CreateCollection"
+		}
 		s.add(kind, op.Rules.Collection, len(op.Items))
 	case command.ImportEntities:
 		s.add(kind, op.Rules.Collection, len(op.Items))
 	case command.UpdateEntity:
 		s.add(kind, op.Rules.Collection, 1)
+	case command.AttachBlob:
+		s.add(kind, op.Change.Rules.Collection, 1)
+	case command.DetachBlob:
+		s.add(kind, op.Change.Rules.Collection, 1)
 	case command.UpdateEntities:
 		s.add(kind, op.Rules.Collection, len(op.IDs))
 	case command.DeleteEntity:

@@ -7,7 +7,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/raftfsm"
@@ -45,7 +48,7 @@ func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.
 			if err := store.Adopt(plan.Partition(), 1); err != nil {
 				return err
 			}
-			loaded, err := load(ctx, store.State(), plan)
+			loaded, err := load(ctx, store.State(), plan, nil)
 			if err != nil {
 				return err
 			}
@@ -55,8 +58,9 @@ func RestoreArchive(ctx context.Context, cfg Config, a *backup.Archive, at time.
 	})
 }
 
-// load restores a partition into a state that does not contain it yet.
-func load(ctx context.Context, state *storage.State, plan *backup.Plan) (done Loaded, err error) {
+// load restores a partition into a state that does not contain it yet. If observe is not nil,
+// load calls it before and after each entry that may create or delete an application.
+func load(ctx context.Context, state *storage.State, plan *backup.Plan, observe func() error) (done Loaded, err error) {
 	done = Loaded{Partition: plan.Partition(), Base: plan.Base}
 	base, err := plan.OpenBase(ctx)
 	if err == nil {
@@ -73,7 +77,24 @@ func load(ctx context.Context, state *storage.State, plan *backup.Plan) (done Lo
 	if r.Applied() != plan.Base.Applied {
 		return done, fault.New(fault.Corrupt, "%s contains partition %d at index %d, want index %d", plan.Base.Name, done.Partition, r.Applied(), plan.Base.Applied)
 	}
-	done.Replayed, err = plan.Replay(ctx, r.Apply)
+	done.Replayed, err = plan.Replay(ctx, func(entries []*raft.Log) error {
+		for observe != nil {
+			i := slices.IndexFunc(entries, changesApplications)
+			if i < 0 {
+				break
+			}
+			for _, part := range [][]*raft.Log{entries[:i], entries[i : i+1]} {
+				if err := r.Apply(part); err != nil {
+					return err
+				}
+				if err := observe(); err != nil {
+					return err
+				}
+			}
+			entries = entries[i+1:]
+		}
+		return r.Apply(entries)
+	})
 	done.Applied = r.Applied()
 	return done, err
 }
@@ -114,7 +135,7 @@ func (s *Scratch) State() *storage.State { return s.store.State() }
 
 // Load restores a partition from an archive.
 func (s *Scratch) Load(ctx context.Context, plan *backup.Plan) (Loaded, error) {
-	return load(ctx, s.State(), plan)
+	return load(ctx, s.State(), plan, nil)
 }
 
 // LoadBackup restores a partition from a backup file. The system partition is stored last, so
@@ -170,4 +191,38 @@ func (s *Scratch) FindApplication(org, name string) (app Application, found bool
 		}
 	}
 	return app, false, nil
+}
+
+// TrackApplication loads the system partition, and passes visit each application that has the given
+// name or UUID at some point of the replay. It may pass an application repeatedly; the last call has
+// its latest state.
+func (s *Scratch) TrackApplication(ctx context.Context, plan *backup.Plan, org, name string, visit func(Application)) error {
+	observe := func() error {
+		app, found, err := s.FindApplication(org, name)
+		if found {
+			visit(app)
+		}
+		return err
+	}
+	_, err := load(ctx, s.State(), plan, observe)
+	return errors.Join(err, observe()) // The state before a corrupt segment is still valid.
+}
+
+// changesApplications reports whether a log entry may create, delete, restore or forget an
+// application.
+func changesApplications(e *raft.Log) bool {
+	if e.Type != raft.LogCommand {
+		return false
+	}
+	var changes func(command.Op) bool
+	changes = func(op command.Op) bool {
+		switch op.(type) {
+		case command.CreateApplication, command.DeleteApplication, command.RestoreApplication, command.ForgetApplication,
+			command.CreateOrganization, command.DeleteOrganization, command.RestoreOrganization, command.ForgetOrganization:
+			return true
+		}
+		return slices.ContainsFunc(nestedOps(op), changes)
+	}
+	cmds, err := command.DecodeEntry(e.Data)
+	return err == nil && slices.ContainsFunc(cmds, func(c command.Command) bool { return changes(c.Op) })
 }
