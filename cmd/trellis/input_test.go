@@ -54,8 +54,8 @@ func TestCommandsRejectInputWithoutEffect(t *testing.T) {
 	for _, tc := range []struct{ variable, line, want string }{
 		{"", "cluster", "missing command"},
 		{"", "--version extra", "unknown command"},
-		{"", "cluster set replicas 5", `unknown command "set"`},
-		{"", "help cluster set", "unknown help topic"},
+		{"", "cluster scale replicas 5", `unknown command "scale"`},
+		{"", "help cluster scale", "unknown help topic"},
 		{"", "export --org a --app b -o - --collection=", "--collection must not be empty"},
 		{"", "types --org a --app b --package p", "requires --lang go"},
 		{"", "import --org a --app b --from mysql x", "--from"},
