@@ -43,8 +43,8 @@ func TestAlerts(t *testing.T) {
 	// These alerts need --domain, which excludes the --tls-cert of this cluster. alerts.test.yaml
 	// tests their rules, and api/server tests their metrics.
 	covered = append(covered, "CertificateMissing", "CertificateNotRenewed")
-	// These alerts need an outage of the store that lasts for minutes, because their thresholds are not
-	// scaled. alerts.test.yaml tests their rules.
+	// These alerts need an outage of the store that lasts for minutes, because their thresholds are
+	// not scaled. alerts.test.yaml tests their rules.
 	covered = append(covered, "ArchiveLate", "ArchiveGap")
 	// This alert needs a restored cluster. alerts.test.yaml tests its rule, and api/internal/resttest
 	// tests its metric.

@@ -91,7 +91,7 @@ func (a *archiveBench) replaceCluster(ctx context.Context, args ...string) error
 	if err := errors.Join(a.cluster.KillAll(), os.RemoveAll(a.dir()), os.RemoveAll(a.storeDir())); err != nil {
 		return err
 	}
-	a.args = append(args, a.serverArgs...)
+	a.args = slices.Concat(args, a.serverArgs)
 	return a.recreateCluster(ctx)
 }
 

@@ -54,7 +54,8 @@ type Requests struct {
 	PerSecond float64
 }
 
-// applicationReport holds one node's share of the application statistics. Nodes exchange it as JSON.
+// applicationReport holds one node's share of the application statistics. Nodes exchange it as
+// JSON.
 type applicationReport struct {
 	Usage    map[entity.AppID]ApplicationUsage `json:"usage"`
 	Requests map[entity.AppID]requestCounts    `json:"requests"`

@@ -74,8 +74,8 @@ func (n *Node) DiskFull() bool { return n.DiskSpace().minTier() > command.TierOr
 // fullPeers maps the other nodes that are below their reserve to the lowest tier that they accept.
 type fullPeers map[entity.NodeID]command.Tier
 
-// tierOf returns the lowest tier that a node accepts. It assumes that a node has enough space unless
-// the node has reported otherwise.
+// tierOf returns the lowest tier that a node accepts. It assumes that a node has enough space
+// unless the node has reported otherwise.
 func (n *Node) tierOf(id entity.NodeID) command.Tier {
 	if id == n.ID() {
 		return n.DiskSpace().minTier()
@@ -83,8 +83,8 @@ func (n *Node) tierOf(id entity.NodeID) command.Tier {
 	return max(command.TierOrdinary, (*n.fullPeers.Load())[id])
 }
 
-// majorityTier returns the lowest tier that a majority of the voters of r accept, and the voter that
-// accepts the lowest tier. Nodes that are down cannot be part of the majority.
+// majorityTier returns the lowest tier that a majority of the voters of r accept, and the voter
+// that accepts the lowest tier. Nodes that are down cannot be part of the majority.
 func (n *Node) majorityTier(r *replica.Replica) (tier command.Tier, best raft.ServerID) {
 	var live []command.Tier
 	voters := 0

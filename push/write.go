@@ -141,8 +141,8 @@ func (e *Engine) writeBatch(l *appQueue, g *verdictBatch) error {
 }
 
 // proposeWithRetry proposes a command, and retries with exponential backoff while its outcome is
-// unknown. It waits indefinitely for disk space, because the messages whose results are not recorded
-// would otherwise be sent again after every failed write.
+// unknown. It waits indefinitely for disk space, because the messages whose results are not
+// recorded would otherwise be sent again after every failed write.
 func (e *Engine) proposeWithRetry(app entity.AppID, cmd command.Command) error {
 	for attempt := 1; ; attempt++ {
 		out, err := command.Complete(cmd, func(part command.Command) (command.Outcome, error) {

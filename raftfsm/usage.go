@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
@@ -115,7 +116,7 @@ func (m *Machine) countUsage(cmd *command.Command, op *command.CountUsage) error
 // one record.
 func (m *Machine) countRecords(app entity.AppID, u *entity.Usage, limit uint32) error {
 	prefix, _ := keys.AppRange(m.cfg.Partition, app)
-	from := append(prefix, u.Cursor...)
+	from := slices.Concat(prefix, []byte(u.Cursor))
 	u.Cursor = ""
 	counted := uint32(0)
 	for _, kind := range keys.CountedKinds() {

@@ -32,8 +32,8 @@ type blobChecker struct {
 	files atomic.Uint64 // number of blob files that existed at startup or have been created since
 }
 
-// openDB opens a database and verifies that none of its blob files is missing, which Pebble verifies
-// only for tables. opts.FS must be the store's file system or a wrapper around it.
+// openDB opens a database and verifies that none of its blob files is missing, which Pebble
+// verifies only for tables. opts.FS must be the store's file system or a wrapper around it.
 func (s *Store) openDB(name string, opts *pebble.Options) (*pebble.DB, error) {
 	checker := &blobChecker{FS: opts.FS, store: s}
 	opts.FS = checker
@@ -74,8 +74,8 @@ func (c *blobChecker) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 }
 
 // blobOutput is a blob file that is being written. It never returns an error, because Pebble 2.1.7
-// panics if it cannot finish such a file. It waits while the disk is full, and halts the store after
-// any other failure.
+// panics if it cannot finish such a file. It waits while the disk is full, and halts the store
+// after any other failure.
 type blobOutput struct {
 	vfs.File
 	store *Store

@@ -164,9 +164,9 @@ func corrupt(err error) error {
 	return err
 }
 
-// valueError is like corrupt, but also halts the store if err reports corruption. It must be applied
-// to errors from reading values that can be large, because Pebble 2.1.7 raises its DataCorruption
-// event only for tables and not for blob files.
+// valueError is like corrupt, but also halts the store if err reports corruption. It must be
+// applied to errors from reading values that can be large, because Pebble 2.1.7 raises its
+// DataCorruption event only for tables and not for blob files.
 func (s *Store) valueError(err error) error {
 	if err != nil && pebble.IsCorruptionError(err) {
 		err = corrupt(err)

@@ -158,8 +158,8 @@ func (d *deletions) take(db *pebble.DB, urgent bool) ([]keyRange, error) {
 	return mergeRanges(due), nil
 }
 
-// reclaim compacts the ranges that are due. It first calls flush, because deletions in a memtable do
-// not free any space.
+// reclaim compacts the ranges that are due. It first calls flush, because deletions in a memtable
+// do not free any space.
 func (d *deletions) reclaim(ctx context.Context, db *pebble.DB, flush func() error, urgent bool) error {
 	due, err := d.take(db, urgent)
 	if err == nil && len(due) > 0 {
@@ -190,8 +190,9 @@ func compactRanges(ctx context.Context, db *pebble.DB, flush func() error, range
 		return err
 	}
 	// Pebble may already have moved deletions to the lowest level without applying them, because of a
-	// snapshot. Compact rewrites a table of that level only if a higher level overlaps it, so cover each
-	// range with a deletion of range keys. That changes no data, because Trellis has no range keys.
+	// snapshot. Compact rewrites a table of that level only if a higher level overlaps it, so cover
+	// each range with a deletion of range keys. That changes no data, because Trellis has no range
+	// keys.
 	for _, r := range ranges {
 		if p, _ := keys.PartitionOf(r.lower); !inPartition(r.upper, p) {
 			continue // A table must not span partitions.
@@ -225,8 +226,9 @@ func compactRanges(ctx context.Context, db *pebble.DB, flush func() error, range
 // errSnapshotOpen reports that a long read, such as a backup, can still see the deleted data.
 var errSnapshotOpen = errors.New("deleted data is still in use")
 
-// awaitOlderSnapshots waits until no snapshot is older than the data in the given tables. A compaction
-// would keep the deleted values that such a snapshot can see, and Pebble might never revisit them.
+// awaitOlderSnapshots waits until no snapshot is older than the data in the given tables. A
+// compaction would keep the deleted values that such a snapshot can see, and Pebble might never
+// revisit them.
 func awaitOlderSnapshots(ctx context.Context, db *pebble.DB, levels [][]pebble.SSTableInfo) error {
 	const poll, attempts = 50 * time.Millisecond, 200
 	var newest pebble.SeqNum
@@ -248,7 +250,8 @@ func awaitOlderSnapshots(ctx context.Context, db *pebble.DB, levels [][]pebble.S
 	return errSnapshotOpen
 }
 
-// deletionHints describes the data that a batch deletes key by key, whose size the batch cannot know.
+// deletionHints describes the data that a batch deletes key by key, whose size the batch cannot
+// know.
 type deletionHints struct {
 	ranges   []keyRange
 	entities map[entity.AppID]uint64 // total size of the deleted entities, in bytes
@@ -263,8 +266,8 @@ func (b *Batch) NoteDeletedEntity(app entity.AppID, size int) {
 	b.hints.entities[app] += uint64(size) // #nosec G115 -- a length is not negative
 }
 
-// NoteDeletedKeys is like [Batch.NoteDeletedEntity] for values of the given total size that the batch
-// deletes from [lower, upper) with [Batch.Delete]. It retains both bounds.
+// NoteDeletedKeys is like [Batch.NoteDeletedEntity] for values of the given total size that the
+// batch deletes from [lower, upper) with [Batch.Delete]. It retains both bounds.
 func (b *Batch) NoteDeletedKeys(lower, upper []byte, size uint64) {
 	b.hints.ranges = append(b.hints.ranges, keyRange{lower, upper, size})
 }
@@ -288,9 +291,10 @@ func (b *Batch) recordDeletions() {
 	}
 }
 
-// Reclaim frees the disk space of deleted data and truncated logs by compacting their key ranges. It
-// does nothing while there is little to gain, unless urgent is set. Partly deleted blob files are
-// rewritten in the background, and urgent also lowers the threshold for that until the next call.
+// Reclaim frees the disk space of deleted data and truncated logs by compacting their key ranges.
+// It does nothing while there is little to gain, unless urgent is set. Partly deleted blob files
+// are rewritten in the background, and urgent also lowers the threshold for that until the next
+// call.
 //
 // Reclaim should be called periodically, and must have returned before the store is closed.
 func (s *Store) Reclaim(ctx context.Context, urgent bool) error {

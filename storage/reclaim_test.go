@@ -117,7 +117,8 @@ func TestReclaimFreesDeletedData(t *testing.T) {
 	}
 }
 
-// TestReclaimFreesDataThatASnapshotKept lets Pebble compact a deletion while a view can see the value.
+// TestReclaimFreesDataThatASnapshotKept lets Pebble compact a deletion while a view can see the
+// value.
 func TestReclaimFreesDataThatASnapshotKept(t *testing.T) {
 	t.Parallel()
 	disk := storagetest.NewDisk()
@@ -144,8 +145,8 @@ func TestReclaimFreesDataThatASnapshotKept(t *testing.T) {
 	})
 }
 
-// TestReclaimRewritesPartlyDeletedFile deletes too little for a rewrite under normal conditions, and
-// does so before the blob file is old enough.
+// TestReclaimRewritesPartlyDeletedFile deletes too little for a rewrite under normal conditions,
+// and does so before the blob file is old enough.
 func TestReclaimRewritesPartlyDeletedFile(t *testing.T) {
 	t.Parallel()
 	disk := storagetest.NewDisk()

@@ -29,8 +29,8 @@ func (s *Server) newFiles() *tasks.Files {
 	return tasks.NewFiles(cfg)
 }
 
-// oldestBackup returns the start time of this cluster's oldest scheduled backup, or the zero time if
-// there is none.
+// oldestBackup returns the start time of this cluster's oldest scheduled backup, or the zero time
+// if there is none.
 func (s *Server) oldestBackup(ctx context.Context) (time.Time, error) {
 	stored, err := backup.List(ctx, s.cfg.Backups.Store)
 	for _, b := range stored {

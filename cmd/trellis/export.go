@@ -93,8 +93,8 @@ func writeExport(path string, stdout io.Writer, fetch func(io.Writer) error) err
 	return missing
 }
 
-// reportMissingFiles prints the files that an export lacks, and returns errMissingFiles if there are
-// any.
+// reportMissingFiles prints the files that an export lacks, and returns errMissingFiles if there
+// are any.
 func reportMissingFiles(stderr io.Writer, missing *transfer.MissingFiles) error {
 	if missing == nil {
 		return nil

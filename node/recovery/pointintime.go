@@ -194,8 +194,8 @@ func (s *Scratch) FindApplication(org, name string) (app Application, found bool
 }
 
 // TrackApplication loads the system partition, and passes visit each application that has the given
-// name or UUID at some point of the replay. It may pass an application repeatedly; the last call has
-// its latest state.
+// name or UUID at some point of the replay. It may pass an application repeatedly; the last call
+// has its latest state.
 func (s *Scratch) TrackApplication(ctx context.Context, plan *backup.Plan, org, name string, visit func(Application)) error {
 	observe := func() error {
 		app, found, err := s.FindApplication(org, name)

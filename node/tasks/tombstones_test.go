@@ -207,8 +207,8 @@ func TestTombstonesWaitForTheProtocol(t *testing.T) {
 	})
 }
 
-// TestMoveFilesLeavesNoUnknownObjects moves more than one batch of files. The response to one upload
-// is lost, and another file is deleted just after its upload.
+// TestMoveFilesLeavesNoUnknownObjects moves more than one batch of files. The response to one
+// upload is lost, and another file is deleted just after its upload.
 func TestMoveFilesLeavesNoUnknownObjects(t *testing.T) {
 	withFiles(t, func(t *testing.T, f *filesFixture) {
 		var ids []entity.ID

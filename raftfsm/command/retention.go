@@ -2,11 +2,12 @@ package command
 
 import "github.com/trellisdb/trellis/storage/entity"
 
-// RetentionProtocol is the protocol version that introduced paused clusters, tombstones for objects,
-// and moving files to the object store.
+// RetentionProtocol is the protocol version that introduced paused clusters, tombstones for
+// objects, and moving files to the object store.
 const RetentionProtocol = 11
 
-// ResumeCluster ends the pause of a restored cluster. It has no effect if the cluster is not paused.
+// ResumeCluster ends the pause of a restored cluster. It has no effect if the cluster is not
+// paused.
 type ResumeCluster struct{}
 
 func (ResumeCluster) kind() Kind { return KindResumeCluster }
@@ -16,9 +17,9 @@ func (o ResumeCluster) fields(*codec) Op { return o }
 // MoveBlob records that the contents of an attached blob have been copied to an object, and deletes
 // the blob's chunks. Repeating it has no effect.
 //
-// It is rejected with IllegalArgument if the object name is invalid, with EntityNotFound if the blob
-// does not exist, and with Conflict if the blob is not attached, has another size or is stored in
-// another object.
+// It is rejected with IllegalArgument if the object name is invalid, with EntityNotFound if the
+// blob does not exist, and with Conflict if the blob is not attached, has another size or is stored
+// in another object.
 type MoveBlob struct {
 	Blob   entity.ID
 	Size   uint64 // size of the object, in bytes

@@ -8,8 +8,8 @@ import (
 )
 
 // Tier is the priority of a command on a nearly full disk. As free space shrinks, the leader
-// requires a higher tier of the commands that it proposes. Tiers are not stored in the log and never
-// affect how a command is applied, so they may change between releases.
+// requires a higher tier of the commands that it proposes. Tiers are not stored in the log and
+// never affect how a command is applied, so they may change between releases.
 type Tier byte
 
 // The tiers, in ascending order.
@@ -249,7 +249,8 @@ func ordinaryIf(addsData bool, otherwise Tier) Tier {
 	return otherwise
 }
 
-// lowestTier returns the lowest tier among ops, so that a write cannot be smuggled in with a delete.
+// lowestTier returns the lowest tier among ops, so that a write cannot be smuggled in with a
+// delete.
 func lowestTier(app entity.AppID, ops []Op) Tier {
 	t := TierRecovery
 	for _, op := range ops {
@@ -258,8 +259,9 @@ func lowestTier(app entity.AppID, ops []Op) Tier {
 	return t
 }
 
-// togetherTier returns the tier of the first operation, unless a follow-up is an ordinary write. The
-// server chooses the follow-ups, so a revocation is not held back by the records that it updates.
+// togetherTier returns the tier of the first operation, unless a follow-up is an ordinary write.
+// The server chooses the follow-ups, so a revocation is not held back by the records that it
+// updates.
 func togetherTier(app entity.AppID, op *Together) Tier {
 	return ordinaryIf(lowestTier(app, op.Then) == TierOrdinary, tierOf(app, op.First))
 }

@@ -150,8 +150,8 @@ func (r *Reader) count(line *Line) error {
 	return nil
 }
 
-// Verify reads a whole file and returns its header, line counts and missing files. The header is nil
-// for a Usergrid export, which has no header or trailer. Verify returns a JSONParse error if a
+// Verify reads a whole file and returns its header, line counts and missing files. The header is
+// nil for a Usergrid export, which has no header or trailer. Verify returns a JSONParse error if a
 // Trellis export is truncated or corrupt.
 func Verify(in io.Reader) (*Header, End, error) {
 	r := NewReader(in)

@@ -74,8 +74,8 @@ func (r *reader) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// read copies from the current chunk. If the blob has been moved to the object store, it returns the
-// name of the object instead.
+// read copies from the current chunk. If the blob has been moved to the object store, it returns
+// the name of the object instead.
 func (r *reader) read(p []byte) (n int, movedTo string, err error) {
 	view, _, err := r.store.cluster.StaleView(r.ctx, r.app)
 	if err != nil {

@@ -277,9 +277,9 @@ func (m *Manager) startJobs(ctx context.Context) {
 }
 
 // ordersWhilePaused reports whether a paused cluster contacts the CA for a name, given the
-// certificate that it serves, if any. A restored copy shares its account with the original, to which
-// the names probably still point, so its failed orders would use up the original's rate limits. It
-// orders only the certificates without which it cannot serve its own API.
+// certificate that it serves, if any. A restored copy shares its account with the original, to
+// which the names probably still point, so its failed orders would use up the original's rate
+// limits. It orders only the certificates without which it cannot serve its own API.
 func (m *Manager) ordersWhilePaused(name string, served *tls.Certificate, now time.Time) bool {
 	return slices.Contains(m.cfg.Domains, name) && (served == nil || now.After(served.Leaf.NotAfter))
 }

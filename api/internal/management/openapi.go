@@ -55,7 +55,9 @@ var get, post, put, remove, getOrPost, write = []string{"GET"}, []string{"POST"}
 func Descriptions() []wire.Description {
 	linkToken := []wire.Parameter{{"token", "ZW0t…", "token from the link in the email"}}
 	cursor := wire.Parameter{"cursor", "a1", "cursor returned with the previous page"}
-	return append(slices.Concat(accountDescriptions(linkToken), apiKeyDescriptions(), sessionDescriptions(), mfaDescriptions(), passwordlessDescriptions(), linkDescriptions(), siteDescriptions(), quotaDescriptions()), []wire.Description{
+	features := slices.Concat(accountDescriptions(linkToken), apiKeyDescriptions(), sessionDescriptions(), mfaDescriptions(),
+		passwordlessDescriptions(), linkDescriptions(), siteDescriptions(), quotaDescriptions())
+	return append(features, []wire.Description{
 		{Routes: on(post, "/management/orgs"), Doc: "Creates an organization with its first administrator and a sandbox application. No authentication is required unless the operator has restricted registration.",
 			Body: `{"organization": "acme", "username": "ann", "name": "Ann", "email": "ann@example.com", "password": "secret"}`, BodyRequired: true,
 			Response: `{"status": "ok", "data": {"owner": ` + anAdmin + `, "organization": ` + anOrg + `}}`},

@@ -76,7 +76,8 @@ type heldLog struct {
 
 // observe updates the backlog of a replica, and reports whether its archive is stalled. That is the
 // case if entries have waited for [Config.StallTimeout] without any progress, while uploads were
-// failing or disk space was low. In other periods, entries may just be waiting for the next interval.
+// failing or disk space was low. In other periods, entries may just be waiting for the next
+// interval.
 func (a *Archiver) observe(r *replica.Replica, low bool) (stalled bool, err error) {
 	p, term := a.partition(r.Partition()), r.LeaderTerm()
 	if term == 0 {
@@ -107,9 +108,9 @@ func (a *Archiver) observe(r *replica.Replica, low bool) (stalled bool, err erro
 	return !snapshotting && time.Since(p.stallSince) >= cmp.Or(a.cfg.StallTimeout, defaultStallTimeout), nil
 }
 
-// limitHeld limits the size of the held entries. If the disk is low on space or the entries approach
-// [Config.HoldBytes], it requests immediate uploads. It drops entries, longest log first, only
-// while they exceed that limit, or if space is low and their archive is stalled.
+// limitHeld limits the size of the held entries. If the disk is low on space or the entries
+// approach [Config.HoldBytes], it requests immediate uploads. It drops entries, longest log first,
+// only while they exceed that limit, or if space is low and their archive is stalled.
 func (a *Archiver) limitHeld(logs []heldLog, low bool) {
 	var total, stalled uint64
 	for _, held := range logs {

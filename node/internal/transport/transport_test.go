@@ -332,8 +332,8 @@ func TestWithheldErrorIsReleased(t *testing.T) {
 	}
 }
 
-// TestRejectedSnapshotIsHeld verifies that Raft cannot spool another snapshot until the follower has
-// space for one.
+// TestRejectedSnapshotIsHeld verifies that Raft cannot spool another snapshot until the follower
+// has space for one.
 func TestRejectedSnapshotIsHeld(t *testing.T) {
 	checks := 0
 	cfg := withStream(DefaultConfig("a"), NewStandalone("a"))
