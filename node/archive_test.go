@@ -84,6 +84,10 @@ func startArchiving(t *testing.T, change func(*node.Config)) *archivingNode {
 	n.start(change)
 	n.app = newApp(t, n.Node, "acme")
 	n.awaitArchived()
+	// The status reports a timeline before the task has recorded it, and a restart at that point
+	// can start a second timeline. Once a later write is archived, the record exists.
+	n.write("initial")
+	n.awaitArchived()
 	return n
 }
 
@@ -239,8 +243,6 @@ func TestShutdownArchivesTheLogAndRollbackStartsATimeline(t *testing.T) {
 	t.Parallel()
 	rarely := func(cfg *node.Config) { cfg.Archive.Interval = time.Hour }
 	n := startArchiving(t, nil)
-	n.write("shared") // Once this write is archived, the task has recorded the timeline.
-	n.awaitArchived()
 	stop(t, n.Node)
 	copied := filepath.Join(t.TempDir(), "copy")
 	if err := os.CopyFS(copied, os.DirFS(n.dir)); err != nil {
