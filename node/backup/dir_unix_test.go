@@ -31,7 +31,8 @@ func TestHungDirectoryDoesNotBlockCaller(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Close(); err != nil {
+	// Remove the pipe first, so that the goroutine cannot block if it has not opened the pipe yet.
+	if err := errors.Join(os.Remove(pipe), f.Close()); err != nil {
 		t.Fatal(err)
 	}
 }
