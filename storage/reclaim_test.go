@@ -100,9 +100,10 @@ func TestReclaimFreesDeletedData(t *testing.T) {
 			if err := errors.Join(b.Commit(), b.Close(), store.Reclaim(t.Context(), false)); err != nil {
 				t.Fatal(err)
 			}
-			if size := sizeOf(disk, "state", ".sst", ".blob"); size < int64(count*c.size) {
-				t.Fatalf("%d bytes are left, although a compaction was not worth its cost", size)
-			}
+			// Poll, because one measurement can miss the files that a compaction is replacing.
+			waittest.Until(t, "the deleted data still occupies its space", func() bool {
+				return sizeOf(disk, "state", ".sst", ".blob") >= int64(count*c.size)
+			})
 			if err := store.Reclaim(t.Context(), true); err != nil {
 				t.Fatal(err)
 			}
