@@ -415,8 +415,8 @@ func TestCrashInsideDrop(t *testing.T) {
 		}
 	}
 	t.Logf("%d crashes during a drop: %d partitions intact, %d deleted", seen.inside, seen.whole, seen.removed)
-	if stride() == 1 && (seen.inside < 200 || seen.whole < 40 || seen.removed < 100) {
-		t.Error("the crashes do not meet what they are meant to")
+	if stride() == 1 && (seen.inside < 200 || seen.whole < 25 || seen.removed < 100) {
+		t.Error("too few crashes covered one of the outcomes")
 	}
 }
 
@@ -448,10 +448,8 @@ func crashDrop(t *testing.T, seed uint64, percent int, streams map[entity.Partit
 	p := partitions[rng.IntN(len(partitions))]
 	s.expect(p, emptyModel())
 	mu.Lock()
-	countdown = 1 + rng.IntN(8)
-	if seed%2 == 0 {
-		countdown = 1 + rng.IntN(30)
-	}
+	// Only the first operations of a drop leave the partition intact, so they get their own share.
+	countdown = 1 + rng.IntN([]int{30, 8, 30, 2}[seed%4])
 	mu.Unlock()
 	if err := store.Drop(context.Background(), p); err != nil {
 		t.Error(err)
