@@ -4,6 +4,7 @@ import { ApiError, parse, request, segment } from './api.js'
 import {
   html,
   useEffect,
+  useLayoutEffect,
   useMemo,
   useRef,
   useRequest,
@@ -65,8 +66,9 @@ export function Collection({ path, collection, entity, query }) {
   }
   const indexes = useRequest(collectionPath + '/indexes', undefined, { quiet: true })
   useChanges(live && collectionPath, ql, reload)
-  // The selection and any open dialog refer to the results of the previous query.
-  useEffect(() => {
+  // The selection and any open dialog refer to the results of the previous query. Reset them before
+  // the page is painted, because a later reset would discard a click that was made in between.
+  useLayoutEffect(() => {
     setSelected(new Set())
     setDialog()
   }, [ql])

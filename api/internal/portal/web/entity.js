@@ -7,6 +7,7 @@ import {
   save,
   size,
   useEffect,
+  useLayoutEffect,
   useRequest,
   useState,
   useAction,
@@ -128,7 +129,7 @@ function Editor({ url, entity, latest, as, edit, saved, reload }) {
   const [text, setText] = useState()
   // The server's version of the entity, if another client has modified it since it was loaded.
   const [conflicting, setConflicting] = useState()
-  useEffect(() => setText(undefined), [as])
+  useLayoutEffect(() => setText(undefined), [as])
   const [store, busy, error] = useAction(async () => {
     const next = text === undefined ? draft : parse(text)
     if (!entity.uuid) {

@@ -12,7 +12,17 @@ import {
   requestLog,
   watch,
 } from './api.js'
-import { html, render, useEffect, useState, useRequest, useWrites, count, Dialog } from './ui.js'
+import {
+  html,
+  render,
+  useEffect,
+  useLayoutEffect,
+  useState,
+  useRequest,
+  useWrites,
+  count,
+  Dialog,
+} from './ui.js'
 import { SignIn, Account } from './signin.js'
 import { Security, WithheldNotice, useWithheld } from './security.js'
 import { Home, Organization } from './home.js'
@@ -92,8 +102,8 @@ const pageTitle = ({ system, org, app, page, rest }) =>
 function Portal() {
   const [requested, setRoute] = useState(parseRoute(location.hash))
   const [, rerender] = useState(0)
-  useEffect(() => watch('session', () => rerender((n) => n + 1)), [])
-  useEffect(() => {
+  useLayoutEffect(() => watch('session', () => rerender((n) => n + 1)), [])
+  useLayoutEffect(() => {
     let page = pageTitle(parseRoute(location.hash))
     const onHashChange = async () => {
       await redeemSetupCode()

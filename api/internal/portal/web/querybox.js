@@ -1,6 +1,6 @@
 // The query input, with autocompletion of property names, keywords and operators.
 
-import { html, useEffect, useRef, useState } from './ui.js'
+import { html, useLayoutEffect, useRef, useState } from './ui.js'
 
 const operators = ['=', '!=', '<', '<=', '>', '>=', 'contains', 'within', 'in', 'is null']
 const keywords = [
@@ -25,7 +25,7 @@ export function QueryBox({ ql, names, run, children }) {
   const [suggestions, setSuggestions] = useState([])
   const [activeIndex, setActiveIndex] = useState(0)
   const input = useRef()
-  useEffect(() => setText(ql), [ql])
+  useLayoutEffect(() => setText(ql), [ql])
   const currentWord = () => /[\w.\-]*$/.exec(text.slice(0, input.current.selectionStart))[0]
   const onInput = (e) => {
     setText(e.target.value)

@@ -12,7 +12,7 @@ import {
   signInWithCode,
   signOut,
 } from './api.js'
-import { html, useEffect, useState, Button, CodeField, Field, Form, Time } from './ui.js'
+import { html, useLayoutEffect, useState, Button, CodeField, Field, Form, Time } from './ui.js'
 import { getPasskey, supportsPasskeys } from './webauthn.js'
 
 export function SignIn() {
@@ -33,7 +33,7 @@ export function SignIn() {
 
 /** Focuses the first field when step changes, because autofocus works only once on a page. */
 function useFirstField(step) {
-  useEffect(() => document.querySelector('input')?.focus(), [step])
+  useLayoutEffect(() => document.querySelector('input')?.focus(), [step])
 }
 
 /** Returns a rejection handler that replaces the message of an invalid_grant error. */

@@ -7,7 +7,7 @@ import { ApiError, download, request, stringify, watch } from './api.js'
 
 export const html = htm.bind(h)
 export { render }
-export const { useCallback, useEffect, useMemo } = hooks
+export const { useCallback, useEffect, useLayoutEffect, useMemo } = hooks
 
 // State and refs are untyped because most of them start empty and later hold API responses.
 /** @type {(initial?: any) => [any, (next?: any) => void]} */
@@ -175,7 +175,7 @@ export function CodeField() {
  */
 export function Dialog({ title, close, wide, children }) {
   const dialog = useRef()
-  useEffect(() => {
+  useLayoutEffect(() => {
     dialog.current.showModal()
   }, [])
   return html`<dialog ref=${dialog} class=${wide ? 'wide' : ''} aria-label=${title}
