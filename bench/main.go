@@ -4,6 +4,7 @@
 //
 //	go run ./bench run      benchmark the standard workloads against machine baselines
 //	go run ./bench compare  compare two builds, with confidence intervals
+//	go run ./bench scale    measure one application at each power of ten of its size
 //	go run ./bench archive  measure the cost of log archiving and the speed of a restore
 //	go run ./bench query    benchmark queries by collection size, and the cost of indexes
 //	go run ./bench app      benchmark activities, feeds, counters and file transfers
@@ -66,6 +67,8 @@ func commands() []command {
 			testCluster{nodes: 1, seed: 1, allowExternal: true}, func(b *testCluster) job { return &runner{meter: meter{testCluster: b}} }},
 		{"compare", "Compare the performance of two builds, with confidence intervals",
 			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &comparer{runner: runner{meter: meter{testCluster: b}}} }},
+		{"scale", "Measure one application at each power of ten of its size, and replace a node under load",
+			testCluster{nodes: 1, seed: 1, growing: true}, func(b *testCluster) job { return &scaleBench{meter: meter{testCluster: b}} }},
 		{"archive", "Measure the cost of log archiving, the writes lost with all nodes, and the speed of a restore",
 			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &archiveBench{meter: meter{testCluster: b}} }},
 		{"query", "Measure query performance by collection size, and the write cost of indexes",

@@ -29,7 +29,7 @@ import (
 
 // faultVariable is the environment variable that tells the fake server which fault to simulate. The
 // test binary starts the fake server by running itself as a child process, and implements the
-// "serve", "check" and "limit" commands for this purpose.
+// "serve", "check", "backup" and "limit" commands for this purpose.
 const faultVariable = "BENCH_TEST_FAULT"
 
 func TestMain(m *testing.M) {
@@ -40,6 +40,8 @@ func TestMain(m *testing.M) {
 			err = serveFake(os.Args[2:])
 		case "check":
 			err = fake.Check(os.Args[3], fake.Fault(os.Getenv(faultVariable)))
+		case "backup":
+			err = os.WriteFile(os.Args[3], []byte("backup"), 0o600)
 		case "limit":
 			main()
 		default:

@@ -14,6 +14,9 @@ func categories() [8]string {
 	return [8]string{"garden", "kitchen", "office", "outdoor", "workshop", "library", "music", "travel"}
 }
 
+// RandomCategory returns a uniformly random value of the category property.
+func RandomCategory(rng *rand.Rand) string { return categories()[rng.IntN(8)] }
+
 func colors() [8]string {
 	return [8]string{"amber", "azure", "coral", "ivory", "olive", "pearl", "scarlet", "teal"}
 }

@@ -1,0 +1,216 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/load"
+	"github.com/trellisdb/trellis/bench/internal/report"
+)
+
+const (
+	firstScaleStage       = 10_000 // number of entities at the first measurement
+	scaleProgressInterval = 30 * time.Second
+)
+
+// scaleBench implements the scale command. It grows one collection, and measures the node at each
+// power of ten.
+type scaleBench struct {
+	meter
+	entities    int
+	loaders     int
+	timeLimit   time.Duration
+	stepTimeout time.Duration
+	replace     bool
+	replaceRate float64
+	svgFile     string
+
+	items  *scaleItems
+	report report.Scale
+}
+
+func (s *scaleBench) flags(f *pflag.FlagSet) {
+	s.measureFlags(f, 3*time.Second, time.Second, 64)
+	f.Lookup("connections").Usage = "number of connections for measuring throughput"
+	f.IntVar(&s.entities, "entities", 1_000_000, "number of entities to load")
+	f.IntVar(&s.loaders, "loaders", 4, "number of connections that load entities")
+	f.DurationVar(&s.timeLimit, "time-limit", 0, "stop loading after this time, not counting measurements, and measure the size reached (default: no limit)")
+	f.DurationVar(&s.stepTimeout, "step-timeout", time.Hour, "timeout for each backup, restart, membership change and comparison of replicas")
+	f.BoolVar(&s.replace, "replace", false, "after the last stage, grow to three nodes and replace one of them under load")
+	f.Float64Var(&s.replaceRate, "replace-rate", 200, "requests per second during the replacement")
+	f.StringVar(&s.svgFile, "svg", "", "write plots of throughput and latency by data size to this file")
+}
+
+func (s *scaleBench) prepare(context.Context) error {
+	switch {
+	case s.entities < scaleBatchSize:
+		return fmt.Errorf("--entities must be at least %d (got %d)", scaleBatchSize, s.entities)
+	case s.loaders < 1:
+		return fmt.Errorf("--loaders must be at least 1 (got %d)", s.loaders)
+	case len(s.connections) != 1:
+		return fmt.Errorf("--connections must be a single number (got %v)", s.connections)
+	case s.replaceRate <= 0:
+		return fmt.Errorf("--replace-rate must be positive (got %g)", s.replaceRate)
+	}
+	return errors.Join(s.validate(), s.replacementPlan().Validate())
+}
+
+func (s *scaleBench) run(ctx context.Context) error {
+	s.report.Head = s.head("server arguments", fmt.Sprint(s.args), "load", fmt.Sprintf("arrays of %d over %d connections", scaleBatchSize, s.loaders),
+		"get throughput", fmt.Sprintf("%d connections", s.connections[0]), "page", fmt.Sprintf("%d entities", scalePageSize),
+		"query", fmt.Sprintf(scaleQuery+", limit %d", "…", scaleQuerySize))
+	s.items = newScaleItems(s.apps[0], s.seed, s.entities)
+	queries := queryBench{meter: s.meter}
+	if err := queries.declareIndexes(ctx, scaleCollection, "all", [][]string{{"category", "price desc"}}); err != nil {
+		return err
+	}
+	err := s.runStages(ctx)
+	if err == nil && s.replace {
+		err = s.growAndReplace(ctx)
+	}
+	if len(s.report.Failures) > 0 {
+		err = errors.Join(err, errors.New(strings.Join(s.report.Failures, "\n")))
+	}
+	return errors.Join(err, s.exitError())
+}
+
+// runStages alternates between loading and measuring until it reaches --entities or --time-limit.
+func (s *scaleBench) runStages(ctx context.Context) error {
+	var loadTime time.Duration
+	for size := firstScaleStage; ; size *= 10 {
+		start, before := time.Now(), s.items.count
+		expired := func() bool { return s.timeLimit > 0 && loadTime+time.Since(start) >= s.timeLimit }
+		if err := s.items.grow(ctx, min(size, s.entities), s.loaders, expired); err != nil {
+			return err
+		}
+		last, elapsed := s.items.count == s.entities || expired(), time.Since(start)
+		loadTime += elapsed
+		stage := report.ScaleStage{Entities: s.items.count, LoadSeconds: elapsed.Seconds(), LoadRate: float64(s.items.count-before) / elapsed.Seconds(),
+			LoadRetries: s.items.retries.Swap(0), DiskBytes: -1, ResidentBytes: -1, PeakBytes: -1, BackupSeconds: -1, BackupBytes: -1, StopSeconds: -1, RestartSeconds: -1}
+		err := s.measureStage(ctx, &stage)
+		s.report.Stages = append(s.report.Stages, stage)
+		if err := errors.Join(err, s.save()); err != nil || last {
+			return err
+		}
+	}
+}
+
+// save prints the results so far and writes the report files.
+func (s *scaleBench) save() error {
+	return errors.Join(s.writeReport(&s.report), writeToFile(s.svgFile, s.report.WriteSVG))
+}
+
+// recordFailure adds err to the report unless it is nil. The run continues and fails at the end,
+// because loading the data again could take hours.
+func (s *scaleBench) recordFailure(step string, err error) {
+	if err != nil {
+		s.report.Failures = append(s.report.Failures, fmt.Sprintf("%s at %d entities: %v", step, s.items.count, err))
+	}
+}
+
+// measureStage measures the node at its current size. It returns an error only if the run cannot
+// continue.
+func (s *scaleBench) measureStage(ctx context.Context, stage *report.ScaleStage) error {
+	addr := s.cluster.Addr(0)
+	stage.LoadedDiskBytes = s.diskBytes()
+	for _, read := range []struct {
+		name        string
+		connections int
+		request     scaleGenerator
+		row         *report.Row
+	}{
+		{"get", 1, s.items.get, &stage.Get},
+		{"page", 1, s.items.page, &stage.Page},
+		{"query", 1, s.items.query, &stage.Query},
+		{"concurrent get", s.connections[0], s.items.get, &stage.ConcurrentGet},
+	} {
+		row, _, err := measure(ctx, read.name, s.plan(read.connections), s.firstNodeUsage, func(int) (load.Worker, error) {
+			return s.items.worker(addr, read.request), nil
+		})
+		if err != nil {
+			return err
+		}
+		printProgress(row, report.FormatCount(stage.Entities))
+		if len(row.Errors) > 0 {
+			s.recordFailure(read.name, fmt.Errorf("requests failed (%v): %s", row.Errors, row.FirstError))
+		}
+		*read.row = row
+	}
+	if usage := s.firstNodeUsage(); usage != nil {
+		stage.ResidentBytes, stage.PeakBytes = usage[0].ResidentBytes, usage[0].PeakBytes
+	}
+	s.recordFailure("backup", s.measureBackup(ctx, stage))
+	if err := s.measureRestart(ctx, stage); err != nil {
+		return err
+	}
+	s.recordFailure("count", s.items.checkCount(addr))
+	return nil
+}
+
+// measureBackup takes a backup and deletes it.
+func (s *scaleBench) measureBackup(ctx context.Context, stage *report.ScaleStage) error {
+	ctx, cancel := context.WithTimeout(ctx, s.stepTimeout)
+	defer cancel()
+	file, start := filepath.Join(s.scratch, "backup.tar"), time.Now()
+	if err := runTool(ctx, s.binary, s.password, s.cluster.Addr(0), "backup", "--out", file); err != nil {
+		return errors.Join(err, os.RemoveAll(file+".partial"))
+	}
+	info, err := os.Stat(file)
+	if err != nil {
+		return err
+	}
+	stage.BackupSeconds, stage.BackupBytes = time.Since(start).Seconds(), info.Size()
+	return os.Remove(file)
+}
+
+// measureRestart restarts the node gracefully. It measures the disk space while the node is down,
+// because no compaction has temporary files at that time.
+func (s *scaleBench) measureRestart(ctx context.Context, stage *report.ScaleStage) error {
+	start := time.Now()
+	s.recordFailure("shutdown", s.cluster.Stop(0))
+	stage.StopSeconds, stage.DiskBytes = time.Since(start).Seconds(), s.diskBytes()
+	start = time.Now()
+	if err := s.cluster.Start(0); err != nil {
+		return err
+	}
+	reader := s.items.worker(s.cluster.Addr(0), s.items.get)
+	defer reader.Close() //nolint:errcheck // no request is in flight
+	if err := s.waitFor(ctx, "the restart", 10*time.Millisecond, func() error {
+		if o := reader.Do(); o.Class() != "" {
+			return errors.Join(fmt.Errorf("get failed (%s)", o.Class()), o.Err)
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	stage.RestartSeconds = time.Since(start).Seconds()
+	return nil
+}
+
+// waitFor polls check until it succeeds, a node exits or --step-timeout elapses. It periodically
+// prints the latest error as progress.
+func (s *scaleBench) waitFor(ctx context.Context, event string, interval time.Duration, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, s.stepTimeout)
+	defer cancel()
+	for printed := time.Now(); ; {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		if time.Since(printed) >= scaleProgressInterval {
+			printed = time.Now()
+			fmt.Fprintf(os.Stderr, "waiting for %s: %v\n", event, err)
+		}
+		if stopErr := client.Sleep(ctx, interval); stopErr != nil || s.exitError() != nil {
+			return fmt.Errorf("wait for %s: %w", event, errors.Join(err, stopErr))
+		}
+	}
+}
