@@ -9,6 +9,7 @@
 //	go run ./bench query    benchmark queries by collection size, and the cost of indexes
 //	go run ./bench app      benchmark activities, feeds, counters and file transfers
 //	go run ./bench live     measure the write cost and delivery latency of live queries
+//	go run ./bench features compare application features with PocketBase
 //	go run ./bench attack   measure the effect of worst-case requests on another tenant
 //	go run ./bench failover measure client downtime during scheduled faults
 //	go run ./bench soak     inject random faults under load and check all guarantees
@@ -77,6 +78,8 @@ func commands() []command {
 			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &appBench{meter: meter{testCluster: b}} }},
 		{"live", "Measure the write cost and delivery latency of live queries",
 			testCluster{nodes: 1, seed: 1, allowExternal: true}, func(b *testCluster) job { return &liveBench{meter: meter{testCluster: b}} }},
+		{"features", "Measure rules, totals, expand, aggregates, search, live queries and functions against PocketBase",
+			testCluster{nodes: 1, seed: 1}, func(b *testCluster) job { return &featureBench{meter: meter{testCluster: b}} }},
 		{"attack", "Send worst-case requests, and check that the nodes and another tenant are unaffected",
 			testCluster{nodes: 3, seed: 1}, func(b *testCluster) job { return &attack{testCluster: b} }},
 		{"failover", "Inject faults at fixed times and measure client downtime",

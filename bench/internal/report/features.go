@@ -1,0 +1,69 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// Features is the report of the features command. In each pair, This is the measurement of Trellis,
+// and Against is the measurement of PocketBase, or empty if there is none.
+type Features struct{ Comparison }
+
+// WriteMarkdown writes the medians of all rounds as a table.
+func (f *Features) WriteMarkdown(w io.Writer) error {
+	var b strings.Builder
+	f.markdown(&b, "Application features")
+	b.WriteString("\n| workload | connections | Trellis requests/s | p50 µs | CPU µs | PocketBase requests/s | p50 µs | CPU µs | throughput ratio | CPU ratio |\n")
+	b.WriteString("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n")
+	for i, p := range f.Pairs {
+		same := func(o Pair) bool {
+			return o.This.Workload == p.This.Workload && o.This.Connections == p.This.Connections
+		}
+		if slices.ContainsFunc(f.Pairs[:i], same) {
+			continue
+		}
+		var columns [8][]float64
+		for _, o := range f.Pairs {
+			for k, v := range o.featureColumns() {
+				if same(o) && v > 0 {
+					columns[k] = append(columns[k], v)
+				}
+			}
+		}
+		fmt.Fprintf(&b, "| %s | %d |", p.This.Workload, p.This.Connections)
+		for k, values := range columns {
+			switch median := medianInterval(values).Median; {
+			case len(values) == 0:
+				b.WriteString(" – |")
+			case k < len(columns)-2:
+				fmt.Fprintf(&b, " %.0f |", median)
+			default:
+				fmt.Fprintf(&b, " %.2f× |", median)
+			}
+		}
+		b.WriteString("\n")
+	}
+	b.WriteString("\nEach value is the median of all rounds. CPU is the server's CPU time per request. A ratio above 1 means that Trellis is faster.\n")
+	if _, err := io.WriteString(w, b.String()); err != nil {
+		return fmt.Errorf("write report: %w", err)
+	}
+	return nil
+}
+
+// featureColumns returns the values of one round in a [Features] table. A value is unknown unless
+// it is positive.
+func (p Pair) featureColumns() [8]float64 {
+	ratio := func(a, b float64) float64 {
+		if b <= 0 {
+			return 0
+		}
+		return a / b
+	}
+	return [...]float64{
+		p.This.Throughput, p.This.Latency.P50, 1000 * p.This.Usage.ServerCPU,
+		p.Against.Throughput, p.Against.Latency.P50, 1000 * p.Against.Usage.ServerCPU,
+		ratio(p.This.Throughput, p.Against.Throughput), ratio(p.Against.Usage.ServerCPU, p.This.Usage.ServerCPU),
+	}
+}
