@@ -63,28 +63,83 @@ func (p *planner) countByComposite(a *Aggregation, part *collectionState) bool {
 	alternatives := p.disjointAlternatives(part.rule)
 	for _, x := range p.c.composites() {
 		at := slices.IndexFunc(x.Keys, func(k entity.CompositeKey) bool { return k.Property == prop.name })
-		var prefixes [][]byte
-		for _, terms := range alternatives {
-			if prefix := p.fixedPrefix(x, at, slices.Concat(terms, p.factors)); prefix != nil {
-				prefixes = append(prefixes, prefix)
-			}
-		}
-		if len(prefixes) == 0 || len(prefixes) < len(alternatives) {
+		prefixes := p.fixedPrefixes(x, at, alternatives)
+		if prefixes == nil {
 			continue
-		}
-		var trailing byte // Count an entity once, even if it has several values for later properties.
-		for i := at + 1; i < len(x.Keys); i++ {
-			trailing |= keys.FlagSmallest << (2 * i)
 		}
 		counter := groupCounter{p: p, a: a}
 		for _, prefix := range prefixes {
-			if !counter.count(prefix, x.Keys[at].Desc, at, trailing) {
+			if !counter.count(prefix, x.Keys[at].Desc, at, smallestFlags(x, at+1)) {
 				return false
 			}
 		}
 		return counter.finish(counter.entities)
 	}
 	return false
+}
+
+// totalByComposite counts all matches from a composite index in which the condition and the read
+// rule fix at least two leading properties. This replaces the seeks of an intersection with one
+// sequential scan. It returns false and leaves a unchanged if there is no such index.
+func (p *planner) totalByComposite(a *Aggregation, part *collectionState) bool {
+	if !a.countsOnly() || len(a.grouping) > 0 || p.c.settings.HasPartialEntities {
+		return false
+	}
+	composites := p.c.composites()
+	if len(composites) == 0 {
+		return false
+	}
+	slices.SortStableFunc(composites, func(x, y *entity.Composite) int { return len(x.Keys) - len(y.Keys) })
+	// Arrays multiply the entries, which could exceed the key limit. A restricted search has no key
+	// limit, and its plan must not depend on the arrays of hidden entities.
+	multiplies := func(k entity.CompositeKey) bool {
+		return part.rule == nil && !p.c.singleValued(p.c.property(k.Property))
+	}
+	alternatives := p.disjointAlternatives(part.rule)
+	for _, x := range composites {
+		for n := 2; n <= len(x.Keys); n++ {
+			if prefixes := p.fixedPrefixes(x, n, alternatives); prefixes != nil && !slices.ContainsFunc(x.Keys[n:], multiplies) {
+				p.s.fail(a.addCount(nil, p.countEntries(prefixes, smallestFlags(x, n)), 0))
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// countEntries returns the number of index entries under the prefixes that have the required flags.
+func (p *planner) countEntries(prefixes [][]byte, required byte) (count int64) {
+	for _, prefix := range prefixes {
+		entries := (&collector{c: p.c}).scan(keyRange{prefix, keys.Successor(prefix)})
+		for ok := entries.first(); ok; ok = entries.next() {
+			if flags := entries.value(); len(flags) == 1 && flags[0]&required == required {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+// smallestFlags returns the flags that select one entry of x for each entity, even if the entity
+// has several values for the properties after the first n.
+func smallestFlags(x *entity.Composite, n int) (flags byte) {
+	for i := n; i < len(x.Keys); i++ {
+		flags |= keys.FlagSmallest << (2 * i)
+	}
+	return flags
+}
+
+// fixedPrefixes returns the [planner.fixedPrefix] of the condition for each alternative of a read
+// rule, or nil if an alternative has none.
+func (p *planner) fixedPrefixes(x *entity.Composite, n int, alternatives [][]*term) (prefixes [][]byte) {
+	for _, terms := range alternatives {
+		prefix := p.fixedPrefix(x, n, slices.Concat(terms, p.factors))
+		if prefix == nil {
+			return nil
+		}
+		prefixes = append(prefixes, prefix)
+	}
+	return prefixes
 }
 
 // disjointAlternatives splits a read rule, which may be nil, into conjunctions of which each

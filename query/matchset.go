@@ -190,7 +190,7 @@ func (s *search) aggregateCollection(a *Aggregation) {
 	}
 	p := s.newPlanner(part)
 	switch {
-	case p == nil || p.countByComposite(a, part):
+	case p == nil || p.countByComposite(a, part) || p.totalByComposite(a, part):
 	case part.rule != nil:
 		p.aggregateReadable(a, part)
 	default:
