@@ -26,7 +26,7 @@ const (
 	maxGroupBytes      = 16 << 20 // maximum total size of the strings in a result
 	groupSize          = 160      // memory of a group, excluding its cells and accumulators
 	cellSize           = 64
-	accumulatorSize    = 120
+	accumulatorSize    = 136
 )
 
 // Aggregation is the result of an aggregate query. It is not safe for concurrent use.

@@ -12,12 +12,14 @@ const (
 	// their exponents, plus room for carries.
 	sumPrecision = 2098 + 64
 	largeSumSize = sumPrecision/8 + 64 // maximum memory of exactSum.large, in bytes
+	maxPairTerm  = 0x1p900             // maximum magnitude of a term in exactSum.pair, so that it cannot overflow
 )
 
 // exactSum adds and subtracts numbers without rounding, so that the result does not depend on their
 // order. The zero value is an empty sum.
 type exactSum struct {
 	small     int64      // sum of the integers, as long as it does not overflow
+	pair      [2]float64 // rounded sum of the other numbers, and the sum of its rounding errors
 	large     *big.Float // sum of everything else; nil if there is nothing else
 	count     int64
 	fractions int64 // number of terms that are not integers within int64
@@ -30,7 +32,25 @@ func (s *exactSum) add(n entity.Number) {
 		return
 	}
 	s.fractions++
-	s.addLarge(big.NewFloat(n.Float), 1)
+	s.addFloat(n.Float)
+}
+
+// addFloat adds x. The pair holds about 100 bits, so typical sums never need a [big.Float].
+func (s *exactSum) addFloat(x float64) {
+	if math.Abs(x) <= maxPairTerm {
+		s.pair[0], x = twoSum(s.pair[0], x)
+		s.pair[1], x = twoSum(s.pair[1], x)
+	}
+	if x != 0 {
+		s.addLarge(big.NewFloat(x), 1)
+	}
+}
+
+// twoSum returns the rounded sum of a and b and its exact rounding error (the 2Sum algorithm).
+func twoSum(a, b float64) (sum, remainder float64) {
+	sum = a + b
+	fromB := sum - a
+	return sum, (a - (sum - fromB)) + (b - fromB)
 }
 
 // addInt adds sign*i, where sign is 1 or -1.
@@ -58,6 +78,9 @@ func (s *exactSum) addLarge(x *big.Float, sign int64) {
 func (s *exactSum) merge(o *exactSum, sign int64) (growth int) {
 	wasSmall := s.large == nil
 	s.count, s.fractions = s.count+sign*o.count, s.fractions+sign*o.fractions
+	for _, x := range o.pair {
+		s.addFloat(float64(sign) * x)
+	}
 	if s.addInt(o.small, sign); o.large != nil {
 		s.addLarge(o.large, sign)
 	}
@@ -71,11 +94,14 @@ func (s *exactSum) result(average bool) (entity.Number, bool) {
 	switch {
 	case average && s.count == 0:
 		return entity.Number{}, false
-	case !average && s.large == nil:
+	case !average && s.large == nil && s.fractions == 0:
 		return entity.Int(s.small), true
 	}
 	// With 128 further bits, rounding the quotient cannot affect its later rounding to a float64.
 	total := new(big.Float).SetPrec(sumPrecision + 128).SetInt64(s.small)
+	for _, x := range s.pair {
+		total.Add(total, big.NewFloat(x))
+	}
 	if s.large != nil {
 		total.Add(total, s.large)
 	}
