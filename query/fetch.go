@@ -15,6 +15,9 @@ const (
 	// prefetchBytes limits the total size of the entities that are fetched speculatively, without
 	// knowing whether they fit in the page.
 	prefetchBytes = 512 << 10
+	// maxAdjacentGap is the largest average difference between sequence numbers at which a batch of
+	// entities is read with one iterator.
+	maxAdjacentGap = 16
 )
 
 // get reads an entity without checking the read rule; the viewer must already be known to have
@@ -94,12 +97,16 @@ func (s *search) emitBatch(items []item) bool {
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(items[b].end.Seq, items[a].end.Seq) })
 	clear(fetched)
+	adjacent := s.scanAdjacent(items[:n])
+	if adjacent != nil {
+		defer func() { s.fail(adjacent.close()) }()
+	}
 	bytes := 0
 	for _, i := range order {
 		if bytes >= prefetchBytes {
 			break
 		}
-		row, ok := s.row(&items[i])
+		row, ok := s.row(&items[i], adjacent)
 		if bytes += len(row.Entity.JSON); !ok || s.fail(s.meter.holdRows(min(bytes, prefetchBytes))) {
 			return false
 		}
@@ -108,7 +115,7 @@ func (s *search) emitBatch(items []item) bool {
 	for i := range fetched {
 		if fetched[i].Entity.JSON == nil && !s.full() {
 			var ok bool
-			if fetched[i], ok = s.row(&items[i]); !ok {
+			if fetched[i], ok = s.row(&items[i], nil); !ok {
 				return false
 			}
 		}
@@ -122,9 +129,46 @@ func (s *search) emitBatch(items []item) bool {
 	return !s.full() && s.err == nil
 }
 
-// row fetches the entity identified by an item and returns it as a result row.
-func (s *search) row(it *item) (Row, bool) {
-	e, ok := s.get(it.end)
+// scanAdjacent returns an iterator over the items' entities if they are stored close together, as
+// they are when the sort order follows the order of creation. Otherwise, it returns nil, because
+// individual lookups can use the row cache and the Bloom filters.
+func (s *search) scanAdjacent(items []item) *scan {
+	if len(items) < initialFetchBatch {
+		return nil
+	}
+	c, oldest, newest := items[0].end.Collection, items[0].end.Seq, items[0].end.Seq
+	for i := range items {
+		if items[i].end.Collection != c {
+			return nil
+		}
+		oldest, newest = min(oldest, items[i].end.Seq), max(newest, items[i].end.Seq)
+	}
+	if newest-oldest > maxAdjacentGap*entity.Seq(len(items)) {
+		return nil
+	}
+	p, app := s.view.Partition(), s.req.App
+	return s.scan(keys.AppendEntity(nil, p, app, c, newest), keys.Successor(keys.AppendEntity(nil, p, app, c, oldest)))
+}
+
+// getFrom is like [search.get], but reads through the given iterator unless it is nil.
+func (s *search) getFrom(entities *scan, end entity.End) (e entity.Entity, found bool) {
+	if entities == nil {
+		return s.get(end)
+	}
+	s.key = keys.AppendEntity(s.key[:0], s.view.Partition(), s.req.App, end.Collection, end.Seq)
+	if !entities.seek(s.key) || string(entities.key()) != string(s.key) {
+		return e, false
+	}
+	if e, found = s.decode(entities.value(), end.Seq); found {
+		e.JSON = s.arena.clone(e.JSON)
+	}
+	return e, found
+}
+
+// row fetches the entity identified by an item and returns it as a result row. The iterator may be
+// nil; see [search.getFrom].
+func (s *search) row(it *item, entities *scan) (Row, bool) {
+	e, ok := s.getFrom(entities, it.end)
 	if !ok {
 		s.fail(fault.New(fault.Corrupt, "entity %d of collection %d is missing", it.end.Seq, it.end.Collection))
 		return Row{}, false
