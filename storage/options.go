@@ -45,9 +45,10 @@ const (
 //     about 10% of disk space, and the newer WAL format distinguishes a torn tail from corruption.
 //     FormatNewest is avoided because Pebble upgrades a directory automatically, after which builds
 //     with an older Pebble cannot open it (see docs/versions.md).
-//   - Balanced compression, 8 KiB blocks and Bloom filters with 10 bits per key suit entities of a
-//     few hundred bytes that are read individually or in pages. The last level has no filters
-//     because Pebble does not use them there.
+//   - 8 KiB blocks and Bloom filters with 10 bits per key suit entities of a few hundred bytes that
+//     are read individually or in pages. The last level has no filters because Pebble does not use
+//     them there.
+//   - All levels use the fastest compression, because every block cache miss decompresses a block.
 //   - L0CompactionThreshold is 4, so that reads search few overlapping tables.
 //   - At most two compactions run concurrently, because a node may have only two cores.
 //   - Both databases share one block cache.
@@ -80,7 +81,7 @@ func (s *Store) options(part string, memtable uint64, rewriteAge time.Duration, 
 		}
 		return policy
 	}
-	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionBalanced })
+	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 	for i := range opts.Levels {
 		opts.Levels[i].BlockSize = blockBytes
 		opts.Levels[i].IndexBlockSize = 256 << 10
@@ -89,6 +90,21 @@ func (s *Store) options(part string, memtable uint64, rewriteAge time.Duration, 
 	}
 	opts.Levels[len(opts.Levels)-1].FilterPolicy = pebble.NoFilterPolicy
 	return opts
+}
+
+// shapeStateLevels sets the sizes of the state DB's levels and tables. See decision 0110.
+//
+// Most new keys extend one end of an index, so small tables in the upper levels let a compaction
+// skip the data in between. The tables of the lower levels are large, to limit the number of files.
+func shapeStateLevels(opts *pebble.Options) {
+	opts.LBaseMaxBytes = 256 << 20
+	opts.FlushSplitBytes = 1 << 20
+	// Element 0 is for level 0, where it also sets the size of blob files. Element 1 is for the
+	// highest level below it that is in use.
+	opts.TargetFileSizes = [...]int64{2 << 20, 1 << 20, 4 << 20, 16 << 20, 32 << 20, 64 << 20, 128 << 20}
+	// Pebble's default of 1,000 open files would make reads of a large store reopen tables. Leave most
+	// descriptors for connections.
+	opts.MaxOpenFiles = int(min(max(openFileLimit()/4, 1000), 16_384)) // #nosec G115 -- small
 }
 
 func (s *Store) events(part string, log *slog.Logger) *pebble.EventListener {

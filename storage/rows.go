@@ -148,6 +148,9 @@ func (c *rowCache) drop(key []byte) {
 
 // dropRange evicts all rows with keys in [lower, upper).
 func (c *rowCache) dropRange(lower, upper []byte) {
+	if keys.SameKind(lower, upper) && !isCacheable(lower) {
+		return // Most range deletions end here, and need not visit every row.
+	}
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()

@@ -102,6 +102,7 @@ const maxPartition = 1 << 14
 // be flushed later, and without a WAL the ingestion would not be durable.
 func openState(s *Store, exists bool) (*State, error) {
 	opts := s.options("state", s.cfg.StateMemtableBytes, s.cfg.BlobRewriteAge, exists)
+	shapeStateLevels(opts)
 	opts.DisableWAL = true
 	opts.Experimental.DisableIngestAsFlushable = func() bool { return true }
 	opts.Experimental.SpanPolicyFunc = splitAtPartitions

@@ -66,6 +66,12 @@ func DefaultConfig(dir string) Config {
 	}
 }
 
+// PebbleBytes returns the maximum combined size of the block cache and the memtables. Each database
+// has two memtables: the active one and a flushed one that is kept for reuse.
+func (c *Config) PebbleBytes() int64 {
+	return c.CacheBytes + 2*int64(c.StateMemtableBytes+c.LogMemtableBytes)
+}
+
 // Names of the files and subdirectories in a data directory.
 const (
 	lockName       = "LOCK"
@@ -208,11 +214,8 @@ func (s *Store) openStores(exists bool) (err error) {
 	if err := s.fs.MkdirAll(s.path(spoolName), 0o700); err != nil {
 		return err
 	}
-	// Enlarge the block cache by the size of the memtables, because Pebble counts them toward the
-	// cache's capacity. Each database has two memtables: the active one and a flushed one that is
-	// kept for reuse.
-	memtables := 2 * int64(s.cfg.StateMemtableBytes+s.cfg.LogMemtableBytes)
-	s.cache = pebble.NewCache(s.cfg.CacheBytes + memtables)
+	// Pebble counts the memtables toward the cache's capacity.
+	s.cache = pebble.NewCache(s.cfg.PebbleBytes())
 	if s.state, err = openState(s, exists); err != nil {
 		return fmt.Errorf("open state DB: %w", err)
 	}

@@ -116,6 +116,12 @@ func KindOf(k []byte) byte {
 	return k[8]
 }
 
+// SameKind reports whether a and b have the same partition, application and kind. If so, all keys
+// between them do too.
+func SameKind(a, b []byte) bool {
+	return len(a) >= 9 && len(b) >= 9 && [9]byte(a) == [9]byte(b)
+}
+
 // AppRange returns the range of all keys of an application.
 func AppRange(p entity.Partition, app entity.AppID) (lower, upper []byte) {
 	k := binary.BigEndian.AppendUint32(nil, uint32(p))
