@@ -102,6 +102,9 @@ type Config struct {
 	CheckPush notifications.Push
 
 	ChangesBytes uint64 // approximate size limit of each application's change journal, in bytes
+	// QueryBytes is the total working memory for all queries. It must be more than twice
+	// [query.MaxMemory], because one client can get at most half of it.
+	QueryBytes int64
 
 	// Proposer, if not nil, wraps the cluster.Proposer through which application data is written.
 	// Tests use it to interrupt requests.
@@ -134,6 +137,7 @@ func DefaultConfig(dir string) Config {
 		RequestCounter: requests.DefaultConfig(),
 		Changes:        changes.DefaultConfig(),
 		ChangesBytes:   1 << 30,
+		QueryBytes:     160 << 20,
 		Push:           push.DefaultConfig(),
 		Webhooks:       webhooks.Config{Config: egress.DefaultConfig()},
 		Functions:      functions.DefaultConfig(),

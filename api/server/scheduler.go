@@ -11,10 +11,6 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// queryMemoryBytes is the total working memory for all queries. It must be more than twice
-// query.MaxMemory, because one client can get at most half of it.
-const queryMemoryBytes = 160 << 20
-
 // queryScheduler shares CPU time for queries fairly between client addresses and applications. It
 // implements query.Scheduler.
 type queryScheduler struct{ queue *fairshare.Queue }

@@ -203,7 +203,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
 	scheduler.queue.GiveWayTo(cfg.API.Urgent)
-	s.queryMemory = fairshare.NewPool(queryMemoryBytes)
+	s.queryMemory = fairshare.NewPool(cfg.QueryBytes)
 	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.queryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
 	queries := query.New(cfg.Query)

@@ -103,22 +103,27 @@ type Settings struct {
 	SecretKeyFile string          `koanf:"secret-key-file"`
 	secretKeys    [][]byte        // keys that encrypt stored secrets, newest first
 
+	memory            MemoryBudget
 	explicit          map[string]bool // setting keys for which the operator supplied a non-empty value
 	firstRegistration bool            // whether public registration is open only until the first organization exists
 }
 
-// DefaultSettings returns the defaults of a server that listens on loopback only.
+// minCacheMB is the minimum value of --cache-mb.
+const minCacheMB = 8
+
+// DefaultSettings returns the defaults of a server that listens on loopback only. The settings that
+// [ParseSettings] derives from the [MemoryBudget] are 0.
 func DefaultSettings() Settings {
 	return Settings{
 		DataDir: "trellis-data", HTTPAddr: "127.0.0.1:8080", SuperuserName: "superuser",
 		ClusterAddr: "127.0.0.1:8081", GossipAddr: "127.0.0.1:8082", BootstrapExpect: 1,
 		ReplaceAfter: 5 * time.Minute, PurgeAfter: 30 * 24 * time.Hour,
 		NewApplications: management.AccessOpen, ZeroResets: true,
-		Partitions: 8, CacheMB: 128, MinFreeMB: 512, ChangesKeep: 24 * time.Hour, ChangesMB: 1024,
+		Partitions: 8, MinFreeMB: 512, ChangesKeep: 24 * time.Hour, ChangesMB: 1024,
 		SlowQuery: time.Second, Portal: true, TraceSampleRatio: 1,
-		Functions: true, FunctionsMB: 512, FunctionsEmails: 200,
+		Functions: true, FunctionsEmails: 200,
 		Accounts: defaultAccounts(),
-		Assets:   AssetSettings{MaxMB: 50, UploadsMB: 2048, ThumbnailCacheMB: 64, ThumbnailMemoryMB: 512, Store: "cluster", Keep: 192 * time.Hour},
+		Assets:   AssetSettings{MaxMB: 50, UploadsMB: 2048, Store: "cluster", Keep: 192 * time.Hour},
 		Push:     defaultPush(),
 		HTTPS:    defaultHTTPS(),
 		Backups:  BackupSettings{Every: 24 * time.Hour, Keep: 7, LogEvery: 10 * time.Second, LogHoldMB: 1024, Endpoint: "https://s3.amazonaws.com"},
@@ -179,6 +184,7 @@ func ParseSettings(values map[string]any) (*Settings, error) {
 		return nil, err
 	}
 	c.applyExposedDefaults()
+	c.applyMemoryDefaults(ProcessMemory())
 	if err := c.check(); err != nil {
 		return nil, err
 	}
@@ -239,8 +245,8 @@ func (c *Settings) check() error {
 		return fmt.Errorf("--tls-cert and --tls-key must be set together")
 	case c.Partitions < 1 || c.Partitions > 1024:
 		return fmt.Errorf("--partitions must be between 1 and 1024 (got %d)", c.Partitions)
-	case c.CacheMB < 8 || c.CacheMB > 1<<20:
-		return fmt.Errorf("--cache-mb must be between 8 and 1048576 (got %d)", c.CacheMB)
+	case c.CacheMB < minCacheMB || c.CacheMB > 1<<20:
+		return fmt.Errorf("--cache-mb must be between %d and 1048576 (got %d)", minCacheMB, c.CacheMB)
 	case c.MinFreeMB < 64 || c.MinFreeMB > 1<<30:
 		return fmt.Errorf("--min-free-mb must be between 64 and 1073741824 (got %d)", c.MinFreeMB)
 	}
@@ -326,7 +332,9 @@ func (c *Settings) Config(log *slog.Logger) (sc Config, err error) {
 	}
 	c.logExposure(log)
 	c.logIneffectiveSettings(log)
+	c.logMemory(log)
 	sc = DefaultConfig(c.DataDir)
+	c.memory.scalePools(&sc)
 	sc.Addr, sc.MetricsAddr, sc.Log = c.HTTPAddr, c.Metrics, log
 	sc.Node, sc.RequirePartitions = c.node(), c.explicit["partitions"]
 	sc.Accounts.FirstRegistration = c.firstRegistration
@@ -384,7 +392,7 @@ func (c *Settings) node() node.Config {
 	nc := node.DefaultConfig(c.DataDir)
 	nc.Name, nc.Version, nc.Zone = c.NodeID, Version, c.Zone
 	nc.Partitions = c.Partitions
-	nc.Storage.CacheBytes = int64(c.CacheMB) << 20
+	nc.Storage = c.storage()
 	nc.MinFreeBytes = uint64(c.MinFreeMB) << 20 // #nosec G115 -- validated to be positive
 	nc.Secret = []byte(c.ClusterSecret)
 	nc.ClusterAddr, nc.ClusterAdvertise = c.ClusterAddr, c.clusterAdvertise()

@@ -28,8 +28,10 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	cert, key, _ := writeCertificate(t)
 	newCert, newKey, _ := writeCertificate(t)
 	synctest.Test(t, func(t *testing.T) {
-		settings := server.DefaultSettings()
-		settings.TLSCert, settings.TLSKey = cert, key
+		settings, err := server.ParseSettings(map[string]any{"tls-cert": cert, "tls-key": key})
+		if err != nil {
+			t.Fatal(err)
+		}
 		sc, err := settings.Config(slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)

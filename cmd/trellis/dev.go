@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/trellisdb/trellis/api/server"
 )
 
 // These constants are added to a development node's API port to obtain its cluster and gossip
@@ -51,6 +53,7 @@ func newDev() *cobra.Command {
 		Long: `Run a multi-node cluster on this machine, with one process per node. By default,
 data is stored in ./trellis-dev and the APIs listen on ports 8080, 8081 and so on.
 You can kill a node to test failover. All nodes stop when this command exits.
+The available memory, or GOMEMLIMIT if it is set, is divided among the nodes.
 
 The superuser password is read from TRELLIS_SUPERUSER_PASSWORD. If that variable
 is not set, a password is generated and saved to a file.`,
@@ -183,7 +186,8 @@ func (d *devCluster) startNode(ctx context.Context, binary string, i int, secret
 		cmd.Args = append(cmd.Args, "--webhooks-allow-localhost")
 	}
 	cmd.Env = append(os.Environ(), envPrefix+"JOIN="+strings.Join(others, ","), envPrefix+"CLUSTER_SECRET="+secret,
-		envPrefix+"SUPERUSER_NAME="+defaults.SuperuserName, envPrefix+"SUPERUSER_PASSWORD="+password)
+		envPrefix+"SUPERUSER_NAME="+defaults.SuperuserName, envPrefix+"SUPERUSER_PASSWORD="+password,
+		fmt.Sprintf("GOMEMLIMIT=%d", server.ProcessMemory().Bytes/int64(d.nodes)))
 	cmd.Stderr = os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = 2 * shutdownTimeout

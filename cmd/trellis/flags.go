@@ -9,6 +9,9 @@ import (
 // defaults holds the default settings of a server.
 var defaults = server.DefaultSettings()
 
+// derivedHelp ends the help text of a flag whose default depends on the memory budget.
+const derivedHelp = "; 0 derives the size from the available memory"
+
 const localWebhooksHelp = "allow webhook URLs on this machine, such as http://localhost:3000; use it only for development, because it applies to every organization"
 
 // addServeFlags defines the flags of the serve command. Secrets have no flag, because other users
@@ -55,12 +58,12 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.Bool("functions", defaults.Functions, "allow the organizations in --functions-orgs to deploy and run functions")
 	fs.Int("functions-emails-per-hour", defaults.FunctionsEmails, "emails that the functions of one organization may send per hour, counted on each node; further emails wait in the queue")
 	fs.StringSlice("functions-orgs", nil, "names or UUIDs of the organizations that may run functions, or * for all (default: the first organization that was created in the cluster)")
-	fs.Int("functions-mb", defaults.FunctionsMB, "memory for function runs, cached code and function logs, in MiB; one organization can use at most half")
+	fs.Int("functions-mb", defaults.FunctionsMB, "memory for function runs, cached code and function logs, in MiB; one organization can use at most half"+derivedHelp)
 	fs.Bool("functions-allow-private", false, "allow functions to fetch from loopback and private addresses; unsafe unless all deployed code is trusted")
 	fs.StringSlice("trusted-proxies", nil, "addresses or CIDR networks of trusted proxies; the server honors their X-Forwarded-For, X-Forwarded-Proto and X-Forwarded-Host headers, and falls back to their Forwarded header")
 	fs.String("pprof-addr", "", "loopback listen address of the pprof profiler (default: disabled)")
 	fs.String("metrics-addr", "", "listen address that serves /metrics and the detailed /status without authentication, such as 127.0.0.1:8083 (default: only the superuser can read them, through the REST API)")
-	fs.Int("cache-mb", defaults.CacheMB, "size of the block cache, in MiB; memtables use up to 144 MiB in addition")
+	fs.Int("cache-mb", defaults.CacheMB, "size of the block cache, in MiB"+derivedHelp)
 	fs.Int("min-free-mb", defaults.MinFreeMB, "disk space to keep in reserve, in MiB; with less free space, the node rejects writes other than sign-ins, revocations and deletes")
 	fs.Duration("changes-keep", defaults.ChangesKeep, "retention period of the change journal, from which disconnected live query clients resume")
 	fs.Int("changes-mb", defaults.ChangesMB, "approximate size limit of each application's change journal, in MiB")
@@ -73,8 +76,8 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.Float64("traces-share", defaults.TraceSampleRatio, "fraction of requests to trace, from 0 to 1; a request that is part of a client's trace follows the client's sampling decision")
 
 	fs.Int("max-asset-mb", defaults.Assets.MaxMB, "maximum size of a file uploaded to an entity, in MiB; larger files are discarded")
-	fs.Int("thumbnail-cache-mb", defaults.Assets.ThumbnailCacheMB, "size of the in-memory thumbnail cache, in MiB")
-	fs.Int("thumbnail-memory-mb", defaults.Assets.ThumbnailMemoryMB, "maximum memory for creating thumbnails, in MiB; decoding one image can use at most 3/8 of it")
+	fs.Int("thumbnail-cache-mb", defaults.Assets.ThumbnailCacheMB, "size of the in-memory thumbnail cache, in MiB"+derivedHelp)
+	fs.Int("thumbnail-memory-mb", defaults.Assets.ThumbnailMemoryMB, "maximum memory for creating thumbnails, in MiB; decoding one image can use at most 3/8 of it"+derivedHelp)
 	fs.Int("uploads-mb", defaults.Assets.UploadsMB, "maximum disk space for uploads in progress, in MiB; a single client can use at most half of it")
 	fs.String("asset-store", defaults.Assets.Store, "storage backend for newly uploaded files: cluster or s3")
 	fs.Duration("asset-keep", defaults.Assets.Keep, "minimum time for which the S3 object of a deleted file is kept for restores; it is also kept while a scheduled backup needs it; 0 deletes it immediately")

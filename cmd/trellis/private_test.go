@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -114,6 +115,26 @@ func TestDevDataIsOwnerOnly(t *testing.T) {
 	}
 	if err := p.stop(syscall.SIGTERM); err != nil {
 		t.Errorf("stop: %v\n%s", err, p.out)
+	}
+}
+
+// TestDevDividesMemory starts a node with a script that records its memory limit.
+func TestDevDividesMemory(t *testing.T) {
+	script := filepath.Join(t.TempDir(), "node")
+	if err := os.WriteFile(script, []byte("#!/bin/sh\necho $GOMEMLIMIT > \"$0.limit\"\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	d := &devCluster{nodes: 3}
+	cmd, err := d.startNode(t.Context(), script, 0, "secret", "password")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	got, err := os.ReadFile(script + ".limit")
+	if want := strconv.FormatInt(server.ProcessMemory().Bytes/3, 10); err != nil || strings.TrimSpace(string(got)) != want {
+		t.Errorf("got GOMEMLIMIT %q, %v; want %s", got, err, want)
 	}
 }
 

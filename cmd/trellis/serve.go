@@ -13,9 +13,6 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
-	"runtime/metrics"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -67,72 +64,6 @@ registration, new applications and administrator passwords.`,
 	return cmd
 }
 
-// These constants configure the garbage collector. When the memtables and the block cache are
-// allocated outside the Go heap, the heap is small and the runtime's defaults would collect too
-// often. With these values, collections are less frequent until the heap approaches the memory
-// limit. The GOGC and GOMEMLIMIT environment variables take precedence.
-const (
-	gcPercent   = 200
-	memoryLimit = 1 << 30
-
-	// gcPercentWithCaches is used instead of gcPercent when the storage caches are on the Go heap.
-	// The caches make the heap larger, so a lower percentage lets about the same amount of garbage
-	// accumulate between collections.
-	gcPercentWithCaches = 50
-	memtableBytes       = 144 << 20 // maximum combined size of the memtables of a node's two Pebble databases
-)
-
-// tuneGC configures the garbage collector. The caller must call the returned function when it is
-// done.
-func tuneGC(cacheMB int) (stop func()) {
-	percent, limit := gcPercent, int64(memoryLimit)
-	if cachesInHeap {
-		percent, limit = gcPercentWithCaches, limit+int64(cacheMB)<<20+memtableBytes
-	}
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(percent)
-	}
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(limit)
-		return func() {}
-	}
-	// Treat GOMEMLIMIT as a ceiling: start with a lower memory limit, and raise it toward the
-	// ceiling only as the live heap grows. Otherwise, garbage would accumulate until the heap
-	// reached GOMEMLIMIT.
-	ceiling := debug.SetMemoryLimit(-1)
-	if ceiling <= limit {
-		return func() {}
-	}
-	debug.SetMemoryLimit(limit)
-	done := make(chan struct{})
-	var running sync.WaitGroup
-	running.Go(func() {
-		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
-		tick := time.NewTicker(time.Second)
-		defer tick.Stop()
-		for current := limit; ; {
-			select {
-			case <-tick.C:
-			case <-done:
-				debug.SetMemoryLimit(ceiling)
-				return
-			}
-			metrics.Read(live)
-			if next := softLimit(int64(live[0].Value.Uint64()+live[1].Value.Uint64()), limit, ceiling); next != current {
-				current = next
-				debug.SetMemoryLimit(next)
-			}
-		}
-	})
-	return func() {
-		close(done)
-		running.Wait()
-	}
-}
-
-// softLimit returns 4/3 of the live memory size, clamped to the range [floor, ceiling].
-func softLimit(live, floor, ceiling int64) int64 { return min(max(live+live/3, floor), ceiling) }
-
 // oversubscribeCPUs sets GOMAXPROCS to twice the number of CPUs, to reduce network latency. While
 // all Ps (scheduler processors) are busy, the Go runtime polls the network only every 10 ms. With
 // spare Ps, the operating system wakes a waiting thread immediately.
@@ -147,7 +78,7 @@ func oversubscribeCPUs() {
 // serve runs a node until ctx is canceled. It writes the startup banner to out.
 func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	log := cfg.logger(os.Stderr)
-	defer tuneGC(cfg.CacheMB)()
+	defer tuneGC(newGCPolicy(server.ProcessMemory(), cfg.StorageMemory(), cachesInHeap))()
 	if os.Getenv("GOMAXPROCS") == "" {
 		oversubscribeCPUs()
 	}

@@ -1,0 +1,133 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"math"
+	"runtime/debug"
+	"sync"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/trellisdb/trellis/storage"
+)
+
+// referenceBudget is the memory budget, in bytes, for which the sizes in [DefaultConfig] are chosen.
+const referenceBudget = 1536 << 20
+
+// maxBudget caps the budget from which sizes are derived, so that they stay within the limits of
+// their settings.
+const maxBudget = 256 << 30
+
+// MemoryBudget is the amount of memory from which a node derives the sizes of its caches and pools.
+// See decision 0109.
+type MemoryBudget struct {
+	Bytes int64
+	// Explicit is true if Bytes is the Go runtime's memory limit, which GOMEMLIMIT sets.
+	Explicit bool
+
+	source string // origin of the budget, for the log
+	err    error  // failure to read one of the limits
+}
+
+// ProcessMemory returns the memory budget of this process. That is the Go runtime's memory limit if
+// one is set, and otherwise three quarters of the physical memory or of the cgroup's limit,
+// whichever is lower. The first call determines the result, because "trellis serve" changes the
+// runtime's limit afterward. It is safe for concurrent use.
+func ProcessMemory() MemoryBudget { return processMemory() }
+
+var processMemory = sync.OnceValue(func() MemoryBudget {
+	return detectMemory(debug.SetMemoryLimit(-1), memlimit.FromSystem, memlimit.FromCgroup)
+})
+
+func detectMemory(goLimit int64, physical, cgroup memlimit.Provider) MemoryBudget {
+	if goLimit != math.MaxInt64 {
+		return MemoryBudget{Bytes: goLimit, Explicit: true, source: "GOMEMLIMIT"}
+	}
+	budget := MemoryBudget{Bytes: referenceBudget, source: "default"}
+	lowest := uint64(math.MaxInt64)
+	consider := func(source string, read memlimit.Provider) {
+		switch limit, err := read(); {
+		case errors.Is(err, memlimit.ErrNoLimit), errors.Is(err, memlimit.ErrNoCgroup), errors.Is(err, memlimit.ErrCgroupsNotSupported):
+		case err != nil:
+			budget.err = errors.Join(budget.err, err)
+		case limit < lowest:
+			lowest, budget.source = limit, source
+			budget.Bytes = int64(limit / 4 * 3) // #nosec G115 -- below math.MaxInt64
+		}
+	}
+	consider("physical memory", physical)
+	consider("cgroup limit", cgroup)
+	return budget
+}
+
+// scale adjusts a size that was chosen for referenceBudget to this budget. The size shrinks in
+// proportion to the budget, to at least size/maxDivisor. It grows at an eighth of that rate, because
+// additional memory is more useful in the block cache.
+func (b MemoryBudget) scale(size, maxDivisor int64) int64 {
+	factor := float64(min(b.Bytes, maxBudget)) / referenceBudget
+	if factor > 1 {
+		factor = 1 + (factor-1)/8
+	}
+	return max(int64(float64(size)*factor), size/maxDivisor)
+}
+
+// blockCacheBytes returns the default size of the block cache: a twelfth of the budget up to
+// referenceBudget, plus a third of the rest. This is less than a quarter of the machine's memory,
+// which leaves most of it to the page cache, where blocks are stored compressed.
+func (b MemoryBudget) blockCacheBytes() int64 {
+	base := min(b.Bytes, referenceBudget)
+	return max(minCacheMB<<20, base/12+(min(b.Bytes, maxBudget)-base)/3)
+}
+
+// applyMemoryDefaults derives each memory setting that is 0 from the budget.
+func (c *Settings) applyMemoryDefaults(budget MemoryBudget) {
+	c.memory = budget
+	reference := DefaultConfig(c.DataDir)
+	scaledMB := func(size int64) int { return int(budget.scale(size, 4) >> 20) }
+	c.CacheMB = cmp.Or(c.CacheMB, int(budget.blockCacheBytes()>>20))
+	c.FunctionsMB = cmp.Or(c.FunctionsMB, scaledMB(reference.Functions.Memory))
+	c.Assets.ThumbnailCacheMB = cmp.Or(c.Assets.ThumbnailCacheMB, scaledMB(int64(reference.Thumbnails.CacheBytes)))
+	c.Assets.ThumbnailMemoryMB = cmp.Or(c.Assets.ThumbnailMemoryMB, scaledMB(int64(reference.Thumbnails.MemoryBytes)))
+}
+
+// storage returns the configuration of the node's store.
+func (c *Settings) storage() storage.Config {
+	sc := storage.DefaultConfig(c.DataDir)
+	sc.CacheBytes = int64(c.CacheMB) << 20
+	sc.RowCacheBytes = c.memory.scale(sc.RowCacheBytes, 4)
+	// Memtables only shrink, because larger ones would lengthen the log replay after a crash.
+	sc.StateMemtableBytes = min(sc.StateMemtableBytes, uint64(c.memory.scale(int64(sc.StateMemtableBytes), 4))) // #nosec G115 -- small and positive
+	return sc
+}
+
+// StorageMemory returns the maximum combined size of the block cache and the memtables, in bytes.
+func (c *Settings) StorageMemory() int64 {
+	sc := c.storage()
+	return sc.PebbleBytes()
+}
+
+// scalePools adjusts the memory pools that have no setting to the budget. Those with a divisor of 1
+// do not shrink, because one client's share must still hold the largest allowed body or query.
+func (b MemoryBudget) scalePools(sc *Config) {
+	sc.API.BodiesBytes = b.scale(sc.API.BodiesBytes, 1)
+	sc.API.WorkingBytes = int(b.scale(int64(sc.API.WorkingBytes), 2))
+	sc.API.ResponsesBytes = b.scale(sc.API.ResponsesBytes, 2)
+	sc.QueryBytes = b.scale(sc.QueryBytes, 1)
+	sc.Changes.MessageBytes = b.scale(sc.Changes.MessageBytes, 1)
+	sc.Changes.ConditionBytes = b.scale(sc.Changes.ConditionBytes, 1)
+}
+
+// logMemory logs the memory budget and the sizes that result from it.
+func (c *Settings) logMemory(log *slog.Logger) {
+	log = log.With("part", "serve")
+	if c.memory.err != nil {
+		log.Warn("failed to read a memory limit; set GOMEMLIMIT if the budget is too high", "error", c.memory.err)
+	}
+	log.Info("memory budget", "budget_mb", c.memory.Bytes>>20, "source", c.memory.source, "cache_mb", c.CacheMB,
+		"functions_mb", c.FunctionsMB, "thumbnail_memory_mb", c.Assets.ThumbnailMemoryMB)
+	if c.StorageMemory() > c.memory.Bytes/4*3 {
+		log.Warn("block cache and memtables exceed three quarters of the memory budget; lower --cache-mb or add memory")
+	}
+}

@@ -1,0 +1,89 @@
+package server
+
+import (
+	"errors"
+	"log/slog"
+	"math"
+	"strings"
+	"testing"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/trellisdb/trellis/query"
+)
+
+func TestDetectMemory(t *testing.T) {
+	const unset = math.MaxInt64
+	mb := func(n uint64) memlimit.Provider { return memlimit.Limit(n << 20) }
+	fails := func(err error) memlimit.Provider { return func() (uint64, error) { return 0, err } }
+	unreadable := errors.New("permission denied")
+	for name, tc := range map[string]struct {
+		goLimit          int64
+		physical, cgroup memlimit.Provider
+		wantMB           int64
+		wantErr          error
+	}{
+		"no cgroup limit":    {unset, mb(8192), fails(memlimit.ErrNoLimit), 6144, nil},
+		"container":          {unset, mb(8192), mb(512), 384, nil},
+		"oversized cgroup":   {unset, mb(1024), mb(8192), 768, nil},
+		"unreadable cgroup":  {unset, mb(1024), fails(unreadable), 768, unreadable},
+		"unknown platform":   {unset, fails(memlimit.ErrNoLimit), fails(memlimit.ErrCgroupsNotSupported), 1536, nil},
+		"GOMEMLIMIT is used": {2048 << 20, mb(8192), mb(512), 2048, nil},
+	} {
+		got := detectMemory(tc.goLimit, tc.physical, tc.cgroup)
+		if got.Bytes != tc.wantMB<<20 || got.Explicit != (tc.goLimit != unset) || !errors.Is(got.err, tc.wantErr) {
+			t.Errorf("%s: got %+v, want %d MiB and error %v", name, got, tc.wantMB, tc.wantErr)
+		}
+	}
+}
+
+// configFor returns the configuration that results from a memory budget, and the startup log.
+func configFor(t *testing.T, settings Settings, budgetMB int64) (Config, string) {
+	t.Helper()
+	var log strings.Builder
+	settings.applyMemoryDefaults(MemoryBudget{Bytes: budgetMB << 20})
+	cfg, err := settings.Config(slog.New(slog.NewTextHandler(&log, nil)))
+	if err := errors.Join(err, settings.check()); err != nil {
+		t.Fatalf("budget of %d MiB: %v", budgetMB, err)
+	}
+	return cfg, log.String()
+}
+
+// TestSizesFollowTheMemoryBudget includes the table in docs/explanation/performance.md.
+func TestSizesFollowTheMemoryBudget(t *testing.T) {
+	type sizes struct{ cache, memtable, rows, bodies, responses, queries, functions, thumbnails int64 }
+	for budgetMB, want := range map[int64]sizes{
+		0:       {8, 16, 4, 96, 64, 160, 128, 128},
+		384:     {32, 16, 4, 96, 64, 160, 128, 128},
+		1536:    {128, 64, 16, 96, 128, 160, 512, 512},
+		6144:    {1664, 64, 22, 132, 176, 220, 704, 704},
+		24576:   {7808, 64, 46, 276, 368, 460, 1472, 1472},
+		1 << 40: {86997, 64, 355, 2132, 2842, 3553, 11370, 11370},
+	} {
+		cfg, _ := configFor(t, DefaultSettings(), budgetMB)
+		store := cfg.Node.Storage
+		got := sizes{store.CacheBytes >> 20, int64(store.StateMemtableBytes >> 20), store.RowCacheBytes >> 20, cfg.API.BodiesBytes >> 20,
+			cfg.API.ResponsesBytes >> 20, cfg.QueryBytes >> 20, cfg.Functions.Memory >> 20, int64(cfg.Thumbnails.MemoryBytes >> 20)}
+		if got != want {
+			t.Errorf("budget of %d MiB: got %+v, want %+v", budgetMB, got, want)
+		}
+		if cfg.QueryBytes <= 2*query.MaxMemory || cfg.API.BodiesBytes < 2*int64(cfg.API.BodyBytes) {
+			t.Errorf("budget of %d MiB: a client's share cannot hold the largest query or body", budgetMB)
+		}
+	}
+}
+
+func TestExplicitSizesOverrideTheMemoryBudget(t *testing.T) {
+	settings := DefaultSettings()
+	if _, log := configFor(t, settings, 384); !strings.Contains(log, "budget_mb=384") || strings.Contains(log, "WARN") {
+		t.Errorf("unexpected log with default sizes:\n%s", log)
+	}
+	settings.CacheMB, settings.FunctionsMB = 300, 40
+	cfg, log := configFor(t, settings, 384)
+	if cfg.Node.Storage.CacheBytes != 300<<20 || cfg.Functions.Memory != 40<<20 {
+		t.Errorf("got %d bytes for the cache and %d for functions", cfg.Node.Storage.CacheBytes, cfg.Functions.Memory)
+	}
+	if !strings.Contains(log, "lower --cache-mb") {
+		t.Errorf("no warning about the oversized cache:\n%s", log)
+	}
+}

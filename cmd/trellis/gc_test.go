@@ -1,0 +1,28 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/trellisdb/trellis/api/server"
+)
+
+func TestGoMemoryLimit(t *testing.T) {
+	for name, tc := range map[string]struct {
+		budget, caches, live, want int64 // MiB
+		explicit, inHeap           bool
+	}{
+		"small container":          {budget: 384, caches: 80, inHeap: true, want: 384},
+		"small container with cgo": {budget: 384, caches: 80, want: 304},
+		"GOMEMLIMIT with cgo":      {budget: 384, caches: 80, explicit: true, want: 384},
+		"oversized cache with cgo": {budget: 384, caches: 500, want: 96},
+		"large machine":            {budget: 6000, caches: 2000, inHeap: true, want: 3024},
+		"large machine with cgo":   {budget: 6000, caches: 2000, want: 1024},
+		"large live heap":          {budget: 6000, caches: 2000, inHeap: true, live: 3000, want: 4000},
+		"live heap near budget":    {budget: 6000, caches: 2000, inHeap: true, live: 5500, want: 6000},
+	} {
+		policy := newGCPolicy(server.MemoryBudget{Bytes: tc.budget << 20, Explicit: tc.explicit}, tc.caches<<20, tc.inHeap)
+		if got := policy.limit(tc.live<<20) >> 20; got != tc.want {
+			t.Errorf("%s: got %d MiB, want %d", name, got, tc.want)
+		}
+	}
+}
