@@ -31,6 +31,10 @@ const (
 // finds every connection at its stream limit.
 const maxRequestsPerConn = 64
 
+// minPingTimeout keeps a short request timeout from closing healthy connections, which would fail
+// all of their requests.
+const minPingTimeout = 5 * time.Second
+
 // Config holds the operator's settings for outbound requests.
 type Config struct {
 	Timeout      time.Duration  // timeout for each request
@@ -86,8 +90,8 @@ func NewClient(cfg Config, opt ClientOptions) *Client {
 		IdleConnTimeout:        90 * time.Second,
 		MaxResponseHeaderBytes: 32 << 10,
 		HTTP2: &http.HTTP2Config{
-			SendPingTimeout:             cfg.Timeout, // Ping a connection that has been idle for this long.
-			PingTimeout:                 cfg.Timeout, // Close the connection if the ping is not acknowledged in time.
+			SendPingTimeout:             cfg.Timeout,                      // Ping a connection that has been idle for this long.
+			PingTimeout:                 max(cfg.Timeout, minPingTimeout), // Close the connection if the ping is not acknowledged in time.
 			StrictMaxConcurrentRequests: opt.HTTP2,
 		},
 	}
