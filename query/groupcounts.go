@@ -99,7 +99,7 @@ func (p *planner) totalByComposite(a *Aggregation, part *collectionState) bool {
 	for _, x := range composites {
 		for n := 2; n <= len(x.Keys); n++ {
 			if prefixes := p.fixedPrefixes(x, n, alternatives); prefixes != nil && !slices.ContainsFunc(x.Keys[n:], multiplies) {
-				p.s.fail(a.addCount(nil, p.countEntries(prefixes, smallestFlags(x, n)), 0))
+				p.s.fail(a.addCount(nil, p.countEntries(prefixes, smallestFlags(x, n), a.maxWork), 0))
 				return true
 			}
 		}
@@ -108,10 +108,11 @@ func (p *planner) totalByComposite(a *Aggregation, part *collectionState) bool {
 }
 
 // countEntries returns the number of index entries under the prefixes that have the required flags.
-func (p *planner) countEntries(prefixes [][]byte, required byte) (count int64) {
+// It stops counting when the number exceeds limit.
+func (p *planner) countEntries(prefixes [][]byte, required byte, limit int64) (count int64) {
 	for _, prefix := range prefixes {
 		entries := (&collector{c: p.c}).scan(keyRange{prefix, keys.Successor(prefix)})
-		for ok := entries.first(); ok; ok = entries.next() {
+		for ok := entries.first(); ok && count <= limit; ok = entries.next() {
 			if flags := entries.value(); len(flags) == 1 && flags[0]&required == required {
 				count++
 			}
