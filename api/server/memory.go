@@ -109,11 +109,11 @@ func (c *Settings) StorageMemory() int64 {
 }
 
 // scalePools adjusts the memory pools that have no setting to the budget. Those with a divisor of 1
-// do not shrink, because one client's share must still hold the largest allowed body or query.
+// do not shrink, because one client's share must still hold the largest allowed operation.
 func (b MemoryBudget) scalePools(sc *Config) {
 	sc.API.BodiesBytes = b.scale(sc.API.BodiesBytes, 1)
 	sc.API.WorkingBytes = int(b.scale(int64(sc.API.WorkingBytes), 2))
-	sc.API.ResponsesBytes = b.scale(sc.API.ResponsesBytes, 2)
+	sc.API.ResponsesBytes = b.scale(sc.API.ResponsesBytes, 1)
 	sc.QueryBytes = b.scale(sc.QueryBytes, 1)
 	sc.Changes.MessageBytes = b.scale(sc.Changes.MessageBytes, 1)
 	sc.Changes.ConditionBytes = b.scale(sc.Changes.ConditionBytes, 1)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
+	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 )
 
@@ -53,8 +54,8 @@ func configFor(t *testing.T, settings Settings, budgetMB int64) (Config, string)
 func TestSizesFollowTheMemoryBudget(t *testing.T) {
 	type sizes struct{ cache, memtable, rows, bodies, responses, queries, functions, thumbnails int64 }
 	for budgetMB, want := range map[int64]sizes{
-		0:       {8, 16, 4, 96, 64, 160, 128, 128},
-		384:     {32, 16, 4, 96, 64, 160, 128, 128},
+		0:       {8, 16, 4, 96, 128, 160, 128, 128},
+		384:     {32, 16, 4, 96, 128, 160, 128, 128},
 		1536:    {128, 64, 16, 96, 128, 160, 512, 512},
 		6144:    {1664, 64, 22, 132, 176, 220, 704, 704},
 		24576:   {7808, 64, 46, 276, 368, 460, 1472, 1472},
@@ -67,8 +68,8 @@ func TestSizesFollowTheMemoryBudget(t *testing.T) {
 		if got != want {
 			t.Errorf("budget of %d MiB: got %+v, want %+v", budgetMB, got, want)
 		}
-		if cfg.QueryBytes <= 2*query.MaxMemory || cfg.API.BodiesBytes < 2*int64(cfg.API.BodyBytes) {
-			t.Errorf("budget of %d MiB: a client's share cannot hold the largest query or body", budgetMB)
+		if cfg.QueryBytes <= 2*query.MaxMemory || cfg.API.BodiesBytes < 2*int64(cfg.API.BodyBytes) || cfg.API.ResponsesBytes < 2*wire.MaxResponseBytes {
+			t.Errorf("budget of %d MiB: a client's share cannot hold the largest query, body or response", budgetMB)
 		}
 	}
 }
