@@ -25,6 +25,10 @@ type ReplicaDigest struct {
 // keep changing the replicas.
 const verifyAttempts = 5
 
+// verifyRetryPeriod is the time after which Verify starts no further comparison, so that it returns
+// the digests of a large partition instead of timing out.
+const verifyRetryPeriod = 5 * time.Minute
+
 // VerifyTimeout is a timeout for [Node.Verify] that is long enough to read a large partition.
 const VerifyTimeout = rpc.DigestTimeout
 
@@ -49,6 +53,7 @@ func (n *Node) Verify(ctx context.Context, p entity.Partition) (digests []Replic
 		}
 		minIndex = r.Machine().Applied()
 	}
+	start := time.Now()
 	for range verifyAttempts {
 		digests = n.digests(ctx, &pl, minIndex)
 		agree = true
@@ -56,7 +61,7 @@ func (n *Node) Verify(ctx context.Context, p entity.Partition) (digests []Replic
 			minIndex = max(minIndex, d.Applied)
 			agree = agree && d.Error == "" && d.Applied == digests[0].Applied && d.Sum == digests[0].Sum
 		}
-		if agree || ctx.Err() != nil {
+		if agree || ctx.Err() != nil || time.Since(start) > verifyRetryPeriod {
 			break
 		}
 	}

@@ -105,7 +105,7 @@ const callTimeout = 15 * time.Second
 
 // DigestTimeout is the server-side timeout for a Digest call, which reads the entire state of a
 // partition.
-const DigestTimeout = 15 * time.Minute
+const DigestTimeout = time.Hour
 
 // Server serves calls from other nodes.
 type Server struct {
