@@ -150,10 +150,17 @@ type Spool struct {
 }
 
 // Spool creates dir and writes the current state of partition p to tables in it. It does not block
-// writers. A node spools one partition at a time, so concurrent calls wait.
+// writers. A node spools one application partition at a time, so concurrent calls wait. The small
+// system partition is exempt, because a joining node needs it first.
 func (s *State) Spool(ctx context.Context, p entity.Partition, dir string) (_ *Spool, err error) {
-	s.spools.Lock()
-	defer s.spools.Unlock()
+	if p != entity.System {
+		select {
+		case s.spooling <- struct{}{}:
+			defer func() { <-s.spooling }()
+		case <-ctx.Done():
+			return nil, fmt.Errorf("spool snapshot of partition %d: %w", p, ctx.Err())
+		}
+	}
 	fs := s.store.fs
 	if err := fs.RemoveAll(dir); err != nil {
 		return nil, fmt.Errorf("spool snapshot of partition %d: %w", p, err)

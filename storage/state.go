@@ -30,8 +30,8 @@ type State struct {
 
 	deleted deletions
 
-	restores sync.Mutex // held while a partition is replaced
-	spools   sync.Mutex // held while a partition is written to a spool
+	restores sync.Mutex    // held while a partition is replaced
+	spooling chan struct{} // semaphore that is held while an application partition is spooled
 	flushes  struct {
 		sync.Mutex               // held during a flush
 		started    atomic.Uint64 // number of flushes started
@@ -115,7 +115,7 @@ func openState(s *Store, exists bool) (*State, error) {
 	paced.db.Store(db)
 	st := &State{store: s, db: db, opts: opts, pacer: paced, rows: newRowCache(s.cfg.RowCacheBytes), stopMaintenance: make(chan struct{}), maintenanceDone: make(chan struct{})}
 	st.bulk = bulk{db: db, limit: s.cfg.StateMemtableBytes / bulkDivisor}
-	st.reads.state = st
+	st.reads.state, st.spooling = st, make(chan struct{}, 1)
 	st.parts.all.Store(&[]*statePart{})
 	go st.maintenanceLoop()
 	return st, nil

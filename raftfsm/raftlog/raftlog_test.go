@@ -412,6 +412,17 @@ func TestSnapshotMetadataMatchesContent(t *testing.T) {
 	}
 }
 
+func TestStopSpoolingAbortsSnapshots(t *testing.T) {
+	store, log := open(t, storagetest.NewDisk())
+	applyTo(t, store, 30)
+	snaps := log.Snapshots()
+	mark(t, snaps, 30, 3)
+	snaps.StopSpooling()
+	if _, _, err := snaps.Open("local"); !errors.Is(err, context.Canceled) || snaps.Sending() != 0 {
+		t.Errorf("got %v with %d transfers, want a cancellation and no transfer", err, snaps.Sending())
+	}
+}
+
 // TestNewerStateIsKept verifies that a snapshot that is older than the state does not roll the
 // state back.
 func TestNewerStateIsKept(t *testing.T) {

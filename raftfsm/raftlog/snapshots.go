@@ -32,10 +32,22 @@ type Snapshots struct {
 	marking sync.Mutex // prevents a snapshot transfer from starting while a snapshot marker is being created
 
 	superseded atomic.Bool // whether creating a marker failed because a newer snapshot had been received
+
+	// spooling is stored here because [raft.SnapshotStore] has no context parameters.
+	spooling     context.Context
+	stopSpooling context.CancelFunc
 }
 
 // Snapshots returns the snapshot store of the partition.
-func (s *Store) Snapshots() *Snapshots { return &Snapshots{store: s} }
+func (s *Store) Snapshots() *Snapshots {
+	snaps := &Snapshots{store: s}
+	snaps.spooling, snaps.stopSpooling = context.WithCancel(context.Background())
+	return snaps
+}
+
+// StopSpooling makes current and future attempts to open a snapshot of the local state fail. Raft's
+// shutdown would otherwise wait for them, which takes minutes for a large partition.
+func (s *Snapshots) StopSpooling() { s.stopSpooling() }
 
 // Sending returns the number of snapshots that are being sent to followers. While it is nonzero,
 // the caller should not create a marker, because that would truncate log entries that the followers
@@ -135,7 +147,7 @@ func (s *Snapshots) openLocal() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.marking.Lock()
 	s.sending.Add(1)
 	s.marking.Unlock()
-	spool, err := st.State().Spool(context.Background(), s.store.partition, dir)
+	spool, err := st.State().Spool(s.spooling, s.store.partition, dir)
 	if err != nil {
 		s.sending.Add(-1)
 		return nil, nil, err

@@ -3,14 +3,18 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// maxRetainedLogBytes limits how much of the log is retained for followers that are catching up.
-const maxRetainedLogBytes = 1 << 30
+// baseRetainedLogBytes is the amount of log that every partition may retain for followers that are
+// catching up. See [mayRetainLog].
+const baseRetainedLogBytes = 1 << 30
 
 // Mark creates a marker, which is a checkpoint at the applied index that allows Raft to truncate
 // the log. It does nothing if no entries have been applied since the last marker. The marker is
@@ -25,8 +29,19 @@ func (r *Replica) markNow() error {
 		return nil
 	}
 	needed := r.snaps.Sending() > 0 || r.IsLeader() && r.followerCatchingUp.Load()
-	if needed && appended-r.markedBytes.Load() < maxRetainedLogBytes {
-		return nil
+	if needed {
+		view := r.cfg.Store.State().View(r.cfg.Partition)
+		size, err := view.Estimate(keys.PartitionRange(r.cfg.Partition))
+		if err := errors.Join(err, view.Close()); err != nil {
+			return err
+		}
+		free := uint64(math.MaxUint64)
+		if r.cfg.Space != nil {
+			free, _ = r.cfg.Space.Local()
+		}
+		if mayRetainLog(appended-r.markedBytes.Load(), size, free) {
+			return nil
+		}
 	}
 	switch err := r.raft.Snapshot().Error(); {
 	case err == nil, errors.Is(err, raft.ErrNothingNewToSnapshot):
@@ -39,6 +54,13 @@ func (r *Replica) markNow() error {
 	r.markedBytes.Store(appended)
 	r.markedAt.Store(time.Now().UnixNano())
 	return nil
+}
+
+// mayRetainLog reports whether a partition may keep the given amount of log for its followers. All
+// arguments are in bytes. The limit grows with the partition, because so does the duration of a
+// snapshot transfer. With a fixed limit, each transfer of a busy partition would require another.
+func mayRetainLog(retained, partitionSize, freeSpace uint64) bool {
+	return retained < max(baseRetainedLogBytes, min(partitionSize, freeSpace/2))
 }
 
 // MarkerDue reports whether [Replica.Mark] should be called, based on the log growth and the time

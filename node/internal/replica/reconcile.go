@@ -113,7 +113,9 @@ func (r *Replica) fetchHealth(ctx context.Context, have []placement.Server) map[
 	ctx, cancel := context.WithTimeout(ctx, ProgressTimeout)
 	defer cancel()
 	commit, term := r.raft.CommitIndex(), r.raft.CurrentTerm()
-	catchingUp := r.snaps.Sending() > 0
+	// While the progress of a live follower is unknown, assume that it has not changed. Otherwise, one
+	// late response could cause a truncation, and the follower would need another snapshot.
+	catchingUp, wasCatchingUp := r.snaps.Sending() > 0, r.followerCatchingUp.Load()
 	defer func() { r.followerCatchingUp.Store(catchingUp) }()
 	out := make(map[string]placement.ServerHealth, len(have))
 	type result struct {
@@ -138,11 +140,13 @@ func (r *Replica) fetchHealth(ctx context.Context, have []placement.Server) map[
 	for range sent {
 		select {
 		case a := <-results:
+			catchingUp = catchingUp || wasCatchingUp && (a.err != nil || a.s.Held == 0)
 			if a.err == nil && a.s.Term != 0 {
 				out[a.server] = placement.ServerHealth{Alive: true, CaughtUp: a.s.Term == term && CaughtUp(a.s.Held, commit)}
 				catchingUp = catchingUp || a.s.Held != 0 && !CaughtUp(a.s.Held, commit)
 			}
 		case <-ctx.Done():
+			catchingUp = catchingUp || wasCatchingUp
 			return out
 		}
 	}

@@ -380,6 +380,7 @@ func (r *Replica) Close() error {
 	r.closed.Store(true)
 	r.stop()
 	down := r.raft.Shutdown()
+	r.snaps.StopSpooling()
 	// Close the transport first to abort any snapshot transfer, because Raft would otherwise wait
 	// for the transfer to finish.
 	closed := r.trans.Close()
