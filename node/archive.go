@@ -17,7 +17,6 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // ArchiveConfig configures the archiving of the Raft logs.
@@ -71,9 +70,8 @@ func (h archiveHost) View(p entity.Partition) *storage.View { return h.n.store.S
 // because the deletions with which an operator frees space cannot be undone without a timeline.
 func (h archiveHost) Snapshot(ctx context.Context, r *replica.Replica) (io.ReadCloser, int64, error) {
 	if h.n.DiskFull() {
-		view := h.View(r.Partition())
-		size, err := view.Estimate(keys.PartitionRange(r.Partition()))
-		if err = errors.Join(err, view.Close()); err != nil {
+		size, err := r.Size()
+		if err != nil {
 			return nil, 0, err
 		}
 		// Reject early, because each futile attempt would fill the disk to the limit for sign-ins.

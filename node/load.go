@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const (
@@ -75,9 +74,8 @@ func (n *Node) measureReplicas(previous map[*replica.Replica]*applyHistory) map[
 		if histories[r] = previous[r]; histories[r] == nil {
 			histories[r] = new(applyHistory)
 		}
-		view := n.store.State().View(r.Partition())
-		size, err := view.Estimate(keys.PartitionRange(r.Partition()))
-		if err = errors.Join(err, view.Close()); err != nil {
+		size, err := r.Size()
+		if err != nil {
 			n.log.Debug("failed to measure replica", "partition", r.Partition(), "error", err)
 			continue
 		}

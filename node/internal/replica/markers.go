@@ -30,9 +30,8 @@ func (r *Replica) markNow() error {
 	}
 	needed := r.snaps.Sending() > 0 || r.IsLeader() && r.followerCatchingUp.Load()
 	if needed {
-		view := r.cfg.Store.State().View(r.cfg.Partition)
-		size, err := view.Estimate(keys.PartitionRange(r.cfg.Partition))
-		if err := errors.Join(err, view.Close()); err != nil {
+		size, err := r.Size()
+		if err != nil {
 			return err
 		}
 		free := uint64(math.MaxUint64)
@@ -54,6 +53,13 @@ func (r *Replica) markNow() error {
 	r.markedBytes.Store(appended)
 	r.markedAt.Store(time.Now().UnixNano())
 	return nil
+}
+
+// Size returns the approximate disk usage of the replica's state, in bytes.
+func (r *Replica) Size() (uint64, error) {
+	view := r.cfg.Store.State().View(r.cfg.Partition)
+	size, err := view.Estimate(keys.PartitionRange(r.cfg.Partition))
+	return size, errors.Join(err, view.Close())
 }
 
 // mayRetainLog reports whether a partition may keep the given amount of log for its followers. All
