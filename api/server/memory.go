@@ -74,11 +74,11 @@ func (b MemoryBudget) scale(size, maxDivisor int64) int64 {
 }
 
 // blockCacheBytes returns the default size of the block cache: a twelfth of the budget up to
-// referenceBudget, plus a third of the rest. This is less than a quarter of the machine's memory,
-// which leaves most of it to the page cache, where blocks are stored compressed.
+// referenceBudget, plus a fifth of the rest. This is at most 15% of the machine's memory, which
+// leaves most of it to the page cache and lets three nodes share a machine.
 func (b MemoryBudget) blockCacheBytes() int64 {
 	base := min(b.Bytes, referenceBudget)
-	return max(minCacheMB<<20, base/12+(min(b.Bytes, maxBudget)-base)/3)
+	return max(minCacheMB<<20, base/12+(min(b.Bytes, maxBudget)-base)/5)
 }
 
 // applyMemoryDefaults derives each memory setting that is 0 from the budget.

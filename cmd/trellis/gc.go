@@ -28,6 +28,7 @@ const (
 type gcPolicy struct {
 	percent        int
 	floor, ceiling int64 // bytes
+	caches         int64 // maximum size of the storage caches on the heap, in bytes
 }
 
 // newGCPolicy returns the policy for a node whose block cache and memtables use up to cacheBytes.
@@ -35,7 +36,7 @@ func newGCPolicy(budget server.MemoryBudget, cacheBytes int64, inHeap bool) gcPo
 	p := gcPolicy{percent: gcPercent, floor: baseHeapBytes, ceiling: budget.Bytes}
 	switch {
 	case inHeap:
-		p.percent, p.floor = gcPercentWithCaches, baseHeapBytes+cacheBytes
+		p.percent, p.floor, p.caches = gcPercentWithCaches, baseHeapBytes+cacheBytes, cacheBytes
 	case !budget.Explicit:
 		// The runtime does not count the caches. Keep a usable heap even if --cache-mb is too high.
 		p.ceiling = max(budget.Bytes-cacheBytes, budget.Bytes/4)
@@ -43,8 +44,12 @@ func newGCPolicy(budget server.MemoryBudget, cacheBytes int64, inHeap bool) gcPo
 	return p
 }
 
-// limit returns the memory limit for the given size of the live heap and stacks, in bytes.
-func (p gcPolicy) limit(live int64) int64 { return min(max(live+live/3, p.floor), p.ceiling) }
+// limit returns the memory limit for the given size of the live heap and stacks, in bytes. The
+// caches need less headroom than other data, because the collector does not scan their blocks.
+func (p gcPolicy) limit(live int64) int64 {
+	cached := min(live, p.caches)
+	return min(max(live+(live-cached)/3+cached/8, p.floor), p.ceiling)
+}
 
 // tuneGC applies the policy until stop is called. The GOGC environment variable takes precedence.
 func tuneGC(p gcPolicy) (stop func()) {

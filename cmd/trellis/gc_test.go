@@ -17,7 +17,7 @@ func TestGoMemoryLimit(t *testing.T) {
 		"oversized cache with cgo": {budget: 384, caches: 500, want: 96},
 		"large machine":            {budget: 6000, caches: 2000, inHeap: true, want: 3024},
 		"large machine with cgo":   {budget: 6000, caches: 2000, want: 1024},
-		"large live heap":          {budget: 6000, caches: 2000, inHeap: true, live: 3000, want: 4000},
+		"large live heap":          {budget: 6000, caches: 2000, inHeap: true, live: 3200, want: 3850},
 		"live heap near budget":    {budget: 6000, caches: 2000, inHeap: true, live: 5500, want: 6000},
 	} {
 		policy := newGCPolicy(server.MemoryBudget{Bytes: tc.budget << 20, Explicit: tc.explicit}, tc.caches<<20, tc.inHeap)
