@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/trellisdb/trellis/node/nodetest"
 )
 
 // TestExportFromThePast covers the parts of the archive commands that the runbooks do not use.
@@ -14,6 +16,7 @@ func TestExportFromThePast(t *testing.T) {
 	dir := t.TempDir()
 	const password, secret = "TRELLIS_SUPERUSER_PASSWORD=correct-horse", "TRELLIS_CLUSTER_SECRET=0123456789abcdef0123456789abcdef"
 	url := startServer(t, t.TempDir(), password, secret, "TRELLIS_PARTITIONS=2",
+		"TRELLIS_CLUSTER_ADDR=127.0.0.1:0", "TRELLIS_GOSSIP_ADDR="+nodetest.FreeAddr(t),
 		"TRELLIS_BACKUP_TO="+filepath.Join(dir, "store"), "TRELLIS_BACKUP_LOG_EVERY=1s")
 	runSteps(t, []step{
 		{command: guideSetup},
