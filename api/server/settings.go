@@ -246,7 +246,7 @@ func (c *Settings) check() error {
 	case c.Partitions < 1 || c.Partitions > 1024:
 		return fmt.Errorf("--partitions must be between 1 and 1024 (got %d)", c.Partitions)
 	case c.CacheMB < minCacheMB || c.CacheMB > 1<<20:
-		return fmt.Errorf("--cache-mb must be between %d and 1048576 (got %d)", minCacheMB, c.CacheMB)
+		return fmt.Errorf("--cache-mb must be 0 or between %d and 1048576 (got %d)", minCacheMB, c.CacheMB)
 	case c.MinFreeMB < 64 || c.MinFreeMB > 1<<30:
 		return fmt.Errorf("--min-free-mb must be between 64 and 1073741824 (got %d)", c.MinFreeMB)
 	}
