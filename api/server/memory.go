@@ -13,7 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 )
 
-// referenceBudget is the memory budget, in bytes, for which the sizes in [DefaultConfig] are chosen.
+// referenceBudget is the budget, in bytes, for which the sizes in [DefaultConfig] are chosen.
 const referenceBudget = 1536 << 20
 
 // maxBudget caps the budget from which sizes are derived, so that they stay within the limits of
@@ -63,8 +63,8 @@ func detectMemory(goLimit int64, physical, cgroup memlimit.Provider) MemoryBudge
 }
 
 // scale adjusts a size that was chosen for referenceBudget to this budget. The size shrinks in
-// proportion to the budget, to at least size/maxDivisor. It grows at an eighth of that rate, because
-// additional memory is more useful in the block cache.
+// proportion to the budget, to at least size/maxDivisor. It grows at an eighth of that rate,
+// because additional memory is more useful in the block cache.
 func (b MemoryBudget) scale(size, maxDivisor int64) int64 {
 	factor := float64(min(b.Bytes, maxBudget)) / referenceBudget
 	if factor > 1 {
