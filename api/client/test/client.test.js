@@ -240,13 +240,30 @@ test('uploads, downloads and deletes files', async () => {
   await assert.rejects(items.download('picture'), { code: 'entity_not_found' })
 })
 
+/** Fetches a URL without the client, and retries while its node is down or has no leader. */
+async function fetchText(url) {
+  for (const deadline = Date.now() + 120_000; ;) {
+    try {
+      const response = await fetch(url)
+      assert.notEqual(response.status, 503)
+      return { headers: response.headers, text: await response.text() }
+    } catch (error) {
+      if (Date.now() > deadline) throw error
+      await new Promise((resolve) => setTimeout(resolve, 100))
+    }
+  }
+}
+
 test('signs the file URLs of a list in one request per 100 entities', async () => {
-  const requests = new Set() // A retry has the same URL, so it is not counted.
-  const counting = (url, init) => (url.includes('_fileurls') && requests.add(url), fetch(url, init))
+  const requests = new Set() // A retry has the same query on any node, so it is not counted.
+  const counting = (url, init) => {
+    if (url.includes('_fileurls')) requests.add(new URL(url).search)
+    return fetch(url, init)
+  }
   const docs = connect(undefined, { fetch: counting }).collection('docs')
   const doc = await docs.upload('offer', new File(['%PDF-1.4'], 'Größe.pdf'))
   assert.equal(doc['file-metadata'].filename, 'Größe.pdf')
-  const plain = await fetch(docs.fileUrl(doc, { download: true }))
+  const plain = await fetchText(docs.fileUrl(doc, { download: true }))
   assert.match(plain.headers.get('Content-Disposition'), /^attachment.*Gr%C3%B6%C3%9Fe.pdf$/)
   const ids = ['missing', ...Array(149).fill(doc)]
   const results = await Promise.allSettled(ids.map((id) => docs.signFileUrl(id, { ttl: 600 })))
@@ -254,7 +271,7 @@ test('signs the file URLs of a list in one request per 100 entities', async () =
   assert.ok(results[0].reason instanceof client.NotFoundError)
   const { url, expires } = results[149].value
   assert.ok(expires > Date.now())
-  assert.equal(await (await fetch(url)).text(), '%PDF-1.4')
+  assert.equal((await fetchText(url)).text, '%PDF-1.4')
   await assert.rejects(docs.signFileUrl(doc, { thumb: '9x9' }), client.InvalidError)
   assert.equal((await docs.upload(doc, new Blob(['x'])))['file-metadata'].filename, undefined)
 })
