@@ -45,6 +45,9 @@ type Log struct {
 
 	deleted deletions
 
+	// closing is read-locked by Get. Closing the log locks it permanently.
+	closing sync.RWMutex
+
 	parts struct {
 		sync.RWMutex
 		m map[entity.Partition]*logPart
@@ -89,6 +92,7 @@ func openLog(s *Store, exists bool) (*Log, error) {
 }
 
 func (l *Log) close() error {
+	l.closing.Lock()
 	var err error
 	if l.db != nil {
 		err = l.db.Close()
@@ -389,9 +393,16 @@ func setStable(b *pebble.Batch, p entity.Partition, stable []KV) error {
 }
 
 // Get appends the entry at index to dst. It returns [ErrNoEntry] if the entry does not exist.
+//
+// Get may be called during or after [Store.Close], and then returns an error. hashicorp/raft reads
+// the oldest entry from a metrics goroutine for which its shutdown does not wait.
 func (l *Log) Get(dst []byte, p entity.Partition, index uint64) ([]byte, error) {
+	if !l.closing.TryRLock() {
+		return dst, fmt.Errorf("read log entry %d of partition %d: %w", index, p, pebble.ErrClosed)
+	}
 	var key [13]byte
 	dst, ok, err := get(l.db, dst, entryKey(key[:0], p, index))
+	l.closing.RUnlock()
 	if err != nil {
 		return dst, fmt.Errorf("read log entry %d of partition %d: %w", index, p, l.store.valueError(err))
 	}
