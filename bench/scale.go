@@ -29,6 +29,7 @@ type scaleBench struct {
 	loaders     int
 	timeLimit   time.Duration
 	stepTimeout time.Duration
+	settle      time.Duration
 	replace     bool
 	replaceRate float64
 	svgFile     string
@@ -44,6 +45,7 @@ func (s *scaleBench) flags(f *pflag.FlagSet) {
 	f.IntVar(&s.loaders, "loaders", 4, "number of connections that load entities")
 	f.DurationVar(&s.timeLimit, "time-limit", 0, "stop loading after this time, not counting measurements, and measure the size reached (default: no limit)")
 	f.DurationVar(&s.stepTimeout, "step-timeout", time.Hour, "timeout for each backup, restart, membership change and comparison of replicas")
+	f.DurationVar(&s.settle, "settle", 0, "at the final size, also measure reads after compaction has finished and random gets have warmed the caches for this long")
 	f.BoolVar(&s.replace, "replace", false, "after the last stage, grow to three nodes and replace one of them under load")
 	f.Float64Var(&s.replaceRate, "replace-rate", 200, "requests per second during the replacement")
 	f.StringVar(&s.svgFile, "svg", "", "write plots of throughput and latency by data size to this file")
@@ -95,7 +97,7 @@ func (s *scaleBench) runStages(ctx context.Context) error {
 		loadTime += elapsed
 		stage := report.ScaleStage{Entities: s.items.count, LoadSeconds: elapsed.Seconds(), LoadRate: float64(s.items.count-before) / elapsed.Seconds(),
 			LoadRetries: s.items.retries.Swap(0), DiskBytes: -1, ResidentBytes: -1, PeakBytes: -1, BackupSeconds: -1, BackupBytes: -1, StopSeconds: -1, RestartSeconds: -1}
-		err := s.measureStage(ctx, &stage)
+		err := s.measureStage(ctx, &stage, last && s.settle > 0)
 		s.report.Stages = append(s.report.Stages, stage)
 		if err := errors.Join(err, s.save()); err != nil || last {
 			return err
@@ -118,31 +120,16 @@ func (s *scaleBench) recordFailure(step string, err error) {
 
 // measureStage measures the node at its current size. It returns an error only if the run cannot
 // continue.
-func (s *scaleBench) measureStage(ctx context.Context, stage *report.ScaleStage) error {
-	addr := s.cluster.Addr(0)
+func (s *scaleBench) measureStage(ctx context.Context, stage *report.ScaleStage, settle bool) error {
 	stage.LoadedDiskBytes = s.diskBytes()
-	for _, read := range []struct {
-		name        string
-		connections int
-		request     scaleGenerator
-		row         *report.Row
-	}{
-		{"get", 1, s.items.get, &stage.Get},
-		{"page", 1, s.items.page, &stage.Page},
-		{"query", 1, s.items.query, &stage.Query},
-		{"concurrent get", s.connections[0], s.items.get, &stage.ConcurrentGet},
-	} {
-		row, _, err := measure(ctx, read.name, s.plan(read.connections), s.firstNodeUsage, func(int) (load.Worker, error) {
-			return s.items.worker(addr, read.request), nil
-		})
-		if err != nil {
+	if err := s.measureReads(ctx, &stage.ScaleReads); err != nil {
+		return err
+	}
+	if settle {
+		stage.Settled = new(report.ScaleReads)
+		if err := s.measureSettledReads(ctx, stage.Settled); err != nil {
 			return err
 		}
-		printProgress(row, report.FormatCount(stage.Entities))
-		if len(row.Errors) > 0 {
-			s.recordFailure(read.name, fmt.Errorf("requests failed (%v): %s", row.Errors, row.FirstError))
-		}
-		*read.row = row
 	}
 	if usage := s.firstNodeUsage(); usage != nil {
 		stage.ResidentBytes, stage.PeakBytes = usage[0].ResidentBytes, usage[0].PeakBytes
@@ -151,8 +138,63 @@ func (s *scaleBench) measureStage(ctx context.Context, stage *report.ScaleStage)
 	if err := s.measureRestart(ctx, stage); err != nil {
 		return err
 	}
-	s.recordFailure("count", s.items.checkCount(addr))
+	s.recordFailure("count", s.items.checkCount(s.cluster.Addr(0)))
 	return nil
+}
+
+// readers returns a constructor for workers that send the generator's requests to the first node.
+func (s *scaleBench) readers(request scaleGenerator) func(int) (load.Worker, error) {
+	return func(int) (load.Worker, error) { return s.items.worker(s.cluster.Addr(0), request), nil }
+}
+
+func (s *scaleBench) measureReads(ctx context.Context, reads *report.ScaleReads) error {
+	for _, read := range []struct {
+		name        string
+		connections int
+		request     scaleGenerator
+		row         *report.Row
+	}{
+		{"get", 1, s.items.get, &reads.Get},
+		{"page", 1, s.items.page, &reads.Page},
+		{"query", 1, s.items.query, &reads.Query},
+		{"concurrent get", s.connections[0], s.items.get, &reads.ConcurrentGet},
+	} {
+		row, _, err := measure(ctx, read.name, s.plan(read.connections), s.firstNodeUsage, s.readers(read.request))
+		if err != nil {
+			return err
+		}
+		printProgress(row, report.FormatCount(s.items.count))
+		if len(row.Errors) > 0 {
+			s.recordFailure(read.name, fmt.Errorf("requests failed (%v): %s", row.Errors, row.FirstError))
+		}
+		*read.row = row
+	}
+	return nil
+}
+
+// measureSettledReads waits until the node has stopped writing to disk, warms its caches and
+// measures the reads.
+func (s *scaleBench) measureSettledReads(ctx context.Context, reads *report.ScaleReads) error {
+	const idleBytes = 1 << 20 // an idle node writes less than this between two polls
+	previous := int64(-2 * idleBytes)
+	if err := s.waitFor(ctx, "compaction", min(s.settle, 5*time.Second), func() error {
+		usage := s.firstNodeUsage()
+		if usage == nil {
+			return errors.New("cannot read the node's resource usage")
+		}
+		written := usage[0].WrittenBytes - previous
+		if previous += written; written >= idleBytes {
+			return fmt.Errorf("the node wrote %d bytes since the last poll", written)
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	warmUp := load.Plan{Connections: s.connections[0], Duration: s.settle}
+	if _, _, err := measure(ctx, "warm-up", warmUp, s.firstNodeUsage, s.readers(s.items.get)); err != nil {
+		return err
+	}
+	return s.measureReads(ctx, reads)
 }
 
 // measureBackup takes a backup and deletes it.

@@ -21,9 +21,9 @@ import (
 func TestScaleMeasuresTheSizeReachedAtTheTimeLimit(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "scale")
 	_, err := bench(t, fake.None, "scale", "--time-limit", "1ns", "--loaders", "2", "--connections", "2",
-		"--duration", "50ms", "--warm-up", "0", "--json", file+".json", "--svg", file+".svg")
+		"--duration", "50ms", "--warm-up", "0", "--settle", "20ms", "--json", file+".json", "--svg", file+".svg")
 	// The fake server ignores filters, so any query that is sent fails validation.
-	if err != nil && (!strings.HasPrefix(err.Error(), "query at") || strings.Contains(err.Error(), "\n")) {
+	if err != nil && strings.Count(err.Error(), "query at") != strings.Count(err.Error(), "\n")+1 {
 		t.Fatal(err)
 	}
 	var r report.Scale
@@ -36,8 +36,8 @@ func TestScaleMeasuresTheSizeReachedAtTheTimeLimit(t *testing.T) {
 		t.Fatalf("got %d stages, want 1", len(r.Stages))
 	}
 	stage := r.Stages[0]
-	if stage.Entities != 2*scaleBatchSize || stage.BackupBytes <= 0 || stage.RestartSeconds < 0 {
-		t.Errorf("got %+v, want two batches, a backup and a restart", stage)
+	if stage.Entities != 2*scaleBatchSize || stage.BackupBytes <= 0 || stage.RestartSeconds < 0 || stage.Settled == nil {
+		t.Errorf("got %+v, want two batches, a backup, a restart and settled reads", stage)
 	}
 	if stage.Query.Attempts > 0 && err == nil {
 		t.Error("the command accepted wrong query results")

@@ -34,10 +34,25 @@ type ScaleStage struct {
 	BackupBytes     int64   `json:"backupBytes"`
 	StopSeconds     float64 `json:"stopSeconds"`
 	RestartSeconds  float64 `json:"restartSeconds"` // time from starting the process to the first successful get
-	Get             Row     `json:"get"`
-	Page            Row     `json:"page"`
-	Query           Row     `json:"query"`
-	ConcurrentGet   Row     `json:"concurrentGet"`
+
+	ScaleReads             // immediately after loading
+	Settled    *ScaleReads `json:"settled,omitempty"` // after compaction, with warm caches; nil if not measured
+}
+
+// ScaleReads holds the results of the read workloads at one data size.
+type ScaleReads struct {
+	Get           Row `json:"get"`
+	Page          Row `json:"page"`
+	Query         Row `json:"query"`
+	ConcurrentGet Row `json:"concurrentGet"`
+}
+
+// writeCells writes the last four cells of a table row.
+func (r *ScaleReads) writeCells(b *strings.Builder) {
+	for _, row := range []Row{r.Get, r.Page, r.Query} {
+		fmt.Fprintf(b, " %.0f / %.0f |", row.Latency.P50, row.Latency.P99)
+	}
+	fmt.Fprintf(b, " %.0f |\n", r.ConcurrentGet.Throughput)
 }
 
 // WriteMarkdown writes a table of the stages, followed by the cluster steps and any failures.
@@ -49,10 +64,11 @@ func (s *Scale) WriteMarkdown(w io.Writer) error {
 	for _, st := range s.Stages {
 		fmt.Fprintf(&b, "| %s | %.0f | %s | %s | %s | %s | %s | %s |", FormatCount(st.Entities), st.LoadRate, megabytes(st.DiskBytes), perEntity(st.DiskBytes, st.Entities),
 			megabytes(st.ResidentBytes), formatOptional("%.2f", st.RestartSeconds), formatOptional("%.1f", st.BackupSeconds), megabytes(st.BackupBytes))
-		for _, row := range []Row{st.Get, st.Page, st.Query} {
-			fmt.Fprintf(&b, " %.0f / %.0f |", row.Latency.P50, row.Latency.P99)
+		st.writeCells(&b)
+		if st.Settled != nil {
+			fmt.Fprintf(&b, "| %s, settled |%s", FormatCount(st.Entities), strings.Repeat(" |", 7))
+			st.Settled.writeCells(&b)
 		}
-		fmt.Fprintf(&b, " %.0f |\n", st.ConcurrentGet.Throughput)
 	}
 	b.WriteString("\n")
 	if s.GrowSeconds > 0 {
