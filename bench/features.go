@@ -102,8 +102,7 @@ func (b *featureBench) run(ctx context.Context) error {
 	return b.writeReport(r)
 }
 
-// measureFeature measures a workload once. It returns an empty row if the server does not support
-// the workload, and an error if any response is wrong.
+// measureFeature measures a workload once. It returns an error if any response is wrong.
 func (b *featureBench) measureFeature(ctx context.Context, s *shopBackend, name string, connections int) (report.Row, error) {
 	var worker func(connection int) load.Worker
 	switch name {
@@ -121,9 +120,6 @@ func (b *featureBench) measureFeature(ctx context.Context, s *shopBackend, name 
 		var expected []expectedValues
 		for _, q := range b.shop.queries {
 			requests, expected = append(requests, s.reads(q)[name]), append(expected, b.shop.expected(name, q, s.totalKey))
-		}
-		if requests[0] == nil {
-			return report.Row{}, nil
 		}
 		worker = func(connection int) load.Worker {
 			i := connection * len(requests) / connections

@@ -169,3 +169,8 @@ func jsonNumbers(document []byte, name string) (numbers []float64) {
 		}
 	}
 }
+
+// functionArguments returns the request body for the function workload.
+func (q shopQuery) functionArguments() []byte {
+	return fmt.Appendf(nil, `{"status":%q,"limit":%d}`, shopStatuses[q.status], shopPage)
+}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -44,6 +45,13 @@ var pocketBaseCollections = []string{
 	`{"name":"prices","type":"view",` + pocketBaseShared + `,"viewQuery":"SELECT ('all') AS id, total(price) AS result FROM products"}`,
 }
 
+// pocketBaseHook is the equivalent of [shopModule].
+const pocketBaseHook = `routerAdd('POST', '/orders', (e) => {
+  const { status, limit } = e.requestInfo().body
+  const filter = 'owner = {:owner} && status = {:status}'
+  return e.json(200, $app.findRecordsByFilter('orders', filter, '-number', limit, 0, { owner: e.auth.id, status }))
+}, $apis.requireAuth())`
+
 func pocketBasePath(collection string) string { return "/api/collections/" + collection + "/records" }
 
 // callPocketBase sends one request with a JSON body, and decodes the response into out.
@@ -64,6 +72,10 @@ func callPocketBase(t client.Target, method, path, body string, out any) error {
 // server is ready.
 func (b *featureBench) startPocketBase(ctx context.Context) (addr string, pid int, err error) {
 	dir := filepath.Join(b.scratch, "pocketbase", "data")
+	hooks := filepath.Join(filepath.Dir(dir), "pb_hooks")
+	if err := errors.Join(os.MkdirAll(hooks, 0o700), os.WriteFile(filepath.Join(hooks, "shop.pb.js"), []byte(pocketBaseHook), 0o600)); err != nil {
+		return "", 0, err
+	}
 	if out, err := exec.CommandContext(ctx, b.pocketBase, "superuser", "upsert", pocketBaseAdmin, b.password, "--dir", dir, "--dev=false").CombinedOutput(); err != nil {
 		return "", 0, fmt.Errorf("create superuser: %w: %s", err, out)
 	}
@@ -164,6 +176,7 @@ func pocketBaseReads(user client.Target, q shopQuery) map[string][]byte {
 		"sum-shared":    get("prices", "", "skipTotal=1"),
 		"search":        get("orders", search, "skipTotal=1&sort=-number"),
 		"search-shared": get("products", search, "skipTotal=1&sort=-sku"),
+		"function":      user.Request(http.MethodPost, "/orders", q.functionArguments()),
 	}
 }
 

@@ -20,7 +20,7 @@ export const orders = query({ allow: 'users' }, (ctx, { status, limit }) =>
 var shopSettings = [][2]string{
 	{"products", `{"rules":{"read":"true","create":"true"},"search":["title"]}`},
 	{"orders", `{"search":["title"],"references":{"product":{"collection":"products"}},
-		"indexes":[["owner","status","number desc"]]}`},
+		"indexes":[["owner","status","number desc"],["owner","status","price"]]}`},
 	{"reviews", `{"unique":[["owner","number"]],"schema":{"type":"object","required":["number","stars"],"properties":{
 		"number":{"type":"integer"},"stars":{"type":"integer","minimum":1,"maximum":5},"note":{"type":"string","maxLength":200}}}}`},
 	{"messages", `{"rules":{"read":"true","create":"true"}}`},
@@ -82,6 +82,6 @@ func trellisReads(user client.Target, q shopQuery) map[string][]byte {
 		"sum-shared":    get("products", "select sum(price) as result", ""),
 		"search":        get("orders", search, ""),
 		"search-shared": get("products", search, ""),
-		"function":      user.Request(http.MethodPost, user.Path("_functions", "orders"), fmt.Appendf(nil, `{"status":%q,"limit":%d}`, shopStatuses[q.status], shopPage)),
+		"function":      user.Request(http.MethodPost, user.Path("_functions", "orders"), q.functionArguments()),
 	}
 }
