@@ -138,7 +138,17 @@ func (s *Set) sortEntries() {
 		// favor of the entry that was added first, so that all replicas keep the same entry.
 		return cmp.Or(bytes.Compare(a.Value, b.Value), cmp.Compare(a.start, b.start))
 	})
-	s.entries = slices.CompactFunc(s.entries, func(a, b Entry) bool { return bytes.Equal(a.Key, b.Key) })
+	kept := 0
+	for i := range s.entries {
+		if kept > 0 && bytes.Equal(s.entries[kept-1].Key, s.entries[i].Key) {
+			s.entries[kept-1].repeated = true
+			continue
+		}
+		s.entries[kept] = s.entries[i]
+		kept++
+	}
+	clear(s.entries[kept:])
+	s.entries = s.entries[:kept]
 }
 
 // propertyID returns the ID of the property at path. It returns false if the property must not be
@@ -232,9 +242,11 @@ func (b *builder) addWords(number entity.PropertyID, text string) {
 	}
 }
 
-// flagValues holds every combination of the sort flags. Ordered index entries use one-byte slices
-// of this array as their values.
-var flagValues = [...]byte{0, keys.FlagSmallest, keys.FlagLargest, keys.FlagSmallest | keys.FlagLargest}
+// flagValues holds every combination of the sort flags, each followed by the optional mark. The
+// values of ordered index entries are slices of its elements.
+var flagValues = [...][2]byte{
+	{0, keys.RepeatMark}, {keys.FlagSmallest, keys.RepeatMark}, {keys.FlagLargest, keys.RepeatMark}, {bothFlags, keys.RepeatMark},
+}
 
 // setSortFlags flags the index entries that hold the smallest and the largest value of each
 // property. Queries need the flags because they sort an entity by its smallest value in ascending
@@ -267,7 +279,7 @@ func (b *builder) setSortFlags() {
 			if j == largest {
 				flags |= keys.FlagLargest
 			}
-			s.entries[j].Value = flagValues[flags : flags+1 : flags+1]
+			b.setValue(&s.entries[j], flags)
 		}
 		b.groups = append(b.groups, group{property, s.entries[i:end]})
 		s.uses = append(s.uses, PropertyUse{Property: property, MultiValued: end-i > 1})
@@ -275,10 +287,21 @@ func (b *builder) setSortFlags() {
 	}
 }
 
+// setValue sets the value of an ordered index entry.
+func (b *builder) setValue(e *Entry, flags byte) {
+	e.Value = flagValues[flags][:1:1]
+	if e.repeated && b.plan.MarksRepeats {
+		if _, form := keys.SplitOrdered(e.Key); form[0] == keys.ClassNumber {
+			e.Value = flagValues[flags][:]
+		}
+	}
+}
+
 // component is the encoded value of one of the properties that make up a composite index entry.
 type component struct {
-	encoded []byte
-	flags   byte
+	encoded  []byte
+	flags    byte
+	repeated bool // whether the value's ordered index entry has [keys.RepeatMark]
 }
 
 const bothFlags = keys.FlagSmallest | keys.FlagLargest
@@ -328,7 +351,7 @@ func (b *builder) components(dst []component, key *entity.CompositeKey) []compon
 			if found {
 				for _, e := range b.groups[i].entries {
 					_, form := keys.SplitOrdered(e.Key)
-					dst = append(dst, component{b.withDirection(form, key.Desc), e.Value[0]})
+					dst = append(dst, component{b.withDirection(form, key.Desc), e.Value[0], len(e.Value) > 1})
 				}
 				return dst
 			}
@@ -336,7 +359,7 @@ func (b *builder) components(dst []component, key *entity.CompositeKey) []compon
 	}
 	start := len(b.encodedBuf)
 	b.encodedBuf = keys.AppendValue(b.encodedBuf, &own)
-	return append(dst, component{b.withDirection(b.encodedBuf[start:], key.Desc), bothFlags})
+	return append(dst, component{b.withDirection(b.encodedBuf[start:], key.Desc), bothFlags, false})
 }
 
 // withDirection adapts an encoded value to the given sort direction. For descending order, it
@@ -364,14 +387,18 @@ func (b *builder) combine(c *entity.Composite) {
 		start := len(s.arena)
 		s.arena = keys.AppendComposite(s.arena, b.c.Partition, b.c.App, b.c.ID, c.Number)
 		var flags byte
+		repeated := false
 		for k := range c.Keys {
 			part := &b.parts[k][choice[k]]
 			s.arena = append(s.arena, part.encoded...)
 			flags |= part.flags << (2 * k)
+			repeated = repeated || part.repeated
 		}
 		s.arena = keys.AppendTail(s.arena, b.e.Seq)
 		middle := len(s.arena)
-		s.arena = append(s.arena, flags)
+		if s.arena = append(s.arena, flags); repeated {
+			s.arena = append(s.arena, keys.RepeatMark)
+		}
 		if !b.add(start, middle) {
 			return
 		}

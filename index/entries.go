@@ -47,7 +47,8 @@ type Entry struct {
 	Unique string
 	Text   string
 
-	start uint32 // offset of the key in the set's arena
+	start    uint32 // offset of the key in the set's arena
+	repeated bool   // whether the key was added more than once
 }
 
 // IsExclusive reports whether the entry's key must not be shared with another entity.

@@ -189,17 +189,29 @@ func (a *Aggregation) spend(n int64) error {
 	return nil
 }
 
-// addCount adds n entities to a group without reading them.
-func (a *Aggregation) addCount(cells []cell, n int64, newest uint64) error {
+// groupTotals summarizes entities that belong to the same group.
+type groupTotals struct {
+	count  int64
+	newest uint64   // age of the newest entity; 0 if the group needs no spelling
+	sum    exactSum // numbers of the property that all computed outputs read
+}
+
+// addTotals adds entities to a group without reading them.
+func (a *Aggregation) addTotals(cells []cell, t *groupTotals) error {
 	g, err := a.groupOf(cells)
 	if err != nil {
 		return err
 	}
-	a.matches, g.count, g.newest = a.matches+n, g.count+n, max(g.newest, newest)
+	a.matches, g.count, g.newest = a.matches+t.count, g.count+t.count, max(g.newest, t.newest)
+	for i := range g.accumulators {
+		if err := a.retain(g.accumulators[i].sum.merge(&t.sum, 1), 0); err != nil {
+			return err
+		}
+	}
 	if !a.meter.restricted { // The key limit applies instead.
 		return nil
 	}
-	return a.spend(n)
+	return a.spend(t.count)
 }
 
 // add adds an entity of the given type. age is a positive number that is greater for newer

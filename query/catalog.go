@@ -48,6 +48,11 @@ func (c *catalog) indexed() bool {
 	return c.settings.Plan.Indexes()
 }
 
+// marksRepeats reports whether all entities are indexed with [entity.IndexPlan.MarksRepeats].
+func (c *catalog) marksRepeats() bool {
+	return c.settings.Plan.MarksRepeats && !slices.ContainsFunc(c.settings.Older, func(p entity.IndexPlan) bool { return !p.MarksRepeats })
+}
+
 // property returns the indexes and statistics of a property.
 func (c *catalog) property(name string) *property {
 	if p := c.known[name]; p != nil {

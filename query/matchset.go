@@ -190,7 +190,7 @@ func (s *search) aggregateCollection(a *Aggregation) {
 	}
 	p := s.newPlanner(part)
 	switch {
-	case p == nil || p.countByComposite(a, part) || p.totalByComposite(a, part):
+	case p == nil || p.aggregateByComposite(a, part):
 	case part.rule != nil:
 		p.aggregateReadable(a, part)
 	default:
@@ -222,7 +222,7 @@ func (p *planner) aggregateAll(a *Aggregation) {
 		s.unindexedSeqs, unindexed, set.exact = nil, nil, set.exact && len(unindexed) == 0
 	}
 	switch {
-	case s.err != nil, set.exact && p.countSet(a, set.members):
+	case s.err != nil, set.exact && p.aggregateSet(a, set.members):
 	case set.members == nil:
 		all := s.scan(keys.EntityRange(s.view.Partition(), s.req.App, p.c.c))
 		for ok := all.first(); ok; ok = all.next() {
@@ -259,7 +259,7 @@ func (p *planner) aggregateReadable(a *Aggregation, part *collectionState) {
 	}
 	for at, ok := candidates.seek(0); ok && s.err == nil; at, ok = candidates.seek(at + 1) {
 		if proven && !omitted.contains(at) {
-			s.fail(a.addCount(nil, 1, 0))
+			s.fail(a.addTotals(nil, &groupTotals{count: 1}))
 		} else if e, readable := s.fetchReadable(p.item(at).end); readable {
 			p.addEntity(a, &e, false)
 		}

@@ -107,7 +107,7 @@ func (w *valueWalk) next() (seq entity.Seq, newGroup, ok bool) {
 // load decodes the entry at the iterator's position.
 func (w *valueWalk) load() {
 	value := w.scan.value()
-	if len(value) != 1 {
+	if len(value) == 0 {
 		w.corrupt()
 		return
 	}

@@ -213,6 +213,8 @@ func (m *Machine) applySettings(cmd *command.Command, c *catalog.Collection, nex
 	for _, o := range c.Older {
 		current -= o.Count
 	}
+	// Only protocol 11 makes a collection modeled. The marks alone do not justify a reindex.
+	next.Plan.MarksRepeats = c.Settings.Plan.MarksRepeats || next.Modeled && (changes || current == 0)
 	older := c.Older
 	if changes {
 		if current > 0 {

@@ -137,7 +137,7 @@ func (s *Settings) UseNameKey() {
 	key := []string{"owner", "name"}
 	s.Composites++
 	s.Modeled, s.Model.OrdinaryName, s.Model.Keys = true, true, [][]string{key}
-	s.Plan.OrdinaryName = true
+	s.Plan.OrdinaryName, s.Plan.MarksRepeats = true, true
 	s.Plan.Constraints = []Constraint{{Number: s.Composites, Kind: KeyConstraint, Properties: key, NameKey: true}}
 }
 

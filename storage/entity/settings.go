@@ -121,6 +121,9 @@ type IndexPlan struct {
 	// even if None is set.
 	Constraints  []Constraint
 	OrdinaryName bool // if true, no entries are written for unique properties
+	// MarksRepeats reports whether an index entry is marked if the entity has its number more than
+	// once. Sums can be computed only from such indexes. It requires protocol 11.
+	MarksRepeats bool
 }
 
 // Composite defines an index on several properties. Its Number is never reused within the

@@ -59,6 +59,10 @@ const (
 	FlagLargest
 )
 
+// RepeatMark follows the flags of an ordered or composite index entry if the key contains a number
+// that the entity has more than once, as in [5, 5]. See [entity.IndexPlan.MarksRepeats].
+const RepeatMark byte = 1
+
 func appendProperty(dst []byte, p entity.Partition, app entity.AppID, kind byte, c entity.CollectionID, prop entity.PropertyID) []byte {
 	return binary.BigEndian.AppendUint32(appendCollection(dst, p, app, kind, c), uint32(prop))
 }

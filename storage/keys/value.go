@@ -173,6 +173,26 @@ func stringFormEnd(b []byte, flip byte) int {
 	return -1
 }
 
+// DecodeNumber decodes a value of [ClassNumber], whose length must be the result of [ValueEnd].
+// descending must be true if the value was encoded by [AppendDescending].
+func DecodeNumber(form []byte, descending bool) entity.Number {
+	var flip uint64
+	if descending {
+		flip = math.MaxUint64
+	}
+	bits := binary.BigEndian.Uint64(form[1:]) ^ flip
+	if bits>>63 != 0 {
+		bits &^= 1 << 63
+	} else {
+		bits = ^bits
+	}
+	n := entity.Number{Float: math.Float64frombits(bits)}
+	if len(form) == 11 {
+		n.Rest = int16(binary.BigEndian.Uint16(form[9:]) ^ uint16(flip) ^ 0x8000)
+	}
+	return n
+}
+
 // DecodeValue decodes a value written by [AppendValue] and reports whether its string was
 // truncated. ok is false if the encoding is malformed. Decoding a string allocates.
 func DecodeValue(form []byte) (v entity.Value, truncated, ok bool) {
@@ -181,17 +201,7 @@ func DecodeValue(form []byte) (v entity.Value, truncated, ok bool) {
 	}
 	switch form[0] {
 	case ClassNumber:
-		bits := binary.BigEndian.Uint64(form[1:])
-		if bits>>63 != 0 {
-			bits &^= 1 << 63
-		} else {
-			bits = ^bits
-		}
-		v = entity.Value{Class: entity.NumberClass, Number: entity.Number{Float: math.Float64frombits(bits)}}
-		if len(form) == 11 {
-			v.Number.Rest = int16(binary.BigEndian.Uint16(form[9:]) ^ 0x8000)
-		}
-		return v, false, true
+		return entity.Value{Class: entity.NumberClass, Number: DecodeNumber(form, false)}, false, true
 	case ClassString:
 		head := form[1 : len(form)-2]
 		v = entity.Value{Class: entity.StringClass, String: string(bytes.ReplaceAll(head, []byte{0, escaped}, []byte{0}))}
