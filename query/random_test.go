@@ -324,6 +324,7 @@ func (m generator) changeSettings(k *testCollection) {
 	if m.large && !m.oneIn(4) {
 		plan.Required = []string{"a", "owner", pick(m, "n", "s"), pick(m, "status", "team")}
 	}
+	plan.MarksRepeats = len(plan.Composites) != 1
 	if plan.None {
 		plan.Composites = nil
 	}
