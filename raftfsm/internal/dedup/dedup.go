@@ -6,6 +6,7 @@ package dedup
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -34,8 +35,8 @@ type Window struct {
 	// on all replicas and must never change.
 	MaxRequests int
 
-	epoch  uint64 // epoch of the log entry being applied
-	seen   map[command.RequestID]uint64
+	epoch  uint64          // epoch of the log entry being applied
+	count  int             // total number of requests in all epochs
 	epochs []epochRequests // ordered from oldest to newest
 	// The epochs in [evictFrom, evictTo) have been evicted and must be deleted by the next flush.
 	evictFrom, evictTo uint64
@@ -45,9 +46,11 @@ type Window struct {
 	key     []byte
 }
 
+// epochRequests holds the request IDs of one epoch. Each epoch has its own set, so that an ID is
+// stored only once and eviction frees its memory; a Go map does not shrink when keys are deleted.
 type epochRequests struct {
 	epoch    uint64
-	requests []command.RequestID
+	requests map[command.RequestID]struct{}
 }
 
 type pendingRecord struct {
@@ -64,7 +67,6 @@ func (w *Window) Load(view *storage.View, entries uint64) error {
 		epochLen:    epochLen,
 		keep:        (entries + epochLen - 1) / epochLen,
 		MaxRequests: maxRequests,
-		seen:        make(map[command.RequestID]uint64),
 	}
 	it, err := view.Scan(keys.DedupRange(w.partition, 0, math.MaxUint64))
 	if err != nil {
@@ -85,15 +87,24 @@ func (w *Window) Load(view *storage.View, entries uint64) error {
 }
 
 // Len returns the number of requests in the window.
-func (w *Window) Len() int { return len(w.seen) }
+func (w *Window) Len() int { return w.count }
 
 func (w *Window) note(epoch uint64, request command.RequestID) {
 	if n := len(w.epochs); n == 0 || w.epochs[n-1].epoch != epoch {
-		w.epochs = append(w.epochs, epochRequests{epoch: epoch})
+		w.epochs = append(w.epochs, epochRequests{epoch: epoch, requests: map[command.RequestID]struct{}{}})
 	}
-	last := &w.epochs[len(w.epochs)-1]
-	last.requests = append(last.requests, request)
-	w.seen[request] = epoch
+	w.epochs[len(w.epochs)-1].requests[request] = struct{}{}
+	w.count++
+}
+
+// find returns the epoch in which a request was applied, or false if it is not in the window.
+func (w *Window) find(request command.RequestID) (epoch uint64, ok bool) {
+	for _, e := range w.epochs {
+		if _, ok := e.requests[request]; ok {
+			return e.epoch, true
+		}
+	}
+	return 0, false
 }
 
 // Advance moves the window forward to a log index and evicts requests that are too old.
@@ -102,28 +113,27 @@ func (w *Window) Advance(index uint64) {
 	for len(w.epochs) > 0 {
 		oldest := &w.epochs[0]
 		expired := oldest.epoch+w.keep < w.epoch
-		overfull := len(w.seen) > w.MaxRequests && oldest.epoch < w.epoch
+		overfull := w.count > w.MaxRequests && oldest.epoch < w.epoch
 		if !expired && !overfull {
 			return
 		}
-		for _, request := range oldest.requests {
-			delete(w.seen, request)
-		}
+		w.count -= len(oldest.requests)
 		if w.evictFrom == w.evictTo {
 			w.evictFrom = oldest.epoch
 		}
 		w.evictTo = oldest.epoch + 1
-		w.epochs = append(w.epochs[:0], w.epochs[1:]...)
+		w.epochs = slices.Delete(w.epochs, 0, 1)
 	}
 }
 
 // Contains reports whether a request has been applied and is still in the window.
 func (w *Window) Contains(request command.RequestID) bool {
-	_, ok := w.seen[request]
+	_, ok := w.find(request)
 	return ok
 }
 
 // Remember adds the outcome of a request to the window. The next Flush writes it to the batch.
+// The request must not be in the window yet.
 func (w *Window) Remember(request command.RequestID, rec *command.Record) {
 	start := len(w.arena)
 	w.arena = command.AppendRecord(w.arena, rec)
@@ -155,7 +165,8 @@ func (w *Window) record(b *storage.Batch, request command.RequestID) ([]byte, bo
 			return append([]byte(nil), w.arena[p.start:p.end]...), true, nil
 		}
 	}
-	w.key = keys.AppendDedup(w.key[:0], w.partition, w.seen[request], request)
+	epoch, _ := w.find(request)
+	w.key = keys.AppendDedup(w.key[:0], w.partition, epoch, request)
 	return b.Get(nil, w.key)
 }
 
