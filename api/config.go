@@ -18,6 +18,7 @@ type Config struct {
 	BodyBytes      int   // maximum size of one request body, after decompression
 	BodiesBytes    int64 // total memory for request bodies in flight, divided among clients by package fairshare
 	ResponsesBytes int64 // total memory for responses that clients have not yet read, divided among clients
+	WindowsBytes   int64 // total memory for HTTP/2 flow control windows, divided among clients
 	WorkingBytes   int   // total working memory for processing large bodies; requests wait when it is exhausted
 	// Urgent reports whether the node has high-priority work to do. While it returns true,
 	// CPU-intensive processing of large requests should pause. The field may be nil.
@@ -61,6 +62,7 @@ func DefaultConfig() Config {
 		BodyBytes:      16 << 20,
 		BodiesBytes:    96 << 20,
 		ResponsesBytes: 128 << 20,
+		WindowsBytes:   128 << 20,
 		WorkingBytes:   96 << 20,
 		Connections:    4096,
 		Streams:        12_800, // One application can use at most 4/5 of the streams.
@@ -88,6 +90,7 @@ func (c *Config) validate() error {
 		// half of the total.
 		{"total request body bytes", c.BodiesBytes, 2 * int64(c.BodyBytes)},
 		{"total response bytes", c.ResponsesBytes, 1 << 20},
+		{"total HTTP/2 window bytes", c.WindowsBytes, 2 * connWindow},
 		{"working bytes", int64(c.WorkingBytes), 1 << 20},
 		{"connections", int64(c.Connections), 1},
 		{"streams", int64(c.Streams), 1},

@@ -24,10 +24,9 @@ const (
 	// connection's window, so that a waiting handler does not block the other streams.
 	streamWindow = 256 << 10
 	connWindow   = 1 << 20
-	// freeWindow is the part of connWindow that the connection's slot in Server.open pays for.
+	// freeWindow is the part of connWindow that the connection's slot in Server.open pays for. The
+	// rest is charged to Config.WindowsBytes.
 	freeWindow = 64 << 10
-	// totalWindows is the memory for the rest of all windows, divided among clients.
-	totalWindows = 128 << 20
 
 	// maxRejectedStreams is the maximum number of overload responses in flight, divided among
 	// clients. Further excess streams are reset.
@@ -52,9 +51,9 @@ type http2State struct {
 	drain, stop       func() // close the channels; may be called more than once
 }
 
-func newHTTP2State() *http2State {
+func newHTTP2State(windowsBytes int64) *http2State {
 	h := &http2State{
-		windows: fairshare.NewPool(totalWindows), rejected: fairshare.NewPool(maxRejectedStreams),
+		windows: fairshare.NewPool(windowsBytes), rejected: fairshare.NewPool(maxRejectedStreams),
 		drained: make(chan struct{}), stopping: make(chan struct{}), rejectTimeout: rejectTimeout,
 	}
 	h.drain, h.stop = sync.OnceFunc(func() { close(h.drained) }), sync.OnceFunc(func() { close(h.stopping) })

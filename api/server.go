@@ -83,7 +83,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	s := &Server{cfg: cfg, log: log.With("part", "api"), started: time.Now(), metrics: newServerMetrics(cfg.Metrics)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.open, s.forwarding = fairshare.NewPool(int64(cfg.Connections)), fairshare.NewPool(maxForwarded)
-	s.http2 = newHTTP2State()
+	s.http2 = newHTTP2State(cfg.WindowsBytes)
 	s.limits = wire.Limits{
 		BodyBytes:         cfg.BodyBytes,
 		Timeout:           cfg.RequestTimeout,
@@ -92,8 +92,8 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		GzipFrom:          cfg.GzipFrom,
 		ChunkWriteTimeout: cfg.WriteTimeout,
 		ChunkReadTimeout:  cfg.BodyTimeout,
-		Bodies:            fairshare.NewPool(cfg.BodiesBytes),
-		Responses:         fairshare.NewPool(cfg.ResponsesBytes),
+		Bodies:            fairshare.NewPoolWithMinShare(cfg.BodiesBytes, wire.MinBodyShare),
+		Responses:         fairshare.NewPoolWithMinShare(cfg.ResponsesBytes, wire.MaxResponseBytes),
 		Streams:           fairshare.NewPool(int64(cfg.Streams)),
 		CPU:               wire.NewCPUQueue(2 * cfg.Connections),
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/api/internal/transfer"
+	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/webhooks"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
@@ -60,6 +61,7 @@ type Config struct {
 	Transfer       transfer.Config
 	RequestCounter requests.Config
 	Changes        changes.Config
+	Validation     validation.Config
 	Push           push.Config
 	Webhooks       webhooks.Config
 	Functions      functions.Config
@@ -102,8 +104,8 @@ type Config struct {
 	CheckPush notifications.Push
 
 	ChangesBytes uint64 // approximate size limit of each application's change journal, in bytes
-	// QueryBytes is the total working memory for all queries. It must be more than twice
-	// [query.MaxMemory], because one client can get at most half of it.
+	// QueryBytes is the total working memory for all queries. It must be at least 110 MiB, so that
+	// one client's share exceeds [query.MaxMemory].
 	QueryBytes int64
 
 	// Proposer, if not nil, wraps the cluster.Proposer through which application data is written.
@@ -138,10 +140,11 @@ func DefaultConfig(dir string) Config {
 		Changes:        changes.DefaultConfig(),
 		ChangesBytes:   1 << 30,
 		QueryBytes:     160 << 20,
+		Validation:     validation.DefaultConfig(),
 		Push:           push.DefaultConfig(),
 		Webhooks:       webhooks.Config{Config: egress.DefaultConfig()},
 		Functions:      functions.DefaultConfig(),
-		Sites:          sites.Config{Development: true},
+		Sites:          sites.Config{Development: true, CacheBytes: 32 << 20},
 		Uploads:        assets.DefaultSpoolConfig(filepath.Join(dir, uploadsName)),
 		Thumbnails:     assets.DefaultThumbnailConfig(),
 		CountTimeout:   3 * time.Second,

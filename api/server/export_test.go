@@ -36,3 +36,11 @@ func (i interceptor) Propose(ctx context.Context, app entity.AppID, cmd command.
 	i.before()
 	return i.Proposer.Propose(ctx, app, cmd)
 }
+
+// ScalePools adjusts the pools of a configuration to a memory budget.
+var ScalePools = MemoryBudget.scalePools
+
+// TakeQueryMemory reserves working memory for a query, and reports whether it succeeded.
+func (s *Server) TakeQueryMemory(ctx context.Context, bytes int) bool {
+	return queryMemory{s.queryMemory}.Take(ctx, entity.FirstApp, bytes)
+}

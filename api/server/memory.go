@@ -10,6 +10,9 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
+	"github.com/trellisdb/trellis/api/internal/changes"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
 )
 
@@ -108,15 +111,29 @@ func (c *Settings) StorageMemory() int64 {
 	return sc.PebbleBytes()
 }
 
-// scalePools adjusts the memory pools that have no setting to the budget. Those with a divisor of 1
-// do not shrink, because one client's share must still hold the largest allowed operation.
+// scalePools adjusts the pools and caches that have no setting to the budget.
 func (b MemoryBudget) scalePools(sc *Config) {
-	sc.API.BodiesBytes = b.scale(sc.API.BodiesBytes, 1)
+	// These pools reject an operation that exceeds its client's share, so they must stay large
+	// enough for the largest allowed operation and for other clients.
+	scalePool := func(size *int64, minShare int64) {
+		*size = max(b.scale(*size, 4), fairshare.MinPoolSize(minShare))
+	}
+	scalePool(&sc.API.BodiesBytes, wire.MinBodyShare)
+	scalePool(&sc.API.ResponsesBytes, wire.MaxResponseBytes)
+	scalePool(&sc.QueryBytes, minQueryShare)
+	scalePool(&sc.Changes.MessageBytes, changes.MinMessageShare)
+	scalePool(&sc.Changes.ConditionBytes, changes.MinConditionShare)
+
+	// These queues admit an operation of any size, but it then delays or displaces others.
 	sc.API.WorkingBytes = int(b.scale(int64(sc.API.WorkingBytes), 2))
-	sc.API.ResponsesBytes = b.scale(sc.API.ResponsesBytes, 1)
-	sc.QueryBytes = b.scale(sc.QueryBytes, 1)
-	sc.Changes.MessageBytes = b.scale(sc.Changes.MessageBytes, 1)
-	sc.Changes.ConditionBytes = b.scale(sc.Changes.ConditionBytes, 1)
+	sc.Validation.WorkingBytes = int(b.scale(int64(sc.Validation.WorkingBytes), 2))
+	// The write queue only shrinks, because a longer one would add latency but no throughput.
+	sc.Node.QueueBytes = min(sc.Node.QueueBytes, int(b.scale(int64(sc.Node.QueueBytes), 2)))
+
+	sc.API.WindowsBytes = b.scale(sc.API.WindowsBytes, 4)
+	sc.Validation.CacheBytes = int(b.scale(int64(sc.Validation.CacheBytes), 4))
+	sc.Sites.CacheBytes = b.scale(sc.Sites.CacheBytes, 4)
+	sc.Directory.CacheEntries = int(b.scale(int64(sc.Directory.CacheEntries), 4))
 }
 
 // logMemory logs the memory budget and the sizes that result from it.

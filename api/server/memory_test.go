@@ -4,13 +4,18 @@ import (
 	"errors"
 	"log/slog"
 	"math"
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
+	"github.com/trellisdb/trellis/api/internal/changes"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestDetectMemory(t *testing.T) {
@@ -54,8 +59,8 @@ func configFor(t *testing.T, settings Settings, budgetMB int64) (Config, string)
 func TestSizesFollowTheMemoryBudget(t *testing.T) {
 	type sizes struct{ cache, memtable, rows, bodies, responses, queries, functions, thumbnails int64 }
 	for budgetMB, want := range map[int64]sizes{
-		0:       {8, 16, 4, 96, 128, 160, 128, 128},
-		384:     {32, 16, 4, 96, 128, 160, 128, 128},
+		0:       {8, 16, 4, 66, 88, 110, 128, 128},
+		384:     {32, 16, 4, 66, 88, 110, 128, 128},
 		1536:    {128, 64, 16, 96, 128, 160, 512, 512},
 		6144:    {1049, 64, 22, 132, 176, 220, 704, 704},
 		24576:   {4736, 64, 46, 276, 368, 460, 1472, 1472},
@@ -68,9 +73,47 @@ func TestSizesFollowTheMemoryBudget(t *testing.T) {
 		if got != want {
 			t.Errorf("budget of %d MiB: got %+v, want %+v", budgetMB, got, want)
 		}
-		if cfg.QueryBytes <= 2*query.MaxMemory || cfg.API.BodiesBytes < 2*int64(cfg.API.BodyBytes) || cfg.API.ResponsesBytes < 2*wire.MaxResponseBytes {
-			t.Errorf("budget of %d MiB: a client's share cannot hold the largest query, body or response", budgetMB)
+	}
+}
+
+func TestInternalLimitsFollowTheMemoryBudget(t *testing.T) {
+	for budgetMB, want := range map[int64][]int{
+		384:  {110, 66, 32, 48, 64, 16, 8, 32, 2500},
+		1536: {160, 96, 128, 96, 128, 64, 32, 64, 10_000},
+		6144: {220, 132, 176, 132, 176, 88, 44, 64, 13_750},
+	} {
+		c, _ := configFor(t, DefaultSettings(), budgetMB)
+		got := []int{int(c.Changes.MessageBytes >> 20), int(c.Changes.ConditionBytes >> 20), int(c.API.WindowsBytes >> 20),
+			c.API.WorkingBytes >> 20, c.Validation.WorkingBytes >> 20, c.Validation.CacheBytes >> 20,
+			int(c.Sites.CacheBytes >> 20), c.Node.QueueBytes >> 20, c.Directory.CacheEntries}
+		if !slices.Equal(got, want) {
+			t.Errorf("budget of %d MiB: got %v, want %v", budgetMB, got, want)
 		}
+	}
+}
+
+func TestSmallBudgetKeepsTheShareOfOneClient(t *testing.T) {
+	small, _ := configFor(t, DefaultSettings(), 384)
+	reference := DefaultConfig("")
+	first := fairshare.Address(netip.MustParseAddr("10.0.0.1")).In(entity.FirstApp)
+	second := fairshare.Address(netip.MustParseAddr("10.0.0.2")).In(entity.FirstApp)
+	for name, tc := range map[string]struct{ size, minShare, reference int64 }{
+		"bodies":     {small.API.BodiesBytes, wire.MinBodyShare, reference.API.BodiesBytes},
+		"responses":  {small.API.ResponsesBytes, wire.MaxResponseBytes, reference.API.ResponsesBytes},
+		"queries":    {small.QueryBytes, minQueryShare, reference.QueryBytes},
+		"messages":   {small.Changes.MessageBytes, changes.MinMessageShare, reference.Changes.MessageBytes},
+		"conditions": {small.Changes.ConditionBytes, changes.MinConditionShare, reference.Changes.ConditionBytes},
+	} {
+		p := fairshare.NewPoolWithMinShare(tc.size, tc.minShare)
+		if !p.Take(first, tc.reference/2) || p.Take(first, 1) {
+			t.Errorf("%s: a client's share differs from its share under the reference budget", name)
+		}
+		if !p.Take(second, 3<<20) {
+			t.Errorf("%s: another client of the application was rejected", name)
+		}
+	}
+	if minQueryShare <= query.MaxMemory {
+		t.Error("a client's share cannot hold the largest query")
 	}
 }
 

@@ -46,6 +46,10 @@ func (t queryScheduler) Leave(ctx context.Context, app entity.AppID) {
 	t.queue.Leave(clientOf(ctx, app), 1)
 }
 
+// minQueryShare is the query memory that one client can reserve, in bytes. It exceeds the limit of
+// one query, so that the largest query does not have to wait until no other query is running.
+const minQueryShare = 80 << 20
+
 // queryMemory shares query working memory fairly between client addresses and applications. It
 // implements query.Memory.
 type queryMemory struct{ pool *fairshare.Pool }

@@ -177,7 +177,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.validator = validation.NewValidator(reg)
+	s.validator = validation.NewValidator(cfg.Validation, reg)
 	s.validator.GiveWayTo(cfg.API.Urgent)
 	proposer := validation.NewProposer(s.Node, s.validator, s.Node.LivePeers)
 	data := dataNode{s.Node, proposer}
@@ -203,7 +203,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
 	scheduler.queue.GiveWayTo(cfg.API.Urgent)
-	s.queryMemory = fairshare.NewPool(cfg.QueryBytes)
+	s.queryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare)
 	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.queryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
 	queries := query.New(cfg.Query)

@@ -334,9 +334,9 @@ func (c *Settings) Config(log *slog.Logger) (sc Config, err error) {
 	c.logIneffectiveSettings(log)
 	c.logMemory(log)
 	sc = DefaultConfig(c.DataDir)
-	c.memory.scalePools(&sc)
 	sc.Addr, sc.MetricsAddr, sc.Log = c.HTTPAddr, c.Metrics, log
 	sc.Node, sc.RequirePartitions = c.node(), c.explicit["partitions"]
+	c.memory.scalePools(&sc)
 	sc.Accounts.FirstRegistration = c.firstRegistration
 	sc.API.BaseURL, sc.API.Origins, sc.API.Version = c.BaseURL, c.Origins, Version
 	sc.API.LogRequests, sc.API.Portal = c.Requests, c.Portal

@@ -50,10 +50,16 @@ type Config struct {
 	MaxRecords int // maximum number of journal records read in one scan
 
 	// These memory limits apply to all clients combined. A single client may use at most half of
-	// each limit.
+	// each limit, or [MinMessageShare] and [MinConditionShare] if those are larger.
 	MessageBytes   int64 // memory for messages that are being built or sent, in bytes
 	ConditionBytes int64 // memory for parsed and compiled conditions, in bytes
 }
+
+// The memory that one client must be able to reserve for its largest feed, in bytes.
+const (
+	MinMessageShare   = 80 << 20
+	MinConditionShare = 48 << 20
+)
 
 // DefaultConfig returns the default configuration for live queries.
 func DefaultConfig() Config {
@@ -142,7 +148,9 @@ const (
 // New returns the live query handlers. The caller must call [Handlers.Close] to stop them.
 func New(cfg Config, parts Parts) *Handlers {
 	h := &Handlers{
-		Parts: parts, cfg: cfg, messages: fairshare.NewPool(cfg.MessageBytes), conditions: fairshare.NewPool(cfg.ConditionBytes),
+		Parts: parts, cfg: cfg,
+		messages:     fairshare.NewPoolWithMinShare(cfg.MessageBytes, MinMessageShare),
+		conditions:   fairshare.NewPoolWithMinShare(cfg.ConditionBytes, MinConditionShare),
 		catchUpQueue: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
 		authorizing:  fairshare.NewQueue(2*fairshare.NumCPU, math.MaxInt32),
 		counts:       newCounts(parts.Metrics),

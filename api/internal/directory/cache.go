@@ -6,13 +6,13 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 )
 
-// maxCacheWeight limits the total weight of a cache's entries. A weight approximates an entry's
-// memory use, in the units that auth.Size returns.
-const maxCacheWeight = 500_000
+// weightPerEntry limits the total weight of a cache, relative to its maximum number of entries. A
+// weight approximates an entry's memory use, in the units that auth.Size returns.
+const weightPerEntry = 50
 
 // weightOf returns the cache weight of an entry that holds the given number of bytes of
-// variable-length data. Weights are scaled so that a full cache holds about 32 MB. Entries smaller
-// than 1 KiB have zero weight and do not count toward the weight limit.
+// variable-length data. Weights are scaled so that a cache for 10,000 entries holds about 32 MB.
+// Entries smaller than 1 KiB have zero weight and do not count toward the weight limit.
 func weightOf(bytes int) int { return bytes >> 10 * 16 }
 
 // principalWeight returns the cache weight of a principal. The weight depends on the principal's
@@ -70,7 +70,7 @@ func (c *cache[K, V]) putWeighted(k K, v V, version uint64, weight int) {
 	delete(c.mu.entries, k)
 	for victim, e := range c.mu.entries {
 		full := len(c.mu.entries) >= c.max
-		if !full && c.mu.weight <= maxCacheWeight {
+		if !full && c.mu.weight <= c.max*weightPerEntry {
 			break
 		}
 		if full || e.weight > 0 {

@@ -3,6 +3,7 @@ package directory
 import "testing"
 
 func TestCacheIsLimitedByWeight(t *testing.T) {
+	const maxCacheWeight = 100 * weightPerEntry
 	c := newCache[int, int](100)
 	c.put(-1, 0, 0)
 	for i := range 50 {

@@ -33,7 +33,7 @@ type Cluster interface {
 // Config configures a [Directory]. Only CacheEntries is required.
 type Config struct {
 	TestUsername string // username of the administrator account that is reserved for testing; empty if there is none
-	CacheEntries int    // maximum number of entries in each cache
+	CacheEntries int    // maximum number of entries in each cache; also limits their total size
 	// Warn, if not nil, reports that an application's default role grants unrestricted access to
 	// every user. It is called at most once per application, when one of the application's users
 	// makes a request. It is not called for applications that are intentionally unrestricted.

@@ -170,3 +170,35 @@ func TestStrictLimitsLeaveSlotsForOthers(t *testing.T) {
 		}
 	})
 }
+
+func TestMinShareLeavesCapacityForOtherClients(t *testing.T) {
+	const minShare = 800
+	fill := func(p *fairshare.Pool, client func(int) fairshare.Client) int64 {
+		for i := range 2 * minShare {
+			p.Take(client(i%500), 1)
+		}
+		return p.Used()
+	}
+	for _, attack := range attacks {
+		smallest := fairshare.MinPoolSize(minShare)
+		p := fairshare.NewPoolWithMinShare(smallest, minShare)
+		if got := fill(p, attack.client); got < minShare || got > smallest*4/5 {
+			t.Errorf("%s: took %d of %d units", attack.name, got, smallest)
+		}
+		if !p.Take(appClient(900, 900), smallest/10) {
+			t.Errorf("%s: an unrelated client was rejected", attack.name)
+		}
+		p.Release(appClient(900, 900), smallest/10)
+		for _, victim := range attack.victims {
+			if !p.Take(victim, smallest/100) {
+				t.Errorf("%s: client %v was rejected", attack.name, victim)
+			}
+		}
+		for _, size := range []int64{smallest - 1, 2 * minShare} {
+			got := fill(fairshare.NewPoolWithMinShare(size, minShare), attack.client)
+			if want := fill(fairshare.NewPool(size), attack.client); got != want {
+				t.Errorf("%s: took %d of %d units, want %d as in a plain pool", attack.name, got, size, want)
+			}
+		}
+	}
+}

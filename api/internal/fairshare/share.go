@@ -87,7 +87,8 @@ func ID(id entity.ID) Client { return Client{kind: byID, id: id} }
 // Pool is a fixed quantity of a resource that is shared fairly among clients. It is safe for
 // concurrent use.
 type Pool struct {
-	size int64
+	size     int64
+	minShare int64 // total usage up to which Take ignores the shares; see NewPoolWithMinShare
 
 	mu     sync.Mutex
 	used   int64
@@ -104,20 +105,37 @@ func NewPool(size int64) *Pool {
 	return &Pool{size: size, usedBy: map[Client]int64{}, byAddressAndApp: map[Client]int64{}, byAddress: map[Client]int64{}, byApp: map[entity.AppID]int64{}}
 }
 
+// NewPoolWithMinShare returns a pool of size units in which [Pool.Take] always succeeds while the
+// total usage stays within minShare. One client can therefore run an operation of that size even if
+// it needs more than half of the pool. minShare has no effect if it is at most half of size, and is
+// ignored if size is below [MinPoolSize], because too little would remain for other clients.
+func NewPoolWithMinShare(size, minShare int64) *Pool {
+	p := NewPool(size)
+	if size >= MinPoolSize(minShare) {
+		p.minShare = minShare
+	}
+	return p
+}
+
+// MinPoolSize returns the size of the smallest pool that grants minShare units to one client. The
+// rest must exceed a quarter of minShare, because [Pool.load] charges that much to the other
+// clients of the same application.
+func MinPoolSize(minShare int64) int64 { return minShare + minShare*3/8 }
+
 // Take acquires n units for client h and reports whether the client's share allowed it. If Take
 // returns true, the caller must return the units with [Pool.Release].
-func (p *Pool) Take(h Client, n int64) bool { return p.take(h, n, 1) }
+func (p *Pool) Take(h Client, n int64) bool { return p.take(h, n, 1, p.minShare) }
 
 // TakeSpare is like [Pool.Take], but lets a client use only about an eighth of the free units. It
 // is intended for optional allocations, and leaves most of the client's share available for
 // required ones.
-func (p *Pool) TakeSpare(h Client, n int64) bool { return p.take(h, n, 8) }
+func (p *Pool) TakeSpare(h Client, n int64) bool { return p.take(h, n, 8, 0) }
 
-func (p *Pool) take(h Client, n, factor int64) bool {
+func (p *Pool) take(h Client, n, factor, minShare int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	left := p.size - p.used - n
-	if left < 0 || h != (Client{}) && factor*p.load(h, n) > left {
+	if left < 0 || h != (Client{}) && p.used+n > minShare && factor*p.load(h, n) > left {
 		return false
 	}
 	p.add(h, n)

@@ -17,7 +17,6 @@ import (
 const (
 	maxFiles         = 10_000  // files in one release
 	maxManifestBytes = 1 << 20 // encoded size of a manifest
-	maxCacheBytes    = 32 << 20
 	// fileOverhead is the approximate memory that a cached file needs in addition to its encoding.
 	fileOverhead = 128
 )
@@ -72,15 +71,16 @@ func decodeManifest(raw []byte, contentSize int64) (*manifest, error) {
 
 // manifestCache holds the most recently used manifests, by the IDs of their blobs.
 type manifestCache struct {
-	mu struct {
+	maxBytes int64
+	mu       struct {
 		sync.Mutex
 		entries *simplelru.LRU[entity.ID, *manifest]
 		bytes   int64
 	}
 }
 
-func newManifestCache() *manifestCache {
-	c := new(manifestCache)
+func newManifestCache(maxBytes int64) *manifestCache {
+	c := &manifestCache{maxBytes: maxBytes}
 	// NewLRU fails only if the size is not positive.
 	c.mu.entries, _ = simplelru.NewLRU(math.MaxInt, func(_ entity.ID, m *manifest) { c.mu.bytes -= m.weight })
 	return c
@@ -103,7 +103,7 @@ func (c *manifestCache) add(blob entity.ID, m *manifest) {
 	defer c.mu.Unlock()
 	c.mu.entries.Remove(blob)
 	c.mu.entries.Add(blob, m)
-	for c.mu.bytes += m.weight; c.mu.bytes > maxCacheBytes; {
+	for c.mu.bytes += m.weight; c.mu.bytes > c.maxBytes; {
 		c.mu.entries.RemoveOldest()
 	}
 }

@@ -25,6 +25,8 @@ type Config struct {
 	BaseURL string
 	// Development enables serving each site to local clients on APP.ORG.localhost.
 	Development bool
+	// CacheBytes is the size of the cache of manifests. Zero disables the cache.
+	CacheBytes int64
 }
 
 // Cluster is the subset of a node's methods that a [Service] uses.
@@ -67,14 +69,14 @@ type Service struct {
 // New returns a Service.
 func New(cfg Config, parts Parts) *Service {
 	s := &Service{
-		parts: parts, development: cfg.Development, baseURL: cfg.BaseURL, apiNames: make(map[string]bool), manifests: newManifestCache(),
+		parts: parts, development: cfg.Development, baseURL: cfg.BaseURL, apiNames: make(map[string]bool), manifests: newManifestCache(cfg.CacheBytes),
 		local:       entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}),
 		deployments: metrics.Counter(parts.Metrics, "trellis_site_deployments_total", "Total number of site releases that were deployed through this node."),
 	}
 	for _, name := range cfg.APINames {
 		s.apiNames[string(normalizeHost([]byte(name)))] = true
 	}
-	metrics.GaugeFunc(parts.Metrics, "trellis_site_manifest_cache_bytes", "Memory used by the cached file lists of site releases, in bytes. The limit is 32 MiB.", s.manifests.size)
+	metrics.GaugeFunc(parts.Metrics, "trellis_site_manifest_cache_bytes", "Memory used by the cached file lists of site releases, in bytes.", s.manifests.size)
 	return s
 }
 

@@ -29,7 +29,7 @@ func batchesOf(t *testing.T, text string, source transfer.Source, part transfer.
 		applySettings: func(*transfer.Application) error { return nil }, checkRules: func(*entity.RowRules) error { return nil },
 		checkGrant: func(string, []string) error { return nil }, closeRoles: func() error { return nil },
 		checkSchema: func(typ *schema.Type, text json.RawMessage) (*string, error) {
-			return validation.NewValidator(nil).ParseSchema(t.Context(), typ, text)
+			return validation.NewValidator(validation.DefaultConfig(), nil).ParseSchema(t.Context(), typ, text)
 		}}
 	begin := func(at checkpoint) *planner {
 		return &planner{r: transfer.Resume(strings.NewReader(text[at.Position.Offset:]), at.Position), o: o, at: at}

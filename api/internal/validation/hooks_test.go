@@ -69,7 +69,7 @@ func newHookedApp(t *testing.T, hook func(v *command.HookVersion) (HookResult, e
 		t.Fatal(err)
 	}
 	a := &hookedApp{machine: machine, hook: hook}
-	a.Proposer = NewProposer(machineOf{a}, NewValidator(nil), peers(0))
+	a.Proposer = NewProposer(machineOf{a}, NewValidator(DefaultConfig(), nil), peers(0))
 	a.SetHooks(a)
 	a.deploy()
 	return a

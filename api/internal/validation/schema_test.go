@@ -67,7 +67,7 @@ func allocatedBy(f func()) uint64 {
 func TestReasonNamesTheProperty(t *testing.T) {
 	const text = `{"type":"object","required":["price"],"additionalProperties":false,"properties":{"tags":{"uniqueItems":true,"contains":{},"maxContains":3},
 		"price":{"type":"number","minimum":0},"mail":{"type":"string","format":"email"},"size":{"properties":{"w":{"type":"integer"}}},"code":{"pattern":"^[A-Z]+$"},"name":{}}}`
-	v := NewValidator(nil)
+	v := NewValidator(DefaultConfig(), nil)
 	for entity, want := range map[string]string{
 		`{"price":2.5,"name":"x","file-metadata":{"content-length":3}}`: "",
 		`{"name":"x"}`:                   "missing property 'price'",
@@ -123,7 +123,7 @@ func TestCostlyOrInvalidSchemasAreRejected(t *testing.T) {
 		"too long":                 `{"title":"` + long + long + long + `"}`,
 	} {
 		var err error
-		allocated := allocatedBy(func() { err = declare(NewValidator(nil), text) })
+		allocated := allocatedBy(func() { err = declare(NewValidator(DefaultConfig(), nil), text) })
 		if !fault.Is(err, fault.IllegalArgument) || allocated > 64<<20 {
 			t.Errorf("%s: allocated %d bytes, error %v", name, allocated, err)
 		}
@@ -133,7 +133,7 @@ func TestCostlyOrInvalidSchemasAreRejected(t *testing.T) {
 func TestLargeOrdinarySchemaIsAccepted(t *testing.T) {
 	text := `{"$id":"https://example.com/item","$defs":{` + list(200, `"t§":{"type":"object","properties":{"id":{"type":"string"},"size":{"enum":[1,2]}}}`) +
 		`},"properties":{` + list(200, `"r§":{"$ref":"#/$defs/t§"}`) + `,` + list(900, `"property§":{"type":"string","maxLength":9}`) + `}}`
-	if err := declare(NewValidator(nil), text); err != nil {
+	if err := declare(NewValidator(DefaultConfig(), nil), text); err != nil {
 		t.Error(err)
 	}
 }
@@ -142,7 +142,7 @@ func TestLargeOrdinarySchemaIsAccepted(t *testing.T) {
 // reference resolves to the schema itself and $id appears only in data.
 func TestRelativeAddressesResolve(t *testing.T) {
 	const self = `"properties":{"a":{"$ref":"defs.json#/$defs/a"}},"$defs":{"a":{"type":"string"}}`
-	v := NewValidator(nil)
+	v := NewValidator(DefaultConfig(), nil)
 	for _, text := range []string{
 		`{` + self + `,"examples":[{"$id":"1"}]}`,
 		`{` + self + `,"default":{"$id":"1"}}`,
@@ -163,7 +163,7 @@ func TestRelativeAddressesResolve(t *testing.T) {
 }
 
 func TestUnsupportedStoredSchemaRejectsEntities(t *testing.T) {
-	if got := validate(t, NewValidator(nil), `{"allOf":[`+list(20_000, `{}`)+`]}`, `{}`); !strings.Contains(got, "must be replaced: schema is too complex") {
+	if got := validate(t, NewValidator(DefaultConfig(), nil), `{"allOf":[`+list(20_000, `{}`)+`]}`, `{}`); !strings.Contains(got, "must be replaced: schema is too complex") {
 		t.Errorf("got %q", got)
 	}
 }
@@ -188,7 +188,7 @@ func TestValidationIsBounded(t *testing.T) {
 		"regex format":     {of(`{"format":"regex"}`), `{"a":"` + strings.Repeat(`\\pL`, 15_000) + `"}`, tooCostly},
 		"nested marks":     {of(strings.Repeat(`{"unevaluatedItems":true,"allOf":[`, 40) + `{}` + strings.Repeat(`]}`, 40)), zeros, tooCostly},
 	} {
-		v := NewValidator(nil)
+		v := NewValidator(DefaultConfig(), nil)
 		v.entitySteps = 3_000_000
 		if err := declare(v, c.schema); err != nil {
 			t.Fatalf("%s: %v", name, err)
@@ -205,7 +205,7 @@ func TestValidationIsBounded(t *testing.T) {
 }
 
 func TestCacheIsLimitedByBytes(t *testing.T) {
-	v := NewValidator(nil)
+	v := NewValidator(DefaultConfig(), nil)
 	v.cacheLimit = 100_000
 	for i := range 50 {
 		if err := declare(v, fmt.Sprintf(`{"title":"%d%s"}`, i, strings.Repeat("x", 1_000))); err != nil {
@@ -224,7 +224,7 @@ func from(ctx context.Context, client byte) context.Context {
 // TestSlowValidationsYieldAndCancel runs validations that never finish on their own. It passes only
 // if they yield to another client and stop when they are canceled.
 func TestSlowValidationsYieldAndCancel(t *testing.T) {
-	v := NewValidator(nil)
+	v := NewValidator(DefaultConfig(), nil)
 	v.short, v.long = fairshare.NewQueue(1, maxWaiting), fairshare.NewQueue(1, maxWaiting)
 	v.cpu, v.entitySteps = fairshare.NewQueue(1, maxWaiting), 1<<60
 	text := fanOut("allOf", 10, `{"pattern":"[ab]{400}c|a$"}`)
@@ -259,16 +259,16 @@ func TestSlowValidationsYieldAndCancel(t *testing.T) {
 func TestOnlyLargeValidationsWaitForMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const text = `{"required":["a"]}`
-		v := NewValidator(nil)
+		v := NewValidator(DefaultConfig(), nil)
 		validate(t, v, text, `{}`)
-		v.short.Enter(t.Context(), fairshare.Client{}, shortTotal/memoryUnit)
+		v.short.Enter(t.Context(), fairshare.Client{}, DefaultConfig().WorkingBytes/4/memoryUnit)
 		validate(t, v, text, `{"a":1}`)
 		done := make(chan string, 1)
 		go func() { done <- validate(t, v, text, `{"a":"`+strings.Repeat("x", freeMemory)+`"}`) }()
 		if synctest.Wait(); len(done) > 0 {
 			t.Error("a large entity was validated without a reservation")
 		}
-		v.short.Leave(fairshare.Client{}, shortTotal/memoryUnit)
+		v.short.Leave(fairshare.Client{}, DefaultConfig().WorkingBytes/4/memoryUnit)
 		<-done
 	})
 }
@@ -363,7 +363,7 @@ func compareGenerated(t *testing.T, v *Validator, seed uint64) (compared int) {
 }
 
 func TestEvaluatorAgreesWithLibrary(t *testing.T) {
-	v, compared := NewValidator(nil), 0
+	v, compared := NewValidator(DefaultConfig(), nil), 0
 	for seed := range uint64(500) {
 		compared += compareGenerated(t, v, seed)
 	}
@@ -374,7 +374,7 @@ func TestEvaluatorAgreesWithLibrary(t *testing.T) {
 
 func FuzzGeneratedSchema(f *testing.F) {
 	f.Add(uint64(0))
-	v := NewValidator(nil)
+	v := NewValidator(DefaultConfig(), nil)
 	f.Fuzz(func(t *testing.T, seed uint64) { compareGenerated(t, v, seed) })
 }
 
@@ -382,7 +382,7 @@ func FuzzSchema(f *testing.F) {
 	f.Add([]byte(`{"type":"object","properties":{"a":{"type":"string","pattern":"^a"}}}`), []byte(`{"a":"b"}`))
 	f.Add([]byte(`{"allOf":[{"$ref":"#/$defs/a"}],"$defs":{"a":{"not":{}}}}`), []byte(`{"a":[1,{"b":null}]}`))
 	f.Add([]byte(`{"$dynamicRef":"#a","unevaluatedProperties":false}`), []byte(`{}`))
-	v := NewValidator(nil)
+	v := NewValidator(DefaultConfig(), nil)
 	f.Fuzz(func(t *testing.T, schema, entity []byte) {
 		validate(t, v, string(schema), string(entity))
 		compareWithLibrary(t, v, string(schema), string(entity))

@@ -41,15 +41,21 @@ const (
 
 // Memory limits, in bytes.
 const (
-	// shortTotal and longTotal are soft limits: the last session to be admitted may push memory use
-	// above them.
-	shortTotal  = 32 << 20  // total memory for all short-running sessions
-	longTotal   = 96 << 20  // total memory for all long-running sessions
 	shortMemory = 6 << 20   // sessions that need more memory than this are treated as long-running
 	memoryUnit  = 256 << 10 // granularity of reservations
 	freeMemory  = 64 << 10  // memory that a session may use without a reservation
-	cacheMemory = 64 << 20  // size of the cache of compiled schemas
 )
+
+// Config holds the memory limits of a [Validator], in bytes. All fields are required.
+type Config struct {
+	// WorkingBytes is the total memory for sessions, a quarter of which is for short-running ones.
+	// It is a soft limit: the last session to be admitted may push memory use above it.
+	WorkingBytes int
+	CacheBytes   int // size of the cache of compiled schemas
+}
+
+// DefaultConfig returns the default memory limits.
+func DefaultConfig() Config { return Config{WorkingBytes: 128 << 20, CacheBytes: 64 << 20} }
 
 // maxWaiting is the maximum number of waiters in each queue. It is deliberately high, because the
 // connection limit already bounds the number of waiters.
@@ -72,7 +78,7 @@ type Validator struct {
 	cpu         *fairshare.Queue // CPU slots, each held for one time slice
 	compiling   *fairshare.Queue // allows only one long compilation at a time
 
-	entitySteps, cacheLimit int // step limit per entity and cache size in bytes; only tests change the defaults
+	entitySteps, cacheLimit int // step limit per entity and cache size in bytes
 
 	steps, tooCostly, conflicts prometheus.Counter
 
@@ -90,13 +96,14 @@ func (v *Validator) GiveWayTo(urgent func() bool) { v.cpu.GiveWayTo(urgent) }
 
 // NewValidator returns a validator that uses at most half of the CPUs, but at least one. It
 // registers its metrics with reg, which may be nil.
-func NewValidator(reg prometheus.Registerer) *Validator {
+func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
+	shortTotal, longTotal := cfg.WorkingBytes/4, cfg.WorkingBytes/4*3
 	v := &Validator{
 		short:       fairshare.NewQueue(shortTotal/memoryUnit, maxWaiting),
 		long:        fairshare.NewQueue(longTotal/memoryUnit, maxWaiting),
 		cpu:         fairshare.NewQueue(max(1, fairshare.NumCPU/2), maxWaiting),
 		compiling:   fairshare.NewQueue(1, maxWaiting),
-		entitySteps: maxEntitySteps, cacheLimit: cacheMemory,
+		entitySteps: maxEntitySteps, cacheLimit: cfg.CacheBytes,
 
 		steps:     metrics.Counter(reg, "trellis_schema_steps_total", "Work spent on compiling JSON Schemas and validating entities; a step is roughly 10 ns of CPU time."),
 		tooCostly: metrics.Counter(reg, "trellis_schema_too_costly_total", "Entities rejected because validating them would exceed a limit."),

@@ -15,6 +15,9 @@ const (
 	MaxParameterBytes = 64 << 10
 	// MaxResponseBytes is the maximum size of a response that is built in memory.
 	MaxResponseBytes = 64 << 20
+	// MinBodyShare is the part of Limits.Bodies that one client must be able to reserve, in bytes.
+	// It holds the largest body before and after decompression, or the largest API description.
+	MinBodyShare = 48 << 20
 
 	// bodyCopies is the number of copies of the request body that a write keeps in memory until its
 	// command is applied. The worst case is an upsert, which keeps a patch, a new entity, and a
