@@ -123,8 +123,9 @@ func (s *search) newAggregation() *Aggregation {
 	return a
 }
 
-// reset removes all entities.
+// reset removes all entities and releases their memory. The query must not have finished.
 func (a *Aggregation) reset() {
+	a.meter.retained -= a.size
 	a.groups, a.matches, a.work, a.size, a.strings = map[string]*group{}, 0, 0, 0, 0
 	if len(a.grouping) == 0 {
 		a.groups[""] = &group{accumulators: make([]accumulator, len(a.computed))}

@@ -127,3 +127,15 @@ func TestSumsDoNotLoadEntities(t *testing.T) {
 		}
 	}
 }
+
+func TestResetReleasesMemoryOfGroups(t *testing.T) {
+	const other = 1000 // memory that the search uses for other purposes
+	a := &Aggregation{grouping: []int{0}, computed: []int{1}, maxGroups: 1, meter: &meter{retained: other}}
+	a.reset()
+	if err := a.addTotals([]cell{{}}, &groupTotals{count: 1}); err != nil {
+		t.Fatal(err)
+	}
+	if a.reset(); a.meter.retained != other {
+		t.Errorf("search retains %d bytes, want %d", a.meter.retained, other)
+	}
+}
