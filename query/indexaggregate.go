@@ -65,13 +65,16 @@ func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
 		return true
 	}
 	g := p.newIndexAggregator(a)
-	if g == nil || stepsPerFetch*size < all || all > int64(p.s.meter.limit-p.s.meter.examined) {
+	if g == nil || stepsPerFetch*size < all {
 		return false
 	}
 	if g.summed != nil && (g.grouped != nil || !p.c.singleValued(g.summed)) {
 		return false
 	}
 	prop := cmp.Or(g.grouped, g.summed)
+	if p.c.loadStats(prop); int64(prop.present) > int64(p.s.meter.limit-p.s.meter.examined) {
+		return false // The scan would exceed the key limit, but loading the set might not.
+	}
 	g.columns, g.among = []entity.CompositeKey{{Property: prop.name}}, set
 	if !g.scanAll(keys.AppendOrdered(nil, p.s.view.Partition(), p.s.req.App, p.c.c, prop.id)) {
 		return false

@@ -139,3 +139,26 @@ func TestResetReleasesMemoryOfGroups(t *testing.T) {
 		t.Errorf("search retains %d bytes, want %d", a.meter.retained, other)
 	}
 }
+
+func TestAggregateOfRarePropertyStaysWithinKeyLimit(t *testing.T) {
+	w := newFixture(t)
+	k := w.addCollection("things", "thing")
+	k.settings.Plan.MarksRepeats, w.engine.cfg.MaxKeys = true, 10
+	w.commit(func(b *storage.Batch) {
+		k.putSettings(b)
+		for i := range 600 {
+			k.add(b, entity.ID{9, byte(i >> 8), byte(i)}, 1, 1, []string{`{}`, `{"n":2}`}[bit(i < 3)])
+		}
+	})
+	for text, want := range map[string]string{
+		"select n, count(*) group by n": `[{"n":2,"count":3},{"n":null,"count":597}]`,
+		"select count(*), sum(n)":       `[{"count":600,"sum":6}]`,
+	} {
+		page, err := w.page(&Request{From: k.source(), For: Unrestricted, Limit: 2, MaxGroups: 2, Query: mustParse(t, text)})
+		if err != nil {
+			t.Errorf("%q: %v", text, err)
+		} else if got, _ := page.Aggregation.Rows(2); string(got) != want {
+			t.Errorf("%q: got %s, want %s", text, got, want)
+		}
+	}
+}
