@@ -37,10 +37,11 @@ type Aggregation struct {
 	zones    []*time.Location
 
 	groups  map[string]*group
-	matches int64 // number of entities
-	work    int64 // number of combinations of an entity and a group
-	size    int   // memory in use, in bytes
-	strings int   // total size of the strings in the result, in bytes
+	matches int64  // number of entities
+	work    int64  // number of combinations of an entity and a group
+	size    int    // memory in use, in bytes
+	strings int    // total size of the strings in the result, in bytes
+	index   string // name of the index that provided the values; empty if there is none
 
 	maxGroups int
 	maxWork   int64

@@ -82,7 +82,7 @@ func (p *planner) aggregateSet(a *Aggregation, set *seqSet) bool {
 	if missing := size - g.entities; missing > 0 {
 		p.s.fail(a.addTotals(make([]cell, len(a.grouping)), &groupTotals{count: missing}))
 	}
-	return g.finish(size)
+	return g.finish(prop.name, size)
 }
 
 // aggregateByComposite aggregates from a composite index whose leading properties the condition and
@@ -111,7 +111,7 @@ func (p *planner) aggregateByComposite(a *Aggregation, part *collectionState) bo
 				continue
 			}
 			if prefixes := p.fixedPrefixes(x, n, alternatives); prefixes != nil && !slices.ContainsFunc(x.Keys[g.trailing():], multiplies) {
-				return g.scanAll(prefixes...) && g.finish(g.entities)
+				return g.scanAll(prefixes...) && g.finish(compositeName(x), g.entities)
 			}
 		}
 	}
@@ -286,11 +286,11 @@ func (g *indexAggregator) addGroup(encoded []byte, totals *groupTotals) bool {
 	return true
 }
 
-// finish sets the number of matching entities, and gives each group the spelling of its newest
-// entity. It always returns true.
-func (g *indexAggregator) finish(matches int64) bool {
+// finish records the index's name and the number of matching entities, and gives each group the
+// spelling of its newest entity. It always returns true.
+func (g *indexAggregator) finish(index string, matches int64) bool {
 	s := g.p.s
-	g.a.matches = matches
+	g.a.index, g.a.matches = index, matches
 	for _, group := range g.a.groups {
 		if g.grouped != nil && group.cells[0].Class == entity.StringClass && s.err == nil {
 			if e, found := s.getReadable(entity.End{Collection: g.p.c.c, Seq: entity.Seq(group.newest)}); found && !s.fail(s.meter.add(sizeKeys(len(e.JSON)))) {

@@ -159,7 +159,9 @@ func (s *search) aggregate() {
 	if a == nil {
 		return
 	}
-	defer s.explain(func() *Plan { return &Plan{Kind: "aggregate", Estimated: int(a.matches), Examined: s.meter.examined} })
+	defer s.explain(func() *Plan {
+		return &Plan{Kind: "aggregate", Index: a.index, Estimated: int(a.matches), Examined: s.meter.examined}
+	})
 	addIfMatches := func(c entity.CollectionID, e *entity.Entity) bool {
 		return s.matches(c, e) && !s.fail(a.add(e, s.collectionState(c).from.Type, uint64(e.Created))) || s.err == nil
 	}

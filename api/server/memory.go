@@ -145,6 +145,6 @@ func (c *Settings) logMemory(log *slog.Logger) {
 	log.Info("memory budget", "budget_mb", c.memory.Bytes>>20, "source", c.memory.source, "cache_mb", c.CacheMB,
 		"functions_mb", c.FunctionsMB, "thumbnail_memory_mb", c.Assets.ThumbnailMemoryMB)
 	if c.StorageMemory() > c.memory.Bytes/4*3 {
-		log.Warn("block cache and memtables exceed three quarters of the memory budget; lower --cache-mb, raise GOMEMLIMIT or add memory")
+		log.Warn("block cache and memtables exceed three quarters of the memory budget; raise GOMEMLIMIT (with a unit, as in 384MiB), lower --cache-mb or add memory")
 	}
 }
