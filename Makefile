@@ -23,7 +23,7 @@ JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{
 	api/client/build.js 'api/internal/functions/sandbox/js/*.js' 'api/internal/functions/js/**/*.js' \
 	cmd/trellis/internal/bundle/trellis.d.ts 'bench/**/*.js'
 
-.PHONY: build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
+.PHONY: portal build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-short survive-short planned \
 	upgrade proxies
 
@@ -92,6 +92,10 @@ browser:
 client: api/client/node_modules
 	cd api/client && node build.js
 
+# Rebuilds the committed libraries of the portal. Requires Node.js and npm.
+portal: api/client/node_modules
+	node api/internal/portal/build.js
+
 api/client/node_modules: api/client/package-lock.json
 	cd api/client && npm ci --ignore-scripts && touch node_modules
 
@@ -100,9 +104,11 @@ format-js: api/client/node_modules
 	$(NODE_BIN)/prettier --write --log-level warn $(JS_SOURCES)
 
 # Checks the formatting of those sources, and type-checks the portal and the API reference page.
+# Also checks that the portal's committed libraries match their source.
 lint-js: api/client/node_modules
 	$(NODE_BIN)/prettier --check $(JS_SOURCES)
 	$(NODE_BIN)/tsc -p api/internal/portal
+	node api/internal/portal/build.js --check
 
 # Checks that the committed client matches its source, and tests it in Node.js and in a browser.
 # Requires openssl.

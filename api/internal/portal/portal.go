@@ -3,7 +3,8 @@
 // public REST API, so any program can do what the portal does. It sends its requests to
 // /portal/api/, where a session cookie replaces the access token; see wire.Session.
 //
-// The directory web/lib contains unmodified npm releases of Preact and htm, with their licenses.
+// The directory web/lib contains Preact, htm, CodeMirror and Lucide icons, with their licenses.
+// "make portal" builds them from their npm releases.
 package portal
 
 import (

@@ -145,6 +145,21 @@ export const isSuperuser = () => session?.user.uuid === '00000000-0000-0000-0000
 
 export const segment = encodeURIComponent
 
+/** The URL of the API, without a trailing slash. */
+export const serverURL = root.href.replace(/\/$/, '')
+
+const builtInCollections =
+  /^(activities|assets|counters|devices|events|folders|groups|notifications|notifiers|queues|receipts|roles|users)$/
+
+/** Reports whether the server defines the collection with the given name. */
+export const isBuiltIn = (name) => builtInCollections.test(name)
+
+/** Returns the collections in a response to GET /{org}/{app}, sorted by name. */
+export const collectionsOf = (response) =>
+  Object.values(response?.entities[0]?.metadata.collections ?? {}).sort((a, b) =>
+    a.name < b.name ? -1 : 1,
+  )
+
 /** The current page's requests, oldest first. The portal displays them as curl commands. */
 export let requestLog = []
 export function clearRequestLog() {

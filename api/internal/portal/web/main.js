@@ -12,51 +12,13 @@ import {
   requestLog,
   watch,
 } from './api.js'
-import {
-  html,
-  render,
-  useEffect,
-  useLayoutEffect,
-  useState,
-  useRequest,
-  useWrites,
-  count,
-  Dialog,
-} from './ui.js'
-import { SignIn, Account } from './signin.js'
-import { Security, WithheldNotice, useWithheld } from './security.js'
+import { html, render, useEffect, useLayoutEffect, useState } from './ui.js'
+import { OpenAccessWarning } from './application.js'
 import { Home, Organization } from './home.js'
-import { Application, OpenAccessWarning } from './application.js'
-import { Collection } from './collection.js'
-import { Access } from './access.js'
-import { Push } from './push.js'
-import { SystemTasks, Tasks } from './tasks.js'
-import { Webhooks } from './webhooks.js'
-import { Counters } from './counters.js'
-import { Transfer } from './transfer.js'
-import { Cluster } from './cluster.js'
-import { Performance } from './performance.js'
-
-// Application pages, keyed by path segment: [menu title, component].
-const pages = {
-  '': ['Overview', Application],
-  access: ['Access', Access],
-  push: ['Push', Push],
-  webhooks: ['Webhooks', Webhooks],
-  tasks: ['Tasks', Tasks],
-  counters: ['Counters', Counters],
-  transfer: ['Export and import', Transfer],
-}
-
-// Server-wide pages: [title, component, superuser only]. Their fragments have no leading slash,
-// so they cannot collide with organization names.
-const system = {
-  cluster: ['Cluster', Cluster, true],
-  performance: ['Performance', Performance, true],
-  tasks: ['Tasks', SystemTasks, true],
-  account: ['Your account', Account],
-  security: ['Security', Security],
-}
+import { ApplicationMenu, SystemMenu } from './menu.js'
+import { applicationPages, systemPages } from './pages.js'
+import { WithheldNotice, useWithheld } from './security.js'
+import { SignIn } from './signin.js'
 
 /**
  * A server-wide page if system is set, and otherwise an organization or application page.
@@ -74,8 +36,9 @@ const system = {
  * @returns {Route}
  */
 function parseRoute(hash) {
-  const [path, query = ''] = hash.replace(/^#/, '').split(/\?(.*)/s)
-  if (path && !path.startsWith('/')) return { system: path }
+  const [path, search = ''] = hash.replace(/^#/, '').split(/\?(.*)/s)
+  const query = Object.fromEntries(new URLSearchParams(search))
+  if (path && !path.startsWith('/')) return { system: path, query }
   let names
   // Decoding fails if the URL is truncated inside a percent-encoded character.
   try {
@@ -84,7 +47,7 @@ function parseRoute(hash) {
     return { system: path }
   }
   const [org, app, page = '', ...rest] = names
-  return { org, app, page, rest, query: Object.fromEntries(new URLSearchParams(query)) }
+  return { org, app, page, rest, query }
 }
 
 /**
@@ -92,9 +55,8 @@ function parseRoute(hash) {
  * @param {Route} route
  */
 const pageTitle = ({ system, org, app, page, rest }) =>
-  [system ?? '', org, app, page, rest?.[0]]
+  [systemPages[system]?.title, org, app, page && applicationPages[page]?.title, rest?.[0]]
     .filter((name) => name)
-    .map((name) => pages[name]?.[0] ?? name)
     .reverse()
     .concat('Trellis')
     .join(' – ')
@@ -135,6 +97,7 @@ function Portal() {
   document.title = session ? pageTitle(route) : 'Trellis'
   if (!session) return html`<${SignIn} />`
   return html`
+    <button class="skip" onClick=${() => document.querySelector('main').focus()}>Skip to content</button>
     <header class="top">
       <a class="brand" href="#/"><img src="icon.svg" alt="" /> Trellis</a>
       <nav aria-label="Breadcrumb">
@@ -142,13 +105,13 @@ function Portal() {
         ${route.app && html`<span>/</span><a href="#/${segment(route.org)}/${segment(route.app)}">${route.app}</a>`}
       </nav>
       <nav class="end" aria-label="Server">
-        ${Object.entries(system).map(([name, [title, , superuser]]) => name !== 'account' && (!superuser || isSuperuser()) && html`<a href="#${name}">${title}</a>`)}
+        ${route.app && isSuperuser() && html`<a href="#cluster">Cluster</a>`}
         <a href="#account">${session.user.username}</a>
         <button class="plain" onClick=${signOut}>Sign out</button>
       </nav>
     </header>
     <div class="body">
-      ${route.app && html`<${Menu} ...${route} key=${route.org + '/' + route.app} />`}
+      ${route.app ? html`<${ApplicationMenu} ...${route} key=${route.org + '/' + route.app} />` : html`<${SystemMenu} ...${route} />`}
       <main tabindex="-1">
         ${!route.system && !route.org && html`<${WithheldNotice} names=${withheld}><a href="#security">Set it up</a><//>`}
         ${route.app ? html`<${OpenAccessWarning} ...${route} key=${route.org + '/' + route.app}><${Page} route=${route} /><//>` : html`<${Page} route=${route} withheld=${withheld} />`}
@@ -159,67 +122,21 @@ function Portal() {
 
 function Page({ route, withheld }) {
   if (route.system) {
-    const [, View] = system[route.system] ?? []
-    return View ? html`<${View} withheld=${withheld} />` : html`<${NotFound} />`
+    const View = systemPages[route.system]?.View
+    return View
+      ? html`<${View} query=${route.query} withheld=${withheld} />`
+      : html`<${NotFound} />`
   }
   if (!route.org) return html`<${Home} />`
   if (!route.app) return html`<${Organization} org=${route.org} key=${route.org} />`
   const path = `/${segment(route.org)}/${segment(route.app)}`
-  if (route.page === 'data' && route.rest[0])
-    return html`<${Collection} path=${path} collection=${route.rest[0]} entity=${route.rest[1]} query=${route.query} key=${path + '/' + route.rest[0]} />`
-  const [, View] = pages[route.page] ?? []
-  return View
-    ? html`<${View} path=${path} org=${route.org} app=${route.app} rest=${route.rest} query=${route.query} key=${path + route.page} />`
-    : html`<${NotFound} />`
+  const { View, perCollection } = applicationPages[route.page] ?? {}
+  if (!View || (route.page === 'data' && !route.rest[0])) return html`<${NotFound} />`
+  const key = [path, route.page, perCollection && route.rest[0]].join('/')
+  return html`<${View} path=${path} org=${route.org} app=${route.app} rest=${route.rest} query=${route.query} key=${key} />`
 }
 
 const NotFound = () => html`<h1>Page not found</h1><p><a href="#/">Go to organizations</a></p>`
-
-/** The sidebar, which lists an application's pages and collections. */
-function Menu({ org, app, page, rest }) {
-  const path = `/${segment(org)}/${segment(app)}`
-  const loaded = useRequest(path, undefined, { quiet: true })
-  const [adding, setAdding] = useState(false)
-  // The menu is collapsible only on small screens.
-  const [expanded, setExpanded] = useState(false)
-  const [filter, setFilter] = useState('')
-  // A write may change the entity counts.
-  useWrites(loaded.reload)
-  const collections = Object.values(loaded.data?.entities[0]?.metadata.collections ?? {}).sort(
-    (a, b) => (a.name < b.name ? -1 : 1),
-  )
-  const add = (e) => {
-    e.preventDefault()
-    const name = String(new FormData(e.target).get('name')).trim()
-    setAdding(false)
-    setExpanded(false)
-    if (name) location.hash = `#${path}/data/${segment(name)}`
-  }
-  return html`<nav class=${'menu' + (expanded ? ' unfolded' : '')} aria-label=${app} onClick=${(e) => e.target.closest('a') && setExpanded(false)}>
-    <button class="fold" aria-expanded=${expanded} onClick=${() => setExpanded(!expanded)}>${page === 'data' ? rest[0] : pages[page]?.[0]} ▾</button>
-    ${Object.entries(pages).map(([name, [title]]) => html`<a href=${'#' + path + (name && '/' + name)} aria-current=${page === name ? 'page' : undefined}>${title}</a>`)}
-    <h2>Collections <button class="plain" title="New collection" aria-label="New collection" onClick=${() => setAdding(true)}>+</button></h2>
-    ${collections.length > 20 && html`<input type="search" placeholder="Filter collections" aria-label="Filter collections" value=${filter} onInput=${(e) => setFilter(e.target.value)} />`}
-    ${collections
-      .filter((c) => c.name.includes(filter.trim().toLowerCase()))
-      .map(
-        (
-          c,
-        ) => html`<a href="#${path}/data/${segment(c.name)}" aria-current=${page === 'data' && rest[0] === c.name ? 'page' : undefined}>
-      ${c.name}${c.count !== undefined && html`<span class="count">${count(c.count)}</span>`}</a>`,
-      )}
-    ${
-      adding &&
-      html`<${Dialog} title="New collection" close=${() => setAdding(false)}>
-      <form onSubmit=${add}>
-        <p class="quiet">The collection is created when you add its first entity.</p>
-        <input name="name" placeholder="e.g. orders" autofocus required aria-label="Name" />
-        <button class="primary">Open</button>
-      </form>
-    <//>`
-    }
-  </nav>`
-}
 
 /** Displays the current page's requests as curl commands. */
 function RequestLog() {

@@ -4,6 +4,7 @@ import { h, render } from 'preact'
 import * as hooks from 'preact/hooks'
 import htm from 'htm'
 import { ApiError, download, request, stringify, watch } from './api.js'
+import icons from './lib/icons.js'
 
 export const html = htm.bind(h)
 export { render }
@@ -117,6 +118,78 @@ export function useAction(f) {
 /** A ref callback that scrolls the element into view when it is mounted. */
 export const scrollIntoView = (element) => element?.scrollIntoView({ block: 'nearest' })
 
+/** A decorative icon. The available names are listed in build.js. */
+export const Icon = ({ name }) =>
+  html`<svg class="icon" viewBox="0 0 24 24" aria-hidden="true">${icons[name].map(([tag, attributes]) => h(tag, attributes))}</svg>`
+
+/** The title of a page. The children are its main actions. */
+export function PageHeader({ title, description, children }) {
+  return html`<header class="page-header">
+    <div><h1>${title}</h1>${description && html`<p>${description}</p>`}</div>
+    ${children && html`<div class="actions">${children}</div>`}
+  </header>`
+}
+
+/** A section of a page. All properties are optional. */
+export function Card({ title, description, actions, children }) {
+  return html`<section class="card">
+    ${
+      title &&
+      html`<header>
+        <div><h2>${title}</h2>${description && html`<p>${description}</p>`}</div>
+        ${actions && html`<div class="actions">${actions}</div>`}
+      </header>`
+    }
+    ${children}
+  </section>`
+}
+
+/** A short label. The optional tone is 'good', 'warn' or 'bad'. */
+export const Badge = ({ tone, children }) =>
+  html`<span class="badge ${tone ?? ''}">${children}</span>`
+
+/** A labeled number, for use in an element of the class "stats". */
+export const Stat = ({ label, children }) =>
+  html`<div class="stat"><small>${label}</small><b>${children}</b></div>`
+
+/** Explains why a list is empty. */
+export function Empty({ icon = 'box', title, children }) {
+  return html`<div class="empty"><${Icon} name=${icon} /><h3>${title}</h3><div>${children}</div></div>`
+}
+
+/** A tab bar. tabs maps keys to titles, and select is called with a key. */
+export function Tabs({ label, tabs, selected, select }) {
+  const keys = Object.keys(tabs)
+  const onKeyDown = (e) => {
+    const step = { ArrowRight: 1, ArrowLeft: keys.length - 1 }[e.key]
+    if (!step) return
+    const next = (keys.indexOf(selected) + step) % keys.length
+    e.currentTarget.children[next].focus()
+    select(keys[next])
+  }
+  return html`<div class="tabs" role="tablist" aria-label=${label} onKeyDown=${onKeyDown}>
+    ${keys.map(
+      (key) => html`<button type="button" role="tab" aria-selected=${key === selected}
+        tabindex=${key === selected ? 0 : -1} onClick=${() => select(key)}>${tabs[key]}</button>`,
+    )}
+  </div>`
+}
+
+/** Displays code with a button that copies it, if the browser allows that. */
+export function Snippet({ code }) {
+  const [copied, setCopied] = useState()
+  const copy = () => navigator.clipboard.writeText(code).then(() => setCopied(code))
+  return html`<div class="snippet">
+    <pre>${code}</pre>
+    ${
+      navigator.clipboard &&
+      html`<${Button} class="plain" aria-label=${copied === code ? 'Copied' : 'Copy'} action=${copy}>
+        <${Icon} name=${copied === code ? 'check' : 'copy'} />
+      <//>`
+    }
+  </div>`
+}
+
 /** Displays an error, if any, with an optional retry button. */
 export function ErrorMessage({ error, retry }) {
   if (!error) return null
@@ -171,16 +244,16 @@ export function CodeField() {
 
 /**
  * A modal dialog that is open while it is mounted. It calls close when the user dismisses it, and
- * stays open if close returns false.
+ * stays open if close returns false. A drawer is a full-height panel at the side of the window.
  */
-export function Dialog({ title, close, wide, children }) {
+export function Dialog({ title, close, wide, drawer, children }) {
   const dialog = useRef()
   useLayoutEffect(() => {
     dialog.current.showModal()
   }, [])
-  return html`<dialog ref=${dialog} class=${wide ? 'wide' : ''} aria-label=${title}
+  return html`<dialog ref=${dialog} class=${drawer ? 'drawer' : wide ? 'wide' : ''} aria-label=${title}
       onClose=${() => close() === false && dialog.current.showModal()} onMouseDown=${(e) => e.target === dialog.current && close()}>
-    <header><h2>${title}</h2><button class="plain" aria-label="Close" onClick=${close}>✕</button></header>
+    <header><h2>${title}</h2><button class="plain" aria-label="Close" onClick=${close}><${Icon} name="x" /></button></header>
     ${children}
   </dialog>`
 }

@@ -1,0 +1,59 @@
+// The pages of the portal, in the order of the menu.
+
+// Data
+import { Application } from './application.js'
+import { Collection } from './collection.js'
+
+// Application
+import { Access } from './access.js'
+import { Counters } from './counters.js'
+import { Push } from './push.js'
+import { Transfer } from './transfer.js'
+import { Webhooks } from './webhooks.js'
+
+// Server
+import { Cluster } from './cluster.js'
+import { Performance } from './performance.js'
+import { Security } from './security.js'
+import { Account } from './signin.js'
+import { SystemTasks, Tasks } from './tasks.js'
+import { html } from './ui.js'
+
+const Data = ({ rest: [collection, entity], ...props }) =>
+  html`<${Collection} ...${props} collection=${collection} entity=${entity} />`
+
+/**
+ * Application pages, keyed by path segment. The menu lists the pages that have a group. Each View
+ * receives {path, org, app, rest, query}. If perCollection is set, rest[0] names a collection.
+ */
+export const applicationPages = {
+  '': { title: 'Overview', icon: 'house', View: Application },
+  data: { title: 'Data', View: Data, perCollection: true },
+
+  access: { title: 'Access', icon: 'shield', group: 'Authentication', View: Access },
+
+  webhooks: { title: 'Webhooks', icon: 'webhook', group: 'Build', View: Webhooks },
+  push: { title: 'Push', icon: 'bell', group: 'Build', View: Push },
+
+  counters: { title: 'Counters', icon: 'chart-column', group: 'Operate', View: Counters },
+  tasks: { title: 'Tasks', icon: 'list-checks', group: 'Operate', View: Tasks },
+  transfer: {
+    title: 'Export and import',
+    icon: 'arrow-left-right',
+    group: 'Operate',
+    View: Transfer,
+  },
+}
+
+/**
+ * Server-wide pages. Their fragments have no leading slash, so they cannot collide with the names
+ * of organizations. Each View receives {query, withheld}. The group Server is for the superuser.
+ */
+export const systemPages = {
+  cluster: { title: 'Cluster', icon: 'server', group: 'Server', View: Cluster },
+  performance: { title: 'Performance', icon: 'gauge', group: 'Server', View: Performance },
+  tasks: { title: 'Tasks', icon: 'list-checks', group: 'Server', View: SystemTasks },
+
+  account: { title: 'Your account', icon: 'circle-user', group: 'Account', View: Account },
+  security: { title: 'Security', icon: 'lock', group: 'Account', View: Security },
+}
