@@ -32,19 +32,7 @@ func TestBrowserPortal(t *testing.T) {
 	v := visit(t, s.URL)
 	ctx, do, see, click, fill := v.ctx, v.do, v.see, v.click, v.fill
 
-	code, err := s.SetupCode(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	do(chromedp.Navigate(s.URL + "/portal/#setup?code=" + code))
-	see(`//h1[text()="Welcome to Trellis"]`)
-	for name, value := range map[string]string{
-		"organization": "acme", "username": "dana", "email": "dana@example.test", "password": "dana-secret", "application": "shop",
-		"entity": `{"name": "<img src=x onerror=alert(1)>", "price": 9007199254740993, "stock": 1}`,
-	} {
-		fill(fmt.Sprintf("[name=%s]", name), value)
-	}
-	click("Get started")
+	v.setUpShop(s, `{"name": "<img src=x onerror=alert(1)>", "price": 9007199254740993, "stock": 1}`)
 	see(`//td[text()="9007199254740993"]`)
 	click("<img src=x onerror=alert(1)>")
 	fill("dialog .property:nth-of-type(3) input", "5")
@@ -54,7 +42,7 @@ func TestBrowserPortal(t *testing.T) {
 	}
 
 	// Modify the entity from another client before the portal saves its own edit.
-	a, err := s.Do("POST", "/management/token", "", `{"grant_type":"password","username":"dana","password":"dana-secret"}`)
+	a, err := s.Do("POST", "/management/token", "", `{"grant_type":"password","username":"dana@example.test","password":"dana-secret"}`)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,13 +106,13 @@ func TestBrowserPortal(t *testing.T) {
 	}
 
 	do(chromedp.Navigate(s.URL + "/portal/#/"))
-	see(`//a[text()="Cluster"]`)
+	see(`//header//a[text()="Cluster"]`)
 	click("Sign out")
-	fill("[name=username]", "dana")
+	fill("[name=username]", "dana@example.test")
 	fill("[name=password]", "dana-secret")
 	click("Sign in")
 	see(`//a[text()="shop"]`)
-	text, err := chromedp.Run(ctx, chromedp.Text(chromedp.CSS("body"), chromedp.NodeVisible))
+	text, err := chromedp.Run(ctx, chromedp.Evaluate[string]("document.body.textContent"))
 	if err != nil || strings.Contains(text, "Cluster") || strings.Contains(text, "Performance") {
 		t.Errorf("organization administrator sees %s, %v", text, err)
 	}

@@ -228,23 +228,12 @@ func TestBrowserPortalByKeyboard(t *testing.T) {
 }
 
 // TestBrowserPortalSurvivesNodeFailure starts with an empty cluster and uses only the portal to
-// create, find, edit, export and restore an entity, while one of the three nodes fails.
+// find, edit, export and restore an entity, while one of the three nodes fails.
 func TestBrowserPortalSurvivesNodeFailure(t *testing.T) {
 	cluster := apitest.StartCluster(t)
 	s := cluster.Servers[0]
 	v := visit(t, s.URL)
-	code, err := s.SetupCode(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	v.open("#setup?code=" + code)
-	v.see(`//h1[text()="Welcome to Trellis"]`)
-	for name, value := range map[string]string{
-		"organization": "acme", "username": "dana", "email": "dana@example.test", "password": "dana-secret", "application": "shop", "entity": `{"name": "tea", "price": 3}`,
-	} {
-		v.fill(fmt.Sprintf("[name=%s]", name), value)
-	}
-	v.click("Get started")
+	v.setUpShop(s, `{"name": "tea", "price": 3}`)
 	v.see(`//td/a[text()="tea"]`)
 
 	die := leader(t, cluster)

@@ -1,6 +1,6 @@
 // The application overview page: usage examples, client credentials and deletion.
 
-import { request, segment } from './api.js'
+import { collectionsOf, isBuiltIn, request, segment, serverURL } from './api.js'
 import {
   html,
   useRequest,
@@ -11,29 +11,32 @@ import {
   Dialog,
   Field,
   Form,
+  count,
+  Card,
+  Icon,
+  Loaded,
+  PageHeader,
+  Snippet,
+  Stat,
+  Tabs,
 } from './ui.js'
 
 export function Application({ path, org, app }) {
   const management = `/management/orgs/${segment(org)}/apps/${segment(app)}`
   const [deleting, setDeleting] = useState(false)
-  const server = new URL('..', location.href).href.replace(/\/$/, '')
-  const appURL = server + path
-  return html`<h1>${app}</h1>
-    <h2>JavaScript client</h2>
-    <pre>import { App } from '${server}/client.js'
-
-const app = new App('${appURL}')
-await app.signUp({ username: 'lee', password: 'pw4lee' }) // later: app.signIn('lee', 'pw4lee')
-await app.collection('items').create({ name: 'tea', price: 3.5 })
-app.collection('items').live(items => console.log(items)) // called now and after every change</pre>
-    <h2>REST API</h2>
-    <pre>curl '${appURL}/items' -d '{"name":"tea","price":3.5}' -H "Authorization: Bearer $TOKEN"
-curl '${appURL}/items?ql=price%3C4' -H "Authorization: Bearer $TOKEN"</pre>
-    <p><a href="${server}/docs">API reference</a></p>
-    <h2>Client credentials</h2>
-    <${Credentials} path=${management + '/credentials'} of="application" />
-    <h2>Delete this application</h2>
-    <p><button class="danger" onClick=${() => setDeleting(true)}>Delete ${app} …</button></p>
+  const loaded = useRequest(path)
+  return html`<${PageHeader} title=${app} description=${html`<code>${serverURL + path}</code>`}>
+      <a class="button" href="${serverURL}/docs"><${Icon} name="code" />API reference</a>
+    <//>
+    <${Loaded} of=${loaded}>${(data) => html`<${Totals} collections=${collectionsOf(data)} />`}<//>
+    <${Connect} url=${serverURL + path} />
+    <div class="cards steps">${nextSteps.map(
+      ([page, icon, title, text]) => html`<a class="card" href="#${path}/${page}">
+        <b><${Icon} name=${icon} /> ${title}</b><small>${text}</small>
+      </a>`,
+    )}</div>
+    <${Card} title="Client credentials"><${Credentials} path=${management + '/credentials'} of="application" /><//>
+    <${Card} title="Delete this application" actions=${html`<button class="danger" onClick=${() => setDeleting(true)}>Delete ${app} …</button>`} />
     ${
       deleting &&
       html`<${Dialog} title="Delete ${app}" close=${() => setDeleting(false)}>
@@ -50,6 +53,64 @@ curl '${appURL}/items?ql=price%3C4' -H "Authorization: Bearer $TOKEN"</pre>
       <//>
     <//>`
     }`
+}
+
+const nextSteps = [
+  ['design', 'table-2', 'Design a collection', 'Define properties, references and access rules.'],
+  [
+    'sign-in',
+    'log-in',
+    'Choose sign-in methods',
+    'Verify email addresses, or add passkeys and providers.',
+  ],
+  [
+    'functions',
+    'square-function',
+    'Run server code',
+    'Deploy transactions, triggers and scheduled jobs.',
+  ],
+]
+
+function Totals({ collections }) {
+  const own = collections.filter((c) => !isBuiltIn(c.name))
+  return html`<div class="stats">
+    <${Stat} label="Your collections">${count(own.length)}<//>
+    <${Stat} label="Entities in them">${count(own.reduce((sum, c) => sum + (c.count ?? 0), 0))}<//>
+    <${Stat} label="Users">${count(collections.find((c) => c.name === 'users')?.count ?? 0)}<//>
+  </div>`
+}
+
+/** Returns programs that sign up a new user and store an entity. They can be run repeatedly. */
+function snippetsFor(url) {
+  const script = (module) => `import { App } from '${module}'
+
+const app = new App('${url}')
+await app.signUp({ username: 'demo' + Date.now(), password: crypto.randomUUID() })
+
+const notes = app.collection('notes')
+await notes.create({ text: 'Hello, Trellis' })`
+  return {
+    browser: `<!-- Save this as index.html, and open it. -->
+<script type="module">
+${script(serverURL + '/client.js')}
+notes.live((list) => (document.body.innerText = list.map((note) => note.text).join('\\n')))
+</script>`,
+    node: `// Save this as hello.mjs, and run: npm install ${serverURL}/client.tgz && node hello.mjs
+${script('@trellisdb/client')}
+console.log(await notes.all())`,
+    curl: `APP='${url}' NAME=demo$RANDOM$RANDOM PASSWORD=$(openssl rand -hex 16)
+curl "$APP/users" -d '{"username":"'$NAME'","password":"'$PASSWORD'"}'
+TOKEN=$(curl -s "$APP/token" -d "grant_type=password&username=$NAME&password=$PASSWORD" | jq -r .access_token)
+curl "$APP/notes" -H "Authorization: Bearer $TOKEN" -d '{"text":"Hello, Trellis"}'`,
+  }
+}
+
+function Connect({ url }) {
+  const [tab, setTab] = useState('browser')
+  return html`<${Card} title="Connect your app" description="With the default settings, this code signs up a user and saves a note.">
+    <${Tabs} label="Platform" tabs=${{ browser: 'Browser', node: 'Node.js', curl: 'curl' }} selected=${tab} select=${setTab} />
+    <${Snippet} code=${snippetsFor(url)[tab]} />
+  <//>`
 }
 
 const openAccessWarnings = {

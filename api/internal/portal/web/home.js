@@ -1,6 +1,6 @@
 // Pages for organizations and their applications.
 
-import { currentSession, isSuperuser, parse, refreshUser, request, segment } from './api.js'
+import { currentSession, isSuperuser, refreshUser, request, segment } from './api.js'
 import { RateLimits } from './access.js'
 import {
   html,
@@ -15,7 +15,12 @@ import {
   Loaded,
   Table,
   Time,
+  Badge,
+  Card,
+  Icon,
+  PageHeader,
 } from './ui.js'
+import { Welcome } from './welcome.js'
 
 const applications = (organization) =>
   Object.keys(organization.applications ?? {})
@@ -44,12 +49,14 @@ export function Home() {
   }
   if (isSuperuser() && all.data && !organizations.length && !deleted.length)
     return html`<${Welcome} />`
-  return html`<h1>Organizations <button onClick=${() => setAdding(true)}>New organization</button></h1>
+  return html`<${PageHeader} title="Organizations">
+      <button class="primary" onClick=${() => setAdding(true)}><${Icon} name="plus" />New organization</button>
+    <//>
     ${!organizations.length && html`<p class="quiet">An organization contains applications and their administrators. Create one to get started.</p>`}
     <div class="cards">${organizations.map(
       (o) => html`<section>
       <h2><a href="#/${segment(o.name)}">${o.name}</a></h2>
-      <ul>${applications(o).map((app) => html`<li><a href="#/${segment(o.name)}/${segment(app)}">${app}</a></li>`)}</ul>
+      <${ApplicationList} organization=${o} />
     </section>`,
     )}</div>
     ${
@@ -67,36 +74,22 @@ export function Home() {
     ${adding && html`<${NewOrganization} close=${() => setAdding(false)} />`}`
 }
 
-/** The first-run form, which creates an organization, an application and an entity. */
-function Welcome() {
-  const create = async ({ organization, application, collection, entity, ...owner }) => {
-    const first = parse(entity)
-    await request('POST', '/management/orgs', { body: { organization, ...owner }, secret: true })
-    await request('POST', `/management/orgs/${segment(organization)}/apps`, {
-      body: { name: application, access: 'owner' },
-    })
-    await request(
-      'POST',
-      `/${segment(organization)}/${segment(application)}/${segment(collection)}`,
-      { body: first },
-    )
-    await refreshUser()
-    location.hash = `#/${segment(organization)}/${segment(application)}/data/${segment(collection)}`
-  }
-  return html`<h1>Welcome to Trellis</h1>
-    <p>An organization contains applications and their administrators. Each application has its own users and collections of JSON entities.</p>
-    <${Form} action=${create} button="Get started">
-      <div class="cards">
-        <section><h2>Organization</h2><${Field} label="Name" name="organization" placeholder="acme" required autofocus /></section>
-        <section><h2>First administrator</h2>
-          <${Field} label="Username" name="username" required autocomplete="username" />
-          <${Field} label="Email address" name="email" type="email" required />
-          <${Field} label="Password" name="password" type="password" autocomplete="new-password" required /></section>
-        <section><h2>Application</h2><${Field} label="Name" name="application" placeholder="shop" required pattern="[\\w.\\-]+" title="letters, digits, _, - and ." /></section>
-        <section><h2>First entity</h2><${Field} label="Collection" name="collection" value="items" required />
-          <${Field} label="JSON"><textarea class="json" name="entity" rows="4" spellcheck=${false}>${'{"name": "tea", "price": 3.5}'}</textarea><//></section>
-      </div>
-    <//>`
+/** Links to the applications of an organization. */
+function ApplicationList({ organization }) {
+  return html`<div class="link-list">${applications(organization).map(
+    (app) => html`<a href="#/${segment(organization.name)}/${segment(app)}">
+      <${Icon} name="box" />${app}
+      ${app === 'sandbox' && html`<${SandboxBadge} org=${organization.name} />`}
+    </a>`,
+  )}</div>`
+}
+
+/** Warns if the sandbox, which the server creates with each organization, is open. */
+function SandboxBadge({ org }) {
+  const { data } = useRequest(`/management/orgs/${segment(org)}/apps/sandbox/access`, undefined, {
+    quiet: true,
+  })
+  return data?.data.open?.length > 0 && html`<${Badge} tone="bad">Open to anyone<//>`
 }
 
 /**
@@ -146,13 +139,10 @@ export function Organization({ org }) {
     loaded.reload()
     deleted.reload()
   }
-  return html`<h1>${org}</h1>
+  return html`<${PageHeader} title=${org} description="Members of an organization administer all of its applications." />
     <${Loaded} of=${loaded}>${({ organization }) => html`
-      <h2>Applications <button onClick=${() => setDialog('app')}>New application</button></h2>
-      <${Table} rows=${applications(organization)} open=${(app) => {
-        location.hash = `#/${segment(org)}/${segment(app)}`
-      }}
-        columns=${[['Name', (app) => html`<a href="#/${segment(org)}/${segment(app)}">${app}</a>`]]} />
+      <${Card} title="Applications" actions=${html`<button class="primary" onClick=${() => setDialog('app')}>New application</button>`}>
+      <${ApplicationList} organization=${organization} />
       ${
         Object.keys(deleted.data?.data ?? {}).length > 0 &&
         html`<h3>Deleted</h3>
@@ -165,7 +155,8 @@ export function Organization({ org }) {
           ],
         ]} />`
       }
-      <h2>Members <button onClick=${() => setDialog('member')}>Add member</button></h2>
+      <//>
+      <${Card} title="Members" actions=${html`<button onClick=${() => setDialog('member')}>Add member</button>`}>
       <${Table} rows=${Object.values(organization.users ?? {})} columns=${[
         ['Username', (u) => u.username],
         ['Name', (u) => u.name],
@@ -179,20 +170,19 @@ export function Organization({ org }) {
           }}>Remove<//>`,
           'end',
         ],
-      ]} />`}
+      ]} /><//>`}
     <//>
-    <h2>Client credentials</h2>
-    <${Credentials} path=${path + '/credentials'} of="organization" />
+    <${Card} title="Client credentials"><${Credentials} path=${path + '/credentials'} of="organization" /><//>
     ${isSuperuser() && html`<${RateLimits} path=${path + '/ratelimits'} />`}
-    <h2>Activity</h2>
+    <${Card} title="Activity">
     <${Loaded} of=${feed}>${({ entities }) =>
       html`<${Table} rows=${entities} columns=${[
         ['Time', (a) => html`<${Time} at=${a.published} />`],
         ['Actor', (a) => a.actor?.displayName],
         ['Action', (a) => `${a.verb} ${a.object?.objectType ?? ''} ${a.object?.displayName ?? ''}`],
       ]} />`}<//>
-    <h2>Delete this organization</h2>
-    <p><button class="danger" onClick=${() => setDialog('delete')}>Delete ${org} …</button></p>
+    <//>
+    <${Card} title="Delete this organization" actions=${html`<button class="danger" onClick=${() => setDialog('delete')}>Delete ${org} …</button>`} />
     ${dialog === 'delete' && html`<${DeleteOrganization} org=${org} path=${path} close=${() => setDialog()} />`}
     ${dialog === 'app' && html`<${NewApplication} org=${org} close=${close} />`}
     ${dialog === 'member' && html`<${NewMember} path=${path} close=${close} />`}`

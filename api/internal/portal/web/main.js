@@ -105,7 +105,7 @@ function Portal() {
         ${route.app && html`<span>/</span><a href="#/${segment(route.org)}/${segment(route.app)}">${route.app}</a>`}
       </nav>
       <nav class="end" aria-label="Server">
-        ${route.app && isSuperuser() && html`<a href="#cluster">Cluster</a>`}
+        ${isSuperuser() && html`<a href="#cluster">Cluster</a>`}
         <a href="#account">${session.user.username}</a>
         <button class="plain" onClick=${signOut}>Sign out</button>
       </nav>

@@ -8,11 +8,24 @@ import {
   needsCode,
   request,
   segment,
+  serverURL,
   signIn,
   signInWithCode,
   signOut,
 } from './api.js'
-import { html, useLayoutEffect, useState, Button, CodeField, Field, Form, Time } from './ui.js'
+import {
+  html,
+  useLayoutEffect,
+  useState,
+  Button,
+  Card,
+  CodeField,
+  Field,
+  Form,
+  PageHeader,
+  Snippet,
+  Time,
+} from './ui.js'
 import { getPasskey, supportsPasskeys } from './webauthn.js'
 
 export function SignIn() {
@@ -108,10 +121,11 @@ export function Account() {
     await request('PUT', `/management/users/${user.uuid}/revoketokens`)
     await signOut()
   }
-  return html`<h1>${user.name || user.username}</h1>
-    <p>${user.email}. You are signed in until <${Time} at=${expires} />.</p>
-    <p><a href="#security">Account security</a>: two-factor authentication, passkeys and sessions.</p>
-    <h2>Password</h2>
+  return html`<div class="security">
+    <${PageHeader} title=${user.name || user.username} description=${html`${user.email}. You are signed in until <${Time} at=${expires} />.`}>
+      <a class="button" href="#security">Account security</a>
+    <//>
+    <${Card} title="Password">
     ${
       isSuperuser()
         ? html`<p>The superuser password is configured with the <code>TRELLIS_SUPERUSER_PASSWORD</code> server setting.</p>`
@@ -120,9 +134,13 @@ export function Account() {
         <${Field} label="New password" name="newpassword" type="password" autocomplete="new-password" required />
       <//>`
     }
-    <h2>Tokens</h2>
+    <//>
+    <${Card} title="Tokens">
     <p><${Button} confirm="Revoke all of your tokens, including those used by other browsers and scripts?" action=${revokeAllTokens}>Sign out everywhere<//></p>
-    <h2>Get a token from the command line</h2>
+    <//>
+    <${Card} title="Get a token from the command line">
     <p class="quiet">If you use two-factor authentication, also send <code>"mfa_code"</code>.</p>
-    <pre>TOKEN=$(curl -s '${new URL('../management/token', location.href).href}' -d '{"grant_type":"password","username":"${user.username}","password":"…"}' | jq -r .access_token)</pre>`
+    <${Snippet} code=${`TOKEN=$(curl -s '${serverURL}/management/token' -d '{"grant_type":"password","username":"${user.username}","password":"…"}' | jq -r .access_token)`} />
+    <//>
+  </div>`
 }
