@@ -85,7 +85,7 @@ func TestBrowserPortalSecurity(t *testing.T) {
 	v.fill("[name=newpassword]", "new-secret")
 	v.click("Change password")
 	v.see(`//span[.="Done."]`)
-	v.click("Security")
+	v.open("#security")
 	v.see(`//td[.="This session"]`)
 
 	v.click("Add passkey")

@@ -29,9 +29,9 @@ export function Security({ withheld }) {
     <h1>Account security</h1>
     <${WithheldNotice} names=${withheld} />
     <${Loaded} of=${factor}>${({ data }) => html`
-      <${SecondFactor} status=${data} reload=${factor.reload} />
-      <${Passkeys} hasFactor=${data.enabled} reloadFactor=${factor.reload} />
-      <${Sessions} key=${currentSession().expires} />`}
+      <section class="card"><${SecondFactor} status=${data} reload=${factor.reload} /></section>
+      <section class="card"><${Passkeys} hasFactor=${data.enabled} reloadFactor=${factor.reload} /></section>
+      <section class="card"><${Sessions} key=${currentSession().expires} /></section>`}
     <//>
   </div>`
 }
