@@ -29,19 +29,14 @@ func TestBrowserPortalAccess(t *testing.T) {
 	v := visit(t, s.URL)
 	v.signIn("dana", "dana-secret")
 	v.open("#" + s.App + "/access")
-	waittest.Until(t, "the collections can be chosen", func() bool {
-		return v.run(`document.querySelectorAll("[aria-label=Collection] option, [name=collection] option").length > 3`) == "true"
-	})
-	v.fill(`[aria-label=Collection]`, "notes")
-	waittest.Until(t, "the editor shows that missing rules allow everything", func() bool {
-		return v.run(`["read", "create", "update", "delete"].every(name => document.querySelector("input[name=" + name + "]")?.value === "true")`) == "true"
-	})
-	v.fill("[name=read]", "owner = ${user}")
-	v.fill("[name=stamp]", `{"owner": "${user}"}`)
-	v.click("Save rules")
-	waittest.Until(t, "the rules are stored", func() bool {
-		return strings.Contains(admin.OK("GET", "/notes/_settings", "").Body, `"owner = ${user}"`)
-	})
+	d := designer{v, s}
+	d.tap(`a[href$="/design/notes?tab=rules"]`)
+	// Missing rules allow everything in an open application.
+	v.see(`//div[@class="design"][count(.//span[.="If permitted"]) = 4]`)
+	d.write("read rule", "owner = ${user}")
+	v.click("Properties")
+	d.addProperty("owner", "any", "source", "user")
+	d.save()
 	if settings := admin.OK("GET", "/notes/_settings", "").Body; !strings.Contains(settings, `"created desc"`) {
 		t.Errorf("saving the rules dropped the index: %s", settings)
 	}
@@ -49,7 +44,11 @@ func TestBrowserPortalAccess(t *testing.T) {
 	if found := apitest.Names(bo.OK("GET", "/notes", "")); found != "" {
 		t.Errorf("bo finds %s", found)
 	}
-	v.fill(`form select[name=collection]`, "notes")
+	v.open("#" + s.App + "/access")
+	v.see(`//td[.="owner = ${user}"]`)
+	v.see(`//select[option[.="notes"]]`)
+	d.fill("[name=collection]", "notes")
+	d.fill("[name=operation]", "GET")
 	v.fill("[name=entity]", id)
 	for user, wantText := range map[string]string{"lee": `[starts-with(., "Allowed.")]`, "bo": `[starts-with(., "Denied.")]/b[.="read"]`} {
 		v.fill("[name=as]", user)

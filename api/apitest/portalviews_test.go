@@ -71,6 +71,7 @@ func TestBrowserPortalViews(t *testing.T) {
 	v.signIn(apitest.SuperuserName, apitest.SuperuserPassword)
 	app := "#" + s.App
 	views := []string{"#/", "#/acme", "#cluster", "#performance", "#tasks", "#account", "#security", "#none", app, app + "/access", app + "/push", app + "/webhooks", app + "/tasks", app + "/counters", app + "/transfer"}
+	views = append(views, app+"/design", app+"/design/users", app+"/design/users?tab=rules", app+"/design/users?tab=indexes")
 	for _, collection := range []string{"items", "users", "groups", "roles", "notifiers", "devices", "notifications"} {
 		views = append(views, app+"/data/"+collection)
 	}
@@ -208,8 +209,11 @@ func TestBrowserPortalByKeyboard(t *testing.T) {
 	v.see(`//a[text()="sandbox"]`)
 	enter("sandbox", `//h1[text()="sandbox"]`)
 	enter("Overview ▾", `//button[@aria-expanded="true"]`) // The menu is collapsed on small screens.
-	enter("New collection", dialog)
+	enter("New collection", `//h1[.="New collection"]`)
+	reach("Name")
 	press("teas" + kb.Enter)
+	v.see(`//h2[.="Properties"]`)
+	enter("Browse data", `//main[not(.//div[@class="design"])]`)
 	v.see(`//p[contains(., "No entities yet")]`)
 	enter("New", dialog)
 	reach("Name")

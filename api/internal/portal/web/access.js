@@ -1,25 +1,32 @@
 // The access control page: roles, row-level security rules, identity providers and rate limits.
 
-import { request, segment, stringify } from './api.js'
+import { collectionsOf, request, segment } from './api.js'
 import {
   html,
   useRequest,
   useState,
   Button,
+  Card,
   Field,
   Form,
   Loaded,
-  ErrorMessage,
+  PageHeader,
   Table,
 } from './ui.js'
+import { Select, optionsOf } from './designfields.js'
+import { ruleNames, supportsRules } from './designmodel.js'
+import { AccessTester, RuleState, effectiveRule } from './designrules.js'
 
 export function Access({ path, org, app }) {
   const management = `/management/orgs/${segment(org)}/apps/${segment(app)}`
-  return html`<h1>Access</h1>
-    <p><b>Roles</b> grant permissions for API paths. <b>Rules</b> restrict which entities are accessible at those paths. Both apply to users and guests, but not to administrators.</p>
+  const config = useRequest(management + '/config')
+  return html`<${PageHeader} title="Access"
+      description="Roles grant permissions for API paths, and rules restrict the entities at those paths. Neither applies to administrators." />
     <${Roles} path=${path} />
-    <${Rules} path=${path} />
-    <${AccessTester} path=${path} />
+    <${Card} title="Rules" description="Rules apply to callers who have a permission. Select a collection to edit its rules.">
+      <${Loaded} of=${config}>${({ data }) => html`<${Rules} path=${path} config=${data} />`}<//>
+    <//>
+    <${CollectionTester} path=${path} />
     <${Providers} path=${management + '/sia-provider'} />
     <${RateLimits} path=${management + '/ratelimits'} />`
 }
@@ -94,92 +101,29 @@ function RoleUsers({ url, role }) {
     <${Form} action=${assign} button="Assign"><input name="user" placeholder="username" required aria-label=${'User to assign to role ' + role} /><//>`
 }
 
-/** Returns the sorted names of an application's collections. */
-function useCollections(path) {
-  const loaded = useRequest(path, undefined, { quiet: true })
-  return Object.keys(loaded.data?.entities[0].metadata.collections ?? {}).sort()
+/** Summarizes the rules of all collections, with links to the designer. */
+function Rules({ path, config }) {
+  const names = [...new Set([...Object.keys(config.collections ?? {}), 'users', 'groups'])]
+  const ruleColumn = (operation) => [
+    operation[0].toUpperCase() + operation.slice(1),
+    (name) => {
+      const rule = effectiveRule(config, name, config.collections?.[name]?.rules, operation)
+      return html`<${RuleState} rule=${rule}><code>${rule}</code><//>`
+    },
+    'wrap',
+  ]
+  const link = (name) => html`<a href="#${path}/design/${segment(name)}?tab=rules">${name}</a>`
+  return html`<${Table} rows=${names.filter(supportsRules)} columns=${[['Collection', link], ...ruleNames.map(ruleColumn)]} />`
 }
 
-const ruleHints = {
-  read: 'Who can read an entity',
-  create: 'Who can create an entity',
-  update: 'Who can update an entity',
-  delete: 'Who can delete an entity',
-}
-
-function Rules({ path }) {
-  const names = useCollections(path).filter(
-    (name) => !['roles', 'events', 'notifications', 'notifiers', 'receipts'].includes(name),
-  )
-  const [collection, setCollection] = useState()
-  const url = collection && `${path}/${segment(collection)}/_settings`
-  const loaded = useRequest(url)
-  const stored = loaded.data?.data?.rules ?? {}
-  const store = async ({ stamp, ...entered }) => {
-    // The server omits a rule only where a missing rule means true, so such a rule can stay missing.
-    const set = Object.fromEntries(
-      Object.entries(entered).filter(([name, rule]) => name in stored || rule.trim() !== 'true'),
-    )
-    await request('PUT', url, {
-      body: {
-        rules: Object.keys(set).length ? set : null,
-        stamp: stamp.trim() ? JSON.parse(stamp) : null,
-      },
-    })
-    loaded.reload()
-  }
-  return html`<h2>Row-level security rules</h2>
-    <p><select aria-label="Collection" onChange=${(e) => setCollection(e.target.value)}><option value="">Choose a collection</option>${names.map((name) => html`<option>${name}</option>`)}</select></p>
-    ${
-      collection &&
-      loaded.data &&
-      !loaded.busy &&
-      html`<${Form} key=${collection + loaded.data.timestamp} action=${store} button="Save rules">
-      <p class="quiet">A rule is a condition such as <code>owner = \${user}</code>. <code>true</code> allows everyone who has the permission, and <code>false</code> only administrators.</p>
-      ${Object.entries(ruleHints).map(
-        ([name, hint]) => html`<${Field} label=${name} hint=${hint} class="json" name=${name}
-        value=${stored[name] ?? 'true'} required />`,
-      )}
-      <${Field} label="stamp" hint=${'Properties that the server sets on new entities, such as {"owner": "${user}"}'} class="json" name="stamp" value=${loaded.data.data?.stamp ? stringify(loaded.data.data.stamp) : ''} />
-    <//>`
-    }
-    <${ErrorMessage} error=${loaded.error} />`
-}
-
-/** Checks whether a user would be allowed to make a request, without executing it. */
-function AccessTester({ path }) {
-  const names = useCollections(path)
-  const [result, setResult] = useState()
-  const runTest = async ({ collection, as, method, entity, body }) => {
-    // Clear the result of the previous test.
-    setResult()
-    const { data } = await request('POST', `${path}/${segment(collection)}/_rules/try`, {
-      body: {
-        as: as || undefined,
-        method,
-        entity: entity || undefined,
-        body: body ? JSON.parse(body) : undefined,
-      },
-    })
-    setResult({ ...data, list: method === 'GET' && !entity })
-  }
-  return html`<h2>Test access</h2>
-    <${Form} action=${runTest} button="Test">
-      <div class="row">
-        <${Field} label="User (empty for a guest)" name="as" />
-        <${Field} label="Method"><select name="method">${['GET', 'POST', 'PUT', 'DELETE'].map((m) => html`<option>${m}</option>`)}</select><//>
-        <${Field} label="Collection"><select name="collection" required>${names.map((name) => html`<option>${name}</option>`)}</select><//>
-        <${Field} label="Entity (empty to list or create)" name="entity" />
-        <${Field} label="Body" class="json" name="body" placeholder='{"price": 3}' />
-      </div>
-    <//>
-    ${
-      result &&
-      html`<div class=${result.allowed ? 'good' : 'problem'} role="status">${result.allowed ? 'Allowed.' : 'Denied.'}
-      ${result.permission && html` The request requires <code>${result.permission.needed}</code>${result.permission.granted ? html`, granted by <code>${result.permission.granted}</code>` : ', which is not granted'}.`}
-      ${result.allowed && result.list && ' If the collection has a read rule, the results are filtered by it. Enter an entity to test the rule.'}
-      ${result.rule?.failed && html` The <b>${result.rule.name}</b> rule is not satisfied: <code>${result.rule.failed}</code>.`}</div>`
-    }`
+/** Tests a request to any collection of the application. */
+function CollectionTester({ path }) {
+  const names = collectionsOf(useRequest(path, undefined, { quiet: true }).data).map((c) => c.name)
+  const [collection, setCollection] = useState('users')
+  return html`<${Card} title="Test as user" description="Simulates a request. Nothing is written.">
+    <${Select} label="Collection" name="collection" options=${optionsOf(names)} value=${collection} change=${setCollection} />
+    <${AccessTester} key=${collection} path=${path} collection=${collection} />
+  <//>`
 }
 
 function Providers({ path }) {

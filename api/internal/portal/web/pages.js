@@ -3,6 +3,7 @@
 // Data
 import { Application } from './application.js'
 import { Collection } from './collection.js'
+import { Design } from './design.js'
 
 // Application
 import { Access } from './access.js'
@@ -29,6 +30,7 @@ const Data = ({ rest: [collection, entity], ...props }) =>
 export const applicationPages = {
   '': { title: 'Overview', icon: 'house', View: Application },
   data: { title: 'Data', View: Data, perCollection: true },
+  design: { title: 'Design', View: Design, perCollection: true },
 
   access: { title: 'Access', icon: 'shield', group: 'Authentication', View: Access },
 

@@ -1,0 +1,134 @@
+// The designer's list of properties.
+
+import { isBuiltIn, stringify } from './api.js'
+import { html, useState, Badge, Card, Empty, Icon } from './ui.js'
+import { Check, IconButton } from './designfields.js'
+import { PropertyForm } from './designproperty.js'
+import {
+  currentUser,
+  hasName,
+  patch,
+  propertyNames,
+  protectionOf,
+  readProperty,
+  typeOf,
+  types,
+  usesOf,
+  writeProperty,
+} from './designmodel.js'
+
+/** Lists and edits the properties. sample maps the properties of stored entities to a value. */
+export function Properties({ collection, config, settings, stored, sample, change }) {
+  const [editing, setEditing] = useState()
+  const names = propertyNames(settings)
+  const builtIn = isBuiltIn(collection)
+  const undeclared = Object.keys(sample).filter((name) => !hasName(names, name))
+  const add = (name, value) => {
+    const type = Array.isArray(value) ? 'array' : JSON.isRawJSON?.(value) ? 'number' : typeof value
+    setEditing({ name, schema: types[type].schema })
+  }
+  const description = builtIn
+    ? 'Set defaults, protection and visibility. Built-in collections do not have types.'
+    : 'Every write is validated against these properties. The server adds uuid, type, created and modified.'
+  return html`<${Card} title="Properties" description=${description}
+      actions=${html`<button onClick=${() => add('', '')}><${Icon} name="plus" />Add property</button>`}>
+    ${
+      !names.length &&
+      html`<${Empty} icon="columns-3" title="No properties defined">
+      Entities can have any properties. Define one to constrain or protect it.<//>`
+    }
+    <ul class="design-list">${names.map(
+      (name) => html`<${PropertyRow} key=${name}
+      name=${name} settings=${settings} edit=${setEditing} change=${change} />`,
+    )}</ul>
+    ${
+      undeclared.length > 0 &&
+      html`<div class="actions">
+      <span class="quiet">Found in stored entities:</span>
+      ${undeclared.map(
+        (name) => html`<button title="Define ${name}" onClick=${() => add(name, sample[name])}>
+        <${Icon} name="plus" />${name}</button>`,
+      )}
+    </div>`
+    }
+    ${
+      settings.schema &&
+      html`<${Check} label="Reject properties that are not listed here" name="closed"
+      checked=${settings.schema.additionalProperties === false}
+      change=${(closed) => change(withClosedSchema(settings, closed))} />`
+    }
+    ${
+      editing &&
+      html`<${PropertyForm} ...${{ collection, config, settings, change }} initial=${editing}
+      isSaved=${hasName(propertyNames(stored), editing.name) && hasName(names, editing.name)} close=${() => setEditing()} />`
+    }
+  <//>`
+}
+
+/** Sets additionalProperties. A closed schema must also declare references and untyped properties. */
+function withClosedSchema(settings, closed) {
+  for (const name of closed ? propertyNames(settings) : []) {
+    const property = readProperty(settings, name)
+    if (!property.hidden && !property.sequences)
+      settings = writeProperty(settings, { ...property, schema: property.schema ?? {} })
+  }
+  return {
+    ...settings,
+    schema: patch(settings.schema, { additionalProperties: closed ? false : undefined }),
+  }
+}
+
+const protectionLabels = { hidden: 'Hidden', readOnly: 'Read-only', immutable: 'Immutable' }
+
+function PropertyRow({ name, settings, edit, change }) {
+  const [blocked, setBlocked] = useState(false)
+  const property = readProperty(settings, name)
+  const protection = protectionLabels[protectionOf(property)]
+  const uses = usesOf(settings, name)
+  const remove = () => (uses.length ? setBlocked(true) : change(writeProperty(settings, { name })))
+  return html`<li>
+    <button class="design-property" title="Edit ${name}" onClick=${() => edit(property)}>
+      <b><${Icon} name=${types[typeOf(property)].icon} /> ${name}</b>
+      <span class="quiet">${summarize(property)}</span>
+      ${property.required && html`<${Badge} tone="good">Required<//>`}
+      ${protection && html`<${Badge} tone="warn">${protection}<//>`}
+      ${property.public && html`<${Badge}>Public<//>`}
+    </button>
+    <${IconButton} icon="trash-2" label="Remove ${name}" onClick=${remove} />
+    ${
+      blocked &&
+      uses.length > 0 &&
+      html`<p class="problem" role="alert">
+      First remove ${name} from ${new Intl.ListFormat('en').format(uses)}.</p>`
+    }
+  </li>`
+}
+
+/** Describes a property's type and constraints in one line. */
+function summarize(property) {
+  const { references, sequences, stamp, defaults } = property
+  const schema = property.schema ?? {}
+  const type = typeOf(property)
+  const range = (min, max, unit) => [
+    min !== undefined && `at least ${stringify(min)}${unit}`,
+    max !== undefined && `at most ${stringify(max)}${unit}`,
+  ]
+  return [
+    references ? `Reference to ${references.collection}` : types[type].title,
+    type === 'choice' &&
+      schema.enum.map((v) => (typeof v === 'string' ? v : stringify(v))).join(', '),
+    schema.items && `${types[typeOf({ schema: schema.items })].title.toLowerCase()} items`,
+    schema.format,
+    ...range(schema.minLength, schema.maxLength, ' characters'),
+    ...range(schema.minimum, schema.maximum, ''),
+    ...range(schema.minItems, schema.maxItems, ' items'),
+    references && `${references.onDelete ?? 'restrict'} on delete`,
+    references?.match && `same ${references.match.join(' and ')}`,
+    references?.memberOf && `member of ${references.memberOf}`,
+    sequences?.per && `per ${sequences.per}`,
+    defaults !== undefined && `default ${stringify(defaults)}`,
+    stamp !== undefined && `set to ${stamp === currentUser ? 'the creator' : stringify(stamp)}`,
+  ]
+    .filter(Boolean)
+    .join(' · ')
+}

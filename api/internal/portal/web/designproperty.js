@@ -1,0 +1,343 @@
+// The designer's form for one property.
+
+import { isBuiltIn, stringify } from './api.js'
+import { html, useState, Dialog, Form } from './ui.js'
+import { Check, Input, Select, Tiles, optionsOf } from './designfields.js'
+import {
+  currentUser,
+  equal,
+  hasName,
+  keysOf,
+  onlyProtection,
+  patch,
+  propertyNames,
+  protectionOf,
+  referencesTo,
+  systemProperties,
+  toggle,
+  typeOf,
+  types,
+  usesOf,
+  withType,
+  writeProperty,
+} from './designmodel.js'
+
+const protectionTitles = {
+  '': 'None: users can set and change it',
+  immutable: 'Immutable: users set it only on creation',
+  readOnly: 'Read-only: users cannot set it',
+  hidden: 'Hidden: users cannot see or set it',
+}
+
+/**
+ * Edits the property initial, and calls change with the resulting settings. A saved property cannot
+ * be renamed, because that would not rename it in the stored entities.
+ */
+export function PropertyForm({ collection, config, settings, initial, isSaved, change, close }) {
+  const [property, setProperty] = useState(initial)
+  const set = (changes) => setProperty((old) => ({ ...old, ...changes }))
+  const exists = hasName(propertyNames(settings), initial.name)
+  const others = writeProperty(settings, { name: initial.name })
+  const type = typeOf(property)
+  const typed = !isBuiltIn(collection) && !property.hidden
+  const setType = (next) =>
+    next !== type &&
+    set({
+      schema: withType(property.schema, next),
+      references: next === 'reference' ? {} : undefined,
+      sequences: next === 'sequence' ? {} : undefined,
+    })
+  const submit = () => {
+    change(applyProperty(settings, initial.name, normalize(property, typed), typed))
+    close()
+  }
+  const dismiss = () =>
+    (equal(property, initial) || confirm('Discard your changes to this property?')) && close()
+  return html`<${Dialog} drawer title=${exists ? `Property ${initial.name}` : 'New property'} close=${dismiss}>
+    <${Form} action=${submit} button="Done">
+      <${Input} label="Name" name="name" required autofocus value=${property.name}
+        disabled=${isSaved || (exists && usesOf(settings, initial.name).length > 0)}
+        change=${(name = '') => set({ name })} />
+      ${
+        typed &&
+        html`
+        <${Tiles} label="Type" options=${types} value=${type} change=${setType} />
+        ${
+          type === 'reference' &&
+          html`<${Reference} config=${config} settings=${others}
+          value=${property.references} change=${(references) => set({ references })} />`
+        }
+        ${
+          type === 'sequence' &&
+          html`<${Sequence} settings=${others}
+          value=${property.sequences} change=${(sequences) => set({ sequences })} />`
+        }
+        <${Limits} key=${type} type=${type} schema=${property.schema} change=${(schema) => set({ schema })} />
+        ${
+          type !== 'sequence' &&
+          html`<${Check} label="Required" name="required" hint="Rejects entities without a value."
+          checked=${property.required} change=${(required) => set({ required })} />`
+        }`
+      }
+      ${
+        !(typed && type === 'sequence') &&
+        html`
+        <${InitialValue} property=${property} type=${typed ? type : 'any'} set=${set} />
+        <${Select} label="Protection" name="protection" options=${protectionTitles}
+          hint="Administrators can always read and change the property."
+          value=${protectionOf(property)} change=${(setting) => set(onlyProtection(setting))} />`
+      }
+      ${
+        property.hidden &&
+        !isBuiltIn(collection) &&
+        html`<p class="notice">
+        A hidden property has no type or constraints, because validation errors could reveal its value.</p>`
+      }
+      ${
+        collection === 'users' &&
+        html`<${Check} label="Public" name="public"
+        hint="Part of the profile that other users, such as team members, can see."
+        checked=${property.public} change=${(checked) => set({ public: checked })} />`
+      }
+      ${
+        typed &&
+        html`<details><summary>Advanced</summary>
+        <${Input} kind="json" label="JSON Schema of this property" name="schema"
+          hint="Accepts any keyword. The form keeps the keywords that it does not display."
+          value=${property.schema} change=${(schema) => set({ schema })} />
+      </details>`
+      }
+    <//>
+  <//>`
+}
+
+/** Removes the parts of a property whose fields the form does not currently display. */
+function normalize(property, typed) {
+  const absent = !typed
+    ? ['schema', 'required', 'references', 'sequences']
+    : property.sequences
+      ? ['required', 'defaults', 'stamp']
+      : []
+  return patch(property, { name: property.name.trim(), ...optionsOf(absent, () => undefined) })
+}
+
+/** Returns settings in which property replaces oldName. Throws a SyntaxError if it is invalid. */
+function applyProperty(settings, oldName, property, typed) {
+  const { name, references, sequences } = property
+  if (!name || (name !== oldName && name.includes('.')))
+    throw new SyntaxError('the name must not be empty or contain a period.')
+  if (name !== oldName) {
+    settings = writeProperty(settings, { name: oldName })
+    if (hasName(systemProperties, name))
+      throw new SyntaxError(`“${name}” is set by the server. Choose another name.`)
+    if (hasName(propertyNames(settings), name))
+      throw new SyntaxError(`the property “${name}” already exists.`)
+  }
+  if (property.required && references?.onDelete === 'clear')
+    throw new SyntaxError('a required reference cannot be cleared when its target is deleted.')
+  if (sequences?.per)
+    settings = patch(settings, { immutable: toggle(settings.immutable, sequences.per, true) })
+  const next = writeProperty(settings, property)
+  const mustDeclare = settings.schema?.additionalProperties === false && typed && !sequences
+  if (hasName(propertyNames(next), name) && !mustDeclare) return next
+  if (!typed) throw new SyntaxError('choose at least one setting for this property.')
+  return writeProperty(settings, { ...property, schema: property.schema ?? {} })
+}
+
+const formats = {
+  '': 'Any text',
+  email: 'Email address',
+  uri: 'URL',
+  uuid: 'UUID',
+  hostname: 'Host name',
+  time: 'Time of day',
+}
+const itemTypes = optionsOf(
+  ['any', 'string', 'number', 'integer', 'boolean', 'choice', 'date', 'object', 'array'],
+  (type) => types[type].title,
+)
+
+/** Edits the JSON Schema keywords that apply to a type. */
+function Limits({ type, schema, change }) {
+  const bind = (name) => ({
+    name,
+    value: schema?.[name],
+    change: (value) => change(patch(schema, { [name]: value })),
+  })
+  const range = (min, max, unit) => html`<div class="row">
+    ${[
+      [min, 'Minimum'],
+      [max, 'Maximum'],
+    ].map(
+      ([name, label]) =>
+        html`<${Input} kind="number" label=${label + unit} ...${unit && { min: 0, step: 1 }} ...${bind(name)} />`,
+    )}
+  </div>`
+  switch (type) {
+    case 'string':
+      return html`${range('minLength', 'maxLength', ' length')}
+        <div class="row">
+          <${Select} label="Format" options=${formats} ...${bind('format')} />
+          <${Input} label="Pattern (regular expression)" class="json" ...${bind('pattern')} />
+        </div>`
+    case 'number':
+    case 'integer':
+      return range('minimum', 'maximum', '')
+    case 'date':
+      return html`<${Select} label="Format" ...${bind('format')}
+        options=${{ 'date-time': 'Date and time (2030-01-31T09:00:00Z)', date: 'Date only (2030-01-31)' }} />`
+    case 'choice':
+      return html`<${Choices} ...${bind('enum')} />`
+    case 'array': {
+      const items = bind('items')
+      const itemType = typeOf({ schema: items.value })
+      return html`${range('minItems', 'maxItems', ' number of items')}
+        <fieldset><legend>Items</legend>
+          <${Select} label="Type" name="items" options=${itemTypes} value=${itemType}
+            change=${(next) => items.change(withType(items.value, next))} />
+          <${Limits} key=${itemType} type=${itemType} schema=${items.value} change=${items.change} />
+          <${Check} label="No duplicates" checked=${schema.uniqueItems}
+            change=${(checked) => bind('uniqueItems').change(checked || undefined)} />
+        </fieldset>`
+    }
+  }
+  return null
+}
+
+/** Edits an enum, as JSON if a comma-separated list cannot represent its values. */
+function Choices({ value, change }) {
+  const plain = value.every(
+    (item) => typeof item === 'string' && /^[^,\s]([^,]*[^,\s])?$/.test(item),
+  )
+  return html`<${Input} kind=${plain ? 'list' : 'json'} label="Choices" name="enum" required
+    placeholder="open, closed" hint=${plain ? 'Separate the values with commas.' : 'A JSON array.'}
+    value=${value.length ? value : undefined} change=${(list = []) => change(list)} />`
+}
+
+/** Edits a reference. The settings contain the collection's other properties. */
+function Reference({ config, settings, value, change }) {
+  const set = (changes) => change(patch(value, changes))
+  const teams = referencesTo(settings, 'groups')
+  const shared = (target) =>
+    !target || isBuiltIn(target)
+      ? []
+      : propertyNames(settings).filter((name) =>
+          hasName(propertyNames(config.collections[target]), name),
+        )
+  // The server rejects "restrict" if a cascade can delete the target.
+  const canRestrict = (target) =>
+    !Object.values(config.collections[target]?.references ?? {}).some(
+      (r) => r.onDelete === 'cascade',
+    )
+  const setTarget = (collection) => {
+    const team = teams.find((name) => hasName(shared(collection), name))
+    const onDelete =
+      collection === 'users' ? 'clear' : canRestrict(collection) ? 'restrict' : 'cascade'
+    change(patch({}, { collection, onDelete, match: team && [team] }))
+  }
+  const targets = {
+    '': 'Choose a collection …',
+    ...optionsOf(keysOf(config.collections).filter((name) => !isBuiltIn(name))),
+    users: 'users',
+    groups: 'groups (teams)',
+  }
+  const actions = {
+    restrict: canRestrict(value.collection) && 'Prevent the deletion (restrict)',
+    cascade: 'Also delete this entity (cascade)',
+    clear: 'Remove this property (clear)',
+  }
+  const matchable = [...new Set([...shared(value.collection), ...(value.match ?? [])])]
+  return html`<div class="row">
+      <${Select} label="Refers to" name="collection" required options=${targets} value=${value.collection} change=${setTarget} />
+      <${Select} label="When the target is deleted" name="onDelete" options=${actions}
+        value=${value.onDelete ?? 'restrict'} change=${(onDelete) => set({ onDelete })} />
+    </div>
+    ${
+      value.collection === 'users' &&
+      teams.length > 0 &&
+      html`<${Select} label="Allowed users" name="memberOf"
+      options=${{ '': 'Any user', ...optionsOf(teams, (name) => `Only members of this entity’s ${name}`) }}
+      value=${value.memberOf} change=${(memberOf) => set({ memberOf })} />`
+    }
+    ${matchable.map(
+      (name) => html`<${Check} label="The target must have the same ${name}"
+      checked=${hasName(value.match, name)} disabled=${value.match?.length >= 2 && !hasName(value.match, name)}
+      change=${(checked) => set({ match: toggle(value.match, name, checked) })} />`,
+    )}`
+}
+
+function Sequence({ settings, value, change }) {
+  const scopes = keysOf(settings.references).filter(
+    (name) => settings.references[name].onDelete !== 'clear',
+  )
+  return html`<${Select} label="Number new entities 1, 2, 3 …" name="per"
+    options=${{ '': 'Across the collection', ...optionsOf(scopes, (name) => `Separately for each ${name}`) }}
+    hint=${
+      value.per
+        ? `Every new entity then needs ${value.per}, which becomes immutable.`
+        : 'You can also count separately for any reference that you have added, such as a project.'
+    }
+    value=${value.per} change=${(per) => change(patch(value, { per }))} />`
+}
+
+/** Edits the default value or the stamp of a property, which exclude each other. */
+function InitialValue({ property, type, set }) {
+  const [source, setSource] = useState(
+    property.stamp === currentUser
+      ? 'user'
+      : ['stamp', 'defaults'].find((key) => property[key] !== undefined),
+  )
+  const value = property[source]
+  const select = (next) => {
+    setSource(next)
+    set({
+      defaults: next === 'defaults' ? value : undefined,
+      stamp: { user: currentUser, stamp: value }[next],
+    })
+  }
+  const sources = {
+    '': 'None',
+    defaults: 'A default value, if the client sends none',
+    user: 'The user who creates the entity (stamp)',
+    stamp: 'A fixed value (stamp)',
+  }
+  return html`<${Select} label="Initial value" name="source" options=${sources} value=${source} change=${select}
+      hint=${source && source !== 'defaults' && 'The server sets a stamp when a user creates an entity. Users cannot change it.'} />
+    ${
+      source &&
+      source !== 'user' &&
+      html`<${TypedValue} key=${type} type=${type} schema=${property.schema}
+      value=${value} change=${(next) => set({ [source]: next })} />`
+    }`
+}
+
+/** A required input for a value of the given type. */
+function TypedValue({ type, schema, value, change }) {
+  const [untypedKind, setUntypedKind] = useState(
+    typeof (value ?? '') === 'string' ? 'text' : 'json',
+  )
+  const field = { label: 'Value', name: 'value', required: true }
+  const choices = { choice: schema?.enum, boolean: [true, false] }[type]
+  if (choices) {
+    const titles = choices.map((choice, i) => [
+      '#' + i,
+      typeof choice === 'string' ? choice : stringify(choice),
+    ])
+    const index = choices.findIndex((choice) => equal(choice, value))
+    return html`<${Select} ...${field} options=${{ '': 'Choose …', ...Object.fromEntries(titles) }}
+      value=${index < 0 ? '' : '#' + index} change=${(key) => change(choices[key?.slice(1)])} />`
+  }
+  const kind =
+    { number: 'number', integer: 'number', array: 'json', object: 'json', any: untypedKind }[
+      type
+    ] ?? 'text'
+  // A value that remains from another type must be entered again.
+  const usable = kind === 'json' || (kind === 'text') === (typeof value === 'string')
+  return html`<${Input} ...${field} kind=${kind} hint=${kind === 'json' && 'As JSON.'}
+      value=${usable ? value : undefined} change=${change} />
+    ${
+      type === 'any' &&
+      html`<${Check} label="Enter JSON, such as a number or a boolean, instead of text"
+      checked=${kind === 'json'} change=${(checked) => setUntypedKind(checked ? 'json' : 'text')} />`
+    }`
+}

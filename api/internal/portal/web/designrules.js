@@ -1,0 +1,188 @@
+// The designer's row-level security rules, and the form that tests them.
+
+import { isBuiltIn, parse, request, segment } from './api.js'
+import { html, useRequest, useState, Badge, Button, Card, Field, Form, Icon } from './ui.js'
+import { CodeEditor } from './editor.js'
+import { Check, Input, Select, Tiles } from './designfields.js'
+import {
+  currentUser,
+  equal,
+  keysOf,
+  patch,
+  presets,
+  referencesTo,
+  ruleNames,
+} from './designmodel.js'
+import { managementPath } from './designsave.js'
+
+/** Returns the rule that applies to an operation, even if the settings omit it. */
+export function effectiveRule(config, collection, rules, name) {
+  if (config.access === 'open' || isBuiltIn(collection)) return rules?.[name] ?? 'true'
+  return rules?.[name] ?? (name === 'create' ? rules?.update : undefined) ?? 'false'
+}
+
+/** Displays whether a rule denies or allows everything. Otherwise displays the children. */
+export function RuleState({ rule, children }) {
+  const text = rule.trim().toLowerCase()
+  if (text === 'false') return html`<${Badge} tone="bad"><${Icon} name="lock" />Denied<//>`
+  if (text === 'true')
+    return html`<${Badge} tone="warn"><${Icon} name="lock-open" />If permitted<//>`
+  return text ? children : html`<${Badge} tone="bad">Enter a condition<//>`
+}
+
+/** Offers to switch an open application to the access mode that teams require. */
+export function OwnerModeNotice({ path, switched }) {
+  const restrict = async () => {
+    await request('PUT', managementPath(path) + '/access', { body: { access: 'owner' } })
+    await switched()
+  }
+  return html`<div class="notice design-progress">
+    Teams require restricted access, because any user of an open application can join any team.
+    <${Button} action=${restrict}
+      confirm="Replace the permissions of guests and users now? Clients that rely on open access will stop working.">
+      Restrict access for teams<//>
+  </div>`
+}
+
+/** Edits the rules of a design. names lists the properties to complete. */
+export function Rules({ path, collection, config, design, names, dirty, edit, reload }) {
+  const { settings, teams } = design
+  const builtIn = isBuiltIn(collection)
+  const ruleOf = (name) => effectiveRule(config, collection, settings.rules, name)
+  const setRule = (name, rule) => {
+    // An omitted create rule would otherwise follow the update rule.
+    const pinned = name === 'update' &&
+      config.access === 'owner' &&
+      !builtIn && { create: ruleOf('create') }
+    edit({ settings: { ...settings, rules: { ...settings.rules, ...pinned, [name]: rule } } })
+  }
+  return html`<${Card} title="Rules"
+      description="Rules decide which entities users and guests can access. They never restrict administrators.">
+    ${
+      !builtIn &&
+      html`<${Tiles} label="Presets" options=${presets}
+      value=${keysOf(presets).find((key) => equal(presets[key].apply(design), design))}
+      change=${(key) => edit(presets[key].apply(design))} />`
+    }
+    ${teams && config.access === 'open' && html`<${OwnerModeNotice} path=${path} switched=${reload} />`}
+    ${ruleNames.map(
+      (name) => html`<${Rule} name=${name} rule=${ruleOf(name)} common=${commonRules(design)}
+      completions=${completionsOf(names, teams)} change=${(rule) => setRule(name, rule)} />`,
+    )}
+    <p class="quiet">
+      Combine conditions with <code>and</code> and <code>or</code>. Press Ctrl+Space for suggestions.
+      ${' '}A caller also needs a <a href="#${path}/access">permission</a> for the collection.
+    </p>
+    ${
+      !builtIn &&
+      html`<${Check} label="Give guests permission to read" name="guestRead"
+      hint="Callers who are not signed in can then read the entities that the read rule allows."
+      checked=${design.guestRead} change=${(guestRead) => edit({ guestRead })} />`
+    }
+    ${
+      teams &&
+      html`<${Input} kind="list" label="Team roles" name="roles"
+      hint="Comma-separated, and shared by all collections. The roles admin and member always exist."
+      value=${teams.roles} change=${(roles) => edit({ teams: patch(teams, { roles }) })} />`
+    }
+  <//>
+  <${Card} title="Test as user" description="Simulates a request. Nothing is written.">
+    ${dirty && html`<p class="notice">The test uses the saved rules. Save your changes to test them.</p>`}
+    <${AccessTester} key=${dirty} path=${path} collection=${collection} />
+  <//>`
+}
+
+function Rule({ name, rule, common, completions, change }) {
+  const select = ({ target }) =>
+    target.value ? change(target.value) : target.parentNode.querySelector('[role=textbox]').focus()
+  return html`<div class="design-rule">
+    <div><b>${name}</b> <${RuleState} rule=${rule}><${Badge} tone="good">Conditional<//><//></div>
+    <select aria-label="Who can ${name}" value=${Object.hasOwn(common, rule) ? rule : ''} onChange=${select}>
+      ${Object.entries(common).map(([text, title]) => html`<option key=${text} value=${text}>${title}</option>`)}
+      <option value="">Custom condition</option>
+    </select>
+    <${CodeEditor} language="rule" label="${name} rule" value=${rule} onChange=${change} completions=${completions} />
+  </div>`
+}
+
+/** Returns typical rules for a design's properties, as a map from rule to description. */
+function commonRules({ settings, teams }) {
+  const stamped = keysOf(settings.stamp).filter((name) => settings.stamp[name] === currentUser)
+  const users = [...stamped, ...referencesTo(settings, 'users')]
+  const rules = { false: 'Denied: administrators only', true: 'Any caller with permission' }
+  for (const user of users) rules[`${user} = ${currentUser}`] = `The ${user}`
+  for (const team of referencesTo(settings, 'groups')) {
+    rules[team + ' = ${groups}'] = `Everyone in the ${team}`
+    if (!teams) continue
+    const admins = team + ' = ${groups:admin}'
+    rules[team + ' = ${groups:admin,member}'] = `Admins and members of the ${team}`
+    rules[admins] = `Admins of the ${team}`
+    for (const user of users)
+      rules[`${user} = ${currentUser} or ${admins}`] = `The ${user}, or admins of the ${team}`
+  }
+  return rules
+}
+
+const completionsOf = (names, teams) => [
+  ...[...names, 'uuid'].map((label) => ({ label, detail: 'property' })),
+  { label: currentUser, detail: 'the caller' },
+  { label: '${groups}', detail: 'the caller’s teams and groups' },
+  ...(teams ? [...new Set(['admin', 'member', ...(teams.roles ?? [])])] : []).map((role) => ({
+    label: `\${groups:${role}}`,
+    detail: 'teams in which the caller has this role',
+  })),
+  ...['and', 'or', 'not', 'true', 'false'].map((label) => ({ label })),
+]
+
+const operations = { list: 'List', GET: 'Read', POST: 'Create', PUT: 'Update', DELETE: 'Delete' }
+
+/** Checks whether a user would be allowed to make a request, without executing it. */
+export function AccessTester({ path, collection }) {
+  const url = `${path}/${segment(collection)}`
+  const [operation, setOperation] = useState('list')
+  const [result, setResult] = useState()
+  const needsEntity = operation !== 'list' && operation !== 'POST'
+  const users = useRequest(path + '/users', { limit: 50 }, { quiet: true })
+  const entities = useRequest(needsEntity && url, { limit: 20 }, { quiet: true })
+  const test = async ({ as, entity, body }) => {
+    setResult()
+    const method = operation === 'list' ? 'GET' : operation
+    const { data } = await request('POST', url + '/_rules/try', {
+      body: { as: as || undefined, method, entity, body: body ? parse(body) : undefined },
+    })
+    setResult(data)
+  }
+  return html`<${Form} action=${test} button="Test">
+      <div class="row" onChange=${() => setResult()}>
+        <${Field} label="User (empty for a guest)" name="as" list="test-users" placeholder="Username or email address" />
+        <${Select} label="Operation" name="operation" options=${operations} value=${operation} change=${setOperation} />
+        ${needsEntity && html`<${Field} label="Entity" name="entity" list="test-entities" placeholder="UUID" required />`}
+        ${/^P/.test(operation) && html`<${Field} label="Body (JSON)" class="json" name="body" placeholder="{}" />`}
+      </div>
+      <datalist id="test-users">${users.data?.entities.map((u) => html`<option value=${u.username}>${u.name}</option>`)}</datalist>
+      <datalist id="test-entities">${entities.data?.entities.map(
+        (e) =>
+          html`<option value=${e.uuid}>${[e.title, e.name].find((text) => typeof text === 'string')}</option>`,
+      )}</datalist>
+    <//>
+    ${result && html`<${TestResult} ...${result} />`}`
+}
+
+function TestResult({ allowed, permission, rule, query }) {
+  return html`<div class=${allowed ? 'notice design-allowed' : 'problem'} role="status">
+    <strong>${allowed ? 'Allowed.' : 'Denied.'}</strong>
+    ${rule && html` The <b>${rule.name}</b> rule is not satisfied by the ${rule.on} entity: <code>${rule.failed}</code>.`}
+    ${
+      allowed &&
+      query &&
+      (query === 'false'
+        ? ' The read rule hides every entity, so the list is empty.'
+        : html` The list contains only entities that match <code>${query}</code>.`)
+    }
+    <div>The request requires <code>${permission.needed}</code>, ${
+      permission.granted
+        ? html`granted by <code>${permission.granted}</code>`
+        : 'which is not granted'
+    }.</div>
+  </div>`
+}

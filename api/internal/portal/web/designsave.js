@@ -1,0 +1,162 @@
+// Loads, reviews and saves the design of a collection through the application's configuration.
+//
+// A design is {settings, teams, guestRead}: the collection's settings, and the two application
+// settings that its rules can depend on.
+
+import { ApiError, isBuiltIn, request, stringify } from './api.js'
+import { html, useAction, useState, Badge, Dialog, ErrorMessage } from './ui.js'
+import { equal, hasName, isObject, keysOf, merge, toggle } from './designmodel.js'
+
+/** Converts an application's path, /org/app, to its path in the management API. */
+export const managementPath = (path) => path.replace(/^\/(.*)\//, '/management/orgs/$1/apps/')
+
+/** Returns a snapshot of an application: its configuration, version and guest permissions. */
+export async function loadSnapshot(path) {
+  const { data: config, etag } = await request('GET', managementPath(path) + '/config')
+  // The configuration omits a role that has its default permissions.
+  const guest =
+    config.roles?.guest ?? (await request('GET', path + '/roles/guest/permissions')).data
+  return { path, config: { collections: {}, ...config }, etag, guest }
+}
+
+const readPermission = (name) => `get:/${name}/**`
+
+/** Returns a collection's design. Its settings are undefined if the collection does not exist. */
+export const designOf = ({ config, guest }, name) => ({
+  settings: config.collections[name] ?? (isBuiltIn(name) ? {} : undefined),
+  teams: config.teams,
+  guestRead: hasName(guest, readPermission(name)),
+})
+
+/** Stores a design, or fails with status 412 if the snapshot is out of date. */
+export async function putDesign(snapshot, name, { settings, teams, guestRead }, query) {
+  const { path, config, etag, guest } = snapshot
+  // The server keeps omitted collections, but warns about references to them.
+  const targets = Object.values(settings.references ?? {}).map((r) => [
+    r.collection,
+    config.collections[r.collection],
+  ])
+  const body = {
+    ...config,
+    teams,
+    collections: { ...Object.fromEntries(targets), [name]: settings },
+  }
+  if (guestRead !== designOf(snapshot, name).guestRead)
+    body.roles = { ...config.roles, guest: toggle(guest, readPermission(name), guestRead) ?? [] }
+  const headers = { 'If-Match': etag }
+  return (await request('PUT', managementPath(path) + '/config', { body, query, headers })).data
+}
+
+/** Creates a collection from a preset and returns its name, which the server makes plural. */
+export async function createCollection(path, typedName, preset) {
+  const snapshot = await loadSnapshot(path)
+  const empty = { ...designOf(snapshot, typedName), settings: {} }
+  const { changes } = await putDesign(snapshot, typedName, empty, { dryRun: true })
+  const name = changes
+    .map((change) => /^collections\.([^.]+)$/.exec(change.path)?.[1])
+    .find(Boolean)
+  if (!name)
+    throw new ApiError(0, '', `The collection “${typedName}” already exists. Choose another name.`)
+  await putDesign(snapshot, name, preset.apply(empty))
+  return name
+}
+
+/** Revokes the guest permission of a dropped collection, which a successor must not inherit. */
+export async function revokeGuestRead(path, name) {
+  if (!designOf(await loadSnapshot(path), name).guestRead) return
+  await request('DELETE', path + '/roles/guest/permissions', {
+    query: { permission: readPermission(name) },
+  })
+}
+
+/** Merges the edits from base to draft into the current configuration, and validates the result. */
+export async function planSave(path, name, base, draft) {
+  const snapshot = await loadSnapshot(path)
+  const current = designOf(snapshot, name)
+  if (!current.settings) throw new ApiError(0, '', `The collection ${name} has been dropped.`)
+  const conflicts = []
+  const design = merge(base, draft, current, conflicts)
+  const result = await putDesign(snapshot, name, design, { dryRun: true })
+  return { ...result, snapshot, design, conflicts, merged: !equal(base, current) }
+}
+
+/** Displays the result of planSave, and applies it after confirmation. */
+export function Review({ name, plan, replan, saved, close }) {
+  const [outdated, setOutdated] = useState(false)
+  const [confirmedPlan, setConfirmedPlan] = useState()
+  const destructive = plan.changes.some((change) => change.destructive)
+  const risky = destructive || plan.conflicts.length > 0
+  const [apply, busy, error] = useAction(async () => {
+    try {
+      await putDesign(plan.snapshot, name, plan.design, { allowDestructive: destructive })
+    } catch (e) {
+      if (e.status !== 412 && e.code !== 'confirmation_required') throw e
+      await replan()
+      return setOutdated(true)
+    }
+    await saved()
+  })
+  const prefix = `collections.${name}`
+  const warnings = plan.warnings.filter((text) => text.startsWith(prefix + ':'))
+  return html`<${Dialog} wide title="Review changes to ${name}" close=${close}>
+    ${
+      outdated &&
+      html`<p class="notice" role="alert">
+      Nothing was saved, because the application changed during your review. Review it again.</p>`
+    }
+    ${
+      plan.conflicts.length > 0
+        ? html`<p class="problem" role="alert">
+          These settings also changed while you were editing: ${plan.conflicts.join(', ').replaceAll('settings.', '')}.
+          ${' '}Applying replaces the saved version, which is marked with − below.</p>`
+        : plan.merged &&
+          html`<p class="notice">The settings changed while you were editing. Those changes are kept.</p>`
+    }
+    ${!plan.changes.length && html`<p>Your edits are equivalent to the saved settings.</p>`}
+    ${plan.changes
+      .flatMap(splitSchemaChange)
+      .map(
+        (change) => html`<${Change} ...${change} path=${change.path.replace(prefix + '.', '')} />`,
+      )}
+    ${warnings.map((text) => html`<p class="notice">Warning${text.slice(prefix.length)}</p>`)}
+    ${
+      risky &&
+      html`<p><label>
+      <input type="checkbox" name="confirmed" checked=${confirmedPlan === plan}
+        onChange=${(e) => setConfirmedPlan(e.target.checked && plan)} />
+      ${
+        destructive
+          ? 'I understand that destructive changes can expose or delete data, or remove checks on it.'
+          : 'Replace the conflicting changes with mine.'
+      }
+    </label></p>`
+    }
+    <${ErrorMessage} error=${error} />
+    <p class="save">
+      <button class=${risky ? 'danger' : 'primary'} onClick=${apply}
+        disabled=${busy || (risky && confirmedPlan !== plan)}>Apply changes</button>
+      <button onClick=${close}>Keep editing</button>
+    </p>
+  <//>`
+}
+
+/** Splits the change of a schema, which the server reports as a whole, by keyword and property. */
+function splitSchemaChange(change) {
+  const { path, from, to } = change
+  if (!/\.schema(\.properties)?$/.test(path) || !isObject(from ?? {}) || !isObject(to ?? {}))
+    return [change]
+  return keysOf(from, to)
+    .filter((key) => !equal(from?.[key], to?.[key]))
+    .flatMap((key) =>
+      splitSchemaChange({ ...change, path: `${path}.${key}`, from: from?.[key], to: to?.[key] }),
+    )
+}
+
+function Change({ path, from, to, destructive }) {
+  const format = (value) => (typeof value === 'string' ? value : stringify(value))
+  return html`<div class="design-change">
+    <div><b>${path}</b> ${destructive && html`<${Badge} tone="bad">Destructive<//>`}</div>
+    ${from != null && html`<del class="json bad">− ${format(from)}</del>`}
+    ${to != null && html`<ins class="json good">+ ${format(to)}</ins>`}
+  </div>`
+}
