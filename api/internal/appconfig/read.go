@@ -310,6 +310,13 @@ func (st *state) removeDefaults() {
 		st.AutoCreate = nil
 	}
 	roles, _ := defaultRoles(st.app.Application.Application, st.Access) // The default permissions are valid.
+	// List a deleted default role without permissions, because applying a document that omits the
+	// role would restore its default permissions.
+	for _, role := range roles {
+		if _, exists := st.Roles[role.Name]; !exists {
+			st.Roles[role.Name] = []string{}
+		}
+	}
 	maps.DeleteFunc(st.Roles, func(name string, permissions []string) bool {
 		return slices.ContainsFunc(roles, func(r auth.Role) bool { return r.Name == name && slices.Equal(r.Permissions, permissions) })
 	})
