@@ -46,6 +46,11 @@ func TestBrowserPortalAccess(t *testing.T) {
 	}
 	v.open("#" + s.App + "/access")
 	v.see(`//td[.="owner = ${user}"]`)
+	v.see(`//code[.="post:/users"]`)
+	d.tap(".card > header + button")
+	v.see(`//p[.="Only administrators can create collections."]`)
+	v.click("Also allow users")
+	v.see(`//button[.="Allow only administrators"]`)
 	v.see(`//select[option[.="notes"]]`)
 	d.fill("[name=collection]", "notes")
 	d.fill("[name=operation]", "GET")

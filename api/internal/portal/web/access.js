@@ -26,6 +26,7 @@ export function Access({ path, org, app }) {
     <${Card} title="Rules" description="Rules apply to callers who have a permission. Select a collection to edit its rules.">
       <${Loaded} of=${config}>${({ data }) => html`<${Rules} path=${path} config=${data} />`}<//>
     <//>
+    ${config.data && html`<${AutoCreate} url=${management + '/config'} config=${config} />`}
     <${CollectionTester} path=${path} />
     <${Providers} path=${management + '/sia-provider'} />
     <${RateLimits} path=${management + '/ratelimits'} />`
@@ -114,6 +115,23 @@ function Rules({ path, config }) {
   ]
   const link = (name) => html`<a href="#${path}/design/${segment(name)}?tab=rules">${name}</a>`
   return html`<${Table} rows=${names.filter(supportsRules)} columns=${[['Collection', link], ...ruleNames.map(ruleColumn)]} />`
+}
+
+/** Switches whether users can create collections. config is the result of useRequest for url. */
+function AutoCreate({ url, config }) {
+  const allowed = config.data.data.autoCreateCollections ?? true
+  const flip = async () => {
+    const { data, etag } = await request('GET', url)
+    const body = { ...data, collections: undefined, autoCreateCollections: !allowed }
+    await request('PUT', url, { body, headers: { 'If-Match': etag } })
+    await config.reload()
+  }
+  const description = allowed
+    ? 'A user’s first write to an unknown collection creates it.'
+    : 'Only administrators can create collections.'
+  return html`<${Card} title="New collections" description=${description}>
+    <${Button} action=${flip}>${allowed ? 'Allow only administrators' : 'Also allow users'}<//>
+  <//>`
 }
 
 /** Tests a request to any collection of the application. */
