@@ -206,9 +206,9 @@ func TestBrowserPortalByKeyboard(t *testing.T) {
 	press("dana")
 	press(kb.Tab)
 	press("dana-secret" + kb.Enter)
-	v.see(`//a[text()="sandbox"]`)
-	enter("sandbox", `//h1[text()="sandbox"]`)
-	enter("Overview ▾", `//button[@aria-expanded="true"]`) // The menu is collapsed on small screens.
+	v.see(`//a[.="sandbox Open to anyone"]`)
+	enter("sandbox Open to anyone", `//h1[text()="sandbox"]`)
+	enter("Overview", `//button[@aria-expanded="true"]`) // The menu is collapsed on small screens.
 	enter("New collection", `//h1[.="New collection"]`)
 	reach("Name")
 	press("teas" + kb.Enter)

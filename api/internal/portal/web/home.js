@@ -89,7 +89,7 @@ function SandboxBadge({ org }) {
   const { data } = useRequest(`/management/orgs/${segment(org)}/apps/sandbox/access`, undefined, {
     quiet: true,
   })
-  return data?.data.open?.length > 0 && html`<${Badge} tone="bad">Open to anyone<//>`
+  return data?.data.open?.length > 0 && html` <${Badge} tone="bad">Open to anyone<//>`
 }
 
 /**

@@ -76,6 +76,7 @@ function Portal() {
       clearRequestLog()
       // Move the focus to the new page for keyboard and screen reader users.
       document.querySelector('main')?.focus()
+      scrollTo(0, 0)
     }
     addEventListener('hashchange', onHashChange)
     return () => removeEventListener('hashchange', onHashChange)
