@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/requestlog"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/openapi"
@@ -66,6 +67,9 @@ type Parts struct {
 
 	// Audit, which may be nil, receives each request that this node responds to, with its error.
 	Audit func(*wire.Request, error)
+
+	// Requests, which may be nil, records the API requests that this node responds to.
+	Requests *requestlog.Log
 
 	// CountRequest, which may be nil, is called for each request to an application that this node
 	// serves or rejects because of a rate limit. It must not block.

@@ -19,6 +19,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/requestlog"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -242,6 +243,8 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 	if t.parts == nil { // Install may have been called since, but the host name is unchecked.
 		err = cmp.Or(err, errStarting())
 	}
+	var record requestlog.Record
+	record.Start(req)
 	var resp *wire.Response
 	if err == nil {
 		resp, err = s.safeDispatch(req)
@@ -270,13 +273,25 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 	if parts := s.parts.Load(); parts != nil && parts.Audit != nil && !declined {
 		parts.Audit(req, err)
 	}
-	s.finish(req, resp, err)
+	record.Identify(req)
+	failure := s.finish(req, resp, err)
 	if declined {
 		fh.Response.Header.Set(declinedHeader, "true")
+	} else {
+		s.recordRequest(fh, &record, failure)
 	}
 	fh.Response.Header.Set(wire.IDHeader, id)
 	timings.Observe(fh.Response.StatusCode(), fh.Time())
 	s.logRequest(fh, attrs)
+}
+
+// recordRequest adds a completed request to the list of recent requests.
+func (s *Server) recordRequest(fh *fasthttp.RequestCtx, record *requestlog.Record, failure wire.Failure) {
+	if parts := s.parts.Load(); parts != nil && parts.Requests != nil {
+		status := fh.Response.StatusCode()
+		fromFunction := max(status, failure.Status) >= 500 && len(fh.Response.Header.Peek(wire.RunHeader)) > 0
+		parts.Requests.Add(record, status, failure, fromFunction)
+	}
 }
 
 // logAttrs returns the log attributes of a request as key-value pairs, or nil if request logging is
@@ -311,15 +326,17 @@ func (s *Server) safeDispatch(req *wire.Request) (resp *wire.Response, err error
 }
 
 // finish writes the response and logs errors that are hidden from the client.
-func (s *Server) finish(req *wire.Request, resp *wire.Response, err error) {
+func (s *Server) finish(req *wire.Request, resp *wire.Response, err error) wire.Failure {
 	method := req.Method()
 	var request string
 	if err != nil {
 		request = req.ID()
 	}
-	if id := req.Finish(resp, err); !id.IsZero() {
+	failure := req.Finish(resp, err)
+	if id := failure.ID; !id.IsZero() {
 		s.log.Error("request failed", "error_id", id.String(), "request", request, "method", method, "error", err)
 	}
+	return failure
 }
 
 // recoverPanic converts a panic outside a handler into a 500 response. It must be deferred.

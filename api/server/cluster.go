@@ -8,13 +8,12 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node"
-	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // systemRoutes returns the superuser's routes for managing the cluster and its tasks.
-func systemRoutes(n *node.Node, queries *query.Engine) []wire.Route {
+func systemRoutes(n *node.Node) []wire.Route {
 	const cluster, member, tasks = "/system/cluster", "/system/cluster/nodes/{node}", "/system/tasks"
 	withNode := func(handle func(*wire.Request, *node.Node) (*wire.Response, error)) wire.Handler {
 		return func(req *wire.Request) (*wire.Response, error) { return handle(req, n) }
@@ -32,11 +31,6 @@ func systemRoutes(n *node.Node, queries *query.Engine) []wire.Route {
 		{Method: "PUT", Pattern: member + "/activate", Handle: withNode(setState(entity.Active))}, // cancels a drain
 		// This route removes a node permanently. It requires force=true if the node has replicas.
 		{Method: "DELETE", Pattern: member, Handle: withNode(setState(entity.Removed))},
-		// This route lists the recent slow queries of the node that receives the request, not of
-		// the whole cluster.
-		{Method: "GET", Pattern: "/system/queries/slow", Diagnostic: true, Handle: func(*wire.Request) (*wire.Response, error) {
-			return wire.Management("get slow queries").Field("data", queries.SlowQueries()), nil
-		}},
 		// This route lists each task's state, progress and last error.
 		{Method: "GET", Pattern: tasks, Handle: withNode(showTasks)},
 		{Method: "PUT", Pattern: tasks + "/{task}/retry", Handle: withNode(changeTask("retry task"))}, // retries a failed task immediately
@@ -54,13 +48,13 @@ func systemDescriptions() []wire.Description {
 		{Routes: []string{"PUT " + cluster + "/settings"}, Doc: "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
 			Body: `{"replicas": 5}`, Response: `{"status": "ok", "data": {"replicas": 5, "activeNodes": 5}}`},
 		applicationsDescription(),
+		backupsDescription(),
 		{Routes: []string{"GET " + cluster + "/verify/{partition}"}, Doc: "Compares the data of all replicas of a partition.", Response: `{"data": {"partition": 1, "agree": true}}`},
 		{Routes: []string{"PUT " + cluster + "/resume"}, Doc: "Resumes a restored cluster, which then sends webhooks, emails and notifications, runs queued function calls and deletes objects.", Response: `{"status": "ok"}`},
 		{Routes: []string{"PUT " + member + "/drain"}, Doc: "Moves the replicas of a node to other nodes.", Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "draining"}}`},
 		{Routes: []string{"PUT " + member + "/activate"}, Doc: "Returns a drained node to service.", Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "active"}}`},
 		{Routes: []string{"DELETE " + member}, Doc: "Removes a node permanently.", Query: []wire.Parameter{{"force", "true", "remove the node even if it has replicas"}},
 			Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "removed"}}`},
-		{Routes: []string{"GET /system/queries/slow"}, Doc: "Lists this node's recent slow queries, with literal values removed.", Response: `{"data": [{"collection": "items", "query": "price > ?"}]}`},
 		{Routes: []string{"GET " + tasks}, Doc: "Lists the background tasks of the cluster, failed tasks first."},
 		{Routes: []string{"PUT " + tasks + "/{task}/retry"}, Doc: "Retries a failed task immediately.", Response: `{"status": "ok"}`},
 		{Routes: []string{"DELETE " + tasks + "/{task}"}, Doc: "Cancels a task in any state.", Response: `{"status": "ok"}`},

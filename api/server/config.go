@@ -96,6 +96,8 @@ type Config struct {
 
 	Traces  *tracing.Config  // export configuration for request traces; nil disables tracing
 	Backups *backup.Schedule // backup schedule, which must be the same on all nodes; nil disables scheduled backups
+	// BackupLocation is the setting backup-to. It is only displayed to the superuser.
+	BackupLocation string
 
 	UniqueTokens bool // whether a push token may be registered to only one device
 	ZeroAdds     bool // whether an event that adds 0 to a counter leaves the counter unchanged instead of resetting it

@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -46,6 +47,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/management"
 	"github.com/trellisdb/trellis/api/internal/notifications"
 	"github.com/trellisdb/trellis/api/internal/portal"
+	"github.com/trellisdb/trellis/api/internal/requestlog"
 	"github.com/trellisdb/trellis/api/internal/roles"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/teams"
@@ -378,16 +380,19 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 	for i := range counted {
 		counted[i].Handle = s.requests.Counting(counted[i].Handle)
 	}
+	recent := diagnostics{server: s, queries: queries, requests: new(requestlog.Log)}
 	parts := api.Parts{
 		Authenticate: manage.Authenticate,
 		Resolve:      manage.Resolve,
 		ResolveID:    manage.ResolveID,
 		Access:       manage.Access,
 		Audit:        s.AuditLog.Observe,
+		Requests:     recent.requests,
 		Sites:        s.Sites,
-		Routes: append(slices.Concat(manage.Routes(), systemRoutes(s.Node, queries), s.certificateRoutes(), s.fileRoutes(), counted),
+		Routes: append(slices.Concat(manage.Routes(), systemRoutes(s.Node), recent.routes(), s.certificateRoutes(), s.fileRoutes(), counted),
+			wire.Route{Method: "GET", Pattern: backupsPath, Handle: s.listBackups, Diagnostic: true},
 			wire.Route{Method: "POST", Pattern: batches.Pattern, BodyBytes: batches.MaxBytes, Handle: s.requests.Counting(batches.New(s.Data).Handle)}),
-		Descriptions: slices.Concat(management.Descriptions(), systemDescriptions(), certificateDescriptions(), fileDescriptions(), []wire.Description{batches.Description()}, changes.Descriptions(),
+		Descriptions: slices.Concat(management.Descriptions(), systemDescriptions(), diagnosticDescriptions(), certificateDescriptions(), fileDescriptions(), []wire.Description{batches.Description()}, changes.Descriptions(),
 			teams.Descriptions(), functions.Descriptions(), assets.Descriptions(), collections.Descriptions(s.Data.Kinds())),
 		Collections:  collections.Describer(s.Data),
 		Data:         s.requests.Counting(s.Data.Handle),
@@ -404,6 +409,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 	if peers != nil {
 		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
 		parts.PreferLeader, parts.PeerCalls = s.functions.PreferLeader, s.functions.PeerCalls()
+		maps.Copy(parts.PeerCalls, recent.peerCalls())
 	}
 	if err := s.front.Install(parts); err != nil {
 		return err

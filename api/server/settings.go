@@ -366,7 +366,7 @@ func (c *Settings) Config(log *slog.Logger) (sc Config, err error) {
 	if sc.Backups, err = c.Backups.schedule(); err != nil {
 		return sc, err
 	}
-	sc.Node.Archive = c.Backups.archive(sc.Backups)
+	sc.Node.Archive, sc.BackupLocation = c.Backups.archive(sc.Backups), c.Backups.To
 	sc.UniqueTokens = c.Push.UniqueTokens
 	if sc.Push, err = c.Push.engine(); err != nil {
 		return sc, err

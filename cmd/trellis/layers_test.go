@@ -89,6 +89,7 @@ var layers = map[string][]string{
 	"api/internal/validation": basePackages("query/model", "api/internal/document", "api/internal/wire", "api/internal/auth", "api/internal/cluster", "api/schema", "api/internal/fairshare", "raftfsm/command", "storage/jsontext", "storage/keys", "storage/metrics"),
 	"api/internal/cluster":    basePackages("api/internal/tracing", "raftfsm/command", "storage", "storage/keys"),
 	"api/internal/tracing":    {},
+	"api/internal/requestlog": basePackages("api/internal/auth", "api/internal/wire"),
 	"api/internal/directory":  handlerPackages("api/internal/accounts/password", "api/internal/accounts/pages/redirect", "api/internal/fairshare"),
 	"api":                     handlerPackages("api/..."),
 	"api/internal/appconfig":  handlerPackages("api/internal/accounts", "api/internal/directory", "api/internal/document", "api/internal/validation", "api/internal/webhooks"),

@@ -243,6 +243,8 @@ var routes = map[string]string{
 	"DELETE /system/cluster/nodes/{node}":                   "cluster.remove",
 	"GET /system/certificates":                              notRecorded,
 	"PUT /system/certificates/{domain}/retry":               "certificate.retry",
+	"GET /system/backups":                                   notRecorded,
+	"GET /system/requests":                                  notRecorded,
 	"GET /system/queries/slow":                              notRecorded,
 	"GET /system/tasks":                                     notRecorded,
 	"PUT /system/tasks/{task}/retry":                        "task.retry",

@@ -301,6 +301,8 @@ func matrix(w *world) []row {
 		{"PUT", "/system/cluster/nodes/nope/activate", nil, super(notFound)},
 		{"DELETE", "/system/cluster/nodes/nope", nil, super(notFound)},
 		{"GET", "/system/backup", nil, super(yes)},
+		{"GET", "/system/backups", nil, super(yes)},
+		{"GET", "/system/requests", nil, super(yes)},
 		{"GET", "/system/queries/slow", nil, super(yes)},
 		{"GET", "/system/certificates", nil, super(yes)},
 		{"PUT", "/system/certificates/api.example.org/retry", nil, super(notFound)},

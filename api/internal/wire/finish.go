@@ -43,10 +43,18 @@ type buffer struct{ b []byte }
 // and the fields that the handler adds.
 const envelopeBytes = 2 << 10
 
+// Failure describes an error response. The zero value means that there was no error.
+type Failure struct {
+	Status int
+	Code   fault.Code
+	// ID is nonzero for an internal error, whose details are hidden from the client. It should be
+	// logged together with the error.
+	ID entity.ID
+}
+
 // Finish writes the response p, or the error if err is not nil, and releases the request. Neither r
-// nor p may be used afterward. For an internal error, whose details are hidden from the client,
-// Finish returns a nonzero error ID that the caller should log together with the error.
-func (r *Request) Finish(p *Response, err error) (errorID entity.ID) {
+// nor p may be used afterward. It returns the error that the client receives, if any.
+func (r *Request) Finish(p *Response, err error) Failure {
 	defer r.release()
 	r.body.raw, r.body.content, r.body.form = nil, nil, nil
 	r.releaseBody() // Release memory first, because discarding a rejected body can take a long time.
@@ -87,7 +95,8 @@ func (r *Request) Finish(p *Response, err error) (errorID entity.ID) {
 	}()
 	defer r.setCacheControl()
 	if err != nil {
-		return r.writeError(buf, err)
+		r.writeError(buf, err)
+		return r.failure
 	}
 	for i := range p.headers {
 		r.fh.Response.Header.Add(p.headers[i].name, p.headers[i].value)
@@ -133,7 +142,7 @@ func (r *Request) Finish(p *Response, err error) (errorID entity.ID) {
 		b = r.appendResponse(b, p, r.elapsed(), nil)
 		r.send(buf, r.closeJSONP(b))
 	}
-	return entity.ID{}
+	return r.failure
 }
 
 // Abandon releases a request without writing a response. Use it if the response is written by other
@@ -142,8 +151,9 @@ func (r *Request) Abandon() { r.release() }
 
 func (r *Request) elapsed() int64 { return time.Since(r.start).Milliseconds() }
 
-func (r *Request) writeError(buf *buffer, err error) entity.ID {
+func (r *Request) writeError(buf *buffer, err error) {
 	p := toProblem(err)
+	r.failure = Failure{Status: p.status, Code: p.code, ID: p.id}
 	if p.code == fault.Unauthorized && !p.oauth && r.Principal != nil && r.Principal.Kind == auth.Anonymous {
 		p.description += ": the request has no access token"
 	}
@@ -151,7 +161,7 @@ func (r *Request) writeError(buf *buffer, err error) entity.ID {
 	h := &r.fh.Response.Header
 	if (p.status == fasthttp.StatusServiceUnavailable || p.status == fasthttp.StatusTooManyRequests) && r.WantsEvents() {
 		r.failStream(&p)
-		return p.id
+		return
 	}
 	if r.callback == "" || p.oauth {
 		r.fh.Response.SetStatusCode(p.status)
@@ -171,7 +181,6 @@ func (r *Request) writeError(buf *buffer, err error) entity.ID {
 	b := r.openJSONP(buf.b[:0])
 	b = appendProblem(b, &p, r.start.UnixMilli(), r.elapsed())
 	r.send(buf, r.closeJSONP(b))
-	return p.id
 }
 
 func (r *Request) openJSONP(dst []byte) []byte {

@@ -130,6 +130,7 @@ type Request struct {
 	// has not been handled yet.
 	hasCondition bool
 	response     Response
+	failure      Failure // set when an error response is written
 	// budget normally points to ownBudget. In a request created by [Request.As], it points to the
 	// budget of the original request.
 	budget    *budget

@@ -1,0 +1,103 @@
+package server
+
+import (
+	"context"
+	"path/filepath"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/node/backup"
+)
+
+const (
+	backupsPath = "/system/backups"
+	// backupListTimeout replaces the request timeout, which is too short to list a large archive.
+	backupListTimeout = time.Minute
+)
+
+// backupList is the response of GET /system/backups. All times are in Unix milliseconds.
+type backupList struct {
+	Cluster   string            `json:"cluster"`
+	Scheduled bool              `json:"scheduled"`       // whether scheduled backups are enabled
+	Archiving bool              `json:"archiving"`       // whether log archiving is enabled
+	Store     string            `json:"store,omitempty"` // value for "trellis restore --from"
+	Error     string            `json:"error,omitempty"` // set if the store cannot be read
+	Backups   []storedBackup    `json:"backups"`         // oldest first
+	Ranges    []restorableRange `json:"ranges"`          // oldest first
+}
+
+type storedBackup struct {
+	Name    string `json:"name"`
+	Started int64  `json:"started"`
+	Bytes   int64  `json:"bytes,omitempty"` // zero if the backup has no index
+}
+
+// restorableRange is the JSON form of a [backup.Range].
+type restorableRange struct {
+	From int64 `json:"from"`
+	To   int64 `json:"to"`
+	Open bool  `json:"open"`
+}
+
+func backupsDescription() wire.Description {
+	return wire.Description{
+		Routes: []string{"GET " + backupsPath}, Doc: "Lists the scheduled backups and the ranges of time to which the cluster can be restored. If the store cannot be read, `data.error` contains the cause.",
+		Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "scheduled": true, "archiving": true, "store": "s3://acme-backups/trellis",
+			"backups": [{"name": "trellis-….tar", "started": 1767225600000, "bytes": 1048576}], "ranges": [{"from": 1767225600000, "to": 1767312000000, "open": true}]}}`,
+	}
+}
+
+// listBackups handles GET /system/backups.
+func (s *Server) listBackups(req *wire.Request) (*wire.Response, error) {
+	list := backupList{
+		Cluster: s.Node.Cluster().ID.String(), Scheduled: s.cfg.Backups != nil, Archiving: s.cfg.Node.Archive != nil,
+		Store: s.cfg.BackupLocation, Backups: []storedBackup{}, Ranges: []restorableRange{},
+	}
+	if list.Scheduled {
+		ctx, cancel := context.WithTimeout(req.StreamContext(), backupListTimeout)
+		defer cancel()
+		if err := s.readBackupStore(ctx, &list); err != nil {
+			list.Error = err.Error()
+		}
+	}
+	return wire.Management("get backups").Field("data", list), nil
+}
+
+// readBackupStore adds the contents of the store to list.
+func (s *Server) readBackupStore(ctx context.Context, list *backupList) (err error) {
+	if dir, ok := s.cfg.Backups.Store.(backup.Dir); ok {
+		if list.Store, err = filepath.Abs(string(dir)); err != nil {
+			return err
+		}
+	}
+	archive, err := backup.OpenArchive(ctx, s.cfg.Backups.Store, s.Node.Cluster().ID)
+	if err != nil {
+		return err
+	}
+	for _, b := range archive.Backups {
+		stored := storedBackup{Name: b.Name, Started: b.Started.UnixMilli()}
+		if b.Index != nil {
+			stored.Bytes = b.Index.Bytes
+		}
+		list.Backups = append(list.Backups, stored)
+	}
+	if uint32(archive.Partitions) < s.Node.Cluster().Partitions {
+		return nil // Some partitions have not been stored yet.
+	}
+	ranges, err := archive.Ranges(ctx)
+	for _, r := range ranges {
+		// Round so that both ends can be restored. An open range also accepts later times, so its end
+		// is rounded up to include the last write.
+		from, to := ceilMilli(r.From), r.To.UnixMilli()
+		if r.Open {
+			to = ceilMilli(r.To)
+		}
+		if from <= to {
+			list.Ranges = append(list.Ranges, restorableRange{from, to, r.Open})
+		}
+	}
+	return err
+}
+
+// ceilMilli returns t in Unix milliseconds, rounded up.
+func ceilMilli(t time.Time) int64 { return t.Add(time.Millisecond - time.Nanosecond).UnixMilli() }

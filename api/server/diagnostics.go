@@ -1,0 +1,221 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/requestlog"
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+const (
+	requestsPath    = "/system/requests"
+	slowQueriesPath = "/system/queries/slow"
+
+	// These are the paths of the calls between nodes. They are under /status, because a node that
+	// does not serve them then responds with 404 without recording a denied request in the audit log.
+	peerRequestsPath    = "/status/peer/requests"
+	peerSlowQueriesPath = "/status/peer/slow-queries"
+
+	// diagnosticsProtocol is the first protocol whose nodes serve these calls.
+	diagnosticsProtocol = command.BalanceProtocol
+
+	gatherTimeout        = 3 * time.Second // time that other nodes have to respond
+	defaultRequestsLimit = 100
+	maxFilterBytes       = 256
+)
+
+// diagnostics serves the recent requests and slow queries that each node keeps in memory.
+type diagnostics struct {
+	server   *Server
+	queries  *query.Engine
+	requests *requestlog.Log
+}
+
+// missingNode identifies a node whose entries are not included in a response.
+type missingNode struct {
+	Node   string `json:"node"`   // name of the node
+	Reason string `json:"reason"` // "unreachable" or "not upgraded"
+}
+
+// slowQuery is an element of the response of GET /system/queries/slow.
+type slowQuery struct {
+	query.SlowQuery
+	Node string `json:"node"` // name of the node that ran the query
+}
+
+func (d diagnostics) routes() []wire.Route {
+	return []wire.Route{
+		{Method: "GET", Pattern: requestsPath, Handle: d.listRequests, Diagnostic: true},
+		{Method: "GET", Pattern: slowQueriesPath, Handle: d.listSlowQueries, Diagnostic: true},
+	}
+}
+
+func diagnosticDescriptions() []wire.Description {
+	const missing = `"missing": [{"node": "n3", "reason": "unreachable"}]`
+	return []wire.Description{{
+		Routes: []string{"GET " + requestsPath}, Doc: "Searches the recent requests and errors of all nodes, newest first.",
+		Query: []wire.Parameter{
+			{"q", "POST orders", "words that must all occur in the request, or the ID of a request, caller or error"},
+			{"status", "errors", "a status such as 404, a class such as 5xx, or errors for 4xx and 5xx"},
+			{"application", "acme/shop", "list only the requests for this application"},
+			{"min_ms", "100", "minimum duration, in milliseconds"},
+			{"limit", "100", "maximum number of requests, up to 1000"},
+		},
+		Response: `{"data": [{"at": 1767225600000, "took": 1.25, "node": "n1", "id": "checkout-42", "method": "POST", "path": "/acme/shop/orders",
+			"route": "/{org}/{app}/{path:*}", "application": "acme/shop", "address": "192.0.2.7", "callerType": "app user",
+			"caller": "01a2b3c4-5e11-41e7-8000-0242ac110002", "status": 401, "error": "unauthorized"}], "more": false, ` + missing + `}`,
+	}, {
+		Routes: []string{"GET " + slowQueriesPath}, Doc: "Lists recent slow queries, newest first, with literal values removed.",
+		Query:    []wire.Parameter{{"scope", "cluster", "node (the default) for the node that receives the request, or cluster for all nodes"}},
+		Response: `{"data": [{"node": "n1", "collection": "items", "query": "price > ?"}], ` + missing + `}`,
+	}}
+}
+
+// peerCalls returns the handlers that other nodes call, by path.
+func (d diagnostics) peerCalls() map[string]func([]byte) ([]byte, error) {
+	return map[string]func([]byte) ([]byte, error){
+		peerRequestsPath:    peerHandler(d.localRequests),
+		peerSlowQueriesPath: peerHandler(d.localSlowQueries),
+	}
+}
+
+func peerHandler[T any](local func(requestlog.Filter) []T) func([]byte) ([]byte, error) {
+	return func(body []byte) ([]byte, error) {
+		var q requestlog.Filter
+		if err := json.Unmarshal(body, &q); err != nil {
+			return nil, err
+		}
+		return json.Marshal(local(q))
+	}
+}
+
+func (d diagnostics) localRequests(q requestlog.Filter) []requestlog.Entry {
+	return d.requests.Search(d.server.Node.ID().Name(), q)
+}
+
+// localSlowQueries ignores the filter, because a node keeps few slow queries.
+func (d diagnostics) localSlowQueries(requestlog.Filter) []slowQuery {
+	list := []slowQuery{}
+	for _, slow := range d.queries.SlowQueries() {
+		list = append(list, slowQuery{slow, d.server.Node.ID().Name()})
+	}
+	return list
+}
+
+// gather concatenates the results of local on this node and of the call to path on all other
+// members. It also returns the members that did not contribute. It does not require a quorum.
+func gather[T any](ctx context.Context, s *Server, path string, filter requestlog.Filter, local func(requestlog.Filter) []T) ([]T, []missingNode, error) {
+	members, err := s.Node.Members()
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
+	defer cancel()
+	results, reasons := make([][]T, len(members)), make([]string, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		wg.Go(func() {
+			switch {
+			case m.ID == s.Node.ID():
+				results[i] = local(filter)
+			case m.Protocol < diagnosticsProtocol:
+				reasons[i] = "not upgraded"
+			case !m.Alive || s.queryPeer(ctx, string(m.ID), path, filter, &results[i]) != nil:
+				reasons[i] = "unreachable"
+			}
+		})
+	}
+	wg.Wait()
+	all, missing := []T{}, []missingNode{}
+	for i, reason := range reasons {
+		if reason == "" {
+			all = append(all, results[i]...)
+		} else {
+			missing = append(missing, missingNode{members[i].ID.Name(), reason})
+		}
+	}
+	return all, missing, nil
+}
+
+// queryPeer sends q to another node and decodes the response into result.
+func (s *Server) queryPeer(ctx context.Context, id, path string, q requestlog.Filter, result any) error {
+	body, err := json.Marshal(q)
+	if err != nil {
+		return err
+	}
+	if body, err = s.front.CallPeer(ctx, id, path, body); err != nil {
+		return err
+	}
+	return json.Unmarshal(body, result)
+}
+
+// listRequests handles GET /system/requests.
+func (d diagnostics) listRequests(req *wire.Request) (*wire.Response, error) {
+	words, application := req.Query("q"), req.Query("application")
+	if n := max(len(words), len(application)); n > maxFilterBytes {
+		return nil, fault.New(fault.IllegalArgument, "q and application must be at most %d bytes long (got %d)", maxFilterBytes, n)
+	}
+	lowest, highest, statusErr := parseStatusRange(req.Query("status"))
+	took, tookErr := positiveParameter(req, "min_ms", 0, math.MaxInt32)
+	limit, limitErr := positiveParameter(req, "limit", defaultRequestsLimit, requestlog.Capacity)
+	if err := cmp.Or(statusErr, tookErr, limitErr); err != nil {
+		return nil, err
+	}
+	filter := requestlog.Filter{
+		Words: words, Application: application, MinStatus: lowest, MaxStatus: highest, MinTook: took,
+		Limit: limit + 1, // The additional entry reveals whether there are more.
+	}
+	list, missing, err := gather(req.Context(), d.server, peerRequestsPath, filter, d.localRequests)
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("get requests").Field("data", requestlog.Newest(list, limit)).
+		Field("more", len(list) > limit).Field("missing", missing), nil
+}
+
+// parseStatusRange parses the parameter "status". It returns zeros if the parameter is empty.
+func parseStatusRange(status string) (lowest, highest int, err error) {
+	switch status {
+	case "":
+		return 0, 0, nil
+	case "errors":
+		return 400, 599, nil
+	}
+	digits, width := status, 0
+	if class, ok := strings.CutSuffix(status, "xx"); ok {
+		digits, width = class+"00", 99
+	}
+	if lowest, err = strconv.Atoi(digits); err != nil || lowest < 100 || lowest > 599 {
+		return 0, 0, fault.New(fault.IllegalArgument, "status must be a code such as 404, a class such as 5xx, or errors (got %.100q)", status)
+	}
+	return lowest, lowest + width, nil
+}
+
+// listSlowQueries handles GET /system/queries/slow.
+func (d diagnostics) listSlowQueries(req *wire.Request) (*wire.Response, error) {
+	const action = "get slow queries"
+	switch scope := req.Query("scope"); scope {
+	case "", "node":
+		return wire.Management(action).Field("data", d.queries.SlowQueries()), nil
+	case "cluster":
+		list, missing, err := gather(req.Context(), d.server, peerSlowQueriesPath, requestlog.Filter{}, d.localSlowQueries)
+		if err != nil {
+			return nil, err
+		}
+		slices.SortStableFunc(list, func(a, b slowQuery) int { return cmp.Compare(b.At, a.At) })
+		return wire.Management(action).Field("data", list).Field("missing", missing), nil
+	default:
+		return nil, fault.New(fault.IllegalArgument, "scope must be node or cluster (got %.100q)", scope)
+	}
+}
