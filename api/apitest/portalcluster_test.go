@@ -57,12 +57,15 @@ func TestBrowserPortalCluster(t *testing.T) {
 	v.open("#cluster")
 	v.see(`//p[starts-with(., "The cluster can tolerate the failure of any one node")]`)
 	dir := v.enableDownloads()
+	v.open("#backups")
+	v.see(`//h3[.="Scheduled backups are disabled"]`)
 	v.click("Download backup")
 	restored := restore(t, v.waitForDownload(dir+"/trellis-*.tar"))
 	if a, err := restored.Do("GET", org.App+"/items", superToken(&apitest.Rest{T: t, Server: restored}), ""); err != nil || !strings.Contains(a.Body, `"name":"tea"`) {
 		t.Errorf("backup is missing the stored data: %v %s", err, a.Body)
 	}
 
+	v.open("#cluster")
 	// press clicks a button in a node's row and checks the portal's confirmation prompt.
 	press := func(node, button string, wantTexts ...string) {
 		t.Helper()

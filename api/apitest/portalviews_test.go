@@ -75,6 +75,7 @@ func TestBrowserPortalViews(t *testing.T) {
 	for _, collection := range []string{"items", "users", "groups", "roles", "notifiers", "devices", "notifications"} {
 		views = append(views, app+"/data/"+collection)
 	}
+	views = append(views, "#applications", "#requests", "#backups")
 	// Each entry describes how to open a dialog: the page to visit, followed by the labels of the
 	// controls to click.
 	opened := [][]string{
@@ -274,7 +275,7 @@ func TestBrowserPortalSurvivesNodeFailure(t *testing.T) {
 	v.see(`//tr[contains(., "tea")]/td[text()="4"]`)
 
 	v.open("#cluster")
-	v.see(`//b[text()="unreachable"]`)
+	v.see(`//td[.="unreachable"]`)
 	v.see(`//div[@role="alert"][contains(., "If another node fails")]`)
 	for _, complaint := range v.takeComplaints() {
 		t.Errorf("browser console error: %s", complaint)

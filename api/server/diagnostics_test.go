@@ -127,7 +127,8 @@ func TestBackupListReportsRestorableTimes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, end := range []string{"from", "to"} {
-		at := time.UnixMilli(apitest.Number(a.Get("data", "ranges", 0, end)))
+		millis, _ := a.Get("data", "ranges", 0, end).(float64)
+		at := time.UnixMilli(int64(millis))
 		for p := range entity.Partition(w.Node.Cluster().Partitions + 1) {
 			if _, err := archive.Plan(t.Context(), p, at); err != nil {
 				t.Errorf("the time %q cannot be restored: %v", end, err)

@@ -1,4 +1,4 @@
-// The cluster page (superuser only): backups, nodes and partitions.
+// The cluster page (superuser only): health, nodes and partitions.
 
 import { request, segment } from './api.js'
 import {
@@ -6,11 +6,13 @@ import {
   usePolling,
   useRequest,
   useState,
+  Badge,
   Button,
-  Download,
+  Card,
   Loaded,
+  PageHeader,
+  Stat,
   Table,
-  Time,
   count,
   size,
 } from './ui.js'
@@ -19,22 +21,43 @@ export function Cluster() {
   const loaded = useRequest('/system/cluster'),
     status = useRequest('/status')
   usePolling(3000, loaded.reload)
-  return html`<h1>Cluster</h1>
-    <${Backups} ...${status.data?.status.node?.backups} />
-    <${Loaded} of=${loaded}>${({ data }) => html`<${Paused} ...${data} /><${Health} ...${data} /><${Nodes} ...${data} reload=${loaded.reload} /><${Disk} /><${Partitions} ...${data} />`}<//>`
+  usePolling(30_000, status.reload)
+  return html`<${PageHeader} title="Cluster" description="The nodes, and the partitions of data that they replicate." />
+    <${Loaded} of=${loaded}>${({ data }) => html`
+      <${Paused} ...${data} />
+      <${Health} ...${data} />
+      <${Summary} ...${data} status=${status.data?.status.node} />
+      <${Nodes} ...${data} reload=${loaded.reload} />
+      <${Partitions} ...${data} />`}
+    <//>`
 }
 
-/** Displays a backup download button and the status of scheduled backups. */
-function Backups({ since, last, error }) {
-  return html`<p><${Download} path="/system/backup">Download backup<//> ${
-    error
-      ? html`<b class="bad">The last scheduled backup failed: ${error}</b>`
-      : last
-        ? html`Last scheduled backup: <${Time} at=${last.began} />, ${size(last.bytes)}.`
-        : since
-          ? 'The first scheduled backup is in progress.'
-          : html`Scheduled backups are disabled. Set <code>--backup-to</code> to enable them.`
-  }</p>`
+function Summary({ nodes, partitions, status }) {
+  const members = nodes.filter((n) => n.state !== 'removed')
+  const free = members.flatMap((n) => n.freeBytes ?? [])
+  return html`<div class="stats">
+    <${Stat} label="Reachable nodes">${members.filter((n) => n.alive).length} of ${members.length}<//>
+    <${Stat} label="Available partitions">${partitions.filter((p) => p.leader).length} of ${partitions.length}<//>
+    <${Stat} label="Lowest free space">${free.length ? size(Math.min(...free)) : '–'}<//>
+    <${Stat} label="Scheduled backups">${status ? html`<${BackupState} ...${status.backups} />` : '–'}<//>
+  </div>`
+}
+
+function BackupState({ since, last, error }) {
+  if (error) return html`<a href="#backups" class="bad">Failing</a>`
+  if (!since) return html`<a href="#backups" class="warn">Disabled</a>`
+  return html`<a href="#backups">${last ? 'Enabled' : 'Starting'}</a>`
+}
+
+function NodeState({ alive, state, caughtUp }) {
+  if (!alive) return html`<${Badge} tone="bad">unreachable<//>`
+  const label = state === 'active' && !caughtUp ? 'catching up' : state
+  return html`<${Badge} tone=${label === 'active' ? 'good' : 'warn'}>${label}<//>`
+}
+
+function FreeSpace({ diskFull, freeBytes }) {
+  if (diskFull) return html`<${Badge} tone="bad">disk full<//>`
+  return freeBytes === undefined ? '–' : size(freeBytes)
 }
 
 /** Warns that a restored cluster has not been resumed. */
@@ -54,7 +77,7 @@ function Health({ nodes, partitions }) {
     return html`<p class="good">The cluster can tolerate the failure of ${tolerated === 1 ? 'any one node' : `any ${tolerated} nodes`} without data loss or downtime.</p>`
   return nodes.length > 2
     ? html`<div class="problem" role="alert">${nodes.filter((n) => !n.alive).map((n) => n.name + ' is unreachable. ')}If another node fails, some data will be unavailable until that node recovers.</div>`
-    : html`<p>${nodes.length === 1 ? 'If this node fails' : 'If one of the two nodes fails'}, all data will be unavailable until it recovers. A three-node cluster tolerates one node failure.</p>`
+    : html`<p class="quiet">${nodes.length === 1 ? 'If this node fails' : 'If one of the two nodes fails'}, all data will be unavailable until it recovers. A three-node cluster tolerates one node failure.</p>`
 }
 
 function Nodes({ nodes, partitions, reload }) {
@@ -98,60 +121,48 @@ function Nodes({ nodes, partitions, reload }) {
         : '')
     )
   }
-  return html`<h2>Nodes</h2>${stuck && html`<p class="problem" role="status">${stuck}</p>`}<${Table} rows=${members} columns=${[
-    ['Name', (n) => n.name],
-    [
-      'State',
-      (n) =>
-        !n.alive
-          ? html`<b class="bad">unreachable</b>`
-          : n.state === 'active' && !n.caughtUp
-            ? 'catching up'
-            : n.state,
-    ],
-    ['Address', (n) => n.httpAddr],
-    ['Zone', (n) => n.zone],
-    ['Version', (n) => n.version],
-    ['Replicas', (n) => n.replicas, 'end'],
-    ['Leader of', (n) => n.leads, 'end'],
-    ['Disk', (n) => (n.diskFull ? html`<b class="bad">full</b>` : n.alive && 'OK')],
-    ['Joined', (n) => html`<${Time} at=${n.joined} />`],
-    [
-      '',
-      (n) =>
-        members.length > 1 &&
-        html`${n.state === 'draining' && html`<${Button} class="plain" action=${nodeAction('PUT', n, '/activate')}>Activate<//>`}
+  const hint =
+    members.length > 1 &&
+    'A node can be removed after it has been drained, or if it is unreachable.'
+  return html`<${Card} title="Nodes" description=${hint}>
+    ${stuck && html`<p class="problem" role="status">${stuck}</p>`}
+    <${Table} rows=${members} columns=${[
+      [
+        'Name',
+        (n) => html`<span title="Joined ${new Date(n.joined).toLocaleString()}">${n.name}</span>`,
+      ],
+      ['State', (n) => html`<${NodeState} ...${n} />`],
+      ['Address', (n) => n.httpAddr],
+      ...(members.some((n) => n.zone) ? [['Zone', (n) => n.zone]] : []),
+      ['Version', (n) => n.version],
+      ['Replicas', (n) => n.replicas, 'end'],
+      ['Leader of', (n) => n.leads, 'end'],
+      ['Size', (n) => estimate(n.bytes), 'end'],
+      ['Free space', (n) => html`<${FreeSpace} ...${n} />`, 'end'],
+      [
+        '',
+        (n) =>
+          members.length > 1 &&
+          html`${n.state === 'draining' && html`<${Button} class="plain" action=${nodeAction('PUT', n, '/activate')}>Activate<//>`}
       ${n.state === 'active' && n.alive && html`<${Button} class="plain" confirm=${drainPrompt(n)} action=${nodeAction('PUT', n, '/drain')}>Drain<//>`}
       ${(!n.alive || !hostedPartitions(n).length) && html`<${Button} class="plain" confirm=${removePrompt(n)} action=${nodeAction('DELETE', n, '', { force: !n.alive })}>Remove<//>`}`,
-      'end',
-    ],
-  ]} />
-    ${members.length > 1 && html`<p class="quiet">A node can be removed after it has been drained, or if it is unreachable.</p>`}`
+        'end',
+      ],
+    ]} />
+  <//>`
 }
 
-/**
- * Displays the disk usage of the node that serves the page. Other nodes report only whether their
- * disk is full.
- */
-function Disk() {
-  const metrics = useRequest('/metrics')
-  usePolling(30_000, metrics.reload)
-  const [used, freeBytes] = [/^trellis_disk_bytes (\S+)$/m, /^trellis_disk_free_bytes (\S+)$/m].map(
-    (line) => line.exec(metrics.data?.text)?.[1],
-  )
-  return (
-    used &&
-    html`<p class="quiet">The node that serves this page stores ${size(used)} of data${freeBytes && ` and has ${size(freeBytes)} of free disk space`}.</p>`
-  )
-}
+/** Formats an estimated size. Zero does not mean empty, because estimates lag behind writes. */
+const estimate = (bytes) => (bytes ? size(bytes) : '–')
 
 const formatPartitions = (n) => (n === 1 ? '1 partition' : `${count(n)} partitions`)
 
 function Partitions({ nodes, partitions }) {
   const names = Object.fromEntries(nodes.map((n) => [n.id, n.name]))
-  return html`<h2>Partitions</h2><${Table} rows=${partitions} columns=${[
+  return html`<${Card} title="Partitions"><${Table} rows=${partitions} columns=${[
     ['Partition', (p) => (p.partition === 0 ? '0 (accounts, applications)' : p.partition)],
-    ['Leader', (p) => names[p.leader] ?? html`<b class="bad">none</b>`],
+    ['Leader', (p) => names[p.leader] ?? html`<${Badge} tone="bad">none<//>`],
+    ['Size', (p) => estimate(p.bytes), 'end'],
     ['Failure tolerance', (p) => ['none', '1 node'][p.survives] ?? `${p.survives} nodes`],
     [
       'Replicas',
@@ -161,7 +172,7 @@ function Partitions({ nodes, partitions }) {
           .join(', '),
     ],
     ['', (p) => p.replicas.length > 1 && html`<${Verify} partition=${p.partition} />`, 'end'],
-  ]} />`
+  ]} /><//>`
 }
 
 /** A button that checks whether the replicas of a partition are consistent. */
@@ -169,7 +180,7 @@ function Verify({ partition }) {
   const [agree, setAgree] = useState()
   if (agree !== undefined)
     return agree
-      ? html`<span class="good">consistent</span>`
-      : html`<b class="bad">inconsistent</b>`
+      ? html`<${Badge} tone="good">consistent<//>`
+      : html`<${Badge} tone="bad">inconsistent<//>`
   return html`<${Button} class="plain" action=${async () => setAgree((await request('GET', `/system/cluster/verify/${partition}`)).data.agree)}>Verify replicas<//>`
 }

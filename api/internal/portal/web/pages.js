@@ -13,8 +13,11 @@ import { Transfer } from './transfer.js'
 import { Webhooks } from './webhooks.js'
 
 // Server
+import { Backups } from './backups.js'
 import { Cluster } from './cluster.js'
+import { ApplicationLoad } from './load.js'
 import { Performance } from './performance.js'
+import { Requests } from './requests.js'
 import { Security } from './security.js'
 import { Account } from './signin.js'
 import { SystemTasks, Tasks } from './tasks.js'
@@ -53,7 +56,15 @@ export const applicationPages = {
  */
 export const systemPages = {
   cluster: { title: 'Cluster', icon: 'server', group: 'Server', View: Cluster },
+  applications: {
+    title: 'Applications',
+    icon: 'hard-drive',
+    group: 'Server',
+    View: ApplicationLoad,
+  },
+  requests: { title: 'Requests', icon: 'activity', group: 'Server', View: Requests },
   performance: { title: 'Performance', icon: 'gauge', group: 'Server', View: Performance },
+  backups: { title: 'Backups', icon: 'history', group: 'Server', View: Backups },
   tasks: { title: 'Tasks', icon: 'list-checks', group: 'Server', View: SystemTasks },
 
   account: { title: 'Your account', icon: 'circle-user', group: 'Account', View: Account },

@@ -1,5 +1,7 @@
 // The performance page (superuser only): request latency and slow queries.
 
+import { duration } from './operate.js'
+import { SlowQueries } from './slowqueries.js'
 import {
   html,
   useEffect,
@@ -7,34 +9,22 @@ import {
   useRequest,
   useState,
   count,
+  Badge,
+  Card,
   Loaded,
+  PageHeader,
   Table,
-  Time,
 } from './ui.js'
 
 export function Performance() {
-  const slow = useRequest('/system/queries/slow'),
-    metrics = useRequest('/metrics')
-  usePolling(3000, () => Promise.all([slow.reload(), metrics.reload()]))
-  return html`<h1>Performance</h1>
-    <p>Statistics for the node that serves this page. The charts cover the time since you opened the page, and the tables cover the time since the node started.</p>
-    <${Latency} text=${metrics.data?.text} />
-    <h2>Slow queries</h2>
-    <${Loaded} of=${slow}>${({ data }) =>
-      html`<${Table} rows=${data} empty="No queries have exceeded the --slow-query threshold." columns=${[
-        ['Time', (q) => html`<${Time} at=${q.at} />`],
-        ['Duration', (q) => duration(q.took / 1000)],
-        [
-          'Application',
-          (q) => q.application && html`<a href="#/${q.application}">${q.application}</a>`,
-        ],
-        ['Collection', (q) => q.collection],
-        ['Query', (q) => q.query && html`<code>${q.query}</code>`, 'wrap'],
-        ['Examined', (q) => count(q.examined)],
-        ['Returned', (q) => count(q.returned)],
-        ['Advice', (q) => q.advice, 'wrap'],
-      ]} />`}<//>
-    <h2>Requests</h2>
+  const metrics = useRequest('/metrics')
+  usePolling(3000, metrics.reload)
+  return html`<${PageHeader} title="Performance" description="Find slow routes and queries that need an index." />
+    <${Card} title="Latency" description="Requests to the node that serves this page, since you opened it.">
+      <${Latency} text=${metrics.data?.text} />
+    <//>
+    <${SlowQueries} />
+    <${Card} title="Routes" description="Requests to the node that serves this page, since it started.">
     <${Loaded} of=${metrics}>${({ text }) =>
       html`<${Table} rows=${parseRoutes(text)} columns=${[
         ['Route', (r) => html`<code>${r.method} ${r.route}</code>`],
@@ -44,8 +34,9 @@ export function Performance() {
         ['p95', (r) => percentile(r, 0.95), 'end'],
         ['p99', (r) => percentile(r, 0.99), 'end'],
         ['4xx', (r) => count(r.clientErrors), 'end'],
-        ['5xx', (r) => (r.failed ? html`<b class="bad">${count(r.failed)}</b>` : 0), 'end'],
-      ]} />`}<//>`
+        ['5xx', (r) => (r.failed ? html`<${Badge} tone="bad">${count(r.failed)}<//>` : 0), 'end'],
+      ]} />`}<//>
+    <//>`
 }
 
 // Number of samples in each plot.
@@ -135,6 +126,3 @@ function percentile({ buckets, count }, quantile) {
   const [le] = [...buckets].find(([, n]) => n >= quantile * count) ?? []
   return le === '+Inf' ? 'over 10 s' : duration(Number(le))
 }
-
-const duration = (seconds) =>
-  seconds < 1 ? `${Number((seconds * 1000).toPrecision(3))} ms` : `${seconds.toFixed(1)} s`

@@ -1,7 +1,21 @@
 // The background task pages: per application for administrators, server-wide for the superuser.
 
 import { isSuperuser, request, segment } from './api.js'
-import { html, usePolling, useRequest, Button, Loaded, Table, Time, count, size } from './ui.js'
+import {
+  html,
+  usePolling,
+  useRequest,
+  Badge,
+  Button,
+  Card,
+  Empty,
+  Loaded,
+  PageHeader,
+  Table,
+  Time,
+  count,
+  size,
+} from './ui.js'
 
 const amount = (t, n) => (t.kind === 'import-file' ? size(n) : count(n))
 const progress = (t) =>
@@ -10,16 +24,26 @@ const progress = (t) =>
     : t.done > 0 && count(t.done)
 const state = (t) =>
   t.state === 'dead'
-    ? html`<b class="bad">failed</b>`
+    ? 'failed'
     : t.attempts > 0
       ? 'retrying'
       : t.notBefore > Date.now()
         ? 'waiting'
         : 'running'
+const tones = { failed: 'bad', retrying: 'warn', running: 'good' }
+const stateBadge = (t) => html`<${Badge} tone=${tones[state(t)]}>${state(t)}<//>`
 // Matches the scheduled deletion of a file that is still in use.
 const isPendingExpiry = (t) => t.kind === 'drop-blob' && state(t) === 'waiting'
 const nextRun = (t) =>
   t.state !== 'dead' && t.notBefore > Date.now() && html`<${Time} at=${t.notBefore} />`
+
+/** A table of tasks that omits pending expirations. */
+function TaskTable({ tasks, columns }) {
+  const rows = tasks.filter((t) => !isPendingExpiry(t))
+  return rows.length
+    ? html`<${Table} rows=${rows} columns=${columns} />`
+    : html`<${Empty} icon="list-checks" title="No active tasks">Completed tasks are not listed.<//>`
+}
 
 export function Tasks({ org, app }) {
   const path = `/management/orgs/${segment(org)}/apps/${segment(app)}/tasks`
@@ -31,26 +55,28 @@ export function Tasks({ org, app }) {
       await request('DELETE', `${path}/${t.uuid}`)
       loaded.reload()
     }}>Cancel<//>`
-  return html`<h1>Tasks</h1>
-    <p>Exports, imports, emails, notifications and large deletions run in the background and survive restarts. Completed tasks are not listed here, but you can view recent <a href="#/${segment(org)}/${segment(app)}/transfer">imports and exports</a>.</p>
+  return html`<${PageHeader} title="Tasks"
+      description="Exports, imports, emails, notifications and large deletions run in the background and survive restarts.">
+      <a class="button" href="#/${segment(org)}/${segment(app)}/transfer">Recent imports and exports</a>
+    <//>
     <${Loaded} of=${loaded}>${({ data, more }) => html`
-      <${Table} rows=${data.filter((t) => t.kind !== 'mail' && !isPendingExpiry(t))} empty="No active tasks." columns=${[
+      <${Card} title="Active tasks"><${TaskTable} tasks=${data.filter((t) => t.kind !== 'mail')} columns=${[
         ['Task', (t) => [t.kind, t.subject].join(' ')],
-        ['State', state],
+        ['State', stateBadge],
         ['Progress', progress],
         ['Created', (t) => html`<${Time} at=${t.created} />`],
         ['Next step', nextRun],
         ['Last error', (t) => t.lastError, 'wrap'],
         ['', cancel, 'end'],
-      ]} />
-      <h2>Email queue</h2>
+      ]} /><//>
+      <${Card} title="Email queue">
       <${Table} rows=${data.filter((t) => t.kind === 'mail')} empty="No queued emails." columns=${[
         ['Created', (t) => html`<${Time} at=${t.created} />`],
-        ['State', state],
+        ['State', stateBadge],
         ['Failed attempts', (t) => count(t.attempts)],
         ['Next attempt', nextRun],
         ['Last error', (t) => t.lastError, 'wrap'],
-      ]} />
+      ]} /><//>
       ${data.some((t) => t.state === 'dead') && html`<p class="quiet">${isSuperuser() ? html`You can retry failed tasks on the <a href="#tasks">server tasks</a> page.` : 'Only the superuser can retry failed tasks.'}</p>`}
       ${more && html`<p class="quiet">More tasks exist than are shown.</p>`}`}<//>`
 }
@@ -65,9 +91,9 @@ export function SystemTasks() {
       loaded.reload()
     }
   const list = (tasks) =>
-    html`<${Table} rows=${tasks.filter((t) => !isPendingExpiry(t))} empty="No active tasks." columns=${[
+    html`<${TaskTable} tasks=${tasks} columns=${[
       ['Task', (t) => t.kind],
-      ['State', state],
+      ['State', stateBadge],
       ['Partition', (t) => t.partition],
       ['Progress', progress],
       ['Next step', nextRun],
@@ -82,11 +108,11 @@ export function SystemTasks() {
     ]} />`
   // Matches the recurring maintenance tasks that every partition has.
   const isMaintenance = (t) => !t.application && t.state !== 'dead' && !t.attempts && !t.total
-  return html`<h1>Server tasks</h1>
-    <p>Tasks of all applications and of the server itself. Failed tasks, such as undeliverable emails, are listed first.</p>
+  return html`<${PageHeader} title="Server tasks"
+      description="Tasks of all applications and of the server itself. Failed tasks, such as undeliverable emails, are listed first." />
     <${Loaded} of=${loaded}>${({
       data,
-    }) => html`${list(data.tasks.filter((t) => !isMaintenance(t)))}
+    }) => html`<${Card} title="Active tasks">${list(data.tasks.filter((t) => !isMaintenance(t)))}<//>
       ${data.more && html`<p class="quiet">More tasks exist than are shown.</p>`}
       <details><summary>Routine maintenance</summary>${list(data.tasks.filter(isMaintenance))}</details>`}<//>`
 }
