@@ -135,29 +135,31 @@ func TestBrowserPortalTable(t *testing.T) {
 	v := visit(t, s.URL)
 	v.signIn("dana", "dana-secret")
 	v.open("#" + s.App + "/data/items")
-	// page checks the first and last rows of the table and the pager's label.
-	page := func(first, last, wantText string) {
+	// page checks the first and last rows of the table and the current page number.
+	page := func(first, last, number string) {
 		t.Helper()
-		v.see(fmt.Sprintf(`//p[@class="pager"]/span[.=%q]`, wantText))
+		v.see(fmt.Sprintf(`//nav[@aria-label="Pages"]/button[@aria-current][.=%q]`, number))
 		v.see(fmt.Sprintf(`//tbody[tr[1]//a=%q][tr[last()]//a=%q]`, first, last))
 	}
-	page("n119", "n070", "Page 1 of 3")
-	v.click("Last")
-	page("n049", "n000", "Last page")
-	v.click("Previous")
-	page("n099", "n050", "Page 2 from the end")
-	v.click("Next")
-	page("n049", "n000", "Last page")
-	v.click("First")
-	page("n119", "n070", "Page 1 of 3")
-	v.click("Next")
-	page("n069", "n020", "Page 2 of 3")
+	turn := func(label string) {
+		t.Helper()
+		v.do(chromedp.Click(chromedp.CSS(fmt.Sprintf(`[aria-label=%q]:enabled`, label))))
+	}
+	page("n119", "n070", "1")
+	turn("Page 3")
+	page("n019", "n000", "3")
+	turn("Previous page")
+	page("n069", "n020", "2")
+	turn("Next page")
+	page("n019", "n000", "3")
+	turn("Page 1")
+	page("n119", "n070", "1")
+	turn("Next page")
+	page("n069", "n020", "2")
 	v.fill(`input[aria-label="Go to page"]`, "3")
-	page("n019", "n000", "Page 3 of 3")
-	v.click("Previous")
-	page("n069", "n020", "Page 2 of 3")
-	v.click("First")
-	page("n119", "n070", "Page 1 of 3")
+	page("n019", "n000", "3")
+	turn("Page 1")
+	page("n119", "n070", "1")
 
 	v.do(chromedp.Click(chromedp.Search(`//label[contains(., "Live")]/input`)))
 	v.run(`(() => {

@@ -52,7 +52,7 @@ func TestBrowserPortalPeople(t *testing.T) {
 		v.click("Connections")
 		v.click(way[0])
 		v.click(way[1])
-		v.see(fmt.Sprintf(`//main[starts-with(h1, %q)]//dialog//h2[.=%q]`, way[2], way[1]))
+		v.see(fmt.Sprintf(`//main[starts-with(.//h1, %q)]//dialog//h2[.=%q]`, way[2], way[1]))
 	}
 	// add adds a name to the given list by filling in and submitting the list's form. It submits
 	// the form from a script instead of clicking the button, because the button can move while the

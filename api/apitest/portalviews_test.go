@@ -80,7 +80,7 @@ func TestBrowserPortalViews(t *testing.T) {
 	// controls to click.
 	opened := [][]string{
 		{"#/", "New organization"}, {"#security", "Set up authenticator app"}, {"#/acme", "New application"}, {"#/acme", "Add member"}, {app, "Delete sandbox …"},
-		{app + "/data/items", "New"}, {app + "/data/items", "Edit all …"}, {app + "/data/items", "Import"}, {app + "/data/items", "Download"},
+		{app + "/data/items", "New"}, {app + "/data/items", "Edit all …"}, {app + "/data/items", "Import"}, {app + "/data/items", "Download"}, {app + "/data/items", "Code"},
 		{app + "/data/items", "plain"}, {app + "/data/items", "plain", "JSON"}, {app + "/data/items", "plain", "Connections"}, {app + "/data/items", "plain", "File"},
 		{app + "/data/users", "lee", "Account"}, {app + "/data/groups/staff", "Members"},
 	}
@@ -110,10 +110,10 @@ func TestBrowserPortalViews(t *testing.T) {
 			for (const summary of document.querySelectorAll("main details:not([open]) > summary")) summary.click()
 			const markup = ` + string(quoted) + `
 			for (const form of document.querySelectorAll("main form, dialog form")) {
-				if (form.querySelector("[type=file]")) continue
+				if (form.querySelector("[type=file]:not([name=attachment])")) continue
 				form.noValidate = true
 				for (const field of form.querySelectorAll("input, textarea")) {
-					if (["checkbox", "radio", "number"].includes(field.type)) continue
+					if (["checkbox", "radio", "number", "file"].includes(field.type)) continue
 					field.value = markup
 					field.dispatchEvent(new Event("input", {bubbles: true}))
 				}
@@ -218,8 +218,8 @@ func TestBrowserPortalByKeyboard(t *testing.T) {
 	v.see(`//p[contains(., "No entities yet")]`)
 	enter("New", dialog)
 	reach("Name")
-	press("name")
-	enter("Add", `//dialog//label[contains(., "name")]`)
+	press("origin")
+	enter("Add", `//dialog//label[contains(., "origin")]`)
 	reach("name")
 	press("assam" + kb.Enter)
 	v.see(`//td/a[text()="assam"]`)
@@ -249,7 +249,7 @@ func TestBrowserPortalSurvivesNodeFailure(t *testing.T) {
 	cluster.Servers[die] = nil
 
 	v.fill("[aria-label=Query]", "price < 5")
-	v.click("Run query")
+	v.click("Search")
 	v.see(`//code[contains(., "price")]|//td/a[text()="tea"]`)
 	v.click("tea")
 	v.see(`//dialog//label[contains(., "price")]`)

@@ -171,7 +171,7 @@ func TestBrowserPortalCancelsOperations(t *testing.T) {
 	v.run(`goOn()`)
 	waittest.Until(t, "the second request completes", func() bool { return v.run("answers >= 2") == "true" })
 	v.fill("[aria-label=Query]", "price = 1")
-	v.click("Run query")
+	v.click("Search")
 	v.click("Edit all matching …")
 	v.see(`//dialog//b[.="500"]`)
 	if puts := v.run("puts"); puts != "2" {

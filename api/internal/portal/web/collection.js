@@ -1,182 +1,237 @@
-// The collection page: a query box, a paginated table of entities, and bulk operations.
+// The collection page: a search box, a paginated table of entities, and bulk operations.
 
 import { ApiError, parse, request, segment } from './api.js'
+import { dataLink, isUUID, useModel } from './datamodel.js'
+import { firstPage, pageSize, sleep, useTotal, Pager } from './datapager.js'
+import { analyze, isQuery, searchCondition, searchedNames } from './dataquery.js'
+import { CollectionSnippets } from './datasnippets.js'
+import { expansionOf, useColumns, ColumnMenu, EntityTable } from './datatable.js'
+import { Entity } from './entity.js'
+import { Export, Import } from './jobs.js'
+import { Map as EntityMap, coordinatesOf } from './map.js'
+import { QueryBox } from './querybox.js'
 import {
+  count,
   html,
+  useAction,
   useEffect,
   useLayoutEffect,
   useMemo,
   useRef,
-  useRequest,
   useState,
-  useAction,
   Button,
-  count,
+  Card,
   Dialog,
+  Empty,
   ErrorMessage,
+  Icon,
+  PageHeader,
   Value,
 } from './ui.js'
-import { Entity, titleOf } from './entity.js'
-import { Export, Import } from './jobs.js'
-import { Map as EntityMap, coordinatesOf } from './map.js'
-import { QueryBox } from './querybox.js'
 
-const pageSize = 50
-const maxOffset = 100_000
-const hiddenProperties = new Set(['uuid', 'type', 'metadata', 'file-metadata'])
-
-export function Collection({ path, collection, entity, query }) {
-  const pageLink = `#${path}/data/${segment(collection)}`
-  const collectionPath = path + '/' + segment(collection)
-  const ql = query.ql ?? ''
-  const [paging, setPaging] = useState({})
-  // The cursors that lead to the current page, starting from the first page or, if last is set,
-  // from the last page.
-  // If the user has jumped to a page, skipped is the number of pages before it.
-  const { cursors, last, skipped } =
-    paging.ql === ql ? paging : { cursors: [], last: false, skipped: 0 }
-  // Ignore clicks while a page is loading, because the next cursor is not yet known.
-  const goToPage = (cursors, from = last, pages = skipped) =>
-    found.busy || setPaging({ ql, cursors, last: from, skipped: pages })
-  const isAggregate = /^select\b[^']*\b(count|sum|avg|min|max)\s*\(/i.test(ql)
-  const hasLimit = /\blimit\s+\d+$/i.test(ql)
-  const [plan, setPlan] = useState(false)
+/**
+ * The page of a collection, with a drawer for the entity if one is given. The URL has either a query
+ * in "ql", or words in "search" and their optional sort order in "ql".
+ */
+export function Collection({ path, collection, entity, query: { search = '', ql: typed = '' } }) {
+  const url = `${path}/${segment(collection)}`
+  const model = useModel(url)
+  const view = useMemo(
+    () => ({ path, collection, model, query: { search, ql: typed } }),
+    [url, model, search, typed],
+  )
+  const ready = search ? model.ready : model.hasSettings
+  const ql = search ? `${searchCondition(search, model)} ${typed}`.trim() : typed
+  const { filter, limit, isAggregate, isProjection, isNewestFirst } = analyze(ql)
+  const [explain, setExplain] = useState(false)
   const [live, setLive] = useState(false)
   const [dialog, setDialog] = useState()
-  const [selected, setSelected] = useState(new Set())
-  const found = useRequest(collectionPath, {
-    ql,
-    strict: true,
-    limit: !isAggregate && !hasLimit && pageSize,
-    offset: skipped > 0 && skipped * pageSize,
-    cursor: cursors.at(-1),
-    reversed: last && 'false',
-    explain: plan,
-  })
+  const [selected, select] = useState(new Set())
+  const page = usePage(ready && url, ql, { explain, expand: !isAggregate && expansionOf(model) })
+  const { data, rows, position } = page
+  // The server cannot count events, which the total and the snippets require.
+  const isEvents = collection === 'events'
+  const isCountable = !isAggregate && !isEvents
   // Count separately, so that a slow or rejected count does not delay the page.
-  const counted = useRequest(
-    !isAggregate && collectionPath,
-    { ql, limit: 1, total: true },
-    { quiet: true },
-  )
-  const total = isAggregate || counted.busy || counted.error ? undefined : counted.data?.total
+  const counted = useTotal(ready && isCountable && url, filter)
+  const columns = useColumns(url, model, rows, page.isProjection)
   const reload = () => {
-    counted.reload()
-    return found.reload()
+    counted.refresh()
+    return page.reload()
   }
-  const indexes = useRequest(collectionPath + '/indexes', undefined, { quiet: true })
-  useChanges(live && collectionPath, ql, reload)
-  // The selection and any open dialog refer to the results of the previous query. Reset them before
-  // the page is painted, because a later reset would discard a click that was made in between.
+  useChanges(live && ready && url, isAggregate ? '' : filter, reload)
+  // The selection and any open dialog refer to the previous results. Reset them before the page is
+  // painted, because a later reset would discard a click that was made in between.
   useLayoutEffect(() => {
-    setSelected(new Set())
+    select(new Set())
     setDialog()
-  }, [ql])
-  const navigate = (ql, id) => {
-    location.hash =
-      pageLink + (id ? '/' + segment(id) : '') + (ql ? '?ql=' + encodeURIComponent(ql) : '')
-  }
-  const pageEntities = found.data?.entities
-  const rows = useMemo(
-    () => (last ? (pageEntities?.toReversed() ?? []) : (pageEntities ?? [])),
-    [pageEntities],
-  )
-  const columns = useColumns(rows)
+  }, [search, typed, position])
+  const navigate = (id, query) => (location.hash = dataLink(path, collection, id, query))
   const changed = () => {
-    setSelected(new Set())
+    select(new Set())
     reload()
-    indexes.reload()
+    model.reload()
   }
   const run = (text) => {
-    const names = indexes.data?.data ?? []
-    const next = isQuery(text) ? text : searchFor(text, rows, names)
-    next === ql ? reload() : navigate(next)
+    if (text === (search || typed)) reload()
+    else navigate('', isQuery(text) ? { ql: text } : { search: text })
   }
-  const sortBy = (column) => {
-    const name = quoteName(column)
-    const [, before, previousOrder] = /^(.*?)(?:\s*order by (.*))?$/is.exec(ql)
-    navigate(
-      `${before} order by ${name} ${previousOrder?.trim() === name + ' asc' ? 'desc' : 'asc'}`.trim(),
-    )
+  const close = () => {
+    setDialog()
+    if (dialog === 'change') changed()
+    if (entity) navigate('', view.query)
   }
-  const deleteSelected = async () => {
-    await request('POST', path + '/_batch', {
-      body: {
-        operations: [...selected].map((id) => ({ method: 'DELETE', path: `/${collection}/${id}` })),
-      },
-    })
-    changed()
-  }
-  const toggle = (id) =>
-    setSelected((selected) => {
-      const next = new Set(selected)
-      next.delete(id) || next.add(id)
-      return next
-    })
-  return html`<h1>${collection}
-      <button class="primary" onClick=${() => setDialog('new')}>New</button>
-      <button onClick=${() => setDialog('change')}>Edit ${ql ? 'all matching' : 'all'} …</button>
-      <button onClick=${() => setDialog('import')}>Import</button>
-      <button onClick=${() => setDialog('export')}>Download</button>
-    </h1>
-    <${Import} key=${collectionPath} path=${path} collection=${collection} open=${dialog === 'import'} changed=${changed} close=${() => setDialog()} />
-    <${QueryBox} ql=${ql} names=${indexes.data?.data ?? []} run=${run}>
-      <label><input type="checkbox" checked=${plan} onChange=${(e) => setPlan(e.target.checked)} /> Plan</label>
-      <label title="Show changes as they happen"><input type="checkbox" checked=${live} onChange=${(e) => setLive(e.target.checked)} /> Live</label>
+  const opener = (name, icon, title, className) =>
+    html`<button class=${className} onClick=${() => setDialog(name)}><${Icon} name=${icon} />${title}</button>`
+  // Every full page has a cursor, even the last one.
+  const isLast =
+    !position.fromEnd && rows.length === pageSize && position.page * pageSize === counted.total
+  const common = { path, collection, close }
+  return html`<${PageHeader} title=${collection}>
+      <a class="button" href="#${path}/design/${segment(collection)}"><${Icon} name="settings-2" />Design</a>
+      ${!isEvents && opener('code', 'code', 'Code')}
+      ${opener('import', 'upload', 'Import')}
+      ${opener('export', 'download', 'Download')}
+      ${opener('new', 'plus', 'New', 'primary')}
     <//>
-    <${ErrorMessage} error=${found.error} retry=${found.reload} />
-    ${plan && found.data?.plan && html`<${Plan} of=${found.data.plan} advice=${found.data.advice} />`}
-    ${rows.some(coordinatesOf) && html`<details class="places"><summary>Map of this page</summary><${EntityMap} rows=${rows} open=${(e) => navigate(ql, e.uuid)} /></details>`}
+    <${Import} key=${url} ...${common} open=${dialog === 'import'} changed=${changed} />
+    <${QueryBox} ql=${search || typed} names=${model.indexed} run=${run} />
+    <div class="data-tools">
+      <div>${
+        selected.size
+          ? html`<${Selection} ...${{ path, collection, selected, select, changed }} />`
+          : isCountable &&
+            !page.error &&
+            html`<${Total} ...${counted} search=${search} model=${model} />`
+      }</div>
+      <label title="Show changes as they happen"><input type="checkbox" checked=${live}
+        onChange=${(e) => setLive(e.target.checked)} /> Live</label>
+      <label title="Show how the query is executed"><input type="checkbox" checked=${explain}
+        onChange=${(e) => setExplain(e.target.checked)} /> Plan</label>
+      <button class="plain" aria-label="Refresh" title="Refresh" onClick=${changed}>
+        <${Icon} name="refresh-cw" />
+      </button>
+      ${!isAggregate && opener('change', 'pencil', filter ? 'Edit all matching …' : 'Edit all …', 'plain')}
+      ${!isProjection && html`<${ColumnMenu} columns=${columns} />`}
+    </div>
+    <${ErrorMessage} error=${page.error ?? model.error} retry=${changed} />
+    ${explain && data?.plan && html`<${Plan} of=${data.plan} advice=${data.advice} />`}
     ${
-      selected.size > 0 &&
-      html`<p>${selected.size} selected
-      <${Button} class="danger" confirm=${`Delete ${selected.size} entities?`} action=${deleteSelected}>Delete<//>
-      <button class="plain" onClick=${() => setSelected(new Set())}>Clear selection</button></p>`
+      rows.some(coordinatesOf) &&
+      html`<details class="places"><summary>Map of this page</summary>
+        <${EntityMap} rows=${rows} open=${(e) => navigate(e.uuid, view.query)} />
+      </details>`
     }
-    ${found.data?.rows && html`<${Rows} of=${found.data} />`}
-    ${found.data && !found.data.rows && !rows.length && html`<p class="quiet">${cursors.length ? 'No more entities.' : ql ? 'No matching entities.' : 'No entities yet. Adding the first entity creates the collection.'}</p>`}
+    ${page.busy && !rows.length && html`<p class="quiet">Loading …</p>`}
+    ${data?.rows && html`<${Rows} of=${data} />`}
+    ${!page.busy && data && !data.rows && !rows.length && html`<${NoRows} page=${position.page} filter=${filter} />`}
     ${
       rows.length > 0 &&
-      html`<div class=${'scroll' + (found.busy ? ' busy' : '')}><table>
-      <thead><tr><td></td>${columns.map((name) => html`<th><button class="plain" title="Sort by this column" onClick=${() => sortBy(name)}>${name}</button></th>`)}</tr></thead>
-      <tbody>${rows.map((e) => html`<${Row} key=${e.uuid} e=${e} columns=${columns} pageLink=${pageLink} ql=${ql} selected=${selected.has(e.uuid)} toggle=${toggle} />`)}</tbody></table></div>`
+      html`<${EntityTable} key=${page.number} columns=${columns.visible} busy=${page.busy}
+        ...${{ view, rows, selected, select }} />`
     }
-    ${total > 0 && html`<p class="quiet">${count(total)} ${total === 1 ? 'entity' : 'entities'}</p>`}
-    ${!hasLimit && html`<${Pager} ...${{ cursors, last, skipped, total, goToPage }} cursor=${found.data?.cursor} ordered=${/\border by\b|\bsearch\(/i.test(ql)} />`}
     ${
+      !limit &&
+      !isAggregate &&
+      html`<${Pager} position=${position} total=${counted.total} reversible=${isNewestFirst}
+        cursor=${!page.busy && !isLast && data?.cursor} busy=${page.busy} go=${page.go} />`
+    }
+    ${
+      model.ready &&
       (entity || dialog === 'new') &&
-      html`<${Entity} key=${entity ?? 'new'} path=${path} collection=${collection} id=${dialog === 'new' ? undefined : entity} example=${Object.assign({}, ...rows)}
-      changed=${changed} close=${() => {
-        setDialog()
-        if (entity) navigate(ql)
-      }} />`
+      html`<${Entity} key=${entity ?? 'new'} ...${common} id=${entity} model=${model} changed=${changed} />`
     }
-    ${
-      dialog === 'change' &&
-      html`<${BulkEdit} path=${path} collection=${collection} collectionPath=${collectionPath} ql=${ql} close=${() => {
-        setDialog()
-        changed()
-      }} />`
-    }
-    ${dialog === 'export' && html`<${Export} path=${path} collection=${collection} ql=${ql} close=${() => setDialog()} />`}`
+    ${model.ready && dialog === 'code' && html`<${CollectionSnippets} ...${common} model=${model} />`}
+    ${ready && dialog === 'change' && html`<${BulkEdit} collectionPath=${url} ql=${`${filter} ${limit}`.trim()} close=${close} />`}
+    ${ready && dialog === 'export' && html`<${Export} ...${common} ql=${ql} />`}`
 }
 
-/** Reports whether the text in the query box uses the query language, rather than being words. */
-const isQuery = (text) =>
-  /^\*?$|[=<>()]|^(select|where|direct)\s|\b(order\s+by\s|contains\s*'|within\s+\d|is\s+(not\s+)?null|limit\s+\d+$)/i.test(
-    text,
-  )
+/**
+ * Loads one page of a query. go moves to another position, and busy is true while the rows still
+ * belong to the previous page or query. The promise returned by reload resolves on completion.
+ */
+function usePage(url, ql, parameters) {
+  const [paging, setPaging] = useState({})
+  useLayoutEffect(() => setPaging({}), [ql])
+  const position = paging.ql === ql ? paging.position : firstPage
+  const { isAggregate, isProjection, limit } = analyze(ql)
+  const query = {
+    ql,
+    strict: true,
+    limit: !isAggregate && !limit && (position.limit ?? pageSize),
+    offset: position.offset || undefined,
+    cursor: position.cursor,
+    reversed: position.fromEnd && 'false',
+    ...parameters,
+  }
+  const key = JSON.stringify([url, query])
+  const [result, setResult] = useState({ rows: [] })
+  const inFlight = useRef()
+  const load = useRef()
+  load.current = async () => {
+    if (!url) return
+    inFlight.current?.abort()
+    const { signal } = (inFlight.current = new AbortController())
+    try {
+      const data = await request('GET', url, { query, signal })
+      const rows = data.entities ?? []
+      if (position.fromEnd) rows.reverse()
+      setResult({ key, data, rows, isProjection, number: position.page })
+    } catch (error) {
+      if (!signal.aborted) setResult({ key, error, rows: [] })
+    }
+  }
+  useLayoutEffect(() => {
+    load.current()
+    return () => inFlight.current?.abort()
+  }, [key])
+  return {
+    ...result,
+    position,
+    busy: result.key !== key,
+    reload: () => load.current(),
+    go: (position) => setPaging({ ql, position }),
+  }
+}
 
-const quoteName = (name) => (/^[a-z_][\w.-]*$/i.test(name) ? name : JSON.stringify(name))
+const countEntities = (n) => `${count(n)} ${n === 1 ? 'entity' : 'entities'}`
 
-/** Returns a query that searches for words in the properties that hold text in the given rows. */
-function searchFor(words, rows, indexed) {
-  const texts = columnsOf(rows).filter(
-    (name) =>
-      indexed.includes(name.toLowerCase()) && rows.some((row) => typeof row[name] === 'string'),
-  )
-  const names = (texts.length ? texts : indexed.length ? indexed : ['name']).slice(0, 8)
-  return `search('${words.replace(/['\\]/g, '\\$&')}', ${names.map(quoteName).join(', ')})`
+/** Displays the number of matches and, for a search, the searched properties. */
+function Total({ total, error, search, model }) {
+  if (error) return html`<small>Cannot count the matches: ${error.message}</small>`
+  if (total === undefined) return html`<small>Counting …</small>`
+  return html`<b>${countEntities(total)}</b>
+    ${search && !isUUID(search) && html`<small> · searched ${searchedNames(model).join(', ')}</small>`}`
+}
+
+/** The actions for the selected rows. */
+function Selection({ path, collection, selected, select, changed }) {
+  const remove = async () => {
+    const operations = [...selected].map((id) => ({
+      method: 'DELETE',
+      path: `/${collection}/${id}`,
+    }))
+    await request('POST', path + '/_batch', { body: { operations } })
+    changed()
+  }
+  return html`<b>${selected.size} selected </b>
+    <button class="plain" onClick=${() => select(new Set())}>Clear selection</button>
+    <${Button} class="danger" confirm="Delete ${countEntities(selected.size)}?" action=${remove}>Delete<//>`
+}
+
+/** Explains why a page has no rows. */
+function NoRows({ page, filter }) {
+  const [icon, title, text] =
+    page > 1
+      ? ['table-2', 'End of the results', 'No more entities.']
+      : filter
+        ? ['search', 'Nothing found', 'No matching entities.']
+        : [
+            'table-2',
+            'Add your first entity',
+            'No entities yet. Select New, Import or Code to add some.',
+          ]
+  return html`<${Card}><${Empty} icon=${icon} title=${title}><p>${text}</p><//><//>`
 }
 
 /** Displays the rows of an aggregate query. */
@@ -186,40 +241,6 @@ function Rows({ of: { rows, more } }) {
     <thead><tr>${names.map((name) => html`<th>${name}</th>`)}</tr></thead>
     <tbody>${rows.map((row) => html`<tr>${names.map((name) => html`<td><${Value} name=${name} of=${row[name]} /></td>`)}</tr>`)}</tbody></table></div>
     <p class="quiet">${count(rows.length)} ${rows.length === 1 ? 'row' : 'rows'}${more && '; more rows were omitted'}</p>`
-}
-
-/** A table row for one entity. It is memoized so that unchanged entities are not rendered again. */
-const Row = ({ e, columns, pageLink, ql, selected, toggle }) =>
-  useMemo(() => {
-    const link = `${pageLink}/${e.uuid}${ql && '?ql=' + encodeURIComponent(ql)}`
-    return html`<tr class="link" onClick=${() => {
-      location.hash = link
-    }}>
-    <td onClick=${(event) => event.stopPropagation()}><input type="checkbox" aria-label=${'Select ' + titleOf(e)} checked=${selected} onChange=${() => toggle(e.uuid)} /></td>
-    ${columns.map((name, i) => html`<td>${i ? html`<${Value} name=${name} of=${e[name]} />` : html`<a href=${link}><${Value} name=${name} of=${e[name] ?? e.uuid} /></a>`}</td>`)}
-  </tr>`
-  }, [e.metadata.etag, columns, pageLink, ql, selected])
-
-/**
- * Pagination controls. Paging can start at either end, so the last page is as cheap as the first. A
- * query with "order by" has no Last button; the user reverses the sort order instead.
- */
-function Pager({ cursors, last, skipped, total, goToPage, cursor, ordered }) {
-  const before = skipped + cursors.length
-  if (!cursor && !before) return null
-  const pages = Math.ceil(total / pageSize)
-  const advance = () => goToPage([...cursors, cursor]),
-    retreat = () =>
-      cursors.length ? goToPage(cursors.slice(0, -1)) : goToPage([], false, skipped - 1),
-    jump = ({ target }) => target.checkValidity() && goToPage([], false, target.value - 1)
-  return html`<p class="pager">
-    <button disabled=${!last && !before} onClick=${() => goToPage([], false, 0)}>First</button>
-    <button disabled=${last ? !cursor : !before} onClick=${last ? advance : retreat}>Previous</button>
-    <span>${!last ? `Page ${count(before + 1)}${pages ? ` of ${count(pages)}` : ''}` : cursors.length ? `Page ${count(cursors.length + 1)} from the end` : 'Last page'}</span>
-    <button disabled=${last ? !cursors.length : !cursor} onClick=${last ? retreat : advance}>Next</button>
-    ${!ordered && html`<button disabled=${last ? !cursors.length : !cursor} onClick=${() => goToPage([], true, 0)}>Last</button>`}
-    ${pages > 1 && html`<input type="number" aria-label="Go to page" placeholder="Go to" required min="1" max=${Math.min(pages, maxOffset / pageSize + 1)} onChange=${jump} />`}
-  </p>`
 }
 
 /**
@@ -250,40 +271,16 @@ function useChanges(collectionPath, ql, f) {
             result = await poll({ since: result?.position ?? position })
           }
         } catch (e) {
-          // A client error means that the change feed does not support this query.
-          if (stop.signal.aborted || (e.status >= 400 && e.status < 500 && e.status !== 429)) return
-          await sleep(1000)
+          // A client error means that the change feed does not support this query, so poll instead.
+          const isUnsupported = e.status >= 400 && e.status < 500 && e.status !== 429
+          await sleep(isUnsupported ? 5000 : 1000)
+          if (isUnsupported && !stop.signal.aborted && !document.hidden) await callback.current()
         }
       }
     }
     follow()
     return () => stop.abort()
   }, [collectionPath, ql])
-}
-
-const sleep = (milliseconds) => new Promise((done) => setTimeout(done, milliseconds))
-
-/**
- * Returns the most common properties of the rows, with names first and the modification time last.
- * The array keeps its identity until the columns change.
- */
-function useColumns(rows) {
-  const names = useMemo(() => columnsOf(rows), [rows])
-  return useMemo(() => names, [names.join('\0')])
-}
-
-function columnsOf(rows) {
-  const seen = new Map()
-  for (const row of rows)
-    for (const name of Object.keys(row))
-      if (!hiddenProperties.has(name)) seen.set(name, (seen.get(name) ?? 0) + 1)
-  const last = (name) => name === 'created' || name === 'modified'
-  const first = (name) => ['name', 'username', 'title', 'path'].includes(name)
-  const names = [...seen.keys()]
-    .filter((name) => !last(name))
-    .sort((a, b) => Number(first(b)) - Number(first(a)) || seen.get(b) - seen.get(a))
-    .slice(0, 8)
-  return [...names, 'modified']
 }
 
 /** Displays a query plan as a tree. */
@@ -295,10 +292,11 @@ function Plan({ of: plan, advice }) {
   return html`<div class="plan"><ul>${tree(plan)}</ul>${advice && html`<p>${advice}</p>`}</div>`
 }
 
-/** A dialog that updates or deletes all entities that match a query, in batches of 1,000. */
-function BulkEdit({ path, collection, collectionPath, ql: fullQuery, close }) {
-  // Drop the sort order, because an update could move entities within it during pagination.
-  const ql = fullQuery.replace(/\s*\border by\s[^']*$/i, '')
+/**
+ * A dialog that updates or deletes all entities that match a query, in batches of 1,000. The query
+ * must have no sort order, because an update could move entities within it during pagination.
+ */
+function BulkEdit({ collectionPath, ql, close }) {
   const [{ found, counting, failed }, setCount] = useState({ found: 0, counting: true })
   const matching = counting || failed ? '…' : count(found)
   const ready = found > 0

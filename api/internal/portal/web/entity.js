@@ -1,16 +1,16 @@
-// The entity dialog: properties (as a form or as JSON), connections and the attached file.
+// The entity drawer: properties (as a form or as JSON), connections and the attached file.
 
-import { parse, request, segment, stringify } from './api.js'
+import { request, segment } from './api.js'
+import { own, titleOf } from './datamodel.js'
+import { EntityForm } from './entityform.js'
+import { attachFile, dataURL } from './files.js'
 import {
   html,
-  scrollIntoView,
   save,
   size,
   useEffect,
-  useLayoutEffect,
   useRequest,
   useState,
-  useAction,
   Button,
   Dialog,
   Field,
@@ -18,18 +18,9 @@ import {
   Loaded,
   ErrorMessage,
   Table,
+  Tabs,
   Time,
-  Value,
 } from './ui.js'
-
-const readOnly = new Set(['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata'])
-
-/** Returns an entity's display name. */
-export const titleOf = (e) => String(e.name ?? e.username ?? e.title ?? e.path ?? e.uuid)
-
-/** Returns the entity without its read-only properties. */
-const editableProperties = (e) =>
-  Object.fromEntries(Object.entries(e).filter(([name]) => !readOnly.has(name)))
 
 // Initial form fields for new entities in the built-in collections.
 const builtinFields = {
@@ -41,25 +32,25 @@ const builtinFields = {
   folders: { name: '', path: '' },
 }
 
-/** Returns the initial properties of a new entity: those of the example, with empty values. */
-const blankEntity = (collection, example) =>
-  builtinFields[collection] ??
-  Object.fromEntries(
-    Object.entries(editableProperties(example ?? {})).map(([name, value]) => [
-      name,
-      typeof value === 'string' ? '' : typeof value === 'boolean' ? false : undefined,
-    ]),
-  )
+/** Returns the draft of a new entity. Without a schema, it has the properties of other entities. */
+function blankEntity(collection, { settings, fields, example }) {
+  const draft = { ...own(builtinFields, collection) }
+  if (!own(builtinFields, collection) && !settings.schema?.properties) {
+    const names = Object.keys(example).slice(0, 50)
+    for (const name of names.length ? names : ['name']) draft[name] = undefined
+  }
+  for (const { name, type, required, initial } of fields.values())
+    draft[name] = initial ?? (required && type === 'boolean' ? false : undefined)
+  return draft
+}
 
-/**
- * A dialog that edits an entity, or creates one if id is not set. The optional example supplies the
- * property names for a new entity.
- */
-export function Entity({ path, collection, id, example, changed, close }) {
-  const url = `${path}/${segment(collection)}` + (id ? '/' + segment(id) : '')
-  const loaded = useRequest(id ? url : null)
+/** A drawer that edits an entity, or creates one if id is not set. */
+export function Entity({ path, collection, id, model, changed, close }) {
+  const collectionURL = `${path}/${segment(collection)}`
+  const url = id && `${collectionURL}/${segment(id)}`
+  const loaded = useRequest(url)
   const [tab, setTab] = useState('Form')
-  const [newEntity] = useState(() => blankEntity(collection, example))
+  const [newEntity] = useState(() => blankEntity(collection, model))
   const entity = id ? loaded.data?.entities[0] : newEntity
   // The version of the entity on which the unsaved changes are based.
   const [edited, setEdited] = useState()
@@ -75,32 +66,36 @@ export function Entity({ path, collection, id, example, changed, close }) {
         'File',
       ]
     : ['Form', 'JSON']
+  const reload = () => {
+    loaded.reload()
+    changed()
+  }
   const remove = async () => {
     await request('DELETE', url, { headers: { 'If-Match': `"${entity.metadata.etag}"` } })
     changed()
     close()
   }
-  return html`<${Dialog} wide title=${id ? (entity ? titleOf(entity) : '…') : `New entity in ${collection}`} close=${confirmClose}>
+  return html`<${Dialog} drawer title=${id ? (entity ? titleOf(entity) : '…') : `New entity in ${collection}`} close=${confirmClose}>
     <${ErrorMessage} error=${loaded.error} retry=${loaded.reload} />
     ${
       entity &&
       html`
-      <div class="tabs" role="tablist">${tabs.map((name) => html`<button role="tab" aria-selected=${tab === name} onClick=${() => setTab(name)}>${name}</button>`)}</div>
+      <${Tabs} label="Entity" tabs=${Object.fromEntries(tabs.map((name) => [name, name]))}
+        selected=${tab} select=${setTab} />
       ${
         (editing || edited) &&
-        html`<div hidden=${!editing}><${Editor} key=${(edited ?? entity).metadata?.etag} url=${url} entity=${edited ?? entity} latest=${entity} as=${tab}
-        edit=${() => setEdited(edited ?? entity)} saved=${() => {
-          changed()
-          close()
-        }} reload=${() => {
+        html`<div hidden=${!editing}><${EntityForm} key=${(edited ?? entity).metadata?.etag}
+        path=${path} url=${collectionURL} model=${model} entity=${edited ?? entity} latest=${entity}
+        asJSON=${tab === 'JSON'} edit=${() => setEdited(edited ?? entity)} changed=${changed}
+        saved=${close} reload=${() => {
           setEdited()
           loaded.reload()
         }} /></div>`
       }
-      ${tab === 'Account' && html`<${Account} url=${url} user=${entity} reload=${loaded.reload} />`}
+      ${tab === 'Account' && html`<${Account} url=${url} user=${entity} reload=${reload} />`}
       ${tab === 'Members' && html`<${Members} title="Users" url=${url + '/users'} /><${Members} title="Roles" url=${url + '/roles'} />`}
       ${tab === 'Connections' && html`<${Connections} path=${path} url=${url} />`}
-      ${tab === 'File' && html`<${File} url=${url} entity=${entity} reload=${loaded.reload} />`}
+      ${tab === 'File' && html`<${File} url=${url} entity=${entity} reload=${reload} />`}
       ${
         id &&
         html`<footer class="quiet"><span><code>${entity.uuid}</code><br />created <${Time} at=${entity.created} />, modified <${Time} at=${entity.modified} /></span>
@@ -108,148 +103,6 @@ export function Entity({ path, collection, id, example, changed, close }) {
       }`
     }
   <//>`
-}
-
-/** Returns the names of the properties that differ between two entities. */
-const changedProperties = (a, b) =>
-  [...new Set([...Object.keys(a), ...Object.keys(b)])].filter(
-    (name) => stringify(a[name]) !== stringify(b[name]),
-  )
-
-/**
- * Edits properties as a form or as JSON. It sends only the changed properties, with If-Match to
- * detect concurrent updates. The latest prop includes changes made in the dialog's other tabs.
- */
-function Editor({ url, entity, latest, as, edit, saved, reload }) {
-  const [draft, storeDraft] = useState(editableProperties(entity))
-  const setDraft = (draft) => {
-    storeDraft(draft)
-    edit()
-  }
-  const [text, setText] = useState()
-  // The server's version of the entity, if another client has modified it since it was loaded.
-  const [conflicting, setConflicting] = useState()
-  useLayoutEffect(() => setText(undefined), [as])
-  const [store, busy, error] = useAction(async () => {
-    const next = text === undefined ? draft : parse(text)
-    if (!entity.uuid) {
-      // Omit form fields that were left empty.
-      const filled = Object.entries(next).filter(([, value]) => as === 'JSON' || value !== '')
-      await request('POST', url, { body: Object.fromEntries(filled), secret: 'password' in next })
-      return saved()
-    }
-    const before = editableProperties(entity),
-      patch = {}
-    // A null value removes the property.
-    for (const name of changedProperties(before, next)) patch[name] = next[name] ?? null
-    // Uploading a file changes the ETag but no editable property, so it is not a conflict.
-    const base =
-      conflicting ??
-      (changedProperties(before, editableProperties(latest)).length ? entity : latest)
-    try {
-      if (Object.keys(patch).length)
-        await request('PUT', url, {
-          body: patch,
-          headers: { 'If-Match': `"${base.metadata.etag}"` },
-        })
-    } catch (e) {
-      if (e.status !== 412) throw e
-      return setConflicting((await request('GET', url)).entities[0])
-    }
-    saved()
-  })
-  const onInput = (e) => {
-    setText(e.target.value)
-    edit()
-    // The text may be invalid JSON while the user is typing.
-    try {
-      setDraft(parse(e.target.value))
-    } catch {}
-  }
-  return html`<form onSubmit=${(e) => {
-    e.preventDefault()
-    store()
-  }}>
-    ${
-      as === 'JSON'
-        ? html`<textarea class="json" spellcheck=${false} aria-label="JSON" value=${text ?? stringify(draft, 2)} onInput=${onInput} />`
-        : html`<${Properties} of=${draft} change=${setDraft} />`
-    }
-    ${
-      conflicting &&
-      html`<div class="problem" role="alert" ref=${scrollIntoView}>This entity was modified after you opened it:
-      <ul>${changedProperties(editableProperties(entity), editableProperties(conflicting)).map((name) => html`<li><b>${name}</b> ${name in conflicting ? html`is now <code><${Value} of=${conflicting[name]} /></code>` : 'was removed'}</li>`)}</ul>
-      Save again to apply your changes to the new version, or <button type="button" onClick=${reload}>discard your changes</button></div>`
-    }
-    <${ErrorMessage} error=${error} />
-    <p class="save"><button class="primary" disabled=${busy}>Save</button></p>
-  </form>`
-}
-
-const defaultValues = { string: '', number: 0, boolean: false, JSON: {} }
-
-/** Renders an input for each property, chosen by the type of its value. */
-function Properties({ of: draft, change }) {
-  const set = (name, value) => change({ ...draft, [name]: value })
-  const add = (e) => {
-    const form = e.target.closest('fieldset').closest('form')
-    const { name, kind } = /** @type {Record<string, string>} */ (
-      Object.fromEntries(new FormData(form))
-    )
-    if (name && !(name in draft)) set(name, defaultValues[kind])
-    e.target.closest('fieldset').querySelector('input').value = ''
-  }
-  return html`${Object.entries(draft).map(
-    ([name, value]) => html`<div class="property" key=${name}>
-      <${Property} name=${name} value=${value} set=${(v) => set(name, v)} />
-      <button type="button" class="plain" title="Remove" aria-label=${'Remove ' + name} onClick=${() => {
-        const { [name]: _, ...rest } = draft
-        change(rest)
-      }}>✕</button>
-    </div>`,
-  )}
-    <fieldset class="add"><legend>Add property</legend>
-      <input name="name" aria-label="Name" placeholder="name" onKeyDown=${(e) => {
-        if (e.key === 'Enter') {
-          e.preventDefault()
-          add(e)
-        }
-      }} />
-      <select name="kind" aria-label="Type">${Object.keys(defaultValues).map((kind) => html`<option>${kind}</option>`)}</select>
-      <button type="button" onClick=${add}>Add</button>
-    </fieldset>`
-}
-
-function Property({ name, value, set }) {
-  const [text, setText] = useState()
-  const [optional] = useState(value === undefined)
-  if (typeof value === 'boolean')
-    return html`<${Field} label=${name}><input type="checkbox" checked=${value} onChange=${(e) => set(e.target.checked)} /><//>`
-  if (typeof value === 'string') {
-    return html`<${Field} label=${name}>${
-      value.length > 80 || value.includes('\n')
-        ? html`<textarea rows="4" value=${value} onInput=${(e) => set(e.target.value)} />`
-        : html`<input type=${name === 'password' ? 'password' : 'text'} autocomplete=${name === 'password' ? 'new-password' : 'off'} value=${value} onInput=${(e) => set(e.target.value)} />`
-    }<//>`
-  }
-  // Numbers are edited as JSON text to preserve their precision.
-  const onInput = (e) => {
-    setText(e.target.value)
-    try {
-      set(optional && !e.target.value.trim() ? undefined : parse(e.target.value))
-      e.target.setCustomValidity('')
-    } catch {
-      e.target.setCustomValidity(
-        'Invalid JSON. Enter a number such as 3.5, or a string in double quotes.',
-      )
-    }
-  }
-  const displayed = text ?? (optional ? '' : stringify(value, typeof value === 'object' ? 1 : 0))
-  return html`<${Field} label=${name}>${
-    displayed.includes('\n')
-      ? html`<textarea class="json" rows=${Math.min(12, displayed.split('\n').length)} spellcheck=${false} value=${displayed} onInput=${onInput} />`
-      : html`<input class="json" spellcheck=${false} value=${displayed} onInput=${onInput} />`
-  }<//>`
 }
 
 /** The Account tab of a user: activation, roles, groups, tokens and password. */
@@ -363,18 +216,6 @@ function Connections({ path, url }) {
     <//>`
 }
 
-/**
- * Resolves to a data: URL with the content of a blob. A blob: URL would have the portal's origin,
- * so an uploaded SVG opened in a new tab could run scripts with the administrator's session.
- */
-const dataURL = (blob) =>
-  new Promise((resolve, reject) => {
-    const reader = new FileReader()
-    reader.onload = () => resolve(reader.result)
-    reader.onerror = () => reject(reader.error)
-    reader.readAsDataURL(blob)
-  })
-
 /** Previews, downloads, replaces or removes an entity's file. */
 function File({ url, entity, reload }) {
   const fileMetadata = entity['file-metadata']
@@ -401,9 +242,7 @@ function File({ url, entity, reload }) {
         .then(setText, () => {})
   }, [fileMetadata?.etag])
   const send = async (_, form) => {
-    const data = new FormData()
-    data.set('file', form.elements.file.files[0])
-    await request('PUT', url, { body: data })
+    await attachFile(url, form.elements.file.files[0])
     reload()
   }
   return html`${

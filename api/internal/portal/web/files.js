@@ -1,5 +1,37 @@
 // Helpers for streaming and uploading files that may not fit in memory.
 
+import { request } from './api.js'
+
+/**
+ * Stores a file in the entity at url. It does not send a form, because the server would copy a text
+ * file into the property "file".
+ */
+export function attachFile(url, file) {
+  const name = encodeURIComponent(file.name).replace(
+    /['()*]/g,
+    (c) => '%' + c.charCodeAt(0).toString(16),
+  )
+  // The server could mistake a body of one of these types for the entity's properties.
+  const isAmbiguous = /^$|json|plain|html|\/xml|javascript|multipart/.test(file.type)
+  const headers = {
+    'Content-Type': isAmbiguous ? 'application/octet-stream' : file.type,
+    'Content-Disposition': `attachment; filename*=UTF-8''${name}`,
+  }
+  return request('PUT', url, { body: file, headers })
+}
+
+/**
+ * Resolves to a data: URL with the content of a blob. A blob: URL would have the portal's origin,
+ * so an uploaded SVG opened in a new tab could run scripts with the administrator's session.
+ */
+export const dataURL = (blob) =>
+  new Promise((resolve, reject) => {
+    const reader = new FileReader()
+    reader.onload = () => resolve(reader.result)
+    reader.onerror = () => reject(reader.error)
+    reader.readAsDataURL(blob)
+  })
+
 /** Yields a file's text in chunks, decompressing gzip files. */
 async function* readChunks(file) {
   const [a, b] = new Uint8Array(await file.slice(0, 2).arrayBuffer())

@@ -1,7 +1,7 @@
 // A map of entity locations. The map data is bundled, so no location is sent to a third party.
 
 import { html } from './ui.js'
-import { titleOf } from './entity.js'
+import { titleOf } from './datamodel.js'
 import land from './lib/land.js'
 
 /** Returns an entity's location as [latitude, longitude], or undefined if it has none. */

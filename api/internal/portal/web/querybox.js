@@ -1,6 +1,6 @@
 // The query input, with autocompletion of property names, keywords and operators.
 
-import { html, useLayoutEffect, useRef, useState } from './ui.js'
+import { html, useLayoutEffect, useRef, useState, Icon } from './ui.js'
 
 const operators = ['=', '!=', '<', '<=', '>', '>=', 'contains', 'within', 'in', 'is null']
 const keywords = [
@@ -20,7 +20,7 @@ const keywords = [
   'limit',
 ]
 
-export function QueryBox({ ql, names, run, children }) {
+export function QueryBox({ ql, names, run }) {
   const [text, setText] = useState(ql)
   const [suggestions, setSuggestions] = useState([])
   const [activeIndex, setActiveIndex] = useState(0)
@@ -71,8 +71,8 @@ export function QueryBox({ ql, names, run, children }) {
     setSuggestions([])
     run(text.trim())
   }}>
-    <div><input ref=${input} value=${text} onInput=${onInput} onKeyDown=${onKeyDown} onBlur=${() => setTimeout(() => setSuggestions([]), 150)}
-        placeholder="price < 5 and name contains 'te*' order by price" aria-label="Query" spellcheck=${false} autocomplete="off" autocapitalize="off"
+    <div><${Icon} name="search" /><input ref=${input} value=${text} onInput=${onInput} onKeyDown=${onKeyDown} onBlur=${() => setTimeout(() => setSuggestions([]), 150)}
+        placeholder="Search for words, or enter a query such as price < 5 order by price" aria-label="Query" spellcheck=${false} autocomplete="off" autocapitalize="off"
         role="combobox" aria-expanded=${suggestions.length > 0} aria-controls="offers" aria-activedescendant=${suggestions.length ? 'offer' + activeIndex : undefined} />
       <ul id="offers" role="listbox" hidden=${!suggestions.length}>${suggestions.map(
         (
@@ -84,8 +84,7 @@ export function QueryBox({ ql, names, run, children }) {
           accept(suggestion)
         }}>${suggestion}</li>`,
       )}</ul></div>
-    <button>Run query</button>
+    <button>Search</button>
     ${ql && html`<button type="button" class="plain" onClick=${() => run('')}>Clear</button>`}
-    ${children}
   </form>`
 }

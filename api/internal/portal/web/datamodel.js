@@ -1,0 +1,128 @@
+// Describes the properties of a collection for its table, forms and snippets. The description
+// comes from the collection's settings, supplemented by a sample of its entities.
+
+import { segment } from './api.js'
+import { useMemo, useRequest } from './ui.js'
+
+const systemNames = new Set(['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata'])
+
+/** The properties that name an entity, in order of preference. */
+export const titleNames = ['name', 'username', 'title', 'path', 'subject', 'label']
+
+export const isUUID = (value) =>
+  typeof value === 'string' && /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(value)
+
+/** Reports whether a value is an RFC 3339 date or timestamp. */
+export const isDate = (value) =>
+  typeof value === 'string' &&
+  /^\d{4}-\d\d-\d\d(T[\d:.]+(Z|[+-]\d\d:\d\d))?$/.test(value) &&
+  !isNaN(Date.parse(value))
+
+/** Reports whether a value is a string other than a UUID or a date. */
+export const isText = (value) => typeof value === 'string' && !isUUID(value) && !isDate(value)
+
+/** Returns a property of an object, ignoring inherited ones such as "constructor". */
+export const own = (object, name) => (Object.hasOwn(object ?? {}, name) ? object[name] : undefined)
+
+/** Returns the entity without its system properties. */
+export const editableProperties = (entity) =>
+  Object.fromEntries(Object.entries(entity).filter(([name]) => !systemNames.has(name)))
+
+/** Returns an entity's display name. */
+export function titleOf(entity) {
+  const title =
+    titleNames.map((name) => entity[name]).find((value) => value && typeof value !== 'object') ??
+    Object.values(editableProperties(entity)).find(isText)?.slice(0, 80)
+  return String(title ?? entity.uuid)
+}
+
+/** Returns the link to a collection's page, or to one of its entities. */
+export function dataLink(path, collection, id, query = {}) {
+  const search = Object.entries(query)
+    .filter(([, value]) => value)
+    .map(([name, value]) => `${name}=${segment(value)}`)
+    .join('&')
+  return `#${path}/data/${segment(collection)}${id ? '/' + segment(id) : ''}${search && '?' + search}`
+}
+
+/** Returns the JSON Schema type of a value, or undefined for null and undefined. */
+export function typeOf(value) {
+  if (value === undefined || value === null) return undefined
+  if (JSON.isRawJSON?.(value)) return 'number'
+  return Array.isArray(value) ? 'array' : typeof value
+}
+
+/**
+ * Merges the $ref and allOf of a schema into it, and removes null from its types. The type of the
+ * result is undefined if several types remain.
+ */
+export function flatten(schema, root) {
+  if (typeOf(schema) !== 'object') return {}
+  const target = schema.$ref?.startsWith('#/') && schema.$ref.split('/').slice(1).reduce(own, root)
+  const choices = (schema.anyOf ?? schema.oneOf)?.filter((choice) => choice.type !== 'null')
+  const included = [target, choices?.length === 1 && choices[0], ...(schema.allOf ?? [])]
+  const parts = [...included.map((part) => flatten(part, root)), schema]
+  const types = [parts.findLast((part) => part.type)?.type].flat()
+  const [type, other] = types.filter((type) => type !== 'null')
+  return Object.assign({}, ...parts, {
+    type: other ? undefined : type,
+    nullable: types.includes('null') || choices?.length < (schema.anyOf ?? schema.oneOf)?.length,
+    properties: Object.assign({}, ...parts.map((part) => part.properties)),
+    required: parts.flatMap((part) => part.required ?? []),
+  })
+}
+
+/** Returns a map from the name of each property in the settings to its description, or "field". */
+function fieldsOf(settings) {
+  const { properties = {}, required = [] } = flatten(settings.schema, settings.schema)
+  const { references, defaults, sequences, stamp, hidden = [] } = settings
+  const names = Object.keys({ ...properties, ...references, ...defaults, ...sequences, ...stamp })
+  const fields = new Map()
+  for (const name of [...names, ...required, ...hidden]) {
+    if (systemNames.has(name)) continue
+    const schema = flatten(own(properties, name), settings.schema)
+    const stamped = own(stamp, name)
+    const sequence = !!own(sequences, name)
+    const initial = own(defaults, name)
+    const scopesSequence = Object.values(sequences ?? {}).some(({ per }) => per === name)
+    fields.set(name, {
+      name,
+      schema,
+      initial,
+      sequence,
+      inSchema: Object.hasOwn(properties, name),
+      type: sequence ? 'integer' : (schema.type ?? typeOf(initial ?? stamped)),
+      required: (required.includes(name) && !schema.nullable) || scopesSequence,
+      stamped: stamped !== undefined,
+      target: own(references, name)?.collection ?? (stamped === '${user}' ? 'users' : undefined),
+    })
+  }
+  return fields
+}
+
+/**
+ * Loads the model of the collection at url: its settings, fields, indexed property names, size and
+ * an example value for each property. hasSettings and ready report how much has been loaded.
+ */
+export function useModel(url) {
+  const quiet = { quiet: true }
+  const settings = useRequest(url && url + '/_settings', undefined, quiet)
+  const indexes = useRequest(url && url + '/indexes', undefined, quiet)
+  const sample = useRequest(url, { limit: 20, total: true }, quiet)
+  const requests = [settings, indexes, sample]
+  const results = requests.map(({ data, error }) => data ?? error)
+  return useMemo(
+    () => ({
+      settings: settings.data?.data ?? {},
+      fields: fieldsOf(settings.data?.data ?? {}),
+      indexed: indexes.data?.data ?? [],
+      example: editableProperties(Object.assign({}, ...(sample.data?.entities ?? []))),
+      size: sample.data?.total ?? 0,
+      hasSettings: !!results[0],
+      ready: results.every(Boolean),
+      error: settings.error,
+      reload: () => requests.forEach(({ reload }) => reload()),
+    }),
+    results,
+  )
+}

@@ -1,0 +1,169 @@
+// The form that creates or updates an entity.
+
+import { ApiError, parse, request, stringify } from './api.js'
+import { editableProperties, own, typeOf } from './datamodel.js'
+import { CodeEditor } from './editor.js'
+import { attribute, isEmpty, validate, Properties } from './entityfields.js'
+import { attachFile } from './files.js'
+import {
+  html,
+  scrollIntoView,
+  useAction,
+  useLayoutEffect,
+  useRef,
+  useState,
+  ErrorMessage,
+  Field,
+  Value,
+} from './ui.js'
+
+/** Returns the names of the editable properties that differ between two entities. */
+const changedProperties = (a, b) =>
+  Object.keys(editableProperties({ ...a, ...b })).filter(
+    (name) => stringify(own(a, name)) !== stringify(own(b, name)),
+  )
+
+function parseObject(text) {
+  const value = parse(text)
+  if (typeOf(value) !== 'object') throw new SyntaxError('an entity must be a JSON object')
+  return value
+}
+
+/** Creates an entity from the nonempty properties of the draft, and returns it. */
+async function create(url, draft) {
+  const body = Object.fromEntries(Object.entries(draft).filter(([, value]) => !isEmpty(value)))
+  // The server creates nothing for an empty object.
+  if (!Object.keys(body).length) body.name = null
+  return (await request('POST', url, { body, secret: 'password' in body })).entities[0]
+}
+
+/** Sends the differences between before and draft, provided that base is the current version. */
+async function update(url, before, draft, base) {
+  const names = changedProperties(before, draft)
+  if (!names.length) return base
+  // A null value removes the property.
+  const body = Object.fromEntries(
+    names.map((name) => [name, isEmpty(own(draft, name)) ? null : draft[name]]),
+  )
+  const headers = { 'If-Match': `"${base.metadata.etag}"` }
+  const options = { body, headers, secret: 'password' in body }
+  return (await request('PUT', `${url}/${base.uuid}`, options)).entities[0]
+}
+
+/**
+ * Edits an entity of the collection at url, as a form or as JSON. latest is the entity with the
+ * changes made in the drawer's other tabs. edit is called after each input, changed after each
+ * write, and saved when everything is stored.
+ */
+export function EntityForm({ path, url, model, entity, latest, asJSON, ...on }) {
+  const form = useRef()
+  const [draft, setDraft] = useState(() => editableProperties(entity))
+  // The text of the JSON view, until the form is edited. Each revision resets the form's inputs.
+  const [json, setJSON] = useState({ revision: 0 })
+  const [file, setFile] = useState()
+  const [errors, setErrors] = useState({})
+  // The server's version of the entity, if another client has modified it since it was loaded.
+  const [conflicting, setConflicting] = useState()
+  // The last successful write, which must not be repeated if only the upload has failed.
+  const [written, setWritten] = useState()
+
+  const write = async () => {
+    // Uploading a file changes the ETag but no editable property, so it is not a conflict.
+    const loaded = changedProperties(entity, latest).length ? entity : latest
+    const base = conflicting ?? written?.stored ?? loaded
+    try {
+      return await (base.uuid
+        ? update(url, written?.draft ?? entity, draft, base)
+        : create(url, draft))
+    } catch (e) {
+      if (e.status === 412)
+        return setConflicting((await request('GET', `${url}/${base.uuid}`)).entities[0])
+      const names = Object.keys(draft).filter((name) => draft[name] !== undefined)
+      const attributed = attribute(e, [...names, ...model.fields.keys()])
+      if (!Object.keys(attributed).length) throw e
+      setErrors(attributed)
+    }
+  }
+  const [save, busy, error] = useAction(async () => {
+    if (json.error) throw json.error
+    const invalid = validate(draft, entity, model.fields)
+    setErrors(invalid)
+    const stored = !Object.keys(invalid).length && (await write())
+    if (!stored) return
+    setWritten({ stored, draft })
+    setConflicting()
+    try {
+      if (file) await attachFile(`${url}/${stored.uuid}`, file)
+    } catch (e) {
+      throw new ApiError(e.status, e.code, `The entity was saved, but not its file: ${e.message}`)
+    } finally {
+      on.changed()
+    }
+    on.saved()
+  })
+  const focusPending = useRef(false)
+  useLayoutEffect(() => {
+    const invalid = focusPending.current && form.current.querySelector('[aria-invalid=true]')
+    if (invalid) invalid.focus()
+  }, [errors])
+  const submit = (e) => {
+    e.preventDefault()
+    focusPending.current = true
+    save()
+  }
+  const change = (name, value) => {
+    focusPending.current = false
+    setDraft((draft) => ({ ...draft, [name]: value }))
+    setErrors(({ [name]: _, ...others }) => others)
+    setJSON({ revision: json.revision })
+    on.edit()
+  }
+  const changeJSON = (text) => {
+    try {
+      setDraft(parseObject(text))
+      setJSON({ text, revision: json.revision + 1 })
+    } catch (error) {
+      setJSON({ text, error, revision: json.revision })
+    }
+    on.edit()
+  }
+  const chooseFile = (e) => {
+    setFile(e.target.files[0])
+    on.edit()
+  }
+  const showJSON = asJSON || !!json.error
+  const attached = latest['file-metadata']
+  return html`<form class="entity-form" ref=${form} novalidate onSubmit=${submit}>
+    ${!asJSON && json.error && html`<p class="notice">Correct the JSON to return to the form.</p>`}
+    ${
+      showJSON &&
+      html`<${CodeEditor} label="JSON" language="json" value=${json.text ?? stringify(draft, 2)}
+        onChange=${changeJSON} />
+      ${Object.entries(errors).map(
+        ([name, message]) => html`<p class="problem" role="alert"><b>${name}</b>: ${message}</p>`,
+      )}`
+    }
+    <div hidden=${showJSON}>
+      <${Properties} key=${json.revision} fields=${model.fields} example=${model.example}
+        closed=${model.settings.schema?.additionalProperties === false}
+        ...${{ path, draft, errors, change }} />
+    </div>
+    <${Field} label=${attached ? `Replace ${attached.filename ?? 'the file'}` : 'Attach a file'}
+      type="file" name="attachment" onChange=${chooseFile} />
+    ${conflicting && html`<${Conflict} before=${entity} now=${conflicting} discard=${on.reload} />`}
+    <${ErrorMessage} error=${error} />
+    <p class="save"><button class="primary" disabled=${busy}>${busy ? 'Saving …' : 'Save'}</button></p>
+  </form>`
+}
+
+/** Lists the changes that another client has made to an entity. */
+function Conflict({ before, now, discard }) {
+  const describe = (name) =>
+    name in now ? html`is now <code><${Value} of=${now[name]} /></code>` : 'was removed'
+  return html`<div class="problem" role="alert" ref=${scrollIntoView}>
+    This entity was modified after you opened it:
+    <ul>${changedProperties(before, now).map((name) => html`<li><b>${name}</b> ${describe(name)}</li>`)}</ul>
+    Save again to apply your changes to the new version, or${' '}
+    <button type="button" onClick=${discard}>discard your changes</button>
+  </div>`
+}
