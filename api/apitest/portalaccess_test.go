@@ -13,8 +13,8 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-// TestBrowserPortalAccess uses the portal to set row-level rules and test them as a user, configure
-// an identity provider, set rate limits and generate a secret that is displayed only once. It
+// TestBrowserPortalAccess uses the portal to set row-level rules and test them as a user,
+// set rate limits and generate a secret that is displayed only once. It
 // verifies that each change takes effect for other clients.
 func TestBrowserPortalAccess(t *testing.T) {
 	s := apitest.Start(t)
@@ -60,19 +60,6 @@ func TestBrowserPortalAccess(t *testing.T) {
 		v.click("Test")
 		v.see(`//div[@role="status"]` + wantText)
 	}
-
-	v.do(chromedp.Click(chromedp.Search(`//summary[starts-with(., "Add Google")]`)))
-	for name, value := range map[string]string{"provider_key": "acme-id", "issuer": "https://id.example.test", "client_ids": "shop, shop-ios", "button": "Acme"} {
-		v.fill("[name="+name+"]", value)
-	}
-	v.click("Add")
-	v.see(`//td[.="https://id.example.test"]`)
-	providers := "/management/orgs/acme/apps/sandbox/sia-provider"
-	if a, err := s.Do("GET", providers, s.Admin, ""); err != nil || !strings.Contains(a.Body, `"shop-ios"`) {
-		t.Errorf("%v %s", err, a.Body)
-	}
-	v.do(chromedp.Click(chromedp.Search(`//tr[td[1]="acme-id"]//button[.="Remove"]`)))
-	v.see(`//p[.="No identity providers. Users sign in with a password."]`)
 
 	v.fill("[type=number][name=user]", "1")
 	v.do(chromedp.Click(chromedp.Search(`//h2[.="Rate limits"]/following::button[.="Save"]`)))

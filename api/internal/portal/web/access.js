@@ -1,4 +1,4 @@
-// The access control page: roles, row-level security rules, identity providers and rate limits.
+// The access control page: roles, row-level security rules and rate limits.
 
 import { collectionsOf, request, segment } from './api.js'
 import {
@@ -28,7 +28,6 @@ export function Access({ path, org, app }) {
     <//>
     ${config.data && html`<${AutoCreate} url=${management + '/config'} config=${config} />`}
     <${CollectionTester} path=${path} />
-    <${Providers} path=${management + '/sia-provider'} />
     <${RateLimits} path=${management + '/ratelimits'} />`
 }
 
@@ -142,44 +141,6 @@ function CollectionTester({ path }) {
     <${Select} label="Collection" name="collection" options=${optionsOf(names)} value=${collection} change=${setCollection} />
     <${AccessTester} key=${collection} path=${path} collection=${collection} />
   <//>`
-}
-
-function Providers({ path }) {
-  const loaded = useRequest(path)
-  const set = async ({ provider_key, client_ids, ...rest }, form) => {
-    const body = Object.fromEntries(
-      Object.entries({ ...rest, client_ids: client_ids.split(/[\s,]+/) }).filter(
-        ([, v]) => v !== '',
-      ),
-    )
-    await request('POST', path, { query: { provider_key }, body, secret: true })
-    form.reset()
-    loaded.reload()
-  }
-  return html`<h2>Identity providers</h2>
-    <${Loaded} of=${loaded}>${({ data }) =>
-      html`<${Table} rows=${Object.entries(data)} empty="No identity providers. Users sign in with a password." columns=${[
-        ['Name', ([name]) => name],
-        ['Issuer', ([, p]) => p.issuer ?? p.url],
-        ['Button label', ([, p]) => p.button],
-        [
-          '',
-          ([name]) =>
-            html`<${Button} class="plain" confirm=${`Remove ${name}? Its users will be kept, but can no longer sign in with this provider.`} action=${async () => {
-              await request('DELETE', path, { query: { provider_key: name } })
-              loaded.reload()
-            }}>Remove<//>`,
-          'end',
-        ],
-      ]} />`}<//>
-    <details><summary>Add Google, Apple, Microsoft, Keycloak or another OpenID Connect provider</summary>
-      <${Form} action=${set} button="Add">
-        <${Field} label="Name" name="provider_key" placeholder="google" required />
-        <${Field} label="Issuer" name="issuer" placeholder="https://accounts.google.com" type="url" required />
-        <${Field} label="Client IDs" name="client_ids" required />
-        <${Field} label="Client secret" name="client_secret" type="password" autocomplete="off" />
-        <${Field} label="Button label" name="button" placeholder="Google" hint="Displayed after “Sign in with”. If empty, users can sign in only with a token issued by the provider." />
-      <//></details>`
 }
 
 /** Edits the rate limits of an application or organization. */

@@ -1,6 +1,6 @@
 // The counters page, which plots each counter over time.
 
-import { html, useRequest, useState, count, Field, Loaded, Time } from './ui.js'
+import { count, html, useRequest, useState, Card, Field, Loaded, PageHeader, Time } from './ui.js'
 
 // Each range is [resolution, bucket width in milliseconds, number of buckets].
 const timeRanges = {
@@ -14,12 +14,13 @@ export function Counters({ path }) {
   const names = useRequest(path + '/counters')
   const [span, setSpan] = useState('last day')
   const [filter, setFilter] = useState('')
-  return html`<h1>Counters</h1>
-    <p>Counters are incremented by your events and by the server. For example, posting <code>{"timestamp": 0, "counters": {"sold": 3}}</code> to <code>/events</code> adds 3 to <code>sold</code>.</p>
+  return html`<${PageHeader} title="Counters"
+      description="Counters are incremented by your events and by the server." />
+    <${Card}><small>Posting <code>{"timestamp": 0, "counters": {"sold": 3}}</code> to <code>/events</code> adds 3 to <code>sold</code>.</small>
     <div class="row">
       <${Field} label="Time range"><select value=${span} onChange=${(e) => setSpan(e.target.value)}>${Object.keys(timeRanges).map((s) => html`<option>${s}</option>`)}</select><//>
       <${Field} label="Filter by name" type="search" value=${filter} onInput=${(e) => setFilter(e.target.value)} />
-    </div>
+    </div><//>
     <${Loaded} of=${names}>${({ data }) =>
       html`<div class="plots">${data
         .filter((name) => name.includes(filter))

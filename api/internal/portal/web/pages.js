@@ -7,9 +7,19 @@ import { Design } from './design.js'
 
 // Application
 import { Access } from './access.js'
+import { Audit } from './audit.js'
 import { Counters } from './counters.js'
+import { Email } from './email.js'
+import { Functions } from './functions.js'
+import { Keys } from './keys.js'
+import { SignInMethods } from './methods.js'
 import { Push } from './push.js'
+import { Secrets } from './secrets.js'
+import { Site } from './site.js'
+import { Teams } from './teams.js'
 import { Transfer } from './transfer.js'
+import { Usage } from './usage.js'
+import { Users } from './users.js'
 import { Webhooks } from './webhooks.js'
 
 // Server
@@ -35,11 +45,26 @@ export const applicationPages = {
   data: { title: 'Data', View: Data, perCollection: true },
   design: { title: 'Design', View: Design, perCollection: true },
 
+  users: { title: 'Users', icon: 'user', group: 'Authentication', View: Users },
+  teams: { title: 'Teams', icon: 'users', group: 'Authentication', View: Teams },
+  'sign-in': {
+    title: 'Sign-in methods',
+    icon: 'log-in',
+    group: 'Authentication',
+    View: SignInMethods,
+  },
+  email: { title: 'Email', icon: 'mail', group: 'Authentication', View: Email },
+  keys: { title: 'API keys', icon: 'key-round', group: 'Authentication', View: Keys },
   access: { title: 'Access', icon: 'shield', group: 'Authentication', View: Access },
 
+  functions: { title: 'Functions', icon: 'square-function', group: 'Build', View: Functions },
+  secrets: { title: 'Secrets', icon: 'lock', group: 'Build', View: Secrets },
+  site: { title: 'Site', icon: 'globe', group: 'Build', View: Site },
   webhooks: { title: 'Webhooks', icon: 'webhook', group: 'Build', View: Webhooks },
   push: { title: 'Push', icon: 'bell', group: 'Build', View: Push },
 
+  usage: { title: 'Usage and quotas', icon: 'hard-drive', group: 'Operate', View: Usage },
+  audit: { title: 'Audit log', icon: 'scroll-text', group: 'Operate', View: Audit },
   counters: { title: 'Counters', icon: 'chart-column', group: 'Operate', View: Counters },
   tasks: { title: 'Tasks', icon: 'list-checks', group: 'Operate', View: Tasks },
   transfer: {

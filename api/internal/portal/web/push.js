@@ -2,17 +2,19 @@
 
 import { request, segment } from './api.js'
 import {
+  count,
   html,
   usePolling,
   useRequest,
   useState,
   Button,
+  Card,
   Field,
   Form,
   Loaded,
+  PageHeader,
   Table,
   Time,
-  count,
 } from './ui.js'
 
 const isFinished = (n) => ['FINISHED', 'FAILED', 'CANCELED', 'EXPIRED'].includes(n.state)
@@ -36,8 +38,10 @@ export function Push({ path }) {
     form.elements.text.value = ''
     sent.reload()
   }
-  return html`<h1>Push notifications</h1>
-    <h2>Notifiers <a class="button" href="#${path}/data/notifiers">Configure …</a></h2>
+  return html`<${PageHeader} title="Push notifications"
+      description="Send notifications to your users' devices, and check their delivery." />
+    <${Card} title="Notifiers"
+      actions=${html`<a class="button" href="#${path}/data/notifiers">Configure …</a>`}>
     <${Loaded} of=${notifiers}>${({
       entities,
     }) => html`<${Table} rows=${entities} empty="No notifiers yet. A notifier configures a push provider: apple, google, webpush, windows, or noop for testing." columns=${[
@@ -47,17 +51,17 @@ export function Push({ path }) {
     ]} />
       ${
         entities.length > 0 &&
-        html`<h2>Send a notification</h2>
+        html`<h3>Send a notification</h3>
         <${Form} action=${send} button="Send"><div class="row">
           <${Field} label="Notifier"><select name="notifier">${entities.map((n) => html`<option>${n.name}</option>`)}</select><//>
           <${Field} label="To"><select name="to"><option value="user">User</option><option value="group">Group</option><option value="device">Device</option><option value="devices">All devices</option></select><//>
           <${Field} label="Name or UUID" name="who" />
           <${Field} label="Message" name="text" required />
         </div><//>`
-      }`}<//>
-    <h2>Recent notifications</h2>
+      }`}<//><//>
+    <${Card} title="Recent notifications">
     <${Loaded} of=${sent}>${({ entities }) =>
-      html`<${Table} rows=${entities} open=${setSelected} columns=${[
+      html`<${Table} rows=${entities} open=${setSelected} empty="No notifications yet." columns=${[
         ['Created', (n) => html`<${Time} at=${n.created} />`],
         ['State', (n) => n.state?.toLowerCase()],
         ['Devices', (n) => count(n.expectedCount ?? n.deviceProcessedCount ?? 0)],
@@ -80,18 +84,18 @@ export function Push({ path }) {
             }}>Cancel<//>`,
           'end',
         ],
-      ]} />`}<//>
+      ]} />`}<//><//>
     ${selected && html`<${Receipts} key=${selected.uuid} path=${path} notification=${selected} />`}`
 }
 
 function Receipts({ path, notification }) {
   const loaded = useRequest(`${path}/notifications/${notification.uuid}/receipts`, { limit: 100 })
   usePolling(2000, loaded.reload)
-  return html`<h2>Receipts</h2>
+  return html`<${Card} title="Receipts">
     <${Loaded} of=${loaded}>${({ entities }) =>
       html`<${Table} rows=${entities} empty=${notification.debug ? 'No receipts yet.' : 'No receipts were stored. Set debug on a notification to store its receipts.'} columns=${[
         ['Sent', (r) => html`<${Time} at=${r.sent} />`],
         ['To', (r) => html`<code>${r.notifierId}</code>`],
         ['Error', (r) => r.errorMessage ?? r.errorCode ?? 'none'],
-      ]} />`}<//>`
+      ]} />`}<//><//>`
 }

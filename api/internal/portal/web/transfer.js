@@ -1,24 +1,27 @@
 // The page for exporting and importing a whole application.
 
-import { ApiError, request, segment } from './api.js'
+import { request, segment, ApiError } from './api.js'
 import {
+  count,
   html,
+  size,
+  useAction,
   useEffect,
   usePolling,
   useRef,
   useRequest,
   useState,
-  useAction,
-  count,
+  Card,
   Download,
+  ErrorMessage,
   Field,
   Form,
   Loaded,
-  ErrorMessage,
-  size,
+  PageHeader,
   Table,
   Time,
 } from './ui.js'
+import { managementPath } from './manage.js'
 import { lines, withRetry } from './files.js'
 import { Jobs } from './jobs.js'
 
@@ -45,15 +48,14 @@ async function validateExport(file) {
 }
 
 export function Transfer({ path, org, app }) {
-  return html`<h1>Export and import</h1>
-    <p>An export contains the application's entities, connections, files, permissions, rules and counters. It does not contain passwords.</p>
-    <h2>Export</h2>
-    <${Export} path=${path} />
-    <h2>Import</h2>
-    <${Import} path=${`/management/orgs/${segment(org)}/apps/${segment(app)}/import`} />
-    <h2>Single collection (CSV or JSON)</h2>
-    <p>Use the <i>Import</i> and <i>Download</i> buttons on a collection's page. Recent tasks and their files are listed here.</p>
-    <${Jobs} path=${path} />
+  return html`<${PageHeader} title="Export and import"
+      description="An export contains the application's entities, connections, files, permissions, rules and counters. It does not contain passwords." />
+    <${Card} title="Export"><${Export} path=${path} /><//>
+    <${Card} title="Import"><${Import} path=${`${managementPath(org, app)}/import`} /><//>
+    <${Card} title="Single collection (CSV or JSON)">
+      <p>Use the <i>Import</i> and <i>Download</i> buttons on a collection's page. Recent tasks and their files are listed here.</p>
+      <${Jobs} path=${path} />
+    <//>
     <${ObjectStore} path=${path} org=${'/management/orgs/' + segment(org)} app=${app} />`
 }
 
@@ -79,7 +81,7 @@ function ObjectStore({ path, org, app }) {
       .slice(0, 5)
       .map((job) => `${url}/imports/${job.uuid}`),
   ]
-  return html`<h2>Object storage</h2>
+  return html`<${Card} title="Object storage">
     <p>These transfers run as <a href="#${path}/tasks">background tasks</a>, which continue if you leave the page or a node fails. The <code>--export-endpoint</code> setting specifies the object store.</p>
     <${Form} action=${start} button="Start"><div class="row">
       <${Field} label="Operation"><select name="way"><option value="export">Export to</option><option value="imports">Import from</option></select><//>
@@ -87,7 +89,7 @@ function ObjectStore({ path, org, app }) {
       <${Field} label="Access key" name="s3_access_id" required />
       <${Field} label="Secret key" name="s3_key" type="password" required />
     </div><//>
-    ${jobs.map((job) => html`<${Job} key=${job} url=${job} />`)}`
+    ${jobs.map((job) => html`<${Job} key=${job} url=${job} />`)}<//>`
 }
 
 /** Displays the progress of an export or import, per file. */

@@ -1,20 +1,25 @@
 // The webhooks page. A webhook posts a collection's changes to a URL.
 
-import { request, segment } from './api.js'
+import { request } from './api.js'
 import {
+  count,
   html,
   usePolling,
   useRequest,
   useState,
+  Badge,
   Button,
+  Card,
   Dialog,
   Field,
   Form,
   Loaded,
+  PageHeader,
+  Snippet,
   Table,
   Time,
-  count,
 } from './ui.js'
+import { managementPath } from './manage.js'
 
 /** Parses custom headers, which are written as one "Name: value" per line. */
 function parseHeaders(text) {
@@ -41,7 +46,7 @@ function DeliveryFields({ maxChanges, hint }) {
 }
 
 export function Webhooks({ org, app }) {
-  const path = `/management/orgs/${segment(org)}/apps/${segment(app)}/webhooks`
+  const path = `${managementPath(org, app)}/webhooks`
   const loaded = useRequest(path)
   const [secret, setSecret] = useState()
   const [edited, setEdited] = useState()
@@ -49,7 +54,10 @@ export function Webhooks({ org, app }) {
   const act =
     (method, hook, suffix = '', body) =>
     async () => {
-      const { data } = await request(method, `${path}/${hook.uuid}${suffix}`, { body })
+      const { data } = await request(method, `${path}/${hook.uuid}${suffix}`, {
+        body,
+        secret: !!body?.headers,
+      })
       if (data.secret) setSecret(data.secret)
       loaded.reload()
     }
@@ -61,7 +69,7 @@ export function Webhooks({ org, app }) {
       maxChanges: Number(maxChanges),
       headers: parseHeaders(headers),
     }
-    setSecret((await request('POST', path, { body })).data.secret)
+    setSecret((await request('POST', path, { body, secret: !!headers })).data.secret)
     form.reset()
     loaded.reload()
   }
@@ -76,16 +84,19 @@ export function Webhooks({ org, app }) {
     setEdited(undefined)
   }
   const stopped = (hook) => hook.state === 'paused' || hook.state === 'failed'
-  return html`<h1>Webhooks</h1>
-    <p>A webhook sends the changes in a collection to your URL as signed POST requests. Failed deliveries are retried.</p>
-    ${secret && html`<p>Copy the signing secret now. It will not be shown again:</p><pre>${secret}</pre>`}
-    <${Loaded} of=${loaded}>${({ data }) =>
+  return html`<${PageHeader} title="Webhooks"
+      description="A webhook sends the changes in a collection to your URL as signed POST requests. Failed deliveries are retried." />
+    ${secret && html`<${Card} title="Signing secret" description="Copy it now: it will not be shown again."><${Snippet} code=${secret} /><//>`}
+    <${Card} title="Endpoints"><${Loaded} of=${loaded}>${({ data }) =>
       html`<${Table} rows=${data} empty="No webhooks yet." columns=${[
         ['URL', (w) => w.url],
         ['Collection', (w) => w.collection],
         ['Condition', (w) => w.ql && html`<code>${w.ql}</code>`],
         ['Headers', (w) => w.headerNames?.join(', ')],
-        ['State', (w) => (w.state === 'failed' ? html`<b class="bad">failed</b>` : w.state)],
+        [
+          'State',
+          (w) => html`<${Badge} tone=${{ failed: 'bad', paused: 'warn' }[w.state]}>${w.state}<//>`,
+        ],
         ['Deliveries', (w) => count(w.deliveries)],
         ['Last delivery', (w) => w.lastDelivery && html`<${Time} at=${w.lastDelivery} />`],
         ['Last error', (w) => w.lastError],
@@ -99,7 +110,7 @@ export function Webhooks({ org, app }) {
         <${Button} class="plain" confirm="Remove this webhook?" action=${act('DELETE', w)}>Remove<//>`,
           'end',
         ],
-      ]} />`}<//>
+      ]} />`}<//><//>
     ${
       edited &&
       html`<${Dialog} title="Edit webhook" close=${() => setEdited(undefined)}><${Form} action=${update}>
@@ -108,11 +119,11 @@ export function Webhooks({ org, app }) {
       ${edited.headerNames && html`<label><input type="checkbox" name="removeHeaders" /> Remove the stored headers</label>`}
     <//><//>`
     }
-    <h2>New webhook</h2>
+    <${Card} title="New webhook">
     <${Form} action=${create} button="Create"><div class="row">
       <${Field} label="URL" name="url" type="url" placeholder="https://" required />
       <${Field} label="Collection" name="collection" required />
       <${Field} label="Condition" name="ql" placeholder="e.g. done = false" />
     </div>
-    <${DeliveryFields} maxChanges=${256} hint="One per line. The values are stored encrypted and are not shown again." /><//>`
+    <${DeliveryFields} maxChanges=${256} hint="One per line. The values are stored encrypted and are not shown again." /><//><//>`
 }
