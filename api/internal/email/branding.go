@@ -75,7 +75,9 @@ func CheckReturnURL(address string) error {
 	forbidden := func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"<>\`, r) }
 	if u, err := url.Parse(address); err == nil && u.Hostname() != "" && u.User == nil && len(address) <= MaxReturnURLBytes && !strings.ContainsFunc(address, forbidden) {
 		ip, _ := netip.ParseAddr(u.Hostname()) // The zero address of a host name is not a loopback address.
-		if u.Scheme == "https" || u.Scheme == "http" && (u.Hostname() == "localhost" || ip.IsLoopback()) {
+		// A development server hosts sites on subdomains of localhost (RFC 6761, section 6.3).
+		isLocal := strings.HasSuffix("."+u.Hostname(), ".localhost") || ip.IsLoopback()
+		if u.Scheme == "https" || u.Scheme == "http" && isLocal {
 			return nil
 		}
 	}

@@ -75,3 +75,16 @@ func FuzzAppTemplate(f *testing.F) {
 		}
 	})
 }
+
+func TestReturnURLAllowsHTTPForDevelopmentSites(t *testing.T) {
+	for address, valid := range map[string]bool{
+		"http://localhost:5173":              true,
+		"http://tracker.acme.localhost:8080": true,
+		"http://notlocalhost":                false,
+		"http://localhost.example.org":       false,
+	} {
+		if err := CheckReturnURL(address); (err == nil) != valid {
+			t.Errorf("CheckReturnURL(%q) = %v, want valid = %t", address, err, valid)
+		}
+	}
+}
