@@ -1743,7 +1743,7 @@ var Client = class {
   }
 };
 
-// node_modules/eventsource-parser/dist/errors.js
+// ../../../../work/main/api/client/node_modules/eventsource-parser/dist/errors.js
 var ParseError = class extends Error {
   constructor(message, options) {
     super(message);
@@ -1755,7 +1755,7 @@ var ParseError = class extends Error {
   }
 };
 
-// node_modules/eventsource-parser/dist/parse.js
+// ../../../../work/main/api/client/node_modules/eventsource-parser/dist/parse.js
 var LF = 10;
 var CR = 13;
 var SPACE = 32;
@@ -2947,7 +2947,11 @@ var App = class extends Client {
       body: entityBody({ ...user, username }),
       anonymous: true
     })).entities;
-    return created.activated === false ? created : this.signIn(username, password);
+    if (created.activated === false) return created;
+    return this.signIn(username, password).catch((error) => {
+      if (error instanceof NotActivatedError) return { ...created, username, activated: false };
+      throw error;
+    });
   }
   async call(name, args = {}, options) {
     if (typeof name !== "string" || /^\.{0,2}$/.test(name))

@@ -1,6 +1,7 @@
 import { Batch } from './batch.js'
 import { Client, type Options } from './client.js'
 import { Collection, encodeSegment, type Entity, type Properties } from './collection.js'
+import { NotActivatedError } from './errors.js'
 import type { CallParameters, FunctionName, FunctionResult } from './functions.js'
 import { entityBody } from './json.js'
 import { Feed } from './live.js'
@@ -155,7 +156,12 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
         anonymous: true,
       })
     ).entities
-    return created!.activated === false ? created! : this.signIn(username, password)
+    if (created!.activated === false) return created!
+    // With public profiles, the response omits `activated`, so only the sign-in reveals it.
+    return this.signIn(username, password).catch((error) => {
+      if (error instanceof NotActivatedError) return { ...created!, username, activated: false }
+      throw error
+    })
   }
 
   /**
