@@ -21,11 +21,12 @@ HEAVY = ^(TestAmplification|TestExpandEndsThePageAtItsLimits)$$
 NODE_BIN = api/client/node_modules/.bin
 JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{src,test}/**/*.{js,ts}' \
 	api/client/build.js 'api/internal/functions/sandbox/js/*.js' 'api/internal/functions/js/**/*.js' \
-	cmd/trellis/internal/bundle/trellis.d.ts 'bench/**/*.js'
+	cmd/trellis/internal/bundle/trellis.d.ts 'bench/**/*.js' \
+	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}'
 
 .PHONY: portal build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-short survive-short planned \
-	upgrade proxies
+	upgrade proxies test-example
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -115,6 +116,14 @@ lint-js: api/client/node_modules
 test-client: api/client/node_modules lint-js
 	@dir="$$(mktemp -d)"; trap 'rm -rf "$$dir"' EXIT; \
 	$(GO) build -o "$$dir/trellis" ./cmd/trellis && cd api/client && node build.js --check && TRELLIS="$$dir/trellis" node --test test/*.test.js
+
+docs/examples/tracker/node_modules: docs/examples/tracker/package-lock.json
+	cd docs/examples/tracker && npm ci --ignore-scripts && touch node_modules
+
+# Deploys the example application to three nodes, and tests it in Chromium while a node is killed.
+test-example: docs/examples/tracker/node_modules
+	@dir="$$(mktemp -d)"; trap 'rm -rf "$$dir"' EXIT; \
+	$(GO) build -o "$$dir/trellis" ./cmd/trellis && cd docs/examples/tracker && TRELLIS="$$dir/trellis" npm test
 
 # Regenerates the reference pages for the CLI, the settings and the error codes.
 reference:

@@ -36,6 +36,7 @@ jobs:
           - proxies
           - browser
           - client
+          - example
           - package
           - soak
           - survive
@@ -53,7 +54,7 @@ jobs:
           go-version: "1.26"
           check-latest: true
       - uses: actions/setup-node@v6
-        if: matrix.step == 'browser' || matrix.step == 'client'
+        if: matrix.step == 'browser' || matrix.step == 'client' || matrix.step == 'example'
         with:
           node-version: "22"
       - name: Run ${{ matrix.step }}

@@ -1,0 +1,41 @@
+import { after, before, mutation, type Definition } from 'trellis'
+
+/** Emails the author and the assignee of an issue when it is closed. */
+export const emailOnClose = after('issues', async (ctx, { entity: issue, former }) => {
+  if (issue?.status !== 'closed' || !former || former.status === 'closed') return
+  const users = ctx.collection('users')
+  const recipients = []
+  for (const id of new Set([issue.author, issue.assignee])) {
+    const user = id && (await users.get(id))
+    if (!user?.confirmed) continue
+    // Rules do not restrict functions, so check that the user is still in the team.
+    const teams = await users.connected(user, 'groups').all()
+    if (teams.some((team) => team.uuid === issue.team)) recipients.push(user.email)
+  }
+  for (const to of recipients) {
+    await ctx.sendEmail({
+      to,
+      subject: `Issue #${issue.number} was closed`,
+      text: `"${issue.title}" was closed. You are its author or assignee.`,
+    })
+  }
+})
+
+/** Flags the unfinished issues whose due date has passed, every night at 03:00 UTC. */
+export const flagOverdue: Definition<'mutation'> = mutation({ cron: '0 3 * * *' }, async (ctx) => {
+  const issues = ctx.collection('issues')
+  const today = new Date().toISOString().slice(0, 10)
+  const query = issues.find`due < ${today} and not status = 'closed' and not overdue = true`
+  const late = await query.take(100)
+  for (const issue of late) await issues.update(issue, { overdue: true })
+  // The size of a transaction is limited, so continue in another one.
+  if (late.length === 100) await ctx.schedule(flagOverdue, {})
+  return late.length
+})
+
+/** Clears the flag when an issue is closed or rescheduled. */
+export const clearOverdue = before('issues', ({ entity: issue, former }) => {
+  if (issue?.overdue && (issue.status === 'closed' || issue.due !== former?.due)) {
+    return { ...issue, overdue: false }
+  }
+})
