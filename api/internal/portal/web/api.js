@@ -145,6 +145,9 @@ export const isSuperuser = () => session?.user.uuid === '00000000-0000-0000-0000
 
 export const segment = encodeURIComponent
 
+/** Converts an application's path, /org/app, to its path in the management API. */
+export const managementPath = (path) => path.replace(/^\/(.*)\//, '/management/orgs/$1/apps/')
+
 /** The URL of the API, without a trailing slash. */
 export const serverURL = root.href.replace(/\/$/, '')
 

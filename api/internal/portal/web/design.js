@@ -1,6 +1,7 @@
 // The collection designer: creates, edits and drops a collection.
 
 import {
+  managementPath,
   currentSession,
   isBuiltIn,
   parse,
@@ -48,7 +49,6 @@ import {
   createCollection,
   designOf,
   loadSnapshot,
-  managementPath,
   planSave,
   revokeGuestRead,
 } from './designsave.js'

@@ -1,6 +1,6 @@
 // The designer's row-level security rules, and the form that tests them.
 
-import { isBuiltIn, parse, request, segment } from './api.js'
+import { managementPath, isBuiltIn, parse, request, segment } from './api.js'
 import { html, useRequest, useState, Badge, Button, Card, Field, Form, Icon } from './ui.js'
 import { CodeEditor } from './editor.js'
 import { Check, Input, Select, Tiles } from './designfields.js'
@@ -13,7 +13,6 @@ import {
   referencesTo,
   ruleNames,
 } from './designmodel.js'
-import { managementPath } from './designsave.js'
 
 /** Returns the rule that applies to an operation, even if the settings omit it. */
 export function effectiveRule(config, collection, rules, name) {

@@ -3,12 +3,9 @@
 // A design is {settings, teams, guestRead}: the collection's settings, and the two application
 // settings that its rules can depend on.
 
-import { ApiError, isBuiltIn, request, stringify } from './api.js'
+import { managementPath, ApiError, isBuiltIn, request, stringify } from './api.js'
 import { html, useAction, useState, Badge, Dialog, ErrorMessage } from './ui.js'
 import { equal, hasName, isObject, keysOf, merge, toggle } from './designmodel.js'
-
-/** Converts an application's path, /org/app, to its path in the management API. */
-export const managementPath = (path) => path.replace(/^\/(.*)\//, '/management/orgs/$1/apps/')
 
 /** Returns a snapshot of an application: its configuration, version and guest permissions. */
 export async function loadSnapshot(path) {

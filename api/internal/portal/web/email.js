@@ -1,6 +1,6 @@
 // The email page: an application's branding and its own email templates.
 
-import { request } from './api.js'
+import { managementPath, request } from './api.js'
 import {
   html,
   useState,
@@ -14,7 +14,7 @@ import {
   PageHeader,
   Table,
 } from './ui.js'
-import { managementPath, useResource, withoutEmpty } from './manage.js'
+import { useResource, withoutEmpty } from './manage.js'
 import { CodeEditor } from './editor.js'
 
 // The emails that users receive. Each text starts a new template, and uses the email's variables.
@@ -88,8 +88,8 @@ function sampleVariables(email, { displayName = '', returnUrl = '' }) {
   })
 }
 
-export function Email({ path, org, app }) {
-  const url = managementPath(org, app) + '/branding'
+export function Email({ path }) {
+  const url = managementPath(path) + '/branding'
   const loaded = useResource(url)
   const [edited, setEdited] = useState()
   // PUT replaces all settings, so each change starts from the latest version.

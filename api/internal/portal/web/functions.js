@@ -1,6 +1,6 @@
 // The functions page: the deployment, its schedules, the log and the call queue.
 
-import { parse, request, stringify } from './api.js'
+import { managementPath, parse, request, stringify } from './api.js'
 import {
   html,
   useRequest,
@@ -19,7 +19,7 @@ import {
   Tabs,
   Time,
 } from './ui.js'
-import { managementPath, useResource, DeployCommand } from './manage.js'
+import { useResource, DeployCommand } from './manage.js'
 import { CodeEditor } from './editor.js'
 import { CallQueue, FunctionLog } from './runs.js'
 
@@ -36,7 +36,7 @@ const cronExample = `export const nightly = mutation({ cron: '0 3 * * *' }, asyn
 })`
 
 export function Functions({ path, org, app, query }) {
-  const url = managementPath(org, app) + '/functions'
+  const url = managementPath(path) + '/functions'
   const loaded = useRequest(url)
   const [running, setRunning] = useState()
   const tab = Object.hasOwn(tabs, query.tab) ? query.tab : 'deployment'

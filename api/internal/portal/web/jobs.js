@@ -1,6 +1,6 @@
 // Import and export of a single collection as CSV or JSON, run as background tasks.
 
-import { ApiError, request, notifyWrite } from './api.js'
+import { managementPath, ApiError, request, notifyWrite } from './api.js'
 import {
   html,
   useEffect,
@@ -26,8 +26,6 @@ const chunkSize = 1 << 20
 // Maximum number of failed lines to display.
 const maxErrors = 100
 
-/** Converts /org/app to the application's management API path. */
-const managementPath = (path) => '/management/orgs' + path.replace(/\/(?=[^/]*$)/, '/apps/')
 const isFinished = (job) => ['FINISHED', 'FAILED'].includes(job.state)
 
 /**

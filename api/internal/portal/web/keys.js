@@ -1,6 +1,6 @@
 // The API keys page.
 
-import { request } from './api.js'
+import { managementPath, request } from './api.js'
 import {
   html,
   useState,
@@ -15,7 +15,6 @@ import {
   Time,
 } from './ui.js'
 import {
-  managementPath,
   splitLines,
   splitWords,
   useResource,
@@ -40,8 +39,8 @@ function expiry({ expires }) {
     : html`<${Time} at=${expires} />`
 }
 
-export function Keys({ org, app }) {
-  const path = managementPath(org, app) + '/keys'
+export function Keys({ path: appPath }) {
+  const path = managementPath(appPath) + '/keys'
   const loaded = useResource(path)
   const [adding, setAdding] = useState(false)
   const [created, setCreated] = useState()

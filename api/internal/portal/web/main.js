@@ -55,7 +55,13 @@ function parseRoute(hash) {
  * @param {Route} route
  */
 const pageTitle = ({ system, org, app, page, rest }) =>
-  [systemPages[system]?.title, org, app, page && applicationPages[page]?.title, rest?.[0]]
+  [
+    systemPages[system]?.title,
+    org,
+    app,
+    page && applicationPages[page]?.title,
+    applicationPages[page]?.perCollection && rest[0],
+  ]
     .filter((name) => name)
     .reverse()
     .concat('Trellis')

@@ -1,6 +1,6 @@
 // Components and functions shared by the pages that manage an application.
 
-import { request, segment, stringify, watch } from './api.js'
+import { request, stringify, watch } from './api.js'
 import {
   html,
   useEffect,
@@ -15,9 +15,6 @@ import {
   Loaded,
   Snippet,
 } from './ui.js'
-
-/** Returns the path of an application in the management API. */
-export const managementPath = (org, app) => `/management/orgs/${segment(org)}/apps/${segment(app)}`
 
 /** Splits a list that is separated by commas or white space. */
 export const splitWords = (text) => text.split(/[\s,]+/).filter(Boolean)

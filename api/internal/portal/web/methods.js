@@ -1,15 +1,8 @@
 // The page that configures how an application's users sign up and sign in.
 
-import { request } from './api.js'
+import { managementPath, request } from './api.js'
 import { html, Card, Field, Form, Loaded, PageHeader } from './ui.js'
-import {
-  managementPath,
-  splitLines,
-  splitWords,
-  useResource,
-  withoutEmpty,
-  Toggle,
-} from './manage.js'
+import { splitLines, splitWords, useResource, withoutEmpty, Toggle } from './manage.js'
 import { Providers } from './providers.js'
 
 const hour = 3600_000
@@ -18,13 +11,13 @@ const hour = 3600_000
 const optionalNumber = (text, unit = 1) =>
   text === undefined ? undefined : text === '' ? null : Math.round(Number(text) * unit)
 
-export function SignInMethods({ path, org, app }) {
+export function SignInMethods({ path }) {
   const loaded = useResource(path)
   const update = (body) => request('PUT', path, { body })
   const cards = ({ entities: [application] }) => html`
     <${Registration} application=${application} update=${update} />
     <${Methods} settings=${application.sign_in_settings ?? {}} update=${update} />
-    <${Providers} path=${path} management=${managementPath(org, app)} />
+    <${Providers} path=${path} management=${managementPath(path)} />
     <${Sessions} application=${application} update=${update} />`
   return html`<${PageHeader} title="Sign-in methods"
       description="Choose how users sign up and sign in. Passwords are always accepted." />

@@ -3,7 +3,6 @@
 import { ApplicationLink, Choice, Facts, MissingNodes, duration } from './operate.js'
 import {
   html,
-  useEffect,
   useLayoutEffect,
   usePolling,
   useRequest,
@@ -19,6 +18,7 @@ import {
   Time,
   count,
 } from './ui.js'
+import { useDebounced } from './manage.js'
 
 const defaultLimit = 100
 const maxLimit = 1000
@@ -47,16 +47,6 @@ function useFilter(query) {
     history.replaceState(null, '', '#requests' + search)
   }
   return [filter, change]
-}
-
-/** Returns value once it has stopped changing. */
-function useDebounced(value) {
-  const [debounced, setDebounced] = useState(value)
-  useEffect(() => {
-    const timer = setTimeout(() => setDebounced(value), 200)
-    return () => clearTimeout(timer)
-  }, [value])
-  return debounced
 }
 
 export function Requests({ query }) {

@@ -1,11 +1,11 @@
 // The page for the secrets of an application's functions.
 
-import { request, segment } from './api.js'
+import { managementPath, request, segment } from './api.js'
 import { html, useState, Empty, Field, Loaded, PageHeader, Table } from './ui.js'
-import { managementPath, useResource, AddButton, DeleteButton, FormDialog } from './manage.js'
+import { useResource, AddButton, DeleteButton, FormDialog } from './manage.js'
 
-export function Secrets({ org, app }) {
-  const path = managementPath(org, app) + '/functions/secrets'
+export function Secrets({ path: appPath }) {
+  const path = managementPath(appPath) + '/functions/secrets'
   const loaded = useResource(path)
   const [edited, setEdited] = useState()
   const store = async ({ name, value }) => {

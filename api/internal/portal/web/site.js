@@ -1,6 +1,6 @@
 // The page for an application's static site: its releases and host names.
 
-import { isSuperuser, request, segment } from './api.js'
+import { managementPath, isSuperuser, request, segment } from './api.js'
 import {
   count,
   html,
@@ -16,10 +16,10 @@ import {
   Table,
   Time,
 } from './ui.js'
-import { managementPath, useResource, DeleteButton, DeployCommand } from './manage.js'
+import { useResource, DeleteButton, DeployCommand } from './manage.js'
 
 export function Site({ path, org, app }) {
-  const url = managementPath(org, app) + '/site'
+  const url = managementPath(path) + '/site'
   const loaded = useResource(url)
   const upload = async ({ archive }, form) => {
     await request('PUT', url, { body: archive })

@@ -1,6 +1,6 @@
 // The teams page: team settings, members and invitations.
 
-import { request, segment, ApiError } from './api.js'
+import { managementPath, request, segment, ApiError } from './api.js'
 import {
   html,
   useAction,
@@ -20,7 +20,6 @@ import {
 } from './ui.js'
 import {
   editConfig,
-  managementPath,
   splitWords,
   useResource,
   withoutEmpty,
@@ -32,8 +31,8 @@ import {
   PagedList,
 } from './manage.js'
 
-export function Teams({ path, org, app, rest: [selected] }) {
-  const management = managementPath(org, app)
+export function Teams({ path, rest: [selected] }) {
+  const management = managementPath(path)
   const config = useResource(management + '/config')
   const [adding, setAdding] = useState(false)
   const settings = config.data?.data.teams

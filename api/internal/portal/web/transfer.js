@@ -1,6 +1,6 @@
 // The page for exporting and importing a whole application.
 
-import { request, segment, ApiError } from './api.js'
+import { managementPath, request, segment, ApiError } from './api.js'
 import {
   count,
   html,
@@ -21,7 +21,6 @@ import {
   Table,
   Time,
 } from './ui.js'
-import { managementPath } from './manage.js'
 import { lines, withRetry } from './files.js'
 import { Jobs } from './jobs.js'
 
@@ -51,7 +50,7 @@ export function Transfer({ path, org, app }) {
   return html`<${PageHeader} title="Export and import"
       description="An export contains the application's entities, connections, files, permissions, rules and counters. It does not contain passwords." />
     <${Card} title="Export"><${Export} path=${path} /><//>
-    <${Card} title="Import"><${Import} path=${`${managementPath(org, app)}/import`} /><//>
+    <${Card} title="Import"><${Import} path=${`${managementPath(path)}/import`} /><//>
     <${Card} title="Single collection (CSV or JSON)">
       <p>Use the <i>Import</i> and <i>Download</i> buttons on a collection's page. Recent tasks and their files are listed here.</p>
       <${Jobs} path=${path} />

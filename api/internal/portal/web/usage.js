@@ -1,6 +1,6 @@
 // The page for an application's storage usage and quotas.
 
-import { isSuperuser, request, segment } from './api.js'
+import { managementPath, isSuperuser, request, segment } from './api.js'
 import {
   count,
   html,
@@ -14,12 +14,12 @@ import {
   Stat,
   Table,
 } from './ui.js'
-import { managementPath, useResource } from './manage.js'
+import { useResource } from './manage.js'
 
 const mebibyte = 1 << 20
 
-export function Usage({ path, org, app }) {
-  const url = managementPath(org, app) + '/quota'
+export function Usage({ path }) {
+  const url = managementPath(path) + '/quota'
   const loaded = useResource(url)
   const content = ({ data }) => html`
     ${data.counting && html`<p class="notice">Existing data is still being counted. Quotas are not enforced yet.</p>`}

@@ -1,9 +1,8 @@
 // The users page: searches and creates an application's users.
 
-import { request } from './api.js'
+import { managementPath, request } from './api.js'
 import { count, html, useState, Empty, Field, PageHeader, Table, Time, Value } from './ui.js'
 import {
-  managementPath,
   useDebounced,
   withoutEmpty,
   AddButton,
@@ -28,7 +27,7 @@ function searchCondition(text) {
   return text && `search('${text.replace(/['\\]/g, '\\$&')}', username, email, name)`
 }
 
-export function Users({ path, org, app, rest: [selected] }) {
+export function Users({ path, rest: [selected] }) {
   const [text, setText] = useState('')
   const [filter, setFilter] = useState('')
   const [adding, setAdding] = useState(false)
@@ -64,7 +63,7 @@ export function Users({ path, org, app, rest: [selected] }) {
     ${
       selected &&
       html`<${UserDrawer} key=${selected} path=${path} id=${selected}
-        management=${managementPath(org, app)} close=${() => (location.hash = `#${path}/users`)} />`
+        management=${managementPath(path)} close=${() => (location.hash = `#${path}/users`)} />`
     }`
 }
 

@@ -1,6 +1,6 @@
 // The webhooks page. A webhook posts a collection's changes to a URL.
 
-import { request } from './api.js'
+import { managementPath, request } from './api.js'
 import {
   count,
   html,
@@ -19,7 +19,6 @@ import {
   Table,
   Time,
 } from './ui.js'
-import { managementPath } from './manage.js'
 
 /** Parses custom headers, which are written as one "Name: value" per line. */
 function parseHeaders(text) {
@@ -45,8 +44,8 @@ function DeliveryFields({ maxChanges, hint }) {
     <//>`
 }
 
-export function Webhooks({ org, app }) {
-  const path = `${managementPath(org, app)}/webhooks`
+export function Webhooks({ path: appPath }) {
+  const path = `${managementPath(appPath)}/webhooks`
   const loaded = useRequest(path)
   const [secret, setSecret] = useState()
   const [edited, setEdited] = useState()
