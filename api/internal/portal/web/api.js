@@ -184,6 +184,10 @@ function logRequest(entry) {
 const sessionPrefix = '/portal/api'
 
 function buildURL(path, query = {}) {
+  // Users can choose these as names and connection verbs. A browser resolves them even if they are
+  // percent-encoded, so the request would affect another resource.
+  if (/\/\.\.?(\/|$)/.test(path))
+    throw new ApiError(0, '', 'A browser cannot send the name “.” or “..”. Use curl --path-as-is.')
   const url = new URL(root.pathname.replace(/\/$/, '') + path, root)
   for (const [name, value] of Object.entries(query)) {
     if (value !== undefined && value !== '' && value !== false) url.searchParams.set(name, value)

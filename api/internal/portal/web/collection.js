@@ -1,7 +1,7 @@
 // The collection page: a search box, a paginated table of entities, and bulk operations.
 
 import { ApiError, parse, request, segment } from './api.js'
-import { dataLink, isUUID, useModel } from './datamodel.js'
+import { dataLink, hasCredentials, isUUID, useModel } from './datamodel.js'
 import { firstPage, pageSize, sleep, useTotal, Pager } from './datapager.js'
 import { analyze, isQuery, searchCondition, searchedNames } from './dataquery.js'
 import { CollectionSnippets } from './datasnippets.js'
@@ -328,6 +328,7 @@ function BulkEdit({ collectionPath, ql, close }) {
         response = await request(method, collectionPath, {
           query: { ql: ql || 'select *', limit: 1000, cursor, strict: true },
           body,
+          secret: hasCredentials(body),
         })
       } catch (e) {
         if (e.status === 404 && total) break

@@ -28,6 +28,12 @@ export const own = (object, name) => (Object.hasOwn(object ?? {}, name) ? object
 export const editableProperties = (entity) =>
   Object.fromEntries(Object.entries(entity).filter(([name]) => !systemNames.has(name)))
 
+/** Reports whether a request body appears to contain credentials, such as those of a notifier. */
+export const hasCredentials = (body) =>
+  Object.keys(body ?? {}).some((name) =>
+    /password|secret|certificate|(api|auth|private)_?key|service_?account|^pin$/i.test(name),
+  )
+
 /** Returns an entity's display name. */
 export function titleOf(entity) {
   const title =

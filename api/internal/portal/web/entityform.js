@@ -1,7 +1,7 @@
 // The form that creates or updates an entity.
 
 import { ApiError, parse, request, stringify } from './api.js'
-import { editableProperties, own, typeOf } from './datamodel.js'
+import { editableProperties, hasCredentials, own, typeOf } from './datamodel.js'
 import { CodeEditor } from './editor.js'
 import { attribute, isEmpty, validate, Properties } from './entityfields.js'
 import { attachFile } from './files.js'
@@ -34,7 +34,7 @@ async function create(url, draft) {
   const body = Object.fromEntries(Object.entries(draft).filter(([, value]) => !isEmpty(value)))
   // The server creates nothing for an empty object.
   if (!Object.keys(body).length) body.name = null
-  return (await request('POST', url, { body, secret: 'password' in body })).entities[0]
+  return (await request('POST', url, { body, secret: hasCredentials(body) })).entities[0]
 }
 
 /** Sends the differences between before and draft, provided that base is the current version. */
@@ -46,7 +46,7 @@ async function update(url, before, draft, base) {
     names.map((name) => [name, isEmpty(own(draft, name)) ? null : draft[name]]),
   )
   const headers = { 'If-Match': `"${base.metadata.etag}"` }
-  const options = { body, headers, secret: 'password' in body }
+  const options = { body, headers, secret: hasCredentials(body) }
   return (await request('PUT', `${url}/${base.uuid}`, options)).entities[0]
 }
 

@@ -1,7 +1,7 @@
 // An input that selects an entity by name.
 
 import { segment } from './api.js'
-import { isUUID, titleOf, useModel } from './datamodel.js'
+import { isText, isUUID, titleOf, useModel } from './datamodel.js'
 import { searchCondition } from './dataquery.js'
 import { html, scrollIntoView, useEffect, useRequest, useState, ErrorMessage } from './ui.js'
 
@@ -42,7 +42,7 @@ export function EntityPicker({ path, collection, value = '', set, id, ...input }
       aria-selected=${i === active} ref=${i === active ? scrollIntoView : undefined}
       onClick=${() => pick(entity)}>
     <span>${titleOf(entity)}</span>
-    <small>${String(entity.email ?? entity.username ?? entity.uuid.slice(-8))}</small>
+    <small>${[entity.email, entity.username].find(isText) ?? entity.uuid.slice(-8)}</small>
   </li>`
   const expanded = open && options.length > 0
   return html`<div class="entity-picker">

@@ -25,6 +25,9 @@ export function Push({ path }) {
   const [selected, setSelected] = useState()
   usePolling(3000, () => sent.data?.entities.some((n) => !isFinished(n)) && sent.reload())
   const send = async ({ notifier, to, who, text }, form) => {
+    // Without a name, the path would address all devices.
+    if (to !== 'devices' && !who.trim()) throw new SyntaxError('enter a name or UUID.')
+    if (to === 'devices' && who) throw new SyntaxError('clear the name to send to all devices.')
     const target = {
       user: `/users/${segment(who)}`,
       group: `/groups/${segment(who)}`,

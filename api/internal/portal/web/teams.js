@@ -127,6 +127,12 @@ function Members({ path, url, settings: { roles } }) {
         throw e.status === 404 ? new ApiError(404, '', `The user “${user}” does not exist.`) : e
       },
     )
+    // Anyone can sign up with another person's address as their username or unverified address.
+    const { username, email, confirmed } = entities[0]
+    const isVerified = confirmed && email?.toLowerCase() === user.trim().toLowerCase()
+    const warning = `The user “${username}” has not verified the address ${user}. Add them anyway?`
+    if (user.includes('@') && !isVerified && !confirm(warning))
+      throw new ApiError(0, '', 'The user was not added. You can invite the address instead.')
     await setRole(entities[0], role)
     form.reset()
   }

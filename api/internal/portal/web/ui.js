@@ -334,7 +334,9 @@ const dateFormat = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', tim
 /** Displays a Unix time in milliseconds as local time, with UTC in a tooltip. */
 export function Time({ at }) {
   if (!at) return '–'
-  const date = new Date(at)
+  // Clients can store numbers that are outside the range of a Date.
+  const date = new Date(typeof at === 'object' ? NaN : at)
+  if (isNaN(date.getTime())) return stringify(at)
   return html`<time datetime=${date.toISOString()} title=${date.toISOString()}>${dateFormat.format(date)}</time>`
 }
 

@@ -51,7 +51,9 @@ export function UserDrawer({ path, management, id, close }) {
 
 function Account({ path, management, url, user, close }) {
   const used = useRequest(`${management}/quota/users/${user.uuid}`).data?.data.used
-  const update = (body) => () => request('PUT', url, { body })
+  const update = (body, headers) => () => request('PUT', url, { body, headers })
+  // The user must not be able to substitute another address before it is marked as verified.
+  const ifUnchanged = { 'If-Match': `"${user.metadata.etag}"` }
   const remove = () => request('DELETE', url).then(close)
   const details = {
     Name: user.name && html`<${Value} of=${user.name} />`,
@@ -61,7 +63,7 @@ function Account({ path, management, url, user, close }) {
     Storage: used && size(used),
     UUID: html`<code>${user.uuid}</code>`,
   }
-  const verify = html`<${Button} action=${update({ proven: true, confirmed: true })}
+  const verify = html`<${Button} action=${update({ proven: true, confirmed: true }, ifUnchanged)}
     confirm="Mark ${user.email} as verified? It will receive this user's password reset links.">
     Mark as verified
   <//>`
