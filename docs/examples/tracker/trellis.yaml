@@ -36,7 +36,12 @@ collections:
     schema:
       type: object
       required: [team, title, status, priority]
+      # This limits the size of an issue, so that one team cannot make flagOverdue fail for all.
+      additionalProperties: false
       properties:
+        team: { type: string }
+        assignee: { type: string }
+        overdue: { type: boolean }
         title: { type: string, maxLength: 200 }
         description: { type: string, maxLength: 10000 }
         status: { enum: [open, started, review, closed] }
