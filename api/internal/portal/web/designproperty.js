@@ -83,7 +83,8 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
         !(typed && type === 'sequence') &&
         html`
         <${InitialValue} property=${property} type=${typed ? type : 'any'} set=${set} />
-        <${Select} label="Protection" name="protection" options=${protectionTitles}
+        <${Select} label="Protection" name="protection"
+          options=${property.stamp ? { ...protectionTitles, '': 'Set by the server: users cannot change it' } : protectionTitles}
           hint="Administrators can always read and change the property."
           value=${protectionOf(property)} change=${(setting) => set(onlyProtection(setting))} />`
       }

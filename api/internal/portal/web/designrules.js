@@ -108,7 +108,7 @@ function Rule({ name, rule, common, completions, change }) {
 function commonRules({ settings, teams }) {
   const stamped = keysOf(settings.stamp).filter((name) => settings.stamp[name] === currentUser)
   const users = [...stamped, ...referencesTo(settings, 'users')]
-  const rules = { false: 'Denied: administrators only', true: 'Any caller with permission' }
+  const rules = { false: 'Denied to all users', true: 'Any caller with permission' }
   for (const user of users) rules[`${user} = ${currentUser}`] = `The ${user}`
   for (const team of referencesTo(settings, 'groups')) {
     rules[team + ' = ${groups}'] = `Everyone in the ${team}`

@@ -173,7 +173,7 @@ export function Organization({ org }) {
       ]} /><//>`}
     <//>
     <${Card} title="Client credentials"><${Credentials} path=${path + '/credentials'} of="organization" /><//>
-    ${isSuperuser() && html`<${RateLimits} path=${path + '/ratelimits'} />`}
+    ${isSuperuser() && html`<${Card}><${RateLimits} path=${path + '/ratelimits'} /><//>`}
     <${Card} title="Activity">
     <${Loaded} of=${feed}>${({ entities }) =>
       html`<${Table} rows=${entities} columns=${[

@@ -28,7 +28,7 @@ const registrationSettings = [
   {
     name: 'registration_requires_email_confirmation',
     label: 'Require email verification',
-    hint: 'New users must open an emailed link before they can sign in.',
+    hint: 'New users must open an emailed link before they can sign in. Emails are delivered only if the server has SMTP settings.',
   },
   {
     name: 'registration_requires_admin_approval',

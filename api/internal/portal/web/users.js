@@ -51,6 +51,7 @@ export function Users({ path, rest: [selected] }) {
         <//>`
   return html`
     <${PageHeader} title="Users" description="The people who sign in to your application.">
+      <a class="button" href="#${path}/design/users">Public profile and properties</a>
       <${AddButton} onClick=${() => setAdding(true)}>New user<//>
     <//>
     <div class="list-filters">

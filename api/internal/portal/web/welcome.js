@@ -37,5 +37,6 @@ export function Welcome() {
       <//>
     <//>
     <p class="quiet">You also get an application named <code>sandbox</code> for experiments. In both applications, users can access only the data that they create.</p>
+    <p class="quiet">This browser stays signed in as the superuser, who also manages the server.</p>
   </div>`
 }
