@@ -1743,7 +1743,7 @@ var Client = class {
   }
 };
 
-// ../../../../work/main/api/client/node_modules/eventsource-parser/dist/errors.js
+// node_modules/eventsource-parser/dist/errors.js
 var ParseError = class extends Error {
   constructor(message, options) {
     super(message);
@@ -1755,7 +1755,7 @@ var ParseError = class extends Error {
   }
 };
 
-// ../../../../work/main/api/client/node_modules/eventsource-parser/dist/parse.js
+// node_modules/eventsource-parser/dist/parse.js
 var LF = 10;
 var CR = 13;
 var SPACE = 32;
