@@ -68,7 +68,7 @@ func TestBrowserPortalSecurity(t *testing.T) {
 	v.checkScreen("withheld")
 	secret, recovery := v.enroll("kim-secret")
 	v.open("#/bank")
-	v.see(`//a[.="sandbox"]`)
+	v.see(`//a[text()="sandbox"]`)
 
 	signOut()
 	submitPassword("kim", "kim-secret")
@@ -77,7 +77,7 @@ func TestBrowserPortalSecurity(t *testing.T) {
 	v.checkScreen("second-step")
 	v.fill("[name=mfa_code]", oneTimeCodeAt(t, secret, time.Now().Add(30*time.Second))) // Enrollment used the current code.
 	v.click("Verify")
-	v.see(`//a[.="sandbox"]`)
+	v.see(`//a[text()="sandbox"]`)
 
 	// Changing the password keeps the session.
 	v.open("#account")
