@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -212,6 +213,9 @@ func Files(t testing.TB, d *Disk) []File {
 		for _, name := range names {
 			path := d.PathJoin(dir, name)
 			info, err := d.Stat(path)
+			if errors.Is(err, os.ErrNotExist) {
+				continue // An open store deletes obsolete files in the background.
+			}
 			if err != nil {
 				t.Fatal(err)
 			}
