@@ -63,6 +63,9 @@ type feed struct {
 	sharingKey fingerprint
 	at         feedPosition
 	waiter     waiter
+	// viewIndex is the log index of the last view from which the feed built its own message. A
+	// truncated message contains entities as of this index, although its position is earlier.
+	viewIndex uint64
 
 	rebound bool // true if the fingerprint has changed since the last message
 

@@ -189,6 +189,7 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 		if err := w.enter(); err != nil {
 			return err
 		}
+		f.viewIndex = applied
 		m, err = f.buildMessage(w, v, applied)
 		return err
 	})

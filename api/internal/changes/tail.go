@@ -254,6 +254,11 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 	if f.at.listing || f.at.pending != 0 || at < t.mu.at && (a == nil || at < a.cachedSince) {
 		return false
 	}
+	// If the tailer is behind the view of a truncated message, its next message would declare a mix
+	// of two states complete.
+	if max(at, t.mu.at) < f.viewIndex {
+		return false
+	}
 	if morePending && (a == nil || a.last == nil || !a.last.more && at >= a.last.at.Index) {
 		return false
 	}
