@@ -39,7 +39,6 @@ type feedResults struct {
 	// boundAt holds the versions of the credentials and permissions before the feed last compiled
 	// its queries.
 	boundAt versions
-	viewed  uint64 // log index of the newest view from which the feed has built a message
 	shared  *sharedResults
 	locked  bool // true while the feed holds the lock of shared
 }
@@ -178,7 +177,7 @@ func (f *feed) buildAt(w *worker, now versions) (*message, error) {
 // The caller's access must not have changed since the feed compiled its queries, and the client
 // must have received a message for those queries.
 func (f *feed) canUse(u *update) bool {
-	if u == nil || f.rebound || u.at < f.results.viewed || u.seen != f.results.boundAt || !f.authorized(u.seen) {
+	if u == nil || f.rebound || u.at < f.viewIndex || u.seen != f.results.boundAt || !f.authorized(u.seen) {
 		return false
 	}
 	unsent := false
@@ -193,7 +192,7 @@ func (f *feed) canUse(u *update) bool {
 // date, it updates the shared results and includes them. Otherwise it announces more changes.
 func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, floors []uint64, d *draft, reset bool) (*message, error) {
 	r := &f.results
-	if r.viewed = applied; reset {
+	if reset {
 		r.sent, r.resetDue = [maxQueries]*summary{}, true
 	}
 	if !r.locked || r.shared.key != f.sharingKey || d.more || len(d.resets) > 0 || reset && d.count() > 0 {
