@@ -20,15 +20,7 @@ import (
 // client, and then manages permissions. It verifies that uploaded files cannot access the token,
 // that the browser reports no errors and that the portal contacts no other server.
 func TestBrowserPortal(t *testing.T) {
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Empty: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := startEmptyServer(t)
 	v := visit(t, s.URL)
 	ctx, do, see, click, fill := v.ctx, v.do, v.see, v.click, v.fill
 

@@ -13,6 +13,21 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
+// startEmptyServer starts a server that has no organization, and stops it when the test finishes.
+func startEmptyServer(t *testing.T) *apitest.Server {
+	t.Helper()
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Empty: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}
+
 // startSetup opens a new server's setup link and enters the administrator's credentials.
 func (v *visitor) startSetup(s *apitest.Server) {
 	v.t.Helper()
@@ -47,15 +62,7 @@ func (v *visitor) setUpShop(s *apitest.Server, item string) {
 }
 
 func TestBrowserFirstRunShowsAWorkingSnippetAndClosesTheSandbox(t *testing.T) {
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Empty: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := startEmptyServer(t)
 	v := visit(t, s.URL)
 	v.startSetup(s)
 	v.click("Get started")
