@@ -174,6 +174,9 @@ type searchCollector struct {
 	meter *work.Meter
 	words map[string]struct{}
 	bytes int
+	// exceeded is set if a string was skipped for lack of budget. A failed charge costs nothing, so
+	// later, smaller charges can still succeed.
+	exceeded bool
 }
 
 func (c *searchCollector) overflows() bool {
@@ -182,14 +185,17 @@ func (c *searchCollector) overflows() bool {
 
 // Scalar implements [Visitor].
 func (c *searchCollector) Scalar(path []byte, v *entity.Value) {
-	if string(path) != c.path {
+	if string(path) != c.path || c.exceeded {
 		return
 	}
 	cost := work.Of(len(v.String), priceSearchByte/16)
 	if strings.ContainsFunc(v.String, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		cost *= 16
 	}
-	if c.bytes += len(v.String); c.overflows() || !c.meter.Charge(priceToken+cost) {
+	if c.bytes += len(v.String); c.overflows() {
+		return
+	}
+	if c.exceeded = !c.meter.Charge(priceToken + cost); c.exceeded {
 		return
 	}
 	for word, isRun := range SearchWords(v.String) {
@@ -217,7 +223,7 @@ func (s *Set) addSearch(c *Collection, k *entity.Constraint, e *entity.Entity) e
 	if found.overflows() {
 		found.words = map[string]struct{}{"": {}}
 	}
-	if !c.Meter.Charge(work.Of(len(found.words), priceEntry+keys.MaxWord*priceEntryByte)) {
+	if found.exceeded || !c.Meter.Charge(work.Of(len(found.words), priceEntry+keys.MaxWord*priceEntryByte)) {
 		return work.ErrExceeded
 	}
 	for word := range found.words { // The order is irrelevant, because the set is sorted later.

@@ -2,12 +2,15 @@ package index
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // The table is part of the on-disk format, so it must never change.
@@ -62,4 +65,25 @@ func FuzzSearchWords(f *testing.F) {
 			}
 		}
 	})
+}
+
+// buildSearch builds only the search entries of an entity with the given text.
+func buildSearch(meter *work.Meter, text string) (entries int, err error) {
+	var s Set
+	k := entity.Constraint{Kind: entity.SearchConstraint, Properties: []string{"body"}}
+	err = s.addSearch(&Collection{Meter: meter}, &k, &entity.Entity{JSON: []byte(`{"body":["` + text + `","end"]}`)})
+	return len(s.entries), err
+}
+
+func TestSearchEntriesAreCompleteOrExceedTheLimit(t *testing.T) {
+	text := strings.Repeat("ж word ", 100)
+	var full work.Meter
+	if entries, err := buildSearch(&full, text); entries != 3 || err != nil {
+		t.Fatalf("got %d entries and error %v, want 3 entries", entries, err)
+	}
+	for limit := full.Used - 1; limit > 0; limit -= full.Used / 100 {
+		if entries, err := buildSearch(&work.Meter{Limit: limit}, text); !errors.Is(err, work.ErrExceeded) {
+			t.Fatalf("with %d of %d units: got %d entries and error %v", limit, full.Used, entries, err)
+		}
+	}
 }
