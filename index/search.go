@@ -168,6 +168,18 @@ const (
 // to several characters.
 const priceSearchByte = 400
 
+// searchCost returns the cost of calling [SearchWords] and collecting its words.
+func searchCost(folded string) (cost work.Units) {
+	for i := range len(folded) {
+		if folded[i] < utf8.RuneSelf {
+			cost += priceWordByte
+		} else {
+			cost += priceSearchByte
+		}
+	}
+	return cost
+}
+
 // searchCollector collects the distinct search words of one property. It implements [Visitor].
 type searchCollector struct {
 	path  string
@@ -188,14 +200,10 @@ func (c *searchCollector) Scalar(path []byte, v *entity.Value) {
 	if string(path) != c.path || c.exceeded {
 		return
 	}
-	cost := work.Of(len(v.String), priceSearchByte/16)
-	if strings.ContainsFunc(v.String, func(r rune) bool { return r >= utf8.RuneSelf }) {
-		cost *= 16
-	}
 	if c.bytes += len(v.String); c.overflows() {
 		return
 	}
-	if c.exceeded = !c.meter.Charge(priceToken + cost); c.exceeded {
+	if c.exceeded = !c.meter.Charge(priceToken + searchCost(v.String)); c.exceeded {
 		return
 	}
 	for word, isRun := range SearchWords(v.String) {

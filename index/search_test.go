@@ -87,3 +87,14 @@ func TestSearchEntriesAreCompleteOrExceedTheLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestOneAccentDoesNotMultiplyTheSearchCost(t *testing.T) {
+	var plain work.Meter
+	text := strings.Repeat("word ", 1000)
+	if _, err := buildSearch(&plain, "cafe "+text); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := buildSearch(&work.Meter{Limit: 3 * plain.Used}, "café "+text); err != nil {
+		t.Error(err)
+	}
+}
