@@ -7,8 +7,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // serveUpdate handles a PUT of one entity by merging the body into it. If the entity does not
@@ -168,6 +170,24 @@ func (c *Call) Patch(t *command.Target) (patch []byte, unique string, err error)
 			unique = name
 		}
 	}
+	if unique != "" && t == nil && !c.Type.Default {
+		if shared, err := allowsEqualNames(c); err != nil {
+			return nil, "", err
+		} else if shared {
+			unique = ""
+		}
+	}
 	patch, err = doc.JSON(document.ForUpdate)
 	return patch, unique, err
+}
+
+// allowsEqualNames reports whether the names in the call's data collection are neither unique nor
+// part of a unique key.
+func allowsEqualNames(c *Call) (allowed bool, err error) {
+	err = c.ReadLatest(func(v *storage.View) error {
+		s, _, err := storage.SettingsByName(v, c.Req.App.Number, c.Type.Collection)
+		allowed = s.Model.OrdinaryName && !slices.ContainsFunc(s.Model.Keys, func(key []string) bool { return keys.AnyFold(key, "name") })
+		return err
+	})
+	return allowed, err
 }

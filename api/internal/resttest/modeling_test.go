@@ -534,3 +534,13 @@ func TestGeneratedSchemasValidateAsIntended(t *testing.T) {
 		}
 	}
 }
+
+func TestUpdateByQuerySetsOrdinaryNames(t *testing.T) {
+	app := newModeledApp(apitest.NewRest(t), "names", `{"version":1,"access":"owner","collections":{"notes":{}}}`)
+	app.OK("POST", "/notes", `[{"n":1},{"n":2}]`)
+	if got := apitest.Names(app.OK("PUT", "/notes?ql=select+*", `{"name":"draft"}`)); got != "draft draft" {
+		t.Errorf("got the names %q, want two drafts", got)
+	}
+	app.OK("POST", "/lists", `[{"n":1},{"n":2}]`) // Names are unique per owner.
+	app.Fails("PUT", "/lists?ql=select+*", `{"name":"draft"}`, 400, "illegal_argument")
+}
