@@ -9,7 +9,7 @@ package model
 import (
 	"bytes"
 	"encoding/json"
-	"reflect"
+	"maps"
 	"slices"
 	"strings"
 
@@ -236,8 +236,34 @@ func Equal(meter *work.Meter, a, b []byte) (bool, error) {
 	if a[0] != '{' && a[0] != '[' {
 		return rule.EqualValues(a, b), nil
 	}
+	return EqualJSON(a, b), nil
+}
+
+// EqualJSON reports whether two JSON values are equal, apart from the order of object members and
+// the notation of numbers and strings. It does not round 64-bit integers.
+func EqualJSON(a, b []byte) bool {
+	decode := func(text []byte, value *any) bool {
+		decoder := json.NewDecoder(bytes.NewReader(text))
+		decoder.UseNumber()
+		return decoder.Decode(value) == nil
+	}
 	var x, y any
-	return json.Unmarshal(a, &x) == nil && json.Unmarshal(b, &y) == nil && reflect.DeepEqual(x, y), nil
+	return bytes.Equal(a, b) || decode(a, &x) && decode(b, &y) && equalDecoded(x, y)
+}
+
+func equalDecoded(a, b any) bool {
+	switch x := a.(type) {
+	case map[string]any:
+		y, ok := b.(map[string]any)
+		return ok && maps.EqualFunc(x, y, equalDecoded)
+	case []any:
+		y, ok := b.([]any)
+		return ok && slices.EqualFunc(x, y, equalDecoded)
+	case json.Number:
+		y, ok := b.(json.Number)
+		return ok && (x == y || rule.EqualValues([]byte(x), []byte(y)))
+	}
+	return a == b
 }
 
 // filter returns a compact JSON object with the members of object for which keep returns true. The

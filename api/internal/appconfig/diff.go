@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -27,18 +28,7 @@ func mustMarshal(value any) json.RawMessage {
 
 // equal reports whether two values have the same JSON representation, apart from the order of
 // object members and the notation of numbers.
-func equal(a, b any) bool {
-	x, y := mustMarshal(a), mustMarshal(b)
-	return bytes.Equal(x, y) || bytes.Equal(normalize(x), normalize(y))
-}
-
-func normalize(text json.RawMessage) json.RawMessage {
-	var value any
-	if json.Unmarshal(text, &value) != nil { // A number is out of range.
-		return text
-	}
-	return mustMarshal(value)
-}
+func equal(a, b any) bool { return model.EqualJSON(mustMarshal(a), mustMarshal(b)) }
 
 func members(object json.RawMessage) map[string]json.RawMessage {
 	all := map[string]json.RawMessage{}

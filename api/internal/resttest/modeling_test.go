@@ -544,3 +544,15 @@ func TestUpdateByQuerySetsOrdinaryNames(t *testing.T) {
 	app.OK("POST", "/lists", `[{"n":1},{"n":2}]`) // Names are unique per owner.
 	app.Fails("PUT", "/lists?ql=select+*", `{"name":"draft"}`, 400, "illegal_argument")
 }
+
+func TestNestedIntegersAreComparedExactly(t *testing.T) {
+	const config = `{"version":1,"access":"open","collections":{"notes":{"immutable":["ids"],"defaults":{"ids":[{"a":1,"b":%d}]}}}}`
+	app := newModeledApp(apitest.NewRest(t), "integers", "")
+	app.manage("PUT", "/config?allowDestructive=true", fmt.Sprintf(config, int64(1<<53)), 200)
+	ana := app.signUp("ana")
+	ana.OK("POST", "/notes", `{"name":"old"}`)
+	ana.OK("PUT", "/notes/old", `{"ids":[{"b":9007199254740992,"a":1.0}]}`)
+	ana.Fails("PUT", "/notes/old", `{"ids":[{"a":1,"b":9007199254740993}]}`, 401, "unauthorized")
+	app.manage("PUT", "/config", fmt.Sprintf(config, int64(1<<53+1)), 200)
+	app.WantProps(app.OK("POST", "/notes", `{"n":1}`).Entity(), `{"ids":[{"a":1,"b":9007199254740993}],"n":1}`)
+}
