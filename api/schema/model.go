@@ -131,13 +131,13 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 }
 
 // DecodeStrictly decodes valid JSON into value. It returns an IllegalArgument error if the JSON has
-// an unknown key or a value of the wrong type.
+// an unknown key, a value of the wrong type, or a duplicate key in its top two levels.
 func DecodeStrictly(text []byte, value any) error {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	err := decoder.Decode(value)
 	if err == nil {
-		return nil
+		return checkDistinctKeys(text, 2)
 	}
 	if name, unknown := strings.CutPrefix(err.Error(), "json: unknown field "); unknown {
 		return fault.New(fault.IllegalArgument, "unknown key %.100s", name)
@@ -150,6 +150,26 @@ func DecodeStrictly(text []byte, value any) error {
 		return fault.New(fault.IllegalArgument, "value must be %s (got %.20s)", jsonTypeOf(mismatch.Type), mismatch.Value)
 	}
 	return fault.New(fault.IllegalArgument, "value of %.100q must be %s (got %.20s)", mismatch.Field, jsonTypeOf(mismatch.Type), mismatch.Value)
+}
+
+// checkDistinctKeys rejects duplicate keys in the given number of levels of nested objects, because
+// decoding would keep only the last value.
+func checkDistinctKeys(text []byte, levels int) error {
+	if levels == 0 || jsontext.First(text) != '{' {
+		return nil
+	}
+	seen := map[string]bool{}
+	for m := range jsontext.Members(text) {
+		name := m.Name()
+		if seen[name] {
+			return fault.New(fault.IllegalArgument, "duplicate key %.100q", name)
+		}
+		seen[name] = true
+		if err := checkDistinctKeys(m.Value, levels-1); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // jsonTypeOf describes the JSON values that can be decoded into a type.

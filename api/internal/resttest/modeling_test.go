@@ -556,3 +556,16 @@ func TestNestedIntegersAreComparedExactly(t *testing.T) {
 	app.manage("PUT", "/config", fmt.Sprintf(config, int64(1<<53+1)), 200)
 	app.WantProps(app.OK("POST", "/notes", `{"n":1}`).Entity(), `{"ids":[{"a":1,"b":9007199254740993}],"n":1}`)
 }
+
+func TestConfigurationRejectsDuplicateNames(t *testing.T) {
+	app := newModeledApp(apitest.NewRest(t), "duplicates", "")
+	for _, section := range []string{
+		`"collections":{"notes":{"hidden":["a"]},"notes":{}}`,
+		`"collections":{"notes":{"references":{"a":{"collection":"users","collection":"groups"}}}}`,
+		`"roles":{"editor":["get:/notes"],"editor":[]}`,
+	} {
+		if resp := app.manage("PUT", "/config", `{"version":1,"access":"owner",`+section+`}`, 400); !strings.Contains(resp.Body, "duplicate key") {
+			t.Errorf("%s: %s", section, resp.Body)
+		}
+	}
+}
