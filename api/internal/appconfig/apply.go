@@ -30,10 +30,10 @@ import (
 // changes concurrently, and a ConfirmationRequired error for a destructive change that o does not
 // allow.
 func (s *Service) Apply(req *wire.Request, app *directory.Application, text []byte, o Options) (*Result, error) {
-	if err := req.Reserve(4 * memoryFactor * len(text)); err != nil {
+	if err := req.Reserve(submittedWeight * memoryFactor * len(text)); err != nil {
 		return nil, err
 	}
-	st, err := s.read(req, app)
+	st, err := s.read(req, app, len(text))
 	if err != nil {
 		return nil, err
 	}

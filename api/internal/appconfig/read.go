@@ -26,9 +26,12 @@ import (
 
 // Limits on the stored state that a configuration is built from.
 const (
-	maxStoredBytes  = 16 << 20 // approximate size of all settings and permissions
-	memoryFactor    = 8        // bytes of memory needed per byte of settings
-	collectionBytes = 512      // size that is counted for each collection in addition to its settings
+	// maxMemory is the memory that a request can always reserve on an idle node, in addition to the
+	// copies of its body.
+	maxMemory       = wire.MinBodyShare - 4*MaxBytes
+	submittedWeight = 4   // number of stored bytes that need as much memory as one submitted byte
+	memoryFactor    = 8   // bytes of memory needed per byte of settings
+	collectionBytes = 512 // size that is counted for each collection in addition to its settings
 )
 
 // providerSecrets lists the provider settings that never appear in a configuration.
@@ -48,12 +51,13 @@ type state struct {
 	providers  directory.Fields             // includes the secrets
 	groupPaths map[entity.ID]string         // groups that rules refer to; the path of a deleted group is empty
 	bytes      int
+	maxBytes   int // limit on bytes
 }
 
 // Read returns the configuration of an application, without the settings that have their default
 // values, and its version.
 func (s *Service) Read(req *wire.Request, app *directory.Application) (*Document, entity.ETag, error) {
-	st, err := s.read(req, app)
+	st, err := s.read(req, app, 0)
 	if err != nil {
 		return nil, entity.ETag{}, err
 	}
@@ -62,7 +66,8 @@ func (s *Service) Read(req *wire.Request, app *directory.Application) (*Document
 	return &st.Document, etag, err
 }
 
-func (s *Service) read(req *wire.Request, app *directory.Application) (*state, error) {
+// read loads the stored configuration. submitted is the size of the document to apply, if any.
+func (s *Service) read(req *wire.Request, app *directory.Application, submitted int) (*state, error) {
 	ctx := req.Context()
 	// This call also creates the default roles of a new application.
 	if _, err := s.Directory.Owned(ctx, app.Application.Application, app.Number); err != nil {
@@ -71,6 +76,7 @@ func (s *Service) read(req *wire.Request, app *directory.Application) (*state, e
 	st := &state{
 		Document: Document{Version: version, Access: accessOpen, RateLimits: Rates(app.Rates), Roles: map[string][]string{}, Collections: map[string]*Collection{}},
 		req:      req, app: app, settings: map[string]entity.Settings{}, counts: map[string]uint64{}, roleIDs: map[string]entity.ID{}, groupPaths: map[entity.ID]string{},
+		maxBytes: maxMemory/memoryFactor - submittedWeight*submitted,
 	}
 	err := cluster.Read(ctx, s.Cluster, app.Number, st.readPartition)
 	if err == nil {
@@ -87,8 +93,8 @@ func (s *Service) read(req *wire.Request, app *directory.Application) (*state, e
 
 // count reserves memory for settings of the given size.
 func (st *state) count(bytes int) error {
-	if st.bytes += bytes; st.bytes > maxStoredBytes {
-		return fault.New(fault.RequestTooLarge, "settings of the application exceed %d bytes and cannot be represented as a configuration", maxStoredBytes)
+	if st.bytes += bytes; st.bytes > st.maxBytes {
+		return fault.New(fault.RequestTooLarge, "stored settings of the application exceed this request's limit of %d bytes; use the _settings of individual collections instead", st.maxBytes)
 	}
 	if err := st.req.Reserve(memoryFactor * bytes); err != nil {
 		return err

@@ -569,3 +569,12 @@ func TestConfigurationRejectsDuplicateNames(t *testing.T) {
 		}
 	}
 }
+
+func TestOversizedConfigurationIsNotRetryable(t *testing.T) {
+	app := newModeledApp(apitest.NewRest(t), "oversized", "")
+	for i := range 36 {
+		app.OK("PUT", fmt.Sprintf("/c%ds/_settings", i), `{"schema":{"description":"`+strings.Repeat("x", 60<<10)+`"}}`)
+	}
+	app.manage("PUT", "/config", `{"version":1,`+strings.Repeat(" ", 1020<<10)+`"access":"owner"}`, 413)
+	app.manage("PUT", "/config", `{"version":1,"access":"owner"}`, 200)
+}
