@@ -372,7 +372,10 @@ func (c *call) queue(p *entities.Params) (*wire.Response, error) {
 	}
 	queryReq := query.Request{App: c.Req.App.Number, Query: &ql.Query{}, OldestFirst: true, Limit: entities.LimitOf(p.First("limit"), queueLimit)}
 	_, err := c.Req.Strict("last", "limit", "ql")
-	if err = cmp.Or(err, entities.RejectExtended(p, &queryReq)); err != nil {
+	if entities.RejectExtended(p, &queryReq) != nil {
+		err = fault.New(fault.IllegalArgument, "parameters offset, total and expand require a query, because events are otherwise read as a queue; add ql=select *")
+	}
+	if err != nil {
 		return nil, err
 	}
 	messages := []byte{'['}

@@ -578,3 +578,11 @@ func TestOversizedConfigurationIsNotRetryable(t *testing.T) {
 	app.manage("PUT", "/config", `{"version":1,`+strings.Repeat(" ", 1020<<10)+`"access":"owner"}`, 413)
 	app.manage("PUT", "/config", `{"version":1,"access":"owner"}`, 200)
 }
+
+func TestEventQueueExplainsHowToGetATotal(t *testing.T) {
+	r := apitest.NewRest(t)
+	if resp := r.Fails("GET", "/events?total=true", "", 400, "illegal_argument"); !strings.Contains(resp.Body, "ql=select *") {
+		t.Errorf("the error does not suggest a query: %s", resp.Body)
+	}
+	r.OK("GET", "/events?total=true&ql=select+*", "")
+}
