@@ -115,6 +115,10 @@ type Machine struct {
 // maxArena is the maximum size, in bytes, of a buffer that is retained for reuse.
 const maxArena = 1 << 20
 
+// maxRescanned is the value of [storage.Batch.Rescanned] above which the storage batch is committed
+// early, so that scans do not get slower with each log entry that is applied in the same batch.
+const maxRescanned = 100_000
+
 // versionSlots is the number of version counters in a partition. Several applications may share one
 // counter.
 const versionSlots = 256
@@ -239,7 +243,7 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		if m.cfg.OnOutcomes != nil {
 			m.cfg.OnOutcomes(entry, outcomes)
 		}
-		if m.batch.Size() > m.maxApply {
+		if m.batch.Size() > m.maxApply || m.batch.Rescanned() > maxRescanned {
 			if err := m.commit(); err != nil {
 				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.last, err))
 			}

@@ -34,6 +34,11 @@ type Batch struct {
 	sorted int        // number of elements of ops that have been sorted into runs
 	save   savepoint
 
+	// gaps maps the start of a key range to its exclusive end, for ranges in which Scan has found
+	// many deleted keys and no stored key. It is valid until the next commit.
+	gaps      map[string][]byte
+	rescanned int // see Batch.Rescanned
+
 	order       []uint32 // indexes into ops, sorted by key during Commit
 	scratch     []byte   // reusable buffer for Merge
 	pebbleBatch *pebble.Batch
@@ -236,6 +241,7 @@ func (b *Batch) grow() {
 // unknown, so the caller must halt. Commit does not clear the batch; call [Batch.Reset] before
 // reusing it.
 func (b *Batch) Commit() error {
+	b.gaps = nil
 	b.sortOps()
 	// Always allocate a new Pebble batch of the required size. Reuse is unreliable because Pebble
 	// may retain a committed batch in its memtable queue, and resetting a batch may free its
@@ -311,6 +317,7 @@ func (b *Batch) encode() (large int, err error) {
 func (b *Batch) Reset() {
 	clear(b.table)
 	b.ops, b.ranges = b.ops[:0], b.ranges[:0]
+	b.gaps, b.rescanned = nil, 0
 	b.runs, b.sorted, b.hints = nil, 0, deletionHints{}
 	if b.arena = b.arena[:0]; cap(b.arena) > maxRetainedArena {
 		b.arena, b.ops, b.order, b.table = nil, nil, nil, make([]uint32, 256)

@@ -13,12 +13,14 @@ import (
 
 // Scan calls visit for each key in [lower, upper) in ascending order, as if the batch were
 // committed, until visit returns false. The key and value are valid only until visit returns, and
-// visit must not modify the batch.
+// visit must not modify the batch. After a scan, nothing else may modify the partition until the
+// batch is committed or reset.
 func (b *Batch) Scan(lower, upper []byte, visit func(key, value []byte) bool) (err error) {
 	if _, last := keys.PartitionRange(b.p); !inPartition(lower, b.p) || bytes.Compare(upper, last) > 0 {
 		return fmt.Errorf("partition %d: scan range [%x, %x) extends outside the partition", b.p, lower, upper)
 	}
 	own := b.between(lower, upper)
+	b.rescanned += len(own)
 	it, err := b.state.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, KeyTypes: pebble.IterKeyTypePointsOnly})
 	if err != nil {
 		return fmt.Errorf("scan partition %d: %w", b.p, corrupt(err))
@@ -28,7 +30,8 @@ func (b *Batch) Scan(lower, upper []byte, visit func(key, value []byte) bool) (e
 			err = errors.Join(err, fmt.Errorf("scan partition %d: %w", b.p, corrupt(closed)))
 		}
 	}()
-	stored := it.First()
+	var successor []byte
+	stored := b.advance(it, lower, upper, it.First)
 	for stored || len(own) > 0 {
 		order := 1 // result of comparing the next stored key with the next key in the batch
 		switch {
@@ -52,13 +55,47 @@ func (b *Batch) Scan(lower, upper []byte, visit func(key, value []byte) bool) (e
 			}
 		}
 		if order <= 0 {
-			stored = it.Next()
+			successor = append(append(successor[:0], it.Key()...), 0)
+			stored = b.advance(it, successor, upper, it.Next)
 		}
 	}
 	if err := it.Error(); err != nil {
 		return fmt.Errorf("scan partition %d: %w", b.p, corrupt(err))
 	}
 	return nil
+}
+
+// Rescanned returns the total number of uncommitted operations that scans have had to sort. It
+// grows quadratically if the same range is written and scanned repeatedly without a commit.
+func (b *Batch) Rescanned() int { return b.rescanned }
+
+// minGap is the number of consecutive deleted keys from which a batch remembers their range.
+const minGap = 32
+
+// advance moves an iterator to the first stored key in [from, upper), and reports whether there is
+// one. move must have the same effect, and is called unless a known gap starts at from.
+//
+// An iterator steps over every deleted key that has not been compacted yet. Commands cannot be
+// charged for those steps, because replicas compact at different times. Remembering the gaps keeps
+// a command from repeating the steps for each of its operations.
+func (b *Batch) advance(it *pebble.Iterator, from, upper []byte, move func() bool) bool {
+	if end, known := b.gaps[string(from)]; known {
+		return bytes.Compare(end, upper) < 0 && it.SeekGE(end)
+	}
+	before := it.Stats().ForwardStepCount[pebble.InternalIterCall]
+	found := move()
+	if it.Stats().ForwardStepCount[pebble.InternalIterCall]-before < minGap || it.Error() != nil {
+		return found
+	}
+	end := upper
+	if found {
+		end = it.Key()
+	}
+	if b.gaps == nil {
+		b.gaps = make(map[string][]byte)
+	}
+	b.gaps[string(from)] = bytes.Clone(end)
+	return found
 }
 
 // inDeletedRange reports whether key is covered by one of the batch's range deletions.
