@@ -331,7 +331,11 @@ func (b *builder) addComposites() {
 			b.omitted = append(b.omitted, omissionOf(path, hashOf(path)))
 		}
 	}
-	tail := b.set.entries[first:] // Composite keys sort after all other index keys, so only the new entries need sorting.
+	// The earlier entries are sorted. Of those, only search entries belong after composite keys.
+	for first > 0 && keys.KindOf(b.set.entries[first-1].Key) > keys.KindComposite {
+		first--
+	}
+	tail := b.set.entries[first:]
 	slices.SortFunc(tail, func(a, b Entry) int { return bytes.Compare(a.Key, b.Key) })
 }
 

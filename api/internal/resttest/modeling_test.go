@@ -586,3 +586,16 @@ func TestEventQueueExplainsHowToGetATotal(t *testing.T) {
 	}
 	r.OK("GET", "/events?total=true&ql=select+*", "")
 }
+
+func TestChangingSearchedTextKeepsCompositeEntries(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.As(r.Admin).OK("PUT", "/notes/_settings", `{"search":["text"],"indexes":[["status","n"]]}`)
+	r.OK("POST", "/notes", `{"name":"a","status":"open","n":1,"text":"mango"}`)
+	for _, text := range []string{"zebra", "apple", "", "mango"} {
+		r.OK("PUT", "/notes/a", `{"text":"`+text+`"}`)
+		if got := apitest.Names(r.Query("/notes", "status = 'open' order by n")); got != "a" {
+			t.Errorf("after setting the text to %q, the query returns %q", text, got)
+		}
+		r.CheckConsistency()
+	}
+}
