@@ -66,6 +66,7 @@ var tiers = [len(specs)]Tier{
 	KindRevokeSessions:       TierRecovery,
 	KindRevokeAPIKey:         TierRecovery,
 	KindRevokeTeamInvitation: TierRecovery,
+	KindRollBackSite:         TierRecovery,
 	KindSetPermissions:       TierRecovery,
 	KindSeedRoles:            TierRecovery,
 	KindPutSettings:          TierRecovery,
@@ -120,6 +121,7 @@ var tiers = [len(specs)]Tier{
 	KindPutJob:                tierByContent,
 	KindRecordDeliveryResults: tierByContent,
 	KindDeploy:                tierByContent,
+	KindChangeSiteHost:        tierByContent,
 	KindSetSecret:             tierByContent,
 
 	KindCreateCollections:    TierOrdinary,
@@ -153,8 +155,6 @@ var tiers = [len(specs)]Tier{
 	KindRedeemTeamInvitation: TierOrdinary,
 	KindQueueCalls:           TierOrdinary,
 	KindDeploySite:           TierOrdinary,
-	KindRollBackSite:         TierOrdinary,
-	KindChangeSiteHost:       TierOrdinary,
 }
 
 // maxAccountPatch is the size, in bytes, of the largest update of an account or a registry record
@@ -235,6 +235,8 @@ func contentTier(app entity.AppID, op Op) Tier {
 		return TierRecovery
 	case Deploy:
 		return ordinaryIf(len(op.Code) > 0, TierRecovery)
+	case ChangeSiteHost:
+		return ordinaryIf(op.Change == ApproveHost, TierRecovery)
 	case SetSecret:
 		return ordinaryIf(len(op.Sealed) > 0, TierRecovery)
 	}

@@ -74,6 +74,9 @@ func TestTiers(t *testing.T) {
 		"step without effect":   {entity.NoApp, StepTask{}, TierRecovery},
 		"deleting step":         {app, StepTask{Effect: ClearStep{}}, TierRecovery},
 		"writing step":          {app, StepTask{Effect: ReindexStep{}}, TierOrdinary},
+		"approve host":          {registry, ChangeSiteHost{Change: ApproveHost}, TierOrdinary},
+		"revoke host":           {registry, ChangeSiteHost{Change: RevokeHost}, TierRecovery},
+		"roll back site":        {app, RollBackSite{}, TierRecovery},
 		"access mode":           {app, Configure{Before: []Op{SeedRoles{}}}, TierRecovery},
 	} {
 		if got := (&Command{App: c.app, Op: c.op}).Tier(); got != c.want {
