@@ -37,6 +37,10 @@ func (n *Node) Backup(ctx context.Context) (io.ReadCloser, error) {
 	if n.stopping.Load() {
 		return nil, replica.Stopping()
 	}
+	// Check the disk now, because an error in the stream reaches a client only as a truncation.
+	if err := n.checkBackupSpace(); err != nil {
+		return nil, err
+	}
 	if !n.backups.creating.CompareAndSwap(false, true) {
 		return nil, fault.New(fault.Conflict, "another backup is already running on this node")
 	}
@@ -173,10 +177,18 @@ func (l *remoteSpool) Close() error {
 // spool writes the state of r to temporary files and opens them for reading. The state includes
 // every write acknowledged before the given time. Closing the result deletes the files.
 func (n *Node) spool(ctx context.Context, r *replica.Replica, since time.Time) (rpc.SpoolReader, error) {
-	if n.DiskFull() {
-		return rpc.SpoolReader{}, fault.New(fault.DiskFull, "disk is nearly full; backups are rejected until space is freed")
+	if err := n.checkBackupSpace(); err != nil {
+		return rpc.SpoolReader{}, err
 	}
 	return n.spoolIntoReserve(ctx, r, since)
+}
+
+// checkBackupSpace returns a DiskFull error while free space is below the reserve.
+func (n *Node) checkBackupSpace() error {
+	if n.DiskFull() {
+		return fault.New(fault.DiskFull, "disk is nearly full; backups are rejected until space is freed")
+	}
+	return nil
 }
 
 // spoolIntoReserve is like [Node.spool], but also runs while free space is below the reserve. It

@@ -297,6 +297,9 @@ func TestFullDiskRejectsOnlyWrites(t *testing.T) {
 	if got := count(t, n, app); got == 0 {
 		t.Error("a read shows nothing on a full disk")
 	}
+	if _, err := n.Backup(t.Context()); !fault.Is(err, fault.DiskFull) {
+		t.Errorf("start of a backup on a full disk: got %v, want disk_full", err)
+	}
 	free.Store(1 << 40)
 	until("writes are accepted again", "")
 }

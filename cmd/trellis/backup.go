@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 const backupPath = "/system/backup"
@@ -63,6 +64,9 @@ func fetchBackup(ctx context.Context, o *apiClient, w io.Writer, stderr io.Write
 	buffered := bufio.NewWriterSize(w, 1<<20)
 	counted := &countingReader{r: io.TeeReader(resp.Body, buffered)}
 	manifest, err := backup.Verify(ctx, counted)
+	if fault.Is(err, fault.Corrupt) {
+		return fmt.Errorf(`back up %s: %w; if the node aborted the backup, it logged the cause as "backup failed"`, o.url, err)
+	}
 	if err == nil {
 		err = buffered.Flush()
 	}
