@@ -169,14 +169,24 @@ func lastTime(all []recovery.Loaded) time.Time {
 	return slices.MaxFunc(all, func(a, b recovery.Loaded) int { return a.Last.Compare(b.Last) }).Last
 }
 
-// warnIfAfterEnd warns if the archive of a partition ends before the requested time. The store does
-// not reveal whether that partition was idle or its writes were never archived.
+// warnIfAfterEnd warns if the archives of all partitions end before the requested time. If only
+// some do, it prints a note instead, because most clusters have idle partitions. The store does not
+// reveal whether a partition was idle or its writes were never archived.
 func warnIfAfterEnd(w io.Writer, at time.Time, all []recovery.Loaded) {
+	var ended []entity.Partition
 	for _, l := range all {
 		if l.Exhausted && at.After(l.Last) {
-			fmt.Fprintf(w, "warning: %s is after the end of the archive at %s; any writes to partition %d in between are missing\n",
-				backup.FormatTime(at), backup.FormatTime(l.Last), l.Partition)
+			ended = append(ended, l.Partition)
 		}
+	}
+	switch len(ended) {
+	case 0:
+	case len(all):
+		fmt.Fprintf(w, "warning: %s is after the end of the archive at %s; either there were no later writes, or they were not archived\n",
+			backup.FormatTime(at), backup.FormatTime(lastTime(all)))
+	default:
+		fmt.Fprintf(w, "note: the archive of partitions %v ends before %s; this is normal for idle partitions, and writes are missing only if archiving was behind\n",
+			ended, backup.FormatTime(at))
 	}
 }
 
