@@ -304,6 +304,15 @@ func TestFullDiskRejectsOnlyWrites(t *testing.T) {
 	until("writes are accepted again", "")
 }
 
+func TestNewNodeReportsASize(t *testing.T) {
+	t.Parallel()
+	n := start(t, t.TempDir())
+	waittest.Until(t, "the replicas are measured", func() bool { return len(n.Report().Loads) > 0 })
+	if n.Report().Loads[entity.System].Bytes == 0 {
+		t.Error("the size of the system partition is 0")
+	}
+}
+
 func BenchmarkPropose(b *testing.B) {
 	n := start(b, b.TempDir())
 	app := newApp(b, n, "acme")

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -241,6 +242,7 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 		}
 		if m.Report == nil && m.State != entity.Removed {
 			v.Missing = append(v.Missing, nv.ID)
+			nv.Replicas, nv.Bytes = placedOn(s, m.ID)
 		}
 		if m.Report != nil {
 			nv.Ready, nv.CaughtUp = m.Report.Serving || m.Report.Ready, m.Report.Ready
@@ -255,7 +257,8 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 				if p.Role == "leader" {
 					nv.Leads++
 				}
-				nv.Bytes += m.Report.Loads[p.Partition].Bytes
+				// A replica that the node has just received has not been measured yet.
+				nv.Bytes += cmp.Or(m.Report.Loads[p.Partition].Bytes, s.Loads[p.Partition].Bytes)
 				nv.Weight = rounded(nv.Weight + s.Weights[p.Partition].Float())
 			}
 		}
@@ -265,6 +268,18 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 		v.Partitions = append(v.Partitions, partitionOf(s, &s.Placements[i]))
 	}
 	return v
+}
+
+// placedOn returns the number and the estimated size of the replicas that the placement table
+// assigns to a node.
+func placedOn(s *node.ClusterStatus, id entity.NodeID) (replicas int, bytes uint64) {
+	for _, p := range s.Placements {
+		if _, placed := p.Replica(id); placed {
+			replicas++
+			bytes += s.Loads[p.Partition].Bytes
+		}
+	}
+	return replicas, bytes
 }
 
 func partitionOf(s *node.ClusterStatus, placement *entity.Placement) PartitionView {

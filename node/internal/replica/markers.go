@@ -55,10 +55,14 @@ func (r *Replica) markNow() error {
 	return nil
 }
 
-// Size returns the approximate disk usage of the replica's state, in bytes.
+// Size returns the approximate disk usage of the replica's state, in bytes. Until the state is
+// first flushed, which can take minutes, it returns the size of the appended log entries instead.
 func (r *Replica) Size() (uint64, error) {
 	view := r.cfg.Store.State().View(r.cfg.Partition)
 	size, err := view.Estimate(keys.PartitionRange(r.cfg.Partition))
+	if size == 0 {
+		size = r.entries.appended.Load()
+	}
 	return size, errors.Join(err, view.Close())
 }
 
