@@ -145,10 +145,32 @@ func printVerification(w io.Writer, v *server.Verification) {
 		fmt.Fprintf(w, "partition %d: %d replicas agree at log index %d, %d keys\n", v.Partition, len(v.Replicas), v.Replicas[0].Applied, v.Replicas[0].Keys)
 		return
 	}
-	fmt.Fprintf(w, "partition %d: replicas do NOT agree\n", v.Partition)
+	fmt.Fprintf(w, "partition %d: %s\n", v.Partition, describeMismatch(v.Replicas))
 	for _, r := range v.Replicas {
-		fmt.Fprintf(w, "  %s: log index %d, %d keys, %s %s\n", r.Node, r.Applied, r.Keys, r.Sum, r.Error)
+		if r.Error != "" {
+			fmt.Fprintf(w, "  %s: %s\n", r.Node, r.Error)
+			continue
+		}
+		fmt.Fprintf(w, "  %s: log index %d, %d keys, %s\n", r.Node, r.Applied, r.Keys, r.Sum)
 	}
+}
+
+// describeMismatch explains a failed verification. Only different hashes at the same log index show
+// that replicas have diverged.
+func describeMismatch(replicas []node.ReplicaDigest) string {
+	reason := "they are at different log indexes; retry when there are no writes"
+	sums := map[uint64]string{}
+	for _, r := range replicas {
+		if r.Error != "" {
+			reason = "a node did not return its hash"
+			continue
+		}
+		if sum, seen := sums[r.Applied]; seen && sum != r.Sum {
+			return "replicas do NOT agree"
+		}
+		sums[r.Applied] = r.Sum
+	}
+	return "replicas could not be compared, because " + reason
 }
 
 func printJSON(w io.Writer, v any) error {
@@ -194,7 +216,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 // redundancy returns a sentence that describes how many node failures the cluster can currently
 // tolerate.
 func redundancy(list []server.PartitionView) string {
-	minTolerance, atRisk := 0, 0
+	minTolerance, atRisk, leaderless := 0, 0, 0
 	for i, p := range list {
 		if i == 0 || p.Survives < minTolerance {
 			minTolerance = p.Survives
@@ -202,6 +224,12 @@ func redundancy(list []server.PartitionView) string {
 		if p.Survives == 0 {
 			atRisk++
 		}
+		if p.Leader == "" {
+			leaderless++
+		}
+	}
+	if leaderless > 0 {
+		return fmt.Sprintf("no redundancy: %d partitions are unavailable until they elect a leader", leaderless)
 	}
 	if atRisk > 0 {
 		return fmt.Sprintf("no redundancy: a single node failure could make %d partitions unavailable", atRisk)

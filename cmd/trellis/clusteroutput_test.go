@@ -1,0 +1,30 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/node"
+)
+
+func TestVerifyReportsDivergenceOnlyAtTheSameIndex(t *testing.T) {
+	for want, replicas := range map[string][]node.ReplicaDigest{
+		"do NOT agree":            {{Error: "down"}, {Applied: 1, Sum: "a"}, {Applied: 1, Sum: "b"}},
+		"did not return its hash": {{Error: "down"}, {Applied: 1, Sum: "a"}, {Applied: 1, Sum: "a"}},
+		"different log indexes":   {{Applied: 1, Sum: "a"}, {Applied: 2, Sum: "b"}},
+	} {
+		var out strings.Builder
+		printVerification(&out, &server.Verification{Replicas: replicas})
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("got %q, want %q", out.String(), want)
+		}
+	}
+}
+
+func TestStatusReportsLeaderlessPartitionsAsUnavailable(t *testing.T) {
+	got := redundancy([]server.PartitionView{{Leader: "a"}, {}, {}})
+	if want := "2 partitions are unavailable"; !strings.Contains(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
