@@ -152,7 +152,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), store.Close())
 	}
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
-	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic} {
+	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages} {
 		n.work.Go(func() { job(n.workCtx) })
 	}
 	if n.archiver != nil {

@@ -56,3 +56,12 @@ func TestSpareNodeTakesOverSystemVote(t *testing.T) {
 		return c.replica(spare, entity.System).Role != "nonvoter" && c.failureTolerance(spare, entity.System) == 1
 	})
 }
+
+func TestLossOfQuorumIsLogged(t *testing.T) {
+	t.Parallel()
+	c, watched, _ := startWatched(t, 3)
+	c.stop(1)
+	c.stop(2)
+	watched[0].waitForLog(t, "node is unreachable")
+	watched[0].waitForLog(t, "partitions have no reachable leader")
+}
