@@ -2,12 +2,15 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
 
 // raftLogger adapts the hashicorp/raft logger to slog. It lowers the log levels, because the
@@ -28,7 +31,12 @@ func (r *raftLogger) emit(level slog.Level, msg string, args []any) {
 // severity returns the log level for an error message from the Raft library. Connection failures
 // are logged at the Debug level, because they need no operator action, are visible in the metrics
 // and are repeated on every heartbeat.
-func severity(msg string) slog.Level {
+func severity(msg string, args []any) slog.Level {
+	// A leader sends a snapshot instead of a truncated entry. If the state machine needs the entry,
+	// the library panics.
+	if msg == "failed to get log" && slices.ContainsFunc(args, isLogNotFound) {
+		return slog.LevelDebug
+	}
 	for _, prefix := range []string{
 		"failed to make requestVote RPC", "failed to make requestPreVote RPC", "failed to heartbeat to", "failed to appendEntries to",
 		"failed to pipeline appendEntries", "failed to start pipeline replication", "failed to accept connection",
@@ -40,6 +48,11 @@ func severity(msg string) slog.Level {
 		}
 	}
 	return slog.LevelError
+}
+
+func isLogNotFound(arg any) bool {
+	err, ok := arg.(error)
+	return ok && errors.Is(err, raft.ErrLogNotFound)
 }
 
 func (r *raftLogger) Log(level hclog.Level, msg string, args ...any) {
@@ -57,7 +70,7 @@ func (r *raftLogger) Trace(string, ...any)          {}
 func (r *raftLogger) Debug(msg string, args ...any) { r.emit(slog.LevelDebug, msg, args) }
 func (r *raftLogger) Info(msg string, args ...any)  { r.emit(slog.LevelDebug, msg, args) }
 func (r *raftLogger) Warn(msg string, args ...any)  { r.emit(slog.LevelDebug, msg, args) }
-func (r *raftLogger) Error(msg string, args ...any) { r.emit(severity(msg), msg, args) }
+func (r *raftLogger) Error(msg string, args ...any) { r.emit(severity(msg, args), msg, args) }
 func (r *raftLogger) IsError() bool                 { return true }
 func (r *raftLogger) With(args ...any) hclog.Logger {
 	return &raftLogger{r.Logger, r.log.With(args...)}
