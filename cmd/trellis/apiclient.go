@@ -30,7 +30,8 @@ type apiClient struct {
 	// password is the superuser's password from the local node's configuration or data directory.
 	password string
 	// allowTokenAuth permits authentication with TRELLIS_TOKEN, or with TRELLIS_CLIENT_ID and
-	// TRELLIS_CLIENT_SECRET, instead of the superuser's password.
+	// TRELLIS_CLIENT_SECRET, instead of the superuser's password. If it is false, TRELLIS_TOKEN is
+	// used only without a password, because it usually belongs to another administrator.
 	allowTokenAuth bool
 	// contentType is the media type of request bodies. If it is empty, bodies are sent as JSON
 	// Lines.
@@ -118,7 +119,7 @@ func (o *apiClient) authorize(req *http.Request) error {
 	switch {
 	case o.userToken != "":
 		req.Header.Set("Authorization", "Bearer "+o.userToken)
-	case o.allowTokenAuth && token != "":
+	case token != "" && (o.allowTokenAuth || password == ""):
 		req.Header.Set("Authorization", "Bearer "+token)
 	case o.allowTokenAuth && id != "":
 		req.SetBasicAuth(id, os.Getenv(envPrefix+"CLIENT_SECRET"))
@@ -132,7 +133,7 @@ func (o *apiClient) authorize(req *http.Request) error {
 	case o.allowTokenAuth:
 		return errors.New("missing credentials: set TRELLIS_TOKEN, or TRELLIS_CLIENT_ID and TRELLIS_CLIENT_SECRET, or TRELLIS_SUPERUSER_PASSWORD")
 	default:
-		return errors.New("missing credentials: set TRELLIS_SUPERUSER_PASSWORD (a generated password is stored in DATA-DIR/superuser-password)")
+		return errors.New("missing credentials: set TRELLIS_SUPERUSER_PASSWORD (a generated password is stored in DATA-DIR/superuser-password), or set TRELLIS_TOKEN to an access token of the superuser")
 	}
 	return nil
 }

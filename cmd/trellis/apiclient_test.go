@@ -50,16 +50,23 @@ func TestImportRetriesTemporaryErrors(t *testing.T) {
 }
 
 // TestCommandsRequireCredentials verifies that missing credentials are reported without retries,
-// and that TRELLIS_TOKEN is used only by commands that an application administrator may run.
+// and that TRELLIS_TOKEN is used by the superuser's commands only if there is no password.
 func TestCommandsRequireCredentials(t *testing.T) {
 	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", "")
 	im := &importCommand{transferClient: transferClient{apiClient: apiClient{url: "http://127.0.0.1:1", allowTokenAuth: true}}, stderr: t.Output()}
 	if err := im.post(t.Context(), "/", nil, nil); err == nil || !strings.Contains(err.Error(), "set TRELLIS_TOKEN") {
 		t.Errorf("import without credentials: %v", err)
 	}
-	t.Setenv("TRELLIS_TOKEN", "secret")
 	o := &apiClient{url: "http://127.0.0.1:1"}
 	if err := o.do(t.Context(), http.MethodGet, "/", nil); err == nil || !strings.Contains(err.Error(), "set TRELLIS_SUPERUSER_PASSWORD") {
-		t.Errorf("superuser request with only a token: %v", err)
+		t.Errorf("superuser request without credentials: %v", err)
+	}
+	t.Setenv("TRELLIS_TOKEN", "secret")
+	for password, want := range map[string]string{"": "Bearer secret", "password": "Basic "} {
+		o.password = password
+		req := &http.Request{Header: http.Header{}}
+		if err := o.authorize(req); err != nil || !strings.HasPrefix(req.Header.Get("Authorization"), want) {
+			t.Errorf("password %q: got %v and error %v, want %q", password, req.Header, err, want)
+		}
 	}
 }
