@@ -65,7 +65,7 @@ func recoverNode(ctx context.Context, dir, accept string, recreate bool, out io.
 		return err
 	}
 	printOrphans(out, r.Orphans)
-	fmt.Fprintf(out, "\nRecovery complete: node %s is now a single-node cluster. To start it, run: trellis serve --data-dir %s\n", r.Node, dir)
+	fmt.Fprintf(out, "\nRecovery complete: node %s is now a single-node cluster. Start it with its previous settings, including cluster-secret and secret-key-file: trellis serve --data-dir %s\n", r.Node, dir)
 	return nil
 }
 

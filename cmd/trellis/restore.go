@@ -120,7 +120,7 @@ func printRestored(out io.Writer, result *recovery.Restored, dir string) {
 	printOrphans(out, result.Orphans)
 	fmt.Fprintf(out, `The new cluster ID is %s, and the node ID is %s.
 To start the node, run: trellis serve --data-dir %s
-The node needs the original cluster's secret-key-file, or its cluster-secret if it had no key file, to decrypt stored client secrets and PINs.
+The node needs the original cluster's secret-key-file, or its cluster-secret if it had no key file, to decrypt stored secrets, such as second factors and the secrets of functions.
 `, result.Cluster, result.Node, dir)
 	fmt.Fprint(out, pausedNotice)
 }
