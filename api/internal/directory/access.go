@@ -58,7 +58,12 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 	if err := d.Initialize(ctx, app, number); err != nil {
 		return auth.Access{}, err
 	}
-	if access.Everything() || (p.Kind == auth.AppUser && p.App != app.ID) {
+	if p.Kind == auth.AppUser && p.App != app.ID {
+		// Empty permissions are not enough, because users need none to read their own account, and
+		// another tenant can create a user with any UUID.
+		return auth.Access{}, access.DenialError()
+	}
+	if access.Everything() {
 		return access, nil
 	}
 	version, err := d.cluster.Version(ctx, number)

@@ -366,7 +366,7 @@ func TestAccess(t *testing.T) {
 	// A user's token is rejected by another application, even if that application allows guests.
 	r.App = "/acme/sandbox"
 	ana.Fails("GET", "/items", "", 401, "unauthorized")
-	ana.Fails("GET", "/users/me", "", 404, "service_resource_not_found")
+	ana.Fails("GET", "/users/me", "", 401, "unauthorized")
 	// An administrator of another organization has no access.
 	if a, err := r.Do("POST", "/management/orgs", "", `{"organization":"evil","username":"eve","name":"Eve","email":"eve@example.test","password":"eve-secret"}`); err != nil || a.Status != 200 {
 		t.Fatalf("%v %s", err, a.Body)

@@ -74,9 +74,6 @@ func (s *Service) PreferLeader(ctx context.Context, app *wire.Application, segme
 
 // serve calls the function that a request names.
 func (s *Service) serve(req *wire.Request) (*wire.Response, error) {
-	if p := req.Principal; p.Kind == auth.AppUser && p.App != req.App.ID {
-		req.Principal, req.Access, req.Deferred = auth.Guest(), auth.Access{}, fault.New(fault.Unauthorized, "the access token belongs to another application")
-	}
 	var d *deployed
 	err := cluster.Read(req.Context(), s.parts.Cluster, req.App.Number, func(v *storage.View) (err error) {
 		d, err = s.programs.get(v, req.App)

@@ -58,8 +58,8 @@ func sameUnlessSuperuser(s, super string) []string {
 // forgedURL is the response to a file URL with an invalid signature.
 const forgedURL = "403 forbidden_service_operation"
 
-func data(guest, user, foreign string) []string {
-	return []string{guest, user, yes, yes, yes, no, yes, no, no, foreign, revoked}
+func data(guest, user string) []string {
+	return []string{guest, user, yes, yes, yes, no, yes, no, no, no, revoked}
 }
 
 // providerSignIn returns the expected response for each kind of caller when a request to sign in
@@ -137,7 +137,7 @@ func matrix(w *world) []row {
 		{"DELETE", "/management/orgs/acme/apps/shop/keys/" + unknownID, nil, members(notFound)},
 		{"GET", "/management/users/acmeowner/sessions", nil, self(yes)},
 		{"DELETE", "/management/users/acmeowner/sessions/" + unknownID, nil, self(notFound)},
-		{"GET", "/acme/shop/users/lee/_sessions", nil, data(no, yes, no)},
+		{"GET", "/acme/shop/users/lee/_sessions", nil, data(no, yes)},
 		{"DELETE", "/acme/shop/users/lee/_sessions/" + unknownID, nil, []string{no, notFound, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"GET", "/management/orgs/acme/nope", nil, anyCaller(nowhere)},
 
@@ -333,7 +333,7 @@ func matrix(w *world) []row {
 		{"GET", "/client.tgz", nil, open(yes)},
 		{"GET", "/client.d.ts", nil, open(yes)},
 
-		{"GET", "/acme/shop/openapi.json", nil, data(yes, yes, yes)},
+		{"GET", "/acme/shop/openapi.json", nil, data(yes, yes)},
 		{"GET", "/acme/shop/token", nil, renewal},
 		{"POST", "/acme/shop/token", json, renewal},
 		{"GET", "/acme/shop/authorize", nil, anyCaller("400")},
@@ -344,12 +344,12 @@ func matrix(w *world) []row {
 		{"POST", "/acme/shop/auth/Facebook", json, providerSignIn(no)},
 		{"GET", "/acme/sandbox/auth/facebook", nil, []string{social, no, no, social, social, no, social, no, no, no, revoked}},
 		{"GET", "/acme/shop/auth/nobody", nil, []string{no, nowhere, nowhere, nowhere, nowhere, no, nowhere, no, no, no, revoked}},
-		{"GET", "/acme/shop/export", nil, data(no, no, no)},
-		{"GET", "/acme/shop/credentials", nil, data(no, no, no)},
-		{"POST", "/acme/shop/credentials", nil, data(no, no, no)},
+		{"GET", "/acme/shop/export", nil, data(no, no)},
+		{"GET", "/acme/shop/credentials", nil, data(no, no)},
+		{"POST", "/acme/shop/credentials", nil, data(no, no)},
 		{"GET", "/acme/sandbox/credentials", nil, []string{no, no, no, yes, yes, no, yes, no, no, no, revoked}},
-		{"GET", "/" + w.Acme.AppID + "/credentials", nil, data(no, no, no)},
-		{"GET", "/acme/shop/users/lee/token", nil, data(no, "403 unauthorized_client", "403 unauthorized_client")},
+		{"GET", "/" + w.Acme.AppID + "/credentials", nil, data(no, no)},
+		{"GET", "/acme/shop/users/lee/token", nil, data(no, "403 unauthorized_client")},
 		{"PUT", "/acme/shop/users/lee/revoketoken", nil, []string{no, arg, arg, arg, arg, no, arg, no, no, no, revoked}},
 		{"POST", "/acme/shop/users/lee/revoketoken", json, []string{no, arg, arg, arg, arg, no, arg, no, no, no, revoked}},
 		{"GET", "/acme/shop/users/resetpw", nil, anyCaller(yes)},
@@ -362,23 +362,23 @@ func matrix(w *world) []row {
 		{"GET", "/acme/shop/users/nobody/reactivate", nil, []string{yes, yes, missing, missing, missing, yes, missing, yes, yes, yes, revoked}},
 
 		{"GET", "/acme/shop/status", nil, anyCaller(yes)},
-		{"POST", "/acme/shop/things", json, data(no, yes, no)},
-		{"POST", "/acme/shop/_batch", object{"operations": []object{{"method": "POST", "path": "/things", "body": object{"a": 1}}}}, data(no, yes, no)},
+		{"POST", "/acme/shop/things", json, data(no, yes)},
+		{"POST", "/acme/shop/_batch", object{"operations": []object{{"method": "POST", "path": "/things", "body": object{"a": 1}}}}, data(no, yes)},
 		{"POST", "/acme/shop/_functions/missing", json, []string{no, no, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"GET", "/acme/shop/_functions/missing", nil, []string{no, no, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"PUT", "/acme/shop/_functions/missing", json, []string{no, no, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"DELETE", "/acme/shop/_functions/missing", nil, []string{no, no, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
-		{"GET", "/acme/shop/_changes?on=things", nil, data(no, yes, no)},
-		{"GET", "/acme/shop/things/_changes", nil, data(no, yes, no)},
+		{"GET", "/acme/shop/_changes?on=things", nil, data(no, yes)},
+		{"GET", "/acme/shop/things/_changes", nil, data(no, yes)},
 		{"GET", "/acme/shop/things/nope/_file", nil, []string{no, notFound, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
-		{"GET", "/acme/shop/things/nope/_file/a.jpg?signature=x", nil, []string{forgedURL, forgedURL, forgedURL, forgedURL, forgedURL, no, forgedURL, no, no, forgedURL, revoked}},
-		{"GET", "/acme/shop/things/_fileurls?entity=nope", nil, data(yes, yes, yes)}, // Each entity has its own result.
-		{"PUT", "/acme/shop/things/x", json, data(no, yes, no)},
+		{"GET", "/acme/shop/things/nope/_file/a.jpg?signature=x", nil, []string{forgedURL, forgedURL, forgedURL, forgedURL, forgedURL, no, forgedURL, no, no, no, revoked}},
+		{"GET", "/acme/shop/things/_fileurls?entity=nope", nil, data(yes, yes)}, // Each entity has its own result.
+		{"PUT", "/acme/shop/things/x", json, data(no, yes)},
 		{"DELETE", "/acme/shop/things/nope", nil, []string{no, missing, missing, missing, missing, no, missing, no, no, no, revoked}},
-		{"GET", "/acme/shop/users", nil, data(no, yes, no)},
-		{"GET", "/acme/shop", nil, data(no, yes, no)},
+		{"GET", "/acme/shop/users", nil, data(no, yes)},
+		{"GET", "/acme/shop", nil, data(no, yes)},
 		{"GET", "/acme/sandbox/users", nil, []string{yes, no, no, yes, yes, no, yes, no, no, no, revoked}},
-		{"GET", "/" + w.Acme.ID + "/" + w.Acme.AppID + "/users", nil, data(no, yes, no)},
+		{"GET", "/" + w.Acme.ID + "/" + w.Acme.AppID + "/users", nil, data(no, yes)},
 		{"GET", "/acme/nope/users", nil, anyCaller("404 organization_application_not_found")},
 		{"GET", "/nope/shop/users", nil, anyCaller("404 organization_application_not_found")},
 		{"GET", "/00000000-0000-0000-0000-000000000001/users", nil, super(off)},
