@@ -25,3 +25,14 @@ func TestUserOfAnotherApplicationWithTheSameUUIDIsRejected(t *testing.T) {
 	probe := object{"method": "GET", "path": "/users/me", "if": "username = 'lee'"}
 	w.Rejected("401 unauthorized", call{Method: "POST", Path: "/acme/shop/_batch", Token: token, Body: object{"operations": []object{probe}}})
 }
+
+func TestUserWithTheUUIDOfAnAdministratorIsAuditedAsAnOutsider(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorldWith(t, apitest.Options{Direct: true}) // An audit log read includes only the queued events of its own node.
+	const admin = "/management/users/acmeowner"
+	token := impostorToken(w, w.OK(call{Path: admin, Token: w.Acme.Owner}).Str("data", "uuid"))
+	w.Rejected("400 illegal_argument", call{Method: "PUT", Path: admin + "/password", Token: token, Body: object{}})
+	if a := w.OK(call{Path: "/management/orgs/acme/audit?actor=impostor", Token: w.Acme.Owner}); a.Str("data", 0, "action") != "" {
+		t.Errorf("the invalid request of an outsider was recorded: %s", a.Text)
+	}
+}

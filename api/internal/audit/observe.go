@@ -53,7 +53,7 @@ func (l *Log) Observe(req *wire.Request, err error) {
 	if e.account.IsZero() {
 		manages = manages || p.Manages(e.Organization) || req.Access.Everything()
 	} else {
-		manages = manages || p.ID == e.account
+		manages = manages || p.IsAdmin() && p.ID == e.account // A user can have any UUID.
 	}
 	// Any client may be able to call a function, so its requests count as those of users.
 	manages = manages && req.ActionOf.IsZero()
