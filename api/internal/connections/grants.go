@@ -2,6 +2,8 @@ package connections
 
 import (
 	"cmp"
+	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/entities"
@@ -10,6 +12,8 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Callers other than administrators can grant only the permissions that they hold themselves. This
@@ -92,11 +96,23 @@ func authorizeBothDirections(c *entities.Call, v *storage.View, op auth.Op, o *O
 // roles.
 func authorizeGrant(c *entities.Call, v *storage.View, grantor *Owner, self bool) error {
 	grantorIDs := []entity.ID{grantor.id}
+	var roleNames []string
 	if grantor.typ.Grantee == schema.Group {
-		err := EachRole(c, v, grantor, func(role *entity.Entity) { grantorIDs = append(grantorIDs, role.ID) })
+		err := EachRole(c, v, grantor, func(role *entity.Entity) {
+			grantorIDs, roleNames = append(grantorIDs, role.ID), append(roleNames, roleName(role.JSON))
+		})
 		if err != nil {
 			return err
 		}
+	} else {
+		role, _, err := storage.ReadEntity(v, c.Req.App.Number, grantor.end.Collection, grantor.end.Seq)
+		if err != nil {
+			return err
+		}
+		roleNames = append(roleNames, roleName(role.JSON))
+	}
+	if err := checkFunctionRoles(c, v, roleNames); err != nil {
+		return err
 	}
 	for _, id := range grantorIDs {
 		granted, err := storage.Grants(v, c.Req.App.Number, id)
@@ -109,6 +125,34 @@ func authorizeGrant(c *entities.Call, v *storage.View, grantor *Owner, self bool
 				return cmp.Or(c.Req.Access.Err(), error(fault.New(fault.Unauthorized, "caller must hold all permissions of %s in order to grant them", grantor.path)))
 			}
 		}
+	}
+	return nil
+}
+
+func roleName(properties []byte) string {
+	name, _ := jsontext.FindText(properties, "name")
+	return name
+}
+
+// checkFunctionRoles returns an Unauthorized error if a deployed function allows one of the named
+// roles. Only administrators may assign such a role, because no path permission includes the right
+// to call a function.
+func checkFunctionRoles(c *entities.Call, v *storage.View, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	manifest, err := storage.ReadManifest(v, c.Req.App.Number)
+	if err != nil {
+		return err
+	}
+	allowed := map[string]bool{}
+	for i := range manifest.Functions {
+		for _, name := range manifest.Functions[i].Roles {
+			allowed[keys.Fold(strings.TrimSpace(name))] = true
+		}
+	}
+	if slices.ContainsFunc(names, func(name string) bool { return allowed[keys.Fold(strings.TrimSpace(name))] }) {
+		return fault.New(fault.Unauthorized, "only administrators may assign a role that a function allows, or a group that has such a role")
 	}
 	return nil
 }

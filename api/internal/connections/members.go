@@ -143,6 +143,12 @@ func joinNew(c *entities.Call, o *Owner, r *relation) (*wire.Response, error) {
 
 // joinCreated creates an entity and its membership atomically.
 func joinCreated(c *entities.Call, o *Owner, r *relation, create *command.NewEntity) (*wire.Response, error) {
+	if r.typ.Grantee == schema.Role && needsGrantCheck(c, o, r) { // A function can allow a role that does not exist yet.
+		err := c.ReadLatest(func(v *storage.View) error { return checkFunctionRoles(c, v, []string{roleName(create.JSON)}) })
+		if err != nil {
+			return nil, err
+		}
+	}
 	if r.direction == keys.Outbound {
 		return proposeOutbound(c, o, r, command.Connect{Rules: r.typ.Rules(), Create: create})
 	}

@@ -69,9 +69,18 @@ func TestAccess(t *testing.T) {
 		s.Rejected(denied, c)
 	}
 	s.Rejected("404 entity_not_found", call(s.admin, "none", ""))
+	// The user has the permission /**, which must not be enough to obtain the role.
+	post := func(path, body string) apitest.Call {
+		return apitest.Call{Method: "POST", Path: "/acme/shop" + path, Token: s.user, Body: body}
+	}
+	s.Rejected(denied, post("/users/me/roles", `{"name":" Staff "}`))
+	s.OK(post("/users/me/roles", `{"name":"fans"}`))
 	s.rest("POST", "/roles", `{"name":"staff"}`)
 	s.rest("POST", "/groups", `{"path":"crew"}`)
 	s.rest("POST", "/groups/crew/roles/staff", nil)
+	for _, path := range []string{"/users/me/roles/staff", "/roles/staff/users/me", "/users/me/rolenames", "/roles/staff/users", "/groups/crew/users/me", "/groups/crew/roles/staff"} {
+		s.Rejected(denied, post(path, `{"name":"staff","username":"new"}`))
+	}
 	s.rest("POST", "/groups/crew/users/lee", nil)
 	s.OK(call(s.user, "staff", ""))
 
