@@ -165,7 +165,9 @@ func respondWithReadable(c *entities.Call, o *Owner, r *relation, items []entity
 		if err != nil {
 			return false, err
 		}
-		if !open && !c.MayGet(typ, &row.Entity) {
+		// A retry reads the current version of entities that an earlier attempt has unlinked, and
+		// the path no longer grants access to them.
+		if (!open || c.IsResumed()) && !c.MayGet(typ, &row.Entity) {
 			return false, c.Req.Access.Err()
 		}
 		return c.ForType(typ).CanSee(v, row.Collection, &row.Entity)

@@ -599,3 +599,16 @@ func TestChangingSearchedTextKeepsCompositeEntries(t *testing.T) {
 		r.CheckConsistency()
 	}
 }
+
+func TestRetryDoesNotRevealATeamToAFormerMember(t *testing.T) {
+	app := newModeledApp(apitest.NewRest(t), "retry", trackerConfig)
+	team, bo := uuidOf(app.Rest, "POST", "/_teams", `{"name":"Acme"}`), app.signUp("bo")
+	app.join(team, bo, "member")
+	for range 2 {
+		status, _, body := bo.Exchange("DELETE", bo.App+"/users/me/groups?ql=select+*", "", "Authorization", "Bearer "+bo.Token, "Idempotency-Key", "leave")
+		if status != 200 || strings.Contains(body, "s3cr3t") {
+			t.Fatalf("got %d %s", status, body)
+		}
+		app.OK("PUT", "/_teams/"+team, `{"name":"s3cr3t"}`)
+	}
+}
