@@ -205,12 +205,18 @@ func (c *Call) confirmVerifiedAddress(a *directory.Account, address string) erro
 // markVerified returns the command with which an administrator marks an account's email address as
 // verified.
 func markVerified(a *directory.Account, email string) (command.Op, error) {
+	address, err := verifiedAddress(email)
+	return setSecret(a.App, a.ID, address), err
+}
+
+// verifiedAddress returns the credential for an address that an administrator marks as verified.
+func verifiedAddress(email string) (command.Credential, error) {
 	to, ok := deliveryAddress(email)
 	if !ok {
-		return nil, bad("cannot mark the email address as verified: the account has no valid email address")
+		return to, bad("cannot mark the email address as verified: the account has no valid email address")
 	}
 	to.Kind = entity.CredentialVerifiedEmail
-	return setSecret(a.App, a.ID, to), nil
+	return to, nil
 }
 
 // passwordLink is a validated email link for resetting a password or for verifying an email

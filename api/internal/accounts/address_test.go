@@ -85,7 +85,7 @@ func TestEmailVerification(t *testing.T) {
 	}
 	// A change of address takes effect immediately if the user had no address, or if an
 	// administrator replaces an unverified one.
-	w.OK(call{Method: "POST", Path: users, Token: w.Acme.Owner, Body: object{"username": "bo", "password": "pw4bo", "proven": true}})
+	w.OK(call{Method: "POST", Path: users, Token: w.Acme.Owner, Body: object{"username": "bo", "password": "pw4bo"}})
 	w.OK(call{Method: "PUT", Path: users + "/me", Token: w.UserToken("acme/shop", "bo", "pw4bo"), Body: object{"email": "bo@example.org"}})
 	reset(w, users, "bo", "user-password-reset", "bo@example.org")
 	w.OK(call{Method: "PUT", Path: users + "/bo", Token: w.Acme.Owner, Body: object{"email": "bo2@example.org"}})
@@ -123,4 +123,28 @@ func TestOwnerCanRemoveAddressFromOtherAccount(t *testing.T) {
 	}
 	// Password reset still works after the address has been removed.
 	reset(w, admins, me(w, eve), "admin-password-reset", "eve@example.org")
+}
+
+func TestAdministratorCreatesUserWithVerifiedAddress(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	const users = "/acme/shop/users"
+	create := func(token, name string, confirmed, activated bool) {
+		t.Helper()
+		a := w.OK(call{Method: "POST", Path: users, Token: token, Body: object{"username": name, "email": name + "@example.org", "proven": true}})
+		isConfirmed, _ := a.Get("entities", 0, "confirmed").(bool)
+		if isConfirmed != confirmed || a.Get("entities", 0, "activated") != activated || strings.Contains(a.Text, "proven") {
+			t.Fatalf("got %s, want confirmed=%t and activated=%t", a.Text, confirmed, activated)
+		}
+	}
+	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"registration_requires_email_confirmation": true}})
+	create("", "eve", false, false)
+	create(w.Acme.Owner, "ana", true, true)
+	// Only a verified address keeps receiving emails after an administrator replaces it.
+	w.OK(call{Method: "PUT", Path: users + "/ana", Token: w.Acme.Owner, Body: object{"email": "new@example.org"}})
+	reset(w, users, "ana", "user-password-reset", "ana@example.org")
+
+	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"registration_requires_admin_approval": true}})
+	create(w.Acme.Owner, "bo", true, false)
+	w.Rejected("400 illegal_argument", call{Method: "POST", Path: users, Token: w.Acme.Owner, Body: object{"username": "cy", "proven": true}})
 }

@@ -3,6 +3,7 @@ package accounts
 import (
 	"crypto/md5" // #nosec G501 -- the name of a picture, not a secret
 	"encoding/hex"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -135,8 +136,10 @@ func (s *Accounts) newUser(c *entities.Call, doc *document.Document, item *comma
 		return err
 	}
 	stripStatusProperties(c, doc)
-	doc.Remove("proven")
-	doc.Set("activated", []byte(`"activated"`), strconv.AppendBool(nil, s.activatesImmediately(t)))
+	if err := verifyNewAddress(c, doc, item, email); err != nil {
+		return err
+	}
+	doc.Set("activated", []byte(`"activated"`), strconv.AppendBool(nil, s.startsActivated(t, item)))
 	if !sent || doc.Has("picture") {
 		return nil
 	}
@@ -145,6 +148,34 @@ func (s *Accounts) newUser(c *entities.Call, doc *document.Document, item *comma
 		doc.SetString("picture", gravatar(email))
 	}
 	return err
+}
+
+// verifyNewAddress marks the email address of a new user as verified if an administrator sends
+// "proven": true. The property itself is never stored.
+func verifyNewAddress(c *entities.Call, doc *document.Document, item *command.NewEntity, email string) error {
+	verifies := c.Req.Access.Everything() && string(doc.Value("proven")) == "true"
+	doc.Remove("proven")
+	if !verifies {
+		return nil
+	}
+	address, err := verifiedAddress(email)
+	if err != nil {
+		return err
+	}
+	item.Credentials = append(item.Credentials, address)
+	doc.SetAs("confirmed", []byte("true"))
+	auditUserUpdate(c.Req, "proven")
+	return nil
+}
+
+func hasVerifiedAddress(user *command.NewEntity) bool {
+	return slices.ContainsFunc(user.Credentials, func(c command.Credential) bool { return c.Kind == entity.CredentialVerifiedEmail })
+}
+
+// startsActivated reports whether a new user can sign in immediately. A verified address replaces
+// the confirmation, but not the approval.
+func (s *Accounts) startsActivated(t signUpRules, user *command.NewEntity) bool {
+	return s.activatesImmediately(t) || !t.approve && hasVerifiedAddress(user)
 }
 
 // limitedKeyError rejects a change through which the holder of a limited API key could sign in as a
@@ -184,9 +215,10 @@ func (s *Accounts) needsActivation(c *entities.Call) (bool, error) {
 // emails do not count toward the rate limits.
 func (s *Accounts) activationCommands(c *entities.Call, create *command.NewEntity) (ops []command.Op, undo func(), err error) {
 	t, err := s.signUpRulesOf(c.Req)
-	if err != nil || s.activatesImmediately(t) {
+	if err != nil || s.startsActivated(t, create) {
 		return nil, nil, err
 	}
+	t.confirm = t.confirm && !hasVerifiedAddress(create)
 	// The user has not been stored yet and so has no sequence number. Leave the entity's Seq field
 	// unset.
 	a, err := directory.AccountOf(entity.Entity{ID: create.ID, Created: create.Created, JSON: create.JSON}, c.Req.App.Number)
