@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -139,13 +140,16 @@ func (c *Call) checkGuestMay(path []string, ops ...auth.Op) error {
 	return fault.New(fault.ForbiddenOperation, "application does not allow guests to sign up with this method")
 }
 
-// checkCreateRule returns an error unless the create rule of the users collection would let a guest
-// create the user that results from applying patch to a.
+// checkCreateRule returns an error unless the create rule and the property protection of the users
+// collection would let a guest create the user that results from applying patch to a.
 func (c *Call) checkCreateRule(a *directory.Account, patch directory.Fields) error {
 	var tree string
 	err := cluster.Read(c.Req.Context(), c.cluster, a.App, func(v *storage.View) error {
 		settings, _, err := storage.SettingsByName(v, a.App, users.rules.Collection)
 		tree = strings.Clone(settings.Rules[entity.RuleCreate].Tree)
+		if err == nil {
+			_, err = model.Compile(&settings).CheckCreate(nil, patch.JSON())
+		}
 		return err
 	})
 	if err != nil || tree == "" {

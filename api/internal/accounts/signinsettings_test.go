@@ -58,3 +58,12 @@ func TestPasswordResetOfUserIsAuditedWithItsTarget(t *testing.T) {
 		t.Errorf("got %s", a.Text)
 	}
 }
+
+func TestUpgradeCannotSetReadOnlyProperties(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"sign_in_settings": object{"anonymous": true}}})
+	w.OK(call{Method: "PUT", Path: "/acme/shop/users/_settings", Token: w.Acme.Owner, Body: object{"readOnly": []string{"email"}}})
+	token := w.OK(call{Method: "POST", Path: "/acme/shop/token", Body: object{"grant_type": "anonymous"}}).Str("access_token")
+	w.Rejected("401 unauthorized", call{Method: "POST", Path: "/acme/shop/users/me/_upgrade", Token: token, Body: object{"email": "eve@example.org", "password": "pw4eve"}})
+}
