@@ -67,3 +67,15 @@ func TestUpgradeCannotSetReadOnlyProperties(t *testing.T) {
 	token := w.OK(call{Method: "POST", Path: "/acme/shop/token", Body: object{"grant_type": "anonymous"}}).Str("access_token")
 	w.Rejected("401 unauthorized", call{Method: "POST", Path: "/acme/shop/users/me/_upgrade", Token: token, Body: object{"email": "eve@example.org", "password": "pw4eve"}})
 }
+
+func TestProviderChangesAreAuditedWithTheProviderName(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorldWith(t, apitest.Options{Direct: true}) // An audit log read includes only the queued events of its own node.
+	const path = "/management/orgs/acme/apps/shop/sia-provider?provider_key=facebook"
+	w.OK(call{Method: "POST", Path: path, Token: w.Acme.Owner, Body: object{"client_id": "1", "client_secret": "s3cr3t"}})
+	w.OK(call{Method: "DELETE", Path: path, Token: w.Acme.Owner})
+	a := w.OK(call{Path: "/management/orgs/acme/audit?action=provider", Token: w.Acme.Owner})
+	if strings.Join(a.Each("data", "detail"), " ") != "facebook facebook" || strings.Contains(a.Text, "s3cr3t") {
+		t.Errorf("got %s", a.Text)
+	}
+}

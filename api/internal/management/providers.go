@@ -51,6 +51,7 @@ func (c *call) setProvider() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.Req.Audit.Detail = name
 	return wire.Management("post signin provider configuration").Field("status", "ok").Field("data", map[string]*accounts.Provider{name: parsed}), nil
 }
 
@@ -102,6 +103,7 @@ func (c *call) removeProvider() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.Req.Audit.Detail = name
 	return wire.Management("delete signin provider configuration").Field("status", "ok"), nil
 }
 
