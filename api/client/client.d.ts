@@ -660,6 +660,13 @@ declare class Collection<T extends object = Properties> extends Query<T> {
     connected<To extends object = Properties>(id: Id, verb: string): Query<To>;
     /** Returns a query for the sources of an entity's incoming `verb` connections. */
     connecting<From extends object = Properties>(id: Id, verb: string): Query<From>;
+    /**
+     * Creates an entity together with its file. If the server rejects the properties or the file, it
+     * stores neither.
+     */
+    createWithFile(properties: New<T>, file: Blob | Uint8Array, options?: RequestOptions & {
+        onProgress?: (progress: Progress) => void;
+    }): Promise<Entity<T>>;
     /** Uploads an entity's file, replacing any previous file. Creates the entity if necessary. */
     upload(id: Id, file: Blob | Uint8Array, options?: RequestOptions & {
         onProgress?: (progress: Progress) => void;

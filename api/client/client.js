@@ -902,26 +902,18 @@ var Collection = class extends Query {
   connecting(id, verb) {
     return new Query(this.app, `${this.entityPath(id)}/connecting/${encodeSegment(verb)}`);
   }
+  /**
+   * Creates an entity together with its file. If the server rejects the properties or the file, it
+   * stores neither.
+   */
+  async createWithFile(properties, file, options = {}) {
+    const message = { ...options, ...fileForm(file, entityBody(properties)), needsStrict: true };
+    return (await this.app.send("POST", this.path + "?strict=true", message)).entities[0];
+  }
   /** Uploads an entity's file, replacing any previous file. Creates the entity if necessary. */
   async upload(id, file, options = {}) {
-    if (!(file instanceof Blob || ArrayBuffer.isView(file)))
-      throw new TypeError("Invalid file: must be a Blob, a File or a Uint8Array");
-    const boundary = randomHex();
-    const filename = (file.name || "").replace(/["\r\n\\]/g, "_");
-    const type = file.type || "application/octet-stream";
-    const body = new Blob([
-      `--${boundary}\r
-Content-Disposition: form-data; name="file"; filename="${filename}"\r
-Content-Type: ${type}\r
-\r
-`,
-      file,
-      `\r
---${boundary}--\r
-`
-    ]);
-    const headers = { "Content-Type": "multipart/form-data; boundary=" + boundary };
-    const entity = (await this.app.send("PUT", this.entityPath(id), { ...options, body, headers })).entities[0];
+    const message = { ...options, ...fileForm(file) };
+    const [entity] = (await this.app.send("PUT", this.entityPath(id), message)).entities;
     const uploadError = entity["file-metadata"]?.error;
     if (uploadError) throw new InvalidError("request_too_large", String(uploadError), 413);
     return entity;
@@ -990,6 +982,30 @@ Content-Type: ${type}\r
     return this.path + "/" + encodeSegment(name);
   }
 };
+function fileForm(file, properties) {
+  if (!(file instanceof Blob || ArrayBuffer.isView(file)))
+    throw new TypeError("Invalid file: must be a Blob, a File or a Uint8Array");
+  const boundary = randomHex();
+  const filename = (file.name || "").replace(/["\r\n\\]/g, "_");
+  const type = file.type || "application/octet-stream";
+  const part = `--${boundary}\r
+Content-Disposition: form-data; name=`;
+  const body = new Blob([
+    properties ? `${part}"properties"\r
+\r
+${JSON.stringify(properties)}\r
+` : "",
+    `${part}"file"; filename="${filename}"\r
+Content-Type: ${type}\r
+\r
+`,
+    file,
+    `\r
+--${boundary}--\r
+`
+  ]);
+  return { body, headers: { "Content-Type": "multipart/form-data; boundary=" + boundary } };
+}
 function fileQuery({ thumb, download: download2, ttl }) {
   return queryString(Object.entries({ thumb, download: download2 ? "true" : "", ttl }));
 }

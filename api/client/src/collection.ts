@@ -529,27 +529,27 @@ export class Collection<T extends object = Properties> extends Query<T> {
     return new Query<From>(this.app, `${this.entityPath(id)}/connecting/${encodeSegment(verb)}`)
   }
 
+  /**
+   * Creates an entity together with its file. If the server rejects the properties or the file, it
+   * stores neither.
+   */
+  async createWithFile(
+    properties: New<T>,
+    file: Blob | Uint8Array,
+    options: RequestOptions & { onProgress?: (progress: Progress) => void } = {},
+  ): Promise<Entity<T>> {
+    const message = { ...options, ...fileForm(file, entityBody(properties)), needsStrict: true }
+    return (await this.app.send('POST', this.path + '?strict=true', message)).entities[0]
+  }
+
   /** Uploads an entity's file, replacing any previous file. Creates the entity if necessary. */
   async upload(
     id: Id,
     file: Blob | Uint8Array,
     options: RequestOptions & { onProgress?: (progress: Progress) => void } = {},
   ): Promise<Entity<T>> {
-    if (!(file instanceof Blob || ArrayBuffer.isView(file)))
-      throw new TypeError('Invalid file: must be a Blob, a File or a Uint8Array')
-    // Use multipart encoding so that the server treats any content, including JSON, as a file.
-    // Build the body once so that every retry sends identical bytes.
-    const boundary = randomHex()
-    const filename = ((file as File).name || '').replace(/["\r\n\\]/g, '_')
-    const type = (file as Blob).type || 'application/octet-stream'
-    const body = new Blob([
-      `--${boundary}\r\nContent-Disposition: form-data; name="file"; filename="${filename}"\r\nContent-Type: ${type}\r\n\r\n`,
-      file as Blob,
-      `\r\n--${boundary}--\r\n`,
-    ])
-    const headers = { 'Content-Type': 'multipart/form-data; boundary=' + boundary }
-    const entity = (await this.app.send('PUT', this.entityPath(id), { ...options, body, headers }))
-      .entities[0]
+    const message = { ...options, ...fileForm(file) }
+    const [entity] = (await this.app.send('PUT', this.entityPath(id), message)).entities
     const uploadError = entity['file-metadata']?.error
     if (uploadError) throw new InvalidError('request_too_large', String(uploadError), 413)
     return entity
@@ -628,6 +628,26 @@ export class Collection<T extends object = Properties> extends Query<T> {
       throw new TypeError(`Invalid name "${name}": it is a path of the collection; use the UUID`)
     return this.path + '/' + encodeSegment(name)
   }
+}
+
+/**
+ * Encodes a multipart form, in which the server treats any content, including JSON, as a file.
+ * Unlike with `FormData`, every retry sends identical bytes.
+ */
+function fileForm(file: Blob | Uint8Array, properties?: Properties) {
+  if (!(file instanceof Blob || ArrayBuffer.isView(file)))
+    throw new TypeError('Invalid file: must be a Blob, a File or a Uint8Array')
+  const boundary = randomHex()
+  const filename = ((file as File).name || '').replace(/["\r\n\\]/g, '_')
+  const type = (file as Blob).type || 'application/octet-stream'
+  const part = `--${boundary}\r\nContent-Disposition: form-data; name=`
+  const body = new Blob([
+    properties ? `${part}"properties"\r\n\r\n${JSON.stringify(properties)}\r\n` : '',
+    `${part}"file"; filename="${filename}"\r\nContent-Type: ${type}\r\n\r\n`,
+    file as Blob,
+    `\r\n--${boundary}--\r\n`,
+  ])
+  return { body, headers: { 'Content-Type': 'multipart/form-data; boundary=' + boundary } }
 }
 
 function fileQuery({ thumb, download, ttl }: SignOptions): string {

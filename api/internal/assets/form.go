@@ -27,6 +27,7 @@ const filePart = "file"
 // Form is a parsed multipart form, excluding the content of its file.
 type Form struct {
 	Properties []FormProperty // properties in form order; if a name is repeated, the last value wins
+	Parts      int            // number of parts, including the file and any discarded parts
 	HasFile    bool
 	FileName   string // file name supplied by the client
 	FileType   string // media type declared by the client, without parameters
@@ -49,7 +50,7 @@ func ReadForm(src io.Reader, boundary string, consume func(content io.Reader) er
 	headerLimiter := &headerLimiter{src: src}
 	reader := multipart.NewReader(headerLimiter, boundary)
 	form, remaining := &Form{}, MaxFormProperties
-	for parts := 0; ; parts++ {
+	for ; ; form.Parts++ {
 		headerLimiter.setLimit(maxPartHeaderBytes)
 		part, err := reader.NextPart()
 		headerLimiter.removeLimit()
@@ -60,7 +61,7 @@ func ReadForm(src io.Reader, boundary string, consume func(content io.Reader) er
 			return form, nil
 		case err != nil:
 			return nil, headerLimiter.classifyError(err)
-		case parts == maxParts:
+		case form.Parts == maxParts:
 			return nil, fault.New(fault.IllegalArgument, "form must have at most %d parts", maxParts)
 		}
 		if err := form.read(part, &remaining, consume); err != nil {

@@ -26,12 +26,16 @@ const maxFileText = 32 << 10
 // fileText is the name of the entity property that contains the content of a small text file.
 const fileText = "file"
 
+// propertiesPart is the name of the part of a strict form that holds the properties as JSON.
+const propertiesPart = "properties"
+
 // receivedUpload is an upload whose request body has been read completely.
 type receivedUpload struct {
 	form      *Form
 	file      *File  // nil if the upload contains no file
 	mediaType string // media type of the file
 	name      string // sanitized file name; may be empty
+	strict    bool   // true if the request has strict=true
 }
 
 // Create implements entities.Blobs.
@@ -67,6 +71,9 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	if err := c.store.Admit(); err != nil {
 		return receivedUpload{}, err
 	}
+	if in.strict, err = c.Req.Strict(); err != nil {
+		return receivedUpload{}, err
+	}
 	ctx, spool := c.Req.StreamContext(), c.store.Spool()
 	take := func(src io.Reader) (err error) {
 		in.file, err = spool.Receive(ctx, src)
@@ -85,6 +92,9 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 	default:
 		err = take(up)
 	}
+	if err == nil && in.strict {
+		err = c.checkStrict(&in)
+	}
 	if err != nil {
 		return receivedUpload{}, errors.Join(err, in.file.Close())
 	}
@@ -99,6 +109,32 @@ func (c *call) receive(up *wire.Upload) (in receivedUpload, err error) {
 		in.mediaType = TypeOf(in.file.Head, declared, in.name)
 	}
 	return in, nil
+}
+
+// checkStrict rejects an upload of which any part would be discarded, and a form that does not
+// consist of a file and a JSON object.
+func (c *call) checkStrict(in *receivedUpload) error {
+	if in.file != nil && in.file.TooLarge {
+		return fault.New(fault.RequestTooLarge, "file exceeds the maximum size of %d bytes", c.store.Spool().FileBytes())
+	}
+	form := in.form
+	if form == nil {
+		return nil
+	}
+	if form.Parts != 2 || !form.HasFile || len(form.Properties) != 1 || form.Properties[0].Name != propertiesPart {
+		return fault.New(fault.IllegalArgument, "with strict=true, a form must consist of the part %q and the plain text part %q", filePart, propertiesPart)
+	}
+	text := in.propertiesJSON()
+	if jsontext.First(text) != '{' {
+		return fault.New(fault.IllegalArgument, "form part %q must be a JSON object", propertiesPart)
+	}
+	if err := c.Req.Compute(len(text), func() error { return wire.CheckJSON(text) }); err != nil {
+		return err
+	}
+	if _, found := jsontext.Find(text, fileText); found {
+		return fault.New(fault.IllegalArgument, "property %q must not be set in an upload, because it is reserved for the text of a file", fileText)
+	}
+	return nil
 }
 
 // formMeter is a reader that reserves request memory for the properties of a form as they are read.
@@ -138,6 +174,9 @@ func (m *formMeter) Read(p []byte) (int, error) {
 func (in *receivedUpload) digest() []byte {
 	h := sha256.New()
 	part := func(s string) { _, _ = fmt.Fprintf(h, "%d %s", len(s), s) } // hash.Write never returns an error.
+	if in.strict {                                                       // Version 0.1 interprets the form differently, so its result must not be replayed.
+		part("strict")
+	}
 	if in.form != nil {
 		for _, p := range in.form.Properties {
 			part(p.Name)
@@ -152,6 +191,9 @@ func (in *receivedUpload) digest() []byte {
 
 // propertiesJSON returns the properties of the form as a JSON object.
 func (in *receivedUpload) propertiesJSON() []byte {
+	if in.strict {
+		return []byte(in.form.Properties[0].Value)
+	}
 	dst := []byte{'{'}
 	for i, p := range in.form.Properties {
 		if i > 0 {
@@ -163,7 +205,7 @@ func (in *receivedUpload) propertiesJSON() []byte {
 }
 
 // appendFileProperties adds the file's metadata to a JSON object. For a small text file that was
-// uploaded in a form, it also adds the content.
+// uploaded in a form without strict=true, it also adds the content.
 func (in *receivedUpload) appendFileProperties(object []byte, now int64, create bool) ([]byte, error) {
 	if in.file == nil || in.file.TooLarge {
 		return object, nil
@@ -189,7 +231,7 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 	if in.form == nil {
 		return append(object, '}'), nil
 	}
-	if in.form.FileIsText && in.file.Size > 0 && in.file.Size <= maxFileText {
+	if !in.strict && in.form.FileIsText && in.file.Size > 0 && in.file.Size <= maxFileText {
 		text := make([]byte, in.file.Size)
 		if _, err := in.file.ReadAt(text, 0); err != nil && !errors.Is(err, io.EOF) {
 			return nil, fmt.Errorf("read spooled file: %w", err)

@@ -10,16 +10,7 @@ export function Attachments({ issue }: { issue: string }) {
   const { team, canEdit } = useTeam()
   const files = useLiveQuery(attachments.find`issue = ${issue} order by created`)
   const { run, error, busy } = useAction()
-
-  async function attach(file: File) {
-    const attachment = await attachments.create({ team: team.uuid, issue })
-    try {
-      await attachments.upload(attachment, file)
-    } catch (error) {
-      await attachments.delete(attachment)
-      throw error
-    }
-  }
+  const attach = (file: File) => attachments.createWithFile({ team: team.uuid, issue }, file)
 
   return (
     <section className="panel stack">
@@ -71,7 +62,7 @@ function Preview({ attachment }: { attachment: Entity<object> }) {
       <span className="thumbnail">
         {thumbnail.url ? <img src={thumbnail.url} alt="" /> : <FileText />}
       </span>
-      {file?.filename ?? 'Not uploaded yet'}
+      {file?.filename}
       <Alert error={original.error} />
     </a>
   )
