@@ -27,7 +27,7 @@ const buildPollInterval = 200 * time.Millisecond
 // configClient reads and changes the configuration of an application.
 type configClient struct {
 	transferClient
-	prune, yes bool
+	prune, yes, create bool
 }
 
 // configResult is the server's description of the effect of a configuration.
@@ -99,6 +99,7 @@ func newApply() *cobra.Command {
 	}
 	c.addAppFlags(cmd)
 	cmd.Flags().BoolVar(&c.prune, "prune", false, "drop the collections, roles, providers and webhooks that the file omits")
+	cmd.Flags().BoolVar(&c.create, "create", false, "create the application if it does not exist")
 	cmd.Flags().BoolVar(&c.yes, "yes", false, "apply destructive changes without asking")
 	return cmd
 }
@@ -135,13 +136,40 @@ func (c *configClient) put(ctx context.Context, file *configFile, parameter, eta
 	return result, file.locate(err)
 }
 
-// plan reads a configuration file and prints the changes that applying it would make.
-func (c *configClient) plan(cmd *cobra.Command, name string) (*configFile, *configResult, error) {
+func readConfigFile(name string) (*configFile, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	file, err := parseConfigFile(name, text, os.LookupEnv)
+	return parseConfigFile(name, text, os.LookupEnv)
+}
+
+// createApplication creates the application with the access mode of the named configuration file.
+func (c *configClient) createApplication(cmd *cobra.Command, name string) error {
+	file, err := readConfigFile(name)
+	if err != nil {
+		return err
+	}
+	var config struct{ Access string }
+	if json.Unmarshal(file.json, &config) != nil || config.Access == "" {
+		return fmt.Errorf("%s: access must be open or owner", name)
+	}
+	body, err := json.Marshal(map[string]string{"name": c.app, "access": config.Access})
+	if err != nil {
+		return err
+	}
+	client, path := c.apiClient, "/management/orgs/"+url.PathEscape(c.org)+"/apps"
+	client.contentType = "application/json"
+	if err := client.doWithTimeout(cmd.Context(), requestTimeout, http.MethodPost, path, bytes.NewReader(body), nil); err != nil {
+		return fmt.Errorf("create application: %w", err)
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "Created application %s/%s\n", c.org, c.app)
+	return nil
+}
+
+// plan reads a configuration file and prints the changes that applying it would make.
+func (c *configClient) plan(cmd *cobra.Command, name string) (*configFile, *configResult, error) {
+	file, err := readConfigFile(name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -176,6 +204,15 @@ func (r *configResult) print(stdout, stderr io.Writer) {
 func (c *configClient) apply(cmd *cobra.Command, name string) error {
 	// The version makes sure that the changes that are applied are the ones that were shown.
 	_, etag, err := c.fetch(cmd.Context())
+	var rejected *requestError
+	if errors.As(err, &rejected) && rejected.status == http.StatusNotFound {
+		if !c.create {
+			return fmt.Errorf("%w; check --org and --app, or use --create to create the application", err)
+		}
+		if err = c.createApplication(cmd, name); err == nil {
+			_, etag, err = c.fetch(cmd.Context())
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -57,6 +57,14 @@ collections:
 	if out, err := run(newApply(), config, "--yes"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
+	if _, err := run(newApply(), config, "--app", "fresh"); err == nil || !strings.Contains(err.Error(), "--create") {
+		t.Errorf("apply to a missing application: %v", err)
+	}
+	for _, creates := range []bool{true, false} {
+		if out, err := run(newApply(), config, "--app", "fresh", "--create"); err != nil || strings.Contains(out, "Created application") != creates {
+			t.Errorf("apply --create: %v\n%s", err, out)
+		}
+	}
 	pulled, err := run(newPull(), "")
 	if err != nil || !strings.Contains(pulled, "invitationUrl: https://app.example.org/join") {
 		t.Fatalf("pull: %v\n%s", err, pulled)

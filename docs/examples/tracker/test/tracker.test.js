@@ -62,7 +62,6 @@ async function deploy({ dir, nodes }) {
     email: 'dana@example.org',
     password,
   })
-  await management.createApplication('acme', { name: 'tracker', access: 'owner' })
 
   const env = {
     ...process.env,
@@ -72,7 +71,7 @@ async function deploy({ dir, nodes }) {
   }
   const run = async (file, ...args) => (await promisify(execFile)(file, args, { env })).stdout
   const trellis = (...args) => run(env.TRELLIS, ...args, '--org', 'acme', '--app', 'tracker')
-  await trellis('apply', 'trellis.yaml')
+  await trellis('apply', 'trellis.yaml', '--create')
   await trellis('deploy', 'functions')
   await run('node_modules/.bin/tsc', '-p', 'functions')
 
