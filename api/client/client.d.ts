@@ -832,12 +832,23 @@ declare class Teams {
  * The team invitations that were sent to the signed-in user's email address.
  *
  * `accept` and `decline` take an element of `all()` or the link from the invitation email, whose
- * fragment is `#invitation={uuid}&token={token}`. They throw a `TypeError` if a link lacks that
- * fragment, and a `NotFoundError` if the invitation is invalid for the caller for any reason.
+ * fragment has the parameters `invitation` and `token`. They throw a `TypeError` if a link lacks
+ * them, and a `NotFoundError` if the invitation is invalid for the caller for any reason.
  */
 declare class Invitations {
     private readonly app;
-    /** Returns all open invitations. The user must have verified their email address. */
+    /**
+     * Returns the names in an invitation link, without sending a request. Use them only for display,
+     * because anyone can edit a link. A name is undefined if users cannot see it.
+     */
+    describe(link: string): {
+        teamName?: string;
+        inviterName?: string;
+    };
+    /**
+     * Returns all open invitations. The user must have proven their email address, for example with a
+     * password reset. The confirmation link after sign-up is not sufficient.
+     */
     all(options?: RequestOptions): Promise<Invitation[]>;
     /** Accepts an invitation and returns the team. */
     accept(invitation: string | {

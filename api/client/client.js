@@ -2833,7 +2833,24 @@ var Invitations = class {
   constructor(app) {
     __publicField(this, "app", app);
   }
-  /** Returns all open invitations. The user must have verified their email address. */
+  /**
+   * Returns the names in an invitation link, without sending a request. Use them only for display,
+   * because anyone can edit a link. A name is undefined if users cannot see it.
+   */
+  describe(link) {
+    try {
+      return {
+        teamName: parameterOf(link, "teamName"),
+        inviterName: parameterOf(link, "inviterName")
+      };
+    } catch {
+      return {};
+    }
+  }
+  /**
+   * Returns all open invitations. The user must have proven their email address, for example with a
+   * password reset. The confirmation link after sign-up is not sufficient.
+   */
   all(options) {
     return listAll(this.app, "/_invitations", options);
   }

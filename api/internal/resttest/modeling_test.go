@@ -220,6 +220,9 @@ func TestInvitationRequiresAddressAndProof(t *testing.T) {
 		if err != nil || link.Get("invitation") != apitest.UUIDOf(t, resp) || strings.Contains(resp.Body, link.Get("token")) {
 			t.Fatalf("link %q does not match the response %s", fragment, resp.Body)
 		}
+		if link.Get("teamName") != "Acme" || link.Get("inviterName")+"@example.org" != from.email {
+			t.Errorf("link %q does not name the team and the inviter", fragment)
+		}
 		return "/_invitations/" + link.Get("invitation"), `{"token":"` + link.Get("token") + `"}`
 	}
 	const notFound = "service_resource_not_found"

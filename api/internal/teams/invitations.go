@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
+	"net/url"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -47,6 +48,26 @@ func (c *call) visibleName(v *storage.View, t *team) (string, error) {
 	return fault.Truncate(name, 4*maxName), nil
 }
 
+// profileName returns the caller's name, or "" if other users cannot see it or the caller is an
+// administrator.
+func (c *call) profileName(v *storage.View) (string, error) {
+	mask, err := c.profileMask(v)
+	if err != nil || c.user.IsZero() || mask.Hides("name") {
+		return "", err
+	}
+	user, _, err := c.ForType(schema.User.Type()).Find(v, &command.Target{ID: c.user})
+	name, _ := jsontext.FindText(user.JSON, "name")
+	return fault.Truncate(name, maxName), err
+}
+
+// invitationLink returns the link for an invitation email. It includes the names, so that the page
+// can display them before the invitee has an account.
+func invitationLink(page string, id entity.ID, token, team, inviter string) string {
+	fragment := url.Values{"invitation": {id.String()}, "inviterName": {inviter}, "teamName": {team}, "token": {token}}
+	// JavaScript's decodeURIComponent does not decode a plus sign.
+	return page + "#" + strings.ReplaceAll(fragment.Encode(), "+", "%20")
+}
+
 func (c *call) invite() (*wire.Response, error) {
 	var body struct {
 		Email string `json:"email"`
@@ -60,10 +81,12 @@ func (c *call) invite() (*wire.Response, error) {
 		return nil, fault.New(fault.IllegalArgument, "email must be a valid email address (got %.100q)", op.Email)
 	}
 	// Authorize the caller before the email counts toward the recipient's rate limit.
-	var name, page string
+	var name, inviter, page string
 	err := c.withTeam(true, func(v *storage.View, t *team, settings *entity.TeamSettings) (err error) {
 		op.Team, page = t.ID, settings.InvitationURL
-		name, err = c.visibleName(v, t)
+		if name, err = c.visibleName(v, t); err == nil {
+			inviter, err = c.profileName(v)
+		}
 		return err
 	})
 	if err == nil {
@@ -77,7 +100,7 @@ func (c *call) invite() (*wire.Response, error) {
 	var email []command.Op
 	undo := func() {}
 	if page != "" {
-		if email, undo, err = c.mailer.TeamInvitationEmail(c.Req, op.Email, cmp.Or(name, pathOf(op.Team)), page+"#invitation="+op.ID.String()+"&token="+token); err != nil {
+		if email, undo, err = c.mailer.TeamInvitationEmail(c.Req, op.Email, cmp.Or(name, pathOf(op.Team)), invitationLink(page, op.ID, token, name, inviter)); err != nil {
 			return nil, err
 		}
 	}
@@ -127,7 +150,7 @@ func (c *call) revoke() (resp *wire.Response, err error) {
 }
 
 // verifiedAddress returns the caller's email address. It returns an Unauthorized error unless the
-// caller is a user who has verified that address.
+// caller is a user who has proven that address.
 func (c *call) verifiedAddress(v *storage.View) (string, error) {
 	user, _, err := c.ForType(schema.User.Type()).Find(v, &command.Target{ID: c.user})
 	if err != nil {
@@ -136,7 +159,7 @@ func (c *call) verifiedAddress(v *storage.View) (string, error) {
 	email, _ := jsontext.FindText(user.JSON, "email")
 	verified, err := storage.HasVerified(v, c.app, c.user, email)
 	if err == nil && !verified {
-		err = fault.New(fault.Unauthorized, "only a user with a verified email address can list invitations; use the link in the invitation email")
+		err = fault.New(fault.Unauthorized, "to list invitations, the user must have proven their email address, for example with a password reset; the confirmation link after sign-up is not sufficient, so use the link in the invitation email")
 	}
 	return email, err
 }

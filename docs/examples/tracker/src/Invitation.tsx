@@ -15,6 +15,11 @@ export function storeInvitation() {
 
 export const storedInvitation = () => localStorage.getItem(storageKey)
 
+export function describeInvitation(link: string) {
+  const { inviterName = 'An admin', teamName = 'a team' } = app.invitations.describe(link)
+  return `${inviterName} invited you to ${teamName}`
+}
+
 /** Offers to accept the stored invitation, if there is one. */
 export function Invitation({ onJoin }: { onJoin(team: Team): void }) {
   const [link, setLink] = useState(storedInvitation)
@@ -31,7 +36,7 @@ export function Invitation({ onJoin }: { onJoin(team: Team): void }) {
   return (
     <>
       <fieldset className="card row" disabled={busy}>
-        <b className="grow">You are invited to a team</b>
+        <b className="grow">{describeInvitation(link)}</b>
         <button className="link" onClick={dismiss}>
           Dismiss
         </button>

@@ -1,6 +1,6 @@
 import { DuplicateError, NotActivatedError, SignInError } from '@trellisdb/client'
 import { useState } from 'react'
-import { storedInvitation } from './Invitation'
+import { describeInvitation, storedInvitation } from './Invitation'
 import { app } from './trellis'
 import { Field, Form, Logo } from './ui'
 
@@ -9,8 +9,9 @@ const modes = ['Sign in', 'Create account', 'Reset password'] as const
 /** Sign-in, sign-up and password reset. Trellis serves the pages that the emails link to. */
 export function SignIn() {
   const [mode, setMode] = useState<(typeof modes)[number]>('Sign in')
+  const invitation = storedInvitation()
   const [notice, setNotice] = useState(
-    storedInvitation() && 'To join the team, sign in or create an account.',
+    invitation && `${describeInvitation(invitation)}. To join, sign in or create an account.`,
   )
 
   async function submit({ name, email, password }: Record<string, string>) {

@@ -156,6 +156,7 @@ test('two users work together while a node is killed', async (t) => {
     await maya.getByLabel('Role', { exact: true }).selectOption('viewer')
     await submit(maya, 'Invite', { Email: 'leo@example.org' })
     await open(leo, linkIn(await cluster.waitForEmail('leo@example.org', /invit/i)))
+    await see(leo, 'Maya Chen invited you to Storefront')
     await screenshot(maya, 'members')
     await signUp(leo, 'Leo Okafor', 'leo@example.org')
     await api.signIn('leo@example.org', password)
