@@ -100,6 +100,7 @@ func (m *Machine) configureApplication(cmd *command.Command, op *command.Configu
 		return err
 	}
 	m.putAppModel(cmd.App, &a)
+	m.touchTeams(cmd.App) // The command may disable teams, or hide properties of teams and users.
 	return nil
 }
 

@@ -36,6 +36,7 @@ func (m *Machine) invitationsOf(app entity.AppID, team entity.ID) (list []entity
 }
 
 func (m *Machine) removeInvitation(app entity.AppID, i *entity.Invitation) {
+	m.touchTeams(app)
 	address := storage.HashAddress(i.Email)
 	m.batch.Delete(m.modelKey(app, keys.ModelInvitation, i.Team[:], address[:]))
 	m.batch.Delete(m.modelKey(app, keys.ModelInvited, address[:], i.ID[:]))
@@ -66,6 +67,7 @@ func (m *Machine) inviteToTeam(cmd *command.Command, op *command.InviteToTeam) e
 	} else if exists {
 		return command.Reject(fault.Conflict, "invitation %s already exists", op.ID)
 	}
+	m.touchTeams(cmd.App)
 	m.batch.Set(invited, op.Team[:])
 	m.putModel(m.modelKey(cmd.App, keys.ModelInvitation, op.Team[:], address[:]), &entity.Invitation{
 		ID: op.ID, Team: op.Team, Sender: m.caller.identity.User, Email: op.Email, Role: op.Role, Created: m.time, Token: op.Token,

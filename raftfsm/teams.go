@@ -263,7 +263,11 @@ func (m *Machine) removeRole(app entity.AppID, key []byte, role *entity.TeamRole
 	return err
 }
 
+// touchTeams makes live queries read their lists of teams, members and invitations again.
+func (m *Machine) touchTeams(app entity.AppID) { m.touch(app, groups) }
+
 func (m *Machine) putTeam(app entity.AppID, id entity.ID, admins uint64) {
+	m.touchTeams(app)
 	m.putModel(m.modelKey(app, keys.ModelTeam, id[:]), (*entity.Counter)(&admins))
 }
 

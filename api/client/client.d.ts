@@ -788,6 +788,11 @@ declare interface Invitation {
     readonly created: number;
     readonly expires: number;
 }
+/** A list of teams, members or invitations, for `live` or the React hook `useLiveQuery`. */
+declare class TeamQuery<Row extends object> {
+    /** Like `Query.live`. The list is empty while the signed-in user may not read it. */
+    live(callback: (rows: Row[]) => void, onError?: (error: Error) => void): () => void;
+}
 /**
  * The teams of an application that has the `teams` setting. Identify a team, a member or an
  * invitation by its UUID or by the object itself; names are not accepted.
@@ -801,6 +806,12 @@ declare class Teams {
     create(properties: TeamProperties, options?: RequestOptions): Promise<Team>;
     /** Returns all teams of the signed-in user. */
     all(options?: RequestOptions): Promise<Team[]>;
+    /** Returns a live query for the teams of the signed-in user. */
+    query(): TeamQuery<Team>;
+    /** Returns a live query for the members of a team. */
+    membersQuery(team: Id): TeamQuery<Member>;
+    /** Returns a live query for the open invitations of a team, which only team admins can read. */
+    invitationsQuery(team: Id): TeamQuery<Invitation>;
     /** Returns a team, or `undefined` if it does not exist or the caller is not a member. */
     get(team: Id, options?: RequestOptions): Promise<Team | undefined>;
     /** Updates the given properties and leaves the others unchanged. Requires a team admin. */
@@ -1347,7 +1358,7 @@ export type { Client, Options, Redirect };
 export type { ClientCredentials, Store, TokenSource };
 export type { Aggregate, Changes, Collection, Condition, Entity, FileMetadata, FileUrlOptions, Id, Input, New, Page, PageOptions, Properties, Query, Ref, SignedUrl, SignOptions, };
 export type { Batch, BatchCondition, Increments, Result };
-export type { Invitation, Invitations, Member, Team, TeamProperties, Teams };
+export type { Invitation, Invitations, Member, Team, TeamProperties, TeamQuery, Teams, };
 export type { Site, SiteStatus };
 export type { Deployment, FunctionName, FunctionResult, FunctionRun, Functions, QueuedCall, };
 export type { Mfa, MfaSetup, MfaStatus, Passkey, Passkeys, Reauthentication, SessionInfo, Sessions, };

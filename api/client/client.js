@@ -2334,6 +2334,10 @@ var Feed = class _Feed {
     encodeURIComponent(on);
     return this.listen(on, isList, { order, callback, onError });
   }
+  /** Subscribes to a list that the server sends in full after every change. */
+  addList(path, callback, onError = reportCallbackError) {
+    return this.listen(path.slice(1), true, { order: void 0, callback, onError });
+  }
   serve({ on, isList, onResults, onError }) {
     const existing = this.subscriptions.get(on);
     if (existing) {
@@ -2767,6 +2771,17 @@ var Providers = class {
 };
 
 // src/teams.ts
+var TeamQuery = class {
+  /** @internal */
+  constructor(app, path) {
+    __publicField(this, "app", app);
+    __publicField(this, "path", path);
+  }
+  /** Like `Query.live`. The list is empty while the signed-in user may not read it. */
+  live(callback, onError) {
+    return this.app.feed.addList(this.path, callback, onError);
+  }
+};
 var Teams = class {
   /** @internal */
   constructor(app) {
@@ -2779,6 +2794,18 @@ var Teams = class {
   /** Returns all teams of the signed-in user. */
   all(options) {
     return listAll(this.app, "/_teams", options);
+  }
+  /** Returns a live query for the teams of the signed-in user. */
+  query() {
+    return new TeamQuery(this.app, "/_teams");
+  }
+  /** Returns a live query for the members of a team. */
+  membersQuery(team) {
+    return new TeamQuery(this.app, teamPath(team) + "/members");
+  }
+  /** Returns a live query for the open invitations of a team, which only team admins can read. */
+  invitationsQuery(team) {
+    return new TeamQuery(this.app, teamPath(team) + "/invitations");
   }
   /** Returns a team, or `undefined` if it does not exist or the caller is not a member. */
   get(team, options) {

@@ -1,5 +1,5 @@
 // Generated from api/client/src by `make client`. Do not edit.
-import type { Aggregate, Changes, Client, Collection, Entity, FileMetadata, New, Query, SignOptions } from './client.js';
+import type { Aggregate, Changes, Client, Collection, Entity, FileMetadata, New, Query, SignOptions, TeamQuery } from './client.js';
 /** The result of `useUser`. */
 export interface UserState<U> {
     /** The signed-in user, or `undefined`. */
@@ -63,7 +63,7 @@ export declare function useUser<U extends {
  * or the signed-in user changes, and never returns the results of another query or user.
  */
 export declare function useLiveQuery<T extends object>(query: Optional<Query<T>>): QueryState<Entity<T>> & Mutations<T>;
-export declare function useLiveQuery<Row extends object>(query: Optional<Aggregate<Row>>): QueryState<Row>;
+export declare function useLiveQuery<Row extends object>(query: Optional<Aggregate<Row> | TeamQuery<Row>>): QueryState<Row>;
 /**
  * Loads one numbered page of a query at a time. While another page loads, `data` keeps the previous
  * page. The page is loaded again after each write through the hook.

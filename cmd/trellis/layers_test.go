@@ -100,7 +100,7 @@ var layers = map[string][]string{
 	"api/internal/entities":   handlerPackages("index", "api/internal/document", "api/internal/projection"),
 	"api/internal/projection": basePackages("api/internal/wire", "query/ql", "storage/jsontext", "storage/keys"),
 	"api/internal/batches":    handlerPackages("api/internal/entities"),
-	"api/internal/changes":    handlerPackages("api/internal/directory", "api/internal/entities", "api/internal/fairshare"),
+	"api/internal/changes":    handlerPackages("api/internal/directory", "api/internal/entities", "api/internal/fairshare", "api/internal/teams"),
 	"api/internal/webhooks":   handlerPackages("push/egress", "api/internal/changes", "api/internal/directory", "api/internal/fairshare"),
 
 	// These packages implement parts of the data API on top of the entities package.

@@ -33,7 +33,15 @@ export type {
   SignOptions,
 } from './collection.js'
 export type { Batch, BatchCondition, Increments, Result } from './batch.js'
-export type { Invitation, Invitations, Member, Team, TeamProperties, Teams } from './teams.js'
+export type {
+  Invitation,
+  Invitations,
+  Member,
+  Team,
+  TeamProperties,
+  TeamQuery,
+  Teams,
+} from './teams.js'
 export type { Site, SiteStatus } from './site.js'
 export type {
   Deployment,

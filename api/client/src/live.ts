@@ -117,6 +117,15 @@ export class Feed implements QuerySource {
     return this.listen(on, isList, { order, callback, onError })
   }
 
+  /** Subscribes to a list that the server sends in full after every change. */
+  addList(
+    path: string,
+    callback: Listener['callback'],
+    onError: Listener['onError'] = reportCallbackError,
+  ): () => void {
+    return this.listen(path.slice(1), true, { order: undefined, callback, onError })
+  }
+
   serve({ on, isList, onResults, onError }: SharedQuery): () => void {
     const existing = this.subscriptions.get(on)
     if (existing) {

@@ -13,6 +13,7 @@ import type {
   Page,
   Query,
   SignOptions,
+  TeamQuery,
 } from './index.js'
 
 /** The result of `useUser`. */
@@ -99,7 +100,7 @@ function useSession<U extends { uuid: string }>(client: Client<U> | undefined): 
  * that components can build their queries while rendering. It is undefined if there is no query or
  * the session is still loading.
  */
-function useSource<Q extends Query<any> | Aggregate<any>>(
+function useSource<Q extends Query<any> | Aggregate<any> | TeamQuery<any>>(
   input: Optional<Q>,
 ): { query: Q } | undefined {
   const query = input || undefined
@@ -118,8 +119,12 @@ function useSource<Q extends Query<any> | Aggregate<any>>(
 export function useLiveQuery<T extends object>(
   query: Optional<Query<T>>,
 ): QueryState<Entity<T>> & Mutations<T>
-export function useLiveQuery<Row extends object>(query: Optional<Aggregate<Row>>): QueryState<Row>
-export function useLiveQuery(input: Optional<Query | Aggregate>): QueryState<object> {
+export function useLiveQuery<Row extends object>(
+  query: Optional<Aggregate<Row> | TeamQuery<Row>>,
+): QueryState<Row>
+export function useLiveQuery(
+  input: Optional<Query | Aggregate | TeamQuery<object>>,
+): QueryState<object> {
   const source = useSource(input)
   const [state, setState] = useState<{ source?: object; results?: Entity[]; error?: Error }>({})
   useEffect(() => {

@@ -44,6 +44,22 @@ export interface Invitation {
   readonly expires: number
 }
 
+/** A list of teams, members or invitations, for `live` or the React hook `useLiveQuery`. */
+export class TeamQuery<Row extends object> {
+  /** @internal */
+  constructor(
+    /** @internal */
+    readonly app: App,
+    /** @internal */
+    readonly path: string,
+  ) {}
+
+  /** Like `Query.live`. The list is empty while the signed-in user may not read it. */
+  live(callback: (rows: Row[]) => void, onError?: (error: Error) => void): () => void {
+    return this.app.feed.addList(this.path, callback, onError)
+  }
+}
+
 /**
  * The teams of an application that has the `teams` setting. Identify a team, a member or an
  * invitation by its UUID or by the object itself; names are not accepted.
@@ -63,6 +79,21 @@ export class Teams {
   /** Returns all teams of the signed-in user. */
   all(options?: RequestOptions): Promise<Team[]> {
     return listAll(this.app, '/_teams', options)
+  }
+
+  /** Returns a live query for the teams of the signed-in user. */
+  query(): TeamQuery<Team> {
+    return new TeamQuery(this.app, '/_teams')
+  }
+
+  /** Returns a live query for the members of a team. */
+  membersQuery(team: Id): TeamQuery<Member> {
+    return new TeamQuery(this.app, teamPath(team) + '/members')
+  }
+
+  /** Returns a live query for the open invitations of a team, which only team admins can read. */
+  invitationsQuery(team: Id): TeamQuery<Invitation> {
+    return new TeamQuery(this.app, teamPath(team) + '/invitations')
   }
 
   /** Returns a team, or `undefined` if it does not exist or the caller is not a member. */

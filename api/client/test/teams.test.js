@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ConflictError, InvalidError, NotAllowedError, NotFoundError } from '../client.js'
+import { until } from './latest.js'
 import { setUpOrganization } from './server.js'
 
 const { org, management, connect } = await setUpOrganization()
@@ -44,8 +45,8 @@ const config = {
 const isError = (errorClass, code) => (error) => error instanceof errorClass && error.code === code
 
 /** Returns a client that is signed in as a new user. */
-async function signUp(username, name) {
-  const app = connect('tracker')
+async function signUp(username, name, application = 'tracker') {
+  const app = connect(application)
   await app.signUp({ username, name, email: username + '@example.org', password: 'pw4test-2468' })
   return app
 }
@@ -129,3 +130,62 @@ test(
     assert.deepEqual(await issues.all().catch((e) => (e instanceof NotFoundError ? [] : e)), [])
   },
 )
+
+test('live team lists follow changes, and contain only what the user may read', async (t) => {
+  const admin = await management.createApplication(org, { name: 'live', access: 'owner' })
+  const configure = (more) =>
+    management.applyConfig(
+      org,
+      'live',
+      { version: 1, access: 'owner', ...more },
+      { allowDestructive: true },
+    )
+  await configure({ teams: {}, collections: { groups: { hidden: ['billing'] } } })
+  const [ann, bob] = [await signUp('ann', 'Ann', 'live'), await signUp('bob', 'Bob', 'live')]
+  const team = await ann.teams.create({ name: 'Acme' })
+  const label = ({ email, billing, name = '?', metadata }) =>
+    email ?? billing ?? `${name}:${metadata.role}`
+
+  /** Subscribes to the three lists, and returns a function that waits for their contents. */
+  function watch({ teams }) {
+    const lists = []
+    const queries = [teams.query(), teams.membersQuery(team), teams.invitationsQuery(team)]
+    queries.forEach((query, i) =>
+      t.after(
+        query.live(
+          (rows) => (lists[i] = rows.map(label).sort().join(' ')),
+          (error) => (lists[i] = error.status),
+        ),
+      ),
+    )
+    return (...want) =>
+      until(() => want.every((text, i) => lists[i] === text)).catch(() =>
+        assert.deepEqual(lists, want),
+      )
+  }
+  const [annSees, bobSees] = [ann, bob].map(watch)
+  await watch(connect('live'))(401, 401, 401)
+  await annSees('Acme:admin', 'Ann:admin', '')
+  await bobSees('', '', '')
+  const invitation = await ann.teams.invite(team, 'cy@example.org')
+  await annSees('Acme:admin', 'Ann:admin', 'cy@example.org')
+  await admin.teams.setRole(team, bob.user, 'admin')
+  await bobSees('Acme:admin', 'Ann:admin Bob:admin', 'cy@example.org')
+  await ann.teams.setRole(team, bob.user, 'member')
+  await bobSees('Acme:member', 'Ann:admin Bob:member', '')
+  await admin.teams.update(team, { name: 'Beta', billing: 'secret' })
+  await bobSees('Beta:member')
+  await ann.users.update('me', { name: 'Anna' })
+  await bobSees('Beta:member', 'Anna:admin Bob:member')
+  await ann.teams.remove(team, bob.user)
+  await bobSees('', '', '')
+  await annSees('Beta:admin', 'Anna:admin', 'cy@example.org')
+  await ann.teams.revoke(team, invitation)
+  await annSees('Beta:admin', 'Anna:admin', '')
+  await management.configure(org, 'live', 'users', { public: ['bio'] })
+  await annSees('Beta:admin', '?:admin')
+  await ann.teams.delete(team)
+  await annSees('', '', '')
+  await configure({})
+  await annSees(404, 404, 404)
+})

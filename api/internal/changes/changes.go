@@ -208,6 +208,6 @@ func Descriptions() []wire.Description {
 		{Routes: []string{"GET " + wire.ApplicationPrefix + "/{collection}/_changes"}, Doc: "Returns the changes to the result of a query. With `Accept: text/event-stream`, the response is a stream of server-sent events.",
 			Query: append([]wire.Parameter{{"ql", "price < 5", "query to subscribe to; empty matches all entities"}, {"limit", "20", "size of a live window, up to 256"}}, more...), Response: example},
 		{Routes: []string{"GET " + wire.ApplicationPrefix + "/_changes"}, Doc: "Returns the changes to the results of several queries in one subscription.",
-			Query: append([]wire.Parameter{{"on", "items:price < 5", "query to subscribe to, as COLLECTION or COLLECTION:QUERY; repeatable, at most 32 times"}}, more...), Response: example},
+			Query: append([]wire.Parameter{{"on", "items:price < 5", "query to subscribe to, as COLLECTION, COLLECTION:QUERY, _teams, _teams/UUID/members or _teams/UUID/invitations; repeatable, at most 32 times"}}, more...), Response: example},
 	}
 }

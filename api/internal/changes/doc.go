@@ -16,6 +16,7 @@
 //   - message.go builds the next message of a feed (feed.next).
 //   - each.go resets the queries of a strict feed individually.
 //   - results.go maintains windows and aggregates, once for all feeds with identical queries.
+//   - teams.go adds lists of teams, members and invitations to those results.
 //   - gather.go reads the journals and matches each change against many conditions together.
 //   - tail.go follows the log on behalf of all up-to-date streams of an application. It builds one
 //     message for all streams with identical queries. A stream that falls behind builds its own

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/teams"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -33,6 +34,9 @@ type collectionQuery struct {
 	query *ql.Query
 	text  string // value of the parameter "on"
 	limit int    // maximum number of entities or rows; zero unless the query is a window or an aggregate
+
+	// teamList is set instead of typ for a team list, which is treated as an aggregate.
+	teamList *teams.LiveList
 }
 
 // feed holds the queries of one subscriber and the subscriber's progress through the changes. It is
@@ -209,13 +213,9 @@ func (f *feed) addAll(req *wire.Request) (err error) {
 	}
 	f.multiQuery = true
 	for i, text := range on {
-		collection, condition, _ := strings.Cut(text, ":")
-		q, err := entities.ParseAnyQuery(condition, f.strict)
-		if err == nil {
-			err = f.add(strings.TrimSpace(collection), q, entities.LimitsOf(&entities.Params{}, q))
-		}
+		err := f.addOn(text)
 		if err == nil && f.queries[i].limit > 0 && !f.streaming {
-			err = fault.New(fault.IllegalArgument, "windows and aggregates on /_changes require Accept: text/event-stream")
+			err = fault.New(fault.IllegalArgument, "team lists, windows and aggregates on /_changes require Accept: text/event-stream")
 		}
 		if err != nil {
 			return f.inQuery(i, err)
@@ -223,6 +223,19 @@ func (f *feed) addAll(req *wire.Request) (err error) {
 		f.queries[i].text = text
 	}
 	return nil
+}
+
+// addOn adds the query in one value of the parameter "on".
+func (f *feed) addOn(text string) error {
+	collection, condition, _ := strings.Cut(text, ":")
+	if teams.IsLiveList(collection) {
+		return f.addTeamList(text)
+	}
+	q, err := entities.ParseAnyQuery(condition, f.strict)
+	if err != nil {
+		return err
+	}
+	return f.add(strings.TrimSpace(collection), q, entities.LimitsOf(&entities.Params{}, q))
 }
 
 // inQuery attributes a client error, which may be nil, to the query with the given index.
@@ -267,6 +280,9 @@ func (f *feed) add(collection string, q *ql.Query, limits []string) error {
 // checkAccess returns an error unless the caller may list every collection in the feed.
 func (f *feed) checkAccess(access *auth.Access) error {
 	for i := range f.queries {
+		if f.queries[i].teamList != nil {
+			continue // Membership is checked instead, whenever the list is read.
+		}
 		if err := access.Check(auth.Get, []string{f.queries[i].typ.Collection}); err != nil {
 			return f.inQuery(i, err)
 		}

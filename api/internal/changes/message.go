@@ -220,12 +220,9 @@ func (f *feed) isCurrent(ctx context.Context, applied uint64) bool {
 // previous one.
 func (f *feed) bind(w *worker, v *storage.View) error {
 	scopes, size := make([]*query.Scope, len(f.queries)), 0
-	for i, a := range f.queries {
-		id, _, err := storage.ReadCollectionID(v, f.app.Number, a.typ.Collection)
-		if err != nil {
-			return err
-		}
-		if scopes[i], err = query.NewScope(v, f.app.Number, query.Collection{ID: id, Name: a.typ.Collection, Type: a.typ.Name}, a.query, f.viewer); err != nil {
+	for i := range f.queries {
+		var err error
+		if scopes[i], err = f.compile(v, &f.queries[i]); err != nil {
 			return f.inQuery(i, err)
 		}
 		bytes := scopes[i].Size()
@@ -246,6 +243,18 @@ func (f *feed) bind(w *worker, v *storage.View) error {
 		f.rehash()
 	}
 	return nil
+}
+
+// compile returns the scope of a query for the feed's viewer.
+func (f *feed) compile(v *storage.View, q *collectionQuery) (*query.Scope, error) {
+	if q.teamList != nil {
+		return f.teamListScope(v, q)
+	}
+	id, _, err := storage.ReadCollectionID(v, f.app.Number, q.typ.Collection)
+	if err != nil {
+		return nil, err
+	}
+	return query.NewScope(v, f.app.Number, query.Collection{ID: id, Name: q.typ.Collection, Type: q.typ.Name}, q.query, f.viewer)
 }
 
 // journalFloors returns, for each query, the log index after which the journal of its collection

@@ -65,6 +65,7 @@ type result struct {
 	*summary
 	encoded []*changedEntity // the entities of a window, or one element with the rows of an aggregate
 	size    int              // memory in use, including that of the query's state, in bytes
+	readAt  versions         // for a team list, the versions at some time before its view was opened
 }
 
 // sharedResults holds the results of all feeds with one sharing key.
@@ -240,7 +241,12 @@ func (f *feed) refreshResults(w *worker, v *storage.View, floors []uint64, u *up
 		if shared.last != nil {
 			u.base[i] = u.results[i].summary
 		}
-		if u.results[i], err = f.refresh(w, v, i, u.results[i], reserve); err != nil {
+		if f.queries[i].teamList != nil {
+			u.results[i], err = f.refreshTeamList(w, v, i, u, reserve)
+		} else {
+			u.results[i], err = f.refresh(w, v, i, u.results[i], reserve)
+		}
+		if err != nil {
 			return f.inQuery(i, err)
 		}
 		size += u.results[i].size
@@ -410,7 +416,7 @@ func (f *feed) addDifference(p *changeSet, i int, next *result) {
 			p.reset(on)
 		}
 	}
-	if f.queries[i].query.Aggregate != nil {
+	if q := &f.queries[i]; q.query.Aggregate != nil || q.teamList != nil {
 		if sent.aggregate != next.aggregate {
 			p.add(next.encoded[0], true, on)
 			p.sets[len(p.sets)-1].rows = true

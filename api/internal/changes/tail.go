@@ -271,8 +271,8 @@ func (t *tailer) join(f *feed, morePending bool) bool {
 			feed:    &feed{h: f.h, app: f.app, queries: f.queries, multiQuery: f.multiQuery, scopes: f.scopes, fingerprint: f.fingerprint, sharingKey: f.sharingKey, strict: f.strict, hashes: f.hashes},
 			waiting: map[*waiter]struct{}{}, cachedSince: notIndexed,
 		}
-		for _, s := range f.scopes {
-			a.usesGroups = a.usesGroups || s.UsesGroups()
+		for i, s := range f.scopes {
+			a.usesGroups = a.usesGroups || s.UsesGroups() || f.queries[i].teamList != nil
 		}
 		t.mu.groups[f.sharingKey], t.mu.changed = a, true
 		t.mu.unindexed[a] = struct{}{}

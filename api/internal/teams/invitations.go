@@ -20,8 +20,8 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// appendInvitation adds an invitation to a response. It never includes the token.
-func appendInvitation(resp *wire.Response, i *entity.Invitation, teamName string) error {
+// appendInvitation adds an invitation to a list. It never includes the token.
+func appendInvitation(out listWriter, i *entity.Invitation, teamName string) error {
 	text, err := json.Marshal(struct {
 		UUID     string `json:"uuid"`
 		Type     string `json:"type"`
@@ -33,7 +33,7 @@ func appendInvitation(resp *wire.Response, i *entity.Invitation, teamName string
 		Expires  int64  `json:"expires"`
 	}{i.ID.String(), "invitation", i.Team.String(), teamName, i.Email, i.Role, i.Created, i.Expires()})
 	if err == nil {
-		resp.AppendRaw(text)
+		out.addJSON(text)
 	}
 	return err
 }
@@ -114,7 +114,7 @@ func (c *call) invite() (*wire.Response, error) {
 	if page == "" {
 		resp.Field("warnings", []string{"no email was sent, because the application setting teams.invitationUrl is not set"})
 	}
-	return resp, appendInvitation(resp, &entity.Invitation{ID: op.ID, Team: op.Team, Email: op.Email, Role: op.Role, Created: c.Now()}, "")
+	return resp, appendInvitation(c.pageOf(resp), &entity.Invitation{ID: op.ID, Team: op.Team, Email: op.Email, Role: op.Role, Created: c.Now()}, "")
 }
 
 func invitationsPathOf(team entity.ID) string { return "/_teams/" + team.String() + "/invitations" }
@@ -122,20 +122,25 @@ func invitationsPathOf(team entity.ID) string { return "/_teams/" + team.String(
 func (c *call) listSent() (resp *wire.Response, err error) {
 	err = c.withTeam(true, func(v *storage.View, t *team, settings *entity.TeamSettings) error {
 		resp = c.Req.Entities(invitationsPathOf(t.ID))
-		lower, upper := keys.ModelRange(v.Partition(), c.app, keys.ModelInvitation, t.ID[:])
-		return c.writePage(v, resp, lower, upper, func(_, value []byte) (int, error) {
-			var i entity.Invitation
-			if err := entity.Decode(value, &i); err != nil {
-				return 0, err
-			}
-			valid, err := storage.InvitationValid(v, c.app, &i, settings, c.Now())
-			if valid {
-				err = appendInvitation(resp, &i, "")
-			}
-			return len(value), err
-		})
+		return c.writeSent(v, c.pageOf(resp), t, settings, c.Now())
 	})
 	return resp, err
+}
+
+// writeSent lists the open invitations of a team. It does not authorize the caller.
+func (c *reader) writeSent(v *storage.View, out listWriter, t *team, settings *entity.TeamSettings, now int64) error {
+	lower, upper := keys.ModelRange(v.Partition(), c.app, keys.ModelInvitation, t.ID[:])
+	return out.scan(v, lower, upper, func(_, value []byte) (int, error) {
+		var i entity.Invitation
+		if err := entity.Decode(value, &i); err != nil {
+			return 0, err
+		}
+		valid, err := storage.InvitationValid(v, c.app, &i, settings, now)
+		if valid {
+			err = appendInvitation(out, &i, "")
+		}
+		return len(value), err
+	})
 }
 
 func (c *call) revoke() (resp *wire.Response, err error) {
@@ -193,7 +198,7 @@ func (c *call) listReceived() (*wire.Response, error) {
 			if err != nil {
 				return 0, err
 			}
-			return len(t.JSON), appendInvitation(resp, &i, name)
+			return len(t.JSON), appendInvitation(c.pageOf(resp), &i, name)
 		})
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -16,9 +17,31 @@ const (
 	maxScanned   = 5000    // number of keys after which a page ends early
 )
 
-// writePage scans one page of the keys in [lower, upper) and sets the response's cursor. The
-// callback may add an entity to resp, and returns the number of entity bytes that it read.
-func (c *call) writePage(v *storage.View, resp *wire.Response, lower, upper []byte, visit func(key, value []byte) (size int, err error)) error {
+// A visitor may add the entity for a key to a list. It returns the number of bytes that it read.
+type visitor func(key, value []byte) (size int, err error)
+
+// listWriter builds either one page of a response or a complete [LiveList].
+type listWriter struct {
+	add     func(e *entity.Entity, shape *wire.Shape, role string)
+	addJSON func(text []byte)
+	scan    func(v *storage.View, lower, upper []byte, visit visitor) error
+}
+
+// pageOf returns a writer that adds the requested page to resp.
+func (c *call) pageOf(resp *wire.Response) listWriter {
+	return listWriter{
+		add: func(e *entity.Entity, shape *wire.Shape, role string) {
+			resp.Append(e, shape, &wire.Details{Role: role})
+		},
+		addJSON: func(text []byte) { resp.AppendRaw(text) },
+		scan: func(v *storage.View, lower, upper []byte, visit visitor) error {
+			return c.writePage(v, resp, lower, upper, visit)
+		},
+	}
+}
+
+// writePage scans one page of the keys in [lower, upper) and sets the response's cursor.
+func (c *call) writePage(v *storage.View, resp *wire.Response, lower, upper []byte, visit visitor) error {
 	for _, name := range append([]string{"filter"}, wire.QueryAliases...) {
 		if c.Req.HasQuery(name) {
 			return fault.New(fault.IllegalArgument, "parameter %s is not supported for teams and invitations", name)

@@ -90,13 +90,18 @@ func Descriptions() (all []wire.Description) {
 // call holds the state of one request. The embedded call operates on the groups collection.
 type call struct {
 	*entities.Call
+	reader
 	mailer Mailer
-	app    entity.AppID
-	user   entity.ID // zero if the caller is an administrator
+}
+
+// reader reads the teams of an application on behalf of a caller.
+type reader struct {
+	app  entity.AppID
+	user entity.ID // zero if the caller is an administrator
 }
 
 func (h *Handlers) newCall(req *wire.Request) (*call, error) {
-	c := &call{Call: h.data.NewCall(req).ForType(schema.Group.Type()), mailer: h.mailer, app: req.App.Number, user: entities.CallerOf(req).User}
+	c := &call{Call: h.data.NewCall(req).ForType(schema.Group.Type()), mailer: h.mailer, reader: reader{req.App.Number, entities.CallerOf(req).User}}
 	if !req.Access.Everything() && (req.Principal.Kind != auth.AppUser || c.user.IsZero()) {
 		return nil, fault.New(fault.Unauthorized, "teams require a signed-in user")
 	}
@@ -121,7 +126,7 @@ func (c *call) pathID(i int, what string) (entity.ID, error) {
 }
 
 // settings returns the team settings, or a not-found error if teams are disabled.
-func (c *call) settings(v *storage.View) (entity.TeamSettings, error) {
+func (c *reader) settings(v *storage.View) (entity.TeamSettings, error) {
 	a, err := storage.ReadAppModel(v, c.app)
 	if err == nil && !a.Teams.Enabled() {
 		err = fault.New(fault.ServiceResourceNotFound, "teams are not enabled for this application")
@@ -137,11 +142,11 @@ type team struct {
 }
 
 // readTeam returns the group with the given ID, if it is a team. It does not authorize the caller.
-func (c *call) readTeam(v *storage.View, id entity.ID) (t team, ok bool, err error) {
+func (c *reader) readTeam(v *storage.View, id entity.ID) (t team, ok bool, err error) {
 	if _, ok, err = storage.ReadTeam(v, c.app, id); err != nil || !ok {
 		return t, false, err
 	}
-	if t.collection, _, err = storage.ReadCollectionID(v, c.app, c.Type.Collection); err != nil {
+	if t.collection, _, err = storage.ReadCollectionID(v, c.app, schema.Group.Type().Collection); err != nil {
 		return t, false, err
 	}
 	if t.Entity, ok, err = storage.ReadEntityByID(v, c.app, t.collection, id); ok && !c.user.IsZero() {

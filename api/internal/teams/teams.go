@@ -155,47 +155,57 @@ func (c *call) getTeam() (*wire.Response, error) {
 }
 
 func (c *call) listTeams() (*wire.Response, error) {
-	resp, shape := c.Req.Entities("/_teams"), teamShape()
+	resp := c.Req.Entities("/_teams")
 	return resp, c.ReadLatest(func(v *storage.View) error {
 		if _, err := c.settings(v); err != nil {
 			return err
 		}
-		mask, err := c.MaskIn(v)
-		if err != nil {
-			return err
-		}
-		add := func(id entity.ID) (int, error) {
-			t, ok, err := c.readTeam(v, id)
-			size := len(t.JSON)
-			if ok {
-				mask.Apply(&t.Entity)
-				resp.Append(&t.Entity, shape, &wire.Details{Role: t.role})
-			}
-			return size, err
-		}
-		if c.user.IsZero() {
-			lower, upper := keys.ModelRange(v.Partition(), c.app, keys.ModelTeam)
-			return c.writePage(v, resp, lower, upper, func(key, _ []byte) (int, error) { return add(entity.ID(key[len(lower):])) })
-		}
-		self, _, err := storage.LocateID(v, c.app, c.user)
-		if err != nil {
-			return err
-		}
-		return c.writeMemberships(v, resp, self, keys.Outbound, func(group *entity.Entity) (int, error) {
-			_, err := add(group.ID)
-			return len(group.JSON), err
-		})
+		return c.writeTeams(v, c.pageOf(resp))
 	})
 }
 
-// writeMemberships calls visit for one page of the groups of a user or of the users of a group.
-func (c *call) writeMemberships(v *storage.View, resp *wire.Response, near entity.End, direction byte, visit func(*entity.Entity) (int, error)) error {
+// writeTeams lists the caller's teams, or all teams for an administrator.
+func (c *reader) writeTeams(v *storage.View, out listWriter) error {
+	settings, _, err := storage.SettingsByName(v, c.app, schema.Group.Type().Collection)
+	if err != nil {
+		return err
+	}
+	var mask *model.Mask
+	if !c.user.IsZero() {
+		mask = model.MaskOf(&settings, c.user)
+	}
+	shape := teamShape()
+	add := func(id entity.ID) (int, error) {
+		t, ok, err := c.readTeam(v, id)
+		size := len(t.JSON)
+		if ok {
+			mask.Apply(&t.Entity)
+			out.add(&t.Entity, shape, t.role)
+		}
+		return size, err
+	}
+	if c.user.IsZero() {
+		lower, upper := keys.ModelRange(v.Partition(), c.app, keys.ModelTeam)
+		return out.scan(v, lower, upper, func(key, _ []byte) (int, error) { return add(entity.ID(key[len(lower):])) })
+	}
+	self, found, err := storage.LocateID(v, c.app, c.user)
+	if err != nil || !found {
+		return err
+	}
+	return c.writeMemberships(v, out, self, keys.Outbound, func(group *entity.Entity) (int, error) {
+		_, err := add(group.ID)
+		return len(group.JSON), err
+	})
+}
+
+// writeMemberships calls visit for the groups of a user or for the users of a group.
+func (c *reader) writeMemberships(v *storage.View, out listWriter, near entity.End, direction byte, visit func(*entity.Entity) (int, error)) error {
 	verb, known, err := storage.VerbID(v, c.app, entity.VerbGroups)
 	if err != nil || !known {
 		return err
 	}
 	lower, upper := keys.EdgeRange(v.Partition(), c.app, direction, near, verb)
-	return c.writePage(v, resp, lower, upper, func(key, _ []byte) (int, error) {
+	return out.scan(v, lower, upper, func(key, _ []byte) (int, error) {
 		_, _, _, _, far, _ := keys.DecodeEdge(key)
 		e, exists, err := storage.ReadEntity(v, c.app, far.Collection, far.Seq)
 		if !exists { // A task is removing the edges of a deleted entity.
@@ -206,7 +216,7 @@ func (c *call) writeMemberships(v *storage.View, resp *wire.Response, near entit
 }
 
 // profileMask returns the mask that reduces a member to a profile. It is nil for administrators.
-func (c *call) profileMask(v *storage.View) (*model.Mask, error) {
+func (c *reader) profileMask(v *storage.View) (*model.Mask, error) {
 	if c.user.IsZero() {
 		return nil, nil
 	}
@@ -220,21 +230,26 @@ func memberShape(team entity.ID) *wire.Shape {
 
 func (c *call) listMembers() (resp *wire.Response, err error) {
 	err = c.withTeam(false, func(v *storage.View, t *team, _ *entity.TeamSettings) error {
-		mask, err := c.profileMask(v)
-		if err != nil {
-			return err
-		}
-		shape := memberShape(t.ID)
-		resp = c.Req.Entities(shape.Path)
-		return c.writeMemberships(v, resp, entity.End{Collection: t.collection, Seq: t.Seq}, keys.Inbound, func(user *entity.Entity) (int, error) {
-			size := len(user.JSON)
-			role, err := storage.RoleIn(v, c.app, user.ID, t.ID)
-			mask.Apply(user)
-			resp.Append(user, shape, &wire.Details{Role: role})
-			return size, err
-		})
+		resp = c.Req.Entities(memberShape(t.ID).Path)
+		return c.writeMembers(v, c.pageOf(resp), t)
 	})
 	return resp, err
+}
+
+// writeMembers lists the members of a team. It does not authorize the caller.
+func (c *reader) writeMembers(v *storage.View, out listWriter, t *team) error {
+	mask, err := c.profileMask(v)
+	if err != nil {
+		return err
+	}
+	shape := memberShape(t.ID)
+	return c.writeMemberships(v, out, entity.End{Collection: t.collection, Seq: t.Seq}, keys.Inbound, func(user *entity.Entity) (int, error) {
+		size := len(user.JSON)
+		role, err := storage.RoleIn(v, c.app, user.ID, t.ID)
+		mask.Apply(user)
+		out.add(user, shape, role)
+		return size, err
+	})
 }
 
 func (c *call) setRole() (*wire.Response, error) {

@@ -1,18 +1,19 @@
+import { useLiveQuery } from '@trellisdb/client/react'
 import { useLocation } from 'wouter'
-import { useAction, useLoad, useTeam } from './hooks'
+import { useAction, useTeam } from './hooks'
 import { app, roles } from './trellis'
 import { Alert, Avatar, Form, Placeholder, Select, formatDay } from './ui'
 
 /** The members of the team and their roles. */
 export function Members() {
-  const { team, members, isAdmin, nameOf, reload } = useTeam()
+  const { team, members, isAdmin, nameOf } = useTeam()
   const { run, error } = useAction()
   const [, navigate] = useLocation()
   function leave() {
     if (confirm(`Leave ${team.name}?`)) run(app.teams.leave(team).then(() => navigate('~/teams')))
   }
   function remove(user: string) {
-    if (confirm(`Remove ${nameOf(user)}?`)) run(app.teams.remove(team, user).then(reload))
+    if (confirm(`Remove ${nameOf(user)}?`)) run(app.teams.remove(team, user))
   }
 
   return (
@@ -39,9 +40,7 @@ export function Members() {
               options={roles}
               value={metadata.role}
               disabled={!isAdmin}
-              onChange={({ target }) =>
-                run(app.teams.setRole(team, uuid, target.value).then(reload))
-              }
+              onChange={({ target }) => run(app.teams.setRole(team, uuid, target.value))}
             />
           </div>
         ))}
@@ -53,7 +52,7 @@ export function Members() {
 
 function Invitations() {
   const { team } = useTeam()
-  const open = useLoad(() => app.teams.invitations(team))
+  const open = useLiveQuery(app.teams.invitationsQuery(team))
   const { run, error } = useAction()
   return (
     <section className="panel stack">
@@ -61,10 +60,7 @@ function Invitations() {
       <small>
         Viewers read and comment. Members also edit issues. Admins also manage the team.
       </small>
-      <Form
-        className="row wrap"
-        save={({ email, role }) => app.teams.invite(team, email, role).then(open.reload)}
-      >
+      <Form className="row wrap" save={({ email, role }) => app.teams.invite(team, email, role)}>
         <input
           name="email"
           type="email"
@@ -84,10 +80,7 @@ function Invitations() {
           <small>
             {invitation.role}, expires {formatDay(invitation.expires)}
           </small>
-          <button
-            className="link"
-            onClick={() => run(app.teams.revoke(team, invitation).then(open.reload))}
-          >
+          <button className="link" onClick={() => run(app.teams.revoke(team, invitation))}>
             Revoke
           </button>
         </div>

@@ -1,14 +1,14 @@
 import type { Team } from '@trellisdb/client'
+import { useLiveQuery } from '@trellisdb/client/react'
 import { Link, useLocation } from 'wouter'
 import { Invitation } from './Invitation'
 import { SignOut } from './SignIn'
-import { useLoad } from './hooks'
 import { app } from './trellis'
 import { Field, Form, Logo, Placeholder } from './ui'
 
 /** Lets the user open, join or create a team. */
 export function Teams() {
-  const teams = useLoad(() => app.teams.all())
+  const teams = useLiveQuery(app.teams.query())
   const [, navigate] = useLocation()
   const open = (team: Team) => navigate(`/teams/${team.uuid}`)
 

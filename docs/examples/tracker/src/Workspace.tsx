@@ -1,3 +1,4 @@
+import { useLiveQuery } from '@trellisdb/client/react'
 import { ChartColumn, ChevronsUpDown, List, Plus, SquareKanban, Users } from 'lucide-react'
 import { Link, Route, Switch, useLocation } from 'wouter'
 import { Board } from './Board'
@@ -7,7 +8,7 @@ import { IssueList } from './IssueList'
 import { IssuePage } from './IssuePage'
 import { Members } from './Members'
 import { SignOut } from './SignIn'
-import { TeamContext, useLoad } from './hooks'
+import { TeamContext } from './hooks'
 import { app } from './trellis'
 import { Alert, Avatar, Logo, Placeholder } from './ui'
 
@@ -21,12 +22,16 @@ const pages = [
 /** The navigation and the pages of one team. */
 export function Workspace({ id }: { id: string }) {
   const [location] = useLocation()
-  const state = useLoad(() => Promise.all([app.teams.get(id), app.teams.members(id)]), location)
-  const [team, members = []] = state.data ?? []
-  if (!team) {
+  const teams = useLiveQuery(app.teams.query())
+  const team = teams.data?.find(({ uuid }) => uuid === id)
+  const { data: members, error } = useLiveQuery(app.teams.membersQuery(id))
+  if (!team || !members) {
     return (
       <main className="centered stack">
-        <Placeholder of={state} />
+        <Placeholder
+          of={{ data: members, error: teams.error ?? error }}
+          empty="You are not a member of this team."
+        />
         <Link href="~/teams" className="button">
           Your teams
         </Link>
@@ -39,7 +44,7 @@ export function Workspace({ id }: { id: string }) {
     String(members.find(({ uuid }) => uuid === user)?.name ?? 'Another user')
 
   return (
-    <TeamContext value={{ team, members, isAdmin, canEdit, nameOf, reload: state.reload }}>
+    <TeamContext value={{ team, members, isAdmin, canEdit, nameOf }}>
       <div className="workspace">
         <aside>
           <Logo />
@@ -74,7 +79,7 @@ export function Workspace({ id }: { id: string }) {
               </Link>
             )}
           </header>
-          <Alert error={state.error} />
+          <Alert error={error} />
           <Switch>
             {pages.map(({ path, Page }) => (
               <Route key={path} path={path} component={Page} />

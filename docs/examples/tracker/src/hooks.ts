@@ -8,30 +8,9 @@ export const TeamContext = createContext<{
   isAdmin: boolean
   canEdit: boolean
   nameOf(user: string | undefined): string
-  reload(): void
 } | null>(null)
 
 export const useTeam = () => useContext(TeamContext)!
-
-/** Loads data that has no live query, and reloads it when `key` changes or the window gets focus. */
-export function useLoad<T>(load: () => Promise<T>, key?: string) {
-  const [state, setState] = useState<{ data?: T; error?: Error }>({})
-  const [version, setVersion] = useState(0)
-  const reload = () => setVersion((old) => old + 1)
-  useEffect(() => {
-    let isCurrent = true
-    load().then(
-      (data) => isCurrent && setState({ data }),
-      (error) => isCurrent && setState((old) => ({ ...old, error })),
-    )
-    addEventListener('focus', reload)
-    return () => {
-      isCurrent = false
-      removeEventListener('focus', reload)
-    }
-  }, [key, version])
-  return { ...state, reload }
-}
 
 /** Tracks writes: whether any is in flight, and the error of the last one. */
 export function useAction() {
