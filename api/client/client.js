@@ -449,6 +449,10 @@ var Transport = class {
     __publicField(this, "retryTimeout", retryTimeout);
     __publicField(this, "customFetch", customFetch);
     __publicField(this, "currentNode", 0);
+    __publicField(this, "workingNode", 0);
+    // the last value of currentNode that returned a successful response
+    /** The functions to call when another node has started to serve the requests. */
+    __publicField(this, "failoverListeners", /* @__PURE__ */ new Set());
     Object.seal(this);
   }
   /** The URL of the node that receives the next request. */
@@ -497,6 +501,10 @@ var Transport = class {
       try {
         const init = { method, headers, body: content, signal: controller.signal };
         const response = await this.fetch(this.nodes[node] + target, init, message);
+        if (response.ok && node === this.currentNode && node !== this.workingNode) {
+          this.workingNode = node;
+          for (const listener of this.failoverListeners) listener();
+        }
         const type = response.headers.get("Content-Type") ?? "";
         const unexpected = (problem) => new UnavailableError(
           "invalid_response",

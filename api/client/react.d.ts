@@ -77,8 +77,9 @@ export interface FileUrlState {
     loading: boolean;
 }
 /**
- * Returns a signed URL of an entity's file. It renews the URL before it expires, and when the file
- * or the signed-in user changes. Components that render together share one request.
+ * Returns a signed URL of an entity's file. It renews the URL before it expires, when the file or
+ * the signed-in user changes, and after the client fails over to another node. Components that
+ * render together share one request.
  */
 export declare function useFileUrl(collection: Collection<any>, entity: Optional<{
     readonly uuid: string;

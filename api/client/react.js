@@ -115,11 +115,15 @@ function useFileUrl(collection, entity, { thumb, download, ttl } = {}) {
     if (!source || !uuid || !version) return;
     let active = true;
     let timer;
+    const signAfter = (delay) => {
+      clearTimeout(timer);
+      timer = setTimeout(sign, delay);
+    };
     const sign = () => source.query.signFileUrl(uuid, { thumb, download, ttl }).then(
       ({ url: url2, expires }) => {
         if (!active) return;
         setState({ request, url: url2 });
-        timer = setTimeout(sign, (expires - Date.now()) * 0.75);
+        signAfter((expires - Date.now()) * 0.75);
       },
       (error2) => {
         if (!active) return;
@@ -129,11 +133,14 @@ function useFileUrl(collection, entity, { thumb, download, ttl } = {}) {
           error: error2,
           url: keep && old.request === request ? old.url : void 0
         }));
-        if (keep) timer = setTimeout(sign, signRetryDelay);
+        if (keep) signAfter(signRetryDelay);
       }
     );
     sign();
+    const { failoverListeners } = source.query.app.session.transport;
+    failoverListeners.add(sign);
     return () => {
+      failoverListeners.delete(sign);
       active = false;
       clearTimeout(timer);
     };

@@ -230,8 +230,9 @@ export interface FileUrlState {
 const signRetryDelay = 5000
 
 /**
- * Returns a signed URL of an entity's file. It renews the URL before it expires, and when the file
- * or the signed-in user changes. Components that render together share one request.
+ * Returns a signed URL of an entity's file. It renews the URL before it expires, when the file or
+ * the signed-in user changes, and after the client fails over to another node. Components that
+ * render together share one request.
  */
 export function useFileUrl(
   collection: Collection<any>,
@@ -247,12 +248,16 @@ export function useFileUrl(
     if (!source || !uuid || !version) return
     let active = true
     let timer: ReturnType<typeof setTimeout>
+    const signAfter = (delay: number) => {
+      clearTimeout(timer)
+      timer = setTimeout(sign, delay)
+    }
     const sign = () =>
       source.query.signFileUrl(uuid, { thumb, download, ttl }).then(
         ({ url, expires }) => {
           if (!active) return
           setState({ request, url })
-          timer = setTimeout(sign, (expires - Date.now()) * 0.75)
+          signAfter((expires - Date.now()) * 0.75)
         },
         (error) => {
           if (!active) return
@@ -263,11 +268,14 @@ export function useFileUrl(
             error,
             url: keep && old.request === request ? old.url : undefined,
           }))
-          if (keep) timer = setTimeout(sign, signRetryDelay)
+          if (keep) signAfter(signRetryDelay)
         },
       )
     sign()
+    const { failoverListeners } = source.query.app.session.transport
+    failoverListeners.add(sign)
     return () => {
+      failoverListeners.delete(sign)
       active = false
       clearTimeout(timer)
     }

@@ -59,6 +59,9 @@ const failoverTimeout = 8000
  */
 export class Transport {
   private currentNode = 0
+  private workingNode = 0 // the last value of currentNode that returned a successful response
+  /** The functions to call when another node has started to serve the requests. */
+  readonly failoverListeners = new Set<() => void>()
 
   constructor(
     readonly nodes: readonly string[],
@@ -130,6 +133,10 @@ export class Transport {
       try {
         const init: RequestInit = { method, headers, body: content, signal: controller.signal }
         const response = await this.fetch(this.nodes[node] + target, init, message)
+        if (response.ok && node === this.currentNode && node !== this.workingNode) {
+          this.workingNode = node
+          for (const listener of this.failoverListeners) listener()
+        }
         const type = response.headers.get('Content-Type') ?? ''
         const unexpected = (problem: string) =>
           new UnavailableError(

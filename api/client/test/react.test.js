@@ -8,7 +8,7 @@ import { useFileUrl, useLiveQuery, usePagedQuery, useUser } from '../react.js'
 import { until } from './latest.js'
 import { setUpOrganization } from './server.js'
 
-const { management, connect } = await setUpOrganization()
+const { url, management, connect } = await setUpOrganization()
 await management.createApplication('acme', { name: 'todo', access: 'owner' })
 const own = 'owner = ${user}'
 await management.configure('acme', 'todo', 'todos', {
@@ -201,4 +201,20 @@ test('useFileUrl renews the URL, and follows the file and the user', async (t) =
     await new Promise((done) => setTimeout(done, 10))
   await app.signOut()
   await until(() => hook.view.error instanceof NotAllowedError && !hook.view.url)
+})
+
+test('useFileUrl follows the client to another node', async (t) => {
+  const other = 'http://other.test'
+  let isDown = false
+  const fetch = async (target, init) => {
+    if (isDown && target.startsWith(url)) throw new Error('connection refused')
+    return globalThis.fetch(target.replace(other, url), init)
+  }
+  const photos = connect('sandbox', { fetch, nodes: [other] }).collection('photos')
+  const photo = await photos.upload('cat', new Blob(['one']))
+  const hook = render(t, () => useFileUrl(photos, photo))
+  await until(() => hook.view?.url?.startsWith(url))
+  isDown = true
+  await photos.get(photo)
+  await until(() => hook.view.url.startsWith(other))
 })
