@@ -3010,16 +3010,11 @@ var App = class extends Client {
     if (!username || !password)
       throw new TypeError("signUp requires a password and either a username or an email");
     this.session.requireUserClient("sign up");
-    const [created] = (await this.send("POST", "/users", {
-      ...options,
-      body: entityBody({ ...user, username }),
-      anonymous: true
-    })).entities;
-    if (created.activated === false) return created;
-    return this.signIn(username, password).catch((error) => {
-      if (error instanceof NotActivatedError) return { ...created, username, activated: false };
-      throw error;
-    });
+    const message = { ...options, body: entityBody({ ...user, username }), anonymous: true };
+    const { entities, activationRequired } = await this.send("POST", "/users", message);
+    if (activationRequired || entities[0].activated === false)
+      return { username, ...entities[0], activated: false };
+    return this.signIn(username, password);
   }
   async call(name, args = {}, options) {
     if (typeof name !== "string" || /^\.{0,2}$/.test(name))

@@ -1,7 +1,6 @@
 import { Batch } from './batch.js'
 import { Client, type Options } from './client.js'
 import { Collection, encodeSegment, type Entity, type Properties } from './collection.js'
-import { NotActivatedError } from './errors.js'
 import type { CallParameters, FunctionName, FunctionResult } from './functions.js'
 import { entityBody } from './json.js'
 import { Feed } from './live.js'
@@ -149,19 +148,12 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
       throw new TypeError('signUp requires a password and either a username or an email')
     this.session.requireUserClient('sign up')
     // Signed-in users may not create other users.
-    const [created]: User[] = (
-      await this.send('POST', '/users', {
-        ...options,
-        body: entityBody({ ...user, username }),
-        anonymous: true,
-      })
-    ).entities
-    if (created!.activated === false) return created!
-    // With public profiles, the response omits `activated`, so only the sign-in reveals it.
-    return this.signIn(username, password).catch((error) => {
-      if (error instanceof NotActivatedError) return { ...created!, username, activated: false }
-      throw error
-    })
+    const message = { ...options, body: entityBody({ ...user, username }), anonymous: true }
+    const { entities, activationRequired } = await this.send('POST', '/users', message)
+    // With public profiles, the entity omits `activated`.
+    if (activationRequired || entities[0].activated === false)
+      return { username, ...entities[0], activated: false }
+    return this.signIn(username, password)
   }
 
   /**

@@ -221,3 +221,13 @@ test('a live query never delivers the results of the previous user', async (t) =
   await app.signUp({ username: 'bob', password: 'secret' })
   await subscribe('')
 })
+
+test('signUp does not try to sign in if a profile hides that verification is required', async () => {
+  const admin = await createApp('profiles', { registration_requires_email_confirmation: true })
+  await management.configure('acme', 'profiles', 'users', { public: ['name'] })
+  const requests = []
+  const app = new App(admin.url, { fetch: (url, init) => (requests.push(url), fetch(url, init)) })
+  const user = await app.signUp({ email: 'ana+profiles@example.org', password: 'first-one' })
+  assert.equal(user.activated, false)
+  assert.deepEqual(requests, [admin.url + '/users'])
+})

@@ -72,7 +72,27 @@ func (c *Call) CreateOne(text []byte) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return respondOne(c, out.Entities)
+	resp, err := respondOne(c, out.Entities)
+	if err == nil && c.Type.Collection == schema.User.Type().Collection && len(out.Entities) == 1 {
+		err = c.reportActivation(resp, out.Entities)
+	}
+	return resp, err
+}
+
+// reportActivation adds the field "activationRequired" to the response for one new user, if that
+// user cannot sign in yet and the caller cannot see the property "activated".
+func (c *Call) reportActivation(resp *wire.Response, created []entity.Entity) error {
+	if activated, _ := jsontext.Find(created[0].JSON, "activated"); string(activated.Value) != "false" {
+		return nil
+	}
+	visible, err := c.WithoutHidden(created)
+	if err != nil {
+		return err
+	}
+	if _, found := jsontext.Find(visible[0].JSON, "activated"); !found {
+		resp.Field("activationRequired", true)
+	}
+	return nil
 }
 
 // createCommand returns the command that creates an entity from a JSON object, or nil if the object
