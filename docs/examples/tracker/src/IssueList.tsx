@@ -13,9 +13,10 @@ export function IssueList() {
   const [status, setStatus] = useState('')
   const words = useDebounced(input.trim())
   const filter = status ? ql`team = ${team.uuid} and status = ${status}` : ql`team = ${team.uuid}`
-  const query = words
-    ? issues.find`${filter} and search(${words}, title, description)`
-    : issues.find`${filter} order by number desc`
+  const match = /^#\d{1,9}$/.test(words)
+    ? ql`number = ${Number(words.slice(1))}`
+    : ql`search(${words}, title, description)`
+  const query = issues.find(words ? ql`${filter} and ${match}` : ql`${filter} order by number desc`)
   const list = usePagedQuery(query, { pageSize: 10, total: true })
 
   return (
@@ -25,7 +26,7 @@ export function IssueList() {
           type="search"
           className="grow"
           aria-label="Search"
-          placeholder="Search titles and descriptions"
+          placeholder="Search by text or #number"
           value={input}
           onChange={(event) => setInput(event.target.value)}
         />

@@ -213,6 +213,9 @@ test('two users work together while a node is killed', async (t) => {
     await maya.getByLabel('Search').pressSequentially('canadian pos')
     await see(maya, '· 1 in total')
     await see(maya, 'Address form rejects')
+    await maya.getByLabel('Search').fill('#1')
+    await see(maya, title)
+    await see(maya, '· 1 in total')
   })
 
   await step('move a card optimistically, and roll back a rejected move', async () => {
