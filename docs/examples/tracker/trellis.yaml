@@ -63,7 +63,10 @@ collections:
     schema:
       type: object
       required: [team, issue, text]
+      additionalProperties: false
       properties:
+        team: { type: string }
+        issue: { type: string }
         text: { type: string, maxLength: 10000 }
 
   attachments:
@@ -80,3 +83,7 @@ collections:
     schema:
       type: object
       required: [team, issue]
+      additionalProperties: false
+      properties:
+        team: { type: string }
+        issue: { type: string }

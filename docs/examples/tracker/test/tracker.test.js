@@ -198,6 +198,14 @@ test('two users work together while a node is killed', async (t) => {
     const [download] = await Promise.all([maya.waitForEvent('download'), follow(maya, file.name)])
     assert.ok(readFileSync(await download.path()).equals(file.buffer))
     await screenshot(maya, 'issue')
+
+    const parent = { team, issue: (await issues.first()).uuid }
+    const log = new File(['Blank page'], 'log.txt', { type: 'text/plain' })
+    await api.collection('attachments').createWithFile(parent, log)
+    await see(maya, log.name)
+    const invalid = { ...parent, extra: 1 }
+    await assert.rejects(api.collection('attachments').createWithFile(invalid, log), /extra/)
+    await assert.rejects(api.collection('comments').create({ ...invalid, text: 'a' }), /extra/)
   })
 
   await step('page and search', async () => {
