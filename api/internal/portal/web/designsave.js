@@ -104,7 +104,7 @@ export function Review({ name, plan, replan, saved, close }) {
     ${
       plan.conflicts.length > 0
         ? html`<p class="problem" role="alert">
-          These settings also changed while you were editing: ${plan.conflicts.join(', ').replaceAll('settings.', '')}.
+          These settings also changed while you were editing: ${plan.conflicts.map((path) => titleOf(path.replace(/^settings\./, ''))).join(', ')}.
           ${' '}Applying replaces the saved version, which is marked with − below.</p>`
         : plan.merged &&
           html`<p class="notice">The settings changed while you were editing. Those changes are kept.</p>`
@@ -113,7 +113,8 @@ export function Review({ name, plan, replan, saved, close }) {
     ${plan.changes
       .flatMap(splitSchemaChange)
       .map(
-        (change) => html`<${Change} ...${change} path=${change.path.replace(prefix + '.', '')} />`,
+        (change) =>
+          html`<${Change} ...${change} title=${titleOf(change.path.replace(prefix + '.', ''))} />`,
       )}
     ${warnings.map((text) => html`<p class="notice">Warning${text.slice(prefix.length)}</p>`)}
     ${
@@ -149,10 +150,76 @@ function splitSchemaChange(change) {
     )
 }
 
-function Change({ path, from, to, destructive }) {
-  const format = (value) => (typeof value === 'string' ? value : stringify(value))
+// The titles of settings by path. An asterisk represents the rest of the path.
+const titles = {
+  'rules.read': 'Read rule',
+  'rules.create': 'Create rule',
+  'rules.update': 'Update rule',
+  'rules.delete': 'Delete rule',
+  'schema.properties.*': 'Property “*”',
+  'schema.required': 'Required properties',
+  'schema.additionalProperties': 'Allow unlisted properties',
+  'schema.*': 'Schema keyword “*”',
+  'references.*': 'Reference “*”',
+  'sequences.*': 'Sequence “*”',
+  'defaults.*': 'Default value of “*”',
+  'stamp.*': 'Value that the server sets for “*”',
+  hidden: 'Hidden properties',
+  readOnly: 'Read-only properties',
+  immutable: 'Immutable properties',
+  public: 'Public profile',
+  unique: 'Unique keys',
+  uniqueName: 'Names are unique',
+  indexes: 'Composite indexes',
+  search: 'Search index',
+  fields: 'Automatic indexes',
+  thumbnails: 'Thumbnail sizes',
+  teams: 'Teams',
+  'teams.roles': 'Team roles',
+  'roles.guest': 'Permissions of guests',
+}
+
+function titleOf(path) {
+  const key = keysOf(titles).find((key) =>
+    key.endsWith('*') ? path.startsWith(key.slice(0, -1)) : key === path,
+  )
+  return key ? titles[key].replace('*', () => path.slice(key.length - 1)) : path
+}
+
+const keywordTitles = new Map(
+  Object.entries({
+    enum: 'choices',
+    minLength: 'minimum length',
+    maxLength: 'maximum length',
+    minItems: 'minimum items',
+    maxItems: 'maximum items',
+    uniqueItems: 'no duplicates',
+    collection: 'refers to',
+    onDelete: 'on delete',
+    match: 'same',
+    memberOf: 'member of',
+  }),
+)
+
+/** Formats a setting. Strings are quoted only if they could be mistaken for other values. */
+function describe(value) {
+  const nested = (part) => {
+    if (Array.isArray(part) || isObject(part)) return `(${describe(part)})`
+    return typeof part !== 'string' || /^$|,|^(true|false|null|[-\d.]+)$/.test(part)
+      ? stringify(part)
+      : part
+  }
+  const member = ([key, part]) => `${keywordTitles.get(key) ?? key}: ${nested(part)}`
+  if (Array.isArray(value)) return value.map(nested).join(', ') || 'none'
+  if (isObject(value)) return Object.entries(value).map(member).join(', ') || 'no options'
+  return typeof value === 'string' ? value : stringify(value)
+}
+
+function Change({ path, title, from, to, destructive }) {
+  // Defaults and stamps are the application's data, so their keys must not be translated.
+  const format = /^collections\.[^.]+\.(defaults|stamp)\./.test(path) ? stringify : describe
   return html`<div class="design-change">
-    <div><b>${path}</b> ${destructive && html`<${Badge} tone="bad">Destructive<//>`}</div>
+    <div><b title=${path}>${title}</b> ${destructive && html`<${Badge} tone="bad">Destructive<//>`}</div>
     ${from != null && html`<del class="json bad">− ${format(from)}</del>`}
     ${to != null && html`<ins class="json good">+ ${format(to)}</ins>`}
   </div>`
