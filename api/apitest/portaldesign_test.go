@@ -112,12 +112,16 @@ func TestBrowserPortalDesignTracker(t *testing.T) {
 	d.tap("dialog [name=required]")
 	d.click("Done")
 	d.addProperty("status", "choice", "enum", "open, closed", "source", "defaults", "value", "#0")
-	d.addProperty("labels", "array", "maxItems", "5", "items", "string")
+	d.addProperty("tags", "array", "maxItems", "5", "items", "string")
 	d.addProperty("project", "reference", "collection", "projects")
 	d.addProperty("author", "reference", "collection", "users", "source", "user")
 	d.addProperty("assignee", "reference", "collection", "users", "memberOf", "team")
 	d.addProperty("number", "sequence", "per", "project")
 	d.addProperty("spamScore", "number", "protection", "hidden")
+	d.addProperty("due", "string")
+	d.tap(`[title="Edit tags"]`)
+	d.fill("dialog [name=name]", "labels")
+	d.click("Done")
 	d.tap(`[title="Remove project"]`)
 	d.see(`//p[contains(., "from the sequence number")]`)
 
@@ -150,7 +154,15 @@ func TestBrowserPortalDesignTracker(t *testing.T) {
 		"search": ["title"], "thumbnails": ["100x100", "800x600f"],
 		"schema": {"type": "object", "required": ["title"], "properties": {
 			"title": {"type": "string", "maxLength": 200}, "status": {"enum": ["open", "closed"]},
+			"project": {"type": "string"}, "author": {"type": "string"}, "assignee": {"type": "string"},
+			"number": {"type": "integer"}, "due": {"type": "string"},
 			"labels": {"type": "array", "maxItems": 5, "items": {"type": "string"}}}}}`)
+	d.click("Properties")
+	d.see(`//button[@title="Edit due"]`)
+	order := d.run(`[...document.querySelectorAll(".design-property > b")].map(e => e.textContent.trim())`)
+	if want := "title,status,labels,project,author,assignee,number,due"; !strings.Contains(order, want) {
+		t.Errorf("properties are in the order %s, want %s", order, want)
+	}
 
 	// The public preset grants a guest permission, and dropping the collection revokes it.
 	admin := &apitest.Rest{T: t, Server: s, Token: s.Admin}

@@ -69,7 +69,10 @@ export function merge(base, ours, theirs, conflicts, path = []) {
   return patch({}, Object.fromEntries(members))
 }
 
-/** The types that the property form offers, each with the JSON Schema that it starts from. */
+/**
+ * The types that the property form offers, each with the JSON Schema that it starts from. References
+ * and sequences also have one, because only the schema stores the order of the properties.
+ */
 export const types = {
   string: { title: 'Text', icon: 'type', schema: { type: 'string' } },
   number: { title: 'Number', icon: 'hash', schema: { type: 'number' } },
@@ -77,8 +80,8 @@ export const types = {
   boolean: { title: 'Boolean', icon: 'toggle-left', schema: { type: 'boolean' } },
   choice: { title: 'Choice', icon: 'list-checks', schema: { enum: [] } },
   date: { title: 'Date', icon: 'calendar', schema: { type: 'string', format: 'date-time' } },
-  reference: { title: 'Reference', icon: 'link' },
-  sequence: { title: 'Sequence', icon: 'arrow-up' },
+  reference: { title: 'Reference', icon: 'link', schema: { type: 'string' } },
+  sequence: { title: 'Sequence', icon: 'arrow-up', schema: { type: 'integer' } },
   array: { title: 'Array', icon: 'list', schema: { type: 'array' } },
   object: { title: 'Object', icon: 'braces', schema: { type: 'object' } },
   any: { title: 'Any', icon: 'box' },
@@ -145,6 +148,14 @@ export function writeProperty(settings, property) {
     changes.schema = equal(next, { type: 'object' }) ? undefined : next
   }
   return patch(settings, changes)
+}
+
+/** Returns settings whose schema lists its properties in the order of names. */
+export function withOrder(settings, names) {
+  const { properties } = settings.schema ?? {}
+  if (!properties) return settings
+  const sorted = Object.entries(properties).sort(([a], [b]) => names.indexOf(a) - names.indexOf(b))
+  return { ...settings, schema: { ...settings.schema, properties: Object.fromEntries(sorted) } }
 }
 
 /** Returns the strictest protection setting that lists a property, or an empty string. */

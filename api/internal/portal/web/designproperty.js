@@ -18,6 +18,7 @@ import {
   typeOf,
   types,
   usesOf,
+  withOrder,
   withType,
   writeProperty,
 } from './designmodel.js'
@@ -48,7 +49,11 @@ export function PropertyForm({ collection, config, settings, initial, isSaved, c
       sequences: next === 'sequence' ? {} : undefined,
     })
   const submit = () => {
-    change(applyProperty(settings, initial.name, normalize(property, typed), typed))
+    const edited = normalize(property, typed)
+    const order = propertyNames(settings).map((name) =>
+      name === initial.name ? edited.name : name,
+    )
+    change(withOrder(applyProperty(settings, initial.name, edited, typed), [...order, edited.name]))
     close()
   }
   const dismiss = () =>
@@ -139,7 +144,8 @@ function applyProperty(settings, oldName, property, typed) {
   if (sequences?.per)
     settings = patch(settings, { immutable: toggle(settings.immutable, sequences.per, true) })
   const next = writeProperty(settings, property)
-  const mustDeclare = settings.schema?.additionalProperties === false && typed && !sequences
+  const isClosed = settings.schema?.additionalProperties === false
+  const mustDeclare = typed && ((isClosed && !sequences) || (settings.schema && name !== oldName))
   if (hasName(propertyNames(next), name) && !mustDeclare) return next
   if (!typed) throw new SyntaxError('choose at least one setting for this property.')
   return writeProperty(settings, { ...property, schema: property.schema ?? {} })
