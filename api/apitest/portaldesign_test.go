@@ -152,7 +152,8 @@ func TestBrowserPortalDesignTracker(t *testing.T) {
 		"defaults": {"status": "open"}, "sequences": {"number": {"per": "project"}},
 		"unique": [["team", "title"]], "indexes": [["project", "number desc"]],
 		"search": ["title"], "thumbnails": ["100x100", "800x600f"],
-		"schema": {"type": "object", "required": ["title"], "properties": {
+		"schema": {"type": "object", "required": ["team", "title"], "properties": {
+			"team": {"type": "string"},
 			"title": {"type": "string", "maxLength": 200}, "status": {"enum": ["open", "closed"]},
 			"project": {"type": "string"}, "author": {"type": "string"}, "assignee": {"type": "string"},
 			"number": {"type": "integer"}, "due": {"type": "string"},

@@ -237,6 +237,9 @@ function teamPreset(design) {
   const property = readProperty(design.settings, team)
   const settings = writeProperty(design.settings, {
     ...property,
+    schema: property.schema ?? types.reference.schema,
+    // The server rejects a required reference that a deletion would clear.
+    required: property.references?.onDelete !== 'clear',
     references: { onDelete: 'cascade', ...property.references, collection: 'groups' },
     immutable: property.immutable || !property.readOnly,
   })
