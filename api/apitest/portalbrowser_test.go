@@ -70,6 +70,9 @@ func TestBrowserPortal(t *testing.T) {
 	// contacted.
 	fill("[name=url]", "https://192.0.32.8/hook")
 	fill("[name=collection]", "orders")
+	fill("[name=headers]", "Host: a")
+	click("Create")
+	see(`//label[textarea[@aria-invalid="true"]]/small[@role="alert"][contains(., "reserved")]`)
 	fill("[name=headers]", "x-api-key: a:b")
 	click("Create")
 	see(`//pre[starts-with(., "whsec_")]`)

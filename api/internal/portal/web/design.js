@@ -37,6 +37,7 @@ import { BuildStatus, Indexes, SchemaViolations, Thumbnails, useBuild } from './
 import {
   checkShape,
   equal,
+  locateProblem,
   presets,
   propertyNames,
   supportsRules,
@@ -178,6 +179,22 @@ function Designer({ path, org, app, query, collection, snapshot, reload }) {
   const select = (key) => location.replace(`#${path}/design/${segment(collection)}?tab=${key}`)
   const { settings } = draft.design
   const names = [...new Set([...propertyNames(settings), ...Object.keys(sample), 'name'])]
+  const [rejected, setRejected] = useState()
+  const problem = rejected?.design === draft.design && rejected.tab === tab ? rejected : undefined
+  // Returns the plan for saving the draft, or undefined after displaying an error at its field.
+  const validate = async () => {
+    setRejected()
+    try {
+      for (const [name, rule] of Object.entries(settings.rules ?? {}))
+        if (!rule.trim()) throw new SyntaxError(`the ${name} rule must not be empty.`)
+      return await planSave(path, collection, draft.base, draft.design)
+    } catch (error) {
+      const located = locateProblem(error, collection, settings)
+      if (tab === 'json' || !tabs[located?.tab]) throw error
+      setRejected({ ...located, design: draft.design })
+      select(located.tab)
+    }
+  }
   const saved = async () => {
     await reload()
     draft.discard()
@@ -198,18 +215,14 @@ function Designer({ path, org, app, query, collection, snapshot, reload }) {
       html`<${SchemaViolations} key=${stringify(stored.settings.schema)} url=${url} dataLink=${dataLink} />`
     }
     <${Tabs} label="Design" tabs=${tabs} selected=${tab} select=${select} />
-    <${panels[tab]} ...${draft} ...${{ path, org, app, collection, settings, names, sample, build, reload }}
+    <${panels[tab]} ...${draft} ...${{ path, org, app, collection, settings, names, sample, build, reload, problem, validate }}
       config=${snapshot.config} stored=${stored.settings} change=${(settings) => draft.edit({ settings })} />
-    ${draft.dirty && html`<${SaveBar} ...${{ path, collection, draft, saved, reload }} />`}`
+    ${draft.dirty && html`<${SaveBar} ...${{ collection, draft, validate, saved, reload }} />`}`
 }
 
-function SaveBar({ path, collection, draft, saved, reload }) {
+function SaveBar({ collection, draft, validate, saved, reload }) {
   const [plan, setPlan] = useState()
-  const replan = async () => {
-    for (const [name, rule] of Object.entries(draft.design.settings.rules ?? {}))
-      if (!rule.trim()) throw new SyntaxError(`the ${name} rule must not be empty.`)
-    setPlan(await planSave(path, collection, draft.base, draft.design))
-  }
+  const replan = async () => setPlan(await validate())
   return html`<div class="design-bar actions">
       <b>Unsaved changes</b>
       <${Button} confirm="Discard your unsaved changes?" action=${() => reload().finally(draft.discard)}>Discard<//>

@@ -1,8 +1,13 @@
 // Controlled form fields of the collection designer. Each calls change with its new value.
 
 import { parse, stringify } from './api.js'
-import { html, useLayoutEffect, useRef, useState, Field, Icon } from './ui.js'
+import { html, scrollIntoView, useLayoutEffect, useRef, useState, Field, Icon } from './ui.js'
 import { equal, unlessEmpty } from './designmodel.js'
+
+/** Displays a result of locateProblem if it belongs to the given part of the current tab. */
+export const Problem = ({ of: problem, at }) =>
+  problem?.at === at &&
+  html`<p class="problem" role="alert" ref=${scrollIntoView}>${problem.message}</p>`
 
 /** A checkbox with a label and an optional hint. */
 export function Check({ label, hint, checked, change, ...input }) {

@@ -12,11 +12,11 @@ import {
   ErrorMessage,
   Icon,
 } from './ui.js'
-import { Check, IconButton, Input, PropertyList, Select } from './designfields.js'
+import { Check, IconButton, Input, Problem, PropertyList, Select } from './designfields.js'
 import { equal, patch, unlessEmpty } from './designmodel.js'
 
 /** Edits the unique keys and indexes. names lists the properties to offer. */
-export function Indexes({ collection, config, settings, stored, names, build, change }) {
+export function Indexes({ collection, config, settings, stored, names, build, change, problem }) {
   const set = (changes) => change(patch(settings, changes))
   const bind = (key) => ({
     value: settings[key],
@@ -33,7 +33,7 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
       !isBuiltIn(collection) &&
       html`<${KeyCard} title="Unique keys" noun="unique key" min=${1}
       description="No two entities can have the same values in all properties of a key, such as team and name."
-      names=${names} stateOf=${keyState} ...${bind('unique')}>
+      names=${names} problem=${problem} stateOf=${keyState} ...${bind('unique')}>
       <${Check} label="The property “name” is unique in the whole collection" name="uniqueName"
         hint="Clients can then use a name instead of a UUID. You can turn this on only while the collection is empty."
         checked=${settings.uniqueName ?? uniqueByDefault}
@@ -42,9 +42,10 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
     }
     <${KeyCard} title="Composite indexes" noun="index" min=${2} sorted
       description="Speed up a query that filters and sorts. List the filtered properties first, and then the sort order."
-      names=${[...names, 'created', 'modified']} stateOf=${indexState} ...${bind('indexes')} />
+      names=${[...names, 'created', 'modified']} problem=${problem} stateOf=${indexState} ...${bind('indexes')} />
     <${Card} title="Search" description="Speed up full-text search and search as you type in up to 8 properties.">
       <${PropertyList} label="search index" names=${names} max=${8} ...${bind('search')} />
+      <${Problem} of=${problem} at="search" />
     <//>
     <${Card} title="Automatic indexes"
       description="Fewer indexes make writes cheaper, but queries treat a property without an index as missing.">
@@ -73,6 +74,7 @@ function KeyCard({
   stateOf,
   value = [],
   change,
+  problem,
   children,
 }) {
   const row = (key, i) => {
@@ -87,12 +89,13 @@ function KeyCard({
   return html`<${Card} title=${title} description=${description}
       actions=${html`<button onClick=${() => change([...value, []])}><${Icon} name="plus" />Add ${noun}</button>`}>
     <ul class="design-list">${value.map(row)}</ul>
+    <${Problem} of=${problem} at=${noun} />
     ${children}
   <//>`
 }
 
 /** Edits the allowed thumbnail sizes. */
-export function Thumbnails({ settings, change }) {
+export function Thumbnails({ settings, change, problem }) {
   const describe = (size) => {
     const [, width, height, fit] = /^([1-9]\d*)x([1-9]\d*)(f?)$/.exec(size) ?? []
     return Math.max(Number(width), Number(height)) <= 2048
@@ -104,6 +107,7 @@ export function Thumbnails({ settings, change }) {
     <${Input} kind="list" label="Thumbnail sizes" name="thumbnails"
       hint="Separate sizes with commas. 100x100 crops the image, and 800x600f fits all of it. A side can have up to 2048 pixels."
       value=${settings.thumbnails} change=${(thumbnails) => change(patch(settings, { thumbnails }))} />
+    <${Problem} of=${problem} at="thumbnails" />
     <div class="actions">${settings.thumbnails?.map(describe)}</div>
   <//>`
 }

@@ -214,6 +214,27 @@ export function checkShape(settings) {
   }
 }
 
+/**
+ * Returns {tab, at, message} for an error about settings, where at names the rule, property or card
+ * that caused it. Returns undefined if the message does not identify one.
+ */
+export function locateProblem(error, collection, settings) {
+  const [, named = collection, message] = /^(?:collections\.([^.:]+)\S*: )?(.*)/s.exec(
+    error.message,
+  )
+  if (named !== collection) return undefined
+  const patterns = {
+    rules: /^(?:\w+ )?(read|create|update|delete) rule\b/,
+    indexes: /^(?:duplicate )?(?:composite )?(unique key|index|search)\b/,
+    files: /^(thumbnails)\b/,
+    properties: /(?:'\/properties\/|(?:property|reference|sequence) ")([^/'"]+)/,
+  }
+  const tab = keysOf(patterns).find((tab) => patterns[tab].test(message))
+  let at = patterns[tab]?.exec(message)[1]
+  if (tab === 'properties') at = propertyNames(settings).find((name) => sameName(name, at))
+  return at && { tab, at, message }
+}
+
 const rulesOf = (read, write, remove = write) => ({
   read,
   create: write,

@@ -2,7 +2,7 @@
 
 import { isBuiltIn, stringify } from './api.js'
 import { html, useState, Badge, Card, Empty, Icon } from './ui.js'
-import { Check, IconButton } from './designfields.js'
+import { Check, IconButton, Problem } from './designfields.js'
 import { PropertyForm } from './designproperty.js'
 import {
   currentUser,
@@ -18,7 +18,7 @@ import {
 } from './designmodel.js'
 
 /** Lists and edits the properties. sample maps the properties of stored entities to a value. */
-export function Properties({ collection, config, settings, stored, sample, change }) {
+export function Properties({ collection, config, settings, stored, sample, change, problem }) {
   const [editing, setEditing] = useState()
   const names = propertyNames(settings)
   const builtIn = isBuiltIn(collection)
@@ -39,7 +39,7 @@ export function Properties({ collection, config, settings, stored, sample, chang
     }
     <ul class="design-list">${names.map(
       (name) => html`<${PropertyRow} key=${name}
-      name=${name} settings=${settings} edit=${setEditing} change=${change} />`,
+      name=${name} settings=${settings} problem=${problem} edit=${setEditing} change=${change} />`,
     )}</ul>
     ${
       undeclared.length > 0 &&
@@ -80,7 +80,7 @@ function withClosedSchema(settings, closed) {
 
 const protectionLabels = { hidden: 'Hidden', readOnly: 'Read-only', immutable: 'Immutable' }
 
-function PropertyRow({ name, settings, edit, change }) {
+function PropertyRow({ name, settings, edit, change, problem }) {
   const [blocked, setBlocked] = useState(false)
   const property = readProperty(settings, name)
   const protection = protectionLabels[protectionOf(property)]
@@ -95,6 +95,7 @@ function PropertyRow({ name, settings, edit, change }) {
       ${property.public && html`<${Badge}>Public<//>`}
     </button>
     <${IconButton} icon="trash-2" label="Remove ${name}" onClick=${remove} />
+    <${Problem} of=${problem} at=${name} />
     ${
       blocked &&
       uses.length > 0 &&

@@ -3,7 +3,7 @@
 import { managementPath, isBuiltIn, parse, request, segment } from './api.js'
 import { html, useRequest, useState, Badge, Button, Card, Field, Form, Icon } from './ui.js'
 import { CodeEditor } from './editor.js'
-import { Check, Input, Select, Tiles } from './designfields.js'
+import { Check, Input, Problem, Select, Tiles } from './designfields.js'
 import {
   currentUser,
   equal,
@@ -23,7 +23,7 @@ export function effectiveRule(config, collection, rules, name) {
 /** Displays whether a rule denies or allows everything. Otherwise displays the children. */
 export function RuleState({ rule, children }) {
   const text = rule.trim().toLowerCase()
-  if (text === 'false') return html`<${Badge} tone="bad"><${Icon} name="lock" />Denied<//>`
+  if (text === 'false') return html`<${Badge}><${Icon} name="lock" />Denied<//>`
   if (text === 'true')
     return html`<${Badge} tone="warn"><${Icon} name="lock-open" />If permitted<//>`
   return text ? children : html`<${Badge} tone="bad">Enter a condition<//>`
@@ -44,7 +44,7 @@ export function OwnerModeNotice({ path, switched }) {
 }
 
 /** Edits the rules of a design. names lists the properties to complete. */
-export function Rules({ path, collection, config, design, names, dirty, edit, reload }) {
+export function Rules({ path, collection, config, design, names, dirty, edit, reload, problem }) {
   const { settings, teams } = design
   const builtIn = isBuiltIn(collection)
   const ruleOf = (name) => effectiveRule(config, collection, settings.rules, name)
@@ -65,7 +65,9 @@ export function Rules({ path, collection, config, design, names, dirty, edit, re
     }
     ${teams && config.access === 'open' && html`<${OwnerModeNotice} path=${path} switched=${reload} />`}
     ${ruleNames.map(
-      (name) => html`<${Rule} name=${name} rule=${ruleOf(name)} common=${commonRules(design)}
+      (
+        name,
+      ) => html`<${Rule} name=${name} rule=${ruleOf(name)} common=${commonRules(design)} problem=${problem}
       completions=${completionsOf(names, teams)} change=${(rule) => setRule(name, rule)} />`,
     )}
     <p class="quiet">
@@ -91,7 +93,7 @@ export function Rules({ path, collection, config, design, names, dirty, edit, re
   <//>`
 }
 
-function Rule({ name, rule, common, completions, change }) {
+function Rule({ name, rule, common, completions, change, problem }) {
   const select = ({ target }) =>
     target.value ? change(target.value) : target.parentNode.querySelector('[role=textbox]').focus()
   return html`<div class="design-rule">
@@ -101,6 +103,7 @@ function Rule({ name, rule, common, completions, change }) {
       <option value="">Custom condition</option>
     </select>
     <${CodeEditor} language="rule" label="${name} rule" value=${rule} onChange=${change} completions=${completions} />
+    <${Problem} of=${problem} at=${name} />
   </div>`
 }
 

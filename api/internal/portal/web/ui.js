@@ -1,6 +1,6 @@
 // Hooks, components and formatting functions shared by all pages.
 
-import { h, render } from 'preact'
+import { createContext, h, render } from 'preact'
 import * as hooks from 'preact/hooks'
 import htm from 'htm'
 import { ApiError, download, request, stringify, watch } from './api.js'
@@ -212,26 +212,62 @@ export function Loaded({ of, children }) {
   return of.data ? children(of.data) : html`<p class="quiet">Loading …</p>`
 }
 
+/**
+ * Returns the form's control that a validation error refers to, by name or by value. The API does
+ * not identify the field, so the result is undefined unless exactly one control matches.
+ */
+function rejectedControl(form, { status, code, message }) {
+  if ((status !== 400 && status !== 409) || code === 'invalid_grant') return undefined
+  const subject = code.startsWith('query_')
+    ? 'ql'
+    : (/property named (\S+)/.exec(message)?.[1] ?? message.split(/ must |[:;]/)[0])
+  const singular = (word) => word.toLowerCase().replace(/s$/, '')
+  const words =
+    subject
+      .replace(/".*?"/g, '')
+      .match(/\w{3,}|^ql$/g)
+      ?.map(singular) ?? []
+  const matches = [...form.querySelectorAll('label.field > [name]:enabled')].filter(
+    ({ name, value }) =>
+      words.includes(singular(name)) || (value && message.includes(stringify(value))),
+  )
+  return matches.length === 1 && !matches[0].closest('details:not([open]), [hidden]')
+    ? matches[0]
+    : undefined
+}
+
+// The {control, message} of the enclosing form's error, if the error belongs to one field.
+const FieldError = createContext(undefined)
+
 /** A form that calls action on submit, with the values keyed by field name and the form element. */
 export function Form({ action, button = 'Save', danger, children }) {
   const form = useRef()
   const [run, busy, error, done] = useAction(async () =>
     action(Object.fromEntries(new FormData(form.current)), form.current),
   )
+  const control = useMemo(() => error && rejectedControl(form.current, error), [error])
+  useLayoutEffect(() => {
+    control?.setAttribute('aria-invalid', 'true')
+    control?.focus()
+    return () => control?.removeAttribute('aria-invalid')
+  }, [control])
   return html`<form ref=${form} onSubmit=${(e) => {
     e.preventDefault()
     run()
   }}>
-    ${children}
-    <${ErrorMessage} error=${error} />
+    <${FieldError.Provider} value=${control && { control, message: error.message }}>${children}<//>
+    <${ErrorMessage} error=${!control && error} />
     <p><button class=${danger ? 'danger' : 'primary'} disabled=${busy}>${button}</button> <span class="good" role="status">${done && 'Done.'}</span></p>
   </form>`
 }
 
 /** A labeled form control. Renders an input element unless children are given. */
 export function Field({ label, hint, children, ...input }) {
-  return html`<label class="field"><span>${label}</span>
+  const element = useRef()
+  const error = hooks.useContext(FieldError)
+  return html`<label class="field" ref=${element}><span>${label}</span>
     ${children ?? html`<input autocomplete="off" ...${input} />`}
+    ${error && element.current?.contains(error.control) && html`<small class="bad" role="alert">${error.message}</small>`}
     ${hint && html`<small>${hint}</small>`}
   </label>`
 }
