@@ -34,6 +34,9 @@ func TestBrowserPortalAccess(t *testing.T) {
 	// Missing rules allow everything in an open application.
 	v.see(`//div[@class="design"][count(.//span[.="If permitted"]) = 4]`)
 	d.write("read rule", "owner = ${user}")
+	v.fill("[name=as]", "lee")
+	d.tap(".design form .primary")
+	v.see(`//div[@role="status"]/code[starts-with(., "owner = '")]`)
 	v.click("Properties")
 	d.addProperty("owner", "any", "source", "user")
 	d.save()

@@ -1,6 +1,7 @@
 package collections
 
 import (
+	"cmp"
 	"encoding/json"
 	"strings"
 
@@ -25,6 +26,7 @@ type dryRun struct {
 	user     rule.Caller
 	body     []byte
 	settings entity.Settings
+	draft    *command.CollectionChange // unsaved settings to test, or nil
 
 	Allowed    bool             `json:"allowed"`
 	Permission permissionResult `json:"permission"`
@@ -63,10 +65,11 @@ func (h *Handlers) tryRules(c *entities.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	var params struct {
-		As     *string         `json:"as"`
-		Method string          `json:"method"`
-		Entity string          `json:"entity"`
-		Body   json.RawMessage `json:"body"`
+		As       *string         `json:"as"`
+		Method   string          `json:"method"`
+		Entity   string          `json:"entity"`
+		Body     json.RawMessage `json:"body"`
+		Settings json.RawMessage `json:"settings"`
 	}
 	if text == nil || json.Unmarshal(text, &params) != nil {
 		return nil, fault.New(fault.IllegalArgument, `request body must be a JSON object in which "as", "method" and "entity" are strings`)
@@ -88,6 +91,9 @@ func (h *Handlers) tryRules(c *entities.Call) (*wire.Response, error) {
 	if jsontext.First(params.Body) != '{' {
 		t.body = []byte("{}")
 	}
+	if err := t.parseDraft(c, params.Settings); err != nil {
+		return nil, err
+	}
 	principal, err := lookupPrincipal(c, params.As)
 	if err != nil {
 		return nil, err
@@ -96,6 +102,51 @@ func (h *Handlers) tryRules(c *entities.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	return wire.Management("try rules").Field("data", t), nil
+}
+
+// parseDraft parses the optional settings that replace the stored ones during the dry run. Omitted
+// settings have their defaults, as in a configuration file.
+func (t *dryRun) parseDraft(c *entities.Call, text []byte) error {
+	if len(text) == 0 || string(text) == "null" {
+		return nil
+	}
+	if len(text) > entities.MaxSettingsBody {
+		return fault.New(fault.IllegalArgument, `field "settings" must be at most %d bytes long`, entities.MaxSettingsBody)
+	}
+	// Names resolve through the stored index, so the draft cannot change whether they are unique.
+	t.draft = &command.CollectionChange{Changed: command.AllModelFields &^ command.ModelUniqueName}
+	op := &t.draft.Settings
+	err := c.ReadLatest(func(v *storage.View) error {
+		groups, err := groupFinder(c, v)
+		if err == nil {
+			*op, err = c.Type.ParseSettings(text, groups)
+		}
+		return err
+	})
+	if err == nil {
+		t.draft.Model, _, err = c.Type.ParseModel(text)
+	}
+	if err != nil {
+		return err
+	}
+	op.Rules, op.Stamp = cmp.Or(op.Rules, new(entity.RowRules)), cmp.Or(op.Stamp, new(string))
+	_, err = completeRules(c, op.Rules)
+	return err
+}
+
+// loadSettings reads the collection's settings and applies the draft to the copy, if there is one.
+func (t *dryRun) loadSettings(c *entities.Call) (err error) {
+	t.settings, _, err = storage.SettingsByName(t.v, c.Req.App.Number, c.Type.Collection)
+	if err != nil || t.draft == nil {
+		return err
+	}
+	t.draft.ApplyTo(&t.settings.Model)
+	t.settings.Rules, t.settings.Stamp = *t.draft.Settings.Rules, *t.draft.Settings.Stamp
+	stamp, err := rule.ParseStamp(t.settings.Stamp)
+	if err == nil {
+		t.settings.Plan.Stamped = stamp.Folded()
+	}
+	return err
 }
 
 // lookupPrincipal returns the principal of the application user with the given username, email
@@ -184,9 +235,7 @@ func (t *dryRun) checkPermission() error {
 // argument c is the request of the administrator who started the dry run, and has access to all
 // entities.
 func (t *dryRun) checkRules(c *entities.Call) error {
-	var err error
-	t.settings, _, err = storage.SettingsByName(t.v, c.Req.App.Number, c.Type.Collection)
-	if err != nil {
+	if err := t.loadSettings(c); err != nil {
 		return err
 	}
 	method := t.c.Req.Method()

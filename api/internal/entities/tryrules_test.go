@@ -39,6 +39,9 @@ func TestTryRules(t *testing.T) {
 		{`{"as":"ana","method":"POST","body":{"price":3}}`, yes("post", "/notes") + "}"},
 		{`{"as":"ana","method":"POST","body":{"price":7}}`, no("post", "/notes", "create", "new", "price < 5")},
 		{`{"as":"ana","method":"PUT","entity":"new","body":{"price":7}}`, no("put", "/notes/new", "create", "new", "price < 5")},
+		{`{"as":"ana","entity":"tea","settings":{"rules":{"read":"true"}}}`, yes("get", "/notes/tea") + "}"},
+		{`{"as":"ana","entity":"milk","settings":{"rules":{"read":"price = 1"}}}`, no("get", "/notes/milk", "read", "stored", "price = 1")},
+		{`{"as":"ana","method":"POST","settings":{"rules":{"create":"author = ${user} and price = 9"},"stamp":{"author":"${user}"},"defaults":{"price":9}}}`, yes("post", "/notes") + "}"},
 		{`{"as":"ana"}`, yes("get", "/notes") + `,"query":"owner = '` + s.anaID + `' or shared = true"}`},
 		{`{"method":"GET"}`, `{"allowed":false,"permission":{"granted":null,"needed":"get:/notes"},"query":"shared = true"}`},
 		{`{"as":null,"method":"GET","entity":"tea"}`, fmt.Sprintf(`{"allowed":false,"permission":{"granted":null,"needed":"get:/notes/tea"},"rule":{"failed":%q,"name":"read","on":"stored"}}`, read)},
@@ -57,7 +60,7 @@ func TestTryRules(t *testing.T) {
 	}
 	s.admin.OK("DELETE", "/groups/"+mods, "")
 	s.ana.Fails("POST", "/notes/_rules/try", `{}`, 401, "unauthorized")
-	for body, want := range map[string]int{`{"as":"nobody"}`: 400, `[]`: 400, ``: 400, `{"as":7}`: 400, `{"method":"PATCH"}`: 400, `{"method":"DELETE"}`: 400, `{"entity":"nothing"}`: 404, `{"method":"POST","body":[]}`: 400} {
+	for body, want := range map[string]int{`{"as":"nobody"}`: 400, `{"settings":[]}`: 400, `{"settings":{"rules":{"read":"a ="}}}`: 400, `[]`: 400, ``: 400, `{"as":7}`: 400, `{"method":"PATCH"}`: 400, `{"method":"DELETE"}`: 400, `{"entity":"nothing"}`: 404, `{"method":"POST","body":[]}`: 400} {
 		if a := s.admin.Request("POST", "/notes/_rules/try", body); a.Status != want {
 			t.Errorf("%s: %d %s, want %d", body, a.Status, a.Body, want)
 		}

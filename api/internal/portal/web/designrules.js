@@ -44,7 +44,19 @@ export function OwnerModeNotice({ path, switched }) {
 }
 
 /** Edits the rules of a design. names lists the properties to complete. */
-export function Rules({ path, collection, config, design, names, dirty, edit, reload, problem }) {
+export function Rules({
+  path,
+  collection,
+  config,
+  design,
+  names,
+  dirty,
+  edit,
+  reload,
+  problem,
+  base,
+  validate,
+}) {
   const { settings, teams } = design
   const builtIn = isBuiltIn(collection)
   const ruleOf = (name) => effectiveRule(config, collection, settings.rules, name)
@@ -87,9 +99,9 @@ export function Rules({ path, collection, config, design, names, dirty, edit, re
       value=${teams.roles} change=${(roles) => edit({ teams: patch(teams, { roles }) })} />`
     }
   <//>
-  <${Card} title="Test as user" description="Simulates a request. Nothing is written.">
-    ${dirty && html`<p class="notice">The test uses the saved rules. Save your changes to test them.</p>`}
-    <${AccessTester} key=${dirty} path=${path} collection=${collection} />
+  <${Card} title="Test as user" description="Simulates a request with the rules above, including unsaved changes. Nothing is written.">
+    ${base.guestRead !== design.guestRead && html`<p class="notice">The test uses the saved permissions. Your change to the permission of guests applies only after you save it.</p>`}
+    <${AccessTester} path=${path} collection=${collection} draft=${dirty && design} validate=${validate} />
   <//>`
 }
 
@@ -138,8 +150,11 @@ const completionsOf = (names, teams) => [
 
 const operations = { list: 'List', GET: 'Read', POST: 'Create', PUT: 'Update', DELETE: 'Delete' }
 
-/** Checks whether a user would be allowed to make a request, without executing it. */
-export function AccessTester({ path, collection }) {
+/**
+ * Checks whether a user would be allowed to make a request, without executing it. If there is an
+ * unsaved draft, validate returns the plan for saving it, and the test uses that plan's settings.
+ */
+export function AccessTester({ path, collection, draft, validate }) {
   const url = `${path}/${segment(collection)}`
   const [operation, setOperation] = useState('list')
   const [result, setResult] = useState()
@@ -148,13 +163,15 @@ export function AccessTester({ path, collection }) {
   const entities = useRequest(needsEntity && url, { limit: 20 }, { quiet: true })
   const test = async ({ as, entity, body }) => {
     setResult()
+    const settings = draft ? (await validate())?.design.settings : undefined
+    if (draft && !settings) return
     const method = operation === 'list' ? 'GET' : operation
     const { data } = await request('POST', url + '/_rules/try', {
-      body: { as: as || undefined, method, entity, body: body ? parse(body) : undefined },
+      body: { as: as || undefined, method, entity, body: body ? parse(body) : undefined, settings },
     })
-    setResult(data)
+    setResult({ ...data, draft })
   }
-  return html`<${Form} action=${test} button="Test">
+  return html`<${Form} action=${test} button="Test" success="">
       <div class="row" onChange=${() => setResult()}>
         <${Field} label="User (empty for a guest)" name="as" list="test-users" placeholder="Username or email address" />
         <${Select} label="Operation" name="operation" options=${operations} value=${operation} change=${setOperation} />
@@ -167,7 +184,7 @@ export function AccessTester({ path, collection }) {
           html`<option value=${e.uuid}>${[e.title, e.name].find((text) => typeof text === 'string')}</option>`,
       )}</datalist>
     <//>
-    ${result && html`<${TestResult} ...${result} />`}`
+    ${result && result.draft === draft && html`<${TestResult} ...${result} />`}`
 }
 
 function TestResult({ allowed, permission, rule, query }) {

@@ -240,7 +240,7 @@ function rejectedControl(form, { status, code, message }) {
 const FieldError = createContext(undefined)
 
 /** A form that calls action on submit, with the values keyed by field name and the form element. */
-export function Form({ action, button = 'Save', danger, children }) {
+export function Form({ action, button = 'Save', success = 'Done.', danger, children }) {
   const form = useRef()
   const [run, busy, error, done] = useAction(async () =>
     action(Object.fromEntries(new FormData(form.current)), form.current),
@@ -257,7 +257,7 @@ export function Form({ action, button = 'Save', danger, children }) {
   }}>
     <${FieldError.Provider} value=${control && { control, message: error.message }}>${children}<//>
     <${ErrorMessage} error=${!control && error} />
-    <p><button class=${danger ? 'danger' : 'primary'} disabled=${busy}>${button}</button> <span class="good" role="status">${done && 'Done.'}</span></p>
+    <p><button class=${danger ? 'danger' : 'primary'} disabled=${busy}>${button}</button> <span class="good" role="status">${done && success}</span></p>
   </form>`
 }
 
