@@ -209,6 +209,9 @@ func TestBrowserPortalBulkOperations(t *testing.T) {
 		v.see(fmt.Sprintf(`//h3[starts-with(., %q)][contains(., ": finished")]/following::td[.="finished"]`, wantText))
 	}
 	transfer("export", "Export to exports")
+	v.open("#" + s.App + "/data/items?ql=price%3C3%20limit%202")
+	v.click("Edit all matching …")
+	v.see(`//dialog[contains(., "must not have a limit")][not(.//button[.="Delete all"])]`)
 	v.open("#" + s.App + "/data/items?ql=price%3C3")
 	v.click("Edit all matching …")
 	v.see(`//dialog//b[.="2"]`)

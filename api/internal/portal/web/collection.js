@@ -142,7 +142,7 @@ export function Collection({ path, collection, entity, query: { search = '', ql:
       html`<${Entity} key=${entity ?? 'new'} ...${common} id=${entity} model=${model} changed=${changed} />`
     }
     ${model.ready && dialog === 'code' && html`<${CollectionSnippets} ...${common} model=${model} />`}
-    ${ready && dialog === 'change' && html`<${BulkEdit} collectionPath=${url} ql=${`${filter} ${limit}`.trim()} close=${close} />`}
+    ${ready && dialog === 'change' && html`<${limit ? LimitedBulkEdit : BulkEdit} collectionPath=${url} ql=${filter} close=${close} />`}
     ${ready && dialog === 'export' && html`<${Export} ...${common} ql=${ql} />`}`
 }
 
@@ -290,6 +290,14 @@ function Plan({ of: plan, advice }) {
   ) => html`<li><b>${part.kind}</b> ${part.index && html`<code>${part.index}</code>`} estimated ${count(part.estimated)}, examined ${count(part.examined)}
     ${part.parts && html`<ul>${part.parts.map(tree)}</ul>`}</li>`
   return html`<div class="plan"><ul>${tree(plan)}</ul>${advice && html`<p>${advice}</p>`}</div>`
+}
+
+/** Explains why a query with a limit clause cannot be edited in bulk. */
+function LimitedBulkEdit({ close }) {
+  return html`<${Dialog} title="Bulk edit" close=${close}>
+    <p>A bulk edit changes every match, so the query must not have a <code>limit</code>.</p>
+    <p>Remove the limit, or use a narrower condition. To delete only some entities, select their rows in the table.</p>
+  <//>`
 }
 
 /**
