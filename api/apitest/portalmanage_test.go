@@ -272,6 +272,8 @@ func TestBrowserPortalManagesFunctions(t *testing.T) {
 	m.choose("Run …")
 	m.choose("Run")
 	m.see(`//dialog//pre[.="42"]`)
+	m.run(`document.querySelector(".trail summary").click()`)
+	m.see(`//aside//pre[contains(., "_functions/yearly")][contains(., "{…}")]`)
 
 	m.openPage("functions?tab=queue")
 	m.activate(`//tr[td="later"]//button[.="Delete"]`)

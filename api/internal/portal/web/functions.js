@@ -125,7 +125,10 @@ function RunDialog({ path, fn, close }) {
   const [result, setResult] = useState()
   const run = async () => {
     setResult()
-    const { data } = await request('POST', `${path}/_functions/${fn.name}`, { body: parse(args) })
+    const { data } = await request('POST', `${path}/_functions/${fn.name}`, {
+      body: parse(args),
+      secret: true,
+    })
     setResult(stringify(data, 2))
   }
   const schema = html`<details>
