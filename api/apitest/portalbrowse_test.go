@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+	esbuild "github.com/evanw/esbuild/pkg/api"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -141,7 +142,28 @@ func TestBrowserPortalSchemaForm(t *testing.T) {
 	}
 }
 
-// TestBrowserPortalSnippets runs the curl and client snippets of a collection twice, as a user.
+// bundleReact returns a script that renders the List component of a React snippet. It takes React
+// from the client's development dependencies, which "make browser" installs.
+func bundleReact(t *testing.T, snippet string) string {
+	t.Helper()
+	dir, err := filepath.Abs("../client")
+	if err != nil {
+		t.Fatal(err)
+	}
+	source := snippet + `
+		import { createRoot } from 'react-dom/client'
+		createRoot(document.body).render(<List />)`
+	result := esbuild.Build(esbuild.BuildOptions{
+		Stdin:  &esbuild.StdinOptions{Contents: source, ResolveDir: dir, Loader: esbuild.LoaderJSX},
+		Bundle: true, JSX: esbuild.JSXAutomatic, TsconfigRaw: "{}",
+	})
+	if len(result.Errors) > 0 {
+		t.Fatalf("bundle the React snippet: %s", result.Errors[0].Text)
+	}
+	return string(result.OutputFiles[0].Contents)
+}
+
+// TestBrowserPortalSnippets runs each snippet of a collection twice, as a user.
 func TestBrowserPortalSnippets(t *testing.T) {
 	v, admin := browseBooks(t)
 	v.click("Code")
@@ -154,6 +176,8 @@ func TestBrowserPortalSnippets(t *testing.T) {
 	client := snippet("token:") + "\nexport { total }"
 	v.click("curl")
 	shell := snippet("TOKEN=")
+	v.click("React")
+	react := bundleReact(t, snippet("useLiveQuery"))
 
 	// The portal's content security policy would block the snippet, so run it on another page.
 	blank := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -161,7 +185,7 @@ func TestBrowserPortalSnippets(t *testing.T) {
 	}))
 	t.Cleanup(blank.Close)
 	v.do(chromedp.Navigate(blank.URL))
-	v.run(`void (console.log = () => {})`)
+	v.run(`void (console.log = console.info = () => {})`)
 	for range 2 {
 		total := v.run(fmt.Sprintf(`import(URL.createObjectURL(new Blob([%q], {type: "text/javascript"})))
 			.then(module => module.total)`, client))
@@ -177,5 +201,10 @@ func TestBrowserPortalSnippets(t *testing.T) {
 	}
 	if got := admin.OK("GET", "/books?total=true", "").Body; !strings.Contains(got, `"total":4`) {
 		t.Errorf("want 4 entities after the curl snippets, got %s", got)
+	}
+	v.run("(() => {" + react + "})()")
+	for _, want := range []int{5, 6} {
+		v.click("Add")
+		v.see(fmt.Sprintf(`//body[p="Emma"][count(p)=%d]`, want))
 	}
 }
