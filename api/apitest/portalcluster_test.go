@@ -78,7 +78,7 @@ func TestBrowserPortalCluster(t *testing.T) {
 			}
 		}
 	}
-	press("n2", "Drain", "Drain n2? It has replicas of 2 partitions.", "none of them")
+	press("n2", "Drain", "Drain n2? It has replicas of 2 partitions.", "none of them", "keeps those replicas")
 	v.see(`//p[@role="status"][starts-with(., "n2 keeps 2 partitions")]`)
 	if is := state("n2"); is != "draining" {
 		t.Errorf("n2 is %s", is)
@@ -94,8 +94,11 @@ func TestBrowserPortalCluster(t *testing.T) {
 	}
 	cluster.Servers[2] = nil
 	v.see(`//tr[td[1]="n3"]//button[.="Remove"]`)
+	press("1", "Verify replicas")
+	v.see(`//span[.="cannot check n3"]`)
 	press("n3", "Remove", "is unreachable", "can rejoin only as a new node")
 	v.do(chromedp.WaitNotPresent(chromedp.Search(`//tr[td[1]="n3"]`)))
+	v.see(`//p[starts-with(., "If one of the two nodes fails")]`)
 	waittest.Until(t, "n3 is removed", func() bool { is := state("n3"); return is == "" || is == "removed" })
 	for _, complaint := range v.takeComplaints() {
 		t.Errorf("browser console error: %s", complaint)

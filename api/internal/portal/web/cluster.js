@@ -25,7 +25,7 @@ export function Cluster() {
   return html`<${PageHeader} title="Cluster" description="The nodes, and the partitions of data that they replicate." />
     <${Loaded} of=${loaded}>${({ data }) => html`
       <${Paused} ...${data} />
-      <${Health} ...${data} />
+      <${Health} ...${data} nodes=${data.nodes.filter((n) => n.state !== 'removed')} />
       <${Summary} ...${data} status=${status.data?.status.node} />
       <${Nodes} ...${data} reload=${loaded.reload} />
       <${Partitions} ...${data} />`}
@@ -104,18 +104,18 @@ function Nodes({ nodes, partitions, reload }) {
     hostedPartitions(node).filter((p) =>
       members.some((n) => n.id !== node.id && n.state === 'active' && n.alive && !hasReplica(p, n)),
     ).length
-  const describeMoves = (node) =>
+  const describeMoves = (node, consequence) =>
     hostedPartitions(node).length === movableCount(node)
       ? 'The replicas will move to other nodes.'
-      : `The other nodes can take over ${movableCount(node) || 'none'} of them, because they already have replicas of the rest. Those partitions will have one replica fewer until you add a node.`
+      : `The other nodes can take over ${movableCount(node) || 'none'} of them, because they already have replicas of the rest. ${consequence} until you add a node.`
   const drainPrompt = (node) =>
-    `Drain ${node.name}? It has replicas of ${formatPartitions(hostedPartitions(node).length)}. ${describeMoves(node)} The node continues to serve requests while it drains.`
+    `Drain ${node.name}? It has replicas of ${formatPartitions(hostedPartitions(node).length)}. ${describeMoves(node, 'This node keeps those replicas')} The node continues to serve requests while it drains.`
   const removePrompt = (node) => {
     if (node.alive)
       return `Permanently remove ${node.name}? Its data is on other nodes. Its process will exit, and it can rejoin only as a new node.`
     const lost = hostedPartitions(node).filter((p) => !p.leader).length
     return (
-      `Permanently remove ${node.name}? It is unreachable and has replicas of ${formatPartitions(hostedPartitions(node).length)}. ${describeMoves(node)} It can rejoin only as a new node.` +
+      `Permanently remove ${node.name}? It is unreachable and has replicas of ${formatPartitions(hostedPartitions(node).length)}. ${describeMoves(node, 'Those partitions will have one replica fewer')} It can rejoin only as a new node.` +
       (lost
         ? ` There is no leader for ${formatPartitions(lost)}: DATA STORED ONLY ON THIS NODE WILL BE LOST. If possible, restart the node instead.`
         : '')
@@ -171,16 +171,34 @@ function Partitions({ nodes, partitions }) {
           .map((r) => `${names[r.node] ?? r.node}${r.lag ? ` (${count(r.lag)} behind)` : ''}`)
           .join(', '),
     ],
-    ['', (p) => p.replicas.length > 1 && html`<${Verify} partition=${p.partition} />`, 'end'],
+    [
+      '',
+      (p) => p.replicas.length > 1 && html`<${Verify} names=${names} partition=${p.partition} />`,
+      'end',
+    ],
   ]} /><//>`
 }
 
+/** Returns the tone and text for a verification. Only digests at the same log index are comparable. */
+function verdictOf({ agree, replicas }, names) {
+  if (agree) return ['good', 'consistent']
+  const digests = replicas.filter((r) => !r.error)
+  if (digests.some((a) => digests.some((b) => a.applied === b.applied && a.sum !== b.sum)))
+    return ['bad', 'inconsistent']
+  const failed = replicas.find((r) => r.error)
+  return [
+    'warn',
+    failed ? `cannot check ${names[failed.node] ?? failed.node}` : 'too busy to compare',
+  ]
+}
+
 /** A button that checks whether the replicas of a partition are consistent. */
-function Verify({ partition }) {
-  const [agree, setAgree] = useState()
-  if (agree !== undefined)
-    return agree
-      ? html`<${Badge} tone="good">consistent<//>`
-      : html`<${Badge} tone="bad">inconsistent<//>`
-  return html`<${Button} class="plain" action=${async () => setAgree((await request('GET', `/system/cluster/verify/${partition}`)).data.agree)}>Verify replicas<//>`
+function Verify({ partition, names }) {
+  const [[tone, text], setVerdict] = useState([])
+  const verify = async () => {
+    setVerdict([])
+    setVerdict(verdictOf((await request('GET', `/system/cluster/verify/${partition}`)).data, names))
+  }
+  return html`<span role="status">${text && html`<${Badge} tone=${tone}>${text}<//> `}</span>
+    <${Button} class="plain" action=${verify}>Verify replicas<//>`
 }
