@@ -76,13 +76,13 @@ func TestBrowserPortal(t *testing.T) {
 	fill("[name=headers]", "x-api-key: a:b")
 	click("Create")
 	see(`//pre[starts-with(., "whsec_")]`)
-	see(`//td[.="X-Api-Key"]`)
+	see(`//span[.="X-Api-Key"]`)
 	click("Pause")
 	see(`//button[text()="Resume"]`)
 	click("Edit")
 	fill("dialog [name=headers]", "X-Token: c")
 	click("Save")
-	see(`//td[.="X-Token"]`)
+	see(`//span[.="X-Token"]`)
 
 	// Uploaded files are served from the same origin as the portal, so scripts in them must not be
 	// allowed to run.

@@ -58,7 +58,7 @@ func TestBrowserPortalMonitoring(t *testing.T) {
 	v.fill("[name=to]", "devices")
 	v.fill("[name=text]", "Tea is ready")
 	v.click("Send")
-	v.see(`//tr[td[2]="finished"][td[4]="2"][td[5]="0"]`)
+	v.see(`//tr[td/div="Tea is ready"][td[2]="finished"][td[4]="2"][td[5]="0"]`)
 	v.see(`//tbody[.//code="first"][.//code="second"]`)
 
 	admin.OK("POST", "/users", `{"username":"lee","email":"lee@example.test","activated":false}`)

@@ -7,17 +7,26 @@ import {
   usePolling,
   useRequest,
   useState,
+  Badge,
   Button,
   Card,
+  Dialog,
   Field,
   Form,
   Loaded,
   PageHeader,
   Table,
   Time,
+  Value,
 } from './ui.js'
 
 const isFinished = (n) => ['FINISHED', 'FAILED', 'CANCELED', 'EXPIRED'].includes(n.state)
+
+const stateTones = { FINISHED: 'good', FAILED: 'bad', EXPIRED: 'warn' }
+
+const summarize = (n) => html`<div><${Value} of=${Object.values(n.payloads ?? {})[0]} /></div>
+  <small><${Time} at=${n.created} /></small>
+  ${n.errorMessage && html`<div class="bad">${n.errorMessage}</div>`}`
 
 export function Push({ path }) {
   const notifiers = useRequest(path + '/notifiers', { limit: 100 })
@@ -65,12 +74,11 @@ export function Push({ path }) {
     <${Card} title="Recent notifications">
     <${Loaded} of=${sent}>${({ entities }) =>
       html`<${Table} rows=${entities} open=${setSelected} empty="No notifications yet." columns=${[
-        ['Created', (n) => html`<${Time} at=${n.created} />`],
-        ['State', (n) => n.state?.toLowerCase()],
+        ['Message', summarize, 'wrap'],
+        ['State', (n) => html`<${Badge} tone=${stateTones[n.state]}>${n.state?.toLowerCase()}<//>`],
         ['Devices', (n) => count(n.expectedCount ?? n.deviceProcessedCount ?? 0)],
         ['Delivered', (n) => count(n.statistics?.sent ?? 0)],
         ['Failed', (n) => count(n.statistics?.errors ?? 0)],
-        ['Error', (n) => n.errorMessage],
         [
           '',
           (n) => html`<button class="plain" onClick=${() => setSelected(n)}>Receipts</button>`,
@@ -88,17 +96,17 @@ export function Push({ path }) {
           'end',
         ],
       ]} />`}<//><//>
-    ${selected && html`<${Receipts} key=${selected.uuid} path=${path} notification=${selected} />`}`
+    ${selected && html`<${Receipts} key=${selected.uuid} path=${path} notification=${selected} close=${() => setSelected()} />`}`
 }
 
-function Receipts({ path, notification }) {
+function Receipts({ path, notification, close }) {
   const loaded = useRequest(`${path}/notifications/${notification.uuid}/receipts`, { limit: 100 })
   usePolling(2000, loaded.reload)
-  return html`<${Card} title="Receipts">
+  return html`<${Dialog} wide title="Receipts" close=${close}>
     <${Loaded} of=${loaded}>${({ entities }) =>
       html`<${Table} rows=${entities} empty=${notification.debug ? 'No receipts yet.' : 'No receipts were stored. Set debug on a notification to store its receipts.'} columns=${[
         ['Sent', (r) => html`<${Time} at=${r.sent} />`],
-        ['To', (r) => html`<code>${r.notifierId}</code>`],
-        ['Error', (r) => r.errorMessage ?? r.errorCode ?? 'none'],
+        ['To', (r) => html`<code>${r.notifierId}</code>`, 'wrap'],
+        ['Error', (r) => r.errorMessage ?? r.errorCode ?? 'none', 'wrap'],
       ]} />`}<//><//>`
 }

@@ -4,6 +4,7 @@ import { managementPath, request } from './api.js'
 import {
   count,
   html,
+  scrollIntoView,
   usePolling,
   useRequest,
   useState,
@@ -16,7 +17,6 @@ import {
   Loaded,
   PageHeader,
   Snippet,
-  Table,
   Time,
 } from './ui.js'
 
@@ -42,6 +42,23 @@ function DeliveryFields({ maxChanges, hint }) {
     <${Field} label="Custom headers" hint=${hint}>
       <textarea name="headers" rows="2" autocomplete="off" spellcheck=${false} placeholder="Authorization: Bearer …"></textarea>
     <//>`
+}
+
+/** Displays a webhook and its state. The children are its actions. */
+function Endpoint({ hook, children }) {
+  return html`<div class="endpoint">
+    <div>
+      <b>${hook.url}</b> <${Badge} tone=${{ active: 'good', failed: 'bad' }[hook.state] ?? 'warn'}>${hook.state}<//>
+      <div>Changes in ${hook.collection}${hook.ql && html` where <code>${hook.ql}</code>`}</div>
+      <small>
+        Deliveries: ${count(hook.deliveries)}
+        ${hook.lastDelivery && html`, last on <${Time} at=${hook.lastDelivery} />`}
+        ${hook.headerNames && html` · Headers: <span>${hook.headerNames.join(', ')}</span>`}
+      </small>
+      ${hook.lastError && html`<div class="bad">Last error: ${hook.lastError}</div>`}
+    </div>
+    <div>${children}</div>
+  </div>`
 }
 
 export function Webhooks({ path: appPath }) {
@@ -83,33 +100,17 @@ export function Webhooks({ path: appPath }) {
     setEdited(undefined)
   }
   const stopped = (hook) => hook.state === 'paused' || hook.state === 'failed'
+  const endpoint = (w) => html`<${Endpoint} key=${w.uuid} hook=${w}>
+    <${Button} class="plain" action=${act('PUT', w, '', { paused: !stopped(w) })}>${stopped(w) ? 'Resume' : 'Pause'}<//>
+    <${Button} class="plain" action=${() => setEdited(w)}>Edit<//>
+    <${Button} class="plain" confirm="Rotate the secret? For one day, requests will be signed with both the old and the new secret." action=${act('POST', w, '/secret')}>Rotate secret<//>
+    <${Button} class="plain" confirm="Remove this webhook?" action=${act('DELETE', w)}>Remove<//>
+  <//>`
   return html`<${PageHeader} title="Webhooks"
       description="A webhook sends the changes in a collection to your URL as signed POST requests. Failed deliveries are retried." />
-    ${secret && html`<${Card} title="Signing secret" description="Copy it now: it will not be shown again."><${Snippet} code=${secret} /><//>`}
+    ${secret && html`<div key=${secret} ref=${scrollIntoView}><${Card} title="Signing secret" description="Copy it now: it will not be shown again."><${Snippet} code=${secret} /><//></div>`}
     <${Card} title="Endpoints"><${Loaded} of=${loaded}>${({ data }) =>
-      html`<${Table} rows=${data} empty="No webhooks yet." columns=${[
-        ['URL', (w) => w.url],
-        ['Collection', (w) => w.collection],
-        ['Condition', (w) => w.ql && html`<code>${w.ql}</code>`],
-        ['Headers', (w) => w.headerNames?.join(', ')],
-        [
-          'State',
-          (w) => html`<${Badge} tone=${{ failed: 'bad', paused: 'warn' }[w.state]}>${w.state}<//>`,
-        ],
-        ['Deliveries', (w) => count(w.deliveries)],
-        ['Last delivery', (w) => w.lastDelivery && html`<${Time} at=${w.lastDelivery} />`],
-        ['Last error', (w) => w.lastError],
-        [
-          '',
-          (
-            w,
-          ) => html`<${Button} class="plain" action=${act('PUT', w, '', { paused: !stopped(w) })}>${stopped(w) ? 'Resume' : 'Pause'}<//>
-        <${Button} class="plain" action=${() => setEdited(w)}>Edit<//>
-        <${Button} class="plain" confirm="Rotate the secret? For one day, requests will be signed with both the old and the new secret." action=${act('POST', w, '/secret')}>Rotate secret<//>
-        <${Button} class="plain" confirm="Remove this webhook?" action=${act('DELETE', w)}>Remove<//>`,
-          'end',
-        ],
-      ]} />`}<//><//>
+      data.length ? data.map(endpoint) : html`<p class="quiet">No webhooks yet.</p>`}<//><//>
     ${
       edited &&
       html`<${Dialog} title="Edit webhook" close=${() => setEdited(undefined)}><${Form} action=${update}>
