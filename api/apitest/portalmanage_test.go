@@ -319,7 +319,10 @@ func TestBrowserPortalManagesSiteAndQuota(t *testing.T) {
 	m.await(site, `"releases":[]`)
 
 	m.openPage("usage")
+	m.see(`//input[@name="userBytes"]`)
+	m.call("PUT", managedSettings+"/quota", `{"userBytes":4096}`)
 	m.choose("Save", "bytes", "2")
 	m.await(managedSettings+"/quota", `"bytes":2097152`)
+	m.await(managedSettings+"/quota", `"userBytes":4096`)
 	m.see(`//meter`)
 }

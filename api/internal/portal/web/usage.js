@@ -37,12 +37,12 @@ export function Usage({ path }) {
 }
 
 function Quotas({ url, used, bytes, userBytes }) {
-  const apply = (values) => {
-    const quotas = Object.entries(values).map(([name, value]) => [
-      name,
-      Math.ceil(value * mebibyte),
-    ])
-    return request('PUT', url, { body: Object.fromEntries(quotas) })
+  const apply = async (values) => {
+    // Omit an unchanged quota, because another administrator may have changed it in the meantime.
+    const quotas = Object.entries(values)
+      .map(([name, value]) => [name, Math.ceil(value * mebibyte)])
+      .filter(([name, value]) => value !== ({ bytes, userBytes }[name] ?? 0))
+    if (quotas.length) await request('PUT', url, { body: Object.fromEntries(quotas) })
   }
   const input = { type: 'number', min: 0, step: 'any', placeholder: 'Unlimited' }
   return html`<${Card} title="Quotas"
@@ -54,9 +54,9 @@ function Quotas({ url, used, bytes, userBytes }) {
       </label>`
     }
     <${Form} action=${apply}>
-      <${Field} ...${input} label="Application quota in MiB" name="bytes" disabled=${!isSuperuser()}
+      <${Field} ...${input} key="bytes ${bytes}" label="Application quota in MiB" name="bytes" disabled=${!isSuperuser()}
         defaultValue=${bytes / mebibyte || ''} hint="Only the superuser can change this quota." />
-      <${Field} ...${input} label="Quota per user in MiB" name="userBytes"
+      <${Field} ...${input} key="userBytes ${userBytes}" label="Quota per user in MiB" name="userBytes"
         defaultValue=${userBytes / mebibyte || ''}
         hint="Counts the entities and files that a user creates while this quota is set." />
     <//>
