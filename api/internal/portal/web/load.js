@@ -1,7 +1,8 @@
 // The applications page (superuser only): size and load by application.
 
 import { segment } from './api.js'
-import { ApplicationLink, Choice, MissingNodes } from './operate.js'
+import { Choice } from './manage.js'
+import { ApplicationLink, MissingNodes } from './operate.js'
 import {
   html,
   usePolling,

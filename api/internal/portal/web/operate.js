@@ -17,18 +17,3 @@ export function MissingNodes({ nodes }) {
   const reasons = nodes.map(({ node, reason }) => `${node} is ${reason}`).join(', ')
   return html`<p class="notice" role="status">This list is incomplete: ${reasons}.</p>`
 }
-
-/** A drop-down list. Each option is [value, title]. */
-export function Choice({ label, options, value, select }) {
-  return html`<select class="ops-choice" aria-label=${label} value=${value}
-      onChange=${(e) => select(e.target.value)}>
-    ${options.map(([key, title]) => html`<option value=${key}>${title}</option>`)}
-  </select>`
-}
-
-/** Lists the properties of an object by their labels, omitting the empty ones. */
-export function Facts({ of: facts }) {
-  return html`<dl class="ops-facts">
-    ${Object.entries(facts).map(([label, value]) => value && html`<dt>${label}</dt><dd>${value}</dd>`)}
-  </dl>`
-}

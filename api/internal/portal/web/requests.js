@@ -1,6 +1,6 @@
 // The requests page (superuser only): a search of the recent requests and errors of all nodes.
 
-import { ApplicationLink, Choice, Facts, MissingNodes, duration } from './operate.js'
+import { ApplicationLink, MissingNodes, duration } from './operate.js'
 import {
   html,
   useLayoutEffect,
@@ -18,7 +18,7 @@ import {
   Time,
   count,
 } from './ui.js'
-import { useDebounced } from './manage.js'
+import { useDebounced, Choice, Details } from './manage.js'
 
 const defaultLimit = 100
 const maxLimit = 1000
@@ -79,15 +79,19 @@ export function Requests({ query }) {
       </p>`
       }`}
     <//>
-    ${selected && html`<${Details} request=${selected} change=${change} close=${() => select()} />`}`
+    ${selected && html`<${RequestDetails} request=${selected} change=${change} close=${() => select()} />`}`
 }
+
+/** Adds an option for a value from the URL, so that every active filter is visible. */
+const including = (options, value, title) =>
+  options.some(([key]) => key === value) ? options : [...options, [value, title]]
 
 function Filters({ q = '', status = '', min_ms = '', application, change }) {
   return html`<div class="actions ops-filters" role="search">
     <input type="search" aria-label="Search requests" value=${q}
       placeholder="Path, status, error, address or ID" onInput=${(e) => change({ q: e.target.value })} />
-    <${Choice} label="Status" options=${statuses} value=${status} select=${(status) => change({ status })} />
-    <${Choice} label="Duration" options=${durations} value=${min_ms} select=${(min_ms) => change({ min_ms })} />
+    <${Choice} label="Status" options=${including(statuses, status, `Status ${status}`)} value=${status} select=${(status) => change({ status })} />
+    <${Choice} label="Duration" options=${including(durations, min_ms, `At least ${min_ms} ms`)} value=${min_ms} select=${(min_ms) => change({ min_ms })} />
     ${
       application &&
       html`<button aria-label="Remove the filter ${application}"
@@ -117,14 +121,14 @@ function RequestTable({ requests, select }) {
   ]} />`
 }
 
-function Details({ request: r, change, close }) {
+function RequestDetails({ request: r, change, close }) {
   const search = (q) => () => {
     change({ q, status: '', application: '', min_ms: '' })
     close()
   }
   return html`<${Dialog} drawer title="Request" close=${close}>
     <${Snippet} code="${r.method} ${r.path}" />
-    <${Facts} of=${{
+    <${Details} of=${{
       Status: html`<${Status} status=${r.status} /> ${r.error}`,
       Time: html`<${Time} at=${r.at} />`,
       Duration: duration(r.took / 1000),

@@ -1,7 +1,8 @@
 // The list of slow queries on the performance page.
 
 import { stringify } from './api.js'
-import { ApplicationLink, Facts, MissingNodes, duration } from './operate.js'
+import { Details } from './manage.js'
+import { ApplicationLink, MissingNodes, duration } from './operate.js'
 import {
   html,
   usePolling,
@@ -28,7 +29,7 @@ export function SlowQueries() {
       <${MissingNodes} nodes=${missing} />
       <${QueryTable} groups=${group(data)} select=${select} />`}
     <//>
-    ${selected && html`<${Details} ...${selected} close=${() => select()} />`}
+    ${selected && html`<${QueryDetails} ...${selected} close=${() => select()} />`}
   <//>`
 }
 
@@ -66,11 +67,11 @@ function QueryTable({ groups, select }) {
   ]} />`
 }
 
-function Details({ close, ...q }) {
+function QueryDetails({ close, ...q }) {
   return html`<${Dialog} drawer title="Slow query" close=${close}>
     <${Snippet} code=${q.query || 'select *'} />
     ${q.advice && html`<p class="notice">${q.advice}</p>`}
-    <${Facts} of=${{
+    <${Details} of=${{
       Application: q.application && html`<${ApplicationLink} name=${q.application} />`,
       Collection: q.collection,
       'Last run': html`<${Time} at=${q.at} />`,
