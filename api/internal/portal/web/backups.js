@@ -112,6 +112,7 @@ function Restore({ cluster, store, ranges }) {
     .map((r) => Math.min(Math.max(at, r.from), r.to))
     .sort((a, b) => Math.abs(a - at) - Math.abs(b - at))
   const onInput = ({ target: { value } }) => choose({ text: value, at: new Date(value).getTime() })
+  const isAfterEnd = ranges.at(-1).open && at > ranges.at(-1).to
   const zone = Intl.DateTimeFormat().resolvedOptions().timeZone
   return html`<${Card} title="Restore" description="The commands only read the store. They do not change the running cluster.">
     <div class="ops-narrow">
@@ -122,7 +123,7 @@ function Restore({ cluster, store, ranges }) {
         ? html`<p class="notice" role="status">Enter a complete date and time.</p>`
         : nearest !== at &&
           html`<p class="notice actions" role="status">
-        <span>This time is outside the restorable ranges. The nearest time is <${Time} at=${nearest} />.</span>
+        <span>This time is ${isAfterEnd ? 'after the last stored write' : 'outside the restorable ranges'}. The nearest time is <${Time} at=${nearest} />.</span>
         <button onClick=${() => choose({ at: nearest })}>Use nearest time</button>
       </p>`
     }
