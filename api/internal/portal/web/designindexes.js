@@ -23,7 +23,10 @@ export function Indexes({ collection, config, settings, stored, names, build, ch
     change: (list) => set({ [key]: unlessEmpty(list) }),
   })
   const position = (key, entry) => stored[key]?.findIndex((other) => equal(other, entry)) ?? -1
-  const keyState = (key) => (position('unique', key) < 0 ? 'unsaved' : build.status?.state)
+  // The server reports one state for all keys, so it does not identify the key with duplicates.
+  const isAmbiguous = build.status?.state === 'duplicates' && stored.unique?.length > 1
+  const keyState = (key) =>
+    position('unique', key) < 0 ? 'unsaved' : !isAmbiguous && build.status?.state
   const indexState = (index) =>
     position('indexes', index) < 0 ? 'unsaved' : build.indexes?.[position('indexes', index)]?.state
   const uniqueByDefault = config.access === 'open'
@@ -126,7 +129,8 @@ export function useBuild(path, collection) {
       [status, ...(indexes ?? [])].some((part) => part?.state === 'building'))
   const error = settings.error ?? job.error
   const reload = () => Promise.all([settings.reload(), job.reload(), app.reload()])
-  usePolling(1000, () => running && reload())
+  // A failed request hides the state of the build, so continue until the server responds again.
+  usePolling(1000, () => (running || error?.status === 0 || error?.status >= 500) && reload())
   return {
     status,
     indexes,
