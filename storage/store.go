@@ -414,7 +414,9 @@ func makeDir(fs FS, dir string) error {
 	return nil
 }
 
-// syncDir syncs a directory, so that its entries are durable.
+// SyncDir syncs a directory of the operating system, so that its entries are durable.
+func SyncDir(dir string) error { return syncDir(vfs.Default, dir) }
+
 func syncDir(fs FS, dir string) error {
 	d, err := fs.OpenDir(dir)
 	if err != nil {

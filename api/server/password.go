@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/password"
+	"github.com/trellisdb/trellis/storage"
 )
 
 // PasswordFile is the name of the file in the data directory that holds the superuser's password,
@@ -75,17 +76,8 @@ func loadOrCreatePassword(path string) (string, error) {
 		return "", fmt.Errorf("save superuser password: %w", err)
 	}
 	_, err = f.WriteString(generated + "\n")
-	if err = errors.Join(err, f.Sync(), f.Close(), syncDir(filepath.Dir(path))); err != nil {
+	if err = errors.Join(err, f.Sync(), f.Close(), storage.SyncDir(filepath.Dir(path))); err != nil {
 		return "", fmt.Errorf("save superuser password: %w", err)
 	}
 	return generated, nil
-}
-
-// syncDir makes a directory's entries durable.
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -12,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/trellisdb/trellis/storage"
 )
 
 // Dir is a [Store] backed by a directory. The directory is created by the first write.
@@ -136,7 +137,7 @@ func (d Dir) Put(ctx context.Context, name string, data []byte) error {
 		if err != nil {
 			return errors.Join(err, os.Remove(f.Name()))
 		}
-		return syncDir(dir)
+		return storage.SyncDir(dir)
 	})
 }
 
@@ -231,13 +232,5 @@ func makeDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return syncDir(parent)
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir) // #nosec G304 -- the operator chooses the path
-	if err != nil {
-		return fmt.Errorf("sync directory: %w", err)
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return storage.SyncDir(parent)
 }

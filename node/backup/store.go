@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/objects"
 )
@@ -83,7 +84,7 @@ func WriteFile(path string, write func(io.Writer) error) error {
 	if err := os.Rename(partial, path); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	return syncDir(filepath.Dir(path))
+	return storage.SyncDir(filepath.Dir(path))
 }
 
 // Bucket is a [Store] backed by an object store bucket.
