@@ -24,31 +24,22 @@ const (
 // Reindex returns the task kind that reindexes a collection's entities. It processes the entities
 // that were indexed under older settings than those in effect when the task was created. Progress
 // is measured in reindexed entities.
-func Reindex() Kind { return Kind{Name: entity.TaskReindex, Run: reindex} }
+func Reindex() Kind { return walkKind(entity.TaskReindex, reindex) }
 
 // ClearCollection returns the task kind that clears a collection. It deletes the entities that
 // existed when the task was created and were last modified before the task's cutoff time. Clearing
 // the groups collection also deletes the roles scoped to the deleted groups. Progress is measured
 // in scanned entities.
-func ClearCollection() Kind { return Kind{Name: entity.TaskClear, Run: clearCollection} }
+func ClearCollection() Kind { return walkKind(entity.TaskClear, clearCollection) }
 
-func reindex(ctx context.Context, job *Job) (s Step, err error) {
-	w, view, err := resumeWalk(job)
-	if err != nil {
-		return Step{}, err
-	}
-	defer func() { err = errors.Join(err, view.Close()) }()
-	c, ok, err := storage.ReadCollection(view, job.Task.App, w.Collection)
-	if err != nil || !ok {
-		return Step{Finish: true}, err
-	}
+func reindex(ctx context.Context, job *Job, view *storage.View, c *storage.Collection, w *entity.Walk) (s Step, err error) {
 	settings, err := storage.ReadSettings(view, job.Task.App, c.ID)
 	if err != nil {
 		return Step{}, err
 	}
 	var found walkResult
 	if len(settings.Older) > 0 {
-		found, err = advance(ctx, view, job, c.ID, &w, func(e *entity.Entity) (bool, error) {
+		found, err = advance(ctx, view, job, c.ID, w, func(e *entity.Entity) (bool, error) {
 			return e.Generation < w.Generation && e.Modified >= w.Time, nil
 		})
 		if err != nil {
@@ -56,11 +47,11 @@ func reindex(ctx context.Context, job *Job) (s Step, err error) {
 		}
 	}
 	if len(found.seqs) == 0 && (found.end || len(settings.Older) == 0) {
-		return Step{Finish: true}, checkReindexed(&c, &w)
+		return Step{Finish: true}, checkReindexed(c, w)
 	}
 	s = job.Keep()
 	s.Done += uint64(len(found.seqs))
-	s.Body = entity.AppendWalk(nil, &w)
+	s.Body = entity.AppendWalk(nil, w)
 	if len(found.seqs) > 0 {
 		s.Effect = command.ReindexStep{Collection: w.Collection, Seqs: found.seqs}
 	}
@@ -81,22 +72,13 @@ func checkReindexed(c *storage.Collection, w *entity.Walk) error {
 	return nil
 }
 
-func clearCollection(ctx context.Context, job *Job) (s Step, err error) {
-	w, view, err := resumeWalk(job)
-	if err != nil {
-		return Step{}, err
-	}
-	defer func() { err = errors.Join(err, view.Close()) }()
-	c, ok, err := storage.ReadCollection(view, job.Task.App, w.Collection)
-	if err != nil || !ok {
-		return Step{Finish: true}, err
-	}
+func clearCollection(ctx context.Context, job *Job, view *storage.View, c *storage.Collection, w *entity.Walk) (s Step, err error) {
 	match := func(e *entity.Entity) (bool, error) { return w.Time == 0 || e.Modified < w.Time, nil }
 	before := w.Time
 	if w.Orphans() {
 		before, match = 0, func(e *entity.Entity) (bool, error) { return isOrphanedRole(view, job.Task.App, e) }
 	}
-	found, err := advance(ctx, view, job, c.ID, &w, match)
+	found, err := advance(ctx, view, job, c.ID, w, match)
 	if err != nil {
 		return Step{}, err
 	}
@@ -108,9 +90,9 @@ func clearCollection(ctx context.Context, job *Job) (s Step, err error) {
 		s.Effect = command.ClearStep{Collection: w.Collection, Seqs: found.seqs, Before: before}
 	}
 	if s.Finish = found.end; found.end && w.Collection == groupsName {
-		s.Finish, err = startOrphanWalk(view, job.Task.App, &w)
+		s.Finish, err = startOrphanWalk(view, job.Task.App, w)
 	}
-	s.Body = entity.AppendWalk(nil, &w)
+	s.Body = entity.AppendWalk(nil, w)
 	return s, err
 }
 
@@ -154,15 +136,26 @@ func isOrphanedRole(view *storage.View, app entity.AppID, e *entity.Entity) (boo
 	return !exists, err
 }
 
-// resumeWalk decodes the walk position from the task body and opens a view of the partition. The
-// caller must close the view.
-func resumeWalk(job *Job) (entity.Walk, *storage.View, error) {
-	w, err := entity.DecodeWalk(job.Task.Body)
-	if err != nil {
-		return w, nil, Permanent(fmt.Errorf("decode body of task %s: %w", job.Task.ID, err))
-	}
-	view, err := job.View()
-	return w, view, err
+// walkKind returns a task kind that iterates over a collection. Each step receives a view of the
+// partition, the collection and the position that the task body records. The task finishes if the
+// collection does not exist.
+func walkKind(name string, step func(context.Context, *Job, *storage.View, *storage.Collection, *entity.Walk) (Step, error)) Kind {
+	return Kind{Name: name, Run: func(ctx context.Context, job *Job) (_ Step, err error) {
+		w, err := entity.DecodeWalk(job.Task.Body)
+		if err != nil {
+			return Step{}, Permanent(fmt.Errorf("decode body of task %s: %w", job.Task.ID, err))
+		}
+		view, err := job.View()
+		if err != nil {
+			return Step{}, err
+		}
+		defer func() { err = errors.Join(err, view.Close()) }()
+		c, ok, err := storage.ReadCollection(view, job.Task.App, w.Collection)
+		if err != nil || !ok {
+			return Step{Finish: true}, err
+		}
+		return step(ctx, job, view, &c, &w)
+	}}
 }
 
 // walkResult is the result of one step of a collection walk.

@@ -17,25 +17,16 @@ import (
 
 // DropCollection returns the task kind that deletes the entities of a dropped collection, and then
 // its settings. Progress is measured in deleted entities.
-func DropCollection() Kind { return Kind{Name: entity.TaskDropCollection, Run: dropCollection} }
+func DropCollection() Kind { return walkKind(entity.TaskDropCollection, dropCollection) }
 
-func dropCollection(ctx context.Context, job *Job) (s Step, err error) {
-	w, view, err := resumeWalk(job)
-	if err != nil {
-		return Step{}, err
-	}
-	defer func() { err = errors.Join(err, view.Close()) }()
-	c, ok, err := storage.ReadCollection(view, job.Task.App, w.Collection)
-	if err != nil || !ok {
-		return Step{Finish: true}, err
-	}
-	found, err := advance(ctx, view, job, c.ID, &w, func(*entity.Entity) (bool, error) { return true, nil })
+func dropCollection(ctx context.Context, job *Job, view *storage.View, c *storage.Collection, w *entity.Walk) (s Step, err error) {
+	found, err := advance(ctx, view, job, c.ID, w, func(*entity.Entity) (bool, error) { return true, nil })
 	if err != nil || len(found.seqs) == 0 {
 		return Step{Finish: true, Effect: command.FinishDrop{Collection: w.Collection}}, err
 	}
 	s = job.Keep()
 	s.Done += uint64(len(found.seqs))
-	s.Body, s.Effect = entity.AppendWalk(nil, &w), command.ClearStep{Collection: w.Collection, Seqs: found.seqs}
+	s.Body, s.Effect = entity.AppendWalk(nil, w), command.ClearStep{Collection: w.Collection, Seqs: found.seqs}
 	return s, nil
 }
 
