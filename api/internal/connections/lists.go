@@ -140,6 +140,11 @@ func putListed(c *entities.Call, o *Owner, r *relation, ids []entity.ID) (*wire.
 	if err != nil {
 		return nil, err
 	}
+	return patchTargets(c, o, r, ids, patch)
+}
+
+// patchTargets applies a patch to entities of the relation's type, and responds with them.
+func patchTargets(c *entities.Call, o *Owner, r *relation, ids []entity.ID, patch []byte) (*wire.Response, error) {
 	changed, err := c.ProposeInSteps(ids, func(ids []entity.ID) command.Op {
 		return command.UpdateEntities{Rules: r.typ.Rules(), IDs: ids, Patch: patch}
 	})

@@ -291,35 +291,16 @@ func putNewMember(c *entities.Call, o *Owner, r *relation, of *entities.Call, te
 
 // putMembers prepares a PUT that updates the members that match a query.
 func putMembers(c *entities.Call, v *storage.View, o *Owner, r *relation) (func() (*wire.Response, error), error) {
-	p := &entities.Params{Segment: r.params, SelectAll: r.selectsMany, URLQuery: c.Req}
-	if !p.Selects() {
-		return nil, fault.New(fault.UnsupportedAction, "request must select the members to update with a query, name or UUID")
-	}
-	rows, _, err := selectConnected(c, v, o, r, p)
+	rows, _, err := selectForUpdate(c, v, o, r, "members")
 	if err != nil {
 		return nil, err
 	}
-	if len(rows) == 0 {
-		return nil, entities.NotFound()
-	}
-	if err := checkUpdateAll(c, v, o, r, rows); err != nil {
-		return nil, err
-	}
 	return func() (*wire.Response, error) {
-		patch, unique, err := c.ForType(r.typ).Patch(nil)
-		switch {
-		case err != nil:
-			return nil, err
-		case unique != "" && len(rows) > 1:
-			return nil, fault.New(fault.IllegalArgument, "cannot set unique property %q on the %d entities that match the query", unique, len(rows))
-		}
-		changed, err := c.ProposeInSteps(entities.IDsOf(rows), func(ids []entity.ID) command.Op {
-			return command.UpdateEntities{Rules: r.typ.Rules(), IDs: ids, Patch: patch}
-		})
+		patch, err := bulkPatch(c, r.typ, len(rows))
 		if err != nil {
 			return nil, err
 		}
-		return respondWithTargets(c, o, r, changed, repeated(r.typ.Collection, len(changed)))
+		return patchTargets(c, o, r, entities.IDsOf(rows), patch)
 	}, nil
 }
 

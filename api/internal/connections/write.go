@@ -244,18 +244,8 @@ func putConnected(c *entities.Call, v *storage.View, o *Owner, r *relation) (fun
 // putSelected prepares a PUT that updates each connected entity that matches a query, and recreates
 // its connection.
 func putSelected(c *entities.Call, v *storage.View, o *Owner, r *relation) (func() (*wire.Response, error), error) {
-	p := &entities.Params{Segment: r.params, SelectAll: r.selectsMany, URLQuery: c.Req}
-	if !p.Selects() {
-		return nil, fault.New(fault.UnsupportedAction, "request must select the connected entities to update with a query, name or UUID")
-	}
-	rows, types, err := selectConnected(c, v, o, r, p)
+	rows, types, err := selectForUpdate(c, v, o, r, "connected entities")
 	if err != nil {
-		return nil, err
-	}
-	if len(rows) == 0 {
-		return nil, entities.NotFound()
-	}
-	if err := checkUpdateAll(c, v, o, r, rows); err != nil {
 		return nil, err
 	}
 	return func() (*wire.Response, error) {
@@ -265,12 +255,9 @@ func putSelected(c *entities.Call, v *storage.View, o *Owner, r *relation) (func
 		// Recreating a connection moves it to the front of the list, so iterate in reverse to
 		// preserve the order.
 		for i := len(rows) - 1; i >= 0; i-- {
-			patch, unique, err := c.ForType(types[i]).Patch(nil)
-			switch {
-			case err != nil:
+			patch, err := bulkPatch(c, types[i], len(rows))
+			if err != nil {
 				return nil, err
-			case unique != "" && len(rows) > 1:
-				return nil, fault.New(fault.IllegalArgument, "cannot set unique property %q on the %d entities that match the query", unique, len(rows))
 			}
 			out, err := c.ProposeStep(command.Connect{
 				Source: command.Ref{Collection: o.typ.Collection, Target: command.Target{ID: o.id}}, Verb: r.verb,
@@ -297,6 +284,36 @@ func putSelected(c *entities.Call, v *storage.View, o *Owner, r *relation) (func
 		}
 		return respondWithTargets(c, o, r, items, names)
 	}, nil
+}
+
+// selectForUpdate returns the entities that a PUT by query applies to, and their types. It fails
+// unless there is at least one and the caller may update all. Error messages call them noun.
+func selectForUpdate(c *entities.Call, v *storage.View, o *Owner, r *relation, noun string) ([]query.Row, []*schema.Type, error) {
+	p := &entities.Params{Segment: r.params, SelectAll: r.selectsMany, URLQuery: c.Req}
+	if !p.Selects() {
+		return nil, nil, fault.New(fault.UnsupportedAction, "request must select the %s to update with a query, name or UUID", noun)
+	}
+	rows, types, err := selectConnected(c, v, o, r, p)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(rows) == 0 {
+		return nil, nil, entities.NotFound()
+	}
+	if err := checkUpdateAll(c, v, o, r, rows); err != nil {
+		return nil, nil, err
+	}
+	return rows, types, nil
+}
+
+// bulkPatch parses the request body as a patch for n entities of a type. It rejects a patch that
+// would give several entities the same unique value.
+func bulkPatch(c *entities.Call, typ *schema.Type, n int) ([]byte, error) {
+	patch, unique, err := c.ForType(typ).Patch(nil)
+	if err == nil && unique != "" && n > 1 {
+		return nil, fault.New(fault.IllegalArgument, "cannot set unique property %q on the %d entities that match the query", unique, n)
+	}
+	return patch, err
 }
 
 // selectConnected returns the connected entities that a PUT or DELETE by query applies to, and
