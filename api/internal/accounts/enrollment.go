@@ -45,12 +45,12 @@ func (c *Call) readSetup(a *directory.Account) (record authRecord, secret string
 
 // startSetup generates and stores an unconfirmed TOTP secret, which replaces any earlier one. An
 // enabled factor stays in effect until the new one is confirmed.
-func (c *Call) startSetup(a *directory.Account) (secret string, err error) {
+func (c *Call) startSetup(a *directory.Account) (*pages.Authenticator, error) {
 	key, err := totp.Generate(totp.GenerateOpts{Issuer: "Trellis", AccountName: a.ID.String()})
 	if err != nil {
-		return "", fmt.Errorf("accounts: generate TOTP secret: %w", err)
+		return nil, fmt.Errorf("accounts: generate TOTP secret: %w", err)
 	}
-	return key.Secret(), retryOnConflict(func() error {
+	err = retryOnConflict(func() error {
 		record, _, err := c.readSetup(a)
 		if err != nil {
 			return err
@@ -65,6 +65,10 @@ func (c *Call) startSetup(a *directory.Account) (secret string, err error) {
 		}
 		return err
 	})
+	if err != nil {
+		return nil, err
+	}
+	return c.authenticatorSetup(a, key.Secret())
 }
 
 // confirmSetup enables the unconfirmed secret if code matches it, and revokes all of the account's

@@ -70,15 +70,11 @@ func (c *Call) StartMFA() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	secret, err := c.startSetup(a)
+	setup, err := c.startSetup(a)
 	if err != nil {
 		return nil, err
 	}
-	setup, err := c.authenticatorSetup(a, secret)
-	if err != nil {
-		return nil, err
-	}
-	data := map[string]string{"secret": secret, "uri": setup.URI, "qr_code": qrImage(setup)}
+	data := map[string]string{"secret": setup.Secret, "uri": setup.URI, "qr_code": qrImage(setup)}
 	return wire.Management("set up second factor").Field("data", data).Header("Cache-Control", "no-store"), nil
 }
 

@@ -16,11 +16,7 @@ func (c *Call) codeForm(w *authorization, token, message string) *wire.Response 
 // enrollmentForm starts to set up an authenticator app and renders its form. It never displays a
 // stored secret again, because the secret may belong to a setup that another client started.
 func (c *Call) enrollmentForm(w *authorization, a *directory.Account, token, message string) (*wire.Response, error) {
-	secret, err := c.startSetup(a)
-	if err != nil {
-		return nil, err
-	}
-	setup, err := c.authenticatorSetup(a, secret)
+	setup, err := c.startSetup(a)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -148,14 +149,7 @@ func hostOf(address string) string {
 	if err != nil {
 		return ""
 	}
-	host := strings.ToLower(u.Host)
-	switch u.Scheme {
-	case "http":
-		return strings.TrimSuffix(host, ":80")
-	case "https":
-		return strings.TrimSuffix(host, ":443")
-	}
-	return host
+	return redirect.HostOf(u)
 }
 
 func (v Visit) secure() bool {

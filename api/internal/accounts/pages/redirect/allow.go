@@ -72,7 +72,7 @@ func parseRule(entry string) (rule, error) {
 	if hasDotSegment(u.Path) {
 		return rule{}, fmt.Errorf("URI path must not contain a dot segment")
 	}
-	return rule{scheme: u.Scheme, host: hostOf(u), path: strings.TrimSuffix(u.Path, "/")}, nil
+	return rule{scheme: u.Scheme, host: HostOf(u), path: strings.TrimSuffix(u.Path, "/")}, nil
 }
 
 // bareHost returns the rule for a host without a scheme. Port 443 implies HTTPS, and port 80
@@ -94,8 +94,8 @@ func errOrPath(u *url.URL, err error) error {
 	return err
 }
 
-// hostOf returns the lowercase host of u, without the scheme's default port.
-func hostOf(u *url.URL) string {
+// HostOf returns the lowercase host of u, without the scheme's default port.
+func HostOf(u *url.URL) string {
 	host := strings.ToLower(u.Host)
 	switch u.Scheme {
 	case "http":
@@ -118,7 +118,7 @@ func (r rule) permits(u *url.URL) bool {
 	switch {
 	case r.scheme != "" && r.scheme != u.Scheme,
 		r.scheme == "" && !web, // A rule without a scheme matches only HTTP and HTTPS URIs.
-		r.host != "" && r.host != hostOf(u):
+		r.host != "" && r.host != HostOf(u):
 		return false
 	}
 	return r.path == "" || u.Path == r.path || strings.HasPrefix(u.Path, r.path+"/")
