@@ -126,6 +126,18 @@ type IndexPlan struct {
 	MarksRepeats bool
 }
 
+// FieldsSetting returns the value of the collection setting "fields" for encoding as JSON: "all",
+// "none", or a non-nil copy of Fields.
+func (p *IndexPlan) FieldsSetting() any {
+	switch {
+	case p.None:
+		return "none"
+	case p.All:
+		return "all"
+	}
+	return append([]string{}, p.Fields...)
+}
+
 // Composite defines an index on several properties. Its Number is never reused within the
 // collection.
 type Composite struct {

@@ -10,13 +10,7 @@ import (
 
 // SettingsOf converts a collection's stored settings to the export format.
 func SettingsOf(s *entity.Settings) *Settings {
-	var fields any = "all"
-	switch {
-	case s.Plan.None:
-		fields = "none"
-	case !s.Plan.All:
-		fields = append([]string{}, s.Plan.Fields...)
-	}
+	fields := s.Plan.FieldsSetting()
 	exported := &Settings{Fields: marshalStrings(fields), QueueIndex: s.QueueIndex, IndexConsistency: s.IndexConsistency, Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema)}
 	if (s.Rules != entity.RowRules{}) {
 		rules := make(map[string]string)

@@ -270,13 +270,7 @@ func settingsResponse(c *entities.Call, v *storage.View, allRules bool) (any, er
 			rules[name] = "true"
 		}
 	}
-	var fields any = "all"
-	switch {
-	case s.Plan.None:
-		fields = "none"
-	case !s.Plan.All:
-		fields = append([]string{}, s.Plan.Fields...)
-	}
+	fields := s.Plan.FieldsSetting()
 	result := struct {
 		LastUpdated      int64           `json:"lastUpdated"`
 		LastUpdateBy     string          `json:"lastUpdateBy"`
