@@ -2,6 +2,7 @@ package wire
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -100,12 +101,11 @@ func unescape(s string, plus bool) (string, bool) {
 			if i+2 >= len(s) {
 				return "", false
 			}
-			hi, ok1 := hexDigit(s[i+1])
-			lo, ok2 := hexDigit(s[i+2])
-			if !ok1 || !ok2 {
+			n, err := strconv.ParseUint(s[i+1:i+3], 16, 8)
+			if err != nil {
 				return "", false
 			}
-			c = hi<<4 | lo
+			c = byte(n)
 			i += 2
 		case c == '+' && plus:
 			c = ' '
@@ -119,16 +119,4 @@ func unescape(s string, plus bool) (string, bool) {
 		return "", false
 	}
 	return string(out), true
-}
-
-func hexDigit(c byte) (byte, bool) {
-	switch {
-	case c >= '0' && c <= '9':
-		return c - '0', true
-	case c >= 'a' && c <= 'f':
-		return c - 'a' + 10, true
-	case c >= 'A' && c <= 'F':
-		return c - 'A' + 10, true
-	}
-	return 0, false
 }
