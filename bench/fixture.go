@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,16 +23,17 @@ type upgradeFixture struct {
 	responses map[string]string // recorded responses, keyed by caller and path
 	position  string            // change feed position in the notes collection, saved before the upgrade
 	cursor    string            // pagination cursor after the first page of items
+	team      string            // UUID of a team
+	reads     []fixtureRequest  // the reads that the older version supports
 	scheduled string            // UUID of the scheduled notification
 }
 
-// fixtureRequest is a request sent as a named caller. Its path may contain the placeholders {app},
-// {org} and {name}.
+// fixtureRequest is a request sent as a named caller. Its path and body may contain the
+// placeholders {app}, {org}, {name} and {team}.
 type fixtureRequest struct{ caller, method, path, body string }
 
 // fixtureWrites lists the requests that create the fixture. They are sent before the upgrade, so
-// the older version of the server must support all of them. Add requests for a new feature only
-// after that feature has been released.
+// release 0.1.0 must support all of them. See fixtureWrites02 for the features of later releases.
 var fixtureWrites = []fixtureRequest{
 	{"root", "PUT", "{app}/items/_settings", `{"indexes":[["kind","price desc"]],"schema":{"type":"object","properties":{"price":{"type":"number"}}}}`},
 	{"root", "PUT", "{app}/notes/_settings", `{"rules":{"read":"owner = ${user} or shared = true","update":"owner = ${user}"},"stamp":{"owner":"${user}"}}`},
@@ -127,29 +129,22 @@ var idempotentWrite = fixtureRequest{"app", "POST", "{app}/orders", `{"item":"la
 const idempotencyHeader = "Idempotency-Key: before-the-upgrade"
 
 // createFixture writes the fixture data and records the responses to fixtureReads. root is the
-// superuser's Authorization header.
-func createFixture(ctx context.Context, app client.Application, root string) (*upgradeFixture, error) {
-	s := &upgradeFixture{app: app, callers: map[string]string{"root": root, "app": "Authorization: Bearer " + app.Token}}
-	for _, r := range fixtureWrites {
-		if err := s.do(ctx, r, nil); err != nil {
-			return nil, err
-		}
+// superuser's Authorization header, and protocol is the cluster's protocol version.
+func createFixture(ctx context.Context, app client.Application, root string, protocol uint32) (*upgradeFixture, error) {
+	s := &upgradeFixture{app: app, reads: fixtureReads, callers: map[string]string{"root": root, "app": "Authorization: Bearer " + app.Token}}
+	if err := s.doAll(ctx, fixtureWrites); err != nil {
+		return nil, err
 	}
-	for _, caller := range []string{"ann", "bob", "eve"} {
-		path := "{app}/token"
-		if caller == "eve" {
-			path = "/management/token"
-		}
-		var grant struct {
-			Token string `json:"access_token"`
-		}
-		if err := s.do(ctx, fixtureRequest{"", "POST", path, fmt.Sprintf(`{"grant_type":"password","username":%q,"password":"pw4%s"}`, caller, caller)}, &grant); err != nil {
-			return nil, err
-		}
-		s.callers[caller] = "Authorization: Bearer " + grant.Token
+	if err := errors.Join(s.signIn(ctx, "ann", "{app}/token"), s.signIn(ctx, "bob", "{app}/token"), s.signIn(ctx, "eve", "/management/token")); err != nil {
+		return nil, err
 	}
 	if err := uploadFile(app.Target, app.Path("items", "lamp"), fileContent()); err != nil {
 		return nil, err
+	}
+	if protocol >= functionsProtocol {
+		if err := s.addRelease02(ctx); err != nil {
+			return nil, err
+		}
 	}
 	var page client.Page
 	var at struct{ Position string }
@@ -184,6 +179,32 @@ func uploadFile(app client.Target, path string, content []byte) error {
 	return nil
 }
 
+// signIn requests a token for an account from the endpoint at path, and registers it as a caller.
+func (s *upgradeFixture) signIn(ctx context.Context, username, path string) error {
+	var grant struct {
+		Token string `json:"access_token"`
+	}
+	body := fmt.Sprintf(`{"grant_type":"password","username":%q,"password":"pw4%[1]s"}`, username)
+	err := s.do(ctx, fixtureRequest{"", "POST", path, body}, &grant)
+	s.callers[username] = "Authorization: Bearer " + grant.Token
+	return err
+}
+
+// doAll sends the requests in order, and stops at the first error.
+func (s *upgradeFixture) doAll(ctx context.Context, requests []fixtureRequest) error {
+	for _, r := range requests {
+		if err := s.do(ctx, r, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// expand replaces the placeholders of a [fixtureRequest].
+func (s *upgradeFixture) expand(text string) string {
+	return strings.NewReplacer("{app}", s.app.Path(), "{org}", s.app.Org, "{name}", s.app.App, "{team}", s.team).Replace(text)
+}
+
 // do sends a request to the first node.
 func (s *upgradeFixture) do(ctx context.Context, r fixtureRequest, out any, headers ...string) error {
 	if err := ctx.Err(); err != nil {
@@ -191,7 +212,7 @@ func (s *upgradeFixture) do(ctx context.Context, r fixtureRequest, out any, head
 	}
 	conn := client.NewConn(s.app.Addr, client.Timeout)
 	defer conn.Close() //nolint:errcheck // there are no pending writes
-	body := []byte(r.body)
+	body := []byte(s.expand(r.body))
 	if r.caller != "" {
 		headers = append(headers, s.callers[r.caller])
 	}
@@ -211,8 +232,7 @@ func (s *upgradeFixture) do(ctx context.Context, r fixtureRequest, out any, head
 }
 
 func (s *upgradeFixture) request(addr string, r fixtureRequest, body []byte, headers ...string) []byte {
-	path := strings.NewReplacer("{app}", s.app.Path(), "{org}", s.app.Org, "{name}", s.app.App).Replace(r.path)
-	path, query, _ := strings.Cut(path, "?")
+	path, query, _ := strings.Cut(s.expand(r.path), "?")
 	if query != "" {
 		values := strings.Split(query, "&")
 		for i, v := range values {
@@ -231,15 +251,15 @@ func (s *upgradeFixture) readAll(ctx context.Context, addr string) (map[string]s
 	defer conn.Close() //nolint:errcheck // there are no pending writes
 	responses := map[string]string{}
 	next := fixtureRequest{caller: "app", path: "{app}/items?limit=2&cursor=" + s.cursor}
-	for _, q := range append([]fixtureRequest{next}, fixtureReads...) {
-		q.method = http.MethodGet
+	for _, q := range append([]fixtureRequest{next}, s.reads...) {
+		q.method = cmp.Or(q.method, http.MethodGet)
 		status, body, err := conn.Do(s.request(addr, q, nil, s.callers[q.caller]))
 		if err = errors.Join(err, ctx.Err()); err != nil {
-			return nil, fmt.Errorf("GET %s: %w", q.path, err)
+			return nil, fmt.Errorf("%s %s: %w", q.method, q.path, err)
 		}
 		var resp map[string]any
 		if err := json.Unmarshal(body, &resp); err != nil || status != http.StatusOK {
-			return nil, fmt.Errorf("GET %s as %s: unexpected response (status %d): %.300s", q.path, q.caller, status, body)
+			return nil, fmt.Errorf("%s %s as %s: unexpected response (status %d): %.300s", q.method, q.path, q.caller, status, body)
 		}
 		removeVolatileFields(resp)
 		text, err := json.Marshal(resp)
@@ -264,7 +284,7 @@ func compareFile(app client.Target, path string, want []byte) error {
 
 // volatileFields lists the response fields that depend on the time, the serving node or the number
 // of delivery attempts.
-var volatileFields = []string{"timestamp", "duration", "uri", "params", "cursor", "position", "deliveries", "failures", "lastError", "nextAttempt", "state", "lastDelivery"}
+var volatileFields = []string{"timestamp", "duration", "uri", "params", "cursor", "position", "deliveries", "failures", "lastError", "nextAttempt", "state", "lastDelivery", "lastUsed"}
 
 func removeVolatileFields(v any) {
 	switch v := v.(type) {
