@@ -2,6 +2,12 @@
 import { encode, send } from 'trellis:core'
 import { ql } from 'trellis:ql'
 
+// In a query, an entity represents its UUID.
+function queryValue(value) {
+  if (Array.isArray(value)) return value.map(queryValue)
+  return typeof value?.uuid === 'string' ? value.uuid : value
+}
+
 const isUuid = (text) => /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text)
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
 
@@ -106,7 +112,8 @@ export class Collection extends Query {
   }
 
   find(strings, ...values) {
-    return new Query('find', { collection: this.name, ql: ql(strings, values) })
+    const { text } = ql(strings, ...values.map(queryValue))
+    return new Query('find', { collection: this.name, ql: text })
   }
 
   connected(id, verb) {
