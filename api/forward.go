@@ -229,7 +229,7 @@ func (s *Server) declines(fh *fasthttp.RequestCtx, req *wire.Request, err error)
 	if _, peer := fh.Conn().(peerConn); !peer || err == nil {
 		return false
 	}
-	if req.Wrote() { // Only a mutation can be tried again after it has proposed a command.
+	if req.Wrote() { // Only a mutation can be retried after it has proposed a command.
 		return errors.As(err, new(wire.PreferLeaderError))
 	}
 	parts := s.parts.Load()

@@ -118,7 +118,7 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 	}
 	target, has = "/acme/shop/items", false
 	if status, respBody := send("GET", ""); status != http.StatusServiceUnavailable || !strings.Contains(respBody, "not_here") {
-		t.Errorf("what no node has: %d %s", status, respBody)
+		t.Errorf("partition that no node hosts: got %d %s, want 503 not_here", status, respBody)
 	}
 }
 
@@ -169,6 +169,6 @@ func TestStreamsAreRelayed(t *testing.T) {
 	}
 	rest, err := io.ReadAll(res.Body)
 	if err = errors.Join(err, res.Body.Close()); err != nil || len(rest) > 0 || res.Header.Get("X-Accel-Buffering") != "no" {
-		t.Errorf("the end: %q, %v, %v", rest, err, res.Header)
+		t.Errorf("end of stream: remaining data %q, error %v, headers %v", rest, err, res.Header)
 	}
 }

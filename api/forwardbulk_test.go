@@ -140,7 +140,7 @@ func TestBulkIsForwarded(t *testing.T) {
 		}
 	}
 	if used := f.origin.limits.Responses.Used() + f.target.limits.Responses.Used(); used != 0 {
-		t.Errorf("%d bytes of downloads are never given back", used)
+		t.Errorf("downloads leaked %d bytes of the response budget", used)
 	}
 }
 
@@ -234,13 +234,13 @@ func TestForwardedUploadTimeoutAppliesPerChunk(t *testing.T) {
 		return res.StatusCode
 	}
 	if upload(true) == 200 {
-		t.Errorf("a body that does not end was taken")
+		t.Errorf("stalled upload was accepted")
 	}
 	// On a busy machine, sending one chunk of the upload can take longer than the body timeout, so
 	// retry the upload.
 	for attempt := 1; upload(false) != 200 || got.Load() != chunks*80<<10; attempt++ {
 		if attempt == 20 {
-			t.Fatalf("a slow client was cut %d times, the last time after %d bytes", attempt, got.Load())
+			t.Fatalf("slow client was disconnected %d times, most recently after %d bytes", attempt, got.Load())
 		}
 	}
 }

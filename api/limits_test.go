@@ -33,7 +33,7 @@ func TestErrors(t *testing.T) {
 		a.want(t, target, 500, "uncaught")
 		id, _ := a.fields["error_id"].(string)
 		if strings.Contains(a.body, "secret") || strings.Contains(a.body, "of the test") || strings.Contains(a.body, ".go") {
-			t.Errorf("%s shows too much: %s", target, a.body)
+			t.Errorf("%s leaks internal details: %s", target, a.body)
 		}
 		if n := strings.Count(ts.logs.String(), id); id == "" || n != 1 {
 			t.Errorf("%s: error_id %q appears %d times in the log, want 1", target, id, n)
@@ -136,7 +136,7 @@ func TestLimits(t *testing.T) {
 	ts.raw(t, "POST /acme/shop/x HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Type: application/json\r\nContent-Length: 1000000\r\n\r\n").
 		want(t, "expecting over the limit", 413, "request_too_large")
 	if used := ts.limits.Bodies.Used(); used != 0 {
-		t.Errorf("%d bytes of bodies are never given back", used)
+		t.Errorf("leaked %d bytes of the request body budget", used)
 	}
 }
 
@@ -233,7 +233,7 @@ func TestDeclaredLengthDoesNotAllocateMemory(t *testing.T) {
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	if grown := int64(after.HeapInuse) - int64(before.HeapInuse); grown > 50<<20 {
-		t.Errorf("300 announced bodies cost %d bytes", grown)
+		t.Errorf("300 requests that only declare a body length grew the heap by %d bytes", grown)
 	}
 }
 
@@ -279,7 +279,7 @@ func TestConnectionLimit(t *testing.T) {
 	a := read(t, bufio.NewReader(conn), false)
 	a.want(t, "beyond the limit", 503, "overloaded")
 	if a.header.Get("Access-Control-Allow-Origin") != "*" {
-		t.Error("no page can read why it was turned away")
+		t.Error("rejection lacks Access-Control-Allow-Origin: *")
 	}
 	if a.header.Get("Retry-After") == "" {
 		t.Error("no Retry-After")
@@ -289,7 +289,7 @@ func TestConnectionLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := io.ReadAll(conn); err != nil || !strings.HasPrefix(string(text), "HTTP/1.1 200 ") || !strings.HasSuffix(string(text), "\r\n\r\nretry: 5000\n: overloaded\n\n") {
-		t.Errorf("a browser would not come back after %q, %v", text, err)
+		t.Errorf("got %q, %v; want status 200 with a retry field so that browsers reconnect", text, err)
 	}
 }
 
@@ -363,10 +363,10 @@ func TestConfig(t *testing.T) {
 		cfg := DefaultConfig()
 		change(&cfg)
 		if _, err := New(cfg, stubParts(), slog.New(slog.DiscardHandler)); err == nil {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: invalid config was accepted", name)
 		}
 	}
 	if _, err := New(DefaultConfig(), Parts{}, slog.New(slog.DiscardHandler)); err == nil {
-		t.Error("no parts: taken")
+		t.Error("New accepted empty Parts")
 	}
 }

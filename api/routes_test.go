@@ -142,7 +142,7 @@ func FuzzTables(f *testing.F) {
 func TestDuplicateRoutePanics(t *testing.T) {
 	defer func() {
 		if recover() == nil {
-			t.Error("a table takes two routes for one method and path")
+			t.Error("registering a duplicate route did not panic")
 		}
 	}()
 	table := newTable(1)

@@ -465,7 +465,7 @@ func TestJSONP(t *testing.T) {
 		}
 	}
 	if a := ts.send(t, "GET", "/acme/shop/items", "Accept: text/jscript\r\n", ""); !strings.HasPrefix(a.body, "callback({") {
-		t.Errorf("by Accept: %s", a.body)
+		t.Errorf("Accept: text/jscript returned %s, want JSONP", a.body)
 	}
 	ts.send(t, "GET", "/acme/shop/items?callback=", "", "").want(t, "blank callback", 200, "")
 	for _, bad := range []string{"1a", "a(b)", "alert(1)//", "a%20b", strings.Repeat("a", 129)} {
@@ -481,7 +481,7 @@ func TestParamsEcho(t *testing.T) {
 		t.Errorf("%s\nwant %s", a.body, want)
 	}
 	if !strings.Contains(ts.send(t, "GET", "/acme/shop/items", "", "").body, `"params":{}`) {
-		t.Error("no params are not {}")
+		t.Error("params is not {} for a request without parameters")
 	}
 }
 

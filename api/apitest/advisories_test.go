@@ -44,14 +44,14 @@ func TestDuplicateMembersCannotBypassChecks(t *testing.T) {
 	admin.OK("POST", "/roles/default/permissions", `{"permission":["post:/users/*/permissions","get:/items"]}`)
 	guest.OK("POST", "/users", `{"username":"ana","password":"sunny-day-1","roles":["admin"],"roles":[],"permissions":["get:/**"]}`)
 	if n := len(admin.OK("GET", "/users/ana/roles", "").Entities()); n != 0 {
-		t.Errorf("a user who registers has %d roles", n)
+		t.Errorf("self-registered user has %d roles, want 0", n)
 	}
 	ana := guest.As(guest.Login(guest.App, "ana", "sunny-day-1"))
 	for _, body := range []string{`{"permission":"get:/items","permission":"get:/**"}`, `{"permission":"get:/**","permission":"get:/items"}`} {
 		ana.Fails("POST", "/users/me/permissions", body, 401, "unauthorized")
 	}
 	if held := admin.OK("GET", "/users/ana/permissions", "").Fields["data"].([]any); len(held) != 0 {
-		t.Errorf("she holds %v", held)
+		t.Errorf("user has permissions %v, want none", held)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestOwnPathPermissionIsConfined(t *testing.T) {
 	admin.OK("POST", "/users/ana/likes/secrets/s", "")
 	admin.OK("POST", "/users/ana/likes/users/bo", "")
 	if got := apitest.Names(ana.OK("GET", "/users/me/likes", "")); got != "i" {
-		t.Errorf("ana likes %s", got)
+		t.Errorf("visible connections = %s, want i", got)
 	}
 	for _, to := range []string{"/likes/secrets/s", "/likes/users/bo", "/likes/users/bo/devices", "/likes/users/bo/likes/secrets/s"} {
 		for _, method := range []string{"GET", "POST", "PUT"} {

@@ -112,7 +112,7 @@ func checkCachedCredentials(t *testing.T, s *apitest.Server, listed bool) {
 			}
 			a := send(method, strings.TrimSuffix("/management/orgs"+s.App, "/sandbox")+"?"+way[0], way[1], way[2]+"\n"+c.headers)
 			if a.Status == 403 || a.Code() == "unauthorized" || strings.Contains(c.headers, "https://") && a.Header.Get("Access-Control-Allow-Credentials") != "true" {
-				t.Errorf("a token %q with %q: %d %v %s", way, c.headers, a.Status, a.Header, a.Body)
+				t.Errorf("token passed as %q with headers %q: %d %v %s", way, c.headers, a.Status, a.Header, a.Body)
 			}
 		}
 	}
@@ -122,6 +122,6 @@ func checkCachedCredentials(t *testing.T, s *apitest.Server, listed bool) {
 		}
 	}
 	if n := things(); n != written {
-		t.Errorf("%d things are there, want %d", n, written)
+		t.Errorf("got %d entities, want %d", n, written)
 	}
 }

@@ -86,10 +86,10 @@ func TestBrowserRemembersPassword(t *testing.T) {
 		}
 	}
 	if a, err := s.Do("GET", "/management/orgs/acme/apps", s.Admin, ""); err != nil || strings.Contains(a.Body, "by-") {
-		t.Errorf("made with the remembered password: %v %s", err, a.Body)
+		t.Errorf("want no application to be created with the remembered password: %v %s", err, a.Body)
 	}
 	if a, err := s.Do("GET", s.App+"/things", s.Admin, ""); err != nil || len(a.Entities()) != 2 {
-		t.Errorf("made with a token: %v %s", err, a.Body)
+		t.Errorf("want 2 entities created with a token: %v %s", err, a.Body)
 	}
 }
 
@@ -139,6 +139,6 @@ func TestBrowserSignsIn(t *testing.T) {
 		t.Error(err)
 	}
 	if at, err := chromedp.Run(ctx, chromedp.Location()); err != nil || at != site.URL+"/" {
-		t.Errorf("the code stays in the address: %s, %v", at, err)
+		t.Errorf("authorization code was not removed from the URL: %s, %v", at, err)
 	}
 }

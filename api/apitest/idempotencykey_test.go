@@ -49,7 +49,7 @@ func testIdempotencyKeyReuse(t *testing.T, r *apitest.Rest) {
 				continue
 			}
 			if status, text := as(r.Admin, key, other[0], other[1], other[2]); status != 422 || !strings.Contains(text, `"error":"idempotency_key_reused"`) {
-				t.Errorf("%v under the key of %v: %d %s", other, first, status, text)
+				t.Errorf("%v with the idempotency key of %v: got %d %s, want 422", other, first, status, text)
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func testIdempotencyKeyReuse(t *testing.T, r *apitest.Rest) {
 	ann := r.Login(r.App, "ann", "ann-secret")
 	for _, token := range []string{ann, r.Admin} {
 		if status, text := as(token, "mine", "POST", "/items", `{"by":"`+token[:9]+token[len(token)-9:]+`"}`); status != 200 {
-			t.Errorf("the key of two callers: %d %s", status, text)
+			t.Errorf("two callers with the same idempotency key: got %d %s, want 200", status, text)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestGuestIdempotencyKeySurvivesAddressChange(t *testing.T) {
 	}
 	first := send("192.0.2.1", `{"a":1}`)
 	if again := send("198.51.100.1", `{"a":1}`); again != first {
-		t.Errorf("from elsewhere: %s, first %s", again, first)
+		t.Errorf("retry from another address returned %s, want %s", again, first)
 	}
 }
 

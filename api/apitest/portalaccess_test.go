@@ -45,7 +45,7 @@ func TestBrowserPortalAccess(t *testing.T) {
 	}
 	id := apitest.UUIDOf(t, lee.OK("POST", "/notes", `{"name":"of lee"}`))
 	if found := apitest.Names(bo.OK("GET", "/notes", "")); found != "" {
-		t.Errorf("bo finds %s", found)
+		t.Errorf("unexpected notes visible to bo: %s", found)
 	}
 	v.open("#" + s.App + "/access")
 	v.see(`//td[.="owner = ${user}"]`)

@@ -53,7 +53,7 @@ func TestBrowserPortal(t *testing.T) {
 	click("Save")
 	see(`//td[text()="green"]`)
 	if got := items("GET", "").Body; !strings.Contains(got, `"price":9007199254740993,"stock":5,"color":"green"`) {
-		t.Errorf("saved was %s", got)
+		t.Errorf("unexpected entity after saving: %s", got)
 	}
 
 	do(chromedp.Click(chromedp.Search(`//label[contains(., "Live")]/input`)))

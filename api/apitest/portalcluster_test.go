@@ -81,12 +81,12 @@ func TestBrowserPortalCluster(t *testing.T) {
 	press("n2", "Drain", "Drain n2? It has replicas of 2 partitions.", "none of them", "keeps those replicas")
 	v.see(`//p[@role="status"][starts-with(., "n2 keeps 2 partitions")]`)
 	if is := state("n2"); is != "draining" {
-		t.Errorf("n2 is %s", is)
+		t.Errorf("unexpected state of n2: %s", is)
 	}
 	press("n2", "Activate")
 	v.see(`//tr[td[1]="n2"]//button[.="Drain"]`)
 	if is := state("n2"); is != "active" {
-		t.Errorf("n2 is %s", is)
+		t.Errorf("unexpected state of n2: %s", is)
 	}
 
 	if err := cluster.Servers[2].Close(); err != nil {

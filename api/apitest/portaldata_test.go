@@ -84,7 +84,7 @@ func TestBrowserPortalFiles(t *testing.T) {
 	v.click("Download")
 	v.click("CSV")
 	if text, err := os.ReadFile(v.waitForDownload(saves + "/lines.csv")); err != nil || strings.Count(string(text), "\n") != all/10+1 {
-		t.Errorf("%v, of a query lines.csv has %d rows", err, strings.Count(string(text), "\n"))
+		t.Errorf("download of a query: error %v, lines.csv has %d rows", err, strings.Count(string(text), "\n"))
 	}
 
 	// Run the export as a background task, and download the result from the portal's transfer page.
@@ -171,7 +171,7 @@ func TestBrowserPortalTable(t *testing.T) {
 	admin.OK("PUT", "/items/n100", `{"price":2}`)
 	v.see(`//tr[.//a="n100"]/td[.="2"]`)
 	if drawn := v.run(`[...drawn].join()`); drawn != "n100" {
-		t.Errorf("n100 has changed, and drawn again was %s", drawn)
+		t.Errorf("redrawn rows = %s, want only n100", drawn)
 	}
 	for price := 3; price <= 40; price++ {
 		admin.OK("PUT", "/items?limit=1000", fmt.Sprintf(`{"price":%d}`, price))

@@ -32,7 +32,7 @@ func TestBrowserPortalOtherPort(t *testing.T) {
 	got := v.run(fmt.Sprintf(`Promise.all([{}, {mode: "no-cors"}, {headers: {"X-Portal-Key": %q}}].map(how =>
 		fetch(%q, {method: "POST", body: '{"name":"forged"}', credentials: "include", ...how}).then(answer => answer.status, () => 0)))`, portalKey, s.URL+"/portal/api"+s.App+"/items"))
 	if made := apitest.Names((&apitest.Rest{T: t, Server: s}).OK("GET", "/items", "")); got != "0,0,0" || made != "" {
-		t.Errorf("the page reads the statuses %s, and has made %q", got, made)
+		t.Errorf("cross-origin page read statuses %s and created %q, want all requests blocked", got, made)
 	}
 }
 
@@ -92,7 +92,7 @@ func TestBrowserPortalPeople(t *testing.T) {
 	v.click("Sign out everywhere")
 	v.see(`//button[.="Sign in"]`)
 	if a := admin.Request("GET", "/items", ""); a.Status != 401 {
-		t.Errorf("another token of hers gets %s", a.Body)
+		t.Errorf("other token after signing out everywhere: got %s, want status 401", a.Body)
 	}
 	for _, complaint := range v.takeComplaints() {
 		t.Errorf("browser console error: %s", complaint)

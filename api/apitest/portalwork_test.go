@@ -83,7 +83,7 @@ func TestBrowserPortalMonitoring(t *testing.T) {
 	v.open("#" + s.App + "/counters")
 	v.see(`//figcaption[normalize-space()="sold 9"]`)
 	if bars := v.run(`[...document.querySelectorAll('[aria-label^="sold:"] rect')].sort((a, b) => a.x.baseVal.value - b.x.baseVal.value).map(bar => bar.height.baseVal.value)`); bars != "10,20" {
-		t.Errorf("3 and then 6 were sold, and the bars are %s high", bars)
+		t.Errorf("bar heights for counts 3 and 6 = %s, want 10,20", bars)
 	}
 	v.fill("main select", "last month")
 	v.see(`//figcaption[normalize-space()="sold 109"]`)
@@ -219,7 +219,7 @@ func TestBrowserUploadsRunNoScriptInThePortal(t *testing.T) {
 			t.Fatalf("%s is not a script: %d %s", url, status, header.Get("Content-Type"))
 		}
 		if got := v.run(`import("` + url + `").then(() => "loaded", () => "blocked")`); got != "blocked" {
-			t.Errorf("the portal has %s the script %s", got, url)
+			t.Errorf("portal %s the uploaded script %s, want it blocked", got, url)
 		}
 	}
 

@@ -54,14 +54,14 @@ func TestDeletedApplicationLeavesNothing(t *testing.T) {
 	apps := numbers(t, s)
 	shop, sandbox := apps["acme/shop"], apps["acme/sandbox"]
 	if n := countKeys(t, s, shop); n < 4*2000/2 {
-		t.Fatalf("the application has %d keys only", n)
+		t.Fatalf("application has only %d keys", n)
 	}
 	neighbor := countKeys(t, s, sandbox)
 
 	do("DELETE", "/management/orgs/acme/apps/shop?confirm_application_identifier=shop", "")
 	waittest.Until(t, "no key is left", func() bool { return countKeys(t, s, shop) == 0 && numbers(t, s)["acme/shop"] == 0 })
 	if n := countKeys(t, s, sandbox); n != neighbor {
-		t.Errorf("the neighbor has %d keys, had %d", n, neighbor)
+		t.Errorf("other application has %d keys, want %d", n, neighbor)
 	}
 	for _, app := range []entity.AppID{entity.Management, shop, sandbox} {
 		v := view(t, s, app)
@@ -74,14 +74,14 @@ func TestDeletedApplicationLeavesNothing(t *testing.T) {
 		}
 	}
 	if a := do("GET", "/management/orgs/acme/apps?deleted=true", ""); strings.Contains(a.Body, "shop") {
-		t.Errorf("it is still among the deleted: %s", a.Body)
+		t.Errorf("purged application is still listed as deleted: %s", a.Body)
 	}
 	// A deleted application's name can be reused, but the new application always gets a new numeric
 	// ID.
 	for range 2 {
 		do("POST", "/management/orgs/acme/apps", `{"name":"shop"}`)
 		if again := numbers(t, s)["acme/shop"]; again <= shop {
-			t.Errorf("the number %d was given again after %d", again, shop)
+			t.Errorf("new application has ID %d, want an ID greater than %d", again, shop)
 		}
 		fill("shop", 100)
 		do("DELETE", "/management/orgs/acme/apps/shop?confirm_application_identifier=shop", "")

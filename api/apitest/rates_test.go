@@ -183,7 +183,7 @@ func TestRateLimitsBehindProxies(t *testing.T) {
 	})
 	for i := range 20 {
 		if status := from(fmt.Sprintf("2001:db8:0:%d::1", i+1)); status != 200 {
-			t.Errorf("another network: %d", status)
+			t.Errorf("request from another network: got status %d, want 200", status)
 		}
 	}
 }

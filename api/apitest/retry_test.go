@@ -166,7 +166,7 @@ func TestRetriedWriteByQueryAppliesOnce(t *testing.T) {
 	for range 2 {
 		status, _, text := r.Exchange("DELETE", r.App+"/groups/team/users?ql=select%20*&limit=3", "", "Authorization", "Bearer "+r.Admin, "Idempotency-Key", "k")
 		if n := strings.Count(text, `"username"`); status != 200 || n != 3 {
-			t.Errorf("%d users have left, want 3: %d %s", n, status, text)
+			t.Errorf("removed %d users, want 3: %d %s", n, status, text)
 		}
 	}
 	if n := len(r.OK("GET", "/groups/team/users", "").Entities()); n != 4 {
@@ -240,7 +240,7 @@ func testDelayedAttempt(t *testing.T, r *apitest.Rest) {
 			t.Errorf("%s, late: %d, want %d: %.300s\nbefore %s\nafter  %s", c.write, status, c.status, text, before, probe())
 		}
 		if status, text := send(c.write, "another "+c.write); status != 200 || probe() == before {
-			t.Errorf("%s under another key has changed nothing: %d %.300s", c.write, status, text)
+			t.Errorf("%s with a new idempotency key had no effect: %d %.300s", c.write, status, text)
 		}
 	}
 

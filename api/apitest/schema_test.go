@@ -18,7 +18,7 @@ func TestSchemaIsEnforcedOnAllWritePaths(t *testing.T) {
 	a := r.OK("PUT", "/items/_settings", `{"schema":{"type":"object","required":["price"],"properties":{"price":{"type":"number","minimum":0}}}}`)
 	invalid, _ := a.Fields["unfit"].(map[string]any)
 	if fmt.Sprintf("%v %v", invalid["count"], invalid["compared"]) != "1 2" || !strings.Contains(fmt.Sprint(invalid["first"]), "price: ") {
-		t.Errorf("entities that do not fit: %v", a.Fields["unfit"])
+		t.Errorf("unexpected report of entities that violate the schema: %v", a.Fields["unfit"])
 	}
 
 	wantRejected := func(method, path, body string) {
@@ -39,7 +39,7 @@ func TestSchemaIsEnforcedOnAllWritePaths(t *testing.T) {
 	r.OK("POST", "/users", `{"username":"ann"}`)
 	wantRejected("POST", "/users/ann/likes/items", `{"name":"tea","price":-1}`)
 	if a := r.OK("POST", "/items", `[{"name":"a","price":1},{"name":"b","price":-1},{"name":"c","price":3}]`); apitest.Names(a) != "a c" || !strings.Contains(a.Body, "price: ") {
-		t.Errorf("an array: %s", a.Body)
+		t.Errorf("array with one invalid entity: got %s, want a, c and an error", a.Body)
 	}
 
 	lines := `{"kind":"entity","collection":"items","uuid":"01000000-0000-7000-8000-000000000001","created":1,"modified":9,"data":{"name":"in","price":1}}
@@ -54,7 +54,7 @@ func TestSchemaIsEnforcedOnAllWritePaths(t *testing.T) {
 	r.OK("PUT", "/items/tea", `{"price":4}`)
 	r.OK("POST", "/_batch", `{"operations":[{"method":"POST","path":"/items","body":{"name":"jam","price":1}},{"method":"PUT","path":"/items/jam","add":{"price":1}},{"method":"PUT","path":"/items/jam","add":{"price":1}}]}`)
 	if a := r.OK("GET", "/items/jam", ""); fmt.Sprint(a.Entity()["price"]) != "3" {
-		t.Errorf("jam: %s", a.Body)
+		t.Errorf("entity after the batch = %s, want price 3", a.Body)
 	}
 
 	// Concurrent updates of one entity must not be lost. If the entity changes during schema

@@ -108,7 +108,7 @@ func TestSessionHidesItsToken(t *testing.T) {
 	hides := func(body string) {
 		t.Helper()
 		if strings.Contains(body, `token":`) || strings.Contains(body, p.token()) || !strings.Contains(body, `"dana"`) {
-			t.Errorf("the page gets %s", body)
+			t.Errorf("response exposes a token or lacks the user: %s", body)
 		}
 	}
 	hides(p.want(200, "POST", "/management/token", asDana))
@@ -116,7 +116,7 @@ func TestSessionHidesItsToken(t *testing.T) {
 	for _, path := range []string{"/management/token", "/management/me", "/management//TOKEN/", "/management/%6de"} {
 		hides(p.want(200, "GET", path, "", "Origin", ""))
 		if p.cookie.Name != first.Name {
-			t.Errorf("GET %s has made a second cookie", path)
+			t.Errorf("GET %s set a second cookie", path)
 		}
 		hides(p.want(200, "POST", path, `{"ttl":3600000}`))
 	}
@@ -169,7 +169,7 @@ func TestSessionRequiresCookieAndKey(t *testing.T) {
 		t.Fatalf("%v %s", err, a.Body)
 	}
 	if h := p.send("GET", s.App+"/items", "").Header; !strings.Contains(h.Get("RateLimit-Policy"), "q=1000") {
-		t.Errorf("the rate limit of a user does not count: %v", h)
+		t.Errorf("per-user rate limit was not applied: %v", h)
 	}
 }
 

@@ -99,7 +99,7 @@ func TestBruteForce(t *testing.T) {
 		t.Errorf("%d accounts were tried from one address", n)
 	}
 	if a := x.as("lee", "pw4lee", "192.0.2.7"); a.Status != 200 {
-		t.Errorf("the owner, in the end: %d %s", a.Status, a.Body)
+		t.Errorf("sign-in by the owner after the attack: got %d %s, want 200", a.Status, a.Body)
 	}
 }
 

@@ -151,6 +151,6 @@ func TestOwnerAccessIsSecureByDefault(t *testing.T) {
 		}
 	}
 	if hers := w.want(200, w.page("GET", "/acme/todo/notes/hers", ana, "")).Entity(); hers["text"] != "classified" {
-		t.Errorf("ana reads %v", hers)
+		t.Errorf("unexpected note returned to its owner: %v", hers)
 	}
 }

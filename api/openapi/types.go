@@ -61,7 +61,7 @@ const maxTypeDepth = 64
 // Budgets for generating types. References are expanded, so a small schema can describe a type of
 // exponential size.
 const (
-	maxTypeWork     = 8 << 20 // for one collection
+	maxTypeWork     = 8 << 20 // work limit for one collection
 	maxDocumentWork = 64 << 20
 	nodeCost        = 64  // cost of visiting a schema or a property
 	wrapperCost     = 320 // cost of allocating a schema that combines others

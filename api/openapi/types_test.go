@@ -51,6 +51,6 @@ func TestTypes(t *testing.T) {
 		}
 	}
 	if _, err := openapi.Go(doc, "no package"); err == nil {
-		t.Error("a package with a space")
+		t.Error("package name with a space was accepted")
 	}
 }

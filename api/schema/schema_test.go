@@ -67,11 +67,11 @@ func TestDefaultsAreCanonical(t *testing.T) {
 		}
 	}
 	if !slices.IsSorted(alwaysListed) {
-		t.Error("not in order")
+		t.Error("alwaysListed is not sorted")
 	}
 	for _, name := range AlwaysListed() {
 		if defaults[name] == nil {
-			t.Errorf("%s is listed and unknown", name)
+			t.Errorf("%s is always listed but has no defaults", name)
 		}
 	}
 }
@@ -80,16 +80,16 @@ func TestProperties(t *testing.T) {
 	users, _ := Of("users")
 	items, _ := Of("items")
 	if users.Class("UserName") != String || users.Class("activated") != Boolean || users.Class("city") != Undeclared || items.Class("NAME") != Label {
-		t.Error("Class")
+		t.Error("Class misclassified a property")
 	}
 	if !Dropped("UUID") || !Dropped("metadata") || Dropped("name") || Dropped("connection") || !DroppedOnUpdate("connection") || !DroppedOnUpdate("type") {
-		t.Error("Dropped")
+		t.Error("Dropped or DroppedOnUpdate misclassified a property")
 	}
 	if !users.Secret("Password") || !users.Secret("pin") || !users.Secret("credentialsHistory") || users.Secret("name") || items.Secret("password") {
-		t.Error("Secret")
+		t.Error("Secret misclassified a property")
 	}
 	if !IsCommand("Token") || IsCommand("tokens") || !IsCommand("credentials") || IsCommand("items") {
-		t.Error("Command")
+		t.Error("IsCommand misclassified a name")
 	}
 }
 
@@ -132,6 +132,6 @@ func TestGranteeTypes(t *testing.T) {
 		}
 	}
 	if typ := NoGrantee.Type(); typ != nil {
-		t.Errorf("what holds no permissions is of type %v", typ)
+		t.Errorf("NoGrantee.Type() = %v, want nil", typ)
 	}
 }

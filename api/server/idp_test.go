@@ -225,7 +225,7 @@ func (p *browser) signedIn(at string) (username, email string) {
 	p.Helper()
 	u, err := url.Parse(at)
 	if err != nil || !strings.HasPrefix(at, landing) || u.Query().Get("state") != "s & t" {
-		p.Fatalf("came back to %s", at)
+		p.Fatalf("unexpected redirect to %s", at)
 	}
 	a := p.Request("POST", "/token", fmt.Sprintf(`{"grant_type":"authorization_code","code":%q,"redirect_uri":%q,"client_id":%q,"code_verifier":%q}`,
 		u.Query().Get("code"), landing, p.clientID(), verifier))
@@ -304,10 +304,10 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	at := signInAtProvider(ann, "Sign in with Google")
 	name, email := ann.signedIn(ann.follow(at))
 	if !strings.HasPrefix(name, "oidc_") || !strings.HasSuffix(name, "_Ann-1") || email != "ann@example.test" {
-		t.Errorf("she is %s, %s", name, email)
+		t.Errorf("signed in as unexpected user %s with email %s", name, email)
 	}
 	if a := r.Request("GET", "/auth/google?id_token="+google.Sign("ios", nil), ""); a.Status != 200 || !strings.Contains(a.Body, name) {
-		t.Errorf("on her telephone she is another: %s", a.Body)
+		t.Errorf("sign-in from the iOS client did not return the same user: %s", a.Body)
 	}
 	wantRetryForm := func(p *browser, at, message string) (page string) {
 		t.Helper()
@@ -375,7 +375,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 		filled.Set(field[1], html.UnescapeString(field[2]))
 	}
 	if !strings.Contains(page, `action="../authorize?"`) {
-		t.Errorf("the form leads elsewhere: %s", page)
+		t.Errorf("form has the wrong action: %s", page)
 	}
 	if status, to, page := ann.visit(r.URL+r.App+"/authorize", filled); status != 302 || !strings.HasPrefix(to, landing) {
 		t.Errorf("%d %s %s", status, to, page)
@@ -412,7 +412,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	posting.mu.claims = map[string]any{"email": nil}
 	provider("google", map[string]any{"issuer": posting.URL, "client_ids": "web", "client_secret": posting.secret, "button": "Google"})
 	if _, email := ann.signedIn(ann.follow(signInAtProvider(ann, "Sign in with Google"))); email != "ann@work.example" {
-		t.Errorf("her address is %s", email)
+		t.Errorf("email = %s, want ann@work.example", email)
 	}
 
 	// If guests lack permission to use an identity provider, the sign-in form must omit that
@@ -420,13 +420,13 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	at = signInAtProvider(ann, "Sign in with Google")
 	admin.OK("DELETE", "/roles/guest/permissions?permission=get,post,put,delete:/**", "")
 	if page := open(ann); strings.Contains(page, "Google") {
-		t.Errorf("offered: %s", page)
+		t.Errorf("sign-in page offers the wrong providers: %s", page)
 	}
 	wantRetryForm(ann, at, "does not support that sign-in method")
 	wantRetryForm(ann, ann.form()+"&provider=google", "does not support that sign-in method")
 	admin.OK("POST", "/roles/guest/permissions", `{"permission":"get:/auth/google"}`)
 	if page := open(ann); !strings.Contains(page, "Google") || strings.Contains(page, "Other") {
-		t.Errorf("offered: %s", page)
+		t.Errorf("sign-in page offers the wrong providers: %s", page)
 	}
 	ann.follow(ann.form() + "&provider=google")
 	if status, to, page := ann.visit(strings.Replace(ann.form(), "todo.example", "evil.example", 1)+"&provider=google", nil); status != 400 || to != "" {

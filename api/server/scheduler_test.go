@@ -56,7 +56,7 @@ func TestWritesAreScheduledFairly(t *testing.T) {
 		}
 		third := write("192.0.2.3", entity.FirstApp)
 		if *third {
-			t.Error("more writes are in flight than the queue has places")
+			t.Error("more writes are in flight than the queue has slots")
 		}
 		finishOldest()
 		if finishOldest(); !*third {

@@ -49,9 +49,9 @@ func TestCancelDuringStartup(t *testing.T) {
 	})
 	stop()
 	if err := <-started; err == nil {
-		t.Error("a server has started whose cluster never formed")
+		t.Error("server started although its cluster never formed")
 	}
 	if _, err := client.Get("http://" + cfg.Addr + "/status"); err == nil {
-		t.Error("the port is open still")
+		t.Error("port is still open")
 	}
 }

@@ -55,6 +55,6 @@ func TestPushSettingsAreDocumented(t *testing.T) {
 	slices.Sort(documented)
 	slices.Sort(known)
 	if !slices.Equal(documented, known) {
-		t.Errorf("documented are %v, known %v", documented, known)
+		t.Errorf("documented settings = %v, want %v", documented, known)
 	}
 }

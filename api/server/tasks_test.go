@@ -13,7 +13,7 @@ func TestTaskIDs(t *testing.T) {
 	}
 	for _, bad := range []string{"", "7", "7-", "-" + want.String(), "x-" + want.String(), want.String() + "x", "4294967296-" + want.String()} {
 		if _, _, ok := parseTaskID(bad); ok {
-			t.Errorf("%q is a task", bad)
+			t.Errorf("parseTaskID accepted %q", bad)
 		}
 	}
 }

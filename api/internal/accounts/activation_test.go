@@ -41,7 +41,7 @@ func pathOf(w *world, link string) string {
 	w.T.Helper()
 	path, ok := strings.CutPrefix(link, w.URL)
 	if !ok {
-		w.T.Errorf("the link %q leads elsewhere", link)
+		w.T.Errorf("link %q does not point to the server", link)
 	}
 	return path
 }
@@ -169,7 +169,7 @@ func TestApproval(t *testing.T) {
 	w.OK(call{Path: "/management/users/root/reactivate"})
 	w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
 	for _, m := range w.Emails.All() {
-		t.Errorf("one more: %+v", m)
+		t.Errorf("unexpected email: %+v", m)
 	}
 }
 
@@ -346,7 +346,7 @@ func TestForgottenPassword(t *testing.T) {
 		t.Error(a.Text)
 	}
 	for _, m := range w.Emails.All() {
-		t.Errorf("one more: %+v", m)
+		t.Errorf("unexpected email: %+v", m)
 	}
 	if strings.Contains(w.Log.String(), "ZW0t") {
 		t.Error("a token is in the log")
@@ -381,7 +381,7 @@ func TestLinkIsUsedOnce(t *testing.T) {
 		}
 	}
 	if won != 1 {
-		t.Errorf("%d of them count", won)
+		t.Errorf("link was accepted %d times, want 1", won)
 	}
 }
 

@@ -120,7 +120,7 @@ func TestAuthorizeRejections(t *testing.T) {
 		return w.Request(call{Method: "POST", Path: "/acme/shop/authorize", Type: formType, Body: params})
 	}
 	if a := post(); a.Status != 400 || !strings.Contains(a.Text, target) {
-		t.Errorf("an application that lists nothing: %d %s", a.Status, a.Text)
+		t.Errorf("application without redirect URIs: got %d %s, want 400", a.Status, a.Text)
 	}
 	w.OK(call{Method: "PUT", Path: "/acme/shop/users/lee", Token: w.Acme.Owner, Body: object{"activated": false}})
 	if a := post(); !strings.Contains(a.Text, "user not activated") {

@@ -96,7 +96,7 @@ func (s *shop) token(a apitest.Response) string {
 		s.Fatalf("%d %s", a.Status, a.Body)
 	}
 	if me := s.As(token).OK("GET", "/users/me", "").Entity(); me["username"] != "ana" {
-		s.Errorf("the token is of %v", me["username"])
+		s.Errorf("token belongs to %v, want ana", me["username"])
 	}
 	return token
 }
@@ -156,7 +156,7 @@ func TestConcurrentCodeExchangeSucceedsOnce(t *testing.T) {
 			}
 		}
 		if len(tokens) != 1 {
-			s.Fatalf("%d tokens of one code", len(tokens))
+			s.Fatalf("one code was exchanged for %d tokens, want 1", len(tokens))
 		}
 		s.As(tokens[0]).Fails("GET", "/users/me", "", 401, "auth_invalid")
 	})
@@ -208,6 +208,6 @@ func TestRedirectURIs(t *testing.T) {
 		t.Errorf("response to a guest contains the allowlist: %s", a.Body)
 	}
 	if e := admin.OK("PUT", "", `{"redirect_uris":null}`).Entity(); e["redirect_uris"] != nil || e["Redirect_URIs"] != nil {
-		t.Errorf("removed, and left: %v", e)
+		t.Errorf("redirect_uris was not removed: %v", e)
 	}
 }

@@ -74,7 +74,7 @@ func accountExists() error {
 
 // checkJoin returns an AccountExists error unless an identity can be linked to an account because
 // of their email addresses. It also returns a change that fails if a provider is unlinked
-// meanwhile.
+// concurrently.
 func (c *Call) checkJoin(a *directory.Account, link *entity.IdentityLink) (command.AuthChange, error) {
 	manual, err := c.readRecord(c.Req.Context(), a.App, entity.ManualLinksRecord(a.ID))
 	if err != nil {

@@ -49,17 +49,17 @@ func TestSignInWithIdentityProvider(t *testing.T) {
 	w.Usable(ann.Str("access_token"), "/acme/sandbox/users/me")
 	again := w.Request(call{Method: "POST", Path: path, Type: "application/x-www-form-urlencoded", Body: "fb_access_token=of-ann&ttl=5000"})
 	if again.Status != 200 || again.Str("user", "uuid") != ann.Str("user", "uuid") || again.Get("expires_in") != 5.0 {
-		t.Errorf("a second time: %d %s", again.Status, again.Text)
+		t.Errorf("second sign-in: %d %s", again.Status, again.Text)
 	}
 	if bob := by("of-bob"); bob.Status != 200 || bob.Str("user", "username") != "fb_200" || bob.Get("user", "email") != nil {
-		t.Errorf("whose address another user has: %d %s", bob.Status, bob.Text)
+		t.Errorf("sign-in with another user's email address: %d %s", bob.Status, bob.Text)
 	}
 	// An attacker registers the username that the server would assign to a Facebook user. That
 	// user's sign-in must fail instead of using the attacker's account.
 	w.OK(call{Method: "POST", Path: "/acme/sandbox/users", Body: object{"username": "fb_300", "password": "pw4mallory", "facebook": object{"id": "300"}}})
 	w.OK(call{Method: "PUT", Path: "/acme/sandbox/users/fb_300", Body: object{"facebook": object{"id": "300"}}})
 	if a := by("of-mallory"); a.Status != 400 || a.Str("error") != "invalid_request" || a.Str("access_token") != "" {
-		t.Errorf("a user who chose the username: %d %s", a.Status, a.Text)
+		t.Errorf("sign-in when another user has the generated username: got %d %s, want 400", a.Status, a.Text)
 	}
 	w.OK(call{Path: path + "?fb_access_token=of-disabled"})
 	w.OK(call{Method: "PUT", Path: "/acme/sandbox/users/fb_500", Token: w.Acme.Owner, Body: object{"disabled": true}})

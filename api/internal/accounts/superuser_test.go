@@ -50,7 +50,7 @@ func TestSuperuserNamedLikeEmailAddress(t *testing.T) {
 	w.Emails.Take(t, "admin-password-reset", "eve@example.com")
 	for _, m := range w.Emails.All() {
 		if m.To == name {
-			t.Errorf("a mail of kind %s goes to the superuser", m.Key)
+			t.Errorf("email of kind %s was sent to the superuser", m.Key)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestRenamedSuperuser(t *testing.T) {
 	for _, taken := range []string{"eve", "EVE@example.com"} {
 		s, err := apitest.OpenWith(dir, apitest.Options{Empty: true, Config: func(c *server.Config) { c.Accounts.SuperuserName = taken }})
 		if err == nil {
-			t.Errorf("a server starts whose superuser is called %s", taken)
+			t.Errorf("server started although the superuser name %s is already in use", taken)
 			if err := s.Close(); err != nil {
 				t.Error(err)
 			}

@@ -507,7 +507,7 @@ func TestMe(t *testing.T) {
 	}
 	a = w.OK(call{Path: "/management/token?access_token=" + w.Acme.Owner})
 	if a.Str("access_token") == w.Acme.Owner {
-		t.Error("no fresh token")
+		t.Error("no new token was issued")
 	}
 	super := w.OK(call{Path: "/management/token?access_token=" + url.QueryEscape(w.Super)})
 	if super.Str("user", "username") != apitest.SuperuserName || super.Str("user", "organizations", "acme", "uuid") != w.Acme.ID {
@@ -541,7 +541,7 @@ func TestLoginThrottle(t *testing.T) {
 	known := throttled("lee")
 	// Even the correct password is rejected while the account is throttled.
 	if a := try("/acme/shop/token", "lee@example.org", "pw4lee"); a.Status != 429 {
-		t.Errorf("by another name: %s", a.Text)
+		t.Errorf("sign-in by email address while throttled: got %s, want status 429", a.Text)
 	}
 	if unknown := throttled("nobody"); known >= 60 || known != unknown {
 		t.Errorf("throttled after %d wrong passwords for an existing user, but %d for an unknown user", known, unknown)

@@ -83,7 +83,7 @@ func TestHistory(t *testing.T) {
 		t.Errorf("truncated history decoded to %v", got)
 	}
 	if got := decodeHistory([]byte{0xff, 0xff}); got != nil {
-		t.Errorf("of no history: %v", got)
+		t.Errorf("malformed history decoded to %v, want nil", got)
 	}
 }
 
@@ -149,9 +149,9 @@ func TestNormalizeProfile(t *testing.T) {
 		}
 	}
 	if got, err := normalizeProfile([]byte(wide)); err != nil || strings.Count(string(got), ":") != maxProfileKeys {
-		t.Errorf("%d keys are kept, %v", strings.Count(string(got), ":"), err)
+		t.Errorf("normalized profile has %d keys, want maxProfileKeys (error: %v)", strings.Count(string(got), ":"), err)
 	}
 	if _, err := normalizeProfile([]byte(`[1]`)); err == nil {
-		t.Error("a list is a profile")
+		t.Error("JSON array was accepted as a profile")
 	}
 }

@@ -89,7 +89,7 @@ func TestConfirmationOfUsers(t *testing.T) {
 	w.OK(signInUser("a"))
 	w.Rejected("400 duplicate_unique_property_exists", call{Method: "POST", Path: "/acme/shop/users", Body: object{"username": "a", "email": "more@example.org"}})
 	for _, m := range w.Emails.All() {
-		t.Errorf("one more: %+v", m)
+		t.Errorf("unexpected email: %+v", m)
 	}
 }
 

@@ -64,7 +64,7 @@ func FuzzActivity(f *testing.F) {
 		}
 		again, err := make(first, owned)
 		if err != nil || string(again) != string(first) {
-			t.Errorf("%s became %s, and that %s, %v", body, first, again, err)
+			t.Errorf("%s was normalized to %s, but a second pass returned %s, %v", body, first, again, err)
 		}
 	})
 }

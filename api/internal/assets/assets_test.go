@@ -138,7 +138,7 @@ func FuzzForm(f *testing.F) {
 			total += len(p.Name) + len(p.Value)
 		}
 		if total > MaxFormProperties || len(form.Properties) > maxParts || len(file) > len(body) || file != nil && !form.HasFile {
-			t.Errorf("%d bytes of properties, %d of file, of %d", total, len(file), len(body))
+			t.Errorf("parsed %d bytes of properties and a %d-byte file from a %d-byte body", total, len(file), len(body))
 		}
 	})
 }
@@ -172,7 +172,7 @@ func TestFormIsBounded(t *testing.T) {
 	}
 	_, err := ReadForm(strings.NewReader(part("file", "abc")+"--x--"), "x", func(io.Reader) error { return errors.New("disk") })
 	if fault.CodeOf(err) != fault.Uncaught {
-		t.Errorf("a failing disk is the client's mistake: %v", err)
+		t.Errorf("disk failure: got %v, want a server error", err)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestSpoolIsBounded(t *testing.T) {
 		files = append(files, f)
 	}
 	if _, err := take(1); fault.CodeOf(err) != fault.Overloaded {
-		t.Errorf("a full spool takes more: %v", err)
+		t.Errorf("full spool: got %v, want Overloaded", err)
 	}
 	if err := files[0].Close(); err != nil {
 		t.Fatal(err)
@@ -280,7 +280,7 @@ func TestSpooledFileMatchesSource(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(got, want) || f.Checksum != fmt.Sprintf("%x", md5.Sum(want)) || !bytes.Equal(f.Head, want[:min(len(want), headBytes)]) {
-			t.Errorf("%d bytes are not what arrived", len(want))
+			t.Errorf("spooled file differs from its %d-byte source", len(want))
 		}
 		if err := f.Close(); err != nil {
 			t.Fatal(err)

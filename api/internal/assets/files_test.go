@@ -162,7 +162,7 @@ func (r *testClient) checkIntegrity(blobs uint64) (tasks uint64) {
 		r.Errorf("%s", problem)
 	}
 	if rep.Blobs != blobs {
-		r.Errorf("%d data are kept, want %d", rep.Blobs, blobs)
+		r.Errorf("got %d stored blobs, want %d", rep.Blobs, blobs)
 	}
 	if used := r.Assets.Spool().Used(); used != 0 {
 		r.Errorf("%d bytes are left in the spool", used)
@@ -201,15 +201,15 @@ func uploadAndDownload(t *testing.T, r *testClient) {
 		t.Errorf("%v", e)
 	}
 	if a := r.get("/items/dog", "image/jpeg"); a.Status != 404 || a.Code() != "entity_not_found" {
-		t.Errorf("without data: %d %s", a.Status, a.Body)
+		t.Errorf("entity without a file: got %d %s, want 404", a.Status, a.Body)
 	}
 	for _, path := range []string{"/items/dog", "/items", "/items?ql=name='dog'"} {
 		if a := r.get(path, "text/plain, */*"); a.Status != 200 || len(a.Entities()) == 0 || a.Entity()["name"] != "dog" {
-			t.Errorf("%s without data, for a client that takes all: %d %s", path, a.Status, a.Body)
+			t.Errorf("%s without a file, accepting */*: got %d %s, want the entity", path, a.Status, a.Body)
 		}
 	}
 	if a := r.get("/items", "image/jpeg"); a.Status != 406 || a.Code() != "not_acceptable" {
-		t.Errorf("several: %d %s", a.Status, a.Body)
+		t.Errorf("file request for several entities: got %d %s, want 406", a.Status, a.Body)
 	}
 	if list := r.OK("GET", "/items?ql="+"select+*+where+file-metadata.content-length+=+7979", ""); apitest.Names(list) != "cat" {
 		t.Errorf("query by file metadata: %s", apitest.Names(list))
@@ -411,7 +411,7 @@ func assetData(t *testing.T, r *testClient) {
 		}
 	}
 	if a := r.get("/assets/"+id+"/data", ""); a.Status != 404 || a.Code() != "entity_not_found" {
-		t.Errorf("no data yet: %d %s", a.Status, a.Body)
+		t.Errorf("download before the upload: got %d %s, want 404", a.Status, a.Body)
 	}
 	image := jpeg(700 << 10) // The file spans multiple chunks.
 	if a := r.bytes("POST", "/assets/"+id+"/data", image, "Content-Type", "application/octet-stream"); a.Status != 200 || a.Body != "" {
@@ -472,7 +472,7 @@ func assetData(t *testing.T, r *testClient) {
 		t.Errorf("%v", list)
 	}
 	if a := r.get("/folders/my/folder/assets", "image/jpeg"); a.Status != 406 {
-		t.Errorf("nothing: %d", a.Status)
+		t.Errorf("file request for an empty list: got status %d, want 406", a.Status)
 	}
 	// The asset was removed from the folder but not deleted.
 	r.wantBytes(r.get("/assets/"+id+"/data", ""), image, "image/jpeg")
@@ -585,7 +585,7 @@ func rangesAndConditions(t *testing.T, r *testClient) {
 		}
 	}
 	if a := r.get("/items/a", "image/jpeg", "Range", "bytes=0-9", "If-Range", `"x"`); a.Status != 200 {
-		t.Errorf("If-Range of other data: %d", a.Status)
+		t.Errorf("If-Range with another ETag: got status %d, want 200", a.Status)
 	}
 	if a := r.get("/items/a", "image/jpeg", "Range", "bytes=0-9", "If-Range", etag); a.Status != 206 {
 		t.Errorf("If-Range: %d", a.Status)
@@ -620,7 +620,7 @@ func uploadIsIdempotent(t *testing.T, r *testClient) {
 	}
 	before := r.checkIntegrity(2)
 	if r.OK("DELETE", "/items?limit=1000&ql=", ""); r.checkIntegrity(0) != before {
-		t.Error("tasks are left")
+		t.Error("background tasks were left behind")
 	}
 }
 
@@ -712,7 +712,7 @@ func TestInterruptedUploadLeavesNothing(t *testing.T) {
 		})
 	}
 	if r.checkIntegrity(1) != before {
-		t.Error("tasks are left")
+		t.Error("background tasks were left behind")
 	}
 	r.wantBytes(r.get("/items/a", "image/jpeg"), jpeg(100), "image/jpeg")
 }

@@ -97,7 +97,7 @@ func TestFullDiskRejectsUploads(t *testing.T) {
 	r.Fails("PUT", "/items/a", `{"b":1}`, 503, "disk_full")
 	waittest.Until(r, "the spool is empty", func() bool { return r.Assets.Spool().Used() == 0 })
 	if r.checkIntegrity(1) != before {
-		t.Error("tasks are left")
+		t.Error("background tasks were left behind")
 	}
 	free.Store(1 << 40)
 	waittest.Until(r, "the disk has free space", func() bool { return !r.Node.DiskFull() })

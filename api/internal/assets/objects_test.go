@@ -66,7 +66,7 @@ func TestFilesInObjectStore(t *testing.T) {
 		r.wantMeta(a.Entity(), "image/jpeg", data)
 		key := waitForObjects(1)[0]
 		if !strings.HasPrefix(key, app+"/") || !bytes.Equal(store.Object(t, "data", key), data) {
-			t.Errorf("object %s is not the data", key)
+			t.Errorf("object %s has the wrong key prefix or contents", key)
 		}
 		r.wantBytes(r.get("/items/a", "image/jpeg"), data, "image/jpeg")
 		if size > 1000 {
@@ -188,6 +188,6 @@ func (r *testClient) waitForCleanup(blobs, tasks uint64) {
 	waittest.Until(r, fmt.Sprintf("%d blobs are left", blobs), func() bool { return r.report().Blobs == blobs })
 	r.checkIntegrity(blobs)
 	if got := r.report().Tasks; got < tasks {
-		r.Errorf("%d tasks, want %d at least", got, tasks)
+		r.Errorf("got %d tasks, want at least %d", got, tasks)
 	}
 }

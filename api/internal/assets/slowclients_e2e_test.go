@@ -94,7 +94,7 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 	}
 	for range 2 * clients {
 		if !<-disconnected {
-			t.Error("a slow client was not cut")
+			t.Error("slow client was not disconnected")
 		}
 	}
 	waittest.Until(r, "the spool is empty", func() bool { return r.Assets.Spool().Used() == 0 })
@@ -108,7 +108,7 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 			var n int
 			n, err = io.ReadFull(res.Body, buf)
 			if string(buf[:n]) != string(data[got:got+n]) {
-				t.Fatalf("other bytes from %d on", got)
+				t.Fatalf("download differs in the chunk at offset %d", got)
 			}
 			got += n
 			time.Sleep(6 * limit * time.Duration(n) / size)

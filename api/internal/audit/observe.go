@@ -261,7 +261,7 @@ func (l *Log) observeCredentials(req *wire.Request) {
 	l.uses.Unlock()
 	e := newEntry(req, "signin", success, "")
 	e.Pool, e.ActorName, e.Application = entity.AuditAccess, as.Name, application
-	if p.IsLimitedKey() { // Its holders do not manage the organization.
+	if p.IsLimitedKey() { // A limited key cannot manage the organization.
 		e.Pool = entity.AuditUserData
 	}
 	l.addSignIn(e, method, as)

@@ -8,11 +8,11 @@ import (
 func TestCodeKeyDependsOnAllFields(t *testing.T) {
 	code := Code{Text: NewCode(), Client: "web", RedirectURI: "https://a.example/cb", Challenge: "c"}
 	if code.Text == NewCode() || len(code.Text) != 43 {
-		t.Errorf("the code %q", code.Text)
+		t.Errorf("NewCode() = %q, want a unique 43-character string", code.Text)
 	}
 	same := code
 	if code.Key() != same.Key() {
-		t.Error("the key changes")
+		t.Error("equal codes have different keys")
 	}
 	for name, other := range map[string]Code{
 		"text":         {NewCode(), code.Client, code.RedirectURI, code.Challenge},
@@ -33,11 +33,11 @@ func TestCodeChallenge(t *testing.T) {
 		t.Errorf("the challenge is %q", got)
 	}
 	if CodeChallenge("") != "" {
-		t.Error("no verifier has a challenge")
+		t.Error("CodeChallenge of an empty verifier is not empty")
 	}
 	for _, text := range []string{"", "x", strings.Repeat("A", 42), strings.Repeat("A", 44), strings.Repeat("_", 43), strings.Repeat("=", 43), strings.Repeat("A", 42) + "\n", strings.Repeat("A", 43) + "\n"} {
 		if IsCodeChallenge(text) {
-			t.Errorf("%q is taken for a challenge", text)
+			t.Errorf("IsCodeChallenge(%q) = true, want false", text)
 		}
 	}
 }

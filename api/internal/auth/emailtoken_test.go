@@ -34,11 +34,11 @@ func TestEmailToken(t *testing.T) {
 		}
 	}
 	if _, err := ParseEmailToken(otherKey, text); !fault.Is(err, fault.AuthInvalid) {
-		t.Errorf("of another cluster: %v", err)
+		t.Errorf("token from another cluster: got %v, want a rejection", err)
 	}
 	// An email token must not be accepted as an access token.
 	if _, err := ParseToken(key, text, now); !fault.Is(err, fault.AuthInvalid) {
-		t.Errorf("as an access token: %v", err)
+		t.Errorf("email token used as an access token: got %v, want AuthInvalid", err)
 	}
 }
 
@@ -48,7 +48,7 @@ func FuzzMailToken(f *testing.F) {
 	f.Add("ZW0t", now, uint32(1), []byte{})
 	f.Fuzz(func(t *testing.T, text string, created int64, app uint32, random []byte) {
 		if _, err := ParseEmailToken(key, text); err == nil && !IsEmailToken(text) {
-			t.Fatalf("%q is read", text)
+			t.Fatalf("ParseEmailToken accepted %q, but IsEmailToken rejected it", text)
 		}
 		if created < 0 || created > 1<<47 {
 			return

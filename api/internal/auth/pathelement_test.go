@@ -97,7 +97,7 @@ func TestUserVariableMatchesOnlyTheCaller(t *testing.T) {
 	}
 	for path, want := range map[string]bool{"/users/kim@example.org": true, "/users/sam": false, "/notes/kim@example.org": false, "/users/" + leeID.String() + "/x": true} {
 		if got := own.May(Get, SplitPath(path)); got != want {
-			t.Errorf("%s as typed: %v, want %v", path, got, want)
+			t.Errorf("May(Get, %s) = %v, want %v", path, got, want)
 		}
 	}
 }
@@ -117,6 +117,6 @@ func TestLiteralOnlyElements(t *testing.T) {
 		}
 	}
 	if all := (Access{everything: true}); !all.MayAt(Get, elements) {
-		t.Error("an administrator needs no permission")
+		t.Error("administrator was denied access")
 	}
 }

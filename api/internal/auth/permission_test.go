@@ -94,7 +94,7 @@ func TestUserVariableMatchesOnlyUsers(t *testing.T) {
 	for _, p := range []string{"/users/${user}", "/users/me", "/users/me/**", "/users/${user}/**", "/x${user}"} {
 		for _, path := range []string{"/users/me", "/users/", "/users/00000000-0000-0000-0000-000000000000", "/users/${user}", "/x"} {
 			if grants(t, p, Get, path, Caller{}) {
-				t.Errorf("%s lets a caller without a name to %s", p, path)
+				t.Errorf("permission %s grants an anonymous caller access to %s", p, path)
 			}
 		}
 	}
@@ -105,7 +105,7 @@ func TestUserVariableMatchesOnlyUsers(t *testing.T) {
 	// Wildcard characters in a username must be treated literally.
 	star := Caller{Username: "*", ID: leeID}
 	if grants(t, "/users/${user}", Get, "/users/kim", star) || !grants(t, "/users/${user}", Get, "/users/*", star) {
-		t.Error("a username is taken for a wildcard")
+		t.Error("username * was not matched literally")
 	}
 }
 
@@ -128,10 +128,10 @@ func TestOperations(t *testing.T) {
 		}
 	}
 	if OpOf("HEAD") != Get || OpOf("PATCH") != 0 || OpOf("get") != Get {
-		t.Error("OpOf")
+		t.Error("OpOf returned the wrong operation for HEAD, PATCH or get")
 	}
 	if grants(t, "/**", 0, "/x", lee) {
-		t.Error("no operation is granted")
+		t.Error("the zero operation was granted")
 	}
 	if p, _ := ParsePermission(" GET,Post:/X "); p.String() != "get,post:/x" {
 		t.Errorf("stored as %q", p)
@@ -174,7 +174,7 @@ func TestAccess(t *testing.T) {
 			t.Errorf("%s: %+v, %v", tc.name, a, err)
 		}
 		if a.May(Get, []string{"users"}) != tc.complete {
-			t.Errorf("%s: may read without a role, or not although it may do everything", tc.name)
+			t.Errorf("%s: a caller without a role must be able to read if and only if it has full access", tc.name)
 		}
 	}
 }
@@ -355,7 +355,7 @@ func BenchmarkDefaultRole(b *testing.B) {
 	for b.Loop() {
 		a := p.Permissions(sets)
 		if !a.May(Get, path) {
-			b.Fatal("refused")
+			b.Fatal("access denied")
 		}
 	}
 }
@@ -384,7 +384,7 @@ func BenchmarkManyRoles(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if !a.May(Get, path) {
-			b.Fatal("refused")
+			b.Fatal("access denied")
 		}
 	}
 }
@@ -397,7 +397,7 @@ func BenchmarkManyRolesByName(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if !a.MayAt(Get, elements) {
-			b.Fatal("refused")
+			b.Fatal("access denied")
 		}
 	}
 }

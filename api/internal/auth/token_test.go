@@ -38,7 +38,7 @@ func TestToken(t *testing.T) {
 		t.Errorf("at its expiry: %v", err)
 	}
 	if _, err := ParseToken(otherKey, text, now); !fault.Is(err, fault.BadAccessToken) {
-		t.Errorf("of another cluster: %v", err)
+		t.Errorf("token from another cluster: got %v, want a rejection", err)
 	}
 	// A token that is both expired and incorrectly signed must be reported as invalid, not as
 	// expired.
@@ -47,7 +47,7 @@ func TestToken(t *testing.T) {
 	}
 	eternal, text := NewToken(key, 1, now, 0, [TokenEntropy]byte{})
 	if got, err := ParseToken(key, text, now*2); err != nil || got != eternal || got.Expires != 0 {
-		t.Errorf("eternal: %+v, %v", got, err)
+		t.Errorf("non-expiring token: got %+v, %v", got, err)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestParseTokenRejectsInvalidStrings(t *testing.T) {
 			}
 		}
 		if _, err := ParseToken(key, text[:i], now); !fault.Is(err, fault.BadAccessToken) {
-			t.Fatalf("cut at %d: %v", i, err)
+			t.Fatalf("input truncated to %d bytes: unexpected result %v", i, err)
 		}
 	}
 	for _, bad := range []string{"", "BADTOKEN", "xxx:yyy", text + "A", " " + text, strings.Repeat("A", 100000)} {
@@ -120,7 +120,7 @@ func TestClientID(t *testing.T) {
 	}
 	for _, bad := range []string{"", "b3U6", "c2V7HwyaUlwxEe6MmQJCrBIAAg", "b3U6HwyaUlwxEe6MmQJCrBIAAh", "b3U6HwyaUlwxEe6MmQJCrBIA\nA", "superuser"} {
 		if _, _, ok := ParseClientID(bad); ok {
-			t.Errorf("%q is taken for a client id", bad)
+			t.Errorf("ParseClientID accepted %q", bad)
 		}
 	}
 }
@@ -129,13 +129,13 @@ func FuzzClientID(f *testing.F) {
 	f.Add("b3U6HwyaUlwxEe6MmQJCrBIAAg")
 	f.Fuzz(func(t *testing.T, s string) {
 		if o, id, ok := ParseClientID(s); ok && ClientID(o, id) != s {
-			t.Errorf("%q is another spelling of %s", s, ClientID(o, id))
+			t.Errorf("ParseClientID accepted %q, a noncanonical form of %s", s, ClientID(o, id))
 		}
 	})
 }
 
 func TestSecretsEqual(t *testing.T) {
 	if !SecretsEqual("secret", "secret") || SecretsEqual("secret", "secres") || SecretsEqual("secret", "secret1") || SecretsEqual("", "x") {
-		t.Error("Same")
+		t.Error("SecretsEqual returned a wrong result")
 	}
 }

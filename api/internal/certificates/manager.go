@@ -35,7 +35,7 @@ const LetsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
 const (
 	// maxJobs is the maximum number of names for which one node contacts the CA concurrently.
 	maxJobs = 32
-	// storeRetryDelay is the time for which a node leaves a name alone after it failed to read or
+	// storeRetryDelay is the delay before a node retries a name after it failed to read or
 	// change the name's record, for example without a quorum.
 	storeRetryDelay = 3 * time.Second
 )

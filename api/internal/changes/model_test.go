@@ -161,7 +161,7 @@ func (m *model) write(kind int) {
 		a = r.Request("PUT", "/things/"+name, body)
 	}
 	if a.Status != 200 && (kind != byQuery || a.Status != 404) {
-		r.Errorf("write of way %d: %d %s", kind, a.Status, a.Body)
+		r.Errorf("write of kind %d failed: %d %s", kind, a.Status, a.Body)
 	}
 	m.now.things = r.OK("GET", "/things?limit=1000", "").Entities()
 	m.states = append(m.states, m.now)
@@ -248,7 +248,7 @@ func randomChanges(r *apitest.Rest, clients int, seed uint64) {
 			at = max(at, s.from)
 			later := slices.IndexFunc(m.states[at:], func(then modelState) bool { return maps.Equal(s.rows, m.result(then, w.user, w.condition)) })
 			if later < 0 || at+later > s.to {
-				r.Fatalf("user %d, %q: %v is of no moment from %d to %d; the first has %v", w.user, w.condition.text, s.rows, at, s.to, m.result(m.states[at], w.user, w.condition))
+				r.Fatalf("user %d, %q: result %v matches no model state from %d to %d; the first of these states has %v", w.user, w.condition.text, s.rows, at, s.to, m.result(m.states[at], w.user, w.condition))
 			}
 			at += later
 		}

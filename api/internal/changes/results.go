@@ -82,7 +82,7 @@ type sharedResults struct {
 
 // update is the state of a feed's queries at one point in the log.
 type update struct {
-	from, at uint64    // the changes are those of the log entries after from, up to at
+	from, at uint64    // the update covers the log entries in the range (from, at]
 	changes  changeSet // changes of the queries that are neither windows nor aggregates
 	results  [maxQueries]*result
 	seen     versions // versions of the credentials and permissions after the view was opened

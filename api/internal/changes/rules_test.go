@@ -46,7 +46,7 @@ func TestRejectedRequests(t *testing.T) {
 	guest.Fails("GET", "/_changes?on=todos", "", 401, "unauthorized")
 	admin.OK("POST", "/todos", `{"name":"_changes"}`)
 	if a := admin.Request("POST", "/todos/_changes", `{"a":1}`); a.Status != 200 {
-		t.Errorf("an entity of this name cannot be changed: %d %s", a.Status, a.Body)
+		t.Errorf("update of an entity named _changes: got %d %s, want 200", a.Status, a.Body)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestResets(t *testing.T) {
 		t.Errorf("under the rule: %v", want)
 	}
 	if a := r.Request("GET", "/notes/_changes?since=now", ""); !strings.HasPrefix(a.Body, `{"changes":[],"more":false,"position":`) {
-		t.Errorf("from now on: %s", a.Body)
+		t.Errorf("since=now: got %s, want no changes", a.Body)
 	}
 }
 
@@ -176,7 +176,7 @@ func TestRevokedAccessStopsDelivery(t *testing.T) {
 	admin.OK("POST", "/notes", `{"name":"second","team":"`+team+`"}`)
 	before := s.messageCount
 	if s.readUntil(listResult(ana, "notes", "")); s.messageCount > before+1 {
-		t.Errorf("%d messages for one change that she may see", s.messageCount-before)
+		t.Errorf("got %d messages for one visible change, want at most 1", s.messageCount-before)
 	}
 	admin.OK("DELETE", "/groups/team/users/ana", "")
 	admin.OK("POST", "/notes", `{"name":"third","team":"`+team+`"}`)
@@ -189,7 +189,7 @@ func TestRevokedAccessStopsDelivery(t *testing.T) {
 	admin.OK("POST", "/notes", `{"name":"fourth","team":"`+team+`"}`)
 	for s.next() {
 		if len(s.rows) > 3 {
-			t.Fatalf("after her token was revoked: %v", s.rows)
+			t.Fatalf("received rows after the token was revoked: %v", s.rows)
 		}
 	}
 }
@@ -211,16 +211,16 @@ func TestStreamsAreBounded(t *testing.T) {
 	c := follow(r, "a", "").stream()
 	text, err := io.ReadAll(c.body)
 	if err != nil || string(text) != "retry: 5000\n: overloaded\n\n" {
-		t.Errorf("a stream too many: %q, %v", text, err)
+		t.Errorf("stream over the limit: got %q, %v; want an overload notice", text, err)
 	}
 	if a := r.Request("GET", "/a/_changes?wait=9&since="+url.QueryEscape(b.position), ""); a.Status != http.StatusServiceUnavailable {
-		t.Errorf("a request too many: %d %s", a.Status, a.Body)
+		t.Errorf("long poll over the limit: got %d %s, want 503", a.Status, a.Body)
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
 	if a.next() || b.next() {
-		t.Error("a stream has survived its server")
+		t.Error("stream is still open after the server closed")
 	}
 }
 

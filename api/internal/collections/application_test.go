@@ -14,6 +14,6 @@ func TestCollectionNames(t *testing.T) {
 		t.Errorf("%v, %v", got, err)
 	}
 	if _, err := collectionNames([]byte(`{"collections":{"entities":{}}}`)); err == nil {
-		t.Error("entities taken for a collection")
+		t.Error("reserved name \"entities\" was accepted for a collection")
 	}
 }

@@ -59,7 +59,7 @@ func (d *Directory) noteUse(ctx context.Context, s *session, hash [32]byte, now 
 	select {
 	case d.uses <- pendingUse{s.app, use}:
 	default:
-		s.use.recorded.Store(before) // The queue is full, so the next request tries again.
+		s.use.recorded.Store(before) // The queue is full, so the next request retries.
 	}
 }
 

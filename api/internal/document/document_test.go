@@ -136,7 +136,7 @@ func TestNormalizeCost(t *testing.T) {
 	}
 	took := time.Duration(after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano())
 	if t.Logf("%d properties take %v", many, took); took > 700*time.Millisecond {
-		t.Errorf("%d properties take %v", many, took)
+		t.Errorf("normalizing %d properties took %v of CPU time", many, took)
 	}
 }
 
@@ -164,17 +164,17 @@ func TestDocument(t *testing.T) {
 		t.Errorf("created %d, %v", ms, ok)
 	}
 	if ms, ok := doc.Time("modified"); ok {
-		t.Errorf("negative modified taken: %d", ms)
+		t.Errorf("negative modified time was accepted: %d", ms)
 	}
 	if s, ok := doc.Secret("password"); s != "7" || !ok {
 		t.Errorf("secret %q, %v", s, ok)
 	}
 	if doc.Has("x") || doc.Has("absent") || !doc.Has("username") {
-		t.Error("has")
+		t.Error("Has must report true for username and false for x and absent")
 	}
 	doc.Remove("Username")
 	if doc.Has("username") {
-		t.Error("removed and still there")
+		t.Error("property still exists after Remove")
 	}
 	if err := doc.RequireAll(typeNamed(t, "users")); !fault.Is(err, fault.RequiredProperty) {
 		t.Errorf("requireAll: %v", err)
@@ -225,7 +225,7 @@ func FuzzNormalize(f *testing.F) {
 					t.Fatalf("%q, normalized %q: %v", text, out, err)
 				}
 				if twice, err := again.JSON(p); err != nil || !bytes.Equal(twice, out) {
-					t.Fatalf("%q, once %q, twice %q, %v", text, out, twice, err)
+					t.Fatalf("%q was normalized to %q, but a second pass returned %q, %v", text, out, twice, err)
 				}
 			}
 		}

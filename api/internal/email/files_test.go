@@ -59,7 +59,7 @@ func TestSpool(t *testing.T) {
 func TestSpoolFails(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "spool")
 	if _, err := NewSpool(dir, "noreply@acme.test", templates(t)); err == nil {
-		t.Error("a directory that is not there is no error")
+		t.Error("nonexistent directory was accepted")
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestSpoolFails(t *testing.T) {
 	}
 	err = s.Send(t.Context(), m)
 	if rest, some := Remaining(m, err); !some || len(rest.Recipients) != 2 {
-		t.Errorf("left are %v after %v", rest.Recipients, err)
+		t.Errorf("unexpected remaining recipients %v after error %v", rest.Recipients, err)
 	}
 }
 

@@ -26,7 +26,7 @@ func TestMessageBytes(t *testing.T) {
 	}
 	for i := range b {
 		if _, err := Decode(b[:i]); !fault.Is(err, fault.Corrupt) {
-			t.Errorf("the first %d bytes: %v", i, err)
+			t.Errorf("message truncated to %d bytes: got %v, want Corrupt", i, err)
 		}
 	}
 	for _, wrong := range [][]byte{append(bytes.Clone(b), 0), append([]byte{2}, b[1:]...), bytes.Repeat([]byte{1}, MaxMessageBytes+1)} {

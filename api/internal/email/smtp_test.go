@@ -278,7 +278,7 @@ func TestRetryHasTheSameMessageID(t *testing.T) {
 	err := s.Send(t.Context(), m)
 	rest, some := Remaining(m, err)
 	if !some || len(rest.Recipients) != 1 || rest.Recipients[0].Address != "ann@example.org" {
-		t.Fatalf("left are %v after %v", rest.Recipients, err)
+		t.Fatalf("unexpected remaining recipients %v after error %v", rest.Recipients, err)
 	}
 	if err := s.Send(t.Context(), &rest); err != nil {
 		t.Fatal(err)
@@ -322,7 +322,7 @@ func TestRejectedRecipients(t *testing.T) {
 		t.Errorf("error %q", err)
 	}
 	if rest, some := Remaining(m, err); !some || len(rest.Recipients) != 2 {
-		t.Errorf("left are %v", rest.Recipients)
+		t.Errorf("remaining recipients = %v, want 2", rest.Recipients)
 	}
 	if n := len(p.emails()); n != 2 {
 		t.Errorf("received %d emails, want 2", n)
@@ -343,7 +343,7 @@ func TestPermanentRejectionAfterData(t *testing.T) {
 	m := reset("ann@example.org", "bob@example.org")
 	err := p.sender(t, nil).Send(t.Context(), m)
 	if _, some := Remaining(m, err); err == nil || some {
-		t.Errorf("some are left after %v", err)
+		t.Errorf("got %v, want a permanent error with no recipients to retry", err)
 	}
 	if l := p.emails(); len(l) != 1 || l[0].to[0] != "bob@example.org" {
 		t.Errorf("arrived: %+v", l)
@@ -500,7 +500,7 @@ func TestTransactionIsResetAfterRejection(t *testing.T) {
 	m := reset("ann@example.org", "bob@example.org")
 	err := p.sender(t, nil).Send(t.Context(), m)
 	if rest, some := Remaining(m, err); !some || len(rest.Recipients) != 1 || rest.Recipients[0].Address != "ann@example.org" {
-		t.Errorf("left are %v after %v", rest.Recipients, err)
+		t.Errorf("unexpected remaining recipients %v after error %v", rest.Recipients, err)
 	}
 }
 
@@ -522,7 +522,7 @@ func TestAcceptedMailIsNotSentAgain(t *testing.T) {
 	m := reset("ann@example.org", "bob@example.org")
 	err := p.sender(t, nil).Send(t.Context(), m)
 	if rest, some := Remaining(m, err); !some || len(rest.Recipients) != 1 || rest.Recipients[0].Address != "bob@example.org" {
-		t.Errorf("left are %v after %v", rest.Recipients, err)
+		t.Errorf("unexpected remaining recipients %v after error %v", rest.Recipients, err)
 	}
 }
 
@@ -552,7 +552,7 @@ func TestServerDiesInData(t *testing.T) {
 			m := reset("ann@example.org", "bob@example.org")
 			err := raw(t, script).sender(t, nil).Send(t.Context(), m)
 			if rest, some := Remaining(m, err); !some || len(rest.Recipients) != 2 {
-				t.Errorf("left are %v after %v", rest.Recipients, err)
+				t.Errorf("unexpected remaining recipients %v after error %v", rest.Recipients, err)
 			}
 		})
 	}
@@ -601,7 +601,7 @@ func TestNoServer(t *testing.T) {
 	m := reset("ann@example.org", "bob@example.org")
 	err = p.sender(t, nil).Send(t.Context(), m)
 	if rest, some := Remaining(m, err); !some || len(rest.Recipients) != 2 {
-		t.Errorf("left are %v after %v", rest.Recipients, err)
+		t.Errorf("unexpected remaining recipients %v after error %v", rest.Recipients, err)
 	}
 }
 

@@ -72,7 +72,7 @@ func TestEveryMail(t *testing.T) {
 			t.Errorf("%s: link %q, text %q", key, r.Link, r.Text)
 		}
 		if k.link != "" && (!strings.HasSuffix(r.Text, "\n\n«"+k.link+"»") || strings.Count(r.Text, k.link) != 1 || strings.Count(r.HTML, k.link) != 1) {
-			t.Errorf("%s: the link is not where it belongs: %q, %q", key, r.Text, r.HTML)
+			t.Errorf("%s: link must appear once in each part and end the text part: %q, %q", key, r.Text, r.HTML)
 		}
 		for _, name := range k.required {
 			if !strings.Contains(r.Subject+r.Text, name) || !strings.Contains(r.Subject+r.HTML, name) {
@@ -159,10 +159,10 @@ func TestInvalidOverrides(t *testing.T) {
 	}
 	_, err := NewTemplates(fstest.MapFS{"user-pin.html": {Data: []byte("${pim}")}, "user-pin.txt": {Data: []byte("${pun}")}})
 	if err == nil || !strings.Contains(err.Error(), `"pim"`) || !strings.Contains(err.Error(), `"pun"`) {
-		t.Errorf("not both mistakes: %v", err)
+		t.Errorf("got %v, want an error that names both unknown variables", err)
 	}
 	if _, err := NewTemplates(os.DirFS(filepath.Join(t.TempDir(), "none"))); err == nil {
-		t.Error("a directory that is not there is no error")
+		t.Error("nonexistent directory was accepted")
 	}
 }
 
@@ -181,7 +181,7 @@ func FuzzTemplate(f *testing.F) {
 			t.Errorf("%q became %q", text, again)
 		}
 		if strings.Count(text, "${") != len(parsed.names()) {
-			t.Errorf("%q has other placeholders than %q", text, parsed.names())
+			t.Errorf("placeholders in %q do not match the parsed names %q", text, parsed.names())
 		}
 	})
 }

@@ -83,7 +83,7 @@ func TestPins(t *testing.T) {
 	r.Fails("GET", "/users/ana/setpin?pin=8888", "", 405, "unsupported_service_operation")
 	r.Fails("GET", "/users/ana/sendpin", "", 405, "unsupported_service_operation")
 	if status, _, text := r.Exchange("POST", r.App+"/users/ana/setpin", "pin=9999", "Content-Type", "application/x-www-form-urlencoded", "Authorization", "Bearer "+r.Admin); status != 200 || strings.Contains(text, "9999") {
-		t.Errorf("a form: %d %s", status, text)
+		t.Errorf("form-encoded request: %d %s", status, text)
 	}
 	r.command("POST", "/users/ana/sendpin", "", "retrieve user pin")
 	sent("9999")
@@ -267,7 +267,7 @@ func TestFollowerListsSupportQueries(t *testing.T) {
 		t.Errorf("followers %s", got)
 	}
 	if got := usernames(r.Query("/users/cy/followers", "age < 2")); got != "ana" {
-		t.Errorf("followers of an age: %s", got)
+		t.Errorf("followers filtered by age = %s, want ana", got)
 	}
 	first := r.OK("GET", "/users/cy/followers?limit=1", "")
 	if next := r.OK("GET", "/users/cy/followers?limit=1&cursor="+first.Cursor(), ""); usernames(first) != "bo" || usernames(next) != "ana" {

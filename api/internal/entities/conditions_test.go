@@ -44,11 +44,11 @@ func TestVersions(t *testing.T) {
 	changed := r.OK("PUT", "/items/milk", `{"price":1}`)
 	second := etagOf(changed)
 	if created.Header.Get("ETag") != `"`+first+`"` || changed.Header.Get("ETag") != `"`+second+`"` || first == second {
-		t.Errorf("it had %s (%v), and %s (%v) after a change", first, created.Header, second, changed.Header)
+		t.Errorf("ETag is %s (headers %v) before the update and %s (headers %v) after it", first, created.Header, second, changed.Header)
 	}
 	r.OK("POST", "/users/ana/likes/items/milk", "")
 	if now := etagOf(r.OK("GET", "/items/milk", "")); now != second {
-		t.Errorf("a connection made %s of %s", now, second)
+		t.Errorf("creating a connection changed the ETag: got %s, want %s", now, second)
 	}
 	// A GET ignores If-Match and If-None-Match, because an entity's metadata can change without a
 	// change to the entity's version.
@@ -118,7 +118,7 @@ func TestConditions(t *testing.T) {
 		}
 	}
 	if a := r.sendWithHeader("PUT", "/items/other", "\x89PNG", "If-Match", "*"); a.Status == 200 {
-		t.Errorf("a file: %s", a.Body)
+		t.Errorf("conditional PUT of a file unexpectedly succeeded: %s", a.Body)
 	}
 	a := r.sendWithHeader("PUT", "/items/other", `{"n":1}`, "If-Match", `"1.1"`)
 	if text := fmt.Sprint(a.Fields["error_description"]); text != "item other is at version "+etagOf(r.OK("GET", "/items/other", "")) {
@@ -153,7 +153,7 @@ func TestNoLostUpdates(t *testing.T) {
 	}
 	clients.Wait()
 	if n := apitest.Number(r.OK("GET", "/items/counter", "").Entity()["n"]); n != changes.Load() || n == 0 {
-		t.Errorf("%d changes made it %d", changes.Load(), n)
+		t.Errorf("after %d increments, counter = %d", changes.Load(), n)
 	}
 }
 

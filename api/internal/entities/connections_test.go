@@ -32,7 +32,7 @@ func TestConnectionIsVisibleFromBothEnds(t *testing.T) {
 		t.Errorf("%s, want %s", a.Body, want)
 	}
 	if got := apitest.Names(r.OK("GET", path+"/"+two+"/connecting/likes", "")); got != "one" {
-		t.Errorf("followed back to %s", got)
+		t.Errorf("inbound connections = %s, want one", got)
 	}
 	returned := r.OK("GET", "/things/one", "")
 	if want := `"connections":{"likes":"` + path + `"}`; !strings.Contains(returned.Body, want) || strings.Contains(returned.Body, "connecting") {
@@ -57,7 +57,7 @@ func TestConnectionIsVisibleFromBothEnds(t *testing.T) {
 		t.Errorf("connections=in: %s", body)
 	}
 	if body := r.OK("PUT", "/things/one", `{"a":1}`).Body; !strings.Contains(body, `"connections":{"likes"`) {
-		t.Errorf("an update shows no connections: %s", body)
+		t.Errorf("update response lacks the connections: %s", body)
 	}
 }
 
@@ -77,11 +77,11 @@ func TestReconnectMovesConnectionToFront(t *testing.T) {
 		t.Errorf("after another POST %s", got)
 	}
 	if got := apitest.Names(r.Query("/things/t1/likes", "select * order by modified desc")); got != "t3 t2" {
-		t.Errorf("by modified %s", got)
+		t.Errorf("order by modified = %s, want t3 t2", got)
 	}
 	after := r.OK("POST", "/things/t1/likes/things/t3", "").Body
 	if modified := func(body string) string { _, rest, _ := strings.Cut(body, `"modified":`); return rest[:13] }; modified(before) != modified(after) {
-		t.Errorf("modified by a connection: %s, %s", before, after)
+		t.Errorf("connecting changed the modified time: before %s, after %s", before, after)
 	}
 }
 
@@ -161,10 +161,10 @@ func TestConnectionErrors(t *testing.T) {
 		r.Fails(method, path, c.body, c.status, c.code)
 	}
 	if got := apitest.Names(r.OK("GET", "/things/one/connections", "")); got != "" {
-		t.Errorf("connected to %s all the same", got)
+		t.Errorf("rejected requests created connections to %s", got)
 	}
 	if got := apitest.Names(r.OK("DELETE", "/things/one/likes/"+two, "")); got != "two" {
-		t.Errorf("the end of no connection: %s", got)
+		t.Errorf("deleting a nonexistent connection returned %s, want two", got)
 	}
 	r.OK("POST", "/things/one/likes/"+other, "")
 	r.OK("POST", "/things/one/likes/"+two, "")
@@ -256,7 +256,7 @@ func TestConnectCreatesTarget(t *testing.T) {
 		t.Errorf("updated by name: %s", a.Body)
 	}
 	if got := apitest.Names(r.OK("GET", "/things/one/hates", "")); got != "x y" {
-		t.Errorf("hates %s", got)
+		t.Errorf("connected entities = %s, want x y", got)
 	}
 	if got := apitest.Names(r.OK("GET", "/things/one/connections", "")); got != "x y" {
 		t.Errorf("all connections: %s", got)

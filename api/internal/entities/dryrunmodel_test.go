@@ -89,7 +89,7 @@ func TestTryRulesMatchesRealRequests(t *testing.T) {
 		happened := callers[who].Request(method, path, sent)
 		decided[happened.Status == 200]++
 		if allowed := tried.Status == 200 && predicted.Data.Allowed; allowed != (happened.Status == 200) {
-			t.Errorf("seed %d, request %d: %s of %q with %s: %d %.300s\nbut it was tried with %s", seed, i, method+" "+path, who, sent, happened.Status, happened.Body, tried.Body)
+			t.Errorf("seed %d, request %d: %s by %q with %s: %d %.300s\nbut the dry run returned %s", seed, i, method+" "+path, who, sent, happened.Status, happened.Body, tried.Body)
 		} else if expected != "" && idsIn(t, happened.Body) != idsIn(t, expected) {
 			t.Errorf("seed %d, request %d: the list of %q has %s, and %s finds %s", seed, i, who, idsIn(t, happened.Body), predicted.Data.Query, idsIn(t, expected))
 		}

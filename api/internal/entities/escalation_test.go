@@ -58,14 +58,14 @@ func TestRandomGrantsDoNotEscalatePrivileges(t *testing.T) {
 				path := auth.SplitPath(strings.ReplaceAll(path, "{id}", s.boID))
 				for _, op := range []auth.Op{auth.Get, auth.Put, auth.Post, auth.Delete} {
 					if now.May(op, path) && !own.May(op, path) && !hers.May(op, path) {
-						t.Fatalf("%s may do %d on %q since ana, who had %q, did\n%s", user, op, path, held, strings.Join(done, "\n"))
+						t.Fatalf("%s gained operation %d on %q after ana, with permissions %q, sent\n%s", user, op, path, held, strings.Join(done, "\n"))
 					}
 				}
 			}
 		}
 	}
 	if given < rounds/4 {
-		t.Errorf("in %d rounds only %d gifts were made", rounds, given)
+		t.Errorf("insufficient coverage: in %d rounds, only %d grants succeeded", rounds, given)
 	}
 }
 

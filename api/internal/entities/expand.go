@@ -152,8 +152,8 @@ func (x *expander) count(page *query.Page) {
 // startRow accounts for an entity of the page itself, whose expansions follow.
 func (x *expander) startRow(size int) { x.bytes, x.rowBytes = x.bytes+size, 0 }
 
-// fits returns an error, and marks the page as full, unless it has room for the given number of
-// further entities and bytes.
+// fits returns an error, and marks the page as full, unless the page has capacity for the given
+// number of additional entities and bytes.
 func (x *expander) fits(entities, bytes int) (err error) {
 	if x.entities+entities > maxExpandedEntities || x.bytes+bytes > maxExpandedBytes {
 		err = fault.New(fault.QueryTooCostly, "expansions of one entity must have at most %d entities and %d bytes", maxExpandedEntities, maxExpandedBytes)
@@ -164,7 +164,7 @@ func (x *expander) fits(entities, bytes int) (err error) {
 	return err
 }
 
-// take is like fits, but also uses the room.
+// take is like fits, but also consumes the capacity.
 func (x *expander) take(entities, bytes int) error {
 	err := x.fits(entities, bytes)
 	if err == nil {

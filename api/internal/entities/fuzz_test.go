@@ -29,7 +29,7 @@ func FuzzParams(f *testing.F) {
 		}
 		list, err := jsonParams(segment)
 		if err == nil && !json.Valid([]byte(segment)) {
-			t.Errorf("%q is taken for JSON", segment)
+			t.Errorf("invalid JSON %q was accepted", segment)
 		}
 		for _, p := range []Params{{Segment: own}, {Segment: list}} {
 			if q, err := p.Query(); err == nil {

@@ -77,7 +77,7 @@ func TestGroupPaths(t *testing.T) {
 	}
 	r.OK("POST", "/groups", `{"path":"staff/owns"}`)
 	if got := apitest.Field(r.OK("GET", "/groups/staff/owns", ""), "path"); got != "staff/owns" {
-		t.Errorf("a group of that path: %s", got)
+		t.Errorf("group path = %s, want staff/owns", got)
 	}
 }
 
@@ -118,10 +118,10 @@ func TestMembers(t *testing.T) {
 		}
 	}
 	if got := apitest.Field(r.OK("GET", "/users/ana/groups/a/b/users", ""), "username"); got != "bo ana" {
-		t.Errorf("fellow members: %s", got)
+		t.Errorf("members of the user's group = %s, want bo ana", got)
 	}
 	if got := apitest.Field(r.OK("GET", "/users/ana/groups/"+g, ""), "path"); got != "a/b" {
-		t.Errorf("her group: %s", got)
+		t.Errorf("user's group = %s, want a/b", got)
 	}
 	// Memberships are not listed as connections.
 	for _, p := range []string{"/users/ana", "/groups/a/b"} {
@@ -186,7 +186,7 @@ func TestMembers(t *testing.T) {
 	r.OK("DELETE", "/groups/a/b", "")
 	r.OK("GET", "/users/bo", "")
 	if got := r.OK("GET", "/users/bo/groups", "").Entities(); len(got) != 0 {
-		t.Errorf("groups after the group went: %v", got)
+		t.Errorf("user's groups after the group was deleted = %v, want none", got)
 	}
 }
 
@@ -213,7 +213,7 @@ func TestRenamedGroup(t *testing.T) {
 	}
 	admin.OK("POST", "/groups", `{"path":"old","name":"The Old"}`)
 	if e := admin.OK("PUT", "/groups/old", `{"path":"new"}`).Entity(); e["name"] != "The Old" {
-		t.Errorf("a name of its own: %v", e)
+		t.Errorf("changing the path overwrote the group's explicit name: %v", e)
 	}
 }
 

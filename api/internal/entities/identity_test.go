@@ -174,6 +174,6 @@ func TestUserLookupByEmail(t *testing.T) {
 		}
 	}
 	if got := r.OK("GET", "/roles/chief/users", "").Entity()["city"]; got != "Oslo" {
-		t.Errorf("the role has a user of %v", got)
+		t.Errorf("city of the role's user = %v, want Oslo", got)
 	}
 }

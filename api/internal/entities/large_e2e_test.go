@@ -55,7 +55,7 @@ func TestLargeValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := normalizeJSON(a.Entity()[name]); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s comes back as %.100v", name, got)
+			t.Errorf("%s did not round-trip: got %.100v", name, got)
 		}
 	}
 	a := r.OK("GET", "/things?explain=true&limit=3&ql="+url.QueryEscape("kind = 'avatar'"), "")
@@ -91,7 +91,7 @@ func TestLargeValues(t *testing.T) {
 		t.Errorf("plan %s", object(plan))
 	}
 	if got := apitest.Number(r.OK("GET", "/things/indexes", "").Fields["leftOut"]); got != 5 {
-		t.Errorf("something is left out of %d entities, want 5", got)
+		t.Errorf("got %d partially indexed entities, want 5", got)
 	}
 	r.CheckConsistency()
 	r.OK("PUT", "/things/samples", `{"kind":"other"}`)
@@ -99,7 +99,7 @@ func TestLargeValues(t *testing.T) {
 	r.OK("PUT", "/things/small3", object(map[string]any{"samples": samples}))
 	r.OK("DELETE", "/things/picture", "")
 	if got := apitest.Number(r.OK("GET", "/things/indexes", "").Fields["leftOut"]); got != 4 {
-		t.Errorf("after changes something is left out of %d entities, want 4", got)
+		t.Errorf("got %d partially indexed entities after the updates, want 4", got)
 	}
 	r.CheckConsistency()
 }

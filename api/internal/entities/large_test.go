@@ -127,6 +127,6 @@ func TestManyCollections(t *testing.T) {
 	last := r.OK("POST", "/zzz", `{"name":"last"}`).Entity()["uuid"].(string)
 	r.OK("POST", "/a/"+one+"/likes/"+last, "")
 	if got := names(r.OK("GET", "/a/one/likes", "")); !slices.Equal(got, []string{"last"}) {
-		t.Errorf("connected are %v", got)
+		t.Errorf("connected entities = %v, want [last]", got)
 	}
 }

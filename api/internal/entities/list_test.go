@@ -159,16 +159,16 @@ func TestPaginationDuringConcurrentWrites(t *testing.T) {
 		wg.Wait()
 		for i := range lasting {
 			if n := met[fmt.Sprintf("keep%d", i)]; n != 1 {
-				t.Errorf("direction %q: keep%d met %d times", direction, i, n)
+				t.Errorf("direction %q: keep%d was returned %d times, want 1", direction, i, n)
 			}
 		}
 		for name, n := range met {
 			if n > 1 {
-				t.Errorf("direction %q: %s met %d times", direction, name, n)
+				t.Errorf("direction %q: %s was returned %d times, want at most 1", direction, name, n)
 			}
 		}
 		if pages > 2000 {
-			t.Error("the walk does not end")
+			t.Error("pagination did not terminate")
 		}
 	}
 }
@@ -192,7 +192,7 @@ func writeConcurrently(r *rest, w int, direction string, stop chan struct{}) {
 			a = r.Request("PUT", fmt.Sprintf("/items/keep%d", 100*w+i/3), fmt.Sprintf(`{"n":%d}`, i))
 		}
 		if a.Status != 200 && a.Status != 404 {
-			r.Errorf("disturb: %d %s", a.Status, a.Body)
+			r.Errorf("concurrent write failed: %d %s", a.Status, a.Body)
 		}
 	}
 }

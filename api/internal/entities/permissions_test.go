@@ -239,10 +239,10 @@ func TestPermissionWritesDoNotRevealPermissions(t *testing.T) {
 	s.admin.OK("POST", "/roles", `{"name":"clerk"}`)
 	s.grant("put,delete:/users/*/rolenames", "put,delete:/users/*/rolenames/*", "post,delete:/users/*/roles/*", "post,delete:/roles/*/users/*")
 	if got := dataOf(s.ana.OK("PUT", "/users/bo/rolenames", `{"name":"clerk"}`)); got != `{"clerk":{"name":"clerk"}}` {
-		t.Errorf("roles after one was given: %s", got)
+		t.Errorf("response to assigning a role = %s, want only that role", got)
 	}
 	if got := dataOf(s.ana.OK("DELETE", "/users/bo/rolenames/clerk", "")); got != `{}` {
-		t.Errorf("roles after one was taken: %s", got)
+		t.Errorf("response to removing a role = %s, want {}", got)
 	}
 	s.grant("get,delete:/users/*/permissions")
 	if a := s.ana.Fails("DELETE", "/users/bo/permissions?permission=get:/item", "", 404, "service_resource_not_found"); !strings.Contains(a.Body, "secret") {
@@ -297,7 +297,7 @@ func TestPermissionChangesApplyImmediately(t *testing.T) {
 	s.admin.OK("POST", "/roles/default/permissions", `{"permission":"get:/items"}`)
 	s.may("GET /items")
 	if a := s.bo.Request("GET", "/items", ""); a.Status != 200 {
-		t.Errorf("bo: %s", a.Body)
+		t.Errorf("request by bo failed: %s", a.Body)
 	}
 	// Changes also apply immediately to guests.
 	s.guest.Fails("GET", "/items", "", 401, "unauthorized")
@@ -305,7 +305,7 @@ func TestPermissionChangesApplyImmediately(t *testing.T) {
 	s.guest.OK("GET", "/items", "")
 	s.admin.OK("DELETE", "/roles/guest", "")
 	if a := s.guest.Fails("POST", "/users", `{"username":"cy"}`, 401, "unauthorized"); a.Fields["error_description"] != "No application guest access authorized: the request has no access token" {
-		t.Errorf("no guests: %s", a.Body)
+		t.Errorf("unexpected error without a guest role: %s", a.Body)
 	}
 }
 
@@ -327,7 +327,7 @@ func TestDefaultAndGuestRoles(t *testing.T) {
 		}
 	}
 	if a, err := s.ana.Do("PUT", "/acme/shop/users/me/revoketokens", s.ana.Token, ""); err != nil || a.Status != 200 {
-		t.Errorf("revoke one's own: %v %s", err, a.Body)
+		t.Errorf("revoking the caller's own tokens failed: %v %s", err, a.Body)
 	}
 	s.ana.Fails("GET", "/users/me", "", 401, "auth_invalid")
 }
@@ -340,7 +340,7 @@ func TestDataVariable(t *testing.T) {
 	s.admin.OK("POST", "/notes", `{"name":"milk"}`)
 	s.grant("get,put,post,delete:/${data}/**")
 	if got := dataOf(s.admin.OK("GET", "/roles/tested/permissions", "")); got != `["get,put,post,delete:/${data}/**"]` {
-		t.Errorf("held: %s", got)
+		t.Errorf("unexpected permissions: %s", got)
 	}
 	s.may("GET /notes", "GET /note/milk", "PUT /notes/milk", "POST /never-seen", "DELETE /notes/milk", "GET /notes?ql=x=1", "GET /notes;ql=x=1")
 	s.mayNot("GET /", "GET /users", "GET /users/bo", "PUT /user/me", "GET /groups", "GET /group/staff", "GET /roles", "POST /roles", "GET /roles/tested/permissions", "GET /devices", "POST /devices",

@@ -152,7 +152,7 @@ func TestQueryParameters(t *testing.T) {
 	}
 	r.Fails("POST", "/books?ql=x", `["a"]`, 400, "illegal_argument")
 	if a := r.Request("GET", "/books?ql="+url.QueryEscape("select * where direct "+strings.Join(direct, ",")), ""); a.Status != 400 || a.Code() != "too_many_direct_entities" {
-		t.Errorf("1001 direct: %d %.200s", a.Status, a.Body)
+		t.Errorf("direct query for 1001 entities: got %d %.200s, want 400", a.Status, a.Body)
 	}
 }
 
@@ -164,7 +164,7 @@ func TestWritesByQuery(t *testing.T) {
 		t.Errorf("updated %s: %s", apitest.Names(a), a.Body)
 	}
 	if got := apitest.Names(r.Query("/books", "seen = true")); got != "b6 b5 b4 b3 b2" {
-		t.Errorf("seen: %s", got)
+		t.Errorf("updated entities = %s, want b6 to b2", got)
 	}
 	r.Fails("PUT", "/books?ql=year=1", `{"a":1}`, 404, "service_resource_not_found")
 	r.Fails("PUT", "/books?ql=year>1970", `{"name":"same"}`, 400, "illegal_argument")
@@ -175,7 +175,7 @@ func TestWritesByQuery(t *testing.T) {
 	}
 	r.Fails("PUT", "/books?ql=year=1984", `{"name":"RENAMED"}`, 400, "duplicate_unique_property_exists")
 	if got := len(r.OK("PUT", "/books?ql=", `{"all":1}`).Entities()); got != 10 {
-		t.Errorf("an empty query changes %d", got)
+		t.Errorf("PUT with an empty query updated %d entities, want 10", got)
 	}
 	r.Fails("DELETE", "/books", "", 405, "unsupported_service_operation")
 	if got := apitest.Names(r.OK("DELETE", "/books?limit=2&ql="+url.QueryEscape("all = 1 order by year"), "")); got != "b8 b1" {

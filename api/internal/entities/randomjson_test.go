@@ -37,7 +37,7 @@ func TestRandomJSONRoundTrip(t *testing.T) {
 			id := a.Entity()["uuid"].(string)
 			_, _, text := r.Exchange("GET", r.App+things+"/"+id, "", "Authorization", "Bearer "+r.Token)
 			if want, got := expectedProperties(sent), clientProperties(t, text); !reflect.DeepEqual(want, got) {
-				t.Fatalf("seed %d comes back changed:\n%.2000s\nwant\n%.2000s", seed, object(got), object(want))
+				t.Fatalf("seed %d: entity did not round-trip; got\n%.2000s\nwant\n%.2000s", seed, object(got), object(want))
 			}
 			atoms := scalarConditions(nil, nil, sent)
 			g.Shuffle(len(atoms), func(i, j int) { atoms[i], atoms[j] = atoms[j], atoms[i] })

@@ -151,7 +151,7 @@ func TestBatch(t *testing.T) {
 	many := "[" + strings.Repeat(`{"a":1},`, 1000)
 	r.Fails("POST", "/items", many+`{"a":1}]`, 400, "illegal_argument")
 	if a := r.OK("POST", "/many", many[:len(many)-1]+"]"); len(a.Entities()) != 1000 {
-		t.Errorf("%d of a batch of 1000", len(a.Entities()))
+		t.Errorf("created %d entities, want 1000", len(a.Entities()))
 	}
 	if a := r.OK("GET", "/items?limit=1000", ""); apitest.Number(a.Fields["count"]) != 4 {
 		t.Errorf("count %v, want 4", a.Fields["count"])
@@ -237,7 +237,7 @@ func TestUpdate(t *testing.T) {
 	a = r.OK("PUT", "/items/"+id, `{}`)
 	r.WantProps(a.Entity(), `{"Tag":{"c":3},"name":"milk","price":2}`)
 	if apitest.Number(a.Entity()["modified"]) <= apitest.Number(last["modified"]) {
-		t.Error("an empty PUT left modified")
+		t.Error("empty PUT did not advance the modified time")
 	}
 	r.Fails("PUT", "/items/"+id, "", 400, "json_parse")
 	r.Fails("PUT", "/items/"+id, "[]", 400, "json_mapping")
@@ -272,7 +272,7 @@ func TestUpsert(t *testing.T) {
 	}
 	e = r.OK("PUT", "/items/"+v4, `{"created":1000,"modified":2000}`).Entity()
 	if e["uuid"] != v4 || apitest.Number(e["created"]) != 1000 || apitest.Number(e["modified"]) != 2000 {
-		t.Errorf("times of the body: %v", e)
+		t.Errorf("UUID or timestamps from the request were not stored: %v", e)
 	}
 	e = r.OK("PUT", "/items/9b2f9a53-5f4e-4f0e-9d6e-2f1f5e1c8f11", `{}`).Entity()
 	if apitest.Props(e) != "{}" || apitest.Number(e["created"]) < 1e12 {
@@ -280,7 +280,7 @@ func TestUpsert(t *testing.T) {
 	}
 	e = r.OK("PUT", "/items/9b2f9a53-5f4e-4f0e-9d6e-2f1f5e1c8f12", `{"created":"no","modified":-5}`).Entity()
 	if apitest.Number(e["created"]) < 1e12 || e["created"] != e["modified"] {
-		t.Errorf("times that are none: %v", e)
+		t.Errorf("invalid timestamps were not ignored: %v", e)
 	}
 	if got := apitest.Number(r.OK("GET", "/items?limit=100", "").Fields["count"]); got != 7 {
 		t.Errorf("%d entities, want 7", got)

@@ -125,7 +125,7 @@ func TestPermissionSets(t *testing.T) {
 	r.OK("GET", "/items", "")
 	form := strings.NewReader("permission=get:/form")
 	if status, _, text := r.Exchange("POST", r.App+"/roles/reviewer/permissions", "permission=get:/form", "Content-Type", "application/x-www-form-urlencoded"); status != 200 || !strings.Contains(text, `"data":["get:/form"]`) {
-		t.Errorf("a form: %d %s, %d", status, text, form.Len())
+		t.Errorf("form-encoded request: %d %s, form length %d", status, text, form.Len())
 	}
 }
 
@@ -139,7 +139,7 @@ func TestEquivalentPermissionsAreEqual(t *testing.T) {
 	r.wantData("POST", path, `{"permission":["get,put,post,delete:/**","*:/**","get,post:/dogs,/cats/*"]}`, `["get,post,put,delete:/**","post,get:/cat/*,/dogs"]`)
 	a := r.Fails("DELETE", path+"?permission=*:/**&permission=get:/none", "", 404, "service_resource_not_found")
 	if text := fmt.Sprint(a.Fields["error_description"]); !strings.Contains(text, "get:/none") || !strings.Contains(text, "post,get:/cat/*,/dogs") {
-		t.Errorf("not held: %s", text)
+		t.Errorf("error does not list the missing and the granted permissions: %s", text)
 	}
 	r.wantData("GET", path, "", `["get,post,put,delete:/**","post,get:/cat/*,/dogs"]`)
 	r.wantData("DELETE", path+"?permission="+url.QueryEscape("get,put,post,delete:/**"), "", `["post,get:/cat/*,/dogs"]`)
@@ -147,7 +147,7 @@ func TestEquivalentPermissionsAreEqual(t *testing.T) {
 	remove := path + "?permission=" + url.QueryEscape("get,post:dog,/cats/*/")
 	for i := range 2 { // The second iteration is a retry and must receive the same response.
 		if status, _, text := r.Exchange("DELETE", r.App+remove, "", "Idempotency-Key", "take-away"); status != 200 || !strings.Contains(text, `"data":[]`) {
-			t.Errorf("time %d: %d %s", i+1, status, text)
+			t.Errorf("attempt %d: %d %s", i+1, status, text)
 		}
 	}
 	r.Fails("DELETE", remove, "", 404, "service_resource_not_found")
@@ -211,7 +211,7 @@ func TestRoleAssignment(t *testing.T) {
 	// Once a role named "users" exists, /roles/users/reviewer refers to that role's "reviewer"
 	// connections.
 	if a := r.OK("GET", "/roles/users/reviewer", ""); len(a.Entities()) != 0 {
-		t.Errorf("/roles/users/reviewer, and there is a role called users: %s", a.Body)
+		t.Errorf("/roles/users/reviewer when a role is named users: got %s, want no entities", a.Body)
 	}
 	if got := apitest.Field(r.OK("POST", "/users/ana/roles", `{"name":"fresh"}`), "name"); got != "fresh" {
 		t.Errorf("a new role of a user: %s", got)
@@ -269,10 +269,10 @@ func TestGroupScopedRoles(t *testing.T) {
 	r.Fails("GET", "/roles/"+id, "", 404, "entity_not_found")
 	r.Fails("GET", "/roles/"+g+":r3", "", 404, "service_resource_not_found")
 	if got := apitest.Field(r.Query("/roles", "direct lead"), "name"); got != "lead" {
-		t.Errorf("the application's: %s", got)
+		t.Errorf("application role after the group was deleted = %s, want lead", got)
 	}
 	if got := apitest.Field(r.OK("GET", "/groups/others/roles", ""), "roleName"); got != "lead" {
-		t.Errorf("another group's: %s", got)
+		t.Errorf("roles of another group = %s, want lead", got)
 	}
 	if got := apitest.Field(r.OK("DELETE", "/groups?ql=", ""), "path"); got != "others" {
 		t.Errorf("deleted %s", got)

@@ -145,7 +145,7 @@ func (b *hiddenRowsFixture) checkNoLeak(path string) {
 func TestHiddenRowsAppearMissing(t *testing.T) {
 	b := newHiddenRowsFixture(t)
 	if got := apitest.Field(b.bo.OK("GET", "/notes", ""), "name"); got != "n2 n1" {
-		t.Errorf("bo finds %s", got)
+		t.Errorf("unexpected notes visible to bo: %s", got)
 	}
 	b.bo.OK("GET", "/notes/n1", "")
 	for _, pair := range [][2]string{
@@ -169,7 +169,7 @@ func TestHiddenRowsAppearMissing(t *testing.T) {
 		return all[collection].(map[string]any)["count"]
 	}
 	if counts(b.ana, "notes") != nil || fmt.Sprint(counts(b.ana, "things"), counts(b.admin, "notes")) != "22" {
-		t.Errorf("ana reads that there are %v notes", counts(b.ana, "notes"))
+		t.Errorf("unexpected collection counts; ana's count of notes = %v, want it hidden", counts(b.ana, "notes"))
 	}
 	counted := "/counters?counter=application.collection.notes"
 	if text := b.ana.OK("GET", counted, "").Body; strings.Contains(text, `"value":`) || !strings.Contains(b.admin.OK("GET", counted, "").Body, `"value":2`) {
@@ -188,10 +188,10 @@ func TestHiddenRowsAppearMissing(t *testing.T) {
 	// to deleting a connection does not reveal a connected entity that the caller may not read.
 	b.admin.OK("POST", "/notes", `{"name":"mine","open":true,"level":7}`)
 	if got := apitest.Field(b.ana.OK("PUT", "/notes?ql="+url.QueryEscape("level = 7"), `{"seen":true}`), "name"); got != "mine" {
-		t.Errorf("ana changes %s", got)
+		t.Errorf("PUT by query updated %s, want mine", got)
 	}
 	if got := apitest.Field(b.ana.OK("DELETE", "/notes?ql="+url.QueryEscape("level = 7"), ""), "name"); got != "mine" {
-		t.Errorf("ana deletes %s", got)
+		t.Errorf("DELETE by query deleted %s, want mine", got)
 	}
 	b.ana.Fails("POST", "/things/y/likes/notes/n1", "", 404, "service_resource_not_found")
 	if a := b.ana.OK("DELETE", "/things/x/likes/notes/"+b.hidden[0], ""); len(a.Entities()) != 0 {

@@ -182,11 +182,11 @@ func TestUnstampedEntitiesAreReported(t *testing.T) {
 		return fmt.Sprint(r.OK("PUT", "/notes/_settings", body).Fields["without"])
 	}
 	if got := set(`{"stamp":{"owner":"${user}"}}`); got != "<nil>" {
-		t.Errorf("of no entities: %s", got)
+		t.Errorf("unstamped counts for an empty collection = %s, want none", got)
 	}
 	r.OK("POST", "/notes", `[{"name":"a"},{"name":"b","Owner":"x"},{"name":"c","state":"new"}]`)
 	if got := set(`{"stamp":{"owner":"${user}","state":"new"}}`); got != "map[owner:2 state:2]" {
-		t.Errorf("of three entities: %s", got)
+		t.Errorf("unstamped counts = %s, want 2 each for owner and state", got)
 	}
 	if got := set(`{"stamp":{"name2":1}}`); got != "map[name2:3]" {
 		t.Error(got)

@@ -60,7 +60,7 @@ func TestUsersWriteOnlyTheirOwnRows(t *testing.T) {
 	s.ana.OK("DELETE", "/notes/new", "")
 
 	if e := s.guest.OK("POST", "/notes", `{"name":"lost"}`).Entity(); e["owner"] != nil {
-		t.Errorf("a guest owns %v", e)
+		t.Errorf("entity created by a guest has an owner: %v", e)
 	}
 	s.guest.Fails("PUT", "/notes/lost", `{"price":1}`, 404, deleted)
 	s.guest.Fails("POST", "/notes", `{"name":"mine","owner":"me"}`, 401, "unauthorized")
@@ -81,13 +81,13 @@ func TestBulkWritesSkipDeniedRows(t *testing.T) {
 	}
 	s.bob.OK("POST", "/notes", `{"name":"d","shared":true}`)
 	if names := apitest.Names(s.bob.OK("PUT", "/notes?ql=shared%20=%20true", `{"price":1}`)); names != "d" {
-		t.Errorf("bob changes %q", names)
+		t.Errorf("PUT by query updated %q, want d", names)
 	}
 	if names := apitest.Names(s.bob.OK("DELETE", "/notes?ql=shared%20=%20true", "")); names != "d" {
-		t.Errorf("bob deletes %q", names)
+		t.Errorf("DELETE by query deleted %q, want d", names)
 	}
 	if names := apitest.Names(s.admin.OK("DELETE", "/notes?ql=shared%20=%20true", "")); names != "a c" && names != "c a" {
-		t.Errorf("left were %q", names)
+		t.Errorf("remaining notes = %q, want a and c", names)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestRulesProtectTokenRevocation(t *testing.T) {
 	s.admin.OK("PUT", "/users/_settings", `{"rules":{"read":"false"}}`)
 	hidden, none := s.ana.Fails("PUT", "/users/bob/revoketokens", "", 404, deleted), s.ana.Fails("PUT", "/users/nobody/revoketokens", "", 404, deleted)
 	if h, n := hidden.Fields["error_description"], none.Fields["error_description"]; h != n {
-		t.Errorf("a hidden user: %v, and none: %v", h, n)
+		t.Errorf("errors differ: %v for a hidden user, %v for a nonexistent user", h, n)
 	}
 	s.bob.OK("GET", "/users/me", "")
 	s.bob.Request("PUT", "/users/me/revoketokens", "")

@@ -51,7 +51,7 @@ func TestSettings(t *testing.T) {
 	}
 	r.OK("PUT", "/battles/_settings?replace_all=false", `{"queueIndex":"async"}`)
 	if got := data(t, r.OK("GET", "/battles/_settings", "").Body); !strings.Contains(got, `"fields":["year","one.key"]`) || !strings.Contains(got, `"queueIndex":"async"`) {
-		t.Errorf("a part replaced: %s", got)
+		t.Errorf("unexpected settings after a partial update: %s", got)
 	}
 	r.OK("POST", "/battles/_settings", `{"fields":"none"}`)
 	if got := apitest.Names(r.Query("/battles", "year > 0")); got != "" {
@@ -65,7 +65,7 @@ func TestSettings(t *testing.T) {
 		t.Errorf("deleted: %s", a.Body)
 	}
 	if got := apitest.Names(r.Query("/battles", "who = 'x'")); got != "a" {
-		t.Errorf("all is indexed again, and found is %s", got)
+		t.Errorf("query after restoring full indexing returned %s, want a", got)
 	}
 	for body, code := range map[string]string{
 		"": "null_argument", `{"authoritativeRegion":"mars"}`: "null_argument", `{"fields":"some"}`: "illegal_argument", `{"fields":7}`: "illegal_argument",
@@ -94,7 +94,7 @@ func TestCompositeIndex(t *testing.T) {
 	before := apitest.Names(r.Query("/tickets", ql))
 	r.OK("POST", "/tickets/_settings", `{"indexes":[["status","n desc"]]}`)
 	if got := apitest.Names(r.Query("/tickets", ql)); got != before {
-		t.Errorf("while it is built: %s, want %s", got, before)
+		t.Errorf("query during the index build returned %s, want %s", got, before)
 	}
 	settings := ""
 	waittest.Until(t, "the index is built", func() bool {
@@ -106,7 +106,7 @@ func TestCompositeIndex(t *testing.T) {
 	}
 	a := r.OK("GET", "/tickets?explain=true&limit=10&ql="+url.QueryEscape(ql), "")
 	if plan, _ := json.Marshal(a.Fields["plan"]); !strings.Contains(string(plan), "status, n desc") {
-		t.Errorf("the plan does not use it: %s", plan)
+		t.Errorf("plan does not use the composite index: %s", plan)
 	}
 	if got := r.OK("GET", "/tickets/_settings", "").Body; !strings.Contains(got, `"fields":"all"`) {
 		t.Errorf("fields: %s", got)
@@ -119,7 +119,7 @@ func TestCompositeIndex(t *testing.T) {
 	r.Fails("POST", "/tickets/_reindex", `{"updated":"x"}`, 400, "illegal_argument")
 	r.Fails("POST", "/nosuch/_reindex", "", 404, "service_resource_not_found")
 	if a := r.Request("GET", "/nosuch/_reindex", ""); a.Fields["status"] != "UNKNOWN" {
-		t.Errorf("of no collection: %s", a.Body)
+		t.Errorf("reindex status of a nonexistent collection: got %s, want UNKNOWN", a.Body)
 	}
 }
 
@@ -137,13 +137,13 @@ func TestClear(t *testing.T) {
 	}
 	r.OK("POST", "/nodes", `{"name":"late"}`)
 	if a := r.Await(fmt.Sprintf("/nodes/_clear/%s", job.Fields["jobId"]), "COMPLETE"); apitest.Number(a.Fields["numberCheckedForDeletion"]) != 700 {
-		t.Errorf("counted: %s", a.Body)
+		t.Errorf("unexpected count: %s", a.Body)
 	}
 	if got := apitest.Names(r.OK("GET", "/nodes", "")); got != "late" {
 		t.Errorf("left: %s", got)
 	}
 	if a := r.OK("GET", "", ""); !strings.Contains(a.Body, `"nodes":{"title":"Nodes","count":1`) {
-		t.Errorf("counted: %s", a.Body)
+		t.Errorf("unexpected count: %s", a.Body)
 	}
 	job = r.Request("POST", "/nodes/_clear", `{"updatedBefore":1000}`)
 	r.Await(fmt.Sprintf("/nodes/_clear/%s", job.Fields["jobId"]), "COMPLETE")
@@ -174,7 +174,7 @@ func TestClearGroups(t *testing.T) {
 	late := r.OK("POST", "/groups", `{"path":"late"}`).Entity()
 	r.OK("POST", "/groups/late/roles", `{"name":"lead"}`)
 	if a := r.Await(fmt.Sprintf("/groups/_clear/%s", job.Fields["jobId"]), "COMPLETE"); apitest.Number(a.Fields["numberCheckedForDeletion"]) != 300 {
-		t.Errorf("counted: %s", a.Body)
+		t.Errorf("unexpected count: %s", a.Body)
 	}
 	if a := r.OK("GET", "/users/ana/rolenames", ""); len(a.Fields["data"].(map[string]any)) != 1 {
 		t.Errorf("roles that are left: %s", a.Body)
@@ -182,7 +182,7 @@ func TestClearGroups(t *testing.T) {
 	// Four roles remain: the three default roles and the role that belongs to the group named
 	// "late".
 	if a := r.OK("GET", "", ""); !strings.Contains(a.Body, `"roles":{"title":"Roles","count":4`) {
-		t.Errorf("counted: %s", a.Body)
+		t.Errorf("unexpected count: %s", a.Body)
 	}
 	r.OK("GET", fmt.Sprintf("/roles/%s:lead", late["uuid"]), "")
 }

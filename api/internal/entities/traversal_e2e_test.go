@@ -71,7 +71,7 @@ func TestConnectionsDoNotBypassPermissions(t *testing.T) {
 		}
 	}
 	if done < testscale.Pick(5, 20) {
-		t.Errorf("only %d changes were allowed: the attack has not come far", done)
+		t.Errorf("insufficient coverage: only %d changes were allowed", done)
 	}
 	after := b.state()
 	for _, line := range before {
@@ -81,7 +81,7 @@ func TestConnectionsDoNotBypassPermissions(t *testing.T) {
 	}
 	for _, line := range after {
 		if !slices.Contains(before, line) {
-			t.Errorf("new: %s", line)
+			t.Errorf("unexpected addition to the final state: %s", line)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestParseQuery(t *testing.T) {
 	}
 	for _, text := range []string{"%", "%zz", "select%20", "a = %"} {
 		if q, err := ParseQuery(text); err == nil {
-			t.Errorf("%q is %s", text, q)
+			t.Errorf("ParseQuery(%q) = %s, want an error", text, q)
 		}
 	}
 }

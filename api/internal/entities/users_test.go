@@ -26,7 +26,7 @@ func TestUserCreate(t *testing.T) {
 		}
 	}
 	if r.Login(r.App, "ana", "sunny-day-9") == "" || r.Login(r.App, "ana", "wrong") != "" {
-		t.Error("the password is not the one of the body")
+		t.Error("stored password does not match the request body")
 	}
 	for _, path := range []string{"/users/ana", "/user/ANA", "/users/" + id, "/users/myemailaddress@example.COM", "/users/ana?force=name", "/users/myemailaddress@example.com?force=email"} {
 		if got := r.OK("GET", path, "").Entity()["uuid"]; got != id {
@@ -35,7 +35,7 @@ func TestUserCreate(t *testing.T) {
 	}
 	r.OK("POST", "/users", `{"username":"digits","password":90210}`)
 	if r.Login(r.App, "digits", "90210") == "" {
-		t.Error("a password sent as a number is not its digits")
+		t.Error("cannot sign in with a password that was sent as a JSON number")
 	}
 	r.OK("DELETE", "/users/digits", "")
 	r.Fails("GET", "/users/ana?force=email", "", 404, "service_resource_not_found")
@@ -190,7 +190,7 @@ func TestPasswordsInUpdates(t *testing.T) {
 	// Unlike an update, a PUT that creates a user does set the password.
 	r.OK("PUT", "/users/bo", `{"password":"windy-day"}`)
 	if r.Login(r.App, "bo", "windy-day") == "" {
-		t.Error("the password of a user whom PUT creates does not count")
+		t.Error("user created by PUT cannot sign in with the password")
 	}
 }
 
@@ -207,7 +207,7 @@ func TestUserUpdateAndDelete(t *testing.T) {
 		t.Errorf("disabled by an administrator: %s", a.Body)
 	}
 	if r.Login(r.App, "ana", "sunny-day") != "" {
-		t.Error("a disabled user signs in")
+		t.Error("disabled user was able to sign in")
 	}
 	r.as(r.Admin).OK("PUT", "/users/ana", `{"disabled":false}`)
 	r.Fails("PUT", "/users/ana", `{"username":"Me"}`, 400, "illegal_argument")
@@ -231,18 +231,18 @@ func TestUserUpdateAndDelete(t *testing.T) {
 	}
 	token := r.Login(r.App, "anna", "sunny-day")
 	if a := r.as(token).OK("GET", "/users/me", ""); a.Entity()["uuid"] != id {
-		t.Errorf("me: %s", a.Body)
+		t.Errorf("unexpected result for /users/me: %s", a.Body)
 	}
 	if a := r.OK("DELETE", "/users/anna", ""); a.Entity()["uuid"] != id {
 		t.Errorf("deleted: %s", a.Body)
 	}
 	r.as(token).Fails("GET", "/users/me", "", 401, "auth_bad_access_token")
 	if r.Login(r.App, "anna", "sunny-day") != "" {
-		t.Error("a deleted user signs in")
+		t.Error("deleted user was able to sign in")
 	}
 	r.OK("POST", "/users", `{"username":"anna","email":"a@example.test"}`)
 	if r.Login(r.App, "anna", "sunny-day") != "" {
-		t.Error("a new user has the password of the one before")
+		t.Error("new user inherited the deleted user's password")
 	}
 }
 
@@ -285,7 +285,7 @@ func TestPassword(t *testing.T) {
 	set("", "PUT", "ana", `{"oldpassword":"windy-day-3","newpassword":"abc"}`, 400, "error_password_policy_violation")
 	set("", "PUT", "nobody", `{"oldpassword":"x-x-x-x","newpassword":"windy-day-4"}`, 400, "auth_invalid_username_or_password")
 	if r.Login(r.App, "ana", "windy-day-3") == "" {
-		t.Error("the password is not the last one set")
+		t.Error("cannot sign in with the most recently set password")
 	}
 	set(r.Admin, "PUT", "ana", `{"newpassword":"admin-made-5"}`, 200, "")
 	set(r.Admin, "PUT", "nobody", `{"newpassword":"admin-made-5"}`, 404, "service_resource_not_found")
@@ -294,7 +294,7 @@ func TestPassword(t *testing.T) {
 	set(token, "PUT", "me", `{"newpassword":"mine-now-6"}`, 400, "illegal_argument")
 	set(token, "PUT", "me", `{"oldpassword":"admin-made-5","newpassword":"mine-now-6"}`, 200, "")
 	if r.Login(r.App, "ana", "mine-now-6") == "" {
-		t.Error("the password of me is not set")
+		t.Error("password change through /users/me had no effect")
 	}
 }
 

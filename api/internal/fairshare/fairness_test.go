@@ -85,7 +85,7 @@ func TestQueueIsFairByAddressAndApplication(t *testing.T) {
 					work = append(work, a.client(i%50))
 				}
 				if at := slices.Index(serve(t, append(work, victim)), victim); at < 0 || at > 2 {
-					t.Errorf("%s: another client waited for %d turns", a.name, at)
+					t.Errorf("%s: another client was served at position %d, want 0 to 2", a.name, at)
 				}
 			}
 		}
@@ -98,7 +98,7 @@ func TestQueueStarvesNoClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := append(slices.Repeat([]fairshare.Client{appClient(0, 1), appClient(1, 0)}, 50), appClient(0, 0))
 		if at := slices.Index(serve(t, work), appClient(0, 0)); at < 0 || at > 4 {
-			t.Errorf("waited for %d turns", at)
+			t.Errorf("client was served at position %d, want 0 to 4", at)
 		}
 	})
 }

@@ -31,7 +31,7 @@ func TestMeterEnforcesRate(t *testing.T) {
 			t.Errorf("burst allowed %d and rejected %d, want 10 and 1", n, m.Rejected())
 		}
 		if quota, ok := m.Take([]fairshare.Limit{{Owner: shop, Client: address("192.0.2.2"), Rate: 10}}); !ok || quota.Remaining != 9 {
-			t.Errorf("another has %+v, %t", quota, ok)
+			t.Errorf("Take for another client = %+v, %t; want 9 remaining", quota, ok)
 		}
 		if quota, ok := m.Take([]fairshare.Limit{limit}); ok || quota.Remaining != 0 || quota.RetryAfter != 100*time.Millisecond {
 			t.Errorf("Take = %+v, %t", quota, ok)
@@ -39,7 +39,7 @@ func TestMeterEnforcesRate(t *testing.T) {
 		for i := range 100 { // A client that stays within the limit is never rejected.
 			time.Sleep(100 * time.Millisecond)
 			if n := takeAll(m, limit); n != 1 {
-				t.Fatalf("%d in the %d-th tenth of a second", n, i)
+				t.Fatalf("allowed %d requests in interval %d, want 1", n, i)
 			}
 		}
 		time.Sleep(2 * time.Second)
@@ -83,10 +83,10 @@ func TestMergedCountsApplyToLimit(t *testing.T) {
 			t.Error("counts were not merged, or were exported twice")
 		}
 		if n := takeAll(b, limit); n != 3 {
-			t.Errorf("%d after 7 elsewhere", n)
+			t.Errorf("allowed %d requests after 7 on another node, want 3", n)
 		}
 		if !a.Merge(b.Export()) || takeAll(a, limit) != 0 {
-			t.Error("the first node did not hear of the second")
+			t.Error("first node did not apply the second node's counts")
 		}
 		if a.Merge([]byte{1, 2, 3}) {
 			t.Error("Merge accepted malformed data")
@@ -109,14 +109,14 @@ func TestClusterWideRateHoldsOnAverage(t *testing.T) {
 				data := from.Export()
 				for _, to := range nodes {
 					if to != from && data != nil && !to.Merge(data) {
-						t.Fatal("not read")
+						t.Fatal("Merge rejected exported data")
 					}
 				}
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		if got < 1350 || got > 1650 {
-			t.Errorf("%d in 30 seconds, want 1500", got)
+			t.Errorf("allowed %d requests in 30 seconds, want about 1500", got)
 		}
 	})
 }

@@ -50,7 +50,7 @@ func TestPoolLeavesCapacityForNewClients(t *testing.T) {
 		}
 	}
 	if had[0] > size/2+10 || had[1] > size/4+10 {
-		t.Errorf("the first have %v", had)
+		t.Errorf("first clients took too much of the pool: %v", had)
 	}
 	if !p.Take(fairshare.Client{}, size-p.Used()) || p.Take(fairshare.Client{}, 1) {
 		t.Error("the zero Client did not get exactly the remaining units")
@@ -119,7 +119,7 @@ func TestQueueServesClientsRoundRobin(t *testing.T) {
 			synctest.Wait()
 		}
 		if got := order.String(); got != "m-mommm" {
-			t.Errorf("they entered as %s", got)
+			t.Errorf("admission order = %s, want m-mommm", got)
 		}
 		q.Leave(many, 1)
 		if !q.Enter(t.Context(), one, 1) {
@@ -175,7 +175,7 @@ func TestLargeJobOccupiesSeveralSlots(t *testing.T) {
 		}{{2, 2}, {100, 5}, {1, 5}, {1, 6}} {
 			q.Leave(address(fmt.Sprint("192.0.2.", i)), step.leave)
 			if synctest.Wait(); entered.Load() != step.want {
-				t.Errorf("after %d places were given back, %d have entered, want %d", step.leave, entered.Load(), step.want)
+				t.Errorf("after releasing %d slots, %d jobs were admitted, want %d", step.leave, entered.Load(), step.want)
 			}
 		}
 	})
@@ -240,7 +240,7 @@ func TestLongWorkYields(t *testing.T) {
 		q.Leave(long, 1)
 		synctest.Wait()
 		if got := order.String(); got != "slslsl" {
-			t.Errorf("they worked as %s", got)
+			t.Errorf("execution order = %s, want slslsl", got)
 		}
 	})
 }

@@ -55,12 +55,12 @@ func TestOwnerModeListsExistingGrants(t *testing.T) {
 	}
 	before := w.OK(call{Path: accessOfShop, Token: w.Acme.Owner})
 	if before.Str("data", "access") != "open" || fmt.Sprint(before.Get("data", "open")) != "[users]" {
-		t.Errorf("before: %.300s", before.Text)
+		t.Errorf("unexpected initial access mode: %.300s", before.Text)
 	}
 	w.Rejected(arg, call{Method: "PUT", Path: accessOfShop, Token: w.Acme.Owner, Body: object{"access": "closed"}})
 	closed := w.OK(call{Method: "PUT", Path: accessOfShop, Token: w.Acme.Owner, Body: object{"access": "owner"}})
 	if closed.Str("data", "access") != "owner" || fmt.Sprint(closed.Get("data", "open"), closed.Get("data", "unruled")) != "[] [books]" {
-		t.Errorf("closed: %.300s", closed.Text)
+		t.Errorf("unexpected response to enabling owner mode: %.300s", closed.Text)
 	}
 	all := grantsOf(w, accessOfShop)
 	if len(all) != 21*50+2 || !slices.Contains(all, "user lee get:/** <nil>") || !slices.Contains(all, "group chess <nil> spy") {
@@ -110,7 +110,7 @@ func TestDefaultAccessMode(t *testing.T) {
 	body := object{"owner": "another"}
 	tried := w.OK(call{Method: "POST", Path: "/acme/shop/books/_rules/try", Token: w.Acme.Owner, Body: object{"as": "lee", "method": "POST", "body": body}})
 	if tried.Get("data", "allowed") != false {
-		t.Errorf("tried: %s", tried.Text)
+		t.Errorf("dry run did not deny the request: %s", tried.Text)
 	}
 	w.Rejected(no, call{Method: "POST", Path: "/acme/shop/books", Token: w.Acme.User, Body: body})
 }

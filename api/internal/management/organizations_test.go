@@ -156,12 +156,12 @@ func TestRetriedCreationIsIdempotent(t *testing.T) {
 		Body: object{"organization": "once", "username": "once", "email": "once@example.org", "password": password}}
 	first, second := w.OK(c), w.OK(c)
 	if a, b := first.Str("data", "organization", "uuid"), second.Str("data", "organization", "uuid"); a != b || a == "" {
-		t.Errorf("%s then %s", a, b)
+		t.Errorf("organization UUID is %s, but the retry returned %s", a, b)
 	}
 	token := w.Login("once", password)
 	c = call{Method: "POST", Path: "/management/orgs/once/credentials", Token: token, Header: map[string]string{"Idempotency-Key": "k2"}}
 	if a, b := w.OK(c).Str("credentials", "client_secret"), w.OK(c).Str("credentials", "client_secret"); a != b || a == "" {
-		t.Error("a retry made another secret, or shows one that is not stored")
+		t.Error("retry returned a different or empty client secret")
 	}
 }
 
@@ -298,7 +298,7 @@ func TestApplications(t *testing.T) {
 	}
 	again := w.OK(post("second")).Str("data", "acme/second")
 	if again == second || again == "" {
-		t.Error("the deleted application is back")
+		t.Error("recreated application did not get a new UUID")
 	}
 	w.Rejected("409 conflict", remove("/"+again+"?confirm_application_id="+again))
 	w.OK(remove("/" + w.Acme.AppID + "?confirm_application_id=" + w.Acme.AppID))

@@ -43,14 +43,14 @@ func TestRestore(t *testing.T) {
 		t.Error(b.Text)
 	}
 	if now := w.OK(call{Path: apps + "two/credentials", Token: w.Acme.Owner}).Str("credentials", "client_secret"); now == secretOfTwo || now == "" {
-		t.Error("the secret is the old one")
+		t.Error("restored application did not get a new client secret")
 	}
 	feed := w.OK(call{Path: "/management/orgs/acme/feed?limit=1", Token: w.Acme.Owner})
 	if feed.Str("entities", 0, "verb") != "restore" || !strings.HasSuffix(feed.Str("entities", 0, "title"), "restored an application named acme/two") {
 		t.Error(feed.Text)
 	}
 	if again == w.Acme.AppID {
-		t.Error("the deleted application is back")
+		t.Error("recreated application did not get a new UUID")
 	}
 
 	// The superuser deletes the application and sets a password that is required to restore it.

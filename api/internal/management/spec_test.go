@@ -34,7 +34,7 @@ func runExamples(w *world, list []example) {
 		}
 		for assertion := range strings.FieldsSeq(e.assertions) {
 			if !assertionHolds(a, assertion) {
-				w.T.Errorf("%s %s %v: not so: %s\n%s", e.method, e.path, e.body, assertion, a.Text)
+				w.T.Errorf("%s %s %v: assertion failed: %s\n%s", e.method, e.path, e.body, assertion, a.Text)
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func TestExamplesOfManagement(t *testing.T) {
 	shop := w.OK(call{Method: "POST", Path: "/management/orgs/acme/apps", Token: dana, Body: object{"name": "Acme/Shop", "other": 1}})
 	for _, assertion := range strings.Fields("action=new_application_for_organization data.acme/shop entities.0.uuid entities.0.type=application entities.0.name=acme/shop entities.0.created entities.0.modified entities.0.organizationName=acme entities.0.applicationName=shop entities.0.metadata.collections.users.title=Users entities.0.metadata.collections.users.count=0 entities.0.metadata.collections.roles.count=3 entities.0.metadata.collections.roles.type=role entities.0.metadata.collections.activities entities.0.metadata.collections.assets entities.0.metadata.collections.devices entities.0.metadata.collections.events entities.0.metadata.collections.folders entities.0.metadata.collections.groups entities.0.metadata.collections.notifications !uri !entities.0.other") {
 		if !assertionHolds(shop, assertion) {
-			t.Errorf("a new application: not so: %s\n%s", assertion, shop.Text)
+			t.Errorf("new application: assertion failed: %s\n%s", assertion, shop.Text)
 		}
 	}
 	shopID := shop.Str("entities", 0, "uuid")

@@ -26,7 +26,7 @@ func TestExamplesOfUsers(t *testing.T) {
 		"!entities.0.password", "!entities.0.metadata.connections", "!entities.0.metadata.connecting", "!count",
 	} {
 		if fact[:min(len(fact), 18)] != "entities.0.picture" && !assertionHolds(ana, fact) {
-			t.Errorf("a new user: not so: %s\n%s", fact, ana.Text)
+			t.Errorf("new user: assertion failed: %s\n%s", fact, ana.Text)
 		}
 	}
 	if id == "7d0c3d0e-8b0a-11ee-8f5e-0242ac120002" || !assertionHolds(ana, "entities.0.picture") {

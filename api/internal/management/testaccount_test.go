@@ -16,7 +16,7 @@ func TestTestAccount(t *testing.T) {
 	t.Parallel()
 	account := management.DefaultTestAccount()
 	if account.Check() == nil {
-		t.Error("an account without a password")
+		t.Error("test account without a password was accepted")
 	}
 	account.Password = "try-me-out"
 	opts := apitest.Options{
@@ -45,7 +45,7 @@ func TestTestAccount(t *testing.T) {
 	}
 	w.OK(call{Method: "POST", Path: "/test-organization/test-app/books", Token: owner, Body: object{"name": "dune"}})
 	for _, m := range w.Emails.All() {
-		t.Errorf("a mail: %+v", m)
+		t.Errorf("unexpected email: %+v", m)
 	}
 	// Other accounts still require confirmation.
 	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "kim", "email": "kim@example.org", "password": password}})
@@ -64,7 +64,7 @@ func TestUnrestrictedDefaultRoleIsReported(t *testing.T) {
 	}
 	w.OK(call{Path: "/acme/sandbox/books"})
 	if status("sandbox") != nil || warned() != 0 {
-		t.Errorf("before its users came, or of the sandbox: %v, %d", status("sandbox"), warned())
+		t.Errorf("got sandbox warnings %v and %d logged warnings, want none yet", status("sandbox"), warned())
 	}
 	w.OK(call{Path: "/acme/shop/books", Token: w.Acme.User})
 	w.OK(call{Method: "POST", Path: "/acme/shop/roles/guest/permissions", Token: w.Acme.User, Body: object{"permission": "get:/books"}})

@@ -119,7 +119,7 @@ func FuzzRegistrations(f *testing.F) {
 			if _, ok := notifierOfToken(p.Key); ok && p.Value != nil {
 				note := doc.Value(registrationProperty(p.Key))
 				if p.Empty != (string(note) == "null") || !p.Empty && !bytes.HasPrefix(note, []byte(`{"at":5`)) {
-					t.Errorf("%s is noted as %s", p.Key, note)
+					t.Errorf("%s has unexpected registration %s", p.Key, note)
 				}
 				if !p.Empty {
 					tokenIdentity(p.Value)

@@ -12,7 +12,7 @@ const (
 	maxTextBytes = 200
 	// minSecretBytes is the length of a client secret, the shortest token or key that Trellis issues.
 	minSecretBytes = 31
-	// ellipsis replaces the omitted parts of a text.
+	// ellipsis replaces the omitted parts of a [text].
 	ellipsis = "…"
 )
 

@@ -56,7 +56,7 @@ func testFeedPagination(t *testing.T, r *activityClient) {
 	cursor := a.Entities()[1]["metadata"].(map[string]any)["cursor"]
 	b := r.OK("GET", fmt.Sprintf("/users/ana/feed?limit=3&cursor=%v", cursor), "")
 	if contents(b) != strings.Join(strings.Fields(contents(a))[2:], " ") {
-		t.Errorf("after the second of %s: %s", contents(a), contents(b))
+		t.Errorf("page after the second entry of %s = %s", contents(a), contents(b))
 	}
 	r.Fails("GET", fmt.Sprintf("/users/ana/activities?cursor=%v", cursor), "", 400, "illegal_argument")
 	r.Fails("GET", "/users/ana/feed?cursor=x", "", 400, "illegal_argument")
@@ -74,10 +74,10 @@ func testFeedPagination(t *testing.T, r *activityClient) {
 	}
 	start := r.OK("GET", fmt.Sprintf("/users/ana/feed?start=%v&limit=2", a.Entities()[2]["uuid"]), "")
 	if contents(start) != strings.Join(strings.Fields(contents(a))[2:4], " ") {
-		t.Errorf("from the third of %s: %s", contents(a), contents(start))
+		t.Errorf("page starting at the third entry of %s = %s", contents(a), contents(start))
 	}
 	if n := len(r.OK("GET", "/users/ana/feed", "").Entities()); n != 10 {
-		t.Errorf("a page has %d", n)
+		t.Errorf("default page has %d entities, want 10", n)
 	}
 	walk := strings.Fields("")
 	for cursor := ""; ; {

@@ -68,7 +68,7 @@ func testActorIsFilled(t *testing.T, r *activityClient) {
 	const other = "0a070000-5e11-11e7-8000-0242ac110002"
 	actor = full(`{"verb":"go","actor":{"uuid":"` + other + `","email":"bo@example.test"}}`)
 	if got := fmt.Sprint(actor); got != "map[email:bo@example.test uuid:"+other+"]" {
-		t.Errorf("another's actor: %s", got)
+		t.Errorf("actor that refers to another user was modified: %s", got)
 	}
 	actor = full(`{"verb":"go","actor":{"uuid":null}}`)
 	if got := fmt.Sprint(actor); got != "map[email:ana@example.test uuid:"+id+"]" {
@@ -87,7 +87,7 @@ func testActorIsFilled(t *testing.T, r *activityClient) {
 	r.OK("POST", "/users", `{"username":"plain","name":"Plain P"}`)
 	e = r.OK("POST", "/user/plain/activity", `{"verb":"go"}`).Entity()
 	if actor := e["actor"].(map[string]any); actor["displayName"] != "Plain P" || actor["email"] != nil {
-		t.Errorf("actor of one without an address: %v", actor)
+		t.Errorf("unexpected actor for a user without an email address: %v", actor)
 	}
 	a := r.OK("POST", "/users/ana@example.test/activities", `{"verb":"go"}`)
 	if a.Fields["path"] != "/users/"+id+"/activities" || !strings.HasSuffix(fmt.Sprint(a.Fields["uri"]), r.App+"/users/"+id+"/activities") {
@@ -170,7 +170,7 @@ func testPostResponseFormat(t *testing.T, r *activityClient) {
 		// any entry.
 		list := r.OK("GET", path, "")
 		if m, ok := list.Entity()["metadata"].(map[string]any); !ok || m["cursor"] == nil {
-			t.Errorf("%s has no cursor of an entry: %s", path, list.Body)
+			t.Errorf("%s: entry has no cursor: %s", path, list.Body)
 		}
 	}
 }
@@ -221,7 +221,7 @@ func testFollowersReceivePosts(t *testing.T, r *activityClient) {
 	// A single request can create a user and start following that user.
 	made := r.OK("POST", "/users/eve/following/users", `{"username":"fay"}`).Entity()
 	if made["username"] != "fay" {
-		t.Errorf("made %v", made)
+		t.Errorf("created user = %v, want fay", made)
 	}
 	r.postActivity("/users/fay/activities", "hello")
 	r.wantList("/users/eve/feed?limit=1", "hello")
@@ -353,7 +353,7 @@ func testUpdateActivity(t *testing.T, r *activityClient) {
 	r.Fails("PUT", "/activities/"+id, `{"generator":{"uuid":"x"}}`, 400, "illegal_argument")
 	r.Fails("PUT", "/users/ana/feed/0a070000-5e11-11e7-8000-0242ac110002", `{"a":1}`, 404, "service_resource_not_found")
 	if n := len(r.OK("PUT", "/activities?ql=", `{"actor":{"x":1},"mass":true}`).Entities()); n != 2 {
-		t.Errorf("%d changed", n)
+		t.Errorf("updated %d entities, want 2", n)
 	}
 	r.OK("PUT", "/users/ana/activities?ql="+url.QueryEscape("content='first'"), `{"mass":false}`)
 	if got := contents(r.OK("GET", "/activities?ql="+url.QueryEscape("mass=true"), "")); got != "second" {

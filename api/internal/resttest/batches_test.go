@@ -116,7 +116,7 @@ func TestOrderIsAtomic(t *testing.T) {
 		a = wantRejected(ana, fmt.Sprintf(order, etagOf(ana.OK("GET", "/users/me", ""))), 412, "precondition_failed", 1)
 		if !strings.HasPrefix(a.Body, `{"error":"precondition_failed","operation":1,"timestamp":`) || a.Fields["exception"] != "org.apache.usergrid.persistence.exceptions.PreconditionFailedException" ||
 			a.Fields["error_description"] != "item milk: stock >= 1 does not hold" {
-			t.Errorf("nothing left: %s", a.Body)
+			t.Errorf("unexpected error for an out-of-stock item: %s", a.Body)
 		}
 		if n := len(r.OK("GET", "/orders", "").Entities()); n != 1 || etagOf(r.OK("GET", "/items/milk", "")) != etagOf(before) {
 			t.Errorf("found %d orders after a rejected batch", n)
@@ -136,10 +136,10 @@ func TestOperationsSeeEarlierWrites(t *testing.T) {
 		results = append(results, m[1])
 	}
 	if all := strings.Join(results, " "); all != "deleted created changed checked created connected disconnected created" {
-		t.Errorf("they have %s", got)
+		t.Errorf("unexpected operation results: %s", got)
 	}
 	if !strings.Contains(got, `"added":{"n":5.5,"m":3}`) {
-		t.Errorf("the sums are in %s", got)
+		t.Errorf("response lacks the expected sums: %s", got)
 	}
 	id := r.OK("GET", "/items/milk", "").Entity()["uuid"]
 	if next := r.OK("GET", "/items/bread", "").Body; !strings.Contains(next, fmt.Sprintf(`"next":["%v",{"{new}":"{old}"}]`, id)) {
@@ -177,7 +177,7 @@ func TestConcurrentDecrementsDoNotOversell(t *testing.T) {
 		}
 		clients.Wait()
 		if left := apitest.Number(r.OK("GET", "/items/milk", "").Entity()["stock"]); taken.Load() != 20 || none.Load() != 8 || left != 0 {
-			t.Errorf("%d were taken, %d clients got none, %d are left", taken.Load(), none.Load(), left)
+			t.Errorf("got %d successful decrements, %d rejections and stock %d; want 20, 8 and 0", taken.Load(), none.Load(), left)
 		}
 	})
 }
@@ -204,7 +204,7 @@ func TestRetryReplaysResponse(t *testing.T) {
 			}
 		}
 		if a := postWithKey(r, "a", `{"method":"DELETE","path":"/items/milk"}`); a.Code() != "idempotency_key_reused" {
-			t.Errorf("another batch under the key: %d %s", a.Status, a.Body)
+			t.Errorf("different batch with the same key: got %d %s, want idempotency_key_reused", a.Status, a.Body)
 		}
 		if stock, orders := apitest.Number(r.OK("GET", "/items/milk", "").Entity()["stock"]), len(r.OK("GET", "/orders", "").Entities()); stock != 100 || orders != 1 {
 			t.Errorf("the stock is %d, and there are %d orders", stock, orders)
@@ -290,7 +290,7 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 	}
 	wantRejected(r, `{"id":"x","method":"POST","path":"/items","body":{"a":1}},{"id":"x","method":"POST","path":"/items","body":{"a":1}}`, 400, illegal, 1)
 	if n := len(r.OK("GET", "/items", "").Entities()); n != 1 {
-		t.Errorf("%d items are there", n)
+		t.Errorf("got %d items, want 1", n)
 	}
 	for body, code := range map[string]string{"": "json_parse", `{`: "json_parse", `[]`: illegal, `{}`: illegal, `{"operations":{}}`: illegal, `{"operations":[]}`: illegal, `{"operations":[{}],"more":1}`: illegal} {
 		r.Fails("POST", "/_batch", body, 400, code)

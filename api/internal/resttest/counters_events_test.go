@@ -214,7 +214,7 @@ func TestEventQueue(t *testing.T) { runCounterTest(t, testEventQueue) }
 func testEventQueue(t *testing.T, r *counterClient) {
 	r.Token = r.Admin
 	if a := r.OK("GET", "/events", ""); fmt.Sprint(a.Fields["messages"]) != "[]" || a.Fields["last"] != nil || len(a.Entities()) != 0 {
-		t.Errorf("of no events: %s", a.Body)
+		t.Errorf("unexpected response for an empty event queue: %s", a.Body)
 	}
 	for i := range 5 {
 		r.OK("POST", "/events", fmt.Sprintf(`{"timestamp":%d,"category":"c","n":%d,"message":"m%d"}`, 1000-i, i, i))
@@ -242,12 +242,12 @@ func testEventQueue(t *testing.T, r *counterClient) {
 				t.Errorf("message %v of %v", m, a.Entity())
 			}
 		} else if a.Fields["last"] != last {
-			t.Errorf("after the end: %s, last was %s", a.Body, last)
+			t.Errorf("at the end of the queue: got %s, want last = %s", a.Body, last)
 		}
 		last = fmt.Sprint(a.Fields["last"])
 	}
 	if got := strings.Join(seen, " "); got != "0 1 2 3 4 5" {
-		t.Errorf("walked %s", got)
+		t.Errorf("read events %s, want 0 to 5 in order", got)
 	}
 	all := r.OK("GET", "/event?limit=1000", "")
 	var ids, ns []string
@@ -258,16 +258,16 @@ func testEventQueue(t *testing.T, r *counterClient) {
 		t.Errorf("all: %s", all.Body)
 	}
 	if a := r.OK("GET", "/events?limit=2&last="+strings.ToUpper(ids[3]), ""); fmt.Sprint(a.Entity()["n"]) != "4" || len(a.Entities()) != 2 || a.Fields["last"] != ids[5] {
-		t.Errorf("two after the fourth: %s", a.Body)
+		t.Errorf("got %s, want the two events after the fourth", a.Body)
 	}
 	r.Fails("GET", "/events?last=x", "", 400, "illegal_argument")
 	// The unknown UUID has no timestamp from which reading could resume.
 	r.Fails("GET", "/events?last=b11217fc-9d3a-41e7-b24e-699740088e05", "", 404, "entity_not_found")
 	if a := r.OK("GET", "/events?last=00000000-0000-7000-8000-000000000001", ""); fmt.Sprint(a.Entity()["n"]) != "0" {
-		t.Errorf("after one of before: %s", a.Body)
+		t.Errorf("position before all events: got %s, want the first event", a.Body)
 	}
 	if a := r.OK("GET", "/events?last=7fffffff-ffff-7fff-bfff-ffffffffffff", ""); len(a.Entities()) != 0 {
-		t.Errorf("after one of later: %s", a.Body)
+		t.Errorf("position after all events: got %s, want no events", a.Body)
 	}
 	// With a query, events are listed like any other collection: newest first, ten per page, with
 	// cursors.
@@ -282,7 +282,7 @@ func testEventQueue(t *testing.T, r *counterClient) {
 		t.Errorf("second page: %s", rest.Body)
 	}
 	if a := r.OK("GET", "/events/"+ids[2], ""); fmt.Sprint(a.Entity()["n"]) != "2" || len(a.Entities()) != 1 {
-		t.Errorf("one: %s", a.Body)
+		t.Errorf("GET by UUID: got %s, want event 2", a.Body)
 	}
 	r.Fails("GET", "/events/b11217fc-9d3a-11e7-b24e-699740088e05", "", 404, "entity_not_found")
 	r.Fails("GET", "/events/m0", "", 404, "entity_not_found")

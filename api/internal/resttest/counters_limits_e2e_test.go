@@ -33,7 +33,7 @@ func TestCounterNamesArePaginated(t *testing.T) {
 	for pages := 1; ; pages++ {
 		for _, name := range a.Fields["data"].([]any) {
 			if seen[name] {
-				t.Errorf("%v comes twice", name)
+				t.Errorf("counter %v is listed twice", name)
 			}
 			seen[name] = true
 		}

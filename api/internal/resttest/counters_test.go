@@ -256,7 +256,7 @@ func TestSystemCounters(t *testing.T) {
 	r.wantCounter("counter=application.collection.testcollections", "1=0")
 	// The three default roles are counted as entities.
 	if now := r.counter("counter=application.entities"); entities != "1=13" || now != "1=3" {
-		t.Errorf("entities were %s, are %s", entities, now)
+		t.Errorf("entity counter changed from %s to %s, want from 1=13 to 1=3", entities, now)
 	}
 	for name, want := range map[string]string{"post": "1=10", "put": "1=1", "delete": "1=2"} {
 		r.wantCounter("counter=application.requests."+name, want)

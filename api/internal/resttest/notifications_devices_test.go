@@ -160,7 +160,7 @@ func TestTokens(t *testing.T) {
 	r.OK("POST", "/devices", `{"name":"e","fake.notifier.id":"same"}`)
 	r.OK("POST", "/devices", `{"name":"f","fake.notifier.id":"same"}`)
 	if got := apitest.Names(r.Query("/devices", "fake.notifier.id='same'")); got != "f e" {
-		t.Errorf("both: %s", got)
+		t.Errorf("devices with the same token = %s, want f e", got)
 	}
 }
 

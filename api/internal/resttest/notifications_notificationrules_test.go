@@ -103,15 +103,15 @@ func TestReschedule(t *testing.T) {
 	due := func() int64 { return r.taskOf(id).NotBefore }
 	r.OK("PUT", "/notifications/"+id, `{"deliver":4200000000}`)
 	if due() != 4200000000000 {
-		t.Errorf("later: due at %d", due())
+		t.Errorf("postponed task is due at %d, want the new delivery time", due())
 	}
 	r.OK("PUT", "/notifications/"+id, `{"expire":4100000000}`)
 	if due() != 4100000000000 {
-		t.Errorf("expires before: due at %d", due())
+		t.Errorf("task is due at %d, want the earlier expiration time", due())
 	}
 	a := r.OK("PUT", "/notifications/"+id, `{"deliver":null,"expire":null}`)
 	if now := time.Now().UnixMilli(); due() > now || due() < now-60_000 || a.Entity()["deliver"] != nil || a.Entity()["scheduled"] != false {
-		t.Errorf("now: due at %d; %s", due(), a.Body)
+		t.Errorf("task is due at %d, want immediately; %s", due(), a.Body)
 	}
 	// Canceling a notification makes its task due immediately, so that the task can clean up
 	// pending deliveries.
@@ -158,7 +158,7 @@ func TestNotificationsByUUID(t *testing.T) {
 			t.Errorf("%s: task %+v", method, r.taskOf(id))
 		}
 		if a := r.OK("POST", "/notifications/"+id, `{"payloads":{"fake":"y"}}`); apitest.Props(a.Entity()) != apitest.Props(e) {
-			t.Errorf("POST of one that is there: %s", a.Body)
+			t.Errorf("POST modified an existing notification: %s", a.Body)
 		}
 	}
 	r.Fails("PUT", "/notifications/"+vendorID, `{"canceled":true}`, 404, "service_resource_not_found")
@@ -173,7 +173,7 @@ func TestNotificationsByUUID(t *testing.T) {
 	r.createInState("STARTED")
 	r.Fails("PUT", "/notifications?ql=", `{"deliver":4000000000}`, 403, "forbidden_service_operation")
 	if n := len(r.Query("/notifications", "state='SCHEDULED'").Entities()); n != 0 {
-		t.Errorf("%d changed all the same", n)
+		t.Errorf("rejected request rescheduled %d notifications", n)
 	}
 	if a := r.OK("PUT", "/notifications/*", `{"canceled":true}`); len(a.Entities()) != 4 || a.Entity()["state"] != "CANCELED" {
 		t.Errorf("by query: %s", a.Body)
@@ -335,7 +335,7 @@ func TestQueue(t *testing.T) {
 	everyone := apitest.UUIDOf(t, r.OK("POST", "/users/*/notifications", `{"payloads":{"fake":"x"},"deliver":4000000000}`))
 	for limit := range 4 {
 		if got := sorted(walk(everyone, limit+1)); got != "ana0 ana1 bo0 bo1 cy0 cy1" {
-			t.Errorf("by %d: %s", limit+1, got)
+			t.Errorf("limit %d: unexpected queue %s", limit+1, got)
 		}
 	}
 	// While a notification is being sent, its queue lists the devices that have not received it
@@ -376,7 +376,7 @@ func TestQueue(t *testing.T) {
 	}
 	for limit := range 4 {
 		if got := strings.Join(walk(everyone, limit+1), " "); got != "ana0 cy0 cy1" {
-			t.Errorf("started, by %d: %s", limit+1, got)
+			t.Errorf("limit %d: unexpected queue of a started notification: %s", limit+1, got)
 		}
 	}
 	if got := queue("/notifications/*/queue?limit=100"); got != "ana0 cy0 cy1 ana1" {

@@ -141,7 +141,7 @@ func TestNotifiers(t *testing.T) {
 		t.Errorf("deleted: %s", a.Body)
 	}
 	if got := r.secretsOf(id); got != "none: <nil>" {
-		t.Errorf("secrets outlive the notifier: %s", got)
+		t.Errorf("secrets remain after the notifier was deleted: %s", got)
 	}
 	r.OK("DELETE", "/notifiers?ql=provider='google'", "")
 	r.Fails("GET", "/notifiers/gcm", "", 404, "entity_not_found")
@@ -180,7 +180,7 @@ func TestNotifierForms(t *testing.T) {
 	}
 	const broken = "--x\r\nContent-Disposition: form-data; name=\"name\"\r\n\r\nbread"
 	if status, _, text := r.Exchange("POST", r.App+"/notifiers", broken, "Content-Type", "multipart/form-data; boundary=x"); status != 400 {
-		t.Errorf("broken: %d %s", status, text)
+		t.Errorf("truncated form: got %d %s, want 400", status, text)
 	}
 	if got := apitest.Names(r.OK("GET", "/notifiers", "")); got != "ios" {
 		t.Errorf("after rejected requests: %s", got)

@@ -103,13 +103,13 @@ func TestRegistrations(t *testing.T) {
 	}
 	r.OK("PUT", "/devices/d", `{"place":"elsewhere","ios.notifier.registration":null}`)
 	if again := at("d", "ios"); again != first {
-		t.Errorf("a change of something else: %d, want %d", again, first)
+		t.Errorf("registration time after an unrelated update = %d, want %d", again, first)
 	}
 	for time.Now().UnixMilli() <= first { // Wait for the next millisecond.
 	}
 	r.OK("PUT", "/devices/d", `{"ios.notifier.id":"a"}`)
 	if again := at("d", "ios"); again <= first {
-		t.Errorf("the same token once more: %d, want later than %d", again, first)
+		t.Errorf("time after registering the same token again = %d, want later than %d", again, first)
 	}
 	r.Fails("PUT", "/devices/d", `{"later.notifier.id":"`+strings.Repeat("x", 16<<10)+`"}`, 400, "illegal_argument")
 	r.OK("PUT", "/devices/d", `{"ios.notifier.id":""}`)
@@ -147,6 +147,6 @@ func TestFindDevicesBySubscription(t *testing.T) {
 		return err
 	})
 	if got, want := sorted(list), "case escaped object order plain spaced text"; got != want {
-		t.Errorf("held by %s, want %s", got, want)
+		t.Errorf("devices with the subscription = %s, want %s", got, want)
 	}
 }

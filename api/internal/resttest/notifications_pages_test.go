@@ -25,11 +25,11 @@ func (r *testClient) walk(path string, limit int, entities func(apitest.Response
 		}
 		page := entities(a)
 		if full := len(page) == limit; full != (a.Cursor() != "") {
-			r.Fatalf("%s by %d: a page of %d has the cursor %q", path, limit, len(page), a.Cursor())
+			r.Fatalf("%s with limit %d: page of %d entities has cursor %q", path, limit, len(page), a.Cursor())
 		}
 		all = append(all, page...)
 		if len(all) > 1000 {
-			r.Fatalf("%s by %d does not end: %v", path, limit, all)
+			r.Fatalf("%s with limit %d: pagination did not terminate: %v", path, limit, all)
 		}
 		if cursor = a.Cursor(); cursor == "" {
 			return all
@@ -90,7 +90,7 @@ func TestFullPages(t *testing.T) {
 				seen[id] = true
 			}
 			if len(all) != list.want || len(seen) != list.want {
-				t.Errorf("%s by %d: %d entities, %d times: want %d", list.path, limit, len(seen), len(all), list.want)
+				t.Errorf("%s with limit %d: got %d distinct entities in %d results, want %d", list.path, limit, len(seen), len(all), list.want)
 			}
 		}
 	}
@@ -125,7 +125,7 @@ func TestFullPagesOfManagement(t *testing.T) {
 		want := r.walk(path, 1000, entities)
 		for limit := 1; limit <= len(want); limit++ {
 			if got := r.walk(path, limit, entities); strings.Join(got, " ") != strings.Join(want, " ") || len(got) == 0 {
-				t.Errorf("%s by %d: %v, want %v", path, limit, got, want)
+				t.Errorf("%s with limit %d: got %v, want %v", path, limit, got, want)
 			}
 		}
 	}

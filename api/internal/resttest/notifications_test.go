@@ -219,7 +219,7 @@ func TestInvalidNotificationsAreRejected(t *testing.T) {
 		}
 	}
 	if n := len(r.OK("GET", "/notifications", "").Entities()); n != 0 {
-		t.Errorf("%d stored all the same", n)
+		t.Errorf("rejected requests stored %d notifications", n)
 	}
 	// A notification that is addressed to a nonexistent entity is rejected.
 	for _, path := range []string{"/devices/x", "/devices/" + vendorID, "/users/x", "/users/me", "/users/ana/devices/bo0", "/users/x/devices/*", "/groups/team", "/groups/team/red/users/cy", "/groups/*/users/x"} {
@@ -235,7 +235,7 @@ func TestInvalidNotificationsAreRejected(t *testing.T) {
 		}
 	}
 	if n := len(r.OK("GET", "/notifications", "").Entities()); n != 0 {
-		t.Errorf("%d stored all the same", n)
+		t.Errorf("rejected requests stored %d notifications", n)
 	}
 }
 
@@ -298,7 +298,7 @@ func TestTargets(t *testing.T) {
 		}
 		for _, limit := range []int{1, 3, 1000} {
 			if got := sorted(r.recipients(apitest.UUIDOf(t, a), limit)); got != tc.want {
-				t.Errorf("%s by %d: %s, want %s; %v", tc.path, limit, got, tc.want, a.Entity()["pathQuery"])
+				t.Errorf("%s with limit %d: got %s, want %s; %v", tc.path, limit, got, tc.want, a.Entity()["pathQuery"])
 			}
 		}
 	}
@@ -306,7 +306,7 @@ func TestTargets(t *testing.T) {
 	r.Request("PUT", "/users/ana/password", `{"newpassword":"sunny-day-1"}`)
 	ana := r.as(r.Login("/acme/sandbox", "ana", "sunny-day-1"))
 	if got := sorted(r.recipients(apitest.UUIDOf(t, ana.OK("POST", "/users/me/notifications", `{"payloads":{"fake":"x"}}`)), 10)); got != "ana0 ana1" {
-		t.Errorf("me: %s", got)
+		t.Errorf("unexpected result for /users/me: %s", got)
 	}
 	for filters, want := range map[string]string{`{}`: everyone, `{"n":1}`: "ana1 bo1 cy1", `{"N":1.0,"name":"LONE"}`: "ana1 bo1 cy1 lone", `{"n":"1"}`: ""} {
 		a := r.OK("POST", "/devices/*/notifications", `{"payloads":{"fake":"x"},"useGraph":true,"filters":`+filters+`}`)
@@ -323,6 +323,6 @@ func TestTargets(t *testing.T) {
 		t.Errorf("created %s", a.Body)
 	}
 	if a := r.OK("POST", "/devices", `{"name":"made too","payloads":{"fake":"x"}}`); a.Entity()["type"] != "device" {
-		t.Errorf("made %s", a.Body)
+		t.Errorf("got %s, want a new device", a.Body)
 	}
 }

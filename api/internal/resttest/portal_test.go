@@ -45,7 +45,7 @@ func TestPortal(t *testing.T) {
 		}
 	}
 	if a := get("/", "Accept", "*/*"); !strings.HasSuffix(a.Header.Get("Location"), "/status") {
-		t.Errorf("a program is sent to %s", a.Header.Get("Location"))
+		t.Errorf("non-browser client was redirected to %s, want /status", a.Header.Get("Location"))
 	}
 	page := get("/portal/")
 	if policy := page.Header.Get("Content-Security-Policy"); page.Status != 200 || !strings.Contains(policy, "default-src 'none'; script-src 'nonce-") || strings.Contains(policy, "unsafe") ||
@@ -59,7 +59,7 @@ func TestPortal(t *testing.T) {
 	}
 	whole := get("/portal/main.js")
 	if !strings.Contains(whole.Header.Get("Content-Type"), "javascript") {
-		t.Errorf("a module is %s", whole.Header.Get("Content-Type"))
+		t.Errorf("Content-Type of main.js = %s, want JavaScript", whole.Header.Get("Content-Type"))
 	}
 	small := get("/portal/main.js", "Accept-Encoding", "gzip")
 	r, err := gzip.NewReader(strings.NewReader(small.Body))
@@ -67,10 +67,10 @@ func TestPortal(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := io.ReadAll(r); err != nil || string(text) != whole.Body || small.Header.Get("Content-Encoding") != "gzip" {
-		t.Errorf("compressed it is another file: %v", err)
+		t.Errorf("response is not a gzip encoding of the same file: %v", err)
 	}
 	if a := get("/portal/main.js", "If-None-Match", whole.Header.Get("ETag")); a.Status != 304 || a.Body != "" {
-		t.Errorf("what the browser has is sent again: %d", a.Status)
+		t.Errorf("conditional request: got status %d, want 304 without a body", a.Status)
 	}
 
 	redeem := func(code string) apitest.Response {
@@ -88,7 +88,7 @@ func TestPortal(t *testing.T) {
 		}
 	}
 	if a, again := redeem(codes[2]), redeem(codes[2]); a.Status != 200 || again.Code() != "invalid_grant" {
-		t.Errorf("the same code twice: %s, then %s", a.Body, again.Body)
+		t.Errorf("redeeming a code twice: got %s, then %s; want success, then invalid_grant", a.Body, again.Body)
 	}
 	token, _ := redeem(codes[0]).Fields["access_token"].(string)
 	if a, err := s.Do("GET", "/system/cluster", token, ""); err != nil || a.Status != 200 {

@@ -333,7 +333,7 @@ func TestPause(t *testing.T) {
 	r.OK("POST", "/todos", `{"name":"c"}`)
 	to.withLock(func() {
 		if len(to.rows) != 1 {
-			t.Errorf("posted while it was paused: %v", to.rows)
+			t.Errorf("paused webhook delivered changes: %v", to.rows)
 		}
 	})
 	h.change(`{"paused":false}`)
@@ -385,12 +385,12 @@ func TestInvalidWebhooksAreRejected(t *testing.T) {
 		}
 	}
 	if a, err := r.Do("GET", hooksOf(r), "", ""); err != nil || a.Status != 401 {
-		t.Errorf("a guest: %v, %d %s", err, a.Status, a.Body)
+		t.Errorf("guest request: got %v, %d %s; want 401", err, a.Status, a.Body)
 	}
 	for range 20 {
 		request(r, "POST", hooksOf(r), `{"url":"https://192.0.32.8/x","collection":"todos","paused":true}`)
 	}
 	if a, err := r.Do("POST", hooksOf(r), r.Admin, `{"url":"https://192.0.32.8/x","collection":"todos"}`); err != nil || a.Status != 429 {
-		t.Errorf("one too many: %v, %d %s", err, a.Status, a.Body)
+		t.Errorf("webhook over the limit: got %v, %d %s; want 429", err, a.Status, a.Body)
 	}
 }

@@ -26,7 +26,7 @@ func FuzzPermissionsIn(f *testing.F) {
 			size += len(text)
 		}
 		if size > 3*len(body) { // Allow a factor of 3, because decoding turns an invalid byte into the three-byte U+FFFD.
-			t.Errorf("%q names %q", body, permissions)
+			t.Errorf("body %q produced oversized permissions %q", body, permissions)
 		}
 	})
 }

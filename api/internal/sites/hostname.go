@@ -11,7 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// developmentSuffix ends the names that browsers resolve to the local machine (RFC 6761).
+// developmentSuffix is the suffix of names that browsers resolve to the local machine (RFC 6761).
 const developmentSuffix = ".localhost"
 
 // maxUnicodeHost is the maximum length, in bytes, of a host name that is converted to ASCII.

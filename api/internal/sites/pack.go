@@ -61,7 +61,7 @@ type packer struct {
 	chunk []byte
 }
 
-// limitedReader fails after left bytes. It also waits for its turn at the CPU after each read,
+// limitedReader fails after left bytes. It also waits for a CPU slot after each read,
 // because decompressing and skipping headers takes time even if it yields no file contents.
 type limitedReader struct {
 	src    io.Reader

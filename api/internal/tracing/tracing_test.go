@@ -110,11 +110,11 @@ func TestNilTracerIsNoOp(t *testing.T) {
 	end(nil)
 	span.End("GET", "/", "id", 200)
 	if within != t.Context() || len(h) != 0 || none.Close(ctx) != nil {
-		t.Error("something was done")
+		t.Error("nil tracer is not a no-op")
 	}
 	for _, bad := range []tracing.Config{{}, {URL: "localhost:4318"}, {URL: "http://c", SampleRatio: 2}} {
 		if bad.Check() == nil {
-			t.Errorf("%+v is taken", bad)
+			t.Errorf("invalid config %+v was accepted", bad)
 		}
 	}
 }

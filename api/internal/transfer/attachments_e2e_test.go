@@ -59,7 +59,7 @@ func TestFilesInObjectStoreAreCopied(t *testing.T) {
 	}
 	w.checkIntegrity()
 	if sum := w.load("copy", w.Admin, out, "&replace=true"); sum.Failed != 0 || sum.Had != 7 {
-		t.Errorf("once more: %s", sum)
+		t.Errorf("repeated import: %s", sum)
 	}
 	// Wait until the replaced files have been deleted from the object store, which leaves seven
 	// objects for each of the two applications.

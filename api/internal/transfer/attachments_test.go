@@ -62,7 +62,7 @@ func TestInvalidContentLinesAreRejected(t *testing.T) {
 	w.must("DELETE", "/acme/shop/items/milk", w.Admin, "")
 	other := strings.Replace(strings.Replace(items, a, c, 1), "milk", "bread", 1)
 	if sum := w.load("shop", w.Admin, items+other+data(a, b, 2, 4, 0, "ab")+"\n"+data(c, b, 2, 4, 0, "ab"), ""); sum.Failed != 1 || sum.Errors[0].Error != "conflict" || sum.Attached != 1 {
-		t.Errorf("data of two entities: %s", sum)
+		t.Errorf("blob shared by two entities: got %s, want one conflict", sum)
 	}
 	// Metadata values that are invalid in HTTP headers are dropped.
 	line := strings.Replace(data(c, c, 2, 4, 0, "ab"), `"bytes"`, `"metadata":{"content-type":"a/b\r\nX: y","etag":"\"e\"","last-modified":99999999999999,"more":1},"bytes"`, 1)
@@ -138,7 +138,7 @@ func TestCancelExport(t *testing.T) {
 	w.cancel("shop", job)
 	w.store.SetDown(false)
 	if e := w.waitForJobEnd("/management/orgs/acme/export/" + job); e["state"] != "FAILED" || e["errorMessage"] != "1 of 3 files failed" {
-		t.Errorf("job of all: %v", e)
+		t.Errorf("organization export = %v, want 1 of 3 files failed", e)
 	}
 	// The complete export has several files. A running step is stopped asynchronously, so an upload
 	// that was in flight during the cancellation can still succeed.

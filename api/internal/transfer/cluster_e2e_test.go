@@ -31,7 +31,7 @@ func TestThroughNodesWithoutReplica(t *testing.T) {
 			t.Errorf("node %d: %d and %d bytes", i, len(file), len(stream.Body))
 		}
 		if length := stream.Header.Get("Content-Length"); length != "" {
-			t.Errorf("node %d has held all %s bytes of a stream", i, length)
+			t.Errorf("node %d buffered all %s bytes instead of streaming them", i, length)
 		}
 		w.must("POST", app+"/import?part=entities", w.Admin, w.must("GET", org.App+"/export?format=ndjson", w.Admin, "").Body)
 	}

@@ -43,10 +43,10 @@ func TestContentsRoundTripThroughObjectStore(t *testing.T) {
 		t.Errorf("export of the copy (-want +got):\n%.4000s", d)
 	}
 	if job, _ := w.runImport("copy", bucketName+"/daily"); job["state"] != "FINISHED" {
-		t.Errorf("once more: %v", job)
+		t.Errorf("repeated import: got %v, want FINISHED", job)
 	}
 	if d := cmp.Diff(before, w.contentResponses("copy")); d != "" {
-		t.Errorf("once more (-want +got):\n%s", d)
+		t.Errorf("after the repeated import (-want +got):\n%s", d)
 	}
 	w.checkIntegrity()
 	if job := w.runExport("/apps/shop/export?data=false", bucketName+"/bare"); job["state"] != "FINISHED" {
@@ -54,7 +54,7 @@ func TestContentsRoundTripThroughObjectStore(t *testing.T) {
 	}
 	for key, text := range w.files("bare/") {
 		if strings.Contains(text, `"kind":"data"`) {
-			t.Errorf("%s has data in it", key)
+			t.Errorf("%s unexpectedly contains file data", key)
 		}
 	}
 }

@@ -206,7 +206,7 @@ func TestContentsRoundTrip(t *testing.T) {
 	same("first")
 	again := w.load("copy", w.Admin, out, "")
 	if again.Failed != 0 || again.Attached != 0 || again.Had != 7 || again.Listed != first.Listed || again.Counted != 0 || again.Imported != 0 {
-		t.Errorf("again: %s", again)
+		t.Errorf("repeated import: %s", again)
 	}
 	same("again")
 	w.in("copy", "PUT", "/files/f1", `{"other":1}`)

@@ -97,7 +97,7 @@ func TestFileRoundTrip(t *testing.T) {
 			t.Fatalf("%+v %+v: %d bytes", job, job.Progress, len(file))
 		}
 		if hours := (job.Expires - job.Modified + 60_000) / 3600_000; hours != 24 {
-			t.Errorf("the file stays for %d hours", hours)
+			t.Errorf("file expires after %d hours, want 24", hours)
 		}
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, w.URL+out+"/data?access_token="+w.Admin, nil)
 		if err != nil {
@@ -105,7 +105,7 @@ func TestFileRoundTrip(t *testing.T) {
 		}
 		req.Header.Set("Range", "bytes=70000-")
 		if a, err := w.Send(req); err != nil || a.Status != 206 || a.Body != file[70000:] {
-			t.Errorf("the rest of a download: %v %d", err, a.Status)
+			t.Errorf("resumed download: error %v, status %d", err, a.Status)
 		}
 		if job := w.waitForJob(w.uploadImport(shop, format+"s", format, file)); job.File.Imported != all-100 {
 			t.Errorf("%+v %+v", job, job.Progress)

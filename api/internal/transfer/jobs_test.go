@@ -236,7 +236,7 @@ func TestImportSkipsCorruptFiles(t *testing.T) {
 		t.Errorf("%d entities", n)
 	}
 	if job, _ := w.runImport("copy", bucketName+"/nothing/"); job["state"] != "FAILED" || !strings.Contains(fmt.Sprint(job["errorMessage"]), "no file") {
-		t.Errorf("an import of nothing: %v", job)
+		t.Errorf("import from a prefix without files: got %v, want FAILED", job)
 	}
 }
 
@@ -262,7 +262,7 @@ func TestJobRequests(t *testing.T) {
 		}
 	}
 	if job := w.runExport("/apps/shop/export", "another-bucket"); job["state"] != "FAILED" {
-		t.Errorf("an export into a bucket that is not there: %v", job)
+		t.Errorf("export to a nonexistent bucket: got %v, want FAILED", job)
 	}
 	// Only members of an organization can see its jobs.
 	done := w.runExport("/apps/shop/export", bucketName)

@@ -22,6 +22,6 @@ func TestOldestCompletedJobsArePruned(t *testing.T) {
 		}
 	}
 	if got, ok := jobsToPrune(jobs, 1); ok {
-		t.Errorf("the running one would go: %v", got)
+		t.Errorf("running job was selected for pruning: %v", got)
 	}
 }

@@ -71,10 +71,10 @@ func TestExportQuery(t *testing.T) {
 		t.Errorf("%d rows, the first are %q", len(rows), rows[:2])
 	}
 	if a := w.must("GET", "/acme/shop/export?format=json&collection=items&q=price+%3D+3", w.Admin, ""); strings.Count(a.Body, "\n") != all/10 {
-		t.Errorf("the query is also called q: %d lines", strings.Count(a.Body, "\n"))
+		t.Errorf("export with query parameter q: got %d lines", strings.Count(a.Body, "\n"))
 	}
 	if rows := table("price = 11"); len(rows) != 1 {
-		t.Errorf("nothing is found, and the table has %q", rows)
+		t.Errorf("empty result: got rows %q, want only the header", rows)
 	}
 }
 

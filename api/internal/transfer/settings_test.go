@@ -17,7 +17,7 @@ func TestSettingsRoundTrip(t *testing.T) {
 	w.must("POST", apps+"shop/sia-provider?provider_key=google", w.Admin, `{"issuer":"https://accounts.google.com","client_ids":["web"],"client_secret":"hush-hush"}`)
 	bare, whole := w.export("shop", w.Admin, ""), w.export("shop", w.super, "&credentials=true")
 	if strings.Contains(bare, "hush-hush") || !strings.Contains(whole, "hush-hush") {
-		t.Errorf("secrets of providers are exported with hashes of passwords, and else not:\n%s\n%s", bare, whole)
+		t.Errorf("provider secrets must be exported if and only if credentials=true:\n%s\n%s", bare, whole)
 	}
 	readSettings := func(app string) (all string) {
 		for _, path := range []string{"/acme/" + app, apps + app + "/ratelimits", apps + app + "/sia-provider"} {
@@ -40,7 +40,7 @@ func TestSettingsRoundTrip(t *testing.T) {
 	w.load("used", w.Admin, bare, "")
 	for _, text := range wanted {
 		if got := readSettings("used"); strings.Contains(got, text) {
-			t.Errorf("an application in use has got %s", text)
+			t.Errorf("import applied setting %s to a non-empty application", text)
 		}
 	}
 	wrong := strings.NewReplacer(`"address":5000`, `"address":-1`, `"https://accounts`, `"http://accounts`).Replace(bare)

@@ -51,7 +51,7 @@ func TestRoundTrip(t *testing.T) {
 	out := w.export("shop", w.Admin, "")
 	for _, secret := range []string{"\"password\"", "$2a$", "client_secret"} {
 		if strings.Contains(out, secret) {
-			t.Errorf("an export has %s in it", secret)
+			t.Errorf("export contains %s", secret)
 		}
 	}
 	w.newApp("copy")
@@ -65,7 +65,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 	again := w.load("copy", w.Admin, out, "")
 	if again.Failed != 0 || again.Imported != 0 || again.Existing != first.Imported || again.Linked != first.Linked {
-		t.Errorf("again: %s, first %s", again, first)
+		t.Errorf("repeated import: %s; first import: %s", again, first)
 	}
 	if d := cmp.Diff(withoutHeaderAndTrailer(back), withoutHeaderAndTrailer(w.export("copy", w.Admin, ""))); d != "" {
 		t.Errorf("after the second import:\n%s", d)
@@ -196,7 +196,7 @@ func TestImportReportsRejectedLines(t *testing.T) {
 		t.Errorf("after replacing: %v", e)
 	}
 	if a, err := w.Do("GET", "/acme/shop/items/milk", w.Admin, ""); err != nil || a.Status != 404 {
-		t.Errorf("the old name: %v %d", err, a.Status)
+		t.Errorf("GET by the old name: got %v %d, want 404", err, a.Status)
 	}
 	for _, query := range []string{"", "?part=x"} {
 		if a, err := w.Do("POST", "/management/orgs/acme/apps/shop/import"+query, w.Admin, good); err != nil || a.Status != 400 {
@@ -214,10 +214,10 @@ func TestAssignedRoleIsNotReplaced(t *testing.T) {
 	w.in("shop", "POST", "/users/ann/roles/admin", "")
 	const line = `{"kind":"entity","collection":"roles","uuid":"10000000-0000-4000-8000-000000000001","created":1,"data":{"name":"admin"}}`
 	if sum := w.load("shop", w.Admin, line, ""); sum.Failed != 1 || sum.Errors[0].Error != "duplicate_unique_property_exists" {
-		t.Errorf("a role that is taken: %s", sum)
+		t.Errorf("import over an assigned role: got %s, want a duplicate error", sum)
 	}
 	if sum := w.load("shop", w.Admin, strings.Replace(line, "admin", "guest", 1), ""); sum.Imported != 1 {
-		t.Errorf("a role that is not: %s", sum)
+		t.Errorf("import over an unassigned role: got %s, want 1 imported", sum)
 	}
 }
 
@@ -328,10 +328,10 @@ func TestAccessModeRoundTrip(t *testing.T) {
 	access("copy", "open")
 	w.load("copy", w.Admin, closed, "")
 	if got := access("copy", ""); got != "open[users]" {
-		t.Errorf("an application in use is %s", got)
+		t.Errorf("import changed the access mode of a non-empty application to %s", got)
 	}
 	w.load("copy", w.Admin, closed, "&replace=true")
 	if got := access("copy", ""); got != "owner[]" {
-		t.Errorf("replaced, it is %s", got)
+		t.Errorf("access mode after replace=true is %s, want owner[]", got)
 	}
 }

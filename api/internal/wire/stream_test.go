@@ -81,7 +81,7 @@ func TestStreamOutlastsTheWriteTimeout(t *testing.T) {
 			break
 		}
 		if attempt == 20 {
-			t.Fatalf("a long stream was cut %d times, the last time after %d bytes: %v", attempt, n, err)
+			t.Fatalf("long stream was interrupted %d times, most recently after %d bytes: %v", attempt, n, err)
 		}
 	}
 	if n, err := stream(&slowReader{chunks: 2, end: errors.New("broken")}, true); err == nil {

@@ -45,7 +45,7 @@ func allCodes(t *testing.T) []fault.Code {
 		return true
 	})
 	if len(codes) < 40 {
-		t.Fatalf("found %d codes: this test no longer reads the source right", len(codes))
+		t.Fatalf("found only %d codes; this test no longer parses the source correctly", len(codes))
 	}
 	return codes
 }
@@ -155,7 +155,7 @@ func FuzzSplitPath(f *testing.F) {
 			}
 		}
 		if twice, err := splitPath(nil, again.String()); err != nil || strings.Join(twice, "\x00") != strings.Join(segments, "\x00") {
-			t.Fatalf("%q: %q, written again %q, %v", path, segments, twice, err)
+			t.Fatalf("splitPath(%q) = %q, but a round trip returned %q, %v", path, segments, twice, err)
 		}
 	})
 }
@@ -194,7 +194,7 @@ func FuzzCheckJSON(f *testing.F) {
 		}
 		var v any
 		if err := json.Unmarshal(text, &v); err != nil {
-			t.Fatalf("%q passes, but: %v", text, err)
+			t.Fatalf("%q was accepted, but json.Unmarshal failed: %v", text, err)
 		}
 	})
 }
@@ -258,21 +258,21 @@ func TestKindOf(t *testing.T) {
 func TestDeadlineContext(t *testing.T) {
 	c := newDeadlineContext(context.Background(), time.Now(), time.Now().Add(time.Hour))
 	if err := c.Err(); err != nil {
-		t.Errorf("fresh: %v", err)
+		t.Errorf("Err() of a new context = %v, want nil", err)
 	}
 	c.finish()
 	if err := c.Err(); !errors.Is(err, context.Canceled) {
-		t.Errorf("ended: %v", err)
+		t.Errorf("Err() after finish = %v, want Canceled", err)
 	}
 	<-c.Done() // A goroutine that still holds the context must not block forever.
 	c = newDeadlineContext(context.Background(), time.Now(), time.Now().Add(time.Millisecond))
 	<-c.Done()
 	if err := c.Err(); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("late: %v", err)
+		t.Errorf("Err() after the deadline = %v, want DeadlineExceeded", err)
 	}
 	c.finish()
 	if err := newDeadlineContext(context.Background(), time.Now(), time.Now()).Err(); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("late without a wait: %v", err)
+		t.Errorf("Err() without waiting for Done = %v, want DeadlineExceeded", err)
 	}
 	parent, cancel := context.WithCancel(context.Background())
 	c = newDeadlineContext(parent, time.Now(), time.Now().Add(time.Hour))

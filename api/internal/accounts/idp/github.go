@@ -114,8 +114,8 @@ func (t *Tenants) gitHubProfile(ctx context.Context, g GitHubApp, token string) 
 	if _, err := strconv.ParseUint(p.ID, 10, 64); err != nil {
 		return Profile{}, unavailable(errors.New("provider response has no numeric user ID"))
 	}
-	// The profile's own email field does not say whether the address is verified, so it is neither
-	// used nor stored.
+	// The profile's own email field does not indicate whether the address is verified, so it is
+	// neither used nor stored.
 	if p.Raw, err = json.Marshal(map[string]string{"id": p.ID, "login": p.Username, "name": p.Name, "avatar_url": p.Picture}); err != nil {
 		return Profile{}, unavailable(err)
 	}

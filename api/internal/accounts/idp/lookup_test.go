@@ -68,10 +68,10 @@ func TestFacebook(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	if got, err = p.Check(t.Context(), "number"); err != nil || got.ID != "1000" {
-		t.Errorf("an id that is a number: %+v, %v", got, err)
+		t.Errorf("numeric ID: got %+v, %v; want ID 1000", got, err)
 	}
 	if got, err = p.Check(t.Context(), "wild"); err != nil || got.ID != "1" || got.Name+got.Email+got.Picture != "" {
-		t.Errorf("what cannot be believed: %+v, %v", got, err)
+		t.Errorf("invalid profile fields: got %+v, %v; want only the ID", got, err)
 	}
 	for token, want := range map[string]error{
 		"unknown": ErrRejected, "": ErrRejected, "a b": ErrRejected, "a\r\nb": ErrRejected, "ä": ErrRejected, strings.Repeat("a", MaxTokenBytes+1): ErrRejected,
@@ -154,7 +154,7 @@ func TestTokenStaysOutOfErrors(t *testing.T) {
 	got, err := p.Check(t.Context(), token)
 	wantError(t, "down", got, err, ErrUnavailable)
 	if err != nil && strings.Contains(err.Error(), "access_token") {
-		t.Errorf("down: %q", err)
+		t.Errorf("error for an unreachable provider contains the token: %q", err)
 	}
 }
 

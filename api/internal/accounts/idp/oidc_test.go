@@ -306,7 +306,7 @@ func TestForgedIDTokens(t *testing.T) {
 		}
 	}
 	if _, err := p.Check(t.Context(), good); err != nil {
-		t.Errorf("the good token: %v", err)
+		t.Errorf("valid token was rejected: %v", err)
 	}
 }
 
@@ -459,10 +459,10 @@ func TestIssuerMisbehaves(t *testing.T) {
 			got, err := i.provider(t, &clock{}, nil).Check(t.Context(), key.sign(t, "JWT", i.ann(nil)))
 			wantError(t, name, got, err, ErrUnavailable)
 			if err != nil && strings.HasSuffix(name, "unencrypted") && !strings.Contains(err.Error(), "must use https") {
-				t.Errorf("another reason: %v", err)
+				t.Errorf("rejected for the wrong reason: %v", err)
 			}
 			if err != nil && len(err.Error()) > 500 {
-				t.Errorf("an error of %d bytes", len(err.Error()))
+				t.Errorf("error message has %d bytes, want at most 500", len(err.Error()))
 			}
 		})
 	}

@@ -61,7 +61,7 @@ func TestTenantsCannotReachPrivateNetworks(t *testing.T) {
 	got, err := guarded.OIDC(t.Context(), i.URL, []string{"acme"}, token)
 	wantError(t, "loopback", got, err, ErrUnavailable)
 	if err != nil && !strings.Contains(err.Error(), "private network") {
-		t.Errorf("another reason: %v", err)
+		t.Errorf("rejected for the wrong reason: %v", err)
 	}
 	open := tenants(t, i, func(c *TenantsConfig) { c.AllowPrivate = true })
 	for _, name := range []string{strings.Replace(i.URL, "https", "http", 1), "file:///etc/passwd", "", "https://a:b@127.0.0.1", "https://" + strings.Repeat("a", maxURLBytes)} {

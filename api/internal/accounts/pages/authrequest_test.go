@@ -44,7 +44,7 @@ func TestAuthRequestRoundTrip(t *testing.T) {
 		}
 	}
 	if _, _, ok := s.FinishAuthRequest(v, testCallbackURL, first.State); ok {
-		t.Error("another browser comes back")
+		t.Error("state was accepted from another browser")
 	}
 	if _, _, ok := s.FinishAuthRequest(back, testCallbackURL+"2", first.State); ok {
 		t.Error("state was accepted at another provider's callback URL")
@@ -70,7 +70,7 @@ func FuzzReturn(f *testing.F) {
 	f.Add("", back.Cookie+"; "+back.Cookie)
 	f.Fuzz(func(t *testing.T, state, cookie string) {
 		if payload, got, ok := s.FinishAuthRequest(Visit{BaseURL: back.BaseURL, Cookie: cookie}, testCallbackURL, state); ok && (string(payload) != "milk" || got != a) {
-			t.Errorf("%q %v by %q", payload, got, state)
+			t.Errorf("unexpected payload %q or request %v for state %q", payload, got, state)
 		}
 	})
 }

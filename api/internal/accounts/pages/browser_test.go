@@ -290,7 +290,7 @@ func signInByKeyboard(browser context.Context, t *testing.T) {
 			t.Errorf("landed at %s", got)
 		}
 	case <-b.ctx.Done():
-		t.Fatal("the browser does not come to the client")
+		t.Fatal("timed out waiting for the redirect to the client")
 	}
 	for get(b, chromedp.Location()) != home.URL+"/home" {
 		b.run(chromedp.Sleep(50 * time.Millisecond))

@@ -101,11 +101,11 @@ func TestFormsExpire(t *testing.T) {
 	v, token := openForm(t, s, Visit{Path: "/x"})
 	c.ms.Add(time.Hour.Milliseconds() - 1)
 	if err := s.VerifyForm(v, ForSignIn, token); err != nil {
-		t.Errorf("just in time: %v", err)
+		t.Errorf("rejected just before expiration: %v", err)
 	}
 	c.ms.Add(1)
 	if err := s.VerifyForm(v, ForSignIn, token); err == nil {
-		t.Error("too late, and it passes")
+		t.Error("expired form token was accepted")
 	}
 }
 
@@ -114,7 +114,7 @@ func TestFormTokenIsBoundToPurpose(t *testing.T) {
 	v, token := openForm(t, s, Visit{Path: "/x"})
 	for _, purpose := range []Purpose{ForReset, ForPassword, ""} {
 		if err := s.VerifyForm(v, purpose, token); err == nil {
-			t.Errorf("a form to sign in is taken for %q", purpose)
+			t.Errorf("sign-in form token was accepted for purpose %q", purpose)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestFormTokenIsBoundToPurpose(t *testing.T) {
 func TestFormTokenIsValidOnEveryNode(t *testing.T) {
 	v, token := openForm(t, newSite(t, new(clock), nil), Visit{Path: "/x"})
 	if err := newSite(t, new(clock), nil).VerifyForm(v, ForSignIn, token); err != nil {
-		t.Errorf("another node: %v", err)
+		t.Errorf("another node rejected the form token: %v", err)
 	}
 	cfg := DefaultConfig(auth.DeriveKey([32]byte{2}, "pages"))
 	cfg.Now = new(clock).now
@@ -131,7 +131,7 @@ func TestFormTokenIsValidOnEveryNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := other.VerifyForm(v, ForSignIn, token); err == nil {
-		t.Error("the form of another cluster passes")
+		t.Error("form token from another cluster was accepted")
 	}
 }
 
@@ -225,7 +225,7 @@ func FuzzForm(f *testing.F) {
 			t.Fatal(err)
 		}
 		if err == nil && sent != token && !declaresJSON(kind) && (origin != "" || site != "" || len(got.cookies(got.cookieName("form"))) > 0) {
-			t.Fatalf("%q passes with cookie %q, origin %q, site %q", sent, cookie, origin, site)
+			t.Fatalf("wrong token %q was accepted with cookie %q, origin %q, site %q", sent, cookie, origin, site)
 		}
 		// A freshly rendered form is always accepted, regardless of the browser's previous cookies.
 		own, fresh := openForm(t, s, Visit{BaseURL: got.BaseURL, Path: origin, Cookie: cookie})

@@ -198,7 +198,7 @@ func TestInvalidConfig(t *testing.T) {
 		cfg := DefaultConfig(auth.Key{})
 		spoil(&cfg)
 		if _, err := New(cfg); err == nil {
-			t.Errorf("a site without %s", name)
+			t.Errorf("New accepted an invalid config: %s", name)
 		}
 	}
 }

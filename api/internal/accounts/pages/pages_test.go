@@ -46,20 +46,20 @@ func complaints(t testing.TB, p Page) []string {
 	}
 	for _, e := range all {
 		if !strings.Contains(allowed, " "+e.Data+" ") {
-			complain("element %s", e.Data)
+			complain("forbidden element %s", e.Data)
 		}
 		for _, a := range e.Attr {
 			switch {
 			case strings.HasPrefix(a.Key, "on"):
-				complain("handler %s of %s", a.Key, e.Data)
+				complain("forbidden event handler %s on %s", a.Key, e.Data)
 			case a.Key == "style", a.Key == "src" && e.Data != "script", a.Key == "href" && e.Data != "a",
 				a.Key == "autofocus", a.Key == "formaction", a.Key == "srcdoc", a.Key == "http-equiv":
-				complain("attribute %s of %s", a.Key, e.Data)
+				complain("forbidden attribute %s on %s", a.Key, e.Data)
 			}
 		}
 		if id, ok := e.lookup("id"); ok {
 			if ids[id] {
-				complain("two elements %s", id)
+				complain("duplicate element ID %s", id)
 			}
 			ids[id] = true
 		}
@@ -78,22 +78,22 @@ func complaints(t testing.TB, p Page) []string {
 			}
 		case "form":
 			if e.attr("method") != "post" || e.attr("action") != "?" {
-				complain("form by %s to %s", e.attr("method"), e.attr("action"))
+				complain("form has method %s and action %s, want post and ?", e.attr("method"), e.attr("action"))
 			}
 		}
 	}
 	for _, e := range all {
 		if d, ok := e.lookup("aria-describedby"); ok && !ids[d] {
-			complain("described by %s, which is not there", d)
+			complain("aria-describedby refers to missing element %s", d)
 		}
 	}
 	for tag, want := range map[string]int{"html": 1, "title": 1, "style": 1, "main": 1, "h1": 1} {
 		if got := len(named(all, tag)); got != want {
-			complain("%d of %s", got, tag)
+			complain("got %d %s elements, want 1", got, tag)
 		}
 	}
 	if all[0].attr("lang") != "en" || !strings.HasPrefix(string(p.Body), "<!DOCTYPE html>\n") {
-		complain("no language or no type")
+		complain("missing lang attribute or doctype")
 	}
 	if !utf8.Valid(p.Body) {
 		complain("not UTF-8")
@@ -255,7 +255,7 @@ func TestHeaders(t *testing.T) {
 			got := p.get("Content-Security-Policy")
 			nonce := regexp.MustCompile(`'nonce-([^']+)'`).FindStringSubmatch(got)[1]
 			if seen[nonce] {
-				t.Errorf("the nonce %s comes twice", nonce)
+				t.Errorf("nonce %s was reused", nonce)
 			}
 			seen[nonce] = true
 			scripts, forms := "", "'none'"
@@ -430,7 +430,7 @@ func FuzzMaskEmail(f *testing.F) {
 			at = len(address)
 		}
 		if local, _, _ := strings.Cut(masked, "@"); utf8.RuneCountInString(local) > 4 {
-			t.Errorf("%q shows %q of %q", masked, local, address[:at])
+			t.Errorf("masked address %q reveals %q of local part %q", masked, local, address[:at])
 		}
 	})
 }
@@ -439,7 +439,7 @@ func FuzzWantsHTML(f *testing.F) {
 	f.Add("text/html,*/*;q=0.8")
 	f.Fuzz(func(t *testing.T, accept string) {
 		if WantsHTML(accept) && !strings.Contains(strings.ToLower(accept), "html") {
-			t.Errorf("%q names no HTML", accept)
+			t.Errorf("WantsHTML(%q) = true, want false", accept)
 		}
 	})
 }

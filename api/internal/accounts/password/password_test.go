@@ -44,10 +44,10 @@ func TestPasswords(t *testing.T) {
 		}
 	}
 	if ok, err := p.Is(ctx, nil, ""); ok || err != nil {
-		t.Errorf("no hash matches: %v, %v", ok, err)
+		t.Errorf("nil hash: got %v, %v; want false, nil", ok, err)
 	}
 	if ok, err := p.Is(ctx, []byte("imported nonsense"), "x"); ok || err != nil {
-		t.Errorf("a hash of another kind: %v, %v", ok, err)
+		t.Errorf("unknown hash format: got %v, %v; want false, nil", ok, err)
 	}
 	if _, err := New(singleSlotConfig(99)); err == nil {
 		t.Error("cost 99 is accepted")
@@ -71,7 +71,7 @@ func TestPasswordSlots(t *testing.T) {
 		go func() { _, waited = p.slot(ctx) }()
 		synctest.Wait()
 		if _, err := p.slot(t.Context()); !fault.Is(err, fault.Overloaded) {
-			t.Errorf("beyond the queue: %v", err)
+			t.Errorf("full queue: got %v, want Overloaded", err)
 		}
 		cancel()
 		synctest.Wait()

@@ -53,7 +53,7 @@ func TestThrottle(t *testing.T) {
 		}
 	}
 	if err := x.try(b, "", undecided); err != nil {
-		t.Errorf("another application's lee: %v", err)
+		t.Errorf("same username in another application: %v", err)
 	}
 	first, err := x.start(a, netip.Addr{}, x.now)
 	if err != nil {
@@ -67,7 +67,7 @@ func TestThrottle(t *testing.T) {
 		t.Error(err)
 	}
 	if got := x.fail(a, ""); got != 0 {
-		t.Errorf("after a right password: %v", got)
+		t.Errorf("delay after a correct password = %v, want 0", got)
 	}
 	for i := range burstFactor * 3 {
 		if _, err := x.start(b, netip.Addr{}, x.now); err != nil {
@@ -86,7 +86,7 @@ func TestThrottle(t *testing.T) {
 		}
 	}
 	if n, m := len(x.mu.failures), len(x.mu.trusted); n > 2 || m > 2 {
-		t.Errorf("%d accounts and addresses and %d pairs are remembered", n, m)
+		t.Errorf("throttle tracks %d failure entries and %d trusted entries, want at most 2 of each", n, m)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestThrottleOfAddresses(t *testing.T) {
 	}
 	x.now = x.now.Add(2 * time.Minute)
 	if err := x.try(owner, "203.0.113.9", succeeded); err != nil {
-		t.Errorf("the owner, from elsewhere, afterwards: %v", err)
+		t.Errorf("owner at another address after the attack: %v", err)
 	}
 	// All addresses in an IPv6 /64 prefix share one counter.
 	various := func(i int) account { return accountOf(16, fmt.Sprint("user", i)) }
@@ -129,7 +129,7 @@ func TestThrottleOfAddresses(t *testing.T) {
 		t.Errorf("from another network: %v", err)
 	}
 	if err := x.try(owner, "2001:db8::77", succeeded); !fault.Is(err, fault.TooManyRequests) {
-		t.Errorf("a right password from an address that has to wait: %v", err)
+		t.Errorf("correct password from a throttled address: got %v, want TooManyRequests", err)
 	}
 	// An IPv4-mapped IPv6 address counts as the IPv4 address.
 	y := &testThrottle{New(5, 1, time.Minute, 100), t, x.now}

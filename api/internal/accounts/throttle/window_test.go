@@ -49,7 +49,7 @@ func TestWindow(t *testing.T) {
 			w.Count(from(text))
 		}
 		if n := len(w.mu.counts); n != 2 {
-			t.Errorf("%d addresses are remembered", n)
+			t.Errorf("window tracks %d addresses, want 2", n)
 		}
 	})
 }

@@ -104,7 +104,7 @@ func TestCountsAreBatchedAndFlushedOnClose(t *testing.T) {
 				counter.count(app+1, time.Now().UnixMilli(), methodIndex("PUT"), 1)
 			}
 			if got := counter.pendingCount(); got != 2 {
-				t.Errorf("%d applications wait", got)
+				t.Errorf("%d applications have pending counts, want 2", got)
 			}
 			waittest.Pass(DefaultConfig().Interval)
 		}
@@ -113,13 +113,13 @@ func TestCountsAreBatchedAndFlushedOnClose(t *testing.T) {
 		}
 		waittest.Pass(2 * DefaultConfig().Interval)
 		if c.commands != 6 || counter.pendingCount() != 0 {
-			t.Errorf("%d commands although there was nothing", c.commands)
+			t.Errorf("got %d commands after an idle period, want 6 and no pending counts", c.commands)
 		}
 		counter.count(app, time.Now().UnixMilli(), methodIndex("POST"), 1)
 		mustClose(t, counter)
 		mustClose(t, counter)
 		if c.sum(app, "post") != 1 || metricstest.Count(counter.written) != 7 {
-			t.Errorf("Close has lost a request: %v", c.sums)
+			t.Errorf("Close did not flush the last request: %v", c.sums)
 		}
 	})
 }
@@ -156,7 +156,7 @@ func TestEachRequestCountsOnce(t *testing.T) {
 			t.Errorf("counted %d, want %d", got, 50*49/2)
 		}
 		if metricstest.Count(counter.failed) == 0 {
-			t.Error("nothing has failed")
+			t.Error("no failed write was recorded")
 		}
 		c.fails = nil
 		mustClose(t, counter)
@@ -189,7 +189,7 @@ func TestFlushIncludesEarlierCounts(t *testing.T) {
 	}
 	before := c.commands
 	if err := counter.Flush(t.Context(), app); err != nil || c.commands != before {
-		t.Errorf("a write of nothing: %v", err)
+		t.Errorf("Flush without pending counts failed or proposed a command: %v", err)
 	}
 	mustClose(t, counter)
 }
@@ -262,7 +262,7 @@ func TestForwardedRequestsAreNotCounted(t *testing.T) {
 func TestStartRejectsInvalidConfig(t *testing.T) {
 	for _, cfg := range []Config{{}, {Interval: 1, Timeout: 1}, {Interval: 1, Writers: 1}, {Timeout: 1, Writers: 1}} {
 		if _, err := Start(cfg, newFakeCluster(), slog.New(slog.DiscardHandler)); err == nil {
-			t.Errorf("%+v is taken", cfg)
+			t.Errorf("invalid config %+v was accepted", cfg)
 		}
 	}
 }
@@ -272,7 +272,7 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 	defer mustClose(t, counter)
 	counter.count(app, 1, 0, 1)
 	if n := testing.AllocsPerRun(1000, func() { counter.count(app, 1, 0, 1) }); n != 0 {
-		t.Errorf("%v allocations a request", n)
+		t.Errorf("got %v allocations per request, want 0", n)
 	}
 }
 

@@ -90,7 +90,7 @@ func (p *Program) Start(ctx context.Context, options Options) (*Run, error) {
 
 // restore gives the run an instance in the state of the snapshot. A foreground run calls it with a
 // CPU slot, so that waiting runs hold no instances, and the most recently used instance is still in
-// the processor's cache.
+// the CPU cache.
 func (r *Run) restore(ctx context.Context) error {
 	p, img := r.program, r.image
 	p.engine.mu.Lock()

@@ -187,7 +187,7 @@ func FuzzResume(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, format := range []rows.Format{rows.CSV, rows.JSON} {
 			if whole, parts := read(t, text, format, rows.Dialect{}, false), read(t, text, format, rows.Dialect{}, true); whole != parts {
-				t.Errorf("as %s in one go: %s\nrow by row: %s", format, whole, parts)
+				t.Errorf("format %s, single pass: %s\nresumed after each row: %s", format, whole, parts)
 			}
 		}
 	})

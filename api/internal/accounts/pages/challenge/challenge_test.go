@@ -118,7 +118,7 @@ func TestSealLimitsValidity(t *testing.T) {
 	_, right = issue()
 	c.ms.Add(cfg.Lifetime.Milliseconds() - 1)
 	if err := a.Check(ctx, "reset", right); err != nil {
-		t.Errorf("just in time: %v", err)
+		t.Errorf("rejected just before expiration: %v", err)
 	}
 	_, right = issue()
 	c.ms.Add(cfg.Lifetime.Milliseconds())
@@ -159,17 +159,17 @@ func TestReplayCacheIsBounded(t *testing.T) {
 	id := func(n byte) [16]byte { return [16]byte{n} }
 	for n := range byte(3) {
 		if !m.add(id(n), 100, 0) || m.add(id(n), 100, 0) {
-			t.Fatalf("%d is not remembered", n)
+			t.Fatalf("ID %d was not accepted exactly once", n)
 		}
 	}
 	if !m.add(id(3), 100, 0) || m.add(id(3), 100, 0) || m.add(id(2), 100, 0) {
 		t.Error("full cache evicted a recent entry")
 	}
 	if len(m.mu.expires) != 3 {
-		t.Errorf("%d are remembered", len(m.mu.expires))
+		t.Errorf("cache has %d entries, want 3", len(m.mu.expires))
 	}
 	if !m.add(id(0), 100, 0) {
-		t.Error("the oldest is still remembered")
+		t.Error("oldest entry was not evicted")
 	}
 	if !m.add(id(9), 200, 100) || len(m.mu.expires) != 1 || m.mu.n != 1 {
 		t.Errorf("expired entries were not evicted: %d remain", len(m.mu.expires))
@@ -186,7 +186,7 @@ func TestInvalidConfig(t *testing.T) {
 		cfg := testConfig(&c)
 		spoil(&cfg)
 		if _, err := NewArithmetic(cfg); err == nil {
-			t.Errorf("arithmetic without %s", name)
+			t.Errorf("NewArithmetic accepted an invalid config: %s", name)
 		}
 	}
 }
@@ -314,7 +314,7 @@ func TestInvalidServiceConfig(t *testing.T) {
 		cfg := DefaultServiceConfig("public", "private")
 		spoil(&cfg)
 		if _, err := NewService(cfg); err == nil {
-			t.Errorf("a service without %s", name)
+			t.Errorf("NewService accepted an invalid config: %s", name)
 		}
 	}
 }
@@ -335,16 +335,16 @@ func FuzzSeal(f *testing.F) {
 		}
 		good := a.Issue(purpose).Seal
 		if _, err := a.sealer.open(purpose, good); err != nil {
-			t.Fatalf("its own seal: %v", err)
+			t.Fatalf("valid seal was rejected: %v", err)
 		}
 		changed := []byte(good)
 		changed[int(flip)%len(changed)] ^= flip | 1
 		if _, err := a.sealer.open(purpose, string(changed)); err == nil {
-			t.Fatalf("%q counts as %q", changed, good)
+			t.Fatalf("modified seal %q was accepted; original is %q", changed, good)
 		}
 		if text != good {
 			if _, err := a.sealer.open(purpose+"x", good); err == nil {
-				t.Fatal("a seal counts for another purpose")
+				t.Fatal("seal was accepted for another purpose")
 			}
 		}
 	})

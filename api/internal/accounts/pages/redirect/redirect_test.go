@@ -27,7 +27,7 @@ func TestValidTargets(t *testing.T) {
 			t.Errorf("%s: %q, %v, want %q", uri, target.Name(), err, name)
 		}
 		if _, err := Parse(uri, Allow{}); !fault.Is(err, fault.IllegalArgument) {
-			t.Errorf("%s is taken without a list: %v", uri, err)
+			t.Errorf("%s with an empty allowlist: got %v, want IllegalArgument", uri, err)
 		}
 	}
 }
@@ -48,7 +48,7 @@ func TestInvalidTargets(t *testing.T) {
 		"https://example.org/" + strings.Repeat("a", maxLength),
 	} {
 		if _, err := parse(uri); !fault.Is(err, fault.IllegalArgument) {
-			t.Errorf("%q is taken: %v", uri, err)
+			t.Errorf("parse(%q) returned %v, want IllegalArgument", uri, err)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func TestAllow(t *testing.T) {
 	for _, entry := range []string{"", "javascript:", "a b", "example.org/path", "https://", "https://u@example.org", "https://example.org/../x", "https://example.org/?q",
 		"http:", "HTTPS:", "*", "*.example.org", "https://*.example.org/", "https://example.org/*"} {
 		if _, err := ParseAllow([]string{entry}); err == nil {
-			t.Errorf("entry %q is taken", entry)
+			t.Errorf("invalid entry %q was accepted", entry)
 		}
 	}
 }
@@ -150,24 +150,24 @@ func FuzzTarget(f *testing.F) {
 		}
 		target, err := Parse(uri, Allow{rules: []rule{{scheme: before.Scheme}}})
 		if (err == nil) == (hasDotSegment(before.Path) || hasDotSegment(before.Opaque)) {
-			t.Fatalf("%q, of its own scheme: %v", uri, err)
+			t.Fatalf("%q with its scheme allowed: got %v, want an error if and only if it has a dot segment", uri, err)
 		}
 		if err != nil {
 			return
 		}
 		for _, address := range []string{target.Code(code, state), target.Denied(state)} {
 			if strings.ContainsFunc(address, func(r rune) bool { return r <= ' ' || r >= 0x7f }) {
-				t.Fatalf("%q holds what no header may", address)
+				t.Fatalf("%q contains characters that are invalid in a header", address)
 			}
 			after, err := url.Parse(address)
 			if err != nil {
 				t.Fatalf("%q: %v", address, err)
 			}
 			if after.Scheme != before.Scheme || after.Host != before.Host || after.Path != before.Path || after.Opaque != before.Opaque {
-				t.Fatalf("%q leads elsewhere than %q", address, uri)
+				t.Fatalf("redirect URL %q does not match target %q", address, uri)
 			}
 			if strings.HasPrefix(strings.ToLower(address), "javascript:") || strings.HasPrefix(strings.ToLower(address), "data:") {
-				t.Fatalf("%q is run", address)
+				t.Fatalf("redirect URL %q has an executable scheme", address)
 			}
 		}
 	})
