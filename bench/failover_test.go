@@ -32,7 +32,7 @@ func TestFailoverMeasuresDowntime(t *testing.T) {
 			break
 		}
 		if d > time.Minute {
-			t.Fatalf("no gap was noticed:\n%s", out)
+			t.Fatalf("no downtime was measured:\n%s", out)
 		}
 	}
 	if text, err := os.ReadFile(page); err != nil || strings.Count(string(text), `class="mark"`) != 2 {

@@ -218,7 +218,7 @@ func TestRunComparesClusterWithSingleNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(r.Rows) != 3+2 || r.Cluster == nil || r.Cluster.Nodes != 3 {
-		t.Fatalf("%d rows of one node, of several %+v", len(r.Rows), r.Cluster)
+		t.Fatalf("got %d single-node rows and cluster %+v, want 5 rows and 3 nodes", len(r.Rows), r.Cluster)
 	}
 	var rows []string
 	for _, row := range r.Cluster.Rows {

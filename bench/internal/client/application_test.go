@@ -56,7 +56,7 @@ func TestEachVisitsAllOrStopsAtFirstError(t *testing.T) {
 	}
 	for i := range done {
 		if times := done[i].Load(); times != 1 {
-			t.Errorf("%d was done %d times", i, times)
+			t.Errorf("item %d was visited %d times, want 1", i, times)
 		}
 	}
 	broken := errors.New("broken")
@@ -79,7 +79,7 @@ func TestRetryReturnsSuccessOrLastError(t *testing.T) {
 		}
 		return nil
 	}); err != nil || tries != 3 {
-		t.Errorf("%v after %d tries", err, tries)
+		t.Errorf("got %v after %d attempts, want success after 3", err, tries)
 	}
 	if err := Retry(t.Context(), 0, func() error { return broken }); !errors.Is(err, broken) {
 		t.Errorf("error %v, want %v", err, broken)

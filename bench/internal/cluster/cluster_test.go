@@ -136,7 +136,7 @@ func TestAddressesAreFree(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, a := range addrs {
 		if seen[a] {
-			t.Errorf("%s twice", a)
+			t.Errorf("%s was returned twice", a)
 		}
 		seen[a] = true
 	}
@@ -183,6 +183,6 @@ func TestBusiestPartitionGrewMost(t *testing.T) {
 		t.Errorf("partition %d, %t", p, known)
 	}
 	if _, known := BusiestPartition(after, after); known {
-		t.Error("nothing grew")
+		t.Error("BusiestPartition reported a partition although none grew")
 	}
 }

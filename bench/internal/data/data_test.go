@@ -43,10 +43,10 @@ func TestEntitiesAreDistinctAndFixedSize(t *testing.T) {
 func TestEntitiesAreDeterministic(t *testing.T) {
 	a, b, c := AppendEntity(nil, "item", 1, 7), AppendEntity([]byte("x"), "item", 1, 7), AppendEntity(nil, "item", 2, 7)
 	if !bytes.Equal(a, b[1:]) {
-		t.Errorf("one seed and number made\n%s\n%s", a, b[1:])
+		t.Errorf("same seed and number generated different entities:\n%s\n%s", a, b[1:])
 	}
 	if bytes.Equal(a, c) {
-		t.Error("two seeds made one entity")
+		t.Error("different seeds generated the same entity")
 	}
 	const golden = `{"name":"item-1-7","category":"`
 	if !bytes.HasPrefix(a, []byte(golden)) {

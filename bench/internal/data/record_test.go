@@ -78,7 +78,7 @@ func TestRecordsHaveTwelveProperties(t *testing.T) {
 		t.Errorf("%d ranks of %d records", len(ranks), n)
 	}
 	if common < n/4 || rare > n/200 {
-		t.Errorf("of %d titles %d hold the common word and %d the rare one", n, common, rare)
+		t.Errorf("of %d titles, %d contain the common word and %d contain the rare word", n, common, rare)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestWordsDiffer(t *testing.T) {
 	for i := range Vocabulary + Towns {
 		w := Word(i)
 		if was, twice := seen[w]; twice || len(w) != 6 || strings.ContainsAny(w, "cjqwxyz") {
-			t.Errorf("word %d is %q, as word %d", i, w, was)
+			t.Errorf("Word(%d) = %q, which is malformed or duplicates word %d", i, w, was)
 		}
 		seen[w] = i
 	}

@@ -64,7 +64,7 @@ func TestIllegalHistoryIsVisualized(t *testing.T) {
 	}
 	html, err := os.ReadFile(v.Files[0])
 	if err != nil || !strings.Contains(string(html), "create 1.2") {
-		t.Errorf("the picture does not show the operation, %v", err)
+		t.Errorf("visualization does not contain the operation (error: %v)", err)
 	}
 }
 

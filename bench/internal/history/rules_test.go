@@ -79,7 +79,7 @@ func TestRuleModel(t *testing.T) {
 			continue
 		}
 		if legal(other) {
-			t.Errorf("operation %d may be %s", i, other[i])
+			t.Errorf("model accepted a history in which operation %d was changed to %s", i, other[i])
 		}
 	}
 	// The model must accept either order of a rule change and a write in two cases: when the two
@@ -92,7 +92,7 @@ func TestRuleModel(t *testing.T) {
 			during := write(0, 0, 1, outcome)
 			during.Call, during.Return = 3, 4
 			if !legal([]ruleOp{ruleChange, during}) {
-				t.Errorf("%s during %s", during, ruleChange)
+				t.Errorf("model rejected %s concurrent with %s", during, ruleChange)
 			}
 		}
 	}

@@ -49,7 +49,7 @@ func TestTransferModel(t *testing.T) {
 			o.seen.balance[o.from]++
 		}
 		if legal(changed) {
-			t.Errorf("operation %d can be otherwise: %s", i, changed[i])
+			t.Errorf("model accepted a history in which operation %d was changed to %s", i, changed[i])
 		}
 	}
 }

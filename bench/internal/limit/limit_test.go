@@ -39,7 +39,7 @@ func TestStoredEntriesSurviveACrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := await(t.Context(), t, db, 255, entries); n != entries {
-		t.Errorf("%d entries are there, want %d", n, entries)
+		t.Errorf("got %d entries, want %d", n, entries)
 	}
 	if last, err := s.LastIndex(); last != entries || err != nil {
 		t.Errorf("the last index is %d, %v", last, err)
@@ -101,12 +101,12 @@ func await(ctx context.Context, t *testing.T, db *pebble.DB, size, want int) (n 
 
 func TestInvalidGroupIsRejected(t *testing.T) {
 	if _, err := OpenGroup(t.Context(), t.TempDir(), 0); err == nil {
-		t.Error("a group of no nodes was opened")
+		t.Error("OpenGroup accepted zero nodes")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := OpenGroup(ctx, t.TempDir(), 3); !errors.Is(err, context.Canceled) {
-		t.Errorf("without time for an election: %v", err)
+		t.Errorf("OpenGroup with a canceled context: got %v, want Canceled", err)
 	}
 }
 

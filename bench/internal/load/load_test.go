@@ -180,7 +180,7 @@ func TestHistogramKeepsThreeDigitsFromMicrosecondsToMinutes(t *testing.T) {
 		r.observe(d)
 		got := time.Duration(r.Latency.ValueAtQuantile(50))
 		if off := math.Abs(float64(got-d)) / float64(d); off > 0.06 || d > 100*time.Microsecond && off > 0.001 {
-			t.Errorf("%s comes back as %s", d, got)
+			t.Errorf("latency %s was recorded as %s", d, got)
 		}
 	}
 	r := newResult()

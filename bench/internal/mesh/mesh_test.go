@@ -71,7 +71,7 @@ func TestRuleDecidesWhenAPacketArrives(t *testing.T) {
 	now := time.Unix(1000, 0)
 	rng := rand.New(rand.NewPCG(1, 2))
 	if at, _ := (Rule{Cut: true}).arrivalTimes(rng, now, now, 100); at != nil {
-		t.Errorf("cut: arrives at %v", at)
+		t.Errorf("packet on a cut link arrives at %v, want it dropped", at)
 	}
 	for range 100 {
 		at, _ := Rule{Delay: 100 * time.Millisecond, Jitter: 30 * time.Millisecond}.arrivalTimes(rng, now, now, 100)
@@ -89,7 +89,7 @@ func TestRuleDecidesWhenAPacketArrives(t *testing.T) {
 		}
 	}
 	if lost < 800 || lost > 1200 || twice < 350 || twice > 550 {
-		t.Errorf("%d of 10000 lost, %d twice", lost, twice)
+		t.Errorf("%d of 10000 packets were lost and %d were duplicated", lost, twice)
 	}
 }
 

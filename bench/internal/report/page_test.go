@@ -48,11 +48,11 @@ func TestTicksCoverAllValues(t *testing.T) {
 	for _, most := range []float64{0, 0.3, 1, 9, 10, 99, 101, 12345, 7e7} {
 		marks := linearTicks(most)
 		if last := marks[len(marks)-1].At; last < most || len(marks) > 12 || most > 0 && last > 2*most {
-			t.Errorf("up to %g: %v", most, marks)
+			t.Errorf("linearTicks(%g) = %v", most, marks)
 		}
 		if most > 0 {
 			if marks := logTicks(most, most*50); marks[0].At > most || marks[len(marks)-1].At < most*50 {
-				t.Errorf("from %g on: %v", most, marks)
+				t.Errorf("logTicks starting at %g = %v", most, marks)
 			}
 		}
 	}
@@ -71,7 +71,7 @@ func TestMedianConfidenceInterval(t *testing.T) {
 		}
 		got := medianInterval(values)
 		if got.Low != tc.low || got.High != tc.high || got.Valid != tc.sure || math.Abs(got.Median-float64(tc.n+1)/2) > 1e-9 {
-			t.Errorf("of 1 to %d: %+v", tc.n, got)
+			t.Errorf("medianInterval of 1 to %d = %+v", tc.n, got)
 		}
 	}
 	for ratios, want := range map[[6]float64]string{

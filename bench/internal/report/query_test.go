@@ -108,6 +108,6 @@ func TestQueriesAsMarkdown(t *testing.T) {
 	var again Queries
 	b.Reset()
 	if err := errors.Join(WriteJSON(&b, q), json.Unmarshal(b.Bytes(), &again)); err != nil || len(again.Rows) != len(q.Rows) {
-		t.Errorf("%d rows come back as JSON: %v", len(again.Rows), err)
+		t.Errorf("got %d rows after a JSON round trip (error: %v)", len(again.Rows), err)
 	}
 }

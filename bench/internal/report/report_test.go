@@ -56,7 +56,7 @@ func TestMixedLimitIsHarmonicMean(t *testing.T) {
 	a, b := Limit{Name: "read", Connections: 4, Throughput: 10000}, Limit{Name: "write", Connections: 4, Throughput: 1000}
 	m := MixedLimit(0.8, a, b)
 	if want := 1 / (0.8/10000 + 0.2/1000); !near(m.Throughput, want) || m.Connections != 4 {
-		t.Errorf("%+v, want %g a second", m, want)
+		t.Errorf("got %+v, want %g per second", m, want)
 	}
 	if m := MixedLimit(1, a, b); !near(m.Throughput, a.Throughput) {
 		t.Errorf("only reads: %g", m.Throughput)
@@ -76,7 +76,7 @@ func TestUsageCountsEveryAttempt(t *testing.T) {
 	row.Usage.Allocs = -1
 	row.SetUsage(server.Usage{Mallocs: -1}, server.Usage{Mallocs: 5}, 0)
 	if row.Usage.Allocs != -1 {
-		t.Errorf("allocations %g without a counter before", row.Usage.Allocs)
+		t.Errorf("Allocs without an initial count = %g, want -1", row.Usage.Allocs)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestReportsIncludeErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(back.Rows) != 2 || back.Rows[0].Errors["503"] != 3 || !near(back.Rows[0].Ratio, 0.25) || back.Rows[0].Latency != row.Latency {
-		t.Errorf("JSON gives back %+v", back.Rows)
+		t.Errorf("unexpected rows after a JSON round trip: %+v", back.Rows)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestClusterRowSumsItsNodes(t *testing.T) {
 	before[0].Mallocs = -1
 	row.SetUsage([]int{2, 0}, before, after, time.Second)
 	if row.Usage.Allocs != -1 || !near(row.PerNode[1].Allocs, 1) {
-		t.Errorf("with one unknown: sum %g, the other %g", row.Usage.Allocs, row.PerNode[1].Allocs)
+		t.Errorf("with one node's allocations unknown: total = %g, other node = %g; want -1 and 1", row.Usage.Allocs, row.PerNode[1].Allocs)
 	}
 	row = clusterRow(1, 0)
 	row.SetUsage([]int{2, 0}, nil, after, time.Second)

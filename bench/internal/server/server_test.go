@@ -51,7 +51,7 @@ func TestUsageOfThisProcess(t *testing.T) {
 		t.Errorf("SelfCPUTime returned %s, but /proc reports %s", SelfCPUTime(), u.CPU)
 	}
 	if _, err := Read(1<<30, "", ""); err == nil {
-		t.Error("a process that cannot be has a usage")
+		t.Error("Read succeeded for a nonexistent process")
 	}
 }
 
@@ -126,10 +126,10 @@ func TestStopReportsNonzeroExit(t *testing.T) {
 		t.Errorf("exited %t, pid %d, address %s", p.Exited(), p.PID(), p.Addr())
 	}
 	if err := p.Stop(5 * time.Second); err == nil {
-		t.Error("a server that ended with status 7 ended well")
+		t.Error("Stop returned no error for exit status 7")
 	}
 	if !p.Exited() {
-		t.Error("it still runs")
+		t.Error("process is still running after Stop")
 	}
 }
 
@@ -192,7 +192,7 @@ func TestDigestsAreComparedAtTheSameIndex(t *testing.T) {
 	const c = "partition 0: applied 8, log 2 to 8, 4 keys, digest dd\npartition 1: applied 5, log 1 to 5, 1 keys, digest ce\npartition 1: key lost\n1 problems"
 	nodes := [][]Digest{parseDigests([]byte(a)), parseDigests([]byte(b)), parseDigests([]byte(c))}
 	if want := (Digest{Partition: 0, Applied: 7, Sum: "aa01"}); len(nodes[0]) != 2 || nodes[0][0] != want {
-		t.Fatalf("%+v, want %+v and another", nodes[0], want)
+		t.Fatalf("got digests %+v, want two, starting with %+v", nodes[0], want)
 	}
 	differences, compared := CompareDigests(nodes)
 	if compared != 2 || len(differences) != 1 || !strings.Contains(differences[0], "partition 1 at applied index 5") {
