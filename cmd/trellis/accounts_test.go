@@ -53,7 +53,7 @@ func TestAccountsConfig(t *testing.T) {
 		"confirm-admin: true", "foursquare-url: https://x.example", "pingident-url: https://x.example",
 	} {
 		if _, err := configure(t, text, "TRELLIS_ALLOW_REDIRECTS="); err == nil {
-			t.Errorf("%q is taken", text)
+			t.Errorf("invalid setting %q was accepted", text)
 		}
 	}
 	if _, err := configure(t, "foursquare-url: https://x.example\naccept-foreign-tokens: true"); err != nil {

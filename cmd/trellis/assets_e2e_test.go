@@ -165,7 +165,7 @@ func (c *testCluster) stopAndCheck() {
 			c.t.Errorf("node %d: %v\n%s", i+1, err, out)
 		}
 		if left, err := os.ReadDir(filepath.Join(c.dirs[i], "uploads")); err != nil || len(left) > 0 {
-			c.t.Errorf("node %d: %v, %d files are left of uploads", i+1, err, len(left))
+			c.t.Errorf("node %d: error %v, %d leftover upload files", i+1, err, len(left))
 		}
 	}
 }

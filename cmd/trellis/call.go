@@ -105,7 +105,7 @@ func (c *functionsClient) call(ctx context.Context, name string, arguments json.
 	}
 }
 
-// explainUserError adds the details that the server does not tell a user to the error of a call.
+// explainUserError extends a call's error with details that the server does not reveal to users.
 func (c *functionsClient) explainUserError(ctx context.Context, name string, err error) error {
 	failed, ok := errors.AsType[*requestError](err)
 	switch {

@@ -226,7 +226,7 @@ func TestClusterSurvivesLeaderKills(t *testing.T) {
 		c.running[victim] = nil
 		next := c.leader(partition)
 		if next == victim {
-			t.Errorf("node %d leads and was killed", victim+1)
+			t.Errorf("killed node %d is still reported as the leader", victim+1)
 		}
 		c.start(victim)
 		c.waitReady(victim)
@@ -248,7 +248,7 @@ func TestClusterSurvivesLeaderKills(t *testing.T) {
 			for _, e := range entities {
 				name := fmt.Sprint(e["name"])
 				if seen[name] {
-					t.Errorf("%s is there twice", name)
+					t.Errorf("%s is listed twice", name)
 				}
 				seen[name] = true
 			}

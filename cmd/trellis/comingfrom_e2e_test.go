@@ -87,7 +87,7 @@ func TestMigrationGuideCommands(t *testing.T) {
 		}
 		_, body := request("GET", "/acme/salted/users/bob/credentials", "")
 		if err := json.Unmarshal([]byte(body), &kept); err != nil || fmt.Sprint(kept.Credentials.CryptoChain) != "["+steps+"]" {
-			t.Errorf("after %d times: %v %s", i, err, body)
+			t.Errorf("iteration %d: unexpected credentials: %v %s", i, err, body)
 		}
 		for password, want := range map[string]int{"rainy-day-2": 200, "rainy-day-3": 400} {
 			if status, body := request("POST", "/acme/salted/token", `{"grant_type":"password","username":"bob","password":"`+password+`"}`); status != want {

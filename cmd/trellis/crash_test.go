@@ -152,7 +152,7 @@ func verifyKnown(t *testing.T, client *http.Client, base string, known []map[str
 			case e == nil:
 				t.Errorf("%s was never sent", name)
 			case !ok || got["copy"] != version:
-				t.Errorf("%s is half written: %v", name, got)
+				t.Errorf("%s was partially written: %v", name, got)
 			case int(version) < e.acknowledged || int(version) > e.sent:
 				t.Errorf("%s has version %v, acknowledged was %d, sent %d", name, version, e.acknowledged, e.sent)
 			default:

@@ -166,7 +166,7 @@ func (s *testApp) verify(t *testing.T, base string, want map[string]string) {
 		t.Errorf("the owner's token: %d %s", status, body)
 	}
 	if _, body := request("/acme/sandbox"); !strings.Contains(body, fmt.Sprintf(`"title":"Things","count":%d,`, len(seen))) {
-		t.Errorf("%d entities are listed, counted are:\n%s", len(seen), body)
+		t.Errorf("listed %d entities, but the collection count differs:\n%s", len(seen), body)
 	}
 }
 
@@ -250,10 +250,10 @@ func testCorruptBackups(t *testing.T, raw []byte) {
 			}
 			dir := filepath.Join(t.TempDir(), "d")
 			if err := restore(context.Background(), "-", dir, "", bytes.NewReader(b), io.Discard); err == nil {
-				t.Errorf("%s at %d, and it was restored", what, at)
+				t.Errorf("%s at %d: corrupt backup was restored", what, at)
 			}
 			if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-				t.Errorf("%s at %d: the directory is left: %v", what, at, err)
+				t.Errorf("%s at %d: failed restore left its directory behind: %v", what, at, err)
 			}
 		}
 	}
@@ -270,7 +270,7 @@ func testInterruptedRestores(t *testing.T, backup string, raw []byte, whole stri
 	wantRejected := func(dir string) {
 		for _, arguments := range [][]string{{"check", "--data-dir", dir}, {"serve", "--data-dir", dir, "--http-addr", "127.0.0.1:0"}} {
 			if out, err := runCommand(t, arguments...); err == nil || !strings.Contains(out, "it contains an unfinished restore") {
-				t.Errorf("%s of half a restore: %v\n%s", arguments[0], err, out)
+				t.Errorf("%s did not report the unfinished restore: %v\n%s", arguments[0], err, out)
 			}
 		}
 	}
@@ -309,7 +309,7 @@ func testInterruptedRestores(t *testing.T, backup string, raw []byte, whole stri
 			continue // The restore was killed before it created the directory.
 		}
 		if got := mustRun(t, "check", "--data-dir", dir); digests(got) != digests(whole) {
-			t.Errorf("a killed restore left something else:\n%s\nwant\n%s", got, whole)
+			t.Errorf("state after a killed restore:\n%s\nwant\n%s", got, whole)
 		}
 	}
 }
@@ -390,7 +390,7 @@ func TestRecoverFromSingleSurvivor(t *testing.T) {
 	whole := mustRun(t, "check", "--data-dir", dir)
 	for _, other := range copies {
 		if digests(other) != digests(whole) {
-			t.Errorf("a recovery that was killed and run again left something else:\n%s\nwant\n%s", other, whole)
+			t.Errorf("state after a killed and repeated recovery:\n%s\nwant\n%s", other, whole)
 		}
 	}
 	if out, err := runCommand(t, "recover", "--data-dir", dir, "--accept-data-loss", id); err == nil || !strings.Contains(out, "already a single-node cluster") {
@@ -412,7 +412,7 @@ func TestRecoverFromSingleSurvivor(t *testing.T) {
 	s.verify(t, first.url, s.acknowledged())
 	waittest.Until(t, "the old node n3 is rejected", func() bool { return strings.Contains(back.out.String(), "another cluster") })
 	if back.isServing() {
-		t.Error("a node of the old cluster serves")
+		t.Error("node from the old cluster is serving requests")
 	}
 	v, err := first.cluster()
 	if err != nil {

@@ -185,9 +185,9 @@ func TestVersionsAfterRestore(t *testing.T) {
 	}
 	_, now := put(r.url, `{"n":3}`, "")
 	if status, _ := put(r.url, `{"n":4}`, lost); status != http.StatusPreconditionFailed {
-		t.Errorf("version %s, which was lost, is taken for %s: %d", lost, now, status)
+		t.Errorf("PUT with lost version %s (current version %s): got status %d, want 412", lost, now, status)
 	}
 	if status, _ := put(r.url, `{"n":4}`, now); status != http.StatusOK {
-		t.Errorf("version %s is not the present one: %d", now, status)
+		t.Errorf("PUT with current version %s: got status %d, want 200", now, status)
 	}
 }

@@ -9,7 +9,7 @@ import (
 // defaults holds the default settings of a server.
 var defaults = server.DefaultSettings()
 
-// derivedHelp ends the help text of a flag whose default depends on the memory budget.
+// derivedHelp is appended to the help text of a flag whose default depends on the memory budget.
 const derivedHelp = "; 0 derives the size from the available memory"
 
 const localWebhooksHelp = "allow webhook URLs on this machine, such as http://localhost:3000; use it only for development, because it applies to every organization"

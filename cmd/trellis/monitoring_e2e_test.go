@@ -44,7 +44,7 @@ func TestLatencyMetrics(t *testing.T) {
 		}
 	}
 	if strings.Contains(text, "hammer") || strings.Contains(text, "nowhere") {
-		t.Error("/metrics has paths")
+		t.Error("/metrics contains request paths")
 	}
 }
 

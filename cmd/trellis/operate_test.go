@@ -21,7 +21,7 @@ func checkBackupRetention(t *testing.T, path string) {
 	dir, prefix := t.TempDir(), filepath.Base(path)[:len("trellis-")+36]
 	cluster, ok := entity.ParseID(strings.TrimPrefix(prefix, "trellis-"))
 	if !ok {
-		t.Fatalf("the cluster is not in the name %s", path)
+		t.Fatalf("backup name %s does not contain a cluster ID", path)
 	}
 	others := []string{prefix + "-20200102T000000Z.tar", prefix + "-before-the-move.tar", "trellis-" + entity.NewID().String() + "-20200101T000000Z.tar"}
 	for _, name := range append(others, prefix+"-20200101T000000Z.tar") {

@@ -17,7 +17,7 @@ func TestAllowedOrigins(t *testing.T) {
 	}
 	for _, text := range []string{"portal.example", "https://portal.example/", "https://Portal.example", "*", "null", "https://", "https://a@portal.example"} {
 		if _, err := configure(t, "", "TRELLIS_ALLOWED_ORIGINS="+text); err == nil {
-			t.Errorf("%q is taken", text)
+			t.Errorf("invalid setting %q was accepted", text)
 		}
 	}
 }

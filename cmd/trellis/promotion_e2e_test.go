@@ -107,7 +107,7 @@ func TestLostDiskThenLostLeader(t *testing.T) {
 		t.Logf("round %d: n%d lost its disk, n%d died %v later, others led after %v", round+1, lost+1, victim+1,
 			died.Sub(startTime).Round(time.Millisecond), time.Since(died).Round(time.Millisecond))
 		if !strings.Contains(nodes[lost].out.String(), "partition restored") {
-			t.Errorf("n%d had all of the log: nothing was sent as a snapshot", lost+1)
+			t.Errorf("n%d caught up from the log, want a snapshot transfer", lost+1)
 		}
 		if out := mustRun(t, "cluster", "status", "--url", nodes[(victim+1)%3].url); !strings.Contains(out, "no redundancy") {
 			t.Errorf("one of three nodes is dead, and the status is\n%s", out)

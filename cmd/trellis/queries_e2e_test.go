@@ -49,7 +49,7 @@ func TestQueriesThroughEveryNode(t *testing.T) {
 		cursor = a.Cursor()
 	}
 	if walk := strings.Join(got, " "); walk != "b1 b4 b7 b3 b2 b6 b8 b5" {
-		t.Errorf("from node to node: %s", walk)
+		t.Errorf("paginating across nodes returned %s", walk)
 	}
 	for i := range 3 {
 		target := fmt.Sprintf("/books/b1/likes/books/b%d", i+2)

@@ -123,15 +123,15 @@ func TestProvidersOfApplications(t *testing.T) {
 		}
 	}
 	if len(users) != 3 || !users["oidc_Ann-1"] {
-		t.Errorf("the same subject at two issuers, and at the server's client, is %v", users)
+		t.Errorf("same subject at two issuers and the server-wide client: got %v, want 3 distinct users", users)
 	}
 
 	must("POST", provider("acme", "oidc"), map[string]any{"issuer": one.URL, "client_ids": "acme"})
 	if status, _ := signIn("acme", "oidc", one.Sign("server", nil)); status != 400 {
-		t.Errorf("the server's client at an application with its own: %d", status)
+		t.Errorf("server-wide client ID for an application with its own provider: got status %d, want 400", status)
 	}
 	if status, user := signIn("acme", "oidc", one.Sign("acme", nil)); status != 200 || !users[user] {
-		t.Errorf("the same person by another name of the provider: %d %s", status, user)
+		t.Errorf("same identity under another provider name: got %d %s, want an existing user", status, user)
 	}
 	must("DELETE", provider("acme", "oidc"), nil)
 	must("DELETE", provider("acme", "google"), nil)
@@ -139,7 +139,7 @@ func TestProvidersOfApplications(t *testing.T) {
 		t.Errorf("a provider that was removed: %d", status)
 	}
 	if status, _ := signIn("acme", "oidc", one.Sign("server", nil)); status != 200 {
-		t.Errorf("the server's client after that: %d", status)
+		t.Errorf("server-wide client ID after removing the application's provider: got status %d, want 200", status)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	_ "modernc.org/sqlite" // makes the database
+	_ "modernc.org/sqlite" // registers the SQLite driver
 )
 
 // PocketBase creates a PocketBase data directory in dir by running the SQL statements in the given
