@@ -221,19 +221,19 @@ func TestDifferenceTransformsSet(t *testing.T) {
 		Difference(before, after,
 			func(key []byte) {
 				if _, ok := got[string(key)]; !ok || after.Has(key) {
-					t.Fatalf("removes %x", key)
+					t.Fatalf("Difference unexpectedly removed key %x", key)
 				}
 				delete(got, string(key))
 			},
 			func(key, value []byte) {
 				if old, ok := got[string(key)]; ok && old == string(value) {
-					t.Fatalf("writes %x again", key)
+					t.Fatalf("Difference rewrote unchanged key %x", key)
 				}
 				got[string(key)] = string(value)
 			})
 		for _, e := range after.Entries() {
 			if got[string(e.Key)] != string(e.Value) {
-				t.Fatalf("%x is not as it should be", e.Key)
+				t.Fatalf("key %x has the wrong value", e.Key)
 			}
 		}
 		if len(got) != len(after.Entries()) {
@@ -299,11 +299,11 @@ func TestSmallValuesStayIndexed(t *testing.T) {
 			left, kept := strings.Fields(tc.left), strings.Fields(tc.kept)
 			if tc.plan.All {
 				if got := omittedPaths(&s, append(left, kept...)...); !slices.Equal(got, left) {
-					t.Errorf("left out are %q, want %q", got, left)
+					t.Errorf("omitted paths = %q, want %q", got, left)
 				}
 			}
 			if s.HasOmissions() != (tc.plan.All && len(left) > 0) {
-				t.Errorf("leaves out: %v", s.HasOmissions())
+				t.Errorf("HasOmissions() = %v", s.HasOmissions())
 			}
 			for _, path := range append(left, kept...) {
 				number, has := known[path]
@@ -344,7 +344,7 @@ func TestOmissionsIgnoreMemberOrder(t *testing.T) {
 			}
 			parts = rapid.Permutation(parts).Draw(t, "order")
 		}
-		Difference(&sets[0], &sets[1], func(key []byte) { t.Fatalf("%x is missing", key) }, func(key, _ []byte) { t.Fatalf("%x is another", key) })
+		Difference(&sets[0], &sets[1], func(key []byte) { t.Fatalf("%x is missing", key) }, func(key, _ []byte) { t.Fatalf("%x was added or changed", key) })
 	})
 }
 

@@ -52,7 +52,7 @@ func TestDistanceMatchesS2(t *testing.T) {
 			t.Fatalf("%d mm, want %v", got, want)
 		}
 		if back := Distance(lat2, lng2, lat1, lng1); back != got {
-			t.Fatalf("%d mm there, %d back", got, back)
+			t.Fatalf("Distance is not symmetric: %d mm and %d mm", got, back)
 		}
 	})
 }
