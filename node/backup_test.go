@@ -24,7 +24,7 @@ func TestAbandonedBackupIsCleanedUp(t *testing.T) {
 			t.Fatal(err)
 		}
 		if second, err := n.Backup(ctx); !fault.Is(err, fault.Conflict) {
-			t.Errorf("two backups at a time: %v, %v", second, err)
+			t.Errorf("second concurrent backup: got %v, %v; want Conflict", second, err)
 		}
 		if _, err := io.CopyN(io.Discard, b, after); err != nil && !errors.Is(err, io.EOF) {
 			t.Fatal(err)

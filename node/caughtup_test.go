@@ -133,7 +133,7 @@ func TestStateWithoutItsLogIsNotCaughtUp(t *testing.T) {
 	}
 	for _, s := range c.replica(leader, p).Servers {
 		if s.ID == string(id) && s.Voter {
-			t.Fatal("the replica got a vote, and its log lacks a thousand entries")
+			t.Fatal("replica became a voter although its log lacks 1000 entries")
 		}
 	}
 	waittest.Until(c.t, "reads through the replica are up to date", func() bool {
@@ -149,7 +149,7 @@ func TestStateWithoutItsLogIsNotCaughtUp(t *testing.T) {
 		return fresh >= 0 && fresh < time.Since(taken).Milliseconds()
 	})
 	if c.replica(behind, p).Ready {
-		t.Error("the replica is ready, and its log lacks a thousand entries")
+		t.Error("replica is ready although its log lacks 1000 entries")
 	}
 	if n := c.failureTolerance(c.leaderOf(p), p); n != 0 {
 		t.Errorf("failure tolerance = %d, want 0", n)

@@ -183,7 +183,7 @@ func TestThreeNodeCluster(t *testing.T) {
 	for i := range 30 {
 		c.write(i%3, app, fmt.Sprint("thing", i))
 		if got := count(t, c.nodes[(i+1)%3], app); got != uint64(i+1) {
-			t.Fatalf("after %d creates another node shows %d", i+1, got)
+			t.Fatalf("after %d creates, another node has %d entities", i+1, got)
 		}
 	}
 	for _, down := range []int{c.leaderOf(1), c.leaderOf(entity.System)} {
@@ -195,7 +195,7 @@ func TestThreeNodeCluster(t *testing.T) {
 		}
 		c.start(3, down)
 		if got := count(t, c.nodes[down], app); got != before+20 {
-			t.Errorf("the returned node shows %d entities, want %d", got, before+20)
+			t.Errorf("restarted node has %d entities, want %d", got, before+20)
 		}
 	}
 	c.verifyReplicas(0, 0, 1, 2)
@@ -287,7 +287,7 @@ func TestGrowAndShrink(t *testing.T) {
 	c.verifyReplicas(1, 0, 1, 2)
 	first := c.nodes[0].ID()
 	if err := c.nodes[1].SetMemberState(t.Context(), first, entity.Removed, false); fault.CodeOf(err) != fault.Conflict {
-		t.Errorf("a node with replicas is removed without force: %v", err)
+		t.Errorf("removing a node with replicas without force: got %v, want Conflict", err)
 	}
 	if err := c.nodes[1].SetMemberState(t.Context(), first, entity.Removed, true); err != nil {
 		t.Fatal(err)

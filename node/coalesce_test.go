@@ -119,11 +119,11 @@ func TestCoalescerErrors(t *testing.T) {
 	useless := make(chan struct{})
 	close(useless)
 	if _, err := c.do(t.Context(), useless, 1); !fault.Is(err, fault.NoQuorum) {
-		t.Errorf("useless: %v", err)
+		t.Errorf("abandoned request: got %v, want NoQuorum", err)
 	}
 	close(d.gate)
 	if _, err := c.do(t.Context(), nil, -1); err == nil {
-		t.Error("no error of the call")
+		t.Error("error from the call was not propagated")
 	}
 	c.close()
 	if _, err := c.do(t.Context(), nil, 1); !fault.Is(err, fault.Stopping) {

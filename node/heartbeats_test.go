@@ -48,13 +48,13 @@ func TestHeartbeatsAreBatched(t *testing.T) {
 		t.Errorf("%d calls for %d heartbeats", calls, partitions*rounds)
 	}
 	if _, err := b.send(t.Context(), rpc.Heartbeat{Term: 7}); err == nil {
-		t.Error("a heartbeat that no replica has taken succeeds")
+		t.Error("heartbeat succeeded although no replica accepted it")
 	}
 	if _, err := b.send(t.Context(), rpc.Heartbeat{}); !errors.Is(err, broken) {
 		t.Errorf("without a connection: %v", err)
 	}
 	b.close()
 	if _, err := b.send(t.Context(), rpc.Heartbeat{Partition: 1, Term: 7}); !fault.Is(err, fault.Stopping) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("send after close: got %v, want Stopping", err)
 	}
 }

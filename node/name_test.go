@@ -26,7 +26,7 @@ func TestJoinWaitsForNodeWithSameName(t *testing.T) {
 		if n != nil {
 			c.nodes[3] = n
 		}
-		t.Fatalf("a second node of the name: %v", err)
+		t.Fatalf("second node with the same name: got %v, want Conflict", err)
 	}
 
 	twin.NameWait = testTimeout

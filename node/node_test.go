@@ -148,7 +148,7 @@ func TestAcknowledgedWritesAreVisibleAndDurable(t *testing.T) {
 				t.Fatalf("create: %v %v", err, out.Fault)
 			}
 			if got := count(t, n, app); got != uint64(i+1) {
-				t.Fatalf("after %d creates a view shows %d", i+1, got)
+				t.Fatalf("after %d creates, a view has %d entities", i+1, got)
 			}
 		}
 	}
@@ -295,7 +295,7 @@ func TestFullDiskRejectsOnlyWrites(t *testing.T) {
 	free.Store(1 << 20)
 	until("writes are rejected", fault.DiskFull)
 	if got := count(t, n, app); got == 0 {
-		t.Error("a read shows nothing on a full disk")
+		t.Error("read on a full disk returned no entities")
 	}
 	if _, err := n.Backup(t.Context()); !fault.Is(err, fault.DiskFull) {
 		t.Errorf("start of a backup on a full disk: got %v, want disk_full", err)

@@ -88,7 +88,7 @@ func TestFailedBackupDoesNotPrune(t *testing.T) {
 			},
 		} {
 			if b, err := schedule.Run(t.Context(), cluster, open); err == nil {
-				t.Errorf("%s: made %+v of nothing", kind, b)
+				t.Errorf("%s: created backup %+v from an invalid source", kind, b)
 			}
 		}
 		if got := names(t, s); !slices.Equal(got, old) {

@@ -54,7 +54,7 @@ func TestMissingPartitionIsRecreated(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r, err := recovery.PlanRecovery(ctx, config(dir)); !fault.Is(err, fault.Conflict) {
-		t.Fatalf("a whole cluster of one is recovered: %+v, %v", r, err)
+		t.Fatalf("PlanRecovery of an intact single-node cluster = %+v, %v; want Conflict", r, err)
 	}
 	store, err := storage.Open(config(dir).Storage)
 	if err != nil {
@@ -107,11 +107,11 @@ func TestInterruptedRecoveryMustBeResumed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := storage.Open(config(dir).Storage); !fault.Is(err, fault.Conflict) {
-		t.Errorf("half a recovery was opened: %v", err)
+		t.Errorf("Open during an unfinished recovery: got %v, want Conflict", err)
 	}
 	r := plan(t, dir)
 	if !r.Resumes {
-		t.Error("the recovery does not know that it resumes one")
+		t.Error("Resumes = false after an interrupted recovery")
 	}
 	if err := errors.Join(r.Run(ctx, false), r.Close()); err != nil {
 		t.Fatal(err)

@@ -53,11 +53,11 @@ func TestJournalsAreTrimmed(t *testing.T) {
 		waittest.Pass(25 * time.Minute)
 		w.create(12, 17)
 		if n, journals := w.changes(); n != 15 || journals != 1 {
-			t.Errorf("while they are young: %d changes in %d journals", n, journals)
+			t.Errorf("before any change expired: got %d changes in %d journals, want 15 in 1", n, journals)
 		}
 		waittest.Pass(8 * time.Minute)
 		if n, journals := w.changes(); n != 5 || journals != 1 {
-			t.Errorf("of which some are old: %d changes in %d journals", n, journals)
+			t.Errorf("after some changes expired: got %d changes in %d journals, want 5 in 1", n, journals)
 		}
 		w.create(17, 5000) // Write enough data to fill many sstable blocks.
 		v := w.Machines.View(appPartition)
@@ -68,7 +68,7 @@ func TestJournalsAreTrimmed(t *testing.T) {
 		_, before := w.journalSize(list[0])
 		waittest.Pass(20 * time.Minute)
 		if n, journals := w.changes(); n != 0 || journals != 0 {
-			t.Errorf("without listeners: %d changes in %d journals", n, journals)
+			t.Errorf("without subscribers: got %d changes in %d journals, want none", n, journals)
 		}
 		for i := 5000; i < 5010; i++ { // Create new sstables to trigger a compaction.
 			w.create(i, i+1)

@@ -115,7 +115,7 @@ func TestReindexReportsProgress(t *testing.T) {
 		w.setLedPartitions(appPartition)
 		w.waitIdle()
 		if want := "[0 256 512 600 601 602]"; fmt.Sprint(done) != want {
-			t.Errorf("done before the steps: %v, want %s", done, want)
+			t.Errorf("progress before each step = %v, want %s", done, want)
 		}
 		// A second reindex has no entities to process.
 		w.do(appPartition, someApp, command.Reindex{Collection: "items", Task: entity.NewID()})

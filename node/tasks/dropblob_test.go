@@ -140,14 +140,14 @@ func TestUnattachedBlobsAreDeleted(t *testing.T) {
 		}
 		waittest.Pass(time.Hour - time.Minute)
 		if _, there := w.blob(ids["lost"]); !there {
-			t.Error("removed before its time")
+			t.Error("unattached blob was deleted before it expired")
 		}
 		waittest.Pass(2 * time.Minute)
 		if _, there := w.blob(ids["lost"]); there {
 			t.Error("unattached blob was not deleted")
 		}
 		if state, there := w.blob(ids["object lost"]); !there || state != entity.BlobDeleting {
-			t.Errorf("an object of a store that is down: %v %v", state, there)
+			t.Errorf("with the object store down: blob state = %v, exists = %v; want BlobDeleting", state, there)
 		}
 		store.set(false)
 		waittest.Pass(time.Hour)

@@ -64,7 +64,7 @@ func TestEmailIsDelivered(t *testing.T) {
 	deliver(t, p, "abc", func(w *fakeHost, id entity.ID) {
 		waittest.Pass(time.Minute)
 		if _, ok := w.task(appPartition, id); ok || fmt.Sprint(p.mu.delivered) != "map[97:1 98:1 99:1]" {
-			t.Errorf("delivered %v, the task is there: %v", p.mu.delivered, ok)
+			t.Errorf("delivered %v, task still exists: %v", p.mu.delivered, ok)
 		}
 	})
 }
@@ -79,11 +79,11 @@ func TestEmailIsRetriedForRemainingRecipients(t *testing.T) {
 		attempts := p.mu.attempts
 		p.mu.Unlock()
 		if attempts < 3 {
-			t.Errorf("%d tries in 5 minutes", attempts)
+			t.Errorf("got %d attempts in 5 minutes, want at least 3", attempts)
 		}
 		waittest.Pass(10 * time.Minute)
 		if _, ok := w.task(appPartition, id); ok || fmt.Sprint(p.mu.delivered) != "map[97:1 98:1 99:1]" {
-			t.Errorf("delivered %v, the task is there: %v", p.mu.delivered, ok)
+			t.Errorf("delivered %v, task still exists: %v", p.mu.delivered, ok)
 		}
 	})
 }
@@ -109,7 +109,7 @@ func TestUndeliverableEmailIsMarkedDead(t *testing.T) {
 			w.do(appPartition, entity.NoApp, command.RetryTask{ID: id})
 			waittest.Pass(time.Minute)
 			if _, ok := w.task(appPartition, id); ok || p.mu.delivered['a'] != 1 {
-				t.Errorf("delivered %v, the task is there: %v", p.mu.delivered, ok)
+				t.Errorf("delivered %v, task still exists: %v", p.mu.delivered, ok)
 			}
 		})
 	}

@@ -254,7 +254,7 @@ func (s *feedModel) unlistSome() {
 			}
 		}
 		if out := s.do(op); len(out.Entities) != len(op.IDs)-1 || out.Handled != len(op.IDs) {
-			s.w.t.Fatalf("%d of %d taken out, %d dealt with", len(out.Entities), len(op.IDs)-1, out.Handled)
+			s.w.t.Fatalf("removed %d of %d entries, handled %d", len(out.Entities), len(op.IDs)-1, out.Handled)
 		}
 		for _, id := range op.IDs {
 			delete(list, id)
@@ -341,7 +341,7 @@ func (s *feedModel) compare() {
 	n, err := keysUnder(v, keys.KindListed)
 	back, err2 := keysUnder(v, keys.KindListedIn)
 	if err := errors.Join(err, err2); err != nil || n != listed || back != listed {
-		s.w.t.Errorf("%d entries and %d back, in lists are %d: %v", n, back, listed, err)
+		s.w.t.Errorf("got %d list keys and %d reverse keys, want %d of each (error: %v)", n, back, listed, err)
 	}
 }
 

@@ -257,6 +257,6 @@ func (w *fakeHost) checkStepsAppliedOnce(ids []entity.ID, steps int) {
 		}
 	}
 	if len(seen) > 0 {
-		w.t.Errorf("besides: %v", seen)
+		w.t.Errorf("unexpected extra entries: %v", seen)
 	}
 }

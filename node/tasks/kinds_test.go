@@ -60,7 +60,7 @@ func TestDeletedApplicationIsPurged(t *testing.T) {
 		remove(app, time.Now().Add(time.Hour))
 		waittest.Pass(time.Hour - time.Minute)
 		if w.countKeys(16) == 0 {
-			t.Error("purged before its time")
+			t.Error("application was purged too early")
 		}
 		orphan := entity.NewID() // ID of a task that belongs to the deleted application
 		w.do(appPartition, 16, command.PutTask{Task: command.NewTask{ID: orphan, Kind: "count", Priority: entity.Idle, NotBefore: time.Now().Add(time.Hour).UnixMilli()}})
@@ -69,25 +69,25 @@ func TestDeletedApplicationIsPurged(t *testing.T) {
 			t.Errorf("%d keys are left", n)
 		}
 		if n := w.countKeys(17); n != before {
-			t.Errorf("the neighbor has %d keys, had %d", n, before)
+			t.Errorf("other application has %d keys, want %d", n, before)
 		}
 		if list := w.tasks(entity.System, entity.TaskReady); len(list) != 0 {
 			t.Errorf("tasks are left: %+v", list)
 		}
 		v := w.Machines.View(entity.System)
 		if _, _, ok, err := storage.ReadRoute(v, 16); ok || err != nil {
-			t.Errorf("the route is still there; %v", err)
+			t.Errorf("route was not deleted (error: %v)", err)
 		}
 		_ = v.Close()
 		// A write that arrives after the purge is rejected.
 		out, err := w.ProposeIn(t.Context(), appPartition, command.Command{App: 16, Op: command.CreateEntities{Rules: rules, Items: []command.NewEntity{{ID: entity.NewID()}}}})
 		if err != nil || out.Fault == nil || out.Fault.Code != fault.NotFound {
-			t.Errorf("a late write: %v %v", out.Fault, err)
+			t.Errorf("write after the purge: got %v, %v; want NotFound", out.Fault, err)
 		}
 		// A task left over from the purged application is deleted when it becomes due.
 		waittest.Pass(time.Hour)
 		if _, ok := w.task(appPartition, orphan); ok {
-			t.Error("a task of a purged application is still there")
+			t.Error("task of a purged application was not deleted")
 		}
 		// A new application can reuse a deleted application's name. It can also be deleted while
 		// the earlier application with that name is still waiting to be purged.
@@ -99,7 +99,7 @@ func TestDeletedApplicationIsPurged(t *testing.T) {
 		remove(third, time.Now())
 		synctest.Wait()
 		if n := w.countKeys(18); n != 0 {
-			t.Errorf("%d keys of the next", n)
+			t.Errorf("next purged application still has %d keys", n)
 		}
 		stop()
 		w.Close()
@@ -296,7 +296,7 @@ func TestFinishedJobsExpire(t *testing.T) {
 		_, stop := w.run(pollRarely, ExpireJobs())
 		waittest.Pass(90 * time.Minute)
 		if n := left(); n != 240 {
-			t.Errorf("%d jobs are left too early, want all", n)
+			t.Errorf("%d jobs remain before expiration, want 240", n)
 		}
 		waittest.Pass(2 * time.Hour)
 		if n := left(); n != 80 {

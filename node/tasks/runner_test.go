@@ -71,7 +71,7 @@ func TestStepsApplyOnceAcrossCrashes(t *testing.T) {
 		w.runners = nil
 		w.Crash(rng)
 		if crashes > 1000 {
-			t.Fatal("the tasks do not come to an end")
+			t.Fatal("tasks did not finish within 1000 crashes")
 		}
 	}
 	t.Logf("%d crashes", crashes)
@@ -100,12 +100,12 @@ func TestFailingTaskBacksOffUntilDead(t *testing.T) {
 		r, stop := w.run(nil, kind)
 		waittest.Pass(time.Hour)
 		if len(tries) != 5 {
-			t.Fatalf("%d tries, want 5", len(tries))
+			t.Fatalf("got %d attempts, want 5", len(tries))
 		}
 		for i := 1; i < len(tries); i++ {
 			pause, want := tries[i].Sub(tries[i-1]), time.Second<<(i-1)
 			if pause < want*3/4 || pause > want*5/4+10*time.Millisecond {
-				t.Errorf("pause %d is %s, want about %s", i, pause, want)
+				t.Errorf("backoff %d = %s, want about %s", i, pause, want)
 			}
 		}
 		task, ok := w.task(appPartition, id)
@@ -119,7 +119,7 @@ func TestFailingTaskBacksOffUntilDead(t *testing.T) {
 		w.do(appPartition, someApp, command.RetryTask{ID: id})
 		synctest.Wait()
 		if _, ok := w.task(appPartition, id); ok || len(tries) != 6 {
-			t.Errorf("the task is still there after %d tries", len(tries))
+			t.Errorf("got %d attempts, want the task to be deleted after 6", len(tries))
 		}
 		stop()
 		w.Close()
@@ -265,7 +265,7 @@ func TestNoTaskStarves(t *testing.T) {
 	stop()
 	for app, latest := range map[entity.AppID]int{21: 1, 17: 8, 18: 8, 19: 8, 20: 9} {
 		if at := slices.Index(order, app); at < 0 || at >= latest {
-			t.Errorf("application %d had turn %d, want one of the first %d", app, at, latest)
+			t.Errorf("application %d ran at position %d, want among the first %d", app, at, latest)
 		}
 	}
 }

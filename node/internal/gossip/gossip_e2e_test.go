@@ -22,7 +22,7 @@ func TestNodeWithWrongSecretCannotJoin(t *testing.T) {
 	waittest.Until(t, "refusal", func() bool { return aLog.times(msgUnauthenticated) > 0 })
 	waittest.Until(t, "warning from the node with the wrong secret", func() bool { return outsiderLog.times("no peer found at gossip address") > 0 })
 	if !sees(a, "a~01") || !sees(outsider, "evil~02") {
-		t.Errorf("they see %v and %v", a.Peers(), outsider.Peers())
+		t.Errorf("peers = %v and %v, want each node to see only itself", a.Peers(), outsider.Peers())
 	}
 	if n := aLog.times(msgUnauthenticated); n != 1 {
 		t.Errorf("rejection was logged %d times", n)
@@ -47,7 +47,7 @@ func TestRejoinAtDifferentAddress(t *testing.T) {
 			return ok && p.GossipAddr == back.Addr()
 		})
 		if g.Suspects("b~02") {
-			t.Error("b is back and suspected")
+			t.Error("b is still suspected after rejoining")
 		}
 	}
 	awaitAll(t, []*Gossip{nodes[0], nodes[2], back}, "a~01", "b~02", "c~03")

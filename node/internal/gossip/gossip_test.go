@@ -138,7 +138,7 @@ func TestThreeNodesDiscoverEachOther(t *testing.T) {
 		for _, other := range nodes {
 			got, ok := g.Peer(other.self().ID)
 			if !ok || got != other.self() {
-				t.Errorf("%s has %+v of %+v", g.self().ID, got, other.self())
+				t.Errorf("%s sees peer %+v, want %+v", g.self().ID, got, other.self())
 			}
 			if !g.Alive(other.self().ID) || g.Suspects(other.self().ID) {
 				t.Errorf("%s suspects %s", g.self().ID, other.self().ID)
@@ -146,7 +146,7 @@ func TestThreeNodesDiscoverEachOther(t *testing.T) {
 		}
 	}
 	if nodes[0].Alive("d~04") || nodes[0].Suspects("d~04") {
-		t.Error("something is known of a node that never was")
+		t.Error("unknown node is reported as alive or suspected")
 	}
 }
 
@@ -167,7 +167,7 @@ func TestUpdatePropagates(t *testing.T) {
 	}
 	want := nodes[0].self()
 	if want.Cluster != cluster || want.ID != "a~01" || want.GossipAddr != nodes[0].Addr() {
-		t.Errorf("the node now is %+v", want)
+		t.Errorf("unexpected metadata after the update: %+v", want)
 	}
 	select {
 	case <-nodes[2].Changed():
@@ -289,7 +289,7 @@ func TestDuplicateNodeID(t *testing.T) {
 		return a.roster.mu.logged["conflict b~02 "+clone.Addr()] >= 3
 	})
 	if p, _ := a.Peer("b~02"); p.GossipAddr != b.Addr() {
-		t.Errorf("b is believed at %s, not at %s where it was first", p.GossipAddr, b.Addr())
+		t.Errorf("address of b = %s, want its original address %s", p.GossipAddr, b.Addr())
 	}
 	if n := l.times("claimed at a second address"); n != 1 {
 		t.Errorf("the conflict is logged %d times", n)
@@ -388,7 +388,7 @@ func TestOtherClusterIsIgnored(t *testing.T) {
 		t.Error("a node of another cluster is alive")
 	}
 	if n := l.times("node ignored"); n != 2 {
-		t.Errorf("two nodes ignored are logged %d times", n)
+		t.Errorf("got %d log entries for ignored nodes, want 2", n)
 	}
 	if err := free.Update(func(p *Peer) { p.Cluster = ours }); err != nil {
 		t.Fatal(err)
@@ -497,7 +497,7 @@ func TestGarbageIsHarmless(t *testing.T) {
 	b := mustStart(t, config("b~02", a.Addr()))
 	awaitAll(t, []*Gossip{a, b}, "a~01", "b~02")
 	if n := l.times("WARN"); n != 1 {
-		t.Errorf("%d warnings of it", n)
+		t.Errorf("got %d warnings, want 1", n)
 	}
 }
 
@@ -531,7 +531,7 @@ func TestOversizedStreamIsAborted(t *testing.T) {
 	go theirs.Write(make([]byte, 2000))
 	n, err := io.Copy(io.Discard, s)
 	if n != 1000 || !errors.Is(err, errStreamTooLong) {
-		t.Errorf("%d bytes are read, then %v", n, err)
+		t.Errorf("read %d bytes with error %v, want 1000 and errStreamTooLong", n, err)
 	}
 }
 
@@ -549,7 +549,7 @@ func TestMetadataLimit(t *testing.T) {
 
 	before := b.self()
 	if err := b.Update(func(p *Peer) { p.Version += strings.Repeat("v", 10) }); err == nil {
-		t.Error("too long an update passes")
+		t.Error("Update accepted oversized metadata")
 	}
 	if b.self() != before {
 		t.Error("an update that failed has changed the node")
@@ -557,7 +557,7 @@ func TestMetadataLimit(t *testing.T) {
 	cfg.Self.ID, cfg.Self.Zone = "c~03", cfg.Self.Zone+strings.Repeat("z", 10)
 	if g, err := Start(cfg); err == nil {
 		g.kill(t)
-		t.Error("too long a zone passes")
+		t.Error("Start accepted an oversized zone")
 	}
 }
 
@@ -580,7 +580,7 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 		change(&cfg)
 		if g, err := Start(cfg); err == nil {
 			g.kill(t)
-			t.Errorf("%s: starts", name)
+			t.Errorf("%s: Start accepted an invalid config", name)
 		}
 	}
 	cfg := config("a~01")
@@ -627,6 +627,6 @@ func TestSeekerSkipsAddressesWithPeers(t *testing.T) {
 	}
 	r.NotifyLeave(&memberlist.Node{Name: "b~02"})
 	if missing := s.missing(); len(missing) != 2 {
-		t.Errorf("missing after a death: %v", missing)
+		t.Errorf("missing addresses after a peer left = %v, want 2", missing)
 	}
 }

@@ -46,7 +46,7 @@ func TestPeerUnreadable(t *testing.T) {
 	good := appendPeer(nil, &p)
 	for n := range good {
 		if _, err := decodePeer(p.ID, good[:n]); err == nil {
-			t.Errorf("the first %d bytes of %d are read", n, len(good))
+			t.Errorf("decodePeer accepted input truncated to %d of %d bytes", n, len(good))
 		}
 	}
 	other := append([]byte{2}, good[1:]...)
@@ -60,16 +60,16 @@ func TestPeerUnreadable(t *testing.T) {
 		"other format": []byte(`{"id":"paris"}`),
 	} {
 		if _, err := decodePeer(p.ID, b); err == nil {
-			t.Errorf("%s is read", name)
+			t.Errorf("%s: decodePeer accepted invalid input", name)
 		}
 	}
 	for _, id := range []entity.NodeID{"", "~0011aabb", "a b~0011aabb", "paris~", "paris~00#1", "paris~0011AABB", "a/b", entity.NodeID(strings.Repeat("a", 65))} {
 		if _, err := decodePeer(id, good); err == nil {
-			t.Errorf("a node called %q is read", id)
+			t.Errorf("decodePeer accepted invalid node ID %q", id)
 		}
 		p.ID = id
 		if _, err := encodePeer(&p); err == nil {
-			t.Errorf("a node called %q may speak", id)
+			t.Errorf("encodePeer accepted invalid node ID %q", id)
 		}
 	}
 }

@@ -118,7 +118,7 @@ func TestCertificateVerification(t *testing.T) {
 		})
 	}
 	if got := b.Stats().Accepted; got != 1 {
-		t.Errorf("accepted %d, want the 1 that was right", got)
+		t.Errorf("accepted %d connections, want only the valid one", got)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestReplay(t *testing.T) {
 	})
 	if c, err := a.Dial(t.Context(), addr, StreamRPC); err == nil {
 		_ = c.Close()
-		t.Error("a recorded acceptor was believed")
+		t.Error("Dial accepted a replayed handshake")
 	}
 }
 
@@ -259,7 +259,7 @@ func TestGarbage(t *testing.T) {
 			}
 		}
 		if _, err := c.Write(garbage); err == nil && i%2 == 0 {
-			t.Error("all of it was taken")
+			t.Error("peer read all the garbage instead of closing the connection")
 		}
 		_ = c.Close()
 		if _, err := exchange(t.Context(), a, b, StreamRPC, "text"); err != nil {

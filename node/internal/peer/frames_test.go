@@ -63,7 +63,7 @@ func FuzzGreeting(f *testing.F) {
 		g, err := readGreeting(r)
 		taken := b[:len(b)-r.Len()]
 		if err == nil && !bytes.Equal(appendGreeting(nil, &g), taken) {
-			t.Errorf("%x prints to %x", taken, appendGreeting(nil, &g))
+			t.Errorf("%x was re-encoded as %x", taken, appendGreeting(nil, &g))
 		}
 	})
 }

@@ -399,7 +399,7 @@ func TestClosedNetworkRejectsOperations(t *testing.T) {
 		t.Errorf("register: %v", err)
 	}
 	if _, err := b.Dial(t.Context(), a.Addr().String(), StreamRPC); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("dial from it: %v", err)
+		t.Errorf("Dial on a closed network: got %v, want net.ErrClosed", err)
 	}
 	if _, err := a.Dial(t.Context(), addr, StreamRPC); err == nil {
 		t.Error("dial to a closed network succeeded")
@@ -467,7 +467,7 @@ func TestListenRejectsInvalidConfig(t *testing.T) {
 			tc.change(&cfg)
 			if n, err := Listen(t.Context(), "127.0.0.1:0", cfg); err == nil {
 				_ = n.Close()
-				t.Error("is accepted")
+				t.Error("Listen accepted an invalid config")
 			}
 		})
 	}

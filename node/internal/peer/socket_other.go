@@ -4,6 +4,6 @@ package peer
 
 import "syscall"
 
-// limitUnacknowledged does nothing where the system has no such setting;
-// keep-alive and the time-outs of users are then the only limits.
+// limitUnacknowledged does nothing on systems without such a socket option. There, only
+// keep-alive probes and the callers' timeouts detect a dead connection.
 func limitUnacknowledged(_, _ string, _ syscall.RawConn) error { return nil }

@@ -121,7 +121,7 @@ func TestTLSFilesAreReloaded(t *testing.T) {
 		return err == nil
 	}
 	if talk(a, b) || talk(b, a) {
-		t.Fatal("nodes of two authorities talk")
+		t.Fatal("nodes with different certificate authorities were able to connect")
 	}
 	for i, path := range old.paths() {
 		text, err := os.ReadFile(next.paths()[i])
@@ -202,7 +202,7 @@ func TestSecretWithoutCertificateIsRejected(t *testing.T) {
 	borrowed.tls.Get().Certificates[0].Certificate = append(borrowed.tls.Get().Certificates[0].Certificate, b.tls.Get().Certificates[0].Certificate[1])
 	for i, a := range []*Network{secretOnly, borrowed} {
 		if _, err := a.Dial(t.Context(), b.Addr().String(), StreamRPC); err == nil {
-			t.Error("dialed")
+			t.Error("Dial succeeded without a valid certificate")
 		}
 		awaitRejected(t, b, TLSFailed, uint64(i+1))
 	}
@@ -221,7 +221,7 @@ func TestClockSkewIsTolerated(t *testing.T) {
 		a := network(t, config("a"))
 		a.tls.Get().Time = func() time.Time { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC) }
 		if _, err := exchange(t.Context(), a, b, StreamRPC, "text"); err != nil {
-			t.Errorf("in %d: %v", year, err)
+			t.Errorf("with the clock set to year %d: %v", year, err)
 		}
 	}
 }

@@ -83,7 +83,7 @@ func planUntilStable(t *testing.T, c *Cluster) string {
 		apply(t, c, changes)
 		c.Unsettled = nil
 	}
-	t.Fatalf("no end of changes:\n%s", out.String())
+	t.Fatalf("planning did not converge:\n%s", out.String())
 	return ""
 }
 
@@ -118,7 +118,7 @@ func apply(t fataler, c *Cluster, changes []Change) {
 		for _, r := range now.Replicas {
 			before, ok := old.Replica(r.Node)
 			if r.Number < old.Next && (!ok || before.Number != r.Number) {
-				t.Fatalf("%s: number of %s was given before: %+v after %+v", change.Why, r.ServerID(), now, *old)
+				t.Fatalf("%s: replica number of %s was reused: %+v after %+v", change.Why, r.ServerID(), now, *old)
 			}
 		}
 		*old = now
@@ -138,7 +138,7 @@ func checkReplicas(t fataler, p entity.Placement) {
 		}
 		for _, other := range p.Replicas[:i] {
 			if other.Node == r.Node || other.Number == r.Number {
-				t.Fatalf("partition %d: %s is there twice: %+v", p.Partition, r.ServerID(), p)
+				t.Fatalf("partition %d: duplicate replica %s: %+v", p.Partition, r.ServerID(), p)
 			}
 		}
 	}
@@ -171,7 +171,7 @@ func parseNodes(t *testing.T, input string) []Node {
 			case word == "dead":
 				n.Down, n.Dead = true, true
 			default:
-				t.Fatalf("node %s: %s?", n.ID, word)
+				t.Fatalf("node %s: unknown attribute %s", n.ID, word)
 			}
 		}
 		nodes = append(nodes, n)
@@ -324,7 +324,7 @@ func run(t *testing.T, want entity.Placement, have []Server, health map[string]S
 		}
 		out.WriteString("\n")
 	}
-	t.Fatalf("no end of steps:\n%s", out.String())
+	t.Fatalf("reconciliation did not converge:\n%s", out.String())
 	return ""
 }
 
@@ -343,7 +343,7 @@ func change(t fataler, have []Server, step Step) []Server {
 		possible = possible && have[i].Voter
 	}
 	if !possible {
-		t.Fatalf("%s: can't, of %v", stepText(step), have)
+		t.Fatalf("%s: step is invalid for configuration %v", stepText(step), have)
 	}
 	have = slices.Clone(have)
 	switch step.Kind {

@@ -229,7 +229,7 @@ func (w *world) elect(g *raftGroup) {
 	g.leader = running[w.rng.IntN(len(running))]
 	w.logf("group %d: %s leads", g.partition, g.leader)
 	if g.copies[g.leader] < g.acked {
-		w.fail("group %d: %s leads with a log of %d, and %d is acknowledged", g.partition, g.leader, g.copies[g.leader], g.acked)
+		w.fail("group %d: log of leader %s ends at %d, but entry %d was acknowledged", g.partition, g.leader, g.copies[g.leader], g.acked)
 	}
 	for id := range g.copies {
 		g.copies[id] = min(g.copies[id], g.copies[g.leader])
@@ -264,14 +264,14 @@ func (w *world) reconcile(g *raftGroup) {
 	want, health := w.c.Placements[g.partition], w.health(g)
 	step := Reconcile(want, g.servers, health, g.leader)
 	if again := Reconcile(want, shuffled(w.rng, g.servers), health, g.leader); again != step {
-		w.fail("group %d: %s, and in another order %s", g.partition, stepText(step), stepText(again))
+		w.fail("group %d: got step %s, but %s for shuffled input", g.partition, stepText(step), stepText(again))
 	}
 	switch step.Kind {
 	case None:
 		return
 	case Transfer:
 		if !health[step.Server].CaughtUp || !isVoter(g.servers, step.Server) {
-			w.fail("group %d: %s, which can't lead", g.partition, stepText(step))
+			w.fail("group %d: %s: target is not a caught-up voter", g.partition, stepText(step))
 		}
 		w.logf("group %d: %s", g.partition, stepText(step))
 		g.copies[step.Server] = g.copies[g.leader]
@@ -326,10 +326,10 @@ func checkStep(t fataler, before, after []Server, health map[string]ServerHealth
 		return 2*healthy > voters(servers)
 	}
 	if healthy(before) && !healthy(after) {
-		t.Fatalf("%s by %s: no majority in %v, given %v", stepText(step), self, after, health)
+		t.Fatalf("%s by %s: no healthy majority in %v with health %v", stepText(step), self, after, health)
 	}
 	if step.Server == self {
-		t.Fatalf("%s by itself", stepText(step))
+		t.Fatalf("%s: step targets the leader that performs it", stepText(step))
 	}
 	names := func(servers []Server) map[entity.NodeID]int {
 		votes := map[entity.NodeID]int{}
@@ -393,7 +393,7 @@ func (w *world) checkChange(c Cluster, change Change) {
 	old := c.Placements[now.Partition]
 	live, dead := livingVoters(c, now)
 	if before, deadBefore := livingVoters(c, old); before > deadBefore && live <= dead {
-		w.fail("%s: of %s a majority is dead", change.Why, tableText([]entity.Placement{now}))
+		w.fail("%s: placement %s has no live majority", change.Why, tableText([]entity.Placement{now}))
 	}
 	if now.Partition != 0 && now.Next > old.Next+1 {
 		w.fail("%s: more than one new replica", change.Why)
@@ -461,7 +461,7 @@ func (w *world) runUntilIdle(what string) {
 	w.quick = true
 	for calm, ticks := 0, 0; calm < 2*grace; ticks++ {
 		if ticks > 500 {
-			w.fail("%s: never quiet", what)
+			w.fail("%s: cluster did not converge", what)
 		}
 		events := len(w.story)
 		w.tick(true)
@@ -508,12 +508,12 @@ func (w *world) checkNoGroupIsStuck() {
 		}
 		for _, h := range w.hosts {
 			if _, hasReplica := want.Replica(h.ID); !hasReplica && h.up && h.State == entity.Active && !Settled(want, g.servers) {
-				w.fail("group %d hangs, while %s is free", g.partition, h.ID)
+				w.fail("group %d is stuck although node %s is available", g.partition, h.ID)
 			}
 		}
 		for _, r := range want.Replicas {
 			if h := w.host(r.ServerID()); !h.up && len(want.Replicas) > w.c.Replication {
-				w.fail("group %d: %s is dead, and one too many", g.partition, h.ID)
+				w.fail("group %d: excess replica on dead node %s was not removed", g.partition, h.ID)
 			}
 		}
 	}
@@ -523,7 +523,7 @@ func (w *world) checkNoGroupIsStuck() {
 func (w *world) checkFinal() {
 	c := w.cluster()
 	if changes := Plan(c); len(changes) > 0 {
-		w.fail("still to do: %s", formatChanges(changes))
+		w.fail("unexpected pending changes: %s", formatChanges(changes))
 	}
 	usable := 0
 	state := map[entity.NodeID]entity.MemberState{}
@@ -611,7 +611,7 @@ func (w *world) checkBalance(c Cluster, usable int) {
 	}
 	counts := slices.Sorted(maps.Values(replicas))
 	if counts[len(counts)-1]-counts[0] > 1 {
-		w.fail("replicas of nodes: %v", replicas)
+		w.fail("replicas are unbalanced: %v", replicas)
 	}
 }
 
@@ -670,7 +670,7 @@ func TestPlanningTerminates(t *testing.T) {
 				c.Unsettled[change.Placement.Partition] = !settles
 			}
 		}
-		t.Fatalf("no end:\n%s", story.String())
+		t.Fatalf("did not converge:\n%s", story.String())
 	})
 }
 
@@ -697,7 +697,7 @@ func TestZonesAndLeadersAreBalanced(t *testing.T) {
 		leads := map[entity.NodeID]int{}
 		for _, p := range table[1:] {
 			if p.Formed || p.Version != 1 || len(p.Replicas) != min(replication, len(members)) || int(p.Next) != len(p.Replicas)+1 {
-				t.Fatalf("not a first placement: %+v", p)
+				t.Fatalf("invalid initial placement: %+v", p)
 			}
 			checkReplicas(t, p)
 			leads[p.Replicas[0].Node]++
@@ -721,7 +721,7 @@ func TestZonesAndLeadersAreBalanced(t *testing.T) {
 			shares = append(shares, leads[m.ID])
 		}
 		if slices.Max(shares)-slices.Min(shares) > 1 {
-			t.Fatalf("leads: %v\n%s", leads, tableText(table))
+			t.Fatalf("leaders are unbalanced: %v\n%s", leads, tableText(table))
 		}
 	})
 }
@@ -754,7 +754,7 @@ func TestReconcileTerminates(t *testing.T) {
 		for range 60 {
 			step := Reconcile(want, have, health, self)
 			if again := Reconcile(want, shuffled(rng, have), health, self); again != step {
-				t.Fatalf("%s, and in another order %s", stepText(step), stepText(again))
+				t.Fatalf("got step %s, but %s for shuffled input", stepText(step), stepText(again))
 			}
 			fmt.Fprintf(&story, "%s by %s\n", stepText(step), self)
 			switch step.Kind {
@@ -770,14 +770,14 @@ func TestReconcileTerminates(t *testing.T) {
 			checkStep(t, have, now, health, step, self)
 			have = now
 		}
-		t.Fatalf("no end:\n%s", story.String())
+		t.Fatalf("did not converge:\n%s", story.String())
 	})
 }
 
 // TestEmptyInput verifies that missing input is handled safely.
 func TestEmptyInput(t *testing.T) {
 	if changes := Plan(Cluster{}); changes != nil {
-		t.Errorf("Plan of nothing: %s", formatChanges(changes))
+		t.Errorf("Plan of an empty cluster = %s, want no changes", formatChanges(changes))
 	}
 	c := Cluster{Placements: []entity.Placement{
 		{Formed: true, Next: 1}, {Partition: 1, Formed: true, Next: 1},
@@ -788,7 +788,7 @@ func TestEmptyInput(t *testing.T) {
 		t.Errorf("Plan without members: %s", formatChanges(changes))
 	}
 	if step := Reconcile(entity.Placement{}, []Server{{ID: "a#1", Voter: true}}, nil, "a#1"); step.Kind != None {
-		t.Errorf("towards nothing: %s", stepText(step))
+		t.Errorf("Reconcile with an empty placement = %s, want no step", stepText(step))
 	}
 	if got := cmp.Or(Step{}.Kind.String(), "?"); got != "none" {
 		t.Errorf("no step is called %s", got)

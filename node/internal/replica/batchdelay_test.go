@@ -25,7 +25,7 @@ func startBatchDelay(t *testing.T, g *batchDelay) (waits bool, done <-chan struc
 			return true, returned
 		}
 	}
-	t.Fatal("neither waits nor returns")
+	t.Fatal("batch delay neither started waiting nor returned")
 	return false, nil
 }
 
@@ -40,7 +40,7 @@ func TestBatchDelayWaitsForReturningClients(t *testing.T) {
 	}
 	select {
 	case <-done:
-		t.Fatal("two of four are enough")
+		t.Fatal("batch delay finished after only two of four commands")
 	default:
 	}
 	g.recordQueued(5)

@@ -292,7 +292,7 @@ func TestEarlyResponses(t *testing.T) {
 			q.onDecided(&raft.Log{Index: 7, Data: bytes.Clone(first)}, created)
 			q.onDecided(&raft.Log{Index: 7}, nil)
 			if len(r.sizes()) != 1 || responded.Load() != 0 {
-				t.Error("an entry that the queue has not sent was taken for its own")
+				t.Error("queue responded to an entry that it did not propose")
 			}
 			q.onDecided(&raft.Log{Index: 7, Data: first}, created)
 			if early {

@@ -216,7 +216,7 @@ func TestReadContactsOnePeer(t *testing.T) {
 		leader = g.leader()
 		g.replicas[leader].reads.first.Store(first)
 		if n := g.count(leader); n != 1 {
-			t.Errorf("shows %d entities", n)
+			t.Errorf("got %d entities, want 1", n)
 		}
 	}
 }
@@ -242,14 +242,14 @@ func TestHeartbeatFastPathRequiresCurrentTerm(t *testing.T) {
 			return false
 		}
 		if want := (rpc.HeartbeatResponse{Term: h.Term, Success: true}); !fast || now != want {
-			t.Errorf("a heartbeat of the term: %+v, %v", now, fast)
+			t.Errorf("heartbeat for the current term: got %+v, %v; want success on the fast path", now, fast)
 		}
 		if want := (rpc.HeartbeatResponse{Term: h.Term}); olderFast || newerFast || rejected != want {
 			t.Errorf("heartbeats of other terms: %v, %v, %+v", olderFast, newerFast, rejected)
 		}
 		h.To = "another replica"
 		if p, ok := r.TryHeartbeat(&h); !ok || p != (rpc.HeartbeatResponse{}) {
-			t.Errorf("a heartbeat for another: %+v, %v", p, ok)
+			t.Errorf("heartbeat for another replica: got %+v, %v; want an empty response", p, ok)
 		}
 		return true
 	})

@@ -276,10 +276,10 @@ func TestStandaloneReplica(t *testing.T) {
 	}
 	r := g.replicas[0]
 	if n := g.count(0); n != 3 || !r.Standalone() || !r.IsSoleVoter() || !r.Ready() || r.Age() != 0 {
-		t.Errorf("shows %d entities; %+v", n, r.Status())
+		t.Errorf("got %d entities and status %+v, want 3 on a ready standalone replica", n, r.Status())
 	}
 	if !r.MarkerDue(time.Now()) {
-		t.Error("no marker is due")
+		t.Error("MarkerDue = false, want true")
 	}
 	if err := r.Mark(); err != nil {
 		t.Fatal(err)
@@ -291,11 +291,11 @@ func TestStandaloneReplica(t *testing.T) {
 	g.close(0)
 	g.open(0, nil)
 	if now := g.replicas[0].Machine().Applied(); now < applied {
-		t.Errorf("comes back at %d, was at %d", now, applied)
+		t.Errorf("applied index after a restart = %d, want at least %d", now, applied)
 	}
 	g.leader()
 	if n := g.count(0); n != 3 {
-		t.Errorf("shows %d entities after a restart", n)
+		t.Errorf("got %d entities after a restart, want 3", n)
 	}
 }
 
@@ -318,10 +318,10 @@ func TestFollowerReadsAreLinearizable(t *testing.T) {
 	leader := g.leader()
 	follower := (leader + 1) % 3
 	if err := g.create(follower); !fault.Is(err, fault.NoQuorum) || !errors.Is(err, raft.ErrNotLeader) {
-		t.Errorf("a follower takes a command: %v", err)
+		t.Errorf("proposal on a follower: got %v, want ErrNotLeader", err)
 	}
 	if age := g.replicas[follower].Age(); age < 0 || !g.replicas[follower].Ready() {
-		t.Errorf("what the follower shows is %v old", age)
+		t.Errorf("follower is not ready or has a negative age: %v", age)
 	}
 	g.setUnresponsive(true)
 	for _, i := range []int{leader, follower} {
@@ -410,7 +410,7 @@ func TestClosedReplicaRejectsReads(t *testing.T) {
 	}
 	n, err := io.Copy(io.Discard, s)
 	if err := errors.Join(err, s.Close()); err != nil || n != s.Size || n == 0 {
-		t.Errorf("a spool of %d bytes has %d: %v", s.Size, n, err)
+		t.Errorf("spool reports %d bytes, read %d (error: %v)", s.Size, n, err)
 	}
 	g.close(0)
 	var absent NotHereError

@@ -97,7 +97,7 @@ func checkRoundTrip[M any](t *rapid.T, want []M, encoded []byte, decode func([]b
 	}
 	if len(encoded) > 1 {
 		if _, err := decode(encoded[:len(encoded)-1]); err == nil {
-			t.Errorf("%T is taken without its end", want)
+			t.Errorf("truncated %T was decoded without error", want)
 		}
 	}
 }
@@ -193,7 +193,7 @@ func TestCalls(t *testing.T) {
 		t.Errorf("rejected call returned error %v", err)
 	}
 	if _, err := c.HasReplica(t.Context(), Replica{}); fault.CodeOf(err) != fault.Uncaught {
-		t.Errorf("an error arrives as %v", err)
+		t.Errorf("remote error = %v, want Uncaught", err)
 	}
 }
 

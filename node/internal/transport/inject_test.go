@@ -73,11 +73,11 @@ func TestLearnCommitAppliesOnlyMatchingEntries(t *testing.T) {
 	}
 	learn(last+1, term+7) // The term does not match the follower's entry.
 	if got := follower.raft.CommitIndex(); got != last {
-		t.Errorf("commit index %d, want %d: the log holds something else", got, last)
+		t.Errorf("commit index = %d, want %d because the term does not match", got, last)
 	}
 	learn(last+2, term) // The index is beyond the end of the follower's log.
 	if got := follower.raft.CommitIndex(); got != last {
-		t.Errorf("commit index %d, want %d: the log ends before", got, last)
+		t.Errorf("commit index = %d, want %d because the index is beyond the log", got, last)
 	}
 	learn(last+1, term)
 	follower.machine.await("bread")

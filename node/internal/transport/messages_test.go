@@ -103,7 +103,7 @@ func FuzzMessages(f *testing.F) {
 			again = encodeMessage(nil, &messageHeader{kindTimeoutNow, string(m.ID)}, emptyMessage{})
 		}
 		if !bytes.Equal(again[4:], frame) {
-			t.Errorf("%x is read, and written as %x", frame, again[4:])
+			t.Errorf("%x was re-encoded as %x", frame, again[4:])
 		}
 	})
 }

@@ -100,7 +100,7 @@ func TestDeposedLeaderAppendsNothing(t *testing.T) {
 	t.Parallel()
 	for range 20 {
 		if appendsInForeignTerm(t, true) {
-			t.Fatal("the replaced leader took an entry under a term it never won")
+			t.Fatal("deposed leader appended an entry in a term that it never won")
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestLibraryTransportReproducesIssue695(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("the library's own transport never let an ex-leader take an entry")
+	t.Fatal("the library's transport never let a deposed leader append an entry")
 }
 
 // fakeRaft is a fake implementation of RaftState.
@@ -283,7 +283,7 @@ func awaitHeld(t *testing.T, tr *Transport, id raft.ServerID) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatal("no append is held")
+			t.Fatal("timed out waiting for an append to block")
 		}
 	}
 }

@@ -42,7 +42,7 @@ func TestNewVoterWinsVoteFromLaggingVoter(t *testing.T) {
 	}
 	propose(t, members, "milk")
 	if leader := awaitLeader(t, members); leader.id != "new" {
-		t.Errorf("%s leads, and lacks the newest entry", leader.id)
+		t.Errorf("%s became leader without the newest entry", leader.id)
 	}
 	for _, m := range members {
 		m.machine.await("milk")
