@@ -28,12 +28,12 @@ func assertSentOnce(t *testing.T, s *service, want []string) {
 	got := s.sends()
 	for _, token := range want {
 		if got[token] != 1 {
-			t.Errorf("%s was sent to %d times", token, got[token])
+			t.Errorf("token %s received %d messages", token, got[token])
 		}
 		delete(got, token)
 	}
 	if len(got) > 0 {
-		t.Errorf("besides: %v", got)
+		t.Errorf("unexpected extra entries: %v", got)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestEveryDeviceGetsANotificationOnce(t *testing.T) {
 		w.devices("other", "x1", "x2")
 		id := w.notify(`{"droid":"hello"}`, "")
 		if got, want := w.awaitFinished(id), `"FINISHED" {"sent":1700,"errors":0} 1700`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		assertSentOnce(t, s, tokens(1700))
 		if s.max > 20 {
@@ -69,7 +69,7 @@ func TestNotificationWithoutTargetsFinishesImmediately(t *testing.T) {
 		w.notifier("n", "noop")
 		for _, payloads := range []string{`{"n":"x"}`, `{}`, `{"n":null}`, `{"gone":"x"}`} {
 			if got, want := w.awaitFinished(w.notify(payloads, "")), `"FINISHED" {"errors":0,"sent":0} 0`; got != want {
-				t.Errorf("%s ended %s, want %s", payloads, got, want)
+				t.Errorf("%s: final state = %s, want %s", payloads, got, want)
 			}
 		}
 	})
@@ -89,7 +89,7 @@ func TestFirstPayloadWithATokenWins(t *testing.T) {
 		w.create(devices, `{"one.notifier.id":null,"three.notifier.id":"c"}`)
 		id := w.notify(fmt.Sprintf(`{"oNE":"x","%s":{"y":1}}`, two.ID), "")
 		if got, want := w.awaitFinished(id), `"FINISHED" {"sent":4,"errors":0} 4`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		assertSentOnce(t, a, []string{"a1", "a3", "a4"})
 		assertSentOnce(t, b, []string{"b2"})
@@ -103,7 +103,7 @@ func TestReceiptsRecordOutcomes(t *testing.T) {
 		w.devices("n", "good", "fail:Odd")
 		plain := w.notify(`{"n":"x"}`, "")
 		if got, want := w.awaitFinished(plain), `"FINISHED" {"sent":1,"errors":1} 2`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if by := w.receipts(); len(by) != 1 || by["fail:Odd"][0].text("errorCode") != "Odd" || by["fail:Odd"][0].get("sent") != nil {
 			t.Errorf("receipts: %s", by)
@@ -133,11 +133,11 @@ func TestScheduledNotificationStartsInTime(t *testing.T) {
 		id := w.notify(`{"n":"x"}`, fmt.Sprintf(`,"deliver":%d`, due.UnixMilli()))
 		waittest.Pass(time.Hour - time.Second)
 		if got := w.fields(id, "state", "started"); got != `"SCHEDULED" -` || s.count() != 0 {
-			t.Errorf("before its time: %s, %d sent", got, s.count())
+			t.Errorf("before the delivery time: got %s with %d sent, want SCHEDULED with 0", got, s.count())
 		}
 		w.awaitFinished(id)
 		if late := time.Since(due); late > time.Second || late < 0 {
-			t.Errorf("ended %s after its time", late)
+			t.Errorf("finished %s after the delivery time, want within 1s", late)
 		}
 		assertSentOnce(t, s, []string{"a"})
 	})
@@ -153,14 +153,14 @@ func TestScheduledNotificationCanBeCanceledOrExpires(t *testing.T) {
 		id := w.notify(`{"n":"x"}`, later)
 		w.change(notifications, id, `{"canceled":true,"state":"CANCELED"}`)
 		if got, want := w.awaitFinished(id), `"CANCELED" {"errors":0,"sent":0} 0`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		waits := w.notify(`{"n":"x"}`, later+fmt.Sprintf(`,"expire":%d`, time.Now().Add(time.Minute).UnixMilli()))
 		waittest.Pass(time.Hour)
 		for _, id := range []entity.ID{waits, w.notify(`{"n":"x"}`, `,"expire":5`)} {
 			waittest.Until(t, "its task is done", func() bool { return !w.hasTask(id) })
 			if got, want := w.fields(id, "state", "statistics"), `"EXPIRED" {"errors":0,"sent":0}`; got != want {
-				t.Errorf("ended %s, want %s", got, want)
+				t.Errorf("final state = %s, want %s", got, want)
 			}
 		}
 		if s.count() != 0 {
@@ -188,7 +188,7 @@ func TestCancelStopsASlowBroadcast(t *testing.T) {
 			t.Errorf("%d messages sent after it was canceled", s.count()-before)
 		}
 		if want := fmt.Sprintf(`"CANCELED" {"sent":%d,"errors":0} 2000`, before); got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if n := len(w.all(receipts.Collection)); n != 0 {
 			t.Errorf("%d receipts", n)
@@ -209,7 +209,7 @@ func TestOpenDeliveriesExpire(t *testing.T) {
 		id := w.notify(`{"n":"x"}`, fmt.Sprintf(`,"expire":%d`, time.Now().Add(2500*time.Millisecond).UnixMilli()))
 		got := w.awaitFinished(id)
 		if want := fmt.Sprintf(`"FINISHED" {"sent":%d,"errors":%d} 100`, s.count(), 100-s.count()); got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if s.count() > 60 || s.count() < 40 {
 			t.Errorf("%d messages sent", s.count())
@@ -235,7 +235,7 @@ func TestTransientFailuresAreRetried(t *testing.T) {
 		start := time.Now()
 		id := w.notify(`{"n":"x"}`, `,"debug":true`)
 		if got, want := w.awaitFinished(id), `"FINISHED" {"sent":3,"errors":1} 4`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		by := w.receipts()
 		for token, attempts := range map[string]string{"a": "1", "retry:1": "2", "retry:4": "5", "retry:99": "5"} {
@@ -265,7 +265,7 @@ func TestRejectedCredentialsPauseNotifier(t *testing.T) {
 		start := time.Now()
 		id := w.notify(`{"n":"x"}`, "")
 		if got, want := w.awaitFinished(id), `"FAILED" {"sent":0,"errors":300} 300`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if took := time.Since(start); took < 3*time.Minute || took > 4*time.Minute {
 			t.Errorf("notification failed after %s", took)
@@ -283,14 +283,14 @@ func TestRejectedCredentialsPauseNotifier(t *testing.T) {
 		// replaced, sending succeeds.
 		start = time.Now()
 		if got, want := w.awaitFinished(w.notify(`{"n":"x"}`, "")), `"FAILED" {"sent":0,"errors":300} 300`; got != want || time.Since(start) > time.Second {
-			t.Errorf("ended %s after %s, want %s", got, time.Since(start), want)
+			t.Errorf("final state = %s after %s, want %s within 1s", got, time.Since(start), want)
 		}
 		s.mu.Lock()
 		s.respond = succeed
 		s.mu.Unlock()
 		w.change(notifierRules, n.ID, `{"x":1}`)
 		if got, want := w.awaitFinished(w.notify(`{"n":"x"}`, "")), `"FINISHED" {"sent":300,"errors":0} 300`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if s.opened != 2 || s.closed != 1 {
 			t.Errorf("%d senders opened, %d closed", s.opened, s.closed)
@@ -313,7 +313,7 @@ func TestSendingResumesAfterPause(t *testing.T) {
 		w.notifier("n", "fake")
 		w.devices("n", tokens(300)...)
 		if got, want := w.awaitFinished(w.notify(`{"n":"x"}`, "")), `"FINISHED" {"sent":300,"errors":0} 300`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 	})
 }
@@ -341,13 +341,13 @@ func TestNotifierChangeCancelsPause(t *testing.T) {
 		w.change(notifierRules, n.ID, `{"note":"new"}`)
 		w.do(command.DeleteEntity{Collection: notifiers, Target: command.Target{ID: deleted.ID}})
 		if got, want := w.awaitFinished(id), `"FINISHED" {"sent":300,"errors":0} 300`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if got, want := w.awaitFinished(lost), `"FAILED" {"sent":0,"errors":300} 300`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if took := time.Since(start); took > time.Minute {
-			t.Errorf("it took %s", took)
+			t.Errorf("notifications took %s, want at most 1m", took)
 		}
 	})
 }
@@ -368,7 +368,7 @@ func TestDeletedNotifierFailsItsDeliveries(t *testing.T) {
 		waittest.Until(t, "all are tried", func() bool { return s.count() == 50 })
 		w.do(command.DeleteEntity{Collection: notifiers, Target: command.Target{ID: n.ID}})
 		if got, want := w.awaitFinished(id), `"FAILED" {"sent":0,"errors":50} 50`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		for _, e := range w.all(receipts.Collection) {
 			if o, _ := parseObject(e.JSON); o.text("errorCode") != codeNotifierDeleted {
@@ -401,7 +401,7 @@ func TestDeletedDevicesAreCounted(t *testing.T) {
 		w.start(fake(s), func(c *Config) { c.InFlight["fake"] = 1 })
 		got := w.awaitFinished(w.notify(`{"n":"x"}`, ""))
 		if want := `"FINISHED" {"sent":300,"errors":100} 400`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 	})
 }
@@ -426,7 +426,7 @@ func TestDeletedNotificationLeavesNothing(t *testing.T) {
 			}
 		}
 		if n := len(w.all(receipts.Collection)); n != 700 {
-			t.Errorf("%d receipts of the other are left", n)
+			t.Errorf("other notification has %d receipts, want 700", n)
 		}
 		v := w.view()
 		defer v.Close()
@@ -449,7 +449,7 @@ func TestRestartedNotificationIsSentAgain(t *testing.T) {
 			Then:  []command.Op{w.task(id, 0)},
 		})
 		if got, want := w.awaitFinished(id), `"FINISHED" {"sent":10,"errors":0} 10`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if s.count() != 20 {
 			t.Errorf("%d messages sent", s.count())
@@ -472,7 +472,7 @@ func TestTargetThatCannotBeResolvedFails(t *testing.T) {
 			id := w.notifyTo(target, `{"n":"x"}`, "")
 			w.awaitFinished(id)
 			if got, want := w.fields(id, "state", "errorMessage", "processingFinished"), `"FAILED" "the target cannot be resolved: `+why+`" -1`; got != want {
-				t.Errorf("%s ended %s, want %s", target, got, want)
+				t.Errorf("%s: final state = %s, want %s", target, got, want)
 			}
 		}
 	})
@@ -507,7 +507,7 @@ func TestUnresponsiveServiceAffectsOnlyItsNotifier(t *testing.T) {
 			t.Errorf("the broadcast took %s", took)
 		}
 		if w.fields(stuck, "state") != `"STARTED"` {
-			t.Errorf("the stuck one is %s", w.fields(stuck, "state"))
+			t.Errorf("state of the stalled notification = %s, want STARTED", w.fields(stuck, "state"))
 		}
 	})
 }
@@ -528,13 +528,13 @@ func TestNotificationsAreScheduledFairly(t *testing.T) {
 		start := time.Now()
 		late := w.notifyTo(`{"having":"tag"}`, `{"n":"x"}`, "")
 		if got, want := w.awaitFinished(late), `"FINISHED" {"sent":1,"errors":0} 1`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if took := time.Since(start); took > 3*time.Second {
-			t.Errorf("the late one took %s", took)
+			t.Errorf("later notification took %s, want at most 3s", took)
 		}
 		if w.fields(broadcast, "finished") != "-" {
-			t.Error("the broadcast is over already")
+			t.Error("broadcast finished before the later notification")
 		}
 		w.awaitFinished(broadcast)
 	})
@@ -561,7 +561,7 @@ func TestInvalidTokenIsRemovedFromAllDevices(t *testing.T) {
 		waittest.Pass(time.Minute)
 		w.change(devices, first[1].ID, `{"n.notifier.id":"dead"}`)
 		if got, want := w.awaitFinished(w.notify(`{"n":"x"}`, "")), `"FINISHED" {"sent":1,"errors":3} 4`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		left := map[entity.ID]string{}
 		for _, e := range w.all(devices.Collection) {
@@ -610,7 +610,7 @@ func TestNewTokenReplacesOldToken(t *testing.T) {
 		w.notifier("n", "noop")
 		list := w.devices("n", "move:new")
 		if got, want := w.awaitFinished(w.notify(`{"n":"x"}`, "")), `"FINISHED" {"sent":1,"errors":0} 1`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		if o, _, _ := w.entity(devices.Collection, list[0].ID); o.text("n.notifier.id") != "new" || o.get("n.notifier.registration") == nil {
 			t.Errorf("device %v", o)
@@ -640,13 +640,13 @@ func TestNewLeaderResumesBroadcast(t *testing.T) {
 			n = next
 		}
 		if got, want := w.awaitFinished(id), `"FINISHED" {"sent":2000,"errors":0} 2000`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		duplicates := 0
 		for token, times := range s.sends() {
 			duplicates += times - 1
 			if times > 1+changes {
-				t.Errorf("%s was sent to %d times", token, times)
+				t.Errorf("token %s received %d messages", token, times)
 			}
 		}
 		if len(s.sends()) != 2000 {
@@ -660,7 +660,7 @@ func TestNewLeaderResumesBroadcast(t *testing.T) {
 		ids := map[string]entity.ID{}
 		for _, m := range s.messages {
 			if before, succeed := ids[m.Token]; succeed && before != m.ID {
-				t.Errorf("another id for the same message")
+				t.Errorf("resent message has a different ID")
 			}
 			ids[m.Token] = m.ID
 		}
@@ -683,7 +683,7 @@ func TestLostResponsesDoNotDuplicateOutcomes(t *testing.T) {
 		}
 		w.mu.Unlock()
 		if got, want := w.awaitFinished(w.notify(`{"n":"x"}`, "")), `"FINISHED" {"sent":1000,"errors":0} 1000`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		assertSentOnce(t, s, tokens(1000))
 		w.mu.Lock()
@@ -705,7 +705,7 @@ func TestFullDiskDoesNotRepeatMessages(t *testing.T) {
 		w.diskFull = false
 		w.mu.Unlock()
 		if got, want := w.awaitFinished(notification), `"FINISHED" {"sent":3,"errors":0} 3`; got != want {
-			t.Errorf("ended %s, want %s", got, want)
+			t.Errorf("final state = %s, want %s", got, want)
 		}
 		assertSentOnce(t, s, tokens(3))
 	})
@@ -726,7 +726,7 @@ func TestConcurrentNotifications(t *testing.T) {
 		}
 		for _, id := range ids {
 			if got, want := w.awaitFinished(id), `"FINISHED" {"sent":3,"errors":0} 3`; got != want {
-				t.Errorf("ended %s, want %s", got, want)
+				t.Errorf("final state = %s, want %s", got, want)
 			}
 		}
 		if got := slices.Collect(maps.Values(s.sends())); !slices.Equal(got, []int{count, count, count}) {

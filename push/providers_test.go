@@ -55,10 +55,10 @@ func TestAllProvidersSend(t *testing.T) {
 			}
 			token, ok := p.Token(json.RawMessage(tc.token))
 			if !ok {
-				t.Fatal("the token is none")
+				t.Fatal("valid token was rejected")
 			}
 			if got := sender.Send(t.Context(), provider.Message{Token: token.Text, Payload: payload, Attempt: 1}); got.Outcome != provider.Sent {
-				t.Errorf("it comes to %+v", got)
+				t.Errorf("unexpected result: %+v", got)
 			}
 		})
 	}
@@ -102,7 +102,7 @@ func TestUpdate(t *testing.T) {
 		t.Fatal(err)
 	}
 	if stored.Properties["verified"] != nil || stored.Properties["verifyMessage"] != nil {
-		t.Errorf("a client has verified a notifier: %v", stored.Properties)
+		t.Errorf("client was able to set verified or verifyMessage: %v", stored.Properties)
 	}
 	in := providertest.Input(t, map[string]any{"color": nil, "shape": "round"})
 	in.Stored = &stored
@@ -119,7 +119,7 @@ func TestUpdate(t *testing.T) {
 	in = providertest.Input(t, map[string]any{"provider": "google"})
 	in.Stored = &stored
 	if _, err = all.Check(in); !fault.Is(err, fault.RequiredProperty) {
-		t.Errorf("another provider with the secret of the one before: %v", err)
+		t.Errorf("provider change without a new secret: got %v, want RequiredProperty", err)
 	}
 	if stored.Secrets["apiKey"] != "the-old-key" || stored.Text("color") != "red" {
 		t.Errorf("the stored notifier was changed: %v %v", stored.Properties, stored.Secrets)
@@ -136,7 +136,7 @@ func TestConfigIsChecked(t *testing.T) {
 		cfg := provider.DefaultConfig()
 		change(&cfg)
 		if _, err := NewProviders(cfg); err == nil {
-			t.Errorf("%s is taken", name)
+			t.Errorf("%s: invalid config was accepted", name)
 		}
 	}
 }

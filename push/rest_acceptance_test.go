@@ -96,7 +96,7 @@ func targets(t *testing.T, w *world) {
 			n := w.awaitFinished(s.id)
 			count := len(strings.Fields(s.want))
 			if got, want := summary(n), fmt.Sprintf("FINISHED %d 0 %d", count, count); got != want || fmt.Sprint(n["expectedCount"]) != fmt.Sprint(count) {
-				t.Errorf("ended %s, want %s; %v", got, want, n)
+				t.Errorf("final state = %s, want %s; %v", got, want, n)
 			}
 			if got := w.reachedDevices(s.id, names); got != s.want {
 				t.Errorf("reached %s, want %s", got, s.want)
@@ -305,7 +305,7 @@ func TestNotificationTermination(t *testing.T) {
 	t.Run("consistent", func(t *testing.T) {
 		statistics, _ := n["statistics"].(map[string]any)
 		if n["state"] != "CANCELED" || fmt.Sprint(statistics["sent"]) != fmt.Sprint(sent) || fmt.Sprint(statistics["errors"]) != "0" || sent == 0 || sent >= 300 {
-			t.Errorf("ended %v with %d receipts", n, sent)
+			t.Errorf("unexpected final state %v with %d receipts", n, sent)
 		}
 		if got := len(w.ok("GET", "/notifications/"+id+"/queue?limit=1000", "").Entities()); got != 0 {
 			t.Errorf("%d devices in the queue", got)
@@ -335,7 +335,7 @@ func TestNotificationTermination(t *testing.T) {
 			n := w.awaitFinished(id)
 			codes := w.codes(id)
 			if got, want := summary(n), fmt.Sprintf("FINISHED %d %d 300", codes[""], codes[end.code]); got != want || codes[end.code] == 0 || len(codes) != 2 {
-				t.Errorf("ended %s, want %s; %v", got, want, codes)
+				t.Errorf("final state = %s, want %s; %v", got, want, codes)
 			}
 			for _, r := range w.receipts(id) {
 				if r["errorCode"] != nil && !strings.Contains(fmt.Sprint(r["errorMessage"]), end.words) {

@@ -90,7 +90,7 @@ func (w *world) checkCode(t *testing.T, tc codeCase, id, notifier, device string
 		want = finished
 	}
 	if got := summary(n); got != want {
-		t.Errorf("ended %s, want %s; %v", got, want, n["errorMessage"])
+		t.Errorf("final state = %s, want %s; %v", got, want, n["errorMessage"])
 	}
 	message := fmt.Sprint(n["errorMessage"])
 	if isFailed := strings.HasPrefix(want, "FAILED"); isFailed && (!strings.Contains(message, tc.code) || !strings.Contains(message, notifier) || !strings.Contains(message, tc.words)) ||
@@ -269,7 +269,7 @@ func codesOfWebPush(t *testing.T, w *world) {
 	}
 	n := w.awaitFinished(w.notify("/devices;ql=name='wrong*'", `{"wrong":"x"}`, ""))
 	if got := summary(n); got != "FINISHED 0 5 5" && got != "FAILED 0 5 5" {
-		t.Errorf("ended %s", got)
+		t.Errorf("final state = %s, want 5 failed deliveries", got)
 	}
 	levels := 0
 	for i := range 5 {

@@ -72,7 +72,7 @@ func TestUnresponsiveServiceIsIsolated(t *testing.T) {
 	w.wantEnd(ios, "FINISHED 20 0 20")
 	w.wantEnd(droid, "FINISHED 20 0 20")
 	if n := w.ok("GET", "/notifications/"+hanging, "").Entity(); n["state"] != "STARTED" {
-		t.Errorf("the one that hangs: %v", n)
+		t.Errorf("stalled notification = %v, want STARTED", n)
 	}
 	if got := len(w.ok("GET", "/notifications/"+hanging+"/queue?limit=100", "").Entities()); got != 20 {
 		t.Errorf("%d devices in the queue", got)
@@ -131,7 +131,7 @@ func TestServiceOutageDuringBroadcast(t *testing.T) {
 	n := w.awaitFinished(id)
 	codes := w.codes(id)
 	if got, want := summary(n), fmt.Sprintf("FINISHED %d %d 60", codes[""], codes["Unreachable"]); got != want || codes[""] == 0 || codes["Unreachable"] == 0 {
-		t.Errorf("ended %s, want %s; %v", got, want, codes)
+		t.Errorf("final state = %s, want %s; %v", got, want, codes)
 	}
 	for _, name := range list {
 		if !w.isRegistered(name, "droid") {
@@ -272,7 +272,7 @@ func legacyBatches(t *testing.T, w *world) {
 		bodies[string(r.Body)] = true
 	}
 	if len(bodies) > len(list)/10 {
-		t.Errorf("%d requests of %d devices", len(bodies), len(list))
+		t.Errorf("got %d requests for %d devices, want them batched", len(bodies), len(list))
 	}
 	for _, part := range []string{`"data":{"k":"v"}`, `"time_to_live":60`, `"priority":"high"`} {
 		if body := string(w.services.GCM.Last("d005").Body); !strings.Contains(body, part) {

@@ -204,7 +204,7 @@ func TestFCM(t *testing.T) {
 		w.devices(50, "m", "droid", quoted)
 		w.wantEnd(w.notify(groupTarget("m"), `{"droid":"x"}`, ""), "FINISHED 50 0 50")
 		if got := w.services.FCM.Count(providertest.OAuth); got != before {
-			t.Errorf("%d more", got-before)
+			t.Errorf("got %d additional OAuth requests, want 0", got-before)
 		}
 		w.services.FCM.Revoke()
 		w.wantEnd(w.notify(groupTarget("m"), `{"droid":"x"}`, ""), "FINISHED 50 0 50")
@@ -332,7 +332,7 @@ func TestPrivateSubscriptions(t *testing.T) {
 		}
 	}
 	if n := w.services.WebPush.Total() + w.services.WNS.Count("win"); n != 0 {
-		t.Errorf("%d requests came through", n)
+		t.Errorf("%d requests reached a private address", n)
 	}
 }
 
@@ -375,7 +375,7 @@ func TestSecretsStaySecret(t *testing.T) {
 		t.Helper()
 		for i, word := range words {
 			if strings.Contains(text, word) {
-				t.Errorf("%s holds the word %d, %.10s…", what, i, word)
+				t.Errorf("%s contains sensitive value %d (%.10s…)", what, i, word)
 			}
 		}
 	}
@@ -394,14 +394,14 @@ func TestSecretsStaySecret(t *testing.T) {
 		// The push service requires valid credentials, so this check also verifies that the earlier
 		// update of the notifier preserved its secrets.
 		if want := map[bool]string{true: failing, false: finished}[name == "droid"]; summary(n) != want {
-			t.Errorf("%s ended %s: %v", name, summary(n), n)
+			t.Errorf("%s: unexpected final state %s: %v", name, summary(n), n)
 		}
 	}
 	for _, path := range []string{"/notifiers", "/notifiers?limit=100&ql=select%20*", "/receipts?limit=100", "/notifications?limit=100", "?apiKey=legacy-server-key"} {
 		clean(path, w.ok("GET", path, "").Body, secrets...)
 	}
 	if n := len(w.ok("GET", "/notifiers?ql=apiKey='legacy-server-key'%20or%20apiKey%20contains%20'legacy'", "").Entities()); n != 0 {
-		t.Errorf("%d are found by a secret", n)
+		t.Errorf("query by secret returned %d notifiers, want 0", n)
 	}
 	a, err := w.Do("GET", w.App+"/export?format=ndjson", w.Admin, "")
 	if err != nil || a.Status != http.StatusOK || !strings.Contains(a.Body, `"droid"`) {
@@ -432,6 +432,6 @@ func TestSecretsStaySecret(t *testing.T) {
 		return err
 	})
 	if err != nil || !found {
-		t.Errorf("the files hold the payloads: %v; %v", found, err)
+		t.Errorf("payloads found in the data files = %v, want true (error: %v)", found, err)
 	}
 }

@@ -162,7 +162,7 @@ func validation(t *testing.T, w *world) {
 			}
 		}
 		if got := w.ok("GET", "/notifiers", "").Entities(); len(got) != 1 {
-			t.Errorf("stored all the same: %v", got)
+			t.Errorf("notifiers after rejected requests = %v, want 1", got)
 		}
 	})
 	t.Run("accepted inputs", func(t *testing.T) {
@@ -227,7 +227,7 @@ func (w *world) invalidNotifications() {
 		w.fails("POST", tc.path+"/notifications", tc.body, http.StatusBadRequest, tc.code, tc.words)
 	}
 	if n := len(w.ok("GET", "/notifications", "").Entities()); n != 0 {
-		w.Errorf("%d notifications are stored all the same", n)
+		w.Errorf("rejected requests stored %d notifications", n)
 	}
 	// The API accepts a notification that has no payloads, has already expired, has an unknown
 	// priority, or contains properties that the server normally sets.

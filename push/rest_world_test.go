@@ -223,7 +223,7 @@ func (w *world) wantEnd(id, want string) map[string]any {
 	w.Helper()
 	n := w.awaitFinished(id)
 	if got := summary(n); got != want {
-		w.Errorf("notification ended %s, want %s; %v", got, want, n["errorMessage"])
+		w.Errorf("final notification state = %s, want %s; %v", got, want, n["errorMessage"])
 	}
 	return n
 }

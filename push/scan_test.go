@@ -24,7 +24,7 @@ func TestScanQueueOrder(t *testing.T) {
 		w.enqueue(number)
 	}
 	if got := drainQueue(&w); !slices.Equal(got, []entity.Seq{3, 1, 2}) || !w.idle() {
-		t.Errorf("turns of %v, idle %v", got, w.idle())
+		t.Errorf("order = %v, idle = %v; want [3 1 2], true", got, w.idle())
 	}
 	w.enqueue(1)
 	w.enqueue(2)
@@ -67,7 +67,7 @@ func TestDueScansAreEnqueued(t *testing.T) {
 	}
 	w.enqueueDue(20)
 	if got := drainQueue(&w); !slices.Equal(got, []entity.Seq{2}) || w.nextDue() != 30 {
-		t.Errorf("turns of %v, next at %d", got, w.nextDue())
+		t.Errorf("order = %v, next due at %d; want [2], 30", got, w.nextDue())
 	}
 }
 
@@ -79,13 +79,13 @@ func TestScanRequestsAreDrainedOnce(t *testing.T) {
 	a.drainTo(&w)
 	a.drainTo(&w)
 	if got := drainQueue(&w); !slices.Equal(got, []entity.Seq{4}) || w.needsDiscovery {
-		t.Errorf("turns of %v, search %v", got, w.needsDiscovery)
+		t.Errorf("order = %v, needsDiscovery = %v; want [4], false", got, w.needsDiscovery)
 	}
 	for number := range entity.Seq(2 * maxScanNotifications) {
 		a.add(number + 1)
 	}
 	if len(a.notifications) > maxScanNotifications || !a.any {
-		t.Errorf("%d kept", len(a.notifications))
+		t.Errorf("overflow was not handled; %d scan requests are retained", len(a.notifications))
 	}
 	if a.drainTo(&w); !w.needsDiscovery || w.idle() {
 		t.Error("request overflow did not trigger discovery")

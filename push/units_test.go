@@ -53,7 +53,7 @@ func TestNextAttempt(t *testing.T) {
 			}
 			at, again := nextAttempt(tc.result, tc.attempt, DefaultConfig().RetryCap, now, now.Add(-tc.age), expires, tc.jitter)
 			if again != (tc.want != 0) || again && at.Sub(now) != tc.want {
-				t.Errorf("again %t after %s, want %s", again, at.Sub(now), tc.want)
+				t.Errorf("retry = %t after %s, want %s", again, at.Sub(now), tc.want)
 			}
 		})
 	}
@@ -65,7 +65,7 @@ func TestBreaker(t *testing.T) {
 	now := time.UnixMilli(1_000_000_000)
 	why := provider.Block("x", "y")
 	if b.paused(now) || b.halfOpen() {
-		t.Error("a new one is not closed")
+		t.Error("new breaker is not closed")
 	}
 	for i := range maxPauses {
 		for range 2 {
@@ -115,7 +115,7 @@ func TestErrorCodeLabelsAreBounded(t *testing.T) {
 		c.fail("p", fmt.Sprint(i))
 	}
 	if got := c.of("p").failed; len(got) != maxCodes+1 || metricstest.Count(got["other"]) != 1000-maxCodes {
-		t.Errorf("%d codes, %d other", len(got), metricstest.Count(got["other"]))
+		t.Errorf("got %d code labels, with %d failures counted as other", len(got), metricstest.Count(got["other"]))
 	}
 }
 

@@ -100,7 +100,7 @@ func TestClientLimitsResponseSize(t *testing.T) {
 		w.Header().Set("X-Long", strings.Repeat("x", 1<<20))
 	}, ClientOptions{})
 	if _, err := c.Post(t.Context(), Request{URL: url}); err == nil {
-		t.Error("a header of a megabyte is taken")
+		t.Error("1 MiB response header was accepted")
 	}
 }
 
@@ -116,7 +116,7 @@ func TestErrorsOmitURL(t *testing.T) {
 			t.Fatalf("request to %s succeeded unexpectedly", to)
 		}
 		if got := Describe(err); IsTimeout(err) || errors.Is(err, ErrForbidden) || strings.Contains(got, "the-token") {
-			t.Errorf("%s comes to %+v", to, got)
+			t.Errorf("%s: unexpected result %+v", to, got)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func TestUntrustedCertificate(t *testing.T) {
 	defer c.Close()
 	_, err := c.Post(t.Context(), Request{URL: url})
 	if got := Describe(err); !strings.Contains(got, "certificate") {
-		t.Errorf("it comes to %+v", got)
+		t.Errorf("unexpected result: %+v", got)
 	}
 }
 

@@ -152,10 +152,10 @@ func TestClosedConnectionErrorsAreRetryable(t *testing.T) {
 		resp, err := conn.RoundTrip(req)
 		if err == nil {
 			resp.Body.Close()
-			t.Fatal("a closed connection takes a request")
+			t.Fatal("request on a closed connection succeeded")
 		}
 		if got := classifyError(err); got != (errorClass{retryable: true}) {
-			t.Errorf("used %t: %q comes to %+v", used, err, got)
+			t.Errorf("used %t: classifyError(%q) = %+v, want retryable", used, err, got)
 		}
 	}
 }

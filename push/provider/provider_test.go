@@ -37,7 +37,7 @@ func TestTokenSourceFetchesOnce(t *testing.T) {
 		for range 10 {
 			all.Go(func() {
 				if token, r := b.Get(t.Context()); token != "" || r.Code != "x" {
-					t.Errorf("it is %q, %+v", token, r)
+					t.Errorf("Get = %q, %+v; want no token and code x", token, r)
 				}
 			})
 		}
@@ -95,7 +95,7 @@ func TestExpiry(t *testing.T) {
 		3600.0: 59 * time.Minute, 100.0: 50 * time.Second, "3600": 59 * time.Minute, "x": 4 * time.Minute, nil: 4 * time.Minute, -5.0: 4 * time.Minute, 1e300: 7*24*time.Hour - time.Minute,
 	} {
 		if got := expiry(now, in).Sub(now); got != want {
-			t.Errorf("%v serves for %s, want %s", in, got, want)
+			t.Errorf("token lifetime for %v = %s, want %s", in, got, want)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func TestLifecycle(t *testing.T) {
 	default:
 	}
 	if got := NetResult(ctx, ctx.Err()); got.Code != CodeClosed {
-		t.Errorf("what Close ends is %+v", got)
+		t.Errorf("operation interrupted by Close: got %+v, want CodeClosed", got)
 	}
 	done()
 	<-closed
@@ -153,7 +153,7 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 	raw, err := json.Marshal(n)
 	text := fmt.Sprintf("%v %+v %#v %s %q %x", n, n, n, n.Secrets, n.Secrets, n.Secrets) + log.String() + string(raw)
 	if strings.Contains(text, "the-secret") || strings.Contains(text, fmt.Sprintf("%x", "the-secret")) || !strings.Contains(text, "apiKey") {
-		t.Errorf("printed it is %s", text)
+		t.Errorf("formatted notifier is not redacted correctly: %s", text)
 	}
 	if err == nil {
 		t.Error("secrets are written as JSON")

@@ -25,6 +25,6 @@ func TestMisspelledSettingsAreRejected(t *testing.T) {
 	}
 	file := provider.Input{Members: map[string]json.RawMessage{"provider": []byte(`"noop"`)}, Files: map[string]provider.File{"p12Certificat": {}}}
 	if _, err := all.Check(file); err == nil || !strings.Contains(err.Error(), "p12Certificate") {
-		t.Errorf("a file of another name: %v", err)
+		t.Errorf("misspelled file field: got %v, want an error that mentions p12Certificate", err)
 	}
 }

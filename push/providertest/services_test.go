@@ -31,7 +31,7 @@ func TestTruncatedRequestsAreNotViolations(t *testing.T) {
 			t.Fatal(err)
 		}
 		if line, err := bufio.NewReader(conn).ReadString('\n'); err != nil || !strings.Contains(line, "100") {
-			t.Errorf("%s does not wait for the rest: %q, %v", name, line, err)
+			t.Errorf("%s: got %q, %v; want 100 Continue", name, line, err)
 		}
 		if err := conn.Close(); err != nil {
 			t.Error(err)
@@ -90,7 +90,7 @@ func TestServicesRejectInvalidRequests(t *testing.T) {
 				t.Errorf("got %d %s, %v; want %d %s", resp.StatusCode, body, err, tc.status, tc.wantBody)
 			}
 			if tc.violations != nil && len(tc.violations()) == 0 {
-				t.Error("it does not complain")
+				t.Error("no protocol violation was recorded")
 			}
 		})
 	}

@@ -27,7 +27,7 @@ func BenchmarkSend(b *testing.B) {
 					for i := next.Add(1); i <= int64(b.N); i = next.Add(1) {
 						if got := s.Send(b.Context(), provider.Message{ID: entity.NewID(), Token: token(int(i)), Payload: p}); got.Outcome != provider.Sent {
 							if failed.Add(1) == 1 {
-								b.Errorf("after %s a message is %+v", time.Since(start), got)
+								b.Errorf("after %s, Send returned %+v", time.Since(start), got)
 							}
 						}
 					}

@@ -91,7 +91,7 @@ func TestCheckRejectsInvalidNotifiers(t *testing.T) {
 				t.Errorf("got %v, want a %s error that mentions %s", err, tc.want, tc.wantText)
 			}
 			if err != nil && strings.Contains(err.Error(), key[40:80]) {
-				t.Errorf("the error holds the key: %v", err)
+				t.Errorf("error contains the private key: %v", err)
 			}
 		})
 	}
@@ -122,7 +122,7 @@ func TestCheckKey(t *testing.T) {
 		t.Errorf("the secrets are %v, and the properties %v", n.Secrets, n.Properties)
 	}
 	if text := fmt.Sprintf("%v %+v %#v", n, n, n.Secrets); strings.Contains(text, "PRIVATE") {
-		t.Errorf("printed it is %s", text)
+		t.Errorf("formatted notifier is not redacted correctly: %s", text)
 	}
 }
 

@@ -61,7 +61,7 @@ func TestExactlyOneVisibleKeyIsRequired(t *testing.T) {
 		t.Fatalf("the file has %d contents", len(parts))
 	}
 	if _, err := openP12(rebuilt(t, parts[1], parts[0]), "pw"); err != nil {
-		t.Fatalf("the other order: %v", err)
+		t.Fatalf("openP12 with the sections swapped: %v", err)
 	}
 	for name, file := range map[string][]byte{
 		"no key": rebuilt(t, parts[0]), "no key, twice": rebuilt(t, parts[0], parts[0]), "two keys": rebuilt(t, parts[1], parts[1]), "nothing": rebuilt(t),
@@ -90,7 +90,7 @@ func TestOpenSSLFiles(t *testing.T) {
 			t.Errorf("%s: the topics are %q", name, topics)
 		}
 		if _, err := openP12(content, "wrong"); err == nil {
-			t.Errorf("%s: it opens with a wrong password", name)
+			t.Errorf("%s: openP12 accepted a wrong password", name)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func TestCertificateRejectedDuringHandshake(t *testing.T) {
 	}
 	for range 3 {
 		if got := sender.Send(t.Context(), provider.Message{Token: "ab12", Payload: payload}); got.Outcome != provider.Blocked || got.Code != "BadCertificate" {
-			t.Errorf("it comes to %+v", got)
+			t.Errorf("unexpected result: %+v", got)
 		}
 	}
 }

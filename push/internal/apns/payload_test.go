@@ -36,7 +36,7 @@ func TestTranslate(t *testing.T) {
 		`{"_apns":{"id":"x"}}`, `{"_apns":{"other":1}}`, `{"_apns":{"topic":1}}`,
 	} {
 		if got, err := p.Translate(provider.Notifier{}, json.RawMessage(payload)); !fault.Is(err, fault.IllegalArgument) {
-			t.Errorf("%s is taken: %v, %v", payload, got, err)
+			t.Errorf("Translate(%s) = %v, %v; want IllegalArgument", payload, got, err)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func FuzzTranslate(f *testing.F) {
 		}
 		again, err := p.Translate(provider.Notifier{}, body)
 		if err == nil && string(again.Receipt()) != string(body) {
-			t.Fatalf("%q becomes %q, and that %q", payload, body, again.Receipt())
+			t.Fatalf("%q was translated to %q, but a second pass returned %q", payload, body, again.Receipt())
 		}
 	})
 }
@@ -122,7 +122,7 @@ func FuzzCheck(f *testing.F) {
 		}
 		s, err := p[provider.Apple].Open(n)
 		if err != nil {
-			t.Fatalf("a notifier that is checked does not open: %v", err)
+			t.Fatalf("Open failed for a notifier that passed Check: %v", err)
 		}
 		s.Close()
 	})

@@ -129,7 +129,7 @@ func TestMockSuite(t *testing.T) {
 		Hanging:   func() (string, <-chan struct{}) { return "slow:60000", arrived },
 	})
 	if n := r.apns.Total(); n != 0 {
-		t.Errorf("APNs has got %d messages of a mocked notifier", n)
+		t.Errorf("APNs received %d messages from a mock notifier, want 0", n)
 	}
 }
 
@@ -185,13 +185,13 @@ func TestResponses(t *testing.T) {
 			r.apns.On("ab12", providertest.Response{Status: tc.status, Reason: tc.reason, Timestamp: since.UnixMilli()})
 			got := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: p, ID: entity.NewID()})
 			if got.Outcome != tc.outcome || got.Level != tc.level || got.Code != tc.reason || got.TokenInvalid != tc.tokenInvalid || got.SlowDown != tc.slow {
-				t.Errorf("it comes to %+v", got)
+				t.Errorf("unexpected result: %+v", got)
 			}
 			if got.Message != fmt.Sprintf("%d from APNs", tc.status) {
-				t.Errorf("its message is %q", got.Message)
+				t.Errorf("unexpected result message %q", got.Message)
 			}
 			if tc.tokenInvalid && !got.InvalidSince.Equal(since) {
-				t.Errorf("the token is dead since %s", got.InvalidSince)
+				t.Errorf("InvalidSince = %s, want the timestamp in the response", got.InvalidSince)
 			}
 		})
 	}
@@ -207,7 +207,7 @@ func TestProxyResponses(t *testing.T) {
 		r.apns.On("ab12", providertest.Response{Status: status, Body: "<html>" + strings.Repeat("x", 100_000), Header: map[string][]string{"Location": {"https://example.test/"}}})
 		got := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: p})
 		if got.Outcome != want || got.Code != fmt.Sprint(status) {
-			t.Errorf("%d comes to %+v", status, got)
+			t.Errorf("status %d: unexpected result %+v", status, got)
 		}
 	}
 }
@@ -217,7 +217,7 @@ func TestRetryAfterIsReported(t *testing.T) {
 	s, p := r.open(t, r.body()), r.payload(t, `"hello"`)
 	r.apns.On("ab12", providertest.Response{Status: 429, Reason: "TooManyRequests", Header: map[string][]string{"Retry-After": {"17"}}})
 	if got := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: p}); got.RetryAfter != 17*time.Second {
-		t.Errorf("it comes to %+v", got)
+		t.Errorf("unexpected result: %+v", got)
 	}
 }
 
@@ -257,7 +257,7 @@ func TestHeaders(t *testing.T) {
 			m.Token, m.Payload = "<AB12 cd34>", r.payload(t, tc.payload)
 			got := s.Send(t.Context(), m)
 			if got.Outcome != provider.Sent {
-				t.Fatalf("it comes to %+v", got)
+				t.Fatalf("unexpected result: %+v", got)
 			}
 			sent := r.apns.Last("ab12cd34")
 			for name, want := range tc.want {
@@ -291,12 +291,12 @@ func TestOneTokenForManySends(t *testing.T) {
 		t.Errorf("APNs has seen %d tokens, want 1", n)
 	}
 	if n := r.apns.Connections(); n != 2 {
-		t.Errorf("APNs has seen %d connections of two senders", n)
+		t.Errorf("two senders opened %d connections, want 2", n)
 	}
 	s.Close()
 	s2.Close()
 	if got := r.open(t, r.body()).Send(t.Context(), provider.Message{Token: token(0), Payload: p}); got.Outcome != provider.Sent || r.apns.Tokens() != 1 {
-		t.Errorf("opened again: %+v, by token %d", got, r.apns.Tokens())
+		t.Errorf("after reopening: got %+v with %d tokens, want Sent with 1", got, r.apns.Tokens())
 	}
 }
 
@@ -329,7 +329,7 @@ func TestProviderTokenIsRefreshed(t *testing.T) {
 		if want != 0 {
 			got := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: p})
 			if got.Outcome != provider.Sent || r.apns.Tokens() != want {
-				t.Errorf("after %d minutes: %+v, by token %d, want %d", minute, got, r.apns.Tokens(), want)
+				t.Errorf("after %d minutes: got %+v with %d tokens, want %d", minute, got, r.apns.Tokens(), want)
 			}
 		}
 		c.add(time.Minute)
@@ -353,11 +353,11 @@ func TestExpiredTokenIsSignedOnce(t *testing.T) {
 	}
 	r.apns.Always("ab12", providertest.Response{Status: 403, Reason: "ExpiredProviderToken"})
 	if got := send(); got.Outcome != provider.Blocked || got.Code != "ExpiredProviderToken" || r.apns.Count("ab12") != 4 {
-		t.Fatalf("after another: %+v, %d requests", got, r.apns.Count("ab12"))
+		t.Fatalf("after a second rejection: got %+v with %d requests, want Blocked with 4", got, r.apns.Count("ab12"))
 	}
 	c.add(21 * time.Minute)
 	if got := send(); got.Outcome != provider.Blocked || r.apns.Count("ab12") != 6 {
-		t.Fatalf("after 21 minutes: %+v, %d requests, want that it has tried two tokens", got, r.apns.Count("ab12"))
+		t.Fatalf("after 21 minutes: got %+v with %d requests, want Blocked with 6 (two more attempts)", got, r.apns.Count("ab12"))
 	}
 }
 
@@ -385,13 +385,13 @@ func TestGoAwayLosesNothing(t *testing.T) {
 	all.Wait()
 	close(failed)
 	for got := range failed {
-		t.Errorf("a message is %+v", got)
+		t.Errorf("Send failed: %+v", got)
 	}
 	if n := r.apns.Connections(); n < 2 || n > 6 {
 		t.Errorf("there were %d connections, want one more for each of 5 GOAWAYs", n)
 	}
 	if n := r.apns.Total(); n != 200 {
-		t.Errorf("APNs has got %d messages, want 200", n)
+		t.Errorf("APNs received %d messages, want 200", n)
 	}
 }
 
@@ -404,7 +404,7 @@ func TestIdleTimeoutCausesReconnect(t *testing.T) {
 	first := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: p})
 	second := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: p})
 	if first.Outcome != provider.Retry || second.Outcome != provider.Sent || r.apns.Connections() != 2 {
-		t.Errorf("%+v, then %+v, over %d connections", first, second, r.apns.Connections())
+		t.Errorf("got %+v, then %+v, with %d connections; want Retry, then Sent, with 2", first, second, r.apns.Connections())
 	}
 }
 
@@ -429,7 +429,7 @@ func TestBrokenConnectionIsRetryable(t *testing.T) {
 	r.apns.On("ab12", providertest.Response{Abort: true})
 	got := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: p})
 	if got.Outcome != provider.Retry || got.Code != provider.CodeUnreachable {
-		t.Errorf("it comes to %+v", got)
+		t.Errorf("unexpected result: %+v", got)
 	}
 }
 
@@ -438,11 +438,11 @@ func TestBadTokensAreNotSent(t *testing.T) {
 	s, p := r.open(t, r.body()), r.payload(t, `"hello"`)
 	for _, bad := range []string{"", "../../x", "xyz", "ab12/../..", strings.Repeat("a", 1000), "ab 12\r\nx"} {
 		if got := s.Send(t.Context(), provider.Message{Token: bad, Payload: p}); got.Outcome != provider.Failed || got.Code != "BadDeviceToken" || got.TokenInvalid {
-			t.Errorf("%q comes to %+v", bad, got)
+			t.Errorf("%q: unexpected result %+v", bad, got)
 		}
 	}
 	if n := r.apns.Total(); n != 0 {
-		t.Errorf("APNs has got %d messages", n)
+		t.Errorf("APNs received %d messages, want 0", n)
 	}
 }
 
@@ -451,7 +451,7 @@ func TestBadTokensAreDeadIfConfigured(t *testing.T) {
 	s, p := r.open(t, r.body()), r.payload(t, `"hello"`)
 	for _, bad := range []string{"xyz", strings.Repeat("0", 64)} {
 		if got := s.Send(t.Context(), provider.Message{Token: bad, Payload: p}); !got.TokenInvalid {
-			t.Errorf("%q comes to %+v", bad, got)
+			t.Errorf("%q: unexpected result %+v", bad, got)
 		}
 	}
 }
@@ -463,7 +463,7 @@ func TestCertificateAuthorizes(t *testing.T) {
 	body := map[string]any{"provider": "apple", "environment": "production", "p12Certificate": file, "certificatePassword": "pw"}
 	s := r.open(t, body)
 	if got := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: r.payload(t, `"hello"`)}); got.Outcome != provider.Sent {
-		t.Fatalf("it comes to %+v", got)
+		t.Fatalf("unexpected result: %+v", got)
 	}
 	if sent := r.apns.Last("ab12"); sent.Header.Get("Authorization") != "" || sent.Header.Get("apns-topic") != bundle {
 		t.Errorf("the headers are %v", sent.Header)
@@ -471,7 +471,7 @@ func TestCertificateAuthorizes(t *testing.T) {
 	other, _ := providertest.P12(t, providertest.Certificate{UserID: bundle})
 	s = r.open(t, map[string]any{"provider": "apple", "environment": "production", "p12Certificate": other})
 	if got := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: r.payload(t, `"hello"`)}); got.Outcome != provider.Blocked || got.Code != "BadCertificate" {
-		t.Errorf("an unknown certificate comes to %+v", got)
+		t.Errorf("unknown certificate: got %+v, want BadCertificate", got)
 	}
 }
 
@@ -482,7 +482,7 @@ func TestEnvironmentChoosesTheHost(t *testing.T) {
 	s := r.open(t, body)
 	got := s.Send(t.Context(), provider.Message{Token: "ab12", Payload: r.payload(t, `"hello"`)})
 	if got.Outcome != provider.Retry || got.Code != provider.CodeUnreachable || got.Level != provider.NotifierLevel {
-		t.Errorf("a service that is not there yields %+v", got)
+		t.Errorf("unreachable service: got %+v, want Retry", got)
 	}
 }
 
@@ -508,6 +508,6 @@ func TestProbe(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if v := r.open(t, r.body()).Probe(ctx); v.State != provider.Untested {
-		t.Errorf("a caller that has left: %+v", v)
+		t.Errorf("canceled Probe = %+v, want Untested", v)
 	}
 }

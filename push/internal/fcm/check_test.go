@@ -94,7 +94,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%s: %v %v", name, n.Properties, n.Secrets)
 		}
 		if strings.Contains(fmt.Sprint(n), "PRIVATE") {
-			t.Errorf("printed it is %v", n)
+			t.Errorf("formatted notifier contains the private key: %v", n)
 		}
 		n2 := n
 		in := providertest.Input(t, map[string]any{"apiKey": "k"})
@@ -133,7 +133,7 @@ func TestTranslateRejectsInvalidPayloads(t *testing.T) {
 		`{"message":{"topic":"x"}}`, `{"message":{"condition":"x"}}`, `"` + strings.Repeat("x", 4096) + `"`, `{"a":"` + strings.Repeat("x", 4096) + `"}`,
 	} {
 		if got, err := p.Translate(n, json.RawMessage(payload)); !fault.Is(err, fault.IllegalArgument) {
-			t.Errorf("%.40s is taken: %v, %v", payload, got, err)
+			t.Errorf("Translate(%.40s) = %v, %v; want IllegalArgument", payload, got, err)
 		}
 	}
 	for payload, want := range map[string]string{
@@ -187,7 +187,7 @@ func FuzzAccount(f *testing.F) {
 		}
 		sender, err := s[provider.Google].Open(n)
 		if err != nil {
-			t.Fatalf("a notifier that is checked does not open: %v", err)
+			t.Fatalf("Open failed for a notifier that passed Check: %v", err)
 		}
 		sender.Close()
 	})

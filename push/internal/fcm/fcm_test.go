@@ -142,10 +142,10 @@ func TestResponses(t *testing.T) {
 			r.fcm.On("t1", providertest.Response{Status: tc.status, Reason: tc.reason, Body: tc.body})
 			got := s.Send(t.Context(), provider.Message{Token: "t1", Payload: p})
 			if got.Outcome != tc.outcome || got.Level != tc.level || got.Code != tc.code || got.TokenInvalid != tc.tokenInvalid || got.Backoff != tc.backoff {
-				t.Errorf("it comes to %+v", got)
+				t.Errorf("unexpected result: %+v", got)
 			}
 			if !strings.HasPrefix(got.Message, tc.legacy) || tc.legacy == "" && strings.HasPrefix(got.Message, "(") {
-				t.Errorf("its message is %q", got.Message)
+				t.Errorf("unexpected result message %q", got.Message)
 			}
 		})
 	}
@@ -160,7 +160,7 @@ func TestRetryAfterIsReported(t *testing.T) {
 		r.fcm.On("t1", providertest.Response{Status: 429, Reason: "QUOTA_EXCEEDED", Header: http.Header{"Retry-After": {header}}})
 		got := s.Send(t.Context(), provider.Message{Token: "t1", Payload: p})
 		if got.RetryAfter < want || got.RetryAfter > want+2*time.Second || !got.SlowDown {
-			t.Errorf("%q comes to %+v", header, got)
+			t.Errorf("%q: unexpected result %+v", header, got)
 		}
 	}
 }
@@ -236,7 +236,7 @@ func TestTokenEndpointErrors(t *testing.T) {
 			all.Go(func() {
 				got := s.Send(t.Context(), provider.Message{Token: fmt.Sprint(i), Payload: p})
 				if got.Outcome != tc.outcome || got.Code != tc.code || got.Level != provider.NotifierLevel || strings.Contains(got.Message, "eyJ") {
-					t.Errorf("%+v comes to %+v", tc.resp, got)
+					t.Errorf("response %+v: unexpected result %+v", tc.resp, got)
 				}
 			})
 		}
@@ -283,10 +283,10 @@ func TestBodies(t *testing.T) {
 			m.Token, m.Payload = "t1", translate(t, r.provider, n, tc.payload)
 			got := s.Send(t.Context(), m)
 			if got.Outcome != provider.Sent || !strings.HasPrefix(got.ProviderID, "projects/shop-1/messages/") {
-				t.Fatalf("it comes to %+v", got)
+				t.Fatalf("unexpected result: %+v", got)
 			}
 			if sent := string(r.fcm.Last("t1").Body); sent != tc.want {
-				t.Errorf("sent is\n%s, want\n%s", sent, tc.want)
+				t.Errorf("request body:\n%s\nwant\n%s", sent, tc.want)
 			}
 		})
 	}

@@ -75,10 +75,10 @@ func TestLegacyBody(t *testing.T) {
 	} {
 		m := provider.Message{Token: "t1", Payload: translate(t, r.provider, n, payload), Priority: provider.PriorityHigh, Expires: time.Now().Add(60*time.Second + 900*time.Millisecond)}
 		if got := s.Send(t.Context(), m); got.Outcome != provider.Sent || got.ProviderID != "0:1" {
-			t.Fatalf("it comes to %+v", got)
+			t.Fatalf("unexpected result: %+v", got)
 		}
 		if sent := string(g.Last("t1").Body); sent != want {
-			t.Errorf("sent is\n%s, want\n%s", sent, want)
+			t.Errorf("request body:\n%s\nwant\n%s", sent, want)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func TestLegacyBatch(t *testing.T) {
 		}
 	}
 	if n := g.Count("fine"); n != 1 {
-		t.Errorf("a token that is twice in a batch was sent to %d times", n)
+		t.Errorf("duplicate token in a batch received %d messages, want 1", n)
 	}
 	many := make([]provider.Message, 1000)
 	for i := range many {
@@ -129,10 +129,10 @@ func TestLegacyBatch(t *testing.T) {
 		}
 	}
 	if out := batcher.SendBatch(t.Context(), append(many, many...)); len(out) != 2000 || out[1999].Outcome != provider.Failed {
-		t.Errorf("a batch that is too long comes to %+v", out[0])
+		t.Errorf("oversized batch: got %+v, want Failed", out[0])
 	}
 	if out := batcher.SendBatch(t.Context(), nil); out != nil {
-		t.Errorf("no messages come to %+v", out)
+		t.Errorf("empty batch: got %+v, want nil", out)
 	}
 }
 
@@ -155,10 +155,10 @@ func TestLegacyResponses(t *testing.T) {
 		g.On("t1", tc.resp)
 		got := s.Send(t.Context(), provider.Message{Token: "t1", Payload: p})
 		if got.Outcome != tc.outcome || got.Code != tc.code || got.TokenInvalid || got.Level != provider.NotifierLevel {
-			t.Errorf("%+v comes to %+v", tc.resp, got)
+			t.Errorf("response %+v: unexpected result %+v", tc.resp, got)
 		}
 		if tc.resp.Header != nil && got.RetryAfter != 9*time.Second {
-			t.Errorf("%+v is to be tried after %s", tc.resp, got.RetryAfter)
+			t.Errorf("response %+v: RetryAfter = %s, want 9s", tc.resp, got.RetryAfter)
 		}
 	}
 }
@@ -170,7 +170,7 @@ func TestLegacyWithoutAnEndpoint(t *testing.T) {
 	s, n := r.open(t, legacyBody())
 	got := s.Send(t.Context(), provider.Message{Token: "t1", Payload: translate(t, r.provider, n, `"hi"`)})
 	if got.Outcome != provider.Failed || got.Code != "LegacyCredentialsUnsupported" || got.TokenInvalid || got.Level != provider.NotifierLevel {
-		t.Errorf("it comes to %+v", got)
+		t.Errorf("unexpected result: %+v", got)
 	}
 	if v := s.Probe(t.Context()); v.State != provider.Unsupported || !strings.Contains(v.Message, "serviceAccount") {
 		t.Errorf("Probe returned %+v", v)
@@ -194,6 +194,6 @@ func TestLegacyProbe(t *testing.T) {
 	}
 	g.On("trellis-probe", providertest.Response{Status: 500})
 	if v := s.Probe(t.Context()); v.State != provider.Untested || v.Message == "" {
-		t.Errorf("a service that is not well: %+v", v)
+		t.Errorf("Probe of a failing service = %+v, want Untested with a message", v)
 	}
 }

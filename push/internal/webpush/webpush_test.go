@@ -131,16 +131,16 @@ func TestResponses(t *testing.T) {
 			r.service.On("t1", providertest.Response{Status: tc.status, Body: "because", Header: http.Header{"Retry-After": {"13"}, "Location": {"https://example.test/m/1"}}})
 			got := s.Send(t.Context(), provider.Message{Token: token, Payload: p})
 			if got.Outcome != tc.outcome || got.Level != tc.level || got.TokenInvalid != tc.tokenInvalid {
-				t.Errorf("it comes to %+v", got)
+				t.Errorf("unexpected result: %+v", got)
 			}
 			if tc.outcome != provider.Sent && (got.Code != fmt.Sprint(tc.status) || !strings.Contains(got.Message, "because")) {
 				t.Errorf("got result %+v", got)
 			}
 			if tc.outcome == provider.Sent && tc.status != 201 && got.ProviderID != "https://example.test/m/1" {
-				t.Errorf("the message is called %q", got.ProviderID)
+				t.Errorf("ProviderID = %q, want the Location header", got.ProviderID)
 			}
 			if tc.outcome == provider.Retry && got.RetryAfter != 13*time.Second {
-				t.Errorf("it is to be tried after %s", got.RetryAfter)
+				t.Errorf("RetryAfter = %s, want the value of the Retry-After header", got.RetryAfter)
 			}
 		})
 	}
@@ -178,7 +178,7 @@ func TestSubscribedWithAnotherKey(t *testing.T) {
 	other := providertest.Check(t, r.provider, body())
 	got := s.Send(t.Context(), provider.Message{Token: r.service.Subscribe("x", other.Text("vapidPublicKey")), Payload: p})
 	if got.Outcome != provider.Failed || got.Code != "403" || got.TokenInvalid {
-		t.Errorf("it comes to %+v", got)
+		t.Errorf("unexpected result: %+v", got)
 	}
 }
 
@@ -211,7 +211,7 @@ func TestHeadersAndPlaintext(t *testing.T) {
 		m := tc.message
 		m.Token, m.Payload = r.service.Subscribe("t1", ""), r.payload(t, tc.payload)
 		if got := s.Send(t.Context(), m); got.Outcome != provider.Sent || got.ProviderID == "" {
-			t.Fatalf("%.40s comes to %+v", tc.payload, got)
+			t.Fatalf("%.40s: unexpected result %+v", tc.payload, got)
 		}
 		sent := r.service.Last("t1")
 		if string(sent.Body) != tc.plain {
@@ -241,7 +241,7 @@ func TestVAPIDTokensAreReused(t *testing.T) {
 	send := func() {
 		t.Helper()
 		if got := s.Send(t.Context(), provider.Message{Token: r.subscribe("t1"), Payload: p}); got.Outcome != provider.Sent {
-			t.Fatalf("it comes to %+v", got)
+			t.Fatalf("unexpected result: %+v", got)
 		}
 	}
 	for range 50 {
@@ -271,7 +271,7 @@ func TestPrivateAddresses(t *testing.T) {
 	} {
 		got := s.Send(t.Context(), provider.Message{Token: strings.Replace(token, r.service.URL(), endpoint, 1), Payload: p})
 		if got.Outcome != provider.Failed || got.Code != provider.CodeForbidden || got.TokenInvalid || got.Level != provider.TokenLevel {
-			t.Errorf("%s comes to %+v", endpoint, got)
+			t.Errorf("%s: unexpected result %+v", endpoint, got)
 		}
 	}
 	if n := r.service.Connections(); n != 0 {
@@ -304,11 +304,11 @@ func TestTokens(t *testing.T) {
 		cut(`"p256dh":"B`, `"p256dh":"A`), cut(`"auth":"`, `"auth":"AAAA`), cut(`/push/`, `/`+strings.Repeat("x", 3000)), cut(`"keys":{`, `"keys":{"x":"`+strings.Repeat("x", 9000)+`",`),
 	} {
 		if err := r.provider.ValidToken(json.RawMessage(value)); !fault.Is(err, fault.IllegalArgument) {
-			t.Errorf("%.80s is valid: %v", value, err)
+			t.Errorf("ValidToken(%.80s) = %v, want IllegalArgument", value, err)
 		}
 		token, ok := r.provider.Token(json.RawMessage(value))
 		if got := s.Send(t.Context(), provider.Message{Token: token.Text, Payload: p}); !ok || got.Outcome != provider.Failed || got.Code != provider.CodeBadToken || got.TokenInvalid {
-			t.Errorf("%.80s comes to %v, %+v", value, ok, got)
+			t.Errorf("token %.80s: got %v, %+v; want CodeBadToken", value, ok, got)
 		}
 	}
 }
@@ -367,11 +367,11 @@ func TestKeyChangeRequiresForce(t *testing.T) {
 	in := providertest.Input(t, map[string]any{"vapidPublicKey": other.Text("vapidPublicKey"), "vapidPrivateKey": other.Secrets["vapidPrivateKey"]})
 	in.Stored = &r.notifier
 	if _, err := s.Check(in); !fault.Is(err, fault.IllegalArgument) || !strings.Contains(err.Error(), "force") {
-		t.Errorf("other keys: %v", err)
+		t.Errorf("key change without force: got %v, want an error that mentions force", err)
 	}
 	in.Force = true
 	if n, err := s.Check(in); err != nil || n.Text("vapidPublicKey") != other.Text("vapidPublicKey") {
-		t.Errorf("other keys by force: %v", err)
+		t.Errorf("key change with force was not applied: %v", err)
 	}
 	in = providertest.Input(t, map[string]any{"subject": "mailto:other@example.test", "vapidPublicKey": r.notifier.Text("vapidPublicKey")})
 	in.Stored = &r.notifier
@@ -388,7 +388,7 @@ func TestTranslateRejectsInvalidPayloads(t *testing.T) {
 		`{"_webpush":{"topic":"` + strings.Repeat("x", 33) + `"}}`, `{"_webpush":{"urgency":"x"}}`, `{"_webpush":{"ttl":-1}}`, `{"_webpush":{"ttl":null}}`, `{"_webpush":{"x":1}}`,
 	} {
 		if got, err := r.provider.Translate(provider.Notifier{}, json.RawMessage(payload)); !fault.Is(err, fault.IllegalArgument) {
-			t.Errorf("%.40s is taken: %v, %v", payload, got, err)
+			t.Errorf("Translate(%.40s) = %v, %v; want IllegalArgument", payload, got, err)
 		}
 	}
 	for payload, want := range map[string]string{`"x"`: `{"payload":"x"}`, `{"a":1,"_webpush":{}}`: `{"a":1}`} {

@@ -133,10 +133,10 @@ func TestResponses(t *testing.T) {
 			r.wns.Always("t1", providertest.Response{Status: tc.status, Reason: tc.reason, Header: http.Header{"Retry-After": {"11"}}})
 			got := s.Send(t.Context(), provider.Message{Token: r.wns.Channel("t1"), Payload: p})
 			if got.Outcome != tc.outcome || got.Level != tc.level || got.Code != tc.code || got.TokenInvalid != tc.tokenInvalid || got.ProviderID == "" {
-				t.Errorf("it comes to %+v", got)
+				t.Errorf("unexpected result: %+v", got)
 			}
 			if tc.outcome == provider.Retry && got.RetryAfter != 11*time.Second {
-				t.Errorf("it is to be tried after %s", got.RetryAfter)
+				t.Errorf("RetryAfter = %s, want the value of the Retry-After header", got.RetryAfter)
 			}
 		})
 	}
@@ -193,7 +193,7 @@ func TestParts(t *testing.T) {
 	tile := `wns/tile 60 <tile><visual/></tile>`
 	want := []string{toast, `wns/badge 60 <badge value="alert"/>`, tile, tile, `wns/raw 60cache r & <`}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
-		t.Errorf("sent is\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("requests:\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	if sent := r.wns.Last("t1"); sent.Header.Get("X-WNS-RequestForStatus") != "true" {
 		t.Errorf("X-WNS-RequestForStatus is not set: %v", sent.Header)
@@ -205,7 +205,7 @@ func TestNonStringRawFails(t *testing.T) {
 	s := r.open(t, body())
 	got := s.Send(t.Context(), provider.Message{Token: r.wns.Channel("t1"), Payload: r.payload(t, `{"toast":"x","raw":{"a":1}}`)})
 	if got.Outcome != provider.Failed || got.Code != provider.CodeBadPayload || r.wns.Total() != 0 {
-		t.Errorf("it comes to %+v, after %d requests", got, r.wns.Total())
+		t.Errorf("got %+v after %d requests, want CodeBadPayload and no requests", got, r.wns.Total())
 	}
 }
 
@@ -221,11 +221,11 @@ func TestForeignChannels(t *testing.T) {
 	} {
 		got := s.Send(t.Context(), provider.Message{Token: channel, Payload: p})
 		if got.Outcome != provider.Failed || got.Code != provider.CodeBadToken || got.TokenInvalid {
-			t.Errorf("%.60q comes to %+v", channel, got)
+			t.Errorf("channel %.60q: got %+v, want CodeBadToken", channel, got)
 		}
 	}
 	if n := r.wns.Total(); n != 0 {
-		t.Errorf("WNS has got %d requests", n)
+		t.Errorf("WNS received %d requests, want 0", n)
 	}
 }
 
@@ -235,7 +235,7 @@ func TestPrivateAddresses(t *testing.T) {
 	s, p := r.open(t, body()), r.payload(t, `"hello"`)
 	got := s.Send(t.Context(), provider.Message{Token: r.wns.Channel("t1"), Payload: p})
 	if got.Outcome != provider.Failed || got.Code != provider.CodeForbidden || r.wns.Count("t1") != 0 {
-		t.Errorf("it comes to %+v", got)
+		t.Errorf("unexpected result: %+v", got)
 	}
 }
 
@@ -251,10 +251,10 @@ func TestProbe(t *testing.T) {
 	}
 	r.wns.Always(providertest.OAuth, providertest.Response{Status: 503})
 	if v := r.open(t, body()).Probe(t.Context()); v.State != provider.Untested || v.Message == "" {
-		t.Errorf("a service that is not well: %+v", v)
+		t.Errorf("Probe of a failing service = %+v, want Untested with a message", v)
 	}
 	if n := r.wns.Total(); n != r.wns.Count(providertest.OAuth) {
-		t.Errorf("a probe has sent something")
+		t.Errorf("Probe sent a notification")
 	}
 }
 
@@ -263,7 +263,7 @@ func TestEntra(t *testing.T) {
 	r.wns.AddClient("client-1", "entra-secret")
 	s := r.open(t, map[string]any{"provider": "windows", "tenantId": "contoso.example", "clientId": "client-1", "clientSecret": "entra-secret"})
 	if got := s.Send(t.Context(), provider.Message{Token: r.wns.Channel("t1"), Payload: r.payload(t, `"x"`)}); got.Outcome != provider.Sent {
-		t.Fatalf("it comes to %+v", got)
+		t.Fatalf("unexpected result: %+v", got)
 	}
 	if form := string(r.wns.Last(providertest.OAuth).Body); !strings.Contains(form, "scope=https%3A%2F%2Fwns.windows.com%2F.default") {
 		t.Errorf("the form is %s", form)
@@ -300,7 +300,7 @@ func TestCheck(t *testing.T) {
 			continue
 		}
 		if !fault.Is(err, fault.IllegalArgument) || !strings.Contains(err.Error(), tc.wantErr) {
-			t.Errorf("%v: %v, want that it names %s", tc.body, err, tc.wantErr)
+			t.Errorf("%v: got %v, want an error that mentions %s", tc.body, err, tc.wantErr)
 		}
 	}
 	n, _ := s.Check(providertest.Input(t, map[string]any{"provider": "windows", "sid": sid, "apiKey": secret}))
@@ -332,7 +332,7 @@ func TestTranslate(t *testing.T) {
 		`{"raw":"` + strings.Repeat("x", 5001) + `"}`, `"` + strings.Repeat("x", 5000) + `"`, `{"tile":"<tile>` + strings.Repeat("x", 5001) + `</tile>"}`,
 	} {
 		if got, err := r.provider.Translate(provider.Notifier{}, json.RawMessage(payload)); !fault.Is(err, fault.IllegalArgument) {
-			t.Errorf("%.40s is taken: %v, %v", payload, got, err)
+			t.Errorf("Translate(%.40s) = %v, %v; want IllegalArgument", payload, got, err)
 		}
 	}
 }
