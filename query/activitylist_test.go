@@ -85,7 +85,7 @@ func TestListPaginationWithConcurrentChanges(t *testing.T) {
 			}
 			want := slices.DeleteFunc(w.naive(&req, planOf), func(c candidate) bool { return last != nil && order(c, *last) <= 0 })
 			if full := len(want) >= req.Limit; full != (got.Cursor != "") {
-				t.Fatalf("seed %d: a cursor is %v, and %d more match", seed, got.Cursor != "", len(want))
+				t.Fatalf("seed %d: has cursor = %v with %d remaining matches", seed, got.Cursor != "", len(want))
 			}
 			want = want[:min(len(want), req.Limit)]
 			if d := difference(got.Rows, want); d != "" {
@@ -145,7 +145,7 @@ func TestPerRowCursors(t *testing.T) {
 		}
 		req.List = nil
 		if _, err := w.page(&req); !fault.Is(err, fault.IllegalArgument) {
-			t.Errorf("%q: a cursor of a list over all: %v", text, err)
+			t.Errorf("%q: list cursor used without the list: got %v, want IllegalArgument", text, err)
 		}
 	}
 }

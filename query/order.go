@@ -327,7 +327,7 @@ type collator struct {
 }
 
 // key returns a string whose byte order is the collation order of text. It is valid until the next
-// call. Long texts are cut, because only a prefix of the key is compared.
+// call. Long strings are truncated, because only a prefix of the key is compared.
 func (c *collator) key(text string) string {
 	c.buffer.Reset()
 	return unsafeString(c.KeyFromString(&c.buffer, text[:min(len(text), 2*keys.MaxValue)]))

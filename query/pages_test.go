@@ -58,7 +58,7 @@ func (m generator) paginateWhileMutating(w *fixture, k *testCollection, near ent
 			}
 		}
 		if full := len(want) >= req.Limit; full != (got.Cursor != "") {
-			w.t.Fatalf("%s: page %d: a cursor is %v, and %d more match", what, page, got.Cursor != "", len(want))
+			w.t.Fatalf("%s: page %d: has cursor = %v with %d remaining matches", what, page, got.Cursor != "", len(want))
 		}
 		want = want[:min(len(want), req.Limit)]
 		if d := difference(got.Rows, want); d != "" {
@@ -197,7 +197,7 @@ func TestDirect(t *testing.T) {
 	}
 	req.Query = &ql.Query{Direct: make([]string, maxDirect+1)}
 	if _, err := w.page(req); !fault.Is(err, fault.TooManyDirect) {
-		t.Errorf("too many: %v", err)
+		t.Errorf("too many direct targets: got %v, want TooManyDirect", err)
 	}
 }
 

@@ -17,15 +17,15 @@ func TestSlowQueriesDoNotFloodTheLog(t *testing.T) {
 	var l slowLog
 	at := time.Unix(1000, 0)
 	if skipped, ok := l.allow(at); !ok || skipped != 0 {
-		t.Errorf("the first: %d, %v", skipped, ok)
+		t.Errorf("first call to allow = %d, %v; want 0, true", skipped, ok)
 	}
 	for range 3 {
 		if _, ok := l.allow(at.Add(slowInterval - 1)); ok {
-			t.Error("too early")
+			t.Error("allow returned true before the interval elapsed")
 		}
 	}
 	if skipped, ok := l.allow(at.Add(slowInterval)); !ok || skipped != 3 {
-		t.Errorf("a second later: %d, %v", skipped, ok)
+		t.Errorf("allow after the interval = %d, %v; want 3, true", skipped, ok)
 	}
 }
 

@@ -31,7 +31,7 @@ func TestRoundTrip(t *testing.T) {
 			same = bytes.Equal(mine[i], other[i])
 		}
 		if _, err := Decode(key, NewFingerprint(other...), text); !same && !fault.Is(err, fault.IllegalArgument) {
-			t.Fatalf("cursor of %x taken for %x: %v", mine, other, err)
+			t.Fatalf("cursor for %x decoded with fingerprint %x: got %v, want IllegalArgument", mine, other, err)
 		}
 	})
 }
@@ -90,7 +90,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		position, err := Decode(key, mine, text)
 		if err == nil && Encode(key, mine, position) != text {
-			t.Fatalf("%q decodes to %x, which is written otherwise", text, position)
+			t.Fatalf("%q decodes to %x, which encodes differently", text, position)
 		}
 		if err != nil && !fault.Is(err, fault.IllegalArgument) {
 			t.Fatalf("%v", err)

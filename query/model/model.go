@@ -191,7 +191,7 @@ func (m *Model) CheckCreate(meter *work.Meter, object []byte) ([]byte, error) {
 
 // CheckPatch returns an Unauthorized error if a user may not apply a patch to an entity with the
 // stored properties. It returns the patch without the protected properties that repeat their stored
-// value. The mask, which may be nil, tells which properties of the entity the user cannot read.
+// value. The mask, which may be nil, specifies which properties the user cannot read.
 func (m *Model) CheckPatch(meter *work.Meter, stored, patch []byte, mask *Mask) ([]byte, error) {
 	return m.check(meter, patch, stored, immutable, mask)
 }

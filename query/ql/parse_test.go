@@ -451,7 +451,7 @@ func TestDepth(t *testing.T) {
 		}
 	}
 	if _, err := Parse(strings.Repeat("not (not a = 1) and ", 2*maxDepth) + "b = 1"); err != nil {
-		t.Errorf("levels side by side count as one below the other: %v", err)
+		t.Errorf("sibling expressions counted toward the nesting limit: %v", err)
 	}
 }
 

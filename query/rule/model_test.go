@@ -152,7 +152,7 @@ func TestRulesAgree(t *testing.T) {
 		}
 		found, err := query.NewFilter(r.Condition(&c), &plan, "thing").Match(&e)
 		if want := p.matches(doc, &c, rule.Stored); err != nil || found != want {
-			t.Fatalf("%s of %s for %v: a query finds it: %v, %v", p.text, e.JSON, c, found, err)
+			t.Fatalf("rule %s on %s for %v: query filter disagrees with the model: got %v, %v", p.text, e.JSON, c, found, err)
 		}
 	})
 }

@@ -236,7 +236,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		if again := r.Tree(); again != tree {
-			t.Fatalf("%x is written as %x", tree, again)
+			t.Fatalf("%x was re-encoded as %x", tree, again)
 		}
 		c := rule.Caller{User: id(1), Groups: []entity.ID{id(2)}}
 		_, _ = r.Matches(&c, &entity.Entity{JSON: text}, rule.Written)
