@@ -68,7 +68,7 @@ func TestRejectedBatchesHaveNoEffect(t *testing.T) {
 		}
 		cut.apply(with, rng, 40, ignored)
 		if plain.digest() != cut.digest() {
-			t.Errorf("seed %d: digests differ where the log was cut otherwise", seed)
+			t.Errorf("seed %d: digests differ when the log is batched differently", seed)
 		}
 		got := map[uint64][]command.Outcome{}
 		for index, positions := range positions {
@@ -125,7 +125,7 @@ func TestOneOfTwoWritersSucceeds(t *testing.T) {
 	}
 	first := f.run(change(`{"price":3}`))
 	if first.Fault != nil || string(first.Entities[0].JSON) != `{"name":"milk","stock":2,"price":3}` {
-		t.Fatalf("the first: %+v", first)
+		t.Fatalf("first writer: unexpected outcome %+v", first)
 	}
 	wantFault(t, f.run(change(`{"price":4}`)), fault.PreconditionFailed, "item milk is at version "+first.Entities[0].ETag().String())
 	create := command.UpdateEntity{Rules: items, Target: command.Target{ID: idOf(1)}, Create: &command.NewEntity{ID: idOf(1), JSON: []byte(`{}`)}}
@@ -136,7 +136,7 @@ func TestOneOfTwoWritersSucceeds(t *testing.T) {
 	create.Target.ID, create.Create.ID = idOf(2), idOf(2)
 	wantFault(t, f.run(command.When{If: sold.tree, Op: create}), fault.ServiceResourceNotFound, "no such entity in collection items")
 	if out := f.run(command.When{Absent: true, Op: create}); !out.Created {
-		t.Errorf("where there is none: %+v", out)
+		t.Errorf("create-if-absent did not create the entity: %+v", out)
 	}
 	wantFault(t, f.run(command.When{If: "rubbish", Op: create}), fault.IllegalArgument, "a condition is damaged")
 	f.mustVerify()
@@ -189,7 +189,7 @@ func TestBatchReportsItsSteps(t *testing.T) {
 	}
 	f.run(changeItem("milk", `{"stock":7}`))
 	if d := cmp.Diff(want, f.apply(cmd)[0]); d != "" {
-		t.Errorf("the second try (-want +got):\n%s", d)
+		t.Errorf("second attempt (-want +got):\n%s", d)
 	}
 	f.mustVerify()
 }
@@ -226,7 +226,7 @@ func TestBatchesAreLimited(t *testing.T) {
 	for _, ops := range [][]command.Op{indexed, {newItem(2001, long), newItem(2002, long)}} {
 		out := f.run(command.Batch{Ops: ops})
 		if wantFault(t, out, fault.RequestTooLarge, tooLarge); out.Handled != 0 {
-			t.Errorf("operation %d is at fault", out.Handled)
+			t.Errorf("error was attributed to operation %d, want 0", out.Handled)
 		}
 		if out := f.run(command.Batch{Ops: ops[:1]}); out.Fault != nil {
 			t.Errorf("single operation: %v", out.Fault)

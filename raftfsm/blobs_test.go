@@ -164,7 +164,7 @@ func TestBlobIsWrittenAndAttached(t *testing.T) {
 	f.do(command.AttachBlob{Blob: idOf(9), Whole: true, Data: []byte("small"), Change: patchThing(1, `{"file-metadata":{}}`)}, "")
 	f.do(command.DeleteEntity{Collection: "things", Target: command.Target{ID: idOf(1)}}, "")
 	if rep := f.mustVerify(); rep.Blobs != 0 || f.chunksOf(idOf(9)) != nil {
-		t.Error("the data outlives its entity")
+		t.Error("blob still exists after its entity was deleted")
 	}
 }
 

@@ -183,7 +183,7 @@ func TestJournalLifecycle(t *testing.T) {
 	f.run(command.CutChanges{Collection: "items", Before: f.index})
 	f.apply(createItem(5, 5, `{}`))
 	if n, head, _ := changes(); n != 2 || head.Floor != f.index-3 {
-		t.Errorf("%d changes are left after a cut at %d, floor %d", n, f.index, head.Floor)
+		t.Errorf("%d changes remain after trimming; index %d, floor %d", n, f.index, head.Floor)
 	}
 	f.run(command.CutChanges{Collection: "items", Until: 40})
 	if _, _, ok := changes(); !ok {
@@ -192,7 +192,7 @@ func TestJournalLifecycle(t *testing.T) {
 	f.run(command.CutChanges{Collection: "items", Until: 50})
 	f.apply(createItem(6, 6, `{}`))
 	if n, _, ok := changes(); ok || n != 0 {
-		t.Errorf("%d changes after the end", n)
+		t.Errorf("journal was not removed after it expired; %d changes remain", n)
 	}
 	f.mustVerify()
 	f.run(command.KeepChanges{Collection: "items", Until: 50})

@@ -70,19 +70,19 @@ func TestCodeIsRedeemedOnce(t *testing.T) {
 	}
 	before := f.machine.Version(grantsApp)
 	if f.redeem(1, 102, 2011) {
-		t.Error("the code is taken twice")
+		t.Error("code was redeemed twice")
 	}
 	if _, ok := f.token(101); ok {
-		t.Error("the first token outlives the second use")
+		t.Error("reusing the code did not revoke the first token")
 	}
 	if f.machine.Version(grantsApp) == before {
 		t.Error("the version is the same, so caches keep the token")
 	}
 	if f.redeem(1, 103, 5000) {
-		t.Error("the code is taken a third time")
+		t.Error("code was redeemed on the third attempt")
 	}
 	if f.redeem(101, 104, 2012) || f.redeem(102, 104, 2012) {
-		t.Error("a token was taken for a code")
+		t.Error("token was accepted as a code")
 	}
 	f.mustVerify()
 }
@@ -91,7 +91,7 @@ func TestCodesExpire(t *testing.T) {
 	f := newCodes(t)
 	f.put(1, 2000)
 	if f.redeem(1, 101, 2060) {
-		t.Error("a code is good after its end")
+		t.Error("expired code was accepted")
 	}
 	f.put(2, 3000)
 	f.apply(command.Command{App: grantsApp, Time: 3001, Op: command.SetCredential{
@@ -121,16 +121,16 @@ func TestRefreshedTokensAreRevokedTogether(t *testing.T) {
 	f.mustApply(grantsApp, put(2, 1, 5000))
 	f.mustApply(grantsApp, put(3, 1, 4000))
 	if first, ok := f.token(1); !ok || first.Expires != 5000 {
-		t.Errorf("the first token is known until %d", first.Expires)
+		t.Errorf("first token expires at %d, want 5000", first.Expires)
 	}
 	f.mustApply(grantsApp, command.RevokeToken{Hash: [32]byte{2}})
 	if _, ok := f.token(1); ok {
-		t.Error("the first token is still there")
+		t.Error("first token was not revoked")
 	}
 	f.wantRejected(grantsApp, fault.InvalidGrant, put(4, 1, 6000))
 	v := f.state.View(3)
 	if _, ok, err := storage.ReadSessionToken(v, grantsApp, [32]byte{3}); ok || err != nil {
-		t.Errorf("another one of the sign-in is still good: %v", err)
+		t.Errorf("another token of the same session is still valid (error: %v)", err)
 	}
 	if err := v.Close(); err != nil {
 		t.Fatal(err)

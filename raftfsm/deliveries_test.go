@@ -128,7 +128,7 @@ func TestDeliveryResultCountsOnce(t *testing.T) {
 		}
 	}
 	if got := f.due(1, 8999); got != nil {
-		t.Errorf("due before its time: %v", got)
+		t.Errorf("deliveries are due too early: %v", got)
 	}
 	if got := f.recordResults(command.DeliveryResult{Device: 7, Attempts: 1, State: entity.DeliverySent, Receipt: receipt(21)}); got != 1 {
 		t.Errorf("%d verdicts counted", got)
@@ -183,7 +183,7 @@ func TestDueDeliveriesAfterPosition(t *testing.T) {
 		}
 	}
 	none := keys.Due{Notifier: 1, Notification: 1, At: 9000, Device: 1}
-	err := storage.DueDeliveriesAfter(f.view(), entity.FirstApp, none, 5000, func(keys.Due) (bool, error) { t.Error("met one"); return true, nil })
+	err := storage.DueDeliveriesAfter(f.view(), entity.FirstApp, none, 5000, func(keys.Due) (bool, error) { t.Error("unexpected due delivery"); return true, nil })
 	if err != nil {
 		t.Error(err)
 	}

@@ -30,7 +30,7 @@ func TestNeighborWritesAreBounded(t *testing.T) {
 		left += len(counts)
 	}
 	if left != 2 {
-		t.Errorf("%d edges are left to the task, want 2", left)
+		t.Errorf("%d edges remain for the background task, want 2", left)
 	}
 	f.mustVerify()
 }

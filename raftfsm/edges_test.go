@@ -353,7 +353,7 @@ func TestManyEdgesAreRemovedInSteps(t *testing.T) {
 		t.Fatalf("task: %+v, %v, %v", task, ok, err)
 	}
 	if ends, err := command.DecodeEnds(task.Body); err != nil || !slices.Equal(ends, []entity.End{hub}) {
-		t.Fatalf("the task is about %v, %v", ends, err)
+		t.Fatalf("task body = %v, %v; want only the hub", ends, err)
 	}
 	f.mustVerify()
 	left := func() (n int) {
@@ -394,7 +394,7 @@ func TestManyEdgesAreRemovedInSteps(t *testing.T) {
 		f.mustVerify()
 	}
 	if n := len(listed(t, before, 0, keys.Outbound, "likes")); n != 1800 {
-		t.Errorf("a view of before lists %d", n)
+		t.Errorf("earlier view lists %d edges, want 1800", n)
 	}
 }
 
@@ -415,7 +415,7 @@ func TestBulkCommandsAreBounded(t *testing.T) {
 		for from := 0; from < list; {
 			out := run(from)
 			if out.Handled < 1 {
-				t.Fatalf("nothing of %d is dealt with", list-from)
+				t.Fatalf("command handled none of the %d remaining items", list-from)
 			}
 			from += out.Handled
 			changed = append(changed, len(out.Entities))
@@ -523,7 +523,7 @@ func TestEdgesOfAnyCollection(t *testing.T) {
 		}
 		strict := command.Connect{Source: thing(0), Verb: "likes", Target: command.Ref{Collection: "things", Target: command.Target{ID: thingID(100 + i)}}}
 		if out := f.apply(command.Command{App: 16, Op: strict})[0]; out.Fault == nil || out.Fault.Code != fault.ServiceResourceNotFound {
-			t.Errorf("%s as a thing: %v", name, out.Fault)
+			t.Errorf("%s referenced through the wrong collection: got %v, want ServiceResourceNotFound", name, out.Fault)
 		}
 	}
 	v := f.view()

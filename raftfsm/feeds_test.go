@@ -164,7 +164,7 @@ func TestInvalidPostIsRejected(t *testing.T) {
 		f.wantRejected(16, tc.code, tc.op)
 	}
 	if n := f.digest().Keys; n != before {
-		t.Errorf("%d keys more", n-before)
+		t.Errorf("rejected commands added %d keys", n-before)
 	}
 	// A post is rejected if the ID for its fan-out task is already in use.
 	f.must(command.PutTask{Task: command.NewTask{ID: idOf(77), Kind: "mail", Priority: entity.Normal}})

@@ -205,7 +205,7 @@ func TestMembershipAndRestore(t *testing.T) {
 	f.wantRejected(app, fault.ServiceResourceNotFound, command.SetMembership{Organization: idOf(8), Admin: idOf(2), Member: true})
 	for i, want := range []bool{true, false} {
 		if out := f.mustApply(app, command.SetMembership{Organization: idOf(1), Admin: idOf(3), Member: true}); out.Created != want || out.Entities[0].ID != idOf(3) {
-			t.Errorf("joining, time %d: %+v", i+1, out)
+			t.Errorf("SetMembership call %d: unexpected outcome %+v", i+1, out)
 		}
 	}
 	f.mustApply(app, command.SetMembership{Organization: idOf(1), Admin: idOf(2)})
@@ -238,7 +238,7 @@ func TestMembershipAndRestore(t *testing.T) {
 		t.Errorf("secret %q, %v", c.Value, err)
 	}
 	if _, planned, err := storage.ReadTask(v, idOf(11)); err != nil || planned {
-		t.Errorf("the purge is still planned: %v, %v", planned, err)
+		t.Errorf("purge task exists = %v, want false (error: %v)", planned, err)
 	}
 	if err := v.Close(); err != nil {
 		t.Fatal(err)

@@ -48,7 +48,7 @@ func TestKeyBelongsToOneRequest(t *testing.T) {
 	second.Request = requestOf(7)
 	for range 2 {
 		if out := f.apply(second)[0]; out.Fault != nil || out.Entities[0].ID != idOf(3) {
-			t.Errorf("a second command of the request: %+v", out)
+			t.Errorf("second command of the same request: unexpected outcome %+v", out)
 		}
 	}
 	f.machine = f.open(3, entries)

@@ -128,7 +128,7 @@ func TestImportedContents(t *testing.T) {
 			f.apply(cmd)
 			cmds = append(cmds, cmd)
 			if d := cmp.Diff(before, f.importedState()); d != "" && !mayRewrite(op) {
-				t.Errorf("seed %d: %+v once more (-first +second):\n%s", seed, op, d)
+				t.Errorf("seed %d: repeating %+v changed the state (-first +second):\n%s", seed, op, d)
 			}
 		}
 		for chunk := range slices.Chunk(cmds, 7) {
@@ -190,17 +190,17 @@ func TestImportedData(t *testing.T) {
 		t.Errorf("the entity after it was replaced: %+v %s", e, e.JSON)
 	}
 	if out := chunk(11, 0, "abc", false); out.Handled != 0 || len(out.Errors) != 0 {
-		t.Errorf("other data: %+v", out)
+		t.Errorf("different file was not skipped: %+v", out)
 	}
 	chunk(11, 0, "xyz", true)
 	chunk(11, 1, "zz", true)
 	if e := f.thing(1); e.Blob != idOf(11) {
-		t.Errorf("the entity with other data: %+v", e)
+		t.Errorf("entity does not refer to the replacement blob: %+v", e)
 	}
 	v := f.state.View(3)
 	defer v.Close()
 	if _, there, err := storage.ReadBlob(v, importApp, idOf(10)); there || err != nil {
-		t.Errorf("its data of before: %v %v", there, err)
+		t.Errorf("replaced blob exists = %v, want false (error: %v)", there, err)
 	}
 	f.mustVerify()
 }

@@ -34,15 +34,15 @@ func TestTasksOfAnApplicationAreBounded(t *testing.T) {
 	}
 	for range 2 {
 		if got := put(16, entity.MaxTasks); got == nil || got.Code != fault.TooManyRequests {
-			t.Errorf("one too many: %v", got)
+			t.Errorf("over the limit: got %v, want TooManyRequests", got)
 		}
 		if got := put(16, 0); got != nil {
-			t.Errorf("one that is there already: %v", got)
+			t.Errorf("existing task was rejected at the limit: %v", got)
 		}
 		f.machine = f.open(3, 4)
 	}
 	if got := put(17, 0); got != nil {
-		t.Errorf("of another application: %v", got)
+		t.Errorf("another application's task was rejected: %v", got)
 	}
 	f.try(command.CancelTask{ID: idOf(1_600_007)})
 	if got := put(16, entity.MaxTasks); got != nil {
@@ -55,10 +55,10 @@ func TestTasksOfAnApplicationAreBounded(t *testing.T) {
 		{NewEntity: command.NewEntity{ID: idOf(1), JSON: []byte(`{}`)}}}})
 	owner := command.Ref{Collection: "things", Target: command.Target{ID: idOf(1)}}
 	if out := f.try(command.ImportData{Owner: owner, Blob: idOf(2), Size: 2, Chunk: 1, Bytes: []byte("a")}); len(out.Errors) != 1 || out.Errors[0].Code != fault.TooManyRequests {
-		t.Errorf("data that would wait: %+v", out)
+		t.Errorf("multi-chunk file at the task limit: got %+v, want TooManyRequests", out)
 	}
 	if out := f.try(command.ImportData{Owner: owner, Blob: idOf(2), Size: 1, Chunk: 1, Bytes: []byte("a")}); out.Handled != 1 {
-		t.Errorf("data that is whole: %+v", out)
+		t.Errorf("single-chunk file at the task limit was not imported: %+v", out)
 	}
 }
 
@@ -185,7 +185,7 @@ func TestJobsAreBoundedAndDropped(t *testing.T) {
 		}
 	}
 	if got := job(5000, entity.JobCreated); got == nil || got.Code != fault.TooManyRequests {
-		t.Errorf("one too many: %v", got)
+		t.Errorf("over the limit: got %v, want TooManyRequests", got)
 	}
 	f.try(command.DropJobs{Jobs: []entity.ID{idOf(1), idOf(2), idOf(1), idOf(7777)}})
 	if got := job(5000, entity.JobCreated); got != nil {
@@ -196,7 +196,7 @@ func TestJobsAreBoundedAndDropped(t *testing.T) {
 	_, second, err2 := storage.ReadJob(v, importApp, idOf(2))
 	_ = v.Close()
 	if err != nil || err2 != nil || len(list) != entity.MaxJobs || !second {
-		t.Errorf("%d jobs, the second is there: %v; %v %v", len(list), second, err, err2)
+		t.Errorf("got %d jobs, second job exists = %v; errors: %v, %v", len(list), second, err, err2)
 	}
 	f.mustVerify()
 }

@@ -102,7 +102,7 @@ func checkIndexesMatchRebuild(t *testing.T, s *storage.State) {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(want, indexesOf(t, s)); d != "" {
-		t.Errorf("indexes (-kept in step +rebuilt):\n%s", d)
+		t.Errorf("indexes (-incremental +rebuilt):\n%s", d)
 	}
 }
 
@@ -245,7 +245,7 @@ func TestPartiallyIndexedEntitiesStayConsistent(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.LeftOut != want {
-			t.Errorf("%d entities are left out in part, want %d", c.LeftOut, want)
+			t.Errorf("got %d partially indexed entities, want %d", c.LeftOut, want)
 		}
 	}
 	count(2)

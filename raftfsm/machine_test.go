@@ -142,7 +142,7 @@ func TestOutcomesOutliveTheBatch(t *testing.T) {
 	update(`{"n":"yyyyyyyy"}`)
 	for _, out := range []command.Outcome{first, removed} {
 		if got := string(out.Entities[0].JSON); got != `{"name":"milk","n":1}` {
-			t.Errorf("an outcome has become %s", got)
+			t.Errorf("later commands overwrote an earlier outcome: got %s", got)
 		}
 	}
 }
@@ -172,17 +172,17 @@ func TestVersionsGrowWithPrincipals(t *testing.T) {
 	before := f.machine.Version(entity.Management)
 	f.apply(token)
 	if f.machine.Version(entity.Management) != before {
-		t.Error("a new token changes the version")
+		t.Error("creating a token must not change the version")
 	}
 	touch := command.Command{App: entity.Management, Op: command.Idempotent{Op: command.TouchToken{Accessed: 1}}}
 	f.apply(touch)
 	if f.machine.Version(entity.Management) != before || !token.KeepsVersion() || !touch.KeepsVersion() {
-		t.Error("a token that is used changes the version")
+		t.Error("using a token must not change the version")
 	}
 	token.Op = command.RevokeToken{}
 	f.apply(token)
 	if f.machine.Version(entity.Management) == before || token.KeepsVersion() {
-		t.Error("a revoked token leaves the version")
+		t.Error("revoking a token must change the version")
 	}
 }
 
@@ -220,7 +220,7 @@ func TestSnapshotIsAMarkerOfDurableState(t *testing.T) {
 	var plain struct{ raft.SnapshotSink }
 	plain.SnapshotSink = &discard{}
 	if err := snapshot.Persist(plain); err == nil {
-		t.Error("a store that cannot hold markers is given one")
+		t.Error("Persist accepted a sink that does not support markers")
 	}
 }
 

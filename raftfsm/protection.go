@@ -18,7 +18,7 @@ type protectionError struct{ error }
 
 func (e protectionError) Unwrap() error { return e.error }
 
-// maskOf returns the mask that tells which properties of an entity the caller cannot read, or nil.
+// maskOf returns the mask of the entity's properties that the caller cannot read, or nil.
 func (m *Machine) maskOf(c *catalog.Collection, id entity.ID) *model.Mask {
 	if !m.caller.subjectToRules {
 		return nil

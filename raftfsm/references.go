@@ -374,7 +374,7 @@ func (m *Machine) dequeueCascade(app entity.AppID, key []byte) error {
 }
 
 // cascadePart processes dependents of one deleted entity until the work limit is reached. key is
-// the entity's key in the cascade queue, and progressed tells whether the command has already
+// the entity's key in the cascade queue, and progressed reports whether the command has already
 // processed anything.
 func (m *Machine) cascadePart(cmd *command.Command, part *command.CascadePart, key []byte, progressed bool) error {
 	c, err := m.open(cmd.App, part.Referrer.Collection, nil)

@@ -227,7 +227,7 @@ func TestRestoredReplicaAgrees(t *testing.T) {
 			t.Errorf("restored to index %d, want %d", late.machine.Applied(), log[at].Index)
 		}
 		if late.machine.Version(16) == versions {
-			t.Error("a restore leaves versions as they were")
+			t.Error("restore did not change the version")
 		}
 		if rng.IntN(2) == 0 {
 			fs := crash(late.fs, 0)
@@ -256,7 +256,7 @@ func TestRestoredReplicaAgrees(t *testing.T) {
 			older.apply(log[:at+1], rng, 8, map[uint64][]command.Outcome{})
 			late.restoreFrom(older)
 			if source.digest() != late.digest() {
-				t.Error("an older snapshot has taken the place of a newer state")
+				t.Error("older snapshot replaced newer state")
 			}
 			older.stop()
 		}
@@ -334,14 +334,14 @@ func TestCrashLeavesAPrefix(t *testing.T) {
 			t.Errorf("state is at %d, flushed up to %d", at, durable)
 		}
 		if got := survivor.digest(); got != want {
-			t.Errorf("state at %d is not what it was there", at)
+			t.Errorf("state recovered at index %d differs from the original state at that index", at)
 		}
 		survivor.clean()
 		survivor.apply(log, rng, 8, map[uint64][]command.Outcome{})
 		whole := newReplica(t)
 		whole.apply(log, rng, 64, map[uint64][]command.Outcome{})
 		if survivor.digest() != whole.digest() {
-			t.Errorf("the replayed log leads elsewhere")
+			t.Errorf("replaying the log produced a different state")
 		}
 		survivor.stop()
 		whole.stop()

@@ -199,7 +199,7 @@ func TestEveryKindEnforcesRules(t *testing.T) {
 	for kind := command.Kind(1); kind < 128; kind++ {
 		cases, has := decided[kind]
 		if known := kind.Protocol() > 0; has != (known && kind.AllowedForUsers()) {
-			t.Errorf("kind %d: a bound caller can cause it: %v, and there is a decision: %v", kind, kind.AllowedForUsers(), has)
+			t.Errorf("kind %d: AllowedForUsers = %v, but has test cases = %v", kind, kind.AllowedForUsers(), has)
 		}
 		for _, tc := range cases {
 			before := f.dump()

@@ -56,12 +56,12 @@ func TestRetryGetsTheRecordedOutcome(t *testing.T) {
 	other := milk
 	other.App = 17
 	if out := f.apply(other)[0]; out.Fault == nil || out.Fault.Code != fault.Conflict || len(out.Entities) > 0 {
-		t.Errorf("another application gets %+v", out)
+		t.Errorf("same request ID in another application: got %+v, want Conflict", out)
 	}
 	kind := milk
 	kind.Op = command.CreateCollections{Names: []string{"x"}}
 	if out := f.apply(kind)[0]; out.Fault == nil || out.Fault.Code != fault.Conflict {
-		t.Errorf("another command gets %+v", out)
+		t.Errorf("same request ID with another command: got %+v, want Conflict", out)
 	}
 
 	// If the entity has been deleted, the retry returns the properties from the request.

@@ -52,7 +52,7 @@ func (o ChangeAuthRecords) fields(c *codec) Op {
 	return o
 }
 
-// ExpireAuthRecords deletes those of the named sign-in records that had expired at the time Before,
+// ExpireAuthRecords deletes each named sign-in record that had expired at the time Before,
 // in Unix milliseconds.
 type ExpireAuthRecords struct {
 	Before int64

@@ -295,7 +295,7 @@ func TestEveryKindRoundTrips(t *testing.T) {
 	}
 	for k, s := range specs {
 		if s.op != nil && (s.op.kind() != Kind(k) || s.protocol == 0 || !seen[Kind(k)]) {
-			t.Errorf("kind %d is a %T of version %d, and has a sample: %v", k, s.op, s.protocol, seen[Kind(k)])
+			t.Errorf("invalid spec for kind %d: type %T, protocol %d, has sample = %v", k, s.op, s.protocol, seen[Kind(k)])
 		}
 	}
 	got, err := DecodeEntry(AppendEntry(nil, want))
@@ -314,7 +314,7 @@ func TestRecordRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want.Collections != nil && want.Collections[0] != 0 && got.Outcome.Entities[0].JSON != nil {
-			t.Error("a reference came back with JSON")
+			t.Error("decoded reference unexpectedly contains JSON")
 		}
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("decoded record (-want +got):\n%s", d)
@@ -426,14 +426,14 @@ func TestDecodeRejectsMalformedEntries(t *testing.T) {
 	}
 	for n := 0; n < len(whole); n += testscale.Pick(11, 1) {
 		if _, err := DecodeEntry(whole[:n]); err == nil {
-			t.Errorf("the first %d of %d bytes decode", n, len(whole))
+			t.Errorf("entry truncated to %d of %d bytes was accepted", n, len(whole))
 		}
 	}
 	for _, r := range sampleRecords() {
 		b := AppendRecord(nil, &r)
 		for n := range b {
 			if _, err := DecodeRecord(b[:n]); err == nil {
-				t.Errorf("the first %d of %d bytes of a record decode", n, len(b))
+				t.Errorf("record truncated to %d of %d bytes was accepted", n, len(b))
 			}
 		}
 	}

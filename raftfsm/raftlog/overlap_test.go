@@ -49,17 +49,17 @@ func TestOnlyCommandsOfALeaderOverlap(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, want := log.DurableIndex(10) == 10, !leads; got != want {
-				t.Errorf("leads: %v: the first commands are known to be on disk: %v", leads, got)
+				t.Errorf("leader = %v: first commands reported as durable = %v", leads, got)
 			}
 			if err := now.do(log); err != nil {
 				t.Fatalf("%s: %v", now.name, err)
 			}
 			last, _ := log.LastIndex()
 			if got := log.DurableIndex(last) < last; got != now.overlaps {
-				t.Errorf("leads: %v: %s overlaps: %v", leads, now.name, got)
+				t.Errorf("leader = %v, %s: returned before the sync = %v", leads, now.name, got)
 			}
 			if err := log.WaitDurable(last); err != nil || log.DurableIndex(last) != last {
-				t.Errorf("%s: entries to %d are on disk to %d: %v", now.name, last, log.DurableIndex(last), err)
+				t.Errorf("%s: after WaitDurable(%d), durable index = %d (error: %v)", now.name, last, log.DurableIndex(last), err)
 			}
 			_, after := open(t, powerLoss(disk))
 			if found, _ := after.LastIndex(); found != last {
@@ -92,15 +92,15 @@ func TestFailedSyncIsFinal(t *testing.T) {
 	}
 	for range 2 {
 		if err := log.WaitDurable(11); err == nil || log.DurableIndex(11) != 10 {
-			t.Errorf("the sync has failed, and entries are on disk to %d: %v", log.DurableIndex(11), err)
+			t.Errorf("after a failed sync: durable index = %d, error = %v; want 10 and an error", log.DurableIndex(11), err)
 		}
 		broken.Store(false)
 	}
 	if err := log.StoreLogs(entries(12, 12, 1)); err == nil {
-		t.Error("the log takes an entry behind one that it has lost")
+		t.Error("StoreLogs succeeded after a failed sync")
 	}
 	if err := log.SetUint64([]byte("CurrentTerm"), 2); err == nil {
-		t.Error("the log takes a term behind an entry that it has lost")
+		t.Error("SetUint64 succeeded after a failed sync")
 	}
 	if halts.Err() == nil {
 		t.Error("the node did not halt")

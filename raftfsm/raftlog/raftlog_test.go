@@ -197,7 +197,7 @@ func TestVoteIsAtomic(t *testing.T) {
 	vote(4, "anna")
 	vote(5, "")
 	if term, err := log.GetUint64([]byte("LastVoteTerm")); term != 5 || err != nil {
-		t.Errorf("the half vote is not seen: %d, %v", term, err)
+		t.Errorf("LastVoteTerm of a partially written vote = %d, %v; want 5", term, err)
 	}
 	_, after := open(t, powerLoss(disk))
 	term, err := after.GetUint64([]byte("LastVoteTerm"))
@@ -225,7 +225,7 @@ func TestBootstrapIsAtomic(t *testing.T) {
 	}
 	_, after := open(t, powerLoss(disk))
 	if has, err := raft.HasExistingState(after, after, after.Snapshots()); has || err != nil {
-		t.Errorf("half a bootstrap is existing state: %v, %v", has, err)
+		t.Errorf("HasExistingState after an interrupted bootstrap = %v, %v; want false", has, err)
 	}
 	if err := log.StoreLog(entries(1, 1, 1)[0]); err != nil {
 		t.Fatal(err)
@@ -270,7 +270,7 @@ func TestMarkerIsBackedByTheDisk(t *testing.T) {
 	}
 	if _, err := raftlog.Verify(store, partition, 0); err == nil && log != nil {
 		if first, _ := log.FirstIndex(); first > 1 {
-			t.Error("a hole between state and log was not noticed")
+			t.Error("gap between the state and the log was not detected")
 		}
 	}
 }
@@ -342,10 +342,10 @@ func TestSnapshotReplacesConflictingLog(t *testing.T) {
 		t.Errorf("entry at the snapshot: %+v, %v", e, err)
 	}
 	if err := log.GetLog(89, &e); !errors.Is(err, raft.ErrLogNotFound) {
-		t.Errorf("an entry that was never committed stays: %+v, %v", e, err)
+		t.Errorf("uncommitted entry was not removed: %+v, %v", e, err)
 	}
 	if err := log.GetLog(91, &e); err != nil {
-		t.Errorf("entry behind: %v", err)
+		t.Errorf("entry after the snapshot: %v", err)
 	}
 
 	// If the log agrees with the received snapshot, its entries are kept and may be sent to other

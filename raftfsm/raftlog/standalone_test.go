@@ -23,7 +23,7 @@ func TestEndExcludesConflictingTail(t *testing.T) {
 		restore(t, store, snaps, receive(t, snaps, stream, 90, 7).ID())
 		last, servers, err := raftlog.End(store, partition)
 		if err != nil || last != tc.want || !slices.Equal(servers, []string{"a"}) {
-			t.Errorf("a tail of term %d behind a snapshot of term 7 ends at %d with servers %v: %v", tc.term, last, servers, err)
+			t.Errorf("tail of term %d after a snapshot of term 7: End = %d, %v, %v", tc.term, last, servers, err)
 		}
 	}
 }

@@ -201,7 +201,7 @@ func TestCacheMatchesStoredState(t *testing.T) {
 				t.Errorf("seed %d: %s: -stored +known\n%s", seed, name, diff)
 			}
 			if p := mine.staleProperty(t); p != nil {
-				t.Errorf("seed %d: %s: property %+v is stored otherwise", seed, name, p)
+				t.Errorf("seed %d: %s: cached property %+v differs from the stored property", seed, name, p)
 			}
 			if stored.Count != uint64(len(entities)) {
 				t.Errorf("seed %d: %s counts %d entities, want %d", seed, name, stored.Count, len(entities))
@@ -224,7 +224,7 @@ func TestRejectedCommandsAssignNoIDs(t *testing.T) {
 	f.register(f.begin("things", "name"))
 	c := f.begin("things", "name", "email")
 	if id := f.number(c, "a"); id != 3 {
-		t.Errorf("a property gets number %d", id)
+		t.Errorf("property ID = %d, want 3", id)
 	}
 	c.DiscardProvisional() // Simulate a command that continues after one of its items is rejected.
 	if _, known := c.Known("a"); known {
@@ -236,7 +236,7 @@ func TestRejectedCommandsAssignNoIDs(t *testing.T) {
 	// Start a new command without calling Register, as if the previous command had been rejected.
 	c = f.begin("things", "name")
 	if id := f.number(c, "b"); id != 2 || len(c.Unique) != 1 {
-		t.Errorf("a property gets number %d, unique are %v", id, c.Unique)
+		t.Errorf("got property ID %d and unique properties %v, want ID 2 and one unique property", id, c.Unique)
 	}
 }
 
@@ -260,7 +260,7 @@ func TestPropertyCacheIsBounded(t *testing.T) {
 		t.Errorf("an early name has number %d", id)
 	}
 	if id := f.number(c, "another"); id != 10*maxPaths/8+1 {
-		t.Errorf("a new name gets number %d", id)
+		t.Errorf("new property has unexpected ID %d", id)
 	}
 }
 
@@ -318,7 +318,7 @@ func TestForgottenApplicationsAreNotWritten(t *testing.T) {
 		t.Errorf("%d entities", c.Count)
 	}
 	if _, known, err := f.Verb(app, "likes"); known || err != nil {
-		t.Errorf("the verb is known: %v", err)
+		t.Errorf("verb of a forgotten application still exists (error: %v)", err)
 	}
 }
 

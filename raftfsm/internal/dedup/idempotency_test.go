@@ -34,7 +34,7 @@ func TestRecordsAreFoundUntilEvicted(t *testing.T) {
 	for n := 1; n <= requests; n++ {
 		app := entity.AppID(n % apps)
 		if known(16+app, n) {
-			t.Fatalf("request %d was not made", n)
+			t.Fatalf("found a record for request %d before it was added", n)
 		}
 		_, _, as, err := a.Find(16+app, keyOf(-n), &command.Idempotent{Key: keyOf(n)})
 		if err != nil {
@@ -65,7 +65,7 @@ func TestRecordsAreFoundUntilEvicted(t *testing.T) {
 	}
 	for n := 1; n <= requests; n++ {
 		if app := n % apps; known(16+entity.AppID(app), n) != (n >= first[app]) {
-			t.Fatalf("request %d; the first that is known is %d", n, first[app])
+			t.Fatalf("request %d was wrongly retained or evicted; the oldest retained request should be %d", n, first[app])
 		}
 	}
 	for app := range entity.AppID(apps) {
@@ -75,7 +75,7 @@ func TestRecordsAreFoundUntilEvicted(t *testing.T) {
 	}
 	for n := 1; n <= requests; n++ {
 		if known(16+entity.AppID(n%apps), n) {
-			t.Fatalf("request %d is known after all results have expired", n)
+			t.Fatalf("found a record for request %d after all records expired", n)
 		}
 	}
 	if err := batch.Close(); err != nil {
