@@ -70,7 +70,7 @@ func TestDataDirectoryPermissions(t *testing.T) {
 			}
 			if tc.wantErr {
 				if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
-					t.Errorf("something was left in it: %v, %v", entries, err)
+					t.Errorf("rejected directory was modified: %v, %v", entries, err)
 				}
 				return
 			}

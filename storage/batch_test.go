@@ -137,16 +137,16 @@ func TestViewFailsAfterRestore(t *testing.T) {
 		n++
 	}
 	if n != 6 { // Expect the five test keys and the key that stores the applied index.
-		t.Errorf("an iterator from before sees %d keys", n)
+		t.Errorf("iterator opened before the restore returned %d keys, want 6", n)
 	}
 	if _, _, err := v.Get(nil, stateKey(1, 3)); fault.CodeOf(err) != fault.NoQuorum {
 		t.Errorf("get: %v", err)
 	}
 	if _, err := v.Applied(); err == nil {
-		t.Error("applied index without an error")
+		t.Error("Applied succeeded on a view opened before the restore")
 	}
 	if _, err := v.Scan(nil, nil); err == nil {
-		t.Error("scan without an error")
+		t.Error("Scan succeeded on a view opened before the restore")
 	}
 	if _, err := other.Applied(); err != nil {
 		t.Errorf("view of another partition: %v", err)
@@ -160,13 +160,13 @@ func TestKeysOfOtherPartitionsAreRejected(t *testing.T) {
 	store := storagetest.Open(t, storagetest.NewDisk())
 	v := store.State().View(1)
 	if _, _, err := v.Get(nil, stateKey(5, 1)); err == nil {
-		t.Error("a view reads another partition")
+		t.Error("Get accepted a key from another partition")
 	}
 	if _, err := v.Scan(stateKey(1, 1), stateKey(5, 1)); err == nil {
-		t.Error("a scan leaves its partition")
+		t.Error("view accepted a scan beyond its partition")
 	}
 	if err := store.State().NewBatch(1).Scan(stateKey(1, 1), stateKey(5, 1), nil); err == nil {
-		t.Error("a scan of a batch leaves its partition")
+		t.Error("batch accepted a scan beyond its partition")
 	}
 	if err := v.Close(); err != nil {
 		t.Error(err)
@@ -174,7 +174,7 @@ func TestKeysOfOtherPartitionsAreRejected(t *testing.T) {
 	b := store.State().NewBatch(1)
 	defer func() {
 		if recover() == nil {
-			t.Error("a batch writes to another partition")
+			t.Error("write to another partition did not panic")
 		}
 	}()
 	b.Set(stateKey(5, 1), nil)

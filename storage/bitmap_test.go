@@ -205,13 +205,13 @@ func TestMergeRejectsInvalidOperands(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%s is merged", name)
+					t.Errorf("%s: invalid merge did not panic", name)
 				}
 			}()
 			change(b)
 		}()
 		if b.Len() != 0 {
-			t.Errorf("%s is in the batch", name)
+			t.Errorf("%s: invalid merge modified the batch", name)
 		}
 	}
 }

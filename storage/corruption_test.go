@@ -74,7 +74,7 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 		}
 		t.Logf("closed %v: %d noticed, %d harmless", closed, detected, harmless)
 		if detected == 0 {
-			t.Errorf("closed %v: no flip was noticed", closed)
+			t.Errorf("closed %v: no bit flip was detected", closed)
 		}
 	}
 }
@@ -170,7 +170,7 @@ func TestOpenRejectsIncompleteStore(t *testing.T) {
 		}
 		cfg, _ := storagetest.Config(disk)
 		if store, err := storage.Open(cfg); err == nil {
-			t.Errorf("without %s the store opens", name)
+			t.Errorf("Open succeeded without %s", name)
 			_ = store.Close()
 		}
 	}

@@ -372,7 +372,7 @@ func TestFailedDropCanBeResumed(t *testing.T) {
 			"another":        store.Adopt(p, 2),
 		} {
 			if err == nil {
-				t.Errorf("%s: taken in the middle of a drop", what)
+				t.Errorf("%s: Adopt succeeded during an unfinished drop", what)
 			}
 		}
 		if restart {
@@ -751,7 +751,7 @@ func TestMarksDetectCorruptionAfterDrop(t *testing.T) {
 	}
 	t.Logf("bytes %d to %d: %d noticed", size, file.Size, noticed)
 	if noticed < testscale.Pick(3, 20) {
-		t.Error("next to nothing was noticed")
+		t.Error("too few bit flips were detected")
 	}
 }
 

@@ -53,17 +53,17 @@ func TestNodeID(t *testing.T) {
 		}
 		for _, other := range []string{"other", string(id)} {
 			if _, err := openAs(disk, other); err == nil {
-				t.Errorf("a store of %s opens as %q", id, other)
+				t.Errorf("store of node %s was opened under the name %q", id, other)
 			}
 		}
 		if got, err := openAs(storagetest.NewDisk(), name); got == id || err != nil {
-			t.Errorf("an empty disk makes %s of %q again: %v", got, name, err)
+			t.Errorf("empty disk: got ID %s for name %q (error: %v), want a new ID", got, name, err)
 		}
 	}
 	for _, name := range []string{"a~b", "a b", "a#1", "\n", "ä", strings.Repeat("x", entity.MaxNodeName+1)} {
 		disk := storagetest.NewDisk()
 		if _, err := openAs(disk, name); err == nil || !strings.Contains(err.Error(), "invalid node name") {
-			t.Errorf("a node is called %q: %v", name, err)
+			t.Errorf("name %q: got %v, want an invalid node name error", name, err)
 		}
 		if names, err := disk.List(storagetest.Dir); err == nil && len(names) > 0 {
 			t.Errorf("name %q was rejected but left files behind: %v", name, names)

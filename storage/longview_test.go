@@ -56,7 +56,7 @@ func TestLongViewIsStable(t *testing.T) {
 		t.Errorf("Get: %q, %v, %v", v, ok, err)
 	}
 	if _, ok, err := view.Get(nil, key(n)); err != nil || ok {
-		t.Errorf("a later key is there: %v, %v", ok, err)
+		t.Errorf("key written after the view was opened: found = %v, error = %v", ok, err)
 	}
 	if err := view.Close(); err != nil {
 		t.Error(err)

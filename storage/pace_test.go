@@ -82,7 +82,7 @@ func TestPebbleUsesPacedWriteCategories(t *testing.T) {
 		if category == categoryCompaction {
 			compacted.Store(true)
 		} else if category != categoryFlush {
-			t.Errorf("a table of category %q", category)
+			t.Errorf("table was written with unexpected category %q", category)
 		}
 	}}).State()
 	for n := 0; !compacted.Load() && !t.Failed(); n++ {

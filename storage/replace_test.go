@@ -20,13 +20,13 @@ func TestDurableIndexOfEarlierEpochIsIgnored(t *testing.T) {
 	d.advance(0, 100)
 	d.advance(0, 90)
 	if d.at(0) != 100 || d.at(2) != 0 {
-		t.Errorf("on disk up to %d, and up to %d in a later epoch", d.at(0), d.at(2))
+		t.Errorf("durable index = %d, and %d in a later epoch; want 100 and 0", d.at(0), d.at(2))
 	}
 	d.advance(2, 5)
 	d.advance(0, 100)
 	d.advance(1, 100)
 	if d.at(2) != 5 || d.at(0) != 0 {
-		t.Errorf("on disk up to %d, and up to %d in an earlier epoch", d.at(2), d.at(0))
+		t.Errorf("durable index = %d, and %d in an earlier epoch; want 5 and 0", d.at(2), d.at(0))
 	}
 }
 

@@ -68,7 +68,7 @@ func readNumbers(t *testing.T, store *storage.Store, p entity.Partition, key fun
 			}
 			number := binary.BigEndian.Uint64(value)
 			if observed != 0 && number != observed {
-				t.Errorf("one view shows %d and %d", observed, number)
+				t.Errorf("one view returned both %d and %d", observed, number)
 			}
 			observed = number
 		}
@@ -79,7 +79,7 @@ func readNumbers(t *testing.T, store *storage.Store, p entity.Partition, key fun
 			t.Errorf("a view shows %d after %d was committed", observed, floor)
 		}
 		if observed < before {
-			t.Errorf("a view shows %d after one that showed %d", observed, before)
+			t.Errorf("view returned %d after an earlier view returned %d", observed, before)
 		}
 		if before = observed; t.Failed() {
 			return
@@ -155,7 +155,7 @@ func TestCachedAbsenceIsInvalidated(t *testing.T) {
 				t.Fatal(err)
 			}
 			if value, found = string(raw), ok; view.Close() != nil {
-				t.Fatal("close")
+				t.Fatal("failed to close the view")
 			}
 		}
 		return value, found

@@ -112,7 +112,7 @@ func TestSumMergeRejectsInvalidOperands(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%s is merged", name)
+					t.Errorf("%s: invalid merge did not panic", name)
 				}
 			}()
 			b.Merge(change[0], change[1])

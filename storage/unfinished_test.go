@@ -26,12 +26,12 @@ func TestOpenRejectsUnfinishedStore(t *testing.T) {
 	for _, existing := range []bool{false, true} {
 		other.Existing = existing
 		if _, err := storage.Open(other); err == nil || !strings.Contains(err.Error(), "contains an unfinished") {
-			t.Errorf("unfinished, and opened: %v", err)
+			t.Errorf("Open of an unfinished store: got %v, want an error that reports the unfinished work", err)
 		}
 	}
 	other.New = cfg.New
 	if _, err := storage.Open(other); err == nil {
-		t.Error("a directory that exists was taken as a new one")
+		t.Error("existing directory was accepted for a new store")
 	}
 	if err := s.FinishWork(); err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestOpenRejectsUnfinishedStore(t *testing.T) {
 	}
 	s = storagetest.Open(t, cut)
 	if applied, err := s.State().Applied(1); err != nil || applied == 0 || s.Identity().Cluster != cfg.New.Cluster {
-		t.Errorf("finished, and then at %d in cluster %s: %v", applied, s.Identity().Cluster, err)
+		t.Errorf("after finishing: applied index %d, cluster %s, error %v", applied, s.Identity().Cluster, err)
 	}
 }
 

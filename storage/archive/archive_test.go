@@ -100,7 +100,7 @@ func TestAllCorruptionIsDetected(t *testing.T) {
 		}
 		b[i] ^= 0x10
 		if _, err := read(bytes.NewReader(b[:i])); !fault.Is(err, fault.Corrupt) {
-			t.Errorf("cut at %d: %v", i, err)
+			t.Errorf("input truncated to %d bytes: unexpected result %v", i, err)
 		}
 	}
 	if _, err := read(bytes.NewReader(append(b, 0))); err == nil {

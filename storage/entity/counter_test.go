@@ -40,7 +40,7 @@ func TestBuckets(t *testing.T) {
 			t.Errorf("bucket of resolution %d starts at %s, want %s", r, time.UnixMilli(begin).UTC(), want.UTC())
 		}
 		if r.Bucket(begin) != begin || r.Bucket(begin+r.Interval()-1) != begin || r.Bucket(begin+r.Interval()) != begin+r.Interval() {
-			t.Errorf("resolution %d: the borders of a bucket", r)
+			t.Errorf("resolution %d: wrong bucket boundaries", r)
 		}
 	}
 	if entity.Whole.Bucket(at) != 0 || entity.Day.Bucket(-1) != 0 {

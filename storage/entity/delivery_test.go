@@ -41,7 +41,7 @@ func TestDeliveriesRoundTrip(t *testing.T) {
 	}
 	for _, b := range [][]byte{nil, raw[:len(raw)-1], append(bytes.Clone(raw), 0), {1, 9, 0, 0, 0, 0}, {2, 1, 0, 0, 0, 0}} {
 		if _, err := entity.DecodeDelivery(b); err == nil {
-			t.Errorf("%x is taken for a delivery", b)
+			t.Errorf("DecodeDelivery accepted malformed input %x", b)
 		}
 	}
 }

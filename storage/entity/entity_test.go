@@ -59,7 +59,7 @@ func FuzzRecords(f *testing.F) {
 				t.Errorf("%+v became %+v, %v", blob, again, err)
 			}
 			if n := blob.Chunks(); n > 0 && (n-1)*blob.Chunk+blob.ChunkSize(n-1) != blob.Size {
-				t.Errorf("%d chunks of %+v do not hold it", n, blob)
+				t.Errorf("the %d chunks of %+v do not add up to its size", n, blob)
 			}
 		}
 		if tok, err := entity.DecodeToken(b); err == nil {
@@ -88,7 +88,7 @@ func TestSetEdgeFlagChangesOnlyOneFlag(t *testing.T) {
 		{true, false, false}, {true, true, true}, {true, true, false}, {false, true, true}, {true, false, true}, {false, false, true},
 	} {
 		if news := entity.SetEdgeFlag(record, step.out, step.has); news != step.news {
-			t.Errorf("%+v: news is %v", step, news)
+			t.Errorf("%+v: SetEdgeFlag = %v", step, news)
 		}
 		if step.out {
 			e.HasOut = step.has

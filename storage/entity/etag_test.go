@@ -5,7 +5,7 @@ import "testing"
 func TestETag(t *testing.T) {
 	want := ETag{Rev: 17, Modified: 1797634290000}
 	if text := want.String(); text != "h.mxtl1jdc" {
-		t.Errorf("it reads %s", text)
+		t.Errorf("String() = %s, want h.mxtl1jdc", text)
 	}
 	for text, ok := range map[string]bool{
 		want.String(): true, "H.MXTL1JDC": true, "": false, ".": false, "h": false, "h.": false, ".mxtl1jdc": false,

@@ -32,7 +32,7 @@ var hardFloats = []string{
 func TestHardFloatsAvoidStrconv(t *testing.T) {
 	for _, s := range hardFloats {
 		if _, ok := parseHardFloat(s); !ok {
-			t.Errorf("%.40s is left to strconv", s)
+			t.Errorf("parseHardFloat did not handle %.40s", s)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func TestParseID(t *testing.T) {
 			b := []byte(good)
 			b[i] = c
 			if _, ok := entity.ParseID(string(b)); ok && string(b) != good {
-				t.Errorf("%q is taken for an id", b)
+				t.Errorf("ParseID accepted %q", b)
 			}
 		}
 	}

@@ -49,6 +49,6 @@ func TestPushTask(t *testing.T) {
 		t.Errorf("the id of a task is %s, was %s", got, known)
 	}
 	if PushTask(16, a) == PushTask(17, a) || PushTask(16, a) == PushTask(16, b) || PushTask(16, a) == a {
-		t.Error("ids of tasks")
+		t.Error("PushTask returned colliding IDs")
 	}
 }

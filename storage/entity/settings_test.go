@@ -62,7 +62,7 @@ func TestSettingsRoundTrip(t *testing.T) {
 			t.Fatalf("-want +got\n%s", d)
 		}
 		if _, err := entity.DecodeSettings(raw[:len(raw)-1]); err == nil {
-			t.Fatal("half a record is read")
+			t.Fatal("truncated record was accepted")
 		}
 	})
 }

@@ -93,17 +93,17 @@ func TestJobID(t *testing.T) {
 		}
 	}
 	if got := entity.JobCount(entity.NewJobID(1 << 41)); got != 1<<40-1 {
-		t.Errorf("of too many: %d", got)
+		t.Errorf("JobCount of an oversized count = %d, want 1<<40-1", got)
 	}
 	seen := map[entity.ID]bool{}
 	for range 10_000 {
 		id := entity.NewJobID(7)
 		if seen[id] {
-			t.Fatalf("%s twice", id)
+			t.Fatalf("%s was returned twice", id)
 		}
 		seen[id] = true
 	}
 	if entity.JobCount(entity.NewID()) != 0 {
-		t.Error("an id of another kind has a count")
+		t.Error("JobCount of a non-job ID is not 0")
 	}
 }

@@ -100,7 +100,7 @@ func TestValues(t *testing.T) {
 		}
 	}
 	if !jsontext.IsEmpty([]byte("null")) || !jsontext.IsEmpty([]byte(`""`)) || jsontext.IsEmpty([]byte(`0`)) {
-		t.Error(`null and "" are empty, 0 is not`)
+		t.Error(`IsEmpty must report true for null and "", and false for 0`)
 	}
 }
 
@@ -115,7 +115,7 @@ func FuzzWalk(f *testing.F) {
 		parts := rawMembers(t, string(text))
 		size := jsontext.ValueEnd(text)
 		if size > len(text) {
-			t.Fatalf("%q ends at %d", text, size)
+			t.Fatalf("ValueEnd(%q) = %d, which is beyond the input", text, size)
 		}
 		if c := jsontext.First(text[:min(1, len(text))]); c == '{' || c == '[' {
 			cut = min(max(cut, 0), len(text))
@@ -127,7 +127,7 @@ func FuzzWalk(f *testing.F) {
 				n1 += n2
 			}
 			if whole != (size > 0) || whole && n1 != size {
-				t.Errorf("%q, cut at %d, ends at %d, %v; as a whole at %d", text, cut, n1, whole, size)
+				t.Errorf("%q split at %d: got end %d, complete %v; ValueEnd returned %d", text, cut, n1, whole, size)
 			}
 		}
 		if !json.Valid(text) || !utf8.Valid(text) {

@@ -49,7 +49,7 @@ func TestCounterKeys(t *testing.T) {
 			t.Fatalf("%+v became %+v, %v", a, got, ok)
 		}
 		if keys.IsCounter(ka) == a.Reset {
-			t.Fatalf("%+v: a sum %v", a, !a.Reset)
+			t.Fatalf("%+v: wrong result from IsCounter, want %v", a, !a.Reset)
 		}
 		if got, want := bytes.Compare(ka, kb), compareCounters(&a, &b); got != want {
 			t.Fatalf("%+v and %+v: order %d, want %d", a, b, got, want)

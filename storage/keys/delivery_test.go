@@ -59,7 +59,7 @@ func TestDeliveryKeys(t *testing.T) {
 	}
 	for cut := range second {
 		if _, _, _, ok := keys.DecodeDelivery(second[:cut]); ok != (cut == len(stats)) {
-			t.Errorf("%d bytes are a key: %v", cut, ok)
+			t.Errorf("DecodeDelivery of the first %d bytes: ok = %v", cut, ok)
 		}
 	}
 }

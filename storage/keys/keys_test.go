@@ -129,10 +129,10 @@ func FuzzUniqueStrings(f *testing.F) {
 		ka, kb := keys.AppendUniqueString(nil, a), keys.AppendUniqueString(nil, b)
 		same := keys.Fold(strings.TrimSpace(a)) == keys.Fold(strings.TrimSpace(b))
 		if bytes.Equal(ka, kb) != same {
-			t.Errorf("%q and %q: one form %v, want %v", a, b, !same, same)
+			t.Errorf("%q and %q: encodings equal = %v, want %v", a, b, !same, same)
 		}
 		if !same && (bytes.HasPrefix(ka, kb) || bytes.HasPrefix(kb, ka)) {
-			t.Errorf("%q and %q: one form begins with the other", a, b)
+			t.Errorf("%q and %q: one encoding is a prefix of the other", a, b)
 		}
 	})
 }

@@ -159,7 +159,7 @@ func TestSplitOrdered(t *testing.T) {
 		k := keys.AppendTail(append(bytes.Clone(want), form...), 7)
 		prefix, got := keys.SplitOrdered(k)
 		if !bytes.Equal(prefix, want) || !bytes.Equal(got, form) || keys.Tail(k) != 7 || keys.KindOf(k) != keys.KindOrdered {
-			t.Fatalf("%x comes apart as %x, %x", k, prefix, got)
+			t.Fatalf("SplitOrdered(%x) = %x, %x", k, prefix, got)
 		}
 	})
 	if app, ok := keys.AppOf(make([]byte, 7)); app != 0 || ok || keys.KindOf(make([]byte, 8)) != 0 {

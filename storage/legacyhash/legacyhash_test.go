@@ -52,7 +52,7 @@ func TestBcryptIsTheLastStep(t *testing.T) {
 		t.Errorf("%s: bcrypt hash %s does not match input %s", hash, last, input)
 	}
 	if legacyhash.Matches(hash, "pw4lee") {
-		t.Error("it matches without bcrypt")
+		t.Error("Matches succeeded without the bcrypt step")
 	}
 	r = legacyhash.Record{Secret: string(secret)}
 	if hash, err := r.Hash(); err != nil || hash != string(secret) || legacyhash.Is(hash) {
@@ -83,7 +83,7 @@ func FuzzHash(f *testing.F) {
 			t.Errorf("%q is %+v", hash, got)
 		}
 		if last, _ := legacyhash.Bcrypt(hash, password); last != nil || legacyhash.Matches(hash, password) && legacyhash.Matches(hash, password+"x") {
-			t.Errorf("%q matches %q and more", hash, password)
+			t.Errorf("hash %q has a bcrypt step or matches both %q and another password", hash, password)
 		}
 	})
 }

@@ -63,7 +63,7 @@ func TestObjectRoundTrip(t *testing.T) {
 			t.Fatalf("put %s: %v", key, err)
 		}
 		if got := read(t, b, key, 0, -1); !bytes.Equal(got, body) {
-			t.Errorf("%s: read %d bytes that are not the %d written", key, len(got), len(body))
+			t.Errorf("%s: the %d bytes read differ from the %d bytes written", key, len(got), len(body))
 		}
 		if info, err := b.Stat(t.Context(), key); err != nil || info.Size != int64(len(body)) {
 			t.Errorf("stat %s: %+v, %v", key, info, err)
@@ -143,7 +143,7 @@ func TestMultipartUpload(t *testing.T) {
 	for i, body := range [][]byte{first, second} {
 		another := open(t, s.Config(bucket)) // Upload each part with a new client, as would happen after a leader change.
 		if s.Object(t, bucket, "whole") != nil {
-			t.Fatal("seen before it is whole")
+			t.Fatal("object is visible before the upload is complete")
 		}
 		p, err := another.PutPart(t.Context(), "whole", upload, i+1, bytes.NewReader(body), int64(len(body)))
 		if err != nil {
@@ -156,7 +156,7 @@ func TestMultipartUpload(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := read(t, b, "whole", 0, -1); !bytes.Equal(got, append(first, second...)) {
-		t.Error("the parts do not make the whole")
+		t.Error("object differs from the concatenated parts")
 	}
 	aborted, err := b.StartUpload(t.Context(), "never")
 	if err != nil {
@@ -202,7 +202,7 @@ func TestErrorsAreClassified(t *testing.T) {
 			t.Errorf("%s: %v, want %s", name, c.err, c.want)
 		}
 		if c.err != nil && strings.Contains(c.err.Error(), objectstest.SecretKey) {
-			t.Errorf("%s: the error holds the secret", name)
+			t.Errorf("%s: error contains the secret key", name)
 		}
 	}
 	if err := b.Delete(t.Context(), "missing"); err != nil {

@@ -81,7 +81,7 @@ func TestFieldEncodings(t *testing.T) {
 	}
 	got, ok := decode(b[len("before"):])
 	if d := cmp.Diff(want, got); !ok || d != "" {
-		t.Errorf("whole: %v (-want +got):\n%s", ok, d)
+		t.Errorf("decode: ok = %v (-want +got):\n%s", ok, d)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestMalformedRecordsAreRejected(t *testing.T) {
 	whole := record.Append(nil, &v)
 	for n := range whole {
 		if s, ok := decode(whole[:n]); ok {
-			t.Errorf("the first %d of %d bytes are %+v", n, len(whole), s)
+			t.Errorf("record truncated to %d of %d bytes was decoded as %+v", n, len(whole), s)
 		}
 	}
 	huge := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1}
@@ -119,7 +119,7 @@ func TestMalformedRecordsAreRejected(t *testing.T) {
 	} {
 		c := record.Reader(tc.b)
 		if tc.read(&c); c.Done() {
-			t.Errorf("%s: taken for whole", name)
+			t.Errorf("%s: malformed record was accepted", name)
 		}
 	}
 }

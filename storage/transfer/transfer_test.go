@@ -238,7 +238,7 @@ func TestUsergrid(t *testing.T) {
 		t.Errorf("read (-want +got):\n%s", d)
 	}
 	if !strings.HasPrefix(results[5], "json_parse: line 6: ") || results[6] != "end <nil>" {
-		t.Errorf("then: %q", results[5:])
+		t.Errorf("remaining results = %q, want a parse error on line 6 and then the end of the file", results[5:])
 	}
 }
 
@@ -300,12 +300,12 @@ func TestUsergridWrapperObject(t *testing.T) {
 				}
 			}
 			if len(rest) != 3-n || len(rest) > 0 && !strings.HasPrefix(want[n], rest[0]) {
-				t.Errorf("%s, from behind %d: %q, want %q", name, n, rest, want[n:])
+				t.Errorf("%s, resumed after %d lines: got %q, want %q", name, n, rest, want[n:])
 			}
 		}
 		for cut := range len(text) {
 			if _, _, err := transfer.Verify(strings.NewReader(text[:cut])); err == nil {
-				t.Errorf("%s: cut after %q", name, text[:cut])
+				t.Errorf("%s: truncated input %q was accepted", name, text[:cut])
 			}
 		}
 	}
