@@ -260,8 +260,25 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 	return nil
 }
 
+// declaresReservedTrailer reports whether the Trailer header names one of the server's own headers.
+// Such a request is invalid even if it comes from another node, because a node of version 0.1 then
+// passes on the client's value of that header instead of its own.
+func declaresReservedTrailer(h *fasthttp.RequestHeader) bool {
+	return slices.ContainsFunc(h.PeekTrailerKeys(), func(name []byte) bool {
+		return strings.HasPrefix(strings.ToLower(string(name)), "x-trellis-")
+	})
+}
+
 // prepareForward sets the path and the headers that the other node needs.
 func prepareForward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span) {
+	// If a trailer has the name of a header, fasthttp's Set changes the trailer and keeps the
+	// client's header, which the other node would trust. Deleting Trailer turns all trailers that
+	// have been read into ordinary headers, so it must come first.
+	fh.Request.Header.Del("Trailer")
+	fh.Request.Header.Del(mutationHeader)
+	if fh.Request.Header.Del(siteHeader); req.IsSite() {
+		fh.Request.Header.Set(siteHeader, "true")
+	}
 	host := string(fh.Host())
 	fh.Request.Header.SetHost(host)
 	// The receiving node treats a body without a Content-Type as JSON. Stop fasthttp from adding

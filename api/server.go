@@ -203,6 +203,8 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	switch {
 	case ambiguous(&fh.Request.Header):
 		wire.Fail(fh, fault.New(fault.BadRequest, "ambiguous request framing: conflicting, unsupported or folded headers"))
+	case declaresReservedTrailer(&fh.Request.Header):
+		wire.Fail(fh, fault.New(fault.BadRequest, "header Trailer must not name a field that starts with X-Trellis-"))
 	case len(fh.Request.Header.RequestURI()) > s.cfg.URIBytes:
 		wire.Fail(fh, fault.New(fault.URITooLong, "path and query string must be at most %d bytes long (got %d)", s.cfg.URIBytes, len(fh.Request.Header.RequestURI())))
 	case t.err == nil && !isAPI:

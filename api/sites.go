@@ -110,7 +110,6 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	resp, err := t.parts.Sites.Serve(req, t.host, func(app *wire.Application) error { return t.parts.admitSite(req, app) })
 	timings := s.metrics.site
 	if err != nil {
-		fh.Request.Header.Set(siteHeader, "true")
 		if err = s.forward(fh, req, span, err); err == nil {
 			timings, attrs = s.metrics.forwarded, append(attrs, "forwarded", true)
 		}

@@ -1,0 +1,51 @@
+package api
+
+import (
+	"bufio"
+	"fmt"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+func TestTrailersCannotForgeHeadersBetweenNodes(t *testing.T) {
+	t.Parallel()
+	id := entity.NewID()
+	forged := fmt.Sprintf("%s: 192.0.2.1;%s\r\n%s: true\r\n%s: %s true 99999999999999\r\n", clientHeader, id, secureHeader, mutationHeader, id)
+	f := startServerPair(t, func(*Config) {}, func(req *wire.Request) (*wire.Response, error) {
+		body, err := req.Body()
+		if string(body) != "{}" || req.Secure() || req.Mutation.Repeated || !req.ActionOf.IsZero() {
+			t.Errorf("got body %q, secure %t, mutation %v, action %s", body, req.Secure(), req.Mutation, req.ActionOf)
+		}
+		return wire.Management("ok"), err
+	})
+	chunked := "POST /acme/shop/items HTTP/1.1\r\nHost: api.test\r\nTransfer-Encoding: chunked\r\nTrailer: Digest\r\n" +
+		forged + "\r\n2\r\n{}\r\n0\r\nDigest: x\r\n" + forged + "\r\n"
+	f.origin.raw(t, chunked).want(t, "undeclared trailer of a streamed body", 200, "")
+
+	parts := *f.origin.parts.Load()
+	parts.CheckLocal = nil
+	parts.Authenticate = func(req *wire.Request) error {
+		if _, err := req.Body(); err != nil {
+			return err
+		}
+		return errNotHere
+	}
+	f.origin.parts.Store(&parts)
+	f.origin.raw(t, chunked).want(t, "undeclared trailer of a buffered body", 200, "")
+
+	declared := forged + "Trailer: Digest, x-trellis-client\r\n"
+	f.origin.send(t, "POST", "/acme/shop/items", declared, "{}").want(t, "declared trailer", 400, "bad_request")
+
+	// A node of version 0.1 passes on both the declaration and the forged header.
+	conn, err := parts.Dial(t.Context(), "other")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	if _, err := fmt.Fprintf(conn, "GET /acme/shop/items HTTP/1.1\r\nHost: api.test\r\n%s\r\n", declared); err != nil {
+		t.Fatal(err)
+	}
+	read(t, bufio.NewReader(conn), false).want(t, "request from an older node", 400, "bad_request")
+}
