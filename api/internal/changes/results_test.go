@@ -235,6 +235,54 @@ func TestWindowsAndAggregatesMatchQueries(t *testing.T) {
 	})
 }
 
+// TestLiveResultsFollowBackgroundTasks keeps streams open while entities are reindexed, and while
+// they are changed by cascades and by clearing and dropping their collection.
+func TestLiveResultsFollowBackgroundTasks(t *testing.T) {
+	r := apitest.NewRest(t)
+	admin := r.As(r.Admin)
+	management := "/management/orgs/" + strings.Replace(r.App[1:], "/", "/apps/", 1)
+	send := func(method, path string) string {
+		resp, err := r.Do(method, path, r.Admin, "")
+		if err != nil || resp.Status != 200 {
+			t.Fatalf("%s %s: %v %s", method, path, err, resp.Body)
+		}
+		return resp.Body
+	}
+	clients := []*subscriber{{r: r, strict: true}, {r: r}, {r: admin, strict: true}, {r: admin}}
+	for _, c := range clients {
+		c.connect("tasks:state = 'open' order by n desc limit 2", "tasks:search('al', title) limit 2", "tasks:list is null",
+			"tasks:select list, count(*), sum(n) group by list", "tasks:select count(*) where search('beta', title)")
+	}
+	check := func() {
+		t.Helper()
+		waittest.Until(t, "the tasks have finished", func() bool { return !strings.Contains(send("GET", management+"/tasks"), `"kind"`) })
+		for _, c := range clients {
+			c.await()
+		}
+	}
+	for _, onDelete := range []string{"cascade", "clear"} {
+		create := func() {
+			list := apitest.UUIDOf(t, admin.OK("POST", "/lists", `{"a":1}`))
+			admin.OK("POST", "/tasks", fmt.Sprintf(`[{"list":%q,"state":"open","n":[2,2],"title":"alpha beta"},{"list":%[1]q,"n":1,"title":"Al"},{"state":"open"}]`, list))
+		}
+		for _, change := range []func(){
+			create, create,
+			func() {
+				admin.OK("PUT", "/tasks/_settings", `{"search":["title"],"indexes":[["state","n desc"]],"references":{"list":{"collection":"lists","onDelete":"`+onDelete+`"}}}`)
+			},
+			func() { admin.OK("DELETE", "/lists?ql=select+*&limit=1", "") },
+			func() { send("POST", r.App+"/lists/_clear") },
+			func() { send("POST", r.App+"/tasks/_clear") },
+			create,
+			func() { send("DELETE", management+"/collections/tasks?confirm=tasks") },
+		} {
+			change()
+			check()
+		}
+	}
+	r.CheckConsistency()
+}
+
 // TestLiveResultsShowOneMoment transfers amounts between accounts while subscribers check that a
 // sum, a window and a list always agree.
 func TestLiveResultsShowOneMoment(t *testing.T) {
