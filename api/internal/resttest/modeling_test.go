@@ -500,12 +500,7 @@ func TestExportKeepsTheDataModel(t *testing.T) {
 	issue := fmt.Sprintf(`{"team":%q,"project":%q,"title":"a"}`, team, uuidOf(ana.Rest, "POST", "/projects", `{"team":%q,"name":"Website"}`, team))
 	ana.OK("POST", "/issues", issue)
 	ana.OK("DELETE", "/issues/"+uuidOf(ana.Rest, "POST", "/issues", "%s", issue), "")
-	file := from.Request("GET", "/export?format=ndjson", "").Body
-	for _, part := range []string{"entities", "edges"} {
-		if resp := to.manage("POST", "/import?part="+part, file, 200); !strings.Contains(resp.Body, `"errors":[]`) {
-			t.Errorf("import of the %s failed: %s", part, resp.Body)
-		}
-	}
+	to.load(from.Request("GET", "/export?format=ndjson", "").Body, "")
 	if got, want := rawData(t, to.manage("GET", "/config", "", 200)), rawData(t, from.manage("GET", "/config", "", 200)); got != want {
 		t.Errorf("imported configuration is\n%s\nwant\n%s", got, want)
 	}
@@ -516,6 +511,35 @@ func TestExportKeepsTheDataModel(t *testing.T) {
 		t.Errorf("number after the import is %s, want 3", got)
 	}
 	r.CheckConsistency()
+}
+
+// load imports an export. The parameters, if any, must start with an ampersand.
+func (a *modeledApp) load(file, parameters string) {
+	a.Helper()
+	for _, part := range []string{"entities", "edges"} {
+		if resp := a.manage("POST", "/import?part="+part+parameters, file, 200); !strings.Contains(resp.Body, `"errors":[]`) {
+			a.Errorf("import of the %s failed: %s", part, resp.Body)
+		}
+	}
+}
+
+func TestImportedCollectionsKeepTheirNameSettings(t *testing.T) {
+	r := apitest.NewRest(t)
+	from := newModeledApp(r, "shop", `{"version":1,"access":"owner","collections":{
+		"items":{"rules":{"read":"true"},"uniqueName":true},"people":{"uniqueName":false}}}`)
+	from.OK("POST", "/items", `{"name":"milk"}`)
+	from.OK("POST", "/people", `[{"name":"Kim"},{"name":"Kim"}]`)
+	file := from.Request("GET", "/export?format=ndjson", "").Body
+	for name, parameters := range map[string]string{"used": "", "replaced": "&replace=true"} {
+		to := newModeledApp(r, name, "")
+		to.OK("PUT", "/orders/_settings", `{"references":{"item":{"collection":"items"}}}`)
+		to.OK("POST", "/orders", `{"a":1}`)
+		to.load(file, parameters)
+		to.signUp("ana").OK("GET", "/items/milk", "")
+		if settings := to.OK("GET", "/items/_settings", "").Body; strings.Contains(settings, "${user}") {
+			t.Errorf("%s: the import added a stamp: %s", name, settings)
+		}
+	}
 }
 
 // The files in testdata/schemas are the unmodified output of the generators that they are named

@@ -98,6 +98,13 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 		})
 		return modeled, err
 	}
+	o.isUnused = func(collection string) (unused bool, err error) {
+		err = h.read(ctx, app.Number, func(v *storage.View) (err error) {
+			unused, err = isUnused(v, app.Number, collection)
+			return err
+		})
+		return unused, err
+	}
 	o.closeRoles = func() error { return h.dir.RestrictRoles(ctx, of, app.Number) }
 	o.checkGrant = func(role string, permissions []string) error {
 		return h.dir.CheckRole(ctx, of, app.Number, role, permissions)

@@ -1,8 +1,11 @@
 package transfer
 
 import (
+	"reflect"
+
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/transfer"
@@ -66,7 +69,13 @@ func (p *planner) addCollectionModel(b *batch, line *transfer.Line, typ *schema.
 	if err != nil {
 		return false, err
 	}
-	if !keeps && (declared != nil || !p.o.replace) {
+	// If the file's rules replace the defaults of a new collection, its names must also behave as in
+	// the file, instead of being unique per owner.
+	unused, err := p.o.isUnused(typ.Collection)
+	if err != nil {
+		return false, err
+	}
+	if unused && put.Rules != nil || !keeps && (declared != nil || !p.o.replace) {
 		change.Changed = command.AllModelFields
 	}
 	op, err := extendBatch[command.Configure](b, line.Number, 0, limit{items: batchSettings})
@@ -74,6 +83,22 @@ func (p *planner) addCollectionModel(b *batch, line *transfer.Line, typ *schema.
 		op.Collections = append(op.Collections, change)
 	}
 	return err == nil, err
+}
+
+// isUnused reports whether a collection is missing, or is empty and has its initial settings.
+// Declaring a reference creates its target in that state.
+func isUnused(v *storage.View, app entity.AppID, name string) (bool, error) {
+	c, _, err := storage.ReadCollection(v, app, name)
+	if err != nil || c.Count > 0 {
+		return false, err
+	}
+	s, _, err := storage.SettingsByName(v, app, name)
+	if err != nil || s.Declared {
+		return false, err
+	}
+	// Clearing the settings resets Declared, but keeps the stamp and the model.
+	initial, err := storage.InitialSettings(v, app, name)
+	return s.Stamp == initial.Stamp && reflect.DeepEqual(s.Model, initial.Model), err
 }
 
 // addModel adds a team, a team role or a sequence counter to b.

@@ -71,6 +71,8 @@ type options struct {
 	checkSchema func(*schema.Type, json.RawMessage) (*string, error)
 	// isModeled reports whether the application has ever been configured by a command.Configure.
 	isModeled func() (bool, error)
+	// isUnused reports whether a collection has neither entities nor settings of its own.
+	isUnused func(collection string) (bool, error)
 }
 
 // checkpoint is the position of an import within a file. It is stored in tasks, so its JSON field
@@ -321,13 +323,9 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		} else if err != nil {
 			return err
 		}
-		stamp, err := typ.ParseStamp(s.Stamp)
+		stamp, err := p.stampOf(typ, s, rules, keeps)
 		if err != nil {
 			return err
-		}
-		if stamp == nil && rules != nil && !keeps {
-			// The file's rules replace the application's defaults, so the default stamp goes too.
-			stamp = new(string)
 		}
 		declared, err := p.o.checkSchema(typ, s.Schema)
 		if err != nil {
@@ -351,6 +349,22 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 		*ops = append(*ops, op)
 	}
 	return err
+}
+
+// stampOf returns the stamp to store for a collection, or nil to keep the current one. keeps is the
+// result of p.o.keepsSettings.
+func (p *planner) stampOf(typ *schema.Type, s *transfer.Settings, rules *entity.RowRules, keeps bool) (*string, error) {
+	stamp, err := typ.ParseStamp(s.Stamp)
+	if err != nil || stamp != nil || rules == nil {
+		return stamp, err
+	}
+	if keeps {
+		if unused, err := p.o.isUnused(typ.Collection); err != nil || !unused {
+			return nil, err
+		}
+	}
+	// The file's rules replace the application's defaults, so the default stamp is also removed.
+	return new(string), nil
 }
 
 // groupByID resolves a group that a row-level rule refers to. It accepts only UUIDs, because rules
