@@ -323,6 +323,8 @@ func (m *Machine) importModel(cmd *command.Command, op *command.ImportModel) (re
 		restore := m.importCounter
 		if op.Items[i].Collection == "" {
 			restore = m.importTeam
+		} else if op.Items[i].Property == "" {
+			restore = m.importCascade
 		}
 		if err := restore(cmd, &op.Items[i]); err != nil {
 			return m.skipItem(&res, i, err)

@@ -337,6 +337,19 @@ func (m *Machine) queueCascade(c *catalog.Collection, id entity.ID) error {
 	return m.restartTask(&t)
 }
 
+// importCascade queues a deleted entity whose dependents were exported before its cascade reached
+// them. It has no effect if the entity exists in this application.
+func (m *Machine) importCascade(cmd *command.Command, item *command.ModelItem) error {
+	c, err := m.open(cmd.App, item.Collection, nil)
+	if err != nil || len(c.Settings.Referrers) == 0 {
+		return err
+	}
+	if _, exists, err := m.locate(cmd.App, item.Target); err != nil || exists {
+		return err
+	}
+	return m.queueCascade(c, item.Target)
+}
+
 // cascade applies a [command.Cascade]. Its writes bypass rules, protection and schemas.
 func (m *Machine) cascade(cmd *command.Command, op *command.Cascade) error {
 	limit, progressed := m.meter.Limit, false

@@ -159,7 +159,7 @@ func (o Cascade) fields(c *codec) Op {
 	return o
 }
 
-// ImportModel restores teams, team roles and sequence counters, independently of each other.
+// ImportModel restores teams, team roles, sequence counters and cascades, each independently.
 // Outcome.Handled is the number of restored items, and Outcome.Errors reports the others. The
 // results are also recorded in the job identified by Note. The command is rejected with
 // IllegalArgument if it has more than [MaxMany] items.
@@ -169,10 +169,10 @@ type ImportModel struct {
 }
 
 // ModelItem is an item of an [ImportModel]. If Collection is empty, it marks the group Target as a
-// team and, unless User is zero, gives that user a role in it. Otherwise it raises the counter of a
-// sequence to at least Value.
+// team and, unless User is zero, gives that user a role in it. If Property is empty, it resumes
+// the cascade of the deleted Target. Otherwise it raises a sequence's counter to at least Value.
 type ModelItem struct {
-	Target               entity.ID // the team, or the entity that the counter belongs to
+	Target               entity.ID // the team, the deleted entity, or the entity that the counter belongs to
 	User                 entity.ID
 	Role                 string
 	Collection, Property string

@@ -40,7 +40,7 @@ const (
 	// data associated with an entity, such as feeds and counters, that Usergrid exports separately
 	// from the entity
 	KindExtras
-	KindModel // a team, a role in a team, or the counter of a sequence
+	KindModel // a team, a role in a team, the counter of a sequence, or a pending cascade
 )
 
 // Part identifies one of the two passes that an import makes over its files.
@@ -288,12 +288,12 @@ type MissingFiles struct {
 	Entities []string `json:"entities"`
 }
 
-// Model describes a team, the role of a user in a team, or the counter of a sequence. The trailer
-// does not count these lines.
+// Model describes a team, the role of a user in a team, the counter of a sequence, or a deleted
+// entity whose cascade is pending. The trailer does not count these lines.
 type Model struct {
-	Kind string `json:"kind"` // "team" or "sequence"
-	// UUID identifies the team, or the entity that the counter belongs to. It is empty for a counter
-	// of a whole collection.
+	Kind string `json:"kind"` // "team", "sequence" or "cascade"
+	// UUID identifies the team, the deleted entity, or the entity that the counter belongs to. It is
+	// empty for a counter of a whole collection.
 	UUID       string `json:"uuid,omitempty"`
 	User       string `json:"user,omitempty"` // empty in the line that declares the team
 	Role       string `json:"role,omitempty"`

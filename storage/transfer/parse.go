@@ -152,7 +152,7 @@ func parseLine(raw []byte) (*Line, error) {
 		return rec.feed()
 	case "counter":
 		return rec.counter()
-	case "team", "sequence":
+	case "team", "sequence", "cascade":
 		return &Line{Kind: KindModel, Model: &Model{rec.Kind, rec.UUID, rec.User, rec.Role, rec.Collection, rec.Name, rec.Value}}, nil
 	case "end":
 		end := &End{

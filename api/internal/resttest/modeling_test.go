@@ -542,6 +542,39 @@ func TestImportedCollectionsKeepTheirNameSettings(t *testing.T) {
 	}
 }
 
+func TestImportCompletesPendingCascades(t *testing.T) {
+	r := apitest.NewRest(t)
+	from := newModeledApp(r, "tree", `{"version":1,"access":"owner","collections":{
+		"nodes":{"references":{"parent":{"collection":"nodes","onDelete":"cascade"}}}}}`)
+	const depth = 30 // Each level takes one step of the cascade.
+	var before, during string
+	for attempt := 0; !strings.Contains(during, `"parent":"`); attempt++ {
+		if attempt == 20 {
+			t.Skip("every cascade finished before the export started")
+		}
+		root := uuidOf(from.Rest, "POST", "/nodes", `{"a":1}`)
+		for i, parent := 1, root; i < depth; i++ {
+			parent = uuidOf(from.Rest, "POST", "/nodes", `{"parent":%q}`, parent)
+		}
+		before = from.Request("GET", "/export?format=ndjson", "").Body
+		from.OK("DELETE", "/nodes/"+root, "")
+		during = from.Request("GET", "/export?format=ndjson", "").Body
+	}
+	to := newModeledApp(r, "copy", "")
+	load := func(file string, want int) {
+		t.Helper()
+		to.load(file, "")
+		waittest.Until(t, "the cascade has finished", func() bool { return !strings.Contains(to.manage("GET", "/tasks", "", 200).Body, `"kind"`) })
+		if got := len(to.OK("GET", "/nodes?limit=100", "").Entities()); got != want {
+			t.Errorf("got %d entities, want %d", got, want)
+		}
+	}
+	load(during, 0)
+	load(before, depth)
+	load(during, depth) // The dependents of an entity that exists must be kept.
+	r.CheckConsistency()
+}
+
 // The files in testdata/schemas are the unmodified output of the generators that they are named
 // after. All of them describe the same closed type.
 func TestGeneratedSchemasValidateAsIntended(t *testing.T) {

@@ -101,16 +101,19 @@ func isUnused(v *storage.View, app entity.AppID, name string) (bool, error) {
 	return s.Stamp == initial.Stamp && reflect.DeepEqual(s.Model, initial.Model), err
 }
 
-// addModel adds a team, a team role or a sequence counter to b.
+// addModel adds a team, a team role, a sequence counter or a pending cascade to b.
 func (p *planner) addModel(b *batch, line *transfer.Line) error {
 	m := line.Model
 	target, validTarget := entity.ParseID(m.UUID)
 	user, validUser := entity.ParseID(m.User)
-	if !validTarget && (m.UUID != "" || m.Kind == "team") || !validUser && m.User != "" {
+	if !validTarget && (m.UUID != "" || m.Kind != "sequence") || !validUser && m.User != "" {
 		return fault.New(fault.IllegalArgument, "%s line has an invalid UUID", m.Kind)
 	}
 	item := command.ModelItem{Target: target, User: user, Role: m.Role, Line: line.Number}
-	if m.Kind == "sequence" {
+	if m.Kind != "team" {
+		if (m.Name == "") != (m.Kind == "cascade") {
+			return fault.New(fault.IllegalArgument, "a sequence line must have a name, and a cascade line must not")
+		}
 		typ, err := supportedType(m.Collection)
 		if err != nil {
 			return err

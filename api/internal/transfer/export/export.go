@@ -193,7 +193,7 @@ func (e *exporter) sections() []func() error {
 	if e.Only != "" {
 		return []func() error{e.edges, e.teams, e.roles, e.sequences}
 	}
-	return []func() error{e.edges, e.feeds, e.counters, e.teams, e.roles, e.sequences}
+	return []func() error{e.edges, e.feeds, e.counters, e.teams, e.roles, e.sequences, e.cascades}
 }
 
 // omits reports whether the export leaves out the relationships between a and b, because it is

@@ -130,6 +130,21 @@ func (e *exporter) sequences() error {
 	})
 }
 
+// cascades writes the cascade queue, so that an import deletes or clears the remaining dependents.
+func (e *exporter) cascades() error {
+	return e.eachModelRecord(keys.ModelCascade, func(parts, _ []byte) error {
+		col, id := keys.DecodeCascadeParts(parts)
+		if s, err := storage.ReadSettings(e.view, e.App, col); err != nil || len(s.Referrers) == 0 {
+			return err
+		}
+		name, _, err := storage.CollectionName(e.view, e.App, col)
+		if err == nil {
+			e.w.Model(transfer.Model{Kind: "cascade", Collection: name, UUID: id.String()})
+		}
+		return err
+	})
+}
+
 // withoutDropping removes the collections that are being dropped from a list, and excludes their
 // entities from the exported edges.
 func (e *exporter) withoutDropping(all []storage.Collection) (kept []storage.Collection, err error) {
