@@ -104,7 +104,7 @@ func respondWithTargets(c *entities.Call, o *Owner, r *relation, items []entity.
 		if c.MayReturn(typ, &row.Entity) {
 			return true, nil
 		}
-		open, err := grantsRead(v)
+		open, err := grantsRead(v, row)
 		if err == nil && !open {
 			err = c.RedactEntity(&row.Entity)
 		}
@@ -112,15 +112,28 @@ func respondWithTargets(c *entities.Call, o *Owner, r *relation, items []entity.
 	})
 }
 
-// cachedPathGrantsRead returns a memoized version of [pathGrantsRead].
-func cachedPathGrantsRead(c *entities.Call, o *Owner, r *relation) func(*storage.View) (bool, error) {
+// cachedPathGrantsRead returns a function that reports whether the request path lets the caller
+// read an entity in the response to a write. It memoizes [pathGrantsRead].
+//
+// A retry returns the current version of an entity, which may have been unlinked since the first
+// attempt. The path no longer grants access to such an entity.
+func cachedPathGrantsRead(c *entities.Call, o *Owner, r *relation) func(*storage.View, *query.Row) (bool, error) {
 	var open, known bool
-	return func(v *storage.View) (_ bool, err error) {
+	return func(v *storage.View, row *query.Row) (_ bool, err error) {
 		if !known {
 			open, err = pathGrantsRead(c, v, o, r)
 			known = err == nil
 		}
-		return open, err
+		if err != nil || !open {
+			return false, err
+		}
+		if c.Req.Method() == "DELETE" {
+			return !c.IsResumed(), nil
+		}
+		if _, keyed, err := c.Req.IdempotencyKey(0); err != nil || !keyed {
+			return err == nil, err
+		}
+		return isLinked(c, v, o, r, row)
 	}
 }
 
@@ -161,13 +174,11 @@ func respondWithReadable(c *entities.Call, o *Owner, r *relation, items []entity
 	}
 	grantsRead := cachedPathGrantsRead(c, o, r)
 	return respondFiltered(c, o, r, items, names, func(v *storage.View, typ *schema.Type, row *query.Row) (bool, error) {
-		open, err := grantsRead(v)
+		open, err := grantsRead(v, row)
 		if err != nil {
 			return false, err
 		}
-		// A retry reads the current version of entities that an earlier attempt has unlinked, and
-		// the path no longer grants access to them.
-		if (!open || c.IsResumed()) && !c.MayGet(typ, &row.Entity) {
+		if !open && !c.MayGet(typ, &row.Entity) {
 			return false, c.Req.Access.Err()
 		}
 		return c.ForType(typ).CanSee(v, row.Collection, &row.Entity)

@@ -672,3 +672,28 @@ func TestRetryDoesNotRevealATeamToAFormerMember(t *testing.T) {
 		app.OK("PUT", "/_teams/"+team, `{"name":"s3cr3t"}`)
 	}
 }
+
+func TestRetryDoesNotRevealAFormerMemberOfAGroup(t *testing.T) {
+	app := newModeledApp(apitest.NewRest(t), "retry", "")
+	bo := app.signUp("bo")
+	app.OK("POST", "/groups", `{"path":"staff"}`)
+	for _, p := range []string{"post:/users", "get,post,put:/groups/staff/users/**", "post:/users/*/groups/staff", "put:/users/*"} {
+		app.OK("POST", "/users/bo/permissions", `{"permission":"`+p+`"}`)
+	}
+	write := func() {
+		for _, r := range [][3]string{{"POST", "", `{"username":"cy"}`}, {"PUT", "?ql=select+*", `{"desk":1}`}} {
+			status, _, body := bo.Exchange(r[0], bo.App+"/groups/staff/users"+r[1], r[2], "Authorization", "Bearer "+bo.Token, "Idempotency-Key", r[0])
+			if status != 200 || strings.Contains(body, "s3cr3t") {
+				t.Errorf("%s: got %d %s", r[0], status, body)
+			}
+		}
+	}
+	write()
+	if _, _, body := bo.Exchange("PUT", bo.App+"/groups/staff/users/cy", `{"desk":2}`, "Authorization", "Bearer "+bo.Token, "Idempotency-Key", "member"); !strings.Contains(body, `"username":"cy"`) {
+		t.Errorf("response omits the properties of a current member: %s", body)
+	}
+	app.OK("DELETE", "/groups/staff/users/cy", "")
+	app.OK("PUT", "/users/cy", `{"note":"s3cr3t"}`)
+	bo.Fails("GET", "/users/cy", "", 401, "unauthorized")
+	write()
+}
