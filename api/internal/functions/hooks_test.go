@@ -179,3 +179,24 @@ func checkNoBypass(t *testing.T, s *shop) {
 		t.Errorf("entities changed from %s to %s", initial, got)
 	}
 }
+
+func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
+	s := newShop(t, scriptedHook)
+	for _, spelling := range []string{"isOk", "ISOK", "isok", "\u0130sO\u212a"} {
+		create := func(code string) apitest.Call {
+			return request(s.user, "POST", "/things", apitest.Object{spelling: "marker", "code": code})
+		}
+		for _, check := range []string{"entity.isOk", "'isOk' in entity", "Object.hasOwn(entity, 'isOk')"} {
+			s.fails(rejected, "denied", create("if ("+check+") throw new Rejection('denied')"))
+		}
+		for _, code := range []string{
+			"delete entity.isOk; entity", "entity.isOk = 0; entity", "const { isOk, ...rest } = entity; rest", "({ ...entity, isOk: 0 })",
+		} {
+			if a := s.OK(create(code)); strings.Contains(a.Text, "marker") {
+				t.Errorf("hook %q kept the value of %q: %s", code, spelling, a.Text)
+			}
+		}
+		created := s.OK(create("if (former?.isOk) throw new Rejection('denied')"))
+		s.fails(rejected, "denied", request(s.user, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))
+	}
+}
