@@ -62,6 +62,9 @@ type Parts struct {
 	// credentials belong to another application.
 	Access func(context.Context, *auth.Principal, *wire.Application) (auth.Access, error)
 
+	// ActionKey authenticates the requests of actions between nodes. All nodes must use the same key.
+	ActionKey auth.Key
+
 	// Sites, which may be nil, handles all requests for the host names of static sites.
 	Sites *sites.Service
 

@@ -252,7 +252,7 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 		s.log.Debug("failed to forward request", "error", bodyErr)
 		return clientErrorOr(bodyErr, err)
 	}
-	prepareForward(fh, req, span)
+	prepareForward(fh, req, parts, span)
 	if err := s.forwardToAny(fh, req, parts, err, repeatable); err != nil {
 		return err
 	}
@@ -270,7 +270,7 @@ func declaresReservedTrailer(h *fasthttp.RequestHeader) bool {
 }
 
 // prepareForward sets the path and the headers that the other node needs.
-func prepareForward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span) {
+func prepareForward(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, span *tracing.Span) {
 	// If a trailer has the name of a header, fasthttp's Set changes the trailer and keeps the
 	// client's header, which the other node would trust. Deleting Trailer turns all trailers that
 	// have been read into ordinary headers, so it must come first.
@@ -291,7 +291,7 @@ func prepareForward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Sp
 	// resolve "..".
 	fh.URI().DisablePathNormalizing = true
 	fh.URI().SetPath("/" + strings.TrimLeft(req.Path(), "/"))
-	fh.Request.Header.Set(clientHeader, forwardedClient(req))
+	fh.Request.Header.Set(clientHeader, forwardedClient(parts.ActionKey, req.Address(), req.ActionOf))
 	fh.Request.Header.Set(secureHeader, strconv.FormatBool(req.Secure()))
 	fh.Request.Header.Set(wire.IDHeader, req.ID()) // Both nodes log the same request ID.
 	span.Inject(traceHeader{&fh.Request.Header})

@@ -105,7 +105,7 @@ func (s *Server) forwardToLeader(fh *fasthttp.RequestCtx, req *wire.Request, spa
 	if repeatable, err := req.Rewind(bulkBytes); err != nil || !repeatable || !s.forwarding.Take(from, 1) {
 		return false
 	}
-	prepareForward(fh, req, span)
+	prepareForward(fh, req, parts, span)
 	sendMutation(fh, req, true)
 	resp := &peerResponse{newPeerResponse(), func() { s.forwarding.Release(from, 1) }}
 	err := doWhile(req.Context(), s.peers.client(node, parts.Dial), &fh.Request, resp, func() bool {

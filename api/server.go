@@ -234,7 +234,7 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 	req, err := wire.NewRequest(ctx, fh, &s.limits)
 	err = cmp.Or(t.err, err)
 	req.SetClient(t.addr, t.secure)
-	identifyAction(fh, req)
+	s.identifyAction(fh, req)
 	_, req.Monitoring = fh.Conn().(monitorConn)
 	_, req.Forwarded = fh.Conn().(peerConn)
 	req.Mutation.IsCall = req.Method() == "POST" && wire.MayCallFunction(req.Segments())

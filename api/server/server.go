@@ -382,6 +382,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 	}
 	recent := diagnostics{server: s, queries: queries, requests: new(requestlog.Log)}
 	parts := api.Parts{
+		ActionKey:    auth.DeriveKey(s.Node.Cluster().Key, "forwarded action"),
 		Authenticate: manage.Authenticate,
 		Resolve:      manage.Resolve,
 		ResolveID:    manage.ResolveID,
