@@ -549,8 +549,8 @@ func TestImportCompletesPendingCascades(t *testing.T) {
 	const depth = 30 // Each level takes one step of the cascade.
 	var before, during string
 	for attempt := 0; !strings.Contains(during, `"parent":"`); attempt++ {
-		if attempt == 20 {
-			t.Skip("every cascade finished before the export started")
+		if attempt == 200 {
+			t.Fatal("every cascade finished before the export started")
 		}
 		root := uuidOf(from.Rest, "POST", "/nodes", `{"a":1}`)
 		for i, parent := 1, root; i < depth; i++ {
