@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
-
-	"github.com/trellisdb/trellis/storage/backoff"
 )
 
 // maxAttempts is the maximum number of attempts for a request that the server did not process.
@@ -54,8 +52,8 @@ func (l *sharedConn) roundTrip(req *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		if class.streamOnly {
-			if !backoff.Sleep(req.Context(), time.Duration(5<<attempt)*time.Millisecond) {
-				return nil, req.Context().Err()
+			if err := sleep(req.Context(), time.Duration(5<<attempt)*time.Millisecond); err != nil {
+				return nil, err
 			}
 		}
 		if req.Body, err = req.GetBody(); err != nil {
@@ -92,6 +90,17 @@ func classifyError(err error) errorClass {
 		return errorClass{streamOnly: true} // These errors do not indicate a problem with the connection.
 	}
 	return errorClass{}
+}
+
+func sleep(ctx context.Context, wait time.Duration) error {
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // connection returns the current connection, dialing a new connection if necessary.

@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"time"
-
-	"github.com/trellisdb/trellis/storage"
 )
 
 // Spool is a [Sender] that writes each email to a directory as a file named <id>.<address
@@ -78,10 +76,19 @@ func (s *Spool) write(m *Message, text Rendered, to Recipient) error {
 		err = os.Rename(f.Name(), filepath.Join(s.dir, name))
 	}
 	if err == nil {
-		err = storage.SyncDir(s.dir)
+		err = syncDir(s.dir)
 	}
 	if err != nil {
 		return fmt.Errorf("write email spool file %s: %w", name, err)
 	}
 	return nil
+}
+
+func syncDir(dir string) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	return d.Sync()
 }
