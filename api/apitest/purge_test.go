@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
@@ -20,7 +21,10 @@ import (
 // of its keys remain in the partition.
 func TestDeletedApplicationLeavesNothing(t *testing.T) {
 	t.Parallel()
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.Management.PurgeAfter = 0 }})
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
+		c.Management.PurgeAfter = 0
+		c.RequestCounter.Interval = time.Hour // A flush would add keys to the other application.
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}
