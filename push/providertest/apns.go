@@ -102,9 +102,7 @@ func (a *APNs) serve(w http.ResponseWriter, r *http.Request) {
 		id = entity.NewID().String()
 	}
 	w.Header().Set("apns-id", id)
-	if !a.prepareResponse(w, r, resp) {
-		return
-	}
+	a.prepareResponse(w, r, resp)
 	switch {
 	case resp.Status != 0 && resp.Status != http.StatusOK:
 	case r.Method != http.MethodPost:

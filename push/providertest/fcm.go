@@ -75,9 +75,7 @@ func (f *FCM) token(w http.ResponseWriter, r *http.Request) {
 	body := f.body(r)
 	r.Body = http.NoBody
 	resp := f.record(r, OAuth, body)
-	if !f.prepareResponse(w, r, resp) {
-		return
-	}
+	f.prepareResponse(w, r, resp)
 	form := parseForm(body)
 	if resp.Status == 0 && form.Get("grant_type") != "urn:ietf:params:oauth:grant-type:jwt-bearer" {
 		f.reportViolation("FCM: invalid grant type %q", form.Get("grant_type"))
@@ -179,9 +177,7 @@ func (f *FCM) send(w http.ResponseWriter, r *http.Request) {
 	var m fcmMessage
 	malformed := json.Unmarshal(body, &m) != nil
 	resp := f.record(r, m.Message.Token, body)
-	if !f.prepareResponse(w, r, resp) {
-		return
-	}
+	f.prepareResponse(w, r, resp)
 	if resp.Status == 0 {
 		resp = f.validateRequest(r, m, malformed, resp)
 	}

@@ -60,9 +60,7 @@ func (g *GCM) serve(w http.ResponseWriter, r *http.Request) {
 		}
 		seen[token] = true
 		resp := g.record(r, token, body)
-		if !g.prepareResponse(w, r, resp) {
-			return
-		}
+		g.prepareResponse(w, r, resp)
 		if resp.Status != 0 {
 			whole = resp
 			if whole.Echo {

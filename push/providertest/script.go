@@ -245,25 +245,20 @@ func (s *service) record(r *http.Request, device string, body []byte) Response {
 }
 
 // prepareResponse applies the delay, hang, abort and header settings of a scripted response. It
-// returns false if no response should be written.
-func (s *service) prepareResponse(w http.ResponseWriter, r *http.Request, a Response) bool {
-	if a.Delay > 0 {
-		timer := time.NewTimer(a.Delay)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-r.Context().Done():
-			return false
-		case <-s.quit:
-			return false
+// aborts the handler if no response should be written, because returning would send status 200.
+func (s *service) prepareResponse(w http.ResponseWriter, r *http.Request, a Response) {
+	if a.Delay > 0 || a.Hang {
+		var elapsed <-chan time.Time
+		if !a.Hang {
+			elapsed = time.After(a.Delay)
 		}
-	}
-	if a.Hang {
 		select {
+		case <-elapsed:
 		case <-r.Context().Done():
+			a.Abort = true
 		case <-s.quit:
+			a.Abort = true
 		}
-		return false
 	}
 	if a.Abort {
 		panic(http.ErrAbortHandler)
@@ -274,7 +269,6 @@ func (s *service) prepareResponse(w http.ResponseWriter, r *http.Request, a Resp
 	for name, values := range a.Header {
 		w.Header()[http.CanonicalHeaderKey(name)] = values
 	}
-	return true
 }
 
 // body reads a request body. If the body is truncated because the client disconnected or the

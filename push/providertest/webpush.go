@@ -97,9 +97,7 @@ func (s *WebPush) serve(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	resp := s.record(r, device, plain)
-	if !s.prepareResponse(w, r, resp) {
-		return
-	}
+	s.prepareResponse(w, r, resp)
 	switch {
 	case resp.Status != 0:
 	case !ok || r.Method != http.MethodPost:

@@ -77,9 +77,7 @@ func parseForm(body []byte) url.Values {
 func (s *WNS) token(w http.ResponseWriter, r *http.Request) {
 	body := s.body(r)
 	resp := s.record(r, OAuth, body)
-	if !s.prepareResponse(w, r, resp) {
-		return
-	}
+	s.prepareResponse(w, r, resp)
 	form := parseForm(body)
 	if resp.Status != 0 {
 		if resp.Body == "" {
@@ -115,9 +113,7 @@ func (s *WNS) send(w http.ResponseWriter, r *http.Request) {
 	body := s.body(r)
 	device := r.PathValue("device")
 	resp := s.record(r, device, body)
-	if !s.prepareResponse(w, r, resp) {
-		return
-	}
+	s.prepareResponse(w, r, resp)
 	if resp.Status == 0 {
 		resp.Status = s.validateRequest(r, body)
 	}

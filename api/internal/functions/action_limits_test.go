@@ -19,6 +19,7 @@ func TestShutdownInterruptsActions(t *testing.T) {
 	service := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		close(arrived)
 		<-r.Context().Done()
+		panic(http.ErrAbortHandler) // Returning would complete a response with status 200.
 	}))
 	t.Cleanup(service.Close)
 	t.Run("server", func(t *testing.T) { // The server closes at the end of the subtest.

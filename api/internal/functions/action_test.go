@@ -88,6 +88,7 @@ func TestActionFetch(t *testing.T) {
 			http.Redirect(w, r, "/echo", http.StatusTemporaryRedirect)
 		case "/hang":
 			<-r.Context().Done()
+			panic(http.ErrAbortHandler) // Returning would complete a response with status 200.
 		case "/wait":
 			close(arrived)
 			select {

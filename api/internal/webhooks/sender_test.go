@@ -47,6 +47,7 @@ func TestSlowReceiver(t *testing.T) {
 			}
 		}
 		<-r.Context().Done()
+		panic(http.ErrAbortHandler) // Returning would complete a response with status 200.
 	}))
 	defer slow.Close()
 	cfg := Config{Config: egress.DefaultConfig()}

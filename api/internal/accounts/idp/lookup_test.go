@@ -168,6 +168,7 @@ func TestServiceHangs(t *testing.T) {
 				w.(http.Flusher).Flush()
 			}
 			<-r.Context().Done()
+			panic(http.ErrAbortHandler) // Returning would complete a response with status 200.
 		}))
 		got, err := facebook(t, s, func(c *FacebookConfig) { c.HTTP.Timeout = 100 * time.Millisecond }).Check(t.Context(), "EAAB")
 		wantError(t, name+": timeout", got, err, ErrUnavailable)

@@ -481,6 +481,7 @@ func TestIssuerHangs(t *testing.T) {
 			select {
 			case <-release:
 			case <-r.Context().Done():
+				panic(http.ErrAbortHandler)
 			}
 			return false
 		}
