@@ -56,8 +56,8 @@ func Descriptions(kinds []*entities.Kind) []wire.Description {
 			"A multipart form also stores its part `file`; with `strict=true`, its part `properties` holds the entity as JSON.", Body: exampleEntity, Data: true},
 		{Routes: []string{"PUT " + collectionPath}, Doc: "Merges the body into each entity that matches the query, up to 1000 entities. Also requires the get permission.", Query: []wire.Parameter{qlParam, strictParam},
 			Body: `{"price": 3}`, BodyRequired: true, Data: true},
-		{Routes: []string{"DELETE " + collectionPath}, Doc: "Deletes one page of the entities that match the query. `more` is true if more may match. Also requires the get permission.",
-			Query: []wire.Parameter{qlParam, pageParams[1], strictParam}, Response: `{"more": true}`, Data: true},
+		{Routes: []string{"DELETE " + collectionPath}, Doc: "Deletes one page of the entities that match the query. If `more` is true, repeat it with the last `cursor`, if any. Also requires the get permission.",
+			Query: []wire.Parameter{qlParam, pageParams[1], pageParams[2], strictParam}, Response: `{"more": true}`, Data: true},
 
 		{Routes: []string{"GET " + entityPath}, Doc: "Returns an entity by UUID or name. `me` refers to the authenticated user. Send a header such as `Accept: image/*` to download the entity's file.",
 			Query: []wire.Parameter{expandParam, strictParam}, Data: true},

@@ -98,29 +98,32 @@ func deleteMany(c *Call, p *Params) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	more := page.Cursor != ""
-	resp, err := deleteSelected(c, IDsOf(page.Rows))
-	if err == nil && more {
+	selected, cursor := IDsOf(page.Rows), page.Cursor
+	deleted, err := deleteSelected(c, selected)
+	if err != nil {
+		return nil, err
+	}
+	if len(deleted) < len(selected) {
+		c.selected.cursor = cursor // Repeating the request would select the skipped entities again.
+	}
+	resp, err := c.Respond(deleted)
+	if err == nil && cursor != "" {
 		resp.Field("more", true)
 	}
 	return resp, err
 }
 
-func deleteSelected(c *Call, selected []entity.ID) (*wire.Response, error) {
+func deleteSelected(c *Call, selected []entity.ID) ([]entity.Entity, error) {
 	if hook, ok := c.Kind.Hooks.(Deleter); ok {
 		return deleteEach(c, hook, selected)
 	}
-	deleted, err := c.ProposeInSteps(selected, func(ids []entity.ID) command.Op {
+	return c.ProposeInSteps(selected, func(ids []entity.ID) command.Op {
 		return command.DeleteEntities{Collection: c.Type.Collection, IDs: ids}
 	})
-	if err != nil {
-		return nil, err
-	}
-	return c.Respond(deleted)
 }
 
 // deleteEach deletes each entity with a separate command.
-func deleteEach(c *Call, hook Deleter, ids []entity.ID) (*wire.Response, error) {
+func deleteEach(c *Call, hook Deleter, ids []entity.ID) ([]entity.Entity, error) {
 	var all []entity.Entity
 	for i, id := range ids {
 		deleted, err := hook.Delete(c, command.Target{ID: id}, Nth(i))
@@ -133,7 +136,7 @@ func deleteEach(c *Call, hook Deleter, ids []entity.ID) (*wire.Response, error) 
 		c.Req.Retain(deleted)
 		all = append(all, deleted...)
 	}
-	return c.Respond(all)
+	return all, nil
 }
 
 // ApplyFilter applies the [Filter] of the call's collection, if any, to a query.

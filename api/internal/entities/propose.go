@@ -45,7 +45,7 @@ type selected struct {
 	next    []byte // encoded command.Selection to attach to the first command
 	resumed bool   // whether the selection was recorded by an earlier attempt
 	// cursor is the position from which the client can continue if the query stopped early for lack
-	// of memory.
+	// of memory, or if a DELETE skipped entities.
 	cursor string
 }
 

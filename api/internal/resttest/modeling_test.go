@@ -360,7 +360,12 @@ func TestReferencesRestrictAndCascade(t *testing.T) {
 	}
 	app.Fails("DELETE", "/customers/"+customer, "", 409, "entity_referenced")
 	app.Fails("PUT", "/customers/"+customer, `{"region":"us"}`, 409, "entity_referenced")
-	if got := apitest.Field(app.OK("DELETE", "/customers?ql=select+*", ""), "region"); got != "us" {
+	const byRegion = "/customers?ql=order+by+region&limit=1"
+	skipped := app.OK("DELETE", byRegion, "")
+	if len(skipped.Entities()) != 0 || skipped.Cursor() == "" {
+		t.Errorf("DELETE of a restricted page returns %s, want only a cursor", skipped.Body)
+	}
+	if got := apitest.Field(app.OK("DELETE", byRegion+"&cursor="+skipped.Cursor(), ""), "region"); got != "us" {
 		t.Errorf("deleted the customers in %q, want only the unreferenced one", got)
 	}
 	app.manage("DELETE", "/collections/customers?confirm=customers", "", 409)
