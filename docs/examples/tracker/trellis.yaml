@@ -46,7 +46,7 @@ collections:
         description: { type: string, maxLength: 10000 }
         status: { enum: [open, started, review, closed] }
         priority: { enum: [low, medium, high] }
-        due: { type: string, pattern: '^\d{4}-\d{2}-\d{2}$' }
+        due: { type: string, format: date }
 
   comments:
     rules:

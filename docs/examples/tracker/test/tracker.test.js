@@ -213,6 +213,9 @@ test('two users work together while a node is killed', async (t) => {
       const assignee = index % 2 ? api.user.uuid : author
       await issues.create({ team, title, status, priority, due, assignee })
     }
+    for (const due of ['0000-00-00', '2030-02-30']) {
+      await assert.rejects(issues.create({ team, title, due }), /due/)
+    }
     await follow(maya, 'Issues')
     await see(maya, 'Page 1 of 2')
     await screenshot(maya, 'list')
