@@ -14,6 +14,7 @@ teams:
 collections:
   users:
     public: [name]
+    hidden: [emailUsage]
 
   issues:
     rules:

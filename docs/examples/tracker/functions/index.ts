@@ -1,4 +1,6 @@
-import { after, before, mutation, type Definition } from 'trellis'
+import { after, before, mutation, Rejection, type Definition } from 'trellis'
+
+const emailsPerUserPerHour = 20
 
 /** Emails the author and the assignee of an issue when it is closed. */
 export const emailOnClose = after('issues', async (ctx, { entity: issue, former }) => {
@@ -11,6 +13,15 @@ export const emailOnClose = after('issues', async (ctx, { entity: issue, former 
     // Rules do not restrict functions, so check that the user is still in the team.
     const teams = await users.connected(user, 'groups').all()
     if (teams.some((team) => team.uuid === issue.team)) recipients.push(user.email)
+  }
+  // All teams share the server's email limit, so limit the emails that one user can cause.
+  if (ctx.user) {
+    const closer = await users.get(ctx.user.uuid)
+    const hour = new Date().toISOString().slice(0, 13)
+    const used = closer?.emailUsage?.hour === hour ? closer.emailUsage.count : 0
+    const count = used + recipients.length
+    if (!closer || count > emailsPerUserPerHour) throw new Rejection('email_limit_exceeded')
+    await users.update(closer, { emailUsage: { hour, count } })
   }
   for (const to of recipients) {
     await ctx.sendEmail({

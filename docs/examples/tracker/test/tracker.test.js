@@ -281,6 +281,17 @@ test('two users work together while a node is killed', async (t) => {
       assert.deepEqual(await page.getByRole('alert').allInnerTexts(), [])
   })
 
+  await step('limit the emails that one user can cause', async () => {
+    const issue = await issues.find`number = 1`.first()
+    for (let round = 0; round < 21; round++) {
+      for (const status of ['open', 'closed']) await issues.update(issue, { status })
+    }
+    await waitFor('the email queue', async () => !/email/.test(await trellis('calls')))
+    // Maya gets half of the 20 emails per hour, and the test can span two clock hours.
+    assert.ok((await cluster.emails('maya@example.org', /#1 was closed/)).length <= 20)
+    await assert.rejects(api.users.update(api.user, { emailUsage: null }), NotAllowedError)
+  })
+
   await step('remove a member, who then gets no data or emails', async () => {
     await follow(maya, 'Members')
     await press(maya, 'Remove')
