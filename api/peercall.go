@@ -40,11 +40,18 @@ func (s *Server) CallPeer(ctx context.Context, node, path string, body []byte) (
 	return result, nil
 }
 
-// servePeerCall serves a request from [Server.CallPeer]. It returns false for any other request,
-// including a client's request that another node has forwarded.
+// servePeerCall serves a request from [Server.CallPeer] or [Server.sendRateCounts]. It returns
+// false for any other request, including a client's request that another node has forwarded.
+//
+// All handlers that trust their caller must be called from here, because a client can have a
+// request for any path forwarded by sending a token that the node cannot verify locally.
 func (s *Server) servePeerCall(fh *fasthttp.RequestCtx) bool {
 	if _, peer := fh.Conn().(peerConn); !peer || len(fh.Request.Header.Peek(clientHeader)) > 0 {
 		return false
+	}
+	if string(fh.Request.Header.RequestURI()) == metersPath {
+		s.receiveRateCounts(fh)
+		return true
 	}
 	parts := s.parts.Load()
 	if parts == nil {

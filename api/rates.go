@@ -169,17 +169,9 @@ func (s *Server) sendRateCounts(node string, parts *Parts, counts []byte) {
 	}
 }
 
-// receiveRateCounts merges the rate limit counts that another node has sent. It returns false for
-// any other kind of request.
-func (s *Server) receiveRateCounts(fh *fasthttp.RequestCtx) bool {
-	if string(fh.Request.Header.RequestURI()) != metersPath {
-		return false
-	}
-	if _, peer := fh.Conn().(peerConn); !peer {
-		return false
-	}
+// receiveRateCounts merges the rate limit counts that another node has sent.
+func (s *Server) receiveRateCounts(fh *fasthttp.RequestCtx) {
 	if parts := s.parts.Load(); parts != nil && !parts.meter.Merge(fh.Request.Body()) {
 		fh.SetStatusCode(fasthttp.StatusBadRequest)
 	}
-	return true
 }

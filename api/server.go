@@ -209,7 +209,7 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 		wire.Fail(fh, fault.New(fault.URITooLong, "path and query string must be at most %d bytes long (got %d)", s.cfg.URIBytes, len(fh.Request.Header.RequestURI())))
 	case t.err == nil && !isAPI:
 		s.handleSite(fh, &t)
-	case session == nil && (s.receiveRateCounts(fh) || s.servePeerCall(fh)):
+	case session == nil && s.servePeerCall(fh):
 		return
 	case fh.IsOptions() && isPreflight(&fh.Request.Header):
 		wire.Preflight(fh)
