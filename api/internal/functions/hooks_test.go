@@ -196,6 +196,12 @@ func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
 				t.Errorf("hook %q kept the value of %q: %s", code, spelling, a.Text)
 			}
 		}
+		// The hook's value keeps the position of the default, so the client's value comes last.
+		if override := create("({ isOk: 0, ...entity, isOk: 0 })"); spelling == "isOk" {
+			s.OK(override)
+		} else {
+			s.Rejected(failed, override)
+		}
 		created := s.OK(create("if (former?.isOk) throw new Rejection('denied')"))
 		s.fails(rejected, "denied", request(s.user, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))
 	}

@@ -75,9 +75,9 @@ func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byt
 	}
 	current["uuid"], current["type"] = model.Quote(v.ID.String()), model.Quote(t.Name)
 	current["created"], current["modified"] = strconv.AppendInt(nil, v.Created, 10), strconv.AppendInt(nil, v.Modified, 10)
-	last := map[string][]byte{} // As in a request body, the last value of a repeated name counts.
-	for member := range jsontext.Members(replacement) {
-		last[member.Folded()] = member.Value
+	last, err := lastValues(replacement, current)
+	if err != nil {
+		return nil, err
 	}
 	isFixed := func(name string) bool {
 		return schema.Dropped(name) || len(v.Former) > 0 && schema.DroppedOnUpdate(name) || t.Secret(name)
@@ -106,6 +106,27 @@ func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byt
 	}
 	changes[0] = '{'
 	return append(changes, '}'), nil
+}
+
+// lastValues returns the values of a replacement by folded name. As in a request body, the last
+// value of a repeated name counts, but it must not revert a change to the value in current.
+// Otherwise, a client could defeat { ...defaults, ...entity, approved: false } by sending
+// "Approved", because JavaScript keeps "approved" at the position of its default.
+func lastValues(replacement []byte, current map[string][]byte) (map[string][]byte, error) {
+	last, previous := map[string][]byte{}, map[string][]byte{}
+	for member := range jsontext.Members(replacement) {
+		name := member.Folded()
+		if last[name] != nil {
+			previous[name] = last[name]
+		}
+		last[name] = member.Value
+	}
+	for name, value := range previous {
+		if isSameValue(current[name], last[name]) && !isSameValue(current[name], value) {
+			return nil, fault.New(fault.IllegalArgument, "property %.100q has conflicting values under names that differ only in case", name)
+		}
+	}
+	return last, nil
 }
 
 // isSameValue reports whether a hook returned a value unchanged. Numbers are compared as float64,
