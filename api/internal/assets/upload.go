@@ -237,6 +237,12 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 			return nil, fmt.Errorf("read spooled file: %w", err)
 		}
 		if utf8.Valid(text) {
+			// Remove a form part such as "FILE", because property names must be unique in any case.
+			others, err := new(jsontext.Merger).Merge(append(object, '}'), []byte(`{"`+fileText+`":null}`), nil)
+			if err != nil {
+				return nil, err
+			}
+			object = others[:len(others)-1]
 			member(fileText)
 			object = wire.AppendString(object, string(text))
 			return append(object, '}'), nil
