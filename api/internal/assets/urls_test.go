@@ -265,3 +265,16 @@ func TestFileURLsDuringAnUpgrade(t *testing.T) {
 	r.wantStatus(501, "/docs/_fileurls?entity=d")
 	r.as(r.Admin).Fails("PUT", "/docs/_settings", `{"thumbnails":["8x8"]}`, 501, "not_implemented")
 }
+
+func TestFileMetadataCannotBeForged(t *testing.T) {
+	everywhere(t, func(t *testing.T, r *testClient) {
+		guest := r.as("")
+		guest.upload("PUT", "/docs/d", part{"file", "a.jpg", "", jpeg(500)})
+		guest.Fails("POST", "/docs", `{"File-Metadata.content-type":"image/png"}`, 400, "illegal_argument")
+		guest.Fails("PUT", "/docs/d", `{"file-metadata.content-length":1}`, 400, "illegal_argument")
+		for _, add := range []string{`{"file-metadata.content-length":-1}`, `{"file-metadata":{"content-length":-1}}`} {
+			guest.Fails("POST", "/_batch", `{"operations":[{"method":"PUT","path":"/docs/d","add":`+add+`}]}`, 400, "illegal_argument")
+		}
+		guest.OK("PUT", "/docs/d", `{"file-metadata.content-length":null,"file-metadata2.a":1}`)
+	})
+}

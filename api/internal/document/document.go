@@ -327,6 +327,19 @@ func tooLarge() error {
 	return fault.New(fault.EntityTooLarge, "entity exceeds the maximum size of %d bytes", command.MaxEntity)
 }
 
+// CheckReservedPaths returns an IllegalArgument error if the document sets a property with a name
+// such as "file-metadata.content-type". Queries and rules cannot distinguish such a property from
+// the nested one that the server sets.
+func (d *Document) CheckReservedPaths() error {
+	for i := range d.Properties {
+		p := &d.Properties[i]
+		if parent, _, dotted := strings.Cut(p.Key, "."); dotted && !p.Empty && keys.SameFold(parent, command.FileMetadata) {
+			return fault.New(fault.IllegalArgument, "property %.100q must not be set, because the server manages %s", p.Key, command.FileMetadata)
+		}
+	}
+	return nil
+}
+
 // RequireAll returns an error if any property that t requires is absent or empty.
 func (d *Document) RequireAll(t *schema.Type) error {
 	for _, key := range t.Required {

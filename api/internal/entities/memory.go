@@ -10,9 +10,13 @@ import (
 )
 
 // Normalize calls [document.Normalize] for the call's collection, within the request's CPU budget.
+// Unless the caller has full access, it also calls [document.Document.CheckReservedPaths].
 func (c *Call) Normalize(text []byte, p document.Purpose, now int64) (doc *document.Document, err error) {
 	err = c.Req.Compute(len(text), func() (err error) {
 		doc, err = document.Normalize(c.Type, text, p, now)
+		if err == nil && !c.Req.Access.Everything() {
+			err = doc.CheckReservedPaths()
+		}
 		return err
 	})
 	return doc, err
