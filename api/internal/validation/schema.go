@@ -205,7 +205,8 @@ func (s *Session) compile(d *document) *compiled {
 		return invalidSchema(firstCause(err))
 	}
 	c.spellings = map[string][]string{}
-	c.prepareTopLevel(c.root)
+	c.recordSpellings(c.root, map[*jsonschema.Schema]bool{})
+	makeNullableOptional(c.root)
 	return c
 }
 
@@ -359,18 +360,44 @@ func (c *compiled) memoryFor(x extent) int {
 	return n
 }
 
-// prepareTopLevel records the top-level properties that a subschema declares, and makes the
-// nullable ones optional. The server removes a property whose value is null, so a schema that
-// requires a nullable property would otherwise reject a body that conforms to it. Schema generators
-// describe nullable properties in this way. The schema must not be recursive.
-func (c *compiled) prepareTopLevel(s *jsonschema.Schema) {
-	for name := range s.Properties {
-		c.spellings[keys.Fold(name)] = append(c.spellings[keys.Fold(name)], name)
+// recordSpellings records the property names in s, which may be nil, and in every subschema that
+// applies to the same object.
+func (c *compiled) recordSpellings(s *jsonschema.Schema, visited map[*jsonschema.Schema]bool) {
+	if s == nil || visited[s] {
+		return
 	}
+	visited[s] = true
+	names := slices.AppendSeq(slices.Clone(s.Required), maps.Keys(s.Properties))
+	branches := slices.Concat(s.AllOf, s.AnyOf, s.OneOf, []*jsonschema.Schema{s.Ref, s.RecursiveRef, s.Not, s.If, s.Then, s.Else})
+	for name, required := range s.DependentRequired {
+		names = append(append(names, name), required...)
+	}
+	for name, branch := range s.DependentSchemas {
+		names, branches = append(names, name), append(branches, branch)
+	}
+	for name, dependency := range s.Dependencies {
+		required, _ := dependency.([]string)
+		branch, _ := dependency.(*jsonschema.Schema)
+		names, branches = append(append(names, name), required...), append(branches, branch)
+	}
+	for _, name := range names {
+		folded := keys.Fold(name)
+		c.spellings[folded] = append(c.spellings[folded], name)
+	}
+	for _, branch := range branches {
+		c.recordSpellings(branch, visited)
+	}
+}
+
+// makeNullableOptional makes the nullable top-level properties of a subschema optional. The server
+// removes a property whose value is null, so a schema that requires a nullable property would
+// otherwise reject a body that conforms to it. Schema generators describe nullable properties in
+// this way. The schema must not be recursive.
+func makeNullableOptional(s *jsonschema.Schema) {
 	s.Required = slices.DeleteFunc(s.Required, func(name string) bool { return declaresNull(s.Properties[name]) })
 	for _, branch := range slices.Concat(s.AllOf, s.AnyOf, s.OneOf, []*jsonschema.Schema{s.Ref}) {
 		if branch != nil {
-			c.prepareTopLevel(branch)
+			makeNullableOptional(branch)
 		}
 	}
 }

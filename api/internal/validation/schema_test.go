@@ -88,6 +88,28 @@ func TestReasonNamesTheProperty(t *testing.T) {
 	}
 }
 
+func TestOtherSpellingDoesNotEvadeSchema(t *testing.T) {
+	const limited = `{"properties":{"n":{"maximum":0}}}`
+	const draft7 = `{"$schema":"http://json-schema.org/draft-07/schema",`
+	v := NewValidator(DefaultConfig(), nil)
+	for _, text := range []string{
+		limited,
+		`{"if":true,"then":` + limited + `}`,
+		`{"if":false,"else":` + limited + `}`,
+		`{"if":` + limited + `,"else":false}`,
+		`{"not":{"required":["n"]}}`,
+		`{"dependentRequired":{"n":["b"]}}`,
+		`{"dependentSchemas":{"n":false}}`,
+		`{"dependentSchemas":{"a":` + limited + `}}`,
+		draft7 + `"dependencies":{"n":["b"]}}`,
+		draft7 + `"dependencies":{"a":` + limited + `}}`,
+	} {
+		if got, want := validate(t, v, text, `{"a":1,"N":1}`), `N: must be spelled "n"`; got != want {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}
+
 // fanOut returns a schema that uses nested $ref keywords to apply the given subschema 2^levels
 // times to each element of the array property "a".
 func fanOut(keyword string, levels int, leaf string) string {
