@@ -65,6 +65,13 @@ func (m *Machine) exactSums(c *catalog.Collection, object []byte, add []command.
 		}
 		sums = append(sums, sum)
 	}
+	if !found { // A default keeps its spelling, like a stored property.
+		for member := range jsontext.Members([]byte(c.Settings.Model.Defaults)) {
+			if at, ok := positions[member.Folded()]; ok {
+				changed[at].Key = member.Key
+			}
+		}
+	}
 	patch = objectOf(changed)
 	return sums, patch, m.checkIncrementable(c, object, patch, found)
 }

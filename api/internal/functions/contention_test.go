@@ -109,6 +109,7 @@ func TestGetAgreesWithCommit(t *testing.T) {
 	s.rest("PUT", "/things/_settings", `{"defaults":{"n":5,"state":"new","o":{"k":1}}}`)
 	for i, code := range []string{
 		`await t.add(id, {n: 1, o: {k: 2}})`,
+		`await t.add(id, {N: 1, 'O.K': 2})`,
 		`await t.create({name: id, state: null, e: '', o: {a: null, b: ''}, l: [null, '']})`,
 		`await t.upsert(id, {state: '', N: 1})`,
 		`await t.create({name: id, Big: 1}); await t.update(id, {big: 2, STATE: null, o: {z: 1}, e: ''})`,
