@@ -135,7 +135,7 @@ func (s *Accounts) applyUserEmailChange(c *entities.Call, doc *document.Document
 	if verifies || changes && a.Confirmed {
 		// Overwrite "confirmed" even if the request body sets it, because clients often send back
 		// the whole entity that they read, including the old value.
-		doc.Set("confirmed", []byte(`"confirmed"`), strconv.AppendBool(nil, verifies))
+		doc.SetAs("confirmed", strconv.AppendBool(nil, verifies))
 	}
 	call := &Call{Accounts: s, Req: c.Req}
 	var ops []command.Op

@@ -139,7 +139,7 @@ func (s *Accounts) newUser(c *entities.Call, doc *document.Document, item *comma
 	if err := verifyNewAddress(c, doc, item, email); err != nil {
 		return err
 	}
-	doc.Set("activated", []byte(`"activated"`), strconv.AppendBool(nil, s.startsActivated(t, item)))
+	doc.SetAs("activated", strconv.AppendBool(nil, s.startsActivated(t, item)))
 	if !sent || doc.Has("picture") {
 		return nil
 	}

@@ -71,7 +71,7 @@ func validateAsset(c *entities.Call, doc *document.Document, t *command.Target) 
 		path, other = other, path
 	}
 	if path != sent {
-		doc.SetString("path", path)
+		doc.ReplaceString("path", path)
 	}
 	return checkAlternatePath(c, other, t)
 }

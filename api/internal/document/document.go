@@ -208,8 +208,14 @@ func (d *Document) Set(key string, quote, value []byte) {
 	}
 }
 
-// SetString sets a property to a string value supplied by the server.
+// SetString sets a property to a string value supplied by the server; see [Document.SetAs].
 func (d *Document) SetString(key, value string) {
+	d.SetAs(key, wire.AppendString(nil, value))
+}
+
+// ReplaceString replaces the value of a property with a string, and keeps the client's spelling of
+// the name.
+func (d *Document) ReplaceString(key, value string) {
 	d.Set(key, wire.AppendString(nil, key), wire.AppendString(nil, value))
 }
 

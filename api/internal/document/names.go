@@ -50,7 +50,7 @@ func (d *Document) checkPath(t *schema.Type) error {
 	if path == sent {
 		return nil
 	}
-	d.SetString("path", path)
+	d.ReplaceString("path", path)
 	return nil
 }
 

@@ -38,6 +38,8 @@ func TestUserCreate(t *testing.T) {
 		t.Error("cannot sign in with a password that was sent as a JSON number")
 	}
 	r.OK("DELETE", "/users/digits", "")
+	r.WantProps(r.OK("POST", "/users", `{"username":"upper","ACTIVATED":false}`).Entity(), `{"activated":true,"username":"upper"}`)
+	r.OK("DELETE", "/users/upper", "")
 	r.Fails("GET", "/users/ana?force=email", "", 404, "service_resource_not_found")
 	r.Fails("POST", "/users", `{"email":"x@example.test"}`, 400, "required_property_not_found")
 	r.Fails("POST", "/users", `{"username":"  "}`, 400, "required_property_not_found")

@@ -44,7 +44,7 @@ func prepareNewRole(group entity.ID, doc *document.Document) error {
 		doc.SetString("title", name)
 	}
 	if !doc.Has("inactivity") {
-		doc.Set("inactivity", []byte(`"inactivity"`), []byte("0"))
+		doc.SetAs("inactivity", []byte("0"))
 	}
 	return validateInactivity(doc)
 }
