@@ -94,7 +94,7 @@ func (m *Machine) createdJSON(rules *command.Rules, json, current []byte) ([]byt
 	if err == nil && binding != nil {
 		// Stamp.Apply fails only if the collection's server-assigned properties have been
 		// reconfigured since the original command. In that case, return the JSON without them.
-		if stamped, err := binding.Stamp.Apply(json, &m.caller.identity); err == nil {
+		if stamped, err := m.applyStamp(c, binding.Stamp, json); err == nil {
 			json = stamped
 		}
 	}

@@ -276,13 +276,23 @@ func (m *Machine) checkCreate(c *catalog.Collection, e *entity.Entity) error {
 			return err
 		}
 	}
-	if e.JSON, err = rules.Stamp.Apply(e.JSON, &m.caller.identity); err != nil {
+	if e.JSON, err = m.applyStamp(c, rules.Stamp, e.JSON); err != nil {
 		return command.RejectWith(err)
 	}
 	if err := checkEntitySize(e.JSON); err != nil {
 		return err
 	}
 	return m.checkRule(c, rules, entity.RuleCreate, e, rule.Written)
+}
+
+// applyStamp returns the JSON of a new entity with the server-assigned properties. A collection
+// whose settings predate protocol 11 keeps the caller's spelling, as earlier releases do.
+func (m *Machine) applyStamp(c *catalog.Collection, stamp *rule.Stamp, object []byte) ([]byte, error) {
+	object, err := stamp.Apply(object, &m.caller.identity)
+	if err == nil && c.Settings.Modeled {
+		object = stamp.Respell(object)
+	}
+	return object, err
 }
 
 // checkNewVersion rejects an update that changes a server-assigned property or whose result
