@@ -12,6 +12,8 @@ import (
 type Outline struct {
 	Mentioned []string // properties that any branch of the schema declares or requires
 	Required  []string // properties that every valid object must have
+	// Incomplete is set if the schema has a reference that cannot be followed, such as an anchor.
+	Incomplete bool
 }
 
 // maxOutlined is the maximum number of subschemas that may apply to the top level of an entity.
@@ -58,14 +60,9 @@ func (o *outliner) visitKeyword(m jsontext.Member, always bool) error {
 			o.Mentioned = append(o.Mentioned, property.Name())
 		}
 	case "required":
-		for value := range jsontext.Elements(m.Value) {
-			o.meter.Add(priceMember + work.Of(len(value), priceNameByte))
-			if name, ok := (jsontext.Member{Value: value}).Text(); ok {
-				if o.Mentioned = append(o.Mentioned, name); always {
-					o.Required = append(o.Required, name)
-				}
-			}
-		}
+		o.require(m.Value, always)
+	case "dependentRequired", "dependentSchemas", "dependencies":
+		return o.visitDependencies(m.Value)
 	case "allOf", "anyOf", "oneOf":
 		for branch := range jsontext.Elements(m.Value) {
 			if err := o.visit(branch, always && keyword == "allOf"); err != nil {
@@ -80,7 +77,34 @@ func (o *outliner) visitKeyword(m jsontext.Member, always bool) error {
 		if err != nil {
 			return err
 		}
+		o.Incomplete = o.Incomplete || target == nil
 		return o.visit(target, always)
+	}
+	return nil
+}
+
+// require adds a JSON array of required property names to the outline.
+func (o *outliner) require(names []byte, always bool) {
+	for value := range jsontext.Elements(names) {
+		o.meter.Add(priceMember + work.Of(len(value), priceNameByte))
+		if name, ok := (jsontext.Member{Value: value}).Text(); ok {
+			if o.Mentioned = append(o.Mentioned, name); always {
+				o.Required = append(o.Required, name)
+			}
+		}
+	}
+}
+
+// visitDependencies adds an object that maps property names to required names or to subschemas.
+func (o *outliner) visitDependencies(object []byte) error {
+	for m := range jsontext.Members(object) {
+		o.meter.Add(memberCost(m))
+		o.Mentioned = append(o.Mentioned, m.Name())
+		if jsontext.First(m.Value) == '[' {
+			o.require(m.Value, false)
+		} else if err := o.visit(m.Value, false); err != nil {
+			return err
+		}
 	}
 	return nil
 }

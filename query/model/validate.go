@@ -309,7 +309,9 @@ func (m *Model) completeSchema(meter *work.Meter, s *entity.Settings) error {
 	if !meter.Charge(work.Of(len(assigned)*len(mentioned), 5)) {
 		return work.ErrExceeded
 	}
-	removed = append(removed, slices.DeleteFunc(assigned, func(name string) bool { return slices.Contains(mentioned, name) })...)
+	if !outline.Incomplete { // Otherwise, the schema may constrain any of these properties.
+		removed = append(removed, slices.DeleteFunc(assigned, func(name string) bool { return slices.Contains(mentioned, name) })...)
+	}
 	slices.Sort(removed)
 	s.Unvalidated = slices.Compact(removed)
 	return nil
