@@ -121,6 +121,7 @@ func decisions() map[command.Kind][]struct {
 		command.KindDeleteEntities:    {{command.DeleteEntities{Collection: "notes", IDs: []entity.ID{idOf(101), idOf(102)}}, ""}},
 		command.KindCreateCollections: nil,
 		command.KindPutToken:          nil,
+		command.KindRevokeSessions:    nil, // For users, it only follows an operation that checks the rules.
 		command.KindPutTask:           nil,
 		command.KindScheduleTask:      nil,
 		command.KindCancelTask:        nil,

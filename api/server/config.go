@@ -113,6 +113,8 @@ type Config struct {
 	// Proposer, if not nil, wraps the cluster.Proposer through which application data is written.
 	// Tests use it to interrupt requests.
 	Proposer func(cluster.Proposer) cluster.Proposer
+	// AccountProposer is like Proposer, but for the writes of sign-ins and credential changes.
+	AccountProposer func(cluster.Proposer) cluster.Proposer
 
 	CountTimeout time.Duration // timeout for flushing request counters and audit events during Close
 	Log          *slog.Logger

@@ -366,8 +366,12 @@ func (s *Server) openAccounts(passwords *password.Checker) (*accounts.Accounts, 
 	if err != nil {
 		return nil, err
 	}
+	var writer cluster.Node = s.Node
+	if s.cfg.AccountProposer != nil {
+		writer = dataNode{s.Node, s.cfg.AccountProposer(s.Node)}
+	}
 	return accounts.New(s.cfg.Accounts, accounts.Parts{
-		Cluster: s.Node, Key: key, Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
+		Cluster: writer, Key: key, Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
 		Services: s.cfg.Services, IdentityProviders: s.cfg.IdentityProviders, Log: s.cfg.Log, Metrics: s.registry,
 		Protocol: s.Node.Protocol, BaseURL: s.cfg.API.BaseURL, AuditMFAReset: s.AuditLog.RecordSuperuserMFAReset,
 	})

@@ -285,7 +285,7 @@ var specs = [...]spec{
 	KindCreateAPIKey:   {CreateAPIKey{}, SessionsProtocol, ScopeRegistry, 0},
 	KindRevokeAPIKey:   {RevokeAPIKey{}, SessionsProtocol, ScopeRegistry, 0},
 	KindRecordUses:     {RecordUses{}, SessionsProtocol, ScopeApplications, followUp},
-	KindRevokeSessions: {RevokeSessions{}, SessionsProtocol, ScopeApplications, 0},
+	KindRevokeSessions: {RevokeSessions{}, SessionsProtocol, ScopeApplications, followUp | byUsers},
 
 	KindRecordAuditEvents: {RecordAuditEvents{}, AuditProtocol, ScopeRegistry, 0},
 

@@ -284,11 +284,14 @@ func (c *Call) verifyOrDisown(a *directory.Account, token, password string, notM
 		}
 		return c.addressResponse(json, c.pages.AddressRemoved())
 	}
-	if _, has, err := c.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password); err != nil {
+	verified, has, err := c.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
+	if err != nil {
 		return nil, err
-	} else if !has {
+	}
+	if !has {
 		return retry(pages.IncorrectPassword)
 	}
+	a.Password = verified.Password // The verification may have replaced a legacy hash.
 	return c.recordVerifiedAddress(a, &link, json, nil)
 }
 
@@ -299,8 +302,14 @@ func (c *Call) recordVerifiedAddress(a *directory.Account, link *passwordLink, j
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.ProposeIn(a.App, 0, setVerifiedAddress(a, link.Address), command.RevokeToken{Hash: link.hash}); err != nil {
+	if _, err := c.ProposeIn(a.App, 0, expectPassword(a), setVerifiedAddress(a, link.Address), command.RevokeToken{Hash: link.hash}); err != nil {
 		return nil, err
+	}
+	// The outcome does not report whether the follow-up that sets the address was rejected.
+	if current, err := c.dir.Account(c.Req.Context(), a.App, a.ID.String()); err != nil {
+		return nil, err
+	} else if !keys.SameFold(current.VerifiedEmail, link.Address) {
+		return nil, fault.New(fault.Conflict, "another email address was verified concurrently")
 	}
 	if err := c.confirmVerifiedAddress(a, link.Address); err != nil {
 		return nil, err

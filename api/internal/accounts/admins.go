@@ -30,6 +30,9 @@ func (c *Call) ShowAdmin() (*wire.Response, error) {
 		} else if step != stepNone { // Omit the token, because it would bypass the second factor.
 			break
 		}
+		if err := c.recheckBasicAuth(); err != nil {
+			return nil, err
+		}
 		g, err := c.issue(c.Req.Context(), c.Admin, c.Config.MaxTokenMillis)
 		if err != nil {
 			return nil, err

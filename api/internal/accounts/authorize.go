@@ -181,8 +181,9 @@ func (c *Call) redirectWithCode(w *authorization, who *directory.Account) (*wire
 // putCode stores the token record of an authorization code.
 func (s *Accounts) putCode(ctx context.Context, who *directory.Account, code *auth.Code, life time.Duration) error {
 	record := newTokenRecord(who)
-	record.Purpose, record.Created = entity.TokenCode, max(record.Created, time.Now().UnixMilli())
-	record.Expires = record.Created + life.Milliseconds()
+	// Keep the earliest valid creation time, so that any revocation since the account was read
+	// invalidates the code. The access token gets the time of the exchange.
+	record.Purpose, record.Expires = entity.TokenCode, max(record.Created, time.Now().UnixMilli())+life.Milliseconds()
 	_, err := s.do(ctx, who.App, command.PutToken{Hash: code.Key(), Token: record})
 	return err
 }

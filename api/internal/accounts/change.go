@@ -140,7 +140,7 @@ func (s *Accounts) setPassword(app entity.AppID, id entity.ID, hash command.Cred
 	if s.Config.KeepTokens && by != mailbox {
 		return set, nil, nil
 	}
-	set.RevokeTokens = true
+	set.RevokeTokens, then = true, s.revokeSessionsOps(id)
 	if by != owner && app != entity.Management { // Admin users have no PIN.
 		none, err := s.sealPin(id, "")
 		if err != nil {
@@ -158,7 +158,7 @@ func setSecret(app entity.AppID, id entity.ID, c command.Credential) command.Set
 }
 
 // revokeAll returns the command that revokes all tokens of an account without changing its
-// password.
+// password. It must be combined with [Accounts.revokeSessionsOps].
 func revokeAll(app entity.AppID, id entity.ID) command.SetCredential {
 	op := setSecret(app, id, command.Credential{Kind: entity.CredentialPassword})
 	op.RevokeTokens = true

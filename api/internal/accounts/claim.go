@@ -7,7 +7,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // revokePasskeys returns the change that revokes all passkeys of an account.
@@ -21,24 +20,6 @@ func (s *Accounts) revokePasskeys(ctx context.Context, a *directory.Account) (co
 		return command.AuthChange{}, err
 	}
 	return record.put(a, passkeyIndex{Revoked: append(index.Revoked, index.Active...)})
-}
-
-// claimFence returns a change that conflicts with a concurrent claim of an account, whichever of
-// the two commits first. It returns a ReauthRequired error if a claim has happened since a was
-// read.
-func (c *Call) claimFence(a *directory.Account) (command.AuthChange, error) {
-	record, index, err := c.readPasskeyIndex(a.ID.String())
-	if err != nil {
-		return command.AuthChange{}, err
-	}
-	current, err := c.dir.FindAccount(latest(c.Req.Context()), a.App, a.ID.String())
-	if err != nil {
-		return command.AuthChange{}, err
-	}
-	if current == nil || credentialState(current) != credentialState(a) {
-		return command.AuthChange{}, fault.New(fault.ReauthRequired, "credentials of the account have changed; sign in again")
-	}
-	return record.put(a, index)
 }
 
 // claimWithoutPassword is like claimOps, but includes the password change. An existing password is
@@ -62,7 +43,7 @@ func (c *Call) claimWithoutPassword(a *directory.Account) (ops []command.Op, err
 // registered it or broke into it: they verify the address, revoke all passkeys and remove unproven
 // links. They must follow a password change by the mailbox actor in the same command, which revokes
 // the tokens and the PIN. That command is rejected with Conflict if a passkey or a link is added
-// concurrently, because both rewrite the passkey index; see [Call.claimFence].
+// concurrently, because both rewrite the passkey index; see [Call.addCredential].
 //
 // The second factor stays, because access to the mailbox would otherwise bypass it.
 func (c *Call) claimOps(a *directory.Account, address string) ([]command.Op, error) {

@@ -12,6 +12,7 @@
 //     (Accounts.setPassword).
 //   - links.go creates and redeems the tokens in email links (Accounts.newLink, Accounts.redeem).
 //   - tokens.go issues and looks up access tokens.
+//   - inflight.go keeps requests in flight from outlasting a password change or a revocation.
 //   - codes.go exchanges the authorization codes from authorize.go for access tokens.
 //   - outbox.go composes emails and selects their recipients.
 //   - address.go tracks the delivery address of an account and verifies addresses.

@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"bytes"
 	"encoding/base64"
 	"fmt"
 	"net/url"
@@ -106,19 +107,14 @@ func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directo
 		factor.Sealed = setup.Sealed
 		change, err := factor.put(a, factorState{LastStep: step, Recovery: hashes})
 		if err == nil {
-			_, err = c.do(ctx, a.App, command.Together{First: revokeAll(a.App, a.ID), Then: []command.Op{changeRecords(change, passkeys, setup.remove())}})
+			err = c.addCredential(a, append(c.revokeSessionsOps(a.ID), revokeAll(a.App, a.ID), changeRecords(change, passkeys, setup.remove()))...)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	// Revocation compares timestamps, so the first one misses a token that was created after the
-	// command's timestamp but committed before the command. Revoke again with a later timestamp.
-	if _, err := c.do(ctx, a.App, revokeAll(a.App, a.ID)); err != nil {
-		return nil, nil, err
-	}
-	if updated, err = c.dir.Account(ctx, a.App, a.ID.String()); err == nil && updated.Seq != a.Seq {
+	if updated, err = c.dir.Account(ctx, a.App, a.ID.String()); err == nil && (updated.Seq != a.Seq || !bytes.Equal(updated.Password.Value, a.Password.Value)) {
 		err = badPending()
 	}
 	c.notifyFactorChange(a, "an authenticator app was set up")

@@ -118,7 +118,8 @@ func (c *Call) finishSignIn(a *directory.Account, to destination) (*wire.Respons
 	}
 	g, err := c.issue(c.Req.Context(), a, to.life)
 	if err != nil {
-		return nil, err
+		c.result = resultFailure
+		return nil, oauth(err)
 	}
 	return c.tokenResponse(a, g)
 }

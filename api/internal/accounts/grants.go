@@ -80,6 +80,9 @@ func (c *Call) ManagementToken() (*wire.Response, error) {
 		if err != nil {
 			return nil, err
 		}
+		if err := c.recheckBasicAuth(); err != nil {
+			return nil, err
+		}
 		c.startAttempt("basic")
 		auditAttempt(c.Req.Context(), entity.Management, "basic", admin)
 		return c.completeSignIn(admin, destination{life: life})

@@ -59,7 +59,15 @@ func (c *Call) linkedUser(p *ExternalIdentity) (*directory.Account, error) {
 		return nil, err
 	}
 	if r.exists() {
-		return c.dir.FindAccount(ctx, c.app(), r.Owner.String())
+		u, err := c.dir.FindAccount(ctx, c.app(), r.Owner.String())
+		if err != nil || u == nil {
+			return nil, err
+		}
+		// A claim of the account may have removed the link before u was read.
+		if r, err = c.readRecord(ctx, c.app(), r.name); err != nil || r.Owner != u.ID {
+			return nil, err
+		}
+		return u, nil
 	}
 	u, matches, err := c.findExternalUser(ctx, c.app(), p)
 	if !matches {

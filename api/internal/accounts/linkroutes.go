@@ -162,11 +162,15 @@ func (c *Call) Link() (*wire.Response, error) {
 // storeLink applies the changes of a link, unless the owner of the account's address claims the
 // account concurrently.
 func (c *Call) storeLink(a *directory.Account, changes []command.AuthChange) error {
-	fence, err := c.claimFence(a)
-	if err == nil {
-		_, err = c.do(c.Req.Context(), a.App, changeRecords(append(changes, fence)...))
+	record, index, err := c.readPasskeyIndex(a.ID.String())
+	if err != nil {
+		return err
 	}
-	return err
+	fence, err := record.put(a, index)
+	if err != nil {
+		return err
+	}
+	return c.addCredential(a, changeRecords(append(changes, fence)...))
 }
 
 // otherMethods reports whether a user can sign in with a password or an emailed code, and whether

@@ -133,7 +133,7 @@ func (c *Call) RemoveMFA() (*wire.Response, error) {
 			return nil, err
 		}
 	} else {
-		then = append(then, revokeAll(a.App, a.ID))
+		then = append(c.revokeSessionsOps(a.ID), revokeAll(a.App, a.ID))
 	}
 	err = retryOnConflict(func() error {
 		factor, err := c.enabledFactor(a)
@@ -184,7 +184,7 @@ func (c *Call) ReplaceRecoveryCodes() (*wire.Response, error) {
 		state.Recovery = hashes
 		change, err := factor.put(a, state)
 		if err == nil {
-			_, err = c.do(c.Req.Context(), a.App, changeRecords(change))
+			err = c.addCredential(a, changeRecords(change))
 		}
 		return err
 	})

@@ -237,7 +237,7 @@ func (c *Call) storePasskey(account string, p *passkey, challenge string, to des
 	list, err := indexRecord.put(a, passkeyIndex{Active: append(index.Active, p.ID), BeforeFactor: index.BeforeFactor})
 	if err == nil {
 		op.Changes = append(op.Changes, put, list)
-		_, err = c.do(c.Req.Context(), a.App, op)
+		err = c.addCredential(a, op)
 	}
 	return err
 }

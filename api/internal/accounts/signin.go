@@ -93,10 +93,20 @@ func (s *Accounts) upgradeHash(ctx context.Context, a *directory.Account, passwo
 	set := setSecret(a.App, a.ID, command.Credential{Kind: entity.CredentialPassword, Value: hash})
 	set.Expect = a.Password.Value
 	_, err = cluster.Run(ctx, s.cluster, command.Unrestricted(), command.Command{App: a.App, Time: time.Now().UnixMilli(), Op: set})
-	if fault.Is(err, fault.Conflict) {
-		return nil // A concurrent request has already replaced the hash.
+	if !fault.Is(err, fault.Conflict) {
+		a.Password.Value = hash
+		return err
 	}
-	a.Password.Value = hash
+	// A concurrent request has replaced the hash. Adopt its hash if the password is the same, because
+	// the replacement would otherwise count as a password change.
+	current, err := s.dir.FindAccount(latest(ctx), a.App, a.ID.String())
+	if err != nil || current == nil {
+		return err
+	}
+	same, err := s.passwords.Is(ctx, current.Password.Value, password)
+	if same {
+		a.Password.Value = current.Password.Value
+	}
 	return err
 }
 

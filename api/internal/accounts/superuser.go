@@ -213,7 +213,7 @@ func (s *Accounts) applyPasswordSetting(ctx context.Context, a *directory.Accoun
 	if change.Credential, err = s.hash(ctx, entity.Management, setting); err != nil {
 		return false, err
 	}
-	ops := []command.Op{change}
+	ops := append(s.revokeSessionsOps(a.ID), change)
 	if s.protocol() >= command.AuthRecordsProtocol {
 		revoke, err := s.revokePasskeys(ctx, a)
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"fmt"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // noExpirySeconds is the expires_in value reported for a token that never expires: 20 years.
@@ -50,13 +52,24 @@ func (s *Accounts) tokenLifetime(ttl string, app *directory.Application) (int64,
 }
 
 // issue creates and stores an access token for an account. life is in milliseconds, and 0 means no
-// expiry.
+// expiry. It returns an InvalidGrant error if the account's password was changed or its tokens were
+// revoked since a was read.
 func (s *Accounts) issue(ctx context.Context, a *directory.Account, life int64) (grant, error) {
 	g, err := s.put(ctx, a.App, newTokenRecord(a), life)
-	if err == nil {
-		auditGrant(ctx, "token", a)
+	if err != nil {
+		return grant{}, err
 	}
-	return g, err
+	// Check after storing the token, so that a change is either seen here or revokes the token. With
+	// expectPassword, every sign-in would invalidate the application's cached principals.
+	if err = s.checkUnchanged(ctx, a); fault.Is(err, fault.ReauthRequired) {
+		_, err = s.do(ctx, a.App, command.RevokeToken{Hash: sha256.Sum256([]byte(g.token))})
+		err = cmp.Or(err, invalidGrant())
+	}
+	if err != nil {
+		return grant{}, err
+	}
+	auditGrant(ctx, "token", a)
+	return g, nil
 }
 
 // newTokenRecord returns a partial token record for an account. The record includes an application

@@ -28,7 +28,7 @@ func (s *Accounts) serveUserCommand(c *entities.Call) (resp *wire.Response, done
 	word, method := strings.ToLower(c.Segments()[2]), c.Req.Method()
 	switch {
 	case word == "deactivate" && method == "POST":
-		resp, err = deactivate(c)
+		resp, err = s.deactivate(c)
 	case word == "setpin" && method == "POST":
 		resp, err = s.setPin(c)
 	case word == "sendpin" && method == "POST":
@@ -60,7 +60,7 @@ func user(c *entities.Call) (entity.Entity, error) {
 }
 
 // deactivate atomically deactivates a user and revokes all of the user's tokens.
-func deactivate(c *entities.Call) (*wire.Response, error) {
+func (s *Accounts) deactivate(c *entities.Call) (*wire.Response, error) {
 	e, err := user(c)
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func deactivate(c *entities.Call) (*wire.Response, error) {
 	patch := strconv.AppendInt([]byte(`{"activated":false,"deactivated":`), c.Now(), 10)
 	out, err := c.Propose(command.Together{
 		First: command.UpdateEntity{Rules: c.Type.Rules(), Target: command.Target{ID: e.ID}, Patch: append(patch, '}')},
-		Then:  []command.Op{revokeAll(c.Req.App.Number, e.ID)},
+		Then:  append(s.revokeSessionsOps(e.ID), revokeAll(c.Req.App.Number, e.ID)),
 	})
 	if err != nil {
 		return nil, err
@@ -104,11 +104,12 @@ func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
 	if pin == "" {
 		return nil, bad("pin is required")
 	}
+	var account *directory.Account // nil for an administrator's request
 	e, err := user(c)
 	if !c.Req.Access.Everything() && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 		verified := false
 		if err == nil && isCaller(c, e.ID) {
-			_, verified, err = s.verifySecret(c.Req.Context(), c.Req.App.Number, e.ID.String(), entity.CredentialPassword, password)
+			account, verified, err = s.verifySecret(c.Req.Context(), c.Req.App.Number, e.ID.String(), entity.CredentialPassword, password)
 		}
 		if !verified && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 			err = wrongPassword()
@@ -121,7 +122,11 @@ func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.Propose(setSecret(c.Req.App.Number, e.ID, sealed)); err != nil {
+	var op command.Op = setSecret(c.Req.App.Number, e.ID, sealed)
+	if account != nil {
+		op = command.Together{First: expectPassword(account), Then: []command.Op{op}}
+	}
+	if _, err := c.Propose(op); err != nil {
 		return nil, err
 	}
 	return wire.Management("set user pin"), nil

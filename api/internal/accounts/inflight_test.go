@@ -1,0 +1,128 @@
+package accounts_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// interrupter calls a function once, before the next command that stores a token or a credential.
+// The command keeps its earlier timestamp.
+type interrupter struct {
+	cluster.Proposer
+	before *atomic.Pointer[func()]
+}
+
+func (p *interrupter) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	op := cmd.Op
+	if together, ok := op.(command.Together); ok {
+		op = together.First
+	}
+	switch op.(type) {
+	case command.PutToken, command.SetCredential, command.ChangeAuthRecords:
+		if before := p.before.Swap(nil); before != nil {
+			if cmd.Time == 0 {
+				cmd.Time = time.Now().UnixMilli()
+			}
+			(*before)()
+		}
+	}
+	return p.Proposer.Propose(ctx, app, cmd)
+}
+
+// interruptedWorld is a world in which one request can overtake another.
+type interruptedWorld struct {
+	*world
+	before *atomic.Pointer[func()]
+}
+
+func newInterruptedWorld(t *testing.T) interruptedWorld {
+	t.Helper()
+	before := new(atomic.Pointer[func()])
+	return interruptedWorld{apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) {
+		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return &interrupter{p, before} }
+		c.AccountProposer = c.Proposer
+	}}), before}
+}
+
+// overtakeWith completes c just before the next request stores a token or a credential.
+func (w interruptedWorld) overtakeWith(c call) <-chan response {
+	done := make(chan response, 1)
+	send := func() {
+		a, err := w.Try(c)
+		if err != nil || a.Status != 200 {
+			w.T.Errorf("%s %s: %v %s", c.Method, c.Path, err, a.Text)
+		}
+		done <- a
+	}
+	w.before.Store(&send)
+	return done
+}
+
+func (w interruptedWorld) addUser(name string) {
+	w.OK(call{Method: "POST", Path: shopUsers, Body: object{"username": name, "email": name + "@example.org", "password": password}})
+}
+
+func (w interruptedWorld) passwordChange(user string) call {
+	return call{Method: "PUT", Path: shopUsers + "/" + user + "/password", Token: w.Acme.Owner, Body: object{"newpassword": "pw4victim"}}
+}
+
+// TestOldPasswordInFlightYieldsNoCredential changes a password after a request has verified it.
+func TestOldPasswordInFlightYieldsNoCredential(t *testing.T) {
+	t.Parallel()
+	w := newInterruptedWorld(t)
+	setSignIn(w.world, object{"passkeys": object{}})
+	for _, test := range []struct {
+		user, want string
+		prepare    func(token string) call
+	}{
+		{"token", grant, func(string) call { return signInUser("user-token") }},
+		{"pin", "409 conflict", func(token string) call {
+			return call{Method: "POST", Path: shopUsers + "/me/setpin", Token: token, Body: object{"pin": "1234", "password": password}}
+		}},
+		{"passkey", "400 illegal_argument", func(token string) call {
+			return newAuthenticator("localhost", localOrigin).registration(w.world, myPasskeys, token, password)
+		}},
+		{"factor", "403 reauth_required", func(token string) call {
+			secret := w.OK(call{Method: "POST", Path: myFactor, Token: token, Body: object{"password": password}}).Str("data", "secret")
+			return call{Method: "PUT", Path: myFactor, Token: token, Body: object{"mfa_code": oneTimeCode(t, secret, 0)}}
+		}},
+		{"address", "409 conflict", func(token string) call {
+			w.OK(call{Method: "PUT", Path: shopUsers + "/me", Token: token, Body: object{"email": "thief@example.org"}})
+			return follow(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
+		}},
+	} {
+		user := "user-" + test.user
+		w.addUser(user)
+		request := test.prepare(w.OK(signInUser(user)).Str("access_token"))
+		w.overtakeWith(w.passwordChange(user))
+		w.Rejected(test.want, request)
+	}
+	w.Rejected(grant, call{Method: "POST", Path: shopToken, Body: object{"grant_type": "pin", "username": "user-pin", "pin": "1234"}})
+
+	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "root2", "email": "root2@example.org", "password": password}})
+	w.overtakeWith(call{Method: "PUT", Path: "/management/users/root2/password", Body: object{"oldpassword": password, "newpassword": "pw4victim"}})
+	w.Rejected(grant, passwordGrant("/management/token", "root2", password, ""))
+}
+
+// TestRevocationInFlightCoversNewerToken signs in after a revocation has received its timestamp.
+func TestRevocationInFlightCoversNewerToken(t *testing.T) {
+	t.Parallel()
+	w := newInterruptedWorld(t)
+	w.addUser("ana")
+	own := w.OK(signInUser("ana")).Str("access_token")
+	for _, revocation := range []call{{Method: "POST", Path: shopUsers + "/me/revoketokens", Token: own}, w.passwordChange("ana")} {
+		signedIn := w.overtakeWith(signInUser("ana"))
+		if w.OK(revocation); len(signedIn) == 0 {
+			t.Fatal("the revocation was not interrupted")
+		}
+		w.Rejected(revoked, call{Path: shopUsers + "/me", Token: (<-signedIn).Str("access_token")})
+	}
+}
