@@ -83,6 +83,19 @@ func (r *limitedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// noEOF reports the end of its input as io.ErrUnexpectedEOF. A tar.Reader otherwise accepts an
+// archive that was truncated between two entries, and so lacks its end marker.
+type noEOF struct{ src io.Reader }
+
+// Read implements io.Reader.
+func (r noEOF) Read(p []byte) (int, error) {
+	n, err := r.src.Read(p)
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
 // newPacker returns a packer for a tar archive, which may be compressed with gzip. The blob may be
 // at most limit bytes long.
 func newPacker(b budget, archive io.Reader, limit int64) (*packer, error) {
@@ -100,14 +113,14 @@ func newPacker(b budget, archive io.Reader, limit int64) (*packer, error) {
 	if magic, err := buffered.Peek(2); err != nil {
 		return nil, archiveError(err)
 	} else if string(magic) != "\x1f\x8b" {
-		p.archive = tar.NewReader(buffered)
+		p.archive = tar.NewReader(noEOF{buffered})
 		return p, nil
 	}
 	z, err := gzip.NewReader(buffered)
 	if err != nil {
 		return nil, archiveError(err)
 	}
-	p.archive = tar.NewReader(bound(z))
+	p.archive = tar.NewReader(noEOF{bound(z)})
 	return p, nil
 }
 
