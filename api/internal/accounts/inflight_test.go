@@ -2,6 +2,7 @@ package accounts_test
 
 import (
 	"context"
+	"net/url"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,8 +14,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// interrupter calls a function once, before the next command that stores a token or a credential.
-// The command keeps its earlier timestamp.
+// interrupter calls a function once, before the next command that changes a token, a credential or
+// an invitation. The command keeps its earlier timestamp.
 type interrupter struct {
 	cluster.Proposer
 	before *atomic.Pointer[func()]
@@ -26,7 +27,7 @@ func (p *interrupter) Propose(ctx context.Context, app entity.AppID, cmd command
 		op = together.First
 	}
 	switch op.(type) {
-	case command.PutToken, command.SetCredential, command.ChangeAuthRecords:
+	case command.PutToken, command.SetCredential, command.ChangeAuthRecords, command.SetInvitation:
 		if before := p.before.Swap(nil); before != nil {
 			if cmd.Time == 0 {
 				cmd.Time = time.Now().UnixMilli()
@@ -39,20 +40,20 @@ func (p *interrupter) Propose(ctx context.Context, app entity.AppID, cmd command
 
 // interruptedWorld is a world in which one request can overtake another.
 type interruptedWorld struct {
-	*world
+	providerWorld
 	before *atomic.Pointer[func()]
 }
 
 func newInterruptedWorld(t *testing.T) interruptedWorld {
 	t.Helper()
 	before := new(atomic.Pointer[func()])
-	return interruptedWorld{apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) {
+	return interruptedWorld{newProviderWorld(t, func(c *server.Config) {
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return &interrupter{p, before} }
 		c.AccountProposer = c.Proposer
-	}}), before}
+	}), before}
 }
 
-// overtakeWith completes c just before the next request stores a token or a credential.
+// overtakeWith completes c just before the next command that [interrupter] waits for.
 func (w interruptedWorld) overtakeWith(c call) <-chan response {
 	done := make(chan response, 1)
 	send := func() {
@@ -78,7 +79,6 @@ func (w interruptedWorld) passwordChange(user string) call {
 func TestOldPasswordInFlightYieldsNoCredential(t *testing.T) {
 	t.Parallel()
 	w := newInterruptedWorld(t)
-	setSignIn(w.world, object{"passkeys": object{}})
 	for _, test := range []struct {
 		user, want string
 		prepare    func(token string) call
@@ -94,6 +94,7 @@ func TestOldPasswordInFlightYieldsNoCredential(t *testing.T) {
 			secret := w.OK(call{Method: "POST", Path: myFactor, Token: token, Body: object{"password": password}}).Str("data", "secret")
 			return call{Method: "PUT", Path: myFactor, Token: token, Body: object{"mfa_code": oneTimeCode(t, secret, 0)}}
 		}},
+		{"link", "409 conflict", func(token string) call { return w.link(token, "thief", password) }},
 		{"address", "409 conflict", func(token string) call {
 			w.OK(call{Method: "PUT", Path: shopUsers + "/me", Token: token, Body: object{"email": "thief@example.org"}})
 			return follow(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
@@ -110,6 +111,26 @@ func TestOldPasswordInFlightYieldsNoCredential(t *testing.T) {
 	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "root2", "email": "root2@example.org", "password": password}})
 	w.overtakeWith(call{Method: "PUT", Path: "/management/users/root2/password", Body: object{"oldpassword": password, "newpassword": "pw4victim"}})
 	w.Rejected(grant, passwordGrant("/management/token", "root2", password, ""))
+
+	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"redirect_uris": []string{callback}}})
+	w.addUser("user-code")
+	w.overtakeWith(w.passwordChange("user-code"))
+	id := apitest.ClientID(w.Acme.App)
+	form := apitest.Form("response_type", "code", "client_id", id, "redirect_uri", callback, "username", "user-code", "password", password)
+	to, err := url.Parse(w.Request(call{Method: "POST", Path: "/acme/shop/authorize", Type: formType, Body: form}).Header.Get("Location"))
+	if err != nil || !to.Query().Has("code") {
+		t.Fatalf("redirect %v has no code: %v", to, err)
+	}
+	w.Rejected(grant, call{Method: "POST", Path: shopToken, Body: object{
+		"grant_type": "authorization_code", "code": to.Query().Get("code"), "redirect_uri": callback, "client_id": id, "client_secret": apitest.ClientSecret(w.Acme.App),
+	}})
+
+	old := apitest.SuperuserPassword
+	for _, path := range []string{"/management/me", "/management/users/me"} {
+		w.overtakeWith(call{Method: "PUT", Path: "/management/users/" + apitest.SuperuserName + "/password", Body: object{"oldpassword": old, "newpassword": old + "2"}})
+		w.Rejected(grant, call{Path: path, Basic: apitest.SuperuserName + ":" + old})
+		old += "2"
+	}
 }
 
 // TestRevocationInFlightCoversNewerToken signs in after a revocation has received its timestamp.

@@ -43,10 +43,15 @@ type providerWorld struct {
 	pause chan struct{}
 }
 
-func newProviderWorld(t *testing.T) providerWorld {
+func newProviderWorld(t *testing.T, configure ...func(*server.Config)) providerWorld {
 	t.Helper()
 	pause := make(chan struct{})
-	w := providerWorld{apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.IdentityProviders = plainProvider{pause: pause} }}), pause}
+	w := providerWorld{apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) {
+		c.IdentityProviders = plainProvider{pause: pause}
+		for _, apply := range configure {
+			apply(c)
+		}
+	}}), pause}
 	w.OK(call{Method: "POST", Path: "/management/orgs/acme/apps/shop/sia-provider?provider_key=id", Token: w.Acme.Owner, Body: object{"issuer": issuerURL, "client_ids": "web"}})
 	w.OK(call{Method: "POST", Path: "/acme/shop/roles/guest/permissions", Token: w.Acme.Owner, Body: object{"permission": "get,post:/auth/*"}})
 	w.trust(issuerURL)
