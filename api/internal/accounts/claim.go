@@ -47,7 +47,10 @@ func (c *Call) claimWithoutPassword(a *directory.Account) (ops []command.Op, err
 //
 // The second factor stays, because access to the mailbox would otherwise bypass it.
 func (c *Call) claimOps(a *directory.Account, address string) ([]command.Op, error) {
-	ops := []command.Op{setVerifiedAddress(a, address)}
+	// Also replace an address that was verified after a was read, because it may be the attacker's.
+	verify := setVerifiedAddress(a, address)
+	verify.Expect = nil
+	ops := []command.Op{verify}
 	if !c.supportsLinks() { // Passkeys cannot exist yet, and a removed identity could not be linked again.
 		return ops, nil
 	}

@@ -147,3 +147,17 @@ func TestRevocationInFlightCoversNewerToken(t *testing.T) {
 		w.Rejected(revoked, call{Path: shopUsers + "/me", Token: (<-signedIn).Str("access_token")})
 	}
 }
+
+// TestResetReplacesAddressVerifiedInFlight verifies an attacker's address just before the owner's
+// password reset commits. Later reset links must go to the owner.
+func TestResetReplacesAddressVerifiedInFlight(t *testing.T) {
+	t.Parallel()
+	w := newInterruptedWorld(t)
+	w.addUser("ana")
+	w.OK(call{Method: "PUT", Path: shopUsers + "/me", Token: w.OK(signInUser("ana")).Str("access_token"), Body: object{"email": "thief@example.org"}})
+	verify := follow(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
+	link := reset(w.world, shopUsers, "ana", "user-password-reset", "ana@example.org")
+	w.overtakeWith(verify)
+	w.OK(follow(link, object{"password1": "pw4victim", "password2": "pw4victim"}))
+	reset(w.world, shopUsers, "ana", "user-password-reset", "ana@example.org")
+}
