@@ -161,3 +161,17 @@ func TestResetReplacesAddressVerifiedInFlight(t *testing.T) {
 	w.OK(follow(link, object{"password1": "pw4victim", "password2": "pw4victim"}))
 	reset(w.world, shopUsers, "ana", "user-password-reset", "ana@example.org")
 }
+
+// TestHashUpgradeIsNotAPasswordChange adds credentials with the first use of an imported password.
+func TestHashUpgradeIsNotAPasswordChange(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	importHash := func() (token string) {
+		const md5 = "YWYyMDRmZDlmY2MxZDk0MTViNGNlZjJiNzJmYzlkNmI" // hash of the password "pw4lee"
+		w.OK(call{Method: "PUT", Path: shopUsers + "/lee/credentials", Token: w.Super, Body: object{"credentials": object{"secret": md5, "cryptoChain": []string{"md5"}}}})
+		return w.OK(call{Path: shopUsers + "/lee/token", Token: w.Acme.Owner}).Str("access_token")
+	}
+	w.OK(w.link(importHash(), "lee", "pw4lee"))
+	w.OK(newAuthenticator("localhost", localOrigin).registration(w.world, myPasskeys, importHash(), "pw4lee"))
+	enroll(w.world, myFactor, importHash(), "pw4lee")
+}

@@ -124,10 +124,14 @@ func (c *Call) StartPasskey() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	options, err := c.creationOptions(a, destination{})
-	if err == nil {
-		err = c.requireRecentAuth(a)
+	// Check the configuration first, because reauthentication can use up a one-time code.
+	if _, err := c.relyingParty(destination{}); err != nil {
+		return nil, err
 	}
+	if err := c.requireRecentAuth(a); err != nil {
+		return nil, err
+	}
+	options, err := c.creationOptions(a, destination{})
 	if err != nil {
 		return nil, err
 	}

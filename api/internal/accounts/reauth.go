@@ -55,7 +55,7 @@ func (c *Call) credentialOwner(allowAdmin bool) (a *directory.Account, err error
 // stolen access token is not enough for a sensitive change. The proof is the mfa_code parameter if
 // the account has a second factor, otherwise the password parameter if it has a password, and
 // otherwise a session that started within recentSignIn. Refreshing a token does not restart its
-// session.
+// session. If the verification replaces a legacy password hash, a receives the new hash.
 func (c *Call) requireRecentAuth(a *directory.Account) error {
 	if !c.isOwner(a) {
 		return fault.New(fault.Unauthorized, "only the owner of the account can make this request")
@@ -81,11 +81,15 @@ func (c *Call) requireRecentAuth(a *directory.Account) error {
 	if password == "" {
 		return fault.New(fault.ReauthRequired, "this change requires the password parameter")
 	}
-	_, right, err := c.verifySecret(ctx, a.App, a.ID.String(), entity.CredentialPassword, password)
-	if err == nil && !right {
-		err = wrongPassword()
+	verified, right, err := c.verifySecret(ctx, a.App, a.ID.String(), entity.CredentialPassword, password)
+	if err != nil {
+		return err
 	}
-	return err
+	if !right {
+		return wrongPassword()
+	}
+	a.Password.Value = verified.Password.Value
+	return nil
 }
 
 // requireCode reports whether an account has a second factor. If so, it verifies and uses up the
