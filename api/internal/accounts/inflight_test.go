@@ -175,3 +175,26 @@ func TestHashUpgradeIsNotAPasswordChange(t *testing.T) {
 	w.OK(newAuthenticator("localhost", localOrigin).registration(w.world, myPasskeys, importHash(), "pw4lee"))
 	enroll(w.world, myFactor, importHash(), "pw4lee")
 }
+
+func TestMemberRemovalCoversInvitationInFlight(t *testing.T) {
+	t.Parallel()
+	w := newInterruptedWorld(t)
+	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "eve", "email": "eve@example.org", "password": password}})
+	const member = "/management/orgs/acme/users/eve"
+	invite, remove := call{Method: "PUT", Path: member, Token: w.Acme.Owner}, call{Method: "DELETE", Path: member, Token: w.Acme.Owner}
+	accept := call{Method: "PUT", Path: "/management/users/eve/orgs/acme", Token: w.Login("eve", password)}
+
+	// The acceptance overtakes a repeated invitation, which therefore stays open.
+	w.OK(invite)
+	w.overtakeWith(accept)
+	w.OK(invite)
+	w.OK(remove)
+	w.Rejected("401 unauthorized", accept)
+
+	// The acceptance overtakes the removal.
+	w.OK(remove)
+	w.OK(invite)
+	w.overtakeWith(accept)
+	w.OK(remove)
+	w.Rejected("401 unauthorized", call{Path: "/management/orgs/acme", Token: accept.Token})
+}

@@ -172,18 +172,28 @@ func (c *Call) LeaveOrganization() (*wire.Response, error) {
 // invitation can be withdrawn even if the invited account has since been renamed or deleted.
 func (c *Call) RemoveMember() (*wire.Response, error) {
 	const action = "remove user from organization"
-	if c.Admin != nil {
-		member, err := c.dir.IsMember(c.Req.Context(), c.Org.ID, c.Admin.ID)
-		if err != nil {
-			return nil, err
-		}
-		if member {
-			return adminResponse(action, c.Admin), c.leave()
-		}
+	if removed, err := c.removeIfMember(); err != nil || removed {
+		return adminResponse(action, c.Admin), err
 	}
 	withdrawn, err := c.withdraw(func(i directory.Invitation) bool { return keys.SameFold(i.InvitedAs, c.Who) })
 	if err == nil && !withdrawn && c.Admin == nil {
 		_, err = c.dir.Account(c.Req.Context(), entity.Management, c.Who)
 	}
+	if err == nil { // The user may have accepted the invitation before it was withdrawn.
+		_, err = c.removeIfMember()
+	}
 	return nonMemberResponse(action, c.Who, false), err
+}
+
+// removeIfMember removes c.Admin, which may be nil, from the organization c.Org. It reports whether
+// the user was a member.
+func (c *Call) removeIfMember() (bool, error) {
+	if c.Admin == nil {
+		return false, nil
+	}
+	member, err := c.dir.IsMember(latest(c.Req.Context()), c.Org.ID, c.Admin.ID)
+	if err != nil || !member {
+		return false, err
+	}
+	return true, c.leave()
 }

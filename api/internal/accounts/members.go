@@ -105,10 +105,10 @@ func (o *Outbox) invitation(org *directory.Organization, p *mailSubject) {
 	o.send("admin-invited", p.recipient(), map[string]string{"organization_name": org.Name})
 }
 
-// leave removes the admin user c.Admin from the organization c.Org. It does nothing if the user is
-// not a member.
+// leave removes the admin user c.Admin from the organization c.Org, and deletes any invitation
+// with which the user could join it again.
 func (c *Call) leave() error {
-	_, err := c.Propose(command.SetMembership{Organization: c.Org.ID, Admin: c.Admin.ID})
+	_, err := c.Propose(command.SetMembership{Organization: c.Org.ID, Admin: c.Admin.ID, Invitations: directory.InviteeIDs(c.Admin)})
 	return mapNotFound(err)
 }
 
