@@ -37,12 +37,15 @@ func (m *Machine) runTogether(cmd *command.Command, op *command.Together) (resul
 	}
 	where := m.where
 	m.where = nil // The first operation's result aliases this buffer, so the follow-ups must not reuse it.
+
+	// Only the email contains an invitation's token.
+	_, invites := op.First.(command.InviteToTeam)
 	for _, then := range op.Then {
 		single.Op = then
 		checks := m.validation.hooks.checks
 		_, err := m.dispatch(&single)
 		f, hooked := command.RejectionCause(err), m.validation.hooks.checks > checks
-		if err != nil && (f == nil || m.metered() && (hooked || single.Kind() == command.KindChangeAuthRecords || f == errQueueFull.Fault)) {
+		if err != nil && (f == nil || m.metered() && (invites || hooked || single.Kind() == command.KindChangeAuthRecords || f == errQueueFull.Fault)) {
 			return result{}, err
 		}
 		if m.meter.Exceeded {
