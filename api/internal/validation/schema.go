@@ -206,7 +206,7 @@ func (s *Session) compile(d *document) *compiled {
 	}
 	c.spellings = map[string][]string{}
 	c.recordSpellings(c.root, map[*jsonschema.Schema]bool{})
-	makeNullableOptional(c.root)
+	makeNullableOptional(c.root, map[*jsonschema.Schema]bool{})
 	return c
 }
 
@@ -393,11 +393,12 @@ func (c *compiled) recordSpellings(s *jsonschema.Schema, visited map[*jsonschema
 // removes a property whose value is null, so a schema that requires a nullable property would
 // otherwise reject a body that conforms to it. Schema generators describe nullable properties in
 // this way. The schema must not be recursive.
-func makeNullableOptional(s *jsonschema.Schema) {
+func makeNullableOptional(s *jsonschema.Schema, visited map[*jsonschema.Schema]bool) {
+	visited[s] = true
 	s.Required = slices.DeleteFunc(s.Required, func(name string) bool { return declaresNull(s.Properties[name]) })
 	for _, branch := range slices.Concat(s.AllOf, s.AnyOf, s.OneOf, []*jsonschema.Schema{s.Ref}) {
-		if branch != nil {
-			makeNullableOptional(branch)
+		if branch != nil && !visited[branch] {
+			makeNullableOptional(branch, visited)
 		}
 	}
 }
@@ -407,7 +408,7 @@ func makeNullableOptional(s *jsonschema.Schema) {
 // take the place of the declared one without being validated.
 func (c *compiled) misspelled(entity []byte) string {
 	for m := range jsontext.Members(entity) {
-		if declared := c.spellings[m.Folded()]; declared != nil && !slices.ContainsFunc(declared, m.IsExactly) {
+		if declared := c.spellings[m.Folded()]; declared != nil && !slices.Contains(declared, m.Name()) {
 			return fmt.Sprintf("%.100s: must be spelled %.100q", m.Name(), slices.Min(declared))
 		}
 	}
@@ -428,8 +429,19 @@ func declaresNull(s *jsonschema.Schema) bool {
 }
 
 // unsatisfiable returns the reason why no entity can conform to a schema, or "" if it finds none.
-// The schema must not be recursive.
-func unsatisfiable(s *jsonschema.Schema) string {
+// The schema must not be recursive. known caches the results, because thousands of references can
+// resolve to the same subschema.
+func unsatisfiable(s *jsonschema.Schema, known map[*jsonschema.Schema]string) string {
+	reason, ok := known[s]
+	if !ok {
+		reason = findContradiction(s, known)
+		known[s] = reason
+	}
+	return reason
+}
+
+// findContradiction implements [unsatisfiable] for a subschema whose result is not cached.
+func findContradiction(s *jsonschema.Schema, known map[*jsonschema.Schema]string) string {
 	if s.Types != nil && !slices.Contains(s.Types.ToStrings(), "object") {
 		return "an entity is an object, but the type of the schema does not allow objects"
 	}
@@ -443,7 +455,7 @@ func unsatisfiable(s *jsonschema.Schema) string {
 	}
 	for _, part := range append([]*jsonschema.Schema{s.Ref}, s.AllOf...) {
 		if part != nil {
-			if reason := unsatisfiable(part); reason != "" {
+			if reason := unsatisfiable(part, known); reason != "" {
 				return reason
 			}
 		}
@@ -451,7 +463,7 @@ func unsatisfiable(s *jsonschema.Schema) string {
 	for _, branches := range [][]*jsonschema.Schema{s.AnyOf, s.OneOf} {
 		var reason string
 		for _, branch := range branches {
-			if reason = unsatisfiable(branch); reason == "" {
+			if reason = unsatisfiable(branch, known); reason == "" {
 				break
 			}
 		}

@@ -410,3 +410,25 @@ func FuzzSchema(f *testing.F) {
 		compareWithLibrary(t, v, string(schema), string(entity))
 	})
 }
+
+func TestSharedSubschemaIsCheckedOnce(t *testing.T) {
+	v := NewValidator(DefaultConfig(), nil)
+	allocations := func(references int) float64 { // Folding a non-ASCII name allocates memory.
+		text := `{"$defs":{"a":{"required":["` + strings.Repeat("É", 100) + `"]}},"allOf":[` + strings.Repeat(`{"$ref":"#/$defs/a"},`, references) + `true]}`
+		return testing.AllocsPerRun(5, func() {
+			if err := v.CheckSatisfiable(t.Context(), &text); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	if one, many := allocations(1), allocations(100); many > one+300 {
+		t.Errorf("got %v allocations for 100 references, and %v for one", many, one)
+	}
+}
+
+func TestNameIsNotDecodedForEachSpelling(t *testing.T) {
+	c := &compiled{spellings: map[string][]string{"ab": append(strings.Fields(strings.Repeat("AB ", 1000)), "ab")}}
+	if n := testing.AllocsPerRun(5, func() { c.misspelled([]byte(`{"\u0061b":1}`)) }); n > 500 {
+		t.Errorf("got %v allocations for one property", n)
+	}
+}

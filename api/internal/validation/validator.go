@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
@@ -414,7 +415,7 @@ func (v *Validator) CheckSatisfiable(ctx context.Context, text *string) error {
 	if err != nil || c.problem != "" {
 		return err
 	}
-	if reason := unsatisfiable(c.root); reason != "" {
+	if reason := unsatisfiable(c.root, map[*jsonschema.Schema]string{}); reason != "" {
 		return fault.New(fault.IllegalArgument, "no entity can conform to the schema: %s", reason)
 	}
 	return nil
