@@ -27,7 +27,7 @@ func invalid(format string, args ...any) error {
 // team roles, and sets s.Unvalidated. It returns an IllegalArgument error for invalid settings.
 // References must also be checked with [ValidateLink].
 func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRoles []string) error {
-	if err := validateLimits(collection, &s.Model); err != nil {
+	if err := ValidateLimits(collection, &s.Model); err != nil {
 		return err
 	}
 	if err := validateNames(collection, &s.Model); err != nil {
@@ -49,9 +49,9 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRole
 	return m.completeSchema(meter, s)
 }
 
-// validateLimits checks that the collection supports the model's settings and that no list is too
+// ValidateLimits checks that the collection supports the model's settings and that no list is too
 // long.
-func validateLimits(collection string, m *entity.Model) error {
+func ValidateLimits(collection string, m *entity.Model) error {
 	restricted := *m
 	restricted.Thumbnails = nil // Every collection supports thumbnails.
 	switch builtIn := entity.IsBuiltIn(collection); {

@@ -3,6 +3,7 @@ package collections
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -18,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // dryRun holds the state and result of a request that is simulated on behalf of a user or guest.
@@ -27,6 +29,7 @@ type dryRun struct {
 	body     []byte
 	settings entity.Settings
 	draft    *command.CollectionChange // unsaved settings to test, or nil
+	meter    work.Meter                // limits the checks to the budget of a real write
 
 	Allowed    bool             `json:"allowed"`
 	Permission permissionResult `json:"permission"`
@@ -87,7 +90,7 @@ func (h *Handlers) tryRules(c *entities.Call) (*wire.Response, error) {
 	if params.Entity == "" && (method == "PUT" || method == "DELETE") {
 		return nil, fault.New(fault.IllegalArgument, `field "entity" is required for method %s`, method)
 	}
-	t := &dryRun{body: params.Body}
+	t := &dryRun{body: params.Body, meter: work.Meter{Limit: command.DefaultBudget}}
 	if jsontext.First(params.Body) != '{' {
 		t.body = []byte("{}")
 	}
@@ -125,6 +128,9 @@ func (t *dryRun) parseDraft(c *entities.Call, text []byte) error {
 	})
 	if err == nil {
 		t.draft.Model, _, err = c.Type.ParseModel(text)
+	}
+	if err == nil {
+		err = model.ValidateLimits(c.Type.Collection, &t.draft.Model)
 	}
 	if err != nil {
 		return err
@@ -199,6 +205,9 @@ func (t *dryRun) run(c *entities.Call, dir Directory, principal *auth.Principal,
 		t.v = v
 		return t.checkRules(c)
 	})
+	if errors.Is(err, work.ErrExceeded) {
+		return fault.New(fault.RequestTooLarge, "simulated request exceeds the work limit of one request; use a smaller body or entity")
+	}
 	t.Allowed = t.Permission.Granted != nil && t.Rule == nil
 	return err
 }
@@ -298,7 +307,7 @@ func (t *dryRun) checkUpdate(target command.Target, stored *entity.Entity) error
 	if err != nil {
 		return err
 	}
-	_, err = model.Compile(&t.settings).CheckPatch(nil, stored.JSON, patch, model.MaskOf(&t.settings, t.user.User).For(stored.ID))
+	_, err = model.Compile(&t.settings).CheckPatch(&t.meter, stored.JSON, patch, model.MaskOf(&t.settings, t.user.User).For(stored.ID))
 	if err := t.recordDenial("protection", err); err != nil {
 		return err
 	}
@@ -323,11 +332,11 @@ func (t *dryRun) checkCreate(item *command.NewEntity) error {
 	}
 	e := entity.Entity{ID: item.ID, Created: item.Created, Modified: item.Modified}
 	compiled := model.Compile(&t.settings)
-	e.JSON, err = compiled.CheckCreate(nil, item.JSON)
+	e.JSON, err = compiled.CheckCreate(&t.meter, item.JSON)
 	if err := t.recordDenial("protection", err); err != nil || t.Rule != nil {
 		return err
 	}
-	if e.JSON, err = compiled.WithDefaults(nil, e.JSON); err != nil {
+	if e.JSON, err = compiled.WithDefaults(&t.meter, e.JSON); err != nil {
 		return err
 	}
 	e.JSON, err = stamp.Apply(e.JSON, &t.user)
@@ -372,7 +381,7 @@ func (t *dryRun) checkRule(which int, e *entity.Entity, version rule.Version) er
 	if err != nil || r == nil || t.Rule != nil {
 		return err
 	}
-	part, err := r.FailedPart(nil, &t.user, e, version)
+	part, err := r.FailedPart(&t.meter, &t.user, e, version)
 	if err != nil || part == "" {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -66,4 +67,19 @@ func TestTryRules(t *testing.T) {
 		}
 	}
 	s.admin.Fails("GET", "/notes/_rules/try", "", 405, "unsupported_service_operation")
+}
+
+func TestTryRulesLimitsWork(t *testing.T) {
+	s := newRestrictedApp(t)
+	list := func(format string, n int) string {
+		items := make([]string, n)
+		for i := range items {
+			items[i] = fmt.Sprintf(format, i)
+		}
+		return strings.Join(items, ",")
+	}
+	s.admin.OK("POST", "/notes", `{"name":"milk",`+list(`"é%d":1`, 500)+`}`)
+	// Each protected path is looked up in the stored entity.
+	s.admin.Fails("POST", "/notes/_rules/try", `{"method":"PUT","entity":"milk","settings":{"readOnly":["p"]},"body":{`+list(`"p.%d":null`, 1000)+`}}`, 413, "request_too_large")
+	s.admin.Fails("POST", "/notes/_rules/try", `{"settings":{"hidden":[`+list(`"p%d"`, 65)+`]}}`, 400, "illegal_argument")
 }
