@@ -139,6 +139,7 @@ func (m *Machine) completeModel(c *catalog.Collection, next *entity.Settings) er
 	declared := &next.Model
 	names := len(declared.ReadOnly) + len(declared.Immutable) + len(declared.Hidden) + len(declared.Public) + len(declared.Thumbnails)
 	constraints := len(declared.Keys) + len(declared.References) + len(declared.Sequences) + len(declared.Search)
+	m.meter.Add(3 * model.NamesCost(declared)) // Validating and compiling fold each name repeatedly.
 	if err := m.charge(work.Of(names+constraints*(4+constraints/4), priceDeclaration) + work.Of(len(declared.Defaults), priceRuleByte)); err != nil {
 		return err
 	}

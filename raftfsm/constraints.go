@@ -140,10 +140,10 @@ func (m *Machine) releaseKeys(writes []modelWrite, c *catalog.Collection, seq en
 // be hidden from the caller.
 func checkKeys(d *draft, c *catalog.Collection, rules *command.Rules, before *index.Set) error {
 	if key := d.entries.InvalidKey(); key != nil && (before == nil || before.InvalidKey() == nil) {
-		return command.Reject(fault.IllegalArgument, "properties of the unique key (%s) must not be arrays or objects", model.KeyName(&c.Settings, key))
+		return command.Reject(fault.IllegalArgument, "properties of the unique key (%s) must not be arrays or objects", model.KeyName(c.Meter, &c.Settings, key))
 	}
 	if d.violated != nil {
-		return command.Reject(fault.Duplicate, "another %s has the same values for the unique key (%s)", rules.Type, model.KeyName(&c.Settings, d.violated))
+		return command.Reject(fault.Duplicate, "another %s has the same values for the unique key (%s)", rules.Type, model.KeyName(c.Meter, &c.Settings, d.violated))
 	}
 	return nil
 }

@@ -161,7 +161,7 @@ func (r *result) add(c *catalog.Collection, e entity.Entity) {
 // copy omits the properties that are hidden from the caller, because it may outlive the settings.
 func (m *Machine) addCopy(res *result, c *catalog.Collection, e entity.Entity) {
 	if mask := m.maskOf(c, e.ID); mask != nil {
-		m.meter.Add(jsontext.SkipCost(e.JSON))
+		m.meter.Add(mask.Cost(e.JSON))
 		mask.Apply(&e)
 	}
 	res.Entities = append(res.Entities, e)

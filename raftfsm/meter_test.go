@@ -417,3 +417,32 @@ func TestImportAcceptsEntitiesOverBudget(t *testing.T) {
 		t.Errorf("the entity was not imported: %v %v", out.Fault, out.Errors)
 	}
 }
+
+// TestModelNamesAreCharged verifies that a command pays each time that it case-folds the names in a
+// collection's settings or masks an entity.
+func TestModelNamesAreCharged(t *testing.T) {
+	var names []string
+	for i := range entity.MaxKeyProperties {
+		names = append(names, fmt.Sprint(strings.Repeat("É", 250), i))
+	}
+	var text strings.Builder
+	record := func(label, schema string, declared entity.Model, op command.Op) {
+		f := &functionsFixture{fixture: newFixture(t, 3, 0)}
+		f.declare(command.PutSettings{}, declared)
+		f.do(newItem(1, `{"name":"a","k":1}`))
+		f.declare(command.PutSettings{Schema: &schema}, declared)
+		_, isAdmin := op.(command.Configure)
+		out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: !isAdmin}, Budget: command.DefaultBudget, Op: op})[0]
+		fmt.Fprintf(&text, "%s: %d\n", label, out.Work)
+	}
+	hidden, create := entity.Model{Hidden: names}, newItem(2, `{"k":1}`)
+	record("create", "", hidden, create)
+	record("create with a schema", "{}", hidden, create)
+	record("update", "", hidden, changeItem("a", `{"k":2}`))
+	record("delete", "", hidden, command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}})
+	record("duplicate", "", entity.Model{Keys: [][]string{names, {"k"}}}, create)
+	record("configure", "", entity.Model{}, command.Configure{Collections: []command.CollectionChange{
+		{Settings: command.PutSettings{Collection: "items", Task: idOf(99)}, Changed: command.AllModelFields, Model: hidden},
+	}})
+	goldentest.Compare(t, "modelprices.golden", text.String())
+}

@@ -23,6 +23,7 @@ func (m *Machine) maskOf(c *catalog.Collection, id entity.ID) *model.Mask {
 	if !m.caller.subjectToRules {
 		return nil
 	}
+	m.meter.Add(model.FoldCost(c.Settings.Model.Hidden, c.Settings.Model.Public))
 	return model.MaskOf(&c.Settings, m.caller.identity.User).For(id)
 }
 

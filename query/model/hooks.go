@@ -23,6 +23,7 @@ func CheckHookPatch(meter *work.Meter, s *entity.Settings, patch []byte, userUpd
 	}
 	var frozen []string
 	if userUpdate {
+		meter.Add(FoldCost(s.Model.Immutable))
 		frozen = foldAll(s.Model.Immutable)
 	}
 	lookup := work.Of(len(fixed)+len(frozen), priceNameByte)

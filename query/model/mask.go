@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // Mask specifies the properties of a collection that a user cannot read. A nil *Mask hides nothing.
@@ -78,6 +79,15 @@ func (k *Mask) Apply(e *entity.Entity) {
 	if k.profile {
 		e.Created, e.HasIn, e.HasOut = entity.TimesWithheld, false, false
 	}
+}
+
+// Cost returns the cost of [Mask.Apply] for an entity with the given properties. k must not be nil.
+func (k *Mask) Cost(object []byte) (cost work.Units) {
+	lookup := work.Of(len(k.hidden)+len(k.public), priceMaskName)
+	for m := range jsontext.Members(object) {
+		cost += memberCost(m) + lookup
+	}
+	return cost
 }
 
 // Key returns a string that is equal for two masks only if they hide the same properties of every

@@ -26,6 +26,8 @@ import (
 const (
 	priceMember     work.Units = 200 // cost of looking up one property in the protection settings
 	priceNameByte   work.Units = 30  // cost per byte of decoding and case-folding a property name
+	priceFoldByte   work.Units = 15  // cost per byte of case-folding a name in the settings
+	priceMaskName   work.Units = 3   // cost of comparing a property name with one name of a mask
 	priceCopyByte   work.Units = 1
 	priceDecodeByte work.Units = 150 // cost per byte of comparing two values that are encoded differently
 )
@@ -123,6 +125,28 @@ func foldAll(names []string) (folded []string) {
 	return folded
 }
 
+// FoldCost returns the cost of case-folding lists of property names.
+func FoldCost(lists ...[]string) (cost work.Units) {
+	for _, names := range lists {
+		for _, name := range names {
+			cost += work.Of(len(name), priceFoldByte)
+		}
+	}
+	return cost
+}
+
+// NamesCost returns the cost of case-folding each property name that a model lists once.
+func NamesCost(m *entity.Model) work.Units {
+	cost := FoldCost(m.ReadOnly, m.Immutable, m.Hidden, m.Public, m.Search) + FoldCost(m.Keys...)
+	for _, r := range m.References {
+		cost += FoldCost([]string{r.Property, r.MemberOf}, r.Match)
+	}
+	for _, q := range m.Sequences {
+		cost += FoldCost([]string{q.Property, q.Per})
+	}
+	return cost
+}
+
 // Constraints returns the constraints that an index plan needs for a model. They are not numbered.
 func Constraints(m *entity.Model) (list []entity.Constraint) {
 	for _, key := range m.Keys {
@@ -157,7 +181,8 @@ func sequenceConstraint(s *entity.Sequence) entity.Constraint {
 
 // KeyName returns the properties of a unique key as the administrator declared them, for use in
 // messages. The key must be an element of s.Plan.Constraints.
-func KeyName(s *entity.Settings, key *entity.Constraint) string {
+func KeyName(meter *work.Meter, s *entity.Settings, key *entity.Constraint) string {
+	meter.Add(FoldCost(s.Model.Keys...))
 	for i, c := range Constraints(&entity.Model{Keys: s.Model.Keys, OrdinaryName: s.Model.OrdinaryName}) {
 		if c.Same(key) {
 			return strings.Join(s.Model.Keys[i], ", ")
@@ -339,6 +364,7 @@ func ForSchema(meter *work.Meter, s *entity.Settings, object []byte) ([]byte, er
 	if len(s.Unvalidated) == 0 {
 		return object, nil
 	}
+	meter.Add(FoldCost(s.Model.Hidden))
 	hidden := foldAll(s.Model.Hidden)
 	return filter(meter, object, func(_ jsontext.Member, name string) (bool, error) {
 		// Users can write a name such as "owner.x", so only a hidden property covers the paths below it.

@@ -1,6 +1,9 @@
 package catalog
 
-import "github.com/trellisdb/trellis/storage/work"
+import (
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/storage/work"
+)
 
 // Costs of catalog operations, in work units. They are part of the replication protocol; see
 // package work. Because caches differ between replicas, a command is charged for every collection
@@ -35,5 +38,5 @@ func (c *Collection) cost() work.Units {
 	}
 	m := &c.Settings.Model
 	fields += len(m.ReadOnly) + len(m.Immutable) + len(m.Hidden) + len(m.Public) + 4*len(c.Settings.Plan.Constraints) + len(c.Settings.Referrers)
-	return priceCollection + work.Of(fields, priceField) + work.Units(len(c.Settings.Schema))
+	return priceCollection + model.NamesCost(m) + work.Of(fields, priceField) + work.Units(len(c.Settings.Schema))
 }
