@@ -43,7 +43,10 @@ func (m *Machine) runBatch(cmd *command.Command, op *command.Batch) (result, err
 func (m *Machine) runAll(cmd *command.Command, ops []command.Op) ([]command.Step, error) {
 	m.batchUsage = batchUsage{}
 	m.dropQuota = &dropQuota{edges: maxDropped, bytes: maxDroppedBytes}
-	defer func() { m.dropQuota = nil }()
+	// Without speculation, a chain of dependent writes would need one attempt for each write. Most
+	// batches have no such chain, so an attempt without validation results avoids the extra work.
+	m.validation.speculate = len(ops) > 1 && len(m.validation.known) > 0
+	defer func() { m.dropQuota, m.validation.speculate, m.validation.speculated = nil, false, nil }()
 	steps := make([]command.Step, 0, len(ops))
 	// unvalidated is set when an operation writes an entity that has not yet been validated against
 	// its schema. The batch will then be reverted, but the remaining operations still run so that
@@ -57,6 +60,9 @@ func (m *Machine) runAll(cmd *command.Command, ops []command.Op) ([]command.Step
 		var res result
 		if err == nil {
 			res, err = m.dispatch(&single)
+		}
+		if unvalidated == nil && len(m.validation.speculated) > 0 {
+			unvalidated = errUnvalidated
 		}
 		if isUnvalidated(err) {
 			unvalidated = err

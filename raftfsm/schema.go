@@ -20,6 +20,11 @@ type schemaValidation struct {
 	unvalidated []command.Unvalidated // entity versions encountered that have no validation result
 	bytes       int                   // total size of the unvalidated versions, in bytes
 	hooks       hookState
+
+	// speculate allows writes of unvalidated versions, so that the later operations of a batch can
+	// build on them. Such versions are added to speculated, and the batch must then be reverted.
+	speculate  bool
+	speculated map[[32]byte]bool
 }
 
 // errUnvalidated rejects a write of an entity version that has not been validated against its
@@ -53,7 +58,7 @@ func (f *schemaValidation) unwrap(op command.Op) command.Op {
 }
 
 // checkSchema rejects the command if the entity violates its collection's schema or has not been
-// validated against that schema.
+// validated against that schema. For the one exception, see schemaValidation.speculate.
 func (m *Machine) checkSchema(c *catalog.Collection, json []byte) error {
 	schema := c.Settings.Schema
 	if schema == "" {
@@ -66,9 +71,10 @@ func (m *Machine) checkSchema(c *catalog.Collection, json []byte) error {
 	if err := m.charge(work.Of(len(schema)+len(json), priceHashByte)); err != nil {
 		return err
 	}
-	violation, known := m.validation.known[command.ValidationSum(schema, json)]
+	sum := command.ValidationSum(schema, json)
+	violation, known := m.validation.known[sum]
 	switch {
-	case known && violation == "":
+	case known && violation == "", m.validation.speculated[sum]:
 		return nil
 	case known:
 		return command.Reject(fault.IllegalArgument, "%s", violation)
@@ -81,7 +87,14 @@ func (m *Machine) checkSchema(c *catalog.Collection, json []byte) error {
 	if m.validation.bytes += len(json); m.validation.bytes <= command.MaxManyBytes || len(m.validation.unvalidated) == 0 {
 		m.validation.unvalidated = append(m.validation.unvalidated, command.Unvalidated{Collection: c.Name, Schema: schema, JSON: bytes.Clone(json)})
 	}
-	return errUnvalidated
+	if !m.validation.speculate || !c.Settings.Modeled { // Releases before protocol 11 never speculate.
+		return errUnvalidated
+	}
+	if m.validation.speculated == nil {
+		m.validation.speculated = map[[32]byte]bool{}
+	}
+	m.validation.speculated[sum] = true
+	return nil
 }
 
 // precheckSchema rejects the command if any new entity lacks a schema result or a hook's verdict,

@@ -113,6 +113,32 @@ func TestContendedWritesWithSchema(t *testing.T) {
 	}
 }
 
+// TestDependentWritesWithSchema sends batches that have more dependent operations than a command has
+// attempts.
+func TestDependentWritesWithSchema(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.Token = r.Admin
+	r.OK("PUT", "/items/_settings", `{"schema":{"properties":{"n":{"maximum":500}}}}`)
+	increments := strings.Repeat(`{"method":"PUT","path":"/items/jam","add":{"n":1}},`, 300)
+	r.OK("POST", "/_batch", `{"operations":[`+increments+`{"method":"POST","path":"/logs","body":{"n":1}}]}`)
+
+	// Only intermediate versions violate the schema, and the last operation needs no validation.
+	a := r.Fails("POST", "/_batch", `{"operations":[`+increments+`{"method":"DELETE","path":"/items/jam"}]}`, 400, "illegal_argument")
+	if got := apitest.Number(a.Fields["operation"]); got != 200 {
+		t.Errorf("rejected operation: got %d, want 200", got)
+	}
+	r.WantProps(r.OK("GET", "/items/jam", "").Entity(), `{"n":300,"name":"jam"}`)
+
+	var chain strings.Builder
+	for i := range 240 {
+		fmt.Fprintf(&chain, `{"method":"PUT","path":"/items/i%d","body":{"n":1}},{"method":"PUT","path":"/items/i%[1]d","ifMatch":"*","add":{"n":1}},`, i)
+	}
+	r.OK("POST", "/_batch", `{"operations":[`+strings.TrimSuffix(chain.String(), ",")+`]}`)
+	if n := len(r.OK("GET", "/logs", "").Entities()); n != 1 {
+		t.Errorf("got %d log entities, want 1", n)
+	}
+}
+
 func TestPermissionsAreLimitedBySize(t *testing.T) {
 	r := apitest.NewRest(t)
 	r.Token = r.Admin
