@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -283,8 +284,8 @@ func (s *soaker) runSchedule(ctx context.Context, number int) error {
 	if err := s.start(ctx); err != nil {
 		return err
 	}
-	if err := s.verifyAfterRestart(recorder, listings); err != nil {
-		return err
+	if err := s.verifyAfterRestart(recorder, listings, number); err != nil {
+		return fmt.Errorf("verify after a restart of all nodes: %w", err)
 	}
 	n := h.Counts
 	s.total.Add(n)
@@ -521,17 +522,24 @@ func joinViolations(wrong []string) error {
 }
 
 // verifyAfterRestart checks that, after a restart of the whole cluster, every node returns the same
-// entities as before.
-func (s *soaker) verifyAfterRestart(recorder *history.Recorder, listings []history.Listing) error {
-	for app, before := range listings {
-		for node, addr := range s.cluster.Addrs() {
-			now, wrong, err := recorder.Inspect(app, addr)
-			if err = errors.Join(err, joinViolations(append(wrong, history.Differences(before, now)...))); err != nil {
-				return fmt.Errorf("verify application %d through node %d after a restart of all nodes: %w", app, node, err)
-			}
+// entities as before. A write with an unknown outcome may have committed since the earlier scan, so
+// its key may differ, provided that the history is still linearizable with the new reads.
+func (s *soaker) verifyAfterRestart(recorder *history.Recorder, before []history.Listing, number int) error {
+	after, err := s.compareNodes(recorder)
+	if err != nil {
+		return err
+	}
+	h := recorder.History()
+	for app := range before {
+		if err := joinViolations(history.Differences(h.Settled(app, before[app]), h.Settled(app, after[app]))); err != nil {
+			return fmt.Errorf("application %d has changed: %w", app, err)
 		}
 	}
-	return nil
+	if slices.EqualFunc(before, after, slices.Equal) {
+		return joinViolations(h.Violations)
+	}
+	fmt.Fprintln(s.out, "  a key with a write of unknown outcome changed after the final scan; checking the history again")
+	return s.checkHistories(h, nil, number)
 }
 
 // printTotals prints the totals of all fault schedules, and a table of the periods in which no

@@ -233,6 +233,18 @@ func TestDifferingNodesAreDetected(t *testing.T) {
 	}
 }
 
+func TestOnlyKeysWithUnknownWritesMayChangeLater(t *testing.T) {
+	h := History{Ops: []Op{
+		{Key: keyName(0, "x"), Kind: Update, Outcome: Unknown},
+		{Key: keyName(0, "y"), Kind: Update},
+		{Key: keyName(1, "y"), Kind: Update, Outcome: Unknown},
+	}}
+	l := Listing{{UUID: "1", Name: "x", Value: 1}, {UUID: "2", Name: "y", Value: 2}}
+	if got := h.Settled(0, l); !slices.Equal(got, l[1:]) {
+		t.Errorf("got %v, want %v", got, l[1:])
+	}
+}
+
 func TestRecorderRejectsInvalidConfig(t *testing.T) {
 	good := config([]string{"a:1"}, 1, 1)
 	for _, change := range []func(*Config){

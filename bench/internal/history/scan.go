@@ -201,6 +201,18 @@ func (r *Recorder) record(app, node int, listing Listing, call, resp time.Durati
 	}
 }
 
+// Settled returns a copy of an application's listing without the keys that have a write with an
+// unknown outcome. Such a write can still take effect after its client has stopped.
+func (h *History) Settled(app int, l Listing) Listing {
+	pending := make(map[string]bool)
+	for _, o := range h.Ops {
+		if o.Outcome == Unknown {
+			pending[o.Key] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(l), func(e testEntity) bool { return pending[keyName(app, e.Name)] })
+}
+
 // Differences compares two listings and describes any difference in length and the first pair of
 // entities that differ. It returns nil if the listings are equal.
 func Differences(a, b Listing) []string {
