@@ -113,8 +113,8 @@ func TestContendedWritesWithSchema(t *testing.T) {
 	}
 }
 
-// TestDependentWritesWithSchema sends batches that have more dependent operations than a command has
-// attempts.
+// TestDependentWritesWithSchema sends batches that have more dependent operations than a command
+// has attempts.
 func TestDependentWritesWithSchema(t *testing.T) {
 	r := apitest.NewRest(t)
 	r.Token = r.Admin

@@ -105,7 +105,7 @@ var layers = map[string][]string{
 
 	// These packages implement parts of the data API on top of the entities package.
 	"api/internal/connections": handlerPackages("api/internal/entities", "api/internal/document"),
-	"api/internal/collections": handlerPackages("api/internal/entities", "api/internal/directory", "api/internal/document", "api/internal/validation", "api/openapi"),
+	"api/internal/collections": handlerPackages("api/internal/entities", "api/internal/directory", "api/internal/document", "api/internal/validation", "api/openapi", "storage/work"),
 	"api/internal/roles":       handlerPackages("api/internal/entities", "api/internal/connections", "api/internal/document"),
 
 	// These packages implement special collections, such as assets and activities. Each registers
