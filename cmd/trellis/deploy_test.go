@@ -28,6 +28,8 @@ func TestExampleFunctions(t *testing.T) {
 func exerciseExampleFunctions(t *testing.T, urls ...string) {
 	requests := 0
 	nextURL := func() string { requests++; return urls[requests%len(urls)] }
+	// On a busy machine, a call can time out before it starts, while its node compiles the engine.
+	const notStarted, maxRetries = "no CPU or memory became available", 10
 	run := func(stdin string, args ...string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), binary, append(args, "--url", nextURL(), "--org", "acme", "--app", "sandbox")...)
 		cmd.Env, cmd.Stdin = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword), strings.NewReader(stdin)
@@ -38,13 +40,16 @@ func exerciseExampleFunctions(t *testing.T, urls ...string) {
 	cli := func(succeeds bool, want string, args ...string) string {
 		t.Helper()
 		out, err := run("whsec", args...) // Only "secrets set" reads its input.
+		for i := 0; i < maxRetries && err != nil && strings.Contains(out, notStarted); i++ {
+			out, err = run("whsec", args...)
+		}
 		pattern := regexp.MustCompile("(?s)" + want)
 		if (err == nil) != succeeds || !pattern.MatchString(out) {
 			t.Fatalf("trellis %q: %v; want %s, got:\n%s", args, err, want, out)
 		}
 		return pattern.FindString(out)
 	}
-	send := func(method, path, body, signature string, status int, want string) {
+	request := func(method, path, body, signature string) (int, []byte) {
 		t.Helper()
 		req, err := http.NewRequestWithContext(t.Context(), method, nextURL()+path, strings.NewReader(body))
 		if err != nil {
@@ -56,8 +61,20 @@ func exerciseExampleFunctions(t *testing.T, urls ...string) {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
-		if got, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != status || !bytes.Contains(got, []byte(want)) {
-			t.Fatalf("%s %s: got %d %s, %v; want %d %s", method, path, resp.StatusCode, got, err, status, want)
+		got, err := io.ReadAll(resp.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp.StatusCode, got
+	}
+	send := func(method, path, body, signature string, status int, want string) {
+		t.Helper()
+		code, got := request(method, path, body, signature)
+		for i := 0; i < maxRetries && bytes.Contains(got, []byte(notStarted)); i++ {
+			code, got = request(method, path, body, signature)
+		}
+		if code != status || !bytes.Contains(got, []byte(want)) {
+			t.Fatalf("%s %s: got %d %s; want %d %s", method, path, code, got, status, want)
 		}
 	}
 	dir := t.TempDir()
