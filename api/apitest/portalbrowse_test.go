@@ -203,6 +203,7 @@ func TestBrowserPortalSnippets(t *testing.T) {
 		t.Errorf("want 4 entities after the curl snippets, got %s", got)
 	}
 	v.run("(() => {" + react + "})()")
+	v.see(`//body[p="Emma"][count(p)=4]`) // The list moves the button when it loads.
 	for _, want := range []int{5, 6} {
 		v.click("Add")
 		v.see(fmt.Sprintf(`//body[p="Emma"][count(p)=%d]`, want))
