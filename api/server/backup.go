@@ -54,6 +54,7 @@ func (s *Server) backUp(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 		log.Warn("failed to index backup or to remove old backups", "error", err)
 	}
 	log.Info("scheduled backup completed")
+	s.warnIfBackupsRevealSecrets()
 	if step.Body, err = json.Marshal(created); err != nil {
 		return tasks.Step{}, err
 	}

@@ -14,13 +14,13 @@ import (
 )
 
 // systemRoutes returns the superuser's routes for managing the cluster and its tasks.
-func systemRoutes(n *node.Node) []wire.Route {
+func (s *Server) systemRoutes() []wire.Route {
 	const cluster, member, tasks = "/system/cluster", "/system/cluster/nodes/{node}", "/system/tasks"
 	withNode := func(handle func(*wire.Request, *node.Node) (*wire.Response, error)) wire.Handler {
-		return func(req *wire.Request) (*wire.Response, error) { return handle(req, n) }
+		return func(req *wire.Request) (*wire.Response, error) { return handle(req, s.Node) }
 	}
 	return []wire.Route{
-		{Method: "GET", Pattern: "/system/backup", Handle: withNode(sendBackup)}, // streams a backup of all partitions
+		{Method: "GET", Pattern: "/system/backup", Handle: s.sendBackup}, // streams a backup of all partitions
 		// This route returns the cluster members, replica placement and node health.
 		{Method: "GET", Pattern: cluster, Handle: withNode(showCluster), Diagnostic: true},
 		{Method: "PUT", Pattern: cluster + "/settings", Handle: withNode(setClusterSettings)},
@@ -388,12 +388,16 @@ func statusOf(r node.Report, details bool) statusView {
 const backupType = "application/x-tar"
 
 // sendBackup handles GET /system/backup by streaming a backup of all partitions.
-func sendBackup(req *wire.Request, n *node.Node) (*wire.Response, error) {
-	backup, err := n.Backup(req.StreamContext())
+func (s *Server) sendBackup(req *wire.Request) (*wire.Response, error) {
+	backup, err := s.Node.Backup(req.StreamContext())
 	if err != nil {
 		return nil, err
 	}
 	req.Audit.Detail = "with password hashes"
 	name := "trellis-" + req.Time().UTC().Format("20060102-150405") + ".tar"
-	return wire.Stream(backupType, backup).Header("Content-Disposition", `attachment; filename="`+name+`"`), nil
+	resp := wire.Stream(backupType, backup).Header("Content-Disposition", `attachment; filename="`+name+`"`)
+	if s.warnIfBackupsRevealSecrets() {
+		resp.Header(WarningHeader, unprotectedBackupWarning)
+	}
+	return resp, nil
 }

@@ -51,6 +51,8 @@ type Config struct {
 	// HTTP, without authentication. If it is empty, they are available only to the superuser, at
 	// Addr.
 	MetricsAddr string
+	// Exposed reports whether other machines can reach the server. It only enables warnings.
+	Exposed bool
 
 	Node           node.Config
 	API            api.Config

@@ -209,7 +209,11 @@ func (s *Server) start(ctx context.Context) (err error) {
 	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.queryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
 	queries := query.New(cfg.Query)
-	if s.accounts, err = s.openAccounts(passwords); err != nil {
+	signing, err := s.signingKeys()
+	if err != nil {
+		return err
+	}
+	if s.accounts, err = s.openAccounts(passwords, signing); err != nil {
 		return err
 	}
 	s.stopExpiry = s.accounts.StartExpiringAnonymous(data)
@@ -239,7 +243,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	roleHandlers := roles.New(s.Directory)
 	collectionHandlers := collections.New(data, s.Directory, s.validator)
 	files := assets.NewFiles(s.Assets, assets.FilesConfig{
-		Thumbnails: cfg.Thumbnails, Key: auth.DeriveKey(s.Node.Cluster().Key, "file URL"), Protocol: s.Node.Protocol, Metrics: reg,
+		Thumbnails: cfg.Thumbnails, Keys: signing.Derive("file URL"), Protocol: s.Node.Protocol, Metrics: reg,
 	})
 	s.Data = entities.New(entities.Parts{
 		Cluster:      data,
@@ -267,6 +271,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.startCertificates(ctx)
 	s.Node.ListenForCalls(s.functions.WakeQueue)
 	s.warnIfBackupsShareDisk(ctx)
+	s.warnIfBackupsRevealSecrets()
 	if err := s.Node.RunTasks(s.tasks()); err != nil {
 		return err
 	}
@@ -356,9 +361,8 @@ func (s *Server) openDirectory(passwords *password.Checker) (*directory.Director
 }
 
 // openAccounts creates the account service and its HTML pages.
-func (s *Server) openAccounts(passwords *password.Checker) (*accounts.Accounts, error) {
-	key := s.Node.Cluster().Key
-	pc := pages.DefaultConfig(auth.DeriveKey(key, "form"))
+func (s *Server) openAccounts(passwords *password.Checker, signing auth.SigningKeys) (*accounts.Accounts, error) {
+	pc := pages.DefaultConfig(signing.Derive("form"))
 	if s.cfg.Challenge != nil {
 		pc.Challenge = s.cfg.Challenge
 	}
@@ -371,7 +375,8 @@ func (s *Server) openAccounts(passwords *password.Checker) (*accounts.Accounts, 
 		writer = dataNode{s.Node, s.cfg.AccountProposer(s.Node)}
 	}
 	return accounts.New(s.cfg.Accounts, accounts.Parts{
-		Cluster: writer, Key: key, Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
+		Cluster: writer, Key: s.Node.Cluster().Key, SigningKeys: signing,
+		Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
 		Services: s.cfg.Services, IdentityProviders: s.cfg.IdentityProviders, Log: s.cfg.Log, Metrics: s.registry,
 		Protocol: s.Node.Protocol, BaseURL: s.cfg.API.BaseURL, AuditMFAReset: s.AuditLog.RecordSuperuserMFAReset,
 	})
@@ -394,7 +399,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 		Audit:        s.AuditLog.Observe,
 		Requests:     recent.requests,
 		Sites:        s.Sites,
-		Routes: append(slices.Concat(manage.Routes(), systemRoutes(s.Node), recent.routes(), s.certificateRoutes(), s.fileRoutes(), counted),
+		Routes: append(slices.Concat(manage.Routes(), s.systemRoutes(), recent.routes(), s.certificateRoutes(), s.fileRoutes(), counted),
 			wire.Route{Method: "GET", Pattern: backupsPath, Handle: s.listBackups, Diagnostic: true},
 			wire.Route{Method: "POST", Pattern: batches.Pattern, BodyBytes: batches.MaxBytes, Handle: s.requests.Counting(batches.New(s.Data).Handle)}),
 		Descriptions: slices.Concat(management.Descriptions(), systemDescriptions(), diagnosticDescriptions(), certificateDescriptions(), fileDescriptions(),

@@ -340,7 +340,8 @@ func (c *Settings) Config(log *slog.Logger) (sc Config, err error) {
 	sc.Accounts.FirstRegistration = c.firstRegistration
 	sc.API.BaseURL, sc.API.Origins, sc.API.Version = c.BaseURL, c.Origins, Version
 	sc.API.LogRequests, sc.API.Portal = c.Requests, c.Portal
-	sc.Sites.Development = c.exposedBy() == ""
+	sc.Exposed = c.exposedBy() != ""
+	sc.Sites.Development = !sc.Exposed
 	if c.TracesTo != "" {
 		sc.Traces = &tracing.Config{URL: c.TracesTo, SampleRatio: c.TraceSampleRatio, Node: cmp.Or(c.NodeID, c.HTTPAddr), Version: Version, Log: log}
 	}

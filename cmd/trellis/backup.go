@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -61,6 +62,9 @@ func fetchBackup(ctx context.Context, o *apiClient, w io.Writer, stderr io.Write
 		return err
 	}
 	defer resp.Body.Close()
+	if warning := resp.Header.Get(server.WarningHeader); warning != "" {
+		fmt.Fprintln(stderr, "warning:", warning)
+	}
 	buffered := bufio.NewWriterSize(w, 1<<20)
 	counted := &countingReader{r: io.TeeReader(resp.Body, buffered)}
 	manifest, err := backup.Verify(ctx, counted)

@@ -146,8 +146,9 @@ const (
 // Parts holds the dependencies of [Accounts]. All fields are required unless noted otherwise.
 type Parts struct {
 	Cluster           cluster.Node
-	Protocol          func() uint32 // returns the protocol version that the cluster uses
-	Key               [32]byte      // cluster master key
+	Protocol          func() uint32    // returns the protocol version that the cluster uses
+	Key               [32]byte         // cluster master key
+	SigningKeys       auth.SigningKeys // keys for sign-in challenges and emailed codes
 	Directory         *directory.Directory
 	Passwords         *password.Checker
 	Mailer            Mailer
@@ -188,22 +189,23 @@ type Accounts struct {
 
 	auditMFAReset func()
 
-	cluster      cluster.Node
-	protocol     func() uint32
-	dir          *directory.Directory
-	tokenKey     auth.Key
-	challengeKey auth.Key
-	passwords    *password.Checker
-	mailThrottle *throttle.Throttle // limits emails requested by unauthenticated clients
-	nameProbes   *throttle.Window   // counts, per IP address, attempts to register a name that is already in use
-	mailLimiter  *mailLimiter
-	mailer       Mailer
-	pages        *pages.Site
-	services     []Service
-	providers    IdentityProviders
-	log          *slog.Logger
-	baseURL      string
-	signIns      *prometheus.CounterVec
+	cluster       cluster.Node
+	protocol      func() uint32
+	dir           *directory.Directory
+	tokenKey      auth.Key
+	challengeKeys auth.SigningKeys
+	codeKeys      auth.SigningKeys
+	passwords     *password.Checker
+	mailThrottle  *throttle.Throttle // limits emails requested by unauthenticated clients
+	nameProbes    *throttle.Window   // counts, per IP address, attempts to register a name that is already in use
+	mailLimiter   *mailLimiter
+	mailer        Mailer
+	pages         *pages.Site
+	services      []Service
+	providers     IdentityProviders
+	log           *slog.Logger
+	baseURL       string
+	signIns       *prometheus.CounterVec
 
 	firstOrganization entity.ID // UUID reserved for the first organization
 
@@ -240,8 +242,8 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 		mailLimiter:  newMailLimiter(maxBuckets, p.Metrics),
 		mailer:       p.Mailer, pages: p.Pages, services: p.Services, providers: p.IdentityProviders, log: p.Log.With("part", "accounts"),
 		protocol: p.Protocol, firstOrganization: entity.HashID(firstKey[:]),
-		challengeKey: auth.DeriveKey(p.Key, "sign-in challenge"),
-		baseURL:      p.BaseURL, signIns: newSignInCounter(p.Metrics),
+		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), codeKeys: p.SigningKeys.Derive("emailed code"),
+		baseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
 	}, nil
 }
 

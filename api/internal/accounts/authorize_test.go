@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -205,7 +206,7 @@ func TestRedirectsAndViews(t *testing.T) {
 // configured.
 func TestChallenge(t *testing.T) {
 	t.Parallel()
-	arithmetic, err := challenge.NewArithmetic(challenge.DefaultConfig([32]byte{1}))
+	arithmetic, err := challenge.NewArithmetic(challenge.DefaultConfig(auth.SigningKeys{{1}}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func (s *Accounts) sealChallenge(app entity.AppID, purpose string, life time.Dur
 	if err != nil {
 		return "", err
 	}
-	aead, err := chacha20poly1305.NewX(s.challengeKey[:])
+	aead, err := chacha20poly1305.NewX(s.challengeKeys[0][:])
 	if err != nil {
 		return "", err
 	}
@@ -46,17 +46,26 @@ func (s *Accounts) sealChallenge(app entity.AppID, purpose string, life time.Dur
 // that marks the challenge as used, without checking whether it has been.
 func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, payload any) (use command.AuthChange, ok bool) {
 	const size = chacha20poly1305.NonceSizeX
-	aead, err := chacha20poly1305.NewX(s.challengeKey[:])
-	if err != nil || len(text) > maxChallenge {
+	if len(text) > maxChallenge {
 		return use, false
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil || len(raw) < size {
 		return use, false
 	}
-	plain, err := aead.Open(nil, raw[:size], raw[size:], fmt.Appendf(nil, "%d %s", app, purpose))
+	var plain []byte // stays empty unless a key authenticates the challenge
+	for _, key := range s.challengeKeys {
+		aead, err := chacha20poly1305.NewX(key[:])
+		if err != nil {
+			return use, false
+		}
+		if opened, err := aead.Open(nil, raw[:size], raw[size:], fmt.Appendf(nil, "%d %s", app, purpose)); err == nil {
+			plain = opened
+			break
+		}
+	}
 	expires, n := binary.Varint(plain)
-	if err != nil || n <= 0 || time.Now().UnixMilli() >= expires || json.Unmarshal(plain[n:], payload) != nil {
+	if n <= 0 || time.Now().UnixMilli() >= expires || json.Unmarshal(plain[n:], payload) != nil {
 		return use, false
 	}
 	marker := &entity.AuthRecord{Revision: entity.NewID(), Expires: expires + challengeMargin.Milliseconds()}

@@ -42,8 +42,7 @@ type emailCodeState struct {
 
 // emailCodes derives an account's short and long code for the time step that contains the given
 // time. A request for a code therefore stores nothing, and cannot invalidate a code already sent.
-func (s *Accounts) emailCodes(a *directory.Account, generation string, at time.Time) (short, long string) {
-	key := auth.DeriveKey([32]byte(s.challengeKey), "emailed code")
+func emailCodes(key auth.Key, a *directory.Account, generation string, at time.Time) (short, long string) {
 	mac := hmac.New(sha256.New, key[:])
 	mac.Write(fmt.Appendf(nil, "%d %s %q %s %q %d", a.App, a.ID.String(), a.DeliveryEmail, credentialState(a), generation, at.UnixMilli()/emailCodeStep.Milliseconds()))
 	sum := mac.Sum(nil)
@@ -52,9 +51,11 @@ func (s *Accounts) emailCodes(a *directory.Account, generation string, at time.T
 
 // matchesEmailCode reports whether a normalized code is valid at the given time.
 func (s *Accounts) matchesEmailCode(a *directory.Account, state *emailCodeState, code string, now time.Time) (right bool) {
-	for age := range time.Duration(emailCodeSteps) {
-		short, long := s.emailCodes(a, state.Generation, now.Add(-age*emailCodeStep))
-		right = right || auth.SecretsEqual(long, code) || len(state.Failures) < maxGuesses && auth.SecretsEqual(short, code)
+	for _, key := range s.codeKeys {
+		for age := range time.Duration(emailCodeSteps) {
+			short, long := emailCodes(key, a, state.Generation, now.Add(-age*emailCodeStep))
+			right = right || auth.SecretsEqual(long, code) || len(state.Failures) < maxGuesses && auth.SecretsEqual(short, code)
+		}
 	}
 	return right
 }
@@ -112,7 +113,7 @@ func (c *Call) sendEmailCode(address string, to destination) (string, error) {
 	// The throttle's key includes the client, so that one client cannot throttle another. The mail
 	// limits bound the total for the recipient.
 	if c.mailThrottle.Count(ctx, c.app(), fmt.Sprint("code ", auth.AddressOf(ctx), " ", mailboxOf(address))) == nil && a != nil {
-		code, long := c.emailCodes(a, state.Generation, time.Now())
+		code, long := emailCodes(c.codeKeys[0], a, state.Generation, time.Now())
 		if len(state.Failures) >= longCodeGuesses {
 			code = long
 		}

@@ -4,14 +4,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 )
 
 func TestEmailCodesAndChallengesExpire(t *testing.T) {
 	t.Parallel()
-	var s Accounts
+	s := Accounts{challengeKeys: auth.SigningKeys{{1}}, codeKeys: auth.SigningKeys{{2}}}
 	a, sent := &directory.Account{DeliveryEmail: "ana@example.org"}, time.Unix(1_800_000_299, 0)
-	short, long := s.emailCodes(a, "", sent)
+	short, long := emailCodes(s.codeKeys[0], a, "", sent)
 	for age, want := range map[time.Duration]bool{0: true, emailCodeLifetime: true, emailCodeLifetime + emailCodeStep: false, -emailCodeStep: false} {
 		for _, code := range []string{short, long} {
 			if got := s.matchesEmailCode(a, &emailCodeState{}, code, sent.Add(age)); got != want {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/trellisdb/trellis/api/internal/auth"
 )
 
 // TestTokensAreIssuedOnlyBehindTheGate fails if new code can create a token or an authorization
@@ -83,7 +85,7 @@ func TestLockoutGrowsAndEnds(t *testing.T) {
 }
 
 func FuzzChallenge(f *testing.F) {
-	var s Accounts
+	s := Accounts{challengeKeys: auth.SigningKeys{{1}}}
 	for _, life := range []time.Duration{time.Hour, -time.Hour} {
 		text, err := s.sealChallenge(2, "a", life, 7)
 		if _, ok := s.unsealChallenge(2, "a", text, new(int)); err != nil || ok != (life > 0) {

@@ -26,7 +26,7 @@ import (
 type Files struct {
 	store      *Store
 	thumbnails *thumbnailer
-	key        auth.Key
+	keys       auth.SigningKeys
 	protocol   func() uint32
 
 	signedURLs   prometheus.Counter
@@ -36,7 +36,7 @@ type Files struct {
 // FilesConfig holds the settings and dependencies of [Files].
 type FilesConfig struct {
 	Thumbnails ThumbnailConfig
-	Key        auth.Key              // signs file URLs; must be the same on all nodes
+	Keys       auth.SigningKeys      // keys for file URLs; must be the same on all nodes
 	Protocol   func() uint32         // returns the protocol version that the cluster uses
 	Metrics    prometheus.Registerer // may be nil
 }
@@ -44,7 +44,7 @@ type FilesConfig struct {
 // NewFiles returns a Files that is backed by store.
 func NewFiles(store *Store, cfg FilesConfig) *Files {
 	f := &Files{
-		store: store, thumbnails: newThumbnailer(store, cfg.Thumbnails, cfg.Metrics), key: cfg.Key, protocol: cfg.Protocol,
+		store: store, thumbnails: newThumbnailer(store, cfg.Thumbnails, cfg.Metrics), keys: cfg.Keys, protocol: cfg.Protocol,
 		signedURLs:   metrics.Counter(cfg.Metrics, "trellis_file_urls_signed_total", "Total number of signed file URLs issued."),
 		rejectedURLs: metrics.CounterVec(cfg.Metrics, "trellis_file_urls_rejected_total", "Total number of requests with a signed file URL that were rejected, by reason: invalid or expired.", "reason"),
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -64,13 +65,13 @@ func (g *grant) sign(key *auth.Key) string {
 
 // verify sets g.blob and g.expires from a signature, and reports whether the signature
 // authenticates the resulting grant.
-func (g *grant) verify(key *auth.Key, signature string) bool {
+func (g *grant) verify(keys auth.SigningKeys, signature string) bool {
 	raw, err := base64.RawURLEncoding.DecodeString(signature)
 	if err != nil || len(raw) != signatureBytes {
 		return false
 	}
 	g.expires, g.blob = int64(binary.BigEndian.Uint64(raw)), entity.ID(raw[expiryBytes:]) // #nosec G115 -- authenticated below
-	return hmac.Equal([]byte(g.sign(key)), []byte(signature))
+	return slices.ContainsFunc(keys, func(key auth.Key) bool { return hmac.Equal([]byte(g.sign(&key)), []byte(signature)) })
 }
 
 // path returns the signed URL relative to the application.
@@ -102,7 +103,7 @@ func expiryFor(now time.Time, lifetime time.Duration) int64 {
 func (f *Files) readSigned(c *entities.Call, name string, o urlOptions, read func(*storage.View, *entity.Entity) error) (time.Duration, error) {
 	id, isID := entity.ParseID(c.Segments()[1])
 	g := grant{app: c.Req.App.ID, collection: c.Type.Collection, entity: id, name: name, options: o}
-	if !isID || c.Form() != entities.FormEntity || !g.verify(&f.key, c.Req.Query(signatureParam)) {
+	if !isID || c.Form() != entities.FormEntity || !g.verify(f.keys, c.Req.Query(signatureParam)) {
 		f.rejectedURLs.WithLabelValues("invalid").Inc()
 		return 0, fault.New(fault.ForbiddenOperation, "signature of the file URL is invalid; the URL must not be changed")
 	}
@@ -176,7 +177,7 @@ func (f *Files) serveSign(c *entities.Call) (*wire.Response, error) {
 		} else if err != nil {
 			return nil, err
 		} else {
-			path := g.path(&f.key)
+			path := g.path(&f.keys[0])
 			results[i] = signedURL{URL: base + path, Path: path, Expires: g.expires}
 			f.signedURLs.Inc()
 		}

@@ -33,15 +33,15 @@ func FuzzFileName(f *testing.F) {
 }
 
 func FuzzSignature(f *testing.F) {
-	key, signed := &auth.Key{1}, grant{app: entity.ID{1}, collection: "items", name: "a", blob: entity.ID{2}, expires: 3}
-	valid := signed.sign(key)
+	keys, signed := auth.SigningKeys{{1}}, grant{app: entity.ID{1}, collection: "items", name: "a", blob: entity.ID{2}, expires: 3}
+	valid := signed.sign(&keys[0])
 	for _, seed := range []string{valid, valid + "\n", valid[1:], "B" + valid[1:], ""} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, signature string) {
 		g, otherApp := signed, signed
 		otherApp.app = entity.ID{9}
-		if g.verify(key, signature) != (signature == valid) || otherApp.verify(key, signature) || g.verify(&auth.Key{2}, signature) {
+		if g.verify(keys, signature) != (signature == valid) || otherApp.verify(keys, signature) || g.verify(auth.SigningKeys{{2}}, signature) {
 			t.Errorf("wrong result for %q", signature)
 		}
 	})

@@ -25,6 +25,34 @@ func DeriveKey(master [32]byte, purpose string) Key {
 	return Key(b)
 }
 
+// SigningKeys holds the keys for values that grant access without a stored record, such as emailed
+// codes and file URLs. The first key signs new values, and every key is accepted, so that operators
+// can rotate keys with rolling restarts. It must not be empty.
+type SigningKeys []Key
+
+// NewSigningKeys derives one key from the master key and each secret. The secrets must be absent
+// from backups, because every backup contains the master key.
+func NewSigningKeys(master [32]byte, secrets [][]byte) SigningKeys {
+	keys := make(SigningKeys, len(secrets))
+	for i, secret := range secrets {
+		b, err := hkdf.Key(sha256.New, secret, master[:], "signing", len(Key{}))
+		if err != nil {
+			panic(err) // hkdf.Key fails only if the requested key is too long for the hash.
+		}
+		keys[i] = Key(b)
+	}
+	return keys
+}
+
+// Derive applies [DeriveKey] to each key.
+func (k SigningKeys) Derive(purpose string) SigningKeys {
+	derived := make(SigningKeys, len(k))
+	for i, key := range k {
+		derived[i] = DeriveKey(key, purpose)
+	}
+	return derived
+}
+
 // An access token consists of a prefix followed by the unpadded base64url encoding of these fields:
 //
 //	16 bytes  version 1 UUID

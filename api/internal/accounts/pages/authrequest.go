@@ -49,7 +49,7 @@ func (s *Site) StartAuthRequest(v Visit, callbackURL string, payload []byte) (Au
 		value = existing[0] // Reuse the cookie, because another tab may have a sign-in in progress.
 	}
 	plain := binary.BigEndian.AppendUint64(nil, uint64(s.cfg.Now().Add(stateLifetime).UnixMilli()))
-	sealed := s.aead().Seal(nil, nil, append(plain, payload...), stateAdditionalData(value, callbackURL))
+	sealed := stateCipher(s.cfg.Keys[0]).Seal(nil, nil, append(plain, payload...), stateAdditionalData(value, callbackURL))
 	cookie := http.Cookie{
 		Name: name, Value: value, MaxAge: int(stateLifetime / time.Second), HttpOnly: true, Secure: v.secure(), SameSite: http.SameSiteLaxMode,
 	}
@@ -58,7 +58,7 @@ func (s *Site) StartAuthRequest(v Visit, callbackURL string, payload []byte) (Au
 	} else if at, err := url.Parse(callbackURL); err == nil {
 		cookie.Path = path.Dir(at.EscapedPath())
 	}
-	return s.authRequest(value, base64.RawURLEncoding.EncodeToString(sealed)), Header{"Set-Cookie", cookie.String()}, nil
+	return authRequest(s.cfg.Keys[0], value, base64.RawURLEncoding.EncodeToString(sealed)), Header{"Set-Cookie", cookie.String()}, nil
 }
 
 // FinishAuthRequest decrypts the state parameter received at callbackURL, and returns the payload
@@ -70,9 +70,11 @@ func (s *Site) FinishAuthRequest(v Visit, callbackURL, state string) (payload []
 		return nil, AuthRequest{}, false
 	}
 	for _, value := range v.cookies(v.cookieName("signin")) {
-		plain, err := s.aead().Open(nil, nil, sealed, stateAdditionalData(value, callbackURL))
-		if err == nil && len(plain) >= 8 && s.cfg.Now().UnixMilli() < int64(binary.BigEndian.Uint64(plain)) {
-			return plain[8:], s.authRequest(value, state), true
+		for _, key := range s.cfg.Keys {
+			plain, err := stateCipher(key).Open(nil, nil, sealed, stateAdditionalData(value, callbackURL))
+			if err == nil && len(plain) >= 8 && s.cfg.Now().UnixMilli() < int64(binary.BigEndian.Uint64(plain)) {
+				return plain[8:], authRequest(key, value, state), true
+			}
 		}
 	}
 	return nil, AuthRequest{}, false
@@ -80,18 +82,18 @@ func (s *Site) FinishAuthRequest(v Visit, callbackURL, state string) (payload []
 
 // authRequest derives the nonce and the PKCE verifier from the cookie and the state. They are
 // unique per sign-in because the state contains a random value.
-func (s *Site) authRequest(cookie, state string) AuthRequest {
+func authRequest(key auth.Key, cookie, state string) AuthRequest {
 	derived := func(what string) string {
-		h := hmac.New(sha256.New, s.cfg.Key[:])
+		h := hmac.New(sha256.New, key[:])
 		_, _ = h.Write([]byte("away\x00" + what + "\x00" + cookie + "\x00" + state)) // hash.Write never returns an error.
 		return base64.RawURLEncoding.EncodeToString(h.Sum(nil))
 	}
 	return AuthRequest{State: state, Nonce: derived("nonce"), Verifier: derived("verifier")}
 }
 
-// aead returns the cipher for state parameters, which uses a random nonce for each message.
-func (s *Site) aead() cipher.AEAD {
-	key := auth.DeriveKey(s.cfg.Key, "away")
+// stateCipher returns the cipher for state parameters, which uses a random nonce for each message.
+func stateCipher(formKey auth.Key) cipher.AEAD {
+	key := auth.DeriveKey(formKey, "away")
 	block, err := aes.NewCipher(key[:])
 	if err != nil {
 		panic(err) // This is unreachable, because the key has a valid AES length.

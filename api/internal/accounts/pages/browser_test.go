@@ -133,7 +133,7 @@ type world struct {
 
 func newWorld(t *testing.T, captcha Challenge) *world {
 	t.Helper()
-	cfg := DefaultConfig(auth.DeriveKey([32]byte{1}, "pages"))
+	cfg := DefaultConfig(auth.SigningKeys{auth.DeriveKey([32]byte{1}, "pages")})
 	if captcha != nil {
 		cfg.Challenge = captcha
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -55,7 +56,9 @@ func (s *Site) VerifyForm(v Visit, purpose Purpose, token string) error {
 	if ok {
 		ok = false
 		for _, cookie := range cookies {
-			ok = ok || hmac.Equal(mac, s.formMAC(expires, purpose, cookie, v.Path))
+			for _, key := range s.cfg.Keys {
+				ok = ok || hmac.Equal(mac, formMAC(key, expires, purpose, cookie, v.Path))
+			}
 		}
 	}
 	if !ok || s.cfg.Now().UnixMilli() >= expires {
@@ -86,7 +89,7 @@ func (s *Site) form(v Visit, purpose Purpose) (token, cookie string) {
 	}
 	expires := s.cfg.Now().Add(s.cfg.FormLifetime).UnixMilli()
 	b := binary.BigEndian.AppendUint64(nil, uint64(expires))
-	b = append(b, s.formMAC(expires, purpose, value, v.Path)...)
+	b = append(b, formMAC(s.cfg.Keys[0], expires, purpose, value, v.Path)...)
 	c := http.Cookie{
 		Name:  name,
 		Value: value,
@@ -103,8 +106,8 @@ func (s *Site) form(v Visit, purpose Purpose) (token, cookie string) {
 	return base64.RawURLEncoding.EncodeToString(b), c.String()
 }
 
-func (s *Site) formMAC(expires int64, purpose Purpose, cookie, path string) []byte {
-	h := hmac.New(sha256.New, s.cfg.Key[:])
+func formMAC(key auth.Key, expires int64, purpose Purpose, cookie, path string) []byte {
+	h := hmac.New(sha256.New, key[:])
 	part := func(b []byte) { // hash.Write never returns an error.
 		_, _ = h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(b))))
 		_, _ = h.Write(b)

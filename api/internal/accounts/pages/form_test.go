@@ -124,7 +124,7 @@ func TestFormTokenIsValidOnEveryNode(t *testing.T) {
 	if err := newSite(t, new(clock), nil).VerifyForm(v, ForSignIn, token); err != nil {
 		t.Errorf("another node rejected the form token: %v", err)
 	}
-	cfg := DefaultConfig(auth.DeriveKey([32]byte{2}, "pages"))
+	cfg := DefaultConfig(auth.SigningKeys{auth.DeriveKey([32]byte{2}, "pages")})
 	cfg.Now = new(clock).now
 	other, err := New(cfg)
 	if err != nil {

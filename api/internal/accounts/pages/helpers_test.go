@@ -29,7 +29,7 @@ func (c *clock) now() time.Time { return time.UnixMilli(c.ms.Load()) }
 func newSite(t testing.TB, c *clock, captcha Challenge) *Site {
 	t.Helper()
 	c.ms.Store(1_700_000_000_000)
-	cfg := DefaultConfig(auth.DeriveKey([32]byte{1}, "pages"))
+	cfg := DefaultConfig(auth.SigningKeys{auth.DeriveKey([32]byte{1}, "pages")})
 	cfg.Now = c.now
 	if captcha != nil {
 		cfg.Challenge = captcha
@@ -195,7 +195,7 @@ func TestInvalidConfig(t *testing.T) {
 		"life":      func(cfg *Config) { cfg.FormLifetime = time.Second },
 		"challenge": func(cfg *Config) { cfg.Challenge = nil },
 	} {
-		cfg := DefaultConfig(auth.Key{})
+		cfg := DefaultConfig(auth.SigningKeys{{}})
 		spoil(&cfg)
 		if _, err := New(cfg); err == nil {
 			t.Errorf("New accepted an invalid config: %s", name)
@@ -204,7 +204,7 @@ func TestInvalidConfig(t *testing.T) {
 }
 
 func TestDefaultChallengeIsArithmetic(t *testing.T) {
-	s, err := New(DefaultConfig(auth.DeriveKey([32]byte{1}, "pages")))
+	s, err := New(DefaultConfig(auth.SigningKeys{auth.DeriveKey([32]byte{1}, "pages")}))
 	if err != nil {
 		t.Fatal(err)
 	}

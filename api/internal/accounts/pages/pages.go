@@ -21,20 +21,20 @@ type Challenge interface {
 
 // Config configures a [Site]. All fields are required.
 type Config struct {
-	Key          auth.Key         // key for signing forms; must be the same on all nodes
+	Keys         auth.SigningKeys // keys for signing forms; must be the same on all nodes
 	Now          func() time.Time // returns the current time
 	FormLifetime time.Duration    // time allowed for submitting a form
 	Challenge    Challenge        // CAPTCHA for the forms that send email
 }
 
-// DefaultConfig returns the default configuration for key: forms are valid for one hour, and forms
+// DefaultConfig returns the default configuration for keys: forms are valid for one hour, and forms
 // that send email have an arithmetic CAPTCHA.
-func DefaultConfig(key auth.Key) Config {
-	arithmetic, err := challenge.NewArithmetic(challenge.DefaultConfig(key))
+func DefaultConfig(keys auth.SigningKeys) Config {
+	arithmetic, err := challenge.NewArithmetic(challenge.DefaultConfig(keys))
 	if err != nil {
 		panic(err) // This is unreachable, because the default configuration is valid.
 	}
-	return Config{Key: key, Now: time.Now, FormLifetime: time.Hour, Challenge: arithmetic}
+	return Config{Keys: keys, Now: time.Now, FormLifetime: time.Hour, Challenge: arithmetic}
 }
 
 // Site renders pages and verifies their forms. It is safe for concurrent use.

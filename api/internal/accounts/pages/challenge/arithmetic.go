@@ -49,7 +49,7 @@ func (a *Arithmetic) Check(_ context.Context, purpose string, solution Solution)
 // The derivation uses the secret key, so the client cannot compute the result from the token, and
 // the server does not need to store the result.
 func (a *Arithmetic) problem(s seal) (prompt string, result int) {
-	b := a.sealer.mac("sum", s.random[:], "")
+	b := mac(s.key, "sum", s.random[:], "")
 	switch x, y := int(b[1])%19+2, int(b[2])%9+1; b[0] % 3 {
 	case 0:
 		return fmt.Sprintf("What is %d plus %d?", x, y), x + y

@@ -27,7 +27,7 @@ func (c *clock) now() time.Time { return time.UnixMilli(c.ms.Load()) }
 
 func testConfig(c *clock) Config {
 	c.ms.Store(1_700_000_000_000)
-	cfg := DefaultConfig(auth.DeriveKey([32]byte{1}, "pages"))
+	cfg := DefaultConfig(auth.SigningKeys{auth.DeriveKey([32]byte{1}, "pages")})
 	cfg.Now = c.now
 	return cfg
 }
@@ -129,7 +129,7 @@ func TestSealLimitsValidity(t *testing.T) {
 	if err := sameCluster.Check(ctx, "reset", right); err != nil {
 		t.Errorf("at another node: %v", err)
 	}
-	cfg.Key[0]++
+	cfg.Keys = cfg.Keys.Derive("other")
 	wantRejected(t, "another cluster", newArithmetic(t, cfg).Check(ctx, "reset", right))
 	wantRejected(t, "nothing", a.Check(ctx, "reset", Solution{}))
 }

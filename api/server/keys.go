@@ -1,0 +1,76 @@
+package server
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/storage/seal"
+)
+
+// signingKeyFile is the name of the file in the data directory from which a node without a
+// configured key derives its signing keys. Backups omit it. No stored data depends on it.
+const signingKeyFile = "signing-key"
+
+// WarningHeader is the response header of GET /system/backup that reports a risk to the operator.
+const WarningHeader = "X-Trellis-Warning"
+
+const unprotectedBackupWarning = "no encryption key is configured, so backups reveal client secrets and second-factor keys; set --secret-key-file"
+
+// configuredSecrets returns the keys that the operator has configured, newest first.
+func (c *Config) configuredSecrets() [][]byte {
+	// A key file may list short keys to decrypt old values. They have never signed anything, and an
+	// attacker with a backup could guess them.
+	secrets := slices.DeleteFunc(slices.Clone(c.Directory.Keys), func(key []byte) bool { return len(key) < seal.MinKey })
+	if len(secrets) == 0 && len(c.Node.Secret) > 0 {
+		return [][]byte{c.Node.Secret}
+	}
+	return secrets
+}
+
+// signingKeys returns the keys for values that grant access without a stored record. A node without
+// a configured key cannot have peers, so it uses a key of its own.
+func (s *Server) signingKeys() (auth.SigningKeys, error) {
+	secrets := s.cfg.configuredSecrets()
+	if len(secrets) == 0 {
+		path := filepath.Join(s.cfg.Node.Storage.Dir, signingKeyFile)
+		var err error
+		if secrets, err = loadOrCreateKeys(path); err != nil {
+			return nil, fmt.Errorf("load %s (deleting this file only invalidates emailed codes and file URLs): %w", path, err)
+		}
+	}
+	return auth.NewSigningKeys(s.Node.Cluster().Key, secrets), nil
+}
+
+// loadOrCreateKeys reads a key file. If the file is missing, it creates one with a random key.
+func loadOrCreateKeys(path string) ([][]byte, error) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		text = []byte(rand.Text() + rand.Text() + "\n")
+		err = backup.WriteFile(path, func(w io.Writer) error {
+			_, err := w.Write(text)
+			return err
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return seal.Parse(string(text))
+}
+
+// warnIfBackupsRevealSecrets logs a warning if the server is exposed and encrypts its stored
+// secrets with a key that backups contain. It reports whether it logged the warning.
+func (s *Server) warnIfBackupsRevealSecrets() bool {
+	if !s.cfg.Exposed || len(s.cfg.Directory.Keys) > 0 {
+		return false
+	}
+	s.log.Warn(unprotectedBackupWarning)
+	return true
+}
