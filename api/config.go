@@ -43,6 +43,11 @@ type Config struct {
 	// credentials cached by the browser. The server's own origin is always allowed.
 	Origins []string
 
+	// LocalOnly protects a development server from the web pages that its user visits. The server
+	// then rejects host names other than local ones and those of sites, and management requests from
+	// origins that are neither local nor in Origins.
+	LocalOnly bool
+
 	Version string // version reported by /status
 
 	Portal bool // whether to serve the portal and redirect browsers from / to it

@@ -62,6 +62,10 @@ type Parts struct {
 	// credentials belong to another application.
 	Access func(context.Context, *auth.Principal, *wire.Application) (auth.Access, error)
 
+	// IsHostedForm reports whether a request submits one of the server's own forms with a valid
+	// token. It is required if [Config.LocalOnly] is set.
+	IsHostedForm func(*wire.Request) bool
+
 	// ActionKey authenticates the requests of actions between nodes. All nodes must use the same key.
 	ActionKey auth.Key
 
@@ -176,6 +180,9 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Response, error) {
 		if err := req.LimitBody(limit); err != nil {
 			return nil, err
 		}
+	}
+	if s.cfg.LocalOnly && !isApplicationPath(segments) && req.HasForeignOrigin() && !parts.IsHostedForm(req) {
+		return nil, fault.New(fault.ForbiddenOperation, "a loopback server does not accept management requests from the origin %.300q; add it to --allowed-origins", req.Header("Origin"))
 	}
 	authenticate := s.authenticate
 	if diagnostic {

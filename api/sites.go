@@ -39,12 +39,13 @@ func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 	if t.parts = s.parts.Load(); t.parts == nil || t.parts.Sites == nil {
 		return t
 	}
-	forwardedSite := false
+	forwardedSite, localOnly := false, s.cfg.LocalOnly
 	switch fh.Conn().(type) {
 	case monitorConn, *actionConn: // Neither is the origin of a site.
 		return t
 	case peerConn:
 		forwardedSite = len(fh.Request.Header.Peek(siteHeader)) > 0
+		localOnly = false // The node that the client contacted has checked the name.
 	}
 	mayBeStale := func() bool { return t.parts.worksWithoutQuorum(&fh.Request.Header) }
 	t.host, t.err = t.parts.Sites.Classify(s.ctx, fh.Host(), mayBeStale)
@@ -52,6 +53,8 @@ func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 	case t.err != nil:
 	case forwardedSite && t.host.Kind == sites.APIHost:
 		t.err = fault.New(fault.NoReplica, "this node does not know the host name of the site; retry later")
+	case localOnly && t.host.Kind == sites.APIHost && wire.IsRebindable(string(fh.Host())):
+		t.err = fault.New(fault.ForbiddenOperation, "host name %.300q is not allowed on a loopback server; use localhost or an IP address, or set --base-url", string(fh.Host()))
 	case len(header) > 0 && !bytes.EqualFold(header, fh.Host()):
 		t.err = checkReplacedHost(s.ctx, t.parts.Sites, string(header), t.host, mayBeStale)
 	}

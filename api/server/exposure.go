@@ -3,7 +3,6 @@ package server
 import (
 	"log/slog"
 	"net"
-	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/management"
@@ -42,8 +41,8 @@ func (c *Settings) applyExposedDefaults() {
 	if c.exposedBy() == "" {
 		return
 	}
-	if !c.explicit["public-registration"] && c.Accounts.PublicRegistration {
-		c.Accounts.PublicRegistration, c.firstRegistration = false, true
+	if !c.explicit["public-registration"] {
+		c.Accounts.PublicRegistration = false
 	}
 	if !c.explicit["new-applications"] {
 		c.NewApplications = management.AccessOwner
@@ -56,14 +55,11 @@ func (c *Settings) applyExposedDefaults() {
 // logExposure logs the effective values of the settings whose defaults depend on whether the server
 // is reachable from other machines.
 func (c *Settings) logExposure(log *slog.Logger) {
-	registration, sandbox := strconv.FormatBool(c.Accounts.PublicRegistration), "open"
-	if c.firstRegistration {
-		registration = "until the first organization"
-	}
+	sandbox := "open"
 	if c.NewApplications == management.AccessOwner {
 		sandbox = "closed"
 	}
-	log = log.With("part", "serve", "public-registration", registration, "new-applications", c.NewApplications,
+	log = log.With("part", "serve", "public-registration", c.Accounts.PublicRegistration, "new-applications", c.NewApplications,
 		"new-sandboxes", sandbox, "admin-password-min-length", c.Accounts.AdminPasswordLength)
 	if key := c.exposedBy(); key != "" {
 		log.Info("server is exposed; using safe defaults for settings that are not set", "because", key)

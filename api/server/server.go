@@ -396,6 +396,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 		Resolve:      manage.Resolve,
 		ResolveID:    manage.ResolveID,
 		Access:       manage.Access,
+		IsHostedForm: s.accounts.IsHostedForm,
 		Audit:        s.AuditLog.Observe,
 		Requests:     recent.requests,
 		Sites:        s.Sites,

@@ -103,9 +103,8 @@ type Settings struct {
 	SecretKeyFile string          `koanf:"secret-key-file"`
 	secretKeys    [][]byte        // keys that encrypt stored secrets, newest first
 
-	memory            MemoryBudget
-	explicit          map[string]bool // setting keys for which the operator supplied a non-empty value
-	firstRegistration bool            // whether public registration is open only until the first organization exists
+	memory   MemoryBudget
+	explicit map[string]bool // setting keys for which the operator supplied a non-empty value
 }
 
 // minCacheMB is the minimum value of --cache-mb.
@@ -337,11 +336,10 @@ func (c *Settings) Config(log *slog.Logger) (sc Config, err error) {
 	sc.Addr, sc.MetricsAddr, sc.Log = c.HTTPAddr, c.Metrics, log
 	sc.Node, sc.RequirePartitions = c.node(), c.explicit["partitions"]
 	c.memory.scalePools(&sc)
-	sc.Accounts.FirstRegistration = c.firstRegistration
 	sc.API.BaseURL, sc.API.Origins, sc.API.Version = c.BaseURL, c.Origins, Version
 	sc.API.LogRequests, sc.API.Portal = c.Requests, c.Portal
 	sc.Exposed = c.exposedBy() != ""
-	sc.Sites.Development = !sc.Exposed
+	sc.Sites.Development, sc.API.LocalOnly = !sc.Exposed, !sc.Exposed
 	if c.TracesTo != "" {
 		sc.Traces = &tracing.Config{URL: c.TracesTo, SampleRatio: c.TraceSampleRatio, Node: cmp.Or(c.NodeID, c.HTTPAddr), Version: Version, Log: log}
 	}

@@ -18,9 +18,8 @@ import (
 // AccountSettings holds the settings for accounts and email. They have no command-line flags, and
 // are read from the environment or the configuration file.
 type AccountSettings struct {
-	// PublicRegistration lets any client register administrators and organizations; by default, a
-	// server that is reachable from other machines allows this only until the first organization
-	// exists.
+	// PublicRegistration lets any client register administrators and organizations; the default is
+	// false if the server is reachable from other machines.
 	PublicRegistration bool `koanf:"public-registration"`
 
 	// ApproveOrganizations requires the operator to approve each new organization.

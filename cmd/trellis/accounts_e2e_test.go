@@ -25,7 +25,8 @@ func TestConfirmationEmailIsDelivered(t *testing.T) {
 		t.Fatal(err)
 	}
 	environment := []string{
-		"TRELLIS_CONFIRM_ADMINS=true", "TRELLIS_MAIL_SPOOL=" + spool, "TRELLIS_MAIL_FROM=Acme <noreply@example.org>", "TRELLIS_BASE_URL=https://api.example.org",
+		"TRELLIS_PUBLIC_REGISTRATION=true", "TRELLIS_CONFIRM_ADMINS=true",
+		"TRELLIS_MAIL_SPOOL=" + spool, "TRELLIS_MAIL_FROM=Acme <noreply@example.org>", "TRELLIS_BASE_URL=https://api.example.org",
 	}
 	p := launch(t, dir, environment...)
 	if err := os.Rename(spool, spool+"-gone"); err != nil {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"log/slog"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -36,7 +37,7 @@ func startConfigured(t *testing.T, dir, file string) (*apitest.Server, error) {
 func TestDefaultsDependOnExposure(t *testing.T) {
 	const (
 		development = "public-registration=true new-applications=open new-sandboxes=open admin-password-min-length=4"
-		safe        = `public-registration="until the first organization" new-applications=owner new-sandboxes=closed admin-password-min-length=8`
+		safe        = "public-registration=false new-applications=owner new-sandboxes=closed admin-password-min-length=8"
 		exposed     = "http-addr: ':8080'\n"
 	)
 	for _, tc := range []struct{ file, variable, want string }{
@@ -88,8 +89,17 @@ func TestExposedServerHasSafeDefaults(t *testing.T) {
 		}
 	}
 	const short, closed = "at least 8 characters", "public registration is disabled"
-	rejected(short, post("orgs", "", "acme", "1234"))
-	w.OK(post("orgs", "", "acme", apitest.Password))
+	rejected(closed, post("orgs", "", "eve", apitest.Password))
+	rejected(closed, post("users", "", "eve", apitest.Password))
+	code, err := s.SetupCode(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	setup := w.OK(apitest.Call{Method: "POST", Path: "/management/token", Body: apitest.Object{
+		"grant_type": "authorization_code", "client_id": "portal", "code": code, "code_verifier": code,
+	}}).Str("access_token")
+	rejected(short, post("orgs", setup, "acme", "1234"))
+	w.OK(post("orgs", setup, "acme", apitest.Password))
 	owner, super := w.Login("acme", apitest.Password), w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
 
 	rejected(closed, post("orgs", "", "eve", apitest.Password))
@@ -110,5 +120,49 @@ func TestExposedServerHasSafeDefaults(t *testing.T) {
 	}
 	if a := w.Request(apitest.Call{Method: "POST", Path: "/acme/sandbox/items", Body: apitest.Object{}}); a.Status != 401 {
 		t.Errorf("a guest writes to the sandbox: %d %s", a.Status, a.Text)
+	}
+}
+
+func TestLoopbackServerRejectsForeignPages(t *testing.T) {
+	s, err := startConfigured(t, t.TempDir(), "partitions: 1\nallowed-origins: ['https://admin.example']")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &apitest.World{T: t, Server: s}
+	const forbidden = "403 forbidden_service_operation"
+	from := func(origin string) map[string]string { return map[string]string{"Origin": origin} }
+	register := apitest.Form("organization", "eve", "email", "eve@example.org", "password", apitest.Password)
+	form := openResetForm(w)
+	for _, origin := range []string{"https://evil.example", "null", "http://localhost.evil.example", "http://evillocalhost", "http://203.0.113.1", "%"} {
+		for _, path := range []string{"/management/orgs", "/management/organizations", "/%6danagement/users"} {
+			w.Rejected(forbidden, apitest.Call{Method: "POST", Path: path, Type: form.Type, Body: register, Header: from(origin)})
+		}
+		w.Rejected(forbidden, apitest.Call{Path: "/system/cluster", Header: from(origin)})
+	}
+	// A form's token is valid only for the path of that form.
+	if a := w.Request(form); a.Error() == forbidden {
+		t.Errorf("hosted form: %s", a.Text)
+	}
+	form.Path, form.Body = "/management/orgs", register+"&"+form.Body.(string)
+	w.Rejected(forbidden, form)
+
+	acme := w.NewOrg("acme")
+	for _, origin := range []string{"http://localhost:5173", "http://127.0.0.1:3000", "http://[::1]", "https://a.b.localhost", "https://admin.example"} {
+		w.OK(apitest.Call{Path: "/management/orgs/acme", Token: acme.Owner, Header: from(origin)})
+	}
+	w.OK(apitest.Call{Path: "/acme/sandbox/items", Header: from("https://app.example")})
+
+	for host, want := range map[string]int{
+		"localhost:1": 200, "LOCALHOST.": 200, "api.localhost": 200, "10.0.2.2:8080": 200, "[::1]:8080": 200,
+		"evil.example": 403, "localhost.evil.example:8080": 403, "127.0.0.1.evil.example": 403, "intranet": 403, "evil.1a": 403,
+	} {
+		req, err := http.NewRequestWithContext(t.Context(), "GET", s.URL+"/acme/sandbox/items", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Host = host
+		if a, err := s.Send(req); err != nil || a.Status != want || want == 403 && !strings.Contains(a.Body, "--base-url") {
+			t.Errorf("host %s: got %d %s (%v), want %d", host, a.Status, a.Body, err, want)
+		}
 	}
 }

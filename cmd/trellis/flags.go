@@ -48,7 +48,7 @@ func addServeFlags(fs *pflag.FlagSet) {
 	fs.String("tls-key", "", "PEM file with the private key for --tls-cert")
 	fs.Int("partitions", defaults.Partitions, "number of application partitions; for an existing cluster, it must match the number that the cluster was created with")
 	fs.String("base-url", "", "public URL of the API, used for links in responses (default: derived from the first --domain, or from each request)")
-	fs.StringSlice("allowed-origins", nil, "origins (https://HOST), in addition to the server's own, whose pages may authenticate with a password cached by the browser")
+	fs.StringSlice("allowed-origins", nil, "origins (https://HOST), in addition to the server's own, whose pages may authenticate with a password cached by the browser, and may manage a loopback server")
 	fs.String("secret-key-file", "", "file with the keys that encrypt stored secrets, one per line, newest first (default: use the cluster secret)")
 	fs.String("export-endpoint", "", "URL of the S3-compatible object store for exports and imports; each request specifies the bucket and the access keys")
 	fs.String("export-region", "", "region of the object store at --export-endpoint (default: detected automatically)")

@@ -39,7 +39,8 @@ type testProxy struct {
 // TestProxyConfigurations runs nginx and Caddy with the files in docs/install, in front of a
 // cluster.
 func TestProxyConfigurations(t *testing.T) {
-	c := newTestCluster(t, "TRELLIS_TRUSTED_PROXIES=127.0.0.1", "TRELLIS_NEW_APPLICATIONS=open", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4", "TRELLIS_PARTITIONS=1")
+	c := newTestCluster(t, "TRELLIS_TRUSTED_PROXIES=127.0.0.1", "TRELLIS_PUBLIC_REGISTRATION=true",
+		"TRELLIS_NEW_APPLICATIONS=open", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4", "TRELLIS_PARTITIONS=1")
 	for i := range 3 {
 		c.start(i)
 	}

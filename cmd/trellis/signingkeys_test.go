@@ -48,18 +48,24 @@ func emailCodeGrant(token, code string) apitest.Call {
 // issueSigned returns requests that use values that the server has signed but not stored.
 func issueSigned(w *apitest.World) []apitest.Call {
 	w.T.Helper()
+	return []apitest.Call{
+		{Path: "/acme/sandbox" + w.OK(apitest.Call{Path: "/acme/sandbox/items/_fileurls?entity=a"}).Str("files", 0, "path")},
+		emailCodeGrant(requestEmailCode(w)),
+		openResetForm(w),
+	}
+}
+
+// openResetForm loads a hosted form, and returns the request with which a browser would submit it.
+func openResetForm(w *apitest.World) apitest.Call {
+	w.T.Helper()
 	const resetPath = "/management/users/resetpw"
 	form := w.OK(apitest.Call{Path: resetPath})
 	cookie, _, _ := strings.Cut(form.Header.Get("Set-Cookie"), ";")
 	formToken := regexp.MustCompile(`name="form_token" value="([^"]+)"`).FindStringSubmatch(form.Text)[1]
-	return []apitest.Call{
-		{Path: "/acme/sandbox" + w.OK(apitest.Call{Path: "/acme/sandbox/items/_fileurls?entity=a"}).Str("files", 0, "path")},
-		emailCodeGrant(requestEmailCode(w)),
-		{
-			Method: "POST", Path: resetPath, Type: "application/x-www-form-urlencoded",
-			Header: map[string]string{"Cookie": cookie, "Origin": "null"},
-			Body:   apitest.Form("email", "unknown@example.org", "form_token", formToken),
-		},
+	return apitest.Call{
+		Method: "POST", Path: resetPath, Type: "application/x-www-form-urlencoded",
+		Header: map[string]string{"Cookie": cookie, "Origin": "null", "Accept": "text/html"},
+		Body:   apitest.Form("email", "unknown@example.org", "form_token", formToken),
 	}
 }
 

@@ -15,6 +15,7 @@ const url = await start((url) => ({
   TRELLIS_MAIL_SPOOL: spool,
   TRELLIS_MAIL_FROM: 'noreply@example.org',
   TRELLIS_BASE_URL: url,
+  TRELLIS_PUBLIC_REGISTRATION: 'true',
   TRELLIS_SUPERUSER_PASSWORD: 'a-long-superuser-password',
 }))
 const superuser = new Management(url)

@@ -33,10 +33,7 @@ type Config struct {
 	ResetSuperuserMFA bool
 
 	PublicRegistration bool // if false, only the superuser can register admin users and organizations
-	// FirstRegistration allows public registration until the first organization has been created,
-	// even if PublicRegistration is false.
-	FirstRegistration bool
-	Registration      Registration
+	Registration       Registration
 	// LegacyApproval reproduces a Usergrid behavior: if an application requires an administrator's
 	// approval but no email confirmation, its users can sign in without being approved.
 	LegacyApproval bool
@@ -207,8 +204,6 @@ type Accounts struct {
 	baseURL       string
 	signIns       *prometheus.CounterVec
 
-	firstOrganization entity.ID // UUID reserved for the first organization
-
 	anonymousLimit *throttle.Window // counts the anonymous users created per IP address
 	anonymousLocks []chan struct{}  // locks for creating anonymous users, indexed by application number
 }
@@ -229,7 +224,6 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 	if cfg.MaxTokenMillis < 1 {
 		return nil, fmt.Errorf("accounts: maximum token lifetime must be at least 1ms (got %dms)", cfg.MaxTokenMillis)
 	}
-	firstKey := auth.DeriveKey(p.Key, "first organization")
 	locks := make([]chan struct{}, 16)
 	for i := range locks {
 		locks[i] = make(chan struct{}, 1)
@@ -241,7 +235,7 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 		nameProbes:   throttle.NewWindow(maxTakenNames, time.Minute, cfg.MaxTracked),
 		mailLimiter:  newMailLimiter(maxBuckets, p.Metrics),
 		mailer:       p.Mailer, pages: p.Pages, services: p.Services, providers: p.IdentityProviders, log: p.Log.With("part", "accounts"),
-		protocol: p.Protocol, firstOrganization: entity.HashID(firstKey[:]),
+		protocol:      p.Protocol,
 		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), codeKeys: p.SigningKeys.Derive("emailed code"),
 		baseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
 	}, nil

@@ -186,3 +186,9 @@ func (c *Call) visit() pages.Visit {
 		FetchSite: c.Req.Header("Sec-Fetch-Site"), ContentType: c.Req.Header("Content-Type"), HostCookies: c.protocol() >= command.SitesProtocol,
 	}
 }
+
+// IsHostedForm reports whether req submits a hosted form with a valid CSRF token.
+func (s *Accounts) IsHostedForm(req *wire.Request) bool {
+	c, form := s.NewCall(req), wire.Args{Req: req}
+	return req.Method() == "POST" && s.pages.HasValidToken(c.visit(), form.Get(pages.FormField))
+}

@@ -26,27 +26,10 @@ const (
 // superuser. It does not apply to accounts that the members of an organization create for other
 // people.
 func (c *Call) MayRegister() error {
-	if c.mayAlwaysRegister() {
+	if c.Config.PublicRegistration || c.Req.Principal.Kind == auth.Superuser {
 		return nil
 	}
-	if c.Config.FirstRegistration {
-		if closed, err := c.dir.HasHadOrganization(c.Req.Context()); err != nil || !closed {
-			return err
-		}
-	}
-	return bad("public registration is disabled")
-}
-
-func (c *Call) mayAlwaysRegister() bool {
-	return c.Config.PublicRegistration || c.Req.Principal.Kind == auth.Superuser
-}
-
-// ReservedOrganizationID returns the UUID reserved for the first organization. The boolean result
-// is true if the caller may register an organization only because none exists yet, in which case
-// the new organization must use this UUID. Every node derives the same UUID, so only one of several
-// concurrent registrations succeeds, and the others fail with fault.Conflict.
-func (c *Call) ReservedOrganizationID() (id entity.ID, reserved bool) {
-	return c.firstOrganization, !c.mayAlwaysRegister()
+	return bad("public registration is disabled; only the superuser can register organizations and administrators")
 }
 
 // MayCreateOrganization is like [Call.MayRegister], but also rate-limits attempts to register an

@@ -1,10 +1,7 @@
 package accounts_test
 
 import (
-	"fmt"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -153,32 +150,4 @@ func TestSuperuserPasswordSettingAppliesOnlyWhenChanged(t *testing.T) {
 	restart("leaked", "rotated", "time of the upgrade")
 	restart("leaked", "rotated", "setting not applied")
 	restart("forgotten", "forgotten", "setting changed")
-}
-
-func TestOnlyOneConcurrentFirstRegistrationSucceeds(t *testing.T) {
-	t.Parallel()
-	w := apitest.NewEmptyWorld(t, t.TempDir(), func(c *accounts.Config) {
-		c.PublicRegistration, c.FirstRegistration = false, true
-		c.BcryptCost = 6 // Slow down hashing so that the concurrent registrations overlap.
-	})
-	var created atomic.Int32
-	var clients sync.WaitGroup
-	for i := range 6 {
-		clients.Go(func() {
-			name := fmt.Sprint("org", i)
-			a, err := w.Try(call{Method: "POST", Path: "/management/orgs", Body: object{
-				"organization": name, "username": name, "email": name + "@example.org", "password": password,
-			}})
-			switch {
-			case err == nil && a.Status == 200:
-				created.Add(1)
-			case err != nil || !strings.Contains(a.Text, "public registration is disabled"):
-				t.Errorf("%s: %v %s", name, err, a.Text)
-			}
-		})
-	}
-	clients.Wait()
-	if n := created.Load(); n != 1 {
-		t.Errorf("%d organizations were created, want 1", n)
-	}
 }

@@ -1,7 +1,6 @@
 package management
 
 import (
-	"cmp"
 	"encoding/json"
 	"strconv"
 	"strings"
@@ -214,12 +213,6 @@ func (c *call) commitOrganization(n *pendingOrganization, owner *directory.Accou
 	created := organizationEvent(n.org)
 	o.Add(created.createCommand(owner, []entity.ID{owner.ID}, c.Now()))
 	out, err := o.ProposeIn(entity.Management, *n.op)
-	// If the server allows only one organization to register, a conflict can mean that a concurrent
-	// request registered first. Check again whether registration is still open, to return the right
-	// error.
-	if fault.Is(err, fault.Conflict) {
-		err = cmp.Or(c.MayRegister(), err)
-	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -250,9 +243,6 @@ func (c *call) newOrganization(name string) (*pendingOrganization, error) {
 		return nil, err
 	}
 	e := record.Entity()
-	if id, reserved := c.ReservedOrganizationID(); reserved {
-		e.ID = id
-	}
 	secret, err := c.dir.NewClientSecret(auth.OwnerOrganization, e.ID)
 	if err != nil {
 		return nil, err

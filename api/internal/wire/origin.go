@@ -2,7 +2,11 @@ package wire
 
 import (
 	"bytes"
+	"net"
+	"net/netip"
+	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -43,4 +47,35 @@ func (r *Request) isOwnOrigin(origin []byte) bool {
 // isAllowedOrigin reports whether the request's Origin header is listed in Limits.Origins.
 func (r *Request) isAllowedOrigin() bool {
 	return slices.Contains(r.limits.Origins, string(r.fh.Request.Header.Peek("Origin")))
+}
+
+// HasForeignOrigin reports whether the request comes from a web page that is not served by this
+// server, by this machine or by an allowed origin. It returns false if there is no Origin header.
+func (r *Request) HasForeignOrigin() bool {
+	origin := r.fh.Request.Header.Peek("Origin")
+	if len(origin) == 0 || r.isAllowedOrigin() || r.isOwnOrigin(origin) {
+		return false
+	}
+	if string(origin) == "null" { // The referrer policy of the server's own pages hides their origin.
+		return r.Header("Sec-Fetch-Site") != "same-origin"
+	}
+	u, err := url.Parse(string(origin))
+	return err != nil || !isLocalhost(u.Hostname()) && !net.ParseIP(u.Hostname()).IsLoopback()
+}
+
+// IsRebindable reports whether a Host header contains a name that is resolved by DNS. The owner of
+// such a name can point it at this machine, and so give a page the same origin as this server.
+func IsRebindable(header string) bool {
+	name := (&url.URL{Host: header}).Hostname()
+	if name == "" || isLocalhost(name) {
+		return false
+	}
+	_, err := netip.ParseAddr(name)
+	return err != nil
+}
+
+// isLocalhost reports whether a name is reserved for the loopback address (RFC 6761, section 6.3).
+func isLocalhost(name string) bool {
+	name = strings.ToLower(strings.TrimSuffix(name, "."))
+	return name == "localhost" || strings.HasSuffix(name, ".localhost")
 }

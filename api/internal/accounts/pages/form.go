@@ -9,6 +9,7 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -52,19 +53,31 @@ func (s *Site) VerifyForm(v Visit, purpose Purpose, token string) error {
 	if len(cookies) == 0 {
 		return fault.New(fault.IllegalArgument, "This form requires cookies. Please allow cookies for this site and submit the form again.")
 	}
-	expires, mac, ok := readFormToken(token)
-	if ok {
-		ok = false
-		for _, cookie := range cookies {
-			for _, key := range s.cfg.Keys {
-				ok = ok || hmac.Equal(mac, formMAC(key, expires, purpose, cookie, v.Path))
-			}
-		}
-	}
-	if !ok || s.cfg.Now().UnixMilli() >= expires {
+	if !s.isValidToken(v, purpose, token) {
 		return fault.New(fault.IllegalArgument, "This form has expired. Please submit it again.")
 	}
 	return nil
+}
+
+// HasValidToken reports whether token belongs to any form that this browser has loaded from the
+// request's path. Unlike [Site.VerifyForm], it makes no exception for API clients.
+func (s *Site) HasValidToken(v Visit, token string) bool {
+	return slices.ContainsFunc(purposes, func(p Purpose) bool { return s.isValidToken(v, p, token) })
+}
+
+func (s *Site) isValidToken(v Visit, purpose Purpose, token string) bool {
+	expires, mac, ok := readFormToken(token)
+	if !ok || s.cfg.Now().UnixMilli() >= expires {
+		return false
+	}
+	for _, cookie := range v.cookies(v.cookieName("form")) {
+		for _, key := range s.cfg.Keys {
+			if hmac.Equal(mac, formMAC(key, expires, purpose, cookie, v.Path)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func readFormToken(token string) (expires int64, mac []byte, ok bool) {

@@ -107,6 +107,8 @@ const (
 	ForPassword Purpose = "password" // purpose of the SetPassword and ProveAddress forms
 )
 
+var purposes = []Purpose{ForSignIn, ForReset, ForPassword}
+
 // CheckSolution verifies the CAPTCHA solution of a [ResetRequest] or [ResetAccount] form. It
 // returns an IllegalArgument error if the solution is wrong.
 func (s *Site) CheckSolution(ctx context.Context, solution challenge.Solution) error {

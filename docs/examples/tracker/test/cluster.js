@@ -54,6 +54,7 @@ export async function startCluster(t) {
       TRELLIS_CLUSTER_SECRET: 'a secret that is used only by this test',
       TRELLIS_SUPERUSER_PASSWORD: password,
       TRELLIS_BASE_URL: `http://${addresses[0]}`,
+      TRELLIS_PUBLIC_REGISTRATION: 'true',
       TRELLIS_MAIL_SPOOL: dir,
       TRELLIS_MAIL_FROM: 'tracker@example.org',
       TRELLIS_LOG_LEVEL: 'error',
