@@ -18,7 +18,10 @@ func (c *Call) ShowAdmin() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	object := directory.NewAdminObject(c.Admin)
+	object, err := c.dir.DescribeAdmin(c.Req.Context(), c.Admin)
+	if err != nil {
+		return nil, err
+	}
 	object.Organizations = directory.OrganizationObjectsByName(list, shallow)
 	switch {
 	case c.Req.InSession(): // Omit the token, because the portal's session token must be sent only in its cookie.
@@ -80,12 +83,13 @@ func (c *Call) registerAdmin(email, password string, addOps func(*Outbox, *mailS
 	if c.Admin, err = accountOf(entity.Management, &out); err != nil {
 		return nil, err
 	}
-	return adminResponse("create user", c.Admin), nil
+	return c.adminResponse("create user", c.Admin)
 }
 
 // adminResponse returns a management response that contains an admin user.
-func adminResponse(action string, a *directory.Account) *wire.Response {
-	return wire.Management(action).Field("status", "ok").Field("data", map[string]any{"user": directory.NewAdminObject(a)})
+func (c *Call) adminResponse(action string, a *directory.Account) (*wire.Response, error) {
+	object, err := c.dir.DescribeAdmin(c.Req.Context(), a)
+	return wire.Management(action).Field("status", "ok").Field("data", map[string]any{"user": object}), err
 }
 
 // adminFields lists the body fields that are never stored as custom properties. It includes the

@@ -117,7 +117,7 @@ func (c *Call) createAnonymous(limit int64) (*directory.Account, error) {
 	item := fields.Entity()
 	item.ID = id
 	marker := authRecord{name: entity.AnonymousRecord(id)}
-	marked, err := marker.put(&directory.Account{Entity: entity.Entity{ID: id}}, anonymousMarker{c.Now()})
+	marked, err := marker.put(&directory.Account{ID: id}, anonymousMarker{c.Now()})
 	if err != nil {
 		return nil, err
 	}
@@ -159,15 +159,16 @@ func (c *Call) checkCreateRule(a *directory.Account, patch directory.Fields) err
 	if err != nil {
 		return err
 	}
-	user := a.Entity
-	if user.JSON, err = new(jsontext.Merger).Merge(a.JSON, patch.JSON(), nil); err != nil {
+	return c.dir.ReadProfile(c.Req.Context(), a, func(_ *storage.View, user *entity.Entity) (err error) {
+		if user.JSON, err = new(jsontext.Merger).Merge(user.JSON, patch.JSON(), nil); err != nil {
+			return err
+		}
+		allowed, err := r.Matches(&rule.Caller{}, user, rule.Written)
+		if err == nil && !allowed {
+			err = fault.New(fault.ForbiddenOperation, "create rule of the users collection does not allow this sign-up")
+		}
 		return err
-	}
-	allowed, err := r.Matches(&rule.Caller{}, &user, rule.Written)
-	if err == nil && !allowed {
-		err = fault.New(fault.ForbiddenOperation, "create rule of the users collection does not allow this sign-up")
-	}
-	return err
+	})
 }
 
 // Upgrade turns the calling anonymous user into a full user with an email address and a password.

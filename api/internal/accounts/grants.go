@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query/model"
@@ -137,16 +136,16 @@ func (c *Call) signIn(g *grantRequest, life int64) (*wire.Response, error) {
 // organizations. In a portal session, the token is set as a cookie and omitted from the body.
 func (c *Call) tokenResponse(a *directory.Account, g grant) (*wire.Response, error) {
 	if a.App != entity.Management {
-		account := a.Entity
-		err := cluster.Read(c.Req.Context(), c.cluster, a.App, func(v *storage.View) error {
+		var user []byte
+		err := c.dir.ReadProfile(c.Req.Context(), a, func(v *storage.View, profile *entity.Entity) error {
 			settings, _, err := storage.SettingsByName(v, a.App, users.rules.Collection)
-			model.MaskOf(&settings, account.ID).Apply(&account)
+			model.MaskOf(&settings, a.ID).Apply(profile)
+			user = c.Req.EncodeOrTruncate(profile, &wire.Shape{Type: "user", Path: "/users"})
 			return err
 		})
 		if err != nil {
 			return nil, err
 		}
-		user := wire.AppendEntity(nil, &account, &wire.Shape{Type: "user", Path: "/users"}, nil)
 		resp := grantResponse(g).RawField("user", user)
 		if a.Anonymous {
 			resp.Field("anonymous", true)
@@ -157,7 +156,10 @@ func (c *Call) tokenResponse(a *directory.Account, g grant) (*wire.Response, err
 	if err != nil {
 		return nil, err
 	}
-	object := directory.NewAdminObject(a)
+	object, err := c.dir.DescribeAdmin(c.Req.Context(), a)
+	if err != nil {
+		return nil, err
+	}
 	object.Organizations = directory.OrganizationObjectsByName(list, false)
 	resp := grantResponse(g)
 	if c.Req.InSession() {

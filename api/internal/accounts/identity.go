@@ -200,7 +200,7 @@ func (c *Call) createExternalUser(p *ExternalIdentity, profile json.RawMessage, 
 	o := c.Outbox()
 	if c.supportsLinks() {
 		r := authRecord{name: p.link.Name()}
-		linked, err := r.put(&directory.Account{Entity: entity.Entity{ID: id}}, &p.link)
+		linked, err := r.put(&directory.Account{ID: id}, &p.link)
 		if err != nil {
 			return nil, err
 		}
@@ -210,7 +210,7 @@ func (c *Call) createExternalUser(p *ExternalIdentity, profile json.RawMessage, 
 		item.Credentials = append(item.Credentials, command.Credential{Kind: entity.CredentialVerifiedEmail, Value: []byte(email)})
 	}
 	o.now = max(o.now, item.Created)
-	user := c.mailSubject(&directory.Account{Entity: entity.Entity{ID: item.ID}, App: app, Email: firstNonBlank(email, p.Username)}, c.workflow())
+	user := c.mailSubject(&directory.Account{ID: item.ID, App: app, Email: firstNonBlank(email, p.Username)}, c.workflow())
 	switch {
 	case unapproved:
 		o.approval(user)

@@ -173,7 +173,10 @@ func (c *Call) LeaveOrganization() (*wire.Response, error) {
 func (c *Call) RemoveMember() (*wire.Response, error) {
 	const action = "remove user from organization"
 	if removed, err := c.removeIfMember(); err != nil || removed {
-		return adminResponse(action, c.Admin), err
+		if err != nil {
+			return nil, err
+		}
+		return c.adminResponse(action, c.Admin)
 	}
 	withdrawn, err := c.withdraw(func(i directory.Invitation) bool { return keys.SameFold(i.InvitedAs, c.Who) })
 	if err == nil && !withdrawn && c.Admin == nil {

@@ -38,7 +38,10 @@ func (c *Call) ShowMember() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	object := directory.NewAdminObject(c.Admin)
+	object, err := c.dir.DescribeAdmin(c.Req.Context(), c.Admin)
+	if err != nil {
+		return nil, err
+	}
 	object.Organizations = directory.OrganizationObjectsByName([]directory.Membership{*m}, c.Req.Query("shallow") == "true")
 	return wire.Management("get admin user").Field("status", "ok").Field("data", object), nil
 }
@@ -98,7 +101,10 @@ func (c *Call) inviteAdmin(admin *directory.Account, email, password string) (*w
 	if invited {
 		return nonMemberResponse(action, email, true), err
 	}
-	return adminResponse(action, admin), err
+	if err != nil {
+		return nil, err
+	}
+	return c.adminResponse(action, admin)
 }
 
 func (o *Outbox) invitation(org *directory.Organization, p *mailSubject) {
@@ -145,7 +151,10 @@ func (c *Call) PutMember() (*wire.Response, error) {
 	if invited {
 		return nonMemberResponse(action, c.Who, true), err
 	}
-	return adminResponse(action, c.Admin), err
+	if err != nil {
+		return nil, err
+	}
+	return c.adminResponse(action, c.Admin)
 }
 
 // bodyHasFields reports whether the request body is a form or a non-empty JSON object.

@@ -120,7 +120,7 @@ func (s *Accounts) ensureSuperuser(ctx context.Context, secret string, offered *
 	}
 	name := s.Config.SuperuserName
 	item, err := s.NewAdmin(ctx, &directory.Account{
-		Entity: entity.Entity{ID: entity.SuperuserID}, Username: name, Name: "Super User", Email: superuserAddress(name), Activated: true, Confirmed: true,
+		ID: entity.SuperuserID, Username: name, Name: "Super User", Email: superuserAddress(name), Activated: true, Confirmed: true,
 	}, secret, nil)
 	if err != nil {
 		return false, err

@@ -114,7 +114,7 @@ func (s *Accounts) newUser(c *entities.Call, doc *document.Document, item *comma
 	if c.Req.Principal.IsLimitedKey() {
 		return limitedKeyError("create users")
 	}
-	if err := doc.CheckNames(c.Type); err != nil {
+	if err := checkIdentifiers(c, doc); err != nil {
 		return err
 	}
 	if err := doc.RequireAll(c.Type); err != nil {
@@ -148,6 +148,16 @@ func (s *Accounts) newUser(c *entities.Call, doc *document.Document, item *comma
 		doc.SetString("picture", gravatar(email))
 	}
 	return err
+}
+
+// checkIdentifiers validates the username and the length of the email address in a user's document.
+func checkIdentifiers(c *entities.Call, doc *document.Document) error {
+	for _, property := range []string{"username", "email"} {
+		if text, _ := doc.Text(property); len(text) > directory.MaxIdentifier {
+			return bad("%s must be at most %d bytes long (got %d)", property, directory.MaxIdentifier, len(text))
+		}
+	}
+	return doc.CheckNames(c.Type)
 }
 
 // verifyNewAddress marks the email address of a new user as verified if an administrator sends
@@ -258,7 +268,7 @@ func (s *Accounts) updateUser(c *entities.Call, doc *document.Document, t *comma
 		// Reactivating a user clears the deactivation time.
 		doc.Set("deactivated", []byte(`"deactivated"`), []byte("null"))
 	}
-	return doc.CheckNames(c.Type)
+	return checkIdentifiers(c, doc)
 }
 
 // rejectSecretChange returns an error if a PUT request contains a password or PIN that differs from

@@ -163,7 +163,7 @@ func (d *Directory) granteesOf(ctx context.Context, app entity.AppID, p *auth.Pr
 	}
 	var h granteeList
 	read := func(ctx context.Context) error {
-		return d.withView(ctx, app, func(v *storage.View) (err error) {
+		return d.withAccountView(ctx, app, func(v *storage.View) (err error) {
 			if p.Kind == auth.Anonymous {
 				h, err = guestGrantees(v, app)
 			} else {

@@ -1,10 +1,12 @@
 package directory
 
 import (
-	"bytes"
 	"context"
+	"strings"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -13,19 +15,20 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// Account is the record of an administrator or an application user.
+// Account holds the identity and status of an administrator or an application user. It omits the
+// profile, which can have megabytes, because unauthenticated requests hold an Account while they
+// wait for a password comparison or a commit. See [Directory.ReadProfile].
 type Account struct {
-	entity.Entity              // stored entity
-	App           entity.AppID // the user's application, or entity.Management for an administrator
+	ID      entity.ID
+	Seq     entity.Seq   // distinguishes the account from a deleted one with the same UUID
+	Created int64        // in Unix milliseconds
+	App     entity.AppID // the user's application, or entity.Management for an administrator
 
-	Username, Name, Email          string
+	Username, Name, Email          string // truncated if they are much longer than [MaxIdentifier]
 	Activated, Confirmed, Disabled bool
-	Deactivated                    bool // whether an administrator has deactivated the account
-	// Truncated reports whether the account's JSON was omitted from a listing to stay within the
-	// memory budget.
-	Truncated bool
-	Password  entity.Credential // set only by FindAccount; zero if the account has no password
-	Anonymous bool              // whether the account is an anonymous user; set only by FindAccount and AccountBy
+	Deactivated                    bool              // whether an administrator has deactivated the account
+	Password                       entity.Credential // set only by FindAccount; zero if the account has no password
+	Anonymous                      bool              // whether the account is an anonymous user; set only by FindAccount and AccountBy
 
 	// DeliveryEmail is the address to which the account's emails are sent; if it is empty, none are
 	// sent. It is the verified address if there is one, and otherwise the address that was given at
@@ -36,6 +39,10 @@ type Account struct {
 	//
 	// Both fields are set only by [Directory.FindAccount] and [Directory.Members].
 	DeliveryEmail, VerifiedEmail string
+
+	// properties holds an administrator's custom properties as a JSON object. It is nil unless
+	// loadProperties has reserved memory for them.
+	properties []byte
 }
 
 // Superuser reports whether this is the superuser's account.
@@ -46,13 +53,52 @@ func (a *Account) EmailVerified() bool {
 	return a.VerifiedEmail != "" && keys.SameFold(a.VerifiedEmail, a.Email)
 }
 
-// Properties returns an administrator's custom properties as a JSON object.
-func (a *Account) Properties() []byte {
-	v, err := parseRecord(&a.Entity)
-	if err != nil {
-		return []byte("{}") // This is unreachable, because AccountOf has already parsed the record.
+// loadProperties sets a.properties from the account's entity, if the response has memory for them.
+func (a *Account) loadProperties(ctx context.Context, e *entity.Entity) {
+	if reserveRecord(ctx, len(e.JSON)) {
+		a.properties = customPropertiesJSON(&record{json: e.JSON})
 	}
-	return customPropertiesJSON(v)
+}
+
+// withAccountView is like withView for a function that loads the entity of an account. The size of
+// an entity is unknown until it is in memory, so the number of concurrent calls is limited instead.
+// f must not wait for anything but storage.
+func (d *Directory) withAccountView(ctx context.Context, app entity.AppID, f func(*storage.View) error) error {
+	return d.withView(ctx, app, func(v *storage.View) error {
+		client := fairshare.Address(auth.AddressOf(ctx)).In(app)
+		if !d.loading.Enter(ctx, client, 1) {
+			return fault.New(fault.Overloaded, "too many concurrent requests for accounts; retry later")
+		}
+		defer d.loading.Leave(client, 1)
+		return f(v)
+	})
+}
+
+// ReadProfile calls f with the current entity of an account. f must neither block nor call the
+// directory, and must reserve memory for any part of the entity that it keeps. ReadProfile returns
+// a ServiceResourceNotFound error if the account has been deleted.
+func (d *Directory) ReadProfile(ctx context.Context, a *Account, f func(*storage.View, *entity.Entity) error) error {
+	// The request may have created or changed the account.
+	ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
+	return d.withAccountView(ctx, a.App, func(v *storage.View) error {
+		e, ok, err := find(v, a.App, AccountsCollection(a.App), a.ID)
+		if err != nil {
+			return err
+		}
+		if !ok || e.Seq != a.Seq {
+			return fault.New(fault.ServiceResourceNotFound, "account %s no longer exists", a.ID)
+		}
+		return f(v, &e)
+	})
+}
+
+// DescribeAdmin is like [NewAdminObject], but first loads the administrator's custom properties.
+func (d *Directory) DescribeAdmin(ctx context.Context, a *Account) (AdminObject, error) {
+	err := d.ReadProfile(ctx, a, func(_ *storage.View, e *entity.Entity) error {
+		a.loadProperties(ctx, e)
+		return nil
+	})
+	return NewAdminObject(a), err
 }
 
 // AccountOf decodes the record of an application user or an administrator. It returns a Corrupt
@@ -62,12 +108,24 @@ func AccountOf(e entity.Entity, app entity.AppID) (*Account, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.JSON = bytes.Clone(e.JSON)
 	return &Account{
-		Entity: e, App: app, Username: text(v, "username"), Name: text(v, "name"), Email: text(v, "email"),
+		ID: e.ID, Seq: e.Seq, Created: e.Created, App: app,
+		Username: bounded(text(v, "username")), Name: bounded(text(v, "name")), Email: bounded(text(v, "email")),
 		Activated: flag(v, "activated", false), Confirmed: flag(v, "confirmed", app == entity.Management), Disabled: flag(v, "disabled", false),
 		Deactivated: lookup(v, "deactivated") != nil,
 	}, nil
+}
+
+// MaxIdentifier is the maximum length of a user's new username or email address, in bytes.
+const MaxIdentifier = 1024
+
+// bounded limits the memory of a string in an [Account]. A truncated string is still longer than
+// [MaxIdentifier], so it cannot equal a valid identifier.
+func bounded(text string) string {
+	if len(text) <= 2*MaxIdentifier {
+		return text
+	}
+	return strings.Clone(fault.Truncate(text, 2*MaxIdentifier))
 }
 
 // AccountsCollection returns the name of the collection that stores the accounts of app. For the
@@ -82,7 +140,7 @@ func AccountsCollection(app entity.AppID) string {
 // FindAccount returns the account with the given UUID, email address or username, or nil if no such
 // account exists.
 func (d *Directory) FindAccount(ctx context.Context, app entity.AppID, identifier string) (a *Account, err error) {
-	err = d.withView(ctx, app, func(v *storage.View) error {
+	err = d.withAccountView(ctx, app, func(v *storage.View) error {
 		a, err = findAccount(v, app, identifier)
 		return err
 	})
@@ -145,7 +203,7 @@ func (a *Account) readEmailAddresses(r storage.Reader) error {
 		return nil
 	}
 	given, err := secretOf(r, a.App, a.ID, entity.CredentialUnverifiedEmail)
-	a.DeliveryEmail = string(given.Value)
+	a.DeliveryEmail = bounded(string(given.Value))
 	return err
 }
 
@@ -167,7 +225,7 @@ func (d *Directory) Account(ctx context.Context, app entity.AppID, identifier st
 // AccountBy returns the account whose unique property has the given value, or nil if no such
 // account exists.
 func (d *Directory) AccountBy(ctx context.Context, app entity.AppID, property, value string) (a *Account, err error) {
-	err = d.withView(ctx, app, func(v *storage.View) error {
+	err = d.withAccountView(ctx, app, func(v *storage.View) error {
 		a, err = accountLoader(v, app)(findBy(v, app, AccountsCollection(app), property, value))
 		return err
 	})

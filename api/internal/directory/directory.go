@@ -58,6 +58,7 @@ type Directory struct {
 	hmacKey   [32]byte // per-process random key used to derive credential cache keys
 	ring      *seal.Ring
 	patching  *fairshare.Queue // ensures that only one update of each record is in progress on this node; see AdmitPatch
+	loading   *fairshare.Queue // limits the profiles in memory; see withAccountView
 
 	organizations *cache[string, *Organization]
 	applications  *cache[route, *Application]
@@ -82,9 +83,10 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 	}
 	d := &Directory{
 		cfg: cfg, cluster: node, tokenKey: auth.DeriveKey(key, "token"), passwords: passwords,
-		// The queue needs no length limit, because the server's connection limit already bounds the
+		// The queues need no length limit, because the server's connection limit already bounds the
 		// number of waiting requests.
 		patching:      fairshare.NewQueue(math.MaxInt32, math.MaxInt32),
+		loading:       fairshare.NewQueue(2*fairshare.NumCPU, math.MaxInt32),
 		organizations: newCache[string, *Organization](cfg.CacheEntries),
 		applications:  newCache[route, *Application](cfg.CacheEntries),
 		numbers:       newCache[entity.AppID, entity.ID](cfg.CacheEntries),
@@ -99,6 +101,7 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		uses:          make(chan pendingUse, maxPendingUses),
 	}
 	d.patching.SetClientLimit(1)
+	d.loading.SetClientLimit(fairshare.NumCPU)
 	if _, err := rand.Read(d.hmacKey[:]); err != nil {
 		return nil, fmt.Errorf("directory: generate HMAC key: %w", err)
 	}

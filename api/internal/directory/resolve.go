@@ -433,9 +433,7 @@ func readMembers(ctx context.Context, v *storage.View, org entity.ID) ([]*Accoun
 		if err != nil {
 			return nil, err
 		}
-		if !reserveRecord(ctx, len(e.JSON)) {
-			a.JSON, a.Truncated = []byte("{}"), true
-		}
+		a.loadProperties(ctx, &e)
 		admins = append(admins, a)
 	}
 	return admins, nil

@@ -31,12 +31,16 @@ type AdminObject struct {
 }
 
 // NewAdminObject returns the API representation of an administrator, without organizations.
+// The account must come from a list of members; for any other, use [Directory.DescribeAdmin].
 func NewAdminObject(a *Account) AdminObject {
 	o := AdminObject{
 		ID: a.ID.String(), ApplicationID: entity.ManagementID.String(),
 		Username: a.Username, Name: a.Name, Email: a.Email,
 		Activated: a.Activated, Confirmed: a.Confirmed, Disabled: a.Disabled, AdminUser: true,
-		Display: a.Email, HTMLDisplay: mailtoLink(a.Email), Properties: a.Properties(), Truncated: a.Truncated,
+		Display: a.Email, HTMLDisplay: mailtoLink(a.Email), Properties: a.properties,
+	}
+	if a.properties == nil {
+		o.Properties, o.Truncated = []byte("{}"), true
 	}
 	if strings.TrimSpace(a.Name) != "" {
 		o.Display = fmt.Sprintf("%s <%s>", a.Name, a.Email)

@@ -133,7 +133,7 @@ func (c *call) activityOps(e event) ([]command.Op, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []command.Op{e.createCommand(&directory.Account{Entity: entity.Entity{ID: p.ID}, Name: p.Name, Email: p.Email}, members, c.Now())}, nil
+	return []command.Op{e.createCommand(&directory.Account{ID: p.ID, Name: p.Name, Email: p.Email}, members, c.Now())}, nil
 }
 
 // applicationResponse returns a response with the common fields that identify an application of the

@@ -165,10 +165,14 @@ func (c *call) createOrganization() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	ownerObject, err := c.dir.DescribeAdmin(c.Req.Context(), owner)
+	if err != nil {
+		return nil, err
+	}
 	return wire.Management("new organization").Field("status", "ok").Field("data", struct {
 		Owner        directory.AdminObject        `json:"owner"`
 		Organization directory.OrganizationObject `json:"organization"`
-	}{directory.NewAdminObject(owner), directory.NewOrganizationObject(org, true)}), nil
+	}{ownerObject, directory.NewOrganizationObject(org, true)}), nil
 }
 
 // createAdminOrganization creates an additional organization for an existing administrator,

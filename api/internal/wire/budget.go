@@ -299,6 +299,18 @@ func (r *Request) Retain(entities []entity.Entity) {
 	}
 }
 
+// EncodeOrTruncate encodes an entity for a response that must not fail, because the request has
+// already taken effect. If there is no memory for the entity, it omits the properties and sets
+// metadata.truncated.
+func (r *Request) EncodeOrTruncate(e *entity.Entity, s *Shape) []byte {
+	const copies = 2 // the result, and the response that includes it
+	if r.reserveMore(copies*len(e.JSON)) != nil {
+		r.limits.Stats.Truncated.Add(1)
+		return appendTruncated(nil, e, s)
+	}
+	return AppendEntity(nil, e, s, nil)
+}
+
 // resizeReservation sets the response reservation to n bytes and reports whether it succeeded.
 func (r *Request) resizeReservation(n int64) bool {
 	switch more := n - r.budget.response; {

@@ -1,0 +1,81 @@
+package resttest_test
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// pausingProposer holds all proposals while paused is locked.
+type pausingProposer struct {
+	cluster.Proposer
+	paused  sync.RWMutex
+	waiting atomic.Int32
+}
+
+func (p *pausingProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	p.waiting.Add(1)
+	p.paused.RLock()
+	defer p.paused.RUnlock()
+	p.waiting.Add(-1)
+	return p.Proposer.Propose(ctx, app, cmd)
+}
+
+func liveHeap() int {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int(stats.HeapAlloc)
+}
+
+// This test is not parallel, because it measures the heap of the process.
+func TestWaitingSignInsDoNotHoldTheProfile(t *testing.T) {
+	const requests, profileBytes = 16, 4_900_000
+	var proposer pausingProposer
+	w := apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+		c.AccountProposer = func(p cluster.Proposer) cluster.Proposer { proposer.Proposer = p; return &proposer }
+	}})
+	long := strings.Repeat("a", 1025) + "@example.org"
+	for _, body := range []apitest.Object{{"username": long}, {"username": "eve", "email": long}} {
+		w.Rejected("400 illegal_argument", apitest.Call{Method: "POST", Path: "/acme/shop/users", Body: body})
+		w.Rejected("400 illegal_argument", apitest.Call{Method: "PUT", Path: "/acme/shop/users/me", Token: w.Acme.User, Body: body})
+	}
+	for _, property := range []string{"bio", "name"} {
+		w.OK(apitest.Call{Method: "POST", Path: "/acme/shop/users", Body: apitest.Object{
+			"username": property, "password": "pw4eve", property: strings.Repeat("-", profileBytes),
+		}})
+		signIn := apitest.Call{Method: "POST", Path: "/acme/shop/token", Body: fmt.Sprintf(`{"grant_type":"password","username":%q,"password":"pw4eve"}`, property)}
+		if got := len(w.OK(signIn).Str("user", property)); got != profileBytes {
+			t.Errorf("the response has %d bytes of %s, want %d", got, property, profileBytes)
+		}
+		before := liveHeap()
+		var clients sync.WaitGroup
+		proposer.paused.Lock()
+		for i := range int32(requests) {
+			clients.Go(func() {
+				a, err := w.Try(signIn)
+				complete := len(a.Str("user", property)) == profileBytes
+				if err != nil || a.Str("access_token") == "" || complete == (a.Get("user", "metadata", "truncated") == true) {
+					t.Errorf("sign-in: %v %.200s", err, a.Text)
+				}
+			})
+			waittest.Until(t, "the sign-in waits for its commit", func() bool { return proposer.waiting.Load() > i })
+		}
+		if held := liveHeap() - before; held > requests*profileBytes/4 {
+			t.Errorf("%d sign-ins of a user with a large %s hold %d MiB", requests, property, held>>20)
+		}
+		proposer.paused.Unlock()
+		clients.Wait()
+	}
+}
