@@ -178,6 +178,9 @@ function encodeJson(body) {
 function isUuid(text) {
   return /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text);
 }
+function foldCase(name) {
+  return name.replace(/\u0130/g, "i").replace(/\u03a3/g, "\u03C3").toLowerCase();
+}
 var systemProperties = ["uuid", "type", "created", "modified", "metadata", "file-metadata"];
 function entityBody(input, target) {
   const body = JSON.parse(encodeJson(input) ?? "null");
@@ -187,7 +190,7 @@ function entityBody(input, target) {
   const isCopy = typeof body.metadata?.etag === "string" && typeof body.metadata.path === "string" || isUuid(body.uuid) && typeof body.created === "number" && typeof body.modified === "number";
   const names = /* @__PURE__ */ new Set();
   for (const [name, value] of Object.entries(body)) {
-    const folded = name.toLowerCase();
+    const folded = foldCase(name);
     if (names.has(folded))
       throw new TypeError(`Duplicate property "${name}": property names are case-insensitive`);
     names.add(folded);

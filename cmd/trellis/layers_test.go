@@ -77,7 +77,7 @@ var layers = map[string][]string{
 	"node/tasks":             {"raftfsm/command", "query/...", "storage/..."},
 	"node/recovery":          {"node/backup", "raftfsm", "raftfsm/command", "raftfsm/raftlog", "storage/..."},
 
-	"api/internal/functions": handlerPackages("api/internal/batches", "api/internal/directory", "api/internal/email", "storage/backoff", "api/internal/entities", "api/internal/fairshare",
+	"api/internal/functions": handlerPackages("api/internal/batches", "api/internal/directory", "api/internal/document", "api/internal/email", "storage/backoff", "api/internal/entities", "api/internal/fairshare",
 		"api/client", "push/egress", "raftfsm/readset", "api/internal/functions/sandbox", "api/internal/teams", "api/internal/validation"),
 	"api/internal/functions/sandbox":       basePackages("api/internal/fairshare", "api/internal/functions/sandbox/meter"),
 	"api/internal/functions/sandbox/meter": {},

@@ -26,6 +26,14 @@ export function isUuid(text: string): boolean {
   return /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text)
 }
 
+/** Folds case like the server, which maps each letter to one letter regardless of its context. */
+function foldCase(name: string): string {
+  return name
+    .replace(/\u0130/g, 'i')
+    .replace(/\u03a3/g, '\u03c3')
+    .toLowerCase()
+}
+
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
 
 /**
@@ -46,7 +54,7 @@ export function entityBody(input: unknown, target?: string | Properties): Proper
     (isUuid(body.uuid) && typeof body.created === 'number' && typeof body.modified === 'number')
   const names = new Set<string>()
   for (const [name, value] of Object.entries(body)) {
-    const folded = name.toLowerCase()
+    const folded = foldCase(name)
     if (names.has(folded))
       throw new TypeError(`Duplicate property "${name}": property names are case-insensitive`)
     names.add(folded)

@@ -346,6 +346,21 @@ func (d *Document) CheckReservedPaths() error {
 	return nil
 }
 
+// CheckDistinctNames returns an IllegalArgument error if two names in a JSON object differ only in
+// case. [Normalize] keeps the last of their values. In a function, that would let the caller's
+// arguments override a property that the code has set, as in { ...args, admin: false }.
+func CheckDistinctNames(object []byte) error {
+	seen := map[string]bool{}
+	for m := range jsontext.Members(object) {
+		name := m.Folded()
+		if seen[name] {
+			return fault.New(fault.IllegalArgument, "duplicate property %.100q: property names are case-insensitive", m.Name())
+		}
+		seen[name] = true
+	}
+	return nil
+}
+
 // RequireAll returns an error if any property that t requires is absent or empty.
 func (d *Document) RequireAll(t *schema.Type) error {
 	for _, key := range t.Required {

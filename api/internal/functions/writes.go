@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/batches"
+	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/teams"
 	"github.com/trellisdb/trellis/api/schema"
@@ -94,7 +95,7 @@ func checkBody(c *collection, body []byte, isUpdate bool) error {
 			return invalid("a mutation cannot write property %.100q in collection %s", m.Name(), c.Collection)
 		}
 	}
-	return nil
+	return document.CheckDistinctNames(body)
 }
 
 // created returns a new entity as the state machine will store it, except for sequence numbers.

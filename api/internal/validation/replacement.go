@@ -109,24 +109,31 @@ func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byt
 }
 
 // lastValues returns the values of a replacement by folded name. As in a request body, the last
-// value of a repeated name counts, but it must not revert a change to the value in current.
+// value of a repeated name counts, but it must not override a change to the value in current.
 // Otherwise, a client could defeat { ...defaults, ...entity, approved: false } by sending
 // "Approved", because JavaScript keeps "approved" at the position of its default.
 func lastValues(replacement []byte, current map[string][]byte) (map[string][]byte, error) {
 	last, previous := map[string][]byte{}, map[string][]byte{}
 	for member := range jsontext.Members(replacement) {
 		name := member.Folded()
+		if previous[name] != nil {
+			return nil, errConflictingSpellings(name)
+		}
 		if last[name] != nil {
 			previous[name] = last[name]
 		}
 		last[name] = member.Value
 	}
 	for name, value := range previous {
-		if isSameValue(current[name], last[name]) && !isSameValue(current[name], value) {
-			return nil, fault.New(fault.IllegalArgument, "property %.100q has conflicting values under names that differ only in case", name)
+		if !isSameValue(value, last[name]) && !isSameValue(current[name], value) {
+			return nil, errConflictingSpellings(name)
 		}
 	}
 	return last, nil
+}
+
+func errConflictingSpellings(name string) error {
+	return fault.New(fault.IllegalArgument, "property %.100q has conflicting values under names that differ only in case", name)
 }
 
 // isSameValue reports whether a hook returned a value unchanged. Numbers are compared as float64,

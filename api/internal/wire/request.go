@@ -246,7 +246,7 @@ func (r *Request) Context() context.Context { return r.ctx }
 // not be called on it.
 func (r *Request) As(p *auth.Principal, access auth.Access, method string, segments []string) *Request {
 	return &Request{
-		Principal: p, App: r.App, Access: access,
+		Principal: p, App: r.App, Access: access, ActionOf: r.ActionOf,
 		fh: r.fh, limits: r.limits, ctx: r.ctx, start: r.start, method: method, path: r.path, queryParsed: true, segments: segments,
 		budget: r.budget, body: body{limit: r.body.limit},
 	}

@@ -27,12 +27,8 @@ export function entityBody(input, target) {
   const known = typeof target === 'string' ? { uuid: target } : (target ?? {})
   const { uuid, created, modified } = body
   const isCopy = typeof created === 'number' && typeof modified === 'number' && isUuid(uuid)
-  const names = new Set()
   for (const [name, value] of Object.entries(body)) {
     const folded = name.toLowerCase()
-    if (names.has(folded))
-      throw new TypeError(`Duplicate property "${name}": property names are case-insensitive`)
-    names.add(folded)
     if (!systemProperties.includes(folded)) continue
     delete body[name]
     if (value === null || value === known[name]) continue
