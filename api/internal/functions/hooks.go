@@ -105,11 +105,12 @@ func (h *hookRunner) omitRecord(rec *logRecord) bool {
 
 // hookArgs returns the two versions that a hook sees.
 func hookArgs(typ string, v *command.HookVersion) []byte {
+	numbers := validation.NewNumberMap(v.Entity, v.Former)
 	render := func(properties []byte) []byte {
 		if len(properties) == 0 {
 			return []byte("null")
 		}
-		return wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: properties}, typ)
+		return wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: numbers.ToJavaScript(properties)}, typ)
 	}
 	return fmt.Appendf(nil, `{"entity":%s,"former":%s}`, render(v.Entity), render(v.Former))
 }

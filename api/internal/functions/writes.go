@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/teams"
+	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -173,6 +174,10 @@ func (tx *transaction) update(ctx context.Context, c *collection, in *request) (
 // change buffers a patch of an existing entity, unless the patch changes nothing.
 func (tx *transaction) change(ctx context.Context, c *collection, former *version, body []byte) ([]byte, error) {
 	if err := checkBody(c, body, true); err != nil {
+		return nil, err
+	}
+	body, err := validation.RestoreDigits(former.JSON, body)
+	if err != nil {
 		return nil, err
 	}
 	put := &entities.Operation{Method: "PUT", Segments: []string{former.ID.String()}, Body: body}

@@ -55,11 +55,13 @@ func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([
 	if err != nil {
 		return nil, err
 	}
-	changes, err := changedProperties(t, v, replacement)
+	numbers, seen := NewNumberMap(v.Entity, v.Former), *v
+	seen.Entity = numbers.ToJavaScript(v.Entity)
+	changes, err := changedProperties(t, &seen, replacement)
 	if err != nil || changes == nil {
 		return nil, err
 	}
-	doc, err := body.Normalize(t, changes, body.ForCreate, time.Now().UnixMilli())
+	doc, err := body.Normalize(t, numbers.fromJavaScript(changes), body.ForCreate, time.Now().UnixMilli())
 	if err != nil {
 		return nil, err
 	}
@@ -134,15 +136,4 @@ func lastValues(replacement []byte, current map[string][]byte) (map[string][]byt
 
 func errConflictingSpellings(name string) error {
 	return fault.New(fault.IllegalArgument, "property %.100q has conflicting values under names that differ only in case", name)
-}
-
-// isSameValue reports whether a hook returned a value unchanged. Numbers are compared as float64,
-// because JavaScript rounds the larger ones. The stored value then keeps all of its digits.
-func isSameValue(stored, returned []byte) bool {
-	if x, err := strconv.ParseFloat(string(stored), 64); err == nil {
-		y, err := strconv.ParseFloat(string(returned), 64)
-		return err == nil && x == y
-	}
-	same, _ := model.Equal(nil, stored, returned) // Without a meter, Equal cannot fail.
-	return same
 }

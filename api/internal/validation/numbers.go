@@ -1,0 +1,191 @@
+package validation
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"iter"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+)
+
+// NumberMap preserves the digits of stored numbers, such as 64-bit IDs, while they pass through
+// JavaScript, which has only float64. It assigns a different float64 to each long number: the
+// nearest one, or the next free one if several numbers round alike. The assignment keeps equality
+// and order, and can be reversed even after code has moved, sorted or filtered the numbers.
+//
+// Signs are not part of the assignment. A NumberMap is immutable.
+type NumberMap struct {
+	stored  map[float64]string // by assigned value
+	shifted map[string]float64 // numbers that were not assigned their nearest value
+}
+
+// maxNumberBytes is the length of the longest number whose digits are restored. It bounds the
+// growth of a result that repeats a number.
+const maxNumberBytes = 100
+
+// longNumber is an unsigned JSON number for which [parseLong] returns true.
+type longNumber struct {
+	text    string
+	digits  string // significant digits
+	nearest float64
+}
+
+// compare orders numbers by their exact values.
+func (a longNumber) compare(b longNumber) int {
+	order := strings.Compare(a.digits, b.digits)
+	if first := [2]byte{a.digits[0], b.digits[0]}; first == [2]byte{'9', '1'} || first == [2]byte{'1', '9'} {
+		order = -order // If these round alike, a power of ten lies between them.
+	}
+	return cmp.Or(cmp.Compare(a.nearest, b.nearest), order)
+}
+
+// NewNumberMap returns the assignment for the numbers in the given JSON documents.
+func NewNumberMap(documents ...[]byte) *NumberMap {
+	var all []longNumber
+	for _, document := range documents {
+		for _, text := range numbersIn(document) {
+			if nearest, ok := parseLong(text); ok {
+				all = append(all, longNumber{string(text), significantDigits(string(text)), nearest})
+			}
+		}
+	}
+	slices.SortStableFunc(all, longNumber.compare)
+	n := &NumberMap{stored: map[float64]string{}, shifted: map[string]float64{}}
+	var assigned float64
+	for i, number := range all {
+		if i == 0 || number.compare(all[i-1]) != 0 {
+			assigned = max(number.nearest, math.Nextafter(assigned, math.MaxFloat64))
+			n.stored[assigned] = number.text
+		}
+		if assigned != number.nearest {
+			n.shifted[number.text] = assigned
+		}
+	}
+	return n
+}
+
+// parseLong parses an unsigned number, and reports whether its float64 is at least 2^53 or has at
+// least 15 digits. Other numbers are never restored, because a constant such as 1 in the code must
+// not turn into a client's 1.00000000000000000001.
+func parseLong(text []byte) (float64, bool) {
+	const minDigits = 15
+	if len(text) > maxNumberBytes || len(text) < minDigits && !bytes.ContainsAny(text, "eE") {
+		return 0, false
+	}
+	f, err := strconv.ParseFloat(string(text), 64)
+	return f, err == nil && (f >= 1<<53 || len(significantDigits(strconv.FormatFloat(f, 'e', -1, 64))) >= minDigits)
+}
+
+func significantDigits(number string) string {
+	if i := strings.IndexAny(number, "eE"); i >= 0 {
+		number = number[:i]
+	}
+	return strings.Trim(strings.Replace(number, ".", "", 1), "0")
+}
+
+// ToJavaScript returns one of the documents given to [NewNumberMap] as JavaScript must receive it.
+func (n *NumberMap) ToJavaScript(document []byte) []byte {
+	if len(n.shifted) == 0 {
+		return document
+	}
+	return replaceNumbers(document, func(text []byte) string {
+		if f, ok := n.shifted[string(text)]; ok {
+			return strconv.FormatFloat(f, 'e', -1, 64)
+		}
+		return ""
+	})
+}
+
+// fromJavaScript restores the stored digits in a JSON value that JavaScript has produced.
+func (n *NumberMap) fromJavaScript(value []byte) []byte {
+	if len(n.stored) == 0 {
+		return value
+	}
+	return replaceNumbers(value, func(text []byte) string {
+		f, _ := strconv.ParseFloat(string(text), 64) // An invalid number matches nothing.
+		return n.stored[f]
+	})
+}
+
+// RestoreDigits returns a mutation's patch with the digits that JavaScript dropped when it read the
+// stored entity. Unlike a hook, a mutation reads the nearest float64 of every number, so
+// RestoreDigits returns an IllegalArgument error if it cannot determine which number is meant.
+func RestoreDigits(stored, patch []byte) ([]byte, error) {
+	if len(NewNumberMap(patch).stored) == 0 {
+		return patch, nil
+	}
+	current := map[string][]byte{}
+	for m := range jsontext.Members(stored) {
+		current[m.Folded()] = m.Value
+	}
+	var restored []byte
+	for m := range jsontext.Members(patch) {
+		value := current[m.Folded()]
+		if value == nil || !isSameValue(value, m.Value) {
+			numbers := NewNumberMap(value)
+			if len(numbers.shifted) > 0 && len(NewNumberMap(m.Value).stored) > 0 {
+				return nil, fault.New(fault.IllegalArgument, "cannot change property %.100q, because JavaScript cannot distinguish its numbers; store them as strings", m.Name())
+			}
+			value = numbers.fromJavaScript(m.Value)
+		}
+		restored = append(append(append(append(restored, ','), m.Key...), ':'), value...)
+	}
+	restored[0] = '{'
+	return append(restored, '}'), nil
+}
+
+// isSameValue reports whether JavaScript returned a value unchanged. It compares numbers as
+// float64, at any depth.
+func isSameValue(stored, returned []byte) bool {
+	if bytes.Equal(stored, returned) {
+		return true
+	}
+	if stored == nil || jsontext.IsEmpty(stored) || stored[0] == '"' {
+		same, _ := model.Equal(nil, stored, returned) // Without a meter, Equal cannot fail.
+		return same
+	}
+	var x, y any
+	return json.Unmarshal(stored, &x) == nil && json.Unmarshal(returned, &y) == nil && reflect.DeepEqual(x, y)
+}
+
+// numbersIn yields the offset and text of each number in a JSON value, without its sign.
+func numbersIn(value []byte) iter.Seq2[int, []byte] {
+	return func(yield func(int, []byte) bool) {
+		for i := 0; i < len(value); {
+			size := 1
+			if c := value[i]; c == '"' {
+				size = jsontext.StringEnd(value[i:])
+			} else if c >= '0' && c <= '9' {
+				size = len(value) - i - len(bytes.TrimLeft(value[i:], "0123456789.eE+-"))
+				if !yield(i, value[i:i+size]) {
+					return
+				}
+			}
+			if size < 0 {
+				return
+			}
+			i += size
+		}
+	}
+}
+
+// replaceNumbers returns a copy of a JSON value in which each number is replaced with the result of
+// replace, unless that result is empty.
+func replaceNumbers(value []byte, replace func(text []byte) string) []byte {
+	result, copied := make([]byte, 0, len(value)), 0
+	for at, text := range numbersIn(value) {
+		if replacement := replace(text); replacement != "" {
+			result = append(append(result, value[copied:at]...), replacement...)
+			copied = at + len(text)
+		}
+	}
+	return append(result, value[copied:]...)
+}
