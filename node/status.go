@@ -194,21 +194,14 @@ func (n *Node) FindMember(ctx context.Context, nameOrID string) (entity.Member, 
 	return entity.Member{}, fault.New(fault.Conflict, "multiple nodes are named %q; specify a node ID instead", nameOrID)
 }
 
-// SetMemberState drains a member, returns it to service or removes it permanently. Unless force is
-// set, removing a node that still has a replica of an application partition fails with a Conflict
-// error. SetMemberState returns an EntityNotFound error if the member does not exist, and may
-// return any error that [Node.Propose] returns.
+// SetMemberState drains a member, returns it to service or removes it permanently. A removal fails
+// with a Conflict error if no other member is active and alive. Unless force is set, it also fails
+// if the node still has a replica of an application partition. SetMemberState returns an
+// EntityNotFound error if the member does not exist, and may return any error that [Node.Propose]
+// returns.
 func (n *Node) SetMemberState(ctx context.Context, id entity.NodeID, state entity.MemberState, force bool) error {
-	if state == entity.Removed && !force {
-		table, err := n.placements()
-		if err != nil {
-			return err
-		}
-		for _, pl := range table {
-			if _, hasReplica := pl.Replica(id); hasReplica && pl.Partition != entity.System {
-				return fault.New(fault.Conflict, "node %s still has a replica of partition %d; drain the node first or force the removal", id, pl.Partition)
-			}
-		}
+	if state == entity.Removed {
+		return n.removeMember(ctx, id, force)
 	}
 	return n.proposeSystem(ctx, command.SetMemberState{ID: id, State: state})
 }

@@ -54,7 +54,7 @@ func systemDescriptions() []wire.Description {
 		{Routes: []string{"PUT " + cluster + "/resume"}, Doc: "Resumes a restored cluster, which then sends webhooks, emails and notifications, runs queued function calls and deletes objects.", Response: `{"status": "ok"}`},
 		{Routes: []string{"PUT " + member + "/drain"}, Doc: "Moves the replicas of a node to other nodes.", Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "draining"}}`},
 		{Routes: []string{"PUT " + member + "/activate"}, Doc: "Returns a drained node to service.", Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "active"}}`},
-		{Routes: []string{"DELETE " + member}, Doc: "Removes a node permanently.", Query: []wire.Parameter{{"force", "true", "remove the node even if it has replicas"}},
+		{Routes: []string{"DELETE " + member}, Doc: "Removes a node permanently. Returns 409, even with `force`, if no other node is active and alive.", Query: []wire.Parameter{{"force", "true", "remove the node even if it has replicas"}},
 			Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "removed"}}`},
 		{Routes: []string{"GET " + tasks}, Doc: "Lists the background tasks of the cluster, failed tasks first."},
 		{Routes: []string{"PUT " + tasks + "/{task}/retry"}, Doc: "Retries a failed task immediately.", Response: `{"status": "ok"}`},

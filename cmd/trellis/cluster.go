@@ -49,7 +49,8 @@ has only a replica of the system partition.`,
 		o.newStateCommand("activate", "Return a drained node to service", "Return a drained node to service, so that it can receive replicas again.",
 			http.MethodPut, "/activate", "node %s is active"),
 		o.newStateCommand("remove", "Permanently remove a node from the cluster", `Permanently remove a node from the cluster. A removed node can rejoin only as a
-new node, with an empty data directory.`,
+new node, with an empty data directory. Another node must be active and alive,
+even with --force.`,
 			http.MethodDelete, "", "removed node %s"),
 	)
 	return c
