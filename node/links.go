@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 	"time"
@@ -33,10 +34,20 @@ type link struct {
 	progress coalescer[rpc.Replica, rpc.ReplicaProgress]
 
 	heartbeats heartbeats
+	health     linkHealth
+	probes     sync.WaitGroup
 }
 
 func newLink(dial func(context.Context) (net.Conn, error)) *link {
-	l := &link{client: rpc.NewClient(dial, dialTimeout)}
+	l := &link{}
+	l.client = rpc.NewClient(func(ctx context.Context) (net.Conn, error) {
+		conn, err := dial(ctx)
+		if peer.IsBusy(err) { // The node is overloaded, but reachable.
+			l.health.recordResponse()
+		}
+		return conn, err
+	}, dialTimeout)
+	l.client.OnCall, l.client.OnResponse = l.health.recordCall, l.health.recordResponse
 	l.propose.call = l.client.Propose
 	l.index = coalescer[rpc.ReadIndexRequest, rpc.Index]{call: l.client.ReadIndex, maxCalls: indexCalls, maxBatch: 1024, timeout: replica.IndexTimeout}
 	l.progress = coalescer[rpc.Replica, rpc.ReplicaProgress]{call: l.client.Progress, maxCalls: progressCalls, maxBatch: 1024, timeout: replica.ProgressTimeout}
@@ -49,6 +60,7 @@ func (l *link) close() {
 	l.propose.close()
 	l.index.close()
 	l.progress.close()
+	l.probes.Wait()
 	l.client.Close()
 }
 
@@ -70,12 +82,23 @@ func newLinks(network *peer.Network, address func(entity.NodeID) (string, error)
 	return l
 }
 
+// existing returns the link to the given node, or nil if there is none.
+func (l *links) existing(id entity.NodeID) *link {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.mu.to[id]
+}
+
+// all returns the existing links.
+func (l *links) all() map[entity.NodeID]*link {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return maps.Clone(l.mu.to)
+}
+
 // to returns the link to the given node, creating it if necessary.
 func (l *links) to(id entity.NodeID) (*link, error) {
-	l.mu.RLock()
-	k, ok := l.mu.to[id]
-	l.mu.RUnlock()
-	if ok {
+	if k := l.existing(id); k != nil {
 		return k, nil
 	}
 	l.mu.Lock()
@@ -89,7 +112,7 @@ func (l *links) to(id entity.NodeID) (*link, error) {
 	if l.network == nil {
 		return nil, fmt.Errorf("cannot connect to node %s: no cluster secret is configured", id)
 	}
-	k = newLink(func(ctx context.Context) (net.Conn, error) {
+	k := newLink(func(ctx context.Context) (net.Conn, error) {
 		address, err := l.address(id)
 		if err != nil {
 			return nil, err

@@ -16,6 +16,7 @@ type counters struct {
 	replicas           *replica.Metrics
 	forwarded, retried prometheus.Counter
 	diskFull           prometheus.Counter
+	linkFailures       prometheus.Counter
 }
 
 func newCounters(reg prometheus.Registerer) counters {
@@ -24,6 +25,8 @@ func newCounters(reg prometheus.Registerer) counters {
 		forwarded: metrics.Counter(reg, "trellis_forwarded_writes_total", "Number of writes forwarded to the leader of their partition."),
 		diskFull:  metrics.Counter(reg, "trellis_disk_full_rejected_total", "Number of commands that this node rejected as a leader because its disk, or the disks of a majority of the voters, were nearly full."),
 		retried:   metrics.Counter(reg, "trellis_retried_writes_total", "Number of write retries. An increase indicates leader changes or unresponsive leaders."),
+
+		linkFailures: metrics.Counter(reg, "trellis_cluster_link_failures_total", "Number of times that the cluster port of another node stopped responding for 3 seconds."),
 	}
 }
 
@@ -101,6 +104,7 @@ func (n *Node) collectCluster(out metrics.Scrape) {
 	if members, err := n.Members(); err == nil {
 		for _, m := range members {
 			out.Gauge("trellis_cluster_member_up", "1 if gossip reports the member as alive, otherwise 0.", toFloat(m.Alive), "node", string(m.ID))
+			out.Gauge("trellis_cluster_link_up", "0 if the member's cluster port has not responded to this node for 3 seconds, otherwise 1. At 0, this node rejects the member's Raft messages.", toFloat(!n.links.hasFailed(m.ID)), "node", string(m.ID))
 		}
 	}
 	alive, ignored := 0, uint64(0)

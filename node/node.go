@@ -209,6 +209,7 @@ func (n *Node) connect(ctx context.Context) error {
 		return fmt.Errorf("start gossip: %w", err)
 	}
 	n.advertised.gossip = n.gossip.Addr()
+	n.work.Go(func() { n.watchLinks(n.workCtx) })
 	return nil
 }
 

@@ -220,6 +220,7 @@ func (n *Node) services() rpc.Services {
 		ReadIndex:    n.serveReadIndex,
 		Progress:     n.serveProgress,
 		Heartbeat:    n.serveHeartbeats,
+		Rejects:      n.links.rejectsConn,
 		Join:         n.serveJoin,
 		Bootstrap:    n.serveBootstrap,
 		HasReplica:   n.serveHasReplica,

@@ -61,6 +61,10 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="trellis",instance="b"}', values: 0x60}
+      - {series: 'trellis_cluster_link_up{job="trellis",instance="a",node="b"}', values: 0x60}
+      - {series: 'trellis_cluster_member_up{job="trellis",instance="a",node="b"}', values: 0x60}
+      - {series: 'trellis_cluster_link_up{job="trellis",instance="a",node="c"}', values: 0x60}
+      - {series: 'trellis_cluster_member_up{job="trellis",instance="a",node="c"}', values: 1x60}
       - {series: 'trellis_partition_leader{job="trellis",instance="a",partition="1"}', values: 0x60}
       - {series: 'trellis_partition_ready{job="trellis",instance="a",partition="1"}', values: 0x60}
       - {series: 'trellis_partition_ready{job="trellis",instance="a",partition="2"}', values: 1x60}
@@ -101,6 +105,7 @@ tests:
         eval_time: 50m
         exp_samples:
           - {labels: '{alertname="TrellisNodeDown"}', value: 1}
+          - {labels: '{alertname="TrellisLinkDown"}', value: 1}
           - {labels: '{alertname="TrellisPartitionWithoutLeader"}', value: 1}
           - {labels: '{alertname="TrellisReplicaNotReady"}', value: 1}
           - {labels: '{alertname="TrellisLeadersChange"}', value: 1}

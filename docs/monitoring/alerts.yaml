@@ -13,6 +13,15 @@ groups:
           meaning: The process has exited, or Prometheus cannot reach --metrics-addr. A three-node cluster remains available, but cannot tolerate another node failure.
           action: Check the end of the node's log. If the node exited on its own, the log contains the cause; see docs/operations/troubleshooting.md#a-node-exits-or-does-not-start. If the machine is permanently lost, start a new node with --join, then remove the old one with `trellis cluster remove --force`; see docs/operations/nodes.md#replace-a-failed-node.
 
+      - alert: TrellisLinkDown
+        expr: trellis_cluster_link_up == 0 and trellis_cluster_member_up == 1
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: Node {{ $labels.instance }} cannot reach the cluster port of {{ $labels.node }}.
+          meaning: Both nodes are running, but they cannot replicate to each other. The cluster may not tolerate another failure.
+          action: Run `trellis cluster status`, and check the firewalls and routes between the listed nodes; see docs/operations/troubleshooting.md#broken-links-between-nodes.
+
       - alert: TrellisPartitionWithoutLeader
         expr: max by (job, partition) (trellis_partition_leader) == 0
         for: 1m

@@ -72,6 +72,10 @@ type Config struct {
 	TrailingEntries uint64        // number of log entries that are kept before the truncation point
 	EarlyElection   bool          // for tests; makes a new group hold its first election without waiting for a timeout
 
+	// Rejects, if not nil, reports whether a Raft message from a node must be rejected. It is called
+	// concurrently.
+	Rejects func(entity.NodeID) bool
+
 	// KeepLogFrom, if not nil, returns the index of the first entry that truncation must keep for
 	// the log archive. It is called concurrently.
 	KeepLogFrom func() uint64

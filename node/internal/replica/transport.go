@@ -31,10 +31,19 @@ func (r *Replica) startTransport() error {
 		tc.Stream = &streamLayer{Listener: listener, network: r.cfg.Network, partition: r.cfg.Partition}
 		tc.Resolve = r.resolve
 		tc.Heartbeat = r.sendHeartbeat
+		tc.AdmitSender = r.admitSender
 	}
 	var err error
 	if r.trans, err = transport.Start(tc); err != nil {
 		return errors.Join(err, tc.Stream.Close())
+	}
+	return nil
+}
+
+// admitSender returns an error if [Config.Rejects] reports the server's node.
+func (r *Replica) admitSender(id raft.ServerID) error {
+	if from, ok := entity.ParseServerID(string(id)); ok && r.cfg.Rejects != nil && r.cfg.Rejects(from.Node) {
+		return fmt.Errorf("message rejected because node %s cannot reach node %s", r.cfg.Replica.Node, from.Node)
 	}
 	return nil
 }

@@ -81,6 +81,11 @@ type Services struct {
 	Spool func(ctx context.Context, p entity.Partition) (SpoolReader, error)
 	// LogEntries returns applied log entries to a leader that must archive them.
 	LogEntries func(ctx context.Context, q LogRequest) ([]LogEntry, error)
+
+	// Rejects, which may be nil, reports whether the node at the other end of a connection must not
+	// rely on the local replicas. Its Heartbeat and Progress calls then return zero values. They
+	// still get a response, so that two nodes that reject each other can detect a repaired link.
+	Rejects func(net.Conn) bool
 }
 
 // These constants are the URL paths of the RPCs.
@@ -206,6 +211,10 @@ func (s *Server) progress(fh *fasthttp.RequestCtx) {
 		fh.Error(err.Error(), fasthttp.StatusBadRequest)
 		return
 	}
+	if s.rejects(fh) {
+		fh.Response.SetBodyRaw(AppendProgress(nil, make([]ReplicaProgress, len(list))))
+		return
+	}
 	fh.Response.SetBodyRaw(AppendProgress(nil, s.services.Progress(list)))
 }
 
@@ -215,7 +224,15 @@ func (s *Server) heartbeat(fh *fasthttp.RequestCtx) {
 		fh.Error(err.Error(), fasthttp.StatusBadRequest)
 		return
 	}
+	if s.rejects(fh) {
+		fh.Response.SetBodyRaw(AppendHeartbeatResponses(nil, make([]HeartbeatResponse, len(list))))
+		return
+	}
 	fh.Response.SetBodyRaw(AppendHeartbeatResponses(nil, s.services.Heartbeat(s.ctx, list)))
+}
+
+func (s *Server) rejects(fh *fasthttp.RequestCtx) bool {
+	return s.services.Rejects != nil && s.services.Rejects(fh.Conn())
 }
 
 // wireError is the JSON representation of a [fault.Error].
@@ -272,6 +289,10 @@ func writeJSON(fh *fasthttp.RequestCtx, v any) {
 
 // Client makes calls to one remote node. It is safe for concurrent use.
 type Client struct {
+	// OnCall is called before each call except Spool, and OnResponse after each response, including
+	// an error response. Both may be replaced before the first call.
+	OnCall, OnResponse func()
+
 	http *fasthttp.HostClient
 	dial func() (net.Conn, error)
 }
@@ -284,7 +305,7 @@ func NewClient(dial func(ctx context.Context) (net.Conn, error), dialTimeout tim
 		defer cancel()
 		return dial(ctx)
 	}
-	c := &Client{dial: connect, http: &fasthttp.HostClient{
+	c := &Client{OnCall: func() {}, OnResponse: func() {}, dial: connect, http: &fasthttp.HostClient{
 		Addr:        "peer",
 		DialTimeout: func(string, time.Duration) (net.Conn, error) { return connect() },
 		// The connection limit is high because each application's writes are forwarded over
@@ -435,9 +456,11 @@ func (c *Client) call(ctx context.Context, path string, body []byte) ([]byte, er
 	if !ok {
 		deadline = time.Now().Add(callTimeout)
 	}
+	c.OnCall()
 	if err := c.http.DoDeadline(req, resp, deadline); err != nil {
 		return nil, fmt.Errorf("call %s: %w", path, err)
 	}
+	c.OnResponse()
 	switch status := resp.StatusCode(); status {
 	case fasthttp.StatusOK:
 		return append([]byte(nil), resp.Body()...), nil

@@ -82,6 +82,11 @@ func (p *deadlineReader) Read(b []byte) (int, error) {
 
 // receive delivers a peer's request to Raft and returns the response.
 func (t *Transport) receive(message any, data io.Reader) (any, error) {
+	if m, ok := message.(raft.WithRPCHeader); ok && t.cfg.AdmitSender != nil {
+		if err := t.cfg.AdmitSender(raft.ServerID(m.GetRPCHeader().ID)); err != nil {
+			return nil, err
+		}
+	}
 	switch m := message.(type) {
 	case *raft.AppendEntriesRequest:
 		if isHeartbeat(m) {

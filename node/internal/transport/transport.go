@@ -49,6 +49,9 @@ type Config struct {
 	// appends contain only the entries chosen by hashicorp/raft.
 	Entry func(index uint64, into *raft.Log) error
 
+	// AdmitSender may reject any request from a server, before Raft sees it. The sender receives
+	// the error. If AdmitSender is nil, all servers are admitted.
+	AdmitSender func(raft.ServerID) error
 	// AdmitEntries and AdmitSnapshot may reject a request that would write to the disk, before Raft
 	// sees it. The sender receives their error. If they are nil, all requests are admitted.
 	AdmitEntries  func(*raft.AppendEntriesRequest) error

@@ -1,0 +1,119 @@
+package node
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/trellisdb/trellis/node/internal/peer"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// A leader sends heartbeats on connections that it dials, but receives proposals and read index
+// requests on connections that its followers dial. A leader that no node can reach would therefore
+// remain the leader. To prevent this, a node rejects the Raft messages of a peer that does not
+// respond to its calls. This is safe because Raft tolerates the loss of any message.
+
+const (
+	// linkTimeout is the time without a response to any call after which a link has failed.
+	linkTimeout = 3 * time.Second
+	// linkCheckInterval is the interval at which links are checked and, if necessary, probed.
+	linkCheckInterval = 250 * time.Millisecond
+
+	// probeAge and failedAge are the values of linkHealth.age at which at least one
+	// linkCheckInterval and at least linkTimeout have elapsed.
+	probeAge  = 3
+	failedAge = 2 + int64(linkTimeout/linkCheckInterval)
+)
+
+// linkHealth detects that a peer has stopped responding. It is safe for concurrent use.
+type linkHealth struct {
+	// age is 0 after a response. The next call sets it to 1, and each check then increments it. It
+	// counts checks instead of time, so that a node that was paused does not reject its peers.
+	age      atomic.Int64
+	rejected atomic.Bool  // whether a message from the peer was rejected since the last check
+	probing  atomic.Int32 // number of probes in flight
+}
+
+func (h *linkHealth) recordCall()     { h.age.CompareAndSwap(0, 1) }
+func (h *linkHealth) recordResponse() { h.age.Store(0) }
+func (h *linkHealth) hasFailed() bool { return h.age.Load() >= failedAge }
+
+// check records that linkCheckInterval has elapsed, and reports whether to send a probe. alive
+// specifies whether gossip reports the peer as alive.
+func (h *linkHealth) check(alive bool) bool {
+	age := h.age.Load()
+	if age == 0 || !h.age.CompareAndSwap(age, age+1) {
+		return false
+	}
+	if h.rejected.Swap(false) {
+		// The peer may have restarted, so do not wait for one older probe. More probes would add TLS
+		// handshakes to the load of a peer that is short of CPU time.
+		return h.probing.Load() < 2
+	}
+	return age+1 >= probeAge && h.probing.Load() == 0 && (alive || !h.hasFailed())
+}
+
+// probe sends an empty call in the background. Every release responds to it without using its disk
+// or a replica, so a peer whose other calls are slow is not mistaken for an unreachable one.
+func (l *link) probe() {
+	l.health.probing.Add(1)
+	l.probes.Go(func() {
+		defer l.health.probing.Add(-1)
+		ctx, cancel := context.WithTimeout(context.Background(), linkTimeout)
+		defer cancel()
+		_, _ = l.client.Progress(ctx, nil) // The client records a response in l.health.
+	})
+}
+
+// hasFailed reports whether calls to a node have had no response for linkTimeout.
+func (l *links) hasFailed(id entity.NodeID) bool {
+	k := l.existing(id)
+	return k != nil && k.health.hasFailed()
+}
+
+// rejects reports whether a Raft message from a node must be rejected. If so, it schedules a probe.
+func (l *links) rejects(id entity.NodeID) bool {
+	k := l.existing(id)
+	if k == nil || !k.health.hasFailed() {
+		return false
+	}
+	k.health.rejected.Store(true)
+	return true
+}
+
+// rejectsConn is like rejects for the node that dialed conn.
+func (l *links) rejectsConn(conn net.Conn) bool {
+	id, ok := peer.RemoteID(conn)
+	return ok && l.rejects(id)
+}
+
+// watchLinks checks all links, and logs their failure and recovery, until ctx is canceled.
+func (n *Node) watchLinks(ctx context.Context) {
+	tick := time.NewTicker(linkCheckInterval)
+	defer tick.Stop()
+	hadFailed := map[entity.NodeID]bool{}
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		for id, k := range n.links.all() {
+			probe, failed := k.health.check(n.alive(id)), k.health.hasFailed()
+			switch {
+			case failed && !hadFailed[id] && !n.wasRemoved(id):
+				k.client.Close() // Otherwise, a probe would have to time out on each idle connection.
+				n.counters.linkFailures.Inc()
+				address, _ := n.addressOf(id) // An unknown address is logged as empty.
+				n.log.Warn("cluster port of node is not responding; rejecting its Raft messages", "node", id, "address", address)
+			case !failed && hadFailed[id]:
+				n.log.Info("cluster port of node is responding again", "node", id)
+			}
+			if hadFailed[id] = failed; probe {
+				k.probe()
+			}
+		}
+	}
+}
