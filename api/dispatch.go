@@ -96,6 +96,10 @@ type Parts struct {
 	CheckLocal     func(entity.AppID) error
 	Dial           func(ctx context.Context, node string) (net.Conn, error)
 
+	// CheckForwarded, which may be nil, returns an error if this node should decline the forwarded
+	// requests that need a quorum.
+	CheckForwarded func() error
+
 	// PreferLeader returns a [wire.PreferLeaderError] if a POST to the given path under an
 	// application should be forwarded to the partition's leader. The field may be nil.
 	PreferLeader func(ctx context.Context, app *wire.Application, segments []string) error
@@ -326,7 +330,11 @@ func checkLocal(req *wire.Request, parts *Parts, segments []string) error {
 	if err != nil {
 		return nil
 	}
-	if err := parts.CheckLocal(app.Number); err != nil || parts.PreferLeader == nil || req.Method() != "POST" || req.Forwarded || req.InSession() || req.Mutation.Restarts > 0 {
+	err = parts.CheckLocal(app.Number)
+	if req.Stale() && errors.Is(err, entity.ErrLeaderUnreachable) {
+		return nil
+	}
+	if err != nil || parts.PreferLeader == nil || req.Method() != "POST" || req.Forwarded || req.InSession() || req.Mutation.Restarts > 0 {
 		return err
 	}
 	return parts.PreferLeader(req.Context(), app, rest)

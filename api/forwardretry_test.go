@@ -15,6 +15,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // testPeers maps node names to the listeners that a test forwards to. Nodes with other names are
@@ -141,5 +142,26 @@ func TestDrainingNodeIsAvoided(t *testing.T) {
 	defer origin.peers.mu.Unlock()
 	if _, avoided := origin.peers.avoided["draining"]; !avoided {
 		t.Error("the draining node is not avoided")
+	}
+}
+
+func TestNodeWithoutLeaderServesOnlyStaleReads(t *testing.T) {
+	t.Parallel()
+	unreachable := fault.Wrap(entity.ErrLeaderUnreachable, fault.NoReplica, "no leader")
+	for name, change := range map[string]func(*Parts){
+		"application": func(p *Parts) { p.CheckLocal = func(entity.AppID) error { return unreachable } },
+		"system":      func(p *Parts) { p.CheckForwarded = func() error { return unreachable } },
+	} {
+		var leaderless, good atomic.Int32
+		peers := testPeers{}
+		peers.add(t, "leaderless", func(p *Parts) { p.Data = echoBody(&leaderless); change(p) })
+		peers.add(t, "good", func(p *Parts) { p.Data = echoBody(&good) })
+		origin := peers.origin(t, alwaysNotHere, "leaderless", "good")
+		if a := origin.send(t, "POST", "/acme/shop/items", "", "{}"); a.status != 200 || good.Load() != 1 {
+			t.Errorf("%s partition: a write was not declined (status %d)", name, a.status)
+		}
+		if a := origin.send(t, "GET", "/acme/shop/items", wire.ConsistencyHeader+": stale\r\n", ""); a.status != 200 || leaderless.Load() != 1 {
+			t.Errorf("%s partition: a stale read was declined (status %d)", name, a.status)
+		}
 	}
 }

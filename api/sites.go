@@ -36,7 +36,16 @@ func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 	var buf [256]byte
 	header := append(buf[:0], sentHost(&fh.Request.Header)...) // clientAddress may overwrite the header.
 	t.addr, t.secure = s.clientAddress(fh)
-	if t.parts = s.parts.Load(); t.parts == nil || t.parts.Sites == nil {
+	if t.parts = s.parts.Load(); t.parts == nil {
+		return t
+	}
+	// Decline first, because classifying the host name can wait for the registry.
+	if _, forwarded := fh.Conn().(peerConn); forwarded && t.parts.CheckForwarded != nil {
+		if err := t.parts.CheckForwarded(); err != nil && !t.parts.worksWithoutQuorum(&fh.Request.Header) {
+			t.err = err
+		}
+	}
+	if t.err != nil || t.parts.Sites == nil {
 		return t
 	}
 	forwardedSite := false

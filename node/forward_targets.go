@@ -14,25 +14,29 @@ import (
 )
 
 // CheckLocal returns a NotHere error if another node should handle requests for app. That is the
-// case if this node has no replica of the application's partition, or if the replica is catching up
-// or about to be moved. CheckLocal ignores other errors, because the next operation on the
+// case if this node has no replica of the application's partition, or if the replica is catching
+// up, is about to be moved or cannot reach its leader. In the last case, the error wraps
+// [entity.ErrLeaderUnreachable]. CheckLocal ignores other errors, because the next operation on the
 // application reports them.
 func (n *Node) CheckLocal(app entity.AppID) error {
 	p, err := n.partitionOf(context.Background(), app)
 	if err != nil {
 		return nil
 	}
-	if r := n.hosted(p); r == nil || p != entity.System && n.unavailable(r) {
+	switch r := n.hosted(p); {
+	case r == nil || p != entity.System && n.unavailable(r):
 		return replica.NotHere(p)
+	case n.isCutOff(r):
+		return replica.LeaderUnreachable(p)
 	}
 	return nil
 }
 
-// CheckLeader returns a NotHere error if another live node is known to lead an application's
-// partition.
+// CheckLeader returns a NotHere error if another node is known to lead an application's partition
+// and is believed to be able to serve requests.
 func (n *Node) CheckLeader(ctx context.Context, app entity.AppID) error {
 	if p, err := n.partitionOf(ctx, app); err == nil {
-		if leader := n.remoteLeader(n.hosted(p)); leader != "" && n.alive(leader) {
+		if leader := n.remoteLeader(n.hosted(p)); leader != "" && n.mayServe(leader, p) {
 			return replica.NotHere(p)
 		}
 	}
@@ -47,8 +51,8 @@ func (n *Node) unavailable(r *replica.Replica) bool {
 
 // ForwardTargets returns the nodes to which a request that failed with a NotHere error can be
 // forwarded, in order of preference. These are the other nodes that have a replica of the
-// partition. The probable leader comes first. Nodes that gossip reports as down come last instead
-// of being omitted, because gossip is only a hint.
+// partition. The probable leader comes first. Nodes that lack a leader, are unreachable or are down
+// come last instead of being omitted, because that information may be out of date.
 func (n *Node) ForwardTargets(err error) []string {
 	var a replica.NotHereError
 	if !errors.As(err, &a) {
@@ -62,19 +66,21 @@ func (n *Node) ForwardTargets(err error) []string {
 	if guess, ok := n.leaderHints.Load(a.Partition); ok && leader == "" {
 		leader = guess.(entity.NodeID)
 	}
-	var up, down []string
+	var up, leaderless, down []string
 	for _, r := range pl.Replicas {
 		switch {
 		case r.Node == n.ID():
-		case !n.alive(r.Node):
+		case !n.alive(r.Node) || n.links.hasFailed(r.Node):
 			down = append(down, string(r.Node))
+		case !n.mayServe(r.Node, a.Partition):
+			leaderless = append(leaderless, string(r.Node))
 		case r.Node == leader:
 			up = slices.Insert(up, 0, string(r.Node))
 		default:
 			up = append(up, string(r.Node))
 		}
 	}
-	return append(up, down...)
+	return slices.Concat(up, leaderless, down)
 }
 
 // LivePeers returns the IDs of the other nodes that are alive according to the gossip protocol.

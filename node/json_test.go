@@ -12,6 +12,7 @@ func TestJSONMessagesAreStable(t *testing.T) {
 	goldentest.CompareJSON(t, "json.golden", map[string]any{
 		"applications response": applicationReport{},
 		"report response":       Report{},
+		"space response":        spaceResponse{},
 		"tasks response":        TaskList{},
 		"digest response":       ReplicaDigest{},
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -129,4 +130,21 @@ func TestNodesThatRejectEachOtherRecover(t *testing.T) {
 	}
 	c.start(3, 1)
 	c.write(0, app, "after")
+}
+
+func TestReplicaWithoutLeaderForwardsRequests(t *testing.T) {
+	t.Parallel()
+	c, firewalls, _, app := startFirewalled(t)
+	closed := (c.leaderOf(1) + 1) % 3
+	n := c.nodes[closed]
+	firewalls[closed].setBlocked(true)
+	waittest.Until(t, "the node forwards requests", func() bool {
+		err := n.CheckLocal(app)
+		return fault.Is(err, fault.NoReplica) && len(n.ForwardTargets(err)) == 2
+	})
+	waittest.Until(t, "the node declines forwarded requests", func() bool { return fault.Is(n.CheckForwarded(), fault.NoReplica) })
+	countWithin(entity.WithFreshness(t.Context(), entity.Freshness{Stale: true}), t, n, app)
+
+	c.stop((closed + 1) % 3)
+	waittest.Until(t, "the node keeps requests that no replica can serve", func() bool { return n.CheckLocal(app) == nil })
 }

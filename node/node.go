@@ -55,6 +55,7 @@ type Node struct {
 
 	bootstrapMu sync.Mutex  // held while this node bootstraps a cluster or accepts a bootstrap request
 	formed      atomic.Bool // whether the cluster record has been read
+	opened      atomic.Bool // whether Start has opened the replicas
 	stopping    atomic.Bool
 	resumed     atomic.Bool // whether Paused has found that the cluster is not paused
 	withdrawn   atomic.Bool // whether Withdraw has marked the node as not ready
@@ -64,6 +65,8 @@ type Node struct {
 	space     atomic.Pointer[DiskSpace] // latest measurement; nil until one has succeeded
 	fullPeers atomic.Pointer[fullPeers] // never nil
 	peerSpace sync.Map                  // maps the ID of each live peer to its latest DiskSpace
+	// peerLeaderless maps the ID of each peer that responded to the last poll to its leaderlessTimes.
+	peerLeaderless sync.Map
 
 	loads   atomic.Pointer[Loads]   // latest measurements of the local replicas
 	weights atomic.Pointer[weights] // latest weights of all application partitions
@@ -151,6 +154,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.work.Wait()
 		return nil, errors.Join(err, n.disconnect(ctx), n.closeReplicas(), store.Close())
 	}
+	n.opened.Store(true)
 	n.marking.Go(func() { n.scheduleMarkers(n.workCtx) })
 	for _, job := range []func(context.Context){n.watchPeerSpace, n.reclaimSpace, n.refreshLoop, n.measureLoop, n.sampleTraffic, n.logOutages} {
 		n.work.Go(func() { job(n.workCtx) })
@@ -384,7 +388,8 @@ func (n *Node) replicaOf(ctx context.Context, app entity.AppID) (*replica.Replic
 }
 
 // awaitFresh waits until r meets the freshness requirement in ctx. It returns a NotHere error if
-// the replica was moved or fell behind during the wait, so that the request can be forwarded.
+// the replica cannot reach its leader, or was moved or fell behind during the wait, so that the
+// request can be forwarded.
 func (n *Node) awaitFresh(ctx context.Context, r *replica.Replica) error {
 	if r.Standalone() {
 		return r.Await(ctx, time.Now())
@@ -393,8 +398,11 @@ func (n *Node) awaitFresh(ctx context.Context, r *replica.Replica) error {
 	if f.Stale || r.IsFreshAsOf(f.Since) {
 		return nil
 	}
+	if !f.Wrote && n.isCutOff(r) {
+		return replica.LeaderUnreachable(r.Partition())
+	}
 	err := r.AwaitWithin(ctx, n.cfg.ReadTimeout, f.Since)
-	if p := r.Partition(); err != nil && p != entity.System && (n.hosted(p) != r || n.unavailable(r)) {
+	if p := r.Partition(); err != nil && p != entity.System && (n.hosted(p) != r || n.unavailable(r) || !f.Wrote && n.isCutOff(r)) {
 		return replica.NotHere(p)
 	}
 	return err

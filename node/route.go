@@ -230,7 +230,7 @@ func (n *Node) services() rpc.Services {
 		LogEntries:   n.serveLogEntries,
 		Report:       func() any { return n.Report() },
 		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.reportApplications(q) },
-		Space:        func() any { return n.DiskSpace() },
+		Space:        func() any { return spaceResponse{n.DiskSpace(), n.leaderlessTimes()} },
 		Tasks:        func() (any, error) { return n.localTasks() },
 	}
 }

@@ -198,8 +198,14 @@ func (n *Node) watchPeerSpace(ctx context.Context) {
 // spaceProtocol is the protocol version from which nodes exchange their free disk space.
 const spaceProtocol = 11
 
-// pollPeerSpace updates n.fullPeers and n.peerSpace. A live node that does not respond keeps its
-// previous values.
+// spaceResponse is the response to the call with which nodes poll each other.
+type spaceResponse struct {
+	DiskSpace
+	Leaderless leaderlessTimes `json:"leaderless,omitempty"` // omitted by release 0.2.0
+}
+
+// pollPeerSpace updates n.fullPeers, n.peerSpace and n.peerLeaderless. A live node that does not
+// respond keeps its previous disk space.
 func (n *Node) pollPeerSpace(ctx context.Context) {
 	members, protocol, err := n.readMembers()
 	if err != nil || protocol < spaceProtocol {
@@ -212,14 +218,18 @@ func (n *Node) pollPeerSpace(ctx context.Context) {
 	for i, m := range members {
 		if m.State == entity.Removed || m.ID == n.ID() || !n.alive(m.ID) {
 			n.peerSpace.Delete(m.ID)
+			n.peerLeaderless.Delete(m.ID)
 			continue
 		}
 		tiers[i] = n.tierOf(m.ID)
 		wg.Go(func() {
-			var s DiskSpace
+			var s spaceResponse
 			if k, err := n.links.to(m.ID); err == nil && k.client.Space(ctx, &s) == nil {
 				tiers[i] = s.minTier()
-				n.peerSpace.Store(m.ID, s)
+				n.peerSpace.Store(m.ID, s.DiskSpace)
+				n.peerLeaderless.Store(m.ID, s.Leaderless)
+			} else {
+				n.peerLeaderless.Delete(m.ID)
 			}
 		})
 	}

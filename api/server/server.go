@@ -414,6 +414,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 	peers := s.Node.ForwardListener()
 	if peers != nil {
 		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
+		parts.CheckForwarded = s.Node.CheckForwarded
 		parts.PreferLeader, parts.PeerCalls = s.functions.PreferLeader, s.functions.PeerCalls()
 		maps.Copy(parts.PeerCalls, recent.peerCalls())
 	}

@@ -2,6 +2,7 @@ package entity
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -11,6 +12,10 @@ type Freshness struct {
 	Stale bool      // if true, Since is ignored and reads use the local replica, however stale it is
 	Wrote bool      // whether the request has proposed a command; set by [Wrote]
 }
+
+// ErrLeaderUnreachable reports that the local replica cannot reach a leader, so that it can serve
+// only stale reads.
+var ErrLeaderUnreachable = errors.New("leader is unreachable")
 
 // FreshnessKey is the context key for a *[Freshness].
 type FreshnessKey struct{}

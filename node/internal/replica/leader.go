@@ -14,6 +14,7 @@ import (
 // Leader identifies the leader of a Raft group, as last observed by a replica.
 type Leader struct {
 	server  raft.ServerID // empty if no leader is known
+	since   time.Time     // time of the observation
 	changed chan struct{}
 }
 
@@ -26,6 +27,14 @@ func (l *Leader) Changed() <-chan struct{} { return l.changed }
 
 // Leader returns the last observed leader of the group. The result is never nil.
 func (r *Replica) Leader() *Leader { return r.leader.Load() }
+
+// Leaderless reports whether the replica knows no leader, and if so, for how long.
+func (r *Replica) Leaderless() (time.Duration, bool) {
+	if l := r.Leader(); l.server == "" {
+		return time.Since(l.since), true
+	}
+	return 0, false
+}
 
 // IsLeader reports whether the replica is the leader of its group and has applied the first command
 // of its term. It does not block.
@@ -96,7 +105,7 @@ func (r *Replica) startWatchers() {
 func (r *Replica) updateLeader() {
 	_, id := r.raft.LeaderWithID()
 	if old := r.leader.Load(); old.server != id {
-		r.leader.Store(&Leader{server: id, changed: make(chan struct{})})
+		r.leader.Store(&Leader{server: id, since: time.Now(), changed: make(chan struct{})})
 		close(old.changed)
 	}
 }

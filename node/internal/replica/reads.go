@@ -216,8 +216,8 @@ func (r *Replica) Current() bool {
 
 // Behind reports whether this replica is lagging, so that another replica could serve requests
 // sooner. A replica is behind only if [Replica.Current] is false. In addition, it must either be
-// following a leader or not yet be a member of its group. A member of a leaderless group is not
-// behind, because the other members must also wait for the election.
+// following a leader or not yet be a member of its group. A member that knows no leader is not
+// behind, because the other members may also be waiting for an election; see [Replica.Leaderless].
 func (r *Replica) Behind() bool {
 	if r.Current() {
 		return false

@@ -165,7 +165,7 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 	r.reads.epoch = time.Now()
 	r.commitPoller.appended, r.heartbeatAcked = make(chan struct{}, 1), make(chan struct{}, 1)
 	r.ctx, r.stop = context.WithCancel(context.Background())
-	r.leader.Store(&Leader{changed: make(chan struct{})})
+	r.leader.Store(&Leader{since: time.Now(), changed: make(chan struct{})})
 	if err := cfg.Store.Adopt(p, cfg.Replica.Number); err != nil {
 		return nil, fmt.Errorf("partition %d: register replica %d: %w", p, cfg.Replica.Number, err)
 	}
@@ -364,6 +364,12 @@ func (a NotHereError) Unwrap() error { return a.error }
 // NotHere returns an error reporting that this node has no replica of partition p.
 func NotHere(p entity.Partition) error {
 	return NotHereError{fault.New(fault.NoReplica, "partition %d has no replica on this node", p), p}
+}
+
+// LeaderUnreachable returns a NotHere error for a replica of partition p that cannot reach a
+// leader. The error wraps [entity.ErrLeaderUnreachable].
+func LeaderUnreachable(p entity.Partition) error {
+	return NotHereError{fault.Wrap(entity.ErrLeaderUnreachable, fault.NoReplica, "this node cannot reach the leader of partition %d; try again", p), p}
 }
 
 // Stopping returns an error reporting that the node is shutting down.
