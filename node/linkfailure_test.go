@@ -5,10 +5,13 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 
 	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/node/internal/placement"
+	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -106,6 +109,9 @@ func TestLeaderWithClosedPortIsReplaced(t *testing.T) {
 	c.write(other, app, "during")
 	c.app(other, "bolt")
 	watched[other].waitForLog(t, "cluster port of node is not responding")
+	waittest.Until(t, "the broken link is reported", func() bool {
+		return slices.Equal(c.nodes[other].Report().Unreachable, []entity.NodeID{c.nodes[closed].ID()})
+	})
 
 	firewalls[closed].setBlocked(false)
 	c.healthy(closed)
@@ -147,4 +153,20 @@ func TestReplicaWithoutLeaderForwardsRequests(t *testing.T) {
 
 	c.stop((closed + 1) % 3)
 	waittest.Until(t, "the node keeps requests that no replica can serve", func() bool { return n.CheckLocal(app) == nil })
+}
+
+func TestFailureToleranceCountsOnlyReadyReplicas(t *testing.T) {
+	t.Parallel()
+	servers := []placement.Server{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}}
+	for want, ready := range []bool{false, true} {
+		var s node.ClusterStatus
+		for _, r := range []replica.Status{
+			{Server: "a", Ready: true, Role: replica.RoleLeader, Servers: servers}, {Server: "b", Ready: true}, {Server: "c", Ready: ready},
+		} {
+			s.Members = append(s.Members, node.MemberStatus{Report: &node.Report{Partitions: []replica.Status{r}}})
+		}
+		if got := s.FailureTolerance(entity.System); got != want {
+			t.Errorf("third replica ready = %t: tolerance = %d, want %d", ready, got, want)
+		}
+	}
 }

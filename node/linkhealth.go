@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -87,6 +88,17 @@ func (l *links) rejects(id entity.NodeID) bool {
 func (l *links) rejectsConn(conn net.Conn) bool {
 	id, ok := peer.RemoteID(conn)
 	return ok && l.rejects(id)
+}
+
+// unreachablePeers returns the sorted IDs of the live nodes whose links have failed.
+func (n *Node) unreachablePeers() (ids []entity.NodeID) {
+	for id, k := range n.links.all() {
+		if k.health.hasFailed() && n.alive(id) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }
 
 // watchLinks checks all links, and logs their failure and recovery, until ctx is canceled.

@@ -27,6 +27,9 @@ type Report struct {
 	// Space is nil if the node cannot measure its free disk space or runs release 0.1.0.
 	Space *DiskSpace `json:"space,omitempty"`
 	Loads Loads      `json:"loads,omitempty"` // measurements of the local replicas; omitted by release 0.1.0
+	// Unreachable lists the nodes that are alive according to gossip, but whose cluster ports do not
+	// respond to this node. Releases before 0.2.1 omit it.
+	Unreachable []entity.NodeID `json:"unreachable,omitempty"`
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -43,8 +46,9 @@ func (n *Node) Report() Report {
 	return Report{
 		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.DiskFull(), Space: n.space.Load(),
 		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
-		Archive: n.archiveStatus(),
-		Loads:   *n.loads.Load(),
+		Archive:     n.archiveStatus(),
+		Loads:       *n.loads.Load(),
+		Unreachable: n.unreachablePeers(),
 	}
 }
 
@@ -100,8 +104,8 @@ func (s *ClusterStatus) hasSpace(r *Report, p entity.Partition) bool {
 }
 
 // FailureTolerance returns the number of node failures that partition p can currently tolerate
-// without losing its quorum. This is the number of live, caught-up voters minus the quorum size. It
-// is 0 if the partition has no leader or a configuration change is in progress.
+// without losing its quorum. This is the number of ready, caught-up voters minus the quorum size.
+// It is 0 if the partition has no leader or a configuration change is in progress.
 func (s *ClusterStatus) FailureTolerance(p entity.Partition) int {
 	var leader *replica.Status
 	replicas := map[string]*replica.Status{} // replicas that can accept log entries, by server ID
@@ -131,7 +135,7 @@ func (s *ClusterStatus) FailureTolerance(p entity.Partition) int {
 			continue
 		}
 		voters++
-		if r := replicas[server.ID]; r != nil && r.Term == leader.Term && replica.CaughtUp(r.Held, leader.Commit) {
+		if r := replicas[server.ID]; r != nil && r.Ready && r.Term == leader.Term && replica.CaughtUp(r.Held, leader.Commit) {
 			healthy++
 		}
 	}

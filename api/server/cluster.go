@@ -44,8 +44,8 @@ func systemDescriptions() []wire.Description {
 	const cluster, member, tasks = "/system/cluster", "/system/cluster/nodes/{node}", "/system/tasks"
 	return []wire.Description{
 		{Routes: []string{"GET /system/backup"}, Doc: "Downloads a backup of all data in the cluster. Used by `trellis backup`.", Content: backupType},
-		{Routes: []string{"GET " + cluster}, Doc: "Returns the nodes of the cluster and the placement of its partitions.",
-			Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "paused": false, "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true, "bytes": 1048576, "weight": 0.375, "freeBytes": 1073741824}], "replicas": 3, "partitions": [{"partition": 1, "leader": "n1-7f3a", "bytes": 1048576, "apply": 0.02, "weight": 0.125}]}}`},
+		{Routes: []string{"GET " + cluster}, Doc: "Returns the nodes of the cluster and the placement of its partitions. `unreachable` lists the pairs of live nodes in which `from` cannot reach the cluster port of `to`.",
+			Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "paused": false, "unreachable": [], "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true, "bytes": 1048576, "weight": 0.375, "freeBytes": 1073741824}], "replicas": 3, "partitions": [{"partition": 1, "leader": "n1-7f3a", "bytes": 1048576, "apply": 0.02, "weight": 0.125}]}}`},
 		{Routes: []string{"PUT " + cluster + "/settings"}, Doc: "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
 			Body: `{"replicas": 5}`, Response: `{"status": "ok", "data": {"replicas": 5, "activeNodes": 5}}`},
 		applicationsDescription(),
@@ -165,6 +165,14 @@ type ClusterView struct {
 	Missing    []string        `json:"missing"`  // IDs of the members that did not respond
 	Nodes      []NodeView      `json:"nodes"`
 	Partitions []PartitionView `json:"partitions"`
+	// Unreachable lists the broken links that the responding nodes report.
+	Unreachable []BrokenLink `json:"unreachable"`
+}
+
+// BrokenLink reports that the node From gets no response from the cluster port of the live node To.
+type BrokenLink struct {
+	From string `json:"from"`
+	To   string `json:"to"`
 }
 
 // NodeView describes a node in a [ClusterView].
@@ -234,7 +242,7 @@ func resume(req *wire.Request, n *node.Node) (*wire.Response, error) {
 }
 
 func viewOf(s *node.ClusterStatus) ClusterView {
-	v := ClusterView{Cluster: s.Cluster.String(), Protocol: s.Protocol, Replicas: s.Replication, Missing: []string{}, Nodes: []NodeView{}, Partitions: []PartitionView{}}
+	v := ClusterView{Cluster: s.Cluster.String(), Protocol: s.Protocol, Replicas: s.Replication, Missing: []string{}, Unreachable: []BrokenLink{}, Nodes: []NodeView{}, Partitions: []PartitionView{}}
 	for _, m := range s.Members {
 		nv := NodeView{
 			ID: string(m.ID), Name: m.ID.Name(), State: m.State.String(), Alive: m.Alive, Zone: m.Zone, Version: m.Version,
@@ -247,6 +255,9 @@ func viewOf(s *node.ClusterStatus) ClusterView {
 		if m.Report != nil {
 			nv.Ready, nv.CaughtUp = m.Report.Serving || m.Report.Ready, m.Report.Ready
 			nv.DiskFull, nv.Replicas = m.Report.DiskFull, len(m.Report.Partitions)
+			for _, to := range m.Report.Unreachable {
+				v.Unreachable = append(v.Unreachable, BrokenLink{From: nv.ID, To: string(to)})
+			}
 			if m.Report.Space != nil {
 				nv.FreeBytes = &m.Report.Space.Free
 				if nv.DiskFull {

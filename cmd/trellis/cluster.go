@@ -208,6 +208,9 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
 	}
+	for _, link := range v.Unreachable {
+		fmt.Fprintf(w, "broken link: %s cannot reach %s\n", link.From, link.To)
+	}
 	if len(v.Partitions) > 0 && v.Partitions[0].Leader == "" {
 		fmt.Fprintln(w, "no quorum: the system partition has no leader, so the following tables may be out of date")
 	}

@@ -28,3 +28,11 @@ func TestStatusReportsLeaderlessPartitionsAsUnavailable(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestStatusListsBrokenLinks(t *testing.T) {
+	var out strings.Builder
+	printSummary(&out, &server.ClusterView{Unreachable: []server.BrokenLink{{From: "a", To: "b"}}})
+	if want := "broken link: a cannot reach b\n"; !strings.Contains(out.String(), want) {
+		t.Errorf("got %q, want %q", out.String(), want)
+	}
+}
