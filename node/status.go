@@ -27,6 +27,9 @@ type Report struct {
 	// Space is nil if the node cannot measure its free disk space or runs release 0.1.0.
 	Space *DiskSpace `json:"space,omitempty"`
 	Loads Loads      `json:"loads,omitempty"` // measurements of the local replicas; omitted by release 0.1.0
+	// Unreachable lists the nodes that are alive according to gossip, but whose cluster ports do not
+	// respond to this node. Releases before 0.2.1 omit it.
+	Unreachable []entity.NodeID `json:"unreachable,omitempty"`
 }
 
 // Partitions returns the status of each local replica, starting with the system partition.
@@ -43,8 +46,9 @@ func (n *Node) Report() Report {
 	return Report{
 		Node: n.ID(), Version: n.cfg.Version, DiskFull: n.DiskFull(), Space: n.space.Load(),
 		Ready: n.Healthy(context.Background()) == nil, Serving: n.Serving(context.Background()) == nil, Partitions: n.Partitions(),
-		Archive: n.archiveStatus(),
-		Loads:   *n.loads.Load(),
+		Archive:     n.archiveStatus(),
+		Loads:       *n.loads.Load(),
+		Unreachable: n.unreachablePeers(),
 	}
 }
 
@@ -100,8 +104,8 @@ func (s *ClusterStatus) hasSpace(r *Report, p entity.Partition) bool {
 }
 
 // FailureTolerance returns the number of node failures that partition p can currently tolerate
-// without losing its quorum. This is the number of live, caught-up voters minus the quorum size. It
-// is 0 if the partition has no leader or a configuration change is in progress.
+// without losing its quorum. This is the number of ready, caught-up voters minus the quorum size.
+// It is 0 if the partition has no leader or a configuration change is in progress.
 func (s *ClusterStatus) FailureTolerance(p entity.Partition) int {
 	var leader *replica.Status
 	replicas := map[string]*replica.Status{} // replicas that can accept log entries, by server ID
@@ -131,7 +135,7 @@ func (s *ClusterStatus) FailureTolerance(p entity.Partition) int {
 			continue
 		}
 		voters++
-		if r := replicas[server.ID]; r != nil && r.Term == leader.Term && replica.CaughtUp(r.Held, leader.Commit) {
+		if r := replicas[server.ID]; r != nil && r.Ready && r.Term == leader.Term && replica.CaughtUp(r.Held, leader.Commit) {
 			healthy++
 		}
 	}
@@ -194,21 +198,14 @@ func (n *Node) FindMember(ctx context.Context, nameOrID string) (entity.Member, 
 	return entity.Member{}, fault.New(fault.Conflict, "multiple nodes are named %q; specify a node ID instead", nameOrID)
 }
 
-// SetMemberState drains a member, returns it to service or removes it permanently. Unless force is
-// set, removing a node that still has a replica of an application partition fails with a Conflict
-// error. SetMemberState returns an EntityNotFound error if the member does not exist, and may
-// return any error that [Node.Propose] returns.
+// SetMemberState drains a member, returns it to service or removes it permanently. A removal fails
+// with a Conflict error if no other member is active and alive. Unless force is set, it also fails
+// if the node still has a replica of an application partition. SetMemberState returns an
+// EntityNotFound error if the member does not exist, and may return any error that [Node.Propose]
+// returns.
 func (n *Node) SetMemberState(ctx context.Context, id entity.NodeID, state entity.MemberState, force bool) error {
-	if state == entity.Removed && !force {
-		table, err := n.placements()
-		if err != nil {
-			return err
-		}
-		for _, pl := range table {
-			if _, hasReplica := pl.Replica(id); hasReplica && pl.Partition != entity.System {
-				return fault.New(fault.Conflict, "node %s still has a replica of partition %d; drain the node first or force the removal", id, pl.Partition)
-			}
-		}
+	if state == entity.Removed {
+		return n.removeMember(ctx, id, force)
 	}
 	return n.proposeSystem(ctx, command.SetMemberState{ID: id, State: state})
 }

@@ -49,7 +49,8 @@ has only a replica of the system partition.`,
 		o.newStateCommand("activate", "Return a drained node to service", "Return a drained node to service, so that it can receive replicas again.",
 			http.MethodPut, "/activate", "node %s is active"),
 		o.newStateCommand("remove", "Permanently remove a node from the cluster", `Permanently remove a node from the cluster. A removed node can rejoin only as a
-new node, with an empty data directory.`,
+new node, with an empty data directory. Another node must be active and alive,
+even with --force.`,
 			http.MethodDelete, "", "removed node %s"),
 	)
 	return c
@@ -206,6 +207,9 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	printFullDisks(w, v.Nodes)
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "missing nodes: %s\n", strings.Join(v.Missing, ", "))
+	}
+	for _, link := range v.Unreachable {
+		fmt.Fprintf(w, "broken link: %s cannot reach %s\n", link.From, link.To)
 	}
 	if len(v.Partitions) > 0 && v.Partitions[0].Leader == "" {
 		fmt.Fprintln(w, "no quorum: the system partition has no leader, so the following tables may be out of date")
