@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -189,8 +190,12 @@ func (in *receivedUpload) digest() []byte {
 	return h.Sum(nil)
 }
 
-// propertiesJSON returns the properties of the form as a JSON object.
+// propertiesJSON returns the properties of the form as a JSON object, which is empty for a raw
+// upload.
 func (in *receivedUpload) propertiesJSON() []byte {
+	if in.form == nil {
+		return []byte("{}")
+	}
 	if in.strict {
 		return []byte(in.form.Properties[0].Value)
 	}
@@ -259,13 +264,20 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 // creates it only for a PUT request with a multipart form.
 func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error) {
 	creates := up.Multipart && c.Req.Method() == "PUT" && !c.DataOnly()
+	var stored entity.Entity
 	if !creates {
 		// Look up the entity first, so that a client cannot upload a large file for an entity that
 		// does not exist.
-		if _, found, err := c.Lookup(&t); err != nil || !found {
+		e, found, err := c.Lookup(&t)
+		if err != nil || !found {
 			return nil, errors.Join(err, c.missingUnless(found))
 		}
+		stored = e
 	}
+	// A POST with a JSON body cannot update an entity. Usergrid clients upload with POST, so the post
+	// permission is sufficient to add the first file, but for no other change.
+	mayUpdate := c.Req.Method() == "PUT" || c.MayPut(c.Type, &stored)
+	hasFile := !stored.Blob.IsZero()
 	in, err := c.receive(up)
 	if err != nil {
 		return nil, err
@@ -274,23 +286,17 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 	if c.DataOnly() && in.file == nil {
 		return nil, fault.New(fault.IllegalArgument, "File Not Found")
 	}
-	change := command.UpdateEntity{Rules: c.Type.Rules(), Target: t, Patch: []byte("{}")}
+	if !mayUpdate && (hasFile || in.form != nil && len(in.form.Properties) > 0) {
+		return nil, c.Req.Access.DenialError()
+	}
+	text := in.propertiesJSON()
+	change, err := c.MergeCommand(t, text)
+	if err != nil {
+		return nil, err
+	}
 	var invalid error
-	if in.form != nil {
-		text := in.propertiesJSON()
-		doc, err := c.Normalize(text, document.ForUpdate, c.Now())
-		if err == nil {
-			err = c.PreparePatch(doc, &t)
-		}
-		if err == nil {
-			change.Patch, err = doc.JSON(document.ForUpdate)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if creates {
-			change.Create, invalid = c.Upsert(t, text)
-		}
+	if creates {
+		change.Create, invalid = c.Upsert(t, text)
 	}
 	out, err := c.storeAndAttach(&in, change)
 	if invalid != nil && fault.Is(err, fault.ServiceResourceNotFound) {

@@ -52,7 +52,8 @@ type WriteHooks interface {
 type WriteGuard interface {
 	// DenyCreate returns the error for creating an entity through a connection.
 	DenyCreate() error
-	// DenyUpdate returns the error for updating an entity through a connection or by query.
+	// DenyUpdate returns the error for updating an entity through a connection, by query or with
+	// an upload.
 	DenyUpdate() error
 }
 

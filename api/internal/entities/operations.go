@@ -218,7 +218,7 @@ func mergeOperation(c *Call, t command.Target, op *Operation) (p preparedOp, err
 	if err := validateAddends(c, t, body, op.Add); err != nil {
 		return p, err
 	}
-	change, err := mergeCommand(c, t, body)
+	change, err := c.MergeCommand(t, body)
 	if err == nil && !op.requireEntity() && c.Type.Grantee == schema.NoGrantee {
 		change.Create, p.missing = c.Upsert(t, body)
 	}
@@ -260,7 +260,7 @@ func validateIncremented(c *Call, t command.Target, body []byte, name, sample st
 	if keys.AnyFold(c.Type.Unique, name) {
 		return fault.New(fault.IllegalArgument, "cannot increment unique property %.100s", name)
 	}
-	update, err := mergeCommand(c, t, append(wire.AppendString([]byte{'{'}, name), ":"+sample+"}"...))
+	update, err := c.MergeCommand(t, append(wire.AppendString([]byte{'{'}, name), ":"+sample+"}"...))
 	if err != nil {
 		return err
 	}

@@ -67,6 +67,11 @@ func (c *Call) MayGet(typ *schema.Type, e *entity.Entity) bool {
 	return c.Req.Access.MayAt(auth.Get, append(auth.Literal([]string{typ.Collection}), c.PathElementOf(typ, e)))
 }
 
+// MayPut is like [Call.MayGet], for the put permission.
+func (c *Call) MayPut(typ *schema.Type, e *entity.Entity) bool {
+	return c.Req.Access.Everything() || c.Req.Access.MayAt(auth.Put, append(auth.Literal([]string{typ.Collection}), c.PathElementOf(typ, e)))
+}
+
 // mayReturnEntity reports whether the response to a write may contain all properties of an entity.
 func mayReturnEntity(c *Call, typ *schema.Type, e *entity.Entity) bool {
 	replacement, created := c.sent.created[e.ID]

@@ -26,7 +26,7 @@ func serveUpdate(c *Call, t command.Target) (*wire.Response, error) {
 	if jsontext.First(text) != '{' {
 		return nil, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
-	op, err := mergeCommand(c, t, text)
+	op, err := c.MergeCommand(t, text)
 	if err != nil {
 		return nil, err
 	}
@@ -52,9 +52,12 @@ func serveUpdate(c *Call, t command.Target) (*wire.Response, error) {
 	return respondOne(c, out.Entities)
 }
 
-// mergeCommand returns the command that merges a JSON object into an existing entity. The command
+// MergeCommand returns the command that merges a JSON object into an existing entity. The command
 // does not create a missing entity.
-func mergeCommand(c *Call, t command.Target, text []byte) (op command.UpdateEntity, err error) {
+func (c *Call) MergeCommand(t command.Target, text []byte) (op command.UpdateEntity, err error) {
+	if hook, ok := c.Kind.Hooks.(WriteGuard); ok {
+		return op, hook.DenyUpdate()
+	}
 	doc, err := c.Normalize(text, document.ForUpdate, c.Now())
 	if err != nil {
 		return op, err
