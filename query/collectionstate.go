@@ -1,6 +1,8 @@
 package query
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/storage"
@@ -74,26 +76,26 @@ func (s *search) loadReadRule(p *collectionState) error {
 	return nil
 }
 
-// checkQuery calls [checkVisible] and [checkIndexed] for the query and the collection p, whose read
-// rule must have been loaded.
+// checkQuery calls [checkVisible], [checkIndexed] and [checkExact] for the query and the collection
+// p, whose read rule must have been loaded.
 func (s *search) checkQuery(p *collectionState) error {
 	if !s.req.For.unrestricted {
 		if err := checkVisible(s.req.Query, s.req.For.Mask(p.settings)); err != nil {
 			return err
 		}
 	}
-	if p.condition == nil {
+	if s.req.Query == nil {
 		return nil
 	}
 	names := s.req.Query.IndexedProperties()
-	if len(names) == 0 {
+	if len(names) == 0 && !isExact(s.req.Query) {
 		return nil
 	}
 	settings, err := s.settings(p)
 	if err != nil {
 		return err
 	}
-	return checkIndexed(names, &settings.Plan)
+	return cmp.Or(checkIndexed(names, &settings.Plan), checkExact(s.req.Query, settings, p.from.Properties))
 }
 
 // isRestricted reports whether the search can encounter entities that are hidden from the viewer. A

@@ -52,10 +52,11 @@ type Request struct {
 
 // Collection describes a collection to be queried. A collection with ID 0 has no entities.
 type Collection struct {
-	ID    entity.CollectionID
-	Name  string // case-folded collection name
-	Type  string // value of the "type" property of the collection's entities
-	Alias string // case-folded name of the property that identifies an entity in place of its UUID; defaults to "name"
+	ID         entity.CollectionID
+	Name       string        // case-folded collection name
+	Type       string        // value of the "type" property of the collection's entities
+	Alias      string        // case-folded name of the property that identifies an entity in place of its UUID; defaults to "name"
+	Properties PropertyTypes // types of the built-in properties; may be nil
 }
 
 // List identifies a list of activities that belongs to a user or a group.

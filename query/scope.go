@@ -54,7 +54,7 @@ func (b Basis) AppendKey(dst []byte) []byte {
 func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, viewer Viewer) (*Scope, error) {
 	settings, err := storage.ReadSettings(v, app, from.ID)
 	if err == nil {
-		err = viewer.CheckQuery(q, &settings)
+		err = viewer.CheckQuery(q, &settings, from.Properties)
 	}
 	if err != nil {
 		return nil, err

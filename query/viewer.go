@@ -154,12 +154,13 @@ func (w Viewer) findByNameKey(v *storage.View, app entity.AppID, c entity.Collec
 }
 
 // CheckQuery returns an Unauthorized error if a query names a property that the settings hide from
-// the viewer, and an IllegalArgument error if it uses an operator that they do not support.
-func (w Viewer) CheckQuery(q *ql.Query, settings *entity.Settings) error {
+// the viewer, and an IllegalArgument error if it uses an operator that they do not support or
+// violates [ql.Query.Exact]. The types argument may be nil.
+func (w Viewer) CheckQuery(q *ql.Query, settings *entity.Settings, types PropertyTypes) error {
 	if q == nil {
 		return nil
 	}
-	return cmp.Or(validateProperties(q), checkVisible(q, w.Mask(settings)), checkIndexed(q.IndexedProperties(), &settings.Plan))
+	return cmp.Or(validateProperties(q), checkVisible(q, w.Mask(settings)), checkIndexed(q.IndexedProperties(), &settings.Plan), checkExact(q, settings, types))
 }
 
 // checkVisible returns an Unauthorized error if a query names a property that the mask hides.

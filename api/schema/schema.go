@@ -13,6 +13,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/inflect"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -242,6 +243,20 @@ func (t *Type) Class(property string) Class {
 		}
 	}
 	return Undeclared
+}
+
+// ValueClass returns the class that every stored value of a declared property has in queries, or 0
+// if the property can have values of any class.
+func (t *Type) ValueClass(property string) entity.Class {
+	switch t.Class(property) {
+	case String:
+		return entity.StringClass
+	case Integer:
+		return entity.NumberClass
+	case Boolean:
+		return entity.BoolClass
+	}
+	return 0
 }
 
 // Dropped reports whether a top-level property is managed by the server and therefore silently

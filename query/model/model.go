@@ -419,3 +419,12 @@ func TargetOf(s *entity.Settings, property string) string {
 	}
 	return ""
 }
+
+// FollowedReference returns the reference that a case-folded property path starts with, such as
+// "author" in "author.country", or "" if the path does not continue past a reference.
+func FollowedReference(s *entity.Settings, path string) string {
+	if root := topLevel(path); root != path && TargetOf(s, root) != "" {
+		return root
+	}
+	return ""
+}

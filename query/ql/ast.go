@@ -20,6 +20,9 @@ type Query struct {
 	// Limit is the number in a final "limit n" clause, as the client wrote it, or empty. It is not
 	// part of the canonical form.
 	Limit string
+	// Exact makes the query fail if a condition or sort key cannot be evaluated. By default, the
+	// property counts as missing, as in Usergrid. Exact is not part of the canonical form.
+	Exact bool
 }
 
 // Column is a projected property, spelled as the client wrote it.

@@ -30,13 +30,18 @@ func Parse(text string) (*Query, error) {
 }
 
 // ParseStrict is like [Parse], but returns a QueryParse error if tokens follow a complete query.
+// It also sets [Query.Exact].
 func ParseStrict(text string) (*Query, error) {
 	p, err := newParser(text)
 	if err != nil {
 		return nil, err
 	}
 	p.strict = true
-	return p.query()
+	q, err := p.query()
+	if err == nil {
+		q.Exact = true
+	}
+	return q, err
 }
 
 // ParseCondition parses a string that consists of exactly one condition, without "where" or

@@ -254,7 +254,7 @@ func (f *feed) compile(v *storage.View, q *collectionQuery) (*query.Scope, error
 	if err != nil {
 		return nil, err
 	}
-	return query.NewScope(v, f.app.Number, query.Collection{ID: id, Name: q.typ.Collection, Type: q.typ.Name}, q.query, f.viewer)
+	return query.NewScope(v, f.app.Number, query.Collection{ID: id, Name: q.typ.Collection, Type: q.typ.Name, Properties: q.typ}, q.query, f.viewer)
 }
 
 // journalFloors returns, for each query, the log index after which the journal of its collection

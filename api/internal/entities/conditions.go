@@ -1,9 +1,16 @@
 package entities
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -115,4 +122,23 @@ func withCondition(c *Call, op command.Op) (command.Op, error) {
 		c.Req.MarkConditionHandled()
 	}
 	return op, err
+}
+
+// checkEvaluable applies [query.CheckEvaluable] to the value of [Conditions.If], which may be
+// empty.
+func checkEvaluable(c *Call, tree string) error {
+	if tree == "" {
+		return nil
+	}
+	r, err := rule.Decode(tree)
+	if err != nil {
+		return err
+	}
+	var settings entity.Settings // The settings matter only for nested paths.
+	if slices.ContainsFunc(r.Properties(), func(path string) bool { return strings.Contains(path, ".") }) {
+		if settings, err = c.CurrentSettings(); err != nil {
+			return err
+		}
+	}
+	return query.CheckEvaluable(&ql.Query{Where: r.Condition(&rule.Caller{})}, &settings, c.Type)
 }

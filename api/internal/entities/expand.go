@@ -96,10 +96,10 @@ func (x *expander) checkTarget(step *expandStep, target *schema.Type) error {
 		return err
 	}
 	if step.kind == reverseStep {
-		return x.c.Viewer().CheckQuery(step.queryFor(entity.ID{}), &settings)
+		return x.c.Viewer().CheckQuery(step.queryFor(entity.ID{}), &settings, target)
 	}
 	settings.Model.HasPublic = false // Selecting a private property of a profile omits it.
-	return x.c.Viewer().CheckQuery(step.query, &settings)
+	return x.c.Viewer().CheckQuery(step.query, &settings, target)
 }
 
 // targetOf returns the type of the entities that a step reaches from entities of the source type.

@@ -73,7 +73,7 @@ func (c *Call) Source(v *storage.View, typ *schema.Type) (query.Collection, erro
 
 // SourceOf returns the query source for the collection with the given ID and type.
 func SourceOf(id entity.CollectionID, typ *schema.Type) query.Collection {
-	s := query.Collection{ID: id, Name: typ.Collection, Type: typ.Name}
+	s := query.Collection{ID: id, Name: typ.Collection, Type: typ.Name, Properties: typ}
 	if len(typ.Aliases) > 0 {
 		s.Alias = typ.Aliases[0]
 	}

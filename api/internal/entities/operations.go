@@ -173,6 +173,9 @@ func requireObject(body []byte) error {
 // conditionalOperation builds the command that updates, deletes or checks an entity, subject to the
 // operation's conditions.
 func conditionalOperation(c *Call, op *Operation) (p preparedOp, err error) {
+	if err := checkEvaluable(c, op.If); err != nil {
+		return p, err
+	}
 	readable := true
 	// Check access before calling c.Target below, because the check may replace the entity's name
 	// in the path with its UUID.

@@ -89,6 +89,7 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 	if err != nil {
 		return query.Request{}, err
 	}
+	q.Exact = strict || !isGet
 	if !isGet && q.Limit != "" {
 		// Usergrid clients can rely on the clause being ignored only after a condition or an order.
 		if strict || q.Where == nil && q.Order == nil && q.Direct == nil || !ql.IsPortable(p.Text(), q) {

@@ -92,6 +92,30 @@ func (c *call) authorizeQueries(target []pathToken) error {
 	return nil
 }
 
+// validateQueries rejects a recipient query that cannot be evaluated, because its negation would
+// select every device.
+func (c *call) validateQueries(target []pathToken) error {
+	for _, token := range target {
+		if token.Query == "" {
+			continue
+		}
+		q, err := targetQuery(token.Query)
+		if err != nil {
+			return err
+		}
+		of := c.forCollection(token.Collection)
+		settings, err := of.CurrentSettings()
+		if err != nil {
+			return err
+		}
+		q.Exact = true
+		if err := c.Viewer().CheckQuery(q, &settings, of.Type); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // queryToken returns a pathToken that selects recipients with the query in the request parameters.
 // It ignores pagination parameters, because a notification is sent to all matching entities.
 func queryToken(collection string, p *entities.Params) (pathToken, error) {

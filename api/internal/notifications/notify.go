@@ -224,6 +224,9 @@ func (c *call) notify(target []pathToken, path string) (*wire.Response, error) {
 	if err := c.authorizeQueries(target); err != nil {
 		return nil, err
 	}
+	if err := c.validateQueries(target); err != nil {
+		return nil, err
+	}
 	of := c.forCollection(notificationCollection)
 	bodies, err := of.notificationBodies()
 	if err != nil {
