@@ -1,11 +1,14 @@
 package schema
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
 
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -54,6 +57,32 @@ func (t *Type) ParseRules(text json.RawMessage, group GroupFinder) (*entity.RowR
 		rules[at] = entity.RowRule{Text: normalized, Tree: r.Tree()}
 	}
 	return rules, nil
+}
+
+// CheckRulePaths returns an IllegalArgument error if a change to the stored settings would result
+// in a rule with a path through a reference. Such a rule does not read the referenced entity, and
+// any caller can satisfy it with a property whose name contains a dot. An unchanged rule that
+// already had this defect is accepted, so that the other settings remain editable.
+func CheckRulePaths(stored entity.Settings, change *command.CollectionChange) error {
+	next := stored
+	change.ApplyTo(&next.Model)
+	next.Stamp = *cmp.Or(change.Settings.Stamp, &stored.Stamp)
+	for i, row := range cmp.Or(change.Settings.Rules, &stored.Rules) {
+		if row.Tree == "" {
+			continue
+		}
+		r, err := rule.Decode(row.Tree)
+		if err != nil {
+			return err
+		}
+		for _, path := range r.Properties() {
+			existed := row.Tree == stored.Rules[i].Tree && model.FollowedReference(&stored, path) != ""
+			if reference := model.FollowedReference(&next, path); reference != "" && !existed {
+				return fault.New(fault.IllegalArgument, "invalid %s rule: path %.100q must not follow the reference %q; rules can compare only the entity's own properties", entity.RuleNames[i], path, reference)
+			}
+		}
+	}
+	return nil
 }
 
 // CloseRules fills in missing rules so that access is denied by default. A missing read, update or

@@ -45,7 +45,7 @@ var layers = map[string][]string{
 	"node/internal/placement": basePackages(),
 	"api/internal/inflect":    basePackages(),
 	"api/internal/auth":       basePackages("api/internal/inflect", "api/schema"),
-	"api/schema":              basePackages("api/internal/inflect", "query/rule", "raftfsm/command", "storage/jsontext", "storage/keys"),
+	"api/schema":              basePackages("api/internal/inflect", "query/model", "query/rule", "raftfsm/command", "storage/jsontext", "storage/keys"),
 	"api/internal/document":   basePackages("api/internal/auth", "api/schema", "api/internal/wire", "raftfsm/command", "storage/jsontext", "storage/keys"),
 
 	"storage/backoff":    {},

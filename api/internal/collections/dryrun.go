@@ -146,6 +146,9 @@ func (t *dryRun) loadSettings(c *entities.Call) (err error) {
 	if err != nil || t.draft == nil {
 		return err
 	}
+	if err := schema.CheckRulePaths(t.settings, t.draft); err != nil {
+		return err
+	}
 	t.draft.ApplyTo(&t.settings.Model)
 	t.settings.Rules, t.settings.Stamp = *t.draft.Settings.Rules, *t.draft.Settings.Stamp
 	stamp, err := rule.ParseStamp(t.settings.Stamp)
