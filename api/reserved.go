@@ -8,7 +8,7 @@ import (
 )
 
 // changesWord is the last segment in the path of a live query.
-const changesWord = "_changes"
+const changesWord = schema.ChangesWord
 
 // fileWord is the segment that follows an entity in a file URL.
 const fileWord = "_file"

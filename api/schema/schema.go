@@ -32,6 +32,7 @@ type Type struct {
 	// ReservedName is a value that no entity of this type may use for its first alias property
 	// (Aliases[0]). For example, no user may have the username "me".
 	ReservedName   string
+	Routes         []string // segments after the collection name that select a route instead of an entity
 	RestrictedPath bool     // whether the path property may contain only letters, digits, '-', '.' and '/'
 	NoRowRules     bool     // whether row-level rules and stamps (server-assigned properties) are disallowed
 	Sealed         []string // secret properties that are stored encrypted and separately from the entity
@@ -94,13 +95,13 @@ var (
 var defaults = map[string]*Type{
 	"users": {
 		Collection: "users", Name: "user", Grantee: User, Default: true, Supported: true,
-		Aliases: []string{"username", "email"}, Unique: []string{"username", "email"}, Required: []string{"username"}, ReservedName: "me",
+		Aliases: []string{"username", "email"}, Unique: []string{"username", "email"}, Required: []string{"username"}, ReservedName: "me", Routes: []string{"resetpw"},
 		secret: []string{"password", "pin", "oldpassword", "newpassword", "credentials", "credentialshistory"},
 		declared: []declaration{{"username", String}, {"email", String}, {"name", String}, {"picture", String},
 			{"activated", Boolean}, {"confirmed", Boolean}, {"disabled", Boolean}, {"deactivated", Integer}},
 	},
 	"devices": {
-		Collection: "devices", Name: "device", Default: true, Supported: true,
+		Collection: "devices", Name: "device", Default: true, Supported: true, Routes: []string{"notification", "notifications"},
 		Aliases: byName, Unique: byName, declared: []declaration{{"name", String}, {"badge", Integer}},
 	},
 	"groups": {
@@ -188,6 +189,9 @@ func validateName(collection string) error {
 
 // maxName is the maximum length of a collection name, in bytes. The name is part of storage keys.
 const maxName = 256
+
+// ChangesWord is the last segment in the path of a live query.
+const ChangesWord = "_changes"
 
 // IsCommand reports whether the first path segment under an application names an API endpoint
 // instead of a collection.

@@ -44,10 +44,7 @@ func TestRejectedRequests(t *testing.T) {
 	}
 	guest.Fails("GET", "/todos/_changes", "", 401, "unauthorized")
 	guest.Fails("GET", "/_changes?on=todos", "", 401, "unauthorized")
-	admin.OK("POST", "/todos", `{"name":"_changes"}`)
-	if a := admin.Request("POST", "/todos/_changes", `{"a":1}`); a.Status != 200 {
-		t.Errorf("update of an entity named _changes: got %d %s, want 200", a.Status, a.Body)
-	}
+	admin.Fails("PUT", "/todos/_changes", `{"a":1}`, 400, "illegal_argument")
 }
 
 // TestSeveralQueries verifies that one stream can carry several queries and labels each change with

@@ -48,6 +48,11 @@ func walk(c *entities.Call, v *storage.View, owners []Owner, segments []string) 
 				return nil, nil, err
 			}
 		}
+		if r.typ != nil && r.target == nil && r.width == 1 {
+			if err := c.ForType(r.typ).RejectAmbiguous(v, segments[r.end-1]); err != nil {
+				return nil, nil, err
+			}
+		}
 		if r.last() {
 			return owners, r, parseErr
 		}

@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -362,8 +363,13 @@ func authorizeChosenID(c *Call, id entity.ID) error {
 }
 
 // NewEntity applies [Call.BeforeCreate] or [WriteHooks.BeforeCreate] to a document, checks the
-// required properties, and returns the entity to create.
+// name and the required properties, and returns the entity to create.
 func (c *Call) NewEntity(doc *document.Document, id entity.ID) (command.NewEntity, error) {
+	return c.newEntityAt(doc, id, nil)
+}
+
+// newEntityAt implements [Call.NewEntity]. For an upsert, t is the entity that may already exist.
+func (c *Call) newEntityAt(doc *document.Document, id entity.ID, t *command.Target) (command.NewEntity, error) {
 	item := command.NewEntity{ID: id}
 	var err error
 	switch hook, ok := c.Kind.Hooks.(WriteHooks); {
@@ -375,7 +381,7 @@ func (c *Call) NewEntity(doc *document.Document, id entity.ID) (command.NewEntit
 	if err != nil {
 		return item, err
 	}
-	if err := doc.RequireAll(c.Type); err != nil {
+	if err := cmp.Or(doc.RequireAll(c.Type), c.CheckName(doc, t)); err != nil {
 		return item, err
 	}
 	item.Created, _ = id.Time()

@@ -177,7 +177,7 @@ func serve(c *Call) (*wire.Response, error) {
 }
 
 // checkSelection rejects a PUT or DELETE whose path selects entities from the collection using
-// unknown parameters; see [Call.RejectUnknownParams].
+// unknown parameters; see [Call.RejectUnknownParams]. It also applies [Call.RejectAmbiguous].
 func checkSelection(c *Call) error {
 	r := &c.resource
 	if len(r.segments) == 1 || len(r.params) > 0 {
@@ -185,6 +185,11 @@ func checkSelection(c *Call) error {
 	}
 	if r.err != nil || !r.selects {
 		return r.err
+	}
+	if c.Req.Method() != "GET" {
+		if err := c.ReadLatest(func(v *storage.View) error { return c.RejectAmbiguous(v, r.segments[1]) }); err != nil {
+			return err
+		}
 	}
 	return c.RejectUnknownParams(r.selection, len(r.segments) == 2)
 }

@@ -201,7 +201,7 @@ func TestReadOne(t *testing.T) {
 		t.Error("reading created a collection")
 	}
 	// Test names that need escaping in a path.
-	for _, name := range []string{"a/b", "it's", "50%", "a+b", "ü", "x;y", "a.json", "..", "日本"} {
+	for _, name := range []string{"a/b", "it's", "50%", "a+b", "ü", "x;y", "a.json", "...", "日本"} {
 		text, err := json.Marshal(map[string]string{"name": name})
 		if err != nil {
 			t.Fatal(err)

@@ -73,6 +73,9 @@ func (c *Call) MergeCommand(t command.Target, text []byte) (op command.UpdateEnt
 // PreparePatch applies [WriteHooks.BeforeUpdate] to a patch and records the properties that the
 // caller sent. The target t is the entity to update, or nil for a bulk update.
 func (c *Call) PreparePatch(doc *document.Document, t *command.Target) error {
+	if err := c.CheckName(doc, t); err != nil {
+		return err
+	}
 	n := len(doc.Properties) // Count the caller's properties before the hook adds any.
 	if hook, ok := c.Kind.Hooks.(WriteHooks); ok {
 		if err := hook.BeforeUpdate(c, doc, t); err != nil {
@@ -116,7 +119,7 @@ func (c *Call) Upsert(t command.Target, text []byte) (*command.NewEntity, error)
 	if !t.ID.IsZero() {
 		id = t.ID
 	}
-	item, err := c.NewEntity(doc, id)
+	item, err := c.newEntityAt(doc, id, &t)
 	if err != nil {
 		return nil, err
 	}

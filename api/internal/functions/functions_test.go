@@ -137,8 +137,8 @@ func TestTransactions(t *testing.T) {
 		{`const t = c('things'); await t.create({name: 'a', n: 1}); await t.add('a', {n: 0.1, s: {x: 2}}); await t.update('a', {name: 'b'})
 			const b = await t.get('B'); return [await t.get('a') ?? 0, b.n, b.s]`, `[0,1.1,{"x":2}]`},
 		{`const b = await c('things').get('b'); await c('things').delete('b'); return [b.n, b.s, await c('things').get(b) ?? 0]`, `[1.1,{"x":2},0]`},
-		{`for (const name of ['all', 'a;ql=x', 'x*']) await c('things').upsert(name, {n: 1}); await c('things').connect('all', 'likes', c('things').ref('a;ql=x'))`, `null`},
-		{`return (await c('things').connected('all', 'likes').all()).map(e => e.name)`, `["a;ql=x"]`},
+		{`for (const name of ['me', 'a;ql=x', 'x*']) await c('things').upsert(name, {n: 1}); await c('things').connect('me', 'likes', c('things').ref('a;ql=x'))`, `null`},
+		{`return (await c('things').connected('me', 'likes').all()).map(e => e.name)`, `["a;ql=x"]`},
 		{js(`return [(await c('things').find~name = ${'a*'}~.all()).length, (await c('things').find~name = ${"' or n = 1"}~.all()).length]`), `[0,0]`},
 		{`return (await c('notes').create({name: 'one', text: 'red lamp'})).state`, `"new"`},
 		{js(`const found = await c('notes').find~search(${'lamp'}, text)~.all(); await c('things').create({}); return found.length`), `1`},
@@ -149,7 +149,8 @@ func TestTransactions(t *testing.T) {
 	}
 	const lost = `await c('things').create({name: 'lost'}); `
 	for _, c := range [][3]string{
-		{`await c('things').create({name: 'all'})`, "400 duplicate_unique_property_exists", ""},
+		{`await c('things').upsert('all', {n: 1})`, "500 function_failed", "is reserved"},
+		{`await c('things').create({name: 'me'})`, "400 duplicate_unique_property_exists", ""},
 		{`await c('notes').update('one', {n: 'text'})`, illegal, ""},
 		{`await c('things').all()`, failed, "after writing"},
 		{`c('things').update('missing', {n: 1})`, failed, "missing await"},

@@ -32,14 +32,14 @@ func TestQueuedCallsTakeEffectOnceWhileLeadersStop(t *testing.T) {
 	w.Acme = w.NewOrg("acme")
 	s := shopIn(w)
 	s.deploy(evaluators + `
-const add = (ctx, numbers) => ctx.collection('sums').add('all', numbers)
+const add = (ctx, numbers) => ctx.collection('sums').add('total', numbers)
 export const scheduled = mutation(ctx => add(ctx, {scheduled: 1})), triggered = after('cubes', ctx => add(ctx, {triggered: 1}))
 export const produce = mutation(async ctx => {
   const sums = ctx.collection('sums'), {n} = await sums.get('keyed')
   await sums.update('keyed', {n: n + 1})
   for (let i = 0; i < 10; i++) { await ctx.schedule(scheduled, {}); await ctx.collection('cubes').create({}) }
 })`)
-	s.rest("POST", "/sums", `[{"name": "all"}, {"name": "keyed", "n": 0}]`)
+	s.rest("POST", "/sums", `[{"name": "total"}, {"name": "keyed", "n": 0}]`)
 	partition, dirs := s.application().Partition, slices.Sorted(maps.Keys(configs))
 	var urls [3]atomic.Value
 	for i := range urls {
@@ -89,5 +89,5 @@ export const produce = mutation(async ctx => {
 		return err == nil && a.Status == http.StatusOK && len(a.Each("data", "id")) == 0
 	})
 	n := clients * each
-	s.returns(fmt.Sprintf("[%d,%d,%d]", n, 10*n, 10*n), s.eval("read", "const all = await c('sums').get('all'); return [(await c('sums').get('keyed')).n, all.scheduled, all.triggered]"))
+	s.returns(fmt.Sprintf("[%d,%d,%d]", n, 10*n, 10*n), s.eval("read", "const all = await c('sums').get('total'); return [(await c('sums').get('keyed')).n, all.scheduled, all.triggered]"))
 }

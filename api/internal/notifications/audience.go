@@ -190,6 +190,11 @@ func (c *call) resolveTarget(v *storage.View) (target []pathToken, path string, 
 		if err != nil || token == nil {
 			return nil, "", token != nil, err
 		}
+		if len(rest) > 1 {
+			if err := of.RejectAmbiguous(v, rest[1]); err != nil {
+				return nil, "", true, err
+			}
+		}
 		path += "/" + collection
 		if named != "" {
 			e, end, err := of.findTargetEntity(v, named, owner, by)

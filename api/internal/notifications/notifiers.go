@@ -135,6 +135,9 @@ func (c *call) createNotifier(t command.Target, properties, secrets []byte) (*wi
 			return nil, err
 		}
 	}
+	if err := c.CheckName(doc, nil); err != nil {
+		return nil, err
+	}
 	item := command.NewEntity{ID: id, Created: now, Modified: now}
 	if !t.ID.IsZero() {
 		if err := c.SetTimes(&item, doc); err != nil {

@@ -212,7 +212,7 @@ func testListPermissions(t *testing.T, r *activityClient) {
 func TestLargeAudiences(t *testing.T) {
 	r := newActivityClient(t)
 	r.user("star")
-	r.OK("POST", "/groups", `{"path":"all"}`)
+	r.OK("POST", "/groups", `{"path":"fans"}`)
 	// This exceeds 256 feeds, the threshold above which a background task delivers the activity.
 	fans := testscale.Pick(270, 700)
 	var batch []string
@@ -225,13 +225,13 @@ func TestLargeAudiences(t *testing.T) {
 	for i := range fans {
 		r.OK("POST", fmt.Sprintf("/users/fan%d/following/users/star", i), "")
 		if i%2 == 0 {
-			r.OK("POST", fmt.Sprintf("/groups/all/users/fan%d", i), "")
+			r.OK("POST", fmt.Sprintf("/groups/fans/users/fan%d", i), "")
 		}
 	}
-	r.OK("POST", "/groups/all/users/star", "")
+	r.OK("POST", "/groups/fans/users/star", "")
 	r.OK("POST", "/users/star/activities?sync=true", `{"verb":"post","content":"one"}`)
-	r.OK("POST", "/groups/all/activities?sync=true", `{"verb":"post","actor":{"displayName":"all"},"content":"two"}`)
-	r.OK("POST", "/groups/all/users/star/activities?sync=true", `[{"verb":"post","content":"three"},{"verb":"post","content":"four"}]`)
+	r.OK("POST", "/groups/fans/activities?sync=true", `{"verb":"post","actor":{"displayName":"all"},"content":"two"}`)
+	r.OK("POST", "/groups/fans/users/star/activities?sync=true", `[{"verb":"post","content":"three"},{"verb":"post","content":"four"}]`)
 	r.wantList("/users/star/feed", "four three two one")
 	for _, i := range []int{0, 1, 2, fans/2 - 1, fans / 2, fans - 2, fans - 1} {
 		want := "one"
