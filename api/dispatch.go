@@ -271,11 +271,20 @@ func (p *Parts) application(req *wire.Request, segments []string) (*wire.Respons
 	if err == nil {
 		req.Access = access // If looking up the caller's permissions failed, req.Access stays zero and grants nothing.
 	}
-	switch {
-	case err != nil && !open:
+	if err != nil && !open {
 		req.Audit.Action = audit.AccessDenied
 		return nil, err
-	case path == nil:
+	}
+	if err := rejectEntityBody(req, rest); err != nil {
+		return nil, err
+	}
+	resp, err := p.applicationRoute(req, path)
+	return resp, explainReserved(req, rest, path != nil, err)
+}
+
+// applicationRoute calls the handler for a result of [reservedWords.tablePath].
+func (p *Parts) applicationRoute(req *wire.Request, path []string) (*wire.Response, error) {
+	if path == nil {
 		return p.tables.data.handle(req)
 	}
 	e := p.tables.applications.find(path)

@@ -1,10 +1,14 @@
 package api
 
 import (
+	"errors"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/inflect"
+	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // changesWord is the last segment in the path of a live query.
@@ -94,4 +98,49 @@ func (w *reservedWords) tablePath(segments []string, method string) (path []stri
 	// permission. The others, such as revoking a token or following an email link, are authorized
 	// by the token in the request.
 	return append([]string{users}, segments[1:]...), word != "token"
+}
+
+// rejectEntityBody rejects an attempt to create an entity at a route that would ignore the body and
+// perform a destructive action. The routes themselves deny callers without full access.
+func rejectEntityBody(req *wire.Request, segments []string) error {
+	if req.Method() != "POST" || len(segments) != 1 || !req.Access.Everything() {
+		return nil
+	}
+	word := strings.ToLower(segments[0])
+	if word != "credentials" && word != "resetroles" {
+		return nil
+	}
+	hasData, err := req.HasEntityData()
+	if err == nil && hasData {
+		err = fault.New(fault.IllegalArgument, "collection name %q is reserved for an API route, whose request body must be empty (nothing was changed)", word)
+	}
+	return err
+}
+
+// explainReserved adds a hint to the error of a request that appears to use a reserved name as a
+// data collection. isRoute reports whether the path belongs to the application's route table.
+func explainReserved(req *wire.Request, segments []string, isRoute bool, err error) error {
+	f, ok := errors.AsType[*fault.Error](err)
+	if !ok || len(segments) != 1 || strings.HasPrefix(segments[0], "_") || !isRoute && schema.IsData(segments[0]) {
+		return err
+	}
+	typ, invalid := schema.Of(segments[0])
+	if invalid != nil || typ.Grantee != schema.NoGrantee {
+		return err
+	}
+	// Usergrid defines the wording of some errors, so they change only in applications with the
+	// access mode "owner", which Usergrid does not have.
+	creates, explain := req.Method() == "POST", false
+	switch f.Code {
+	case fault.NotFound, fault.EntityNotFound, fault.NotAllowed, fault.NotImplemented, fault.UnsupportedAction:
+		explain = creates
+	case fault.RequiredProperty, fault.IllegalArgument:
+		explain = creates && typ.Default && req.App.Owned
+	case fault.Unauthorized:
+		explain = req.App.Owned && req.Principal.Kind == auth.AppUser
+	}
+	if !explain {
+		return err
+	}
+	return fault.Wrap(err, f.Code, "%s (the name %q is reserved for a built-in collection or route; store your own data under another name)", f.Message, segments[0])
 }

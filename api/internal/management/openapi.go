@@ -206,7 +206,7 @@ func accountDescriptions(linkToken []wire.Parameter) []wire.Description {
 		{Routes: on(post, wire.ApplicationPrefix+"/authorize/{provider}"), Doc: "Receives the form_post response of an identity provider, and redirects the browser to the GET route.", Content: page},
 		{Routes: on(get, "/management/tokendetails", "/management/externaltoken"), Doc: "Not supported. Tokens are opaque, and external tokens are accepted only through identity providers."},
 		{Routes: on(get, wire.ApplicationPrefix+"/credentials"), Doc: "Returns the client ID and secret of the application.", Response: credentials},
-		{Routes: on(post, wire.ApplicationPrefix+"/credentials"), Doc: "Generates a new client secret for the application, and revokes the old secret and its tokens.", Response: credentials},
+		{Routes: on(post, wire.ApplicationPrefix+"/credentials"), Doc: "Generates a new client secret for the application, and revokes the old secret and its tokens. A body with entity properties is rejected.", Response: credentials},
 		{Routes: on(get, wire.ApplicationPrefix+"/export"), Doc: "Downloads all data of the application as newline-delimited JSON, or only the entities of one collection.",
 			Query: []wire.Parameter{
 				{"collection", "items", "export only this collection"}, {"format", "csv", "ndjson for an export that can be imported; json or csv for only the entities of the collection"},

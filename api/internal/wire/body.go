@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -185,6 +186,32 @@ func (r *Request) Kind() (BodyKind, error) {
 		}
 	}
 	return r.body.kind, err
+}
+
+// HasEntityData reports whether the body contains anything other than the caller's credentials.
+// A blank body, null and an empty object contain nothing.
+func (r *Request) HasEntityData() (bool, error) {
+	r.TreatNullAsEmpty()
+	kind, err := r.Kind()
+	if err != nil || kind == NoBody {
+		return false, err
+	}
+	isData := func(name string) bool {
+		return r.Header("Authorization") != "" || !slices.Contains([]string{"access_token", "client_id", "client_secret", "grant_type"}, name)
+	}
+	if kind != JSONBody {
+		return kind != FormBody || slices.ContainsFunc(r.body.form, func(p param) bool { return isData(p.name) }), nil
+	}
+	text, err := r.JSON()
+	if err != nil || jsontext.First(text) != '{' {
+		return true, err
+	}
+	for m := range jsontext.Members(text) {
+		if isData(m.Name()) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // TreatNullAsEmpty makes [Request.Kind] report NoBody for a body that is "null" or blank,

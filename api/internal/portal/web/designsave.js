@@ -46,6 +46,9 @@ export async function putDesign(snapshot, name, { settings, teams, guestRead }, 
 
 /** Creates a collection from a preset and returns its name, which the server makes plural. */
 export async function createCollection(path, typedName, preset) {
+  const lowercase = typedName.toLowerCase()
+  if (isBuiltIn(lowercase) || isBuiltIn(lowercase.replace(/y$/, 'ie') + 's'))
+    throw new ApiError(0, '', `The name “${typedName}” is reserved. Choose another name.`)
   const snapshot = await loadSnapshot(path)
   const empty = { ...designOf(snapshot, typedName), settings: {} }
   const { changes } = await putDesign(snapshot, typedName, empty, { dryRun: true })
