@@ -56,6 +56,17 @@ func (w Viewer) CanRead(v *storage.View, app entity.AppID, c entity.CollectionID
 	return r.Matches(&caller.Caller, e, rule.Stored)
 }
 
+// RuleMatcher returns a function that reports whether a stored entity satisfies a row-level rule
+// for the viewer. An absent rule matches every entity.
+func (w Viewer) RuleMatcher(v *storage.View, app entity.AppID, row entity.RowRule) (func(*entity.Entity) (bool, error), error) {
+	if w.unrestricted || row.Tree == "" {
+		return func(*entity.Entity) (bool, error) { return true, nil }, nil
+	}
+	caller := caller{viewer: w}
+	r, err := caller.decode(v, app, row.Tree)
+	return func(e *entity.Entity) (bool, error) { return r.Matches(&caller.Caller, e, rule.Stored) }, err
+}
+
 // caller holds the viewer's identity for rule evaluation. Group memberships are loaded only if a
 // rule refers to groups.
 type caller struct {
@@ -67,7 +78,12 @@ type caller struct {
 // rule decodes a collection's read rule and loads the caller data that the rule needs. The rule
 // must apply to the viewer.
 func (c *caller) rule(v *storage.View, app entity.AppID, settings *entity.Settings) (*rule.Rule, error) {
-	r, err := rule.Decode(settings.Rules[entity.RuleRead].Tree)
+	return c.decode(v, app, settings.Rules[entity.RuleRead].Tree)
+}
+
+// decode decodes a rule and loads the caller data that the rule needs.
+func (c *caller) decode(v *storage.View, app entity.AppID, tree string) (*rule.Rule, error) {
+	r, err := rule.Decode(tree)
 	if err != nil {
 		return nil, err
 	}

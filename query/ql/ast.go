@@ -9,8 +9,8 @@ type Query struct {
 	Labeled bool     // whether the projection has the form "select {label: property}"
 	Where   Node     // filter condition; nil matches every entity
 	// Direct lists the entities that follow the keyword "direct" in the query. Names keep the
-	// client's spelling, and UUIDs are converted to lowercase. If Direct is not empty, Where and
-	// Order are empty.
+	// client's spelling, and UUIDs are converted to lowercase. If Direct is not empty, the parser
+	// leaves Where and Order empty.
 	Direct []string
 	Order  []SortKey
 

@@ -15,6 +15,30 @@ func Widen(condition ql.Node) *Rule {
 	return compile(w.widen(condition))
 }
 
+// Equivalent returns the encoding of a rule that matches the same entities as a non-nil query
+// condition on indexed properties. It returns "" if a rule cannot express the condition.
+func Equivalent(condition ql.Node) string {
+	exact, nodes := true, 0
+	ql.Walk(condition, func(n ql.Node) {
+		nodes++
+		switch n := n.(type) {
+		case *ql.And, *ql.Or, *ql.Not, *ql.In:
+		case *ql.Compare:
+			exact = exact && isExact(n)
+		default:
+			exact = false
+		}
+	})
+	if !exact || nodes > maxDepth {
+		return ""
+	}
+	r := compile(mapComparisons(condition, func(n ql.Node) ql.Node { return n }))
+	if tree := r.Tree(); len(r.leaves) <= ql.MaxComparisons && len(tree) <= ql.MaxRule {
+		return tree
+	}
+	return ""
+}
+
 // widener holds the number of comparisons and bytes that a widened condition may still use.
 type widener struct{ comparisons, bytes int }
 

@@ -73,13 +73,25 @@ func Succeeded(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint
 		return false, err
 	}
 	all, err := command.DecodeSelection(recorded.Selected)
-	return commandID != (command.RequestID{}) || len(all.Entities) <= max(1, recorded.Record.Outcome.Handled), err
+	handled := recorded.Record.Outcome.Handled
+	for _, step := range recorded.Record.Outcome.Steps {
+		if step.Action == command.Connected || step.Action == command.Disconnected {
+			handled-- // A write by query has a separate step for the entity itself.
+		}
+	}
+	return commandID != (command.RequestID{}) || len(all.Entities) <= max(1, handled), err
 }
 
 // Recorded returns the outcome of the first command of the request with the given idempotency key
 // and fingerprint. The outcome does not include the JSON of its entities.
 func Recorded(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint command.RequestID) (out command.Outcome, found bool, err error) {
 	recorded, found, err := lookupOutcome(ctx, v, app, key, fingerprint, command.RequestID{})
+	return recorded.Record.Outcome, found, err
+}
+
+// RecordedCommand is like [Recorded], but for the command with the given ID.
+func RecordedCommand(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint, commandID command.RequestID) (out command.Outcome, found bool, err error) {
+	recorded, found, err := lookupOutcome(ctx, v, app, key, fingerprint, commandID)
 	return recorded.Record.Outcome, found, err
 }
 

@@ -54,7 +54,7 @@ func Descriptions(kinds []*entities.Kind) []wire.Description {
 		{Routes: []string{"GET " + collectionPath}, Doc: "Lists entities, newest first. An aggregate query returns `rows` instead.", Query: listParams, Response: listResponseExample, Data: true},
 		{Routes: []string{"POST " + collectionPath}, Doc: "Creates an entity, or up to 1000 entities if the body is an array. Rejected array elements are reported in `errors`. " +
 			"A multipart form also stores its part `file`; with `strict=true`, its part `properties` holds the entity as JSON.", Body: exampleEntity, Data: true},
-		{Routes: []string{"PUT " + collectionPath}, Doc: "Merges the body into each entity that matches the query, up to 1000 entities. Also requires the get permission.", Query: []wire.Parameter{qlParam, strictParam},
+		{Routes: []string{"PUT " + collectionPath}, Doc: "Merges the body into each entity that matches the query when it is written, up to 1000 entities. Also requires the get permission.", Query: []wire.Parameter{qlParam, strictParam},
 			Body: `{"price": 3}`, BodyRequired: true, Data: true},
 		{Routes: []string{"DELETE " + collectionPath}, Doc: "Deletes one page of the entities that match the query. If `more` is true, repeat it with the last `cursor`, if any. Also requires the get permission.",
 			Query: []wire.Parameter{qlParam, pageParams[1], pageParams[2], strictParam}, Response: `{"more": true}`, Data: true},

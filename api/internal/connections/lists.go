@@ -81,14 +81,13 @@ func changeList(c *entities.Call, v *storage.View, o *Owner, r *relation) (func(
 	if err != nil {
 		return nil, err
 	}
-	ids := entities.IDsOf(rows)
 	if c.Req.Method() == "PUT" {
 		if err := checkUpdateAll(c, v, o, r, rows); err != nil {
 			return nil, err
 		}
-		return func() (*wire.Response, error) { return putListed(c, o, r, ids) }, nil
+		return func() (*wire.Response, error) { return putListed(c, o, r, rows) }, nil
 	}
-	return func() (*wire.Response, error) { return unlist(c, o, r, ids) }, nil
+	return func() (*wire.Response, error) { return unlist(c, o, r, entities.IDsOf(rows)) }, nil
 }
 
 // mayLink checks that the caller may add an existing activity to a list. It returns nil if the path
@@ -135,19 +134,17 @@ func selectListed(c *entities.Call, v *storage.View, o *Owner, r *relation, p *e
 }
 
 // putListed applies the request body as a patch to the given activities.
-func putListed(c *entities.Call, o *Owner, r *relation, ids []entity.ID) (*wire.Response, error) {
+func putListed(c *entities.Call, o *Owner, r *relation, rows []query.Row) (*wire.Response, error) {
 	patch, _, err := c.ForType(r.typ).Patch(nil)
 	if err != nil {
 		return nil, err
 	}
-	return patchTargets(c, o, r, ids, patch)
+	return patchTargets(c, o, r, rows, patch)
 }
 
 // patchTargets applies a patch to entities of the relation's type, and responds with them.
-func patchTargets(c *entities.Call, o *Owner, r *relation, ids []entity.ID, patch []byte) (*wire.Response, error) {
-	changed, err := c.ProposeInSteps(ids, func(ids []entity.ID) command.Op {
-		return command.UpdateEntities{Rules: r.typ.Rules(), IDs: ids, Patch: patch}
-	})
+func patchTargets(c *entities.Call, o *Owner, r *relation, rows []query.Row, patch []byte) (*wire.Response, error) {
+	changed, err := c.ForType(r.typ).UpdateSelected(rows, patch)
 	if err != nil {
 		return nil, err
 	}

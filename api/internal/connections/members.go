@@ -300,7 +300,7 @@ func putMembers(c *entities.Call, v *storage.View, o *Owner, r *relation) (func(
 		if err != nil {
 			return nil, err
 		}
-		return patchTargets(c, o, r, entities.IDsOf(rows), patch)
+		return patchTargets(c, o, r, rows, patch)
 	}, nil
 }
 
@@ -329,7 +329,7 @@ func leaveMany(c *entities.Call, v *storage.View, o *Owner, r *relation) (func()
 	if !p.Selects() {
 		return nil, fault.New(fault.UnsupportedAction, "request must select the members to remove with a query, name or UUID")
 	}
-	rows, _, err := selectConnected(c, v, o, r, p)
+	rows, types, err := selectConnected(c, v, o, r, p)
 	if err != nil {
 		return nil, err
 	}
@@ -342,6 +342,9 @@ func leaveMany(c *entities.Call, v *storage.View, o *Owner, r *relation) (func()
 		}
 	}
 	return func() (*wire.Response, error) {
+		if c.HasQueryCondition() {
+			return disconnectMatching(c, o, r, rows, types)
+		}
 		var removed []entity.Entity
 		for i := range rows {
 			err := leave(c, o, r, rows[i].Entity.ID, entities.Nth(i))

@@ -1,6 +1,7 @@
 package connections
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -13,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // changeConnections prepares a POST, PUT or DELETE request for the last step of a path. The
@@ -260,40 +262,26 @@ func putSelected(c *entities.Call, v *storage.View, o *Owner, r *relation) (func
 		return nil, err
 	}
 	return func() (*wire.Response, error) {
-		var items []entity.Entity
-		var names []string
-		var denied error
-		// Recreating a connection moves it to the front of the list, so iterate in reverse to
+		changes, patches := make([]entities.Change, len(rows)), map[string][]byte{}
+		for i, typ := range types {
+			if patches[typ.Collection] == nil {
+				if patches[typ.Collection], err = bulkPatch(c, typ, len(rows)); err != nil {
+					return nil, err
+				}
+			}
+			target := command.Ref{Collection: typ.Collection, Target: command.Target{ID: rows[i].Entity.ID}}
+			changes[i] = entities.Change{Row: rows[i], Type: typ, Patch: patches[typ.Collection], Edge: command.Connect{Source: o.ref(), Verb: r.verb, Target: target}}
+		}
+		// Recreating a connection moves it to the front of the list, so write in reverse to
 		// preserve the order.
-		for i := len(rows) - 1; i >= 0; i-- {
-			patch, err := bulkPatch(c, types[i], len(rows))
-			if err != nil {
-				return nil, err
-			}
-			out, err := c.ProposeStep(command.Connect{
-				Source: command.Ref{Collection: o.typ.Collection, Target: command.Target{ID: o.id}}, Verb: r.verb,
-				Target: command.Ref{Collection: types[i].Collection, Target: command.Target{ID: rows[i].Entity.ID}},
-				Rules:  types[i].Rules(), Patch: patch,
-			}, entities.Nth(i))
-			if fault.Is(err, fault.ServiceResourceNotFound) {
-				continue // The entity was deleted concurrently.
-			}
-			if fault.Is(err, fault.Unauthorized) { // A row-level rule denied the update.
-				denied = err
-				continue
-			}
-			if err != nil {
-				return nil, err
-			}
-			c.Req.Retain(out.Entities[:1])
-			items, names = append(items, out.Entities[0]), append(names, types[i].Collection)
+		slices.Reverse(changes)
+		written, err := c.WriteSelected(changes)
+		if err != nil || len(written.Entities) == 0 {
+			return nil, cmp.Or(err, written.Denied, entities.NotFound())
 		}
-		slices.Reverse(items)
-		slices.Reverse(names)
-		if len(items) == 0 && denied != nil {
-			return nil, denied
-		}
-		return respondWithTargets(c, o, r, items, names)
+		slices.Reverse(written.Entities)
+		slices.Reverse(written.Collections)
+		return respondWithTargets(c, o, r, written.Entities, written.Collections)
 	}, nil
 }
 
@@ -405,11 +393,32 @@ func disconnectMany(c *entities.Call, v *storage.View, o *Owner, r *relation) (f
 	if err != nil {
 		return nil, err
 	}
+	if c.HasQueryCondition() {
+		return func() (*wire.Response, error) { return disconnectMatching(c, o, r, rows, types) }, nil
+	}
 	targets := make([]command.Ref, len(rows))
 	for i := range rows {
 		targets[i] = command.Ref{Collection: types[i].Collection, Target: command.Target{ID: rows[i].Entity.ID}}
 	}
 	return func() (*wire.Response, error) { return disconnect(c, o, r, targets, false) }, nil
+}
+
+// disconnectMatching removes the connections or memberships of the selected entities that still
+// satisfy the query's condition.
+func disconnectMatching(c *entities.Call, o *Owner, r *relation, rows []query.Row, types []*schema.Type) (*wire.Response, error) {
+	changes := make([]entities.Change, len(rows))
+	for i, typ := range types {
+		source, target := o.ref(), command.Ref{Collection: typ.Collection, Target: command.Target{ID: rows[i].Entity.ID}}
+		if r.direction == keys.Inbound {
+			source, target = target, source
+		}
+		changes[i] = entities.Change{Row: rows[i], Type: typ, Edge: command.Disconnect{Source: source, Verb: r.verb, Strict: true, Targets: []command.Ref{target}}}
+	}
+	written, err := c.WriteSelected(changes)
+	if err != nil {
+		return nil, err
+	}
+	return respondWithReadable(c, o, r, written.Entities, written.Collections)
 }
 
 // disconnect removes the connections to targets, using as many commands as necessary. If strict is

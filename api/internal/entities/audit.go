@@ -132,7 +132,7 @@ func auditOp(c *Call, op command.Op) {
 				deletes++
 			}
 		}
-		if deletes > 1 {
+		if deletes > 1 && !c.HasQueryCondition() { // The path of a write by query determines its action.
 			a.Action = "entities.delete"
 		}
 	}

@@ -2,6 +2,7 @@ package entities
 
 import (
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -72,9 +73,10 @@ func updateMany(c *Call, p *Params) (*wire.Response, error) {
 		return nil, fault.New(fault.IllegalArgument, "cannot set unique property %q on the %d entities that match the query", unique, len(page.Rows))
 	}
 	cursor := page.Cursor // Copy the cursor so that the page's rows can be freed during the write.
-	changed, err := c.ProposeInSteps(IDsOf(page.Rows), func(ids []entity.ID) command.Op {
-		return command.UpdateEntities{Rules: c.Type.Rules(), IDs: ids, Patch: patch}
-	})
+	changed, err := c.UpdateSelected(page.Rows, patch)
+	if fault.Is(err, fault.ServiceResourceNotFound) && (cursor != "" || queryReq.Cursor != "") {
+		err = nil // Other pages may have matches.
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -83,6 +85,30 @@ func updateMany(c *Call, p *Params) (*wire.Response, error) {
 		return nil, err
 	}
 	return resp.Cursor(cursor), nil
+}
+
+// UpdateSelected applies a patch to the selected entities of the call's collection that still match
+// the query, and returns them. It returns [NotFound] if none satisfies the query's condition.
+func (c *Call) UpdateSelected(rows []query.Row, patch []byte) ([]entity.Entity, error) {
+	if !c.HasQueryCondition() {
+		return c.ProposeInSteps(IDsOf(rows), func(ids []entity.ID) command.Op {
+			return command.UpdateEntities{Rules: c.Type.Rules(), IDs: ids, Patch: patch}
+		})
+	}
+	written, err := c.WriteSelected(changesOf(c.Type, rows, patch))
+	if err == nil && len(written.Entities) == 0 && written.Denied == nil {
+		err = NotFound()
+	}
+	return written.Entities, err
+}
+
+// changesOf returns the changes that patch each row, or delete it if patch is nil.
+func changesOf(typ *schema.Type, rows []query.Row, patch []byte) []Change {
+	changes := make([]Change, len(rows))
+	for i := range rows {
+		changes[i] = Change{Row: rows[i], Type: typ, Patch: patch}
+	}
+	return changes
 }
 
 // deleteMany handles a DELETE with a query by deleting one page of matching entities.
@@ -98,12 +124,12 @@ func deleteMany(c *Call, p *Params) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	selected, cursor := IDsOf(page.Rows), page.Cursor
-	deleted, err := deleteSelected(c, selected)
+	selected, cursor := len(page.Rows), page.Cursor
+	deleted, err := deleteSelected(c, page.Rows)
 	if err != nil {
 		return nil, err
 	}
-	if len(deleted) < len(selected) {
+	if len(deleted) < selected {
 		c.selected.cursor = cursor // Repeating the request would select the skipped entities again.
 	}
 	resp, err := c.Respond(deleted)
@@ -113,11 +139,15 @@ func deleteMany(c *Call, p *Params) (*wire.Response, error) {
 	return resp, err
 }
 
-func deleteSelected(c *Call, selected []entity.ID) ([]entity.Entity, error) {
+func deleteSelected(c *Call, rows []query.Row) ([]entity.Entity, error) {
 	if hook, ok := c.Kind.Hooks.(Deleter); ok {
-		return deleteEach(c, hook, selected)
+		return deleteEach(c, hook, IDsOf(rows))
 	}
-	return c.ProposeInSteps(selected, func(ids []entity.ID) command.Op {
+	if c.HasQueryCondition() {
+		written, err := c.WriteSelected(changesOf(c.Type, rows, nil))
+		return written.Entities, err
+	}
+	return c.ProposeInSteps(IDsOf(rows), func(ids []entity.ID) command.Op {
 		return command.DeleteEntities{Collection: c.Type.Collection, IDs: ids}
 	})
 }
@@ -126,9 +156,16 @@ func deleteSelected(c *Call, selected []entity.ID) ([]entity.Entity, error) {
 func deleteEach(c *Call, hook Deleter, ids []entity.ID) ([]entity.Entity, error) {
 	var all []entity.Entity
 	for i, id := range ids {
-		deleted, err := hook.Delete(c, command.Target{ID: id}, Nth(i))
+		step := Nth(i)
+		deleted, err := hook.Delete(c, command.Target{ID: id}, step)
+		for fault.Is(err, fault.PreconditionFailed) {
+			if step.Attempt++; step.Attempt == maxConflicts {
+				return nil, errContended()
+			}
+			deleted, err = hook.Delete(c, command.Target{ID: id}, step)
+		}
 		if fault.Is(err, fault.ServiceResourceNotFound) || fault.Is(err, fault.Unauthorized) {
-			continue // The entity was deleted concurrently, or a row-level rule denied the deletion.
+			continue // The entity no longer matches, or a row-level rule denied the deletion.
 		}
 		if err != nil {
 			return nil, err
@@ -152,6 +189,10 @@ func (c *Call) ApplyFilter(queryReq *query.Request) error {
 // entity, so without this limit one request could write a large amount of data to no effect.
 const maxWastedPatch = 8 << 20
 
+func errWastedPatch(changed int) error {
+	return fault.New(fault.RequestTooLarge, "bulk update exceeded the per-request work limit after changing %d entities; send a smaller body", changed)
+}
+
 // ProposeInSteps processes ids in a sequence of commands, calling op to build each command from the
 // remaining IDs. Each command processes as many IDs as its limits allow. If a command fails, the
 // earlier changes remain, and a retry with the same idempotency key resumes at the failed command.
@@ -160,7 +201,7 @@ func (c *Call) ProposeInSteps(ids []entity.ID, op func([]entity.ID) command.Op) 
 	wasted := 0
 	for i := 0; len(ids) > 0; i++ {
 		if wasted > maxWastedPatch {
-			return nil, fault.New(fault.RequestTooLarge, "bulk update exceeded the per-request work limit after changing %d entities; send a smaller body", len(all))
+			return nil, errWastedPatch(len(all))
 		}
 		step := op(ids)
 		out, err := c.ProposeStep(step, Nth(i))

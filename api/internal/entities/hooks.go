@@ -85,6 +85,8 @@ type Deriver interface {
 // Deleter overrides how an entity is deleted.
 type Deleter interface {
 	// Delete deletes an entity and everything that belongs to it, and returns the deleted entity.
+	// In a write by query, it must call [Call.Recheck], and return a PreconditionFailed error if the
+	// entity changes after that check.
 	Delete(c *Call, t command.Target, step Step) ([]entity.Entity, error)
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -47,12 +48,16 @@ type selected struct {
 	// cursor is the position from which the client can continue if the query stopped early for lack
 	// of memory, or if a DELETE skipped entities.
 	cursor string
+	// condition is the query's condition, which each entity must still satisfy when it is written.
+	// It is nil if the query selects entities regardless of their properties.
+	condition ql.Node
 }
 
 // selectOnce runs the query that selects the entities for a bulk write. If an earlier attempt of
 // the request has already started modifying entities, selectOnce instead returns the entities
 // selected by that attempt. Rows for entities that have since been deleted contain only the UUID.
 func selectOnce(c *Call, queryReq *query.Request, run func() (*query.Page, error)) (page *query.Page, err error) {
+	c.selected.condition = queryReq.Query.Where
 	defer func() {
 		if err == nil && len(page.Rows) < queryReq.Limit {
 			c.selected.cursor = page.Cursor

@@ -121,6 +121,9 @@ func (c *call) applyUpdate(id entity.ID, text []byte, step entities.Step) (entit
 		var e entity.Entity
 		var r revision
 		err := c.ReadLatest(func(v *storage.View) (err error) {
+			if err := c.Recheck(v, id); err != nil {
+				return err
+			}
 			var f entity.NotificationProperties
 			if e, f, err = c.readNotification(v, id); err == nil {
 				r, err = c.planRevision(v, &e, f, text)
@@ -168,13 +171,16 @@ func (c *call) changeNotifications(p *entities.Params) (*wire.Response, error) {
 	for i, id := range ids {
 		e, err := c.applyUpdateOnce(id, text, entities.Nth(i))
 		if fault.Is(err, fault.ServiceResourceNotFound) {
-			continue // The notification was deleted concurrently.
+			continue // The notification was deleted or no longer matches.
 		}
 		if err != nil {
 			return nil, err
 		}
 		changed = append(changed, e)
 		c.Req.Retain(changed[len(changed)-1:])
+	}
+	if len(changed) == 0 {
+		return nil, entities.NotFound()
 	}
 	return c.Respond(changed)
 }
@@ -183,9 +189,11 @@ func (c *call) changeNotifications(p *entities.Params) (*wire.Response, error) {
 // retry and the notification was already updated, it returns the stored notification instead,
 // because repeating the update could fail in the new state.
 func (c *call) applyUpdateOnce(id entity.ID, text []byte, step entities.Step) (e entity.Entity, err error) {
-	done, err := c.StepCompleted(step)
-	if err != nil {
-		return e, err
+	done := false
+	for earlier := step; !done && c.IsResumed() && earlier.Attempt < maxUpdateAttempts; earlier.Attempt++ {
+		if done, err = c.StepCompleted(earlier); err != nil {
+			return e, err
+		}
 	}
 	if !done {
 		return c.applyUpdate(id, text, step)
@@ -255,6 +263,9 @@ func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, erro
 	for attempt := range maxUpdateAttempts {
 		var e entity.Entity
 		err := c.ReadLatest(func(v *storage.View) error {
+			if err := c.Recheck(v, id); err != nil {
+				return err
+			}
 			var f entity.NotificationProperties
 			var err error
 			if e, f, err = c.readNotification(v, id); err == nil {
@@ -314,7 +325,7 @@ func (c *call) deleteNotifications(p *entities.Params) (*wire.Response, error) {
 	for i, id := range ids {
 		e, err := c.deleteByID(id, entities.Nth(i))
 		if fault.Is(err, fault.ServiceResourceNotFound) {
-			continue // The notification was deleted concurrently.
+			continue // The notification was deleted or no longer matches.
 		}
 		if err != nil {
 			return nil, err

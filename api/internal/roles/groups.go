@@ -23,7 +23,9 @@ func removeGroup(c *entities.Call, t command.Target, step entities.Step) ([]enti
 	var e entity.Entity
 	var found bool
 	err := c.ReadLatest(func(v *storage.View) (err error) {
-		e, found, err = c.Find(v, &t)
+		if e, found, err = c.Find(v, &t); err == nil && found {
+			err = c.Recheck(v, e.ID)
+		}
 		return err
 	})
 	if err != nil {
@@ -43,7 +45,11 @@ func removeGroup(c *entities.Call, t command.Target, step entities.Step) ([]enti
 	if !all {
 		then = append(then, clearOrphans(c))
 	}
-	out, err := c.ProposeStep(entities.Together(command.DeleteEntity{Collection: c.Type.Collection, Target: command.Target{ID: e.ID}}, then), step)
+	var op command.Op = command.DeleteEntity{Collection: c.Type.Collection, Target: command.Target{ID: e.ID}}
+	if c.HasQueryCondition() {
+		op = command.When{Versions: []entity.ETag{e.ETag()}, Op: op}
+	}
+	out, err := c.ProposeStep(entities.Together(op, then), step)
 	if err != nil || !all {
 		return out.Entities, err
 	}
