@@ -9,8 +9,8 @@ type Query struct {
 	Labeled bool     // whether the projection has the form "select {label: property}"
 	Where   Node     // filter condition; nil matches every entity
 	// Direct lists the entities that follow the keyword "direct" in the query. Names keep the
-	// client's spelling, and UUIDs are converted to lowercase. If Direct is not empty, Where and
-	// Order are empty.
+	// client's spelling, and UUIDs are converted to lowercase. If Direct is not empty, the parser
+	// leaves Where and Order empty.
 	Direct []string
 	Order  []SortKey
 
@@ -20,6 +20,9 @@ type Query struct {
 	// Limit is the number in a final "limit n" clause, as the client wrote it, or empty. It is not
 	// part of the canonical form.
 	Limit string
+	// Exact makes the query fail if a condition or sort key cannot be evaluated. By default, the
+	// property counts as missing, as in Usergrid. Exact is not part of the canonical form.
+	Exact bool
 }
 
 // Column is a projected property, spelled as the client wrote it.

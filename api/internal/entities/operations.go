@@ -173,6 +173,9 @@ func requireObject(body []byte) error {
 // conditionalOperation builds the command that updates, deletes or checks an entity, subject to the
 // operation's conditions.
 func conditionalOperation(c *Call, op *Operation) (p preparedOp, err error) {
+	if err := checkEvaluable(c, op.If); err != nil {
+		return p, err
+	}
 	readable := true
 	// Check access before calling c.Target below, because the check may replace the entity's name
 	// in the path with its UUID.
@@ -218,7 +221,7 @@ func mergeOperation(c *Call, t command.Target, op *Operation) (p preparedOp, err
 	if err := validateAddends(c, t, body, op.Add); err != nil {
 		return p, err
 	}
-	change, err := mergeCommand(c, t, body)
+	change, err := c.MergeCommand(t, body)
 	if err == nil && !op.requireEntity() && c.Type.Grantee == schema.NoGrantee {
 		change.Create, p.missing = c.Upsert(t, body)
 	}
@@ -260,7 +263,7 @@ func validateIncremented(c *Call, t command.Target, body []byte, name, sample st
 	if keys.AnyFold(c.Type.Unique, name) {
 		return fault.New(fault.IllegalArgument, "cannot increment unique property %.100s", name)
 	}
-	update, err := mergeCommand(c, t, append(wire.AppendString([]byte{'{'}, name), ":"+sample+"}"...))
+	update, err := c.MergeCommand(t, append(wire.AppendString([]byte{'{'}, name), ":"+sample+"}"...))
 	if err != nil {
 		return err
 	}
