@@ -25,8 +25,8 @@ func TestReservedWords(t *testing.T) {
 		}
 	}
 	reserved.leaves["status"], reserved.leaves[openAPIFile] = true, true
-	if len(reserved.prefixes) != 8 || len(reserved.actions) != 16 {
-		t.Errorf("prefixes %v, actions %v; want 8 and 16", reserved.prefixes, reserved.actions)
+	if len(reserved.prefixes) != 8 || len(reserved.actions) != 18 {
+		t.Errorf("prefixes %v, actions %v; want 8 and 18", reserved.prefixes, reserved.actions)
 	}
 	for want, requests := range map[string][]string{
 		"open": {

@@ -55,7 +55,7 @@ test('verification, password reset and password change', async () => {
     code: 'user_not_activated',
   })
   await app.resendVerificationEmail(email)
-  await fetch((await links(email, 'confirm', 2))[1])
+  await fetch((await links(email, '_confirm', 2))[1], { method: 'POST' })
   await app.signIn(email, 'first-one')
 
   await assert.rejects(app.changePassword('wrong', 'second-one'), client.SignInError)

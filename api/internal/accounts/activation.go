@@ -3,6 +3,7 @@ package accounts
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -40,14 +41,55 @@ func (s *Accounts) signUpRulesOf(req *wire.Request) (signUpRules, error) {
 	return signUpRules{app.ConfirmUsers, app.ApproveUsers, true, app.NotifyOfUsers}, nil
 }
 
-// linkToken returns the token of an email link. Clients may send it in either the token or the
-// access_token parameter.
-func (c *Call) linkToken() string {
-	token := c.Req.Query("token")
-	if text := c.Req.Query("access_token"); token == "" && auth.IsEmailToken(text) {
-		return text
+// readLink stores the request's token in l, and notes whether the request only opens the form.
+//
+// Emails link to _activate and _confirm, which act only on POST, because mail scanners open every
+// link. Usergrid's routes have no underscore and act on GET. Their clients may send the token in
+// either the token or the access_token parameter.
+func (c *Call) readLink(l *linkPage) error {
+	segments := c.Req.Segments()
+	l.opensForm = c.Req.Method() == "GET" && strings.HasPrefix(segments[len(segments)-1], "_")
+	if c.Req.Method() == "POST" {
+		args := wire.Args{Req: c.Req}
+		l.token = args.Get("token")
+		return args.Err
 	}
-	return token
+	l.token = c.Req.Query("token")
+	if text := c.Req.Query("access_token"); l.token == "" && auth.IsEmailToken(text) {
+		l.token = text
+	}
+	return nil
+}
+
+// requireSubmission returns the form of a valid link if the request opens it or fails the CSRF
+// check. It returns nil if the request may act.
+func (c *Call) requireSubmission(l *linkPage) (*wire.Response, error) {
+	if l.opensForm {
+		return c.linkForm(l, ""), nil
+	}
+	if c.Req.Method() != "POST" {
+		return nil, nil
+	}
+	args := wire.Args{Req: c.Req}
+	message, err := userMessage(c.pages.VerifyForm(c.visit(), pages.ForLink, args.Get(pages.FormField)))
+	if err != nil || message == "" {
+		return nil, err
+	}
+	return c.rejectSubmission(l, message)
+}
+
+// rejectSubmission returns the form with a message, or an error if the client is not a browser.
+func (c *Call) rejectSubmission(l *linkPage, message string) (*wire.Response, error) {
+	if !c.wantsPage() {
+		return nil, bad("%s", message)
+	}
+	return c.linkForm(l, message), nil
+}
+
+func (c *Call) linkForm(l *linkPage, message string) *wire.Response {
+	return page(c.pages.LinkForm(c.visit(), pages.LinkForm{
+		Subject: l.subject, Confirm: l.confirm, Token: l.token, Redirect: c.view(l.view, l.workflow), Message: message,
+	}))
 }
 
 // wantsNotification reports whether to send an email about an activation. The confirm and
@@ -69,6 +111,9 @@ type linkPage struct {
 	view     string // page name, used to look up a custom URL in [Config.Views]
 	confirm  bool   // true for a confirmation link, false for an activation link
 	workflow entity.ID
+
+	token     string
+	opensForm bool // whether the request must only return the form
 }
 
 // linkSucceeded returns the response for a valid activation or confirmation link.
@@ -120,7 +165,10 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 	if err != nil {
 		return nil, err
 	}
-	proof, ok, err := c.redeem(c.Req.Context(), a, purpose, c.linkToken())
+	if err := c.readLink(l); err != nil {
+		return nil, err
+	}
+	proof, ok, err := c.redeem(c.Req.Context(), a, purpose, l.token)
 	if err != nil {
 		return nil, err
 	}
@@ -132,6 +180,9 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 	t, err := c.signUpRules()
 	if err != nil {
 		return nil, err
+	}
+	if form, err := c.requireSubmission(l); form != nil || err != nil {
+		return form, err
 	}
 	awaitsApproval := l.confirm && t.approve && !a.Activated
 	switch {

@@ -36,14 +36,15 @@ func register(w *world, name string) response {
 	}})
 }
 
-// pathOf strips the scheme and host from a link.
+// pathOf strips the scheme and host from a link. For an activation or confirmation link, it
+// returns Usergrid's route, which acts on GET; [formOf] uses the link itself.
 func pathOf(w *world, link string) string {
 	w.T.Helper()
 	path, ok := strings.CutPrefix(link, w.URL)
 	if !ok {
 		w.T.Errorf("link %q does not point to the server", link)
 	}
-	return path
+	return strings.NewReplacer("/_activate?", "/activate?", "/_confirm?", "/confirm?").Replace(path)
 }
 
 // tokenIn returns the text after "token=" in an email.
@@ -71,7 +72,7 @@ func TestConfirmation(t *testing.T) {
 	}
 	m := w.Emails.Take(t, "admin-confirmation", "acme@example.org")
 	id := made.Str("data", "owner", "uuid")
-	if m.Subject != "User Account Confirmation: acme@example.org" || !strings.HasPrefix(m.Link, w.URL+"/management/users/"+id+"/confirm?token=ZW0t") || len(tokenIn(m)) != 52 {
+	if m.Subject != "User Account Confirmation: acme@example.org" || !strings.HasPrefix(m.Link, w.URL+"/management/users/"+id+"/_confirm?token=ZW0t") || len(tokenIn(m)) != 52 {
 		t.Errorf("%+v", m)
 	}
 	// The token in the confirmation link must not work for another kind of link, for another
@@ -186,7 +187,7 @@ func TestApprovalOfOrganizations(t *testing.T) {
 	}
 	m := w.Emails.Take(t, "sysadmin-organization-activation", operator)
 	id := made.Str("data", "organization", "uuid")
-	if m.Subject != "Request For Organization Account Activation acme" || !strings.HasPrefix(m.Link, w.URL+"/management/organizations/"+id+"/activate?token=") || !strings.Contains(m.Text, "acme@example.org") {
+	if m.Subject != "Request For Organization Account Activation acme" || !strings.HasPrefix(m.Link, w.URL+"/management/organizations/"+id+"/_activate?token=") || !strings.Contains(m.Text, "acme@example.org") {
 		t.Errorf("%+v", m)
 	}
 	// Requesting reactivation only resends the approval email to the operator; the owner still

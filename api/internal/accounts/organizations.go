@@ -126,7 +126,7 @@ func (o *Outbox) admitOrganization(org *directory.Organization, owners []*direct
 func (o *Outbox) organizationLink(org *directory.Organization) string {
 	return o.link(entity.Token{
 		Kind: entity.PrincipalOrgClient, Principal: org.ID, Purpose: entity.TokenActivate, Workflow: org.ID,
-	}, "/management/organizations/"+org.ID.String()+"/activate")
+	}, "/management/organizations/"+org.ID.String()+"/_activate")
 }
 
 func (o *Outbox) notifyOperatorOfOrganization(org *directory.Organization, owners []*directory.Account) {
@@ -162,8 +162,11 @@ func (c *Call) ConfirmOrganization() (*wire.Response, error) {
 }
 
 func (c *Call) followOrganization(l *linkPage) (*wire.Response, error) {
+	if err := c.readLink(l); err != nil {
+		return nil, err
+	}
 	l.subject, l.workflow = pages.Organization, c.workflow()
-	token, ok, err := c.readLinkToken(c.Req.Context(), c.linkToken())
+	token, ok, err := c.readLinkToken(c.Req.Context(), l.token)
 	if err != nil {
 		return nil, err
 	}
@@ -172,6 +175,9 @@ func (c *Call) followOrganization(l *linkPage) (*wire.Response, error) {
 		// an invalid token as an activation error in both cases.
 		l.confirm = false
 		return c.linkFailed(l)
+	}
+	if form, err := c.requireSubmission(l); form != nil || err != nil {
+		return form, err
 	}
 	if !c.Org.Activated {
 		if err := c.activateOrganization(c.Org, c.wantsNotification()); err != nil {

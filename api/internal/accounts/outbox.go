@@ -189,7 +189,7 @@ func (o *Outbox) confirmation(p *mailSubject) {
 	if !keys.SameFold(strings.TrimSpace(p.Email), p.DeliveryEmail) {
 		return
 	}
-	variables := map[string]string{"confirm_email": p.DeliveryEmail, "confirmation_url": o.linkTo(p, entity.TokenConfirm, "confirm", p.DeliveryEmail)}
+	variables := map[string]string{"confirm_email": p.DeliveryEmail, "confirmation_url": o.linkTo(p, entity.TokenConfirm, "_confirm", p.DeliveryEmail)}
 	if p.App == entity.Management {
 		variables["reset_url"] = o.linkTo(p, entity.TokenResetPassword, "resetpw", p.DeliveryEmail)
 	}
@@ -228,7 +228,7 @@ func (o *Outbox) approvers(p *mailSubject) ([]Recipient, map[string]string) {
 func (o *Outbox) approval(p *mailSubject) {
 	to, about := o.approvers(p)
 	if len(to) > 0 {
-		about["activation_url"] = o.linkTo(p, entity.TokenActivate, "activate", "")
+		about["activation_url"] = o.linkTo(p, entity.TokenActivate, "_activate", "")
 		o.send(realmOf(p.App).approval, to, about)
 	}
 }

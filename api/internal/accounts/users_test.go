@@ -36,7 +36,7 @@ func TestConfirmationOfUsers(t *testing.T) {
 	made := registerUser(w, "kim")
 	id := made.Str("entities", 0, "uuid")
 	m := w.Emails.Take(t, "user-confirmation", "kim@example.org")
-	if !strings.HasPrefix(m.Link, w.URL+"/acme/shop/users/"+id+"/confirm?token=ZW0t") {
+	if !strings.HasPrefix(m.Link, w.URL+"/acme/shop/users/"+id+"/_confirm?token=ZW0t") {
 		t.Errorf("%+v", m)
 	}
 	w.Rejected(grant, signInUser("kim"))

@@ -32,6 +32,9 @@ func (h *Handlers) serve(r *Route, req *wire.Request) (_ *wire.Response, err err
 		_, err := req.Principal.In(req.App.Application)
 		return nil, err
 	}
+	if req.Head() && r.flags&actsOnGet != 0 {
+		return nil, wire.NoRoute(true)
+	}
 	req.TreatNullAsEmpty()
 	c := &call{Call: h.Accounts.NewCall(req), Handlers: h, route: r}
 	defer func() { c.describeTarget(err == nil) }()

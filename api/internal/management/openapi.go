@@ -239,8 +239,12 @@ func accountDescriptions(linkToken []wire.Parameter) []wire.Description {
 		{Routes: on(post, "/management/users/resetpw", "/management/orgs/{org}/users/resetpw", wire.ApplicationPrefix+"/users/resetpw"), Doc: "Sends a password reset email. The response is the same whether or not the account exists.", Body: `{"email": "ann@example.com"}`},
 		{Routes: on(get, ofUser+"/resetpw", ofMember+"/resetpw", ofAccount+"/resetpw"), Doc: "Serves the page linked from a password reset email.", Query: linkToken, Content: page},
 		{Routes: on(post, ofUser+"/resetpw", ofMember+"/resetpw", ofAccount+"/resetpw"), Doc: "Sets a new password, using the token from a password reset email.", Body: `{"token": "ZW0t…", "password1": "a better one", "password2": "a better one"}`},
-		{Routes: on(get, ofUser+"/activate", ofMember+"/activate", ofAccount+"/activate", "/management/orgs/{org}/activate"), Doc: "Activates an account or an organization. The activation email links to this URL.", Query: linkToken, Content: page},
-		{Routes: on(get, ofUser+"/confirm", ofMember+"/confirm", ofAccount+"/confirm", "/management/orgs/{org}/confirm"), Doc: "Confirms an email address. The confirmation email links to this URL.", Query: linkToken, Content: page},
+		{Routes: on(get, ofUser+"/activate", ofMember+"/activate", ofAccount+"/activate", "/management/orgs/{org}/activate"), Doc: "Activates an account or an organization, given the token from the activation email.", Query: linkToken, Content: page},
+		{Routes: on(get, ofUser+"/confirm", ofMember+"/confirm", ofAccount+"/confirm", "/management/orgs/{org}/confirm"), Doc: "Confirms an email address, given the token from the confirmation email.", Query: linkToken, Content: page},
+		{Routes: on(get, ofUser+"/_activate", ofAccount+"/_activate", "/management/orgs/{org}/_activate"), Doc: "Serves the form linked from an activation email, and changes nothing.", Query: linkToken, Content: page},
+		{Routes: on(post, ofUser+"/_activate", ofAccount+"/_activate", "/management/orgs/{org}/_activate"), Doc: "Submits the form that activates an account or an organization.", Body: `{"token": "ZW0t…"}`},
+		{Routes: on(get, ofUser+"/_confirm", ofAccount+"/_confirm"), Doc: "Serves the form linked from a confirmation email, and changes nothing.", Query: linkToken, Content: page},
+		{Routes: on(post, ofUser+"/_confirm", ofAccount+"/_confirm"), Doc: "Submits the form that confirms an email address.", Body: `{"token": "ZW0t…"}`},
 		{Routes: on(get, ofUser+"/reactivate", ofMember+"/reactivate", ofAccount+"/reactivate", "/management/orgs/{org}/reactivate"), Doc: "Resends the activation or confirmation email."},
 	}
 }

@@ -37,7 +37,7 @@ type Route struct {
 }
 
 // routeFlags is a set of options for a route.
-type routeFlags byte
+type routeFlags uint16
 
 const (
 	userInOrg routeFlags = 1 << iota // {user} must be a member of {org}
@@ -50,6 +50,7 @@ const (
 	conditional      // the handler evaluates If-Match
 	upload           // the handler streams the body, which may be as large as a file upload
 	mayPurge         // with purge=true from the superuser, {org} and {app} may be deleted
+	actsOnGet        // a GET request can issue, send or use a token, so HEAD is rejected
 )
 
 // Routes returns this package's routes. The access control tests must cover every route in the
@@ -63,9 +64,9 @@ func Routes() []Route {
 
 func tokenRoutes() []Route {
 	return []Route{
-		{"GET", "/management/token", Public, 0, (*call).ManagementToken, nil},
+		{"GET", "/management/token", Public, actsOnGet, (*call).ManagementToken, nil},
 		{"POST", "/management/token", Public, 0, (*call).ManagementToken, nil},
-		{"GET", "/management/me", CheckedByHandler, 0, (*call).Me, nil},
+		{"GET", "/management/me", CheckedByHandler, actsOnGet, (*call).Me, nil},
 		{"POST", "/management/me", Public, 0, (*call).Me, nil},
 		{"GET", "/management/authorize", Public, 0, (*call).AuthorizeForm, nil},
 		{"POST", "/management/authorize", Public, 0, (*call).Authorize, nil},
@@ -82,9 +83,11 @@ func organizationRoutes() []Route {
 		{"PUT", "/management/orgs/{org}", Members, 0, (*call).updateOrganization, nil},
 		{"DELETE", "/management/orgs/{org}", Members, orgMayBeInactive, (*call).deleteOrganization, nil},
 		{"POST", "/management/orgs/{org}/restore", Members, orgMayBeInactive | orgMayBeDeleted, (*call).restoreOrganization, nil},
-		{"GET", "/management/orgs/{org}/activate", Public, 0, (*call).ActivateOrganization, nil},
-		{"GET", "/management/orgs/{org}/confirm", Public, 0, (*call).ConfirmOrganization, nil},
-		{"GET", "/management/orgs/{org}/reactivate", Public, 0, (*call).ReactivateOrganization, nil},
+		{"GET", "/management/orgs/{org}/activate", Public, actsOnGet, (*call).ActivateOrganization, nil},
+		{"GET", "/management/orgs/{org}/_activate", Public, 0, (*call).ActivateOrganization, nil},
+		{"POST", "/management/orgs/{org}/_activate", Public, 0, (*call).ActivateOrganization, nil},
+		{"GET", "/management/orgs/{org}/confirm", Public, actsOnGet, (*call).ConfirmOrganization, nil},
+		{"GET", "/management/orgs/{org}/reactivate", Public, actsOnGet, (*call).ReactivateOrganization, nil},
 		{"GET", "/management/orgs/{org}/audit", Members, orgMayBeDeleted, (*call).listAuditEvents, nil},
 		{"GET", "/management/orgs/{org}/feed", Members, 0, (*call).organizationFeed, nil},
 		{"GET", "/management/orgs/{org}/credentials", Members, 0, (*call).organizationCredentials, nil},
@@ -116,9 +119,9 @@ func memberRoutes() []Route {
 		{"POST", user + "/password", Public, userInOrg, (*call).AdminPassword, nil},
 		{"GET", user + "/resetpw", Public, userInOrg, (*call).AccountForm, nil},
 		{"POST", user + "/resetpw", Public, userInOrg, (*call).Reset, nil},
-		{"GET", user + "/activate", Public, userInOrg, (*call).Activate, nil},
-		{"GET", user + "/confirm", Public, userInOrg, (*call).Confirm, nil},
-		{"GET", user + "/reactivate", Public, userInOrg, (*call).Reactivate, nil},
+		{"GET", user + "/activate", Public, userInOrg | actsOnGet, (*call).Activate, nil},
+		{"GET", user + "/confirm", Public, userInOrg | actsOnGet, (*call).Confirm, nil},
+		{"GET", user + "/reactivate", Public, userInOrg | actsOnGet, (*call).Reactivate, nil},
 		{"GET", user + "/feed", Self, userInOrg, (*call).adminFeed, nil},
 		{"PUT", user + "/revoketokens", Self, userInOrg, (*call).RevokeTokens, nil},
 		{"POST", user + "/revoketokens", Self, userInOrg, (*call).RevokeTokens, nil},
@@ -203,9 +206,13 @@ func adminRoutes() []Route {
 		{"POST", user + "/password", Public, 0, (*call).AdminPassword, nil},
 		{"GET", user + "/resetpw", Public, 0, (*call).AccountForm, nil},
 		{"POST", user + "/resetpw", Public, 0, (*call).Reset, nil},
-		{"GET", user + "/activate", Public, 0, (*call).Activate, nil},
-		{"GET", user + "/confirm", Public, 0, (*call).Confirm, nil},
-		{"GET", user + "/reactivate", Public, 0, (*call).Reactivate, nil},
+		{"GET", user + "/activate", Public, actsOnGet, (*call).Activate, nil},
+		{"GET", user + "/_activate", Public, 0, (*call).Activate, nil},
+		{"POST", user + "/_activate", Public, 0, (*call).Activate, nil},
+		{"GET", user + "/confirm", Public, actsOnGet, (*call).Confirm, nil},
+		{"GET", user + "/_confirm", Public, 0, (*call).Confirm, nil},
+		{"POST", user + "/_confirm", Public, 0, (*call).Confirm, nil},
+		{"GET", user + "/reactivate", Public, actsOnGet, (*call).Reactivate, nil},
 		{"GET", user + "/feed", Self, 0, (*call).adminFeed, nil},
 		{"GET", user + "/orgs", Self, 0, (*call).AdminOrganizations, nil},
 		{"POST", user + "/orgs", Self, 0, (*call).createAdminOrganization, nil},
@@ -247,18 +254,18 @@ func systemRoutes() []Route {
 func accountRoutes() []Route {
 	const app, users, user = wire.ApplicationPrefix, wire.ApplicationPrefix + "/users", wire.ApplicationPrefix + "/users/{who}"
 	return []Route{
-		{"GET", app + "/token", Public, 0, (*call).ApplicationToken, nil},
+		{"GET", app + "/token", Public, actsOnGet, (*call).ApplicationToken, nil},
 		{"POST", app + "/token", Public, 0, (*call).ApplicationToken, nil},
 		{"GET", app + "/authorize", Public, 0, (*call).AuthorizeForm, nil},
 		{"POST", app + "/authorize", Public, 0, (*call).Authorize, nil},
-		{"GET", app + "/authorize/{provider}", Public, 0, (*call).providerCallback, nil},
+		{"GET", app + "/authorize/{provider}", Public, actsOnGet, (*call).providerCallback, nil},
 		{"POST", app + "/authorize/{provider}", Public, 0, (*call).providerFormCallback, nil},
 		{"GET", app + "/credentials", Administrators, 0, (*call).applicationKeys, nil},
 		{"POST", app + "/credentials", Administrators, 0, (*call).applicationKeys, nil},
 		{"GET", app + "/export", Administrators, 0, (*call).exportApplication, nil},
-		{"GET", app + "/auth/{service}", Permitted, 0, (*call).signInWithProvider, nil},
+		{"GET", app + "/auth/{service}", Permitted, actsOnGet, (*call).signInWithProvider, nil},
 		{"POST", app + "/auth/{service}", Permitted, 0, (*call).signInWithProvider, nil},
-		{"GET", user + "/token", CheckedByHandler, 0, (*call).UserToken, nil},
+		{"GET", user + "/token", CheckedByHandler, actsOnGet, (*call).UserToken, nil},
 		{"PUT", user + "/revoketokens", CheckedByHandler, 0, (*call).RevokeTokens, nil},
 		{"POST", user + "/revoketokens", CheckedByHandler, 0, (*call).RevokeTokens, nil},
 		{"PUT", user + "/revoketoken", CheckedByHandler, 0, (*call).RevokeToken, nil},
@@ -267,8 +274,12 @@ func accountRoutes() []Route {
 		{"POST", users + "/resetpw", Public, 0, (*call).RequestReset, nil},
 		{"GET", user + "/resetpw", Public, 0, (*call).AccountForm, nil},
 		{"POST", user + "/resetpw", Public, 0, (*call).Reset, nil},
-		{"GET", user + "/activate", Public, 0, (*call).Activate, nil},
-		{"GET", user + "/confirm", Public, 0, (*call).Confirm, nil},
-		{"GET", user + "/reactivate", Public, 0, (*call).Reactivate, nil},
+		{"GET", user + "/activate", Public, actsOnGet, (*call).Activate, nil},
+		{"GET", user + "/_activate", Public, 0, (*call).Activate, nil},
+		{"POST", user + "/_activate", Public, 0, (*call).Activate, nil},
+		{"GET", user + "/confirm", Public, actsOnGet, (*call).Confirm, nil},
+		{"GET", user + "/_confirm", Public, 0, (*call).Confirm, nil},
+		{"POST", user + "/_confirm", Public, 0, (*call).Confirm, nil},
+		{"GET", user + "/reactivate", Public, actsOnGet, (*call).Reactivate, nil},
 	}
 }

@@ -105,6 +105,7 @@ const (
 	ForSignIn   Purpose = "sign-in"
 	ForReset    Purpose = "reset"    // purpose of the ResetRequest and ResetAccount forms
 	ForPassword Purpose = "password" // purpose of the SetPassword and ProveAddress forms
+	ForLink     Purpose = "link"     // purpose of the LinkForm form
 )
 
 // CheckSolution verifies the CAPTCHA solution of a [ResetRequest] or [ResetAccount] form. It

@@ -22,7 +22,7 @@ func (s *Site) load() error {
 		return fmt.Errorf("pages: parse layout template: %w", err)
 	}
 	s.templates = make(map[string]*template.Template)
-	for _, name := range []string{"signin", "mfa", "passwordless", "reset", "password", "address", "notice"} {
+	for _, name := range []string{"signin", "mfa", "passwordless", "reset", "password", "address", "link", "notice"} {
 		t, err := layout.Clone()
 		if err == nil {
 			t, err = t.ParseFS(files, "templates/"+name+".html")

@@ -137,6 +137,7 @@ test('two users work together while a node is killed', async (t) => {
     await see(page, 'Verify your email address first')
     await screenshot(page, 'sign-in')
     await page.goto(linkIn(await cluster.waitForEmail(email, /confirmation/i)))
+    await page.getByRole('button', { name: 'Confirm' }).click()
     await open(page, await page.getByText('Return to Tracker').getAttribute('href'))
     await submit(page, 'Sign in', credentials)
     await see(page, 'Your teams')

@@ -1,0 +1,38 @@
+package pages
+
+import (
+	"net/http"
+	"net/url"
+)
+
+// LinkForm holds the data for the form that an activation or confirmation link opens.
+type LinkForm struct {
+	Subject  Subject
+	Confirm  bool   // true for a confirmation link, false for an activation link
+	Token    string // token from the email link, sent back in a hidden field
+	Redirect string // URL to which a successful submission redirects, if any
+	Message  string // reason for which a submission was rejected, if any
+}
+
+// LinkForm renders the form that activates an account or organization, or confirms an address.
+func (s *Site) LinkForm(v Visit, d LinkForm) Page {
+	title, text, button := "Activate Account", "Activate the account that is named in the email, so that its user can sign in.", "Activate"
+	switch {
+	case d.Subject == Organization:
+		title, text = "Activate Organization", "Activate the organization that is named in the email."
+	case d.Confirm:
+		title, text, button = "Confirm Email Address", "An account was created with your email address. If you did not expect this, close this page.", "Confirm"
+	}
+	spec := pageSpec{template: "link", title: title, message: d.Message, purpose: ForLink, data: struct {
+		LinkForm
+
+		Text, Button string
+	}{d, text, button}}
+	if d.Message != "" {
+		spec.status = http.StatusBadRequest
+	}
+	if u, err := url.Parse(d.Redirect); err == nil {
+		spec.redirectScheme = u.Scheme
+	}
+	return s.render(v, spec)
+}
