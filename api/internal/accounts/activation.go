@@ -88,7 +88,7 @@ func (c *Call) rejectSubmission(l *linkPage, message string) (*wire.Response, er
 
 func (c *Call) linkForm(l *linkPage, message string) *wire.Response {
 	return page(c.pages.LinkForm(c.visit(), pages.LinkForm{
-		Subject: l.subject, Confirm: l.confirm, Token: l.token, Redirect: c.view(l.view, l.workflow), Message: message,
+		Subject: l.subject, Confirm: l.confirm, OfferProof: l.offerProof, Token: l.token, Redirect: c.view(l.view, l.workflow), Message: message,
 	}))
 }
 
@@ -112,8 +112,9 @@ type linkPage struct {
 	confirm  bool   // true for a confirmation link, false for an activation link
 	workflow entity.ID
 
-	token     string
-	opensForm bool // whether the request must only return the form
+	token      string
+	opensForm  bool // whether the request must only return the form
+	offerProof bool // whether the form asks for the account's password
 }
 
 // linkSucceeded returns the response for a valid activation or confirmation link.
@@ -181,7 +182,11 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 	if err != nil {
 		return nil, err
 	}
+	l.offerProof = l.confirm && len(a.Password.Value) > 0 && !a.EmailVerified()
 	if form, err := c.requireSubmission(l); form != nil || err != nil {
+		return form, err
+	}
+	if form, err := c.proveWithPassword(l, a, proof.Address); form != nil || err != nil {
 		return form, err
 	}
 	awaitsApproval := l.confirm && t.approve && !a.Activated
@@ -212,6 +217,28 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 		return nil, err
 	}
 	return c.linkSucceeded(l, awaitsApproval)
+}
+
+// proveWithPassword verifies an address if its confirmation form was submitted with the account's
+// password. It returns a response only if the password is wrong.
+func (c *Call) proveWithPassword(l *linkPage, a *directory.Account, address string) (*wire.Response, error) {
+	if !l.confirm || c.Req.Method() != "POST" {
+		return nil, nil
+	}
+	args := wire.Args{Req: c.Req}
+	password := args.Exact("password")
+	if args.Err != nil || password == "" {
+		return nil, args.Err
+	}
+	verified, right, err := c.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
+	if err != nil {
+		return nil, err
+	}
+	if !right {
+		return c.rejectSubmission(l, pages.IncorrectPassword)
+	}
+	a.Password = verified.Password // The verification may have replaced a legacy hash.
+	return nil, c.storeVerifiedAddress(a, address)
 }
 
 // setFlags sets the named boolean properties of an account to true. It commits the change

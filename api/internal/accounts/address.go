@@ -302,19 +302,27 @@ func (c *Call) recordVerifiedAddress(a *directory.Account, link *passwordLink, j
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.ProposeIn(a.App, 0, expectPassword(a), setVerifiedAddress(a, link.Address), command.RevokeToken{Hash: link.hash}); err != nil {
+	if err := c.storeVerifiedAddress(a, link.Address, command.RevokeToken{Hash: link.hash}); err != nil {
 		return nil, err
-	}
-	// The outcome does not report whether the follow-up that sets the address was rejected.
-	if current, err := c.dir.Account(c.Req.Context(), a.App, a.ID.String()); err != nil {
-		return nil, err
-	} else if !keys.SameFold(current.VerifiedEmail, link.Address) {
-		return nil, fault.New(fault.Conflict, "another email address was verified concurrently")
 	}
 	if err := c.confirmVerifiedAddress(a, link.Address); err != nil {
 		return nil, err
 	}
 	return c.addressResponse(json, c.pages.AddressVerified())
+}
+
+// storeVerifiedAddress stores a verified address atomically with any additional commands. It
+// returns a Conflict error if the password or the verified address has changed since a was read.
+func (c *Call) storeVerifiedAddress(a *directory.Account, address string, then ...command.Op) error {
+	if _, err := c.ProposeIn(a.App, 0, expectPassword(a), append(then, setVerifiedAddress(a, address))...); err != nil {
+		return err
+	}
+	// The outcome does not report whether the follow-up that sets the address was rejected.
+	current, err := c.dir.Account(latest(c.Req.Context()), a.App, a.ID.String())
+	if err == nil && !keys.SameFold(current.VerifiedEmail, address) {
+		err = fault.New(fault.Conflict, "another email address was verified concurrently")
+	}
+	return err
 }
 
 func (c *Call) addressResponse(json bool, p pages.Page) (*wire.Response, error) {

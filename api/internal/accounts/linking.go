@@ -88,23 +88,12 @@ func (c *Call) checkJoin(a *directory.Account, link *entity.IdentityLink) (comma
 	if err != nil {
 		return command.AuthChange{}, err
 	}
-	verified, err := c.hasJoinableAddress(a)
-	if err == nil && (manual.exists() || a.Anonymous || !link.Trusted || !verified || !keys.SameFold(a.Email, link.Email)) {
+	// The confirmed property is not sufficient, because the owner of a mailbox can confirm an account
+	// whose password an attacker chose.
+	if manual.exists() || a.Anonymous || !link.Trusted || !a.EmailVerified() || !keys.SameFold(a.Email, link.Email) {
 		err = accountExists()
 	}
 	return manual.unchanged(), err
-}
-
-// hasJoinableAddress reports whether an account's address is verified, or was confirmed with the
-// link that is sent at sign-up. An untrusted provider also sets the confirmed property, so that
-// property does not count if it may have come from a provider.
-func (c *Call) hasJoinableAddress(a *directory.Account) (bool, error) {
-	if a.VerifiedEmail != "" || !a.Confirmed || !keys.SameFold(a.Email, a.DeliveryEmail) {
-		return a.EmailVerified(), nil
-	}
-	links, first, err := c.linksOf(c.Req.Context(), a)
-	untrusted := slices.ContainsFunc(links, func(l entity.IdentityLink) bool { return !l.Trusted && keys.SameFold(l.Email, a.Email) })
-	return first == "" && !untrusted, err
 }
 
 // joinByEmail links an identity to the account that has verified the same address, which must have

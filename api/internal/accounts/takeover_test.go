@@ -175,7 +175,7 @@ func TestProviderJoinsConfirmedAccount(t *testing.T) {
 	w := newProviderWorld(t)
 	setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
 	confirm := func(name string) {
-		w.OK(call{Path: pathOf(w.world, w.Emails.Take(t, "user-confirmation", name+"@example.org").Link)})
+		w.OK(formOf(w.world, w.Emails.Take(t, "user-confirmation", name+"@example.org").Link, "password", password))
 	}
 	ana := registerUser(w.world, "ana").Str("entities", 0, "uuid")
 	w.Rejected("400 account_exists", w.provider("1", "ana@example.org"))

@@ -244,7 +244,7 @@ func accountDescriptions(linkToken []wire.Parameter) []wire.Description {
 		{Routes: on(get, ofUser+"/_activate", ofAccount+"/_activate", "/management/orgs/{org}/_activate"), Doc: "Serves the form linked from an activation email, and changes nothing.", Query: linkToken, Content: page},
 		{Routes: on(post, ofUser+"/_activate", ofAccount+"/_activate", "/management/orgs/{org}/_activate"), Doc: "Submits the form that activates an account or an organization.", Body: `{"token": "ZW0t…"}`},
 		{Routes: on(get, ofUser+"/_confirm", ofAccount+"/_confirm"), Doc: "Serves the form linked from a confirmation email, and changes nothing.", Query: linkToken, Content: page},
-		{Routes: on(post, ofUser+"/_confirm", ofAccount+"/_confirm"), Doc: "Submits the form that confirms an email address.", Body: `{"token": "ZW0t…"}`},
+		{Routes: on(post, ofUser+"/_confirm", ofAccount+"/_confirm"), Doc: "Submits the form that confirms an email address. With the optional `password`, it also proves the address.", Body: `{"token": "ZW0t…", "password": "secret"}`},
 		{Routes: on(get, ofUser+"/reactivate", ofMember+"/reactivate", ofAccount+"/reactivate", "/management/orgs/{org}/reactivate"), Doc: "Resends the activation or confirmation email."},
 	}
 }

@@ -58,7 +58,7 @@ func routes() []route {
 		{"GET", teamPath + "/invitations", (*call).listSent, "Lists a team's open invitations. Requires the team role admin.", ""},
 		{"POST", teamPath + "/invitations", (*call).invite, "Invites an email address to a team. Requires the team role admin.", `{"email": "bo@example.org", "role": "member"}`},
 		{"DELETE", teamPath + "/invitations/{invitation}", (*call).revoke, "Revokes an invitation. Requires the team role admin.", ""},
-		{"GET", invitationsPath, (*call).listReceived, "Lists the invitations to the caller's email address, which must be proven. The confirmation link after sign-up is not sufficient.", ""},
+		{"GET", invitationsPath, (*call).listReceived, "Lists the invitations to the caller's email address, which must be proven. A confirmation without the password is not sufficient.", ""},
 		{"POST", invitationsPath + "/{invitation}", (*call).redeem, "Accepts an invitation. The token is optional if the caller has proven the invited address.", token},
 		{"DELETE", invitationsPath + "/{invitation}", (*call).redeem, "Declines an invitation. The token is optional if the caller has proven the invited address.", ""},
 	}

@@ -7,11 +7,12 @@ import (
 
 // LinkForm holds the data for the form that an activation or confirmation link opens.
 type LinkForm struct {
-	Subject  Subject
-	Confirm  bool   // true for a confirmation link, false for an activation link
-	Token    string // token from the email link, sent back in a hidden field
-	Redirect string // URL to which a successful submission redirects, if any
-	Message  string // reason for which a submission was rejected, if any
+	Subject    Subject
+	Confirm    bool   // true for a confirmation link, false for an activation link
+	OfferProof bool   // whether the form has an optional password field
+	Token      string // token from the email link, sent back in a hidden field
+	Redirect   string // URL to which a successful submission redirects, if any
+	Message    string // reason for which a submission was rejected, if any
 }
 
 // LinkForm renders the form that activates an account or organization, or confirms an address.
