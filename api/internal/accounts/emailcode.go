@@ -204,7 +204,7 @@ func (c *Call) useEmailCode(address, code string) (*directory.Account, error) {
 	if err != nil || claimed == nil || claimed.Seq != a.Seq {
 		return nil, cmp.Or(err, badEmailCode())
 	}
-	return claimed, c.confirmVerifiedAddress(claimed, address)
+	return claimed, c.finishClaim(a, a.DeliveryEmail)
 }
 
 // claimIfUnverified returns the commands that claim an account whose address was never verified. An

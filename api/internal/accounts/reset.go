@@ -193,7 +193,10 @@ func (c *Call) Reset() (*wire.Response, error) {
 			return c.recordVerifiedAddress(account, &link, json, err)
 		}
 	}
-	if ok {
+	if ok { // Check the policy first, because claimOps unlinks devices.
+		err = c.policy(account.App).Check(one)
+	}
+	if ok && err == nil {
 		var claim []command.Op
 		if claim, err = c.claimOps(account, link.Address); err == nil {
 			err = c.changePassword(account, one, mailbox, "", append(claim, command.RevokeToken{Hash: link.hash})...)
@@ -211,7 +214,7 @@ func (c *Call) Reset() (*wire.Response, error) {
 	case !ok:
 		return c.badToken(account, json)
 	}
-	if err := c.confirmVerifiedAddress(account, link.Address); err != nil {
+	if err := c.finishClaim(account, link.Address); err != nil {
 		return nil, err
 	}
 	c.auditLinkUse("password.reset")
