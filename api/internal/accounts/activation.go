@@ -161,7 +161,17 @@ func (c *Call) Confirm() (*wire.Response, error) {
 	return c.followLink(&linkPage{action: "confirm user", view: "users.user.confirm", confirm: true}, entity.TokenConfirm)
 }
 
-func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Response, error) {
+func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (resp *wire.Response, err error) {
+	l.subject, l.view = pages.User, realmOf(c.app()).pages+l.view
+	err = retryOnConflict(func() (err error) {
+		resp, err = c.followLinkOnce(l, purpose)
+		return err
+	})
+	return resp, err
+}
+
+// followLinkOnce returns a Conflict error if the account is modified concurrently.
+func (c *Call) followLinkOnce(l *linkPage, purpose entity.TokenPurpose) (*wire.Response, error) {
 	a, err := c.account()
 	if err != nil {
 		return nil, err
@@ -173,7 +183,7 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 	if err != nil {
 		return nil, err
 	}
-	l.subject, l.workflow, l.view = pages.User, proof.Workflow, realmOf(c.app()).pages+l.view
+	l.workflow = proof.Workflow
 	// A confirmation link is valid only for the address that it was sent to.
 	if !ok || l.confirm && !keys.SameFold(proof.Address, a.Email) {
 		return c.linkFailed(l)
@@ -181,6 +191,11 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 	t, err := c.signUpRules()
 	if err != nil {
 		return nil, err
+	}
+	// An administrator can create a user who is confirmed but must still follow the first link.
+	justCreated := proof.Seq == 0 && a.Modified == a.Created
+	if l.confirm && !justCreated && isSuspended(a, t) {
+		return c.linkFailed(l)
 	}
 	l.offerProof = l.confirm && len(a.Password.Value) > 0 && !a.EmailVerified()
 	if form, err := c.requireSubmission(l); form != nil || err != nil {
@@ -211,7 +226,7 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 		}
 		o := c.Outbox()
 		o.activated(c.mailSubject(a, entity.ID{}), t)
-		_, err = o.ProposeIn(a.App, op)
+		err = o.activate(a, op)
 	}
 	if err != nil {
 		return nil, err
@@ -241,20 +256,30 @@ func (c *Call) proveWithPassword(l *linkPage, a *directory.Account, address stri
 	return nil, c.storeVerifiedAddress(a, address)
 }
 
-// setFlags sets the named boolean properties of an account to true. It commits the change
-// atomically with the commands in the outbox.
-func (o *Outbox) setFlags(a *directory.Account, flags ...string) error {
-	_, err := o.ProposeIn(a.App, setFlags(realmOf(a.App).rules, a.ID, flags...))
+// isSuspended reports whether only an administrator may activate an account. Imports and earlier
+// releases do not set "deactivated", so this is also true for an inactive application user who is
+// already confirmed and needs no approval.
+func isSuspended(a *directory.Account, t signUpRules) bool {
+	return a.Deactivated || a.App != entity.Management && !a.Activated && a.Confirmed && !t.approve
+}
+
+// activate commits the update that activates an account atomically with the outbox. It returns a
+// Conflict error if an application user has changed since a was read, because that change may be a
+// suspension.
+func (o *Outbox) activate(a *directory.Account, update command.Op) error {
+	if a.App != entity.Management {
+		update = command.When{Versions: []entity.ETag{a.ETag()}, Op: update}
+	}
+	_, err := o.ProposeIn(a.App, update)
+	if fault.Is(err, fault.PreconditionFailed) {
+		return fault.New(fault.Conflict, "user was modified concurrently")
+	}
 	return err
 }
 
 // setFlags returns the command that sets boolean properties of an account or organization to true.
-// For an application user, it also clears "deactivated".
 func setFlags(rules command.Rules, id entity.ID, flags ...string) command.UpdateEntity {
 	f := directory.Fields{}
-	if rules.Collection == users.rules.Collection {
-		f["deactivated"] = []byte("null")
-	}
 	for _, flag := range flags {
 		f.Set(flag, true)
 	}
@@ -295,8 +320,9 @@ func (c *Call) sendUnauthenticatedEmail(id entity.ID, send func() error) error {
 	return nil
 }
 
-// Reactivate resends an account's activation emails, or activates the account if no confirmation or
-// approval is required. For an admin user whose organization is not yet active, it resends the
+// Reactivate resends an account's activation emails. It never activates an application user. An
+// admin user cannot be suspended, and is activated if confirmation and approval are no longer
+// required. For an admin user whose organization is not yet active, Reactivate resends the
 // organization's emails and leaves the account inactive.
 func (c *Call) Reactivate() (*wire.Response, error) {
 	a, err := c.account()
@@ -311,9 +337,9 @@ func (c *Call) Reactivate() (*wire.Response, error) {
 
 func (c *Call) restartActivation(a *directory.Account) error {
 	t, err := c.signUpRules()
-	// Do nothing for a deactivated account, because its user must not be able to reactivate it
-	// through an email link.
-	if err != nil || a.Superuser() || a.Deactivated {
+	// If no confirmation or approval is required, an inactive application user has no link to follow.
+	noSteps := a.App != entity.Management && !a.Activated && !t.confirm && !t.approve
+	if err != nil || a.Superuser() || noSteps || isSuspended(a, t) {
 		return err
 	}
 	o, p := c.Outbox(), c.mailSubject(a, entity.ID{})
@@ -345,7 +371,7 @@ func (c *Call) restartActivation(a *directory.Account) error {
 		}
 	}
 	if o.startActivation(p, t) && !a.Activated {
-		return o.setFlags(a, "activated")
+		return o.activate(a, setFlags(admins.rules, a.ID, "activated"))
 	}
 	return o.flush()
 }

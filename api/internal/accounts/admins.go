@@ -141,6 +141,9 @@ func (c *Call) UpdateAdmin() (*wire.Response, error) {
 	case kind == wire.NoBody:
 		return nil, bad("missing JSON request body")
 	}
+	if err := c.RejectSuspension(c.Admin.Activated); err != nil {
+		return nil, err
+	}
 	properties, err := c.customProperties([]string{"organizations", "token", "properties", "displayEmailAddress", "htmldisplayEmailAddress"})
 	if err != nil {
 		return nil, err
@@ -187,6 +190,16 @@ func (c *Call) UpdateAdmin() (*wire.Response, error) {
 		}
 	}
 	return wire.Management("update user info"), nil
+}
+
+// RejectSuspension returns an error if the superuser sends "activated": false for an admin user or
+// organization that is active. Ignoring the field would suggest that access has ended.
+func (c *Call) RejectSuspension(active bool) error {
+	args := wire.Args{Req: c.Req}
+	if active && c.Req.Principal.Kind == auth.Superuser && args.Get("activated") == "false" {
+		return bad("cannot set activated to false for an admin user or organization; remove the member or delete the organization instead (nothing was changed)")
+	}
+	return nil
 }
 
 // adminPatch validates the non-empty arguments and returns a patch that sets them.

@@ -9,7 +9,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -117,19 +116,6 @@ func TestApplicants(t *testing.T) {
 	} {
 		if err := tc.who.check(tc.id); fault.Is(err, fault.IllegalArgument) != tc.rejected || (err != nil) != tc.rejected {
 			t.Errorf("%s: %v", name, err)
-		}
-	}
-}
-
-// TestFlags verifies that setFlags clears "deactivated" only for application users.
-func TestFlags(t *testing.T) {
-	id := entity.NewID()
-	for want, rules := range map[string]command.Rules{
-		`{"activated":true,"confirmed":true}`:                    admins.rules,
-		`{"activated":true,"confirmed":true,"deactivated":null}`: users.rules,
-	} {
-		if op := setFlags(rules, id, "confirmed", "activated"); string(op.Patch) != want || op.Target.ID != id {
-			t.Errorf("%s: %s", rules.Collection, op.Patch)
 		}
 	}
 }

@@ -254,11 +254,28 @@ func (s *Accounts) updateUser(c *entities.Call, doc *document.Document, t *comma
 	if err := s.applyUserEmailChange(c, doc, t); err != nil {
 		return err
 	}
-	if string(doc.Value("activated")) == "true" {
-		// Reactivating a user clears the deactivation time.
-		doc.Set("deactivated", []byte(`"deactivated"`), []byte("null"))
+	if err := s.recordSuspension(c, doc, t); err != nil {
+		return err
 	}
 	return doc.CheckNames(c.Type)
+}
+
+// recordSuspension sets or clears "deactivated" in an update that sets "activated". That property
+// distinguishes a suspended user from one who awaits confirmation or approval.
+func (s *Accounts) recordSuspension(c *entities.Call, doc *document.Document, t *command.Target) error {
+	switch activated := doc.Value("activated"); {
+	case string(activated) == "true":
+		doc.SetAs("deactivated", []byte("null"))
+	case activated != nil && !doc.Has("deactivated"):
+		// A client that sends back the whole entity of an inactive user does not change its status.
+		if _, whole := doc.UUID(); whole && doc.Has("username") && doc.Value("deactivated") == nil {
+			if a, err := s.targetAccount(c, t); err != nil || a != nil && !a.Activated {
+				return err
+			}
+		}
+		doc.SetAs("deactivated", strconv.AppendInt(nil, c.Now(), 10))
+	}
+	return nil
 }
 
 // rejectSecretChange returns an error if a PUT request contains a password or PIN that differs from

@@ -294,6 +294,9 @@ func (c *call) updateOrganization() (*wire.Response, error) {
 	if _, err := c.Req.ObjectText(); err != nil {
 		return nil, err
 	}
+	if err := c.RejectSuspension(c.Org.Activated); err != nil {
+		return nil, err
+	}
 	properties, err := c.organizationProperties()
 	if err != nil || len(properties) == 0 {
 		return resp, err
