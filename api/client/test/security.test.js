@@ -287,6 +287,16 @@ test('anonymous users', async () => {
   assert.deepEqual([result, unverified.user], [{ activated: false }, undefined])
 })
 
+test('an anonymous user keeps the account after a long absence', async (t) => {
+  await createApp('diary', { anonymous: true })
+  const app = connect('diary')
+  const { uuid } = await app.signInAnonymously()
+  const { now } = Date
+  t.mock.method(Date, 'now', () => now() + 100 * 24 * 3600 * 1000)
+  assert.equal((await app.signInAnonymously()).uuid, uuid)
+  assert.equal((await app.renew()).uuid, uuid)
+})
+
 test('linking and unlinking providers', async () => {
   const app = await signUp('club', 'max')
   const token = provider.idToken('max')

@@ -2,6 +2,7 @@ package accounts
 
 import (
 	"cmp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -44,9 +45,15 @@ type anonymousMarker struct {
 	Used int64 `json:"used,omitempty"` // last known use, in Unix milliseconds; 0 after an import
 }
 
-// upgradedRecord returns the name of the sign-in record that exists for a day after an upgrade. It
-// has no owner, so it can still be checked in the command that deletes the user.
-func upgradedRecord(user entity.ID) string { return "upgraded/" + user.String() }
+// anonymousLifetime returns the lifetime of an anonymous user's token, given a valid ttl parameter
+// and the lifetime that another user would get. By default, the token outlasts the account, because
+// it is the only way to reach it.
+func anonymousLifetime(ttl string, life int64) int64 {
+	if requested, err := strconv.ParseInt(strings.TrimSpace(ttl), 10, 64); err == nil && requested > 0 {
+		return life
+	}
+	return directory.AnonymousTokenMillis
+}
 
 func anonymousError(action string) error {
 	return fault.New(fault.ForbiddenOperation, "an anonymous user cannot %s; use POST /users/me/_upgrade or link a provider first", action)
@@ -95,7 +102,7 @@ func (c *Call) anonymousGrant(ttl string) (*wire.Response, error) {
 		return nil, err
 	}
 	a.Anonymous = true
-	return c.completeSignIn(a, destination{life: life})
+	return c.completeSignIn(a, destination{life: anonymousLifetime(ttl, life)})
 }
 
 func (c *Call) createAnonymous(limit int64) (*directory.Account, error) {
@@ -255,9 +262,14 @@ func (c *Call) upgrade(a *directory.Account, u *upgrade) (*directory.Account, er
 	if !marker.exists() {
 		return nil, bad("user is not anonymous")
 	}
-	fence := authRecord{name: upgradedRecord(a.ID)}
-	fence.Expires = c.Now() + day.Milliseconds()
-	fenced, err := fence.put(nil, struct{}{})
+	life, err := c.userTokenLifetime("")
+	if err != nil {
+		return nil, err
+	}
+	upgraded := directory.Upgraded{TokensExpire: c.Now() + cmp.Or(life, directory.AnonymousTokenMillis)}
+	fence := authRecord{name: directory.UpgradedRecord(a.ID)}
+	fence.Expires = max(c.Now()+day.Milliseconds(), upgraded.TokensExpire)
+	fenced, err := fence.put(nil, upgraded)
 	if err != nil {
 		return nil, err
 	}

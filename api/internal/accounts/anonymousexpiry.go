@@ -50,7 +50,7 @@ func (s *Accounts) ExpireAnonymous(ctx context.Context, data cluster.Proposer, n
 	if !s.supportsLinks() {
 		return nil
 	}
-	// The deadline also ensures that no deletion outlives an upgradedRecord.
+	// The deadline also ensures that no deletion outlives a [directory.UpgradedRecord].
 	ctx, cancel := context.WithTimeout(ctx, anonymousSweepInterval)
 	defer cancel()
 	names, err := s.dir.AllApplications(ctx, false, math.MaxInt32)
@@ -160,7 +160,7 @@ func (s *Accounts) expireUser(ctx context.Context, data cluster.Proposer, app en
 		}
 	}
 	if used < cutoff {
-		notUpgraded := changeRecords(command.AuthChange{Name: upgradedRecord(a.ID), CheckOnly: true})
+		notUpgraded := changeRecords(command.AuthChange{Name: directory.UpgradedRecord(a.ID), CheckOnly: true})
 		remove := command.DeleteEntity{Collection: users.rules.Collection, Target: command.Target{ID: a.ID}}
 		_, err := cluster.Do(ctx, data, command.Unrestricted(), app, command.Together{First: remove, Then: []command.Op{notUpgraded}})
 		return err == nil, err

@@ -74,7 +74,7 @@ func (c *Call) ManagementToken() (*wire.Response, error) {
 		return c.codeGrant(&g, life)
 	case g.grant == "" && c.Req.Principal.IsAdmin():
 		if c.Req.Principal.Token != "" {
-			return c.refreshToken(life)
+			return c.refreshToken(g.ttl, life)
 		}
 		admin, err := c.dir.Account(c.Req.Context(), entity.Management, c.Req.Principal.ID.String())
 		if err != nil {
@@ -274,7 +274,7 @@ func (c *Call) ApplicationToken() (*wire.Response, error) {
 			if err != nil {
 				return nil, err
 			}
-			return c.refreshToken(life)
+			return c.refreshToken(g.ttl, life)
 		}
 	}
 	return nil, oauth(invalidGrant())
@@ -306,13 +306,13 @@ func refreshLifetime(old *entity.Token, life, now int64) int64 {
 }
 
 // refreshToken issues a new token in exchange for the caller's current one. The new token has the
-// normal lifetime, limited by maxSessionMillis.
+// normal lifetime, limited by maxSessionMillis. Neither limit applies to an anonymous user.
 //
 // The new token keeps the creation time of the original sign-in, so revoking the user's tokens also
 // revokes it, even if the revocation is concurrent with the refresh. Revoking any token of a
 // session, as sign-out does, revokes all tokens of that session. Refreshing does not restore roles
 // that the user lost through inactivity.
-func (c *Call) refreshToken(life int64) (*wire.Response, error) {
+func (c *Call) refreshToken(ttl string, life int64) (*wire.Response, error) {
 	old, err := c.readAccessToken(c.Req.Context(), c.Req.Principal.Token)
 	if err != nil {
 		return nil, err
@@ -329,7 +329,15 @@ func (c *Call) refreshToken(life int64) (*wire.Response, error) {
 		return nil, err
 	}
 	now := time.Now().UnixMilli()
-	life = refreshLifetime(&old.Token, life, now)
+	if user.Anonymous {
+		life = anonymousLifetime(ttl, life)
+	} else {
+		life = refreshLifetime(&old.Token, life, now)
+	}
+	if life == directory.AnonymousTokenMillis && old.life == life {
+		// Another token would be stored for as long as the account exists.
+		return c.tokenResponse(user, currentGrant(c.Req.Principal))
+	}
 	if old.life > 0 && old.life <= shortLivedMillis && old.life != normal {
 		life = max(1, min(cmp.Or(life, shortLivedMillis), old.Expires-now))
 	}

@@ -148,6 +148,9 @@ func (d *Directory) AuthenticateToken(ctx context.Context, text string) (*auth.P
 			if p, err = d.principalOf(v, t, app); err == nil && settings != nil {
 				err = checkEnrolled(v, settings, p)
 			}
+			if err == nil {
+				p.Expires, err = tokenExpiry(v, &t, p, now)
+			}
 			if err != nil || p.Session.IsZero() {
 				return err
 			}
@@ -165,7 +168,7 @@ func (d *Directory) AuthenticateToken(ctx context.Context, text string) (*auth.P
 	if err != nil {
 		return nil, err
 	}
-	p.Token, p.Expires = strings.Clone(text), t.Expires
+	p.Token = strings.Clone(text)
 	s := session{t.App, registry, p, use}
 	d.tokens.putWeighted(hash, s, version, principalWeight(p))
 	d.noteUse(ctx, &s, hash, now)

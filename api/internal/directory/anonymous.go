@@ -1,0 +1,50 @@
+package directory
+
+import (
+	"cmp"
+	"encoding/json"
+
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// AnonymousTokenMillis is the lifetime of an anonymous user's token. It is one millisecond more
+// than the 20 years that an application can configure, so it also identifies such a token after the
+// user has been upgraded. It is part of the token format and must not change.
+const AnonymousTokenMillis int64 = 20*365*24*3600*1000 + 1
+
+// UpgradedRecord returns the name of the sign-in record that exists for at least a day after an
+// anonymous user is upgraded. It has no owner, so it can still be checked in the command that
+// deletes the user.
+func UpgradedRecord(user entity.ID) string { return "upgraded/" + user.String() }
+
+// Upgraded is the value of an [UpgradedRecord].
+type Upgraded struct {
+	// TokensExpire is the time at which the tokens of the formerly anonymous user expire, in Unix
+	// milliseconds. If it is 0, as written by version 0.2.0, they expire with the record.
+	TokensExpire int64 `json:"tokensExpire,omitempty"`
+}
+
+// tokenExpiry returns the time at which the token t of principal p expires. If t was issued to an
+// anonymous user who has since been upgraded, that time is earlier than t.Expires, and tokenExpiry
+// returns an ExpiredToken error once it has passed.
+func tokenExpiry(v *storage.View, t *auth.Token, p *auth.Principal, now int64) (int64, error) {
+	if p.Kind != auth.AppUser || p.AnonymousUser || t.Lifetime() != AnonymousTokenMillis {
+		return t.Expires, nil
+	}
+	var upgraded Upgraded
+	r, found, err := storage.ReadAuthRecord(v, t.App, UpgradedRecord(p.ID))
+	if found {
+		err = json.Unmarshal(r.Value, &upgraded)
+	}
+	if err != nil {
+		return 0, wrapRead("read upgrade record", err)
+	}
+	expires := min(t.Expires, cmp.Or(upgraded.TokensExpire, r.Expires))
+	if now >= expires {
+		return 0, fault.New(fault.ExpiredToken, "Unable to authenticate due to expired access token")
+	}
+	return expires, nil
+}
