@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -19,6 +20,9 @@ const (
 	tokenExpiryMargin  = time.Hour // time for which an expired token is retained, to allow for clock skew
 	sweepScanLimit     = 20_000    // maximum number of keys scanned per step
 	tokensPerStep      = 256       // maximum number of tokens deleted per step
+	// A token that is valid for longer than longLivedToken is also deleted if its user no longer
+	// exists. Otherwise, the tokens of expired anonymous users would accumulate for years.
+	longLivedToken = 365 * 24 * time.Hour
 )
 
 // ExpireTokens returns the task kind that deletes expired tokens and sign-in records. It runs once
@@ -42,6 +46,12 @@ func expireTokens(ctx context.Context, job *Job) (Step, error) {
 	for app, names := range s.records {
 		err := job.Propose(ctx, app, command.ExpireAuthRecords{Before: s.before, Names: names})
 		if err != nil && !fault.Is(err, fault.NotFound) { // The application may have been purged.
+			return Step{}, err
+		}
+	}
+	for app, tokens := range s.orphans {
+		err := job.Propose(ctx, app, command.ExpireTokens{Before: math.MaxInt64, Tokens: tokens})
+		if err != nil && !fault.Is(err, fault.NotFound) {
 			return Step{}, err
 		}
 	}
@@ -78,13 +88,15 @@ type tokenSweep struct {
 	maxKeys   int   // maximum number of keys to scan
 	maxTokens int   // maximum number of tokens to collect
 	found     []command.TokenRef
-	records   map[entity.AppID][]string // names of expired sign-in records
-	next      []byte                    // key at which to resume, without the partition prefix; nil if the sweep is complete
+	orphans   map[entity.AppID][]command.TokenRef // long-lived tokens of deleted users
+	records   map[entity.AppID][]string           // names of expired sign-in records
+	next      []byte                              // key at which to resume, without the partition prefix; nil if the sweep is complete
 }
 
 func (s *tokenSweep) run(ctx context.Context, v *storage.View, from []byte) (err error) {
 	s.records = map[entity.AppID][]string{}
-	records := 0
+	s.orphans = map[entity.AppID][]command.TokenRef{}
+	records, orphans := 0, 0
 	s.next, err = visitKeys(ctx, v, from, s.maxKeys, keys.TokenRange, func(k, value []byte) (bool, error) {
 		if app, name, ok := keys.DecodeAuthRecord(k); ok {
 			r, err := entity.DecodeAuthRecord(value)
@@ -101,8 +113,15 @@ func (s *tokenSweep) run(ctx context.Context, v *storage.View, from []byte) (err
 		}
 		if t.Expires != 0 && t.Expires < s.before {
 			s.found = append(s.found, command.TokenRef{App: app, Hash: hash})
+		} else if t.Kind == entity.PrincipalAppUser && t.Expires > s.before+longLivedToken.Milliseconds() {
+			if _, exists, err := storage.LocateID(v, app, t.Principal); err != nil {
+				return false, err
+			} else if !exists {
+				s.orphans[app] = append(s.orphans[app], command.TokenRef{App: app, Hash: hash})
+				orphans++
+			}
 		}
-		return len(s.found) < s.maxTokens, nil
+		return len(s.found)+orphans < s.maxTokens, nil
 	}, keys.AuthRecordRange)
 	return err
 }

@@ -306,3 +306,27 @@ func TestFinishedJobsExpire(t *testing.T) {
 		w.Close()
 	})
 }
+
+func TestLongLivedTokensOfDeletedUsersAreDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		const app = 16
+		users := []entity.ID{entity.NewID(), entity.NewID()} // Only the first user exists.
+		w.do(appPartition, app, command.CreateEntities{Rules: command.Rules{Collection: "users", Type: "user"}, Items: []command.NewEntity{{ID: users[0], JSON: []byte("{}")}}})
+		for i, user := range users {
+			token := entity.Token{Kind: entity.PrincipalAppUser, Principal: user, Created: 1, Expires: time.Now().AddDate(20, 0, 0).UnixMilli()}
+			w.do(appPartition, app, command.PutToken{Hash: [32]byte{1, byte(i)}, Token: token})
+		}
+		_, stop := w.run(pollRarely, ExpireTokens())
+		defer stop()
+		waittest.Pass(2 * time.Hour)
+		v := w.Machines.View(appPartition)
+		defer v.Close()
+		for i := range users {
+			if _, stored, err := storage.ReadToken(v, app, [32]byte{1, byte(i)}); err != nil || stored != (i == 0) {
+				t.Errorf("token %d: stored is %t, error is %v", i, stored, err)
+			}
+		}
+	})
+}
