@@ -15,7 +15,7 @@ import (
 )
 
 // interrupter calls a function once, before the next command that changes a token, a credential or
-// an invitation. The command keeps its earlier timestamp.
+// an invitation, or that is conditional. The command keeps its earlier timestamp.
 type interrupter struct {
 	cluster.Proposer
 	before *atomic.Pointer[func()]
@@ -27,7 +27,7 @@ func (p *interrupter) Propose(ctx context.Context, app entity.AppID, cmd command
 		op = together.First
 	}
 	switch op.(type) {
-	case command.PutToken, command.SetCredential, command.ChangeAuthRecords, command.SetInvitation:
+	case command.PutToken, command.SetCredential, command.ChangeAuthRecords, command.SetInvitation, command.When:
 		if before := p.before.Swap(nil); before != nil {
 			if cmd.Time == 0 {
 				cmd.Time = time.Now().UnixMilli()
@@ -197,4 +197,33 @@ func TestMemberRemovalCoversInvitationInFlight(t *testing.T) {
 	w.overtakeWith(accept)
 	w.OK(remove)
 	w.Rejected("401 unauthorized", call{Path: "/management/orgs/acme", Token: accept.Token})
+}
+
+func TestConfirmationInFlightDoesNotEndSuspension(t *testing.T) {
+	t.Parallel()
+	w := newInterruptedWorld(t)
+	setShopProperties(w.world, object{"registration_requires_email_confirmation": true})
+	for name, test := range map[string]struct {
+		update          object
+		confirm, signIn string
+	}{"eve": {object{"activated": false}, arg, grant}, "kim": {object{"city": "Oslo"}, yes, yes}} {
+		w.addUser(name)
+		link := pathOf(w.world, w.Emails.Take(t, "user-confirmation", name+"@example.org").Link)
+		w.overtakeWith(call{Method: "PUT", Path: shopUsers + "/" + name, Token: w.Acme.Owner, Body: test.update})
+		if confirm, signIn := w.Request(call{Path: link}).Error(), w.Request(signInUser(name)).Error(); confirm != test.confirm || signIn != test.signIn {
+			t.Errorf("%s: got %s and %s, want %s and %s", name, confirm, signIn, test.confirm, test.signIn)
+		}
+	}
+}
+
+func TestDeviceLinkedDuringClaimIsUnlinked(t *testing.T) {
+	t.Parallel()
+	w := newInterruptedWorld(t)
+	link := reset(w.world, shopUsers, "lee", "user-password-reset", "lee@example.org")
+	w.overtakeWith(call{Method: "POST", Path: shopUsers + "/me/devices", Token: w.Acme.User, Body: object{"name": "late"}})
+	w.OK(follow(link, object{"password1": password, "password2": password}))
+	w.OK(call{Path: "/acme/shop/devices/late", Token: w.Acme.Owner})
+	if a := w.OK(call{Path: shopUsers + "/lee/devices", Token: w.Acme.Owner}); len(a.Each("entities", "uuid")) != 0 {
+		t.Errorf("device is still linked: %s", a.Text)
+	}
 }
