@@ -3,6 +3,7 @@ package accounts
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -40,14 +41,55 @@ func (s *Accounts) signUpRulesOf(req *wire.Request) (signUpRules, error) {
 	return signUpRules{app.ConfirmUsers, app.ApproveUsers, true, app.NotifyOfUsers}, nil
 }
 
-// linkToken returns the token of an email link. Clients may send it in either the token or the
-// access_token parameter.
-func (c *Call) linkToken() string {
-	token := c.Req.Query("token")
-	if text := c.Req.Query("access_token"); token == "" && auth.IsEmailToken(text) {
-		return text
+// readLink stores the request's token in l, and notes whether the request only opens the form.
+//
+// Emails link to _activate and _confirm, which act only on POST, because mail scanners open every
+// link. Usergrid's routes have no underscore and act on GET. Their clients may send the token in
+// either the token or the access_token parameter.
+func (c *Call) readLink(l *linkPage) error {
+	segments := c.Req.Segments()
+	l.opensForm = c.Req.Method() == "GET" && strings.HasPrefix(segments[len(segments)-1], "_")
+	if c.Req.Method() == "POST" {
+		args := wire.Args{Req: c.Req}
+		l.token = args.Get("token")
+		return args.Err
 	}
-	return token
+	l.token = c.Req.Query("token")
+	if text := c.Req.Query("access_token"); l.token == "" && auth.IsEmailToken(text) {
+		l.token = text
+	}
+	return nil
+}
+
+// requireSubmission returns the form of a valid link if the request opens it or fails the CSRF
+// check. It returns nil if the request may act.
+func (c *Call) requireSubmission(l *linkPage) (*wire.Response, error) {
+	if l.opensForm {
+		return c.linkForm(l, ""), nil
+	}
+	if c.Req.Method() != "POST" {
+		return nil, nil
+	}
+	args := wire.Args{Req: c.Req}
+	message, err := userMessage(c.pages.VerifyForm(c.visit(), pages.ForLink, args.Get(pages.FormField)))
+	if err != nil || message == "" {
+		return nil, err
+	}
+	return c.rejectSubmission(l, message)
+}
+
+// rejectSubmission returns the form with a message, or an error if the client is not a browser.
+func (c *Call) rejectSubmission(l *linkPage, message string) (*wire.Response, error) {
+	if !c.wantsPage() {
+		return nil, bad("%s", message)
+	}
+	return c.linkForm(l, message), nil
+}
+
+func (c *Call) linkForm(l *linkPage, message string) *wire.Response {
+	return page(c.pages.LinkForm(c.visit(), pages.LinkForm{
+		Subject: l.subject, Confirm: l.confirm, OfferProof: l.offerProof, Token: l.token, Redirect: c.view(l.view, l.workflow), Message: message,
+	}))
 }
 
 // wantsNotification reports whether to send an email about an activation. The confirm and
@@ -69,6 +111,10 @@ type linkPage struct {
 	view     string // page name, used to look up a custom URL in [Config.Views]
 	confirm  bool   // true for a confirmation link, false for an activation link
 	workflow entity.ID
+
+	token      string
+	opensForm  bool // whether the request must only return the form
+	offerProof bool // whether the form asks for the account's password
 }
 
 // linkSucceeded returns the response for a valid activation or confirmation link.
@@ -115,16 +161,29 @@ func (c *Call) Confirm() (*wire.Response, error) {
 	return c.followLink(&linkPage{action: "confirm user", view: "users.user.confirm", confirm: true}, entity.TokenConfirm)
 }
 
-func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Response, error) {
+func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (resp *wire.Response, err error) {
+	l.subject, l.view = pages.User, realmOf(c.app()).pages+l.view
+	err = retryOnConflict(func() (err error) {
+		resp, err = c.followLinkOnce(l, purpose)
+		return err
+	})
+	return resp, err
+}
+
+// followLinkOnce returns a Conflict error if the account is modified concurrently.
+func (c *Call) followLinkOnce(l *linkPage, purpose entity.TokenPurpose) (*wire.Response, error) {
 	a, err := c.account()
 	if err != nil {
 		return nil, err
 	}
-	proof, ok, err := c.redeem(c.Req.Context(), a, purpose, c.linkToken())
+	if err := c.readLink(l); err != nil {
+		return nil, err
+	}
+	proof, ok, err := c.redeem(c.Req.Context(), a, purpose, l.token)
 	if err != nil {
 		return nil, err
 	}
-	l.subject, l.workflow, l.view = pages.User, proof.Workflow, realmOf(c.app()).pages+l.view
+	l.workflow = proof.Workflow
 	// A confirmation link is valid only for the address that it was sent to.
 	if !ok || l.confirm && !keys.SameFold(proof.Address, a.Email) {
 		return c.linkFailed(l)
@@ -132,6 +191,18 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 	t, err := c.signUpRules()
 	if err != nil {
 		return nil, err
+	}
+	// An administrator can create a user who is confirmed but must still follow the first link.
+	justCreated := proof.Seq == 0 && a.ETag.Modified == a.Created
+	if l.confirm && !justCreated && isSuspended(a, t) {
+		return c.linkFailed(l)
+	}
+	l.offerProof = l.confirm && len(a.Password.Value) > 0 && !a.EmailVerified()
+	if form, err := c.requireSubmission(l); form != nil || err != nil {
+		return form, err
+	}
+	if form, err := c.proveWithPassword(l, a, proof.Address); form != nil || err != nil {
+		return form, err
 	}
 	awaitsApproval := l.confirm && t.approve && !a.Activated
 	switch {
@@ -155,7 +226,7 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 		}
 		o := c.Outbox()
 		o.activated(c.mailSubject(a, entity.ID{}), t)
-		_, err = o.ProposeIn(a.App, op)
+		err = o.activate(a, op)
 	}
 	if err != nil {
 		return nil, err
@@ -163,20 +234,52 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (*wire.Respo
 	return c.linkSucceeded(l, awaitsApproval)
 }
 
-// setFlags sets the named boolean properties of an account to true. It commits the change
-// atomically with the commands in the outbox.
-func (o *Outbox) setFlags(a *directory.Account, flags ...string) error {
-	_, err := o.ProposeIn(a.App, setFlags(realmOf(a.App).rules, a.ID, flags...))
+// proveWithPassword verifies an address if its confirmation form was submitted with the account's
+// password. It returns a response only if the password is wrong.
+func (c *Call) proveWithPassword(l *linkPage, a *directory.Account, address string) (*wire.Response, error) {
+	if !l.confirm || c.Req.Method() != "POST" {
+		return nil, nil
+	}
+	args := wire.Args{Req: c.Req}
+	password := args.Exact("password")
+	if args.Err != nil || password == "" {
+		return nil, args.Err
+	}
+	verified, right, err := c.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
+	if err != nil {
+		return nil, err
+	}
+	if !right {
+		return c.rejectSubmission(l, pages.IncorrectPassword)
+	}
+	a.Password = verified.Password // The verification may have replaced a legacy hash.
+	return nil, c.storeVerifiedAddress(a, address)
+}
+
+// isSuspended reports whether only an administrator may activate an account. Imports and earlier
+// releases do not set "deactivated", so this is also true for an inactive application user who is
+// already confirmed and needs no approval.
+func isSuspended(a *directory.Account, t signUpRules) bool {
+	return a.Deactivated || a.App != entity.Management && !a.Activated && a.Confirmed && !t.approve
+}
+
+// activate commits the update that activates an account atomically with the outbox. It returns a
+// Conflict error if an application user has changed since a was read, because that change may be a
+// suspension.
+func (o *Outbox) activate(a *directory.Account, update command.Op) error {
+	if a.App != entity.Management {
+		update = command.When{Versions: []entity.ETag{a.ETag}, Op: update}
+	}
+	_, err := o.ProposeIn(a.App, update)
+	if fault.Is(err, fault.PreconditionFailed) {
+		return fault.New(fault.Conflict, "user was modified concurrently")
+	}
 	return err
 }
 
 // setFlags returns the command that sets boolean properties of an account or organization to true.
-// For an application user, it also clears "deactivated".
 func setFlags(rules command.Rules, id entity.ID, flags ...string) command.UpdateEntity {
 	f := directory.Fields{}
-	if rules.Collection == users.rules.Collection {
-		f["deactivated"] = []byte("null")
-	}
 	for _, flag := range flags {
 		f.Set(flag, true)
 	}
@@ -217,8 +320,9 @@ func (c *Call) sendUnauthenticatedEmail(id entity.ID, send func() error) error {
 	return nil
 }
 
-// Reactivate resends an account's activation emails, or activates the account if no confirmation or
-// approval is required. For an admin user whose organization is not yet active, it resends the
+// Reactivate resends an account's activation emails. It never activates an application user. An
+// admin user cannot be suspended, and is activated if confirmation and approval are no longer
+// required. For an admin user whose organization is not yet active, Reactivate resends the
 // organization's emails and leaves the account inactive.
 func (c *Call) Reactivate() (*wire.Response, error) {
 	a, err := c.account()
@@ -233,9 +337,9 @@ func (c *Call) Reactivate() (*wire.Response, error) {
 
 func (c *Call) restartActivation(a *directory.Account) error {
 	t, err := c.signUpRules()
-	// Do nothing for a deactivated account, because its user must not be able to reactivate it
-	// through an email link.
-	if err != nil || a.Superuser() || a.Deactivated {
+	// If no confirmation or approval is required, an inactive application user has no link to follow.
+	noSteps := a.App != entity.Management && !a.Activated && !t.confirm && !t.approve
+	if err != nil || a.Superuser() || noSteps || isSuspended(a, t) {
 		return err
 	}
 	o, p := c.Outbox(), c.mailSubject(a, entity.ID{})
@@ -267,7 +371,7 @@ func (c *Call) restartActivation(a *directory.Account) error {
 		}
 	}
 	if o.startActivation(p, t) && !a.Activated {
-		return o.setFlags(a, "activated")
+		return o.activate(a, setFlags(admins.rules, a.ID, "activated"))
 	}
 	return o.flush()
 }

@@ -22,6 +22,7 @@ type Account struct {
 	ID      entity.ID
 	Seq     entity.Seq   // distinguishes the account from a deleted one with the same UUID
 	Created int64        // in Unix milliseconds
+	ETag    entity.ETag  // version of the entity that was read
 	App     entity.AppID // the user's application, or entity.Management for an administrator
 
 	Username, Name, Email          string // truncated if they are much longer than [MaxIdentifier]
@@ -109,7 +110,7 @@ func AccountOf(e entity.Entity, app entity.AppID) (*Account, error) {
 		return nil, err
 	}
 	return &Account{
-		ID: e.ID, Seq: e.Seq, Created: e.Created, App: app,
+		ID: e.ID, Seq: e.Seq, Created: e.Created, ETag: e.ETag(), App: app,
 		Username: bounded(text(v, "username")), Name: bounded(text(v, "name")), Email: bounded(text(v, "email")),
 		Activated: flag(v, "activated", false), Confirmed: flag(v, "confirmed", app == entity.Management), Disabled: flag(v, "disabled", false),
 		Deactivated: lookup(v, "deactivated") != nil,

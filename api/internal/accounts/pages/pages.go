@@ -105,9 +105,10 @@ const (
 	ForSignIn   Purpose = "sign-in"
 	ForReset    Purpose = "reset"    // purpose of the ResetRequest and ResetAccount forms
 	ForPassword Purpose = "password" // purpose of the SetPassword and ProveAddress forms
+	ForLink     Purpose = "link"     // purpose of the LinkForm form
 )
 
-var purposes = []Purpose{ForSignIn, ForReset, ForPassword}
+var purposes = []Purpose{ForSignIn, ForReset, ForPassword, ForLink}
 
 // CheckSolution verifies the CAPTCHA solution of a [ResetRequest] or [ResetAccount] form. It
 // returns an IllegalArgument error if the solution is wrong.
