@@ -41,11 +41,12 @@ func (s *Accounts) serveUserCommand(c *entities.Call) (resp *wire.Response, done
 	return resp, true, err
 }
 
-// user returns the user entity that the path identifies.
-func user(c *entities.Call) (entity.Entity, error) {
+// userID returns the UUID of the user that the path identifies. It omits the entity, so that
+// requests do not hold a large profile while they wait.
+func userID(c *entities.Call) (entity.ID, error) {
 	t, err := c.Target(c.Segments()[1])
 	if err != nil {
-		return entity.Entity{}, err
+		return entity.ID{}, err
 	}
 	var e entity.Entity
 	var found bool
@@ -56,19 +57,19 @@ func user(c *entities.Call) (entity.Entity, error) {
 	if err == nil && !found {
 		err = entities.NotFound()
 	}
-	return e, err
+	return e.ID, err
 }
 
 // deactivate atomically deactivates a user and revokes all of the user's tokens.
 func (s *Accounts) deactivate(c *entities.Call) (*wire.Response, error) {
-	e, err := user(c)
+	id, err := userID(c)
 	if err != nil {
 		return nil, err
 	}
 	patch := strconv.AppendInt([]byte(`{"activated":false,"deactivated":`), c.Now(), 10)
 	out, err := c.Propose(command.Together{
-		First: command.UpdateEntity{Rules: c.Type.Rules(), Target: command.Target{ID: e.ID}, Patch: append(patch, '}')},
-		Then:  append(s.revokeSessionsOps(e.ID), revokeAll(c.Req.App.Number, e.ID)),
+		First: command.UpdateEntity{Rules: c.Type.Rules(), Target: command.Target{ID: id}, Patch: append(patch, '}')},
+		Then:  append(s.revokeSessionsOps(id), revokeAll(c.Req.App.Number, id)),
 	})
 	if err != nil {
 		return nil, err
@@ -105,11 +106,11 @@ func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
 		return nil, bad("pin is required")
 	}
 	var account *directory.Account // nil for an administrator's request
-	e, err := user(c)
+	id, err := userID(c)
 	if !c.Req.Access.Everything() && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 		verified := false
-		if err == nil && isCaller(c, e.ID) {
-			account, verified, err = s.verifySecret(c.Req.Context(), c.Req.App.Number, e.ID.String(), entity.CredentialPassword, password)
+		if err == nil && isCaller(c, id) {
+			account, verified, err = s.verifySecret(c.Req.Context(), c.Req.App.Number, id.String(), entity.CredentialPassword, password)
 		}
 		if !verified && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 			err = wrongPassword()
@@ -118,11 +119,11 @@ func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	sealed, err := s.sealPin(e.ID, pin)
+	sealed, err := s.sealPin(id, pin)
 	if err != nil {
 		return nil, err
 	}
-	var op command.Op = setSecret(c.Req.App.Number, e.ID, sealed)
+	var op command.Op = setSecret(c.Req.App.Number, id, sealed)
 	if account != nil {
 		op = command.Together{First: expectPassword(account), Then: []command.Op{op}}
 	}
@@ -134,21 +135,21 @@ func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
 
 // sendPin emails a user's PIN to the user. Only that user or an administrator may request it.
 func (s *Accounts) sendPin(c *entities.Call) (*wire.Response, error) {
-	e, err := user(c)
-	if !c.Req.Access.Everything() && !isCaller(c, e.ID) && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
+	id, err := userID(c)
+	if !c.Req.Access.Everything() && !isCaller(c, id) && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 		err = c.Req.Access.DenialError()
 	}
 	if err != nil {
 		return nil, err
 	}
-	pin, err := s.pin(c.Req.Context(), c.Req.App.Number, e.ID)
+	pin, err := s.pin(c.Req.Context(), c.Req.App.Number, id)
 	if err != nil {
 		return nil, err
 	}
 	if pin == "" {
 		return nil, entities.NotFound() // The user has no PIN.
 	}
-	a, err := s.dir.Account(c.Req.Context(), c.Req.App.Number, e.ID.String())
+	a, err := s.dir.Account(c.Req.Context(), c.Req.App.Number, id.String())
 	if err != nil {
 		return nil, err
 	}
@@ -183,16 +184,16 @@ func (s *Accounts) credentials(c *entities.Call, method string) (*wire.Response,
 	if c.Req.Principal.Kind != auth.Superuser {
 		return nil, wire.Challenge(fault.New(fault.Unauthorized, "No system access authorized"))
 	}
-	e, err := user(c)
+	id, err := userID(c)
 	if err != nil {
 		return nil, err
 	}
 	if method == "PUT" {
-		return s.putCredentials(c, e.ID)
+		return s.putCredentials(c, id)
 	}
 	var stored entity.Credential
 	err = c.ReadLatest(func(v *storage.View) (err error) {
-		stored, _, err = storage.ReadCredential(v, c.Req.App.Number, e.ID, entity.CredentialPassword)
+		stored, _, err = storage.ReadCredential(v, c.Req.App.Number, id, entity.CredentialPassword)
 		return err
 	})
 	if err != nil {
@@ -205,7 +206,7 @@ func (s *Accounts) credentials(c *entities.Call, method string) (*wire.Response,
 	result := credentialRecord{
 		Encrypted: true, Cipher: "bcrypt", Secret: string(stored.Value), CryptoChain: []string{"bcrypt"}, HashType: "bcrypt", CreateDate: stored.Changed,
 	}
-	factor, err := s.readRecord(c.Req.Context(), c.Req.App.Number, entity.SecondFactorRecord(e.ID))
+	factor, err := s.readRecord(c.Req.Context(), c.Req.App.Number, entity.SecondFactorRecord(id))
 	if err != nil {
 		return nil, err
 	}

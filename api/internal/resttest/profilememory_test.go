@@ -79,3 +79,37 @@ func TestWaitingSignInsDoNotHoldTheProfile(t *testing.T) {
 		clients.Wait()
 	}
 }
+
+// This test is not parallel, because it measures the heap of the process.
+func TestWaitingPinChangesDoNotHoldTheProfile(t *testing.T) {
+	const requests, profileBytes, user = 8, 4_900_000, "/acme/shop/users/lee"
+	var proposer pausingProposer
+	w := apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+		c.AccountProposer = func(p cluster.Proposer) cluster.Proposer { proposer.Proposer = p; return &proposer }
+	}})
+	// The replacement of a legacy hash makes each request wait during its password check.
+	const md5 = "YWYyMDRmZDlmY2MxZDk0MTViNGNlZjJiNzJmYzlkNmI" // hash of the password "pw4lee"
+	w.OK(apitest.Call{Method: "PUT", Path: user + "/credentials", Token: w.Super, Body: apitest.Object{
+		"credentials": apitest.Object{"secret": md5, "cryptoChain": []string{"md5"}},
+	}})
+	token := w.OK(apitest.Call{Path: user + "/token", Token: w.Acme.Owner}).Str("access_token")
+	w.OK(apitest.Call{Method: "PUT", Path: user, Token: token, Body: apitest.Object{"bio": strings.Repeat("-", profileBytes)}})
+	runtime.GC() // Pooled buffers survive one collection.
+	before := liveHeap()
+	var clients sync.WaitGroup
+	proposer.paused.Lock()
+	for i := range int32(requests) {
+		clients.Go(func() {
+			a, err := w.Try(apitest.Call{Method: "POST", Path: user + "/setpin", Token: token, Body: `{"pin":"1234","password":"pw4lee"}`})
+			if err != nil || a.Str("action") != "set user pin" {
+				t.Errorf("setpin: %v %.200s", err, a.Text)
+			}
+		})
+		waittest.Until(t, "the request waits in its password check", func() bool { return proposer.waiting.Load() > i })
+	}
+	if held := liveHeap() - before; held > requests*profileBytes/2 {
+		t.Errorf("%d PIN changes of a user with a large profile hold %d MiB", requests, held>>20)
+	}
+	proposer.paused.Unlock()
+	clients.Wait()
+}
