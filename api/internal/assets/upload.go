@@ -15,7 +15,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -264,20 +263,13 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 // creates it only for a PUT request with a multipart form.
 func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error) {
 	creates := up.Multipart && c.Req.Method() == "PUT" && !c.DataOnly()
-	var stored entity.Entity
 	if !creates {
 		// Look up the entity first, so that a client cannot upload a large file for an entity that
 		// does not exist.
-		e, found, err := c.Lookup(&t)
-		if err != nil || !found {
+		if _, found, err := c.Lookup(&t); err != nil || !found {
 			return nil, errors.Join(err, c.missingUnless(found))
 		}
-		stored = e
 	}
-	// A POST with a JSON body cannot update an entity. Usergrid clients upload with POST, so the post
-	// permission is sufficient to add the first file, but for no other change.
-	mayUpdate := c.Req.Method() == "PUT" || c.MayPut(c.Type, &stored)
-	hasFile := !stored.Blob.IsZero()
 	in, err := c.receive(up)
 	if err != nil {
 		return nil, err
@@ -286,8 +278,8 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 	if c.DataOnly() && in.file == nil {
 		return nil, fault.New(fault.IllegalArgument, "File Not Found")
 	}
-	if !mayUpdate && (hasFile || in.form != nil && len(in.form.Properties) > 0) {
-		return nil, c.Req.Access.DenialError()
+	if err := c.authorizePost(t, &in); err != nil {
+		return nil, err
 	}
 	text := in.propertiesJSON()
 	change, err := c.MergeCommand(t, text)
@@ -309,6 +301,25 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 		return wire.Raw(200, "", nil), nil
 	}
 	return c.Respond(out.Entities)
+}
+
+// authorizePost checks an upload to an existing entity if its method is POST. A POST with a JSON body
+// cannot update an entity. Usergrid clients upload with POST, so the post permission is sufficient
+// to add the first file, but for no other change. The check must follow the receipt of the body,
+// because the client can delay the body until another client has added a file.
+func (c *call) authorizePost(t command.Target, in *receivedUpload) error {
+	if c.Req.Method() != "POST" || c.Req.Access.Everything() {
+		return nil
+	}
+	e, found, err := c.Lookup(&t)
+	if err != nil || !found {
+		return errors.Join(err, c.missingUnless(found))
+	}
+	updates := !e.Blob.IsZero() || in.form != nil && len(in.form.Properties) > 0
+	if updates && !c.MayPut(c.Type, &e) {
+		return c.Req.Access.DenialError()
+	}
+	return nil
 }
 
 // Detach implements entities.Blobs. It also removes the property that contains the content of a

@@ -1,6 +1,11 @@
 package entities_test
 
-import "testing"
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"testing"
+)
 
 // TestAuthorizationIgnoresEncoding verifies that an upload cannot make a change that is denied to a
 // JSON request.
@@ -36,4 +41,39 @@ func TestAuthorizationIgnoresEncoding(t *testing.T) {
 
 	admin.OK("POST", "/notifiers", `{"name":"web","provider":"noop"}`)
 	send(admin, "POST", "/notifiers/web", form, field, 405)
+}
+
+// callbackReader is an empty reader that calls a function when it is read.
+type callbackReader func() error
+
+func (f callbackReader) Read([]byte) (int, error) {
+	if err := f(); err != nil {
+		return 0, err
+	}
+	return 0, io.EOF
+}
+
+// TestSlowUploadCannotReplaceFile verifies that the post permission is not sufficient to replace a
+// file that was added while the server was receiving the request body.
+func TestSlowUploadCannotReplaceFile(t *testing.T) {
+	guest, admin := newDefaultApp(t)
+	admin.OK("POST", "/roles/guest/permissions", `{"permission":"post:/orders/**"}`)
+	admin.OK("POST", "/orders", `{"name":"o"}`)
+	upload := func(body io.Reader) (int, error) {
+		req, err := http.NewRequestWithContext(t.Context(), "POST", guest.URL+guest.App+"/orders/o", body)
+		if err != nil {
+			return 0, err
+		}
+		req.Header.Set("Content-Type", "application/octet-stream")
+		a, err := guest.Send(req)
+		return a.Status, err
+	}
+	// The first part exceeds the socket buffers, so the handler has started before the callback runs.
+	status, err := upload(io.MultiReader(bytes.NewReader(make([]byte, 16<<20)), callbackReader(func() error {
+		_, err := upload(bytes.NewReader([]byte("first")))
+		return err
+	})))
+	if err != nil || status != 401 {
+		t.Errorf("slow upload: got %d, %v, want 401", status, err)
+	}
 }
