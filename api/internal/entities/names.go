@@ -30,7 +30,9 @@ func (c *Call) isAddressable(name string) bool {
 		segments = auth.SplitPath(name)
 	}
 	for i, segment := range segments {
-		selects := segment == "all" || segment == "*" || strings.HasPrefix(segment, "{")
+		// Many clients do not escape semicolons, which then start matrix parameters.
+		word, _, _ := strings.Cut(segment, ";")
+		selects := word == "all" || word == "*" || strings.HasPrefix(segment, "{")
 		isRoute := i == 0 && (segment == schema.ChangesWord || c.h.subresource(segment) != nil || slices.Contains(c.Type.Routes, segment))
 		// Clients and proxies resolve dot segments before the server sees them.
 		if selects || isRoute || segment == "." || segment == ".." || strings.ContainsRune(segment, wire.ParamMark) {
@@ -75,6 +77,7 @@ func (c *Call) RejectAmbiguous(v *storage.View, segment string) error {
 	if selects, _, _ := c.Selection(segment); !selects || c.Req.Method() == "GET" {
 		return nil
 	}
+	segment = strings.ReplaceAll(segment, string(wire.ParamMark), ";")
 	found, err := c.hasEntityNamed(v, segment)
 	if err == nil && found {
 		err = fault.New(fault.IllegalArgument, "%.100q is both a selection and the name of an entity in %s; use the entity's UUID, or select entities with ql (nothing was changed)", segment, c.Type.Collection)

@@ -13,7 +13,7 @@ import (
 func TestUnaddressableNamesAreRejected(t *testing.T) {
 	_, r := newDefaultApp(t)
 	r.OK("POST", "/lists", `{"name":"a"}`)
-	for _, name := range []string{"all", " all ", "*", ".", "..", "{}", "{x", "_settings", "_clear", "_changes", "indexes", "a\x00b"} {
+	for _, name := range []string{"all", " all ", "*", "all;limit=9", "*;ql=select *", ".", "..", "{}", "{x", "_settings", "_clear", "_changes", "indexes", "a\x00b"} {
 		body := object(map[string]string{"name": name, "username": name, "provider": "noop"})
 		for _, path := range []string{"/lists", "/lists/a/has/lists", "/users", "/roles", "/devices", "/notifiers"} {
 			r.Fails("POST", path, body, 400, "illegal_argument")
@@ -54,6 +54,9 @@ func TestExistingNameIsNotASelection(t *testing.T) {
 		r.Fails("PUT", path, `{"n":1}`, 400, "illegal_argument")
 		r.Fails("DELETE", path, "", 400, "illegal_argument")
 	}
+	r.OK("POST", "/notes", `{"name":"legacy;limit=9"}`)
+	r.Fails("DELETE", "/notes/all;limit=9", "", 400, "illegal_argument")
+	r.OK("DELETE", "/notes/all%3Blimit=9", "")
 	r.OK("POST", "/notifiers", `{"name":"web","provider":"noop"}`)
 	r.OK("POST", "/devices", `{"name":"legacy"}`)
 	r.Fails("POST", "/users/ana/devices/all/notifications", `{"payloads":{"web":"x"}}`, 400, "illegal_argument")
