@@ -76,7 +76,7 @@ func TestConfirmationEmailIsDelivered(t *testing.T) {
 		}
 		return link != ""
 	}, p.out)
-	resp, err := http.Get(p.url + "/management/users/" + link)
+	resp, err := http.Get(p.url + "/management/users/" + strings.Replace(link, "/_confirm?", "/confirm?", 1))
 	if err != nil {
 		t.Fatal(err)
 	}
