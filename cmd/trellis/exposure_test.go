@@ -151,6 +151,15 @@ func TestLoopbackServerRejectsForeignPages(t *testing.T) {
 		w.OK(apitest.Call{Path: "/management/orgs/acme", Token: acme.Owner, Header: from(origin)})
 	}
 	w.OK(apitest.Call{Path: "/acme/sandbox/items", Header: from("https://app.example")})
+	for referrer, want := range map[string]bool{"": false, "https://evil.example/": false, "http://localhost:5173/": true} {
+		a := w.Request(apitest.Call{
+			Path:   "/management/token?grant_type=password&username=acmeowner&callback=f&password=" + apitest.Password,
+			Header: map[string]string{"Sec-Fetch-Site": "cross-site", "Referer": referrer},
+		})
+		if strings.Contains(a.Text, "access_token") != want {
+			t.Errorf("JSONP from %q: %s", referrer, a.Text)
+		}
+	}
 
 	for host, want := range map[string]int{
 		"localhost:1": 200, "LOCALHOST.": 200, "api.localhost": 200, "10.0.2.2:8080": 200, "[::1]:8080": 200,

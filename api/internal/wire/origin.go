@@ -50,10 +50,16 @@ func (r *Request) isAllowedOrigin() bool {
 }
 
 // HasForeignOrigin reports whether the request comes from a web page that is not served by this
-// server, by this machine or by an allowed origin. It returns false if there is no Origin header.
+// server, by this machine or by an allowed origin. It returns false if there is no Origin header,
+// except for cross-site JSONP, whose response the page can read.
 func (r *Request) HasForeignOrigin() bool {
 	origin := r.fh.Request.Header.Peek("Origin")
-	if len(origin) == 0 || r.isAllowedOrigin() || r.isOwnOrigin(origin) {
+	if len(origin) == 0 && r.callback != "" && r.Header("Sec-Fetch-Site") == "cross-site" {
+		if origin = originOf(r.fh.Request.Header.Referer()); len(origin) == 0 {
+			return true
+		}
+	}
+	if len(origin) == 0 || slices.Contains(r.limits.Origins, string(origin)) || r.isOwnOrigin(origin) {
 		return false
 	}
 	if string(origin) == "null" { // The referrer policy of the server's own pages hides their origin.
