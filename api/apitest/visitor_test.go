@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -155,10 +156,12 @@ func (v *visitor) waitForDownload(pattern string) (file string) {
 		if err != nil {
 			v.t.Fatal(err)
 		}
-		if len(files) > 0 {
-			file = files[0]
+		if len(files) == 0 {
+			return false
 		}
-		return file != ""
+		file = files[0]
+		info, err := os.Stat(file) // The browser may reserve the final name with an empty file.
+		return err == nil && info.Size() > 0
 	})
 	return file
 }
