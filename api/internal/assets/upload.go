@@ -303,10 +303,10 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 	return c.Respond(out.Entities)
 }
 
-// authorizePost checks an upload to an existing entity if its method is POST. A POST with a JSON body
-// cannot update an entity. Usergrid clients upload with POST, so the post permission is sufficient
-// to add the first file, but for no other change. The check must follow the receipt of the body,
-// because the client can delay the body until another client has added a file.
+// authorizePost checks an upload to an existing entity if its method is POST. A POST with a JSON
+// body cannot update an entity. Usergrid clients upload with POST, so the post permission is
+// sufficient to add the first file, but for no other change. The check must follow the receipt of
+// the body, because the client can delay the body until another client has added a file.
 func (c *call) authorizePost(t command.Target, in *receivedUpload) error {
 	if c.Req.Method() != "POST" || c.Req.Access.Everything() {
 		return nil
