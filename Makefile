@@ -15,7 +15,7 @@ E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceR
 # Packages whose tests start a server with api/apitest.
 API_TESTS = $$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./api/... | awk '/api\/apitest[] ]/ {print $$1}')
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
-HEAVY = ^(TestAmplification|TestExpandEndsThePageAtItsLimits)$$
+HEAVY = ^(TestAmplification|TestExpandEndsThePageAtItsLimits|TestWaitingSignInsDoNotHoldTheProfile)$$
 
 # JavaScript tools, and the sources that they format. See also .prettierignore.
 NODE_BIN = api/client/node_modules/.bin
