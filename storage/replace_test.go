@@ -60,10 +60,10 @@ func TestViewOpenedDuringReplacementFails(t *testing.T) {
 			_ = it.Close()
 		}
 	}
-	err = store.State().replace(p, func(span pebble.KeyRange) error {
+	err = replacePartition(store.State(), p, func(span pebble.KeyRange) error {
 		during = store.State().View(p)
 		read()
-		err := store.State().db.Excise(context.Background(), span)
+		err := pebbleDB(store.State().db).Excise(context.Background(), span)
 		read()
 		return err
 	})
