@@ -1,10 +1,15 @@
 # Runs the steps of .ci/run in parallel. To reproduce a job locally, run ".ci/run STEP".
+# Pull requests and pushes to main run the short form. The nightly schedule, release tags and manual
+# runs use the full form, ".ci/run full STEP".
 name: CI
 
 on:
   push:
     branches: [main]
+    tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "23 2 * * *"
   workflow_dispatch:
 
 permissions:
@@ -12,7 +17,7 @@ permissions:
 
 # A new push to a pull request cancels its previous run. Every push to main runs to completion.
 concurrency:
-  group: ci-${{ github.event.pull_request.number || github.sha }}
+  group: ci-${{ github.event_name }}-${{ github.ref_type }}-${{ github.event.pull_request.number || github.sha }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -58,6 +63,7 @@ jobs:
         with:
           node-version: "22"
       - name: Run ${{ matrix.step }}
-        run: .ci/run "$STEP"
+        run: .ci/run ${FULL:+full} "$STEP"
         env:
+          FULL: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '1' || '' }}
           STEP: ${{ matrix.step }}
