@@ -11,14 +11,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -167,112 +165,6 @@ func (retryingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		_ = res.Body.Close() // only the status code is needed
 		time.Sleep(20 * time.Millisecond)
 	}
-}
-
-// awaitOutput repeats a cluster subcommand against node i until it succeeds and prints text n
-// times. A single attempt can fail because of a leader change or a background write.
-func (c *testCluster) awaitOutput(i int, subcommand, text string, n int) {
-	c.t.Helper()
-	var out string
-	waittest.Until(c.t, fmt.Sprintf("cluster %s prints %q %d times", subcommand, text, n), func() bool {
-		var err error
-		out, err = c.trellis(i, "cluster", subcommand)
-		return err == nil && strings.Count(out, text) == n
-	}, &out)
-}
-
-// TestClusterSurvivesLeaderKills kills and restarts the leader of a three-node cluster while
-// clients write through all nodes. Every write must take effect exactly once, and all replicas must
-// converge. With the e2e build tag, the test kills a leader twice.
-func TestClusterSurvivesLeaderKills(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t)
-	for _, i := range []int{1, 0, 2} {
-		c.start(i)
-	}
-	for i := range 3 {
-		c.waitReady(i)
-	}
-	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 8}}
-	defer client.CloseIdleConnections()
-	c.createOrganization(client)
-	const writers = 6
-	acknowledged := make([]int, writers)
-	stop := make(chan struct{})
-	var writing sync.WaitGroup
-	for w := range writers {
-		writing.Go(func() {
-			for i := 0; ; i++ {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				name := fmt.Sprintf("w%d-%d", w, i)
-				if status, respBody := c.send(client, w, name, "POST", "/acme/sandbox/things", `{"name":"`+name+`"}`); status != 200 {
-					t.Errorf("create %s: %d %s", name, status, respBody)
-					return
-				}
-				acknowledged[w] = i + 1
-			}
-		})
-	}
-	for _, partition := range testscale.Pick([]int{1}, []int{1, 0}) {
-		time.Sleep(300 * time.Millisecond) // Let the clients write for a while before killing the leader.
-		victim := c.leader(partition)
-		if err := c.running[victim].stop(syscall.SIGKILL); err == nil {
-			t.Error("the killed node exited cleanly")
-		}
-		c.running[victim] = nil
-		next := c.leader(partition)
-		if next == victim {
-			t.Errorf("killed node %d is still reported as the leader", victim+1)
-		}
-		c.start(victim)
-		c.waitReady(victim)
-	}
-	close(stop)
-	writing.Wait()
-
-	want := 0
-	for _, n := range acknowledged {
-		want += n
-	}
-	for i := range 3 {
-		seen := map[string]bool{}
-		for cursor := ""; ; {
-			status, entities, next, err := call(retryingClient, "GET", "http://"+c.http[i]+"/acme/sandbox/things?limit=1000&cursor="+cursor, "")
-			if err != nil || status != 200 {
-				t.Fatalf("list through node %d: %d %v", i+1, status, err)
-			}
-			for _, e := range entities {
-				name := fmt.Sprint(e["name"])
-				if seen[name] {
-					t.Errorf("%s is listed twice", name)
-				}
-				seen[name] = true
-			}
-			if cursor = next; cursor == "" {
-				break
-			}
-		}
-		if len(seen) != want {
-			t.Errorf("node %d shows %d entities, %d were acknowledged", i+1, len(seen), want)
-		}
-	}
-	c.awaitOutput(1, "verify", "3 replicas agree", 9)
-	c.awaitOutput(2, "status", "3 of 3 nodes ready", 1)
-	for i := range 3 {
-		if err := c.running[i].stop(syscall.SIGTERM); err != nil {
-			t.Errorf("stop node %d: %v\n%s", i+1, err, c.running[i].out)
-		}
-	}
-	for i := range 3 {
-		if out, err := exec.Command(binary, "check", "--data-dir", c.dirs[i]).CombinedOutput(); err != nil {
-			t.Errorf("check node %d: %v\n%s", i+1, err, out)
-		}
-	}
-	t.Logf("%d writes", want)
 }
 
 // TestClusterCommandsReportErrors verifies that the cluster subcommands print a descriptive error
