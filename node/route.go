@@ -38,9 +38,7 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 		return command.Outcome{}, replica.Stopping()
 	}
 	protocol := n.Protocol()
-	if protocol >= command.MeteredProtocol {
-		cmd.Budget = command.DefaultBudget
-	}
+	cmd.Budget = command.BudgetAt(protocol)
 	if cmd.Protocol() > protocol {
 		return command.Outcome{}, errNotUpgraded()
 	}
