@@ -37,7 +37,7 @@ func changeAuth(changes ...command.AuthChange) command.Op {
 
 func (f authFixture) want(code fault.Code, op command.Op) {
 	f.t.Helper()
-	out := f.apply(command.Command{Time: authTime, App: authApp, Budget: command.DefaultBudget, Op: op})[0]
+	out := f.apply(command.Command{Time: authTime, App: authApp, Op: op})[0]
 	if (out.Fault == nil) != (code == "") || out.Fault != nil && out.Fault.Code != code {
 		f.t.Fatalf("%T: got %v, want %q", op, out.Fault, code)
 	}

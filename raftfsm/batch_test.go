@@ -32,7 +32,7 @@ func TestRejectedBatchesHaveNoEffect(t *testing.T) {
 	undone := 0
 	for seed := range uint64(max(3, *manyLogs/8)) {
 		rng := rand.New(rand.NewPCG(seed, 35))
-		log := randomLog(rng, 20+rng.IntN(60), testWindow)
+		log := randomLog(rng, protocolOf(seed), 20+rng.IntN(60), testWindow)
 		with := make([]*raft.Log, len(log))
 		positions := map[uint64][]int{} // positions of the original commands within each entry
 		for i, entry := range log {
@@ -53,7 +53,7 @@ func TestRejectedBatchesHaveNoEffect(t *testing.T) {
 				positions[entry.Index] = append(positions[entry.Index], len(all))
 				all = append(all, cmd)
 			}
-			with[i] = entryOf(entry.Index, append(all, failingBatch(rng, cmds[0].Time))...)
+			with[i] = entryAt(protocolOf(seed), entry.Index, append(all, failingBatch(rng, cmds[0].Time))...)
 		}
 		plain, other, cut := newReplica(t), newReplica(t), newReplica(t)
 		want, all, ignored := map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}
@@ -184,11 +184,11 @@ func TestBatchReportsItsSteps(t *testing.T) {
 		{Action: command.Deleted, ID: idOf(2)},
 		{Action: command.Created, ID: idOf(3), ETag: entity.ETag{Rev: 4, Modified: 5}},
 	}}
-	if d := cmp.Diff(want, f.apply(cmd)[0]); d != "" {
+	if d := cmp.Diff(want, f.apply(cmd)[0], ignoreWork); d != "" {
 		t.Errorf("first attempt (-want +got):\n%s", d)
 	}
 	f.run(changeItem("milk", `{"stock":7}`))
-	if d := cmp.Diff(want, f.apply(cmd)[0]); d != "" {
+	if d := cmp.Diff(want, f.apply(cmd)[0], ignoreWork); d != "" {
 		t.Errorf("second attempt (-want +got):\n%s", d)
 	}
 	f.mustVerify()

@@ -120,7 +120,11 @@ func (m *referenceModel) when(cmd *command.Command, op *command.When) (out model
 			if v, ok := props[a.Property]; ok && json.Unmarshal([]byte(v), &now) != nil {
 				return modelOutcome{Code: fault.PropertyTypeConversion}, nil
 			}
-			sum := strconv.FormatFloat(now+a.By.Float, 'f', -1, 64)
+			by := a.By.Float
+			if op.Exact { // The generated amounts are exact in binary, too.
+				by = valueOrPanic(strconv.ParseFloat(a.Amount, 64))
+			}
+			sum := strconv.FormatFloat(now+by, 'f', -1, 64)
 			sums[a.Property] = json.RawMessage(sum)
 			m.sums = append(m.sums, sum)
 		}

@@ -186,13 +186,15 @@ func (m *combinedModel) randomOp() command.Op {
 
 // step applies a random command. Some commands have so little budget that they stop partway.
 func (m *combinedModel) step() {
-	cmd := command.Command{Time: int64(1000 + m.index), App: 16, Budget: command.DefaultBudget, Op: m.randomOp()}
+	cmd := command.Command{Time: int64(1000 + m.index), App: 16, Op: m.randomOp()}
 	if m.rng.IntN(4) == 0 {
 		cmd.Budget = command.MinBudget + work.Units(m.rng.IntN(400))*work.Microsecond
 	}
 	_, _, before := m.stored("items")
-	m.log = append(m.log, entryOf(m.index+1, cmd))
-	out := m.apply(cmd)[0]
+	// Mix in superseded operations, which a node proposes until it learns of an upgrade.
+	protocol := max(protocolOf(m.index), command.MeteredProtocol)
+	m.log = append(m.log, entryAt(protocol, m.index+1, cmd))
+	out := m.applyAt(protocol, cmd)[0]
 	if _, _, after := m.stored("items"); out.Fault != nil && !slices.EqualFunc(before, after, func(a, b entity.Entity) bool { return a.Rev == b.Rev }) {
 		m.t.Fatalf("%+v was rejected with %v, but changed entities", cmd, out.Fault)
 	}

@@ -4,16 +4,20 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // idOf returns the n-th test ID.
@@ -29,25 +33,67 @@ func requestOf(n int) command.RequestID {
 	return r
 }
 
-// entryOf returns a log entry with the given index and commands.
+// unmeteredProtocol is the protocol of release 0.1.0, whose commands have no budget.
+const unmeteredProtocol = command.MeteredProtocol - 1
+
+// protocolOf selects the protocol for one run of a randomized test. Even seeds use the current
+// protocol, and odd seeds cycle through the earlier ones.
+func protocolOf(seed uint64) uint32 {
+	if seed%2 == 0 {
+		return entity.Protocol
+	}
+	return entity.OldestProtocol + uint32(seed/2%(entity.Protocol-entity.OldestProtocol))
+}
+
+// forEachProtocol runs a subtest for every supported protocol.
+func forEachProtocol(t *testing.T, test func(t *testing.T, protocol uint32)) {
+	for protocol := uint32(entity.OldestProtocol); protocol <= entity.Protocol; protocol++ {
+		t.Run(fmt.Sprint("protocol ", protocol), func(t *testing.T) { test(t, protocol) })
+	}
+}
+
+// entryOf returns a log entry with the commands as a cluster of the current protocol proposes them.
 func entryOf(index uint64, cmds ...command.Command) *raft.Log {
-	return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: command.AppendEntry(nil, cmds)}
+	return entryAt(entity.Protocol, index, cmds...)
+}
+
+// entryAt is like entryOf for the given protocol.
+func entryAt(protocol uint32, index uint64, cmds ...command.Command) *raft.Log {
+	return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: commandtest.EntryAt(protocol, cmds...)}
 }
 
 // fixture is a state machine with its own state DB and a record of its log position.
 type fixture struct {
-	t             testing.TB
-	state         *storage.State
-	machine       *Machine
-	index         uint64
-	halted        error
-	dumpIndexKeys bool // whether dump includes every index key
-	dumpCounters  bool // whether dump includes counters
+	t               testing.TB
+	state           *storage.State
+	machine         *Machine
+	protocol        uint32 // protocol of the commands that apply builds
+	initialProtocol uint32 // protocol with which the state was created
+	index           uint64
+	halted          error
+	dumpIndexKeys   bool // whether dump includes every index key
+	dumpCounters    bool // whether dump includes counters
 }
 
+// newFixture returns a fixture that runs the current protocol.
 func newFixture(t testing.TB, p entity.Partition, dedup uint64) *fixture {
 	t.Helper()
-	f := &fixture{t: t, state: newState(t)}
+	return newFixtureAt(t, entity.Protocol, p, dedup)
+}
+
+// newFixtureAt returns a fixture that runs the given protocol. If the protocol counts usage,
+// counting is enabled for the first application, as it is for every application of a cluster.
+func newFixtureAt(t testing.TB, protocol uint32, p entity.Partition, dedup uint64) *fixture {
+	t.Helper()
+	f := &fixture{t: t, state: newState(t), protocol: protocol, initialProtocol: protocol}
+	if p != entity.System && protocol >= command.UsageProtocol {
+		// Store the record without a command, so that the test's log starts at index 1.
+		b := f.state.NewBatch(p)
+		b.Set(keys.AppendUsage(nil, p, entity.FirstApp), entity.AppendUsage(nil, &entity.Usage{}))
+		if err := errors.Join(b.Commit(), b.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
 	f.machine = f.open(p, dedup)
 	return f
 }
@@ -61,11 +107,27 @@ func (f *fixture) open(p entity.Partition, dedup uint64) *Machine {
 	return m
 }
 
-// apply applies the commands as one log entry and returns their outcomes.
+// ignoreWork compares outcomes without their cost, which differs between a command and its retry.
+var ignoreWork = cmp.FilterPath(func(p cmp.Path) bool { return p.String() == "Work" }, cmp.Ignore())
+
+// apply applies the commands as one log entry and returns their outcomes. Like a leader, it
+// proposes deferred commands again in further entries.
 func (f *fixture) apply(cmds ...command.Command) []command.Outcome {
 	f.t.Helper()
+	outcomes := f.applyAt(f.protocol, cmds...)
+	for i, out := range outcomes {
+		if out.Deferred {
+			outcomes[i] = f.applyAt(f.protocol, cmds[i])[0]
+		}
+	}
+	return outcomes
+}
+
+// applyAt applies exactly one log entry, whose commands it builds for the given protocol.
+func (f *fixture) applyAt(protocol uint32, cmds ...command.Command) []command.Outcome {
+	f.t.Helper()
 	f.index++
-	outcomes, ok := f.machine.Apply(entryOf(f.index, cmds...)).([]command.Outcome)
+	outcomes, ok := f.machine.Apply(entryAt(protocol, f.index, cmds...)).([]command.Outcome)
 	if !ok {
 		f.t.Fatalf("entry %d has no outcomes; halted: %v", f.index, f.halted)
 	}

@@ -50,13 +50,13 @@ type functionsFixture struct {
 }
 
 func (f *functionsFixture) do(op command.Op) command.Outcome {
-	cmd := command.Command{Time: int64(1000 + f.index), App: 16, Budget: command.DefaultBudget, Op: op}
+	cmd := command.Command{Time: int64(1000 + f.index), App: 16, Op: op}
 	f.log = append(f.log, entryOf(f.index+1, cmd))
 	return f.apply(cmd)[0]
 }
 
 func (f *functionsFixture) checkReplica() {
-	other := newFixture(f.t, 3, 0)
+	other := newFixtureAt(f.t, f.initialProtocol, 3, 0)
 	for entries := range slices.Chunk(f.log, 37) {
 		other.open(3, 0).ApplyBatch(entries)
 	}

@@ -107,7 +107,7 @@ func TestEveryWriteNeedsAVerdict(t *testing.T) {
 				t.Fatalf("the write does not need a verdict of the current deployment: %+v", missing)
 			}
 			if name != "follow-up" { // Without a budget, the first operation of a Together is not reverted.
-				f.run(withVerdicts(test.op, missing, accepting)) // A command without a budget must not write either.
+				f.applyAt(unmeteredProtocol, command.Command{App: 16, Op: withVerdicts(test.op, missing, accepting)}) // A command without a budget must not write either.
 			}
 			out := f.do(withVerdicts(test.op, missing, rejecting))
 			if len(out.Errors) == 2 {
@@ -123,7 +123,7 @@ func TestEveryWriteNeedsAVerdict(t *testing.T) {
 			if test.deletes {
 				verdict = accepting
 			}
-			request := command.Command{Request: requestOf(1), Time: 9000, App: 16, Budget: command.DefaultBudget, Op: withVerdicts(test.op, missing, verdict)}
+			request := command.Command{Request: requestOf(1), Time: 9000, App: 16, Op: withVerdicts(test.op, missing, verdict)}
 			first := f.apply(request)[0]
 			if first.Fault != nil || len(first.Errors) > 0 || f.contents() == before || strings.Contains(f.contents(), "marked") == test.deletes {
 				t.Fatalf("approved write: %+v", first)
@@ -148,7 +148,7 @@ func TestHookCannotChangeFixedProperties(t *testing.T) {
 	f.declare(command.PutSettings{Stamp: &stamp}, entity.Model{Sequences: []entity.Sequence{{Property: "number"}}, ReadOnly: []string{"total"}, Hidden: []string{"secret"}, Immutable: []string{"slug"}})
 	f.do(deployOf(itemsHook))
 	asGuest := func(op command.Op, patch string) command.Outcome {
-		cmd := command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Budget: command.DefaultBudget, Op: op}
+		cmd := command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Op: op}
 		cmd.Op = withVerdicts(op, f.apply(cmd)[0], replacing(patch))
 		return f.apply(cmd)[0]
 	}
@@ -220,7 +220,7 @@ func TestCommitWithSchemaOrThrottle(t *testing.T) {
 	f.do(deployOf(itemsTrigger))
 	before := f.contents()
 	commit := command.Commit{Deployment: 1, Ops: []command.Op{newItem(1, `{"a":[`+strings.Repeat("0,", 2000)+`0]}`)}, Calls: []command.NewCall{{ID: idOf(1)}}}
-	cmd := command.Command{Request: requestOf(1), App: 16, Budget: command.DefaultBudget, Op: commit}
+	cmd := command.Command{Request: requestOf(1), App: 16, Op: commit}
 	out := f.apply(cmd)[0]
 	if len(out.Unvalidated) != 1 || f.contents() != before {
 		t.Fatalf("without a schema result: %+v", out)

@@ -38,7 +38,7 @@ func TestKeyBelongsToOneRequest(t *testing.T) {
 	rejected("in one entry", out[1])
 	again := func(when string) {
 		t.Helper()
-		if d := cmp.Diff(out[0], f.apply(mine)[0]); d != "" || out[0].Fault != nil {
+		if d := cmp.Diff(out[0], f.apply(mine)[0], ignoreWork); d != "" || out[0].Fault != nil {
 			t.Errorf("%s (-first +retry):\n%s", when, d)
 		}
 		rejected(when, f.apply(other)[0])

@@ -39,7 +39,7 @@ func TestRetryDoesNotReadGrownEntities(t *testing.T) {
 	for i := range 20 {
 		ids = append(ids, f.run(newItem(i+1, `{}`)).Entities[0].ID)
 	}
-	update := command.Command{Request: requestOf(1), App: 16, Budget: command.DefaultBudget, Op: command.UpdateEntities{Rules: items, IDs: ids, Patch: []byte(`{"a":1}`)}}
+	update := command.Command{Request: requestOf(1), App: 16, Op: command.UpdateEntities{Rules: items, IDs: ids, Patch: []byte(`{"a":1}`)}}
 	f.apply(update)
 	for _, id := range ids {
 		f.run(patchOf(id, fmt.Appendf(nil, `{"b":"%s"}`, strings.Repeat("x", command.MaxManyBytes/2))))

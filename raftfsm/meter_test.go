@@ -20,8 +20,8 @@ import (
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-// withBudgets returns a copy of a log in which every command has a budget.
-func withBudgets(t *testing.T, log []*raft.Log, budget func() work.Units) []*raft.Log {
+// withBudgets returns a copy of a log in which every command has the given budget.
+func withBudgets(t *testing.T, protocol uint32, log []*raft.Log, budget func() work.Units) []*raft.Log {
 	log = slices.Clone(log)
 	for i, entry := range log {
 		if entry.Type != raft.LogCommand {
@@ -35,7 +35,7 @@ func withBudgets(t *testing.T, log []*raft.Log, budget func() work.Units) []*raf
 			cmds[k].Budget = budget()
 			cmds[k].Throttled = cmds[k].Budget%4 == 0
 		}
-		log[i] = entryOf(entry.Index, cmds...)
+		log[i] = entryAt(protocol, entry.Index, cmds...)
 	}
 	return log
 }
@@ -75,13 +75,13 @@ func randomCompound(rng *rand.Rand, now int64) command.Op {
 func TestMeterIsDeterministic(t *testing.T) {
 	var rejected, stopped, deferred int
 	for seed := range uint64(max(3, *manyLogs/8)) {
-		rng := rand.New(rand.NewPCG(seed, 27))
-		log := randomLog(rng, 60, testWindow)
+		rng, protocol := rand.New(rand.NewPCG(seed, 27)), max(protocolOf(seed), command.MeteredProtocol)
+		log := randomLog(rng, protocol, 60, testWindow)
 		for range 60 {
 			index := log[len(log)-1].Index + 1
-			log = append(log, entryOf(index, command.Command{App: 16, Time: int64(index) * 100, Op: randomCompound(rng, int64(index)*100)}))
+			log = append(log, entryAt(protocol, index, command.Command{App: 16, Time: int64(index) * 100, Op: randomCompound(rng, int64(index)*100)}))
 		}
-		log = withBudgets(t, log, func() work.Units { return tinyBudget(rng) })
+		log = withBudgets(t, protocol, log, func() work.Units { return tinyBudget(rng) })
 		warm, cold := newReplica(t), newReplica(t)
 		want, got := map[uint64][]command.Outcome{}, map[uint64][]command.Outcome{}
 		warm.apply(log, rng, 1, want)
@@ -197,6 +197,12 @@ func TestThrottledCommandUsesATenthOfItsBudget(t *testing.T) {
 // releases must charge the same amount, so a change requires a new protocol version; see
 // docs/versions.md.
 func TestPricesArePinned(t *testing.T) {
+	goldentest.Compare(t, "prices.golden", workloadPrices(t, command.MeteredProtocol))
+	goldentest.Compare(t, "prices11.golden", workloadPrices(t, command.ModelProtocol))
+}
+
+// workloadPrices lists the work that a protocol charges for a sample of the workloads.
+func workloadPrices(t *testing.T, protocol uint32) string {
 	var text strings.Builder
 	for i := range len(workloadOps) + len(workloadValues) {
 		w := workload{byte(i), byte(i), byte(i), byte(i / 2), byte(i), byte(1 + i%2), 1}
@@ -204,11 +210,11 @@ func TestPricesArePinned(t *testing.T) {
 			w[6] = 0
 		}
 		t.Run("", func(t *testing.T) {
-			f, cmd := w.prepare(t)
+			f, cmd := w.prepareAt(t, protocol)
 			fmt.Fprintf(&text, "%v: %d\n", w, f.apply(cmd)[0].Work)
 		})
 	}
-	goldentest.Compare(t, "prices.golden", text.String())
+	return text.String()
 }
 
 // TestRejectedWorkIsCharged verifies that merging a patch counts toward the work budget even if the
@@ -250,9 +256,9 @@ func TestBatchesAreMeteredWithoutExceptions(t *testing.T) {
 
 func TestEntryDefersCommandsAfterItsSlice(t *testing.T) {
 	f, heavy := parseWorkload("create default members short-names zeros 1MB x1").prepare(t)
-	light := command.Command{Request: requestOf(1), App: 17, Budget: command.DefaultBudget, Op: newItem(1, `{}`)}
+	light := command.Command{Request: requestOf(1), App: 17, Op: newItem(1, `{}`)}
 	before := f.machine.Usage()
-	if out := f.apply(heavy, light)[1]; !out.Deferred || len(out.Entities) != 0 {
+	if out := f.applyAt(f.protocol, heavy, light)[1]; !out.Deferred || len(out.Entities) != 0 {
 		t.Fatalf("the command after an expensive one was not deferred: %+v", out)
 	}
 	if out := f.apply(light)[0]; out.Deferred || len(out.Entities) != 1 {
@@ -276,7 +282,7 @@ func TestEntityOverBudgetCanBeDeleted(t *testing.T) {
 		create := command.Command{App: 16, Budget: work.Millisecond, Op: newItem(i+1, wide)}
 		wantFault(t, f.apply(create)[0], fault.RequestTooLarge, errOverBudget.Fault.Message)
 		create.Budget = 0
-		f.apply(create)
+		f.applyAt(unmeteredProtocol, create)
 		if out := f.apply(command.Command{App: 16, Budget: work.Millisecond, Op: op})[0]; out.Fault != nil || f.count("items") != 0 {
 			t.Errorf("%T left %d entities (error: %v)", op, f.count("items"), out.Fault)
 		}
@@ -398,7 +404,7 @@ func TestReplaysAreCharged(t *testing.T) {
 	f.run(newItem(1, `{"a":"`+strings.Repeat("x", size)+`"}`))
 	deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
 	keyed := func(fingerprint int) command.Command {
-		return command.Command{Request: requestOf(1), App: 16, Budget: command.DefaultBudget, Op: command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(fingerprint), Op: deletion}}
+		return command.Command{Request: requestOf(1), App: 16, Op: command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(fingerprint), Op: deletion}}
 	}
 	f.apply(keyed(3))
 	for name, cmd := range map[string]command.Command{"same request": keyed(3), "another request": keyed(4)} {
@@ -432,7 +438,7 @@ func TestModelNamesAreCharged(t *testing.T) {
 		f.do(newItem(1, `{"name":"a","k":1}`))
 		f.declare(command.PutSettings{Schema: &schema}, declared)
 		_, isAdmin := op.(command.Configure)
-		out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: !isAdmin}, Budget: command.DefaultBudget, Op: op})[0]
+		out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: !isAdmin}, Op: op})[0]
 		fmt.Fprintf(&text, "%s: %d\n", label, out.Work)
 	}
 	hidden, create := entity.Model{Hidden: names}, newItem(2, `{"k":1}`)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/raftfsm/internal/dedup"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -342,7 +343,7 @@ func (m *referenceModel) run(cmd *command.Command) (out modelOutcome, refs []mod
 	if m.purged[cmd.App] {
 		switch cmd.Op.(type) {
 		case command.CreateEntities, command.UpdateEntity, command.DeleteEntity, command.SetCredential, command.PutToken,
-			command.PutSettings, command.ClearSettings, command.Reindex, command.ReindexStep, command.ClearStep,
+			command.PutSettings, command.Configure, command.ClearSettings, command.Reindex, command.ReindexStep, command.ClearStep,
 			command.Connect, command.Disconnect, command.When, command.KeepChanges, command.CutChanges:
 			return modelOutcome{Code: fault.NotFound}, nil
 		}
@@ -410,6 +411,8 @@ func (m *referenceModel) run(cmd *command.Command) (out modelOutcome, refs []mod
 		}
 		delete(m.collections[at].entities, e.header.ID)
 		return modelOutcome{Entities: []string{describe(e.header, e.props)}}, nil
+	case command.Configure:
+		m.collection(modelKey{cmd.App, op.Collections[0].Settings.Collection})
 	case command.PutSettings:
 		m.collection(modelKey{cmd.App, op.Collection})
 	case command.ClearStep:
@@ -523,10 +526,14 @@ var modelRules = []command.Rules{
 
 // randomLog returns a log of n entries. It uses few distinct IDs and values so that commands often
 // conflict.
-func randomLog(rng *rand.Rand, n int, window uint64) []*raft.Log {
+func randomLog(rng *rand.Rand, protocol uint32, n int, window uint64) []*raft.Log {
 	var log []*raft.Log
 	var requests []command.Command
 	index := uint64(0)
+	if protocol >= command.UsageProtocol {
+		index++
+		log = append(log, entryAt(protocol, index, commandtest.NewApplication(entity.FirstApp)))
+	}
 	for len(log) < n {
 		index += 1 + uint64(rng.IntN(8)/7) // Leave gaps for no-op entries, which Raft never passes to a state machine.
 		if rng.IntN(20) == 0 {
@@ -555,7 +562,7 @@ func randomLog(rng *rand.Rand, n int, window uint64) []*raft.Log {
 			}
 			requests = append(requests, cmds[i])
 		}
-		log = append(log, entryOf(index, cmds...))
+		log = append(log, entryAt(protocol, index, cmds...))
 	}
 	return log
 }

@@ -19,13 +19,15 @@ import (
 // TestOperations runs the data-driven tests in testdata/ops. Each directive is a command. The
 // expected output is the outcome followed by every key that the command added (+), changed (~) or
 // removed (-). IDs are written as #n.
-func TestOperations(t *testing.T) {
+func TestOperations(t *testing.T) { forEachProtocol(t, testOperations) }
+
+func testOperations(t *testing.T, protocol uint32) {
 	datadriven.Walk(t, "testdata/ops", func(t *testing.T, path string) {
 		p := entity.Partition(3)
 		if strings.Contains(path, "registry") || strings.Contains(path, "members") {
 			p = entity.System
 		}
-		f := newFixture(t, p, 64)
+		f := newFixtureAt(t, protocol, p, 64)
 		f.dumpIndexKeys = strings.HasSuffix(path, "indexes")
 		f.dumpCounters = strings.HasSuffix(path, "counters")
 		now := int64(1000)
@@ -45,18 +47,35 @@ func TestOperations(t *testing.T) {
 			if d.MaybeScanArgs(t, "time", &now) {
 				cmd.Time = now
 			}
-			before := f.dump()
+			before := f.dumpShared(cmd.App)
 			version := f.machine.Version(cmd.App)
 			out := f.apply(cmd)[0]
 			var b strings.Builder
 			writeOutcome(&b, out)
-			if f.machine.Version(cmd.App) != version {
+			grew := f.machine.Version(cmd.App) != version
+			if d.Cmd == "put-settings" && protocol >= command.ModelProtocol {
+				// Unlike PutSettings, which it supersedes, Configure can affect cached teams.
+				if !grew && out.Fault == nil {
+					t.Errorf("%s: the version did not grow", d.Pos)
+				}
+			} else if grew {
 				b.WriteString("version grew\n")
 			}
-			writeDifference(&b, before, f.dump())
+			writeDifference(&b, before, f.dumpShared(cmd.App))
 			return b.String()
 		})
 	})
+}
+
+// dumpShared is like dump, but omits an application's usage and model records. Earlier protocols do
+// not write them, and all protocols share the expected output.
+func (f *fixture) dumpShared(app entity.AppID) map[string]string {
+	all := f.dump()
+	if f.protocol >= command.ModelProtocol && app >= entity.FirstApp {
+		delete(all, fmt.Sprintf("%d/%c", app, keys.KindUsage))
+		delete(all, fmt.Sprintf("%d/%c", app, keys.KindModel))
+	}
+	return all
 }
 
 func parseOp(t *testing.T, d *datadriven.TestData) command.Op {

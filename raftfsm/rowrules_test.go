@@ -342,7 +342,7 @@ func TestUserCannotRespellStampedProperty(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	check := func(op command.Op, want string) {
 		t.Helper()
-		out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Budget: command.DefaultBudget, Op: op})[0]
+		out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Op: op})[0]
 		if out.Fault != nil {
 			t.Fatal(out.Fault)
 		}
@@ -351,7 +351,7 @@ func TestUserCannotRespellStampedProperty(t *testing.T) {
 		}
 	}
 	stamp := `{"onHold":true}`
-	f.do(command.PutSettings{Collection: "items", Task: idOf(98), Stamp: &stamp})
+	f.applyAt(command.MeteredProtocol, command.Command{App: 16, Op: command.PutSettings{Collection: "items", Task: idOf(98), Stamp: &stamp}})
 	check(newItem(1, `{"ONHOLD":true,"n":1}`), `{"ONHOLD":true,"n":1}`) // Protocol 10 must not change.
 	f.declare(command.PutSettings{Stamp: &stamp}, entity.Model{})
 	check(newItem(2, `{"ONHOLD":true,"n":1}`), `{"n":1,"onHold":true}`)

@@ -36,7 +36,7 @@ func newRuleFixture(t *testing.T) ruleFixture { return ruleFixture{newFixture(t,
 // legacy applies a command without a work budget, as release 0.1.0 did.
 func (f ruleFixture) legacy(op command.Op) {
 	f.t.Helper()
-	if out := f.apply(command.Command{Time: 1000, App: 16, Op: op})[0]; out.Fault != nil {
+	if out := f.applyAt(unmeteredProtocol, command.Command{Time: 1000, App: 16, Op: op})[0]; out.Fault != nil {
 		f.t.Fatalf("%T: %v", op, out.Fault)
 	}
 }
@@ -44,7 +44,7 @@ func (f ruleFixture) legacy(op command.Op) {
 // expect applies a metered command and checks its error code, which is empty for success.
 func (f ruleFixture) expect(want fault.Code, op command.Op) command.Outcome {
 	f.t.Helper()
-	out := f.apply(command.Command{Time: 1000, App: 16, Budget: command.DefaultBudget, Op: op})[0]
+	out := f.apply(command.Command{Time: 1000, App: 16, Op: op})[0]
 	if (out.Fault == nil) != (want == "") || out.Fault != nil && out.Fault.Code != want {
 		f.t.Fatalf("%T: got %v, want %q", op, out.Fault, want)
 	}

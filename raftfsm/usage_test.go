@@ -28,9 +28,16 @@ func newUsageFixture(t testing.TB) *usageFixture {
 	return &usageFixture{functionsFixture{fixture: newFixture(t, 3, 0)}}
 }
 
+// newUpgradedUsageFixture returns a fixture whose application is older than the counting of usage.
+func newUpgradedUsageFixture(t testing.TB) *usageFixture {
+	f := newFixtureAt(t, command.UsageProtocol-1, 3, 0)
+	f.protocol = entity.Protocol
+	return &usageFixture{functionsFixture{fixture: f}}
+}
+
 // as applies an operation for a user, or for an administrator if the user is zero.
 func (f *usageFixture) as(user entity.ID, op command.Op) command.Outcome {
-	cmd := command.Command{Time: int64(1000 + f.index), App: 16, Budget: command.DefaultBudget, Op: op}
+	cmd := command.Command{Time: int64(1000 + f.index), App: 16, Op: op}
 	if !user.IsZero() && cmd.Kind().AllowedForUsers() {
 		cmd.By = command.Caller{SubjectToRules: true, User: user}
 	}
@@ -322,7 +329,7 @@ func TestUsageMatchesARecount(t *testing.T) {
 	overQuota, whileCounting := 0, 0
 	for seed := range uint64(testscale.Pick(2, 40)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			m := &usageModel{usageFixture: newUsageFixture(t), rng: rand.New(rand.NewPCG(seed, 1)), creators: map[entity.End]entity.ID{}, ids: map[entity.End]entity.ID{}}
+			m := &usageModel{usageFixture: newUpgradedUsageFixture(t), rng: rand.New(rand.NewPCG(seed, 1)), creators: map[entity.End]entity.ID{}, ids: map[entity.End]entity.ID{}}
 			m.ok(deployOf())
 			m.ok(command.Configure{Collections: []command.CollectionChange{{
 				Settings: command.PutSettings{Collection: "items", Task: idOf(99)}, Changed: command.AllModelFields,
@@ -421,7 +428,7 @@ func TestQuotaLimitsOnlyGrowth(t *testing.T) {
 }
 
 func TestQuotaIsNotEnforcedWhileCounting(t *testing.T) {
-	f := newUsageFixture(t)
+	f := newUpgradedUsageFixture(t)
 	create := command.CreateEntities{Rules: items}
 	for i := range command.MaxUsageRecords + 1 {
 		create.Items = append(create.Items, command.NewEntity{ID: idOf(i + 1), JSON: []byte(`{}`)})
@@ -508,7 +515,7 @@ func BenchmarkUsage(b *testing.B) {
 		{name: "quota", setup: command.SetQuota{Bytes: quota}}, {name: "user-quota", setup: command.SetQuota{Bytes: quota, UserBytes: quota}},
 	}
 	for i := range modes {
-		modes[i].usageFixture = newUsageFixture(b)
+		modes[i].usageFixture = newUpgradedUsageFixture(b)
 		modes[i].ok(modes[i].setup)
 	}
 	rules := command.Rules{Collection: "items", Type: "item", Unique: []string{"name"}}
@@ -517,7 +524,7 @@ func BenchmarkUsage(b *testing.B) {
 		for i := range log {
 			n := round*batch + i + 2
 			log[i] = entryOf(uint64(n), command.Command{
-				Request: requestOf(n), Time: 1600000000000, App: 16, Budget: command.DefaultBudget, By: command.Caller{SubjectToRules: true, User: idOf(n % 64)},
+				Request: requestOf(n), Time: 1600000000000, App: 16, By: command.Caller{SubjectToRules: true, User: idOf(n % 64)},
 				Op: command.CreateEntities{Rules: rules, Items: []command.NewEntity{{ID: entity.NewID(), JSON: benchEntity(n)}}},
 			})
 		}

@@ -34,19 +34,19 @@ func TestRetryGetsTheRecordedOutcome(t *testing.T) {
 
 	again := func(when string) {
 		t.Helper()
-		if d := cmp.Diff(first, f.apply(milk)[0]); d != "" {
+		if d := cmp.Diff(first, f.apply(milk)[0], ignoreWork); d != "" {
 			t.Errorf("%s: created (-first +retry):\n%s", when, d)
 		}
-		if d := cmp.Diff(rejected, f.apply(taken)[0]); d != "" {
+		if d := cmp.Diff(rejected, f.apply(taken)[0], ignoreWork); d != "" {
 			t.Errorf("%s: rejection (-first +retry):\n%s", when, d)
 		}
-		if d := cmp.Diff(removed, f.apply(remove)[0]); d != "" {
+		if d := cmp.Diff(removed, f.apply(remove)[0], ignoreWork); d != "" {
 			t.Errorf("%s: deleted (-first +retry):\n%s", when, d)
 		}
 	}
 	again("immediately")
 	twice := createItem(5, 5, `{"name":"bread"}`)
-	if out := f.apply(twice, twice); out[1].Fault != nil || !cmp.Equal(out[0], out[1]) {
+	if out := f.apply(twice, twice); out[1].Fault != nil || !cmp.Equal(out[0], out[1], ignoreWork) {
 		t.Errorf("in one entry: %+v, then %+v", out[0], out[1])
 	}
 	f.machine = f.open(3, entries)

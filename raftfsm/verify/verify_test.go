@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -63,7 +64,7 @@ func registry(t *testing.T) *storage.State {
 		command.DeleteApplication{Organization: idOf(1), Application: idOf(5), PurgeAt: 9000},
 	} {
 		cmd := command.Command{Request: requestOf(i + 1), Time: 1000, App: entity.Management, Op: op}
-		entry := raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogCommand, Data: command.AppendEntry(nil, []command.Command{cmd})}
+		entry := raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogCommand, Data: commandtest.Entry(cmd)}
 		if out := m.Apply(&entry).([]command.Outcome)[0]; out.Fault != nil {
 			t.Fatal(out.Fault)
 		}

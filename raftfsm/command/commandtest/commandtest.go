@@ -1,0 +1,91 @@
+// Package commandtest builds commands as a cluster proposes them.
+//
+// The state machine selects its rules from the contents of each command, so a literal without a
+// budget runs the rules of release 0.1.0. A fixture that bypasses the node must therefore pass its
+// commands through this package.
+package commandtest
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// Entry encodes a log entry in which the commands have the form of the current protocol.
+func Entry(cmds ...command.Command) []byte { return EntryAt(entity.Protocol, cmds...) }
+
+// EntryAt is like [Entry] for the given protocol.
+func EntryAt(protocol uint32, cmds ...command.Command) []byte {
+	proposed := make([]command.Command, len(cmds))
+	for i, cmd := range cmds {
+		proposed[i] = At(protocol, cmd)
+	}
+	return command.AppendEntry(nil, proposed)
+}
+
+// At returns cmd as a cluster with the given protocol proposes it. It sets the budget unless cmd
+// has one, and replaces operations that the protocol has superseded.
+func At(protocol uint32, cmd command.Command) command.Command {
+	cmd.Budget = cmp.Or(cmd.Budget, command.BudgetAt(protocol))
+	if protocol >= command.ModelProtocol && cmd.App >= entity.FirstApp {
+		cmd.Op = modeled(cmd.Op)
+	}
+	return cmd
+}
+
+// modeled returns the operation that the REST API proposes instead of op since
+// [command.ModelProtocol]: settings are changed with Configure, and increments are exact.
+func modeled(op command.Op) command.Op {
+	switch op := op.(type) {
+	case command.PutSettings:
+		return command.Configure{Collections: []command.CollectionChange{{Settings: op}}}
+	case command.When:
+		if !op.Exact && len(op.Add) > 0 {
+			op.Exact, op.Add = true, slices.Clone(op.Add)
+			for i, a := range op.Add {
+				op.Add[i] = command.Addend{Property: a.Property, Amount: decimal(a.By)}
+			}
+		}
+		return op
+	case command.Idempotent:
+		op.Op = modeled(op.Op)
+		return op
+	case command.Validated:
+		op.Op = modeled(op.Op)
+		return op
+	case command.Together:
+		op.First = modeled(op.First)
+		return op
+	case command.Batch:
+		op.Ops = allModeled(op.Ops)
+		return op
+	case command.Commit:
+		op.Ops = allModeled(op.Ops)
+		return op
+	}
+	return op
+}
+
+func allModeled(ops []command.Op) []command.Op {
+	ops = slices.Clone(ops)
+	for i, op := range ops {
+		ops[i] = modeled(op)
+	}
+	return ops
+}
+
+func decimal(n entity.Number) string {
+	if i, ok := n.Int(); ok {
+		return strconv.FormatInt(i, 10)
+	}
+	return strconv.FormatFloat(n.Float, 'f', -1, 64)
+}
+
+// NewApplication returns the first command of every application since [command.UsageProtocol],
+// which enables the counting of its usage.
+func NewApplication(app entity.AppID) command.Command {
+	return command.Command{App: app, Op: command.SetQuota{Initial: true}}
+}
