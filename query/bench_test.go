@@ -29,7 +29,7 @@ func benchCollection(b *testing.B) *testCollection {
 	w := &fixture{t: b, state: s.State(), engine: New(engine), kinds: map[entity.CollectionID]*testCollection{}}
 	k := w.addCollection("things", "thing")
 	w.commit(func(b *storage.Batch) {
-		k.setPlan(b, entity.IndexPlan{All: true, Composites: []entity.Composite{
+		k.setPlan(b, entity.IndexPlan{All: true, MarksRepeats: true, Composites: []entity.Composite{
 			{Number: 1, Keys: []entity.CompositeKey{{Property: "category"}, {Property: "score", Desc: true}}},
 		}})
 	})

@@ -60,7 +60,7 @@ func sampleCollection(t testing.TB, n int) *testCollection {
 	w := newFixture(t)
 	k := w.addCollection("things", "thing")
 	w.commit(func(b *storage.Batch) {
-		k.setPlan(b, entity.IndexPlan{All: true, Composites: []entity.Composite{
+		k.setPlan(b, entity.IndexPlan{All: true, MarksRepeats: true, Composites: []entity.Composite{
 			{Number: 1, Keys: []entity.CompositeKey{{Property: "category"}, {Property: "score", Desc: true}}},
 		}})
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -27,6 +28,7 @@ type Machines struct {
 	store    *storage.Store
 	machines map[entity.Partition]*raftfsm.Machine
 	logs     map[entity.Partition][]*raft.Log
+	apps     map[entity.AppID]bool // applications that have received a command
 }
 
 // MachinesConfig configures [StartMachines].
@@ -41,7 +43,7 @@ type MachinesConfig struct {
 // [Machines.Close].
 func StartMachines(t testing.TB, cfg MachinesConfig) *Machines {
 	t.Helper()
-	m := &Machines{t: t, cfg: cfg, disk: storagetest.NewDisk(), logs: map[entity.Partition][]*raft.Log{}}
+	m := &Machines{t: t, cfg: cfg, disk: storagetest.NewDisk(), logs: map[entity.Partition][]*raft.Log{}, apps: map[entity.AppID]bool{}}
 	if err := m.disk.MkdirAll(storagetest.Dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -134,13 +136,20 @@ func (m *Machines) View(p entity.Partition) *storage.View { return m.store.State
 // Entries returns the number of entries in the log of partition p.
 func (m *Machines) Entries(p entity.Partition) int { return len(m.logs[p]) }
 
-// Apply appends cmd to the log of partition p, applies it and returns its outcome. If cmd.Time is
-// zero, the current time is used. Entries, Apply, Crash and Close must not be called concurrently.
+// Apply appends cmd to the log of partition p in the form of the current protocol, applies it and
+// returns its outcome. If cmd.Time is zero, the current time is used. The first entry of an
+// application also enables the counting of its usage. Entries, Apply, Crash and Close must not be
+// called concurrently.
 func (m *Machines) Apply(p entity.Partition, cmd command.Command) command.Outcome {
 	if cmd.Time == 0 {
 		cmd.Time = time.Now().UnixMilli()
 	}
-	entry := &raft.Log{Index: uint64(len(m.logs[p]) + 1), Term: 1, Type: raft.LogCommand, Data: command.AppendEntry(nil, []command.Command{cmd})}
+	cmds := []command.Command{cmd}
+	if cmd.App >= entity.FirstApp && !m.apps[cmd.App] {
+		cmds = []command.Command{commandtest.NewApplication(cmd.App), cmd}
+		m.apps[cmd.App] = true
+	}
+	entry := &raft.Log{Index: uint64(len(m.logs[p]) + 1), Term: 1, Type: raft.LogCommand, Data: commandtest.Entry(cmds...)}
 	m.logs[p] = append(m.logs[p], entry)
-	return m.machines[p].Apply(entry).([]command.Outcome)[0]
+	return m.machines[p].Apply(entry).([]command.Outcome)[len(cmds)-1]
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/node/recovery"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -35,7 +36,7 @@ func archiveCommands(t *testing.T, l backup.Log, start time.Time, cmds ...comman
 	t.Helper()
 	store := storagetest.Open(t, storagetest.NewDisk())
 	entry := func(i int) []*raft.Log {
-		return []*raft.Log{{Index: uint64(i), Term: 1, AppendedAt: start.Add(time.Duration(i) * time.Hour), Data: command.AppendEntry(nil, cmds[i-1:i])}}
+		return []*raft.Log{{Index: uint64(i), Term: 1, AppendedAt: start.Add(time.Duration(i) * time.Hour), Data: commandtest.Entry(cmds[i-1])}}
 	}
 	r, err := raftfsm.OpenReplayer(store.State(), l.Partition)
 	must(t, err)
@@ -115,7 +116,7 @@ func TestRestoreAndRecoverDeleteApplicationsWithoutRoute(t *testing.T) {
 	must(t, err)
 	replayer, err := raftfsm.OpenReplayer(store.State(), 1)
 	must(t, err)
-	must(t, replayer.Apply([]*raft.Log{{Index: 6, Term: 1, Data: command.AppendEntry(nil, []command.Command{createItem(40)})}}))
+	must(t, replayer.Apply([]*raft.Log{{Index: 6, Term: 1, Data: commandtest.Entry(createItem(40))}}))
 	replayer.Close()
 	must(t, errors.Join(store.State().Flush(), store.StartWork(storage.Work{Name: "recover", Cluster: entity.NewID()}), store.Close()))
 	r := plan(t, dir)

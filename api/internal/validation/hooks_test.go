@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/storagetest"
@@ -37,8 +38,8 @@ func (a machineOf) Propose(_ context.Context, _ entity.AppID, cmd command.Comman
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.attempts++
-	cmd.Time, cmd.Budget = int64(a.attempts), command.DefaultBudget
-	return a.machine.Apply(&raft.Log{Index: a.attempts, Data: command.AppendEntry(nil, []command.Command{cmd})}).([]command.Outcome)[0], nil
+	cmd.Time = int64(a.attempts)
+	return a.machine.Apply(&raft.Log{Index: a.attempts, Data: commandtest.Entry(cmd)}).([]command.Outcome)[0], nil
 }
 
 func (a *hookedApp) NewSession(entity.AppID) HookSession { return a }

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/transfer/export"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/goldentest"
@@ -107,7 +108,7 @@ func populatedView(t *testing.T) *storage.View {
 				entity.CounterCell{Resolution: entity.Day, Bucket: day, Reset: 2, Clears: true})},
 		}},
 	} {
-		entry := command.AppendEntry(nil, []command.Command{{App: app, Time: int64(1000 + i), Request: command.RequestID{1, byte(i)}, Op: op}})
+		entry := commandtest.Entry(command.Command{App: app, Time: int64(1000 + i), Request: command.RequestID{1, byte(i)}, Op: op})
 		outcomes, ok := machine.Apply(&raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogCommand, Data: entry}).([]command.Outcome)
 		if !ok || outcomes[0].Fault != nil || len(outcomes[0].Errors) > 0 {
 			t.Fatalf("%T: %+v", op, outcomes)
