@@ -30,28 +30,30 @@ func fakeJPEG(seed byte, size int) []byte {
 	return b
 }
 
-// upload sends a file to node i, retrying until the node responds.
+// upload sends a file to node i. It retries only while a node is down.
 func (c *testCluster) upload(client *http.Client, i int, path string, data []byte) {
 	c.t.Helper()
-	waittest.Until(c.t, fmt.Sprintf("node %d takes an upload", i+1), func() bool {
-		req, err := http.NewRequest("PUT", "http://"+c.http[i]+path, bytes.NewReader(data))
-		if err != nil {
-			c.t.Fatal(err)
+	var status int
+	var respBody []byte
+	var err error
+	c.retryDuringFault(func() bool {
+		var req *http.Request
+		if req, err = http.NewRequest("PUT", "http://"+c.http[i]+path, bytes.NewReader(data)); err != nil {
+			return true
 		}
 		req.Header.Set("Content-Type", "image/jpeg")
-		res, err := client.Do(req)
-		if err == nil {
-			respBody, err := io.ReadAll(res.Body)
-			_ = res.Body.Close() // the body was fully read
-			if err == nil && res.StatusCode == http.StatusOK {
-				return true
-			}
-			if res.StatusCode < 500 {
-				c.t.Fatalf("upload through node %d: %d %s", i+1, res.StatusCode, respBody)
-			}
+		var res *http.Response
+		if res, err = client.Do(req); err != nil {
+			return false
 		}
-		return false
+		defer res.Body.Close()
+		status = res.StatusCode
+		respBody, err = io.ReadAll(res.Body)
+		return err == nil && status < 500
 	})
+	if err != nil || status != http.StatusOK {
+		c.t.Errorf("upload through node %d: status %d, error %v: %s", i+1, status, err, respBody)
+	}
 }
 
 // download fetches a file from node i.
@@ -91,7 +93,7 @@ func (c *testCluster) waitForUpload(client *http.Client, i int, done <-chan stru
 func TestFilesAreReplicatedToEveryNode(t *testing.T) {
 	t.Parallel()
 	c := startTestCluster(t)
-	client := &http.Client{Timeout: time.Minute}
+	client := newClient()
 	defer client.CloseIdleConnections()
 	c.createOrganization(client)
 	has := map[string][]byte{}
@@ -107,7 +109,7 @@ func TestFilesAreReplicatedToEveryNode(t *testing.T) {
 		t.Helper()
 		for path, want := range has {
 			for i := range 3 {
-				if status, got, err := c.download(retryingClient, i, path); err != nil || status != 200 || !bytes.Equal(got, want) {
+				if status, got, err := c.download(client, i, path); err != nil || status != 200 || !bytes.Equal(got, want) {
 					t.Errorf("%s: %s through node %d: %v %d, %d bytes", when, path, i+1, err, status, len(got))
 				}
 			}

@@ -9,12 +9,11 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -31,7 +30,7 @@ func startTestCluster(t *testing.T, env ...string) *testCluster {
 	return c
 }
 
-// request sends a request with a bearer token to node i, retrying while the cluster has no quorum.
+// request sends a request with a bearer token to node i. It retries only while a node is down.
 func (c *testCluster) request(i int, method, path, token, body string) apitest.Response {
 	c.t.Helper()
 	if token != "" {
@@ -44,7 +43,7 @@ func (c *testCluster) request(i int, method, path, token, body string) apitest.R
 // omits the header.
 func (c *testCluster) requestWithAuth(i int, method, path, authorization, body string) (a apitest.Response) {
 	c.t.Helper()
-	waittest.Until(c.t, fmt.Sprintf("node %d has a quorum", i+1), func() bool {
+	c.retryDuringFault(func() bool {
 		req, err := http.NewRequest(method, "http://"+c.http[i]+path, strings.NewReader(body))
 		if err != nil {
 			c.t.Fatal(err)
@@ -63,7 +62,10 @@ func (c *testCluster) requestWithAuth(i int, method, path, authorization, body s
 		}
 		a = apitest.NewResponse(res.StatusCode, res.Header, text)
 		return a.Status != http.StatusServiceUnavailable
-	}, &a)
+	})
+	if a.Status == http.StatusServiceUnavailable {
+		c.t.Fatalf("%s %s through node %d: status 503: %s", method, path, i+1, a.Body)
+	}
 	return a
 }
 
@@ -81,7 +83,7 @@ func (c *testCluster) awaitOutput(i int, subcommand, text string, n int) {
 
 // TestClusterSurvivesLeaderKills kills and restarts the leader of a three-node cluster while
 // clients write through all nodes. Every write must take effect exactly once, and all replicas must
-// converge. With the e2e build tag, the test kills a leader twice.
+// converge.
 func TestClusterSurvivesLeaderKills(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t)
@@ -91,11 +93,11 @@ func TestClusterSurvivesLeaderKills(t *testing.T) {
 	for i := range 3 {
 		c.waitReady(i)
 	}
-	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 8}}
+	client := newClient()
 	defer client.CloseIdleConnections()
 	c.createOrganization(client)
 	const writers = 6
-	acknowledged := make([]int, writers)
+	var acknowledged atomic.Int64
 	stop := make(chan struct{})
 	var writing sync.WaitGroup
 	for w := range writers {
@@ -111,12 +113,13 @@ func TestClusterSurvivesLeaderKills(t *testing.T) {
 					t.Errorf("create %s: %d %s", name, status, respBody)
 					return
 				}
-				acknowledged[w] = i + 1
+				acknowledged.Add(1)
 			}
 		})
 	}
-	for _, partition := range testscale.Pick([]int{1}, []int{1, 0}) {
-		time.Sleep(300 * time.Millisecond) // Let the clients write for a while before killing the leader.
+	for _, partition := range []int{1, 0} {
+		before := acknowledged.Load()
+		waittest.Until(t, "the clients are writing", func() bool { return acknowledged.Load() >= before+100 || t.Failed() })
 		victim := c.leader(partition)
 		if err := c.running[victim].stop(syscall.SIGKILL); err == nil {
 			t.Error("the killed node exited cleanly")
@@ -132,14 +135,11 @@ func TestClusterSurvivesLeaderKills(t *testing.T) {
 	close(stop)
 	writing.Wait()
 
-	want := 0
-	for _, n := range acknowledged {
-		want += n
-	}
+	want := int(acknowledged.Load())
 	for i := range 3 {
 		seen := map[string]bool{}
 		for cursor := ""; ; {
-			status, entities, next, err := call(retryingClient, "GET", "http://"+c.http[i]+"/acme/sandbox/things?limit=1000&cursor="+cursor, "")
+			status, entities, next, err := call(client, "GET", "http://"+c.http[i]+"/acme/sandbox/things?limit=1000&cursor="+cursor, "")
 			if err != nil || status != 200 {
 				t.Fatalf("list through node %d: %d %v", i+1, status, err)
 			}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,7 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +21,9 @@ import (
 
 const clusterPassword = "correct horse"
 
+// failoverTimeout is the time for which a request is retried after the test has stopped a node.
+const failoverTimeout = 30 * time.Second
+
 // testCluster is a cluster of three node processes.
 type testCluster struct {
 	t       *testing.T
@@ -31,6 +33,9 @@ type testCluster struct {
 	gossip  [3]string
 	running [3]*process
 	env     []string // additional environment variables for every node
+
+	down            [3]atomic.Bool // whether the test has stopped the node and has not seen it ready since
+	faults, repairs atomic.Int64   // number of times that an element of down was set and cleared
 }
 
 func newTestCluster(t *testing.T, env ...string) *testCluster {
@@ -53,16 +58,14 @@ func (c *testCluster) createOrganization(client *http.Client) {
 // start starts node i without waiting for it to become ready.
 func (c *testCluster) start(i int) {
 	c.t.Helper()
-	p := &process{t: c.t, url: "http://" + c.http[i], out: &syncBuffer{}}
-	p.cmd = exec.Command(binary, "serve", "--node-id", fmt.Sprintf("n%d", i+1), "--data-dir", c.dirs[i], "--http-addr", c.http[i],
-		"--cluster-addr", c.peer[i], "--gossip-addr", c.gossip[i], "--bootstrap-expect", "3", "--join", strings.Join(c.gossip[:], ","))
-	p.cmd.Env = append(os.Environ(), "TRELLIS_CLUSTER_SECRET="+testSecret, "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
-	p.cmd.Env = append(p.cmd.Env, c.env...)
-	p.cmd.Stdout, p.cmd.Stderr = p.out, p.out
-	if err := p.cmd.Start(); err != nil {
-		c.t.Fatal(err)
+	env := append([]string{"TRELLIS_CLUSTER_SECRET=" + testSecret, "TRELLIS_SUPERUSER_PASSWORD=" + clusterPassword}, c.env...)
+	p := spawn(c.t, c.http[i], serveCommand(env, "--node-id", fmt.Sprintf("n%d", i+1), "--data-dir", c.dirs[i], "--http-addr", c.http[i],
+		"--cluster-addr", c.peer[i], "--gossip-addr", c.gossip[i], "--bootstrap-expect", "3", "--join", strings.Join(c.gossip[:], ",")))
+	p.onStop = func() {
+		if !c.down[i].Swap(true) {
+			c.faults.Add(1)
+		}
 	}
-	c.t.Cleanup(func() { _ = p.stop(syscall.SIGKILL) }) // the exit status is irrelevant during cleanup
 	c.running[i] = p
 }
 
@@ -70,6 +73,20 @@ func (c *testCluster) start(i int) {
 func (c *testCluster) waitReady(i int) {
 	c.t.Helper()
 	c.running[i].awaitServing()
+	if c.down[i].Swap(false) {
+		c.repairs.Add(1)
+	}
+}
+
+// retryDuringFault calls attempt until it returns true, for at most failoverTimeout. It repeats a
+// failed attempt only if a node was down during it, because a healthy cluster must not fail.
+func (c *testCluster) retryDuringFault(attempt func() bool) {
+	for deadline := time.Now().Add(failoverTimeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		repairs := c.repairs.Load()
+		if attempt() || c.faults.Load() == repairs {
+			return
+		}
+	}
 }
 
 // trellis runs a CLI command against node i and returns its output.
@@ -114,11 +131,12 @@ func (p *process) isLeader(partition int) bool {
 	return false
 }
 
-// send sends a request to one node after another, with the same Idempotency-Key, until a node
-// responds with a status other than 503.
-func (c *testCluster) send(client *http.Client, first int, key, method, path, body string) (int, string) {
-	for attempt := range 300 {
-		req, err := http.NewRequest(method, "http://"+c.http[(first+attempt)%3]+path, strings.NewReader(body))
+// send sends a request to the given node. While a node is down, it tries one node after another,
+// with the same Idempotency-Key, until one responds with a status other than 503. If there is no
+// response, it returns status 0 and the error message.
+func (c *testCluster) send(client *http.Client, node int, key, method, path, body string) (status int, text string) {
+	attempt := func() (int, string) {
+		req, err := http.NewRequest(method, "http://"+c.http[node%3]+path, strings.NewReader(body))
 		if err != nil {
 			return 0, err.Error()
 		}
@@ -126,45 +144,22 @@ func (c *testCluster) send(client *http.Client, first int, key, method, path, bo
 			req.Header.Set("Idempotency-Key", key)
 		}
 		res, err := client.Do(req)
-		if err == nil {
-			respBody, err := io.ReadAll(res.Body)
-			_ = res.Body.Close() // the body was fully read
-			if err == nil && res.StatusCode != http.StatusServiceUnavailable {
-				return res.StatusCode, string(respBody)
-			}
+		if err != nil {
+			return 0, err.Error()
 		}
-		time.Sleep(20 * time.Millisecond)
+		defer res.Body.Close()
+		respBody, err := io.ReadAll(res.Body)
+		if err != nil {
+			return 0, err.Error()
+		}
+		return res.StatusCode, string(respBody)
 	}
-	return 0, "no response"
-}
-
-// retryingClient retries requests that fail with status 503 for up to two minutes. A node responds
-// with that status if the test machine stalls for longer than the node's timeout for reads.
-var retryingClient = &http.Client{Transport: retryingTransport{}}
-
-type retryingTransport struct{}
-
-// RoundTrip implements [http.RoundTripper]. An idempotency key makes the retries of a POST safe.
-func (retryingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	key, deadline := rand.Text(), time.Now().Add(2*time.Minute)
-	for {
-		attempt := req.Clone(req.Context())
-		if req.Method == http.MethodPost && !strings.HasSuffix(req.URL.Path, "/token") {
-			attempt.Header.Set("Idempotency-Key", key)
-		}
-		if req.GetBody != nil {
-			var err error
-			if attempt.Body, err = req.GetBody(); err != nil {
-				return nil, err
-			}
-		}
-		res, err := http.DefaultTransport.RoundTrip(attempt)
-		if err != nil || res.StatusCode != http.StatusServiceUnavailable || time.Now().After(deadline) {
-			return res, err
-		}
-		_ = res.Body.Close() // only the status code is needed
-		time.Sleep(20 * time.Millisecond)
-	}
+	c.retryDuringFault(func() bool {
+		status, text = attempt()
+		node++
+		return status != 0 && status != http.StatusServiceUnavailable
+	})
+	return status, text
 }
 
 // TestClusterCommandsReportErrors verifies that the cluster subcommands print a descriptive error

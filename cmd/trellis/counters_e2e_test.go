@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -39,7 +38,7 @@ func (c *testCluster) counter(i int, name string) int64 {
 func TestCountersAreExactAcrossFailover(t *testing.T) {
 	t.Parallel()
 	c := startTestCluster(t)
-	client := &http.Client{Timeout: time.Minute}
+	client := newClient()
 	c.createOrganization(client)
 	const clients, each = 6, 40
 	var half sync.WaitGroup

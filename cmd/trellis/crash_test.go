@@ -66,7 +66,7 @@ func TestAcknowledgedWritesSurviveKill(t *testing.T) {
 		known[w] = map[string]*entityVersions{}
 	}
 	p := launch(t, dir)
-	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: workers}}
+	client := newClient()
 	defer client.CloseIdleConnections()
 	if status, _, _, err := call(client, "POST", p.url+"/management/orgs", `{"organization":"acme","username":"dana","email":"dana@example.org","password":"s3same"}`); status != 200 {
 		t.Fatalf("create organization: %d %v", status, err)
@@ -179,7 +179,7 @@ func TestCheckDetectsCorruptTable(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	p := launch(t, dir)
-	client := &http.Client{Timeout: time.Minute}
+	client := newClient()
 	defer client.CloseIdleConnections()
 	if status, _, _, err := call(client, "POST", p.url+"/management/orgs", `{"organization":"acme","username":"dana","email":"dana@example.org","password":"s3same"}`); status != 200 {
 		t.Fatalf("create organization: %d %v", status, err)

@@ -119,7 +119,7 @@ func (s *testApp) verify(t *testing.T, base string, want map[string]string) {
 	t.Helper()
 	seen := map[string]string{}
 	for cursor := ""; ; {
-		status, page, next, err := call(retryingClient, "GET", base+"/acme/sandbox/things?limit=1000&cursor="+url.QueryEscape(cursor), "")
+		status, page, next, err := call(http.DefaultClient, "GET", base+"/acme/sandbox/things?limit=1000&cursor="+url.QueryEscape(cursor), "")
 		if err != nil || status != 200 {
 			t.Fatalf("list: %d %v", status, err)
 		}
@@ -141,7 +141,7 @@ func (s *testApp) verify(t *testing.T, base string, want map[string]string) {
 		}
 	}
 	for name := range seen {
-		if status, _, _, err := call(retryingClient, "POST", base+"/acme/sandbox/things", fmt.Sprintf(`{"name":%q}`, name)); status != 400 {
+		if status, _, _, err := call(http.DefaultClient, "POST", base+"/acme/sandbox/things", fmt.Sprintf(`{"name":%q}`, name)); status != 400 {
 			t.Errorf("duplicate name %s was accepted: %d %v", name, status, err)
 		}
 		break
@@ -152,7 +152,7 @@ func (s *testApp) verify(t *testing.T, base string, want map[string]string) {
 			t.Fatal(err)
 		}
 		req.Header.Set("Authorization", "Bearer "+s.token)
-		res, err := retryingClient.Do(req)
+		res, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}

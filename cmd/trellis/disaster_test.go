@@ -26,15 +26,8 @@ const (
 func startProcess(t *testing.T, dir string, environment ...string) *process {
 	t.Helper()
 	addr := nodetest.FreeAddr(t)
-	p := &process{t: t, url: "http://" + addr, out: &syncBuffer{}}
-	p.cmd = exec.Command(binary, "serve", "--data-dir", dir, "--http-addr", addr)
-	p.cmd.Env = append(append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+testPassword), environment...)
-	p.cmd.Stdout, p.cmd.Stderr = p.out, p.out
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { p.stop(syscall.SIGKILL) })
-	return p
+	environment = append([]string{"TRELLIS_SUPERUSER_PASSWORD=" + testPassword}, environment...)
+	return spawn(t, addr, serveCommand(environment, "--data-dir", dir, "--http-addr", addr))
 }
 
 func (p *process) isServing() bool {
@@ -48,7 +41,7 @@ func (p *process) isServing() bool {
 
 func (p *process) awaitServing() {
 	p.t.Helper()
-	waittest.Until(p.t, "the server serves", p.isServing, p.out)
+	waittest.Until(p.t, "the server serves", p.isServing)
 }
 
 // mustRun runs a trellis command and returns its output. It fails the test if the command fails.
@@ -80,12 +73,12 @@ type testApp struct {
 func newTestApp(t *testing.T, base string, entities int) *testApp {
 	t.Helper()
 	s := &testApp{ids: map[string]string{}}
-	status, _, _, err := call(retryingClient, "POST", base+"/management/orgs",
+	status, _, _, err := call(http.DefaultClient, "POST", base+"/management/orgs",
 		`{"organization":"acme","username":"dana","email":"dana@example.org","password":"s3same"}`)
 	if err != nil || status != 200 {
 		t.Fatalf("create organization: %d %v", status, err)
 	}
-	res, err := retryingClient.Post(base+"/management/token", "application/json", strings.NewReader(`{"grant_type":"password","username":"dana","password":"s3same"}`))
+	res, err := http.Post(base+"/management/token", "application/json", strings.NewReader(`{"grant_type":"password","username":"dana","password":"s3same"}`))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +91,7 @@ func newTestApp(t *testing.T, base string, entities int) *testApp {
 	}
 	s.token = granted.Token
 	for i := range entities {
-		if !s.addWith(retryingClient, base, fmt.Sprintf("before-%d", i)) {
+		if !s.add(base, fmt.Sprintf("before-%d", i)) {
 			t.Fatal("failed to create an entity")
 		}
 	}
@@ -106,11 +99,8 @@ func newTestApp(t *testing.T, base string, entities int) *testApp {
 }
 
 // add creates an entity and records it if the write is acknowledged.
-func (s *testApp) add(base, name string) bool { return s.addWith(http.DefaultClient, base, name) }
-
-// addWith is like add, but uses the given client.
-func (s *testApp) addWith(client *http.Client, base, name string) bool {
-	status, created, _, err := call(client, "POST", base+"/acme/sandbox/things", fmt.Sprintf(`{"name":%q}`, name))
+func (s *testApp) add(base, name string) bool {
+	status, created, _, err := call(http.DefaultClient, "POST", base+"/acme/sandbox/things", fmt.Sprintf(`{"name":%q}`, name))
 	if err != nil || status != 200 || len(created) != 1 {
 		return false
 	}
@@ -125,7 +115,7 @@ func (s *testApp) addWith(client *http.Client, base, name string) bool {
 // changes.
 func pollChanges(t *testing.T, server, since string) (position string, reset bool) {
 	t.Helper()
-	res, err := retryingClient.Get(server + "/acme/sandbox/items/_changes?since=" + url.QueryEscape(since))
+	res, err := http.Get(server + "/acme/sandbox/items/_changes?since=" + url.QueryEscape(since))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,11 +5,9 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -20,7 +18,7 @@ import (
 func TestFanOutSurvivesLeaderKills(t *testing.T) {
 	t.Parallel()
 	c := startTestCluster(t)
-	client := &http.Client{Timeout: time.Minute}
+	client := newClient()
 	ok := func(key, method, path, body string) string {
 		t.Helper()
 		status, respBody := c.send(client, len(key)%3, key, method, path, body)

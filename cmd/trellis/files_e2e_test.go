@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -31,7 +32,7 @@ func fileRequest(method, url string, body []byte) (int, []byte, error) {
 	}
 	req.SetBasicAuth("superuser", testPassword)
 	req.Header.Set("Content-Type", "application/octet-stream")
-	res, err := retryingClient.Do(req)
+	res, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -73,6 +74,7 @@ func TestMoveFilesToObjectStore(t *testing.T) {
 	}
 
 	ctx, stop := context.WithCancel(t.Context())
+	var killed atomic.Bool
 	var downloads sync.WaitGroup
 	defer downloads.Wait()
 	defer stop()
@@ -80,7 +82,7 @@ func TestMoveFilesToObjectStore(t *testing.T) {
 		downloads.Go(func() {
 			for i := 0; i < files || ctx.Err() == nil; i++ {
 				status, body, err := fileRequest("GET", m.url+path(i%files)+"/_file", nil)
-				if err != nil || status != 503 && !bytes.Equal(body, content(i%files)) {
+				if err != nil || (status != 503 || !killed.Load()) && !bytes.Equal(body, content(i%files)) {
 					t.Errorf("download from %s: status %d, %d bytes, %v", m.name, status, len(body), err)
 					return
 				}
@@ -91,6 +93,7 @@ func TestMoveFilesToObjectStore(t *testing.T) {
 		_, err := runCommand(t, "cluster", "move-files", "--url", nodes[0].url)
 		return err == nil
 	})
+	killed.Store(true)
 	_ = nodes[2].stop(syscall.SIGKILL)
 	waittest.Until(t, "the move has finished", func() bool {
 		_, tasks, err := fileRequest("GET", nodes[0].url+"/system/tasks", nil)

@@ -131,13 +131,7 @@ func (s *simulatedPods) command(i int, c manifestContainer, args ...string) *exe
 
 func (s *simulatedPods) start(i int, c manifestContainer) *process {
 	s.t.Helper()
-	p := &process{t: s.t, cmd: s.command(i, c, c.Args...), url: "http://" + net.JoinHostPort(s.ip, s.ports[i][0]), out: &syncBuffer{}}
-	p.cmd.Stdout, p.cmd.Stderr = p.out, p.out
-	if err := p.cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-	s.t.Cleanup(func() { _ = p.stop(syscall.SIGKILL) }) // the exit status is irrelevant during cleanup
-	return p
+	return spawn(s.t, net.JoinHostPort(s.ip, s.ports[i][0]), s.command(i, c, c.Args...))
 }
 
 // exec runs a command in the first pod until it succeeds, and returns its standard output.
@@ -188,7 +182,7 @@ func TestKubernetesManifests(t *testing.T) {
 		if password != "" {
 			req.SetBasicAuth(defaults.SuperuserName, password)
 		}
-		res, err := retryingClient.Do(req)
+		res, err := http.DefaultClient.Do(req)
 		if err != nil && !exits.IsZero() && time.Now().After(exits) {
 			t.Logf("the machine stalled for the whole shutdown delay: %v", err)
 			return

@@ -25,7 +25,7 @@ var modelEntities = flag.Int("model.entities", 20_000, "number of entities that 
 // a cascade. Meanwhile, 64 clients create numbered entities through all nodes.
 func TestDataModelSurvivesLeaderKills(t *testing.T) {
 	c := startTestCluster(t)
-	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
+	client := newClient()
 	defer client.CloseIdleConnections()
 	c.createOrganization(client)
 	const app = "/acme/sandbox"

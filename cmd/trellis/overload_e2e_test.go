@@ -38,7 +38,7 @@ func TestOverloadRunbook(t *testing.T) {
 			"TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "ORG=noisy", "APP=sandbox")
 	}
 	send := func(method, path, body string) int {
-		status, _, _, err := call(retryingClient, method, url+path, body)
+		status, _, _, err := call(http.DefaultClient, method, url+path, body)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -137,15 +137,9 @@ func (c *archivedCluster) start(env ...string) {
 	}
 }
 
-// startNode starts a node with the cluster's settings, and prints its log if the test fails.
+// startNode starts a node with the cluster's settings.
 func (c *archivedCluster) startNode(dir string, env ...string) *process {
-	p := startProcess(c.t, dir, slices.Concat(c.env, env)...)
-	c.t.Cleanup(func() {
-		if c.t.Failed() {
-			c.t.Logf("log of %s:\n%s", p.url, p.out)
-		}
-	})
-	return p
+	return startProcess(c.t, dir, slices.Concat(c.env, env)...)
 }
 
 // stop sends a signal to all nodes and waits until they have exited.
@@ -257,7 +251,7 @@ func (p *process) superuserCall(method, target, body string, header ...string) [
 	for pair := range slices.Chunk(header, 2) {
 		req.Header.Set(pair[0], pair[1])
 	}
-	res, err := retryingClient.Do(req)
+	res, err := http.DefaultClient.Do(req)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -502,14 +496,15 @@ func (c *archivedCluster) killDuringWrites() (acknowledged []time.Time) {
 	p.superuserCall("PUT", "/acme/sandbox/clocks/main", `{"ticks":1}`)
 	acknowledged = []time.Time{time.Now()}
 	p.putNote("started")
+	var killing atomic.Bool
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	defer c.stop(syscall.SIGKILL)
 	writer.Go(func() {
 		for {
-			status, _, _, err := call(retryingClient, "PUT", p.url+"/acme/sandbox/clocks/main", fmt.Sprintf(`{"ticks":%d}`, len(acknowledged)+1))
-			if err != nil {
-				return // The node was killed.
+			status, _, _, err := call(http.DefaultClient, "PUT", p.url+"/acme/sandbox/clocks/main", fmt.Sprintf(`{"ticks":%d}`, len(acknowledged)+1))
+			if err != nil || status == http.StatusServiceUnavailable && killing.Load() {
+				return // The node or its peers were killed.
 			}
 			if status != http.StatusOK {
 				c.t.Errorf("write returned status %d", status)
@@ -520,6 +515,7 @@ func (c *archivedCluster) killDuringWrites() (acknowledged []time.Time) {
 		}
 	})
 	c.awaitArchived("started")
+	killing.Store(true)
 	c.stop(syscall.SIGKILL)
 	writer.Wait()
 	return acknowledged

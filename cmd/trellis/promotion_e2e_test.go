@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -142,7 +143,7 @@ func forceLogTruncation(t *testing.T, nodes []*member) {
 	t.Helper()
 	text := strings.Repeat("x", 500<<10)
 	for i := range 80 {
-		status, _, _, err := call(retryingClient, "POST", nodes[0].url+"/acme/sandbox/ballast", fmt.Sprintf(`{"name":"b%d","text":%q}`, i, text))
+		status, _, _, err := call(http.DefaultClient, "POST", nodes[0].url+"/acme/sandbox/ballast", fmt.Sprintf(`{"name":"b%d","text":%q}`, i, text))
 		if err != nil || status != 200 {
 			t.Fatalf("fill: %d %v", status, err)
 		}

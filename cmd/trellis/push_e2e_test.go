@@ -9,7 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -40,7 +39,7 @@ func (c *testCluster) notification(client *http.Client, first int, uuid string) 
 func TestBroadcastSurvivesLeaderKills(t *testing.T) {
 	t.Parallel()
 	c := startTestCluster(t)
-	client := &http.Client{Timeout: time.Minute}
+	client := newClient()
 	must := func(key, method, path, body string) string {
 		t.Helper()
 		status, respBody := c.send(client, 0, key, method, path, body)
@@ -108,7 +107,7 @@ func TestBroadcastSurvivesLeaderKills(t *testing.T) {
 func TestPushThroughAFollower(t *testing.T) {
 	t.Parallel()
 	c := startTestCluster(t)
-	client := &http.Client{Timeout: time.Minute}
+	client := newClient()
 	c.createOrganization(client)
 	follower := (c.leader(1) + 1) % 3
 	ok := func(i int, method, path, body string) map[string]any {
@@ -142,7 +141,7 @@ func TestPushThroughAFollower(t *testing.T) {
 			t.Errorf("node %d returned %+v", i+1, n)
 		}
 		for path, want := range map[string]int{"/notifications/" + uuid + "/receipts": 5, "/receipts?ql=errorCode='Odd'": 1, "/users/ana/devices/good/receipts": 1} {
-			status, entities, _, err := call(retryingClient, "GET", "http://"+c.http[i]+"/acme/sandbox"+path, "")
+			status, entities, _, err := call(client, "GET", "http://"+c.http[i]+"/acme/sandbox"+path, "")
 			if status != 200 || err != nil || len(entities) != want {
 				t.Errorf("node %d, %s: %d %v %v", i+1, path, status, entities, err)
 			}

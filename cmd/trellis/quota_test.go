@@ -33,7 +33,7 @@ func TestQuotaCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp, err := retryingClient.Do(req)
+	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}

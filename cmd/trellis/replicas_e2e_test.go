@@ -31,15 +31,8 @@ func TestFiveReplicasTolerateTwoFailures(t *testing.T) {
 	env := append(os.Environ(), "TRELLIS_CLUSTER_SECRET="+testSecret, "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=3")
 	start := func(nodes ...int) {
 		for _, i := range nodes {
-			p := &process{t: t, url: "http://" + api[i], out: &syncBuffer{}}
-			p.cmd = exec.Command(binary, "serve", "--node-id", fmt.Sprint("n", i), "--data-dir", dirs[i], "--http-addr", api[i],
-				"--cluster-addr", peer[i], "--gossip-addr", gossip[i], "--bootstrap-expect", "5", "--join", strings.Join(gossip[:], ","))
-			p.cmd.Env, p.cmd.Stdout, p.cmd.Stderr = env, p.out, p.out
-			if err := p.cmd.Start(); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = p.stop(syscall.SIGKILL) }) // the exit status is irrelevant during cleanup
-			running[i] = p
+			running[i] = spawn(t, api[i], serveCommand(env, "--node-id", fmt.Sprint("n", i), "--data-dir", dirs[i], "--http-addr", api[i],
+				"--cluster-addr", peer[i], "--gossip-addr", gossip[i], "--bootstrap-expect", "5", "--join", strings.Join(gossip[:], ",")))
 		}
 		for _, i := range nodes {
 			running[i].awaitServing()
@@ -74,7 +67,7 @@ func TestFiveReplicasTolerateTwoFailures(t *testing.T) {
 	}
 	send := func(i int, method, path, body string) []map[string]any {
 		t.Helper()
-		status, entities, _, err := call(retryingClient, method, running[i].url+path, body)
+		status, entities, _, err := call(http.DefaultClient, method, running[i].url+path, body)
 		if err != nil || status != http.StatusOK {
 			t.Fatalf("%s %s through node %d: %d %v", method, path, i, status, err)
 		}
@@ -111,6 +104,10 @@ func TestFiveReplicasTolerateTwoFailures(t *testing.T) {
 		_ = running[i].stop(syscall.SIGKILL) // a killed process always reports an error
 	}
 	for org := range 3 {
+		waittest.Until(t, "the application's partition has a leader", func() bool {
+			status, _, _, _ := call(http.DefaultClient, "GET", fmt.Sprintf("%s/o%d/sandbox/things", running[through].url, org), "")
+			return status != http.StatusServiceUnavailable
+		})
 		send(through, "POST", fmt.Sprintf("/o%d/sandbox/things", org), `{"name":"after"}`)
 	}
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -65,6 +66,7 @@ func runTests(m *testing.M) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	http.DefaultClient.Transport = newClient().Transport
 	return m.Run(), nil
 }
 
@@ -74,6 +76,10 @@ type process struct {
 	cmd *exec.Cmd
 	url string
 	out *syncBuffer
+
+	pprofAddr string
+	stacks    stackRecord
+	onStop    func() // if not nil, is called before stop signals the process
 }
 
 type syncBuffer struct {
@@ -93,18 +99,39 @@ func (s *syncBuffer) String() string {
 	return s.b.String()
 }
 
+// serveCommand returns a "trellis serve" command with additional environment variables.
+func serveCommand(environment []string, args ...string) *exec.Cmd {
+	cmd := exec.Command(binary, append([]string{"serve"}, args...)...)
+	cmd.Env = append(os.Environ(), environment...)
+	return cmd
+}
+
+// spawn starts a server whose HTTP address is addr, and kills it when the test ends. If the test
+// has failed, it first prints the server's log and goroutine stacks.
+func spawn(t *testing.T, addr string, cmd *exec.Cmd) *process {
+	t.Helper()
+	p := &process{t: t, cmd: cmd, url: "http://" + addr, out: &syncBuffer{}, pprofAddr: nodetest.FreeAddr(t)}
+	cmd.Env = append(cmd.Environ(), "TRELLIS_PPROF_ADDR="+p.pprofAddr)
+	cmd.Stdout, cmd.Stderr = p.out, p.out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	servers.Store(addr, p)
+	t.Cleanup(func() {
+		servers.CompareAndDelete(addr, p)
+		if t.Failed() {
+			t.Log(p.diagnose())
+		}
+		_ = p.stop(syscall.SIGKILL) // The exit status is irrelevant during cleanup.
+	})
+	return p
+}
+
 // launch starts a server process with the given data directory and waits until it serves requests.
 func launch(t *testing.T, dir string, environment ...string) *process {
 	t.Helper()
 	addr := nodetest.FreeAddr(t)
-	p := &process{t: t, url: "http://" + addr, out: &syncBuffer{}}
-	p.cmd = exec.Command(binary, "serve", "--data-dir", dir, "--http-addr", addr)
-	p.cmd.Env = append(os.Environ(), environment...)
-	p.cmd.Stdout, p.cmd.Stderr = p.out, p.out
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { p.stop(syscall.SIGKILL) })
+	p := spawn(t, addr, serveCommand(environment, "--data-dir", dir, "--http-addr", addr))
 	p.awaitServing()
 	return p
 }
@@ -113,6 +140,9 @@ func launch(t *testing.T, dir string, environment ...string) *process {
 func (p *process) stop(sig syscall.Signal) error {
 	if p.cmd.ProcessState != nil {
 		return nil
+	}
+	if p.onStop != nil {
+		p.onStop()
 	}
 	if err := p.cmd.Process.Signal(sig); err != nil {
 		return err

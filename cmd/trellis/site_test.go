@@ -74,7 +74,7 @@ func TestSiteCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		req.Host = host
-		resp, err := retryingClient.Do(req)
+		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -124,7 +124,7 @@ func deployTodoSite(t *testing.T, p *process) {
 			t.Fatal(err)
 		}
 		req.SetBasicAuth("superuser", clusterPassword)
-		resp, err := retryingClient.Do(req)
+		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}

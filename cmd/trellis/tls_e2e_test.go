@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"syscall"
 	"testing"
 	"time"
 
@@ -24,19 +23,13 @@ func TestTLSForTheAPIAndBetweenNodes(t *testing.T) {
 	defer client.CloseIdleConnections()
 	var addrs [2]string
 	gossip := [2]string{nodetest.FreeAddr(t), nodetest.FreeAddr(t)}
-	logs := &syncBuffer{}
 	for i := range addrs {
 		addrs[i] = nodetest.FreeAddr(t)
 		cmd := exec.Command(binary, "serve", "--data-dir", t.TempDir(), "--http-addr", addrs[i],
 			"--cluster-addr", nodetest.FreeAddr(t), "--gossip-addr", gossip[i], "--bootstrap-expect", "2", "--join", gossip[1-i],
 			"--tls-cert", cert, "--tls-key", key, "--cluster-cert", cert, "--cluster-key", key, "--cluster-ca", cert)
 		cmd.Env = append(os.Environ(), "TRELLIS_CLUSTER_SECRET="+testSecret, "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
-		cmd.Stdout, cmd.Stderr = logs, logs
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		p := &process{t: t, cmd: cmd}
-		t.Cleanup(func() { _ = p.stop(syscall.SIGKILL) }) // the exit status is irrelevant during cleanup
+		spawn(t, addrs[i], cmd)
 	}
 	for _, addr := range addrs {
 		waittest.Until(t, addr+" serves", func() bool {
@@ -46,7 +39,7 @@ func TestTLSForTheAPIAndBetweenNodes(t *testing.T) {
 			}
 			_ = res.Body.Close() // only the status code is needed
 			return res.StatusCode == http.StatusOK
-		}, logs)
+		})
 		if res, err := http.Get("http://" + addr + "/status"); err == nil {
 			_ = res.Body.Close() // only the status code is needed
 			if res.StatusCode == http.StatusOK {

@@ -105,7 +105,7 @@ func TestImportSurvivesLeaderKill(t *testing.T) {
 	const bucket, entities = "backups", 3000
 	store := objectstest.Start(t, bucket)
 	c := startTestCluster(t, "TRELLIS_EXPORT_ENDPOINT="+store.URL, "TRELLIS_EXPORT_REGION="+objectstest.Region, "TRELLIS_EXPORT_PATH_STYLE=true")
-	client := &http.Client{Timeout: time.Minute}
+	client := newClient()
 	c.createOrganization(client)
 	token, _ := c.request(0, "POST", "/management/token", "", `{"grant_type":"password","username":"dana","password":"s3same"}`).Fields["access_token"].(string)
 	if a := c.request(0, "POST", "/management/orgs/acme/apps", token, `{"name":"copy"}`); a.Status != 200 {

@@ -14,7 +14,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -61,7 +60,7 @@ func TestWebhookSurvivesLeaderKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := startTestCluster(t, "TRELLIS_PUSH_CA_FILE="+trusted, "TRELLIS_PUSH_WEBHOOK_ALLOW_PRIVATE=true")
-	client := &http.Client{Timeout: time.Minute}
+	client := newClient()
 	defer client.CloseIdleConnections()
 	c.createOrganization(client)
 	status, respBody := c.send(client, 0, "", "POST", "/management/token", `{"grant_type":"password","username":"dana","password":"s3same"}`)
