@@ -276,11 +276,17 @@ func pace(ctx context.Context, n uint64, rate float64, start time.Time, due chan
 			if ctx.Err() != nil {
 				return
 			}
-			ts := syscall.NsecToTimespec(int64(min(wait, 10*time.Millisecond)))
-			if err := syscall.Nanosleep(&ts, nil); err != nil && !errors.Is(err, syscall.EINTR) {
-				time.Sleep(wait)
-			}
+			sleep(min(wait, 10*time.Millisecond))
 		}
 		due <- intended
+	}
+}
+
+// sleep blocks the calling thread for at most d. Tests replace it, because a system call does not
+// advance a simulated clock.
+var sleep = func(d time.Duration) {
+	ts := syscall.NsecToTimespec(int64(d))
+	if err := syscall.Nanosleep(&ts, nil); err != nil && !errors.Is(err, syscall.EINTR) {
+		time.Sleep(d)
 	}
 }

@@ -30,6 +30,14 @@ func script(do func(n int64) Outcome) func(int) (Worker, error) {
 
 func ok(int64) Outcome { return Outcome{Status: 200} }
 
+// simulate runs a test of an open loop on a simulated clock.
+func simulate(t *testing.T, test func(*testing.T)) {
+	original := sleep
+	defer func() { sleep = original }()
+	sleep = time.Sleep
+	synctest.Test(t, test)
+}
+
 func TestClosedLoopStopsAtOperationLimit(t *testing.T) {
 	r, err := Run(t.Context(), Plan{Connections: 7, Operations: 1000}, script(ok), nil)
 	if err != nil {
@@ -98,80 +106,84 @@ func TestIntendedStartsAreEvenlySpaced(t *testing.T) {
 }
 
 func TestOpenLoopKeepsRateAndNeverStartsEarly(t *testing.T) {
-	var mu sync.Mutex
-	var starts []time.Duration
-	var begin time.Time
-	plan := Plan{Connections: 4, Rate: 2000, Duration: 250 * time.Millisecond, Grace: time.Minute}
-	r, err := Run(t.Context(), plan, script(func(int64) Outcome {
-		mu.Lock()
-		defer mu.Unlock()
-		starts = append(starts, time.Since(begin))
-		return Outcome{Status: 200}
-	}), func() { begin = time.Now() })
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r.Attempts != 500 {
-		t.Fatalf("%d operations, want 500", r.Attempts)
-	}
-	slices.Sort(starts)
-	for i, at := range starts {
-		if due := Intended(uint64(i), plan.Rate); at < due {
-			t.Fatalf("operation %d started at %s, but was scheduled for %s", i, at, due)
+	simulate(t, func(t *testing.T) {
+		var mu sync.Mutex
+		var starts []time.Duration
+		var begin time.Time
+		plan := Plan{Connections: 4, Rate: 2000, Duration: 250 * time.Millisecond, Grace: time.Minute}
+		r, err := Run(t.Context(), plan, script(func(int64) Outcome {
+			mu.Lock()
+			defer mu.Unlock()
+			starts = append(starts, time.Since(begin))
+			return Outcome{Status: 200}
+		}), func() { begin = time.Now() })
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		if r.Attempts != 500 {
+			t.Fatalf("%d operations, want 500", r.Attempts)
+		}
+		slices.Sort(starts)
+		for i, at := range starts {
+			if due := Intended(uint64(i), plan.Rate); at != due {
+				t.Fatalf("operation %d started at %s, but was scheduled for %s", i, at, due)
+			}
+		}
+	})
 }
 
 // TestStallAffectsEveryDelayedOperation verifies that when the only connection stalls, an open loop
 // reports a high latency for every operation scheduled during the stall. A closed loop reports only
 // one slow operation.
 func TestStallAffectsEveryDelayedOperation(t *testing.T) {
-	const stall = 100 * time.Millisecond
-	do := func(n int64) Outcome {
-		if n == 10 {
-			time.Sleep(stall)
-		}
-		return Outcome{Status: 200}
-	}
-	slow := func(r *Result) (n int64) {
-		for _, bar := range r.Latency.Distribution() {
-			if bar.From > int64(stall/4) {
-				n += bar.Count
+	simulate(t, func(t *testing.T) {
+		const stall = 100 * time.Millisecond
+		do := func(n int64) Outcome {
+			if n == 10 {
+				time.Sleep(stall)
 			}
+			return Outcome{Status: 200}
 		}
-		return n
-	}
-	open, err := Run(t.Context(), Plan{Connections: 1, Rate: 1000, Operations: 300, Grace: time.Minute}, script(do), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := slow(open); n < 60 {
-		t.Errorf("open loop: %d slow operations, want about 75: those due in the first three quarters of the stall", n)
-	}
-	closed, err := Run(t.Context(), Plan{Connections: 1, Operations: 300}, script(do), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := slow(closed); n < 1 || n > 10 {
-		t.Errorf("closed loop: %d slow operations, want 1 (a few more on a busy machine)", n)
-	}
+		slow := func(r *Result) (n int64) {
+			for _, bar := range r.Latency.Distribution() {
+				if bar.From > int64(stall/4) {
+					n += bar.Count
+				}
+			}
+			return n
+		}
+		open, err := Run(t.Context(), Plan{Connections: 1, Rate: 1000, Operations: 300, Grace: time.Minute}, script(do), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := slow(open); n != 75 {
+			t.Errorf("open loop: %d slow operations, want 75: those due in the first three quarters of the stall", n)
+		}
+		closed, err := Run(t.Context(), Plan{Connections: 1, Operations: 300}, script(do), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := slow(closed); n != 1 {
+			t.Errorf("closed loop: %d slow operations, want 1", n)
+		}
+	})
 }
 
 func TestUnsentOperationsAreReported(t *testing.T) {
-	release := make(chan struct{})
-	time.AfterFunc(150*time.Millisecond, func() { close(release) })
-	r, err := Run(t.Context(), Plan{Connections: 2, Rate: 1000, Duration: 50 * time.Millisecond}, script(func(int64) Outcome {
-		<-release
-		return Outcome{Status: 200}
-	}), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	// Two operations are normally sent, but accept fewer, because on a busy machine the measurement
-	// can end before any operation starts.
-	if r.Attempts > 2 || r.Errors[notSent]+r.Attempts != 50 || r.Latency.TotalCount() != 50 {
-		t.Errorf("%d not sent, %d attempts, %d latencies; want 48, 2, 50", r.Errors[notSent], r.Attempts, r.Latency.TotalCount())
-	}
+	simulate(t, func(t *testing.T) {
+		release := make(chan struct{})
+		time.AfterFunc(150*time.Millisecond, func() { close(release) })
+		r, err := Run(t.Context(), Plan{Connections: 2, Rate: 1000, Duration: 50 * time.Millisecond}, script(func(int64) Outcome {
+			<-release
+			return Outcome{Status: 200}
+		}), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.Attempts != 2 || r.Errors[notSent] != 48 || r.Latency.TotalCount() != 50 {
+			t.Errorf("%d not sent, %d attempts, %d latencies; want 48, 2, 50", r.Errors[notSent], r.Attempts, r.Latency.TotalCount())
+		}
+	})
 }
 
 func TestHistogramKeepsThreeDigitsFromMicrosecondsToMinutes(t *testing.T) {
