@@ -100,13 +100,6 @@ func TestAlerts(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // monitoredCluster is a cluster and the Prometheus server that scrapes it.
 type monitoredCluster struct {
 	testCluster

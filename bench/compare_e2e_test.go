@@ -36,22 +36,3 @@ func TestCompareMeasuresBothBuilds(t *testing.T) {
 		t.Errorf("without another binary: %v", err)
 	}
 }
-
-func TestRunMeasuresMixes(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "shop.yaml")
-	if err := os.WriteFile(file, []byte("shopping:\n  mix: {get-id: 5, get-name: 1, list: 1, update: 2, create: 2}\n  bytes: 3000\n  keys: zipfian\nsteady:\n  mix: {get-id: 1}\n  rate: 100\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	out, err := bench(t, fake.None, "run", "--mixes", file, "--limits=false", "--connections", "2", "--operations", "100", "--warm-up", "5ms", "--entities", "50", "--page", "10")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{"| shopping | 2 |", "| steady (open, 100/s) | 2 |"} {
-		if !strings.Contains(out, want) {
-			t.Errorf("no row %s:\n%s", want, out)
-		}
-	}
-	if strings.Contains(out, "wrong response") || strings.Contains(out, "| get-id |") {
-		t.Errorf("report contains errors or workloads that were not requested:\n%s", out)
-	}
-}

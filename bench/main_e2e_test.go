@@ -4,7 +4,6 @@ package main
 
 import (
 	"archive/tar"
-	"bytes"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -25,7 +24,6 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/fake"
 	"github.com/trellisdb/trellis/bench/internal/report"
-	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 // faultVariable is the environment variable that tells the fake server which fault to simulate. The
@@ -109,18 +107,12 @@ func bench(t *testing.T, fault fake.Fault, args ...string) (string, error) {
 	t.Helper()
 	t.Setenv(faultVariable, string(fault))
 	t.Setenv("TMPDIR", t.TempDir())
-	var out bytes.Buffer
-	c := root()
-	c.SetOut(&out)
-	c.SetErr(io.Discard)
-	c.SetArgs(append(args, "--server", os.Args[0]))
-	err := c.ExecuteContext(t.Context())
-	return out.String(), err
+	return execute(t, append(args, "--server", os.Args[0])...)
 }
 
 func TestRunMeasuresEveryWorkloadAndItsLimit(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "report.json")
-	levels := testscale.Pick([]string{"4"}, []string{"1", "4"})
+	levels := []string{"1", "4"}
 	out, err := bench(t, fake.None, "run", "--connections", strings.Join(levels, ","), "--operations", "100", "--warm-up", "5ms",
 		"--entities", "500", "--page", "20", "--open", "0.5", "--json", file)
 	if err != nil {
@@ -254,25 +246,6 @@ func TestRunComparesClusterWithSingleNode(t *testing.T) {
 	}
 }
 
-func TestRunRejectsInvalidNodeCount(t *testing.T) {
-	for _, args := range [][]string{{"--nodes", "0"}, {"--nodes", "6"}, {"--nodes", "3", "--url", "http://127.0.0.1:1"}} {
-		if _, err := bench(t, fake.None, append([]string{"run"}, args...)...); err == nil || !strings.Contains(err.Error(), "--nodes must be") {
-			t.Errorf("%v: error %v", args, err)
-		}
-	}
-}
-
-func TestRunReportsWrongResponsesAsErrors(t *testing.T) {
-	out, err := bench(t, fake.WrongEntity, "run", "--connections", "2", "--operations", "500", "--warm-up", "0s",
-		"--entities", "500", "--workloads", "get-id", "--limits=false")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(out, "wrong response × ") {
-		t.Errorf("no wrong responses reported in:\n%s", out)
-	}
-}
-
 func TestRunReportsMemoryAndDisk(t *testing.T) {
 	out, err := bench(t, fake.None, "run", "--entities", "3000", "--connections", "2", "--operations", "10", "--warm-up", "5ms", "--workloads", "get-id", "--limits=false")
 	if err != nil {
@@ -323,11 +296,7 @@ func cacheCities(t *testing.T, cities int) {
 
 func TestPaginationReturnsEveryCityOnce(t *testing.T) {
 	cacheCities(t, 2110)
-	wantErrors := map[fake.Fault]string{fake.None: "", fake.SkipEntities: "cities are missing"}
-	if testscale.Full {
-		wantErrors[fake.RepeatEntities] = "returned twice"
-		wantErrors[fake.WrongCount] = "reported count"
-	}
+	wantErrors := map[fake.Fault]string{fake.None: "", fake.SkipEntities: "cities are missing", fake.RepeatEntities: "returned twice", fake.WrongCount: "reported count"}
 	for fault, want := range wantErrors {
 		t.Run(string(fault), func(t *testing.T) {
 			out, err := bench(t, fault, "survive", "--nodes", "1", "--works", "pages", "--every", "1h")

@@ -28,7 +28,7 @@ type tenant struct {
 
 // newTenant creates an organization, an application with the access mode "owner", and two users.
 func (b *testCluster) newTenant(ctx context.Context, org string) (*tenant, error) {
-	setup := client.Setup{Addr: b.cluster.Addr(0), Org: org, App: "open", Superuser: b.superuser, Password: b.password}
+	setup := client.Setup{Addr: b.apps[0].Addr, Org: org, App: "open", Superuser: b.superuser, Password: b.password}
 	open, err := client.Prepare(setup)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (b *testCluster) newTenant(ctx context.Context, org string) (*tenant, error
 	if err := open.CallWith(conn, http.MethodPost, "/management/orgs/"+org+"/apps", app, nil, client.Basic(b.superuser, b.password)); err != nil {
 		return nil, err
 	}
-	t := &tenant{admin: client.Application{Nodes: b.cluster.Addrs()}}
+	t := &tenant{admin: client.Application{Nodes: b.application(0).Nodes}}
 	if t.admin.Target, err = client.Prepare(setup); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/bench/internal/client"
+	"github.com/trellisdb/trellis/bench/internal/load"
+	"github.com/trellisdb/trellis/bench/internal/report"
+	"github.com/trellisdb/trellis/bench/internal/workload"
+)
+
+// TestJobsAcceptACorrectServer runs the parts of the commands that need no child process against a
+// real server in this process. Each part performs a fixed number of operations.
+func TestJobsAcceptACorrectServer(t *testing.T) {
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Empty: true, Config: func(c *server.Config) {
+		c.TLS, c.CheckPush = nil, nil // Serve plain HTTP, and deliver notifications.
+	}})
+	must(t, err)
+	defer func() { must(t, s.Close()) }()
+	for name, test := range map[string]func(*testing.T, meter){
+		"survive": testSurvivalJobs, "upgrade": testUpgradeFixture, "app": testAppBench, "query": testQueryShapes, "scale": testScaleRequests,
+		"features": testFeatureBench,
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := &testCluster{url: s.URL, org: "bench", app: name + "data", numApps: 3, seed: 1, ready: time.Minute, scratch: t.TempDir(), out: io.Discard,
+				superuser: apitest.SuperuserName, password: apitest.SuperuserPassword}
+			must(t, b.useExternalServer(t.Context()))
+			test(t, meter{testCluster: b, connections: []int{2}, operations: 4})
+		})
+	}
+}
+
+// wantSuccess checks that every operation of a measurement has succeeded.
+func wantSuccess(t *testing.T, row report.Row) {
+	t.Helper()
+	if row.Succeeded == 0 || len(row.Errors) > 0 {
+		t.Errorf("%s: %d operations succeeded; errors %v, for example %s", row.Workload, row.Succeeded, row.Errors, row.FirstError)
+	}
+}
+
+func testSurvivalJobs(t *testing.T, m meter) {
+	s := &survivalTest{testCluster: m.testCluster, counts: 100, followers: 10, entities: 20, devices: 20}
+	for _, name := range []string{"counters", "stock", "transfers", "feed", "clear", "broadcast"} {
+		t.Run(name, func(t *testing.T) {
+			w, _ := s.newWork(name)
+			must(t, w.prepare(t.Context()))
+			must(t, w.run(t.Context()))
+			must(t, w.verify(t.Context()))
+		})
+	}
+}
+
+func testUpgradeFixture(t *testing.T, m meter) {
+	app := m.application(0)
+	// Omit the calls of functions, which have a deadline.
+	f, err := createFixture(t.Context(), app, client.Basic(m.superuser, m.password), functionsProtocol-1)
+	must(t, err)
+	must(t, f.compare(t.Context(), app.Addr))
+	must(t, f.do(t.Context(), fixtureRequest{"app", "PUT", "{app}/items/lamp", `{"changed":true}`}, nil))
+	if f.compare(t.Context(), app.Addr) == nil {
+		t.Error("a changed entity was not detected")
+	}
+}
+
+func testAppBench(t *testing.T, m meter) {
+	b := &appBench{meter: m, followers: []int{0, 3}, posts: 2, assetMB: 1}
+	must(t, b.prepare(t.Context()))
+	must(t, b.run(t.Context()))
+	for _, row := range b.report.Rows {
+		wantSuccess(t, row)
+	}
+}
+
+func testFeatureBench(t *testing.T, m meter) {
+	// Omit the calls of functions, which have a deadline.
+	workloads := slices.DeleteFunc(slices.Clone(featureWorkloads), func(name string) bool { return name == "function" })
+	b := &featureBench{meter: m, entities: 100, rounds: 1, subscribers: 2, workloads: workloads}
+	must(t, b.prepare(t.Context()))
+	must(t, b.run(t.Context())) // The command fails if any response is wrong.
+}
+
+func testQueryShapes(t *testing.T, m meter) {
+	ctx := t.Context()
+	q := &queryBench{meter: m, entities: 1000, explains: 1, report: &report.Queries{}, querier: &workload.Querier{Target: m.apps[0], Seed: m.seed}}
+	collection := recordsCollection(q.entities)
+	must(t, q.prepare(ctx))
+	must(t, q.declareIndexes(ctx, collection, "all", workload.Composites()))
+	must(t, q.fill(ctx))
+	ids, err := q.querier.IDs(ctx, q.records, collection, q.entities, 10)
+	must(t, err)
+	for _, shape := range workload.RecordShapes(q.records, collection, q.entities, ids) {
+		must(t, q.measureShapes(ctx, q.groupByName(nil, []workload.Shape{shape})))
+		wantSuccess(t, q.report.Rows[len(q.report.Rows)-1].Row)
+	}
+}
+
+func testScaleRequests(t *testing.T, m meter) {
+	const entities = 200
+	addr, items := m.apps[0].Addr, newScaleItems(m.apps[0], m.seed, entities)
+	must(t, items.grow(t.Context(), entities, 2, func() bool { return false }))
+	must(t, items.checkCount(addr))
+	for name, next := range map[string]scaleGenerator{"get": items.get, "mixed": items.mixed, "page": items.page} {
+		row, _, err := measure(t.Context(), name, m.plan(2), m.firstNodeUsage, func(int) (load.Worker, error) { return items.worker(addr, next), nil })
+		must(t, err)
+		wantSuccess(t, row)
+	}
+}
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
