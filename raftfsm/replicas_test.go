@@ -54,7 +54,7 @@ func newReplica(t *testing.T) *replica {
 
 func (r *replica) start() {
 	r.t.Helper()
-	r.store = openStore(r.t, r.fs)
+	r.store = openStore(r.t, r.fs, 1<<20)
 	var err error
 	r.machine, err = Open(Config{
 		Partition: testPartition, State: r.store.State(), DedupEntries: testWindow,
