@@ -198,6 +198,10 @@ func TestPrefetchIsBounded(t *testing.T) {
 	k := collectionOf(t, bodies...)
 	req, _ := k.request("k = 1", 1000)
 	req.HasCapacity = func(_, bytes int) bool { return bytes < 2*size }
+	// Flush now, because the measurement would include the allocations of a background flush.
+	if err := k.w.state.Flush(); err != nil {
+		t.Fatal(err)
+	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	page, err := k.w.page(req)
