@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // bulkStore opens a store with 8 MiB memtables and a 32 MiB block cache.
@@ -128,11 +128,10 @@ func TestChunksDoNotFillTheCache(t *testing.T) {
 	}
 	grows := func(what string, want int64, step func()) {
 		t.Helper()
-		for deadline := time.Now().Add(30 * time.Second); s.Metrics().CacheBytes < want; step() {
-			if time.Now().After(deadline) {
-				t.Fatalf("%s: the cache has %d bytes, want %d", what, s.Metrics().CacheBytes, want)
-			}
-		}
+		waittest.Until(t, fmt.Sprintf("%s fill %d bytes of the cache", what, want), func() bool {
+			step()
+			return s.Metrics().CacheBytes >= want
+		})
 	}
 	grows("small values read concurrently with chunks", 6<<20, scan)
 	grows("small values afterwards", 7<<20, scan)
