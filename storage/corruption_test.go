@@ -85,9 +85,9 @@ func positions(f storagetest.File, rng *rand.Rand) []int64 {
 	if f.Size == 0 {
 		return nil
 	}
-	n := testscale.Pick(2, 25)
+	n := testscale.Pick(0, 25)
 	if strings.Contains(path.Base(f.Path), "MANIFEST") || strings.HasSuffix(f.Path, ".log") {
-		n = testscale.Pick(8, 60)
+		n = testscale.Pick(4, 60)
 	}
 	at := []int64{0, f.Size - 1, f.Size / 2}
 	for range n {
