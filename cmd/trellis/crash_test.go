@@ -12,11 +12,13 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // call sends a request and decodes the entities in the response.
@@ -73,12 +75,20 @@ func TestAcknowledgedWritesSurviveKill(t *testing.T) {
 	}
 	for round := range rounds {
 		var wg sync.WaitGroup
+		var writes, failures atomic.Int64
 		stop := make(chan struct{})
 		for w := range workers {
 			work := rand.New(rand.NewPCG(seed, uint64(round*workers+w+1)))
-			wg.Go(func() { writeUntil(client, p.url, known[w], w, round, work, stop) })
+			wg.Go(func() {
+				writeUntil(client, p.url, known[w], w, round, work, stop, &writes)
+				failures.Add(1)
+			})
 		}
-		time.Sleep(time.Duration(200+rng.IntN(800)) * time.Millisecond)
+		killAt := 100 + rng.Int64N(testscale.Pick[int64](200, 4000))
+		waittest.Until(t, "enough writes are acknowledged", func() bool { return writes.Load() >= killAt || failures.Load() > 0 })
+		if failures.Load() > 0 {
+			t.Error("a write failed before the server was killed")
+		}
 		if err := p.stop(syscall.SIGKILL); err == nil {
 			t.Fatal("the killed server exited cleanly")
 		}
@@ -96,8 +106,8 @@ func TestAcknowledgedWritesSurviveKill(t *testing.T) {
 }
 
 // writeUntil creates entities and increments their versions until stop is closed or a request
-// fails.
-func writeUntil(client *http.Client, base string, known map[string]*entityVersions, w, round int, rng *rand.Rand, stop <-chan struct{}) {
+// fails. It counts the acknowledged writes.
+func writeUntil(client *http.Client, base string, known map[string]*entityVersions, w, round int, rng *rand.Rand, stop <-chan struct{}, writes *atomic.Int64) {
 	var names []string
 	for i := 0; ; i++ {
 		select {
@@ -122,6 +132,7 @@ func writeUntil(client *http.Client, base string, known map[string]*entityVersio
 			return // The write may or may not have been applied.
 		}
 		e.acknowledged = e.sent
+		writes.Add(1)
 		names = append(names, name)
 	}
 }
