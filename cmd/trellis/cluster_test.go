@@ -165,16 +165,13 @@ func (c *testCluster) send(client *http.Client, node int, key, method, path, bod
 // TestClusterCommandsReportErrors verifies that the cluster subcommands print a descriptive error
 // when a request is rejected.
 func TestClusterCommandsReportErrors(t *testing.T) {
-	t.Parallel()
 	p := launch(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
 	run := func(password string, args ...string) string {
-		cmd := exec.Command(binary, append([]string{"cluster", "--url", p.url}, args...)...)
-		cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+password)
-		out, err := cmd.CombinedOutput()
+		out, err := runAsSuperuser(t, password, append([]string{"cluster", "--url", p.url}, args...)...)
 		if err == nil {
 			t.Errorf("cluster %v: no error:\n%s", args, out)
 		}
-		return string(out)
+		return out
 	}
 	for _, tc := range []struct {
 		password string
@@ -207,17 +204,14 @@ func TestClusterCommandsReportErrors(t *testing.T) {
 // TestClusterCommandsPrintJSON verifies that the --json output of the cluster subcommands can be
 // parsed, and that drain reports replicas that cannot be moved.
 func TestClusterCommandsPrintJSON(t *testing.T) {
-	t.Parallel()
 	p := launch(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_NODE_ID=n1", "TRELLIS_PARTITIONS=2")
 	run := func(args ...string) string {
 		t.Helper()
-		cmd := exec.Command(binary, append([]string{"cluster", "--url", p.url}, args...)...)
-		cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
-		out, err := cmd.CombinedOutput()
+		out, err := runAsSuperuser(t, clusterPassword, append([]string{"cluster", "--url", p.url}, args...)...)
 		if err != nil {
 			t.Fatalf("cluster %v: %v\n%s", args, err, out)
 		}
-		return string(out)
+		return out
 	}
 	var status server.ClusterView
 	var nodes []server.NodeView

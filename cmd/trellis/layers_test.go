@@ -1,10 +1,10 @@
 package main
 
 import (
+	"errors"
+	"go/build"
 	"go/parser"
 	"go/token"
-	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -223,7 +223,7 @@ func handlerPackages(extra ...string) []string {
 	}, extra...)
 }
 
-// pkg describes a package in this module, as reported by "go list".
+// pkg describes a package in this module.
 type pkg struct {
 	name    string // import path relative to the module
 	dir     string
@@ -232,27 +232,25 @@ type pkg struct {
 
 func packages(t *testing.T) []pkg {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-f", `{{.ImportPath}}|{{.Dir}}|{{join .Imports " "}}`, "./...")
-	cmd.Dir = filepath.Join("..", "..")
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("go list: %v", err)
-	}
 	var all []pkg
-	for line := range strings.Lines(string(out)) {
-		parts := strings.Split(strings.TrimSpace(line), "|")
-		if len(parts) != 3 {
-			t.Fatalf("unexpected output from go list: %q", line)
+	seen := map[string]bool{}
+	for _, file := range repositoryFiles(t, ".go") {
+		name := path.Dir(file)
+		if seen[name] {
+			continue
 		}
-		all = append(all, pkg{
-			name:    relative(parts[0]),
-			dir:     parts[1],
-			imports: strings.Fields(parts[2]),
-		})
+		seen[name] = true
+		p, err := build.ImportDir(filepath.Join(repositoryRoot, name), 0)
+		if _, excluded := errors.AsType[*build.NoGoError](err); excluded {
+			continue
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, pkg{name: name, dir: p.Dir, imports: p.Imports})
 	}
 	if len(all) < 5 {
-		t.Fatalf("go list returned only %d packages", len(all))
+		t.Fatalf("found only %d packages", len(all))
 	}
 	return all
 }

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -48,14 +49,20 @@ var (
 	notInAnchor    = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// hasAnchor reports whether a Markdown page has a heading with the given anchor.
-func hasAnchor(page, anchor string) bool {
-	for _, m := range markdownHeader.FindAllStringSubmatch(codeBlock.ReplaceAllString(page, ""), -1) {
-		if strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") == anchor {
-			return true
-		}
+// anchors caches the anchors of each Markdown file as a []string.
+var anchors sync.Map
+
+// hasAnchor reports whether a Markdown file has a heading with the given anchor.
+func hasAnchor(t *testing.T, file, anchor string) bool {
+	if list, ok := anchors.Load(file); ok {
+		return slices.Contains(list.([]string), anchor)
 	}
-	return false
+	var list []string
+	for _, m := range markdownHeader.FindAllStringSubmatch(codeBlock.ReplaceAllString(readRepositoryFile(t, file), ""), -1) {
+		list = append(list, strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+	}
+	anchors.Store(file, list)
+	return slices.Contains(list, anchor)
 }
 
 // checkTarget reports an error if the target file does not exist or does not contain the anchor. An
@@ -64,7 +71,7 @@ func checkTarget(t *testing.T, source, target, anchor string) {
 	t.Helper()
 	if _, err := os.Stat(filepath.Join(repositoryRoot, target)); err != nil {
 		t.Errorf("%s: %s does not exist", source, target)
-	} else if anchor != "" && path.Ext(target) == ".md" && !hasAnchor(readRepositoryFile(t, target), anchor) {
+	} else if anchor != "" && path.Ext(target) == ".md" && !hasAnchor(t, target, anchor) {
 		t.Errorf("%s: %s has no heading #%s", source, target, anchor)
 	}
 }

@@ -2,8 +2,6 @@ package main
 
 import (
 	"net/http"
-	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -26,7 +24,6 @@ func FuzzParseQuotaSize(f *testing.F) {
 }
 
 func TestQuotaCommands(t *testing.T) {
-	t.Parallel()
 	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=1", "TRELLIS_NEW_APPLICATION_QUOTA_MB=3")
 	req, err := http.NewRequestWithContext(t.Context(), "POST", url+"/management/orgs",
 		strings.NewReader(`{"organization":"acme","username":"dana","email":"dana@example.com","password":"s3same-open"}`))
@@ -45,9 +42,7 @@ func TestQuotaCommands(t *testing.T) {
 		{"show --user nobody", `trellis: .*not found`},
 		{"set", `trellis: missing --bytes`},
 	} {
-		cmd := exec.CommandContext(t.Context(), binary, strings.Fields("quota "+c.args+" --org acme --app sandbox --url "+url)...)
-		cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
-		if out, err := cmd.CombinedOutput(); (err != nil) != strings.HasPrefix(c.want, "trellis:") || !regexp.MustCompile("(?s)"+c.want).Match(out) {
+		if out, err := runAsSuperuser(t, clusterPassword, strings.Fields("quota "+c.args+" --org acme --app sandbox --url "+url)...); (err != nil) != strings.HasPrefix(c.want, "trellis:") || !regexp.MustCompile("(?s)"+c.want).MatchString(out) {
 			t.Errorf("trellis quota %s: %v; want %s, got:\n%s", c.args, err, c.want, out)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/node/nodetest"
+	"github.com/trellisdb/trellis/storage/testscale"
 )
 
 // runMainVariable is the environment variable that causes the test binary to run the trellis
@@ -40,6 +41,7 @@ func TestMain(m *testing.M) {
 	if runtime.GOMAXPROCS(0) < 4 {
 		_ = flag.Set("test.parallel", "4") // cannot fail; a value given on the command line still takes precedence
 	}
+	testscale.ReduceGC()
 	code, err := runTests(m)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -153,4 +155,20 @@ func (p *process) stop(sig syscall.Signal) error {
 func startServer(t *testing.T, dir string, environment ...string) string {
 	t.Helper()
 	return launch(t, dir, environment...).url
+}
+
+// runAsSuperuser runs a client command in this process, which is much faster than starting one. It
+// returns the output, followed by the error as the trellis command prints it.
+func runAsSuperuser(t *testing.T, password string, args ...string) (string, error) {
+	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", password)
+	var out syncBuffer
+	root := newRoot()
+	root.SetOut(&out)
+	root.SetErr(&out)
+	root.SetArgs(args)
+	err := root.ExecuteContext(t.Context())
+	if err != nil {
+		fmt.Fprintln(&out, "trellis:", err)
+	}
+	return out.String(), err
 }

@@ -4,7 +4,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -53,17 +52,14 @@ func TestSiteArchiveRejectsSecrets(t *testing.T) {
 }
 
 func TestSiteCommands(t *testing.T) {
-	t.Parallel()
 	url := startServer(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_PARTITIONS=1")
 	cli := func(want string, args ...string) {
 		t.Helper()
 		if args[0] != "hosts" {
 			args = append(args, "--org", "acme", "--app", "sandbox")
 		}
-		cmd := exec.CommandContext(t.Context(), binary, append(args, "--url", url)...)
-		cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
-		out, err := cmd.CombinedOutput()
-		if (err != nil) != strings.HasPrefix(want, "trellis:") || !regexp.MustCompile("(?s)"+want).Match(out) {
+		out, err := runAsSuperuser(t, clusterPassword, append(args, "--url", url)...)
+		if (err != nil) != strings.HasPrefix(want, "trellis:") || !regexp.MustCompile("(?s)"+want).MatchString(out) {
 			t.Fatalf("trellis %q: %v; want %s, got:\n%s", args, err, want, out)
 		}
 	}
