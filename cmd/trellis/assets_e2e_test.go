@@ -186,6 +186,20 @@ func residentBytes(t *testing.T, p *process) int64 {
 	return n
 }
 
+// liveHeapBytes makes a process collect its garbage, and returns the size of its heap.
+func liveHeapBytes(t *testing.T, p *process) (n int64) {
+	t.Helper()
+	_, profile, err := httpGet("http://"+p.pprofAddr+"/debug/pprof/heap?gc=1&debug=1", "")
+	if err == nil {
+		_, value, _ := strings.Cut(profile, "# HeapAlloc = ")
+		_, err = fmt.Sscan(value, &n)
+	}
+	if err != nil {
+		t.Errorf("read heap profile: %v", err)
+	}
+	return n
+}
+
 // parseResidentBytes extracts the resident set size from the contents of /proc/PID/status. It
 // returns 0 if the field is missing.
 func parseResidentBytes(status string) int64 {
@@ -237,6 +251,7 @@ func TestLargeFilesUseBoundedMemory(t *testing.T) {
 		put(fmt.Sprint(i), []byte(`{"a":1}`), "PUT", "application/json")
 	}
 	put("0", fakeJPEG(9, 150<<20), "PUT", "image/jpeg") // Fill the memtables before measuring the baseline memory use.
+	heapBefore, heapPeak := liveHeapBytes(t, p), int64(0)
 	before, peak := residentBytes(t, p), int64(0)
 	stop := make(chan struct{})
 	var sampler, work sync.WaitGroup
@@ -246,6 +261,7 @@ func TestLargeFilesUseBoundedMemory(t *testing.T) {
 			case <-stop:
 				return
 			case <-time.After(20 * time.Millisecond):
+				heapPeak = max(heapPeak, liveHeapBytes(t, p))
 				peak = max(peak, residentBytes(t, p))
 			}
 		}
@@ -276,11 +292,10 @@ func TestLargeFilesUseBoundedMemory(t *testing.T) {
 	work.Wait()
 	close(stop)
 	sampler.Wait()
-	t.Logf("%d MiB before, %d MiB at most", before>>20, peak>>20)
-	// The limit on memory growth is generous, because on a busy machine compactions and uncollected
-	// garbage can use as much as 100 MiB. The limit still catches a server that buffers the files
-	// in memory, because its memory use would grow by the total size of the files.
-	if grown := peak - before; grown > int64(size*files)*3/4 {
+	t.Logf("resident: %d MiB before, %d MiB at most; heap: %d MiB before, %d MiB at most", before>>20, peak>>20, heapBefore>>20, heapPeak>>20)
+	// Each sample starts with a garbage collection, so the result does not depend on whether the
+	// collector keeps up on a busy machine.
+	if grown := max(peak-before, heapPeak-heapBefore); grown > 100<<20 {
 		t.Errorf("memory grew by %d MiB for %d MiB of data", grown>>20, size*files>>20)
 	}
 }
