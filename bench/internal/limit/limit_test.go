@@ -17,6 +17,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/load"
+	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -47,7 +48,8 @@ func TestStoredEntriesSurviveACrash(t *testing.T) {
 }
 
 func TestGroupCommitsProposedEntries(t *testing.T) {
-	for _, nodes := range []int{1, 3} {
+	// The leader of three nodes steps down if the machine stalls for longer than its lease.
+	for _, nodes := range testscale.Pick([]int{1}, []int{1, 3}) {
 		t.Run(strconv.Itoa(nodes), func(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
