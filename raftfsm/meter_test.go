@@ -74,7 +74,7 @@ func randomCompound(rng *rand.Rand, now int64) command.Op {
 // entries in batches.
 func TestMeterIsDeterministic(t *testing.T) {
 	var rejected, stopped, deferred int
-	for seed := range uint64(max(3, *manyLogs/8)) {
+	for seed := range uint64(max(4, *manyLogs/8)) {
 		rng, protocol := rand.New(rand.NewPCG(seed, 27)), max(protocolOf(seed), command.MeteredProtocol)
 		log := randomLog(rng, protocol, 60, testWindow)
 		for range 60 {

@@ -161,14 +161,16 @@ func patchTo(t testing.TB, n note) []byte {
 // TestRowRulesModel changes rules and memberships at random, and verifies that the machine accepts
 // exactly the writes that the model allows at the same log position. A second replica applies the
 // log in one batch and must agree.
-func TestRowRulesModel(t *testing.T) {
+func TestRowRulesModel(t *testing.T) { forEachProtocol(t, testRowRulesModel) }
+
+func testRowRulesModel(t *testing.T, protocol uint32) {
 	rapid.Check(t, func(rt *rapid.T) {
-		f := newFixture(t, 3, 64)
+		f := newFixtureAt(t, protocol, 3, 64)
 		var log []*raft.Log
 		do := func(by command.Caller, op command.Op) fault.Code {
 			cmd := command.Command{Time: 1000, App: 16, By: by, Op: op}
 			out := f.apply(cmd)[0]
-			log = append(log, entryOf(f.index, cmd))
+			log = append(log, entryAt(protocol, f.index, cmd))
 			if out.Fault != nil {
 				return out.Fault.Code
 			}
@@ -236,7 +238,7 @@ func TestRowRulesModel(t *testing.T) {
 		stored := map[int]note{}
 		for _, id := range slices.Sorted(maps.Keys(m.notes)) {
 			out := f.apply(command.Command{App: 16, Op: command.Connect{Source: refTo("notes", id), Verb: "seen", Target: refTo("notes", id)}})[0]
-			log = append(log, entryOf(f.index, command.Command{App: 16, Op: command.Connect{Source: refTo("notes", id), Verb: "seen", Target: refTo("notes", id)}}))
+			log = append(log, entryAt(protocol, f.index, command.Command{App: 16, Op: command.Connect{Source: refTo("notes", id), Verb: "seen", Target: refTo("notes", id)}}))
 			var n note
 			if out.Fault != nil || json.Unmarshal(out.Entities[0].JSON, &n) != nil {
 				rt.Fatalf("note %d: %+v", id, out)
@@ -246,7 +248,7 @@ func TestRowRulesModel(t *testing.T) {
 		if d := cmp.Diff(m.notes, stored); d != "" {
 			rt.Fatalf("notes (-model +machine):\n%s", d)
 		}
-		other := newFixture(t, 3, 64)
+		other := newFixtureAt(t, protocol, 3, 64)
 		other.machine.ApplyBatch(log)
 		if f.digest() != other.digest() {
 			rt.Fatal("replicas differ")

@@ -1,0 +1,83 @@
+package raftfsm
+
+import (
+	"maps"
+	"testing"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// TestFixtureRunsTheRulesOfItsProtocol guards against fixtures that silently test other rules than
+// a cluster runs.
+func TestFixtureRunsTheRulesOfItsProtocol(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, protocol uint32) {
+		f := newFixtureAt(t, protocol, testPartition, 0)
+		f.must(command.PutSettings{Collection: "items"})
+		f.must(newItem(1, `{"name":"a","n":0.1}`))
+		out := f.must(command.When{Add: []command.Addend{{Property: "n", By: entity.Float(0.2)}}, Op: changeItem("a", `{}`)})
+		usage, _, err := storage.ReadUsage(f.view(), entity.FirstApp)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for rule, c := range map[string]struct {
+			applies bool
+			since   uint32
+		}{
+			"budget":           {out.Work > 0, command.MeteredProtocol},
+			"modeled settings": {f.settings("items").Modeled, command.ModelProtocol},
+			"exact increments": {string(out.Entities[0].JSON) == `{"name":"a","n":0.3}`, command.ModelProtocol},
+			"usage counting":   {usage.Bytes > 0, command.UsageProtocol},
+		} {
+			if c.applies != (protocol >= c.since) {
+				t.Errorf("%s: applies is %t, but the rule starts with protocol %d", rule, c.applies, c.since)
+			}
+		}
+	})
+}
+
+func TestBulkUpdateSkipsDeniedEntities(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, protocol uint32) {
+		f := newFixtureAt(t, protocol, testPartition, 0)
+		var rules entity.RowRules
+		rules[entity.RuleUpdate] = mustRule("open = true")
+		f.must(command.PutSettings{Collection: "items", Rules: &rules})
+		f.must(newItem(1, `{"open":false}`))
+		f.must(newItem(2, `{"open":true}`))
+		op := command.UpdateEntities{Rules: items, IDs: []entity.ID{idOf(1), idOf(2)}, Patch: []byte(`{"n":1}`)}
+		out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Op: op})[0]
+		if out.Handled != 2 || len(out.Entities) != 1 || out.Entities[0].ID != idOf(2) {
+			t.Errorf("got %+v, want an update of only the second entity", out)
+		}
+	})
+}
+
+// TestSupersededSettingsKeepTheModel covers a node that has not yet learned of an upgrade.
+func TestSupersededSettingsKeepTheModel(t *testing.T) {
+	f := &functionsFixture{fixture: newFixture(t, testPartition, 0)}
+	f.declare(command.PutSettings{}, entity.Model{Keys: [][]string{{"k"}}})
+	f.protocol = command.MeteredProtocol
+	f.must(command.PutSettings{Collection: "items", Task: idOf(98), Replace: true})
+	f.must(newItem(1, `{"k":1}`))
+	f.wantRejected(16, fault.Duplicate, newItem(2, `{"k":1}`))
+}
+
+// TestIncrementOverBudgetChangesNothing raises the budget until it suffices, so that the command
+// runs out of it at each stage.
+func TestIncrementOverBudgetChangesNothing(t *testing.T) {
+	for protocol := uint32(command.MeteredProtocol); protocol <= entity.Protocol; protocol++ {
+		f, cmd := parseWorkload("batch-add unindexed members short-names zeros 30kB x1").prepareAt(t, protocol)
+		before := f.dump()
+		for cmd.Budget = command.MinBudget; ; cmd.Budget += cmd.Budget / 20 {
+			out := f.apply(cmd)[0]
+			if out.Fault == nil && cmd.Budget > command.MinBudget {
+				break
+			}
+			if out.Fault != errOverBudget.Fault || !maps.Equal(before, f.dump()) {
+				t.Fatalf("protocol %d, budget %d: got %v, want a rejection without an effect", protocol, cmd.Budget, out.Fault)
+			}
+		}
+	}
+}
