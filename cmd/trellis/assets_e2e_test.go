@@ -30,28 +30,30 @@ func fakeJPEG(seed byte, size int) []byte {
 	return b
 }
 
-// upload sends a file to node i, retrying until the node responds.
+// upload sends a file to node i. It retries only while a node is down.
 func (c *testCluster) upload(client *http.Client, i int, path string, data []byte) {
 	c.t.Helper()
-	waittest.Until(c.t, fmt.Sprintf("node %d takes an upload", i+1), func() bool {
-		req, err := http.NewRequest("PUT", "http://"+c.http[i]+path, bytes.NewReader(data))
-		if err != nil {
-			c.t.Fatal(err)
+	var status int
+	var respBody []byte
+	var err error
+	c.retryDuringFault(func() bool {
+		var req *http.Request
+		if req, err = http.NewRequest("PUT", "http://"+c.http[i]+path, bytes.NewReader(data)); err != nil {
+			return true
 		}
 		req.Header.Set("Content-Type", "image/jpeg")
-		res, err := client.Do(req)
-		if err == nil {
-			respBody, err := io.ReadAll(res.Body)
-			_ = res.Body.Close() // the body was fully read
-			if err == nil && res.StatusCode == http.StatusOK {
-				return true
-			}
-			if res.StatusCode < 500 {
-				c.t.Fatalf("upload through node %d: %d %s", i+1, res.StatusCode, respBody)
-			}
+		var res *http.Response
+		if res, err = client.Do(req); err != nil {
+			return false
 		}
-		return false
+		defer res.Body.Close()
+		status = res.StatusCode
+		respBody, err = io.ReadAll(res.Body)
+		return err == nil && status < 500
 	})
+	if err != nil || status != http.StatusOK {
+		c.t.Errorf("upload through node %d: status %d, error %v: %s", i+1, status, err, respBody)
+	}
 }
 
 // download fetches a file from node i.
@@ -91,7 +93,7 @@ func (c *testCluster) waitForUpload(client *http.Client, i int, done <-chan stru
 func TestFilesAreReplicatedToEveryNode(t *testing.T) {
 	t.Parallel()
 	c := startTestCluster(t)
-	client := &http.Client{Timeout: time.Minute}
+	client := newClient()
 	defer client.CloseIdleConnections()
 	c.createOrganization(client)
 	has := map[string][]byte{}
@@ -107,7 +109,7 @@ func TestFilesAreReplicatedToEveryNode(t *testing.T) {
 		t.Helper()
 		for path, want := range has {
 			for i := range 3 {
-				if status, got, err := c.download(retryingClient, i, path); err != nil || status != 200 || !bytes.Equal(got, want) {
+				if status, got, err := c.download(client, i, path); err != nil || status != 200 || !bytes.Equal(got, want) {
 					t.Errorf("%s: %s through node %d: %v %d, %d bytes", when, path, i+1, err, status, len(got))
 				}
 			}
@@ -184,6 +186,20 @@ func residentBytes(t *testing.T, p *process) int64 {
 	return n
 }
 
+// liveHeapBytes makes a process collect its garbage, and returns the size of its heap.
+func liveHeapBytes(t *testing.T, p *process) (n int64) {
+	t.Helper()
+	_, profile, err := httpGet("http://"+p.pprofAddr+"/debug/pprof/heap?gc=1&debug=1", "")
+	if err == nil {
+		_, value, _ := strings.Cut(profile, "# HeapAlloc = ")
+		_, err = fmt.Sscan(value, &n)
+	}
+	if err != nil {
+		t.Errorf("read heap profile: %v", err)
+	}
+	return n
+}
+
 // parseResidentBytes extracts the resident set size from the contents of /proc/PID/status. It
 // returns 0 if the field is missing.
 func parseResidentBytes(status string) int64 {
@@ -235,6 +251,7 @@ func TestLargeFilesUseBoundedMemory(t *testing.T) {
 		put(fmt.Sprint(i), []byte(`{"a":1}`), "PUT", "application/json")
 	}
 	put("0", fakeJPEG(9, 150<<20), "PUT", "image/jpeg") // Fill the memtables before measuring the baseline memory use.
+	heapBefore, heapPeak := liveHeapBytes(t, p), int64(0)
 	before, peak := residentBytes(t, p), int64(0)
 	stop := make(chan struct{})
 	var sampler, work sync.WaitGroup
@@ -244,6 +261,7 @@ func TestLargeFilesUseBoundedMemory(t *testing.T) {
 			case <-stop:
 				return
 			case <-time.After(20 * time.Millisecond):
+				heapPeak = max(heapPeak, liveHeapBytes(t, p))
 				peak = max(peak, residentBytes(t, p))
 			}
 		}
@@ -274,11 +292,10 @@ func TestLargeFilesUseBoundedMemory(t *testing.T) {
 	work.Wait()
 	close(stop)
 	sampler.Wait()
-	t.Logf("%d MiB before, %d MiB at most", before>>20, peak>>20)
-	// The limit on memory growth is generous, because on a busy machine compactions and uncollected
-	// garbage can use as much as 100 MiB. The limit still catches a server that buffers the files
-	// in memory, because its memory use would grow by the total size of the files.
-	if grown := peak - before; grown > int64(size*files)*3/4 {
+	t.Logf("resident: %d MiB before, %d MiB at most; heap: %d MiB before, %d MiB at most", before>>20, peak>>20, heapBefore>>20, heapPeak>>20)
+	// Each sample starts with a garbage collection, so the result does not depend on whether the
+	// collector keeps up on a busy machine.
+	if grown := max(peak-before, heapPeak-heapBefore); grown > 100<<20 {
 		t.Errorf("memory grew by %d MiB for %d MiB of data", grown>>20, size*files>>20)
 	}
 }

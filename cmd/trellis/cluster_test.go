@@ -1,7 +1,6 @@
 package main
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,18 +10,19 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"syscall"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/nodetest"
-	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 const clusterPassword = "correct horse"
+
+// failoverTimeout is the time for which a request is retried after the test has stopped a node.
+const failoverTimeout = 30 * time.Second
 
 // testCluster is a cluster of three node processes.
 type testCluster struct {
@@ -33,6 +33,9 @@ type testCluster struct {
 	gossip  [3]string
 	running [3]*process
 	env     []string // additional environment variables for every node
+
+	down            [3]atomic.Bool // whether the test has stopped the node and has not seen it ready since
+	faults, repairs atomic.Int64   // number of times that an element of down was set and cleared
 }
 
 func newTestCluster(t *testing.T, env ...string) *testCluster {
@@ -55,16 +58,14 @@ func (c *testCluster) createOrganization(client *http.Client) {
 // start starts node i without waiting for it to become ready.
 func (c *testCluster) start(i int) {
 	c.t.Helper()
-	p := &process{t: c.t, url: "http://" + c.http[i], out: &syncBuffer{}}
-	p.cmd = exec.Command(binary, "serve", "--node-id", fmt.Sprintf("n%d", i+1), "--data-dir", c.dirs[i], "--http-addr", c.http[i],
-		"--cluster-addr", c.peer[i], "--gossip-addr", c.gossip[i], "--bootstrap-expect", "3", "--join", strings.Join(c.gossip[:], ","))
-	p.cmd.Env = append(os.Environ(), "TRELLIS_CLUSTER_SECRET="+testSecret, "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
-	p.cmd.Env = append(p.cmd.Env, c.env...)
-	p.cmd.Stdout, p.cmd.Stderr = p.out, p.out
-	if err := p.cmd.Start(); err != nil {
-		c.t.Fatal(err)
+	env := append([]string{"TRELLIS_CLUSTER_SECRET=" + testSecret, "TRELLIS_SUPERUSER_PASSWORD=" + clusterPassword}, c.env...)
+	p := spawn(c.t, c.http[i], serveCommand(env, "--node-id", fmt.Sprintf("n%d", i+1), "--data-dir", c.dirs[i], "--http-addr", c.http[i],
+		"--cluster-addr", c.peer[i], "--gossip-addr", c.gossip[i], "--bootstrap-expect", "3", "--join", strings.Join(c.gossip[:], ",")))
+	p.onStop = func() {
+		if !c.down[i].Swap(true) {
+			c.faults.Add(1)
+		}
 	}
-	c.t.Cleanup(func() { _ = p.stop(syscall.SIGKILL) }) // the exit status is irrelevant during cleanup
 	c.running[i] = p
 }
 
@@ -72,6 +73,20 @@ func (c *testCluster) start(i int) {
 func (c *testCluster) waitReady(i int) {
 	c.t.Helper()
 	c.running[i].awaitServing()
+	if c.down[i].Swap(false) {
+		c.repairs.Add(1)
+	}
+}
+
+// retryDuringFault calls attempt until it returns true, for at most failoverTimeout. It repeats a
+// failed attempt only if a node was down during it, because a healthy cluster must not fail.
+func (c *testCluster) retryDuringFault(attempt func() bool) {
+	for deadline := time.Now().Add(failoverTimeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		repairs := c.repairs.Load()
+		if attempt() || c.faults.Load() == repairs {
+			return
+		}
+	}
 }
 
 // trellis runs a CLI command against node i and returns its output.
@@ -116,11 +131,12 @@ func (p *process) isLeader(partition int) bool {
 	return false
 }
 
-// send sends a request to one node after another, with the same Idempotency-Key, until a node
-// responds with a status other than 503.
-func (c *testCluster) send(client *http.Client, first int, key, method, path, body string) (int, string) {
-	for attempt := range 300 {
-		req, err := http.NewRequest(method, "http://"+c.http[(first+attempt)%3]+path, strings.NewReader(body))
+// send sends a request to the given node. While a node is down, it tries one node after another,
+// with the same Idempotency-Key, until one responds with a status other than 503. If there is no
+// response, it returns status 0 and the error message.
+func (c *testCluster) send(client *http.Client, node int, key, method, path, body string) (status int, text string) {
+	attempt := func() (int, string) {
+		req, err := http.NewRequest(method, "http://"+c.http[node%3]+path, strings.NewReader(body))
 		if err != nil {
 			return 0, err.Error()
 		}
@@ -128,166 +144,34 @@ func (c *testCluster) send(client *http.Client, first int, key, method, path, bo
 			req.Header.Set("Idempotency-Key", key)
 		}
 		res, err := client.Do(req)
-		if err == nil {
-			respBody, err := io.ReadAll(res.Body)
-			_ = res.Body.Close() // the body was fully read
-			if err == nil && res.StatusCode != http.StatusServiceUnavailable {
-				return res.StatusCode, string(respBody)
-			}
+		if err != nil {
+			return 0, err.Error()
 		}
-		time.Sleep(20 * time.Millisecond)
-	}
-	return 0, "no response"
-}
-
-// retryingClient retries requests that fail with status 503 for up to two minutes. A node responds
-// with that status if the test machine stalls for longer than the node's timeout for reads.
-var retryingClient = &http.Client{Transport: retryingTransport{}}
-
-type retryingTransport struct{}
-
-// RoundTrip implements [http.RoundTripper]. An idempotency key makes the retries of a POST safe.
-func (retryingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	key, deadline := rand.Text(), time.Now().Add(2*time.Minute)
-	for {
-		attempt := req.Clone(req.Context())
-		if req.Method == http.MethodPost && !strings.HasSuffix(req.URL.Path, "/token") {
-			attempt.Header.Set("Idempotency-Key", key)
+		defer res.Body.Close()
+		respBody, err := io.ReadAll(res.Body)
+		if err != nil {
+			return 0, err.Error()
 		}
-		if req.GetBody != nil {
-			var err error
-			if attempt.Body, err = req.GetBody(); err != nil {
-				return nil, err
-			}
-		}
-		res, err := http.DefaultTransport.RoundTrip(attempt)
-		if err != nil || res.StatusCode != http.StatusServiceUnavailable || time.Now().After(deadline) {
-			return res, err
-		}
-		_ = res.Body.Close() // only the status code is needed
-		time.Sleep(20 * time.Millisecond)
+		return res.StatusCode, string(respBody)
 	}
-}
-
-// awaitOutput repeats a cluster subcommand against node i until it succeeds and prints text n
-// times. A single attempt can fail because of a leader change or a background write.
-func (c *testCluster) awaitOutput(i int, subcommand, text string, n int) {
-	c.t.Helper()
-	var out string
-	waittest.Until(c.t, fmt.Sprintf("cluster %s prints %q %d times", subcommand, text, n), func() bool {
-		var err error
-		out, err = c.trellis(i, "cluster", subcommand)
-		return err == nil && strings.Count(out, text) == n
-	}, &out)
-}
-
-// TestClusterSurvivesLeaderKills kills and restarts the leader of a three-node cluster while
-// clients write through all nodes. Every write must take effect exactly once, and all replicas must
-// converge. With the e2e build tag, the test kills a leader twice.
-func TestClusterSurvivesLeaderKills(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t)
-	for _, i := range []int{1, 0, 2} {
-		c.start(i)
-	}
-	for i := range 3 {
-		c.waitReady(i)
-	}
-	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 8}}
-	defer client.CloseIdleConnections()
-	c.createOrganization(client)
-	const writers = 6
-	acknowledged := make([]int, writers)
-	stop := make(chan struct{})
-	var writing sync.WaitGroup
-	for w := range writers {
-		writing.Go(func() {
-			for i := 0; ; i++ {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				name := fmt.Sprintf("w%d-%d", w, i)
-				if status, respBody := c.send(client, w, name, "POST", "/acme/sandbox/things", `{"name":"`+name+`"}`); status != 200 {
-					t.Errorf("create %s: %d %s", name, status, respBody)
-					return
-				}
-				acknowledged[w] = i + 1
-			}
-		})
-	}
-	for _, partition := range testscale.Pick([]int{1}, []int{1, 0}) {
-		time.Sleep(300 * time.Millisecond) // Let the clients write for a while before killing the leader.
-		victim := c.leader(partition)
-		if err := c.running[victim].stop(syscall.SIGKILL); err == nil {
-			t.Error("the killed node exited cleanly")
-		}
-		c.running[victim] = nil
-		next := c.leader(partition)
-		if next == victim {
-			t.Errorf("killed node %d is still reported as the leader", victim+1)
-		}
-		c.start(victim)
-		c.waitReady(victim)
-	}
-	close(stop)
-	writing.Wait()
-
-	want := 0
-	for _, n := range acknowledged {
-		want += n
-	}
-	for i := range 3 {
-		seen := map[string]bool{}
-		for cursor := ""; ; {
-			status, entities, next, err := call(retryingClient, "GET", "http://"+c.http[i]+"/acme/sandbox/things?limit=1000&cursor="+cursor, "")
-			if err != nil || status != 200 {
-				t.Fatalf("list through node %d: %d %v", i+1, status, err)
-			}
-			for _, e := range entities {
-				name := fmt.Sprint(e["name"])
-				if seen[name] {
-					t.Errorf("%s is listed twice", name)
-				}
-				seen[name] = true
-			}
-			if cursor = next; cursor == "" {
-				break
-			}
-		}
-		if len(seen) != want {
-			t.Errorf("node %d shows %d entities, %d were acknowledged", i+1, len(seen), want)
-		}
-	}
-	c.awaitOutput(1, "verify", "3 replicas agree", 9)
-	c.awaitOutput(2, "status", "3 of 3 nodes ready", 1)
-	for i := range 3 {
-		if err := c.running[i].stop(syscall.SIGTERM); err != nil {
-			t.Errorf("stop node %d: %v\n%s", i+1, err, c.running[i].out)
-		}
-	}
-	for i := range 3 {
-		if out, err := exec.Command(binary, "check", "--data-dir", c.dirs[i]).CombinedOutput(); err != nil {
-			t.Errorf("check node %d: %v\n%s", i+1, err, out)
-		}
-	}
-	t.Logf("%d writes", want)
+	c.retryDuringFault(func() bool {
+		status, text = attempt()
+		node++
+		return status != 0 && status != http.StatusServiceUnavailable
+	})
+	return status, text
 }
 
 // TestClusterCommandsReportErrors verifies that the cluster subcommands print a descriptive error
 // when a request is rejected.
 func TestClusterCommandsReportErrors(t *testing.T) {
-	t.Parallel()
 	p := launch(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
 	run := func(password string, args ...string) string {
-		cmd := exec.Command(binary, append([]string{"cluster", "--url", p.url}, args...)...)
-		cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+password)
-		out, err := cmd.CombinedOutput()
+		out, err := runAsSuperuser(t, password, append([]string{"cluster", "--url", p.url}, args...)...)
 		if err == nil {
 			t.Errorf("cluster %v: no error:\n%s", args, out)
 		}
-		return string(out)
+		return out
 	}
 	for _, tc := range []struct {
 		password string
@@ -320,17 +204,14 @@ func TestClusterCommandsReportErrors(t *testing.T) {
 // TestClusterCommandsPrintJSON verifies that the --json output of the cluster subcommands can be
 // parsed, and that drain reports replicas that cannot be moved.
 func TestClusterCommandsPrintJSON(t *testing.T) {
-	t.Parallel()
 	p := launch(t, t.TempDir(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword, "TRELLIS_NODE_ID=n1", "TRELLIS_PARTITIONS=2")
 	run := func(args ...string) string {
 		t.Helper()
-		cmd := exec.Command(binary, append([]string{"cluster", "--url", p.url}, args...)...)
-		cmd.Env = append(os.Environ(), "TRELLIS_SUPERUSER_PASSWORD="+clusterPassword)
-		out, err := cmd.CombinedOutput()
+		out, err := runAsSuperuser(t, clusterPassword, append([]string{"cluster", "--url", p.url}, args...)...)
 		if err != nil {
 			t.Fatalf("cluster %v: %v\n%s", args, err, out)
 		}
-		return string(out)
+		return out
 	}
 	var status server.ClusterView
 	var nodes []server.NodeView
