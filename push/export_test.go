@@ -1,22 +1,8 @@
 package push
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/trellisdb/trellis/storage/metrics/metricstest"
 )
-
-// Busy returns the number of deliveries in memory.
-func (e *Engine) Busy() (n int) {
-	e.mu.Lock()
-	lanes := slices.Collect(maps.Values(e.mu.queues))
-	e.mu.Unlock()
-	for _, l := range lanes {
-		n += l.claims.count()
-	}
-	return n
-}
 
 // Counts returns the delivery counters summed over all providers. The failed count includes only
 // failures with the given error code.

@@ -364,7 +364,7 @@ func largeBroadcast(t *testing.T, w *world) {
 	t.Logf("responded in %v ms", a.Fields["duration"])
 	var busy int
 	waittest.Until(w, "the notification has finished", func() bool {
-		busy = max(busy, w.Push.Busy())
+		busy = max(busy, int(w.Metric(t, "trellis_push_busy")))
 		return w.ok("GET", "/notifications/"+uuidOf(a), "").Entity()["finished"] != nil
 	})
 	w.wantEnd(uuidOf(a), fmt.Sprintf("FINISHED %[1]d 0 %[1]d", batches*1000))

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -227,6 +228,30 @@ func (s *Server) Metrics() (string, error) {
 		err = fmt.Errorf("fetch metrics: unexpected status %d: %s", a.Status, a.Body)
 	}
 	return a.Body, err
+}
+
+// Metric returns the sum of the samples whose names start with prefix. It reads them from the node
+// that stores the data, even if requests are forwarded.
+func (s *Server) Metric(tb testing.TB, prefix string) (sum float64) {
+	tb.Helper()
+	direct := *s
+	if s.forwarder != nil {
+		direct.URL = s.Server.URL()
+	}
+	text, err := direct.Metrics()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	for line := range strings.SplitSeq(text, "\n") {
+		if strings.HasPrefix(line, prefix) {
+			value, err := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
+			if err != nil {
+				tb.Fatal(err)
+			}
+			sum += value
+		}
+	}
+	return sum
 }
 
 // Send sends req. It returns an error if the response does not conform to the server's OpenAPI

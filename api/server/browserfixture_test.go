@@ -146,7 +146,7 @@ func startBrowserCluster(t *testing.T, providers *x509.Certificate) *browserClus
 		}
 		cfg.Node.ClusterAdvertise = c.network.relay(t, cfg.Node.ClusterAddr)
 		cfg.EmailSender, cfg.API.BaseURL, cfg.Accounts.Redirects = c.mailbox, c.baseURL, redirects
-		cfg.IdentityProviders = server.NewTenants(tenants, cfg.Log)
+		cfg.IdentityProviders = server.NewIdentityProviders(tenants, cfg.Log)
 		c.configs[cfg.Node.Name] = *cfg
 	})
 	c.use(c.cluster.Servers[:])

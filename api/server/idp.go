@@ -79,7 +79,12 @@ func (c *AccountSettings) tenantProviders(log *slog.Logger) (accounts.IdentityPr
 	cfg := idp.DefaultTenantsConfig()
 	cfg.Facebook, cfg.AllowPrivate = cmp.Or(c.FacebookURL, cfg.Facebook), c.OIDCAllowPrivate
 	all, err := idp.NewTenants(cfg)
-	return &tenants{all, log}, err
+	return NewIdentityProviders(all, log), err
+}
+
+// NewIdentityProviders returns a value for [Config.IdentityProviders] that uses the given client.
+func NewIdentityProviders(all *idp.Tenants, log *slog.Logger) accounts.IdentityProviders {
+	return &tenants{all, log}
 }
 
 // tenants implements [accounts.IdentityProviders] for identity providers that are configured per

@@ -252,7 +252,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 			return
 		}
 		t.Cleanup(all.Close)
-		c.IdentityProviders = server.NewTenants(all, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})))
+		c.IdentityProviders = server.NewIdentityProviders(all, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	}
 	cluster, err := apitest.OpenCluster(t, t.TempDir(), providers)
 	if err != nil {

@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"archive/zip"
+	"context"
 	"fmt"
 	"io/fs"
 	"net/url"
@@ -13,6 +14,9 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const myProviders, withPassword = "/users/me/_providers", `"password":"correct horse"`
@@ -251,7 +255,7 @@ func TestAnonymousUsers(t *testing.T) {
 	}
 
 	sweep := func(days time.Duration, before func()) {
-		if err := f.ExpireAnonymous(t.Context(), before, time.Now().Add(days*24*time.Hour)); err != nil {
+		if err := f.Accounts.ExpireAnonymous(t.Context(), interceptor{f.Node, before}, time.Now().Add(days*24*time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -271,4 +275,15 @@ func TestAnonymousUsers(t *testing.T) {
 	}
 	create()
 	f.CheckConsistency()
+}
+
+// interceptor calls a function before each proposal.
+type interceptor struct {
+	cluster.Proposer
+	before func()
+}
+
+func (i interceptor) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	i.before()
+	return i.Proposer.Propose(ctx, app, cmd)
 }

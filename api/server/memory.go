@@ -111,8 +111,8 @@ func (c *Settings) StorageMemory() int64 {
 	return sc.PebbleBytes()
 }
 
-// scalePools adjusts the pools and caches that have no setting to the budget.
-func (b MemoryBudget) scalePools(sc *Config) {
+// ScalePools adjusts the pools and caches that have no setting to the budget.
+func (b MemoryBudget) ScalePools(sc *Config) {
 	// These pools reject an operation that exceeds its client's share, so they must stay large
 	// enough for the largest allowed operation and for other clients.
 	scalePool := func(size *int64, minShare int64) {

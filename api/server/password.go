@@ -23,7 +23,7 @@ const PasswordFile = "superuser-password"
 func (s *Server) ensureSuperuser(ctx context.Context) error {
 	path := filepath.Join(s.cfg.Node.Storage.Dir, PasswordFile)
 	offered := false
-	inEffect, err := s.accounts.EnsureSuperuser(ctx, s.cfg.SuperuserPassword, func() (string, error) {
+	inEffect, err := s.Accounts.EnsureSuperuser(ctx, s.cfg.SuperuserPassword, func() (string, error) {
 		offered = true
 		return loadOrCreatePassword(path)
 	})
@@ -46,7 +46,7 @@ func (s *Server) ensureSuperuser(ctx context.Context) error {
 
 // SetupCode returns a single-use sign-in code for the superuser that expires after an hour. It
 // returns "" if an organization already exists.
-func (s *Server) SetupCode(ctx context.Context) (string, error) { return s.accounts.SetupCode(ctx) }
+func (s *Server) SetupCode(ctx context.Context) (string, error) { return s.Accounts.SetupCode(ctx) }
 
 // SetupURL returns a single-use portal sign-in link for the superuser that expires after an hour.
 // It returns "" if an organization already exists or the portal is disabled.

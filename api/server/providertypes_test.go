@@ -44,7 +44,7 @@ func newTypedFixture(t *testing.T, provider *httptest.Server, allowPrivate bool)
 	}
 	t.Cleanup(all.Close)
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
-		c.IdentityProviders = server.NewTenants(all, slog.New(slog.DiscardHandler))
+		c.IdentityProviders = server.NewIdentityProviders(all, slog.New(slog.DiscardHandler))
 	}})
 	if err != nil {
 		t.Fatal(err)

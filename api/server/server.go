@@ -70,6 +70,7 @@ import (
 type Server struct {
 	Node       *node.Node
 	Directory  *directory.Directory
+	Accounts   *accounts.Accounts
 	AuditLog   *audit.Log
 	Assets     *assets.Store
 	Sites      *sites.Service
@@ -78,8 +79,9 @@ type Server struct {
 	Push       *push.Engine // nil if Config.CheckPush is set
 	Password   string       // path of the file that holds the superuser's password, if it was generated
 
+	QueryMemory *fairshare.Pool // working memory of queries, in bytes
+
 	cfg             Config
-	accounts        *accounts.Accounts
 	stopUses        func() // stops the writer of last-use times
 	stopExpiry      func() // stops the deletion of unused anonymous users
 	log             *slog.Logger
@@ -102,8 +104,7 @@ type Server struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	queryMemory *fairshare.Pool // working memory of queries, in bytes
-	https       *automaticHTTPS // nil if Config.HTTPS is nil
+	https *automaticHTTPS // nil if Config.HTTPS is nil
 }
 
 // ErrRemoved reports that the node was removed from its cluster.
@@ -205,19 +206,19 @@ func (s *Server) start(ctx context.Context) (err error) {
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
 	scheduler.queue.GiveWayTo(cfg.API.Urgent)
-	s.queryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare)
-	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.queryMemory}
+	s.QueryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare)
+	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.QueryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
 	queries := query.New(cfg.Query)
 	signing, err := s.signingKeys()
 	if err != nil {
 		return err
 	}
-	if s.accounts, err = s.openAccounts(passwords, signing); err != nil {
+	if s.Accounts, err = s.openAccounts(passwords, signing); err != nil {
 		return err
 	}
-	s.stopExpiry = s.accounts.StartExpiringAnonymous(data)
-	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, s.accounts, queries, s.validator)
+	s.stopExpiry = s.Accounts.StartExpiringAnonymous(data)
+	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, s.Accounts, queries, s.validator)
 	s.changes = changes.New(cfg.Changes, changes.Parts{
 		Cluster: s.Node, ID: s.Node.Cluster().ID, Directory: s.Directory, Engine: queries, Queue: scheduler.queue, Log: cfg.Log, Metrics: reg,
 	})
@@ -234,7 +235,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	kinds := slices.Concat(
 		roles.Kinds(),
-		s.accounts.Kinds(),
+		s.Accounts.Kinds(),
 		activities.Kinds(),
 		assets.Kinds(),
 		counters.Kinds(s.requests, cfg.ZeroAdds),
@@ -265,7 +266,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	proposer.SetHooks(s.functions)
 	manage := management.New(cfg.Management, management.Parts{
-		Cluster: s.Node, Directory: s.Directory, Accounts: s.accounts, Schemas: s.validator, Passwords: passwords, Engine: queries,
+		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Schemas: s.validator, Passwords: passwords, Engine: queries,
 		Transfer: s.transfer, Webhooks: s.webhooks, Functions: s.functions, Sites: s.Sites, AuditLog: s.AuditLog, Log: cfg.Log,
 	})
 	s.startCertificates(ctx)
@@ -385,7 +386,7 @@ func (s *Server) openAccounts(passwords *password.Checker, signing auth.SigningK
 // installAPI installs the request handlers, after which the API serves requests.
 func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) error {
 	metrics.OnScrape(s.registry, s.collect)
-	counted := slices.Concat(s.changes.Routes(), teams.New(s.Data, s.accounts).Routes(), s.functions.Routes())
+	counted := slices.Concat(s.changes.Routes(), teams.New(s.Data, s.Accounts).Routes(), s.functions.Routes())
 	for i := range counted {
 		counted[i].Handle = s.requests.Counting(counted[i].Handle)
 	}
@@ -396,7 +397,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 		Resolve:      manage.Resolve,
 		ResolveID:    manage.ResolveID,
 		Access:       manage.Access,
-		IsHostedForm: s.accounts.IsHostedForm,
+		IsHostedForm: s.Accounts.IsHostedForm,
 		Audit:        s.AuditLog.Observe,
 		Requests:     recent.requests,
 		Sites:        s.Sites,

@@ -335,7 +335,7 @@ func (c *Settings) Config(log *slog.Logger) (sc Config, err error) {
 	sc = DefaultConfig(c.DataDir)
 	sc.Addr, sc.MetricsAddr, sc.Log = c.HTTPAddr, c.Metrics, log
 	sc.Node, sc.RequirePartitions = c.node(), c.explicit["partitions"]
-	c.memory.scalePools(&sc)
+	c.memory.ScalePools(&sc)
 	sc.API.BaseURL, sc.API.Origins, sc.API.Version = c.BaseURL, c.Origins, Version
 	sc.API.LogRequests, sc.API.Portal = c.Requests, c.Portal
 	sc.Exposed = c.exposedBy() != ""

@@ -5,20 +5,23 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestLargestOperationsSucceedWithASmallBudget(t *testing.T) {
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) {
-		server.ScalePools(server.MemoryBudget{Bytes: 384 << 20}, c)
+		server.MemoryBudget{Bytes: 384 << 20}.ScalePools(c)
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +59,7 @@ func TestLargestOperationsSucceedWithASmallBudget(t *testing.T) {
 	const columns = wire.MaxResponseBytes/size - 2
 	wantOK(columns*size, "GET", "/notes?ql=select+b"+strings.Repeat(",b", columns-1), "")
 
-	if !s.TakeQueryMemory(t.Context(), query.MaxMemory) {
+	if !s.QueryMemory.Take(fairshare.Address(netip.Addr{}).In(entity.FirstApp), query.MaxMemory) {
 		t.Error("the memory for the largest query was denied")
 	}
 }

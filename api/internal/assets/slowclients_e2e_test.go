@@ -49,7 +49,7 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 	request := fmt.Sprintf("GET %s/items/a HTTP/1.1\r\nHost: x\r\nAccept: image/jpeg\r\n\r\n", r.App)
 	send := fmt.Sprintf("PUT %s/items/a HTTP/1.1\r\nHost: x\r\nContent-Type: image/jpeg\r\nContent-Length: %d\r\n\r\n%s", r.App, size, jpeg(16<<10))
 	disconnected := make(chan bool, 2*clients)
-	served := r.Assets.Served()
+	served := r.Metric(t, "trellis_downloads_total")
 	for range clients {
 		reader, writer := r.dial(request), r.dial(send)
 		go func() {
@@ -84,7 +84,7 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 			disconnected <- false
 		}()
 	}
-	waittest.Until(r, "all are served", func() bool { return r.Assets.Served() == served+clients })
+	waittest.Until(r, "all are served", func() bool { return r.Metric(t, "trellis_downloads_total") == served+clients })
 	runtime.GC()
 	runtime.ReadMemStats(&now)
 	// Allow generous heap growth, because storage compactions triggered by the upload also use

@@ -231,8 +231,8 @@ func TestThumbnails(t *testing.T) {
 	}
 	r.upload("PUT", "/pics/text", part{"file", "a.txt", "", []byte("text")})
 	r.wantStatus(415, "/pics/text/_file?thumb=20x20")
-	served := r.Assets.Served()
-	if r.wantStatus(415, "/pics/text/_file?thumb=20x20"); r.Assets.Served() != served {
+	served := r.Metric(t, "trellis_downloads_total")
+	if r.wantStatus(415, "/pics/text/_file?thumb=20x20"); r.Metric(t, "trellis_downloads_total") != served {
 		t.Error("the failure was not cached")
 	}
 	metrics, err := r.Metrics()

@@ -2,21 +2,15 @@ package changes_test
 
 import (
 	"bufio"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/changes"
-	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // otherTenant creates a second application on r's server and returns a client authenticated as its
@@ -117,56 +111,5 @@ func TestConditionsOfIdleStreamsAreBounded(t *testing.T) {
 	}
 	if !accepted(r, 1, "/things/_changes?ql=p=1") || !accepted(otherTenant(r), 1, path) {
 		t.Error("a small condition or another application was rejected")
-	}
-}
-
-// TestWriteDeadlineIsPerChunk verifies that sending a message may take longer than the write
-// timeout as long as the client keeps reading.
-func TestWriteDeadlineIsPerChunk(t *testing.T) {
-	conn := &deadlineConn{}
-	if err := changes.WriteToStream(t.Context(), conn, make([]byte, 1<<20)); err != nil || conn.written != 1<<20 || conn.most > 64<<10 {
-		t.Errorf("wrote %d bytes, up to %d with one deadline (error: %v)", conn.written, conn.most, err)
-	}
-}
-
-// deadlineConn is a connection that records the largest number of bytes written between two changes
-// of its write deadline.
-type deadlineConn struct {
-	net.Conn
-	written, current, most int
-}
-
-func (c *deadlineConn) SetWriteDeadline(time.Time) error { c.current = 0; return nil }
-
-func (c *deadlineConn) Write(b []byte) (int, error) {
-	c.written, c.current = c.written+len(b), c.current+len(b)
-	c.most = max(c.most, c.current)
-	return len(b), nil
-}
-
-// slowCluster is a Cluster whose WaitApplied method calls a test hook instead of blocking.
-type slowCluster struct {
-	changes.Cluster
-	wait func() error
-}
-
-func (c slowCluster) WaitApplied(ctx context.Context, _ entity.AppID, _ uint64) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	return c.wait()
-}
-
-func TestWaitingForTheStateMachineHoldsNoSlot(t *testing.T) {
-	t.Parallel()
-	queue, errFree := fairshare.NewQueue(1, 0), errors.New("the slot is free")
-	err := changes.BuildMessage(t.Context(), slowCluster{apitest.Start(t).Node, func() error {
-		if queue.Enter(t.Context(), fairshare.Client{}, 1) {
-			return errFree
-		}
-		return errors.New("the slot is in use")
-	}}, queue)
-	if !errors.Is(err, errFree) {
-		t.Error(err)
 	}
 }

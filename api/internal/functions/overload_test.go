@@ -6,12 +6,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
-	"github.com/trellisdb/trellis/api/internal/functions"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -58,22 +56,30 @@ func TestClusterOverloadIsNotAttributedToTheTenant(t *testing.T) {
 	}
 }
 
-func TestWritesOfScheduledActionsAreCharged(t *testing.T) {
-	states := make(chan time.Duration, 2)
-	s := newGatedShop(t, 512<<20, actor, func(ctx context.Context, cmd command.Command) error {
-		if _, own := cmd.Op.(command.ChangeCall); !own && functions.BudgetState(ctx) != 0 {
-			select {
-			case states <- functions.BudgetState(ctx):
-			default:
-			}
-		}
-		return nil
-	})
-	s.OK(s.eval("write", `await ctx.schedule(act, "for (const n of [1, 2]) await ctx.app.collection('things').create({n})")`))
-	waittest.Until(t, "both writes", func() bool { return len(states) == 2 })
-	if first, second := <-states, <-states; first == second {
-		t.Error("the first write was not charged")
+// costlyCreations reports an hour of work for each command that creates entities.
+type costlyCreations struct{ cluster.Proposer }
+
+func (p costlyCreations) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	out, err := p.Proposer.Propose(ctx, app, cmd)
+	if _, ok := cmd.Op.(command.CreateEntities); ok {
+		out.Work = 3600e9
 	}
+	return out, err
+}
+
+func TestWritesOfScheduledActionsAreCharged(t *testing.T) {
+	s := newQueueShop(t, "export const act = action(run);", func(c *server.Config) {
+		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return costlyCreations{p} }
+	})
+	s.OK(s.eval("write", `await ctx.schedule(act, "await ctx.app.collection('things').create({n: 1})")`))
+	s.waitForQueue(0)
+	s.OK(s.eval("write", `await ctx.schedule(note, {name: 'delayed'})`))
+	waittest.Until(t, "the next call is delayed", func() bool {
+		if len(s.queued("")) == 0 {
+			t.Fatal("the write was not charged")
+		}
+		return s.metric("trellis_functions_queue_throttled_total") > 0
+	})
 }
 
 func TestActionsThatWaitForTheClusterHoldNoCPUSlot(t *testing.T) {

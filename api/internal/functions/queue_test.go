@@ -91,18 +91,7 @@ func (s *shop) application() *directory.Application {
 }
 
 // metric returns the sum of a metric's samples.
-func (s *shop) metric(name string) (sum float64) {
-	s.T.Helper()
-	text, err := s.Metrics()
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	for _, m := range regexp.MustCompile(`(?m)^`+regexp.QuoteMeta(name)+`\S* (\S+)$`).FindAllStringSubmatch(text, -1) {
-		value, _ := strconv.ParseFloat(m[1], 64)
-		sum += value
-	}
-	return sum
-}
+func (s *shop) metric(name string) float64 { s.T.Helper(); return s.Metric(s.T, name) }
 
 func TestScheduleIsTransactionalAndValidated(t *testing.T) {
 	s := newQueueShop(t, "", nil)
