@@ -15,7 +15,7 @@ import (
 // createUsersAndDevices creates users with two devices each, a group that contains two of the
 // users, and a device without an owner. All devices are registered with the noop notifier "fake".
 // It returns the device names by UUID.
-func (w *world) createUsersAndDevices() map[string]string {
+func (w *pushWorld) createUsersAndDevices() map[string]string {
 	w.Helper()
 	names := map[string]string{}
 	w.ok("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
@@ -25,11 +25,11 @@ func (w *world) createUsersAndDevices() map[string]string {
 		for i := range 2 {
 			name := fmt.Sprintf("%s%d", user, i)
 			a := w.ok("POST", "/users/"+user+"/devices", fmt.Sprintf(`{"name":%q,"n":%d,"fake.notifier.id":"t"}`, name, i))
-			names[uuidOf(a)] = name
+			names[entityUUID(a)] = name
 		}
 	}
 	a := w.ok("POST", "/devices", `{"name":"lone","location":{"latitude":37.5,"longitude":-122.2},"fake.notifier.id":"t"}`)
-	names[uuidOf(a)] = "lone"
+	names[entityUUID(a)] = "lone"
 	w.ok("POST", "/groups/team/red/users/ana", "")
 	w.ok("POST", "/groups/team/red/users/bo", "")
 	return names
@@ -37,7 +37,7 @@ func (w *world) createUsersAndDevices() map[string]string {
 
 // reachedDevices returns the sorted, space-separated names of the devices that have a receipt for
 // the notification.
-func (w *world) reachedDevices(id string, names map[string]string) string {
+func (w *pushWorld) reachedDevices(id string, names map[string]string) string {
 	w.Helper()
 	var list []string
 	for _, r := range w.receipts(id) {
@@ -49,12 +49,12 @@ func (w *world) reachedDevices(id string, names map[string]string) string {
 
 // targets is a subtest that sends a notification to each kind of target, such as a device, a user
 // or a group. Alternative path syntaxes are covered by TestTargets in api/internal/notifications.
-func targets(t *testing.T, w *world) {
+func targets(t *testing.T, w *pushWorld) {
 	names := w.createUsersAndDevices()
 	const everyone, users, team = "ana0 ana1 bo0 bo1 cy0 cy1 lone", "ana0 ana1 bo0 bo1 cy0 cy1", "ana0 ana1 bo0 bo1"
 	uuid := map[string]string{}
 	for _, path := range []string{"/users/ana", "/groups/team/red", "/devices/ana0"} {
-		uuid[path] = uuidOf(w.ok("GET", path, ""))
+		uuid[path] = entityUUID(w.ok("GET", path, ""))
 	}
 	type sent struct{ path, id, want string }
 	var all []sent
@@ -89,7 +89,7 @@ func targets(t *testing.T, w *world) {
 		{"/groups/*/users/*/devices/*/notifications", team},
 	} {
 		a := w.ok("POST", tc.path, `{"payloads":{"fake":"x"},"debug":true}`)
-		all = append(all, sent{tc.path, uuidOf(a), tc.want})
+		all = append(all, sent{tc.path, entityUUID(a), tc.want})
 	}
 	for _, s := range all {
 		t.Run(""+s.path, func(t *testing.T) {
@@ -105,12 +105,12 @@ func targets(t *testing.T, w *world) {
 	}
 }
 
-func noRecipients(t *testing.T, w *world) {
+func noRecipients(t *testing.T, w *pushWorld) {
 	w.createUsersAndDevices()
 	const body = `{"payloads":{"fake":"x"}}`
 	t.Run("nobody", func(*testing.T) {
-		w.wantEnd(uuidOf(w.ok("POST", "/notifications", body)), "FINISHED 0 0 0")
-		w.wantEnd(uuidOf(w.ok("POST", "/devices;ql=n=7/notifications", body)), "FINISHED 0 0 0")
+		w.wantEnd(entityUUID(w.ok("POST", "/notifications", body)), "FINISHED 0 0 0")
+		w.wantEnd(entityUUID(w.ok("POST", "/devices;ql=n=7/notifications", body)), "FINISHED 0 0 0")
 	})
 	t.Run("unknown", func(t *testing.T) {
 		for _, path := range []string{"/devices/nothing", "/devices/2f9c0a4e-8b0c-11ee-b9d1-0242ac120002", "/users/nobody", "/groups/none", "/users/ana/devices/bo0"} {
@@ -124,7 +124,7 @@ func noRecipients(t *testing.T, w *world) {
 // TestSchedule verifies that a scheduled notification survives a server restart, and can be
 // rescheduled, canceled and deleted.
 func TestSchedule(t *testing.T) {
-	w := newWorld(t, options{})
+	w := newPushWorld(t, pushOptions{})
 	w.createUsersAndDevices()
 	deliver := time.Now().Add(2 * time.Second).UnixMilli()
 	schedule := func(deliver int64) string {
@@ -133,7 +133,7 @@ func TestSchedule(t *testing.T) {
 		if e := a.Entity(); e["state"] != "SCHEDULED" || e["scheduled"] != true || e["started"] != nil || fmt.Sprint(e["deliver"]) != fmt.Sprint(deliver) {
 			t.Errorf("scheduled %v", e)
 		}
-		return uuidOf(a)
+		return entityUUID(a)
 	}
 	const later = 4_000_000_000_000
 	soon, moved, canceled, deleted := schedule(deliver), schedule(later), schedule(later), schedule(later)
@@ -161,7 +161,7 @@ func TestSchedule(t *testing.T) {
 	})
 }
 
-func unitsOfTime(t *testing.T, w *world) {
+func unitsOfTime(t *testing.T, w *pushWorld) {
 	w.createUsersAndDevices()
 	t.Run("seconds and milliseconds", func(t *testing.T) {
 		for _, unit := range []string{"", "000"} {
@@ -182,13 +182,13 @@ func unitsOfTime(t *testing.T, w *world) {
 
 // receiptsAndQueues is a subtest that reads a notification's receipts and delivery queue through
 // every supported URL path.
-func receiptsAndQueues(t *testing.T, w *world) {
+func receiptsAndQueues(t *testing.T, w *pushWorld) {
 	names := w.createUsersAndDevices()
 	device := w.device("bad", "fake", quoted("fail:Odd"))
 	names[device] = "bad"
 	w.device("mute", "other", quoted("t"))
 	send := func(more string) string { return w.notify("/devices/*", `{"fake":"x"}`, more) }
-	quiet := uuidOf(w.ok("POST", "/devices/*/notifications", `{"payloads":{"fake":"x"}}`))
+	quiet := entityUUID(w.ok("POST", "/devices/*/notifications", `{"payloads":{"fake":"x"}}`))
 	loud, none := send(""), send(`,"saveReceipts":false`)
 	const everyone = "ana0 ana1 bad bo0 bo1 cy0 cy1 lone"
 	for id, want := range map[string]string{quiet: "bad", loud: everyone, none: ""} {
@@ -238,7 +238,7 @@ func receiptsAndQueues(t *testing.T, w *world) {
 		}
 	}
 	t.Run("queue before", func(t *testing.T) {
-		late := uuidOf(w.ok("POST", "/devices/*/notifications", `{"payloads":{"fake":"x"},"deliver":4000000000}`))
+		late := entityUUID(w.ok("POST", "/devices/*/notifications", `{"payloads":{"fake":"x"},"deliver":4000000000}`))
 		for _, path := range []string{"/notifications/" + late + "/queue", "/notifications/*/queue", "/" + late + "/*/queue", "/" + late + "/queue"} {
 			var list []string
 			for _, e := range w.ok("GET", path+"?limit=100", "").Entities() {
@@ -262,7 +262,7 @@ func receiptsAndQueues(t *testing.T, w *world) {
 	})
 }
 
-func oneMessagePerDevice(t *testing.T, w *world) {
+func oneMessagePerDevice(t *testing.T, w *pushWorld) {
 	w.notifier(w.services.GoogleBody(t, "droid"))
 	w.notifier(w.services.AppleBody(t, "ios"))
 	t.Run("two notifiers, one device", func(t *testing.T) {
@@ -286,7 +286,7 @@ func oneMessagePerDevice(t *testing.T, w *world) {
 }
 
 func TestNotificationTermination(t *testing.T) {
-	w := newWorld(t, options{engine: func(c *push.Config) { c.InFlight["noop"] = 5 }})
+	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.InFlight["noop"] = 5 }})
 	w.ok("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
 	w.devices(300, "d", "fake", func(string) string { return quoted("slow:50") })
 	id := w.notify("/devices/*", `{"fake":"x"}`, "")
@@ -349,7 +349,7 @@ func TestNotificationTermination(t *testing.T) {
 
 // largeBroadcast verifies that the API responds without waiting for deliveries, and that the number
 // of deliveries in memory is bounded. Throughput is measured by the benchmarks.
-func largeBroadcast(t *testing.T, w *world) {
+func largeBroadcast(t *testing.T, w *pushWorld) {
 	w.ok("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
 	// Devices are created in batches of 1,000. Create enough batches that the deliveries cannot all
 	// fit within the engine's in-memory limit.
@@ -365,9 +365,9 @@ func largeBroadcast(t *testing.T, w *world) {
 	var busy int
 	waittest.Until(w, "the notification has finished", func() bool {
 		busy = max(busy, int(w.Metric(t, "trellis_push_busy")))
-		return w.ok("GET", "/notifications/"+uuidOf(a), "").Entity()["finished"] != nil
+		return w.ok("GET", "/notifications/"+entityUUID(a), "").Entity()["finished"] != nil
 	})
-	w.wantEnd(uuidOf(a), fmt.Sprintf("FINISHED %[1]d 0 %[1]d", batches*1000))
+	w.wantEnd(entityUUID(a), fmt.Sprintf("FINISHED %[1]d 0 %[1]d", batches*1000))
 	if busy > 3000 {
 		t.Errorf("%d deliveries in memory", busy)
 	}

@@ -31,8 +31,8 @@ type codeCase struct {
 	words    string // expected substring of the errorMessage of a FAILED notification
 }
 
-// times repeats a response n times.
-func times(n int, a cannedResponse) []cannedResponse {
+// repeatResponse repeats a response n times.
+func repeatResponse(n int, a cannedResponse) []cannedResponse {
 	a.Times = n
 	return []cannedResponse{a}
 }
@@ -44,14 +44,14 @@ func once(status int, reason string) []cannedResponse {
 // These constants are the possible summaries of a notification that was sent to one device. A
 // summary is the notification's state followed by the numbers of sent messages, errors and devices.
 const (
-	finished = "FINISHED 1 0 1"
-	failing  = "FINISHED 0 1 1" // failure attributed to the device
-	failed   = "FAILED 0 1 1"   // failure attributed to the notifier or the push service
+	finished   = "FINISHED 1 0 1"
+	failing    = "FINISHED 0 1 1" // failure attributed to the device
+	pushFailed = "FAILED 0 1 1"   // failure attributed to the notifier or the push service
 )
 
 // runCodes runs the given error code test cases concurrently, each with its own notification,
 // device and notifier.
-func (w *world) runCodes(body map[string]any, payload string, service script, token func(device string) (text, name string), cases []codeCase) {
+func (w *pushWorld) runCodes(body map[string]any, payload string, service script, token func(device string) (text, name string), cases []codeCase) {
 	w.Helper()
 	type sent struct{ notifier, device, scripted, id string }
 	var all []sent
@@ -82,7 +82,7 @@ func (w *world) runCodes(body map[string]any, payload string, service script, to
 	}
 }
 
-func (w *world) checkCode(t *testing.T, tc codeCase, id, notifier, device string) {
+func (w *pushWorld) checkCode(t *testing.T, tc codeCase, id, notifier, device string) {
 	t.Helper()
 	n := w.awaitFinished(id)
 	want := tc.end
@@ -132,7 +132,7 @@ func describeResponses(responses []cannedResponse) string {
 // hexOf returns an APNs token derived from a device name.
 func hexOf(device string) string { return fmt.Sprintf("%064x", device) }
 
-func codesOfAPNs(t *testing.T, w *world) {
+func codesOfAPNs(t *testing.T, w *pushWorld) {
 	cases := []codeCase{
 		{responses: nil, attempts: 1, requests: 1},
 		{responses: once(400, "BadDeviceToken"), end: failing, code: "BadDeviceToken", attempts: 1},
@@ -149,13 +149,13 @@ func codesOfAPNs(t *testing.T, w *world) {
 		{responses: once(500, "InternalServerError"), attempts: 2},
 		{responses: once(503, "ServiceUnavailable"), attempts: 2},
 		{responses: once(503, "Shutdown"), attempts: 2},
-		{responses: times(9, cannedResponse{Status: 503, Reason: "ServiceUnavailable"}), end: failed, code: "ServiceUnavailable", attempts: 5, requests: 5},
-		{responses: times(2, cannedResponse{Status: 502, Body: "<html>Bad Gateway</html>"}), attempts: 3},
+		{responses: repeatResponse(9, cannedResponse{Status: 503, Reason: "ServiceUnavailable"}), end: pushFailed, code: "ServiceUnavailable", attempts: 5, requests: 5},
+		{responses: repeatResponse(2, cannedResponse{Status: 502, Body: "<html>Bad Gateway</html>"}), attempts: 3},
 		{responses: []cannedResponse{{GoAway: true}}, attempts: 1},
 		{responses: []cannedResponse{{Abort: true}}},
 	}
 	for _, reason := range []string{"BadTopic", "MissingTopic", "TopicDisallowed"} {
-		cases = append(cases, codeCase{responses: once(400, reason), end: failed, code: reason, attempts: 1})
+		cases = append(cases, codeCase{responses: once(400, reason), end: pushFailed, code: reason, attempts: 1})
 	}
 	for _, reason := range []string{"InvalidPushType", "BadPriority", "BadExpirationDate", "BadCollapseId", "BadMessageId", "PayloadEmpty", "DuplicateHeaders", "MissingDeviceToken"} {
 		cases = append(cases, codeCase{responses: once(400, reason), end: failing, code: reason, requests: 1})
@@ -163,14 +163,14 @@ func codesOfAPNs(t *testing.T, w *world) {
 	for _, reason := range []string{
 		"BadCertificate", "BadCertificateEnvironment", "Forbidden", "InvalidProviderToken", "MissingProviderToken", "UnrelatedKeyIdInToken", "BadEnvironmentKeyIdInToken",
 	} { // Expect four requests. Each of the first three rejections pauses the notifier, and the fourth fails the notification.
-		cases = append(cases, codeCase{responses: times(9, cannedResponse{Status: 403, Reason: reason}), end: failed, code: reason, requests: 4})
+		cases = append(cases, codeCase{responses: repeatResponse(9, cannedResponse{Status: 403, Reason: reason}), end: pushFailed, code: reason, requests: 4})
 	}
 	w.runCodes(w.services.AppleBody(t, "ios"), `{"aps":{"alert":"hi"}}`, w.services.APNs, func(device string) (string, string) {
 		return quoted(hexOf(device)), hexOf(device)
 	}, cases)
 }
 
-func codesOfFCM(t *testing.T, w *world) {
+func codesOfFCM(t *testing.T, w *pushWorld) {
 	body := w.services.GoogleBody(t, "droid")
 	invalidToken := `{"error":{"code":400,"status":"INVALID_ARGUMENT","message":"bad","details":[
 		{"@type":"type.googleapis.com/google.rpc.BadRequest","fieldViolations":[{"field":"message.token","description":"x"}]},
@@ -179,45 +179,45 @@ func codesOfFCM(t *testing.T, w *world) {
 		{attempts: 1, requests: 1},
 		{responses: once(400, "INVALID_ARGUMENT"), end: failing, code: "INVALID_ARGUMENT", requests: 1},
 		{responses: []cannedResponse{{Status: 400, Body: invalidToken}}, end: failing, code: "INVALID_ARGUMENT", dead: true},
-		{responses: once(401, "THIRD_PARTY_AUTH_ERROR"), end: failed, code: "THIRD_PARTY_AUTH_ERROR"},
+		{responses: once(401, "THIRD_PARTY_AUTH_ERROR"), end: pushFailed, code: "THIRD_PARTY_AUTH_ERROR"},
 		{responses: once(401, ""), attempts: 1, requests: 2}, // The sender refreshes the access token and retries.
-		{responses: times(99, cannedResponse{Status: 401}), end: failed, code: "UNAUTHENTICATED", requests: 8},
-		{responses: once(403, "SENDER_ID_MISMATCH"), end: failed, code: "SENDER_ID_MISMATCH", attempts: 1},
-		{responses: times(9, cannedResponse{Status: 403}), end: failed, code: "PERMISSION_DENIED", requests: 4},
+		{responses: repeatResponse(99, cannedResponse{Status: 401}), end: pushFailed, code: "UNAUTHENTICATED", requests: 8},
+		{responses: once(403, "SENDER_ID_MISMATCH"), end: pushFailed, code: "SENDER_ID_MISMATCH", attempts: 1},
+		{responses: repeatResponse(9, cannedResponse{Status: 403}), end: pushFailed, code: "PERMISSION_DENIED", requests: 4},
 		{responses: once(404, "UNREGISTERED"), end: failing, code: "UNREGISTERED", attempts: 1, requests: 1, dead: true},
-		{responses: once(404, ""), end: failed, code: "NOT_FOUND"},
+		{responses: once(404, ""), end: pushFailed, code: "NOT_FOUND"},
 		{responses: once(429, "QUOTA_EXCEEDED"), attempts: 2},
 		{responses: once(500, "INTERNAL"), attempts: 2},
 		{responses: once(502, "UNAVAILABLE"), attempts: 2},
 		{responses: once(503, "UNAVAILABLE"), attempts: 2},
 		{responses: []cannedResponse{{Status: 504, Body: "<html>Gateway Timeout</html>"}}, attempts: 2},
-		{responses: times(9, cannedResponse{Status: 503, Reason: "UNAVAILABLE"}), end: failed, code: "UNAVAILABLE", attempts: 5, requests: 5, words: "(Unavailable)"},
+		{responses: repeatResponse(9, cannedResponse{Status: 503, Reason: "UNAVAILABLE"}), end: pushFailed, code: "UNAVAILABLE", attempts: 5, requests: 5, words: "(Unavailable)"},
 		{responses: once(400, "UNSPECIFIED_ERROR"), end: failing, code: "UNSPECIFIED_ERROR"},
 		{responses: []cannedResponse{{Abort: true}}},
 	})
 }
 
-func codesOfGCM(t *testing.T, w *world) {
+func codesOfGCM(t *testing.T, w *pushWorld) {
 	w.runCodes(w.services.LegacyBody("old"), `"hello"`, w.services.GCM, func(device string) (string, string) { return quoted(device), device }, []codeCase{
 		{attempts: 1, requests: 1},
 		{responses: once(0, "NotRegistered"), end: failing, code: "NotRegistered", dead: true},
 		{responses: once(0, "InvalidRegistration"), end: failing, code: "InvalidRegistration", dead: true},
-		{responses: once(0, "MismatchSenderId"), end: failed, code: "MismatchSenderId"},
+		{responses: once(0, "MismatchSenderId"), end: pushFailed, code: "MismatchSenderId"},
 		{responses: once(0, "MessageTooBig"), end: failing, code: "MessageTooBig"},
 		{responses: once(0, "Unavailable"), attempts: 2},
 		{responses: once(0, "InternalServerError"), attempts: 2},
 		{responses: once(0, "DeviceMessageRateExceeded"), attempts: 2},
 		{responses: once(429, ""), attempts: 2},
 		{responses: once(503, ""), attempts: 2},
-		{responses: once(401, ""), end: failed, code: "InvalidRegistration"},
-		{responses: once(400, ""), end: failed, code: "UnexpectedAnswer"},
-		{responses: times(9, cannedResponse{Status: 500}), end: failed, code: "Unavailable", attempts: 5, requests: 5},
+		{responses: once(401, ""), end: pushFailed, code: "InvalidRegistration"},
+		{responses: once(400, ""), end: pushFailed, code: "UnexpectedAnswer"},
+		{responses: repeatResponse(9, cannedResponse{Status: 500}), end: pushFailed, code: "Unavailable", attempts: 5, requests: 5},
 		{responses: []cannedResponse{{Status: 200, Body: "no JSON"}}, attempts: 2},
 		{responses: []cannedResponse{{Abort: true}}},
 	})
 }
 
-func codesOfWNS(t *testing.T, w *world) {
+func codesOfWNS(t *testing.T, w *pushWorld) {
 	w.runCodes(w.services.WindowsBody("win"), `"hello"`, w.services.WNS, func(device string) (string, string) {
 		return quoted(w.services.WNS.Channel(device)), device
 	}, []codeCase{
@@ -228,19 +228,19 @@ func codesOfWNS(t *testing.T, w *world) {
 		{responses: once(400, ""), end: failing, code: "400"},
 		{responses: once(405, ""), end: failing, code: "405"},
 		{responses: once(401, ""), attempts: 1, requests: 2}, // The sender refreshes the access token and retries.
-		{responses: times(99, cannedResponse{Status: 401}), end: failed, code: "401", requests: 8},
-		{responses: once(403, ""), end: failed, code: "403"},
+		{responses: repeatResponse(99, cannedResponse{Status: 401}), end: pushFailed, code: "401", requests: 8},
+		{responses: once(403, ""), end: pushFailed, code: "403"},
 		{responses: once(404, ""), end: failing, code: "404", dead: true},
 		{responses: once(410, ""), end: failing, code: "410", dead: true},
 		{responses: once(413, ""), end: failing, code: "413"},
 		{responses: once(500, ""), attempts: 2},
 		{responses: once(503, ""), attempts: 2},
-		{responses: times(9, cannedResponse{Status: 503}), end: failed, code: "503", attempts: 5, requests: 5},
+		{responses: repeatResponse(9, cannedResponse{Status: 503}), end: pushFailed, code: "503", attempts: 5, requests: 5},
 		{responses: []cannedResponse{{Abort: true}}},
 	})
 }
 
-func codesOfWebPush(t *testing.T, w *world) {
+func codesOfWebPush(t *testing.T, w *pushWorld) {
 	w.runCodes(w.services.WebPushBody("web"), `{"title":"hi"}`, w.services.WebPush, func(device string) (string, string) {
 		return w.services.WebPush.Subscribe(device, ""), device
 	}, []codeCase{
@@ -256,7 +256,7 @@ func codesOfWebPush(t *testing.T, w *world) {
 		{responses: once(429, ""), attempts: 2},
 		{responses: once(500, ""), attempts: 2},
 		{responses: once(503, ""), attempts: 2},
-		{responses: times(9, cannedResponse{Status: 503}), end: failed, code: "503", attempts: 5, requests: 5},
+		{responses: repeatResponse(9, cannedResponse{Status: 503}), end: pushFailed, code: "503", attempts: 5, requests: 5},
 		{responses: []cannedResponse{{Abort: true}}},
 	})
 	// If a push service rejects messages for several subscriptions, the notifier's VAPID key is
@@ -265,7 +265,7 @@ func codesOfWebPush(t *testing.T, w *world) {
 	for i := range 5 {
 		name := fmt.Sprintf("wrong%d", i)
 		w.device(name, "wrong", w.services.WebPush.Subscribe(name, ""))
-		w.services.WebPush.On(name, times(9, cannedResponse{Status: http.StatusForbidden})...)
+		w.services.WebPush.On(name, repeatResponse(9, cannedResponse{Status: http.StatusForbidden})...)
 	}
 	n := w.awaitFinished(w.notify("/devices;ql=name='wrong*'", `{"wrong":"x"}`, ""))
 	if got := summary(n); got != "FINISHED 0 5 5" && got != "FAILED 0 5 5" {

@@ -16,7 +16,7 @@ import (
 var hang = cannedResponse{Hang: true}
 
 // devices registers n devices, each named by prefix and a number, and returns their names.
-func (w *world) devices(n int, prefix, notifier string, token func(name string) string) (list []string) {
+func (w *pushWorld) devices(n int, prefix, notifier string, token func(name string) string) (list []string) {
 	w.Helper()
 	var bodies []string
 	for i := range n {
@@ -32,7 +32,7 @@ func (w *world) devices(n int, prefix, notifier string, token func(name string) 
 func groupTarget(prefix string) string { return "/devices;ql=group='" + prefix + "'" }
 
 // codes counts a notification's receipts by errorCode.
-func (w *world) codes(id string) map[string]int {
+func (w *pushWorld) codes(id string) map[string]int {
 	w.Helper()
 	n := map[string]int{}
 	for _, r := range w.receipts(id) {
@@ -48,7 +48,7 @@ func (w *world) codes(id string) map[string]int {
 // TestUnresponsiveServiceIsIsolated verifies that a hanging notifier delays neither API requests
 // nor other notifiers, even those that use the same push service.
 func TestUnresponsiveServiceIsIsolated(t *testing.T) {
-	w := newWorld(t, options{
+	w := newPushWorld(t, pushOptions{
 		services: func(_ *providertest.Services, c *provider.Config) { c.Timeout = time.Minute },
 		engine: func(c *push.Config) {
 			c.InFlight[provider.Apple], c.NodeInFlight = 8, 4
@@ -93,11 +93,11 @@ func TestUnresponsiveServiceIsIsolated(t *testing.T) {
 // TestUnresponsiveServiceTimesOut verifies that requests to a hanging service time out, and that
 // the notification fails if no message could be sent.
 func TestUnresponsiveServiceTimesOut(t *testing.T) {
-	w := newWorld(t, options{services: func(_ *providertest.Services, c *provider.Config) { c.Timeout = 50 * time.Millisecond }})
+	w := newPushWorld(t, pushOptions{services: func(_ *providertest.Services, c *provider.Config) { c.Timeout = 50 * time.Millisecond }})
 	w.notifier(w.services.WebPushBody("web"))
 	w.device("d", "web", w.services.WebPush.Subscribe("d", ""))
 	w.services.WebPush.Always("d", hang)
-	n := w.wantEnd(w.notify("/devices/d", `{"web":"x"}`, ""), failed)
+	n := w.wantEnd(w.notify("/devices/d", `{"web":"x"}`, ""), pushFailed)
 	r := w.receipt(fmt.Sprint(n["uuid"]))
 	if r["errorCode"] != "Timeout" || fmt.Sprint(r["attempts"]) != "5" || !strings.Contains(fmt.Sprint(n["errorMessage"]), "Timeout") {
 		t.Errorf("%v; %v", n, r)
@@ -108,7 +108,7 @@ func TestUnresponsiveServiceTimesOut(t *testing.T) {
 // the rest eventually fail, and each delivery is counted once.
 func TestServiceOutageDuringBroadcast(t *testing.T) {
 	const inFlight = 4
-	w := newWorld(t, options{
+	w := newPushWorld(t, pushOptions{
 		services: func(_ *providertest.Services, c *provider.Config) { c.Timeout = time.Minute },
 		engine:   func(c *push.Config) { c.InFlight[provider.Google] = inFlight },
 	})
@@ -141,7 +141,7 @@ func TestServiceOutageDuringBroadcast(t *testing.T) {
 }
 
 // retryAfterIsHonored verifies that no retry is sent before the time given in Retry-After.
-func retryAfterIsHonored(t *testing.T, w *world) {
+func retryAfterIsHonored(t *testing.T, w *pushWorld) {
 	later := cannedResponse{Header: map[string][]string{"Retry-After": {"1"}}}
 	with := func(status int, reason string) cannedResponse {
 		a := later
@@ -194,7 +194,7 @@ func retryAfterIsHonored(t *testing.T, w *world) {
 // TestSlowDown verifies that a notifier stops sending for a while after the push service rate
 // limits it.
 func TestSlowDown(t *testing.T) {
-	w := newWorld(t, options{engine: func(c *push.Config) { c.InFlight[provider.Google] = 1 }})
+	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.InFlight[provider.Google] = 1 }})
 	w.notifier(w.services.GoogleBody(t, "droid"))
 	for _, name := range w.devices(10, "d", "droid", quoted) {
 		if name == "d004" {
@@ -220,7 +220,7 @@ func TestSlowDown(t *testing.T) {
 
 // TestRejectedCredentials verifies that rejected credentials pause a notifier until it is updated.
 func TestRejectedCredentials(t *testing.T) {
-	w := newWorld(t, options{engine: func(c *push.Config) { c.BreakerPause = time.Hour }})
+	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.BreakerPause = time.Hour }})
 	good := w.services.AppleBody(t, "ios")
 	bad := map[string]any{}
 	for k, v := range good {
@@ -244,7 +244,7 @@ func TestRejectedCredentials(t *testing.T) {
 
 // legacyBatches verifies that one request to the legacy GCM API addresses many devices and yields a
 // result for each.
-func legacyBatches(t *testing.T, w *world) {
+func legacyBatches(t *testing.T, w *pushWorld) {
 	w.notifier(w.services.LegacyBody("old"))
 	list := w.devices(200, "d", "old", func(name string) string {
 		if name == "d199" {
@@ -292,7 +292,7 @@ func legacyBatches(t *testing.T, w *world) {
 
 // deadSubscriptions verifies that an expired subscription is removed from every device that has it,
 // not only from the message's recipient.
-func deadSubscriptions(t *testing.T, w *world) {
+func deadSubscriptions(t *testing.T, w *pushWorld) {
 	web := w.notifier(w.services.WebPushBody("web"))
 	text := w.services.WebPush.Subscribe("browser", fmt.Sprint(web["vapidPublicKey"]))
 	spellings := map[string]string{

@@ -25,7 +25,7 @@ import (
 
 // payloadsOfApple is a subtest that sends each supported kind of Apple payload and checks the
 // requests that APNs receives.
-func payloadsOfApple(t *testing.T, w *world) {
+func payloadsOfApple(t *testing.T, w *pushWorld) {
 	w.notifier(w.services.AppleBody(t, "ios"))
 	device := w.device("d", "ios", quoted("<"+strings.ToUpper(hexOf("d"))+">"))
 	const id = "0c1a3d5e-7b9f-5a1c-8e3d-5f7a9b1c3d5e"
@@ -95,7 +95,7 @@ func sameJSON(a, b string) bool {
 // TestAppleCredentials verifies that one signed token is reused for many messages, and that
 // certificate authentication works. Expired certificates are covered by the validation test.
 func TestAppleCredentials(t *testing.T) {
-	w := newWorld(t, options{})
+	w := newPushWorld(t, pushOptions{})
 	w.notifier(w.services.AppleBody(t, "ios"))
 	w.devices(100, "d", "ios", func(name string) string { return quoted(hexOf(name)) })
 	t.Run("one token", func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestAppleCredentials(t *testing.T) {
 // deadTokens verifies that a token that APNs reports as invalid is removed from every device,
 // except a device that has since registered the token again. Other error codes are covered by
 // codesOfAPNs.
-func deadTokens(t *testing.T, w *world) {
+func deadTokens(t *testing.T, w *pushWorld) {
 	ios := w.notifier(w.services.AppleBody(t, "ios"))
 	uuid := fmt.Sprint(ios["uuid"])
 	token := quoted(hexOf("same"))
@@ -174,7 +174,7 @@ func deadTokens(t *testing.T, w *world) {
 // TestFCM checks the requests that FCM receives. Error codes are covered by codesOfFCM, Retry-After
 // by retryAfterIsHonored, and the legacy API by codesOfGCM and legacyBatches.
 func TestFCM(t *testing.T) {
-	w := newWorld(t, options{services: func(_ *providertest.Services, c *provider.Config) { c.GCM = "" }})
+	w := newPushWorld(t, pushOptions{services: func(_ *providertest.Services, c *provider.Config) { c.GCM = "" }})
 	both := w.services.GoogleBody(t, "droid")
 	both["apiKey"] = "legacy-server-key" // The service account takes precedence over the API key.
 	w.notifier(both)
@@ -215,7 +215,7 @@ func TestFCM(t *testing.T) {
 		}
 		w.device("o", "old", quoted("o"))
 		id := w.notify("/devices/o", `{"old":"x"}`, "")
-		w.wantEnd(id, failed)
+		w.wantEnd(id, pushFailed)
 		if r := w.receipt(id); r["errorCode"] != "LegacyCredentialsUnsupported" {
 			t.Errorf("receipt %v", r)
 		}
@@ -223,7 +223,7 @@ func TestFCM(t *testing.T) {
 }
 
 // windows checks the requests that WNS receives. Error codes are covered by codesOfWNS.
-func windows(t *testing.T, w *world) {
+func windows(t *testing.T, w *pushWorld) {
 	w.notifier(w.services.WindowsBody("win"))
 	w.device("d", "win", quoted(w.services.WNS.Channel("d")))
 	// WNS accepts the first part (the toast) and fails the second (the badge). The retry must not
@@ -262,7 +262,7 @@ func windows(t *testing.T, w *world) {
 
 // webPush verifies that a browser can decrypt the messages. The fake service reports any other
 // protocol violation, such as a wrong audience. Error codes are covered by codesOfWebPush.
-func webPush(t *testing.T, w *world) {
+func webPush(t *testing.T, w *pushWorld) {
 	key := fmt.Sprint(w.notifier(with(w.services.WebPushBody("web"), "defaultTtl", 77))["vapidPublicKey"])
 	if returned := w.ok("GET", "/notifiers/web", "").Entity(); returned["vapidPublicKey"] != key || returned["vapidPrivateKey"] != nil {
 		t.Errorf("notifier %v", returned)
@@ -294,7 +294,7 @@ func webPush(t *testing.T, w *world) {
 	}
 	t.Run("incomplete subscriptions", func(*testing.T) {
 		for _, value := range []string{`"text"`, `{}`, `{"endpoint":"https://push.example.test/1"}`, `{"endpoint":"http://push.example.test/1","keys":{"p256dh":"x","auth":"y"}}`, `"{\"endpoint\":1}"`, `7`} {
-			w.fails("PUT", "/devices/half", `{"web.notifier.id":`+value+`}`, http.StatusBadRequest, illegal, "subscription")
+			w.fails("PUT", "/devices/half", `{"web.notifier.id":`+value+`}`, http.StatusBadRequest, illegalArgument, "subscription")
 		}
 	})
 	t.Run("other keys", func(*testing.T) {
@@ -307,7 +307,7 @@ func webPush(t *testing.T, w *world) {
 			w.Fatal(err)
 		}
 		body := fmt.Sprintf(`{"vapidPublicKey":null,"vapidPrivateKey":%q}`, base64.RawURLEncoding.EncodeToString(scalar))
-		w.fails("PUT", "/notifiers/web", body, http.StatusBadRequest, illegal, "force=true")
+		w.fails("PUT", "/notifiers/web", body, http.StatusBadRequest, illegalArgument, "force=true")
 		if n := w.ok("PUT", "/notifiers/web?force=true", body).Entity(); n["vapidPublicKey"] == key || n["vapidPublicKey"] == nil || n["vapidPrivateKey"] != nil {
 			w.Errorf("notifier %v", n)
 		}
@@ -317,7 +317,7 @@ func webPush(t *testing.T, w *world) {
 // TestPrivateSubscriptions verifies that no request is sent to a Web Push subscription or a WNS
 // channel whose host is a private address or resolves to one.
 func TestPrivateSubscriptions(t *testing.T) {
-	w := newWorld(t, options{services: func(_ *providertest.Services, c *provider.Config) { c.AllowPrivate = false }})
+	w := newPushWorld(t, pushOptions{services: func(_ *providertest.Services, c *provider.Config) { c.AllowPrivate = false }})
 	w.notifier(w.services.WebPushBody("web"))
 	w.notifier(w.services.WindowsBody("win"))
 	subscription := w.services.WebPush.Subscribe("d", "")
@@ -354,12 +354,12 @@ func (j *logBuffer) String() string {
 	return j.b.String()
 }
 
-// TestSecretsStaySecret verifies that secrets never appear in responses, exports, logs or data
+// TestNotifierSecretsStaySecret verifies that secrets never appear in responses, exports, logs or data
 // files, and that an update that omits them preserves them. It also verifies that device tokens and
 // payloads are never logged.
-func TestSecretsStaySecret(t *testing.T) {
+func TestNotifierSecretsStaySecret(t *testing.T) {
 	log := &logBuffer{}
-	w := newWorld(t, options{log: log})
+	w := newPushWorld(t, pushOptions{log: log})
 	apple, google := w.services.AppleBody(t, "ios"), w.services.GoogleBody(t, "droid")
 	bodies := []map[string]any{apple, google, w.services.LegacyBody("old"), w.services.WindowsBody("win"), w.certificate("cert", providertest.Certificate{Password: "password-of-p12"})}
 	var account struct {

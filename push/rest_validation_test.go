@@ -33,7 +33,7 @@ func with(body map[string]any, changes ...any) map[string]any {
 
 // form sends a multipart form. Each part is either "name=value" or, for a file,
 // "name@file=content".
-func (w *world) form(method, path string, parts ...string) apitest.Response {
+func (w *pushWorld) form(method, path string, parts ...string) apitest.Response {
 	w.Helper()
 	var b bytes.Buffer
 	form := multipart.NewWriter(&b)
@@ -68,7 +68,7 @@ func (w *world) form(method, path string, parts ...string) apitest.Response {
 
 // certificate returns the request body for an Apple notifier with a certificate, and registers the
 // certificate with the fake APNs.
-func (w *world) certificate(name string, c providertest.Certificate) map[string]any {
+func (w *pushWorld) certificate(name string, c providertest.Certificate) map[string]any {
 	w.Helper()
 	file, leaf := providertest.P12(w.T, c)
 	w.services.APNs.AddCertificate(leaf)
@@ -86,11 +86,11 @@ type invalidNotifier struct {
 }
 
 const (
-	required = "required_property_not_found"
-	illegal  = "illegal_argument"
+	required        = "required_property_not_found"
+	illegalArgument = "illegal_argument"
 )
 
-func (w *world) invalidNotifiers() []invalidNotifier {
+func (w *pushWorld) invalidNotifiers() []invalidNotifier {
 	apple, certificate := w.services.AppleBody(w.T, "x"), w.certificate("x", providertest.Certificate{Password: "right"})
 	expired := w.certificate("x", providertest.Certificate{NotAfter: time.Now().Add(-time.Hour)})
 	google, windows, web := w.services.GoogleBody(w.T, "x"), w.services.WindowsBody("x"), w.services.WebPushBody("x")
@@ -103,38 +103,38 @@ func (w *world) invalidNotifiers() []invalidNotifier {
 	}
 	return []invalidNotifier{
 		{"no provider", map[string]any{"name": "x"}, required, "provider"},
-		{"unknown provider", map[string]any{"name": "x", "provider": "pigeon"}, illegal, "apple, google, noop, webpush, windows"},
+		{"unknown provider", map[string]any{"name": "x", "provider": "pigeon"}, illegalArgument, "apple, google, noop, webpush, windows"},
 		{"duplicate name", map[string]any{"name": "TAKEN", "provider": "noop"}, "duplicate_unique_property_exists", "name"},
-		{"certInfo", map[string]any{"name": "x", "provider": "noop", "certInfo": map[string]any{}}, illegal, "certInfo"},
-		{"apple: no environment", with(apple, "environment", nil), illegal, "environment"},
-		{"apple: another environment", with(apple, "environment", "testing"), illegal, "environment"},
+		{"certInfo", map[string]any{"name": "x", "provider": "noop", "certInfo": map[string]any{}}, illegalArgument, "certInfo"},
+		{"apple: no environment", with(apple, "environment", nil), illegalArgument, "environment"},
+		{"apple: another environment", with(apple, "environment", "testing"), illegalArgument, "environment"},
 		{"apple: neither certificate nor key", with(apple, "authKey", nil), required, "p12Certificate"},
-		{"apple: no base64", with(certificate, "p12Certificate", "!!!"), illegal, "base64"},
-		{"apple: no p12", with(certificate, "p12Certificate", "aGVsbG8="), illegal, "p12Certificate"},
-		{"apple: wrong password", with(certificate, "certificatePassword", "wrong"), illegal, "certificatePassword"},
-		{"apple: expired", expired, illegal, "expired"},
+		{"apple: no base64", with(certificate, "p12Certificate", "!!!"), illegalArgument, "base64"},
+		{"apple: no p12", with(certificate, "p12Certificate", "aGVsbG8="), illegalArgument, "p12Certificate"},
+		{"apple: wrong password", with(certificate, "certificatePassword", "wrong"), illegalArgument, "certificatePassword"},
+		{"apple: expired", expired, illegalArgument, "expired"},
 		{"apple: no keyId", with(apple, "keyId", nil), required, "keyId"},
 		{"apple: no teamId", with(apple, "teamId", nil), required, "teamId"},
 		{"apple: no bundleId", with(apple, "bundleId", nil), required, "bundleId"},
-		{"apple: no key", with(apple, "authKey", "hello"), illegal, "authKey"},
+		{"apple: no key", with(apple, "authKey", "hello"), illegalArgument, "authKey"},
 		{"google: neither key nor account", map[string]any{"name": "x", "provider": "google"}, required, "apiKey"},
-		{"google: no project", account("project_id", nil), illegal, "project_id"},
-		{"google: no address", account("client_email", nil), illegal, "client_email"},
-		{"google: no key", account("private_key", nil), illegal, "private_key"},
-		{"google: unreadable key", account("private_key", "hello"), illegal, "private_key"},
-		{"google: no account", with(google, "serviceAccount", "hello"), illegal, "serviceAccount"},
-		{"windows: no sid", with(windows, "sid", nil), illegal, "sid"},
-		{"windows: no key", with(windows, "apiKey", nil), illegal, "apiKey"},
-		{"windows: logging", with(windows, "logging", "maybe"), illegal, "logging"},
-		{"windows: half of Entra's", with(windows, "sid", nil, "apiKey", nil, "tenantId", "t", "clientId", "c"), illegal, ""},
-		{"webpush: no subject", with(web, "subject", nil), illegal, "subject"},
-		{"webpush: subject", with(web, "subject", "ops@example.test"), illegal, "subject"},
-		{"webpush: mismatched key pair", with(web, "vapidPublicKey", "BAAA", "vapidPrivateKey", "AAAA"), illegal, "vapid"},
+		{"google: no project", account("project_id", nil), illegalArgument, "project_id"},
+		{"google: no address", account("client_email", nil), illegalArgument, "client_email"},
+		{"google: no key", account("private_key", nil), illegalArgument, "private_key"},
+		{"google: unreadable key", account("private_key", "hello"), illegalArgument, "private_key"},
+		{"google: no account", with(google, "serviceAccount", "hello"), illegalArgument, "serviceAccount"},
+		{"windows: no sid", with(windows, "sid", nil), illegalArgument, "sid"},
+		{"windows: no key", with(windows, "apiKey", nil), illegalArgument, "apiKey"},
+		{"windows: logging", with(windows, "logging", "maybe"), illegalArgument, "logging"},
+		{"windows: half of Entra's", with(windows, "sid", nil, "apiKey", nil, "tenantId", "t", "clientId", "c"), illegalArgument, ""},
+		{"webpush: no subject", with(web, "subject", nil), illegalArgument, "subject"},
+		{"webpush: subject", with(web, "subject", "ops@example.test"), illegalArgument, "subject"},
+		{"webpush: mismatched key pair", with(web, "vapidPublicKey", "BAAA", "vapidPrivateKey", "AAAA"), illegalArgument, "vapid"},
 	}
 }
 
-// validation verifies that invalid notifiers and notifications are rejected on POST and PUT.
-func validation(t *testing.T, w *world) {
+// notificationValidation verifies that invalid notifiers and notifications are rejected on POST and PUT.
+func notificationValidation(t *testing.T, w *pushWorld) {
 	w.ok("POST", "/notifiers", `{"name":"taken","provider":"noop"}`)
 	t.Run("notifiers", func(t *testing.T) {
 		for _, tc := range w.invalidNotifiers() {
@@ -157,7 +157,7 @@ func validation(t *testing.T, w *world) {
 			{"name=x", "provider=noop", "certInfo=x"},
 			{"name=x", "provider=noop", "certInfo@f=x"},
 		} {
-			if a := w.form("POST", "/notifiers", parts...); a.Status != http.StatusBadRequest || a.Code() != illegal {
+			if a := w.form("POST", "/notifiers", parts...); a.Status != http.StatusBadRequest || a.Code() != illegalArgument {
 				t.Errorf("%v: %d %s", parts, a.Status, a.Body)
 			}
 		}
@@ -191,7 +191,7 @@ func validation(t *testing.T, w *world) {
 }
 
 // invalidNotifications posts notifications that are malformed or have payloads that cannot be sent.
-func (w *world) invalidNotifications() {
+func (w *pushWorld) invalidNotifications() {
 	w.Helper()
 	for _, body := range []map[string]any{w.services.AppleBody(w.T, "ios"), w.services.GoogleBody(w.T, "droid"), w.services.WindowsBody("win"), w.services.WebPushBody("web"), w.services.LegacyBody("old")} {
 		w.notifier(body)
@@ -200,29 +200,29 @@ func (w *world) invalidNotifications() {
 	long := strings.Repeat("x", 5001)
 	for _, tc := range []struct{ path, body, code, words string }{
 		{"/devices/*", `{"note":1}`, required, "payloads"},
-		{"/devices/*", `{"payloads":"x"}`, illegal, "payloads"},
-		{"/devices/*", `{"payloads":[1]}`, illegal, "payloads"},
-		{"/devices/*", `{"payloads":{"nobody":"x"}}`, illegal, "nobody"},
-		{"/devices/*", `{"payloads":{"taken":"x"},"deliver":"1900000000"}`, illegal, "Property 'deliver' must be a number"},
-		{"/devices/*", `{"payloads":{"taken":"x"},"deliver":{}}`, illegal, "Property 'deliver' must be a number"},
-		{"/devices/*", fmt.Sprintf(`{"payloads":{"taken":"x"},"deliver":%d}`, past), illegal, "Property 'deliver' cannot have a value in the past"},
-		{"/devices;ql=a=1", `{"payloads":{"taken":"x"},"useGraph":true}`, illegal, "useGraph"},
-		{"/devices/*", `[{"payloads":{"taken":"x"}},{"payloads":{"ios":7}}]`, illegal, "apple payload"},
-		{"/devices/*", `{"payloads":{"taken":"x","ios":7}}`, illegal, "apple payload"},
-		{"/devices/*", `{"payloads":{"ios":"{broken"}}`, illegal, "apple payload"},
-		{"/devices/*", `{"payloads":{"ios":"` + long + `"}}`, illegal, "4096"},
-		{"/devices/*", `{"payloads":{"ios":{"aps":{},"_apns":{"priority":3}}}}`, illegal, "_apns.priority"},
-		{"/devices/*", `{"payloads":{"droid":true}}`, illegal, "google payload"},
-		{"/devices/*", `{"payloads":{"droid":"` + long + `"}}`, illegal, "4096"},
-		{"/devices/*", `{"payloads":{"droid":{"from":"x"}}}`, illegal, "from"},
-		{"/devices/*", `{"payloads":{"droid":{"google.x":"x"}}}`, illegal, "google.x"},
-		{"/devices/*", `{"payloads":{"droid":{"message":{"topic":"all"}}}}`, illegal, "topic"},
-		{"/devices/*", `{"payloads":{"win":{"other":1}}}`, illegal, "toast, badge, tile or raw"},
-		{"/devices/*", `{"payloads":{"win":[1]}}`, illegal, "windows payload"},
-		{"/devices/*", `{"payloads":{"win":"` + long + `"}}`, illegal, "5000"},
-		{"/devices/*", `{"payloads":{"win":{"badge":"nothing"}}}`, illegal, "badge"},
-		{"/devices/*", `{"payloads":{"web":1}}`, illegal, "webpush payload"},
-		{"/devices/*", `{"payloads":{"web":"` + long[:3994] + `"}}`, illegal, "3993"},
+		{"/devices/*", `{"payloads":"x"}`, illegalArgument, "payloads"},
+		{"/devices/*", `{"payloads":[1]}`, illegalArgument, "payloads"},
+		{"/devices/*", `{"payloads":{"nobody":"x"}}`, illegalArgument, "nobody"},
+		{"/devices/*", `{"payloads":{"taken":"x"},"deliver":"1900000000"}`, illegalArgument, "Property 'deliver' must be a number"},
+		{"/devices/*", `{"payloads":{"taken":"x"},"deliver":{}}`, illegalArgument, "Property 'deliver' must be a number"},
+		{"/devices/*", fmt.Sprintf(`{"payloads":{"taken":"x"},"deliver":%d}`, past), illegalArgument, "Property 'deliver' cannot have a value in the past"},
+		{"/devices;ql=a=1", `{"payloads":{"taken":"x"},"useGraph":true}`, illegalArgument, "useGraph"},
+		{"/devices/*", `[{"payloads":{"taken":"x"}},{"payloads":{"ios":7}}]`, illegalArgument, "apple payload"},
+		{"/devices/*", `{"payloads":{"taken":"x","ios":7}}`, illegalArgument, "apple payload"},
+		{"/devices/*", `{"payloads":{"ios":"{broken"}}`, illegalArgument, "apple payload"},
+		{"/devices/*", `{"payloads":{"ios":"` + long + `"}}`, illegalArgument, "4096"},
+		{"/devices/*", `{"payloads":{"ios":{"aps":{},"_apns":{"priority":3}}}}`, illegalArgument, "_apns.priority"},
+		{"/devices/*", `{"payloads":{"droid":true}}`, illegalArgument, "google payload"},
+		{"/devices/*", `{"payloads":{"droid":"` + long + `"}}`, illegalArgument, "4096"},
+		{"/devices/*", `{"payloads":{"droid":{"from":"x"}}}`, illegalArgument, "from"},
+		{"/devices/*", `{"payloads":{"droid":{"google.x":"x"}}}`, illegalArgument, "google.x"},
+		{"/devices/*", `{"payloads":{"droid":{"message":{"topic":"all"}}}}`, illegalArgument, "topic"},
+		{"/devices/*", `{"payloads":{"win":{"other":1}}}`, illegalArgument, "toast, badge, tile or raw"},
+		{"/devices/*", `{"payloads":{"win":[1]}}`, illegalArgument, "windows payload"},
+		{"/devices/*", `{"payloads":{"win":"` + long + `"}}`, illegalArgument, "5000"},
+		{"/devices/*", `{"payloads":{"win":{"badge":"nothing"}}}`, illegalArgument, "badge"},
+		{"/devices/*", `{"payloads":{"web":1}}`, illegalArgument, "webpush payload"},
+		{"/devices/*", `{"payloads":{"web":"` + long[:3994] + `"}}`, illegalArgument, "3993"},
 	} {
 		w.fails("POST", tc.path+"/notifications", tc.body, http.StatusBadRequest, tc.code, tc.words)
 	}
@@ -237,14 +237,14 @@ func (w *world) invalidNotifications() {
 		`{"payloads":{"taken":"x"},"priority":"urgent"}`:    "FINISHED 0 0 0",
 		`{"payloads":{"taken":"x"},"queued":1,"started":2}`: "FINISHED 0 0 0",
 	} {
-		id := uuidOf(w.ok("POST", "/devices/*/notifications", body))
+		id := entityUUID(w.ok("POST", "/devices/*/notifications", body))
 		if n := w.wantEnd(id, want); n["priority"] != "normal" {
 			w.Errorf("%s: %v", body, n)
 		}
 	}
 	// A delivery time up to 500 ms in the past is accepted and treated as the current time.
 	late := w.ok("POST", "/devices/*/notifications", fmt.Sprintf(`{"payloads":{"taken":"x"},"deliver":%d}`, time.Now().UnixMilli()))
-	w.wantEnd(uuidOf(late), "FINISHED 0 0 0")
+	w.wantEnd(entityUUID(late), "FINISHED 0 0 0")
 }
 
 // TestVerification verifies how each verification policy handles credentials that the push service
@@ -253,7 +253,7 @@ func TestVerification(t *testing.T) {
 	unknown, _ := providertest.AuthKey(t)
 	for _, verify := range []push.Verify{push.VerifyStrict, push.VerifyWarn, push.VerifyOff} {
 		t.Run(string(verify), func(t *testing.T) {
-			w := newWorld(t, options{engine: func(c *push.Config) { c.Verify = verify }})
+			w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.Verify = verify }})
 			bodies := []map[string]any{
 				with(w.services.AppleBody(t, "ios"), "authKey", unknown),
 				with(w.services.WindowsBody("win"), "apiKey", "wrong"),

@@ -12,17 +12,17 @@ import (
 )
 
 // verbatimCalls is a subtest that replays the exact requests sent by Usergrid's clients.
-func verbatimCalls(t *testing.T, w *world) {
+func verbatimCalls(t *testing.T, w *pushWorld) {
 	names := w.createUsersAndDevices()
-	uuid := func(path string) string { return uuidOf(w.ok("GET", path, "")) }
+	uuid := func(path string) string { return entityUUID(w.ok("GET", path, "")) }
 
 	t.Run("portal, send to all", func(*testing.T) {
-		w.wantEnd(uuidOf(w.ok("POST", "/devices;ql=/notifications", `{"payloads":{"fake":"text"},"debug":true}`)), "FINISHED 7 0 7")
+		w.wantEnd(entityUUID(w.ok("POST", "/devices;ql=/notifications", `{"payloads":{"fake":"text"},"debug":true}`)), "FINISHED 7 0 7")
 	})
 	t.Run("portal, selected", func(t *testing.T) {
 		for path, want := range map[string]string{"/devices/ana0": "ana0", "/users/bo": "bo0 bo1", "/groups/team/red": "ana0 ana1 bo0 bo1"} {
 			collection := strings.Split(path, "/")[1]
-			id := uuidOf(w.ok("POST", "/"+collection+"/"+uuid(path)+"/notifications", `{"payloads":{"fake":"text"},"debug":true}`))
+			id := entityUUID(w.ok("POST", "/"+collection+"/"+uuid(path)+"/notifications", `{"payloads":{"fake":"text"},"debug":true}`))
 			w.awaitFinished(id)
 			if got := w.reachedDevices(id, names); got != want {
 				t.Errorf("%s reached %s, want %s", path, got, want)
@@ -30,7 +30,7 @@ func verbatimCalls(t *testing.T, w *world) {
 		}
 	})
 	t.Run("portal, history", func(t *testing.T) {
-		late := uuidOf(w.ok("POST", "/devices;ql=/notifications", `{"payloads":{"fake":"text"},"deliver":4000000000}`))
+		late := entityUUID(w.ok("POST", "/devices;ql=/notifications", `{"payloads":{"fake":"text"},"deliver":4000000000}`))
 		w.ok("PUT", "/notifications/"+late, `{"canceled":true}`)
 		w.awaitFinished(late)
 		for state, count := range map[string]int{"CANCELED": 1, "FINISHED": 4, "STARTED": 0} {
@@ -48,7 +48,7 @@ func verbatimCalls(t *testing.T, w *world) {
 	})
 	t.Run("portal, receipts", func(t *testing.T) {
 		w.device("odd", "fake", quoted("fail:Odd"))
-		id := uuidOf(w.ok("POST", "/devices/odd/notifications", `{"payloads":{"fake":"text"},"debug":true}`))
+		id := entityUUID(w.ok("POST", "/devices/odd/notifications", `{"payloads":{"fake":"text"},"debug":true}`))
 		w.awaitFinished(id)
 		for _, ql := range []string{"notificationUUID=" + id, "notificationUUID=" + id + " order by created desc"} {
 			list := w.ok("GET", "/receipts?ql="+url.QueryEscape(ql), "").Entities()
@@ -80,7 +80,7 @@ func verbatimCalls(t *testing.T, w *world) {
 		}
 		w.ok("POST", "/users/cy/devices/"+id, "")
 		for _, path := range []string{"devices/" + id, "users/cy/devices/*"} {
-			n := uuidOf(w.ok("POST", "/"+path+"/notifications", `{"type":"`+path+`/notifications","payloads":{"fake":"text"},"debug":true}`))
+			n := entityUUID(w.ok("POST", "/"+path+"/notifications", `{"type":"`+path+`/notifications","payloads":{"fake":"text"},"debug":true}`))
 			if e := w.awaitFinished(n); e["type"] != "notification" || e["state"] != "FINISHED" {
 				t.Errorf("%s: %v", path, e)
 			}
@@ -98,7 +98,7 @@ func verbatimCalls(t *testing.T, w *world) {
 			"/users;ql=select+*+where+username+=+'ana'/notifications":           "ana0",
 			"/groups/team/red/notifications":                                    "ana0",
 		} {
-			id := uuidOf(w.ok("POST", path, `{"payloads":{"gcm":"hello"},"debug":true,"priority":"high","queued":1,"started":2}`))
+			id := entityUUID(w.ok("POST", path, `{"payloads":{"gcm":"hello"},"debug":true,"priority":"high","queued":1,"started":2}`))
 			w.wantEnd(id, finished)
 			if got := w.reachedDevices(id, names); got != want {
 				t.Errorf("%s reached %s, want %s", path, got, want)
@@ -113,7 +113,7 @@ func verbatimCalls(t *testing.T, w *world) {
 // stableStates creates one notification in each state that lasts long enough to be observed, and
 // then queries the notifications by state. The operations allowed in each state are covered by
 // TestNotificationRules in api/internal/notifications.
-func stableStates(t *testing.T, w *world) {
+func stableStates(t *testing.T, w *pushWorld) {
 	w.createUsersAndDevices()
 	w.ok("POST", "/notifiers", `{"name":"slow","provider":"noop"}`)
 	w.device("slow", "slow", quoted("slow:60000"))
@@ -136,7 +136,7 @@ func stableStates(t *testing.T, w *world) {
 			return len(list) == 1 && list[0]["uuid"] == id
 		})
 	}
-	for state, want := range map[string]string{"FINISHED": failing, "FAILED": failed, "CANCELED": "CANCELED 0 0 0"} {
+	for state, want := range map[string]string{"FINISHED": failing, "FAILED": pushFailed, "CANCELED": "CANCELED 0 0 0"} {
 		w.wantEnd(ids[state], want)
 	}
 	w.ok("PUT", "/notifications/"+ids["STARTED"], `{"canceled":true}`)

@@ -25,8 +25,8 @@ func TestMain(m *testing.M) {
 	leaktest.Exit(m.Run())
 }
 
-// world is a test server whose push engine sends to fake push services.
-type world struct {
+// pushWorld is a test server whose push engine sends to fake push services.
+type pushWorld struct {
 	*testing.T
 	*apitest.Server
 	App      string // URL path of the application
@@ -35,19 +35,19 @@ type world struct {
 	opts     apitest.Options
 }
 
-// options customizes the test server that newWorld starts.
-type options struct {
+// pushOptions customizes the test server that newWorld starts.
+type pushOptions struct {
 	services func(*providertest.Services, *provider.Config)
 	engine   func(*push.Config)
 	log      io.Writer // log destination; if nil, errors are written to standard error
 }
 
-// newWorld starts the fake push services and a server with shortened timeouts. The real timeouts
+// newPushWorld starts the fake push services and a server with shortened timeouts. The real timeouts
 // are covered by unit tests.
-func newWorld(t *testing.T, o options) *world {
+func newPushWorld(t *testing.T, o pushOptions) *pushWorld {
 	t.Helper()
 	t.Parallel()
-	w := &world{T: t, services: providertest.Start(t)}
+	w := &pushWorld{T: t, services: providertest.Start(t)}
 	pc := w.services.Config()
 	pc.Timeout = time.Minute
 	if o.services != nil {
@@ -80,7 +80,7 @@ func newWorld(t *testing.T, o options) *world {
 
 // application returns a test environment for a subtest. It uses the same server as w, but has its
 // own application.
-func (w *world) application(t *testing.T, name string) *world {
+func (w *pushWorld) application(t *testing.T, name string) *pushWorld {
 	t.Helper()
 	own := *w
 	own.T, own.App = t, "/acme/"+name
@@ -94,14 +94,14 @@ func (w *world) application(t *testing.T, name string) *world {
 // subtests do not interfere because they use distinct device names. The other tests in the package
 // each need their own server.
 func TestPush(t *testing.T) {
-	w := newWorld(t, options{})
+	w := newPushWorld(t, pushOptions{})
 	for _, c := range []struct {
 		name  string
-		check func(*testing.T, *world)
+		check func(*testing.T, *pushWorld)
 	}{
 		{"targets", targets},
 		{"nobody", noRecipients},
-		{"validation", validation},
+		{"validation", notificationValidation},
 		{"units of time", unitsOfTime},
 		{"receipts and queues", receiptsAndQueues},
 		{"one message a device", oneMessagePerDevice},
@@ -129,7 +129,7 @@ func TestPush(t *testing.T) {
 }
 
 // restart restarts the server with the same data directory.
-func (w *world) restart() {
+func (w *pushWorld) restart() {
 	w.Helper()
 	if err := w.Close(); err != nil {
 		w.Fatal(err)
@@ -142,7 +142,7 @@ func (w *world) restart() {
 
 // do sends a request to the test application as its owner, and returns the response without
 // checking it.
-func (w *world) do(method, path, body string) apitest.Response {
+func (w *pushWorld) do(method, path, body string) apitest.Response {
 	w.Helper()
 	a, err := w.Do(method, w.App+path, w.Admin, body)
 	if err != nil {
@@ -152,7 +152,7 @@ func (w *world) do(method, path, body string) apitest.Response {
 }
 
 // ok sends a request and fails the test unless it succeeds.
-func (w *world) ok(method, path, body string) apitest.Response {
+func (w *pushWorld) ok(method, path, body string) apitest.Response {
 	w.Helper()
 	a := w.do(method, path, body)
 	if a.Status != http.StatusOK || a.Code() != "" {
@@ -162,7 +162,7 @@ func (w *world) ok(method, path, body string) apitest.Response {
 }
 
 // fails sends a request and expects an error with the given status, code and message substring.
-func (w *world) fails(method, path, body string, status int, code, words string) {
+func (w *pushWorld) fails(method, path, body string, status int, code, words string) {
 	w.Helper()
 	a := w.do(method, path, body)
 	if a.Status != status || a.Code() != code || !strings.Contains(fmt.Sprint(a.Fields["error_description"]), words) {
@@ -180,30 +180,30 @@ func marshal(t *testing.T, v any) string {
 }
 
 // notifier creates a notifier and returns the entity from the response.
-func (w *world) notifier(body map[string]any) map[string]any {
+func (w *pushWorld) notifier(body map[string]any) map[string]any {
 	w.Helper()
 	return w.ok("POST", "/notifiers", marshal(w.T, body)).Entity()
 }
 
 // device registers a named device with a notifier. The token must be JSON-encoded.
-func (w *world) device(name, notifier, token string) string {
+func (w *pushWorld) device(name, notifier, token string) string {
 	w.Helper()
-	return uuidOf(w.ok("PUT", "/devices/"+name, fmt.Sprintf(`{%q:%s}`, notifier+".notifier.id", token)))
+	return entityUUID(w.ok("PUT", "/devices/"+name, fmt.Sprintf(`{%q:%s}`, notifier+".notifier.id", token)))
 }
 
 // quoted encodes a token as a JSON string.
 func quoted(token string) string { return fmt.Sprintf("%q", token) }
 
-func uuidOf(a apitest.Response) string { return fmt.Sprint(a.Entity()["uuid"]) }
+func entityUUID(a apitest.Response) string { return fmt.Sprint(a.Entity()["uuid"]) }
 
 // notify sends a notification to a target and requests receipts for all deliveries.
-func (w *world) notify(target, payloads, more string) string {
+func (w *pushWorld) notify(target, payloads, more string) string {
 	w.Helper()
-	return uuidOf(w.ok("POST", target+"/notifications", `{"payloads":`+payloads+`,"debug":true`+more+`}`))
+	return entityUUID(w.ok("POST", target+"/notifications", `{"payloads":`+payloads+`,"debug":true`+more+`}`))
 }
 
 // awaitFinished waits for a notification to finish and returns it.
-func (w *world) awaitFinished(id string) (n map[string]any) {
+func (w *pushWorld) awaitFinished(id string) (n map[string]any) {
 	w.Helper()
 	waittest.Until(w, "notification "+id+" has finished", func() bool {
 		n = w.ok("GET", "/notifications/"+id, "").Entity()
@@ -219,7 +219,7 @@ func summary(n map[string]any) string {
 }
 
 // wantEnd waits for a notification to finish, and fails the test unless its summary equals want.
-func (w *world) wantEnd(id, want string) map[string]any {
+func (w *pushWorld) wantEnd(id, want string) map[string]any {
 	w.Helper()
 	n := w.awaitFinished(id)
 	if got := summary(n); got != want {
@@ -229,13 +229,13 @@ func (w *world) wantEnd(id, want string) map[string]any {
 }
 
 // receipts returns the receipts of a notification.
-func (w *world) receipts(id string) []map[string]any {
+func (w *pushWorld) receipts(id string) []map[string]any {
 	w.Helper()
 	return w.ok("GET", "/notifications/"+id+"/receipts?limit=1000", "").Entities()
 }
 
 // receipt returns the receipt of a notification that must have exactly one.
-func (w *world) receipt(id string) map[string]any {
+func (w *pushWorld) receipt(id string) map[string]any {
 	w.Helper()
 	list := w.receipts(id)
 	if len(list) != 1 {
@@ -245,7 +245,7 @@ func (w *world) receipt(id string) map[string]any {
 }
 
 // isRegistered reports whether a device has a token for the notifier.
-func (w *world) isRegistered(device, notifier string) bool {
+func (w *pushWorld) isRegistered(device, notifier string) bool {
 	w.Helper()
 	return w.ok("GET", "/devices/"+device, "").Entity()[notifier+".notifier.id"] != nil
 }

@@ -48,7 +48,7 @@ func TestClientInBrowser(t *testing.T) {
 		t.Fatal(err)
 	}
 	credentials, _ := a.Fields["credentials"].(map[string]any)
-	site, do := open(t, strings.NewReplacer("{server}", s.URL, "{app}", s.App, "{client}", fmt.Sprint(credentials["client_id"])).Replace(clientPage))
+	site, do := openPage(t, strings.NewReplacer("{server}", s.URL, "{app}", s.App, "{client}", fmt.Sprint(credentials["client_id"])).Replace(clientPage))
 	for path, body := range map[string]string{"": `{"redirect_uris":["` + site + `/"]}`, "/users": `{"username":"ana","password":"sunny-day-1"}`} {
 		method := map[string]string{"": "PUT", "/users": "POST"}[path]
 		if a, err := s.Do(method, s.App+path, s.Admin, body); err != nil || a.Status != 200 {
@@ -60,9 +60,9 @@ func TestClientInBrowser(t *testing.T) {
 		chromedp.WaitVisible(chromedp.Search(`//p[text()="ana true 200000 200000 true "]`)))
 }
 
-// open serves a page and opens it in a browser. It returns the page's origin and a function that
+// openPage serves a page and opens it in a browser. It returns the page's origin and a function that
 // runs browser actions on the page.
-func open(t *testing.T, page string) (origin string, do func(...chromedp.Action[chromedp.Void])) {
+func openPage(t *testing.T, page string) (origin string, do func(...chromedp.Action[chromedp.Void])) {
 	site := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
 		out.Header().Set("Content-Type", "text/html")
 		_, _ = out.Write([]byte(page)) // The write fails only if the browser has disconnected.

@@ -90,9 +90,9 @@ func (w *rawClient) close() {
 	}
 }
 
-// TestBadInput verifies that malformed requests never cause an internal server error or leak
+// TestMalformedRequests verifies that malformed requests never cause an internal server error or leak
 // internal details, and that every error response uses the standard envelope.
-func TestBadInput(t *testing.T) {
+func TestMalformedRequests(t *testing.T) {
 	t.Parallel()
 	seed := *seedFlag
 	if seed == 0 {

@@ -89,7 +89,7 @@ func TestInvalidIdempotencyKeysAreRejected(t *testing.T) {
 // TestGuestIdempotencyKeySurvivesAddressChange verifies that a guest that retries from a different
 // IP address receives the original response.
 func TestGuestIdempotencyKeySurvivesAddressChange(t *testing.T) {
-	s := behindProxy(t)
+	s := startBehindProxy(t)
 	r := &apitest.Rest{T: t, Server: s}
 	send := func(from, body string) string {
 		status, _, text := r.Exchange("POST", "/acme/sandbox/items", body, "X-Forwarded-For", from, "Idempotency-Key", "k")

@@ -33,7 +33,7 @@ func TestChatInBrowsers(t *testing.T) {
 	var browsers [2]func(...chromedp.Action[chromedp.Void])
 	for i := range browsers {
 		at := func(n int) string { return cluster.Servers[(i+n)%3].URL }
-		browsers[i] = example(t, "chat.html", "http://localhost:8080", at(0), "http://localhost:8081", at(1), "http://localhost:8082", at(2), "/acme/sandbox", org.App)
+		browsers[i] = openExample(t, "chat.html", "http://localhost:8080", at(0), "http://localhost:8081", at(1), "http://localhost:8082", at(2), "/acme/sandbox", org.App)
 		browsers[i](chromedp.SetValue(chromedp.CSS(`[name="from"]`), []string{"ana", "bo"}[i]))
 	}
 	// waitForMessages waits until both browsers display exactly these messages.

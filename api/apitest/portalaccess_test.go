@@ -66,13 +66,13 @@ func TestBrowserPortalAccess(t *testing.T) {
 
 	v.fill("[type=number][name=user]", "1")
 	v.do(chromedp.Click(chromedp.Search(`//h2[.="Rate limits"]/following::button[.="Save"]`)))
-	limited{admin}.waitUntilLimited("user", bo.Token)
+	rateClient{admin}.waitUntilLimited("user", bo.Token)
 	waittest.Until(t, "the limit is removed", func() bool {
 		// Fill in the field on every attempt, because the page may still be loading and can
 		// overwrite the value.
 		v.fill("[type=number][name=user]", "0")
 		v.do(chromedp.Click(chromedp.Search(`//h2[.="Rate limits"]/following::button[.="Save"]`)))
-		_, header, _ := limited{admin}.get(bo.Token)
+		_, header, _ := rateClient{admin}.get(bo.Token)
 		return header.Get("RateLimit-Policy") == ""
 	})
 

@@ -12,11 +12,11 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-// limited is a client for an application with rate limits.
-type limited struct{ *apitest.Rest }
+// rateClient is a client for an application with rate limits.
+type rateClient struct{ *apitest.Rest }
 
 // set changes the rate limits of the application or the organization.
-func (l limited) set(scope, token, rates string) (status int, text string) {
+func (l rateClient) set(scope, token, rates string) (status int, text string) {
 	l.Helper()
 	org := strings.TrimSuffix(l.App, "/sandbox")
 	a, err := l.Do("PUT", "/management/orgs"+org+scope+"/ratelimits", token, rates)
@@ -26,7 +26,7 @@ func (l limited) set(scope, token, rates string) (status int, text string) {
 	return a.Status, a.Body
 }
 
-func (l limited) mustSet(scope, token, rates, want string) {
+func (l rateClient) mustSet(scope, token, rates, want string) {
 	l.Helper()
 	if status, text := l.set(scope, token, rates); status != 200 || !strings.Contains(text, `"data":`+want) {
 		l.Fatalf("set %s: %d %s", rates, status, text)
@@ -34,7 +34,7 @@ func (l limited) mustSet(scope, token, rates, want string) {
 }
 
 // get sends a GET request to the application.
-func (l limited) get(token string, headers ...string) (int, http.Header, string) {
+func (l rateClient) get(token string, headers ...string) (int, http.Header, string) {
 	l.Helper()
 	if token != "" {
 		headers = append(headers, "Authorization", "Bearer "+token)
@@ -43,7 +43,7 @@ func (l limited) get(token string, headers ...string) (int, http.Header, string)
 }
 
 // waitUntilLimited waits until the given rate limit policy rejects the caller's requests.
-func (l limited) waitUntilLimited(policy, token string) {
+func (l rateClient) waitUntilLimited(policy, token string) {
 	l.Helper()
 	waittest.Until(l, policy+" refuses", func() bool {
 		status, header, text := l.get(token)
@@ -59,7 +59,7 @@ func (l limited) waitUntilLimited(policy, token string) {
 }
 
 // wantUnlimited checks that the caller is not rate limited.
-func (l limited) wantUnlimited(who, token string) {
+func (l rateClient) wantUnlimited(who, token string) {
 	l.Helper()
 	for range 5 {
 		if status, header, text := l.get(token); status != 200 || header.Get("RateLimit") != "" || header.Get("RateLimit-Policy") != "" {
@@ -71,7 +71,7 @@ func (l limited) wantUnlimited(who, token string) {
 // TestRateLimits tests each rate limit of an application and of its organization.
 func TestRateLimits(t *testing.T) {
 	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
-		l := limited{r}
+		l := rateClient{r}
 		r.OK("POST", "/items", `{"name":"milk"}`)
 		r.OK("POST", "/users", `{"username":"ann","password":"ann-secret"}`)
 		ann := r.Login(r.App, "ann", "ann-secret")
@@ -131,7 +131,7 @@ func superToken(r *apitest.Rest) string {
 // remaining quota on another node.
 func TestRateLimitsAreSharedAcrossNodes(t *testing.T) {
 	r := sharedCluster.Rest(t)
-	l := limited{r}
+	l := rateClient{r}
 	l.mustSet("/apps/sandbox", r.Admin, `{"address":1000}`, `{"address":1000,"user":0,"all":0}`)
 	at := func(node int) string {
 		a, err := r.Cluster.Servers[node].Do("GET", r.App+"/items", "", "")
@@ -149,8 +149,8 @@ func TestRateLimitsAreSharedAcrossNodes(t *testing.T) {
 	})
 }
 
-// behindProxy starts a server that treats the test's own address as a trusted proxy.
-func behindProxy(t *testing.T) *apitest.Server {
+// startBehindProxy starts a server that treats the test's own address as a trusted proxy.
+func startBehindProxy(t *testing.T) *apitest.Server {
 	t.Helper()
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
 		c.API.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
@@ -170,8 +170,8 @@ func behindProxy(t *testing.T) *apitest.Server {
 // trusted proxy, and to the /64 prefix of an IPv6 address.
 func TestRateLimitsBehindProxies(t *testing.T) {
 	t.Parallel()
-	s := behindProxy(t)
-	l := limited{&apitest.Rest{T: t, Server: s}}
+	s := startBehindProxy(t)
+	l := rateClient{&apitest.Rest{T: t, Server: s}}
 	l.mustSet("/apps/sandbox", s.Admin, `{"address":1}`, `{"address":1,"user":0,"all":0}`)
 	from := func(address string) int {
 		status, _, _ := l.get("", "X-Forwarded-For", address)

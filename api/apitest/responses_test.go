@@ -150,10 +150,10 @@ func (c *conversation) token(t *testing.T, d *datadriven.TestData) string {
 }
 
 var (
-	uuids   = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
-	secrets = regexp.MustCompile(`YXA6[\w-]+`)
-	times   = regexp.MustCompile(`\b1[789][0-9]{11}\b`)
-	etags   = regexp.MustCompile(`"etag":"[0-9a-z]+\.[0-9a-z]+"`) // matches entity ETags but not file ETags
+	uuids      = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
+	secrets    = regexp.MustCompile(`YXA6[\w-]+`)
+	timestamps = regexp.MustCompile(`\b1[789][0-9]{11}\b`)
+	etags      = regexp.MustCompile(`"etag":"[0-9a-z]+\.[0-9a-z]+"`) // matches entity ETags but not file ETags
 	// cursors matches a "cursor" field in a response and captures its value.
 	cursors = regexp.MustCompile(`"cursor":"([^"]+)"`)
 )
@@ -207,7 +207,7 @@ func (c *conversation) format(a apitest.Response) string {
 	for value, name := range c.names { // Also replace the values in the "params" field, which echoes the query string.
 		text = strings.ReplaceAll(text, value, name)
 	}
-	text = strings.ReplaceAll(times.ReplaceAllString(text, "TIME"), c.server.URL, "http://server")
+	text = strings.ReplaceAll(timestamps.ReplaceAllString(text, "TIME"), c.server.URL, "http://server")
 	return strings.NewReplacer(c.newClusterOrganization, "acme", c.owner, "dana").Replace(text)
 }
 

@@ -15,9 +15,9 @@ import (
 	"github.com/trellisdb/trellis/api/browsertest"
 )
 
-// example opens a page from docs/examples in a browser, as a local file. The addresses are pairs of
+// openExample opens a page from docs/examples in a browser, as a local file. The addresses are pairs of
 // old and new strings to replace in the page first.
-func example(t *testing.T, name string, addresses ...string) (do func(...chromedp.Action[chromedp.Void])) {
+func openExample(t *testing.T, name string, addresses ...string) (do func(...chromedp.Action[chromedp.Void])) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join("../../docs/examples", name))
 	if err != nil {
@@ -53,7 +53,7 @@ func TestTodoPageInBrowser(t *testing.T) {
 	}
 	newTodo(t, org)
 	open := func(node int) func(...chromedp.Action[chromedp.Void]) {
-		return example(t, "todo.html", "http://localhost:8080", cluster.Servers[node].URL, "/acme/todo'", "/org1/todo', { nodes: ['"+cluster.Servers[2].URL+"'] }")
+		return openExample(t, "todo.html", "http://localhost:8080", cluster.Servers[node].URL, "/acme/todo'", "/org1/todo', { nodes: ['"+cluster.Servers[2].URL+"'] }")
 	}
 	ana, bo := open(0), open(1)
 	// waitForItems waits until the page displays exactly these items.

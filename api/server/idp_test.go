@@ -125,25 +125,25 @@ func (l *fakeProvider) exchange(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"access_token": "at", "token_type": "Bearer", "id_token": l.Sign(l.client, claims)})
 }
 
-// browser simulates a user's web browser.
-type browser struct {
+// simulatedBrowser simulates a user's web browser.
+type simulatedBrowser struct {
 	*apitest.Rest
 	jar    *cookiejar.Jar
 	client *http.Client // client for all hosts other than the Trellis server
 }
 
-func newBrowser(r *apitest.Rest, trusted *x509.CertPool) *browser {
+func newBrowser(r *apitest.Rest, trusted *x509.CertPool) *simulatedBrowser {
 	jar, err := cookiejar.New(nil)
 	if err != nil {
 		r.Fatal(err)
 	}
 	client := newBrowserClient(trusted)
 	r.Cleanup(client.CloseIdleConnections)
-	return &browser{r, jar, client}
+	return &simulatedBrowser{r, jar, client}
 }
 
 // visit sends a request as a browser does, but does not follow redirects.
-func (p *browser) visit(address string, form url.Values) (status int, to, page string) {
+func (p *simulatedBrowser) visit(address string, form url.Values) (status int, to, page string) {
 	p.Helper()
 	method := "GET"
 	if form != nil {
@@ -182,7 +182,7 @@ func (p *browser) visit(address string, form url.Values) (status int, to, page s
 }
 
 // follow is like visit but requires a redirect, and returns its target.
-func (p *browser) follow(address string) (to string) {
+func (p *simulatedBrowser) follow(address string) (to string) {
 	p.Helper()
 	status, to, page := p.visit(address, nil)
 	if status != http.StatusFound || to == "" {
@@ -192,25 +192,25 @@ func (p *browser) follow(address string) (to string) {
 }
 
 const (
-	landing  = "https://todo.example/"
-	verifier = "a verifier of the client that is long enough to be one"
+	landing         = "https://todo.example/"
+	browserVerifier = "a verifier of the client that is long enough to be one"
 )
 
 // form returns the URL of the sign-in form, as a client application would build it.
-func (p *browser) form() string {
+func (p *simulatedBrowser) form() string {
 	return p.URL + p.App + "/authorize?" + url.Values{
 		"response_type": {"code"}, "client_id": {p.clientID()}, "redirect_uri": {landing}, "state": {"s & t"},
-		"code_challenge": {auth.CodeChallenge(verifier)}, "code_challenge_method": {"S256"},
+		"code_challenge": {auth.CodeChallenge(browserVerifier)}, "code_challenge_method": {"S256"},
 	}.Encode()
 }
 
-func (p *browser) clientID() string {
+func (p *simulatedBrowser) clientID() string {
 	credentials, _ := p.As(p.Admin).Request("GET", "/credentials", "").Fields["credentials"].(map[string]any)
 	return fmt.Sprint(credentials["client_id"])
 }
 
 // link returns the target URL of the button with the given text.
-func (p *browser) link(page, text string) string {
+func (p *simulatedBrowser) link(page, text string) string {
 	p.Helper()
 	found := regexp.MustCompile(`<a class="button" href="([^"]+)">` + regexp.QuoteMeta(text) + `</a>`).FindStringSubmatch(page)
 	if found == nil {
@@ -221,14 +221,14 @@ func (p *browser) link(page, text string) string {
 
 // signedIn exchanges the authorization code in the redirect URL, and returns the signed-in user's
 // username and email address.
-func (p *browser) signedIn(at string) (username, email string) {
+func (p *simulatedBrowser) signedIn(at string) (username, email string) {
 	p.Helper()
 	u, err := url.Parse(at)
 	if err != nil || !strings.HasPrefix(at, landing) || u.Query().Get("state") != "s & t" {
 		p.Fatalf("unexpected redirect to %s", at)
 	}
 	a := p.Request("POST", "/token", fmt.Sprintf(`{"grant_type":"authorization_code","code":%q,"redirect_uri":%q,"client_id":%q,"code_verifier":%q}`,
-		u.Query().Get("code"), landing, p.clientID(), verifier))
+		u.Query().Get("code"), landing, p.clientID(), browserVerifier))
 	user, _ := a.Fields["user"].(map[string]any)
 	if a.Status != 200 {
 		p.Fatalf("%d %s", a.Status, a.Body)
@@ -287,7 +287,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	provider("phones", map[string]any{"issuer": google.URL, "client_ids": "ios"})
 
 	ann := newBrowser(r, trusted)
-	open := func(p *browser) (page string) {
+	open := func(p *simulatedBrowser) (page string) {
 		t.Helper()
 		status, _, page := p.visit(p.form(), nil)
 		if status != 200 || strings.Contains(page, "phones") {
@@ -297,7 +297,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	}
 	// signInAtProvider clicks a provider's button, signs in at the provider and returns the
 	// callback URL.
-	signInAtProvider := func(p *browser, button string) (back string) {
+	signInAtProvider := func(p *simulatedBrowser, button string) (back string) {
 		t.Helper()
 		return p.follow(p.follow(p.URL + p.App + "/authorize" + p.link(open(p), button)))
 	}
@@ -309,7 +309,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	if a := r.Request("GET", "/auth/google?id_token="+google.Sign("ios", nil), ""); a.Status != 200 || !strings.Contains(a.Body, name) {
 		t.Errorf("sign-in from the iOS client did not return the same user: %s", a.Body)
 	}
-	wantRetryForm := func(p *browser, at, message string) (page string) {
+	wantRetryForm := func(p *simulatedBrowser, at, message string) (page string) {
 		t.Helper()
 		status, to, page := p.visit(at, nil)
 		if status != 200 || to != "" || !strings.Contains(html.UnescapeString(page), message) || !strings.Contains(page, `type="password"`) {
@@ -317,7 +317,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 		}
 		return page
 	}
-	wantExpired := func(p *browser, at string) {
+	wantExpired := func(p *simulatedBrowser, at string) {
 		t.Helper()
 		if status, to, page := p.visit(at, nil); status != 400 || to != "" || !strings.Contains(page, "has expired, was started in a different browser") {
 			t.Errorf("%s: %d %s %s", at, status, to, page)

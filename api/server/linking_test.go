@@ -19,7 +19,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-const myProviders, withPassword = "/users/me/_providers", `"password":"correct horse"`
+const ownProviders, withPassword = "/users/me/_providers", `"password":"correct horse"`
 
 // field returns the value at a path in a response as text.
 func field(a apitest.Response, path ...string) string {
@@ -31,8 +31,8 @@ func field(a apitest.Response, path ...string) string {
 	return fmt.Sprint(v)
 }
 
-// rejected sends a request and checks its status and error code, in either error format.
-func rejected(r *apitest.Rest, method, path, body string, status int, code string) apitest.Response {
+// wantResponse sends a request and checks its status and error code, in either error format.
+func wantResponse(r *apitest.Rest, method, path, body string, status int, code string) apitest.Response {
 	r.Helper()
 	a := r.Request(method, path, body)
 	if a.Status != status || code != "" && field(a, "error") != code {
@@ -43,7 +43,7 @@ func rejected(r *apitest.Rest, method, path, body string, status int, code strin
 
 func succeeds(r *apitest.Rest, method, path, body string) apitest.Response {
 	r.Helper()
-	return rejected(r, method, path, body, 200, "")
+	return wantResponse(r, method, path, body, 200, "")
 }
 
 // linkFixture is a server with the OpenID Connect provider "id", whose addresses are trusted.
@@ -96,7 +96,7 @@ func TestProviderJoinsOnlyVerifiedAccount(t *testing.T) {
 	id, ana := f.signUp("ana")
 	signIn := f.path("1001", "ana@example.org")
 	succeeds(ana, "PUT", "/users/me", `{"confirmed":true,"proven":true}`)
-	rejected(f.Rest, "GET", signIn, "", 400, "account_exists")
+	wantResponse(f.Rest, "GET", signIn, "", 400, "account_exists")
 	succeeds(f.admin, "PUT", "/users/ana", `{"proven":true}`)
 	unverified := f.issuer.Sign("web", map[string]any{"sub": "666", "email": "ana@example.org"})
 	if field(succeeds(f.Rest, "GET", "/auth/id?id_token="+unverified, ""), "user", "uuid") == id {
@@ -105,10 +105,10 @@ func TestProviderJoinsOnlyVerifiedAccount(t *testing.T) {
 	if got := field(succeeds(f.Rest, "GET", signIn, ""), "user", "uuid"); got != id {
 		t.Fatalf("signed in as %s, want %s", got, id)
 	}
-	remove := myProviders + "?id=" + linkIDs(ana, myProviders)[0]
-	rejected(ana, "DELETE", remove, "", 403, "reauth_required")
+	remove := ownProviders + "?id=" + linkIDs(ana, ownProviders)[0]
+	wantResponse(ana, "DELETE", remove, "", 403, "reauth_required")
 	succeeds(ana, "DELETE", remove, "{"+withPassword+"}")
-	rejected(f.Rest, "GET", signIn, "", 400, "account_exists")
+	wantResponse(f.Rest, "GET", signIn, "", 400, "account_exists")
 
 	// The link is stored only after the second factor.
 	id, bob := f.signUp("bob")
@@ -118,7 +118,7 @@ func TestProviderJoinsOnlyVerifiedAccount(t *testing.T) {
 		t.Fatal(err)
 	}
 	recovery, _ := succeeds(bob, "PUT", "/users/me/_mfa", fmt.Sprintf(`{"mfa_code":%q}`, code)).Fields["recovery_codes"].([]any)
-	pending := field(rejected(f.Rest, "GET", f.path("1002", "bob@example.org"), "", 403, "mfa_required"), "mfa_token")
+	pending := field(wantResponse(f.Rest, "GET", f.path("1002", "bob@example.org"), "", 403, "mfa_required"), "mfa_token")
 	if ids := linkIDs(f.admin, "/users/bob/_providers"); len(ids) != 0 {
 		t.Errorf("linked before the second factor: %v", ids)
 	}
@@ -130,7 +130,7 @@ func TestProviderJoinsOnlyVerifiedAccount(t *testing.T) {
 	f.signUp("cy")
 	succeeds(f.admin, "PUT", "/users/cy", `{"proven":true}`)
 	succeeds(f.admin, "PUT", "", `{"sign_in_settings":{"trustedEmailIssuers":["https://other.example"]}}`)
-	rejected(f.Rest, "GET", f.path("1003", "cy@example.org"), "", 400, "account_exists")
+	wantResponse(f.Rest, "GET", f.path("1003", "cy@example.org"), "", 400, "account_exists")
 }
 
 func TestLinkAndUnlinkProviders(t *testing.T) {
@@ -138,12 +138,12 @@ func TestLinkAndUnlinkProviders(t *testing.T) {
 	f := newLinkFixture(t)
 	a := succeeds(f.Rest, "GET", f.path("first", ""), "")
 	id, ana := field(a, "user", "uuid"), f.As(field(a, "access_token"))
-	first := myProviders + "?id=" + linkIDs(ana, myProviders)[0]
-	rejected(ana, "DELETE", first, "", 400, "last_sign_in_method")
-	succeeds(ana, "POST", myProviders, f.link("second"))
+	first := ownProviders + "?id=" + linkIDs(ana, ownProviders)[0]
+	wantResponse(ana, "DELETE", first, "", 400, "last_sign_in_method")
+	succeeds(ana, "POST", ownProviders, f.link("second"))
 	_, bob := f.signUp("bob")
-	rejected(bob, "POST", myProviders, f.link("second"), 400, "identity_in_use")
-	rejected(bob, "POST", "/users/"+id+"/_providers", f.link("third"), 401, "unauthorized")
+	wantResponse(bob, "POST", ownProviders, f.link("second"), 400, "identity_in_use")
+	wantResponse(bob, "POST", "/users/"+id+"/_providers", f.link("third"), 401, "unauthorized")
 	succeeds(ana, "DELETE", first, "")
 	if field(succeeds(f.Rest, "GET", f.path("first", ""), ""), "user", "uuid") == id {
 		t.Error("unlinked identity signed in to its former account")
@@ -195,9 +195,9 @@ func TestLinkProviderInBrowser(t *testing.T) {
 	body := func(verifier string) string {
 		return fmt.Sprintf(`{"link_code":%q,"code_verifier":%q,%s}`, at.Query().Get("link_code"), verifier, withPassword)
 	}
-	rejected(ana, "POST", myProviders, body(strings.Repeat("x", 43)), 400, "invalid_grant")
-	succeeds(ana, "POST", myProviders, body(verifier))
-	rejected(ana, "POST", myProviders, body(verifier), 400, "invalid_grant")
+	wantResponse(ana, "POST", ownProviders, body(strings.Repeat("x", 43)), 400, "invalid_grant")
+	succeeds(ana, "POST", ownProviders, body(browserVerifier))
+	wantResponse(ana, "POST", ownProviders, body(browserVerifier), 400, "invalid_grant")
 	if got := field(succeeds(f.Rest, "GET", "/auth/github?github_access_token=ann", ""), "user", "uuid"); got != id {
 		t.Errorf("signed in as %s, want %s", got, id)
 	}
@@ -207,7 +207,7 @@ func TestAnonymousUsers(t *testing.T) {
 	t.Parallel()
 	f := newLinkFixture(t)
 	const grant = `{"grant_type":"anonymous"}`
-	rejected(f.Rest, "POST", "/token", grant, 403, "unauthorized_client")
+	wantResponse(f.Rest, "POST", "/token", grant, 403, "unauthorized_client")
 	succeeds(f.admin, "PUT", "", `{"sign_in_settings":{"anonymous":true,"maxAnonymousUsers":3}}`)
 	create := func() (string, *apitest.Rest) {
 		a := succeeds(f.Rest, "POST", "/token", grant)
@@ -219,11 +219,11 @@ func TestAnonymousUsers(t *testing.T) {
 	anaID, ana := create()
 	bobID, bob := create()
 	cyID, cy := create()
-	rejected(f.Rest, "POST", "/token", grant, 429, "too_many_requests")
+	wantResponse(f.Rest, "POST", "/token", grant, 429, "too_many_requests")
 
 	succeeds(ana, "GET", "/users/me", "")
-	rejected(ana, "GET", "/users", "", 401, "unauthorized")
-	rejected(ana, "POST", "/notes", `{"a":1}`, 401, "unauthorized")
+	wantResponse(ana, "GET", "/users", "", 401, "unauthorized")
+	wantResponse(ana, "POST", "/notes", `{"a":1}`, 401, "unauthorized")
 	succeeds(f.admin, "POST", "/roles", `{"name":"anonymous"}`)
 	succeeds(f.admin, "POST", "/roles/anonymous/permissions", `{"permission":"get,put,post:/**"}`)
 	succeeds(ana, "POST", "/notes", `{"name":"n"}`)
@@ -265,7 +265,7 @@ func TestAnonymousUsers(t *testing.T) {
 	if cyID < bobID {
 		racer, racerID, other = cy, cyID, bobID
 	}
-	sweep(31, sync.OnceFunc(func() { succeeds(racer, "POST", myProviders, f.link("late")) }))
+	sweep(31, sync.OnceFunc(func() { succeeds(racer, "POST", ownProviders, f.link("late")) }))
 	if got := field(succeeds(f.Rest, "GET", f.path("late", ""), ""), "user", "uuid"); got != racerID {
 		t.Errorf("signed in as %s, want %s", got, racerID)
 	}

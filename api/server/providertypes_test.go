@@ -213,7 +213,7 @@ func TestSignInWithApple(t *testing.T) {
 	}
 
 	// start returns the form that Apple makes the browser post after a sign-in.
-	start := func(p *browser) url.Values {
+	start := func(p *simulatedBrowser) url.Values {
 		t.Helper()
 		u, err := url.Parse(p.follow(p.form() + "&provider=apple"))
 		if err != nil || u.Query().Get("response_mode") != "form_post" || u.Query().Get("scope") != "name email" {

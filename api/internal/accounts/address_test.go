@@ -15,9 +15,9 @@ func reset(w *world, base, who, key, address string) string {
 	return pathOf(w, w.Emails.Take(w.T, key, address).Link)
 }
 
-// follow returns a POST request that submits the form on the page that an email link opens. The
+// followLink returns a POST request that submits the form on the page that an email link opens. The
 // body contains the given fields and the link's token.
-func follow(link string, form object) call {
+func followLink(link string, form object) call {
 	path, token, _ := strings.Cut(link, "?token=")
 	form["token"] = token
 	return call{Method: "POST", Path: path, Body: form}
@@ -40,13 +40,13 @@ func TestEmailChangeDoesNotAllowAccountTakeover(t *testing.T) {
 		w.OK(call{Method: "PUT", Path: c.base + "/" + c.who, Token: c.token, Body: object{"email": thief, "proven": true}})
 		own := reset(w, c.base, thief, c.mail, c.former)
 		link := pathOf(w, w.Emails.Take(t, c.key, thief).Link)
-		w.Rejected("400 illegal_argument", follow(link, object{"password1": "thief-long", "password2": "thief-long"}))
-		w.Rejected("400 illegal_argument", follow(link, object{"password": "guessed"}))
+		w.Rejected("400 illegal_argument", followLink(link, object{"password1": "thief-long", "password2": "thief-long"}))
+		w.Rejected("400 illegal_argument", followLink(link, object{"password": "guessed"}))
 		// The real owner resets the password through the link sent to the old address, which
 		// revokes the attacker's stolen access token.
-		w.OK(follow(own, object{"password1": "again-mine", "password2": "again-mine"}))
+		w.OK(followLink(own, object{"password1": "again-mine", "password2": "again-mine"}))
 		w.Rejected(revoked, call{Path: c.base + "/" + c.who, Token: c.token})
-		w.Rejected("400 illegal_argument", follow(link, object{"password1": "thief-long", "password2": "thief-long"}))
+		w.Rejected("400 illegal_argument", followLink(link, object{"password1": "thief-long", "password2": "thief-long"}))
 		reset(w, c.base, c.who, c.mail, c.former)
 	}
 	// Another user who has permission to update the account also cannot change where its emails are
@@ -69,9 +69,9 @@ func TestEmailVerification(t *testing.T) {
 	if page := w.OK(call{Path: link, Header: map[string]string{"Accept": "text/html"}}); !strings.Contains(page.Text, `name="password"`) || !strings.Contains(page.Text, "stranger") || strings.Contains(page.Text, "password1") {
 		t.Error(page.Text)
 	}
-	w.OK(follow(link, object{"password": "pw4ana"}))
+	w.OK(followLink(link, object{"password": "pw4ana"}))
 	w.OK(call{Path: users + "/me", Token: token})
-	w.Rejected("400 illegal_argument", follow(link, object{"password": "pw4ana"}))
+	w.Rejected("400 illegal_argument", followLink(link, object{"password": "pw4ana"}))
 
 	// After an administrator changes the address, emails still go to the old verified address until
 	// the new one is verified.
@@ -115,8 +115,8 @@ func TestOwnerCanRemoveAddressFromOtherAccount(t *testing.T) {
 	w.Emails.Take(t, "admin-address", "ana@example.org")
 	w.OK(call{Path: admins + "/ana@example.org/reactivate"})
 	link := pathOf(w, w.Emails.Take(t, "admin-address", "ana@example.org").Link)
-	w.OK(follow(link, object{"stranger": true}))
-	w.Rejected("400 illegal_argument", follow(link, object{"stranger": true}))
+	w.OK(followLink(link, object{"stranger": true}))
+	w.Rejected("400 illegal_argument", followLink(link, object{"stranger": true}))
 	w.OK(call{Method: "POST", Path: admins, Body: object{"email": "ana@example.org", "password": password}})
 	if got := w.OK(call{Path: "/management/me", Token: eve}); got.Get("user", "email") != "" {
 		t.Error(got.Text)

@@ -75,7 +75,7 @@ func TestEmailChangeClearsConfirmed(t *testing.T) {
 		}
 	}
 	w.OK(call{Path: lee + "/reactivate"})
-	w.OK(follow(pathOf(w, w.Emails.Take(t, "user-address", "echo@example.org").Link), object{"password": "pw4lee"}))
+	w.OK(followLink(pathOf(w, w.Emails.Take(t, "user-address", "echo@example.org").Link), object{"password": "pw4lee"}))
 	if confirmed() != true {
 		t.Error("verified address is not marked as confirmed")
 	}
@@ -107,7 +107,7 @@ func TestEmailChangeOfAdminClearsConfirmed(t *testing.T) {
 	if a := w.OK(signIn("acmeowner")); a.Get("user", "confirmed") != false {
 		t.Error(a.Text)
 	}
-	w.OK(follow(pathOf(w, w.Emails.Take(t, "admin-address", "new@example.org").Link), object{"password": password}))
+	w.OK(followLink(pathOf(w, w.Emails.Take(t, "admin-address", "new@example.org").Link), object{"password": password}))
 	if a := w.OK(signIn("acmeowner")); a.Get("user", "confirmed") != true {
 		t.Error(a.Text)
 	}

@@ -16,12 +16,12 @@ func TestConfirmationWithoutPasswordProvesNothing(t *testing.T) {
 	w.OK(call{Path: pathOf(w.world, link) + "&password=" + strings.ReplaceAll(password, " ", "+")})
 	w.Rejected("400 account_exists", w.provider("victim", address))
 	w.OK(formOf(w.world, link, "password", ""))
-	w.Rejected(arg, follow(strings.TrimPrefix(link, w.URL), object{"password": "guessed"}))
+	w.Rejected(arg, followLink(strings.TrimPrefix(link, w.URL), object{"password": "guessed"}))
 	w.Rejected("400 account_exists", w.provider("victim", address))
 
 	// If the attacker moves the account to another address, the victim gets a separate account.
 	w.OK(call{Method: "PUT", Path: shopUsers + "/me", Token: w.OK(signInUser("ana")).Str("access_token"), Body: object{"email": "eve@example.org"}})
-	w.OK(follow(pathOf(w.world, w.Emails.Take(t, "user-address", "eve@example.org").Link), object{"password": password}))
+	w.OK(followLink(pathOf(w.world, w.Emails.Take(t, "user-address", "eve@example.org").Link), object{"password": password}))
 	if w.OK(w.provider("victim", address)).Str("user", "uuid") == prepared {
 		t.Error("the victim signed in to the attacker's account")
 	}
@@ -38,7 +38,7 @@ func TestClaimUnlinksDevicesAndCancelsAddressChange(t *testing.T) {
 		"reset": func(address string) { resetPassword(w.world, address, "pw4victim") },
 		"code":  func(address string) { w.OK(emailCodeGrant(w.world, address)) },
 		"verification": func(address string) {
-			w.OK(follow(pathOf(w.world, w.Emails.Take(t, "user-address", address).Link), object{"password1": "pw4victim", "password2": "pw4victim"}))
+			w.OK(followLink(pathOf(w.world, w.Emails.Take(t, "user-address", address).Link), object{"password1": "pw4victim", "password2": "pw4victim"}))
 		},
 	} {
 		address := how + "@example.org"
@@ -57,7 +57,7 @@ func TestClaimUnlinksDevicesAndCancelsAddressChange(t *testing.T) {
 		if got := w.OK(call{Path: shopUsers + "/" + address, Token: w.Acme.Owner}).Str("entities", 0, "email"); got != address {
 			t.Errorf("%s: email is %q, want %q", how, got, address)
 		}
-		w.Rejected(arg, follow(pending, object{"stranger": true}))
+		w.Rejected(arg, followLink(pending, object{"stranger": true}))
 	}
 	w.OK(call{Method: "PUT", Path: shopUsers + "/lee", Token: w.Acme.Owner, Body: object{"proven": true}})
 	w.OK(emailCodeGrant(w.world, "lee@example.org"))

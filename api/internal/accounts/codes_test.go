@@ -17,36 +17,36 @@ const (
 	verifier = "a-verifier-of-forty-three-characters-or-more-0"
 )
 
-// shop is a test application whose redirect allowlist contains the test's callback URL. It has one
+// oauthApp is a test application whose redirect allowlist contains the test's callback URL. It has one
 // user, an application client and an organization client.
-type shop struct {
+type oauthApp struct {
 	*apitest.Rest
-	own, org client
+	own, org clientCredentials
 }
 
-type client struct{ ID, Secret string }
+type clientCredentials struct{ ID, Secret string }
 
-// newShop sets up the application and creates the user ana with the password sunny-day-1.
-func newShop(r *apitest.Rest) *shop {
-	s := &shop{Rest: r}
+// newOAuthApp sets up the application and creates the user ana with the password sunny-day-1.
+func newOAuthApp(r *apitest.Rest) *oauthApp {
+	s := &oauthApp{Rest: r}
 	organization := strings.Split(r.App, "/")[1]
 	admin := r.As(r.Admin)
 	admin.OK("PUT", "", `{"redirect_uris":["`+callback+`"]}`)
 	admin.OK("POST", "/users", `{"username":"ana","password":"sunny-day-1"}`)
-	credentials := func(path string) client {
+	credentials := func(path string) clientCredentials {
 		a, err := r.Do("GET", path, r.Admin, "")
 		if err != nil {
 			r.Fatal(err)
 		}
 		got, _ := a.Fields["credentials"].(map[string]any)
-		return client{fmt.Sprint(got["client_id"]), fmt.Sprint(got["client_secret"])}
+		return clientCredentials{fmt.Sprint(got["client_id"]), fmt.Sprint(got["client_secret"])}
 	}
 	s.own, s.org = credentials(r.App+"/credentials"), credentials("/management/orgs/"+organization+"/credentials")
 	return s
 }
 
 // code signs in the user ana on behalf of a client and returns the authorization code.
-func (s *shop) code(client, challenge string) string {
+func (s *oauthApp) code(client, challenge string) string {
 	s.Helper()
 	form := apitest.Form("response_type", "code", "client_id", client, "redirect_uri", callback, "username", "ana", "password", "sunny-day-1")
 	if challenge != "" {
@@ -62,7 +62,7 @@ func (s *shop) code(client, challenge string) string {
 
 // exchange requests a token for a code. pairs holds additional parameter names and values; empty
 // values are omitted.
-func (s *shop) exchange(code string, pairs ...string) apitest.Response {
+func (s *oauthApp) exchange(code string, pairs ...string) apitest.Response {
 	s.Helper()
 	body := map[string]string{"grant_type": "authorization_code", "code": code, "redirect_uri": callback}
 	for i := 0; i < len(pairs); i += 2 {
@@ -81,7 +81,7 @@ func (s *shop) exchange(code string, pairs ...string) apitest.Response {
 	return a
 }
 
-func (s *shop) wantRejected(what string, a apitest.Response) {
+func (s *oauthApp) wantRejected(what string, a apitest.Response) {
 	s.Helper()
 	if a.Status != 400 || a.Code() != "invalid_grant" || !strings.HasPrefix(fmt.Sprint(a.Fields["error_description"]), "invalid or expired authorization code") {
 		s.Errorf("%s: %d %s", what, a.Status, a.Body)
@@ -89,7 +89,7 @@ func (s *shop) wantRejected(what string, a apitest.Response) {
 }
 
 // token returns the access token in a response, and checks that it belongs to ana.
-func (s *shop) token(a apitest.Response) string {
+func (s *oauthApp) token(a apitest.Response) string {
 	s.Helper()
 	token, _ := a.Fields["access_token"].(string)
 	if a.Status != 200 || token == "" {
@@ -102,8 +102,8 @@ func (s *shop) token(a apitest.Response) string {
 }
 
 func TestCodeWorksOnceAndForOneClient(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
-		s := newShop(r)
+	sharedCluster.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
+		s := newOAuthApp(r)
 		code := s.code(s.own.ID, "")
 		s.wantRejected("another client", s.exchange(code, "client_id", s.org.ID, "client_secret", s.org.Secret))
 		s.wantRejected("another secret", s.exchange(code, "client_id", s.own.ID, "client_secret", s.org.Secret))
@@ -122,8 +122,8 @@ func TestCodeWorksOnceAndForOneClient(t *testing.T) {
 }
 
 func TestCodeWithVerifier(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
-		s := newShop(r)
+	sharedCluster.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
+		s := newOAuthApp(r)
 		code := s.code(s.own.ID, auth.CodeChallenge(verifier))
 		s.wantRejected("another verifier", s.exchange(code, "client_id", s.own.ID, "code_verifier", verifier+"1"))
 		s.wantRejected("secret without verifier", s.exchange(code, "client_id", s.own.ID, "client_secret", s.own.Secret))
@@ -138,8 +138,8 @@ func TestCodeWithVerifier(t *testing.T) {
 }
 
 func TestConcurrentCodeExchangeSucceedsOnce(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
-		s := newShop(r)
+	sharedCluster.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
+		s := newOAuthApp(r)
 		code := s.code(s.own.ID, auth.CodeChallenge(verifier))
 		answers := make([]apitest.Response, 8)
 		var all sync.WaitGroup
@@ -163,8 +163,8 @@ func TestConcurrentCodeExchangeSucceedsOnce(t *testing.T) {
 }
 
 func TestRevokingTokensInvalidatesCodes(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
-		s := newShop(r)
+	sharedCluster.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
+		s := newOAuthApp(r)
 		admin := r.As(r.Admin)
 		use := func(code string) apitest.Response {
 			return s.exchange(code, "client_id", s.own.ID, "client_secret", s.own.Secret)

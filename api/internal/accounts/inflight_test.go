@@ -97,7 +97,7 @@ func TestOldPasswordInFlightYieldsNoCredential(t *testing.T) {
 		{"link", "409 conflict", func(token string) call { return w.link(token, "thief", password) }},
 		{"address", "409 conflict", func(token string) call {
 			w.OK(call{Method: "PUT", Path: shopUsers + "/me", Token: token, Body: object{"email": "thief@example.org"}})
-			return follow(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
+			return followLink(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
 		}},
 	} {
 		user := "user-" + test.user
@@ -155,10 +155,10 @@ func TestResetReplacesAddressVerifiedInFlight(t *testing.T) {
 	w := newInterruptedWorld(t)
 	w.addUser("ana")
 	w.OK(call{Method: "PUT", Path: shopUsers + "/me", Token: w.OK(signInUser("ana")).Str("access_token"), Body: object{"email": "thief@example.org"}})
-	verify := follow(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
+	verify := followLink(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
 	link := reset(w.world, shopUsers, "ana", "user-password-reset", "ana@example.org")
 	w.overtakeWith(verify)
-	w.OK(follow(link, object{"password1": "pw4victim", "password2": "pw4victim"}))
+	w.OK(followLink(link, object{"password1": "pw4victim", "password2": "pw4victim"}))
 	reset(w.world, shopUsers, "ana", "user-password-reset", "ana@example.org")
 }
 
@@ -221,7 +221,7 @@ func TestDeviceLinkedDuringClaimIsUnlinked(t *testing.T) {
 	w := newInterruptedWorld(t)
 	link := reset(w.world, shopUsers, "lee", "user-password-reset", "lee@example.org")
 	w.overtakeWith(call{Method: "POST", Path: shopUsers + "/me/devices", Token: w.Acme.User, Body: object{"name": "late"}})
-	w.OK(follow(link, object{"password1": password, "password2": password}))
+	w.OK(followLink(link, object{"password1": password, "password2": password}))
 	w.OK(call{Path: "/acme/shop/devices/late", Token: w.Acme.Owner})
 	if a := w.OK(call{Path: shopUsers + "/lee/devices", Token: w.Acme.Owner}); len(a.Each("entities", "uuid")) != 0 {
 		t.Errorf("device is still linked: %s", a.Text)

@@ -48,7 +48,7 @@ func TestEmailedLinksOnlyOpenForms(t *testing.T) {
 		if w.Request(signIn).Status == 200 {
 			w.T.Fatal("the account was activated before the form was submitted")
 		}
-		w.Rejected(arg, follow(strings.TrimPrefix(link, w.URL)+"x", object{}))
+		w.Rejected(arg, followLink(strings.TrimPrefix(link, w.URL)+"x", object{}))
 		w.OK(formOf(w, link))
 		w.OK(signIn)
 	}
@@ -79,10 +79,10 @@ func TestEmailedLinksOnlyOpenForms(t *testing.T) {
 	w.OK(call{Method: "PUT", Path: shopUsers + "/me", Token: w.Acme.User, Body: object{"email": "new@example.org"}})
 	link := w.Emails.Take(t, "user-address", "new@example.org").Link
 	scanLink(w, link)
-	w.OK(follow(pathOf(w, link), object{"password": "pw4lee"}))
+	w.OK(followLink(pathOf(w, link), object{"password": "pw4lee"}))
 	path := reset(w, shopUsers, "lee", "user-password-reset", "new@example.org")
 	scanLink(w, w.URL+path)
-	w.OK(follow(path, object{"password1": password, "password2": password}))
+	w.OK(followLink(path, object{"password1": password, "password2": password}))
 }
 
 func TestHeadDoesNotActOnTokenRoutes(t *testing.T) {

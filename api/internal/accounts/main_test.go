@@ -9,13 +9,13 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-// three is a shared three-node cluster for tests that send concurrent requests to different nodes.
-var three apitest.SharedCluster
+// sharedCluster is a shared three-node cluster for tests that send concurrent requests to different nodes.
+var sharedCluster apitest.SharedCluster
 
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	waittest.RaiseParallelism()
-	leaktest.Exit(three.Run(m))
+	leaktest.Exit(sharedCluster.Run(m))
 }
 
 type (

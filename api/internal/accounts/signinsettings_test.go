@@ -53,7 +53,7 @@ func TestPasswordResetOfUserIsAuditedWithItsTarget(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorldWith(t, apitest.Options{Direct: true}) // An audit log read includes only the queued events of its own node.
 	const password = "a new password"
-	w.OK(follow(reset(w, "/acme/shop/users", "lee", "user-password-reset", "lee@example.org"), object{"password1": password, "password2": password}))
+	w.OK(followLink(reset(w, "/acme/shop/users", "lee", "user-password-reset", "lee@example.org"), object{"password1": password, "password2": password}))
 	if a := w.OK(call{Path: "/management/orgs/acme/audit?action=user.password.reset", Token: w.Acme.Owner}); a.Str("data", 0, "target") != "/users/lee" {
 		t.Errorf("got %s", a.Text)
 	}

@@ -29,7 +29,7 @@ func TestOnlyAdministratorEndsSuspension(t *testing.T) {
 		suspend.Token = w.Acme.Owner
 		w.OK(suspend)
 		w.Rejected(arg, call{Path: pathOf(w.world, link)})
-		w.Rejected(arg, follow(strings.TrimPrefix(link, w.URL), object{"password": password}))
+		w.Rejected(arg, followLink(strings.TrimPrefix(link, w.URL), object{"password": password}))
 		w.Rejected(grant, code)
 		resetPassword(w.world, address, password)
 		w.Rejected(grant, w.provider(name, address))

@@ -90,7 +90,7 @@ func emailCodeGrant(w *world, address string) call {
 
 func resetPassword(w *world, address, pw string) {
 	w.T.Helper()
-	w.OK(follow(reset(w, shopUsers, address, "user-password-reset", address), object{"password1": pw, "password2": pw}))
+	w.OK(followLink(reset(w, shopUsers, address, "user-password-reset", address), object{"password1": pw, "password2": pw}))
 }
 
 // TestClaimRemovesCredentialsOfPreHijacker lets an attacker obtain an account with the victim's
@@ -425,6 +425,6 @@ func TestSignInDuringAnUpgrade(t *testing.T) {
 	if links := w.OK(call{Path: "/acme/sandbox/users/me/_providers", Token: a.Str("access_token")}); a.Str("user", "uuid") != id || links.Str("data", 0, "subject") != "100" {
 		t.Errorf("user %s, links %s", a.Text, links.Text)
 	}
-	w.OK(follow(reset(w, "/acme/sandbox/users", id, "user-password-reset", "ann@example.test"), object{"password1": password, "password2": password}))
+	w.OK(followLink(reset(w, "/acme/sandbox/users", id, "user-password-reset", "ann@example.test"), object{"password1": password, "password2": password}))
 	w.Rejected("400 account_exists", ann)
 }

@@ -491,8 +491,8 @@ func TestGuestsAndUsers(t *testing.T) {
 	w.Rejected("401 unauthorized", call{Path: "/other/shop/users/me", Token: w.Other.ClientToken[:0] + w.Acme.ClientToken})
 }
 
-// TestMe verifies the /management/me endpoint.
-func TestMe(t *testing.T) {
+// TestManagementMe verifies the /management/me endpoint.
+func TestManagementMe(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	a := w.OK(call{Path: "/management/me", Token: w.Acme.Owner})

@@ -159,8 +159,8 @@ func TestForgottenPasswordOfUser(t *testing.T) {
 	w.Rejected(revoked, call{Path: "/acme/shop/users/me", Token: w.Acme.User})
 }
 
-// TestPins verifies the pin grant.
-func TestPins(t *testing.T) {
+// TestSignInWithPin verifies the pin grant.
+func TestSignInWithPin(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	sign := func(who, pin string) call {

@@ -67,14 +67,14 @@ func encodeForm(t testing.TB, parts ...part) (contentType string, body []byte) {
 }
 
 // upload sends a multipart form to a path in the sandbox application.
-func (r *testClient) upload(method, path string, parts ...part) apitest.Response {
+func (r *assetClient) upload(method, path string, parts ...part) apitest.Response {
 	r.Helper()
 	kind, body := encodeForm(r, parts...)
 	return r.bytes(method, path, body, "Content-Type", kind)
 }
 
 // bytes sends a raw body with the given headers to a path in the sandbox application.
-func (r *testClient) bytes(method, path string, body []byte, headers ...string) apitest.Response {
+func (r *assetClient) bytes(method, path string, body []byte, headers ...string) apitest.Response {
 	r.Helper()
 	req, err := http.NewRequest(method, r.URL+r.App+path, bytes.NewReader(body))
 	if err != nil {
@@ -97,7 +97,7 @@ func (r *testClient) bytes(method, path string, body []byte, headers ...string) 
 }
 
 // get sends a GET request with the given Accept header to a path in the sandbox application.
-func (r *testClient) get(path, accept string, headers ...string) apitest.Response {
+func (r *assetClient) get(path, accept string, headers ...string) apitest.Response {
 	r.Helper()
 	if accept != "" {
 		headers = append(headers, "Accept", accept)
@@ -106,7 +106,7 @@ func (r *testClient) get(path, accept string, headers ...string) apitest.Respons
 }
 
 // wantBytes checks that a response has exactly the given body and media type.
-func (r *testClient) wantBytes(a apitest.Response, want []byte, kind string) {
+func (r *assetClient) wantBytes(a apitest.Response, want []byte, kind string) {
 	r.Helper()
 	if a.Status != 200 || a.Body != string(want) || a.Header.Get("Content-Type") != kind || a.Header.Get("Content-Length") != fmt.Sprint(len(want)) {
 		r.Errorf("%d, %d bytes, %v; want %d bytes of %s; %.300s", a.Status, len(a.Body), a.Header, len(want), kind, a.Body[:min(len(a.Body), 300)])
@@ -123,7 +123,7 @@ func meta(e map[string]any) map[string]any {
 	return m
 }
 
-func (r *testClient) wantMeta(e map[string]any, kind string, content []byte) {
+func (r *assetClient) wantMeta(e map[string]any, kind string, content []byte) {
 	r.Helper()
 	m, sum := meta(e), fmt.Sprintf("%x", md5.Sum(content))
 	if m["content-type"] != kind || apitest.Number(m["content-length"]) != int64(len(content)) || m["checksum"] != sum || m["etag"] != `"`+sum+`"` ||
@@ -133,7 +133,7 @@ func (r *testClient) wantMeta(e map[string]any, kind string, content []byte) {
 }
 
 // report returns the result of "trellis check" for the partition of the sandbox application.
-func (r *testClient) report() verify.Report {
+func (r *assetClient) report() verify.Report {
 	r.Helper()
 	v, err := r.Node.View(context.Background(), entity.FirstApp)
 	if err != nil {
@@ -151,7 +151,7 @@ func (r *testClient) report() verify.Report {
 
 // checkIntegrity fails the test if "trellis check" finds a problem or the number of stored blobs is
 // not as expected. It returns the number of tasks.
-func (r *testClient) checkIntegrity(blobs uint64) (tasks uint64) {
+func (r *assetClient) checkIntegrity(blobs uint64) (tasks uint64) {
 	r.Helper()
 	if r.Cluster != nil { // Do not count the blobs, because other tests store blobs in the same cluster.
 		r.CheckConsistency()
@@ -170,9 +170,9 @@ func (r *testClient) checkIntegrity(blobs uint64) (tasks uint64) {
 	return rep.Tasks
 }
 
-func TestUploadAndDownload(t *testing.T) { everywhere(t, uploadAndDownload) }
+func TestUploadAndDownload(t *testing.T) { runAssetTest(t, uploadAndDownload) }
 
-func uploadAndDownload(t *testing.T, r *testClient) {
+func uploadAndDownload(t *testing.T, r *assetClient) {
 	image := jpeg(7979)
 	r.OK("POST", "/items", `{"name":"cat"}`)
 	a := r.upload("PUT", "/items/cat", part{"file", "cat.jpg", "multipart/form-data", image})
@@ -222,9 +222,9 @@ func uploadAndDownload(t *testing.T, r *testClient) {
 }
 
 // TestReplaceFile verifies that each upload updates the file metadata and the "file" property.
-func TestReplaceFile(t *testing.T) { everywhere(t, replaceFile) }
+func TestReplaceFile(t *testing.T) { runAssetTest(t, replaceFile) }
 
-func replaceFile(t *testing.T, r *testClient) {
+func replaceFile(t *testing.T, r *assetClient) {
 	image, text := jpeg(300), []byte("This is a text, für alle.")
 	a := r.upload("POST", "/items", part{"file", "a.jpg", "image/jpeg", image}, part{name: "name", content: []byte("clouds")}, part{"n", "", "text/plain", []byte("7")},
 		part{"raw", "b.bin", "application/octet-stream", []byte("ignored")}, part{"json", "", "application/json", []byte(`{"a":1}`)})
@@ -282,9 +282,9 @@ func replaceFile(t *testing.T, r *testClient) {
 
 // TestRawUploads verifies that a body that is neither JSON nor a URL-encoded form is stored as the
 // entity's file, and that the response is empty.
-func TestRawUploads(t *testing.T) { everywhere(t, rawUploads) }
+func TestRawUploads(t *testing.T) { runAssetTest(t, rawUploads) }
 
-func rawUploads(t *testing.T, r *testClient) {
+func rawUploads(t *testing.T, r *assetClient) {
 	r.OK("POST", "/items", `{"name":"a","file":"mine"}`)
 	content := jpeg(1000)
 	for _, kind := range []string{"application/octet-stream", "image/png", "text/plain", ""} {
@@ -336,9 +336,9 @@ func rawUploads(t *testing.T, r *testClient) {
 
 // TestRemoveFile verifies that the file of any kind of entity can be removed without deleting the
 // entity.
-func TestRemoveFile(t *testing.T) { everywhere(t, removeFile) }
+func TestRemoveFile(t *testing.T) { runAssetTest(t, removeFile) }
 
-func removeFile(t *testing.T, r *testClient) {
+func removeFile(t *testing.T, r *assetClient) {
 	device := fmt.Sprint(r.OK("POST", "/devices", `{"name":"phone"}`).Entity()["uuid"])
 	owner := fmt.Sprint(r.OK("POST", "/users", `{"username":"ana"}`).Entity()["uuid"])
 	r.OK("POST", "/assets", `{"name":"cat.jpg","owner":"`+owner+`","path":"/pics/cat.jpg"}`)
@@ -389,9 +389,9 @@ func removeFile(t *testing.T, r *testClient) {
 }
 
 // TestAssetData covers access to an asset's file by UUID and by path, as well as folders.
-func TestAssetData(t *testing.T) { everywhere(t, assetData) }
+func TestAssetData(t *testing.T) { runAssetTest(t, assetData) }
 
-func assetData(t *testing.T, r *testClient) {
+func assetData(t *testing.T, r *assetClient) {
 	owner := fmt.Sprint(r.OK("POST", "/users", `{"username":"ana"}`).Entity()["uuid"])
 	r.Fails("POST", "/assets", `{"name":"cat.jpg","path":"/pics/cat.jpg"}`, 400, "required_property_not_found")
 	r.Fails("POST", "/assets", `{"name":"cat.jpg","owner":"`+owner+`"}`, 400, "required_property_not_found")
@@ -484,9 +484,9 @@ func assetData(t *testing.T, r *testClient) {
 
 // TestOversizedUploadKeepsExistingFile verifies that an upload over the size limit is reported to
 // the client and leaves the existing file intact.
-func TestOversizedUploadKeepsExistingFile(t *testing.T) { everywhere(t, tooLarge) }
+func TestOversizedUploadKeepsExistingFile(t *testing.T) { runAssetTest(t, tooLarge) }
 
-func tooLarge(t *testing.T, r *testClient) {
+func tooLarge(t *testing.T, r *assetClient) {
 	limit := assets.MinFileBytes
 	fits, over := jpeg(limit), jpeg(limit+1)
 	want := fmt.Sprintf("Asset size %d is larger than max size of %d", limit+1, limit)
@@ -521,9 +521,9 @@ func tooLarge(t *testing.T, r *testClient) {
 }
 
 // TestRangesAndConditions verifies the responses to range requests and conditional requests.
-func TestRangesAndConditions(t *testing.T) { everywhere(t, rangesAndConditions) }
+func TestRangesAndConditions(t *testing.T) { runAssetTest(t, rangesAndConditions) }
 
-func rangesAndConditions(t *testing.T, r *testClient) {
+func rangesAndConditions(t *testing.T, r *assetClient) {
 	data := jpeg(1300 << 10) // The file spans multiple chunks.
 	r.OK("POST", "/items", `{"name":"a"}`)
 	if a := r.bytes("PUT", "/items/a", data, "Content-Type", "image/jpeg"); a.Status != 200 {
@@ -604,9 +604,9 @@ func rangesAndConditions(t *testing.T, r *testClient) {
 // TestUploadIsIdempotent verifies that repeating an upload with the same idempotency key replays
 // the first response and stores no second copy. A different file with that key is rejected and
 // leaves no data behind.
-func TestUploadIsIdempotent(t *testing.T) { everywhere(t, uploadIsIdempotent) }
+func TestUploadIsIdempotent(t *testing.T) { runAssetTest(t, uploadIsIdempotent) }
 
-func uploadIsIdempotent(t *testing.T, r *testClient) {
+func uploadIsIdempotent(t *testing.T, r *assetClient) {
 	for _, size := range []int{1000, 600 << 10} {
 		kind, form := encodeForm(t, part{"file", "a.jpg", "", jpeg(size)})
 		first := r.bytes("POST", "/items", form, "Content-Type", kind, "Idempotency-Key", fmt.Sprint(size))
@@ -626,9 +626,9 @@ func uploadIsIdempotent(t *testing.T, r *testClient) {
 
 // TestFilePermissions verifies that a caller who may not read or update an entity cannot read or
 // update its file either, and learns nothing about the file.
-func TestFilePermissions(t *testing.T) { everywhere(t, filePermissions) }
+func TestFilePermissions(t *testing.T) { runAssetTest(t, filePermissions) }
 
-func filePermissions(t *testing.T, r *testClient) {
+func filePermissions(t *testing.T, r *assetClient) {
 	r.OK("POST", "/items", `{"name":"a"}`)
 	r.upload("PUT", "/items/a", part{"file", "a.jpg", "", jpeg(100)})
 	admin := r.as(r.Admin)
@@ -671,7 +671,7 @@ func TestInterruptedUploadLeavesNothing(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	r := newClientFor(t, s, "")
+	r := assetClientFor(t, s, "")
 	r.OK("POST", "/items", `{"name":"a"}`)
 	r.bytes("PUT", "/items/a", jpeg(100), "Content-Type", "image/jpeg")
 	before := r.checkIntegrity(1)

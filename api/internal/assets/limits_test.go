@@ -18,7 +18,7 @@ import (
 )
 
 // newClientWithOptions starts a server with the given options and returns a client for it.
-func newClientWithOptions(t *testing.T, opts apitest.Options) *testClient {
+func newClientWithOptions(t *testing.T, opts apitest.Options) *assetClient {
 	t.Helper()
 	s, err := apitest.OpenWith(t.TempDir(), opts)
 	if err != nil {
@@ -29,11 +29,11 @@ func newClientWithOptions(t *testing.T, opts apitest.Options) *testClient {
 			t.Error(err)
 		}
 	})
-	return newClientFor(t, s, "")
+	return assetClientFor(t, s, "")
 }
 
 // dial opens a new connection to the server and writes the given request head.
-func (r *testClient) dial(head string) net.Conn {
+func (r *assetClient) dial(head string) net.Conn {
 	r.Helper()
 	conn, err := r.Dial(r.Context(), nil)
 	if err == nil {

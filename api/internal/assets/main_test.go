@@ -9,24 +9,24 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-// testClient extends the REST test client with helpers for this package.
-type testClient struct{ *apitest.Rest }
+// assetClient extends the REST test client with helpers for this package.
+type assetClient struct{ *apitest.Rest }
 
-// newClientFor returns a test client for a server that is already running.
-func newClientFor(t *testing.T, s *apitest.Server, token string) *testClient {
-	return &testClient{&apitest.Rest{T: t, Server: s, Token: token}}
+// assetClientFor returns a test client for a server that is already running.
+func assetClientFor(t *testing.T, s *apitest.Server, token string) *assetClient {
+	return &assetClient{&apitest.Rest{T: t, Server: s, Token: token}}
 }
 
-func (r *testClient) as(token string) *testClient { return &testClient{r.As(token)} }
+func (r *assetClient) as(token string) *assetClient { return &assetClient{r.As(token)} }
 
-var three apitest.SharedCluster
+var sharedCluster apitest.SharedCluster
 
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	waittest.RaiseParallelism()
-	leaktest.Exit(three.Run(m))
+	leaktest.Exit(sharedCluster.Run(m))
 }
 
-func everywhere(t *testing.T, test func(*testing.T, *testClient)) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &testClient{r}) })
+func runAssetTest(t *testing.T, test func(*testing.T, *assetClient)) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &assetClient{r}) })
 }

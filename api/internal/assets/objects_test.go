@@ -45,7 +45,7 @@ func TestFilesInObjectStore(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	r := newClientFor(t, s, "")
+	r := assetClientFor(t, s, "")
 	// waitForObjects waits until the bucket contains exactly n objects.
 	waitForObjects := func(n int) (keys []string) {
 		t.Helper()
@@ -165,7 +165,7 @@ func TestFileIsMovedDeletedAndImportedAgain(t *testing.T) {
 }
 
 // fileOf returns the blob of the entity with the given UUID in the collection "items".
-func (r *testClient) fileOf(uuid string) (entity.ID, entity.Blob) {
+func (r *assetClient) fileOf(uuid string) (entity.ID, entity.Blob) {
 	r.Helper()
 	v, err := r.Node.View(context.Background(), entity.FirstApp)
 	if err != nil {
@@ -183,7 +183,7 @@ func (r *testClient) fileOf(uuid string) (entity.ID, entity.Blob) {
 
 // waitForCleanup waits until the given numbers of blobs and cleanup tasks remain, and then checks
 // the integrity of the store.
-func (r *testClient) waitForCleanup(blobs, tasks uint64) {
+func (r *assetClient) waitForCleanup(blobs, tasks uint64) {
 	r.Helper()
 	waittest.Until(r, fmt.Sprintf("%d blobs are left", blobs), func() bool { return r.report().Blobs == blobs })
 	r.checkIntegrity(blobs)

@@ -22,7 +22,7 @@ type signedURL struct {
 	Status    int
 }
 
-func (r *testClient) sign(collection, query string) []signedURL {
+func (r *assetClient) sign(collection, query string) []signedURL {
 	r.Helper()
 	var resp struct{ Files []signedURL }
 	if err := json.Unmarshal([]byte(r.OK("GET", "/"+collection+"/_fileurls?"+query, "").Body), &resp); err != nil {
@@ -31,7 +31,7 @@ func (r *testClient) sign(collection, query string) []signedURL {
 	return resp.Files
 }
 
-func (r *testClient) wantStatus(status int, path string, headers ...string) apitest.Response {
+func (r *assetClient) wantStatus(status int, path string, headers ...string) apitest.Response {
 	r.Helper()
 	a := r.get(path, "text/html", headers...)
 	if a.Status != status {
@@ -40,7 +40,7 @@ func (r *testClient) wantStatus(status int, path string, headers ...string) apit
 	return a
 }
 
-func (r *testClient) wantThumbnail(path string, width, height int) apitest.Response {
+func (r *assetClient) wantThumbnail(path string, width, height int) apitest.Response {
 	r.Helper()
 	a := r.wantStatus(200, path)
 	if c, err := imagejpeg.DecodeConfig(strings.NewReader(a.Body)); err != nil || c.Width != width || c.Height != height || a.Header.Get("Content-Type") != "image/jpeg" {
@@ -59,7 +59,7 @@ func photo(t *testing.T, width, height int) part {
 }
 
 func TestFileURLAndName(t *testing.T) {
-	everywhere(t, func(t *testing.T, r *testClient) {
+	runAssetTest(t, func(t *testing.T, r *assetClient) {
 		content := jpeg(500)
 		if got := meta(r.upload("PUT", "/docs/d", part{"file", `C:\tmp\Größe 100%.jpg`, "", content}).Entity())["filename"]; got != "Größe 100%.jpg" {
 			t.Errorf("filename is %q", got)
@@ -102,7 +102,7 @@ func TestFileURLAndName(t *testing.T) {
 
 func TestFileURLsFollowAccessRules(t *testing.T) {
 	g, a := apitest.NewPrivateApp(t)
-	guest, admin := &testClient{g}, &testClient{a}
+	guest, admin := &assetClient{g}, &assetClient{a}
 	admin.OK("DELETE", "/roles/default/permissions?permission="+url.QueryEscape("get,post,put,delete:/**"), "")
 	admin.OK("POST", "/users", `{"username":"ana","password":"ana-secret"}`)
 	for _, permission := range []string{"get:/docs/one", "get:/docs/two/_file", "get:/ruled/*"} {
@@ -148,7 +148,7 @@ func TestFileURLsFollowAccessRules(t *testing.T) {
 }
 
 func TestSignedURLs(t *testing.T) {
-	everywhere(t, func(t *testing.T, r *testClient) {
+	runAssetTest(t, func(t *testing.T, r *assetClient) {
 		r.as(r.Admin).OK("PUT", "/docs/_settings", `{"thumbnails":["8x8","4x4"]}`)
 		file := photo(t, 16, 16)
 		one, two := apitest.UUIDOf(t, r.upload("PUT", "/docs/one", file)), apitest.UUIDOf(t, r.upload("PUT", "/docs/two", file))
@@ -267,7 +267,7 @@ func TestFileURLsDuringAnUpgrade(t *testing.T) {
 }
 
 func TestFileMetadataCannotBeForged(t *testing.T) {
-	everywhere(t, func(t *testing.T, r *testClient) {
+	runAssetTest(t, func(t *testing.T, r *assetClient) {
 		guest := r.as("")
 		guest.upload("PUT", "/docs/d", part{"file", "a.jpg", "", jpeg(500)})
 		guest.Fails("POST", "/docs", `{"File-Metadata.content-type":"image/png"}`, 400, "illegal_argument")

@@ -19,12 +19,12 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-var three apitest.SharedCluster
+var sharedCluster apitest.SharedCluster
 
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	waittest.RaiseParallelism()
-	os.Exit(three.Run(m))
+	os.Exit(sharedCluster.Run(m))
 }
 
 // startConfigured starts a server with a modified configuration for the duration of the test.
@@ -66,8 +66,8 @@ func startSingleReplica(t *testing.T) *apitest.Rest {
 	return &apitest.Rest{T: t, Server: s}
 }
 
-// row formats an entity as a string for comparing results.
-func row(e map[string]any) string {
+// formatRow formats an entity as a string for comparing results.
+func formatRow(e map[string]any) string {
 	return fmt.Sprint(e["name"], apitest.Metadata(e), apitest.Props(e))
 }
 
@@ -83,9 +83,9 @@ type message struct {
 	Position string `json:"position"`
 }
 
-// client is a minimal live query client that maintains query results from the messages that it
+// liveClient is a minimal live query client that maintains query results from the messages that it
 // receives.
-type client struct {
+type liveClient struct {
 	r            *apitest.Rest
 	path         string // request path, including the query string
 	rows         map[string]string
@@ -95,7 +95,7 @@ type client struct {
 	complete     bool // true if the last message had "more": false
 }
 
-func (c *client) apply(m *message) {
+func (c *liveClient) apply(m *message) {
 	if m.Reset {
 		c.rows = map[string]string{}
 		c.resets++
@@ -105,14 +105,14 @@ func (c *client) apply(m *message) {
 			delete(c.rows, fmt.Sprint(change.On, change.Out))
 			continue
 		}
-		c.rows[fmt.Sprint(change.On, change.Set["uuid"])] = row(change.Set)
+		c.rows[fmt.Sprint(change.On, change.Set["uuid"])] = formatRow(change.Set)
 	}
 	c.complete = !m.More
 	c.messageCount++
 }
 
 // poll sends one request, which waits up to the given number of seconds for a change.
-func (c *client) poll(wait int) *message {
+func (c *liveClient) poll(wait int) *message {
 	c.r.Helper()
 	path := c.path + "&wait=" + fmt.Sprint(wait) + "&since=" + url.QueryEscape(c.position)
 	a := c.r.Request("GET", path, "")
@@ -130,7 +130,7 @@ func (c *client) poll(wait int) *message {
 }
 
 // catchUp polls until the client's result is a consistent snapshot.
-func (c *client) catchUp() {
+func (c *liveClient) catchUp() {
 	c.r.Helper()
 	for c.poll(0); !c.complete; {
 		c.poll(0)
@@ -139,12 +139,12 @@ func (c *client) catchUp() {
 
 // stream is an open stream of server-sent events.
 type stream struct {
-	*client
+	*liveClient
 	body io.ReadCloser
 	in   *bufio.Reader
 }
 
-func (c *client) stream() *stream {
+func (c *liveClient) stream() *stream {
 	c.r.Helper()
 	at := c.r.URL
 	if c.r.Cluster != nil { // Connect to any node of the cluster.
@@ -169,7 +169,7 @@ func (c *client) stream() *stream {
 		body, _ := io.ReadAll(res.Body)
 		c.r.Fatalf("%s: %d %s %s", c.path, res.StatusCode, res.Header, body)
 	}
-	return &stream{client: c, body: res.Body, in: bufio.NewReader(res.Body)}
+	return &stream{liveClient: c, body: res.Body, in: bufio.NewReader(res.Body)}
 }
 
 // next reads one event. It returns false at the end of the stream.
@@ -217,19 +217,19 @@ func listResult(r *apitest.Rest, collection, ql string) map[string]string {
 	r.Helper()
 	rows := map[string]string{}
 	for _, e := range r.OK("GET", "/"+collection+"?limit=1000&ql="+url.QueryEscape(ql), "").Entities() {
-		rows[fmt.Sprint(0, e["uuid"])] = row(e)
+		rows[fmt.Sprint(0, e["uuid"])] = formatRow(e)
 	}
 	return rows
 }
 
-func follow(r *apitest.Rest, collection, ql string) *client {
-	return &client{r: r, path: "/" + collection + "/_changes?ql=" + url.QueryEscape(ql)}
+func follow(r *apitest.Rest, collection, ql string) *liveClient {
+	return &liveClient{r: r, path: "/" + collection + "/_changes?ql=" + url.QueryEscape(ql)}
 }
 
 // TestFeed verifies that both streaming and polling clients track the result of a query, on every
 // node.
 func TestFeed(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		r.OK("POST", "/todos", `[{"name":"milk","done":false},{"name":"bread","done":true}]`)
 		polls := follow(r, "todos", "done = false")
 		polls.catchUp()

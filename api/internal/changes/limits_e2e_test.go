@@ -164,7 +164,7 @@ func TestLargeEntityInManyQueries(t *testing.T) {
 	const queries = 20
 	r := apitest.NewRest(t)
 	r.OK("PUT", "/things/a", `{}`)
-	c := &client{r: r, path: "/_changes?" + strings.Repeat("on=things:n=1&", queries)}
+	c := &liveClient{r: r, path: "/_changes?" + strings.Repeat("on=things:n=1&", queries)}
 	c.catchUp()
 	r.OK("PUT", "/things/a", `{"n":1,"text":"`+strings.Repeat("x", 900_000)+`"}`)
 	for len(c.rows) < queries {

@@ -31,7 +31,7 @@ func TestRandomChanges(t *testing.T) {
 	if testing.Short() {
 		clients = 20
 	}
-	t.Run("replicas everywhere", func(t *testing.T) { randomChanges(three.Rest(t), clients, 1) })
+	t.Run("replicas everywhere", func(t *testing.T) { randomChanges(sharedCluster.Rest(t), clients, 1) })
 	t.Run("one replica", func(t *testing.T) { randomChanges(startSingleReplica(t), clients, 2) })
 	t.Run("little memory", func(t *testing.T) { // Low memory limits cause messages to be truncated, dropped and delayed.
 		t.Parallel()
@@ -84,8 +84,8 @@ type modelState struct {
 	member [users]bool
 }
 
-// model performs writes sequentially and records the state after each write.
-type model struct {
+// writeModel performs writes sequentially and records the state after each write.
+type writeModel struct {
 	admin  *apitest.Rest
 	rng    *rand.Rand
 	users  [users]string // UUIDs of the users
@@ -96,19 +96,19 @@ type model struct {
 }
 
 // result returns the expected query result for a user in the given state.
-func (m *model) result(at modelState, user int, condition filter) map[string]string {
+func (m *writeModel) result(at modelState, user int, condition filter) map[string]string {
 	rows := map[string]string{}
 	for _, e := range at.things {
 		seen := thing{apitest.Number(e["n"]), fmt.Sprint(e["tag"]), e["owner"] == m.users[user], e["team"] == m.team && at.member[user]}
 		if condition.matches(seen) && rules[at.rule].matches(seen) {
-			rows[fmt.Sprint(0, e["uuid"])] = row(e)
+			rows[fmt.Sprint(0, e["uuid"])] = formatRow(e)
 		}
 	}
 	return rows
 }
 
 // randomEntity returns a random entity name and a JSON body for it.
-func (m *model) randomEntity() (name, body string) {
+func (m *writeModel) randomEntity() (name, body string) {
 	name = fmt.Sprint("t", m.rng.IntN(12))
 	return name, fmt.Sprintf(`{"name":%q,"n":%d,"tag":%q,"owner":%q,"team":%q}`,
 		name, m.rng.IntN(5), []string{"x", "xy", "y"}[m.rng.IntN(3)], m.users[m.rng.IntN(users)], []string{m.team, "other"}[m.rng.IntN(2)])
@@ -129,7 +129,7 @@ const (
 	numWriteKinds = single + 12
 )
 
-func (m *model) write(kind int) {
+func (m *writeModel) write(kind int) {
 	r := m.admin
 	name, body := m.randomEntity()
 	var a apitest.Response
@@ -170,7 +170,7 @@ func (m *model) write(kind int) {
 
 // observer is a client that records each complete result that it receives.
 type observer struct {
-	*client
+	*liveClient
 	user      int
 	condition filter
 	saw       []observation
@@ -186,7 +186,7 @@ type observation struct {
 // visit connects to the server once to update the client's query result, and records each complete
 // result. If the byte limit is positive, it reads from a stream until that many bytes have arrived
 // or ctx is canceled. Otherwise it polls until the result is complete.
-func (w *observer) visit(ctx context.Context, m *model, bytes int64) {
+func (w *observer) visit(ctx context.Context, m *writeModel, bytes int64) {
 	from := int(m.done.Load())
 	note := func() { w.saw = append(w.saw, observation{maps.Clone(w.rows), from, int(m.done.Load()) + 1}) }
 	if bytes <= 0 {
@@ -206,7 +206,7 @@ func (w *observer) visit(ctx context.Context, m *model, bytes int64) {
 }
 
 func randomChanges(r *apitest.Rest, clients int, seed uint64) {
-	m := &model{admin: r.As(r.Admin), rng: rand.New(rand.NewPCG(seed, 0))}
+	m := &writeModel{admin: r.As(r.Admin), rng: rand.New(rand.NewPCG(seed, 0))}
 	// Remove the default permissions, which would let any user join any group.
 	for _, role := range []string{"guest", "default"} {
 		m.admin.OK("DELETE", "/roles/"+role+"/permissions?permission=get,put,post,delete:/**", "")
@@ -223,7 +223,7 @@ func randomChanges(r *apitest.Rest, clients int, seed uint64) {
 		})
 		for range clients / users {
 			c := conditions[m.rng.IntN(len(conditions))]
-			witnesses = append(witnesses, &observer{client: follow(as, "things", c.text), user: user, condition: c})
+			witnesses = append(witnesses, &observer{liveClient: follow(as, "things", c.text), user: user, condition: c})
 		}
 	}
 	m.write(single)

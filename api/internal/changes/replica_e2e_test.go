@@ -36,7 +36,7 @@ func TestReplicaMoves(t *testing.T) {
 	waittest.Until(t, "the replica has moved", func() bool { return r.Cluster.Servers[from].Node.CheckLocal(entity.FirstApp) != nil })
 	waittest.Until(t, "the stream ends", func() bool { return !s.next() })
 	waittest.Until(t, "a write is taken", func() bool { return r.Request("PUT", "/notes/c", `{"n":1}`).Status == 200 })
-	for _, c := range []*client{polling, s.client} {
+	for _, c := range []*liveClient{polling, s.liveClient} {
 		if c.catchUp(); c.resets != 1 || len(c.rows) != 2 || !maps.Equal(c.rows, polling.rows) {
 			t.Errorf("%d resets, %v", c.resets, c.rows)
 		}

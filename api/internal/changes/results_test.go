@@ -39,7 +39,7 @@ type liveResult struct {
 func (r *liveResult) format(on string) string {
 	var lines []string
 	for _, e := range r.entities {
-		lines = append(lines, row(e))
+		lines = append(lines, formatRow(e))
 	}
 	if !strings.Contains(on, "limit") {
 		slices.Sort(lines)
@@ -192,7 +192,7 @@ func (s *subscriber) await() {
 // TestWindowsAndAggregatesMatchQueries applies random changes while clients reconnect with changing
 // sets of queries. Several clients have the same queries, so that they share results.
 func TestWindowsAndAggregatesMatchQueries(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		admin := r.As(r.Admin)
 		random := rand.New(rand.NewPCG(3, 4))
 		pick := func(list ...string) string { return list[random.IntN(len(list))] }
@@ -286,7 +286,7 @@ func TestLiveResultsFollowBackgroundTasks(t *testing.T) {
 // TestLiveResultsShowOneMoment transfers amounts between accounts while subscribers check that a
 // sum, a window and a list always agree.
 func TestLiveResultsShowOneMoment(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		const sum, window, list = "accounts:select sum(balance)", "accounts:order by balance limit 4", "accounts:"
 		r.OK("POST", "/accounts", `[{"name":"a0","balance":100},{"name":"a1","balance":0},{"name":"a2","balance":0},{"name":"a3","balance":0}]`)
 		check := func(results map[string]*liveResult) {
@@ -328,7 +328,7 @@ func TestAddingAQueryResendsNoOtherList(t *testing.T) {
 func TestPollingAWindowReturnsTheWholeResult(t *testing.T) {
 	r := apitest.NewRest(t)
 	r.OK("POST", "/chats", `[{"name":"a","room":1},{"name":"b","room":1},{"name":"c","room":1}]`)
-	c := &client{r: r, path: "/chats/_changes?limit=2&ql=" + url.QueryEscape("room = 1 order by created desc")}
+	c := &liveClient{r: r, path: "/chats/_changes?limit=2&ql=" + url.QueryEscape("room = 1 order by created desc")}
 	if m := c.poll(0); !m.Reset || m.More || len(m.Changes) != 2 || m.Changes[0].Set["name"] != "c" {
 		t.Fatalf("first message is %+v", m)
 	}

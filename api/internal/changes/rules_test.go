@@ -51,7 +51,7 @@ func TestRejectedRequests(t *testing.T) {
 // its query.
 func TestSeveralQueries(t *testing.T) {
 	r := apitest.NewRest(t)
-	c := &client{r: r, path: "/_changes?on=" + url.QueryEscape("todos:done = false") + "&on=chat&on=todos"}
+	c := &liveClient{r: r, path: "/_changes?on=" + url.QueryEscape("todos:done = false") + "&on=chat&on=todos"}
 	s := c.stream()
 	defer func() { _ = s.body.Close() }()
 	r.OK("POST", "/todos", `[{"name":"milk","done":false},{"name":"bread","done":true}]`)

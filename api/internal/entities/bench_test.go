@@ -19,7 +19,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 )
 
-func open(tb testing.TB, dir string) *apitest.Server {
+func openServer(tb testing.TB, dir string) *apitest.Server {
 	tb.Helper()
 	s, err := apitest.Open(dir)
 	if err != nil {

@@ -271,11 +271,11 @@ func (r *rest) raw(t *testing.T, method, path string) (status int, header http.H
 	return a.Status, a.Header, a.Body
 }
 
-// TestRestart verifies that responses are unchanged after the server restarts.
-func TestRestart(t *testing.T) {
+// TestEntitiesSurviveRestart verifies that responses are unchanged after the server restarts.
+func TestEntitiesSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	r := restFor(t, open(t, dir), "")
+	r := restFor(t, openServer(t, dir), "")
 	for i := range 30 {
 		r.OK("POST", "/items", fmt.Sprintf(`{"name":"n%d"}`, i))
 	}
@@ -287,7 +287,7 @@ func TestRestart(t *testing.T) {
 	if err := r.Close(); err != nil {
 		t.Fatal(err)
 	}
-	r = restFor(t, open(t, dir), "")
+	r = restFor(t, openServer(t, dir), "")
 	defer func() {
 		if err := r.Close(); err != nil {
 			t.Error(err)

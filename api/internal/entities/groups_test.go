@@ -81,9 +81,9 @@ func TestGroupPaths(t *testing.T) {
 	}
 }
 
-// TestMembers adds and removes members through both the group's path and the user's path, and
+// TestGroupMembers adds and removes members through both the group's path and the user's path, and
 // verifies that both refer to the same membership.
-func TestMembers(t *testing.T) {
+func TestGroupMembers(t *testing.T) {
 	r := newRest(t)
 	g := apitest.UUIDOf(t, r.OK("POST", "/groups", `{"path":"a/b"}`))
 	ana := apitest.UUIDOf(t, r.OK("POST", "/users", `{"username":"ana","email":"ana@example.test","age":30}`))

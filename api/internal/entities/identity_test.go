@@ -151,7 +151,7 @@ func TestSemicolonsInNames(t *testing.T) {
 	r := newRest(t)
 	r.OK("POST", "/things", `[{"name":"a"},{"name":"a;limit=5"},{"name":"a;ql=x"}]`)
 	for path, want := range map[string]string{"/things/a%3Blimit=5": "a;limit=5", "/things/a%3bql%3Dx": "a;ql=x", "/things/a;limit=5": "a", "/things/a%3Blimit=5;limit=1": "a;limit=5"} {
-		if got := names(r.OK("GET", path, "")); !slices.Equal(got, []string{want}) {
+		if got := entityNames(r.OK("GET", path, "")); !slices.Equal(got, []string{want}) {
 			t.Errorf("%s is %q, want %q", path, got, want)
 		}
 	}

@@ -77,7 +77,7 @@ func TestInterruptedWrites(t *testing.T) {
 		for n := range things {
 			things[n] = map[string]any{"name": fmt.Sprintf("t%d-%d", i, n), "n": 1, "padding": padding}
 		}
-		r.OK("POST", "/things", object(things))
+		r.OK("POST", "/things", mustMarshal(things))
 	}
 	// Updated entities no longer match this query, so running it again on a retry would select
 	// different entities.

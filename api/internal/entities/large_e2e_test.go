@@ -49,9 +49,9 @@ func TestLargeValues(t *testing.T) {
 		r.OK("POST", "/things", fmt.Sprintf(`{"name":"small%d","kind":"small","lines":"line%d","samples":%d}`, i, i, i))
 	}
 	for name, value := range large {
-		a := r.OK("POST", "/things", object(map[string]any{"name": name, "kind": "avatar", name: value}))
+		a := r.OK("POST", "/things", mustMarshal(map[string]any{"name": name, "kind": "avatar", name: value}))
 		var want any
-		if err := json.Unmarshal([]byte(object(value)), &want); err != nil {
+		if err := json.Unmarshal([]byte(mustMarshal(value)), &want); err != nil {
 			t.Fatal(err)
 		}
 		if got := normalizeJSON(a.Entity()[name]); !reflect.DeepEqual(got, want) {
@@ -74,7 +74,7 @@ func TestLargeValues(t *testing.T) {
 		"kind = 'avatar' order by samples":                   "samples",
 		"lines = 'line*' order by lines desc":                "small9",
 	} {
-		got := names(r.Query("/things?limit=10", ql))
+		got := entityNames(r.Query("/things?limit=10", ql))
 		if strings.Contains(ql, "order by") {
 			got = got[:1]
 		}
@@ -88,7 +88,7 @@ func TestLargeValues(t *testing.T) {
 	a = r.OK("GET", "/things?explain=true&ql="+url.QueryEscape("samples = 7"), "")
 	plan, _ := a.Fields["plan"].(map[string]any)
 	if plan["kind"] != "merge" || !strings.Contains(a.Body, `"detail":"\"samples\" is not indexed in 1 entities"`) {
-		t.Errorf("plan %s", object(plan))
+		t.Errorf("plan %s", mustMarshal(plan))
 	}
 	if got := apitest.Number(r.OK("GET", "/things/indexes", "").Fields["leftOut"]); got != 5 {
 		t.Errorf("got %d partially indexed entities, want 5", got)
@@ -96,7 +96,7 @@ func TestLargeValues(t *testing.T) {
 	r.CheckConsistency()
 	r.OK("PUT", "/things/samples", `{"kind":"other"}`)
 	r.OK("PUT", "/things/members", `{"members":null}`)
-	r.OK("PUT", "/things/small3", object(map[string]any{"samples": samples}))
+	r.OK("PUT", "/things/small3", mustMarshal(map[string]any{"samples": samples}))
 	r.OK("DELETE", "/things/picture", "")
 	if got := apitest.Number(r.OK("GET", "/things/indexes", "").Fields["leftOut"]); got != 4 {
 		t.Errorf("got %d partially indexed entities after the updates, want 4", got)
@@ -108,7 +108,7 @@ func TestLargeValues(t *testing.T) {
 // uses.
 func normalizeJSON(v any) any {
 	var again any
-	_ = json.Unmarshal([]byte(object(v)), &again)
+	_ = json.Unmarshal([]byte(mustMarshal(v)), &again)
 	return again
 }
 
@@ -125,7 +125,7 @@ func TestLargeArraysAreStoredOnce(t *testing.T) {
 	}
 	list[250]["name"] = "n7"
 	for range 2 {
-		status, _, text := r.Exchange("POST", r.App+"/things", object(list), "Idempotency-Key", "all")
+		status, _, text := r.Exchange("POST", r.App+"/things", mustMarshal(list), "Idempotency-Key", "all")
 		if status != 200 || !strings.Contains(text, `"errors":[{"index":250,"error":"duplicate_unique_property_exists"`) || strings.Count(text, `"uuid"`) != 299 {
 			t.Errorf("%d, %d entities: …%s", status, strings.Count(text, `"uuid"`), text[max(0, len(text)-300):])
 		}
@@ -133,7 +133,7 @@ func TestLargeArraysAreStoredOnce(t *testing.T) {
 	if got := apitest.Number(r.OK("GET", "/things?limit=1000", "").Fields["count"]); got != 299 {
 		t.Errorf("%d entities, want 299", got)
 	}
-	if got := names(r.Query("/things", "p299-99 = 99")); !slices.Equal(got, []string{"n299"}) {
+	if got := entityNames(r.Query("/things", "p299-99 = 99")); !slices.Equal(got, []string{"n299"}) {
 		t.Errorf("query for a property of the last entity: %v", got)
 	}
 }

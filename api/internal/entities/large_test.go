@@ -20,11 +20,11 @@ func TestPropertyNameCountIsUnlimited(t *testing.T) {
 		for n := range 900 {
 			points[fmt.Sprintf("%d-%d", i, n)] = 7
 		}
-		r.OK("POST", "/games", object(map[string]any{"name": fmt.Sprint("g", i), "points": points}))
+		r.OK("POST", "/games", mustMarshal(map[string]any{"name": fmt.Sprint("g", i), "points": points}))
 	}
 	r.OK("POST", "/games", `{"name":"new","brandnew":7}`)
 	for ql, want := range map[string]string{"brandnew = 7": "new", "points.17-899 = 7": "g17"} {
-		if got := names(r.Query("/games", ql)); !slices.Equal(got, []string{want}) {
+		if got := entityNames(r.Query("/games", ql)); !slices.Equal(got, []string{want}) {
 			t.Errorf("%s: %v, want %s", ql, got, want)
 		}
 	}
@@ -51,20 +51,20 @@ func TestGuestsCannotExhaustPropertyIndexes(t *testing.T) {
 		for n := range 2000 {
 			random[fmt.Sprintf("p%d-%d", i, n)] = n
 		}
-		guest.OK("POST", "/devices", object(random))
+		guest.OK("POST", "/devices", mustMarshal(random))
 	}
 	guest.OK("PUT", "/devices/phone", `{"deviceModel":"X1"}`)
 	admin.OK("POST", "/devices", `{"name":"old","deviceModel":"A00"}`)
 	for ql, want := range map[string]string{
 		"deviceModel = 'X1'": "phone", "deviceModel > 'A8'": "phone d9", "order by deviceModel desc": "phone d9 d8 d7 d6 d5 d4 d3 d2 d1 old d10 d0",
 	} {
-		if got := strings.Join(names(admin.Query("/devices", ql)), " "); got != want {
+		if got := strings.Join(entityNames(admin.Query("/devices", ql)), " "); got != want {
 			t.Errorf("%s: %s, want %s", ql, got, want)
 		}
 	}
 }
 
-func object(v any) string {
+func mustMarshal(v any) string {
 	b, err := json.Marshal(v)
 	if err != nil {
 		panic(err)
@@ -72,7 +72,7 @@ func object(v any) string {
 	return string(b)
 }
 
-func names(a apitest.Response) (list []string) {
+func entityNames(a apitest.Response) (list []string) {
 	for _, e := range a.Entities() {
 		list = append(list, e["name"].(string))
 	}
@@ -89,7 +89,7 @@ func TestSearchInScriptsWithoutSpaces(t *testing.T) {
 	for literal, want := range map[string]string{
 		"กรุงเทพ": "0", "เทพ": "0", "กรุง*": "0", "北京": "2", "海淀": "2", "北京*": "2", "京": "3 2", "北京 南京": "3 2", "市": "3 2", "北京市鼓": "",
 	} {
-		if got := strings.Join(names(r.Query("/places", "text contains '"+literal+"'")), " "); got != want {
+		if got := strings.Join(entityNames(r.Query("/places", "text contains '"+literal+"'")), " "); got != want {
 			t.Errorf("%s: %s, want %s", literal, got, want)
 		}
 	}
@@ -100,13 +100,13 @@ func TestSearchInScriptsWithoutSpaces(t *testing.T) {
 func TestStringsAreMatchedVerbatim(t *testing.T) {
 	r := newRest(t)
 	for i, text := range []string{"Oslo ", " Bergen", "Tromsø\u00a0", "\u3000Tokyo", "Bodø\r\n", "http://x.example/?q=a%2Bb", "http://x.example/?q=a+b", "Oslo"} {
-		r.OK("POST", "/texts", object(map[string]any{"name": fmt.Sprint(i), "v": text}))
+		r.OK("POST", "/texts", mustMarshal(map[string]any{"name": fmt.Sprint(i), "v": text}))
 	}
 	for literal, want := range map[string]string{
 		"Oslo ": "7 0", "Oslo": "7", " Bergen": "1", "Tromsø\u00a0": "2", "\u3000Tokyo": "3", "Bodø\r\n": "4", "Bergen": "",
 		"http://x.example/?q=a%2Bb": "6 5", "http://x.example/?q=a+b": "6", "Oslo* ": "7 0",
 	} {
-		if got := strings.Join(names(r.Query("/texts", "v = '"+literal+"'")), " "); got != want {
+		if got := strings.Join(entityNames(r.Query("/texts", "v = '"+literal+"'")), " "); got != want {
 			t.Errorf("%q: %s, want %s", literal, got, want)
 		}
 	}
@@ -122,11 +122,11 @@ func TestManyCollections(t *testing.T) {
 		for range 700 {
 			list[fmt.Sprintf("c%d", rand.Uint64())] = map[string]any{}
 		}
-		r.OK("PUT", "", object(map[string]any{"metadata": map[string]any{"collections": list}}))
+		r.OK("PUT", "", mustMarshal(map[string]any{"metadata": map[string]any{"collections": list}}))
 	}
 	last := r.OK("POST", "/zzz", `{"name":"last"}`).Entity()["uuid"].(string)
 	r.OK("POST", "/a/"+one+"/likes/"+last, "")
-	if got := names(r.OK("GET", "/a/one/likes", "")); !slices.Equal(got, []string{"last"}) {
+	if got := entityNames(r.OK("GET", "/a/one/likes", "")); !slices.Equal(got, []string{"last"}) {
 		t.Errorf("connected entities = %v, want [last]", got)
 	}
 }

@@ -14,7 +14,7 @@ func TestUnaddressableNamesAreRejected(t *testing.T) {
 	_, r := newDefaultApp(t)
 	r.OK("POST", "/lists", `{"name":"a"}`)
 	for _, name := range []string{"all", " all ", "*", "all;limit=9", "*;ql=select *", ".", "..", "{}", "{x", "_settings", "_clear", "_changes", "indexes", "a\x00b"} {
-		body := object(map[string]string{"name": name, "username": name, "provider": "noop"})
+		body := mustMarshal(map[string]string{"name": name, "username": name, "provider": "noop"})
 		for _, path := range []string{"/lists", "/lists/a/has/lists", "/users", "/roles", "/devices", "/notifiers"} {
 			r.Fails("POST", path, body, 400, "illegal_argument")
 		}
@@ -27,7 +27,7 @@ func TestUnaddressableNamesAreRejected(t *testing.T) {
 	r.Fails("POST", "/users", `{"username":"resetpw"}`, 400, "illegal_argument")
 	r.Fails("POST", "/groups", `{"path":"staff/users/all"}`, 400, "illegal_argument")
 	for _, name := range []string{"All", "...", "a/b", "a;ql=x", "_mine", entity.NewID().String()} {
-		r.OK("POST", "/lists", object(map[string]string{"name": name}))
+		r.OK("POST", "/lists", mustMarshal(map[string]string{"name": name}))
 	}
 	// A name that is not part of any key never appears in a path.
 	r.OK("PUT", "/tags/_settings", `{"uniqueName":false}`)

@@ -29,7 +29,7 @@ func TestRandomJSONRoundTrip(t *testing.T) {
 		for seed := at; seed < min(at+60, *numRandomEntities); seed++ {
 			g := &generator{rand.New(rand.NewPCG(uint64(seed), 0)), 0}
 			sent := g.entity()
-			body := object(sent)
+			body := mustMarshal(sent)
 			a := r.Request("POST", things, body)
 			if a.Status != 200 {
 				t.Fatalf("seed %d: %d %.300s\n%.2000s", seed, a.Status, a.Body, body)
@@ -37,7 +37,7 @@ func TestRandomJSONRoundTrip(t *testing.T) {
 			id := a.Entity()["uuid"].(string)
 			_, _, text := r.Exchange("GET", r.App+things+"/"+id, "", "Authorization", "Bearer "+r.Token)
 			if want, got := expectedProperties(sent), clientProperties(t, text); !reflect.DeepEqual(want, got) {
-				t.Fatalf("seed %d: entity did not round-trip; got\n%.2000s\nwant\n%.2000s", seed, object(got), object(want))
+				t.Fatalf("seed %d: entity did not round-trip; got\n%.2000s\nwant\n%.2000s", seed, mustMarshal(got), mustMarshal(want))
 			}
 			atoms := scalarConditions(nil, nil, sent)
 			g.Shuffle(len(atoms), func(i, j int) { atoms[i], atoms[j] = atoms[j], atoms[i] })
@@ -114,7 +114,7 @@ func scalarConditions(dst, names []string, v any) []string {
 	path := strings.Join(names, ".")
 	switch v := v.(type) {
 	case map[string]any:
-		for _, name := range sorted(v) {
+		for _, name := range sortedKeys(v) {
 			dst = scalarConditions(dst, append(slices.Clip(names), name), v[name])
 		}
 	case []any:
@@ -136,7 +136,7 @@ func scalarConditions(dst, names []string, v any) []string {
 	return dst
 }
 
-func sorted(v map[string]any) []string {
+func sortedKeys(v map[string]any) []string {
 	names := make([]string, 0, len(v))
 	for name := range v {
 		names = append(names, name)

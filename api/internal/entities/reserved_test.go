@@ -20,7 +20,7 @@ func TestReservedCollectionNames(t *testing.T) {
 			t.Errorf("POST /%s %s: %d %.200s", name, body, a.Status, a.Body)
 		}
 	}
-	secret := func() string { return object(admin.Request("GET", "/credentials", "").Fields["credentials"]) }
+	secret := func() string { return mustMarshal(admin.Request("GET", "/credentials", "").Fields["credentials"]) }
 	before := secret()
 	for _, name := range strings.Fields("credentials Credentials resetroles events notifications activities assets folders receipts export status hello queues auth") {
 		reserved(admin, name, `{"title":"Diploma"}`)

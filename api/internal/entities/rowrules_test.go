@@ -17,7 +17,7 @@ func TestRulesInSettings(t *testing.T) {
 	returned := func() map[string]any {
 		t.Helper()
 		var fields map[string]any
-		if text := data(t, r.OK("GET", "/notes/_settings", "").Body); text != "" {
+		if text := dataField(t, r.OK("GET", "/notes/_settings", "").Body); text != "" {
 			if err := json.Unmarshal([]byte(text), &fields); err != nil {
 				t.Fatal(err)
 			}

@@ -18,15 +18,15 @@ func TestReadRulePropertyIsAlwaysIndexed(t *testing.T) {
 		for i := range 1001 {
 			note[fmt.Sprint("m", i)] = i
 		}
-		admin.OK("POST", "/notes", object(note))
+		admin.OK("POST", "/notes", mustMarshal(note))
 	}
 	if indexed := admin.OK("GET", "/notes/indexes", "").Fields["data"].([]any); !slices.Contains(indexed, any("shared")) {
 		t.Errorf("indexed properties %v do not include shared", indexed)
 	}
 	for _, ql := range []string{"select *", "status = 'open'", "order by status"} {
-		if got := names(guest.Query("/notes", ql)); !slices.Equal(got, []string{"public"}) {
+		if got := entityNames(guest.Query("/notes", ql)); !slices.Equal(got, []string{"public"}) {
 			t.Errorf("%s: got %v, want the public note", ql, got)
 		}
 	}
-	guest.Fails("POST", "/notes", object(map[string]any{"shared": make([]int, 9000)}), 413, "entity_too_large")
+	guest.Fails("POST", "/notes", mustMarshal(map[string]any{"shared": make([]int, 9000)}), 413, "entity_too_large")
 }

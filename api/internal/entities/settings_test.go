@@ -11,8 +11,8 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-// data returns the raw JSON of the "data" field in a response body.
-func data(t *testing.T, body string) string {
+// dataField returns the raw JSON of the "data" field in a response body.
+func dataField(t *testing.T, body string) string {
 	t.Helper()
 	var fields struct{ Data json.RawMessage }
 	if err := json.Unmarshal([]byte(body), &fields); err != nil {
@@ -24,14 +24,14 @@ func data(t *testing.T, body string) string {
 // admin returns a client that is authenticated as the organization's owner.
 func (r *rest) admin() *rest { return r.as(r.Admin) }
 
-// TestSettings reads and changes the settings of a collection.
-func TestSettings(t *testing.T) {
+// TestCollectionSettings reads and changes the settings of a collection.
+func TestCollectionSettings(t *testing.T) {
 	r := newRest(t).admin()
 	if a := r.OK("GET", "/battles/_settings", ""); strings.Contains(a.Body, `"data"`) || len(a.Entities()) != 0 {
 		t.Errorf("never set: %s", a.Body)
 	}
 	a := r.OK("POST", "/battles/_settings", `{"fields":["year","one.key"],"queueIndex":"nonsense","indexConsistency":"latest"}`)
-	got := data(t, a.Body)
+	got := dataField(t, a.Body)
 	for _, want := range []string{`"lastReindexed":0`, `"fields":["year","one.key"]`, `"queueIndex":"config"`, `"indexConsistency":"latest"`, `"lastUpdateBy":"dana@`} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %s in %s", want, got)
@@ -46,11 +46,11 @@ func TestSettings(t *testing.T) {
 			t.Errorf("%s: %s, want %s", ql, got, want)
 		}
 	}
-	if got := data(t, r.OK("GET", "/battles/indexes", "").Body); got != `["created","modified","name","one.key.deep","type","uuid","year"]` {
+	if got := dataField(t, r.OK("GET", "/battles/indexes", "").Body); got != `["created","modified","name","one.key.deep","type","uuid","year"]` {
 		t.Errorf("indexes: %s", got)
 	}
 	r.OK("PUT", "/battles/_settings?replace_all=false", `{"queueIndex":"async"}`)
-	if got := data(t, r.OK("GET", "/battles/_settings", "").Body); !strings.Contains(got, `"fields":["year","one.key"]`) || !strings.Contains(got, `"queueIndex":"async"`) {
+	if got := dataField(t, r.OK("GET", "/battles/_settings", "").Body); !strings.Contains(got, `"fields":["year","one.key"]`) || !strings.Contains(got, `"queueIndex":"async"`) {
 		t.Errorf("unexpected settings after a partial update: %s", got)
 	}
 	r.OK("POST", "/battles/_settings", `{"fields":"none"}`)
@@ -98,7 +98,7 @@ func TestCompositeIndex(t *testing.T) {
 	}
 	settings := ""
 	waittest.Until(t, "the index is built", func() bool {
-		settings = data(t, r.OK("GET", "/tickets/_settings", "").Body)
+		settings = dataField(t, r.OK("GET", "/tickets/_settings", "").Body)
 		return strings.Contains(settings, `"indexes":[{"properties":["status","n desc"],"state":"ready","entries":300}]`)
 	}, &settings)
 	if got := apitest.Names(r.Query("/tickets", ql)); got != before {

@@ -73,7 +73,7 @@ func TestSettingsCanBeSentBack(t *testing.T) {
 	admin.Await("/notes/_reindex", "COMPLETE")
 	for _, collection := range []string{"/fresh", "/notes"} {
 		before, job := admin.OK("GET", collection+"/_settings", ""), admin.Request("GET", collection+"/_reindex", "").Fields["jobId"]
-		for _, body := range []string{data(t, before.Body), before.Body} {
+		for _, body := range []string{dataField(t, before.Body), before.Body} {
 			after := admin.OK("PUT", collection+"/_settings", body)
 			for _, name := range []string{"fields", "indexes", "rules", "stamp"} {
 				if got, want := setting(after, name), setting(before, name); got != want {

@@ -49,7 +49,7 @@ func TestTryRules(t *testing.T) {
 	} {
 		a := s.admin.Request("POST", "/notes/_rules/try", tc.body)
 		var got, want any
-		if err := errors.Join(json.Unmarshal([]byte(data(t, a.Body)), &got), json.Unmarshal([]byte(tc.want), &want)); err != nil {
+		if err := errors.Join(json.Unmarshal([]byte(dataField(t, a.Body)), &got), json.Unmarshal([]byte(tc.want), &want)); err != nil {
 			t.Fatalf("%s: %v", tc.body, err)
 		}
 		if a.Status != 200 || a.Fields["action"] != "try rules" || !reflect.DeepEqual(got, want) {

@@ -248,7 +248,7 @@ func TestUserUpdateAndDelete(t *testing.T) {
 	}
 }
 
-func TestMe(t *testing.T) {
+func TestUsersMe(t *testing.T) {
 	r := newRest(t)
 	for _, token := range []string{"", r.Admin} {
 		r.as(token).Fails("GET", "/users/me", "", 404, "service_resource_not_found")
@@ -327,9 +327,9 @@ func TestUsersCannotSetAccountStatus(t *testing.T) {
 	}
 }
 
-// TestAccess checks the access of each kind of caller to an application with restricted
+// TestDefaultAccessToUsers checks the access of each kind of caller to an application with restricted
 // permissions.
-func TestAccess(t *testing.T) {
+func TestDefaultAccessToUsers(t *testing.T) {
 	r := newRest(t)
 	if a, err := r.Do("POST", "/management/orgs/acme/apps", r.Admin, `{"name":"shop"}`); err != nil || a.Status != 200 {
 		t.Fatalf("%v %s", err, a.Body)

@@ -75,7 +75,7 @@ export const paid = query(async ctx => (await ctx.collection('orders').get('o1')
 		if a := s.endpoint("POST", "stripe", body, "Stripe-Signature", fmt.Sprintf("t=%d,v1=%x", now, mac.Sum(nil))); a.Status != c.status {
 			t.Errorf("key %s: got %d %s", c.key, a.Status, a.Text)
 		}
-		s.returns(c.paid, call(s.admin, "paid", ""))
+		s.returns(c.paid, functionCall(s.admin, "paid", ""))
 	}
 }
 
@@ -138,7 +138,7 @@ func TestActionFetch(t *testing.T) {
 	case <-done:
 	}
 	s.deploy(code + "export const added = query(() => 1)")
-	s.returns("1", call(s.admin, "added", ""))
+	s.returns("1", functionCall(s.admin, "added", ""))
 	close(proceed)
 	<-done
 }

@@ -49,9 +49,9 @@ func (s *shop) during(c apitest.Call, f func()) int64 {
 func TestBlindWritesDoNotStarveMutation(t *testing.T) {
 	s := newShop(t, counterCode)
 	s.rest("POST", "/sums", `{"name":"a","n":0}`)
-	s.during(call(s.admin, "blind", ""), func() {
+	s.during(functionCall(s.admin, "blind", ""), func() {
 		for range 3 {
-			s.OK(call(s.admin, "slow", ""))
+			s.OK(functionCall(s.admin, "slow", ""))
 		}
 	})
 	s.returns("3", s.eval("read", "return (await c('sums').get('a')).n"))
@@ -77,15 +77,15 @@ func TestFollowersDoNotLoseToLeader(t *testing.T) {
 	s.deploy(counterCode)
 	s.rest("POST", "/sums", `{"name":"a","n":0}`)
 	// A call with large arguments starts on the node that receives it.
-	large := call(s.admin, "slow", `"`+strings.Repeat("x", 100<<10)+`"`)
-	total := 3 + s.during(call(s.admin, "bump", ""), func() {
+	large := functionCall(s.admin, "slow", `"`+strings.Repeat("x", 100<<10)+`"`)
+	total := 3 + s.during(functionCall(s.admin, "bump", ""), func() {
 		for _, s := range shops {
 			s.OK(large)
 		}
 	})
 	burst := testscale.Pick(100, 200)
 	for _, s := range shops[:2] {
-		s.concurrently(burst, func(int) apitest.Call { return call(s.admin, "blind", "") })
+		s.concurrently(burst, func(int) apitest.Call { return functionCall(s.admin, "blind", "") })
 	}
 	got := s.rest("GET", "/sums/a", nil)
 	if want := fmt.Sprint(total, 2*burst); fmt.Sprint(got.Get("entities", 0, "n"), " ", got.Get("entities", 0, "other")) != want {

@@ -25,6 +25,6 @@ func TestAnonymousUsersCannotCallFunctionsForUsers(t *testing.T) {
 	s.deploy(`export const members = query({ allow: 'users' }, () => 1);`)
 	s.rest("PUT", "", apitest.Object{"sign_in_settings": apitest.Object{"anonymous": true}})
 	token := s.OK(apitest.Call{Method: "POST", Path: shopPath + "/token", Body: apitest.Object{"grant_type": "anonymous"}}).Str("access_token")
-	s.Rejected("401 unauthorized", call(token, "members", "{}"))
-	s.OK(call(w.Acme.User, "members", "{}"))
+	s.Rejected("401 unauthorized", functionCall(token, "members", "{}"))
+	s.OK(functionCall(w.Acme.User, "members", "{}"))
 }

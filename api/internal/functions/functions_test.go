@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	failed  = "500 function_failed"
-	illegal = "400 illegal_argument"
-	denied  = "401 unauthorized"
+	functionFailed = "500 function_failed"
+	illegal        = "400 illegal_argument"
+	denied         = "401 unauthorized"
 )
 
 // js replaces each ~ with a backquote.
@@ -36,18 +36,18 @@ export const inStock = query({ allow: 'anyone' }, async ctx => (await ctx.collec
 func TestCheckout(t *testing.T) {
 	s := newShop(t, checkout)
 	s.rest("POST", "/items", `{"name":"lamp","stock":10,"price":5}`)
-	s.returns(`["lamp"]`, call("", "inStock", ""))
-	s.fails(illegal, "count", call(s.user, "order", `{"item":"lamp","count":0}`))
-	s.fails(illegal, "object", call(s.user, "order", `7`))
+	s.returns(`["lamp"]`, functionCall("", "inStock", ""))
+	s.fails(illegal, "count", functionCall(s.user, "order", `{"item":"lamp","count":0}`))
+	s.fails(illegal, "object", functionCall(s.user, "order", `7`))
 	keyed := func(key, args string) apitest.Call {
-		c := call(s.user, "order", args)
+		c := functionCall(s.user, "order", args)
 		c.Header = map[string]string{"Idempotency-Key": key}
 		return c
 	}
 	first, tooMany := keyed("a", `{"item":"lamp","count":1}`), keyed("b", `{"item":"lamp","count":11}`)
 	id := s.OK(first).Str("data")
 	s.fails("400 rejected", "Not enough", tooMany)
-	if got := s.concurrently(12, func(int) apitest.Call { return call(s.user, "order", `{"item":"lamp","count":1}`) }); got[200] != 2 || got[400] != 10 {
+	if got := s.concurrently(12, func(int) apitest.Call { return functionCall(s.user, "order", `{"item":"lamp","count":1}`) }); got[200] != 2 || got[400] != 10 {
 		t.Errorf("statuses: %v", got)
 	}
 	s.deploy(evaluators)
@@ -58,17 +58,17 @@ func TestCheckout(t *testing.T) {
 	s.returns(`[7,[3,2,1]]`, s.eval("read", `return [(await c('items').get('lamp')).stock, (await c('orders').all()).map(o => o.number)]`))
 }
 
-func TestAccess(t *testing.T) {
+func TestFunctionAccess(t *testing.T) {
 	s := newShop(t, `const who = ctx => [ctx.user?.username ?? null, ctx.admin]
 		export const hidden = query(who), open = query({allow: 'anyone'}, who), users = query({allow: 'users'}, who), staff = query({allow: ['staff']}, who)
 		export const broken = query({allow: 'anyone'}, () => { console.log('hello'); throw new Error('secret') })`)
-	s.returns(`[null,true]`, call(s.admin, "hidden", ""))
-	s.returns(`[null,false]`, call("", "open", ""))
-	s.returns(`["lee",false]`, call(s.user, "users", ""))
-	for _, c := range []apitest.Call{call(s.user, "hidden", ""), call(s.user, "none", ""), call("", "users", ""), call(s.user, "staff", ""), call(s.Other.User, "users", "")} {
+	s.returns(`[null,true]`, functionCall(s.admin, "hidden", ""))
+	s.returns(`[null,false]`, functionCall("", "open", ""))
+	s.returns(`["lee",false]`, functionCall(s.user, "users", ""))
+	for _, c := range []apitest.Call{functionCall(s.user, "hidden", ""), functionCall(s.user, "none", ""), functionCall("", "users", ""), functionCall(s.user, "staff", ""), functionCall(s.Other.User, "users", "")} {
 		s.Rejected(denied, c)
 	}
-	s.Rejected("404 entity_not_found", call(s.admin, "none", ""))
+	s.Rejected("404 entity_not_found", functionCall(s.admin, "none", ""))
 	// The user has the permission /**, which must not be enough to obtain the role.
 	post := func(path, body string) apitest.Call {
 		return apitest.Call{Method: "POST", Path: "/acme/shop" + path, Token: s.user, Body: body}
@@ -82,9 +82,9 @@ func TestAccess(t *testing.T) {
 		s.Rejected(denied, post(path, `{"name":"staff","username":"new"}`))
 	}
 	s.rest("POST", "/groups/crew/users/lee", nil)
-	s.OK(call(s.user, "staff", ""))
+	s.OK(functionCall(s.user, "staff", ""))
 
-	a := s.Rejected(failed, call(s.user, "broken", ""))
+	a := s.Rejected(functionFailed, functionCall(s.user, "broken", ""))
 	if strings.Contains(a.Text, "secret") || a.Str("run") == "" || a.Str("run") != a.Header.Get("X-Trellis-Run-Id") {
 		t.Error(a.Text)
 	}
@@ -92,12 +92,12 @@ func TestAccess(t *testing.T) {
 	if logs.Str("data", 0, "id") != a.Str("run") || logs.Str("data", 0, "caller") != "user:lee" || logs.Str("data", 0, "console", 0, "text") != "hello" {
 		t.Error(logs.Text)
 	}
-	s.fails(failed, "Error: secret\n", call(s.admin, "broken", ""))
+	s.fails(functionFailed, "Error: secret\n", functionCall(s.admin, "broken", ""))
 	if text, err := s.Metrics(); err != nil || !strings.Contains(text, `trellis_http_responses_total{class="5xx"} 0`) {
 		t.Errorf("function failures count as server errors: %v", err)
 	}
 	s.rest("PUT", "/users/lee", `{"disabled":true}`)
-	if a := s.Request(call(s.user, "users", "")); a.Status != 401 {
+	if a := s.Request(functionCall(s.user, "users", "")); a.Status != 401 {
 		t.Error(a.Text)
 	}
 	s.fails("403 functions_disabled", "--functions-orgs", apitest.Call{Method: "PUT", Path: "/management/orgs/" + s.Other.Name + "/apps/shop/functions", Token: s.Other.Owner, Body: `{}`})
@@ -120,12 +120,12 @@ func TestDeployment(t *testing.T) {
 	mapped := s.deployment("")
 	mapped.Body = apitest.Object{"code": "throw new Error('early')", "sourceMap": `{"version":3,"sources":["index.ts"],"mappings":"AAIA"}`}
 	s.fails(illegal, "index.ts:5", mapped)
-	s.returns(`1`, call(s.admin, "d", ""))
+	s.returns(`1`, functionCall(s.admin, "d", ""))
 	if a := s.OK(apitest.Call{Method: "GET", Path: functionsPath, Token: s.admin}); a.Str("data", "functions", 0, "collection") != "reviews" {
 		t.Error(a.Text)
 	}
 	s.OK(apitest.Call{Method: "DELETE", Path: functionsPath, Token: s.admin})
-	s.Rejected("404 entity_not_found", call(s.admin, "d", ""))
+	s.Rejected("404 entity_not_found", functionCall(s.admin, "d", ""))
 }
 
 func TestTransactions(t *testing.T) {
@@ -152,25 +152,25 @@ func TestTransactions(t *testing.T) {
 		{`await c('things').upsert('all', {n: 1})`, "500 function_failed", "is reserved"},
 		{`await c('things').create({name: 'me'})`, "400 duplicate_unique_property_exists", ""},
 		{`await c('notes').update('one', {n: 'text'})`, illegal, ""},
-		{`await c('things').all()`, failed, "after writing"},
-		{`c('things').update('missing', {n: 1})`, failed, "missing await"},
-		{`await c('things').create({n: NaN})`, failed, "NaN"},
-		{`await c('users').update('lee', {password: 'x'})`, failed, "password"},
-		{`await c('groups').create({path: 'x'})`, failed, "built-in"},
-		{js(`await c('notes').find~select count(*)~.all()`), failed, "aggregates"},
-		{`return 'x'.repeat(70000)`, failed, "result"},
-		{`await new Promise(() => {})`, failed, "never settles"},
-		{`JSON.stringify = () => '{"collection":"things","bodies":[7]}'; await c('things').delete('x')`, failed, "not found"},
+		{`await c('things').all()`, functionFailed, "after writing"},
+		{`c('things').update('missing', {n: 1})`, functionFailed, "missing await"},
+		{`await c('things').create({n: NaN})`, functionFailed, "NaN"},
+		{`await c('users').update('lee', {password: 'x'})`, functionFailed, "password"},
+		{`await c('groups').create({path: 'x'})`, functionFailed, "built-in"},
+		{js(`await c('notes').find~select count(*)~.all()`), functionFailed, "aggregates"},
+		{`return 'x'.repeat(70000)`, functionFailed, "result"},
+		{`await new Promise(() => {})`, functionFailed, "never settles"},
+		{`JSON.stringify = () => '{"collection":"things","bodies":[7]}'; await c('things').delete('x')`, functionFailed, "not found"},
 		{`throw new Rejection('no')`, "400 rejected", "no"},
 	} {
 		s.fails(c[1], c[2], s.eval("write", lost+c[0]))
 	}
 	if !testing.Short() { // Under the race detector, this run can reach the CPU limit first.
-		s.fails(failed, "500 writes", s.eval("write", lost+`try { for (;;) await c('things').create({}) } catch {}`))
+		s.fails(functionFailed, "500 writes", s.eval("write", lost+`try { for (;;) await c('things').create({}) } catch {}`))
 	}
-	s.fails(failed, "not available in a query", s.eval("read", lost))
-	s.fails(failed, "CPU", s.eval("read", `for (;;);`))
-	s.fails(failed, "100 queries", s.eval("read", `for (;;) await c('things').first()`))
+	s.fails(functionFailed, "not available in a query", s.eval("read", lost))
+	s.fails(functionFailed, "CPU", s.eval("read", `for (;;);`))
+	s.fails(functionFailed, "100 queries", s.eval("read", `for (;;) await c('things').first()`))
 	s.returns(`null`, s.eval("read", `return c('things').get('lost')`))
 }
 
@@ -214,20 +214,20 @@ func TestContentionOnThreeNodes(t *testing.T) {
 	}
 	for _, name := range []string{"plains", "checks"} {
 		s.rest("POST", "/"+name, `{"name":"a","n":0}`)
-		s.concurrently(clients, func(int) apitest.Call { return call(s.admin, "bump", `"`+name+`"`) })
+		s.concurrently(clients, func(int) apitest.Call { return functionCall(s.admin, "bump", `"`+name+`"`) })
 		s.returns(strconv.Itoa(clients), s.eval("read", `return (await c('`+name+`').get('a')).n`))
 	}
 	s.OK(s.eval("write", `for (let i = 0; i < 4; i++) await c('accounts').upsert('a' + i, {n: 5})`))
-	s.concurrently(32, func(i int) apitest.Call { return call(s.admin, "move", strconv.Itoa(i)) })
+	s.concurrently(32, func(i int) apitest.Call { return functionCall(s.admin, "move", strconv.Itoa(i)) })
 	s.returns(`[5,5,5,5]`, s.eval("read", `return (await c('accounts').all()).map(e => e.n)`))
-	if got := s.concurrently(4, func(i int) apitest.Call { return call(s.admin, "leave", strconv.Itoa(i)) }); got[200] != 3 {
+	if got := s.concurrently(4, func(i int) apitest.Call { return functionCall(s.admin, "leave", strconv.Itoa(i)) }); got[200] != 3 {
 		t.Errorf("write skew: %v", got)
 	}
 	large := s.deployment("")
 	large.Body = apitest.Object{"code": prelude + "export const one = query(() => 1) //" + strings.Repeat("x", 1<<20-200), "sourceMap": strings.Repeat(" ", sourceMapBytes)}
 	s.OK(large)
 	for range 3 {
-		s.returns(`1`, call(s.admin, "one", ""))
+		s.returns(`1`, functionCall(s.admin, "one", ""))
 	}
 	var logs apitest.Result
 	waittest.Until(t, "the log has all three runs", func() bool { // It omits nodes that seem to be down.
@@ -236,7 +236,7 @@ func TestContentionOnThreeNodes(t *testing.T) {
 	}, &logs)
 }
 
-func TestRestart(t *testing.T) {
+func TestFunctionsSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var admin string
@@ -246,5 +246,5 @@ func TestRestart(t *testing.T) {
 		s.deploy(`export const one = query(() => 1)`)
 	})
 	s := &shop{World: apitest.NewEmptyWorldWith(t, dir, apitest.Options{Direct: true})}
-	s.returns(`1`, call(admin, "one", ""))
+	s.returns(`1`, functionCall(admin, "one", ""))
 }

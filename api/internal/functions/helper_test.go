@@ -43,7 +43,7 @@ func (s *shop) rest(method, path string, body any) apitest.Result {
 	return s.OK(apitest.Call{Method: method, Path: shopPath + path, Token: s.admin, Body: body})
 }
 
-func call(token, name, args string) apitest.Call {
+func functionCall(token, name, args string) apitest.Call {
 	return apitest.Call{Method: "POST", Path: shopPath + "/_functions/" + name, Token: token, Body: args}
 }
 
@@ -72,7 +72,7 @@ export const read = query(run), write = mutation(run);`
 
 func (s *shop) eval(function, code string) apitest.Call {
 	text, _ := json.Marshal(code)
-	return call(s.admin, function, string(text))
+	return functionCall(s.admin, function, string(text))
 }
 
 // concurrently makes n calls at the same time, and counts the responses by status.

@@ -22,7 +22,7 @@ export const checkReview = before('reviews', ({ entity }) => {
 const scriptedHook = `let runs = 0
 export const scripted = before('things', async write => { runs++; await null; const { entity, former, user, admin } = write; return eval(entity?.code ?? '') });`
 
-func request(token, method, path string, body any) apitest.Call {
+func shopRequest(token, method, path string, body any) apitest.Call {
 	return apitest.Call{Method: method, Path: shopPath + path, Token: token, Body: body}
 }
 
@@ -33,40 +33,40 @@ func (s *shop) logs(function string) apitest.Result {
 
 func TestHooks(t *testing.T) {
 	s := newShop(t, checkReview+scriptedHook)
-	if a := s.OK(request(s.user, "POST", "/reviews", `{"name":"a","text":" good "}`)); a.Str("entities", 0, "text") != "good" {
+	if a := s.OK(shopRequest(s.user, "POST", "/reviews", `{"name":"a","text":" good "}`)); a.Str("entities", 0, "text") != "good" {
 		t.Error(a.Text)
 	}
-	if a := s.fails(rejected, "must have text", request(s.user, "PUT", "/reviews/a", `{"text":1}`)); a.Str("reason") != "empty" {
+	if a := s.fails(rejected, "must have text", shopRequest(s.user, "PUT", "/reviews/a", `{"text":1}`)); a.Str("reason") != "empty" {
 		t.Error(a.Text)
 	}
 	s.rest("DELETE", "/reviews/a", nil)
 
 	thing := func(token, code string) apitest.Call {
-		return request(token, "POST", "/things", apitest.Object{"code": code})
+		return shopRequest(token, "POST", "/things", apitest.Object{"code": code})
 	}
 	const seen = "({...entity, seen: [runs, user?.username, admin, former, entity.type, Object.keys(write)].join()})"
 	for token, want := range map[string]string{s.user: "1,lee,false,,thing,", s.admin: "1,,true,,thing,"} {
-		a := s.OK(request(token, "POST", "/things", []apitest.Object{{"code": seen}, {"code": seen}}))
+		a := s.OK(shopRequest(token, "POST", "/things", []apitest.Object{{"code": seen}, {"code": seen}}))
 		if a.Str("entities", 1, "seen") != want+"entity,former,user,admin" {
 			t.Error(a.Text)
 		}
 	}
-	a := s.Rejected(failed, thing(s.user, `throw new Error('secret')`))
+	a := s.Rejected(functionFailed, thing(s.user, `throw new Error('secret')`))
 	if strings.Contains(a.Text, "secret") || a.Str("run") == "" || a.Str("run") != a.Header.Get("X-Trellis-Run-Id") || !strings.Contains(s.logs("scripted").Text, a.Str("run")) {
 		t.Error(a.Text, a.Header)
 	}
 	for _, c := range [][3]string{
-		{`throw new Error('secret')`, failed, "secret"},
-		{`for (;;);`, failed, "100ms"},
-		{`new Promise(() => {})`, failed, "never settles"},
-		{`throw new Rejection('x'.repeat(129))`, failed, "128 bytes"},
-		{`({...entity, name: 'other'})`, failed, "name"},
-		{`null`, failed, "must be an object"},
+		{`throw new Error('secret')`, functionFailed, "secret"},
+		{`for (;;);`, functionFailed, "100ms"},
+		{`new Promise(() => {})`, functionFailed, "never settles"},
+		{`throw new Rejection('x'.repeat(129))`, functionFailed, "128 bytes"},
+		{`({...entity, name: 'other'})`, functionFailed, "name"},
+		{`null`, functionFailed, "must be an object"},
 	} {
 		s.fails(c[1], c[2], thing(s.admin, c[0]))
 	}
 	list := func(n int, element string) string { return "[" + strings.Repeat(element+",", n-1) + element + "]" }
-	s.fails(failed, "one request", request(s.admin, "POST", "/things", list(1000, `{"code":"for (let i = 0; i < 4e4; i++);"}`)))
+	s.fails(functionFailed, "one request", shopRequest(s.admin, "POST", "/things", list(1000, `{"code":"for (let i = 0; i < 4e4; i++);"}`)))
 	if text, err := s.Metrics(); err != nil || !strings.Contains(text, `trellis_http_responses_total{class="5xx"} 0`) {
 		t.Errorf("hook failures count as server errors: %v", err)
 	}
@@ -100,11 +100,11 @@ func TestHooksInMutations(t *testing.T) {
 	}
 	for _, c := range [][3]string{
 		{`await c('reviews').create({})`, rejected, "must have text"},
-		{`c('reviews').create({})`, failed, "missing await"},
-		{`try { await c('things').create({code: 'throw 1'}) } catch {}`, failed, "hook scripted failed"},
-		{`await c('things').create({code: '({name: "x"})'})`, failed, "must not change"},
-		{`await c('things').create({code: '({created: 1})'})`, failed, "set by the server"},
-		{`throw new Rejection('x'.repeat(129))`, failed, "128 bytes"},
+		{`c('reviews').create({})`, functionFailed, "missing await"},
+		{`try { await c('things').create({code: 'throw 1'}) } catch {}`, functionFailed, "hook scripted failed"},
+		{`await c('things').create({code: '({name: "x"})'})`, functionFailed, "must not change"},
+		{`await c('things').create({code: '({created: 1})'})`, functionFailed, "set by the server"},
+		{`throw new Rejection('x'.repeat(129))`, functionFailed, "128 bytes"},
 	} {
 		s.fails(c[1], c[2], s.eval("write", c[0]))
 	}
@@ -131,7 +131,7 @@ func checkNoBypass(t *testing.T, s *shop) {
 	s.deploy(code)
 	state := func() string { return fmt.Sprint(s.OK(s.eval("read", `return c('items').all()`)).Get("data")) }
 	initial := state()
-	upload := request(s.admin, "PUT", "/items/a", "contents")
+	upload := shopRequest(s.admin, "PUT", "/items/a", "contents")
 	upload.Type = "application/octet-stream"
 	writes := []apitest.Call{upload}
 	for _, w := range [][3]string{
@@ -149,7 +149,7 @@ func checkNoBypass(t *testing.T, s *shop) {
 		{"POST", "/_batch", `{"operations":[{"method":"PUT","path":"/items/a","add":{"n":1}}]}`},
 		{"POST", "/_batch", `{"operations":[{"method":"DELETE","path":"/items/a"}]}`},
 	} {
-		writes = append(writes, request(s.admin, w[0], w[1], w[2]))
+		writes = append(writes, shopRequest(s.admin, w[0], w[1], w[2]))
 	}
 	for _, method := range []string{`create({})`, `update('a', {n: 1})`, `upsert('c', {})`, `add('a', {n: 1})`, `add('c', {n: 1})`, `delete('a')`} {
 		writes = append(writes, s.eval("write", `await c('Item').`+method))
@@ -184,7 +184,7 @@ func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
 	s := newShop(t, scriptedHook)
 	for _, spelling := range []string{"isOk", "ISOK", "isok", "\u0130sO\u212a"} {
 		create := func(code string) apitest.Call {
-			return request(s.user, "POST", "/things", apitest.Object{spelling: "marker", "code": code})
+			return shopRequest(s.user, "POST", "/things", apitest.Object{spelling: "marker", "code": code})
 		}
 		for _, check := range []string{"entity.isOk", "'isOk' in entity", "Object.hasOwn(entity, 'isOk')"} {
 			s.fails(rejected, "denied", create("if ("+check+") throw new Rejection('denied')"))
@@ -200,9 +200,9 @@ func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
 		if override := create("({ isOk: 0, ...entity, isOk: 0 })"); spelling == "isOk" {
 			s.OK(override)
 		} else {
-			s.Rejected(failed, override)
+			s.Rejected(functionFailed, override)
 		}
 		created := s.OK(create("if (former?.isOk) throw new Rejection('denied')"))
-		s.fails(rejected, "denied", request(s.user, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))
+		s.fails(rejected, "denied", shopRequest(s.user, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))
 	}
 }

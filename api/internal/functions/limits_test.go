@@ -40,7 +40,7 @@ func TestOverload(t *testing.T) {
 		c.Functions.Memory = 32 << 20
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer {
 			return interferer{p, func() {
-				if _, err := s.Try(request(s.admin, "PUT", "/things/a", apitest.Object{"n": commits.Add(1)})); err != nil {
+				if _, err := s.Try(shopRequest(s.admin, "PUT", "/things/a", apitest.Object{"n": commits.Add(1)})); err != nil {
 					t.Error(err)
 				}
 			}}
@@ -69,7 +69,7 @@ func TestDisabledFunctionsFailClosed(t *testing.T) {
 			s := &shop{admin: admin, World: apitest.NewEmptyWorldWith(t, dir, apitest.Options{Direct: true, Config: func(c *server.Config) {
 				c.Functions.Enabled, c.Functions.Organizations = setting != "--functions=false", []string{"other"}
 			}})}
-			for _, c := range []apitest.Call{s.eval("read", ""), s.deployment(evaluators), request(admin, "POST", "/reviews", `{"text":"a"}`)} {
+			for _, c := range []apitest.Call{s.eval("read", ""), s.deployment(evaluators), shopRequest(admin, "POST", "/reviews", `{"text":"a"}`)} {
 				s.fails("403 functions_disabled", setting, c)
 			}
 			if a := s.rest("GET", "/reviews", nil); len(a.Each("entities", "uuid")) > 0 {
@@ -83,9 +83,9 @@ func TestReadAndLogLimits(t *testing.T) {
 	s := newShop(t, evaluators)
 	s.rest("POST", "/things", apitest.Object{"name": "large", "list": []string{strings.Repeat("x", 1<<20)}})
 	if !testing.Short() { // Under the race detector, these runs can reach the CPU limit first.
-		s.fails(failed, "2000 entities", s.eval("read", `try { for (let i = 0; i < 2001; i++) await c('things').get('') } catch {}`))
-		s.fails(failed, "8388608 bytes", s.eval("read", `try { for (let i = 0; i < 8; i++) await c('things').get('large') } catch {}`))
-		s.fails(failed, "8388608 bytes", s.eval("read", `try { for (let i = 0; i < 8; i++) await c('things').all() } catch {}`))
+		s.fails(functionFailed, "2000 entities", s.eval("read", `try { for (let i = 0; i < 2001; i++) await c('things').get('') } catch {}`))
+		s.fails(functionFailed, "8388608 bytes", s.eval("read", `try { for (let i = 0; i < 8; i++) await c('things').get('large') } catch {}`))
+		s.fails(functionFailed, "8388608 bytes", s.eval("read", `try { for (let i = 0; i < 8; i++) await c('things').all() } catch {}`))
 	}
 	var last string
 	for range 80 {
@@ -106,7 +106,7 @@ func TestSetMember(t *testing.T) {
 	}
 	for _, role := range []string{"member", "admin"} {
 		s.OK(set(role))
-		if a := s.OK(request(s.user, "GET", "/_teams/"+team, nil)); a.Str("entities", 0, "metadata", "role") != role {
+		if a := s.OK(shopRequest(s.user, "GET", "/_teams/"+team, nil)); a.Str("entities", 0, "metadata", "role") != role {
 			t.Error(a.Text)
 		}
 	}
@@ -141,7 +141,7 @@ func TestHostilePayloads(t *testing.T) {
 			JSON.stringify = real; throw new Rejection('done')`))
 	}
 	for _, end := range []string{`return 1`, `throw new Rejection('a')`} {
-		s.fails(failed, "invalid call", s.eval("write", `JSON.stringify = () => '{'; `+end))
+		s.fails(functionFailed, "invalid call", s.eval("write", `JSON.stringify = () => '{'; `+end))
 	}
 }
 

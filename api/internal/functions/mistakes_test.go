@@ -8,9 +8,9 @@ import (
 func TestInvalidHookResultIsAFailure(t *testing.T) {
 	s := newShop(t, evaluators+scriptedHook)
 	for _, code := range []string{`true`, `false`, `[]`, `({...entity, name: 'other'})`, `({...entity, created: 1})`} {
-		s.Rejected(failed, request(s.user, "POST", "/things", `{"code":"`+code+`"}`))
+		s.Rejected(functionFailed, shopRequest(s.user, "POST", "/things", `{"code":"`+code+`"}`))
 	}
-	s.fails(failed, "must return nothing", s.eval("write", `await c('things').create({code: 'true'}).catch(() => {})`))
+	s.fails(functionFailed, "must return nothing", s.eval("write", `await c('things').create({code: 'true'}).catch(() => {})`))
 	if log := s.logs("scripted").Text; strings.Count(log, `"failed"`) != 6 || strings.Count(log, "must return nothing") != 6 {
 		t.Error(log)
 	}
@@ -24,7 +24,7 @@ func TestUncaughtRejectionReachesTheCaller(t *testing.T) {
 	if a := s.endpoint("POST", "post", ""); a.Status != 400 || !strings.Contains(a.Text, `"reason":"empty"`) {
 		t.Error(a.Status, a.Text)
 	}
-	s.Rejected(failed, s.eval("act", `throw Object.assign(new Error(), {code: 'rejected', reason: 'other'})`))
+	s.Rejected(functionFailed, s.eval("act", `throw Object.assign(new Error(), {code: 'rejected', reason: 'other'})`))
 }
 
 func TestCommonMistakesAreExplained(t *testing.T) {
@@ -40,14 +40,14 @@ func TestCommonMistakesAreExplained(t *testing.T) {
 		{"write", `ctx.app.call('read')`, "only in actions"},
 		{"act", `await fetch('http://127.0.0.1:1')`, "--functions-allow-private"},
 	} {
-		s.fails(failed, c[2], s.eval(c[0], c[1]))
+		s.fails(functionFailed, c[2], s.eval(c[0], c[1]))
 	}
 	s.returns(`[false,2]`, s.eval("write", `const o = await c('orders').create({name: 'a'}); return ['metadata' in o, (await c('orders').update(o, {...o, n: 2})).n]`))
 	s.returns(`1`, s.eval("write", `await c('orders').create({}); return (await c('orders').get('a')).number`))
 	s.fails(illegal, "one parameter", s.deployment(`export const a = before('notes', (ctx, change) => {})`))
 	s.fails(illegal, "hour field", s.deployment(`export const a = mutation({cron: '0 25 * * *'}, () => {})`))
 
-	s.Rejected(failed, s.eval("write", `Promise.reject(new Error('forgotten'))`))
+	s.Rejected(functionFailed, s.eval("write", `Promise.reject(new Error('forgotten'))`))
 	if log := s.logs("write").Text; strings.Count(log, "forgotten") != 1 {
 		t.Error(log)
 	}

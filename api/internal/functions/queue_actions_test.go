@@ -28,7 +28,7 @@ func TestSlowActionDelaysNoOtherCall(t *testing.T) {
 	s := newQueueShop(t, "export const slow = action(() => new Promise(resolve => setTimeout(resolve, 280_000)))", nil)
 	s.OK(s.eval("write", "await ctx.schedule(slow, {})"))
 	for i := range 3 {
-		s.OK(call(s.user, "later", fmt.Sprintf(`{"name": "n%d"}`, i)))
+		s.OK(functionCall(s.user, "later", fmt.Sprintf(`{"name": "n%d"}`, i)))
 	}
 	waittest.Until(t, "only the action to remain", func() bool { return len(s.queued("")) == 1 })
 	s.hasNotes(`["n0","n1","n2"]`)

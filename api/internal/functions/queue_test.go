@@ -98,7 +98,7 @@ func TestScheduleIsTransactionalAndValidated(t *testing.T) {
 	const schedule = "await ctx.schedule(note, {name: 'lost'}); await ctx.sendEmail({to: 'a@example.org', subject: 's', text: 't'});"
 	s.Rejected("500 function_failed", s.eval("write", schedule+"throw new Error('no')"))
 	s.Rejected("400 rejected", s.eval("write", schedule+"throw new Rejection('no')"))
-	s.OK(call(s.user, "later", `{"name": "kept"}`))
+	s.OK(functionCall(s.user, "later", `{"name": "kept"}`))
 	s.waitForQueue(0)
 	s.hasNotes(`["kept"]`)
 	s.returns(`"lee"`, s.eval("read", "return (await c('notes').get('kept')).user.username"))
@@ -265,7 +265,7 @@ func TestEmailsAreSentUpToTheLimit(t *testing.T) {
 		calls := s.queued("")
 		return len(calls) == 2 && calls[0].Function == "_email" && calls[0].Attempts == 0 && calls[0].Due > time.Now().UnixMilli() && calls[1].Due > calls[0].Due
 	})
-	s.OK(call(s.user, "later", `{"name": "not blocked"}`))
+	s.OK(functionCall(s.user, "later", `{"name": "not blocked"}`))
 	waittest.Until(t, "the other call to run", func() bool { return len(s.queued("")) == 2 })
 	var all string
 	files, _ := filepath.Glob(filepath.Join(dir, "*.eml"))
@@ -318,7 +318,7 @@ const wide = Object.fromEntries(Array.from({length: 200}, (_, i) => ['p' + i, 'a
 export const loop = mutation(async ctx => { await ctx.collection('wides').create(wide); await ctx.schedule(loop, {}) })`, nil)
 	s.AuditLog.Wait(t.Context()) // Storing the audit events of the setup also counts as work.
 	start, before := time.Now(), s.metric("trellis_apply_work_units_total")
-	s.OK(call(s.admin, "loop", "{}"))
+	s.OK(functionCall(s.admin, "loop", "{}"))
 	waittest.Until(t, "the loop to run", func() bool { return s.metric("trellis_functions_queued_calls_total") >= testscale.Pick(60.0, 500) })
 	used := time.Duration(s.metric("trellis_apply_work_units_total") - before)
 	elapsed := time.Since(start)
@@ -331,7 +331,7 @@ export const loop = mutation(async ctx => { await ctx.collection('wides').create
 
 func TestCallOfDeletedUserWaitsForDeletedApplication(t *testing.T) {
 	s := newQueueShop(t, "", nil)
-	s.OK(call(s.user, "later", fmt.Sprintf(`{"name": "ran", "at": %d}`, time.Now().Add(time.Hour).UnixMilli())))
+	s.OK(functionCall(s.user, "later", fmt.Sprintf(`{"name": "ran", "at": %d}`, time.Now().Add(time.Hour).UnixMilli())))
 	s.rest("DELETE", "/users/lee", nil)
 	id, _ := entity.ParseID(s.queued("")[0].ID)
 	app := s.application().Number

@@ -22,12 +22,12 @@ export const flatten = before('nested', ({ entity: { name, args } }) => ({ ...ar
 			`ctx.app.request('POST', '/items', body)`:                                                         "act",
 			`ctx.app.request('POST', '/_batch', { operations: [{ method: 'PUT', path: '/items/a', body }] })`: "act",
 		} {
-			a := s.Request(call(s.admin, function, fmt.Sprintf(`{"code":%q,%s}`, code, args)))
+			a := s.Request(functionCall(s.admin, function, fmt.Sprintf(`{"code":%q,%s}`, code, args)))
 			if !strings.Contains(a.Text, "property names are case-insensitive") {
 				t.Errorf("%s with %s: %s", code, other, a.Text)
 			}
 		}
-		if a := s.Request(request(s.admin, "POST", "/nested", "{"+args+"}")); !strings.Contains(a.Text, "differ only in case") {
+		if a := s.Request(shopRequest(s.admin, "POST", "/nested", "{"+args+"}")); !strings.Contains(a.Text, "differ only in case") {
 			t.Errorf("hook with %s: %s", other, a.Text)
 		}
 	}

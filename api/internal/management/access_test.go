@@ -42,11 +42,11 @@ func callers(w *world) []caller {
 // The access matrix lists the expected response of each route for every kind of caller. Each of the
 // following functions builds one row of that matrix. The argument s is the response that an
 // authorized caller receives.
-func anyCaller(s string) []string { return []string{s, s, s, s, s, s, s, s, s, s, revoked} }
-func open(s string) []string      { return []string{s, s, s, s, s, s, s, s, s, s, s} } // The endpoint ignores credentials.
-func members(s string) []string   { return []string{no, no, no, s, s, no, s, no, no, no, revoked} }
-func super(s string) []string     { return []string{no, no, no, no, no, no, s, no, no, no, revoked} }
-func self(s string) []string      { return []string{no, no, no, no, s, no, s, no, no, no, revoked} }
+func anyCaller(s string) []string          { return []string{s, s, s, s, s, s, s, s, s, s, revoked} }
+func ignoresCredentials(s string) []string { return []string{s, s, s, s, s, s, s, s, s, s, s} } // The endpoint ignores credentials.
+func members(s string) []string            { return []string{no, no, no, s, s, no, s, no, no, no, revoked} }
+func super(s string) []string              { return []string{no, no, no, no, no, no, s, no, no, no, revoked} }
+func self(s string) []string               { return []string{no, no, no, no, s, no, s, no, no, no, revoked} }
 
 // sameUnlessSuperuser returns the expected responses of a route that does not reveal whether the
 // name in its path exists. The superuser receives the response super, and all other callers with
@@ -58,7 +58,7 @@ func sameUnlessSuperuser(s, super string) []string {
 // forgedURL is the response to a file URL with an invalid signature.
 const forgedURL = "403 forbidden_service_operation"
 
-func data(guest, user string) []string {
+func dataAccess(guest, user string) []string {
 	return []string{guest, user, yes, yes, yes, no, yes, no, no, no, revoked}
 }
 
@@ -74,7 +74,7 @@ func tokenRenewal(user, client string) []string {
 	return []string{grant, user, client, client, yes, yes, yes, client, client, user, revoked}
 }
 
-type row struct {
+type accessRow struct {
 	method, path string
 	body         any
 	want         []string
@@ -82,12 +82,12 @@ type row struct {
 
 // matrix returns the expected response of every route for every kind of caller. The requests are
 // chosen so that a successful request does not affect later rows.
-func matrix(w *world) []row {
+func matrix(w *world) []accessRow {
 	const unknownID = "00000000-0000-0000-0000-00000000ffff"
 	json := object{}
 	// At an application's token endpoint, only that application's users can renew their tokens.
 	renewal := []string{grant, yes, grant, grant, grant, grant, grant, grant, grant, grant, revoked}
-	rows := []row{
+	rows := []accessRow{
 		{"GET", "/management/token", nil, tokenRenewal(grant, grant)},
 		{"POST", "/management/token", json, tokenRenewal(grant, grant)},
 		{"GET", "/management/me", nil, tokenRenewal(no, grant)},
@@ -139,7 +139,7 @@ func matrix(w *world) []row {
 		{"DELETE", "/management/orgs/acme/apps/shop/keys/" + unknownID, nil, members(notFound)},
 		{"GET", "/management/users/acmeowner/sessions", nil, self(yes)},
 		{"DELETE", "/management/users/acmeowner/sessions/" + unknownID, nil, self(notFound)},
-		{"GET", "/acme/shop/users/lee/_sessions", nil, data(no, yes)},
+		{"GET", "/acme/shop/users/lee/_sessions", nil, dataAccess(no, yes)},
 		{"DELETE", "/acme/shop/users/lee/_sessions/" + unknownID, nil, []string{no, notFound, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"GET", "/management/orgs/acme/nope", nil, anyCaller(nowhere)},
 
@@ -320,26 +320,26 @@ func matrix(w *world) []row {
 		{"PUT", "/system/tasks/1-" + unknownID + "/retry", nil, super(notFound)},
 		{"DELETE", "/system/tasks/1-" + unknownID, nil, super(notFound)},
 
-		{"GET", "/", nil, open("307")},
-		{"GET", "/status", nil, open(yes)},
+		{"GET", "/", nil, ignoresCredentials("307")},
+		{"GET", "/status", nil, ignoresCredentials(yes)},
 		{"GET", "/status/heap", nil, super(yes)},
-		{"GET", "/status/queue", nil, open(yes)},
-		{"GET", "/status/nope", nil, open(nowhere)},
-		{"GET", "/lb-status", nil, open(yes)},
+		{"GET", "/status/queue", nil, ignoresCredentials(yes)},
+		{"GET", "/status/nope", nil, ignoresCredentials(nowhere)},
+		{"GET", "/lb-status", nil, ignoresCredentials(yes)},
 		{"GET", "/metrics", nil, super(yes)},
-		{"POST", "/metrics", nil, open(method)},
-		{"GET", "/testproperties", nil, open(method)},
-		{"GET", "/openapi.json", nil, open(yes)},
-		{"GET", "/docs", nil, open(yes)},
-		{"GET", "/portal/", nil, open(yes)},
-		{"GET", "/portal/main.js", nil, open(yes)},
-		{"GET", "/portal/lib/preact.js", nil, open(yes)},
-		{"GET", "/client.js", nil, open(yes)},
-		{"GET", "/client.js.map", nil, open(yes)},
-		{"GET", "/client.tgz", nil, open(yes)},
-		{"GET", "/client.d.ts", nil, open(yes)},
+		{"POST", "/metrics", nil, ignoresCredentials(method)},
+		{"GET", "/testproperties", nil, ignoresCredentials(method)},
+		{"GET", "/openapi.json", nil, ignoresCredentials(yes)},
+		{"GET", "/docs", nil, ignoresCredentials(yes)},
+		{"GET", "/portal/", nil, ignoresCredentials(yes)},
+		{"GET", "/portal/main.js", nil, ignoresCredentials(yes)},
+		{"GET", "/portal/lib/preact.js", nil, ignoresCredentials(yes)},
+		{"GET", "/client.js", nil, ignoresCredentials(yes)},
+		{"GET", "/client.js.map", nil, ignoresCredentials(yes)},
+		{"GET", "/client.tgz", nil, ignoresCredentials(yes)},
+		{"GET", "/client.d.ts", nil, ignoresCredentials(yes)},
 
-		{"GET", "/acme/shop/openapi.json", nil, data(yes, yes)},
+		{"GET", "/acme/shop/openapi.json", nil, dataAccess(yes, yes)},
 		{"GET", "/acme/shop/token", nil, renewal},
 		{"POST", "/acme/shop/token", json, renewal},
 		{"GET", "/acme/shop/authorize", nil, anyCaller("400")},
@@ -350,12 +350,12 @@ func matrix(w *world) []row {
 		{"POST", "/acme/shop/auth/Facebook", json, providerSignIn(no)},
 		{"GET", "/acme/sandbox/auth/facebook", nil, []string{social, no, no, social, social, no, social, no, no, no, revoked}},
 		{"GET", "/acme/shop/auth/nobody", nil, []string{no, nowhere, nowhere, nowhere, nowhere, no, nowhere, no, no, no, revoked}},
-		{"GET", "/acme/shop/export", nil, data(no, no)},
-		{"GET", "/acme/shop/credentials", nil, data(no, no)},
-		{"POST", "/acme/shop/credentials", nil, data(no, no)},
+		{"GET", "/acme/shop/export", nil, dataAccess(no, no)},
+		{"GET", "/acme/shop/credentials", nil, dataAccess(no, no)},
+		{"POST", "/acme/shop/credentials", nil, dataAccess(no, no)},
 		{"GET", "/acme/sandbox/credentials", nil, []string{no, no, no, yes, yes, no, yes, no, no, no, revoked}},
-		{"GET", "/" + w.Acme.AppID + "/credentials", nil, data(no, no)},
-		{"GET", "/acme/shop/users/lee/token", nil, data(no, "403 unauthorized_client")},
+		{"GET", "/" + w.Acme.AppID + "/credentials", nil, dataAccess(no, no)},
+		{"GET", "/acme/shop/users/lee/token", nil, dataAccess(no, "403 unauthorized_client")},
 		{"PUT", "/acme/shop/users/lee/revoketoken", nil, []string{no, arg, arg, arg, arg, no, arg, no, no, no, revoked}},
 		{"POST", "/acme/shop/users/lee/revoketoken", json, []string{no, arg, arg, arg, arg, no, arg, no, no, no, revoked}},
 		{"GET", "/acme/shop/users/resetpw", nil, anyCaller(yes)},
@@ -372,23 +372,23 @@ func matrix(w *world) []row {
 		{"GET", "/acme/shop/users/nobody/reactivate", nil, []string{yes, yes, missing, missing, missing, yes, missing, yes, yes, yes, revoked}},
 
 		{"GET", "/acme/shop/status", nil, anyCaller(yes)},
-		{"POST", "/acme/shop/things", json, data(no, yes)},
-		{"POST", "/acme/shop/_batch", object{"operations": []object{{"method": "POST", "path": "/things", "body": object{"a": 1}}}}, data(no, yes)},
+		{"POST", "/acme/shop/things", json, dataAccess(no, yes)},
+		{"POST", "/acme/shop/_batch", object{"operations": []object{{"method": "POST", "path": "/things", "body": object{"a": 1}}}}, dataAccess(no, yes)},
 		{"POST", "/acme/shop/_functions/missing", json, []string{no, no, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"GET", "/acme/shop/_functions/missing", nil, []string{no, no, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"PUT", "/acme/shop/_functions/missing", json, []string{no, no, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"DELETE", "/acme/shop/_functions/missing", nil, []string{no, no, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
-		{"GET", "/acme/shop/_changes?on=things", nil, data(no, yes)},
-		{"GET", "/acme/shop/things/_changes", nil, data(no, yes)},
+		{"GET", "/acme/shop/_changes?on=things", nil, dataAccess(no, yes)},
+		{"GET", "/acme/shop/things/_changes", nil, dataAccess(no, yes)},
 		{"GET", "/acme/shop/things/nope/_file", nil, []string{no, notFound, notFound, notFound, notFound, no, notFound, no, no, no, revoked}},
 		{"GET", "/acme/shop/things/nope/_file/a.jpg?signature=x", nil, []string{forgedURL, forgedURL, forgedURL, forgedURL, forgedURL, no, forgedURL, no, no, no, revoked}},
-		{"GET", "/acme/shop/things/_fileurls?entity=nope", nil, data(yes, yes)}, // Each entity has its own result.
-		{"PUT", "/acme/shop/things/x", json, data(no, yes)},
+		{"GET", "/acme/shop/things/_fileurls?entity=nope", nil, dataAccess(yes, yes)}, // Each entity has its own result.
+		{"PUT", "/acme/shop/things/x", json, dataAccess(no, yes)},
 		{"DELETE", "/acme/shop/things/nope", nil, []string{no, missing, missing, missing, missing, no, missing, no, no, no, revoked}},
-		{"GET", "/acme/shop/users", nil, data(no, yes)},
-		{"GET", "/acme/shop", nil, data(no, yes)},
+		{"GET", "/acme/shop/users", nil, dataAccess(no, yes)},
+		{"GET", "/acme/shop", nil, dataAccess(no, yes)},
 		{"GET", "/acme/sandbox/users", nil, []string{yes, no, no, yes, yes, no, yes, no, no, no, revoked}},
-		{"GET", "/" + w.Acme.ID + "/" + w.Acme.AppID + "/users", nil, data(no, yes)},
+		{"GET", "/" + w.Acme.ID + "/" + w.Acme.AppID + "/users", nil, dataAccess(no, yes)},
 		{"GET", "/acme/nope/users", nil, anyCaller("404 organization_application_not_found")},
 		{"GET", "/nope/shop/users", nil, anyCaller("404 organization_application_not_found")},
 		{"GET", "/00000000-0000-0000-0000-000000000001/users", nil, super(off)},
@@ -399,7 +399,7 @@ func matrix(w *world) []row {
 	// This application has no teams, so callers that may use the routes get 404.
 	const team = "/acme/shop/_teams/" + unknownID
 	teams := []string{no, missing, missing, missing, missing, no, missing, no, no, no, revoked}
-	rows = append(rows, []row{
+	rows = append(rows, []accessRow{
 		{"GET", "/acme/shop/_teams", nil, teams}, {"POST", "/acme/shop/_teams", object{"name": "a"}, teams},
 		{"GET", team, nil, teams}, {"PUT", team, object{"name": "a"}, teams}, {"DELETE", team, nil, teams},
 		{"GET", team + "/members", nil, teams},
@@ -413,7 +413,7 @@ func matrix(w *world) []row {
 	onlyOwner := func(s string) []string { return []string{no, no, no, no, s, no, no, no, no, no, revoked} }
 	onlyUser := func(s string) []string { return []string{no, s, no, no, no, no, no, no, no, no, revoked} }
 	userOrAdmin := func(s string) []string { return []string{no, s, s, s, s, no, s, no, no, no, revoked} }
-	rows = append(rows, []row{
+	rows = append(rows, []accessRow{
 		{"GET", "/management/orgs/acme/_mfa", nil, members(yes)}, {"PUT", "/management/orgs/acme/_mfa", json, self(arg)},
 		{"GET", adminFactor, nil, self(yes)}, {"POST", adminFactor, json, onlyOwner(reauth)}, {"PUT", adminFactor, json, onlyOwner(arg)}, {"DELETE", adminFactor, nil, self(arg)},
 		{"GET", userFactor, nil, userOrAdmin(yes)}, {"POST", userFactor, json, onlyUser(reauth)}, {"PUT", userFactor, json, onlyUser(arg)}, {"DELETE", userFactor, nil, userOrAdmin(arg)},
@@ -422,7 +422,7 @@ func matrix(w *world) []row {
 		{"DELETE", "/acme/shop/users/lee/_providers", nil, userOrAdmin(arg)}, {"POST", "/acme/shop/users/lee/_upgrade", json, onlyUser(arg)},
 	}...)
 	const adminKeys, userKeys, disabled, none = "/management/users/acmeowner/_passkeys", "/acme/shop/users/lee/_passkeys", "403 forbidden_service_operation", "404 service_resource_not_found"
-	rows = append(rows, []row{
+	rows = append(rows, []accessRow{
 		{"POST", "/management/_passkeys", json, anyCaller(yes)}, {"POST", "/management/_emailcode", json, anyCaller(arg)},
 		{"POST", "/acme/shop/_passkeys", json, anyCaller(disabled)}, {"POST", "/acme/shop/_emailcode", json, anyCaller(disabled)},
 		{"GET", adminKeys, nil, self(yes)}, {"POST", adminKeys, json, onlyOwner(reauth)}, {"PUT", adminKeys, json, onlyOwner(arg)},
@@ -441,12 +441,12 @@ func matrix(w *world) []row {
 	const user, member = 1, 4
 	lee := []string{no, yes, yes, yes, yes, no, yes, no, no, no, revoked}
 	return append(rows,
-		row{"PUT", "/management/users/acmeowner/revoketokens", nil, self(yes)},
-		row{"POST", "/management/users/acmeowner/revoketokens", nil, over(self(yes), member)},
-		row{"PUT", "/management/orgs/acme/users/acmeowner/revoketokens", nil, over(self(yes), member)},
-		row{"POST", "/management/orgs/acme/users/acmeowner/revoketokens", nil, over(self(yes), member)},
-		row{"PUT", "/acme/shop/users/lee/revoketokens", nil, over(lee, member)},
-		row{"POST", "/acme/shop/users/lee/revoketokens", nil, over(lee, user, member)},
+		accessRow{"PUT", "/management/users/acmeowner/revoketokens", nil, self(yes)},
+		accessRow{"POST", "/management/users/acmeowner/revoketokens", nil, over(self(yes), member)},
+		accessRow{"PUT", "/management/orgs/acme/users/acmeowner/revoketokens", nil, over(self(yes), member)},
+		accessRow{"POST", "/management/orgs/acme/users/acmeowner/revoketokens", nil, over(self(yes), member)},
+		accessRow{"PUT", "/acme/shop/users/lee/revoketokens", nil, over(lee, member)},
+		accessRow{"POST", "/acme/shop/users/lee/revoketokens", nil, over(lee, user, member)},
 	)
 }
 

@@ -7,9 +7,9 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// form returns a request that simulates following an emailed link and submitting the form on that
+// linkForm returns a request that simulates following an emailed link and submitting the form on that
 // page.
-func form(w *world, link string, body object) call {
+func linkForm(w *world, link string, body object) call {
 	path, token, _ := strings.Cut(strings.TrimPrefix(link, w.URL), "?token=")
 	body["token"] = token
 	return call{Method: "POST", Path: path, Body: body}
@@ -43,7 +43,7 @@ func TestInvitationRequiresMailboxAccess(t *testing.T) {
 	}
 
 	link := w.Emails.Take(t, "admin-invitation", "kim@example.org").Link
-	w.OK(form(w, link, object{"password1": "pw4kim-now", "password2": "pw4kim-now"}))
+	w.OK(linkForm(w, link, object{"password1": "pw4kim-now", "password2": "pw4kim-now"}))
 	w.Rejected(revoked, call{Path: "/management/me", Token: eve})
 	kim := w.Login("kim@example.org", "pw4kim-now")
 	if list := w.OK(call{Path: mine + "?invited=true", Token: kim}); list.Str("action") != "get user management" || list.Str("data", "acme") != w.Acme.ID {
@@ -70,10 +70,10 @@ func TestInvitationRequiresVerifiedEmail(t *testing.T) {
 	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/users/kim@example.org", Token: w.Acme.Owner})
 	w.Rejected(no, call{Method: "PUT", Path: mine + "/acme", Token: eve})
 	link := w.Emails.Take(t, "admin-invitation", "kim@example.org").Link
-	w.Rejected("400 illegal_argument", form(w, link, object{"password1": "pw4kim-now", "password2": "pw4kim-now"}))
+	w.Rejected("400 illegal_argument", linkForm(w, link, object{"password1": "pw4kim-now", "password2": "pw4kim-now"}))
 	w.Rejected(no, call{Method: "PUT", Path: mine + "/acme", Token: eve})
 	// An administrator who has both the password and the emailed link can accept the invitation.
-	w.OK(form(w, link, object{"password": "pw4eve"}))
+	w.OK(linkForm(w, link, object{"password": "pw4eve"}))
 	w.OK(call{Method: "PUT", Path: mine + "/acme", Token: eve})
 }
 
@@ -88,7 +88,7 @@ func TestAcceptDeclineAndWithdrawInvitations(t *testing.T) {
 	w.OK(invite)
 	// If the invited administrator submits their current password on the invitation page, their
 	// existing access tokens remain valid.
-	w.OK(form(w, w.Emails.Take(t, "admin-invitation", "other@example.org").Link, object{"password1": apitest.Password, "password2": apitest.Password}))
+	w.OK(linkForm(w, w.Emails.Take(t, "admin-invitation", "other@example.org").Link, object{"password1": apitest.Password, "password2": apitest.Password}))
 	if a := w.OK(decline); a.Str("action") != "remove user from organization" || a.Str("data", "name") != "acme" {
 		t.Error(a.Text)
 	}

@@ -63,7 +63,7 @@ func TestPropertiesOfOrganizations(t *testing.T) {
 	w.OK(change(password, password))
 }
 
-func TestMembers(t *testing.T) {
+func TestOrganizationMembers(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	users := "/management/organizations/acme/users"
@@ -298,7 +298,7 @@ func TestFeeds(t *testing.T) {
 	}
 }
 
-func TestSettings(t *testing.T) {
+func TestOrganizationSettings(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	config := func(query string) call { return call{Path: "/management/orgs/acme/config" + query, Token: w.Super} }

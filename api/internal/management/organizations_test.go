@@ -205,7 +205,7 @@ func TestListOrganizations(t *testing.T) {
 	}
 }
 
-func TestCredentials(t *testing.T) {
+func TestOrganizationCredentials(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewWorld(t)
 	orgID, _ := entity.ParseID(w.Acme.ID)
@@ -413,8 +413,8 @@ func TestSecretsStaySecret(t *testing.T) {
 	}
 }
 
-// TestRestart verifies that all data, including tokens and cursors, survives a restart.
-func TestRestart(t *testing.T) {
+// TestOrganizationsSurviveRestart verifies that all data, including tokens and cursors, survives a restart.
+func TestOrganizationsSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	first := apitest.NewEmptyWorld(t, dir, nil)

@@ -9,10 +9,10 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// example is a request from the specification, with assertions about its JSON response. The
+// specExample is a request from the specification, with assertions about its JSON response. The
 // assertion "a.b.0=x" requires the value at the path a.b.0 to print as x. The assertion "a.b"
 // requires the path to exist, and "!a.b" requires it to be absent.
-type example struct {
+type specExample struct {
 	method, path, token string
 	body                any
 	want                string // expected status and error code, as formatted by apitest.Result.Error
@@ -20,7 +20,7 @@ type example struct {
 }
 
 // runExamples runs the examples in order.
-func runExamples(w *world, list []example) {
+func runExamples(w *world, list []specExample) {
 	w.T.Helper()
 	for _, e := range list {
 		kind := ""
@@ -70,7 +70,7 @@ func TestExamplesOfManagement(t *testing.T) {
 	t.Parallel()
 	w := apitest.NewEmptyWorld(t, t.TempDir(), nil)
 	super := w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
-	runExamples(w, []example{
+	runExamples(w, []specExample{
 		{"POST", "/management/orgs", "", object{"organization": "acme", "username": "dana", "name": "Dana Roe", "email": "dana@example.org", "password": "s3same", "company": "Acme", "deep": object{"password": "x", "a": 1}}, "200",
 			"action=new_organization status=ok data.owner.applicationId=00000000-0000-0000-0000-000000000001 data.owner.username=dana data.owner.name=Dana_Roe data.owner.email=dana@example.org data.owner.activated=true data.owner.confirmed=true data.owner.disabled=false data.owner.adminUser=true data.owner.properties.company=Acme !data.owner.properties.deep.password data.owner.properties.deep.a=1 data.owner.displayEmailAddress=Dana_Roe_<dana@example.org> data.organization.name=acme data.organization.uuid data.organization.passwordHistorySize=0 data.organization.properties timestamp duration !application !params !entities"},
 		{"POST", "/management/organizations", "", "organization=formed&email=formed%40example.org&password=s3same&properties=x", "200", "data.owner.username=formed@example.org data.owner.name=formed@example.org data.owner.displayEmailAddress=formed@example.org_<formed@example.org>"},
@@ -100,7 +100,7 @@ func TestExamplesOfManagement(t *testing.T) {
 		}
 	}
 	shopID := shop.Str("entities", 0, "uuid")
-	runExamples(w, []example{
+	runExamples(w, []specExample{
 		{"GET", "/management/orgs/ACME/", dana, nil, "200", "!action organization.name=acme organization.passwordHistorySize=0 organization.applications.acme/sandbox organization.applications.acme/shop=" + shopID + " organization.users.dana.username=dana organization.users.dana.adminUser=true !organization.users.dana.organizations"},
 		{"PUT", "/management/orgs/acme", dana, object{"properties": object{"plan": "gold", "city": "Oslo"}, "name": "other"}, "200", "action=put params"},
 		{"PUT", "/management/orgs/acme", dana, object{"properties": object{"city": ""}}, "200", "action=put"},

@@ -23,7 +23,7 @@ func TestExamplesOfEnvelopes(t *testing.T) {
 	w.OK(call{Method: "POST", Path: "/acme/shop/books", Token: acme.Owner, Body: object{"name": "ivanhoe"}})
 	book := "action=get application=" + acme.AppID + " params path=/books uri=" + w.URL + "/acme/shop/books entities.0.type=book entities.0.metadata.path=/books/" + id + " timestamp duration organization=acme applicationName=shop"
 	everywhere := "error timestamp duration error_description"
-	runExamples(w, []example{
+	runExamples(w, []specExample{
 		// Section 1 of the envelope specification: the accepted forms of a path.
 		{"GET", "/ACME/Shop/Books/dune/", acme.Owner, nil, "200", book + " !count !cursor"},
 		{"GET", "/orgs/acme/shop/books/dune", acme.Owner, nil, "200", book},
@@ -133,5 +133,5 @@ func TestExamplesOfEnvelopes(t *testing.T) {
 	}
 	// Section 2.4 of the envelope specification: responses under /management omit the fields that
 	// identify an application.
-	runExamples(w, []example{{"PUT", "/management/orgs/acme/users/otherowner", acme.Owner, nil, "200", "action=add_user_to_organization status=ok data.user.username=otherowner timestamp duration !application !params !organization !entities"}})
+	runExamples(w, []specExample{{"PUT", "/management/orgs/acme/users/otherowner", acme.Owner, nil, "200", "action=add_user_to_organization status=ok data.user.username=otherowner timestamp duration !application !params !organization !entities"}})
 }

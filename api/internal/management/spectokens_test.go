@@ -45,7 +45,7 @@ func TestExamplesOfTokens(t *testing.T) {
 	const userFacts = "access_token expires_in=604800 user.type=user user.username=lee user.email=lee@example.org user.activated=true user.picture !user.password !timestamp"
 	const oauth = "!exception !timestamp !duration error_description=invalid_username_or_password"
 	query := func(path string, pairs ...string) string { return path + "?" + apitest.Form(pairs...) }
-	runExamples(w, []example{
+	runExamples(w, []specExample{
 		// Section 4.3 of the token specification: administrators sign in with a password.
 		{"POST", "/management/token", "", admin(object{"ttl": "3600000"}), "200", strings.ReplaceAll(adminFacts, "604800", "3600")},
 		{"POST", "/management/token", "", admin(object{"username": "ACME@example.org"}), "200", adminFacts},

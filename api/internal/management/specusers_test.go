@@ -32,7 +32,7 @@ func TestExamplesOfUsers(t *testing.T) {
 	if id == "7d0c3d0e-8b0a-11ee-8f5e-0242ac120002" || !assertionHolds(ana, "entities.0.picture") {
 		t.Error(ana.Text)
 	}
-	runExamples(w, []example{
+	runExamples(w, []specExample{
 		// Section 1.3 of the users-groups-roles specification: creating users.
 		{"POST", at + "/users", "", object{"email": "x@example.test"}, "400 required_property_not_found", ""},
 		{"POST", at + "/users", "", object{"username": ""}, "400 required_property_not_found", ""},
@@ -156,7 +156,7 @@ func TestExamplesOfRoles(t *testing.T) {
 	const at = "/acme/shop"
 	const delete = "/permissions?permission="
 	w.OK(call{Method: "POST", Path: at + "/groups", Token: adm, Body: object{"path": "staff"}})
-	runExamples(w, []example{
+	runExamples(w, []specExample{
 		{"POST", at + "/roles", adm, object{"name": "reviewer", "title": "Reviewer", "inactivity": 0}, "200", "action=post path=/roles entities.0.type=role entities.0.name=reviewer entities.0.roleName=reviewer entities.0.title=Reviewer entities.0.inactivity=0 entities.0.metadata.sets.permissions entities.0.metadata.collections.groups entities.0.metadata.collections.users !entities.0.metadata.sets.rolenames"},
 		{"POST", at + "/roles", adm, object{"roleName": "r1"}, "200", "entities.0.name=r1 entities.0.title=r1"},
 		{"POST", at + "/roles", adm, object{"rolename": "r2"}, "200", "entities.0.name=r2"},

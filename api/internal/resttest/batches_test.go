@@ -40,10 +40,10 @@ func mustRun(r *apitest.Rest, operations string) string {
 	if a.Status != http.StatusOK {
 		r.Fatalf("%s: %d %s", operations, a.Status, a.Body)
 	}
-	return dataOf(r, a)
+	return rawDataOf(r, a)
 }
 
-func dataOf(r *apitest.Rest, a apitest.Response) string {
+func rawDataOf(r *apitest.Rest, a apitest.Response) string {
 	r.Helper()
 	var body struct{ Data json.RawMessage }
 	if err := json.Unmarshal([]byte(a.Body), &body); err != nil {
@@ -86,7 +86,7 @@ const order = `{"id": "o", "method": "POST", "path": "/orders", "body": {"total"
   {"method": "DELETE", "path": "/carts/ana"}`
 
 func TestOrderIsAtomic(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		ana := setUpOrder(r)
 		me, milk, cart := ana.OK("GET", "/users/me", ""), r.OK("GET", "/items/milk", ""), r.OK("GET", "/carts/ana", "")
 		a := postWithKey(ana, "", fmt.Sprintf(order, etagOf(me)))
@@ -98,7 +98,7 @@ func TestOrderIsAtomic(t *testing.T) {
 		want := fmt.Sprintf(`[{"result":"created","uuid":"%v","etag":"%s"},{"result":"changed","uuid":"%v","etag":"%s","added":{"stock":41}},`+
 			`{"result":"changed","uuid":"%v","etag":"%s"},{"result":"connected","uuid":"%[1]v"},{"result":"deleted","uuid":"%[7]v"}]`,
 			placed, etagOf(orders), milk.Entity()["uuid"], etagOf(r.OK("GET", "/items/milk", "")), me.Entity()["uuid"], etagOf(ana.OK("GET", "/users/me", "")), cart.Entity()["uuid"])
-		if got := dataOf(r, a); got != want {
+		if got := rawDataOf(r, a); got != want {
 			t.Errorf("got response\n%s\nwant\n%s", got, want)
 		}
 		if a.Fields["action"] != "post" || !strings.Contains(a.Body, `"params":{},"uri":"`) || !strings.Contains(a.Body, `"entities":[],"data":[`) || a.Fields["path"] != nil {
@@ -152,7 +152,7 @@ func TestOperationsSeeEarlierWrites(t *testing.T) {
 // TestConcurrentDecrementsDoNotOversell verifies that when many clients concurrently order an item
 // until it sells out, the number of successful orders equals the initial stock.
 func TestConcurrentDecrementsDoNotOversell(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		r.OK("POST", "/items", `{"name":"milk","stock":20}`)
 		var taken, none atomic.Int64
 		var clients sync.WaitGroup
@@ -187,7 +187,7 @@ var timingFields = regexp.MustCompile(`"(timestamp|duration)":[0-9]+`)
 // TestRetryReplaysResponse verifies that a retried batch receives the original response from any
 // node, even if the entities have since changed.
 func TestRetryReplaysResponse(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		r.OK("POST", "/items", `{"name":"milk","stock":1}`)
 		const take = `{"method":"PUT","path":"/items/milk","add":{"stock":-1},"if":"stock >= 1"},{"id":"o","method":"POST","path":"/orders","body":{"of":"milk"}}`
 		first, second := postWithKey(r, "a", take), postWithKey(r, "b", take)

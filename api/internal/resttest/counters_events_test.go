@@ -348,7 +348,7 @@ func testEventsAreImmutable(t *testing.T, r *counterClient) {
 // TestEventsRequirePermissions verifies that events are protected like any other collection, and
 // that unauthorized callers cannot learn which events exist.
 func TestEventsRequirePermissions(t *testing.T) {
-	guest, admin := newRestrictedApp(t)
+	guest, admin := newPrivateCounterApp(t)
 	id := fmt.Sprint(admin.OK("POST", "/events", `{"timestamp":1,"counters":{"a":1}}`).Entity()["uuid"])
 	for _, path := range []string{"/events", "/events/" + id, "/events/x", "/counters", "/counters?counter=a", "/counters/a"} {
 		for _, method := range []string{"GET", "POST", "PUT", "DELETE"} {

@@ -11,18 +11,18 @@ type counterClient struct{ *apitest.Rest }
 
 func newCounterClient(t *testing.T) *counterClient { return &counterClient{apitest.NewRest(t)} }
 
-// restFor returns a test client for an existing server.
-func restFor(t *testing.T, s *apitest.Server, token string) *counterClient {
+// counterClientFor returns a test client for an existing server.
+func counterClientFor(t *testing.T, s *apitest.Server, token string) *counterClient {
 	return &counterClient{&apitest.Rest{T: t, Server: s, Token: token}}
 }
 
-// newRestrictedApp returns guest and administrator clients for an application that has only the
+// newPrivateCounterApp returns guest and administrator clients for an application that has only the
 // default permissions.
-func newRestrictedApp(t *testing.T) (guest, admin *counterClient) {
+func newPrivateCounterApp(t *testing.T) (guest, admin *counterClient) {
 	g, a := apitest.NewPrivateApp(t)
 	return &counterClient{g}, &counterClient{a}
 }
 
 func runCounterTest(t *testing.T, test func(*testing.T, *counterClient)) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &counterClient{r}) })
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &counterClient{r}) })
 }

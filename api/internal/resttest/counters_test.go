@@ -229,7 +229,7 @@ func TestZeroAddsOption(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	r := restFor(t, s, s.Admin)
+	r := counterClientFor(t, s, s.Admin)
 	r.OK("POST", "/events", `{"timestamp":5,"counters":{"a":5}}`)
 	r.OK("POST", "/events", `{"timestamp":5,"counters":{"a":0,"b":0}}`)
 	r.wantCounter("counter=a", "1=5")
@@ -238,7 +238,7 @@ func TestZeroAddsOption(t *testing.T) {
 
 // TestSystemCounters verifies that the server maintains counters of requests and entities.
 func TestSystemCounters(t *testing.T) {
-	guest, r := newRestrictedApp(t)
+	guest, r := newPrivateCounterApp(t)
 	r.OK("GET", "", "")
 	if got := r.counter("counter=application.requests"); got != "1=2" {
 		t.Errorf("after a GET of the application, requests are %s", got)
@@ -293,7 +293,7 @@ func TestRequestCountsSurviveRestart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := restFor(t, s, s.Admin)
+		r := counterClientFor(t, s, s.Admin)
 		for range requests {
 			r.OK("PUT", "/items/one", `{"a":1}`)
 		}

@@ -16,18 +16,18 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// scriptedHook gives every write the same result.
-type scriptedHook struct {
+// fakeHook gives every write the same result.
+type fakeHook struct {
 	result         atomic.Pointer[validation.HookResult] // nil makes the hook fail
 	sessions, runs atomic.Int64
 }
 
-func (h *scriptedHook) NewSession(entity.AppID) validation.HookSession {
+func (h *fakeHook) NewSession(entity.AppID) validation.HookSession {
 	h.sessions.Add(1)
 	return h
 }
 
-func (h *scriptedHook) Run(_ context.Context, call *validation.HookCall, yield func(validation.HookResult) bool) error {
+func (h *fakeHook) Run(_ context.Context, call *validation.HookCall, yield func(validation.HookResult) bool) error {
 	result := h.result.Load()
 	if result == nil {
 		return fault.New(fault.FunctionFailed, "hook failed")
@@ -42,7 +42,7 @@ func (h *scriptedHook) Run(_ context.Context, call *validation.HookCall, yield f
 
 func TestHookVerdictsReachEveryRoute(t *testing.T) {
 	t.Parallel()
-	var hook scriptedHook
+	var hook fakeHook
 	var proposer *validation.Proposer
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer {

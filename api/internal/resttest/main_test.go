@@ -12,10 +12,10 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-var three apitest.SharedCluster
+var sharedCluster apitest.SharedCluster
 
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	waittest.RaiseParallelism()
-	os.Exit(three.Run(m))
+	os.Exit(sharedCluster.Run(m))
 }

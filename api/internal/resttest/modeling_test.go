@@ -114,7 +114,7 @@ func rawData(t *testing.T, resp apitest.Response) string {
 }
 
 func TestIssueTrackerNeedsNoServerCode(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		app := newModeledApp(r, "tracker", trackerConfig)
 		ana, bo, eve := app.signUp("ana"), app.signUp("bo"), app.signUp("eve")
 		created := ana.OK("POST", "/_teams", `{"name":"Acme"}`).Entity()
@@ -389,7 +389,7 @@ func TestReferencesRestrictAndCascade(t *testing.T) {
 }
 
 func TestSequencesAreGapless(t *testing.T) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		app := newModeledApp(r, "billing", "")
 		app.OK("POST", "/invoices", `[{"number":5},{"number":"x"}]`)
 		app.OK("PUT", "/invoices/_settings", `{"sequences":{"number":{}},"schema":{"required":["total"]}}`)

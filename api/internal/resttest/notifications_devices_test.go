@@ -177,7 +177,7 @@ func TestUniqueTokens(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	r := newClientFor(t, s, s.Admin)
+	r := notificationClientFor(t, s, s.Admin)
 	r.OK("POST", "/devices", `[{"name":"a","x.notifier.id":"T*k"},{"name":"b","x.notifier.id":"t*k"},{"name":"c","y.notifier.id":"T*k"},{"name":"d","x.notifier.id":"Took"}]`)
 	r.OK("POST", "/users", `{"username":"ana"}`)
 	r.OK("PUT", "/users/ana/devices/e", `{"X.notifier.id":"T*k"}`)

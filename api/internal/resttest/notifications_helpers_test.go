@@ -6,21 +6,25 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// testClient extends the REST test client with helpers for this package.
-type testClient struct{ *apitest.Rest }
+// notificationClient extends the REST test client with helpers for this package.
+type notificationClient struct{ *apitest.Rest }
 
-func newNotificationClient(t *testing.T) *testClient { return &testClient{apitest.NewRest(t)} }
-
-// newClientFor returns a test client for a server that is already running.
-func newClientFor(t *testing.T, s *apitest.Server, token string) *testClient {
-	return &testClient{&apitest.Rest{T: t, Server: s, Token: token}}
+func newNotificationClient(t *testing.T) *notificationClient {
+	return &notificationClient{apitest.NewRest(t)}
 }
 
-func (r *testClient) as(token string) *testClient { return &testClient{r.As(token)} }
+// notificationClientFor returns a test client for a server that is already running.
+func notificationClientFor(t *testing.T, s *apitest.Server, token string) *notificationClient {
+	return &notificationClient{&apitest.Rest{T: t, Server: s, Token: token}}
+}
+
+func (r *notificationClient) as(token string) *notificationClient {
+	return &notificationClient{r.As(token)}
+}
 
 // closed returns clients for an application whose guests and users have only the default
 // permissions of a new application.
-func closed(t *testing.T) (guest, admin *testClient) {
+func closed(t *testing.T) (guest, admin *notificationClient) {
 	g, a := apitest.NewPrivateApp(t)
-	return &testClient{g}, &testClient{a}
+	return &notificationClient{g}, &notificationClient{a}
 }

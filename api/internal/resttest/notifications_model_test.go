@@ -21,15 +21,15 @@ func nameOf(object []byte) string {
 	return e.Name
 }
 
-// sorted returns the distinct names in list, sorted, as one string.
-func sorted(list []string) string {
+// sortedNames returns the distinct names in list, sorted, as one string.
+func sortedNames(list []string) string {
 	list = slices.Clone(list)
 	slices.Sort(list)
 	return strings.Join(slices.Compact(list), " ")
 }
 
 // property returns the stored value of a notification's property.
-func (r *testClient) property(id, property string) []byte {
+func (r *notificationClient) property(id, property string) []byte {
 	r.Helper()
 	var body struct {
 		Entities []map[string]json.RawMessage
@@ -156,7 +156,7 @@ func TestTargetsOfRandomAudiences(t *testing.T) {
 			continue
 		}
 		id := apitest.UUIDOf(t, r.OK("POST", path+"/notifications", `{"payloads":{"fake":"x"}}`))
-		if got, want := sorted(r.recipients(id, 1+rng.IntN(6))), sorted(a.of(group, user, dev, n)); got != want {
+		if got, want := sortedNames(r.recipients(id, 1+rng.IntN(6))), sortedNames(a.of(group, user, dev, n)); got != want {
 			t.Errorf("seed %d: %s: %s, want %s", seed, path, got, want)
 		}
 	}
@@ -202,7 +202,7 @@ func TestTraversalDuringConcurrentChanges(t *testing.T) {
 		r.OK("POST", "/users", fmt.Sprintf(`{"username":"new%d"}`, step))
 	}
 	got = slices.DeleteFunc(got, func(name string) bool { return strings.HasPrefix(name, "gone") })
-	if sorted(got) != strings.TrimSpace(want) {
+	if sortedNames(got) != strings.TrimSpace(want) {
 		t.Errorf("%v, want %s", got, want)
 	}
 	if _, _, err := r.devicesFromCorruptPosition(target); err == nil {
@@ -210,7 +210,7 @@ func TestTraversalDuringConcurrentChanges(t *testing.T) {
 	}
 }
 
-func (r *testClient) devicesFromCorruptPosition(target []byte) (devices []entity.Entity, next []byte, err error) {
+func (r *notificationClient) devicesFromCorruptPosition(target []byte) (devices []entity.Entity, next []byte, err error) {
 	r.withView(func(v *storage.View, app entity.AppID) error {
 		devices, next, err = r.Recipients.Devices(r.Context(), v, app, target, nil, false, []byte{1, 2, 3}, 1)
 		return nil

@@ -14,7 +14,7 @@ import (
 )
 
 // createInState creates a notification in the given state and returns its UUID.
-func (r *testClient) createInState(state string) string {
+func (r *notificationClient) createInState(state string) string {
 	r.Helper()
 	body := `{"payloads":{"fake":"x"}}`
 	patch := ""
@@ -334,7 +334,7 @@ func TestQueue(t *testing.T) {
 	}
 	everyone := apitest.UUIDOf(t, r.OK("POST", "/users/*/notifications", `{"payloads":{"fake":"x"},"deliver":4000000000}`))
 	for limit := range 4 {
-		if got := sorted(walk(everyone, limit+1)); got != "ana0 ana1 bo0 bo1 cy0 cy1" {
+		if got := sortedNames(walk(everyone, limit+1)); got != "ana0 ana1 bo0 bo1 cy0 cy1" {
 			t.Errorf("limit %d: unexpected queue %s", limit+1, got)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // secretsOf reads the secrets of a notifier directly from storage.
-func (r *testClient) secretsOf(id string) string {
+func (r *notificationClient) secretsOf(id string) string {
 	r.Helper()
 	app := entity.FirstApp
 	v, err := r.Node.View(r.Context(), app)
@@ -40,9 +40,9 @@ func (r *testClient) secretsOf(id string) string {
 	return string(plain)
 }
 
-// form builds a multipart form from text parts written as "name=value" and file parts written as
+// multipartForm builds a multipart form from text parts written as "name=value" and file parts written as
 // "name@file=content".
-func form(t *testing.T, parts ...string) (body, contentType string) {
+func multipartForm(t *testing.T, parts ...string) (body, contentType string) {
 	t.Helper()
 	var b bytes.Buffer
 	w := multipart.NewWriter(&b)
@@ -151,7 +151,7 @@ func TestNotifierForms(t *testing.T) {
 	r := newNotificationClient(t)
 	r.Token = r.Admin
 	send := func(method, path string, parts ...string) (int, string) {
-		body, kind := form(t, parts...)
+		body, kind := multipartForm(t, parts...)
 		status, _, text := r.Exchange(method, r.App+path, body, "Content-Type", kind)
 		return status, text
 	}

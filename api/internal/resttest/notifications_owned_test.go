@@ -146,7 +146,7 @@ func TestFindDevicesBySubscription(t *testing.T) {
 		}
 		return err
 	})
-	if got, want := sorted(list), "case escaped object order plain spaced text"; got != want {
+	if got, want := sortedNames(list), "case escaped object order plain spaced text"; got != want {
 		t.Errorf("devices with the subscription = %s, want %s", got, want)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // walk pages through a list with the given limit and checks that a page has a cursor if and only if
 // the page is full. Some clients keep requesting pages until they receive an empty page, and would
 // start over if a full page had no cursor.
-func (r *testClient) walk(path string, limit int, entities func(apitest.Response) []string) (all []string) {
+func (r *notificationClient) walk(path string, limit int, entities func(apitest.Response) []string) (all []string) {
 	r.Helper()
 	with := "?"
 	if strings.Contains(path, "?") {

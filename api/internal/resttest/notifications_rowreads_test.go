@@ -27,7 +27,7 @@ func TestRecipientsFollowSendersReadRules(t *testing.T) {
 	ana := guest.as(guest.Login(guest.App, "ana", "sunny-day-1"))
 	payload := `{"payloads":{"fake":"x"},"deliver":4000000000000}`
 	sent := map[string]string{}
-	for who, r := range map[string]*testClient{"ana": ana, "guest": guest, "admin": admin} {
+	for who, r := range map[string]*notificationClient{"ana": ana, "guest": guest, "admin": admin} {
 		for _, path := range []string{"/devices/*", "/users/*", "/devices/of-bo"} {
 			sent[who+path] = apitest.UUIDOf(t, r.OK("POST", path+"/notifications", payload))
 		}

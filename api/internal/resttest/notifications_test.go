@@ -14,7 +14,7 @@ import (
 
 // newPush returns a client for a sandbox application that contains a notifier, users, a group and
 // their devices.
-func newPush(t *testing.T) *testClient {
+func newPush(t *testing.T) *notificationClient {
 	r := newNotificationClient(t)
 	r.Token = r.Admin
 	r.OK("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
@@ -32,7 +32,7 @@ func newPush(t *testing.T) *testClient {
 }
 
 // withView calls f with a view of the sandbox application.
-func (r *testClient) withView(f func(v *storage.View, app entity.AppID) error) {
+func (r *notificationClient) withView(f func(v *storage.View, app entity.AppID) error) {
 	r.Helper()
 	v, err := r.Node.View(r.Context(), entity.FirstApp)
 	if err == nil {
@@ -47,7 +47,7 @@ func (r *testClient) withView(f func(v *storage.View, app entity.AppID) error) {
 }
 
 // taskOf returns the task of a notification, or the zero value if it has none.
-func (r *testClient) taskOf(id string) (task entity.Task) {
+func (r *notificationClient) taskOf(id string) (task entity.Task) {
 	r.Helper()
 	r.withView(func(v *storage.View, app entity.AppID) error {
 		n, _ := entity.ParseID(id)
@@ -60,7 +60,7 @@ func (r *testClient) taskOf(id string) (task entity.Task) {
 
 // updateAsEngine updates a notification by proposing a command directly, as the push delivery code
 // does, bypassing the API.
-func (r *testClient) updateAsEngine(id, patch string) {
+func (r *notificationClient) updateAsEngine(id, patch string) {
 	r.Helper()
 	n, _ := entity.ParseID(id)
 	out, err := r.Node.Propose(r.Context(), entity.FirstApp, command.Command{App: entity.FirstApp, Op: command.UpdateEntity{
@@ -73,7 +73,7 @@ func (r *testClient) updateAsEngine(id, patch string) {
 
 // receipt stores a receipt by proposing a command directly, as the push delivery code does,
 // bypassing the API.
-func (r *testClient) receipt(notification, device, extra string) string {
+func (r *notificationClient) receipt(notification, device, extra string) string {
 	r.Helper()
 	id := entity.NewID()
 	out, err := r.Node.Propose(r.Context(), entity.FirstApp, command.Command{App: entity.FirstApp, Op: command.CreateEntities{
@@ -87,7 +87,7 @@ func (r *testClient) receipt(notification, device, extra string) string {
 }
 
 // recipients returns the names of the devices that a notification is addressed to, in order.
-func (r *testClient) recipients(id string, limit int) []string {
+func (r *notificationClient) recipients(id string, limit int) []string {
 	r.Helper()
 	target := r.property(id, "pathQuery")
 	var list []string
@@ -297,7 +297,7 @@ func TestTargets(t *testing.T) {
 			continue
 		}
 		for _, limit := range []int{1, 3, 1000} {
-			if got := sorted(r.recipients(apitest.UUIDOf(t, a), limit)); got != tc.want {
+			if got := sortedNames(r.recipients(apitest.UUIDOf(t, a), limit)); got != tc.want {
 				t.Errorf("%s with limit %d: got %s, want %s; %v", tc.path, limit, got, tc.want, a.Entity()["pathQuery"])
 			}
 		}
@@ -305,17 +305,17 @@ func TestTargets(t *testing.T) {
 	// A user can notify their own devices, and filters narrow the set of recipients.
 	r.Request("PUT", "/users/ana/password", `{"newpassword":"sunny-day-1"}`)
 	ana := r.as(r.Login("/acme/sandbox", "ana", "sunny-day-1"))
-	if got := sorted(r.recipients(apitest.UUIDOf(t, ana.OK("POST", "/users/me/notifications", `{"payloads":{"fake":"x"}}`)), 10)); got != "ana0 ana1" {
+	if got := sortedNames(r.recipients(apitest.UUIDOf(t, ana.OK("POST", "/users/me/notifications", `{"payloads":{"fake":"x"}}`)), 10)); got != "ana0 ana1" {
 		t.Errorf("unexpected result for /users/me: %s", got)
 	}
 	for filters, want := range map[string]string{`{}`: everyone, `{"n":1}`: "ana1 bo1 cy1", `{"N":1.0,"name":"LONE"}`: "ana1 bo1 cy1 lone", `{"n":"1"}`: ""} {
 		a := r.OK("POST", "/devices/*/notifications", `{"payloads":{"fake":"x"},"useGraph":true,"filters":`+filters+`}`)
-		if got := sorted(r.recipients(apitest.UUIDOf(t, a), 2)); got != want {
+		if got := sortedNames(r.recipients(apitest.UUIDOf(t, a), 2)); got != want {
 			t.Errorf("filters %s: %s, want %s", filters, got, want)
 		}
 	}
 	a := r.OK("POST", "/devices/*/notifications", `{"payloads":{"fake":"x"},"filters":{"n":1}}`)
-	if got := sorted(r.recipients(apitest.UUIDOf(t, a), 100)); got != everyone {
+	if got := sortedNames(r.recipients(apitest.UUIDOf(t, a), 100)); got != everyone {
 		t.Errorf("filters without useGraph: %s", got)
 	}
 	// A POST to /devices creates a device, unless it has both a query and a "payloads" property.

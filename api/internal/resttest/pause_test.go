@@ -49,7 +49,7 @@ func TestRestoredClusterSendsNothingUntilItIsResumed(t *testing.T) {
 	w.OK(apitest.Call{Method: "POST", Path: "/management/users/resetpw", Body: apitest.Object{"email": "dana@example.test"}})
 	// Internal tasks still run. When this one has finished, the runner has also seen the others.
 	r.OK("POST", "/things", `{}`)
-	request(r, "POST", r.App+"/things/_reindex", "")
+	adminRequest(r, "POST", r.App+"/things/_reindex", "")
 	waittest.Until(t, "the collection has been reindexed and the email is queued", func() bool {
 		tasks := fmt.Sprint(w.OK(apitest.Call{Path: "/system/tasks", Token: super}).Get("data", "tasks"))
 		return !strings.Contains(tasks, "kind:reindex") && strings.Contains(tasks, "kind:mail")

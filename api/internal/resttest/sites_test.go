@@ -207,7 +207,7 @@ func checkSiteFiles(c siteClient) {
 }
 
 func TestSiteReleasesAreVisibleOnEveryNode(t *testing.T) {
-	c := newSiteClient(three.Rest(t))
+	c := newSiteClient(sharedCluster.Rest(t))
 	wantPage := func(text string) {
 		t.Helper()
 		for range 3 {

@@ -207,11 +207,11 @@ func TestCustomHeadersSurviveKeyRotation(t *testing.T) {
 	}, oldKey)
 	withKeys(func(r *apitest.Rest) {
 		task := strings.Replace(path, "/webhooks/", "/tasks/", 1)
-		waittest.Until(t, "the task has taken a step", func() bool { return fmt.Sprint(request(r, "GET", task, "")["steps"]) == "1" })
+		waittest.Until(t, "the task has taken a step", func() bool { return fmt.Sprint(adminRequest(r, "GET", task, "")["steps"]) == "1" })
 	}, newKey, oldKey)
 	withKeys(func(r *apitest.Rest) {
 		r.OK("POST", "/orders", `{"name":"a"}`)
-		request(r, "PUT", path, `{"paused":false}`)
+		adminRequest(r, "PUT", path, `{"paused":false}`)
 		to.waitForNames("a")
 	}, newKey)
 }

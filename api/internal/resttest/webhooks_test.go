@@ -158,7 +158,7 @@ func hooksOf(r *apitest.Rest) string {
 	return "/management/orgs/" + org + "/apps/" + app + "/webhooks"
 }
 
-func request(r *apitest.Rest, method, path, body string) map[string]any {
+func adminRequest(r *apitest.Rest, method, path, body string) map[string]any {
 	r.Helper()
 	a, err := r.Do(method, path, r.Admin, body)
 	if err != nil || a.Status != 200 {
@@ -175,7 +175,7 @@ func (r *receiver) create(rest *apitest.Rest, settings string) *hook {
 	// Hold the lock so that the receiver does not check any signature before it has the webhook's
 	// secret.
 	r.withLock(func() {
-		data = request(rest, "POST", hooksOf(rest), fmt.Sprintf(`{"url":%q,%s}`, r.URL+"/hook", settings))
+		data = adminRequest(rest, "POST", hooksOf(rest), fmt.Sprintf(`{"url":%q,%s}`, r.URL+"/hook", settings))
 		r.secrets = append(r.secrets, fmt.Sprint(data["secret"]))
 	})
 	return &hook{rest, hooksOf(rest) + "/" + fmt.Sprint(data["uuid"])}
@@ -183,14 +183,14 @@ func (r *receiver) create(rest *apitest.Rest, settings string) *hook {
 
 func (h *hook) change(body string) map[string]any {
 	h.r.Helper()
-	return request(h.r, "PUT", h.path, body)
+	return adminRequest(h.r, "PUT", h.path, body)
 }
 
 func (h *hook) waitForState(state string) map[string]any {
 	h.r.Helper()
 	var webhook map[string]any
 	waittest.Until(h.r, "the webhook is "+state, func() bool {
-		webhook = request(h.r, "GET", h.path, "")
+		webhook = adminRequest(h.r, "GET", h.path, "")
 		return webhook["state"] == state
 	}, &webhook)
 	return webhook
@@ -289,16 +289,16 @@ func TestSlowReceiversDoNotBlockOtherOrganizations(t *testing.T) {
 			}
 		}()
 		for i := range apps {
-			request(r, "POST", "/management/orgs/acme/apps", fmt.Sprintf(`{"name":"many%d"}`, i))
+			adminRequest(r, "POST", "/management/orgs/acme/apps", fmt.Sprintf(`{"name":"many%d"}`, i))
 			app := in(fmt.Sprint("/acme/many", i), r.Admin)
 			for _, to := range slow {
-				data := request(app, "POST", hooksOf(app), fmt.Sprintf(`{"url":%q,"collection":"todos"}`, to.URL))
+				data := adminRequest(app, "POST", hooksOf(app), fmt.Sprintf(`{"url":%q,"collection":"todos"}`, to.URL))
 				to.secrets = append(to.secrets, fmt.Sprint(data["secret"]))
 			}
 			app.OK("POST", "/todos", `{"name":"a"}`)
 		}
 		waittest.Until(t, "all places are taken", func() bool { return received() >= slots })
-		request(r, "POST", "/management/orgs", `{"organization":"globex","username":"hank","name":"Hank","email":"hank@example.test","password":"hank-secret"}`)
+		adminRequest(r, "POST", "/management/orgs", `{"organization":"globex","username":"hank","name":"Hank","email":"hank@example.test","password":"hank-secret"}`)
 		a, err := r.Do("POST", "/management/token", "", `{"grant_type":"password","username":"hank","password":"hank-secret"}`)
 		if err != nil {
 			t.Fatal(err)
@@ -356,7 +356,7 @@ func TestPause(t *testing.T) {
 	r.OK("POST", "/todos", `{"name":"e"}`)
 	to.waitForNames("a", "b", "c", "d", "e")
 
-	request(r, "DELETE", h.path, "")
+	adminRequest(r, "DELETE", h.path, "")
 	a, err := r.Do("GET", h.path, r.Admin, "")
 	if err != nil || a.Status != 404 {
 		t.Errorf("%v %d %s", err, a.Status, a.Body)
@@ -388,7 +388,7 @@ func TestInvalidWebhooksAreRejected(t *testing.T) {
 		t.Errorf("guest request: got %v, %d %s; want 401", err, a.Status, a.Body)
 	}
 	for range 20 {
-		request(r, "POST", hooksOf(r), `{"url":"https://192.0.32.8/x","collection":"todos","paused":true}`)
+		adminRequest(r, "POST", hooksOf(r), `{"url":"https://192.0.32.8/x","collection":"todos","paused":true}`)
 	}
 	if a, err := r.Do("POST", hooksOf(r), r.Admin, `{"url":"https://192.0.32.8/x","collection":"todos"}`); err != nil || a.Status != 429 {
 		t.Errorf("webhook over the limit: got %v, %d %s; want 429", err, a.Status, a.Body)

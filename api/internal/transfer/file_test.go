@@ -16,7 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-const shop = "/management/orgs/acme/apps/shop"
+const shopManagement = "/management/orgs/acme/apps/shop"
 
 // fileJob sends a request and returns the job in the response.
 func (w *testEnv) fileJob(method, path, body string) transfer.JobStatus {
@@ -81,7 +81,7 @@ func TestFileRoundTrip(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	const all = 1200
-	in := w.uploadImport(shop, "items", "csv", table(all)+"1;2;3\n")
+	in := w.uploadImport(shopManagement, "items", "csv", table(all)+"1;2;3\n")
 	job := w.waitForJob(in)
 	if job.State != "FINISHED" || job.File.Imported != all || job.File.Failed != 1 || job.Expires != 0 || job.Stored != 0 {
 		t.Fatalf("%+v %+v", job, job.Progress)
@@ -90,7 +90,7 @@ func TestFileRoundTrip(t *testing.T) {
 	w.must("PUT", in+"/data", w.Admin, "late")
 
 	for _, format := range []string{"csv", "json"} {
-		out := w.startJob(shop+"/exports", `{"collection":"items","format":"`+format+`","ql":"n >= 100"}`)
+		out := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"`+format+`","ql":"n >= 100"}`)
 		job := w.waitForJob(out)
 		file := w.must("GET", out+"/data", w.Admin, "").Body
 		if file != w.exportQuery(format, "items", "n >= 100") || job.Query != "n >= 100" || job.File.Lines != all-100 || job.Stored != uint64(len(file)) {
@@ -107,7 +107,7 @@ func TestFileRoundTrip(t *testing.T) {
 		if a, err := w.Send(req); err != nil || a.Status != 206 || a.Body != file[70000:] {
 			t.Errorf("resumed download: error %v, status %d", err, a.Status)
 		}
-		if job := w.waitForJob(w.uploadImport(shop, format+"s", format, file)); job.File.Imported != all-100 {
+		if job := w.waitForJob(w.uploadImport(shopManagement, format+"s", format, file)); job.File.Imported != all-100 {
 			t.Errorf("%+v %+v", job, job.Progress)
 		}
 		if last := w.exportQuery("json", format+"s", "n = 1199"); strings.Count(last, `x\nü"}`) != 1 {
@@ -116,7 +116,7 @@ func TestFileRoundTrip(t *testing.T) {
 		w.must("DELETE", out, w.Admin, "")
 		w.fails(404, "job not found", "GET", out+"/data", "")
 	}
-	w.fails(200, `"count":0`, "GET", shop+"/tasks", "")
+	w.fails(200, `"count":0`, "GET", shopManagement+"/tasks", "")
 }
 
 // TestReservedColumnsAreRenamed verifies that columns named after server-managed properties are
@@ -125,7 +125,7 @@ func TestReservedColumnsAreRenamed(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	const id = "01a2ae96-3987-7075-90ec-e3f11a51e148"
-	job := w.waitForJob(w.uploadImport(shop, "items", "csv", "name,uuid,Type,created,modified,original_type\n"+
+	job := w.waitForJob(w.uploadImport(shopManagement, "items", "csv", "name,uuid,Type,created,modified,original_type\n"+
 		"shoe,"+id+",boot,2020-01-01\n"+
 		"exported,"+id+",item,1.79823E+12,1798230000000\n"+
 		"dated,"+id+",invoice,20240105,20240106\n"+
@@ -152,9 +152,9 @@ func TestSpellingsShareAColumn(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	w.in("shop", "POST", "/items", `[{"Price":1},{"price":2},{"\u0070rice":3}]`)
-	out := w.startJob(shop+"/exports", `{"collection":"items","format":"csv"}`)
+	out := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"csv"}`)
 	w.waitForJob(out)
-	job := w.waitForJob(w.uploadImport(shop, "copies", "csv", w.must("GET", out+"/data", w.Admin, "").Body))
+	job := w.waitForJob(w.uploadImport(shopManagement, "copies", "csv", w.must("GET", out+"/data", w.Admin, "").Body))
 	if found := w.exportQuery("json", "copies", "price > 0"); strings.Count(found, "\n") != 3 {
 		t.Errorf("%+v: %s", job, found)
 	}
@@ -167,7 +167,7 @@ func TestColumnsHaveOneType(t *testing.T) {
 	w := newTestEnv(t)
 	w.in("shop", "POST", "/items/_settings", `{"schema":{"$defs":{"code":{"type":["string","null"]}},"allOf":[{"properties":{
 		"area":{"$ref":"#/$defs/code"},"count":{"anyOf":[{"type":"integer"},{"type":"null"}]},"sold":{"type":"boolean"},"size":{"enum":["1","2"]}}}]}}`)
-	job := w.waitForJob(w.uploadImport(shop, "items", "csv", "name;zip;price;AREA;count;sold;size;\n1,5;80331;1.234;89;007;1;2;Gr\xfc\xdfe\n"+
+	job := w.waitForJob(w.uploadImport(shopManagement, "items", "csv", "name;zip;price;AREA;count;sold;size;\n1,5;80331;1.234;89;007;1;2;Gr\xfc\xdfe\n"+
 		strings.Repeat(strings.Repeat(";", 1023)+"\n", 4200)+"b;01067;0,5\nc;;;;n/a\n"))
 	if job.File.Imported != 2 || job.File.Failed != 1 || len(job.File.Warnings) != 2 || job.File.Message != "" {
 		t.Errorf("%+v %+v", job, job.Progress)
@@ -183,30 +183,30 @@ func TestExportWithDecimalCommas(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	w.in("shop", "POST", "/items", `[{"zip":"80331","price":1.234,"any":1},{"zip":"ü","any":"1"}]`)
-	out := w.startJob(shop+"/exports", `{"collection":"items","format":"csv","decimal":","}`)
+	out := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"csv","decimal":","}`)
 	w.waitForJob(out)
 	file := w.must("GET", out+"/data", w.Admin, "").Body
 	streamed := w.must("GET", "/acme/shop/export?collection=items&format=csv&decimal=,", w.Admin, "").Body
 	if file != streamed || !strings.HasPrefix(file, "\ufeffuuid;type;created;modified;zip;price;any:mixed\n") || !strings.Contains(file, ";'80331;1,234;1\n") {
 		t.Errorf("exported %q, streamed %q", file, streamed)
 	}
-	in := w.startJob(shop+"/imports", fmt.Sprintf(`{"collection":"copies","format":"csv","size":%d,"decimal":",","separator":";","encoding":"utf-8"}`, len(file)))
+	in := w.startJob(shopManagement+"/imports", fmt.Sprintf(`{"collection":"copies","format":"csv","size":%d,"decimal":",","separator":";","encoding":"utf-8"}`, len(file)))
 	w.put(in+"/data", strings.NewReader(file))
 	job, got := w.waitForJob(in), w.exportQuery("json", "copies", "")
 	if len(job.File.Warnings) != 1 || !strings.Contains(got, `"zip":"80331","price":1.234,"any":1}`) || !strings.Contains(got, `"zip":"ü","any":"1"}`) {
 		t.Errorf("%+v: %s", job.File, got)
 	}
 	for _, option := range []string{`"encoding":"x"`, `"separator":",;"`, `"decimal":1`, `"decimal":";"`} {
-		w.fails(400, "illegal_argument", "POST", shop+"/imports", `{"collection":"items","format":"csv","size":1,`+option+`}`)
+		w.fails(400, "illegal_argument", "POST", shopManagement+"/imports", `{"collection":"items","format":"csv","size":1,`+option+`}`)
 	}
-	w.fails(400, "only to the format csv", "POST", shop+"/exports", `{"collection":"items","format":"json","decimal":","}`)
+	w.fails(400, "only to the format csv", "POST", shopManagement+"/exports", `{"collection":"items","format":"json","decimal":","}`)
 }
 
 // TestLossyRowsAreReported verifies that a row is skipped if the server would change its data.
 func TestLossyRowsAreReported(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
-	job := w.waitForJob(w.uploadImport(shop, "devices", "json", `[{"a":1,"A":2},{"timestamp":0},{"badge":1.5},{"badge":"1.5"},{"badge":2,"timestamp":"0"}]`))
+	job := w.waitForJob(w.uploadImport(shopManagement, "devices", "json", `[{"a":1,"A":2},{"timestamp":0},{"badge":1.5},{"badge":"1.5"},{"badge":2,"timestamp":"0"}]`))
 	if job.File.Imported != 1 || job.File.Failed != 4 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
@@ -217,7 +217,7 @@ func TestLossyRowsAreReported(t *testing.T) {
 func TestEmptyLinesAreSkipped(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
-	job := w.waitForJob(w.uploadImport(shop, "items", "csv", "n\r\n1\r\n"+strings.Repeat(",,,,,,,,,\r\n", testscale.Pick(20_000, 1<<20))+"2\r\n"))
+	job := w.waitForJob(w.uploadImport(shopManagement, "items", "csv", "n\r\n1\r\n"+strings.Repeat(",,,,,,,,,\r\n", testscale.Pick(20_000, 1<<20))+"2\r\n"))
 	if job.State != "FINISHED" || job.File.Imported != 2 || job.File.Failed != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
@@ -229,14 +229,14 @@ func TestRowsAreValidated(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	w.in("shop", "POST", "/items/_settings", `{"schema":{"properties":{"price":{"type":"number"}}}}`)
-	job := w.waitForJob(w.uploadImport(shop, "items", "json", `[{"name":"a"}, {"name":"A"}, {"price":"x"}, 7, {x}, {"price":1}, {"name":`))
+	job := w.waitForJob(w.uploadImport(shopManagement, "items", "json", `[{"name":"a"}, {"name":"A"}, {"price":"x"}, 7, {x}, {"price":1}, {"name":`))
 	if job.State != "FAILED" || !strings.Contains(job.Message, "element 7") || job.File.Imported != 2 || job.File.Failed != 4 || job.Stored != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
-	if job := w.waitForJob(w.uploadImport(shop, "roles", "csv", "name\nguest\nnew")); job.File.Imported != 1 || job.File.Failed != 1 {
+	if job := w.waitForJob(w.uploadImport(shopManagement, "roles", "csv", "name\nguest\nnew")); job.File.Imported != 1 || job.File.Failed != 1 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
-	if job := w.waitForJob(w.uploadImport(shop, "users", "csv", "username,password\nlee,\nkim,kims-secret")); job.File.Imported != 1 || job.File.Failed != 1 {
+	if job := w.waitForJob(w.uploadImport(shopManagement, "users", "csv", "username,password\nlee,\nkim,kims-secret")); job.File.Imported != 1 || job.File.Failed != 1 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
 	w.in("shop", "PUT", "/users/lee/password", `{"newpassword":"lees-secret"}`)
@@ -249,7 +249,7 @@ func TestTokensInAFileAreData(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	for format, text := range map[string]string{"json": `{"access_token":"x"}`, "csv": "link\nhttps://x.test/?a=1&access_token=x"} {
-		job := w.startJob(shop+"/imports", fmt.Sprintf(`{"collection":"items","format":%q,"size":%d}`, format, len(text)))
+		job := w.startJob(shopManagement+"/imports", fmt.Sprintf(`{"collection":"items","format":%q,"size":%d}`, format, len(text)))
 		w.put(job+"/data", strings.NewReader(text))
 		if job := w.waitForJob(job); job.File.Imported != 1 {
 			t.Errorf("%+v %+v", job, job.Progress)
@@ -275,14 +275,14 @@ func TestFileJobErrors(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	const announced = `{"collection":"items","format":"csv","size":10}`
-	w.fails(400, "size", "POST", shop+"/imports", `{"collection":"items","format":"csv","size":-1}`)
-	w.fails(400, "format", "POST", shop+"/imports", `{"collection":"items","size":1}`)
-	w.fails(400, "NUL", "POST", shop+"/imports", `{"collection":"a\u0000","format":"csv","size":1}`)
-	w.fails(400, "post them", "POST", shop+"/imports", `{"collection":"events","format":"csv","size":1}`)
-	w.fails(400, "collection", "POST", shop+"/exports", `{"format":"csv"}`)
-	w.fails(400, "query_parse", "POST", shop+"/exports", `{"collection":"items","format":"csv","ql":"a = = 1"}`)
+	w.fails(400, "size", "POST", shopManagement+"/imports", `{"collection":"items","format":"csv","size":-1}`)
+	w.fails(400, "format", "POST", shopManagement+"/imports", `{"collection":"items","size":1}`)
+	w.fails(400, "NUL", "POST", shopManagement+"/imports", `{"collection":"a\u0000","format":"csv","size":1}`)
+	w.fails(400, "post them", "POST", shopManagement+"/imports", `{"collection":"events","format":"csv","size":1}`)
+	w.fails(400, "collection", "POST", shopManagement+"/exports", `{"format":"csv"}`)
+	w.fails(400, "query_parse", "POST", shopManagement+"/exports", `{"collection":"items","format":"csv","ql":"a = = 1"}`)
 
-	job := w.startJob(shop+"/imports", announced)
+	job := w.startJob(shopManagement+"/imports", announced)
 	w.must("PUT", job+"/data", w.Admin, "n\n1\n")
 	w.fails(409, "resume the upload at offset 4", "PUT", job+"/data?offset=5", "x")
 	w.fails(400, "ends at offset 11", "PUT", job+"/data?offset=4", "1234567")
@@ -290,12 +290,12 @@ func TestFileJobErrors(t *testing.T) {
 	w.fails(404, "job not found", "GET", strings.Replace(job, "imports", "exports", 1)+"/data", "")
 	var last string
 	for range 7 {
-		last = w.fileJob("POST", shop+"/imports", announced).UUID
+		last = w.fileJob("POST", shopManagement+"/imports", announced).UUID
 	}
-	w.fails(400, "maximum 8", "POST", shop+"/exports", `{"collection":"items","format":"csv"}`)
+	w.fails(400, "maximum 8", "POST", shopManagement+"/exports", `{"collection":"items","format":"csv"}`)
 	w.must("DELETE", strings.Replace(job, "imports", "tasks", 1), w.Admin, "")
 	w.fails(409, "cancelled", "PUT", job+"/data?offset=4", "x")
-	if job := w.waitForJob(w.startJob(shop+"/exports", `{"collection":"items","format":"json"}`)); job.State != "FINISHED" || job.Stored != 0 {
+	if job := w.waitForJob(w.startJob(shopManagement+"/exports", `{"collection":"items","format":"json"}`)); job.State != "FINISHED" || job.Stored != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
 
@@ -308,7 +308,7 @@ func TestFileJobErrors(t *testing.T) {
 	if _, err := w.Node.Propose(t.Context(), app.Number, command.Command{Op: command.ScheduleTask{ID: id}}); err != nil {
 		t.Fatal(err)
 	}
-	if job := w.waitForJob(shop + "/imports/" + last); !strings.Contains(job.Message, "stopped after 0 of 10 bytes") || job.Expires != 0 {
+	if job := w.waitForJob(shopManagement + "/imports/" + last); !strings.Contains(job.Message, "stopped after 0 of 10 bytes") || job.Expires != 0 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
 }
@@ -319,7 +319,7 @@ func TestCancelAfterCompletion(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	w.must("POST", "/acme/shop/items", w.Admin, `{"n":1}`)
-	path := w.startJob(shop+"/exports", `{"collection":"items","format":"csv"}`)
+	path := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"csv"}`)
 	id, _ := entity.ParseID(w.waitForJob(path).UUID)
 	app, err := w.Directory.Application(t.Context(), "acme", "shop")
 	if err != nil {
@@ -341,8 +341,8 @@ func TestCancelAfterCompletion(t *testing.T) {
 func TestNewPropertiesGetColumns(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
-	w.waitForJob(w.uploadImport(shop, "items", "csv", table(2000)))
-	out := w.startJob(shop+"/exports", `{"collection":"items","format":"csv"}`)
+	w.waitForJob(w.uploadImport(shopManagement, "items", "csv", table(2000)))
+	out := w.startJob(shopManagement+"/exports", `{"collection":"items","format":"csv"}`)
 	for i := range 30 {
 		w.in("shop", "POST", "/items", fmt.Sprintf(`{"n":%d,"new%d":"late"}`, 2000+i, i))
 	}

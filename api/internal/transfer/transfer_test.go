@@ -104,9 +104,9 @@ func TestZipStream(t *testing.T) {
 	}
 }
 
-// TestCredentials verifies that password hashes are exported and imported only at the superuser's
+// TestTransferOfCredentials verifies that password hashes are exported and imported only at the superuser's
 // request.
-func TestCredentials(t *testing.T) {
+func TestTransferOfCredentials(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	w.populate("shop")
