@@ -87,7 +87,7 @@ proxies:
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
 # Requires Chromium or Chrome, and npm.
 browser: api/client/node_modules
-	$(GO) test -tags browser -vet=off -run Browser -count 1 -timeout 45m ./api/internal/accounts/pages ./api/apitest ./api/server ./cmd/trellis
+	$(GO) test -tags browser -vet=off -run Browser -count 1 -timeout 45m ./api/internal/accounts/pages ./api/internal/resttest ./cmd/trellis
 
 # Rebuilds the committed JavaScript client that the server embeds. Requires Node.js and npm.
 client: api/client/node_modules

@@ -63,12 +63,6 @@ func wantRejected(r *apitest.Rest, operations string, status int, code string, o
 	return a
 }
 
-func etagOf(a apitest.Response) string {
-	meta, _ := a.Entity()["metadata"].(map[string]any)
-	etag, _ := meta["etag"].(string)
-	return etag
-}
-
 // setUpOrder creates a user, a milk item and the user's cart. It returns a client that is
 // authenticated as the user.
 func setUpOrder(r *apitest.Rest) *apitest.Rest {
@@ -181,8 +175,6 @@ func TestConcurrentDecrementsDoNotOversell(t *testing.T) {
 		}
 	})
 }
-
-var timingFields = regexp.MustCompile(`"(timestamp|duration)":[0-9]+`)
 
 // TestRetryReplaysResponse verifies that a retried batch receives the original response from any
 // node, even if the entities have since changed.

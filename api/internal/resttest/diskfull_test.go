@@ -1,10 +1,6 @@
 package resttest_test
 
 import (
-	"crypto/hmac"
-	"crypto/sha1"
-	"encoding/base32"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -148,17 +144,4 @@ func TestFullDiskAcceptsSignInsAndDeletes(t *testing.T) {
 	admin(200, "GET", app+"/users/ann", "")
 	setFree(512)
 	admin(200, "POST", app+"/items", `{"name":"f"}`)
-}
-
-// oneTimeCode returns the code of RFC 6238 for the current time plus the given number of steps.
-func oneTimeCode(t *testing.T, secret string, steps int64) string {
-	t.Helper()
-	key, err := base32.StdEncoding.WithPadding(base32.NoPadding).DecodeString(secret)
-	if err != nil {
-		t.Fatal(err)
-	}
-	mac := hmac.New(sha1.New, key)
-	mac.Write(binary.BigEndian.AppendUint64(nil, uint64(time.Now().Unix()/30+steps)))
-	sum := mac.Sum(nil)
-	return fmt.Sprintf("%06d", binary.BigEndian.Uint32(sum[sum[19]&15:])&0x7fffffff%1e6)
 }

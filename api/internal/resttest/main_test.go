@@ -1,13 +1,13 @@
-// Package resttest_test tests activities, batches, counters, notifications, the portal and webhooks
-// through the REST API. The tests share one package because each test binary that contains the
-// server takes several seconds to link.
+// Package resttest_test contains all tests that use a whole server through its REST API. They share
+// one package because each test binary that contains the server takes seconds to link. File names
+// start with the feature that they test.
 package resttest_test
 
 import (
-	"os"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/storage/leaktest"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -17,5 +17,5 @@ var sharedCluster apitest.SharedCluster
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	waittest.RaiseParallelism()
-	os.Exit(sharedCluster.Run(m))
+	leaktest.Exit(sharedCluster.Run(m))
 }

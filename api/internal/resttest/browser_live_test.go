@@ -1,0 +1,143 @@
+//go:build browser
+
+package resttest_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"os"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/browsertest"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// TestChatInBrowsers opens docs/examples/chat.html in two browsers that are connected to different
+// nodes. Both browsers must display all messages, even after one of the nodes stops.
+func TestChatInBrowsers(t *testing.T) {
+	cluster := apitest.StartCluster(t)
+	org, err := cluster.NewOrganization()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var browsers [2]func(...chromedp.Action[chromedp.Void])
+	for i := range browsers {
+		at := func(n int) string { return cluster.Servers[(i+n)%3].URL }
+		browsers[i] = openExample(t, "chat.html", "http://localhost:8080", at(0), "http://localhost:8081", at(1), "http://localhost:8082", at(2), "/acme/sandbox", org.App)
+		browsers[i](chromedp.SetValue(chromedp.CSS(`[name="from"]`), []string{"ana", "bo"}[i]))
+	}
+	// waitForMessages waits until both browsers display exactly these messages.
+	waitForMessages := func(messages ...string) {
+		t.Helper()
+		for _, browser := range browsers {
+			browser(chromedp.WaitReady(chromedp.Search(`//ol[normalize-space(.)="` + strings.Join(messages, "") + `"]`)))
+		}
+	}
+	post := func(browser int, text string) {
+		t.Helper()
+		browsers[browser](chromedp.SetValue(chromedp.CSS(`[name="text"]`), text), chromedp.Click(chromedp.CSS("#say button")))
+	}
+	post(0, "hello")
+	waitForMessages("anahello")
+	post(1, "<i>hi</i>")
+	waitForMessages("anahello", "bo<i>hi</i>")
+
+	if err := cluster.Servers[0].Close(); err != nil {
+		t.Fatal(err)
+	}
+	cluster.Servers[0] = nil
+	post(1, "still there?")
+	waitForMessages("anahello", "bo<i>hi</i>", "bostill there?")
+	post(0, "yes")
+	waitForMessages("anahello", "bo<i>hi</i>", "bostill there?", "anayes")
+}
+
+// TestEventSourceInBrowser runs the first example client in docs/guides/realtime.md. It breaks the
+// client's connection and routes the reconnection to a different node. The client must resume the
+// stream where it left off, even if that node is initially at its stream limit.
+func TestEventSourceInBrowser(t *testing.T) {
+	// One client may use half of the total stream limit, so a limit of two allows each client one
+	// stream.
+	cluster := apitest.StartCluster(t, func(c *server.Config) { c.API.Streams, c.Changes.KeepAliveInterval = 2, 200*time.Millisecond })
+	org, err := cluster.NewOrganization()
+	if err != nil {
+		t.Fatal(err)
+	}
+	doc, err := os.ReadFile("../../../docs/guides/realtime.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	script := strings.NewReplacer("/acme/todo", org.App, "&access_token=…", "").Replace(regexp.MustCompile("(?s)```js(.*?)```").FindStringSubmatch(string(doc))[1])
+	var node atomic.Int32         // index of the node to which the test's proxy sends requests
+	var completed [3]atomic.Int32 // number of responses that each node has completed cleanly
+	address := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/_changes") {
+			fmt.Fprintf(w, `<!doctype html><p id="list"></p><p id="resets"></p><script>%s
+				feed.addEventListener('message', e => { if (JSON.parse(e.data).reset) resets.append('reset') })
+				function render(all) { list.textContent = all.map(todo => todo.name).sort() }</script>`, script)
+			return
+		}
+		n := node.Load()
+		(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme, r.Out.URL.Host = "http", cluster.Servers[n].Addr().String()
+		}}).ServeHTTP(w, r)
+		completed[n].Add(1)
+	}))
+	t.Cleanup(address.Close)
+	move := func(to int32) {
+		node.Store(to)
+		address.CloseClientConnections()
+	}
+	put := func(name string, done bool) {
+		waittest.Until(t, "the write is taken", func() bool {
+			a, err := cluster.Servers[1].Do("PUT", org.App+"/todos/"+name, "", fmt.Sprintf(`{"done":%t}`, done))
+			return err == nil && a.Status == 200
+		})
+	}
+	browser := browsertest.Start(t)
+	waitForMessages := func(names string, before ...chromedp.Action[chromedp.Void]) {
+		t.Helper()
+		if err := chromedp.Do(browser, append(before, chromedp.WaitReady(chromedp.Search(`//body[p[1]="`+names+`" and p[2]="reset"]`)))...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put("milk", false)
+	waitForMessages("milk", chromedp.Navigate(address.URL))
+	put("bread", false)
+	waitForMessages("bread,milk")
+
+	start := time.Now()
+	move(1)
+	if err := cluster.Servers[0].Close(); err != nil {
+		t.Fatal(err)
+	}
+	cluster.Servers[0] = nil
+	put("milk", true)
+	waitForMessages("bread")
+	t.Logf("right again after %s", time.Since(start))
+
+	req, err := http.NewRequestWithContext(t.Context(), "GET", cluster.Servers[2].URL+org.App+"/todos/_changes", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Accept", "text/event-stream")
+	other, err := http.DefaultClient.Do(req) // Open a stream so that this client reaches its limit of one.
+	if err != nil {
+		t.Fatal(err)
+	}
+	move(2)
+	put("eggs", false)
+	waittest.Until(t, "the browser is turned away", func() bool { return completed[2].Load() > 0 })
+	other.Body.Close()
+	waitForMessages("bread,eggs")
+}

@@ -1,0 +1,66 @@
+//go:build browser
+
+package resttest_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/browsertest"
+)
+
+// TestTodoPageAsSiteInBrowser deploys docs/examples/todo.html, which then calls the API on another
+// host name. It also verifies that a service worker does not survive the removal of the site.
+func TestTodoPageAsSiteInBrowser(t *testing.T) {
+	s := apitest.Start(t)
+	newTodo(t, s)
+	page, err := os.ReadFile("../../../docs/examples/todo.html")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for name, text := range map[string]string{
+		"index.html":  strings.ReplaceAll(string(page), "http://localhost:8080", s.URL),
+		"worker.html": `<script>navigator.serviceWorker.register("sw.js"); navigator.serviceWorker.ready.then(() => location = "/trapped")</script>`,
+		"sw.js": `onfetch = e => e.respondWith(new Response('<p id="trapped">x<script>setTimeout(() => navigator.serviceWorker.getRegistration()` +
+			`.then(r => r?.update()).finally(() => location.reload()), 300)</script>', {headers: {"Content-Type": "text/html"}}))`,
+	} {
+		if err := w.WriteHeader(&tar.Header{Name: name, Size: int64(len(text))}); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = w.Write([]byte(text))
+	}
+	_ = w.Close()
+	manage := func(method, body string) {
+		t.Helper()
+		if a, err := s.Do(method, "/management/orgs/acme/apps/todo/site", s.Admin, body); err != nil || a.Status != 200 {
+			t.Fatalf("%s: %v %s", method, err, a.Body)
+		}
+	}
+	manage("PUT", archive.String())
+
+	ctx := browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP todo.acme.localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
+	site := strings.Replace(s.URL, "127.0.0.1", "todo.acme.localhost", 1)
+	do := func(actions ...chromedp.Action[chromedp.Void]) {
+		t.Helper()
+		if err := chromedp.Do(ctx, actions...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	do(chromedp.Navigate(site+"/a/route"),
+		chromedp.SetValue(chromedp.CSS(`[name="username"]`), "ana"), chromedp.SetValue(chromedp.CSS(`[name="password"]`), "sunny-day-1"),
+		chromedp.Click(chromedp.CSS(`[value="up"]`)), chromedp.WaitVisible(chromedp.CSS("#out")),
+		chromedp.SetValue(chromedp.CSS(`[name="text"]`), "milk"), chromedp.Click(chromedp.CSS(`#add button`)),
+		chromedp.WaitReady(chromedp.Search(`//li/span[text()="milk"]`)))
+
+	do(chromedp.Navigate(site+"/worker"), chromedp.WaitReady(chromedp.CSS("#trapped")))
+	manage("DELETE", "")
+	do(chromedp.WaitReady(chromedp.Search(`//pre[starts-with(text(), "Not Found")]`)))
+}

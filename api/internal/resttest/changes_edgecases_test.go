@@ -1,0 +1,79 @@
+package resttest_test
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+)
+
+// TestResultSurvivesBulkChanges verifies that a subscriber's result matches the result of a list
+// request after each of several bulk changes: a batch update, an index change, and deleting and
+// recreating all entities.
+func TestResultSurvivesBulkChanges(t *testing.T) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+		admin := r.As(r.Admin)
+		r.OK("POST", "/things", `[{"name":"a","n":1},{"name":"b","n":2},{"name":"c","n":3}]`)
+		polls := follow(r, "things", "n > 1")
+		s := follow(r, "things", "n > 1").stream()
+		defer func() { _ = s.body.Close() }()
+		for _, mutate := range []func(){
+			func() {},
+			func() {
+				r.OK("POST", "/_batch", `{"operations":[{"method":"PUT","path":"/things/a","body":{"n":5}},{"method":"PUT","path":"/things/b","body":{"n":0}},
+					{"method":"PUT","path":"/things/a","body":{"n":1}},{"method":"DELETE","path":"/things/c"},{"method":"POST","path":"/things","body":{"name":"c","n":9}}]}`)
+			},
+			// Stop indexing the property "n", so that the query on it matches nothing.
+			func() { admin.Request("PUT", "/things/_settings", `{"fields":["name"]}`) },
+			func() { admin.Request("PUT", "/things/_settings", `{"fields":"all"}`) },
+			func() {
+				job := admin.Request("POST", "/things/_clear", "")
+				admin.Await(fmt.Sprintf("/things/_clear/%s", job.Fields["jobId"]), "COMPLETE")
+			},
+			func() { r.OK("POST", "/things", `{"name":"a","n":4}`) },
+		} {
+			mutate()
+			want := listResult(r, "things", "n > 1")
+			s.readUntil(want)
+			for !maps.Equal(polls.rows, want) {
+				polls.poll(10)
+			}
+		}
+	})
+}
+
+// TestInvalidPositionsCauseReset verifies that a forged position causes a reset rather than an
+// error.
+func TestInvalidPositionsCauseReset(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.OK("POST", "/things", `[{"name":"a","n":1},{"name":"b","n":2},{"name":"c","n":3}]`)
+	c := follow(r, "things", "")
+	c.catchUp()
+	good := c.position
+	for _, p := range []string{good + ".", good + ".x", "." + good, good[:len(good)-1], strings.ToUpper(good), good + good, "\x00", "now.now", " now", "💥", "null", "-1"} {
+		a := r.Request("GET", "/things/_changes?since="+url.QueryEscape(p), "")
+		if a.Status != 200 || !strings.Contains(a.Body, `"reset":true`) {
+			t.Errorf("%q: %d %.100s", p, a.Status, a.Body)
+		}
+	}
+}
+
+// TestAbsentCollections verifies that streams for different nonexistent collections each receive
+// only the changes of their own collection.
+func TestAbsentCollections(t *testing.T) {
+	r := apitest.NewRest(t)
+	var streams []*stream
+	for _, collection := range []string{"first", "second", "third"} {
+		s := follow(r, collection, "").stream()
+		defer func() { _ = s.body.Close() }()
+		s.readUntil(map[string]string{})
+		streams = append(streams, s)
+	}
+	for i, collection := range []string{"first", "second", "third"} {
+		r.OK("POST", "/"+collection, `{"name":"a"}`)
+		streams[i].readUntil(listResult(r, collection, ""))
+	}
+}

@@ -1,0 +1,351 @@
+package resttest_test
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+type resultChange struct {
+	On    int
+	Reset bool
+	Set   map[string]any
+	Index *int
+	Out   string
+	Rows  json.RawMessage
+}
+
+// liveResult is a client's copy of the result of one query.
+type liveResult struct {
+	entities []map[string]any
+	rows     string
+	resets   int
+}
+
+// format returns the result in a form that can be compared. Only a window has a defined order.
+func (r *liveResult) format(on string) string {
+	var lines []string
+	for _, e := range r.entities {
+		lines = append(lines, formatRow(e))
+	}
+	if !strings.Contains(on, "limit") {
+		slices.Sort(lines)
+	}
+	return r.rows + strings.Join(lines, "\n")
+}
+
+// subscriber follows several queries on one stream, and can reconnect with other queries.
+type subscriber struct {
+	r      *apitest.Rest
+	strict bool
+	// onMoment, if not nil, is called with the lock held whenever the results are consistent.
+	onMoment func(results map[string]*liveResult)
+	stop     func()
+
+	mu       sync.Mutex
+	results  map[string]*liveResult
+	position string
+	complete bool
+	connects int
+}
+
+func (s *subscriber) connect(on ...string) {
+	s.r.Helper()
+	if s.stop != nil {
+		s.stop()
+	}
+	kept := map[string]*liveResult{}
+	for _, text := range on {
+		if kept[text] = s.results[text]; kept[text] == nil {
+			kept[text] = &liveResult{}
+		}
+	}
+	s.results, s.complete, s.connects = kept, false, s.connects+1
+	base := s.r.URL
+	if s.r.Cluster != nil {
+		base = s.r.Cluster.Servers[s.connects%3].URL
+	}
+	query := url.Values{"on": on, "strict": {fmt.Sprint(s.strict)}, "since": {s.position}, "access_token": {s.r.Token}}
+	ctx, cancel := context.WithCancel(context.Background())
+	req, _ := http.NewRequestWithContext(ctx, "GET", base+s.r.App+"/_changes?"+query.Encode(), nil)
+	req.Header.Set("Accept", "text/event-stream")
+	res, err := http.DefaultTransport.RoundTrip(req)
+	if err != nil {
+		s.r.Fatal(err)
+	}
+	if res.StatusCode != 200 || (res.Header.Get("X-Trellis-Strict") == "true") != s.strict {
+		body, _ := io.ReadAll(res.Body)
+		s.r.Fatalf("%v: %d %v %s", on, res.StatusCode, res.Header, body)
+	}
+	var reading sync.WaitGroup
+	reading.Go(func() { s.read(bufio.NewReader(res.Body), on) })
+	s.stop = func() { cancel(); reading.Wait(); _ = res.Body.Close() }
+	s.r.Cleanup(s.stop)
+}
+
+func (s *subscriber) read(in *bufio.Reader, on []string) {
+	for event := map[string]string{}; ; {
+		line, err := in.ReadString('\n')
+		if err != nil {
+			return
+		}
+		if name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ": "); name != "" {
+			event[name] = value
+			continue
+		}
+		s.mu.Lock()
+		if event["id"] != "" {
+			s.position = event["id"]
+		}
+		if event["data"] != "" {
+			s.apply(event["data"], on)
+		}
+		s.mu.Unlock()
+		clear(event)
+	}
+}
+
+func (s *subscriber) apply(data string, on []string) {
+	var m struct {
+		Reset, More bool
+		Changes     []resultChange
+	}
+	if err := json.Unmarshal([]byte(data), &m); err != nil {
+		s.r.Errorf("%v: %s", err, data)
+	}
+	for i := 0; m.Reset && i < len(on); i++ {
+		m.Changes = slices.Insert(m.Changes, 0, resultChange{On: i, Reset: true})
+	}
+	for _, c := range m.Changes {
+		r := s.results[on[c.On]]
+		if c.Reset {
+			*r = liveResult{resets: r.resets + 1}
+		} else if c.Rows != nil && r.rows == string(c.Rows) {
+			s.r.Errorf("unchanged rows were sent again: %s", data)
+		}
+		r.rows = string(c.Rows)
+		r.entities = slices.DeleteFunc(r.entities, func(e map[string]any) bool { return e["uuid"] == c.Out || e["uuid"] == c.Set["uuid"] })
+	}
+	for _, c := range m.Changes {
+		if r := s.results[on[c.On]]; c.Index != nil {
+			r.entities = slices.Insert(r.entities, *c.Index, c.Set)
+		} else if c.Set != nil {
+			r.entities = append(r.entities, c.Set)
+		}
+	}
+	if s.complete = !m.More; s.complete && s.onMoment != nil {
+		s.onMoment(s.results)
+	}
+}
+
+// await waits until every result equals that of an ordinary request.
+func (s *subscriber) await() {
+	s.r.Helper()
+	want := map[string]string{}
+	for on := range s.results {
+		collection, ql, _ := strings.Cut(on, ":")
+		if !strings.Contains(ql, "limit") {
+			ql += " limit 1000"
+		}
+		resp := s.r.OK("GET", "/"+collection+"?ql="+url.QueryEscape(ql), "")
+		var body struct {
+			Entities []map[string]any
+			Rows     json.RawMessage
+		}
+		if err := json.Unmarshal([]byte(resp.Body), &body); err != nil {
+			s.r.Fatal(err)
+		}
+		want[on] = (&liveResult{entities: body.Entities, rows: string(body.Rows)}).format(on)
+	}
+	var difference string
+	defer func() {
+		if difference != "" {
+			s.r.Log(difference)
+		}
+	}()
+	waittest.Until(s.r, "the live results are up to date", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		difference = ""
+		for on, r := range s.results {
+			if got := r.format(on); got != want[on] || !s.complete {
+				difference = fmt.Sprintf("%s (complete: %t):\ngot\n%s\nwant\n%s", on, s.complete, got, want[on])
+			}
+		}
+		return difference == ""
+	})
+}
+
+// TestWindowsAndAggregatesMatchQueries applies random changes while clients reconnect with changing
+// sets of queries. Several clients have the same queries, so that they share results.
+func TestWindowsAndAggregatesMatchQueries(t *testing.T) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+		admin := r.As(r.Admin)
+		random := rand.New(rand.NewPCG(3, 4))
+		pick := func(list ...string) string { return list[random.IntN(len(list))] }
+		queries := []string{
+			"tasks:limit 3", "tasks:state != 'done' order by n desc limit 4", "tasks:search('al', title) limit 2", "tasks:order by title collate 'sv' limit 3",
+			"tasks:select count(*)", "tasks:select state, count(*), sum(n), avg(n) group by state", "tasks:select min(n), max(title) where state in ('open')",
+			"tasks:select tags, state, count(*) group by tags, state", "tasks:n > 2", "tasks:state is null", "laters:select count(*)", "laters:",
+		}
+		choose := func() (on []string) {
+			for _, i := range random.Perm(len(queries))[:1+random.IntN(6)] {
+				on = append(on, queries[i])
+			}
+			return on
+		}
+		clients := []*subscriber{{r: r, strict: true}, {r: r, strict: true}, {r: r}, {r: r}, {r: admin, strict: true}}
+		for step := range testscale.Pick(60, 400) {
+			if on := choose(); step%10 == 0 {
+				for _, c := range clients {
+					c.connect(on...)
+				}
+			} else if step%3 == 0 {
+				clients[random.IntN(len(clients))].connect(on...)
+			}
+			for range 1 + random.IntN(4) {
+				path := fmt.Sprintf("/%s/t%d", pick("tasks", "tasks", "tasks", "laters"), random.IntN(10))
+				if random.IntN(4) == 0 {
+					admin.Request("DELETE", path, "")
+					continue
+				}
+				admin.OK("PUT", path, fmt.Sprintf(`{"state":%s,"n":%s,"title":%q,"tags":%s,"secret":%t}`, pick(`"open"`, `"Open"`, `"done"`, "null"),
+					pick("1", "3", "4.1", "0.1", "null"), pick("alpha", "Älg al", "zeta", "beta Al"), pick(`["a","B"]`, `["b"]`, "null"), random.IntN(3) == 0))
+			}
+			if step%25 == 20 {
+				admin.OK("PUT", "/tasks/_settings", `{"rules":{"read":"`+pick("secret = false", "secret = true")+`"}}`)
+			}
+			for _, c := range clients {
+				c.await()
+			}
+		}
+	})
+}
+
+// TestLiveResultsFollowBackgroundTasks keeps streams open while entities are reindexed, and while
+// they are changed by cascades and by clearing and dropping their collection.
+func TestLiveResultsFollowBackgroundTasks(t *testing.T) {
+	r := apitest.NewRest(t)
+	admin := r.As(r.Admin)
+	management := "/management/orgs/" + strings.Replace(r.App[1:], "/", "/apps/", 1)
+	send := func(method, path string) string {
+		resp, err := r.Do(method, path, r.Admin, "")
+		if err != nil || resp.Status != 200 {
+			t.Fatalf("%s %s: %v %s", method, path, err, resp.Body)
+		}
+		return resp.Body
+	}
+	clients := []*subscriber{{r: r, strict: true}, {r: r}, {r: admin, strict: true}, {r: admin}}
+	for _, c := range clients {
+		c.connect("tasks:state = 'open' order by n desc limit 2", "tasks:search('al', title) limit 2", "tasks:list is null",
+			"tasks:select list, count(*), sum(n) group by list", "tasks:select count(*) where search('beta', title)")
+	}
+	check := func() {
+		t.Helper()
+		waittest.Until(t, "the tasks have finished", func() bool { return !strings.Contains(send("GET", management+"/tasks"), `"kind"`) })
+		for _, c := range clients {
+			c.await()
+		}
+	}
+	for _, onDelete := range []string{"cascade", "clear"} {
+		create := func() {
+			list := apitest.UUIDOf(t, admin.OK("POST", "/lists", `{"a":1}`))
+			admin.OK("POST", "/tasks", fmt.Sprintf(`[{"list":%q,"state":"open","n":[2,2],"title":"alpha beta"},{"list":%[1]q,"n":1,"title":"Al"},{"state":"open"}]`, list))
+		}
+		for _, change := range []func(){
+			create, create,
+			func() {
+				admin.OK("PUT", "/tasks/_settings", `{"search":["title"],"indexes":[["state","n desc"]],"references":{"list":{"collection":"lists","onDelete":"`+onDelete+`"}}}`)
+			},
+			func() { admin.OK("DELETE", "/lists?ql=select+*&limit=1", "") },
+			func() { send("POST", r.App+"/lists/_clear") },
+			func() { send("POST", r.App+"/tasks/_clear") },
+			create,
+			func() { send("DELETE", management+"/collections/tasks?confirm=tasks") },
+		} {
+			change()
+			check()
+		}
+	}
+	r.CheckConsistency()
+}
+
+// TestLiveResultsShowOneMoment transfers amounts between accounts while subscribers check that a
+// sum, a window and a list always agree.
+func TestLiveResultsShowOneMoment(t *testing.T) {
+	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+		const sum, window, list = "accounts:select sum(balance)", "accounts:order by balance limit 4", "accounts:"
+		r.OK("POST", "/accounts", `[{"name":"a0","balance":100},{"name":"a1","balance":0},{"name":"a2","balance":0},{"name":"a3","balance":0}]`)
+		check := func(results map[string]*liveResult) {
+			if results[sum].rows != `[{"sum":100}]` || results[window].format("") != results[list].format("") {
+				t.Errorf("results disagree:\n%s\n%s\n%s", results[sum].rows, results[window].format(""), results[list].format(""))
+			}
+		}
+		clients := []*subscriber{{r: r, strict: true, onMoment: check}, {r: r, strict: true, onMoment: check}, {r: r, onMoment: check}}
+		for i := range testscale.Pick(150, 1500) {
+			if i%50 < len(clients) {
+				clients[i%50].connect(sum, window, list)
+			}
+			r.OK("POST", "/_batch", fmt.Sprintf(`{"operations":[{"method":"PUT","path":"/accounts/a%d","add":{"balance":-7}},{"method":"PUT","path":"/accounts/a%d","add":{"balance":7}}]}`, i%4, i*i%3))
+		}
+		for _, c := range clients {
+			c.await()
+		}
+	})
+}
+
+func TestAddingAQueryResendsNoOtherList(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.OK("POST", "/notes", "["+strings.Repeat(`{"a":1},`, 600)+`{"a":2}]`)
+	r.OK("POST", "/others", `{"a":1}`)
+	s := &subscriber{r: r, strict: true}
+	s.connect("notes:a = 1", "notes:a = 2")
+	s.await()
+	s.stop()
+	r.OK("POST", "/notes", `{"a":1}`)
+	s.connect("others:", "notes:a = 1", "notes:a = 2 order by a")
+	s.await()
+	for on, result := range s.results {
+		if result.resets != 1 {
+			t.Errorf("%s was sent %d times", on, result.resets)
+		}
+	}
+}
+
+func TestPollingAWindowReturnsTheWholeResult(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.OK("POST", "/chats", `[{"name":"a","room":1},{"name":"b","room":1},{"name":"c","room":1}]`)
+	c := &liveClient{r: r, path: "/chats/_changes?limit=2&ql=" + url.QueryEscape("room = 1 order by created desc")}
+	if m := c.poll(0); !m.Reset || m.More || len(m.Changes) != 2 || m.Changes[0].Set["name"] != "c" {
+		t.Fatalf("first message is %+v", m)
+	}
+	r.OK("POST", "/chats", `{"name":"other","room":2}`)
+	if m := c.poll(0); m.Reset || len(m.Changes) != 0 {
+		t.Errorf("message after an unrelated change is %+v", m)
+	}
+	var writing sync.WaitGroup
+	writing.Go(func() { r.Request("DELETE", "/chats/c", "") })
+	if m := c.poll(30); !m.Reset || len(m.Changes) != 2 || m.Changes[1].Set["name"] != "a" {
+		t.Errorf("message after a deletion is %+v", m)
+	}
+	writing.Wait()
+	for _, query := range []string{"limit=257", "limit=2&ql=limit+3", "expand=a", "offset=1", "total=true", "strict=true&page=1"} {
+		r.Fails("GET", "/chats/_changes?"+query, "", 400, "illegal_argument")
+	}
+	if resp := r.Fails("GET", "/_changes?on=chats&on=chats:limit+2", "", 400, "illegal_argument"); apitest.Number(resp.Fields["on"]) != 1 {
+		t.Errorf("error does not name the query: %s", resp.Body)
+	}
+}

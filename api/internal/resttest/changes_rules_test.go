@@ -1,0 +1,287 @@
+package resttest_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// TestRejectedRequests verifies that unsupported live query requests are rejected, and that a
+// browser receives a server-sent event instead of an HTTP error when a failure is temporary.
+func TestRejectedRequests(t *testing.T) {
+	guest, admin := apitest.NewPrivateApp(t)
+	for _, tc := range []struct{ path, code string }{
+		{"/todos/_changes?limit=257", "illegal_argument"},
+		{"/todos/_changes?cursor=x", "illegal_argument"},
+		{"/todos/_changes?wait=61", "illegal_argument"},
+		{"/todos/_changes?wait=x", "illegal_argument"},
+		{"/todos/_changes?ql=" + url.QueryEscape("select name where a = 1"), "illegal_argument"},
+		{"/roles/_changes", "illegal_argument"},
+		{"/notifications/_changes", "illegal_argument"},
+		{"/_changes", "illegal_argument"},
+		{"/_changes?" + strings.Repeat("on=a&", 33), "illegal_argument"},
+		{"/_changes?on=todos:a+=", "query_parse"},
+	} {
+		a := admin.Request("GET", tc.path, "")
+		if a.Status != 400 || a.Code() != tc.code {
+			t.Errorf("%s: %d %s", tc.path, a.Status, a.Body)
+		}
+	}
+	guest.Fails("GET", "/todos/_changes", "", 401, "unauthorized")
+	guest.Fails("GET", "/_changes?on=todos", "", 401, "unauthorized")
+	admin.Fails("PUT", "/todos/_changes", `{"a":1}`, 400, "illegal_argument")
+}
+
+// TestSeveralQueries verifies that one stream can carry several queries and labels each change with
+// its query.
+func TestSeveralQueries(t *testing.T) {
+	r := apitest.NewRest(t)
+	c := &liveClient{r: r, path: "/_changes?on=" + url.QueryEscape("todos:done = false") + "&on=chat&on=todos"}
+	s := c.stream()
+	defer func() { _ = s.body.Close() }()
+	r.OK("POST", "/todos", `[{"name":"milk","done":false},{"name":"bread","done":true}]`)
+	r.OK("POST", "/chat", `{"name":"hello"}`)
+	r.OK("PUT", "/todos/milk", `{"done":true}`)
+	want := map[string]string{}
+	for on, collection := range []string{"", "chat", "todos"} {
+		if collection != "" {
+			for key, row := range listResult(r, collection, "") {
+				want[fmt.Sprint(on, key[1:])] = row
+			}
+		}
+	}
+	s.readUntil(want)
+}
+
+// TestResets verifies that the server resends the complete result if a position is invalid or was
+// issued for a different query or rule. A position issued before a restart must remain valid.
+func TestResets(t *testing.T) {
+	dir := t.TempDir()
+	open := func() *apitest.Rest {
+		s, err := apitest.Open(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return &apitest.Rest{T: t, Server: s}
+	}
+	r := open()
+	r.OK("POST", "/notes", `[{"name":"a","open":true},{"name":"b"}]`)
+	c := follow(r, "notes", "")
+	c.catchUp()
+	if err := r.Server.Close(); err != nil {
+		t.Fatal(err)
+	}
+	r = open()
+	defer func() {
+		if err := r.Server.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	c.r = r
+	r.OK("POST", "/notes", `{"name":"c","open":true}`)
+	if c.catchUp(); c.resets != 1 || len(c.rows) != 3 {
+		t.Errorf("after a restart: %d resets, %v", c.resets, c.rows)
+	}
+	other := follow(r, "notes", "open = true")
+	other.position = c.position
+	if other.catchUp(); other.resets != 1 || len(other.rows) != 2 {
+		t.Errorf("position of another query: %d resets, %v", other.resets, other.rows)
+	}
+	for i, rubbish := range []string{"x", "now.", strings.Repeat("A", 2000), "."} {
+		c.position = rubbish
+		if c.catchUp(); c.resets != 2+i || len(c.rows) != 3 {
+			t.Errorf("%.20s: %d resets, %v", rubbish, c.resets, c.rows)
+		}
+	}
+	s := c.stream()
+	defer func() { _ = s.body.Close() }()
+	admin := r.As(r.Admin)
+	admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"open = true"}}`)
+	want := listResult(r, "notes", "")
+	if s.readUntil(want); len(want) != 2 {
+		t.Errorf("under the rule: %v", want)
+	}
+	if a := r.Request("GET", "/notes/_changes?since=now", ""); !strings.HasPrefix(a.Body, `{"changes":[],"more":false,"position":`) {
+		t.Errorf("since=now: got %s, want no changes", a.Body)
+	}
+}
+
+// TestOldPositions verifies that a client that was disconnected for longer than the retention
+// period receives the complete result again.
+func TestOldPositions(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.OK("POST", "/notes", `[{"name":"a"},{"name":"b"}]`)
+	c := follow(r, "notes", "")
+	c.catchUp()
+	r.OK("DELETE", "/notes/a", "")
+	v, err := r.Node.View(t.Context(), entity.FirstApp)
+	if err != nil {
+		t.Fatal(err)
+	}
+	list, err := storage.Journals(v)
+	if err = errors.Join(err, v.Close()); err != nil || len(list) != 1 {
+		t.Fatal(list, err)
+	}
+	// Truncate the journal as the background task does when the retention period expires.
+	cut := command.CutChanges{Collection: "notes", Until: list[0].Until}
+	if _, err := cluster.Do(t.Context(), r.Node, command.Unrestricted(), entity.FirstApp, cut); err != nil {
+		t.Fatal(err)
+	}
+	if c.catchUp(); c.resets != 2 || len(c.rows) != 1 {
+		t.Errorf("%d resets, %v", c.resets, c.rows)
+	}
+}
+
+// TestRevokedAccessStopsDelivery verifies that a user receives no writes made after losing access
+// through a token, group or rule change, and never receives the UUID of an entity that was always
+// hidden from them.
+func TestRevokedAccessStopsDelivery(t *testing.T) {
+	_, admin := apitest.NewPrivateApp(t)
+	admin.OK("POST", "/users", `[{"username":"ana","password":"ana-secret"},{"username":"bo","password":"bo-secret"}]`)
+	admin.OK("POST", "/groups", `{"path":"team"}`)
+	admin.OK("POST", "/groups/team/users/ana", "")
+	admin.OK("DELETE", "/roles/default/permissions?permission=get,put,post,delete:/**", "")
+	admin.OK("POST", "/roles/default/permissions", `{"permission":"get:/notes/**"}`)
+	team := apitest.UUIDOf(t, admin.OK("GET", "/groups/team", ""))
+	admin.OK("POST", "/notes", `{"name":"first","team":"`+team+`"}`)
+	admin.OK("PUT", "/notes/_settings", `{"rules":{"read":"team = ${groups}"}}`)
+	ana := admin.As(admin.Login(admin.App, "ana", "ana-secret"))
+	s := follow(ana, "notes", "").stream()
+	defer func() { _ = s.body.Close() }()
+	s.readUntil(listResult(ana, "notes", ""))
+	if len(s.rows) != 1 {
+		t.Fatalf("%v", s.rows)
+	}
+	admin.OK("POST", "/notes", `{"name":"hidden","team":"other"}`)
+	admin.OK("PUT", "/notes/hidden", `{"n":1}`)
+	admin.OK("DELETE", "/notes/hidden", "")
+	admin.OK("POST", "/notes", `{"name":"second","team":"`+team+`"}`)
+	before := s.messageCount
+	if s.readUntil(listResult(ana, "notes", "")); s.messageCount > before+1 {
+		t.Errorf("got %d messages for one visible change, want at most 1", s.messageCount-before)
+	}
+	admin.OK("DELETE", "/groups/team/users/ana", "")
+	admin.OK("POST", "/notes", `{"name":"third","team":"`+team+`"}`)
+	s.readUntil(map[string]string{})
+	admin.OK("POST", "/groups/team/users/ana", "")
+	s.readUntil(listResult(ana, "notes", ""))
+	if a := admin.Request("POST", "/users/ana/revoketokens", ""); a.Status != 200 {
+		t.Fatalf("%d %s", a.Status, a.Body)
+	}
+	admin.OK("POST", "/notes", `{"name":"fourth","team":"`+team+`"}`)
+	for s.next() {
+		if len(s.rows) > 3 {
+			t.Fatalf("received rows after the token was revoked: %v", s.rows)
+		}
+	}
+}
+
+// TestStreamsAreBounded verifies that the number of streams is limited and that streams close when
+// the server shuts down.
+func TestStreamsAreBounded(t *testing.T) {
+	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) { c.API.Streams = 4 }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &apitest.Rest{T: t, Server: s}
+	a, b := follow(r, "a", "").stream(), follow(r, "a", "").stream()
+	defer func() { _, _ = a.body.Close(), b.body.Close() }()
+	if !a.next() || !b.next() {
+		t.Fatal("streams did not start")
+	}
+	// A third stream from the same IP address exceeds the per-address limit and must be rejected.
+	c := follow(r, "a", "").stream()
+	text, err := io.ReadAll(c.body)
+	if err != nil || string(text) != "retry: 5000\n: overloaded\n\n" {
+		t.Errorf("stream over the limit: got %q, %v; want an overload notice", text, err)
+	}
+	if a := r.Request("GET", "/a/_changes?wait=9&since="+url.QueryEscape(b.position), ""); a.Status != http.StatusServiceUnavailable {
+		t.Errorf("long poll over the limit: got %d %s, want 503", a.Status, a.Body)
+	}
+	if err := s.Close(); err != nil {
+		t.Error(err)
+	}
+	if a.next() || b.next() {
+		t.Error("stream is still open after the server closed")
+	}
+}
+
+// TestIdleStreamsHaveNoGoroutines verifies that idle streams hold no goroutines, whose stacks would
+// dominate their memory use.
+func TestIdleStreamsHaveNoGoroutines(t *testing.T) {
+	r := startConfigured(t, func(*server.Config) {})
+	s := follow(r, "notes", "").stream()
+	defer func() { _ = s.body.Close() }()
+	stacks := make([]byte, 4<<20)
+	for range 2 {
+		r.OK("POST", "/notes", `{"n":1}`)
+		s.readUntil(listResult(r, "notes", ""))
+		waittest.Until(t, "the stream has no goroutine", func() bool {
+			return !strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "changes.(*stream).")
+		})
+	}
+}
+
+// TestRevokingAdministratorTokenClosesStream verifies that the stream closes even if nothing is
+// written to the application.
+func TestRevokingAdministratorTokenClosesStream(t *testing.T) {
+	t.Parallel()
+	r := startConfigured(t, func(c *server.Config) { c.Changes.KeepAliveInterval = 20 * time.Millisecond })
+	s := follow(r.As(r.Admin), "notes", "").stream()
+	defer func() { _ = s.body.Close() }()
+	s.readUntil(map[string]string{})
+	if a, err := r.Do("POST", "/management/users/dana/revoketokens", r.Admin, ""); err != nil || a.Status != 200 {
+		t.Fatal(err, a.Body)
+	}
+	waittest.Until(t, "the stream ends", func() bool { return !s.next() })
+}
+
+// TestLargeBurstOfChanges verifies that streams with identical and with different queries have
+// correct results after a burst of changes that exceeds both the message limit and the scan limit.
+func TestLargeBurstOfChanges(t *testing.T) {
+	t.Parallel()
+	step := testscale.Pick(10, 1)
+	r := startConfigured(t, func(c *server.Config) { c.Changes.MaxRecords = 300 / step })
+	var streams []*stream
+	queries := []string{"n < 700", "n >= 700", "n = 5", "tag = 'none'"}
+	for i := range 100 { // Open more streams than fit in one delivery batch.
+		s := follow(r, "things", queries[i%len(queries)]).stream()
+		defer func() { _ = s.body.Close() }()
+		s.readUntil(map[string]string{})
+		streams = append(streams, s)
+	}
+	check := func() {
+		t.Helper()
+		for i, query := range queries {
+			want := listResult(r, "things", query)
+			for at := i; at < len(streams); at += len(queries) {
+				streams[at].readUntil(want)
+			}
+		}
+	}
+	var things []string
+	for n := 0; n < 1000; n += step {
+		things = append(things, fmt.Sprintf(`{"name":"t%d","n":%d}`, n, n))
+	}
+	r.OK("POST", "/things", "["+strings.Join(things, ",")+"]")
+	check()
+	r.OK("PUT", "/things?limit=1000&ql="+url.QueryEscape("n < 600"), `{"n":800}`)
+	check()
+	r.OK("POST", "/things", `{"name":"one","n":5}`)
+	check()
+}

@@ -1,0 +1,66 @@
+package resttest_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/server"
+)
+
+func TestShutdownInterruptsActions(t *testing.T) {
+	t.Parallel()
+	var status atomic.Int64
+	arrived, done := make(chan struct{}), make(chan struct{})
+	service := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		close(arrived)
+		<-r.Context().Done()
+		panic(http.ErrAbortHandler) // Returning would complete a response with status 200.
+	}))
+	t.Cleanup(service.Close)
+	t.Run("server", func(t *testing.T) { // The server closes at the end of the subtest.
+		s := shopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
+		s.deploy(actor)
+		body := strings.NewReader(`"await fetch('` + service.URL + `')"`)
+		req, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), http.MethodPost, s.URL+shopPath+"/_functions/act?access_token="+s.admin, body)
+		if err != nil {
+			close(done)
+			t.Fatal(err)
+		}
+		req.Close = true
+		req.Header.Set("Content-Type", "application/json")
+		go func() {
+			defer close(done)
+			if resp, err := http.DefaultTransport.RoundTrip(req); err == nil {
+				status.Store(int64(resp.StatusCode))
+				resp.Body.Close()
+			}
+		}()
+		select {
+		case <-arrived:
+		case <-done:
+		}
+	})
+	if <-done; status.Load() != http.StatusServiceUnavailable {
+		t.Errorf("got status %d", status.Load())
+	}
+}
+
+func TestActionLimitsAndSecretDeletion(t *testing.T) {
+	s := newShop(t, actor)
+	s.rest("POST", "/items", `[{"n":1},{"n":2},{"n":3}]`)
+	s.returns("3", s.eval("act", `return (await ctx.app.collection('items').find(Object.assign(['n > 0'], {raw: ['n > 0']})).page({limit: 1, total: true})).total`))
+	s.fails("500 function_failed", "1000 requests", s.eval("act", `await Promise.all(Array.from({length: 1001}, () => ctx.app.request('GET', '/status')))`))
+	s.setSecret("KEY", "value")
+	s.returns(`["KEY"]`, s.eval("act", `return Object.keys(ctx.secrets)`))
+	s.OK(apitest.Call{Method: "DELETE", Path: functionsPath + "/secrets/KEY", Token: s.admin})
+	s.returns(`[]`, s.eval("act", `return Object.keys(ctx.secrets)`))
+	s.returns(`[]`, s.eval("act", `const reached = []
+		for (const host of ['localhost', '2130706433', '0x7f.1', '0.0.0.0', '[::1]', '[::]', '[::ffff:127.0.0.1]', '[64:ff9b::7f00:1]', '[2002:7f00:1::]', '169.254.169.254'])
+			if (!/private network/.test(await fetch('http://' + host + ':1').catch(e => e.message))) reached.push(host)
+		return reached`))
+}

@@ -1,0 +1,215 @@
+package resttest_test
+
+import (
+	"compress/gzip"
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/server"
+)
+
+// actor exports an action that runs the body of an async function.
+const actor = evaluators + "export const act = action(run);"
+
+func (s *shop) setSecret(name, value string) {
+	s.T.Helper()
+	s.OK(apitest.Call{Method: "PUT", Path: functionsPath + "/secrets/" + name, Token: s.admin, Body: apitest.Object{"value": value}})
+}
+
+// endpoint sends a request below /_functions. The OpenAPI document cannot describe its response.
+func (s *shop) endpoint(method, path, body string, headers ...string) apitest.Result {
+	s.T.Helper()
+	return s.raw(method, shopPath+"/_functions/"+path, body, headers...)
+}
+
+// raw sends a request, and neither checks the response nor follows a redirect.
+func (s *shop) raw(method, path, body string, headers ...string) apitest.Result {
+	s.T.Helper()
+	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+path, strings.NewReader(body))
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	for i := 0; i < len(headers); i += 2 {
+		req.Header.Set(headers[i], headers[i+1])
+	}
+	req.Close = true
+	resp, err := http.DefaultTransport.RoundTrip(req)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	return apitest.Result{Status: resp.StatusCode, Header: resp.Header, Text: string(text)}
+}
+
+func TestStripeEndpoint(t *testing.T) {
+	s := newShop(t, `export const stripe = endpoint({ allow: 'anyone' }, async (ctx, request) => {
+  const body = await request.text(), bytes = s => new TextEncoder().encode(s)
+  const { t, v1 } = Object.fromEntries((request.headers.get('Stripe-Signature') ?? '').split(',').map(part => part.split('=')))
+  const key = await crypto.subtle.importKey('raw', bytes(ctx.secrets.STRIPE), { name: 'HMAC', hash: 'SHA-256' }, false, ['verify'])
+  const valid = Date.now() / 1000 - t < 300 && await crypto.subtle.verify('HMAC', key, Uint8Array.fromHex(v1), bytes(t + '.' + body))
+  if (valid) await ctx.app.collection('orders').update(JSON.parse(body).data.object.metadata.order, { paid: true })
+  return new Response(null, { status: valid ? 204 : 400 })
+})
+export const paid = query(async ctx => (await ctx.collection('orders').get('o1')).paid)`)
+	s.setSecret("STRIPE", "whsec_1")
+	s.rest("POST", "/orders", `{"name":"o1","paid":false}`)
+	const body = `{ "data": {"object": {"metadata": {"order": "o1"}}} }`
+	for _, c := range []struct {
+		key, paid string
+		status    int
+	}{{"wrong", "false", 400}, {"whsec_1", "true", 204}} {
+		now, mac := time.Now().Unix(), hmac.New(sha256.New, []byte(c.key))
+		fmt.Fprintf(mac, "%d.%s", now, body)
+		if a := s.endpoint("POST", "stripe", body, "Stripe-Signature", fmt.Sprintf("t=%d,v1=%x", now, mac.Sum(nil))); a.Status != c.status {
+			t.Errorf("key %s: got %d %s", c.key, a.Status, a.Text)
+		}
+		s.returns(c.paid, functionCall(s.admin, "paid", ""))
+	}
+}
+
+func TestActionFetch(t *testing.T) {
+	t.Parallel()
+	arrived, proceed, testDone := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/moved":
+			http.Redirect(w, r, "/echo", http.StatusTemporaryRedirect)
+		case "/hang":
+			<-r.Context().Done()
+			panic(http.ErrAbortHandler) // Returning would complete a response with status 200.
+		case "/wait":
+			close(arrived)
+			select {
+			case <-proceed:
+			case <-testDone:
+			}
+		case "/bomb":
+			w.Header().Set("Content-Encoding", "gzip")
+			z := gzip.NewWriter(w)
+			_, _ = z.Write(make([]byte, 8<<20+1))
+			_ = z.Close()
+		default:
+			body, _ := io.ReadAll(r.Body)
+			fmt.Fprintf(w, "%s|%x", r.Header.Get("Content-Type"), body)
+		}
+	}))
+	defer service.Close()
+	defer close(testDone)
+	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Config: func(c *server.Config) { c.Functions.AllowPrivate = true }}))
+	code := actor + "const base = '" + service.URL + "';"
+	s.deploy(code)
+	for _, c := range [][2]string{
+		{`[1,2,3]`, `const a = []; clearTimeout(setTimeout(() => a.push(0))); setTimeout(() => a.push(2)); a.push(1); await new Promise(r => setTimeout(r, 5)); return [...a, 3]`},
+		{`[true,"|00ff"]`, `const r = await fetch(base + '/moved', {method: 'POST', body: new Uint8Array([0, 255])}); return [r.redirected, await r.text()]`},
+		{`"application/x-www-form-urlencoded;charset=UTF-8|613d62"`, `return (await fetch(base, {method: 'POST', body: new URLSearchParams({a: 'b'})})).text()`},
+		{`307`, `return (await fetch(base + '/moved', {redirect: 'manual'})).status`},
+		{`"TimeoutError"`, `return fetch(base + '/hang', {signal: AbortSignal.timeout(5)}).catch(e => e.name)`},
+		{`200`, `return (await Promise.race([fetch(base + '/hang'), fetch(base)])).status`},
+	} {
+		s.returns(c[0], s.eval("act", c[1]))
+	}
+	s.fails("500 function_failed", "after decompression", s.eval("act", `await fetch(base + '/bomb')`))
+	s.fails("500 function_failed", "100 fetches", s.eval("act", `for (;;) fetch(base + '/hang')`))
+	s.fails("500 function_failed", "never settles", s.eval("act", `await new Promise(() => {})`))
+	s.fails("500 function_failed", "not available", s.eval("write", `await fetch(base)`))
+
+	// A run survives a deployment.
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if a, err := s.Try(s.eval("act", `return (await fetch(base + '/wait')).status`)); err != nil || a.Status != 200 {
+			t.Errorf("run during a deployment: %v %s", err, a.Text)
+		}
+	}()
+	select {
+	case <-arrived:
+	case <-done:
+	}
+	s.deploy(code + "export const added = query(() => 1)")
+	s.returns("1", functionCall(s.admin, "added", ""))
+	close(proceed)
+	<-done
+}
+
+func TestActionClient(t *testing.T) {
+	t.Parallel()
+	s := shopIn(apitest.NewClusterWorld(t))
+	s.deploy(actor)
+	for range 3 { // At least one node forwards the mutation to the leader.
+		s.returns(`[true,"ff00",true]`, s.eval("act", `const items = ctx.app.collection('items'), e = await items.create({n: 1})
+			await items.upload(e, new Uint8Array([255, 0]))
+			return [!!(await items.get(e)), (await (await items.download(e)).bytes()).toHex(), await ctx.app.call('write', 'return ctx.admin')]`))
+	}
+	s.returns(`3`, s.eval("act", `await ctx.app.request('POST', '/_batch', {operations: [{method: 'POST', path: '/notes', body: {n: 1}}]})
+		return (await ctx.app.collection('items').all()).length`))
+}
+
+func TestActionRetry(t *testing.T) {
+	s := newShop(t, actor)
+	c := s.eval("act", `if (!await ctx.app.collection('runs').get(ctx.id)) {
+		await ctx.app.collection('runs').upsert(ctx.id, {}); throw new Rejection('first') }; return 2`)
+	c.Header = map[string]string{"Idempotency-Key": "k"}
+	s.fails("400 rejected", "first", c)
+	s.returns("2", c)
+	s.returns("2", c)
+}
+
+func TestSecrecy(t *testing.T) {
+	s := newShop(t, actor+`export const echo = endpoint({allow: 'anyone'}, async (ctx, r) => new Response(
+		JSON.stringify([r.method, ctx.admin, await r.text(), r.url, [...r.headers]]),
+		{headers: {'Content-Type': r.headers.get('Want') ?? 'text/plain', 'Set-Cookie': 'a=b', 'Cache-Control': 'max-age=1'}}))`)
+	const secret = "sk_live_0123456789"
+	s.setSecret("KEY", secret)
+	s.setSecret("FILE", `{"owner": "O'Neil", "key": "line\n`+secret[:8]+`"}`)
+	s.fails("500 function_failed", "a***b", s.eval("act", `console.log(ctx.secrets); throw new Error('a' + ctx.secrets.KEY + 'b')`))
+	s.returns("null", s.eval("act", `console.log('x'.repeat(16370) + ctx.secrets.KEY); await ctx.app.call('write', 'console.log("' + ctx.secrets.KEY + '")')`))
+	for _, path := range []string{functionsPath + "/logs", functionsPath + "/secrets", functionsPath, shopPath + "/export"} {
+		if a := s.OK(apitest.Call{Method: "GET", Path: path, Token: s.admin}); strings.Contains(a.Text, secret[:6]) {
+			t.Errorf("%s reveals the secret", path)
+		}
+	}
+	s.fails("500 function_failed", "private network", s.eval("act", `await fetch('`+s.URL+`/status')`))
+	s.returns("[]", s.eval("act", `const allowed = []
+		for (const path of ['/credentials', '/CREDENTIALS/', '//%63redentials', '/token', '/authorize', '/export', '/users/lee/token', '/user/lee/Token;limit=1', '/users;ql=x/token',
+			'/../../management/orgs/acme', '/%2e%2e/%2e%2e/other/shop/items', '/_changes', '/items/_changes', '/items?access_token=x', '/_functions/act', '/_functions/echo/x'])
+			for (const method of ['GET', 'POST'])
+				if (await ctx.app.request(method, path).catch(e => e.status) !== 403) allowed.push(method + path)
+		return allowed`))
+
+	a := s.endpoint("PATCH", "echo/a/b?x=1&access%5Ftoken="+s.admin+"&callback=f", "{", "Authorization", "Bearer "+s.admin, "Cookie", s.admin, "X-Portal-Key", s.admin)
+	if !strings.HasPrefix(a.Text, `["PATCH",true,"{",`) || !strings.Contains(a.Text, `/echo/a/b?x=1&callback=f"`) || strings.Contains(a.Text, s.admin) {
+		t.Errorf("got %s", a.Text)
+	}
+	if h := a.Header; h.Get("Set-Cookie") != "" || h.Get("Content-Security-Policy") != "sandbox" || h.Get("X-Content-Type-Options") != "nosniff" ||
+		h.Get("Cache-Control") != "max-age=1" || h.Get("Content-Type") != "text/plain" {
+		t.Errorf("got headers %v", h)
+	}
+	for _, headers := range [][]string{{"Authorization", "Bearer wrong"}, {"Authorization", "Bearer " + s.Other.Owner}, {"Authorization", "Bearer " + s.Other.User},
+		{"Content-Type", "application/x-www-form-urlencoded"}} {
+		if a := s.endpoint("POST", "echo", "access_token="+s.admin, headers...); !strings.HasPrefix(a.Text, `["POST",false,`) {
+			t.Errorf("%v: got %s", headers, a.Text)
+		}
+	}
+	for _, declared := range []string{"text/html", "image/svg+xml", "application/xhtml+xml", "text/plain, text/html", "text/plain;a=b,text/html", "text/javascript"} {
+		if got := s.endpoint("OPTIONS", "echo", "", "Want", declared).Header.Get("Content-Type"); got != "application/octet-stream" {
+			t.Errorf("%s: got %s", declared, got)
+		}
+	}
+	for _, path := range []string{"act", "act/below"} {
+		if a := s.endpoint("PATCH", path, "{}", "Authorization", "Bearer "+s.admin); a.Status != http.StatusMethodNotAllowed {
+			t.Errorf("PATCH %s: got %d", path, a.Status)
+		}
+	}
+}

@@ -1,0 +1,25 @@
+package resttest_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+func TestChangesByActionsAreAudited(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	s := shopIn(w)
+	s.deploy(actor)
+	s.OK(s.eval("act", `await ctx.app.request('POST', '/resetroles'); return 1`))
+	var events apitest.Result
+	waittest.Until(t, "the event is stored", func() bool { // Another node may have queued it.
+		events = s.OK(apitest.Call{Path: "/management/orgs/acme/audit?action=role.reset", Token: w.Acme.Owner})
+		return events.Get("data", 0) != nil
+	})
+	if !slices.Equal(events.Each("data", "result"), []string{"success"}) || events.Str("data", 0, "actor", "type") != "function" {
+		t.Errorf("got %s, want one event of a function", events.Text)
+	}
+}

@@ -1,0 +1,128 @@
+package resttest_test
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+const counterCode = evaluators + `
+export const bump = mutation(async ctx => (await ctx.collection('sums').update('a', e => ({n: e.n + 1}))).n)
+export const blind = mutation(ctx => ctx.collection('sums').add('a', {other: 1}))
+export const slow = mutation(ctx => ctx.collection('sums').update('a', e => {
+  for (const end = Date.now() + 20; Date.now() < end;);
+  return {n: e.n + 1}
+}))`
+
+// during repeats a call from several clients while f runs, and returns the number of calls.
+func (s *shop) during(c apitest.Call, f func()) int64 {
+	var stop atomic.Bool
+	var calls atomic.Int64
+	var wg sync.WaitGroup
+	for range 4 {
+		wg.Go(func() {
+			for !stop.Load() {
+				if a, err := s.Try(c); err != nil || a.Status != 200 {
+					s.T.Errorf("%s: %v %s", c.Path, err, a.Text)
+					return
+				}
+				calls.Add(1)
+			}
+		})
+	}
+	func() {
+		defer wg.Wait()
+		defer stop.Store(true)
+		f()
+	}()
+	return calls.Load()
+}
+
+func TestBlindWritesDoNotStarveMutation(t *testing.T) {
+	s := newShop(t, counterCode)
+	s.rest("POST", "/sums", `{"name":"a","n":0}`)
+	s.during(functionCall(s.admin, "blind", ""), func() {
+		for range 3 {
+			s.OK(functionCall(s.admin, "slow", ""))
+		}
+	})
+	s.returns("3", s.eval("read", "return (await c('sums').get('a')).n"))
+}
+
+func TestFollowersDoNotLoseToLeader(t *testing.T) {
+	t.Parallel()
+	c := apitest.StartCluster(t, func(c *server.Config) {
+		c.Functions.Organizations, c.Log = []string{"*"}, slog.New(slog.DiscardHandler)
+	})
+	var shops [3]*shop
+	for i := range shops {
+		w := &apitest.World{T: t, Server: c.Servers[i], Log: new(apitest.LogBuffer)}
+		if i == 0 {
+			w.Super = w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
+			w.Acme = w.NewOrg("acme")
+		} else {
+			w.Acme = shops[0].Acme
+		}
+		shops[i] = shopIn(w)
+	}
+	s := shops[0]
+	s.deploy(counterCode)
+	s.rest("POST", "/sums", `{"name":"a","n":0}`)
+	// A call with large arguments starts on the node that receives it.
+	large := functionCall(s.admin, "slow", `"`+strings.Repeat("x", 100<<10)+`"`)
+	total := 3 + s.during(functionCall(s.admin, "bump", ""), func() {
+		for _, s := range shops {
+			s.OK(large)
+		}
+	})
+	burst := testscale.Pick(100, 200)
+	for _, s := range shops[:2] {
+		s.concurrently(burst, func(int) apitest.Call { return functionCall(s.admin, "blind", "") })
+	}
+	got := s.rest("GET", "/sums/a", nil)
+	if want := fmt.Sprint(total, 2*burst); fmt.Sprint(got.Get("entities", 0, "n"), " ", got.Get("entities", 0, "other")) != want {
+		t.Errorf("got %s, want the sums %s", got.Text, want)
+	}
+}
+
+func TestTriggerMayReturnLargeEntity(t *testing.T) {
+	s := newQueueShop(t, "export const copy = after('cubes', (ctx, {entity}) => ctx.collection('notes').create({name: 'copy', text: entity.text}))", nil)
+	s.rest("POST", "/cubes", apitest.Object{"text": strings.Repeat("x", 70<<10)})
+	waittest.Until(t, "an attempt", func() bool {
+		calls := s.queued("")
+		return len(calls) == 0 || calls[0].Attempts > 0
+	})
+	s.hasNotes(`["copy"]`)
+}
+
+// TestGetAgreesWithCommit compares the result of get after a write with the stored entity.
+func TestGetAgreesWithCommit(t *testing.T) {
+	s := newShop(t, evaluators)
+	s.rest("PUT", "/things/_settings", `{"defaults":{"n":5,"state":"new","o":{"k":1}}}`)
+	for i, code := range []string{
+		`await t.add(id, {n: 1, o: {k: 2}})`,
+		`await t.add(id, {N: 1, 'O.K': 2})`,
+		`await t.create({name: id, state: null, e: '', o: {a: null, b: ''}, l: [null, '']})`,
+		`await t.upsert(id, {state: '', N: 1})`,
+		`await t.create({name: id, Big: 1}); await t.update(id, {big: 2, STATE: null, o: {z: 1}, e: ''})`,
+		`await t.create({name: id, x: 1}); await t.delete(id); await t.upsert(id.toUpperCase(), {y: 1})`,
+		`const e = await t.create({name: id, x: 1}); await t.delete(e); await t.upsert(e.uuid, {name: id}); await t.add(e, {'o.k': 0.1, N: 1e-7})`,
+		`await t.create({name: 'old' + id}); await t.update('old' + id, {name: ' ' + id + ' '})`,
+		`await t.create({name: id, 'a.b': 1, s: {X: 1}}); await t.add(id, {'a.b': 1, 's.x': 1, 'p.q': -0.5})`,
+	} {
+		start := fmt.Sprintf("const t = c('things'), id = 'e%d';", i)
+		const get = "; const {modified, ...got} = await t.get(id); return JSON.stringify(Object.entries(got).sort())"
+		seen := s.OK(s.eval("write", start+code+get)).Str("data")
+		if stored := s.OK(s.eval("read", start+get)).Str("data"); seen != stored {
+			t.Errorf("%s: get returned %s, but %s is stored", code, seen, stored)
+		}
+	}
+}

@@ -1,0 +1,208 @@
+package resttest_test
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/storage/testscale"
+)
+
+const rejected = "400 rejected"
+
+const checkReview = `
+export const checkReview = before('reviews', ({ entity }) => {
+  if (entity && typeof entity.text !== 'string') throw new Rejection('empty', 'A review must have text')
+  return entity && { ...entity, text: entity.text.trim() }
+});`
+
+// scriptedHook runs the code in the property "code" of an entity.
+const scriptedHook = `let runs = 0
+export const scripted = before('things', async write => { runs++; await null; const { entity, former, user, admin } = write; return eval(entity?.code ?? '') });`
+
+func shopRequest(token, method, path string, body any) apitest.Call {
+	return apitest.Call{Method: method, Path: shopPath + path, Token: token, Body: body}
+}
+
+func (s *shop) logs(function string) apitest.Result {
+	s.T.Helper()
+	return s.OK(apitest.Call{Method: "GET", Path: functionsPath + "/logs?limit=1000&function=" + function, Token: s.admin})
+}
+
+func TestHooks(t *testing.T) {
+	s := newShop(t, checkReview+scriptedHook)
+	if a := s.OK(shopRequest(s.user, "POST", "/reviews", `{"name":"a","text":" good "}`)); a.Str("entities", 0, "text") != "good" {
+		t.Error(a.Text)
+	}
+	if a := s.fails(rejected, "must have text", shopRequest(s.user, "PUT", "/reviews/a", `{"text":1}`)); a.Str("reason") != "empty" {
+		t.Error(a.Text)
+	}
+	s.rest("DELETE", "/reviews/a", nil)
+
+	thing := func(token, code string) apitest.Call {
+		return shopRequest(token, "POST", "/things", apitest.Object{"code": code})
+	}
+	const seen = "({...entity, seen: [runs, user?.username, admin, former, entity.type, Object.keys(write)].join()})"
+	for token, want := range map[string]string{s.user: "1,lee,false,,thing,", s.admin: "1,,true,,thing,"} {
+		a := s.OK(shopRequest(token, "POST", "/things", []apitest.Object{{"code": seen}, {"code": seen}}))
+		if a.Str("entities", 1, "seen") != want+"entity,former,user,admin" {
+			t.Error(a.Text)
+		}
+	}
+	a := s.Rejected(functionFailed, thing(s.user, `throw new Error('secret')`))
+	if strings.Contains(a.Text, "secret") || a.Str("run") == "" || a.Str("run") != a.Header.Get("X-Trellis-Run-Id") || !strings.Contains(s.logs("scripted").Text, a.Str("run")) {
+		t.Error(a.Text, a.Header)
+	}
+	for _, c := range [][3]string{
+		{`throw new Error('secret')`, functionFailed, "secret"},
+		{`for (;;);`, functionFailed, "100ms"},
+		{`new Promise(() => {})`, functionFailed, "never settles"},
+		{`throw new Rejection('x'.repeat(129))`, functionFailed, "128 bytes"},
+		{`({...entity, name: 'other'})`, functionFailed, "name"},
+		{`null`, functionFailed, "must be an object"},
+	} {
+		s.fails(c[1], c[2], thing(s.admin, c[0]))
+	}
+	list := func(n int, element string) string { return "[" + strings.Repeat(element+",", n-1) + element + "]" }
+	s.fails(functionFailed, "one request", shopRequest(s.admin, "POST", "/things", list(1000, `{"code":"for (let i = 0; i < 4e4; i++);"}`)))
+	if text, err := s.Metrics(); err != nil || !strings.Contains(text, `trellis_http_responses_total{class="5xx"} 0`) {
+		t.Errorf("hook failures count as server errors: %v", err)
+	}
+	for element, want := range map[string]int{`{}`: 1, `{"code":"console.log(1)"}`: 20} {
+		logged := len(s.logs("scripted").Each("data", "id"))
+		s.rest("POST", "/things", list(50, element))
+		if got := len(s.logs("scripted").Each("data", "id")) - logged; got != want {
+			t.Errorf("%s: logged %d runs, want %d", element, got, want)
+		}
+	}
+}
+
+func TestHooksInMutations(t *testing.T) {
+	s := newShop(t, evaluators+checkReview+scriptedHook+`
+		export const limit = before('counts', ({ entity }) => {
+			if (entity.n > 20) throw new Rejection('full')
+			return { ...entity, twice: 2 * entity.n, state: undefined }
+		})`)
+	s.rest("PUT", "/counts/_settings", `{"defaults":{"state":"new"},"schema":{"required":["twice"]}}`)
+	for _, c := range [][2]string{
+		{`const r = c('reviews'); return [(await r.create({name: 'a', text: ' a '})).text, (await r.upsert('b', {text: ' b '})).text, (await r.update('a', {text: ' c '})).text]`, `["a","b","c"]`},
+		{`const a = await c('reviews').get('a'); return (await c('reviews').update(a, {text: 'c '})).modified === a.modified`, `true`},
+		{`try { await c('reviews').create([{text: 'lost'}, {}]) } catch (e) { return [e instanceof Rejection, e.reason, e.message] }`, `[true,"empty","A review must have text"]`},
+		{`return (await Promise.allSettled([1, ' d '].map(text => c('reviews').update('b', {text})))).map(r => r.status)`, `["rejected","fulfilled"]`},
+		{`return (await c('reviews').all()).map(r => r.text).sort()`, `["c","d"]`},
+		{`runs = 7; globalThis.leak = ctx; return (await c('things').create({code: '({seen: [runs, typeof leak, admin]})'})).seen`, `[1,"undefined",true]`},
+		{`await c('counts').add('a', {n: 1}); await c('counts').add('a', {n: 1}); await c('counts').create({name: 'b', n: 3})`, `null`},
+		{`return (await c('counts').all()).map(e => [e.n, e.twice, e.state ?? 0]).sort()`, `[[2,4,0],[3,6,0]]`},
+	} {
+		s.returns(c[1], s.eval("write", c[0]))
+	}
+	for _, c := range [][3]string{
+		{`await c('reviews').create({})`, rejected, "must have text"},
+		{`c('reviews').create({})`, functionFailed, "missing await"},
+		{`try { await c('things').create({code: 'throw 1'}) } catch {}`, functionFailed, "hook scripted failed"},
+		{`await c('things').create({code: '({name: "x"})'})`, functionFailed, "must not change"},
+		{`await c('things').create({code: '({created: 1})'})`, functionFailed, "set by the server"},
+		{`throw new Rejection('x'.repeat(129))`, functionFailed, "128 bytes"},
+	} {
+		s.fails(c[1], c[2], s.eval("write", c[0]))
+	}
+	if got := s.concurrently(testscale.Pick(24, 48), func(int) apitest.Call { return s.eval("write", `await c('counts').add('a', {n: 1})`) }); got[200] != 18 {
+		t.Errorf("statuses: %v", got)
+	}
+	s.returns(`40`, s.eval("read", `return (await c('counts').get('a')).twice`))
+}
+
+func TestNoWriteBypassesAHook(t *testing.T) {
+	for name, open := range map[string]func(*testing.T) *apitest.World{"one node": apitest.NewWorld, "three nodes": apitest.NewClusterWorld} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			checkNoBypass(t, shopIn(open(t)))
+		})
+	}
+}
+
+func checkNoBypass(t *testing.T, s *shop) {
+	t.Helper()
+	const code = evaluators + `export const deny = before('items', async () => { await null; throw new Rejection('closed') })`
+	s.rest("POST", "/items", `[{"name":"a"},{"name":"b"}]`)
+	s.rest("POST", "/items/a/likes/items/b", nil)
+	s.deploy(code)
+	state := func() string { return fmt.Sprint(s.OK(s.eval("read", `return c('items').all()`)).Get("data")) }
+	initial := state()
+	upload := shopRequest(s.admin, "PUT", "/items/a", "contents")
+	upload.Type = "application/octet-stream"
+	writes := []apitest.Call{upload}
+	for _, w := range [][3]string{
+		{"POST", "/items", `{"n":1}`},
+		{"POST", "/items", `[{"n":1},{"n":2}]`},
+		{"PUT", "/items/a", `{"n":1}`},
+		{"PUT", "/items/c", `{"n":1}`},
+		{"PUT", "/items?ql=select+*", `{"n":1}`},
+		{"DELETE", "/items/a"},
+		{"DELETE", "/items?ql=select+*"},
+		{"POST", "/items/a/likes/items", `{"name":"d"}`},
+		{"PUT", "/items/a/likes/items/b", `{"n":1}`},
+		{"PUT", "/items/a/likes?ql=select+*", `{"n":1}`},
+		{"POST", "/_batch", `{"operations":[{"method":"PUT","path":"/items/a","body":{"n":1}}]}`},
+		{"POST", "/_batch", `{"operations":[{"method":"PUT","path":"/items/a","add":{"n":1}}]}`},
+		{"POST", "/_batch", `{"operations":[{"method":"DELETE","path":"/items/a"}]}`},
+	} {
+		writes = append(writes, shopRequest(s.admin, w[0], w[1], w[2]))
+	}
+	for _, method := range []string{`create({})`, `update('a', {n: 1})`, `upsert('c', {})`, `add('a', {n: 1})`, `add('c', {n: 1})`, `delete('a')`} {
+		writes = append(writes, s.eval("write", `await c('Item').`+method))
+	}
+	send := func(mayBeOverloaded bool) {
+		for _, c := range writes {
+			if a, err := s.Try(c); err != nil || !strings.Contains(a.Text, `"reason":"closed"`) && (!mayBeOverloaded || a.Status != 503) {
+				t.Errorf("%s %s %v: %v %s", c.Method, c.Path, c.Body, err, a.Text)
+			}
+		}
+	}
+	send(false)
+	var wg sync.WaitGroup
+	for range 2 {
+		wg.Go(func() {
+			for range testscale.Pick(1, 10) {
+				send(true)
+			}
+		})
+	}
+	defer wg.Wait()
+	for range testscale.Pick(4, 40) {
+		s.deploy(code)
+	}
+	wg.Wait()
+	if got := state(); got != initial {
+		t.Errorf("entities changed from %s to %s", initial, got)
+	}
+}
+
+func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
+	s := newShop(t, scriptedHook)
+	for _, spelling := range []string{"isOk", "ISOK", "isok", "\u0130sO\u212a"} {
+		create := func(code string) apitest.Call {
+			return shopRequest(s.user, "POST", "/things", apitest.Object{spelling: "marker", "code": code})
+		}
+		for _, check := range []string{"entity.isOk", "'isOk' in entity", "Object.hasOwn(entity, 'isOk')"} {
+			s.fails(rejected, "denied", create("if ("+check+") throw new Rejection('denied')"))
+		}
+		for _, code := range []string{
+			"delete entity.isOk; entity", "entity.isOk = 0; entity", "const { isOk, ...rest } = entity; rest", "({ ...entity, isOk: 0 })",
+		} {
+			if a := s.OK(create(code)); strings.Contains(a.Text, "marker") {
+				t.Errorf("hook %q kept the value of %q: %s", code, spelling, a.Text)
+			}
+		}
+		// The hook's value keeps the position of the default, so the client's value comes last.
+		if override := create("({ isOk: 0, ...entity, isOk: 0 })"); spelling == "isOk" {
+			s.OK(override)
+		} else {
+			s.Rejected(functionFailed, override)
+		}
+		created := s.OK(create("if (former?.isOk) throw new Rejection('denied')"))
+		s.fails(rejected, "denied", shopRequest(s.user, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))
+	}
+}

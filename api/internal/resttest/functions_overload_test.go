@@ -1,0 +1,111 @@
+package resttest_test
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// gate calls a function before each command is proposed, and fails the proposal if it fails.
+type gate struct {
+	cluster.Proposer
+	before func(context.Context, command.Command) error
+}
+
+func (g gate) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	if err := g.before(ctx, cmd); err != nil {
+		return command.Outcome{}, err
+	}
+	return g.Proposer.Propose(ctx, app, cmd)
+}
+
+func newGatedShop(t *testing.T, memory int64, code string, before func(context.Context, command.Command) error) *shop {
+	t.Parallel()
+	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+		c.Functions.Memory = memory
+		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return gate{p, before} }
+	}}))
+	s.deploy(code)
+	return s
+}
+
+func TestClusterOverloadIsNotAttributedToTheTenant(t *testing.T) {
+	s := newGatedShop(t, 32<<20, evaluators, func(_ context.Context, cmd command.Command) error {
+		if _, ok := cmd.Op.(command.Commit); ok {
+			return fault.New(fault.Overloaded, "the write queue is full")
+		}
+		return nil
+	})
+	if a := s.fails("503 overloaded", "write queue", s.eval("write", `await c('things').create({})`)); a.Header.Get(wire.RunHeader) != "" {
+		t.Error("the cluster's overload does not count as a server error")
+	}
+	if a := s.fails("503 overloaded", "memory", s.eval("read", `new Uint8Array(40 << 20)`)); a.Header.Get(wire.RunHeader) == "" {
+		t.Error("the tenant's overload counts as a server error")
+	}
+}
+
+// costlyCreations reports an hour of work for each command that creates entities.
+type costlyCreations struct{ cluster.Proposer }
+
+func (p costlyCreations) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	out, err := p.Proposer.Propose(ctx, app, cmd)
+	if _, ok := cmd.Op.(command.CreateEntities); ok {
+		out.Work = 3600e9
+	}
+	return out, err
+}
+
+func TestWritesOfScheduledActionsAreCharged(t *testing.T) {
+	s := newQueueShop(t, "export const act = action(run);", func(c *server.Config) {
+		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return costlyCreations{p} }
+	})
+	s.OK(s.eval("write", `await ctx.schedule(act, "await ctx.app.collection('things').create({n: 1})")`))
+	s.waitForQueue(0)
+	s.OK(s.eval("write", `await ctx.schedule(note, {name: 'delayed'})`))
+	waittest.Until(t, "the next call is delayed", func() bool {
+		if len(s.queued("")) == 0 {
+			t.Fatal("the write was not charged")
+		}
+		return s.metric("trellis_functions_queue_throttled_total") > 0
+	})
+}
+
+func TestActionsThatWaitForTheClusterHoldNoCPUSlot(t *testing.T) {
+	var waiting atomic.Int64
+	proceed := make(chan struct{})
+	s := newGatedShop(t, 4<<30, actor, func(_ context.Context, cmd command.Command) error {
+		if _, ok := cmd.Op.(command.QueueCalls); ok {
+			waiting.Add(1)
+			<-proceed
+		}
+		return nil
+	})
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer close(proceed)
+	slots := max(1, fairshare.NumCPU/2)
+	for range slots {
+		wg.Go(func() { _, _ = s.Try(s.eval("act", `await ctx.schedule(write, '')`)) })
+	}
+	waittest.Until(t, "the actions to propose", func() bool { return waiting.Load() >= int64(slots) })
+	s.returns("1", s.eval("read", "return 1"))
+}
+
+func TestActionArgumentsAreLimitedToAQuarterOfTheMemory(t *testing.T) {
+	s := newGatedShop(t, 24<<20, actor, func(context.Context, command.Command) error { return nil })
+	// The arguments are reserved twice, which the organization's share would allow.
+	s.fails("503 overloaded", "no memory left", s.eval("act", strings.Repeat(" ", 7<<19)))
+	s.returns("1", s.eval("act", "return 1"))
+}

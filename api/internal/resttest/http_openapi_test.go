@@ -1,0 +1,146 @@
+package resttest_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	names "github.com/trellisdb/trellis/api/internal/wire" // wire is a variable of these tests
+)
+
+// TestOpenAPIMatchesServer checks the OpenAPI description against the server's routes and the
+// request bodies that the server accepts. It does not check responses, because Server.Send does
+// that in every test.
+func TestOpenAPIMatchesServer(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.Token = r.Admin
+	document, _ := loadDescription(t, r, "/openapi.json")
+	metrics, err := r.Metrics()
+	if err != nil {
+		t.Fatal(err)
+	}
+	served := 0
+	for route := range apitest.Routes(metrics) {
+		if strings.Contains(route.Pattern, ":*") {
+			continue // Skip application data routes.
+		}
+		served++
+		if first := strings.Split(route.Pattern, "/")[1]; first != "" && first[0] != '{' && !names.Reserved(first) {
+			t.Errorf("an organization can be called %s, and %s hides it: see api/internal/wire/reserved.go", first, route.Pattern)
+		}
+		item, _ := document.Doc["paths"].(map[string]any)[document.Pattern(route.Pattern)].(map[string]any)
+		if item[strings.ToLower(route.Method)] == nil {
+			t.Errorf("%s %s has no description: see Descriptions of its package", route.Method, route.Pattern)
+		}
+	}
+	if served < 150 {
+		t.Errorf("the server has %d routes", served)
+	}
+
+	id := apitest.UUIDOf(t, r.OK("POST", "/items", `{"name":"milk","price":2.5,"tags":["cold"]}`))
+	for _, request := range []struct{ method, path, body string }{
+		{"GET", "/status", ""},
+		{"POST", "/management/token", `{"grant_type":"password","username":"dana","password":"wrong"}`},
+		{"GET", "/management/me", ""},
+		{"GET", "/management/orgs/acme", ""},
+		{"GET", "/management/orgs/acme/apps", ""},
+		{"POST", "/management/orgs/acme/apps", `{"name":"shop","access":"owner"}`},
+		{"GET", "/management/orgs/acme/apps/shop/access", ""},
+		{"GET", "/management/orgs/acme/apps/shop/status", ""},
+		{"PUT", "/management/orgs/acme/apps/shop/ratelimits", `{"all":1000}`},
+		{"GET", "/management/orgs/acme/apps/shop/credentials", ""},
+		{"GET", "/management/orgs/acme/apps/shop/tasks", ""},
+		{"POST", "/management/orgs/acme/apps/shop/webhooks", `{"url":"https://192.0.32.8/hook","collection":"items","paused":true}`},
+		{"GET", "/management/orgs/acme/apps/shop/webhooks", ""},
+		{"GET", "/management/orgs/acme/users", ""},
+		{"GET", "/management/users/dana", ""},
+		{"GET", "/management/users/dana/orgs", ""},
+		{"GET", "/management/orgs/nope", ""},
+		{"GET", "/system/cluster", ""},
+		{"GET", "/acme/sandbox", ""},
+		{"GET", "/acme/sandbox/items?ql=select%20*&limit=5", ""},
+		{"POST", "/acme/sandbox/items", `[{"name":"tea"},{"name":"tea"}]`},
+		{"GET", "/acme/sandbox/items/" + id, ""},
+		{"PUT", "/acme/sandbox/items/milk", `{"price":3}`},
+		{"PUT", "/acme/sandbox/items/milk", `{"price":`},
+		{"GET", "/acme/sandbox/items/nope", ""},
+		{"POST", "/acme/sandbox/_batch", `{"operations":[{"method":"PUT","path":"/items/milk","add":{"stock":1}}]}`},
+		{"PUT", "/acme/sandbox/items/_settings", `{"fields":"all"}`},
+		{"GET", "/acme/sandbox/items/indexes", ""},
+		{"POST", "/acme/sandbox/users", `{"username":"ann","password":"secret"}`},
+		{"POST", "/acme/sandbox/token", `{"grant_type":"password","username":"ann","password":"secret"}`},
+		{"POST", "/acme/sandbox/users/ann/likes/items/milk", ""},
+		{"GET", "/acme/sandbox/users/ann/likes", ""},
+		{"GET", "/acme/sandbox/users/ann/feed", ""},
+		{"GET", "/acme/sandbox/roles/default/permissions", ""},
+		{"DELETE", "/acme/sandbox/items/tea", ""},
+	} {
+		accepts(t, document, r, request.method, request.path, request.body)
+	}
+
+	_, text := loadDescription(t, r, "/acme/sandbox/openapi.json")
+	if !strings.Contains(text, `"/items/{entity}"`) || !strings.Contains(text, `"price":{"type":"number"}`) || !strings.Contains(text, `"tags":{"items":{"type":"string"},"type":"array"}`) {
+		t.Errorf("the application's description has no items with price and tags: %.3000s", text)
+	}
+	status, header, page := r.Exchange("GET", "/docs", "")
+	if status != 200 || !strings.Contains(header.Get("Content-Security-Policy"), "default-src 'none'") || strings.Contains(page, "https://") {
+		t.Errorf("/docs: %d %v", status, header)
+	}
+}
+
+// loadDescription fetches a description and validates it against the OpenAPI schema.
+func loadDescription(t *testing.T, r *apitest.Rest, path string) (d *apitest.Description, text string) {
+	t.Helper()
+	a, err := r.Do("GET", path, r.Token, "")
+	if err != nil || a.Status != 200 {
+		t.Fatalf("GET %s: %v, %d %s", path, err, a.Status, a.Body)
+	}
+	d, err = apitest.NewDescription([]byte(a.Body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	openAPI, err := jsonschema.NewCompiler().Compile("testdata/openapi-3.1-schema.json")
+	if err == nil {
+		err = openAPI.Validate(d.Doc)
+	}
+	if err != nil {
+		t.Fatalf("%s is not a valid OpenAPI description: %.3000s", path, err)
+	}
+	for path, item := range d.Doc["paths"].(map[string]any) {
+		for method, op := range item.(map[string]any) {
+			if op, ok := op.(map[string]any); ok && op["requestBody"] != nil {
+				if _, err := d.Schema("paths", path, method, "requestBody", "content", "application/json", "schema"); err != nil {
+					t.Fatalf("%s %s: %v", method, path, err)
+				}
+			}
+		}
+	}
+	return d, a.Body
+}
+
+// accepts sends a request. If the request succeeds, accepts checks that its body is valid according
+// to the OpenAPI description.
+func accepts(t *testing.T, d *apitest.Description, r *apitest.Rest, method, path, body string) {
+	t.Helper()
+	a, err := r.Do(method, path, r.Token, body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if body == "" || a.Status >= 300 {
+		return
+	}
+	path, _, _ = strings.Cut(path, "?")
+	schema, err := d.Schema("paths", d.Pattern(path), strings.ToLower(method), "requestBody", "content", "application/json", "schema")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sent, err := jsonschema.UnmarshalJSON(strings.NewReader(body))
+	if err == nil {
+		err = schema.Validate(sent)
+	}
+	if err != nil {
+		t.Errorf("%s %s %s does not match the OpenAPI description: %v", method, path, body, err)
+	}
+}

@@ -1,0 +1,133 @@
+package resttest_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// enlarge adds a large property to a record, bypassing the API's size limit. It simulates data
+// written by earlier releases, which had no such limit.
+func enlarge(r *apitest.Rest, rules command.Rules, id entity.ID, property string, size int) {
+	r.Helper()
+	patch := fmt.Appendf(nil, `{%q:"%s"}`, property, strings.Repeat("x", size))
+	op := command.UpdateEntity{Rules: rules, Target: command.Target{ID: id}, Patch: patch}
+	if _, err := cluster.Do(r.Context(), r.Node, command.Unrestricted(), entity.Management, op); err != nil {
+		r.Fatal(err)
+	}
+}
+
+func liveBytes() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+func TestSpellingsOfANameDoNotFillTheCache(t *testing.T) {
+	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
+	lookup := func(org, name string) any {
+		app, err := r.Directory.Application(t.Context(), org, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return app
+	}
+	app, err := r.Directory.Application(t.Context(), "acme", "sandbox")
+	if err != nil {
+		t.Fatal(err)
+	}
+	enlarge(r, command.Applications(), app.ID, "large", 1<<20)
+	if lookup("acme", "sandbox") != lookup("ACME", "SandBox") {
+		t.Error("names that differ in case have separate cache entries")
+	}
+	before := liveBytes()
+	for i := range 100 {
+		lookup("acme", "sandbox"+strings.Repeat(" ", i))
+	}
+	if grown := liveBytes() - before; grown > 64<<20 {
+		t.Errorf("the heap grew by %d MiB", grown>>20)
+	}
+}
+
+func TestLargeRecordsDoNotPreventSignInOrInvitations(t *testing.T) {
+	r := withSmallBudget(t)
+	org, err := r.Directory.Organization(t.Context(), "acme")
+	if err != nil {
+		t.Fatal(err)
+	}
+	members, err := r.Directory.Members(t.Context(), org.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	enlarge(r, command.Organizations(), org.ID, "p:large", 400<<10)
+	enlarge(r, command.Admins(), members[0].ID, "p:large", 400<<10)
+
+	signIn := func(name, password string) string {
+		return fmt.Sprintf(`{"grant_type":"password","username":%q,"password":%q}`, name, password)
+	}
+	manage(r, 200, "POST", "/token", "", signIn(apitest.SuperuserName, apitest.SuperuserPassword), `"propertiesTruncated":true`)
+	manage(r, 200, "GET", "/orgs/acme/users", r.Admin, "", `"propertiesTruncated":true`)
+
+	manage(r, 200, "POST", "/users", "", `{"username":"kim","email":"kim@example.org","password":"kim-secret"}`, "")
+	var kim struct {
+		Token string `json:"access_token"`
+	}
+	if err := json.Unmarshal([]byte(manage(r, 200, "POST", "/token", "", signIn("kim", "kim-secret"), "")), &kim); err != nil {
+		t.Fatal(err)
+	}
+	manage(r, 200, "PUT", "/orgs/acme/users/kim", r.Admin, "", "")
+	manage(r, 200, "GET", "/users/me/organizations?invited=true", kim.Token, "", `"acme"`)
+	manage(r, 200, "PUT", "/users/me/organizations/acme", kim.Token, "", "")
+}
+
+// manage sends a management request, checks that the response body contains the expected text, and
+// returns the body.
+func manage(r *apitest.Rest, status int, method, path, token, body, want string) string {
+	r.Helper()
+	a, err := r.Do(method, "/management"+path, token, body)
+	if err != nil || a.Status != status || !strings.Contains(a.Body, want) {
+		r.Fatalf("%s %s: %v, %d %.500s", method, path, err, a.Status, a.Body)
+	}
+	return a.Body
+}
+
+func TestCustomPropertiesAreLimitedInTotal(t *testing.T) {
+	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
+	value := strings.Repeat("x", 60<<10)
+	for path, format := range map[string]string{
+		"/management/orgs/acme": `{"properties":{"p%d":%q}}`, "/management/users/me": `{"p%d":%q}`, r.App: `{"p%d":%q}`,
+	} {
+		var accepted atomic.Int32
+		var wg sync.WaitGroup
+		for i := range 8 {
+			wg.Go(func() {
+				a, err := r.Do("PUT", path, r.Admin, fmt.Sprintf(format, i, value))
+				if a.Status == 200 {
+					accepted.Add(1)
+				} else if !strings.Contains(a.Body, "in total") {
+					t.Errorf("%s: %v, %d %.300s", path, err, a.Status, a.Body)
+				}
+			})
+		}
+		if wg.Wait(); accepted.Load() != 4 {
+			t.Errorf("%s: %d properties of 60 KiB were accepted, want 4", path, accepted.Load())
+		}
+	}
+	org, err := r.Directory.Organization(t.Context(), "acme")
+	if err != nil {
+		t.Fatal(err)
+	}
+	enlarge(r, command.Organizations(), org.ID, "p:large", 400<<10)
+	enlarge(r, command.Organizations(), org.ID, "p:small", 10)
+	manage(r, 200, "PUT", "/orgs/acme", r.Admin, `{"properties":{"small":"x"}}`, "")
+}

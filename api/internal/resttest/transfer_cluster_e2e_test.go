@@ -1,0 +1,38 @@
+//go:build e2e
+
+package resttest_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/server"
+)
+
+// TestThroughNodesWithoutReplica verifies that imports and exports work through a node that has no
+// replica of the application. Such a node must forward each request before reading its body.
+func TestThroughNodesWithoutReplica(t *testing.T) {
+	t.Parallel()
+	cluster := apitest.StartCluster(t, func(c *server.Config) { c.Node.Replication = 1 })
+	org, err := cluster.NewOrganization()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const app = "/management/orgs/org1/apps/sandbox"
+	for i, s := range cluster.Servers {
+		s.Admin = org.Admin
+		w := &testEnv{Server: s, T: t}
+		w.waitForJob(w.uploadImport(app, "items", "csv", table(200)))
+		out := w.startJob(app+"/exports", `{"collection":"items","format":"json"}`)
+		w.waitForJob(out)
+		stream := w.must("GET", org.App+"/export?format=json&collection=items", w.Admin, "")
+		if file := w.must("GET", out+"/data", w.Admin, "").Body; file != stream.Body || strings.Count(file, "\n") != 200*(i+1) {
+			t.Errorf("node %d: %d and %d bytes", i, len(file), len(stream.Body))
+		}
+		if length := stream.Header.Get("Content-Length"); length != "" {
+			t.Errorf("node %d buffered all %s bytes instead of streaming them", i, length)
+		}
+		w.must("POST", app+"/import?part=entities", w.Admin, w.must("GET", org.App+"/export?format=ndjson", w.Admin, "").Body)
+	}
+}

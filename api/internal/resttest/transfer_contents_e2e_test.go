@@ -1,0 +1,89 @@
+//go:build e2e
+
+package resttest_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// TestContentsRoundTripThroughObjectStore verifies that attached files, feeds and counters survive
+// an export and import, regardless of where the export is split into files.
+func TestContentsRoundTripThroughObjectStore(t *testing.T) {
+	t.Parallel()
+	w := newStoreEnv(t, 4000)
+	w.populate("shop")
+	w.fill("shop")
+	before := w.contentResponses("shop")
+	out := w.export("shop", w.Admin, "")
+	if job := w.runExport("/apps/shop/export", bucketName+"/daily"); job["state"] != "FINISHED" {
+		t.Fatalf("export: %v", job)
+	}
+	if n := len(w.files("daily/acme/shop/")); n < 12 {
+		t.Errorf("%d files", n)
+	}
+	w.newApp("copy")
+	job, files := w.runImport("copy", bucketName+"/daily")
+	if job["state"] != "FINISHED" {
+		t.Fatalf("import: %v %v", job, files)
+	}
+	for _, f := range files {
+		if fmt.Sprint(f["failedLineCount"]) != "0" {
+			t.Errorf("file: %v", f)
+		}
+	}
+	if d := cmp.Diff(before, w.contentResponses("copy")); d != "" {
+		t.Errorf("the copy (-want +got):\n%s", d)
+	}
+	if d := cmp.Diff(canonical(t, out), canonical(t, w.export("copy", w.Admin, ""))); d != "" {
+		t.Errorf("export of the copy (-want +got):\n%.4000s", d)
+	}
+	if job, _ := w.runImport("copy", bucketName+"/daily"); job["state"] != "FINISHED" {
+		t.Errorf("repeated import: got %v, want FINISHED", job)
+	}
+	if d := cmp.Diff(before, w.contentResponses("copy")); d != "" {
+		t.Errorf("after the repeated import (-want +got):\n%s", d)
+	}
+	w.checkIntegrity()
+	if job := w.runExport("/apps/shop/export?data=false", bucketName+"/bare"); job["state"] != "FINISHED" {
+		t.Fatalf("export: %v", job)
+	}
+	for key, text := range w.files("bare/") {
+		if strings.Contains(text, `"kind":"data"`) {
+			t.Errorf("%s unexpectedly contains file data", key)
+		}
+	}
+}
+
+// TestInterruptedImportCanBeRerun verifies that rerunning an import that was interrupted after any
+// line produces the correct result.
+func TestInterruptedImportCanBeRerun(t *testing.T) {
+	t.Parallel()
+	w := newTestEnv(t)
+	w.fill("shop")
+	before := w.contentResponses("shop")
+	out := w.export("shop", w.Admin, "")
+	lines := strings.SplitAfter(out, "\n")
+	for seed := range uint64(3) {
+		rng := rand.New(rand.NewPCG(seed, 5))
+		app := fmt.Sprintf("copy%d", seed)
+		w.newApp(app)
+		for range 3 {
+			n := 1 + rng.IntN(len(lines)-1)
+			part := []string{"entities", "edges"}[rng.IntN(2)]
+			w.must("POST", "/management/orgs/acme/apps/"+app+"/import?part="+part, w.Admin, strings.Join(lines[:n], ""))
+			w.checkIntegrity()
+		}
+		if sum := w.load(app, w.Admin, out, ""); sum.Failed != 0 {
+			t.Errorf("seed %d: %s", seed, sum)
+		}
+		if d := cmp.Diff(before, w.contentResponses(app)); d != "" {
+			t.Errorf("seed %d (-want +got):\n%s", seed, d)
+		}
+	}
+	w.checkIntegrity()
+}
