@@ -61,7 +61,7 @@ type costlyCreations struct{ cluster.Proposer }
 
 func (p costlyCreations) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	out, err := p.Proposer.Propose(ctx, app, cmd)
-	if _, ok := cmd.Op.(command.CreateEntities); ok {
+	if _, ok := cmd.Op.(*command.CreateEntities); ok {
 		out.Work = 3600e9
 	}
 	return out, err
