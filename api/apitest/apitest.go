@@ -262,11 +262,11 @@ func (s *Server) Send(req *http.Request) (a Response, err error) {
 		return a, fmt.Errorf("%s %s: %w", req.Method, req.URL.Path, err)
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
+	text := bytes.NewBuffer(make([]byte, 0, resp.ContentLength+bytes.MinRead))
+	if _, err := text.ReadFrom(resp.Body); err != nil {
 		return a, fmt.Errorf("%s %s: read body: %w", req.Method, req.URL.Path, err)
 	}
-	a = NewResponse(resp.StatusCode, resp.Header, text)
+	a = NewResponse(resp.StatusCode, resp.Header, text.Bytes())
 	return a, s.check(req, a)
 }
 
@@ -275,8 +275,9 @@ func NewResponse(status int, header http.Header, body []byte) Response {
 	a := Response{Status: status, Header: header, Body: string(body)}
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.UseNumber()
-	if dec.Decode(&a.Fields) != nil {
-		a.Fields = nil // The body is not a JSON object.
+	var v any
+	if dec.Decode(&v) == nil && len(bytes.TrimSpace(body[dec.InputOffset():])) == 0 {
+		a.Fields, _ = v.(map[string]any)
 	}
 	return a
 }

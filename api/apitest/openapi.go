@@ -22,6 +22,7 @@ import (
 // Description is a server's OpenAPI description, used to validate responses.
 type Description struct {
 	Doc      map[string]any
+	patterns map[int][][]string // segments of the documented paths, by their number
 	mu       sync.Mutex
 	compiler *jsonschema.Compiler
 	schemas  map[string]*jsonschema.Schema
@@ -47,18 +48,26 @@ func NewDescription(document []byte) (*Description, error) {
 	if err := json.Unmarshal(document, &d.Doc); err != nil {
 		return nil, fmt.Errorf("parse OpenAPI description: %w", err)
 	}
+	d.patterns = map[int][][]string{}
+	paths, _ := d.Doc["paths"].(map[string]any)
+	for pattern := range paths {
+		parts := strings.Split(pattern, "/")
+		d.patterns[len(parts)] = append(d.patterns[len(parts)], parts)
+	}
 	if err := d.compiler.AddResource("urn:api", d.Doc); err != nil {
 		return nil, fmt.Errorf("load OpenAPI description: %w", err)
 	}
 	return d, nil
 }
 
+var pointerEscaper = strings.NewReplacer("~", "~0", "/", "~1")
+
 // Schema compiles the schema at the given location in the document. Each argument is one segment of
 // a JSON pointer.
 func (d *Description) Schema(location ...string) (*jsonschema.Schema, error) {
 	at := "urn:api#"
 	for _, part := range location {
-		at += "/" + url.PathEscape(strings.NewReplacer("~", "~0", "/", "~1").Replace(part))
+		at += "/" + url.PathEscape(pointerEscaper.Replace(part))
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -78,11 +87,7 @@ func (d *Description) Schema(location ...string) (*jsonschema.Schema, error) {
 func (d *Description) Pattern(path string) string {
 	best, bestScore := "", ""
 	segments := strings.Split(path, "/")
-	for pattern := range d.Doc["paths"].(map[string]any) {
-		if strings.Count(pattern, "/")+1 != len(segments) {
-			continue
-		}
-		parts := strings.Split(pattern, "/")
+	for _, parts := range d.patterns[len(segments)] {
 		score := make([]byte, len(parts))
 		for i, part := range parts {
 			switch {
@@ -98,7 +103,7 @@ func (d *Description) Pattern(path string) string {
 			}
 		}
 		if string(score) > bestScore {
-			best, bestScore = pattern, string(score)
+			best, bestScore = strings.Join(parts, "/"), string(score)
 		}
 	}
 	return best
@@ -159,6 +164,9 @@ func (d *Description) check(method, path string, a Response) error {
 	schema, err := d.Schema(location...)
 	if err != nil {
 		return err
+	}
+	if a.Fields != nil {
+		return schema.Validate(a.Fields)
 	}
 	got, err := jsonschema.UnmarshalJSON(strings.NewReader(a.Body))
 	if err != nil {

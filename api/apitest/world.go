@@ -279,10 +279,26 @@ func (w *World) Try(c Call) (a Result, err error) {
 	}
 	got, err := w.Send(req)
 	a = Result{Status: got.Status, Header: got.Header, Text: got.Body}
-	if json.Unmarshal([]byte(got.Body), &a.JSON) != nil {
-		a.JSON = nil
-	}
+	a.JSON, _ = numbersToFloats(got.Fields).(map[string]any)
 	return a, err
+}
+
+// numbersToFloats converts the numbers in a decoded JSON value to float64, in place.
+func numbersToFloats(v any) any {
+	switch v := v.(type) {
+	case json.Number:
+		f, _ := v.Float64() // A number that is out of range becomes infinite.
+		return f
+	case map[string]any:
+		for name, member := range v {
+			v[name] = numbersToFloats(member)
+		}
+	case []any:
+		for i, element := range v {
+			v[i] = numbersToFloats(element)
+		}
+	}
+	return v
 }
 
 // Form returns a URL-encoded form body. The arguments are alternating names and values.
