@@ -14,7 +14,9 @@ import (
 	"io/fs"
 	"mime"
 	"path"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/static"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -29,7 +31,11 @@ const Path = "/portal/"
 
 // Routes returns the routes that serve the portal's files. They require no authentication, because
 // the files contain no user data.
-func Routes() []wire.Route {
+func Routes() []wire.Route { return slices.Clone(routes()) }
+
+var routes = sync.OnceValue(newRoutes)
+
+func newRoutes() []wire.Route {
 	handlers := map[string]wire.Handler{}
 	err := fs.WalkDir(files, "web", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
