@@ -15,6 +15,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,6 +25,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/storagetest"
 )
 
 // Server is a running test server. By default it contains the organization "acme", owned by the
@@ -59,12 +61,22 @@ type Options struct {
 	// Forward sends all requests through a second node, which forwards them to the server, even if
 	// [Forwarding] is false.
 	Forward bool
+
+	inMemory bool // keeps the databases in memory, so the data directory cannot be opened again
 }
 
-// Start starts a server that is closed when the test ends.
+// Start starts a server that is closed when the test ends. Its databases are in memory, so a test
+// that measures the heap should use [Open].
 func Start(tb testing.TB) *Server {
 	tb.Helper()
-	s, err := Open(tb.TempDir())
+	return StartWith(tb, Options{})
+}
+
+// StartWith is like [Start] but accepts options.
+func StartWith(tb testing.TB, opts Options) *Server {
+	tb.Helper()
+	opts.inMemory = true
+	s, err := OpenWith(tb.TempDir(), opts)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -83,6 +95,9 @@ func Open(dir string) (*Server, error) { return OpenWith(dir, Options{}) }
 func OpenWith(dir string, opts Options) (*Server, error) {
 	s := &Server{App: "/acme/sandbox", Emails: newMailbox()}
 	cfg := config(dir, s.Emails)
+	if opts.inMemory {
+		useMemory(&cfg)
+	}
 	if opts.Log != nil {
 		cfg.Log = slog.New(slog.NewTextHandler(opts.Log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
@@ -148,6 +163,16 @@ func config(dir string, mailbox *Mailbox) server.Config {
 	cfg.Challenge = challenge.None{}
 	cfg.EmailSender, cfg.CheckPush = mailbox, Providers{}
 	return cfg
+}
+
+// useMemory keeps a server's databases in memory, where a busy disk cannot delay them. Benchmarks
+// still use the disk.
+func useMemory(cfg *server.Config) {
+	if !benchmarking() {
+		var free atomic.Uint64
+		free.Store(1 << 40)
+		cfg.Node.Storage.FS = storagetest.WithFreeSpace(vfs.NewMem(), &free)
+	}
 }
 
 // Close stops the server. It does nothing if s belongs to a cluster, which is stopped by

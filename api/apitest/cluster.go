@@ -24,11 +24,11 @@ type Cluster struct {
 	orgs    atomic.Int64
 }
 
-// StartCluster calls [OpenCluster] with a temporary directory, and closes the cluster when the test
+// StartCluster calls [OpenCluster] with databases in memory, and closes the cluster when the test
 // ends.
 func StartCluster(t testing.TB, edit ...func(*server.Config)) *Cluster {
 	t.Helper()
-	c, err := OpenCluster(t, t.TempDir(), edit...)
+	c, err := OpenCluster(t, t.TempDir(), append([]func(*server.Config){useMemory}, edit...)...)
 	if err != nil {
 		t.Fatal(err)
 	}

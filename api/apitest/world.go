@@ -125,6 +125,7 @@ func NewWorld(t *testing.T) *World {
 // NewWorldWith is like [NewWorld] but accepts options.
 func NewWorldWith(t *testing.T, opts Options) *World {
 	t.Helper()
+	opts.inMemory = true
 	return NewWorldAt(t, t.TempDir(), opts)
 }
 

@@ -31,16 +31,7 @@ func startDirect(t *testing.T, edit func(*server.Config)) *apitest.Rest {
 
 func startWith(t *testing.T, opts apitest.Options) *apitest.Rest {
 	t.Helper()
-	s, err := apitest.OpenWith(t.TempDir(), opts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return &apitest.Rest{T: t, Server: s}
+	return &apitest.Rest{T: t, Server: apitest.StartWith(t, opts)}
 }
 
 // startSingleReplica starts three nodes, only one of which has a replica of the application. The

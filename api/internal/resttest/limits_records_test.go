@@ -3,7 +3,6 @@ package resttest_test
 import (
 	"encoding/json"
 	"fmt"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,13 +25,6 @@ func enlarge(r *apitest.Rest, rules command.Rules, id entity.ID, property string
 	}
 }
 
-func liveBytes() int64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
 func TestSpellingsOfANameDoNotFillTheCache(t *testing.T) {
 	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
 	lookup := func(org, name string) any {
@@ -50,11 +42,11 @@ func TestSpellingsOfANameDoNotFillTheCache(t *testing.T) {
 	if lookup("acme", "sandbox") != lookup("ACME", "SandBox") {
 		t.Error("names that differ in case have separate cache entries")
 	}
-	before := liveBytes()
+	before := liveHeap()
 	for i := range 100 {
 		lookup("acme", "sandbox"+strings.Repeat(" ", i))
 	}
-	if grown := liveBytes() - before; grown > 64<<20 {
+	if grown := liveHeap() - before; grown > 64<<20 {
 		t.Errorf("the heap grew by %d MiB", grown>>20)
 	}
 }

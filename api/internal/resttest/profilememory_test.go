@@ -43,7 +43,7 @@ func liveHeap() int {
 func TestWaitingSignInsDoNotHoldTheProfile(t *testing.T) {
 	const requests, profileBytes = 16, 4_900_000
 	var proposer pausingProposer
-	w := apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+	w := apitest.NewWorldAt(t, t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.AccountProposer = func(p cluster.Proposer) cluster.Proposer { proposer.Proposer = p; return &proposer }
 	}})
 	long := strings.Repeat("a", 1025) + "@example.org"
@@ -84,7 +84,7 @@ func TestWaitingSignInsDoNotHoldTheProfile(t *testing.T) {
 func TestWaitingPinChangesDoNotHoldTheProfile(t *testing.T) {
 	const requests, profileBytes, user = 8, 4_900_000, "/acme/shop/users/lee"
 	var proposer pausingProposer
-	w := apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+	w := apitest.NewWorldAt(t, t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.AccountProposer = func(p cluster.Proposer) cluster.Proposer { proposer.Proposer = p; return &proposer }
 	}})
 	// The replacement of a legacy hash makes each request wait during its password check.
