@@ -102,7 +102,7 @@ func (s *oauthApp) token(a apitest.Response) string {
 }
 
 func TestCodeWorksOnceAndForOneClient(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
 		s := newOAuthApp(r)
 		code := s.code(s.own.ID, "")
 		s.wantRejected("another client", s.exchange(code, "client_id", s.org.ID, "client_secret", s.org.Secret))
@@ -122,7 +122,7 @@ func TestCodeWorksOnceAndForOneClient(t *testing.T) {
 }
 
 func TestCodeWithVerifier(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
 		s := newOAuthApp(r)
 		code := s.code(s.own.ID, auth.CodeChallenge(verifier))
 		s.wantRejected("another verifier", s.exchange(code, "client_id", s.own.ID, "code_verifier", verifier+"1"))
@@ -138,7 +138,7 @@ func TestCodeWithVerifier(t *testing.T) {
 }
 
 func TestConcurrentCodeExchangeSucceedsOnce(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
 		s := newOAuthApp(r)
 		code := s.code(s.own.ID, auth.CodeChallenge(verifier))
 		answers := make([]apitest.Response, 8)
@@ -163,7 +163,7 @@ func TestConcurrentCodeExchangeSucceedsOnce(t *testing.T) {
 }
 
 func TestRevokingTokensInvalidatesCodes(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(_ *testing.T, r *apitest.Rest) {
 		s := newOAuthApp(r)
 		admin := r.As(r.Admin)
 		use := func(code string) apitest.Response {
@@ -186,7 +186,7 @@ func TestRevokingTokensInvalidatesCodes(t *testing.T) {
 
 // TestRedirectURIs verifies that only administrators can read or change the redirect allowlist.
 func TestRedirectURIs(t *testing.T) {
-	guest := apitest.NewRest(t) // Use a sandbox application, whose guests may change any property except redirect_uris.
+	guest := apitest.NewSharedRest(t) // Use a sandbox application, whose guests may change any property except redirect_uris.
 	admin := guest.As(guest.Admin)
 	guest.Fails("PUT", "", `{"color":"red","redirect_uris":["evil.example"]}`, 401, "unauthorized")
 	guest.Fails("PUT", "", `{"Redirect_URIs":[]}`, 401, "unauthorized")

@@ -240,6 +240,7 @@ func (p *simulatedBrowser) signedIn(at string) (username, email string) {
 // In a three-node cluster, each request goes to a different node, so the flow cannot depend on
 // node-local state.
 func TestSignInWithProviderFromBrowser(t *testing.T) {
+	t.Parallel()
 	google, other := startFakeProvider(t), startFakeProvider(t)
 	trusted := x509.NewCertPool()
 	trusted.AddCert(google.Certificate())

@@ -14,5 +14,5 @@ func newActivityClient(t *testing.T) *activityClient { return &activityClient{ap
 func (r *activityClient) as(token string) *activityClient { return &activityClient{r.As(token)} }
 
 func runActivityTest(t *testing.T, test func(*testing.T, *activityClient)) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &activityClient{r}) })
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &activityClient{r}) })
 }

@@ -661,6 +661,7 @@ func filePermissions(t *testing.T, r *assetClient) {
 // TestInterruptedUploadLeavesNothing verifies that a client disconnect during an upload leaves no
 // temporary file or storage key behind, and that the entity keeps its previous file.
 func TestInterruptedUploadLeavesNothing(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s, err := apitest.Open(dir)
 	if err != nil {
@@ -718,7 +719,7 @@ func TestInterruptedUploadLeavesNothing(t *testing.T) {
 }
 
 func TestDeclaredFileTypeIsNotParsedAsJSON(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	r.OK("POST", "/items", `{"name":"a"}`)
 	path := r.App + "/items/a"
 	for declared, content := range map[string]string{

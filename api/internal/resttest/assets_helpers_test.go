@@ -17,5 +17,5 @@ func assetClientFor(t *testing.T, s *apitest.Server, token string) *assetClient 
 func (r *assetClient) as(token string) *assetClient { return &assetClient{r.As(token)} }
 
 func runAssetTest(t *testing.T, test func(*testing.T, *assetClient)) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &assetClient{r}) })
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &assetClient{r}) })
 }

@@ -80,7 +80,7 @@ const order = `{"id": "o", "method": "POST", "path": "/orders", "body": {"total"
   {"method": "DELETE", "path": "/carts/ana"}`
 
 func TestOrderIsAtomic(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		ana := setUpOrder(r)
 		me, milk, cart := ana.OK("GET", "/users/me", ""), r.OK("GET", "/items/milk", ""), r.OK("GET", "/carts/ana", "")
 		a := postWithKey(ana, "", fmt.Sprintf(order, etagOf(me)))
@@ -146,7 +146,7 @@ func TestOperationsSeeEarlierWrites(t *testing.T) {
 // TestConcurrentDecrementsDoNotOversell verifies that when many clients concurrently order an item
 // until it sells out, the number of successful orders equals the initial stock.
 func TestConcurrentDecrementsDoNotOversell(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		r.OK("POST", "/items", `{"name":"milk","stock":20}`)
 		var taken, none atomic.Int64
 		var clients sync.WaitGroup
@@ -179,7 +179,7 @@ func TestConcurrentDecrementsDoNotOversell(t *testing.T) {
 // TestRetryReplaysResponse verifies that a retried batch receives the original response from any
 // node, even if the entities have since changed.
 func TestRetryReplaysResponse(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		r.OK("POST", "/items", `{"name":"milk","stock":1}`)
 		const take = `{"method":"PUT","path":"/items/milk","add":{"stock":-1},"if":"stock >= 1"},{"id":"o","method":"POST","path":"/orders","body":{"of":"milk"}}`
 		first, second := postWithKey(r, "a", take), postWithKey(r, "b", take)

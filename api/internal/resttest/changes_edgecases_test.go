@@ -14,7 +14,7 @@ import (
 // request after each of several bulk changes: a batch update, an index change, and deleting and
 // recreating all entities.
 func TestResultSurvivesBulkChanges(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		admin := r.As(r.Admin)
 		r.OK("POST", "/things", `[{"name":"a","n":1},{"name":"b","n":2},{"name":"c","n":3}]`)
 		polls := follow(r, "things", "n > 1")

@@ -31,7 +31,7 @@ func TestRandomChanges(t *testing.T) {
 	if testing.Short() {
 		clients = 20
 	}
-	t.Run("replicas everywhere", func(t *testing.T) { randomChanges(sharedCluster.Rest(t), clients, 1) })
+	t.Run("replicas everywhere", func(t *testing.T) { randomChanges(apitest.NewClusterRest(t), clients, 1) })
 	t.Run("one replica", func(t *testing.T) { randomChanges(startSingleReplica(t), clients, 2) })
 	t.Run("little memory", func(t *testing.T) { // Low memory limits cause messages to be truncated, dropped and delayed.
 		t.Parallel()

@@ -192,7 +192,7 @@ func (s *subscriber) await() {
 // TestWindowsAndAggregatesMatchQueries applies random changes while clients reconnect with changing
 // sets of queries. Several clients have the same queries, so that they share results.
 func TestWindowsAndAggregatesMatchQueries(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		admin := r.As(r.Admin)
 		random := rand.New(rand.NewPCG(3, 4))
 		pick := func(list ...string) string { return list[random.IntN(len(list))] }
@@ -286,7 +286,7 @@ func TestLiveResultsFollowBackgroundTasks(t *testing.T) {
 // TestLiveResultsShowOneMoment transfers amounts between accounts while subscribers check that a
 // sum, a window and a list always agree.
 func TestLiveResultsShowOneMoment(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		const sum, window, list = "accounts:select sum(balance)", "accounts:order by balance limit 4", "accounts:"
 		r.OK("POST", "/accounts", `[{"name":"a0","balance":100},{"name":"a1","balance":0},{"name":"a2","balance":0},{"name":"a3","balance":0}]`)
 		check := func(results map[string]*liveResult) {

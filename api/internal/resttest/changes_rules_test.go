@@ -71,6 +71,7 @@ func TestSeveralQueries(t *testing.T) {
 // TestResets verifies that the server resends the complete result if a position is invalid or was
 // issued for a different query or rule. A position issued before a restart must remain valid.
 func TestResets(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	open := func() *apitest.Rest {
 		s, err := apitest.Open(dir)
@@ -194,6 +195,7 @@ func TestRevokedAccessStopsDelivery(t *testing.T) {
 // TestStreamsAreBounded verifies that the number of streams is limited and that streams close when
 // the server shuts down.
 func TestStreamsAreBounded(t *testing.T) {
+	t.Parallel()
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) { c.API.Streams = 4 }})
 	if err != nil {
 		t.Fatal(err)

@@ -209,7 +209,7 @@ func follow(r *apitest.Rest, collection, ql string) *liveClient {
 // TestFeed verifies that both streaming and polling clients track the result of a query, on every
 // node.
 func TestFeed(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		r.OK("POST", "/todos", `[{"name":"milk","done":false},{"name":"bread","done":true}]`)
 		polls := follow(r, "todos", "done = false")
 		polls.catchUp()

@@ -24,5 +24,5 @@ func newPrivateCounterApp(t *testing.T) (guest, admin *counterClient) {
 }
 
 func runCounterTest(t *testing.T, test func(*testing.T, *counterClient)) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &counterClient{r}) })
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &counterClient{r}) })
 }

@@ -104,7 +104,7 @@ func TestPins(t *testing.T) {
 // UUIDs on the source and destination servers, the tool deletes the role on the destination and
 // recreates it with the source's UUID.
 func TestRoleCanBeRecreatedWithSourceUUID(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	const role = `{"uuid":"0a1b2c32-ad85-11e4-8a6f-0242ac110002","type":"role","name":"default","roleName":"default","title":"Default","created":1423170728138,"modified":1423170728139}`
 	path := "/roles/0a1b2c32-ad85-11e4-8a6f-0242ac110002"
 	r.Fails("PUT", path, role, 400, "duplicate_unique_property_exists")
@@ -224,7 +224,7 @@ func TestUserSecretsAreNeverReturned(t *testing.T) {
 // TestUserLookupByAnyIdentifier verifies that a path can identify a user by UUID, username or email
 // address.
 func TestUserLookupByAnyIdentifier(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/users", `{"username":"ana","email":"e'mail+1@example.test"}`)
 	r.OK("POST", "/users", `{"username":"bo@example.test"}`)
 	r.OK("POST", "/users", `{"username":"cy","email":"cy@example.test"}`)
@@ -255,7 +255,7 @@ func TestUserLookupByAnyIdentifier(t *testing.T) {
 // TestFollowerListsSupportQueries verifies that the lists of followers and followed users can be
 // queried.
 func TestFollowerListsSupportQueries(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/users", `[{"username":"ana","age":1},{"username":"bo","age":2},{"username":"cy","age":3}]`)
 	a := r.OK("POST", "/users/ana/following/users/cy", "")
 	if a.Entity()["username"] != "cy" || !strings.HasSuffix(fmt.Sprint(a.Fields["path"]), "/following") {

@@ -30,7 +30,7 @@ func etagOf(a apitest.Response) string {
 // TestVersions verifies that every response includes the versions of its entities, and that
 // single-entity responses also have an ETag header.
 func TestVersions(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	created := r.OK("POST", "/items", `{"name":"milk"}`)
 	r.OK("POST", "/users", `{"username":"ana"}`)
 	first := etagOf(created)
@@ -132,7 +132,7 @@ func TestConditions(t *testing.T) {
 // TestNoLostUpdates verifies that concurrent conditional read-modify-write cycles do not lose
 // updates.
 func TestNoLostUpdates(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/items", `{"name":"counter","n":0}`)
 	var changes atomic.Int64
 	var clients sync.WaitGroup

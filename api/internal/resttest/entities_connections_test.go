@@ -21,7 +21,7 @@ func (r *rest) createNamed(collection, name string) string {
 // TestConnectionIsVisibleFromBothEnds verifies that the target of a connection lists the source
 // under "connecting".
 func TestConnectionIsVisibleFromBothEnds(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	one, two := r.createNamed("things", "one"), r.createNamed("things", "two")
 	a := r.OK("POST", "/things/one/LIKES/things/two", "")
 	path := "/things/" + one + "/likes"
@@ -62,7 +62,7 @@ func TestConnectionIsVisibleFromBothEnds(t *testing.T) {
 }
 
 func TestReconnectMovesConnectionToFront(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for _, name := range []string{"t1", "t2", "t3"} {
 		r.createNamed("things", name)
 	}
@@ -86,7 +86,7 @@ func TestReconnectMovesConnectionToFront(t *testing.T) {
 }
 
 func TestEquivalentPathsCreateOneConnection(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	one, two := r.createNamed("things", "one"), r.createNamed("things", "two")
 	for _, path := range []string{
 		"/things/one/likes/things/two", "/thing/one/likes/thing/TWO", "/things/" + one + "/likes/" + two, "/things/one/connections/likes/" + two,
@@ -235,7 +235,7 @@ func TestConnectionPagination(t *testing.T) {
 }
 
 func TestConnectCreatesTarget(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.createNamed("things", "one")
 	if got := apitest.Names(r.OK("POST", "/things/one/likes/items", `{"name":"x"}`)); got != "x" {
 		t.Errorf("created %s", got)
@@ -269,7 +269,7 @@ func TestConnectCreatesTarget(t *testing.T) {
 // TestFollowing verifies that the source of a "following" connection is listed among the target's
 // followers.
 func TestFollowing(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for _, name := range []string{"ann", "bob", "cid"} {
 		r.createNamed("users", name)
 	}
@@ -306,7 +306,7 @@ func usernames(a apitest.Response) string {
 
 // TestMultiHop follows several connections in one path.
 func TestMultiHop(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.createNamed("users", "fred")
 	for _, location := range []string{"thai", "greek"} {
 		r.createNamed("restaurants", location)

@@ -65,7 +65,7 @@ func TestEnvelope(t *testing.T) {
 // TestConcurrentCreatesWithSameName verifies that exactly one of many concurrent requests for the
 // same name succeeds.
 func TestConcurrentCreatesWithSameName(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for round := range 5 {
 		var won, lost atomic.Int64
 		var wg sync.WaitGroup
@@ -98,7 +98,7 @@ func TestConcurrentCreatesWithSameName(t *testing.T) {
 // TestConcurrentUpdatesAreMerged updates different properties of one entity concurrently and
 // verifies that no update is lost.
 func TestConcurrentUpdatesAreMerged(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/items", `{"name":"milk"}`)
 	var wg sync.WaitGroup
 	for i := range 16 {
@@ -120,7 +120,7 @@ func TestConcurrentUpdatesAreMerged(t *testing.T) {
 }
 
 func TestIdempotencyKey(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	post := func(key, path, body string) (int, string) {
 		status, _, text := r.Exchange("POST", r.App+path, body, "Idempotency-Key", key, "Content-Type", "application/json")
 		return status, text
@@ -178,7 +178,7 @@ func TestStaleReads(t *testing.T) {
 // TestLongNamesAreStored verifies that long entity names and property names are stored, and that
 // long entity names remain unique.
 func TestLongNamesAreStored(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	name := strings.Repeat("n", 5000)
 	r.OK("POST", "/items", `{"name":"`+name+`","`+strings.Repeat("k", 5000)+`":1,"a":2}`)
 	r.Fails("POST", "/items", `{"name":"`+name+`"}`, 400, "duplicate_unique_property_exists")

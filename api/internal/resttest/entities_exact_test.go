@@ -7,7 +7,7 @@ import (
 )
 
 func TestUnevaluableConditionsAreRejected(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r = r.as(r.Admin)
 	author := r.OK("POST", "/authors", `{"name":"a","country":"NO"}`).Entity()["uuid"].(string)
 	r.OK("PUT", "/books/_settings", `{"fields":["title","author"],"references":{"author":{"collection":"authors"},"editor":{"collection":"authors"}}}`)

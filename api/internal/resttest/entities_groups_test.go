@@ -9,7 +9,7 @@ import (
 )
 
 func TestGroupPaths(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	a := r.OK("POST", "/groups", `{"path":"/Staff//managers/","title":"Managers","floor":3}`)
 	id := apitest.UUIDOf(t, a)
 	want := fmt.Sprintf(`"metadata":{"path":"/groups/%[1]s","sets":{"rolenames":"/groups/%[1]s/roles","permissions":"/groups/%[1]s/permissions"},`+
@@ -84,7 +84,7 @@ func TestGroupPaths(t *testing.T) {
 // TestGroupMembers adds and removes members through both the group's path and the user's path, and
 // verifies that both refer to the same membership.
 func TestGroupMembers(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	g := apitest.UUIDOf(t, r.OK("POST", "/groups", `{"path":"a/b"}`))
 	ana := apitest.UUIDOf(t, r.OK("POST", "/users", `{"username":"ana","email":"ana@example.test","age":30}`))
 	r.OK("POST", "/users", `{"username":"bo","age":40}`)
@@ -220,7 +220,7 @@ func TestRenamedGroup(t *testing.T) {
 // TestDeviceBelongsToOneUser verifies that a device belongs only to the user it was most recently
 // connected to.
 func TestDeviceBelongsToOneUser(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/users", `[{"username":"ana"},{"username":"bo"}]`)
 	mine := apitest.UUIDOf(t, r.OK("POST", "/users/ana/devices", `{"name":"phone"}`))
 	theirs := apitest.UUIDOf(t, r.OK("POST", "/users/bo/devices", `{"name":"tablet"}`))

@@ -11,6 +11,8 @@ type rest struct{ *apitest.Rest }
 
 func newRest(t *testing.T) *rest { return &rest{apitest.NewRest(t)} }
 
+func newSharedRest(t *testing.T) *rest { return &rest{apitest.NewSharedRest(t)} }
+
 // restFor returns a test client for an existing server.
 func restFor(t *testing.T, s *apitest.Server, token string) *rest {
 	return &rest{&apitest.Rest{T: t, Server: s, Token: token}}

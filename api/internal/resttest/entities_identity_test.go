@@ -148,7 +148,7 @@ func TestUUIDIsUniqueAcrossCollections(t *testing.T) {
 // TestSemicolonsInNames verifies that a percent-encoded semicolon is always treated as part of a
 // name.
 func TestSemicolonsInNames(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/things", `[{"name":"a"},{"name":"a;limit=5"},{"name":"a;ql=x"}]`)
 	for path, want := range map[string]string{"/things/a%3Blimit=5": "a;limit=5", "/things/a%3bql%3Dx": "a;ql=x", "/things/a;limit=5": "a", "/things/a%3Blimit=5;limit=1": "a;limit=5"} {
 		if got := entityNames(r.OK("GET", path, "")); !slices.Equal(got, []string{want}) {
@@ -162,7 +162,7 @@ func TestSemicolonsInNames(t *testing.T) {
 // TestUserLookupByEmail verifies that a user can be addressed by any accepted email address, and
 // that no other user can take that address as a name.
 func TestUserLookupByEmail(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/users", `{"username":"boss","email":"o&m@firm.example"}`)
 	r.OK("POST", "/roles", `{"name":"chief"}`)
 	r.Fails("POST", "/users", `{"username":"o&m@firm.example"}`, 400, "duplicate_unique_property_exists")

@@ -51,6 +51,7 @@ func (c *interruptingProposer) Propose(ctx context.Context, app entity.AppID, cm
 // caller's permission. It verifies that a retry does not report success for the partially created
 // array.
 func TestInterruptedArray(t *testing.T) {
+	t.Parallel()
 	admin := newRestWithProposer(t, func(p cluster.Proposer) cluster.Proposer {
 		return &interruptingProposer{Proposer: p, met: map[command.RequestID]bool{}}
 	})
@@ -101,6 +102,7 @@ func (l failAfterGroupDelete) Propose(ctx context.Context, app entity.AppID, cmd
 // TestInterruptedGroup verifies that deleting a group deletes all of its roles, even if there are
 // too many for one command and the request is interrupted after its first command.
 func TestInterruptedGroup(t *testing.T) {
+	t.Parallel()
 	var deleted atomic.Bool
 	r := newRestWithProposer(t, func(p cluster.Proposer) cluster.Proposer { return failAfterGroupDelete{p, &deleted} })
 	r.OK("POST", "/groups", `{"path":"team"}`)

@@ -14,7 +14,7 @@ import (
 // TestPropertyNameCountIsUnlimited verifies that a collection accepts any number of distinct
 // property names from any caller.
 func TestPropertyNameCountIsUnlimited(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for i := range 30 {
 		points := map[string]int{}
 		for n := range 900 {
@@ -82,7 +82,7 @@ func entityNames(a apitest.Response) (list []string) {
 // TestSearchInScriptsWithoutSpaces verifies that a "contains" query can match any part of a string
 // in a language such as Thai or Chinese, which does not separate words with spaces.
 func TestSearchInScriptsWithoutSpaces(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for i, text := range []string{"กรุงเทพมหานคร", "เชียงใหม่", "北京市海淀区", "南京市鼓楼区"} {
 		r.OK("POST", "/places", fmt.Sprintf(`{"name":"%d","text":"%s"}`, i, text))
 	}
@@ -98,7 +98,7 @@ func TestSearchInScriptsWithoutSpaces(t *testing.T) {
 // TestStringsAreMatchedVerbatim verifies that a query finds a string by its exact value, even if
 // the string has surrounding whitespace or appears to be URL-encoded.
 func TestStringsAreMatchedVerbatim(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for i, text := range []string{"Oslo ", " Bergen", "Tromsø\u00a0", "\u3000Tokyo", "Bodø\r\n", "http://x.example/?q=a%2Bb", "http://x.example/?q=a+b", "Oslo"} {
 		r.OK("POST", "/texts", mustMarshal(map[string]any{"name": fmt.Sprint(i), "v": text}))
 	}
@@ -115,7 +115,7 @@ func TestStringsAreMatchedVerbatim(t *testing.T) {
 // TestManyCollections verifies that an entity can be connected by its UUID, without a type, in an
 // application with many collections.
 func TestManyCollections(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	one := r.OK("POST", "/a", `{"name":"one"}`).Entity()["uuid"].(string)
 	for range 2 {
 		list := map[string]any{}

@@ -13,7 +13,7 @@ import (
 )
 
 func TestList(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	var batch []string
 	for i := range 25 {
 		batch = append(batch, fmt.Sprintf(`{"name":"n%d"}`, i))
@@ -84,7 +84,7 @@ func TestListIsIsolatedPerApplication(t *testing.T) {
 }
 
 func TestCursors(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/items", `[{"name":"a"},{"name":"b"},{"name":"c"}]`)
 	r.OK("POST", "/others", `[{"name":"a"},{"name":"b"},{"name":"c"}]`)
 	cursor := r.OK("GET", "/items?limit=1", "").Cursor()
@@ -131,7 +131,7 @@ func TestCursors(t *testing.T) {
 // TestPaginationDuringConcurrentWrites pages through a collection while other clients insert,
 // delete and update entities. Every entity that exists throughout must be returned exactly once.
 func TestPaginationDuringConcurrentWrites(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	lasting := testscale.Pick(60, 300)
 	var batch []string
 	for i := range lasting {

@@ -46,6 +46,7 @@ func (p renamingProposer) Propose(ctx context.Context, app entity.AppID, cmd com
 }
 
 func TestExistingNameIsNotASelection(t *testing.T) {
+	t.Parallel()
 	r := newRestWithProposer(t, func(p cluster.Proposer) cluster.Proposer { return renamingProposer{p} })
 	id := r.OK("POST", "/lists", `{"name":"legacy"}`).Entity()["uuid"].(string)
 	r.OK("POST", "/users", `{"username":"ana"}`)

@@ -8,7 +8,7 @@ import (
 )
 
 func TestUnknownParameterRejectsBulkWrite(t *testing.T) {
-	r := newRest(t).admin()
+	r := newSharedRest(t).admin()
 	r.OK("POST", "/users", `{"username":"ana"}`)
 	r.OK("POST", "/users/ana/likes/cats", `{"name":"tom"}`)
 	r.OK("POST", "/users/ana/devices", `{"name":"phone"}`)
@@ -43,7 +43,7 @@ func TestUnknownParameterRejectsBulkWrite(t *testing.T) {
 }
 
 func TestQueryStatementIsAliasOfQL(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/cats", `[{"name":"tom"},{"name":"kit"}]`)
 	for _, request := range [][3]string{
 		{"GET", "/cats?queryStatement=name='tom'"}, {"GET", "/cats;queryStatement=name='tom'"},

@@ -48,6 +48,7 @@ func titlesOf(a apitest.Response) string {
 // TestWriteByQueryRechecksCondition changes entities between their selection and the write: b no
 // longer matches, c still matches, and d is deleted.
 func TestWriteByQueryRechecksCondition(t *testing.T) {
+	t.Parallel()
 	var before atomic.Pointer[func()]
 	r := newRestWithProposer(t, func(p cluster.Proposer) cluster.Proposer { return racingProposer{p, &before} })
 	r.OK("POST", "/users", `{"username":"ana"}`)
@@ -111,7 +112,7 @@ func TestWriteByQueryRechecksCondition(t *testing.T) {
 }
 
 func TestConcurrentWritesByQuery(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	var wg sync.WaitGroup
 	paid, lost := 0, 0
 	for i := range 200 {
@@ -151,6 +152,7 @@ func TestConcurrentWritesByQuery(t *testing.T) {
 // TestWriteByQuerySkipsDeniedEntities verifies that rules skip entities without a command for each,
 // and that a protected property still fails the request.
 func TestWriteByQuerySkipsDeniedEntities(t *testing.T) {
+	t.Parallel()
 	var before atomic.Pointer[func()]
 	r := newRestWithProposer(t, func(p cluster.Proposer) cluster.Proposer { return racingProposer{p, &before} })
 	r.OK("PUT", "/notes/_settings", `{"readOnly":["rank"],"rules":{"update":"n < 2","delete":"n < 2"}}`)

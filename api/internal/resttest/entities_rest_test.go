@@ -67,7 +67,7 @@ func TestCreateOne(t *testing.T) {
 
 // TestTimestamp verifies that a non-positive timestamp is replaced with the creation time.
 func TestTimestamp(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for _, sent := range []string{"0", "-1", "-0.5"} {
 		for _, e := range []map[string]any{
 			r.OK("POST", "/items", `{"timestamp":`+sent+`}`).Entity(),
@@ -83,7 +83,7 @@ func TestTimestamp(t *testing.T) {
 }
 
 func TestCreateWithEmptyBody(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for i, body := range []string{"", "{}", " { } "} {
 		path := fmt.Sprintf("/empty%d", i)
 		if a := r.OK("POST", path, body); len(a.Entities()) != 0 || !strings.Contains(a.Body, `"entities":[]`) {
@@ -104,7 +104,7 @@ func TestCreateWithEmptyBody(t *testing.T) {
 // TestNameAndLocationRoundTrip verifies that an entity is returned as it was sent regardless of the
 // format of its name and location, and that location queries find it.
 func TestNameAndLocationRoundTrip(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for _, body := range []string{
 		`{"name":{"first":"Ana"}}`, `{"name":["a","b"]}`, `{"location":{"latitude":1}}`, `{"location":{"latitude":[],"longitude":{}}}`,
 		`{"location":{"address":"4 Some St","lat":40.721294,"lng":-73.983994,"postalCode":"10002"}}`,
@@ -126,7 +126,7 @@ func TestNameAndLocationRoundTrip(t *testing.T) {
 }
 
 func TestBatch(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	a := r.OK("POST", "/items", `[{"name":"a"},{"name":"b"},{"name":"A"},{"name":" b "},{},{"name":"c"}]`)
 	if got := apitest.Names(a); got != "a b <nil> c" {
 		t.Errorf("created %q", got)
@@ -223,7 +223,7 @@ func escaped(s string) string {
 }
 
 func TestUpdate(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	e := r.OK("POST", "/items", `{"name":"milk","price":1,"Tag":{"a":1,"b":2},"keep":true}`).Entity()
 	id := fmt.Sprint(e["uuid"])
 	a := r.OK("PUT", "/items/milk", `{"PRICE":2,"tag":{"c":3},"uuid":"x","type":"y","created":5,"modified":5,"metadata":{},"membership":1,"connection":2,"new":"n"}`)
@@ -261,7 +261,7 @@ func TestUpdate(t *testing.T) {
 }
 
 func TestUpsert(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.WantProps(r.OK("PUT", "/items/milk", `{"price":1}`).Entity(), `{"name":"milk","price":1}`)
 	r.WantProps(r.OK("PUT", "/items/Tea", `{"name":" tea ","price":1}`).Entity(), `{"name":"tea","price":1}`)
 	r.WantProps(r.OK("PUT", "/items/salt", `{"name":"pepper"}`).Entity(), `{"name":"salt"}`)
@@ -288,7 +288,7 @@ func TestUpsert(t *testing.T) {
 }
 
 func TestDelete(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	e := r.OK("POST", "/items", `{"name":"milk","price":1}`).Entity()
 	other := r.OK("POST", "/others", `{"name":"milk"}`).Entity()
 	r.Fails("DELETE", fmt.Sprint("/items/", other["uuid"]), "", 404, "service_resource_not_found")

@@ -32,7 +32,7 @@ func (r *rest) wantData(method, path, body, want string) apitest.Response {
 }
 
 func TestRoles(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	a := r.OK("POST", "/roles", `{"name":"Reviewer","title":"Reviewer of books","inactivity":0,"group":"x","color":"red"}`)
 	id := apitest.UUIDOf(t, a)
 	want := fmt.Sprintf(`"metadata":{"path":"/roles/%[1]s","sets":{"permissions":"/roles/%[1]s/permissions"},"collections":{"groups":"/roles/%[1]s/groups","users":"/roles/%[1]s/users"}}`, id)
@@ -132,7 +132,7 @@ func TestPermissionSets(t *testing.T) {
 // TestEquivalentPermissionsAreEqual verifies that permissions that differ only in order, case or
 // formatting are treated as the same permission.
 func TestEquivalentPermissionsAreEqual(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/roles", `{"name":"reviewer"}`)
 	const path = "/roles/reviewer/permissions"
 	r.wantData("POST", path, `{"permission":["get,post,put,delete:/**","post,get:/Cat/*,/dogs"]}`, `["get,post,put,delete:/**","post,get:/cat/*,/dogs"]`)
@@ -228,7 +228,7 @@ func TestRoleAssignment(t *testing.T) {
 
 // TestGroupScopedRoles tests roles that belong to a single group.
 func TestGroupScopedRoles(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	g := apitest.UUIDOf(t, r.OK("POST", "/groups", `{"path":"staff"}`))
 	r.OK("POST", "/groups", `{"path":"others"}`)
 	a := r.OK("POST", "/groups/staff/roles", `{"name":"Lead","group":"`+"01a216c4-2a70-7ee0-9d03-c34eba4bcaa7"+`"}`)

@@ -10,7 +10,7 @@ import (
 // TestRulesInSettings verifies that row-level rules and server-assigned (stamped) properties can be
 // set, read, preserved and removed through a collection's settings.
 func TestRulesInSettings(t *testing.T) {
-	r := newRest(t).admin()
+	r := newSharedRest(t).admin()
 	r.closeGroups()
 	mods := r.OK("POST", "/groups", `{"path":"staff/mods"}`).Entity()["uuid"]
 	r.OK("POST", "/notes", `{"name":"a"}`)
@@ -79,7 +79,7 @@ func TestRulesInSettings(t *testing.T) {
 }
 
 func TestInvalidRulesAreRejected(t *testing.T) {
-	r := newRest(t).admin()
+	r := newSharedRest(t).admin()
 	for body, code := range map[string]string{
 		`{"rules":{"read":"price > 5"}}`:                                 "illegal_argument",
 		`{"rules":{"read":"owner = ${user}"},"fields":["price"]}`:        "illegal_argument",
@@ -176,7 +176,7 @@ func TestGroupRulesBlockOpenMembership(t *testing.T) {
 // TestUnstampedEntitiesAreReported verifies that configuring server-assigned (stamped) properties
 // reports how many existing entities lack them.
 func TestUnstampedEntitiesAreReported(t *testing.T) {
-	r := newRest(t).admin()
+	r := newSharedRest(t).admin()
 	set := func(body string) string {
 		t.Helper()
 		return fmt.Sprint(r.OK("PUT", "/notes/_settings", body).Fields["without"])

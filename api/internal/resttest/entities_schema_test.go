@@ -85,6 +85,7 @@ func TestSchemaIsEnforcedOnAllWritePaths(t *testing.T) {
 // collection that has a schema. Some requests increment a shared number, and the others each set a
 // different property.
 func TestContendedWritesWithSchema(t *testing.T) {
+	t.Parallel()
 	const clients, writes = 48, 2
 	s, err := apitest.StartCluster(t).NewOrganization()
 	if err != nil {
@@ -140,7 +141,7 @@ func TestDependentWritesWithSchema(t *testing.T) {
 }
 
 func TestPermissionsAreLimitedBySize(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	r.Token = r.Admin
 	r.OK("POST", "/users", `{"username":"ann"}`)
 	for i := 0; ; i++ {

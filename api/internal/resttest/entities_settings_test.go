@@ -84,7 +84,7 @@ func TestCollectionSettings(t *testing.T) {
 // TestCompositeIndex verifies that an index declared on a non-empty collection is built while
 // queries continue to run, and that queries then use the index.
 func TestCompositeIndex(t *testing.T) {
-	r := newRest(t).admin()
+	r := newSharedRest(t).admin()
 	var list []string
 	for i := range 300 {
 		list = append(list, fmt.Sprintf(`{"name":"t%03d","status":"%s","n":%d}`, i, []string{"open", "done"}[i%2], i%7))
@@ -125,7 +125,7 @@ func TestCompositeIndex(t *testing.T) {
 
 // TestClear deletes all entities of a collection.
 func TestClear(t *testing.T) {
-	r := newRest(t).admin()
+	r := newSharedRest(t).admin()
 	var list []string
 	for i := range 700 {
 		list = append(list, fmt.Sprintf(`{"name":"n%d"}`, i))
@@ -158,7 +158,7 @@ func TestClear(t *testing.T) {
 // TestClearGroups verifies that a group's own roles are deleted with the group, regardless of how
 // the group is deleted.
 func TestClearGroups(t *testing.T) {
-	r := newRest(t).admin()
+	r := newSharedRest(t).admin()
 	var list []string
 	for i := range 300 {
 		list = append(list, fmt.Sprintf(`{"path":"g%d"}`, i))

@@ -30,7 +30,7 @@ func setting(a apitest.Response, name string) string {
 }
 
 func TestSettingsUpdateKeepsUnnamedSettings(t *testing.T) {
-	r := newRest(t).admin()
+	r := newSharedRest(t).admin()
 	updates := map[string]string{
 		"fields": `["a","b"]`, "indexes": `[["a","b desc"]]`, "queueIndex": `"async"`, "indexConsistency": `"latest"`,
 		"rules": `{"update":"false"}`, "stamp": `{"a":1}`, "schema": `{"type":"object"}`,
@@ -138,7 +138,7 @@ func TestUsersCannotChooseTimesInOwnerApplication(t *testing.T) {
 }
 
 func TestReplacingAStampWarnsAboutDroppedProperties(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	admin := r.As(r.Admin)
 	admin.OK("PUT", "/notes/_settings", `{"stamp":{"owner":"${user}","approved":false}}`)
 	warnings := fmt.Sprint(admin.OK("PUT", "/notes/_settings", `{"stamp":{"approved":false}}`).Fields["warnings"])

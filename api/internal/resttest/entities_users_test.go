@@ -10,7 +10,7 @@ import (
 )
 
 func TestUserCreate(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	a := r.OK("POST", "/user", `{"username":"Ana","email":"MyEmailAddress@example.com","name":"Ana Ruiz","password":"sunny-day-9","pin":"1234","city":"Lugo","activated":false,"confirmed":true,"disabled":true,"uuid":"x"}`)
 	e := a.Entity()
 	id := fmt.Sprint(e["uuid"])
@@ -107,6 +107,7 @@ func TestRegistration(t *testing.T) {
 // TestLegacyApproval verifies that with the LegacyApproval option, users can sign in before an
 // administrator approves them, as in Usergrid, but not before they verify their email address.
 func TestLegacyApproval(t *testing.T) {
+	t.Parallel()
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.Accounts.LegacyApproval = true }})
 	if err != nil {
 		t.Fatal(err)
@@ -136,7 +137,7 @@ func TestLegacyApproval(t *testing.T) {
 // TestUserEmailValidation verifies that users cannot sign up with or change to an invalid email
 // address. A user whom an administrator created with an invalid address can still be updated.
 func TestUserEmailValidation(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	a := r.Fails("POST", "/users", `{"username":"ana","email":"notmail","password":"sunny-day"}`, 400, "illegal_argument")
 	if a.Fields["error_description"] != `invalid email address "notmail"` {
 		t.Errorf("%s", a.Body)
@@ -156,7 +157,7 @@ func TestUserEmailValidation(t *testing.T) {
 // A body with a different password is rejected rather than silently ignored. A body with the
 // current password is accepted, because some clients resend the body that created the user.
 func TestPasswordsInUpdates(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/users", `{"username":"ana","password":"sunny-day","pin":"1234"}`)
 	r.OK("POST", "/groups", `{"path":"g"}`)
 	r.OK("POST", "/groups/g/users/ana", "")
@@ -197,7 +198,7 @@ func TestPasswordsInUpdates(t *testing.T) {
 }
 
 func TestUserUpdateAndDelete(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	e := r.OK("POST", "/users", `{"username":"ana","email":"a@example.test","password":"sunny-day"}`).Entity()
 	id := fmt.Sprint(e["uuid"])
 	a := r.OK("PUT", "/users/ana", `{"city":"Lugo","password":null,"pin":"","oldpassword":"x","newpassword":"y","metadata":{},"activated":false,"disabled":true,"username":null}`)
@@ -249,7 +250,7 @@ func TestUserUpdateAndDelete(t *testing.T) {
 }
 
 func TestUsersMe(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	for _, token := range []string{"", r.Admin} {
 		r.as(token).Fails("GET", "/users/me", "", 404, "service_resource_not_found")
 	}
@@ -303,7 +304,7 @@ func TestPassword(t *testing.T) {
 // TestUsersCannotSetAccountStatus verifies that users cannot set account status properties such as
 // "disabled", however the property name is spelled.
 func TestUsersCannotSetAccountStatus(t *testing.T) {
-	r := newRest(t)
+	r := newSharedRest(t)
 	r.OK("POST", "/users", `{"username":"ana","password":"sunny-day-1"}`)
 	r.OK("POST", "/users", `{"username":"ben","password":"sunny-day-1"}`)
 	if a, err := r.Do("PUT", r.App+"/users/ben", r.Admin, `{"disabled":true}`); err != nil || a.Entity()["disabled"] != true {

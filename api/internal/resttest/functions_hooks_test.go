@@ -115,6 +115,7 @@ func TestHooksInMutations(t *testing.T) {
 }
 
 func TestNoWriteBypassesAHook(t *testing.T) {
+	t.Parallel()
 	for name, open := range map[string]func(*testing.T) *apitest.World{"one node": apitest.NewWorld, "three nodes": apitest.NewClusterWorld} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -9,7 +9,7 @@ import (
 
 // TestClientsUseTheSelectedProtocol verifies that "make http2" does not fall back to HTTP/1.1.
 func TestClientsUseTheSelectedProtocol(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	for name, client := range map[string]*http.Client{"default": http.DefaultClient, "new": {Transport: apitest.NewTransport()}} {
 		resp, err := client.Get(r.URL + "/status")
 		if err != nil {

@@ -13,7 +13,7 @@ import (
 // whether as a username or as an email address. If two clients claim a name concurrently through
 // different nodes, exactly one succeeds.
 func TestUsernamesAndEmailsShareNamespace(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		for _, path := range []string{r.App + "/users", "/management/users"} {
 			for i := range 4 {
 				name := fmt.Sprintf("n%d@%s.example", i, strings.Split(r.App, "/")[1])

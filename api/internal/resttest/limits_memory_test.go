@@ -77,6 +77,7 @@ func TestLargeListsEndEarlyWithACursor(t *testing.T) {
 }
 
 func TestRetryOfAShortenedWriteReturnsTheSameEntities(t *testing.T) {
+	t.Parallel()
 	r := withSmallBudget(t)
 	r.OK("POST", "/notes", "["+fill(60*8, `{"k":1}`)+"]")
 	var first apitest.Response
@@ -93,6 +94,7 @@ func TestRetryOfAShortenedWriteReturnsTheSameEntities(t *testing.T) {
 }
 
 func TestWriteIsNotReportedAsFailedForLackOfMemory(t *testing.T) {
+	t.Parallel()
 	r := withSmallBudget(t)
 	chunk := strings.Repeat("-", 300<<10)
 	r.OK("PUT", "/notes/big", `{"a":"`+chunk+`"}`)
@@ -131,6 +133,7 @@ func TestParameterRoutesRejectLargeBodies(t *testing.T) {
 // application/x-www-form-urlencoded. The server reads such bodies into memory to look for
 // credentials, so the upload must fail if the file exceeds the size limit for in-memory bodies.
 func TestUploadFailsIfItsBodyCouldNotBeRead(t *testing.T) {
+	t.Parallel()
 	r := &apitest.Rest{T: t, Server: newGreedyClient(t, func(c *server.Config) { c.API.BodyBytes = 1 << 10 }).s}
 	r.OK("POST", "/assets", `{"name":"a","path":"/a","owner":"01a2b3c4-5e11-41e7-8000-0242ac110002"}`)
 	id, _ := r.OK("GET", "/assets", "").Entity()["uuid"].(string)
@@ -154,6 +157,7 @@ func TestLargeUserDoesNotAmplifyItsRequests(t *testing.T) {
 }
 
 func TestDescriptionDoesNotDecodeLargeEntities(t *testing.T) {
+	t.Parallel()
 	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
 	r = r.As(r.Admin)
 	r.OK("PUT", "/large/_settings", `{"fields":"none"}`)
@@ -167,7 +171,7 @@ func TestDescriptionDoesNotDecodeLargeEntities(t *testing.T) {
 }
 
 func TestExcessParametersAreRejected(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	r.OK("POST", "/cats", `{"name":"tom"}`)
 	r.Fails("DELETE", "/cats?"+strings.Repeat("limit=1&", 256)+"ql=name='other'", "", http.StatusBadRequest, "illegal_argument")
 	r.OK("GET", "/cats/tom?"+strings.Repeat("limit=1&", 255)+"limit=1", "")

@@ -70,7 +70,7 @@ func (l rateClient) wantUnlimited(who, token string) {
 
 // TestRateLimits tests each rate limit of an application and of its organization.
 func TestRateLimits(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		l := rateClient{r}
 		r.OK("POST", "/items", `{"name":"milk"}`)
 		r.OK("POST", "/users", `{"username":"ann","password":"ann-secret"}`)
@@ -130,7 +130,12 @@ func superToken(r *apitest.Rest) string {
 // TestRateLimitsAreSharedAcrossNodes verifies that requests counted by one node reduce the
 // remaining quota on another node.
 func TestRateLimitsAreSharedAcrossNodes(t *testing.T) {
-	r := sharedCluster.Rest(t)
+	t.Parallel()
+	t.Run("three nodes", checkRateLimitsAreShared)
+}
+
+func checkRateLimitsAreShared(t *testing.T) {
+	r := apitest.NewClusterRest(t)
 	l := rateClient{r}
 	l.mustSet("/apps/sandbox", r.Admin, `{"address":1000}`, `{"address":1000,"user":0,"all":0}`)
 	at := func(node int) string {

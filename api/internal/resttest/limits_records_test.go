@@ -52,6 +52,7 @@ func TestSpellingsOfANameDoNotFillTheCache(t *testing.T) {
 }
 
 func TestLargeRecordsDoNotPreventSignInOrInvitations(t *testing.T) {
+	t.Parallel()
 	r := withSmallBudget(t)
 	org, err := r.Directory.Organization(t.Context(), "acme")
 	if err != nil {
@@ -94,6 +95,7 @@ func manage(r *apitest.Rest, status int, method, path, token, body, want string)
 }
 
 func TestCustomPropertiesAreLimitedInTotal(t *testing.T) {
+	t.Parallel()
 	r := &apitest.Rest{T: t, Server: apitest.Start(t)}
 	value := strings.Repeat("x", 60<<10)
 	for path, format := range map[string]string{

@@ -6,16 +6,13 @@ package resttest_test
 import (
 	"testing"
 
-	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/storage/leaktest"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-var sharedCluster apitest.SharedCluster
-
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	waittest.RaiseParallelism()
-	leaktest.Exit(sharedCluster.Run(m))
+	leaktest.Exit(m.Run())
 }

@@ -9,6 +9,7 @@ import (
 )
 
 func TestConfigRoundTripKeepsGuestsLockedOut(t *testing.T) {
+	t.Parallel()
 	s := apitest.Start(t)
 	send := func(method, path, token, body string, want int) apitest.Response {
 		t.Helper()

@@ -114,7 +114,7 @@ func rawData(t *testing.T, resp apitest.Response) string {
 }
 
 func TestIssueTrackerNeedsNoServerCode(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		app := newModeledApp(r, "tracker", trackerConfig)
 		ana, bo, eve := app.signUp("ana"), app.signUp("bo"), app.signUp("eve")
 		created := ana.OK("POST", "/_teams", `{"name":"Acme"}`).Entity()
@@ -389,7 +389,7 @@ func TestReferencesRestrictAndCascade(t *testing.T) {
 }
 
 func TestSequencesAreGapless(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) {
 		app := newModeledApp(r, "billing", "")
 		app.OK("POST", "/invoices", `[{"number":5},{"number":"x"}]`)
 		app.OK("PUT", "/invoices/_settings", `{"sequences":{"number":{}},"schema":{"required":["total"]}}`)
@@ -645,7 +645,7 @@ func TestOversizedConfigurationIsNotRetryable(t *testing.T) {
 }
 
 func TestEventQueueExplainsHowToGetATotal(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	if resp := r.Fails("GET", "/events?total=true", "", 400, "illegal_argument"); !strings.Contains(resp.Body, "ql=select *") {
 		t.Errorf("the error does not suggest a query: %s", resp.Body)
 	}

@@ -14,6 +14,7 @@ import (
 // TestPortal fetches the portal's files from a new server and follows the setup link that the
 // server generates when it first starts.
 func TestPortal(t *testing.T) {
+	t.Parallel()
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Empty: true})
 	if err != nil {
 		t.Fatal(err)
@@ -106,6 +107,7 @@ func TestPortal(t *testing.T) {
 }
 
 func TestPortalDisabled(t *testing.T) {
+	t.Parallel()
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Empty: true, Config: func(c *server.Config) { c.API.Portal = false }})
 	if err != nil {
 		t.Fatal(err)

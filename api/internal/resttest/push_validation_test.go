@@ -250,6 +250,7 @@ func (w *pushWorld) invalidNotifications() {
 // TestVerification verifies how each verification policy handles credentials that the push service
 // rejects.
 func TestVerification(t *testing.T) {
+	t.Parallel()
 	unknown, _ := providertest.AuthKey(t)
 	for _, verify := range []push.Verify{push.VerifyStrict, push.VerifyWarn, push.VerifyOff} {
 		t.Run(string(verify), func(t *testing.T) {

@@ -27,7 +27,7 @@ func rawRows(r *apitest.Rest, path, ql string) string {
 }
 
 func TestOperatorsAndQuotedNames(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	r.OK("POST", "/things", `[{"name":"zero","a":0,"First Name":"Ann","in":1},{"name":"nested","a":{"b":false},"limit":5},{"name":"empty","a":{"b":[]}},
 		{"name":"place","a":{"lat":1,"lng":2}},{"name":"other","ab":1,"count":3}]`)
 	for ql, want := range map[string]string{
@@ -50,7 +50,7 @@ func TestOperatorsAndQuotedNames(t *testing.T) {
 }
 
 func TestStrictRequestsRejectIgnoredInput(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	r.OK("POST", "/things", `{"name":"a"}`)
 	for query, want := range map[string]string{
 		"page=2": "use offset", "sort=name": "order by", "limt=3": "limit", "limit=0": "1 to 1000", "limit=1001": "1 to 1000",
@@ -85,7 +85,7 @@ func TestStrictRequestsRejectIgnoredInput(t *testing.T) {
 }
 
 func TestAggregatesAreExact(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	r.OK("POST", "/sales", `[
 		{"name":"a","at":"2026-03-29T00:30:00Z","big":9007199254740993,"f":[1e308,1e308,0.1],"huge":1e308,"text":"b"},
 		{"name":"b","at":"2026-03-29","big":[2,"x"],"f":[-1e308,-1e308,0.2],"huge":1e308,"text":"C"},
@@ -123,6 +123,7 @@ func TestAggregatesAreExact(t *testing.T) {
 }
 
 func TestSearchIgnoresAccentsAndRanks(t *testing.T) {
+	t.Parallel()
 	for _, settings := range []string{`{}`, `{"search":["title","body"]}`} {
 		t.Run(settings, func(t *testing.T) {
 			r := apitest.NewRest(t)
@@ -151,7 +152,7 @@ func TestSearchIgnoresAccentsAndRanks(t *testing.T) {
 
 // The expected orders also pin the collation tables, on which cursors depend.
 func TestCollationSortsByLanguage(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	r.OK("POST", "/words", `[{"name":"Zebra"},{"name":"Äpple"},{"name":"apa"},{"name":"Öl"},{"name":"ost"}]`)
 	for order, want := range map[string]string{
 		"": "apa ost Zebra Äpple Öl", "collate 'und'": "apa Äpple Öl ost Zebra", "collate 'sv' desc": "Öl Äpple Zebra ost apa",
@@ -240,7 +241,7 @@ func TestExpandReturnsWhatTheCallerMayRead(t *testing.T) {
 }
 
 func TestInvalidQueriesDoNotRevealHiddenConnections(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	admin := r.As(r.Admin)
 	admin.OK("PUT", "/docs/_settings", `{"hidden":["score"],"fields":["public"],"rules":{"read":"public = true"}}`)
 	admin.OK("POST", "/notes", `{"name":"mine"}`)

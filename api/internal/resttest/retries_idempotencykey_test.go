@@ -13,7 +13,7 @@ import (
 // TestIdempotencyKeyCannotBeReused verifies that a request is rejected and has no effect if the
 // same caller has already used its Idempotency-Key for a request that differs in any way.
 func TestIdempotencyKeyCannotBeReused(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, testIdempotencyKeyReuse)
+	apitest.RunOnNodeAndCluster(t, testIdempotencyKeyReuse)
 }
 
 func testIdempotencyKeyReuse(t *testing.T, r *apitest.Rest) {
@@ -69,7 +69,7 @@ func testIdempotencyKeyReuse(t *testing.T, r *apitest.Rest) {
 // are rejected rather than ignored, because a client that sends the header expects its write to
 // happen only once.
 func TestInvalidIdempotencyKeysAreRejected(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	for _, keys := range [][]string{{""}, {"a", "b"}, {strings.Repeat("a", 256)}} {
 		req, err := http.NewRequest(http.MethodPost, r.URL+r.App+"/items", strings.NewReader(`{"a":1}`))
 		if err != nil {
@@ -89,6 +89,7 @@ func TestInvalidIdempotencyKeysAreRejected(t *testing.T) {
 // TestGuestIdempotencyKeySurvivesAddressChange verifies that a guest that retries from a different
 // IP address receives the original response.
 func TestGuestIdempotencyKeySurvivesAddressChange(t *testing.T) {
+	t.Parallel()
 	s := startBehindProxy(t)
 	r := &apitest.Rest{T: t, Server: s}
 	send := func(from, body string) string {

@@ -158,7 +158,7 @@ func TestRetriedWritesReturnOriginalStatus(t *testing.T) {
 // takes effect only once if it is retried. The retry must report the members that the first attempt
 // removed, although the query now selects different ones.
 func TestRetriedWriteByQueryAppliesOnce(t *testing.T) {
-	r := apitest.NewRest(t)
+	r := apitest.NewSharedRest(t)
 	r.OK("POST", "/groups", `{"path":"team"}`)
 	for i := range 7 {
 		r.OK("POST", "/groups/team/users", fmt.Sprintf(`{"username":"u%d","password":"secret-of-u"}`, i))
@@ -178,7 +178,7 @@ func TestRetriedWriteByQueryAppliesOnce(t *testing.T) {
 // stalled node, until after a retry has completed and the client has made further changes. The
 // delayed attempt must return the same response as the retry and must not change any data.
 func TestDelayedAttemptHasNoEffect(t *testing.T) {
-	sharedCluster.RunOnNodeAndCluster(t, testDelayedAttempt)
+	apitest.RunOnNodeAndCluster(t, testDelayedAttempt)
 }
 
 func testDelayedAttempt(t *testing.T, r *apitest.Rest) {

@@ -51,6 +51,7 @@ var conditionalMetrics = []string{
 // alerts depend. Each line of metrics.golden has a name, a type and the sorted label names. Add a
 // line for a new metric, but do not change existing lines.
 func TestMetricsMatchGoldenFiles(t *testing.T) {
+	t.Parallel()
 	want, wantBuckets := readLines(t, "testdata/metrics.golden"), readLines(t, "testdata/buckets.golden")
 	withPushEngine := func(c *server.Config) { c.CheckPush = nil }
 	text, err := apitest.NewWorldWith(t, apitest.Options{Config: withPushEngine, Direct: true}).Metrics()

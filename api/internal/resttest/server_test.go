@@ -16,6 +16,7 @@ import (
 // TestCancelDuringStartup starts a server whose cluster never forms. The server must report that it
 // is starting, and must release all resources when startup is canceled.
 func TestCancelDuringStartup(t *testing.T) {
+	t.Parallel()
 	cfg := server.DefaultConfig(t.TempDir())
 	cfg.Addr, cfg.Log = nodetest.FreeAddr(t), slog.New(slog.DiscardHandler)
 	cfg.Node.Halt = func(err error) { t.Error(err) }

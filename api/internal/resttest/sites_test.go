@@ -207,7 +207,7 @@ func checkSiteFiles(c siteClient) {
 }
 
 func TestSiteReleasesAreVisibleOnEveryNode(t *testing.T) {
-	c := newSiteClient(sharedCluster.Rest(t))
+	c := newSiteClient(apitest.NewClusterRest(t))
 	wantPage := func(text string) {
 		t.Helper()
 		for range 3 {

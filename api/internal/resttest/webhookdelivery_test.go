@@ -39,6 +39,7 @@ func createOrders(r *apitest.Rest, prefix string, n int) (names []string) {
 }
 
 func TestMessagesShrinkToFitTheReceiver(t *testing.T) {
+	t.Parallel()
 	for name, reject := range map[string]func(http.ResponseWriter){
 		"413":    func(w http.ResponseWriter) { w.WriteHeader(http.StatusRequestEntityTooLarge) },
 		"500":    func(w http.ResponseWriter) { w.WriteHeader(http.StatusInternalServerError) },
