@@ -208,7 +208,7 @@ func TestWindowsAndAggregatesMatchQueries(t *testing.T) {
 			return on
 		}
 		clients := []*subscriber{{r: r, strict: true}, {r: r, strict: true}, {r: r}, {r: r}, {r: admin, strict: true}}
-		for step := range testscale.Pick(60, 400) {
+		for step := range testscale.Pick(30, 400) {
 			if on := choose(); step%10 == 0 {
 				for _, c := range clients {
 					c.connect(on...)

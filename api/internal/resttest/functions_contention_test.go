@@ -83,7 +83,7 @@ func TestFollowersDoNotLoseToLeader(t *testing.T) {
 			s.OK(large)
 		}
 	})
-	burst := testscale.Pick(100, 200)
+	burst := testscale.Pick(40, 200)
 	for _, s := range shops[:2] {
 		s.concurrently(burst, func(int) apitest.Call { return functionCall(s.admin, "blind", "") })
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -208,10 +209,7 @@ func TestContentionOnThreeNodes(t *testing.T) {
 			if (all.some(e => e.name === 'a' + i)) await ctx.collection('accounts').delete('a' + i)
 		})`)
 	s.rest("PUT", "/checks/_settings", `{"schema":{"properties":{"n":{"type":"integer"}}}}`)
-	clients, sourceMapBytes := 64, 3<<20
-	if testing.Short() { // The race detector slows the calls down, but their deadline stays the same.
-		clients, sourceMapBytes = 16, 1<<10
-	}
+	clients, sourceMapBytes := testscale.Pick(16, 64), testscale.Pick(1<<10, 3<<20)
 	for _, name := range []string{"plains", "checks"} {
 		s.rest("POST", "/"+name, `{"name":"a","n":0}`)
 		s.concurrently(clients, func(int) apitest.Call { return functionCall(s.admin, "bump", `"`+name+`"`) })

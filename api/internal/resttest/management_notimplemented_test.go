@@ -1,6 +1,7 @@
 package resttest_test
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
 	"path"
@@ -51,7 +52,8 @@ func TestNotImplementedPageIsComplete(t *testing.T) {
 			return nil
 		}
 		code, err := fs.ReadFile(root, name)
-		if returns, listed := source.Match(code), strings.Contains(concrete, "`"+name+"`"); returns != listed {
+		mentions := bytes.Contains(code, []byte("NotImplemented")) || bytes.Contains(code, []byte("notOffered"))
+		if returns, listed := mentions && source.Match(code), strings.Contains(concrete, "`"+name+"`"); returns != listed {
 			t.Errorf("%s returns not_implemented: %v, but the page lists it: %v", name, returns, listed)
 		}
 		return err

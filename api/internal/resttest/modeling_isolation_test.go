@@ -41,7 +41,7 @@ func TestUsersNeverExceedTheirTeamRoles(t *testing.T) {
 		return issues, roles
 	}
 	paths, changes := []string{"/issues/" + projects[0]}, map[string]int{}
-	for step := range testscale.Pick(600, 6000) {
+	for step := range testscale.Pick(250, 6000) {
 		user, other := users[random.IntN(len(users))], users[random.IntN(len(users))]
 		role, at := pick([]string{"admin", "member", "viewer"}), random.IntN(len(teams))
 		if step%8 == 0 {

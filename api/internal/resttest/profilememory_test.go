@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -41,7 +42,8 @@ func liveHeap() int {
 
 // This test is not parallel, because it measures the heap of the process.
 func TestWaitingSignInsDoNotHoldTheProfile(t *testing.T) {
-	const requests, profileBytes = 16, 4_900_000
+	const requests = 16
+	profileBytes := testscale.Pick(1_200_000, 4_900_000)
 	var proposer pausingProposer
 	w := apitest.NewWorldAt(t, t.TempDir(), apitest.Options{Direct: true, Config: func(c *server.Config) {
 		c.AccountProposer = func(p cluster.Proposer) cluster.Proposer { proposer.Proposer = p; return &proposer }

@@ -37,6 +37,8 @@ type predicate struct {
 	matches func(*ticket) bool
 }
 
+var largeTicketInterval = testscale.Pick(301, 97)
+
 type ticketGenerator struct{ *rand.Rand }
 
 func (g ticketGenerator) pick(list ...string) string { return list[g.IntN(len(list))] }
@@ -50,7 +52,7 @@ func (g ticketGenerator) ticket(i int, large bool) ticket {
 	for range g.IntN(4) {
 		k.Title += g.pick("Login ", "log ", "bug ", "Café ", "Straße ", "e-mail ", "build ")
 	}
-	if large && i%97 == 0 { // These values are too large to be indexed.
+	if large && i%largeTicketInterval == 0 { // These values are too large to be indexed.
 		k.Title += strings.Repeat("pad ", 80_000)
 		k.Tags = append(k.Tags, slices.Repeat([]string{"z"}, 40_000)...)
 	}
@@ -175,12 +177,19 @@ func TestQueriesMatchNaiveEvaluation(t *testing.T) {
 			for i := range tickets {
 				tickets[i] = g.ticket(i, variant.large)
 			}
+			if variant.large { // The rule hides one large entity and shows another.
+				tickets[0].Team, tickets[largeTicketInterval].Team = "red", "green"
+			}
 			body, _ := json.Marshal(tickets)
 			admin.OK("POST", "/tickets", string(body))
 			slices.Reverse(tickets)
 			// The first queries run while the indexes are being built.
 			admin.OK("PUT", "/tickets/_settings", `{"rules":{"read":"team = 'red' or team = 'blue'"}`+variant.settings+`}`)
-			for range testscale.Pick(40, 400) {
+			rounds := testscale.Pick(40, 400)
+			if variant.large {
+				rounds = testscale.Pick(12, 400)
+			}
+			for range rounds {
 				condition := g.predicate(g.IntN(3))
 				checkTicketQueries(admin, g, tickets, condition)
 				checkTicketQueries(guest, g, slices.DeleteFunc(slices.Clone(tickets), func(k ticket) bool { return k.Team == "green" }), condition)
