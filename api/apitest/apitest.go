@@ -26,6 +26,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // Server is a running test server. By default it contains the organization "acme", owned by the
@@ -33,12 +34,13 @@ import (
 type Server struct {
 	*server.Server // underlying server; in a cluster, the first node
 
-	URL     string   // base URL, without a trailing slash
-	App     string   // path of the sandbox application, such as /acme/sandbox
-	Admin   string   // access token of the organization's owner
-	Emails  *Mailbox // captured emails, unless the configuration sets a different sender
-	Cluster *Cluster // cluster that hosts the organization; nil for a standalone server
-	client  *http.Client
+	URL      string   // base URL, without a trailing slash
+	App      string   // path of the sandbox application, such as /acme/sandbox
+	Admin    string   // access token of the organization's owner
+	Emails   *Mailbox // captured emails, unless the configuration sets a different sender
+	Cluster  *Cluster // cluster that hosts the organization; nil for a standalone server
+	client   *http.Client
+	watchdog *waittest.Watchdog
 	// forwarder is an additional node that forwards all requests to the embedded Server. It is nil
 	// unless request forwarding is enabled. If it is set, the URL field holds its address.
 	forwarder *server.Server
@@ -93,7 +95,7 @@ func Open(dir string) (*Server, error) { return OpenWith(dir, Options{}) }
 
 // OpenWith is like [Open] but accepts options.
 func OpenWith(dir string, opts Options) (*Server, error) {
-	s := &Server{App: "/acme/sandbox", Emails: newMailbox()}
+	s := &Server{App: "/acme/sandbox", Emails: newMailbox(), watchdog: Stalls}
 	cfg := config(dir, s.Emails)
 	if opts.inMemory {
 		useMemory(&cfg)
@@ -106,6 +108,7 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startStopTimeout)
 	defer cancel()
+	defer s.watchdog.Watch("the start of a server", startStopTimeout/2)()
 	var err error
 	if opts.Forward || Forwarding() && !opts.Direct && len(cfg.Node.Secret) == 0 {
 		err = s.startWithForwarder(ctx, cfg)
@@ -122,7 +125,7 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	s.URL = scheme + cmp.Or(s.forwarder, s.Server).Addr().String()
 	transport := NewTransport()
 	transport.DisableCompression = true
-	s.client = &http.Client{Transport: transport, Timeout: time.Minute, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	s.client = &http.Client{Transport: WatchRequests(transport, s.watchdog), Timeout: time.Minute, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if !opts.Empty {
 		if err := s.populate(); err != nil {
 			return s, errors.Join(err, s.Close())
@@ -181,6 +184,7 @@ func (s *Server) Close() error {
 	if s.Server == nil || s.Cluster != nil {
 		return nil
 	}
+	defer s.watchdog.Watch("the stop of a server", startStopTimeout/2)()
 	s.client.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(context.Background(), startStopTimeout)
 	defer cancel()

@@ -83,8 +83,9 @@ func OpenCluster(tb testing.TB, dir string, edit ...func(*server.Config)) (*Clus
 // waitReady waits until every node is healthy. If fullyReplicated is true, it also waits until
 // every node has a replica of every partition.
 func (c *Cluster) waitReady(fullyReplicated bool) error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), startStopTimeout)
 	defer cancel()
+	defer Stalls.Watch("the start of a cluster", startStopTimeout/2)()
 	for _, s := range c.Servers {
 		for p := entity.System; p <= 2; {
 			view, err := s.Node.LocalView(p)

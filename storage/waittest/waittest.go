@@ -16,13 +16,14 @@ const timeout = 5 * time.Minute
 
 // Until polls the condition until it returns true, and fails the test if that takes more than five
 // minutes. The failure message is "timed out waiting until " followed by the description. Any
-// details, such as logs, are printed after it. Until must be called from the test's goroutine.
+// details, such as logs, and the stacks of all goroutines are printed after it. Until must be
+// called from the test's goroutine.
 func Until(tb testing.TB, description string, condition func() bool, details ...any) {
 	tb.Helper()
 	deadline := time.Now().Add(timeout)
 	for delay := time.Millisecond; !condition(); delay = min(2*delay, 20*time.Millisecond) {
 		if time.Now().After(deadline) {
-			tb.Fatalf("timed out waiting until %s\n%s", description, fmt.Sprintln(details...))
+			tb.Fatalf("timed out waiting until %s\n%s%s", description, fmt.Sprintln(details...), stacks())
 		}
 		time.Sleep(delay)
 	}
