@@ -138,10 +138,6 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 // machines may be heavily loaded.
 const startStopTimeout = time.Minute
 
-// requestTimeout replaces the server's timeouts for requests and quorums, so that a test machine
-// that stalls for several seconds delays a request instead of failing it.
-const requestTimeout = 45 * time.Second
-
 // config returns a fast, small test configuration that contacts no external services.
 func config(dir string, mailbox *Mailbox) server.Config {
 	cfg := server.DefaultConfig(dir)
@@ -156,7 +152,6 @@ func config(dir string, mailbox *Mailbox) server.Config {
 	}
 	cfg.Node.Halt = func(err error) { panic(err) }
 	cfg.Node.StallLimit, cfg.CountTimeout = startStopTimeout, startStopTimeout
-	cfg.Node.ReadTimeout, cfg.Node.ProposeTimeout, cfg.API.RequestTimeout = requestTimeout, requestTimeout, requestTimeout
 	cfg.Node.Speedup = 10
 	cfg.Node.Tasks.Backoff = 10 * time.Millisecond
 	cfg.Accounts.BcryptCost = 4

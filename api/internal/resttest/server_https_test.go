@@ -71,9 +71,6 @@ func (n *httpsNode) restart() {
 		n.t.Fatal(err)
 	}
 	cfg.HTTPS.PollInterval = 20 * time.Millisecond
-	// A stalled machine must delay requests instead of failing them.
-	const timeout = 45 * time.Second
-	cfg.Node.ReadTimeout, cfg.Node.ProposeTimeout, cfg.API.RequestTimeout = timeout, timeout, timeout
 	cfg.Node.StallLimit = time.Minute
 	if n.Server, err = server.Start(n.t.Context(), cfg); err != nil {
 		n.t.Fatal(err)
