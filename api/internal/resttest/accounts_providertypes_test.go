@@ -43,17 +43,9 @@ func newTypedFixture(t *testing.T, provider *httptest.Server, allowPrivate bool)
 		t.Fatal(err)
 	}
 	t.Cleanup(all.Close)
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
 		c.IdentityProviders = server.NewIdentityProviders(all, slog.New(slog.DiscardHandler))
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
 	f := &typedFixture{&apitest.Rest{T: t, Server: s}, cfg.HTTP.RootCAs}
 	f.As(f.Admin).OK("PUT", "", fmt.Sprintf(`{"redirect_uris":[%q]}`, landing))
 	return f

@@ -34,17 +34,9 @@ func TestFilesInObjectStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(bucket.Close)
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) {
 		c.Objects, c.NewObjects, c.Uploads.FileBytes = assets.Bucket{Client: bucket}, true, 20<<20
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
 	r := assetClientFor(t, s, "")
 	// waitForObjects waits until the bucket contains exactly n objects.
 	waitForObjects := func(n int) (keys []string) {

@@ -220,15 +220,7 @@ func testZeroResetsCounter(t *testing.T, r *counterClient) {
 // option is set.
 func TestZeroAddsOption(t *testing.T) {
 	t.Parallel()
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.ZeroAdds = true }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.ZeroAdds = true }})
 	r := counterClientFor(t, s, s.Admin)
 	r.OK("POST", "/events", `{"timestamp":5,"counters":{"a":5}}`)
 	r.OK("POST", "/events", `{"timestamp":5,"counters":{"a":0,"b":0}}`)

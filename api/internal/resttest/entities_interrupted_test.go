@@ -134,14 +134,6 @@ func TestInterruptedGroup(t *testing.T) {
 // newRestWithProposer starts a server whose API uses the given Proposer wrapper, and returns an
 // administrator's client.
 func newRestWithProposer(t *testing.T, by func(cluster.Proposer) cluster.Proposer) *rest {
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.Proposer = by }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Proposer = by }})
 	return restFor(t, s, s.Admin)
 }

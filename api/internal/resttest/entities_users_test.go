@@ -108,15 +108,7 @@ func TestRegistration(t *testing.T) {
 // administrator approves them, as in Usergrid, but not before they verify their email address.
 func TestLegacyApproval(t *testing.T) {
 	t.Parallel()
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.Accounts.LegacyApproval = true }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Accounts.LegacyApproval = true }})
 	r := restFor(t, s, "")
 	r.OK("PUT", "", `{"registration_requires_admin_approval":true}`)
 	if e := r.OK("POST", "/users", `{"username":"ana","password":"sunny-day"}`).Entity(); e["activated"] != true || r.Login(r.App, "ana", "sunny-day") == "" {

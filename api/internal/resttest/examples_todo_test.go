@@ -92,6 +92,7 @@ func (w *todo) visibleItems(token string) string {
 
 // TestTodoPage sends the same requests as docs/examples/todo.html.
 func TestTodoPage(t *testing.T) {
+	t.Parallel()
 	w := newTodo(t, apitest.Start(t))
 	ana, bo := w.register("ana"), w.register("bo")
 	add := func(token, text string, shared bool) string {
@@ -117,6 +118,7 @@ func TestTodoPage(t *testing.T) {
 // TestOwnerAccessIsSecureByDefault verifies that in a new application with access mode "owner", a
 // user cannot read, modify or connect another user's entities, or modify shared data.
 func TestOwnerAccessIsSecureByDefault(t *testing.T) {
+	t.Parallel()
 	s := apitest.Start(t)
 	w := &todo{t, s}
 	w.want(200, w.page("POST", "/management/orgs/acme/apps", w.Admin, `{"name":"todo","access":"owner"}`))

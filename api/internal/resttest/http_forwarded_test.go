@@ -10,15 +10,7 @@ import (
 
 func TestForwardingAddsNoContentType(t *testing.T) {
 	t.Parallel()
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Forward: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := apitest.StartWith(t, apitest.Options{Forward: true})
 	r := &apitest.Rest{T: t, Server: s}
 	path := s.App + "/items/tea"
 	r.OK("POST", "/items", `{"name":"tea"}`)

@@ -108,15 +108,7 @@ func TestPortal(t *testing.T) {
 
 func TestPortalDisabled(t *testing.T) {
 	t.Parallel()
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Empty: true, Config: func(c *server.Config) { c.API.Portal = false }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := apitest.StartWith(t, apitest.Options{Empty: true, Config: func(c *server.Config) { c.API.Portal = false }})
 	for path, rejected := range map[string]bool{"/portal/": true, "/portal/main.js": true, "/portal/api/status": true, "/client.js": false} {
 		if a, err := s.Do("GET", path, "", ""); err != nil || a.Status/100 == 4 != rejected {
 			t.Errorf("%s: %d, %v", path, a.Status, err)

@@ -13,15 +13,7 @@ import (
 // never guesses which of two applications a name refers to.
 func TestPurgeOfDeletedApplication(t *testing.T) {
 	t.Parallel()
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := apitest.StartWith(t, apitest.Options{Direct: true})
 	send := func(status int, token, method, path string) string {
 		t.Helper()
 		a, err := s.Do(method, path, token, "")

@@ -7,6 +7,7 @@ import (
 )
 
 func TestIndexedSumsIncludeRepeatedNumbers(t *testing.T) {
+	t.Parallel()
 	const (
 		settings = `{"rules":{"read":"team = 'red'"},"indexes":[["team","line.n desc"]]}`
 		sales    = `[{"name":"a","team":"red","line":{"n":[5,5.0]}},{"name":"b","team":"red","line":{"n":7}},

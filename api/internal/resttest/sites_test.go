@@ -143,6 +143,7 @@ func (c siteClient) wantHeaders(a apitest.Response, pairs ...string) {
 }
 
 func TestSiteServesFiles(t *testing.T) {
+	t.Parallel()
 	t.Run("directly", func(t *testing.T) { checkSiteFiles(openSiteClient(t, apitest.Options{})) })
 	t.Run("forwarded from an object store", func(t *testing.T) {
 		bucket, err := objects.Open(objectstest.Start(t, "data").Config("data"))
@@ -207,6 +208,11 @@ func checkSiteFiles(c siteClient) {
 }
 
 func TestSiteReleasesAreVisibleOnEveryNode(t *testing.T) {
+	t.Parallel()
+	t.Run("three nodes", checkReleasesAreVisible)
+}
+
+func checkReleasesAreVisible(t *testing.T) {
 	c := newSiteClient(apitest.NewClusterRest(t))
 	wantPage := func(text string) {
 		t.Helper()

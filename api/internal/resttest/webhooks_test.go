@@ -130,20 +130,12 @@ func (r *receiver) configure(cfg *server.Config) {
 // start starts a server that is allowed to post to the receiver.
 func start(t *testing.T, r *receiver) *apitest.Rest {
 	t.Parallel()
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(cfg *server.Config) {
+	s := apitest.StartWith(t, apitest.Options{Config: func(cfg *server.Config) {
 		r.configure(cfg)
 		cfg.Node.Tasks.Workers = 1
 		// Use long timeouts so that a blocked receiver stalls delivery for the whole test.
 		cfg.Webhooks.Timeout, cfg.Node.Tasks.StepTimeout = time.Hour, time.Hour
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
 	return &apitest.Rest{T: t, Server: s}
 }
 
