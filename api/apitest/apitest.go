@@ -25,6 +25,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/storage/storagetest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -41,6 +42,7 @@ type Server struct {
 	Cluster  *Cluster // cluster that hosts the organization; nil for a standalone server
 	client   *http.Client
 	watchdog *waittest.Watchdog
+	sockets  node.Sockets // nil unless the network is simulated
 	// forwarder is an additional node that forwards all requests to the embedded Server. It is nil
 	// unless request forwarding is enabled. If it is set, the URL field holds its address.
 	forwarder *server.Server
@@ -63,6 +65,8 @@ type Options struct {
 	// Forward sends all requests through a second node, which forwards them to the server, even if
 	// [Forwarding] is false.
 	Forward bool
+	// Simulated must be set within [Simulate]. It implies Direct and plain HTTP/1.1.
+	Simulated bool
 
 	inMemory bool // keeps the databases in memory, so the data directory cannot be opened again
 }
@@ -97,6 +101,10 @@ func Open(dir string) (*Server, error) { return OpenWith(dir, Options{}) }
 func OpenWith(dir string, opts Options) (*Server, error) {
 	s := &Server{App: "/acme/sandbox", Emails: newMailbox(), watchdog: Stalls}
 	cfg := config(dir, s.Emails)
+	if opts.Simulated {
+		useSimulation(&cfg)
+		opts.Direct, s.watchdog = true, &waittest.Watchdog{} // Simulated delays are not stalls.
+	}
 	if opts.inMemory {
 		useMemory(&cfg)
 	}
@@ -124,6 +132,10 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	}
 	s.URL = scheme + cmp.Or(s.forwarder, s.Server).Addr().String()
 	transport := NewTransport()
+	if opts.Simulated {
+		s.sockets = cfg.Node.Sockets
+		transport = &http.Transport{DialContext: s.sockets.DialContext}
+	}
 	transport.DisableCompression = true
 	s.client = &http.Client{Transport: WatchRequests(transport, s.watchdog), Timeout: time.Minute, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if !opts.Empty {
@@ -238,6 +250,15 @@ func (s *Server) Do(method, target, token, body string) (Response, error) {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	return s.Send(req)
+}
+
+// RoundTrip sends req without a timeout, and returns the response before its body has been read.
+// Unlike [Server.Send], it always uses the node in the request's URL.
+func (s *Server) RoundTrip(req *http.Request) (*http.Response, error) {
+	if s.Cluster != nil {
+		s = s.Cluster.Servers[0]
+	}
+	return s.client.Transport.RoundTrip(req)
 }
 
 // Metrics fetches the server's metrics as the superuser.

@@ -51,8 +51,11 @@ func NewTransport() *http.Transport {
 }
 
 // Dial opens a connection on which the caller can write HTTP/1.1, also if [HTTP2] is true. from is
-// the local address, and may be nil.
+// the local address, and may be nil. A simulated network ignores it.
 func (s *Server) Dial(ctx context.Context, from net.IP) (net.Conn, error) {
+	if s.sockets != nil {
+		return s.sockets.DialContext(ctx, "tcp", s.Addr().String())
+	}
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}
 	if addr, ok := strings.CutPrefix(s.URL, "https://"); ok {
 		return (&tls.Dialer{NetDialer: dialer, Config: clientTLS()}).DialContext(ctx, "tcp", addr)

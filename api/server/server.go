@@ -153,7 +153,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return n != nil && n.LongApplyRunning() || overload.Active()
 	}
 	s.newHTTPS()
-	if err := s.listen(); err != nil {
+	if err := s.listen(ctx); err != nil {
 		return explainListenError(err)
 	}
 	if err := s.listenPlain(); err != nil {
@@ -323,7 +323,7 @@ func (n dataNode) Propose(ctx context.Context, app entity.AppID, cmd command.Com
 
 // listen opens the API's port. Until the node is ready, responses report that the server is
 // starting.
-func (s *Server) listen() (err error) {
+func (s *Server) listen(ctx context.Context) (err error) {
 	if s.cfg.Traces != nil {
 		if s.cfg.API.Traces, err = tracing.Start(*s.cfg.Traces); err != nil {
 			return err
@@ -332,7 +332,12 @@ func (s *Server) listen() (err error) {
 	if s.front, err = api.NewStarting(s.cfg.API, s.cfg.Log); err != nil {
 		return err
 	}
-	if s.listener, err = net.Listen("tcp", s.cfg.Addr); err != nil {
+	if sockets := s.cfg.Node.Sockets; sockets != nil {
+		s.listener, err = sockets.Listen(ctx, "tcp", s.cfg.Addr)
+	} else {
+		s.listener, err = net.Listen("tcp", s.cfg.Addr)
+	}
+	if err != nil {
 		return fmt.Errorf("listen on API address: %w", err)
 	}
 	if s.cfg.TLS != nil {

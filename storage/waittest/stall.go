@@ -15,7 +15,7 @@ const stacksInterval = time.Minute
 
 // Watchdog reports operations that stall. It is safe for concurrent use.
 type Watchdog struct {
-	Output io.Writer
+	Output io.Writer // nil disables the reports
 
 	mu      sync.Mutex
 	printed time.Time // time of the last report with stacks
@@ -25,6 +25,9 @@ type Watchdog struct {
 // includes the stacks of all goroutines. If the reported time far exceeds the limit, the whole
 // process was not running.
 func (w *Watchdog) Watch(operation string, limit time.Duration) (stop func() bool) {
+	if w.Output == nil {
+		return func() bool { return false }
+	}
 	start := time.Now()
 	return time.AfterFunc(limit, func() {
 		report := fmt.Sprintf("stall: %s has not finished after %v (limit %v)\n", operation, time.Since(start).Round(time.Millisecond), limit)

@@ -141,7 +141,7 @@ func (c *liveClient) stream() *stream {
 	if c.position != "" {
 		req.Header.Set("Last-Event-ID", c.position)
 	}
-	res, err := http.DefaultTransport.RoundTrip(req)
+	res, err := c.r.RoundTrip(req)
 	if err != nil {
 		c.r.Fatal(err)
 	}
