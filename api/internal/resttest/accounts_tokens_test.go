@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestTokenRequestFormats(t *testing.T) {
@@ -194,23 +195,18 @@ func TestClientCannotRefreshToken(t *testing.T) {
 // TestTokensExpire verifies that tokens expire according to the server's clock.
 func TestTokensExpire(t *testing.T) {
 	t.Parallel()
-	w := apitest.NewWorld(t)
-	a := w.OK(call{Method: "POST", Path: "/acme/shop/token", Body: object{"grant_type": "password", "username": "lee", "password": "pw4lee", "ttl": 300}})
-	if n := a.Get("expires_in"); n != 0.0 {
-		t.Errorf("expires_in %v", n)
-	}
-	deadline := time.Now().Add(time.Minute)
-	for {
-		b := w.Request(call{Path: "/acme/shop/users/me", Token: a.Str("access_token")})
-		if b.Status == 200 && time.Now().Before(deadline) {
-			time.Sleep(10 * time.Millisecond)
-			continue // Poll until the token has expired.
+	apitest.Simulate(t, func(t *testing.T) {
+		w := apitest.NewWorldWith(t, apitest.Options{Simulated: true})
+		a := w.OK(call{Method: "POST", Path: "/acme/shop/token", Body: object{"grant_type": "password", "username": "lee", "password": "pw4lee", "ttl": 300}})
+		if n := a.Get("expires_in"); n != 0.0 {
+			t.Errorf("expires_in %v", n)
 		}
-		if b.Error() != "401 expired_token" {
-			t.Errorf("after its expiry: %s", b.Text)
-		}
-		return
-	}
+		me := call{Path: "/acme/shop/users/me", Token: a.Str("access_token")}
+		waittest.Pass(299 * time.Millisecond)
+		w.OK(me)
+		waittest.Pass(2 * time.Millisecond)
+		w.Rejected("401 expired_token", me)
+	})
 }
 
 // TestAccessTokenTTL verifies an application's accesstokenttl property, including the value 0.

@@ -243,14 +243,20 @@ func TestIdleStreamsHaveNoGoroutines(t *testing.T) {
 // written to the application.
 func TestRevokingAdministratorTokenClosesStream(t *testing.T) {
 	t.Parallel()
-	r := startConfigured(t, func(c *server.Config) { c.Changes.KeepAliveInterval = 20 * time.Millisecond })
-	s := follow(r.As(r.Admin), "notes", "").stream()
-	defer func() { _ = s.body.Close() }()
-	s.readUntil(map[string]string{})
-	if a, err := r.Do("POST", "/management/users/dana/revoketokens", r.Admin, ""); err != nil || a.Status != 200 {
-		t.Fatal(err, a.Body)
-	}
-	waittest.Until(t, "the stream ends", func() bool { return !s.next() })
+	apitest.Simulate(t, func(t *testing.T) {
+		r := startWith(t, apitest.Options{Simulated: true})
+		s := follow(r.As(r.Admin), "notes", "").stream()
+		defer func() { _ = s.body.Close() }()
+		s.readUntil(map[string]string{})
+		if a, err := r.Do("POST", "/management/users/dana/revoketokens", r.Admin, ""); err != nil || a.Status != 200 {
+			t.Fatal(err, a.Body)
+		}
+		start := time.Now()
+		waittest.Until(t, "the stream ends", func() bool { return !s.next() })
+		if took := time.Since(start); took > 15*time.Second {
+			t.Errorf("the stream ended after %v, want at most one keep-alive interval", took)
+		}
+	})
 }
 
 // TestLargeBurstOfChanges verifies that streams with identical and with different queries have

@@ -34,25 +34,27 @@ func (p interferer) Propose(ctx context.Context, app entity.AppID, cmd command.C
 
 func TestOverload(t *testing.T) {
 	t.Parallel()
-	var s *shop
-	var commits atomic.Int64
-	s = shopIn(apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.Functions.Memory = 32 << 20
-		c.Proposer = func(p cluster.Proposer) cluster.Proposer {
-			return interferer{p, func() {
-				if _, err := s.Try(shopRequest(s.admin, "PUT", "/things/a", apitest.Object{"n": commits.Add(1)})); err != nil {
-					t.Error(err)
-				}
-			}}
+	apitest.Simulate(t, func(t *testing.T) {
+		var s *shop
+		var commits atomic.Int64
+		s = shopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: func(c *server.Config) {
+			c.Functions.Memory = 32 << 20
+			c.Proposer = func(p cluster.Proposer) cluster.Proposer {
+				return interferer{p, func() {
+					if _, err := s.Try(shopRequest(s.admin, "PUT", "/things/a", apitest.Object{"n": commits.Add(1)})); err != nil {
+						t.Error(err)
+					}
+				}}
+			}
+		}}))
+		s.deploy(evaluators)
+		s.fails("503 overloaded", "conflicted", s.eval("write", `await c('things').upsert('a', {lost: true})`))
+		if logs := s.logs("write"); commits.Load() < 10 || !strings.Contains(logs.Str("data", 0, "error"), "things") {
+			t.Errorf("%d commits: %s", commits.Load(), logs.Text)
 		}
-	}}))
-	s.deploy(evaluators)
-	s.fails("503 overloaded", "conflicted", s.eval("write", `await c('things').upsert('a', {lost: true})`))
-	if logs := s.logs("write"); commits.Load() < 10 || !strings.Contains(logs.Str("data", 0, "error"), "things") {
-		t.Errorf("%d commits: %s", commits.Load(), logs.Text)
-	}
-	s.fails("503 overloaded", "memory", s.eval("read", `new Uint8Array(40 << 20)`))
-	s.returns(`null`, s.eval("read", `return (await c('things').get('a')).lost`))
+		s.fails("503 overloaded", "memory", s.eval("read", `new Uint8Array(40 << 20)`))
+		s.returns(`null`, s.eval("read", `return (await c('things').get('a')).lost`))
+	})
 }
 
 func TestDisabledFunctionsFailClosed(t *testing.T) {

@@ -47,6 +47,13 @@ func newQueueShop(t *testing.T, code string, edit func(*server.Config)) *shop {
 	return s
 }
 
+// newSimulatedShop is like newQueueShop, but for [apitest.Simulate].
+func newSimulatedShop(t *testing.T, code string, edit func(*server.Config)) *shop {
+	s := shopIn(apitest.NewWorldWith(t, apitest.Options{Simulated: true, Config: edit}))
+	s.deploy(queueCode + code)
+	return s
+}
+
 type queuedCall struct {
 	ID, Function, State, LastError string
 	Due                            int64
@@ -313,40 +320,47 @@ func TestEmailWithoutServerAppearsInFunctionLog(t *testing.T) {
 }
 
 func TestSelfSchedulingLoopIsThrottled(t *testing.T) {
-	s := newQueueShop(t, `
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		s := newSimulatedShop(t, `
 const wide = Object.fromEntries(Array.from({length: 200}, (_, i) => ['p' + i, 'a b c d e f g h']))
 export const loop = mutation(async ctx => { await ctx.collection('wides').create(wide); await ctx.schedule(loop, {}) })`, nil)
-	s.AuditLog.Wait(t.Context()) // Storing the audit events of the setup also counts as work.
-	start, before := time.Now(), s.metric("trellis_apply_work_units_total")
-	s.OK(functionCall(s.admin, "loop", "{}"))
-	waittest.Until(t, "the loop to run", func() bool { return s.metric("trellis_functions_queued_calls_total") >= testscale.Pick(60.0, 500) })
-	used := time.Duration(s.metric("trellis_apply_work_units_total") - before)
-	elapsed := time.Since(start)
-	t.Logf("used %v in %v; throttled %v times", used, elapsed, s.metric("trellis_functions_queue_throttled_total"))
-	// A slower machine only widens this bound. The constant covers the burst and the last call.
-	if used > elapsed/4+250*time.Millisecond {
-		t.Errorf("queued calls used %v of apply time in %v", used, elapsed)
-	}
+		s.AuditLog.Wait(t.Context()) // Storing the audit events of the setup also counts as work.
+		start, before := time.Now(), s.metric("trellis_apply_work_units_total")
+		s.OK(functionCall(s.admin, "loop", "{}"))
+		waittest.Until(t, "the loop to run", func() bool { return s.metric("trellis_functions_queued_calls_total") >= testscale.Pick(60.0, 500) })
+		used := time.Duration(s.metric("trellis_apply_work_units_total") - before)
+		elapsed := time.Since(start)
+		t.Logf("used %v in %v; throttled %v times", used, elapsed, s.metric("trellis_functions_queue_throttled_total"))
+		// Only the throttle lets simulated time pass. The constant covers the burst and the last call.
+		if used > elapsed/4+250*time.Millisecond {
+			t.Errorf("queued calls used %v of apply time in %v", used, elapsed)
+		}
+	})
 }
 
 func TestCallOfDeletedUserWaitsForDeletedApplication(t *testing.T) {
-	s := newQueueShop(t, "", nil)
-	s.OK(functionCall(s.user, "later", fmt.Sprintf(`{"name": "ran", "at": %d}`, time.Now().Add(time.Hour).UnixMilli())))
-	s.rest("DELETE", "/users/lee", nil)
-	id, _ := entity.ParseID(s.queued("")[0].ID)
-	app := s.application().Number
-	s.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/shop?confirm_application_identifier=shop", Token: s.admin})
-	if _, err := cluster.Do(t.Context(), s.Node, command.Unrestricted(), app, command.ChangeCall{Call: command.CallRef{ID: id}, Change: command.PostponeCall}); err != nil {
-		t.Fatal(err)
-	}
-	for range 10 {
-		if n := s.metric("trellis_functions_queued_calls_total"); n != 0 {
-			t.Fatalf("%v calls ran", n)
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		s := newSimulatedShop(t, "", nil)
+		s.OK(functionCall(s.user, "later", fmt.Sprintf(`{"name": "ran", "at": %d}`, time.Now().Add(time.Hour).UnixMilli())))
+		s.rest("DELETE", "/users/lee", nil)
+		id, _ := entity.ParseID(s.queued("")[0].ID)
+		app := s.application().Number
+		s.OK(apitest.Call{Method: "DELETE", Path: "/management/orgs/acme/apps/shop?confirm_application_identifier=shop", Token: s.admin})
+		if _, err := cluster.Do(t.Context(), s.Node, command.Unrestricted(), app, command.ChangeCall{Call: command.CallRef{ID: id}, Change: command.PostponeCall}); err != nil {
+			t.Fatal(err)
 		}
-	}
-	s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/" + s.Acme.AppID, Token: s.admin})
-	s.waitForQueue(0)
-	s.returns(`{"username":"","uuid":"`+s.Acme.UserID+`"}`, s.eval("read", "return (await c('notes').get('ran')).user"))
+		for range 10 {
+			waittest.Pass(time.Second)
+			if n := s.metric("trellis_functions_queued_calls_total"); n != 0 {
+				t.Fatalf("%v calls ran", n)
+			}
+		}
+		s.OK(apitest.Call{Method: "PUT", Path: "/management/orgs/acme/apps/" + s.Acme.AppID, Token: s.admin})
+		s.waitForQueue(0)
+		s.returns(`{"username":"","uuid":"`+s.Acme.UserID+`"}`, s.eval("read", "return (await c('notes').get('ran')).user"))
+	})
 }
 
 func TestQueueIsPausedAndSurvivesRestore(t *testing.T) {

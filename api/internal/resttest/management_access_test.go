@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // These constants are the responses that the access tests expect, each written as an HTTP status
@@ -467,6 +468,7 @@ func TestAccess(t *testing.T) {
 
 func testMatrix(t *testing.T, w *world, callers []caller) {
 	over := w.OK(call{Method: "POST", Path: "/management/token", Body: object{"grant_type": "password", "username": "acmeowner", "password": password, "ttl": 1}}).Str("access_token")
+	waittest.Until(t, "the token expires", func() bool { return w.Request(call{Path: "/management/me", Token: over}).Status == 401 })
 	forged := []byte(w.Acme.Owner)
 	forged[50] ^= 1 // Corrupt the signature while keeping it valid base64.
 	invalidCredentials := []caller{{"401 expired_token", over}, {"401 auth_bad_access_token", string(forged)}, {"401 auth_bad_access_token", "BADTOKEN"}}

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // TestRestore verifies that a deleted application can be restored.
@@ -127,16 +127,12 @@ func TestSystem(t *testing.T) {
 	}
 	wait := func(path string, status ...any) response {
 		t.Helper()
-		deadline := time.Now().Add(time.Minute)
-		for {
-			a := w.OK(call{Path: path, Token: w.Super})
-			if a.Str(status...) == "COMPLETE" {
-				return a
-			}
-			if time.Now().After(deadline) {
-				t.Fatalf("%s: %s", path, a.Text)
-			}
-		}
+		var a response
+		waittest.Until(t, path+" is complete", func() bool {
+			a = w.OK(call{Path: path, Token: w.Super})
+			return a.Str(status...) == "COMPLETE"
+		}, &a)
+		return a
 	}
 	a := w.OK(call{Method: "POST", Path: "/system/index/rebuild/" + w.Acme.AppID + "/book", Token: w.Super})
 	if a.Str("action") != "rebuild indexes" || a.Str("status") != "STARTED" || a.Get("lastUpdateTime") == nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -124,20 +125,22 @@ func noRecipients(t *testing.T, w *pushWorld) {
 // TestSchedule verifies that a scheduled notification survives a server restart, and can be
 // rescheduled, canceled and deleted.
 func TestSchedule(t *testing.T) {
-	w := newPushWorld(t, pushOptions{})
-	w.createUsersAndDevices()
-	deliver := time.Now().Add(2 * time.Second).UnixMilli()
-	schedule := func(deliver int64) string {
-		t.Helper()
-		a := w.ok("POST", "/devices/*/notifications", fmt.Sprintf(`{"payloads":{"fake":"x"},"deliver":%d}`, deliver))
-		if e := a.Entity(); e["state"] != "SCHEDULED" || e["scheduled"] != true || e["started"] != nil || fmt.Sprint(e["deliver"]) != fmt.Sprint(deliver) {
-			t.Errorf("scheduled %v", e)
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		w := newSimulatedPushWorld(t)
+		w.createUsersAndDevices()
+		deliver := time.Now().Add(2 * time.Second).UnixMilli()
+		schedule := func(deliver int64) string {
+			t.Helper()
+			a := w.ok("POST", "/devices/*/notifications", fmt.Sprintf(`{"payloads":{"fake":"x"},"deliver":%d}`, deliver))
+			if e := a.Entity(); e["state"] != "SCHEDULED" || e["scheduled"] != true || e["started"] != nil || fmt.Sprint(e["deliver"]) != fmt.Sprint(deliver) {
+				t.Errorf("scheduled %v", e)
+			}
+			return entityUUID(a)
 		}
-		return entityUUID(a)
-	}
-	const later = 4_000_000_000_000
-	soon, moved, canceled, deleted := schedule(deliver), schedule(later), schedule(later), schedule(later)
-	t.Run("survives a restart", func(t *testing.T) {
+		const later = 4_000_000_000_000
+		soon, moved, canceled, deleted := schedule(deliver), schedule(later), schedule(later), schedule(later)
+
 		w.restart()
 		if n := w.ok("GET", "/notifications/"+moved, "").Entity(); n["state"] != "SCHEDULED" {
 			t.Errorf("after the restart: %v", n)
@@ -146,16 +149,13 @@ func TestSchedule(t *testing.T) {
 		if started := fmt.Sprint(n["started"]); started < fmt.Sprint(deliver) {
 			t.Errorf("started at %s, to be delivered at %d", started, deliver)
 		}
-	})
-	t.Run("rescheduled", func(*testing.T) {
+
 		w.ok("PUT", "/notifications/"+moved, `{"deliver":null}`)
 		w.wantEnd(moved, "FINISHED 7 0 7")
-	})
-	t.Run("cancelled", func(*testing.T) {
+
 		w.ok("PUT", "/notifications/"+canceled, `{"canceled":true}`)
 		w.wantEnd(canceled, "CANCELED 0 0 0")
-	})
-	t.Run("deleted", func(*testing.T) {
+
 		w.ok("DELETE", "/notifications/"+deleted, "")
 		w.fails("GET", "/notifications/"+deleted, "", 404, "entity_not_found", "")
 	})
@@ -371,4 +371,28 @@ func largeBroadcast(t *testing.T, w *pushWorld) {
 	if busy > 3000 {
 		t.Errorf("%d deliveries in memory", busy)
 	}
+}
+
+func TestNotificationsPauseWhileDeleted(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		w := newSimulatedPushWorld(t)
+		r := &apitest.Rest{T: t, Server: w.Server}
+		w.createUsersAndDevices()
+		app := fmt.Sprint("/orgs/acme/apps/", w.ok("GET", "/devices", "").Fields["application"])
+		for _, c := range []struct{ deletion, method, restoration string }{
+			{"/orgs/acme?confirm_organization_identifier=acme", "POST", "/orgs/acme/restore"},
+			{"/orgs/acme/apps/sandbox?confirm_application_identifier=sandbox", "PUT", app},
+		} {
+			id := w.notify("/devices/*", `{"fake":"x"}`, fmt.Sprintf(`,"deliver":%d`, time.Now().Add(5*time.Second).UnixMilli()))
+			manage(r, 200, "DELETE", c.deletion, w.Admin, "", "")
+			waittest.Pass(20 * time.Second)
+			restored := time.Now().UnixMilli()
+			manage(r, 200, c.method, c.restoration, w.Admin, "", "")
+			waittest.Pass(time.Minute)
+			if started := apitest.Number(w.wantEnd(id, "FINISHED 7 0 7")["started"]); started < restored {
+				t.Errorf("DELETE %s: sending started %d ms before the restoration", c.deletion, restored-started)
+			}
+		}
+	})
 }

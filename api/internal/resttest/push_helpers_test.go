@@ -58,13 +58,26 @@ func newPushWorld(t *testing.T, o pushOptions) *pushWorld {
 			o.engine(c)
 		}
 	}}
+	return w.start()
+}
+
+// newSimulatedPushWorld starts a server for [apitest.Simulate], with the push settings of
+// production. Only the provider "noop" works.
+func newSimulatedPushWorld(t *testing.T) *pushWorld {
+	w := &pushWorld{T: t, dir: t.TempDir(), opts: apitest.Options{Simulated: true, Config: func(c *server.Config) { c.CheckPush = nil }}}
+	return w.start()
+}
+
+func (w *pushWorld) start() *pushWorld {
+	w.Helper()
+	var err error
 	if w.Server, err = apitest.OpenWith(w.dir, w.opts); err != nil {
-		t.Fatal(err)
+		w.Fatal(err)
 	}
 	w.App = w.Server.App
-	t.Cleanup(func() {
+	w.Cleanup(func() {
 		if err := w.Close(); err != nil {
-			t.Errorf("close server: %v", err)
+			w.Errorf("close server: %v", err)
 		}
 	})
 	return w
@@ -83,8 +96,8 @@ func (w *pushWorld) application(t *testing.T, name string) *pushWorld {
 }
 
 // TestPush runs a group of subtests against one server and one set of fake push services. The
-// subtests do not interfere because they use distinct device names. The other tests in the package
-// each need their own server.
+// subtests do not interfere because they use distinct device names. The other push tests each
+// need their own server.
 func TestPush(t *testing.T) {
 	w := newPushWorld(t, pushOptions{})
 	for _, c := range []struct {

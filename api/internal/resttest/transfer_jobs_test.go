@@ -8,9 +8,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -308,4 +310,19 @@ func TestCancelImport(t *testing.T) {
 	if job := w.waitForJobEnd(path + "/imports/" + text); job["state"] != "FAILED" || job["errorMessage"] != "cancelled" {
 		t.Errorf("job: %v, canceled: %v", job, errs)
 	}
+}
+
+// TestSlowChunkIsStored verifies that the time spent receiving a chunk does not count toward the
+// timeout for storing it.
+func TestSlowChunkIsStored(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		timeout := api.DefaultConfig().RequestTimeout
+		s := apitest.StartWith(t, apitest.Options{Simulated: true})
+		w := &testEnv{Server: s, T: t}
+		job := w.startJob("/management/orgs/acme/apps/sandbox/imports", `{"collection":"items","format":"csv","size":4}`)
+		late, send := io.Pipe()
+		time.AfterFunc(timeout+timeout/4, func() { _ = send.Close() }) // Closing a pipe always returns nil.
+		w.put(job+"/data", io.MultiReader(strings.NewReader("n\n1\n"), late))
+	})
 }

@@ -4,36 +4,12 @@ package resttest_test
 
 import (
 	"fmt"
-	"io"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/server"
 )
-
-// TestSlowChunkIsStored verifies that the time spent receiving a chunk does not count toward the
-// timeout for storing it.
-func TestSlowChunkIsStored(t *testing.T) {
-	t.Parallel()
-	const timeout = 3 * time.Second
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) { c.API.RequestTimeout = timeout }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
-	w := &testEnv{Server: s, T: t}
-	job := w.startJob("/management/orgs/acme/apps/sandbox/imports", `{"collection":"items","format":"csv","size":4}`)
-	late, send := io.Pipe()
-	time.AfterFunc(timeout+timeout/4, func() { _ = send.Close() }) // Closing a pipe always returns nil.
-	w.put(job+"/data", io.MultiReader(strings.NewReader("n\n1\n"), late))
-}
 
 // TestAnyNumberOfVerbs verifies that there is no limit on the number of distinct connection verbs
 // in an application.
