@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -108,5 +109,31 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 			t.Fatalf("%d bytes in %v: %v", got, time.Since(start), err)
 		}
 		r.checkIntegrity(1)
+	})
+}
+
+// TestUploadsAreNotHeldInMemory measures the live heap while an upload lacks its last byte. Unlike
+// the resident memory of a process, that does not depend on garbage or compactions. The test does
+// not run in parallel.
+func TestUploadsAreNotHeldInMemory(t *testing.T) {
+	apitest.Simulate(t, func(t *testing.T) {
+		r := newClientWithOptions(t, apitest.Options{Simulated: true, Config: func(c *server.Config) { c.Uploads = assets.DefaultSpoolConfig(c.Uploads.Dir) }})
+		r.OK("POST", "/items", `{"name":"a"}`)
+		const size = 50 << 20 // the largest file that is allowed by default
+		chunk := jpeg(1 << 20)
+		waittest.Pass(time.Second)
+		runtime.GC() // Pooled buffers survive one collection.
+		before := liveHeap()
+		conn := r.dial(fmt.Sprintf("PUT %s/items/a HTTP/1.1\r\nHost: x\r\nContent-Type: image/jpeg\r\nContent-Length: %d\r\n\r\n", r.App, size))
+		for left := size - 1; left > 0; left -= len(chunk) {
+			if _, err := conn.Write(chunk[:min(left, len(chunk))]); err != nil {
+				t.Fatal(err)
+			}
+		}
+		waittest.Pass(time.Second)
+		if held, spooled := liveHeap()-before, r.Assets.Spool().Used(); held > 2<<20 || spooled < size-1<<20 {
+			t.Errorf("the upload holds %d bytes of memory and %d bytes of the spool", held, spooled)
+		}
+		runtime.KeepAlive(chunk)
 	})
 }

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
@@ -191,4 +193,21 @@ func TestRateLimitsBehindProxies(t *testing.T) {
 			t.Errorf("request from another network: got status %d, want 200", status)
 		}
 	}
+}
+
+func TestRateLimitRecoversAfterRetryAfter(t *testing.T) {
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		l := rateClient{startWith(t, apitest.Options{Simulated: true})}
+		l.mustSet("/apps/sandbox", l.Admin, `{"address":3}`, `{"address":3,"user":0,"all":0}`)
+		for i, want := range []int{200, 200, 200, 429, 200} {
+			status, header, _ := l.get("")
+			if status != want {
+				t.Fatalf("request %d: got status %d, want %d", i, status, want)
+			}
+			if seconds, err := strconv.Atoi(header.Get("Retry-After")); err == nil {
+				waittest.Pass(time.Duration(seconds) * time.Second)
+			}
+		}
+	})
 }
