@@ -34,12 +34,17 @@ type serverPair struct {
 // receiving server passes requests for application data to the given handler.
 func startServerPair(t *testing.T, change func(*Config), data wire.Handler) *serverPair {
 	t.Helper()
+	return startServerPairOn(t, &realSockets{}, change, data)
+}
+
+func startServerPairOn(t *testing.T, network sockets, change func(*Config), data wire.Handler) *serverPair {
+	t.Helper()
 	f := &serverPair{}
 	f.target = start(t, func(c *Config, p *Parts) {
 		change(c)
 		p.Data = data
 	})
-	peers, err := net.Listen("tcp", "127.0.0.1:0")
+	peers, err := network.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,16 +62,16 @@ func startServerPair(t *testing.T, change func(*Config), data wire.Handler) *ser
 		p.CheckLocal = func(entity.AppID) error { return elsewhere }
 		p.ForwardTargets = func(error) []string { return []string{"other"} }
 		p.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", peers.Addr().String())
+			return network.DialContext(ctx, "tcp", peers.Addr().String())
 		}
 	})
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := network.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
 	go func() { done <- f.origin.Serve(ln) }()
-	transport := &http.Transport{}
+	transport := &http.Transport{DialContext: network.DialContext}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
 		if err := ln.Close(); err != nil {
@@ -195,52 +200,50 @@ func TestForwardedThumbnailMayWaitInTheQueue(t *testing.T) {
 // a forwarded upload, and that a client that stops sending times out.
 func TestForwardedUploadTimeoutAppliesPerChunk(t *testing.T) {
 	t.Parallel()
-	const chunks, pause = 6, 300 * time.Millisecond
-	var got atomic.Int64
-	f := startServerPair(t, func(c *Config) { c.BodyTimeout, c.RequestTimeout = 2*pause, 2*pause }, func(req *wire.Request) (*wire.Response, error) {
-		up, err := req.Upload(wire.UploadFormsAndRaw)
-		if err != nil || up == nil {
-			return nil, errors.Join(err, errors.New("no upload"))
-		}
-		defer up.Close()
-		n, err := io.Copy(io.Discard, up)
-		got.Store(n)
-		if err != nil {
-			return nil, err
-		}
-		req.ResetDeadline()
-		return wire.Management("there"), req.Context().Err()
-	})
-	upload := func(stalls bool) (status int) {
-		r, w := io.Pipe()
-		defer func() { _ = r.Close() }() // Closing a pipe never fails.
-		go func() {
-			for i := range chunks {
-				if _, err := w.Write(randomBytes(80 << 10)); err != nil {
-					return
-				}
-				if stalls && i > 0 {
-					return
-				}
-				time.Sleep(pause) // Simulate a slow client.
+	simulate(t, func(t *testing.T, network sockets) {
+		const chunks, pause = 6, 20 * time.Second
+		var got atomic.Int64
+		f := startServerPairOn(t, network, func(*Config) {}, func(req *wire.Request) (*wire.Response, error) {
+			up, err := req.Upload(wire.UploadFormsAndRaw)
+			if err != nil || up == nil {
+				return nil, errors.Join(err, errors.New("no upload"))
 			}
-			_ = w.Close() // Closing a pipe never fails.
-		}()
-		res, err := f.client.Post(f.url+"items/a", "image/jpeg", r)
-		if err != nil {
-			return 0
+			defer up.Close()
+			n, err := io.Copy(io.Discard, up)
+			got.Store(n)
+			if err != nil {
+				return nil, err
+			}
+			req.ResetDeadline()
+			return wire.Management("there"), req.Context().Err()
+		})
+		upload := func(stalls bool) (status int) {
+			r, w := io.Pipe()
+			defer func() { _ = r.Close() }() // Closing a pipe never fails.
+			go func() {
+				for i := range chunks {
+					if _, err := w.Write(randomBytes(80 << 10)); err != nil {
+						return
+					}
+					if stalls && i > 0 {
+						return
+					}
+					time.Sleep(pause) // Simulate a slow client.
+				}
+				_ = w.Close() // Closing a pipe never fails.
+			}()
+			res, err := f.client.Post(f.url+"items/a", "image/jpeg", r)
+			if err != nil {
+				return 0
+			}
+			_ = res.Body.Close() // Only the status code matters.
+			return res.StatusCode
 		}
-		_ = res.Body.Close() // Only the status code matters.
-		return res.StatusCode
-	}
-	if upload(true) == 200 {
-		t.Errorf("stalled upload was accepted")
-	}
-	// On a busy machine, sending one chunk of the upload can take longer than the body timeout, so
-	// retry the upload.
-	for attempt := 1; upload(false) != 200 || got.Load() != chunks*80<<10; attempt++ {
-		if attempt == 20 {
-			t.Fatalf("slow client was disconnected %d times, most recently after %d bytes", attempt, got.Load())
+		if upload(true) == 200 {
+			t.Errorf("stalled upload was accepted")
 		}
-	}
+		if status := upload(false); status != 200 || got.Load() != chunks*80<<10 {
+			t.Errorf("slow client: got status %d after %d bytes", status, got.Load())
+		}
+	})
 }

@@ -294,28 +294,18 @@ func TestConnectionLimit(t *testing.T) {
 }
 
 func TestSlowClients(t *testing.T) {
-	ts := start(t, func(c *Config, _ *Parts) {
-		c.HeadTimeout, c.BodyTimeout = 50*time.Millisecond, 100*time.Millisecond
-	})
-	const body = "POST /acme/shop/x HTTP/1.1\r\nHost: x\r\nContent-Length: 20000\r\n\r\n{"
-	for name, request := range map[string]string{
-		"head that never ends": "GET /acme/shop/x HT", "body that never ends": body, "longer body that never ends": body + strings.Repeat(" ", 10_000),
-	} {
-		// On a busy machine, the timeout can expire before the first byte arrives, in which case
-		// the server sends no response.
-		for end := time.Now().Add(time.Minute); ; {
+	t.Parallel()
+	simulate(t, func(t *testing.T, _ sockets) {
+		ts := start(t, nil)
+		const body = "POST /acme/shop/x HTTP/1.1\r\nHost: x\r\nContent-Length: 20000\r\n\r\n{"
+		for name, request := range map[string]string{
+			"head that never ends": "GET /acme/shop/x HT", "body that never ends": body, "longer body that never ends": body + strings.Repeat(" ", 10_000),
+		} {
 			conn := ts.dial(t)
 			go func() { _, _ = io.WriteString(conn, request) }() // The server does not read the whole request.
-			r := bufio.NewReader(conn)
-			if _, err := r.Peek(1); err == nil {
-				read(t, r, false).want(t, name, 408, "request_timeout")
-				break
-			}
-			if time.Now().After(end) {
-				t.Fatalf("%s: no response", name)
-			}
+			read(t, bufio.NewReader(conn), false).want(t, name, 408, "request_timeout")
 		}
-	}
+	})
 }
 
 // TestUnusedConnectionsEndWithATimeout verifies that a connection on which no request arrives gets

@@ -16,11 +16,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valyala/fasthttp"
 	"github.com/valyala/fasthttp/fasthttputil"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/openapi"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -32,6 +34,25 @@ import (
 func TestMain(m *testing.M) {
 	waittest.RaiseParallelism()
 	leaktest.Exit(m.Run())
+}
+
+// sockets is the real network or a simulated one.
+type sockets interface {
+	Listen(ctx context.Context, network, address string) (net.Listener, error)
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+type realSockets struct {
+	net.ListenConfig
+	net.Dialer
+}
+
+// simulate runs test with a simulated clock and network.
+func simulate(t *testing.T, test func(*testing.T, sockets)) {
+	t.Helper()
+	// The first header of the process starts a goroutine that never exits.
+	new(fasthttp.ResponseHeader).Header()
+	simtest.Run(t, func(t *testing.T) { test(t, simtest.NewNetwork(0).Host("127.0.0.1")) })
 }
 
 var shopID, _ = entity.ParseID("2a7d31e4-5c31-41ee-8c99-0242ac120002")
