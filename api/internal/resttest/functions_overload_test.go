@@ -56,12 +56,14 @@ func TestClusterOverloadIsNotAttributedToTheTenant(t *testing.T) {
 	}
 }
 
-// costlyCreations reports an hour of work for each command that creates entities.
-type costlyCreations struct{ cluster.Proposer }
+// costlyWrites reports an hour of work for each write of the REST API.
+type costlyWrites struct{ cluster.Proposer }
 
-func (p costlyCreations) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+func (p costlyWrites) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	out, err := p.Proposer.Propose(ctx, app, cmd)
-	if _, ok := cmd.Op.(*command.CreateEntities); ok {
+	switch cmd.Op.(type) {
+	case command.Commit, command.ChangeCall: // These schedule and complete calls.
+	default:
 		out.Work = 3600e9
 	}
 	return out, err
@@ -69,7 +71,7 @@ func (p costlyCreations) Propose(ctx context.Context, app entity.AppID, cmd comm
 
 func TestWritesOfScheduledActionsAreCharged(t *testing.T) {
 	s := newQueueShop(t, "export const act = action(run);", func(c *server.Config) {
-		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return costlyCreations{p} }
+		c.Proposer = func(p cluster.Proposer) cluster.Proposer { return costlyWrites{p} }
 	})
 	s.OK(s.eval("write", `await ctx.schedule(act, "await ctx.app.collection('things').create({n: 1})")`))
 	s.waitForQueue(0)

@@ -34,7 +34,7 @@ func holdCreations(hold *atomic.Bool) func(*server.Config) {
 	return func(c *server.Config) {
 		c.Proposer = func(p cluster.Proposer) cluster.Proposer {
 			return gate{p, func(ctx context.Context, cmd command.Command) error {
-				if _, ok := cmd.Op.(*command.CreateEntities); ok && hold.Load() {
+				if _, ok := cmd.Op.(command.CreateEntities); ok && hold.Load() {
 					<-ctx.Done()
 					return ctx.Err()
 				}
@@ -54,7 +54,7 @@ func TestRequestsWithoutAQuorumTimeOut(t *testing.T) {
 			starting.Go(func() {
 				ip := fmt.Sprint("127.0.0.", i+1)
 				var err error
-				c.Servers[i], err = apitest.OpenWith(t.TempDir(), apitest.Options{Simulated: true, Empty: i > 0, Log: io.Discard, Config: func(c *server.Config) {
+				c.Servers[i], err = apitest.OpenWith(t.TempDir(), apitest.Options{Simulated: true, Empty: true, Log: io.Discard, Config: func(c *server.Config) {
 					n := &c.Node
 					n.Sockets, n.Secret, n.Expect = network.Host(ip), []byte("a secret that only the tests know"), 3
 					c.Addr, n.ClusterAddr, n.GossipAddr = ip+":80", ip+":81", ip+":82"
@@ -71,6 +71,9 @@ func TestRequestsWithoutAQuorumTimeOut(t *testing.T) {
 			return
 		}
 		r := &apitest.Rest{T: t, Server: c.Servers[0]}
+		t.Log(r.Do("POST", "/management/orgs", "", `{"organization":"tmp","username":"dana","email":"d@example.org","password":"dana-secret"}`))
+		waittest.Until(t, "the node is healthy", func() bool { return r.Node.Healthy(t.Context()) == nil })
+		(&world{T: t, Server: r.Server}).NewOrg("acme")
 		r.OK("POST", "/items", `{"name":"a"}`)
 		app, err := r.Directory.Application(t.Context(), "acme", "sandbox")
 		if err != nil {
