@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
-	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -253,7 +252,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 			return
 		}
 		t.Cleanup(all.Close)
-		c.IdentityProviders = server.NewIdentityProviders(all, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})))
+		c.IdentityProviders = server.NewIdentityProviders(all, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})))
 	}
 	cluster, err := apitest.OpenCluster(t, t.TempDir(), providers)
 	if err != nil {

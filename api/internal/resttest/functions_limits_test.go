@@ -82,21 +82,22 @@ func TestDisabledFunctionsFailClosed(t *testing.T) {
 }
 
 func TestReadAndLogLimits(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.rest("POST", "/things", apitest.Object{"name": "large", "list": []string{strings.Repeat("x", 1<<20)}})
-	if !testing.Short() { // Under the race detector, these runs can reach the CPU limit first.
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		s := newSimulatedShop(t, "", nil)
+		s.rest("POST", "/things", apitest.Object{"name": "large", "list": []string{strings.Repeat("x", 1<<20)}})
 		s.fails(functionFailed, "2000 entities", s.eval("read", `try { for (let i = 0; i < 2001; i++) await c('things').get('') } catch {}`))
 		s.fails(functionFailed, "8388608 bytes", s.eval("read", `try { for (let i = 0; i < 8; i++) await c('things').get('large') } catch {}`))
 		s.fails(functionFailed, "8388608 bytes", s.eval("read", `try { for (let i = 0; i < 8; i++) await c('things').all() } catch {}`))
-	}
-	var last string
-	for range 80 {
-		last = s.OK(s.eval("write", `for (let i = 0; i < 20; i++) console.log('x'.repeat(1000))`)).Header.Get("X-Trellis-Run-Id")
-	}
-	ids := s.logs("write").Each("data", "id")
-	if len(ids) < 32 || len(ids) > 64 || ids[len(ids)-1] != last || len(s.logs("read").Each("data", "id")) > 0 {
-		t.Errorf("the log has %d runs, want the newest 1 MiB", len(ids))
-	}
+		var last string
+		for range 80 {
+			last = s.OK(s.eval("write", `for (let i = 0; i < 20; i++) console.log('x'.repeat(1000))`)).Header.Get("X-Trellis-Run-Id")
+		}
+		ids := s.logs("write").Each("data", "id")
+		if len(ids) < 32 || len(ids) > 64 || ids[len(ids)-1] != last || len(s.logs("read").Each("data", "id")) > 0 {
+			t.Errorf("the log has %d runs, want the newest 1 MiB", len(ids))
+		}
+	})
 }
 
 func TestSetMember(t *testing.T) {

@@ -10,12 +10,12 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/storage/leaktest"
 	"github.com/trellisdb/trellis/storage/testscale"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
+// TestMain does not raise the number of parallel tests. Most of them are CPU-bound, and the
+// servers have the timeouts of production, which expire if too many requests share a CPU.
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
-	waittest.RaiseParallelism()
 	http.DefaultClient.Transport = apitest.WatchRequests(http.DefaultTransport, apitest.Stalls)
 	leaktest.Exit(m.Run())
 }

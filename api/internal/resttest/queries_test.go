@@ -259,20 +259,23 @@ func TestInvalidQueriesDoNotRevealHiddenConnections(t *testing.T) {
 }
 
 func TestExpandEndsThePageAtItsLimits(t *testing.T) {
-	r := apitest.NewRest(t)
-	large := uuidOf(r, "POST", "/files", `{"text":%q}`, strings.Repeat("-", 1<<20))
-	one := `{"file":"` + large + `"}`
-	r.OK("POST", "/links", "["+strings.Repeat(one+",", 19)+one+"]")
-	first := r.OK("GET", "/links?limit=1000&expand=file@files", "")
-	rest := r.OK("GET", "/links?limit=1000&expand=file@files&cursor="+first.Cursor(), "")
-	if len(first.Entities()) != 15 || len(rest.Entities()) != 5 {
-		t.Errorf("pages have %d and %d entities, want 15 and 5", len(first.Entities()), len(rest.Entities()))
-	}
-	// An entity that refers to itself 100 times expands to a million entities in three steps.
-	self := uuidOf(r, "POST", "/nodes", `{"a":1}`)
-	r.OK("PUT", "/nodes/"+self, `{"next":[`+strings.Repeat(`"`+self+`",`, 150)+`0]}`)
-	r.Fails("GET", "/nodes?expand=next@nodes(select+a).next@nodes(select+a)", "", 400, "query_too_costly")
-	if got := at(r.OK("GET", "/nodes?expand=next@nodes", "").Entity(), "+", "next@nodes"); strings.Count(got, `"uuid"`) != 100 {
-		t.Errorf("array has %d expanded entities, want 100", strings.Count(got, `"uuid"`))
-	}
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		r := startWith(t, apitest.Options{Simulated: true})
+		large := uuidOf(r, "POST", "/files", `{"text":%q}`, strings.Repeat("-", 1<<20))
+		one := `{"file":"` + large + `"}`
+		r.OK("POST", "/links", "["+strings.Repeat(one+",", 19)+one+"]")
+		first := r.OK("GET", "/links?limit=1000&expand=file@files", "")
+		rest := r.OK("GET", "/links?limit=1000&expand=file@files&cursor="+first.Cursor(), "")
+		if len(first.Entities()) != 15 || len(rest.Entities()) != 5 {
+			t.Errorf("pages have %d and %d entities, want 15 and 5", len(first.Entities()), len(rest.Entities()))
+		}
+		// An entity that refers to itself 100 times expands to a million entities in three steps.
+		self := uuidOf(r, "POST", "/nodes", `{"a":1}`)
+		r.OK("PUT", "/nodes/"+self, `{"next":[`+strings.Repeat(`"`+self+`",`, 150)+`0]}`)
+		r.Fails("GET", "/nodes?expand=next@nodes(select+a).next@nodes(select+a)", "", 400, "query_too_costly")
+		if got := at(r.OK("GET", "/nodes?expand=next@nodes", "").Entity(), "+", "next@nodes"); strings.Count(got, `"uuid"`) != 100 {
+			t.Errorf("array has %d expanded entities, want 100", strings.Count(got, `"uuid"`))
+		}
+	})
 }
