@@ -47,7 +47,9 @@ func holdCreations(hold *atomic.Bool) func(*server.Config) {
 func TestRequestsWithoutAQuorumTimeOut(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		network := simtest.NewNetwork(0)
+		// Without latency, a confirmation from before a write would have the same time as a later
+		// read, and would count as fresh.
+		network := simtest.NewNetwork(100 * time.Microsecond)
 		var c apitest.Cluster
 		var starting sync.WaitGroup
 		for i := range c.Servers {
@@ -71,7 +73,6 @@ func TestRequestsWithoutAQuorumTimeOut(t *testing.T) {
 			return
 		}
 		r := &apitest.Rest{T: t, Server: c.Servers[0]}
-		t.Log(r.Do("POST", "/management/orgs", "", `{"organization":"tmp","username":"dana","email":"d@example.org","password":"dana-secret"}`))
 		waittest.Until(t, "the node is healthy", func() bool { return r.Node.Healthy(t.Context()) == nil })
 		(&world{T: t, Server: r.Server}).NewOrg("acme")
 		r.OK("POST", "/items", `{"name":"a"}`)
