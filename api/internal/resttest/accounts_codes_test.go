@@ -17,8 +17,8 @@ const (
 	verifier = "a-verifier-of-forty-three-characters-or-more-0"
 )
 
-// oauthApp is a test application whose redirect allowlist contains the test's callback URL. It has one
-// user, an application client and an organization client.
+// oauthApp is a test application whose redirect allowlist contains the test's callback URL. It has
+// one user, an application client and an organization client.
 type oauthApp struct {
 	*apitest.Rest
 	own, org clientCredentials

@@ -6,7 +6,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// activityClient is an API test client with additional helpers for this package.
+// activityClient is an API test client with helpers for one feature.
 type activityClient struct{ *apitest.Rest }
 
 func newActivityClient(t *testing.T) *activityClient { return &activityClient{apitest.NewRest(t)} }

@@ -6,7 +6,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// assetClient extends the REST test client with helpers for this package.
+// assetClient extends the REST test client with helpers for one feature.
 type assetClient struct{ *apitest.Rest }
 
 // assetClientFor returns a test client for a server that is already running.

@@ -60,8 +60,8 @@ func TestClientInBrowser(t *testing.T) {
 		chromedp.WaitVisible(chromedp.Search(`//p[text()="ana true 200000 200000 true "]`)))
 }
 
-// openPage serves a page and opens it in a browser. It returns the page's origin and a function that
-// runs browser actions on the page.
+// openPage serves a page and opens it in a browser. It returns the page's origin and a function
+// that runs browser actions on the page.
 func openPage(t *testing.T, page string) (origin string, do func(...chromedp.Action[chromedp.Void])) {
 	site := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
 		out.Header().Set("Content-Type", "text/html")

@@ -15,8 +15,8 @@ import (
 	"github.com/trellisdb/trellis/api/browsertest"
 )
 
-// openExample opens a page from docs/examples in a browser, as a local file. The addresses are pairs of
-// old and new strings to replace in the page first.
+// openExample opens a page from docs/examples in a browser, as a local file. The addresses are
+// pairs of old and new strings to replace in the page first.
 func openExample(t *testing.T, name string, addresses ...string) (do func(...chromedp.Action[chromedp.Void])) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join("../../../docs/examples", name))

@@ -6,7 +6,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// counterClient is an API test client with additional helpers for this package.
+// counterClient is an API test client with helpers for one feature.
 type counterClient struct{ *apitest.Rest }
 
 func newCounterClient(t *testing.T) *counterClient { return &counterClient{apitest.NewRest(t)} }

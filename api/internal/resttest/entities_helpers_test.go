@@ -6,7 +6,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// rest is an API test client with additional helpers for this package.
+// rest is an API test client with helpers for one feature.
 type rest struct{ *apitest.Rest }
 
 func newRest(t *testing.T) *rest { return &rest{apitest.NewRest(t)} }

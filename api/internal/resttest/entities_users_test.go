@@ -320,8 +320,8 @@ func TestUsersCannotSetAccountStatus(t *testing.T) {
 	}
 }
 
-// TestDefaultAccessToUsers checks the access of each kind of caller to an application with restricted
-// permissions.
+// TestDefaultAccessToUsers checks the access of each kind of caller to an application with
+// restricted permissions.
 func TestDefaultAccessToUsers(t *testing.T) {
 	r := newRest(t)
 	if a, err := r.Do("POST", "/management/orgs/acme/apps", r.Admin, `{"name":"shop"}`); err != nil || a.Status != 200 {

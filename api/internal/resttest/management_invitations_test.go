@@ -7,8 +7,8 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// linkForm returns a request that simulates following an emailed link and submitting the form on that
-// page.
+// linkForm returns a request that simulates following an emailed link and submitting the form on
+// that page.
 func linkForm(w *world, link string, body object) call {
 	path, token, _ := strings.Cut(strings.TrimPrefix(link, w.URL), "?token=")
 	body["token"] = token

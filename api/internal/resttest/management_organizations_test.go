@@ -413,7 +413,8 @@ func TestSecretsStaySecret(t *testing.T) {
 	}
 }
 
-// TestOrganizationsSurviveRestart verifies that all data, including tokens and cursors, survives a restart.
+// TestOrganizationsSurviveRestart verifies that all data, including tokens and cursors, survives a
+// restart.
 func TestOrganizationsSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -6,7 +6,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// notificationClient extends the REST test client with helpers for this package.
+// notificationClient extends the REST test client with helpers for one feature.
 type notificationClient struct{ *apitest.Rest }
 
 func newNotificationClient(t *testing.T) *notificationClient {

@@ -40,8 +40,8 @@ func (r *notificationClient) secretsOf(id string) string {
 	return string(plain)
 }
 
-// multipartForm builds a multipart form from text parts written as "name=value" and file parts written as
-// "name@file=content".
+// multipartForm builds a multipart form from text parts written as "name=value" and file parts
+// written as "name@file=content".
 func multipartForm(t *testing.T, parts ...string) (body, contentType string) {
 	t.Helper()
 	var b bytes.Buffer

@@ -34,8 +34,8 @@ type pushOptions struct {
 	log      io.Writer // log destination; if nil, errors are written to standard error
 }
 
-// newPushWorld starts the fake push services and a server with shortened timeouts. The real timeouts
-// are covered by unit tests.
+// newPushWorld starts the fake push services and a server with shortened timeouts. The real
+// timeouts are covered by unit tests.
 func newPushWorld(t *testing.T, o pushOptions) *pushWorld {
 	t.Helper()
 	t.Parallel()

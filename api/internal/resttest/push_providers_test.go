@@ -354,9 +354,9 @@ func (j *logBuffer) String() string {
 	return j.b.String()
 }
 
-// TestNotifierSecretsStaySecret verifies that secrets never appear in responses, exports, logs or data
-// files, and that an update that omits them preserves them. It also verifies that device tokens and
-// payloads are never logged.
+// TestNotifierSecretsStaySecret verifies that secrets never appear in responses, exports, logs or
+// data files, and that an update that omits them preserves them. It also verifies that device
+// tokens and payloads are never logged.
 func TestNotifierSecretsStaySecret(t *testing.T) {
 	log := &logBuffer{}
 	w := newPushWorld(t, pushOptions{log: log})

@@ -133,7 +133,8 @@ func (w *pushWorld) invalidNotifiers() []invalidNotifier {
 	}
 }
 
-// notificationValidation verifies that invalid notifiers and notifications are rejected on POST and PUT.
+// notificationValidation verifies that invalid notifiers and notifications are rejected on POST and
+// PUT.
 func notificationValidation(t *testing.T, w *pushWorld) {
 	w.ok("POST", "/notifiers", `{"name":"taken","provider":"noop"}`)
 	t.Run("notifiers", func(t *testing.T) {

@@ -82,8 +82,8 @@ func (w *rawClient) close() {
 	}
 }
 
-// TestMalformedRequests verifies that malformed requests never cause an internal server error or leak
-// internal details, and that every error response uses the standard envelope.
+// TestMalformedRequests verifies that malformed requests never cause an internal server error or
+// leak internal details, and that every error response uses the standard envelope.
 func TestMalformedRequests(t *testing.T) {
 	t.Parallel()
 	seed := *seedFlag

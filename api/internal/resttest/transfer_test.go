@@ -104,8 +104,8 @@ func TestZipStream(t *testing.T) {
 	}
 }
 
-// TestTransferOfCredentials verifies that password hashes are exported and imported only at the superuser's
-// request.
+// TestTransferOfCredentials verifies that password hashes are exported and imported only at the
+// superuser's request.
 func TestTransferOfCredentials(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
