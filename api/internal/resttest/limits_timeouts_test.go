@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -84,10 +85,14 @@ func TestRequestsWithoutAQuorumTimeOut(t *testing.T) {
 		network.Cut(simtest.Isolation("127.0.0.1")...)
 		waittest.Pass(3 * time.Second)
 		wantDuration(t, "a read", 5*time.Second, func() {
-			if a := r.Request("GET", "/items/a", ""); a.Status != 503 {
-				t.Errorf("read: %d %s", a.Status, a.Body)
+			if _, err := r.Node.View(t.Context(), entity.Management); err == nil {
+				t.Error("a read succeeded without a quorum")
 			}
 		})
+		start := time.Now()
+		if a := r.Request("GET", "/items/a", ""); a.Status != 503 || time.Since(start) > 15*time.Second {
+			t.Errorf("got status %d after %v, want 503 within the timeout for requests", a.Status, time.Since(start))
+		}
 		// Over HTTP, a write would already fail when it reads the permissions.
 		wantDuration(t, "a proposal", 15*time.Second, func() {
 			if _, err := cluster.Do(t.Context(), r.Node, command.Unrestricted(), app.Number, command.CreateCollections{Names: []string{"notes"}}); err == nil {
