@@ -31,8 +31,10 @@ func (s *shop) logs(function string) apitest.Result {
 	return s.OK(apitest.Call{Method: "GET", Path: functionsPath + "/logs?limit=1000&function=" + function, Token: s.admin})
 }
 
+// TestHooks does not run in parallel, for the same reason as [TestFunctionEndsAtItsCPULimit].
 func TestHooks(t *testing.T) {
-	s := newShop(t, checkReview+scriptedHook)
+	s := shopIn(apitest.NewWorld(t))
+	s.deploy(checkReview + scriptedHook)
 	if a := s.OK(shopRequest(s.user, "POST", "/reviews", `{"name":"a","text":" good "}`)); a.Str("entities", 0, "text") != "good" {
 		t.Error(a.Text)
 	}

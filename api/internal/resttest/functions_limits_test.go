@@ -202,3 +202,11 @@ func TestIsolation(t *testing.T) {
 	}
 	s.returns(`1`, s.eval("read", `return 1`))
 }
+
+// TestFunctionEndsAtItsCPULimit does not run in parallel, because its request must get a second of
+// CPU time before it times out.
+func TestFunctionEndsAtItsCPULimit(t *testing.T) {
+	s := shopIn(apitest.NewWorld(t))
+	s.deploy(evaluators)
+	s.fails(functionFailed, "CPU", s.eval("read", `for (;;);`))
+}

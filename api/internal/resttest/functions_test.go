@@ -130,49 +130,49 @@ func TestDeployment(t *testing.T) {
 }
 
 func TestTransactions(t *testing.T) {
-	s := newShop(t, evaluators)
-	s.rest("PUT", "/notes/_settings", `{"defaults":{"state":"new"},"search":["text"],"schema":{"properties":{"n":{"type":"number"}}}}`)
-	s.rest("POST", "/groups", `{"path":"crew"}`)
-	s.rest("POST", "/groups/crew/users/lee", nil)
-	for _, c := range [][2]string{
-		{`const t = c('things'); await t.create({name: 'a', n: 1}); await t.add('a', {n: 0.1, s: {x: 2}}); await t.update('a', {name: 'b'})
+	t.Parallel()
+	apitest.Simulate(t, func(t *testing.T) {
+		s := newSimulatedShop(t, "", nil)
+		s.rest("PUT", "/notes/_settings", `{"defaults":{"state":"new"},"search":["text"],"schema":{"properties":{"n":{"type":"number"}}}}`)
+		s.rest("POST", "/groups", `{"path":"crew"}`)
+		s.rest("POST", "/groups/crew/users/lee", nil)
+		for _, c := range [][2]string{
+			{`const t = c('things'); await t.create({name: 'a', n: 1}); await t.add('a', {n: 0.1, s: {x: 2}}); await t.update('a', {name: 'b'})
 			const b = await t.get('B'); return [await t.get('a') ?? 0, b.n, b.s]`, `[0,1.1,{"x":2}]`},
-		{`const b = await c('things').get('b'); await c('things').delete('b'); return [b.n, b.s, await c('things').get(b) ?? 0]`, `[1.1,{"x":2},0]`},
-		{`for (const name of ['me', 'a;ql=x', 'x*']) await c('things').upsert(name, {n: 1}); await c('things').connect('me', 'likes', c('things').ref('a;ql=x'))`, `null`},
-		{`return (await c('things').connected('me', 'likes').all()).map(e => e.name)`, `["a;ql=x"]`},
-		{js(`return [(await c('things').find~name = ${'a*'}~.all()).length, (await c('things').find~name = ${"' or n = 1"}~.all()).length]`), `[0,0]`},
-		{`return (await c('notes').create({name: 'one', text: 'red lamp'})).state`, `"new"`},
-		{js(`const found = await c('notes').find~search(${'lamp'}, text)~.all(); await c('things').create({}); return found.length`), `1`},
-		{`const u = await c('users').get('lee'), g = await c('users').connected(u, 'groups').all(); await c('users').update(u, {age: 3})
+			{`const b = await c('things').get('b'); await c('things').delete('b'); return [b.n, b.s, await c('things').get(b) ?? 0]`, `[1.1,{"x":2},0]`},
+			{`for (const name of ['me', 'a;ql=x', 'x*']) await c('things').upsert(name, {n: 1}); await c('things').connect('me', 'likes', c('things').ref('a;ql=x'))`, `null`},
+			{`return (await c('things').connected('me', 'likes').all()).map(e => e.name)`, `["a;ql=x"]`},
+			{js(`return [(await c('things').find~name = ${'a*'}~.all()).length, (await c('things').find~name = ${"' or n = 1"}~.all()).length]`), `[0,0]`},
+			{`return (await c('notes').create({name: 'one', text: 'red lamp'})).state`, `"new"`},
+			{js(`const found = await c('notes').find~search(${'lamp'}, text)~.all(); await c('things').create({}); return found.length`), `1`},
+			{`const u = await c('users').get('lee'), g = await c('users').connected(u, 'groups').all(); await c('users').update(u, {age: 3})
 			return [g[0].path, 'password' in u, await c('users').get('me') ?? 0]`, `["crew",false,0]`},
-	} {
-		s.returns(c[1], s.eval("write", c[0]))
-	}
-	const lost = `await c('things').create({name: 'lost'}); `
-	for _, c := range [][3]string{
-		{`await c('things').upsert('all', {n: 1})`, "500 function_failed", "is reserved"},
-		{`await c('things').create({name: 'me'})`, "400 duplicate_unique_property_exists", ""},
-		{`await c('notes').update('one', {n: 'text'})`, illegal, ""},
-		{`await c('things').all()`, functionFailed, "after writing"},
-		{`c('things').update('missing', {n: 1})`, functionFailed, "missing await"},
-		{`await c('things').create({n: NaN})`, functionFailed, "NaN"},
-		{`await c('users').update('lee', {password: 'x'})`, functionFailed, "password"},
-		{`await c('groups').create({path: 'x'})`, functionFailed, "built-in"},
-		{js(`await c('notes').find~select count(*)~.all()`), functionFailed, "aggregates"},
-		{`return 'x'.repeat(70000)`, functionFailed, "result"},
-		{`await new Promise(() => {})`, functionFailed, "never settles"},
-		{`JSON.stringify = () => '{"collection":"things","bodies":[7]}'; await c('things').delete('x')`, functionFailed, "not found"},
-		{`throw new Rejection('no')`, "400 rejected", "no"},
-	} {
-		s.fails(c[1], c[2], s.eval("write", lost+c[0]))
-	}
-	if !testing.Short() { // Under the race detector, this run can reach the CPU limit first.
+		} {
+			s.returns(c[1], s.eval("write", c[0]))
+		}
+		const lost = `await c('things').create({name: 'lost'}); `
+		for _, c := range [][3]string{
+			{`await c('things').upsert('all', {n: 1})`, "500 function_failed", "is reserved"},
+			{`await c('things').create({name: 'me'})`, "400 duplicate_unique_property_exists", ""},
+			{`await c('notes').update('one', {n: 'text'})`, illegal, ""},
+			{`await c('things').all()`, functionFailed, "after writing"},
+			{`c('things').update('missing', {n: 1})`, functionFailed, "missing await"},
+			{`await c('things').create({n: NaN})`, functionFailed, "NaN"},
+			{`await c('users').update('lee', {password: 'x'})`, functionFailed, "password"},
+			{`await c('groups').create({path: 'x'})`, functionFailed, "built-in"},
+			{js(`await c('notes').find~select count(*)~.all()`), functionFailed, "aggregates"},
+			{`return 'x'.repeat(70000)`, functionFailed, "result"},
+			{`await new Promise(() => {})`, functionFailed, "never settles"},
+			{`JSON.stringify = () => '{"collection":"things","bodies":[7]}'; await c('things').delete('x')`, functionFailed, "not found"},
+			{`throw new Rejection('no')`, "400 rejected", "no"},
+		} {
+			s.fails(c[1], c[2], s.eval("write", lost+c[0]))
+		}
 		s.fails(functionFailed, "500 writes", s.eval("write", lost+`try { for (;;) await c('things').create({}) } catch {}`))
-	}
-	s.fails(functionFailed, "not available in a query", s.eval("read", lost))
-	s.fails(functionFailed, "CPU", s.eval("read", `for (;;);`))
-	s.fails(functionFailed, "100 queries", s.eval("read", `for (;;) await c('things').first()`))
-	s.returns(`null`, s.eval("read", `return c('things').get('lost')`))
+		s.fails(functionFailed, "not available in a query", s.eval("read", lost))
+		s.fails(functionFailed, "100 queries", s.eval("read", `for (;;) await c('things').first()`))
+		s.returns(`null`, s.eval("read", `return c('things').get('lost')`))
+	})
 }
 
 func TestModeling(t *testing.T) {
