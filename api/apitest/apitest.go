@@ -13,7 +13,9 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,6 +25,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // Server is a running test server. By default it contains the organization "acme", owned by the
@@ -30,12 +35,14 @@ import (
 type Server struct {
 	*server.Server // underlying server; in a cluster, the first node
 
-	URL     string   // base URL, without a trailing slash
-	App     string   // path of the sandbox application, such as /acme/sandbox
-	Admin   string   // access token of the organization's owner
-	Emails  *Mailbox // captured emails, unless the configuration sets a different sender
-	Cluster *Cluster // cluster that hosts the organization; nil for a standalone server
-	client  *http.Client
+	URL      string   // base URL, without a trailing slash
+	App      string   // path of the sandbox application, such as /acme/sandbox
+	Admin    string   // access token of the organization's owner
+	Emails   *Mailbox // captured emails, unless the configuration sets a different sender
+	Cluster  *Cluster // cluster that hosts the organization; nil for a standalone server
+	client   *http.Client
+	watchdog *waittest.Watchdog
+	sockets  node.Sockets // nil unless the network is simulated
 	// forwarder is an additional node that forwards all requests to the embedded Server. It is nil
 	// unless request forwarding is enabled. If it is set, the URL field holds its address.
 	forwarder *server.Server
@@ -58,12 +65,24 @@ type Options struct {
 	// Forward sends all requests through a second node, which forwards them to the server, even if
 	// [Forwarding] is false.
 	Forward bool
+	// Simulated must be set within [Simulate]. It implies Direct and plain HTTP/1.1.
+	Simulated bool
+
+	inMemory bool // keeps the databases in memory, so the data directory cannot be opened again
 }
 
-// Start starts a server that is closed when the test ends.
+// Start starts a server that is closed when the test ends. Its databases are in memory, so a test
+// that measures the heap should use [Open].
 func Start(tb testing.TB) *Server {
 	tb.Helper()
-	s, err := Open(tb.TempDir())
+	return StartWith(tb, Options{})
+}
+
+// StartWith is like [Start] but accepts options.
+func StartWith(tb testing.TB, opts Options) *Server {
+	tb.Helper()
+	opts.inMemory = true
+	s, err := OpenWith(tb.TempDir(), opts)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -80,8 +99,15 @@ func Open(dir string) (*Server, error) { return OpenWith(dir, Options{}) }
 
 // OpenWith is like [Open] but accepts options.
 func OpenWith(dir string, opts Options) (*Server, error) {
-	s := &Server{App: "/acme/sandbox", Emails: newMailbox()}
+	s := &Server{App: "/acme/sandbox", Emails: newMailbox(), watchdog: Stalls}
 	cfg := config(dir, s.Emails)
+	if opts.Simulated {
+		useSimulation(&cfg)
+		opts.Direct, s.watchdog = true, &waittest.Watchdog{} // Simulated delays are not stalls.
+	}
+	if opts.inMemory {
+		useMemory(&cfg)
+	}
 	if opts.Log != nil {
 		cfg.Log = slog.New(slog.NewTextHandler(opts.Log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
@@ -90,6 +116,7 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startStopTimeout)
 	defer cancel()
+	defer s.watchdog.Watch("the start of a server", startStopTimeout/2)()
 	var err error
 	if opts.Forward || Forwarding() && !opts.Direct && len(cfg.Node.Secret) == 0 {
 		err = s.startWithForwarder(ctx, cfg)
@@ -105,8 +132,12 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 	}
 	s.URL = scheme + cmp.Or(s.forwarder, s.Server).Addr().String()
 	transport := NewTransport()
+	if opts.Simulated {
+		s.sockets = cfg.Node.Sockets
+		transport = &http.Transport{DialContext: s.sockets.DialContext}
+	}
 	transport.DisableCompression = true
-	s.client = &http.Client{Transport: transport, Timeout: time.Minute, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	s.client = &http.Client{Transport: WatchRequests(transport, s.watchdog), Timeout: time.Minute, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if !opts.Empty {
 		if err := s.populate(); err != nil {
 			return s, errors.Join(err, s.Close())
@@ -118,10 +149,6 @@ func OpenWith(dir string, opts Options) (*Server, error) {
 // startStopTimeout is the timeout for starting or stopping a server. It is generous because test
 // machines may be heavily loaded.
 const startStopTimeout = time.Minute
-
-// requestTimeout replaces the server's timeouts for requests and quorums, so that a test machine
-// that stalls for several seconds delays a request instead of failing it.
-const requestTimeout = 45 * time.Second
 
 // config returns a fast, small test configuration that contacts no external services.
 func config(dir string, mailbox *Mailbox) server.Config {
@@ -137,7 +164,6 @@ func config(dir string, mailbox *Mailbox) server.Config {
 	}
 	cfg.Node.Halt = func(err error) { panic(err) }
 	cfg.Node.StallLimit, cfg.CountTimeout = startStopTimeout, startStopTimeout
-	cfg.Node.ReadTimeout, cfg.Node.ProposeTimeout, cfg.API.RequestTimeout = requestTimeout, requestTimeout, requestTimeout
 	cfg.Node.Speedup = 10
 	cfg.Node.Tasks.Backoff = 10 * time.Millisecond
 	cfg.Accounts.BcryptCost = 4
@@ -149,12 +175,23 @@ func config(dir string, mailbox *Mailbox) server.Config {
 	return cfg
 }
 
+// useMemory keeps a server's databases in memory, where a busy disk cannot delay them. Benchmarks
+// still use the disk.
+func useMemory(cfg *server.Config) {
+	if !benchmarking() {
+		var free atomic.Uint64
+		free.Store(1 << 40)
+		cfg.Node.Storage.FS = storagetest.WithFreeSpace(vfs.NewMem(), &free)
+	}
+}
+
 // Close stops the server. It does nothing if s belongs to a cluster, which is stopped by
 // [Cluster.Close].
 func (s *Server) Close() error {
 	if s.Server == nil || s.Cluster != nil {
 		return nil
 	}
+	defer s.watchdog.Watch("the stop of a server", startStopTimeout/2)()
 	s.client.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(context.Background(), startStopTimeout)
 	defer cancel()
@@ -215,6 +252,15 @@ func (s *Server) Do(method, target, token, body string) (Response, error) {
 	return s.Send(req)
 }
 
+// RoundTrip sends req without a timeout, and returns the response before its body has been read.
+// Unlike [Server.Send], it always uses the node in the request's URL.
+func (s *Server) RoundTrip(req *http.Request) (*http.Response, error) {
+	if s.Cluster != nil {
+		s = s.Cluster.Servers[0]
+	}
+	return s.client.Transport.RoundTrip(req)
+}
+
 // Metrics fetches the server's metrics as the superuser.
 func (s *Server) Metrics() (string, error) {
 	req, err := http.NewRequest("GET", s.URL+"/metrics", nil)
@@ -229,6 +275,30 @@ func (s *Server) Metrics() (string, error) {
 	return a.Body, err
 }
 
+// Metric returns the sum of the samples whose names start with prefix. It reads them from the node
+// that stores the data, even if requests are forwarded.
+func (s *Server) Metric(tb testing.TB, prefix string) (sum float64) {
+	tb.Helper()
+	direct := *s
+	if s.forwarder != nil {
+		direct.URL = s.Server.URL()
+	}
+	text, err := direct.Metrics()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	for line := range strings.SplitSeq(text, "\n") {
+		if strings.HasPrefix(line, prefix) {
+			value, err := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
+			if err != nil {
+				tb.Fatal(err)
+			}
+			sum += value
+		}
+	}
+	return sum
+}
+
 // Send sends req. It returns an error if the response does not conform to the server's OpenAPI
 // description.
 func (s *Server) Send(req *http.Request) (a Response, err error) {
@@ -237,11 +307,11 @@ func (s *Server) Send(req *http.Request) (a Response, err error) {
 		return a, fmt.Errorf("%s %s: %w", req.Method, req.URL.Path, err)
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
+	text := bytes.NewBuffer(make([]byte, 0, resp.ContentLength+bytes.MinRead))
+	if _, err := text.ReadFrom(resp.Body); err != nil {
 		return a, fmt.Errorf("%s %s: read body: %w", req.Method, req.URL.Path, err)
 	}
-	a = NewResponse(resp.StatusCode, resp.Header, text)
+	a = NewResponse(resp.StatusCode, resp.Header, text.Bytes())
 	return a, s.check(req, a)
 }
 
@@ -250,8 +320,9 @@ func NewResponse(status int, header http.Header, body []byte) Response {
 	a := Response{Status: status, Header: header, Body: string(body)}
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.UseNumber()
-	if dec.Decode(&a.Fields) != nil {
-		a.Fields = nil // The body is not a JSON object.
+	var v any
+	if dec.Decode(&v) == nil && len(bytes.TrimSpace(body[dec.InputOffset():])) == 0 {
+		a.Fields, _ = v.(map[string]any)
 	}
 	return a
 }

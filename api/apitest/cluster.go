@@ -24,11 +24,11 @@ type Cluster struct {
 	orgs    atomic.Int64
 }
 
-// StartCluster calls [OpenCluster] with a temporary directory, and closes the cluster when the test
+// StartCluster calls [OpenCluster] with databases in memory, and closes the cluster when the test
 // ends.
 func StartCluster(t testing.TB, edit ...func(*server.Config)) *Cluster {
 	t.Helper()
-	c, err := OpenCluster(t, t.TempDir(), edit...)
+	c, err := OpenCluster(t, t.TempDir(), append([]func(*server.Config){useMemory}, edit...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,8 +83,9 @@ func OpenCluster(tb testing.TB, dir string, edit ...func(*server.Config)) (*Clus
 // waitReady waits until every node is healthy. If fullyReplicated is true, it also waits until
 // every node has a replica of every partition.
 func (c *Cluster) waitReady(fullyReplicated bool) error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), startStopTimeout)
 	defer cancel()
+	defer Stalls.Watch("the start of a cluster", startStopTimeout/2)()
 	for _, s := range c.Servers {
 		for p := entity.System; p <= 2; {
 			view, err := s.Node.LocalView(p)

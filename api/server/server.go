@@ -70,6 +70,7 @@ import (
 type Server struct {
 	Node       *node.Node
 	Directory  *directory.Directory
+	Accounts   *accounts.Accounts
 	AuditLog   *audit.Log
 	Assets     *assets.Store
 	Sites      *sites.Service
@@ -78,8 +79,9 @@ type Server struct {
 	Push       *push.Engine // nil if Config.CheckPush is set
 	Password   string       // path of the file that holds the superuser's password, if it was generated
 
+	QueryMemory *fairshare.Pool // working memory of queries, in bytes
+
 	cfg             Config
-	accounts        *accounts.Accounts
 	stopUses        func() // stops the writer of last-use times
 	stopExpiry      func() // stops the deletion of unused anonymous users
 	log             *slog.Logger
@@ -102,8 +104,7 @@ type Server struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	queryMemory *fairshare.Pool // working memory of queries, in bytes
-	https       *automaticHTTPS // nil if Config.HTTPS is nil
+	https *automaticHTTPS // nil if Config.HTTPS is nil
 }
 
 // ErrRemoved reports that the node was removed from its cluster.
@@ -152,7 +153,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return n != nil && n.LongApplyRunning() || overload.Active()
 	}
 	s.newHTTPS()
-	if err := s.listen(); err != nil {
+	if err := s.listen(ctx); err != nil {
 		return explainListenError(err)
 	}
 	if err := s.listenPlain(); err != nil {
@@ -205,19 +206,19 @@ func (s *Server) start(ctx context.Context) (err error) {
 	cfg.Query.CursorKey = cursor.Key(auth.DeriveKey(s.Node.Cluster().Key, "cursor"))
 	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
 	scheduler.queue.GiveWayTo(cfg.API.Urgent)
-	s.queryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare)
-	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.queryMemory}
+	s.QueryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare)
+	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.QueryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
 	queries := query.New(cfg.Query)
 	signing, err := s.signingKeys()
 	if err != nil {
 		return err
 	}
-	if s.accounts, err = s.openAccounts(passwords, signing); err != nil {
+	if s.Accounts, err = s.openAccounts(passwords, signing); err != nil {
 		return err
 	}
-	s.stopExpiry = s.accounts.StartExpiringAnonymous(data)
-	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, s.accounts, queries, s.validator)
+	s.stopExpiry = s.Accounts.StartExpiringAnonymous(data)
+	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, s.Accounts, queries, s.validator)
 	s.changes = changes.New(cfg.Changes, changes.Parts{
 		Cluster: s.Node, ID: s.Node.Cluster().ID, Directory: s.Directory, Engine: queries, Queue: scheduler.queue, Log: cfg.Log, Metrics: reg,
 	})
@@ -234,7 +235,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	kinds := slices.Concat(
 		roles.Kinds(),
-		s.accounts.Kinds(),
+		s.Accounts.Kinds(),
 		activities.Kinds(),
 		assets.Kinds(),
 		counters.Kinds(s.requests, cfg.ZeroAdds),
@@ -265,7 +266,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	proposer.SetHooks(s.functions)
 	manage := management.New(cfg.Management, management.Parts{
-		Cluster: s.Node, Directory: s.Directory, Accounts: s.accounts, Schemas: s.validator, Passwords: passwords, Engine: queries,
+		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Schemas: s.validator, Passwords: passwords, Engine: queries,
 		Transfer: s.transfer, Webhooks: s.webhooks, Functions: s.functions, Sites: s.Sites, AuditLog: s.AuditLog, Log: cfg.Log,
 	})
 	s.startCertificates(ctx)
@@ -322,7 +323,7 @@ func (n dataNode) Propose(ctx context.Context, app entity.AppID, cmd command.Com
 
 // listen opens the API's port. Until the node is ready, responses report that the server is
 // starting.
-func (s *Server) listen() (err error) {
+func (s *Server) listen(ctx context.Context) (err error) {
 	if s.cfg.Traces != nil {
 		if s.cfg.API.Traces, err = tracing.Start(*s.cfg.Traces); err != nil {
 			return err
@@ -331,7 +332,12 @@ func (s *Server) listen() (err error) {
 	if s.front, err = api.NewStarting(s.cfg.API, s.cfg.Log); err != nil {
 		return err
 	}
-	if s.listener, err = net.Listen("tcp", s.cfg.Addr); err != nil {
+	if sockets := s.cfg.Node.Sockets; sockets != nil {
+		s.listener, err = sockets.Listen(ctx, "tcp", s.cfg.Addr)
+	} else {
+		s.listener, err = net.Listen("tcp", s.cfg.Addr)
+	}
+	if err != nil {
 		return fmt.Errorf("listen on API address: %w", err)
 	}
 	if s.cfg.TLS != nil {
@@ -385,7 +391,7 @@ func (s *Server) openAccounts(passwords *password.Checker, signing auth.SigningK
 // installAPI installs the request handlers, after which the API serves requests.
 func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) error {
 	metrics.OnScrape(s.registry, s.collect)
-	counted := slices.Concat(s.changes.Routes(), teams.New(s.Data, s.accounts).Routes(), s.functions.Routes())
+	counted := slices.Concat(s.changes.Routes(), teams.New(s.Data, s.Accounts).Routes(), s.functions.Routes())
 	for i := range counted {
 		counted[i].Handle = s.requests.Counting(counted[i].Handle)
 	}
@@ -396,7 +402,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 		Resolve:      manage.Resolve,
 		ResolveID:    manage.ResolveID,
 		Access:       manage.Access,
-		IsHostedForm: s.accounts.IsHostedForm,
+		IsHostedForm: s.Accounts.IsHostedForm,
 		Audit:        s.AuditLog.Observe,
 		Requests:     recent.requests,
 		Sites:        s.Sites,

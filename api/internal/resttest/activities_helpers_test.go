@@ -6,7 +6,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 )
 
-// activityClient is an API test client with additional helpers for this package.
+// activityClient is an API test client with helpers for one feature.
 type activityClient struct{ *apitest.Rest }
 
 func newActivityClient(t *testing.T) *activityClient { return &activityClient{apitest.NewRest(t)} }
@@ -14,5 +14,5 @@ func newActivityClient(t *testing.T) *activityClient { return &activityClient{ap
 func (r *activityClient) as(token string) *activityClient { return &activityClient{r.As(token)} }
 
 func runActivityTest(t *testing.T, test func(*testing.T, *activityClient)) {
-	three.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &activityClient{r}) })
+	apitest.RunOnNodeAndCluster(t, func(t *testing.T, r *apitest.Rest) { test(t, &activityClient{r}) })
 }

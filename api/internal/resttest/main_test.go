@@ -1,21 +1,21 @@
-// Package resttest_test tests activities, batches, counters, notifications, the portal and webhooks
-// through the REST API. The tests share one package because each test binary that contains the
-// server takes several seconds to link.
+// Package resttest_test contains all tests that use a whole server through its REST API. They share
+// one package because each test binary that contains the server takes seconds to link. File names
+// start with the feature that they test.
 package resttest_test
 
 import (
-	"os"
+	"net/http"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/storage/leaktest"
 	"github.com/trellisdb/trellis/storage/testscale"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-var three apitest.SharedCluster
-
+// TestMain does not raise the number of parallel tests. Most of them are CPU-bound, and the
+// servers have the timeouts of production, which expire if too many requests share a CPU.
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
-	waittest.RaiseParallelism()
-	os.Exit(three.Run(m))
+	http.DefaultClient.Transport = apitest.WatchRequests(http.DefaultTransport, apitest.Stalls)
+	leaktest.Exit(m.Run())
 }

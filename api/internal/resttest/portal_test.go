@@ -14,6 +14,7 @@ import (
 // TestPortal fetches the portal's files from a new server and follows the setup link that the
 // server generates when it first starts.
 func TestPortal(t *testing.T) {
+	t.Parallel()
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Empty: true})
 	if err != nil {
 		t.Fatal(err)
@@ -106,15 +107,8 @@ func TestPortal(t *testing.T) {
 }
 
 func TestPortalDisabled(t *testing.T) {
-	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Empty: true, Config: func(c *server.Config) { c.API.Portal = false }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	t.Parallel()
+	s := apitest.StartWith(t, apitest.Options{Empty: true, Config: func(c *server.Config) { c.API.Portal = false }})
 	for path, rejected := range map[string]bool{"/portal/": true, "/portal/main.js": true, "/portal/api/status": true, "/client.js": false} {
 		if a, err := s.Do("GET", path, "", ""); err != nil || a.Status/100 == 4 != rejected {
 			t.Errorf("%s: %d, %v", path, a.Status, err)
