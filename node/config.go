@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trellisdb/trellis/node/internal/gossip"
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/storage"
@@ -67,6 +68,8 @@ type Config struct {
 	// A log entry that takes this long to apply is reported as slow but does not halt the node.
 	StallLimit time.Duration
 
+	// Sockets, if not nil, replaces the operating system's network. Tests use it to simulate one.
+	Sockets Sockets
 	// Speedup makes test clusters start and stop faster. The intervals for gossip and for polling
 	// membership and placement changes are divided by this factor. A value above 1 also lets a new
 	// Raft group hold its first election early. Failure detection timeouts are not affected.
@@ -85,6 +88,12 @@ type Config struct {
 
 	// Metrics is the registry for the node's metrics. It may be nil.
 	Metrics prometheus.Registerer
+}
+
+// Sockets opens a node's cluster and gossip ports, and connects to those of other nodes.
+type Sockets interface {
+	peer.Sockets
+	gossip.Sockets
 }
 
 // WriteScheduler decides the order in which writes are admitted. Implementations must be safe for

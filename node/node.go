@@ -173,7 +173,7 @@ func (n *Node) connect(ctx context.Context) error {
 		var err error
 		n.network, err = peer.Listen(ctx, n.cfg.ClusterAddr, peer.Config{
 			ID: n.ID(), Cluster: func() entity.ID { return n.store.Identity().Cluster },
-			Secret: n.cfg.Secret, TLS: n.cfg.TLS, Log: n.cfg.Log.With("part", "peer"),
+			Secret: n.cfg.Secret, TLS: n.cfg.TLS, Sockets: n.cfg.Sockets, Log: n.cfg.Log.With("part", "peer"),
 		})
 		if err != nil {
 			return fmt.Errorf("listen on cluster port: %w", err)
@@ -207,7 +207,7 @@ func (n *Node) connect(ctx context.Context) error {
 	}
 	n.gossip, err = gossip.Start(gossip.Config{
 		Bind: n.cfg.GossipAddr, Advertise: n.cfg.GossipAdvertise, Self: self, Secret: n.cfg.Secret,
-		Seeds: n.cfg.Join, Known: n.gossipAddresses, Speedup: n.cfg.Speedup, Log: n.cfg.Log,
+		Seeds: n.cfg.Join, Known: n.gossipAddresses, Speedup: n.cfg.Speedup, Sockets: n.cfg.Sockets, Log: n.cfg.Log,
 	})
 	if err != nil {
 		return fmt.Errorf("start gossip: %w", err)

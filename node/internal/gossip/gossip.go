@@ -31,7 +31,8 @@ type Config struct {
 	// Known, if not nil, returns the gossip addresses of nodes to contact in addition to Seeds. It
 	// is called every few seconds.
 	Known   func() []string
-	Speedup int // factor by which tests shorten the gossip interval; values up to 1 have no effect
+	Speedup int     // factor by which tests shorten the gossip interval; values up to 1 have no effect
+	Sockets Sockets // nil means the operating system's network
 	Log     *slog.Logger
 }
 
@@ -127,7 +128,10 @@ func Start(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, err
 	}
-	t, err := listen(ip, port, stdLogger)
+	if cfg.Sockets == nil {
+		cfg.Sockets = &systemSockets{logger: stdLogger}
+	}
+	t, err := listen(cfg.Sockets, ip, port)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +166,7 @@ func start(cfg Config, t *transport, key []byte, logger *slog.Logger, stdLogger 
 		}
 	}()
 
-	listenAddr := t.address()
+	listenAddr := t.address
 	name, at, err := resolveAdvertiseAddr(ctx, cfg.Advertise, cfg.Bind, listenAddr.Addr(), listenAddr.Port())
 	if err != nil {
 		return nil, err

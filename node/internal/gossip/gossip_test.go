@@ -413,12 +413,12 @@ func mustCreate(t *testing.T, name string, at netip.AddrPort, delegate *rawMetaD
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr, err := listen(netip.MustParseAddr("127.0.0.1"), 0, log.New(io.Discard, "", 0))
+	tr, err := listen(&systemSockets{logger: log.New(io.Discard, "", 0)}, netip.MustParseAddr("127.0.0.1"), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !at.IsValid() {
-		at = tr.address()
+		at = tr.address
 	}
 	cfg := memberlist.DefaultLANConfig()
 	cfg.Name, cfg.Transport, cfg.Delegate = name, tr, delegate

@@ -31,13 +31,14 @@ var errStreamTooLong = errors.New("gossip: stream exceeds size limit")
 // transport wraps memberlist's network transport. It enforces limits on streams, and aborts open
 // streams and pending dials on shutdown.
 type transport struct {
-	*memberlist.NetTransport
-	listenIP netip.Addr // listen address; zero means all local addresses
-	streams  chan net.Conn
-	stop     chan struct{}
-	pump     sync.WaitGroup
-	once     sync.Once
-	mu       struct {
+	memberlist.NodeAwareTransport
+	sockets Sockets
+	address netip.AddrPort // listen address; a zero IP address means all local addresses
+	streams chan net.Conn
+	stop    chan struct{}
+	pump    sync.WaitGroup
+	once    sync.Once
+	mu      struct {
 		sync.Mutex
 		closed  bool
 		next    uint64
@@ -49,9 +50,22 @@ type transport struct {
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
-// listen opens UDP and TCP sockets on the same port number.
-func listen(ip netip.Addr, port uint16, logger *log.Logger) (*transport, error) {
-	cfg := &memberlist.NetTransportConfig{BindAddrs: []string{""}, BindPort: int(port), Logger: logger}
+// Sockets opens the gossip port and connects to other nodes.
+type Sockets interface {
+	// ListenGossip opens UDP and TCP sockets on the same port, and returns the port's number.
+	ListenGossip(addr netip.AddrPort) (memberlist.NodeAwareTransport, uint16, error)
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// systemSockets implements [Sockets] on the operating system's network.
+type systemSockets struct {
+	net.Dialer
+	logger *log.Logger
+}
+
+func (s *systemSockets) ListenGossip(addr netip.AddrPort) (memberlist.NodeAwareTransport, uint16, error) {
+	ip, port := addr.Addr(), addr.Port()
+	cfg := &memberlist.NetTransportConfig{BindAddrs: []string{""}, BindPort: int(port), Logger: s.logger}
 	if ip.IsValid() {
 		cfg.BindAddrs[0] = ip.String()
 	}
@@ -62,9 +76,18 @@ func listen(ip netip.Addr, port uint16, logger *log.Logger) (*transport, error) 
 		inner, err = memberlist.NewNetTransport(cfg)
 	}
 	if err != nil {
+		return nil, 0, err
+	}
+	return inner, uint16(inner.GetAutoBindPort()), nil
+}
+
+// listen opens the gossip port and starts accepting streams.
+func listen(sockets Sockets, ip netip.Addr, port uint16) (*transport, error) {
+	inner, port, err := sockets.ListenGossip(netip.AddrPortFrom(ip, port))
+	if err != nil {
 		return nil, fmt.Errorf("gossip: listen: %w", err)
 	}
-	t := &transport{NetTransport: inner, listenIP: ip, streams: make(chan net.Conn), stop: make(chan struct{})}
+	t := &transport{NodeAwareTransport: inner, sockets: sockets, address: netip.AddrPortFrom(ip, port), streams: make(chan net.Conn), stop: make(chan struct{})}
 	t.mu.open = make(map[uint64]func())
 	t.mu.perHost = make(map[netip.Addr]int)
 	t.pump.Go(t.accept)
@@ -79,7 +102,7 @@ func (t *transport) accept() {
 		select {
 		case <-t.stop:
 			return
-		case conn := <-t.NetTransport.StreamCh():
+		case conn := <-t.NodeAwareTransport.StreamCh():
 			s, ok := t.admit(conn)
 			if !ok {
 				_ = conn.Close()
@@ -146,8 +169,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	id := t.add(cancel)
 	t.mu.Unlock()
 
-	var dialer net.Dialer
-	conn, err := dialer.DialContext(ctx, "tcp", a.Addr)
+	conn, err := t.sockets.DialContext(ctx, "tcp", a.Addr)
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -189,7 +211,7 @@ func (t *transport) Shutdown() error {
 		// Shut down memberlist's network transport before stopping the goroutine that receives its
 		// inbound connections, because the transport may still send that goroutine one last
 		// connection.
-		err = t.NetTransport.Shutdown()
+		err = t.NodeAwareTransport.Shutdown()
 		close(t.stop)
 		t.pump.Wait()
 	})
@@ -216,9 +238,4 @@ func (s *stream) Read(b []byte) (int, error) {
 func (s *stream) Close() error {
 	s.once.Do(s.release)
 	return s.Conn.Close()
-}
-
-// address returns the address on which the transport listens.
-func (t *transport) address() netip.AddrPort {
-	return netip.AddrPortFrom(t.listenIP, uint16(t.GetAutoBindPort()))
 }

@@ -37,7 +37,7 @@ func (n *Network) dial(ctx context.Context, addr string, l StreamID) (net.Conn, 
 	}
 	defer end()
 
-	raw, err := n.dialer.DialContext(ctx, "tcp", addr)
+	raw, err := n.cfg.Sockets.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, contextCauseOr(ctx, err)
 	}

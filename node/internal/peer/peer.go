@@ -77,7 +77,8 @@ type Config struct {
 	// means two seconds.
 	HandshakeTimeout time.Duration
 
-	Log *slog.Logger // nil disables logging
+	Sockets Sockets      // nil means the operating system's network
+	Log     *slog.Logger // nil disables logging
 }
 
 // Network accepts and dials connections between nodes. It is safe for concurrent use.
@@ -85,7 +86,6 @@ type Network struct {
 	cfg      Config
 	tls      *reload.Files[tls.Config] // TLS configuration for both dialing and accepting
 	listener net.Listener
-	dialer   net.Dialer
 
 	slots   chan struct{} // semaphore that limits inbound handshakes
 	counts  counts
@@ -114,7 +114,7 @@ func Listen(ctx context.Context, addr string, cfg Config) (*Network, error) {
 	if err != nil {
 		return nil, fmt.Errorf("configure peer network: %w", err)
 	}
-	l, err := listenConfig().Listen(ctx, "tcp", addr)
+	l, err := n.cfg.Sockets.Listen(ctx, "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for peers at %s: %w", addr, err)
 	}
@@ -137,6 +137,9 @@ func newNetwork(cfg Config) (*Network, error) {
 	if cfg.HandshakeTimeout == 0 {
 		cfg.HandshakeTimeout = defaultHandshakeTimeout
 	}
+	if cfg.Sockets == nil {
+		cfg.Sockets = &systemSockets{listenConfig(), dialConfig()}
+	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
@@ -147,7 +150,6 @@ func newNetwork(cfg Config) (*Network, error) {
 	n := &Network{
 		cfg:    cfg,
 		tls:    tlsConn,
-		dialer: dialConfig(),
 		slots:  make(chan struct{}, maxHandshakes),
 		closed: make(chan struct{}),
 	}

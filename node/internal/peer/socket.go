@@ -1,9 +1,22 @@
 package peer
 
 import (
+	"context"
 	"net"
 	"time"
 )
+
+// Sockets opens TCP ports and connections.
+type Sockets interface {
+	Listen(ctx context.Context, network, address string) (net.Listener, error)
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// systemSockets implements [Sockets] on the operating system's network.
+type systemSockets struct {
+	*net.ListenConfig
+	net.Dialer
+}
 
 // tcpUserTimeout is the time for which sent data may remain unacknowledged before the connection
 // fails, on platforms that support the option. Linux also counts time during which the receive
