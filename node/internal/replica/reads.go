@@ -133,10 +133,11 @@ func (s *reads) advance(to int64) {
 }
 
 // IsFreshAsOf reports whether the replica is known to have applied all writes acknowledged before
-// the given time. It uses the monotonic clock.
+// the given time. It uses the monotonic clock. A confirmation from the same tick of the clock does
+// not count, because a write may have been acknowledged later in that tick.
 func (r *Replica) IsFreshAsOf(since time.Time) bool {
 	fresh := r.reads.fresh.Load()
-	return fresh > 0 && fresh >= int64(since.Sub(r.reads.epoch))+1
+	return fresh > 0 && fresh > int64(since.Sub(r.reads.epoch))+1
 }
 
 // Recent reports whether the replica belongs to its group's latest configuration and was at most
@@ -241,8 +242,8 @@ func (r *Replica) waitApplied(ctx context.Context, index uint64) error {
 	return r.machine.WaitApplied(ctx, index)
 }
 
-// Await blocks until the replica has applied all writes acknowledged before the given time.
-// Possible error codes are NoQuorum and Stopping.
+// Await blocks until the replica has applied all writes acknowledged before the given time, which
+// must not be in the future. Possible error codes are NoQuorum and Stopping.
 func (r *Replica) Await(ctx context.Context, since time.Time) error {
 	if r.Standalone() {
 		return r.awaitStandalone()
@@ -294,7 +295,7 @@ func (r *Replica) await(ctx context.Context, since time.Time, c *Confirmation) e
 				return r.timeoutError(ctx)
 			}
 			r.complete(c)
-			continue
+			return nil // The request was sent after the read began, even if the clock has not advanced.
 		}
 		if fault.Is(c.err, fault.Stopping) {
 			return c.err
