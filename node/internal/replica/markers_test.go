@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -36,24 +37,26 @@ func (f scriptedFollower) Progress(_ entity.Partition, _ entity.Replica, respond
 
 func TestLogIsRetainedWhileProgressIsUnknown(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 1)
-	leader := g.replicas[g.leader()]
-	for name, tc := range map[string]struct {
-		follower     scriptedFollower
-		before, want bool
-	}{
-		"late response":       {scriptedFollower{late: true}, true, true},
-		"failed request":      {scriptedFollower{err: errors.New("no response")}, true, true},
-		"no commit index yet": {scriptedFollower{}, true, true},
-		"was not lagging":     {scriptedFollower{err: errors.New("no response")}, false, false},
-		"caught up":           {scriptedFollower{held: 100}, true, false},
-		"down":                {scriptedFollower{down: true}, true, false},
-	} {
-		r := &Replica{cfg: Config{Peers: tc.follower}, raft: leader.raft, snaps: leader.snaps}
-		r.followerCatchingUp.Store(tc.before)
-		r.fetchHealth(t.Context(), []placement.Server{{ID: self(1).ServerID()}})
-		if got := r.followerCatchingUp.Load(); got != tc.want {
-			t.Errorf("%s: got %t, want %t", name, got, tc.want)
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 1)
+		leader := g.replicas[g.leader()]
+		for name, tc := range map[string]struct {
+			follower     scriptedFollower
+			before, want bool
+		}{
+			"late response":       {scriptedFollower{late: true}, true, true},
+			"failed request":      {scriptedFollower{err: errors.New("no response")}, true, true},
+			"no commit index yet": {scriptedFollower{}, true, true},
+			"was not lagging":     {scriptedFollower{err: errors.New("no response")}, false, false},
+			"caught up":           {scriptedFollower{held: 100}, true, false},
+			"down":                {scriptedFollower{down: true}, true, false},
+		} {
+			r := &Replica{cfg: Config{Peers: tc.follower}, raft: leader.raft, snaps: leader.snaps}
+			r.followerCatchingUp.Store(tc.before)
+			r.fetchHealth(t.Context(), []placement.Server{{ID: self(1).ServerID()}})
+			if got := r.followerCatchingUp.Load(); got != tc.want {
+				t.Errorf("%s: got %t, want %t", name, got, tc.want)
+			}
 		}
-	}
+	})
 }

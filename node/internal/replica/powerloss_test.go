@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/node/nodetest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -20,6 +21,8 @@ import (
 // TestGroupSurvivesPowerLoss repeatedly cuts the power of some or all replicas of a group during
 // concurrent writes. After each restart, every replica must have every acknowledged write, and
 // all replicas must have the same state.
+//
+// The test runs in real time, because writes wait for a mutex while a log sync is blocked.
 func TestGroupSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
 	// These constants are offsets from the current leader's index in g.replicas, and identify the
@@ -106,7 +109,7 @@ func (g *group) markAll() {
 // stalled.
 func (g *group) cutPower(cut, stalled []int, percent int, rng *rand.Rand) {
 	for _, i := range stalled {
-		g.syncLocks[i].Lock()
+		g.logSyncs[i].Close()
 	}
 	// Wait briefly, so that a replica that wrongly acknowledges unsynced writes has time to do so.
 	// If the wait is too short, the test may miss that bug, but it cannot fail spuriously.
@@ -128,7 +131,7 @@ func (g *group) cutPower(cut, stalled []int, percent int, rng *rand.Rand) {
 	}
 
 	for _, i := range stalled {
-		g.syncLocks[i].Unlock()
+		g.logSyncs[i].Open()
 	}
 	for i, r := range stopped {
 		if err := errors.Join(r.Close(), g.stores[i].Close()); err != nil {
@@ -140,7 +143,7 @@ func (g *group) cutPower(cut, stalled []int, percent int, rng *rand.Rand) {
 // restart opens replica i on the disk contents that survived cutPower.
 func (g *group) restart(i int) {
 	g.Helper()
-	g.stores[i] = storagetest.Open(g.T, storagetest.LogHeld(g.disks[i], &g.syncLocks[i]))
+	g.stores[i] = storagetest.Open(g.T, nodetest.GateLogSyncs(g.disks[i], &g.logSyncs[i]))
 	g.open(i, nil)
 }
 
@@ -195,7 +198,7 @@ func (w *writers) write(ctx context.Context) {
 	if _, paused := w.state(); paused {
 		return
 	}
-	for i := range w.g.syncLocks {
+	for i := range w.g.logSyncs {
 		r, err := w.g.on(name(i))
 		if err != nil || !r.IsLeader() {
 			continue

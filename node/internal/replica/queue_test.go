@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -320,30 +321,32 @@ func (f blockedFSM) Apply(*raft.Log) any { <-f.release; return nil }
 // on the internal structure of that library's futures.
 func TestUnappliedEntryFailsWhenClosed(t *testing.T) {
 	t.Parallel()
-	cfg := raft.DefaultConfig()
-	cfg.LocalID, cfg.LogOutput = "n1", io.Discard
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = 20*time.Millisecond, 20*time.Millisecond, 20*time.Millisecond
-	addr, trans := raft.NewInmemTransport("")
-	fsm, store := blockedFSM{release: make(chan struct{})}, raft.NewInmemStore()
-	r, err := raft.NewRaft(cfg, fsm, store, store, raft.NewInmemSnapshotStore(), trans)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		close(fsm.release)
-		if err := r.Shutdown().Error(); err != nil {
-			t.Error(err)
+	simtest.Run(t, func(t *testing.T) {
+		cfg := raft.DefaultConfig()
+		cfg.LocalID, cfg.LogOutput = "n1", io.Discard
+		cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = 20*time.Millisecond, 20*time.Millisecond, 20*time.Millisecond
+		addr, trans := raft.NewInmemTransport("")
+		fsm, store := blockedFSM{release: make(chan struct{})}, raft.NewInmemStore()
+		r, err := raft.NewRaft(cfg, fsm, store, store, raft.NewInmemSnapshotStore(), trans)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}()
-	if err := r.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{ID: cfg.LocalID, Address: addr}}}).Error(); err != nil {
-		t.Fatal(err)
-	}
-	<-r.LeaderCh()
+		defer func() {
+			close(fsm.release)
+			if err := r.Shutdown().Error(); err != nil {
+				t.Error(err)
+			}
+		}()
+		if err := r.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{ID: cfg.LocalID, Address: addr}}}).Error(); err != nil {
+			t.Fatal(err)
+		}
+		<-r.LeaderCh()
 
-	future, stop := r.Apply([]byte("entry"), 0), make(chan struct{})
-	failWhenClosed(future, stop)
-	close(stop)
-	if err := future.Error(); !errors.Is(err, raft.ErrRaftShutdown) {
-		t.Errorf("got error %v, want %v", err, raft.ErrRaftShutdown)
-	}
+		future, stop := r.Apply([]byte("entry"), 0), make(chan struct{})
+		failWhenClosed(future, stop)
+		close(stop)
+		if err := future.Error(); !errors.Is(err, raft.ErrRaftShutdown) {
+			t.Errorf("got error %v, want %v", err, raft.ErrRaftShutdown)
+		}
+	})
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/metrics/metricstest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // voter is a server in a simulated Raft group. A leader keeps acting as the leader until it
@@ -183,16 +183,15 @@ func TestFormsQuorum(t *testing.T) {
 // read on the leader contacts the second follower only if the first does not respond.
 func TestReadContactsOnePeer(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3)
-	if err := g.create(g.leader()); err != nil {
-		t.Fatal(err)
-	}
-	const reads = 20
-	var leader int
-	waittest.Until(t, "a round of reads in one term", func() bool {
-		leader = g.leader()
-		l, f := g.replicas[leader], g.replicas[(leader+1)%3]
-		term, confirmed, progressRequests := l.raft.CurrentTerm(), metricstest.Count(l.cfg.Metrics.QuorumChecks), g.progressRequests.Load()
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 3)
+		if err := g.create(g.leader()); err != nil {
+			t.Fatal(err)
+		}
+		const reads = 20
+		leader := g.leader()
+		l := g.replicas[leader]
+		confirmed, progressRequests := metricstest.Count(l.cfg.Metrics.QuorumChecks), g.progressRequests.Load()
 		for range reads {
 			g.count((leader + 1) % 3)
 		}
@@ -200,33 +199,29 @@ func TestReadContactsOnePeer(t *testing.T) {
 		for range reads {
 			g.count(leader)
 		}
-		if l.raft.CurrentTerm() != term || f.raft.CurrentTerm() != term {
-			return false
-		}
 		if byFollower != 0 {
 			t.Errorf("leader sent %d progress requests for %d follower reads", byFollower, reads)
 		}
 		if n := g.progressRequests.Load() - progressRequests; n < reads {
 			t.Errorf("leader sent %d progress requests for %d local reads", n, reads)
 		}
-		return true
-	})
-	g.close((leader + 1) % 3)
-	for first := range uint32(2) {
-		leader = g.leader()
-		g.replicas[leader].reads.first.Store(first)
-		if n := g.count(leader); n != 1 {
-			t.Errorf("got %d entities, want 1", n)
+		g.close((leader + 1) % 3)
+		for first := range uint32(2) {
+			leader = g.leader()
+			g.replicas[leader].reads.first.Store(first)
+			if n := g.count(leader); n != 1 {
+				t.Errorf("got %d entities, want 1", n)
+			}
 		}
-	}
+	})
 }
 
 // TestHeartbeatFastPathRequiresCurrentTerm verifies that a heartbeat bypasses Raft's main loop only
 // if it is from the follower's current term.
 func TestHeartbeatFastPathRequiresCurrentTerm(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3)
-	waittest.Until(t, "a round of heartbeats in one term", func() bool {
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 3)
 		leader := g.leader()
 		r := g.replicas[(leader+1)%3]
 		h := rpc.Heartbeat{Partition: partition, To: string(r.id), From: string(g.replicas[leader].id), Term: r.raft.CurrentTerm()}
@@ -238,9 +233,6 @@ func TestHeartbeatFastPathRequiresCurrentTerm(t *testing.T) {
 		newer := h
 		newer.Term++
 		_, newerFast := r.TryHeartbeat(&newer)
-		if r.raft.CurrentTerm() != h.Term || r.raft.State() != raft.Follower || g.leader() != leader {
-			return false
-		}
 		if want := (rpc.HeartbeatResponse{Term: h.Term, Success: true}); !fast || now != want {
 			t.Errorf("heartbeat for the current term: got %+v, %v; want success on the fast path", now, fast)
 		}
@@ -251,6 +243,5 @@ func TestHeartbeatFastPathRequiresCurrentTerm(t *testing.T) {
 		if p, ok := r.TryHeartbeat(&h); !ok || p != (rpc.HeartbeatResponse{}) {
 			t.Errorf("heartbeat for another replica: got %+v, %v; want an empty response", p, ok)
 		}
-		return true
 	})
 }

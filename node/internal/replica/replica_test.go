@@ -16,6 +16,8 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/nodetest"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -26,7 +28,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	waittest.RaiseParallelism()
 	leaktest.Exit(m.Run())
 }
 
@@ -39,11 +40,11 @@ const (
 // run without nodes and call each other directly instead of using RPCs.
 type group struct {
 	*testing.T
-	networks  []*peer.Network // nil for a standalone replica
-	disks     []*storagetest.Disk
-	stores    []*storage.Store
-	trailing  uint64         // value for Config.TrailingEntries
-	syncLocks []sync.RWMutex // one lock per replica; holding it blocks that replica's log syncs
+	networks []*peer.Network // nil for a standalone replica
+	disks    []*storagetest.Disk
+	stores   []*storage.Store
+	trailing uint64          // value for Config.TrailingEntries
+	logSyncs []nodetest.Gate // blocks each replica's log syncs
 
 	progressRequests atomic.Uint64                                          // number of progress requests sent
 	onHeartbeat      atomic.Pointer[func(to entity.NodeID, responded bool)] // called before and after each heartbeat
@@ -70,15 +71,16 @@ func newGroup(t *testing.T, size int) *group {
 
 // newStoppedGroup creates the stores and networks of a group, but opens no replica.
 func newStoppedGroup(t *testing.T, size int) *group {
-	g := &group{T: t, replicas: make([]*Replica, size), syncLocks: make([]sync.RWMutex, size)}
+	g := &group{T: t, replicas: make([]*Replica, size), logSyncs: make([]nodetest.Gate, size)}
+	host := simtest.NewNetwork(0).Host("127.0.0.1")
 	for i := range size {
 		g.disks = append(g.disks, storagetest.NewDisk())
-		g.stores = append(g.stores, storagetest.Open(t, storagetest.LogHeld(g.disks[i], &g.syncLocks[i])))
+		g.stores = append(g.stores, storagetest.Open(t, nodetest.GateLogSyncs(g.disks[i], &g.logSyncs[i])))
 		if size == 1 {
 			g.networks = append(g.networks, nil)
 			continue
 		}
-		n, err := peer.Listen(t.Context(), "127.0.0.1:0", peer.Config{ID: name(i), Secret: []byte("a secret of the test, long enough")})
+		n, err := peer.Listen(t.Context(), "127.0.0.1:0", peer.Config{ID: name(i), Sockets: host, Secret: []byte("a secret of the test, long enough")})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -114,7 +116,7 @@ func (g *group) open(i int, bootstrap []raft.Server) {
 	r, err := Open(Config{
 		Partition: partition, Replica: self(i), Store: g.stores[i], Network: g.networks[i], Peers: fakePeers{g}, Metrics: NewMetrics(nil),
 		QueueCommands: 100, QueueBytes: 1 << 20, EntryCommands: 10, EntryBytes: 1 << 20,
-		ProposeTimeout: time.Minute, ReadTimeout: time.Minute, MarkerLogBytes: 1, MarkerMaxAge: time.Hour, TrailingEntries: g.trailing,
+		ProposeTimeout: 15 * time.Second, ReadTimeout: 5 * time.Second, MarkerLogBytes: 1, MarkerMaxAge: time.Hour, TrailingEntries: g.trailing,
 		Log: slog.New(slog.DiscardHandler), Halt: func(err error) { g.Errorf("halted: %v", err) }, Wake: func() {},
 	}, bootstrap)
 	if err != nil {
@@ -250,7 +252,7 @@ func (g *group) create(i int) error {
 // count returns the number of entities found by a linearizable read on replica i.
 func (g *group) count(i int) uint64 {
 	g.Helper()
-	if err := g.replicas[i].AwaitWithin(g.Context(), time.Minute, time.Now()); err != nil {
+	if err := g.replicas[i].AwaitWithin(g.Context(), g.replicas[i].cfg.ReadTimeout, time.Now()); err != nil {
 		g.Fatal(err)
 	}
 	v, err := g.replicas[i].View()
@@ -267,162 +269,171 @@ func (g *group) count(i int) uint64 {
 // TestStandaloneReplica verifies that the only replica of a group elects itself, serves reads
 // without peers and retains its state across a restart.
 func TestStandaloneReplica(t *testing.T) {
-	g := newGroup(t, 1)
-	g.leader()
-	for range 3 {
-		if err := g.create(0); err != nil {
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 1)
+		g.leader()
+		for range 3 {
+			if err := g.create(0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r := g.replicas[0]
+		if n := g.count(0); n != 3 || !r.Standalone() || !r.IsSoleVoter() || !r.Ready() || r.Age() != 0 {
+			t.Errorf("got %d entities and status %+v, want 3 on a ready standalone replica", n, r.Status())
+		}
+		if !r.MarkerDue(time.Now()) {
+			t.Error("MarkerDue = false, want true")
+		}
+		if err := r.Mark(); err != nil {
 			t.Fatal(err)
 		}
-	}
-	r := g.replicas[0]
-	if n := g.count(0); n != 3 || !r.Standalone() || !r.IsSoleVoter() || !r.Ready() || r.Age() != 0 {
-		t.Errorf("got %d entities and status %+v, want 3 on a ready standalone replica", n, r.Status())
-	}
-	if !r.MarkerDue(time.Now()) {
-		t.Error("MarkerDue = false, want true")
-	}
-	if err := r.Mark(); err != nil {
-		t.Fatal(err)
-	}
-	applied := r.Machine().Applied()
-	if s := r.Status(); s.Marker != applied || r.MarkerDue(time.Now()) || s.Role != RoleLeader || s.Accepted < 3 {
-		t.Errorf("after a marker at %d: %+v", applied, s)
-	}
-	g.close(0)
-	g.open(0, nil)
-	if now := g.replicas[0].Machine().Applied(); now < applied {
-		t.Errorf("applied index after a restart = %d, want at least %d", now, applied)
-	}
-	g.leader()
-	if n := g.count(0); n != 3 {
-		t.Errorf("got %d entities after a restart, want 3", n)
-	}
+		applied := r.Machine().Applied()
+		if s := r.Status(); s.Marker != applied || r.MarkerDue(time.Now()) || s.Role != RoleLeader || s.Accepted < 3 {
+			t.Errorf("after a marker at %d: %+v", applied, s)
+		}
+		g.close(0)
+		g.open(0, nil)
+		if now := g.replicas[0].Machine().Applied(); now < applied {
+			t.Errorf("applied index after a restart = %d, want at least %d", now, applied)
+		}
+		g.leader()
+		if n := g.count(0); n != 3 {
+			t.Errorf("got %d entities after a restart, want 3", n)
+		}
+	})
 }
 
 // TestFollowerReadsAreLinearizable verifies that a read on a follower either observes all
-// acknowledged writes or fails.
+// acknowledged writes or fails. The network has no latency, so the test also covers a write and two
+// reads that happen within one tick of the clock.
 func TestFollowerReadsAreLinearizable(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3)
-	for want := range uint64(20) {
-		leader := g.leader()
-		if err := g.create(leader); err != nil {
-			t.Fatal(err)
-		}
-		for i := range g.replicas {
-			if n := g.count(i); n != want+1 {
-				t.Fatalf("replica %d shows %d entities, %d were acknowledged", i+1, n, want+1)
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 3)
+		for want := range uint64(20) {
+			leader := g.leader()
+			if err := g.create(leader); err != nil {
+				t.Fatal(err)
+			}
+			for i := range g.replicas {
+				if n := g.count(i); n != want+1 {
+					t.Fatalf("replica %d shows %d entities, %d were acknowledged", i+1, n, want+1)
+				}
 			}
 		}
-	}
-	leader := g.leader()
-	follower := (leader + 1) % 3
-	if err := g.create(follower); !fault.Is(err, fault.NoQuorum) || !errors.Is(err, raft.ErrNotLeader) {
-		t.Errorf("proposal on a follower: got %v, want ErrNotLeader", err)
-	}
-	if age := g.replicas[follower].Age(); age < 0 || !g.replicas[follower].Ready() {
-		t.Errorf("follower is not ready or has a negative age: %v", age)
-	}
-	g.setUnresponsive(true)
-	for _, i := range []int{leader, follower} {
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		if err := g.replicas[i].Await(ctx, time.Now()); !fault.Is(err, fault.NoQuorum) {
-			t.Errorf("replica %d confirmed a read although no peer responds: %v", i+1, err)
+		leader := g.leader()
+		follower := (leader + 1) % 3
+		if err := g.create(follower); !fault.Is(err, fault.NoQuorum) || !errors.Is(err, raft.ErrNotLeader) {
+			t.Errorf("proposal on a follower: got %v, want ErrNotLeader", err)
 		}
-		cancel()
-	}
-	g.setUnresponsive(false)
-	if n := g.count(follower); n != 20 {
-		t.Errorf("the follower shows %d entities", n)
-	}
+		if age := g.replicas[follower].Age(); age < 0 || !g.replicas[follower].Ready() {
+			t.Errorf("follower is not ready or has a negative age: %v", age)
+		}
+		g.setUnresponsive(true)
+		for _, i := range []int{leader, follower} {
+			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			if err := g.replicas[i].Await(ctx, time.Now()); !fault.Is(err, fault.NoQuorum) {
+				t.Errorf("replica %d confirmed a read although no peer responds: %v", i+1, err)
+			}
+			cancel()
+		}
+		g.setUnresponsive(false)
+		if n := g.count(follower); n != 20 {
+			t.Errorf("the follower shows %d entities", n)
+		}
+	})
 }
 
 // TestReconcileMatchesPlacement verifies that Reconcile demotes, promotes and removes servers and
 // transfers leadership.
 func TestReconcileMatchesPlacement(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3)
-	pl := entity.Placement{Partition: partition, Formed: true}
-	for i := range 3 {
-		pl.Replicas = append(pl.Replicas, self(i))
-	}
-	leader := g.leader()
-	g.replicas[leader].TransferLeadership(t.Context())
-	waittest.Until(t, "another replica leads", func() bool {
-		now := g.leader()
-		if now == leader {
-			g.replicas[leader].TransferLeadership(t.Context())
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 3)
+		pl := entity.Placement{Partition: partition, Formed: true}
+		for i := range 3 {
+			pl.Replicas = append(pl.Replicas, self(i))
 		}
-		return now != leader
-	})
-
-	// reconcileUntil calls Reconcile until the group has the given configuration.
-	reconcileUntil := func(want string) {
-		t.Helper()
-		waittest.Until(t, "the group is "+want, func() bool {
-			r := g.replicas[g.leader()]
-			if err := r.Reconcile(t.Context(), &pl); err != nil {
-				t.Logf("not reconciled yet: %v", err)
+		leader := g.leader()
+		g.replicas[leader].TransferLeadership(t.Context())
+		waittest.Until(t, "another replica leads", func() bool {
+			now := g.leader()
+			if now == leader {
+				g.replicas[leader].TransferLeadership(t.Context())
 			}
-			have := ""
-			for _, s := range serversOf(r.Servers()) {
-				have += fmt.Sprintf("%s:%t ", s.ID, s.Voter)
-			}
-			return have == want
+			return now != leader
 		})
-	}
-	last := (g.leader() + 1) % 3
-	pl.Replicas[last].Voter = false
-	want, left := "", ""
-	for i := range 3 {
-		want += fmt.Sprintf("%s:%t ", self(i).ServerID(), i != last)
-		if i != last {
-			left += self(i).ServerID() + ":true "
+
+		// reconcileUntil calls Reconcile until the group has the given configuration.
+		reconcileUntil := func(want string) {
+			t.Helper()
+			waittest.Until(t, "the group is "+want, func() bool {
+				r := g.replicas[g.leader()]
+				if err := r.Reconcile(t.Context(), &pl); err != nil {
+					t.Logf("not reconciled yet: %v", err)
+				}
+				have := ""
+				for _, s := range serversOf(r.Servers()) {
+					have += fmt.Sprintf("%s:%t ", s.ID, s.Voter)
+				}
+				return have == want
+			})
 		}
-	}
-	reconcileUntil(want)
-	waittest.Until(t, "the replica reports that it is a nonvoter", func() bool { return g.replicas[last].Status().Role == RoleNonvoter })
-	pl.Replicas = slices.Delete(pl.Replicas, last, last+1)
-	reconcileUntil(left)
-	r := g.replicas[g.leader()]
-	for i := range 3 {
-		if has, err := r.HasServer(t.Context(), self(i).ServerID()); err != nil || has != (i != last) {
-			t.Errorf("replica %d belongs to the group: %v, %v", i+1, has, err)
+		last := (g.leader() + 1) % 3
+		pl.Replicas[last].Voter = false
+		want, left := "", ""
+		for i := range 3 {
+			want += fmt.Sprintf("%s:%t ", self(i).ServerID(), i != last)
+			if i != last {
+				left += self(i).ServerID() + ":true "
+			}
 		}
-	}
-	if err := g.create(g.leader()); err != nil {
-		t.Error(err)
-	}
+		reconcileUntil(want)
+		waittest.Until(t, "the replica reports that it is a nonvoter", func() bool { return g.replicas[last].Status().Role == RoleNonvoter })
+		pl.Replicas = slices.Delete(pl.Replicas, last, last+1)
+		reconcileUntil(left)
+		r := g.replicas[g.leader()]
+		for i := range 3 {
+			if has, err := r.HasServer(t.Context(), self(i).ServerID()); err != nil || has != (i != last) {
+				t.Errorf("replica %d belongs to the group: %v, %v", i+1, has, err)
+			}
+		}
+		if err := g.create(g.leader()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // TestClosedReplicaRejectsReads verifies that a closed replica does not expose its state, which may
 // have been deleted.
 func TestClosedReplicaRejectsReads(t *testing.T) {
-	g := newGroup(t, 1)
-	g.leader()
-	if err := g.create(0); err != nil {
-		t.Fatal(err)
-	}
-	r := g.replicas[0]
-	s, err := r.Spool(t.Context(), time.Now(), "spool")
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, err := io.Copy(io.Discard, s)
-	if err := errors.Join(err, s.Close()); err != nil || n != s.Size || n == 0 {
-		t.Errorf("spool reports %d bytes, read %d (error: %v)", s.Size, n, err)
-	}
-	g.close(0)
-	var absent NotHereError
-	if v, err := r.View(); !fault.Is(err, fault.NoReplica) || !errors.As(err, &absent) || absent.Partition != partition {
-		t.Errorf("view %v, %v", v, err)
-	}
-	if _, err := r.Spool(t.Context(), time.Now(), "spool"); !fault.Is(err, fault.NoReplica) {
-		t.Errorf("spool: %v", err)
-	}
-	if s := r.Progress(self(0).ServerID()); s != (rpc.ReplicaProgress{}) {
-		t.Errorf("progress = %+v", s)
-	}
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 1)
+		g.leader()
+		if err := g.create(0); err != nil {
+			t.Fatal(err)
+		}
+		r := g.replicas[0]
+		s, err := r.Spool(t.Context(), time.Now(), "spool")
+		if err != nil {
+			t.Fatal(err)
+		}
+		n, err := io.Copy(io.Discard, s)
+		if err := errors.Join(err, s.Close()); err != nil || n != s.Size || n == 0 {
+			t.Errorf("spool reports %d bytes, read %d (error: %v)", s.Size, n, err)
+		}
+		g.close(0)
+		var absent NotHereError
+		if v, err := r.View(); !fault.Is(err, fault.NoReplica) || !errors.As(err, &absent) || absent.Partition != partition {
+			t.Errorf("view %v, %v", v, err)
+		}
+		if _, err := r.Spool(t.Context(), time.Now(), "spool"); !fault.Is(err, fault.NoReplica) {
+			t.Errorf("spool: %v", err)
+		}
+		if s := r.Progress(self(0).ServerID()); s != (rpc.ReplicaProgress{}) {
+			t.Errorf("progress = %+v", s)
+		}
+	})
 }
 
 // TestLeaderSyncsInParallelWithFollowers verifies that followers receive an entry before it is
@@ -430,49 +441,42 @@ func TestClosedReplicaRejectsReads(t *testing.T) {
 // committed or acknowledged.
 func TestLeaderSyncsInParallelWithFollowers(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3)
-	var created uint64
-	waittest.Until(t, "a lead lasts", func() bool {
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 3)
 		leader := g.leader()
 		l, other, late := g.replicas[leader], (leader+1)%3, (leader+2)%3
 		term, before := l.raft.CurrentTerm(), l.raft.LastIndex()
-		lost := func() bool { return l.raft.State() != raft.Leader || l.raft.CurrentTerm() != term }
 
 		g.close(late)
-		g.syncLocks[leader].Lock()
-		release := sync.OnceFunc(g.syncLocks[leader].Unlock)
-		defer release()
+		g.logSyncs[leader].Close()
+		defer g.logSyncs[leader].Open()
 		result := make(chan error, 1)
 		go func() { result <- g.create(leader) }()
-		waittest.Until(t, "the other follower has the entry", func() bool { return l.raft.CommitIndex() > before || lost() })
+		waittest.Until(t, "the other follower has the entry", func() bool { return l.raft.CommitIndex() > before })
 		index := before + 1
 		g.open(late, nil)
 		r := g.replicas[late]
-		waittest.Until(t, "the late follower has also received the entry", func() bool { return r.raft.LastIndex() >= index || lost() })
+		waittest.Until(t, "the late follower has also received the entry", func() bool { return r.raft.LastIndex() >= index })
 		// HandleHeartbeat goes through Raft's main loop, so this call waits until the loop has
 		// finished processing the append.
 		r.HandleHeartbeat(t.Context(), &rpc.Heartbeat{From: string(l.id), Term: term})
 		followerCommit := r.raft.CommitIndex()
 		x, _ := l.TryReadIndex(&rpc.ReadIndexRequest{Server: self(other).ServerID(), Term: term})
 		applied, responded := l.machine.Applied(), len(result) > 0
-		kept := !lost()
-		if kept && (followerCommit >= index || x.Index >= index || x.Index == 0 || applied >= index || responded) {
+		if followerCommit >= index || x.Index >= index || x.Index == 0 || applied >= index || responded {
 			t.Errorf("entry %d is not durable on the leader, but follower commit index = %d, read index = %d, applied index = %d, acknowledged = %v",
 				index, followerCommit, x.Index, applied, responded)
 		}
-		release()
-		if err := <-result; err == nil {
-			created++
-		} else if kept {
-			t.Logf("leadership was lost near the end of the test: %v", err)
+		g.logSyncs[leader].Open()
+		if err := <-result; err != nil {
+			t.Fatal(err)
 		}
-		return kept
+		for i := range g.replicas {
+			if n := g.count(i); n != 1 {
+				t.Errorf("replica %d shows %d entities, want 1", i+1, n)
+			}
+		}
 	})
-	for i := range g.replicas {
-		if n := g.count(i); n < created {
-			t.Errorf("replica %d shows %d entities, %d were acknowledged", i+1, n, created)
-		}
-	}
 }
 
 // TestHeartbeatPacing verifies that an idle leader sends its next heartbeat without waiting for the
@@ -480,64 +484,68 @@ func TestLeaderSyncsInParallelWithFollowers(t *testing.T) {
 // that requests do not queue up for Raft's main loop.
 func TestHeartbeatPacing(t *testing.T) {
 	t.Parallel()
-	const timer = heartbeatTimeout / 10 // the Raft library's minimum heartbeat interval
-	g := newGroup(t, 3)
-	var responded sync.Map // map from entity.NodeID to the time.Time of the last heartbeat response
-	var prompt, timed atomic.Int64
-	onHeartbeat := func(to entity.NodeID, over bool) {
-		if over {
-			responded.Store(to, time.Now())
-		} else if at, ok := responded.Load(to); ok && time.Since(at.(time.Time)) < timer {
-			prompt.Add(1)
-			timed.Store(0)
-		} else {
-			timed.Add(1)
+	simtest.Run(t, func(t *testing.T) {
+		const timer = heartbeatTimeout / 10 // the Raft library's minimum heartbeat interval
+		g := newGroup(t, 3)
+		var responded sync.Map // map from entity.NodeID to the time.Time of the last heartbeat response
+		var prompt, timed atomic.Int64
+		onHeartbeat := func(to entity.NodeID, over bool) {
+			if over {
+				responded.Store(to, time.Now())
+			} else if at, ok := responded.Load(to); ok && time.Since(at.(time.Time)) < timer {
+				prompt.Add(1)
+				timed.Store(0)
+			} else {
+				timed.Add(1)
+			}
 		}
-	}
-	g.onHeartbeat.Store(&onHeartbeat)
-	waittest.Until(t, "heartbeats are sent without a timer delay", func() bool { return prompt.Load() >= 20 })
+		g.onHeartbeat.Store(&onHeartbeat)
+		waittest.Until(t, "heartbeats are sent without a timer delay", func() bool { return prompt.Load() >= 20 })
 
-	leader := g.leader()
-	g.syncLocks[leader].Lock()
-	result := make(chan error, 1)
-	go func() { result <- g.create(leader) }()
-	waittest.Until(t, "heartbeats wait for timers", func() bool { return timed.Load() >= 10 || !g.replicas[leader].IsLeader() })
-	g.syncLocks[leader].Unlock()
-	<-result // Ignore the result, because leadership may be lost on a busy machine.
+		leader := g.leader()
+		g.logSyncs[leader].Close()
+		result := make(chan error, 1)
+		go func() { result <- g.create(leader) }()
+		waittest.Until(t, "heartbeats wait for timers", func() bool { return timed.Load() >= 10 })
+		g.logSyncs[leader].Open()
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // TestViewIncludesEarlyResponses verifies that View waits for entries that were acknowledged before
 // their effects became visible.
 func TestViewIncludesEarlyResponses(t *testing.T) {
-	g := newGroup(t, 1)
-	g.leader()
-	r := g.replicas[0]
-	r.respondedIndex.Store(r.Machine().Applied() + 1)
-	visible := make(chan uint64, 1)
-	go func() {
-		v, err := r.View()
-		if err != nil {
-			t.Error(err)
-			visible <- 0
-			return
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 1)
+		g.leader()
+		r := g.replicas[0]
+		r.respondedIndex.Store(r.Machine().Applied() + 1)
+		visible := make(chan uint64, 1)
+		go func() {
+			v, err := r.View()
+			if err != nil {
+				t.Error(err)
+				visible <- 0
+				return
+			}
+			c, _, err := storage.ReadCollection(v, app, "things")
+			if err := errors.Join(err, v.Close()); err != nil {
+				t.Error(err)
+			}
+			visible <- c.Count
+		}()
+		select {
+		case <-visible:
+			t.Error("view is missing an acknowledged write")
+		case <-time.After(20 * time.Millisecond):
 		}
-		c, _, err := storage.ReadCollection(v, app, "things")
-		if err := errors.Join(err, v.Close()); err != nil {
-			t.Error(err)
+		if err := g.create(0); err != nil {
+			t.Fatal(err)
 		}
-		visible <- c.Count
-	}()
-	select {
-	case <-visible:
-		t.Error("view is missing an acknowledged write")
-	// Give View time to return prematurely. If this wait is too short, the test may miss a bug, but
-	// it cannot fail spuriously.
-	case <-time.After(20 * time.Millisecond):
-	}
-	if err := g.create(0); err != nil {
-		t.Fatal(err)
-	}
-	if n := <-visible; n != 1 {
-		t.Errorf("the view shows %d entities", n)
-	}
+		if n := <-visible; n != 1 {
+			t.Errorf("the view shows %d entities", n)
+		}
+	})
 }

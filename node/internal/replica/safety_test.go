@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/node/internal/transport"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -67,45 +68,51 @@ func TestOnlyLeaderWithFollowersDefersLogSync(t *testing.T) {
 	}
 
 	t.Run("follower", func(t *testing.T) {
-		g := newStoppedGroup(t, 3)
-		g.open(0, g.servers())
-		follower := g.replicas[0]
+		simtest.Run(t, func(t *testing.T) {
+			g := newStoppedGroup(t, 3)
+			g.open(0, g.servers())
+			follower := g.replicas[0]
 
-		// Act as the leader by sending Raft messages directly from a transport on the second node.
-		cfg := transport.DefaultConfig(raft.ServerID(self(1).ServerID()))
-		cfg.DialTimeout, cfg.RPCTimeout, cfg.Resolve = time.Minute, time.Minute, follower.resolve
-		listener, err := g.networks[1].Register(peer.RaftStream(partition, self(1).Number))
-		if err != nil {
-			t.Fatal(err)
-		}
-		cfg.Stream = &streamLayer{Listener: listener, network: g.networks[1], partition: partition}
-		leader, err := transport.Start(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer leader.Close()
+			// Act as the leader by sending Raft messages directly from a transport on the second node.
+			cfg := transport.DefaultConfig(raft.ServerID(self(1).ServerID()))
+			cfg.Resolve = follower.resolve
+			listener, err := g.networks[1].Register(peer.RaftStream(partition, self(1).Number))
+			if err != nil {
+				t.Fatal(err)
+			}
+			cfg.Stream = &streamLayer{Listener: listener, network: g.networks[1], partition: partition}
+			leader, err := transport.Start(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer leader.Close()
 
-		req := raft.AppendEntriesRequest{
-			Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Data: []byte("command")}},
-		}
-		var resp raft.AppendEntriesResponse
-		if err := leader.AppendEntries(follower.id, raft.ServerAddress(follower.id), &req, &resp); err != nil || !resp.Success {
-			t.Fatalf("append: success = %v, error = %v", resp.Success, err)
-		}
-		checkDurable(t, g, 2)
+			req := raft.AppendEntriesRequest{
+				Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Data: []byte("command")}},
+			}
+			var resp raft.AppendEntriesResponse
+			if err := leader.AppendEntries(follower.id, raft.ServerAddress(follower.id), &req, &resp); err != nil || !resp.Success {
+				t.Fatalf("append: success = %v, error = %v", resp.Success, err)
+			}
+			checkDurable(t, g, 2)
+		})
 	})
 
 	t.Run("candidate", func(t *testing.T) {
-		g := newStoppedGroup(t, 3)
-		g.open(0, g.servers())
-		r := g.replicas[0]
-		waittest.Until(t, "the replica is a candidate", func() bool { return r.raft.State() == raft.Candidate })
-		checkDurable(t, g, storeCommand(t, r))
+		simtest.Run(t, func(t *testing.T) {
+			g := newStoppedGroup(t, 3)
+			g.open(0, g.servers())
+			r := g.replicas[0]
+			waittest.Until(t, "the replica is a candidate", func() bool { return r.raft.State() == raft.Candidate })
+			checkDurable(t, g, storeCommand(t, r))
+		})
 	})
 
 	t.Run("leader without followers", func(t *testing.T) {
-		g := newGroup(t, 1)
-		checkDurable(t, g, storeCommand(t, g.replicas[g.leader()]))
+		simtest.Run(t, func(t *testing.T) {
+			g := newGroup(t, 1)
+			checkDurable(t, g, storeCommand(t, g.replicas[g.leader()]))
+		})
 	})
 }
 
@@ -130,45 +137,47 @@ func (f fixedTerms) Progress(_ entity.Partition, of entity.Replica, respond func
 // in the leader's term (decision 0010). A voter in a later term may have elected a new leader,
 // which may have acknowledged writes.
 func TestReadIsConfirmedOnlyByVotersInLeaderTerm(t *testing.T) {
-	const term = 7
-	type terms = map[entity.NodeID]uint64
-	tests := []struct {
-		name      string
-		voters    int
-		terms     terms // term that each voter reports to the leader, n1
-		confirmed bool
-	}{
-		{"all in the same term", 3, terms{"n2": term, "n3": term}, true},
-		{"one unreachable", 3, terms{"n3": term}, true},
-		{"one in an earlier term", 3, terms{"n2": term - 1, "n3": term}, true},
-		{"all unreachable", 3, nil, false},
-		{"all in an earlier term", 3, terms{"n2": term - 1, "n3": term - 1}, false},
-		{"all in a later term", 3, terms{"n2": term + 1, "n3": term + 1}, false},
-		{"one in a later term, one unreachable", 3, terms{"n3": term + 1}, false},
-		{"a later term is reported first", 3, terms{"n2": term + 1, "n3": term}, false},
-		{"majority of five", 5, terms{"n2": term, "n5": term}, true},
-		{"minority of five", 5, terms{"n2": term}, false},
-		{"a later term would complete a majority of five", 5, terms{"n2": term, "n3": term + 1}, false},
-	}
-	// Create one Raft instance per group size and share it between test cases. This is safe because
-	// confirmTerm only reads the instance's configuration.
-	configured := make(map[int]*raft.Raft)
-	for _, voters := range []int{3, 5} {
-		g := newStoppedGroup(t, voters)
-		g.open(0, g.servers())
-		configured[voters] = g.replicas[0].raft
-	}
-	for _, tc := range tests {
-		r := &Replica{
-			cfg:  Config{Partition: partition, Peers: fixedTerms{terms: tc.terms}, Metrics: NewMetrics(nil)},
-			id:   raft.ServerID(self(0).ServerID()),
-			raft: configured[tc.voters],
+	simtest.Run(t, func(t *testing.T) {
+		const term = 7
+		type terms = map[entity.NodeID]uint64
+		tests := []struct {
+			name      string
+			voters    int
+			terms     terms // term that each voter reports to the leader, n1
+			confirmed bool
+		}{
+			{"all in the same term", 3, terms{"n2": term, "n3": term}, true},
+			{"one unreachable", 3, terms{"n3": term}, true},
+			{"one in an earlier term", 3, terms{"n2": term - 1, "n3": term}, true},
+			{"all unreachable", 3, nil, false},
+			{"all in an earlier term", 3, terms{"n2": term - 1, "n3": term - 1}, false},
+			{"all in a later term", 3, terms{"n2": term + 1, "n3": term + 1}, false},
+			{"one in a later term, one unreachable", 3, terms{"n3": term + 1}, false},
+			{"a later term is reported first", 3, terms{"n2": term + 1, "n3": term}, false},
+			{"majority of five", 5, terms{"n2": term, "n5": term}, true},
+			{"minority of five", 5, terms{"n2": term}, false},
+			{"a later term would complete a majority of five", 5, terms{"n2": term, "n3": term + 1}, false},
 		}
-		err := r.confirmTerm(t.Context(), term)
-		if tc.confirmed && err != nil || !tc.confirmed && !fault.Is(err, fault.NoQuorum) {
-			t.Errorf("%s: error = %v, want confirmed = %v", tc.name, err, tc.confirmed)
+		// Create one Raft instance per group size and share it between test cases. This is safe because
+		// confirmTerm only reads the instance's configuration.
+		configured := make(map[int]*raft.Raft)
+		for _, voters := range []int{3, 5} {
+			g := newStoppedGroup(t, voters)
+			g.open(0, g.servers())
+			configured[voters] = g.replicas[0].raft
 		}
-	}
+		for _, tc := range tests {
+			r := &Replica{
+				cfg:  Config{Partition: partition, Peers: fixedTerms{terms: tc.terms}, Metrics: NewMetrics(nil)},
+				id:   raft.ServerID(self(0).ServerID()),
+				raft: configured[tc.voters],
+			}
+			err := r.confirmTerm(t.Context(), term)
+			if tc.confirmed && err != nil || !tc.confirmed && !fault.Is(err, fault.NoQuorum) {
+				t.Errorf("%s: error = %v, want confirmed = %v", tc.name, err, tc.confirmed)
+			}
+		}
+	})
 }
 
 // TestLeaderChecksOwnTermAfterConfirmation checks confirmedIndex (decision 0037). The leader counts
@@ -193,21 +202,23 @@ func TestLeaderChecksOwnTermAfterConfirmation(t *testing.T) {
 	}
 	for _, tc := range tests {
 		t.Run(tc.name, func(t *testing.T) {
-			g := newGroup(t, 1)
-			r := g.replicas[g.leader()]
-			disableElectionTimeout(t, r)
-			called := false
-			index, err := r.confirmedIndex(func(term uint64) error {
-				called = true
-				tc.during(t, r, term)
-				return nil
+			simtest.Run(t, func(t *testing.T) {
+				g := newGroup(t, 1)
+				r := g.replicas[g.leader()]
+				disableElectionTimeout(t, r)
+				called := false
+				index, err := r.confirmedIndex(func(term uint64) error {
+					called = true
+					tc.during(t, r, term)
+					return nil
+				})
+				if !called {
+					t.Fatalf("the read failed before its confirmation: %v", err)
+				}
+				if index.OK != tc.ok || tc.ok && err != nil || !tc.ok && !fault.Is(err, fault.NoQuorum) {
+					t.Errorf("read index = %+v, error = %v, want OK = %v", index, err, tc.ok)
+				}
 			})
-			if !called {
-				t.Fatalf("the read failed before its confirmation: %v", err)
-			}
-			if index.OK != tc.ok || tc.ok && err != nil || !tc.ok && !fault.Is(err, fault.NoQuorum) {
-				t.Errorf("read index = %+v, error = %v, want OK = %v", index, err, tc.ok)
-			}
 		})
 	}
 }
@@ -216,32 +227,34 @@ func TestLeaderChecksOwnTermAfterConfirmation(t *testing.T) {
 // separated from the latest snapshot by a gap. Release 0.1.0 left such entries behind after
 // installing a snapshot.
 func TestOpenDiscardsEntriesBeforeLogGap(t *testing.T) {
-	g := newGroup(t, 1)
-	if err := g.create(g.leader()); err != nil {
-		t.Fatal(err)
-	}
-	term := g.replicas[0].raft.CurrentTerm()
-	g.close(0)
+	simtest.Run(t, func(t *testing.T) {
+		g := newGroup(t, 1)
+		if err := g.create(g.leader()); err != nil {
+			t.Fatal(err)
+		}
+		term := g.replicas[0].raft.CurrentTerm()
+		g.close(0)
 
-	store := g.stores[0]
-	marker := storage.Marker{
-		Index: store.Log().Last(partition) + 10, Term: term,
-		ConfigurationIndex: 1, Configuration: raft.EncodeConfiguration(raft.Configuration{Servers: g.servers()}),
-	}
-	batch := store.State().NewBatch(partition)
-	batch.SetApplied(marker.Index)
-	if err := errors.Join(batch.Commit(), batch.Close()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := store.Log().SetMarker(partition, marker, nil); err != nil {
-		t.Fatal(err)
-	}
+		store := g.stores[0]
+		marker := storage.Marker{
+			Index: store.Log().Last(partition) + 10, Term: term,
+			ConfigurationIndex: 1, Configuration: raft.EncodeConfiguration(raft.Configuration{Servers: g.servers()}),
+		}
+		batch := store.State().NewBatch(partition)
+		batch.SetApplied(marker.Index)
+		if err := errors.Join(batch.Commit(), batch.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := store.Log().SetMarker(partition, marker, nil); err != nil {
+			t.Fatal(err)
+		}
 
-	g.open(0, nil)
-	if n := g.count(g.leader()); n != 1 {
-		t.Errorf("the replica has %d entities, want 1", n)
-	}
-	if first := store.Log().First(partition); first != marker.Index+1 {
-		t.Errorf("the log starts at %d, want %d", first, marker.Index+1)
-	}
+		g.open(0, nil)
+		if n := g.count(g.leader()); n != 1 {
+			t.Errorf("the replica has %d entities, want 1", n)
+		}
+		if first := store.Log().First(partition); first != marker.Index+1 {
+			t.Errorf("the log starts at %d, want %d", first, marker.Index+1)
+		}
+	})
 }
