@@ -19,18 +19,16 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/leaktest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestMain(m *testing.M) {
-	waittest.RaiseParallelism()
 	leaktest.Exit(m.Run())
 }
 
-// testTimeout is long enough for heavily loaded machines. Tests that depend on timing check their
-// own, tighter limits.
 const testTimeout = 60 * time.Second
 
 // logBuffer collects log lines.
@@ -72,9 +70,13 @@ func testSecret(t *testing.T, cfg Config) []byte {
 	return slices.Concat(cfg.Secret, []byte(t.Name()))
 }
 
-func mustStart(t *testing.T, cfg Config) *Gossip {
+// newHost returns the sockets of a simulated machine, on which all nodes of a test run.
+func newHost() *simtest.Host { return simtest.NewNetwork(0).Host("127.0.0.1") }
+
+// mustStart starts a node. It uses real sockets if host is nil.
+func mustStart(t *testing.T, host Sockets, cfg Config) *Gossip {
 	t.Helper()
-	cfg.Secret = testSecret(t, cfg)
+	cfg.Secret, cfg.Sockets = testSecret(t, cfg), host
 	g, err := Start(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -112,82 +114,76 @@ func awaitAll(t *testing.T, nodes []*Gossip, ids ...entity.NodeID) {
 }
 
 // startThree starts nodes a, b and c, with a as the seed.
-func startThree(t *testing.T) []*Gossip {
+func startThree(t *testing.T, host Sockets) []*Gossip {
 	t.Helper()
-	a := mustStart(t, config("a~01"))
-	nodes := []*Gossip{a, mustStart(t, config("b~02", a.Addr())), mustStart(t, config("c~03", a.Addr()))}
+	a := mustStart(t, host, config("a~01"))
+	nodes := []*Gossip{a, mustStart(t, host, config("b~02", a.Addr())), mustStart(t, host, config("c~03", a.Addr()))}
 	awaitAll(t, nodes, "a~01", "b~02", "c~03")
 	return nodes
 }
 
-// freePort returns an address that has no listener.
-func freePort(t *testing.T) string {
-	t.Helper()
-	var l net.ListenConfig
-	ln, err := l.Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	return ln.Addr().String()
-}
-
 func TestThreeNodesDiscoverEachOther(t *testing.T) {
-	nodes := startThree(t)
-	for _, g := range nodes {
-		for _, other := range nodes {
-			got, ok := g.Peer(other.self().ID)
-			if !ok || got != other.self() {
-				t.Errorf("%s sees peer %+v, want %+v", g.self().ID, got, other.self())
-			}
-			if !g.Alive(other.self().ID) || g.Suspects(other.self().ID) {
-				t.Errorf("%s suspects %s", g.self().ID, other.self().ID)
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		nodes := startThree(t, host)
+		for _, g := range nodes {
+			for _, other := range nodes {
+				got, ok := g.Peer(other.self().ID)
+				if !ok || got != other.self() {
+					t.Errorf("%s sees peer %+v, want %+v", g.self().ID, got, other.self())
+				}
+				if !g.Alive(other.self().ID) || g.Suspects(other.self().ID) {
+					t.Errorf("%s suspects %s", g.self().ID, other.self().ID)
+				}
 			}
 		}
-	}
-	if nodes[0].Alive("d~04") || nodes[0].Suspects("d~04") {
-		t.Error("unknown node is reported as alive or suspected")
-	}
+		if nodes[0].Alive("d~04") || nodes[0].Suspects("d~04") {
+			t.Error("unknown node is reported as alive or suspected")
+		}
+	})
 }
 
 func TestUpdatePropagates(t *testing.T) {
 	t.Parallel()
-	nodes := startThree(t)
-	for drained := false; !drained; {
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		nodes := startThree(t, host)
+		for drained := false; !drained; {
+			select {
+			case <-nodes[2].Changed():
+			default:
+				drained = true
+			}
+		}
+		cluster := entity.NewID()
+		err := nodes[0].Update(func(p *Peer) { p.Cluster, p.Expect, p.ID, p.GossipAddr = cluster, 0, "z", "elsewhere:1" })
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := nodes[0].self()
+		if want.Cluster != cluster || want.ID != "a~01" || want.GossipAddr != nodes[0].Addr() {
+			t.Errorf("unexpected metadata after the update: %+v", want)
+		}
 		select {
 		case <-nodes[2].Changed():
-		default:
-			drained = true
+		case <-time.After(testTimeout):
+			t.Fatal("the watcher is not woken")
 		}
-	}
-	cluster := entity.NewID()
-	err := nodes[0].Update(func(p *Peer) { p.Cluster, p.Expect, p.ID, p.GossipAddr = cluster, 0, "z", "elsewhere:1" })
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := nodes[0].self()
-	if want.Cluster != cluster || want.ID != "a~01" || want.GossipAddr != nodes[0].Addr() {
-		t.Errorf("unexpected metadata after the update: %+v", want)
-	}
-	select {
-	case <-nodes[2].Changed():
-	case <-time.After(testTimeout):
-		t.Fatal("the watcher is not woken")
-	}
-	for _, g := range nodes {
-		waittest.Until(t, "the update", func() bool { p, _ := g.Peer("a~01"); return p == want })
-	}
+		for _, g := range nodes {
+			waittest.Until(t, "the update", func() bool { p, _ := g.Peer("a~01"); return p == want })
+		}
+	})
 }
 
 // TestUpdatesSurviveRefutations verifies that no metadata update is lost while a node is refuting
 // outdated gossip about itself.
 func TestUpdatesSurviveRefutations(t *testing.T) {
 	t.Parallel()
-	a := mustStart(t, config("a~01"))
-	b := mustStart(t, config("b~02", a.Addr()))
+	a := mustStart(t, nil, config("a~01"))
+	b := mustStart(t, nil, config("b~02", a.Addr()))
 	awaitAll(t, []*Gossip{a, b}, "a~01", "b~02")
 
-	slanderer := mustCreate(t, "a~01", netip.MustParseAddrPort(a.Addr()), &rawMetaDelegate{meta: []byte("slander")})
+	slanderer := mustCreate(t, nil, "a~01", netip.MustParseAddrPort(a.Addr()), &rawMetaDelegate{meta: []byte("slander")})
 	stop := make(chan struct{})
 	var slander sync.WaitGroup
 	for range 4 {
@@ -221,114 +217,137 @@ func TestUpdatesSurviveRefutations(t *testing.T) {
 
 func TestKilledNodeDisappears(t *testing.T) {
 	t.Parallel()
-	nodes := startThree(t)
-	killed := time.Now()
-	nodes[1].kill(t)
-	for _, g := range []*Gossip{nodes[0], nodes[2]} {
-		waittest.Until(t, "b is no longer a peer", func() bool { return sees(g, "a~01", "c~03") })
-		if !g.Suspects("b~02") || g.Alive("b~02") {
-			t.Error("b is not suspected")
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		nodes := startThree(t, host)
+		killed := time.Now()
+		nodes[1].kill(t)
+		for _, g := range []*Gossip{nodes[0], nodes[2]} {
+			waittest.Until(t, "b is no longer a peer", func() bool { return sees(g, "a~01", "c~03") })
+			if !g.Suspects("b~02") || g.Alive("b~02") {
+				t.Error("b is not suspected")
+			}
 		}
-	}
-	// Log the failure detection time instead of checking it. It is normally about 4 s, but can be
-	// longer on a busy machine.
-	t.Logf("failure detected after %v", time.Since(killed))
+		if took := time.Since(killed); took > 5*time.Second {
+			t.Errorf("failure detected after %v, want at most 5s", took)
+		}
+	})
 }
 
 func TestLeaveIsDetectedImmediately(t *testing.T) {
 	t.Parallel()
-	nodes := startThree(t)
-	closed := time.Now()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	if err := nodes[1].Close(ctx); err != nil {
-		t.Fatal(err)
-	}
-	awaitAll(t, []*Gossip{nodes[0], nodes[2]}, "a~01", "c~03")
-	t.Logf("the good-bye is noticed after %v", time.Since(closed))
-	if err := nodes[1].Close(ctx); err != nil {
-		t.Errorf("second close: %v", err)
-	}
-	if err := nodes[1].Update(func(p *Peer) { p.Zone = "later" }); err != nil {
-		t.Errorf("update after close: %v", err)
-	}
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		nodes := startThree(t, host)
+		closed := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		defer cancel()
+		if err := nodes[1].Close(ctx); err != nil {
+			t.Fatal(err)
+		}
+		awaitAll(t, []*Gossip{nodes[0], nodes[2]}, "a~01", "c~03")
+		if took := time.Since(closed); took >= suspicionMult*probeInterval {
+			t.Errorf("departure detected after %v, which is no faster than a failure", took)
+		}
+		if err := nodes[1].Close(ctx); err != nil {
+			t.Errorf("second close: %v", err)
+		}
+		if err := nodes[1].Update(func(p *Peer) { p.Zone = "later" }); err != nil {
+			t.Errorf("update after close: %v", err)
+		}
+	})
 }
 
 // TestRejoinAtSameAddress verifies that peers accept a restarted node and its new metadata, even
 // though they remember a higher incarnation number for it.
 func TestRejoinAtSameAddress(t *testing.T) {
-	nodes := startThree(t)
-	for i := range 5 {
-		if err := nodes[1].Update(func(p *Peer) { p.Version = fmt.Sprint(i) }); err != nil {
-			t.Fatal(err)
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		nodes := startThree(t, host)
+		for i := range 5 {
+			if err := nodes[1].Update(func(p *Peer) { p.Version = fmt.Sprint(i) }); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	waittest.Until(t, "the last update", func() bool { p, _ := nodes[0].Peer("b~02"); return p.Version == "4" })
-	nodes[1].kill(t)
-	cfg := config("b~02", nodes[0].Addr())
-	cfg.Bind, cfg.Self.Version = nodes[1].Addr(), "new"
-	mustStart(t, cfg)
-	for _, g := range []*Gossip{nodes[0], nodes[2]} {
-		waittest.Until(t, "b is back", func() bool { p, ok := g.Peer("b~02"); return ok && p.Version == "new" })
-	}
+		waittest.Until(t, "the last update", func() bool { p, _ := nodes[0].Peer("b~02"); return p.Version == "4" })
+		nodes[1].kill(t)
+		cfg := config("b~02", nodes[0].Addr())
+		cfg.Bind, cfg.Self.Version = nodes[1].Addr(), "new"
+		mustStart(t, host, cfg)
+		for _, g := range []*Gossip{nodes[0], nodes[2]} {
+			waittest.Until(t, "b is back", func() bool { p, ok := g.Peer("b~02"); return ok && p.Version == "new" })
+		}
+	})
 }
 
 func TestDuplicateNodeID(t *testing.T) {
 	t.Parallel()
-	var l logBuffer
-	cfg := config("a~01")
-	cfg.Log = l.logger()
-	a := mustStart(t, cfg)
-	b := mustStart(t, config("b~02", a.Addr()))
-	awaitAll(t, []*Gossip{a, b}, "a~01", "b~02")
-	clone := mustStart(t, config("b~02", a.Addr()))
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		var l logBuffer
+		cfg := config("a~01")
+		cfg.Log = l.logger()
+		a := mustStart(t, host, cfg)
+		b := mustStart(t, host, config("b~02", a.Addr()))
+		awaitAll(t, []*Gossip{a, b}, "a~01", "b~02")
+		clone := mustStart(t, host, config("b~02", a.Addr()))
 
-	waittest.Until(t, "several conflicts", func() bool {
-		a.roster.mu.RLock()
-		defer a.roster.mu.RUnlock()
-		return a.roster.mu.logged["conflict b~02 "+clone.Addr()] >= 3
+		waittest.Until(t, "several conflicts", func() bool {
+			a.roster.mu.RLock()
+			defer a.roster.mu.RUnlock()
+			return a.roster.mu.logged["conflict b~02 "+clone.Addr()] >= 3
+		})
+		if p, _ := a.Peer("b~02"); p.GossipAddr != b.Addr() {
+			t.Errorf("address of b = %s, want its original address %s", p.GossipAddr, b.Addr())
+		}
+		if n := l.times("claimed at a second address"); n != 1 {
+			t.Errorf("the conflict is logged %d times", n)
+		}
 	})
-	if p, _ := a.Peer("b~02"); p.GossipAddr != b.Addr() {
-		t.Errorf("address of b = %s, want its original address %s", p.GossipAddr, b.Addr())
-	}
-	if n := l.times("claimed at a second address"); n != 1 {
-		t.Errorf("the conflict is logged %d times", n)
-	}
 }
 
 func TestSameName(t *testing.T) {
-	a := mustStart(t, config("a~01"))
-	twin := mustStart(t, config("a~99", a.Addr()))
-	awaitAll(t, []*Gossip{a, twin}, "a~01", "a~99")
-	if got := twin.SameName("a~99"); len(got) != 1 || got[0].ID != "a~01" {
-		t.Errorf("SameName returned %+v", got)
-	}
-	if got := twin.SameName("b~01"); len(got) != 0 {
-		t.Errorf("SameName returned %+v", got)
-	}
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		a := mustStart(t, host, config("a~01"))
+		twin := mustStart(t, host, config("a~99", a.Addr()))
+		awaitAll(t, []*Gossip{a, twin}, "a~01", "a~99")
+		if got := twin.SameName("a~99"); len(got) != 1 || got[0].ID != "a~01" {
+			t.Errorf("SameName returned %+v", got)
+		}
+		if got := twin.SameName("b~01"); len(got) != 0 {
+			t.Errorf("SameName returned %+v", got)
+		}
+	})
 }
 
 func TestSplitClusterMergesWhenSeedStarts(t *testing.T) {
 	t.Parallel()
-	seed := freePort(t)
-	a1 := mustStart(t, config("a~01"))
-	a2 := mustStart(t, config("a~02", a1.Addr(), seed))
-	b1 := mustStart(t, config("b~01"))
-	b2 := mustStart(t, config("b~02", b1.Addr(), seed))
-	awaitAll(t, []*Gossip{a1, a2}, "a~01", "a~02")
-	awaitAll(t, []*Gossip{b1, b2}, "b~01", "b~02")
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		seed := "127.0.0.1:8082"
+		a1 := mustStart(t, host, config("a~01"))
+		a2 := mustStart(t, host, config("a~02", a1.Addr(), seed))
+		b1 := mustStart(t, host, config("b~01"))
+		b2 := mustStart(t, host, config("b~02", b1.Addr(), seed))
+		awaitAll(t, []*Gossip{a1, a2}, "a~01", "a~02")
+		awaitAll(t, []*Gossip{b1, b2}, "b~01", "b~02")
 
-	cfg := config("s~01")
-	cfg.Bind = seed
-	s := mustStart(t, cfg)
-	awaitAll(t, []*Gossip{a1, a2, b1, b2, s}, "a~01", "a~02", "b~01", "b~02", "s~01")
+		cfg := config("s~01")
+		cfg.Bind = seed
+		s := mustStart(t, host, cfg)
+		awaitAll(t, []*Gossip{a1, a2, b1, b2, s}, "a~01", "a~02", "b~01", "b~02", "s~01")
+	})
 }
 
 func TestKnownAddresses(t *testing.T) {
-	a := mustStart(t, config("a~01"))
-	cfg := config("b~02")
-	cfg.Known = func() []string { return []string{"no address", a.Addr()} }
-	awaitAll(t, []*Gossip{a, mustStart(t, cfg)}, "a~01", "b~02")
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		a := mustStart(t, host, config("a~01"))
+		cfg := config("b~02")
+		cfg.Known = func() []string { return []string{"no address", a.Addr()} }
+		awaitAll(t, []*Gossip{a, mustStart(t, host, cfg)}, "a~01", "b~02")
+	})
 }
 
 func TestHostNames(t *testing.T) {
@@ -337,11 +356,11 @@ func TestHostNames(t *testing.T) {
 	}
 	cfg := config("a~01")
 	cfg.Bind, cfg.Advertise = "127.0.0.1:0", "localhost:0"
-	a := mustStart(t, cfg)
+	a := mustStart(t, nil, cfg)
 	if !strings.HasPrefix(a.Addr(), "localhost:") || strings.HasSuffix(a.Addr(), ":0") {
 		t.Errorf("address is %s", a.Addr())
 	}
-	b := mustStart(t, config("b~02", a.Addr()))
+	b := mustStart(t, nil, config("b~02", a.Addr()))
 	awaitAll(t, []*Gossip{a, b}, "a~01", "b~02")
 }
 
@@ -356,44 +375,47 @@ func TestIPv6(t *testing.T) {
 	defer a.kill(t)
 	cfg = config("b~02", a.Addr())
 	cfg.Bind = "[::1]:0"
-	awaitAll(t, []*Gossip{a, mustStart(t, cfg)}, "a~01", "b~02")
+	awaitAll(t, []*Gossip{a, mustStart(t, nil, cfg)}, "a~01", "b~02")
 }
 
 func TestOtherClusterIsIgnored(t *testing.T) {
 	t.Parallel()
-	ours, theirs := entity.NewID(), entity.NewID()
-	var l logBuffer
-	cfg := config("a~01")
-	cfg.Self.Cluster, cfg.Log = ours, l.logger()
-	a := mustStart(t, cfg)
-	cfg = config("x~09", a.Addr())
-	cfg.Self.Cluster = theirs
-	x := mustStart(t, cfg)
-	waittest.Until(t, "refusal", func() bool { return l.times("node ignored") > 0 })
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		ours, theirs := entity.NewID(), entity.NewID()
+		var l logBuffer
+		cfg := config("a~01")
+		cfg.Self.Cluster, cfg.Log = ours, l.logger()
+		a := mustStart(t, host, cfg)
+		cfg = config("x~09", a.Addr())
+		cfg.Self.Cluster = theirs
+		x := mustStart(t, host, cfg)
+		waittest.Until(t, "refusal", func() bool { return l.times("node ignored") > 0 })
 
-	// A node that has not joined a cluster sees the members of both clusters. Gossip through that
-	// node must not make the members of one cluster visible to the other cluster.
-	free := mustStart(t, config("f~05", a.Addr(), x.Addr()))
-	awaitAll(t, []*Gossip{free}, "a~01", "f~05", "x~09")
-	awaitAll(t, []*Gossip{a}, "a~01", "f~05")
-	awaitAll(t, []*Gossip{x}, "f~05", "x~09")
+		// A node that has not joined a cluster sees the members of both clusters. Gossip through that
+		// node must not make the members of one cluster visible to the other cluster.
+		free := mustStart(t, host, config("f~05", a.Addr(), x.Addr()))
+		awaitAll(t, []*Gossip{free}, "a~01", "f~05", "x~09")
+		awaitAll(t, []*Gossip{a}, "a~01", "f~05")
+		awaitAll(t, []*Gossip{x}, "f~05", "x~09")
 
-	// After the node joins a cluster, it is a peer only of that cluster's members.
-	if err := free.Update(func(p *Peer) { p.Cluster = theirs }); err != nil {
-		t.Fatal(err)
-	}
-	awaitAll(t, []*Gossip{free, x}, "f~05", "x~09")
-	awaitAll(t, []*Gossip{a}, "a~01")
-	if a.Alive("f~05") || a.Alive("x~09") {
-		t.Error("a node of another cluster is alive")
-	}
-	if n := l.times("node ignored"); n != 2 {
-		t.Errorf("got %d log entries for ignored nodes, want 2", n)
-	}
-	if err := free.Update(func(p *Peer) { p.Cluster = ours }); err != nil {
-		t.Fatal(err)
-	}
-	awaitAll(t, []*Gossip{free, a}, "a~01", "f~05")
+		// After the node joins a cluster, it is a peer only of that cluster's members.
+		if err := free.Update(func(p *Peer) { p.Cluster = theirs }); err != nil {
+			t.Fatal(err)
+		}
+		awaitAll(t, []*Gossip{free, x}, "f~05", "x~09")
+		awaitAll(t, []*Gossip{a}, "a~01")
+		if a.Alive("f~05") || a.Alive("x~09") {
+			t.Error("a node of another cluster is alive")
+		}
+		if n := l.times("node ignored"); n != 2 {
+			t.Errorf("got %d log entries for ignored nodes, want 2", n)
+		}
+		if err := free.Update(func(p *Peer) { p.Cluster = ours }); err != nil {
+			t.Fatal(err)
+		}
+		awaitAll(t, []*Gossip{free, a}, "a~01", "f~05")
+	})
 }
 
 // rawMetaDelegate simulates a node that has the cluster secret but announces arbitrary metadata.
@@ -407,13 +429,16 @@ func (m *rawMetaDelegate) MergeRemoteState([]byte, bool)   {}
 
 // mustCreate starts a plain memberlist instance with the test secret. The instance advertises the
 // given address if it is nonzero.
-func mustCreate(t *testing.T, name string, at netip.AddrPort, delegate *rawMetaDelegate) *memberlist.Memberlist {
+func mustCreate(t *testing.T, host Sockets, name string, at netip.AddrPort, delegate *rawMetaDelegate) *memberlist.Memberlist {
 	t.Helper()
 	key, err := deriveKey(testSecret(t, config("a~01")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr, err := listen(&systemSockets{logger: log.New(io.Discard, "", 0)}, netip.MustParseAddr("127.0.0.1"), 0)
+	if host == nil {
+		host = &systemSockets{logger: log.New(io.Discard, "", 0)}
+	}
+	tr, err := listen(host, netip.MustParseAddr("127.0.0.1"), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -434,34 +459,37 @@ func mustCreate(t *testing.T, name string, at netip.AddrPort, delegate *rawMetaD
 
 func TestUnreadableMetadataIsIgnored(t *testing.T) {
 	t.Parallel()
-	a := mustStart(t, config("a~01"))
-	m := &rawMetaDelegate{meta: []byte("\x02of tomorrow")}
-	list := mustCreate(t, "m~07", netip.AddrPort{}, m)
-	join := func() {
-		t.Helper()
-		if _, err := list.Join([]string{a.Addr()}); err != nil {
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		a := mustStart(t, host, config("a~01"))
+		m := &rawMetaDelegate{meta: []byte("\x02of tomorrow")}
+		list := mustCreate(t, host, "m~07", netip.AddrPort{}, m)
+		join := func() {
+			t.Helper()
+			if _, err := list.Join([]string{a.Addr()}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		join()
+		waittest.Until(t, "an announcement that is ignored", func() bool { return a.Ignored() > 0 })
+		if !sees(a, "a~01") {
+			t.Errorf("peers: %v", a.Peers())
+		}
+
+		readable := Peer{ID: "m~07", Version: "readable"}
+		m.meta = appendPeer(nil, &readable)
+		if err := list.UpdateNode(testTimeout); err != nil {
 			t.Fatal(err)
 		}
-	}
-	join()
-	waittest.Until(t, "an announcement that is ignored", func() bool { return a.Ignored() > 0 })
-	if !sees(a, "a~01") {
-		t.Errorf("peers: %v", a.Peers())
-	}
+		join()
+		awaitAll(t, []*Gossip{a}, "a~01", "m~07")
 
-	readable := Peer{ID: "m~07", Version: "readable"}
-	m.meta = appendPeer(nil, &readable)
-	if err := list.UpdateNode(testTimeout); err != nil {
-		t.Fatal(err)
-	}
-	join()
-	awaitAll(t, []*Gossip{a}, "a~01", "m~07")
-
-	m.meta = nil
-	if err := list.UpdateNode(testTimeout); err != nil {
-		t.Fatal(err)
-	}
-	awaitAll(t, []*Gossip{a}, "a~01")
+		m.meta = nil
+		if err := list.UpdateNode(testTimeout); err != nil {
+			t.Fatal(err)
+		}
+		awaitAll(t, []*Gossip{a}, "a~01")
+	})
 }
 
 // TestGarbageIsHarmless sends random bytes to the UDP and TCP ports, in some cases with a valid
@@ -470,7 +498,7 @@ func TestGarbageIsHarmless(t *testing.T) {
 	var l logBuffer
 	cfg := config("a~01")
 	cfg.Log = l.logger()
-	a := mustStart(t, cfg)
+	a := mustStart(t, nil, cfg)
 	rng := rand.NewChaCha8([32]byte{7})
 	garbage := make([]byte, 1<<20)
 	beginnings := [][]byte{nil, []byte("\xf4\x07" + label), []byte("\xf4\x07" + label + "\x0a\x00\x0f\x00\x00"), {0xf4}, {0xf4, 255}, {0x0a, 0xff, 0xff, 0xff, 0xff}}
@@ -494,7 +522,7 @@ func TestGarbageIsHarmless(t *testing.T) {
 		n := copy(garbage, beginnings[i%len(beginnings)])
 		_, _ = packets.Write(garbage[:n+1+i%1300])
 	}
-	b := mustStart(t, config("b~02", a.Addr()))
+	b := mustStart(t, nil, config("b~02", a.Addr()))
 	awaitAll(t, []*Gossip{a, b}, "a~01", "b~02")
 	if n := l.times("WARN"); n != 1 {
 		t.Errorf("got %d warnings, want 1", n)
@@ -504,23 +532,25 @@ func TestGarbageIsHarmless(t *testing.T) {
 // TestIdleStreamsAreBounded verifies that the number of open streams that send no data is limited.
 func TestIdleStreamsAreBounded(t *testing.T) {
 	t.Parallel()
-	a := mustStart(t, config("a~01"))
-	var dialer net.Dialer
-	for range 3 * maxStreamsPerHost {
-		conn, err := dialer.DialContext(t.Context(), "tcp", a.Addr())
-		if err != nil {
-			t.Fatal(err)
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		a := mustStart(t, host, config("a~01"))
+		for range 3 * maxStreamsPerHost {
+			conn, err := host.DialContext(t.Context(), "tcp", a.Addr())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
 		}
-		defer conn.Close()
-	}
-	taken := func() int {
-		a.transport.mu.Lock()
-		defer a.transport.mu.Unlock()
-		return a.transport.mu.inbound
-	}
-	waittest.Until(t, "the limit", func() bool { return taken() == maxStreamsPerHost })
-	waittest.Until(t, "the end of all of them", func() bool { return taken() == 0 })
-	awaitAll(t, []*Gossip{a, mustStart(t, config("b~02", a.Addr()))}, "a~01", "b~02")
+		taken := func() int {
+			a.transport.mu.Lock()
+			defer a.transport.mu.Unlock()
+			return a.transport.mu.inbound
+		}
+		waittest.Until(t, "the limit", func() bool { return taken() == maxStreamsPerHost })
+		waittest.Until(t, "the end of all of them", func() bool { return taken() == 0 })
+		awaitAll(t, []*Gossip{a, mustStart(t, host, config("b~02", a.Addr()))}, "a~01", "b~02")
+	})
 }
 
 func TestOversizedStreamIsAborted(t *testing.T) {
@@ -536,29 +566,33 @@ func TestOversizedStreamIsAborted(t *testing.T) {
 }
 
 func TestMetadataLimit(t *testing.T) {
-	a := mustStart(t, config("a~01"))
-	cfg := config("b~02", a.Addr())
-	// Assume a five-digit port when computing the metadata size, because the OS may assign the node
-	// a port number of that length.
-	cfg.Self.GossipAddr = "127.0.0.1:65535"
-	for len(appendPeer(nil, &cfg.Self)) < memberlist.MetaMaxSize {
-		cfg.Self.Zone += "z"
-	}
-	b := mustStart(t, cfg)
-	waittest.Until(t, "the long zone", func() bool { p, _ := a.Peer("b~02"); return p.Zone == cfg.Self.Zone })
+	simtest.Run(t, func(t *testing.T) {
+		host := newHost()
+		a := mustStart(t, host, config("a~01"))
+		cfg := config("b~02", a.Addr())
+		// Assume a five-digit port when computing the metadata size, because the OS may assign the node
+		// a port number of that length.
+		cfg.Self.GossipAddr = "127.0.0.1:65535"
+		for len(appendPeer(nil, &cfg.Self)) < memberlist.MetaMaxSize {
+			cfg.Self.Zone += "z"
+		}
+		b := mustStart(t, host, cfg)
+		waittest.Until(t, "the long zone", func() bool { p, _ := a.Peer("b~02"); return p.Zone == cfg.Self.Zone })
 
-	before := b.self()
-	if err := b.Update(func(p *Peer) { p.Version += strings.Repeat("v", 10) }); err == nil {
-		t.Error("Update accepted oversized metadata")
-	}
-	if b.self() != before {
-		t.Error("an update that failed has changed the node")
-	}
-	cfg.Self.ID, cfg.Self.Zone = "c~03", cfg.Self.Zone+strings.Repeat("z", 10)
-	if g, err := Start(cfg); err == nil {
-		g.kill(t)
-		t.Error("Start accepted an oversized zone")
-	}
+		before := b.self()
+		if err := b.Update(func(p *Peer) { p.Version += strings.Repeat("v", 10) }); err == nil {
+			t.Error("Update accepted oversized metadata")
+		}
+		if b.self() != before {
+			t.Error("an update that failed has changed the node")
+		}
+		cfg.Self.ID, cfg.Self.Zone = "c~03", cfg.Self.Zone+strings.Repeat("z", 10)
+		cfg.Sockets = host
+		if g, err := Start(cfg); err == nil {
+			g.kill(t)
+			t.Error("Start accepted an oversized zone")
+		}
+	})
 }
 
 func TestStartRejectsInvalidConfig(t *testing.T) {
@@ -585,7 +619,7 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 	}
 	cfg := config("a~01")
 	cfg.Bind, cfg.Advertise = "0.0.0.0:0", "127.0.0.1:0"
-	mustStart(t, cfg)
+	mustStart(t, nil, cfg)
 }
 
 // TestSeekerSkipsAddressesWithPeers verifies that peer discovery contacts only addresses that have

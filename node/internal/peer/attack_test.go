@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -50,7 +51,11 @@ func impostor(t testing.TB, response func(net.Conn)) string {
 // connect opens a plain TCP connection to n without performing a handshake.
 func connect(t *testing.T, n *Network) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", n.Addr().String())
+	dial := new(net.Dialer).DialContext
+	if host, ok := n.cfg.Sockets.(*simtest.Host); ok {
+		dial = host.DialContext
+	}
+	c, err := dial(t.Context(), "tcp", n.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -281,17 +286,20 @@ func TestGarbage(t *testing.T) {
 // TestStalledHandshakeTimesOut verifies that a client that sends no data or an incomplete handshake
 // is disconnected at the deadline.
 func TestStalledHandshakeTimesOut(t *testing.T) {
-	cfg := config("b")
-	cfg.HandshakeTimeout = 100 * time.Millisecond
-	b := start(t, cfg)
-	for i, part := range [][]byte{nil, clientHello, clientHello[:4]} {
-		c := connect(t, b)
-		_, _ = c.Write(part) // Ignore the error, because on a busy machine the handshake may already have timed out.
-		if sent := expectClosed(t, c); sent != "" {
-			t.Errorf("stalled client received %q", sent)
+	simtest.Run(t, func(t *testing.T) {
+		config := simulatedConfig()
+		b := start(t, config("b"))
+		for i, part := range [][]byte{nil, clientHello, clientHello[:4]} {
+			c := connect(t, b)
+			if _, err := c.Write(part); err != nil {
+				t.Fatal(err)
+			}
+			if sent := expectClosed(t, c); sent != "" {
+				t.Errorf("stalled client received %q", sent)
+			}
+			awaitRejected(t, b, Timeout, uint64(i+1))
 		}
-		awaitRejected(t, b, Timeout, uint64(i+1))
-	}
+	})
 }
 
 // TestConcurrentHandshakeLimit verifies that connections beyond the handshake limit are closed

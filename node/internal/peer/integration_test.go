@@ -14,6 +14,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/node/internal/transport"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -101,28 +102,31 @@ func group(t *testing.T, networks []*Network, p entity.Partition) ([]*raft.Raft,
 // TestRaft runs two partitions on three nodes, using a single port per node.
 func TestRaft(t *testing.T) {
 	t.Parallel()
-	networks := []*Network{start(t, config("a")), start(t, config("b")), start(t, config("c"))}
-	const entries = 20
-	for _, p := range testscale.Pick([]entity.Partition{1}, []entity.Partition{entity.System, 1}) {
-		rafts, machines := group(t, networks, p)
-		for done := 0; done < entries; {
-			waittest.Until(t, "a leader", func() bool {
-				for _, r := range rafts {
-					if r.State() == raft.Leader && r.Apply(nil, time.Second).Error() == nil {
-						return true
+	simtest.Run(t, func(t *testing.T) {
+		config := simulatedConfig()
+		networks := []*Network{start(t, config("a")), start(t, config("b")), start(t, config("c"))}
+		const entries = 20
+		for _, p := range testscale.Pick([]entity.Partition{1}, []entity.Partition{entity.System, 1}) {
+			rafts, machines := group(t, networks, p)
+			for done := 0; done < entries; {
+				waittest.Until(t, "a leader", func() bool {
+					for _, r := range rafts {
+						if r.State() == raft.Leader && r.Apply(nil, time.Second).Error() == nil {
+							return true
+						}
 					}
-				}
-				return false
-			})
-			done++
+					return false
+				})
+				done++
+			}
+			for _, m := range machines {
+				waittest.Until(t, "all entries everywhere", func() bool { return m.count() >= entries })
+			}
 		}
-		for _, m := range machines {
-			waittest.Until(t, "all entries everywhere", func() bool { return m.count() >= entries })
+		if _, err := networks[0].Register(RaftStream(1, 1)); err == nil {
+			t.Error("stream of a running partition is not registered")
 		}
-	}
-	if _, err := networks[0].Register(RaftStream(1, 1)); err == nil {
-		t.Error("stream of a running partition is not registered")
-	}
+	})
 }
 
 // TestRPC runs HTTP over the RPC stream and verifies that the handler can identify the calling

@@ -14,13 +14,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/leaktest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestMain(m *testing.M) {
-	waittest.RaiseParallelism()
 	leaktest.Exit(m.Run())
 }
 
@@ -32,6 +32,17 @@ func config(id entity.NodeID) Config {
 		Cluster:          func() entity.ID { return entity.ID{15: 1} },
 		Secret:           []byte("the secret of the cluster of the tests"),
 		HandshakeTimeout: 30 * time.Second,
+	}
+}
+
+// simulatedConfig returns a replacement for config whose nodes share a simulated network and have
+// the default handshake timeout.
+func simulatedConfig() func(entity.NodeID) Config {
+	host := simtest.NewNetwork(0).Host("127.0.0.1")
+	return func(id entity.NodeID) Config {
+		cfg := config(id)
+		cfg.Sockets, cfg.HandshakeTimeout = host, 0
+		return cfg
 	}
 }
 
@@ -431,24 +442,25 @@ func TestConnectionsOutliveTheNetwork(t *testing.T) {
 
 func TestConnectionOutlivesHandshakeTimeout(t *testing.T) {
 	t.Parallel()
-	ca, cb := config("a"), config("b")
-	ca.HandshakeTimeout, cb.HandshakeTimeout = time.Second, time.Second
-	a, b := start(t, ca), start(t, cb)
-	echo(t, b, StreamRPC)
-	c, err := a.Dial(t.Context(), b.Addr().String(), StreamRPC)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	// Sleep past the handshake timeout, to verify that it no longer applies to an established
-	// connection.
-	time.Sleep(ca.HandshakeTimeout + 50*time.Millisecond)
-	if _, err := io.WriteString(c, "text"); err != nil {
-		t.Error(err)
-	}
-	if _, err := io.ReadFull(c, make([]byte, len("rpc text"))); err != nil {
-		t.Error(err)
-	}
+	simtest.Run(t, func(t *testing.T) {
+		config := simulatedConfig()
+		a, b := start(t, config("a")), start(t, config("b"))
+		echo(t, b, StreamRPC)
+		c, err := a.Dial(t.Context(), b.Addr().String(), StreamRPC)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		// Sleep past the handshake timeout, to verify that it no longer applies to an established
+		// connection.
+		time.Sleep(2 * defaultHandshakeTimeout)
+		if _, err := io.WriteString(c, "text"); err != nil {
+			t.Error(err)
+		}
+		if _, err := io.ReadFull(c, make([]byte, len("rpc text"))); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestListenRejectsInvalidConfig(t *testing.T) {
@@ -516,26 +528,29 @@ func TestAcceptRetriesTransientErrors(t *testing.T) {
 // TestSecretIsNotLogged verifies that the secret appears in neither logs nor errors, and that
 // unauthenticated clients cannot flood the log.
 func TestSecretIsNotLogged(t *testing.T) {
-	var log bytes.Buffer
-	cfg, other := config("b"), config("a")
-	cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
-	other.Secret = []byte("the secret of another cluster")
-	a := start(t, other)
-	b, err := Listen(t.Context(), "127.0.0.1:0", cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range 20 {
-		_, err := a.Dial(t.Context(), b.Addr().String(), StreamRPC)
-		if err == nil || strings.Contains(err.Error(), "the secret of") {
-			t.Errorf("dial: %v", err)
+	simtest.Run(t, func(t *testing.T) {
+		config := simulatedConfig()
+		var log bytes.Buffer
+		cfg, other := config("b"), config("a")
+		cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+		other.Secret = []byte("the secret of another cluster")
+		a := start(t, other)
+		b, err := Listen(t.Context(), "127.0.0.1:0", cfg)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	awaitRejected(t, b, WrongSecret, 20)
-	if err := b.Close(); err != nil {
-		t.Error(err)
-	}
-	if text := log.String(); strings.Count(text, "\n") != 1 || strings.Contains(text, "the secret of") {
-		t.Errorf("log:\n%s", text)
-	}
+		for range 20 {
+			_, err := a.Dial(t.Context(), b.Addr().String(), StreamRPC)
+			if err == nil || strings.Contains(err.Error(), "the secret of") {
+				t.Errorf("dial: %v", err)
+			}
+		}
+		awaitRejected(t, b, WrongSecret, 20)
+		if err := b.Close(); err != nil {
+			t.Error(err)
+		}
+		if text := log.String(); strings.Count(text, "\n") != 1 || strings.Contains(text, "the secret of") {
+			t.Errorf("log:\n%s", text)
+		}
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -112,24 +113,27 @@ func TestMutualTLS(t *testing.T) {
 // both inbound and outbound connections.
 func TestTLSFilesAreReloaded(t *testing.T) {
 	t.Parallel()
-	old, next := newOperator(t).node(t), newOperator(t).node(t)
-	a, b := start(t, withTLS(config("a"), old)), start(t, withTLS(config("b"), next))
-	echo(t, a, StreamRPC)
-	echo(t, b, StreamRPC)
-	talk := func(from, to *Network) bool {
-		_, err := exchange(t.Context(), from, to, StreamRPC, "text")
-		return err == nil
-	}
-	if talk(a, b) || talk(b, a) {
-		t.Fatal("nodes with different certificate authorities were able to connect")
-	}
-	for i, path := range old.paths() {
-		text, err := os.ReadFile(next.paths()[i])
-		if err = errors.Join(err, os.WriteFile(path, text, 0o600), os.Chtimes(path, time.Time{}, time.Now().Add(time.Hour))); err != nil {
-			t.Fatal(err)
+	simtest.Run(t, func(t *testing.T) {
+		config := simulatedConfig()
+		old, next := newOperator(t).node(t), newOperator(t).node(t)
+		a, b := start(t, withTLS(config("a"), old)), start(t, withTLS(config("b"), next))
+		echo(t, a, StreamRPC)
+		echo(t, b, StreamRPC)
+		talk := func(from, to *Network) bool {
+			_, err := exchange(t.Context(), from, to, StreamRPC, "text")
+			return err == nil
 		}
-	}
-	waittest.Until(t, "the nodes talk", func() bool { return talk(a, b) && talk(b, a) })
+		if talk(a, b) || talk(b, a) {
+			t.Fatal("nodes with different certificate authorities were able to connect")
+		}
+		for i, path := range old.paths() {
+			text, err := os.ReadFile(next.paths()[i])
+			if err = errors.Join(err, os.WriteFile(path, text, 0o600), os.Chtimes(path, time.Time{}, time.Now().Add(time.Hour))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		waittest.Until(t, "the nodes talk", func() bool { return talk(a, b) && talk(b, a) })
+	})
 }
 
 // TestTLSAndSecret verifies that a valid certificate is not a substitute for the cluster secret.

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -136,10 +137,11 @@ func checkReencode[M any](t *testing.T, b []byte, decode func([]byte) ([]M, erro
 	}
 }
 
-// connect starts a server on the loopback interface and returns a client connected to it.
+// connect starts a server on a simulated network and returns a client connected to it.
 func connect(t *testing.T, services Services) *Client {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	host := simtest.NewNetwork(0).Host("127.0.0.1")
+	ln, err := host.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +149,7 @@ func connect(t *testing.T, services Services) *Client {
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ln) }()
 	c := NewClient(func(ctx context.Context) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", ln.Addr().String())
+		return host.DialContext(ctx, "tcp", ln.Addr().String())
 	}, time.Minute)
 	t.Cleanup(func() {
 		c.Close()
@@ -162,62 +164,66 @@ func connect(t *testing.T, services Services) *Client {
 }
 
 func TestCalls(t *testing.T) {
-	c := connect(t, Services{
-		Propose: func(_ context.Context, list []Proposal) []ProposalResult {
-			v := make([]ProposalResult, len(list))
-			for i, p := range list {
-				v[i].Outcome.Created = string(p.Data) == "yes"
-			}
-			return v
-		},
-		Progress: func([]Replica) []ReplicaProgress { return nil },
-		Join: func(_ context.Context, j Join) (JoinResponse, error) {
-			if j.Member.ID == "" {
-				return JoinResponse{}, fault.New(fault.Conflict, "no name")
-			}
-			return JoinResponse{System: entity.Replica{Node: j.Member.ID, Number: 4}}, nil
-		},
-		HasReplica: func(context.Context, Replica) (bool, error) { return false, errors.New("a secret of the disk") },
+	simtest.Run(t, func(t *testing.T) {
+		c := connect(t, Services{
+			Propose: func(_ context.Context, list []Proposal) []ProposalResult {
+				v := make([]ProposalResult, len(list))
+				for i, p := range list {
+					v[i].Outcome.Created = string(p.Data) == "yes"
+				}
+				return v
+			},
+			Progress: func([]Replica) []ReplicaProgress { return nil },
+			Join: func(_ context.Context, j Join) (JoinResponse, error) {
+				if j.Member.ID == "" {
+					return JoinResponse{}, fault.New(fault.Conflict, "no name")
+				}
+				return JoinResponse{System: entity.Replica{Node: j.Member.ID, Number: 4}}, nil
+			},
+			HasReplica: func(context.Context, Replica) (bool, error) { return false, errors.New("a secret of the disk") },
+		})
+		v, err := c.Propose(t.Context(), []Proposal{{1, []byte("yes")}, {2, []byte("no")}})
+		if err != nil || len(v) != 2 || !v[0].Outcome.Created || v[1].Outcome.Created {
+			t.Errorf("propose: %+v %v", v, err)
+		}
+		if _, err := c.Progress(t.Context(), []Replica{{1, "n#1"}}); fault.CodeOf(err) != fault.Corrupt {
+			t.Errorf("call with too few responses returned error %v", err)
+		}
+		if j, err := c.Join(t.Context(), Join{Member: entity.Member{ID: "n1~0a1b2c3d"}}); err != nil || j.System.Number != 4 {
+			t.Errorf("join: %+v %v", j, err)
+		}
+		if _, err := c.Join(t.Context(), Join{}); fault.CodeOf(err) != fault.Conflict {
+			t.Errorf("rejected call returned error %v", err)
+		}
+		if _, err := c.HasReplica(t.Context(), Replica{}); fault.CodeOf(err) != fault.Uncaught {
+			t.Errorf("remote error = %v, want Uncaught", err)
+		}
 	})
-	v, err := c.Propose(t.Context(), []Proposal{{1, []byte("yes")}, {2, []byte("no")}})
-	if err != nil || len(v) != 2 || !v[0].Outcome.Created || v[1].Outcome.Created {
-		t.Errorf("propose: %+v %v", v, err)
-	}
-	if _, err := c.Progress(t.Context(), []Replica{{1, "n#1"}}); fault.CodeOf(err) != fault.Corrupt {
-		t.Errorf("call with too few responses returned error %v", err)
-	}
-	if j, err := c.Join(t.Context(), Join{Member: entity.Member{ID: "n1~0a1b2c3d"}}); err != nil || j.System.Number != 4 {
-		t.Errorf("join: %+v %v", j, err)
-	}
-	if _, err := c.Join(t.Context(), Join{}); fault.CodeOf(err) != fault.Conflict {
-		t.Errorf("rejected call returned error %v", err)
-	}
-	if _, err := c.HasReplica(t.Context(), Replica{}); fault.CodeOf(err) != fault.Uncaught {
-		t.Errorf("remote error = %v, want Uncaught", err)
-	}
 }
 
 // TestCallDeadlineAndCancellation verifies that a call returns at its deadline even if the server
 // hangs, and that closing the server cancels running handlers.
 func TestCallDeadlineAndCancellation(t *testing.T) {
-	var canceled atomic.Bool
-	t.Cleanup(func() {
-		waittest.Until(t, "closing the server cancels the handler", canceled.Load)
+	simtest.Run(t, func(t *testing.T) {
+		var canceled atomic.Bool
+		t.Cleanup(func() {
+			waittest.Until(t, "closing the server cancels the handler", canceled.Load)
+		})
+		c := connect(t, Services{ReadIndex: func(ctx context.Context, _ []ReadIndexRequest) []Index {
+			<-ctx.Done()
+			canceled.Store(true)
+			return nil
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		start := time.Now()
+		if _, err := c.ReadIndex(ctx, []ReadIndexRequest{{Partition: 1}}); err == nil {
+			t.Error("call to a closed server succeeded")
+		}
+		if took := time.Since(start); took != 50*time.Millisecond {
+			t.Errorf("the call took %v", took)
+		}
 	})
-	c := connect(t, Services{ReadIndex: func(ctx context.Context, _ []ReadIndexRequest) []Index {
-		<-ctx.Done()
-		canceled.Store(true)
-		return nil
-	}})
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	start := time.Now()
-	if _, err := c.ReadIndex(ctx, []ReadIndexRequest{{Partition: 1}}); err == nil {
-		t.Error("call to a closed server succeeded")
-	}
-	if took := time.Since(start); took > 30*time.Second {
-		t.Errorf("the call took %v", took)
-	}
 }
 
 // TestCallIsRetriedAfterServerRestart verifies that a call on a connection to a previous server

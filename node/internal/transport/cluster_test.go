@@ -12,22 +12,24 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/leaktest"
-	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestMain(m *testing.M) {
-	waittest.RaiseParallelism()
 	leaktest.Exit(m.Run())
 }
 
-// directory maps each node to its current address.
+// directory maps each node to its current address on a simulated host.
 type directory struct {
-	mu struct {
+	host *simtest.Host
+	mu   struct {
 		sync.Mutex
 		addresses map[raft.ServerID]string
 	}
 }
+
+func newDirectory() *directory { return &directory{host: simtest.NewNetwork(0).Host("127.0.0.1")} }
 
 func (d *directory) set(id raft.ServerID, address string) {
 	d.mu.Lock()
@@ -48,11 +50,12 @@ func (d *directory) resolve(_ context.Context, id raft.ServerID) (string, error)
 	return address, nil
 }
 
-// faultyLayer is a TCP stream layer that can be disconnected. While it is disconnected, existing
+// faultyLayer is a stream layer that can be disconnected. While it is disconnected, existing
 // connections are closed and new connections fail.
 type faultyLayer struct {
-	*TCP
-	mu struct {
+	net.Listener
+	host *simtest.Host
+	mu   struct {
 		sync.Mutex
 		out  bool
 		open []net.Conn
@@ -83,7 +86,9 @@ func (c *faultyLayer) add(conn net.Conn) net.Conn {
 }
 
 func (c *faultyLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	conn, err := c.TCP.Dial(address, timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	conn, err := c.host.DialContext(ctx, "tcp", string(address))
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +96,7 @@ func (c *faultyLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 }
 
 func (c *faultyLayer) Accept() (net.Conn, error) {
-	conn, err := c.TCP.Accept()
+	conn, err := c.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
@@ -146,10 +151,6 @@ type member struct {
 func raftConfig(id raft.ServerID) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = id
-	// Use long timeouts so that leadership stays stable on a busy machine.
-	c.HeartbeatTimeout = time.Second
-	c.ElectionTimeout = time.Second
-	c.LeaderLeaseTimeout = time.Second
 	c.CommitTimeout = 20 * time.Millisecond
 	c.SnapshotThreshold = ^uint64(0)
 	c.NoLegacyTelemetry = true
@@ -157,13 +158,13 @@ func raftConfig(id raft.ServerID) *raft.Config {
 	return c
 }
 
-func listen(t *testing.T) *faultyLayer {
+func (d *directory) listen(t *testing.T) *faultyLayer {
 	t.Helper()
-	tcp, err := ListenTCP(t.Context(), "127.0.0.1:0")
+	l, err := d.host.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &faultyLayer{TCP: tcp}
+	return &faultyLayer{Listener: l, host: d.host}
 }
 
 func startTransport(t *testing.T, id raft.ServerID, c *faultyLayer, d *directory) *Transport {
@@ -180,7 +181,7 @@ func startTransport(t *testing.T, id raft.ServerID, c *faultyLayer, d *directory
 // start starts the member's Raft instance on a new port, keeping its existing log.
 func (m *member) start(t *testing.T, d *directory) {
 	t.Helper()
-	m.faultyLayer = listen(t)
+	m.faultyLayer = d.listen(t)
 	m.transport = startTransport(t, m.id, m.faultyLayer, d)
 	d.set(m.id, m.faultyLayer.Addr().String())
 	var err error
@@ -202,7 +203,7 @@ func (m *member) stop(t *testing.T) {
 // startCluster starts n members and waits for a leader. The leader is first in the result.
 func startCluster(t *testing.T, n int) ([]*member, *directory) {
 	t.Helper()
-	d := &directory{}
+	d := newDirectory()
 	members := make([]*member, n)
 	var conf raft.Configuration
 	for i := range members {

@@ -6,56 +6,60 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/node/simtest"
 )
 
 // TestPipelineSendFailsAfterRejection verifies that a blocked sender gets an error after the
 // follower rejects an append. After a rejection, hashicorp/raft stops reading responses, which
 // leaves the sender blocked forever if the built-in pipeline of hashicorp/raft is used.
 func TestPipelineSendFailsAfterRejection(t *testing.T) {
-	d := &directory{}
-	sender, receiver := startTransport(t, "a", listen(t), d), startTransport(t, "b", listen(t), d)
-	d.set("b", receiver.cfg.Stream.Addr().String())
-	defer closeAll(t, sender, receiver)
-	stop := make(chan struct{})
-	defer close(stop)
-	go func() {
-		for {
+	simtest.Run(t, func(t *testing.T) {
+		d := newDirectory()
+		sender, receiver := startTransport(t, "a", d.listen(t), d), startTransport(t, "b", d.listen(t), d)
+		d.set("b", receiver.cfg.Stream.Addr().String())
+		defer closeAll(t, sender, receiver)
+		stop := make(chan struct{})
+		defer close(stop)
+		go func() {
+			for {
+				select {
+				case rpc := <-receiver.Consumer():
+					rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: false}, nil)
+				case <-stop:
+					return
+				}
+			}
+		}()
+		p, err := sender.AppendEntriesPipeline("b", "b")
+		if err != nil {
+			t.Fatal(err)
+		}
+		go func() {
 			select {
-			case rpc := <-receiver.Consumer():
-				rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: false}, nil)
+			case <-p.Consumer(): // Read the rejection and then stop reading, as hashicorp/raft does.
 			case <-stop:
-				return
 			}
-		}
-	}()
-	p, err := sender.AppendEntriesPipeline("b", "b")
-	if err != nil {
-		t.Fatal(err)
-	}
-	go func() {
+		}()
+		done := make(chan error, 1)
+		go func() {
+			for i := uint64(1); ; i++ {
+				req := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: i, PrevLogTerm: 1, Entries: []*raft.Log{{Index: i + 1, Term: 1}}}
+				if _, err := p.AppendEntries(req, new(raft.AppendEntriesResponse)); err != nil {
+					done <- err
+					return
+				}
+			}
+		}()
 		select {
-		case <-p.Consumer(): // Read the rejection and then stop reading, as hashicorp/raft does.
-		case <-stop:
+		case <-done:
+		case <-time.After(time.Minute):
+			t.Error("sender is still blocked")
 		}
-	}()
-	done := make(chan error, 1)
-	go func() {
-		for i := uint64(1); ; i++ {
-			req := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: i, PrevLogTerm: 1, Entries: []*raft.Log{{Index: i + 1, Term: 1}}}
-			if _, err := p.AppendEntries(req, new(raft.AppendEntriesResponse)); err != nil {
-				done <- err
-				return
-			}
+		if err := p.Close(); err != nil {
+			t.Log(err) // An error is acceptable, because the connection is already closed.
 		}
-	}()
-	select {
-	case <-done:
-	case <-time.After(time.Minute):
-		t.Error("sender is still blocked")
-	}
-	if err := p.Close(); err != nil {
-		t.Log(err) // An error is acceptable, because the connection is already closed.
-	}
+	})
 }
 
 func closeAll(t *testing.T, list ...*Transport) {

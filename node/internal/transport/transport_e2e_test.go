@@ -3,9 +3,10 @@
 package transport
 
 import (
-	"fmt"
 	"testing"
 	"time"
+
+	"github.com/trellisdb/trellis/node/simtest"
 )
 
 // TestFollowerCatchesUpAfterDisconnect disconnects a follower for three seconds and verifies that
@@ -13,33 +14,26 @@ import (
 // follower would be delayed by more than two seconds.
 func TestFollowerCatchesUpAfterDisconnect(t *testing.T) {
 	t.Parallel()
-	members, _ := startCluster(t, 3)
-	follower := members[2]
-	propose(t, members, "before")
-	follower.machine.await("before")
-	pace := time.NewTicker(10 * time.Millisecond)
-	defer pace.Stop()
-	// Allow several attempts, because on a busy machine the follower may miss the time limit for
-	// catching up.
-	for attempt := 1; ; attempt++ {
+	simtest.Run(t, func(t *testing.T) {
+		members, _ := startCluster(t, 3)
+		follower := members[2]
+		propose(t, members, "before")
+		follower.machine.await("before")
+		pace := time.NewTicker(10 * time.Millisecond)
+		defer pace.Stop()
 		follower.faultyLayer.setDisconnected(true)
 		for range 300 {
 			propose(t, members[:2], "during")
 			<-pace.C
 		}
-		last := fmt.Sprint("last", attempt)
+		const last = "last"
 		propose(t, members[:2], last)
 		follower.faultyLayer.setDisconnected(false)
 
 		back := time.Now()
 		follower.machine.await(last)
-		took := time.Since(back)
-		t.Logf("first entries %v after the follower was back", took)
-		if took <= 1500*time.Millisecond {
-			return
-		}
-		if attempt == 10 {
+		if took := time.Since(back); took > 1500*time.Millisecond {
 			t.Fatalf("the follower waited %v", took)
 		}
-	}
+	})
 }

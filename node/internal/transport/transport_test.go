@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/trellisdb/trellis/node/simtest"
 )
 
 // appendsInForeignTerm starts a single-node leader, sends it a heartbeat from the next term over
@@ -17,15 +19,15 @@ import (
 // term that the node never won.
 func appendsInForeignTerm(t *testing.T, wrapped bool) bool {
 	t.Helper()
-	d := &directory{}
-	layer := listen(t)
+	d := newDirectory()
+	layer := d.listen(t)
 	d.set("old", layer.Addr().String())
 
 	logs := raft.NewInmemStore()
 	conf := raftConfig("old")
 	conf.HeartbeatTimeout, conf.ElectionTimeout = 50*time.Millisecond, 50*time.Millisecond
 	conf.LeaderLeaseTimeout = 50 * time.Millisecond
-	peers := listen(t)
+	peers := d.listen(t)
 	d.set("new", peers.Addr().String())
 	var transport, peer raft.Transport
 	if wrapped {
@@ -98,23 +100,27 @@ func libraryTransport(s raft.StreamLayer) raft.Transport {
 // next proposal to the log under the new leader's term.
 func TestDeposedLeaderAppendsNothing(t *testing.T) {
 	t.Parallel()
-	for range 20 {
-		if appendsInForeignTerm(t, true) {
-			t.Fatal("deposed leader appended an entry in a term that it never won")
+	simtest.Run(t, func(t *testing.T) {
+		for range 20 {
+			if appendsInForeignTerm(t, true) {
+				t.Fatal("deposed leader appended an entry in a term that it never won")
+			}
 		}
-	}
+	})
 }
 
 // TestLibraryTransportReproducesIssue695 verifies that the scenario in
 // TestDeposedLeaderAppendsNothing triggers issue 695 when the built-in transport of hashicorp/raft
 // is used. If this test fails after an upgrade of hashicorp/raft, the bug may have been fixed.
 func TestLibraryTransportReproducesIssue695(t *testing.T) {
-	for range 20 {
-		if appendsInForeignTerm(t, false) {
-			return
+	simtest.Run(t, func(t *testing.T) {
+		for range 20 {
+			if appendsInForeignTerm(t, false) {
+				return
+			}
 		}
-	}
-	t.Fatal("the library's transport never let a deposed leader append an entry")
+		t.Fatal("the library's transport never let a deposed leader append an entry")
+	})
 }
 
 // fakeRaft is a fake implementation of RaftState.
@@ -238,36 +244,40 @@ func TestCandidateWaitsForFastHeartbeats(t *testing.T) {
 // path.
 func TestLeadershipTransfer(t *testing.T) {
 	t.Parallel()
-	members, _ := startCluster(t, 3)
-	propose(t, members, "before")
-	to := members[1]
-	if err := members[0].raft.LeadershipTransferToServer(to.id, raft.ServerAddress(to.id)).Error(); err != nil {
-		t.Fatal(err)
-	}
-	awaitLeader(t, members[1:])
-	propose(t, members, "after")
-	for _, m := range members {
-		m.machine.await("after")
-	}
+	simtest.Run(t, func(t *testing.T) {
+		members, _ := startCluster(t, 3)
+		propose(t, members, "before")
+		to := members[1]
+		if err := members[0].raft.LeadershipTransferToServer(to.id, raft.ServerAddress(to.id)).Error(); err != nil {
+			t.Fatal(err)
+		}
+		awaitLeader(t, members[1:])
+		propose(t, members, "after")
+		for _, m := range members {
+			m.machine.await("after")
+		}
+	})
 }
 
 // TestShutdownWhileHeld verifies that a leader shuts down promptly even while the transport is
 // withholding the error of a failed append (see Config.Hold).
 func TestShutdownWhileHeld(t *testing.T) {
 	t.Parallel()
-	members, _ := startCluster(t, 3)
-	follower := members[2]
-	follower.faultyLayer.setDisconnected(true)
-	defer follower.faultyLayer.setDisconnected(false)
-	propose(t, members[:2], "while the follower is away")
-	leader := awaitLeader(t, members[:2])
-	awaitHeld(t, leader.transport, follower.id)
+	simtest.Run(t, func(t *testing.T) {
+		members, _ := startCluster(t, 3)
+		follower := members[2]
+		follower.faultyLayer.setDisconnected(true)
+		defer follower.faultyLayer.setDisconnected(false)
+		propose(t, members[:2], "while the follower is away")
+		leader := awaitLeader(t, members[:2])
+		awaitHeld(t, leader.transport, follower.id)
 
-	start := time.Now()
-	leader.stop(t)
-	if took := time.Since(start); took > leader.transport.cfg.Hold/2 {
-		t.Errorf("shutting down took %v", took)
-	}
+		start := time.Now()
+		leader.stop(t)
+		if took := time.Since(start); took > leader.transport.cfg.Hold/2 {
+			t.Errorf("shutting down took %v", took)
+		}
+	})
 }
 
 // awaitHeld blocks until an append to server id has failed and is waiting to return its error.
@@ -395,43 +405,47 @@ func TestStaleRejectionIsDropped(t *testing.T) {
 // configuration change.
 func TestPeerChangesAddress(t *testing.T) {
 	t.Parallel()
-	members, d := startCluster(t, 3)
-	follower := members[1]
-	propose(t, members, "before")
-	follower.machine.await("before")
-	old := follower.faultyLayer.Addr().String()
+	simtest.Run(t, func(t *testing.T) {
+		members, d := startCluster(t, 3)
+		follower := members[1]
+		propose(t, members, "before")
+		follower.machine.await("before")
+		old := follower.faultyLayer.Addr().String()
 
-	follower.stop(t)
-	other, err := ListenTCP(t.Context(), old) // Occupy the old address with an unrelated listener.
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer other.Close()
-	follower.start(t, d)
-	propose(t, members, "after the move")
-	follower.machine.await("after the move")
+		follower.stop(t)
+		other, err := d.host.Listen(t.Context(), "tcp", old) // Occupy the old address with an unrelated listener.
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer other.Close()
+		follower.start(t, d)
+		propose(t, members, "after the move")
+		follower.machine.await("after the move")
+	})
 }
 
 func TestStandaloneNodeElectsItself(t *testing.T) {
 	t.Parallel()
-	tr, err := Start(withStream(DefaultConfig("a"), NewStandalone("a")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	conf, logs, m := raftConfig("a"), raft.NewInmemStore(), newMachine()
-	servers := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: tr.LocalAddr()}}}
-	if err := raft.BootstrapCluster(conf, logs, logs, raft.NewDiscardSnapshotStore(), tr, servers); err != nil {
-		t.Fatal(err)
-	}
-	r, err := raft.NewRaft(conf, m, logs, logs, raft.NewDiscardSnapshotStore(), tr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tr.Attach(r)
-	self := &member{id: "a", raft: r}
-	propose(t, []*member{self}, "alone")
-	m.await("alone")
-	self.stop(t)
+	simtest.Run(t, func(t *testing.T) {
+		tr, err := Start(withStream(DefaultConfig("a"), NewStandalone("a")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		conf, logs, m := raftConfig("a"), raft.NewInmemStore(), newMachine()
+		servers := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: tr.LocalAddr()}}}
+		if err := raft.BootstrapCluster(conf, logs, logs, raft.NewDiscardSnapshotStore(), tr, servers); err != nil {
+			t.Fatal(err)
+		}
+		r, err := raft.NewRaft(conf, m, logs, logs, raft.NewDiscardSnapshotStore(), tr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tr.Attach(r)
+		self := &member{id: "a", raft: r}
+		propose(t, []*member{self}, "alone")
+		m.await("alone")
+		self.stop(t)
+	})
 }
 
 func TestStartRejectsInvalidConfig(t *testing.T) {
@@ -451,29 +465,31 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 // TestStalledSnapshotTimesOut verifies that a sender that stalls in the middle of a snapshot cannot
 // block the receiver's Raft loop forever.
 func TestStalledSnapshotTimesOut(t *testing.T) {
-	d := &directory{}
-	cfg := DefaultConfig("b")
-	layer := listen(t)
-	cfg.Stream, cfg.RPCTimeout = layer, 50*time.Millisecond
-	receiver, err := Start(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	d.set("b", layer.Addr().String())
-	sender := startTransport(t, "a", listen(t), d)
-	defer closeAll(t, sender, receiver)
-	l, err := sender.conns.dial("b")
-	if err != nil {
-		t.Fatal(err)
-	}
-	message := encodeMessage(nil, &messageHeader{kindSnapshot, "a"}, &snapshotRequest{Term: 1, Size: 100})
-	if err := l.write(append(message, "the beginning"...)); err != nil {
-		t.Fatal(err)
-	}
-	rpc := <-receiver.Consumer()
-	read, err := io.ReadAll(rpc.Reader)
-	if !errors.Is(err, os.ErrDeadlineExceeded) || string(read) != "the beginning" {
-		t.Errorf("read %q, %v", read, err)
-	}
-	rpc.Respond(&raft.InstallSnapshotResponse{}, err)
+	simtest.Run(t, func(t *testing.T) {
+		d := newDirectory()
+		cfg := DefaultConfig("b")
+		layer := d.listen(t)
+		cfg.Stream = layer
+		receiver, err := Start(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.set("b", layer.Addr().String())
+		sender := startTransport(t, "a", d.listen(t), d)
+		defer closeAll(t, sender, receiver)
+		l, err := sender.conns.dial("b")
+		if err != nil {
+			t.Fatal(err)
+		}
+		message := encodeMessage(nil, &messageHeader{kindSnapshot, "a"}, &snapshotRequest{Term: 1, Size: 100})
+		if err := l.write(append(message, "the beginning"...)); err != nil {
+			t.Fatal(err)
+		}
+		rpc := <-receiver.Consumer()
+		read, err := io.ReadAll(rpc.Reader)
+		if !errors.Is(err, os.ErrDeadlineExceeded) || string(read) != "the beginning" {
+			t.Errorf("read %q, %v", read, err)
+		}
+		rpc.Respond(&raft.InstallSnapshotResponse{}, err)
+	})
 }
