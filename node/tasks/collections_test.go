@@ -39,10 +39,14 @@ func (w *fakeHost) items() (storage.Collection, entity.Settings) {
 	return c, settings
 }
 
-// waitIdle waits until no tasks are due.
+// waitIdle waits until no tasks are left, for at most an hour.
 func (w *fakeHost) waitIdle() {
 	w.t.Helper()
-	waittest.Pass(time.Hour)
+	for deadline := time.Now().Add(time.Hour); time.Now().Before(deadline); {
+		if waittest.Pass(10 * time.Second); len(w.tasks(appPartition, entity.TaskReady)) == 0 {
+			break
+		}
+	}
 	if list := w.tasks(appPartition, entity.TaskReady); len(list) > 0 {
 		w.t.Errorf("tasks are left: %+v", list)
 	}

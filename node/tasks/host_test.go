@@ -214,6 +214,16 @@ func countingKind(steps uint64) Kind {
 	}}
 }
 
+// slowCountingKind is like countingKind, but each step takes a millisecond, so that a test with a
+// simulated clock can interrupt the task.
+func slowCountingKind(steps uint64) Kind {
+	kind := countingKind(steps)
+	return Kind{Name: kind.Name, Run: func(ctx context.Context, job *Job) (Step, error) {
+		time.Sleep(time.Millisecond)
+		return kind.Run(ctx, job)
+	}}
+}
+
 // stepCounts returns the number of times that each step of each task was applied.
 func (w *fakeHost) stepCounts() map[string]int {
 	w.t.Helper()

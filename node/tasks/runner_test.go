@@ -24,59 +24,63 @@ import (
 // some responses, and delays some commands until they can no longer be deduplicated.
 func TestStepsApplyOnceWithTwoLeaders(t *testing.T) {
 	t.Parallel()
-	const steps = 40
-	w := newFakeHost(t, appPartition)
-	defer w.Close()
-	rng := rand.New(rand.NewPCG(1, 1))
-	ids := []entity.ID{w.put(someApp, "count", entity.Normal), w.put(someApp, "count", entity.Idle), w.put(someApp, "count", entity.Normal)}
-	w.delivery = func() delivery {
-		return []delivery{responseDelivered, responseDelivered, responseDelivered, responseDelivered, responseLost, delayed}[rng.IntN(6)]
-	}
-	first, stopFirst := w.run(nil, countingKind(steps))
-	_, stopSecond := w.run(nil, countingKind(steps))
-	for range 10 {
-		time.Sleep(10 * time.Millisecond)
-		w.setLedPartitions()
-		time.Sleep(time.Millisecond)
-		w.setLedPartitions(appPartition)
-	}
-	waittest.Until(t, "the tasks are done", func() bool { return len(w.tasks(appPartition, entity.TaskReady)) == 0 })
-	stopFirst()
-	stopSecond()
-	w.checkStepsAppliedOnce(ids, steps)
-	for _, c := range first.Stats() {
-		if c.Failures != 0 || c.Running != 0 || c.Queued != 0 {
-			t.Errorf("stats: %+v", c)
+	synctest.Test(t, func(t *testing.T) {
+		const steps = 40
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		rng := rand.New(rand.NewPCG(1, 1))
+		ids := []entity.ID{w.put(someApp, "count", entity.Normal), w.put(someApp, "count", entity.Idle), w.put(someApp, "count", entity.Normal)}
+		w.delivery = func() delivery {
+			return []delivery{responseDelivered, responseDelivered, responseDelivered, responseDelivered, responseLost, delayed}[rng.IntN(6)]
 		}
-	}
+		first, stopFirst := w.run(nil, slowCountingKind(steps))
+		_, stopSecond := w.run(nil, slowCountingKind(steps))
+		for range 10 {
+			time.Sleep(10 * time.Millisecond)
+			w.setLedPartitions()
+			time.Sleep(time.Millisecond)
+			w.setLedPartitions(appPartition)
+		}
+		waittest.Until(t, "the tasks are done", func() bool { return len(w.tasks(appPartition, entity.TaskReady)) == 0 })
+		stopFirst()
+		stopSecond()
+		w.checkStepsAppliedOnce(ids, steps)
+		for _, c := range first.Stats() {
+			if c.Failures != 0 || c.Running != 0 || c.Queued != 0 {
+				t.Errorf("stats: %+v", c)
+			}
+		}
+	})
 }
 
 // TestStepsApplyOnceAcrossCrashes repeatedly simulates a power loss while tasks are running.
 func TestStepsApplyOnceAcrossCrashes(t *testing.T) {
 	t.Parallel()
-	steps := testscale.Pick(60, 200)
-	w := newFakeHost(t, appPartition)
-	rng := rand.New(rand.NewPCG(2, 2))
-	ids := []entity.ID{w.put(someApp, "count", entity.Normal), w.put(someApp, "count", entity.Normal)}
-	crashes := 0
-	for ; len(w.tasks(appPartition, entity.TaskReady)) > 0; crashes++ {
-		_, stop := w.run(nil, countingKind(uint64(steps)))
-		time.Sleep(time.Duration(rng.IntN(15)) * time.Millisecond)
-		if rng.IntN(2) == 0 {
-			if err := w.State().Flush(); err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		steps := testscale.Pick(60, 200)
+		w := newFakeHost(t, appPartition)
+		rng := rand.New(rand.NewPCG(2, 2))
+		ids := []entity.ID{w.put(someApp, "count", entity.Normal), w.put(someApp, "count", entity.Normal)}
+		crashes := 0
+		for ; len(w.tasks(appPartition, entity.TaskReady)) > 0; crashes++ {
+			_, stop := w.run(nil, slowCountingKind(uint64(steps)))
+			time.Sleep(time.Duration(rng.IntN(15)) * time.Millisecond)
+			if rng.IntN(2) == 0 {
+				if err := w.State().Flush(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			stop()
+			w.runners = nil
+			w.Crash(rng)
+			if crashes > 1000 {
+				t.Fatal("tasks did not finish within 1000 crashes")
 			}
 		}
-		stop()
-		w.runners = nil
-		w.Crash(rng)
-		if crashes > 1000 {
-			t.Fatal("tasks did not finish within 1000 crashes")
-		}
-	}
-	t.Logf("%d crashes", crashes)
-	w.checkStepsAppliedOnce(ids, steps)
-	w.Close()
+		t.Logf("%d crashes", crashes)
+		w.checkStepsAppliedOnce(ids, steps)
+		w.Close()
+	})
 }
 
 // TestFailingTaskBacksOffUntilDead verifies the retry delays of a failing task, that the task is
@@ -273,115 +277,123 @@ func TestNoTaskStarves(t *testing.T) {
 // TestConcurrencyLimits verifies that concurrent steps never exceed the worker limit or the
 // per-application limit, and that steps of the same task never overlap.
 func TestConcurrencyLimits(t *testing.T) {
-	w := newFakeHost(t, appPartition)
-	defer w.Close()
-	var mu sync.Mutex
-	apps, tasks, all, limit := map[entity.AppID]int{}, map[entity.ID]int{}, 0, 0
-	for i := range 60 {
-		w.put(entity.AppID(16+i%3), "bound", entity.Priority(1+i%2))
-	}
-	_, stop := w.run(func(c *Config) { c.Workers, c.PerApp = 5, 2 }, Kind{Name: "bound", Run: func(_ context.Context, job *Job) (Step, error) {
-		note := func(by int) {
-			mu.Lock()
-			defer mu.Unlock()
-			all, apps[job.Task.App], tasks[job.Task.ID] = all+by, apps[job.Task.App]+by, tasks[job.Task.ID]+by
-			limit = max(limit, all)
-			if all > 5 || apps[job.Task.App] > 2 || tasks[job.Task.ID] > 1 {
-				t.Errorf("%d steps, %d of application %d, %d of one task", all, apps[job.Task.App], job.Task.App, tasks[job.Task.ID])
-			}
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		var mu sync.Mutex
+		apps, tasks, all, limit := map[entity.AppID]int{}, map[entity.ID]int{}, 0, 0
+		for i := range 60 {
+			w.put(entity.AppID(16+i%3), "bound", entity.Priority(1+i%2))
 		}
-		note(1)
-		time.Sleep(time.Millisecond)
-		note(-1)
-		s := job.Keep()
-		s.Done++
-		s.Finish = s.Done == 3
-		return s, nil
-	}})
-	waittest.Until(t, "all are done", func() bool { return len(w.tasks(appPartition, entity.TaskReady)) == 0 })
-	stop()
-	if limit < 4 {
-		t.Errorf("at most %d steps ran at a time", limit)
-	}
+		_, stop := w.run(func(c *Config) { c.Workers, c.PerApp = 5, 2 }, Kind{Name: "bound", Run: func(_ context.Context, job *Job) (Step, error) {
+			note := func(by int) {
+				mu.Lock()
+				defer mu.Unlock()
+				all, apps[job.Task.App], tasks[job.Task.ID] = all+by, apps[job.Task.App]+by, tasks[job.Task.ID]+by
+				limit = max(limit, all)
+				if all > 5 || apps[job.Task.App] > 2 || tasks[job.Task.ID] > 1 {
+					t.Errorf("%d steps, %d of application %d, %d of one task", all, apps[job.Task.App], job.Task.App, tasks[job.Task.ID])
+				}
+			}
+			note(1)
+			time.Sleep(time.Millisecond)
+			note(-1)
+			s := job.Keep()
+			s.Done++
+			s.Finish = s.Done == 3
+			return s, nil
+		}})
+		waittest.Until(t, "all are done", func() bool { return len(w.tasks(appPartition, entity.TaskReady)) == 0 })
+		stop()
+		if limit < 4 {
+			t.Errorf("at most %d steps ran at a time", limit)
+		}
+	})
 }
 
 // TestOrganizationsShareWorkers verifies that one organization cannot occupy all workers, even if
 // it has long-running steps in many applications and in two partitions.
 func TestOrganizationsShareWorkers(t *testing.T) {
-	w := newFakeHost(t, appPartition, entity.System)
-	defer w.Close()
-	greedy, modest := entity.NewID(), entity.NewID()
-	const late = entity.AppID(50)
-	w.owners = map[entity.AppID]entity.ID{late: modest}
-	for app := entity.AppID(16); app < 36; app++ {
-		w.owners[app] = greedy
-		w.put(app, "stuck", entity.Urgent)
-	}
-	var started atomic.Int32
-	end := make(chan struct{})
-	_, stop := w.run(func(c *Config) { c.Workers, c.PerApp = 8, 4 },
-		Kind{Name: "stuck", Run: func(_ context.Context, job *Job) (Step, error) {
-			started.Add(1)
-			<-end
-			return Step{Finish: true}, nil
-		}}, countingKind(1))
-	waittest.Until(t, "a half of the workers is busy", func() bool { return started.Load() == 4 })
-	for range 10 {
-		id := w.put(late, "count", entity.Idle)
-		waittest.Until(t, "the other organization's task is done", func() bool { _, ok := w.task(appPartition, id); return !ok })
-	}
-	if n := started.Load(); n != 4 {
-		t.Errorf("%d steps of one organization are running concurrently, want 4 of 8", n)
-	}
-	close(end)
-	waittest.Until(t, "all are done", func() bool { return len(w.tasks(appPartition, entity.TaskReady)) == 0 })
-	stop()
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition, entity.System)
+		defer w.Close()
+		greedy, modest := entity.NewID(), entity.NewID()
+		const late = entity.AppID(50)
+		w.owners = map[entity.AppID]entity.ID{late: modest}
+		for app := entity.AppID(16); app < 36; app++ {
+			w.owners[app] = greedy
+			w.put(app, "stuck", entity.Urgent)
+		}
+		var started atomic.Int32
+		end := make(chan struct{})
+		_, stop := w.run(func(c *Config) { c.Workers, c.PerApp = 8, 4 },
+			Kind{Name: "stuck", Run: func(_ context.Context, job *Job) (Step, error) {
+				started.Add(1)
+				<-end
+				return Step{Finish: true}, nil
+			}}, countingKind(1))
+		waittest.Until(t, "a half of the workers is busy", func() bool { return started.Load() == 4 })
+		for range 10 {
+			id := w.put(late, "count", entity.Idle)
+			waittest.Until(t, "the other organization's task is done", func() bool { _, ok := w.task(appPartition, id); return !ok })
+		}
+		if n := started.Load(); n != 4 {
+			t.Errorf("%d steps of one organization are running concurrently, want 4 of 8", n)
+		}
+		close(end)
+		waittest.Until(t, "all are done", func() bool { return len(w.tasks(appPartition, entity.TaskReady)) == 0 })
+		stop()
+	})
 }
 
 // TestReleasedWorkers verifies that steps that have released their workers do not block other tasks
 // of any application, and that steps of the same task still do not overlap.
 func TestReleasedWorkers(t *testing.T) {
-	w := newFakeHost(t, appPartition)
-	defer w.Close()
-	const waiting = 20
-	for range waiting {
-		w.put(someApp, "patient", entity.Urgent)
-	}
-	var started atomic.Int32
-	end := make(chan struct{})
-	r, stop := w.run(func(c *Config) { c.Workers, c.PerApp = 1, 1 },
-		Kind{Name: "patient", Run: func(_ context.Context, job *Job) (Step, error) {
-			started.Add(1)
-			job.Release()
-			<-end
-			return Step{Finish: true}, nil
-		}}, countingKind(3))
-	id := w.put(someApp, "count", entity.Idle)
-	waittest.Until(t, "the other task is done", func() bool { _, ok := w.task(appPartition, id); return !ok })
-	waittest.Until(t, "all wait", func() bool { return started.Load() == waiting })
-	close(end)
-	waittest.Until(t, "all are done", func() bool { return len(w.tasks(appPartition, entity.TaskReady)) == 0 })
-	stop()
-	if n := started.Load(); n != waiting || r.freeWorkers != 1 || len(r.workersByOrg) > 0 {
-		t.Errorf("%d steps, want %d; %d workers are free, want 1; owned: %v", n, waiting, r.freeWorkers, r.workersByOrg)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		const waiting = 20
+		for range waiting {
+			w.put(someApp, "patient", entity.Urgent)
+		}
+		var started atomic.Int32
+		end := make(chan struct{})
+		r, stop := w.run(func(c *Config) { c.Workers, c.PerApp = 1, 1 },
+			Kind{Name: "patient", Run: func(_ context.Context, job *Job) (Step, error) {
+				started.Add(1)
+				job.Release()
+				<-end
+				return Step{Finish: true}, nil
+			}}, countingKind(3))
+		id := w.put(someApp, "count", entity.Idle)
+		waittest.Until(t, "the other task is done", func() bool { _, ok := w.task(appPartition, id); return !ok })
+		waittest.Until(t, "all wait", func() bool { return started.Load() == waiting })
+		close(end)
+		waittest.Until(t, "all are done", func() bool { return len(w.tasks(appPartition, entity.TaskReady)) == 0 })
+		stop()
+		if n := started.Load(); n != waiting || r.freeWorkers != 1 || len(r.workersByOrg) > 0 {
+			t.Errorf("%d steps, want %d; %d workers are free, want 1; owned: %v", n, waiting, r.freeWorkers, r.workersByOrg)
+		}
+	})
 }
 
 // TestUnknownKindsWait verifies that a task without a registered handler stays in the queue and
 // does not delay other tasks.
 func TestUnknownKindsWait(t *testing.T) {
-	w := newFakeHost(t, appPartition)
-	defer w.Close()
-	for range 20 {
-		w.put(someApp, "of-the-future", entity.Urgent)
-	}
-	id := w.put(someApp, "count", entity.Idle)
-	r, stop := w.run(nil, countingKind(1))
-	waittest.Until(t, "the task with a registered handler is done", func() bool { _, ok := w.task(appPartition, id); return !ok })
-	if stats := r.Stats(); len(stats) != 2 || stats[1].Kind != "of-the-future" || stats[1].Queued != 20 {
-		t.Errorf("stats: %+v", stats)
-	}
-	stop()
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		defer w.Close()
+		for range 20 {
+			w.put(someApp, "of-the-future", entity.Urgent)
+		}
+		id := w.put(someApp, "count", entity.Idle)
+		r, stop := w.run(nil, countingKind(1))
+		waittest.Until(t, "the task with a registered handler is done", func() bool { _, ok := w.task(appPartition, id); return !ok })
+		if stats := r.Stats(); len(stats) != 2 || stats[1].Kind != "of-the-future" || stats[1].Queued != 20 {
+			t.Errorf("stats: %+v", stats)
+		}
+		stop()
+	})
 }
 
 func TestConfigIsChecked(t *testing.T) {
