@@ -18,12 +18,31 @@ import (
 
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/backup"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 const archiveInterval = 20 * time.Millisecond
+
+// initCompression writes and reads a segment. It must run outside a synctest bubble, because the
+// first segment creates channels in a compressor that the whole process shares.
+func initCompression() error {
+	dir, err := os.MkdirTemp("", "segment")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	log, segment := backup.Log{Store: backup.Dir(dir)}, &backup.Segment{Entries: []*raft.Log{{Index: 1}}}
+	if err := os.MkdirAll(filepath.Join(dir, "log-"+log.Cluster.String(), "0", "first"), 0o700); err != nil {
+		return err
+	}
+	if _, err = log.Append(context.Background(), "first", segment); err == nil {
+		_, err = log.ReadSegment(context.Background(), "first", segment.Range())
+	}
+	return err
+}
 
 // faultyStore is a directory whose writes can be made to fail or hang.
 type faultyStore struct {
@@ -187,180 +206,191 @@ func (n *archivingNode) archive(timelines int) []archivedTimeline {
 
 func TestArchiveSurvivesAnOutageAndStaysIdle(t *testing.T) {
 	t.Parallel()
-	n := startArchiving(t, nil)
-	n.store.down.Store(true)
-	n.write("a", "b", "c", "d")
-	awaitMarker(t, n.Node)
-	waittest.Until(t, "the status reports the outage", func() bool {
-		s := n.Report().Archive[1]
-		return s.Lag > 0 && strings.Contains(s.Error, "store is down")
-	})
-	applied, attempts := n.Partitions()[1].Applied, n.store.attempts.Load()
-	waittest.Until(t, "uploads are retried", func() bool { return n.store.attempts.Load() > attempts+5 })
-	if now := n.Partitions()[1].Applied; now != applied {
-		t.Errorf("failed uploads advanced the log from index %d to %d", applied, now)
-	}
+	simtest.Run(t, func(t *testing.T) {
+		n := startArchiving(t, nil)
+		n.store.down.Store(true)
+		n.write("a", "b", "c", "d")
+		awaitMarker(t, n.Node)
+		waittest.Until(t, "the status reports the outage", func() bool {
+			s := n.Report().Archive[1]
+			return s.Lag > 0 && strings.Contains(s.Error, "store is down")
+		})
+		applied, attempts := n.Partitions()[1].Applied, n.store.attempts.Load()
+		waittest.Until(t, "uploads are retried", func() bool { return n.store.attempts.Load() > attempts+5 })
+		if now := n.Partitions()[1].Applied; now != applied {
+			t.Errorf("failed uploads advanced the log from index %d to %d", applied, now)
+		}
 
-	n.store.down.Store(false)
-	n.awaitArchived()
-	before := n.archive(1)[0]
-	if !before.has("a") || !before.has("d") {
-		t.Error("the writes during the outage are not archived")
-	}
-	time.Sleep(10 * archiveInterval) // An idle archiver has no event to wait for.
-	if after := n.archive(1)[0]; len(after.entries) != len(before.entries) || n.Partitions()[1].Applied > applied+1 {
-		t.Errorf("an idle partition grew from %d to %d archived entries, and from index %d to %d",
-			len(before.entries), len(after.entries), applied, n.Partitions()[1].Applied)
-	}
+		n.store.down.Store(false)
+		n.awaitArchived()
+		before := n.archive(1)[0]
+		if !before.has("a") || !before.has("d") {
+			t.Error("the writes during the outage are not archived")
+		}
+		time.Sleep(10 * archiveInterval) // An idle archiver has no event to wait for.
+		if after := n.archive(1)[0]; len(after.entries) != len(before.entries) || n.Partitions()[1].Applied > applied+1 {
+			t.Errorf("an idle partition grew from %d to %d archived entries, and from index %d to %d",
+				len(before.entries), len(after.entries), applied, n.Partitions()[1].Applied)
+		}
+	})
 }
 
 func TestExceedingTheHoldLimitCausesAGap(t *testing.T) {
 	t.Parallel()
-	n := startArchiving(t, func(cfg *node.Config) { cfg.Archive.HoldBytes = 32 << 10 })
-	n.store.down.Store(true)
-	lastGood := time.Now()
-	n.write("a")
-	firstLost := time.Now()
-	large := create("large")
-	large.Op.(command.CreateEntities).Items[0].JSON = fmt.Appendf(nil, `{"padding":%q}`, strings.Repeat("x", 64<<10))
-	if out, err := n.Propose(t.Context(), n.app, large); err != nil || out.Fault != nil {
-		t.Fatal(err, out.Fault)
-	}
-	exceeding := n.Partitions()[1].Applied
-	n.write("b", "c")
-	waittest.Until(t, "the log is truncated", func() bool { return n.FirstLogIndex(1) > exceeding })
-	n.store.down.Store(false)
-	n.awaitArchived()
-	n.write("e")
-	n.awaitArchived()
-	all := n.archive(2)
-	if since := all[1].GapSince; since.IsZero() || since.After(firstLost) || all[0].has("a") || !all[1].has("e") {
-		t.Errorf("gap starts at %v, but the first lost write was between %v and %v", since, lastGood, firstLost)
-	}
+	simtest.Run(t, func(t *testing.T) {
+		n := startArchiving(t, func(cfg *node.Config) { cfg.Archive.HoldBytes = 32 << 10 })
+		n.store.down.Store(true)
+		lastGood := time.Now()
+		n.write("a")
+		firstLost := time.Now()
+		large := create("large")
+		large.Op.(command.CreateEntities).Items[0].JSON = fmt.Appendf(nil, `{"padding":%q}`, strings.Repeat("x", 64<<10))
+		if out, err := n.Propose(t.Context(), n.app, large); err != nil || out.Fault != nil {
+			t.Fatal(err, out.Fault)
+		}
+		exceeding := n.Partitions()[1].Applied
+		n.write("b", "c")
+		waittest.Until(t, "the log is truncated", func() bool { return n.FirstLogIndex(1) > exceeding })
+		n.store.down.Store(false)
+		n.awaitArchived()
+		n.write("e")
+		n.awaitArchived()
+		all := n.archive(2)
+		if since := all[1].GapSince; since.IsZero() || since.After(firstLost) || all[0].has("a") || !all[1].has("e") {
+			t.Errorf("gap starts at %v, but the first lost write was between %v and %v", since, lastGood, firstLost)
+		}
+	})
 }
 
 func TestShutdownArchivesTheLogAndRollbackStartsATimeline(t *testing.T) {
 	t.Parallel()
-	rarely := func(cfg *node.Config) { cfg.Archive.Interval = time.Hour }
-	n := startArchiving(t, nil)
-	stop(t, n.Node)
-	copied := filepath.Join(t.TempDir(), "copy")
-	if err := os.CopyFS(copied, os.DirFS(n.dir)); err != nil {
-		t.Fatal(err)
-	}
-	n.start(rarely)
-	waittest.Until(t, "the first upload is done", func() bool { return n.Report().Archive[1].Lag == 0 })
-	n.write("original")
-	stop(t, n.Node)
-	if !n.archive(1)[0].has("original") {
-		t.Fatal("the last write was not archived at shutdown")
-	}
-	n.start(nil) // The store is ahead of the task, but agrees with the log.
-	n.awaitArchived()
-	stop(t, n.Node)
-	end := n.archive(1)[0]
+	simtest.Run(t, func(t *testing.T) {
+		rarely := func(cfg *node.Config) { cfg.Archive.Interval = time.Hour }
+		n := startArchiving(t, nil)
+		stop(t, n.Node)
+		copied := filepath.Join(t.TempDir(), "copy")
+		if err := os.CopyFS(copied, os.DirFS(n.dir)); err != nil {
+			t.Fatal(err)
+		}
+		n.start(rarely)
+		waittest.Until(t, "the first upload is done", func() bool { return n.Report().Archive[1].Lag == 0 })
+		n.write("original")
+		stop(t, n.Node)
+		if !n.archive(1)[0].has("original") {
+			t.Fatal("the last write was not archived at shutdown")
+		}
+		n.start(nil) // The store is ahead of the task, but agrees with the log.
+		n.awaitArchived()
+		stop(t, n.Node)
+		end := n.archive(1)[0]
 
-	// Let the copy reuse all archived indexes before it archives, so that only a hash differs.
-	rolledBack := time.Now()
-	n.dir = copied
-	n.start(func(cfg *node.Config) { cfg.Archive, cfg.TrailingEntries = nil, 1000 })
-	for i := range len(end.entries) {
-		n.write(fmt.Sprint("filler", i))
-	}
-	stop(t, n.Node)
-	n.start(func(cfg *node.Config) { cfg.TrailingEntries = 1000 })
-	n.awaitArchived()
-	n.write("copy")
-	n.awaitArchived()
-	all := n.archive(2)
-	if len(all[0].entries) != len(end.entries) || !all[1].has("copy") {
-		t.Error("the two histories are not in separate timelines")
-	}
-	if all[1].GapSince.Before(rolledBack) {
-		t.Errorf("gap starts at %v, before the copy started at %v", all[1].GapSince, rolledBack)
-	}
+		// Let the copy reuse all archived indexes before it archives, so that only a hash differs.
+		rolledBack := time.Now()
+		time.Sleep(time.Second)
+		n.dir = copied
+		n.start(func(cfg *node.Config) { cfg.Archive, cfg.TrailingEntries = nil, 1000 })
+		for i := range len(end.entries) {
+			n.write(fmt.Sprint("filler", i))
+		}
+		stop(t, n.Node)
+		n.start(func(cfg *node.Config) { cfg.TrailingEntries = 1000 })
+		n.awaitArchived()
+		n.write("copy")
+		n.awaitArchived()
+		all := n.archive(2)
+		if len(all[0].entries) != len(end.entries) || !all[1].has("copy") {
+			t.Error("the two histories are not in separate timelines")
+		}
+		if all[1].GapSince.Before(rolledBack) {
+			t.Errorf("gap starts at %v, before the copy started at %v", all[1].GapSince, rolledBack)
+		}
+	})
 }
 
 // TestBackupThatWasRolledBackIsNotABase rolls a node back to a copy that has all archived entries,
 // so that the copy continues the timeline, but not all entries of the last backup.
 func TestBackupThatWasRolledBackIsNotABase(t *testing.T) {
 	t.Parallel()
-	n := startArchiving(t, nil)
-	stop(t, n.Node)
-	copied := filepath.Join(t.TempDir(), "copy")
-	if err := os.CopyFS(copied, os.DirFS(n.dir)); err != nil {
-		t.Fatal(err)
-	}
-	n.store.down.Store(true)
-	n.start(nil)
-	n.write("abandoned")
-	schedule := backup.Schedule{Store: n.store.Dir, Keep: 2, EntryTime: n.EntryTime}
-	// An older backup without an index keeps the timeline's snapshot from being deleted.
-	if err := n.store.Dir.Put(t.Context(), "trellis-"+n.Cluster().ID.String()+"-20200101T000000Z.tar", nil); err != nil {
-		t.Fatal(err)
-	}
-	stored, err := schedule.Run(t.Context(), n.Cluster().ID, n.Backup)
-	if err != nil {
-		t.Fatal(err)
-	}
-	base := func() string {
-		t.Helper()
-		archive, err := backup.OpenArchive(t.Context(), n.store, n.Cluster().ID)
+	simtest.Run(t, func(t *testing.T) {
+		n := startArchiving(t, nil)
+		stop(t, n.Node)
+		copied := filepath.Join(t.TempDir(), "copy")
+		if err := os.CopyFS(copied, os.DirFS(n.dir)); err != nil {
+			t.Fatal(err)
+		}
+		n.store.down.Store(true)
+		n.start(nil)
+		n.write("abandoned")
+		schedule := backup.Schedule{Store: n.store.Dir, Keep: 2, EntryTime: n.EntryTime}
+		// An older backup without an index keeps the timeline's snapshot from being deleted.
+		if err := n.store.Dir.Put(t.Context(), "trellis-"+n.Cluster().ID.String()+"-19990101T000000Z.tar", nil); err != nil {
+			t.Fatal(err)
+		}
+		stored, err := schedule.Run(t.Context(), n.Cluster().ID, n.Backup)
 		if err != nil {
 			t.Fatal(err)
 		}
-		plan, err := archive.Plan(t.Context(), 1, time.Time{})
-		if err != nil {
-			t.Fatal(err)
+		base := func() string {
+			t.Helper()
+			archive, err := backup.OpenArchive(t.Context(), n.store, n.Cluster().ID)
+			if err != nil {
+				t.Fatal(err)
+			}
+			plan, err := archive.Plan(t.Context(), 1, time.Time{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return plan.Base.Name
 		}
-		return plan.Base.Name
-	}
-	if got := base(); got != stored.Name {
-		t.Errorf("before the rollback, the base is %s, want %s", got, stored.Name)
-	}
-	stop(t, n.Node)
+		if got := base(); got != stored.Name {
+			t.Errorf("before the rollback, the base is %s, want %s", got, stored.Name)
+		}
+		stop(t, n.Node)
 
-	n.dir = copied
-	n.store.down.Store(false)
-	n.start(nil)
-	n.write("copy")
-	n.awaitArchived()
-	if !n.archive(1)[0].has("copy") || base() == stored.Name {
-		t.Errorf("after the rollback, the base is %s, want the snapshot of the continued timeline", base())
-	}
+		n.dir = copied
+		n.store.down.Store(false)
+		n.start(nil)
+		n.write("copy")
+		n.awaitArchived()
+		if !n.archive(1)[0].has("copy") || base() == stored.Name {
+			t.Errorf("after the rollback, the base is %s, want the snapshot of the continued timeline", base())
+		}
+	})
 }
 
 func TestStoreOnTheSameDiskIsNotWrittenWhileSpaceIsLow(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	low := true
-	guard := backup.SpaceGuard{Store: backup.Dir(filepath.Join(dir, "not", "created")), DataDir: dir, Low: func() bool { return low }}
-	if guard.Check(t.Context()) == nil {
-		t.Error("a store on the same file system is writable while space is low")
-	}
-	low = false
-	r := guard.Reader(t.Context(), io.NopCloser(strings.NewReader("ab")))
-	if _, err := r.Read(make([]byte, 1)); err != nil || guard.Check(t.Context()) != nil {
-		t.Errorf("the store is not writable while space is available: %v", err)
-	}
-	low = true
-	if _, err := r.Read(make([]byte, 1)); err == nil {
-		t.Error("a copy continues after space has become low")
-	}
+	simtest.Run(t, func(t *testing.T) {
+		dir := t.TempDir()
+		low := true
+		guard := backup.SpaceGuard{Store: backup.Dir(filepath.Join(dir, "not", "created")), DataDir: dir, Low: func() bool { return low }}
+		if guard.Check(t.Context()) == nil {
+			t.Error("a store on the same file system is writable while space is low")
+		}
+		low = false
+		r := guard.Reader(t.Context(), io.NopCloser(strings.NewReader("ab")))
+		if _, err := r.Read(make([]byte, 1)); err != nil || guard.Check(t.Context()) != nil {
+			t.Errorf("the store is not writable while space is available: %v", err)
+		}
+		low = true
+		if _, err := r.Read(make([]byte, 1)); err == nil {
+			t.Error("a copy continues after space has become low")
+		}
 
-	n := startArchiving(t, nil)
-	free := n.DiskSpace().Free
-	stop(t, n.Node)
-	if free == math.MaxInt64 {
-		t.Fatal("free space was not measured")
-	}
-	n.start(func(cfg *node.Config) { cfg.Archive.Store, cfg.MinFreeBytes = n.store.Dir, free/4*3 })
-	waittest.Until(t, "free space is low", func() bool { return n.DiskSpace().Low() })
-	n.write("a")
-	waittest.Until(t, "the status reports the low space", func() bool { return strings.Contains(n.Report().Archive[1].Error, "min-free-mb") })
-	if n.archive(1)[0].has("a") {
-		t.Error("a segment was written while space was low")
-	}
+		n := startArchiving(t, nil)
+		free := n.DiskSpace().Free
+		stop(t, n.Node)
+		if free == math.MaxInt64 {
+			t.Fatal("free space was not measured")
+		}
+		n.start(func(cfg *node.Config) { cfg.Archive.Store, cfg.MinFreeBytes = n.store.Dir, free/4*3 })
+		waittest.Until(t, "free space is low", func() bool { return n.DiskSpace().Low() })
+		n.write("a")
+		waittest.Until(t, "the status reports the low space", func() bool { return strings.Contains(n.Report().Archive[1].Error, "min-free-mb") })
+		if n.archive(1)[0].has("a") {
+			t.Error("a segment was written while space was low")
+		}
+	})
 }
 
 // restartWithReserve restarts the node with a reserve of the given percentage of its free space.
@@ -391,36 +421,38 @@ func (n *archivingNode) writeLarge(prefix string) {
 
 func TestLowSpaceDropsTheLogOnlyIfTheArchiveIsStalled(t *testing.T) {
 	t.Parallel()
-	n := startArchiving(t, nil)
-	n.restartWithReserve(75, func(cfg *node.ArchiveConfig) { cfg.Interval, cfg.StallTimeout = time.Hour, time.Hour })
-	n.write("first")
-	n.store.down.Store(true) // A short outage lets the held entries exceed the limit for stalled archives.
-	first := n.Partitions()[1].Applied + 1
-	n.writeLarge("kept")
-	awaitMarker(t, n.Node)
-	time.Sleep(5 * archiveInterval) // Keeping the log has no event to wait for.
-	n.store.down.Store(false)
-	waittest.Until(t, "the log is truncated", func() bool { return n.FirstLogIndex(1) > first })
-	n.write("early")
-	early := n.Partitions()[1].Applied
-	n.write("b", "c", "d")
-	waittest.Until(t, "a write is archived before the interval ends", func() bool { return n.Report().Archive[1].Index >= early })
-	if all := n.archive(1)[0]; !all.has("kept0") || !all.has("early") {
-		t.Error("the writes on a disk with little space are not archived")
-	}
+	simtest.Run(t, func(t *testing.T) {
+		n := startArchiving(t, nil)
+		n.restartWithReserve(75, func(cfg *node.ArchiveConfig) { cfg.Interval, cfg.StallTimeout = time.Hour, time.Hour })
+		n.write("first")
+		n.store.down.Store(true) // A short outage lets the held entries exceed the limit for stalled archives.
+		first := n.Partitions()[1].Applied + 1
+		n.writeLarge("kept")
+		awaitMarker(t, n.Node)
+		time.Sleep(5 * archiveInterval) // Keeping the log has no event to wait for.
+		n.store.down.Store(false)
+		waittest.Until(t, "the log is truncated", func() bool { return n.FirstLogIndex(1) > first })
+		n.write("early")
+		early := n.Partitions()[1].Applied
+		n.write("b", "c", "d")
+		waittest.Until(t, "a write is archived before the interval ends", func() bool { return n.Report().Archive[1].Index >= early })
+		if all := n.archive(1)[0]; !all.has("kept0") || !all.has("early") {
+			t.Error("the writes on a disk with little space are not archived")
+		}
 
-	n.restartWithReserve(75, func(cfg *node.ArchiveConfig) { cfg.StallTimeout = archiveInterval })
-	n.awaitArchived()
-	n.store.down.Store(true)
-	first = n.Partitions()[1].Applied + 1
-	n.writeLarge("lost")
-	waittest.Until(t, "the stalled log is dropped", func() bool { return n.FirstLogIndex(1) > first })
+		n.restartWithReserve(75, func(cfg *node.ArchiveConfig) { cfg.StallTimeout = archiveInterval })
+		n.awaitArchived()
+		n.store.down.Store(true)
+		first = n.Partitions()[1].Applied + 1
+		n.writeLarge("lost")
+		waittest.Until(t, "the stalled log is dropped", func() bool { return n.FirstLogIndex(1) > first })
 
-	// The next timeline starts although free space is below the reserve.
-	n.restartWithReserve(125, func(*node.ArchiveConfig) {})
-	n.store.down.Store(false)
-	n.awaitArchived()
-	if all := n.archive(2); !n.DiskFull() || all[1].GapSince.IsZero() {
-		t.Errorf("disk full: %t, gap since %v; want a full disk and a gap", n.DiskFull(), all[1].GapSince)
-	}
+		// The next timeline starts although free space is below the reserve.
+		n.restartWithReserve(125, func(*node.ArchiveConfig) {})
+		n.store.down.Store(false)
+		n.awaitArchived()
+		if all := n.archive(2); !n.DiskFull() || all[1].GapSince.IsZero() {
+			t.Errorf("disk full: %t, gap since %v; want a full disk and a gap", n.DiskFull(), all[1].GapSince)
+		}
+	})
 }

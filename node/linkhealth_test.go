@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -16,37 +17,40 @@ import (
 // return errors.
 func TestOverloadedPeerIsNotRejected(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := rpc.NewServer(rpc.Services{
-		Progress:     func([]rpc.Replica) []rpc.ReplicaProgress { return nil },
-		Propose:      func(ctx context.Context, _ []rpc.Proposal) []rpc.ProposalResult { <-ctx.Done(); return nil },
-		SyncRegistry: func(context.Context) error { return fault.New(fault.Overloaded, "overloaded") },
-	}, slog.New(slog.DiscardHandler))
-	k := newLink(func(context.Context) (net.Conn, error) { return net.Dial("tcp", ln.Addr().String()) })
-	var running sync.WaitGroup
-	running.Go(func() { server.Serve(ln) })
-	defer k.close()
-	defer running.Wait()
-	defer server.Close(t.Context())
+	simtest.Run(t, func(t *testing.T) {
+		host := simtest.NewNetwork(0).Host("127.0.0.1")
+		ln, err := host.Listen(t.Context(), "tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := rpc.NewServer(rpc.Services{
+			Progress:     func([]rpc.Replica) []rpc.ReplicaProgress { return nil },
+			Propose:      func(ctx context.Context, _ []rpc.Proposal) []rpc.ProposalResult { <-ctx.Done(); return nil },
+			SyncRegistry: func(context.Context) error { return fault.New(fault.Overloaded, "overloaded") },
+		}, slog.New(slog.DiscardHandler))
+		k := newLink(func(ctx context.Context) (net.Conn, error) { return host.DialContext(ctx, "tcp", ln.Addr().String()) })
+		var running sync.WaitGroup
+		running.Go(func() { server.Serve(ln) })
+		defer k.close()
+		defer running.Wait()
+		defer server.Close(t.Context())
 
-	for range 3 * failedAge {
-		running.Go(func() { k.client.Propose(t.Context(), nil) })
-		waittest.Until(t, "a call is in flight", func() bool { return k.health.age.Load() > 0 })
-		if k.health.check(true) {
-			k.probe()
-			k.probes.Wait()
+		for range 3 * failedAge {
+			running.Go(func() { k.client.Propose(t.Context(), nil) })
+			waittest.Until(t, "a call is in flight", func() bool { return k.health.age.Load() > 0 })
+			if k.health.check(true) {
+				k.probe()
+				k.probes.Wait()
+			}
+			if k.health.hasFailed() {
+				t.Fatal("the link failed although the peer responds to probes")
+			}
 		}
-		if k.health.hasFailed() {
-			t.Fatal("the link failed although the peer responds to probes")
+		k.health.age.Store(failedAge)
+		if err := k.client.SyncRegistry(t.Context()); !fault.Is(err, fault.Overloaded) || k.health.hasFailed() {
+			t.Errorf("the error response %v did not restore the link", err)
 		}
-	}
-	k.health.age.Store(failedAge)
-	if err := k.client.SyncRegistry(t.Context()); !fault.Is(err, fault.Overloaded) || k.health.hasFailed() {
-		t.Errorf("the error response %v did not restore the link", err)
-	}
+	})
 }
 
 func TestFailedLinkIsProbedWhenThePeerReturns(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/testscale"
@@ -41,61 +42,63 @@ func (c *cluster) revoke(i int) {
 // registry change, even though nodes do not contact the leader for each request.
 func TestRegistryChangesAreVisibleOnAllNodes(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.start(3, 0, 1, 2)
-	app := c.app(0, "acme")
+	simtest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.start(3, 0, 1, 2)
+		app := c.app(0, "acme")
 
-	for round := range testscale.Pick(15, 100) {
-		through := round % 3
-		var before [3]entity.Version
-		for i := range before {
-			before[i] = c.version(i)
-		}
-		c.revoke(through)
-		for i := range before {
-			if c.version(i) == before[i] {
-				t.Fatalf("round %d: node %d did not observe the revocation made through node %d", round, i+1, through+1)
+		for round := range testscale.Pick(15, 100) {
+			through := round % 3
+			var before [3]entity.Version
+			for i := range before {
+				before[i] = c.version(i)
+			}
+			c.revoke(through)
+			for i := range before {
+				if c.version(i) == before[i] {
+					t.Fatalf("round %d: node %d did not observe the revocation made through node %d", round, i+1, through+1)
+				}
 			}
 		}
-	}
 
-	// Verify that each read causes at most one read index request. Allow a few extra requests,
-	// because nodes also send them in the background.
-	const reads = 600
-	countRounds := func() (sum uint64) {
-		for _, n := range c.nodes {
-			sum += n.ReadIndexRounds()
+		// Verify that each read causes at most one read index request. Allow a few extra requests,
+		// because nodes also send them in the background.
+		const reads = 600
+		countRounds := func() (sum uint64) {
+			for _, n := range c.nodes {
+				sum += n.ReadIndexRounds()
+			}
+			return sum
 		}
-		return sum
-	}
-	before, startTime := countRounds(), time.Now()
-	for i := range reads {
-		n, ctx := c.nodes[i%3], requestContext(t.Context())
-		for range 3 { // Simulate an API request, which looks up a token, an organization and an application.
-			if _, err := n.Version(ctx, entity.Management); err != nil {
+		before, startTime := countRounds(), time.Now()
+		for i := range reads {
+			n, ctx := c.nodes[i%3], requestContext(t.Context())
+			for range 3 { // Simulate an API request, which looks up a token, an organization and an application.
+				if _, err := n.Version(ctx, entity.Management); err != nil {
+					t.Fatal(err)
+				}
+			}
+			view, err := n.View(ctx, app)
+			if err != nil {
 				t.Fatal(err)
 			}
+			if err := view.Close(); err != nil {
+				t.Error(err)
+			}
 		}
-		view, err := n.View(ctx, app)
-		if err != nil {
-			t.Fatal(err)
+		background := uint64(time.Since(startTime)/(25*time.Millisecond)+1) * 3
+		if rounds := countRounds() - before; rounds > reads+background {
+			t.Errorf("got %d read index rounds for %d reads, with at most %d background rounds", rounds, reads, background)
 		}
-		if err := view.Close(); err != nil {
-			t.Error(err)
-		}
-	}
-	background := uint64(time.Since(startTime)/(25*time.Millisecond)+1) * 3
-	if rounds := countRounds() - before; rounds > reads+background {
-		t.Errorf("got %d read index rounds for %d reads, with at most %d background rounds", rounds, reads, background)
-	}
 
-	// While one node is stopped, the leader cannot confirm that the node has seen a change to the
-	// registry (the management application). The change must therefore not be acknowledged until
-	// publishTimeout expires.
-	c.stop(2)
-	startTime = time.Now()
-	c.revoke(0)
-	if took := time.Since(startTime); took < replica.RecentAge {
-		t.Errorf("change was acknowledged after %v, while an unresponsive node could still use its stale registry", took)
-	}
+		// While one node is stopped, the leader cannot confirm that the node has seen a change to the
+		// registry (the management application). The change must therefore not be acknowledged until
+		// publishTimeout expires.
+		c.stop(2)
+		startTime = time.Now()
+		c.revoke(0)
+		if took := time.Since(startTime); took < replica.RecentAge {
+			t.Errorf("change was acknowledged after %v, while an unresponsive node could still use its stale registry", took)
+		}
+	})
 }

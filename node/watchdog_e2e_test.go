@@ -3,29 +3,35 @@
 package node_test
 
 import (
+	"sync/atomic"
 	"testing"
 
+	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestSlowApplyDoesNotHaltCluster(t *testing.T) {
 	t.Parallel()
-	c, watched, app := startWatched(t, 3)
-	release := blockApply(c, watched, app)
-	for i := range watched {
-		waittest.Until(t, "the apply has exceeded twice the limit", func() bool {
-			return watched[i].halted.Load() || c.replica(i, 1).SlowApply > 2*testStallLimit.Milliseconds()
-		})
-		if watched[i].halted.Load() {
-			t.Fatalf("node %d halted during a slow apply", i+1)
+	simtest.Run(t, func(t *testing.T) {
+		var halted [3]atomic.Bool
+		c, app := startWithApp(t, 3, func(i int, cfg *node.Config) { cfg.Halt = func(error) { halted[i].Store(true) } })
+		release := blockApply(c, app)
+		for i := range c.nodes {
+			waittest.Until(t, "the apply has exceeded twice the limit", func() bool {
+				return halted[i].Load() || c.replica(i, 1).SlowApply > 2*stallLimit.Milliseconds()
+			})
+			if halted[i].Load() {
+				t.Fatalf("node %d halted during a slow apply", i+1)
+			}
+			c.waitForLog(i, "slow apply is blocking a partition")
 		}
-		watched[i].waitForLog(t, "slow apply is blocking a partition")
-	}
-	release()
-	for i := range watched {
-		watched[i].waitForLog(t, "slow apply finished")
-		c.healthy(i)
-	}
-	c.write(0, app, "after")
-	c.verifyReplicas(0, 1)
+		release()
+		for i := range c.nodes {
+			c.waitForLog(i, "slow apply finished")
+			c.healthy(i)
+		}
+		c.write(0, app, "after")
+		c.verifyReplicas(0, 1)
+	})
 }

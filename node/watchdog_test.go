@@ -2,83 +2,43 @@ package node_test
 
 import (
 	"context"
-	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/node/nodetest"
+	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/storagetest"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
-const testStallLimit = 2 * time.Second
+// stallLimit is the documented default of Config.StallLimit.
+const stallLimit = 4 * time.Second
 
-// watchedNode injects stalls into one node. It captures the node's log output and records whether
-// the node halted.
-type watchedNode struct {
-	logSyncs sync.RWMutex // held by the test to block syncs of the Raft log
-	applies  sync.RWMutex // held by the test to block the state machine; see blockApply
-	halted   atomic.Bool
-	log      struct {
-		sync.Mutex
-		strings.Builder
-	}
-}
-
-func (w *watchedNode) Write(p []byte) (int, error) {
-	w.log.Lock()
-	defer w.log.Unlock()
-	return w.log.Write(p)
-}
-
-func (w *watchedNode) waitForLog(t *testing.T, message string) {
-	t.Helper()
-	waittest.Until(t, "the log contains "+message, func() bool {
-		w.log.Lock()
-		defer w.log.Unlock()
-		return strings.Contains(w.log.String(), message)
-	})
-}
-
-// startWatched starts a cluster on in-memory disks and creates an application in partition 1.
-func startWatched(t *testing.T, size int) (*cluster, []watchedNode, entity.AppID) {
-	watched := make([]watchedNode, size)
-	c := newCluster(t, size, func(i int, cfg *node.Config) {
-		w := &watched[i]
-		cfg.Partitions, cfg.StallLimit = 1, testStallLimit
-		cfg.Storage.FS = storagetest.LogHeld(storagetest.NewDisk(), &w.logSyncs)
-		cfg.Log = slog.New(slog.NewTextHandler(w, nil))
-		cfg.Halt = func(error) { w.halted.Store(true) }
-	})
-	c.start(size, []int{0, 1, 2}[:size]...)
-	return c, watched, c.app(0, "acme")
-}
-
-// blockApply commits a command that blocks the state machine on every replica of partition 1 until
-// the returned function is called. The blocking involves no disk operation.
-func blockApply(c *cluster, watched []watchedNode, app entity.AppID) (release func()) {
-	for i, n := range c.nodes {
-		watched[i].applies.Lock()
+// gateApplies returns a closed gate at which the state machines of the given nodes wait when they
+// apply the command of proposeBlocked. The blocking involves no disk operation.
+func gateApplies(t *testing.T, app entity.AppID, nodes ...*node.Node) *nodetest.Gate {
+	gate := &nodetest.Gate{}
+	gate.Close()
+	t.Cleanup(gate.Open)
+	for _, n := range nodes {
 		n.Listen(func(changed entity.AppID, _ entity.CollectionID) {
 			if changed == app {
-				watched[i].applies.RLock()
-				defer watched[i].applies.RUnlock()
+				gate.Wait()
 			}
 		})
 	}
-	// Create a user. Applying that command makes the state machine call the change listener, which
-	// blocks until the test unlocks each node's watchedNode.applies.
-	return proposeBlocked(c, 0, app, func() {
-		for i := range watched {
-			watched[i].applies.Unlock()
-		}
-	})
+	return gate
+}
+
+// blockApply commits a command that blocks the state machine on every replica of partition 1 until
+// the returned function is called.
+func blockApply(c *cluster, app entity.AppID) (release func()) {
+	return proposeBlocked(c, 0, app, gateApplies(c.t, app, c.nodes...).Open)
 }
 
 // proposeBlocked creates a user through node i in the background. The returned function, which
@@ -98,42 +58,58 @@ func proposeBlocked(c *cluster, i int, app entity.AppID, unblock func()) (releas
 
 func TestSlowApplyFailsSingleNodeHealth(t *testing.T) {
 	t.Parallel()
-	c, watched, app := startWatched(t, 1)
-	release := blockApply(c, watched, app)
-	watched[0].waitForLog(t, "slow apply is blocking a partition")
-	if err := c.nodes[0].Healthy(t.Context()); !fault.Is(err, fault.NoQuorum) {
-		t.Errorf("Healthy returned %v during a slow apply, want NoQuorum", err)
-	}
-	release()
-	c.healthy(0)
+	simtest.Run(t, func(t *testing.T) {
+		c, app := startWithApp(t, 1, nil)
+		release := blockApply(c, app)
+		c.waitForLog(0, "slow apply is blocking a partition")
+		if err := c.nodes[0].Healthy(t.Context()); !fault.Is(err, fault.NoQuorum) {
+			t.Errorf("Healthy returned %v during a slow apply, want NoQuorum", err)
+		}
+		release()
+		c.healthy(0)
+	})
 }
 
 func TestHungDiskHaltsLeader(t *testing.T) {
 	t.Parallel()
-	c, watched, app := startWatched(t, 3)
-	leader := c.leaderOf(1)
-	watched[leader].logSyncs.Lock()
-	proposeBlocked(c, leader, app, watched[leader].logSyncs.Unlock)
-	waittest.Until(t, "the node with the hung disk halts", watched[leader].halted.Load)
-	for i := range watched {
-		if i != leader && watched[i].halted.Load() {
-			t.Errorf("node %d halted, although its disk works", i+1)
+	simtest.Run(t, func(t *testing.T) {
+		var halted [3]atomic.Bool
+		c, app := startWithApp(t, 3, func(i int, cfg *node.Config) {
+			cfg.Halt = func(error) { halted[i].Store(true) }
+			cfg.MarkerInterval = time.Hour // A flush of the state would show that the disk still works.
+		})
+		waittest.Pass(time.Second) // So would the periodic sync that follows the last write.
+		leader := c.leaderOf(1)
+		c.machines[leader].logSyncs.Close()
+		proposeBlocked(c, leader, app, c.machines[leader].logSyncs.Open)
+		began := time.Now()
+		waittest.Until(t, "the node with the hung disk halts", halted[leader].Load)
+		if took := time.Since(began); took < stallLimit || took > stallLimit+time.Second {
+			t.Errorf("the node halted after %v, want at most a second more than %v", took, stallLimit)
 		}
-	}
+		for i := range c.nodes {
+			if i != leader && halted[i].Load() {
+				t.Errorf("node %d halted, although its disk works", i+1)
+			}
+		}
+	})
 }
 
 func TestHungDiskFailsSingleNodeHealth(t *testing.T) {
 	t.Parallel()
-	c, watched, app := startWatched(t, 1)
-	watched[0].logSyncs.Lock()
-	release := proposeBlocked(c, 0, app, watched[0].logSyncs.Unlock)
-	watched[0].waitForLog(t, "disk is not responding")
-	if err := c.nodes[0].Healthy(t.Context()); !fault.Is(err, fault.NoQuorum) {
-		t.Errorf("Healthy returned %v while the disk hangs, want NoQuorum", err)
-	}
-	release()
-	c.healthy(0)
-	if watched[0].halted.Load() {
-		t.Error("a single node halted")
-	}
+	simtest.Run(t, func(t *testing.T) {
+		var halted atomic.Bool
+		c, app := startWithApp(t, 1, func(_ int, cfg *node.Config) { cfg.Halt = func(error) { halted.Store(true) } })
+		c.machines[0].logSyncs.Close()
+		release := proposeBlocked(c, 0, app, c.machines[0].logSyncs.Open)
+		c.waitForLog(0, "disk is not responding")
+		if err := c.nodes[0].Healthy(t.Context()); !fault.Is(err, fault.NoQuorum) {
+			t.Errorf("Healthy returned %v while the disk hangs, want NoQuorum", err)
+		}
+		release()
+		c.healthy(0)
+		if halted.Load() {
+			t.Error("a single node halted")
+		}
+	})
 }
