@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/metrics/metricstest"
 )
@@ -48,3 +49,9 @@ func (n *Node) ReadIndexRounds() uint64 {
 
 // FirstLogIndex returns the index of the first entry in the local log of partition p.
 func (n *Node) FirstLogIndex(p entity.Partition) uint64 { return n.store.Log().First(p) }
+
+// ProposeIn is like Propose, but does not wait for other nodes to observe a change of the registry.
+func (n *Node) ProposeIn(ctx context.Context, p entity.Partition, app entity.AppID, cmd command.Command) (command.Outcome, error) {
+	cmd.App = app
+	return n.proposeIn(ctx, p, cmd)
+}
