@@ -15,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/valyala/fasthttp"
 )
 
 const (
@@ -30,6 +32,9 @@ const (
 // waits for a lock stops the clock, Run panics with that goroutine's stack.
 func Run(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
+	// The first Date header starts a goroutine that never exits, so format one outside the bubble.
+	// Even a server that omits the header sends it with some errors.
+	_ = new(fasthttp.ResponseHeader).Header()
 	var b bubble
 	done := make(chan struct{})
 	go b.watch(t.Name(), done)

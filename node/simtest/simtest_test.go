@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/valyala/fasthttp"
 )
 
 const ipA, ipB, ipC = "10.0.0.1", "10.0.0.2", "10.0.0.3"
@@ -143,6 +145,10 @@ func TestKilledProcessLosesItsSockets(t *testing.T) {
 		_, err = killed.DialContext(t.Context(), "tcp", addr)
 		wantError(t, err, syscall.ENETDOWN)
 	})
+}
+
+func TestDateHeaderLeavesNoGoroutine(t *testing.T) {
+	Run(t, func(*testing.T) { new(fasthttp.ResponseHeader).Header() })
 }
 
 // TestStoppedClockIsDetected depends on the format of the runtime's stack traces.
