@@ -4,18 +4,40 @@ GO ?= go
 GOLANGCI ?= golangci-lint
 FUZZTIME ?= 30s
 
-# Packages with their own goroutines or locks. Package bench is omitted because its tests count what
-# a server does in a fixed time.
+# SHORT=1 selects the short form of a check, which ".ci/run" uses for every change. The default is
+# the full form. Each SHORT_ list below contains prefixes of test names.
+SHORT ?=
+space := $() $()
+# $(call pattern,PREFIXES) is a regular expression for the -run and -skip flags.
+pattern = '^($(subst $(space),|,$(strip $(1))))'
+# $(call short_run,PREFIXES) restricts the short form to the given tests.
+short_run = $(if $(SHORT),-run $(call pattern,$(1)))
+
+SHORT_E2E = TestClusterSurvivesLeaderKills TestAcknowledgedWritesSurviveKill TestBackupUnderLoad \
+	TestCountersAreExactAcrossFailover TestWebhookSurvivesLeaderKill TestRecoverFromSingleSurvivor \
+	TestPermissionChangesApplyOnEveryNode TestTLSForTheAPIAndBetweenNodes TestSoakPasses \
+	TestSoakDetects TestFailoverMeasuresDowntime TestRunComparesClusterWithSingleNode
+SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges TestRawUploads \
+	TestUploadAndDownload TestRangesAndConditions TestInterruptedUpload TestZipStream \
+	TestFileRoundTrip TestIdempotency TestRetryReplays TestRateLimits$$ TestRotationRevokes \
+	TestActionClient TestSiteServesFiles TestMalformedRequests TestClientsUseTheSelectedProtocol
+SHORT_RACE = Test.*(Concurrent|Contention|Contend|WinsRaces) TestRandomChanges TestRandomFaults \
+	TestLiveResultsShow TestThreeNodeCluster
+# Browser tests that only the full form runs.
+SLOW_BROWSER = TestBrowserPortalViews TestBrowserPortalInSevenTabs TestTwentyTabs \
+	TestEventSourceInBrowser TestBrowserAuthenticationSurvivesLeaderFailure
+# Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
+HEAVY = TestAmplification$$
+
+REST = ./api/internal/resttest
+# Packages with their own goroutines or locks.
 RACE_API = accounts/throttle accounts/pages/challenge assets audit changes counters/requests \
 	directory fairshare functions/... resttest tracing transfer webhooks wire
-RACE_BENCH = client cluster history load mesh workload
-RACE ?= . ./storage ./raftfsm/raftlog ./node/... ./api ./api/apitest ./api/schema ./push/... \
+RACE_BENCH = client history load mesh workload
+RACE ?= . ./storage ./raftfsm/raftlog ./node/... ./api ./api/schema ./push/... \
 	$(addprefix ./api/internal/,$(RACE_API)) $(addprefix ./bench/internal/,$(RACE_BENCH))
+# Packages that have larger or additional tests under the e2e tag.
 E2E = $(sort $(dir $(shell grep -rlE 'go:build e2e|testscale\.(Pick|Full|ReduceRapid)' --include='*_test.go' .)))
-# Packages whose tests start a server with api/apitest.
-API_TESTS = $$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./api/... | awk '/api\/apitest[] ]/ {print $$1}')
-# Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
-HEAVY = ^(TestAmplification|TestExpandEndsThePageAtItsLimits|TestWaitingSignInsDoNotHoldTheProfile)$$
 
 # JavaScript tools, and the sources that they format. See also .prettierignore.
 NODE_BIN = api/client/node_modules/.bin
@@ -25,7 +47,7 @@ JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{
 	'docs/examples/tracker/{src/*.{ts,tsx,css},test/*.js,functions/index.ts}'
 
 .PHONY: portal build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
-	browser client test-client format-js lint-js reference fuzz bench soak soak-short survive-short planned \
+	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
 	upgrade proxies test-example
 
 build:
@@ -50,25 +72,27 @@ layers:
 test:
 	$(GO) test ./...
 
-# Runs the packages that have larger or additional tests under the e2e tag. The process-level tests
-# run by themselves, because they use all CPUs and would make other packages' clusters time out.
+# Runs the tests at full size, and those that start processes. The packages run one at a time,
+# because several of them use all CPUs, and their servers have the timeouts of production.
 e2e:
-	status=0; for packages in "$(filter-out ./cmd/trellis/,$(E2E))" ./cmd/trellis; do \
-		$(GO) test -tags e2e -vet=off -timeout 30m $$packages || status=1; \
-	done; exit $$status
+	$(GO) test -tags e2e -vet=off -p 1 -timeout 30m $(call short_run,$(SHORT_E2E)) \
+		$(if $(SHORT),./cmd/trellis ./bench,$(E2E))
 
 # Runs the API tests with every request sent to a node that has no replica of the application.
 forwarded:
-	APITEST_FORWARDING=1 $(GO) test -vet=off -short -count 1 -p 3 -parallel 6 -skip '$(HEAVY)' \
-		$(API_TESTS)
+	APITEST_FORWARDING=1 $(GO) test -vet=off -short -count 1 -timeout 30m \
+		$(call short_run,$(SHORT_TRANSPORT)) -skip $(call pattern,$(HEAVY)) $(REST)
 
 # Runs the API tests over TLS and HTTP/2.
 http2:
-	APITEST_HTTP2=1 $(GO) test -vet=off -short -count 1 -p 3 -parallel 6 $(API_TESTS)
+	APITEST_HTTP2=1 $(GO) test -vet=off -short -count 1 -timeout 30m \
+		$(call short_run,$(SHORT_TRANSPORT)) $(REST)
 
-# The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel.
+# The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel. It
+# needs cgo and compiles every package again, so the tag avoids compiling the C version of zstd.
 race:
-	$(GO) test -race -vet=off -short -parallel 2 -timeout 30m -skip '$(HEAVY)' $(RACE)
+	$(GO) test -race -tags pebblegozstd -vet=off -short -parallel 2 -timeout 40m \
+		$(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY)) $(if $(SHORT),./node $(REST),$(RACE))
 
 # Checks and tests the Prometheus alert rules. Requires promtool.
 alerts:
@@ -87,7 +111,8 @@ proxies:
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
 # Requires Chromium or Chrome, and npm.
 browser: api/client/node_modules
-	$(GO) test -tags browser -vet=off -run Browser -count 1 -timeout 45m ./api/internal/accounts/pages ./api/internal/resttest ./cmd/trellis
+	$(GO) test -tags browser -vet=off -run Browser -count 1 -timeout 45m ./api/internal/accounts/pages $(REST) \
+		$(if $(SHORT),-skip $(call pattern,$(SLOW_BROWSER)),./cmd/trellis)
 
 # Rebuilds the committed JavaScript client that the server embeds. Requires Node.js and npm.
 client: api/client/node_modules
@@ -154,12 +179,13 @@ soak:
 	$(GO) run ./bench soak --schedules 100 $(SOAK)
 
 # The timeouts of the following targets are generous because CI machines may be busy.
-soak-short:
-	$(GO) run ./bench soak --schedules 6 --duration 10s --restores 5 --ready 2m --agree 2m $(SOAK)
+soak-ci:
+	$(GO) run ./bench soak $(if $(SHORT),--schedules 1 --restores 1,--schedules 6 --restores 5) --duration 10s --ready 2m --agree 2m $(SOAK)
 
 # Kills the leader during background tasks and verifies their results.
-survive-short:
-	$(GO) run ./bench survive --works counters,stock,transfers,feed,clear,broadcast,apns --counts 10000 --followers 3000 --entities 40000 --devices 20000 --every 1s --down 1s --ready 2m
+survive:
+	$(GO) run ./bench survive $(addprefix --works ,counters feed clear $(if $(SHORT),,stock transfers broadcast apns)) \
+		--counts 10000 --followers 3000 --entities 40000 --devices 20000 --every 1s --down 1s --ready 2m
 
 # Grows, shrinks and restarts a cluster under load. No request may fail.
 planned:

@@ -3,8 +3,6 @@ package apitest
 import (
 	"testing"
 
-	"github.com/valyala/fasthttp"
-
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/node/simtest"
 	"github.com/trellisdb/trellis/node/tasks"
@@ -15,8 +13,6 @@ import (
 // function that never returns does not reach its CPU limit.
 func Simulate(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	// The first header of the process starts a goroutine that never exits.
-	new(fasthttp.ResponseHeader).Header()
 	simtest.Run(t, test)
 }
 

@@ -48,8 +48,6 @@ func holdCreations(hold *atomic.Bool) func(*server.Config) {
 func TestRequestsWithoutAQuorumTimeOut(t *testing.T) {
 	t.Parallel()
 	apitest.Simulate(t, func(t *testing.T) {
-		// Without latency, a confirmation from before a write would have the same time as a later
-		// read, and would count as fresh.
 		network := simtest.NewNetwork(100 * time.Microsecond)
 		var c apitest.Cluster
 		var starting sync.WaitGroup
