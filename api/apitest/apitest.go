@@ -86,7 +86,7 @@ func StartWith(tb testing.TB, opts Options) *Server {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(func() {
+	Cleanup(tb, func() {
 		if err := s.Close(); err != nil {
 			tb.Errorf("close server: %v", err)
 		}

@@ -178,7 +178,7 @@ func NewEmptyWorldWith(t *testing.T, dir string, opts Options) *World {
 		t.Fatal(err)
 	}
 	w.Server = s
-	t.Cleanup(func() {
+	Cleanup(t, func() {
 		if err := s.Close(); err != nil {
 			t.Errorf("close server: %v", err)
 		}

@@ -23,7 +23,7 @@ func TestCachedBasicAuthIsIgnoredCrossOrigin(t *testing.T) {
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
 		c.API.BaseURL, c.API.Origins = "https://api.example/v1", []string{portal}
 	}})
-	t.Cleanup(func() {
+	apitest.Cleanup(t, func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}

@@ -258,7 +258,7 @@ func TestSignInWithProviderFromBrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
+	apitest.Cleanup(t, func() {
 		if err := cluster.Close(); err != nil {
 			t.Error(err)
 		}

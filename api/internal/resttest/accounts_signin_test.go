@@ -35,7 +35,7 @@ func newSignInFixture(tb testing.TB, change func(*accounts.Config)) *signInFixtu
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(func() {
+	apitest.Cleanup(tb, func() {
 		if err := s.Close(); err != nil {
 			tb.Errorf("close server: %v", err)
 		}

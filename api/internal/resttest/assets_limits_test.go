@@ -24,7 +24,7 @@ func newClientWithOptions(t *testing.T, opts apitest.Options) *assetClient {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
+	apitest.Cleanup(t, func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}

@@ -93,7 +93,7 @@ func (s *subscriber) connect(on ...string) {
 	var reading sync.WaitGroup
 	reading.Go(func() { s.read(bufio.NewReader(res.Body), on) })
 	s.stop = func() { cancel(); reading.Wait(); _ = res.Body.Close() }
-	s.r.Cleanup(s.stop)
+	apitest.Cleanup(s.r, s.stop)
 }
 
 func (s *subscriber) read(in *bufio.Reader, on []string) {

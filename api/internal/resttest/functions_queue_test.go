@@ -332,7 +332,8 @@ export const loop = mutation(async ctx => { await ctx.collection('wides').create
 		used := time.Duration(s.metric("trellis_apply_work_units_total") - before)
 		elapsed := time.Since(start)
 		t.Logf("used %v in %v; throttled %v times", used, elapsed, s.metric("trellis_functions_queue_throttled_total"))
-		// Only the throttle lets simulated time pass. The constant covers the burst and the last call.
+		// Only the throttle lets simulated time pass. The constant covers the burst and the last
+		// call.
 		if used > elapsed/4+250*time.Millisecond {
 			t.Errorf("queued calls used %v of apply time in %v", used, elapsed)
 		}
@@ -382,7 +383,7 @@ func TestQueueIsPausedAndSurvivesRestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		restored := s.Server
-		t.Cleanup(func() { _ = restored.Close() })
+		apitest.Cleanup(t, func() { _ = restored.Close() })
 	}
 	s.World = &apitest.World{T: t}
 	open(false)

@@ -28,7 +28,7 @@ type greedyClient struct {
 func newGreedyClient(t *testing.T, change func(*server.Config)) *greedyClient {
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Direct: true, Config: change})
 	g := &greedyClient{t: t, s: s}
-	t.Cleanup(func() {
+	apitest.Cleanup(t, func() {
 		for _, c := range g.conns {
 			_ = c.Close() // The connection may already be closed.
 		}

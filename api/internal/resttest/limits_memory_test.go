@@ -15,7 +15,7 @@ import (
 // withSmallBudget returns a client for a server with a response memory budget of 1 MiB.
 func withSmallBudget(t *testing.T) *apitest.Rest {
 	g := newGreedyClient(t, func(c *server.Config) { c.API.ResponsesBytes = 1 << 20 })
-	t.Cleanup(func() {
+	apitest.Cleanup(t, func() {
 		waittest.Until(t, "all memory is returned", func() bool { return g.metric("http_response_bytes")+g.metric("http_body_bytes") == 0 })
 	})
 	return &apitest.Rest{T: t, Server: g.s}

@@ -162,7 +162,7 @@ func startBehindProxy(t *testing.T) *apitest.Server {
 	s, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
 		c.API.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	}})
-	t.Cleanup(func() {
+	apitest.Cleanup(t, func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}

@@ -30,7 +30,7 @@ func TestRestoredClusterSendsNothingUntilItIsResumed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = s.Close() })
+	apitest.Cleanup(t, func() { _ = s.Close() })
 	s.Admin = original.Admin
 	w, r := &apitest.World{T: t, Server: s}, &apitest.Rest{T: t, Server: s, Token: s.Admin}
 	super := w.Login(apitest.SuperuserName, apitest.SuperuserPassword)

@@ -27,7 +27,7 @@ type pushWorld struct {
 	opts     apitest.Options
 }
 
-// pushOptions customizes the test server that newWorld starts.
+// pushOptions customizes the test server that newPushWorld starts.
 type pushOptions struct {
 	services func(*providertest.Services, *provider.Config)
 	engine   func(*push.Config)
@@ -75,7 +75,7 @@ func (w *pushWorld) start() *pushWorld {
 		w.Fatal(err)
 	}
 	w.App = w.Server.App
-	w.Cleanup(func() {
+	apitest.Cleanup(w, func() {
 		if err := w.Close(); err != nil {
 			w.Errorf("close server: %v", err)
 		}

@@ -96,7 +96,7 @@ func TestMalformedRequests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
+	apitest.Cleanup(t, func() {
 		if err := server.Close(); err != nil {
 			t.Error(err)
 		}

@@ -28,7 +28,7 @@ func TestLargestOperationsSucceedWithASmallBudget(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() {
+		apitest.Cleanup(t, func() {
 			if err := s.Close(); err != nil {
 				t.Error(err)
 			}
@@ -42,8 +42,8 @@ func TestLargestOperationsSucceedWithASmallBudget(t *testing.T) {
 			}
 		}
 
-		// The largest entity is validated against a schema. Its body is close to the limit both before
-		// and after decompression.
+		// The largest entity is validated against a schema. Its body is close to the limit both
+		// before and after decompression.
 		r.OK("PUT", "/notes/_settings", `{"schema":{"properties":{"b":{"type":"string"}}}}`)
 		const size = command.MaxEntity - 1000
 		padding := strings.Repeat(" ", api.DefaultConfig().BodyBytes-size-4<<10)

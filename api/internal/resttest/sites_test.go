@@ -42,7 +42,7 @@ func openSiteClient(t *testing.T, opts apitest.Options) siteClient {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
+	apitest.Cleanup(t, func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}

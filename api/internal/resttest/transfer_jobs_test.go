@@ -35,7 +35,7 @@ func newStoreEnv(t *testing.T, slice int) *storeEnv {
 	server, err := apitest.OpenWith(t.TempDir(), apitest.Options{Config: func(c *server.Config) {
 		c.Transfer.Endpoint, c.Transfer.Region, c.Transfer.PathStyle, c.Transfer.FileBytes = store.URL, objectstest.Region, true, slice
 	}})
-	t.Cleanup(func() {
+	apitest.Cleanup(t, func() {
 		if err := server.Close(); err != nil {
 			t.Errorf("close server: %v", err)
 		}
