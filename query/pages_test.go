@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -299,7 +300,19 @@ func TestDeletedKeysCount(t *testing.T) {
 	}
 }
 
+// cpuTime returns the CPU time that the process has used.
+func cpuTime(t *testing.T) time.Duration {
+	t.Helper()
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
 // TestLargeConditions verifies that the cost of a very large client-supplied condition is bounded.
+// It counts time slices, each of which is a fixed amount of work. It also measures the CPU time of
+// the process to detect work that the meter omits, so it must not run in parallel.
 func TestLargeConditions(t *testing.T) {
 	k := sampleCollection(t, 3000)
 	var many []string
@@ -326,15 +339,21 @@ func TestLargeConditions(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		started := time.Now()
+		scheduler := &countingScheduler{}
+		k.w.engine.cfg.Scheduler = scheduler
+		before := cpuTime(t)
 		page, err := k.w.page(req)
 		if err != nil && !fault.Is(err, fault.QueryTooCostly) {
 			t.Errorf("%s: %v", name, err)
 		}
-		if took := time.Since(started); took > 30*time.Second {
-			t.Errorf("%s took %v", name, took)
+		// The factor allows for slices that end early because the query has read many bytes.
+		if limit := 2 * DefaultConfig().MaxKeys / checkEvery; scheduler.yielded > limit {
+			t.Errorf("%s ran for %d time slices, want at most %d", name, scheduler.yielded, limit)
+		}
+		if took := cpuTime(t) - before; took > 30*time.Second {
+			t.Errorf("%s took %v of CPU time", name, took)
 		} else if page != nil {
-			t.Logf("%s: %d rows, %d keys, %v", name, len(page.Rows), page.Examined, took)
+			t.Logf("%s: %d rows, %d keys, %d time slices, %v", name, len(page.Rows), page.Examined, scheduler.yielded, took)
 		}
 	}
 }
