@@ -80,9 +80,9 @@ func exportedNames(t *testing.T, root string) map[string]bool {
 	return names
 }
 
-// TestTestsInDocumentsExist verifies that every test mentioned in the security documents exists.
+// TestTestsInDocumentsExist verifies that every test that a document cites as evidence exists.
 func TestTestsInDocumentsExist(t *testing.T) {
-	for _, name := range []string{"security.md", "explanation/security-model.md"} {
+	for _, name := range []string{"security.md", "explanation/security-model.md", "contributing/guarantees.md"} {
 		t.Run(name, func(t *testing.T) { checkNamedTests(t, name) })
 	}
 }
