@@ -24,7 +24,8 @@ jobs:
   step:
     name: ${{ matrix.step }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    # This exceeds the timeouts in the Makefile, so that a hung test prints its stacks.
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
