@@ -23,9 +23,10 @@ var faultSeed = flag.Uint64("seed", 0, "seed of the schedule of TestRandomFaults
 const (
 	// electionTimeout repeats the production value, so that the test fails if that value grows.
 	electionTimeout = 450 * time.Millisecond
-	// electionLimit bounds a failover that needs one term. A follower notices the failure within three
-	// timeouts, and rejects candidates until then. If its own log is too short to win, the other
-	// follower tries again within two more. The rest is for the client's retry and for round trips.
+	// electionLimit bounds a failover that needs one term. A follower notices the failure within
+	// three timeouts, and rejects candidates until then. If its own log is too short to win, the
+	// other follower tries again within two more. The rest is for the client's retry and for round
+	// trips.
 	electionLimit = 5*electionTimeout + 200*time.Millisecond
 	// splitVoteDelay is added for each further term, up to maxSplitVotes. A vote splits only if two
 	// timers fire within a few round trips.
@@ -34,10 +35,11 @@ const (
 	// medianLimit bounds the median of at least medianSamples failovers that need only an election.
 	medianLimit   = 3 * electionTimeout
 	medianSamples = 15
-	// linkDetection is the time in which a node calls a peer, notices that the peer has not responded
-	// for three seconds, and starts to reject its heartbeats.
+	// linkDetection is the time in which a node calls a peer, notices that the peer has not
+	// responded for three seconds, and starts to reject its heartbeats.
 	linkDetection = 4 * time.Second
-	// recoveryLimit bounds the time from the repair of a fault until all nodes serve all partitions.
+	// recoveryLimit bounds the time from the repair of a fault until all nodes serve all
+	// partitions.
 	recoveryLimit = 10 * time.Second
 )
 
@@ -89,7 +91,7 @@ func TestRandomFaults(t *testing.T) {
 		r := &faultRun{rng: rand.New(rand.NewPCG(seed, 0))}
 		r.workload = startWorkload(newCluster(t, 3, func(_ int, cfg *node.Config) {
 			cfg.Partitions = testscale.Pick(1, node.DefaultConfig("").Partitions)
-			cfg.MarkerLogBytes, cfg.TrailingEntries = 8<<10, 8 // A node that returns often needs a snapshot.
+			cfg.MarkerLogBytes, cfg.TrailingEntries = 8<<10, 8 // Make lagging nodes need snapshots.
 		}))
 		for range testscale.Pick(1, 8) {
 			for _, i := range r.rng.Perm(len(faultKinds)) {
@@ -153,7 +155,8 @@ func (r *faultRun) crash(percent int, which ...int) {
 	}
 	for _, i := range which {
 		m := r.machines[i]
-		// CutPower gets its own generator, because the amount of unsynced data differs between runs.
+		// CutPower gets its own generator, because the amount of unsynced data differs between
+		// runs.
 		m.disk = storagetest.CutPower(m.disk, percent, rand.New(rand.NewPCG(r.rng.Uint64(), 0)))
 		m.host, r.nodes[i] = r.network.Host(m.ip), nil
 		// The old process has no access to the network or the new disk. Release its goroutines.

@@ -78,7 +78,7 @@ func TestHungDiskHaltsLeader(t *testing.T) {
 			cfg.Halt = func(error) { halted[i].Store(true) }
 			cfg.MarkerInterval = time.Hour // A flush of the state would show that the disk still works.
 		})
-		waittest.Pass(time.Second) // So would the periodic sync that follows the last write.
+		waittest.Pass(time.Second) // Wait for the periodic sync after the last write.
 		leader := c.leaderOf(1)
 		c.machines[leader].logSyncs.Close()
 		proposeBlocked(c, leader, app, c.machines[leader].logSyncs.Open)

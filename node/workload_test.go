@@ -39,7 +39,8 @@ type workload struct {
 	running     sync.WaitGroup
 	lastStep    atomic.Uint64 // step at which the task finishes; 0 until it is chosen
 
-	// clock orders calls and returns. The simulated clock cannot, because computation takes no time.
+	// clock orders calls and returns. The simulated clock cannot, because computation takes no
+	// time.
 	clock   atomic.Int64
 	mu      sync.Mutex
 	history [][]porcupine.Operation // indexed by partition

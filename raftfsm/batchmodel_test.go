@@ -121,7 +121,7 @@ func (m *referenceModel) when(cmd *command.Command, op *command.When) (out model
 				return modelOutcome{Code: fault.PropertyTypeConversion}, nil
 			}
 			by := a.By.Float
-			if op.Exact { // The generated amounts are exact in binary, too.
+			if op.Exact { // The generated amounts are also exact in binary.
 				by = valueOrPanic(strconv.ParseFloat(a.Amount, 64))
 			}
 			sum := strconv.FormatFloat(now+by, 'f', -1, 64)

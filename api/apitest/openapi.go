@@ -22,7 +22,7 @@ import (
 // Description is a server's OpenAPI description, used to validate responses.
 type Description struct {
 	Doc      map[string]any
-	patterns map[int][][]string // segments of the documented paths, by their number
+	patterns map[int][][]string // segments of the documented paths, keyed by the number of segments
 	mu       sync.Mutex
 	compiler *jsonschema.Compiler
 	schemas  map[string]*jsonschema.Schema

@@ -19,7 +19,7 @@ type shared struct {
 	open func(t *testing.T, dir string) (host, error)
 
 	mu    sync.Mutex
-	users int // number of tests that use the servers or wait for their turn to run
+	users int // number of tests that use the servers or are waiting to run
 	host  host
 	dir   string
 }
@@ -56,7 +56,7 @@ func (h *singleHost) NewOrganization() (*Server, error) {
 func NewSharedRest(t *testing.T) *Rest { t.Helper(); return sharedServer.rest(t) }
 
 // NewClusterRest is like [NewSharedRest] but uses a shared three-node cluster. Call it in a subtest
-// of a parallel test. Those run last, which shortens the time for which the cluster is idle.
+// of a parallel test. Such subtests run last, which shortens the cluster's idle time.
 func NewClusterRest(t *testing.T) *Rest { t.Helper(); return sharedCluster.rest(t) }
 
 // RunOnNodeAndCluster marks t as parallel, and runs test against its own node and against the

@@ -16,7 +16,7 @@ func Simulate(t *testing.T, test func(*testing.T)) {
 	simtest.Run(t, test)
 }
 
-// useSimulation gives a server its own simulated network, and the intervals of production.
+// useSimulation gives a server its own simulated network and the production intervals.
 func useSimulation(cfg *server.Config) {
 	cfg.TLS, cfg.Node.Sockets = nil, simtest.NewNetwork(0).Host("127.0.0.1")
 	cfg.Node.Speedup, cfg.Node.Tasks = 0, tasks.DefaultConfig()

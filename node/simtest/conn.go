@@ -15,8 +15,8 @@ import (
 const (
 	// bufferSize is the number of unread bytes at which Write blocks.
 	bufferSize = 256 << 10
-	// alertSize is additional space for a write of at most that size. Closing a TLS connection sends
-	// an alert, and callers do that while they hold a lock, so blocking would stop the clock.
+	// alertSize is additional space for a write of at most that size. Closing a TLS connection
+	// sends an alert, and callers do that while they hold a lock, so blocking would stop the clock.
 	alertSize = 32
 
 	// A connection that is cut fails after the timeouts that package peer sets on its sockets.

@@ -1,7 +1,7 @@
 // Package testscale selects the size of randomized and data-heavy tests.
 //
 // "go test ./..." runs such tests with a few seeds and little data. With the build tag e2e, which
-// "make e2e" and CI set, the same tests run at full size.
+// "make e2e" and ".ci/run full" set, the same tests run at full size.
 package testscale
 
 // Pick returns its first argument in the default test suite, and its second if the e2e build tag is

@@ -13,7 +13,7 @@ import (
 )
 
 // TestMain does not raise the number of parallel tests. Most of them are CPU-bound, and the
-// servers have the timeouts of production, which expire if too many requests share a CPU.
+// servers have the production timeouts, which expire if too many requests share a CPU.
 func TestMain(m *testing.M) {
 	testscale.ReduceGC()
 	http.DefaultClient.Transport = apitest.WatchRequests(http.DefaultTransport, apitest.Stalls)

@@ -413,7 +413,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	}
 }
 
-// TestOrganizationsSurviveRestart verifies that all data, including tokens and cursors, survives a
+// TestOrganizationsSurviveRestart verifies that accounts, tokens and client credentials survive a
 // restart.
 func TestOrganizationsSurviveRestart(t *testing.T) {
 	t.Parallel()
