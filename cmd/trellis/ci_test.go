@@ -54,6 +54,7 @@ func TestCISummarizesFailures(t *testing.T) {
 	const noise = "ok  \texample/passed\t0.1s\nlevel=ERROR msg=expected\n"
 	for _, tc := range []struct{ name, before, want, after string }{
 		{"subtest", noise, "--- FAIL: TestA (0.00s)\n    --- FAIL: TestA/b (0.00s)\n        a_test.go:7: got 1,\n            want 2\n", "FAIL\n" + noise},
+		{"late error", noise, "--- FAIL: TestA (0.00s)\n" + strings.Repeat("    a_test.go:5: step\n", 50) + "    a_test.go:7: error\n", noise},
 		{"timeout", noise, "panic: test timed out after 10m0s\n\trunning tests:\n\t\tTestA (10m0s)\nFAIL\texample/a\t600s\n", noise},
 		{"race", noise, "WARNING: DATA RACE\nWrite at 0x1 by goroutine 7:\n", "==================\n" + noise},
 		{"compiler", noise, "a/a.go:3:2: undefined: b\nFAIL\texample/a [build failed]\n", noise},
