@@ -23,9 +23,10 @@ SHORT_TRANSPORT = TestGoldenResponses TestAccess$$ TestForward TestRandomChanges
 	TestActionClient TestSiteServesFiles TestMalformedRequests TestClientsUseTheSelectedProtocol
 SHORT_RACE = Test.*(Concurrent|Contention|Contend|WinsRaces) TestRandomChanges TestRandomFaults \
 	TestLiveResultsShow TestThreeNodeCluster
-# Browser tests that only the full form runs.
-SLOW_BROWSER = TestBrowserPortalViews TestBrowserPortalInSevenTabs TestTwentyTabs \
-	TestEventSourceInBrowser TestBrowserAuthenticationSurvivesLeaderFailure
+SHORT_BROWSER = TestBrowser$$ TestBrowserSignsIn TestBrowserFirstRun TestBrowserUploads \
+	TestBrowserPortal$$ TestBrowserPortalAccess TestBrowserPortalBrowse TestBrowserPortalByKeyboard \
+	TestBrowserPortalCluster TestBrowserPortalDesignTracker TestBrowserPortalHostileData \
+	TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
 HEAVY = TestAmplification$$
 
@@ -48,10 +49,15 @@ JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{
 
 .PHONY: portal build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
-	upgrade proxies test-example
+	upgrade proxies test-example race-build test-server
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
+
+# Builds the server for the checks that start it. Go links it again only if its source has changed.
+TEST_SERVER = "$(CURDIR)/server.test"
+test-server:
+	$(GO) build -ldflags -w -o $(TEST_SERVER) ./cmd/trellis
 
 # Builds reproducible binaries, Debian packages and checksums in dist.
 release:
@@ -90,9 +96,13 @@ http2:
 
 # The race detector makes tests CPU-bound, so clusters time out if many tests run in parallel. It
 # needs cgo and compiles every package again, so the tag avoids compiling the C version of zstd.
+RACE_TEST = $(GO) test -race -tags pebblegozstd -vet=off $(if $(SHORT),./node $(REST),$(RACE))
 race:
-	$(GO) test -race -tags pebblegozstd -vet=off -short -parallel 2 -timeout 40m \
-		$(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY)) $(if $(SHORT),./node $(REST),$(RACE))
+	$(RACE_TEST) -short -parallel 2 -timeout 40m $(call short_run,$(SHORT_RACE)) -skip $(call pattern,$(HEAVY))
+
+# Compiles those tests without running them.
+race-build:
+	$(RACE_TEST) -exec true
 
 # Checks and tests the Prometheus alert rules. Requires promtool.
 alerts:
@@ -111,8 +121,8 @@ proxies:
 # Tests the portal, the hosted pages and a deployed site in a headless browser.
 # Requires Chromium or Chrome, and npm.
 browser: api/client/node_modules
-	$(GO) test -tags browser -vet=off -run Browser -count 1 -timeout 45m ./api/internal/accounts/pages $(REST) \
-		$(if $(SHORT),-skip $(call pattern,$(SLOW_BROWSER)),./cmd/trellis)
+	$(GO) test -tags browser -vet=off -count 1 -timeout 45m $(or $(call short_run,$(SHORT_BROWSER)),-run Browser) \
+		./api/internal/accounts/pages $(REST) $(if $(SHORT),,./cmd/trellis)
 
 # Rebuilds the committed JavaScript client that the server embeds. Requires Node.js and npm.
 client: api/client/node_modules
@@ -138,17 +148,15 @@ lint-js: api/client/node_modules
 
 # Checks that the committed client matches its source, and tests it in Node.js and in a browser.
 # Requires openssl.
-test-client: api/client/node_modules lint-js
-	@dir="$$(mktemp -d)"; trap 'rm -rf "$$dir"' EXIT; \
-	$(GO) build -o "$$dir/trellis" ./cmd/trellis && cd api/client && node build.js --check && TRELLIS="$$dir/trellis" node --test test/*.test.js
+test-client: api/client/node_modules lint-js test-server
+	cd api/client && node build.js --check && TRELLIS=$(TEST_SERVER) node --test test/*.test.js
 
 docs/examples/tracker/node_modules: docs/examples/tracker/package-lock.json
 	cd docs/examples/tracker && npm ci --ignore-scripts && touch node_modules
 
 # Deploys the example application to three nodes, and tests it in Chromium while a node is killed.
-test-example: docs/examples/tracker/node_modules
-	@dir="$$(mktemp -d)"; trap 'rm -rf "$$dir"' EXIT; \
-	$(GO) build -o "$$dir/trellis" ./cmd/trellis && cd docs/examples/tracker && TRELLIS="$$dir/trellis" npm test
+test-example: docs/examples/tracker/node_modules test-server
+	cd docs/examples/tracker && TRELLIS=$(TEST_SERVER) npm test
 
 # Regenerates the reference pages for the CLI, the settings and the error codes.
 reference:
@@ -179,17 +187,17 @@ soak:
 	$(GO) run ./bench soak --schedules 100 $(SOAK)
 
 # The timeouts of the following targets are generous because CI machines may be busy.
-soak-ci:
-	$(GO) run ./bench soak $(if $(SHORT),--schedules 1 --restores 1,--schedules 6 --restores 5) --duration 10s --ready 2m --agree 2m $(SOAK)
+soak-ci: test-server
+	$(GO) run ./bench soak --server $(TEST_SERVER) $(if $(SHORT),--schedules 1 --restores 1,--schedules 6 --restores 5) --duration 10s --ready 2m --agree 2m $(SOAK)
 
 # Kills the leader during background tasks and verifies their results.
-survive:
-	$(GO) run ./bench survive $(addprefix --works ,counters feed clear $(if $(SHORT),,stock transfers broadcast apns)) \
+survive: test-server
+	$(GO) run ./bench survive --server $(TEST_SERVER) $(addprefix --works ,counters feed clear $(if $(SHORT),,stock transfers broadcast apns)) \
 		--counts 10000 --followers 3000 --entities 40000 --devices 20000 --every 1s --down 1s --ready 2m
 
 # Grows, shrinks and restarts a cluster under load. No request may fail.
-planned:
-	$(GO) run ./bench planned --ready 2m
+planned: test-server
+	$(GO) run ./bench planned --server $(TEST_SERVER) --ready 2m
 
 # Upgrades clusters of 0.1.0 and of the latest release to the work tree; see docs/versions.md.
 upgrade:
