@@ -67,7 +67,8 @@ check:
 	.ci/run
 
 format:
-	@unformatted="$$(gofmt -l .)"; if [ -n "$$unformatted" ]; then echo "gofmt would change:"; echo "$$unformatted"; exit 1; fi
+	@unformatted="$$(gofmt -l .)" || exit 1; \
+	if [ -n "$$unformatted" ]; then echo 'these files are not formatted; run "gofmt -w .":'; echo "$$unformatted"; exit 1; fi
 
 lint:
 	$(GOLANGCI) run --allow-parallel-runners ./...
