@@ -86,7 +86,7 @@ func TestRandomFaults(t *testing.T) {
 	if seed == 0 {
 		seed = rand.Uint64()
 	}
-	t.Logf("repeat this schedule with -seed %d", seed)
+	t.Logf("to repeat this schedule: go test %s./node -run TestRandomFaults -count 20 -seed %d", testscale.Pick("", "-tags e2e "), seed)
 	simtest.Run(t, func(t *testing.T) {
 		r := &faultRun{rng: rand.New(rand.NewPCG(seed, 0))}
 		r.workload = startWorkload(newCluster(t, 3, func(_ int, cfg *node.Config) {

@@ -10,7 +10,7 @@ import (
 
 // Simulate runs test on a simulated clock; see [simtest.Run]. Its servers must be started with
 // [Options.Simulated]. The test cannot use subtests, real sockets or compressed responses, and a
-// function that never returns does not reach its CPU limit.
+// JavaScript function that never returns does not reach its CPU limit.
 func Simulate(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	simtest.Run(t, test)
