@@ -55,7 +55,8 @@ build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
 
 # Builds the server for the checks that start it. Go links it again only if its source has changed.
-TEST_SERVER = "$(CURDIR)/server.test"
+# Tests of the guides add its directory to PATH, so the file must be named trellis.
+TEST_SERVER = "$(CURDIR)/bin.test/trellis"
 test-server:
 	$(GO) build -ldflags -w -o $(TEST_SERVER) ./cmd/trellis
 
