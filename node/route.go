@@ -37,9 +37,8 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	if n.stopping.Load() {
 		return command.Outcome{}, replica.Stopping()
 	}
-	protocol := n.Protocol()
-	cmd.Budget = command.BudgetAt(protocol)
-	if cmd.Protocol() > protocol {
+	cmd.Protocol, cmd.Budget = n.Protocol(), command.DefaultBudget
+	if cmd.MinProtocol() > cmd.Protocol {
 		return command.Outcome{}, errNotUpgraded()
 	}
 	if cmd.Request == (command.RequestID{}) {

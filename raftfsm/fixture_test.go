@@ -34,7 +34,7 @@ func requestOf(n int) command.RequestID {
 }
 
 // unmeteredProtocol is the protocol of release 0.1.0, whose commands have no budget.
-const unmeteredProtocol = command.MeteredProtocol - 1
+const unmeteredProtocol = 9
 
 // protocolOf selects the protocol for one run of a randomized test. Even seeds use the current
 // protocol, and odd seeds cycle through the earlier ones.
@@ -42,12 +42,12 @@ func protocolOf(seed uint64) uint32 {
 	if seed%2 == 0 {
 		return entity.Protocol
 	}
-	return entity.OldestProtocol + uint32(seed/2%(entity.Protocol-entity.OldestProtocol))
+	return unmeteredProtocol + uint32(seed/2%(entity.Protocol-unmeteredProtocol))
 }
 
-// forEachProtocol runs a subtest for every supported protocol.
+// forEachProtocol runs a subtest for every protocol whose commands a log can contain.
 func forEachProtocol(t *testing.T, test func(t *testing.T, protocol uint32)) {
-	for protocol := uint32(entity.OldestProtocol); protocol <= entity.Protocol; protocol++ {
+	for protocol := uint32(unmeteredProtocol); protocol <= entity.Protocol; protocol++ {
 		t.Run(fmt.Sprint("protocol ", protocol), func(t *testing.T) { test(t, protocol) })
 	}
 }
@@ -86,7 +86,7 @@ func newFixture(t testing.TB, p entity.Partition, dedup uint64) *fixture {
 func newFixtureAt(t testing.TB, protocol uint32, p entity.Partition, dedup uint64) *fixture {
 	t.Helper()
 	f := &fixture{t: t, state: newState(t), protocol: protocol, initialProtocol: protocol}
-	if p != entity.System && protocol >= command.UsageProtocol {
+	if p != entity.System && protocol >= 11 {
 		// Store the record without a command, so that the test's log starts at index 1.
 		b := f.state.NewBatch(p)
 		b.Set(keys.AppendUsage(nil, p, entity.FirstApp), entity.AppendUsage(nil, &entity.Usage{}))

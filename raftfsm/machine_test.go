@@ -59,7 +59,11 @@ func TestNewerProtocolHalts(t *testing.T) {
 	if r := f.machine.Apply(entryOf(1, later)); r != nil || !fault.Is(f.halted, fault.Conflict) {
 		t.Errorf("returned %v, halted with %v", r, f.halted)
 	}
-	for kind := command.Kind(1); kind < 128; kind++ {
+	f = newFixture(t, entity.System, 0)
+	if r := f.machine.Apply(entryAt(entity.Protocol+1, 1, command.Command{Op: command.TermStart{}})); r != nil || f.halted == nil {
+		t.Errorf("command of a newer protocol: returned %v, halted with %v", r, f.halted)
+	}
+	for kind := command.Kind(1); kind < 255; kind++ {
 		if needs := kind.Protocol(); needs > entity.Protocol {
 			t.Errorf("commands of kind %d need protocol %d: raise entity.Protocol", kind, needs)
 		}

@@ -75,7 +75,7 @@ func randomCompound(rng *rand.Rand, now int64) command.Op {
 func TestMeterIsDeterministic(t *testing.T) {
 	var rejected, stopped, deferred int
 	for seed := range uint64(max(4, *manyLogs/8)) {
-		rng, protocol := rand.New(rand.NewPCG(seed, 27)), max(protocolOf(seed), command.MeteredProtocol)
+		rng, protocol := rand.New(rand.NewPCG(seed, 27)), max(protocolOf(seed), 10)
 		log := randomLog(rng, protocol, 60, testWindow)
 		for range 60 {
 			index := log[len(log)-1].Index + 1
@@ -197,8 +197,8 @@ func TestThrottledCommandUsesATenthOfItsBudget(t *testing.T) {
 // releases must charge the same amount, so a change requires a new protocol version; see
 // docs/versions.md.
 func TestPricesArePinned(t *testing.T) {
-	goldentest.Compare(t, "prices.golden", workloadPrices(t, command.MeteredProtocol))
-	goldentest.Compare(t, "prices11.golden", workloadPrices(t, command.ModelProtocol))
+	goldentest.Compare(t, "prices.golden", workloadPrices(t, 10))
+	goldentest.Compare(t, "prices11.golden", workloadPrices(t, 11))
 }
 
 // workloadPrices lists the work that a protocol charges for a sample of the workloads.

@@ -530,7 +530,7 @@ func randomLog(rng *rand.Rand, protocol uint32, n int, window uint64) []*raft.Lo
 	var log []*raft.Log
 	var requests []command.Command
 	index := uint64(0)
-	if protocol >= command.UsageProtocol {
+	if protocol >= 11 {
 		index++
 		log = append(log, entryAt(protocol, index, commandtest.NewApplication(entity.FirstApp)))
 	}

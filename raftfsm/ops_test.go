@@ -53,7 +53,7 @@ func testOperations(t *testing.T, protocol uint32) {
 			var b strings.Builder
 			writeOutcome(&b, out)
 			grew := f.machine.Version(cmd.App) != version
-			if d.Cmd == "put-settings" && protocol >= command.ModelProtocol {
+			if d.Cmd == "put-settings" && protocol >= 11 {
 				// Unlike PutSettings, which it supersedes, Configure can affect cached teams.
 				if !grew && out.Fault == nil {
 					t.Errorf("%s: the version did not grow", d.Pos)
@@ -71,7 +71,7 @@ func testOperations(t *testing.T, protocol uint32) {
 // not write them, and all protocols share the expected output.
 func (f *fixture) dumpShared(app entity.AppID) map[string]string {
 	all := f.dump()
-	if f.protocol >= command.ModelProtocol && app >= entity.FirstApp {
+	if f.protocol >= 11 && app >= entity.FirstApp {
 		delete(all, fmt.Sprintf("%d/%c", app, keys.KindUsage))
 		delete(all, fmt.Sprintf("%d/%c", app, keys.KindModel))
 	}

@@ -26,10 +26,10 @@ func TestFixtureRunsTheRulesOfItsProtocol(t *testing.T) {
 			applies bool
 			since   uint32
 		}{
-			"budget":           {out.Work > 0, command.MeteredProtocol},
-			"modeled settings": {f.settings("items").Modeled, command.ModelProtocol},
-			"exact increments": {string(out.Entities[0].JSON) == `{"name":"a","n":0.3}`, command.ModelProtocol},
-			"usage counting":   {usage.Bytes > 0, command.UsageProtocol},
+			"budget":           {out.Work > 0, 10},
+			"modeled settings": {f.settings("items").Modeled, 11},
+			"exact increments": {string(out.Entities[0].JSON) == `{"name":"a","n":0.3}`, 11},
+			"usage counting":   {usage.Bytes > 0, 11},
 		} {
 			if c.applies != (protocol >= c.since) {
 				t.Errorf("%s: applies is %t, but the rule starts with protocol %d", rule, c.applies, c.since)
@@ -58,7 +58,7 @@ func TestBulkUpdateSkipsDeniedEntities(t *testing.T) {
 func TestSupersededSettingsKeepTheModel(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, testPartition, 0)}
 	f.declare(command.PutSettings{}, entity.Model{Keys: [][]string{{"k"}}})
-	f.protocol = command.MeteredProtocol
+	f.protocol = 10
 	f.must(command.PutSettings{Collection: "items", Task: idOf(98), Replace: true})
 	f.must(newItem(1, `{"k":1}`))
 	f.wantRejected(16, fault.Duplicate, newItem(2, `{"k":1}`))
@@ -67,7 +67,7 @@ func TestSupersededSettingsKeepTheModel(t *testing.T) {
 // TestIncrementOverBudgetChangesNothing raises the budget until it suffices, so that the command
 // runs out of it at each stage.
 func TestIncrementOverBudgetChangesNothing(t *testing.T) {
-	for protocol := uint32(command.MeteredProtocol); protocol <= entity.Protocol; protocol++ {
+	for protocol := uint32(10); protocol <= entity.Protocol; protocol++ {
 		f, cmd := parseWorkload("batch-add unindexed members short-names zeros 30kB x1").prepareAt(t, protocol)
 		before := f.dump()
 		for cmd.Budget = command.MinBudget; ; cmd.Budget += cmd.Budget / 20 {

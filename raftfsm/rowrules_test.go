@@ -351,7 +351,7 @@ func TestUserCannotRespellStampedProperty(t *testing.T) {
 		}
 	}
 	stamp := `{"onHold":true}`
-	f.applyAt(command.MeteredProtocol, command.Command{App: 16, Op: command.PutSettings{Collection: "items", Task: idOf(98), Stamp: &stamp}})
+	f.applyAt(10, command.Command{App: 16, Op: command.PutSettings{Collection: "items", Task: idOf(98), Stamp: &stamp}})
 	check(newItem(1, `{"ONHOLD":true,"n":1}`), `{"ONHOLD":true,"n":1}`) // Protocol 10 must not change.
 	f.declare(command.PutSettings{Stamp: &stamp}, entity.Model{})
 	check(newItem(2, `{"ONHOLD":true,"n":1}`), `{"n":1,"onHold":true}`)

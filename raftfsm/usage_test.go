@@ -30,7 +30,7 @@ func newUsageFixture(t testing.TB) *usageFixture {
 
 // newUpgradedUsageFixture returns a fixture whose application is older than the counting of usage.
 func newUpgradedUsageFixture(t testing.TB) *usageFixture {
-	f := newFixtureAt(t, command.UsageProtocol-1, 3, 0)
+	f := newFixtureAt(t, 10, 3, 0)
 	f.protocol = entity.Protocol
 	return &usageFixture{functionsFixture{fixture: f}}
 }

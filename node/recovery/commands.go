@@ -40,7 +40,9 @@ func ListOperations(ctx context.Context, a *backup.Archive, app command.Applicat
 				continue
 			}
 			var s summary
-			s.addOp(cmds[i].Op)
+			for op := range command.All(cmds[i].Op) {
+				s.addOp(op)
+			}
 			for _, o := range s {
 				o.Index, o.Time = e.Index, e.AppendedAt
 				if err := visit(o); err != nil {
@@ -72,36 +74,7 @@ func (s *summary) add(kind, collection string, entities int) {
 	*s = append(*s, Operation{Kind: kind, Collection: collection, Entities: entities})
 }
 
-// nestedOps returns the operations that op wraps, if any.
-func nestedOps(op command.Op) []command.Op {
-	switch op := op.(type) {
-	case command.Idempotent:
-		return []command.Op{op.Op}
-	case command.Validated:
-		return []command.Op{op.Op}
-	case command.When:
-		return []command.Op{op.Op}
-	case command.Together:
-		return append([]command.Op{op.First}, op.Then...)
-	case command.Batch:
-		return op.Ops
-	case command.Commit:
-		return op.Ops
-	case command.StepTask:
-		if op.Effect != nil {
-			return []command.Op{op.Effect}
-		}
-	}
-	return nil
-}
-
 func (s *summary) addOp(op command.Op) {
-	if nested := nestedOps(op); len(nested) > 0 {
-		for _, inner := range nested {
-			s.addOp(inner)
-		}
-		return
-	}
 	kind := reflect.TypeOf(op).Name()
 	switch op := op.(type) {
 	case command.CreateEntities:
@@ -149,6 +122,8 @@ func (s *summary) addOp(op command.Op) {
 			s.add("ClearCollection", w.Collection, 0)
 		}
 	default:
-		s.add(kind, "", 0)
+		if !command.HasNested(op) {
+			s.add(kind, "", 0)
+		}
 	}
 }

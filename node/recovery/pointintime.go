@@ -214,15 +214,15 @@ func changesApplications(e *raft.Log) bool {
 	if e.Type != raft.LogCommand {
 		return false
 	}
-	var changes func(command.Op) bool
-	changes = func(op command.Op) bool {
-		switch op.(type) {
-		case command.CreateApplication, command.DeleteApplication, command.RestoreApplication, command.ForgetApplication,
-			command.CreateOrganization, command.DeleteOrganization, command.RestoreOrganization, command.ForgetOrganization:
-			return true
-		}
-		return slices.ContainsFunc(nestedOps(op), changes)
-	}
 	cmds, err := command.DecodeEntry(e.Data)
-	return err == nil && slices.ContainsFunc(cmds, func(c command.Command) bool { return changes(c.Op) })
+	return err == nil && slices.ContainsFunc(cmds, func(c command.Command) bool {
+		for op := range command.All(c.Op) {
+			switch op.(type) {
+			case command.CreateApplication, command.DeleteApplication, command.RestoreApplication, command.ForgetApplication,
+				command.CreateOrganization, command.DeleteOrganization, command.RestoreOrganization, command.ForgetOrganization:
+				return true
+			}
+		}
+		return false
+	})
 }

@@ -11,9 +11,6 @@ import (
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-// MeteredProtocol is the protocol version that introduced [Command.Budget].
-const MeteredProtocol = 10
-
 // These constants limit the work that applying one command may take.
 //
 // The state machine rejects a command that would exceed its budget, and reports
@@ -28,15 +25,6 @@ const (
 
 	maxBudget = 1 << 50 // upper limit that prevents arithmetic overflow
 )
-
-// BudgetAt returns the budget of the commands that a node proposes while its cluster uses the given
-// protocol version.
-func BudgetAt(protocol uint32) work.Units {
-	if protocol < MeteredProtocol {
-		return 0
-	}
-	return DefaultBudget
-}
 
 // Slice returns a soft work limit, which is one fifth of the given budget. Once that much work has
 // been done, a bulk command stops early, and the remaining commands in the log entry are deferred

@@ -22,8 +22,12 @@ const subjectToRulesBit = 1 << 7
 // extendedKind is the placeholder for a kind above 127. No operation has this kind.
 const extendedKind Kind = 0
 
-// prefix encodes or decodes the first fields of a command: the optional work budget, the operation
-// kind, and the flag that indicates whether row-level rules apply to the caller.
+// firstEncodedProtocol is the first protocol version that commands record in their header.
+const firstEncodedProtocol = 12
+
+// prefix encodes or decodes the first fields of a command: the optional protocol version and work
+// budget, the operation kind, and the flag that indicates whether row-level rules apply to the
+// caller.
 func (c *codec) prefix(cmd *Command) (kind Kind) {
 	if cmd.Op != nil {
 		kind = cmd.Op.kind()
@@ -35,12 +39,16 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 	if cmd.By.SubjectToRules {
 		first |= subjectToRulesBit
 	}
-	next := first
-	if cmd.Budget != 0 {
+	next, versioned := first, cmd.Protocol >= firstEncodedProtocol
+	if cmd.Budget != 0 || versioned {
 		next = byte(KindMetered)
 	}
 	if c.Byte(&next); Kind(next) == KindMetered {
-		c.Flags(&cmd.Throttled) // Throttle sets this flag at a fixed byte offset, so the flag's position must not change.
+		// Throttle sets the first flag at a fixed byte offset, so its position must not change.
+		if c.Flags(&cmd.Throttled, &versioned); versioned {
+			c.Uvarint32(&cmd.Protocol)
+			c.Check(cmd.Protocol >= firstEncodedProtocol && cmd.Protocol <= entity.Protocol)
+		}
 		c.Varint((*int64)(&cmd.Budget))
 		c.Check(cmd.Budget >= MinBudget && cmd.Budget <= maxBudget)
 		c.Byte(&first)

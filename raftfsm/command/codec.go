@@ -82,7 +82,13 @@ func (d *Decoder) Decode(dst []Command, b []byte) ([]Command, error) {
 	c.Check(n > 0)
 	for range n {
 		dst = append(dst, Command{})
-		if kind := c.command(&dst[len(dst)-1]); dst[len(dst)-1].Op == nil {
+		cmd := &dst[len(dst)-1]
+		kind := c.command(cmd)
+		if cmd.Protocol > entity.Protocol {
+			return dst[:len(dst)-1], corrupt("log entry requires protocol %d, but this version of Trellis supports at most %d; upgrade this node",
+				cmd.Protocol, entity.Protocol)
+		}
+		if cmd.Op == nil {
 			return dst[:len(dst)-1], corrupt("log entry is truncated or contains command kind %d, which this version of Trellis does not support", kind)
 		}
 	}
@@ -109,7 +115,7 @@ type codec struct {
 // 16-byte UUID, which is zero for a guest, follows the application. A command with a budget is
 // preceded by:
 //
-//	KindMetered (1 byte) · flags (1: throttled) · budget (varint)
+//	KindMetered (1 byte) · flags (1: throttled, 2: versioned) · [protocol (uvarint)] · budget (varint)
 func (c *codec) command(cmd *Command) Kind {
 	kind := c.header(cmd)
 	c.Sized(func() { c.op(&cmd.Op, kind, true) })

@@ -227,15 +227,33 @@ func samples() []Command {
 		Command{App: entity.Management, Op: ChangeSiteHost{Change: ApproveHost, Name: "a.example", Application: idOf(1)}},
 		Command{App: entity.Management, Op: ResumeCluster{}},
 		Command{App: 16, Op: MoveBlob{Blob: idOf(1), Size: 2, Object: "a/b"}},
-		Command{App: entity.Management, Op: SetReplication{Replicas: 5}})
+		Command{App: entity.Management, Op: SetReplication{Replicas: 5}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Throttled: true, Op: RemoveSite{}})
 }
 
-func TestExactIncrementsNeedProtocol11(t *testing.T) {
-	for exact, want := range map[bool]uint32{false: baseProtocol, true: 11} {
-		cmd := Command{Op: Idempotent{Op: Batch{Ops: []Op{When{Exact: exact, Op: UpdateEntity{}}}}}}
-		if got := cmd.Protocol(); got != want {
-			t.Errorf("exact %v: needs protocol %d, want %d", exact, got, want)
+func TestNewKindsDeclareTheirProtocol(t *testing.T) {
+	const lastReleased, releasedProtocol = KindCountUsage, 11
+	for _, s := range specs[lastReleased+1:] {
+		if s.op != nil && s.since <= releasedProtocol {
+			t.Errorf("%T must set since to a protocol above %d, because released nodes cannot decode it", s.op, releasedProtocol)
 		}
+	}
+}
+
+func TestHeaderHasTheProtocolFrom12(t *testing.T) {
+	encode := func(protocol uint32) []byte {
+		return AppendCommand(nil, &Command{App: 16, Protocol: protocol, Budget: DefaultBudget, Op: DeleteEntity{}})
+	}
+	if got, want := encode(11), encode(0); !slices.Equal(got, want) {
+		t.Errorf("protocol 11: got %x, want the released header %x", got, want)
+	}
+	cmds, err := DecodeEntry(AppendEncoded(nil, [][]byte{Throttle(encode(12)), encode(11)}))
+	if err != nil || cmds[0].Protocol != 12 || !cmds[0].Throttled || cmds[1].Protocol != 0 {
+		t.Errorf("got %+v, %v; want a throttled command of protocol 12, and one without a protocol", cmds, err)
+	}
+	_, err = DecodeEntry(AppendEncoded(nil, [][]byte{encode(entity.Protocol + 1)}))
+	if err == nil || !strings.Contains(err.Error(), "upgrade this node") {
+		t.Errorf("newer protocol: got %v, want a request to upgrade", err)
 	}
 }
 
@@ -294,8 +312,8 @@ func TestEveryKindRoundTrips(t *testing.T) {
 		seen[c.Kind()] = true
 	}
 	for k, s := range specs {
-		if s.op != nil && (s.op.kind() != Kind(k) || s.protocol == 0 || !seen[Kind(k)]) {
-			t.Errorf("invalid spec for kind %d: type %T, protocol %d, has sample = %v", k, s.op, s.protocol, seen[Kind(k)])
+		if s.op != nil && (s.op.kind() != Kind(k) || !seen[Kind(k)]) {
+			t.Errorf("invalid spec for kind %d: type %T, has sample = %v", k, s.op, seen[Kind(k)])
 		}
 	}
 	got, err := DecodeEntry(AppendEntry(nil, want))

@@ -25,9 +25,16 @@ type Command struct {
 	Time    int64 // time at which the command was proposed, in milliseconds since the epoch
 	App     entity.AppID
 	By      Caller
+	// Protocol is the protocol version whose rules apply to the command. The proposing node sets it
+	// to the version that the cluster uses. Nodes learn of a new version at different times, so a
+	// command can follow one of a newer version in the log.
+	//
+	// Versions before 12 are not encoded, so Protocol is zero after decoding such a command. A
+	// command of version 12 or later must have a budget.
+	Protocol uint32
 	// Budget is the maximum amount of work that applying the command may take; see [DefaultBudget].
 	// Zero means no limit, and the command is then applied exactly as it was in protocol version 9,
-	// which predates budgets. A nonzero budget requires [MeteredProtocol].
+	// which predates budgets.
 	Budget work.Units
 	// Throttled lowers the work limit of a metered command to the amount returned by
 	// [ThrottledWork]; see [Throttle].
@@ -452,89 +459,51 @@ func (o SetProtocol) fields(c *codec) Op {
 	return o
 }
 
-// Protocol returns the protocol version that a node needs to apply the command.
-func (c *Command) Protocol() uint32 {
-	if c.Budget != 0 {
-		return max(MeteredProtocol, protocol(c.Op))
+// MinProtocol returns the oldest supported protocol version that has all of the command's
+// operations.
+func (c *Command) MinProtocol() (version uint32) {
+	for op := range All(c.Op) {
+		version = max(version, op.kind().Protocol())
 	}
-	return protocol(c.Op)
+	return version
 }
 
 // KeepsVersion reports whether the command is guaranteed not to change the application's
 // [entity.Version]. That is the case for a command that does nothing but add a token, record the
 // use of a token or an API key, or store an idempotency record or audit events.
-func (c *Command) KeepsVersion() bool { return keepsVersion(c.Op) }
-
-func keepsVersion(op Op) bool {
-	switch op := op.(type) {
-	case Idempotent:
-		return keepsVersion(op.Op)
-	case Together:
-		for _, then := range op.Then {
-			if !keepsVersion(then) {
-				return false
-			}
+func (c *Command) KeepsVersion() bool {
+	for op := range All(c.Op) {
+		switch op.(type) {
+		case Idempotent, Together, PutToken, TouchToken, RecordUses, RecordNoOp, RecordAuditEvents:
+		default:
+			return false
 		}
-		return keepsVersion(op.First)
-	case PutToken, TouchToken, RecordUses, RecordNoOp, RecordAuditEvents:
-		return true
 	}
-	return false
+	return true
 }
 
 // Writes estimates the cost of the command as an equivalent number of single-entity writes.
-func (c *Command) Writes() int { return max(1, writes(c.Op)) }
-
-func writes(op Op) int {
-	switch op := op.(type) {
-	case Idempotent:
-		return writes(op.Op)
-	case Validated:
-		return writes(op.Op)
-	case Together:
-		return writes(op.First) + len(op.Then)
-	case Batch:
-		return len(op.Ops)
-	case Commit:
-		return len(op.Ops) + len(op.Calls)
-	case QueueCalls:
-		return len(op.Calls)
-	case CreateEntities:
-		return len(op.Items)
-	case UpdateEntities:
-		return len(op.IDs)
-	case DeleteEntities:
-		return len(op.IDs)
+func (c *Command) Writes() int {
+	n := 0
+	for op := range All(c.Op) {
+		switch op := op.(type) {
+		case Commit:
+			n += len(op.Calls)
+		case QueueCalls:
+			n += len(op.Calls)
+		case CreateEntities:
+			n += len(op.Items)
+		case UpdateEntities:
+			n += len(op.IDs)
+		case DeleteEntities:
+			n += len(op.IDs)
+		default:
+			if !HasNested(op) {
+				n++
+			}
+		}
 	}
-	return 1
-}
-
-func protocol(op Op) uint32 {
-	needs := op.kind().Protocol()
-	switch op := op.(type) {
-	case Idempotent:
-		needs = max(needs, protocol(op.Op))
-	case Validated:
-		needs = max(needs, protocol(op.Op))
-	case StepTask:
-		if op.Effect != nil {
-			needs = max(needs, protocol(op.Effect))
-		}
-	case Together:
-		needs = max(needs, protocol(op.First))
-		for _, then := range op.Then {
-			needs = max(needs, protocol(then))
-		}
-	case When:
-		needs = max(needs, protocol(op.Op))
-	case Batch:
-		for _, one := range op.Ops {
-			needs = max(needs, protocol(one))
-		}
-	case Commit:
-		needs = max(needs, protocol(Batch{Ops: op.Ops}))
-	}
-	return needs
+	return max(1, n)
 }
 
 // Outcome is the result of applying a command, and is the same on all replicas. If Fault is not

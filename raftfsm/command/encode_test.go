@@ -45,7 +45,7 @@ func TestEncodeRejectsExactlyWhatDecodeRejects(t *testing.T) {
 	for _, cmd := range samples() {
 		ops = append(ops, cmd.Op)
 	}
-	cmds := []Command{{Op: RevokeToken{}, Budget: MinBudget - 1}}
+	cmds := []Command{{Op: RevokeToken{}, Budget: MinBudget - 1}, {Op: RevokeToken{}, Protocol: 12}, {Op: RevokeToken{}, Protocol: entity.Protocol + 1, Budget: MinBudget}}
 	for _, op := range ops {
 		for _, outer := range []Op{
 			op, Idempotent{Op: op}, Validated{Op: op}, Validated{Hooked: true, Op: op}, When{Op: op}, StepTask{Effect: op}, Batch{Ops: []Op{op}},

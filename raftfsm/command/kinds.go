@@ -1,5 +1,7 @@
 package command
 
+import "github.com/trellisdb/trellis/storage/entity"
+
 // Kind identifies the type of an operation in the log.
 type Kind byte
 
@@ -162,145 +164,152 @@ const (
 	batched                   // The operation may be part of a Batch.
 )
 
-// baseProtocol is the protocol version of the first release.
-const baseProtocol = 9
-
 // spec describes an operation kind.
 type spec struct {
-	op       Op     // zero value of the operation type
-	protocol uint32 // protocol version that introduced the kind
-	scope    Scope
-	role     role
+	op    Op // zero value of the operation type
+	scope Scope
+	tier  Tier
+	role  role
+	// since is the protocol version that introduced the kind. It is omitted for the kinds that
+	// [entity.OldestProtocol] already has.
+	since uint32
 }
 
+// specs has one row for each kind.
 var specs = [...]spec{
-	KindTermStart:             {TermStart{}, baseProtocol, ScopeAnyPartition, 0},
-	KindCreateEntities:        {CreateEntities{}, baseProtocol, ScopeApplications, effect | followUp | byUsers | batched},
-	KindUpdateEntity:          {UpdateEntity{}, baseProtocol, ScopeApplications, effect | followUp | byUsers | batched},
-	KindDeleteEntity:          {DeleteEntity{}, baseProtocol, ScopeApplications, effect | byUsers | batched},
-	KindCreateCollections:     {CreateCollections{}, baseProtocol, ScopeApplications, effect | byUsers},
-	KindSetCredential:         {SetCredential{}, baseProtocol, ScopeApplications, effect | followUp | byUsers},
-	KindPutToken:              {PutToken{}, baseProtocol, ScopeApplications, effect | followUp | byUsers},
-	KindRevokeToken:           {RevokeToken{}, baseProtocol, ScopeApplications, effect | followUp},
-	KindInitCluster:           {InitCluster{}, baseProtocol, ScopeRegistry, effect},
-	KindCreateOrganization:    {CreateOrganization{}, baseProtocol, ScopeRegistry, effect},
-	KindCreateApplication:     {CreateApplication{}, baseProtocol, ScopeRegistry, effect},
-	KindDeleteApplication:     {DeleteApplication{}, baseProtocol, ScopeRegistry, effect},
-	KindPutMember:             {PutMember{}, baseProtocol, ScopeRegistry, effect},
-	KindSetMemberState:        {SetMemberState{}, baseProtocol, ScopeRegistry, effect},
-	KindSetPlacements:         {SetPlacements{}, baseProtocol, ScopeRegistry, effect},
-	KindSetProtocol:           {SetProtocol{}, baseProtocol, ScopeRegistry, effect},
-	KindPutTask:               {PutTask{}, baseProtocol, ScopeOwnTasks, followUp | byUsers},
-	KindStepTask:              {StepTask{}, baseProtocol, ScopeOwnTasks, 0},
-	KindFailTask:              {FailTask{}, baseProtocol, ScopeOwnTasks, 0},
-	KindCancelTask:            {CancelTask{}, baseProtocol, ScopeOwnTasks, effect | followUp | byUsers},
-	KindRetryTask:             {RetryTask{}, baseProtocol, ScopeOwnTasks, 0},
-	KindPurgeApplication:      {PurgeApplication{}, baseProtocol, ScopeApplications, effect},
-	KindForgetApplication:     {ForgetApplication{}, baseProtocol, ScopeRegistry, effect},
-	KindExpireTokens:          {ExpireTokens{}, baseProtocol, ScopeOwnTasks, effect},
-	KindConnect:               {Connect{}, baseProtocol, ScopeConnections, effect | followUp | byUsers | batched},
-	KindDisconnect:            {Disconnect{}, baseProtocol, ScopeConnections, effect | followUp | byUsers | batched},
-	KindDropEdges:             {DropEdges{}, baseProtocol, ScopeConnections, effect},
-	KindDeleteEntities:        {DeleteEntities{}, baseProtocol, ScopeConnections, effect | followUp | byUsers},
-	KindUpdateEntities:        {UpdateEntities{}, baseProtocol, ScopeConnections, effect | byUsers},
-	KindPutSettings:           {PutSettings{}, baseProtocol, ScopeApplications, effect | followUp},
-	KindClearSettings:         {ClearSettings{}, baseProtocol, ScopeApplications, effect},
-	KindReindex:               {Reindex{}, baseProtocol, ScopeApplications, effect},
-	KindReindexStep:           {ReindexStep{}, baseProtocol, ScopeApplications, effect},
-	KindClearStep:             {ClearStep{}, baseProtocol, ScopeApplications, effect},
-	KindTogether:              {Together{}, baseProtocol, ScopeApplications, effect | byUsers},
-	KindSetPermissions:        {SetPermissions{}, baseProtocol, ScopeApplications, effect | followUp | byUsers},
-	KindSeedRoles:             {SeedRoles{}, baseProtocol, ScopeApplications, effect},
-	KindSetMembership:         {SetMembership{}, baseProtocol, ScopeRegistry, effect | followUp},
-	KindRestoreApplication:    {RestoreApplication{}, baseProtocol, ScopeRegistry, effect},
-	KindTouchToken:            {TouchToken{}, baseProtocol, ScopeApplications, effect},
-	KindCount:                 {Count{}, baseProtocol, ScopeApplications, effect},
-	KindCreateEvents:          {CreateEvents{}, baseProtocol, ScopeApplications, effect | byUsers},
-	KindCountEvent:            {CountEvent{}, baseProtocol, ScopeApplications, effect | byUsers},
-	KindPost:                  {Post{}, baseProtocol, ScopeConnections, effect | byUsers},
-	KindDeliver:               {Deliver{}, baseProtocol, ScopeConnections, effect},
-	KindUnlist:                {Unlist{}, baseProtocol, ScopeConnections, effect | byUsers},
-	KindBeginBlob:             {BeginBlob{}, baseProtocol, ScopeFiles, effect | followUp},
-	KindPutChunk:              {PutChunk{}, baseProtocol, ScopeFiles, effect},
-	KindAttachBlob:            {AttachBlob{}, baseProtocol, ScopeFiles, effect | byUsers},
-	KindDropBlob:              {DropBlob{}, baseProtocol, ScopeFiles, effect | followUp},
-	KindMarkBlobForDeletion:   {MarkBlobForDeletion{}, baseProtocol, ScopeFiles, effect},
-	KindImportEntities:        {ImportEntities{}, baseProtocol, ScopeConnections, effect},
-	KindImportEdges:           {ImportEdges{}, baseProtocol, ScopeConnections, effect},
-	KindNoteJob:               {NoteJob{}, baseProtocol, ScopeApplications, effect},
-	KindPutJob:                {PutJob{}, baseProtocol, ScopeApplications, effect | followUp},
-	KindDropJobs:              {DropJobs{}, baseProtocol, ScopeApplications, effect | followUp},
-	KindImportFeeds:           {ImportFeeds{}, baseProtocol, ScopeApplications, effect},
-	KindImportCounters:        {ImportCounters{}, baseProtocol, ScopeApplications, effect},
-	KindReviseEntity:          {ReviseEntity{}, baseProtocol, ScopeApplications, effect | byUsers},
-	KindScheduleTask:          {ScheduleTask{}, baseProtocol, ScopeOwnTasks, followUp | byUsers},
-	KindQueueDeliveries:       {QueueDeliveries{}, baseProtocol, ScopeConnections, effect},
-	KindRecordDeliveryResults: {RecordDeliveryResults{}, baseProtocol, ScopeConnections, effect},
-	KindClearDeliveries:       {ClearDeliveries{}, baseProtocol, ScopeConnections, effect},
-	KindImportData:            {ImportData{}, baseProtocol, ScopeApplications, effect},
-	KindTakeCode:              {TakeCode{}, baseProtocol, ScopeApplications, 0},
-	// Idempotent only wraps another operation, so the scope of the wrapped operation is checked
-	// instead.
-	KindIdempotent:    {Idempotent{}, baseProtocol, ScopeAnyPartition, 0},
-	KindSetInvitation: {SetInvitation{}, baseProtocol, ScopeRegistry, effect | followUp},
-	KindWhen:          {When{}, baseProtocol, ScopeConnections, effect | byUsers | batched},
-	KindBatch:         {Batch{}, baseProtocol, ScopeConnections, effect | byUsers},
-	KindForgetAnswers: {ForgetAnswers{}, baseProtocol, ScopeOwnTasks, effect},
-	KindKeepChanges:   {KeepChanges{}, baseProtocol, ScopeConnections, 0},
-	KindCutChanges:    {CutChanges{}, baseProtocol, ScopeConnections, 0},
-	KindDetachBlob:    {DetachBlob{}, baseProtocol, ScopeFiles, effect | byUsers},
-	// Validated only wraps another operation, so the scope of the wrapped operation is checked
-	// instead.
-	KindValidated:  {Validated{}, baseProtocol, ScopeAnyPartition, effect},
-	KindAppendBlob: {AppendBlob{}, baseProtocol, ScopeFiles, effect},
-	KindRecordNoOp: {RecordNoOp{}, baseProtocol, ScopeApplications, 0},
+	KindTermStart: {op: TermStart{}, scope: ScopeAnyPartition, tier: TierAlways},
 
-	KindDeleteOrganization:  {DeleteOrganization{}, 10, ScopeRegistry, effect},
-	KindRestoreOrganization: {RestoreOrganization{}, 10, ScopeRegistry, effect},
-	KindForgetOrganization:  {ForgetOrganization{}, 10, ScopeRegistry, effect},
+	// Deletes, and the task steps that complete them.
+	KindDeleteEntity:        {op: DeleteEntity{}, scope: ScopeApplications, tier: TierRecovery, role: effect | byUsers | batched},
+	KindDeleteEntities:      {op: DeleteEntities{}, scope: ScopeConnections, tier: TierRecovery, role: effect | followUp | byUsers},
+	KindDisconnect:          {op: Disconnect{}, scope: ScopeConnections, tier: TierRecovery, role: effect | followUp | byUsers | batched},
+	KindUnlist:              {op: Unlist{}, scope: ScopeConnections, tier: TierRecovery, role: effect | byUsers},
+	KindDetachBlob:          {op: DetachBlob{}, scope: ScopeFiles, tier: TierRecovery, role: effect | byUsers},
+	KindMoveBlob:            {op: MoveBlob{}, scope: ScopeFiles, tier: TierRecovery},
+	KindDropBlob:            {op: DropBlob{}, scope: ScopeFiles, tier: TierRecovery, role: effect | followUp},
+	KindMarkBlobForDeletion: {op: MarkBlobForDeletion{}, scope: ScopeFiles, tier: TierRecovery, role: effect},
+	KindDropEdges:           {op: DropEdges{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
+	KindDropJobs:            {op: DropJobs{}, scope: ScopeApplications, tier: TierRecovery, role: effect | followUp},
+	KindClearStep:           {op: ClearStep{}, scope: ScopeApplications, tier: TierRecovery, role: effect},
+	KindFinishDrop:          {op: FinishDrop{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
+	KindCascade:             {op: Cascade{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
+	KindClearDeliveries:     {op: ClearDeliveries{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
+	KindCutChanges:          {op: CutChanges{}, scope: ScopeConnections, tier: TierRecovery},
+	KindExpireTokens:        {op: ExpireTokens{}, scope: ScopeOwnTasks, tier: TierRecovery, role: effect},
+	KindExpireAuthRecords:   {op: ExpireAuthRecords{}, scope: ScopeApplications, tier: TierRecovery},
+	KindForgetAnswers:       {op: ForgetAnswers{}, scope: ScopeOwnTasks, tier: TierRecovery, role: effect},
+	KindDeleteTeam:          {op: DeleteTeam{}, scope: ScopeConnections, tier: TierRecovery, role: effect | byUsers},
+	KindRemoveSite:          {op: RemoveSite{}, scope: ScopeFiles, tier: TierRecovery},
+	KindDeleteApplication:   {op: DeleteApplication{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindRestoreApplication:  {op: RestoreApplication{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindPurgeApplication:    {op: PurgeApplication{}, scope: ScopeApplications, tier: TierRecovery, role: effect},
+	KindForgetApplication:   {op: ForgetApplication{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindDeleteOrganization:  {op: DeleteOrganization{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindRestoreOrganization: {op: RestoreOrganization{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindForgetOrganization:  {op: ForgetOrganization{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
 
-	KindConfigure:            {Configure{}, ModelProtocol, ScopeConnections, effect},
-	KindFinishDrop:           {FinishDrop{}, ModelProtocol, ScopeConnections, effect},
-	KindCascade:              {Cascade{}, ModelProtocol, ScopeConnections, effect},
-	KindImportModel:          {ImportModel{}, ModelProtocol, ScopeConnections, effect},
-	KindCreateTeam:           {CreateTeam{}, ModelProtocol, ScopeConnections, byUsers},
-	KindUpdateTeam:           {UpdateTeam{}, ModelProtocol, ScopeConnections, byUsers},
-	KindDeleteTeam:           {DeleteTeam{}, ModelProtocol, ScopeConnections, effect | byUsers},
-	KindSetTeamMember:        {SetTeamMember{}, ModelProtocol, ScopeConnections, byUsers},
-	KindInviteToTeam:         {InviteToTeam{}, ModelProtocol, ScopeConnections, effect | byUsers},
-	KindRevokeTeamInvitation: {RevokeTeamInvitation{}, ModelProtocol, ScopeConnections, byUsers},
-	KindRedeemTeamInvitation: {RedeemTeamInvitation{}, ModelProtocol, ScopeConnections, byUsers},
-	KindWhenExact:            {When{Exact: true}, ModelProtocol, ScopeConnections, effect | byUsers | batched},
+	// Revocations, and changes of permissions and limits.
+	KindRevokeToken:          {op: RevokeToken{}, scope: ScopeApplications, tier: TierRecovery, role: effect | followUp},
+	KindRevokeSessions:       {op: RevokeSessions{}, scope: ScopeApplications, tier: TierRecovery, role: followUp | byUsers},
+	KindRevokeAPIKey:         {op: RevokeAPIKey{}, scope: ScopeRegistry, tier: TierRecovery},
+	KindRevokeTeamInvitation: {op: RevokeTeamInvitation{}, scope: ScopeConnections, tier: TierRecovery, role: byUsers},
+	KindRollBackSite:         {op: RollBackSite{}, scope: ScopeFiles, tier: TierRecovery},
+	KindSetPermissions:       {op: SetPermissions{}, scope: ScopeApplications, tier: TierRecovery, role: effect | followUp | byUsers},
+	KindSeedRoles:            {op: SeedRoles{}, scope: ScopeApplications, tier: TierRecovery, role: effect},
+	KindPutSettings:          {op: PutSettings{}, scope: ScopeApplications, tier: TierRecovery, role: effect | followUp},
+	KindClearSettings:        {op: ClearSettings{}, scope: ScopeApplications, tier: TierRecovery, role: effect},
+	KindSetMembership:        {op: SetMembership{}, scope: ScopeRegistry, tier: TierRecovery, role: effect | followUp},
+	KindSetInvitation:        {op: SetInvitation{}, scope: ScopeRegistry, tier: TierRecovery, role: effect | followUp},
+	KindSetTeamMember:        {op: SetTeamMember{}, scope: ScopeConnections, tier: TierRecovery, role: byUsers},
+	KindSetQuota:             {op: SetQuota{}, scope: ScopeConnections, tier: TierRecovery},
+	KindCountUsage:           {op: CountUsage{}, scope: ScopeOwnTasks, tier: TierRecovery, role: effect},
+	KindRecordAuditEvents:    {op: RecordAuditEvents{}, scope: ScopeRegistry, tier: TierRecovery},
 
-	KindDeploy:     {Deploy{}, FunctionsProtocol, ScopeConnections, 0},
-	KindCommit:     {Commit{}, FunctionsProtocol, ScopeConnections, 0},
-	KindQueueCalls: {QueueCalls{}, FunctionsProtocol, ScopeConnections, 0},
-	KindChangeCall: {ChangeCall{}, FunctionsProtocol, ScopeConnections, 0},
-	KindSetSecret:  {SetSecret{}, FunctionsProtocol, ScopeConnections, 0},
-	KindHooked:     {Validated{Hooked: true}, FunctionsProtocol, ScopeAnyPartition, 0},
+	// Cluster management.
+	KindInitCluster:    {op: InitCluster{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindPutMember:      {op: PutMember{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindSetMemberState: {op: SetMemberState{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindSetPlacements:  {op: SetPlacements{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindSetProtocol:    {op: SetProtocol{}, scope: ScopeRegistry, tier: TierRecovery, role: effect},
+	KindSetReplication: {op: SetReplication{}, scope: ScopeRegistry, tier: TierRecovery},
+	KindResumeCluster:  {op: ResumeCluster{}, scope: ScopeRegistry, tier: TierRecovery},
 
-	KindChangeAuthRecords: {ChangeAuthRecords{}, AuthRecordsProtocol, ScopeApplications, effect | followUp},
-	KindExpireAuthRecords: {ExpireAuthRecords{}, AuthRecordsProtocol, ScopeApplications, 0},
+	// Changes of existing tasks and calls. If they were rejected, emails would be sent repeatedly.
+	KindFailTask:     {op: FailTask{}, scope: ScopeOwnTasks, tier: TierRecovery},
+	KindCancelTask:   {op: CancelTask{}, scope: ScopeOwnTasks, tier: TierRecovery, role: effect | followUp | byUsers},
+	KindRetryTask:    {op: RetryTask{}, scope: ScopeOwnTasks, tier: TierRecovery},
+	KindScheduleTask: {op: ScheduleTask{}, scope: ScopeOwnTasks, tier: TierRecovery, role: followUp | byUsers},
+	KindChangeCall:   {op: ChangeCall{}, scope: ScopeConnections, tier: TierRecovery},
 
-	KindCreateAPIKey:   {CreateAPIKey{}, SessionsProtocol, ScopeRegistry, 0},
-	KindRevokeAPIKey:   {RevokeAPIKey{}, SessionsProtocol, ScopeRegistry, 0},
-	KindRecordUses:     {RecordUses{}, SessionsProtocol, ScopeApplications, followUp},
-	KindRevokeSessions: {RevokeSessions{}, SessionsProtocol, ScopeApplications, followUp | byUsers},
+	// Small records of existing accounts.
+	KindPutToken:   {op: PutToken{}, scope: ScopeApplications, tier: TierSignIn, role: effect | followUp | byUsers},
+	KindTouchToken: {op: TouchToken{}, scope: ScopeApplications, tier: TierSignIn, role: effect},
+	KindTakeCode:   {op: TakeCode{}, scope: ScopeApplications, tier: TierSignIn},
+	KindRecordUses: {op: RecordUses{}, scope: ScopeApplications, tier: TierSignIn, role: followUp},
+	KindRecordNoOp: {op: RecordNoOp{}, scope: ScopeApplications, tier: TierSignIn},
 
-	KindRecordAuditEvents: {RecordAuditEvents{}, AuditProtocol, ScopeRegistry, 0},
+	// Live queries and the reads of mutations need a change journal.
+	KindKeepChanges: {op: KeepChanges{}, scope: ScopeConnections, tier: TierSignIn},
 
-	KindSetReplication: {SetReplication{}, BalanceProtocol, ScopeRegistry, 0},
+	// Wrappers, for which the scope of the wrapped operation is checked instead.
+	KindIdempotent: {op: Idempotent{}, scope: ScopeAnyPartition, tier: tierByContent},
+	KindValidated:  {op: Validated{}, scope: ScopeAnyPartition, tier: tierByContent, role: effect},
+	KindHooked:     {op: Validated{Hooked: true}, scope: ScopeAnyPartition, tier: tierByContent},
 
-	KindDeploySite:     {DeploySite{}, SitesProtocol, ScopeFiles, 0},
-	KindRollBackSite:   {RollBackSite{}, SitesProtocol, ScopeFiles, 0},
-	KindRemoveSite:     {RemoveSite{}, SitesProtocol, ScopeFiles, 0},
-	KindChangeSiteHost: {ChangeSiteHost{}, SitesProtocol, ScopeRegistry, 0},
+	// Operations that contain other operations.
+	KindWhen:      {op: When{}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
+	KindWhenExact: {op: When{Exact: true}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
+	KindTogether:  {op: Together{}, scope: ScopeApplications, tier: tierByContent, role: effect | byUsers},
+	KindBatch:     {op: Batch{}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers},
+	KindCommit:    {op: Commit{}, scope: ScopeConnections, tier: tierByContent},
+	KindConfigure: {op: Configure{}, scope: ScopeConnections, tier: tierByContent, role: effect},
+	KindStepTask:  {op: StepTask{}, scope: ScopeOwnTasks, tier: tierByContent},
 
-	KindResumeCluster: {ResumeCluster{}, RetentionProtocol, ScopeRegistry, 0},
-	KindMoveBlob:      {MoveBlob{}, RetentionProtocol, ScopeFiles, 0},
+	// Operations that can either add or delete data.
+	KindPutTask:               {op: PutTask{}, scope: ScopeOwnTasks, tier: tierByContent, role: followUp | byUsers},
+	KindCreateEntities:        {op: CreateEntities{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp | byUsers | batched},
+	KindUpdateEntity:          {op: UpdateEntity{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp | byUsers | batched},
+	KindSetCredential:         {op: SetCredential{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp | byUsers},
+	KindChangeAuthRecords:     {op: ChangeAuthRecords{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp},
+	KindReviseEntity:          {op: ReviseEntity{}, scope: ScopeApplications, tier: tierByContent, role: effect | byUsers},
+	KindPutJob:                {op: PutJob{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp},
+	KindRecordDeliveryResults: {op: RecordDeliveryResults{}, scope: ScopeConnections, tier: tierByContent, role: effect},
+	KindDeploy:                {op: Deploy{}, scope: ScopeConnections, tier: tierByContent},
+	KindChangeSiteHost:        {op: ChangeSiteHost{}, scope: ScopeRegistry, tier: tierByContent},
+	KindSetSecret:             {op: SetSecret{}, scope: ScopeConnections, tier: tierByContent},
 
-	KindSetQuota:   {SetQuota{}, UsageProtocol, ScopeConnections, 0},
-	KindCountUsage: {CountUsage{}, UsageProtocol, ScopeOwnTasks, effect},
+	// Operations that add data.
+	KindCreateCollections:    {op: CreateCollections{}, scope: ScopeApplications, tier: TierOrdinary, role: effect | byUsers},
+	KindCreateOrganization:   {op: CreateOrganization{}, scope: ScopeRegistry, tier: TierOrdinary, role: effect},
+	KindCreateApplication:    {op: CreateApplication{}, scope: ScopeRegistry, tier: TierOrdinary, role: effect},
+	KindCreateAPIKey:         {op: CreateAPIKey{}, scope: ScopeRegistry, tier: TierOrdinary},
+	KindConnect:              {op: Connect{}, scope: ScopeConnections, tier: TierOrdinary, role: effect | followUp | byUsers | batched},
+	KindUpdateEntities:       {op: UpdateEntities{}, scope: ScopeConnections, tier: TierOrdinary, role: effect | byUsers},
+	KindReindex:              {op: Reindex{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
+	KindReindexStep:          {op: ReindexStep{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
+	KindCount:                {op: Count{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
+	KindCreateEvents:         {op: CreateEvents{}, scope: ScopeApplications, tier: TierOrdinary, role: effect | byUsers},
+	KindCountEvent:           {op: CountEvent{}, scope: ScopeApplications, tier: TierOrdinary, role: effect | byUsers},
+	KindPost:                 {op: Post{}, scope: ScopeConnections, tier: TierOrdinary, role: effect | byUsers},
+	KindDeliver:              {op: Deliver{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
+	KindBeginBlob:            {op: BeginBlob{}, scope: ScopeFiles, tier: TierOrdinary, role: effect | followUp},
+	KindPutChunk:             {op: PutChunk{}, scope: ScopeFiles, tier: TierOrdinary, role: effect},
+	KindAppendBlob:           {op: AppendBlob{}, scope: ScopeFiles, tier: TierOrdinary, role: effect},
+	KindAttachBlob:           {op: AttachBlob{}, scope: ScopeFiles, tier: TierOrdinary, role: effect | byUsers},
+	KindImportEntities:       {op: ImportEntities{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
+	KindImportEdges:          {op: ImportEdges{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
+	KindImportFeeds:          {op: ImportFeeds{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
+	KindImportCounters:       {op: ImportCounters{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
+	KindImportData:           {op: ImportData{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
+	KindImportModel:          {op: ImportModel{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
+	KindNoteJob:              {op: NoteJob{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
+	KindQueueDeliveries:      {op: QueueDeliveries{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
+	KindCreateTeam:           {op: CreateTeam{}, scope: ScopeConnections, tier: TierOrdinary, role: byUsers},
+	KindUpdateTeam:           {op: UpdateTeam{}, scope: ScopeConnections, tier: TierOrdinary, role: byUsers},
+	KindInviteToTeam:         {op: InviteToTeam{}, scope: ScopeConnections, tier: TierOrdinary, role: effect | byUsers},
+	KindRedeemTeamInvitation: {op: RedeemTeamInvitation{}, scope: ScopeConnections, tier: TierOrdinary, role: byUsers},
+	KindQueueCalls:           {op: QueueCalls{}, scope: ScopeConnections, tier: TierOrdinary},
+	KindDeploySite:           {op: DeploySite{}, scope: ScopeFiles, tier: TierOrdinary},
 }
 
 // spec returns the description of k. Its op field is nil if k is unknown.
@@ -311,10 +320,15 @@ func (k Kind) spec() spec {
 	return spec{}
 }
 
-// Protocol returns the protocol version that introduced k. A command must not be proposed until all
-// cluster members support that version (see [SetProtocol]), because an unknown command halts the
-// node that applies it.
-func (k Kind) Protocol() uint32 { return k.spec().protocol }
+// Protocol returns the oldest supported protocol version that has k, or 0 if k is unknown. A
+// command must not be proposed until all cluster members support that version (see [SetProtocol]),
+// because an unknown command halts the node that applies it.
+func (k Kind) Protocol() uint32 {
+	if s := k.spec(); s.op != nil {
+		return max(s.since, entity.OldestProtocol)
+	}
+	return 0
+}
 
 // Scope returns the scope in which operations of kind k are valid.
 func (k Kind) Scope() Scope { return k.spec().scope }

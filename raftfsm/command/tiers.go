@@ -28,135 +28,6 @@ const (
 	tierByContent
 )
 
-// tiers classifies every kind. TestEveryKindHasATier fails if a kind is missing.
-var tiers = [len(specs)]Tier{
-	KindTermStart: TierAlways,
-
-	// Deletes, and the task steps that complete them.
-	KindDeleteEntity:        TierRecovery,
-	KindDeleteEntities:      TierRecovery,
-	KindDisconnect:          TierRecovery,
-	KindUnlist:              TierRecovery,
-	KindDetachBlob:          TierRecovery,
-	KindMoveBlob:            TierRecovery,
-	KindDropBlob:            TierRecovery,
-	KindMarkBlobForDeletion: TierRecovery,
-	KindDropEdges:           TierRecovery,
-	KindDropJobs:            TierRecovery,
-	KindClearStep:           TierRecovery,
-	KindFinishDrop:          TierRecovery,
-	KindCascade:             TierRecovery,
-	KindClearDeliveries:     TierRecovery,
-	KindCutChanges:          TierRecovery,
-	KindExpireTokens:        TierRecovery,
-	KindExpireAuthRecords:   TierRecovery,
-	KindForgetAnswers:       TierRecovery,
-	KindDeleteTeam:          TierRecovery,
-	KindRemoveSite:          TierRecovery,
-	KindDeleteApplication:   TierRecovery,
-	KindRestoreApplication:  TierRecovery,
-	KindPurgeApplication:    TierRecovery,
-	KindForgetApplication:   TierRecovery,
-	KindDeleteOrganization:  TierRecovery,
-	KindRestoreOrganization: TierRecovery,
-	KindForgetOrganization:  TierRecovery,
-
-	// Revocations, and changes of permissions and limits.
-	KindRevokeToken:          TierRecovery,
-	KindRevokeSessions:       TierRecovery,
-	KindRevokeAPIKey:         TierRecovery,
-	KindRevokeTeamInvitation: TierRecovery,
-	KindRollBackSite:         TierRecovery,
-	KindSetPermissions:       TierRecovery,
-	KindSeedRoles:            TierRecovery,
-	KindPutSettings:          TierRecovery,
-	KindClearSettings:        TierRecovery,
-	KindSetMembership:        TierRecovery,
-	KindSetInvitation:        TierRecovery,
-	KindSetTeamMember:        TierRecovery,
-	KindSetQuota:             TierRecovery,
-	KindCountUsage:           TierRecovery,
-	KindRecordAuditEvents:    TierRecovery,
-
-	// Cluster management.
-	KindInitCluster:    TierRecovery,
-	KindPutMember:      TierRecovery,
-	KindSetMemberState: TierRecovery,
-	KindSetPlacements:  TierRecovery,
-	KindSetProtocol:    TierRecovery,
-	KindSetReplication: TierRecovery,
-	KindResumeCluster:  TierRecovery,
-
-	// Changes of existing tasks and calls. If they were rejected, emails would be sent repeatedly.
-	KindFailTask:     TierRecovery,
-	KindCancelTask:   TierRecovery,
-	KindRetryTask:    TierRecovery,
-	KindScheduleTask: TierRecovery,
-	KindChangeCall:   TierRecovery,
-
-	KindPutToken:   TierSignIn,
-	KindTouchToken: TierSignIn,
-	KindTakeCode:   TierSignIn,
-	KindRecordUses: TierSignIn,
-	KindRecordNoOp: TierSignIn,
-
-	KindKeepChanges: TierSignIn, // Live queries and the reads of mutations need a change journal.
-
-	KindIdempotent:            tierByContent,
-	KindValidated:             tierByContent,
-	KindHooked:                tierByContent,
-	KindWhen:                  tierByContent,
-	KindWhenExact:             tierByContent,
-	KindTogether:              tierByContent,
-	KindBatch:                 tierByContent,
-	KindCommit:                tierByContent,
-	KindConfigure:             tierByContent,
-	KindStepTask:              tierByContent,
-	KindPutTask:               tierByContent,
-	KindCreateEntities:        tierByContent,
-	KindUpdateEntity:          tierByContent,
-	KindSetCredential:         tierByContent,
-	KindChangeAuthRecords:     tierByContent,
-	KindReviseEntity:          tierByContent,
-	KindPutJob:                tierByContent,
-	KindRecordDeliveryResults: tierByContent,
-	KindDeploy:                tierByContent,
-	KindChangeSiteHost:        tierByContent,
-	KindSetSecret:             tierByContent,
-
-	KindCreateCollections:    TierOrdinary,
-	KindCreateOrganization:   TierOrdinary,
-	KindCreateApplication:    TierOrdinary,
-	KindCreateAPIKey:         TierOrdinary,
-	KindConnect:              TierOrdinary,
-	KindUpdateEntities:       TierOrdinary,
-	KindReindex:              TierOrdinary,
-	KindReindexStep:          TierOrdinary,
-	KindCount:                TierOrdinary,
-	KindCreateEvents:         TierOrdinary,
-	KindCountEvent:           TierOrdinary,
-	KindPost:                 TierOrdinary,
-	KindDeliver:              TierOrdinary,
-	KindBeginBlob:            TierOrdinary,
-	KindPutChunk:             TierOrdinary,
-	KindAppendBlob:           TierOrdinary,
-	KindAttachBlob:           TierOrdinary,
-	KindImportEntities:       TierOrdinary,
-	KindImportEdges:          TierOrdinary,
-	KindImportFeeds:          TierOrdinary,
-	KindImportCounters:       TierOrdinary,
-	KindImportData:           TierOrdinary,
-	KindImportModel:          TierOrdinary,
-	KindNoteJob:              TierOrdinary,
-	KindQueueDeliveries:      TierOrdinary,
-	KindCreateTeam:           TierOrdinary,
-	KindUpdateTeam:           TierOrdinary,
-	KindInviteToTeam:         TierOrdinary,
-	KindRedeemTeamInvitation: TierOrdinary,
-	KindQueueCalls:           TierOrdinary,
-	KindDeploySite:           TierOrdinary,
-}
-
 // maxAccountPatch is the size, in bytes, of the largest update of an account or a registry record
 // that has a tier above [TierOrdinary].
 const maxAccountPatch = 4 << 10
@@ -172,7 +43,7 @@ func (c *Command) Tier() Tier {
 }
 
 func tierOf(app entity.AppID, op Op) Tier {
-	if t := tiers[op.kind()]; t != tierByContent {
+	if t := op.kind().spec().tier; t != tierByContent {
 		return max(t, TierOrdinary)
 	}
 	return contentTier(app, op)
@@ -182,10 +53,8 @@ func tierOf(app entity.AppID, op Op) Tier {
 // uses. It returns 0 for other operations.
 func contentTier(app entity.AppID, op Op) Tier {
 	switch op := op.(type) {
-	case Idempotent:
-		return tierOf(app, op.Op)
-	case Validated:
-		return tierOf(app, op.Op)
+	case Idempotent, Validated, Batch, Configure, StepTask:
+		return nestedTier(app, op)
 	case When:
 		if op.IsCheckOnly() {
 			return TierRecovery
@@ -193,17 +62,8 @@ func contentTier(app entity.AppID, op Op) Tier {
 		return ordinaryIf(len(op.Add) > 0, tierOf(app, op.Op))
 	case Together:
 		return togetherTier(app, &op)
-	case Batch:
-		return lowestTier(app, op.Ops)
 	case Commit:
 		return ordinaryIf(len(op.Calls) > 0, lowestTier(app, op.Ops))
-	case Configure:
-		return lowestTier(app, op.Before)
-	case StepTask:
-		if op.Effect == nil {
-			return TierRecovery
-		}
-		return tierOf(app, op.Effect)
 	case PutTask:
 		if op.Task.Kind == entity.TaskEmail { // Sign-in codes and password resets are sent by email.
 			return TierSignIn
@@ -249,6 +109,15 @@ func ordinaryIf(addsData bool, otherwise Tier) Tier {
 		return TierOrdinary
 	}
 	return otherwise
+}
+
+// nestedTier returns the lowest tier among the operations that op contains.
+func nestedTier(app entity.AppID, op Op) Tier {
+	main, others := nested(op)
+	if main == nil {
+		return lowestTier(app, others)
+	}
+	return min(tierOf(app, main), lowestTier(app, others))
 }
 
 // lowestTier returns the lowest tier among ops, so that a write cannot be smuggled in with a

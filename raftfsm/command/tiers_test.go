@@ -9,20 +9,20 @@ import (
 
 func TestEveryKindHasATier(t *testing.T) {
 	for kind, s := range specs {
-		if s.op != nil && tiers[kind] == 0 {
-			t.Errorf("%T (kind %d) is missing from tiers; decide whether a nearly full disk accepts it", s.op, kind)
+		if s.op != nil && s.tier == 0 {
+			t.Errorf("%T (kind %d) has no tier; decide whether a nearly full disk accepts it", s.op, kind)
 		}
 	}
 	seen := map[Kind]bool{}
 	for _, cmd := range samples() {
 		kind := cmd.Kind()
 		seen[kind] = true
-		if computed := contentTier(cmd.App, cmd.Op) != 0; computed != (tiers[kind] == tierByContent) {
-			t.Errorf("%T: tiers and contentTier disagree on whether the tier depends on the content", cmd.Op)
+		if computed := contentTier(cmd.App, cmd.Op) != 0; computed != (kind.spec().tier == tierByContent) {
+			t.Errorf("%T: specs and contentTier disagree on whether the tier depends on the content", cmd.Op)
 		}
 	}
-	for kind, tier := range tiers {
-		if tier == tierByContent && !seen[Kind(kind)] {
+	for kind, s := range specs {
+		if s.tier == tierByContent && !seen[Kind(kind)] {
 			t.Errorf("kind %d has no sample", kind)
 		}
 	}

@@ -8,10 +8,10 @@ import "github.com/trellisdb/trellis/storage/fault"
 // constants.
 const (
 	// Protocol is the newest protocol version that this binary supports.
-	Protocol = 11
+	Protocol = 12
 	// OldestProtocol is the oldest protocol version that this binary supports. A node can run only
 	// in a cluster whose other members all support at least this version.
-	OldestProtocol = 9
+	OldestProtocol = 11
 )
 
 // CheckProtocol returns a Conflict error if this binary does not support the protocol version that

@@ -115,20 +115,10 @@ func auditOp(c *Call, op command.Op) {
 		if op.Credential.Kind == entity.CredentialPassword || op.Credential.Kind == entity.CredentialPin {
 			a.Action = cmp.Or(a.Action, "user.credentials")
 		}
-	case command.When:
-		auditOp(c, op.Op)
-	case command.Together:
-		auditOp(c, op.First)
-		for _, next := range op.Then {
-			auditOp(c, next)
-		}
 	case command.Batch:
 		deletes := 0
 		for _, part := range op.Ops {
-			if when, ok := part.(command.When); ok {
-				part = when.Op
-			}
-			if _, ok := part.(command.DeleteEntity); ok {
+			if _, ok := command.Main(part).(command.DeleteEntity); ok {
 				deletes++
 			}
 		}

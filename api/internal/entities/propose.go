@@ -206,7 +206,9 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 	if err := c.Req.Access.Err(); err != nil {
 		return command.Outcome{}, err
 	}
-	auditOp(c, op)
+	for part := range command.All(op) {
+		auditOp(c, part)
+	}
 	cmd := command.Command{App: app, Op: op}
 	idem, ok, err := c.Req.PrepareCommand(step.number())
 	if err != nil {

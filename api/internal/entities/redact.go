@@ -123,11 +123,7 @@ func recordCreated(c *Call, op command.Op, out *command.Outcome) error {
 	if c.ReadsEverything() || len(out.Entities) == 0 {
 		return nil
 	}
-	switch op := op.(type) {
-	case command.Together:
-		return recordCreated(c, op.First, out)
-	case command.When:
-		return recordCreated(c, op.Op, out)
+	switch op := command.Main(op).(type) {
 	case command.AttachBlob:
 		return recordCreated(c, op.Change, out)
 	case command.CreateEvents:

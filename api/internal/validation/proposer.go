@@ -50,7 +50,7 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	if isKeyed {
 		op = keyed.Op
 	}
-	verdicts, err := p.validate(ctx, nil, p.newEntities(nil, app, op))
+	verdicts, err := p.validate(ctx, nil, p.newEntities(app, op))
 	if err != nil {
 		return command.Outcome{}, err
 	}
@@ -132,33 +132,27 @@ func (p *Proposer) validate(ctx context.Context, verdicts []command.ValidationRe
 	return verdicts, nil
 }
 
-// newEntities appends to list the entities that op creates in collections known to have a schema.
+// newEntities returns the entities that op creates in collections known to have a schema.
 // Validating them in advance avoids a retry.
-func (p *Proposer) newEntities(list []command.Unvalidated, app entity.AppID, op command.Op) []command.Unvalidated {
+func (p *Proposer) newEntities(app entity.AppID, op command.Op) (list []command.Unvalidated) {
 	if p.declared.Len() == 0 {
-		return list
+		return nil
 	}
 	add := func(collection string, item *command.NewEntity) {
 		if schema, ok := p.declared.Get(collectionKey{app, collection}); ok {
 			list = append(list, command.Unvalidated{Schema: schema, JSON: item.JSON})
 		}
 	}
-	switch op := op.(type) {
-	case command.Together:
-		return p.newEntities(list, app, op.First)
-	case command.Commit:
-		return p.newEntities(list, app, command.Batch{Ops: op.Ops})
-	case command.Batch:
-		for _, one := range op.Ops {
-			list = p.newEntities(list, app, one)
-		}
-	case command.CreateEntities:
-		for i := range op.Items {
-			add(op.Rules.Collection, &op.Items[i])
-		}
-	case command.ImportEntities:
-		for i := range op.Items {
-			add(op.Rules.Collection, &op.Items[i].NewEntity)
+	for op := range command.All(op) {
+		switch op := op.(type) {
+		case command.CreateEntities:
+			for i := range op.Items {
+				add(op.Rules.Collection, &op.Items[i])
+			}
+		case command.ImportEntities:
+			for i := range op.Items {
+				add(op.Rules.Collection, &op.Items[i].NewEntity)
+			}
 		}
 	}
 	return list

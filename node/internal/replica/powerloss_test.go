@@ -208,7 +208,7 @@ func (w *writers) write(ctx context.Context) {
 		// Cancel the proposal if the replica is closed, because a closed replica never responds.
 		unregister := context.AfterFunc(r.ctx, cancel)
 		out, err := r.Propose(ctx, command.AppendCommand(nil, &command.Command{
-			Request: command.RequestID(id), Time: 1000, App: app, Budget: command.DefaultBudget, Op: command.CreateEntities{
+			Request: command.RequestID(id), Time: 1000, App: app, Protocol: entity.Protocol, Budget: command.DefaultBudget, Op: command.CreateEntities{
 				Rules: command.Rules{Collection: "things", Type: "thing"},
 				Items: []command.NewEntity{{ID: id, Created: 1000, JSON: []byte(`{}`)}},
 			},

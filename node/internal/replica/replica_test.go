@@ -238,7 +238,7 @@ func (g *group) leader() (at int) {
 // create proposes the creation of an entity on replica i.
 func (g *group) create(i int) error {
 	out, err := g.replicas[i].Propose(g.Context(), command.AppendCommand(nil, &command.Command{
-		Request: command.RequestID(entity.NewID()), Time: 1000, App: app, Budget: command.DefaultBudget, Op: command.CreateEntities{
+		Request: command.RequestID(entity.NewID()), Time: 1000, App: app, Protocol: entity.Protocol, Budget: command.DefaultBudget, Op: command.CreateEntities{
 			Rules: command.Rules{Collection: "things", Type: "thing"},
 			Items: []command.NewEntity{{ID: entity.NewID(), Created: 1000, JSON: []byte(`{}`)}},
 		},
