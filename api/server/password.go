@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/accounts/password"
+	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/storage"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/management"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 )
 
 // AccountSettings holds the settings for accounts and email. They have no command-line flags, and

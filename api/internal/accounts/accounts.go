@@ -10,13 +10,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
-	"github.com/trellisdb/trellis/api/internal/accounts/password"
 	"github.com/trellisdb/trellis/api/internal/accounts/throttle"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/email"
+	"github.com/trellisdb/trellis/api/internal/password"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"

@@ -9,8 +9,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/accounts/idp"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
 )

@@ -1,7 +1,7 @@
 package accounts
 
 import (
-	"github.com/trellisdb/trellis/api/internal/accounts/password"
+	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
-	"github.com/trellisdb/trellis/api/internal/accounts/password"
 	"github.com/trellisdb/trellis/api/internal/audit"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/functions"
+	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/validation"

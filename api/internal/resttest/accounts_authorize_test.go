@@ -10,8 +10,8 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 	"github.com/trellisdb/trellis/api/server"
 )
 

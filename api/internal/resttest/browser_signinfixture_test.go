@@ -26,7 +26,7 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/browsertest"
 	"github.com/trellisdb/trellis/api/internal/accounts/idp"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/waittest"

@@ -22,8 +22,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/browsertest"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 )
 
 // browserTimeout is the time limit for one browser test. It is generous to allow for heavily loaded

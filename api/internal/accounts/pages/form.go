@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 

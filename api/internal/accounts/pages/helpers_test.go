@@ -13,8 +13,8 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 	"github.com/trellisdb/trellis/storage/leaktest"
 )
 

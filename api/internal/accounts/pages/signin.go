@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"path"
 
-	"github.com/trellisdb/trellis/api/internal/accounts/pages/redirect"
+	"github.com/trellisdb/trellis/api/internal/redirect"
 )
 
 // These messages appear on the sign-in page. Clients depend on their exact wording.
