@@ -198,12 +198,9 @@ func (n *Node) reportApplications(q rpc.Applications) (applicationReport, error)
 // usage and their requests to all nodes in the last minutes. It also returns the members that did
 // not respond, whose requests are not included. It does not require a quorum.
 //
-// Possible error codes are IllegalArgument, and NotImplemented until all nodes are upgraded.
+// It returns an IllegalArgument error if p does not exist.
 func (n *Node) Applications(ctx context.Context, p entity.Partition, minutes int) (list []ApplicationLoad, missing []entity.NodeID, err error) {
-	switch {
-	case n.Protocol() < command.BalanceProtocol:
-		return nil, nil, errNotUpgraded()
-	case uint32(p) > n.cluster.Partitions:
+	if uint32(p) > n.cluster.Partitions {
 		return nil, nil, fault.New(fault.IllegalArgument, "partition must be between 1 and %d (got %d)", n.cluster.Partitions, p)
 	}
 	if list, err = n.listApplications(p); err != nil {

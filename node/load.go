@@ -98,7 +98,7 @@ func mergeLoads(reports []Report) Loads {
 }
 
 // addLoads adds the partitions' sizes and weights, and the nodes' free space, to the planner's
-// input. Until all nodes are upgraded, some partitions are not measured, so weights are not used.
+// input.
 func (n *Node) addLoads(in *placement.Cluster, reports []Report) {
 	loads := mergeLoads(reports)
 	in.Bytes = make(map[entity.Partition]uint64, len(loads))
@@ -116,9 +116,6 @@ func (n *Node) addLoads(in *placement.Cluster, reports []Report) {
 		} else if m.State != entity.Removed && !m.Dead {
 			in.Incomplete = true
 		}
-	}
-	if n.Protocol() < command.BalanceProtocol {
-		return
 	}
 	in.Weights = placement.Weights(loads, n.cfg.MinWeightBytes)
 	in.RecentlyMoved = map[entity.Partition]bool{}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/node/internal/placement"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -43,10 +42,6 @@ func TestPlannerInputFromReports(t *testing.T) {
 		n.addLoads(&in, reports)
 		return in
 	}
-	if in := input(reports); in.Weights != nil || in.Incomplete {
-		t.Errorf("during an upgrade: %+v", in)
-	}
-	n.protocol.Store(command.BalanceProtocol)
 	in := input(reports)
 	if in.Incomplete || in.Weights[1].Float() != 0.75 || in.Bytes[2] != 100 || !in.RecentlyMoved[1] || in.RecentlyMoved[2] {
 		t.Errorf("with all reports: %+v", in)

@@ -39,7 +39,7 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	}
 	cmd.Protocol, cmd.Budget = n.Protocol(), command.DefaultBudget
 	if cmd.MinProtocol() > cmd.Protocol {
-		return command.Outcome{}, errNotUpgraded()
+		return command.Outcome{}, fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
 	}
 	if cmd.Request == (command.RequestID{}) {
 		cmd.Request = command.RequestID(entity.NewID())
@@ -64,10 +64,6 @@ func (n *Node) proposeIn(ctx context.Context, p entity.Partition, cmd command.Co
 	out, err := n.propose(ctx, p, data)
 	out.Reword()
 	return out, err
-}
-
-func errNotUpgraded() error {
-	return fault.New(fault.NotImplemented, "operation not supported until all nodes are upgraded")
 }
 
 // propose sends an encoded command to the leader of partition p and retries until a leader
@@ -328,9 +324,8 @@ func (n *Node) serveProgress(list []rpc.Replica) []rpc.ReplicaProgress {
 			out[i] = r.Progress(req.Server)
 		}
 		// Report no progress if this node may reject entries, so that leaders neither rely on its
-		// replicas nor keep their logs for them. Leaders of older protocols do not know the free space
-		// of this node, and must not transfer leadership to it while it is below the reserve.
-		if n.DiskSpace().minTier() == command.TierAlways || n.DiskFull() && n.Protocol() < spaceProtocol {
+		// replicas nor keep their logs for them.
+		if n.DiskSpace().minTier() == command.TierAlways {
 			out[i].Held = 0
 		}
 	}

@@ -195,9 +195,6 @@ func (n *Node) watchPeerSpace(ctx context.Context) {
 	})
 }
 
-// spaceProtocol is the protocol version from which nodes exchange their free disk space.
-const spaceProtocol = 11
-
 // spaceResponse is the response to the call with which nodes poll each other.
 type spaceResponse struct {
 	DiskSpace
@@ -207,8 +204,8 @@ type spaceResponse struct {
 // pollPeerSpace updates n.fullPeers, n.peerSpace and n.peerLeaderless. A live node that does not
 // respond keeps its previous disk space.
 func (n *Node) pollPeerSpace(ctx context.Context) {
-	members, protocol, err := n.readMembers()
-	if err != nil || protocol < spaceProtocol {
+	members, _, err := n.readMembers()
+	if err != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)

@@ -17,16 +17,15 @@ type Report struct {
 	Node    entity.NodeID `json:"node"`
 	Version string        `json:"version"`
 	Ready   bool          `json:"ready"` // whether every replica is a leader or has caught up with its leader
-	// Serving reports whether the node can serve requests; see [Node.Serving]. Nodes that run
-	// release 0.1.0 omit this field.
+	// Serving reports whether the node can serve requests; see [Node.Serving].
 	Serving    bool             `json:"serving"`
 	DiskFull   bool             `json:"diskFull"`
 	Partitions []replica.Status `json:"partitions"`
 	// Archive describes the log archives of the partitions that the node leads, if it archives logs.
 	Archive []ArchiveStatus `json:"archive,omitempty"`
-	// Space is nil if the node cannot measure its free disk space or runs release 0.1.0.
+	// Space is nil if the node cannot measure its free disk space.
 	Space *DiskSpace `json:"space,omitempty"`
-	Loads Loads      `json:"loads,omitempty"` // measurements of the local replicas; omitted by release 0.1.0
+	Loads Loads      `json:"loads,omitempty"` // measurements of the local replicas
 	// Unreachable lists the nodes that are alive according to gossip, but whose cluster ports do not
 	// respond to this node. Releases before 0.2.1 omit it.
 	Unreachable []entity.NodeID `json:"unreachable,omitempty"`

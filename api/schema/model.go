@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -224,14 +223,6 @@ func parseReferences(declared map[string]Reference) (list []entity.Reference, er
 		list = append(list, entity.Reference{Property: property, Collection: target.Collection, OnDelete: entity.DeleteAction(action), Match: r.Match, MemberOf: r.MemberOf})
 	}
 	return list, nil
-}
-
-// UsesRoles reports whether any of the rules, which may be nil, depends on team roles.
-func UsesRoles(rules *entity.RowRules) bool {
-	return rules != nil && slices.ContainsFunc(rules[:], func(text entity.RowRule) bool {
-		r, err := rule.Decode(text.Tree)
-		return err == nil && r.UsesRoles()
-	})
 }
 
 // Teams is the JSON form of an application's [entity.TeamSettings].

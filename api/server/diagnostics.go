@@ -14,7 +14,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/requestlog"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -26,9 +25,6 @@ const (
 	// does not serve them then responds with 404 without recording a denied request in the audit log.
 	peerRequestsPath    = "/status/peer/requests"
 	peerSlowQueriesPath = "/status/peer/slow-queries"
-
-	// diagnosticsProtocol is the first protocol whose nodes serve these calls.
-	diagnosticsProtocol = command.BalanceProtocol
 
 	gatherTimeout        = 3 * time.Second // time that other nodes have to respond
 	defaultRequestsLimit = 100
@@ -45,7 +41,7 @@ type diagnostics struct {
 // missingNode identifies a node whose entries are not included in a response.
 type missingNode struct {
 	Node   string `json:"node"`   // name of the node
-	Reason string `json:"reason"` // "unreachable" or "not upgraded"
+	Reason string `json:"reason"` // always "unreachable"
 }
 
 // slowQuery is an element of the response of GET /system/queries/slow.
@@ -129,8 +125,6 @@ func gather[T any](ctx context.Context, s *Server, path string, filter requestlo
 			switch {
 			case m.ID == s.Node.ID():
 				results[i] = local(filter)
-			case m.Protocol < diagnosticsProtocol:
-				reasons[i] = "not upgraded"
 			case !m.Alive || s.queryPeer(ctx, string(m.ID), path, filter, &results[i]) != nil:
 				reasons[i] = "unreachable"
 			}

@@ -8,7 +8,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/tasks"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -63,8 +62,6 @@ type FileMove struct {
 // moveFiles handles POST /system/files/move.
 func (s *Server) moveFiles(req *wire.Request) (*wire.Response, error) {
 	switch {
-	case s.Node.Protocol() < command.RetentionProtocol:
-		return nil, fault.New(fault.NotImplemented, "files cannot be moved until all nodes are upgraded")
 	case s.cfg.Objects == nil || !s.cfg.NewObjects:
 		return nil, fault.New(fault.IllegalArgument, "to move files, every node must run with --asset-store s3")
 	case s.Node.Paused():

@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/internal/certificates"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
 )
@@ -127,9 +126,6 @@ func certificateDescriptions() []wire.Description {
 
 // listCertificates handles GET /system/certificates.
 func (s *Server) listCertificates(*wire.Request) (*wire.Response, error) {
-	if s.Node.Protocol() < command.AuthRecordsProtocol {
-		return nil, fault.New(fault.NotImplemented, "automatic certificates are unavailable until all nodes are upgraded")
-	}
 	list := []CertificateStatus{}
 	if s.https != nil {
 		list = s.https.manager.Statuses()

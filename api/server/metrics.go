@@ -7,24 +7,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/trellisdb/trellis/storage/metrics"
 )
-
-// deprecatedMetrics maps the current name of each renamed metric to its name in release 0.1. Both
-// names are exported.
-var deprecatedMetrics = map[string]string{
-	"trellis_http_response_bytes":             "trellis_http_answer_bytes",
-	"trellis_http_responses_total":            "trellis_http_replies_total",
-	"trellis_peer_connections_dialed_total":   "trellis_peer_connections_dialled_total",
-	"trellis_peer_connections_rejected_total": "trellis_peer_connections_refused_total",
-	"trellis_queries_rejected_total":          "trellis_queries_refused_total",
-	"trellis_queue_rejected_total":            "trellis_queue_refused_total",
-	"trellis_read_index_requests_total":       "trellis_read_index_questions_total",
-	"trellis_request_counts_rejected_total":   "trellis_request_counts_refused_total",
-}
 
 // newRegistry returns the registry for all of a server's metrics. It initially contains the process
 // metrics, and each component registers its own.
@@ -44,12 +30,6 @@ func (s *Server) renderMetrics() (contentType string, body []byte) {
 	}
 	format := expfmt.NewFormat(expfmt.TypeTextPlain)
 	encoder := expfmt.NewEncoder(&out, format)
-	for _, family := range families {
-		if old, ok := deprecatedMetrics[family.GetName()]; ok {
-			help := "Deprecated alias of " + family.GetName() + "."
-			families = append(families, &dto.MetricFamily{Name: &old, Help: &help, Type: family.Type, Metric: family.Metric})
-		}
-	}
 	for _, family := range families {
 		if err := encoder.Encode(family); err != nil {
 			fmt.Fprintf(&out, "# %v\n", err)

@@ -113,6 +113,3 @@ func (restoredState) Propose(context.Context, entity.AppID, command.Command) (co
 func (restoredState) Version(context.Context, entity.AppID) (v entity.Version, err error) {
 	return v, nil
 }
-
-// Protocol implements [directory.Cluster].
-func (restoredState) Protocol() uint32 { return entity.Protocol }

@@ -224,7 +224,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	})
 	s.sender = webhooks.NewSender(cfg.Webhooks)
 	s.webhooks = webhooks.New(webhooks.Parts{
-		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender, Protocol: s.Node.Protocol,
+		Cluster: s.Node, Directory: s.Directory, Feeds: s.changes, Sender: s.sender,
 		Key: s.Node.Cluster().Key, Keep: cfg.Changes.Retention,
 		Backoff: cfg.Node.Tasks.Backoff, MaxBackoff: cfg.Node.Tasks.MaxBackoff,
 	})
@@ -244,14 +244,13 @@ func (s *Server) start(ctx context.Context) (err error) {
 	roleHandlers := roles.New(s.Directory)
 	collectionHandlers := collections.New(data, s.Directory, s.validator)
 	files := assets.NewFiles(s.Assets, assets.FilesConfig{
-		Thumbnails: cfg.Thumbnails, Keys: signing.Derive("file URL"), Protocol: s.Node.Protocol, Metrics: reg,
+		Thumbnails: cfg.Thumbnails, Keys: signing.Derive("file URL"), Metrics: reg,
 	})
 	s.Data = entities.New(entities.Parts{
 		Cluster:      data,
 		Engine:       queries,
 		Blobs:        files,
 		Connections:  &connections.Handler{Dictionary: roleHandlers.Dictionary},
-		Protocol:     s.Node.Protocol,
 		Root:         collectionHandlers.Root,
 		Commands:     roleHandlers.Commands(),
 		Subresources: append(collectionHandlers.Subresources(), files.Subresource()),
@@ -384,7 +383,7 @@ func (s *Server) openAccounts(passwords *password.Checker, signing auth.SigningK
 		Cluster: writer, Key: s.Node.Cluster().Key, SigningKeys: signing,
 		Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
 		Services: s.cfg.Services, IdentityProviders: s.cfg.IdentityProviders, Log: s.cfg.Log, Metrics: s.registry,
-		Protocol: s.Node.Protocol, BaseURL: s.cfg.API.BaseURL, AuditMFAReset: s.AuditLog.RecordSuperuserMFAReset,
+		BaseURL: s.cfg.API.BaseURL, AuditMFAReset: s.AuditLog.RecordSuperuserMFAReset,
 	})
 }
 

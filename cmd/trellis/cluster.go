@@ -197,9 +197,7 @@ func printSummary(w io.Writer, v *server.ClusterView) {
 	}
 	fmt.Fprintf(w, "cluster %s, protocol %d: %d of %d nodes ready, %d partitions, %d without a leader\n%s\n",
 		v.Cluster, v.Protocol, ready, members, len(v.Partitions), leaderless, redundancy(v.Partitions))
-	if v.Replicas > 0 { // Release 0.1.0 does not report the setting.
-		fmt.Fprintf(w, "replicas per application partition: up to %d\n", v.Replicas)
-	}
+	fmt.Fprintf(w, "replicas per application partition: up to %d\n", v.Replicas)
 	if v.Paused {
 		fmt.Fprint(w, pausedNotice)
 	}

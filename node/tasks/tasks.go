@@ -62,8 +62,7 @@ type Job struct {
 	Task      entity.Task
 	Partition entity.Partition
 	Now       time.Time
-	Paused    bool   // whether the cluster is paused; see [Config.Paused]
-	Protocol  uint32 // protocol version that the cluster uses
+	Paused    bool // whether the cluster is paused; see [Config.Paused]
 	host      Host
 	release   func()
 	halvings  int // number of times that the batch size has been halved; see BatchSize

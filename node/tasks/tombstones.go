@@ -73,7 +73,7 @@ func NewFiles(cfg FilesConfig) *Files {
 
 // usesTombstones reports whether a step must write a tombstone instead of deleting an object.
 func (f *Files) usesTombstones(job *Job) bool {
-	return job.Paused || f.cfg.Keep > 0 && job.Protocol >= command.RetentionProtocol
+	return job.Paused || f.cfg.Keep > 0
 }
 
 func (f *Files) tombstonePrefix(p entity.Partition) string {
@@ -113,10 +113,7 @@ const (
 // Each sweep also examines the tombstones that have not expired, and deletes those whose object is
 // in use. That happens when a node is rolled back to a copy of its data directory.
 func ExpireObjects(f *Files) Kind {
-	return Kind{
-		Name: entity.TaskExpireObjects, Run: f.expire, Timeout: expireStepTimeout,
-		EveryPartition: true, Protocol: command.RetentionProtocol,
-	}
+	return Kind{Name: entity.TaskExpireObjects, Run: f.expire, Timeout: expireStepTimeout, EveryPartition: true}
 }
 
 func (f *Files) expire(ctx context.Context, job *Job) (Step, error) {

@@ -28,7 +28,6 @@ type filesFixture struct {
 	cfg      FilesConfig
 	org, app entity.ID
 	paused   atomic.Bool
-	protocol atomic.Uint32
 	stop     func()
 }
 
@@ -38,7 +37,6 @@ func withFiles(t *testing.T, test func(t *testing.T, f *filesFixture)) {
 		f := &filesFixture{fakeHost: newFakeHost(t, entity.System, appPartition), store: newFakeObjectStore(), org: entity.NewID(), app: entity.NewID()}
 		defer f.Close()
 		defer func() { f.stop() }()
-		f.protocol.Store(entity.Protocol)
 		f.cfg = FilesConfig{Objects: f.store, NewObjects: true, Cluster: entity.NewID(), Keep: keep, View: func(_ context.Context, app entity.AppID) (*storage.View, error) {
 			if app == entity.Management {
 				return f.View(entity.System)
@@ -57,7 +55,7 @@ func withFiles(t *testing.T, test func(t *testing.T, f *filesFixture)) {
 
 func (f *filesFixture) start() {
 	files := NewFiles(f.cfg)
-	_, f.stop = f.run(func(c *Config) { c.Poll, c.Paused, c.Protocol = time.Minute, f.paused.Load, f.protocol.Load },
+	_, f.stop = f.run(func(c *Config) { c.Poll, c.Paused = time.Minute, f.paused.Load },
 		DropBlob(files), PurgeApplication(files), ExpireObjects(files), MoveFiles(files))
 }
 
@@ -190,18 +188,19 @@ func TestPausedClusterDeletesNoObjects(t *testing.T) {
 	})
 }
 
-func TestTombstonesWaitForTheProtocol(t *testing.T) {
+func TestPeriodicTaskWaitsForItsProtocol(t *testing.T) {
 	withFiles(t, func(t *testing.T, f *filesFixture) {
-		f.protocol.Store(command.RetentionProtocol - 1)
-		f.start()
-		id, _ := f.addObject()
-		f.deleteEntity(id)
-		f.wantAfter(time.Minute)
+		var protocol atomic.Uint32
+		protocol.Store(entity.OldestProtocol)
+		kind := ExpireObjects(NewFiles(f.cfg))
+		kind.Protocol = entity.Protocol
+		_, f.stop = f.run(func(c *Config) { c.Poll, c.Protocol = time.Minute, protocol.Load }, kind)
+		waittest.Pass(time.Minute)
 		for _, want := range []bool{false, true} {
 			if _, exists := f.task(appPartition, PeriodicTaskID(entity.TaskExpireObjects)); exists != want {
-				t.Errorf("with protocol %d, the task exists: %t", f.protocol.Load(), exists)
+				t.Errorf("with protocol %d, the task exists: %t", protocol.Load(), exists)
 			}
-			f.protocol.Store(command.RetentionProtocol)
+			protocol.Store(entity.Protocol)
 			waittest.Pass(2 * time.Minute)
 		}
 	})

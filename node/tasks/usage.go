@@ -17,11 +17,11 @@ import (
 const usageSweepInterval = 5 * time.Minute
 
 // CountUsage returns the task kind that counts the data that applications stored before counting
-// was enabled for them, for example before an upgrade. It runs in every partition, and counts one
+// was enabled for them, for example in release 0.1.0. It runs in every partition, and counts one
 // application at a time. The task body is the ID of that application. The position within the
 // application is part of its [entity.Usage] record.
 func CountUsage() Kind {
-	return Kind{Name: entity.TaskCountUsage, Run: countUsage, EveryPartition: true, Protocol: command.UsageProtocol}
+	return Kind{Name: entity.TaskCountUsage, Run: countUsage, EveryPartition: true}
 }
 
 func countUsage(ctx context.Context, job *Job) (Step, error) {

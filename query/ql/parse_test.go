@@ -69,7 +69,7 @@ func checkRoundTrip(t *testing.T, q *Query) {
 // of the trees, because package cmp takes time exponential in the depth of nested slices.
 func outline(q *Query) string {
 	flat := *q
-	flat.Where, flat.Aggregate, flat.Limit = nil, nil, "" // String omits the limit.
+	flat.Where, flat.Aggregate, flat.Limit, flat.LimitIgnorable = nil, nil, "", false // String omits the limit.
 	return string(appendOutline(fmt.Appendf(nil, "%#v\n%#v\n", flat, q.Aggregate), q.Where))
 }
 
@@ -666,5 +666,16 @@ func BenchmarkFormat(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		_ = q.String()
+	}
+}
+
+func TestLimitIsIgnorableOnlyInUsergridSyntax(t *testing.T) {
+	for text, want := range map[string]bool{
+		"a = 1": true, "order by a": true,
+		"select *": false, `"a" = 1`: false, "a != 1": false, "a in (1)": false, "a is null": false,
+	} {
+		if q, err := Parse(text + " limit 5"); err != nil || q.LimitIgnorable != want {
+			t.Errorf("%s: got %+v, %v; want LimitIgnorable to be %t", text, q, err, want)
+		}
 	}
 }

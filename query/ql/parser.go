@@ -590,6 +590,7 @@ func (p *parser) ignored(q *Query) error {
 		if p.atLimit() {
 			p.take()
 			q.Limit = p.tok.text
+			q.LimitIgnorable = !p.strict && (q.Where != nil || q.Order != nil || q.Direct != nil)
 		} else if p.strict && p.atWord("limit") {
 			return tokenError(p.tok, fault.QueryParse, "cannot be parsed. It must be followed by only a number; pass offset as a parameter")
 		} else if p.strict {

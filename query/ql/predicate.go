@@ -188,16 +188,3 @@ func (q *Query) Search() (search *Search, err error) {
 	}
 	return search, nil
 }
-
-// IsPortable reports whether the condition in a query's text means the same to nodes of version
-// 0.1, which do not know the syntax in this file.
-func IsPortable(text string, q *Query) bool {
-	for l := (lexer{rest: text}); ; {
-		switch l.scan().kind {
-		case tokQuoted:
-			return false
-		case tokEnd:
-			return len(q.IndexedProperties()) == 0
-		}
-	}
-}

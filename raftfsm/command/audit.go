@@ -6,8 +6,6 @@ import (
 )
 
 const (
-	// AuditProtocol is the protocol version that introduced the audit log.
-	AuditProtocol = 11
 	// MaxAuditEvents is the maximum number of events that one [RecordAuditEvents] adds, and the
 	// maximum number of expired events that it removes.
 	MaxAuditEvents = 256

@@ -5,9 +5,6 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// AuthRecordsProtocol is the protocol version that introduced sign-in records.
-const AuthRecordsProtocol = 11
-
 // MaxAuthChanges is the maximum number of sign-in records that one operation can name.
 const MaxAuthChanges = 256
 

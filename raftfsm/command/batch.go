@@ -43,7 +43,7 @@ type When struct {
 	// the same properties.
 	Add []Addend
 	// Exact selects decimal arithmetic and nested properties for Add. It makes the operation a
-	// [KindWhenExact], which requires [ModelProtocol].
+	// [KindWhenExact].
 	Exact bool
 	Op    Op
 }

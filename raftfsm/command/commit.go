@@ -7,9 +7,6 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// FunctionsProtocol is the protocol version that introduced functions.
-const FunctionsProtocol = 11
-
 // Limits on a [Commit].
 const (
 	MaxResult    = 64 << 10 // maximum size of a result, or of a rejection's code and message, in bytes

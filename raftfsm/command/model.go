@@ -5,9 +5,6 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// ModelProtocol is the protocol version that introduced data modeling and teams.
-const ModelProtocol = 11
-
 // MaxConfigured is the maximum number of collections that one [Configure] changes or drops.
 const MaxConfigured = 1000
 

@@ -1,9 +1,5 @@
 package command
 
-// BalanceProtocol is the protocol version that introduced [SetReplication] and the measurements of
-// partitions and applications that nodes report to each other.
-const BalanceProtocol = 11
-
 // SetReplication sets the number of voters of each application partition, which
 // storage.ReadReplication returns. It is rejected with IllegalArgument unless Replicas is 3 or 5.
 type SetReplication struct{ Replicas uint32 }

@@ -2,10 +2,6 @@ package command
 
 import "github.com/trellisdb/trellis/storage/entity"
 
-// RetentionProtocol is the protocol version that introduced paused clusters, tombstones for
-// objects, and moving files to the object store.
-const RetentionProtocol = 11
-
 // ResumeCluster ends the pause of a restored cluster. It has no effect if the cluster is not
 // paused.
 type ResumeCluster struct{}

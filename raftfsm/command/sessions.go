@@ -5,9 +5,6 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// SessionsProtocol is the protocol version that introduced API keys and session records.
-const SessionsProtocol = 11
-
 // MaxUses is the maximum number of uses in one [RecordUses].
 const MaxUses = 128
 

@@ -2,9 +2,6 @@ package command
 
 import "github.com/trellisdb/trellis/storage/entity"
 
-// SitesProtocol is the protocol version that introduced static sites.
-const SitesProtocol = 11
-
 // DeploySite adds a release to an application's site and activates it. If the site then has more
 // than [entity.MaxSiteReleases] releases, it removes the oldest one other than the release that was
 // active. Outcome.Handled is the number of the new release.

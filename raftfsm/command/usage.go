@@ -5,9 +5,6 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// UsageProtocol is the protocol version that introduced usage counters and storage quotas.
-const UsageProtocol = 11
-
 // MaxUsageRecords is the maximum number of records that one command adds to the usage counters.
 const MaxUsageRecords = 256
 

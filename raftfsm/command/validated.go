@@ -23,8 +23,7 @@ import (
 // [ClearStep], [ReindexStep], [Cascade] and [Commit] need no verdicts.
 type Validated struct {
 	Results []ValidationResult
-	// Hooked must be set if there are Verdicts. It makes the operation a [KindHooked], which requires
-	// [FunctionsProtocol].
+	// Hooked must be set if there are Verdicts. It makes the operation a [KindHooked].
 	Hooked   bool
 	Verdicts []HookVerdict
 	Op       Op

@@ -143,7 +143,6 @@ const (
 // Parts holds the dependencies of [Accounts]. All fields are required unless noted otherwise.
 type Parts struct {
 	Cluster           cluster.Node
-	Protocol          func() uint32    // returns the protocol version that the cluster uses
 	Key               [32]byte         // cluster master key
 	SigningKeys       auth.SigningKeys // keys for sign-in challenges and emailed codes
 	Directory         *directory.Directory
@@ -187,7 +186,6 @@ type Accounts struct {
 	auditMFAReset func()
 
 	cluster       cluster.Node
-	protocol      func() uint32
 	dir           *directory.Directory
 	tokenKey      auth.Key
 	challengeKeys auth.SigningKeys
@@ -235,7 +233,6 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 		nameProbes:   throttle.NewWindow(maxTakenNames, time.Minute, cfg.MaxTracked),
 		mailLimiter:  newMailLimiter(maxBuckets, p.Metrics),
 		mailer:       p.Mailer, pages: p.Pages, services: p.Services, providers: p.IdentityProviders, log: p.Log.With("part", "accounts"),
-		protocol:      p.Protocol,
 		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), codeKeys: p.SigningKeys.Derive("emailed code"),
 		baseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
 	}, nil

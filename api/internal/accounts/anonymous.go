@@ -66,9 +66,6 @@ func (c *Call) anonymousGrant(ttl string) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkUpgraded("anonymous sign-in"); err != nil {
-		return nil, err
-	}
 	settings, err := c.applicationSignIn()
 	if err != nil {
 		return nil, err

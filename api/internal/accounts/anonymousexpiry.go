@@ -47,9 +47,6 @@ func (s *Accounts) StartExpiringAnonymous(data cluster.Proposer) (stop func()) {
 // time. It proposes the deletions through data, so that references and hooks apply as they do to an
 // administrator's request. Several nodes can run it concurrently.
 func (s *Accounts) ExpireAnonymous(ctx context.Context, data cluster.Proposer, now time.Time) error {
-	if !s.supportsLinks() {
-		return nil
-	}
 	// The deadline also ensures that no deletion outlives a [directory.UpgradedRecord].
 	ctx, cancel := context.WithTimeout(ctx, anonymousSweepInterval)
 	defer cancel()

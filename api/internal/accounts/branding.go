@@ -10,7 +10,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -73,9 +72,6 @@ func (s *Accounts) BrandingPatch(ctx context.Context, app *wire.Application, b *
 	if err := b.check(); err != nil {
 		return nil, err
 	}
-	if err := s.checkUpgraded("branding"); err != nil {
-		return nil, err
-	}
 	var templates strings.Builder
 	if len(b.Templates) > 0 {
 		allowed, err := s.mayUseTemplates(ctx, app)
@@ -98,15 +94,6 @@ func (s *Accounts) BrandingPatch(ctx context.Context, app *wire.Application, b *
 		}
 	}
 	return patch, nil
-}
-
-// checkUpgraded returns a NotImplemented error during a rolling upgrade from protocol 10, because
-// the older nodes could not use the named feature.
-func (s *Accounts) checkUpgraded(feature string) error {
-	if s.protocol() < command.ModelProtocol {
-		return fault.New(fault.NotImplemented, "%s is not available until all nodes of the cluster are upgraded", feature)
-	}
-	return nil
 }
 
 // mayUseTemplates reports whether the operator lets the application's organization choose the

@@ -183,7 +183,7 @@ func (c *Call) formWantsJSON() (bool, error) {
 func (c *Call) visit() pages.Visit {
 	return pages.Visit{
 		BaseURL: c.Req.BaseURL(), Path: c.Req.Path(), Cookie: c.Req.Header("Cookie"), Origin: c.Req.Header("Origin"),
-		FetchSite: c.Req.Header("Sec-Fetch-Site"), ContentType: c.Req.Header("Content-Type"), HostCookies: c.protocol() >= command.SitesProtocol,
+		FetchSite: c.Req.Header("Sec-Fetch-Site"), ContentType: c.Req.Header("Content-Type"),
 	}
 }
 

@@ -122,7 +122,7 @@ func (c *Call) changePassword(a *directory.Account, password string, by changeAc
 		if own.belongsTo(a) {
 			own.Created, own.First = max(now, a.Password.RevokedBefore)+1, [32]byte{}
 			then = append(then, command.PutToken{Hash: own.hash, Token: own.Token})
-			then = append(then, c.sessionOps(ctx, own.hash)...)
+			then = append(then, recordSession(ctx, own.hash))
 		}
 	}
 	if kept := former[:min(len(former), historySize)]; len(kept) > 0 {
@@ -140,7 +140,7 @@ func (s *Accounts) setPassword(app entity.AppID, id entity.ID, hash command.Cred
 	if s.Config.KeepTokens && by != mailbox {
 		return set, nil, nil
 	}
-	set.RevokeTokens, then = true, s.revokeSessionsOps(id)
+	set.RevokeTokens, then = true, []command.Op{revokeAllSessions(id)}
 	if by != owner && app != entity.Management { // Admin users have no PIN.
 		none, err := s.sealPin(id, "")
 		if err != nil {
@@ -158,7 +158,7 @@ func setSecret(app entity.AppID, id entity.ID, c command.Credential) command.Set
 }
 
 // revokeAll returns the command that revokes all tokens of an account without changing its
-// password. It must be combined with [Accounts.revokeSessionsOps].
+// password. It must be combined with [revokeAllSessions].
 func revokeAll(app entity.AppID, id entity.ID) command.SetCredential {
 	op := setSecret(app, id, command.Credential{Kind: entity.CredentialPassword})
 	op.RevokeTokens = true

@@ -61,16 +61,12 @@ func (c *Call) claimOps(a *directory.Account, address string) ([]command.Op, err
 	// Also replace an address that was verified after a was read, because it may be the attacker's.
 	verify := setVerifiedAddress(a, address)
 	verify.Expect = nil
-	ops := []command.Op{verify}
-	if !c.supportsLinks() { // Passkeys cannot exist yet, and a removed identity could not be linked again.
-		return ops, nil
-	}
 	revoke, err := c.revokePasskeys(c.Req.Context(), a) // This must be read before the links.
 	if err != nil {
 		return nil, err
 	}
 	unlink, err := c.dropUnprovenLinks(a, address)
-	return append(append(ops, changeRecords(revoke)), unlink...), err
+	return append([]command.Op{verify, changeRecords(revoke)}, unlink...), err
 }
 
 // finishClaim completes the claim of an account, given as it was read before the claim. It unlinks

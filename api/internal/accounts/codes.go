@@ -58,7 +58,7 @@ func (c *Call) codeGrant(g *grantRequest, life int64) (*wire.Response, error) {
 	if !out.Created {
 		return nil, oauth(badCode())
 	}
-	if err := c.recordSession(c.Req.Context(), a.App, token.Hash); err != nil {
+	if _, err := c.do(c.Req.Context(), a.App, recordSession(c.Req.Context(), token.Hash)); err != nil {
 		return nil, err
 	}
 	auditGrant(c.Req.Context(), "authorization_code", a)

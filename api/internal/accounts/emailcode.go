@@ -61,7 +61,7 @@ func (s *Accounts) matchesEmailCode(a *directory.Account, state *emailCodeState,
 }
 
 func (c *Call) checkEmailCodeEnabled() error {
-	settings, err := c.signInSettings("sign-in by emailed code")
+	settings, err := c.signInSettings()
 	if err == nil && !settings.EmailCode {
 		err = fault.New(fault.ForbiddenOperation, "sign-in by emailed code is not enabled; set emailCode in the application's sign_in_settings")
 	}

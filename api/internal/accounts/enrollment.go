@@ -107,7 +107,7 @@ func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directo
 		factor.Sealed = setup.Sealed
 		change, err := factor.put(a, factorState{LastStep: step, Recovery: hashes})
 		if err == nil {
-			err = c.addCredential(a, append(c.revokeSessionsOps(a.ID), revokeAll(a.App, a.ID), changeRecords(change, passkeys, setup.remove()))...)
+			err = c.addCredential(a, revokeAllSessions(a.ID), revokeAll(a.App, a.ID), changeRecords(change, passkeys, setup.remove()))
 		}
 		return err
 	})

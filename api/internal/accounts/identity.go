@@ -80,7 +80,7 @@ func (c *Call) findOrCreateExternalUser(p *ExternalIdentity) (*directory.Account
 				return nil, nil, err
 			}
 		}
-		if u != nil && p.issuer != "" && c.supportsLinks() {
+		if u != nil && p.issuer != "" {
 			if again, err := c.linkedUser(p); err != nil || again != nil { // A concurrent sign-in created u.
 				return again, nil, err
 			}
@@ -198,14 +198,12 @@ func (c *Call) createExternalUser(p *ExternalIdentity, profile json.RawMessage, 
 		return nil, err
 	}
 	o := c.Outbox()
-	if c.supportsLinks() {
-		r := authRecord{name: p.link.Name()}
-		linked, err := r.put(&directory.Account{ID: id}, &p.link)
-		if err != nil {
-			return nil, err
-		}
-		o.Add(changeRecords(linked))
+	r := authRecord{name: p.link.Name()}
+	linked, err := r.put(&directory.Account{ID: id}, &p.link)
+	if err != nil {
+		return nil, err
 	}
+	o.Add(changeRecords(linked))
 	if email != "" && p.link.Trusted {
 		item.Credentials = append(item.Credentials, command.Credential{Kind: entity.CredentialVerifiedEmail, Value: []byte(email)})
 	}

@@ -40,14 +40,11 @@ func (c *Call) addCredential(a *directory.Account, ops ...command.Op) error {
 	return err
 }
 
-// revokeSessionsOps returns the commands that must accompany every revocation of an account's
+// revokeAllSessions returns the operation that must accompany every revocation of an account's
 // tokens. That revocation compares timestamps, so it misses a token that has a later timestamp but
-// was committed first. There are no such commands during an upgrade to protocol 11.
-func (s *Accounts) revokeSessionsOps(account entity.ID) []command.Op {
-	if !s.dir.SupportsSessions() {
-		return nil
-	}
-	return []command.Op{command.RevokeSessions{Account: account, Others: true}}
+// was committed first.
+func revokeAllSessions(account entity.ID) command.Op {
+	return command.RevokeSessions{Account: account, Others: true}
 }
 
 // recheckBasicAuth verifies the request's Basic credentials again. A handler that issues a token

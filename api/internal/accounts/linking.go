@@ -15,8 +15,6 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-func (s *Accounts) supportsLinks() bool { return s.protocol() >= command.AuthRecordsProtocol }
-
 // applicationSignIn returns the current sign-in settings of the request's application.
 func (c *Call) applicationSignIn() (directory.SignInSettings, error) {
 	app, err := c.dir.ApplicationByID(c.Req.Context(), c.Req.App.ID)

@@ -132,9 +132,6 @@ func (c *Call) Link() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkUpgraded("linking providers"); err != nil {
-		return nil, err
-	}
 	p, use, err := c.identityToLink()
 	if err == nil && !a.Anonymous {
 		err = c.requireRecentAuth(a)
@@ -184,9 +181,6 @@ func (c *Call) otherMethods(a *directory.Account) (passwordOrCode, passkeys bool
 func (c *Call) Unlink() (*wire.Response, error) {
 	a, err := c.credentialOwner(true)
 	if err != nil {
-		return nil, err
-	}
-	if err := c.checkUpgraded("unlinking providers"); err != nil {
 		return nil, err
 	}
 	id, err := c.Req.Param("id")

@@ -133,7 +133,7 @@ func (c *Call) RemoveMFA() (*wire.Response, error) {
 			return nil, err
 		}
 	} else {
-		then = append(c.revokeSessionsOps(a.ID), revokeAll(a.App, a.ID))
+		then = []command.Op{revokeAllSessions(a.ID), revokeAll(a.App, a.ID)}
 	}
 	err = retryOnConflict(func() error {
 		factor, err := c.enabledFactor(a)

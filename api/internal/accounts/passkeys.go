@@ -91,18 +91,9 @@ func (c *Call) passkeysOf(a *directory.Account) (list []passkey, err error) {
 	return list, nil
 }
 
-// passkeyOwner is like credentialOwner, but returns a NotImplemented error during an upgrade.
-func (c *Call) passkeyOwner(allowAdmin bool) (*directory.Account, error) {
-	a, err := c.credentialOwner(allowAdmin)
-	if err != nil {
-		return nil, err
-	}
-	return a, c.checkUpgraded("sign-in with a passkey")
-}
-
 // ListPasskeys responds with an account's passkeys, oldest first.
 func (c *Call) ListPasskeys() (*wire.Response, error) {
-	a, err := c.passkeyOwner(true)
+	a, err := c.credentialOwner(true)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +111,7 @@ func optionsResponse(action string, options map[string]any) *wire.Response {
 
 // StartPasskey responds with the options for creating a passkey.
 func (c *Call) StartPasskey() (*wire.Response, error) {
-	a, err := c.passkeyOwner(false)
+	a, err := c.credentialOwner(false)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +141,7 @@ func (c *Call) passkeyName(fallback string) (string, error) {
 
 // AddPasskey stores the passkey that was created with the options from [Call.StartPasskey].
 func (c *Call) AddPasskey() (*wire.Response, error) {
-	if _, err := c.passkeyOwner(false); err != nil {
+	if _, err := c.credentialOwner(false); err != nil {
 		return nil, err
 	}
 	_, p, err := c.registerPasskey(destination{})
@@ -265,7 +256,7 @@ func (c *Call) ownedPasskey(a *directory.Account, id string) (authRecord, passke
 
 // RenamePasskey changes the name of one of the caller's passkeys.
 func (c *Call) RenamePasskey(id string) (*wire.Response, error) {
-	a, err := c.passkeyOwner(false)
+	a, err := c.credentialOwner(false)
 	if err != nil {
 		return nil, err
 	}
@@ -312,7 +303,7 @@ func (c *Call) checkNotOnlyPasskeys(a *directory.Account) ([]command.AuthChange,
 
 // RemovePasskey deletes a passkey. The account's owner must authenticate again.
 func (c *Call) RemovePasskey(id string) (*wire.Response, error) {
-	a, err := c.passkeyOwner(true)
+	a, err := c.credentialOwner(true)
 	if err == nil {
 		_, _, err = c.ownedPasskey(a, id)
 	}

@@ -18,7 +18,7 @@ func (c *Call) offerPasswordless(w *authorization) error {
 	w.EmailCode = c.checkEmailCodeEnabled() == nil
 	to := destination{page: w}
 	rp, err := c.relyingParty(to)
-	if fault.Is(err, fault.ForbiddenOperation) || fault.Is(err, fault.NotImplemented) {
+	if fault.Is(err, fault.ForbiddenOperation) {
 		return nil
 	}
 	if err != nil {

@@ -166,13 +166,8 @@ func (p *Provider) checkIssuer() error {
 }
 
 // CheckProvider returns an IllegalArgument error if the server is not allowed to connect to the
-// address of the provider's issuer. During a rolling upgrade, it rejects providers with a type.
+// address of the provider's issuer.
 func (s *Accounts) CheckProvider(ctx context.Context, p *Provider) error {
-	if p.Type != "" {
-		if err := s.checkUpgraded("provider type " + p.Type); err != nil {
-			return err
-		}
-	}
 	if p.Issuer == "" || s.providers == nil {
 		return nil
 	}

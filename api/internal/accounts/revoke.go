@@ -24,7 +24,7 @@ func (c *Call) RevokeTokens() (*wire.Response, error) {
 	if c.Req.App != nil {
 		by = entities.CallerOf(c.Req)
 	}
-	_, err = c.run(by, command.Command{App: a.App, Op: followedBy(revokeAll(a.App, a.ID), c.revokeSessionsOps(a.ID))})
+	_, err = c.run(by, command.Command{App: a.App, Op: followedBy(revokeAll(a.App, a.ID), []command.Op{revokeAllSessions(a.ID)})})
 	if fault.Is(err, fault.ServiceResourceNotFound) {
 		err = entities.NotFound() // Respond as if the user did not exist.
 	}

@@ -29,33 +29,19 @@ type sessionObject struct {
 	Current   bool   `json:"current"`
 }
 
-// sessionOps returns the operations that create or update the record of a token's session. There
-// are none during an upgrade to protocol 11; such a session gets its record when it is next used.
-func (s *Accounts) sessionOps(ctx context.Context, token [32]byte) []command.Op {
-	if !s.dir.SupportsSessions() {
-		return nil
-	}
-	return []command.Op{command.RecordUses{Uses: []command.Use{{Hash: token, UserAgent: wire.UserAgentOf(ctx)}}}}
+// recordSession returns the operation that creates or updates the record of a token's session.
+func recordSession(ctx context.Context, token [32]byte) command.Op {
+	return command.RecordUses{Uses: []command.Use{{Hash: token, UserAgent: wire.UserAgentOf(ctx)}}}
 }
 
 // storeToken stores an access token and, if it belongs to an account, records its session.
 func (s *Accounts) storeToken(ctx context.Context, app entity.AppID, put command.PutToken) error {
 	var op command.Op = put
-	if then := s.sessionOps(ctx, put.Hash); len(then) > 0 && put.Token.HasSession() {
-		op = command.Together{First: put, Then: then}
+	if put.Token.HasSession() {
+		op = command.Together{First: put, Then: []command.Op{recordSession(ctx, put.Hash)}}
 	}
 	_, err := s.do(ctx, app, op)
 	return err
-}
-
-// recordSession records the session of a token that is already stored.
-func (s *Accounts) recordSession(ctx context.Context, app entity.AppID, token [32]byte) error {
-	for _, op := range s.sessionOps(ctx, token) {
-		if _, err := s.do(ctx, app, op); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // sessionsAccount returns the account whose sessions the path names, and whether it is the caller's
@@ -80,9 +66,6 @@ func (c *Call) sessionsAccount() (a *directory.Account, own bool, err error) {
 			err = fault.New(fault.Unauthorized, "sessions are available only to their user and to administrators")
 		}
 	}
-	if err == nil && !c.dir.SupportsSessions() {
-		err = fault.New(fault.NotImplemented, "sessions are not available until all nodes are upgraded")
-	}
 	return a, own && p.Token != "", err
 }
 
@@ -98,7 +81,7 @@ func (c *Call) ListSessions() (*wire.Response, error) {
 	}
 	ctx, p := c.Req.Context(), c.Req.Principal
 	if own && p.SessionUnrecorded { // The session started before protocol 11.
-		if err := c.recordSession(ctx, a.App, sha256.Sum256([]byte(p.Token))); err != nil {
+		if _, err := c.do(ctx, a.App, recordSession(ctx, sha256.Sum256([]byte(p.Token)))); err != nil {
 			return nil, err
 		}
 	}

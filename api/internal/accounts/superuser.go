@@ -213,14 +213,11 @@ func (s *Accounts) applyPasswordSetting(ctx context.Context, a *directory.Accoun
 	if change.Credential, err = s.hash(ctx, entity.Management, setting); err != nil {
 		return false, err
 	}
-	ops := append(s.revokeSessionsOps(a.ID), change)
-	if s.protocol() >= command.AuthRecordsProtocol {
-		revoke, err := s.revokePasskeys(ctx, a)
-		if err != nil {
-			return false, err
-		}
-		ops = append(ops, changeRecords(revoke))
+	revoke, err := s.revokePasskeys(ctx, a)
+	if err != nil {
+		return false, err
 	}
+	ops := []command.Op{revokeAllSessions(a.ID), change, changeRecords(revoke)}
 	var resetsFactor bool
 	if s.Config.ResetSuperuserMFA {
 		factor, err := s.readRecord(ctx, a.App, entity.SecondFactorRecord(a.ID))

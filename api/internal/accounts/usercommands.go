@@ -69,7 +69,7 @@ func (s *Accounts) deactivate(c *entities.Call) (*wire.Response, error) {
 	patch := strconv.AppendInt([]byte(`{"activated":false,"deactivated":`), c.Now(), 10)
 	out, err := c.Propose(command.Together{
 		First: command.UpdateEntity{Rules: c.Type.Rules(), Target: command.Target{ID: id}, Patch: append(patch, '}')},
-		Then:  append(s.revokeSessionsOps(id), revokeAll(c.Req.App.Number, id)),
+		Then:  []command.Op{revokeAllSessions(id), revokeAll(c.Req.App.Number, id)},
 	})
 	if err != nil {
 		return nil, err

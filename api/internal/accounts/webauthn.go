@@ -47,10 +47,10 @@ func (rp *relyingParty) allowedOrigins(claimed string) []string {
 }
 
 // signInSettings returns the settings of the request's application. Administrators can use both
-// passkeys and emailed codes. It returns a NotImplemented error during a rolling upgrade.
-func (c *Call) signInSettings(feature string) (directory.SignInSettings, error) {
-	if err := c.checkUpgraded(feature); err != nil || c.Req.App == nil {
-		return directory.SignInSettings{EmailCode: true, Passkeys: &directory.PasskeySettings{}}, err
+// passkeys and emailed codes.
+func (c *Call) signInSettings() (directory.SignInSettings, error) {
+	if c.Req.App == nil {
+		return directory.SignInSettings{EmailCode: true, Passkeys: &directory.PasskeySettings{}}, nil
 	}
 	return c.applicationSignIn()
 }
@@ -58,7 +58,7 @@ func (c *Call) signInSettings(feature string) (directory.SignInSettings, error) 
 // relyingParty returns the relying party for the hosted page or for the API. It returns a
 // ForbiddenOperation error if passkeys are not available.
 func (c *Call) relyingParty(to destination) (*relyingParty, error) {
-	settings, err := c.signInSettings("sign-in with a passkey")
+	settings, err := c.signInSettings()
 	if err != nil {
 		return nil, err
 	}

@@ -234,9 +234,6 @@ func errWebhookExists(collection, webhook string) error {
 // applyRemaining applies the settings that are not part of the [command.Configure].
 func (s *Service) applyRemaining(ctx context.Context, st *state, t *target) error {
 	if patch := t.recordPatch(st); len(patch) > 0 {
-		if err := s.Directory.CheckSignInPatch(command.Applications().Collection, patch.JSON()); err != nil {
-			return err
-		}
 		err := s.propose(ctx, entity.Management, command.UpdateEntity{Rules: command.Applications(), Target: command.Target{ID: st.app.ID}, Patch: patch.JSON()})
 		if err != nil {
 			return err

@@ -27,7 +27,6 @@ type Files struct {
 	store      *Store
 	thumbnails *thumbnailer
 	keys       auth.SigningKeys
-	protocol   func() uint32
 
 	signedURLs   prometheus.Counter
 	rejectedURLs *prometheus.CounterVec
@@ -37,14 +36,13 @@ type Files struct {
 type FilesConfig struct {
 	Thumbnails ThumbnailConfig
 	Keys       auth.SigningKeys      // keys for file URLs; must be the same on all nodes
-	Protocol   func() uint32         // returns the protocol version that the cluster uses
 	Metrics    prometheus.Registerer // may be nil
 }
 
 // NewFiles returns a Files that is backed by store.
 func NewFiles(store *Store, cfg FilesConfig) *Files {
 	f := &Files{
-		store: store, thumbnails: newThumbnailer(store, cfg.Thumbnails, cfg.Metrics), keys: cfg.Keys, protocol: cfg.Protocol,
+		store: store, thumbnails: newThumbnailer(store, cfg.Thumbnails, cfg.Metrics), keys: cfg.Keys,
 		signedURLs:   metrics.Counter(cfg.Metrics, "trellis_file_urls_signed_total", "Total number of signed file URLs issued."),
 		rejectedURLs: metrics.CounterVec(cfg.Metrics, "trellis_file_urls_rejected_total", "Total number of requests with a signed file URL that were rejected, by reason: invalid or expired.", "reason"),
 	}

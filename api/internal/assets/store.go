@@ -26,8 +26,6 @@ import (
 // Cluster is the subset of a node's methods that [Store] uses.
 type Cluster interface {
 	cluster.Node
-	// Protocol returns the protocol version that the cluster uses.
-	Protocol() uint32
 	// DiskFull reports whether the node's disk is too full to accept writes.
 	DiskFull() bool
 	// StaleView opens a view on the local replica.
@@ -193,11 +191,7 @@ func (s *Store) PutObject(ctx context.Context, app entity.AppID, object string, 
 		return err
 	}
 	defer release()
-	key := object + "/" + id.String()
-	// Older nodes assume the plain name when they repeat an import, and write no tombstones.
-	if s.cluster.Protocol() >= command.RetentionProtocol {
-		key = objects.UniqueName(key) // A deleted file may have had the same ID.
-	}
+	key := objects.UniqueName(object + "/" + id.String())              // A deleted file may have had the same ID.
 	err = s.putObject(ctx, app, key, id, body, size, maxUnattachedTTL) // A repeated import reuses the blob.
 	if err != nil {
 		return fmt.Errorf("store file of %d bytes: %w", size, err)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -21,12 +20,8 @@ type urlOptions struct {
 	download bool
 }
 
-// parseOptions parses the options of a file URL or of a request for signed URLs. It returns a
-// NotImplemented error while the cluster has nodes that would not understand such URLs.
+// parseOptions parses the options of a file URL or of a request for signed URLs.
 func (f *Files) parseOptions(req *wire.Request) (o urlOptions, err error) {
-	if f.protocol() < command.ModelProtocol {
-		return o, fault.New(fault.NotImplemented, "file URLs are not available until all nodes have been upgraded")
-	}
 	for _, name := range []string{"thumb", "download", "ttl", signatureParam} {
 		if len(req.QueryAll(name)) > 1 {
 			return o, fault.New(fault.IllegalArgument, "parameter %s must not be repeated", name)

@@ -38,12 +38,6 @@ const (
 	maxCopies = 50
 )
 
-// Cluster is the subset of a node's methods that the log uses.
-type Cluster interface {
-	cluster.Node
-	Protocol() uint32
-}
-
 // entry is a queued event.
 type entry struct {
 	entity.AuditEvent
@@ -103,7 +97,7 @@ func (q *queue) add(e entry) (grew, dropped bool) {
 
 // Log records and reads audit events. It is safe for concurrent use.
 type Log struct {
-	cluster Cluster
+	cluster cluster.Node
 	dir     *directory.Directory
 	log     *slog.Logger
 
@@ -132,7 +126,7 @@ type Log struct {
 }
 
 // Start returns a running log. The caller must call [Log.Close] before it closes the node.
-func Start(node Cluster, dir *directory.Directory, log *slog.Logger, reg prometheus.Registerer) *Log {
+func Start(node cluster.Node, dir *directory.Directory, log *slog.Logger, reg prometheus.Registerer) *Log {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &Log{
 		cluster: node, dir: dir, log: log.With("part", "audit"), wake: make(chan struct{}, 1), stop: stop, done: make(chan struct{}),
@@ -264,10 +258,6 @@ func (l *Log) flush(ctx context.Context) error {
 // store stores the entries of l.storing. After an error, the next call repeats the same command.
 func (l *Log) store(ctx context.Context) error {
 	q := l.storing
-	if l.cluster.Protocol() < command.AuditProtocol { // During an upgrade, there is only the server's log.
-		l.pending.Add(-int64(len(q.entries)))
-		q.entries = nil
-	}
 	for len(q.entries) > 0 {
 		if l.covered == 0 {
 			if err := l.prepareBatch(ctx); err != nil {

@@ -18,14 +18,11 @@ import (
 // fakeNode records commands, and fails them while err is set.
 type fakeNode struct {
 	cluster.Viewer
-	protocol uint32
 
 	mu       sync.Mutex
 	err      error
 	requests map[command.RequestID]int // number of events in each command
 }
-
-func (n *fakeNode) Protocol() uint32 { return n.protocol }
 
 func (n *fakeNode) Propose(_ context.Context, _ entity.AppID, cmd command.Command) (command.Outcome, error) {
 	n.mu.Lock()
@@ -35,7 +32,7 @@ func (n *fakeNode) Propose(_ context.Context, _ entity.AppID, cmd command.Comman
 }
 
 func TestEventsAreKeptWhileStoringFails(t *testing.T) {
-	n := &fakeNode{protocol: command.AuditProtocol, err: fault.New(fault.NoQuorum, "no quorum"), requests: map[command.RequestID]int{}}
+	n := &fakeNode{err: fault.New(fault.NoQuorum, "no quorum"), requests: map[command.RequestID]int{}}
 	reg := prometheus.NewRegistry()
 	l := Start(n, nil, slog.New(slog.DiscardHandler), reg)
 	l.RecordBackup("first")
@@ -64,18 +61,6 @@ func TestEventsAreKeptWhileStoringFails(t *testing.T) {
 	}
 	if stored != maxQueuedPerPool+1 || l.pending.Load() != 0 {
 		t.Errorf("stored %d events with %d pending, want %d", stored, l.pending.Load(), maxQueuedPerPool+1)
-	}
-}
-
-func TestNothingIsProposedDuringAnUpgrade(t *testing.T) {
-	n := &fakeNode{protocol: command.AuditProtocol - 1, requests: map[command.RequestID]int{}}
-	l := Start(n, nil, slog.New(slog.DiscardHandler), nil)
-	l.RecordBackup("first")
-	q := NewQuery()
-	_, _, err := l.Read(t.Context(), &q)
-	l.Close(t.Context())
-	if !fault.Is(err, fault.NotImplemented) || len(n.requests) > 0 || l.pending.Load() != 0 {
-		t.Errorf("got error %v, %d commands and %d pending events", err, len(n.requests), l.pending.Load())
 	}
 }
 

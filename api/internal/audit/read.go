@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -125,9 +124,6 @@ func optionalID(id entity.ID) string {
 // Read returns the events that match q, newest first, including those that this node has queued.
 // The cursor is empty on the last page. Other pages can have fewer events than the limit.
 func (l *Log) Read(ctx context.Context, q *Query) (events []Event, cursor string, err error) {
-	if l.cluster.Protocol() < command.AuditProtocol {
-		return nil, "", fault.New(fault.NotImplemented, "the audit log is not available until all nodes are upgraded")
-	}
 	l.Wait(ctx)
 	events = []Event{}
 	err = cluster.Read(ctx, l.cluster, entity.Management, func(v *storage.View) error {

@@ -230,7 +230,7 @@ func (o *operation) parseAddends(value []byte, parents []string) error {
 // appendAddend adds an increment with the given JSON value to the operation.
 func (o *operation) appendAddend(a command.Addend, value string) error {
 	path := a.Path()
-	number, isNumber := entity.ParseNumber(value)
+	_, isNumber := entity.ParseNumber(value)
 	amount, inRange := command.ParseDecimal(value, command.MaxAmountDigits)
 	switch {
 	case !isNumber:
@@ -246,7 +246,7 @@ func (o *operation) appendAddend(a command.Addend, value string) error {
 			return fault.New(fault.IllegalArgument, `property %.100s in "add" duplicates or overlaps %.100s`, path, other)
 		}
 	}
-	a.By, a.Amount = number, amount.String()
+	a.Amount = amount.String()
 	o.Add, o.addedPaths = append(o.Add, a), append(o.addedPaths, folded)
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
-	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -17,8 +16,6 @@ import (
 // safe for concurrent use.
 type Listener struct {
 	feed *feed
-	// Portable reports whether nodes of version 0.1 understand the condition.
-	Portable bool
 }
 
 // Listen returns a listener for the entities of a collection that match a condition. It returns the
@@ -30,7 +27,7 @@ func (h *Handlers) Listen(app *wire.Application, collection, condition string) (
 	}
 	f := &feed{h: h, app: app, internal: true, viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
 	f.setClient(fairshare.ID(app.Organization), entity.ID{})
-	return &Listener{f, ql.IsPortable(condition, q)}, f.add(collection, q, nil)
+	return &Listener{f}, f.add(collection, q, nil)
 }
 
 // Close releases the memory that is reserved for the listener and its last message. It has no

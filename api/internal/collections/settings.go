@@ -322,8 +322,7 @@ func serveIndexes(c *entities.Call) (*wire.Response, error) {
 	return resp, c.Read(func(v *storage.View) error { return c.WriteIndexNames(resp, v, []string{c.Type.Collection}) })
 }
 
-// proposeSettings checks and applies a settings update. During a rolling upgrade, it uses the
-// command of the earlier protocol if the update contains no data modeling settings.
+// proposeSettings checks and applies a settings update.
 func proposeSettings(c *entities.Call, change *command.CollectionChange) error {
 	stored, err := c.CurrentSettings()
 	if err == nil {
@@ -333,9 +332,6 @@ func proposeSettings(c *entities.Call, change *command.CollectionChange) error {
 		return err
 	}
 	_, err = c.Propose(command.Configure{Collections: []command.CollectionChange{*change}})
-	if fault.Is(err, fault.NotImplemented) && change.Changed == 0 && !schema.UsesRoles(change.Settings.Rules) {
-		_, err = c.Propose(change.Settings)
-	}
 	return err
 }
 

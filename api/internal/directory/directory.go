@@ -26,8 +26,6 @@ type Cluster interface {
 	// than one that creates a token. The [entity.Freshness] in ctx determines how stale the result
 	// may be.
 	Version(ctx context.Context, app entity.AppID) (entity.Version, error)
-	// Protocol returns the protocol version that the cluster uses.
-	Protocol() uint32
 }
 
 // Config configures a [Directory]. Only CacheEntries is required.

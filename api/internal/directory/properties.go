@@ -113,9 +113,6 @@ func (f Fields) SetCustom(properties map[string]json.RawMessage) error {
 // success, the caller must call done after proposing the patch. Until then, other patches to the
 // same record block on this node, so that concurrent requests cannot together exceed the limit.
 func (d *Directory) AdmitPatch(ctx context.Context, collection string, id entity.ID, patch []byte) (done func(), err error) {
-	if err := d.CheckSignInPatch(collection, patch); err != nil {
-		return nil, err
-	}
 	if customSize(collection, patch) == 0 {
 		return func() {}, nil
 	}

@@ -56,11 +56,8 @@ func (d *Directory) hasRoles(ctx context.Context, number entity.AppID) (has bool
 }
 
 // setInitialQuota enables counting for an application that has no roles yet, and gives it the quota
-// of new applications. It does nothing during a rolling upgrade.
+// of new applications.
 func (d *Directory) setInitialQuota(ctx context.Context, number entity.AppID) error {
-	if d.cluster.Protocol() < command.UsageProtocol {
-		return nil
-	}
 	has, err := d.hasRoles(ctx, number)
 	if err == nil && !has {
 		_, err = d.propose(ctx, number, command.SetQuota{Bytes: &d.cfg.NewApplicationQuota, Initial: true})
@@ -200,14 +197,10 @@ func roleJSON(role auth.Role) []byte {
 
 // configuring returns a function that proposes an operation as part of a [command.Configure], which
 // checks that the access mode suits the team settings. If nameKeys is set, the command also sets
-// [entity.AppModel.NameKeys]. During a rolling upgrade, the operation is proposed by itself.
+// [entity.AppModel.NameKeys].
 func configuring(propose func(command.Op) error, nameKeys bool) func(command.Op) error {
 	return func(op command.Op) error {
-		err := propose(command.Configure{Before: []command.Op{op}, NameKeys: nameKeys})
-		if fault.Is(err, fault.NotImplemented) {
-			err = propose(op)
-		}
-		return err
+		return propose(command.Configure{Before: []command.Op{op}, NameKeys: nameKeys})
 	}
 }
 

@@ -132,18 +132,6 @@ func signInSettingsOf(v *record) (s SignInSettings) {
 	return s
 }
 
-// CheckSignInPatch rejects a patch that sets an application's sign-in settings while some nodes
-// would ignore them.
-func (d *Directory) CheckSignInPatch(collection string, patch []byte) error {
-	if collection != applicationsName || d.cluster.Protocol() >= command.AuthRecordsProtocol {
-		return nil
-	}
-	if m, ok := jsontext.Find(patch, SignInProperty); ok && !jsontext.IsEmpty(m.Value) {
-		return fault.New(fault.NotImplemented, "%s cannot be set until all nodes of the cluster are upgraded", SignInProperty)
-	}
-	return nil
-}
-
 // MFAPolicyRecord returns the name of the sign-in record that exists while an organization requires
 // its administrators to have a second factor.
 func MFAPolicyRecord(organization entity.ID) string { return "mfa-policy/" + organization.String() }

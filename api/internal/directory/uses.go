@@ -49,7 +49,7 @@ func (d *Directory) noteUse(ctx context.Context, s *session, hash [32]byte, now 
 		return
 	}
 	before := s.use.recorded.Load()
-	if now-before < useInterval || !d.SupportsSessions() || !s.use.recorded.CompareAndSwap(before, now) {
+	if now-before < useInterval || !s.use.recorded.CompareAndSwap(before, now) {
 		return
 	}
 	use := command.Use{Hash: hash, KeyOwner: s.use.keyOwner}
@@ -62,9 +62,6 @@ func (d *Directory) noteUse(ctx context.Context, s *session, hash [32]byte, now 
 		s.use.recorded.Store(before) // The queue is full, so the next request retries.
 	}
 }
-
-// SupportsSessions reports whether the cluster's protocol has API keys and session records.
-func (d *Directory) SupportsSessions() bool { return d.cluster.Protocol() >= command.SessionsProtocol }
 
 // StartRecordingUses starts a goroutine that writes the last-use times of sessions and API keys.
 // The returned function stops it and waits for it to exit.

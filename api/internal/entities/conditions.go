@@ -20,8 +20,6 @@ type Conditions struct {
 	wire.Condition
 	If  string // a condition in the encoding of row-level rules, or empty; it must not refer to the caller
 	Add []command.Addend
-
-	exact bool // see command.When.Exact
 }
 
 // requireEntity reports whether the conditions can be satisfied only by an existing entity.
@@ -30,7 +28,7 @@ func (w *Conditions) requireEntity() bool { return w.Exists || len(w.Versions) >
 // wrap returns a command that applies op only if the conditions are satisfied. It returns an
 // IllegalArgument error unless op updates or deletes a single entity.
 func (w *Conditions) wrap(op command.Op) (command.Op, error) {
-	when := command.When{Absent: w.Absent, Versions: w.Versions, If: w.If, Add: w.Add, Exact: w.exact}
+	when := command.When{Absent: w.Absent, Versions: w.Versions, If: w.If, Add: w.Add, Exact: len(w.Add) > 0}
 	needed := w.Absent || len(w.Versions) > 0 || w.If != "" || len(w.Add) > 0
 	switch o := op.(type) {
 	case command.Together:

@@ -50,7 +50,6 @@ type Parts struct {
 	Engine      *query.Engine
 	Blobs       Blobs
 	Connections Connections
-	Protocol    func() uint32 // returns the protocol version that the cluster uses
 
 	// Root serves the path of the application itself. It must authorize the caller.
 	Root Handler

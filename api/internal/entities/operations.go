@@ -180,9 +180,6 @@ func conditionalOperation(c *Call, op *Operation) (p preparedOp, err error) {
 	// Check access before calling c.Target below, because the check may replace the entity's name
 	// in the path with its UUID.
 	if len(op.Add) > 0 {
-		// During a rolling upgrade, top-level increments keep working with the arithmetic of the
-		// previous release. The node rejects nested increments until the upgrade is complete.
-		op.exact = c.h.parts.Protocol() >= command.ModelProtocol || slices.ContainsFunc(op.Add, isNested)
 		if readable, err = mayReadTarget(c); err == nil && !readable {
 			err = authorizeBlindAdd(c, op.Add)
 		}
@@ -272,8 +269,6 @@ func validateIncremented(c *Call, t command.Target, body []byte, name, sample st
 	}
 	return nil
 }
-
-func isNested(a command.Addend) bool { return len(a.Nested) > 0 || strings.Contains(a.Property, ".") }
 
 // PathsOverlap reports whether two case-folded property paths in dot notation are equal, or one is
 // nested within the other.

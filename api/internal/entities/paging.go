@@ -91,8 +91,7 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 	}
 	q.Exact = strict || !isGet
 	if !isGet && q.Limit != "" {
-		// Usergrid clients can rely on the clause being ignored only after a condition or an order.
-		if strict || q.Where == nil && q.Order == nil && q.Direct == nil || !ql.IsPortable(p.Text(), q) {
+		if strict || !q.LimitIgnorable {
 			return query.Request{}, fault.New(fault.IllegalArgument, "limit in ql requires a GET request; use the parameter limit (nothing was changed)")
 		}
 		q.Limit = ""

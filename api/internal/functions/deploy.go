@@ -30,10 +30,6 @@ type Deployment struct {
 // Proposer proposes the command of a management request, with the request's idempotency key.
 type Proposer func(command.Op) (command.Outcome, error)
 
-func errNotUpgraded() error {
-	return fault.New(fault.NotImplemented, "functions are not available until all nodes have been upgraded")
-}
-
 func errNoDeployment() error {
 	return fault.New(fault.EntityNotFound, "the application has no deployed functions")
 }
@@ -58,9 +54,6 @@ func (s *Service) Deployment(ctx context.Context, app *wire.Application) (d Depl
 
 // Deploy replaces an application's deployment with the one in a request body.
 func (s *Service) Deploy(ctx context.Context, app *wire.Application, body []byte, propose Proposer) (d Deployment, err error) {
-	if s.parts.Cluster.Protocol() < command.FunctionsProtocol {
-		return d, errNotUpgraded()
-	}
 	if err := s.checkEnabled(ctx, app); err != nil {
 		return d, err
 	}

@@ -30,19 +30,16 @@ func (s *Service) SecretNames(ctx context.Context, app *wire.Application) ([]str
 	return names, err
 }
 
-func (s *Service) checkSecretName(name string) error {
+func checkSecretName(name string) error {
 	if !secretName.MatchString(name) {
 		return invalid("secret name %.80q must be 1 to 64 letters, digits or underscores, and must not start with a digit", name)
-	}
-	if s.parts.Cluster.Protocol() < command.FunctionsProtocol {
-		return errNotUpgraded()
 	}
 	return nil
 }
 
 // SetSecret stores the secret in a request body.
 func (s *Service) SetSecret(app *wire.Application, name string, body []byte, propose Proposer) error {
-	if err := s.checkSecretName(name); err != nil {
+	if err := checkSecretName(name); err != nil {
 		return err
 	}
 	var in struct{ Value string }
@@ -60,7 +57,7 @@ func (s *Service) SetSecret(app *wire.Application, name string, body []byte, pro
 
 // DeleteSecret deletes a secret.
 func (s *Service) DeleteSecret(name string, propose Proposer) error {
-	err := s.checkSecretName(name)
+	err := checkSecretName(name)
 	if err == nil {
 		_, err = propose(command.SetSecret{Name: name})
 	}

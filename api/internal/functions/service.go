@@ -45,7 +45,6 @@ func DefaultConfig() Config { return Config{Enabled: true, Memory: 512 << 20, Em
 // and must be wrapped by [Meter].
 type Cluster interface {
 	entities.Cluster
-	Protocol() uint32
 	LivePeers() []string
 	// CheckLeader returns a NoReplica error if the leader of the application's partition is another
 	// node.

@@ -79,9 +79,6 @@ func (c *call) keyOwner() entity.ID {
 }
 
 func (c *call) listAPIKeys() (*wire.Response, error) {
-	if !c.dir.SupportsSessions() {
-		return nil, fault.New(fault.NotImplemented, "API keys are not available until all nodes are upgraded")
-	}
 	list, err := c.dir.APIKeys(c.Req.Context(), c.keyOwner())
 	if err == nil {
 		err = c.Req.ReserveResponse(len(list) * maxKeyRequest)

@@ -21,7 +21,6 @@ import (
 // Cluster is the subset of a node's methods that the handlers use.
 type Cluster interface {
 	cluster.Node
-	Protocol() uint32                                       // returns the protocol version that the cluster uses
 	ChoosePartition(sandbox bool) (entity.Partition, error) // selects the partition for a new application
 }
 

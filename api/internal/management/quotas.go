@@ -42,15 +42,6 @@ type quotaResponse struct {
 	Counting    bool  `json:"counting"`
 }
 
-// prepareQuota checks that the cluster supports quotas, and gives an application that has never
-// been used its initial quota.
-func (c *call) prepareQuota() error {
-	if c.cluster.Protocol() < command.UsageProtocol {
-		return fault.New(fault.NotImplemented, "quotas are not supported until all nodes are upgraded")
-	}
-	return c.initializeApplication()
-}
-
 // initializeApplication stores the initial quota and the default roles of the application in the
 // path, unless it has been used before.
 func (c *call) initializeApplication() error {
@@ -58,7 +49,7 @@ func (c *call) initializeApplication() error {
 }
 
 func (c *call) showQuota() (*wire.Response, error) {
-	if err := c.prepareQuota(); err != nil {
+	if err := c.initializeApplication(); err != nil {
 		return nil, err
 	}
 	var quota quotaResponse
@@ -93,7 +84,7 @@ func (c *call) setQuota() (*wire.Response, error) {
 	if op.Bytes != nil && c.Req.Principal.Kind != auth.Superuser {
 		return nil, fault.New(fault.ForbiddenOperation, `only the superuser can set the application's quota ("bytes")`)
 	}
-	if err := c.prepareQuota(); err != nil {
+	if err := c.initializeApplication(); err != nil {
 		return nil, err
 	}
 	if _, err := c.proposeInApplication(op); err != nil {
@@ -127,7 +118,7 @@ func parseQuota(body wire.Value) (op command.SetQuota, err error) {
 }
 
 func (c *call) showUserUsage() (*wire.Response, error) {
-	if err := c.prepareQuota(); err != nil {
+	if err := c.initializeApplication(); err != nil {
 		return nil, err
 	}
 	user, err := c.dir.FindAccount(c.Req.Context(), c.app.Number, c.segment("who"))

@@ -8,9 +8,11 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/waittest"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 const shopUsers, myProviders, forbidden = "/acme/shop/users", "/acme/shop/users/me/_providers", "403 forbidden_service_operation"
@@ -387,40 +389,33 @@ func TestRecoveryOfSuperuser(t *testing.T) {
 	w.Login(apitest.SuperuserName, "third")
 }
 
-func TestSignInDuringAnUpgrade(t *testing.T) {
+// Release 0.1.0 stored no sign-in record for the identity from which it created a user.
+func TestIdentityWithoutARecordIsALink(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	start := func(protocol uint32) *world {
-		w := apitest.NewEmptyWorldWith(t, dir, apitest.Options{Direct: true, Config: func(c *server.Config) {
-			c.Node.MaxProtocol = protocol
-			c.Services = []accounts.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
-		}})
-		waittest.Until(t, "the cluster uses the protocol", func() bool { return w.Node.Protocol() == protocol })
-		return w
-	}
-	w := start(command.AuthRecordsProtocol - 1)
-	w.Super = w.Login(apitest.SuperuserName, apitest.SuperuserPassword)
-	w.Acme = w.NewOrg("acme")
-	for _, c := range []call{
-		{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"sign_in_settings": object{"requireMfa": true}}},
-		{Method: "POST", Path: "/management/_passkeys"},
-		{Method: "POST", Path: "/management/_emailcode", Body: object{"email": "acme@example.org"}},
-		{Method: "POST", Path: shopToken, Body: object{"grant_type": "anonymous"}},
-		{Method: "POST", Path: myPasskeys, Token: w.Acme.User, Body: object{"password": "pw4lee"}},
-		{Method: "POST", Path: myProviders, Token: w.Acme.User, Body: object{"provider": "facebook", "token": "of-bob", "password": "pw4lee"}},
-	} {
-		w.Rejected("501 not_implemented", c)
-	}
-	resetPassword(w, "lee@example.org", password)
-	w.OK(signInUser("lee"))
+	w := apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
+		c.Services = []accounts.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_", Check: facebook}}
+	}})
 	ann := call{Path: "/acme/sandbox/auth/facebook?fb_access_token=of-ann"}
 	id := w.OK(ann).Str("user", "uuid")
 
-	// After the upgrade, the identity has no sign-in record, but is still a link.
-	if err := w.Close(); err != nil {
+	app, err := w.Directory.Application(t.Context(), "acme", "sandbox")
+	if err != nil {
 		t.Fatal(err)
 	}
-	w = start(command.AuthRecordsProtocol)
+	name := (&entity.IdentityLink{Identity: "facebook\x00100"}).Name()
+	err = cluster.Read(t.Context(), w.Node, app.Number, func(v *storage.View) error {
+		record, found, err := storage.ReadAuthRecord(v, app.Number, name)
+		if !found {
+			t.Fatalf("the identity has no record to delete: %v", err)
+		}
+		remove := command.ChangeAuthRecords{Changes: []command.AuthChange{{Name: name, Expect: record.Revision}}}
+		_, err = cluster.Do(t.Context(), w.Node, command.Unrestricted(), app.Number, remove)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	a := w.OK(ann)
 	if links := w.OK(call{Path: "/acme/sandbox/users/me/_providers", Token: a.Str("access_token")}); a.Str("user", "uuid") != id || links.Str("data", 0, "subject") != "100" {
 		t.Errorf("user %s, links %s", a.Text, links.Text)

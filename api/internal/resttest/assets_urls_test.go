@@ -12,7 +12,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -252,18 +251,6 @@ func TestThumbnails(t *testing.T) {
 	}
 	admin.OK("PUT", "/pics/_settings", `{"thumbnails":null}`)
 	r.wantStatus(400, signed)
-}
-
-func TestFileURLsDuringAnUpgrade(t *testing.T) {
-	t.Parallel()
-	const protocol = command.ModelProtocol - 1
-	r := newClientWithOptions(t, apitest.Options{Direct: true, Config: func(c *server.Config) { c.Node.MaxProtocol = protocol }})
-	if got := meta(r.upload("PUT", "/docs/d", photo(t, 8, 8)).Entity())["filename"]; got != "cat.jpeg" {
-		t.Errorf("filename is %q", got)
-	}
-	r.wantStatus(501, "/docs/d/_file")
-	r.wantStatus(501, "/docs/_fileurls?entity=d")
-	r.as(r.Admin).Fails("PUT", "/docs/_settings", `{"thumbnails":["8x8"]}`, 501, "not_implemented")
 }
 
 func TestFileMetadataCannotBeForged(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/server"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/objects/objectstest"
@@ -192,39 +191,4 @@ func TestUserQuota(t *testing.T) {
 	ann.OK("POST", "/notes", large)
 	c.call("GET", sandboxQuota+"/users/nobody", "", "", http.StatusNotFound)
 	c.check()
-}
-
-// TestExistingDataIsCountedAfterAnUpgrade writes data with the previous protocol, and then restarts
-// the node without that restriction.
-func TestExistingDataIsCountedAfterAnUpgrade(t *testing.T) {
-	t.Parallel()
-	apitest.Simulate(t, func(t *testing.T) {
-		dir := t.TempDir()
-		open := func(protocol uint32, restart bool) quotaClient {
-			s, err := apitest.OpenWith(dir, apitest.Options{Simulated: true, Empty: restart, Config: func(c *server.Config) {
-				c.Node.MaxProtocol, c.Directory.NewApplicationQuota = protocol, 1
-			}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			waittest.Until(t, "the cluster uses the protocol", func() bool { return s.Node.Protocol() == protocol })
-			return quotaClient{siteClient{Rest: &apitest.Rest{T: t, Server: s}}}
-		}
-		c := open(command.UsageProtocol-1, false)
-		const entities = 2*command.MaxUsageRecords + 1
-		c.OK("POST", "/items", "["+strings.Repeat(`{"n":1},`, entities-1)+`{"n":1}]`)
-		c.call("GET", sandboxQuota, "", "", 501)
-		c.call("PUT", sandboxQuota, "", `{"bytes":1}`, 501)
-		if err := c.Close(); err != nil {
-			t.Fatal(err)
-		}
-
-		c = open(command.UsageProtocol, true)
-		defer c.Close()
-		waittest.Until(t, "the count is complete", func() bool { return c.get("", "counting") == false })
-		if used := c.used(); used < entities*263 || apitest.Number(c.get("", "bytes")) != 0 {
-			t.Errorf("usage is %d bytes and the quota is %v, want %d entities and no quota", used, c.get("", "bytes"), entities)
-		}
-		c.check()
-	})
 }

@@ -84,10 +84,3 @@ func TestApplicationsAndClusterSettings(t *testing.T) {
 		}
 	}
 }
-
-func TestApplicationsAndClusterSettingsNeedUpgradedCluster(t *testing.T) {
-	t.Parallel()
-	w := apitest.NewWorldWith(t, apitest.Options{Direct: true, Config: func(c *server.Config) { c.Node.MaxProtocol = 10 }})
-	w.Rejected("501 not_implemented", apitest.Call{Method: "GET", Path: "/system/applications", Token: w.Super})
-	w.Rejected("501 not_implemented", apitest.Call{Method: "PUT", Path: "/system/cluster/settings", Token: w.Super, Body: map[string]any{"replicas": 5}})
-}

@@ -36,7 +36,6 @@ var conditionalMetrics = []string{
 	"trellis_certificate_renewal_timestamp_seconds",
 	"trellis_files_moved_bytes_total",
 	"trellis_files_moved_total",
-	"trellis_peer_connections_refused_total",
 	"trellis_peer_connections_rejected_total",
 	"trellis_push_failed_total",
 	"trellis_push_retries_total",

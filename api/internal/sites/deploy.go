@@ -54,9 +54,6 @@ func (s *Service) Describe(ctx context.Context, app *wire.Application) (Site, er
 // its number. If Deploy fails, the active release does not change.
 func (s *Service) Deploy(req *wire.Request, app *wire.Application, propose Proposer) (uint64, error) {
 	store := s.parts.Assets
-	if err := s.checkProtocol(); err != nil {
-		return 0, err
-	}
 	if err := store.Admit(); err != nil {
 		return 0, err
 	}
@@ -96,21 +93,14 @@ func (s *Service) Deploy(req *wire.Request, app *wire.Application, propose Propo
 // RollBack activates a stored release and returns its number. Number 0 selects the release that the
 // active one replaced.
 func (s *Service) RollBack(number uint64, propose Proposer) (uint64, error) {
-	out, err := s.propose(command.RollBackSite{Release: number}, propose)
+	out, err := propose(command.RollBackSite{Release: number})
 	return uint64(out.Handled), err // #nosec G115 -- not negative
 }
 
 // Remove deletes all releases of a site. Its host names remain approved.
 func (s *Service) Remove(propose Proposer) error {
-	_, err := s.propose(command.RemoveSite{}, propose)
+	_, err := propose(command.RemoveSite{})
 	return err
-}
-
-func (s *Service) propose(op command.Op, propose Proposer) (command.Outcome, error) {
-	if err := s.checkProtocol(); err != nil {
-		return command.Outcome{}, err
-	}
-	return propose(op)
 }
 
 // release is a stored release with the record of its blob.

@@ -210,7 +210,7 @@ func (s *Service) ApproveHost(req *wire.Request, host string, app *wire.Applicat
 	if s.apiNames[name] || isName(req.Host()) || slices.ContainsFunc(baseHosts, isName) {
 		return "", fault.New(fault.IllegalArgument, "%s is a host name of the API; a site must have its own name", name)
 	}
-	_, err = s.propose(command.ChangeSiteHost{Change: command.ApproveHost, Name: name, Application: app.ID}, propose)
+	_, err = propose(command.ChangeSiteHost{Change: command.ApproveHost, Name: name, Application: app.ID})
 	return name, err
 }
 
@@ -225,6 +225,6 @@ func (s *Service) RevokeHost(host string, forget bool, propose Proposer) (string
 	if forget {
 		op.Change = command.ForgetHost
 	}
-	_, err = s.propose(op, propose)
+	_, err = propose(op)
 	return name, err
 }

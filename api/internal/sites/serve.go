@@ -99,8 +99,7 @@ func (s *Service) applicationOf(req *wire.Request, host Host) (*directory.Applic
 	switch {
 	case host.Kind == ApprovedHost:
 		return s.parts.Directory.ApplicationByID(req.Context(), host.id)
-	// A node of an older version would treat a forwarded request as one for the API.
-	case host.Kind == DevelopmentHost && s.development && isLocal(req) && host.org != "" && s.checkProtocol() == nil:
+	case host.Kind == DevelopmentHost && s.development && isLocal(req) && host.org != "":
 		return s.parts.Directory.Application(req.Context(), host.org, host.app)
 	}
 	return nil, nil

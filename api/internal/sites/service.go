@@ -12,7 +12,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
 )
 
@@ -36,8 +35,6 @@ type Cluster interface {
 	Version(ctx context.Context, app entity.AppID) (entity.Version, error)
 	// IsRegistryRecent reports whether the local registry is known to have all acknowledged changes.
 	IsRegistryRecent() bool
-	// Protocol returns the protocol version of the cluster.
-	Protocol() uint32
 }
 
 // Parts holds the dependencies of a [Service].
@@ -78,11 +75,4 @@ func New(cfg Config, parts Parts) *Service {
 	}
 	metrics.GaugeFunc(parts.Metrics, "trellis_site_manifest_cache_bytes", "Memory used by the cached file lists of site releases, in bytes.", s.manifests.size)
 	return s
-}
-
-func (s *Service) checkProtocol() error {
-	if s.parts.Cluster.Protocol() < command.SitesProtocol {
-		return fault.New(fault.NotImplemented, "sites are not available until all nodes have been upgraded")
-	}
-	return nil
 }

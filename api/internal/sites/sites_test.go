@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -148,13 +147,12 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-// isolatedNode is a node of an old protocol version that cannot reach a quorum.
+// isolatedNode is a node that cannot reach a quorum.
 type isolatedNode struct {
 	Cluster
 	recent bool
 }
 
-func (isolatedNode) Protocol() uint32         { return command.SitesProtocol - 1 }
 func (n isolatedNode) IsRegistryRecent() bool { return n.recent }
 
 func (isolatedNode) Version(ctx context.Context, _ entity.AppID) (entity.Version, error) {
@@ -208,15 +206,5 @@ func BenchmarkClassify(b *testing.B) {
 	s, header := serviceWith(true, map[string]entity.SiteHost{"app.example.org": {}}), []byte("api.example.org")
 	for b.Loop() {
 		_, _ = s.Classify(b.Context(), header, nil)
-	}
-}
-
-func TestSitesRequireTheProtocol(t *testing.T) {
-	s := serviceWith(true, nil)
-	_, deployErr := s.Deploy(nil, nil, nil)
-	for _, err := range []error{deployErr, s.Remove(nil)} {
-		if !fault.Is(err, fault.NotImplemented) {
-			t.Errorf("got %v, want %s", err, fault.NotImplemented)
-		}
 	}
 }

@@ -82,7 +82,6 @@ func (h *Handlers) keepsSettings(ctx context.Context, app entity.AppID, replace 
 // installCallbacks sets the functions in o through which an import reads and updates the
 // application's state.
 func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
-	o.signInRecords = h.cluster.Protocol() >= command.AuthRecordsProtocol
 	of := auth.Application{ID: app.ID}
 	o.hasData, o.keepsSettings = h.hasData(ctx, app.Number, o.replace), h.keepsSettings(ctx, app.Number, o.replace)
 	o.applySettings = func(a *transfer.Application) error { return h.apps.Carry(ctx, app.ID, a) }

@@ -45,10 +45,6 @@ func (h *Handlers) parseDialect(format rows.Format, body wire.Value) (d rows.Dia
 			}
 		}
 	}
-	// Any node can run a step of the job, and earlier releases would ignore the dialect.
-	if d != (rows.Dialect{}) && h.cluster.Protocol() < command.ModelProtocol {
-		return d, fault.New(fault.NotImplemented, "CSV options are not supported until all nodes are upgraded")
-	}
 	return d, checkDialect(format, d)
 }
 

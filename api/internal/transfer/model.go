@@ -13,7 +13,7 @@ import (
 
 // addAppModel adds the application's data modeling settings to b, after the given commands that
 // change its access mode. If neither the file nor the application uses data modeling, it adds only
-// commands that a cluster accepts during a rolling upgrade.
+// those commands.
 func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) error {
 	a := line.Application
 	modeled, err := p.o.isModeled()

@@ -41,8 +41,6 @@ const clockMargin = 24 * 3600 * 1000
 
 // options configures an import.
 type options struct {
-	signInRecords bool // whether the cluster's protocol has sign-in records
-
 	part        transfer.Part
 	replace     bool  // true if entities in the file replace existing entities
 	credentials bool  // true if password hashes are imported
@@ -477,9 +475,6 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 		case transfer.Link, transfer.Marker:
 			if c.Kind == transfer.Link && !p.o.credentials {
 				continue
-			}
-			if !p.o.signInRecords {
-				return nil, fault.New(fault.NotImplemented, "user %s has linked providers or is anonymous, and cannot be imported until all nodes are upgraded", e.ID)
 			}
 			c.Value = importedRecord(e.ID, c)
 			kind, ok = entity.ImportedAuthRecord, c.Value != "" && len(e.Credentials) <= 2*entity.MaxLinks

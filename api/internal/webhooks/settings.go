@@ -50,7 +50,6 @@ type Parts struct {
 	Directory  *directory.Directory
 	Feeds      *changes.Handlers
 	Sender     *Sender
-	Protocol   func() uint32 // returns the protocol version that the cluster uses
 	Key        [32]byte      // cluster master key
 	Keep       time.Duration // retention period of the change feed
 	Backoff    time.Duration // initial retry delay, which doubles after each failure
@@ -215,7 +214,7 @@ func (s *Service) apply(ctx context.Context, app *wire.Application, id entity.ID
 	default:
 		return nil
 	}
-	listener, err := s.listenPortably(app, h.Collection, h.Condition)
+	listener, err := s.Feeds.Listen(app, h.Collection, h.Condition)
 	if err != nil {
 		return err
 	}
@@ -242,7 +241,7 @@ func (s *Service) apply(ctx context.Context, app *wire.Application, id entity.ID
 
 // applyDelivery updates the message size and the custom headers of h, whose URL was formerURL.
 func (s *Service) applyDelivery(id entity.ID, h *hook, formerURL string, c Change) error {
-	if err := s.checkDelivery(c); err != nil {
+	if err := checkDelivery(c); err != nil {
 		return err
 	}
 	h.SizeLimit, h.FullMessages = 0, 0
@@ -258,15 +257,10 @@ func (s *Service) applyDelivery(id entity.ID, h *hook, formerURL string, c Chang
 	return nil
 }
 
-// checkDelivery validates the message size. It also rejects the settings that a node of version 0.1
-// would discard.
-func (s *Service) checkDelivery(c Change) error {
-	limited := c.MaxChanges != nil && *c.MaxChanges != DefaultMaxChanges
-	switch {
-	case limited && (*c.MaxChanges < 1 || *c.MaxChanges > DefaultMaxChanges):
+// checkDelivery validates the message size.
+func checkDelivery(c Change) error {
+	if c.MaxChanges != nil && (*c.MaxChanges < 1 || *c.MaxChanges > DefaultMaxChanges) {
 		return fault.New(fault.IllegalArgument, "maxChanges must be between 1 and %d (got %d)", DefaultMaxChanges, *c.MaxChanges)
-	case (limited || len(c.Headers) > 0) && s.Protocol() < command.ModelProtocol:
-		return fault.New(fault.NotImplemented, "maxChanges and headers are not supported until all nodes are upgraded")
 	}
 	return nil
 }
@@ -350,7 +344,7 @@ func (s *Service) Validate(ctx context.Context, app *wire.Application, stored *W
 	if err := s.Sender.Check(ctx, *c.URL); err != nil {
 		return fault.New(fault.IllegalArgument, "invalid webhook url: %s", err)
 	}
-	if err := s.checkDelivery(c); err != nil {
+	if err := checkDelivery(c); err != nil {
 		return err
 	}
 	if stored != nil && len(stored.HeaderNames) > 0 && c.Headers == nil {
@@ -358,20 +352,9 @@ func (s *Service) Validate(ctx context.Context, app *wire.Application, stored *W
 			return err
 		}
 	}
-	listener, err := s.listenPortably(app, *c.Collection, *c.Condition)
+	listener, err := s.Feeds.Listen(app, *c.Collection, *c.Condition)
 	if err == nil {
 		listener.Close()
 	}
 	return err
-}
-
-// listenPortably returns a listener for a webhook's condition. It returns a NotImplemented error if
-// some node might not understand the condition, because any node can deliver the webhook.
-func (s *Service) listenPortably(app *wire.Application, collection, condition string) (*changes.Listener, error) {
-	listener, err := s.Feeds.Listen(app, collection, condition)
-	if err == nil && !listener.Portable && s.Protocol() < command.ModelProtocol {
-		listener.Close()
-		return nil, fault.New(fault.NotImplemented, "condition uses syntax that is not supported until all nodes are upgraded")
-	}
-	return listener, err
 }

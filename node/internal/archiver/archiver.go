@@ -35,8 +35,6 @@ import (
 )
 
 const (
-	// protocol is the first protocol in which logs are archived.
-	protocol = 11
 	// maxUploads is the number of partitions that a node archives concurrently.
 	maxUploads = 2
 	// stepTimeout must allow for the upload of a snapshot. Each request has a shorter timeout.
@@ -156,7 +154,7 @@ func (a *Archiver) partition(id entity.Partition) *partition {
 
 // Task returns the kind of the periodic task that archives each partition's log.
 func (a *Archiver) Task() tasks.Kind {
-	return tasks.Kind{Name: entity.TaskArchiveLog, Run: a.step, Timeout: stepTimeout, EveryPartition: true, Protocol: protocol}
+	return tasks.Kind{Name: entity.TaskArchiveLog, Run: a.step, Timeout: stepTimeout, EveryPartition: true}
 }
 
 // step archives new entries if an upload is due, and records the end of the archive if it has
@@ -221,9 +219,6 @@ func (a *Archiver) report(id entity.Partition, term uint64, err error) {
 // within five seconds. The node calls it during shutdown, after its tasks and writes have stopped.
 // The new position is not recorded; the next start finds it in the store.
 func (a *Archiver) Flush(ctx context.Context) {
-	if a.host.Protocol() < protocol {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	var flushes sync.WaitGroup

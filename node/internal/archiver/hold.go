@@ -87,7 +87,7 @@ func (a *Archiver) observe(r *replica.Replica, low bool) (stalled bool, err erro
 	// flag before the end of the archive, because a snapshot updates them in the opposite order.
 	snapshotting := p.snapshotting.Load()
 	recorded, err := a.recorded(r.Partition())
-	if err != nil || a.host.Protocol() < protocol {
+	if err != nil {
 		return false, err
 	}
 	end := p.end(term, recorded).Index

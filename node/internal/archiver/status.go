@@ -23,12 +23,8 @@ type Status struct {
 	Error string `json:"error,omitempty"` // error of the last attempt, if that attempt failed
 }
 
-// Status returns the state of the partitions that this node leads. It is empty while the cluster's
-// protocol does not allow archiving.
+// Status returns the state of the partitions that this node leads.
 func (a *Archiver) Status() (list []Status) {
-	if a.host.Protocol() < protocol {
-		return nil
-	}
 	for _, r := range a.host.Replicas() {
 		if r.IsLeader() {
 			list = append(list, a.status(r))
@@ -94,7 +90,7 @@ func (a *Archiver) Collect(out metrics.Scrape) {
 		held += p.mu.heldBytes
 		p.mu.Unlock()
 		// Followers also report the lag, which reveals a leader that is not configured to archive.
-		if a.host.Protocol() >= protocol && r.Ready() {
+		if r.Ready() {
 			out.Gauge("trellis_archive_lag_seconds", "Age of the oldest log entry that is not archived yet, or 0 if there is none. Losing all nodes would lose the writes of this period.", float64(a.status(r).Lag)/1000, "partition", fmt.Sprint(r.Partition()))
 		}
 	}

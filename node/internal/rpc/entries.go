@@ -25,7 +25,7 @@ type LogEntry struct {
 }
 
 // LogEntries requests consecutive log entries, whose total size the remote node limits. The result
-// is empty if that node no longer has the first entry. The call requires protocol 11.
+// is empty if that node no longer has the first entry.
 func (c *Client) LogEntries(ctx context.Context, q LogRequest) ([]LogEntry, error) {
 	var entries []LogEntry
 	err := c.callJSON(ctx, pathLogEntries, q, &entries)

@@ -26,7 +26,7 @@ type Join struct {
 	Replaces bool          `json:"Replaces"` // whether to replace a dead member that has the same name
 	// ReportRemoval selects how a node that was removed from the cluster is notified. If it is
 	// true, the call succeeds and sets JoinResponse.Removed. Otherwise, the call fails with a
-	// Conflict error. Release 0.1.0 ignores this field.
+	// Conflict error.
 	ReportRemoval bool `json:"ReportRemoval"`
 }
 
@@ -424,7 +424,7 @@ func (c *Client) Report(ctx context.Context, result any) error {
 }
 
 // Space requests the remote node's free disk space and decodes the JSON response into result, which
-// must be a pointer. It requires protocol 11.
+// must be a pointer.
 func (c *Client) Space(ctx context.Context, result any) error {
 	return c.callJSON(ctx, pathSpace, struct{}{}, result)
 }

@@ -53,7 +53,7 @@ func (s *Site) StartAuthRequest(v Visit, callbackURL string, payload []byte) (Au
 	cookie := http.Cookie{
 		Name: name, Value: value, MaxAge: int(stateLifetime / time.Second), HttpOnly: true, Secure: v.secure(), SameSite: http.SameSiteLaxMode,
 	}
-	if v.hostOnly() {
+	if v.secure() {
 		cookie.Path = "/"
 	} else if at, err := url.Parse(callbackURL); err == nil {
 		cookie.Path = path.Dir(at.EscapedPath())

@@ -18,7 +18,7 @@ func startAuthRequest(t testing.TB, s *Site, v Visit, payload string) (AuthReque
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"__Secure-trellis-signin=", "; Path=/x/acme/todo/authorize;", "; HttpOnly; Secure; SameSite=Lax"} {
+	for _, want := range []string{"__Host-trellis-signin=", "; Path=/;", "; HttpOnly; Secure; SameSite=Lax"} {
 		if h.Name != "Set-Cookie" || !strings.Contains(h.Value, want) {
 			t.Errorf("no %s in %s", want, h.Value)
 		}
@@ -79,7 +79,7 @@ func FuzzReturn(f *testing.F) {
 // prefix. With the sign-in cookie, it could sign a visitor in to the attacker's account.
 func TestCookieOfRelatedDomainIsIgnored(t *testing.T) {
 	var c clock
-	s, v := newSite(t, &c, nil), Visit{BaseURL: "https://api.example/x", HostCookies: true}
+	s, v := newSite(t, &c, nil), Visit{BaseURL: "https://api.example/x"}
 	a, h, err := s.StartAuthRequest(v, testCallbackURL, nil)
 	if err != nil || !strings.HasPrefix(h.Value, "__Host-trellis-signin=") || !strings.Contains(h.Value, "; Path=/;") {
 		t.Fatalf("got %q, %v", h.Value, err)

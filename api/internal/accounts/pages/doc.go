@@ -36,7 +36,7 @@
 //
 // The cookie is not tied to a session, so an attacker who can set cookies (from a sibling domain,
 // or on a network without TLS) can supply a matching cookie and token. With TLS, the __Host-
-// cookie prefix blocks both; see [Visit.HostCookies].
+// cookie prefix blocks both.
 //
 // The package has no knowledge of routes, email tokens or entities, and does not log. Rendering
 // never fails.

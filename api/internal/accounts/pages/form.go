@@ -113,7 +113,7 @@ func (s *Site) form(v Visit, purpose Purpose) (token, cookie string) {
 		Secure:   v.secure(),
 		SameSite: http.SameSiteStrictMode,
 	}
-	if v.hostOnly() {
+	if v.secure() {
 		c.Path = "/"
 	}
 	return base64.RawURLEncoding.EncodeToString(b), c.String()
@@ -172,17 +172,12 @@ func (v Visit) secure() bool {
 	return len(v.BaseURL) > 8 && strings.EqualFold(v.BaseURL[:8], "https://")
 }
 
-// hostOnly reports whether cookies have the __Host- prefix, which requires the path "/".
-func (v Visit) hostOnly() bool { return v.HostCookies && v.secure() }
-
-// cookieName returns the name of a cookie. Over HTTPS it adds a prefix, so that browsers accept the
-// cookie only over TLS. With __Host-, they also reject it from a site on a related domain.
+// cookieName returns the name of a cookie. Over HTTPS it adds the __Host- prefix, so that browsers
+// accept the cookie only over TLS, and not from a site on a related domain. The prefix requires the
+// path "/".
 func (v Visit) cookieName(what string) string {
-	if v.hostOnly() {
-		return "__Host-trellis-" + what
-	}
 	if v.secure() {
-		return "__Secure-trellis-" + what
+		return "__Host-trellis-" + what
 	}
 	return "trellis-" + what
 }

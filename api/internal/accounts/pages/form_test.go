@@ -41,7 +41,7 @@ func TestForms(t *testing.T) {
 		"through a proxy that ends TLS":   {func(v *Visit, _ *string) { v.Origin = "http://api.example.org" }, ""},
 		"from nowhere, by the user":       {func(v *Visit, _ *string) { v.FetchSite = "none" }, ""},
 		"among other cookies":             {func(v *Visit, _ *string) { v.Cookie = "a=b; " + v.Cookie + "; =; c" }, ""},
-		"with the cookie of a parent too": {func(v *Visit, _ *string) { v.Cookie = "__Secure-trellis-form=AAAAAAAAAAAAAAAAAAAAAA; " + v.Cookie }, ""},
+		"with the cookie of a parent too": {func(v *Visit, _ *string) { v.Cookie = "__Host-trellis-form=AAAAAAAAAAAAAAAAAAAAAA; " + v.Cookie }, ""},
 
 		"from another site":                  {func(v *Visit, _ *string) { v.FetchSite = "cross-site" }, "another site"},
 		"from a sibling":                     {func(v *Visit, _ *string) { v.FetchSite = "same-site" }, "another site"},
@@ -53,9 +53,9 @@ func TestForms(t *testing.T) {
 		"JSON in a form's clothes":           {func(v *Visit, token *string) { v.ContentType, v.FetchSite, *token = "text/plain", "cross-site", "" }, "another site"},
 
 		"without cookie":             {func(v *Visit, _ *string) { v.Cookie = "" }, "cookie"},
-		"with another cookie":        {func(v *Visit, _ *string) { v.Cookie = "__Secure-trellis-form=AAAAAAAAAAAAAAAAAAAAAA" }, "expired"},
-		"with a cookie of no TLS":    {func(v *Visit, _ *string) { v.Cookie = strings.TrimPrefix(v.Cookie, "__Secure-") }, "cookie"},
-		"with no cookie of ours":     {func(v *Visit, _ *string) { v.Cookie = "__Secure-trellis-form=x" }, "cookie"},
+		"with another cookie":        {func(v *Visit, _ *string) { v.Cookie = "__Host-trellis-form=AAAAAAAAAAAAAAAAAAAAAA" }, "expired"},
+		"with a cookie of no TLS":    {func(v *Visit, _ *string) { v.Cookie = strings.TrimPrefix(v.Cookie, "__Host-") }, "cookie"},
+		"with no cookie of ours":     {func(v *Visit, _ *string) { v.Cookie = "__Host-trellis-form=x" }, "cookie"},
 		"without token":              {func(_ *Visit, token *string) { *token = "" }, "expired"},
 		"without token, cookie only": {func(v *Visit, token *string) { v.Origin, v.FetchSite, *token = "", "", "" }, "expired"},
 		"with half a token":          {func(_ *Visit, token *string) { *token = (*token)[:20] }, "expired"},
@@ -154,7 +154,7 @@ func TestFormsInTwoTabs(t *testing.T) {
 func TestCookie(t *testing.T) {
 	s := newSite(t, new(clock), nil)
 	for base, want := range map[string]string{
-		"https://api.example.org": "__Secure-trellis-form=V; Max-Age=3600; HttpOnly; Secure; SameSite=Strict",
+		"https://api.example.org": "__Host-trellis-form=V; Path=/; Max-Age=3600; HttpOnly; Secure; SameSite=Strict",
 		"http://localhost:8080":   "trellis-form=V; Max-Age=3600; HttpOnly; SameSite=Strict",
 		"":                        "trellis-form=V; Max-Age=3600; HttpOnly; SameSite=Strict",
 	} {

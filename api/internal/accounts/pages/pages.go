@@ -75,12 +75,9 @@ func New(cfg Config) (*Site, error) {
 // Visit holds the parts of an HTTP request that pages and forms depend on. Header values are
 // unmodified, and empty if the header is absent.
 type Visit struct {
-	BaseURL string // public base URL of the API, which determines the expected origin and whether cookies are Secure
-	Path    string // request path, without the query
-	Cookie  string // Cookie header
-	// HostCookies selects the __Host- cookie prefix over HTTPS. It must be set if the cluster can host
-	// sites, and must not be set while nodes of versions without sites may receive the cookies.
-	HostCookies bool
+	BaseURL     string // public base URL of the API, which determines the expected origin and whether cookies are Secure
+	Path        string // request path, without the query
+	Cookie      string // Cookie header
 	Origin      string // Origin header
 	FetchSite   string // Sec-Fetch-Site header
 	ContentType string // original Content-Type header; used only for form submissions
