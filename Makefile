@@ -201,6 +201,6 @@ survive: test-server
 planned: test-server
 	$(GO) run ./bench planned --server $(TEST_SERVER) --ready 2m
 
-# Upgrades clusters of 0.1.0 and of the latest release to the work tree; see docs/versions.md.
+# Upgrades a cluster of the latest release to the work tree; see docs/versions.md.
 upgrade:
 	.ci/upgrade

@@ -59,7 +59,7 @@ func testSurvivalJobs(t *testing.T, m meter) {
 func testUpgradeFixture(t *testing.T, m meter) {
 	app := m.application(0)
 	// Omit the calls of functions, which have a deadline.
-	f, err := createFixture(t.Context(), app, client.Basic(m.superuser, m.password), functionsProtocol-1)
+	f, err := createFixture(t.Context(), app, client.Basic(m.superuser, m.password), false)
 	must(t, err)
 	must(t, f.compare(t.Context(), app.Addr))
 	must(t, f.do(t.Context(), fixtureRequest{"app", "PUT", "{app}/items/lamp", `{"changed":true}`}, nil))

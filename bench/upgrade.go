@@ -2,12 +2,10 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -29,53 +27,30 @@ type upgrader struct {
 	from string // path of the older binary
 	to   string
 
-	crashLoopFrom string // path of the release 0.1.0 binary; see recoverCrashLoop
-
 	fixture *upgradeFixture
 }
 
 func (u *upgrader) flags(f *pflag.FlagSet) {
 	f.StringVar(&u.from, "from", "", "binary of the older version; --server is the newer one")
-	f.StringVar(&u.crashLoopFrom, "crash-loop-from", "", "binary of release 0.1.0: drive it into its crash loop, from which --server must recover")
 }
 
 func (u *upgrader) prepare(ctx context.Context) (err error) {
-	if u.from == "" && u.crashLoopFrom == "" {
-		return errors.New("missing --from or --crash-loop-from, the binary of the older version")
+	if u.from == "" {
+		return errors.New("missing --from, the binary of the older version")
 	}
 	if u.to = u.binary; u.to == "" {
 		u.to, err = server.Find(ctx, u.scratch)
 	}
-	u.binary = cmp.Or(u.from, u.crashLoopFrom) // The cluster starts with the older binary.
-	if u.from != "" {
-		u.args = append([]string{"--backup-to=" + u.storeDir()}, u.args...)
-	}
+	u.binary = u.from // The cluster starts with the older binary.
+	u.args = append([]string{"--backup-to=" + u.storeDir()}, u.args...)
 	u.clients, u.think, u.checkTimeout, u.convergeTimeout = 6, 20*time.Millisecond, 20*time.Second, time.Minute
 	return err
 }
 
-// run runs the rolling upgrade if --from is set and the crash loop scenario if --crash-loop-from is
-// set, each on its own cluster.
-func (u *upgrader) run(ctx context.Context) error {
-	if u.from != "" {
-		if err := u.rollingUpgrade(ctx); err != nil || u.crashLoopFrom == "" {
-			return err
-		}
-		u.binary, u.args = u.crashLoopFrom, u.args[1:] // The second cluster makes no backups.
-		if err := u.recreateCluster(ctx); err != nil {
-			return err
-		}
-	}
-	if err := u.recoverCrashLoop(ctx); err != nil {
-		return fmt.Errorf("recover from crash loop of version 0.1.0: %w", err)
-	}
-	return nil
-}
-
-// rollingUpgrade upgrades the nodes one at a time under load and verifies that the data is
+// run upgrades the nodes one at a time under load and verifies that the data is
 // unchanged. It then tests downgrading a node, restoring the log archive, and loading a backup and
 // an export that the older version created.
-func (u *upgrader) rollingUpgrade(ctx context.Context) error {
+func (u *upgrader) run(ctx context.Context) error {
 	oldProtocol, err := u.protocol()
 	if err != nil {
 		return err
@@ -83,7 +58,7 @@ func (u *upgrader) rollingUpgrade(ctx context.Context) error {
 	last := len(u.apps) - 1 // Reserve the last application for the fixture data, so that the load clients do not modify it.
 	home := u.application(last)
 	u.apps = u.apps[:last]
-	if u.fixture, err = createFixture(ctx, home, client.Basic(u.superuser, u.password), oldProtocol); err != nil {
+	if u.fixture, err = createFixture(ctx, home, client.Basic(u.superuser, u.password), true); err != nil {
 		return fmt.Errorf("create fixture on the older version: %w", err)
 	}
 	addr := u.cluster.Addr(0)
@@ -95,14 +70,9 @@ func (u *upgrader) rollingUpgrade(ctx context.Context) error {
 		if err := u.upgrade(ctx, i); err != nil {
 			return fmt.Errorf("upgrade node %d of %d: %w", i+1, u.nodes, err)
 		}
-		if i < u.nodes-1 && oldProtocol < functionsProtocol {
-			if err := errors.Join(u.verifyDeployIsRejected(ctx, i+1), u.verifyNothingIsArchivedOrCounted(ctx)); err != nil {
-				return err
-			}
-		}
-		if i == 0 && oldProtocol < functionsProtocol {
-			if err := u.verifyBlobFileDowngrade(ctx); err != nil {
-				return fmt.Errorf("run the older version on blob files: %w", err)
+		if i == 0 && u.nodes > 1 { // The protocol is unchanged, so the node can be rolled back.
+			if err := errors.Join(u.replace(ctx, 0, u.from), u.replace(ctx, 0, u.to)); err != nil {
+				return fmt.Errorf("roll back the first node: %w", err)
 			}
 		}
 	}
@@ -177,25 +147,6 @@ func (u *upgrader) upgrade(ctx context.Context, node int) error {
 		}
 		return client.Sleep(ctx, time.Second) // Let the upgraded node run under load for a while.
 	})
-}
-
-// functionsProtocol is the protocol version that introduced functions, quotas and the log archive.
-const functionsProtocol = 11
-
-// verifyDeployIsRejected checks that no node accepts a deployment while only the given number of
-// nodes are upgraded. The older version has no such route.
-func (u *upgrader) verifyDeployIsRejected(ctx context.Context, upgraded int) error {
-	for node, addr := range u.cluster.Addrs() {
-		want := http.StatusNotImplemented
-		if node >= upgraded {
-			want = http.StatusNotFound
-		}
-		err := u.functions(u.apps[0].At(addr)).Deploy(ctx, history.FunctionsModule, u.convergeTimeout)
-		if client.StatusOf(err) != want {
-			return errors.Join(fmt.Errorf("deploying through node %d must return status %d while %d of %d nodes are upgraded", node, want, upgraded, u.nodes), err)
-		}
-	}
-	return nil
 }
 
 // verifyFunctions deploys functions, including a hook and a trigger, to applications that the older
