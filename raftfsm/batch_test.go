@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -145,7 +144,8 @@ func TestOneOfTwoWritersSucceeds(t *testing.T) {
 // TestSums verifies that integer sums are exact within the range that JSON clients represent
 // exactly.
 func TestSums(t *testing.T) {
-	for _, tc := range []struct{ stored, by, sum string }{
+	f := newFixtureAt(t, 10, testPartition, 0)
+	for i, tc := range []struct{ stored, by, sum string }{
 		{`1`, "-1", "0"}, {`null`, "2", "2"}, {`0.1`, "0.2", "0.30000000000000004"}, {`1.5`, "0.5", "2"}, {`-0.5`, "0.5", "0"},
 		{`9007199254740991`, "1", "9007199254740992"}, {`9007199254740992`, "1", "9007199254740992"}, {`9007199254740993`, "-1", "9007199254740992"},
 		{`9223372036854775807`, "9223372036854775807", "18446744073709552000"}, {`-9223372036854775808`, "0", "-9223372036854776000"},
@@ -153,9 +153,14 @@ func TestSums(t *testing.T) {
 		{`1.7976931348623157e308`, "1.7976931348623157e308", ""}, {`"5"`, "1", ""}, {`[1]`, "1", ""}, {`true`, "1", ""},
 	} {
 		by, _ := entity.ParseNumber(tc.by)
-		got, err := sumOf(&jsontext.Member{Key: []byte(`"Stock"`), Value: []byte(tc.stored)}, &command.Addend{Property: "stock", By: by})
-		if rejected := command.RejectionCause(err); got != tc.sum || (rejected != nil) != (tc.sum == "") || rejected != nil && rejected.Code != fault.PropertyTypeConversion {
-			t.Errorf("%s + %s is %q, %v; want %q", tc.stored, tc.by, got, err, tc.sum)
+		f.must(newItem(i+1, `{"Stock":`+tc.stored+`}`))
+		add := command.When{Add: []command.Addend{{Property: "stock", By: by}}, Op: patchOf(idOf(i+1), []byte(`{}`))}
+		out, got := f.run(command.Batch{Ops: []command.Op{add}}), ""
+		if out.Fault == nil {
+			got = out.Steps[0].Added[0]
+		}
+		if rejected := out.Fault; got != tc.sum || (rejected != nil) != (tc.sum == "") || rejected != nil && rejected.Code != fault.PropertyTypeConversion {
+			t.Errorf("%s + %s is %q, %v; want %q", tc.stored, tc.by, got, rejected, tc.sum)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -130,7 +131,7 @@ func (m *referenceModel) when(cmd *command.Command, op *command.When) (out model
 		}
 		with := func(object []byte) []byte {
 			all := map[string]json.RawMessage{}
-			for name, v := range propsOf(orEmpty(object)) {
+			for name, v := range propsOf([]byte(cmp.Or(string(object), "{}"))) {
 				all[name] = json.RawMessage(v)
 			}
 			maps.Copy(all, sums)

@@ -183,8 +183,8 @@ func BenchmarkCreateIndexed(b *testing.B) {
 			if _, err := f.machine.run(entryOf(uint64(b.N)+2, command.Command{App: 16, Op: command.CreateEntities{Rules: rules, Items: []command.NewEntity{{ID: idOf(1), JSON: productOf(b.N)}}}})); err != nil {
 				b.Fatal(err)
 			}
-			b.ReportMetric(float64(f.machine.batch.Len()), "keys")
-			b.ReportMetric(float64(f.machine.batch.Size()), "bytes")
+			b.ReportMetric(float64(f.machine.tx.Batch.Len()), "keys")
+			b.ReportMetric(float64(f.machine.tx.Batch.Size()), "bytes")
 		})
 	}
 }

@@ -12,21 +12,17 @@
 //   - Retries are safe. A command whose request ID is in the deduplication window returns the
 //     recorded outcome. The window is measured in log entries, not in time. Outcomes of requests
 //     with an idempotency key are kept until a command removes them.
-//   - A command with invalid input is rejected and changes nothing. Handlers validate before they
-//     write; compound operations such as a Batch revert their writes instead. A disk error or an
-//     unknown command halts the node, because a replica that missed a write must not serve
-//     requests.
+//   - A command with invalid input is rejected and changes nothing. From protocol 12, the apply
+//     loop reverts the writes of a rejected command. A disk error or an unknown command halts the
+//     node, because a replica that missed a write must not serve requests.
 //
 // # Structure
 //
-// Each family of commands has its own file, such as entities.go, settings.go, credentials.go and
-// registry.go, and is called from dispatch in machine.go. Package dedup maintains the deduplication
+// This package contains the apply loop, deduplication and snapshots. The table in handlers.go maps
+// each operation to a function in an internal package, such as data, sessions or registry, which
+// receives the command's transaction from package txn. Package dedup maintains the deduplication
 // window, package catalog caches collections with their properties and settings, and package
 // counters maintains counters. Package verify checks the consistency of a partition.
-//
-// Each entity record identifies the index plan that produced its index entries, so an update can
-// determine which entries to remove. Changing the index settings creates a new plan, and a
-// background task migrates the entities to that plan.
 //
 // The state DB has no write-ahead log. A snapshot is therefore only a marker (see snapshot.go):
 // taking it flushes the state to disk but does not copy the state.

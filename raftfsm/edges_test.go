@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -347,7 +348,7 @@ func TestManyEdgesAreRemovedInSteps(t *testing.T) {
 	hub := endOf(t, f.view(), 0)
 	before := f.view()
 	f.must(command.DeleteEntity{Collection: "things", Target: command.Target{ID: thingID(0)}})
-	id := edgeTaskID(entity.TaskDropEdges, 16, hub, 0)
+	id := data.EdgeTaskID(entity.TaskDropEdges, 16, hub, 0)
 	task, ok, err := storage.ReadTask(f.view(), id)
 	if err != nil || !ok || task.Kind != entity.TaskDropEdges || task.App != 16 {
 		t.Fatalf("task: %+v, %v, %v", task, ok, err)
@@ -549,7 +550,7 @@ func TestPurgedVerbsAreForgotten(t *testing.T) {
 	f.create(things, 0, 2)
 	f.must(link(0, "likes", 1))
 	f.apply(command.Command{App: 16, Op: command.PurgeApplication{}}, command.Command{App: 16, Op: link(0, "likes", 1)})
-	if id, known, err := f.machine.catalog.Verb(16, "likes"); known || err != nil {
+	if id, known, err := f.machine.tx.Catalog.Verb(16, "likes"); known || err != nil {
 		t.Errorf("verb is still cached with ID %d, %v", id, err)
 	}
 	lower, upper := keys.AppRange(3, 16)

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -282,7 +283,7 @@ func TestManyListEntriesAreRemovedInSteps(t *testing.T) {
 	}
 	f.must(command.DeleteEntity{Collection: "activities", Target: command.Target{ID: idOf(10_000)}})
 	end := entity.End{Collection: 3, Seq: 1}
-	id := edgeTaskID(entity.TaskDropEdges, 16, end, 0)
+	id := data.EdgeTaskID(entity.TaskDropEdges, 16, end, 0)
 	task, ok, err := storage.ReadTask(f.view(), id)
 	if err != nil || !ok {
 		t.Fatalf("task: %v, %v", ok, err)
@@ -305,7 +306,7 @@ func TestManyListEntriesAreRemovedInSteps(t *testing.T) {
 		f.must(postActivities(fromUser(0), 20_000+i*1000, 1000))
 	}
 	f.must(follow(1, 0))
-	if task, ok, err := storage.ReadTask(f.view(), edgeTaskID(entity.TaskFollow, 16, entity.End{Collection: 1, Seq: 2}, 1)); err != nil || !ok || task.Kind != entity.TaskFollow {
+	if task, ok, err := storage.ReadTask(f.view(), data.EdgeTaskID(entity.TaskFollow, 16, entity.End{Collection: 1, Seq: 2}, 1)); err != nil || !ok || task.Kind != entity.TaskFollow {
 		t.Errorf("task of a follower: %+v, %v, %v", task, ok, err)
 	}
 	if n := f.entries(); n != 6000+maxInlineFanOut {

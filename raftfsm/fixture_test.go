@@ -14,10 +14,21 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// Names and limits that the replication protocol fixes.
+const (
+	users, groups, activities = "users", "groups", "activities"
+
+	maxDropped      = 2000 // edges that one command removes
+	maxInlineFanOut = 256  // feed entries that a command writes without a task
+	maxPointDeletes = 128  // chunks that are deleted without a range deletion
+	maxVerb         = 256  // bytes
 )
 
 // idOf returns the n-th test ID.
@@ -132,6 +143,12 @@ func (f *fixture) applyAt(protocol uint32, cmds ...command.Command) []command.Ou
 		f.t.Fatalf("entry %d has no outcomes; halted: %v", f.index, f.halted)
 	}
 	return outcomes
+}
+
+// peek returns a collection of the first application from the machine's catalog.
+func (f *fixture) peek(collection string) *catalog.Collection {
+	f.machine.tx.App = entity.FirstApp
+	return valueOrPanic(f.machine.tx.Peek(collection))
 }
 
 // digest returns a digest of the partition's state.

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/functions"
 	"github.com/trellisdb/trellis/raftfsm/readset"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -245,7 +246,7 @@ func TestFullQueueRejectsBeforeWriting(t *testing.T) {
 	}
 	b.Close()
 	f.machine = f.open(3, 0)
-	wantFault(t, f.do(newItem(1, `{}`)), fault.TooManyRequests, errQueueFull.Fault.Message)
+	wantFault(t, f.do(newItem(1, `{}`)), fault.TooManyRequests, functions.ErrQueueFull.Fault.Message)
 	if out := f.do(command.ImportEntities{Rules: items, Items: []command.ImportItem{{NewEntity: newItem(1, `{}`).Items[0]}}}); out.Handled != 1 {
 		t.Errorf("import: %+v", out)
 	}
@@ -412,7 +413,7 @@ func TestCascadeQueuesTriggersAndInvalidatesReads(t *testing.T) {
 		child := f.do(newItem(2, fmt.Sprintf(`{"parent":"%s"}`, idOf(1)))).Entities[0]
 		f.do(command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}})
 		f.do(deployOf(itemsTrigger))
-		c, index := valueOrPanic(f.machine.peek(16, "items")), f.index
+		c, index := f.peek("items"), f.index
 		f.do(command.Cascade{Parts: []command.CascadePart{{Collection: c.ID, Deleted: idOf(1), Referrer: c.Settings.Referrers[0], Seqs: []entity.Seq{child.Seq}}}})
 		out := f.do(command.Commit{Deployment: 1, Index: index, Reads: []command.Read{readset.Listed("items", &child)}})
 		if calls := f.calls(); len(calls) != 1 || out.Conflict == nil {

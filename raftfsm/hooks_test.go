@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/functions"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -254,7 +255,7 @@ func TestFullQueueStopsNeitherCascadesNorRetries(t *testing.T) {
 		f.machine = f.open(3, 0)
 	}
 	setQueue(entity.CallQueue{Calls: entity.MaxCalls})
-	c := valueOrPanic(f.machine.peek(16, "items"))
+	c := f.peek("items")
 	out := f.do(command.Cascade{Parts: []command.CascadePart{{Collection: c.ID, Deleted: idOf(1), Referrer: c.Settings.Referrers[0], Seqs: []entity.Seq{child.Seq}}}})
 	v := f.state.View(3)
 	defer v.Close()
@@ -266,7 +267,7 @@ func TestFullQueueStopsNeitherCascadesNorRetries(t *testing.T) {
 	array := newItem(3, `{}`)
 	array.Partial = true
 	keyed := command.Idempotent{Key: requestOf(1), Op: array}
-	wantFault(t, f.do(keyed), fault.TooManyRequests, errQueueFull.Fault.Message)
+	wantFault(t, f.do(keyed), fault.TooManyRequests, functions.ErrQueueFull.Fault.Message)
 	setQueue(entity.CallQueue{})
 	if out := f.do(keyed); len(out.Entities) != 1 {
 		t.Errorf("retry after the queue has drained: %+v", out)

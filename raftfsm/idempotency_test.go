@@ -68,7 +68,7 @@ func TestKeyBelongsToOneRequest(t *testing.T) {
 // limit on their total size.
 func TestOldestIdempotencyRecordsAreEvicted(t *testing.T) {
 	f := newFixture(t, 3, 0)
-	f.machine.idempotency.MaxRecords, f.machine.idempotency.MaxBytes = 5, 4000
+	f.machine.tx.Idempotency.MaxRecords, f.machine.tx.Idempotency.MaxBytes = 5, 4000
 	known := func(key int) bool {
 		out := f.apply(idempotentItem(key, 999, 999))[0]
 		return out.Fault != nil && out.Fault.Code == fault.KeyReused

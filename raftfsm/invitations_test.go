@@ -20,7 +20,7 @@ func TestInvitationIsRejectedWithItsEmail(t *testing.T) {
 	b.Close()
 	f.machine = f.open(3, 0)
 	f.do(command.CreateTeam{Rules: command.Rules{Collection: groups}, Team: command.NewEntity{ID: idOf(1), JSON: []byte(`{}`)}})
-	f.machine.queued = map[entity.AppID]int{16: entity.MaxTasks}
+	f.machine.tx.TaskCounts = map[entity.AppID]int{16: entity.MaxTasks}
 	out := f.do(command.Together{
 		First: command.InviteToTeam{ID: idOf(2), Team: idOf(1), Email: "bo@example.org", Role: entity.TeamMember, Token: [32]byte{1}},
 		Then:  []command.Op{command.PutTask{Task: command.NewTask{ID: idOf(3), Kind: entity.TaskEmail}}},

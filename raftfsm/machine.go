@@ -4,20 +4,19 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
-	"github.com/trellisdb/trellis/raftfsm/internal/counters"
+	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/raftfsm/internal/dedup"
-	"github.com/trellisdb/trellis/raftfsm/internal/usage"
+	"github.com/trellisdb/trellis/raftfsm/internal/functions"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -51,69 +50,37 @@ type Config struct {
 	DedupEntries uint64
 }
 
+// ChangeScope identifies the data that committed commands have changed. Normally it names a
+// collection whose changes are recorded in a change journal. If Collection is 0, the application's
+// accounts or permissions may have changed. If App is also 0, any data in the partition may have
+// changed.
+type ChangeScope struct {
+	App        entity.AppID
+	Collection entity.CollectionID
+}
+
 // Machine is the state machine of one partition. It implements [raft.BatchingFSM]. Raft never calls
 // ApplyBatch, Snapshot and Restore concurrently. Applied, WaitApplied and Version are safe to call
 // from any goroutine at any time.
 type Machine struct {
-	cfg         Config
-	log         *slog.Logger
-	batch       *meteredBatch
-	halted      bool   // whether Config.Halt has been called
-	last        uint64 // index of the log entry being applied, or of the most recently applied entry
-	window      dedup.Window
-	idempotency *dedup.IdempotencyStore
-	catalog     *catalog.Catalog
-	counters    *counters.Counters
-	ledger      *usage.Ledger
-	queued      map[entity.AppID]int // cached number of tasks per application
-	time        int64                // timestamp of the current command, in milliseconds since the epoch
-	caller      caller               // caller of the current command
-	budget      work.Units           // work budget of the current command; zero if the command is not metered
-	// work threshold at which a multi-item command may stop and leave its remaining items for a
-	// later command
-	slice   work.Units
-	meter   work.Meter // work performed by the current command
-	mayStop bool       // whether the current operation may stop before its last item
-	undo    undo
+	cfg    Config
+	log    *slog.Logger
+	tx     *data.Tx
+	halted bool // whether Config.Halt has been called
+	window dedup.Window
 	// maxApply is the size in bytes at which the storage batch is committed early, before all log
 	// entries have been applied. The limit bounds memory use, because a command's index entries can
 	// be much larger than the command itself.
 	maxApply int
 
 	// Scratch space that is reused across commands.
-	decoder       command.Decoder
-	cmds          []command.Command
-	merger        jsontext.Merger
-	before        index.Set
-	drafts        []draft
-	key           []byte
-	value         []byte
-	where         []entity.CollectionID
-	stored        []byte         // buffer for the stored record of the entity being modified
-	touched       []entity.AppID // applications whose principals or registry records were changed by the batch
-	grantsChanged []entity.AppID // applications whose permissions were changed by the batch
-	tasksChanged  bool           // whether the batch changed any task
-	changeScopes  []ChangeScope  // scopes changed by the batch
-	changes       uint32         // number of journal entries written by the current log entry
-	former        []byte         // buffer for the previous version of an entity that is being journaled
-	batchUsage    batchUsage
-	validation    schemaValidation
-	indexing      ruleIndexing
-	referenced    referenceCache
-	calls         callContext
-	deployments   map[entity.AppID]*entity.Deployment // cache of [Machine.deployment]
-	cascading     bool                                // whether the current operation is a command.Cascade
-	// dropQuota limits how many more edges of deleted entities the operations of the current Batch
-	// may remove in total. It is nil outside a Batch.
-	dropQuota *dropQuota
+	decoder command.Decoder
+	cmds    []command.Command
 
 	applied  progress
 	usage    struct{ work, rejected, deferred, throttled, overQuota atomic.Uint64 }
 	versions [versionSlots]struct{ principals, grants atomic.Uint64 }
 }
-
-// maxArena is the maximum size, in bytes, of a buffer that is retained for reuse.
-const maxArena = 1 << 20
 
 // maxRescanned is the value of [storage.Batch.Rescanned] above which the storage batch is committed
 // early, so that scans do not get slower with each log entry that is applied in the same batch.
@@ -145,15 +112,9 @@ func Open(cfg Config) (*Machine, error) {
 	if m.log == nil {
 		m.log = slog.New(slog.DiscardHandler)
 	}
-	batch := cfg.State.NewBatch(cfg.Partition)
-	m.batch = &meteredBatch{Batch: batch, meter: &m.meter}
-	m.idempotency = dedup.NewIdempotencyStore(batch, m.checkNotPurged)
-	m.idempotency.Meter = &m.meter
-	m.catalog = catalog.New(cfg.State, batch, &m.meter)
-	m.counters = counters.New(cfg.Partition, batch, m.checkNotPurged, &m.meter)
-	m.ledger = usage.New(batch)
+	m.tx = data.NewTx(txn.New(cfg.State, cfg.Partition, m.dispatch))
 	if err := m.load(); err != nil {
-		return nil, errors.Join(fmt.Errorf("partition %d: open state machine: %w", cfg.Partition, err), m.batch.Close())
+		return nil, errors.Join(fmt.Errorf("partition %d: open state machine: %w", cfg.Partition, err), m.tx.Batch.Close())
 	}
 	return m, nil
 }
@@ -171,12 +132,7 @@ func (m *Machine) load() error {
 	if err != nil {
 		return err
 	}
-	m.catalog.Reset()
-	m.counters.Reset()
-	m.ledger.Reset()
-	m.idempotency.Reset()
-	m.queued, m.deployments = nil, nil
-	m.last = applied
+	m.tx.Reset(applied)
 	// Invalidate all caches before waking the goroutines that are blocked in WaitApplied.
 	version := lastVersion.Add(1)
 	for i := range m.versions {
@@ -222,13 +178,12 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 	if m.halted {
 		return responses
 	}
-	m.touched, m.grantsChanged, m.changeScopes, m.tasksChanged = m.touched[:0], m.grantsChanged[:0], m.changeScopes[:0], false
-	before := m.last
+	before := m.tx.Index
 	for i, entry := range entries {
-		if entry.Index <= m.last {
+		if entry.Index <= m.tx.Index {
 			continue // Raft is replaying an entry that was applied before a crash.
 		}
-		m.last = entry.Index
+		m.tx.StartEntry(entry.Index)
 		if entry.Type == raft.LogConfiguration && m.cfg.OnConfiguration != nil {
 			m.cfg.OnConfiguration(raft.DecodeConfiguration(entry.Data))
 		}
@@ -243,43 +198,56 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		if m.cfg.OnOutcomes != nil {
 			m.cfg.OnOutcomes(entry, outcomes)
 		}
-		if m.batch.Size() > m.maxApply || m.batch.Rescanned() > maxRescanned {
+		if m.tx.Batch.Size() > m.maxApply || m.tx.Batch.Rescanned() > maxRescanned {
 			if err := m.commit(); err != nil {
-				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.last, err))
+				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.tx.Index, err))
 			}
 		}
 	}
-	if m.last == before {
+	if m.tx.Index == before {
 		return responses
 	}
 	if err := m.commit(); err != nil {
-		return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.last, err))
+		return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.tx.Index, err))
 	}
-	for _, app := range m.touched {
-		m.versions[app%versionSlots].principals.Store(lastVersion.Add(1))
-	}
-	for _, app := range m.grantsChanged {
-		m.versions[app%versionSlots].grants.Store(lastVersion.Add(1))
-	}
-	m.applied.advance(m.last)
-	if m.tasksChanged && m.cfg.OnTasksChanged != nil {
-		m.cfg.OnTasksChanged()
-	}
-	m.notifyChanges()
+	m.publish()
 	return responses
 }
 
+// publish announces the committed changes. It invalidates caches before it wakes any reader.
+func (m *Machine) publish() {
+	c := &m.tx.Changed
+	for _, app := range c.Principals {
+		m.versions[app%versionSlots].principals.Store(lastVersion.Add(1))
+		c.AddScope(txn.Scope{App: app})
+	}
+	for _, app := range c.Grants {
+		m.versions[app%versionSlots].grants.Store(lastVersion.Add(1))
+		c.AddScope(txn.Scope{App: app})
+	}
+	m.applied.advance(m.tx.Index)
+	if c.Tasks && m.cfg.OnTasksChanged != nil {
+		m.cfg.OnTasksChanged()
+	}
+	if m.cfg.OnChange != nil {
+		for _, scope := range c.Scopes {
+			m.cfg.OnChange(ChangeScope(scope))
+		}
+	}
+	*c = txn.Changes{Principals: c.Principals[:0], Grants: c.Grants[:0], Scopes: c.Scopes[:0]}
+}
+
 func (m *Machine) commit() error {
-	if err := m.counters.Flush(); err != nil {
+	if err := m.tx.Counters.Flush(); err != nil {
 		return err
 	}
-	m.catalog.Flush()
-	m.window.Flush(m.batch.Batch)
-	m.batch.SetApplied(m.last)
-	if err := m.batch.Commit(); err != nil {
+	m.tx.Catalog.Flush()
+	m.window.Flush(m.tx.Unmetered)
+	m.tx.Batch.SetApplied(m.tx.Index)
+	if err := m.tx.Batch.Commit(); err != nil {
 		return err
 	}
-	m.batch.Reset()
+	m.tx.Batch.Reset()
 	return nil
 }
 
@@ -293,7 +261,6 @@ func (m *Machine) halt(entries int, err error) []any {
 
 // run applies the commands of one log entry. If it returns an error, the node must halt.
 func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
-	m.changes = 0
 	m.window.Advance(entry.Index)
 	cmds, err := m.decoder.Decode(m.cmds[:0], entry.Data)
 	if err != nil {
@@ -309,14 +276,13 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 			m.usage.deferred.Add(1)
 			continue
 		}
-		m.startMeter(&cmds[i])
 		if outcomes[i], err = m.applyOnce(&cmds[i]); err != nil {
 			return nil, fmt.Errorf("apply command %d of kind %d: %w", i, cmds[i].Kind(), err)
 		}
-		if used += m.meter.Used; m.metered() {
-			outcomes[i].Work = m.meter.Used
+		if used += m.tx.Meter.Used; m.tx.Protocol >= 10 {
+			outcomes[i].Work = m.tx.Meter.Used
 		}
-		if outcomes[i].Fault == errOverBudget.Fault {
+		if outcomes[i].Fault == txn.ErrOverBudget.Fault {
 			m.usage.rejected.Add(1)
 		}
 	}
@@ -326,26 +292,34 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 	return outcomes, nil
 }
 
+// sliceOf returns the work threshold for deferring cmd. If the earlier commands in the same log
+// entry have done at least this much work, cmd is deferred to a later entry.
+func sliceOf(cmd *command.Command) work.Units {
+	if cmd.Throttled {
+		return command.ThrottledWork(cmd.Budget) / 2
+	}
+	return command.Slice(cmd.Budget)
+}
+
 // applyOnce applies a command and records its outcome. If the request was already applied, it
 // returns the recorded outcome instead.
 func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
-	m.caller, m.validation = callerOf(cmd), schemaValidation{}
 	if keyed, ok := cmd.Op.(command.Idempotent); ok {
 		return m.applyIdempotent(cmd, &keyed)
 	}
-	cmd.Op = m.validation.unwrap(cmd.Op)
+	m.tx.Begin(cmd)
 	remembered := cmd.Request != command.RequestID{}
 	if remembered && m.window.Contains(cmd.Request) {
-		rec, err := m.window.Lookup(m.batch.Batch, cmd.Request)
+		rec, err := m.window.Lookup(m.tx.Unmetered, cmd.Request)
 		if err != nil {
 			return command.Outcome{}, err
 		}
-		return m.replayOutcome(cmd, &rec)
+		return data.ReplayOutcome(m.tx, cmd.Op, &rec)
 	}
 	res, err := m.applyCommand(cmd)
-	if err == nil && remembered && res.final() {
+	if err == nil && remembered && res.IsFinal() {
 		m.window.Remember(cmd.Request, &command.Record{
-			App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.where,
+			App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.Where,
 		})
 	}
 	return res.Outcome, err
@@ -354,8 +328,9 @@ func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
 // applyIdempotent is like applyOnce for a command with an idempotency key. The outcome is stored in
 // an idempotency record instead of the deduplication window.
 func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempotent) (command.Outcome, error) {
-	cmd.Op = m.validation.unwrap(keyed.Op)
-	err := m.checkScope(cmd)
+	cmd.Op = keyed.Op
+	m.tx.Begin(cmd)
+	err := checkScope(m.tx.Tx, cmd.Kind())
 	if err == nil && cmd.App == entity.NoApp {
 		err = command.Reject(fault.IllegalArgument, "idempotency keys are supported only for requests to an application")
 	}
@@ -363,7 +338,7 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 	var known bool
 	var as dedup.RecordKey
 	if err == nil {
-		rec, known, as, err = m.idempotency.Find(cmd.App, cmd.Request, keyed)
+		rec, known, as, err = m.tx.Idempotency.Find(cmd.App, cmd.Request, keyed)
 	}
 	if rejected, ok := command.RejectedOutcome(err); ok {
 		return rejected, nil
@@ -372,330 +347,74 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 		return command.Outcome{}, err
 	}
 	if known {
-		return m.replayOutcome(cmd, &rec)
+		return data.ReplayOutcome(m.tx, cmd.Op, &rec)
 	}
 	res, err := m.applyCommand(cmd)
 	// Clients retry a 429 with the same key, so recording a full queue would fail every retry.
-	if err != nil || !res.final() || res.Fault == errQueueFull.Fault {
+	if err != nil || !res.IsFinal() || res.Fault == functions.ErrQueueFull.Fault {
 		return res.Outcome, err
 	}
-	return res.Outcome, m.idempotency.Remember(as, &command.IdempotencyRecord{Fingerprint: keyed.Fingerprint, Command: cmd.Request, Selected: keyed.Selected, Record: command.Record{
-		App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.where,
+	return res.Outcome, m.tx.Idempotency.Remember(as, &command.IdempotencyRecord{Fingerprint: keyed.Fingerprint, Command: cmd.Request, Selected: keyed.Selected, Record: command.Record{
+		App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.Where,
 	}}, cmd.Time)
 }
 
 // applyCommand executes a command. A rejection is returned as an outcome, not as an error.
-func (m *Machine) applyCommand(cmd *command.Command) (result, error) {
-	m.time, m.mayStop = cmd.Time, m.metered() && command.MayStop(cmd.Op)
-	m.indexing.outdated = m.indexing.outdated[:0]
-	m.referenced = referenceCache{}
-	m.calls = callContextOf(cmd)
-	run := m.executeWithHooks
+//
+// A throttled command that exceeds its lower work limit is not rejected. It has no effect, and its
+// outcome has Throttled set so that it can be retried later.
+func (m *Machine) applyCommand(cmd *command.Command) (txn.Result, error) {
+	tx := m.tx
 	if cmd.Throttled && cmd.Kind().Throttleable() {
-		run = m.executeThrottled
+		tx.Meter.Ceiling, tx.Slice = command.ThrottledWork(cmd.Budget), sliceOf(cmd)
 	}
-	res, err := run(cmd)
-	if err := m.ledger.Err(); err != nil {
-		return result{}, err
+	res, err := m.execute(cmd.Op)
+	if err := tx.Ledger.Err(); err != nil {
+		return txn.Result{}, err
 	}
-	m.where = res.where // Keep the buffer for the next command.
-	if err != nil {
-		rejected, ok := command.RejectedOutcome(err)
-		if !ok {
-			return result{}, err
+	if tx.Meter.Aborted && command.RejectionCause(txn.OverBudget(err)) != nil {
+		m.usage.throttled.Add(1)
+		return txn.Result{Outcome: command.Outcome{Throttled: true}}, nil
+	}
+	return tx.Finish(res, err)
+}
+
+// execute runs a command's operation in a savepoint, which it reverts if the command is rejected.
+func (m *Machine) execute(op command.Op) (txn.Result, error) {
+	tx := m.tx
+	hasQuota := tx.Ledger.StartCommand(tx.App)
+	reversible := !txn.IsIrreversible(op)
+	run := func() (txn.Result, error) {
+		res, err := m.dispatch(op)
+		if err == nil {
+			err = data.ReplanOutdated(tx)
 		}
-		if res = (result{Outcome: rejected}); isUnvalidated(err) {
-			res.Unvalidated, res.Unhooked = m.validation.unvalidated, m.validation.hooks.missing
+		// Only the net effect of the whole command counts toward a quota, so a batch can delete data
+		// to free space for its other operations.
+		if err == nil && hasQuota && reversible {
+			if err = tx.Ledger.Check(tx.App); err != nil {
+				m.usage.overQuota.Add(1)
+			}
 		}
-	}
-	m.recordReplaced(&res)
-	return res, nil
-}
-
-// executeOp runs a command's operation and then updates any index plans that the operation found
-// to be outdated.
-func (m *Machine) executeOp(cmd *command.Command) (result, error) {
-	res, err := m.dispatch(cmd)
-	if err == nil {
-		err = m.replanOutdated(cmd)
-	}
-	return res, err
-}
-
-// result is an outcome together with the collection IDs of its entities, which the deduplication
-// window needs.
-type result struct {
-	command.Outcome
-	where []entity.CollectionID // collection ID of each entity; stored in command.Record.Collections
-	added []string              // new values of the incremented properties; reported in command.Step.Added
-}
-
-// final reports whether the result should be recorded, so that a retry returns it instead of
-// running the command again.
-func (r *result) final() bool {
-	return len(r.Unvalidated) == 0 && len(r.Unhooked) == 0 && !r.Throttled && r.Conflict == nil
-}
-
-// dispatch calls the handler for a command's operation. A rejected command has written nothing to
-// the batch.
-func (m *Machine) dispatch(cmd *command.Command) (result, error) {
-	if err := m.checkScope(cmd); err != nil {
-		return result{}, err
-	}
-	if m.caller.subjectToRules && !cmd.Kind().AllowedForUsers() {
-		return result{}, command.Reject(fault.Unauthorized, "operation requires administrator access")
-	}
-	if err := m.charge(priceOperation); err != nil {
-		return result{}, err
-	}
-	m.validation.hooks.operation++
-	switch op := cmd.Op.(type) {
-	case command.TermStart:
-		return result{}, nil // TermStart has no effect; the leader only waits for it to be applied.
-	case command.CreateEntities:
-		return m.createEntities(cmd, &op, nil)
-	case command.UpdateEntity:
-		return m.updateEntity(cmd, &op)
-	case command.DeleteEntity:
-		return m.deleteEntity(cmd, &op)
-	case command.CreateCollections:
-		return m.createCollections(cmd, &op)
-	case command.SetCredential:
-		return m.setCredential(cmd, &op)
-	case command.PutToken:
-		return m.putToken(cmd, &op)
-	case command.RevokeToken:
-		return m.revokeToken(cmd, &op)
-	case command.ChangeAuthRecords:
-		return m.changeAuthRecords(cmd, &op)
-	case command.ExpireAuthRecords:
-		return m.expireAuthRecords(cmd, &op)
-	case command.InitCluster:
-		return m.initCluster(cmd, &op)
-	case command.CreateOrganization:
-		return m.createOrganization(cmd, &op)
-	case command.CreateApplication:
-		return m.createApplication(cmd, &op)
-	case command.DeleteApplication:
-		return m.deleteApplication(cmd, &op)
-	case command.PutMember:
-		return m.putMember(cmd, &op)
-	case command.SetMemberState:
-		return m.setMemberState(cmd, &op)
-	case command.SetPlacements:
-		return m.setPlacements(cmd, &op)
-	case command.SetProtocol:
-		return m.setProtocol(cmd, &op)
-	case command.SetReplication:
-		return m.setReplication(&op)
-	case command.ResumeCluster:
-		return m.resumeCluster()
-	case command.PutTask:
-		return m.putTask(cmd, &op)
-	case command.StepTask:
-		return m.stepTask(cmd, &op)
-	case command.FailTask:
-		return m.failTask(&op)
-	case command.CancelTask:
-		return m.cancelTask(&op)
-	case command.RetryTask:
-		return m.retryTask(cmd, &op)
-	case command.PurgeApplication:
-		return m.purgeApplication(cmd)
-	case command.ForgetApplication:
-		return m.forgetApplication(cmd, &op)
-	case command.ExpireTokens:
-		return m.expireTokens(&op)
-	case command.Connect:
-		return m.connect(cmd, &op)
-	case command.Disconnect:
-		return m.disconnect(cmd, &op)
-	case command.DropEdges:
-		return m.dropEdges(cmd, &op)
-	case command.DeleteEntities:
-		return m.deleteEntities(cmd, &op)
-	case command.UpdateEntities:
-		return m.updateEntities(cmd, &op)
-	case command.PutSettings:
-		return m.putSettings(cmd, &op)
-	case command.ClearSettings:
-		return m.clearSettings(cmd, &op)
-	case command.Reindex:
-		return m.reindex(cmd, &op)
-	case command.ReindexStep:
-		return m.reindexStep(cmd, &op)
-	case command.ClearStep:
-		return m.clearStep(cmd, &op)
-	case command.Together:
-		return m.together(cmd, &op)
-	case command.SetPermissions:
-		return m.setPermissions(cmd, &op)
-	case command.SeedRoles:
-		return m.seedRoles(cmd, &op)
-	case command.SetMembership:
-		return m.setMembership(cmd, &op)
-	case command.SetInvitation:
-		return m.setInvitation(cmd, &op)
-	case command.RestoreApplication:
-		return m.restoreApplication(cmd, &op)
-	case command.DeleteOrganization:
-		return m.deleteOrganization(cmd, &op)
-	case command.RestoreOrganization:
-		return m.restoreOrganization(cmd, &op)
-	case command.ForgetOrganization:
-		return m.forgetOrganization(cmd, &op)
-	case command.TouchToken:
-		return m.touchToken(cmd, &op)
-	case command.TakeCode:
-		return m.takeCode(cmd, &op)
-	case command.Count:
-		return m.applyCount(cmd, &op)
-	case command.CreateEvents:
-		return m.createEvents(cmd, &op)
-	case command.CountEvent:
-		return m.countEvent(cmd, &op)
-	case command.Post:
-		return m.post(cmd, &op)
-	case command.Deliver:
-		return m.deliver(cmd, &op)
-	case command.Unlist:
-		return m.unlist(cmd, &op)
-	case command.BeginBlob:
-		return m.beginBlob(cmd, &op)
-	case command.PutChunk:
-		return m.putChunk(cmd, &op)
-	case command.AppendBlob:
-		return m.appendBlob(cmd, &op)
-	case command.AttachBlob:
-		return m.attachBlob(cmd, &op)
-	case command.DetachBlob:
-		return m.detachBlob(cmd, &op)
-	case command.DropBlob:
-		return m.dropBlob(cmd, &op)
-	case command.MoveBlob:
-		return m.moveBlob(cmd, &op)
-	case command.MarkBlobForDeletion:
-		return m.markBlobForDeletion(cmd, &op)
-	case command.ReviseEntity:
-		return m.reviseEntity(cmd, &op)
-	case command.ScheduleTask:
-		return m.scheduleTask(&op)
-	case command.QueueDeliveries:
-		return m.queueDeliveries(cmd, &op)
-	case command.RecordDeliveryResults:
-		return m.recordDeliveryResults(cmd, &op)
-	case command.ClearDeliveries:
-		return m.clearDeliveries(cmd, &op)
-	case command.ImportEntities:
-		return m.importEntities(cmd, &op)
-	case command.ImportEdges:
-		return m.importEdges(cmd, &op)
-	case command.ImportData:
-		return m.importData(cmd, &op)
-	case command.ImportFeeds:
-		return m.importFeeds(cmd, &op)
-	case command.ImportCounters:
-		return m.importCounters(cmd, &op)
-	case command.NoteJob:
-		return result{}, m.noteJob(cmd, &op.Note, result{}, 0, nil, nil)
-	case command.PutJob:
-		return m.putJob(cmd, &op)
-	case command.DropJobs:
-		return m.dropJobs(cmd, &op)
-	case command.When:
-		return m.when(cmd, &op)
-	case command.Batch:
-		return m.runBatch(cmd, &op)
-	case command.RecordNoOp:
-		if op.Code == "" {
-			return result{}, nil
+		if err == nil && tx.Meter.Aborted { // A throttled operation has skipped part of its work.
+			err = txn.ErrOverBudget
 		}
-		return result{}, command.Reject(op.Code, "%s", op.Message)
-	case command.ForgetAnswers:
-		return result{}, m.idempotency.Forget(op.App, op.Before, command.MaxForgotten)
-	case command.RecordAuditEvents:
-		return m.recordAuditEvents(&op)
-	case command.KeepChanges:
-		return m.keepChanges(cmd, &op)
-	case command.CutChanges:
-		return m.cutChanges(cmd, &op)
+		return res, err
 	}
-	return m.dispatchModel(cmd)
-}
-
-// dispatchModel calls the handler for an operation on the data model, a team, functions, a site or
-// a quota.
-func (m *Machine) dispatchModel(cmd *command.Command) (result, error) {
-	switch op := cmd.Op.(type) {
-	case command.Deploy, command.Commit, command.QueueCalls, command.ChangeCall, command.SetSecret:
-		return m.atomically(func() (result, error) { return m.dispatchFunctions(cmd) })
-	case command.CreateAPIKey, command.RevokeAPIKey, command.RecordUses, command.RevokeSessions:
-		return result{}, m.dispatchSessions(cmd)
-	case command.DeploySite, command.RollBackSite, command.RemoveSite:
-		return m.atomically(func() (result, error) { return m.changeSite(cmd) })
-	case command.SetQuota:
-		return result{}, m.setQuota(cmd, &op)
-	case command.CountUsage:
-		return result{}, m.countUsage(cmd, &op)
-	case command.ChangeSiteHost:
-		return result{}, m.changeSiteHost(&op)
-	case command.Configure:
-		return m.atomically(func() (result, error) { return result{}, m.configure(cmd, &op) })
-	case command.FinishDrop:
-		return result{}, m.finishDrop(cmd, &op)
-	case command.Cascade:
-		return result{}, m.cascade(cmd, &op)
-	case command.ImportModel:
-		return m.importModel(cmd, &op)
-	case command.CreateTeam:
-		return m.atomically(func() (result, error) { return m.createTeam(cmd, &op) })
-	case command.UpdateTeam:
-		return m.updateTeam(cmd, &op)
-	case command.DeleteTeam:
-		return m.deleteTeam(cmd, &op)
-	case command.SetTeamMember:
-		return m.atomically(func() (result, error) { return m.setTeamMember(cmd, &op) })
-	case command.InviteToTeam:
-		return m.atomically(func() (result, error) { return result{}, m.inviteToTeam(cmd, &op) })
-	case command.RevokeTeamInvitation:
-		return result{}, m.revokeTeamInvitation(cmd, &op)
-	case command.RedeemTeamInvitation:
-		return m.atomically(func() (result, error) { return m.redeemTeamInvitation(cmd, &op) })
+	// Before protocol 12, a command has a savepoint only if a quota, throttling or the verdict of a
+	// hook can reject it after its first write. See also hadOwnSavepoint.
+	reverts := tx.Protocol >= 12 || hasQuota || tx.Meter.Ceiling != 0
+	if !reverts && tx.Protocol >= 10 && command.KindOf(op).AllowedForUsers() {
+		d, err := tx.Deployment(tx.App)
+		if err != nil {
+			return txn.Result{}, err
+		}
+		reverts = slices.ContainsFunc(d.Bindings, func(b entity.Binding) bool { return b.Kind == entity.FunctionBefore })
 	}
-	return result{}, fmt.Errorf("unsupported operation type %T", cmd.Op)
-}
-
-// checkScope rejects a command that belongs to another partition, or that names no application
-// although its operation requires one. Such a command could overwrite unrelated keys.
-func (m *Machine) checkScope(cmd *command.Command) error {
-	switch scope := cmd.Kind().Scope(); {
-	case scope == command.ScopeAnyPartition, scope == command.ScopeOwnTasks && cmd.App == entity.NoApp:
-		return nil
-	case scope == command.ScopeRegistry && (m.cfg.Partition != entity.System || cmd.App != entity.Management):
-		return command.Reject(fault.IllegalArgument, "operation is allowed only in the management application")
-	case scope == command.ScopeConnections && cmd.App == entity.Management:
-		return command.Reject(fault.ForbiddenOperation, "management application does not support connections or bulk changes")
-	case scope == command.ScopeFiles && cmd.App == entity.Management:
-		return command.Reject(fault.ForbiddenOperation, "management application does not support files")
+	if reverts && reversible {
+		return tx.Atomically(run)
 	}
-	if cmd.App == entity.NoApp || (cmd.App == entity.Management) != (m.cfg.Partition == entity.System) {
-		return command.Reject(fault.IllegalArgument, "application %d is not in partition %d", cmd.App, m.cfg.Partition)
-	}
-	return nil
-}
-
-// touch invalidates an application's cached account data after the given collection has changed. It
-// does so only if the collection holds users, groups or roles, or if the application is the
-// management application.
-func (m *Machine) touch(app entity.AppID, collection string) {
-	if app == entity.Management || hasPermissions(collection) {
-		m.touched = append(m.touched, app)
-	}
-	// A role entity holds the inactivity timeout after which its permissions expire, so changing
-	// the role also invalidates cached permissions.
-	if collection == "roles" {
-		m.grantsChanged = append(m.grantsChanged, app)
-	}
+	return run()
 }
 
 // Version returns the version of an application's principals and permissions. Cached data remains

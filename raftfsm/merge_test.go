@@ -4,11 +4,13 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // TestRenamedGroups verifies that a group whose name equals its path is renamed when its path
 // changes.
 func TestRenamedGroups(t *testing.T) {
+	f, n := newFixture(t, testPartition, 0), 0
 	for _, tc := range []struct{ stored, patch, want string }{
 		{`{"path":"a","name":"a"}`, `{"path":"b"}`, `{"path":"b","name":"b"}`},
 		{`{"path":"a/b","Name":" A/B "}`, `{"title":"x","PATH":"c"}`, `{"path":"c","Name":"c","title":"x"}`},
@@ -24,15 +26,16 @@ func TestRenamedGroups(t *testing.T) {
 		{`{"name":"a","path":"a"}`, `{}`, `{"name":"a","path":"a"}`},
 	} {
 		for collection, want := range map[string]string{"groups": tc.want, "folders": ""} {
-			m := &Machine{}
-			rules := &command.Rules{Collection: collection, Required: []string{"path"}}
-			got, err := m.applyPatch([]byte(tc.stored), []byte(tc.patch), rules)
+			n++
+			rules := command.Rules{Collection: collection, Required: []string{"path"}}
+			f.must(command.CreateEntities{Rules: rules, Items: []command.NewEntity{{ID: idOf(n), JSON: []byte(tc.stored)}}})
+			got := f.must(command.UpdateEntity{Rules: rules, Target: command.Target{ID: idOf(n)}, Patch: []byte(tc.patch)}).Entities[0].JSON
 			if collection != "groups" {
-				plain, _ := m.merger.Merge([]byte(tc.stored), []byte(tc.patch), rules.Required)
+				plain, _ := new(jsontext.Merger).Merge([]byte(tc.stored), []byte(tc.patch), rules.Required)
 				want = string(plain)
 			}
-			if err != nil || string(got) != want {
-				t.Errorf("%s: %s with %s is %s (%v), want %s", collection, tc.stored, tc.patch, got, err, want)
+			if string(got) != want {
+				t.Errorf("%s: %s with %s is %s, want %s", collection, tc.stored, tc.patch, got, want)
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -128,7 +129,7 @@ func TestCommandOverBudgetChangesNothing(t *testing.T) {
 			cmd.Op = command.TermStart{}
 		}
 		accepted.machine.ApplyBatch([]*raft.Log{entryOf(all.index-1, first), entryOf(all.index, cmd)})
-		if i%50 == 49 && (all.digest() != accepted.digest() || !cmp.Equal(all.machine.queued[16], accepted.machine.queued[16])) {
+		if i%50 == 49 && (all.digest() != accepted.digest() || !cmp.Equal(all.machine.tx.TaskCounts[16], accepted.machine.tx.TaskCounts[16])) {
 			t.Fatalf("the replicas differ after %d commands", i+1)
 		}
 	}
@@ -241,7 +242,7 @@ func TestBatchesAreMeteredWithoutExceptions(t *testing.T) {
 	t.Run("one operation", func(t *testing.T) {
 		f, cmd := parseWorkload("batch-update default members short-names strings 30kB x1").prepare(t)
 		cmd.Budget = work.Millisecond
-		wantFault(t, f.apply(cmd)[0], fault.RequestTooLarge, errOverBudget.Fault.Message)
+		wantFault(t, f.apply(cmd)[0], fault.RequestTooLarge, txn.ErrOverBudget.Fault.Message)
 	})
 	t.Run("operations that await validation", func(t *testing.T) {
 		f, cmd := parseWorkload("batch-update default members short-names strings 250kB x500").prepare(t)
@@ -280,7 +281,7 @@ func TestEntityOverBudgetCanBeDeleted(t *testing.T) {
 		command.ClearStep{Collection: "items", Seqs: []entity.Seq{3}},
 	} {
 		create := command.Command{App: 16, Budget: work.Millisecond, Op: newItem(i+1, wide)}
-		wantFault(t, f.apply(create)[0], fault.RequestTooLarge, errOverBudget.Fault.Message)
+		wantFault(t, f.apply(create)[0], fault.RequestTooLarge, txn.ErrOverBudget.Fault.Message)
 		create.Budget = 0
 		f.applyAt(unmeteredProtocol, create)
 		if out := f.apply(command.Command{App: 16, Budget: work.Millisecond, Op: op})[0]; out.Fault != nil || f.count("items") != 0 {
@@ -358,7 +359,7 @@ func TestStepOverBudgetHasNoEffect(t *testing.T) {
 		effect.Items = append(effect.Items, command.ImportItem{NewEntity: command.NewEntity{ID: idOf(i + 1), JSON: []byte(`{"a":1}`)}})
 	}
 	step := command.Command{App: 16, Budget: 2 * work.Millisecond, Op: command.StepTask{ID: idOf(7), Effect: effect}}
-	if wantFault(t, f.apply(step)[0], fault.RequestTooLarge, errOverBudget.Fault.Message); f.count("items") != 0 {
+	if wantFault(t, f.apply(step)[0], fault.RequestTooLarge, txn.ErrOverBudget.Fault.Message); f.count("items") != 0 {
 		t.Fatalf("the rejected step imported %d entities", f.count("items"))
 	}
 	effect.Items = effect.Items[:3]
@@ -417,7 +418,7 @@ func TestReplaysAreCharged(t *testing.T) {
 func TestImportAcceptsEntitiesOverBudget(t *testing.T) {
 	f := newFixture(t, testPartition, 0)
 	create := newItem(1, `{"a":[`+fill(300_000, constant("0"))+`]}`)
-	wantFault(t, f.apply(command.Command{App: 16, Budget: 6 * work.Millisecond, Op: create})[0], fault.RequestTooLarge, errOverBudget.Fault.Message)
+	wantFault(t, f.apply(command.Command{App: 16, Budget: 6 * work.Millisecond, Op: create})[0], fault.RequestTooLarge, txn.ErrOverBudget.Fault.Message)
 	op := command.ImportEntities{Rules: items, Items: []command.ImportItem{{NewEntity: create.Items[0]}}}
 	if out := f.apply(command.Command{App: 16, Budget: 6 * work.Millisecond, Op: op})[0]; out.Handled != 1 {
 		t.Errorf("the entity was not imported: %v %v", out.Fault, out.Errors)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/registry"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -30,11 +31,11 @@ func DeleteOrphans(state *storage.State) (orphans []Orphan, err error) {
 		return nil, err
 	}
 	defer system.Close()
-	next, err := system.m.nextApp()
+	next, err := registry.NextApp(system.m.tx)
 	if err != nil {
 		return nil, err
 	}
-	cluster, _, err := storage.ReadCluster(system.m.batch.Batch)
+	cluster, _, err := storage.ReadCluster(system.m.tx.Batch)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +47,7 @@ func DeleteOrphans(state *storage.State) (orphans []Orphan, err error) {
 		}
 		needed = max(needed, highest+1)
 		for _, app := range apps {
-			at, _, routed, err := storage.ReadRoute(system.m.batch.Batch, app)
+			at, _, routed, err := storage.ReadRoute(system.m.tx.Batch, app)
 			if err != nil {
 				return nil, err
 			}
@@ -63,7 +64,7 @@ func DeleteOrphans(state *storage.State) (orphans []Orphan, err error) {
 	if needed == next {
 		return orphans, nil
 	}
-	system.m.batch.Set(keys.AppendNextApp(nil), binary.AppendUvarint(nil, uint64(needed)))
+	system.m.tx.Batch.Set(keys.AppendNextApp(nil), binary.AppendUvarint(nil, uint64(needed)))
 	return orphans, system.m.commit()
 }
 
@@ -101,7 +102,8 @@ func purgeOrphan(state *storage.State, o Orphan) error {
 		return err
 	}
 	defer r.Close()
-	if _, err := r.m.purgeApplication(&command.Command{App: o.App}); err != nil {
+	r.m.tx.Begin(&command.Command{App: o.App, Op: command.PurgeApplication{}})
+	if _, err := r.m.dispatch(command.PurgeApplication{}); err != nil {
 		return err
 	}
 	return r.m.commit()

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -75,7 +76,7 @@ func TestIncrementOverBudgetChangesNothing(t *testing.T) {
 			if out.Fault == nil && cmd.Budget > command.MinBudget {
 				break
 			}
-			if out.Fault != errOverBudget.Fault || !maps.Equal(before, f.dump()) {
+			if out.Fault != txn.ErrOverBudget.Fault || !maps.Equal(before, f.dump()) {
 				t.Fatalf("protocol %d, budget %d: got %v, want a rejection without an effect", protocol, cmd.Budget, out.Fault)
 			}
 		}

@@ -64,7 +64,7 @@ func OpenReplayer(state *storage.State, p entity.Partition) (r *Replayer, err er
 
 // Close releases the Replayer's resources. It does not flush the state.
 func (r *Replayer) Close() {
-	_ = r.m.batch.Close() // The batch is empty, so a close error cannot lose data.
+	_ = r.m.tx.Batch.Close() // The batch is empty, so a close error cannot lose data.
 }
 
 // Applied returns the index of the last entry that was applied.

@@ -63,7 +63,7 @@ func (r *replica) start() {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.machine.idempotency.MaxRecords = testIdempotencyRecords
+	r.machine.tx.Idempotency.MaxRecords = testIdempotencyRecords
 }
 
 func (r *replica) stop() {

@@ -54,10 +54,3 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 	}
 	return errors.Join(b.Commit(), b.Close())
 }
-
-func (m *Machine) resumeCluster() (result, error) {
-	m.key = keys.AppendPaused(m.key[:0])
-	m.batch.Delete(m.key)
-	m.tasksChanged = true // Wake the task runner, which has been skipping tasks.
-	return result{}, nil
-}

@@ -204,7 +204,7 @@ func (m *usageModel) randomOp() command.Op {
 	case 8:
 		return command.ImportEdges{Edges: []command.ImportEdge{{Source: m.ref(), Verb: "likes", Target: m.ref()}, {Source: m.ref(), Verb: "owns", Target: m.ref()}}}
 	case 9:
-		next := valueOrPanic(m.machine.peek(16, rules.Collection)).Next
+		next := m.peek(rules.Collection).Next
 		return command.ClearStep{Collection: rules.Collection, Seqs: []entity.Seq{max(next, 2) - 1, max(next, 3) - 2}}
 	case 10:
 		activities, id := m.pickIn(4)
@@ -222,7 +222,7 @@ func (m *usageModel) randomOp() command.Op {
 
 // cascade returns a step that deletes the items that refer to a deleted item.
 func (m *usageModel) cascade() command.Op {
-	c := valueOrPanic(m.machine.peek(16, "items"))
+	c := m.peek("items")
 	var op command.Cascade
 	for n := range 4 {
 		part := command.CascadePart{Collection: c.ID, Deleted: idOf(1 + n), Referrer: c.Settings.Referrers[0]}

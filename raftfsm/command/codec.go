@@ -101,6 +101,9 @@ func (d *Decoder) Decode(dst []Command, b []byte) ([]Command, error) {
 // Kind returns the kind of the command's operation.
 func (c *Command) Kind() Kind { return c.Op.kind() }
 
+// KindOf returns the kind of an operation.
+func KindOf(op Op) Kind { return op.kind() }
+
 // codec encodes and decodes commands.
 type codec struct {
 	record.Codec

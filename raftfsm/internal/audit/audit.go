@@ -1,127 +1,129 @@
-package raftfsm
+// Package audit applies the command that appends events to the audit log and expires old ones.
+package audit
 
 import (
 	"math"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// recordAuditEvents applies a [command.RecordAuditEvents]. The size of the command bounds its
+// RecordEvents applies a [command.RecordAuditEvents]. The size of the command bounds its
 // work, so it does not check the budget. Outcome.Handled is the number of expired events.
-func (m *Machine) recordAuditEvents(op *command.RecordAuditEvents) (res result, err error) {
+func RecordEvents(tx *txn.Tx, op *command.RecordAuditEvents) (res txn.Result, err error) {
 	var head entity.AuditHead
-	if _, err := storage.ReadModel(m.batch, keys.AuditHead(), &head); err != nil {
+	if _, err := storage.ReadModel(tx.Batch, keys.AuditHead(), &head); err != nil {
 		return res, err
 	}
-	if res.Handled, err = m.expireAuditEvents(&head, op.ExpireBefore); err != nil {
+	if res.Handled, err = expireEvents(tx, &head, op.ExpireBefore); err != nil {
 		return res, err
 	}
 	for i := range op.Events {
-		if err := m.addAuditEvent(&head, &op.Events[i]); err != nil {
+		if err := addEvent(tx, &head, &op.Events[i]); err != nil {
 			return res, err
 		}
 	}
-	m.putModel(keys.AuditHead(), &head)
+	tx.Put(keys.AuditHead(), &head)
 	return res, nil
 }
 
-// expireAuditEvents removes the oldest events that occurred before the given time, and returns
+// expireEvents removes the oldest events that occurred before the given time, and returns
 // their number.
-func (m *Machine) expireAuditEvents(head *entity.AuditHead, before int64) (n int, err error) {
+func expireEvents(tx *txn.Tx, head *entity.AuditHead, before int64) (n int, err error) {
 	for ; n < command.MaxAuditEvents; n++ {
-		seq, err := m.firstAuditSeq(keys.AuditEvent(head.Oldest), keys.AuditEvent(math.MaxUint64))
+		seq, err := firstSeq(tx, keys.AuditEvent(head.Oldest), keys.AuditEvent(math.MaxUint64))
 		if err != nil || seq == 0 {
 			return n, err
 		}
 		head.Oldest = seq
-		e, err := storage.ReadAuditEvent(m.batch, seq)
+		e, err := storage.ReadAuditEvent(tx.Batch, seq)
 		if err != nil || e.Time >= before {
 			return n, err
 		}
-		if err := m.removeAuditEvent(seq, &e); err != nil {
+		if err := removeEvent(tx, seq, &e); err != nil {
 			return n, err
 		}
 	}
 	return n, nil
 }
 
-// firstAuditSeq returns the first sequence number in a key range, or 0 if the range is empty.
-func (m *Machine) firstAuditSeq(lower, upper []byte) (seq uint64, err error) {
-	err = m.batch.Scan(lower, upper, func(key, _ []byte) bool {
+// firstSeq returns the first sequence number in a key range, or 0 if the range is empty.
+func firstSeq(tx *txn.Tx, lower, upper []byte) (seq uint64, err error) {
+	err = tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		seq = keys.AuditSeq(key)
 		return false
 	})
 	return seq, err
 }
 
-func (m *Machine) addAuditEvent(head *entity.AuditHead, e *entity.AuditEvent) error {
-	if counted, err := m.countAuditRepetition(e); counted || err != nil {
+func addEvent(tx *txn.Tx, head *entity.AuditHead, e *entity.AuditEvent) error {
+	if counted, err := countRepetition(tx, e); counted || err != nil {
 		return err
 	}
 	var pool entity.AuditPoolHead
 	poolKey := keys.AuditPoolHead(e.Organization, e.Pool)
-	if _, err := storage.ReadModel(m.batch, poolKey, &pool); err != nil {
+	if _, err := storage.ReadModel(tx.Batch, poolKey, &pool); err != nil {
 		return err
 	}
 	if e.Pool.Public() {
-		if m.time-pool.WindowStart >= entity.AuditWindow {
-			pool.WindowStart, pool.Admitted = m.time, 0
+		if tx.Time-pool.WindowStart >= entity.AuditWindow {
+			pool.WindowStart, pool.Admitted = tx.Time, 0
 		}
 		if pool.Admitted < entity.AuditEventsPerWindow {
 			pool.Admitted++
 		} else {
 			overflow := e.Overflow()
 			e = &overflow
-			if counted, err := m.countAuditRepetition(e); counted || err != nil {
+			if counted, err := countRepetition(tx, e); counted || err != nil {
 				return err
 			}
 		}
 	}
 	head.Last++
 	pool.Events++
-	m.putModel(keys.AuditEvent(head.Last), e)
-	m.batch.Set(keys.AuditIndex(e.Organization, e.Pool, head.Last), nil)
+	tx.Put(keys.AuditEvent(head.Last), e)
+	tx.Batch.Set(keys.AuditIndex(e.Organization, e.Pool, head.Last), nil)
 	if !e.Pool.Ordered() {
-		m.batch.Set(keys.AuditLatest(e), keys.AppendSeq(nil, entity.Seq(head.Last)))
+		tx.Batch.Set(keys.AuditLatest(e), keys.AppendSeq(nil, entity.Seq(head.Last)))
 	}
-	m.putModel(poolKey, &pool)
+	tx.Put(poolKey, &pool)
 	if e.Pool.Public() || pool.Events <= entity.AuditPoolEvents {
 		return nil
 	}
-	seq, err := m.firstAuditSeq(keys.AuditIndex(e.Organization, e.Pool, pool.Oldest), keys.AuditIndex(e.Organization, e.Pool, math.MaxUint64))
+	seq, err := firstSeq(tx, keys.AuditIndex(e.Organization, e.Pool, pool.Oldest), keys.AuditIndex(e.Organization, e.Pool, math.MaxUint64))
 	if err != nil {
 		return err
 	}
-	oldest, err := storage.ReadAuditEvent(m.batch, seq)
+	oldest, err := storage.ReadAuditEvent(tx.Batch, seq)
 	if err != nil {
 		return err
 	}
-	return m.removeAuditEvent(seq, &oldest)
+	return removeEvent(tx, seq, &oldest)
 }
 
-// countAuditRepetition adds e to the count of an equal, recent event, and reports whether there is
+// countRepetition adds e to the count of an equal, recent event, and reports whether there is
 // one. Administrative changes are never merged, because their order matters.
-func (m *Machine) countAuditRepetition(e *entity.AuditEvent) (bool, error) {
-	seq, err := m.latestAuditSeq(e)
+func countRepetition(tx *txn.Tx, e *entity.AuditEvent) (bool, error) {
+	seq, err := latestSeq(tx, e)
 	if err != nil || seq == 0 {
 		return false, err
 	}
-	first, err := storage.ReadAuditEvent(m.batch, seq)
+	first, err := storage.ReadAuditEvent(tx.Batch, seq)
 	if err != nil || e.Time-first.Time >= entity.AuditWindow {
 		return false, err
 	}
 	first.Add(e)
-	m.putModel(keys.AuditEvent(seq), &first)
+	tx.Put(keys.AuditEvent(seq), &first)
 	return true, nil
 }
 
-// latestAuditSeq returns the sequence number of the latest event that e repeats, or 0.
-func (m *Machine) latestAuditSeq(e *entity.AuditEvent) (uint64, error) {
-	value, found, err := m.batch.Get(nil, keys.AuditLatest(e))
+// latestSeq returns the sequence number of the latest event that e repeats, or 0.
+func latestSeq(tx *txn.Tx, e *entity.AuditEvent) (uint64, error) {
+	value, found, err := tx.Batch.Get(nil, keys.AuditLatest(e))
 	if err != nil || !found {
 		return 0, err
 	}
@@ -132,27 +134,27 @@ func (m *Machine) latestAuditSeq(e *entity.AuditEvent) (uint64, error) {
 	return uint64(seq), nil
 }
 
-// removeAuditEvent removes the oldest event of a pool.
-func (m *Machine) removeAuditEvent(seq uint64, e *entity.AuditEvent) error {
-	latest, err := m.latestAuditSeq(e)
+// removeEvent removes the oldest event of a pool.
+func removeEvent(tx *txn.Tx, seq uint64, e *entity.AuditEvent) error {
+	latest, err := latestSeq(tx, e)
 	if err != nil {
 		return err
 	}
 	if latest == seq {
-		m.batch.Delete(keys.AuditLatest(e))
+		tx.Batch.Delete(keys.AuditLatest(e))
 	}
-	m.batch.Delete(keys.AuditEvent(seq))
-	m.batch.Delete(keys.AuditIndex(e.Organization, e.Pool, seq))
+	tx.Batch.Delete(keys.AuditEvent(seq))
+	tx.Batch.Delete(keys.AuditIndex(e.Organization, e.Pool, seq))
 	var pool entity.AuditPoolHead
 	poolKey := keys.AuditPoolHead(e.Organization, e.Pool)
-	if _, err := storage.ReadModel(m.batch, poolKey, &pool); err != nil {
+	if _, err := storage.ReadModel(tx.Batch, poolKey, &pool); err != nil {
 		return err
 	}
 	if pool.Events <= 1 {
-		m.batch.Delete(poolKey)
+		tx.Batch.Delete(poolKey)
 		return nil
 	}
 	pool.Events, pool.Oldest = pool.Events-1, seq+1
-	m.putModel(poolKey, &pool)
+	tx.Put(poolKey, &pool)
 	return nil
 }

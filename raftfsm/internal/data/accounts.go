@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -11,12 +11,12 @@ import (
 // address and does not itself set "confirmed". This must happen in the state machine, because an
 // API handler cannot know which address is stored when the write is applied, for example in a batch
 // or an update by query.
-func (m *Machine) resetConfirmed(c *catalog.Collection, stored, patch, patched []byte) ([]byte, error) {
+func resetConfirmed(tx *Tx, c *catalog.Collection, stored, patch, patched []byte) ([]byte, error) {
 	accounts := users
 	if c.App == entity.Management {
 		accounts = command.Admins().Collection
 	}
-	if !m.metered() || c.Name != accounts {
+	if tx.Protocol < 10 || c.Name != accounts {
 		return patched, nil
 	}
 	// Searching the patch for "email" is not charged to the work budget, because it is cheap
@@ -25,7 +25,7 @@ func (m *Machine) resetConfirmed(c *catalog.Collection, stored, patch, patched [
 		return patched, nil
 	}
 	for _, object := range [][]byte{stored, patch, patched} {
-		if err := m.chargeFind(object, 2); err != nil {
+		if err := tx.ChargeFind(object, 2); err != nil {
 			return nil, err
 		}
 	}
@@ -36,5 +36,5 @@ func (m *Machine) resetConfirmed(c *catalog.Collection, stored, patch, patched [
 	if explicit || string(confirmed.Value) != "true" || len(before.Value)+len(after.Value) == 0 || equalFoldStrings(before, after) {
 		return patched, nil
 	}
-	return m.merge(patched, []byte(`{"confirmed":false}`))
+	return merge(tx, patched, []byte(`{"confirmed":false}`))
 }

@@ -1,10 +1,11 @@
-package raftfsm
+package data
 
 import (
 	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -19,35 +20,34 @@ func authOwners(app entity.AppID) []string {
 	return []string{users}
 }
 
-func (m *Machine) changeAuthRecords(cmd *command.Command, op *command.ChangeAuthRecords) (result, error) {
-	if err := m.checkNotPurged(cmd.App); err != nil {
-		return result{}, err
+// ChangeAuthRecords applies a [command.ChangeAuthRecords].
+func ChangeAuthRecords(tx *Tx, op *command.ChangeAuthRecords) (txn.Result, error) {
+	if err := tx.CheckNotPurged(tx.App); err != nil {
+		return txn.Result{}, err
 	}
-	return m.atomically(func() (result, error) {
-		for i := range op.Changes {
-			if err := m.changeAuthRecord(cmd, &op.Changes[i]); err != nil {
-				return result{}, err
-			}
+	for i := range op.Changes {
+		if err := changeAuthRecord(tx, &op.Changes[i]); err != nil {
+			return txn.Result{}, err
 		}
-		if op.Invalidate {
-			m.touched = append(m.touched, cmd.App)
-		}
-		return result{}, nil
-	})
+	}
+	if op.Invalidate {
+		tx.TouchPrincipals()
+	}
+	return txn.Result{}, nil
 }
 
-func (m *Machine) changeAuthRecord(cmd *command.Command, change *command.AuthChange) error {
-	if err := m.charge(0); err != nil {
+func changeAuthRecord(tx *Tx, change *command.AuthChange) error {
+	if err := tx.Charge(0); err != nil {
 		return err
 	}
 	if change.Name == "" || len(change.Name) > entity.MaxAuthRecordName {
 		return command.Reject(fault.IllegalArgument, "name of a sign-in record must be 1 to %d bytes long", entity.MaxAuthRecordName)
 	}
-	stored, found, err := storage.ReadAuthRecord(m.batch, cmd.App, change.Name)
+	stored, found, err := storage.ReadAuthRecord(tx.Batch, tx.App, change.Name)
 	if err != nil {
 		return err
 	}
-	if stored.Expired(cmd.Time) {
+	if stored.Expired(tx.Time) {
 		stored.Revision = entity.ID{}
 	}
 	if stored.Revision != change.Expect {
@@ -57,7 +57,7 @@ func (m *Machine) changeAuthRecord(cmd *command.Command, change *command.AuthCha
 		return nil
 	}
 	if found {
-		m.deleteAuthRecord(cmd.App, stored.Owner, change.Name)
+		deleteAuthRecord(tx, stored.Owner, change.Name)
 	}
 	r := change.Record
 	switch {
@@ -68,24 +68,24 @@ func (m *Machine) changeAuthRecord(cmd *command.Command, change *command.AuthCha
 	case r.Revision.IsZero() || r.Revision == change.Expect || r.Owner.IsZero() && r.Expires == 0:
 		return command.Reject(fault.IllegalArgument, "sign-in record must have a new revision, and an owner or an expiration time")
 	case !r.Owner.IsZero():
-		if err := m.checkAuthOwner(cmd.App, r.Owner, change.OwnerSeq); err != nil {
+		if err := checkAuthOwner(tx, r.Owner, change.OwnerSeq); err != nil {
 			return err
 		}
-		m.batch.Set(keys.AppendAuthOwner(nil, m.cfg.Partition, cmd.App, r.Owner, change.Name), nil)
+		tx.Batch.Set(keys.AppendAuthOwner(nil, tx.Partition, tx.App, r.Owner, change.Name), nil)
 	}
-	m.batch.Set(keys.AppendAuthRecord(nil, m.cfg.Partition, cmd.App, change.Name), entity.AppendAuthRecord(nil, r))
+	tx.Batch.Set(keys.AppendAuthRecord(nil, tx.Partition, tx.App, change.Name), entity.AppendAuthRecord(nil, r))
 	return nil
 }
 
 // checkAuthOwner returns a rejection unless owner exists and can have another sign-in record.
-func (m *Machine) checkAuthOwner(app entity.AppID, owner entity.ID, seq entity.Seq) error {
+func checkAuthOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
 	exists := false
-	for _, name := range authOwners(app) {
-		c, err := m.open(app, name, nil)
+	for _, name := range authOwners(tx.App) {
+		c, err := Open(tx, name, nil)
 		if err != nil {
 			return err
 		}
-		e, found, err := m.find(c, &command.Target{ID: owner})
+		e, found, err := Find(tx, c, &command.Target{ID: owner})
 		if err != nil {
 			return err
 		}
@@ -95,8 +95,8 @@ func (m *Machine) checkAuthOwner(app entity.AppID, owner entity.ID, seq entity.S
 		return command.Reject(fault.ServiceResourceNotFound, "owner of the sign-in record does not exist")
 	}
 	count := 0
-	lower, upper := keys.AuthOwnerRange(m.cfg.Partition, app, owner, "")
-	if err := m.batch.Scan(lower, upper, func(_, _ []byte) bool { count++; return true }); err != nil {
+	lower, upper := keys.AuthOwnerRange(tx.Partition, tx.App, owner, "")
+	if err := tx.Batch.Scan(lower, upper, func(_, _ []byte) bool { count++; return true }); err != nil {
 		return err
 	}
 	if count >= entity.MaxAuthRecords {
@@ -105,41 +105,42 @@ func (m *Machine) checkAuthOwner(app entity.AppID, owner entity.ID, seq entity.S
 	return nil
 }
 
-func (m *Machine) deleteAuthRecord(app entity.AppID, owner entity.ID, name string) {
-	m.batch.Delete(keys.AppendAuthRecord(nil, m.cfg.Partition, app, name))
+func deleteAuthRecord(tx *Tx, owner entity.ID, name string) {
+	tx.Batch.Delete(keys.AppendAuthRecord(nil, tx.Partition, tx.App, name))
 	if !owner.IsZero() {
-		m.batch.Delete(keys.AppendAuthOwner(nil, m.cfg.Partition, app, owner, name))
+		tx.Batch.Delete(keys.AppendAuthOwner(nil, tx.Partition, tx.App, owner, name))
 	}
 }
 
 // removeAuthRecords removes the sign-in records of a deleted entity. The scan bypasses the meter,
 // because the price of deleting an entity without such records is fixed by released protocols.
-func (m *Machine) removeAuthRecords(c *catalog.Collection, owner entity.ID) error {
+func removeAuthRecords(tx *Tx, c *catalog.Collection, owner entity.ID) error {
 	if !slices.Contains(authOwners(c.App), c.Name) {
 		return nil
 	}
 	var names []string
-	lower, upper := keys.AuthOwnerRange(m.cfg.Partition, c.App, owner, "")
-	err := m.batch.Batch.Scan(lower, upper, func(key, _ []byte) bool {
+	lower, upper := keys.AuthOwnerRange(tx.Partition, c.App, owner, "")
+	err := tx.Unmetered.Scan(lower, upper, func(key, _ []byte) bool {
 		_, name, _ := keys.DecodeAuthOwner(key)
 		names = append(names, name)
 		return true
 	})
 	for _, name := range names {
-		m.deleteAuthRecord(c.App, owner, name)
+		deleteAuthRecord(tx, owner, name)
 	}
 	return err
 }
 
-func (m *Machine) expireAuthRecords(cmd *command.Command, op *command.ExpireAuthRecords) (result, error) {
+// ExpireAuthRecords applies a [command.ExpireAuthRecords].
+func ExpireAuthRecords(tx *Tx, op *command.ExpireAuthRecords) (txn.Result, error) {
 	for _, name := range op.Names {
-		stored, _, err := storage.ReadAuthRecord(m.batch, cmd.App, name)
+		stored, _, err := storage.ReadAuthRecord(tx.Batch, tx.App, name)
 		if err != nil {
-			return result{}, err
+			return txn.Result{}, err
 		}
 		if stored.Expired(op.Before) {
-			m.deleteAuthRecord(cmd.App, stored.Owner, name)
+			deleteAuthRecord(tx, stored.Owner, name)
 		}
 	}
-	return result{}, nil
+	return txn.Result{}, nil
 }

@@ -1,7 +1,8 @@
-package raftfsm
+package data
 
 import (
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -28,40 +29,36 @@ func (e *batchUsage) check() error {
 	return nil
 }
 
-// runBatch applies the operations of a batch in order. If an operation is rejected, runBatch
-// reverts the earlier operations.
-func (m *Machine) runBatch(cmd *command.Command, op *command.Batch) (result, error) {
+// Batch applies the operations of a batch in order. If an operation is rejected, the whole batch is
+// rejected.
+func Batch(tx *Tx, op *command.Batch) (txn.Result, error) {
 	if n := len(op.Ops); n == 0 || n > command.MaxBatch {
-		return result{}, command.Reject(fault.IllegalArgument, "batch must contain 1 to %d operations (got %d)", command.MaxBatch, n)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "batch must contain 1 to %d operations (got %d)", command.MaxBatch, n)
 	}
-	return m.atomically(func() (result, error) {
-		steps, err := m.runAll(cmd, op.Ops)
-		return result{Outcome: command.Outcome{Steps: steps, Handled: len(steps)}, where: m.where[:0]}, err
-	})
+	steps, err := runAll(tx, op.Ops)
+	return txn.Result{Outcome: command.Outcome{Steps: steps, Handled: len(steps)}}, err
 }
 
-func (m *Machine) runAll(cmd *command.Command, ops []command.Op) ([]command.Step, error) {
-	m.batchUsage = batchUsage{}
-	m.dropQuota = &dropQuota{edges: maxDropped, bytes: maxDroppedBytes}
+func runAll(tx *Tx, ops []command.Op) ([]command.Step, error) {
+	tx.batchUsage = batchUsage{}
+	tx.dropQuota = &dropQuota{edges: maxDropped, bytes: maxDroppedBytes}
 	// Without speculation, a chain of dependent writes would need one attempt for each write. Most
 	// batches have no such chain, so an attempt without validation results avoids the extra work.
-	m.validation.speculate = len(ops) > 1 && len(m.validation.known) > 0
-	defer func() { m.dropQuota, m.validation.speculate, m.validation.speculated = nil, false, nil }()
+	tx.validation.speculate = len(ops) > 1 && len(tx.validation.known) > 0
+	defer func() { tx.dropQuota, tx.validation.speculate, tx.validation.speculated = nil, false, nil }()
 	steps := make([]command.Step, 0, len(ops))
 	// unvalidated is set when an operation writes an entity that has not yet been validated against
 	// its schema. The batch will then be reverted, but the remaining operations still run so that
 	// all entities that need validation are found.
 	var unvalidated error
-	single := *cmd
 	for i := range ops {
-		single.Op = ops[i]
-		m.caller = callerOf(cmd) // An earlier operation may have changed the caller's groups.
+		tx.caller = callerOf(tx.By) // An earlier operation may have changed the caller's groups.
 		err := checkSingleEntity(ops[i])
-		var res result
+		var res txn.Result
 		if err == nil {
-			res, err = m.dispatch(&single)
+			res, err = tx.Apply(ops[i])
 		}
-		if unvalidated == nil && len(m.validation.speculated) > 0 {
+		if unvalidated == nil && len(tx.validation.speculated) > 0 {
 			unvalidated = errUnvalidated
 		}
 		if isUnvalidated(err) {
@@ -71,7 +68,7 @@ func (m *Machine) runAll(cmd *command.Command, ops []command.Op) ([]command.Step
 		if f := command.RejectionCause(err); f != nil {
 			// The operation may have failed only because an earlier one lacks the verdict of a hook.
 			// Continue, so that a chain of dependent operations does not need one attempt for each.
-			if h := &m.validation.hooks; len(h.missing) > 0 && !h.full && !isOverBudget(err) {
+			if h := &tx.validation.hooks; len(h.missing) > 0 && !h.full && !txn.IsOverBudget(err) {
 				continue
 			}
 			if unvalidated != nil {
@@ -83,9 +80,8 @@ func (m *Machine) runAll(cmd *command.Command, ops []command.Op) ([]command.Step
 			return nil, err
 		}
 		steps = append(steps, stepOf(ops[i], &res))
-		m.where = res.where
 		if len(ops) > 1 {
-			if err := m.batchUsage.check(); err != nil {
+			if err := tx.batchUsage.check(); err != nil {
 				return nil, err
 			}
 		}
@@ -110,20 +106,17 @@ func checkSingleEntity(op command.Op) error {
 }
 
 // stepOf converts the result of one batch operation to a [command.Step].
-func stepOf(op command.Op, res *result) command.Step {
-	s := command.Step{Action: command.Changed, Added: res.added}
+func stepOf(op command.Op, res *txn.Result) command.Step {
+	s := command.Step{Action: command.Changed, Added: res.Sums}
 	// The result contains no entity if the operation removed a connection whose target the caller
 	// may not read.
 	if len(res.Entities) > 0 {
 		s.ID, s.ETag = res.Entities[0].ID, res.Entities[0].ETag()
 	}
-	if when, ok := op.(command.When); ok {
-		if when.IsCheckOnly() {
-			s.Action = command.Checked
-		}
-		op = when.Op
+	if when, ok := op.(command.When); ok && when.IsCheckOnly() {
+		s.Action = command.Checked
 	}
-	switch op.(type) {
+	switch command.Main(op).(type) {
 	case command.CreateEntities, command.CreateTeam:
 		s.Action = command.Created
 	case command.UpdateEntity:

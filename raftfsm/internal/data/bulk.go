@@ -1,104 +1,95 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
 	"cmp"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/functions"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
-func checkIDCount(ids []entity.ID) error {
-	if len(ids) > command.MaxMany {
-		return command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(ids), command.MaxMany)
+// DeleteEntities applies a [command.DeleteEntities].
+func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
+	if err := txn.CheckIDCount(op.IDs); err != nil {
+		return txn.Result{}, err
 	}
-	return nil
-}
-
-func (m *Machine) deleteEntities(cmd *command.Command, op *command.DeleteEntities) (result, error) {
-	if err := checkIDCount(op.IDs); err != nil {
-		return result{}, err
-	}
-	c, err := m.open(cmd.App, op.Collection, nil)
+	c, err := Open(tx, op.Collection, nil)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	var connected []entity.End
 	var unhooked error
 	bytesLeft := command.MaxManyBytes
-	res := m.newResult(len(op.IDs))
-	res.Handled, err = m.eachItem(len(op.IDs), func(i int) error {
-		e, found, err := m.find(c, &command.Target{ID: op.IDs[i]})
+	res := txn.NewResult(len(op.IDs))
+	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
+		e, found, err := Find(tx, c, &command.Target{ID: op.IDs[i]})
 		if err != nil || !found {
 			return err
 		}
-		if err := m.checkDelete(c, &e); err != nil {
-			if command.RejectionCause(err) != nil && !isOverBudget(err) && (isDeniedByRules(err) || len(res.Entities) > 0) {
+		if err := checkDelete(tx, c, &e); err != nil {
+			if command.RejectionCause(err) != nil && !txn.IsOverBudget(err) && (isDeniedByRules(err) || len(res.Entities) > 0) {
 				return nil
 			}
 			return err
 		}
 		if bytesLeft -= len(e.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
-			return errFull
+			return txn.ErrFull
 		}
 		e.JSON = bytes.Clone(e.JSON)
-		switch err := m.remove(c, &e); {
+		switch err := Remove(tx, c, &e); {
 		case isRestricted(err):
 			return nil
 		case isUnhooked(err):
-			return m.deferUnhooked(len(res.Entities), &unhooked)
+			return deferUnhooked(tx, len(res.Entities), &unhooked)
 		case err != nil:
 			return err
 		}
 		if mayHaveEdges(c, &e) {
 			connected = append(connected, entity.End{Collection: c.ID, Seq: e.Seq})
 		}
-		m.addCopy(&res, c, e)
-		return m.removeAccessData(c, e.ID)
+		addCopy(tx, &res, c, e)
+		return RemoveAccessData(tx, c, e.ID)
 	})
 	if err := cmp.Or(err, unhooked); err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if len(res.Entities) > 0 {
-		m.touch(cmd.App, c.Name)
+		touch(tx, c.Name)
 	}
-	return res, m.unlinkDeleted(cmd, connected)
+	return res, unlinkDeleted(tx, connected)
 }
 
-func (m *Machine) updateEntities(cmd *command.Command, op *command.UpdateEntities) (result, error) {
-	if err := checkIDCount(op.IDs); err != nil {
-		return result{}, err
+// UpdateEntities patches entities one at a time. It skips entities that do not exist or that
+// row-level rules do not allow the caller to update. Any other failure rejects the command.
+func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
+	if err := txn.CheckIDCount(op.IDs); err != nil {
+		return txn.Result{}, err
 	}
-	if !m.metered() {
-		return m.updateUnmetered(cmd, op)
+	if tx.Protocol < 10 {
+		return updateUnmetered(tx, op)
 	}
-	return m.atomically(func() (result, error) { return m.updateEach(cmd, op) })
-}
-
-// updateEach patches entities one at a time. It skips entities that do not exist or that row-level
-// rules do not allow the caller to update. Any other failure rejects the command.
-func (m *Machine) updateEach(cmd *command.Command, op *command.UpdateEntities) (result, error) {
-	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
+	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	seen := make(map[entity.ID]bool)
 	var unvalidated error
 	bytesLeft := command.MaxManyBytes
-	res := m.newResult(len(op.IDs))
-	res.Handled, err = m.eachItem(len(op.IDs), func(i int) error {
-		old, found, err := m.find(c, &command.Target{ID: op.IDs[i]})
+	res := txn.NewResult(len(op.IDs))
+	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
+		old, found, err := Find(tx, c, &command.Target{ID: op.IDs[i]})
 		if err != nil || !found || seen[old.ID] {
 			return err
 		}
 		seen[old.ID] = true
-		d := m.draftAt(0)
-		switch err := m.revise(cmd, d, c, &op.Rules, &old, op.Patch); {
+		d := draftAt(tx, 0)
+		switch err := revise(tx, d, c, &op.Rules, &old, op.Patch); {
 		case isDeniedByRules(err):
 			return nil
 		case isUnhooked(err):
-			return m.deferUnhooked(len(res.Entities), &unvalidated)
+			return deferUnhooked(tx, len(res.Entities), &unvalidated)
 		case isUnvalidated(err): // Continue, so that all entities that need schema validation are reported together.
 			unvalidated = err
 			return nil
@@ -106,20 +97,20 @@ func (m *Machine) updateEach(cmd *command.Command, op *command.UpdateEntities) (
 			return err
 		}
 		if bytesLeft -= len(d.entity.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
-			return errFull
+			return txn.ErrFull
 		}
 		if err := c.Register(); err != nil {
 			return err
 		}
 		c.Revised()
-		if err := m.replace(c, &old, d); err != nil {
+		if err := replace(tx, c, &old, d); err != nil {
 			return err
 		}
-		res.add(c, d.entity)
+		res.Add(c, d.entity)
 		return nil
 	})
 	if len(res.Entities) > 0 {
-		m.touch(cmd.App, c.Name)
+		touch(tx, c.Name)
 	}
 	return res, cmp.Or(err, unvalidated)
 }
@@ -128,25 +119,25 @@ func (m *Machine) updateEach(cmd *command.Command, op *command.UpdateEntities) (
 // budgets. It first validates every update, and rejects the command if any is invalid. It then
 // applies the updates one at a time. If an earlier update has made a later one invalid, it stops
 // and leaves the remaining entities for a later command.
-func (m *Machine) updateUnmetered(cmd *command.Command, op *command.UpdateEntities) (result, error) {
-	positions, handled, err := m.updatable(cmd, op)
+func updateUnmetered(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
+	positions, handled, err := updatable(tx, op)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	res := result{where: make([]entity.CollectionID, 0, len(positions))}
+	res := txn.Result{Where: make([]entity.CollectionID, 0, len(positions))}
 	res.Entities = make([]entity.Entity, 0, len(positions))
 	res.Handled = handled
 	for _, i := range positions {
-		one, err := m.updateEntity(cmd, &command.UpdateEntity{Rules: op.Rules, Target: command.Target{ID: op.IDs[i]}, Patch: op.Patch})
+		one, err := UpdateEntity(tx, &command.UpdateEntity{Rules: op.Rules, Target: command.Target{ID: op.IDs[i]}, Patch: op.Patch})
 		if command.RejectionCause(err) != nil && len(res.Entities) > 0 {
 			res.Handled = i
 			break
 		}
 		if err != nil {
-			return result{}, err
+			return txn.Result{}, err
 		}
 		res.Entities = append(res.Entities, one.Entities[0])
-		res.where = append(res.where, one.where[0])
+		res.Where = append(res.Where, one.Where[0])
 	}
 	return res, nil
 }
@@ -154,8 +145,8 @@ func (m *Machine) updateUnmetered(cmd *command.Command, op *command.UpdateEntiti
 // updatable returns the indexes in op.IDs of the entities to update, and the number of IDs that it
 // examined. It skips duplicates and missing entities, and stops at the size limit of one command.
 // It rejects the command if any update is invalid.
-func (m *Machine) updatable(cmd *command.Command, op *command.UpdateEntities) (positions []int, handled int, err error) {
-	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
+func updatable(tx *Tx, op *command.UpdateEntities) (positions []int, handled int, err error) {
+	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -166,13 +157,13 @@ func (m *Machine) updatable(cmd *command.Command, op *command.UpdateEntities) (p
 	for i, id := range op.IDs {
 		_, again := seen[id]
 		seen[id] = struct{}{}
-		old, found, err := m.find(c, &command.Target{ID: id})
+		old, found, err := Find(tx, c, &command.Target{ID: id})
 		if err != nil {
 			return nil, 0, err
 		}
 		if found && !again {
-			d := m.draftAt(0)
-			if err := m.revise(cmd, d, c, &op.Rules, &old, op.Patch); isDeniedByRules(err) {
+			d := draftAt(tx, 0)
+			if err := revise(tx, d, c, &op.Rules, &old, op.Patch); isDeniedByRules(err) {
 				handled = i + 1
 				continue
 			} else if isUnvalidated(err) {
@@ -184,7 +175,7 @@ func (m *Machine) updatable(cmd *command.Command, op *command.UpdateEntities) (p
 			if bytesLeft -= len(d.entity.JSON); bytesLeft < 0 && len(positions) > 0 {
 				break
 			}
-			if err := m.claim(claimed, d, &op.Rules); err != nil {
+			if err := claim(tx, claimed, d, &op.Rules); err != nil {
 				return nil, 0, err
 			}
 			positions = append(positions, i)
@@ -196,9 +187,9 @@ func (m *Machine) updatable(cmd *command.Command, op *command.UpdateEntities) (p
 
 // claim records in claimed the values that an update assigns to unique properties. It rejects the
 // command if one of those values has already been recorded.
-func (m *Machine) claim(claimed map[string]struct{}, d *draft, rules *command.Rules) error {
+func claim(tx *Tx, claimed map[string]struct{}, d *draft, rules *command.Rules) error {
 	for _, e := range d.entries.Entries() {
-		if e.Unique == "" || m.before.Has(e.Key) {
+		if e.Unique == "" || tx.before.Has(e.Key) {
 			continue
 		}
 		if _, claims := claimed[string(e.Key)]; claims {
@@ -206,5 +197,18 @@ func (m *Machine) claim(claimed map[string]struct{}, d *draft, rules *command.Ru
 		}
 		claimed[string(e.Key)] = struct{}{}
 	}
+	return nil
+}
+
+// skipItem records the rejection of item i in res and returns nil, so that the operation continues
+// with the next item. If err is not a rejection, or if it means that the operation must stop,
+// skipItem returns err unchanged.
+func skipItem(tx *Tx, res *txn.Result, i int, err error) error {
+	f := command.RejectionCause(err)
+	// A full queue rejects the first item that would be written, and the whole request can be retried.
+	if f == nil || tx.StopsAt(i, err) || f == errUnhooked.Fault || f == functions.ErrQueueFull.Fault {
+		return err
+	}
+	res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message, Reason: f.Reason})
 	return nil
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"cmp"
@@ -7,6 +7,8 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/functions"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/readset"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -17,62 +19,65 @@ import (
 
 var errStaleRun = fault.Replicated(fault.Conflict, "the function's code, call or data changed while it ran")
 
-func conflict(cause command.ConflictCause, read int) result {
-	return result{Outcome: command.Outcome{Fault: errStaleRun, Conflict: &command.Conflict{Cause: cause, Read: read}}}
+func conflict(cause command.ConflictCause, read int) txn.Result {
+	return txn.Result{Outcome: command.Outcome{Fault: errStaleRun, Conflict: &command.Conflict{Cause: cause, Read: read}}}
 }
 
-// commitRun applies a [command.Commit]. It must run inside [Machine.atomically].
-func (m *Machine) commitRun(cmd *command.Command, op *command.Commit) (result, error) {
-	if err := m.checkCommit(op); err != nil {
-		return result{}, err
+// Commit applies a [command.Commit].
+func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
+	if err := tx.CheckNotPurged(tx.App); err != nil {
+		return txn.Result{}, err
 	}
-	m.calls.cause, m.validation.hooks.skip = op.Cause, true
+	if err := checkCommit(tx, op); err != nil {
+		return txn.Result{}, err
+	}
+	tx.Calls.Cause, tx.validation.hooks.skip = op.Cause, true
 	var call entity.Call
 	if op.Completes != nil {
 		var found bool
 		var err error
-		if call, found, err = storage.ReadCall(m.batch, cmd.App, op.Completes.ID); err != nil {
-			return result{}, err
+		if call, found, err = storage.ReadCall(tx.Batch, tx.App, op.Completes.ID); err != nil {
+			return txn.Result{}, err
 		}
 		if !found || call.Revision != op.Completes.Revision || call.State == entity.CallFailed {
 			return conflict(command.ConflictCall, 0), nil
 		}
-		m.calls.cause, m.calls.background = call.Cause, true
+		tx.Calls.Cause, tx.Calls.Background = call.Cause, true
 	}
-	d, err := m.deployment(cmd.App)
+	d, err := tx.Deployment(tx.App)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if !d.Live || d.Number != op.Deployment {
 		return conflict(command.ConflictDeployment, 0), nil
 	}
-	v := readValidator{m: m, app: cmd.App, index: op.Index, changes: command.MaxValidatedChanges, bytes: command.MaxValidatedBytes}
+	v := readValidator{tx: tx, index: op.Index, changes: command.MaxValidatedChanges, bytes: command.MaxValidatedBytes}
 	for i := range op.Reads {
 		cause, err := v.validate(&op.Reads[i])
 		if err != nil {
-			return result{}, err
+			return txn.Result{}, err
 		}
 		if cause != 0 {
 			return conflict(cause, i), nil
 		}
 	}
 	if op.Completes != nil { // Remove the call first, so that its successor fits into a full queue.
-		if err := m.endCall(cmd.App, &call, op.Completes.NextCron); err != nil {
-			return result{}, err
+		if err := functions.EndCall(tx.Tx, &call, op.Completes.NextCron); err != nil {
+			return txn.Result{}, err
 		}
 	}
-	if err := m.queueCalls(cmd.App, op.Calls); err != nil {
-		return result{}, err
+	if err := functions.Enqueue(tx.Tx, op.Calls); err != nil {
+		return txn.Result{}, err
 	}
-	steps, err := m.runAll(cmd, op.Ops)
+	steps, err := runAll(tx, op.Ops)
 	if len(steps) == 0 {
 		steps = nil // A recorded outcome decodes an empty list as nil.
 	}
-	return result{Outcome: command.Outcome{Steps: steps, Handled: len(steps), Function: &op.Result}, where: m.where[:0]}, err
+	return txn.Result{Outcome: command.Outcome{Steps: steps, Handled: len(steps), Function: &op.Result}}, err
 }
 
 // checkCommit rejects a Commit that exceeds a limit, and charges for recording its result.
-func (m *Machine) checkCommit(op *command.Commit) error {
+func checkCommit(tx *Tx, op *command.Commit) error {
 	queries := 0
 	for i := range op.Reads {
 		if kind := op.Reads[i].Kind; kind == command.ReadQuery || kind == command.ReadEdges {
@@ -81,8 +86,8 @@ func (m *Machine) checkCommit(op *command.Commit) error {
 	}
 	size, writes := len(op.Result.JSON)+len(op.Result.Reason)+len(op.Result.Message), len(op.Ops)+len(op.Calls)
 	switch {
-	case op.Index >= m.last:
-		return command.Reject(fault.IllegalArgument, "log index of the reads must be below %d (got %d)", m.last, op.Index)
+	case op.Index >= tx.Index:
+		return command.Reject(fault.IllegalArgument, "log index of the reads must be below %d (got %d)", tx.Index, op.Index)
 	case len(op.Reads) > command.MaxReads || queries > command.MaxQueries:
 		return command.Reject(fault.RequestTooLarge, "mutation must make at most %d reads and %d queries", command.MaxReads, command.MaxQueries)
 	case writes > command.MaxBatch:
@@ -92,25 +97,24 @@ func (m *Machine) checkCommit(op *command.Commit) error {
 	case op.Result.Rejected && writes > 0:
 		return command.Reject(fault.IllegalArgument, "rejected mutation must not write")
 	}
-	return m.charge(work.Of(size, priceWriteByte))
+	return tx.Charge(work.Of(size, txn.PriceWriteByte))
 }
 
 // readValidator validates the reads of one Commit. Its methods return 0 for a valid read.
 type readValidator struct {
-	m              *Machine
-	app            entity.AppID
+	tx             *Tx
 	index          uint64
 	changes, bytes int // remaining validation budget
 }
 
 func (v *readValidator) validate(r *command.Read) (command.ConflictCause, error) {
-	if err := v.m.charge(pricePeek); err != nil {
+	if err := v.tx.Charge(txn.PricePeek); err != nil {
 		return 0, err
 	}
 	if r.Kind == command.ReadEdges {
 		return conflictUnless(v.sameEdges(r))
 	}
-	c, err := v.m.open(v.app, r.Collection, nil)
+	c, err := Open(v.tx, r.Collection, nil)
 	switch {
 	case err != nil:
 		return 0, err
@@ -131,11 +135,11 @@ func conflictUnless(same bool, err error) (command.ConflictCause, error) {
 
 func (v *readValidator) sameEntity(c *catalog.Collection, r *command.Read) (bool, error) {
 	for _, alias := range r.Target.Aliases {
-		if err := v.m.charge(priceGet + work.Of(len(alias.Value), priceUniqueByte)); err != nil {
+		if err := v.tx.Charge(txn.PriceGet + work.Of(len(alias.Value), txn.PriceUniqueByte)); err != nil {
 			return false, err
 		}
 	}
-	e, _, err := v.m.find(c, &r.Target)
+	e, _, err := Find(v.tx, c, &r.Target)
 	if f := command.RejectionCause(err); f != nil && f.Code == fault.ServiceResourceNotFound {
 		return r.ID.IsZero(), nil // Names do not resolve in this collection.
 	}
@@ -145,12 +149,12 @@ func (v *readValidator) sameEntity(c *catalog.Collection, r *command.Read) (bool
 func (v *readValidator) sameSettings(c *catalog.Collection, r *command.Read) (same bool, err error) {
 	s := c.Settings
 	if !c.Live() {
-		if s, err = storage.InitialSettings(v.m.batch, v.app, c.Name); err != nil {
+		if s, err = storage.InitialSettings(v.tx.Batch, v.tx.App, c.Name); err != nil {
 			return false, err
 		}
 	}
 	sum, size := command.Fingerprint(s, nil)
-	return sum == r.State, v.m.charge(work.Of(size, priceHashByte+priceWriteByte))
+	return sum == r.State, v.tx.Charge(work.Of(size, txn.PriceHashByte+txn.PriceWriteByte))
 }
 
 // sameEdges relies on edge numbers never being reused: if the newest edge is the same, no edge has
@@ -159,17 +163,17 @@ func (v *readValidator) sameEdges(r *command.Read) (bool, error) {
 	if r.Direction != keys.Outbound && r.Direction != keys.Inbound {
 		return false, command.Reject(fault.IllegalArgument, "invalid edge direction %d", r.Direction)
 	}
-	verb, known, err := storage.VerbID(v.m.batch, v.app, r.Verb)
+	verb, known, err := storage.VerbID(v.tx.Batch, v.tx.App, r.Verb)
 	if err != nil || !known {
 		return r.Count == 0, err
 	}
-	count, err := storage.EdgeCount(v.m.batch, v.app, r.Source, r.Direction, verb)
+	count, err := storage.EdgeCount(v.tx.Batch, v.tx.App, r.Source, r.Direction, verb)
 	if err != nil || count != r.Count || count == 0 {
 		return count == r.Count, err
 	}
 	var newest entity.Seq
-	lower, upper := keys.EdgeRange(v.m.cfg.Partition, v.app, r.Direction, r.Source, verb)
-	err = v.m.batch.Scan(lower, upper, func(key, _ []byte) bool {
+	lower, upper := keys.EdgeRange(v.tx.Partition, v.tx.App, r.Direction, r.Source, verb)
+	err = v.tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		_, _, _, newest, _, _ = keys.DecodeEdge(key)
 		return false
 	})
@@ -183,13 +187,13 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 		return conflictUnless(r.State == [16]byte{}, nil)
 	}
 	sum, size := readset.QueryState(&c.Settings, c.Older)
-	if err := v.m.charge(work.Of(size, priceHashByte+priceWriteByte)); err != nil || sum != r.State || c.Next == r.Next {
+	if err := v.tx.Charge(work.Of(size, txn.PriceHashByte+txn.PriceWriteByte)); err != nil || sum != r.State || c.Next == r.Next {
 		return conflictUnless(sum == r.State, err)
 	}
 	if len(r.Condition) > command.MaxCondition {
 		return 0, command.Reject(fault.IllegalArgument, "condition of a read must be at most %d bytes long", command.MaxCondition)
 	}
-	if err := v.m.charge(work.Of(len(r.Condition), priceRuleByte)); err != nil {
+	if err := v.tx.Charge(work.Of(len(r.Condition), txn.PriceRuleByte)); err != nil {
 		return 0, err
 	}
 	condition, err := rule.Decode(r.Condition)
@@ -201,7 +205,7 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 		return cause, err
 	}
 	for _, seq := range seqs {
-		e, found, err := v.m.entityAt(nil, v.app, c.ID, seq)
+		e, found, err := entityAt(v.tx, nil, c.ID, seq)
 		if err != nil {
 			return 0, err
 		}
@@ -211,11 +215,11 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 		if !found {
 			continue
 		}
-		matches, err := condition.MatchesMetered(&v.m.meter, &rule.Caller{}, &e, rule.Stored)
+		matches, err := condition.MatchesMetered(&v.tx.Meter, &rule.Caller{}, &e, rule.Stored)
 		switch {
-		case err != nil && v.m.meter.Aborted:
-			return 0, errOverBudget // The command is throttled and will be retried.
-		case isOverBudget(overBudget(err)):
+		case err != nil && v.tx.Meter.Aborted:
+			return 0, txn.ErrOverBudget // The command is throttled and will be retried.
+		case txn.IsOverBudget(txn.OverBudget(err)):
 			return command.ConflictBudget, nil
 		case matches || fault.Is(err, fault.Corrupt): // An entity with malformed JSON might match.
 			return command.ConflictRead, nil
@@ -228,12 +232,12 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 
 // changed returns the entities that have changed since the run's view, according to the journal.
 func (v *readValidator) changed(c *catalog.Collection) (seqs []entity.Seq, cause command.ConflictCause, err error) {
-	head, known, err := storage.ReadJournal(v.m.batch, v.app, c.ID)
+	head, known, err := storage.ReadJournal(v.tx.Batch, v.tx.App, c.ID)
 	if err != nil || !known || head.Floor > v.index {
 		return nil, command.ConflictJournal, err
 	}
-	_, upper := keys.ChangeRange(c.Partition, v.app, c.ID)
-	scanned := v.m.batch.Scan(keys.AppendChange(nil, c.Partition, v.app, c.ID, keys.Change{Index: v.index + 1}), upper, func(_, value []byte) bool {
+	_, upper := keys.ChangeRange(c.Partition, v.tx.App, c.ID)
+	scanned := v.tx.Batch.Scan(keys.AppendChange(nil, c.Partition, v.tx.App, c.ID, keys.Change{Index: v.index + 1}), upper, func(_, value []byte) bool {
 		v.changes--
 		if v.bytes -= len(value); v.changes < 0 || v.bytes < 0 {
 			cause = command.ConflictBudget

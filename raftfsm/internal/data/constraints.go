@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"strconv"
@@ -7,6 +7,8 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -28,30 +30,30 @@ type modelWrite struct {
 }
 
 // applyModelWrites performs writes that have already been charged to the work budget.
-func (m *Machine) applyModelWrites(writes []modelWrite) {
+func applyModelWrites(tx *Tx, writes []modelWrite) {
 	for _, w := range writes {
 		if w.remove {
-			m.batch.Batch.Delete(w.key)
+			tx.Unmetered.Delete(w.key)
 		} else {
-			m.batch.Batch.Set(w.key, w.value)
+			tx.Unmetered.Set(w.key, w.value)
 		}
 	}
 }
 
-// values returns the JSON values of an entity's top-level properties; see [index.Values].
-func (m *Machine) values(e *entity.Entity, names ...string) ([][]byte, error) {
-	values, err := index.Values(&m.meter, e.JSON, names...)
-	return values, overBudget(err)
+// propertyValues returns the JSON values of an entity's top-level properties; see [index.Values].
+func propertyValues(tx *Tx, e *entity.Entity, names ...string) ([][]byte, error) {
+	values, err := index.Values(&tx.Meter, e.JSON, names...)
+	return values, txn.OverBudget(err)
 }
 
-// others returns the sequence numbers of at most limit entities, other than self, that have the
-// given value in a constraint's index.
-func (m *Machine) others(c *catalog.Collection, number uint32, value []byte, self entity.Seq, limit int) (seqs []entity.Seq, err error) {
+// otherEntities returns the sequence numbers of at most limit entities, other than self, that have
+// the given value in a constraint's index.
+func otherEntities(tx *Tx, c *catalog.Collection, number uint32, value []byte, self entity.Seq, limit int) (seqs []entity.Seq, err error) {
 	if !c.Exists {
 		return nil, nil
 	}
 	lower, upper := keys.ConstraintRange(c.Partition, c.App, c.ID, number, value)
-	err = m.batch.Scan(lower, upper, func(key, _ []byte) bool {
+	err = tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		if seq := keys.Tail(key); seq != self {
 			seqs = append(seqs, seq)
 		}
@@ -60,46 +62,46 @@ func (m *Machine) others(c *catalog.Collection, number uint32, value []byte, sel
 	return seqs, err
 }
 
-func (m *Machine) duplicateKey(c *catalog.Collection, number uint32, hash keys.KeyHash) []byte {
-	return m.modelKey(c.App, keys.ModelDuplicate, keys.ConstraintPart(c.ID, number), hash[:])
+func duplicateKey(tx *Tx, c *catalog.Collection, number uint32, hash keys.KeyHash) []byte {
+	return modelKey(tx, keys.ModelDuplicate, keys.ConstraintPart(c.ID, number), hash[:])
 }
 
 // planConstraints sets d.modelWrites and d.violated from the index entries in d. For an update, old
-// is the stored version, and m.before must contain its entries. For a new entity, old is nil.
-func (m *Machine) planConstraints(d *draft, c *catalog.Collection, old *entity.Entity) (err error) {
+// is the stored version, and tx.before must contain its entries. For a new entity, old is nil.
+func planConstraints(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) (err error) {
 	if d.modelWrites, d.violated = d.modelWrites[:0], nil; !c.Settings.Modeled {
 		return nil
 	}
 	if old != nil {
-		if d.modelWrites, err = m.releaseKeys(d.modelWrites, c, old.Seq, &d.entries); err != nil {
+		if d.modelWrites, err = releaseKeys(tx, d.modelWrites, c, old.Seq, &d.entries); err != nil {
 			return err
 		}
 	}
 	for _, entry := range d.entries.Entries() {
-		if number, hash, ok := keys.DecodeKeyEntry(entry.Key); ok && (old == nil || !m.before.Has(entry.Key)) {
-			if err := m.claimKey(d, c, old, c.Settings.Plan.Constraint(number), hash); err != nil {
+		if number, hash, ok := keys.DecodeKeyEntry(entry.Key); ok && (old == nil || !tx.before.Has(entry.Key)) {
+			if err := claimKey(tx, d, c, old, c.Settings.Plan.Constraint(number), hash); err != nil {
 				return err
 			}
 		}
 	}
 	for i := range c.Model().Sequences {
-		if err := m.planCounter(d, c, old, &c.Model().Sequences[i]); err != nil {
+		if err := planCounter(tx, d, c, old, &c.Model().Sequences[i]); err != nil {
 			return err
 		}
 	}
-	return m.charge(work.Of(len(d.modelWrites), 2*priceSet))
+	return tx.Charge(work.Of(len(d.modelWrites), 2*txn.PriceSet))
 }
 
 // claimKey records in d whether another entity has the same hash in a unique key.
-func (m *Machine) claimKey(d *draft, c *catalog.Collection, old *entity.Entity, key *entity.Constraint, hash keys.KeyHash) error {
-	others, err := m.others(c, key.Number, hash[:], d.entity.Seq, 1)
+func claimKey(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity, key *entity.Constraint, hash keys.KeyHash) error {
+	others, err := otherEntities(tx, c, key.Number, hash[:], d.entity.Seq, 1)
 	if err != nil || len(others) == 0 {
 		return err
 	}
-	d.modelWrites = append(d.modelWrites, modelWrite{key: m.duplicateKey(c, key.Number, hash)})
+	d.modelWrites = append(d.modelWrites, modelWrite{key: duplicateKey(tx, c, key.Number, hash)})
 	if old != nil { // An entity that was a duplicate before the key was declared remains editable.
-		if before, state, err := index.KeyOf(&m.meter, key, old.JSON); err != nil || state == index.KeyPresent && before == hash {
-			return overBudget(err)
+		if before, state, err := index.KeyOf(&tx.Meter, key, old.JSON); err != nil || state == index.KeyPresent && before == hash {
+			return txn.OverBudget(err)
 		}
 	}
 	if d.violated == nil {
@@ -109,22 +111,22 @@ func (m *Machine) claimKey(d *draft, c *catalog.Collection, old *entity.Entity, 
 }
 
 // releaseKeys appends the removals of the duplicate markers that become obsolete when an entity
-// loses the entries in m.before that are not in kept, which may be nil.
-func (m *Machine) releaseKeys(writes []modelWrite, c *catalog.Collection, seq entity.Seq, kept *index.Set) ([]modelWrite, error) {
-	for _, entry := range m.before.Entries() {
+// loses the entries in tx.before that are not in kept, which may be nil.
+func releaseKeys(tx *Tx, writes []modelWrite, c *catalog.Collection, seq entity.Seq, kept *index.Set) ([]modelWrite, error) {
+	for _, entry := range tx.before.Entries() {
 		number, hash, ok := keys.DecodeKeyEntry(entry.Key)
 		if !ok || kept != nil && kept.Has(entry.Key) {
 			continue
 		}
-		marker := m.duplicateKey(c, number, hash)
-		_, marked, err := m.get(marker)
+		marker := duplicateKey(tx, c, number, hash)
+		_, marked, err := tx.Get(marker)
 		if err != nil {
 			return writes, err
 		}
 		if !marked {
 			continue
 		}
-		others, err := m.others(c, number, hash[:], seq, 2)
+		others, err := otherEntities(tx, c, number, hash[:], seq, 2)
 		if err != nil {
 			return writes, err
 		}
@@ -150,36 +152,36 @@ func checkKeys(d *draft, c *catalog.Collection, rules *command.Rules, before *in
 
 // findByNameKey returns the entity that a name refers to in a collection whose names are not
 // unique; see [model.NameKey].
-func (m *Machine) findByNameKey(c *catalog.Collection, name string) (entity.Entity, bool, error) {
-	m.meter.Add(work.Of(len(name), 2*priceUniqueByte))
-	key, hash, err := model.NameKey(&c.Settings, name, !m.caller.subjectToRules, m.caller.identity.User)
+func findByNameKey(tx *Tx, c *catalog.Collection, name string) (entity.Entity, bool, error) {
+	tx.Meter.Add(work.Of(len(name), 2*txn.PriceUniqueByte))
+	key, hash, err := model.NameKey(&c.Settings, name, !tx.caller.subjectToRules, tx.caller.identity.User)
 	if err != nil {
 		return entity.Entity{}, false, command.RejectWith(err)
 	}
-	seqs, err := m.others(c, key.Number, hash[:], 0, 1)
+	seqs, err := otherEntities(tx, c, key.Number, hash[:], 0, 1)
 	if len(seqs) > 0 {
-		return m.readIndexed(c, seqs[0])
+		return readIndexed(tx, c, seqs[0])
 	}
 	if err != nil || !c.Settings.Building(key.Number) {
 		return entity.Entity{}, false, err
 	}
 	// An entity that has not been reindexed yet still has its entry in the index of unique names.
-	e, found, err := m.findAlias(c, []command.Alias{{Property: "name", Value: name}})
+	e, found, err := findAlias(tx, c, []command.Alias{{Property: "name", Value: name}})
 	if !found {
 		return e, false, err
 	}
-	if stored, state, err := index.KeyOf(&m.meter, key, e.JSON); err != nil || state != index.KeyPresent || stored != hash {
-		return entity.Entity{}, false, overBudget(err)
+	if stored, state, err := index.KeyOf(&tx.Meter, key, e.JSON); err != nil || state != index.KeyPresent || stored != hash {
+		return entity.Entity{}, false, txn.OverBudget(err)
 	}
 	return e, true, nil
 }
 
-func (m *Machine) counterKey(c *catalog.Collection, s *model.Sequence, per entity.ID) []byte {
-	return m.modelKey(c.App, keys.ModelSequence, keys.ConstraintPart(c.ID, s.Number), per[:])
+func counterKey(tx *Tx, c *catalog.Collection, s *model.Sequence, per entity.ID) []byte {
+	return modelKey(tx, keys.ModelSequence, keys.ConstraintPart(c.ID, s.Number), per[:])
 }
 
-func (m *Machine) readCounter(key []byte) (last entity.Counter, err error) {
-	_, err = storage.ReadModel(m.batch, key, &last)
+func readCounter(tx *Tx, key []byte) (last entity.Counter, err error) {
+	_, err = storage.ReadModel(tx.Batch, key, &last)
 	return last, err
 }
 
@@ -190,8 +192,8 @@ type numbering struct {
 	hasPer bool      // false if the sequence requires a reference that the entity lacks
 }
 
-func (m *Machine) numberingOf(e *entity.Entity, s *model.Sequence) (n numbering, err error) {
-	values, err := m.values(e, s.Property, s.Per)
+func numberingOf(tx *Tx, e *entity.Entity, s *model.Sequence) (n numbering, err error) {
+	values, err := propertyValues(tx, e, s.Property, s.Per)
 	if err != nil {
 		return n, err
 	}
@@ -218,8 +220,8 @@ func (n *numbering) check(s *model.Sequence) error {
 
 // assignNumbers adds the next number of each sequence to a new entity that does not have one. The
 // counters are advanced when the entity is written, so a rejected write consumes no number.
-func (m *Machine) assignNumbers(c *catalog.Collection, e *entity.Entity) error {
-	if len(c.Settings.Model.Sequences) == 0 || m.indexing.importing {
+func assignNumbers(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
+	if len(c.Settings.Model.Sequences) == 0 || tx.indexing.importing {
 		return nil
 	}
 	for i := range c.Model().Sequences {
@@ -227,7 +229,7 @@ func (m *Machine) assignNumbers(c *catalog.Collection, e *entity.Entity) error {
 		if c.Settings.Building(s.Number) {
 			return command.Reject(fault.Conflict, "sequence %s of collection %s is being built; retry later", s.Name, c.Name)
 		}
-		n, err := m.numberingOf(e, s)
+		n, err := numberingOf(tx, e, s)
 		if err == nil {
 			err = n.check(s)
 		}
@@ -237,7 +239,7 @@ func (m *Machine) assignNumbers(c *catalog.Collection, e *entity.Entity) error {
 		if n.value != nil {
 			continue
 		}
-		last, err := m.readCounter(m.counterKey(c, s, n.per))
+		last, err := readCounter(tx, counterKey(tx, c, s, n.per))
 		if err != nil {
 			return err
 		}
@@ -250,14 +252,14 @@ func (m *Machine) assignNumbers(c *catalog.Collection, e *entity.Entity) error {
 }
 
 // checkNumbers rejects an update that invalidates an entity's state in a sequence.
-func (m *Machine) checkNumbers(c *catalog.Collection, old, e *entity.Entity) error {
+func checkNumbers(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
 	for i := range c.Model().Sequences {
 		s := &c.Model().Sequences[i]
-		before, err := m.numberingOf(old, s)
+		before, err := numberingOf(tx, old, s)
 		if err != nil {
 			return err
 		}
-		after, err := m.numberingOf(e, s)
+		after, err := numberingOf(tx, e, s)
 		if err == nil && !after.equal(&before) {
 			err = after.check(s)
 		}
@@ -270,19 +272,19 @@ func (m *Machine) checkNumbers(c *catalog.Collection, old, e *entity.Entity) err
 
 // planCounter adds a write to d that raises a sequence's counter to the number of d's entity, if
 // that number is new and larger.
-func (m *Machine) planCounter(d *draft, c *catalog.Collection, old *entity.Entity, s *model.Sequence) error {
-	n, err := m.numberingOf(&d.entity, s)
+func planCounter(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity, s *model.Sequence) error {
+	n, err := numberingOf(tx, &d.entity, s)
 	number, ok := model.ParseNumber(n.value)
 	if err != nil || !ok || !n.hasPer {
 		return err
 	}
 	if old != nil && old.Generation == d.entity.Generation {
-		if before, err := m.numberingOf(old, s); err != nil || before.equal(&n) {
+		if before, err := numberingOf(tx, old, s); err != nil || before.equal(&n) {
 			return err
 		}
 	}
-	key := m.counterKey(c, s, n.per)
-	last, err := m.readCounter(key)
+	key := counterKey(tx, c, s, n.per)
+	last, err := readCounter(tx, key)
 	if next := entity.Counter(number); err == nil && next > last {
 		d.modelWrites = append(d.modelWrites, modelWrite{key: key, value: record.Append(nil, &next)})
 	}
@@ -291,18 +293,18 @@ func (m *Machine) planCounter(d *draft, c *catalog.Collection, old *entity.Entit
 
 // withAssigned adds the default values and sequence numbers to the JSON of a created entity, for
 // replaying an outcome. The numbers are copied from current, the entity's stored properties.
-func (m *Machine) withAssigned(collection string, json, current []byte) ([]byte, error) {
-	c := m.catalog.Cached(m.caller.app, collection) // Machine.peek would change the cost of earlier protocols.
+func withAssigned(tx *Tx, collection string, json, current []byte) ([]byte, error) {
+	c := tx.Catalog.Cached(tx.App, collection) // txn.Tx.Peek would change the cost of earlier protocols.
 	if c == nil {
 		var err error
-		if c, err = m.catalog.Read(m.caller.app, collection); err != nil {
+		if c, err = tx.Catalog.Read(tx.App, collection); err != nil {
 			return nil, err
 		}
 	}
 	if !c.Live() || c.Settings.Model.Defaults == "" && len(c.Settings.Model.Sequences) == 0 {
 		return json, nil
 	}
-	m.meter.Add(work.Of(len(json)+len(current), 3*priceFindByte))
+	tx.Meter.Add(work.Of(len(json)+len(current), 3*txn.PriceFindByte))
 	json, err := c.Model().WithDefaults(nil, json)
 	for _, s := range c.Model().Sequences {
 		sent, _ := index.Values(nil, json, s.Property) // Without a meter, Values cannot fail.
@@ -314,34 +316,35 @@ func (m *Machine) withAssigned(collection string, json, current []byte) ([]byte,
 	return json, err
 }
 
-func (m *Machine) importModel(cmd *command.Command, op *command.ImportModel) (result, error) {
+// ImportModel applies a [command.ImportModel].
+func ImportModel(tx *Tx, op *command.ImportModel) (txn.Result, error) {
 	if len(op.Items) > command.MaxMany {
-		return result{}, command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(op.Items), command.MaxMany)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(op.Items), command.MaxMany)
 	}
-	var res result
-	done, err := m.eachItem(len(op.Items), func(i int) error {
-		restore := m.importCounter
+	var res txn.Result
+	done, err := tx.EachItem(len(op.Items), func(i int) error {
+		restore := importCounter
 		if op.Items[i].Collection == "" {
-			restore = m.importTeam
+			restore = importTeam
 		} else if op.Items[i].Property == "" {
-			restore = m.importCascade
+			restore = importCascade
 		}
-		if err := restore(cmd, &op.Items[i]); err != nil {
-			return m.skipItem(&res, i, err)
+		if err := restore(tx, &op.Items[i]); err != nil {
+			return skipItem(tx, &res, i, err)
 		}
 		res.Handled++
 		return nil
 	})
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	res.Remaining = len(op.Items) - done
-	return res, m.noteJob(cmd, &op.Note, res, 0, func(i int) uint64 { return op.Items[i].Line }, func(*entity.JobFile) {})
+	return res, jobs.RecordProgress(tx.Tx, &op.Note, res, 0, func(i int) uint64 { return op.Items[i].Line }, func(*entity.JobFile) {})
 }
 
 // importCounter raises the counter of a sequence.
-func (m *Machine) importCounter(cmd *command.Command, item *command.ModelItem) error {
-	c, err := m.open(cmd.App, item.Collection, nil)
+func importCounter(tx *Tx, item *command.ModelItem) error {
+	c, err := Open(tx, item.Collection, nil)
 	if err != nil {
 		return err
 	}
@@ -350,10 +353,10 @@ func (m *Machine) importCounter(cmd *command.Command, item *command.ModelItem) e
 		if !keys.SameFold(s.Property, item.Property) || (s.Per == "") != item.Target.IsZero() {
 			continue
 		}
-		key := m.counterKey(c, s, item.Target)
-		last, err := m.readCounter(key)
+		key := counterKey(tx, c, s, item.Target)
+		last, err := readCounter(tx, key)
 		if next := entity.Counter(min(item.Value, model.MaxNumber)); err == nil && next > last {
-			m.putModel(key, &next)
+			tx.Put(key, &next)
 		}
 		return err
 	}

@@ -1,11 +1,12 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
 	"strings"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/work"
 )
@@ -19,44 +20,46 @@ func deltaCost(t *command.CounterDelta) work.Units {
 	// t.Work overestimates the number of keys written, because most of the keys are written only if
 	// the counter has been reset. To compensate, charge only half the usual cost of a write for
 	// each key.
-	return work.Of(counters, priceCounter) + work.Of(t.Work(), priceSet/2+work.Units(len(t.Dimensions.Category)))
+	return work.Of(counters, txn.PriceCounter) + work.Of(t.Work(), txn.PriceSet/2+work.Units(len(t.Dimensions.Category)))
 }
 
 // checkDeltas rejects invalid counter deltas. It charges for one lookup per counter name.
-func (m *Machine) checkDeltas(app entity.AppID, deltas []command.CounterDelta) error {
+func checkDeltas(tx *Tx, deltas []command.CounterDelta) error {
 	names := 0
 	for i := range deltas {
 		names += len(deltas[i].Increments)
 	}
-	if err := m.charge(work.Of(names, priceGet)); err != nil {
+	if err := tx.Charge(work.Of(names, txn.PriceGet)); err != nil {
 		return err
 	}
-	return m.counters.Check(app, deltas)
+	return tx.Counters.Check(tx.App, deltas)
 }
 
-func (m *Machine) applyCount(cmd *command.Command, op *command.Count) (result, error) {
-	if err := m.checkDeltas(cmd.App, op.Deltas); err != nil {
-		return result{}, err
+// Count applies a [command.Count].
+func Count(tx *Tx, op *command.Count) (txn.Result, error) {
+	if err := checkDeltas(tx, op.Deltas); err != nil {
+		return txn.Result{}, err
 	}
-	done, err := m.eachItem(len(op.Deltas), func(i int) error {
-		if err := m.charge(deltaCost(&op.Deltas[i])); err != nil {
+	done, err := tx.EachItem(len(op.Deltas), func(i int) error {
+		if err := tx.Charge(deltaCost(&op.Deltas[i])); err != nil {
 			return err
 		}
-		return m.counters.Count(cmd.App, &op.Deltas[i])
+		return tx.Counters.Count(tx.App, &op.Deltas[i])
 	})
-	return result{Outcome: command.Outcome{Remaining: len(op.Deltas) - done}}, err
+	return txn.Result{Outcome: command.Outcome{Remaining: len(op.Deltas) - done}}, err
 }
 
-func (m *Machine) createEvents(cmd *command.Command, op *command.CreateEvents) (result, error) {
+// CreateEvents applies a [command.CreateEvents].
+func CreateEvents(tx *Tx, op *command.CreateEvents) (txn.Result, error) {
 	if len(op.Deltas) != len(op.Create.Items) {
-		return result{}, command.Reject(fault.IllegalArgument, "got %d counter updates for %d events; each event must have exactly one", len(op.Deltas), len(op.Create.Items))
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "got %d counter updates for %d events; each event must have exactly one", len(op.Deltas), len(op.Create.Items))
 	}
-	if err := m.checkDeltas(cmd.App, op.Deltas); err != nil {
-		return result{}, err
+	if err := checkDeltas(tx, op.Deltas); err != nil {
+		return txn.Result{}, err
 	}
-	res, err := m.createEntities(cmd, &op.Create, func(i int) work.Units { return deltaCost(&op.Deltas[i]) })
+	res, err := createEntities(tx, &op.Create, func(i int) work.Units { return deltaCost(&op.Deltas[i]) })
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	skipped := res.Errors
 	for i := range len(op.Deltas) - res.Remaining {
@@ -64,63 +67,65 @@ func (m *Machine) createEvents(cmd *command.Command, op *command.CreateEvents) (
 			skipped = skipped[1:]
 			continue
 		}
-		if err := m.counters.Count(cmd.App, &op.Deltas[i]); err != nil {
-			return result{}, err
+		if err := tx.Counters.Count(tx.App, &op.Deltas[i]); err != nil {
+			return txn.Result{}, err
 		}
 	}
 	return res, nil
 }
 
-func (m *Machine) countEvent(cmd *command.Command, op *command.CountEvent) (result, error) {
-	if err := m.checkDeltas(cmd.App, []command.CounterDelta{op.CounterDelta}); err != nil {
-		return result{}, err
+// CountEvent applies a [command.CountEvent].
+func CountEvent(tx *Tx, op *command.CountEvent) (txn.Result, error) {
+	if err := checkDeltas(tx, []command.CounterDelta{op.CounterDelta}); err != nil {
+		return txn.Result{}, err
 	}
-	if err := m.charge(deltaCost(&op.CounterDelta)); err != nil {
-		return result{}, err
+	if err := tx.Charge(deltaCost(&op.CounterDelta)); err != nil {
+		return txn.Result{}, err
 	}
-	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
+	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	e, found, err := m.find(c, &command.Target{ID: op.ID})
+	e, found, err := Find(tx, c, &command.Target{ID: op.ID})
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	var res result
+	var res txn.Result
 	if found {
-		if err := m.checkRead(c, &e); err != nil {
-			return result{}, err
+		if err := checkRead(tx, c, &e); err != nil {
+			return txn.Result{}, err
 		}
 		// Copy the JSON because the next call to find overwrites its buffer.
 		e.JSON = bytes.Clone(e.JSON)
-		res = m.newResult(1)
-		res.add(c, e)
+		res = txn.NewResult(1)
+		res.Add(c, e)
 	} else {
 		update := command.UpdateEntity{Rules: op.Rules, Target: command.Target{ID: op.ID}, Create: op.Create}
-		if res, err = m.upsert(cmd, &update, c); err != nil {
-			return result{}, err
+		if res, err = upsert(tx, &update, c); err != nil {
+			return txn.Result{}, err
 		}
 	}
-	return res, m.counters.Count(cmd.App, &op.CounterDelta)
+	return res, tx.Counters.Count(tx.App, &op.CounterDelta)
 }
 
-func (m *Machine) importCounters(cmd *command.Command, op *command.ImportCounters) (result, error) {
+// ImportCounters applies a [command.ImportCounters].
+func ImportCounters(tx *Tx, op *command.ImportCounters) (txn.Result, error) {
 	cells := 0
 	for i := range op.Parts {
 		cells += len(op.Parts[i].Cells)
 	}
 	if cells > command.MaxCells || len(op.Parts) > command.MaxCells {
-		return result{}, command.Reject(fault.IllegalArgument, "too many counter buckets: %d (maximum %d)", cells, command.MaxCells)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "too many counter buckets: %d (maximum %d)", cells, command.MaxCells)
 	}
-	var res result
-	done, err := m.eachItem(len(op.Parts), func(i int) error {
+	var res txn.Result
+	done, err := tx.EachItem(len(op.Parts), func(i int) error {
 		part := &op.Parts[i]
-		if err := m.charge(2*priceCounter + work.Of(len(part.Cells), priceGet+priceSet)); err != nil {
+		if err := tx.Charge(2*txn.PriceCounter + work.Of(len(part.Cells), txn.PriceGet+txn.PriceSet)); err != nil {
 			return err
 		}
-		taken, err := m.counters.Import(cmd.App, part, op.Replace)
+		taken, err := tx.Counters.Import(tx.App, part, op.Replace)
 		if err != nil {
-			return m.skipItem(&res, i, err)
+			return skipItem(tx, &res, i, err)
 		}
 		if taken {
 			res.Handled++
@@ -128,9 +133,9 @@ func (m *Machine) importCounters(cmd *command.Command, op *command.ImportCounter
 		return nil
 	})
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	res.Remaining = len(op.Parts) - done
 	lines := func(i int) uint64 { return op.Parts[i].Line }
-	return res, m.noteJob(cmd, &op.Note, res, 0, lines, nil)
+	return res, jobs.RecordProgress(tx.Tx, &op.Note, res, 0, lines, nil)
 }

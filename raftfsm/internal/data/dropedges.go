@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"crypto/sha256"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -19,30 +20,30 @@ func mayHaveEdges(c *catalog.Collection, e *entity.Entity) bool {
 
 // unlinkDeleted removes the edges of deleted entities, their activity lists, and their entries in
 // other activity lists. It removes at most maxDropped items and schedules a task for the remainder.
-func (m *Machine) unlinkDeleted(cmd *command.Command, ends []entity.End) error {
-	quota := m.dropQuota
+func unlinkDeleted(tx *Tx, ends []entity.End) error {
+	quota := tx.dropQuota
 	if quota == nil {
 		quota = &dropQuota{edges: maxDropped, bytes: maxDroppedBytes}
 	}
 	var left []entity.End
-	err := m.opportunistically(func() (err error) {
-		left, err = m.dropEnds(cmd.App, ends, quota)
+	err := tx.Opportunistically(func() (err error) {
+		left, err = dropEnds(tx, ends, quota)
 		return err
 	})
 	if err != nil || len(left) == 0 {
 		return err
 	}
-	return m.recordTask(&entity.Task{
-		ID: edgeTaskID(entity.TaskDropEdges, cmd.App, left[0], 0), Kind: entity.TaskDropEdges, App: cmd.App, Priority: entity.Normal, State: entity.TaskReady,
-		Created: cmd.Time, Body: command.AppendEnds(nil, left),
+	return tx.PutTask(&entity.Task{
+		ID: EdgeTaskID(entity.TaskDropEdges, tx.App, left[0], 0), Kind: entity.TaskDropEdges, App: tx.App, Priority: entity.Normal, State: entity.TaskReady,
+		Created: tx.Time, Body: command.AppendEnds(nil, left),
 	})
 }
 
-// edgeTaskID derives a task ID from the task kind, an entity, and the edge sequence number eseq,
+// EdgeTaskID derives a task ID from the task kind, an entity, and the edge sequence number eseq,
 // which is 0 if no edge is involved. The same inputs always produce the same ID, so the task is
 // never duplicated. The inputs are hashed so that a client cannot cause a collision by choosing an
 // entity's UUID.
-func edgeTaskID(kind string, app entity.AppID, end entity.End, eseq entity.Seq) entity.ID {
+func EdgeTaskID(kind string, app entity.AppID, end entity.End, eseq entity.Seq) entity.ID {
 	b := binary.BigEndian.AppendUint32([]byte(kind), uint32(app))
 	b = binary.BigEndian.AppendUint32(b, uint32(end.Collection))
 	b = binary.BigEndian.AppendUint64(b, uint64(end.Seq))
@@ -55,37 +56,38 @@ func edgeTaskID(kind string, app entity.AppID, end entity.End, eseq entity.Seq) 
 	return id
 }
 
-func (m *Machine) dropEdges(cmd *command.Command, op *command.DropEdges) (result, error) {
+// DropEdges applies a [command.DropEdges].
+func DropEdges(tx *Tx, op *command.DropEdges) (txn.Result, error) {
 	if op.Limit == 0 || len(op.Ends) > command.MaxMany {
-		return result{}, command.Reject(fault.IllegalArgument, "invalid request to delete connections: limit %d for %d entities", op.Limit, len(op.Ends))
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid request to delete connections: limit %d for %d entities", op.Limit, len(op.Ends))
 	}
 	deleted := make([]entity.End, 0, len(op.Ends))
 	for _, end := range op.Ends {
-		if err := m.charge(0); err != nil {
-			return result{}, err
+		if err := tx.Charge(0); err != nil {
+			return txn.Result{}, err
 		}
-		m.key = keys.AppendEntity(m.key[:0], m.cfg.Partition, cmd.App, end.Collection, end.Seq)
-		if _, exists, err := m.get(m.key); err != nil {
-			return result{}, err
+		tx.Key = keys.AppendEntity(tx.Key[:0], tx.Partition, tx.App, end.Collection, end.Seq)
+		if _, exists, err := tx.Get(tx.Key); err != nil {
+			return txn.Result{}, err
 		} else if !exists {
 			deleted = append(deleted, end)
 		}
 	}
-	return result{}, m.opportunistically(func() error {
-		_, err := m.dropEnds(cmd.App, deleted, &dropQuota{edges: min(int(op.Limit), maxDropped), bytes: maxDroppedBytes})
+	return txn.Result{}, tx.Opportunistically(func() error {
+		_, err := dropEnds(tx, deleted, &dropQuota{edges: min(int(op.Limit), maxDropped), bytes: maxDroppedBytes})
 		return err
 	})
 }
 
 // dropEnds removes edges and activity list entries of deleted entities until the quota is
 // exhausted. It returns the entities that still need cleanup.
-func (m *Machine) dropEnds(app entity.AppID, ends []entity.End, quota *dropQuota) (left []entity.End, err error) {
+func dropEnds(tx *Tx, ends []entity.End, quota *dropQuota) (left []entity.End, err error) {
 	for i, end := range ends {
-		if i > 0 && !m.meter.Charge(0) {
+		if i > 0 && !tx.Meter.Charge(0) {
 			return ends[i:], nil
 		}
 		for _, direction := range [...]byte{keys.Outbound, keys.Inbound} {
-			done, err := m.dropDirection(app, end, direction, quota)
+			done, err := dropDirection(tx, end, direction, quota)
 			if err != nil {
 				return nil, err
 			}
@@ -93,7 +95,7 @@ func (m *Machine) dropEnds(app entity.AppID, ends []entity.End, quota *dropQuota
 				return ends[i:], nil
 			}
 		}
-		done, err := m.dropListEntries(app, end, quota)
+		done, err := dropListEntries(tx, end, quota)
 		if err != nil {
 			return nil, err
 		}
@@ -111,11 +113,11 @@ type dropQuota struct{ edges, bytes int }
 
 // dropDirection removes an entity's edges in one direction and reports whether it removed all of
 // them.
-func (m *Machine) dropDirection(app entity.AppID, end entity.End, direction byte, quota *dropQuota) (done bool, err error) {
+func dropDirection(tx *Tx, end entity.End, direction byte, quota *dropQuota) (done bool, err error) {
 	var list []edge
 	done = true
-	lower, upper := keys.EdgesRange(m.cfg.Partition, app, direction, end)
-	scanned := m.batch.Scan(lower, upper, func(key, _ []byte) bool {
+	lower, upper := keys.EdgesRange(tx.Partition, tx.App, direction, end)
+	scanned := tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		if len(list) == quota.edges {
 			done = false
 			return false
@@ -138,10 +140,10 @@ func (m *Machine) dropDirection(app entity.AppID, end entity.End, direction byte
 		return false, err
 	}
 	for i := range list {
-		if quota.bytes <= 0 || !m.meter.Charge(0) {
+		if quota.bytes <= 0 || !tx.Meter.Charge(0) {
 			return false, nil
 		}
-		written, err := m.dropEdge(app, &list[i])
+		written, err := dropEdge(tx, &list[i])
 		if err != nil {
 			return false, err
 		}

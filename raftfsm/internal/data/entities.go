@@ -1,14 +1,18 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"iter"
 	"strings"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -29,56 +33,61 @@ type draft struct {
 	violated    *entity.Constraint
 }
 
-func (m *Machine) draftAt(i int) *draft {
-	for len(m.drafts) <= i {
-		m.drafts = append(m.drafts, draft{})
+func draftAt(tx *Tx, i int) *draft {
+	for len(tx.drafts) <= i {
+		tx.drafts = append(tx.drafts, draft{})
 	}
-	return &m.drafts[i]
+	return &tx.drafts[i]
 }
 
-// releaseDrafts frees the reusable buffers in m.drafts if a large command has made that slice grow
+// releaseDrafts frees the reusable buffers in tx.drafts if a large command has made that slice grow
 // too long.
-func (m *Machine) releaseDrafts() {
-	if len(m.drafts) > 64 {
-		m.drafts = nil
+func releaseDrafts(tx *Tx) {
+	if len(tx.drafts) > 64 {
+		tx.drafts = nil
 	}
 }
 
-// createEntities applies a [command.CreateEntities]. The optional callback extraCost returns the
+// CreateEntities applies a [command.CreateEntities].
+func CreateEntities(tx *Tx, op *command.CreateEntities) (txn.Result, error) {
+	return createEntities(tx, op, nil)
+}
+
+// createEntities implements [CreateEntities]. The optional callback extraCost returns the
 // cost of any additional work that the caller will perform after item i is created.
-func (m *Machine) createEntities(cmd *command.Command, op *command.CreateEntities, extraCost func(i int) work.Units) (result, error) {
-	defer m.releaseDrafts()
-	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
+func createEntities(tx *Tx, op *command.CreateEntities, extraCost func(i int) work.Units) (txn.Result, error) {
+	defer releaseDrafts(tx)
+	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	if err := cmp.Or(checkNotDropping(c), m.checkCollectionLimit(c, 0)); err != nil {
-		return result{}, err
+	if err := cmp.Or(checkNotDropping(c), checkCollectionLimit(tx, c, 0)); err != nil {
+		return txn.Result{}, err
 	}
-	validated, err := m.precheckSchema(c, op.Items, op.Partial)
+	validated, err := precheckSchema(tx, c, op.Items, op.Partial)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if extraCost == nil {
 		extraCost = func(int) work.Units { return 0 }
 	}
 	if op.Partial {
-		return m.createEach(c, op, validated, extraCost)
+		return createEach(tx, c, op, validated, extraCost)
 	}
 	if len(op.Items) > 1 && len(c.Settings.Plan.Constraints) > 0 {
-		return m.atomically(func() (result, error) { return m.createAll(c, op, extraCost) })
+		return tx.Atomically(func() (txn.Result, error) { return createAll(tx, c, op, extraCost) })
 	}
 	var claimed map[string]int // maps each unique key seen so far to the index of the draft that uses it
 	if len(op.Items) > 1 {
 		claimed = make(map[string]int)
 	}
 	for i := range op.Items {
-		d := m.draftAt(i)
-		if err := m.charge(extraCost(i)); err != nil {
-			return result{}, err
+		d := draftAt(tx, i)
+		if err := tx.Charge(extraCost(i)); err != nil {
+			return txn.Result{}, err
 		}
-		if err := m.checkNew(d, c, &op.Rules, &op.Items[i], c.Next+entity.Seq(i)); err != nil {
-			return result{}, err
+		if err := checkNew(tx, d, c, &op.Rules, &op.Items[i], c.Next+entity.Seq(i)); err != nil {
+			return txn.Result{}, err
 		}
 		if claimed == nil {
 			continue
@@ -88,100 +97,87 @@ func (m *Machine) createEntities(cmd *command.Command, op *command.CreateEntitie
 				continue
 			}
 			if _, claims := claimed[string(e.Key)]; claims {
-				return result{}, command.Rejection{Fault: duplicateError(&op.Rules, &e, d.entity.ID)}
+				return txn.Result{}, command.Rejection{Fault: duplicateError(&op.Rules, &e, d.entity.ID)}
 			}
-			for key := range m.crossPropertyKeys(c, &e) {
+			for key := range crossPropertyKeys(tx, c, &e) {
 				if owner, claims := claimed[string(key)]; claims && owner != i {
-					return result{}, command.Rejection{Fault: duplicateError(&op.Rules, &e, d.entity.ID)}
+					return txn.Result{}, command.Rejection{Fault: duplicateError(&op.Rules, &e, d.entity.ID)}
 				}
 			}
 			claimed[string(e.Key)] = i
 		}
 	}
 	if err := c.Register(); err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	res := m.newResult(len(op.Items))
+	res := txn.NewResult(len(op.Items))
 	for i := range op.Items {
-		d := m.draftAt(i)
-		if err := m.write(d, c); err != nil {
-			return result{}, err
+		d := draftAt(tx, i)
+		if err := write(tx, d, c); err != nil {
+			return txn.Result{}, err
 		}
-		res.add(c, d.entity)
+		res.Add(c, d.entity)
 	}
-	m.touch(cmd.App, c.Name)
+	touch(tx, c.Name)
 	return res, nil
 }
 
 // createEach processes the first n items, creating those that are valid and recording an error for
 // each of the others.
-func (m *Machine) createEach(c *catalog.Collection, op *command.CreateEntities, n int, extraCost func(i int) work.Units) (result, error) {
+func createEach(tx *Tx, c *catalog.Collection, op *command.CreateEntities, n int, extraCost func(i int) work.Units) (txn.Result, error) {
 	if len(op.Items) == 0 {
-		return result{}, c.Register()
+		return txn.Result{}, c.Register()
 	}
-	res := m.newResult(n)
-	done, err := m.eachItem(n, func(i int) error {
-		d := m.draftAt(0)
+	res := txn.NewResult(n)
+	done, err := tx.EachItem(n, func(i int) error {
+		d := draftAt(tx, 0)
 		c.DiscardProvisional()
-		err := m.charge(extraCost(i))
+		err := tx.Charge(extraCost(i))
 		if err == nil {
-			err = m.checkNew(d, c, &op.Rules, &op.Items[i], c.Next)
+			err = checkNew(tx, d, c, &op.Rules, &op.Items[i], c.Next)
 		}
 		if err != nil {
-			return m.skipItem(&res, i, err)
+			return skipItem(tx, &res, i, err)
 		}
 		if err := c.Register(); err != nil {
 			return err
 		}
-		res.add(c, d.entity)
-		return m.write(d, c)
+		res.Add(c, d.entity)
+		return write(tx, d, c)
 	})
 	if len(res.Entities) > 0 {
-		m.touch(c.App, c.Name)
+		touch(tx, c.Name)
 	}
 	res.Remaining = len(op.Items) - done
 	return res, err
 }
 
-// newResult returns an empty result with capacity for n entities.
-func (m *Machine) newResult(n int) result {
-	if n == 0 {
-		return result{}
-	}
-	return result{Outcome: command.Outcome{Entities: make([]entity.Entity, 0, n)}, where: m.where[:0]}
-}
-
-func (r *result) add(c *catalog.Collection, e entity.Entity) {
-	r.Entities = append(r.Entities, e)
-	r.where = append(r.where, c.ID)
-}
-
 // addCopy adds an entity to res that a retry must not read back from its collection, for example
 // because it is deleted. Collection ID 0 makes the deduplication record store a copy instead. The
 // copy omits the properties that are hidden from the caller, because it may outlive the settings.
-func (m *Machine) addCopy(res *result, c *catalog.Collection, e entity.Entity) {
-	if mask := m.maskOf(c, e.ID); mask != nil {
-		m.meter.Add(mask.Cost(e.JSON))
+func addCopy(tx *Tx, res *txn.Result, c *catalog.Collection, e entity.Entity) {
+	if mask := maskOf(tx, c, e.ID); mask != nil {
+		tx.Meter.Add(mask.Cost(e.JSON))
 		mask.Apply(&e)
 	}
 	res.Entities = append(res.Entities, e)
-	res.where = append(res.where, 0)
+	res.Where = append(res.Where, 0)
 }
 
 // checkNew validates item and fills d with the entity to be created. It rejects the command if the
 // item cannot be created.
-func (m *Machine) checkNew(d *draft, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, seq entity.Seq) error {
-	if err := m.checkIDUnused(c, rules, item.ID); err != nil {
+func checkNew(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, seq entity.Seq) error {
+	if err := checkIDUnused(tx, c, rules, item.ID); err != nil {
 		return err
 	}
-	if err := m.checkNotQueued(c, item.ID); err != nil {
+	if err := checkNotQueued(tx, c, item.ID); err != nil {
 		return err
 	}
-	return m.checkContent(d, c, rules, item, seq)
+	return checkContent(tx, d, c, rules, item, seq)
 }
 
 // checkContent is like checkNew but does not require the item's ID to be unused.
-func (m *Machine) checkContent(d *draft, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, seq entity.Seq) error {
+func checkContent(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, seq entity.Seq) error {
 	if item.ID.IsZero() {
 		return command.Reject(fault.IllegalArgument, "missing entity ID")
 	}
@@ -189,7 +185,7 @@ func (m *Machine) checkContent(d *draft, c *catalog.Collection, rules *command.R
 		return err
 	}
 	for _, cr := range item.Credentials {
-		if err := checkCredentialKind(cr.Kind); err != nil {
+		if err := CheckCredentialKind(cr.Kind); err != nil {
 			return err
 		}
 	}
@@ -201,63 +197,63 @@ func (m *Machine) checkContent(d *draft, c *catalog.Collection, rules *command.R
 	if o := jsontext.NewObject(item.JSON); o.Err() != nil {
 		return command.RejectWith(o.Err())
 	}
-	if err := m.checkCreate(c, &d.entity); err != nil {
+	if err := checkCreate(tx, c, &d.entity); err != nil {
 		return err
 	}
-	if err := m.checkHook(c, nil, &d.entity); err != nil {
+	if err := checkHook(tx, c, nil, &d.entity); err != nil {
 		return err
 	}
-	if err := m.checkSchema(c, d.entity.JSON); err != nil {
+	if err := checkSchema(tx, c, d.entity.JSON); err != nil {
 		return err
 	}
-	if err := m.checkReferences(c, nil, &d.entity); err != nil {
+	if err := checkReferences(tx, c, nil, &d.entity); err != nil {
 		return err
 	}
-	if err := m.assignNumbers(c, &d.entity); err != nil {
+	if err := assignNumbers(tx, c, &d.entity); err != nil {
 		return err
 	}
 	d.built = c.Layout().ID
-	if err := m.buildEntries(d, c); err != nil {
+	if err := buildEntries(tx, d, c); err != nil {
 		return err
 	}
-	if err := m.checkRuleIndexed(d, c); err != nil {
+	if err := checkRuleIndexed(tx, d, c); err != nil {
 		return err
 	}
-	if err := m.charge(recordCost(&d.entity) + d.entries.Cost(priceSet, priceWriteByte)); err != nil {
+	if err := tx.Charge(recordCost(&d.entity) + d.entries.Cost(txn.PriceSet, txn.PriceWriteByte)); err != nil {
 		return err
 	}
-	if err := m.chargeTrigger(c, nil, &d.entity); err != nil {
+	if err := chargeTrigger(tx, c, nil, &d.entity); err != nil {
 		return err
 	}
-	if err := m.planConstraints(d, c, nil); err != nil {
+	if err := planConstraints(tx, d, c, nil); err != nil {
 		return err
 	}
 	if err := checkKeys(d, c, rules, nil); err != nil {
 		return err
 	}
-	return m.checkUnique(c, rules, &d.entries, nil, &d.entity)
+	return checkUnique(tx, c, rules, &d.entries, nil, &d.entity)
 }
 
 // checkUnique rejects the command if any of the given index entries contains a unique value that
 // another entity already uses, whether in the same property or in another unique property. Entries
 // that also appear in the optional second set are not checked, because they already belong to the
 // entity being written.
-func (m *Machine) checkUnique(c *catalog.Collection, rules *command.Rules, set, except *index.Set, of *entity.Entity) error {
+func checkUnique(tx *Tx, c *catalog.Collection, rules *command.Rules, set, except *index.Set, of *entity.Entity) error {
 	entries := set.Entries()
 	for i := range entries {
 		e := &entries[i]
 		if e.Unique == "" || except != nil && except.Has(e.Key) {
 			continue
 		}
-		_, owned, err := m.get(e.Key)
+		_, owned, err := tx.Get(e.Key)
 		if err != nil {
 			return err
 		}
 		if owned {
 			return command.Rejection{Fault: duplicateError(rules, e, of.ID)}
 		}
-		for key := range m.crossPropertyKeys(c, e) {
-			raw, owned, err := m.get(key)
+		for key := range crossPropertyKeys(tx, c, e) {
+			raw, owned, err := tx.Get(key)
 			if err != nil {
 				return err
 			}
@@ -280,7 +276,7 @@ func (m *Machine) checkUnique(c *catalog.Collection, rules *command.Rules, set, 
 // unique properties. Uniqueness spans all of these properties so that a login such as a@x.org
 // resolves to the same user whether it is looked up as a username or as an email address. Each key
 // is valid until the next iteration.
-func (m *Machine) crossPropertyKeys(c *catalog.Collection, e *index.Entry) iter.Seq[[]byte] {
+func crossPropertyKeys(tx *Tx, c *catalog.Collection, e *index.Entry) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if e.Unique == "" {
 			return
@@ -290,22 +286,13 @@ func (m *Machine) crossPropertyKeys(c *catalog.Collection, e *index.Entry) iter.
 			if u.Name == e.Unique {
 				continue
 			}
-			m.key = keys.AppendUnique(m.key[:0], c.Partition, c.App, c.Layout().ID, u.ID, e.Text)
-			m.meter.Add(work.Of(len(e.Text), priceUniqueByte))
-			if !yield(m.key) {
+			tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.Layout().ID, u.ID, e.Text)
+			tx.Meter.Add(work.Of(len(e.Text), txn.PriceUniqueByte))
+			if !yield(tx.Key) {
 				return
 			}
 		}
 	}
-}
-
-// get reads a small value from the batch. The value is valid until the next call.
-func (m *Machine) get(key []byte) ([]byte, bool, error) {
-	raw, ok, err := m.batch.Get(m.value[:0], key)
-	if raw != nil {
-		m.value = raw
-	}
-	return raw, ok, err
 }
 
 // duplicateError returns the error for an ID or unique value that already belongs to another
@@ -326,8 +313,8 @@ func checkEntitySize(json []byte) error {
 }
 
 // write adds a validated new entity to the batch. The collection must already be registered.
-func (m *Machine) write(d *draft, c *catalog.Collection) error {
-	m.trackRuleIndexes(d, c)
+func write(tx *Tx, d *draft, c *catalog.Collection) error {
+	trackRuleIndexes(tx, d, c)
 	// The draft's index keys were built with a provisional collection ID that has since been
 	// assigned to another collection, so rebuild them.
 	if d.built != c.ID {
@@ -337,29 +324,29 @@ func (m *Machine) write(d *draft, c *catalog.Collection) error {
 			return err
 		}
 	}
-	if err := m.counters.AddEntities(c.App, c.Name, m.time, 1); err != nil {
+	if err := tx.Counters.AddEntities(c.App, c.Name, tx.Time, 1); err != nil {
 		return err
 	}
 	if c.Next == 1 {
-		m.noteChange(c.App, 0) // Wake live queries that subscribed before the collection existed.
+		tx.Notify(0) // Wake live queries that subscribed before the collection existed.
 	}
 	c.Created()
-	m.journal(c, d.entity.Seq, nil)
-	if err := m.queueTrigger(c, nil, &d.entity); err != nil {
+	journal(tx, c, d.entity.Seq, nil)
+	if err := queueTrigger(tx, c, nil, &d.entity); err != nil {
 		return err
 	}
-	m.putEntity(c, &d.entity)
-	m.countEntity(c, nil, &d.entity)
-	m.batchUsage.entries += len(d.entries.Entries())
+	putEntity(tx, c, &d.entity)
+	countEntity(tx, c, nil, &d.entity)
+	tx.batchUsage.entries += len(d.entries.Entries())
 	for _, e := range d.entries.Entries() {
 		// Bypass the work meter, because checkNew has already charged the budget for this write.
-		m.batch.Batch.Set(e.Key, e.Value)
+		tx.Unmetered.Set(e.Key, e.Value)
 	}
-	m.applyModelWrites(d.modelWrites)
+	applyModelWrites(tx, d.modelWrites)
 	c.UpdateUses(d.entity.Seq, nil, d.entries.Uses())
 	c.UpdatePartiallyIndexed(false, d.entries.HasOmissions())
 	for i := range d.credentials {
-		m.putCredential(c.App, d.entity.ID, d.credentials[i].Kind, &entity.Credential{
+		PutCredential(tx, d.entity.ID, d.credentials[i].Kind, &entity.Credential{
 			Changed: d.entity.Modified, Value: d.credentials[i].Value,
 		})
 	}
@@ -368,46 +355,46 @@ func (m *Machine) write(d *draft, c *catalog.Collection) error {
 
 // recordCost returns the cost of writing an entity's record.
 func recordCost(e *entity.Entity) work.Units {
-	return 2*priceSet + work.Of(len(e.JSON), priceWriteByte)
+	return 2*txn.PriceSet + work.Of(len(e.JSON), txn.PriceWriteByte)
 }
 
 // putEntity writes an entity's record. The caller must already have charged [recordCost] to the
 // work budget.
-func (m *Machine) putEntity(c *catalog.Collection, e *entity.Entity) {
-	m.key = keys.AppendEntity(m.key[:0], c.Partition, c.App, c.ID, e.Seq)
-	m.value = entity.AppendRecord(m.value[:0], e)
-	m.batch.Batch.Set(m.key, m.value)
-	m.batchUsage.bytes += len(m.value)
-	if cap(m.value) > maxArena {
-		m.value = nil
+func putEntity(tx *Tx, c *catalog.Collection, e *entity.Entity) {
+	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.ID, e.Seq)
+	tx.Value = entity.AppendRecord(tx.Value[:0], e)
+	tx.Unmetered.Set(tx.Key, tx.Value)
+	tx.batchUsage.bytes += len(tx.Value)
+	if cap(tx.Value) > txn.MaxBuffer {
+		tx.Value = nil
 	}
 }
 
-// find returns the entity that a target refers to. The entity's JSON is valid until the next call
+// Find returns the entity that a target refers to. The entity's JSON is valid until the next call
 // to find.
-func (m *Machine) find(c *catalog.Collection, t *command.Target) (entity.Entity, bool, error) {
+func Find(tx *Tx, c *catalog.Collection, t *command.Target) (entity.Entity, bool, error) {
 	if !c.Exists {
 		return entity.Entity{}, false, nil
 	}
 	if !t.ID.IsZero() {
-		return m.findID(c, t.ID)
+		return findID(tx, c, t.ID)
 	}
 	if c.Settings.Model.OrdinaryName && len(t.Aliases) > 0 {
-		return m.findByNameKey(c, t.Aliases[0].Value)
+		return findByNameKey(tx, c, t.Aliases[0].Value)
 	}
-	return m.findAlias(c, t.Aliases)
+	return findAlias(tx, c, t.Aliases)
 }
 
 // findAlias returns the entity that has the first of the given unique values that is in use. A
 // value does not resolve if the caller cannot read its property.
-func (m *Machine) findAlias(c *catalog.Collection, aliases []command.Alias) (entity.Entity, bool, error) {
+func findAlias(tx *Tx, c *catalog.Collection, aliases []command.Alias) (entity.Entity, bool, error) {
 	for _, alias := range aliases {
 		number, ok := c.UniqueID(keys.Fold(alias.Property))
 		if !ok {
 			continue
 		}
-		m.key = keys.AppendUnique(m.key[:0], c.Partition, c.App, c.ID, number, alias.Value)
-		raw, ok, err := m.get(m.key)
+		tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.ID, number, alias.Value)
+		raw, ok, err := tx.Get(tx.Key)
 		if err != nil {
 			return entity.Entity{}, false, err
 		}
@@ -416,28 +403,28 @@ func (m *Machine) findAlias(c *catalog.Collection, aliases []command.Alias) (ent
 		}
 		seq, ok := keys.DecodeSeq(raw)
 		if !ok {
-			return entity.Entity{}, false, fault.New(fault.Corrupt, "malformed value at unique key %x", m.key)
+			return entity.Entity{}, false, fault.New(fault.Corrupt, "malformed value at unique key %x", tx.Key)
 		}
-		e, found, err := m.readIndexed(c, seq)
-		if err != nil || !m.maskOf(c, e.ID).Hides(keys.Fold(alias.Property)) {
+		e, found, err := readIndexed(tx, c, seq)
+		if err != nil || !maskOf(tx, c, e.ID).Hides(keys.Fold(alias.Property)) {
 			return e, found, err
 		}
 	}
 	return entity.Entity{}, false, nil
 }
 
-func (m *Machine) findID(c *catalog.Collection, id entity.ID) (entity.Entity, bool, error) {
-	end, found, err := m.locate(c.App, id)
+func findID(tx *Tx, c *catalog.Collection, id entity.ID) (entity.Entity, bool, error) {
+	end, found, err := locate(tx, id)
 	if err != nil || !found || end.Collection != c.ID {
 		return entity.Entity{}, false, err
 	}
-	return m.readIndexed(c, end.Seq)
+	return readIndexed(tx, c, end.Seq)
 }
 
 // locate returns the collection and sequence number of the entity with the given ID.
-func (m *Machine) locate(app entity.AppID, id entity.ID) (end entity.End, found bool, err error) {
-	m.key = keys.AppendUUID(m.key[:0], m.cfg.Partition, app, id)
-	raw, found, err := m.get(m.key)
+func locate(tx *Tx, id entity.ID) (end entity.End, found bool, err error) {
+	tx.Key = keys.AppendUUID(tx.Key[:0], tx.Partition, tx.App, id)
+	raw, found, err := tx.Get(tx.Key)
 	if err != nil || !found {
 		return end, false, err
 	}
@@ -449,41 +436,41 @@ func (m *Machine) locate(app entity.AppID, id entity.ID) (end entity.End, found 
 
 // readIndexed reads an entity that an index refers to. It returns a Corrupt error if the entity is
 // missing.
-func (m *Machine) readIndexed(c *catalog.Collection, seq entity.Seq) (entity.Entity, bool, error) {
-	if cap(m.stored) > maxArena {
-		m.stored = nil
+func readIndexed(tx *Tx, c *catalog.Collection, seq entity.Seq) (entity.Entity, bool, error) {
+	if cap(tx.stored) > txn.MaxBuffer {
+		tx.stored = nil
 	}
-	m.key = keys.AppendEntity(m.key[:0], c.Partition, c.App, c.ID, seq)
-	raw, ok, err := m.batch.Get(m.stored[:0], m.key)
+	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.ID, seq)
+	raw, ok, err := tx.Batch.Get(tx.stored[:0], tx.Key)
 	if err != nil {
 		return entity.Entity{}, false, err
 	}
 	if ok {
-		m.stored = raw
+		tx.stored = raw
 		e, err := entity.DecodeRecord(raw)
 		if err == nil && e.Seq == seq {
-			m.batchUsage.read += len(e.JSON)
+			tx.batchUsage.read += len(e.JSON)
 			return e, true, nil
 		}
 	}
-	return entity.Entity{}, false, fault.New(fault.Corrupt, "index refers to entity %d, which is missing or malformed at key %x", seq, m.key)
+	return entity.Entity{}, false, fault.New(fault.Corrupt, "index refers to entity %d, which is missing or malformed at key %x", seq, tx.Key)
 }
 
 // checkIDUnused rejects the command if any entity in the application has the given ID. c is the
 // collection named in the command. If row-level rules hide the existing entity from the caller, the
 // rejection is a not-found error that reveals nothing about that entity.
-func (m *Machine) checkIDUnused(c *catalog.Collection, rules *command.Rules, id entity.ID) error {
-	end, found, err := m.locate(c.App, id)
+func checkIDUnused(tx *Tx, c *catalog.Collection, rules *command.Rules, id entity.ID) error {
+	end, found, err := locate(tx, id)
 	if err != nil || !found {
 		return err
 	}
 	if end.Collection == c.ID {
-		if err := m.checkReadID(c, id); err != nil {
+		if err := checkReadID(tx, c, id); err != nil {
 			return err
 		}
 		return command.Reject(fault.Conflict, "entity %s already exists in collection %s", id, rules.Collection)
 	}
-	if hidden, err := m.isHiddenIn(end.Collection, id); err != nil {
+	if hidden, err := isHiddenIn(tx, end.Collection, id); err != nil {
 		return err
 	} else if hidden {
 		return command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", c.Name)
@@ -491,303 +478,305 @@ func (m *Machine) checkIDUnused(c *catalog.Collection, rules *command.Rules, id 
 	return command.Reject(fault.UnexpectedEntityType, "entity %s is not of type %s", id, rules.Type)
 }
 
-func (m *Machine) updateEntity(cmd *command.Command, op *command.UpdateEntity) (result, error) {
-	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
+// UpdateEntity applies a [command.UpdateEntity].
+func UpdateEntity(tx *Tx, op *command.UpdateEntity) (txn.Result, error) {
+	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	old, found, err := m.find(c, &op.Target)
+	old, found, err := Find(tx, c, &op.Target)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if !found {
-		return m.upsert(cmd, op, c)
+		return upsert(tx, op, c)
 	}
-	d := m.draftAt(0)
-	if err := m.revise(cmd, d, c, &op.Rules, &old, op.Patch); err != nil {
-		return result{}, err
+	d := draftAt(tx, 0)
+	if err := revise(tx, d, c, &op.Rules, &old, op.Patch); err != nil {
+		return txn.Result{}, err
 	}
 	e := d.entity
 	if err := c.Register(); err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	c.Revised()
-	if err := m.replace(c, &old, d); err != nil {
-		return result{}, err
+	if err := replace(tx, c, &old, d); err != nil {
+		return txn.Result{}, err
 	}
-	m.touch(cmd.App, c.Name)
-	res := m.newResult(1)
-	res.add(c, e)
+	touch(tx, c.Name)
+	res := txn.NewResult(1)
+	res.Add(c, e)
 	return res, nil
 }
 
 // revise applies a patch to an entity and stores the result in the draft d. It also loads the index
-// entries of the old version into m.before. It rejects the command if the patch is invalid or
+// entries of the old version into tx.before. It rejects the command if the patch is invalid or
 // row-level rules do not allow the update.
-func (m *Machine) revise(cmd *command.Command, d *draft, c *catalog.Collection, rules *command.Rules, old *entity.Entity, patch []byte) error {
-	if err := m.checkUpdate(c, old); err != nil {
+func revise(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, old *entity.Entity, patch []byte) error {
+	if err := checkUpdate(tx, c, old); err != nil {
 		return err
 	}
-	if err := m.chargePatch(c, old, patch); err != nil {
+	if err := chargePatch(tx, c, old, patch); err != nil {
 		return err
 	}
-	patch, err := m.checkProtected(c, old, patch)
+	patch, err := checkProtected(tx, c, old, patch)
 	if err != nil {
 		return err
 	}
-	json, err := m.applyPatch(old.JSON, patch, rules)
+	json, err := applyPatch(tx, old.JSON, patch, rules)
 	if err != nil {
 		return command.RejectWith(err)
 	}
-	if json, err = m.resetConfirmed(c, old.JSON, patch, json); err != nil {
+	if json, err = resetConfirmed(tx, c, old.JSON, patch, json); err != nil {
 		return err
 	}
 	if err := checkEntitySize(json); err != nil {
 		return err
 	}
 	d.entity = *old
-	d.entity.JSON, d.entity.Modified, d.entity.Rev = json, max(cmd.Time, old.Modified+1), c.Next
-	if err := m.checkNewVersion(c, old, &d.entity); err != nil {
+	d.entity.JSON, d.entity.Modified, d.entity.Rev = json, max(tx.Time, old.Modified+1), c.Next
+	if err := checkNewVersion(tx, c, old, &d.entity); err != nil {
 		return err
 	}
-	if err := m.checkHook(c, old, &d.entity); err != nil {
+	if err := checkHook(tx, c, old, &d.entity); err != nil {
 		return err
 	}
-	if err := m.checkSchema(c, d.entity.JSON); err != nil {
+	if err := checkSchema(tx, c, d.entity.JSON); err != nil {
 		return err
 	}
-	if err := m.checkRevision(c, old, &d.entity); err != nil {
+	if err := checkRevision(tx, c, old, &d.entity); err != nil {
 		return err
 	}
-	if err := m.rebuild(d, c, old); err != nil {
+	if err := rebuild(tx, d, c, old); err != nil {
 		return err
 	}
-	if err := checkKeys(d, c, rules, &m.before); err != nil {
+	if err := checkKeys(d, c, rules, &tx.before); err != nil {
 		return err
 	}
 	// The properties that the read rule uses must be small enough to index. Skip this check if the
 	// old version already violated the limit, so that the entity remains editable.
-	if m.before.OmittedRequired() == "" {
-		if err := m.checkRuleIndexed(d, c); err != nil {
+	if tx.before.OmittedRequired() == "" {
+		if err := checkRuleIndexed(tx, d, c); err != nil {
 			return err
 		}
 	}
-	return m.checkUnique(c, rules, &d.entries, &m.before, old)
+	return checkUnique(tx, c, rules, &d.entries, &tx.before, old)
 }
 
 // chargePatch charges the work budget for merging a patch into an entity and for checking that
 // server-assigned properties are unchanged.
-func (m *Machine) chargePatch(c *catalog.Collection, old *entity.Entity, patch []byte) error {
-	oldCost, err := m.measure(old.JSON)
+func chargePatch(tx *Tx, c *catalog.Collection, old *entity.Entity, patch []byte) error {
+	oldCost, err := tx.Measure(old.JSON)
 	if err != nil {
 		return err
 	}
-	patchCost, err := m.measure(patch)
+	patchCost, err := tx.Measure(patch)
 	if err != nil {
 		return err
 	}
 	cost := jsontext.MergeCost(oldCost, patchCost)
 	if c.Name == groups { // Add the cost of patchGroupName, which searches both the entity and the patch.
-		cost += oldCost.Find(3) + patchCost.Find(3) + work.Of(len(patch), priceUniqueByte)
+		cost += oldCost.Find(3) + patchCost.Find(3) + work.Of(len(patch), txn.PriceUniqueByte)
 	}
-	if m.caller.subjectToRules {
+	if tx.caller.subjectToRules {
 		stamped := len(c.Settings.Plan.Stamped)
 		cost += oldCost.Find(2*stamped) + patchCost.Find(stamped)
 	}
-	return m.charge(cost)
+	return tx.Charge(cost)
 }
 
 // rebuild builds the index entries of d for the current index plan and loads the old version's
-// entries into m.before. It also charges in advance for the writes of [Machine.replace].
-func (m *Machine) rebuild(d *draft, c *catalog.Collection, old *entity.Entity) error {
-	if err := m.requireHookCheck(c, old, &d.entity); err != nil {
+// entries into tx.before. It also charges in advance for the writes of [replace].
+func rebuild(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error {
+	if err := requireHookCheck(tx, c, old, &d.entity); err != nil {
 		return err
 	}
 	d.built, d.entity.Generation = c.ID, c.Settings.Plan.Generation
-	if err := m.buildEntries(d, c); err != nil {
+	if err := buildEntries(tx, d, c); err != nil {
 		return err
 	}
-	if err := m.buildStoredEntries(c, old); err != nil {
+	if err := buildStoredEntries(tx, c, old); err != nil {
 		return err
 	}
-	if err := m.planConstraints(d, c, old); err != nil {
+	if err := planConstraints(tx, d, c, old); err != nil {
 		return err
 	}
-	if err := m.chargeTrigger(c, old, &d.entity); err != nil {
+	if err := chargeTrigger(tx, c, old, &d.entity); err != nil {
 		return err
 	}
 	cost := recordCost(&d.entity)
-	index.Difference(&m.before, &d.entries,
-		func(key []byte) { cost += writeCost(key, nil) },
-		func(key, value []byte) { cost += writeCost(key, value) })
+	index.Difference(&tx.before, &d.entries,
+		func(key []byte) { cost += txn.WriteCost(key, nil) },
+		func(key, value []byte) { cost += txn.WriteCost(key, value) })
 	// Charge for a journal entry even if the collection has no change journal. A collection has a
 	// journal only while live queries need one, and the cost of a write must not depend on whether
 	// such queries exist.
-	return m.charge(cost + recordCost(old))
+	return tx.Charge(cost + recordCost(old))
 }
 
-// replace overwrites an entity with the draft d. m.before must contain the entity's old index
+// replace overwrites an entity with the draft d. tx.before must contain the entity's old index
 // entries.
-func (m *Machine) replace(c *catalog.Collection, old *entity.Entity, d *draft) error {
-	m.trackRuleIndexes(d, c)
+func replace(tx *Tx, c *catalog.Collection, old *entity.Entity, d *draft) error {
+	trackRuleIndexes(tx, d, c)
 	if d.entity.Rev != old.Rev { // An unchanged revision means that the entity is only being reindexed.
-		m.journal(c, old.Seq, old)
-		if err := m.queueTrigger(c, old, &d.entity); err != nil {
+		journal(tx, c, old.Seq, old)
+		if err := queueTrigger(tx, c, old, &d.entity); err != nil {
 			return err
 		}
 	}
-	m.putEntity(c, &d.entity)
-	m.countEntity(c, old, &d.entity)
-	m.batchUsage.entries += len(m.before.Entries()) + len(d.entries.Entries())
-	index.Difference(&m.before, &d.entries, m.batch.Batch.Delete, m.batch.Batch.Set)
-	m.applyModelWrites(d.modelWrites)
-	m.referenced.forget(old.ID)
-	c.UpdateUses(old.Seq, m.before.Uses(), d.entries.Uses())
-	c.UpdatePartiallyIndexed(m.before.HasOmissions(), d.entries.HasOmissions())
+	putEntity(tx, c, &d.entity)
+	countEntity(tx, c, old, &d.entity)
+	tx.batchUsage.entries += len(tx.before.Entries()) + len(d.entries.Entries())
+	index.Difference(&tx.before, &d.entries, tx.Unmetered.Delete, tx.Unmetered.Set)
+	applyModelWrites(tx, d.modelWrites)
+	tx.referenced.forget(old.ID)
+	c.UpdateUses(old.Seq, tx.before.Uses(), d.entries.Uses())
+	c.UpdatePartiallyIndexed(tx.before.HasOmissions(), d.entries.HasOmissions())
 	c.LeaveGeneration(old.Generation)
 	return nil
 }
 
 // upsert creates the entity when an update does not find its target.
-func (m *Machine) upsert(cmd *command.Command, op *command.UpdateEntity, c *catalog.Collection) (result, error) {
-	if err := m.checkIDUnused(c, &op.Rules, op.Target.ID); err != nil {
-		return result{}, err
+func upsert(tx *Tx, op *command.UpdateEntity, c *catalog.Collection) (txn.Result, error) {
+	if err := checkIDUnused(tx, c, &op.Rules, op.Target.ID); err != nil {
+		return txn.Result{}, err
 	}
 	if op.Create == nil {
-		return result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Rules.Collection)
+		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Rules.Collection)
 	}
-	d := m.draftAt(0)
-	if err := m.checkNew(d, c, &op.Rules, op.Create, c.Next); err != nil {
-		return result{}, err
+	d := draftAt(tx, 0)
+	if err := checkNew(tx, d, c, &op.Rules, op.Create, c.Next); err != nil {
+		return txn.Result{}, err
 	}
 	if err := c.Register(); err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	if err := m.write(d, c); err != nil {
-		return result{}, err
+	if err := write(tx, d, c); err != nil {
+		return txn.Result{}, err
 	}
-	m.touch(cmd.App, c.Name)
-	res := m.newResult(1)
+	touch(tx, c.Name)
+	res := txn.NewResult(1)
 	res.Created = true
-	res.add(c, d.entity)
+	res.Add(c, d.entity)
 	return res, nil
 }
 
-func (m *Machine) deleteEntity(cmd *command.Command, op *command.DeleteEntity) (result, error) {
-	if cmd.App == entity.Management {
-		return result{}, command.Reject(fault.ForbiddenOperation, "entities of the management application cannot be deleted directly")
+// DeleteEntity applies a [command.DeleteEntity].
+func DeleteEntity(tx *Tx, op *command.DeleteEntity) (txn.Result, error) {
+	if tx.App == entity.Management {
+		return txn.Result{}, command.Reject(fault.ForbiddenOperation, "entities of the management application cannot be deleted directly")
 	}
-	c, err := m.open(cmd.App, op.Collection, nil)
+	c, err := Open(tx, op.Collection, nil)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	e, found, err := m.find(c, &op.Target)
+	e, found, err := Find(tx, c, &op.Target)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if !found {
-		if err := m.checkIDUnused(c, &command.Rules{Type: op.Collection}, op.Target.ID); err != nil {
-			return result{}, err
+		if err := checkIDUnused(tx, c, &command.Rules{Type: op.Collection}, op.Target.ID); err != nil {
+			return txn.Result{}, err
 		}
-		return result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Collection)
+		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Collection)
 	}
-	if err := m.checkDelete(c, &e); err != nil {
-		return result{}, err
+	if err := checkDelete(tx, c, &e); err != nil {
+		return txn.Result{}, err
 	}
 	e.JSON = bytes.Clone(e.JSON)
-	if err := m.remove(c, &e); err != nil {
-		return result{}, err
+	if err := Remove(tx, c, &e); err != nil {
+		return txn.Result{}, err
 	}
-	if err := m.removeAccessData(c, e.ID); err != nil {
-		return result{}, err
+	if err := RemoveAccessData(tx, c, e.ID); err != nil {
+		return txn.Result{}, err
 	}
 	if mayHaveEdges(c, &e) {
-		if err := m.unlinkDeleted(cmd, []entity.End{{Collection: c.ID, Seq: e.Seq}}); err != nil {
-			return result{}, err
+		if err := unlinkDeleted(tx, []entity.End{{Collection: c.ID, Seq: e.Seq}}); err != nil {
+			return txn.Result{}, err
 		}
 	}
-	m.touch(cmd.App, c.Name)
-	res := m.newResult(1)
-	m.addCopy(&res, c, e)
+	touch(tx, c.Name)
+	res := txn.NewResult(1)
+	addCopy(tx, &res, c, e)
 	return res, nil
 }
 
-// remove deletes an entity with its index entries and its file. If it returns a rejection, it has
+// Remove deletes an entity with its index entries and its file. If it returns a rejection, it has
 // written nothing.
-func (m *Machine) remove(c *catalog.Collection, e *entity.Entity) error {
-	if err := m.checkHook(c, e, nil); err != nil {
+func Remove(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
+	if err := checkHook(tx, c, e, nil); err != nil {
 		return err
 	}
-	if err := m.checkLastAdmin(c, e); err != nil {
+	if err := checkLastAdmin(tx, c, e); err != nil {
 		return err
 	}
-	dependents, err := m.checkDependents(c, e)
+	dependents, err := checkDependents(tx, c, e)
 	if err != nil {
 		return err
 	}
-	err = m.exempt(func() error {
-		if err := m.buildStoredEntries(c, e); err != nil {
+	err = tx.Exempt(func() error {
+		if err := buildStoredEntries(tx, c, e); err != nil {
 			return err
 		}
-		if err := m.chargeTrigger(c, e, nil); err != nil {
+		if err := chargeTrigger(tx, c, e, nil); err != nil {
 			return err
 		}
-		return m.charge(recordCost(e) + m.before.Cost(priceSet, priceWriteByte))
+		return tx.Charge(recordCost(e) + tx.before.Cost(txn.PriceSet, txn.PriceWriteByte))
 	})
 	if err != nil {
 		return err
 	}
-	if err := m.counters.AddEntities(c.App, c.Name, m.time, -1); err != nil {
+	if err := tx.Counters.AddEntities(c.App, c.Name, tx.Time, -1); err != nil {
 		return err
 	}
-	if err := m.removeModelData(c, e, dependents); err != nil {
+	if err := removeModelData(tx, c, e, dependents); err != nil {
 		return err
 	}
-	m.batch.NoteDeletedEntity(c.App, len(e.JSON)+entityDiskOverhead)
-	m.journal(c, e.Seq, e)
-	if err := m.queueTrigger(c, e, nil); err != nil {
+	tx.Batch.NoteDeletedEntity(c.App, len(e.JSON)+entityDiskOverhead)
+	journal(tx, c, e.Seq, e)
+	if err := queueTrigger(tx, c, e, nil); err != nil {
 		return err
 	}
-	m.key = keys.AppendEntity(m.key[:0], c.Partition, c.App, c.ID, e.Seq)
-	m.batch.Delete(m.key)
-	m.batchUsage.entries += len(m.before.Entries())
-	for _, entry := range m.before.Entries() {
-		m.batch.Batch.Delete(entry.Key)
+	tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.ID, e.Seq)
+	tx.Batch.Delete(tx.Key)
+	tx.batchUsage.entries += len(tx.before.Entries())
+	for _, entry := range tx.before.Entries() {
+		tx.Unmetered.Delete(entry.Key)
 	}
-	c.UpdateUses(e.Seq, m.before.Uses(), nil)
-	c.UpdatePartiallyIndexed(m.before.HasOmissions(), false)
+	c.UpdateUses(e.Seq, tx.before.Uses(), nil)
+	c.UpdatePartiallyIndexed(tx.before.HasOmissions(), false)
 	c.LeaveGeneration(e.Generation)
 	c.Deleted()
 	if !e.Blob.IsZero() {
-		err = m.removeBlob(c.App, e.Blob)
+		err = blobs.Remove(tx.Tx, e.Blob)
 	}
-	m.countEntity(c, e, nil)
+	countEntity(tx, c, e, nil)
 	return err
 }
 
 // createAll creates the items one at a time, so that the constraints of each item are checked
-// against the earlier ones. It must run inside [Machine.atomically].
-func (m *Machine) createAll(c *catalog.Collection, op *command.CreateEntities, extraCost func(i int) work.Units) (result, error) {
+// against the earlier ones. It must run inside a savepoint.
+func createAll(tx *Tx, c *catalog.Collection, op *command.CreateEntities, extraCost func(i int) work.Units) (txn.Result, error) {
 	// A savepoint covers only the collections that are prepared after it has been created.
 	if err := c.Prepare(op.Rules.Unique); err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	res, d := m.newResult(len(op.Items)), m.draftAt(0)
+	res, d := txn.NewResult(len(op.Items)), draftAt(tx, 0)
 	for i := range op.Items {
-		err := m.charge(extraCost(i))
+		err := tx.Charge(extraCost(i))
 		if err == nil {
-			err = m.checkNew(d, c, &op.Rules, &op.Items[i], c.Next)
+			err = checkNew(tx, d, c, &op.Rules, &op.Items[i], c.Next)
 		}
 		if err == nil {
 			err = c.Register()
 		}
 		if err == nil {
-			err = m.write(d, c)
+			err = write(tx, d, c)
 		}
 		if err != nil {
-			return result{}, err
+			return txn.Result{}, err
 		}
-		res.add(c, d.entity)
+		res.Add(c, d.entity)
 	}
 	return res, nil
 }
@@ -795,3 +784,32 @@ func (m *Machine) createAll(c *catalog.Collection, op *command.CreateEntities, e
 // entityDiskOverhead is a rough estimate of the disk space, in bytes, that an entity needs for its
 // keys and index entries. It affects only the timing of compactions.
 const entityDiskOverhead = 256
+
+// entityAt reads an entity by its sequence number. The record is appended to dst, and the entity's
+// JSON aliases that buffer.
+func entityAt(tx *Tx, dst []byte, c entity.CollectionID, seq entity.Seq) (entity.Entity, bool, error) {
+	tx.Key = keys.AppendEntity(tx.Key[:0], tx.Partition, tx.App, c, seq)
+	start := len(dst)
+	raw, ok, err := tx.Batch.Get(dst, tx.Key)
+	if err != nil || !ok {
+		return entity.Entity{}, false, err
+	}
+	e, err := entity.DecodeRecord(raw[start:])
+	if err != nil {
+		return entity.Entity{}, false, fmt.Errorf("decode entity %d in collection %d of application %d: %w", seq, c, tx.App, err)
+	}
+	return e, true, nil
+}
+
+// countEntity reports a change of an entity to the usage counters. old is nil for a creation, and
+// next is nil for a deletion.
+func countEntity(tx *Tx, c *catalog.Collection, old, next *entity.Entity) {
+	change := usage.EntityChange{App: c.App, Collection: c.Name, End: entity.End{Collection: c.ID, Seq: cmp.Or(old, next).Seq}, Old: old, New: next}
+	switch {
+	case tx.caller.subjectToRules:
+		change.Creator = tx.caller.identity.User
+	case !tx.Calls.Background: // A function that a user has called writes on that user's behalf.
+		change.Creator = tx.Calls.Cause.User
+	}
+	tx.Ledger.ChangeEntity(&change)
+}

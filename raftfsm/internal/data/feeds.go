@@ -1,10 +1,11 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
 	"strconv"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -25,35 +26,36 @@ const maxInlineFanOut = 256
 // the result.
 const maxUrgentFanOut = 2000
 
-func (m *Machine) post(cmd *command.Command, op *command.Post) (result, error) {
-	if err := m.checkPost(op); err != nil {
-		return result{}, err
+// Post applies a [command.Post].
+func Post(tx *Tx, op *command.Post) (txn.Result, error) {
+	if err := checkPost(tx, op); err != nil {
+		return txn.Result{}, err
 	}
-	own, to, err := m.publisher(cmd.App, &op.By)
+	own, to, err := publisher(tx, &op.By)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	res, err := m.postedActivities(cmd, op)
+	res, err := postedActivities(tx, op)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	// The command can no longer be rejected beyond this point.
 	for i := range res.Entities {
 		e := &res.Entities[i]
 		p := entity.ActivityRef{Seq: e.Seq, Published: publishedOf(e)}
 		if op.By.Audience != entity.NoAudience {
-			m.listActivity(cmd.App, own, keys.Outbox, p)
+			listActivity(tx, own, keys.Outbox, p)
 		}
-		m.listActivity(cmd.App, own, keys.Feed, p)
+		listActivity(tx, own, keys.Feed, p)
 		to.Activities = append(to.Activities, p)
 	}
 	if op.By.Audience == entity.NoAudience {
 		return res, nil
 	}
-	return res, m.fanOut(cmd, &to, op.Task)
+	return res, fanOut(tx, &to, op.Task)
 }
 
-func (m *Machine) checkPost(op *command.Post) error {
+func checkPost(tx *Tx, op *command.Post) error {
 	switch {
 	case op.Create.Rules.Collection != activities:
 		return command.Reject(fault.IllegalArgument, "only activities can be posted to a feed")
@@ -62,7 +64,7 @@ func (m *Machine) checkPost(op *command.Post) error {
 	case op.Task.IsZero():
 		return command.Reject(fault.IllegalArgument, "missing task ID")
 	}
-	_, known, err := storage.ReadTask(m.batch, op.Task)
+	_, known, err := storage.ReadTask(tx.Batch, op.Task)
 	if err == nil && known {
 		err = command.Reject(fault.Conflict, "task %s already exists", op.Task)
 	}
@@ -71,7 +73,7 @@ func (m *Machine) checkPost(op *command.Post) error {
 
 // publisher returns the user or group that the activities are posted to, and a description of the
 // fan-out to other feeds. It rejects the command if that user or group does not exist.
-func (m *Machine) publisher(app entity.AppID, by *command.Publisher) (own entity.End, to entity.FanOut, err error) {
+func publisher(tx *Tx, by *command.Publisher) (own entity.End, to entity.FanOut, err error) {
 	to.Audience = by.Audience
 	for _, party := range [...]struct {
 		collection string
@@ -81,17 +83,17 @@ func (m *Machine) publisher(app entity.AppID, by *command.Publisher) (own entity
 		if party.id.IsZero() {
 			continue
 		}
-		p, found, err := m.resolve(app, &command.Ref{Collection: party.collection, Target: command.Target{ID: party.id}})
+		p, found, err := resolve(tx, &command.Ref{Collection: party.collection, Target: command.Target{ID: party.id}})
 		if err == nil && !found {
 			err = command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", party.collection)
 		}
 		switch {
 		case err != nil:
 		// Posting on behalf of another user requires permission to update that user.
-		case party.collection == users && party.id != m.caller.identity.User:
-			err = m.checkUpdate(p.collection, &p.Entity)
+		case party.collection == users && party.id != tx.caller.identity.User:
+			err = checkUpdate(tx, p.collection, &p.Entity)
 		default:
-			err = m.checkRead(p.collection, &p.Entity)
+			err = checkRead(tx, p.collection, &p.Entity)
 		}
 		if err != nil {
 			return own, to, err
@@ -110,7 +112,7 @@ func (m *Machine) publisher(app entity.AppID, by *command.Publisher) (own entity
 		valid = group && !user
 	case entity.Friends:
 		if valid = user && group; valid {
-			err = m.checkGroupMember(app, to.User, to.Group)
+			err = checkGroupMember(tx, to.User, to.Group)
 		}
 	}
 	if !valid {
@@ -120,11 +122,11 @@ func (m *Machine) publisher(app entity.AppID, by *command.Publisher) (own entity
 }
 
 // checkGroupMember rejects the command if the user is not a member of the group.
-func (m *Machine) checkGroupMember(app entity.AppID, user, group entity.End) error {
-	verb, known, err := storage.VerbID(m.batch, app, entity.VerbGroups)
+func checkGroupMember(tx *Tx, user, group entity.End) error {
+	verb, known, err := storage.VerbID(tx.Batch, tx.App, entity.VerbGroups)
 	member := false
 	if err == nil && known {
-		_, member, err = storage.Connected(m.batch, app, user, verb, group)
+		_, member, err = storage.Connected(tx.Batch, tx.App, user, verb, group)
 	}
 	if err == nil && !member {
 		err = command.Reject(fault.ServiceResourceNotFound, "user is not a member of the group")
@@ -134,33 +136,33 @@ func (m *Machine) checkGroupMember(app entity.AppID, user, group entity.End) err
 
 // postedActivities creates the activities of a Post operation, or finds the existing activity that
 // the operation links to.
-func (m *Machine) postedActivities(cmd *command.Command, op *command.Post) (result, error) {
+func postedActivities(tx *Tx, op *command.Post) (txn.Result, error) {
 	if len(op.Create.Items) > 0 || op.Link.IsZero() {
-		return m.createEntities(cmd, &op.Create, func(i int) work.Units {
+		return createEntities(tx, &op.Create, func(i int) work.Units {
 			// Charge in advance for finding the activity's "published" property.
-			return work.Of(len(op.Create.Items[i].JSON), priceFindByte)
+			return work.Of(len(op.Create.Items[i].JSON), txn.PriceFindByte)
 		})
 	}
-	c, err := m.open(cmd.App, activities, nil)
+	c, err := Open(tx, activities, nil)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	e, found, err := m.find(c, &command.Target{ID: op.Link})
+	e, found, err := Find(tx, c, &command.Target{ID: op.Link})
 	if err == nil && !found {
 		err = command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", activities)
 	}
 	if err == nil {
-		err = m.checkRead(c, &e)
+		err = checkRead(tx, c, &e)
 	}
 	if err == nil {
-		err = m.chargeFind(e.JSON, 1) // Charge in advance for finding the activity's "published" property.
+		err = tx.ChargeFind(e.JSON, 1) // Charge in advance for finding the activity's "published" property.
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	e.JSON = bytes.Clone(e.JSON)
-	res := m.newResult(1)
-	res.add(c, e)
+	res := txn.NewResult(1)
+	res.Add(c, e)
 	return res, nil
 }
 
@@ -175,40 +177,40 @@ func publishedOf(e *entity.Entity) int64 {
 }
 
 // listActivity adds an activity to a feed or outbox. It is idempotent.
-func (m *Machine) listActivity(app entity.AppID, owner entity.End, list byte, p entity.ActivityRef) {
-	m.key = keys.AppendListed(m.key[:0], m.cfg.Partition, app, owner, list, p.Published, p.Seq)
-	m.batch.Set(m.key, nil)
-	m.key = keys.AppendListedIn(m.key[:0], m.cfg.Partition, app, p.Seq, owner, list)
-	m.value = keys.AppendPublished(m.value[:0], p.Published)
-	m.batch.Set(m.key, m.value)
+func listActivity(tx *Tx, owner entity.End, list byte, p entity.ActivityRef) {
+	tx.Key = keys.AppendListed(tx.Key[:0], tx.Partition, tx.App, owner, list, p.Published, p.Seq)
+	tx.Batch.Set(tx.Key, nil)
+	tx.Key = keys.AppendListedIn(tx.Key[:0], tx.Partition, tx.App, p.Seq, owner, list)
+	tx.Value = keys.AppendPublished(tx.Value[:0], p.Published)
+	tx.Batch.Set(tx.Key, tx.Value)
 }
 
 // unlistActivity removes an activity from a feed or outbox.
-func (m *Machine) unlistActivity(app entity.AppID, owner entity.End, list byte, p entity.ActivityRef) {
-	m.key = keys.AppendListed(m.key[:0], m.cfg.Partition, app, owner, list, p.Published, p.Seq)
-	m.batch.Delete(m.key)
-	m.key = keys.AppendListedIn(m.key[:0], m.cfg.Partition, app, p.Seq, owner, list)
-	m.batch.Delete(m.key)
+func unlistActivity(tx *Tx, owner entity.End, list byte, p entity.ActivityRef) {
+	tx.Key = keys.AppendListed(tx.Key[:0], tx.Partition, tx.App, owner, list, p.Published, p.Seq)
+	tx.Batch.Delete(tx.Key)
+	tx.Key = keys.AppendListedIn(tx.Key[:0], tx.Partition, tx.App, p.Seq, owner, list)
+	tx.Batch.Delete(tx.Key)
 }
 
 // fanOut adds activities to the feeds of their audience. It writes the feeds immediately for a
 // small audience and schedules a task otherwise.
-func (m *Machine) fanOut(cmd *command.Command, to *entity.FanOut, task entity.ID) error {
+func fanOut(tx *Tx, to *entity.FanOut, task entity.ID) error {
 	var err error
-	if to.Until, err = m.peekEdgeNumber(cmd.App); err != nil {
+	if to.Until, err = peekEdgeNumber(tx); err != nil {
 		return err
 	}
-	reach, err := storage.AudienceOf(m.batch, cmd.App, to)
+	reach, err := storage.AudienceOf(tx.Batch, tx.App, to)
 	if err != nil || reach.Size == 0 || len(to.Activities) == 0 {
 		return err
 	}
 	entries := reach.Size * uint64(len(to.Activities))
 	if entries <= maxInlineFanOut {
-		feeds, err := m.audienceFeeds(cmd.App, &reach)
+		feeds, err := audienceFeeds(tx, &reach)
 		if err == nil {
-			err = m.opportunistically(func() error { return m.addToFeeds(cmd.App, to.Activities, feeds) })
+			err = tx.Opportunistically(func() error { return addToFeeds(tx, to.Activities, feeds) })
 		}
-		if !isOverBudget(err) {
+		if !txn.IsOverBudget(err) {
 			return err
 		}
 		// The work budget ran out while reading the users or groups that own the feeds, because
@@ -219,23 +221,23 @@ func (m *Machine) fanOut(cmd *command.Command, to *entity.FanOut, task entity.ID
 	if entries <= maxUrgentFanOut {
 		priority = entity.Urgent
 	}
-	return m.recordTask(&entity.Task{
-		ID: task, Kind: entity.TaskFanOut, App: cmd.App, Priority: priority, State: entity.TaskReady,
-		Created: cmd.Time, Total: reach.Size, Body: entity.AppendFanOut(nil, to),
+	return tx.PutTask(&entity.Task{
+		ID: task, Kind: entity.TaskFanOut, App: tx.App, Priority: priority, State: entity.TaskReady,
+		Created: tx.Time, Total: reach.Size, Body: entity.AppendFanOut(nil, to),
 	})
 }
 
 // audienceFeeds returns the owners of all feeds that a fan-out delivers to.
-func (m *Machine) audienceFeeds(app entity.AppID, reach *storage.AudienceEdges) (feeds []entity.End, err error) {
-	lower, upper := keys.EdgeRange(m.cfg.Partition, app, keys.Inbound, reach.Near, reach.Verb)
-	scanned := m.batch.Scan(lower, upper, func(key, _ []byte) bool {
+func audienceFeeds(tx *Tx, reach *storage.AudienceEdges) (feeds []entity.End, err error) {
+	lower, upper := keys.EdgeRange(tx.Partition, tx.App, keys.Inbound, reach.Near, reach.Verb)
+	scanned := tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		_, _, _, eseq, far, ok := keys.DecodeEdge(key)
 		if !ok {
 			err = fault.New(fault.Corrupt, "malformed edge key %x", key)
 			return false
 		}
 		var reaches bool
-		if reaches, err = reach.Includes(m.batch, eseq, far); reaches {
+		if reaches, err = reach.Includes(tx.Batch, eseq, far); reaches {
 			feeds = append(feeds, far)
 		}
 		return err == nil
@@ -247,13 +249,13 @@ func (m *Machine) audienceFeeds(app entity.AppID, reach *storage.AudienceEdges) 
 }
 
 // addToFeeds adds activities to feeds, skipping owners that no longer exist. It always processes
-// the first feed, but returns errOverBudget if the work budget runs out before a later one.
-func (m *Machine) addToFeeds(app entity.AppID, list []entity.ActivityRef, feeds []entity.End) error {
+// the first feed, but returns txn.ErrOverBudget if the work budget runs out before a later one.
+func addToFeeds(tx *Tx, list []entity.ActivityRef, feeds []entity.End) error {
 	for i, owner := range feeds {
-		if i > 0 && !m.meter.Charge(0) {
-			return errOverBudget
+		if i > 0 && !tx.Meter.Charge(0) {
+			return txn.ErrOverBudget
 		}
-		exists, err := m.exists(app, owner)
+		exists, err := entityExists(tx, owner)
 		if err != nil {
 			return err
 		}
@@ -261,47 +263,46 @@ func (m *Machine) addToFeeds(app entity.AppID, list []entity.ActivityRef, feeds 
 			continue
 		}
 		for _, p := range list {
-			m.listActivity(app, owner, keys.Feed, p)
+			listActivity(tx, owner, keys.Feed, p)
 		}
 	}
 	return nil
 }
 
-func (m *Machine) exists(app entity.AppID, end entity.End) (bool, error) {
-	m.key = keys.AppendEntity(m.key[:0], m.cfg.Partition, app, end.Collection, end.Seq)
-	_, exists, err := m.get(m.key)
+func entityExists(tx *Tx, end entity.End) (bool, error) {
+	tx.Key = keys.AppendEntity(tx.Key[:0], tx.Partition, tx.App, end.Collection, end.Seq)
+	_, exists, err := tx.Get(tx.Key)
 	return exists, err
 }
 
-func (m *Machine) deliver(cmd *command.Command, op *command.Deliver) (result, error) {
+// Deliver applies a [command.Deliver].
+func Deliver(tx *Tx, op *command.Deliver) (txn.Result, error) {
 	if n := len(op.Activities); n > command.MaxDelivered || len(op.Feeds) > command.MaxDelivered || n*len(op.Feeds) > command.MaxDelivered {
-		return result{}, command.Reject(fault.IllegalArgument, "delivering %d activities to %d feeds exceeds the limit of %d feed entries", n, len(op.Feeds), command.MaxDelivered)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "delivering %d activities to %d feeds exceeds the limit of %d feed entries", n, len(op.Feeds), command.MaxDelivered)
 	}
-	return m.atomically(func() (result, error) {
-		list, examined, err := m.existingActivities(cmd.App, op.Activities)
-		switch {
-		case err != nil:
-			return result{}, err
-		case examined < len(op.Activities):
-			return result{}, errOverBudget
-		}
-		return result{}, m.addToFeeds(cmd.App, list, op.Feeds)
-	})
+	list, examined, err := existingActivities(tx, op.Activities)
+	switch {
+	case err != nil:
+		return txn.Result{}, err
+	case examined < len(op.Activities):
+		return txn.Result{}, txn.ErrOverBudget
+	}
+	return txn.Result{}, addToFeeds(tx, list, op.Feeds)
 }
 
 // existingActivities returns the activities that still exist and the number of activities that it
 // examined. It always examines the first activity, and stops early if the work meter reaches its
 // limit.
-func (m *Machine) existingActivities(app entity.AppID, all []entity.ActivityRef) (list []entity.ActivityRef, examined int, err error) {
-	c, err := m.open(app, activities, nil)
+func existingActivities(tx *Tx, all []entity.ActivityRef) (list []entity.ActivityRef, examined int, err error) {
+	c, err := Open(tx, activities, nil)
 	if err != nil || !c.Exists {
 		return nil, len(all), err
 	}
 	for i, p := range all {
-		if i > 0 && !m.meter.Charge(0) {
+		if i > 0 && !tx.Meter.Charge(0) {
 			return list, i, nil
 		}
-		exists, err := m.exists(app, entity.End{Collection: c.ID, Seq: p.Seq})
+		exists, err := entityExists(tx, entity.End{Collection: c.ID, Seq: p.Seq})
 		if err != nil {
 			return nil, 0, err
 		}
@@ -312,52 +313,53 @@ func (m *Machine) existingActivities(app entity.AppID, all []entity.ActivityRef)
 	return list, len(all), nil
 }
 
-func (m *Machine) unlist(cmd *command.Command, op *command.Unlist) (result, error) {
-	if err := checkIDCount(op.IDs); err != nil {
-		return result{}, err
+// Unlist applies a [command.Unlist].
+func Unlist(tx *Tx, op *command.Unlist) (txn.Result, error) {
+	if err := txn.CheckIDCount(op.IDs); err != nil {
+		return txn.Result{}, err
 	}
-	owner, found, err := m.resolve(cmd.App, &op.Owner)
+	owner, found, err := resolve(tx, &op.Owner)
 	if err == nil && !found {
 		err = errSourceNotFound(&op.Owner)
 	}
 	if err == nil {
-		err = m.checkRead(owner.collection, &owner.Entity)
+		err = checkRead(tx, owner.collection, &owner.Entity)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	end := owner.end()
-	c, err := m.open(cmd.App, activities, nil)
+	c, err := Open(tx, activities, nil)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	bytesLeft := command.MaxManyBytes
-	res := m.newResult(len(op.IDs))
-	res.Handled, err = m.eachItem(len(op.IDs), func(i int) error {
-		e, found, err := m.find(c, &command.Target{ID: op.IDs[i]})
+	res := txn.NewResult(len(op.IDs))
+	res.Handled, err = tx.EachItem(len(op.IDs), func(i int) error {
+		e, found, err := Find(tx, c, &command.Target{ID: op.IDs[i]})
 		if err == nil && found {
-			found, err = m.canRead(&locatedEntity{collection: c, Entity: e})
+			found, err = canRead(tx, &locatedEntity{collection: c, Entity: e})
 		}
 		if err != nil || !found {
 			return err
 		}
-		published, listed, err := storage.Listed(m.batch, cmd.App, e.Seq, end, op.List)
+		published, listed, err := storage.Listed(tx.Batch, tx.App, e.Seq, end, op.List)
 		if err != nil || !listed {
 			return err
 		}
 		if bytesLeft -= len(e.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
-			return errFull
+			return txn.ErrFull
 		}
 		e.JSON = bytes.Clone(e.JSON)
-		m.unlistActivity(cmd.App, end, op.List, entity.ActivityRef{Seq: e.Seq, Published: published})
-		res.add(c, e)
+		unlistActivity(tx, end, op.List, entity.ActivityRef{Seq: e.Seq, Published: published})
+		res.Add(c, e)
 		return nil
 	})
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if len(res.Entities) == 0 && res.Handled == len(op.IDs) {
-		return result{}, command.Reject(fault.ServiceResourceNotFound, "activity not found in the feed")
+		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "activity not found in the feed")
 	}
 	return res, nil
 }

@@ -1,7 +1,6 @@
-package raftfsm
+package data
 
 import (
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -17,12 +16,12 @@ func isFollow(source, target *locatedEntity, verb string) bool {
 
 // backfillFeed adds a user's earlier activities to the feed of a new follower. If there are too
 // many activities, a background task adds the remainder.
-func (m *Machine) backfillFeed(cmd *command.Command, e *edge) error {
+func backfillFeed(tx *Tx, e *edge) error {
 	var list []entity.ActivityRef
 	var decodeErr error
 	more := false
-	lower, upper := keys.ListRange(m.cfg.Partition, cmd.App, e.target, keys.Outbox)
-	err := m.batch.Scan(lower, upper, func(key, _ []byte) bool {
+	lower, upper := keys.ListRange(tx.Partition, tx.App, e.target, keys.Outbox)
+	err := tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		if more = len(list) == maxInlineFanOut; more {
 			return false
 		}
@@ -40,24 +39,24 @@ func (m *Machine) backfillFeed(cmd *command.Command, e *edge) error {
 	if err != nil || len(list) == 0 {
 		return err
 	}
-	err = m.opportunistically(func() error {
-		existing, examined, err := m.existingActivities(cmd.App, list)
+	err = tx.Opportunistically(func() error {
+		existing, examined, err := existingActivities(tx, list)
 		if err != nil {
 			return err
 		}
 		more, list = more || examined < len(list), list[:examined]
-		return m.addToFeeds(cmd.App, existing, []entity.End{e.source})
+		return addToFeeds(tx, existing, []entity.End{e.source})
 	})
 	if err != nil || !more {
 		return err
 	}
-	posts, err := m.open(cmd.App, activities, nil)
+	posts, err := Open(tx, activities, nil)
 	if err != nil {
 		return err
 	}
-	return m.recordTask(&entity.Task{
-		ID: edgeTaskID(entity.TaskFollow, cmd.App, e.source, e.eseq), Kind: entity.TaskFollow, App: cmd.App, Priority: entity.Normal,
-		State: entity.TaskReady, Created: cmd.Time,
+	return tx.PutTask(&entity.Task{
+		ID: EdgeTaskID(entity.TaskFollow, tx.App, e.source, e.eseq), Kind: entity.TaskFollow, App: tx.App, Priority: entity.Normal,
+		State: entity.TaskReady, Created: tx.Time,
 		Body: entity.AppendOutbox(nil, &entity.Outbox{Follower: e.source, Followed: e.target, After: list[len(list)-1], Until: posts.Next}),
 	})
 }
@@ -70,8 +69,8 @@ func usesActivityLists(c *catalog.Collection) bool {
 
 // dropListEntries removes a deleted activity from all activity lists, or removes the lists of a
 // deleted user or group. It reports whether it removed all entries.
-func (m *Machine) dropListEntries(app entity.AppID, end entity.End, quota *dropQuota) (done bool, err error) {
-	lower, upper, err := storage.ActivityListRange(m.batch, app, end)
+func dropListEntries(tx *Tx, end entity.End, quota *dropQuota) (done bool, err error) {
+	lower, upper, err := storage.ActivityListRange(tx.Batch, tx.App, end)
 	if err != nil || lower == nil {
 		return true, err
 	}
@@ -82,7 +81,7 @@ func (m *Machine) dropListEntries(app entity.AppID, end entity.End, quota *dropQ
 	}
 	var found []entry
 	done = true
-	scanned := m.batch.Scan(lower, upper, func(key, value []byte) bool {
+	scanned := tx.Batch.Scan(lower, upper, func(key, value []byte) bool {
 		if len(found) >= quota.edges {
 			done = false
 			return false
@@ -108,7 +107,7 @@ func (m *Machine) dropListEntries(app entity.AppID, end entity.End, quota *dropQ
 		return false, err
 	}
 	for _, e := range found {
-		m.unlistActivity(app, e.owner, e.list, e.ActivityRef)
+		unlistActivity(tx, e.owner, e.list, e.ActivityRef)
 	}
 	quota.edges -= len(found)
 	return done, nil

@@ -1,10 +1,11 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -18,40 +19,41 @@ func hasPermissions(collection string) bool {
 	return collection == "users" || collection == "groups" || collection == "roles"
 }
 
-func (m *Machine) setPermissions(cmd *command.Command, op *command.SetPermissions) (result, error) {
+// SetPermissions applies a [command.SetPermissions].
+func SetPermissions(tx *Tx, op *command.SetPermissions) (txn.Result, error) {
 	if !hasPermissions(op.Collection) {
-		return result{}, command.Reject(fault.IllegalArgument, "collection %s does not support permissions", command.Excerpt(op.Collection))
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "collection %s does not support permissions", command.Excerpt(op.Collection))
 	}
 	for _, permission := range op.Add {
 		if permission == "" || len(permission) > command.MaxPermission {
-			return result{}, command.Reject(fault.IllegalArgument, "invalid permission length: %d bytes", len(permission))
+			return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid permission length: %d bytes", len(permission))
 		}
 	}
-	if err := m.afford(work.Of(len(op.Add)+len(op.Remove), priceSet+work.Of(command.MaxPermission, priceWriteByte))); err != nil {
-		return result{}, err
+	if err := tx.Afford(work.Of(len(op.Add)+len(op.Remove), txn.PriceSet+work.Of(command.MaxPermission, txn.PriceWriteByte))); err != nil {
+		return txn.Result{}, err
 	}
-	c, err := m.open(cmd.App, op.Collection, nil)
+	c, err := Open(tx, op.Collection, nil)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	owner, found, err := m.find(c, &command.Target{ID: op.Owner})
+	owner, found, err := Find(tx, c, &command.Target{ID: op.Owner})
 	if err == nil && !found {
 		err = command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Collection)
 	}
 	if err == nil {
-		err = m.checkUpdate(c, &owner)
+		err = checkUpdate(tx, c, &owner)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	held, err := m.grantsOf(cmd.App, op.Owner)
+	held, err := grantsOf(tx, op.Owner)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	before := len(held)
 	for _, permission := range op.Remove {
 		if _, is := held[permission]; !is {
-			return result{}, command.Reject(fault.ServiceResourceNotFound, "permission %s is not granted", command.Excerpt(permission))
+			return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "permission %s is not granted", command.Excerpt(permission))
 		}
 	}
 	for _, permission := range op.Remove {
@@ -61,30 +63,30 @@ func (m *Machine) setPermissions(cmd *command.Command, op *command.SetPermission
 		held[permission] = struct{}{}
 	}
 	if len(held) > command.MaxPermissions && len(held) > before {
-		return result{}, command.Reject(fault.IllegalArgument, "too many permissions (maximum %d)", command.MaxPermissions)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "too many permissions (maximum %d)", command.MaxPermissions)
 	}
 	for _, permission := range op.Remove {
 		if _, stays := held[permission]; !stays {
-			m.batch.Delete(keys.AppendGrant(nil, m.cfg.Partition, cmd.App, op.Owner, permission))
+			tx.Batch.Delete(keys.AppendGrant(nil, tx.Partition, tx.App, op.Owner, permission))
 		}
 	}
-	m.grant(cmd.App, op.Owner, op.Add)
-	return result{}, nil
+	grant(tx, op.Owner, op.Add)
+	return txn.Result{}, nil
 }
 
-func (m *Machine) grant(app entity.AppID, owner entity.ID, permissions []string) {
+func grant(tx *Tx, owner entity.ID, permissions []string) {
 	for _, permission := range permissions {
-		m.key = keys.AppendGrant(m.key[:0], m.cfg.Partition, app, owner, permission)
-		m.batch.Set(m.key, nil)
+		tx.Key = keys.AppendGrant(tx.Key[:0], tx.Partition, tx.App, owner, permission)
+		tx.Batch.Set(tx.Key, nil)
 	}
-	m.grantsChanged = append(m.grantsChanged, app)
+	tx.TouchGrants()
 }
 
 // grantsOf returns an owner's permissions, including uncommitted changes in the current batch.
-func (m *Machine) grantsOf(app entity.AppID, owner entity.ID) (map[string]struct{}, error) {
+func grantsOf(tx *Tx, owner entity.ID) (map[string]struct{}, error) {
 	held := make(map[string]struct{})
-	lower, upper := keys.GrantRange(m.cfg.Partition, app, owner)
-	err := m.batch.Scan(lower, upper, func(key, _ []byte) bool {
+	lower, upper := keys.GrantRange(tx.Partition, tx.App, owner)
+	err := tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		_, permission, _ := keys.DecodeGrant(key)
 		held[permission] = struct{}{}
 		return true
@@ -93,78 +95,74 @@ func (m *Machine) grantsOf(app entity.AppID, owner entity.ID) (map[string]struct
 }
 
 // removeGrants removes all permissions of an entity that is being deleted.
-func (m *Machine) removeGrants(c *catalog.Collection, owner entity.ID) error {
+func removeGrants(tx *Tx, c *catalog.Collection, owner entity.ID) error {
 	if !hasPermissions(c.Name) {
 		return nil
 	}
-	return m.revokeAll(c.App, owner)
+	return revokeAll(tx, owner)
 }
 
-func (m *Machine) revokeAll(app entity.AppID, owner entity.ID) error {
+func revokeAll(tx *Tx, owner entity.ID) error {
 	var revoked [][]byte
-	lower, upper := keys.GrantRange(m.cfg.Partition, app, owner)
-	err := m.batch.Scan(lower, upper, func(key, _ []byte) bool {
+	lower, upper := keys.GrantRange(tx.Partition, tx.App, owner)
+	err := tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		revoked = append(revoked, bytes.Clone(key))
 		return true
 	})
 	for _, key := range revoked {
-		m.batch.Delete(key)
+		tx.Batch.Delete(key)
 	}
-	m.grantsChanged = append(m.grantsChanged, app)
+	tx.TouchGrants()
 	return err
 }
 
-func (m *Machine) seedRoles(cmd *command.Command, op *command.SeedRoles) (result, error) {
-	if !m.metered() {
-		return m.seed(cmd, op)
+// SeedRoles applies a [command.SeedRoles].
+func SeedRoles(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
+	res, err := seed(tx, op)
+	// seed skips any role that it cannot create, even if the cause is an exhausted work
+	// budget. Check the budget here so that the command fails in that case.
+	if err == nil && tx.Meter.Exceeded {
+		err = txn.ErrOverBudget
 	}
-	return m.atomically(func() (result, error) {
-		res, err := m.seed(cmd, op)
-		// m.seed skips any role that it cannot create, even if the cause is an exhausted work
-		// budget. Check the budget here so that the command fails in that case.
-		if err == nil && m.meter.Exceeded {
-			err = errOverBudget
-		}
-		return res, err
-	})
+	return res, err
 }
 
-func (m *Machine) seed(cmd *command.Command, op *command.SeedRoles) (result, error) {
-	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
+func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
+	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil || (c.Exists && !op.Reset && !op.Exact) {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if !hasPermissions(op.Rules.Collection) {
-		return result{}, command.Reject(fault.IllegalArgument, "collection %s does not support permissions", command.Excerpt(op.Rules.Collection))
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "collection %s does not support permissions", command.Excerpt(op.Rules.Collection))
 	}
 	setsDefaults := !c.Exists || op.Exact
-	if err := m.checkDefaults(cmd.App, &op.CollectionDefaults, setsDefaults); err != nil {
-		return result{}, err
+	if err := checkDefaults(tx, &op.CollectionDefaults, setsDefaults); err != nil {
+		return txn.Result{}, err
 	}
 	create := command.CreateEntities{Rules: op.Rules, Partial: true}
 	for i := range op.Roles {
 		if len(op.Roles[i].Permissions) > command.MaxPermissions {
-			return result{}, command.Reject(fault.IllegalArgument, "too many permissions (maximum %d)", command.MaxPermissions)
+			return txn.Result{}, command.Reject(fault.IllegalArgument, "too many permissions (maximum %d)", command.MaxPermissions)
 		}
 		create.Items = append(create.Items, op.Roles[i].Entity)
 	}
-	var res result
-	write := func() { res, err = m.createEntities(cmd, &create, nil) }
+	var res txn.Result
+	write := func() { res, err = createEntities(tx, &create, nil) }
 	if !c.Exists || op.Reset { // Every request needs the default roles, even above the quota.
-		m.ledger.Waive(write)
+		tx.Ledger.Waive(write)
 	} else {
 		write()
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	// Ignore item errors, which only mean that a role already exists.
 	res.Errors = nil
 	if setsDefaults {
-		m.putDefaults(cmd.App, &op.CollectionDefaults)
+		putDefaults(tx, &op.CollectionDefaults)
 	}
-	if c, err = m.open(cmd.App, op.Rules.Collection, op.Rules.Unique); err != nil {
-		return result{}, err
+	if c, err = Open(tx, op.Rules.Collection, op.Rules.Unique); err != nil {
+		return txn.Result{}, err
 	}
 	for i := range op.Roles {
 		role := &op.Roles[i]
@@ -172,19 +170,19 @@ func (m *Machine) seed(cmd *command.Command, op *command.SeedRoles) (result, err
 		if !ok {
 			continue
 		}
-		e, found, err := m.find(c, &command.Target{Aliases: []command.Alias{{Property: "name", Value: name}}})
+		e, found, err := Find(tx, c, &command.Target{Aliases: []command.Alias{{Property: "name", Value: name}}})
 		if err != nil {
-			return result{}, err
+			return txn.Result{}, err
 		}
 		if !found {
 			continue
 		}
 		if op.Exact {
-			if err := m.revokeAll(cmd.App, e.ID); err != nil {
-				return result{}, err
+			if err := revokeAll(tx, e.ID); err != nil {
+				return txn.Result{}, err
 			}
 		}
-		m.grant(cmd.App, e.ID, role.Permissions)
+		grant(tx, e.ID, role.Permissions)
 	}
 	return res, nil
 }
@@ -194,12 +192,12 @@ func (m *Machine) seed(cmd *command.Command, op *command.SeedRoles) (result, err
 // it. Otherwise, checkDefaults rejects the command if f is empty but the stored defaults are not,
 // or vice versa. This prevents a command from creating roles with unrestricted access in an
 // application that relies on row-level rules.
-func (m *Machine) checkDefaults(app entity.AppID, f *entity.CollectionDefaults, setsDefaults bool) error {
+func checkDefaults(tx *Tx, f *entity.CollectionDefaults, setsDefaults bool) error {
 	if setsDefaults {
 		initial := entity.DefaultSettings()
 		return setRules(&initial, &f.Rules, &f.Stamp, false)
 	}
-	present, err := storage.ReadCollectionDefaults(m.batch, app)
+	present, err := storage.ReadCollectionDefaults(tx.Batch, tx.App)
 	if err == nil && present.IsZero() != f.IsZero() {
 		err = command.Reject(fault.Conflict, "access mode of the application was modified concurrently")
 	}
@@ -207,26 +205,12 @@ func (m *Machine) checkDefaults(app entity.AppID, f *entity.CollectionDefaults, 
 }
 
 // putDefaults stores the default settings for an application's new collections.
-func (m *Machine) putDefaults(app entity.AppID, f *entity.CollectionDefaults) {
-	m.key = keys.AppendCollectionDefaults(m.key[:0], m.cfg.Partition, app)
+func putDefaults(tx *Tx, f *entity.CollectionDefaults) {
+	tx.Key = keys.AppendCollectionDefaults(tx.Key[:0], tx.Partition, tx.App)
 	if f.IsZero() {
-		m.batch.Delete(m.key)
+		tx.Batch.Delete(tx.Key)
 		return
 	}
-	m.value = entity.AppendCollectionDefaults(m.value[:0], f)
-	m.batch.Set(m.key, m.value)
-}
-
-func (m *Machine) touchToken(cmd *command.Command, op *command.TouchToken) (result, error) {
-	t, ok, err := storage.ReadToken(m.batch, cmd.App, op.Hash)
-	if err != nil || !ok {
-		return result{}, err
-	}
-	next := t
-	next.Accessed, next.Inactive = max(t.Accessed, op.Accessed), max(t.Inactive, op.Inactive)
-	if next == t {
-		return result{}, nil
-	}
-	m.writeToken(cmd.App, op.Hash, &next)
-	return result{}, nil
+	tx.Value = entity.AppendCollectionDefaults(tx.Value[:0], f)
+	tx.Batch.Set(tx.Key, tx.Value)
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -53,60 +54,44 @@ type replacement struct {
 
 // hookOf returns the hook that must approve the current command's writes to a collection, or "" if
 // there is none, and the number of the deployment.
-func (m *Machine) hookOf(c *catalog.Collection) (function string, deployment uint64, err error) {
-	if m.calls.noTriggers || m.cascading || m.validation.hooks.skip {
+func hookOf(tx *Tx, c *catalog.Collection) (function string, deployment uint64, err error) {
+	if tx.noTriggers || tx.cascading || tx.validation.hooks.skip {
 		return "", 0, nil
 	}
-	d, err := m.deployment(c.App)
+	d, err := tx.Deployment(c.App)
 	if err != nil {
 		return "", 0, err
 	}
 	return d.Bound(c.Name, entity.FunctionBefore), d.Number, nil
 }
 
-// executeWithHooks is like [Machine.execute]. In an application that has hooks, it reverts a
-// rejected command, because a bulk write can encounter a verdict after it has written other items.
-func (m *Machine) executeWithHooks(cmd *command.Command) (result, error) {
-	if !m.metered() || !cmd.Kind().AllowedForUsers() {
-		return m.execute(cmd)
-	}
-	d, err := m.deployment(cmd.App)
-	if err != nil {
-		return result{}, err
-	}
-	if !slices.ContainsFunc(d.Bindings, func(b entity.Binding) bool { return b.Kind == entity.FunctionBefore }) {
-		return m.execute(cmd)
-	}
-	return m.atomically(func() (result, error) { return m.execute(cmd) })
-}
-
 // checkHook rejects a write to a hooked collection unless the command has a verdict that allows it.
 // If the hook replaced the entity, checkHook updates next.JSON. The former version is nil for a new
 // entity, and next is nil for a deletion. The caller's access must already have been checked.
-func (m *Machine) checkHook(c *catalog.Collection, former, next *entity.Entity) error {
-	function, deployment, err := m.hookOf(c)
+func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) error {
+	function, deployment, err := hookOf(tx, c)
 	if err != nil || function == "" {
 		return err
 	}
-	h := &m.validation.hooks
-	if h.checks++; !m.metered() { // The rules of protocol 9 can neither bound nor revert the work.
+	h := &tx.validation.hooks
+	if h.checks++; tx.Protocol < 10 { // The rules of protocol 9 can neither bound nor revert the work.
 		return command.Reject(fault.IllegalArgument, "command must have a work budget to write to collection %s, which has a hook", c.Name)
 	}
 	v := hookVersion(former, next)
 	if operation, written := h.writers[v.ID]; written && operation != h.operation {
 		return command.Reject(fault.IllegalArgument, "request must not write the same entity twice, because collection %s has a hook", c.Name)
 	}
-	if err := m.charge(priceVerdict + work.Of(len(v.Former)+len(v.Entity), priceHashByte)); err != nil {
+	if err := tx.Charge(priceVerdict + work.Of(len(v.Former)+len(v.Entity), txn.PriceHashByte)); err != nil {
 		return err
 	}
 	if h.writers == nil {
 		h.writers, h.replaced = map[entity.ID]int{}, map[entity.ID]replacement{}
 	}
 	h.writers[v.ID] = h.operation
-	v.Sum = v.Hash(deployment, c.Name, command.Caller{SubjectToRules: m.caller.subjectToRules, User: m.caller.identity.User})
+	v.Sum = v.Hash(deployment, c.Name, command.Caller{SubjectToRules: tx.caller.subjectToRules, User: tx.caller.identity.User})
 	verdict := h.verdicts[v.Sum]
 	if verdict == nil {
-		return m.reportUnhooked(c, function, deployment, &v)
+		return reportUnhooked(tx, c, function, deployment, &v)
 	}
 	message := fault.Truncate(verdict.Message, command.MaxHookMessage)
 	switch {
@@ -115,7 +100,7 @@ func (m *Machine) checkHook(c *catalog.Collection, former, next *entity.Entity) 
 	case verdict.Action == command.HookReject:
 		return command.Rejection{Fault: &fault.Error{Code: fault.Rejected, Message: message, Reason: fault.Truncate(verdict.Reason, command.MaxHookReason)}}
 	case verdict.Action == command.HookReplace && next != nil:
-		return m.applyHookPatch(c, next, verdict.Patch, former != nil)
+		return applyHookPatch(tx, c, next, verdict.Patch, former != nil)
 	}
 	return command.Reject(fault.IllegalArgument, "hook of collection %s returned an invalid result: %s", c.Name, message)
 }
@@ -132,8 +117,8 @@ func hookVersion(former, next *entity.Entity) (v command.HookVersion) {
 
 // reportUnhooked adds a version to the outcome if it fits, and rejects the write. The first version
 // always fits, so that every attempt makes progress.
-func (m *Machine) reportUnhooked(c *catalog.Collection, function string, deployment uint64, v *command.HookVersion) error {
-	h := &m.validation.hooks
+func reportUnhooked(tx *Tx, c *catalog.Collection, function string, deployment uint64, v *command.HookVersion) error {
+	h := &tx.validation.hooks
 	size := len(v.Former) + len(v.Entity)
 	at := slices.IndexFunc(h.missing, func(u command.Unhooked) bool { return u.Collection == c.Name })
 	if at < 0 {
@@ -145,7 +130,7 @@ func (m *Machine) reportUnhooked(c *catalog.Collection, function string, deploym
 	if h.full = h.full || len(h.missing) > 0 && h.bytes+size > command.MaxManyBytes; h.full {
 		return errUnhooked
 	}
-	if err := m.charge(work.Of(size, priceReadByte)); err != nil {
+	if err := tx.Charge(work.Of(size, txn.PriceReadByte)); err != nil {
 		return err
 	}
 	if h.bytes += size; at < 0 {
@@ -160,31 +145,31 @@ func (m *Machine) reportUnhooked(c *catalog.Collection, function string, deploym
 }
 
 // applyHookPatch merges the changes of a hook into e. The patch may contain arbitrary bytes.
-func (m *Machine) applyHookPatch(c *catalog.Collection, e *entity.Entity, patch []byte, isUpdate bool) error {
-	if err := m.charge(work.Of(len(patch), priceVerdictByte)); err != nil {
+func applyHookPatch(tx *Tx, c *catalog.Collection, e *entity.Entity, patch []byte, isUpdate bool) error {
+	if err := tx.Charge(work.Of(len(patch), priceVerdictByte)); err != nil {
 		return err
 	}
 	if len(patch) < 2 || patch[0] != '{' || patch[len(patch)-1] != '}' || !utf8.Valid(patch) || !json.Valid(patch) {
 		return command.Reject(fault.IllegalArgument, "hook of collection %s returned an invalid result: %s", c.Name, "not a JSON object")
 	}
-	if err := model.CheckHookPatch(&m.meter, &c.Settings, patch, isUpdate && m.caller.subjectToRules); err != nil {
+	if err := model.CheckHookPatch(&tx.Meter, &c.Settings, patch, isUpdate && tx.caller.subjectToRules); err != nil {
 		return modelError(err)
 	}
-	merged, err := m.merge(e.JSON, patch)
+	merged, err := merge(tx, e.JSON, patch)
 	if err != nil {
 		return err
 	}
 	e.JSON = merged
-	m.validation.hooks.replaced[e.ID] = replacement{patch: patch, mask: m.maskOf(c, e.ID)}
+	tx.validation.hooks.replaced[e.ID] = replacement{patch: patch, mask: maskOf(tx, c, e.ID)}
 	return checkEntitySize(merged)
 }
 
-// requireHookCheck rejects a new version of an entity that has bypassed [Machine.checkHook].
-func (m *Machine) requireHookCheck(c *catalog.Collection, old, next *entity.Entity) error {
-	if _, checked := m.validation.hooks.writers[old.ID]; checked || next.Rev == old.Rev {
+// requireHookCheck rejects a new version of an entity that has bypassed [checkHook].
+func requireHookCheck(tx *Tx, c *catalog.Collection, old, next *entity.Entity) error {
+	if _, checked := tx.validation.hooks.writers[old.ID]; checked || next.Rev == old.Rev {
 		return nil
 	}
-	function, _, err := m.hookOf(c)
+	function, _, err := hookOf(tx, c)
 	if function != "" {
 		return command.Reject(fault.ForbiddenOperation, "operation is not supported in collection %s, which has a hook", c.Name)
 	}
@@ -192,30 +177,30 @@ func (m *Machine) requireHookCheck(c *catalog.Collection, old, next *entity.Enti
 }
 
 // deferUnhooked handles an item of a bulk write that lacks a verdict, and returns the result for
-// [Machine.eachItem]. If all earlier items had verdicts and some were written, the command keeps
+// [txn.Tx.EachItem]. If all earlier items had verdicts and some were written, the command keeps
 // them and leaves this item for the next command. Otherwise deferUnhooked sets *rejection, and the
 // command continues only to find more versions for the hook.
-func (m *Machine) deferUnhooked(written int, rejection *error) error {
-	if *rejection == nil && written > 0 && m.mayStop {
-		return errFull
+func deferUnhooked(tx *Tx, written int, rejection *error) error {
+	if *rejection == nil && written > 0 && tx.MayStop {
+		return txn.ErrFull
 	}
-	if *rejection = errUnhooked; m.validation.hooks.full {
-		return errFull
+	if *rejection = errUnhooked; tx.validation.hooks.full {
+		return txn.ErrFull
 	}
 	return nil
 }
 
 // recordReplaced arranges for the deduplication record to store a copy of each entity that a hook
-// replaced, because a retry could not reconstruct it from the command; see [Machine.addCopy].
-func (m *Machine) recordReplaced(res *result) {
-	if len(m.validation.hooks.replaced) == 0 {
+// replaced, because a retry could not reconstruct it from the command; see [addCopy].
+func recordReplaced(tx *Tx, res *txn.Result) {
+	if len(tx.validation.hooks.replaced) == 0 {
 		return
 	}
 	for i := range res.Entities {
 		e := &res.Entities[i]
-		if r, ok := m.validation.hooks.replaced[e.ID]; ok && res.where[i] != 0 {
-			m.meter.Add(jsontext.SkipCost(e.JSON) + work.Of(len(e.JSON), priceWriteByte))
-			if res.where[i] = 0; r.mask != nil {
+		if r, ok := tx.validation.hooks.replaced[e.ID]; ok && res.Where[i] != 0 {
+			tx.Meter.Add(jsontext.SkipCost(e.JSON) + work.Of(len(e.JSON), txn.PriceWriteByte))
+			if res.Where[i] = 0; r.mask != nil {
 				r.mask.Apply(e)
 			}
 		}
@@ -224,11 +209,11 @@ func (m *Machine) recordReplaced(res *result) {
 
 // correctSums replaces the sums of increments with the values that a hook has stored instead. The
 // result is null if the property is no longer a number.
-func (m *Machine) correctSums(id entity.ID, op *command.When, sums []string) error {
-	patch := m.validation.hooks.replaced[id].patch
+func correctSums(tx *Tx, id entity.ID, op *command.When, sums []string) error {
+	patch := tx.validation.hooks.replaced[id].patch
 	for i := 0; patch != nil && i < len(sums); i++ {
 		a := &op.Add[i]
-		if err := m.chargeFind(patch, 2+strings.Count(a.Path(), ".")); err != nil {
+		if err := tx.ChargeFind(patch, 2+strings.Count(a.Path(), ".")); err != nil {
 			return err
 		}
 		path := a.Nested

@@ -1,9 +1,12 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -11,25 +14,26 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-func (m *Machine) importData(cmd *command.Command, op *command.ImportData) (result, error) {
-	taken, err := m.importFilePart(cmd, op)
-	var res result
+// ImportData applies a [command.ImportData].
+func ImportData(tx *Tx, op *command.ImportData) (txn.Result, error) {
+	taken, err := importFilePart(tx, op)
+	var res txn.Result
 	switch f := command.RejectionCause(err); {
 	case f != nil:
 		res.Errors = []command.ItemError{{Code: f.Code, Message: f.Message}}
 	case err != nil:
-		return result{}, err
+		return txn.Result{}, err
 	case taken:
 		res.Handled = 1
 	}
 	lines := func(int) uint64 { return op.Line }
-	return res, m.noteJob(cmd, &op.Note, res, 0, lines, nil)
+	return res, jobs.RecordProgress(tx.Tx, &op.Note, res, 0, lines, nil)
 }
 
 // importFilePart stores one part of an imported file, and attaches the file to its entity once the
 // file is complete. It reports whether anything changed.
-func (m *Machine) importFilePart(cmd *command.Command, op *command.ImportData) (bool, error) {
-	p, found, err := m.resolve(cmd.App, &op.Owner)
+func importFilePart(tx *Tx, op *command.ImportData) (bool, error) {
+	p, found, err := resolve(tx, &op.Owner)
 	if err == nil && !found {
 		err = errSourceNotFound(&op.Owner)
 	}
@@ -40,7 +44,7 @@ func (m *Machine) importFilePart(cmd *command.Command, op *command.ImportData) (
 		return false, nil
 	}
 	p.JSON = bytes.Clone(p.JSON) // Copy the JSON because the next call to find overwrites its buffer.
-	b, exists, err := storage.ReadBlob(m.batch, cmd.App, op.Blob)
+	b, exists, err := storage.ReadBlob(tx.Batch, tx.App, op.Blob)
 	if err != nil {
 		return false, err
 	}
@@ -49,12 +53,12 @@ func (m *Machine) importFilePart(cmd *command.Command, op *command.ImportData) (
 	}
 	if op.Object {
 		if !exists || b.Object == "" {
-			return false, errBlobNotFound(op.Blob)
+			return false, blobs.ErrNotFound(op.Blob)
 		}
-		if err := m.attachImported(cmd.App, &p, op, &b); err != nil || op.Staged.IsZero() {
+		if err := attachImported(tx, &p, op, &b); err != nil || op.Staged.IsZero() {
 			return true, err
 		}
-		_, err := m.dropBlob(cmd, &command.DropBlob{Blob: op.Staged})
+		_, err := blobs.Drop(tx.Tx, &command.DropBlob{Blob: op.Staged})
 		// Ignore a rejection. It means that the blob op.Staged is attached to an entity and
 		// therefore must not be removed.
 		if command.RejectionCause(err) != nil {
@@ -62,11 +66,11 @@ func (m *Machine) importFilePart(cmd *command.Command, op *command.ImportData) (
 		}
 		return true, err
 	}
-	return m.importChunk(cmd, op, &p, &b, exists)
+	return importChunk(tx, op, &p, &b, exists)
 }
 
 // importChunk stores one chunk of an imported blob.
-func (m *Machine) importChunk(cmd *command.Command, op *command.ImportData, p *locatedEntity, b *entity.Blob, exists bool) (bool, error) {
+func importChunk(tx *Tx, op *command.ImportData, p *locatedEntity, b *entity.Blob, exists bool) (bool, error) {
 	var err error
 	switch {
 	case exists && (b.Object != "" || b.Size != op.Size || b.Chunk != op.Chunk):
@@ -74,8 +78,8 @@ func (m *Machine) importChunk(cmd *command.Command, op *command.ImportData, p *l
 	case !exists && op.Number > 0:
 		return false, command.Reject(fault.EntityNotFound, "first chunk of file %s is missing; restart the import", op.Blob)
 	case !exists:
-		if *b, err = m.newBlob(cmd.App, op.Blob, op.Size, op.Chunk, ""); err == nil && b.Chunks() > 1 {
-			err = m.checkTaskLimit(cmd.App) // A multi-chunk blob needs a task that removes it if the import is abandoned.
+		if *b, err = blobs.New(tx.Tx, op.Blob, op.Size, op.Chunk, ""); err == nil && b.Chunks() > 1 {
+			err = tx.CheckTaskLimit() // A multi-chunk blob needs a task that removes it if the import is abandoned.
 		}
 		if err != nil {
 			return false, err
@@ -85,10 +89,10 @@ func (m *Machine) importChunk(cmd *command.Command, op *command.ImportData, p *l
 	if !empty && (uint64(op.Number) >= b.Chunks() || uint64(len(op.Bytes)) != b.ChunkSize(uint64(op.Number))) {
 		return false, command.Reject(fault.IllegalArgument, "imported chunk does not match the size of file %s: chunk %d has %d bytes", op.Blob, op.Number, len(op.Bytes))
 	}
-	key := keys.AppendChunk(nil, m.cfg.Partition, cmd.App, op.Blob, op.Number)
+	key := keys.AppendChunk(nil, tx.Partition, tx.App, op.Blob, op.Number)
 	present := empty
 	if !empty {
-		if _, present, err = m.get(key); err != nil {
+		if _, present, err = tx.Get(key); err != nil {
 			return false, err
 		}
 	}
@@ -97,28 +101,28 @@ func (m *Machine) importChunk(cmd *command.Command, op *command.ImportData, p *l
 		fresh.Written++
 	}
 	if fresh.Written == fresh.Chunks() {
-		if err := m.attachImported(cmd.App, p, op, &fresh); err != nil {
+		if err := attachImported(tx, p, op, &fresh); err != nil {
 			return false, err
 		}
 	} else {
-		m.putBlob(cmd.App, op.Blob, &fresh)
+		blobs.Put(tx.Tx, op.Blob, &fresh)
 		if !exists {
-			err = m.scheduleBlobDrop(cmd.App, op.Blob, op.Expires)
+			err = blobs.ScheduleDrop(tx.Tx, op.Blob, op.Expires)
 		}
 	}
 	if !present && err == nil {
-		m.batch.Set(key, op.Bytes)
+		tx.Batch.Set(key, op.Bytes)
 	}
 	return true, err
 }
 
 // attachImported attaches a completely imported blob to its entity and removes the entity's
 // previous blob.
-func (m *Machine) attachImported(app entity.AppID, p *locatedEntity, op *command.ImportData, b *entity.Blob) error {
-	d := m.draftAt(0)
-	defer m.releaseDrafts()
+func attachImported(tx *Tx, p *locatedEntity, op *command.ImportData, b *entity.Blob) error {
+	d := draftAt(tx, 0)
+	defer releaseDrafts(tx)
 	metadata := append(append([]byte(`{"`+command.FileMetadata+`":`), orEmpty(op.Metadata)...), '}')
-	json, err := m.merge(p.JSON, metadata)
+	json, err := merge(tx, p.JSON, metadata)
 	if err != nil {
 		return err
 	}
@@ -128,7 +132,7 @@ func (m *Machine) attachImported(app entity.AppID, p *locatedEntity, op *command
 	c, old := p.collection, p.Entity
 	d.entity = old
 	d.entity.JSON, d.entity.Blob, d.entity.Rev = json, op.Blob, c.Next
-	if err := m.rebuild(d, c, &old); err != nil {
+	if err := rebuild(tx, d, c, &old); err != nil {
 		return err
 	}
 	if err := c.Register(); err != nil {
@@ -136,27 +140,27 @@ func (m *Machine) attachImported(app entity.AppID, p *locatedEntity, op *command
 	}
 	// The command can no longer be rejected beyond this point.
 	c.Revised()
-	if err := m.replace(c, &old, d); err != nil {
+	if err := replace(tx, c, &old, d); err != nil {
 		return err
 	}
-	m.touch(app, c.Name)
+	touch(tx, c.Name)
 	if !old.Blob.IsZero() {
-		if err := m.removeBlob(app, old.Blob); err != nil {
+		if err := blobs.Remove(tx.Tx, old.Blob); err != nil {
 			return err
 		}
 	}
 	b.State, b.Owner = entity.BlobAttached, p.end()
-	m.putBlob(app, op.Blob, b)
-	return m.removeTask(entity.DropBlobTask(app, op.Blob))
+	blobs.Put(tx.Tx, op.Blob, b)
+	return tx.RemoveTask(entity.DropBlobTask(tx.App, op.Blob))
 }
 
 // withFileMetadata returns the JSON object with the file metadata of e added, if e has a file.
 // Imported entities do not include file metadata, so replacing e would otherwise lose it.
-func (m *Machine) withFileMetadata(object []byte, e *entity.Entity) ([]byte, error) {
+func withFileMetadata(tx *Tx, object []byte, e *entity.Entity) ([]byte, error) {
 	if e.Blob.IsZero() {
 		return object, nil
 	}
-	if err := m.chargeFind(e.JSON, 1); err != nil {
+	if err := tx.ChargeFind(e.JSON, 1); err != nil {
 		return nil, err
 	}
 	p, ok := jsontext.Find(e.JSON, command.FileMetadata)
@@ -164,43 +168,44 @@ func (m *Machine) withFileMetadata(object []byte, e *entity.Entity) ([]byte, err
 		return object, nil
 	}
 	metadata := append(append([]byte(`{"`+command.FileMetadata+`":`), p.Value...), '}')
-	return m.merge(object, metadata)
+	return merge(tx, object, metadata)
 }
 
-func (m *Machine) importFeeds(cmd *command.Command, op *command.ImportFeeds) (result, error) {
+// ImportFeeds applies a [command.ImportFeeds].
+func ImportFeeds(tx *Tx, op *command.ImportFeeds) (txn.Result, error) {
 	entries := 0
 	for i := range op.Parts {
 		entries += len(op.Parts[i].Activities)
 	}
 	if entries > command.MaxDelivered || len(op.Parts) > command.MaxDelivered {
-		return result{}, command.Reject(fault.IllegalArgument, "too many activities: %d (maximum %d)", entries, command.MaxDelivered)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "too many activities: %d (maximum %d)", entries, command.MaxDelivered)
 	}
-	var res result
-	done, err := m.eachItem(len(op.Parts), func(i int) error {
-		listed, err := m.importFeed(cmd.App, &op.Parts[i])
+	var res txn.Result
+	done, err := tx.EachItem(len(op.Parts), func(i int) error {
+		listed, err := importFeed(tx, &op.Parts[i])
 		// Count the activities of op.Parts[i] only if all of them were processed. An unfinished
 		// part is processed again by the next command, which counts its activities then.
-		if err = m.skipItem(&res, i, err); err == nil {
+		if err = skipItem(tx, &res, i, err); err == nil {
 			res.Handled += listed
 		}
 		return err
 	})
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	res.Remaining = len(op.Parts) - done
 	lines := func(i int) uint64 { return op.Parts[i].Line }
-	return res, m.noteJob(cmd, &op.Note, res, 0, lines, nil)
+	return res, jobs.RecordProgress(tx.Tx, &op.Note, res, 0, lines, nil)
 }
 
 // importFeed adds activities to a feed or outbox. It returns the number of those activities that
 // are now in the list, including any that were already present. If an activity does not exist,
 // importFeed also returns a rejection that identifies it.
-func (m *Machine) importFeed(app entity.AppID, part *command.FeedPart) (listed int, err error) {
+func importFeed(tx *Tx, part *command.FeedPart) (listed int, err error) {
 	if part.List != keys.Outbox && part.List != keys.Feed || part.Owner.Collection != "users" && part.Owner.Collection != "groups" {
 		return 0, command.Reject(fault.IllegalArgument, "invalid activity list type %d for collection %s", part.List, command.Excerpt(part.Owner.Collection))
 	}
-	owner, found, err := m.resolve(app, &part.Owner)
+	owner, found, err := resolve(tx, &part.Owner)
 	if err == nil && !found {
 		err = errSourceNotFound(&part.Owner)
 	}
@@ -208,13 +213,13 @@ func (m *Machine) importFeed(app entity.AppID, part *command.FeedPart) (listed i
 		return 0, err
 	}
 	end := owner.end()
-	c, err := m.open(app, activities, nil)
+	c, err := Open(tx, activities, nil)
 	if err != nil {
 		return 0, err
 	}
 	var missing error
 	for _, id := range part.Activities {
-		e, found, err := m.find(c, &command.Target{ID: id})
+		e, found, err := Find(tx, c, &command.Target{ID: id})
 		if err != nil {
 			return listed, err
 		}
@@ -222,15 +227,15 @@ func (m *Machine) importFeed(app entity.AppID, part *command.FeedPart) (listed i
 			missing = command.Reject(fault.ServiceResourceNotFound, "activity %s not found", id)
 			continue
 		}
-		if err := m.chargeFind(e.JSON, 1); err != nil { // Charge in advance for finding the activity's "published" property.
+		if err := tx.ChargeFind(e.JSON, 1); err != nil { // Charge in advance for finding the activity's "published" property.
 			return listed, err
 		}
-		_, present, err := storage.Listed(m.batch, app, e.Seq, end, part.List)
+		_, present, err := storage.Listed(tx.Batch, tx.App, e.Seq, end, part.List)
 		if err != nil {
 			return listed, err
 		}
 		if !present { // Avoid a duplicate entry: the activity may already be listed under a different timestamp.
-			m.listActivity(app, end, part.List, entity.ActivityRef{Seq: e.Seq, Published: publishedOf(&e)})
+			listActivity(tx, end, part.List, entity.ActivityRef{Seq: e.Seq, Published: publishedOf(&e)})
 		}
 		listed++
 	}

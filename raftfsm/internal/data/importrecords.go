@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"slices"
@@ -14,14 +14,14 @@ import (
 
 // importWithRecords is like importEntity, but also stores the sign-in records among the item's
 // credentials. It rejects the item if one of the records belongs to another user.
-func (m *Machine) importWithRecords(c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (written bool, err error) {
+func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (written bool, err error) {
 	isRecord := func(c command.Credential) bool { return c.Kind == entity.ImportedAuthRecord }
 	if c.Name != users || !slices.ContainsFunc(item.Credentials, isRecord) {
-		return m.importEntity(c, op, item)
+		return importEntity(tx, c, op, item)
 	}
 	exists := false
 	if c.Exists {
-		if _, exists, err = m.findID(c, item.ID); err != nil {
+		if _, exists, err = findID(tx, c, item.ID); err != nil {
 			return false, err
 		}
 	}
@@ -32,7 +32,7 @@ func (m *Machine) importWithRecords(c *catalog.Collection, op *command.ImportEnt
 		if !isRecord(cr) || exists && (!op.Replace || name == entity.AnonymousRecord(item.ID)) {
 			continue
 		}
-		switch stored, found, err := storage.ReadAuthRecord(m.batch, c.App, name); {
+		switch stored, found, err := storage.ReadAuthRecord(tx.Batch, c.App, name); {
 		case err != nil:
 			return false, err
 		case !found:
@@ -43,14 +43,14 @@ func (m *Machine) importWithRecords(c *catalog.Collection, op *command.ImportEnt
 	}
 	plain := *item
 	plain.Credentials = slices.DeleteFunc(slices.Clone(item.Credentials), isRecord)
-	if written, err = m.importEntity(c, op, &plain); err != nil {
+	if written, err = importEntity(tx, c, op, &plain); err != nil {
 		return false, err
 	}
 	for _, text := range missing {
 		name, value, _ := strings.Cut(text, "\x00")
 		r := entity.AuthRecord{Revision: entity.HashID([]byte(item.ID.String() + text)), Owner: item.ID, Value: []byte(value)}
-		m.batch.Set(keys.AppendAuthOwner(nil, m.cfg.Partition, c.App, item.ID, name), nil)
-		m.batch.Set(keys.AppendAuthRecord(nil, m.cfg.Partition, c.App, name), entity.AppendAuthRecord(nil, &r))
+		tx.Batch.Set(keys.AppendAuthOwner(nil, tx.Partition, c.App, item.ID, name), nil)
+		tx.Batch.Set(keys.AppendAuthRecord(nil, tx.Partition, c.App, name), entity.AppendAuthRecord(nil, &r))
 	}
 	return written || len(missing) > 0, nil
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
@@ -6,46 +6,49 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
-func (m *Machine) importEntities(cmd *command.Command, op *command.ImportEntities) (result, error) {
-	defer m.releaseDrafts()
+// ImportEntities applies a [command.ImportEntities].
+func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
+	defer releaseDrafts(tx)
 	if len(op.Items) > command.MaxMany {
-		return result{}, command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(op.Items), command.MaxMany)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(op.Items), command.MaxMany)
 	}
-	c, err := m.open(cmd.App, op.Rules.Collection, op.Rules.Unique)
+	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if err := checkNotDropping(c); err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	m.indexing.importing = true
-	defer func() { m.indexing.importing = false }()
+	tx.indexing.importing = true
+	defer func() { tx.indexing.importing = false }()
 	validated := len(op.Items)
 	if c.Settings.Schema != "" {
 		items := make([]command.NewEntity, len(op.Items))
 		for i := range op.Items {
 			items[i] = op.Items[i].NewEntity
 		}
-		if validated, err = m.precheckSchema(c, items, true); err != nil {
-			return result{}, err
+		if validated, err = precheckSchema(tx, c, items, true); err != nil {
+			return txn.Result{}, err
 		}
 	}
 
-	var res result
+	var res txn.Result
 	existing := uint64(0)
-	done, err := m.eachItem(validated, func(i int) error {
+	done, err := tx.EachItem(validated, func(i int) error {
 		c.DiscardProvisional()
-		m.extendForFirstItem(i)
-		written, err := m.importWithRecords(c, op, &op.Items[i])
+		tx.ExtendForFirstItem(i)
+		written, err := importWithRecords(tx, c, op, &op.Items[i])
 		switch {
 		case err != nil:
-			return m.skipItem(&res, i, err)
+			return skipItem(tx, &res, i, err)
 		case written:
 			res.Handled++
 		default:
@@ -54,66 +57,66 @@ func (m *Machine) importEntities(cmd *command.Command, op *command.ImportEntitie
 		return nil
 	})
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	res.Remaining = len(op.Items) - done
 	c.DiscardProvisional()
 	if res.Handled > 0 {
-		m.touch(cmd.App, c.Name)
+		touch(tx, c.Name)
 	}
 	lines := func(i int) uint64 { return op.Items[i].Line }
-	return res, m.noteJob(cmd, &op.Note, res, existing, lines, func(f *entity.JobFile) { f.Imported += uint64(res.Handled) })
+	return res, jobs.RecordProgress(tx.Tx, &op.Note, res, existing, lines, func(f *entity.JobFile) { f.Imported += uint64(res.Handled) })
 }
 
 // importEntity creates an entity from item, or replaces the entity that has the item's ID. It
 // reports whether it wrote the entity.
-func (m *Machine) importEntity(c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (written bool, err error) {
-	if err := m.checkImportPermissions(c, item); err != nil {
+func importEntity(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (written bool, err error) {
+	if err := checkImportPermissions(tx, c, item); err != nil {
 		return false, err
 	}
 	if c.Exists {
-		old, found, err := m.findID(c, item.ID)
+		old, found, err := findID(tx, c, item.ID)
 		if err != nil {
 			return false, err
 		}
 		if found {
-			return m.reimport(c, op, item, &old)
+			return reimport(tx, c, op, item, &old)
 		}
 	}
-	d := m.draftAt(0)
-	err = m.checkNew(d, c, &op.Rules, &item.NewEntity, c.Next)
+	d := draftAt(tx, 0)
+	err = checkNew(tx, d, c, &op.Rules, &item.NewEntity, c.Next)
 	if f := command.RejectionCause(err); f != nil && f.Code == fault.Duplicate && op.Adopt {
-		if evicted, failed := m.evictConflicting(c, &op.Rules, item); failed != nil || evicted {
+		if evicted, failed := evictConflicting(tx, c, &op.Rules, item); failed != nil || evicted {
 			if failed != nil {
 				return false, failed
 			}
 			// Validate the item again, this time without a work limit. The conflicting entity has
 			// already been deleted, so the item must not be rejected now for exceeding the budget.
 			// The extra work is bounded, because the first validation stayed within the limit.
-			limit := m.meter.Limit
-			m.meter.Limit = 0
-			err = m.checkNew(d, c, &op.Rules, &item.NewEntity, c.Next)
-			m.meter.Limit = limit
+			limit := tx.Meter.Limit
+			tx.Meter.Limit = 0
+			err = checkNew(tx, d, c, &op.Rules, &item.NewEntity, c.Next)
+			tx.Meter.Limit = limit
 		}
 	}
 	if err == nil {
 		err = c.Register()
 	}
 	if err == nil {
-		err = m.write(d, c)
+		err = write(tx, d, c)
 	}
 	if err != nil {
 		return false, err
 	}
 	if len(item.Permissions) > 0 {
-		m.grant(c.App, item.ID, item.Permissions)
+		grant(tx, item.ID, item.Permissions)
 	}
 	return true, nil
 }
 
 // checkImportPermissions rejects an item whose permissions are invalid or whose collection does not
 // support permissions.
-func (m *Machine) checkImportPermissions(c *catalog.Collection, item *command.ImportItem) error {
+func checkImportPermissions(tx *Tx, c *catalog.Collection, item *command.ImportItem) error {
 	if item.ID.IsZero() {
 		return command.Reject(fault.IllegalArgument, "missing entity ID")
 	}
@@ -135,9 +138,9 @@ func (m *Machine) checkImportPermissions(c *catalog.Collection, item *command.Im
 }
 
 // hasCredentials reports whether an entity already has all of the given credentials.
-func (m *Machine) hasCredentials(app entity.AppID, owner entity.ID, credentials []command.Credential) (bool, error) {
+func hasCredentials(tx *Tx, owner entity.ID, credentials []command.Credential) (bool, error) {
 	for _, c := range credentials {
-		stored, _, err := storage.ReadCredential(m.batch, app, owner, c.Kind)
+		stored, _, err := storage.ReadCredential(tx.Batch, tx.App, owner, c.Kind)
 		if err != nil || !bytes.Equal(stored.Value, c.Value) {
 			return false, err
 		}
@@ -147,46 +150,46 @@ func (m *Machine) hasCredentials(app entity.AppID, owner entity.ID, credentials 
 
 // reimport replaces an existing entity with the imported item, provided that op.Replace is set and
 // the item differs from the entity.
-func (m *Machine) reimport(c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem, old *entity.Entity) (bool, error) {
+func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem, old *entity.Entity) (bool, error) {
 	if !op.Replace {
 		return false, nil
 	}
 	old.JSON = bytes.Clone(old.JSON) // Copy the JSON because the next call to find overwrites its buffer.
-	if err := m.checkSchema(c, item.JSON); err != nil {
+	if err := checkSchema(tx, c, item.JSON); err != nil {
 		return false, err
 	}
-	imported, err := m.withFileMetadata(item.JSON, old)
+	imported, err := withFileMetadata(tx, item.JSON, old)
 	if err == nil {
 		err = checkEntitySize(imported)
 	}
 	if err != nil {
 		return false, err
 	}
-	held, err := m.grantsOf(c.App, item.ID)
+	held, err := grantsOf(tx, item.ID)
 	if err != nil {
 		return false, err
 	}
 	modified := max(item.Created, item.Modified)
 	regrants := len(held) != len(item.Permissions) || slices.ContainsFunc(item.Permissions, func(permission string) bool { _, has := held[permission]; return !has })
 	if bytes.Equal(old.JSON, imported) && old.Created == item.Created && old.Modified == modified && !regrants {
-		if same, err := m.hasCredentials(c.App, old.ID, item.Credentials); same || err != nil {
+		if same, err := hasCredentials(tx, old.ID, item.Credentials); same || err != nil {
 			return false, err
 		}
 	}
-	d := m.draftAt(0)
+	d := draftAt(tx, 0)
 	d.entity = *old
 	d.entity.JSON, d.entity.Created, d.entity.Modified, d.entity.Rev = imported, item.Created, modified, c.Next
-	if err := m.rebuild(d, c, old); err != nil {
+	if err := rebuild(tx, d, c, old); err != nil {
 		return false, err
 	}
-	if err := checkKeys(d, c, &op.Rules, &m.before); err != nil {
+	if err := checkKeys(d, c, &op.Rules, &tx.before); err != nil {
 		return false, err
 	}
-	if err := m.checkUnique(c, &op.Rules, &d.entries, &m.before, old); err != nil {
+	if err := checkUnique(tx, c, &op.Rules, &d.entries, &tx.before, old); err != nil {
 		return false, err
 	}
 	for _, cr := range item.Credentials {
-		if err := checkCredentialKind(cr.Kind); err != nil {
+		if err := CheckCredentialKind(cr.Kind); err != nil {
 			return false, err
 		}
 	}
@@ -194,63 +197,64 @@ func (m *Machine) reimport(c *catalog.Collection, op *command.ImportEntities, it
 		return false, err
 	}
 	c.Revised()
-	if err := m.replace(c, old, d); err != nil {
+	if err := replace(tx, c, old, d); err != nil {
 		return false, err
 	}
 	for i := range item.Credentials {
-		m.putCredential(c.App, old.ID, item.Credentials[i].Kind, &entity.Credential{Changed: modified, Value: item.Credentials[i].Value})
+		PutCredential(tx, old.ID, item.Credentials[i].Kind, &entity.Credential{Changed: modified, Value: item.Credentials[i].Value})
 	}
 	if regrants {
-		if err := m.removeGrants(c, old.ID); err != nil {
+		if err := removeGrants(tx, c, old.ID); err != nil {
 			return false, err
 		}
-		m.grant(c.App, old.ID, item.Permissions)
+		grant(tx, old.ID, item.Permissions)
 	}
 	return true, nil
 }
 
 // evictConflicting removes the entity that has the same unique value as item, provided that the
 // entity has no connections. It reports whether it removed an entity.
-func (m *Machine) evictConflicting(c *catalog.Collection, rules *command.Rules, item *command.ImportItem) (bool, error) {
+func evictConflicting(tx *Tx, c *catalog.Collection, rules *command.Rules, item *command.ImportItem) (bool, error) {
 	if len(rules.Unique) != 1 {
 		return false, nil
 	}
 	// Make sure that enough budget remains to validate the item again after the eviction.
-	if err := m.afford(m.meter.Used); err != nil {
+	if err := tx.Afford(tx.Meter.Used); err != nil {
 		return false, err
 	}
 	value, ok := jsontext.FindText(item.JSON, rules.Unique[0])
 	if !ok {
 		return false, nil
 	}
-	e, found, err := m.find(c, &command.Target{Aliases: []command.Alias{{Property: rules.Unique[0], Value: value}}})
+	e, found, err := Find(tx, c, &command.Target{Aliases: []command.Alias{{Property: rules.Unique[0], Value: value}}})
 	if err != nil || !found || e.HasIn || e.HasOut {
 		return false, err
 	}
 	e.JSON = bytes.Clone(e.JSON)
-	if err := m.remove(c, &e); err != nil {
+	if err := Remove(tx, c, &e); err != nil {
 		return false, err
 	}
-	return true, m.removeAccessData(c, e.ID)
+	return true, RemoveAccessData(tx, c, e.ID)
 }
 
-func (m *Machine) importEdges(cmd *command.Command, op *command.ImportEdges) (result, error) {
+// ImportEdges applies a [command.ImportEdges].
+func ImportEdges(tx *Tx, op *command.ImportEdges) (txn.Result, error) {
 	if len(op.Edges) > command.MaxMany {
-		return result{}, command.Reject(fault.IllegalArgument, "too many connections: %d (maximum %d)", len(op.Edges), command.MaxMany)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "too many connections: %d (maximum %d)", len(op.Edges), command.MaxMany)
 	}
-	var res result
-	done, err := m.eachItem(len(op.Edges), func(i int) error {
+	var res txn.Result
+	done, err := tx.EachItem(len(op.Edges), func(i int) error {
 		e := &op.Edges[i]
-		if _, err := m.addConnection(cmd, &command.Connect{Source: e.Source, Verb: e.Verb, Target: e.Target, Keep: true}, false); err != nil {
-			return m.skipItem(&res, i, err)
+		if _, err := addConnection(tx, &command.Connect{Source: e.Source, Verb: e.Verb, Target: e.Target, Keep: true}, false); err != nil {
+			return skipItem(tx, &res, i, err)
 		}
 		res.Handled++
 		return nil
 	})
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	res.Remaining = len(op.Edges) - done
 	lines := func(i int) uint64 { return op.Edges[i].Line }
-	return res, m.noteJob(cmd, &op.Note, res, 0, lines, func(f *entity.JobFile) { f.Linked += uint64(res.Handled) })
+	return res, jobs.RecordProgress(tx.Tx, &op.Note, res, 0, lines, func(f *entity.JobFile) { f.Linked += uint64(res.Handled) })
 }

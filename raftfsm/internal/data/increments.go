@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"slices"
@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -24,24 +25,24 @@ const (
 // exactSums applies the increments of a [command.When] whose Exact field is set to an entity's
 // properties. It returns the sums and a patch with the top-level properties that contain them. The
 // caller applies the patch like any other, so protection, rules and the schema all apply.
-func (m *Machine) exactSums(c *catalog.Collection, object []byte, add []command.Addend, found bool) (sums []string, patch []byte, err error) {
+func exactSums(tx *Tx, c *catalog.Collection, object []byte, add []command.Addend, found bool) (sums []string, patch []byte, err error) {
 	if !found && c.Settings.Modeled { // A new entity starts from its default values.
-		if object, err = c.Model().WithDefaults(&m.meter, object); err != nil {
+		if object, err = c.Model().WithDefaults(&tx.Meter, object); err != nil {
 			return nil, nil, modelError(err)
 		}
 	}
 	var names []string // for each addend, its whole property name and the part before the first dot
 	for i := range add {
-		if err := m.charge(priceIncrement + work.Of(2*len(add[i].Path()), priceUniqueByte)); err != nil {
+		if err := tx.Charge(priceIncrement + work.Of(2*len(add[i].Path()), txn.PriceUniqueByte)); err != nil {
 			return nil, nil, err
 		}
 		name := keys.Fold(add[i].Property)
 		first, _, _ := strings.Cut(name, ".")
 		names = append(names, name, first)
 	}
-	stored, err := index.Values(&m.meter, object, names...)
+	stored, err := index.Values(&tx.Meter, object, names...)
 	if err != nil {
-		return nil, nil, overBudget(err)
+		return nil, nil, txn.OverBudget(err)
 	}
 	var changed []jsontext.Member
 	positions := map[string]int{} // index into changed by case-folded name
@@ -60,7 +61,7 @@ func (m *Machine) exactSums(c *catalog.Collection, object []byte, add []command.
 			changed = append(changed, jsontext.Member{Key: model.Quote(path[0]), Value: stored[top]})
 		}
 		var sum string
-		if changed[at].Value, sum, err = m.increment(changed[at].Value, path[1:], a); err != nil {
+		if changed[at].Value, sum, err = increment(tx, changed[at].Value, path[1:], a); err != nil {
 			return nil, nil, err
 		}
 		sums = append(sums, sum)
@@ -73,21 +74,21 @@ func (m *Machine) exactSums(c *catalog.Collection, object []byte, add []command.
 		}
 	}
 	patch = objectOf(changed)
-	return sums, patch, m.checkIncrementable(c, object, patch, found)
+	return sums, patch, checkIncrementable(tx, c, object, patch, found)
 }
 
 // checkIncrementable rejects a user's increments of protected properties. The usual check is not
 // enough, because it drops a sum that differs from the current value by less than the precision of
 // a float64, and the increment would then appear to succeed.
-func (m *Machine) checkIncrementable(c *catalog.Collection, object, patch []byte, found bool) (err error) {
-	if !m.caller.subjectToRules || !c.Settings.Modeled {
+func checkIncrementable(tx *Tx, c *catalog.Collection, object, patch []byte, found bool) (err error) {
+	if !tx.caller.subjectToRules || !c.Settings.Modeled {
 		return nil
 	}
 	var kept []byte
 	if found {
-		kept, err = c.Model().CheckPatch(&m.meter, object, patch, nil)
+		kept, err = c.Model().CheckPatch(&tx.Meter, object, patch, nil)
 	} else {
-		kept, err = c.Model().CheckCreate(&m.meter, patch)
+		kept, err = c.Model().CheckCreate(&tx.Meter, patch)
 	}
 	if err == nil && len(kept) != len(patch) {
 		return command.Reject(fault.Unauthorized, "protected properties cannot be incremented by users")
@@ -97,13 +98,13 @@ func (m *Machine) checkIncrementable(c *catalog.Collection, object, patch []byte
 
 // increment adds an amount to the number at the given path within a JSON value, which is nil if it
 // is missing. It returns the new value and the sum.
-func (m *Machine) increment(value []byte, path []string, a *command.Addend) (updated []byte, sum string, err error) {
+func increment(tx *Tx, value []byte, path []string, a *command.Addend) (updated []byte, sum string, err error) {
 	missing := value == nil || jsontext.IsEmpty(value)
 	if len(path) == 0 {
 		if missing {
 			value = []byte("0")
 		}
-		sum, err = m.exactSum(value, a)
+		sum, err = exactSum(tx, value, a)
 		return []byte(sum), sum, err
 	}
 	if missing {
@@ -112,9 +113,9 @@ func (m *Machine) increment(value []byte, path []string, a *command.Addend) (upd
 	if value[0] != '{' {
 		return nil, "", errCannotIncrement(a, "its parent is not an object")
 	}
-	cost, err := m.measure(value)
+	cost, err := tx.Measure(value)
 	if err == nil {
-		err = m.charge(priceIncrement + cost.Find(3) + work.Of(len(value), priceWriteByte))
+		err = tx.Charge(priceIncrement + cost.Find(3) + work.Of(len(value), txn.PriceWriteByte))
 	}
 	if err != nil {
 		return nil, "", err
@@ -128,18 +129,18 @@ func (m *Machine) increment(value []byte, path []string, a *command.Addend) (upd
 	if at < 0 {
 		at, members = len(members), append(members, jsontext.Member{Key: model.Quote(path[0])})
 	}
-	if members[at].Value, sum, err = m.increment(members[at].Value, path[1:], a); err != nil {
+	if members[at].Value, sum, err = increment(tx, members[at].Value, path[1:], a); err != nil {
 		return nil, "", err
 	}
 	return objectOf(members), sum, nil
 }
 
 // exactSum adds an amount to a JSON value and returns the sum as a JSON number.
-func (m *Machine) exactSum(value []byte, a *command.Addend) (string, error) {
+func exactSum(tx *Tx, value []byte, a *command.Addend) (string, error) {
 	if first := value[0]; first != '-' && (first < '0' || first > '9') {
 		return "", errCannotIncrement(a, "its value is not a number")
 	}
-	if err := m.charge(work.Of(len(value)+len(a.Amount), priceDigit)); err != nil {
+	if err := tx.Charge(work.Of(len(value)+len(a.Amount), priceDigit)); err != nil {
 		return "", err
 	}
 	x, validValue := command.ParseDecimal(string(value), command.MaxSumDigits)
@@ -151,7 +152,7 @@ func (m *Machine) exactSum(value []byte, a *command.Addend) (string, error) {
 	if _, finite := entity.ParseNumber(sum); !finite {
 		return "", errCannotIncrement(a, "the result is out of range")
 	}
-	return sum, m.charge(work.Of(len(sum), priceDigit))
+	return sum, tx.Charge(work.Of(len(sum), priceDigit))
 }
 
 func errCannotIncrement(a *command.Addend, reason string) error {

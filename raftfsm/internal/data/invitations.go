@@ -1,9 +1,10 @@
-package raftfsm
+package data
 
 import (
 	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -21,9 +22,9 @@ func errInvitationNotFound() error {
 }
 
 // invitationsOf returns all stored invitations of a team, including expired ones.
-func (m *Machine) invitationsOf(app entity.AppID, team entity.ID) (list []entity.Invitation, err error) {
-	lower, upper := keys.ModelRange(m.cfg.Partition, app, keys.ModelInvitation, team[:])
-	scanned := m.batch.Scan(lower, upper, func(_, value []byte) bool {
+func invitationsOf(tx *Tx, team entity.ID) (list []entity.Invitation, err error) {
+	lower, upper := keys.ModelRange(tx.Partition, tx.App, keys.ModelInvitation, team[:])
+	scanned := tx.Batch.Scan(lower, upper, func(_, value []byte) bool {
 		var i entity.Invitation
 		err = entity.Decode(value, &i)
 		list = append(list, i)
@@ -35,89 +36,89 @@ func (m *Machine) invitationsOf(app entity.AppID, team entity.ID) (list []entity
 	return list, err
 }
 
-func (m *Machine) removeInvitation(app entity.AppID, i *entity.Invitation) {
-	m.touchTeams(app)
+func removeInvitation(tx *Tx, i *entity.Invitation) {
+	touchTeams(tx)
 	address := storage.HashAddress(i.Email)
-	m.batch.Delete(m.modelKey(app, keys.ModelInvitation, i.Team[:], address[:]))
-	m.batch.Delete(m.modelKey(app, keys.ModelInvited, address[:], i.ID[:]))
+	tx.Batch.Delete(modelKey(tx, keys.ModelInvitation, i.Team[:], address[:]))
+	tx.Batch.Delete(modelKey(tx, keys.ModelInvited, address[:], i.ID[:]))
 }
 
-// inviteToTeam must run inside [Machine.atomically].
-func (m *Machine) inviteToTeam(cmd *command.Command, op *command.InviteToTeam) error {
-	a, err := m.authorizeTeam(cmd.App, op.Team, true)
+// InviteToTeam applies a [command.InviteToTeam].
+func InviteToTeam(tx *Tx, op *command.InviteToTeam) (txn.Result, error) {
+	a, err := authorizeTeam(tx, op.Team, true)
 	if err != nil {
-		return err
+		return txn.Result{}, err
 	}
 	if op.Email == "" || len(op.Email) > maxInvitedAddress || op.ID.IsZero() || op.Token == [32]byte{} {
-		return command.Reject(fault.IllegalArgument, "invitation must have an ID, a token and an email address of at most %d bytes", maxInvitedAddress)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "invitation must have an ID, a token and an email address of at most %d bytes", maxInvitedAddress)
 	}
 	if err := checkTeamRole(&a.Teams, op.Role); err != nil {
-		return err
+		return txn.Result{}, err
 	}
 	address := storage.HashAddress(op.Email)
-	if err := m.makeRoomForInvitation(cmd.App, &a.Teams, op.Team, address); err != nil {
-		return err
+	if err := makeRoomForInvitation(tx, &a.Teams, op.Team, address); err != nil {
+		return txn.Result{}, err
 	}
-	if err := m.countInvitation(cmd.App, &a, address); err != nil {
-		return err
+	if err := countInvitation(tx, &a, address); err != nil {
+		return txn.Result{}, err
 	}
-	invited := m.modelKey(cmd.App, keys.ModelInvited, address[:], op.ID[:])
-	if _, exists, err := m.get(invited); err != nil {
-		return err
+	invited := modelKey(tx, keys.ModelInvited, address[:], op.ID[:])
+	if _, exists, err := tx.Get(invited); err != nil {
+		return txn.Result{}, err
 	} else if exists {
-		return command.Reject(fault.Conflict, "invitation %s already exists", op.ID)
+		return txn.Result{}, command.Reject(fault.Conflict, "invitation %s already exists", op.ID)
 	}
-	m.touchTeams(cmd.App)
-	m.batch.Set(invited, op.Team[:])
-	m.putModel(m.modelKey(cmd.App, keys.ModelInvitation, op.Team[:], address[:]), &entity.Invitation{
-		ID: op.ID, Team: op.Team, Sender: m.caller.identity.User, Email: op.Email, Role: op.Role, Created: m.time, Token: op.Token,
+	touchTeams(tx)
+	tx.Batch.Set(invited, op.Team[:])
+	tx.Put(modelKey(tx, keys.ModelInvitation, op.Team[:], address[:]), &entity.Invitation{
+		ID: op.ID, Team: op.Team, Sender: tx.caller.identity.User, Email: op.Email, Role: op.Role, Created: tx.Time, Token: op.Token,
 	})
-	return nil
+	return txn.Result{}, nil
 }
 
 // makeRoomForInvitation removes a team's invalid invitations and any invitation for the given
 // address. It rejects the command if too many remain.
-func (m *Machine) makeRoomForInvitation(app entity.AppID, teams *entity.TeamSettings, team entity.ID, address entity.AddressHash) error {
-	list, err := m.invitationsOf(app, team)
+func makeRoomForInvitation(tx *Tx, teams *entity.TeamSettings, team entity.ID, address entity.AddressHash) error {
+	list, err := invitationsOf(tx, team)
 	if err != nil {
 		return err
 	}
 	open := 0
 	for i := range list {
-		valid := m.time < list[i].Expires()
+		valid := tx.Time < list[i].Expires()
 		if valid && len(list) >= entity.MaxOpenInvitations { // The full check needs several reads.
-			if valid, err = storage.InvitationValid(m.batch, app, &list[i], teams, m.time); err != nil {
+			if valid, err = storage.InvitationValid(tx.Batch, tx.App, &list[i], teams, tx.Time); err != nil {
 				return err
 			}
 		}
 		if valid && storage.HashAddress(list[i].Email) != address {
 			open++
 		} else {
-			m.removeInvitation(app, &list[i])
+			removeInvitation(tx, &list[i])
 		}
 	}
 	if open >= entity.MaxOpenInvitations {
 		return command.Reject(fault.IllegalArgument, "team must have at most %d open invitations", entity.MaxOpenInvitations)
 	}
-	return m.charge(0)
+	return tx.Charge(0)
 }
 
 // countInvitation applies the rate limits of the application and of the calling user. The clocks of
 // the proposers may differ, so a window is only ever advanced.
-func (m *Machine) countInvitation(app entity.AppID, a *entity.AppModel, address entity.AddressHash) error {
-	hour := m.time / millisPerHour
+func countInvitation(tx *Tx, a *entity.AppModel, address entity.AddressHash) error {
+	hour := tx.Time / millisPerHour
 	if hour > a.InvitationHour {
 		a.InvitationHour, a.Invitations = hour, 0
 	}
 	if a.Invitations++; a.Invitations > entity.MaxAppInvitations {
 		return command.Reject(fault.TooManyRequests, "application has reached the limit of %d invitations per hour", entity.MaxAppInvitations)
 	}
-	if m.putAppModel(app, a); !m.caller.subjectToRules {
+	if putAppModel(tx, a); !tx.caller.subjectToRules {
 		return nil
 	}
 	var sent entity.SentInvitations
-	key := m.modelKey(app, keys.ModelSent, m.caller.identity.User[:])
-	if _, err := storage.ReadModel(m.batch, key, &sent); err != nil {
+	key := modelKey(tx, keys.ModelSent, tx.caller.identity.User[:])
+	if _, err := storage.ReadModel(tx.Batch, key, &sent); err != nil {
 		return err
 	}
 	if day := hour / 24; day > sent.Day {
@@ -133,65 +134,66 @@ func (m *Machine) countInvitation(app entity.AppID, a *entity.AppModel, address 
 		return command.Reject(fault.TooManyRequests, "user may send %d invitations per day, and %d to the same address", entity.MaxSenderInvitations, entity.MaxAddressInvitations)
 	}
 	sent.Addresses = append(sent.Addresses, address)
-	m.putModel(key, &sent)
+	tx.Put(key, &sent)
 	return nil
 }
 
-func (m *Machine) revokeTeamInvitation(cmd *command.Command, op *command.RevokeTeamInvitation) error {
-	if _, err := m.authorizeTeam(cmd.App, op.Team, true); err != nil {
-		return err
+// RevokeTeamInvitation applies a [command.RevokeTeamInvitation].
+func RevokeTeamInvitation(tx *Tx, op *command.RevokeTeamInvitation) (txn.Result, error) {
+	if _, err := authorizeTeam(tx, op.Team, true); err != nil {
+		return txn.Result{}, err
 	}
-	list, err := m.invitationsOf(cmd.App, op.Team)
+	list, err := invitationsOf(tx, op.Team)
 	if err != nil {
-		return err
+		return txn.Result{}, err
 	}
 	at := slices.IndexFunc(list, func(i entity.Invitation) bool { return i.ID == op.ID })
 	if at < 0 {
-		return errInvitationNotFound()
+		return txn.Result{}, errInvitationNotFound()
 	}
-	m.removeInvitation(cmd.App, &list[at])
-	return nil
+	removeInvitation(tx, &list[at])
+	return txn.Result{}, nil
 }
 
-// redeemTeamInvitation must run inside [Machine.atomically].
-func (m *Machine) redeemTeamInvitation(cmd *command.Command, op *command.RedeemTeamInvitation) (result, error) {
-	a, err := m.teamSettings(cmd.App)
+// RedeemTeamInvitation applies a [command.RedeemTeamInvitation].
+func RedeemTeamInvitation(tx *Tx, op *command.RedeemTeamInvitation) (txn.Result, error) {
+	a, err := teamSettings(tx)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	user, err := m.member(cmd.App, m.caller.identity.User)
+	user, err := memberAccount(tx, tx.caller.identity.User)
 	if isNotFound(err) {
 		err = errInvitationNotFound()
 	}
 	if err == nil {
-		err = m.chargeFind(user.JSON, 1)
+		err = tx.ChargeFind(user.JSON, 1)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	email, _ := jsontext.FindText(user.JSON, "email")
-	i, valid, err := storage.ReadInvitation(m.batch, cmd.App, storage.HashAddress(fault.Truncate(email, 2*maxInvitedAddress)), op.ID)
+	i, valid, err := storage.ReadInvitation(tx.Batch, tx.App, storage.HashAddress(fault.Truncate(email, 2*maxInvitedAddress)), op.ID)
 	if valid {
-		valid, err = storage.InvitationValid(m.batch, cmd.App, &i, &a.Teams, m.time)
+		valid, err = storage.InvitationValid(tx.Batch, tx.App, &i, &a.Teams, tx.Time)
 	}
 	if valid && op.Token != i.Token {
-		valid, err = storage.HasVerified(m.batch, cmd.App, user.ID, i.Email)
+		valid, err = storage.HasVerified(tx.Batch, tx.App, user.ID, i.Email)
 	}
 	if err == nil && !valid {
 		err = errInvitationNotFound()
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	if m.removeInvitation(cmd.App, &i); !op.Accept {
-		return result{}, nil
+	if removeInvitation(tx, &i); !op.Accept {
+		return txn.Result{}, nil
 	}
-	current, err := storage.RoleIn(m.batch, cmd.App, user.ID, i.Team)
+	current, err := storage.RoleIn(tx.Batch, tx.App, user.ID, i.Team)
 	if err == nil && current == "" {
-		err = m.setRole(cmd, &user, i.Team, i.Role)
+		err = setRole(tx, &user, i.Team, i.Role)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	return m.teamResult(cmd.App, i.Team)
+	return teamResult(tx, i.Team)
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"slices"
@@ -13,11 +13,11 @@ import (
 const groups = "groups"
 
 // applyPatch applies a patch to an entity's properties.
-func (m *Machine) applyPatch(stored, patch []byte, rules *command.Rules) ([]byte, error) {
+func applyPatch(tx *Tx, stored, patch []byte, rules *command.Rules) ([]byte, error) {
 	if rules.Collection == groups {
 		patch = patchGroupName(stored, patch)
 	}
-	return m.merger.Merge(stored, patch, rules.Required)
+	return tx.merger.Merge(stored, patch, rules.Required)
 }
 
 // patchGroupName keeps a group's name in sync with its path. If the stored name equals the stored
@@ -48,4 +48,31 @@ func equalFoldStrings(a, b jsontext.Member) bool {
 	x, aIsString := a.Text()
 	y, bIsString := b.Text()
 	return aIsString && bIsString && keys.SameFold(strings.TrimSpace(x), strings.TrimSpace(y))
+}
+
+func orEmpty(object []byte) []byte {
+	if len(object) == 0 {
+		return []byte("{}")
+	}
+	return object
+}
+
+// merge merges a patch into a JSON object and charges the work budget for doing so.
+func merge(tx *Tx, object, patch []byte) ([]byte, error) {
+	objectCost, err := tx.Measure(object)
+	if err != nil {
+		return nil, err
+	}
+	patchCost, err := tx.Measure(patch)
+	if err == nil {
+		err = tx.Charge(jsontext.MergeCost(objectCost, patchCost))
+	}
+	if err != nil {
+		return nil, err
+	}
+	json, err := tx.merger.Merge(object, patch, nil)
+	if err != nil {
+		return nil, command.RejectWith(err)
+	}
+	return json, nil
 }

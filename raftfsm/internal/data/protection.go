@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/work"
@@ -19,25 +20,25 @@ type protectionError struct{ error }
 func (e protectionError) Unwrap() error { return e.error }
 
 // maskOf returns the mask of the entity's properties that the caller cannot read, or nil.
-func (m *Machine) maskOf(c *catalog.Collection, id entity.ID) *model.Mask {
-	if !m.caller.subjectToRules {
+func maskOf(tx *Tx, c *catalog.Collection, id entity.ID) *model.Mask {
+	if !tx.caller.subjectToRules {
 		return nil
 	}
-	m.meter.Add(model.FoldCost(c.Settings.Model.Hidden, c.Settings.Model.Public))
-	return model.MaskOf(&c.Settings, m.caller.identity.User).For(id)
+	tx.Meter.Add(model.FoldCost(c.Settings.Model.Hidden, c.Settings.Model.Public))
+	return model.MaskOf(&c.Settings, tx.caller.identity.User).For(id)
 }
 
 // prepareNew checks the protected properties of a new entity and adds the default values.
-func (m *Machine) prepareNew(c *catalog.Collection, e *entity.Entity) (err error) {
-	if err := cmp.Or(checkNotDropping(c), m.checkCollectionLimit(c, 0)); err != nil || !c.Settings.Modeled || m.indexing.importing {
+func prepareNew(tx *Tx, c *catalog.Collection, e *entity.Entity) (err error) {
+	if err := cmp.Or(checkNotDropping(c), checkCollectionLimit(tx, c, 0)); err != nil || !c.Settings.Modeled || tx.indexing.importing {
 		return err
 	}
-	if m.caller.subjectToRules {
-		if e.JSON, err = c.Model().CheckCreate(&m.meter, e.JSON); err != nil {
+	if tx.caller.subjectToRules {
+		if e.JSON, err = c.Model().CheckCreate(&tx.Meter, e.JSON); err != nil {
 			return modelError(err)
 		}
 	}
-	if e.JSON, err = c.Model().WithDefaults(&m.meter, e.JSON); err != nil {
+	if e.JSON, err = c.Model().WithDefaults(&tx.Meter, e.JSON); err != nil {
 		return modelError(err)
 	}
 	return checkEntitySize(e.JSON)
@@ -45,11 +46,11 @@ func (m *Machine) prepareNew(c *catalog.Collection, e *entity.Entity) (err error
 
 // checkProtected rejects a user's patch that changes a protected property. It returns the patch
 // without the protected properties that it merely repeats.
-func (m *Machine) checkProtected(c *catalog.Collection, old *entity.Entity, patch []byte) ([]byte, error) {
-	if !m.caller.subjectToRules || !c.Settings.Modeled {
+func checkProtected(tx *Tx, c *catalog.Collection, old *entity.Entity, patch []byte) ([]byte, error) {
+	if !tx.caller.subjectToRules || !c.Settings.Modeled {
 		return patch, nil
 	}
-	patch, err := c.Model().CheckPatch(&m.meter, old.JSON, patch, m.maskOf(c, old.ID))
+	patch, err := c.Model().CheckPatch(&tx.Meter, old.JSON, patch, maskOf(tx, c, old.ID))
 	if err != nil {
 		return nil, protectionError{modelError(err)}
 	}
@@ -58,24 +59,24 @@ func (m *Machine) checkProtected(c *catalog.Collection, old *entity.Entity, patc
 
 // checkVisible rejects a conditional operation that tests or increments a property that the caller
 // cannot read. If found is false, e is ignored.
-func (m *Machine) checkVisible(c *catalog.Collection, op *command.When, e *entity.Entity, found bool) error {
+func checkVisible(tx *Tx, c *catalog.Collection, op *command.When, e *entity.Entity, found bool) error {
 	var id entity.ID
 	if found {
 		id = e.ID
 	}
-	mask := m.maskOf(c, id)
+	mask := maskOf(tx, c, id)
 	if mask == nil {
 		return nil
 	}
 	var paths []string
-	if m.meter.Add(work.Of(len(op.If), priceRuleByte)); op.If != "" {
+	if tx.Meter.Add(work.Of(len(op.If), txn.PriceRuleByte)); op.If != "" {
 		if condition, err := rule.Decode(op.If); err == nil { // checkConditions reports a malformed condition.
 			paths = condition.AllProperties()
 		}
 	}
 	for i := range op.Add {
 		path := op.Add[i].Path()
-		m.meter.Add(work.Of(len(path), priceUniqueByte))
+		tx.Meter.Add(work.Of(len(path), txn.PriceUniqueByte))
 		paths = append(paths, keys.Fold(path))
 	}
 	return modelError(mask.Check(paths...))

@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"encoding/binary"
@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -35,20 +36,20 @@ func (r *referenceCache) forget(id entity.ID) { delete(r.targets, id) }
 
 // checkRevision checks the references and sequences of an entity that is being updated, and the
 // references to it.
-func (m *Machine) checkRevision(c *catalog.Collection, old, e *entity.Entity) error {
-	if err := m.checkReferences(c, old, e); err != nil {
+func checkRevision(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
+	if err := checkReferences(tx, c, old, e); err != nil {
 		return err
 	}
 	if len(c.Settings.Model.Sequences) > 0 {
-		if err := m.checkNumbers(c, old, e); err != nil {
+		if err := checkNumbers(tx, c, old, e); err != nil {
 			return err
 		}
 	}
-	return m.eachReferrer(c, func(source *catalog.Collection, r *model.Reference) error {
-		if changed, err := m.differ(old, e, r.Match); err != nil || !changed {
+	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
+		if changed, err := differ(tx, old, e, r.Match); err != nil || !changed {
 			return err
 		}
-		found, err := m.hasDependent(c, old, source, r, 0)
+		found, err := hasDependent(tx, c, old, source, r, 0)
 		if found {
 			err = command.Reject(fault.EntityReferenced, "cannot change a matched property of an entity that collection %s refers to", source.Name)
 		}
@@ -57,18 +58,18 @@ func (m *Machine) checkRevision(c *catalog.Collection, old, e *entity.Entity) er
 }
 
 // differ reports whether two versions of an entity differ in any of the named properties.
-func (m *Machine) differ(old, e *entity.Entity, names []string) (bool, error) {
+func differ(tx *Tx, old, e *entity.Entity, names []string) (bool, error) {
 	if len(names) == 0 {
 		return false, nil
 	}
-	before, err := m.values(old, names...)
+	before, err := propertyValues(tx, old, names...)
 	if err != nil {
 		return false, err
 	}
-	after, err := m.values(e, names...)
+	after, err := propertyValues(tx, e, names...)
 	for i := 0; i < len(names) && err == nil; i++ {
-		if same, err := model.Equal(&m.meter, before[i], after[i]); err != nil || !same {
-			return true, overBudget(err)
+		if same, err := model.Equal(&tx.Meter, before[i], after[i]); err != nil || !same {
+			return true, txn.OverBudget(err)
 		}
 	}
 	return false, err
@@ -76,8 +77,8 @@ func (m *Machine) differ(old, e *entity.Entity, names []string) (bool, error) {
 
 // checkReferences checks each reference that a write sets or changes, or whose matched properties
 // it changes. old is nil for a new entity.
-func (m *Machine) checkReferences(c *catalog.Collection, old, e *entity.Entity) error {
-	if len(c.Settings.Model.References) == 0 || m.indexing.importing {
+func checkReferences(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
+	if len(c.Settings.Model.References) == 0 || tx.indexing.importing {
 		return nil
 	}
 	for i := range c.Model().References {
@@ -86,7 +87,7 @@ func (m *Machine) checkReferences(c *catalog.Collection, old, e *entity.Entity) 
 		if r.MemberOf != "" {
 			names = append(names, r.MemberOf)
 		}
-		values, err := m.values(e, names...)
+		values, err := propertyValues(tx, e, names...)
 		if err != nil {
 			return err
 		}
@@ -94,13 +95,13 @@ func (m *Machine) checkReferences(c *catalog.Collection, old, e *entity.Entity) 
 			continue
 		}
 		if old != nil {
-			if changed, err := m.checkMove(c, old, e, r, names); err != nil {
+			if changed, err := checkMove(tx, c, old, e, r, names); err != nil {
 				return err
 			} else if !changed {
 				continue
 			}
 		}
-		if valid, err := m.isValidReference(c.App, r, values); err != nil {
+		if valid, err := isValidReference(tx, r, values); err != nil {
 			return err
 		} else if !valid { // One error covers all causes, so that it reveals nothing about the target.
 			return command.Reject(fault.InvalidReference, "property %s must be the UUID of a matching, accessible entity in collection %s", r.Name, r.Collection)
@@ -112,100 +113,100 @@ func (m *Machine) checkReferences(c *catalog.Collection, old, e *entity.Entity) 
 // checkMove reports whether an update changes a reference or the properties that it depends on. A
 // user who changes a cascading reference must be allowed to delete the entity, because deleting the
 // new target would delete it.
-func (m *Machine) checkMove(c *catalog.Collection, old, e *entity.Entity, r *model.Reference, names []string) (changed bool, err error) {
-	if changed, err = m.differ(old, e, names[:1]); err != nil {
+func checkMove(tx *Tx, c *catalog.Collection, old, e *entity.Entity, r *model.Reference, names []string) (changed bool, err error) {
+	if changed, err = differ(tx, old, e, names[:1]); err != nil {
 		return false, err
 	}
 	if !changed {
-		return m.differ(old, e, names[1:])
+		return differ(tx, old, e, names[1:])
 	}
 	if r.OnDelete == entity.Cascade {
-		err = m.checkRules(c, old, entity.RuleDelete)
+		err = checkRules(tx, c, old, entity.RuleDelete)
 	}
 	return true, err
 }
 
 // isValidReference checks the target of a reference. values holds the JSON values of the reference,
 // followed by those of its matched properties or of its MemberOf property.
-func (m *Machine) isValidReference(app entity.AppID, r *model.Reference, values [][]byte) (bool, error) {
+func isValidReference(tx *Tx, r *model.Reference, values [][]byte) (bool, error) {
 	id, ok := index.Target(values[0])
 	if !ok {
 		return false, nil
 	}
-	target, err := m.readReferenced(app, r.Collection, id)
+	target, err := readReferenced(tx, r.Collection, id)
 	if err != nil || target == nil || !target.readable {
 		return false, err
 	}
 	if r.MemberOf != "" {
 		group, _ := index.Target(values[1])
-		if m.caller.subjectToRules { // Only members may learn who else is a member.
-			if role, err := storage.RoleIn(m.batch, app, m.caller.identity.User, group); err != nil || role == "" {
+		if tx.caller.subjectToRules { // Only members may learn who else is a member.
+			if role, err := storage.RoleIn(tx.Batch, tx.App, tx.caller.identity.User, group); err != nil || role == "" {
 				return false, err
 			}
 		}
-		role, err := storage.RoleIn(m.batch, app, id, group)
+		role, err := storage.RoleIn(tx.Batch, tx.App, id, group)
 		return role != "", err
 	}
 	for i, name := range r.Match {
 		if _, known := target.values[name]; !known {
-			found, err := m.values(&target.Entity, name)
+			found, err := propertyValues(tx, &target.Entity, name)
 			if err != nil {
 				return false, err
 			}
 			target.values[name] = found[0]
 		}
-		if same, err := model.Equal(&m.meter, values[1+i], target.values[name]); err != nil || !same || values[1+i] == nil {
-			return false, overBudget(err)
+		if same, err := model.Equal(&tx.Meter, values[1+i], target.values[name]); err != nil || !same || values[1+i] == nil {
+			return false, txn.OverBudget(err)
 		}
 	}
 	return true, nil
 }
 
 // readReferenced returns the entity with the given ID in a collection, or nil if there is none. It
-// does not use the buffers of [Machine.find], because they hold the entity that is being updated.
-func (m *Machine) readReferenced(app entity.AppID, collection string, id entity.ID) (*referenced, error) {
-	c, err := m.peek(app, collection)
+// does not use the buffers of [Find], because they hold the entity that is being updated.
+func readReferenced(tx *Tx, collection string, id entity.ID) (*referenced, error) {
+	c, err := tx.Peek(collection)
 	if err != nil {
 		return nil, err
 	}
-	if known := m.referenced.targets[id]; known != nil && known.collection == c {
+	if known := tx.referenced.targets[id]; known != nil && known.collection == c {
 		return known, nil
 	}
-	end, found, err := m.locate(app, id)
+	end, found, err := locate(tx, id)
 	if err != nil || !found || end.Collection != c.ID {
 		return nil, err
 	}
-	if m.referenced.bytes > maxReferencedBytes {
-		return nil, errOverBudget
+	if tx.referenced.bytes > maxReferencedBytes {
+		return nil, txn.ErrOverBudget
 	}
 	target := &referenced{locatedEntity: locatedEntity{collection: c}, readable: true, values: map[string][]byte{}}
-	if target.Entity, found, err = m.entityAt(nil, app, c.ID, end.Seq); err != nil || !found {
+	if target.Entity, found, err = entityAt(tx, nil, c.ID, end.Seq); err != nil || !found {
 		return nil, err
 	}
-	m.referenced.bytes += len(target.JSON)
+	tx.referenced.bytes += len(target.JSON)
 	switch {
-	case !m.caller.subjectToRules:
+	case !tx.caller.subjectToRules:
 	case collection == groups:
 		var role string
-		role, err = storage.RoleIn(m.batch, app, m.caller.identity.User, id)
+		role, err = storage.RoleIn(tx.Batch, tx.App, tx.caller.identity.User, id)
 		target.readable = role != ""
 	default:
-		target.readable, err = m.canRead(&target.locatedEntity)
+		target.readable, err = canRead(tx, &target.locatedEntity)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if m.referenced.targets == nil {
-		m.referenced.targets = make(map[entity.ID]*referenced)
+	if tx.referenced.targets == nil {
+		tx.referenced.targets = make(map[entity.ID]*referenced)
 	}
-	m.referenced.targets[id] = target
-	return target, m.charge(0)
+	tx.referenced.targets[id] = target
+	return target, tx.Charge(0)
 }
 
 // eachReferrer calls visit for each reference that targets a collection.
-func (m *Machine) eachReferrer(c *catalog.Collection, visit func(source *catalog.Collection, r *model.Reference) error) error {
+func eachReferrer(tx *Tx, c *catalog.Collection, visit func(source *catalog.Collection, r *model.Reference) error) error {
 	for _, referrer := range c.Settings.Referrers {
-		source, err := m.peek(c.App, referrer.Collection)
+		source, err := tx.Peek(referrer.Collection)
 		if err != nil {
 			return err
 		}
@@ -223,31 +224,31 @@ func (m *Machine) eachReferrer(c *catalog.Collection, visit func(source *catalog
 // hasDependent reports whether an entity of source refers to e. It ignores the entity with the
 // sequence number except, if source is e's own collection. It rejects the command while the
 // reference is being built.
-func (m *Machine) hasDependent(c *catalog.Collection, e *entity.Entity, source *catalog.Collection, r *model.Reference, except entity.Seq) (bool, error) {
+func hasDependent(tx *Tx, c *catalog.Collection, e *entity.Entity, source *catalog.Collection, r *model.Reference, except entity.Seq) (bool, error) {
 	if source.Settings.Building(r.Number) {
 		return false, command.Reject(fault.Conflict, "reference %s of collection %s is being built; retry later", r.Name, source.Name)
 	}
 	if source != c {
 		except = 0
 	}
-	seqs, err := m.others(source, r.Number, e.ID[:], except, 1)
+	seqs, err := otherEntities(tx, source, r.Number, e.ID[:], except, 1)
 	return len(seqs) > 0, err
 }
 
 // checkDependents rejects the deletion of an entity that a restricting reference refers to. It
 // reports whether the entity may have dependents that must be deleted or cleared.
-func (m *Machine) checkDependents(c *catalog.Collection, e *entity.Entity) (dependents bool, err error) {
+func checkDependents(tx *Tx, c *catalog.Collection, e *entity.Entity) (dependents bool, err error) {
 	if len(c.Settings.Referrers) == 0 {
 		return false, nil
 	}
 	var restricted error // reported last, so that a reference that is being built fails a whole bulk delete
-	err = m.eachReferrer(c, func(source *catalog.Collection, r *model.Reference) error {
-		if m.cascading && source.Settings.Building(r.Number) { // A cascade must not fail, so its task waits for the build.
+	err = eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
+		if tx.cascading && source.Settings.Building(r.Number) { // A cascade must not fail, so its task waits for the build.
 			dependents = true
 			return nil
 		}
-		found, err := m.hasDependent(c, e, source, r, e.Seq)
-		if found && r.OnDelete == entity.Restrict && !m.cascading && restricted == nil {
+		found, err := hasDependent(tx, c, e, source, r, e.Seq)
+		if found && r.OnDelete == entity.Restrict && !tx.cascading && restricted == nil {
 			restricted = command.Reject(fault.EntityReferenced, "cannot delete an entity that collection %s refers to", source.Name)
 		}
 		dependents = dependents || found
@@ -267,43 +268,43 @@ func isRestricted(err error) bool {
 }
 
 // removeModelData removes the records that belong to an entity that is being deleted, and queues
-// the entity if it has dependents. m.before must contain the entity's index entries.
-func (m *Machine) removeModelData(c *catalog.Collection, e *entity.Entity, dependents bool) error {
-	m.referenced.forget(e.ID)
+// the entity if it has dependents. tx.before must contain the entity's index entries.
+func removeModelData(tx *Tx, c *catalog.Collection, e *entity.Entity, dependents bool) error {
+	tx.referenced.forget(e.ID)
 	if c.Settings.Modeled {
-		writes, err := m.releaseKeys(nil, c, e.Seq, nil)
+		writes, err := releaseKeys(tx, nil, c, e.Seq, nil)
 		if err != nil {
 			return err
 		}
-		m.applyModelWrites(writes)
+		applyModelWrites(tx, writes)
 	}
-	err := m.eachReferrer(c, func(source *catalog.Collection, r *model.Reference) error {
+	err := eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
 		for i := range source.Model().Sequences {
 			if s := &source.Model().Sequences[i]; s.Per == r.Property {
-				m.batch.Delete(m.counterKey(source, s, e.ID))
+				tx.Batch.Delete(counterKey(tx, source, s, e.ID))
 			}
 		}
 		return nil
 	})
 	if err == nil && dependents {
-		err = m.queueCascade(c, e.ID)
+		err = queueCascade(tx, c, e.ID)
 	}
 	if err != nil {
 		return err
 	}
-	return m.removeTeamData(c, e)
+	return removeTeamData(tx, c, e)
 }
 
-func (m *Machine) cascadeKey(app entity.AppID, c entity.CollectionID, id entity.ID) []byte {
-	return m.modelKey(app, keys.ModelCascade, keys.CollectionPart(c), id[:])
+func cascadeKey(tx *Tx, c entity.CollectionID, id entity.ID) []byte {
+	return modelKey(tx, keys.ModelCascade, keys.CollectionPart(c), id[:])
 }
 
 // checkNotQueued rejects the reuse of a deleted entity's UUID while its dependents still exist.
-func (m *Machine) checkNotQueued(c *catalog.Collection, id entity.ID) error {
+func checkNotQueued(tx *Tx, c *catalog.Collection, id entity.ID) error {
 	if len(c.Settings.Referrers) == 0 {
 		return nil
 	}
-	_, queued, err := m.get(m.cascadeKey(c.App, c.ID, id))
+	_, queued, err := tx.Get(cascadeKey(tx, c.ID, id))
 	if err == nil && queued {
 		err = command.Reject(fault.Conflict, "dependents of the deleted entity %s are still being removed; retry later", id)
 	}
@@ -312,76 +313,76 @@ func (m *Machine) checkNotQueued(c *catalog.Collection, id entity.ID) error {
 
 // queueCascade adds a deleted entity to the cascade queue and makes sure that the queue's task
 // runs.
-func (m *Machine) queueCascade(c *catalog.Collection, id entity.ID) error {
-	key := m.cascadeKey(c.App, c.ID, id)
-	_, queued, err := m.get(key)
+func queueCascade(tx *Tx, c *catalog.Collection, id entity.ID) error {
+	key := cascadeKey(tx, c.ID, id)
+	_, queued, err := tx.Get(key)
 	if err != nil {
 		return err
 	}
-	a, err := m.appModel(c.App)
+	a, err := appModel(tx)
 	if err != nil {
 		return err
 	}
 	wasEmpty := a.Queued == 0
-	if m.putModel(key, &entity.CascadePosition{}); !queued {
+	if tx.Put(key, &entity.CascadePosition{}); !queued {
 		a.Queued++
-		m.putAppModel(c.App, &a)
+		putAppModel(tx, &a)
 	}
 	t := entity.Task{ID: entity.HashID([]byte(entity.TaskCascade), binary.BigEndian.AppendUint32(nil, uint32(c.App))), Kind: entity.TaskCascade, App: c.App, Priority: entity.Normal}
 	// The task finishes only after it has seen an empty queue. Restarting it in that case rejects
 	// its final step. Restarting it for every deletion could starve it.
-	stored, known, err := storage.ReadTask(m.batch, t.ID)
+	stored, known, err := storage.ReadTask(tx.Batch, t.ID)
 	if err != nil || known && stored.State == entity.TaskReady && !wasEmpty {
 		return err
 	}
-	return m.restartTask(&t)
+	return tx.RestartTask(&t)
 }
 
 // importCascade queues a deleted entity whose dependents were exported before its cascade reached
 // them. It has no effect if the entity exists in this application.
-func (m *Machine) importCascade(cmd *command.Command, item *command.ModelItem) error {
-	c, err := m.open(cmd.App, item.Collection, nil)
+func importCascade(tx *Tx, item *command.ModelItem) error {
+	c, err := Open(tx, item.Collection, nil)
 	if err != nil || len(c.Settings.Referrers) == 0 {
 		return err
 	}
-	if _, exists, err := m.locate(cmd.App, item.Target); err != nil || exists {
+	if _, exists, err := locate(tx, item.Target); err != nil || exists {
 		return err
 	}
-	return m.queueCascade(c, item.Target)
+	return queueCascade(tx, c, item.Target)
 }
 
-// cascade applies a [command.Cascade]. Its writes bypass rules, protection and schemas.
-func (m *Machine) cascade(cmd *command.Command, op *command.Cascade) error {
-	limit, progressed := m.meter.Limit, false
-	m.cascading = true
-	defer func() { m.cascading, m.meter.Limit = false, limit }()
+// Cascade applies a [command.Cascade]. Its writes bypass rules, protection and schemas.
+func Cascade(tx *Tx, op *command.Cascade) (txn.Result, error) {
+	limit, progressed := tx.Meter.Limit, false
+	tx.cascading = true
+	defer func() { tx.cascading, tx.Meter.Limit = false, limit }()
 	for i := range op.Parts {
-		if progressed && m.metered() && m.meter.Used >= m.slice {
+		if progressed && tx.Protocol >= 10 && tx.Meter.Used >= tx.Slice {
 			break
 		}
 		part := &op.Parts[i]
-		key := m.cascadeKey(cmd.App, part.Collection, part.Deleted)
-		_, queued, err := m.get(key)
+		key := cascadeKey(tx, part.Collection, part.Deleted)
+		_, queued, err := tx.Get(key)
 		switch {
 		case err != nil || !queued:
 		case len(part.Seqs) == 0:
-			err = m.dequeueCascade(cmd.App, key)
+			err = dequeueCascade(tx, key)
 		default:
-			err = m.cascadePart(cmd, part, key, progressed)
+			err = cascadePart(tx, part, key, progressed)
 		}
 		if progressed = true; err != nil {
-			return err
+			return txn.Result{}, err
 		}
 	}
-	return nil
+	return txn.Result{}, nil
 }
 
-func (m *Machine) dequeueCascade(app entity.AppID, key []byte) error {
-	a, err := m.appModel(app)
+func dequeueCascade(tx *Tx, key []byte) error {
+	a, err := appModel(tx)
 	if err == nil {
 		a.Queued--
-		m.putAppModel(app, &a)
-		m.batch.Delete(key)
+		putAppModel(tx, &a)
+		tx.Batch.Delete(key)
 	}
 	return err
 }
@@ -389,8 +390,8 @@ func (m *Machine) dequeueCascade(app entity.AppID, key []byte) error {
 // cascadePart processes dependents of one deleted entity until the work limit is reached. key is
 // the entity's key in the cascade queue, and progressed reports whether the command has already
 // processed anything.
-func (m *Machine) cascadePart(cmd *command.Command, part *command.CascadePart, key []byte, progressed bool) error {
-	c, err := m.open(cmd.App, part.Referrer.Collection, nil)
+func cascadePart(tx *Tx, part *command.CascadePart, key []byte, progressed bool) error {
+	c, err := Open(tx, part.Referrer.Collection, nil)
 	if err != nil {
 		return err
 	}
@@ -403,12 +404,12 @@ func (m *Machine) cascadePart(cmd *command.Command, part *command.CascadePart, k
 	for _, seq := range part.Seqs {
 		// The first dependent has no work limit, so that the task always makes progress. It costs
 		// about as much as writing the dependent did.
-		if m.meter.Limit = 0; progressed && m.metered() {
-			if m.meter.Limit = m.slice; m.meter.Used >= m.slice {
+		if tx.Meter.Limit = 0; progressed && tx.Protocol >= 10 {
+			if tx.Meter.Limit = tx.Slice; tx.Meter.Used >= tx.Slice {
 				break
 			}
 		}
-		if err := m.cascadeTo(c, r, part.Deleted, seq, &connected); isOverBudget(err) {
+		if err := cascadeTo(tx, c, r, part.Deleted, seq, &connected); txn.IsOverBudget(err) {
 			break
 		} else if err != nil {
 			return err
@@ -416,19 +417,19 @@ func (m *Machine) cascadePart(cmd *command.Command, part *command.CascadePart, k
 		progressed, position.Seq = true, seq
 	}
 	if position.Seq != 0 {
-		m.putModel(key, &position)
+		tx.Put(key, &position)
 	}
-	return m.unlinkDeleted(cmd, connected)
+	return unlinkDeleted(tx, connected)
 }
 
 // cascadeTo deletes or clears one dependent, if it still refers to the deleted entity. It appends
 // the dependent to connected if its edges must be removed.
-func (m *Machine) cascadeTo(c *catalog.Collection, r *model.Reference, deleted entity.ID, seq entity.Seq, connected *[]entity.End) error {
-	e, found, err := m.entityAt(nil, c.App, c.ID, seq)
+func cascadeTo(tx *Tx, c *catalog.Collection, r *model.Reference, deleted entity.ID, seq entity.Seq, connected *[]entity.End) error {
+	e, found, err := entityAt(tx, nil, c.ID, seq)
 	if err != nil || !found {
 		return err
 	}
-	values, err := m.values(&e, r.Property)
+	values, err := propertyValues(tx, &e, r.Property)
 	if err != nil {
 		return err
 	}
@@ -436,7 +437,7 @@ func (m *Machine) cascadeTo(c *catalog.Collection, r *model.Reference, deleted e
 		return nil
 	}
 	if r.OnDelete == entity.Cascade {
-		if err := m.remove(c, &e); err != nil {
+		if err := Remove(tx, c, &e); err != nil {
 			return err
 		}
 		if mayHaveEdges(c, &e) {
@@ -444,19 +445,19 @@ func (m *Machine) cascadeTo(c *catalog.Collection, r *model.Reference, deleted e
 		}
 		return nil
 	}
-	d := m.draftAt(0)
+	d := draftAt(tx, 0)
 	d.entity = e
-	d.entity.Modified, d.entity.Rev = max(m.time, e.Modified+1), c.Next
+	d.entity.Modified, d.entity.Rev = max(tx.Time, e.Modified+1), c.Next
 	c.DiscardProvisional()
-	if d.entity.JSON, err = m.merge(e.JSON, model.With([]byte("{}"), r.Name, []byte("null"))); err != nil {
+	if d.entity.JSON, err = merge(tx, e.JSON, model.With([]byte("{}"), r.Name, []byte("null"))); err != nil {
 		return err
 	}
-	if err := m.rebuild(d, c, &e); err != nil {
+	if err := rebuild(tx, d, c, &e); err != nil {
 		return err
 	}
 	if err := c.Register(); err != nil {
 		return err
 	}
 	c.Revised()
-	return m.replace(c, &e, d)
+	return replace(tx, c, &e, d)
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"encoding/binary"
@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/work"
@@ -43,10 +44,10 @@ type draftIndexing struct {
 }
 
 // buildEntries builds the index entries of a draft for the collection's current plan.
-func (m *Machine) buildEntries(d *draft, c *catalog.Collection) error {
+func buildEntries(tx *Tx, d *draft, c *catalog.Collection) error {
 	plan := &c.Settings.Plan
 	d.draftIndexing = draftIndexing{}
-	if !m.metered() {
+	if tx.Protocol < 10 {
 		return buildError(d.entries.Build(c.Layout(), plan, &d.entity))
 	}
 	var err error
@@ -55,13 +56,13 @@ func (m *Machine) buildEntries(d *draft, c *catalog.Collection) error {
 	}
 	// Charge the work budget in advance for planOutdated, which compares each required property
 	// with every field of the index plan.
-	m.meter.Add(work.Of(len(d.required)*(len(plan.Fields)+len(plan.Declared)), priceFindByte))
+	tx.Meter.Add(work.Of(len(d.required)*(len(plan.Fields)+len(plan.Declared)), txn.PriceFindByte))
 	if !slices.Equal(d.required, plan.Required) {
-		m.indexing.plan = *plan
-		plan = &m.indexing.plan
+		tx.indexing.plan = *plan
+		plan = &tx.indexing.plan
 		plan.Required = d.required
 	}
-	if err := m.buildVersion(d, c, plan); err != nil {
+	if err := buildVersion(tx, d, c, plan); err != nil {
 		return err
 	}
 	d.oversized = d.entries.OmittedRequired()
@@ -72,7 +73,7 @@ func (m *Machine) buildEntries(d *draft, c *catalog.Collection) error {
 		d.amendsPlan = true
 		return nil
 	}
-	// Rebuild the entries with the stored index plan, which stays in effect until replanOutdated
+	// Rebuild the entries with the stored index plan, which stays in effect until ReplanOutdated
 	// replaces it.
 	return buildError(d.entries.Build(c.Layout(), &c.Settings.Plan, &d.entity))
 }
@@ -80,8 +81,8 @@ func (m *Machine) buildEntries(d *draft, c *catalog.Collection) error {
 // checkRuleIndexed rejects a write if a property used by the read rule is too large to be indexed.
 // If such a write were allowed, the queries of all other users would have to load the entity to
 // find out whether they may read it.
-func (m *Machine) checkRuleIndexed(d *draft, c *catalog.Collection) error {
-	if d.oversized == "" || m.indexing.importing {
+func checkRuleIndexed(tx *Tx, d *draft, c *catalog.Collection) error {
+	if d.oversized == "" || tx.indexing.importing {
 		return nil
 	}
 	return command.Reject(fault.EntityTooLarge,
@@ -92,15 +93,15 @@ func (m *Machine) checkRuleIndexed(d *draft, c *catalog.Collection) error {
 // trackRuleIndexes keeps a collection's index plans consistent with its read rule. If d.amendsPlan
 // is set, it adds the rule's properties to the plans. If the current plan is outdated, it marks the
 // plan to be replaced after the command. It must be called for every entity that is written.
-func (m *Machine) trackRuleIndexes(d *draft, c *catalog.Collection) {
-	if !m.metered() {
+func trackRuleIndexes(tx *Tx, d *draft, c *catalog.Collection) {
+	if tx.Protocol < 10 {
 		return
 	}
 	if d.amendsPlan {
 		c.AmendPlans(d.required)
 	}
-	if planOutdated(c, d.required) && !slices.Contains(m.indexing.outdated, c.Name) {
-		m.indexing.outdated = append(m.indexing.outdated, c.Name)
+	if planOutdated(c, d.required) && !slices.Contains(tx.indexing.outdated, c.Name) {
+		tx.indexing.outdated = append(tx.indexing.outdated, c.Name)
 	}
 }
 
@@ -114,27 +115,27 @@ func planOutdated(c *catalog.Collection, required []string) bool {
 // reindexNeedsPlan reports whether a requested reindex must create a new index plan. It returns
 // false if the collection already has the maximum number of plans, so that the reindex can still
 // run and retire the old ones.
-func (m *Machine) reindexNeedsPlan(c *catalog.Collection) (bool, error) {
-	if !m.metered() || c.Count == 0 || len(c.Settings.Older) >= entity.MaxPlans {
+func reindexNeedsPlan(tx *Tx, c *catalog.Collection) (bool, error) {
+	if tx.Protocol < 10 || c.Count == 0 || len(c.Settings.Older) >= entity.MaxPlans {
 		return false, nil
 	}
 	required, err := c.ReadRuleProperties()
 	return planOutdated(c, required), err
 }
 
-// replanOutdated replaces the index plans that a successful command found to be outdated. It runs
+// ReplanOutdated replaces the index plans that a successful command found to be outdated. It runs
 // after the command, because a plan must not change between building an entity's index entries and
 // writing them.
-func (m *Machine) replanOutdated(cmd *command.Command) error {
-	for _, name := range m.indexing.outdated {
-		c, err := m.open(cmd.App, name, nil)
+func ReplanOutdated(tx *Tx) error {
+	for _, name := range tx.indexing.outdated {
+		c, err := Open(tx, name, nil)
 		if err == nil {
-			err = m.checkTaskLimit(cmd.App)
+			err = tx.CheckTaskLimit()
 		}
 		// Check the task and plan limits first. applySettings also checks them, but only after an
 		// expensive comparison of the plans.
 		if err == nil && len(c.Settings.Older) < entity.MaxPlans {
-			err = m.applySettings(cmd, c, c.Settings, replanTaskID(c))
+			err = applySettings(tx, c, c.Settings, replanTaskID(c))
 		}
 		// Ignore a rejection, which means that too many index plans or tasks are pending. The
 		// command has already been applied and must not fail. The next write to the collection
@@ -158,10 +159,10 @@ func replanTaskID(c *catalog.Collection) entity.ID {
 // the new read rule. Changing IndexPlan.Required triggers a reindex, but the list matters only for
 // partially indexed entities. The change is therefore postponed until the collection has such an
 // entity.
-func (m *Machine) planRuleIndexes(c *catalog.Collection, next *entity.Settings) error {
+func planRuleIndexes(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	plan := &next.Plan
 	plan.Required = c.Settings.Plan.Required
-	if !m.metered() {
+	if tx.Protocol < 10 {
 		return nil
 	}
 	var properties []string
@@ -181,4 +182,22 @@ func (m *Machine) planRuleIndexes(c *catalog.Collection, next *entity.Settings) 
 		}
 	}
 	return nil
+}
+
+// buildVersion builds the index entries for a new version of an entity.
+//
+// If the caller is an application user or a guest, the work is limited to less than half of the
+// budget. This leaves enough budget for any later small update, which must read, merge and write
+// the entity and build index entries for both the old and the new version. Without this limit, a
+// user could store an entity, such as their own account, that is too expensive for an administrator
+// to update.
+func buildVersion(tx *Tx, d *draft, c *catalog.Collection, plan *entity.IndexPlan) error {
+	limit := tx.Meter.Limit
+	if tx.caller.subjectToRules && limit != 0 {
+		update := tx.Budget/20 + work.Of(len(d.entity.JSON), txn.PriceUpdateByte)
+		tx.Meter.Limit = min(limit, tx.Meter.Used+max(0, tx.Budget-update)/2)
+	}
+	err := d.entries.Build(c.Layout(), plan, &d.entity)
+	tx.Meter.Limit = limit
+	return buildError(err)
 }

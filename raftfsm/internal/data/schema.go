@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/work"
@@ -59,41 +60,41 @@ func (f *schemaValidation) unwrap(op command.Op) command.Op {
 
 // checkSchema rejects the command if the entity violates its collection's schema or has not been
 // validated against that schema. For the one exception, see schemaValidation.speculate.
-func (m *Machine) checkSchema(c *catalog.Collection, json []byte) error {
+func checkSchema(tx *Tx, c *catalog.Collection, json []byte) error {
 	schema := c.Settings.Schema
 	if schema == "" {
 		return nil
 	}
-	json, err := model.ForSchema(&m.meter, &c.Settings, json)
+	json, err := model.ForSchema(&tx.Meter, &c.Settings, json)
 	if err != nil {
-		return overBudget(err)
+		return txn.OverBudget(err)
 	}
-	if err := m.charge(work.Of(len(schema)+len(json), priceHashByte)); err != nil {
+	if err := tx.Charge(work.Of(len(schema)+len(json), txn.PriceHashByte)); err != nil {
 		return err
 	}
 	sum := command.ValidationSum(schema, json)
-	violation, known := m.validation.known[sum]
+	violation, known := tx.validation.known[sum]
 	switch {
-	case known && violation == "", m.validation.speculated[sum]:
+	case known && violation == "", tx.validation.speculated[sum]:
 		return nil
 	case known:
 		return command.Reject(fault.IllegalArgument, "%s", violation)
 	}
-	if m.metered() {
+	if tx.Protocol >= 10 {
 		// The outcome includes a copy of the schema for each unvalidated entity, so count the
 		// schema toward the outcome's size limit.
-		m.validation.bytes += len(schema)
+		tx.validation.bytes += len(schema)
 	}
-	if m.validation.bytes += len(json); m.validation.bytes <= command.MaxManyBytes || len(m.validation.unvalidated) == 0 {
-		m.validation.unvalidated = append(m.validation.unvalidated, command.Unvalidated{Collection: c.Name, Schema: schema, JSON: bytes.Clone(json)})
+	if tx.validation.bytes += len(json); tx.validation.bytes <= command.MaxManyBytes || len(tx.validation.unvalidated) == 0 {
+		tx.validation.unvalidated = append(tx.validation.unvalidated, command.Unvalidated{Collection: c.Name, Schema: schema, JSON: bytes.Clone(json)})
 	}
-	if !m.validation.speculate || !c.Settings.Modeled { // Releases before protocol 11 never speculate.
+	if !tx.validation.speculate || !c.Settings.Modeled { // Releases before protocol 11 never speculate.
 		return errUnvalidated
 	}
-	if m.validation.speculated == nil {
-		m.validation.speculated = map[[32]byte]bool{}
+	if tx.validation.speculated == nil {
+		tx.validation.speculated = map[[32]byte]bool{}
 	}
-	m.validation.speculated[sum] = true
+	tx.validation.speculated[sum] = true
 	return nil
 }
 
@@ -104,40 +105,40 @@ func (m *Machine) checkSchema(c *catalog.Collection, json []byte) error {
 // precheckSchema returns the number of items that it examined; the caller must not write any later
 // items. It can examine fewer than all items only if the partial argument is true and the command
 // is allowed to leave items for a later command.
-func (m *Machine) precheckSchema(c *catalog.Collection, items []command.NewEntity, partial bool) (examined int, err error) {
-	hook, _, err := m.hookOf(c)
+func precheckSchema(tx *Tx, c *catalog.Collection, items []command.NewEntity, partial bool) (examined int, err error) {
+	hook, _, err := hookOf(tx, c)
 	if err != nil || c.Settings.Schema == "" && hook == "" {
 		return len(items), err
 	}
-	defer func(limit work.Units) { m.meter.Limit = limit }(m.meter.Limit)
+	defer func(limit work.Units) { tx.Meter.Limit = limit }(tx.Meter.Limit)
 	var unvalidated error
 	for i := range items {
-		if i > 0 && partial && m.mayStop {
+		if i > 0 && partial && tx.MayStop {
 			// Limit this check to a quarter of the allowed work, leaving the rest for writing the
 			// entities.
-			m.meter.Limit = m.slice / 4
+			tx.Meter.Limit = tx.Slice / 4
 		}
 		e := entity.Entity{ID: items[i].ID, JSON: items[i].JSON}
 		if hook != "" {
 			e.Created, e.Modified = items[i].Created, max(items[i].Created, items[i].Modified)
 		}
-		err := m.checkCreate(c, &e)
+		err := checkCreate(tx, c, &e)
 		if err == nil {
-			err = m.checkHook(c, nil, &e)
+			err = checkHook(tx, c, nil, &e)
 		}
 		if err == nil {
-			err = m.checkSchema(c, e.JSON)
+			err = checkSchema(tx, c, e.JSON)
 		}
 		switch {
-		case isUnhooked(err) && unvalidated == nil && len(m.validation.hooks.verdicts) > 0 && i > 0 && partial && m.mayStop:
+		case isUnhooked(err) && unvalidated == nil && len(tx.validation.hooks.verdicts) > 0 && i > 0 && partial && tx.MayStop:
 			return i, nil // Create the items that have verdicts, so that the verdicts of one command stay bounded.
-		case isUnhooked(err) && m.validation.hooks.full:
+		case isUnhooked(err) && tx.validation.hooks.full:
 			return i, err
 		case isUnvalidated(err):
 			unvalidated = err
-		case partial && m.stopsAt(i, err):
+		case partial && tx.StopsAt(i, err):
 			return i, unvalidated
-		case err != nil && command.RejectionCause(err) == nil, isOverBudget(err) && !(partial && m.mayStop):
+		case err != nil && command.RejectionCause(err) == nil, txn.IsOverBudget(err) && !(partial && tx.MayStop):
 			return 0, err
 		}
 	}

@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -15,30 +16,31 @@ import (
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-func (m *Machine) putSettings(cmd *command.Command, op *command.PutSettings) (result, error) {
-	c, err := m.open(cmd.App, op.Collection, nil)
+// PutSettings applies a [command.PutSettings].
+func PutSettings(tx *Tx, op *command.PutSettings) (txn.Result, error) {
+	c, err := Open(tx, op.Collection, nil)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	next, err := m.nextSettings(cmd, c, op, false)
+	next, err := nextSettings(tx, c, op, false)
 	if err == nil && next.Modeled {
-		err = m.completeModel(c, &next)
+		err = completeModel(tx, c, &next)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	return result{}, m.applySettings(cmd, c, next, op.Task)
+	return txn.Result{}, applySettings(tx, c, next, op.Task)
 }
 
 // nextSettings validates op and returns the settings that result from applying it to a collection.
-func (m *Machine) nextSettings(cmd *command.Command, c *catalog.Collection, op *command.PutSettings, allowRoles bool) (next entity.Settings, err error) {
+func nextSettings(tx *Tx, c *catalog.Collection, op *command.PutSettings, allowRoles bool) (next entity.Settings, err error) {
 	if err := checkNotDropping(c); err != nil {
 		return next, err
 	}
 	if next = c.Settings; op.Replace {
 		next = withDefaultIndexes(next)
 	}
-	if err := m.charge(settingsCost(op, &c.Settings)); err != nil {
+	if err := tx.Charge(settingsCost(op, &c.Settings)); err != nil {
 		return next, err
 	}
 	if f := op.Fields; f != nil {
@@ -76,7 +78,7 @@ func (m *Machine) nextSettings(cmd *command.Command, c *catalog.Collection, op *
 		}
 		next.Schema = *s
 	}
-	next.Declared, next.Updated = true, cmd.Time
+	next.Declared, next.Updated = true, tx.Time
 	return next, nil
 }
 
@@ -87,28 +89,29 @@ func settingsCost(op *command.PutSettings, current *entity.Settings) work.Units 
 	if op.Fields != nil {
 		fields = slices.Concat(op.Fields.List, op.Fields.Declared)
 	}
-	cost := priceNewCollection
+	cost := txn.PriceNewCollection
 	for _, field := range fields { // The cost is quadratic because the fields are compared pairwise.
 		cost += work.Of(min(len(fields), entity.MaxFields), 10+work.Units(len(field)/8))
 	}
 	if op.Schema != nil {
-		cost += work.Of(len(*op.Schema), priceWriteByte)
+		cost += work.Of(len(*op.Schema), txn.PriceWriteByte)
 	}
 	rules := cmp.Or(op.Rules, &current.Rules)
 	for i := range rules {
-		cost += work.Of(len(rules[i].Tree), priceRuleByte)
+		cost += work.Of(len(rules[i].Tree), txn.PriceRuleByte)
 	}
 	return cost
 }
 
-func (m *Machine) clearSettings(cmd *command.Command, op *command.ClearSettings) (result, error) {
-	c, err := m.open(cmd.App, op.Collection, nil)
+// ClearSettings applies a [command.ClearSettings].
+func ClearSettings(tx *Tx, op *command.ClearSettings) (txn.Result, error) {
+	c, err := Open(tx, op.Collection, nil)
 	if err != nil || !c.Live() {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	next := withDefaultIndexes(c.Settings)
 	next.Declared, next.Updated, next.UpdatedBy = false, 0, ""
-	return result{}, m.applySettings(cmd, c, next, op.Task)
+	return txn.Result{}, applySettings(tx, c, next, op.Task)
 }
 
 // setRules replaces the row-level rules and the server-assigned properties in next. A nil argument
@@ -204,8 +207,8 @@ func compositesOf(list [][]entity.CompositeKey) (composites []entity.Composite, 
 // applySettings replaces a collection's settings. If the index plan changes, it schedules a task
 // that reindexes the existing entities. Until then, those entities keep the index entries of the
 // old plan.
-func (m *Machine) applySettings(cmd *command.Command, c *catalog.Collection, next entity.Settings, task entity.ID) error {
-	if err := m.planRuleIndexes(c, &next); err != nil {
+func applySettings(tx *Tx, c *catalog.Collection, next entity.Settings, task entity.ID) error {
+	if err := planRuleIndexes(tx, c, &next); err != nil {
 		return err
 	}
 	changes := numberComposites(&next, &c.Settings.Plan) || !samePlan(&next.Plan, &c.Settings.Plan)
@@ -229,7 +232,7 @@ func (m *Machine) applySettings(cmd *command.Command, c *catalog.Collection, nex
 	var job *entity.Task
 	if changes && len(older) > 0 {
 		var err error
-		if job, err = m.planReindex(cmd, c, next.Plan.Generation, task, 0); err != nil {
+		if job, err = planReindex(tx, c, next.Plan.Generation, task, 0); err != nil {
 			return err
 		}
 		job.Total = c.Count
@@ -240,10 +243,10 @@ func (m *Machine) applySettings(cmd *command.Command, c *catalog.Collection, nex
 	}
 	c.SetSettings(next, older)
 	if c.Journaled { // Wake live queries, because the new row-level rules may change their results.
-		m.noteChange(c.App, c.ID)
+		tx.Notify(c.ID)
 	}
 	if job != nil {
-		return m.recordTask(job)
+		return tx.PutTask(job)
 	}
 	return nil
 }
@@ -283,51 +286,52 @@ func numberComposites(s *entity.Settings, before *entity.IndexPlan) (changes boo
 }
 
 // planReindex validates and returns a task that reindexes a collection.
-func (m *Machine) planReindex(cmd *command.Command, c *catalog.Collection, generation uint32, id entity.ID, updated int64) (*entity.Task, error) {
+func planReindex(tx *Tx, c *catalog.Collection, generation uint32, id entity.ID, updated int64) (*entity.Task, error) {
 	t := &entity.Task{
-		ID: id, Kind: entity.TaskReindex, App: cmd.App, Priority: entity.Normal, State: entity.TaskReady,
-		Created: cmd.Time, NotBefore: max(cmd.Time, 0),
+		ID: id, Kind: entity.TaskReindex, App: tx.App, Priority: entity.Normal, State: entity.TaskReady,
+		Created: tx.Time, NotBefore: max(tx.Time, 0),
 		Body: entity.AppendWalk(nil, &entity.Walk{Collection: c.Name, Next: 1, Until: c.Next, Generation: generation, Time: updated}),
 	}
-	if err := checkTask(t); err != nil {
+	if err := txn.CheckTask(t); err != nil {
 		return nil, err
 	}
-	_, known, err := storage.ReadTask(m.batch, id)
+	_, known, err := storage.ReadTask(tx.Batch, id)
 	if err == nil && known {
 		err = command.Reject(fault.Conflict, "task %s already exists", id)
 	}
 	if err == nil {
-		err = m.checkTaskLimit(cmd.App)
+		err = tx.CheckTaskLimit()
 	}
 	return t, err
 }
 
-func (m *Machine) reindex(cmd *command.Command, op *command.Reindex) (result, error) {
-	c, err := m.open(cmd.App, op.Collection, nil)
+// Reindex applies a [command.Reindex].
+func Reindex(tx *Tx, op *command.Reindex) (txn.Result, error) {
+	c, err := Open(tx, op.Collection, nil)
 	if err == nil && !c.Live() {
 		err = command.Reject(fault.ServiceResourceNotFound, "collection %s not found", command.Excerpt(op.Collection))
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	if replan, err := m.reindexNeedsPlan(c); err != nil {
-		return result{}, err
+	if replan, err := reindexNeedsPlan(tx, c); err != nil {
+		return txn.Result{}, err
 	} else if replan {
 		next := c.Settings
-		next.Reindexed = cmd.Time
-		return result{}, m.applySettings(cmd, c, next, op.Task)
+		next.Reindexed = tx.Time
+		return txn.Result{}, applySettings(tx, c, next, op.Task)
 	}
-	t, err := m.planReindex(cmd, c, c.Settings.Plan.Generation, op.Task, op.Updated)
+	t, err := planReindex(tx, c, c.Settings.Plan.Generation, op.Task, op.Updated)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	for _, o := range c.Older {
 		t.Total += o.Count
 	}
 	next := c.Settings
-	next.Reindexed, next.Job = cmd.Time, op.Task
+	next.Reindexed, next.Job = tx.Time, op.Task
 	c.SetSettings(next, c.Older)
-	return result{}, m.recordTask(t)
+	return txn.Result{}, tx.PutTask(t)
 }
 
 func checkSeqCount(seqs []entity.Seq) error {
@@ -338,48 +342,49 @@ func checkSeqCount(seqs []entity.Seq) error {
 }
 
 // eachEntity calls visit for each existing entity in seqs, and stops under the same conditions as
-// [Machine.eachItem]. The callback receives the entity's index in seqs and must not retain the
+// [txn.Tx.EachItem]. The callback receives the entity's index in seqs and must not retain the
 // entity. The returned result records how many elements of seqs were not processed.
-func (m *Machine) eachEntity(c *catalog.Collection, seqs []entity.Seq, visit func(i int, e *entity.Entity) error) (result, error) {
+func eachEntity(tx *Tx, c *catalog.Collection, seqs []entity.Seq, visit func(i int, e *entity.Entity) error) (txn.Result, error) {
 	if !c.Exists {
-		return result{}, nil
+		return txn.Result{}, nil
 	}
-	done, err := m.eachItem(len(seqs), func(i int) error {
-		if cap(m.stored) > maxArena {
-			m.stored = nil
+	done, err := tx.EachItem(len(seqs), func(i int) error {
+		if cap(tx.stored) > txn.MaxBuffer {
+			tx.stored = nil
 		}
-		m.key = keys.AppendEntity(m.key[:0], c.Partition, c.App, c.ID, seqs[i])
-		raw, ok, err := m.batch.Get(m.stored[:0], m.key)
+		tx.Key = keys.AppendEntity(tx.Key[:0], c.Partition, c.App, c.ID, seqs[i])
+		raw, ok, err := tx.Batch.Get(tx.stored[:0], tx.Key)
 		if err != nil || !ok {
 			return err
 		}
-		m.stored = raw
+		tx.stored = raw
 		e, err := entity.DecodeRecord(raw)
 		if err != nil {
 			return err
 		}
 		return visit(i, &e)
 	})
-	return result{Outcome: command.Outcome{Remaining: len(seqs) - done}}, err
+	return txn.Result{Outcome: command.Outcome{Remaining: len(seqs) - done}}, err
 }
 
-func (m *Machine) reindexStep(cmd *command.Command, op *command.ReindexStep) (result, error) {
+// ReindexStep applies a [command.ReindexStep].
+func ReindexStep(tx *Tx, op *command.ReindexStep) (txn.Result, error) {
 	if err := checkSeqCount(op.Seqs); err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	c, err := m.open(cmd.App, op.Collection, nil)
+	c, err := Open(tx, op.Collection, nil)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	return m.eachEntity(c, op.Seqs, func(i int, e *entity.Entity) error {
+	return eachEntity(tx, c, op.Seqs, func(i int, e *entity.Entity) error {
 		if e.Generation == c.Settings.Plan.Generation {
 			return nil
 		}
-		d := m.draftAt(0)
+		d := draftAt(tx, 0)
 		d.entity = *e
 		c.DiscardProvisional()
-		m.extendForFirstItem(i)
-		if err := m.rebuild(d, c, e); command.RejectionCause(err) != nil && !m.stopsAt(i, err) {
+		tx.ExtendForFirstItem(i)
+		if err := rebuild(tx, d, c, e); command.RejectionCause(err) != nil && !tx.StopsAt(i, err) {
 			// Skip an entity that cannot be reindexed. It keeps its old index entries, and the
 			// reindex task reports it.
 			return nil
@@ -389,42 +394,43 @@ func (m *Machine) reindexStep(cmd *command.Command, op *command.ReindexStep) (re
 		if err := c.Register(); err != nil {
 			return err
 		}
-		if err := m.replace(c, e, d); err != nil {
+		if err := replace(tx, c, e, d); err != nil {
 			return err
 		}
 		return nil
 	})
 }
 
-func (m *Machine) clearStep(cmd *command.Command, op *command.ClearStep) (result, error) {
-	if cmd.App == entity.Management {
-		return result{}, command.Reject(fault.ForbiddenOperation, "entities of the management application cannot be deleted directly")
+// ClearStep applies a [command.ClearStep].
+func ClearStep(tx *Tx, op *command.ClearStep) (txn.Result, error) {
+	if tx.App == entity.Management {
+		return txn.Result{}, command.Reject(fault.ForbiddenOperation, "entities of the management application cannot be deleted directly")
 	}
 	if err := checkSeqCount(op.Seqs); err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	c, err := m.open(cmd.App, op.Collection, nil)
+	c, err := Open(tx, op.Collection, nil)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	var connected []entity.End
-	res, err := m.eachEntity(c, op.Seqs, func(_ int, e *entity.Entity) error {
+	res, err := eachEntity(tx, c, op.Seqs, func(_ int, e *entity.Entity) error {
 		if op.Before != 0 && e.Modified >= op.Before {
 			return nil
 		}
-		if err := m.remove(c, e); isRestricted(err) {
+		if err := Remove(tx, c, e); isRestricted(err) {
 			return nil
 		} else if err != nil {
 			return err
 		}
-		m.touch(cmd.App, c.Name)
+		touch(tx, c.Name)
 		if mayHaveEdges(c, e) {
 			connected = append(connected, entity.End{Collection: c.ID, Seq: e.Seq})
 		}
-		return m.removeAccessData(c, e.ID)
+		return RemoveAccessData(tx, c, e.ID)
 	})
 	if err == nil {
-		err = m.unlinkDeleted(cmd, connected)
+		err = unlinkDeleted(tx, connected)
 	}
 	return res, err
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -29,11 +30,11 @@ func errLastAdmin() error {
 }
 
 // checkTeamSettings rejects invalid team settings.
-func (m *Machine) checkTeamSettings(app entity.AppID, t *entity.TeamSettings) error {
+func checkTeamSettings(tx *Tx, t *entity.TeamSettings) error {
 	if !t.Enabled() {
 		return nil
 	}
-	defaults, err := storage.ReadCollectionDefaults(m.batch, app)
+	defaults, err := storage.ReadCollectionDefaults(tx.Batch, tx.App)
 	switch {
 	case err != nil:
 		return err
@@ -51,12 +52,12 @@ func (m *Machine) checkTeamSettings(app entity.AppID, t *entity.TeamSettings) er
 
 // teamSettings returns an application's team settings. It rejects the command if the application
 // has no teams or the caller is a guest.
-func (m *Machine) teamSettings(app entity.AppID) (entity.AppModel, error) {
-	m.meter.Add(priceGet)
-	a, err := m.appModel(app)
+func teamSettings(tx *Tx) (entity.AppModel, error) {
+	tx.Meter.Add(txn.PriceGet)
+	a, err := appModel(tx)
 	switch {
 	case err != nil:
-	case m.caller.subjectToRules && m.caller.identity.User.IsZero():
+	case tx.caller.subjectToRules && tx.caller.identity.User.IsZero():
 		err = command.Reject(fault.Unauthorized, "teams require a signed-in user")
 	case !a.Teams.Enabled():
 		err = command.Reject(fault.ServiceResourceNotFound, "teams are not enabled for this application")
@@ -66,15 +67,15 @@ func (m *Machine) teamSettings(app entity.AppID) (entity.AppModel, error) {
 
 // authorizeTeam checks that id is a team and that the caller is unrestricted or one of its members.
 // If needAdmin is set, the member must be a team admin.
-func (m *Machine) authorizeTeam(app entity.AppID, id entity.ID, needAdmin bool) (entity.AppModel, error) {
-	a, err := m.teamSettings(app)
+func authorizeTeam(tx *Tx, id entity.ID, needAdmin bool) (entity.AppModel, error) {
+	a, err := teamSettings(tx)
 	if err != nil {
 		return a, err
 	}
-	_, isTeam, err := storage.ReadTeam(m.batch, app, id)
+	_, isTeam, err := storage.ReadTeam(tx.Batch, tx.App, id)
 	role := entity.TeamAdmin
-	if err == nil && m.caller.subjectToRules {
-		role, err = storage.RoleIn(m.batch, app, m.caller.identity.User, id)
+	if err == nil && tx.caller.subjectToRules {
+		role, err = storage.RoleIn(tx.Batch, tx.App, tx.caller.identity.User, id)
 	}
 	switch {
 	case err != nil:
@@ -95,11 +96,11 @@ func checkTeamRole(teams *entity.TeamSettings, role string) error {
 
 // checkNotTeam rejects a user's command that joins, changes or deletes a team as if it were an
 // ordinary group.
-func (m *Machine) checkNotTeam(c *catalog.Collection, id entity.ID) error {
-	if !m.caller.subjectToRules || c.Name != groups {
+func checkNotTeam(tx *Tx, c *catalog.Collection, id entity.ID) error {
+	if !tx.caller.subjectToRules || c.Name != groups {
 		return nil
 	}
-	_, isTeam, err := storage.ReadTeam(m.batch.Batch, c.App, id)
+	_, isTeam, err := storage.ReadTeam(tx.Unmetered, c.App, id)
 	if err == nil && isTeam {
 		err = command.Reject(fault.Unauthorized, "users can manage a team only through /_teams and join it only by invitation")
 	}
@@ -107,40 +108,40 @@ func (m *Machine) checkNotTeam(c *catalog.Collection, id entity.ID) error {
 }
 
 // checkLeaving rejects a user's command that removes another user from a team, or the last admin.
-func (m *Machine) checkLeaving(app entity.AppID, user entity.ID, targets []command.Ref) error {
-	if !m.caller.subjectToRules {
+func checkLeaving(tx *Tx, user entity.ID, targets []command.Ref) error {
+	if !tx.caller.subjectToRules {
 		return nil
 	}
-	if a, err := m.appModel(app); err != nil || !a.HasTeams {
+	if a, err := appModel(tx); err != nil || !a.HasTeams {
 		return err
 	}
 	for i := range targets {
-		group, found, err := m.resolve(app, &targets[i])
+		group, found, err := resolve(tx, &targets[i])
 		switch {
 		case err != nil || !found:
-		case user != m.caller.identity.User:
-			err = m.checkNotTeam(group.collection, group.ID)
+		case user != tx.caller.identity.User:
+			err = checkNotTeam(tx, group.collection, group.ID)
 		default:
-			err = m.checkOtherAdmin(app, user, group.ID)
+			err = checkOtherAdmin(tx, user, group.ID)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return m.charge(0)
+	return tx.Charge(0)
 }
 
 // checkOtherAdmin rejects a user's command if the given user is the only admin of a team. It allows
 // the command while teams are disabled, because the user then cannot appoint another admin.
-func (m *Machine) checkOtherAdmin(app entity.AppID, user, team entity.ID) error {
-	admins, _, err := storage.ReadTeam(m.batch, app, team)
-	if err != nil || admins != 1 || !m.caller.subjectToRules {
+func checkOtherAdmin(tx *Tx, user, team entity.ID) error {
+	admins, _, err := storage.ReadTeam(tx.Batch, tx.App, team)
+	if err != nil || admins != 1 || !tx.caller.subjectToRules {
 		return err
 	}
-	if a, err := m.appModel(app); err != nil || !a.Teams.Enabled() {
+	if a, err := appModel(tx); err != nil || !a.Teams.Enabled() {
 		return err
 	}
-	role, err := storage.RoleIn(m.batch, app, user, team)
+	role, err := storage.RoleIn(tx.Batch, tx.App, user, team)
 	if err == nil && role == entity.TeamAdmin {
 		err = errLastAdmin()
 	}
@@ -154,9 +155,9 @@ type storedRole struct {
 }
 
 // rolesOf returns the role records of a user.
-func (m *Machine) rolesOf(app entity.AppID, user entity.End) (roles []storedRole, err error) {
-	lower, upper := keys.ModelRange(m.cfg.Partition, app, keys.ModelRole, keys.AppendEnd(nil, user))
-	scanned := m.batch.Scan(lower, upper, func(key, value []byte) bool {
+func rolesOf(tx *Tx, user entity.End) (roles []storedRole, err error) {
+	lower, upper := keys.ModelRange(tx.Partition, tx.App, keys.ModelRole, keys.AppendEnd(nil, user))
+	scanned := tx.Batch.Scan(lower, upper, func(key, value []byte) bool {
 		role := storedRole{key: bytes.Clone(key)}
 		err = entity.Decode(value, &role.TeamRole)
 		roles = append(roles, role)
@@ -169,125 +170,125 @@ func (m *Machine) rolesOf(app entity.AppID, user entity.End) (roles []storedRole
 }
 
 // readRoles loads the caller's team roles.
-func (m *Machine) readRoles() error {
-	if m.caller.identity.Roles != nil || m.caller.identity.User.IsZero() {
+func readRoles(tx *Tx) error {
+	if tx.caller.identity.Roles != nil || tx.caller.identity.User.IsZero() {
 		return nil
 	}
-	self, found, err := m.callerAccount()
+	self, found, err := callerAccount(tx)
 	if err != nil || !found {
 		return err
 	}
-	roles, err := m.rolesOf(m.caller.app, self)
-	m.caller.identity.Roles = make(map[entity.ID]string, len(roles))
+	roles, err := rolesOf(tx, self)
+	tx.caller.identity.Roles = make(map[entity.ID]string, len(roles))
 	for _, role := range roles {
-		m.caller.identity.Roles[role.Team] = role.Role
+		tx.caller.identity.Roles[role.Team] = role.Role
 	}
 	return err
 }
 
 // rolesOfDeleted returns the role records of an entity that is being deleted, if it is a user.
-func (m *Machine) rolesOfDeleted(c *catalog.Collection, e *entity.Entity) ([]storedRole, error) {
+func rolesOfDeleted(tx *Tx, c *catalog.Collection, e *entity.Entity) ([]storedRole, error) {
 	if c.Name != users || !e.HasOut {
 		return nil, nil
 	}
-	if a, err := m.appModel(c.App); err != nil || !a.HasTeams {
+	if a, err := appModel(tx); err != nil || !a.HasTeams {
 		return nil, err
 	}
-	return m.rolesOf(c.App, entity.End{Collection: c.ID, Seq: e.Seq})
+	return rolesOf(tx, entity.End{Collection: c.ID, Seq: e.Seq})
 }
 
 // checkLastAdmin rejects a user's command that deletes the account of a team's only admin.
-func (m *Machine) checkLastAdmin(c *catalog.Collection, e *entity.Entity) error {
-	if !m.caller.subjectToRules {
+func checkLastAdmin(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
+	if !tx.caller.subjectToRules {
 		return nil
 	}
-	roles, err := m.rolesOfDeleted(c, e)
+	roles, err := rolesOfDeleted(tx, c, e)
 	for i := 0; i < len(roles) && err == nil; i++ {
-		err = m.checkOtherAdmin(c.App, e.ID, roles[i].Team)
+		err = checkOtherAdmin(tx, e.ID, roles[i].Team)
 	}
 	return err
 }
 
 // removeTeamData removes the team records that belong to a user or group that is being deleted. The
 // roles of a team's members are removed later, with their edges.
-func (m *Machine) removeTeamData(c *catalog.Collection, e *entity.Entity) error {
+func removeTeamData(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	if c.Name != users && c.Name != groups {
 		return nil
 	}
-	if a, err := m.appModel(c.App); err != nil || !a.HasTeams {
+	if a, err := appModel(tx); err != nil || !a.HasTeams {
 		return err
 	}
 	if c.Name == users {
-		m.batch.Delete(m.modelKey(c.App, keys.ModelSent, e.ID[:]))
-		roles, err := m.rolesOfDeleted(c, e)
+		tx.Batch.Delete(modelKey(tx, keys.ModelSent, e.ID[:]))
+		roles, err := rolesOfDeleted(tx, c, e)
 		for i := 0; i < len(roles) && err == nil; i++ {
-			err = m.removeRole(c.App, roles[i].key, &roles[i].TeamRole)
+			err = removeRole(tx, roles[i].key, &roles[i].TeamRole)
 		}
 		return err
 	}
-	invitations, err := m.invitationsOf(c.App, e.ID)
+	invitations, err := invitationsOf(tx, e.ID)
 	for i := range invitations {
-		m.removeInvitation(c.App, &invitations[i])
+		removeInvitation(tx, &invitations[i])
 	}
-	m.batch.Delete(m.modelKey(c.App, keys.ModelTeam, e.ID[:]))
+	tx.Batch.Delete(modelKey(tx, keys.ModelTeam, e.ID[:]))
 	return err
 }
 
 // dropRole removes the role that belongs to an edge, if the edge is a membership with a role.
-func (m *Machine) dropRole(app entity.AppID, e *edge) error {
+func dropRole(tx *Tx, e *edge) error {
 	var role entity.TeamRole
-	key := storage.RoleKey(m.cfg.Partition, app, e.source, e.target)
-	if found, err := storage.ReadModel(m.batch.Batch, key, &role); err != nil || !found {
+	key := storage.RoleKey(tx.Partition, tx.App, e.source, e.target)
+	if found, err := storage.ReadModel(tx.Unmetered, key, &role); err != nil || !found {
 		return err
 	}
-	if verb, _, err := m.catalog.Verb(app, entity.VerbGroups); err != nil || verb != e.verb {
+	if verb, _, err := tx.Catalog.Verb(tx.App, entity.VerbGroups); err != nil || verb != e.verb {
 		return err
 	}
 	// The team may have been deleted, and another group may have been created with the same UUID.
-	if end, _, err := m.locate(app, role.Team); err != nil || end != e.target {
-		m.batch.Delete(key)
+	if end, _, err := locate(tx, role.Team); err != nil || end != e.target {
+		tx.Batch.Delete(key)
 		return err
 	}
-	return m.removeRole(app, key, &role)
+	return removeRole(tx, key, &role)
 }
 
 // removeRole deletes a role record and updates the team's number of admins.
-func (m *Machine) removeRole(app entity.AppID, key []byte, role *entity.TeamRole) error {
-	if m.batch.Delete(key); role.Role != entity.TeamAdmin {
+func removeRole(tx *Tx, key []byte, role *entity.TeamRole) error {
+	if tx.Batch.Delete(key); role.Role != entity.TeamAdmin {
 		return nil
 	}
-	admins, isTeam, err := storage.ReadTeam(m.batch, app, role.Team)
+	admins, isTeam, err := storage.ReadTeam(tx.Batch, tx.App, role.Team)
 	if isTeam && admins > 0 {
-		m.putTeam(app, role.Team, admins-1)
+		putTeam(tx, role.Team, admins-1)
 	}
 	return err
 }
 
 // touchTeams makes live queries read their lists of teams, members and invitations again.
-func (m *Machine) touchTeams(app entity.AppID) { m.touch(app, groups) }
+func touchTeams(tx *Tx) { touch(tx, groups) }
 
-func (m *Machine) putTeam(app entity.AppID, id entity.ID, admins uint64) {
-	m.touchTeams(app)
-	m.putModel(m.modelKey(app, keys.ModelTeam, id[:]), (*entity.Counter)(&admins))
+func putTeam(tx *Tx, id entity.ID, admins uint64) {
+	touchTeams(tx)
+	tx.Put(modelKey(tx, keys.ModelTeam, id[:]), (*entity.Counter)(&admins))
 }
 
 // markTeam makes a group a team, unless it already is one.
-func (m *Machine) markTeam(app entity.AppID, id entity.ID) error {
-	if _, isTeam, err := storage.ReadTeam(m.batch, app, id); err != nil || isTeam {
+func markTeam(tx *Tx, id entity.ID) error {
+	if _, isTeam, err := storage.ReadTeam(tx.Batch, tx.App, id); err != nil || isTeam {
 		return err
 	}
-	m.putTeam(app, id, 0)
-	a, err := m.appModel(app)
+	putTeam(tx, id, 0)
+	a, err := appModel(tx)
 	if err == nil && !a.HasTeams {
 		a.HasTeams = true
-		m.putAppModel(app, &a)
+		putAppModel(tx, &a)
 	}
 	return err
 }
 
-// member returns the account of a user who is or becomes a member of a team.
-func (m *Machine) member(app entity.AppID, id entity.ID) (locatedEntity, error) {
-	user, found, err := m.resolve(app, &command.Ref{Collection: users, Target: command.Target{ID: id}})
+// memberAccount returns the account of a user who is or becomes a member of a team.
+func memberAccount(tx *Tx, id entity.ID) (locatedEntity, error) {
+	user, found, err := resolve(tx, &command.Ref{Collection: users, Target: command.Target{ID: id}})
 	if err == nil && !found {
 		err = command.Reject(fault.ServiceResourceNotFound, "team member not found")
 	}
@@ -297,49 +298,49 @@ func (m *Machine) member(app entity.AppID, id entity.ID) (locatedEntity, error) 
 
 // setRole gives a user a role in a team, and adds the user to the team if necessary. The caller
 // must already have been authorized. If setRole returns a rejection, it has written nothing.
-func (m *Machine) setRole(cmd *command.Command, user *locatedEntity, team entity.ID, role string) error {
-	current, err := storage.RoleIn(m.batch, cmd.App, user.ID, team)
+func setRole(tx *Tx, user *locatedEntity, team entity.ID, role string) error {
+	current, err := storage.RoleIn(tx.Batch, tx.App, user.ID, team)
 	if err != nil || current == role {
 		return err
 	}
 	if current == "" {
-		if err := m.addMember(cmd, user, team); err != nil {
+		if err := addMember(tx, user, team); err != nil {
 			return err
 		}
 	}
-	end, _, err := m.locate(cmd.App, team)
+	end, _, err := locate(tx, team)
 	if err != nil {
 		return err
 	}
-	key := storage.RoleKey(m.cfg.Partition, cmd.App, user.end(), end)
-	if err := m.removeRole(cmd.App, key, &entity.TeamRole{Team: team, Role: current}); err != nil {
+	key := storage.RoleKey(tx.Partition, tx.App, user.end(), end)
+	if err := removeRole(tx, key, &entity.TeamRole{Team: team, Role: current}); err != nil {
 		return err
 	}
-	if m.touchMemberships(cmd.App, entity.VerbGroups); role != entity.TeamMember {
-		m.putModel(key, &entity.TeamRole{Team: team, Role: role})
+	if touchMemberships(tx, entity.VerbGroups); role != entity.TeamMember {
+		tx.Put(key, &entity.TeamRole{Team: team, Role: role})
 	}
 	if role != entity.TeamAdmin {
 		return nil
 	}
-	admins, _, err := storage.ReadTeam(m.batch, cmd.App, team)
-	m.putTeam(cmd.App, team, admins+1)
+	admins, _, err := storage.ReadTeam(tx.Batch, tx.App, team)
+	putTeam(tx, team, admins+1)
 	return err
 }
 
 // addMember connects a user to a team on the server's authority.
-func (m *Machine) addMember(cmd *command.Command, user *locatedEntity, team entity.ID) error {
-	verb, _, err := m.verb(cmd.App, entity.VerbGroups)
+func addMember(tx *Tx, user *locatedEntity, team entity.ID) error {
+	verb, _, err := lookUpVerb(tx, entity.VerbGroups)
 	if err != nil {
 		return err
 	}
-	if n, err := storage.EdgeCount(m.batch, cmd.App, user.end(), keys.Outbound, verb.id); err != nil {
+	if n, err := storage.EdgeCount(tx.Batch, tx.App, user.end(), keys.Outbound, verb.id); err != nil {
 		return err
 	} else if n >= rule.MaxGroups {
 		return command.Reject(fault.IllegalArgument, "user already belongs to the maximum of %d groups", rule.MaxGroups)
 	}
-	defer func(original caller) { m.caller = original }(m.caller)
-	m.caller = caller{app: cmd.App}
-	_, err = m.addConnection(cmd, &command.Connect{
+	defer func(original caller) { tx.caller = original }(tx.caller)
+	tx.caller = caller{}
+	_, err = addConnection(tx, &command.Connect{
 		Source: command.Ref{Collection: users, Target: command.Target{ID: user.ID}}, Verb: entity.VerbGroups,
 		Target: command.Ref{Collection: groups, Target: command.Target{ID: team}}, Keep: true,
 	}, true)
@@ -347,17 +348,17 @@ func (m *Machine) addMember(cmd *command.Command, user *locatedEntity, team enti
 }
 
 // teamResult returns a result that contains a team.
-func (m *Machine) teamResult(app entity.AppID, id entity.ID) (result, error) {
-	team, found, err := m.resolve(app, &command.Ref{Collection: groups, Target: command.Target{ID: id}})
+func teamResult(tx *Tx, id entity.ID) (txn.Result, error) {
+	team, found, err := resolve(tx, &command.Ref{Collection: groups, Target: command.Target{ID: id}})
 	if err == nil && !found {
-		err = fault.New(fault.Corrupt, "team %s of application %d has no group", id, app)
+		err = fault.New(fault.Corrupt, "team %s of application %d has no group", id, tx.App)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	team.JSON = bytes.Clone(team.JSON)
-	res := m.newResult(1)
-	m.addCopy(&res, team.collection, team.Entity) // The caller may leave the team before a retry.
+	res := txn.NewResult(1)
+	addCopy(tx, &res, team.collection, team.Entity) // The caller may leave the team before a retry.
 	return res, nil
 }
 
@@ -368,97 +369,99 @@ func checkGroupRules(rules *command.Rules) error {
 	return nil
 }
 
-// createTeam must run inside [Machine.atomically].
-func (m *Machine) createTeam(cmd *command.Command, op *command.CreateTeam) (result, error) {
-	_, err := m.teamSettings(cmd.App)
+// CreateTeam applies a [command.CreateTeam].
+func CreateTeam(tx *Tx, op *command.CreateTeam) (txn.Result, error) {
+	_, err := teamSettings(tx)
 	if err == nil {
 		err = checkGroupRules(&op.Rules)
 	}
 	if err == nil {
-		_, err = m.createEntities(cmd, &command.CreateEntities{Rules: op.Rules, Items: []command.NewEntity{op.Team}}, nil)
+		_, err = createEntities(tx, &command.CreateEntities{Rules: op.Rules, Items: []command.NewEntity{op.Team}}, nil)
 	}
 	if err == nil {
-		err = m.markTeam(cmd.App, op.Team.ID)
+		err = markTeam(tx, op.Team.ID)
 	}
-	if err == nil && m.caller.subjectToRules {
+	if err == nil && tx.caller.subjectToRules {
 		var user locatedEntity
-		if user, err = m.member(cmd.App, m.caller.identity.User); err == nil {
-			err = m.setRole(cmd, &user, op.Team.ID, entity.TeamAdmin)
+		if user, err = memberAccount(tx, tx.caller.identity.User); err == nil {
+			err = setRole(tx, &user, op.Team.ID, entity.TeamAdmin)
 		}
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	return m.teamResult(cmd.App, op.Team.ID)
+	return teamResult(tx, op.Team.ID)
 }
 
-func (m *Machine) updateTeam(cmd *command.Command, op *command.UpdateTeam) (result, error) {
+// UpdateTeam applies a [command.UpdateTeam].
+func UpdateTeam(tx *Tx, op *command.UpdateTeam) (txn.Result, error) {
 	if err := checkGroupRules(&op.Rules); err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	if _, err := m.authorizeTeam(cmd.App, op.Team, true); err != nil {
-		return result{}, err
+	if _, err := authorizeTeam(tx, op.Team, true); err != nil {
+		return txn.Result{}, err
 	}
-	m.caller.team = op.Team
-	c, err := m.peek(cmd.App, groups)
+	tx.caller.team = op.Team
+	c, err := tx.Peek(groups)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	updated, err := m.updateEntity(cmd, &command.UpdateEntity{Rules: op.Rules, Target: command.Target{ID: op.Team}, Patch: op.Patch})
+	updated, err := UpdateEntity(tx, &command.UpdateEntity{Rules: op.Rules, Target: command.Target{ID: op.Team}, Patch: op.Patch})
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	res := m.newResult(1)
-	m.addCopy(&res, c, updated.Entities[0])
+	res := txn.NewResult(1)
+	addCopy(tx, &res, c, updated.Entities[0])
 	return res, nil
 }
 
-func (m *Machine) deleteTeam(cmd *command.Command, op *command.DeleteTeam) (result, error) {
-	if _, err := m.authorizeTeam(cmd.App, op.Team, true); err != nil {
-		return result{}, err
+// DeleteTeam applies a [command.DeleteTeam].
+func DeleteTeam(tx *Tx, op *command.DeleteTeam) (txn.Result, error) {
+	if _, err := authorizeTeam(tx, op.Team, true); err != nil {
+		return txn.Result{}, err
 	}
-	m.caller.team = op.Team
-	return m.deleteEntity(cmd, &command.DeleteEntity{Collection: groups, Target: command.Target{ID: op.Team}})
+	tx.caller.team = op.Team
+	return DeleteEntity(tx, &command.DeleteEntity{Collection: groups, Target: command.Target{ID: op.Team}})
 }
 
-// setTeamMember must run inside [Machine.atomically].
-func (m *Machine) setTeamMember(cmd *command.Command, op *command.SetTeamMember) (result, error) {
-	leaves := op.Role == "" && op.User == m.caller.identity.User
-	a, err := m.authorizeTeam(cmd.App, op.Team, !leaves)
+// SetTeamMember applies a [command.SetTeamMember].
+func SetTeamMember(tx *Tx, op *command.SetTeamMember) (txn.Result, error) {
+	leaves := op.Role == "" && op.User == tx.caller.identity.User
+	a, err := authorizeTeam(tx, op.Team, !leaves)
 	if err == nil && op.Role != "" {
 		err = checkTeamRole(&a.Teams, op.Role)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	user, err := m.member(cmd.App, op.User)
+	user, err := memberAccount(tx, op.User)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	current, err := storage.RoleIn(m.batch, cmd.App, op.User, op.Team)
-	if err == nil && current == "" && (op.Role == "" || m.caller.subjectToRules) {
+	current, err := storage.RoleIn(tx.Batch, tx.App, op.User, op.Team)
+	if err == nil && current == "" && (op.Role == "" || tx.caller.subjectToRules) {
 		err = command.Reject(fault.ServiceResourceNotFound, "team member not found")
 	}
 	if err == nil && op.Role != entity.TeamAdmin {
-		err = m.checkOtherAdmin(cmd.App, op.User, op.Team)
+		err = checkOtherAdmin(tx, op.User, op.Team)
 	}
 	switch {
 	case err != nil:
 	case op.Role == "":
-		err = m.removeMember(cmd, op.User, op.Team)
+		err = removeMember(tx, op.User, op.Team)
 	default:
-		err = m.setRole(cmd, &user, op.Team, op.Role)
+		err = setRole(tx, &user, op.Team, op.Role)
 	}
-	res := m.newResult(1)
-	m.addCopy(&res, user.collection, user.Entity)
+	res := txn.NewResult(1)
+	addCopy(tx, &res, user.collection, user.Entity)
 	return res, err
 }
 
 // removeMember disconnects a user from a team on the server's authority.
-func (m *Machine) removeMember(cmd *command.Command, user, team entity.ID) error {
-	defer func(original caller) { m.caller = original }(m.caller)
-	m.caller = caller{app: cmd.App}
-	_, err := m.disconnect(cmd, &command.Disconnect{
+func removeMember(tx *Tx, user, team entity.ID) error {
+	defer func(original caller) { tx.caller = original }(tx.caller)
+	tx.caller = caller{}
+	_, err := Disconnect(tx, &command.Disconnect{
 		Source: command.Ref{Collection: users, Target: command.Target{ID: user}}, Verb: entity.VerbGroups, Strict: true,
 		Targets: []command.Ref{{Collection: groups, Target: command.Target{ID: team}}},
 	})
@@ -466,8 +469,8 @@ func (m *Machine) removeMember(cmd *command.Command, user, team entity.ID) error
 }
 
 // importTeam makes a group a team and restores the role of one member, if the item has a user.
-func (m *Machine) importTeam(cmd *command.Command, item *command.ModelItem) error {
-	_, found, err := m.resolve(cmd.App, &command.Ref{Collection: groups, Target: command.Target{ID: item.Target}})
+func importTeam(tx *Tx, item *command.ModelItem) error {
+	_, found, err := resolve(tx, &command.Ref{Collection: groups, Target: command.Target{ID: item.Target}})
 	if err == nil && !found {
 		err = errTeamNotFound()
 	}
@@ -475,19 +478,19 @@ func (m *Machine) importTeam(cmd *command.Command, item *command.ModelItem) erro
 		return err
 	}
 	if item.User.IsZero() {
-		return m.markTeam(cmd.App, item.Target)
+		return markTeam(tx, item.Target)
 	}
 	if !entity.ValidTeamRole(item.Role) {
 		return command.Reject(fault.IllegalArgument, "unknown team role %q", command.Excerpt(item.Role))
 	}
-	user, err := m.member(cmd.App, item.User)
+	user, err := memberAccount(tx, item.User)
 	if err != nil {
 		return err
 	}
-	if _, isTeam, err := storage.ReadTeam(m.batch, cmd.App, item.Target); err != nil {
+	if _, isTeam, err := storage.ReadTeam(tx.Batch, tx.App, item.Target); err != nil {
 		return err
 	} else if !isTeam {
 		return errTeamNotFound()
 	}
-	return m.setRole(cmd, &user, item.Target, item.Role)
+	return setRole(tx, &user, item.Target, item.Role)
 }

@@ -1,29 +1,20 @@
-package raftfsm
+package data
 
 import (
 	"encoding/binary"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/functions"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-// callContextOf returns the call context in which a command starts.
-func callContextOf(cmd *command.Command) callContext {
-	cause := entity.Cause{User: cmd.By.User, Admin: !cmd.By.SubjectToRules && cmd.Kind() != command.KindStepTask}
-	return callContext{cause: cause, noTriggers: skipsTriggers(cmd.Op)}
-}
-
+// skipsTriggers reports whether op imports, reindexes or clears a collection.
 func skipsTriggers(op command.Op) bool {
-	switch op := op.(type) {
-	case command.StepTask:
-		return skipsTriggers(op.Effect)
-	case command.Validated:
-		return skipsTriggers(op.Op)
-	case command.Together:
-		return skipsTriggers(op.First)
+	switch command.Main(op).(type) {
 	case command.ImportEntities, command.ImportEdges, command.ImportData, command.ImportModel, command.ClearStep, command.ReindexStep:
 		return true
 	}
@@ -32,11 +23,11 @@ func skipsTriggers(op command.Op) bool {
 
 // triggerOf returns the trigger that the current command queues for a change to a collection, or ""
 // if there is none.
-func (m *Machine) triggerOf(c *catalog.Collection) (string, error) {
-	if m.calls.noTriggers || c.Settings.Dropping {
+func triggerOf(tx *Tx, c *catalog.Collection) (string, error) {
+	if tx.noTriggers || c.Settings.Dropping {
 		return "", nil
 	}
-	d, err := m.deployment(c.App)
+	d, err := tx.Deployment(c.App)
 	if err != nil {
 		return "", err
 	}
@@ -45,12 +36,12 @@ func (m *Machine) triggerOf(c *catalog.Collection) (string, error) {
 
 // chargeTrigger charges for the trigger of a change and checks that the queue accepts it. It must
 // be called before the change's first write. Either version may be nil.
-func (m *Machine) chargeTrigger(c *catalog.Collection, former, next *entity.Entity) error {
-	if function, err := m.triggerOf(c); err != nil || function == "" {
+func chargeTrigger(tx *Tx, c *catalog.Collection, former, next *entity.Entity) error {
+	if function, err := triggerOf(tx, c); err != nil || function == "" {
 		return err
 	}
-	if !m.cascading { // A cascade must not fail; see queueTrigger.
-		if err := m.admitCalls(c.App); err != nil {
+	if !tx.cascading { // A cascade must not fail; see queueTrigger.
+		if err := functions.AdmitCalls(tx.Tx); err != nil {
 			return err
 		}
 	}
@@ -60,13 +51,13 @@ func (m *Machine) chargeTrigger(c *catalog.Collection, former, next *entity.Enti
 			size += len(e.JSON)
 		}
 	}
-	return m.charge(priceCall + work.Of(size, 2*priceWriteByte))
+	return tx.Charge(functions.PriceCall + work.Of(size, 2*txn.PriceWriteByte))
 }
 
-// queueTrigger queues the trigger of a change that [Machine.chargeTrigger] has accepted. It never
+// queueTrigger queues the trigger of a change that [chargeTrigger] has accepted. It never
 // rejects the command. A call that is too deep or does not fit in the queue is stored as failed.
-func (m *Machine) queueTrigger(c *catalog.Collection, former, next *entity.Entity) error {
-	function, err := m.triggerOf(c)
+func queueTrigger(tx *Tx, c *catalog.Collection, former, next *entity.Entity) error {
+	function, err := triggerOf(tx, c)
 	if err != nil || function == "" {
 		return err
 	}
@@ -78,20 +69,20 @@ func (m *Machine) queueTrigger(c *catalog.Collection, former, next *entity.Entit
 	unique := binary.BigEndian.AppendUint64(nil, uint64(c.App)<<32|uint64(c.ID))
 	call := entity.Call{
 		ID: entity.HashID([]byte(label), binary.BigEndian.AppendUint64(unique, uint64(changed.Rev))), Kind: entity.CallTrigger, State: entity.CallWaiting,
-		Function: function, Former: triggerVersion(former), Entity: triggerVersion(next), Cause: m.calls.cause, Created: m.time, Due: max(m.time, 0),
+		Function: function, Former: triggerVersion(former), Entity: triggerVersion(next), Cause: tx.Calls.Cause, Created: tx.Time, Due: max(tx.Time, 0),
 	}
 	if call.Cause.Depth++; call.Cause.Depth > entity.MaxTriggerDepth {
 		call.State, call.LastError = entity.CallFailed, "triggers exceed the maximum depth of 8"
-	} else if m.cascading {
-		q, err := storage.ReadCallQueue(m.batch.Batch, c.App)
+	} else if tx.cascading {
+		q, err := storage.ReadCallQueue(tx.Unmetered, c.App)
 		if err != nil {
 			return err
 		}
-		if isFull(&q) {
+		if functions.IsQueueFull(&q) {
 			call.State, call.LastError = entity.CallFailed, "the queue of function calls was full"
 		}
 	}
-	return m.putCall(c.App, &call)
+	return functions.PutCall(tx.Tx, &call)
 }
 
 // triggerVersion returns the record of an entity version for a trigger, or nil if e is nil.

@@ -1,4 +1,4 @@
-package raftfsm
+package data
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -17,35 +18,36 @@ import (
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-func (m *Machine) when(cmd *command.Command, op *command.When) (result, error) {
+// When applies a [command.When].
+func When(tx *Tx, op *command.When) (txn.Result, error) {
 	change, changes := op.Op.(command.UpdateEntity)
 	deletion, _ := op.Op.(command.DeleteEntity)
 	if !changes {
 		change.Rules, change.Target = command.Rules{Collection: deletion.Collection, Type: "entity"}, deletion.Target
 	}
-	c, err := m.open(cmd.App, change.Rules.Collection, change.Rules.Unique)
+	c, err := Open(tx, change.Rules.Collection, change.Rules.Unique)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	e, found, err := m.find(c, &change.Target)
+	e, found, err := Find(tx, c, &change.Target)
 	if err == nil {
-		err = m.checkVisible(c, op, &e, found)
+		err = checkVisible(tx, c, op, &e, found)
 	}
 	if err == nil && found {
-		if err = m.checkRead(c, &e); err == nil {
-			err = m.checkConditions(op, &change, &e)
+		if err = checkRead(tx, c, &e); err == nil {
+			err = checkConditions(tx, op, &change, &e)
 		}
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if !changes {
-		return m.deleteEntity(cmd, &deletion)
+		return DeleteEntity(tx, &deletion)
 	}
 	if found && op.IsCheckOnly() {
 		e.JSON = bytes.Clone(e.JSON) // Copy the JSON because the next call to find overwrites its buffer.
-		res := m.newResult(1)
-		res.add(c, e)
+		res := txn.NewResult(1)
+		res.Add(c, e)
 		return res, nil
 	}
 	if !found && (len(op.Versions) > 0 || op.If != "") {
@@ -53,28 +55,28 @@ func (m *Machine) when(cmd *command.Command, op *command.When) (result, error) {
 		// create the entity.
 		change.Create = nil
 	}
-	added, err := m.applyAddends(c, &change, op, &e, found)
+	added, err := applyAddends(tx, c, &change, op, &e, found)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	res, err := m.updateEntity(cmd, &change)
+	res, err := UpdateEntity(tx, &change)
 	if err == nil && len(added) > 0 {
-		if err := m.correctSums(res.Entities[0].ID, op, added); err != nil {
-			return result{}, err
+		if err := correctSums(tx, res.Entities[0].ID, op, added); err != nil {
+			return txn.Result{}, err
 		}
-		res.added = added
+		res.Sums = added
 		// Store the entity's JSON in the deduplication record, because a retry could not
 		// reconstruct the incremented values.
 		updated := res.Entities[0]
-		res.Entities, res.where = res.Entities[:0], res.where[:0]
-		m.addCopy(&res, c, updated)
+		res.Entities, res.Where = res.Entities[:0], res.Where[:0]
+		addCopy(tx, &res, c, updated)
 	}
 	return res, err
 }
 
 // checkConditions rejects the command if an entity does not satisfy the conditions of op. The
 // caller must be allowed to read the entity.
-func (m *Machine) checkConditions(op *command.When, change *command.UpdateEntity, e *entity.Entity) error {
+func checkConditions(tx *Tx, op *command.When, change *command.UpdateEntity, e *entity.Entity) error {
 	reject := func(why string) error {
 		return command.Reject(fault.PreconditionFailed, "%s %s%s", change.Rules.Type, displayName(change, e), why)
 	}
@@ -86,17 +88,17 @@ func (m *Machine) checkConditions(op *command.When, change *command.UpdateEntity
 	case op.If == "":
 		return nil
 	}
-	m.meter.Add(work.Of(len(op.If), priceRuleByte))
+	tx.Meter.Add(work.Of(len(op.If), txn.PriceRuleByte))
 	condition, err := rule.Decode(op.If)
 	if err != nil || condition.UsesRoles() {
 		return command.Reject(fault.IllegalArgument, "malformed condition")
 	}
-	m.batchUsage.read += len(e.JSON)
-	failed, err := condition.FailedPart(&m.meter, &rule.Caller{}, e, rule.Stored)
+	tx.batchUsage.read += len(e.JSON)
+	failed, err := condition.FailedPart(&tx.Meter, &rule.Caller{}, e, rule.Stored)
 	if err == nil && failed != "" {
 		err = reject(": " + failed + " does not hold")
 	}
-	return overBudget(err)
+	return txn.OverBudget(err)
 }
 
 // displayName returns the alias or ID by which a command refers to an entity, for use in error
@@ -111,7 +113,7 @@ func displayName(change *command.UpdateEntity, e *entity.Entity) string {
 // applyAddends computes the new value of each property that the operation increments, and returns
 // the values as JSON numbers. It also writes them to change.Patch, or to change.Create if the
 // entity does not exist.
-func (m *Machine) applyAddends(c *catalog.Collection, change *command.UpdateEntity, op *command.When, e *entity.Entity, found bool) (sums []string, err error) {
+func applyAddends(tx *Tx, c *catalog.Collection, change *command.UpdateEntity, op *command.When, e *entity.Entity, found bool) (sums []string, err error) {
 	if len(op.Add) == 0 || !found && change.Create == nil {
 		return nil, nil
 	}
@@ -121,14 +123,14 @@ func (m *Machine) applyAddends(c *catalog.Collection, change *command.UpdateEnti
 	}
 	var patch []byte
 	if op.Exact {
-		sums, patch, err = m.exactSums(c, now, op.Add, found)
+		sums, patch, err = exactSums(tx, c, now, op.Add, found)
 	} else {
-		sums, patch, err = m.floatSums(now, op.Add)
+		sums, patch, err = floatSums(tx, now, op.Add)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if patch, err = m.merge(orEmpty(into), patch); err != nil {
+	if patch, err = merge(tx, orEmpty(into), patch); err != nil {
 		return nil, err
 	}
 	if found {
@@ -141,19 +143,19 @@ func (m *Machine) applyAddends(c *catalog.Collection, change *command.UpdateEnti
 	return sums, nil
 }
 
-// floatSums is like [Machine.exactSums] for the increments of protocol 10, which use float64
+// floatSums is like [exactSums] for the increments of protocol 10, which use float64
 // arithmetic and apply only to top-level properties.
-func (m *Machine) floatSums(now []byte, add []command.Addend) (sums []string, patch []byte, err error) {
-	cost, err := m.measure(now)
+func floatSums(tx *Tx, now []byte, add []command.Addend) (sums []string, patch []byte, err error) {
+	cost, err := tx.Measure(now)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := m.charge(cost.Scan + work.Of(len(add), cost.Compare+priceSet)); err != nil {
+	if err := tx.Charge(cost.Scan + work.Of(len(add), cost.Compare+txn.PriceSet)); err != nil {
 		return nil, nil, err
 	}
 	names := make([]string, len(add))
 	for i := range add {
-		m.meter.Add(work.Of(len(add[i].Property), priceUniqueByte))
+		tx.Meter.Add(work.Of(len(add[i].Property), txn.PriceUniqueByte))
 		names[i] = keys.Fold(add[i].Property)
 	}
 	former := make([]jsontext.Member, len(add))
@@ -168,7 +170,7 @@ func (m *Machine) floatSums(now []byte, add []command.Addend) (sums []string, pa
 	patch = []byte{'{'}
 	for i := range add {
 		a := &add[i]
-		if err := m.charge(work.Of(len(former[i].Value), priceUniqueByte)); err != nil {
+		if err := tx.Charge(work.Of(len(former[i].Value), txn.PriceUniqueByte)); err != nil {
 			return nil, nil, err
 		}
 		if sums[i], err = sumOf(&former[i], a); err != nil {
@@ -214,3 +216,25 @@ func sumOf(member *jsontext.Member, a *command.Addend) (string, error) {
 
 // maxExactInteger is 2⁵³, the limit up to which every JSON client represents integers exactly.
 const maxExactInteger = 1 << 53
+
+// ReviseEntity applies a [command.ReviseEntity].
+func ReviseEntity(tx *Tx, op *command.ReviseEntity) (txn.Result, error) {
+	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
+	if err != nil {
+		return txn.Result{}, err
+	}
+	e, found, err := Find(tx, c, &command.Target{ID: op.ID})
+	switch {
+	case err != nil:
+		return txn.Result{}, err
+	case op.ID.IsZero() || !found:
+		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Rules.Collection)
+	}
+	if err := checkUpdate(tx, c, &e); err != nil {
+		return txn.Result{}, err
+	}
+	if e.Rev != op.Rev {
+		return txn.Result{}, command.Reject(fault.Conflict, "entity was modified concurrently")
+	}
+	return UpdateEntity(tx, &command.UpdateEntity{Rules: op.Rules, Target: command.Target{ID: op.ID}, Patch: op.Patch})
+}

@@ -1,4 +1,6 @@
-package raftfsm
+// Package functions applies the commands that deploy server functions, store their secrets and
+// maintain their queue of calls. Package data applies hooks, triggers and the writes of functions.
+package functions
 
 import (
 	"bytes"
@@ -8,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -16,86 +19,47 @@ import (
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-// maxDeployments is the maximum number of applications whose deployment header is cached.
-const maxDeployments = 4096
-
-// dispatchFunctions calls the handler for an operation on functions, calls or secrets. It must run
-// inside [Machine.atomically].
-func (m *Machine) dispatchFunctions(cmd *command.Command) (result, error) {
-	if err := m.checkNotPurged(cmd.App); err != nil {
-		return result{}, err
-	}
-	var err error
-	switch op := cmd.Op.(type) {
-	case command.Commit:
-		return m.commitRun(cmd, &op)
-	case command.Deploy:
-		return m.deploy(cmd.App, &op)
-	case command.QueueCalls:
-		m.calls.cause, m.calls.background = op.Cause, op.Background
-		err = m.queueCalls(cmd.App, op.Calls)
-	case command.ChangeCall:
-		err = m.changeCall(cmd.App, &op)
-	case command.SetSecret:
-		err = m.setSecret(cmd.App, &op)
-	}
-	return result{}, err
+func functionKey(tx *txn.Tx, typ byte, rest ...byte) []byte {
+	return keys.Function(tx.Partition, tx.App, typ, rest...)
 }
 
-// deployment returns an application's cached deployment header, which must not be modified. The
-// read is not metered, because it depends on the cache and happens for every write.
-func (m *Machine) deployment(app entity.AppID) (*entity.Deployment, error) {
-	if d := m.deployments[app]; d != nil {
-		return d, nil
+// Deploy applies a [command.Deploy].
+func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
+	if err := tx.CheckNotPurged(tx.App); err != nil {
+		return txn.Result{}, err
 	}
-	d, err := storage.ReadDeployment(m.batch.Batch, app)
-	if err != nil {
-		return nil, err
-	}
-	if m.deployments == nil || len(m.deployments) >= maxDeployments {
-		m.deployments = make(map[entity.AppID]*entity.Deployment)
-	}
-	m.deployments[app] = &d
-	return &d, nil
-}
-
-func (m *Machine) functionKey(app entity.AppID, typ byte, rest ...byte) []byte {
-	return keys.Function(m.cfg.Partition, app, typ, rest...)
-}
-
-func (m *Machine) deploy(app entity.AppID, op *command.Deploy) (result, error) {
 	manifest := record.Append(nil, &op.Manifest)
 	bindings, err := checkDeployment(op, len(manifest))
-	if err := cmp.Or(err, m.afford(work.Of(len(manifest)+len(op.Code)+len(op.SourceMap), priceWriteByte))); err != nil {
-		return result{}, err
+	if err := cmp.Or(err, tx.Afford(work.Of(len(manifest)+len(op.Code)+len(op.SourceMap), txn.PriceWriteByte))); err != nil {
+		return txn.Result{}, err
 	}
-	old, err := storage.ReadDeployment(m.batch, app)
+	old, err := storage.ReadDeployment(tx.Batch, tx.App)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	d := entity.Deployment{Number: old.Number + 1, Time: m.time, Live: len(op.Code) > 0, Bindings: bindings}
-	if err := m.deploySchedules(app, op); err != nil {
-		return result{}, err
+	d := entity.Deployment{Number: old.Number + 1, Time: tx.Time, Live: len(op.Code) > 0, Bindings: bindings}
+	if err := deploySchedules(tx, op); err != nil {
+		return txn.Result{}, err
 	}
-	delete(m.deployments, app)
-	m.putModel(m.functionKey(app, keys.FunctionDeployment), &d)
+	tx.ForgetDeployment()
+	tx.Put(functionKey(tx, keys.FunctionDeployment), &d)
 	if !d.Live {
 		manifest = nil
-	} else if err := m.wakeCalls(app); err != nil {
-		return result{}, err
+	} else if err := wakeCalls(tx); err != nil {
+		return txn.Result{}, err
 	}
-	m.setOrDelete(m.functionKey(app, keys.FunctionManifest), manifest)
-	m.setOrDelete(m.functionKey(app, keys.FunctionCode), op.Code)
-	m.setOrDelete(m.functionKey(app, keys.FunctionSourceMap), op.SourceMap)
-	return result{Outcome: command.Outcome{Handled: int(d.Number)}}, nil
+	setOrDelete(tx, functionKey(tx, keys.FunctionManifest), manifest)
+	setOrDelete(tx, functionKey(tx, keys.FunctionCode), op.Code)
+	setOrDelete(tx, functionKey(tx, keys.FunctionSourceMap), op.SourceMap)
+	return txn.Result{Outcome: command.Outcome{Handled: int(d.Number)}}, nil
 }
 
-func (m *Machine) setOrDelete(key, value []byte) {
+func setOrDelete(tx *txn.Tx, key, value []byte) {
 	if len(value) == 0 {
-		m.batch.Delete(key)
+		tx.Batch.Delete(key)
 		return
 	}
-	m.batch.Set(key, value)
+	tx.Batch.Set(key, value)
 }
 
 // checkDeployment rejects an invalid deployment, and returns its hooks and triggers.
@@ -141,8 +105,8 @@ func checkDeployment(op *command.Deploy, manifestSize int) (bindings []entity.Bi
 
 // deploySchedules removes the calls of obsolete cron schedules and queues the first call of each
 // new schedule.
-func (m *Machine) deploySchedules(app entity.AppID, op *command.Deploy) error {
-	old, err := storage.ReadManifest(m.batch, app)
+func deploySchedules(tx *txn.Tx, op *command.Deploy) error {
+	old, err := storage.ReadManifest(tx.Batch, tx.App)
 	if err != nil {
 		return err
 	}
@@ -152,26 +116,26 @@ func (m *Machine) deploySchedules(app entity.AppID, op *command.Deploy) error {
 		if next := op.Manifest.Function(f.Name); f.Cron == "" || next != nil && next.Cron == f.Cron {
 			continue
 		}
-		s, _, err := storage.ReadSchedule(m.batch, app, f.Name)
+		s, _, err := storage.ReadSchedule(tx.Batch, tx.App, f.Name)
 		if err != nil {
 			return err
 		}
-		call, err := m.call(app, s.Call)
+		call, err := readCall(tx, s.Call)
 		if err == nil {
-			err = m.removeCall(app, &call)
+			err = removeCall(tx, &call)
 		}
 		if err != nil {
 			return err
 		}
 		previous[f.Name] = s.Previous
-		m.batch.Delete(m.functionKey(app, keys.FunctionSchedule, []byte(f.Name)...))
+		tx.Batch.Delete(functionKey(tx, keys.FunctionSchedule, []byte(f.Name)...))
 	}
 	for i := range op.Manifest.Functions {
 		f := &op.Manifest.Functions[i]
 		if former := old.Function(f.Name); f.Cron == "" || former != nil && former.Cron == f.Cron {
 			continue
 		}
-		if err := m.queueCron(app, f.Name, f.Cron, previous[f.Name], op.FirstDue[i]); err != nil {
+		if err := queueCron(tx, f.Name, f.Cron, previous[f.Name], op.FirstDue[i]); err != nil {
 			return err
 		}
 	}
@@ -182,31 +146,35 @@ func isNotSecretNameRune(r rune) bool {
 	return r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
 }
 
-func (m *Machine) setSecret(app entity.AppID, op *command.SetSecret) error {
-	if op.Name == "" || len(op.Name) > entity.MaxSecretName || strings.ContainsFunc(op.Name, isNotSecretNameRune) {
-		return command.Reject(fault.IllegalArgument, "secret name %q must be 1 to %d letters, digits or underscores", command.Excerpt(op.Name), entity.MaxSecretName)
+// SetSecret applies a [command.SetSecret].
+func SetSecret(tx *txn.Tx, op *command.SetSecret) (txn.Result, error) {
+	if err := tx.CheckNotPurged(tx.App); err != nil {
+		return txn.Result{}, err
 	}
-	key := keys.Secret(m.cfg.Partition, app, op.Name)
-	stored, exists, err := m.get(key)
+	if op.Name == "" || len(op.Name) > entity.MaxSecretName || strings.ContainsFunc(op.Name, isNotSecretNameRune) {
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "secret name %q must be 1 to %d letters, digits or underscores", command.Excerpt(op.Name), entity.MaxSecretName)
+	}
+	key := keys.Secret(tx.Partition, tx.App, op.Name)
+	stored, exists, err := tx.Get(key)
 	switch {
 	case err != nil:
-		return err
+		return txn.Result{}, err
 	case len(op.Sealed) > entity.MaxSealedSecret:
-		return command.Reject(fault.IllegalArgument, "secret %s must be at most %d bytes long", op.Name, entity.MaxSecret)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "secret %s must be at most %d bytes long", op.Name, entity.MaxSecret)
 	case len(op.Expect) > 0 && (!exists || !bytes.Equal(stored, op.Expect)):
-		return command.Reject(fault.Conflict, "secret %s was modified concurrently", op.Name)
+		return txn.Result{}, command.Reject(fault.Conflict, "secret %s was modified concurrently", op.Name)
 	case !exists && len(op.Sealed) == 0:
-		return command.Reject(fault.EntityNotFound, "secret %s not found", op.Name)
+		return txn.Result{}, command.Reject(fault.EntityNotFound, "secret %s not found", op.Name)
 	case !exists:
 		n := 0
-		lower, upper := keys.SecretRange(m.cfg.Partition, app)
-		if err := m.batch.Scan(lower, upper, func(_, _ []byte) bool { n++; return true }); err != nil {
-			return err
+		lower, upper := keys.SecretRange(tx.Partition, tx.App)
+		if err := tx.Batch.Scan(lower, upper, func(_, _ []byte) bool { n++; return true }); err != nil {
+			return txn.Result{}, err
 		}
 		if n >= entity.MaxSecrets {
-			return command.Reject(fault.IllegalArgument, "application must have at most %d secrets", entity.MaxSecrets)
+			return txn.Result{}, command.Reject(fault.IllegalArgument, "application must have at most %d secrets", entity.MaxSecrets)
 		}
 	}
-	m.setOrDelete(key, op.Sealed)
-	return nil
+	setOrDelete(tx, key, op.Sealed)
+	return txn.Result{}, nil
 }

@@ -1,10 +1,13 @@
-package raftfsm
+// Package members applies the commands that change the cluster's members, the placement of its
+// partitions and its protocol version.
+package members
 
 import (
 	"encoding/binary"
 	"fmt"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -12,48 +15,49 @@ import (
 )
 
 // readMember reads a cluster member, including uncommitted changes in the current batch.
-func (m *Machine) readMember(id entity.NodeID) (entity.Member, bool, error) {
-	member, ok, err := storage.ReadMember(m.batch, id)
+func readMember(tx *txn.Tx, id entity.NodeID) (entity.Member, bool, error) {
+	member, ok, err := storage.ReadMember(tx.Batch, id)
 	if err != nil {
 		err = fmt.Errorf("read member %s: %w", id, err)
 	}
 	return member, ok, err
 }
 
-func (m *Machine) putMember(cmd *command.Command, op *command.PutMember) (result, error) {
+// Put applies a [command.PutMember].
+func Put(tx *txn.Tx, op *command.PutMember) (txn.Result, error) {
 	next := op.Member
 	if !entity.ValidNodeName(next.ID.Name()) || next.State == entity.Removed {
-		return result{}, command.Reject(fault.IllegalArgument, "invalid node ID or state in join request from %q", command.Excerpt(string(next.ID)))
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid node ID or state in join request from %q", command.Excerpt(string(next.ID)))
 	}
-	old, known, err := m.readMember(next.ID)
+	old, known, err := readMember(tx, next.ID)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if known {
 		if old.State == entity.Removed {
-			return result{}, command.Reject(fault.Conflict, "node %s was removed from the cluster; it must rejoin with an empty data directory", next.ID)
+			return txn.Result{}, command.Reject(fault.Conflict, "node %s was removed from the cluster; it must rejoin with an empty data directory", next.ID)
 		}
 		next.State, next.Joined = old.State, old.Joined
 	}
-	if err := m.claimNodeName(next.ID, op.Replaces); err != nil {
-		return result{}, err
+	if err := claimNodeName(tx, next.ID, op.Replaces); err != nil {
+		return txn.Result{}, err
 	}
-	m.writeMember(&next)
-	m.touch(cmd.App, "")
-	return result{}, nil
+	writeMember(tx, &next)
+	tx.TouchPrincipals()
+	return txn.Result{}, nil
 }
 
 // claimNodeName registers the name of the node id. If the name currently belongs to the cluster
 // member that this node replaces, that member is marked as removed. Because claimNodeName writes to
-// the batch, putMember must call it only after all other checks have passed.
-func (m *Machine) claimNodeName(id, replaces entity.NodeID) error {
+// the batch, Put must call it only after all other checks have passed.
+func claimNodeName(tx *txn.Tx, id, replaces entity.NodeID) error {
 	key := keys.AppendNode(nil, id.Name())
-	owner, ok, err := m.batch.Get(nil, key)
+	owner, ok, err := tx.Batch.Get(nil, key)
 	if err != nil {
 		return fmt.Errorf("look up node name %s: %w", id.Name(), err)
 	}
 	if ok && string(owner) != string(id) {
-		other, ok, err := m.readMember(entity.NodeID(owner))
+		other, ok, err := readMember(tx, entity.NodeID(owner))
 		if err != nil {
 			return err
 		}
@@ -65,69 +69,71 @@ func (m *Machine) claimNodeName(id, replaces entity.NodeID) error {
 				return command.Reject(fault.Conflict, "node name %s is already in use by %s", id.Name(), other.ID)
 			}
 			other.State = entity.Removed
-			m.writeMember(&other)
+			writeMember(tx, &other)
 		}
 	}
-	m.batch.Set(key, []byte(id))
+	tx.Batch.Set(key, []byte(id))
 	return nil
 }
 
-func (m *Machine) writeMember(member *entity.Member) {
-	m.key = keys.AppendMember(m.key[:0], member.ID)
-	m.value = entity.AppendMember(m.value[:0], member)
-	m.batch.Set(m.key, m.value)
+func writeMember(tx *txn.Tx, member *entity.Member) {
+	tx.Key = keys.AppendMember(tx.Key[:0], member.ID)
+	tx.Value = entity.AppendMember(tx.Value[:0], member)
+	tx.Batch.Set(tx.Key, tx.Value)
 }
 
-func (m *Machine) setMemberState(cmd *command.Command, op *command.SetMemberState) (result, error) {
+// SetState applies a [command.SetMemberState].
+func SetState(tx *txn.Tx, op *command.SetMemberState) (txn.Result, error) {
 	if op.State < entity.Active || op.State > entity.Removed {
-		return result{}, command.Reject(fault.IllegalArgument, "unknown member state %d", op.State)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "unknown member state %d", op.State)
 	}
-	member, ok, err := m.readMember(op.ID)
+	member, ok, err := readMember(tx, op.ID)
 	switch {
 	case err != nil:
-		return result{}, err
+		return txn.Result{}, err
 	case !ok:
-		return result{}, command.Reject(fault.EntityNotFound, "node %s is not a member of the cluster", command.Excerpt(string(op.ID)))
+		return txn.Result{}, command.Reject(fault.EntityNotFound, "node %s is not a member of the cluster", command.Excerpt(string(op.ID)))
 	case member.State == op.State:
-		return result{}, nil
+		return txn.Result{}, nil
 	case member.State == entity.Removed:
-		return result{}, command.Reject(fault.Conflict, "node %s was permanently removed from the cluster", op.ID)
+		return txn.Result{}, command.Reject(fault.Conflict, "node %s was permanently removed from the cluster", op.ID)
 	}
 	member.State = op.State
-	m.writeMember(&member)
-	m.touch(cmd.App, "")
-	return result{}, nil
+	writeMember(tx, &member)
+	tx.TouchPrincipals()
+	return txn.Result{}, nil
 }
 
-func (m *Machine) setPlacements(cmd *command.Command, op *command.SetPlacements) (result, error) {
+// SetPlacements applies a [command.SetPlacements].
+func SetPlacements(tx *txn.Tx, op *command.SetPlacements) (txn.Result, error) {
 	for i := range op.Placements {
 		p := &op.Placements[i]
 		if err := checkPlacement(p); err != nil {
-			return result{}, err
+			return txn.Result{}, err
 		}
-		old, _, err := storage.ReadPlacement(m.batch, p.Partition)
+		old, _, err := storage.ReadPlacement(tx.Batch, p.Partition)
 		if err != nil {
-			return result{}, fmt.Errorf("read placement of partition %d: %w", p.Partition, err)
+			return txn.Result{}, fmt.Errorf("read placement of partition %d: %w", p.Partition, err)
 		}
 		if p.Version != old.Version+1 {
-			return result{}, command.Reject(fault.Conflict, "placement of partition %d was modified concurrently", p.Partition)
+			return txn.Result{}, command.Reject(fault.Conflict, "placement of partition %d was modified concurrently", p.Partition)
 		}
 		if p.Next < old.Next || (old.Formed && !p.Formed) {
-			return result{}, command.Reject(fault.IllegalArgument, "new placement of partition %d is older than the current one", p.Partition)
+			return txn.Result{}, command.Reject(fault.IllegalArgument, "new placement of partition %d is older than the current one", p.Partition)
 		}
 		for _, other := range op.Placements[:i] {
 			if other.Partition == p.Partition {
-				return result{}, command.Reject(fault.IllegalArgument, "duplicate placement for partition %d", p.Partition)
+				return txn.Result{}, command.Reject(fault.IllegalArgument, "duplicate placement for partition %d", p.Partition)
 			}
 		}
 	}
 	for i := range op.Placements {
-		m.key = keys.AppendPlacement(m.key[:0], op.Placements[i].Partition)
-		m.value = entity.AppendPlacement(m.value[:0], &op.Placements[i])
-		m.batch.Set(m.key, m.value)
+		tx.Key = keys.AppendPlacement(tx.Key[:0], op.Placements[i].Partition)
+		tx.Value = entity.AppendPlacement(tx.Value[:0], &op.Placements[i])
+		tx.Batch.Set(tx.Key, tx.Value)
 	}
-	m.touch(cmd.App, "")
-	return result{}, nil
+	tx.TouchPrincipals()
+	return txn.Result{}, nil
 }
 
 func checkPlacement(p *entity.Placement) error {
@@ -154,30 +160,59 @@ func checkPlacement(p *entity.Placement) error {
 	return nil
 }
 
-func (m *Machine) setProtocol(cmd *command.Command, op *command.SetProtocol) (result, error) {
-	now, err := storage.ReadProtocol(m.batch)
+// SetProtocol applies a [command.SetProtocol].
+func SetProtocol(tx *txn.Tx, op *command.SetProtocol) (txn.Result, error) {
+	now, err := storage.ReadProtocol(tx.Batch)
 	if err != nil {
-		return result{}, fmt.Errorf("read protocol version: %w", err)
+		return txn.Result{}, fmt.Errorf("read protocol version: %w", err)
 	}
 	if op.Version <= now {
-		return result{}, nil
+		return txn.Result{}, nil
 	}
 	if op.Version > entity.Protocol { // Halt, because later log entries may also require the newer protocol.
-		return result{}, entity.CheckProtocol(op.Version)
+		return txn.Result{}, entity.CheckProtocol(op.Version)
 	}
-	m.key = keys.AppendProtocol(m.key[:0])
-	m.value = binary.AppendUvarint(m.value[:0], uint64(op.Version))
-	m.batch.Set(m.key, m.value)
-	m.touch(cmd.App, "")
-	return result{}, nil
+	tx.Key = keys.AppendProtocol(tx.Key[:0])
+	tx.Value = binary.AppendUvarint(tx.Value[:0], uint64(op.Version))
+	tx.Batch.Set(tx.Key, tx.Value)
+	tx.TouchPrincipals()
+	return txn.Result{}, nil
 }
 
-func (m *Machine) setReplication(op *command.SetReplication) (result, error) {
+// SetReplication applies a [command.SetReplication].
+func SetReplication(tx *txn.Tx, op *command.SetReplication) (txn.Result, error) {
 	if op.Replicas != 3 && op.Replicas != 5 {
-		return result{}, command.Reject(fault.IllegalArgument, "replicas must be 3 or 5 (got %d)", op.Replicas)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "replicas must be 3 or 5 (got %d)", op.Replicas)
 	}
-	m.key = keys.AppendReplication(m.key[:0])
-	m.value = storage.AppendNumber(m.value[:0], op.Replicas)
-	m.batch.Set(m.key, m.value)
-	return result{}, nil
+	tx.Key = keys.AppendReplication(tx.Key[:0])
+	tx.Value = storage.AppendNumber(tx.Value[:0], op.Replicas)
+	tx.Batch.Set(tx.Key, tx.Value)
+	return txn.Result{}, nil
+}
+
+// InitCluster applies a [command.InitCluster].
+func InitCluster(tx *txn.Tx, op *command.InitCluster) (txn.Result, error) {
+	if op.Cluster.ID.IsZero() {
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "missing cluster ID")
+	}
+	tx.Key = keys.AppendCluster(tx.Key[:0])
+	_, ok, err := tx.Get(tx.Key)
+	if err != nil {
+		return txn.Result{}, fmt.Errorf("read cluster record: %w", err)
+	}
+	if ok {
+		return txn.Result{}, nil
+	}
+	tx.Value = entity.AppendCluster(tx.Value[:0], &op.Cluster)
+	tx.Batch.Set(tx.Key, tx.Value)
+	tx.TouchPrincipals()
+	return txn.Result{}, nil
+}
+
+// ResumeCluster applies a [command.ResumeCluster].
+func ResumeCluster(tx *txn.Tx, _ *command.ResumeCluster) (txn.Result, error) {
+	tx.Key = keys.AppendPaused(tx.Key[:0])
+	tx.Batch.Delete(tx.Key)
+	tx.Changed.Tasks = true // Wake the task runner, which has been skipping tasks.
+	return txn.Result{}, nil
 }

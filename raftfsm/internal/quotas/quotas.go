@@ -1,4 +1,6 @@
-package raftfsm
+// Package quotas applies the commands that set storage quotas and count existing data. Package
+// usage keeps the counts up to date and enforces the quotas.
+package quotas
 
 import (
 	"bytes"
@@ -6,121 +8,75 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
-	"github.com/trellisdb/trellis/raftfsm/internal/usage"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// execute calls [Machine.executeOp]. If the command's application has a quota, it reverts and
-// rejects a command that increases usage beyond that quota. Only the net effect of the whole
-// command matters, so a batch can delete data to free space for its other operations.
-func (m *Machine) execute(cmd *command.Command) (result, error) {
-	if !m.ledger.StartCommand(cmd.App) || isIrreversible(cmd.Op) {
-		return m.executeOp(cmd)
-	}
-	return m.atomically(func() (result, error) {
-		res, err := m.executeOp(cmd)
-		if err == nil {
-			if err = m.ledger.Check(cmd.App); err != nil {
-				m.usage.overQuota.Add(1)
-			}
-		}
-		return res, err
-	})
-}
-
-// isIrreversible reports whether op must not run inside [Machine.atomically]. Such operations only
-// delete data.
-func isIrreversible(op command.Op) bool {
-	switch op := op.(type) {
-	case command.StepTask:
-		return isIrreversible(op.Effect)
-	case command.Validated:
-		return isIrreversible(op.Op)
-	case command.Together:
-		return isIrreversible(op.First)
-	case command.PurgeApplication, command.ForgetAnswers:
-		return true
-	}
-	return false
-}
-
-// countEntity reports a change of an entity to the usage counters. old is nil for a creation, and
-// next is nil for a deletion.
-func (m *Machine) countEntity(c *catalog.Collection, old, next *entity.Entity) {
-	change := usage.EntityChange{App: c.App, Collection: c.Name, End: entity.End{Collection: c.ID, Seq: cmp.Or(old, next).Seq}, Old: old, New: next}
-	switch {
-	case m.caller.subjectToRules:
-		change.Creator = m.caller.identity.User
-	case !m.calls.background: // A function that a user has called writes on that user's behalf.
-		change.Creator = m.calls.cause.User
-	}
-	m.ledger.ChangeEntity(&change)
-}
-
-func (m *Machine) setQuota(cmd *command.Command, op *command.SetQuota) error {
+// Set applies a [command.SetQuota].
+func Set(tx *txn.Tx, op *command.SetQuota) (txn.Result, error) {
 	for _, quota := range [...]*int64{op.Bytes, op.UserBytes} {
 		if quota != nil && *quota > entity.MaxQuota {
-			return command.Reject(fault.IllegalArgument, "quota must be at most %d bytes (got %d)", int64(entity.MaxQuota), *quota)
+			return txn.Result{}, command.Reject(fault.IllegalArgument, "quota must be at most %d bytes (got %d)", int64(entity.MaxQuota), *quota)
 		}
 	}
-	if err := m.checkNotPurged(cmd.App); err != nil {
-		return err
+	if err := tx.CheckNotPurged(tx.App); err != nil {
+		return txn.Result{}, err
 	}
 	if op.Initial {
-		if roles, err := m.peek(cmd.App, "roles"); err != nil || roles.Exists {
-			return err
+		if roles, err := tx.Peek("roles"); err != nil || roles.Exists {
+			return txn.Result{}, err
 		}
 	}
-	u, enabled := m.ledger.Get(cmd.App)
+	u, enabled := tx.Ledger.Get(tx.App)
 	if !enabled {
 		u.Cursor = firstCounted
-		if err := m.countRecords(cmd.App, &u, command.MaxUsageRecords); err != nil {
-			return err
+		if err := countRecords(tx, tx.App, &u, command.MaxUsageRecords); err != nil {
+			return txn.Result{}, err
 		}
 	}
 	u.Quota, u.UserQuota = *cmp.Or(op.Bytes, &u.Quota), *cmp.Or(op.UserBytes, &u.UserQuota)
-	m.ledger.Set(cmd.App, &u)
-	return nil
+	tx.Ledger.Set(tx.App, &u)
+	return txn.Result{}, nil
 }
 
 // firstCounted is the cursor of a count that has just started. It precedes all keys.
 const firstCounted = "\x00"
 
-func (m *Machine) countUsage(cmd *command.Command, op *command.CountUsage) error {
-	if cmd.App != entity.NoApp || op.App < entity.FirstApp || m.cfg.Partition == entity.System {
-		return command.Reject(fault.IllegalArgument, "cannot count the usage of application %d in partition %d", op.App, m.cfg.Partition)
+// CountUsage applies a [command.CountUsage].
+func CountUsage(tx *txn.Tx, op *command.CountUsage) (txn.Result, error) {
+	if tx.App != entity.NoApp || op.App < entity.FirstApp || tx.Partition == entity.System {
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "cannot count the usage of application %d in partition %d", op.App, tx.Partition)
 	}
-	if purged, err := storage.IsPurged(m.batch, op.App); err != nil || purged {
-		return err
+	if purged, err := storage.IsPurged(tx.Batch, op.App); err != nil || purged {
+		return txn.Result{}, err
 	}
-	u, enabled := m.ledger.Get(op.App)
+	u, enabled := tx.Ledger.Get(op.App)
 	if !enabled {
 		u.Cursor = firstCounted
 	}
 	if !u.Counting() {
-		return nil
+		return txn.Result{}, nil
 	}
-	if err := m.countRecords(op.App, &u, min(max(op.Limit, 1), command.MaxUsageRecords)); err != nil {
-		return err
+	if err := countRecords(tx, op.App, &u, min(max(op.Limit, 1), command.MaxUsageRecords)); err != nil {
+		return txn.Result{}, err
 	}
-	m.ledger.Set(op.App, &u)
-	return nil
+	tx.Ledger.Set(op.App, &u)
+	return txn.Result{}, nil
 }
 
 // countRecords adds at most limit records to the counters in u, starting at the cursor, and
 // advances the cursor. It stops early when the command has done enough work, but counts at least
 // one record.
-func (m *Machine) countRecords(app entity.AppID, u *entity.Usage, limit uint32) error {
-	prefix, _ := keys.AppRange(m.cfg.Partition, app)
+func countRecords(tx *txn.Tx, app entity.AppID, u *entity.Usage, limit uint32) error {
+	prefix, _ := keys.AppRange(tx.Partition, app)
 	from := slices.Concat(prefix, []byte(u.Cursor))
 	u.Cursor = ""
 	counted := uint32(0)
 	for _, kind := range keys.CountedKinds() {
-		lower, upper := keys.KindRange(m.cfg.Partition, app, kind)
+		lower, upper := keys.KindRange(tx.Partition, app, kind)
 		if bytes.Compare(from, upper) >= 0 {
 			continue
 		}
@@ -128,8 +84,8 @@ func (m *Machine) countRecords(app entity.AppID, u *entity.Usage, limit uint32) 
 			lower = from
 		}
 		var err error
-		scanned := m.batch.Scan(lower, upper, func(key, value []byte) bool {
-			if counted == limit || counted > 0 && m.metered() && m.meter.Used >= m.slice {
+		scanned := tx.Batch.Scan(lower, upper, func(key, value []byte) bool {
+			if counted == limit || counted > 0 && tx.Protocol >= 10 && tx.Meter.Used >= tx.Slice {
 				u.Cursor = string(key[keys.AppPrefixLen:])
 				return false
 			}

@@ -1,4 +1,6 @@
-package raftfsm
+// Package registry applies the commands that create, delete and restore organizations and
+// applications, and that change the members of an organization.
+package registry
 
 import (
 	"bytes"
@@ -8,128 +10,88 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/data"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// pendingRecord is a validated registry entity that has not been written yet, together with its
-// collection.
-type pendingRecord struct {
-	collection *catalog.Collection
-	draft      *draft
+func link(tx *data.Tx, relation byte, from, to entity.ID) {
+	tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, relation, from, to)
+	tx.Batch.Set(tx.Key, nil)
 }
 
-// plan validates a new registry entity, such as an organization or an administrator, and prepares
-// it for writing. The argument i selects the element of m.drafts in which the entity is built.
-func (m *Machine) plan(i int, rules command.Rules, item *command.NewEntity) (pendingRecord, error) {
-	p, err := m.planMove(i, rules, item)
-	if err == nil {
-		err = m.checkIDUnused(p.collection, &rules, item.ID)
-	}
-	return p, err
+func unlink(tx *data.Tx, relation byte, from, to entity.ID) {
+	tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, relation, from, to)
+	tx.Batch.Delete(tx.Key)
 }
 
-// planMove is like plan for an entity that is being moved from another collection.
-func (m *Machine) planMove(i int, rules command.Rules, item *command.NewEntity) (pendingRecord, error) {
-	c, err := m.open(entity.Management, rules.Collection, rules.Unique)
+// CreateOrganization applies a [command.CreateOrganization].
+func CreateOrganization(tx *data.Tx, op *command.CreateOrganization) (txn.Result, error) {
+	organization, err := data.PlanEntity(tx, command.Organizations(), &op.Organization)
 	if err != nil {
-		return pendingRecord{}, err
+		return txn.Result{}, err
 	}
-	p := pendingRecord{collection: c, draft: m.draftAt(i)}
-	return p, m.checkContent(p.draft, c, &rules, item, c.Next)
-}
-
-// writePending writes a validated registry entity and adds it to res.
-func (m *Machine) writePending(p pendingRecord, res *result) error {
-	if err := p.collection.Register(); err != nil {
-		return err
-	}
-	if err := m.write(p.draft, p.collection); err != nil {
-		return err
-	}
-	res.add(p.collection, p.draft.entity)
-	return nil
-}
-
-func (m *Machine) link(relation byte, from, to entity.ID) {
-	m.key = keys.AppendLink(m.key[:0], m.cfg.Partition, entity.Management, relation, from, to)
-	m.batch.Set(m.key, nil)
-}
-
-func (m *Machine) unlink(relation byte, from, to entity.ID) {
-	m.key = keys.AppendLink(m.key[:0], m.cfg.Partition, entity.Management, relation, from, to)
-	m.batch.Delete(m.key)
-}
-
-func (m *Machine) createOrganization(cmd *command.Command, op *command.CreateOrganization) (result, error) {
-	// Grow m.drafts to the three elements that this command needs before using any of them, because
-	// growing the slice later would invalidate pointers into it.
-	m.draftAt(2)
-	organization, err := m.plan(0, command.Organizations(), &op.Organization)
-	if err != nil {
-		return result{}, err
-	}
-	var owner pendingRecord
+	var owner data.PendingEntity
 	var existing entity.Entity
 	if op.Owner != nil {
-		owner, err = m.plan(1, command.Admins(), op.Owner)
+		owner, err = data.PlanEntity(tx, command.Admins(), op.Owner)
 	} else {
-		existing, err = m.registryEntity(command.Admins(), op.OwnerID)
+		existing, err = registryEntity(tx, command.Admins(), op.OwnerID)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	var application pendingRecord
+	var application data.PendingEntity
 	var number entity.AppID
 	if op.Application != nil {
-		application, number, err = m.planApplication(2, cmd, op.Organization.ID, op.Name, op.Application)
+		application, number, err = planApplication(tx, op.Organization.ID, op.Name, op.Application)
 		if err != nil {
-			return result{}, err
+			return txn.Result{}, err
 		}
 	}
 
-	var res result
-	if err := m.writePending(organization, &res); err != nil {
-		return result{}, err
+	var res txn.Result
+	if err := data.WritePending(tx, organization, &res); err != nil {
+		return txn.Result{}, err
 	}
 	ownerID := op.OwnerID
 	if op.Owner != nil {
 		ownerID = op.Owner.ID
-		if err := m.writePending(owner, &res); err != nil {
-			return result{}, err
+		if err := data.WritePending(tx, owner, &res); err != nil {
+			return txn.Result{}, err
 		}
 	} else {
-		admins, err := m.open(entity.Management, command.Admins().Collection, command.Admins().Unique)
+		admins, err := data.Open(tx, command.Admins().Collection, command.Admins().Unique)
 		if err != nil {
-			return result{}, err
+			return txn.Result{}, err
 		}
-		res.add(admins, existing)
+		res.Add(admins, existing)
 	}
-	m.link(keys.LinkMember, op.Organization.ID, ownerID)
-	m.link(keys.LinkMemberOf, ownerID, op.Organization.ID)
+	link(tx, keys.LinkMember, op.Organization.ID, ownerID)
+	link(tx, keys.LinkMemberOf, ownerID, op.Organization.ID)
 	if op.Application != nil {
-		if err := m.writeApplication(application, number, op.Organization.ID, op.Application.Partition, &res); err != nil {
-			return result{}, err
+		if err := writeApplication(tx, application, number, op.Organization.ID, op.Application, &res); err != nil {
+			return txn.Result{}, err
 		}
 	}
-	m.touch(cmd.App, "")
+	tx.TouchPrincipals()
 	return res, nil
 }
 
 // registryEntity returns an entity from the registry. It rejects the command if the entity does not
 // exist.
-func (m *Machine) registryEntity(rules command.Rules, id entity.ID) (entity.Entity, error) {
-	c, err := m.open(entity.Management, rules.Collection, rules.Unique)
+func registryEntity(tx *data.Tx, rules command.Rules, id entity.ID) (entity.Entity, error) {
+	c, err := data.Open(tx, rules.Collection, rules.Unique)
 	if err != nil {
 		return entity.Entity{}, err
 	}
 	if id.IsZero() {
 		return entity.Entity{}, command.Reject(fault.ServiceResourceNotFound, "no such %s", rules.Type)
 	}
-	e, ok, err := m.find(c, &command.Target{ID: id})
+	e, ok, err := data.Find(tx, c, &command.Target{ID: id})
 	if err == nil && !ok {
 		err = command.Reject(fault.ServiceResourceNotFound, "no such %s: %s", rules.Type, id)
 	}
@@ -137,71 +99,72 @@ func (m *Machine) registryEntity(rules command.Rules, id entity.ID) (entity.Enti
 	return e, err
 }
 
-func (m *Machine) createApplication(cmd *command.Command, op *command.CreateApplication) (result, error) {
-	organization, err := m.registryEntity(command.Organizations(), op.Organization)
+// CreateApplication applies a [command.CreateApplication].
+func CreateApplication(tx *data.Tx, op *command.CreateApplication) (txn.Result, error) {
+	organization, err := registryEntity(tx, command.Organizations(), op.Organization)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	name, ok := jsontext.FindText(organization.JSON, "name")
 	if !ok {
-		return result{}, fault.New(fault.Corrupt, "organization %s has no name", op.Organization)
+		return txn.Result{}, fault.New(fault.Corrupt, "organization %s has no name", op.Organization)
 	}
-	p, number, err := m.planApplication(0, cmd, op.Organization, name, &op.Application)
+	p, number, err := planApplication(tx, op.Organization, name, &op.Application)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	var res result
-	if err := m.writeApplication(p, number, op.Organization, op.Application.Partition, &res); err != nil {
-		return result{}, err
+	var res txn.Result
+	if err := writeApplication(tx, p, number, op.Organization, &op.Application, &res); err != nil {
+		return txn.Result{}, err
 	}
-	m.touch(cmd.App, "")
+	tx.TouchPrincipals()
 	return res, nil
 }
 
 // planApplication validates a new application's record and returns it along with the application
 // number.
-func (m *Machine) planApplication(i int, cmd *command.Command, organization entity.ID, organizationName string, a *command.NewApplication) (pendingRecord, entity.AppID, error) {
-	number, err := m.nextApp()
+func planApplication(tx *data.Tx, organization entity.ID, organizationName string, a *command.NewApplication) (data.PendingEntity, entity.AppID, error) {
+	number, err := NextApp(tx)
 	if err != nil {
-		return pendingRecord{}, 0, err
+		return data.PendingEntity{}, 0, err
 	}
 	if a.Partition == entity.System {
-		return pendingRecord{}, 0, command.Reject(fault.IllegalArgument, "cannot place an application in the system partition")
+		return data.PendingEntity{}, 0, command.Reject(fault.IllegalArgument, "cannot place an application in the system partition")
 	}
 	name := keys.Fold(organizationName) + "/" + keys.Fold(a.Name)
 	item := command.NewEntity{
-		ID: a.ID, Created: cmd.Time, Modified: cmd.Time,
+		ID: a.ID, Created: tx.Time, Modified: tx.Time,
 		JSON: applicationJSON(name, organization, number, a),
 	}
 	if a.Secret != "" {
 		item.Credentials = []command.Credential{{Kind: entity.CredentialSecret, Value: []byte(a.Secret)}}
 	}
-	p, err := m.plan(i, command.Applications(), &item)
+	p, err := data.PlanEntity(tx, command.Applications(), &item)
 	if f := command.RejectionCause(err); f != nil && f.Code == fault.Duplicate {
 		err = command.Reject(fault.ApplicationExists, "Application %s already exists", command.Excerpt(name))
 	}
 	return p, number, err
 }
 
-func (m *Machine) writeApplication(p pendingRecord, number entity.AppID, organization entity.ID, at entity.Partition, res *result) error {
-	if err := m.writePending(p, res); err != nil {
+func writeApplication(tx *data.Tx, p data.PendingEntity, number entity.AppID, organization entity.ID, a *command.NewApplication, res *txn.Result) error {
+	if err := data.WritePending(tx, p, res); err != nil {
 		return err
 	}
-	id := p.draft.entity.ID
-	m.key = keys.AppendNextApp(m.key[:0])
-	m.value = binary.AppendUvarint(m.value[:0], uint64(number)+1)
-	m.batch.Set(m.key, m.value)
-	m.key = keys.AppendRoute(m.key[:0], number)
-	m.value = keys.AppendRouteValue(m.value[:0], at, id)
-	m.batch.Set(m.key, m.value)
-	m.link(keys.LinkApplication, organization, id)
+	id := a.ID
+	tx.Key = keys.AppendNextApp(tx.Key[:0])
+	tx.Value = binary.AppendUvarint(tx.Value[:0], uint64(number)+1)
+	tx.Batch.Set(tx.Key, tx.Value)
+	tx.Key = keys.AppendRoute(tx.Key[:0], number)
+	tx.Value = keys.AppendRouteValue(tx.Value[:0], a.Partition, id)
+	tx.Batch.Set(tx.Key, tx.Value)
+	link(tx, keys.LinkApplication, organization, id)
 	return nil
 }
 
-// nextApp returns the number that the next application will receive.
-func (m *Machine) nextApp() (entity.AppID, error) {
-	m.key = keys.AppendNextApp(m.key[:0])
-	raw, ok, err := m.get(m.key)
+// NextApp returns the number that the next application will receive.
+func NextApp(tx *data.Tx) (entity.AppID, error) {
+	tx.Key = keys.AppendNextApp(tx.Key[:0])
+	raw, ok, err := tx.Get(tx.Key)
 	if err != nil {
 		return 0, err
 	}
@@ -250,54 +213,55 @@ func appendQuoted(dst []byte, s string) []byte {
 	return append(dst, '"')
 }
 
-func (m *Machine) deleteApplication(cmd *command.Command, op *command.DeleteApplication) (result, error) {
-	m.key = keys.AppendLink(m.key[:0], m.cfg.Partition, entity.Management, keys.LinkApplication, op.Organization, op.Application)
-	_, linked, err := m.get(m.key)
+// DeleteApplication applies a [command.DeleteApplication].
+func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, error) {
+	tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, keys.LinkApplication, op.Organization, op.Application)
+	_, linked, err := tx.Get(tx.Key)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	if !linked {
-		return result{}, command.Reject(fault.EntityNotFound, "application %s not found in the organization", op.Application)
+		return txn.Result{}, command.Reject(fault.EntityNotFound, "application %s not found in the organization", op.Application)
 	}
-	live, err := m.open(entity.Management, command.Applications().Collection, command.Applications().Unique)
+	live, err := data.Open(tx, command.Applications().Collection, command.Applications().Unique)
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
-	e, found, err := m.find(live, &command.Target{ID: op.Application})
+	e, found, err := data.Find(tx, live, &command.Target{ID: op.Application})
 	if err == nil && !found {
 		err = fault.New(fault.Corrupt, "application %s is linked to its organization but has no record", op.Application)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	e.JSON = bytes.Clone(e.JSON)
-	p, err := m.planMove(0, command.DeletedApplications(), &command.NewEntity{
-		ID: e.ID, Created: e.Created, Modified: max(cmd.Time, e.Modified+1), JSON: e.JSON,
+	p, err := data.PlanMove(tx, command.DeletedApplications(), &command.NewEntity{
+		ID: e.ID, Created: e.Created, Modified: max(tx.Time, e.Modified+1), JSON: e.JSON,
 	})
 	if f := command.RejectionCause(err); f != nil {
-		return result{}, command.Reject(fault.Conflict, "name is in use by a deleted application: %s", f.Message)
+		return txn.Result{}, command.Reject(fault.Conflict, "name is in use by a deleted application: %s", f.Message)
 	}
 	if err != nil {
-		return result{}, err
+		return txn.Result{}, err
 	}
 	var purge entity.Task
 	if op.PurgeAt != 0 {
-		if purge, err = m.planPurge(cmd, op, &e); err != nil {
-			return result{}, err
+		if purge, err = planPurge(tx, op, &e); err != nil {
+			return txn.Result{}, err
 		}
 	}
-	if err := m.remove(live, &e); err != nil {
-		return result{}, err
+	if err := data.Remove(tx, live, &e); err != nil {
+		return txn.Result{}, err
 	}
-	var res result
-	if err := m.writePending(p, &res); err != nil {
-		return result{}, err
+	var res txn.Result
+	if err := data.WritePending(tx, p, &res); err != nil {
+		return txn.Result{}, err
 	}
-	m.unlink(keys.LinkApplication, op.Organization, op.Application)
-	m.link(keys.LinkDeletedApp, op.Organization, op.Application)
-	m.touch(cmd.App, "")
+	unlink(tx, keys.LinkApplication, op.Organization, op.Application)
+	link(tx, keys.LinkDeletedApp, op.Organization, op.Application)
+	tx.TouchPrincipals()
 	if op.PurgeAt != 0 {
-		err = m.recordTask(&purge)
+		err = tx.PutTask(&purge)
 	}
 	return res, err
 }

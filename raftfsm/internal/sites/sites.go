@@ -1,129 +1,138 @@
-package raftfsm
+// Package sites applies the commands that change the releases and host names of static sites.
+package sites
 
 import (
 	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// changeSite applies an operation on the releases of a site. It must run inside
-// [Machine.atomically].
-func (m *Machine) changeSite(cmd *command.Command) (result, error) {
-	site, err := storage.ReadSite(m.batch, cmd.App)
-	if err != nil {
-		return result{}, err
+// activeSite reads the application's site. It rejects the command if no release is active.
+func activeSite(tx *txn.Tx) (entity.Site, error) {
+	site, err := storage.ReadSite(tx.Batch, tx.App)
+	if err == nil && site.Active == 0 {
+		err = command.Reject(fault.EntityNotFound, "the application has no site")
 	}
-	if _, deploys := cmd.Op.(command.DeploySite); !deploys && site.Active == 0 {
-		return result{}, command.Reject(fault.EntityNotFound, "the application has no site")
-	}
-	switch op := cmd.Op.(type) {
-	case command.DeploySite:
-		err = m.deploySite(cmd.App, &site, &op)
-	case command.RollBackSite:
-		err = rollBackSite(&site, op.Release)
-	case command.RemoveSite:
-		err = m.removeSite(cmd.App, &site)
-	}
-	if err != nil {
-		return result{}, err
-	}
-	m.putModel(keys.Site(m.cfg.Partition, cmd.App), &site)
-	return result{Outcome: command.Outcome{Handled: int(site.Active)}}, nil // #nosec G115 -- counts deployments
+	return site, err
 }
 
-func (m *Machine) deploySite(app entity.AppID, site *entity.Site, op *command.DeploySite) error {
-	attach := command.AttachBlob{Blob: op.Blob, Whole: op.Whole, Data: op.Data}
-	b, err := m.attachableBlob(app, &attach)
+// store writes a site and returns a result with the number of its active release.
+func store(tx *txn.Tx, site *entity.Site) txn.Result {
+	tx.Put(keys.Site(tx.Partition, tx.App), site)
+	return txn.Result{Outcome: command.Outcome{Handled: int(site.Active)}} // #nosec G115 -- counts deployments
+}
+
+// Deploy applies a [command.DeploySite].
+func Deploy(tx *txn.Tx, op *command.DeploySite) (txn.Result, error) {
+	site, err := storage.ReadSite(tx.Batch, tx.App)
 	if err != nil {
-		return err
+		return txn.Result{}, err
+	}
+	attach := command.AttachBlob{Blob: op.Blob, Whole: op.Whole, Data: op.Data}
+	b, err := blobs.Attachable(tx, &attach)
+	if err != nil {
+		return txn.Result{}, err
 	}
 	if op.ManifestSize == 0 || op.ManifestSize > b.Size {
-		return command.Reject(fault.IllegalArgument, "manifest of a release must be 1 to %d bytes long (got %d)", b.Size, op.ManifestSize)
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "manifest of a release must be 1 to %d bytes long (got %d)", b.Size, op.ManifestSize)
 	}
 	b.State = entity.BlobAttached // The blob of a release has no owning entity.
-	if err := m.putAttachedBlob(app, &attach, &b); err != nil {
-		return err
+	if err := blobs.PutAttached(tx, &attach, &b); err != nil {
+		return txn.Result{}, err
 	}
 	if len(site.Releases) >= entity.MaxSiteReleases {
 		oldest := slices.IndexFunc(site.Releases, func(r entity.SiteRelease) bool { return r.Number != site.Active })
-		if err := m.removeBlob(app, site.Releases[oldest].Blob); err != nil {
-			return err
+		if err := blobs.Remove(tx, site.Releases[oldest].Blob); err != nil {
+			return txn.Result{}, err
 		}
 		site.Releases = slices.Delete(site.Releases, oldest, oldest+1)
 	}
 	site.Last++
 	site.Releases = append(site.Releases, entity.SiteRelease{
-		Number: site.Last, Replaced: site.Active, Time: m.time, Blob: op.Blob, Files: op.Files, Size: op.Size, ManifestSize: op.ManifestSize,
+		Number: site.Last, Replaced: site.Active, Time: tx.Time, Blob: op.Blob, Files: op.Files, Size: op.Size, ManifestSize: op.ManifestSize,
 	})
 	site.Active, site.Previous = site.Last, site.Active
-	return nil
+	return store(tx, &site), nil
 }
 
-func rollBackSite(site *entity.Site, number uint64) error {
+// RollBack applies a [command.RollBackSite].
+func RollBack(tx *txn.Tx, op *command.RollBackSite) (txn.Result, error) {
+	site, err := activeSite(tx)
+	if err != nil {
+		return txn.Result{}, err
+	}
+	number := op.Release
 	if active := site.Release(site.Active); number == 0 && active != nil {
 		if number = active.Replaced; number == 0 {
-			return command.Reject(fault.EntityNotFound, "release %d has no previous release", site.Active)
+			return txn.Result{}, command.Reject(fault.EntityNotFound, "release %d has no previous release", site.Active)
 		}
 	}
 	if site.Release(number) == nil {
-		return command.Reject(fault.EntityNotFound, "release %d not found; a site keeps %d releases", number, entity.MaxSiteReleases)
+		return txn.Result{}, command.Reject(fault.EntityNotFound, "release %d not found; a site keeps %d releases", number, entity.MaxSiteReleases)
 	}
 	if number != site.Active {
 		site.Active, site.Previous = number, site.Active
 	}
-	return nil
+	return store(tx, &site), nil
 }
 
-func (m *Machine) removeSite(app entity.AppID, site *entity.Site) error {
+// Remove applies a [command.RemoveSite].
+func Remove(tx *txn.Tx, _ *command.RemoveSite) (txn.Result, error) {
+	site, err := activeSite(tx)
+	if err != nil {
+		return txn.Result{}, err
+	}
 	for i := range site.Releases {
-		if err := m.removeBlob(app, site.Releases[i].Blob); err != nil {
-			return err
+		if err := blobs.Remove(tx, site.Releases[i].Blob); err != nil {
+			return txn.Result{}, err
 		}
 	}
-	*site = entity.Site{Last: site.Last}
-	return nil
+	return store(tx, &entity.Site{Last: site.Last}), nil
 }
 
-func (m *Machine) changeSiteHost(op *command.ChangeSiteHost) error {
+// ChangeHost applies a [command.ChangeSiteHost].
+func ChangeHost(tx *txn.Tx, op *command.ChangeSiteHost) (txn.Result, error) {
 	if op.Name == "" || len(op.Name) > entity.MaxHostName || op.Change < command.ApproveHost || op.Change > command.ForgetHost {
-		return command.Reject(fault.IllegalArgument, "invalid change of host name %q", command.Excerpt(op.Name))
+		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid change of host name %q", command.Excerpt(op.Name))
 	}
-	head, err := storage.ReadSiteHostsHead(m.batch)
+	head, err := storage.ReadSiteHostsHead(tx.Batch)
 	if err != nil {
-		return err
+		return txn.Result{}, err
 	}
 	var host entity.SiteHost
 	key := keys.SiteHost(op.Name)
-	known, err := storage.ReadModel(m.batch, key, &host)
+	known, err := storage.ReadModel(tx.Batch, key, &host)
 	switch {
 	case err != nil:
-		return err
+		return txn.Result{}, err
 	case op.Change != command.ApproveHost && !known:
-		return command.Reject(fault.EntityNotFound, "host name %s is not approved for any site", op.Name)
+		return txn.Result{}, command.Reject(fault.EntityNotFound, "host name %s is not approved for any site", op.Name)
 	case op.Change == command.ForgetHost:
 		head.Count--
-		m.batch.Delete(key)
+		tx.Batch.Delete(key)
 	case op.Change == command.RevokeHost:
-		m.putModel(key, &entity.SiteHost{Application: host.Application, Revoked: true, Modified: m.time})
+		tx.Put(key, &entity.SiteHost{Application: host.Application, Revoked: true, Modified: tx.Time})
 	case known && host.Application != op.Application:
-		return command.Reject(fault.Conflict, "host name %s belongs to application %s, whose scripts may remain in browsers; revoke and forget the name first", op.Name, host.Application)
+		return txn.Result{}, command.Reject(fault.Conflict, "host name %s belongs to application %s, whose scripts may remain in browsers; revoke and forget the name first", op.Name, host.Application)
 	case !known && head.Count >= entity.MaxSiteHosts:
-		return command.Reject(fault.Conflict, "too many host names (maximum %d); forget a revoked name", entity.MaxSiteHosts)
+		return txn.Result{}, command.Reject(fault.Conflict, "too many host names (maximum %d); forget a revoked name", entity.MaxSiteHosts)
 	default:
-		if err := m.requireOwner(entity.Management, op.Application); err != nil {
-			return err
+		if err := tx.RequireEntity(op.Application); err != nil {
+			return txn.Result{}, err
 		}
 		if !known {
 			head.Count++
 		}
-		m.putModel(key, &entity.SiteHost{Application: op.Application, Modified: m.time})
+		tx.Put(key, &entity.SiteHost{Application: op.Application, Modified: tx.Time})
 	}
 	head.Generation++
-	m.putModel(keys.SiteHostsHead(), &head)
-	m.touched = append(m.touched, entity.Management)
-	return nil
+	tx.Put(keys.SiteHostsHead(), &head)
+	tx.TouchPrincipals()
+	return txn.Result{}, nil
 }

@@ -1,9 +1,12 @@
-package raftfsm
+package txn
 
-import "github.com/trellisdb/trellis/storage/entity"
+import (
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
 
-// undo records the changes to the machine's in-memory state that a rollback must revert.
-type undo struct {
+// savepoint records the changes to the cached task counts that a rollback must revert.
+type savepoint struct {
 	open  bool
 	tasks []taskCount // task count changes since the savepoint
 }
@@ -13,34 +16,46 @@ type taskCount struct {
 	change int
 }
 
-// atomically runs an operation that may fail after it has started writing. On failure, it reverts
-// the operation's writes and cache updates. Calls may be nested if the outer call returns the error
-// of the inner call. The operation must not purge an application or remove idempotency records,
-// because those changes cannot be reverted.
-func (m *Machine) atomically(run func() (result, error)) (result, error) {
-	if m.undo.open {
+// Atomically runs an operation that may fail after it has started writing. On failure, it reverts
+// the operation's writes, cache updates and notifications. Only the outermost call opens a
+// savepoint, so it must return the error of a nested call. [IsIrreversible] must be false for the
+// operation.
+func (tx *Tx) Atomically(run func() (Result, error)) (Result, error) {
+	if tx.savepoint.open {
 		return run()
 	}
-	changes := m.changes
-	m.undo = undo{open: true, tasks: m.undo.tasks[:0]}
-	m.batch.Save()
-	m.catalog.Save()
-	m.counters.Save()
+	journaled, changed := tx.journaled, tx.Changed
+	tx.savepoint = savepoint{open: true, tasks: tx.savepoint.tasks[:0]}
+	tx.Batch.Save()
+	tx.Catalog.Save()
+	tx.Counters.Save()
 	res, err := run()
-	m.undo.open = false
+	tx.savepoint.open = false
 	if err == nil {
-		m.counters.Keep()
-		m.catalog.Keep()
-		m.batch.Keep()
+		tx.Counters.Keep()
+		tx.Catalog.Keep()
+		tx.Batch.Keep()
 		return res, nil
 	}
-	m.counters.Rollback()
-	m.catalog.Rollback()
-	m.batch.Rollback()
-	m.ledger.Forget(m.caller.app)
-	m.changes = changes
-	for _, t := range m.undo.tasks {
-		m.adjustTaskCount(t.app, -t.change)
+	tx.Counters.Rollback()
+	tx.Catalog.Rollback()
+	tx.Batch.Rollback()
+	tx.Ledger.Forget(tx.App)
+	tx.ForgetDeployment()
+	for _, t := range tx.savepoint.tasks {
+		tx.adjustTaskCount(t.app, -t.change)
 	}
-	return result{}, err
+	tx.journaled, tx.Changed = journaled, changed
+	return Result{}, err
+}
+
+// IsIrreversible reports whether op purges an application or removes idempotency records, which a
+// savepoint cannot revert. These operations only delete data, and are never rejected after their
+// first write.
+func IsIrreversible(op command.Op) bool {
+	switch command.Main(op).(type) {
+	case command.PurgeApplication, command.ForgetAnswers:
+		return true
+	}
+	return false
 }

@@ -1,0 +1,251 @@
+package raftfsm
+
+import (
+	"fmt"
+	"reflect"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/audit"
+	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/data"
+	"github.com/trellisdb/trellis/raftfsm/internal/deliveries"
+	"github.com/trellisdb/trellis/raftfsm/internal/functions"
+	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
+	"github.com/trellisdb/trellis/raftfsm/internal/members"
+	"github.com/trellisdb/trellis/raftfsm/internal/quotas"
+	"github.com/trellisdb/trellis/raftfsm/internal/registry"
+	"github.com/trellisdb/trellis/raftfsm/internal/sessions"
+	"github.com/trellisdb/trellis/raftfsm/internal/sites"
+	"github.com/trellisdb/trellis/raftfsm/internal/tasks"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// handlers has one row for each type of operation.
+var handlers = handlerTable(
+	handle(forgetAnswers),
+	handle(recordNoOp),
+	handle(termStart),
+
+	handle(audit.RecordEvents),
+
+	handle(blobs.Append),
+	handle(blobs.Begin),
+	handle(blobs.Drop),
+	handle(blobs.MarkForDeletion),
+	handle(blobs.Move),
+	handle(blobs.PutChunk),
+
+	handle(data.AttachBlob),
+	handle(data.Batch),
+	handle(data.Cascade),
+	handle(data.ChangeAuthRecords),
+	handle(data.ClearSettings),
+	handle(data.ClearStep),
+	handle(data.Commit),
+	handle(data.Configure),
+	handle(data.Connect),
+	handle(data.Count),
+	handle(data.CountEvent),
+	handle(data.CreateCollections),
+	handle(data.CreateEntities),
+	handle(data.CreateEvents),
+	handle(data.CreateTeam),
+	handle(data.CutChanges),
+	handle(data.DeleteEntities),
+	handle(data.DeleteEntity),
+	handle(data.DeleteTeam),
+	handle(data.Deliver),
+	handle(data.DetachBlob),
+	handle(data.Disconnect),
+	handle(data.DropEdges),
+	handle(data.ExpireAuthRecords),
+	handle(data.FinishDrop),
+	handle(data.ImportCounters),
+	handle(data.ImportData),
+	handle(data.ImportEdges),
+	handle(data.ImportEntities),
+	handle(data.ImportFeeds),
+	handle(data.ImportModel),
+	handle(data.InviteToTeam),
+	handle(data.KeepChanges),
+	handle(data.Post),
+	handle(data.PutSettings),
+	handle(data.RedeemTeamInvitation),
+	handle(data.Reindex),
+	handle(data.ReindexStep),
+	handle(data.ReviseEntity),
+	handle(data.RevokeTeamInvitation),
+	handle(data.SeedRoles),
+	handle(data.SetCredential),
+	handle(data.SetPermissions),
+	handle(data.SetTeamMember),
+	handle(data.Together),
+	handle(data.Unlist),
+	handle(data.UpdateEntities),
+	handle(data.UpdateEntity),
+	handle(data.UpdateTeam),
+	handle(data.When),
+
+	handle(deliveries.Clear),
+	handle(deliveries.Queue),
+	handle(deliveries.RecordResults),
+
+	handle(functions.ChangeCall),
+	handle(functions.Deploy),
+	handle(functions.QueueCalls),
+	handle(functions.SetSecret),
+
+	handle(jobs.Drop),
+	handle(jobs.Note),
+	handle(jobs.Put),
+
+	handle(members.InitCluster),
+	handle(members.Put),
+	handle(members.ResumeCluster),
+	handle(members.SetPlacements),
+	handle(members.SetProtocol),
+	handle(members.SetReplication),
+	handle(members.SetState),
+
+	handle(quotas.CountUsage),
+	handle(quotas.Set),
+
+	handle(registry.CreateApplication),
+	handle(registry.CreateOrganization),
+	handle(registry.DeleteApplication),
+	handle(registry.DeleteOrganization),
+	handle(registry.ForgetApplication),
+	handle(registry.ForgetOrganization),
+	handle(registry.PurgeApplication),
+	handle(registry.RestoreApplication),
+	handle(registry.RestoreOrganization),
+	handle(registry.SetInvitation),
+	handle(registry.SetMembership),
+
+	handle(sessions.CreateAPIKey),
+	handle(sessions.ExpireTokens),
+	handle(sessions.PutToken),
+	handle(sessions.RecordUses),
+	handle(sessions.Revoke),
+	handle(sessions.RevokeAPIKey),
+	handle(sessions.RevokeToken),
+	handle(sessions.TakeCode),
+	handle(sessions.TouchToken),
+
+	handle(sites.ChangeHost),
+	handle(sites.Deploy),
+	handle(sites.Remove),
+	handle(sites.RollBack),
+
+	handle(tasks.Cancel),
+	handle(tasks.Fail),
+	handle(tasks.Put),
+	handle(tasks.Retry),
+	handle(tasks.Schedule),
+	handle(tasks.Step),
+)
+
+// handler applies the operations of one type.
+type handler struct {
+	op    reflect.Type
+	apply func(*data.Tx, command.Op) (txn.Result, error)
+}
+
+// handle returns the row for a function that applies operations of type O. The function needs a
+// [data.Tx] only if it reads or writes entities.
+func handle[T *txn.Tx | *data.Tx, O command.Op](apply func(T, *O) (txn.Result, error)) handler {
+	return handler{reflect.TypeFor[O](), func(tx *data.Tx, op command.Op) (txn.Result, error) {
+		arg, ok := any(tx).(T)
+		if !ok {
+			arg = any(tx.Tx).(T)
+		}
+		return apply(arg, new(op.(O)))
+	}}
+}
+
+// handlerTable indexes handlers by the type of their operation. It panics if a type has two.
+func handlerTable(rows ...handler) map[reflect.Type]handler {
+	table := make(map[reflect.Type]handler, len(rows))
+	for _, h := range rows {
+		if _, exists := table[h.op]; exists {
+			panic("raftfsm: duplicate handler for " + h.op.String())
+		}
+		table[h.op] = h
+	}
+	return table
+}
+
+// dispatch calls the handler for a command's operation, or for an operation that is nested in it.
+func (m *Machine) dispatch(op command.Op) (txn.Result, error) {
+	tx, kind := m.tx, command.KindOf(op)
+	if err := checkScope(tx.Tx, kind); err != nil {
+		return txn.Result{}, err
+	}
+	if tx.By.SubjectToRules && !kind.AllowedForUsers() {
+		return txn.Result{}, command.Reject(fault.Unauthorized, "operation requires administrator access")
+	}
+	if err := tx.Charge(txn.PriceOperation); err != nil {
+		return txn.Result{}, err
+	}
+	h, ok := handlers[reflect.TypeOf(op)]
+	if !ok {
+		return txn.Result{}, fmt.Errorf("unsupported operation type %T", op)
+	}
+	tx.StartOperation()
+	if tx.Protocol < 12 && hadOwnSavepoint(tx.Protocol, op) {
+		return tx.Atomically(func() (txn.Result, error) { return h.apply(tx, op) })
+	}
+	return h.apply(tx, op)
+}
+
+// hadOwnSavepoint reports whether a protocol before 12 reverts a rejected operation. The handlers
+// of other operations validate before they write. The list must not change.
+func hadOwnSavepoint(protocol uint32, op command.Op) bool {
+	switch op := op.(type) {
+	case command.Batch, command.Deliver, command.Configure, command.ChangeAuthRecords,
+		command.Deploy, command.Commit, command.QueueCalls, command.ChangeCall, command.SetSecret,
+		command.DeploySite, command.RollBackSite, command.RemoveSite,
+		command.CreateTeam, command.SetTeamMember, command.InviteToTeam, command.RedeemTeamInvitation:
+		return true
+	case command.UpdateEntities, command.SeedRoles, command.Together:
+		return protocol >= 10
+	case command.StepTask:
+		return protocol >= 10 && command.MayStop(op.Effect)
+	}
+	return false
+}
+
+// checkScope rejects a command that belongs to another partition, or that names no application
+// although its operation requires one. Such a command could overwrite unrelated keys.
+func checkScope(tx *txn.Tx, kind command.Kind) error {
+	switch scope := kind.Scope(); {
+	case scope == command.ScopeAnyPartition, scope == command.ScopeOwnTasks && tx.App == entity.NoApp:
+		return nil
+	case scope == command.ScopeRegistry && (tx.Partition != entity.System || tx.App != entity.Management):
+		return command.Reject(fault.IllegalArgument, "operation is allowed only in the management application")
+	case scope == command.ScopeConnections && tx.App == entity.Management:
+		return command.Reject(fault.ForbiddenOperation, "management application does not support connections or bulk changes")
+	case scope == command.ScopeFiles && tx.App == entity.Management:
+		return command.Reject(fault.ForbiddenOperation, "management application does not support files")
+	}
+	if tx.App == entity.NoApp || (tx.App == entity.Management) != (tx.Partition == entity.System) {
+		return command.Reject(fault.IllegalArgument, "application %d is not in partition %d", tx.App, tx.Partition)
+	}
+	return nil
+}
+
+// termStart has no effect; the leader only waits for the command to be applied.
+func termStart(*txn.Tx, *command.TermStart) (txn.Result, error) { return txn.Result{}, nil }
+
+func recordNoOp(_ *txn.Tx, op *command.RecordNoOp) (txn.Result, error) {
+	if op.Code == "" {
+		return txn.Result{}, nil
+	}
+	return txn.Result{}, command.Reject(op.Code, "%s", op.Message)
+}
+
+func forgetAnswers(tx *txn.Tx, op *command.ForgetAnswers) (txn.Result, error) {
+	return txn.Result{}, tx.Idempotency.Forget(op.App, op.Before, command.MaxForgotten)
+}

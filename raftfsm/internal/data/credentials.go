@@ -1,0 +1,89 @@
+package data
+
+import (
+	"bytes"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/sessions"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// CheckCredentialKind rejects an unknown kind of credential.
+func CheckCredentialKind(kind byte) error {
+	if kind == 0 || kind > entity.LastCredential {
+		return command.Reject(fault.IllegalArgument, "unknown credential kind %d", kind)
+	}
+	return nil
+}
+
+// PutCredential writes one of an entity's credentials.
+func PutCredential(tx *Tx, owner entity.ID, kind byte, c *entity.Credential) {
+	tx.Key = keys.AppendCredential(tx.Key[:0], tx.Partition, tx.App, owner, kind)
+	tx.Value = entity.AppendCredential(tx.Value[:0], c)
+	tx.Batch.Set(tx.Key, tx.Value)
+}
+
+// RemoveAccessData removes the credentials and permissions of a deleted entity.
+func RemoveAccessData(tx *Tx, c *catalog.Collection, owner entity.ID) error {
+	for kind := byte(1); kind <= entity.LastCredential; kind++ {
+		tx.Key = keys.AppendCredential(tx.Key[:0], c.Partition, c.App, owner, kind)
+		if _, ok, err := tx.Get(tx.Key); err != nil {
+			return err
+		} else if ok {
+			tx.Batch.Delete(tx.Key)
+		}
+	}
+	if err := sessions.RemoveSessionsAndKeys(tx.Tx, c, owner); err != nil {
+		return err
+	}
+	if err := removeAuthRecords(tx, c, owner); err != nil {
+		return err
+	}
+	return removeGrants(tx, c, owner)
+}
+
+// SetCredential applies a [command.SetCredential].
+func SetCredential(tx *Tx, op *command.SetCredential) (txn.Result, error) {
+	if err := CheckCredentialKind(op.Credential.Kind); err != nil {
+		return txn.Result{}, err
+	}
+	c, err := Open(tx, op.Collection, nil)
+	if err != nil {
+		return txn.Result{}, err
+	}
+	owner, found, err := Find(tx, c, &command.Target{ID: op.Owner})
+	if err != nil {
+		return txn.Result{}, err
+	}
+	if !found {
+		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Collection)
+	}
+	// Users may always change their own credentials, regardless of the row-level rules for their
+	// account.
+	if c.Name != users || op.Owner != tx.caller.identity.User {
+		if err := checkUpdate(tx, c, &owner); err != nil {
+			return txn.Result{}, err
+		}
+	}
+	stored, _, err := storage.ReadCredential(tx.Batch, tx.App, op.Owner, op.Credential.Kind)
+	if err != nil {
+		return txn.Result{}, err
+	}
+	if op.Expect != nil && !bytes.Equal(op.Expect, stored.Value) {
+		return txn.Result{}, command.Reject(fault.Conflict, "credential was modified concurrently")
+	}
+	if len(op.Credential.Value) > 0 {
+		stored.Changed, stored.Value = tx.Time, op.Credential.Value
+	}
+	if op.RevokeTokens {
+		stored.RevokedBefore = max(stored.RevokedBefore, tx.Time)
+	}
+	PutCredential(tx, op.Owner, op.Credential.Kind, &stored)
+	tx.TouchPrincipals()
+	return txn.Result{}, nil
+}

@@ -1,0 +1,76 @@
+// Package data applies the commands that change entities, together with their index entries,
+// connections, files and permissions. It also enforces everything that constrains such a change:
+// row-level rules, schemas, hooks, unique keys, references and teams. These parts share a package
+// because they call each other.
+//
+// Each entity record identifies the index plan that produced its index entries, so an update can
+// determine which entries to remove. Changing the index settings creates a new plan, and a
+// background task migrates the entities to that plan.
+package data
+
+import (
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage/jsontext"
+)
+
+// Tx extends [txn.Tx] with the private state that is needed to write entities.
+type Tx struct {
+	*txn.Tx
+	*buffers
+
+	caller     caller
+	validation schemaValidation
+	indexing   ruleIndexing
+	referenced referenceCache
+	batchUsage batchUsage
+	noTriggers bool // whether the command bypasses hooks and triggers
+	cascading  bool // whether the current operation is a command.Cascade
+	// dropQuota limits how many more edges of deleted entities the operations of the current Batch
+	// may remove in total. It is nil outside a Batch.
+	dropQuota *dropQuota
+}
+
+// buffers is scratch space that is reused across commands.
+type buffers struct {
+	merger jsontext.Merger
+	before index.Set // index entries of the entity being modified
+	drafts []draft
+	stored []byte // stored record of the entity being modified
+	former []byte // previous version of an entity that is being journaled
+}
+
+// NewTx returns a Tx that extends base.
+func NewTx(base *txn.Tx) *Tx { return &Tx{Tx: base, buffers: new(buffers)} }
+
+// Begin starts the transaction of a decoded command, and discards the state of the previous one.
+func (tx *Tx) Begin(cmd *command.Command) {
+	*tx = Tx{Tx: tx.Tx, buffers: tx.buffers, caller: callerOf(cmd.By), noTriggers: skipsTriggers(cmd.Op)}
+	cmd.Op = tx.validation.unwrap(cmd.Op)
+	if step, ok := cmd.Op.(command.StepTask); ok {
+		step.Effect = tx.validation.unwrap(step.Effect)
+		cmd.Op = step
+	}
+	tx.Tx.Begin(cmd)
+}
+
+// StartOperation must be called before each of the command's operations, including nested ones.
+func (tx *Tx) StartOperation() { tx.validation.hooks.operation++ }
+
+// Finish completes the result of the command's handler. It converts a rejection to an outcome, and
+// returns any other error unchanged.
+func (tx *Tx) Finish(res txn.Result, err error) (txn.Result, error) {
+	if err == nil {
+		recordReplaced(tx, &res)
+		return res, nil
+	}
+	rejected, ok := command.RejectedOutcome(err)
+	if !ok {
+		return txn.Result{}, err
+	}
+	if isUnvalidated(err) {
+		rejected.Unvalidated, rejected.Unhooked = tx.validation.unvalidated, tx.validation.hooks.missing
+	}
+	return txn.Result{Outcome: rejected}, nil
+}

@@ -1,0 +1,178 @@
+package txn
+
+import (
+	"slices"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/counters"
+	"github.com/trellisdb/trellis/raftfsm/internal/dedup"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// MaxBuffer is the maximum size, in bytes, of a buffer that is retained for reuse.
+const MaxBuffer = 1 << 20
+
+// State holds the uncommitted writes and the caches of a partition, which its commands share.
+type State struct {
+	Partition entity.Partition
+	Index     uint64 // index of the log entry being applied, or of the most recently applied entry
+	// Apply checks the scope of an operation and calls its handler. Handlers use it for nested
+	// operations.
+	Apply func(command.Op) (Result, error)
+
+	Batch       *Batch
+	Unmetered   *storage.Batch // the same batch without the meter
+	Catalog     *catalog.Catalog
+	Counters    *counters.Counters
+	Ledger      *usage.Ledger
+	Idempotency *dedup.IdempotencyStore
+	TaskCounts  map[entity.AppID]int // cached number of tasks per application; see [Tx.PutTask]
+	Changed     Changes
+
+	Key, Value []byte // scratch buffers, which any function that receives the Tx may overwrite
+
+	journaled   uint32                              // number of journal entries written by the current log entry
+	deployments map[entity.AppID]*entity.Deployment // cache of [Tx.Deployment]
+	savepoint   savepoint
+}
+
+// Changes lists the changes that the rest of the node must be notified of after the commit.
+type Changes struct {
+	Principals []entity.AppID // applications whose accounts or registry records have changed
+	Grants     []entity.AppID // applications whose permissions have changed
+	Scopes     []Scope
+	Tasks      bool // whether any task has changed
+}
+
+// Scope identifies a changed collection, or a whole application if Collection is 0.
+type Scope struct {
+	App        entity.AppID
+	Collection entity.CollectionID
+}
+
+// AddScope adds a scope to c.Scopes unless it is already present.
+func (c *Changes) AddScope(s Scope) {
+	if !slices.Contains(c.Scopes, s) {
+		c.Scopes = append(c.Scopes, s)
+	}
+}
+
+// Notify wakes the subscribers to a collection of the command's application after the commit.
+func (tx *Tx) Notify(c entity.CollectionID) { tx.Changed.AddScope(Scope{tx.App, c}) }
+
+// TouchPrincipals invalidates the cached accounts and tokens of the command's application after the
+// commit. In the management application, it also invalidates the cached registry.
+func (tx *Tx) TouchPrincipals() { tx.Changed.Principals = append(tx.Changed.Principals, tx.App) }
+
+// TouchGrants invalidates the cached permissions of the command's application after the commit.
+func (tx *Tx) TouchGrants() { tx.Changed.Grants = append(tx.Changed.Grants, tx.App) }
+
+// Reset clears all caches. Call it after the partition has been replaced by a state with the given
+// applied index.
+func (s *State) Reset(applied uint64) {
+	s.Catalog.Reset()
+	s.Counters.Reset()
+	s.Ledger.Reset()
+	s.Idempotency.Reset()
+	s.Index, s.TaskCounts, s.deployments = applied, nil, nil
+}
+
+// ForgetApplication evicts the command's application from the caches and discards their pending
+// changes to it. A savepoint cannot revert this.
+func (tx *Tx) ForgetApplication() {
+	tx.Catalog.Forget(tx.App)
+	tx.Counters.Forget(tx.App)
+	tx.Ledger.Forget(tx.App)
+	tx.Idempotency.Drop(tx.App)
+	tx.ForgetDeployment()
+}
+
+// StartEntry starts the log entry with the given index.
+func (s *State) StartEntry(index uint64) { s.Index, s.journaled = index, 0 }
+
+// NextChange allocates the position of a new entry in a change journal.
+func (s *State) NextChange() keys.Change {
+	s.journaled++
+	return keys.Change{Index: s.Index, Number: s.journaled - 1}
+}
+
+// PricePeek is the cost of [Tx.Peek]. The collection is almost always cached.
+const PricePeek = 2 * work.Microsecond
+
+// Peek returns a collection for reading. Unlike data.Open, it keeps any state that the current
+// command has prepared for the collection.
+func (tx *Tx) Peek(name string) (*catalog.Collection, error) {
+	tx.Meter.Add(PricePeek)
+	if c := tx.Catalog.Cached(tx.App, name); c != nil {
+		return c, nil
+	}
+	return tx.Catalog.Read(tx.App, name)
+}
+
+// Put encodes a record and writes it.
+func (tx *Tx) Put(key []byte, value record.Record) {
+	tx.Batch.Set(key, record.Append(nil, value))
+}
+
+// maxDeployments is the maximum number of applications whose deployment header is cached.
+const maxDeployments = 4096
+
+// Deployment returns an application's cached deployment header, which must not be modified. The
+// read is not metered, because it depends on the cache and happens for every write.
+func (tx *Tx) Deployment(app entity.AppID) (*entity.Deployment, error) {
+	if d := tx.deployments[app]; d != nil {
+		return d, nil
+	}
+	d, err := storage.ReadDeployment(tx.Unmetered, app)
+	if err != nil {
+		return nil, err
+	}
+	if tx.deployments == nil || len(tx.deployments) >= maxDeployments {
+		tx.deployments = make(map[entity.AppID]*entity.Deployment)
+	}
+	tx.deployments[app] = &d
+	return &d, nil
+}
+
+// ForgetDeployment evicts the deployment header of the command's application from the cache.
+func (tx *Tx) ForgetDeployment() { delete(tx.deployments, tx.App) }
+
+// Get reads a small value from the batch. The value is valid until the next call.
+func (tx *Tx) Get(key []byte) ([]byte, bool, error) {
+	raw, ok, err := tx.Batch.Get(tx.Value[:0], key)
+	if raw != nil {
+		tx.Value = raw
+	}
+	return raw, ok, err
+}
+
+// RequireEntity rejects the command unless the application has an entity with the given UUID.
+func (tx *Tx) RequireEntity(id entity.ID) error {
+	_, found, err := tx.Get(keys.AppendUUID(nil, tx.Partition, tx.App, id))
+	if err == nil && !found {
+		err = command.Reject(fault.EntityNotFound, "account, organization or application %s not found", id)
+	}
+	return err
+}
+
+// CheckNotPurged rejects a command for an application that has been purged from this partition,
+// because any data that the command wrote would never be removed.
+func (tx *Tx) CheckNotPurged(app entity.AppID) error {
+	if app < entity.FirstApp {
+		return nil
+	}
+	// This read is not charged to the work budget. It happens only on a cache miss, and a command's
+	// cost must be the same on all replicas regardless of their caches.
+	purged, err := storage.IsPurged(tx.Unmetered, app)
+	if err == nil && purged {
+		err = command.Reject(fault.NotFound, "application has been deleted")
+	}
+	return err
+}

@@ -1,0 +1,117 @@
+package txn
+
+import (
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// RestartTask stores t as a task that is due now. Any step in progress of a task with the same ID
+// will be rejected.
+func (tx *Tx) RestartTask(t *entity.Task) error {
+	old, known, err := storage.ReadTask(tx.Batch, t.ID)
+	if err != nil {
+		return err
+	}
+	if t.State, t.Created = entity.TaskReady, tx.Time; known {
+		t.Revision = old.Revision + 1
+	}
+	return tx.PutTask(t)
+}
+
+// maxTaskCounts is the maximum number of applications whose task count is cached.
+const maxTaskCounts = 4096
+
+// PutTask writes a task, replacing any task with the same ID.
+//
+// Only PutTask and RemoveTask modify tasks, and both check whether the task is already stored
+// before they adjust the cached task count. The cached count therefore always equals the count that
+// a restarted replica would compute, so all replicas enforce the task limit identically.
+func (tx *Tx) PutTask(t *entity.Task) error {
+	if err := tx.RemoveTask(t.ID); err != nil {
+		return err
+	}
+	tx.Key = keys.AppendTask(tx.Key[:0], tx.Partition, t.ID)
+	tx.Value = entity.AppendTask(tx.Value[:0], t)
+	tx.Batch.Set(tx.Key, tx.Value)
+	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(t))
+	tx.Batch.Set(tx.Key, []byte(t.Kind))
+	tx.adjustTaskCount(t.App, 1)
+	return nil
+}
+
+// RemoveTask removes a task if it exists.
+func (tx *Tx) RemoveTask(id entity.ID) error {
+	t, known, err := storage.ReadTask(tx.Batch, id)
+	if err != nil || !known {
+		return err
+	}
+	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(&t))
+	tx.Batch.Delete(tx.Key)
+	tx.Key = keys.AppendTask(tx.Key[:0], tx.Partition, id)
+	tx.Batch.Delete(tx.Key)
+	tx.adjustTaskCount(t.App, -1)
+	return nil
+}
+
+// adjustTaskCount adds change to an application's cached task count.
+func (tx *Tx) adjustTaskCount(app entity.AppID, change int) {
+	if n, known := tx.TaskCounts[app]; known {
+		tx.TaskCounts[app] = n + change
+	}
+	if tx.savepoint.open {
+		tx.savepoint.tasks = append(tx.savepoint.tasks, taskCount{app, change})
+	}
+	tx.Changed.Tasks = true
+}
+
+// CheckTaskLimit rejects a new task if the application already has too many pending tasks. Tasks
+// that clean up after a deletion bypass this check.
+func (tx *Tx) CheckTaskLimit() error {
+	if tx.App < entity.FirstApp {
+		return nil
+	}
+	n, known := tx.TaskCounts[tx.App]
+	if !known {
+		var err error
+		if n, err = tx.countTasks(); err != nil {
+			return err
+		}
+		if tx.TaskCounts == nil || len(tx.TaskCounts) >= maxTaskCounts {
+			tx.TaskCounts = make(map[entity.AppID]int)
+		}
+		tx.TaskCounts[tx.App] = n
+	}
+	if n >= entity.MaxTasks {
+		return command.Reject(fault.TooManyRequests, "application has reached the limit of %d background tasks", n)
+	}
+	return nil
+}
+
+// countTasks counts the stored tasks of an application.
+func (tx *Tx) countTasks() (n int, err error) {
+	for _, state := range []entity.TaskState{entity.TaskReady, entity.TaskDead} {
+		for priority := entity.Urgent; priority <= entity.Idle && err == nil; priority++ {
+			lower, upper := keys.QueuedRange(tx.Partition, state, priority, tx.App)
+			err = tx.Unmetered.Scan(lower, upper, func(_, _ []byte) bool { n++; return true })
+		}
+	}
+	return n, err
+}
+
+// CheckTask rejects a task with an invalid ID, kind, body or due time.
+func CheckTask(t *entity.Task) error {
+	switch {
+	case t.ID.IsZero():
+		return command.Reject(fault.IllegalArgument, "missing task ID")
+	case !entity.ValidTaskKind(t.Kind):
+		return command.Reject(fault.IllegalArgument, "invalid task kind %q", command.Excerpt(t.Kind))
+	case len(t.Body) > entity.MaxTaskBody:
+		return command.Reject(fault.IllegalArgument, "task body is too large: %d bytes (maximum %d)", len(t.Body), entity.MaxTaskBody)
+	case t.NotBefore < 0:
+		return command.Reject(fault.IllegalArgument, "task due time must not be negative (got %d)", t.NotBefore)
+	}
+	return nil
+}

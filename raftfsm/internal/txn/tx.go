@@ -1,0 +1,107 @@
+// Package txn provides the transaction in which the state machine applies one command. A [Tx]
+// combines the command's header with a metered view of the partition, a work budget and a
+// savepoint.
+//
+// A handler is a function that receives a Tx and an operation. It rejects the command by returning
+// a [command.Rejection]. Any other error is treated as a storage failure and halts the node.
+package txn
+
+import (
+	"slices"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/counters"
+	"github.com/trellisdb/trellis/raftfsm/internal/dedup"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// Tx is the transaction of the command that is being applied. A state machine uses the same Tx for
+// all of its commands, so a handler must not retain it. It is not safe for concurrent use.
+type Tx struct {
+	// State outlives the command. All other fields are replaced by [Tx.Begin].
+	*State
+
+	App  entity.AppID
+	By   command.Caller
+	Time int64 // time at which the command was proposed, in milliseconds since the epoch
+	// Protocol is the protocol version whose rules apply to the command. The headers of versions 10
+	// and 11 are identical, so it is 10 for both.
+	Protocol uint32
+
+	Budget work.Units // zero before protocol 10, whose work is counted but not limited
+	Meter  work.Meter // work performed so far
+	// Slice is the amount of work at which an operation on many items may stop and leave its
+	// remaining items for a later command.
+	Slice   work.Units
+	MayStop bool // whether the current operation may stop before its last item
+
+	Calls CallContext
+}
+
+// CallContext holds the state of a command that affects the function calls that it queues.
+type CallContext struct {
+	Cause      entity.Cause
+	Background bool // whether the command belongs to a queued call, and may use the whole queue
+	Admitted   bool // whether the queue has already accepted the command's calls
+}
+
+// New returns a Tx for the commands of partition p, whose [State.Apply] is the given function.
+func New(state *storage.State, p entity.Partition, apply func(command.Op) (Result, error)) *Tx {
+	tx, batch := new(Tx), state.NewBatch(p)
+	tx.State = &State{
+		Partition:   p,
+		Apply:       apply,
+		Batch:       &Batch{Batch: batch, meter: &tx.Meter},
+		Unmetered:   batch,
+		Catalog:     catalog.New(state, batch, &tx.Meter),
+		Counters:    counters.New(p, batch, tx.CheckNotPurged, &tx.Meter),
+		Ledger:      usage.New(batch),
+		Idempotency: dedup.NewIdempotencyStore(batch, tx.CheckNotPurged),
+	}
+	tx.Idempotency.Meter = &tx.Meter
+	return tx
+}
+
+// Begin starts the transaction of a decoded command.
+func (tx *Tx) Begin(cmd *command.Command) {
+	protocol := max(cmd.Protocol, 10)
+	if cmd.Budget == 0 {
+		protocol = 9
+	}
+	byAdmin := !cmd.By.SubjectToRules && cmd.Kind() != command.KindStepTask
+	*tx = Tx{
+		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol,
+		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
+		MayStop: protocol >= 10 && command.MayStop(cmd.Op),
+		Calls:   CallContext{Cause: entity.Cause{User: cmd.By.User, Admin: byAdmin}},
+	}
+	tx.Catalog.StartCommand()
+}
+
+// Result is the outcome of an operation, with details that the proposer does not receive.
+type Result struct {
+	command.Outcome
+	Where []entity.CollectionID // collection of each entity; stored in command.Record.Collections
+	Sums  []string              // new values of the incremented properties; reported in command.Step.Added
+}
+
+// NewResult returns an empty result with capacity for n entities.
+func NewResult(n int) (r Result) {
+	r.Entities, r.Where = slices.Grow(r.Entities, n), slices.Grow(r.Where, n)
+	return r
+}
+
+// Add appends an entity of collection c to the result.
+func (r *Result) Add(c *catalog.Collection, e entity.Entity) {
+	r.Entities, r.Where = append(r.Entities, e), append(r.Where, c.ID)
+}
+
+// IsFinal reports whether the result should be recorded, so that a retry returns it instead of
+// running the command again.
+func (r *Result) IsFinal() bool {
+	return len(r.Unvalidated) == 0 && len(r.Unhooked) == 0 && !r.Throttled && r.Conflict == nil
+}
