@@ -100,7 +100,7 @@ func (p *Parts) recordNoOp(req *wire.Request, app entity.AppID, key wire.Idempot
 		op.Code, op.Message = f.Code, fault.Ellipsize(f.Message, maxRecordedMessage)
 	}
 	_, err := cluster.Run(req.Context(), p.Cluster, command.Unrestricted(), command.Command{
-		App: app, Request: key.Command, Op: command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint, Op: op},
+		App: app, Request: key.Command, Idempotent: &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}, Op: op,
 	})
 	return err
 }

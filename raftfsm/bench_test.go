@@ -61,7 +61,7 @@ func BenchmarkCreateKeyed(b *testing.B) {
 				}}
 				if keyed {
 					key := sha256.Sum256(cmd.Request[:])
-					cmd.Op = command.Idempotent{Key: command.RequestID(key[:16]), Fingerprint: command.RequestID(key[16:]), Op: cmd.Op}
+					cmd.Idempotent = &command.Idempotent{Key: command.RequestID(key[:16]), Fingerprint: command.RequestID(key[16:])}
 				}
 				log[i] = entryOf(uint64(i+1), cmd)
 			}

@@ -51,7 +51,12 @@ type functionsFixture struct {
 }
 
 func (f *functionsFixture) do(op command.Op) command.Outcome {
-	cmd := command.Command{Time: int64(1000 + f.index), App: 16, Op: op}
+	return f.send(command.Command{Op: op})
+}
+
+// send is like do for a command with further fields.
+func (f *functionsFixture) send(cmd command.Command) command.Outcome {
+	cmd.Time, cmd.App = int64(1000+f.index), 16
 	f.log = append(f.log, entryOf(f.index+1, cmd))
 	return f.apply(cmd)[0]
 }
@@ -203,7 +208,8 @@ func TestCommitRecordsResultsButNotConflicts(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	f.do(deployOf())
 	commit := func(deployment uint64, result string) command.Outcome {
-		return f.do(command.Idempotent{Key: requestOf(1), Op: command.Validated{Op: command.Commit{Deployment: deployment, Result: command.FunctionResult{JSON: []byte(result)}}}})
+		return f.send(command.Command{Idempotent: &command.Idempotent{Key: requestOf(1)}, Validated: &command.Validated{},
+			Op: command.Commit{Deployment: deployment, Result: command.FunctionResult{JSON: []byte(result)}}})
 	}
 	if out := commit(7, "0"); out.Conflict == nil || out.Conflict.Cause != command.ConflictDeployment {
 		t.Fatalf("commit of other code: %+v", out)

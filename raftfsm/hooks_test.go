@@ -25,20 +25,20 @@ func replacing(patch string) command.HookVerdict {
 	return command.HookVerdict{Action: command.HookReplace, Patch: []byte(patch)}
 }
 
-// withVerdicts gives each version that out reports the same verdict.
-func withVerdicts(op command.Op, out command.Outcome, verdict command.HookVerdict) command.Validated {
-	with := command.Validated{Hooked: true, Op: op}
+// withVerdicts returns a command that gives each version that out reports the same verdict.
+func withVerdicts(op command.Op, out command.Outcome, verdict command.HookVerdict) command.Command {
+	with := new(command.Validated)
 	for _, u := range out.Unhooked {
 		for _, v := range u.Versions {
 			verdict.Sum = v.Sum
 			with.Verdicts = append(with.Verdicts, verdict)
 		}
 	}
-	return with
+	return command.Command{App: 16, Validated: with, Op: op}
 }
 
 func (f *functionsFixture) hooked(op command.Op, verdict command.HookVerdict) command.Outcome {
-	return f.do(withVerdicts(op, f.do(op), verdict))
+	return f.send(withVerdicts(op, f.do(op), verdict))
 }
 
 // contents returns all keys and values of the test application.
@@ -104,13 +104,13 @@ func TestEveryWriteNeedsAVerdict(t *testing.T) {
 			f.do(deployOf(itemsHook))
 			before := f.contents()
 			missing := f.do(test.op)
-			if len(missing.Unhooked) == 0 || len(f.do(outdated).Unhooked) == 0 {
+			if len(missing.Unhooked) == 0 || len(f.send(outdated).Unhooked) == 0 {
 				t.Fatalf("the write does not need a verdict of the current deployment: %+v", missing)
 			}
 			if name != "follow-up" { // Without a budget, the first operation of a Together is not reverted.
-				f.applyAt(unmeteredProtocol, command.Command{App: 16, Op: withVerdicts(test.op, missing, accepting)}) // A command without a budget must not write either.
+				f.applyAt(unmeteredProtocol, withVerdicts(test.op, missing, accepting)) // A command without a budget must not write either.
 			}
-			out := f.do(withVerdicts(test.op, missing, rejecting))
+			out := f.send(withVerdicts(test.op, missing, rejecting))
 			if len(out.Errors) == 2 {
 				out.Fault = &fault.Error{Code: out.Errors[1].Code, Reason: out.Errors[1].Reason}
 			}
@@ -124,7 +124,7 @@ func TestEveryWriteNeedsAVerdict(t *testing.T) {
 			if test.deletes {
 				verdict = accepting
 			}
-			request := command.Command{Request: requestOf(1), Time: 9000, App: 16, Op: withVerdicts(test.op, missing, verdict)}
+			request := command.Command{Request: requestOf(1), Time: 9000, App: 16, Validated: withVerdicts(test.op, missing, verdict).Validated, Op: test.op}
 			first := f.apply(request)[0]
 			if first.Fault != nil || len(first.Errors) > 0 || f.contents() == before || strings.Contains(f.contents(), "marked") == test.deletes {
 				t.Fatalf("approved write: %+v", first)
@@ -132,7 +132,7 @@ func TestEveryWriteNeedsAVerdict(t *testing.T) {
 			f.mustVerify()
 			f.do(command.Deploy{})
 			f.do(command.DeleteEntities{Collection: "items", IDs: []entity.ID{idOf(1), idOf(2), idOf(3), idOf(4)}})
-			request.Op = test.op
+			request.Validated = nil
 			again := f.apply(request)[0]
 			for i := range first.Entities {
 				if !bytes.Equal(again.Entities[i].JSON, first.Entities[i].JSON) {
@@ -150,7 +150,7 @@ func TestHookCannotChangeFixedProperties(t *testing.T) {
 	f.do(deployOf(itemsHook))
 	asGuest := func(op command.Op, patch string) command.Outcome {
 		cmd := command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Op: op}
-		cmd.Op = withVerdicts(op, f.apply(cmd)[0], replacing(patch))
+		cmd.Validated = withVerdicts(op, f.apply(cmd)[0], replacing(patch)).Validated
 		return f.apply(cmd)[0]
 	}
 	for _, patch := range []string{`{"NAME":"x"}`, `{"tenant":null}`, `{"number":7}`, ``, `[]`, `{"a":}`, `{"a":1}}`, "{\"a\":\"\xff\"}"} {
@@ -184,8 +184,9 @@ func TestHookedBatchesAndRetries(t *testing.T) {
 	if out := f.hooked(add, replacing(`{"n":10}`)); out.Fault != nil || out.Steps[0].Added[0] != "10" {
 		t.Errorf("capped sum: %+v", out)
 	}
-	f.do(command.Idempotent{Key: requestOf(1), Op: withVerdicts(add, f.do(add), rejecting)})
-	if out := f.do(command.Idempotent{Key: requestOf(1), Op: add}); out.Fault == nil || out.Fault.Reason != "why" {
+	key := &command.Idempotent{Key: requestOf(1)}
+	f.send(command.Command{Idempotent: key, Validated: withVerdicts(add, f.do(add), rejecting).Validated, Op: add})
+	if out := f.send(command.Command{Idempotent: key, Op: add}); out.Fault == nil || out.Fault.Reason != "why" {
 		t.Errorf("retry of a rejection: %+v", out)
 	}
 	f.checkReplica()
@@ -226,7 +227,7 @@ func TestCommitWithSchemaOrThrottle(t *testing.T) {
 	if len(out.Unvalidated) != 1 || f.contents() != before {
 		t.Fatalf("without a schema result: %+v", out)
 	}
-	cmd.Op = command.Validated{Results: []command.ValidationResult{{Sum: command.ValidationSum(schema, out.Unvalidated[0].JSON)}}, Op: commit}
+	cmd.Validated = &command.Validated{Results: []command.ValidationResult{{Sum: command.ValidationSum(schema, out.Unvalidated[0].JSON)}}}
 	throttled := cmd
 	throttled.Budget, throttled.Throttled = 10*command.MinBudget, true
 	if out := f.apply(throttled)[0]; !out.Throttled || f.contents() != before {
@@ -266,10 +267,10 @@ func TestFullQueueStopsNeitherCascadesNorRetries(t *testing.T) {
 	f.do(deployOf(itemsTrigger))
 	array := newItem(3, `{}`)
 	array.Partial = true
-	keyed := command.Idempotent{Key: requestOf(1), Op: array}
-	wantFault(t, f.do(keyed), fault.TooManyRequests, functions.ErrQueueFull.Fault.Message)
+	keyed := command.Command{Idempotent: &command.Idempotent{Key: requestOf(1)}, Op: array}
+	wantFault(t, f.send(keyed), fault.TooManyRequests, functions.ErrQueueFull.Fault.Message)
 	setQueue(entity.CallQueue{})
-	if out := f.do(keyed); len(out.Entities) != 1 {
+	if out := f.send(keyed); len(out.Entities) != 1 {
 		t.Errorf("retry after the queue has drained: %+v", out)
 	}
 }

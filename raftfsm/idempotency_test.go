@@ -17,7 +17,7 @@ import (
 // idempotentItem returns a command that creates an item and carries an idempotency key.
 func idempotentItem(key, fingerprint, id int) command.Command {
 	cmd := createItem(1000*key+fingerprint, id, `{}`)
-	cmd.Op = command.Idempotent{Key: requestOf(1_000_000 + key), Fingerprint: requestOf(fingerprint), Op: cmd.Op}
+	cmd.Idempotent = &command.Idempotent{Key: requestOf(1_000_000 + key), Fingerprint: requestOf(fingerprint)}
 	return cmd
 }
 
@@ -92,8 +92,8 @@ func TestOldestIdempotencyRecordsAreEvicted(t *testing.T) {
 		t.Error("a busy caller evicted other callers' records instead of its own")
 	}
 	f.run(createItem(0, 50, `{"text":"`+strings.Repeat("x", 3880)+`"}`).Op)
-	f.apply(command.Command{Time: 1000, App: 16, Request: requestOf(8), Op: command.Idempotent{Key: requestOf(9), Fingerprint: requestOf(9),
-		Op: command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(50)}}}})
+	f.apply(command.Command{Time: 1000, App: 16, Request: requestOf(8), Idempotent: &command.Idempotent{Key: requestOf(9), Fingerprint: requestOf(9)},
+		Op: command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(50)}}})
 	if !known(one * 49) {
 		t.Error("a large record evicted other callers' records")
 	}

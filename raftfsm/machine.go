@@ -304,10 +304,10 @@ func sliceOf(cmd *command.Command) work.Units {
 // applyOnce applies a command and records its outcome. If the request was already applied, it
 // returns the recorded outcome instead.
 func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
-	if keyed, ok := cmd.Op.(command.Idempotent); ok {
-		return m.applyIdempotent(cmd, &keyed)
-	}
 	m.tx.Begin(cmd)
+	if cmd.Idempotent != nil {
+		return m.applyIdempotent(cmd, cmd.Idempotent)
+	}
 	remembered := cmd.Request != command.RequestID{}
 	if remembered && m.window.Contains(cmd.Request) {
 		rec, err := m.window.Lookup(m.tx.Unmetered, cmd.Request)
@@ -328,8 +328,6 @@ func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
 // applyIdempotent is like applyOnce for a command with an idempotency key. The outcome is stored in
 // an idempotency record instead of the deduplication window.
 func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempotent) (command.Outcome, error) {
-	cmd.Op = keyed.Op
-	m.tx.Begin(cmd)
 	err := checkScope(m.tx.Tx, cmd.Kind())
 	if err == nil && cmd.App == entity.NoApp {
 		err = command.Reject(fault.IllegalArgument, "idempotency keys are supported only for requests to an application")

@@ -178,7 +178,7 @@ func TestVersionsGrowWithPrincipals(t *testing.T) {
 	if f.machine.Version(entity.Management) != before {
 		t.Error("creating a token must not change the version")
 	}
-	touch := command.Command{App: entity.Management, Op: command.Idempotent{Op: command.TouchToken{Accessed: 1}}}
+	touch := command.Command{App: entity.Management, Idempotent: &command.Idempotent{}, Op: command.TouchToken{Accessed: 1}}
 	f.apply(touch)
 	if f.machine.Version(entity.Management) != before || !token.KeepsVersion() || !touch.KeepsVersion() {
 		t.Error("using a token must not change the version")

@@ -309,7 +309,7 @@ func TestCompleteAppliesEveryItemOnce(t *testing.T) {
 		op.Items = append(op.Items, command.NewEntity{ID: idOf(i + 1), JSON: fmt.Appendf(nil, `{"name":"n%d"}`, i%90)})
 	}
 	op.Items[40].JSON = []byte("{" + members(5000, prefixed(""), prefixed("")) + "}")
-	cmd := command.Command{Request: requestOf(1), App: 16, Op: command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(3), Op: op}}
+	cmd := command.Command{Request: requestOf(1), App: 16, Idempotent: &command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(3)}, Op: op}
 	commands, failAt := 0, 3
 	propose := func(cmd command.Command) (command.Outcome, error) {
 		cmd.Budget = 2 * work.Millisecond
@@ -405,7 +405,7 @@ func TestReplaysAreCharged(t *testing.T) {
 	f.run(newItem(1, `{"a":"`+strings.Repeat("x", size)+`"}`))
 	deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
 	keyed := func(fingerprint int) command.Command {
-		return command.Command{Request: requestOf(1), App: 16, Op: command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(fingerprint), Op: deletion}}
+		return command.Command{Request: requestOf(1), App: 16, Idempotent: &command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(fingerprint)}, Op: deletion}
 	}
 	f.apply(keyed(3))
 	for name, cmd := range map[string]command.Command{"same request": keyed(3), "another request": keyed(4)} {

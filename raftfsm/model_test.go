@@ -128,7 +128,6 @@ func outcomeOf(o command.Outcome) (modelOutcome, error) {
 // keyed returns the recorded outcome of a request with an idempotency key, or applies the request
 // and records its outcome.
 func (m *referenceModel) keyed(cmd *command.Command, keyed *command.Idempotent) modelOutcome {
-	cmd = &command.Command{Request: cmd.Request, Time: cmd.Time, App: cmd.App, Op: keyed.Op}
 	find := func(as command.RequestID) *modelIdempotencyRecord {
 		for _, a := range m.idempotencyRecords[cmd.App] {
 			if a.as == as {
@@ -165,8 +164,8 @@ func (m *referenceModel) keyed(cmd *command.Command, keyed *command.Idempotent) 
 }
 
 func (m *referenceModel) apply(index uint64, cmd *command.Command) modelOutcome {
-	if keyed, ok := cmd.Op.(command.Idempotent); ok {
-		return m.keyed(cmd, &keyed)
+	if cmd.Idempotent != nil {
+		return m.keyed(cmd, cmd.Idempotent)
 	}
 	epochLen := (m.window + dedup.Epochs - 1) / dedup.Epochs
 	keep := (m.window + epochLen - 1) / epochLen
@@ -558,7 +557,7 @@ func randomLog(rng *rand.Rand, protocol uint32, n int, window uint64) []*raft.Lo
 				// request. Occasionally change the fingerprint to simulate a different request that
 				// reuses the key.
 				key := byte(len(requests) / 3)
-				cmds[i].Op = command.Idempotent{Key: command.RequestID{1, key}, Fingerprint: command.RequestID{2, key, byte(rng.IntN(8) / 7)}, Op: cmds[i].Op}
+				cmds[i].Idempotent = &command.Idempotent{Key: command.RequestID{1, key}, Fingerprint: command.RequestID{2, key, byte(rng.IntN(8) / 7)}}
 			}
 			requests = append(requests, cmds[i])
 		}

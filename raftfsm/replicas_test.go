@@ -142,9 +142,6 @@ func TestReplicasAgreeWithTheModel(t *testing.T) {
 					t.Fatalf("seed %d, entry %d: %v", seed, entry.Index, err)
 				}
 				what := cmds[i].Op
-				if keyed, ok := what.(command.Idempotent); ok {
-					what = keyed.Op
-				}
 				if op, ok := what.(command.CreateEntities); ok && len(op.Items) > 1 && !op.Partial {
 					// If several items are invalid, the model and the machine may report different
 					// errors, so accept any error code.

@@ -279,7 +279,7 @@ func TestRetryUnderRowRules(t *testing.T) {
 	owned := "owner = ${user}"
 	f.apply(settingsOf(t, "notes", `{"owner":"${user}"}`, owned, "", owned, owned))
 	ana := command.Caller{SubjectToRules: true, User: idOf(1)}
-	create := command.Command{Request: requestOf(1), Time: 2000, App: 16, By: ana, Op: command.Idempotent{Key: requestOf(9), Op: newOne("notes", 11, `{"a":1}`)}}
+	create := command.Command{Request: requestOf(1), Time: 2000, App: 16, By: ana, Idempotent: &command.Idempotent{Key: requestOf(9)}, Op: newOne("notes", 11, `{"a":1}`)}
 	rejected := command.Command{Request: requestOf(2), Time: 2000, App: 16, By: ana, Op: newOne("notes", 12, `{"owner":"bob"}`)}
 	made := f.apply(create)[0]
 	want := `{"a":1,"owner":"` + idOf(1).String() + `"}`

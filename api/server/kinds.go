@@ -42,7 +42,7 @@ func transferStep(run func(context.Context, *entity.Task, transfer.Host) (transf
 		if s.Idle {
 			return tasks.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, err
 		}
-		return tasks.Step{Effect: s.Effect, Finish: s.Finish, Done: s.Done, Total: max(s.Total, job.Task.Total), Body: s.Body}, err
+		return tasks.Step{Effect: s.Effect, Validated: s.Validated, Finish: s.Finish, Done: s.Done, Total: max(s.Total, job.Task.Total), Body: s.Body}, err
 	}
 }
 

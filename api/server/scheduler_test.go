@@ -77,7 +77,7 @@ func TestWritesAreScheduledFairly(t *testing.T) {
 func TestBatchesTakeSlotsPerOperation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		scheduler := newWriteScheduler(&node.Config{EntryCommands: 4, EntryBytes: 4096}, 100)
-		batch := command.Command{Op: command.Idempotent{Op: command.Batch{Ops: make([]command.Op, 5)}}}
+		batch := command.Command{Idempotent: &command.Idempotent{}, Op: command.Batch{Ops: make([]command.Op, 5)}}
 		var leave []func()
 		for range 3 {
 			go func() {

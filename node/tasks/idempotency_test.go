@@ -20,7 +20,7 @@ func TestExpiredResponsesAreDeleted(t *testing.T) {
 		age := 22 * time.Hour
 		request := func(app entity.AppID, n int) command.Command {
 			id := command.RequestID{byte(n), byte(n >> 8), 1}
-			return command.Command{Request: id, Time: time.Now().Add(-age).UnixMilli(), App: app, Op: command.Idempotent{Key: id, Fingerprint: id, Op: command.CreateCollections{Names: []string{"a"}}}}
+			return command.Command{Request: id, Time: time.Now().Add(-age).UnixMilli(), App: app, Idempotent: &command.Idempotent{Key: id, Fingerprint: id}, Op: command.CreateCollections{Names: []string{"a"}}}
 		}
 		const many = command.MaxForgotten + 300
 		for n := range many {

@@ -72,7 +72,7 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 		return r.fail(ctx, p, t, kind, err)
 	}
 	op := command.StepTask{
-		ID: t.ID, Revision: t.Revision, Effect: s.Effect, Finish: s.Finish,
+		ID: t.ID, Revision: t.Revision, Effect: s.Effect, Validated: s.Validated, Finish: s.Finish,
 		Done: s.Done, Total: s.Total, Body: s.Body, NotBefore: time.Now().UnixMilli(),
 	}
 	if !s.NotBefore.IsZero() {
@@ -136,7 +136,7 @@ func validateStep(s *Step) error {
 		return fmt.Errorf("task body too large: %d bytes (maximum %d)", len(s.Body), entity.MaxTaskBody)
 	}
 	if s.Effect != nil {
-		if kind := (&command.Command{Op: s.Effect}).Kind(); !kind.MayBeEffect() {
+		if kind := command.KindOf(s.Effect); !kind.MayBeEffect() {
 			return fmt.Errorf("task step must not propose a command of kind %d", kind)
 		}
 	}

@@ -35,7 +35,7 @@ func Slice(budget work.Units) work.Units { return budget / 5 }
 func ThrottledWork(budget work.Units) work.Units { return budget / 10 }
 
 // MayThrottle reports whether [Throttle] can affect an encoded command. It returns true if the
-// command has a work budget and its operation is [Idempotent], [Validated], or any operation that
+// command has a work budget and either an idempotency key, validation results, or an operation that
 // is [Kind.Throttleable].
 func MayThrottle(data []byte) bool {
 	c := codec{Codec: record.Reader(data)}
@@ -154,19 +154,18 @@ func Complete(cmd Command, propose func(Command) (Outcome, error)) (Outcome, err
 	if err != nil || all.Remaining == 0 {
 		return all, err
 	}
-	keyed, isKeyed := cmd.Op.(Idempotent)
-	if !isKeyed {
-		keyed.Op = cmd.Op
-	}
-	whole, ok := keyed.Op.(divisible)
+	whole, ok := cmd.Op.(divisible)
 	if !ok || all.Remaining >= whole.items() {
 		return Outcome{}, fault.New(fault.Uncaught, "command of kind %d stopped unexpectedly with %d items remaining", cmd.Kind(), all.Remaining)
 	}
 	total, first := whole.items(), cmd.Request
 	done := total - all.Remaining
-	all.Remaining, keyed.Selected = 0, nil
+	all.Remaining = 0
+	if keyed := cmd.Idempotent; keyed != nil { // Only the first command carries the selection.
+		cmd.Idempotent = &Idempotent{Key: keyed.Key, Fingerprint: keyed.Fingerprint}
+	}
 	for n, last := 0, done; done < total; n++ {
-		if n == MaxContinuations && createsEntities(keyed.Op) {
+		if n == MaxContinuations && createsEntities(cmd.Op) {
 			for ; done < total; done++ {
 				all.Errors = append(all.Errors, ItemError{Index: done, Code: fault.RequestTooLarge,
 					Message: "not created because the request exceeds its work limit; send this entity in another request"})
@@ -176,10 +175,7 @@ func Complete(cmd Command, propose func(Command) (Outcome, error)) (Outcome, err
 		// Send at most twice as many items as the previous command processed. Sending all remaining
 		// items every time would write a quadratic amount of data to the log.
 		end := min(total, done+2*last)
-		if cmd.Op = whole.only(done, end); isKeyed {
-			keyed.Op = cmd.Op
-			cmd.Op = keyed
-		}
+		cmd.Op = whole.only(done, end)
 		if first != (RequestID{}) {
 			cmd.Request = derive(first, done)
 		}

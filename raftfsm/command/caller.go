@@ -29,8 +29,8 @@ const firstEncodedProtocol = 12
 // budget, the operation kind, and the flag that indicates whether row-level rules apply to the
 // caller.
 func (c *codec) prefix(cmd *Command) (kind Kind) {
-	if cmd.Op != nil {
-		kind = cmd.Op.kind()
+	if kind = cmd.Validated.wireKind(cmd.Op); cmd.Idempotent != nil {
+		kind = KindIdempotent
 	}
 	first := byte(kind)
 	if kind >= subjectToRulesBit {

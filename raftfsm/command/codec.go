@@ -121,8 +121,26 @@ type codec struct {
 //	KindMetered (1 byte) · flags (1: throttled, 2: versioned) · [protocol (uvarint)] · budget (varint)
 func (c *codec) command(cmd *Command) Kind {
 	kind := c.header(cmd)
-	c.Sized(func() { c.op(&cmd.Op, kind, true) })
+	c.Sized(func() { c.body(cmd, kind) })
 	return kind
+}
+
+// body encodes or decodes a command's operation. Its validation results enclose the operation, and
+// its idempotency key encloses both. kind identifies the outermost of these parts.
+func (c *codec) body(cmd *Command, kind Kind) {
+	anyKind := func(Kind) bool { return true }
+	if kind != KindIdempotent {
+		c.validatedOp(&cmd.Validated, &cmd.Op, kind, anyKind)
+		return
+	}
+	if c.Reading() {
+		cmd.Idempotent = new(Idempotent)
+	}
+	c.Fixed(cmd.Idempotent.Key[:], cmd.Idempotent.Fingerprint[:])
+	kind = cmd.Validated.wireKind(cmd.Op)
+	c.Byte((*byte)(&kind))
+	c.Nested(func() { c.validatedOp(&cmd.Validated, &cmd.Op, kind, anyKind) })
+	c.Rest(&cmd.Idempotent.Selected)
 }
 
 // header encodes or decodes the fields that precede the body of a command, and returns its kind.

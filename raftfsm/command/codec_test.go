@@ -29,7 +29,7 @@ func samples() []Command {
 		Credentials: []Credential{{Kind: entity.CredentialPassword, Value: []byte("$2a$hash")}}}
 	app := NewApplication{ID: idOf(2), Name: "shop", Partition: 3, Secret: "b3U6", Open: true, Owned: true}
 	queue, region := "config", ""
-	ops := []Op{
+	ops := []any{ // Each element is an Op, or a Command without a header.
 		TermStart{Term: 7, Node: "n1"},
 		CreateEntities{Rules: rules, Items: []NewEntity{item, {ID: idOf(9)}}, Partial: true},
 		CreateEntities{Rules: Rules{Collection: "items", Type: "item"}},
@@ -138,7 +138,7 @@ func samples() []Command {
 		SetMembership{Organization: idOf(3), Admin: idOf(1), Member: true, Invitations: []entity.ID{idOf(2)}, Invited: true},
 		SetInvitation{Organization: idOf(3), Invitee: idOf(1), Open: true, Label: "ana@example.org"},
 		TakeCode{Code: [32]byte{1}, Token: [32]byte{31: 2}, Expires: 1700000000000},
-		Idempotent{Key: RequestID{1}, Fingerprint: RequestID{15: 2}, Op: Together{First: RevokeToken{Hash: [32]byte{1}}}},
+		Command{Idempotent: &Idempotent{Key: RequestID{1}, Fingerprint: RequestID{15: 2}}, Op: Together{First: RevokeToken{Hash: [32]byte{1}}}},
 		ForgetAnswers{App: 300, Before: 1700000000000},
 		RecordNoOp{Code: "conflict", Message: "no"},
 		When{Versions: []entity.ETag{{Rev: 300, Modified: 1700000000000}, {}}, If: "tree", Add: []Addend{{Property: "stock", By: entity.Int(-1)}, {Property: "sold", By: entity.Int(1<<53 + 1)}},
@@ -152,8 +152,10 @@ func samples() []Command {
 		KeepChanges{Collection: "items", Until: 1700000000000},
 		CutChanges{Collection: "items", Before: 300, Until: 1700000000000},
 		PutSettings{Collection: "items", Schema: &queue},
-		Validated{Results: []ValidationResult{{Sum: [32]byte{1}}, {Sum: [32]byte{31: 2}, Violation: "price: too low"}}, Op: UpdateEntity{Rules: rules, Target: Target{ID: idOf(1)}, Patch: []byte(`{"a":1}`)}},
-		Idempotent{Key: RequestID{1}, Selected: record.Append(nil, &Selection{Entities: []Selected{{Collection: 300, ID: idOf(1)}, {Collection: 4, ID: idOf(2)}}, Cursor: "next"}), Op: RevokeToken{Hash: [32]byte{1}}},
+		Command{Validated: &Validated{Results: []ValidationResult{{Sum: [32]byte{1}}, {Sum: [32]byte{31: 2}, Violation: "price: too low"}}},
+			Op: UpdateEntity{Rules: rules, Target: Target{ID: idOf(1)}, Patch: []byte(`{"a":1}`)}},
+		Command{Idempotent: &Idempotent{Key: RequestID{1}, Selected: record.Append(nil, &Selection{Entities: []Selected{{Collection: 300, ID: idOf(1)}, {Collection: 4, ID: idOf(2)}}, Cursor: "next"})},
+			Op: RevokeToken{Hash: [32]byte{1}}},
 		DetachBlob{Blob: idOf(7), Change: UpdateEntity{Rules: rules, Target: Target{ID: idOf(1)}, Patch: []byte(`{"file-metadata":null}`)}},
 		AppendBlob{Blob: idOf(7), Offset: 1 << 33, Data: []byte("bytes")},
 		DeleteOrganization{Organization: idOf(3), PurgeAt: 1700000000000},
@@ -162,7 +164,12 @@ func samples() []Command {
 	}
 	cmds := make([]Command, len(ops))
 	for i, op := range ops {
-		cmds[i] = Command{Request: RequestID{0: byte(i), 15: 1}, Time: 1600000000000 + int64(i), App: entity.AppID(16 + i), Op: op}
+		cmd, ok := op.(Command)
+		if !ok {
+			cmd.Op = op.(Op)
+		}
+		cmd.Request, cmd.Time, cmd.App = RequestID{0: byte(i), 15: 1}, 1600000000000+int64(i), entity.AppID(16+i)
+		cmds[i] = cmd
 	}
 	return append(cmds,
 		Command{App: 16, By: Caller{SubjectToRules: true}, Op: CancelTask{ID: idOf(5)}},
@@ -197,7 +204,7 @@ func samples() []Command {
 		Command{App: 16, Op: QueueCalls{Calls: []NewCall{{ID: idOf(4)}}, Cause: entity.Cause{Admin: true}, Background: true}},
 		Command{App: 16, Op: ChangeCall{Call: CallRef{ID: idOf(4)}, Change: BackOffCall, Due: 300, Error: "failed"}},
 		Command{App: 16, Op: SetSecret{Name: "KEY", Sealed: []byte("new"), Expect: []byte("old")}},
-		Command{App: 16, Op: Validated{Hooked: true, Results: []ValidationResult{{Sum: [32]byte{1}}}, Op: DeleteEntity{Collection: "items"}, Verdicts: []HookVerdict{
+		Command{App: 16, Op: DeleteEntity{Collection: "items"}, Validated: &Validated{Results: []ValidationResult{{Sum: [32]byte{1}}}, Verdicts: []HookVerdict{
 			{Sum: [32]byte{2}, Action: HookReplace, Patch: []byte(`{"a":1}`)}, {Sum: [32]byte{3}, Action: HookReject, Reason: "empty", Message: "no"},
 		}}},
 		Command{App: 1, Op: CreateAPIKey{Owner: idOf(1), Key: entity.APIKey{
@@ -228,7 +235,9 @@ func samples() []Command {
 		Command{App: entity.Management, Op: ResumeCluster{}},
 		Command{App: 16, Op: MoveBlob{Blob: idOf(1), Size: 2, Object: "a/b"}},
 		Command{App: entity.Management, Op: SetReplication{Replicas: 5}},
-		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Throttled: true, Op: RemoveSite{}})
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Throttled: true, Op: RemoveSite{}},
+		Command{App: 16, Op: StepTask{Validated: &Validated{}, Effect: PurgeApplication{}}},
+	)
 }
 
 func TestNewKindsDeclareTheirProtocol(t *testing.T) {
@@ -400,7 +409,7 @@ func TestEncodingIsStable(t *testing.T) {
 		text.WriteString("entry " + hex.EncodeToString(AppendEntry(nil, []Command{c})) + "\n")
 	}
 	// Skip the kinds that wrap another operation, because their zero values cannot be encoded.
-	seen := map[Kind]bool{KindTogether: true, KindIdempotent: true, KindWhen: true, KindWhenExact: true, KindValidated: true, KindHooked: true}
+	seen := map[Kind]bool{KindTogether: true, KindWhen: true, KindWhenExact: true}
 	for _, c := range samples() {
 		if !seen[c.Kind()] {
 			seen[c.Kind()] = true
@@ -429,9 +438,10 @@ func TestDecodeRejectsMalformedEntries(t *testing.T) {
 		"huge command count": {1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1},
 		"huge name count": AppendEntry(nil, []Command{{Op: rawOp{KindCreateCollections,
 			[]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1}}}}),
-		"boolean of two":   AppendEntry(nil, []Command{{Op: rawOp{KindCreateEntities, []byte{4, 0, 0, 0, 0, 2, 0}}}}),
-		"step in a step":   AppendEntry(nil, []Command{{Op: StepTask{Effect: StepTask{}}}}),
-		"key in a key":     AppendEntry(nil, []Command{{Op: Idempotent{Op: Idempotent{Op: RevokeToken{}}}}}),
+		"boolean of two": AppendEntry(nil, []Command{{Op: rawOp{KindCreateEntities, []byte{4, 0, 0, 0, 0, 2, 0}}}}),
+		"step in a step": AppendEntry(nil, []Command{{Op: StepTask{Effect: StepTask{}}}}),
+		"key in a key": AppendEntry(nil, []Command{{Idempotent: &Idempotent{},
+			Op: rawOp{KindIdempotent, append(make([]byte, 32), byte(KindRemoveSite), 0)}}}),
 		"batch in a batch": AppendEntry(nil, []Command{{Op: Batch{Ops: []Op{Batch{}}}}}),
 		"deeds in a batch": AppendEntry(nil, []Command{{Op: Batch{Ops: []Op{PurgeApplication{}}}}}),
 		"when of a when":   AppendEntry(nil, []Command{{Op: When{Op: When{Op: DeleteEntity{}}}}}),

@@ -38,8 +38,10 @@ type Command struct {
 	Budget work.Units
 	// Throttled lowers the work limit of a metered command to the amount returned by
 	// [ThrottledWork]; see [Throttle].
-	Throttled bool
-	Op        Op
+	Throttled  bool
+	Idempotent *Idempotent // nil unless the request has an idempotency key
+	Validated  *Validated  // nil unless the proposer has run schemas or hooks for Op
+	Op         Op
 }
 
 // Op is the operation that a command performs. Only types in this package implement it.
@@ -474,7 +476,7 @@ func (c *Command) MinProtocol() (version uint32) {
 func (c *Command) KeepsVersion() bool {
 	for op := range All(c.Op) {
 		switch op.(type) {
-		case Idempotent, Together, PutToken, TouchToken, RecordUses, RecordNoOp, RecordAuditEvents:
+		case Together, PutToken, TouchToken, RecordUses, RecordNoOp, RecordAuditEvents:
 		default:
 			return false
 		}

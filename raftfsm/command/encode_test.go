@@ -46,9 +46,12 @@ func TestEncodeRejectsExactlyWhatDecodeRejects(t *testing.T) {
 		ops = append(ops, cmd.Op)
 	}
 	cmds := []Command{{Op: RevokeToken{}, Budget: MinBudget - 1}, {Op: RevokeToken{}, Protocol: 12}, {Op: RevokeToken{}, Protocol: entity.Protocol + 1, Budget: MinBudget}}
+	hooked := &Validated{Verdicts: []HookVerdict{{Action: HookAccept}}}
 	for _, op := range ops {
+		cmds = append(cmds, Command{Idempotent: &Idempotent{}, Op: op}, Command{Validated: &Validated{}, Op: op}, Command{Validated: hooked, Op: op})
 		for _, outer := range []Op{
-			op, Idempotent{Op: op}, Validated{Op: op}, Validated{Hooked: true, Op: op}, When{Op: op}, StepTask{Effect: op}, Batch{Ops: []Op{op}},
+			op, When{Op: op}, StepTask{Effect: op}, Batch{Ops: []Op{op}},
+			StepTask{Effect: op, Validated: &Validated{}}, StepTask{Effect: op, Validated: hooked},
 			Together{First: op}, Together{First: RevokeToken{}, Then: []Op{op}},
 		} {
 			cmds = append(cmds, Command{Op: outer})

@@ -6,38 +6,28 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// Idempotent applies Op on behalf of a request with an idempotency key, and returns the outcome of
-// Op. The command is rejected with KeyReused if an earlier request used the same key with a
-// different Fingerprint. If the request modifies the entities that match a query, two concurrent
-// attempts of the request may match different entities; the later attempt is then rejected with
-// Overloaded.
+// Idempotent identifies the request with an idempotency key that a command belongs to. The command
+// is rejected with KeyReused if an earlier request used the same key with a different Fingerprint.
+// If the request modifies the entities that match a query, two concurrent attempts of the request
+// may match different entities; the later attempt is then rejected with Overloaded.
 //
 // The outcome is kept in an [IdempotencyRecord]. The record remains until [ForgetAnswers] removes
 // it, or until it is evicted because the application has too many records.
 type Idempotent struct {
 	Key         RequestID // idempotency key combined with the caller's identity
 	Fingerprint RequestID // hash that identifies the request's contents
-	Op          Op
 	// Selected is the encoded [Selection] for a request that updates or deletes the entities that
 	// match a query. It is included in the request's first command so that retries operate on the
 	// same entities.
 	Selected []byte
 }
 
-func (Idempotent) kind() Kind { return KindIdempotent }
-
-func (o Idempotent) fields(c *codec) Op {
-	c.Fixed(o.Key[:], o.Fingerprint[:])
-	c.nestedOp(&o.Op, func(k Kind) bool { return k != KindIdempotent })
-	c.Rest(&o.Selected)
-	return o
-}
-
 // RecordNoOp records the result of a request that completed without a write. Its outcome is the
 // error that the client received, or success if Code is empty.
 //
-// When wrapped in [Idempotent], it marks the request's idempotency key as used. This prevents an
-// earlier attempt that is still in flight from taking effect after the response has been sent.
+// In a command with an [Idempotent] field, it marks the request's idempotency key as used. This
+// prevents an earlier attempt that is still in flight from taking effect after the response has
+// been sent.
 type RecordNoOp struct {
 	Code    fault.Code
 	Message string

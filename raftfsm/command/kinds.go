@@ -72,7 +72,7 @@ const (
 	KindClearDeliveries       Kind = 66
 	KindImportData            Kind = 67
 	KindTakeCode              Kind = 68
-	KindIdempotent            Kind = 69
+	KindIdempotent            Kind = 69 // not an operation; introduces Command.Idempotent
 	KindSetInvitation         Kind = 70
 	KindWhen                  Kind = 71
 	KindBatch                 Kind = 72
@@ -80,7 +80,7 @@ const (
 	KindKeepChanges           Kind = 74
 	KindCutChanges            Kind = 75
 	KindDetachBlob            Kind = 76
-	KindValidated             Kind = 78
+	KindValidated             Kind = 78 // not an operation; introduces a Validated without verdicts
 	KindAppendBlob            Kind = 79
 	KindRecordNoOp            Kind = 80
 	// KindMetered is not an operation. It is a prefix for a command that has a budget.
@@ -108,7 +108,7 @@ const (
 	KindQueueCalls Kind = 101
 	KindChangeCall Kind = 102
 	KindSetSecret  Kind = 103
-	KindHooked     Kind = 104
+	KindHooked     Kind = 104 // not an operation; introduces a Validated with verdicts
 
 	KindChangeAuthRecords Kind = 105
 	KindExpireAuthRecords Kind = 106
@@ -251,11 +251,6 @@ var specs = [...]spec{
 	// Live queries and the reads of mutations need a change journal.
 	KindKeepChanges: {op: KeepChanges{}, scope: ScopeConnections, tier: TierSignIn},
 
-	// Wrappers, for which the scope of the wrapped operation is checked instead.
-	KindIdempotent: {op: Idempotent{}, scope: ScopeAnyPartition, tier: tierByContent},
-	KindValidated:  {op: Validated{}, scope: ScopeAnyPartition, tier: tierByContent, role: effect},
-	KindHooked:     {op: Validated{Hooked: true}, scope: ScopeAnyPartition, tier: tierByContent},
-
 	// Operations that contain other operations.
 	KindWhen:      {op: When{}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
 	KindWhenExact: {op: When{Exact: true}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
@@ -337,7 +332,7 @@ func (k Kind) Scope() Scope { return k.spec().scope }
 func (k Kind) MayBeEffect() bool { return k.spec().role&effect != 0 }
 
 // MayLead reports whether an operation of kind k may be the first operation of a [Together].
-func (k Kind) MayLead() bool { return k.MayBeEffect() && k != KindTogether && k != KindValidated }
+func (k Kind) MayLead() bool { return k.MayBeEffect() && k != KindTogether }
 
 // AllowedForUsers reports whether callers that are subject to row-level rules may issue commands of
 // kind k. The state machine rejects all other kinds for such callers.

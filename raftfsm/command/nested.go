@@ -6,10 +6,6 @@ import "iter"
 // qualifies or extends, or nil if there is none. Every type with a field of type [Op] needs a case.
 func nested(op Op) (main Op, others []Op) {
 	switch op := op.(type) {
-	case Idempotent:
-		return op.Op, nil
-	case Validated:
-		return op.Op, nil
 	case When:
 		return op.Op, nil
 	case StepTask:
@@ -46,7 +42,7 @@ func walk(op Op, yield func(Op) bool) bool {
 	return true
 }
 
-// Main returns op without its wrappers, conditions and follow-ups. For example, the main operation
+// Main returns op without its conditions and follow-ups. For example, the main operation
 // of a [Together] is that of its first operation, and the main operation of a [StepTask] is that of
 // its effect. A [Batch] is its own main operation.
 func Main(op Op) Op {

@@ -47,8 +47,9 @@ type StepTask struct {
 	Revision uint64
 	// Effect, if not nil, is applied to the task's application. It must satisfy [Kind.MayBeEffect];
 	// otherwise the log entry cannot be decoded.
-	Effect Op
-	Finish bool // whether the task is complete and should be removed
+	Effect    Op
+	Validated *Validated // schema validation results for Effect, or nil; it must have no Verdicts
+	Finish    bool       // whether the task is complete and should be removed
 	// The following fields are the task's new state. They are ignored if Finish is set.
 	NotBefore   int64
 	Done, Total uint64
@@ -64,8 +65,10 @@ func (o StepTask) fields(c *codec) Op {
 	c.Varint(&o.NotBefore)
 	c.Uvarint(&o.Done, &o.Total)
 	c.Bytes(&o.Body)
-	if kind := c.kind(o.Effect); kind != 0 {
-		c.op(&o.Effect, kind, kind.MayBeEffect())
+	kind := o.Validated.wireKind(o.Effect)
+	if c.Byte((*byte)(&kind)); kind != 0 {
+		c.Check(kind != KindHooked)
+		c.validatedOp(&o.Validated, &o.Effect, kind, Kind.MayBeEffect)
 	}
 	return o
 }

@@ -35,6 +35,9 @@ const maxAccountPatch = 4 << 10
 // Tier returns the command's priority on a nearly full disk.
 func (c *Command) Tier() Tier {
 	t := tierOf(c.App, c.Op)
+	if c.Idempotent != nil { // The idempotency record needs space.
+		t = min(t, TierRecovery)
+	}
 	// Administrators must be able to sign in for as long as they can delete.
 	if t == TierSignIn && c.App == entity.Management {
 		return TierRecovery
@@ -53,7 +56,7 @@ func tierOf(app entity.AppID, op Op) Tier {
 // uses. It returns 0 for other operations.
 func contentTier(app entity.AppID, op Op) Tier {
 	switch op := op.(type) {
-	case Idempotent, Validated, Batch, Configure, StepTask:
+	case Batch, Configure, StepTask:
 		return nestedTier(app, op)
 	case When:
 		if op.IsCheckOnly() {

@@ -40,8 +40,8 @@ func TestTiers(t *testing.T) {
 		op   Op
 		want Tier
 	}{
-		"wrapped delete":        {app, Idempotent{Op: Validated{Hooked: true, Op: When{Op: remove}}}, TierRecovery},
-		"wrapped update":        {app, Idempotent{Op: Validated{Op: When{Op: update("items", `{"a":1}`)}}}, TierOrdinary},
+		"wrapped delete":        {app, When{Op: remove}, TierRecovery},
+		"wrapped update":        {app, When{Op: update("items", `{"a":1}`)}, TierOrdinary},
 		"increment":             {app, When{Add: []Addend{{}}, Op: update("users", `{}`)}, TierOrdinary},
 		"batch of deletes":      {app, Batch{Ops: []Op{When{Op: update("items", "")}, remove, Disconnect{}}}, TierRecovery},
 		"batch with a write":    {app, Batch{Ops: []Op{remove, create}}, TierOrdinary},
@@ -81,6 +81,10 @@ func TestTiers(t *testing.T) {
 	} {
 		if got := (&Command{App: c.app, Op: c.op}).Tier(); got != c.want {
 			t.Errorf("%s: got tier %d, want %d", name, got, c.want)
+		}
+		keyed := Command{App: c.app, Idempotent: &Idempotent{}, Validated: &Validated{}, Op: c.op}
+		if got := keyed.Tier(); got != min(c.want, TierRecovery) {
+			t.Errorf("%s with an idempotency key: got tier %d", name, got)
 		}
 	}
 }

@@ -7,47 +7,60 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// Validated applies Op with the schema validation results for the entities that Op writes, and
-// returns the outcome of Op. The proposer performs the validation because the state machine must
-// not depend on the behavior of a third-party library.
+// Validated holds the schema validation results for the entities that an operation writes. The
+// proposer performs the validation because the state machine must not depend on the behavior of a
+// third-party library.
 //
-// Op is rejected if it would write an entity version for which there is no validation result.
-// [Outcome.Unvalidated] then lists all such versions, so that the proposer can validate them and
-// retry. This guarantees that every stored version was validated, even if entities change between
-// attempts. If a version violates its schema, Op is rejected with IllegalArgument and the result's
-// Violation as the message.
+// The operation is rejected if it would write an entity version for which there is no validation
+// result. [Outcome.Unvalidated] then lists all such versions, so that the proposer can validate
+// them and retry. This guarantees that every stored version was validated, even if entities change
+// between attempts. If a version violates its schema, the operation is rejected with
+// IllegalArgument and the result's Violation as the message.
 //
 // Hooks work in the same way: a write to a hooked collection needs an element of Verdicts, and
 // [Outcome.Unhooked] lists the versions that lack one. The schema applies to the hook's result. A
 // command must not write the same entity of a hooked collection in two operations. Imports,
 // [ClearStep], [ReindexStep], [Cascade] and [Commit] need no verdicts.
 type Validated struct {
-	Results []ValidationResult
-	// Hooked must be set if there are Verdicts. It makes the operation a [KindHooked].
-	Hooked   bool
+	Results  []ValidationResult
 	Verdicts []HookVerdict
-	Op       Op
 }
 
-func (o Validated) kind() Kind {
-	if o.Hooked {
+// wireKind returns the kind that starts the encoding of op with the results in v. Either may be
+// nil.
+func (v *Validated) wireKind(op Op) Kind {
+	switch {
+	case op == nil:
+		return 0
+	case v == nil:
+		return op.kind()
+	case len(v.Verdicts) > 0:
 		return KindHooked
 	}
 	return KindValidated
 }
 
-func (o Validated) fields(c *codec) Op {
-	for i := range record.List(&c.Codec, &o.Results, 33) {
-		c.Fixed(o.Results[i].Sum[:])
-		c.Text(&o.Results[i].Violation)
+// validatedOp encodes or decodes an operation and its optional validation results, whose
+// [Validated.wireKind] is given. The kind of the operation itself must satisfy allowed.
+func (c *codec) validatedOp(validated **Validated, op *Op, kind Kind, allowed func(Kind) bool) {
+	if kind != KindValidated && kind != KindHooked {
+		c.op(op, kind, allowed(kind))
+		return
 	}
-	if o.Hooked {
-		for i := range record.List(&c.Codec, &o.Verdicts, 32+4) {
-			o.Verdicts[i].fields(&c.Codec)
+	if c.Reading() {
+		*validated = new(Validated)
+	}
+	v := *validated
+	for i := range record.List(&c.Codec, &v.Results, 33) {
+		c.Fixed(v.Results[i].Sum[:])
+		c.Text(&v.Results[i].Violation)
+	}
+	if kind == KindHooked {
+		for i := range record.List(&c.Codec, &v.Verdicts, 32+4) {
+			v.Verdicts[i].fields(&c.Codec)
 		}
 	}
-	c.nestedOp(&o.Op, func(k Kind) bool { return k != KindIdempotent && k != KindValidated && k != KindHooked })
-	return o
+	c.nestedOp(op, allowed)
 }
 
 // ValidationResult reports whether an entity version conforms to a schema.

@@ -65,7 +65,7 @@ func (c *Call) run(by command.Caller, cmd command.Command) (command.Outcome, err
 	}
 	c.proposed++
 	if named {
-		cmd.Request, cmd.Op = key.Command, command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint, Op: cmd.Op}
+		cmd.Request, cmd.Idempotent = key.Command, &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}
 	}
 	return cluster.Run(c.Req.Context(), c.cluster, by, cmd)
 }

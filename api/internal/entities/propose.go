@@ -215,7 +215,7 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		return command.Outcome{}, err
 	}
 	if ok {
-		cmd.Request, cmd.Op = idem.Command, command.Idempotent{Key: idem.Key, Fingerprint: idem.Fingerprint, Op: op, Selected: c.selected.next}
+		cmd.Request, cmd.Idempotent = idem.Command, &command.Idempotent{Key: idem.Key, Fingerprint: idem.Fingerprint, Selected: c.selected.next}
 		c.selected.next = nil // Attach the list of selected entities only to the request's first command.
 	}
 	out, err := cluster.Run(c.Req.Context(), c.h.parts.Cluster, by, cmd)

@@ -229,7 +229,7 @@ func (r *run) propose(ctx context.Context, request command.RequestID, commit *co
 	}
 	cmd := command.Command{App: r.app.Number, Request: request, Op: *commit}
 	if o.key != nil {
-		cmd.Op = command.Idempotent{Key: o.key.Key, Fingerprint: o.key.Fingerprint, Op: *commit}
+		cmd.Idempotent = &command.Idempotent{Key: o.key.Key, Fingerprint: o.key.Fingerprint}
 	}
 	var timedOut error
 	for range maxProposals {

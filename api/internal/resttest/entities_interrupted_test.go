@@ -28,7 +28,7 @@ type interruptingProposer struct {
 
 func (c *interruptingProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	way := 1
-	if _, ok := cmd.Op.(command.Idempotent); ok {
+	if cmd.Idempotent != nil {
 		c.mu.Lock()
 		if !c.met[cmd.Request] {
 			c.met[cmd.Request] = true

@@ -22,7 +22,7 @@ type racingProposer struct {
 }
 
 func (p racingProposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
-	if _, keyed := cmd.Op.(command.Idempotent); keyed {
+	if cmd.Idempotent != nil {
 		if f := p.before.Swap(nil); f != nil {
 			(*f)()
 		}

@@ -206,7 +206,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host H
 		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
 		s.Effect = b.operation(command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected})
 		if op, ok := s.Effect.(command.ImportEntities); ok {
-			s.Effect, err = h.withSchemaVerdicts(ctx, task.App, host, &op)
+			s.Validated, err = h.validateImport(ctx, task.App, host, &op)
 		}
 		return s, err
 	})

@@ -93,7 +93,7 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 	default:
 		done, err = h.importFile(ctx, task, host, body, &f, bucket, &s)
 		if entities, ok := s.Effect.(command.ImportEntities); ok && err == nil {
-			s.Effect, err = h.withSchemaVerdicts(ctx, task.App, host, &entities)
+			s.Validated, err = h.validateImport(ctx, task.App, host, &entities)
 		}
 	}
 	state := f.State
@@ -227,9 +227,9 @@ func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host Host,
 	return false, nil
 }
 
-// withSchemaVerdicts validates the entities in op against their collection's schema, if there is
-// one, and returns op with the validation results attached.
-func (h *Handlers) withSchemaVerdicts(ctx context.Context, app entity.AppID, host Host, op *command.ImportEntities) (command.Op, error) {
+// validateImport validates the entities in op against their collection's schema, if there is
+// one, and returns the results.
+func (h *Handlers) validateImport(ctx context.Context, app entity.AppID, host Host, op *command.ImportEntities) (*command.Validated, error) {
 	var settings entity.Settings
 	err := withTaskView(host, func(v *storage.View) error {
 		col, ok, err := storage.ReadCollectionID(v, app, op.Rules.Collection)

@@ -34,12 +34,13 @@ type Host interface {
 
 // Step is the result of running one task step.
 type Step struct {
-	Idle   bool       // true if the step did not run because too many steps were running; it must be retried later
-	Effect command.Op // command to apply with the step; may be nil
-	Finish bool
-	Done   uint64
-	Total  uint64 // total amount of work; zero leaves the previous value unchanged
-	Body   []byte
+	Idle      bool               // true if the step did not run because too many steps were running; it must be retried later
+	Effect    command.Op         // command to apply with the step; may be nil
+	Validated *command.Validated // schema validation results for Effect; may be nil
+	Finish    bool
+	Done      uint64
+	Total     uint64 // total amount of work; zero leaves the previous value unchanged
+	Body      []byte
 }
 
 // maxConcurrentSteps is the maximum number of import and export tasks on a node that may access

@@ -143,12 +143,13 @@ func (h *commandHooks) add(id entity.ID, c *checked) bool {
 	return true
 }
 
-// wrap attaches the hooks' verdicts and the given schema results to op.
-func (h *commandHooks) wrap(op command.Op, results []command.ValidationResult) command.Op {
+// validated combines the hooks' verdicts with the given schema results. It returns nil if there are
+// none.
+func (h *commandHooks) validated(results []command.ValidationResult) *command.Validated {
 	if len(results)+len(h.list) == 0 {
-		return op
+		return nil
 	}
-	with := command.Validated{Results: results[:len(results):len(results)], Hooked: len(h.list) > 0, Op: op}
+	with := &command.Validated{Results: results[:len(results):len(results)]}
 	for _, c := range h.list {
 		with.Results, with.Verdicts = append(with.Results, c.schema...), append(with.Verdicts, c.verdict)
 	}

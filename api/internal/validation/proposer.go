@@ -46,10 +46,6 @@ func NewProposer(inner cluster.Proposer, validator *Validator, others func() []s
 // way, but their verdicts cannot be computed in advance, so every hooked write takes two attempts.
 func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	op := cmd.Op
-	keyed, isKeyed := op.(command.Idempotent)
-	if isKeyed {
-		op = keyed.Op
-	}
 	verdicts, err := p.validate(ctx, nil, p.newEntities(app, op))
 	if err != nil {
 		return command.Outcome{}, err
@@ -62,11 +58,7 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	lockedFrom := 0 // index of the first attempt made while holding the locks
 	var hooks commandHooks
 	for attempt := range maxAttempts {
-		with := hooks.wrap(op, verdicts)
-		if cmd.Op = with; isKeyed {
-			keyed.Op = with
-			cmd.Op = keyed
-		}
+		cmd.Validated = hooks.validated(verdicts)
 		out, err := p.inner.Propose(ctx, app, cmd)
 		if err != nil || len(out.Unvalidated)+len(out.Unhooked) == 0 {
 			held.finish(attempt + 1 - lockedFrom)

@@ -23,17 +23,13 @@ type counters struct {
 	attempts int
 }
 
-func (c *counters) apply(op command.Op) (out command.Outcome) {
+func (c *counters) apply(cmd command.Command) (out command.Outcome) {
 	const schema = `{"type":"object"}`
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.attempts++
-	validated, ok := op.(command.Validated)
-	if ok {
-		op = validated.Op
-	}
 	next := map[entity.ID]int{}
-	for _, one := range op.(command.Batch).Ops {
+	for _, one := range cmd.Op.(command.Batch).Ops {
 		var id entity.ID
 		if when, ok := one.(command.When); ok {
 			id = when.Op.(command.UpdateEntity).Target.ID
@@ -43,7 +39,7 @@ func (c *counters) apply(op command.Op) (out command.Outcome) {
 			next[id] = 0
 		}
 		json := fmt.Appendf(nil, `{"n":%d,"id":%d}`, next[id], id[0])
-		if !slices.Contains(validated.Results, command.ValidationResult{Sum: command.ValidationSum(schema, json)}) {
+		if cmd.Validated == nil || !slices.Contains(cmd.Validated.Results, command.ValidationResult{Sum: command.ValidationSum(schema, json)}) {
 			out.Unvalidated = append(out.Unvalidated, command.Unvalidated{Collection: "items", Schema: schema, JSON: json})
 		}
 	}
@@ -64,7 +60,7 @@ type simulatedNode struct {
 func (n simulatedNode) Propose(_ context.Context, _ entity.AppID, cmd command.Command) (command.Outcome, error) {
 	time.Sleep(n.latency)
 	defer time.Sleep(n.latency)
-	return n.apply(cmd.Op), nil
+	return n.apply(cmd), nil
 }
 
 func increment(ids ...byte) (batch command.Batch) {

@@ -431,11 +431,11 @@ func (s *Session) verdict(schema string, entity []byte) (command.ValidationResul
 }
 
 // Import validates the entities of an import against their collection's schema and returns the
-// command with the results attached. If there is no schema, it returns the command unchanged.
+// results, or nil if there is no schema.
 // Background tasks must call Import because their commands bypass [Proposer].
-func (v *Validator) Import(ctx context.Context, settings *entity.Settings, op *command.ImportEntities) (command.Op, error) {
+func (v *Validator) Import(ctx context.Context, settings *entity.Settings, op *command.ImportEntities) (*command.Validated, error) {
 	if settings.Schema == "" {
-		return *op, nil
+		return nil, nil
 	}
 	s := v.Start(ctx)
 	defer s.Close()
@@ -449,5 +449,5 @@ func (v *Validator) Import(ctx context.Context, settings *entity.Settings, op *c
 			return nil, err
 		}
 	}
-	return command.Validated{Results: verdicts, Op: *op}, nil
+	return &command.Validated{Results: verdicts}, nil
 }

@@ -182,7 +182,7 @@ func TestHeavyOriginsAreThrottledOnlyUnderCongestionAndContention(t *testing.T) 
 				s.wait(s.propose(tt.other, work.Microsecond))
 			}
 			p := s.propose(tt.next, work.Microsecond)
-			p.data = command.AppendCommand(nil, &command.Command{Budget: command.DefaultBudget, Op: command.Idempotent{Op: command.DeleteEntity{}}})
+			p.data = command.AppendCommand(nil, &command.Command{Budget: command.DefaultBudget, Idempotent: &command.Idempotent{}, Op: command.DeleteEntity{}})
 			throttled := false
 			for !throttled && s.done[p].IsZero() && s.now.Sub(p.enqueuedAt) < idleTime/2 {
 				s.step()

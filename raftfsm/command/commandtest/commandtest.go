@@ -52,12 +52,6 @@ func modeled(op command.Op) command.Op {
 			}
 		}
 		return op
-	case command.Idempotent:
-		op.Op = modeled(op.Op)
-		return op
-	case command.Validated:
-		op.Op = modeled(op.Op)
-		return op
 	case command.Together:
 		op.First = modeled(op.First)
 		return op

@@ -38,24 +38,24 @@ func isUnvalidated(err error) bool {
 	return f == errUnvalidated.Fault || f == errUnhooked.Fault
 }
 
-// unwrap stores the validation results of a [command.Validated] and returns the wrapped operation.
-// Any other operation is returned unchanged.
-func (f *schemaValidation) unwrap(op command.Op) command.Op {
-	validated, ok := op.(command.Validated)
-	if !ok {
-		return op
+// validationOf indexes the validation results of a command, or of its effect if it is a task step.
+func validationOf(cmd *command.Command) (f schemaValidation) {
+	validated := cmd.Validated
+	if step, ok := cmd.Op.(command.StepTask); ok && step.Validated != nil {
+		validated = step.Validated
+	}
+	if validated == nil {
+		return f
 	}
 	f.known = make(map[[32]byte]string, len(validated.Results))
 	for i := range validated.Results {
 		f.known[validated.Results[i].Sum] = validated.Results[i].Violation
 	}
-	if validated.Hooked {
-		f.hooks.verdicts = make(map[[32]byte]*command.HookVerdict, len(validated.Verdicts))
-		for i := range validated.Verdicts {
-			f.hooks.verdicts[validated.Verdicts[i].Sum] = &validated.Verdicts[i]
-		}
+	f.hooks.verdicts = make(map[[32]byte]*command.HookVerdict, len(validated.Verdicts))
+	for i := range validated.Verdicts {
+		f.hooks.verdicts[validated.Verdicts[i].Sum] = &validated.Verdicts[i]
 	}
-	return validated.Op
+	return f
 }
 
 // checkSchema rejects the command if the entity violates its collection's schema or has not been

@@ -46,13 +46,11 @@ func NewTx(base *txn.Tx) *Tx { return &Tx{Tx: base, buffers: new(buffers)} }
 
 // Begin starts the transaction of a decoded command, and discards the state of the previous one.
 func (tx *Tx) Begin(cmd *command.Command) {
-	*tx = Tx{Tx: tx.Tx, buffers: tx.buffers, caller: callerOf(cmd.By), noTriggers: skipsTriggers(cmd.Op)}
-	cmd.Op = tx.validation.unwrap(cmd.Op)
-	if step, ok := cmd.Op.(command.StepTask); ok {
-		step.Effect = tx.validation.unwrap(step.Effect)
-		cmd.Op = step
-	}
 	tx.Tx.Begin(cmd)
+	*tx = Tx{
+		Tx: tx.Tx, buffers: tx.buffers,
+		caller: callerOf(cmd.By), validation: validationOf(cmd), noTriggers: skipsTriggers(cmd.Op),
+	}
 }
 
 // StartOperation must be called before each of the command's operations, including nested ones.
