@@ -383,7 +383,7 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 	hasQuota := tx.Ledger.StartCommand(tx.App)
 	reversible := !txn.IsIrreversible(op)
 	run := func() (txn.Result, error) {
-		res, err := m.dispatch(op)
+		res, err := tx.Apply(op)
 		if err == nil {
 			err = data.ReplanOutdated(tx)
 		}

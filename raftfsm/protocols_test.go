@@ -2,7 +2,10 @@ package raftfsm
 
 import (
 	"maps"
+	"strings"
 	"testing"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -79,6 +82,51 @@ func TestIncrementOverBudgetChangesNothing(t *testing.T) {
 			if out.Fault != txn.ErrOverBudget.Fault || !maps.Equal(before, f.dump()) {
 				t.Fatalf("protocol %d, budget %d: got %v, want a rejection without an effect", protocol, cmd.Budget, out.Fault)
 			}
+		}
+	}
+}
+
+// TestProtocol12NeedsNoNewerKinds uses only kinds of protocol 9, in a collection that was never
+// configured by a later kind.
+func TestProtocol12NeedsNoNewerKinds(t *testing.T) {
+	for _, protocol := range []uint32{11, 12} {
+		f := newFixtureAt(t, protocol, testPartition, 0)
+		apply := func(cmd command.Command) command.Outcome {
+			cmd.App, cmd.Protocol, cmd.Budget = 16, protocol, command.DefaultBudget
+			f.index++
+			return f.machine.Apply(&raft.Log{Index: f.index, Data: command.AppendEntry(nil, []command.Command{cmd})}).([]command.Outcome)[0]
+		}
+		apply(command.Command{Op: command.PutSettings{Collection: "items", Stamp: new(`{"tenant":"t"}`)}})
+		apply(command.Command{By: command.Caller{SubjectToRules: true}, Op: newItem(1, `{"name":"a","n":0.1,"TENANT":"t"}`)})
+		add := command.When{Add: []command.Addend{{Property: "n", By: entity.Float(0.2)}}, Op: changeItem("a", `{}`)}
+		stored := string(apply(command.Command{Op: add}).Entities[0].JSON)
+		apply(command.Command{Op: command.PutSettings{Collection: "items", Schema: new(`{}`)}})
+		chain := apply(command.Command{
+			Validated: &command.Validated{Results: make([]command.ValidationResult, 1)},
+			Op:        command.Batch{Ops: []command.Op{newItem(2, `{"name":"b"}`), changeItem("b", `{"n":1}`)}},
+		})
+		for rule, applies := range map[string]bool{
+			"exact increments":               strings.Contains(stored, `"n":0.3,`),
+			"spelling of stamps":             strings.Contains(stored, `"tenant"`),
+			"marks for repeated numbers":     f.settings("items").Plan.MarksRepeats,
+			"validation of dependent writes": len(chain.Unvalidated) == 2,
+		} {
+			if applies != (protocol == 12) {
+				t.Errorf("protocol %d: %s: applies is %t", protocol, rule, applies)
+			}
+		}
+	}
+}
+
+func TestPartlyWrittenFollowUpRejectsTheCommand(t *testing.T) {
+	for protocol, want := range map[uint32]uint64{11: 2, 12: 0} {
+		f := &functionsFixture{fixture: newFixtureAt(t, protocol, testPartition, 0)}
+		f.declare(command.PutSettings{}, entity.Model{Keys: [][]string{{"k"}}})
+		twins := newItem(2, `{"k":2}`)
+		twins.Items = append(twins.Items, newItem(3, `{"k":2}`).Items...)
+		out := f.do(command.Together{First: newItem(1, `{"k":1}`), Then: []command.Op{twins}})
+		if got := f.count("items"); got != want || (out.Fault != nil) != (want == 0) {
+			t.Errorf("protocol %d: got %d entities and the error %v, want %d entities", protocol, got, out.Fault, want)
 		}
 	}
 }

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -43,7 +45,7 @@ type When struct {
 	// the same properties.
 	Add []Addend
 	// Exact selects decimal arithmetic and nested properties for Add. It makes the operation a
-	// [KindWhenExact].
+	// [KindWhenExact]. From protocol 12, it only selects the encoding; see [When.AsExact].
 	Exact bool
 	Op    Op
 }
@@ -74,6 +76,22 @@ func (a *Addend) Path() string { return strings.Join(append([]string{a.Property}
 func (o *When) IsCheckOnly() bool {
 	change, ok := o.Op.(UpdateEntity)
 	return ok && len(change.Patch) == 0 && change.Create == nil && len(o.Add) == 0
+}
+
+// AsExact returns the operation with its increments converted to exact ones. From protocol 12, the
+// state machine applies every When in this form.
+func (o When) AsExact() When {
+	if o.Exact || len(o.Add) == 0 {
+		return o
+	}
+	o.Exact, o.Add = true, slices.Clone(o.Add)
+	for i, a := range o.Add {
+		o.Add[i] = Addend{Property: a.Property, Amount: strconv.FormatFloat(a.By.Float, 'f', -1, 64)}
+		if n, ok := a.By.Int(); ok {
+			o.Add[i].Amount = strconv.FormatInt(n, 10)
+		}
+	}
+	return o
 }
 
 func (o When) kind() Kind {

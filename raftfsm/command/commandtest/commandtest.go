@@ -8,7 +8,6 @@ package commandtest
 import (
 	"cmp"
 	"slices"
-	"strconv"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -45,13 +44,7 @@ func modeled(op command.Op) command.Op {
 	case command.PutSettings:
 		return command.Configure{Collections: []command.CollectionChange{{Settings: op}}}
 	case command.When:
-		if !op.Exact && len(op.Add) > 0 {
-			op.Exact, op.Add = true, slices.Clone(op.Add)
-			for i, a := range op.Add {
-				op.Add[i] = command.Addend{Property: a.Property, Amount: decimal(a.By)}
-			}
-		}
-		return op
+		return op.AsExact()
 	case command.Together:
 		op.First = modeled(op.First)
 		return op
@@ -71,13 +64,6 @@ func allModeled(ops []command.Op) []command.Op {
 		ops[i] = modeled(op)
 	}
 	return ops
-}
-
-func decimal(n entity.Number) string {
-	if i, ok := n.Int(); ok {
-		return strconv.FormatInt(i, 10)
-	}
-	return strconv.FormatFloat(n.Float, 'f', -1, 64)
 }
 
 // NewApplication returns the first command of every application since protocol 11,

@@ -75,6 +75,7 @@ func createEntities(tx *Tx, op *command.CreateEntities, extraCost func(i int) wo
 		return createEach(tx, c, op, validated, extraCost)
 	}
 	if len(op.Items) > 1 && len(c.Settings.Plan.Constraints) > 0 {
+		// Before protocol 12, the command may not have a savepoint yet.
 		return tx.Atomically(func() (txn.Result, error) { return createAll(tx, c, op, extraCost) })
 	}
 	var claimed map[string]int // maps each unique key seen so far to the index of the draft that uses it

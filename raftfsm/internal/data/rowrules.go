@@ -285,11 +285,11 @@ func checkCreate(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	return checkRule(tx, c, rules, entity.RuleCreate, e, rule.Written)
 }
 
-// applyStamp returns the JSON of a new entity with the server-assigned properties. A collection
-// whose settings predate protocol 11 keeps the caller's spelling, as earlier releases do.
+// applyStamp returns the JSON of a new entity with the server-assigned properties. Protocols before
+// 11 keep the caller's spelling of their names.
 func applyStamp(tx *Tx, c *catalog.Collection, stamp *rule.Stamp, object []byte) ([]byte, error) {
 	object, err := stamp.Apply(object, &tx.caller.identity)
-	if err == nil && c.Settings.Modeled {
+	if err == nil && hasRulesOf11(tx, &c.Settings) {
 		object = stamp.Respell(object)
 	}
 	return object, err

@@ -88,7 +88,7 @@ func checkSchema(tx *Tx, c *catalog.Collection, json []byte) error {
 	if tx.validation.bytes += len(json); tx.validation.bytes <= command.MaxManyBytes || len(tx.validation.unvalidated) == 0 {
 		tx.validation.unvalidated = append(tx.validation.unvalidated, command.Unvalidated{Collection: c.Name, Schema: schema, JSON: bytes.Clone(json)})
 	}
-	if !tx.validation.speculate || !c.Settings.Modeled { // Releases before protocol 11 never speculate.
+	if !tx.validation.speculate || !hasRulesOf11(tx, &c.Settings) {
 		return errUnvalidated
 	}
 	if tx.validation.speculated == nil {

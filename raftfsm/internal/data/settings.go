@@ -216,8 +216,8 @@ func applySettings(tx *Tx, c *catalog.Collection, next entity.Settings, task ent
 	for _, o := range c.Older {
 		current -= o.Count
 	}
-	// Only protocol 11 makes a collection modeled. The marks alone do not justify a reindex.
-	next.Plan.MarksRepeats = c.Settings.Plan.MarksRepeats || next.Modeled && (changes || current == 0)
+	// The marks alone do not justify a reindex.
+	next.Plan.MarksRepeats = c.Settings.Plan.MarksRepeats || hasRulesOf11(tx, &next) && (changes || current == 0)
 	older := c.Older
 	if changes {
 		if current > 0 {

@@ -7,10 +7,11 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// Together applies an operation and then its follow-up operations. A rejected follow-up writes
-// nothing and is skipped. If the operations exceed the budget, however, all of them are reverted,
-// because the caller expects the follow-ups to run. The same applies if a follow-up fails in a
-// hooked collection or finds the call queue full, or if a change of sign-in records is rejected.
+// Together applies an operation and then its follow-up operations. A rejected follow-up is skipped,
+// but in the following cases the whole command is rejected instead:
+//   - The operations exceed the budget, or a follow-up finds the call queue full.
+//   - The follow-up writes to a hooked collection, changes records or follows an invitation.
+//   - From protocol 12, the follow-up has already written, because it cannot be reverted by itself.
 func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 	if tx.Protocol >= 10 && txn.IsIrreversible(op.First) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "operation of type %T cannot be combined with other operations", op.First)
@@ -32,10 +33,11 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 	_, invites := op.First.(command.InviteToTeam)
 	for _, then := range op.Then {
 		_, changesRecords := then.(command.ChangeAuthRecords)
-		checks := tx.validation.hooks.checks
+		checks, writes := tx.validation.hooks.checks, tx.Batch.Writes()
 		_, err := tx.Apply(then)
 		f, hooked := command.RejectionCause(err), tx.validation.hooks.checks > checks
-		if err != nil && (f == nil || tx.Protocol >= 10 && (invites || hooked || changesRecords || f == functions.ErrQueueFull.Fault)) {
+		essential := invites || hooked || changesRecords || f == functions.ErrQueueFull.Fault
+		if err != nil && (f == nil || tx.Protocol >= 10 && essential || tx.Protocol >= 12 && tx.Batch.Writes() > writes) {
 			return txn.Result{}, err
 		}
 		if tx.Meter.Exceeded {

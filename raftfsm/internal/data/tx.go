@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
@@ -52,6 +53,10 @@ func (tx *Tx) Begin(cmd *command.Command) {
 		caller: callerOf(cmd.By), validation: validationOf(cmd), noTriggers: skipsTriggers(cmd.Op),
 	}
 }
+
+// hasRulesOf11 reports whether the corrections of protocol 11 apply to a collection. A command of
+// that protocol does not record its version, but only such commands could have set s.Modeled.
+func hasRulesOf11(tx *Tx, s *entity.Settings) bool { return tx.Protocol >= 12 || s.Modeled }
 
 // StartOperation must be called before each of the command's operations, including nested ones.
 func (tx *Tx) StartOperation() { tx.validation.hooks.operation++ }

@@ -20,6 +20,9 @@ import (
 
 // When applies a [command.When].
 func When(tx *Tx, op *command.When) (txn.Result, error) {
+	if tx.Protocol >= 12 {
+		*op = op.AsExact()
+	}
 	change, changes := op.Op.(command.UpdateEntity)
 	deletion, _ := op.Op.(command.DeleteEntity)
 	if !changes {
