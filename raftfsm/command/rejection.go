@@ -36,18 +36,14 @@ func RejectWith(err error) error {
 
 // RejectionCause returns the underlying error if err is a [Rejection], and nil otherwise.
 func RejectionCause(err error) *fault.Error {
-	var r Rejection
-	if err != nil && errors.As(err, &r) {
-		return r.Fault
-	}
-	return nil
+	r, _ := errors.AsType[Rejection](err)
+	return r.Fault
 }
 
 // RejectedOutcome converts a [Rejection] to the outcome of the rejected command. It returns false
 // if err is not a Rejection.
 func RejectedOutcome(err error) (Outcome, bool) {
-	var r Rejection
-	rejected := errors.As(err, &r)
+	r, rejected := errors.AsType[Rejection](err)
 	return Outcome{Fault: r.Fault, Handled: r.Operation}, rejected
 }
 

@@ -65,7 +65,6 @@ func (cat *Catalog) Rollback() {
 	for _, verb := range s.verbs {
 		delete(cat.verbs, verb)
 	}
-	clear(cat.names) // Clear the ID-to-name cache, because the rolled-back IDs may be assigned to other collections.
 	cat.Keep()
 }
 
@@ -74,6 +73,7 @@ func (cat *Catalog) restore(c *Collection, was *Collection) {
 	c.DiscardProvisional()
 	if c.Exists && !was.Exists {
 		delete(cat.known, name{c.App, c.Name})
+		delete(cat.names, collectionKey{c.App, c.ID}) // The ID may be assigned to another collection.
 	}
 	// Explicitly remove the property IDs assigned since the savepoint. The saved copy of the
 	// collection shares its maps with c, so restoring that copy would not remove them.
