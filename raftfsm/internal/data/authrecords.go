@@ -81,11 +81,7 @@ func changeAuthRecord(tx *Tx, change *command.AuthChange) error {
 func checkAuthOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
 	exists := false
 	for _, name := range authOwners(tx.App) {
-		c, err := Open(tx, name, nil)
-		if err != nil {
-			return err
-		}
-		e, found, err := Find(tx, c, &command.Target{ID: owner})
+		_, e, found, err := LookUp(tx, name, nil, &command.Target{ID: owner})
 		if err != nil {
 			return err
 		}

@@ -99,10 +99,6 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 		if bytesLeft -= len(d.entity.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
 			return txn.ErrFull
 		}
-		if err := c.Register(); err != nil {
-			return err
-		}
-		c.Revised()
 		if err := replace(tx, c, &old, d); err != nil {
 			return err
 		}

@@ -82,11 +82,7 @@ func CountEvent(tx *Tx, op *command.CountEvent) (txn.Result, error) {
 	if err := tx.Charge(deltaCost(&op.CounterDelta)); err != nil {
 		return txn.Result{}, err
 	}
-	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
-	if err != nil {
-		return txn.Result{}, err
-	}
-	e, found, err := Find(tx, c, &command.Target{ID: op.ID})
+	c, e, found, err := LookUp(tx, op.Rules.Collection, op.Rules.Unique, &command.Target{ID: op.ID})
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -95,10 +91,9 @@ func CountEvent(tx *Tx, op *command.CountEvent) (txn.Result, error) {
 		if err := checkRead(tx, c, &e); err != nil {
 			return txn.Result{}, err
 		}
-		// Copy the JSON because the next call to find overwrites its buffer.
+		// Copy the JSON because the next call to Find overwrites its buffer.
 		e.JSON = bytes.Clone(e.JSON)
-		res = txn.NewResult(1)
-		res.Add(c, e)
+		res = txn.ResultOf(c, e)
 	} else {
 		update := command.UpdateEntity{Rules: op.Rules, Target: command.Target{ID: op.ID}, Create: op.Create}
 		if res, err = upsert(tx, &update, c); err != nil {

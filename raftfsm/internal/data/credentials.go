@@ -52,16 +52,9 @@ func SetCredential(tx *Tx, op *command.SetCredential) (txn.Result, error) {
 	if err := CheckCredentialKind(op.Credential.Kind); err != nil {
 		return txn.Result{}, err
 	}
-	c, err := Open(tx, op.Collection, nil)
+	c, owner, err := findExisting(tx, op.Collection, nil, op.Owner)
 	if err != nil {
 		return txn.Result{}, err
-	}
-	owner, found, err := Find(tx, c, &command.Target{ID: op.Owner})
-	if err != nil {
-		return txn.Result{}, err
-	}
-	if !found {
-		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Collection)
 	}
 	// Users may always change their own credentials, regardless of the row-level rules for their
 	// account.

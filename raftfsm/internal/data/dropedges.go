@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 
@@ -133,10 +134,7 @@ func dropDirection(tx *Tx, end entity.End, direction byte, quota *dropQuota) (do
 		list = append(list, edge{source: near, verb: verb, target: far, eseq: eseq})
 		return true
 	})
-	if err == nil {
-		err = scanned
-	}
-	if err != nil {
+	if err := cmp.Or(err, scanned); err != nil {
 		return false, err
 	}
 	for i := range list {

@@ -64,9 +64,13 @@ func resolve(tx *Tx, ref *command.Ref) (p locatedEntity, found bool, err error) 
 	return p, found, err
 }
 
-// errSourceNotFound returns the rejection for a connection whose source does not exist.
-func errSourceNotFound(ref *command.Ref) error {
-	return command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", ref.Collection)
+// resolveExisting is like resolve, but rejects the command if the entity does not exist.
+func resolveExisting(tx *Tx, ref *command.Ref) (locatedEntity, error) {
+	p, found, err := resolve(tx, ref)
+	if err == nil && !found {
+		err = errNoSuchEntity(ref.Collection)
+	}
+	return p, err
 }
 
 // errTargetNotFound returns the rejection for a connection whose target does not exist.
@@ -77,10 +81,7 @@ func errTargetNotFound() error {
 // sourceOf returns the source entity of a connection. It rejects the command unless the caller may
 // update that entity.
 func sourceOf(tx *Tx, ref *command.Ref) (locatedEntity, error) {
-	source, found, err := resolve(tx, ref)
-	if err == nil && !found {
-		err = errSourceNotFound(ref)
-	}
+	source, err := resolveExisting(tx, ref)
 	if err == nil {
 		err = checkUpdate(tx, source.collection, &source.Entity)
 	}
@@ -162,15 +163,9 @@ func connectTarget(tx *Tx, op *command.Connect) (txn.Result, locatedEntity, erro
 			return txn.Result{}, p, err
 		}
 		p.JSON = bytes.Clone(p.JSON)
-		res := txn.NewResult(1)
-		res.Add(p.collection, p.Entity)
-		return res, p, nil
+		return txn.ResultOf(p.collection, p.Entity), p, nil
 	}
-	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
-	if err != nil {
-		return txn.Result{}, locatedEntity{}, err
-	}
-	e, found, err := Find(tx, c, &op.Target.Target)
+	c, e, found, err := LookUp(tx, op.Rules.Collection, op.Rules.Unique, &op.Target.Target)
 	if err != nil {
 		return txn.Result{}, locatedEntity{}, err
 	}
@@ -184,8 +179,7 @@ func connectTarget(tx *Tx, op *command.Connect) (txn.Result, locatedEntity, erro
 	default:
 		err = checkRead(tx, c, &e)
 		e.JSON = bytes.Clone(e.JSON)
-		res = txn.NewResult(1)
-		res.Add(c, e)
+		res = txn.ResultOf(c, e)
 	}
 	if f := command.RejectionCause(err); f != nil && (f.Code == fault.ServiceResourceNotFound || f.Code == fault.UnexpectedEntityType) {
 		err = errTargetNotFound()

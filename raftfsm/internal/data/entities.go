@@ -140,11 +140,9 @@ func createEach(tx *Tx, c *catalog.Collection, op *command.CreateEntities, n int
 		if err != nil {
 			return skipItem(tx, &res, i, err)
 		}
-		if err := c.Register(); err != nil {
-			return err
-		}
+		err = write(tx, d, c)
 		res.Add(c, d.entity)
-		return write(tx, d, c)
+		return err
 	})
 	if len(res.Entities) > 0 {
 		touch(tx, c.Name)
@@ -313,8 +311,11 @@ func checkEntitySize(json []byte) error {
 	return nil
 }
 
-// write adds a validated new entity to the batch. The collection must already be registered.
+// write adds a validated new entity to the batch, and creates the collection if necessary.
 func write(tx *Tx, d *draft, c *catalog.Collection) error {
+	if err := c.Register(); err != nil {
+		return err
+	}
 	trackRuleIndexes(tx, d, c)
 	// The draft's index keys were built with a provisional collection ID that has since been
 	// assigned to another collection, so rebuild them.
@@ -371,8 +372,30 @@ func putEntity(tx *Tx, c *catalog.Collection, e *entity.Entity) {
 	}
 }
 
+// LookUp combines [Open] and [Find].
+func LookUp(tx *Tx, collection string, unique []string, t *command.Target) (c *catalog.Collection, e entity.Entity, found bool, err error) {
+	if c, err = Open(tx, collection, unique); err == nil {
+		e, found, err = Find(tx, c, t)
+	}
+	return c, e, found, err
+}
+
+// findExisting is like [LookUp], but rejects the command unless an entity has the given ID.
+func findExisting(tx *Tx, collection string, unique []string, id entity.ID) (*catalog.Collection, entity.Entity, error) {
+	c, e, found, err := LookUp(tx, collection, unique, &command.Target{ID: id})
+	if err == nil && !found {
+		err = errNoSuchEntity(collection)
+	}
+	return c, e, err
+}
+
+// errNoSuchEntity returns the rejection for an entity that is missing or hidden from the caller.
+func errNoSuchEntity(collection string) error {
+	return command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", collection)
+}
+
 // Find returns the entity that a target refers to. The entity's JSON is valid until the next call
-// to find.
+// to Find.
 func Find(tx *Tx, c *catalog.Collection, t *command.Target) (entity.Entity, bool, error) {
 	if !c.Exists {
 		return entity.Entity{}, false, nil
@@ -474,18 +497,14 @@ func checkIDUnused(tx *Tx, c *catalog.Collection, rules *command.Rules, id entit
 	if hidden, err := isHiddenIn(tx, end.Collection, id); err != nil {
 		return err
 	} else if hidden {
-		return command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", c.Name)
+		return errNoSuchEntity(c.Name)
 	}
 	return command.Reject(fault.UnexpectedEntityType, "entity %s is not of type %s", id, rules.Type)
 }
 
 // UpdateEntity applies a [command.UpdateEntity].
 func UpdateEntity(tx *Tx, op *command.UpdateEntity) (txn.Result, error) {
-	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
-	if err != nil {
-		return txn.Result{}, err
-	}
-	old, found, err := Find(tx, c, &op.Target)
+	c, old, found, err := LookUp(tx, op.Rules.Collection, op.Rules.Unique, &op.Target)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -497,17 +516,11 @@ func UpdateEntity(tx *Tx, op *command.UpdateEntity) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	e := d.entity
-	if err := c.Register(); err != nil {
-		return txn.Result{}, err
-	}
-	c.Revised()
 	if err := replace(tx, c, &old, d); err != nil {
 		return txn.Result{}, err
 	}
 	touch(tx, c.Name)
-	res := txn.NewResult(1)
-	res.Add(c, e)
-	return res, nil
+	return txn.ResultOf(c, e), nil
 }
 
 // revise applies a patch to an entity and stores the result in the draft d. It also loads the index
@@ -618,8 +631,12 @@ func rebuild(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error 
 // replace overwrites an entity with the draft d. tx.before must contain the entity's old index
 // entries.
 func replace(tx *Tx, c *catalog.Collection, old *entity.Entity, d *draft) error {
+	if err := c.Register(); err != nil {
+		return err
+	}
 	trackRuleIndexes(tx, d, c)
 	if d.entity.Rev != old.Rev { // An unchanged revision means that the entity is only being reindexed.
+		c.Revised()
 		journal(tx, c, old.Seq, old)
 		if err := queueTrigger(tx, c, old, &d.entity); err != nil {
 			return err
@@ -643,13 +660,10 @@ func upsert(tx *Tx, op *command.UpdateEntity, c *catalog.Collection) (txn.Result
 		return txn.Result{}, err
 	}
 	if op.Create == nil {
-		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Rules.Collection)
+		return txn.Result{}, errNoSuchEntity(op.Rules.Collection)
 	}
 	d := draftAt(tx, 0)
 	if err := checkNew(tx, d, c, &op.Rules, op.Create, c.Next); err != nil {
-		return txn.Result{}, err
-	}
-	if err := c.Register(); err != nil {
 		return txn.Result{}, err
 	}
 	if err := write(tx, d, c); err != nil {
@@ -667,11 +681,7 @@ func DeleteEntity(tx *Tx, op *command.DeleteEntity) (txn.Result, error) {
 	if tx.App == entity.Management {
 		return txn.Result{}, command.Reject(fault.ForbiddenOperation, "entities of the management application cannot be deleted directly")
 	}
-	c, err := Open(tx, op.Collection, nil)
-	if err != nil {
-		return txn.Result{}, err
-	}
-	e, found, err := Find(tx, c, &op.Target)
+	c, e, found, err := LookUp(tx, op.Collection, nil, &op.Target)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -679,7 +689,7 @@ func DeleteEntity(tx *Tx, op *command.DeleteEntity) (txn.Result, error) {
 		if err := checkIDUnused(tx, c, &command.Rules{Type: op.Collection}, op.Target.ID); err != nil {
 			return txn.Result{}, err
 		}
-		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Collection)
+		return txn.Result{}, errNoSuchEntity(op.Collection)
 	}
 	if err := checkDelete(tx, c, &e); err != nil {
 		return txn.Result{}, err
@@ -767,9 +777,6 @@ func createAll(tx *Tx, c *catalog.Collection, op *command.CreateEntities, extraC
 		err := tx.Charge(extraCost(i))
 		if err == nil {
 			err = checkNew(tx, d, c, &op.Rules, &op.Items[i], c.Next)
-		}
-		if err == nil {
-			err = c.Register()
 		}
 		if err == nil {
 			err = write(tx, d, c)

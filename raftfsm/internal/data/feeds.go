@@ -2,6 +2,7 @@ package data
 
 import (
 	"bytes"
+	"cmp"
 	"strconv"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -83,10 +84,7 @@ func publisher(tx *Tx, by *command.Publisher) (own entity.End, to entity.FanOut,
 		if party.id.IsZero() {
 			continue
 		}
-		p, found, err := resolve(tx, &command.Ref{Collection: party.collection, Target: command.Target{ID: party.id}})
-		if err == nil && !found {
-			err = command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", party.collection)
-		}
+		p, err := resolveExisting(tx, &command.Ref{Collection: party.collection, Target: command.Target{ID: party.id}})
 		switch {
 		case err != nil:
 		// Posting on behalf of another user requires permission to update that user.
@@ -143,14 +141,7 @@ func postedActivities(tx *Tx, op *command.Post) (txn.Result, error) {
 			return work.Of(len(op.Create.Items[i].JSON), txn.PriceFindByte)
 		})
 	}
-	c, err := Open(tx, activities, nil)
-	if err != nil {
-		return txn.Result{}, err
-	}
-	e, found, err := Find(tx, c, &command.Target{ID: op.Link})
-	if err == nil && !found {
-		err = command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", activities)
-	}
+	c, e, err := findExisting(tx, activities, nil, op.Link)
 	if err == nil {
 		err = checkRead(tx, c, &e)
 	}
@@ -161,9 +152,7 @@ func postedActivities(tx *Tx, op *command.Post) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	e.JSON = bytes.Clone(e.JSON)
-	res := txn.NewResult(1)
-	res.Add(c, e)
-	return res, nil
+	return txn.ResultOf(c, e), nil
 }
 
 // publishedOf returns an activity's "published" property, or its creation time if that property is
@@ -242,10 +231,7 @@ func audienceFeeds(tx *Tx, reach *storage.AudienceEdges) (feeds []entity.End, er
 		}
 		return err == nil
 	})
-	if err == nil {
-		err = scanned
-	}
-	return feeds, err
+	return feeds, cmp.Or(err, scanned)
 }
 
 // addToFeeds adds activities to feeds, skipping owners that no longer exist. It always processes
@@ -318,10 +304,7 @@ func Unlist(tx *Tx, op *command.Unlist) (txn.Result, error) {
 	if err := txn.CheckIDCount(op.IDs); err != nil {
 		return txn.Result{}, err
 	}
-	owner, found, err := resolve(tx, &op.Owner)
-	if err == nil && !found {
-		err = errSourceNotFound(&op.Owner)
-	}
+	owner, err := resolveExisting(tx, &op.Owner)
 	if err == nil {
 		err = checkRead(tx, owner.collection, &owner.Entity)
 	}

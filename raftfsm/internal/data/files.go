@@ -74,11 +74,7 @@ func replaceBlob(tx *Tx, res *txn.Result, blob entity.ID) error {
 func DetachBlob(tx *Tx, op *command.DetachBlob) (txn.Result, error) {
 	change := op.Change
 	change.Create = nil
-	c, err := Open(tx, change.Rules.Collection, change.Rules.Unique)
-	if err != nil {
-		return txn.Result{}, err
-	}
-	old, found, err := Find(tx, c, &change.Target)
+	c, old, found, err := LookUp(tx, change.Rules.Collection, change.Rules.Unique, &change.Target)
 	if err == nil && found {
 		err = checkUpdate(tx, c, &old) // Check access first so that the error does not reveal whether the entity has a file.
 	}

@@ -1,6 +1,8 @@
 package data
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -33,10 +35,7 @@ func backfillFeed(tx *Tx, e *edge) error {
 		list = append(list, entity.ActivityRef{Seq: seq, Published: published})
 		return true
 	})
-	if err == nil {
-		err = decodeErr
-	}
-	if err != nil || len(list) == 0 {
+	if err := cmp.Or(err, decodeErr); err != nil || len(list) == 0 {
 		return err
 	}
 	err = tx.Opportunistically(func() error {
@@ -100,10 +99,7 @@ func dropListEntries(tx *Tx, end entity.End, quota *dropQuota) (done bool, err e
 		found = append(found, e)
 		return true
 	})
-	if err == nil {
-		err = scanned
-	}
-	if err != nil {
+	if err := cmp.Or(err, scanned); err != nil {
 		return false, err
 	}
 	for _, e := range found {

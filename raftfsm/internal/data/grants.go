@@ -32,14 +32,7 @@ func SetPermissions(tx *Tx, op *command.SetPermissions) (txn.Result, error) {
 	if err := tx.Afford(work.Of(len(op.Add)+len(op.Remove), txn.PriceSet+work.Of(command.MaxPermission, txn.PriceWriteByte))); err != nil {
 		return txn.Result{}, err
 	}
-	c, err := Open(tx, op.Collection, nil)
-	if err != nil {
-		return txn.Result{}, err
-	}
-	owner, found, err := Find(tx, c, &command.Target{ID: op.Owner})
-	if err == nil && !found {
-		err = command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Collection)
-	}
+	c, owner, err := findExisting(tx, op.Collection, nil, op.Owner)
 	if err == nil {
 		err = checkUpdate(tx, c, &owner)
 	}

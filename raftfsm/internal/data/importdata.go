@@ -33,17 +33,14 @@ func ImportData(tx *Tx, op *command.ImportData) (txn.Result, error) {
 // importFilePart stores one part of an imported file, and attaches the file to its entity once the
 // file is complete. It reports whether anything changed.
 func importFilePart(tx *Tx, op *command.ImportData) (bool, error) {
-	p, found, err := resolve(tx, &op.Owner)
-	if err == nil && !found {
-		err = errSourceNotFound(&op.Owner)
-	}
+	p, err := resolveExisting(tx, &op.Owner)
 	if err != nil {
 		return false, err
 	}
 	if !p.Blob.IsZero() && (p.Blob == op.Blob || !op.Replace) {
 		return false, nil
 	}
-	p.JSON = bytes.Clone(p.JSON) // Copy the JSON because the next call to find overwrites its buffer.
+	p.JSON = bytes.Clone(p.JSON) // Copy the JSON because the next call to Find overwrites its buffer.
 	b, exists, err := storage.ReadBlob(tx.Batch, tx.App, op.Blob)
 	if err != nil {
 		return false, err
@@ -135,11 +132,7 @@ func attachImported(tx *Tx, p *locatedEntity, op *command.ImportData, b *entity.
 	if err := rebuild(tx, d, c, &old); err != nil {
 		return err
 	}
-	if err := c.Register(); err != nil {
-		return err
-	}
 	// The command can no longer be rejected beyond this point.
-	c.Revised()
 	if err := replace(tx, c, &old, d); err != nil {
 		return err
 	}
@@ -205,10 +198,7 @@ func importFeed(tx *Tx, part *command.FeedPart) (listed int, err error) {
 	if part.List != keys.Outbox && part.List != keys.Feed || part.Owner.Collection != "users" && part.Owner.Collection != "groups" {
 		return 0, command.Reject(fault.IllegalArgument, "invalid activity list type %d for collection %s", part.List, command.Excerpt(part.Owner.Collection))
 	}
-	owner, found, err := resolve(tx, &part.Owner)
-	if err == nil && !found {
-		err = errSourceNotFound(&part.Owner)
-	}
+	owner, err := resolveExisting(tx, &part.Owner)
 	if err != nil {
 		return 0, err
 	}

@@ -100,9 +100,6 @@ func importEntity(tx *Tx, c *catalog.Collection, op *command.ImportEntities, ite
 		}
 	}
 	if err == nil {
-		err = c.Register()
-	}
-	if err == nil {
 		err = write(tx, d, c)
 	}
 	if err != nil {
@@ -154,7 +151,7 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	if !op.Replace {
 		return false, nil
 	}
-	old.JSON = bytes.Clone(old.JSON) // Copy the JSON because the next call to find overwrites its buffer.
+	old.JSON = bytes.Clone(old.JSON) // Copy the JSON because the next call to Find overwrites its buffer.
 	if err := checkSchema(tx, c, item.JSON); err != nil {
 		return false, err
 	}
@@ -193,10 +190,6 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 			return false, err
 		}
 	}
-	if err := c.Register(); err != nil {
-		return false, err
-	}
-	c.Revised()
 	if err := replace(tx, c, old, d); err != nil {
 		return false, err
 	}

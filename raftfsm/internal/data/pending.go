@@ -35,9 +35,6 @@ func PlanMove(tx *Tx, rules command.Rules, item *command.NewEntity) (PendingEnti
 
 // WritePending writes a validated registry entity and adds it to res.
 func WritePending(tx *Tx, p PendingEntity, res *txn.Result) error {
-	if err := p.collection.Register(); err != nil {
-		return err
-	}
 	if err := write(tx, p.draft, p.collection); err != nil {
 		return err
 	}

@@ -455,9 +455,5 @@ func cascadeTo(tx *Tx, c *catalog.Collection, r *model.Reference, deleted entity
 	if err := rebuild(tx, d, c, &e); err != nil {
 		return err
 	}
-	if err := c.Register(); err != nil {
-		return err
-	}
-	c.Revised()
 	return replace(tx, c, &e, d)
 }

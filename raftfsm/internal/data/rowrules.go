@@ -236,7 +236,7 @@ func checkRules(tx *Tx, c *catalog.Collection, e *entity.Entity, which int) erro
 	if c.Name != users || e.ID != tx.caller.identity.User {
 		readable, err := matchesRule(tx, rules.Rows[entity.RuleRead], e, rule.Stored)
 		if err == nil && !readable {
-			err = command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", c.Name)
+			err = errNoSuchEntity(c.Name)
 		}
 		if err != nil {
 			return err

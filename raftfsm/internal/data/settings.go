@@ -391,13 +391,7 @@ func ReindexStep(tx *Tx, op *command.ReindexStep) (txn.Result, error) {
 		} else if err != nil {
 			return err
 		}
-		if err := c.Register(); err != nil {
-			return err
-		}
-		if err := replace(tx, c, e, d); err != nil {
-			return err
-		}
-		return nil
+		return replace(tx, c, e, d)
 	})
 }
 

@@ -28,11 +28,7 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 	if !changes {
 		change.Rules, change.Target = command.Rules{Collection: deletion.Collection, Type: "entity"}, deletion.Target
 	}
-	c, err := Open(tx, change.Rules.Collection, change.Rules.Unique)
-	if err != nil {
-		return txn.Result{}, err
-	}
-	e, found, err := Find(tx, c, &change.Target)
+	c, e, found, err := LookUp(tx, change.Rules.Collection, change.Rules.Unique, &change.Target)
 	if err == nil {
 		err = checkVisible(tx, c, op, &e, found)
 	}
@@ -48,10 +44,8 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 		return DeleteEntity(tx, &deletion)
 	}
 	if found && op.IsCheckOnly() {
-		e.JSON = bytes.Clone(e.JSON) // Copy the JSON because the next call to find overwrites its buffer.
-		res := txn.NewResult(1)
-		res.Add(c, e)
-		return res, nil
+		e.JSON = bytes.Clone(e.JSON) // Copy the JSON because the next call to Find overwrites its buffer.
+		return txn.ResultOf(c, e), nil
 	}
 	if !found && (len(op.Versions) > 0 || op.If != "") {
 		// The operation has conditions that only an existing entity can satisfy, so it must not
@@ -222,16 +216,9 @@ const maxExactInteger = 1 << 53
 
 // ReviseEntity applies a [command.ReviseEntity].
 func ReviseEntity(tx *Tx, op *command.ReviseEntity) (txn.Result, error) {
-	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
+	c, e, err := findExisting(tx, op.Rules.Collection, op.Rules.Unique, op.ID)
 	if err != nil {
 		return txn.Result{}, err
-	}
-	e, found, err := Find(tx, c, &command.Target{ID: op.ID})
-	switch {
-	case err != nil:
-		return txn.Result{}, err
-	case op.ID.IsZero() || !found:
-		return txn.Result{}, command.Reject(fault.ServiceResourceNotFound, "no such entity in collection %s", op.Rules.Collection)
 	}
 	if err := checkUpdate(tx, c, &e); err != nil {
 		return txn.Result{}, err

@@ -55,8 +55,7 @@ func SetMembership(tx *data.Tx, op *command.SetMembership) (txn.Result, error) {
 		unlink(tx, keys.LinkInvited, op.Organization, invitee)
 		unlink(tx, keys.LinkInvitedTo, invitee, op.Organization)
 	}
-	res := txn.NewResult(1)
-	res.Add(admins, admin)
+	res := txn.ResultOf(admins, admin)
 	if res.Created = member != op.Member; !res.Created {
 		return res, nil
 	}
@@ -137,11 +136,7 @@ func RestoreApplication(tx *data.Tx, op *command.RestoreApplication) (txn.Result
 	if !linked || (planned && tx.Time > purge.NotBefore-purgeMargin) {
 		return txn.Result{}, command.Reject(fault.EntityNotFound, "Deleted application ID %s not found", op.Application)
 	}
-	deletedApps, err := data.Open(tx, command.DeletedApplications().Collection, command.DeletedApplications().Unique)
-	if err != nil {
-		return txn.Result{}, err
-	}
-	e, found, err := data.Find(tx, deletedApps, &command.Target{ID: op.Application})
+	deletedApps, e, found, err := data.LookUp(tx, command.DeletedApplications().Collection, command.DeletedApplications().Unique, &command.Target{ID: op.Application})
 	if err == nil && !found {
 		err = fault.New(fault.Corrupt, "deleted application %s is linked to its organization but has no record", op.Application)
 	}

@@ -223,11 +223,7 @@ func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, 
 	if !linked {
 		return txn.Result{}, command.Reject(fault.EntityNotFound, "application %s not found in the organization", op.Application)
 	}
-	live, err := data.Open(tx, command.Applications().Collection, command.Applications().Unique)
-	if err != nil {
-		return txn.Result{}, err
-	}
-	e, found, err := data.Find(tx, live, &command.Target{ID: op.Application})
+	live, e, found, err := data.LookUp(tx, command.Applications().Collection, command.Applications().Unique, &command.Target{ID: op.Application})
 	if err == nil && !found {
 		err = fault.New(fault.Corrupt, "application %s is linked to its organization but has no record", op.Application)
 	}

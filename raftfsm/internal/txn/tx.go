@@ -95,6 +95,12 @@ func NewResult(n int) (r Result) {
 	return r
 }
 
+// ResultOf returns a result that contains one entity of collection c.
+func ResultOf(c *catalog.Collection, e entity.Entity) (r Result) {
+	r.Add(c, e)
+	return r
+}
+
 // Add appends an entity of collection c to the result.
 func (r *Result) Add(c *catalog.Collection, e entity.Entity) {
 	r.Entities, r.Where = append(r.Entities, e), append(r.Where, c.ID)
