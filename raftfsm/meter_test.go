@@ -274,7 +274,7 @@ func TestEntryDefersCommandsAfterItsSlice(t *testing.T) {
 // even if processing it exceeds the work budget.
 func TestEntityOverBudgetCanBeDeleted(t *testing.T) {
 	f := newFixture(t, testPartition, 0)
-	wide := "{" + members(5000, prefixed(""), prefixed("")) + "}"
+	wide := "{" + objectOf(5000, prefixed(""), prefixed("")) + "}"
 	for i, op := range []command.Op{
 		command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}},
 		command.DeleteEntities{Collection: "items", IDs: []entity.ID{idOf(2)}},
@@ -308,7 +308,7 @@ func TestCompleteAppliesEveryItemOnce(t *testing.T) {
 	for i := range 100 {
 		op.Items = append(op.Items, command.NewEntity{ID: idOf(i + 1), JSON: fmt.Appendf(nil, `{"name":"n%d"}`, i%90)})
 	}
-	op.Items[40].JSON = []byte("{" + members(5000, prefixed(""), prefixed("")) + "}")
+	op.Items[40].JSON = []byte("{" + objectOf(5000, prefixed(""), prefixed("")) + "}")
 	cmd := command.Command{Request: requestOf(1), App: 16, Idempotent: &command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(3)}, Op: op}
 	commands, failAt := 0, 3
 	propose := func(cmd command.Command) (command.Outcome, error) {

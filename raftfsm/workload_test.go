@@ -111,7 +111,7 @@ func fill(size int, part generator) string {
 	return b.String()
 }
 
-func members(size int, name, value generator) string {
+func objectOf(size int, name, value generator) string {
 	return fill(size, func(i int) string { return name(i) + ":" + value(i) })
 }
 
@@ -119,10 +119,10 @@ func members(size int, name, value generator) string {
 type layout func(size int, name, value generator) string
 
 var workloadLayouts = []option[layout]{
-	{"members", members},
+	{"members", objectOf},
 	{"array", func(size int, _, value generator) string { return `"a":[` + fill(size, value) + "]" }},
 	{"nested", func(size int, name, value generator) string {
-		return `"` + strings.Repeat("a", 480) + `":{` + members(size, name, value) + "}"
+		return `"` + strings.Repeat("a", 480) + `":{` + objectOf(size, name, value) + "}"
 	}},
 	{"objects", func(size int, name, value generator) string {
 		return `"` + strings.Repeat("a", 480) + `":[` + fill(size, func(i int) string { return "{" + name(i%2) + ":" + value(i) + "}" }) + "]"
