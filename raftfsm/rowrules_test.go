@@ -339,7 +339,7 @@ func TestGroupLimit(t *testing.T) {
 }
 
 func TestUserCannotRespellStampedProperty(t *testing.T) {
-	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
+	f := &functionsFixture{fixture: newFixtureAt(t, 11, 3, 0)}
 	check := func(op command.Op, want string) {
 		t.Helper()
 		out := f.apply(command.Command{App: 16, By: command.Caller{SubjectToRules: true}, Op: op})[0]
