@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -27,8 +28,9 @@ type queueKey struct {
 // queues holds the FIFO queues in which conflicting mutations wait. They only reduce conflicts;
 // correctness does not depend on them. Their length is bounded by the number of concurrent calls.
 type queues struct {
-	mu      sync.Mutex
-	waiting map[queueKey][]chan struct{} // a key is present while its queue has a head
+	heads fairshare.Locks[queueKey] // the call at the head of a queue holds its lock
+
+	mu sync.Mutex
 	// reserved holds the subjects (entities, collections and verbs) on which a call has repeatedly
 	// conflicted. The channel is closed when the reservation is released.
 	reserved map[reservation]chan struct{}
@@ -43,7 +45,8 @@ type reservation struct {
 type ticket struct {
 	queues *queues
 	app    entity.AppID
-	held   []string // sorted
+	held   []string // names of the queues
+	locks  *fairshare.Ticket[queueKey]
 	// reserved lists the reservations that the call owns.
 	reserved []reservation
 }
@@ -75,11 +78,7 @@ func queueNames(reads []*command.Read) (names []string) {
 // busy returns a read for which a queue exists, or nil.
 func (t *ticket) busy(reads []*command.Read) *command.Read {
 	for _, read := range reads {
-		key := queueKey{t.app, describeRead(read)}
-		t.queues.mu.Lock()
-		_, exists := t.queues.waiting[key]
-		t.queues.mu.Unlock()
-		if exists {
+		if t.queues.heads.InUse(queueKey{t.app, describeRead(read)}) {
 			return read
 		}
 	}
@@ -88,19 +87,22 @@ func (t *ticket) busy(reads []*command.Read) *command.Read {
 
 // enter waits until the call is at the head of the named queues, and reports whether it got there
 // before ctx was canceled. A call that already heads the first queue keeps its position. Otherwise
-// it leaves its queues and joins all of them in sorted order, so that calls cannot deadlock.
+// it leaves its queues and joins all of them in one step, so that calls cannot deadlock.
 func (t *ticket) enter(ctx context.Context, names []string) bool {
 	if len(names) == 0 || slices.Contains(t.held, names[0]) {
 		return true
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(slices.Concat(names, t.held))))
 	t.leave()
-	for _, name := range names {
-		if !t.queues.acquire(ctx, queueKey{t.app, name}) {
-			return false
-		}
-		t.held = append(t.held, name)
+	wanted := make([]queueKey, len(names))
+	for i, name := range names {
+		wanted[i] = queueKey{t.app, name}
 	}
+	// All calls count as one client, so they are served in the order of their arrival.
+	if t.locks = t.queues.heads.Acquire(ctx, fairshare.Client{}, wanted); t.locks == nil {
+		return false
+	}
+	t.held = names
 	return true
 }
 
@@ -158,47 +160,8 @@ func (t *ticket) yield(ctx context.Context, written map[writtenKey]bool) {
 
 func (t *ticket) leave() {
 	t.unreserve()
-	for _, name := range t.held {
-		t.queues.release(queueKey{t.app, name})
+	if t.locks != nil {
+		t.locks.Release()
 	}
-	t.held = nil
-}
-
-func (q *queues) acquire(ctx context.Context, key queueKey) bool {
-	q.mu.Lock()
-	list, exists := q.waiting[key]
-	if !exists {
-		q.waiting[key] = nil
-		q.mu.Unlock()
-		return true
-	}
-	ready := make(chan struct{})
-	q.waiting[key] = append(list, ready)
-	q.mu.Unlock()
-	select {
-	case <-ready:
-		return true
-	case <-ctx.Done():
-	}
-	q.mu.Lock()
-	at := slices.Index(q.waiting[key], ready)
-	if at >= 0 {
-		q.waiting[key] = slices.Delete(q.waiting[key], at, at+1)
-	}
-	q.mu.Unlock()
-	if at < 0 { // The call has just become the head.
-		q.release(key)
-	}
-	return false
-}
-
-func (q *queues) release(key queueKey) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if list := q.waiting[key]; len(list) > 0 {
-		close(list[0])
-		q.waiting[key] = list[1:]
-	} else {
-		delete(q.waiting, key)
-	}
+	t.held, t.locks = nil, nil
 }

@@ -145,7 +145,6 @@ func New(config Config, parts Parts) (*Service, error) {
 		parts: parts, config: config, library: library, engine: engine, actionArgs: fairshare.NewPool(config.Memory / 4),
 		programs:  programs{engine: engine, byApp: map[entity.AppID]*deployed{}},
 		logs:      logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
-		queues:    queues{waiting: map[queueKey][]chan struct{}{}},
 		runner:    newRunner(parts.Metrics),
 		runs:      metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
 		durations: metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),

@@ -112,7 +112,7 @@ func TestContendedWritesSucceed(t *testing.T) {
 				t.Errorf("%s: too many attempts", name)
 			}
 			for _, p := range nodes {
-				if n := p.locks.count.Load(); n != 0 {
+				if n := p.locks.table.Len(); n != 0 {
 					t.Errorf("%s: %d locks remain", name, n)
 				}
 			}
@@ -174,8 +174,8 @@ func TestLockWaitEndsWithContextOrLease(t *testing.T) {
 		next, err := locks.acquire(t.Context(), 1, increment(1, 2))
 		slow.release()
 		next.release()
-		if synctest.Wait(); err != nil || locks.count.Load() != 0 {
-			t.Errorf("error %v, %d locks remain", err, locks.count.Load())
+		if synctest.Wait(); err != nil || locks.table.Len() != 0 {
+			t.Errorf("error %v, %d locks remain", err, locks.table.Len())
 		}
 	})
 }
