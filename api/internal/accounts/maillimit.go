@@ -162,7 +162,7 @@ type mailLimiter struct {
 
 	mu struct {
 		sync.Mutex
-		refilled map[uint64]time.Time // time at which each bucket is full again, keyed by the bucket's hash
+		buckets fairshare.Buckets[uint64] // keyed by the hash of a bucket
 	}
 }
 
@@ -172,7 +172,7 @@ func newMailLimiter(capacity int, reg prometheus.Registerer) *mailLimiter {
 		accepted: metrics.Counter(reg, "trellis_mail_accepted_total", "Emails that were within the hourly limits, even if the request failed afterward."),
 		rejected: metrics.CounterVec(reg, "trellis_mail_rejected_total", "Emails not sent because an hourly limit was exceeded, by the scope of the limit.", "limit"),
 	}
-	l.mu.refilled = map[uint64]time.Time{}
+	l.mu.buckets = fairshare.Buckets[uint64]{}
 	for _, scope := range []string{scopeRecipient, scopeClient, scopeApplication, scopeOrganization} {
 		l.rejected.WithLabelValues(scope) // Initialize the counter so that it is exported before the first rejection.
 	}
@@ -188,10 +188,9 @@ func (l *mailLimiter) take(now time.Time, charges []mailCharge, n int) (exceeded
 	defer l.mu.Unlock()
 	for i := range charges {
 		c := &charges[i]
-		if refilled := l.mu.refilled[maphash.Comparable(l.seed, c.bucket)]; refilled.After(now) {
-			if w := refilled.Sub(now) + min(c.duration(), time.Hour) - time.Hour; w > wait {
-				exceeded, wait = c, w
-			}
+		debt := l.mu.buckets[maphash.Comparable(l.seed, c.bucket)].Debt(now)
+		if w := debt + min(c.duration(), time.Hour) - time.Hour; w > wait {
+			exceeded, wait = c, w
 		}
 	}
 	if exceeded != nil {
@@ -199,48 +198,18 @@ func (l *mailLimiter) take(now time.Time, charges []mailCharge, n int) (exceeded
 		return exceeded, wait
 	}
 	for i := range charges {
-		key := maphash.Comparable(l.seed, charges[i].bucket)
-		refilled, known := l.mu.refilled[key]
-		if !known {
-			l.evict(now)
-		}
-		if refilled.Before(now) {
-			refilled = now
-		}
-		l.mu.refilled[key] = refilled.Add(charges[i].duration())
+		l.mu.buckets.Charge(now, maphash.Comparable(l.seed, charges[i].bucket), charges[i].duration(), l.capacity)
 	}
 	l.accepted.Add(float64(n))
 	return nil, 0
 }
 
-// evict samples a few token buckets and picks the fullest. It deletes that bucket if the bucket is
-// completely full or the limiter has no room for more buckets.
-func (l *mailLimiter) evict(now time.Time) {
-	var victim uint64
-	var earliest time.Time
-	sampled := 0
-	for key, refilled := range l.mu.refilled {
-		if sampled == 0 || refilled.Before(earliest) {
-			victim, earliest = key, refilled
-		}
-		if sampled++; sampled == 8 {
-			break
-		}
-	}
-	if earliest.Before(now) || len(l.mu.refilled) >= l.capacity {
-		delete(l.mu.refilled, victim)
-	}
-}
-
 // refund reverses charges for emails that will not be sent.
-func (l *mailLimiter) refund(charges []mailCharge) {
+func (l *mailLimiter) refund(now time.Time, charges []mailCharge) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := range charges {
-		key := maphash.Comparable(l.seed, charges[i].bucket)
-		if refilled, ok := l.mu.refilled[key]; ok {
-			l.mu.refilled[key] = refilled.Add(-charges[i].duration())
-		}
+		l.mu.buckets.Charge(now, maphash.Comparable(l.seed, charges[i].bucket), -charges[i].duration(), l.capacity)
 	}
 }
 
@@ -270,7 +239,7 @@ func (o *Outbox) charge(m *Mail) error {
 // refund reverses the rate limit charges for the emails in the outbox. Call it only if the emails
 // will definitely not be sent.
 func (o *Outbox) refund() {
-	o.c.mailLimiter.refund(o.charges)
+	o.c.mailLimiter.refund(time.Now(), o.charges)
 	o.charges = nil
 }
 

@@ -82,7 +82,7 @@ func TestMailLimiterKeepsBusyBucketsWhenFull(t *testing.T) {
 	for i := range 1_000 {
 		l.take(now, []mailCharge{{bucket{mailbox: fmt.Sprint(i)}, 10, 1}}, 1)
 	}
-	if _, wait := l.take(now, busy, 1); wait != 3*time.Hour || len(l.mu.refilled) > 100 {
-		t.Errorf("wait is %v, with %d buckets", wait, len(l.mu.refilled))
+	if _, wait := l.take(now, busy, 1); wait != 3*time.Hour || len(l.mu.buckets) > 100 {
+		t.Errorf("wait is %v, with %d buckets", wait, len(l.mu.buckets))
 	}
 }

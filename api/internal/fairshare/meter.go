@@ -15,7 +15,7 @@ type Meter struct {
 	capacity int
 
 	mu       sync.Mutex
-	fullAt   map[meterKey]time.Time  // time at which each bucket is full again; entries in the past are evicted eventually
+	buckets  Buckets[meterKey]
 	pending  map[meterKey]countDelta // requests counted since the last call to Export; nil until Export is first called
 	rejected uint64
 	counted  chan struct{} // signaled when a request is added to pending; has a buffer of one
@@ -39,9 +39,9 @@ const MaxLimit = 1_000_000
 func refillInterval(most int) time.Duration { return time.Second / time.Duration(most) }
 
 // NewMeter returns a meter that tracks at most the given number of clients. When the meter is full,
-// adding a client evicts others.
+// adding a client evicts another.
 func NewMeter(most int) *Meter {
-	return &Meter{capacity: most, fullAt: map[meterKey]time.Time{}, counted: make(chan struct{}, 1)}
+	return &Meter{capacity: most, buckets: Buckets[meterKey]{}, counted: make(chan struct{}, 1)}
 }
 
 // Quota describes the remaining allowance under a rate limit.
@@ -60,7 +60,7 @@ func (m *Meter) Take(limits []Limit) (Quota, bool) {
 	now := time.Now()
 	var tightest Quota
 	for i, l := range limits {
-		busy := max(0, m.fullAt[meterKey{l.Owner, l.Client}].Sub(now))
+		busy := m.buckets[meterKey{l.Owner, l.Client}].Debt(now)
 		left := max(0, int((time.Second-busy)/refillInterval(l.Rate)))
 		if i == 0 || left < tightest.Remaining {
 			tightest = Quota{Index: i, Remaining: left, RetryAfter: max(0, busy+refillInterval(l.Rate)-time.Second)}
@@ -72,7 +72,7 @@ func (m *Meter) Take(limits []Limit) (Quota, bool) {
 	}
 	for _, l := range limits {
 		key := meterKey{l.Owner, l.Client}
-		m.add(now, key, l.Rate, 1)
+		m.buckets.Charge(now, key, refillInterval(l.Rate), m.capacity)
 		if n := m.pending[key]; m.pending != nil && len(m.pending) < m.capacity {
 			m.pending[key] = countDelta{key, l.Rate, n.count + 1}
 			select {
@@ -90,32 +90,6 @@ func (m *Meter) Rejected() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.rejected
-}
-
-// add consumes count tokens from the bucket for key.
-func (m *Meter) add(now time.Time, key meterKey, most, count int) {
-	fullAt, known := m.fullAt[key]
-	if !known {
-		m.evict(now)
-	}
-	if fullAt.Before(now) {
-		fullAt = now
-	}
-	m.fullAt[key] = fullAt.Add(refillInterval(most) * time.Duration(count))
-}
-
-// evict examines up to three token buckets and deletes any that have refilled completely. If the
-// meter is at capacity, it also deletes buckets that have not refilled yet.
-func (m *Meter) evict(now time.Time) {
-	checked := 0
-	for key, fullAt := range m.fullAt {
-		if fullAt.Before(now) || len(m.fullAt) >= m.capacity {
-			delete(m.fullAt, key)
-		}
-		if checked++; checked == 3 {
-			return
-		}
-	}
 }
 
 // countDelta is the number of requests by one client that have not yet been reported to other
@@ -179,7 +153,8 @@ func (m *Meter) Merge(data []byte) bool {
 	defer m.mu.Unlock()
 	now := time.Now()
 	for _, n := range all {
-		m.add(now, n.meterKey, n.rate, min(n.count, maxDeltaSeconds*n.rate))
+		count := min(n.count, maxDeltaSeconds*n.rate)
+		m.buckets.Charge(now, n.meterKey, time.Duration(count)*refillInterval(n.rate), m.capacity)
 	}
 	return true
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -21,23 +22,20 @@ const (
 // later calls.
 type applyBudget struct {
 	mu     sync.Mutex
-	repaid time.Time // time at which the work charged so far equals the permitted share
+	bucket fairshare.Bucket
 }
 
 func (b *applyBudget) charge(now time.Time, used time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if earliest := now.Add(-applyBurst); b.repaid.Before(earliest) {
-		b.repaid = earliest
-	}
-	b.repaid = b.repaid.Add(applyShare * used)
+	b.bucket = b.bucket.Charged(now, applyShare*used)
 }
 
 // delay returns the time until more calls may start. It is not positive if they may start now.
 func (b *applyBudget) delay(now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.repaid.Sub(now)
+	return b.bucket.Debt(now) - applyBurst
 }
 
 // budgetKey is the context key of the [applyBudget] of a queued call.
