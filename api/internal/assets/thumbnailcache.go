@@ -2,11 +2,9 @@ package assets
 
 import (
 	"context"
-	"math"
 	"sync"
 
-	"github.com/hashicorp/golang-lru/v2/simplelru"
-
+	"github.com/trellisdb/trellis/api/internal/bytecache"
 	"github.com/trellisdb/trellis/api/internal/thumbnail"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -42,28 +40,19 @@ func isPermanent(err error) bool {
 // thumbnailCache holds the most recently used thumbnails and permanent failures, and ensures that
 // only one request at a time creates a given thumbnail. It is safe for concurrent use.
 type thumbnailCache struct {
-	limit int // in bytes
+	finished *bytecache.Cache[thumbnailKey, *thumbnailEntry]
 
+	// mu is also held while finished is used, so that an entry moves there atomically.
 	mu struct {
 		sync.Mutex
-		finished *simplelru.LRU[thumbnailKey, *thumbnailEntry]
-		bytes    int // total size of the finished entries
-		running  map[thumbnailKey]*thumbnailEntry
+		running map[thumbnailKey]*thumbnailEntry
 	}
 }
 
 func newThumbnailCache(limit int) *thumbnailCache {
-	c := &thumbnailCache{limit: limit}
+	c := &thumbnailCache{finished: bytecache.New[thumbnailKey, *thumbnailEntry](limit)}
 	c.mu.running = map[thumbnailKey]*thumbnailEntry{}
-	// NewLRU fails only if its size is not positive.
-	c.mu.finished, _ = simplelru.NewLRU(math.MaxInt, func(_ thumbnailKey, e *thumbnailEntry) { c.mu.bytes -= e.size() })
 	return c
-}
-
-func (c *thumbnailCache) size() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.bytes
 }
 
 // get returns the cached result for a key, waits for the request that is creating it, or calls
@@ -108,7 +97,7 @@ func (c *thumbnailCache) run(key thumbnailKey, e *thumbnailEntry, release func()
 func (c *thumbnailCache) find(key thumbnailKey, claim bool) (e *thumbnailEntry, claimed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e, ok := c.mu.finished.Get(key); ok {
+	if e, ok := c.finished.Get(key); ok {
 		return e, false
 	}
 	if e = c.mu.running[key]; e != nil || !claim {
@@ -126,11 +115,7 @@ func (c *thumbnailCache) finish(key thumbnailKey, e *thumbnailEntry) {
 	defer c.mu.Unlock()
 	delete(c.mu.running, key)
 	close(e.done)
-	if !e.reusable || e.size() > c.limit/4 {
-		return
-	}
-	c.mu.finished.Add(key, e)
-	for c.mu.bytes += e.size(); c.mu.bytes > c.limit; {
-		c.mu.finished.RemoveOldest()
+	if e.reusable && e.size() <= c.finished.Limit()/4 {
+		c.finished.Add(key, e, e.size())
 	}
 }

@@ -99,7 +99,7 @@ func newThumbnailer(store *Store, cfg ThumbnailConfig, reg prometheus.Registerer
 	for _, result := range []string{"cached", "created", "rejected", "failed"} {
 		t.requests.WithLabelValues(result)
 	}
-	metrics.GaugeFunc(reg, "trellis_thumbnails_cache_bytes", "Size of the thumbnail cache, in bytes. It is limited by --thumbnail-cache-mb.", t.cache.size)
+	metrics.GaugeFunc(reg, "trellis_thumbnails_cache_bytes", "Size of the thumbnail cache, in bytes. It is limited by --thumbnail-cache-mb.", t.cache.finished.Bytes)
 	return t
 }
 

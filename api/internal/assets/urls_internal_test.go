@@ -85,8 +85,8 @@ func TestThumbnailCache(t *testing.T) {
 		for _, id := range []byte{10, 11, 12, 13, 10, 14, 10, 11} {
 			get(id, nil)
 		}
-		if calls != 6 || c.size() != c.limit {
-			t.Errorf("got %d computations and %d bytes, want 6 and %d", calls, c.size(), c.limit)
+		if calls != 6 || c.finished.Bytes() != c.finished.Limit() {
+			t.Errorf("got %d computations and %d bytes, want 6 and %d", calls, c.finished.Bytes(), c.finished.Limit())
 		}
 	})
 }

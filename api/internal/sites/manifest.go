@@ -3,10 +3,6 @@ package sites
 import (
 	"fmt"
 	"io"
-	"math"
-	"sync"
-
-	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -47,7 +43,7 @@ func (l *fileList) Fields(c *record.Codec) {
 // manifest maps the paths of a release to its files. It is immutable.
 type manifest struct {
 	files  map[string]*file
-	weight int64 // approximate memory use, in bytes
+	weight int // approximate memory use, in bytes
 }
 
 // decodeManifest decodes the manifest of a release whose files occupy contentSize bytes.
@@ -56,7 +52,7 @@ func decodeManifest(raw []byte, contentSize int64) (*manifest, error) {
 	if err := entity.Decode(raw, &list); err != nil {
 		return nil, err
 	}
-	m := &manifest{files: make(map[string]*file, len(list)), weight: int64(len(raw) + fileOverhead*(len(list)+2))}
+	m := &manifest{files: make(map[string]*file, len(list)), weight: len(raw) + fileOverhead*(len(list)+2)}
 	var offset int64
 	for i := range list {
 		f := &list[i]
@@ -69,48 +65,9 @@ func decodeManifest(raw []byte, contentSize int64) (*manifest, error) {
 	return m, nil
 }
 
-// manifestCache holds the most recently used manifests, by the IDs of their blobs.
-type manifestCache struct {
-	maxBytes int64
-	mu       struct {
-		sync.Mutex
-		entries *simplelru.LRU[entity.ID, *manifest]
-		bytes   int64
-	}
-}
-
-func newManifestCache(maxBytes int64) *manifestCache {
-	c := &manifestCache{maxBytes: maxBytes}
-	// NewLRU fails only if the size is not positive.
-	c.mu.entries, _ = simplelru.NewLRU(math.MaxInt, func(_ entity.ID, m *manifest) { c.mu.bytes -= m.weight })
-	return c
-}
-
-func (c *manifestCache) size() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.bytes
-}
-
-func (c *manifestCache) get(blob entity.ID) (*manifest, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.entries.Get(blob)
-}
-
-func (c *manifestCache) add(blob entity.ID, m *manifest) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.entries.Remove(blob)
-	c.mu.entries.Add(blob, m)
-	for c.mu.bytes += m.weight; c.mu.bytes > c.maxBytes; {
-		c.mu.entries.RemoveOldest()
-	}
-}
-
 // manifestOf returns the manifest of a release. Loading it is charged to the request's budgets.
 func (s *Service) manifestOf(req *wire.Request, r *release) (m *manifest, err error) {
-	if m, ok := s.manifests.get(r.Blob); ok {
+	if m, ok := s.manifests.Get(r.Blob); ok {
 		return m, nil
 	}
 	size, total := int64(r.ManifestSize), int64(r.blob.Size)                          // #nosec G115 -- both are bounded by the size of a blob
@@ -130,8 +87,8 @@ func (s *Service) manifestOf(req *wire.Request, r *release) (m *manifest, err er
 		m, err = decodeManifest(raw, total-size)
 		return err
 	})
-	if err == nil {
-		s.manifests.add(r.Blob, m)
+	if err == nil && m.weight <= s.manifests.Limit() {
+		s.manifests.Add(r.Blob, m, m.weight)
 	}
 	return m, err
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/bytecache"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -56,9 +57,9 @@ type Service struct {
 	apiNames    map[string]bool
 	local       context.Context // selects the local replica, however stale it is
 
-	hosts     atomic.Pointer[hostTable] // nil until the first use
-	reloading sync.Mutex                // held while hosts is replaced
-	manifests *manifestCache
+	hosts     atomic.Pointer[hostTable]              // nil until the first use
+	reloading sync.Mutex                             // held while hosts is replaced
+	manifests *bytecache.Cache[entity.ID, *manifest] // keyed by the ID of the blob
 
 	deployments prometheus.Counter
 }
@@ -66,13 +67,14 @@ type Service struct {
 // New returns a Service.
 func New(cfg Config, parts Parts) *Service {
 	s := &Service{
-		parts: parts, development: cfg.Development, baseURL: cfg.BaseURL, apiNames: make(map[string]bool), manifests: newManifestCache(cfg.CacheBytes),
+		parts: parts, development: cfg.Development, baseURL: cfg.BaseURL, apiNames: make(map[string]bool),
+		manifests:   bytecache.New[entity.ID, *manifest](int(cfg.CacheBytes)),
 		local:       entity.WithFreshness(context.Background(), entity.Freshness{Stale: true}),
 		deployments: metrics.Counter(parts.Metrics, "trellis_site_deployments_total", "Total number of site releases that were deployed through this node."),
 	}
 	for _, name := range cfg.APINames {
 		s.apiNames[string(normalizeHost([]byte(name)))] = true
 	}
-	metrics.GaugeFunc(parts.Metrics, "trellis_site_manifest_cache_bytes", "Memory used by the cached file lists of site releases, in bytes.", s.manifests.size)
+	metrics.GaugeFunc(parts.Metrics, "trellis_site_manifest_cache_bytes", "Memory used by the cached file lists of site releases, in bytes.", s.manifests.Bytes)
 	return s
 }

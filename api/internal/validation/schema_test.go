@@ -220,22 +220,28 @@ func TestValidationIsBounded(t *testing.T) {
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
-		if reserved := v.cached(c.schema).memoryFor(extentOf([]byte(c.entity))); allocated > uint64(reserved+len(c.entity)+memoryUnit) {
+		cached, _ := v.schemas.Get(c.schema)
+		if reserved := cached.memoryFor(extentOf([]byte(c.entity))); allocated > uint64(reserved+len(c.entity)+memoryUnit) {
 			t.Errorf("%s: allocated %d bytes, reserved %d", name, allocated, reserved)
 		}
 	}
 }
 
 func TestCacheIsLimitedByBytes(t *testing.T) {
-	v := NewValidator(DefaultConfig(), nil)
-	v.cacheLimit = 100_000
+	cfg := DefaultConfig()
+	cfg.CacheBytes = 100_000
+	v := NewValidator(cfg, nil)
+	numbered := func(i int) string { return fmt.Sprintf(`{"title":"%d%s"}`, i, strings.Repeat("x", 1_000)) }
 	for i := range 50 {
-		if err := declare(v, fmt.Sprintf(`{"title":"%d%s"}`, i, strings.Repeat("x", 1_000))); err != nil {
+		if err := declare(v, numbered(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := v.cacheBytes(); got == 0 || got > v.cacheLimit || v.cache.schemas.Len() > 15 {
-		t.Errorf("cache has %d schemas and %d bytes", v.cache.schemas.Len(), got)
+	if _, ok := v.schemas.Get(numbered(50 - 16)); ok {
+		t.Error("cache has more than 15 schemas")
+	}
+	if got := v.schemas.Bytes(); got == 0 || got > cfg.CacheBytes {
+		t.Errorf("cache has %d bytes", got)
 	}
 }
 

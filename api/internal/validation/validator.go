@@ -6,13 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
-	"sync"
 
-	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/bytecache"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/model"
@@ -79,15 +78,11 @@ type Validator struct {
 	cpu         *fairshare.Queue // CPU slots, each held for one time slice
 	compiling   *fairshare.Queue // allows only one long compilation at a time
 
-	entitySteps, cacheLimit int // step limit per entity and cache size in bytes
+	entitySteps int // step limit per entity
 
 	steps, tooCostly, conflicts prometheus.Counter
 
-	cache struct {
-		sync.Mutex
-		schemas *simplelru.LRU[string, *compiled] // keyed by the schema's JSON
-		bytes   int
-	}
+	schemas *bytecache.Cache[string, *compiled] // keyed by the schema's JSON
 }
 
 // GiveWayTo registers a function that reports whether the node has higher-priority work to do. Long
@@ -104,7 +99,8 @@ func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 		long:        fairshare.NewQueue(longTotal/memoryUnit, maxWaiting),
 		cpu:         fairshare.NewQueue(max(1, fairshare.NumCPU/2), maxWaiting),
 		compiling:   fairshare.NewQueue(1, maxWaiting),
-		entitySteps: maxEntitySteps, cacheLimit: cfg.CacheBytes,
+		entitySteps: maxEntitySteps,
+		schemas:     bytecache.New[string, *compiled](cfg.CacheBytes),
 
 		steps:     metrics.Counter(reg, "trellis_schema_steps_total", "Work spent on compiling JSON Schemas and validating entities; a step is roughly 10 ns of CPU time."),
 		tooCostly: metrics.Counter(reg, "trellis_schema_too_costly_total", "Entities rejected because validating them would exceed a limit."),
@@ -112,36 +108,8 @@ func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 	}
 	v.short.SetClientLimit(shortTotal / memoryUnit / 4)
 	v.long.SetClientLimit(longTotal / memoryUnit / 4)
-	// NewLRU fails only for a size below 1. The cache is limited by bytes, not by entries.
-	v.cache.schemas, _ = simplelru.NewLRU(math.MaxInt, func(text string, c *compiled) {
-		v.cache.bytes -= len(text) + c.memory
-	})
-	metrics.GaugeFunc(reg, "trellis_schema_cache_bytes", "Estimated memory used by compiled JSON Schemas.", v.cacheBytes)
+	metrics.GaugeFunc(reg, "trellis_schema_cache_bytes", "Estimated memory used by compiled JSON Schemas.", v.schemas.Bytes)
 	return v
-}
-
-// cacheBytes returns the estimated size of the cached schemas.
-func (v *Validator) cacheBytes() int {
-	v.cache.Lock()
-	defer v.cache.Unlock()
-	return v.cache.bytes
-}
-
-func (v *Validator) cached(text string) *compiled {
-	v.cache.Lock()
-	defer v.cache.Unlock()
-	c, _ := v.cache.schemas.Get(text)
-	return c
-}
-
-func (v *Validator) store(text string, c *compiled) {
-	v.cache.Lock()
-	defer v.cache.Unlock()
-	v.cache.schemas.Remove(text)
-	v.cache.schemas.Add(text, c)
-	for v.cache.bytes += len(text) + c.memory; v.cache.bytes > v.cacheLimit && v.cache.schemas.Len() > 1; {
-		v.cache.schemas.RemoveOldest()
-	}
 }
 
 // Session is a sequence of validations for one client. Once a session has done more than a small
@@ -308,7 +276,7 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 // load returns a schema from the cache, or compiles it.
 func (s *Session) load(text string) (*compiled, error) {
 	v := s.validator
-	if c := v.cached(text); c != nil {
+	if c, ok := v.schemas.Get(text); ok {
 		return c, nil
 	}
 	// Reserve enough memory to decode the schema and to compile it if the compilation is short.
@@ -339,7 +307,7 @@ func (s *Session) load(text string) (*compiled, error) {
 // returns nil if compilation would take more than the given number of steps, in which case the
 // schema's validity is unknown.
 func (s *Session) compileAndStore(text string, steps int) (*compiled, error) {
-	if c := s.validator.cached(text); c != nil {
+	if c, ok := s.validator.schemas.Get(text); ok {
 		return c, nil
 	}
 	s.startWork(math.MaxInt32)
@@ -365,7 +333,7 @@ func (s *Session) compileAndStore(text string, steps int) (*compiled, error) {
 	default:
 		c = invalidSchema(errors.New("regular expressions or constants are too complex to compile"))
 	}
-	s.validator.store(text, c)
+	s.validator.schemas.Add(text, c, len(text)+c.memory)
 	return c, nil
 }
 
