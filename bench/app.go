@@ -25,7 +25,7 @@ import (
 // appBench implements the app command. It benchmarks activities, feeds, counters and file
 // transfers, and compares them with plain entity and disk writes in the same run.
 type appBench struct {
-	meter
+	driver
 	followers []int
 	posts     int
 	assetMB   int

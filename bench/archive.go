@@ -31,7 +31,7 @@ const heldLogMetric = "trellis_archive_held_bytes"
 // archiving, and with a store that hangs. Each measurement has a new cluster, because archiving
 // continues after the load ends and would slow the next measurement.
 type archiveBench struct {
-	meter
+	driver
 	rounds   int
 	logEvery time.Duration
 	holdMB   int

@@ -25,7 +25,7 @@ var featureWorkloads = []string{"list", "total", "expand", "count", "sum", "sum-
 // featureBench implements the features command, which measures the requests of a typical
 // application on Trellis and, optionally, on PocketBase.
 type featureBench struct {
-	meter
+	driver
 	pocketBase                    string // path of the binary
 	entities, rounds, subscribers int
 	workloads                     []string

@@ -23,7 +23,7 @@ func TestJobsAcceptACorrectServer(t *testing.T) {
 	}})
 	must(t, err)
 	defer func() { must(t, s.Close()) }()
-	for name, test := range map[string]func(*testing.T, meter){
+	for name, test := range map[string]func(*testing.T, driver){
 		"survive": testSurvivalJobs, "upgrade": testUpgradeFixture, "app": testAppBench, "query": testQueryShapes, "scale": testScaleRequests,
 		"features": testFeatureBench,
 	} {
@@ -31,7 +31,7 @@ func TestJobsAcceptACorrectServer(t *testing.T) {
 			b := &testCluster{url: s.URL, org: "bench", app: name + "data", numApps: 3, seed: 1, ready: time.Minute, scratch: t.TempDir(), out: io.Discard,
 				superuser: apitest.SuperuserName, password: apitest.SuperuserPassword}
 			must(t, b.useExternalServer(t.Context()))
-			test(t, meter{testCluster: b, connections: []int{2}, operations: 4})
+			test(t, driver{testCluster: b, connections: []int{2}, operations: 4})
 		})
 	}
 }
@@ -44,8 +44,8 @@ func wantSuccess(t *testing.T, row report.Row) {
 	}
 }
 
-func testSurvivalJobs(t *testing.T, m meter) {
-	s := &survivalTest{testCluster: m.testCluster, counts: 100, followers: 10, entities: 20, devices: 20}
+func testSurvivalJobs(t *testing.T, d driver) {
+	s := &survivalTest{testCluster: d.testCluster, counts: 100, followers: 10, entities: 20, devices: 20}
 	for _, name := range []string{"counters", "stock", "transfers", "feed", "clear", "broadcast"} {
 		t.Run(name, func(t *testing.T) {
 			w, _ := s.newWork(name)
@@ -56,10 +56,10 @@ func testSurvivalJobs(t *testing.T, m meter) {
 	}
 }
 
-func testUpgradeFixture(t *testing.T, m meter) {
-	app := m.application(0)
+func testUpgradeFixture(t *testing.T, d driver) {
+	app := d.application(0)
 	// Omit the calls of functions, which have a deadline.
-	f, err := createFixture(t.Context(), app, client.Basic(m.superuser, m.password), false)
+	f, err := createFixture(t.Context(), app, client.Basic(d.superuser, d.password), false)
 	must(t, err)
 	must(t, f.compare(t.Context(), app.Addr))
 	must(t, f.do(t.Context(), fixtureRequest{"app", "PUT", "{app}/items/lamp", `{"changed":true}`}, nil))
@@ -68,8 +68,8 @@ func testUpgradeFixture(t *testing.T, m meter) {
 	}
 }
 
-func testAppBench(t *testing.T, m meter) {
-	b := &appBench{meter: m, followers: []int{0, 3}, posts: 2, assetMB: 1}
+func testAppBench(t *testing.T, d driver) {
+	b := &appBench{driver: d, followers: []int{0, 3}, posts: 2, assetMB: 1}
 	must(t, b.prepare(t.Context()))
 	must(t, b.run(t.Context()))
 	for _, row := range b.report.Rows {
@@ -77,17 +77,17 @@ func testAppBench(t *testing.T, m meter) {
 	}
 }
 
-func testFeatureBench(t *testing.T, m meter) {
+func testFeatureBench(t *testing.T, d driver) {
 	// Omit the calls of functions, which have a deadline.
 	workloads := slices.DeleteFunc(slices.Clone(featureWorkloads), func(name string) bool { return name == "function" })
-	b := &featureBench{meter: m, entities: 100, rounds: 1, subscribers: 2, workloads: workloads}
+	b := &featureBench{driver: d, entities: 100, rounds: 1, subscribers: 2, workloads: workloads}
 	must(t, b.prepare(t.Context()))
 	must(t, b.run(t.Context())) // The command fails if any response is wrong.
 }
 
-func testQueryShapes(t *testing.T, m meter) {
+func testQueryShapes(t *testing.T, d driver) {
 	ctx := t.Context()
-	q := &queryBench{meter: m, entities: 1000, explains: 1, report: &report.Queries{}, querier: &workload.Querier{Target: m.apps[0], Seed: m.seed}}
+	q := &queryBench{driver: d, entities: 1000, explains: 1, report: &report.Queries{}, querier: &workload.Querier{Target: d.apps[0], Seed: d.seed}}
 	collection := recordsCollection(q.entities)
 	must(t, q.prepare(ctx))
 	must(t, q.declareIndexes(ctx, collection, "all", workload.Composites()))
@@ -100,13 +100,13 @@ func testQueryShapes(t *testing.T, m meter) {
 	}
 }
 
-func testScaleRequests(t *testing.T, m meter) {
+func testScaleRequests(t *testing.T, d driver) {
 	const entities = 200
-	addr, items := m.apps[0].Addr, newScaleItems(m.apps[0], m.seed, entities)
+	addr, items := d.apps[0].Addr, newScaleItems(d.apps[0], d.seed, entities)
 	must(t, items.grow(t.Context(), entities, 2, func() bool { return false }))
 	must(t, items.checkCount(addr))
 	for name, next := range map[string]scaleGenerator{"get": items.get, "mixed": items.mixed, "page": items.page} {
-		row, _, err := measure(t.Context(), name, m.plan(2), m.firstNodeUsage, func(int) (load.Worker, error) { return items.worker(addr, next), nil })
+		row, _, err := measure(t.Context(), name, d.plan(2), d.firstNodeUsage, func(int) (load.Worker, error) { return items.worker(addr, next), nil })
 		must(t, err)
 		wantSuccess(t, row)
 	}

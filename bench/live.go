@@ -23,7 +23,7 @@ import (
 // liveBench implements the live command. It measures the cost of writes while clients subscribe to
 // live queries, and the latency with which subscribers receive changes.
 type liveBench struct {
-	meter
+	driver
 	streams    []int
 	conditions int
 	rate       float64

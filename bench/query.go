@@ -22,7 +22,7 @@ import (
 // generated collections of several sizes and on a real-world data set. It also measures the cost
 // that indexes add to writes.
 type queryBench struct {
-	meter
+	driver
 	sizes      []int // sizes of the generated collections other than the largest
 	entities   int
 	maxCities  int // maximum number of cities to load

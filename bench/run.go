@@ -23,7 +23,7 @@ import (
 // runner implements the run command. It measures every workload and the machine baselines at each
 // connection count, and optionally repeats the measurements on a multi-node cluster.
 type runner struct {
-	meter
+	driver
 	workloads        []string
 	rate             float64
 	openLoopFraction float64

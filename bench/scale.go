@@ -24,7 +24,7 @@ const (
 // scaleBench implements the scale command. It grows one collection, and measures the node at each
 // power of ten.
 type scaleBench struct {
-	meter
+	driver
 	entities    int
 	loaders     int
 	timeLimit   time.Duration
@@ -70,7 +70,7 @@ func (s *scaleBench) run(ctx context.Context) error {
 		"get throughput", fmt.Sprintf("%d connections", s.connections[0]), "page", fmt.Sprintf("%d entities", scalePageSize),
 		"query", fmt.Sprintf(scaleQuery+", limit %d", "…", scaleQuerySize))
 	s.items = newScaleItems(s.apps[0], s.seed, s.entities)
-	queries := queryBench{meter: s.meter}
+	queries := queryBench{driver: s.driver}
 	if err := queries.declareIndexes(ctx, scaleCollection, "all", [][]string{{"category", "price desc"}}); err != nil {
 		return err
 	}

@@ -21,8 +21,8 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
-// meter holds the flags and helpers that the benchmarking commands share.
-type meter struct {
+// driver holds the flags and helpers that the benchmarking commands share.
+type driver struct {
 	*testCluster
 	connections []int
 	duration    time.Duration
@@ -34,33 +34,33 @@ type meter struct {
 }
 
 // measureFlags registers the flags common to all benchmarks, with the given defaults.
-func (m *meter) measureFlags(f *pflag.FlagSet, duration, warmUp time.Duration, connections ...int) {
-	f.IntSliceVar(&m.connections, "connections", connections, "connection counts to measure")
-	f.DurationVar(&m.duration, "duration", duration, "duration of each measurement")
-	f.DurationVar(&m.warmUp, "warm-up", warmUp, "duration of the unmeasured warm-up before each measurement")
-	f.StringVar(&m.jsonFile, "json", "", "write the report to this file as JSON")
-	f.StringVar(&m.mdFile, "markdown", "", "also write the printed Markdown report to this file")
-	f.StringVar(&m.htmlFile, "html", "", "write the report to this file as an HTML page with plots")
+func (d *driver) measureFlags(f *pflag.FlagSet, duration, warmUp time.Duration, connections ...int) {
+	f.IntSliceVar(&d.connections, "connections", connections, "connection counts to measure")
+	f.DurationVar(&d.duration, "duration", duration, "duration of each measurement")
+	f.DurationVar(&d.warmUp, "warm-up", warmUp, "duration of the unmeasured warm-up before each measurement")
+	f.StringVar(&d.jsonFile, "json", "", "write the report to this file as JSON")
+	f.StringVar(&d.mdFile, "markdown", "", "also write the printed Markdown report to this file")
+	f.StringVar(&d.htmlFile, "html", "", "write the report to this file as an HTML page with plots")
 }
 
 // plan returns a load plan in which the given number of connections send requests back to back.
-func (m *meter) plan(connections int) load.Plan {
-	return load.Plan{Connections: connections, WarmUp: m.warmUp, Duration: m.duration, Operations: m.operations, Grace: 10 * time.Second}
+func (d *driver) plan(connections int) load.Plan {
+	return load.Plan{Connections: connections, WarmUp: d.warmUp, Duration: d.duration, Operations: d.operations, Grace: 10 * time.Second}
 }
 
 // validate returns an error if the measurement flags are invalid.
-func (m *meter) validate() error {
+func (d *driver) validate() error {
 	var err error
-	for _, n := range m.connections {
-		err = errors.Join(err, m.plan(n).Validate())
+	for _, n := range d.connections {
+		err = errors.Join(err, d.plan(n).Validate())
 	}
 	return err
 }
 
 // head returns a report header that lists the given settings, which are passed as alternating names
 // and values.
-func (m *meter) head(settings ...string) report.Head {
-	all := map[string]string{"measurement": m.duration.String() + " after " + m.warmUp.String() + " of warm-up"}
+func (d *driver) head(settings ...string) report.Head {
+	all := map[string]string{"measurement": d.duration.String() + " after " + d.warmUp.String() + " of warm-up"}
 	for i := 0; i < len(settings); i += 2 {
 		all[settings[i]] = settings[i+1]
 	}
@@ -69,12 +69,12 @@ func (m *meter) head(settings ...string) report.Head {
 
 // writeReport prints a report and writes it to the files requested by --json, --markdown and
 // --html.
-func (m *meter) writeReport(r interface{ WriteMarkdown(io.Writer) error }) error {
-	if err := r.WriteMarkdown(m.out); err != nil {
+func (d *driver) writeReport(r interface{ WriteMarkdown(io.Writer) error }) error {
+	if err := r.WriteMarkdown(d.out); err != nil {
 		return err
 	}
-	return errors.Join(writeToFile(m.jsonFile, func(w io.Writer) error { return report.WriteJSON(w, r) }), writeToFile(m.mdFile, r.WriteMarkdown),
-		writeToFile(m.htmlFile, func(w io.Writer) error { return report.WriteHTML(w, r) }))
+	return errors.Join(writeToFile(d.jsonFile, func(w io.Writer) error { return report.WriteJSON(w, r) }), writeToFile(d.mdFile, r.WriteMarkdown),
+		writeToFile(d.htmlFile, func(w io.Writer) error { return report.WriteHTML(w, r) }))
 }
 
 func writeToFile(name string, write func(io.Writer) error) error {
@@ -155,8 +155,8 @@ func startProcess(ctx context.Context, args ...string) (*exec.Cmd, io.ReadCloser
 
 // measureBareHandler measures a minimal HTTP handler in a separate process. The handler's responses
 // have the same size as the server's response for path.
-func (m *meter) measureBareHandler(ctx context.Context, connections int, name, path string) (report.Row, error) {
-	target := m.apps[0]
+func (d *driver) measureBareHandler(ctx context.Context, connections int, name, path string) (report.Row, error) {
+	target := d.apps[0]
 	bytes, err := workload.ResponseSize(target, path)
 	if err != nil {
 		return report.Row{}, err
@@ -177,7 +177,7 @@ func (m *meter) measureBareHandler(ctx context.Context, connections int, name, p
 	}
 	addr := strings.TrimSpace(line)
 	request := client.AppendRequest(nil, "GET", limit.Path(bytes), addr, target.Token, nil)
-	row, _, err := measure(ctx, fmt.Sprintf("limit: %s, %d bytes", name, bytes), m.plan(connections), func() []server.Usage {
+	row, _, err := measure(ctx, fmt.Sprintf("limit: %s, %d bytes", name, bytes), d.plan(connections), func() []server.Usage {
 		u, err := server.Read(cmd.Process.Pid, "", "")
 		if err != nil {
 			return nil
