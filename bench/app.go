@@ -19,7 +19,6 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/report"
-	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
 // appBench implements the app command. It benchmarks activities, feeds, counters and file
@@ -31,7 +30,6 @@ type appBench struct {
 	assetMB   int
 
 	target client.Application
-	report *report.Report
 }
 
 func (f *appBench) flags(flags *pflag.FlagSet) {
@@ -42,24 +40,14 @@ func (f *appBench) flags(flags *pflag.FlagSet) {
 }
 
 func (f *appBench) prepare(context.Context) error {
-	switch {
-	case f.posts < 1:
-		return fmt.Errorf("--posts must be at least 1 (got %d)", f.posts)
-	case f.assetMB < 1:
-		return fmt.Errorf("--asset-mb must be at least 1 (got %d)", f.assetMB)
-	case len(f.followers) == 0:
-		return errors.New("--followers must not be empty")
-	case slices.Min(f.followers) < 0:
-		return fmt.Errorf("--followers must not contain negative counts (got %v)", f.followers)
-	}
 	const minAssetLimitMB = 5 // lowest value that the server accepts for --max-asset-mb
 	f.args = append(f.args, "--max-asset-mb", strconv.Itoa(max(minAssetLimitMB, f.assetMB)))
-	return f.validate()
+	return f.validate(atLeast("posts", f.posts, 1), atLeast("asset-mb", f.assetMB, 1), checkCounts("followers", f.followers))
 }
 
 func (f *appBench) run(ctx context.Context) error {
 	f.target = f.application(0)
-	f.report = &report.Report{Head: f.head("posts", strconv.Itoa(f.posts)+" per user with followers")}
+	f.table.Head = f.head("posts", strconv.Itoa(f.posts)+" per user with followers")
 	if err := f.measureCounters(ctx); err != nil {
 		return err
 	}
@@ -69,39 +57,14 @@ func (f *appBench) run(ctx context.Context) error {
 	if err := f.measureFileTransfer(ctx); err != nil {
 		return fmt.Errorf("measure file transfer: %w", err)
 	}
-	return f.writeReport(f.report)
+	return f.writeReport(&f.table)
 }
 
-// request is an HTTP request that a benchmark worker sends.
-type request struct {
-	method, path, body string
-}
-
-// measureRow runs one benchmark and adds its result to the report as a row. It builds each request
-// by passing a unique number to the given callback. If the caller names an earlier row to compare
-// against, the new row also shows its throughput relative to that row.
+// measureRow records a measurement and compares it with the earlier row named against, if any. It
+// builds each request by passing a unique number to next.
 func (f *appBench) measureRow(ctx context.Context, name string, plan load.Plan, against string, next func(n int) request) (report.Row, error) {
-	row, _, err := measure(ctx, name, plan, f.firstNodeUsage, func(worker int) (load.Worker, error) {
-		n := worker
-		return workload.NewWorker(f.target.Addr, func() []byte {
-			r := next(n)
-			n += plan.Connections
-			var body []byte
-			if r.body != "" {
-				body = []byte(r.body)
-			}
-			return f.target.Request(r.method, r.path, body)
-		}, func([]byte) error { return nil }), nil
-	})
-	if err != nil {
-		return row, err
-	}
-	if other, found := f.report.FindClosedLoop(against, plan.Connections); found {
-		row.CompareWithLimit(report.Limit{Name: against, Connections: plan.Connections, Throughput: other.Throughput})
-	}
-	f.report.Rows = append(f.report.Rows, row)
-	printProgress(row, "")
-	return row, nil
+	worker := sending(f.target.Target, func(connection, sent int) request { return next(connection + sent*plan.Connections) })
+	return f.record(ctx, measurement{name: name, plan: plan, worker: worker, baseline: f.recorded(against, plan.Connections)})
 }
 
 // measureCounters measures increments of a single counter that all connections share. For
@@ -185,7 +148,7 @@ func (f *appBench) measurePosts(ctx context.Context, followers int, author strin
 		return err
 	}
 	took := time.Since(startTime)
-	f.report.Settings[fmt.Sprintf("posts to %d followers", followers)] = fmt.Sprintf("all delivered in %s, %.0f feed entries/s including verification",
+	f.note(fmt.Sprintf("posts to %d followers", followers), "all delivered in %s, %.0f feed entries/s including verification",
 		took.Round(time.Millisecond), float64(row.Succeeded)*float64(followers)/took.Seconds())
 	return nil
 }
@@ -232,7 +195,7 @@ func (f *appBench) measureFileTransfer(ctx context.Context) error {
 		if used := f.firstNodeUsage(); len(used) > 0 {
 			text += fmt.Sprintf(", server resident memory afterward %d MB (peak %d MB)", used[0].ResidentBytes/1e6, used[0].PeakBytes/1e6)
 		}
-		f.report.Settings[fmt.Sprintf("%d MB %s", f.assetMB, step.name)] = text
+		f.note(fmt.Sprintf("%d MB %s", f.assetMB, step.name), "%s", text)
 	}
 	if !bytes.Equal(sent.Sum(nil), got.Sum(nil)) {
 		return errors.New("downloaded file differs from uploaded file")

@@ -49,26 +49,20 @@ func (a *archiveBench) flags(f *pflag.FlagSet) {
 }
 
 func (a *archiveBench) prepare(context.Context) error {
-	if a.rounds < 1 {
-		return fmt.Errorf("--rounds must be at least 1 (got %d)", a.rounds)
-	}
 	a.serverArgs = a.args
-	return a.validate()
+	return a.validate(atLeast("rounds", a.rounds, 1))
 }
 
 func (a *archiveBench) run(ctx context.Context) error {
-	r := &report.Comparison{Head: a.head("against", "no backup-to", "rounds", strconv.Itoa(a.rounds), "nodes", strconv.Itoa(a.nodes),
-		"backup-log-every", a.logEvery.String(), "backup-log-hold-mb", strconv.Itoa(a.holdMB))}
-	variants := []func(context.Context, int) (report.Row, error){a.measurePlain, a.measureArchiving, a.measureHanging}
+	r := &report.Comparison{Head: a.head("against", "no backup-to", "rounds", a.rounds, "nodes", a.nodes,
+		"backup-log-every", a.logEvery, "backup-log-hold-mb", a.holdMB)}
+	type variant func(ctx context.Context, connections int) (report.Row, error)
+	variants := []variant{a.measurePlain, a.measureArchiving, a.measureHanging}
 	for round := range a.rounds {
 		for _, connections := range a.connections {
-			rows := make([]report.Row, len(variants))
-			for i := range variants {
-				which := (i + round) % len(variants) // Rotate the order, so that a trend affects all variants equally.
-				var err error
-				if rows[which], err = variants[which](ctx, connections); err != nil {
-					return fmt.Errorf("run round %d: %w", round+1, err)
-				}
+			rows, err := rotate(round, variants, func(v variant) (report.Row, error) { return v(ctx, connections) })
+			if err != nil {
+				return fmt.Errorf("run round %d: %w", round+1, err)
 			}
 			r.Add(rows[1], rows[0])
 			r.Add(rows[2], rows[0])
@@ -106,10 +100,9 @@ func (a *archiveBench) measureCreates(ctx context.Context, name string, connecti
 	if err != nil {
 		return report.Row{}, err
 	}
-	s := side{a.testCluster, set}
-	row, err := s.measure(ctx, name, workload.Create, a.plan(connections))
-	printProgress(row, "")
-	return row, errors.Join(err, a.exitError())
+	m := measurement{name: name, plan: a.plan(connections), worker: workers(set, workload.Create, a.cluster.Addrs()...)}
+	row, err := a.measureNodes(ctx, m, a.testCluster, a.allNodes())
+	return row.Row, errors.Join(err, a.exitError())
 }
 
 func (a *archiveBench) measurePlain(ctx context.Context, connections int) (report.Row, error) {

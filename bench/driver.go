@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +22,8 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
-// driver holds the flags and helpers that the benchmarking commands share.
+// driver runs the measurements of every benchmark command. A command is a scenario: a [job] that
+// embeds the driver, loads its data and describes each [measurement].
 type driver struct {
 	*testCluster
 	connections []int
@@ -31,6 +33,73 @@ type driver struct {
 	jsonFile    string
 	mdFile      string
 	htmlFile    string
+
+	table report.Report // rows and notes of a scenario that has no report format of its own
+}
+
+// measurement describes the load for one row of a report.
+type measurement struct {
+	name     string
+	label    string // distinguishes measurements with the same name in the progress output
+	plan     load.Plan
+	worker   func(connection int) load.Worker
+	usage    func() []server.Usage // reads the servers' resource usage; nil selects the first node
+	baseline report.Limit          // throughput with which the row is compared, if any
+}
+
+// measure runs a measurement and prints a summary.
+func (d *driver) measure(ctx context.Context, m measurement) (report.Row, usageSpan, error) {
+	if m.usage == nil {
+		m.usage = d.firstNodeUsage
+	}
+	row, spent, err := measure(ctx, m.name, m.plan, m.usage, func(i int) (load.Worker, error) { return m.worker(i), nil })
+	if err == nil {
+		row.CompareWithLimit(m.baseline)
+		printProgress(row, m.label)
+	}
+	return row, spent, err
+}
+
+// measureNodes is like [driver.measure], but reports the resource usage of the given nodes of a
+// cluster, and their sum.
+func (d *driver) measureNodes(ctx context.Context, m measurement, c *testCluster, nodes []int) (report.ClusterRow, error) {
+	m.usage = func() []server.Usage { return c.usage(nodes...) }
+	row, spent, err := d.measure(ctx, m)
+	result := report.ClusterRow{Row: row}
+	result.SetUsage(nodes, spent.before, spent.after, spent.client)
+	return result, err
+}
+
+// record runs a measurement and adds its row to the table.
+func (d *driver) record(ctx context.Context, m measurement) (report.Row, error) {
+	row, _, err := d.measure(ctx, m)
+	d.table.Rows = append(d.table.Rows, row)
+	return row, err
+}
+
+// recorded returns an earlier row of the table as a baseline. If there is no such row, the baseline
+// has no effect.
+func (d *driver) recorded(name string, connections int) report.Limit {
+	row, _ := d.table.FindClosedLoop(name, connections)
+	return row.AsLimit(name)
+}
+
+// note adds a line to the settings at the top of the table.
+func (d *driver) note(name, format string, args ...any) {
+	d.table.Settings[name] = fmt.Sprintf(format, args...)
+}
+
+// rotate measures each variant once, and returns the rows in the order of the variants. Each round
+// starts with a different variant, so that a trend affects all of them equally.
+func rotate[V any](round int, variants []V, measure func(V) (report.Row, error)) (rows []report.Row, err error) {
+	rows = make([]report.Row, len(variants))
+	for i := range variants {
+		which := (i + round) % len(variants)
+		if rows[which], err = measure(variants[which]); err != nil {
+			return nil, err
+		}
+	}
+	return rows, nil
 }
 
 // measureFlags registers the flags common to all benchmarks, with the given defaults.
@@ -48,21 +117,41 @@ func (d *driver) plan(connections int) load.Plan {
 	return load.Plan{Connections: connections, WarmUp: d.warmUp, Duration: d.duration, Operations: d.operations, Grace: 10 * time.Second}
 }
 
-// validate returns an error if the measurement flags are invalid.
-func (d *driver) validate() error {
-	var err error
+// validate checks the common flags, and joins their errors with those of the scenario's flags.
+func (d *driver) validate(errs ...error) error {
+	err := errors.Join(errs...)
 	for _, n := range d.connections {
 		err = errors.Join(err, d.plan(n).Validate())
 	}
 	return err
 }
 
+// checkFlag returns an error that states the requirement for a flag's value, unless it is valid.
+func checkFlag(name string, value any, valid bool, requirement string) error {
+	if valid {
+		return nil
+	}
+	return fmt.Errorf("--%s must be %s (got %v)", name, requirement, value)
+}
+
+func atLeast(name string, value, least int) error {
+	return checkFlag(name, value, value >= least, fmt.Sprint("at least ", least))
+}
+
+func between(name string, value, least, most int) error {
+	return checkFlag(name, value, value >= least && value <= most, fmt.Sprintf("between %d and %d", least, most))
+}
+
+func checkCounts(name string, counts []int) error {
+	return checkFlag(name, counts, len(counts) > 0 && slices.Min(counts) >= 0, "one or more non-negative numbers")
+}
+
 // head returns a report header that lists the given settings, which are passed as alternating names
 // and values.
-func (d *driver) head(settings ...string) report.Head {
+func (d *driver) head(settings ...any) report.Head {
 	all := map[string]string{"measurement": d.duration.String() + " after " + d.warmUp.String() + " of warm-up"}
 	for i := 0; i < len(settings); i += 2 {
-		all[settings[i]] = settings[i+1]
+		all[fmt.Sprint(settings[i])] = fmt.Sprint(settings[i+1])
 	}
 	return report.Head{Started: time.Now(), Machine: report.ThisMachine(), Settings: all}
 }
@@ -177,20 +266,47 @@ func (d *driver) measureBareHandler(ctx context.Context, connections int, name, 
 	}
 	addr := strings.TrimSpace(line)
 	request := client.AppendRequest(nil, "GET", limit.Path(bytes), addr, target.Token, nil)
-	row, _, err := measure(ctx, fmt.Sprintf("limit: %s, %d bytes", name, bytes), d.plan(connections), func() []server.Usage {
-		u, err := server.Read(cmd.Process.Pid, "", "")
-		if err != nil {
-			return nil
-		}
-		return []server.Usage{u}
-	}, func(int) (load.Worker, error) {
+	worker := func(int) load.Worker {
 		return workload.NewWorker(addr, func() []byte { return request }, func(resp []byte) error {
 			if len(resp) != bytes {
 				return fmt.Errorf("response has %d bytes, want %d", len(resp), bytes)
 			}
 			return nil
-		}), nil
-	})
-	printProgress(row, "")
+		})
+	}
+	name = fmt.Sprintf("limit: %s, %d bytes", name, bytes)
+	row, _, err := d.measure(ctx, measurement{name: name, plan: d.plan(connections), worker: worker, usage: processUsage(cmd.Process.Pid)})
 	return row, err
+}
+
+// processUsage returns a function that reads the resource usage of a process without metrics.
+func processUsage(pid int) func() []server.Usage {
+	return func() []server.Usage {
+		u, err := server.Read(pid, "", "")
+		if err != nil {
+			return nil
+		}
+		return []server.Usage{u}
+	}
+}
+
+// request is an HTTP request that a benchmark worker sends.
+type request struct {
+	method, path, body string
+}
+
+// sending returns a constructor for workers that accept every successful response. A worker calls
+// next with the number of its connection and the number of requests that it has sent.
+func sending(target client.Target, next func(connection, sent int) request) func(int) load.Worker {
+	return func(connection int) load.Worker {
+		sent := 0
+		return workload.NewWorker(target.Addr, func() []byte {
+			r := next(connection, sent)
+			sent++
+			if r.body == "" {
+				return target.Request(r.method, r.path, nil)
+			}
+			return target.Request(r.method, r.path, []byte(r.body))
+		}, func([]byte) error { return nil })
+	}
 }

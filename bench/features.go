@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -57,19 +56,16 @@ func (b *featureBench) flags(f *pflag.FlagSet) {
 }
 
 func (b *featureBench) prepare(context.Context) error {
-	if b.entities < shopUsers || b.rounds < 1 || b.subscribers < 1 {
-		return fmt.Errorf("--entities must be at least %d, and --rounds and --subscribers at least 1", shopUsers)
-	}
 	for _, name := range b.workloads {
 		if !slices.Contains(featureWorkloads, name) {
 			return fmt.Errorf("invalid workload %q; must be one of %v", name, featureWorkloads)
 		}
 	}
-	b.shop = newShop(b.seed, b.entities)
-	return b.validate()
+	return b.validate(atLeast("entities", b.entities, shopUsers), atLeast("rounds", b.rounds, 1), atLeast("subscribers", b.subscribers, 1))
 }
 
 func (b *featureBench) run(ctx context.Context) error {
+	b.shop = newShop(b.seed, b.entities)
 	trellis, err := b.loadTrellis(ctx)
 	if err != nil {
 		return fmt.Errorf("load Trellis: %w", err)
@@ -83,18 +79,15 @@ func (b *featureBench) run(ctx context.Context) error {
 		backends = append(backends, pocketBase)
 	}
 	r := &report.Features{}
-	r.Head = b.head("orders", strconv.Itoa(b.entities), "products", strconv.Itoa(len(b.shop.products)), "users", strconv.Itoa(shopUsers),
-		"rounds", strconv.Itoa(b.rounds), "subscribers", strconv.Itoa(b.subscribers))
+	r.Head = b.head("orders", b.entities, "products", len(b.shop.products), "users", shopUsers, "rounds", b.rounds, "subscribers", b.subscribers)
 	for _, name := range b.workloads {
 		for _, connections := range b.connections {
 			for round := range b.rounds {
-				var rows [2]report.Row
-				for i := range backends {
-					which := (i + round) % len(backends)
-					if rows[which], err = b.measureFeature(ctx, backends[which], name, connections); err != nil {
-						return fmt.Errorf("measure %s on %s: %w", name, backends[which].name, err)
-					}
+				rows, err := rotate(round, backends, func(s *shopBackend) (report.Row, error) { return b.measureFeature(ctx, s, name, connections) })
+				if err != nil {
+					return fmt.Errorf("measure %s: %w", name, err)
 				}
+				rows = append(rows, report.Row{}) // Without PocketBase, the second row is empty.
 				r.Add(rows[0], rows[1])
 			}
 		}
@@ -111,7 +104,7 @@ func (b *featureBench) measureFeature(ctx context.Context, s *shopBackend, name 
 	case "fan-out":
 		f, err := newFanOut(ctx, s, b.subscribers)
 		if err != nil {
-			return report.Row{}, err
+			return report.Row{}, fmt.Errorf("subscribe on %s: %w", s.name, err)
 		}
 		defer f.close()
 		worker = func(i int) load.Worker { return b.createWorker(s, i%shopUsers, "messages", f) }
@@ -129,15 +122,11 @@ func (b *featureBench) measureFeature(ctx context.Context, s *shopBackend, name 
 			}, func(resp []byte) error { return expected[i].check(resp) })
 		}
 	}
-	row, _, err := measure(ctx, name, b.plan(connections), s.usage, func(i int) (load.Worker, error) { return worker(i), nil })
-	if err != nil {
-		return row, err
+	row, _, err := b.measure(ctx, measurement{name: name, label: s.name, plan: b.plan(connections), worker: worker, usage: s.usage})
+	if err == nil && len(row.Errors) > 0 {
+		err = fmt.Errorf("requests to %s failed: %v, for example: %s", s.name, row.Errors, row.FirstError)
 	}
-	printProgress(row, s.name)
-	if len(row.Errors) > 0 {
-		return row, fmt.Errorf("requests failed: %v, for example: %s", row.Errors, row.FirstError)
-	}
-	return row, nil
+	return row, err
 }
 
 // createWorker returns a worker that creates entities as the given user. If f is not nil, an

@@ -83,20 +83,19 @@ func (r *runner) measureFunctions(ctx context.Context) error {
 			if w.oneConnection {
 				plan.Connections = 1
 			}
-			row, _, err := measure(ctx, w.name, plan, r.firstNodeUsage, func(i int) (load.Worker, error) { return w.worker(app.Target, i, &values), nil })
+			worker := func(i int) load.Worker { return w.worker(app.Target, i, &values) }
+			row, err := r.record(ctx, measurement{name: w.name, plan: plan, worker: worker, baseline: baselines[w.baseline]})
 			if err != nil {
 				return err
 			}
-			row.CompareWithLimit(baselines[w.baseline])
 			// Record n even for oneConnection, because only equal connection counts are compared.
 			baselines[w.name] = report.Limit{Name: w.name, Connections: n, Throughput: row.Throughput}
-			r.add(row)
 		}
 		start := time.Now()
 		if err := r.functions(app.Target).WaitForQueue(ctx, drainTimeout); err != nil {
 			return err
 		}
-		r.report.Settings[fmt.Sprintf("trigger backlog at %d connections", n)] = "drained in " + time.Since(start).Round(time.Millisecond).String()
+		r.note(fmt.Sprintf("trigger backlog at %d connections", n), "drained in %s", time.Since(start).Round(time.Millisecond))
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func testAppBench(t *testing.T, d driver) {
 	b := &appBench{driver: d, followers: []int{0, 3}, posts: 2, assetMB: 1}
 	must(t, b.prepare(t.Context()))
 	must(t, b.run(t.Context()))
-	for _, row := range b.report.Rows {
+	for _, row := range b.table.Rows {
 		wantSuccess(t, row)
 	}
 }

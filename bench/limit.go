@@ -12,7 +12,6 @@ import (
 	"github.com/trellisdb/trellis/bench/internal/data"
 	"github.com/trellisdb/trellis/bench/internal/limit"
 	"github.com/trellisdb/trellis/bench/internal/load"
-	"github.com/trellisdb/trellis/bench/internal/server"
 )
 
 // limitCommand returns the hidden command that runs the baseline benchmarks. The harness starts it
@@ -48,13 +47,7 @@ func commitEntries(c *cobra.Command, args []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, g.Close()) }()
-	ownUsage := func() []server.Usage {
-		u, err := server.Read(os.Getpid(), "", "")
-		if err != nil {
-			return nil
-		}
-		return []server.Usage{u}
-	}
+	ownUsage := processUsage(os.Getpid())
 	row, _, err := measure(c.Context(), fmt.Sprintf("limit: %s, %d bytes", commitLimitName(nodes), data.EntityBytes), plan, ownUsage, g.Proposer(data.EntityBytes))
 	if err != nil {
 		return err

@@ -2,12 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -15,8 +13,6 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/load"
-	"github.com/trellisdb/trellis/bench/internal/report"
-	"github.com/trellisdb/trellis/bench/internal/server"
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
@@ -30,7 +26,6 @@ type liveBench struct {
 	slow       int
 
 	target client.Application
-	report *report.Report
 	last   atomic.Int64 // number of the most recently created entity
 	// baseCPU is the server's CPU time per write, measured at a fixed write rate with the fewest
 	// open streams. It is the baseline for measurements with more streams.
@@ -48,19 +43,8 @@ func (l *liveBench) flags(f *pflag.FlagSet) {
 
 func (l *liveBench) prepare(context.Context) error {
 	slices.Sort(l.streams)
-	switch {
-	case l.conditions < 1:
-		return fmt.Errorf("--conditions must be at least 1 (got %d)", l.conditions)
-	case l.rate <= 0:
-		return fmt.Errorf("--rate must be positive (got %v)", l.rate)
-	case len(l.streams) == 0:
-		return errors.New("--streams must not be empty")
-	case slices.Min(l.streams) < 0:
-		return fmt.Errorf("--streams must not contain negative counts (got %v)", l.streams)
-	case l.slow < 0 || l.slow > 100:
-		return fmt.Errorf("--slow must be between 0 and 100 (got %d)", l.slow)
-	}
-	return l.validate()
+	return l.validate(atLeast("conditions", l.conditions, 1), checkFlag("rate", l.rate, l.rate > 0, "positive"),
+		checkCounts("streams", l.streams), between("slow", l.slow, 0, 100))
 }
 
 func (l *liveBench) run(ctx context.Context) error {
@@ -68,13 +52,13 @@ func (l *liveBench) run(ctx context.Context) error {
 	// Use the sandbox application, which needs no token. With a shared token, the server would
 	// count all streams as belonging to one client.
 	l.target.App, l.target.Token = "sandbox", ""
-	l.report = &report.Report{Head: l.head("conditions", strconv.Itoa(l.conditions))}
+	l.table.Head = l.head("conditions", l.conditions)
 	for _, n := range l.streams {
 		if err := l.measureStreams(ctx, n); err != nil {
 			return fmt.Errorf("run benchmark with %d streams: %w", n, err)
 		}
 	}
-	return l.writeReport(l.report)
+	return l.writeReport(&l.table)
 }
 
 // measureStreams measures writes with the given number of open streams, first at a fixed rate and
@@ -96,55 +80,37 @@ func (l *liveBench) measureStreams(ctx context.Context, streams int) error {
 	}
 	if after := l.firstNodeUsage(); streams > 0 && len(before) > 0 && len(after) > 0 {
 		bytes := after[0].ResidentBytes - before[0].ResidentBytes
-		l.note(streams, "idle streams", "%.1f MiB of resident memory on the first node, %.1f KiB per stream", float64(bytes)/(1<<20), float64(bytes)/1024/float64(streams/l.nodes))
+		l.note(fmt.Sprintf("%d idle streams", streams), "%.1f MiB of resident memory on the first node, %.1f KiB per stream", float64(bytes)/(1<<20), float64(bytes)/1024/float64(streams/l.nodes))
 	}
 	if err := l.measureLatency(ctx, collection, a); err != nil {
 		return err
 	}
+	// Updates that match no live query still have a cost, because the change journal stores the
+	// previous version of each entity while any stream is open.
+	updates := sending(l.target.Target, func(connection, sent int) request {
+		return request{http.MethodPut, l.target.Path(collection, fmt.Sprintf("e%d-%d", connection, sent%10)), fmt.Sprintf(`{"turn":%d}`, sent)}
+	})
+	first := fmt.Sprintf("write, %d streams", l.streams[0])
 	for _, connections := range l.connections {
-		for _, matching := range []bool{true, false} {
-			name := fmt.Sprintf("write, %d streams", streams)
-			if !matching {
-				name += ", none matching"
-			}
-			if !matching && streams == 0 {
+		for _, w := range []struct {
+			name, against string
+			worker        func(int) load.Worker
+			skip          bool
+		}{
+			{name: "write, %d streams", against: first, worker: l.creators(collection, "kind", a)},
+			{name: "write, %d streams, none matching", against: first, worker: l.creators(collection, "sort", a), skip: streams == 0},
+			{name: "update, %d streams, none matching", worker: updates},
+		} {
+			if w.skip {
 				continue
 			}
-			row, _, err := l.measureWrites(ctx, name, collection, l.plan(connections), a, matching)
-			if err != nil {
+			m := measurement{name: fmt.Sprintf(w.name, streams), plan: l.plan(connections), worker: w.worker, baseline: l.recorded(w.against, connections)}
+			if _, err := l.record(ctx, m); err != nil {
 				return err
 			}
-			first := fmt.Sprintf("write, %d streams", l.streams[0])
-			if other, found := l.report.FindClosedLoop(first, connections); found {
-				row.CompareWithLimit(report.Limit{Name: first, Connections: connections, Throughput: other.Throughput})
-			}
-			l.report.Rows = append(l.report.Rows, row)
-		}
-		if err := l.measureUpdates(ctx, collection, connections, streams); err != nil {
-			return err
 		}
 	}
 	return l.measureShutdown(ctx, streams)
-}
-
-// measureUpdates measures updates that match no live query. Such updates still have a cost, because
-// the change journal stores the previous version of each entity while any stream is open.
-func (l *liveBench) measureUpdates(ctx context.Context, collection string, connections, streams int) error {
-	name := fmt.Sprintf("update, %d streams, none matching", streams)
-	row, _, err := measure(ctx, name, l.plan(connections), l.firstNodeUsage, func(connection int) (load.Worker, error) {
-		n := 0
-		return workload.NewWorker(l.target.Addr, func() []byte {
-			n++
-			return l.target.Request(http.MethodPut, l.target.Path(collection, fmt.Sprintf("e%d-%d", connection, n%10)), fmt.Appendf(nil, `{"turn":%d}`, n))
-		}, func([]byte) error { return nil }), nil
-	})
-	l.report.Rows = append(l.report.Rows, row)
-	return err
-}
-
-// note adds a line of text to the settings section at the top of the report.
-func (l *liveBench) note(streams int, about, format string, args ...any) {
-	l.report.Settings[fmt.Sprintf("%d %s", streams, about)] = fmt.Sprintf(format, args...)
 }
 
 // measureLatency writes at a fixed rate and measures the delay until subscribers receive each
@@ -154,12 +120,12 @@ func (l *liveBench) measureLatency(ctx context.Context, collection string, a *su
 	plan := l.plan(4)
 	plan.Rate = l.rate
 	a.recording.Store(true)
-	row, s, err := l.measureWrites(ctx, fmt.Sprintf("write at fixed rate, %d streams", streams), collection, plan, a, true)
+	row, s, err := l.measure(ctx, measurement{name: fmt.Sprintf("write at fixed rate, %d streams", streams), plan: plan, worker: l.creators(collection, "kind", a)})
 	a.recording.Store(false)
 	if err != nil {
 		return err
 	}
-	l.report.Rows = append(l.report.Rows, row)
+	l.table.Rows = append(l.table.Rows, row)
 	used := time.Duration(0)
 	if len(s.before) == 1 && len(s.after) == 1 {
 		used = s.after[0].CPU - s.before[0].CPU
@@ -174,13 +140,13 @@ func (l *liveBench) measureLatency(ctx context.Context, collection string, a *su
 			continue
 		}
 		at := func(q float64) time.Duration { return took[int(q*float64(len(took)-1))].Round(10 * time.Microsecond) }
-		l.note(streams, fmt.Sprintf("streams, node %d, delivery latency", node), "p50 %s, p99 %s after the write response", at(0.5), at(0.99))
+		l.note(fmt.Sprintf("%d streams, node %d, delivery latency", streams, node), "p50 %s, p99 %s after the write response", at(0.5), at(0.99))
 	}
 	if delivered > 0 && streams > l.streams[0] && l.nodes == 1 {
 		// The number of delivered changes includes the warm-up period, but the measured CPU time
 		// does not. Scale up the CPU time so that both cover the same period.
 		seconds := (plan.WarmUp + plan.Duration).Seconds() / plan.Duration.Seconds()
-		l.note(streams, "streams", "%.1f µs of server CPU time per delivered change", float64((used-l.baseCPU*time.Duration(row.Succeeded)).Microseconds())/float64(delivered)*seconds)
+		l.note(fmt.Sprintf("%d streams", streams), "%.1f µs of server CPU time per delivered change", float64((used-l.baseCPU*time.Duration(row.Succeeded)).Microseconds())/float64(delivered)*seconds)
 	}
 	if l.slow == 0 || streams == 0 {
 		return nil
@@ -194,7 +160,7 @@ func (l *liveBench) measureLatency(ctx context.Context, collection string, a *su
 		}
 		return n
 	})
-	l.note(streams, "streams, slow clients", "%d of %d eventually received all changes", slow-late, slow)
+	l.note(fmt.Sprintf("%d streams, slow clients", streams), "%d of %d eventually received all changes", slow-late, slow)
 	return nil
 }
 
@@ -208,26 +174,19 @@ func (l *liveBench) measureShutdown(ctx context.Context, streams int) error {
 	if err := l.cluster.Stop(0); err != nil {
 		return err
 	}
-	l.note(streams, "streams, server shutdown", "took %s", time.Since(startTime).Round(time.Millisecond))
+	l.note(fmt.Sprintf("%d streams, server shutdown", streams), "took %s", time.Since(startTime).Round(time.Millisecond))
 	return l.start(ctx)
 }
 
-// measureWrites measures entity creation. The boolean argument selects whether each new entity
-// matches exactly one of the live queries (true) or none of them (false).
-func (l *liveBench) measureWrites(ctx context.Context, name, collection string, plan load.Plan, a *subscriberGroup, matching bool) (report.Row, usageSpan, error) {
-	path, kind := l.target.Path(collection), "kind"
-	if !matching {
-		kind = "sort"
-	}
-	row, s, err := measure(ctx, name, plan, func() []server.Usage { return l.firstNodeUsage() }, func(int) (load.Worker, error) {
+// creators returns a constructor for workers that create entities with the given property. An
+// entity matches one condition of the live queries if the property is "kind", and otherwise none.
+func (l *liveBench) creators(collection, property string, a *subscriberGroup) func(int) load.Worker {
+	path := l.target.Path(collection)
+	return func(int) load.Worker {
 		var n int64
 		return workload.NewWorker(l.target.Addr, func() []byte {
 			n = l.last.Add(1)
-			return l.target.Request(http.MethodPost, path, fmt.Appendf(nil, `{%q:%d,"number":%d}`, kind, n%int64(l.conditions), n))
-		}, func([]byte) error { a.ackTime(n).Store(time.Now().UnixNano()); return nil }), nil
-	})
-	if err == nil {
-		printProgress(row, "")
+			return l.target.Request(http.MethodPost, path, fmt.Appendf(nil, `{%q:%d,"number":%d}`, property, n%int64(l.conditions), n))
+		}, func([]byte) error { a.ackTime(n).Store(time.Now().UnixNano()); return nil })
 	}
-	return row, s, err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/fake"
+	"github.com/trellisdb/trellis/bench/internal/report"
 )
 
 func TestNodesAreOrderedByRole(t *testing.T) {
@@ -89,5 +90,16 @@ func TestRunMeasuresMixes(t *testing.T) {
 	}
 	if strings.Contains(out, "wrong response") || strings.Contains(out, "| get-id |") {
 		t.Errorf("report contains errors or workloads that were not requested:\n%s", out)
+	}
+}
+
+func TestRotateChangesTheOrderButNotTheRows(t *testing.T) {
+	order := ""
+	rows, err := rotate(4, []string{"a", "b", "c"}, func(name string) (report.Row, error) {
+		order += name
+		return report.Row{Workload: name}, nil
+	})
+	if err != nil || order != "bca" || rows[0].Workload+rows[1].Workload+rows[2].Workload != "abc" {
+		t.Errorf("got the order %q, rows %v and error %v", order, rows, err)
 	}
 }

@@ -4,15 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 
 	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/data"
-	"github.com/trellisdb/trellis/bench/internal/load"
 	"github.com/trellisdb/trellis/bench/internal/report"
-	"github.com/trellisdb/trellis/bench/internal/server"
 	"github.com/trellisdb/trellis/bench/internal/workload"
 )
 
@@ -20,32 +17,26 @@ import (
 // with the single node. Its nodes run only while they are being measured, because their heartbeats
 // would disturb the other measurements.
 type clusterBench struct {
-	testCluster
+	*deployment
 	parent    *runner
-	set       *workload.Set
 	partition int // partition that stores the application
 }
 
-// open starts the cluster, populates the collection, finds its partition and then stops the nodes.
-func (s *clusterBench) open(ctx context.Context, of *runner) error {
-	nodes := s.nodes
-	s.parent, s.testCluster = of, *of.testCluster
-	s.nodes, s.cluster, s.dataDir = nodes, nil, filepath.Join(of.scratch, "several")
-	if err := errors.Join(s.createScratchDir(), s.recreateCluster(ctx)); err != nil {
-		return err
+// startCluster starts and populates the cluster, finds its partition and then stops the nodes.
+func (r *runner) startCluster(ctx context.Context) (*clusterBench, error) {
+	d, err := r.deploy(ctx, "several", func(c *testCluster) { c.nodes = r.clusterNodes })
+	if err != nil {
+		return nil, err
 	}
-	var err error
-	if s.set, err = of.fill(ctx, &s.testCluster); err != nil {
-		return err
+	partition, err := d.findPartition(d.apps[0])
+	if err != nil {
+		return nil, err
 	}
-	if s.partition, err = s.findPartition(s.apps[0]); err != nil {
-		return err
+	if partition == cluster.AnyPartition {
+		return nil, errors.New("cannot determine the application's partition from GET /status")
 	}
-	if s.partition == cluster.AnyPartition {
-		return errors.New("cannot determine the application's partition from GET /status")
-	}
-	of.report.Cluster = &report.Cluster{Nodes: s.nodes}
-	return s.cluster.StopAll()
+	r.table.Cluster = &report.Cluster{Nodes: d.nodes}
+	return &clusterBench{d, r, partition}, d.cluster.StopAll()
 }
 
 // measureAll measures all selected workloads with the given number of connections. The map holds
@@ -57,7 +48,7 @@ func (s *clusterBench) measureAll(ctx context.Context, connections int, limits m
 		if err != nil {
 			return err
 		}
-		limit := report.Limit{Name: commitLimitName(s.nodes), Connections: connections, Throughput: row.Throughput}
+		limit := row.AsLimit(commitLimitName(s.nodes))
 		of[workload.Create], of[workload.Update] = limit, limit
 		s.addRow(report.ClusterRow{Row: row}, fmt.Sprintf("limit: %s, %d bytes", commitLimitName(1), data.EntityBytes))
 	}
@@ -70,9 +61,9 @@ func (s *clusterBench) measureAll(ctx context.Context, connections int, limits m
 			continue
 		}
 		for _, through := range []string{report.Leader, report.Follower} {
-			if err := s.parent.runLoops(connections, s.parent.rate, func(plan load.Plan) (report.Row, error) {
-				row, err := s.measure(ctx, kind, through, plan)
-				row.CompareWithLimit(of[kind])
+			m := measurement{name: string(kind), label: through, plan: s.parent.plan(connections), baseline: of[kind]}
+			if err := s.parent.runLoops(ctx, m, func(ctx context.Context, m measurement) (report.Row, error) {
+				row, err := s.measure(ctx, kind, through, m)
 				s.addRow(row, singleNodeWorkload(kind))
 				return row.Row, err
 			}); err != nil {
@@ -101,16 +92,15 @@ func singleNodeWorkload(kind workload.Kind) string {
 
 // addRow compares a row with the named single-node row and adds it to the report.
 func (s *clusterBench) addRow(row report.ClusterRow, one string) {
-	if single, found := s.parent.report.FindClosedLoop(one, row.Connections); found {
+	if single, found := s.parent.table.FindClosedLoop(one, row.Connections); found {
 		row.Compare(single)
 	}
-	s.parent.report.Cluster.Rows = append(s.parent.report.Cluster.Rows, row)
-	printProgress(row.Row, row.Through)
+	s.parent.table.Cluster.Rows = append(s.parent.table.Cluster.Rows, row)
 }
 
 // measure runs one workload. It repeats the measurement if the partition's leader changes in the
 // meantime, as happens when a new cluster rebalances its leaders.
-func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, through string, plan load.Plan) (report.ClusterRow, error) {
+func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, through string, m measurement) (report.ClusterRow, error) {
 	const maxAttempts = 4
 	for attempt := 1; ; attempt++ {
 		nodes, err := s.nodesByRole(ctx)
@@ -121,14 +111,12 @@ func (s *clusterBench) measure(ctx context.Context, kind workload.Kind, through 
 		if through == report.Follower {
 			addr = s.cluster.Addr(nodes[1])
 		}
-		row := report.ClusterRow{Through: through}
-		var spent usageSpan
-		row.Row, spent, err = measure(ctx, string(kind), plan, func() []server.Usage { return s.usage(nodes...) },
-			func(i int) (load.Worker, error) { return s.set.Worker(addr, kind, i), nil })
+		m.worker = workers(s.set, kind, addr)
+		row, err := s.parent.measureNodes(ctx, m, s.testCluster, nodes)
 		if err != nil {
 			return row, err
 		}
-		row.SetUsage(nodes, spent.before, spent.after, spent.client)
+		row.Through = through
 		after, err := s.nodesByRole(ctx)
 		if err != nil {
 			return row, err

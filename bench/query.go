@@ -58,31 +58,23 @@ const indexBuildTimeout = 15 * time.Minute
 func recordsCollection(entities int) string { return "first" + strconv.Itoa(entities) + "records" }
 
 func (q *queryBench) prepare(ctx context.Context) (err error) {
-	for _, n := range q.collections() {
-		if n < 1000 {
-			return fmt.Errorf("collections must have at least 1000 entities (got %d)", n)
-		}
-	}
-	if q.explains < 1 {
-		return fmt.Errorf("--explains must be at least 1 (got %d)", q.explains)
+	if err := q.validate(atLeast("entities and --sizes", q.collections()[0], 1000), atLeast("explains", q.explains, 1)); err != nil {
+		return err
 	}
 	if q.maxCities != 0 {
 		if q.cities, err = data.Cities(ctx, q.maxCities); err != nil {
 			return err
 		}
 	}
-	if q.records, err = data.NewRecords(q.seed); err != nil {
-		return err
-	}
-	return q.validate()
+	q.records, err = data.NewRecords(q.seed)
+	return err
 }
 
 func (q *queryBench) run(ctx context.Context) error {
 	q.querier = &workload.Querier{Target: q.apps[0], Seed: q.seed}
 	q.report = &report.Queries{Head: q.head(
 		"entities", fmt.Sprintf("%d with twelve properties each; smaller collections: %v", q.entities, q.sizes),
-		"places", strconv.Itoa(len(q.cities)),
-		"seed", strconv.FormatUint(q.seed, 10))}
+		"places", len(q.cities), "seed", q.seed)}
 	if err := q.fill(ctx); err != nil {
 		return err
 	}
@@ -173,14 +165,14 @@ func (q *queryBench) writtenBytes() int64 {
 }
 
 // declareIndexes configures the indexes of a collection and waits until they are built.
-func (q *queryBench) declareIndexes(ctx context.Context, collection, fields string, composites [][]string) error {
-	c := client.NewConn(q.apps[0].Addr, client.Timeout)
+func (d *driver) declareIndexes(ctx context.Context, collection, fields string, composites [][]string) error {
+	c := client.NewConn(d.apps[0].Addr, client.Timeout)
 	defer c.Close() //nolint:errcheck // there are no pending writes
-	path := q.apps[0].Path(collection, "_settings")
+	path := d.apps[0].Path(collection, "_settings")
 	if composites == nil {
 		composites = [][]string{}
 	}
-	if err := q.apps[0].Call(c, http.MethodPost, path, map[string]any{"fields": fields, "indexes": composites}, nil); err != nil {
+	if err := d.apps[0].Call(c, http.MethodPost, path, map[string]any{"fields": fields, "indexes": composites}, nil); err != nil {
 		return fmt.Errorf("declare indexes of %s: %w", collection, err)
 	}
 	return client.Retry(ctx, indexBuildTimeout, func() error {
@@ -189,7 +181,7 @@ func (q *queryBench) declareIndexes(ctx context.Context, collection, fields stri
 				Indexes []struct{ State string }
 			}
 		}
-		if err := q.apps[0].Call(c, http.MethodGet, path, nil, &settings); err != nil {
+		if err := d.apps[0].Call(c, http.MethodGet, path, nil, &settings); err != nil {
 			return err
 		}
 		ready := 0

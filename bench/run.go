@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/trellisdb/trellis/bench/internal/client"
 	"github.com/trellisdb/trellis/bench/internal/cluster"
 	"github.com/trellisdb/trellis/bench/internal/data"
 	"github.com/trellisdb/trellis/bench/internal/load"
@@ -33,13 +32,11 @@ type runner struct {
 	mixFile          string
 	withFunctions    bool
 	withTLS          bool
-	multiNode        clusterBench
-	encrypted        tlsBench
+	clusterNodes     int
 
-	kinds  []workload.Kind
-	mixes  []workload.Mix
-	set    *workload.Set
-	report *report.Report
+	kinds []workload.Kind
+	mixes []workload.Mix
+	set   *workload.Set
 }
 
 func (r *runner) flags(f *pflag.FlagSet) {
@@ -54,13 +51,11 @@ func (r *runner) flags(f *pflag.FlagSet) {
 	f.IntVar(&r.entities, "entities", 20000, "number of entities in the collection that is read and updated")
 	f.IntVar(&r.pageSize, "page", 100, "page size of the list workload")
 	f.BoolVar(&r.limits, "limits", true, "also measure the machine baselines at each connection count")
-	f.IntVar(&r.multiNode.nodes, "nodes", 1, fmt.Sprintf("also measure a cluster with this many nodes, at most %d; 1 measures only the single node", cluster.MaxNodes))
+	f.IntVar(&r.clusterNodes, "nodes", 1, fmt.Sprintf("also measure a cluster with this many nodes, at most %d; 1 measures only the single node", cluster.MaxNodes))
 }
 
 func (r *runner) prepare(context.Context) error {
-	switch n := r.multiNode.nodes; {
-	case n < 1 || n > cluster.MaxNodes:
-		return fmt.Errorf("--nodes must be between 1 and %d (got %d)", cluster.MaxNodes, n)
+	switch n := r.clusterNodes; {
 	case n > 1 && r.url != "":
 		return fmt.Errorf("--nodes must be 1 when --url is set (got %d)", n)
 	case r.withTLS && r.url != "":
@@ -70,7 +65,7 @@ func (r *runner) prepare(context.Context) error {
 	case r.withFunctions && r.url != "" && os.Getenv("TRELLIS_SUPERUSER_PASSWORD") == "":
 		return errors.New("--functions with --url requires the TRELLIS_SUPERUSER_PASSWORD environment variable")
 	}
-	return r.selectWorkloads()
+	return errors.Join(between("nodes", r.clusterNodes, 1, cluster.MaxNodes), r.selectWorkloads())
 }
 
 // selectWorkloads resolves the requested workloads and validates the measurement flags.
@@ -95,10 +90,7 @@ func (r *runner) selectWorkloads() (err error) {
 }
 
 func (r *runner) run(ctx context.Context) (err error) {
-	r.report = &report.Report{Head: r.head(
-		"entities", strconv.Itoa(r.entities)+" of "+strconv.Itoa(data.EntityBytes)+" bytes",
-		"page", strconv.Itoa(r.pageSize),
-		"seed", strconv.FormatUint(r.seed, 10))}
+	r.table.Head = r.head("entities", fmt.Sprintf("%d of %d bytes", r.entities, data.EntityBytes), "page", r.pageSize, "seed", r.seed)
 	startTime := time.Now()
 	if r.set, err = r.fill(ctx, r.testCluster); err != nil {
 		return err
@@ -106,15 +98,15 @@ func (r *runner) run(ctx context.Context) (err error) {
 	if err := r.recordFootprint("filled", time.Since(startTime)); err != nil {
 		return err
 	}
-	if r.multiNode.nodes > 1 {
-		defer func() { err = errors.Join(err, r.multiNode.close(err != nil)) }()
-		if err := r.multiNode.open(ctx, r); err != nil {
-			return fmt.Errorf("start %d-node cluster: %w", r.multiNode.nodes, err)
+	var multiNode *clusterBench
+	if r.clusterNodes > 1 {
+		if multiNode, err = r.startCluster(ctx); err != nil {
+			return fmt.Errorf("start %d-node cluster: %w", r.clusterNodes, err)
 		}
 	}
+	var encrypted *deployment
 	if r.withTLS {
-		defer func() { err = errors.Join(err, r.encrypted.close(err != nil)) }()
-		if err := r.encrypted.open(ctx, r); err != nil {
+		if encrypted, err = r.startWithTLS(ctx); err != nil {
 			return fmt.Errorf("start server with TLS: %w", err)
 		}
 	}
@@ -123,24 +115,14 @@ func (r *runner) run(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		for _, k := range r.kinds {
-			if err := r.measureKind(ctx, k, n, limits[k]); err != nil {
-				return err
-			}
-			if r.withTLS {
-				if err := r.encrypted.measureKind(ctx, k, n); err != nil {
-					return err
-				}
-			}
-		}
-		for i := range r.mixes {
-			if err := r.measureMix(ctx, &r.mixes[i], n); err != nil {
+		for _, m := range r.measurements(n, limits, encrypted) {
+			if err := r.runLoops(ctx, m, r.record); err != nil {
 				return err
 			}
 		}
-		if r.multiNode.nodes > 1 {
-			if err := r.multiNode.measureAll(ctx, n, limits); err != nil {
-				return fmt.Errorf("measure %d-node cluster: %w", r.multiNode.nodes, err)
+		if multiNode != nil {
+			if err := multiNode.measureAll(ctx, n, limits); err != nil {
+				return fmt.Errorf("measure %d-node cluster: %w", r.clusterNodes, err)
 			}
 		}
 	}
@@ -152,7 +134,46 @@ func (r *runner) run(ctx context.Context) (err error) {
 	if err := r.restart(ctx); err != nil {
 		return err
 	}
-	return r.writeReport(r.report)
+	return r.writeReport(&r.table)
+}
+
+// measurements lists the measurements of single nodes at one connection count. The server with TLS
+// may be nil.
+func (r *runner) measurements(connections int, limits map[workload.Kind]report.Limit, encrypted *deployment) (list []measurement) {
+	plan := r.plan(connections)
+	for _, kind := range r.kinds {
+		list = append(list, measurement{name: string(kind), plan: plan, worker: workers(r.set, kind, r.apps[0].Addr), baseline: limits[kind]})
+		if encrypted != nil {
+			list = append(list, protocolMeasurements(encrypted, kind, plan)...)
+		}
+	}
+	for _, mix := range r.mixes {
+		plan.Rate = mix.Rate
+		list = append(list, measurement{name: mix.Name, plan: plan, worker: func(i int) load.Worker { return r.set.MixWorker(&mix, i) }})
+	}
+	return list
+}
+
+// workers returns a constructor for the workers of a built-in workload, which distributes them
+// across the given addresses.
+func workers(set *workload.Set, kind workload.Kind, addrs ...string) func(int) load.Worker {
+	return func(i int) load.Worker { return set.Worker(addrs[i%len(addrs)], kind, i) }
+}
+
+// deployment is a cluster with the data of the built-in workloads.
+type deployment struct {
+	*testCluster
+	set *workload.Set
+}
+
+// deploy starts another cluster with [testCluster.startSibling], and populates it.
+func (r *runner) deploy(ctx context.Context, dir string, configure func(*testCluster)) (*deployment, error) {
+	sibling, err := r.startSibling(ctx, dir, configure)
+	if err != nil {
+		return nil, err
+	}
+	set, err := r.fill(ctx, sibling)
+	return &deployment{sibling, set}, err
 }
 
 // fill populates the benchmark collection on a single node or a cluster.
@@ -167,7 +188,7 @@ func (r *runner) restart(ctx context.Context) error {
 	if r.cluster == nil {
 		return nil
 	}
-	if err := errors.Join(r.recordFootprint("at the end", time.Since(r.report.Started)), r.cluster.StopAll()); err != nil {
+	if err := errors.Join(r.recordFootprint("at the end", time.Since(r.table.Started)), r.cluster.StopAll()); err != nil {
 		return err
 	}
 	startTime := time.Now()
@@ -184,60 +205,29 @@ func (r *runner) recordFootprint(what string, took time.Duration) error {
 	if len(used) == 0 || disk < 0 {
 		return nil
 	}
-	conn := client.NewConn(r.apps[0].Addr, client.Timeout)
-	defer conn.Close() //nolint:errcheck // there are no pending writes
-	counts, err := r.apps[0].Counts(conn)
+	entities, err := countEntities(r.apps[0])
 	if err != nil {
 		return err
 	}
-	entities := 0
-	for _, n := range counts {
-		entities += n
-	}
-	r.report.Settings[what] = fmt.Sprintf("in %s; resident %d MB (peak %d MB), disk %d MB = %d bytes per entity for %d entities",
+	r.note(what, "in %s; resident %d MB (peak %d MB), disk %d MB = %d bytes per entity for %d entities",
 		took.Round(time.Millisecond), used[0].ResidentBytes/1e6, used[0].PeakBytes/1e6, disk/1e6, disk/int64(max(1, entities)), entities)
 	return nil
 }
 
-// runLoops measures one workload. If rate is positive, it sends requests at that fixed rate (open
-// loop). Otherwise it measures the maximum throughput (closed loop). If the --open flag is set, it
-// then runs an open loop at the given fraction of that maximum.
-func (r *runner) runLoops(connections int, rate float64, measure func(load.Plan) (report.Row, error)) error {
-	plan := r.plan(connections)
-	plan.Rate = rate
-	row, err := measure(plan)
-	if err != nil || plan.Rate > 0 || r.openLoopFraction <= 0 {
+// runLoops passes a measurement to record. If its plan or --rate sets a rate, requests are sent at
+// that rate (open loop). Otherwise runLoops measures the maximum throughput (closed loop). If the
+// --open flag is set, it then runs an open loop at the given fraction of that maximum.
+func (r *runner) runLoops(ctx context.Context, m measurement, record func(context.Context, measurement) (report.Row, error)) error {
+	m.plan.Rate = cmp.Or(m.plan.Rate, r.rate)
+	row, err := record(ctx, m)
+	if err != nil || m.plan.Rate > 0 {
 		return err
 	}
-	if plan.Rate = row.Throughput * r.openLoopFraction; plan.Rate < 1 {
+	if m.plan.Rate = row.Throughput * r.openLoopFraction; m.plan.Rate < 1 {
 		return nil
 	}
-	_, err = measure(plan)
+	_, err = record(ctx, m)
 	return err
-}
-
-// measureKind measures one built-in workload.
-func (r *runner) measureKind(ctx context.Context, kind workload.Kind, connections int, limit report.Limit) error {
-	return r.runLoops(connections, r.rate, func(plan load.Plan) (report.Row, error) {
-		row, _, err := measure(ctx, string(kind), plan, r.firstNodeUsage, func(i int) (load.Worker, error) { return r.set.Worker("", kind, i), nil })
-		row.CompareWithLimit(limit)
-		r.add(row)
-		return row, err
-	})
-}
-
-// measureMix measures one custom workload.
-func (r *runner) measureMix(ctx context.Context, m *workload.Mix, connections int) error {
-	return r.runLoops(connections, cmp.Or(m.Rate, r.rate), func(plan load.Plan) (report.Row, error) {
-		row, _, err := measure(ctx, m.Name, plan, r.firstNodeUsage, func(i int) (load.Worker, error) { return r.set.MixWorker(m, i), nil })
-		r.add(row)
-		return row, err
-	})
-}
-
-func (r *runner) add(row report.Row) {
-	r.report.Rows = append(r.report.Rows, row)
-	printProgress(row, "")
 }
 
 // measureLimits measures the machine baselines at the given connection count, each in a separate
@@ -246,22 +236,17 @@ func (r *runner) measureLimits(ctx context.Context, connections int) (map[worklo
 	if !r.limits || r.withFunctions && len(r.kinds) == 0 {
 		return nil, nil
 	}
-	of := func(name string, row report.Row, err error) (report.Limit, error) {
-		r.report.Rows = append(r.report.Rows, row)
-		return report.Limit{Name: name, Connections: connections, Throughput: row.Throughput}, err
-	}
-	row, err := r.measureBareHandler(ctx, connections, "bare handler", r.set.EntityPath())
-	bare, err := of("bare handler", row, err)
+	bareRow, err := r.measureBareHandler(ctx, connections, "bare handler", r.set.EntityPath())
 	if err != nil {
 		return nil, err
 	}
-	row, err = r.measureBareHandler(ctx, connections, "bare page", r.set.PagePath())
-	page, err := of("bare page", row, err)
+	pageRow, err := r.measureBareHandler(ctx, connections, "bare page", r.set.PagePath())
 	if err != nil {
 		return nil, err
 	}
-	row, err = r.measureCommitLimit(ctx, connections, 1)
-	commit, err := of(commitLimitName(1), row, err)
+	commitRow, err := r.measureCommitLimit(ctx, connections, 1)
+	r.table.Rows = append(r.table.Rows, bareRow, pageRow, commitRow)
+	bare, page, commit := bareRow.AsLimit("bare handler"), pageRow.AsLimit("bare page"), commitRow.AsLimit(commitLimitName(1))
 	return map[workload.Kind]report.Limit{
 		workload.GetID: bare, workload.GetName: bare, workload.List: page,
 		workload.Create: commit, workload.Update: commit, workload.Mixed: report.MixedLimit(workload.MixedReads, bare, commit),

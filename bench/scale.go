@@ -52,26 +52,17 @@ func (s *scaleBench) flags(f *pflag.FlagSet) {
 }
 
 func (s *scaleBench) prepare(context.Context) error {
-	switch {
-	case s.entities < scaleBatchSize:
-		return fmt.Errorf("--entities must be at least %d (got %d)", scaleBatchSize, s.entities)
-	case s.loaders < 1:
-		return fmt.Errorf("--loaders must be at least 1 (got %d)", s.loaders)
-	case len(s.connections) != 1:
-		return fmt.Errorf("--connections must be a single number (got %v)", s.connections)
-	case s.replaceRate <= 0:
-		return fmt.Errorf("--replace-rate must be positive (got %g)", s.replaceRate)
-	}
-	return errors.Join(s.validate(), s.replacementPlan().Validate())
+	return s.validate(atLeast("entities", s.entities, scaleBatchSize), atLeast("loaders", s.loaders, 1),
+		checkFlag("connections", s.connections, len(s.connections) == 1, "a single number"),
+		checkFlag("replace-rate", s.replaceRate, s.replaceRate > 0, "positive"), s.replacementPlan().Validate())
 }
 
 func (s *scaleBench) run(ctx context.Context) error {
-	s.report.Head = s.head("server arguments", fmt.Sprint(s.args), "load", fmt.Sprintf("arrays of %d over %d connections", scaleBatchSize, s.loaders),
+	s.report.Head = s.head("server arguments", s.args, "load", fmt.Sprintf("arrays of %d over %d connections", scaleBatchSize, s.loaders),
 		"get throughput", fmt.Sprintf("%d connections", s.connections[0]), "page", fmt.Sprintf("%d entities", scalePageSize),
 		"query", fmt.Sprintf(scaleQuery+", limit %d", "…", scaleQuerySize))
 	s.items = newScaleItems(s.apps[0], s.seed, s.entities)
-	queries := queryBench{driver: s.driver}
-	if err := queries.declareIndexes(ctx, scaleCollection, "all", [][]string{{"category", "price desc"}}); err != nil {
+	if err := s.declareIndexes(ctx, scaleCollection, "all", [][]string{{"category", "price desc"}}); err != nil {
 		return err
 	}
 	err := s.runStages(ctx)
@@ -143,8 +134,8 @@ func (s *scaleBench) measureStage(ctx context.Context, stage *report.ScaleStage,
 }
 
 // readers returns a constructor for workers that send the generator's requests to the first node.
-func (s *scaleBench) readers(request scaleGenerator) func(int) (load.Worker, error) {
-	return func(int) (load.Worker, error) { return s.items.worker(s.cluster.Addr(0), request), nil }
+func (s *scaleBench) readers(request scaleGenerator) func(int) load.Worker {
+	return func(int) load.Worker { return s.items.worker(s.cluster.Addr(0), request) }
 }
 
 func (s *scaleBench) measureReads(ctx context.Context, reads *report.ScaleReads) error {
@@ -159,11 +150,11 @@ func (s *scaleBench) measureReads(ctx context.Context, reads *report.ScaleReads)
 		{"query", 1, s.items.query, &reads.Query},
 		{"concurrent get", s.connections[0], s.items.get, &reads.ConcurrentGet},
 	} {
-		row, _, err := measure(ctx, read.name, s.plan(read.connections), s.firstNodeUsage, s.readers(read.request))
+		m := measurement{name: read.name, label: report.FormatCount(s.items.count), plan: s.plan(read.connections), worker: s.readers(read.request)}
+		row, _, err := s.measure(ctx, m)
 		if err != nil {
 			return err
 		}
-		printProgress(row, report.FormatCount(s.items.count))
 		if len(row.Errors) > 0 {
 			s.recordFailure(read.name, fmt.Errorf("requests failed (%v): %s", row.Errors, row.FirstError))
 		}
@@ -191,7 +182,7 @@ func (s *scaleBench) measureSettledReads(ctx context.Context, reads *report.Scal
 		return err
 	}
 	warmUp := load.Plan{Connections: s.connections[0], Duration: s.settle}
-	if _, _, err := measure(ctx, "warm-up", warmUp, s.firstNodeUsage, s.readers(s.items.get)); err != nil {
+	if _, _, err := s.measure(ctx, measurement{name: "warm-up", plan: warmUp, worker: s.readers(s.items.get)}); err != nil {
 		return err
 	}
 	return s.measureReads(ctx, reads)

@@ -123,25 +123,29 @@ func (q *queryBench) explain(ctx context.Context, s *workload.Shape) (report.Pla
 	return p, nil
 }
 
+func (q *queryBench) shapeMeasurement(s *workload.Shape, connections int) measurement {
+	return measurement{name: s.Name, plan: q.plan(connections), worker: func(i int) load.Worker { return q.querier.Worker(s, i) }}
+}
+
 // measureShape measures one query shape with the given number of connections.
 func (q *queryBench) measureShape(ctx context.Context, s *workload.Shape, connections int, planned report.PlanSummary) error {
 	var rows uint64
-	row, _, err := measure(ctx, s.Name, q.plan(connections), func() []server.Usage {
+	m := q.shapeMeasurement(s, connections)
+	m.label = report.FormatCount(s.Entities)
+	m.baseline, _ = q.report.LatestBareHandler(connections)
+	m.usage = func() []server.Usage {
 		// This callback runs once before and once after the measurement. Rows returns the number of
 		// rows received since its previous call, so the second call yields the rows of the
 		// measurement, excluding the warm-up.
 		rows = q.querier.Rows()
 		return q.firstNodeUsage()
-	}, func(i int) (load.Worker, error) { return q.querier.Worker(s, i), nil })
+	}
+	row, _, err := q.measure(ctx, m)
 	if err != nil {
 		return err
 	}
-	if bare, ok := q.report.LatestBareHandler(connections); ok {
-		row.CompareWithLimit(bare)
-	}
 	q.report.Rows = append(q.report.Rows, report.QueryRow{Row: row, Collection: s.Collection, Entities: s.Entities, Indexed: s.Indexed,
 		First: s.First, Paged: s.Pages, RowsRate: float64(rows) / row.Seconds, Plan: planned})
-	printProgress(row, report.FormatCount(s.Entities))
 	return nil
 }
 
@@ -160,12 +164,11 @@ func (q *queryBench) measureBaselines(ctx context.Context) error {
 			}
 			q.addBaseline(row)
 		}
-		row, _, err := measure(ctx, hello.Name, q.plan(n), q.firstNodeUsage, func(i int) (load.Worker, error) { return q.querier.Worker(&hello, i), nil })
+		row, _, err := q.measure(ctx, q.shapeMeasurement(&hello, n))
 		if err != nil {
 			return err
 		}
 		q.addBaseline(row)
-		printProgress(row, "")
 	}
 	return nil
 }

@@ -55,7 +55,8 @@ type testCluster struct {
 	password  string
 	cluster   *cluster.Cluster // nil when using a server that is already running
 	apps      []client.Target
-	cleanups  []func() // additional cleanup functions that close runs
+	cleanups  []func()       // additional cleanup functions that close runs
+	siblings  []*testCluster // further clusters that close stops
 }
 
 // flags registers the flags that configure the servers under test.
@@ -163,6 +164,19 @@ func (b *testCluster) recreateCluster(ctx context.Context) error {
 	return b.createApps(ctx, b.cluster.Addr(0))
 }
 
+// startSibling starts another cluster in a subdirectory. It has the configuration of b, as changed
+// by configure, and is closed together with b.
+func (b *testCluster) startSibling(ctx context.Context, dir string, configure func(*testCluster)) (*testCluster, error) {
+	s := *b
+	s.cluster, s.cleanups, s.siblings, s.dataDir = nil, nil, nil, filepath.Join(b.scratch, dir)
+	configure(&s)
+	b.siblings = append(b.siblings, &s)
+	if err := s.createScratchDir(); err != nil {
+		return nil, err
+	}
+	return &s, s.recreateCluster(ctx)
+}
+
 // dir returns the directory that holds the current cluster's data and logs.
 func (b *testCluster) dir() string {
 	return filepath.Join(b.scratch, fmt.Sprintf("cluster%d", b.clusters))
@@ -243,6 +257,15 @@ func (b *testCluster) usage(nodes ...int) []server.Usage {
 		all = append(all, u)
 	}
 	return all
+}
+
+// allNodes returns the indexes of all nodes.
+func (b *testCluster) allNodes() []int {
+	nodes := make([]int, b.nodes)
+	for i := range nodes {
+		nodes[i] = i
+	}
+	return nodes
 }
 
 // firstNodeUsage returns the resource usage of node 0, or nil if it is unavailable.
@@ -354,6 +377,9 @@ func (b *testCluster) close(failed bool) error {
 	var err error
 	if b.cluster != nil {
 		err = b.cluster.Close()
+	}
+	for _, s := range b.siblings {
+		err = errors.Join(err, s.close(failed))
 	}
 	for _, cleanup := range b.cleanups {
 		cleanup()

@@ -49,7 +49,7 @@ func (q *queryBench) measureCreates(ctx context.Context, fields string, entities
 	q.waitForDiskIdle(ctx)
 	disk, before := q.diskBytes(), next.Load()
 	target, path := q.apps[0], q.apps[0].Path(entities.Collection)
-	row, spent, err := measure(ctx, "create", plan, q.firstNodeUsage, func(int) (load.Worker, error) {
+	worker := func(int) load.Worker {
 		var body, request []byte
 		return workload.NewWorker(target.Addr, func() []byte {
 			last := next.Add(uint64(batch))
@@ -65,8 +65,9 @@ func (q *queryBench) measureCreates(ctx context.Context, fields string, entities
 				return fmt.Errorf("only %d of %d records were created", n, batch)
 			}
 			return nil
-		}), nil
-	})
+		})
+	}
+	row, spent, err := q.measure(ctx, measurement{name: "create", label: fields, plan: plan, worker: worker})
 	if err != nil {
 		return err
 	}
@@ -79,6 +80,5 @@ func (q *queryBench) measureCreates(ctx context.Context, fields string, entities
 		write.DiskBytes = max(0, after-disk)
 	}
 	q.report.Writes = append(q.report.Writes, write)
-	printProgress(row, fields)
 	return nil
 }

@@ -121,6 +121,11 @@ type Limit struct {
 	Throughput  float64
 }
 
+// AsLimit returns the row's throughput as a baseline with the given name.
+func (r *Row) AsLimit(name string) Limit {
+	return Limit{Name: name, Connections: r.Connections, Throughput: r.Throughput}
+}
+
 // MixedLimit returns the baseline for a workload that mixes two kinds of operations. The given
 // fraction of the operations has baseline a, and the rest have baseline b. The resulting throughput
 // is the weighted harmonic mean of the two baselines' throughputs.
