@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -90,7 +91,7 @@ func (s *Accounts) BrandingPatch(ctx context.Context, app *wire.Application, b *
 	patch := directory.Fields{}
 	for name, value := range map[string]string{directory.DisplayName: b.DisplayName, directory.ReturnURL: b.ReturnURL, directory.EmailTemplates: templates.String()} {
 		if patch[name] = json.RawMessage("null"); value != "" {
-			patch[name] = wire.AppendString(nil, value)
+			patch[name] = jsontext.AppendString(nil, value)
 		}
 	}
 	return patch, nil

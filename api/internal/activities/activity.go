@@ -5,7 +5,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
@@ -113,7 +112,7 @@ func setDefaultString(object []byte, name, s string) []byte {
 	if _, has := jsontext.Find(object, name); has {
 		return object
 	}
-	return withMember(object, name, wire.AppendString(nil, s))
+	return withMember(object, name, jsontext.AppendString(nil, s))
 }
 
 // withMember returns a copy of the JSON object with the given member appended.
@@ -122,7 +121,7 @@ func withMember(object []byte, name string, value []byte) []byte {
 	if len(b) > 1 {
 		b = append(b, ',')
 	}
-	b = append(wire.AppendString(b, name), ':')
+	b = append(jsontext.AppendString(b, name), ':')
 	return append(append(b, value...), '}')
 }
 

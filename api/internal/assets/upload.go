@@ -203,7 +203,7 @@ func (in *receivedUpload) propertiesJSON() []byte {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = wire.AppendString(append(wire.AppendString(dst, p.Name), ':'), p.Value)
+		dst = jsontext.AppendString(append(jsontext.AppendString(dst, p.Name), ':'), p.Value)
 	}
 	return append(dst, '}')
 }
@@ -219,17 +219,17 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 		if len(object) > 1 {
 			object = append(object, ',')
 		}
-		object = append(wire.AppendString(object, name), ':')
+		object = append(jsontext.AppendString(object, name), ':')
 	}
 	member(command.FileMetadata)
 	object = append(object, `{"content-type":`...)
-	object = wire.AppendString(object, in.mediaType)
+	object = jsontext.AppendString(object, in.mediaType)
 	object = strconv.AppendInt(append(object, `,"content-length":`...), in.file.Size, 10)
 	object = strconv.AppendInt(append(object, `,"last-modified":`...), now, 10)
 	object = append(append(append(object, `,"etag":"\"`...), in.file.Checksum...), `\""`...)
 	object = append(append(append(object, `,"checksum":"`...), in.file.Checksum...), '"')
 	if in.name != "" {
-		object = wire.AppendString(append(object, `,"filename":`...), in.name)
+		object = jsontext.AppendString(append(object, `,"filename":`...), in.name)
 	}
 	object = append(object, '}')
 	if in.form == nil {
@@ -248,7 +248,7 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 			}
 			object = others[:len(others)-1]
 			member(fileText)
-			object = wire.AppendString(object, string(text))
+			object = jsontext.AppendString(object, string(text))
 			return append(object, '}'), nil
 		}
 	}
@@ -389,7 +389,7 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 		}
 		return c.Propose(all)
 	case in.file.TooLarge:
-		op.Rejected = append(wire.AppendString([]byte(`{"error":`),
+		op.Rejected = append(jsontext.AppendString([]byte(`{"error":`),
 			fmt.Sprintf("Asset size %d is larger than max size of %d", in.file.Size, c.store.Spool().FileBytes())), '}')
 		c.Echo(command.FileMetadata, op.Rejected)
 	default:

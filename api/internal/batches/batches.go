@@ -5,6 +5,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Pattern is the route pattern of the POST requests that [Handlers.Handle] serves.
@@ -105,7 +106,7 @@ func encodeResults(steps []command.Step, adds [][]command.Addend) []byte {
 				if j > 0 {
 					dst = append(dst, ',')
 				}
-				dst = append(append(wire.AppendString(dst, adds[i][j].Path()), ':'), sum...)
+				dst = append(append(jsontext.AppendString(dst, adds[i][j].Path()), ':'), sum...)
 			}
 			dst = append(dst, '}')
 		}

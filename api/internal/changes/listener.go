@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Listener is a live query that the server runs for its own use. It is not subject to row-level
@@ -117,5 +118,5 @@ func (f *feed) waitForChange(ctx context.Context) bool {
 func (m *message) json() []byte {
 	w := m.encoded()
 	body := append(make([]byte, 0, len(w.text)+len(w.position)+16), w.text...)
-	return append(wire.AppendString(append(body, `,"position":`...), w.position), '}')
+	return append(jsontext.AppendString(append(body, `,"position":`...), w.position), '}')
 }

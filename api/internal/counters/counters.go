@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -261,10 +262,10 @@ func (c *call) readSeries(v *storage.View, list []*series, timeSpan *span) ([]by
 		if i > 0 {
 			text = append(text, ',')
 		}
-		text = wire.AppendString(append(text, `{"name":`...), s.name)
+		text = jsontext.AppendString(append(text, `{"name":`...), s.name)
 		for _, d := range [...]struct{ name, value string }{{"user", s.user}, {"group", s.group}, {"category", s.category}} {
 			if d.value != "" {
-				text = wire.AppendString(append(wire.AppendString(append(text, ','), d.name), ':'), d.value)
+				text = jsontext.AppendString(append(jsontext.AppendString(append(text, ','), d.name), ':'), d.value)
 			}
 		}
 		text = append(text, `,"values":[`...)

@@ -42,32 +42,32 @@ func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.E
 	dst = append(dst, `{"uuid":"`...)
 	dst = app.ID.AppendText(dst)
 	dst = append(dst, `","type":"application","name":`...)
-	dst = wire.AppendString(dst, app.OrganizationName+"/"+app.Name)
+	dst = jsontext.AppendString(dst, app.OrganizationName+"/"+app.Name)
 	dst = strconv.AppendInt(append(dst, `,"created":`...), record.Created, 10)
 	dst = strconv.AppendInt(append(dst, `,"modified":`...), record.Modified, 10)
 	members := jsontext.NewObject(record.JSON)
 	for m, ok := members.Next(); ok; m, ok = members.Next() {
 		if name := m.Name(); !IsServerProperty(name) && (administrator || !keys.SameFold(name, RedirectURIs)) {
-			dst = append(append(wire.AppendString(append(dst, ','), name), ':'), m.Value...)
+			dst = append(append(jsontext.AppendString(append(dst, ','), name), ':'), m.Value...)
 		}
 	}
 	if err := members.Err(); err != nil {
 		return nil, fault.Wrap(err, fault.Corrupt, "record %s is not valid JSON", record.ID)
 	}
-	dst = wire.AppendString(append(dst, `,"organizationName":`...), app.OrganizationName)
-	dst = wire.AppendString(append(dst, `,"applicationName":`...), app.Name)
+	dst = jsontext.AppendString(append(dst, `,"organizationName":`...), app.OrganizationName)
+	dst = jsontext.AppendString(append(dst, `,"applicationName":`...), app.Name)
 	dst = append(dst, `,"metadata":{"collections":{`...)
 	for i, c := range withStandardCollections(collections) {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = append(wire.AppendString(dst, c.Name), `:{"title":`...)
-		dst = wire.AppendString(dst, title(c.Name))
+		dst = append(jsontext.AppendString(dst, c.Name), `:{"title":`...)
+		dst = jsontext.AppendString(dst, title(c.Name))
 		if !slices.Contains(uncounted, c.Name) {
 			dst = strconv.AppendUint(append(dst, `,"count":`...), c.Count, 10)
 		}
-		dst = wire.AppendString(append(dst, `,"name":`...), c.Name)
-		dst = wire.AppendString(append(dst, `,"type":`...), typeOf(c.Name))
+		dst = jsontext.AppendString(append(dst, `,"name":`...), c.Name)
+		dst = jsontext.AppendString(append(dst, `,"type":`...), typeOf(c.Name))
 		dst = append(dst, '}')
 	}
 	return append(dst, '}', '}', '}'), nil

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -235,7 +234,7 @@ func customPropertiesJSON(v *record) []byte {
 			if len(dst) > 1 {
 				dst = append(dst, ',')
 			}
-			dst = append(append(wire.AppendString(dst, name), ':'), m.Value...)
+			dst = append(append(jsontext.AppendString(dst, name), ':'), m.Value...)
 		}
 	}
 	return append(dst, '}')

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Owned reports whether an application currently restricts its users to their own entities. The
@@ -191,7 +191,7 @@ func proposeSeedRoles(propose func(command.Op) error, app auth.Application, op c
 
 // roleJSON returns the stored properties of a default role.
 func roleJSON(role auth.Role) []byte {
-	name, title := wire.AppendString(nil, role.Name), wire.AppendString(nil, role.Title)
+	name, title := jsontext.AppendString(nil, role.Name), jsontext.AppendString(nil, role.Title)
 	return fmt.Appendf(nil, `{"name":%s,"roleName":%s,"title":%s,"inactivity":0}`, name, name, title)
 }
 

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -158,7 +157,7 @@ func uniqueValue(quoted []byte) []byte {
 	case len(trimmed) == len(s):
 		return quoted
 	}
-	return wire.AppendString(nil, trimmed)
+	return jsontext.AppendString(nil, trimmed)
 }
 
 // ParseUUID parses a quoted JSON string as a UUID and reports whether it succeeded.
@@ -210,21 +209,21 @@ func (d *Document) Set(key string, quote, value []byte) {
 
 // SetString sets a property to a string value supplied by the server; see [Document.SetAs].
 func (d *Document) SetString(key, value string) {
-	d.SetAs(key, wire.AppendString(nil, value))
+	d.SetAs(key, jsontext.AppendString(nil, value))
 }
 
 // ReplaceString replaces the value of a property with a string, and keeps the client's spelling of
 // the name.
 func (d *Document) ReplaceString(key, value string) {
-	d.Set(key, wire.AppendString(nil, key), wire.AppendString(nil, value))
+	d.Set(key, jsontext.AppendString(nil, key), jsontext.AppendString(nil, value))
 }
 
 // SetAs sets a property to a JSON value supplied by the server. Unlike [Document.Set], it also
 // changes the name of an existing property to match the case of key.
 func (d *Document) SetAs(key string, value []byte) {
-	d.Set(key, wire.AppendString(nil, key), value)
+	d.Set(key, jsontext.AppendString(nil, key), value)
 	i := d.find(key)
-	d.Properties[i].Key, d.Properties[i].quote = key, wire.AppendString(nil, key)
+	d.Properties[i].Key, d.Properties[i].quote = key, jsontext.AppendString(nil, key)
 }
 
 // Remove removes a property, as if the body had not contained it.

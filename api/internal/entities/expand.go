@@ -193,7 +193,7 @@ func (x *expander) expand(steps []*expandStep, typ *schema.Type, row *query.Row)
 			step.writer = x.c.NewPageWriter(x.v, &query.Request{Query: step.query}, nil, func(typ *schema.Type) string { return "/" + typ.Collection })
 			step.writer.expander, step.writer.steps = x, step.children
 		}
-		if text = append(wire.AppendString(append(text, "{,"[min(i, 1)]), step.name), ':'); step.kind <= explicitStep {
+		if text = append(jsontext.AppendString(append(text, "{,"[min(i, 1)]), step.name), ':'); step.kind <= explicitStep {
 			text, err = x.appendTargets(text, step, typ, &row.Entity)
 		} else {
 			text, err = x.appendList(text, step, typ, row)

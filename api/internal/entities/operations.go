@@ -260,7 +260,7 @@ func validateIncremented(c *Call, t command.Target, body []byte, name, sample st
 	if keys.AnyFold(c.Type.Unique, name) {
 		return fault.New(fault.IllegalArgument, "cannot increment unique property %.100s", name)
 	}
-	update, err := c.MergeCommand(t, append(wire.AppendString([]byte{'{'}, name), ":"+sample+"}"...))
+	update, err := c.MergeCommand(t, append(jsontext.AppendString([]byte{'{'}, name), ":"+sample+"}"...))
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/document"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -89,7 +88,7 @@ func (c *Call) RedactEntity(e *entity.Entity) (err error) {
 			e.JSON = replacement
 		}
 		if c.sent.withheld != "" {
-			removal := append(wire.AppendString([]byte{'{'}, c.sent.withheld), ":null}"...)
+			removal := append(jsontext.AppendString([]byte{'{'}, c.sent.withheld), ":null}"...)
 			e.JSON, err = new(jsontext.Merger).Merge(e.JSON, removal, nil)
 		}
 	case c.sent.patch != nil:

@@ -12,7 +12,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/validation"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -53,7 +52,7 @@ func (e *hookRejection) Error() string { return e.reason + ": " + e.message }
 
 // response returns the form that "send" in js/core.js throws.
 func (e *hookRejection) response() string {
-	return fmt.Sprintf("![%s,%s]", wire.AppendString(nil, e.reason), wire.AppendString(nil, e.message))
+	return fmt.Sprintf("![%s,%s]", jsontext.AppendString(nil, e.reason), jsontext.AppendString(nil, e.message))
 }
 
 // checkedWrite is a write that the collection's hook, if there is one, has accepted.

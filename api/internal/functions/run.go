@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // maxErrorText is the maximum length of a logged error message or stack trace, in bytes.
@@ -224,7 +225,7 @@ func opStart(ctx context.Context, r *run, _ string) (string, error) {
 	}
 	user := "null"
 	if !r.caller.User.IsZero() {
-		user = fmt.Sprintf(`{"uuid":"%s","username":%s}`, r.caller.User, wire.AppendString(nil, r.caller.username))
+		user = fmt.Sprintf(`{"uuid":"%s","username":%s}`, r.caller.User, jsontext.AppendString(nil, r.caller.username))
 	}
 	return fmt.Sprintf(`{"user":%s,"admin":%t,"args":%s}`, user, r.caller.Admin, r.args), nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 var secretName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
@@ -144,7 +145,7 @@ func (s *Service) maskRecord(app *wire.Application, rec *logRecord) {
 // inside an object.
 func secretForms(secrets map[string]string) (forms []string) {
 	for _, value := range secrets {
-		quoted := wire.AppendString(nil, value)
+		quoted := jsontext.AppendString(nil, value)
 		escaped := string(quoted[1 : len(quoted)-1])
 		logged := strings.ReplaceAll(strings.ReplaceAll(escaped, `\"`, `"`), `'`, `\'`)
 		forms = append(forms, slices.Compact([]string{value, escaped, logged})...)

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Limits on one attempt.
@@ -295,7 +296,7 @@ func (c *collection) render(v *version) []byte {
 	}
 	text = append(text[:len(text)-1], `,"metadata":{"unassigned":[`...)
 	for _, q := range c.settings.Model.Sequences {
-		text = append(wire.AppendString(text, q.Property), ',')
+		text = append(jsontext.AppendString(text, q.Property), ',')
 	}
 	return append(text[:len(text)-1], "]}}"...)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // An organization's activities are stored as entities in a collection of the management
@@ -165,14 +166,14 @@ func renderActivity(e *entity.Entity, path string) (json.RawMessage, error) {
 	}
 	rendered := *e
 	rendered.JSON = []byte{'{'}
-	for name, value := range wire.Value(e.JSON).Members() {
+	for name, value := range jsontext.Value(e.JSON).Members() {
 		if name == audience {
 			continue
 		}
 		if len(rendered.JSON) > 1 {
 			rendered.JSON = append(rendered.JSON, ',')
 		}
-		rendered.JSON = wire.AppendValue(append(wire.AppendString(rendered.JSON, name), ':'), value)
+		rendered.JSON = jsontext.AppendValue(append(jsontext.AppendString(rendered.JSON, name), ':'), value)
 	}
 	rendered.JSON = append(rendered.JSON, '}')
 	return wire.AppendEntity(nil, &rendered, &wire.Shape{Type: "activity", Path: path}, nil), nil

@@ -11,14 +11,15 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // jobBody returns the JSON object in the body of an export or import request. It returns an empty
 // object if the request has no body.
-func (c *call) jobBody() (wire.Value, error) {
+func (c *call) jobBody() (jsontext.Value, error) {
 	v, err := c.Req.Value()
 	if err == nil && v == nil {
-		v = wire.Value("{}")
+		v = jsontext.Value("{}")
 	}
 	if err != nil {
 		return nil, err
@@ -116,7 +117,7 @@ func (c *call) listJobFiles(app entity.AppID, kind entity.JobKind) (*wire.Respon
 // startImport starts an import, either from an object store or from a file that the client will
 // upload.
 func (c *call) startImport() (*wire.Response, error) {
-	return c.startJob(func(ctx context.Context, order transfer.JobRequest, body wire.Value, app *wire.Application) (transfer.JobStatus, error) {
+	return c.startJob(func(ctx context.Context, order transfer.JobRequest, body jsontext.Value, app *wire.Application) (transfer.JobStatus, error) {
 		if body.Get("properties") == nil && (body.Get("collection") != nil || body.Get("size") != nil) {
 			return c.Transfer.StartFileImport(ctx, order, body, app)
 		}
@@ -129,7 +130,7 @@ func (c *call) startFileExport() (*wire.Response, error) {
 	return c.startJob(c.Transfer.StartFileExport)
 }
 
-func (c *call) startJob(start func(context.Context, transfer.JobRequest, wire.Value, *wire.Application) (transfer.JobStatus, error)) (*wire.Response, error) {
+func (c *call) startJob(start func(context.Context, transfer.JobRequest, jsontext.Value, *wire.Application) (transfer.JobStatus, error)) (*wire.Response, error) {
 	body, err := c.jobBody()
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 func quotaRoutes() []Route {
@@ -94,7 +95,7 @@ func (c *call) setQuota() (*wire.Response, error) {
 }
 
 // parseQuota parses the body of a request that changes quotas. A null value removes a quota.
-func parseQuota(body wire.Value) (op command.SetQuota, err error) {
+func parseQuota(body jsontext.Value) (op command.SetQuota, err error) {
 	for key, value := range body.Members() {
 		if strings.EqualFold(key, "access_token") {
 			continue

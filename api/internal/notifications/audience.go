@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // pathToken is one step of a notification's target, which is the path that selects the recipients.
@@ -43,12 +44,12 @@ func appendPathQuery(dst []byte, target []pathToken, by query.Viewer) []byte {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = wire.AppendString(append(dst, `{"collection":`...), t.Collection)
+		dst = jsontext.AppendString(append(dst, `{"collection":`...), t.Collection)
 		if t.Identifier != nil {
-			dst = wire.AppendString(append(dst, `,"identifier":{"type":"UUID","value":`...), t.Identifier.Value)
+			dst = jsontext.AppendString(append(dst, `,"identifier":{"type":"UUID","value":`...), t.Identifier.Value)
 			dst = append(dst, '}')
 		} else {
-			dst = wire.AppendString(append(dst, `,"query":`...), t.Query)
+			dst = jsontext.AppendString(append(dst, `,"query":`...), t.Query)
 		}
 		dst = append(dst, '}')
 	}

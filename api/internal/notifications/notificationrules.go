@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/document"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -111,7 +110,7 @@ func (c *call) revise(e *entity.Entity, f entity.NotificationProperties, doc *do
 	if f.Canceled {
 		doc.SetAs("canceled", []byte("true"))
 	}
-	doc.SetAs("state", wire.AppendString(nil, entity.NotificationState(f, c.Now())))
+	doc.SetAs("state", jsontext.AppendString(nil, entity.NotificationState(f, c.Now())))
 	task := c.pushTask(e.ID, due)
 	r.then = []command.Op{task, command.ScheduleTask{ID: task.Task.ID, NotBefore: task.Task.NotBefore}}
 	r.patch, err = doc.JSON(document.ForUpdate)

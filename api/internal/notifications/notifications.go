@@ -352,7 +352,7 @@ func renderExpired(c *entities.Call, entities []entity.Entity) error {
 		doc := &document.Document{}
 		err = document.EachMember(e.JSON, func(m document.Member) error {
 			if keys.SameFold(m.Key, "state") {
-				m.Value = wire.AppendString(nil, state)
+				m.Value = jsontext.AppendString(nil, state)
 			}
 			doc.Set(m.Key, m.Quote, m.Value)
 			return nil

@@ -111,7 +111,7 @@ func formInput(secrets []string, contentType string, body []byte) (NotifierInput
 		case !utf8.ValidString(name) || !utf8.Valid(content):
 			return in, fault.New(fault.IllegalArgument, "form part %.100q is not valid UTF-8", name)
 		}
-		if err := in.add(name, wire.AppendString(nil, strings.TrimSpace(string(content)))); err != nil {
+		if err := in.add(name, jsontext.AppendString(nil, strings.TrimSpace(string(content)))); err != nil {
 			return in, err
 		}
 	}

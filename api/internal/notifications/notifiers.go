@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -185,7 +186,7 @@ func (c *call) reviseNotifier(e *entity.Entity, properties, secrets []byte) (*wi
 		return nil, err
 	}
 	for _, key := range removed {
-		doc.Set(key, wire.AppendString(nil, key), []byte("null"))
+		doc.Set(key, jsontext.AppendString(nil, key), []byte("null"))
 	}
 	patch, err := doc.JSON(document.ForUpdate)
 	if err != nil {

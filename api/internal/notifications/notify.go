@@ -125,7 +125,7 @@ func (a *notificationInput) normalizePriority() {
 	default:
 		text = "normal"
 	}
-	a.doc.SetAs("priority", wire.AppendString(nil, text))
+	a.doc.SetAs("priority", jsontext.AppendString(nil, text))
 	a.doc.SetAs("priorityGiven", []byte(given))
 }
 
@@ -306,7 +306,7 @@ func (c *call) newNotification(v *storage.View, text []byte, id entity.ID, targe
 		}
 	}
 	setDefaults(a.doc, payloads, deliver, facts.Canceled)
-	a.doc.SetAs("state", wire.AppendString(nil, entity.NotificationState(facts, now)))
+	a.doc.SetAs("state", jsontext.AppendString(nil, entity.NotificationState(facts, now)))
 	if target != nil {
 		a.doc.SetAs("pathQuery", appendPathQuery(nil, target, c.Viewer()))
 	}

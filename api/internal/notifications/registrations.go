@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/document"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -49,7 +48,7 @@ func recordRegistrations(doc *document.Document, now int64) error {
 		if !p.Empty {
 			n.value = strconv.AppendInt([]byte(`{"at":`), now, 10)
 			if endpoint, ok := endpointOf(p.Value); ok && p.Value[0] == '"' {
-				n.value = wire.AppendString(append(n.value, `,"endpoint":`...), endpoint)
+				n.value = jsontext.AppendString(append(n.value, `,"endpoint":`...), endpoint)
 			}
 			n.value = append(n.value, '}')
 		}

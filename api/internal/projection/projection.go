@@ -83,7 +83,7 @@ func Of(q *ql.Query) *Projection {
 			p.values = append(p.values, n.value)
 		}
 		if p.columns[i].value = n.value; q.Labeled {
-			p.columns[i].label = append(wire.AppendString(nil, c.Label), ':')
+			p.columns[i].label = append(jsontext.AppendString(nil, c.Label), ':')
 		}
 	}
 	return p

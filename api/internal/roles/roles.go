@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // roleNameProperties lists the properties in which clients may send a role's name.
@@ -39,7 +40,7 @@ func prepareNewRole(group entity.ID, doc *document.Document) error {
 		doc.SetString("group", group.String())
 	}
 	doc.SetString("name", stored)
-	doc.SetAs("roleName", wire.AppendString(nil, strings.ToLower(own)))
+	doc.SetAs("roleName", jsontext.AppendString(nil, strings.ToLower(own)))
 	if !doc.Has("title") {
 		doc.SetString("title", name)
 	}

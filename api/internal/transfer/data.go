@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -242,7 +243,7 @@ func metadataOf(d *transfer.Data, now int64) []byte {
 		if len(b) > 1 {
 			b = append(b, ',')
 		}
-		b = wire.AppendString(append(wire.AppendString(b, name), ':'), text)
+		b = jsontext.AppendString(append(jsontext.AppendString(b, name), ':'), text)
 	}
 	member("content-type", m.Type)
 	if len(b) > 1 {
@@ -253,7 +254,7 @@ func metadataOf(d *transfer.Data, now int64) []byte {
 	member("etag", m.ETag)
 	member("checksum", m.Checksum)
 	if name := document.CleanFileName(m.Name); name != "" { // A download encodes the name for its header.
-		b = wire.AppendString(append(b, `,"filename":`...), name)
+		b = jsontext.AppendString(append(b, `,"filename":`...), name)
 	}
 	member("error", m.Error)
 	return append(b, '}')

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Limits on jobs that import or export a single collection. Such a job stores its file in the
@@ -27,7 +28,7 @@ const (
 )
 
 // parseFormat returns the file format specified in a request body.
-func parseFormat(body wire.Value) (rows.Format, error) {
+func parseFormat(body jsontext.Value) (rows.Format, error) {
 	format := rows.Format(strings.ToLower(text(body, "format")))
 	if format != rows.CSV && format != rows.JSON {
 		return "", fault.New(fault.IllegalArgument, "format must be csv or json (got %.20q)", format)
@@ -36,7 +37,7 @@ func parseFormat(body wire.Value) (rows.Format, error) {
 }
 
 // parseDialect returns the CSV dialect specified in a request body.
-func (h *Handlers) parseDialect(format rows.Format, body wire.Value) (d rows.Dialect, err error) {
+func (h *Handlers) parseDialect(format rows.Format, body jsontext.Value) (d rows.Dialect, err error) {
 	for field, into := range map[string]*string{"encoding": &d.Encoding, "separator": &d.Separator, "decimal": &d.Decimal} {
 		if v := body.Get(field); v != nil {
 			var isString bool

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // fileExport is the state of a task that writes a query result to a file. It is stored as JSON, so
@@ -43,7 +44,7 @@ const surveyTime = 250 * time.Millisecond
 
 // StartFileExport creates a job that writes the result of a query on a collection to a file. The
 // file can then be retrieved with [Handlers.Download].
-func (h *Handlers) StartFileExport(ctx context.Context, order JobRequest, body wire.Value, app *wire.Application) (JobStatus, error) {
+func (h *Handlers) StartFileExport(ctx context.Context, order JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
 	format, err := parseFormat(body)
 	if err != nil {
 		return JobStatus{}, err

@@ -49,7 +49,7 @@ var sideEffectCollections = []string{"events", "activities", "notifications", "n
 
 // StartFileImport creates a job that imports each row of a file as a new entity. The job waits
 // until the file has been sent with [Handlers.Upload].
-func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body wire.Value, app *wire.Application) (JobStatus, error) {
+func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
 	typ, err := supportedType(text(body, "collection"))
 	if err != nil {
 		return JobStatus{}, err

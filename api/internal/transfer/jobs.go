@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -83,7 +84,7 @@ type JobRequest struct {
 
 // StartImport creates a job that imports an application from an object store, and the task that
 // runs the job.
-func (h *Handlers) StartImport(ctx context.Context, jobReq JobRequest, body wire.Value, app *wire.Application) (JobStatus, error) {
+func (h *Handlers) StartImport(ctx context.Context, jobReq JobRequest, body jsontext.Value, app *wire.Application) (JobStatus, error) {
 	a, prefix, err := h.parseBucketAccess(body)
 	if err != nil {
 		return JobStatus{}, err
@@ -121,7 +122,7 @@ func targetOf(a *bucketAccess, prefix string) string {
 // StartExport creates a job that exports the applications in apps to an object store, along with
 // the task that runs the job. The application argument is the ID of the application if the request
 // named a single one, or zero if the request was for the whole organization.
-func (h *Handlers) StartExport(ctx context.Context, jobReq JobRequest, body wire.Value, organization, application entity.ID, apps []App, o ExportOptions) (JobStatus, error) {
+func (h *Handlers) StartExport(ctx context.Context, jobReq JobRequest, body jsontext.Value, organization, application entity.ID, apps []App, o ExportOptions) (JobStatus, error) {
 	a, prefix, err := h.parseBucketAccess(body)
 	if err != nil {
 		return JobStatus{}, err

@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -35,7 +34,7 @@ func keepOriginals(object []byte) ([]byte, error) {
 		case renamed[m.Folded()]:
 			return nil, fault.New(fault.IllegalArgument, "column name %.100q is reserved for importing column %.100q; rename one of the columns", name, m.Folded()[len(originalPrefix):])
 		case schema.Dropped(name):
-			kept = wire.AppendString(append(kept, ','), originalPrefix+name)
+			kept = jsontext.AppendString(append(kept, ','), originalPrefix+name)
 		default:
 			kept = append(append(kept, ','), m.Key...)
 		}

@@ -6,9 +6,9 @@ import (
 	"io"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/objects"
 )
 
@@ -51,7 +51,7 @@ func (h *Handlers) bucket(a *bucketAccess) (*objects.Bucket, error) {
 
 // parseBucketAccess parses the storage properties of a request body. The bucket name may be
 // followed by a slash and a key prefix.
-func (h *Handlers) parseBucketAccess(body wire.Value) (a bucketAccess, prefix string, err error) {
+func (h *Handlers) parseBucketAccess(body jsontext.Value) (a bucketAccess, prefix string, err error) {
 	if h.cfg.Endpoint == "" && !h.cfg.AnyEndpoint {
 		return a, "", fault.New(fault.NotImplemented, "no object store is configured for exports and imports; start the server with --export-endpoint")
 	}
@@ -103,13 +103,13 @@ func (h *Handlers) parseBucketAccess(body wire.Value) (a bucketAccess, prefix st
 
 // text returns the named string property of a JSON object, with surrounding white space removed. It
 // returns "" if the property is missing or is not a string.
-func text(object wire.Value, name string) string {
+func text(object jsontext.Value, name string) string {
 	s, _ := object.Get(name).Text()
 	return strings.TrimSpace(s)
 }
 
 // isTrue reports whether the named property of a JSON object is true.
-func isTrue(object wire.Value, name string) bool { return string(object.Get(name)) == "true" }
+func isTrue(object jsontext.Value, name string) bool { return string(object.Get(name)) == "true" }
 
 // rangeBytes is the number of bytes of an object that one range request reads.
 const rangeBytes = 1 << 20

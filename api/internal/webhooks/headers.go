@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 const (
@@ -33,7 +33,7 @@ var reservedHeaders = []string{
 
 // ParseHeaders parses a JSON object of custom headers. For null, it returns an empty, non-nil
 // map. Its errors never contain a header value.
-func ParseHeaders(v wire.Value) (Headers, error) {
+func ParseHeaders(v jsontext.Value) (Headers, error) {
 	invalid := func(format string, args ...any) (Headers, error) {
 		return nil, fault.New(fault.IllegalArgument, format, args...)
 	}

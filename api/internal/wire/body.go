@@ -244,7 +244,7 @@ func (r *Request) JSON() ([]byte, error) {
 
 // Value returns a small JSON body, such as a settings object, or nil if there is no body. It
 // returns a RequestTooLarge error if the body may contain more than maxValues values.
-func (r *Request) Value() (Value, error) {
+func (r *Request) Value() (jsontext.Value, error) {
 	text, err := r.JSON()
 	if err != nil || text == nil {
 		return nil, err
@@ -276,7 +276,7 @@ func (r *Request) ObjectText() ([]byte, error) {
 }
 
 // Object is like [Request.Value], but the body must be a JSON object.
-func (r *Request) Object() (Value, error) {
+func (r *Request) Object() (jsontext.Value, error) {
 	if _, err := r.ObjectText(); err != nil {
 		return nil, err
 	}
@@ -291,7 +291,7 @@ func (r *Request) member(name string) (value []byte, err error) {
 		return nil, err
 	}
 	err = r.Compute(len(text), func() error {
-		value = Value(text).Get(name)
+		value = jsontext.Value(text).Get(name)
 		return nil
 	})
 	return value, err

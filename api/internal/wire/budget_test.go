@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 func FuzzCountMembers(f *testing.F) {
 	f.Add(`a":\`)
 	f.Fuzz(func(t *testing.T, s string) {
-		text := append(AppendString([]byte("\"invalid line\n{\"a\" :"), s), `,"b":{"c":0}}`...)
+		text := append(jsontext.AppendString([]byte("\"invalid line\n{\"a\" :"), s), `,"b":{"c":0}}`...)
 		if n := countMembers(text); n != 3 {
 			t.Errorf("%s has %d members, want 3", text, n)
 		}

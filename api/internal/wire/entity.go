@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Shape holds the parts of an entity's JSON representation that are the same for the whole
@@ -47,7 +48,7 @@ func AppendSystem(dst []byte, e *entity.Entity, typ string) []byte {
 	dst = append(dst, `{"uuid":"`...)
 	dst = e.ID.AppendText(dst)
 	dst = append(dst, `","type":`...)
-	dst = AppendString(dst, typ)
+	dst = jsontext.AppendString(dst, typ)
 	if e.Created == entity.TimesWithheld {
 		return append(appendMembers(dst, e.JSON), '}')
 	}
@@ -80,7 +81,7 @@ func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
 		dst = append(dst, `{"uuid":"`...)
 		dst = e.ID.AppendText(dst)
 		dst = append(dst, `","type":`...)
-		dst = appendMembers(AppendString(dst, s.Type), d.Properties)
+		dst = appendMembers(jsontext.AppendString(dst, s.Type), d.Properties)
 	} else {
 		dst = AppendSystem(dst, e, s.Type)
 		dst = dst[:len(dst)-1]
@@ -95,7 +96,7 @@ func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
-			dst = append(AppendString(dst, s.Sets[i].Name), ':')
+			dst = append(jsontext.AppendString(dst, s.Sets[i].Name), ':')
 			dst = s.appendPath(dst, id, s.Sets[i].Segment)
 		}
 		dst = append(dst, '}')
@@ -106,7 +107,7 @@ func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
-			dst = append(AppendString(dst, name), ':')
+			dst = append(jsontext.AppendString(dst, name), ':')
 			dst = s.appendPath(dst, id, name)
 		}
 		dst = append(dst, '}')
@@ -121,10 +122,10 @@ func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
 			dst = append(append(dst, `,"expand":`...), d.Expand...)
 		}
 		if d.Role != "" {
-			dst = AppendString(append(dst, `,"role":`...), d.Role)
+			dst = jsontext.AppendString(append(dst, `,"role":`...), d.Role)
 		}
 		if d.Cursor != "" {
-			dst = AppendString(append(dst, `,"cursor":`...), d.Cursor)
+			dst = jsontext.AppendString(append(dst, `,"cursor":`...), d.Cursor)
 		}
 	}
 	return append(dst, '}', '}')
@@ -188,7 +189,7 @@ func (s *Shape) appendVerbs(dst []byte, opening, under string, id []byte, verbs 
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = append(AppendString(dst, verb), ':')
+		dst = append(jsontext.AppendString(dst, verb), ':')
 		dst = s.appendPath(dst, id, under+url.PathEscape(verb))
 	}
 	return append(dst, '}')
@@ -197,7 +198,7 @@ func (s *Shape) appendVerbs(dst []byte, opening, under string, id []byte, verbs 
 // appendPath appends the URL path of the entity with the given UUID to dst, as a JSON string. The
 // last argument is an optional subpath to add after the UUID.
 func (s *Shape) appendPath(dst []byte, id []byte, below string) []byte {
-	dst = AppendString(dst, s.Path)
+	dst = jsontext.AppendString(dst, s.Path)
 	dst[len(dst)-1] = '/'
 	dst = append(dst, id...)
 	if below != "" {

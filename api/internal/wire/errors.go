@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // errorMapping describes how an error code is presented to clients.
@@ -248,28 +249,28 @@ func toProblem(err error) problem {
 // appendProblem appends the error envelope.
 func appendProblem(dst []byte, p *problem, start, duration int64) []byte {
 	dst = append(dst, `{"error":`...)
-	dst = AppendString(dst, string(p.code))
+	dst = jsontext.AppendString(dst, string(p.code))
 	if p.part.field != "" {
-		dst = appendInt(append(AppendString(append(dst, ','), p.part.field), ':'), int64(p.part.index))
+		dst = appendInt(append(jsontext.AppendString(append(dst, ','), p.part.field), ':'), int64(p.part.index))
 	}
 	if p.run.id != "" {
-		dst = AppendString(append(dst, `,"run":`...), p.run.id)
+		dst = jsontext.AppendString(append(dst, `,"run":`...), p.run.id)
 	}
 	if p.mfaToken != "" {
-		dst = AppendString(append(dst, `,"mfa_token":`...), p.mfaToken)
+		dst = jsontext.AppendString(append(dst, `,"mfa_token":`...), p.mfaToken)
 	}
 	if !p.oauth {
 		dst = appendInt(append(dst, `,"timestamp":`...), start)
 		dst = appendInt(append(dst, `,"duration":`...), duration)
 		if p.exception != "" {
-			dst = AppendString(append(dst, `,"exception":`...), p.exception)
+			dst = jsontext.AppendString(append(dst, `,"exception":`...), p.exception)
 		}
 	}
 	if p.description != "" {
-		dst = AppendString(append(dst, `,"error_description":`...), p.description)
+		dst = jsontext.AppendString(append(dst, `,"error_description":`...), p.description)
 	}
 	if p.reason != "" {
-		dst = AppendString(append(dst, `,"reason":`...), p.reason)
+		dst = jsontext.AppendString(append(dst, `,"reason":`...), p.reason)
 	}
 	if !p.id.IsZero() {
 		dst = append(dst, `,"error_id":"`...)

@@ -3,6 +3,8 @@ package wire
 import (
 	"slices"
 	"strings"
+
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // param is a name-value pair from a query string or form.
@@ -90,7 +92,7 @@ func appendParams(dst []byte, params []param) []byte {
 			dst = append(dst, ',')
 		}
 		empty = false
-		dst = AppendString(dst, name)
+		dst = jsontext.AppendString(dst, name)
 		dst = append(dst, ':', '[')
 		for j := i; j < len(params); j++ {
 			if params[j].name != name {
@@ -99,7 +101,7 @@ func appendParams(dst []byte, params []param) []byte {
 			if j > i {
 				dst = append(dst, ',')
 			}
-			dst = AppendString(dst, params[j].value)
+			dst = jsontext.AppendString(dst, params[j].value)
 		}
 		dst = append(dst, ']')
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 type responseKind byte
@@ -199,7 +200,7 @@ func (p *Response) RawField(name string, value []byte) *Response {
 		return p
 	}
 	p.fields = append(p.fields, ',')
-	p.fields = append(AppendString(p.fields, name), ':')
+	p.fields = append(jsontext.AppendString(p.fields, name), ':')
 	p.fields = append(p.fields, value...)
 	return p
 }
@@ -246,7 +247,7 @@ func (r *Request) appendResponse(dst []byte, p *Response, duration int64, at *sp
 	open := len(dst)
 	if p.kind != objectResponse && p.action != "" {
 		dst = append(dst, `"action":`...)
-		dst = AppendString(dst, p.action)
+		dst = jsontext.AppendString(dst, p.action)
 	}
 	if p.kind == entityResponse {
 		dst = append(r.appendApplication(dst, p), `,"entities":[`...)
@@ -277,11 +278,11 @@ func (r *Request) appendResponse(dst []byte, p *Response, duration int64, at *sp
 	dst = appendInt(append(dst, `,"duration":`...), duration)
 	if p.kind == entityResponse {
 		if r.App != nil {
-			dst = AppendString(append(dst, `,"organization":`...), r.App.OrganizationName)
-			dst = AppendString(append(dst, `,"applicationName":`...), r.App.Name)
+			dst = jsontext.AppendString(append(dst, `,"organization":`...), r.App.OrganizationName)
+			dst = jsontext.AppendString(append(dst, `,"applicationName":`...), r.App.Name)
 		}
 		if p.cursor != "" {
-			dst = AppendString(append(dst, `,"cursor":`...), p.cursor)
+			dst = jsontext.AppendString(append(dst, `,"cursor":`...), p.cursor)
 		}
 		if p.counted {
 			n := p.n
@@ -307,7 +308,7 @@ func (r *Request) appendApplication(dst []byte, p *Response) []byte {
 		path = p.rootPath
 	}
 	if path != "" {
-		dst = AppendString(append(dst, `,"path":`...), path)
+		dst = jsontext.AppendString(append(dst, `,"path":`...), path)
 	}
 	if r.App != nil {
 		dst = append(dst, `,"uri":`...)
@@ -325,5 +326,5 @@ func (r *Request) appendURI(dst []byte, path string) []byte {
 	raw = append(raw, '/')
 	raw = append(raw, r.App.Name...)
 	raw = append(raw, path...)
-	return AppendString(dst, string(raw))
+	return jsontext.AppendString(dst, string(raw))
 }

@@ -8,7 +8,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // allCodes extracts the error codes from the source of package fault, so that new codes are tested
@@ -146,7 +146,7 @@ func FuzzSplitPath(f *testing.F) {
 		}
 		var again strings.Builder
 		for _, s := range segments {
-			if s == "" || strings.ContainsRune(s, 0) || !json.Valid(AppendString(nil, s)) {
+			if s == "" || strings.ContainsRune(s, 0) || !json.Valid(jsontext.AppendString(nil, s)) {
 				t.Fatalf("segment %q of %q", s, path)
 			}
 			again.WriteByte('/')
@@ -201,7 +201,7 @@ func FuzzCheckJSON(f *testing.F) {
 
 func TestAppendString(t *testing.T) {
 	for _, s := range []string{"", "plain", "a\"b\\c", "\x00\x1f\n\r\t", "ü日本😀", "</script>", "\u2028\u2029", "a\xffb", "\xed\xa0\x80", "\xff"} {
-		quoted := AppendString(nil, s)
+		quoted := jsontext.AppendString(nil, s)
 		var back string
 		if err := json.Unmarshal(quoted, &back); err != nil || back != string([]rune(s)) {
 			t.Errorf("%q: %s, %v", s, quoted, err)
@@ -210,19 +210,6 @@ func TestAppendString(t *testing.T) {
 			t.Errorf("%q: %s is not safe in a script", s, quoted)
 		}
 	}
-}
-
-func FuzzAppendString(f *testing.F) {
-	f.Add("a\"\\\x00\xff\u2028<")
-	f.Fuzz(func(t *testing.T, s string) {
-		var back string
-		if err := json.Unmarshal(AppendString(nil, s), &back); err != nil {
-			t.Fatalf("%q: %v", s, err)
-		}
-		if want := string([]rune(s)); back != want {
-			t.Fatalf("%q came back as %q", s, back)
-		}
-	})
 }
 
 func TestAppendEntity(t *testing.T) {
@@ -282,25 +269,4 @@ func TestDeadlineContext(t *testing.T) {
 		t.Errorf("after server shutdown: %v", err)
 	}
 	c.finish()
-}
-
-// TestAppendValue verifies that the output is valid JSON with the same meaning as the input.
-func TestAppendValue(t *testing.T) {
-	for _, text := range []string{
-		`{}`, `[]`, `null`, `true`, `-1.50e+10`, `9223372036854775807`, `""`, `{"a":[1,{"b":[]},"x"],"a":2,"":null}`,
-		`"\u0000\u0001\u001f\t\n\"\\\u007f\u2028"`, `{"\"\u0001\udb40\udc67":"\"\udb40\udc67 \ud83c\udff4"}`,
-	} {
-		got := AppendValue([]byte("x"), Value(text))[1:]
-		var had, has any
-		if err := json.Unmarshal([]byte(text), &had); err != nil {
-			t.Fatal(err)
-		}
-		if err := json.Unmarshal(got, &has); err != nil {
-			t.Errorf("%s became %s: %v", text, got, err)
-			continue
-		}
-		if !reflect.DeepEqual(had, has) {
-			t.Errorf("%s became %s", text, got)
-		}
-	}
 }

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -160,7 +160,7 @@ func (r *Reader) typeColumns(cfg *Config) error {
 func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 	text, escaped := unescape(cell)
 	if c.Type == String || escaped && c.Type&String != 0 {
-		return wire.AppendString(dst, text), nil
+		return jsontext.AppendString(dst, text), nil
 	}
 	trimmed := strings.TrimSpace(text)
 	var value string
@@ -182,7 +182,7 @@ func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 	case value != "":
 		return append(dst, value...), nil
 	case c.Type&String != 0:
-		return wire.AppendString(dst, text), nil
+		return jsontext.AppendString(dst, text), nil
 	}
 	var names []string
 	for _, t := range []Type{Number, Boolean, Structured} {

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
 
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -308,7 +307,7 @@ func (r *Reader) record() (Row, error) {
 		if len(r.text) > 1 {
 			r.text = append(r.text, ',')
 		}
-		if r.text, invalid = c.appendValue(append(wire.AppendString(r.text, c.Name), ':'), cell); invalid != nil {
+		if r.text, invalid = c.appendValue(append(jsontext.AppendString(r.text, c.Name), ':'), cell); invalid != nil {
 			return Row{Line: line, Fault: invalid}, nil
 		}
 	}

@@ -1,11 +1,9 @@
-package wire
+package jsontext
 
 import (
 	"bytes"
 	"iter"
 	"regexp"
-
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Value is a valid encoded JSON value, or nil for a missing value. Its methods scan the encoding on
@@ -13,17 +11,17 @@ import (
 type Value []byte
 
 // IsObject reports whether v is an object.
-func (v Value) IsObject() bool { return jsontext.First(v) == '{' }
+func (v Value) IsObject() bool { return First(v) == '{' }
 
 // IsArray reports whether v is an array.
-func (v Value) IsArray() bool { return jsontext.First(v) == '[' }
+func (v Value) IsArray() bool { return First(v) == '[' }
 
 // Members returns the names and values of an object in order, including duplicate names. It returns
 // nothing if v is not an object.
 func (v Value) Members() iter.Seq2[string, Value] {
 	return func(yield func(string, Value) bool) {
-		for m := range jsontext.Members(v) {
-			if !yield(unquote(m.Key), m.Value) {
+		for m := range Members(v) {
+			if !yield(unquoteKeepingSurrogates(m.Key), m.Value) {
 				return
 			}
 		}
@@ -33,7 +31,7 @@ func (v Value) Members() iter.Seq2[string, Value] {
 // Get returns the value of the first object member with exactly the given name, or nil if there is
 // none.
 func (v Value) Get(name string) Value {
-	for m := range jsontext.Members(v) {
+	for m := range Members(v) {
 		if m.IsExactly(name) {
 			return m.Value
 		}
@@ -46,7 +44,7 @@ func (v Value) Text() (text string, ok bool) {
 	if len(v) < 2 || v[0] != '"' {
 		return "", false
 	}
-	return unquote(v), true
+	return unquoteKeepingSurrogates(v), true
 }
 
 // Bool returns the boolean value of v and reports whether v is a boolean.
@@ -61,31 +59,31 @@ func (v Value) Bool() (value, ok bool) {
 // for the start of another escape.
 var escapePattern = regexp.MustCompile(`\\u[dD][89a-fA-F]..(?:\\u....)?|\\.`)
 
-// unquote decodes a JSON string. An unpaired surrogate is kept as the literal text of its escape,
-// and an invalid pair becomes a single U+FFFD. This must match release 0.1.0, because the result
-// may be stored.
-func unquote(quoted []byte) string {
+// unquoteKeepingSurrogates is like [Unquote], but an unpaired surrogate is kept as the literal text
+// of its escape, and an invalid pair becomes a single U+FFFD. This must match release 0.1.0,
+// because the result may be stored.
+func unquoteKeepingSurrogates(quoted []byte) string {
 	if bytes.Contains(quoted, []byte(`\u`)) {
 		quoted = escapePattern.ReplaceAllFunc(quoted, func(escape []byte) []byte {
 			switch len(escape) {
 			case len(`\ud800`):
 				return append([]byte{'\\'}, escape...)
 			case len(`\ud800\udc00`):
-				decoded := []rune(jsontext.Unquote([]byte(`"` + string(escape) + `"`)))
+				decoded := []rune(Unquote([]byte(`"` + string(escape) + `"`)))
 				return []byte(string(decoded[0]))
 			}
 			return escape
 		})
 	}
-	return jsontext.Unquote(quoted)
+	return Unquote(quoted)
 }
 
 // AppendValue appends v without white space, and encodes its strings with [AppendString]. It
 // preserves the order of members, duplicate names and the formatting of numbers.
 func AppendValue(dst []byte, v Value) []byte {
 	for i := 0; i < len(v); i++ {
-		if size := jsontext.StringEnd(v[i:]); size > 0 {
-			dst = AppendString(dst, unquote(v[i:i+size]))
+		if size := StringEnd(v[i:]); size > 0 {
+			dst = AppendString(dst, unquoteKeepingSurrogates(v[i:i+size]))
 			i += size - 1
 		} else if v[i] > ' ' {
 			dst = append(dst, v[i])
