@@ -1,5 +1,11 @@
-// Package jsontext scans JSON without decoding it. It returns subslices of the input and never
-// copies.
+// Package jsontext reads and builds JSON without converting it to Go values. The readers return
+// subslices of their input. They differ in how they look up a member:
+//
+//   - [Find] follows the rules for entity properties: it ignores case, and the last member wins.
+//   - [Value] follows the rules for settings: names are exact, and the first member wins.
+//   - [Fields] decodes all names once, for repeated lookups.
+//
+// [Builder] writes objects and arrays.
 //
 // The input should already have been validated with encoding/json. For valid input, with or without
 // white space, the package finds every member, element and value. For invalid input, it returns

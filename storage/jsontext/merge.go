@@ -30,8 +30,7 @@ func (m *Merger) Merge(stored, patch []byte, required []string) ([]byte, error) 
 	if err := m.read(patch); err != nil {
 		return nil, err
 	}
-	dst := make([]byte, 0, len(stored)+len(patch))
-	dst = append(dst, '{')
+	merged := BuildObject(make([]byte, 0, len(stored)+len(patch)))
 	o := NewObject(stored)
 	for p, ok := o.Next(); ok; p, ok = o.Next() {
 		if c := m.find(p); c != nil {
@@ -42,17 +41,17 @@ func (m *Merger) Merge(stored, patch []byte, required []string) ([]byte, error) 
 				continue
 			}
 		}
-		dst = appendMember(dst, p)
+		merged.Key(p.Key).Raw(p.Value)
 	}
 	if err := o.Err(); err != nil {
 		return nil, err
 	}
 	for i := range m.changes {
 		if c := &m.changes[i]; !c.done && !IsEmpty(c.Value) {
-			dst = appendMember(dst, c.Member)
+			merged.Key(c.Key).Raw(c.Value)
 		}
 	}
-	return append(dst, '}'), nil
+	return merged.Finish(), nil
 }
 
 func (m *Merger) read(patch []byte) error {
@@ -120,13 +119,4 @@ func (m *Merger) find(p Member) *change {
 		}
 	}
 	return nil
-}
-
-func appendMember(dst []byte, p Member) []byte {
-	if len(dst) > 1 {
-		dst = append(dst, ',')
-	}
-	dst = append(dst, p.Key...)
-	dst = append(dst, ':')
-	return append(dst, p.Value...)
 }
