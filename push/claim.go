@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -223,7 +224,7 @@ func (t *claimPass) readDevice(it *item) (failure *provider.Result, err error) {
 	if t.route == nil {
 		return nil, nil
 	}
-	o, err := parseObject(e.JSON)
+	o, err := jsontext.ParseFields(e.JSON)
 	if err != nil {
 		return nil, err
 	}

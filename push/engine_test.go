@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -105,7 +106,7 @@ func TestReceiptsRecordOutcomes(t *testing.T) {
 		if got, want := w.awaitFinished(plain), `"FINISHED" {"sent":1,"errors":1} 2`; got != want {
 			t.Errorf("final state = %s, want %s", got, want)
 		}
-		if by := w.receipts(); len(by) != 1 || by["fail:Odd"][0].text("errorCode") != "Odd" || by["fail:Odd"][0].get("sent") != nil {
+		if by := w.receipts(); len(by) != 1 || textOf(by["fail:Odd"][0], "errorCode") != "Odd" || by["fail:Odd"][0].GetFold("sent") != nil {
 			t.Errorf("receipts: %s", by)
 		}
 		w.awaitFinished(w.notify(`{"n":"x"}`, `,"saveReceipts":false,"debug":true`))
@@ -114,7 +115,7 @@ func TestReceiptsRecordOutcomes(t *testing.T) {
 		}
 		w.awaitFinished(w.notify(`{"n":{"k":1}}`, `,"debug":true`))
 		by := w.receipts()
-		if len(by["good"]) != 1 || by["good"][0].get("sent") == nil || string(by["good"][0].get("payload")) != `{"k":1}` || by["good"][0].text("notifier") != "n" {
+		if len(by["good"]) != 1 || by["good"][0].GetFold("sent") == nil || string(by["good"][0].GetFold("payload")) != `{"k":1}` || textOf(by["good"][0], "notifier") != "n" {
 			t.Errorf("receipts: %s", by)
 		}
 		if len(by["fail:Odd"]) != 2 {
@@ -218,8 +219,8 @@ func TestOpenDeliveriesExpire(t *testing.T) {
 		if len(all) != 100-s.count() {
 			t.Errorf("%d receipts", len(all))
 		}
-		o, _ := parseObject(all[0].JSON)
-		if string(o.get("errorCode")) != "0" || o.text("deviceId") == "" || o.text("notifierId") == "" {
+		o, _ := jsontext.ParseFields(all[0].JSON)
+		if string(o.GetFold("errorCode")) != "0" || textOf(o, "deviceId") == "" || textOf(o, "notifierId") == "" {
 			t.Errorf("receipt %s", all[0].JSON)
 		}
 	})
@@ -239,7 +240,7 @@ func TestTransientFailuresAreRetried(t *testing.T) {
 		}
 		by := w.receipts()
 		for token, attempts := range map[string]string{"a": "1", "retry:1": "2", "retry:4": "5", "retry:99": "5"} {
-			if len(by[token]) != 1 || string(by[token][0].get("attempts")) != attempts {
+			if len(by[token]) != 1 || string(by[token][0].GetFold("attempts")) != attempts {
 				t.Errorf("%s: %s", token, by[token])
 			}
 		}
@@ -371,7 +372,7 @@ func TestDeletedNotifierFailsItsDeliveries(t *testing.T) {
 			t.Errorf("final state = %s, want %s", got, want)
 		}
 		for _, e := range w.all(receipts.Collection) {
-			if o, _ := parseObject(e.JSON); o.text("errorCode") != codeNotifierDeleted {
+			if o, _ := jsontext.ParseFields(e.JSON); textOf(o, "errorCode") != codeNotifierDeleted {
 				t.Errorf("receipt %s", e.JSON)
 			}
 		}
@@ -421,7 +422,7 @@ func TestDeletedNotificationLeavesNothing(t *testing.T) {
 		w.do(command.DeleteEntity{Collection: notifications.Collection, Target: command.Target{ID: id}})
 		waittest.Until(t, "its task is done", func() bool { return !w.hasTask(id) })
 		for _, e := range w.all(receipts.Collection) {
-			if o, _ := parseObject(e.JSON); o.text("notificationUUID") != other.String() {
+			if o, _ := jsontext.ParseFields(e.JSON); textOf(o, "notificationUUID") != other.String() {
 				t.Fatalf("a receipt is left: %s", e.JSON)
 			}
 		}
@@ -595,10 +596,10 @@ func TestInvalidTokenUsesRegistrationTime(t *testing.T) {
 		w.change(devices, before, `{"place":"elsewhere"}`)
 		w.change(devices, after, `{"place":"elsewhere"}`)
 		w.awaitFinished(w.notify(`{"n":"x"}`, ""))
-		if o, _, _ := w.entity(devices.Collection, before); len(o) != 1 || o.text("place") != "elsewhere" {
+		if o, _, _ := w.entity(devices.Collection, before); len(o) != 1 || textOf(o, "place") != "elsewhere" {
 			t.Errorf("device registered before the invalidation: %s", o)
 		}
-		if o, _, _ := w.entity(devices.Collection, after); o.text("n.notifier.id") != "dead" {
+		if o, _, _ := w.entity(devices.Collection, after); textOf(o, "n.notifier.id") != "dead" {
 			t.Errorf("device registered after the invalidation: %s", o)
 		}
 	})
@@ -612,7 +613,7 @@ func TestNewTokenReplacesOldToken(t *testing.T) {
 		if got, want := w.awaitFinished(w.notify(`{"n":"x"}`, "")), `"FINISHED" {"sent":1,"errors":0} 1`; got != want {
 			t.Errorf("final state = %s, want %s", got, want)
 		}
-		if o, _, _ := w.entity(devices.Collection, list[0].ID); o.text("n.notifier.id") != "new" || o.get("n.notifier.registration") == nil {
+		if o, _, _ := w.entity(devices.Collection, list[0].ID); textOf(o, "n.notifier.id") != "new" || o.GetFold("n.notifier.registration") == nil {
 			t.Errorf("device %v", o)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // storedNotification is a parsed notification entity.
@@ -17,7 +18,7 @@ type storedNotification struct {
 	id            entity.ID
 	rev           entity.Seq
 	facts         entity.NotificationProperties
-	payloads      object
+	payloads      jsontext.Fields
 	pathQuery     []byte
 	filters       []byte
 	useGraph      bool
@@ -72,7 +73,7 @@ func parseNotification(e *entity.Entity) (*storedNotification, error) {
 		return nil, fmt.Errorf("decode notification %s: %w", e.ID, err)
 	}
 	if !isNull(p.Payloads) {
-		if n.payloads, err = parseObject(p.Payloads); err != nil {
+		if n.payloads, err = jsontext.ParseFields(p.Payloads); err != nil {
 			return nil, fmt.Errorf("decode payloads of notification %s: %w", e.ID, err)
 		}
 	}

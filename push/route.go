@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // route is a stored notifier together with its provider. Notifications store one payload per
@@ -56,9 +57,9 @@ type deviceToken struct {
 
 // tokenOf returns the device's token for the notifier, and reports whether the device has such a
 // token.
-func (r *route) tokenOf(device object) (deviceToken, bool) {
+func (r *route) tokenOf(device jsontext.Fields) (deviceToken, bool) {
 	for _, property := range r.properties() {
-		if value := device.get(property); !isNull(value) {
+		if value := device.GetFold(property); !isNull(value) {
 			if t, ok := r.provider.Token(value); ok && t.Text != "" {
 				return deviceToken{property: property, token: t}, true
 			}
@@ -70,19 +71,19 @@ func (r *route) tokenOf(device object) (deviceToken, bool) {
 // payloadOf returns the notification's first payload for the notifier, or nil.
 func (r *route) payloadOf(n *storedNotification) []byte {
 	for i := range n.payloads {
-		if r.matchesKey(n.payloads[i].name) && !isNull(n.payloads[i].value) {
-			return n.payloads[i].value
+		if r.matchesKey(n.payloads[i].Name) && !isNull(n.payloads[i].Value) {
+			return n.payloads[i].Value
 		}
 	}
 	return nil
 }
 
 func newRoute(e *entity.Entity, set provider.Set) (*route, error) {
-	o, err := parseObject(e.JSON)
+	o, err := jsontext.ParseFields(e.JSON)
 	if err != nil {
 		return nil, fmt.Errorf("decode notifier %s: %w", e.ID, err)
 	}
-	r := &route{number: e.Seq, id: e.ID, rev: e.Rev, name: o.text("name"), kind: o.text("provider"), json: e.JSON}
+	r := &route{number: e.Seq, id: e.ID, rev: e.Rev, name: textOf(o, "name"), kind: textOf(o, "provider"), json: e.JSON}
 	if r.provider = set[r.kind]; r.provider == nil {
 		return nil, fmt.Errorf("notifier %s has unknown provider %q", e.ID, r.kind)
 	}
@@ -112,10 +113,10 @@ func routesOf(v storage.Reader, app entity.AppID, n *storedNotification, set pro
 	}
 	var list []*route
 	for i := range n.payloads {
-		if isNull(n.payloads[i].value) {
+		if isNull(n.payloads[i].Value) {
 			continue
 		}
-		e, ok, err := findNotifier(v, app, c, n.payloads[i].name)
+		e, ok, err := findNotifier(v, app, c, n.payloads[i].Name)
 		if err != nil {
 			return nil, err
 		}
@@ -141,7 +142,7 @@ func findNotifier(v storage.Reader, app entity.AppID, c entity.CollectionID, key
 }
 
 // chooseRoute returns the first route for which the device has a token.
-func chooseRoute(routes []*route, device object) (*route, bool) {
+func chooseRoute(routes []*route, device jsontext.Fields) (*route, bool) {
 	for _, r := range routes {
 		if _, ok := r.tokenOf(device); ok {
 			return r, true

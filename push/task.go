@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Limits and intervals for task steps.
@@ -227,7 +228,7 @@ func (s *stepper) page() (items []command.NewDelivery, next []byte, err error) {
 			return err
 		}
 		for i := range found {
-			o, err := parseObject(found[i].JSON)
+			o, err := jsontext.ParseFields(found[i].JSON)
 			if err != nil {
 				return fault.Wrap(err, fault.Corrupt, "decode device %s", found[i].ID)
 			}
@@ -406,7 +407,7 @@ func (s *stepper) unsentReceipt(v *storage.View, device, notifier entity.Seq, kn
 			payload = translated.Receipt()
 		}
 		if ok {
-			o, err := parseObject(e.JSON)
+			o, err := jsontext.ParseFields(e.JSON)
 			if err != nil {
 				return nil, err
 			}

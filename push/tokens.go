@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Limits on the work done to remove an invalid token.
@@ -93,11 +94,11 @@ func registrationProperty(property string) string {
 
 // registeredAt returns the time at which a device registered a token, in Unix milliseconds. If the
 // time was not recorded, it returns the device's modification time as an upper bound.
-func registeredAt(device *entity.Entity, o object, property string) int64 {
+func registeredAt(device *entity.Entity, o jsontext.Fields, property string) int64 {
 	var registration struct {
 		At int64 `json:"at"`
 	}
-	if raw := o.get(registrationProperty(property)); json.Unmarshal(raw, &registration) == nil && registration.At > 0 {
+	if raw := o.GetFold(registrationProperty(property)); json.Unmarshal(raw, &registration) == nil && registration.At > 0 {
 		return registration.At
 	}
 	return device.Modified
@@ -108,7 +109,7 @@ func registeredAt(device *entity.Entity, o object, property string) int64 {
 // and reports whether the property that holds the token should be changed. The patch is nil if no
 // property needs to change.
 func tokenPatch(device *entity.Entity, r *route, token string, value any, wanted func(registered int64) bool) ([]byte, error) {
-	o, err := parseObject(device.JSON)
+	o, err := jsontext.ParseFields(device.JSON)
 	if err != nil {
 		return nil, fmt.Errorf("decode device %s: %w", device.ID, err)
 	}
@@ -118,7 +119,7 @@ func tokenPatch(device *entity.Entity, r *route, token string, value any, wanted
 	}
 	patch := map[string]any{}
 	for _, property := range r.properties() {
-		stored := o.get(property)
+		stored := o.GetFold(property)
 		if isNull(stored) || !wanted(registeredAt(device, o, property)) {
 			continue
 		}

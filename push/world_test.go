@@ -22,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -159,7 +160,7 @@ func (w *world) change(rules command.Rules, id entity.ID, patch string) {
 	}
 }
 
-func (w *world) entity(collection string, id entity.ID) (object, entity.Entity, bool) {
+func (w *world) entity(collection string, id entity.ID) (jsontext.Fields, entity.Entity, bool) {
 	w.t.Helper()
 	v := w.view()
 	defer v.Close()
@@ -174,7 +175,7 @@ func (w *world) entity(collection string, id entity.ID) (object, entity.Entity, 
 	if !ok {
 		return nil, e, false
 	}
-	o, err := parseObject(e.JSON)
+	o, err := jsontext.ParseFields(e.JSON)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -223,7 +224,7 @@ func (w *world) fields(id entity.ID, names ...string) string {
 	}
 	var parts []string
 	for _, name := range names {
-		if v := o.get(name); v == nil {
+		if v := o.GetFold(name); v == nil {
 			parts = append(parts, "-")
 		} else {
 			parts = append(parts, string(v))
@@ -338,17 +339,17 @@ func (plainSecrets) Open(_ entity.ID, _ byte, sealed []byte) ([]byte, error) { r
 type everyDevice struct{}
 
 func (everyDevice) Devices(_ context.Context, v *storage.View, _ entity.AppID, pathQuery, _ []byte, _ bool, position []byte, limit int) ([]entity.Entity, []byte, error) {
-	target, err := parseObject(pathQuery)
+	target, err := jsontext.ParseFields(pathQuery)
 	if err != nil {
 		return nil, nil, err
 	}
-	if target.get("broken") != nil {
+	if target.GetFold("broken") != nil {
 		return nil, nil, fault.New(fault.QueryParse, "no such grammar")
 	}
-	if target.get("corrupt") != nil {
+	if target.GetFold("corrupt") != nil {
 		return nil, nil, fault.New(fault.Corrupt, "key 0123 of partition 3")
 	}
-	if target.get("odd") != nil {
+	if target.GetFold("odd") != nil {
 		return nil, nil, errors.New("nobody knows")
 	}
 	list, err := allOf(v, devices.Collection)
@@ -361,10 +362,10 @@ func (everyDevice) Devices(_ context.Context, v *storage.View, _ entity.AppID, p
 			return nil, nil, err
 		}
 	}
-	having := target.text("having")
+	having := textOf(target, "having")
 	list = slices.DeleteFunc(list, func(e entity.Entity) bool {
-		o, err := parseObject(e.JSON)
-		return e.Seq <= after || err != nil || having != "" && o.get(having) == nil
+		o, err := jsontext.ParseFields(e.JSON)
+		return e.Seq <= after || err != nil || having != "" && o.GetFold(having) == nil
 	})
 	if len(list) <= limit {
 		return list, nil, nil
@@ -375,7 +376,7 @@ func (everyDevice) Devices(_ context.Context, v *storage.View, _ entity.AppID, p
 func (everyDevice) DevicesWithToken(_ context.Context, v *storage.View, _ entity.AppID, property, token string, limit int) (found []entity.Entity, err error) {
 	list, err := allOf(v, devices.Collection)
 	for _, e := range list {
-		if o, err := parseObject(e.JSON); err == nil && o.text(property) == token && len(found) < limit {
+		if o, err := jsontext.ParseFields(e.JSON); err == nil && textOf(o, property) == token && len(found) < limit {
 			found = append(found, e)
 		}
 	}
@@ -461,15 +462,15 @@ func inWorld(t *testing.T, f func(t *testing.T, w *world)) {
 }
 
 // receipts returns all receipts, grouped by token.
-func (w *world) receipts() map[string][]object {
+func (w *world) receipts() map[string][]jsontext.Fields {
 	w.t.Helper()
-	by := map[string][]object{}
+	by := map[string][]jsontext.Fields{}
 	for _, e := range w.all(receipts.Collection) {
-		o, err := parseObject(e.JSON)
+		o, err := jsontext.ParseFields(e.JSON)
 		if err != nil || !json.Valid(e.JSON) {
 			w.t.Fatal(err)
 		}
-		by[o.text("notifierId")] = append(by[o.text("notifierId")], o)
+		by[textOf(o, "notifierId")] = append(by[textOf(o, "notifierId")], o)
 	}
 	return by
 }

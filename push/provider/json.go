@@ -3,64 +3,38 @@ package provider
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
-// Member is a name and value in a JSON object.
-type Member struct {
-	Name  string
-	Value json.RawMessage
-}
-
 // Members parses a JSON object and returns its members in order. If a name is repeated, the last
 // value is used. The values do not alias raw.
-func Members(raw json.RawMessage) ([]Member, error) {
+func Members(raw json.RawMessage) (jsontext.Fields, error) {
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, raw); err != nil {
 		return nil, err
 	}
-	if !IsObject(compact.Bytes()) {
-		return nil, errors.New("not a JSON object")
-	}
-	var members []Member
-	at := map[string]int{}
-	for m := range jsontext.Members(compact.Bytes()) {
-		name := m.Name()
-		if i, ok := at[name]; ok {
-			members[i].Value = m.Value
+	all, err := jsontext.ParseFields(compact.Bytes())
+	members, at := all[:0], map[string]int{}
+	for _, m := range all {
+		if i, ok := at[m.Name]; ok {
+			members[i] = m
 			continue
 		}
-		at[name] = len(members)
-		members = append(members, Member{Name: name, Value: m.Value})
+		at[m.Name] = len(members)
+		members = append(members, m)
 	}
-	return members, nil
+	return members, err
 }
 
-// Find returns the value of the named member, or nil if it is absent.
-func Find(members []Member, name string) json.RawMessage {
+// Object encodes members as a JSON object. It encodes their names with [Marshal].
+func Object(members jsontext.Fields) json.RawMessage {
+	var b jsontext.Builder
 	for _, m := range members {
-		if m.Name == name {
-			return m.Value
-		}
+		b.Key(Marshal(m.Name)).Raw(m.Value)
 	}
-	return nil
-}
-
-// Object encodes members as a JSON object.
-func Object(members []Member) json.RawMessage {
-	out := []byte{'{'}
-	for i, m := range members {
-		if i > 0 {
-			out = append(out, ',')
-		}
-		out = append(out, Marshal(m.Name)...)
-		out = append(out, ':')
-		out = append(out, m.Value...)
-	}
-	return append(out, '}')
+	return b.Finish()
 }
 
 // Marshal encodes a value as JSON without HTML escaping. It returns null if the value cannot be
@@ -99,7 +73,7 @@ func ReceiptPayload(raw json.RawMessage) json.RawMessage {
 	if IsObject(raw) {
 		return raw
 	}
-	return Object([]Member{{Name: "payload", Value: raw}})
+	return Object(jsontext.Fields{{Name: "payload", Value: raw}})
 }
 
 // MaxTokenBytes is the maximum length of Token.Text for string tokens. It exceeds the token length

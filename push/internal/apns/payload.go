@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // payload is the request body together with the APNs headers specified by the client.
@@ -41,8 +42,8 @@ func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider
 		return nil, err
 	}
 	out := &payload{pushType: pushType(members)}
-	if options := provider.Find(members, "_apns"); options != nil {
-		members = slices.DeleteFunc(members, func(m provider.Member) bool { return m.Name == "_apns" })
+	if options := members.Get("_apns"); options != nil {
+		members = slices.DeleteFunc(members, func(m jsontext.Field) bool { return m.Name == "_apns" })
 		if err := out.applyOptions(options); err != nil {
 			return nil, err
 		}
@@ -59,7 +60,7 @@ func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider
 }
 
 // payloadMembers converts a client's payload value to the top-level JSON fields of an APNs payload.
-func payloadMembers(raw json.RawMessage) ([]provider.Member, error) {
+func payloadMembers(raw json.RawMessage) (jsontext.Fields, error) {
 	text, isText := provider.JSONString(raw)
 	switch {
 	case isText && strings.HasPrefix(text, "{"):
@@ -70,7 +71,7 @@ func payloadMembers(raw json.RawMessage) ([]provider.Member, error) {
 		return members, nil
 	case isText:
 		aps := provider.Marshal(map[string]string{"alert": unescaped(text)})
-		return []provider.Member{{Name: "aps", Value: aps}}, nil
+		return jsontext.Fields{{Name: "aps", Value: aps}}, nil
 	case !provider.IsObject(raw):
 		return nil, fault.New(fault.IllegalArgument, "apple payload must be a string or an object")
 	}
@@ -97,13 +98,13 @@ func unescaped(text string) string {
 
 // pushType returns "background" for a payload that sets content-available and has no alert, badge
 // or sound. Otherwise it returns "alert".
-func pushType(members []provider.Member) string {
-	aps, err := provider.Members(provider.Find(members, "aps"))
-	if err != nil || string(provider.Find(aps, "content-available")) != "1" {
+func pushType(members jsontext.Fields) string {
+	aps, err := provider.Members(members.Get("aps"))
+	if err != nil || string(aps.Get("content-available")) != "1" {
 		return "alert"
 	}
 	for _, key := range []string{"alert", "badge", "sound"} {
-		if provider.Find(aps, key) != nil {
+		if aps.Get(key) != nil {
 			return "alert"
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/push/egress"
 	"github.com/trellisdb/trellis/push/provider"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // maxBatch is the maximum number of devices in one legacy API request.
@@ -78,22 +79,22 @@ func repeatResult(n int, r provider.Result) []provider.Result {
 }
 
 func (s *legacySender) body(m provider.Message, p *payload, tokens []string, dryRun bool) []byte {
-	request := []provider.Member{{Name: "registration_ids", Value: provider.Marshal(tokens)}}
+	request := jsontext.Fields{{Name: "registration_ids", Value: provider.Marshal(tokens)}}
 	if p.isNotification {
-		body := provider.Object([]provider.Member{{Name: "body", Value: provider.Marshal(p.notification)}})
-		request = append(request, provider.Member{Name: "notification", Value: body})
+		body := provider.Object(jsontext.Fields{{Name: "body", Value: provider.Marshal(p.notification)}})
+		request = append(request, jsontext.Field{Name: "notification", Value: body})
 	} else {
-		request = append(request, provider.Member{Name: "data", Value: provider.Object(p.data)})
+		request = append(request, jsontext.Field{Name: "data", Value: provider.Object(p.data)})
 	}
 	if seconds := ttl(&s.cfg, m, p); seconds >= 0 {
-		request = append(request, provider.Member{Name: "time_to_live", Value: provider.Marshal(seconds)})
+		request = append(request, jsontext.Field{Name: "time_to_live", Value: provider.Marshal(seconds)})
 	}
-	request = append(request, provider.Member{Name: "priority", Value: provider.Marshal(priority(m, p))})
+	request = append(request, jsontext.Field{Name: "priority", Value: provider.Marshal(priority(m, p))})
 	if p.collapseKey != "" {
-		request = append(request, provider.Member{Name: "collapse_key", Value: provider.Marshal(p.collapseKey)})
+		request = append(request, jsontext.Field{Name: "collapse_key", Value: provider.Marshal(p.collapseKey)})
 	}
 	if dryRun {
-		request = append(request, provider.Member{Name: "dry_run", Value: []byte("true")})
+		request = append(request, jsontext.Field{Name: "dry_run", Value: []byte("true")})
 	}
 	return provider.Object(request)
 }

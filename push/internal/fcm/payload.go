@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 const (
@@ -19,13 +20,13 @@ const (
 type payload struct {
 	receipt json.RawMessage
 
-	message []provider.Member // complete v1 API message, without the device token
+	message jsontext.Fields // complete v1 API message, without the device token
 
 	// notification is the text to display to the user. It is set only for an FCM notification
 	// message, not for a data message.
 	notification   string
 	isNotification bool
-	data           []provider.Member // key-value pairs of the client's data object, with the values unconverted
+	data           jsontext.Fields // key-value pairs of the client's data object, with the values unconverted
 	// time to live, in seconds; -1 means that it is derived from the message's expiration time
 	ttl         int64
 	priority    string // "high" or "normal"; if empty, derived from the message's priority
@@ -74,10 +75,10 @@ func fromText(text string, notification bool) (provider.Payload, error) {
 	quoted := provider.Marshal(text)
 	if notification {
 		out.isNotification, out.notification = true, text
-		body := provider.Object([]provider.Member{{Name: "body", Value: quoted}})
-		out.receipt = provider.Object([]provider.Member{{Name: "notification", Value: body}})
+		body := provider.Object(jsontext.Fields{{Name: "body", Value: quoted}})
+		out.receipt = provider.Object(jsontext.Fields{{Name: "notification", Value: body}})
 	} else {
-		out.data = []provider.Member{{Name: "data", Value: quoted}}
+		out.data = jsontext.Fields{{Name: "data", Value: quoted}}
 		out.receipt = provider.Object(out.data)
 	}
 	return out, checkSize(out.receipt)
@@ -104,7 +105,7 @@ func (p *payload) setRawMessage(message json.RawMessage) error {
 // addMember adds a key and value from the client's data object to the payload. If the key names a
 // delivery option, such as time_to_live, addMember sets that option instead of adding the key to
 // the data.
-func (p *payload) addMember(m provider.Member) error {
+func (p *payload) addMember(m jsontext.Field) error {
 	switch m.Name {
 	case "time_to_live":
 		seconds, ok := wholeNumber(m.Value)
@@ -156,8 +157,8 @@ func wholeNumber(raw json.RawMessage) (int64, bool) {
 
 // stringData returns the payload's data with all values converted to strings, as the v1 API
 // requires.
-func (p *payload) stringData() []provider.Member {
-	out := make([]provider.Member, len(p.data))
+func (p *payload) stringData() jsontext.Fields {
+	out := make(jsontext.Fields, len(p.data))
 	for i, m := range p.data {
 		out[i] = m
 		if _, ok := provider.JSONString(m.Value); !ok {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trellisdb/trellis/push/egress"
 	"github.com/trellisdb/trellis/push/provider"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // maxConnsPerHost is the maximum number of connections per host. Each HTTP/2 connection carries up
@@ -81,30 +82,30 @@ func (s *v1Sender) body(m provider.Message, p *payload, validateOnly bool) []byt
 	if p.message == nil {
 		message = s.message(m, p)
 	}
-	message = append(message, provider.Member{Name: "token", Value: provider.Marshal(m.Token)})
-	request := []provider.Member{{Name: "message", Value: provider.Object(message)}}
+	message = append(message, jsontext.Field{Name: "token", Value: provider.Marshal(m.Token)})
+	request := jsontext.Fields{{Name: "message", Value: provider.Object(message)}}
 	if validateOnly {
-		request = append(request, provider.Member{Name: "validate_only", Value: []byte("true")})
+		request = append(request, jsontext.Field{Name: "validate_only", Value: []byte("true")})
 	}
 	return provider.Object(request)
 }
 
-func (s *v1Sender) message(m provider.Message, p *payload) []provider.Member {
-	var message []provider.Member
+func (s *v1Sender) message(m provider.Message, p *payload) jsontext.Fields {
+	var message jsontext.Fields
 	if p.isNotification {
-		body := provider.Object([]provider.Member{{Name: "body", Value: provider.Marshal(p.notification)}})
-		message = append(message, provider.Member{Name: "notification", Value: body})
+		body := provider.Object(jsontext.Fields{{Name: "body", Value: provider.Marshal(p.notification)}})
+		message = append(message, jsontext.Field{Name: "notification", Value: body})
 	} else {
-		message = append(message, provider.Member{Name: "data", Value: provider.Object(p.stringData())})
+		message = append(message, jsontext.Field{Name: "data", Value: provider.Object(p.stringData())})
 	}
-	android := []provider.Member{{Name: "priority", Value: provider.Marshal(strings.ToUpper(priority(m, p)))}}
+	android := jsontext.Fields{{Name: "priority", Value: provider.Marshal(strings.ToUpper(priority(m, p)))}}
 	if seconds := ttl(&s.cfg, m, p); seconds >= 0 {
-		android = append(android, provider.Member{Name: "ttl", Value: provider.Marshal(fmt.Sprintf("%ds", seconds))})
+		android = append(android, jsontext.Field{Name: "ttl", Value: provider.Marshal(fmt.Sprintf("%ds", seconds))})
 	}
 	if p.collapseKey != "" {
-		android = append(android, provider.Member{Name: "collapse_key", Value: provider.Marshal(p.collapseKey)})
+		android = append(android, jsontext.Field{Name: "collapse_key", Value: provider.Marshal(p.collapseKey)})
 	}
-	return append(message, provider.Member{Name: "android", Value: provider.Object(android)})
+	return append(message, jsontext.Field{Name: "android", Value: provider.Object(android)})
 }
 
 // priority returns the message's priority, which is either "high" or "normal".

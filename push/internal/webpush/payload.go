@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 type payload struct {
@@ -36,8 +37,8 @@ func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider
 		if err != nil {
 			return nil, fault.New(fault.IllegalArgument, "webpush payload is not a valid JSON object")
 		}
-		if options := provider.Find(members, "_webpush"); options != nil {
-			members = slices.DeleteFunc(members, func(m provider.Member) bool { return m.Name == "_webpush" })
+		if options := members.Get("_webpush"); options != nil {
+			members = slices.DeleteFunc(members, func(m jsontext.Field) bool { return m.Name == "_webpush" })
 			if err := out.applyOptions(options); err != nil {
 				return nil, err
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // maxPartSize is the maximum size of one part of a payload, in bytes.
@@ -42,9 +43,9 @@ func (p *payload) Receipt() json.RawMessage { return p.receipt }
 // Translate builds a WNS payload from a string, which is sent as a toast, or from an object with
 // toast, badge, tile or raw members.
 func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider.Payload, error) {
-	var members []provider.Member
+	var members jsontext.Fields
 	if _, ok := provider.JSONString(raw); ok {
-		members = []provider.Member{{Name: "toast", Value: bytes.TrimSpace(raw)}}
+		members = jsontext.Fields{{Name: "toast", Value: bytes.TrimSpace(raw)}}
 	} else if !provider.IsObject(raw) {
 		return nil, fault.New(fault.IllegalArgument, "windows payload must be a string or an object")
 	} else {
@@ -58,7 +59,7 @@ func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider
 		kind string
 		make func(json.RawMessage) ([]byte, error)
 	}{{"toast", toast}, {"badge", badge}, {"tile", tile}, {"raw", rawText}} {
-		value := provider.Find(members, known.kind)
+		value := members.Get(known.kind)
 		if value == nil || string(value) == "null" {
 			continue
 		}
