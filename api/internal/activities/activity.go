@@ -175,24 +175,24 @@ func normalizeObject(value []byte) ([]byte, error) {
 	if value[0] != '{' {
 		return value, nil
 	}
-	b := []byte{'{'}
-	err := document.EachMember(value, func(m document.Member) error {
+	var b jsontext.Builder
+	for m := range jsontext.Members(value) {
+		name := m.Name()
 		if m.Value[0] == 'n' {
-			return nil
+			continue
 		}
-		if m.Key == "uuid" {
+		if name == "uuid" {
 			if _, ok := document.ParseUUID(m.Value); !ok {
-				return fault.New(fault.IllegalArgument, "invalid UUID in activity: %.100s", m.Value)
+				return nil, fault.New(fault.IllegalArgument, "invalid UUID in activity: %.100s", m.Value)
 			}
 		}
-		normalized, err := normalizeMember(m.Key, m.Value)
-		if len(b) > 1 {
-			b = append(b, ',')
+		normalized, err := normalizeMember(name, m.Value)
+		if err != nil {
+			return nil, err
 		}
-		b = append(append(append(b, m.Quote...), ':'), normalized...)
-		return err
-	})
-	return append(b, '}'), err
+		b.Key(m.Key).Raw(normalized)
+	}
+	return b.Finish(), nil
 }
 
 // normalizeLink returns the stored form of a media link, in which null members are omitted and the

@@ -118,36 +118,35 @@ func (h *Handlers) updateApplication(c *entities.Call) error {
 	patch := &document.Document{}
 	var names []string
 	var signIn []byte // keys to merge into the sign-in settings
-	err = document.EachMember(text, func(m document.Member) error {
+	for m := range jsontext.Members(text) {
+		name := m.Name()
 		switch {
-		case keys.SameFold(m.Key, "metadata"):
-			names, err = collectionNames(m.Value)
-			return err
-		case directory.IsServerProperty(m.Key):
-			return nil
-		case keys.AnyFold([]string{directory.RedirectURIs, directory.SignInProperty}, m.Key) && !c.Req.Access.Everything():
-			return fault.New(fault.Unauthorized, "only administrators of the application may set %s", strings.ToLower(m.Key))
-		case keys.AnyFold(directory.SignInKeys(), m.Key) && !jsontext.IsEmpty(m.Value):
-			return fault.New(fault.IllegalArgument, `%s must be inside %s, as in {%[2]q: {%[1]q: ...}}`, m.Key, directory.SignInProperty)
+		case keys.SameFold(name, "metadata"):
+			if names, err = collectionNames(m.Value); err != nil {
+				return err
+			}
+			continue
+		case directory.IsServerProperty(name):
+			continue
+		case keys.AnyFold([]string{directory.RedirectURIs, directory.SignInProperty}, name) && !c.Req.Access.Everything():
+			return fault.New(fault.Unauthorized, "only administrators of the application may set %s", strings.ToLower(name))
+		case keys.AnyFold(directory.SignInKeys(), name) && !jsontext.IsEmpty(m.Value):
+			return fault.New(fault.IllegalArgument, `%s must be inside %s, as in {%[2]q: {%[1]q: ...}}`, name, directory.SignInProperty)
 		}
-		if m.Value, err = directory.CheckSetting(m.Key, m.Value); err != nil {
+		if m.Value, err = directory.CheckSetting(name, m.Value); err != nil {
 			return err
 		}
-		value := document.AppendValue(nil, m.Value, m.Key)
+		value := document.AppendValue(nil, m.Value, name)
 		if jsontext.IsEmpty(value) {
 			value = []byte("null")
 		}
-		if keys.SameFold(m.Key, directory.SignInProperty) {
+		if keys.SameFold(name, directory.SignInProperty) {
 			if signIn = nil; !jsontext.IsEmpty(m.Value) {
 				signIn = m.Value
 			}
 		}
-		auditProperty(&c.Req.Audit, m.Key, m.Value)
-		patch.Set(m.Key, m.Quote, value)
-		return nil
-	})
-	if err != nil {
-		return err
+		auditProperty(&c.Req.Audit, name, m.Value)
+		patch.Set(name, m.Key, value)
 	}
 	c.SetSentPatch(patch)
 	return h.applyUpdate(c, patch, names, signIn)
@@ -230,30 +229,25 @@ func (h *Handlers) tryUpdate(c *entities.Call, patch *document.Document, names [
 // {"collections":{"widgets":{}}}.
 func collectionNames(metadata []byte) ([]string, error) {
 	var names []string
-	add := func(m document.Member) error {
-		if inflect.Collection(m.Key) == "applications" {
-			return nil
+	for section := range jsontext.Members(metadata) {
+		if !section.IsExactly("collections") {
+			continue
 		}
-		t, err := schema.Of(m.Key)
-		if err != nil {
-			return err
+		for m := range jsontext.Members(section.Value) {
+			if inflect.Collection(m.Name()) == "applications" {
+				continue
+			}
+			t, err := schema.Of(m.Name())
+			if err != nil {
+				return nil, err
+			}
+			if len(names) == maxNewCollections {
+				return nil, fault.New(fault.IllegalArgument, "too many new collections in one request (maximum %d)", maxNewCollections)
+			}
+			if !slices.Contains(names, t.Collection) {
+				names = append(names, t.Collection)
+			}
 		}
-		if len(names) == maxNewCollections {
-			return fault.New(fault.IllegalArgument, "too many new collections in one request (maximum %d)", maxNewCollections)
-		}
-		if !slices.Contains(names, t.Collection) {
-			names = append(names, t.Collection)
-		}
-		return nil
 	}
-	if metadata[0] != '{' {
-		return nil, nil
-	}
-	err := document.EachMember(metadata, func(m document.Member) error {
-		if m.Key != "collections" || m.Value[0] != '{' {
-			return nil
-		}
-		return document.EachMember(m.Value, add)
-	})
-	return names, err
+	return names, nil
 }

@@ -291,33 +291,30 @@ func parseIncrements(value []byte, zeroResets bool) (object []byte, list []comma
 	if value[0] != '{' {
 		return nil, nil, fault.New(fault.PropertyTypeConversion, "counters must be a JSON object with integer values")
 	}
-	object = append(object, '{')
-	err = document.EachMember(value, func(m document.Member) error {
+	var b jsontext.Builder
+	for m := range jsontext.Members(value) {
+		key := m.Name()
 		if len(list) == command.MaxIncrements {
-			return fault.New(fault.IllegalArgument, "event must have at most %d counters", command.MaxIncrements)
+			return nil, nil, fault.New(fault.IllegalArgument, "event must have at most %d counters", command.MaxIncrements)
 		}
-		name, err := counterName(m.Key)
+		name, err := counterName(key)
 		if err != nil {
-			return err
+			return nil, nil, err
 		}
-		text, err := schema.Convert("counters."+m.Key, schema.Integer, m.Value)
+		text, err := schema.Convert("counters."+key, schema.Integer, m.Value)
 		if err != nil {
-			return err
+			return nil, nil, err
 		}
 		by, err := strconv.ParseInt(string(text), 10, 64)
 		exact, _ := strconv.ParseFloat(strings.Trim(string(m.Value), `" `), 64)
 		// Reject null, the empty string and fractions, which cannot be counted exactly.
 		if err != nil || exact != math.Trunc(exact) {
-			return fault.New(fault.PropertyTypeConversion, "value of counter %q must be an integer", m.Key)
+			return nil, nil, fault.New(fault.PropertyTypeConversion, "value of counter %q must be an integer", key)
 		}
-		if len(object) > 1 {
-			object = append(object, ',')
-		}
-		object = strconv.AppendInt(append(append(object, m.Quote...), ':'), by, 10)
+		b.Key(m.Key).Int(by)
 		list = append(list, command.Increment{Name: name, By: by, Reset: by == 0 && zeroResets})
-		return nil
-	})
-	return append(object, '}'), list, err
+	}
+	return b.Finish(), list, nil
 }
 
 // counterName validates a counter name and returns its case-folded form for storage.

@@ -56,34 +56,31 @@ func Normalize(t *schema.Type, text []byte, p Purpose, now int64) (*Document, er
 	if len(text) > presizeFrom {
 		d.presize(text)
 	}
-	err := EachMember(text, func(m Member) error {
+	for m := range jsontext.Members(text) {
+		name := m.Name()
 		d.hasMembers = true
 		switch {
-		case keys.SameFold(m.Key, "created"), keys.SameFold(m.Key, "modified"):
+		case keys.SameFold(name, "created"), keys.SameFold(name, "modified"):
 			if n, err := strconv.ParseInt(string(m.Value), 10, 64); err == nil && n >= 0 && n < 1<<53 {
-				d.system = replace(d.system, keys.Fold(m.Key), m.Value)
+				d.system = replace(d.system, keys.Fold(name), m.Value)
 			}
-			return nil
-		case keys.SameFold(m.Key, "uuid"):
+			continue
+		case keys.SameFold(name, "uuid"):
 			d.system = replace(d.system, "uuid", m.Value)
-			return nil
-		case schema.Dropped(m.Key), p == ForUpdate && schema.DroppedOnUpdate(m.Key):
-			return nil
-		case t.Secret(m.Key):
+			continue
+		case schema.Dropped(name), p == ForUpdate && schema.DroppedOnUpdate(name):
+			continue
+		case t.Secret(name):
 			if c := m.Value[0]; c == '"' || c == '-' || c >= '0' && c <= '9' {
-				d.secrets = replace(d.secrets, keys.Fold(m.Key), m.Value)
+				d.secrets = replace(d.secrets, keys.Fold(name), m.Value)
 			}
-			return nil
+			continue
 		}
-		value, err := topValue(t, m, now)
+		value, err := topValue(t, name, m.Value, now)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		d.Set(m.Key, m.Quote, value)
-		return nil
-	})
-	if err != nil {
-		return nil, err
+		d.Set(name, m.Key, value)
 	}
 	return d, nil
 }
@@ -118,26 +115,26 @@ func replace(list []Property, key string, value []byte) []Property {
 }
 
 // topValue converts the value of a top-level property to the form in which it is stored.
-func topValue(t *schema.Type, m Member, now int64) ([]byte, error) {
-	if jsontext.IsEmpty(m.Value) {
+func topValue(t *schema.Type, name string, sent []byte, now int64) ([]byte, error) {
+	if jsontext.IsEmpty(sent) {
 		return []byte("null"), nil
 	}
-	value, err := schema.Convert(m.Key, t.Class(m.Key), m.Value)
+	value, err := schema.Convert(name, t.Class(name), sent)
 	if err != nil {
 		return nil, err
 	}
 	switch value[0] {
 	case '{', '[':
-		return AppendValue(nil, value, m.Key), nil
+		return AppendValue(nil, value, name), nil
 	case '"':
-		if keys.AnyFold(t.Unique, m.Key) {
+		if keys.AnyFold(t.Unique, name) {
 			return uniqueValue(value), nil
 		}
-		if id, ok := ParseUUID(value); ok && !keys.SameFold(m.Key, "name") {
+		if id, ok := ParseUUID(value); ok && !keys.SameFold(name, "name") {
 			return append(id.AppendText([]byte{'"'}), '"'), nil
 		}
 	default:
-		if keys.SameFold(m.Key, "timestamp") {
+		if keys.SameFold(name, "timestamp") {
 			if f, err := strconv.ParseFloat(string(value), 64); err == nil && f <= 0 {
 				return strconv.AppendInt(nil, now, 10), nil
 			}

@@ -350,15 +350,12 @@ func renderExpired(c *entities.Call, entities []entity.Entity) error {
 			continue
 		}
 		doc := &document.Document{}
-		err = document.EachMember(e.JSON, func(m document.Member) error {
-			if keys.SameFold(m.Key, "state") {
+		for m := range jsontext.Members(e.JSON) {
+			name := m.Name()
+			if keys.SameFold(name, "state") {
 				m.Value = jsontext.AppendString(nil, state)
 			}
-			doc.Set(m.Key, m.Quote, m.Value)
-			return nil
-		})
-		if err != nil {
-			return err
+			doc.Set(name, m.Key, m.Value)
 		}
 		if e.JSON, err = doc.JSON(document.ForUpdate); err != nil {
 			return err

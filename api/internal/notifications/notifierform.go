@@ -50,10 +50,12 @@ func (c *call) notifierInput() (in NotifierInput, err error) {
 	case jsontext.First(text) != '{':
 		return in, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
-	err = document.EachMember(text, func(m document.Member) error {
-		return in.add(m.Key, document.AppendValue(nil, m.Value, ""))
-	})
-	return in, err
+	for m := range jsontext.Members(text) {
+		if err := in.add(m.Name(), document.AppendValue(nil, m.Value, "")); err != nil {
+			return in, err
+		}
+	}
+	return in, nil
 }
 
 // add adds a property to the input, replacing any earlier property with the same name.

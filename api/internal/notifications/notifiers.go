@@ -175,15 +175,11 @@ func (c *call) reviseNotifier(e *entity.Entity, properties, secrets []byte) (*wi
 	if err != nil {
 		return nil, err
 	}
-	removed := []string{}
-	err = document.EachMember(e.JSON, func(m document.Member) error {
-		if !doc.Has(m.Key) {
-			removed = append(removed, m.Key)
+	var removed []string
+	for m := range jsontext.Members(e.JSON) {
+		if !doc.Has(m.Name()) {
+			removed = append(removed, m.Name())
 		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
 	}
 	for _, key := range removed {
 		doc.Set(key, jsontext.AppendString(nil, key), []byte("null"))
@@ -264,18 +260,20 @@ func (c *call) registeredNotifiers(v *storage.View, t *command.Target) (ids []en
 	if err != nil || !found {
 		return nil, err
 	}
-	err = document.EachMember(e.JSON, func(m document.Member) error {
-		name, ok := notifierOfToken(m.Key)
+	for m := range jsontext.Members(e.JSON) {
+		name, ok := notifierOfToken(m.Name())
 		if !ok || len(ids) == entities.MaxLimit {
-			return nil
+			continue
 		}
 		n, found, err := c.notifier(v, name)
-		if err == nil && found && c.Push.HasToken(n.JSON, m.Value) {
+		if err != nil {
+			return nil, err
+		}
+		if found && c.Push.HasToken(n.JSON, m.Value) {
 			ids = append(ids, n.ID)
 		}
-		return err
-	})
-	return ids, err
+	}
+	return ids, nil
 }
 
 // anyOf returns a condition that matches if property equals any of the given UUIDs. It returns nil

@@ -45,32 +45,30 @@ type notificationInput struct {
 // parseInput parses the properties of a notification from a request body.
 func (c *call) parseInput(text []byte, p document.Purpose) (*notificationInput, error) {
 	a := &notificationInput{}
-	rest := []byte{'{'}
-	err := document.EachMember(text, func(m document.Member) (err error) {
-		switch name := keys.Fold(m.Key); {
+	var rest jsontext.Builder
+	var err error
+	for m := range jsontext.Members(text) {
+		key := m.Name()
+		switch name := keys.Fold(key); {
 		case name == "payloads":
 			a.payloads = m.Value
 		case name == "canceled" || name == "cancelled":
 			a.canceled = m.Value
 		case name == "restart":
 			a.restart = m.Value[0] == 't' || m.Value[0] == '"' && strings.EqualFold(jsontext.Unquote(m.Value), "restart")
-		case keys.AnyFold(serverManagedProperties, m.Key):
+		case keys.AnyFold(serverManagedProperties, key):
 		case name == "deliver":
 			a.deliver, err = parseTimestamp("deliver", m.Value)
 		case name == "expire" || name == "expired":
 			a.expire, err = parseTimestamp("expire", m.Value)
 		default:
-			if len(rest) > 1 {
-				rest = append(rest, ',')
-			}
-			rest = append(append(append(rest, m.Quote...), ':'), m.Value...)
+			rest.Key(m.Key).Raw(m.Value)
 		}
-		return err
-	})
-	if err != nil {
-		return nil, err
+		if err != nil {
+			return nil, err
+		}
 	}
-	if a.doc, err = c.Normalize(append(rest, '}'), p, c.Now()); err != nil {
+	if a.doc, err = c.Normalize(rest.Finish(), p, c.Now()); err != nil {
 		return nil, err
 	}
 	if err := a.normalize(p); err != nil {
@@ -177,28 +175,24 @@ func (c *call) checkPayloads(v *storage.View, payloads []byte) ([]byte, error) {
 	case payloads[0] != '{':
 		return nil, fault.New(fault.IllegalArgument, `property "payloads" must be a JSON object`)
 	}
-	var list []document.Member
+	var list []jsontext.Member
 	indexes := map[string]int{}
-	err := document.EachMember(payloads, func(m document.Member) error {
-		if i, again := indexes[m.Key]; again {
+	for m := range jsontext.Members(payloads) {
+		name := m.Name()
+		if i, again := indexes[name]; again {
 			list[i].Value = m.Value
-			return nil
+			continue
 		}
 		if len(list) == maxPayloads {
-			return fault.New(fault.IllegalArgument, "notification must not have payloads for more than %d notifiers", maxPayloads)
+			return nil, fault.New(fault.IllegalArgument, "notification must not have payloads for more than %d notifiers", maxPayloads)
 		}
-		indexes[m.Key] = len(list)
+		indexes[name] = len(list)
 		list = append(list, m)
-		return nil
-	})
-	if err != nil {
-		return nil, err
 	}
-	stored := bytes.NewBuffer([]byte{'{'})
-	for i, m := range list {
-		n, found, err := c.notifier(v, m.Key)
+	for _, m := range list {
+		n, found, err := c.notifier(v, m.Name())
 		if err == nil && !found {
-			err = fault.New(fault.IllegalArgument, "notifier %q not found", fault.Ellipsize(m.Key, 128))
+			err = fault.New(fault.IllegalArgument, "notifier %q not found", fault.Ellipsize(m.Name(), 128))
 		}
 		if err == nil && m.Value[0] != 'n' {
 			err = c.Push.CheckPayload(n.JSON, m.Value)
@@ -206,16 +200,11 @@ func (c *call) checkPayloads(v *storage.View, payloads []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if i > 0 {
-			stored.WriteByte(',')
-		}
-		stored.Write(m.Quote)
-		stored.WriteByte(':')
-		if err := json.Compact(stored, m.Value); err != nil {
-			return nil, fault.Wrap(err, fault.JSONParse, "payload is not valid JSON")
-		}
 	}
-	stored.WriteByte('}')
+	var stored bytes.Buffer
+	if err := json.Compact(&stored, jsontext.ObjectOf(list...)); err != nil {
+		return nil, fault.Wrap(err, fault.JSONParse, "payload is not valid JSON")
+	}
 	return stored.Bytes(), nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
@@ -276,15 +275,17 @@ func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (notifiers []
 	if !ok || payloads.Value[0] != '{' {
 		return nil, nil
 	}
-	err = document.EachMember(payloads.Value, func(m document.Member) error {
+	for m := range jsontext.Members(payloads.Value) {
 		if m.Value[0] == 'n' {
-			return nil
+			continue
 		}
-		n, found, err := c.notifier(v, m.Key)
+		n, found, err := c.notifier(v, m.Name())
+		if err != nil {
+			return nil, err
+		}
 		if found {
 			notifiers = append(notifiers, n)
 		}
-		return err
-	})
-	return notifiers, err
+	}
+	return notifiers, nil
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/connections"
-	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
@@ -192,9 +191,10 @@ func permissionsIn(body []byte) (permissions []string, err error) {
 	if jsontext.First(body) != '{' {
 		return nil, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
-	err = document.EachMember(body, func(m document.Member) error {
-		if m.Key != "permission" && m.Key != "permissions" && m.Key != "data" {
-			return nil
+	for m := range jsontext.Members(body) {
+		name := m.Name()
+		if name != "permission" && name != "permissions" && name != "data" {
+			continue
 		}
 		var one string
 		var list []string
@@ -205,11 +205,10 @@ func permissionsIn(body []byte) (permissions []string, err error) {
 		case json.Unmarshal(m.Value, &list) == nil:
 			permissions = append(permissions, list...)
 		default:
-			return fault.New(fault.IllegalArgument, "%s must be a permission string or an array of permission strings", m.Key)
+			return nil, fault.New(fault.IllegalArgument, "%s must be a permission string or an array of permission strings", name)
 		}
-		return nil
-	})
-	return permissions, err
+	}
+	return permissions, nil
 }
 
 // mayGrant returns an error unless the caller itself holds the permission p that it wants to grant.
