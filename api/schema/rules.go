@@ -137,7 +137,7 @@ func (t *Type) ParseStamp(text json.RawMessage) (*string, error) {
 	if text[0] != '{' {
 		return nil, fault.New(fault.IllegalArgument, "\"stamp\" setting must be an object that maps property names to values")
 	}
-	object := []byte{'{'}
+	var object jsontext.Builder
 	for m := range jsontext.Members(text) {
 		if name := m.Name(); !t.stampable(name) {
 			return nil, fault.New(fault.IllegalArgument, "property %.100q of collection %s is not allowed in the \"stamp\" setting", name, t.Collection)
@@ -146,12 +146,9 @@ func (t *Type) ParseStamp(text json.RawMessage) (*string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(object) > 1 {
-			object = append(object, ',')
-		}
-		object = append(append(append(object, m.Key...), ':'), value...)
+		object.Key(m.Key).Raw(value)
 	}
-	if stamp = string(append(object, '}')); stamp == "{}" {
+	if stamp = string(object.Finish()); stamp == "{}" {
 		stamp = ""
 	}
 	_, err := rule.ParseStamp(stamp)

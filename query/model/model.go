@@ -295,8 +295,7 @@ func equalDecoded(a, b any) bool {
 // callback receives each member and its case-folded name. If all members are kept, filter returns
 // object itself.
 func filter(meter *work.Meter, object []byte, keep func(m jsontext.Member, name string) (bool, error)) ([]byte, error) {
-	kept, removed := make([]byte, 1, len(object)+1), false
-	kept[0] = '{'
+	kept, removed := jsontext.BuildObject(make([]byte, 0, len(object)+1)), false
 	for m := range jsontext.Members(object) {
 		if !meter.Charge(memberCost(m)) {
 			return nil, work.ErrExceeded
@@ -306,26 +305,20 @@ func filter(meter *work.Meter, object []byte, keep func(m jsontext.Member, name 
 			return nil, err
 		}
 		if removed = removed || !ok; ok {
-			kept = appendMember(kept, m.Key, m.Value)
+			kept.Key(m.Key).Raw(m.Value)
 		}
 	}
 	if !removed {
 		return object, nil
 	}
-	return append(kept, '}'), nil
-}
-
-// appendMember appends a member to an unfinished JSON object that starts at the beginning of dst.
-func appendMember(dst, key, value []byte) []byte {
-	if len(dst) > 1 {
-		dst = append(dst, ',')
-	}
-	return append(append(append(dst, key...), ':'), value...)
+	return kept.Finish(), nil
 }
 
 // With returns a copy of a compact JSON object with an additional property.
 func With(object []byte, name string, value []byte) []byte {
-	return append(appendMember(slices.Clone(object[:len(object)-1]), Quote(name), value), '}')
+	b := jsontext.Extend(object)
+	b.Key(Quote(name)).Raw(value)
+	return b.Finish()
 }
 
 // Quote encodes a string as JSON.
@@ -349,13 +342,13 @@ func (m *Model) WithDefaults(meter *work.Meter, object []byte) ([]byte, error) {
 		}
 		present[member.Folded()] = true
 	}
-	extended := slices.Clone(object[:len(object)-1])
+	extended := jsontext.Extend(object)
 	for member := range jsontext.Members(m.defaults) {
 		if meter.Add(memberCost(member)); !present[member.Folded()] {
-			extended = appendMember(extended, member.Key, member.Value)
+			extended.Key(member.Key).Raw(member.Value)
 		}
 	}
-	return append(extended, '}'), nil
+	return extended.Finish(), nil
 }
 
 // ForSchema returns the part of an entity's properties that is validated against the collection's

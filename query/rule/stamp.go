@@ -169,21 +169,15 @@ func setProperty(object []byte, name string, value []byte) []byte {
 	if err != nil { // Marshaling a string never fails.
 		panic(err)
 	}
-	dst := append(make([]byte, 0, len(object)+len(key)+len(value)+2), '{')
-	add := func(key, value []byte) {
-		if len(dst) > 1 {
-			dst = append(dst, ',')
-		}
-		dst = append(append(append(dst, key...), ':'), value...)
-	}
+	b := jsontext.BuildObject(make([]byte, 0, len(object)+len(key)+len(value)+2))
 	folded := keys.Fold(name)
 	for m := range jsontext.Members(object) {
 		if !m.Is(folded) {
-			add(m.Key, m.Value)
+			b.Key(m.Key).Raw(m.Value)
 		}
 	}
-	add(key, value)
-	return append(dst, '}')
+	b.Key(key).Raw(value)
+	return b.Finish()
 }
 
 // EqualValues reports whether two JSON values are equivalent. UUIDs and numbers are compared by

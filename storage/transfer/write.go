@@ -9,9 +9,9 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"strconv"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Writer writes an export file. The caller must write the lines in this order: header, collections,
@@ -66,27 +66,25 @@ func (w *Writer) Collection(c Collection) {
 // [MustMarshal].
 func (w *Writer) Entity(collection []byte, e *entity.Entity, permissions []string, credentials []Credential) {
 	w.end.Entities++
-	b := w.line[:0]
-	b = append(append(b, `{"kind":"entity","collection":`...), collection...)
-	b = append(e.ID.AppendText(append(b, `,"uuid":"`...)), `","created":`...)
-	b = strconv.AppendInt(b, e.Created, 10)
-	b = strconv.AppendInt(append(b, `,"modified":`...), e.Modified, 10)
-	b = append(append(b, `,"data":`...), e.JSON...)
+	b := w.startEntityLine("entity", collection, e.ID)
+	b.Name("created").Int(e.Created)
+	b.Name("modified").Int(e.Modified)
+	b.Name("data").Raw(e.JSON)
 	if len(permissions) > 0 {
-		b = w.appendField(b, "permissions", permissions)
+		b.Name("permissions").Raw(w.marshal(permissions))
 	}
 	if len(credentials) > 0 {
-		b = w.appendField(b, "credentials", credentials)
+		b.Name("credentials").Raw(w.marshal(credentials))
 	}
-	w.writeLine(append(b, '}', '\n'))
+	w.writeLine(append(b.Finish(), '\n'))
 }
 
-func (w *Writer) appendField(b []byte, name string, value any) []byte {
+func (w *Writer) marshal(value any) []byte {
 	text, err := json.Marshal(value)
 	if err != nil && w.err == nil {
 		w.err = err
 	}
-	return append(append(append(append(b, `,"`...), name...), `":`...), text...)
+	return text
 }
 
 // MustMarshal returns the JSON encoding of value, and panics if value cannot be encoded. Use it to
@@ -103,16 +101,22 @@ func MustMarshal(value any) []byte {
 // must be JSON-encoded.
 func (w *Writer) Edge(member bool, source []byte, from entity.ID, verb []byte, target []byte, to entity.ID) {
 	w.end.Edges++
-	kind := `{"kind":"connection","verb":`
+	kind := "connection"
 	if member {
-		kind = `{"kind":"membership","verb":`
+		kind = "membership"
 	}
-	b := append(append(w.line[:0], kind...), verb...)
-	b = append(append(b, `,"source":[`...), source...)
-	b = append(from.AppendText(append(b, `,"`...)), `"],"target":[`...)
-	b = append(b, target...)
-	b = append(to.AppendText(append(b, `,"`...)), `"]}`...)
-	w.writeLine(append(b, '\n'))
+	b := jsontext.BuildObject(w.line[:0])
+	endpoint := func(name string, collection []byte, id entity.ID) {
+		b.Name(name).StartArray()
+		b.Raw(collection)
+		b.Quoted(id.AppendText)
+		b.EndArray()
+	}
+	b.Name("kind").Text(kind)
+	b.Name("verb").Raw(verb)
+	endpoint("source", source, from)
+	endpoint("target", target, to)
+	w.writeLine(append(b.Finish(), '\n'))
 }
 
 // Data writes a chunk of an entity's file. The collection name must be JSON-encoded. The metadata
@@ -120,30 +124,29 @@ func (w *Writer) Edge(member bool, source []byte, from entity.ID, verb []byte, t
 func (w *Writer) Data(collection []byte, d *Data) {
 	w.end.Chunks++
 	b := w.startEntityLine("data", collection, d.ID)
-	b = append(d.Blob.AppendText(append(b, `,"blob":"`...)), `","size":`...)
-	b = strconv.AppendUint(b, d.Size, 10)
-	b = strconv.AppendUint(append(b, `,"chunk":`...), d.Chunk, 10)
-	b = strconv.AppendUint(append(b, `,"offset":`...), d.Offset, 10)
+	b.Name("blob").Quoted(d.Blob.AppendText)
+	b.Name("size").Uint(d.Size)
+	b.Name("chunk").Uint(d.Chunk)
+	b.Name("offset").Uint(d.Offset)
 	if len(d.Metadata) > 0 {
-		b = append(append(b, `,"metadata":`...), d.Metadata...)
+		b.Name("metadata").Raw(d.Metadata)
 	}
-	b = base64.StdEncoding.AppendEncode(append(b, `,"bytes":"`...), d.Bytes)
-	w.writeLine(append(b, '"', '}', '\n'))
+	b.Name("bytes").Quoted(func(dst []byte) []byte { return base64.StdEncoding.AppendEncode(dst, d.Bytes) })
+	w.writeLine(append(b.Finish(), '\n'))
 }
 
 // Feed writes a batch of activities from a feed or outbox. The collection name must be
 // JSON-encoded.
 func (w *Writer) Feed(collection []byte, f *Feed) {
 	w.end.Feeds++
-	b := append(w.startEntityLine("feed", collection, f.ID), `,"list":"`...)
-	b = append(append(b, f.List...), `","activities":[`...)
-	for i := range f.Activities {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = append(f.Activities[i].AppendText(append(b, '"')), '"')
+	b := w.startEntityLine("feed", collection, f.ID)
+	b.Name("list").Text(f.List)
+	b.Name("activities").StartArray()
+	for _, id := range f.Activities {
+		b.Quoted(id.AppendText)
 	}
-	w.writeLine(append(b, ']', '}', '\n'))
+	b.EndArray()
+	w.writeLine(append(b.Finish(), '\n'))
 }
 
 // MarshalLine returns the encoding of l in the export format, including the trailing newline.
@@ -216,9 +219,12 @@ func (e *EdgeEnd) pair() [2]string {
 	return [2]string{e.Collection, e.ID.String()}
 }
 
-func (w *Writer) startEntityLine(kind string, collection []byte, id entity.ID) []byte {
-	b := append(append(append(w.line[:0], `{"kind":"`...), kind...), `","collection":`...)
-	return append(id.AppendText(append(append(b, collection...), `,"uuid":"`...)), '"')
+func (w *Writer) startEntityLine(kind string, collection []byte, id entity.ID) jsontext.Builder {
+	b := jsontext.BuildObject(w.line[:0])
+	b.Name("kind").Text(kind)
+	b.Name("collection").Raw(collection)
+	b.Name("uuid").Quoted(id.AppendText)
+	return b
 }
 
 // counterFields holds the fields that all counter lines have in common.

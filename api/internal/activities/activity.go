@@ -117,12 +117,9 @@ func setDefaultString(object []byte, name, s string) []byte {
 
 // withMember returns a copy of the JSON object with the given member appended.
 func withMember(object []byte, name string, value []byte) []byte {
-	b := append(make([]byte, 0, len(object)+len(name)+len(value)+8), object[:len(object)-1]...)
-	if len(b) > 1 {
-		b = append(b, ',')
-	}
-	b = append(jsontext.AppendString(b, name), ':')
-	return append(append(b, value...), '}')
+	b := jsontext.Extend(object)
+	b.Name(name).Raw(value)
+	return b.Finish()
 }
 
 // normalizeActivity converts the objects nested in an activity to their stored form: null members
@@ -212,17 +209,14 @@ func normalizeLink(value []byte) []byte {
 
 // withoutNulls returns a copy of the JSON object with its null members removed.
 func withoutNulls(object []byte) []byte {
-	b := []byte{'{'}
+	var b jsontext.Builder
 	for m := range jsontext.Members(object) {
 		if m.Value[0] == 'n' {
 			continue
 		}
-		if len(b) > 1 {
-			b = append(b, ',')
-		}
-		b = append(append(append(b, m.Key...), ':'), m.Value...)
+		b.Key(m.Key).Raw(m.Value)
 	}
-	return append(b, '}')
+	return b.Finish()
 }
 
 // orderByPublished makes publication time the default sort order for a query over the activities

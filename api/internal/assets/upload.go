@@ -198,14 +198,11 @@ func (in *receivedUpload) propertiesJSON() []byte {
 	if in.strict {
 		return []byte(in.form.Properties[0].Value)
 	}
-	dst := []byte{'{'}
-	for i, p := range in.form.Properties {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = jsontext.AppendString(append(jsontext.AppendString(dst, p.Name), ':'), p.Value)
+	var b jsontext.Builder
+	for _, p := range in.form.Properties {
+		b.Name(p.Name).Text(p.Value)
 	}
-	return append(dst, '}')
+	return b.Finish()
 }
 
 // appendFileProperties adds the file's metadata to a JSON object. For a small text file that was
@@ -214,26 +211,19 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 	if in.file == nil || in.file.TooLarge {
 		return object, nil
 	}
-	object = object[:len(object)-1]
-	member := func(name string) {
-		if len(object) > 1 {
-			object = append(object, ',')
-		}
-		object = append(jsontext.AppendString(object, name), ':')
-	}
-	member(command.FileMetadata)
-	object = append(object, `{"content-type":`...)
-	object = jsontext.AppendString(object, in.mediaType)
-	object = strconv.AppendInt(append(object, `,"content-length":`...), in.file.Size, 10)
-	object = strconv.AppendInt(append(object, `,"last-modified":`...), now, 10)
-	object = append(append(append(object, `,"etag":"\"`...), in.file.Checksum...), `\""`...)
-	object = append(append(append(object, `,"checksum":"`...), in.file.Checksum...), '"')
+	b := jsontext.Extend(object)
+	b.Name(command.FileMetadata).StartObject()
+	b.Name("content-type").Text(in.mediaType)
+	b.Name("content-length").Int(in.file.Size)
+	b.Name("last-modified").Int(now)
+	b.Name("etag").Text(`"` + in.file.Checksum + `"`)
+	b.Name("checksum").Text(in.file.Checksum)
 	if in.name != "" {
-		object = jsontext.AppendString(append(object, `,"filename":`...), in.name)
+		b.Name("filename").Text(in.name)
 	}
-	object = append(object, '}')
+	b.EndObject()
 	if in.form == nil {
-		return append(object, '}'), nil
+		return b.Finish(), nil
 	}
 	if !in.strict && in.form.FileIsText && in.file.Size > 0 && in.file.Size <= maxFileText {
 		text := make([]byte, in.file.Size)
@@ -242,21 +232,19 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 		}
 		if utf8.Valid(text) {
 			// Remove a form part such as "FILE", because property names must be unique in any case.
-			others, err := new(jsontext.Merger).Merge(append(object, '}'), []byte(`{"`+fileText+`":null}`), nil)
+			others, err := new(jsontext.Merger).Merge(b.Finish(), []byte(`{"`+fileText+`":null}`), nil)
 			if err != nil {
 				return nil, err
 			}
-			object = others[:len(others)-1]
-			member(fileText)
-			object = jsontext.AppendString(object, string(text))
-			return append(object, '}'), nil
+			b = jsontext.Extend(others)
+			b.Name(fileText).Text(string(text))
+			return b.Finish(), nil
 		}
 	}
 	if !create {
-		member(fileText)
-		object = append(object, "null"...)
+		b.Name(fileText).Null()
 	}
-	return append(object, '}'), nil
+	return b.Finish(), nil
 }
 
 // attach handles the upload of a file to a single entity. If the entity does not exist, attach
@@ -389,8 +377,9 @@ func (c *call) storeAndAttach(in *receivedUpload, change command.UpdateEntity) (
 		}
 		return c.Propose(all)
 	case in.file.TooLarge:
-		op.Rejected = append(jsontext.AppendString([]byte(`{"error":`),
-			fmt.Sprintf("Asset size %d is larger than max size of %d", in.file.Size, c.store.Spool().FileBytes())), '}')
+		var b jsontext.Builder
+		b.Name("error").Text(fmt.Sprintf("Asset size %d is larger than max size of %d", in.file.Size, c.store.Spool().FileBytes()))
+		op.Rejected = b.Finish()
 		c.Echo(command.FileMetadata, op.Rejected)
 	default:
 		var err error

@@ -87,32 +87,27 @@ func addOperation(all *entities.Operations, refs references, o *operation) error
 
 // encodeResults returns the results of the operations as a JSON array.
 func encodeResults(steps []command.Step, adds [][]command.Addend) []byte {
-	dst := []byte{'['}
+	b := jsontext.BuildArray(nil)
 	for i := range steps {
 		s := &steps[i]
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = append(append(append(dst, `{"result":"`...), resultName(s.Action)...), '"')
+		b.StartObject()
+		b.Name("result").Text(resultName(s.Action))
 		if !s.ID.IsZero() { // The ID is zero if the caller may not read the entity.
-			dst = append(s.ID.AppendText(append(dst, `,"uuid":"`...)), '"')
+			b.Name("uuid").Quoted(s.ID.AppendText)
 		}
 		if s.ETag.Rev != 0 {
-			dst = append(s.ETag.Append(append(dst, `,"etag":"`...)), '"')
+			b.Name("etag").Quoted(s.ETag.Append)
 		}
 		if len(s.Added) > 0 && len(s.Added) == len(adds[i]) {
-			dst = append(dst, `,"added":{`...)
+			b.Name("added").StartObject()
 			for j, sum := range s.Added {
-				if j > 0 {
-					dst = append(dst, ',')
-				}
-				dst = append(append(jsontext.AppendString(dst, adds[i][j].Path()), ':'), sum...)
+				b.Name(adds[i][j].Path()).Raw([]byte(sum))
 			}
-			dst = append(dst, '}')
+			b.EndObject()
 		}
-		dst = append(dst, '}')
+		b.EndObject()
 	}
-	return append(dst, ']')
+	return b.Finish()
 }
 
 func resultName(d command.Action) string {

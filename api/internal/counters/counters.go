@@ -253,30 +253,29 @@ func distinct(requested []*series) []*series {
 
 // readSeries reads the given series and returns them as a JSON array.
 func (c *call) readSeries(v *storage.View, list []*series, timeSpan *span) ([]byte, error) {
-	text := []byte{'['}
+	b := jsontext.BuildArray(nil)
 	remaining := maxBuckets
-	for i, s := range list {
+	for _, s := range list {
 		if err := c.Req.Context().Err(); err != nil {
 			return nil, context.Cause(c.Req.Context())
 		}
-		if i > 0 {
-			text = append(text, ',')
-		}
-		text = jsontext.AppendString(append(text, `{"name":`...), s.name)
+		b.StartObject()
+		b.Name("name").Text(s.name)
 		for _, d := range [...]struct{ name, value string }{{"user", s.user}, {"group", s.group}, {"category", s.category}} {
 			if d.value != "" {
-				text = jsontext.AppendString(append(jsontext.AppendString(append(text, ','), d.name), ':'), d.value)
+				b.Name(d.name).Text(d.value)
 			}
 		}
-		text = append(text, `,"values":[`...)
+		b.Name("values").StartArray()
 		buckets, pad, err := c.buckets(v, s, timeSpan, &remaining)
 		if err != nil {
 			return nil, err
 		}
-		text = timeSpan.appendValues(text, buckets, pad)
-		text = append(text, ']', '}')
+		timeSpan.appendValues(&b, buckets, pad)
+		b.EndArray()
+		b.EndObject()
 	}
-	return append(text, ']'), nil
+	return b.Finish(), nil
 }
 
 // buckets reads the buckets of one series. It returns known == false if the counter does not exist
@@ -302,27 +301,24 @@ func (c *call) buckets(v *storage.View, s *series, timeSpan *span, remaining *in
 
 // appendValues appends the buckets to dst as JSON, in chronological order. If the span is padded,
 // buckets without data are included with the value 0.
-func (s *span) appendValues(dst []byte, list []storage.Bucket, known bool) []byte {
-	first := true
+func (s *span) appendValues(dst *jsontext.Builder, list []storage.Bucket, known bool) {
 	add := func(at, value int64) {
-		if !first {
-			dst = append(dst, ',')
-		}
-		first = false
-		dst = strconv.AppendInt(append(dst, `{"timestamp":`...), at, 10)
-		dst = append(strconv.AppendInt(append(dst, `,"value":`...), value, 10), '}')
+		dst.StartObject()
+		dst.Name("timestamp").Int(at)
+		dst.Name("value").Int(value)
+		dst.EndObject()
 	}
 	if s.resolution == entity.Whole {
 		for _, b := range list {
 			add(totalTimestamp, b.Value)
 		}
-		return dst
+		return
 	}
 	if !s.pad || !known {
 		for _, b := range list {
 			add(b.At, b.Value)
 		}
-		return dst
+		return
 	}
 	for at := s.from; at <= s.to; at += s.resolution.Interval() {
 		value := int64(0)
@@ -331,5 +327,4 @@ func (s *span) appendValues(dst []byte, list []storage.Bucket, known bool) []byt
 		}
 		add(at, value)
 	}
-	return dst
 }

@@ -1,7 +1,6 @@
 package counters
 
 import (
-	"bytes"
 	"cmp"
 	"math"
 	"slices"
@@ -347,11 +346,9 @@ func withMessage(object []byte) []byte {
 	if found || len(object) < 2 {
 		return object
 	}
-	object = bytes.Clone(object[:len(object)-1])
-	if len(object) > 1 {
-		object = append(object, ',')
-	}
-	return append(object, `"message":null}`...)
+	b := jsontext.Extend(object)
+	b.Name("message").Null()
+	return b.Finish()
 }
 
 // queue handles a GET request for events that has no query. It returns the events created after the
@@ -440,18 +437,20 @@ func (c *call) position(v *storage.View, queryReq *query.Request, after entity.I
 // appendMessage appends an event to dst in the abbreviated form used by the "messages" array of a
 // queue response.
 func appendMessage(dst []byte, e *entity.Entity) []byte {
-	dst = e.ID.AppendText(append(dst, `{"uuid":"`...))
-	dst = append(dst, `","type":"event"`...)
+	b := jsontext.BuildObject(dst)
+	b.Name("uuid").Quoted(e.ID.AppendText)
+	b.Name("type").Text("event")
 	message := []byte("null")
 	for m := range jsontext.Members(e.JSON) {
 		switch {
 		case m.Is("message"):
 			message = m.Value
 		case m.Is("category"):
-			dst = append(append(dst, `,"category":`...), m.Value...)
+			b.Name("category").Raw(m.Value)
 		case m.Is("timestamp"):
-			dst = append(append(dst, `,"timestamp":`...), m.Value...)
+			b.Name("timestamp").Raw(m.Value)
 		}
 	}
-	return append(append(append(dst, `,"message":`...), message...), '}')
+	b.Name("message").Raw(message)
+	return b.Finish()
 }

@@ -2,7 +2,6 @@ package directory
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -39,38 +38,38 @@ func IsServerProperty(property string) bool {
 // never been used. Administrator-only properties are omitted unless administrator is true. Counts
 // are omitted for the collections named in uncounted.
 func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.Entity, collections []storage.Collection, administrator bool, uncounted ...string) ([]byte, error) {
-	dst = append(dst, `{"uuid":"`...)
-	dst = app.ID.AppendText(dst)
-	dst = append(dst, `","type":"application","name":`...)
-	dst = jsontext.AppendString(dst, app.OrganizationName+"/"+app.Name)
-	dst = strconv.AppendInt(append(dst, `,"created":`...), record.Created, 10)
-	dst = strconv.AppendInt(append(dst, `,"modified":`...), record.Modified, 10)
+	b := jsontext.BuildObject(dst)
+	b.Name("uuid").Quoted(app.ID.AppendText)
+	b.Name("type").Text("application")
+	b.Name("name").Text(app.OrganizationName + "/" + app.Name)
+	b.Name("created").Int(record.Created)
+	b.Name("modified").Int(record.Modified)
 	members := jsontext.NewObject(record.JSON)
 	for m, ok := members.Next(); ok; m, ok = members.Next() {
 		if name := m.Name(); !IsServerProperty(name) && (administrator || !keys.SameFold(name, RedirectURIs)) {
-			dst = append(append(jsontext.AppendString(append(dst, ','), name), ':'), m.Value...)
+			b.Name(name).Raw(m.Value)
 		}
 	}
 	if err := members.Err(); err != nil {
 		return nil, fault.Wrap(err, fault.Corrupt, "record %s is not valid JSON", record.ID)
 	}
-	dst = jsontext.AppendString(append(dst, `,"organizationName":`...), app.OrganizationName)
-	dst = jsontext.AppendString(append(dst, `,"applicationName":`...), app.Name)
-	dst = append(dst, `,"metadata":{"collections":{`...)
-	for i, c := range withStandardCollections(collections) {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = append(jsontext.AppendString(dst, c.Name), `:{"title":`...)
-		dst = jsontext.AppendString(dst, title(c.Name))
+	b.Name("organizationName").Text(app.OrganizationName)
+	b.Name("applicationName").Text(app.Name)
+	b.Name("metadata").StartObject()
+	b.Name("collections").StartObject()
+	for _, c := range withStandardCollections(collections) {
+		b.Name(c.Name).StartObject()
+		b.Name("title").Text(title(c.Name))
 		if !slices.Contains(uncounted, c.Name) {
-			dst = strconv.AppendUint(append(dst, `,"count":`...), c.Count, 10)
+			b.Name("count").Uint(c.Count)
 		}
-		dst = jsontext.AppendString(append(dst, `,"name":`...), c.Name)
-		dst = jsontext.AppendString(append(dst, `,"type":`...), typeOf(c.Name))
-		dst = append(dst, '}')
+		b.Name("name").Text(c.Name)
+		b.Name("type").Text(typeOf(c.Name))
+		b.EndObject()
 	}
-	return append(dst, '}', '}', '}'), nil
+	b.EndObject()
+	b.EndObject()
+	return b.Finish(), nil
 }
 
 // withStandardCollections adds the collections that are always listed, and sorts the result by

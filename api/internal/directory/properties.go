@@ -37,19 +37,11 @@ type Fields map[string]json.RawMessage
 
 // JSON encodes the fields as a compact JSON object.
 func (f Fields) JSON() []byte {
-	names := make([]string, 0, len(f))
-	for name := range f {
-		names = append(names, name)
+	var b jsontext.Builder
+	for _, name := range slices.Sorted(maps.Keys(f)) {
+		b.Key(quoted(name)).Raw(f[name])
 	}
-	slices.Sort(names)
-	dst := []byte{'{'}
-	for i, name := range names {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = append(append(append(dst, quoted(name)...), ':'), f[name]...)
-	}
-	return append(dst, '}')
+	return b.Finish()
 }
 
 // Entity returns a new entity with the fields as its content, for storage in the management
@@ -228,16 +220,13 @@ func appendWithoutPasswords(dst, value []byte) []byte {
 
 // customPropertiesJSON returns the custom properties of a record as a JSON object.
 func customPropertiesJSON(v *record) []byte {
-	dst := []byte{'{'}
+	var b jsontext.Builder
 	for m := range jsontext.Members(v.json) {
 		if name, ok := strings.CutPrefix(m.Name(), customPrefix); ok {
-			if len(dst) > 1 {
-				dst = append(dst, ',')
-			}
-			dst = append(append(jsontext.AppendString(dst, name), ':'), m.Value...)
+			b.Name(name).Raw(m.Value)
 		}
 	}
-	return append(dst, '}')
+	return b.Finish()
 }
 
 // SetSetting sets an organization setting. An empty value removes the setting.

@@ -311,18 +311,15 @@ func (d *Document) JSON(p Purpose) ([]byte, error) {
 	if size > command.MaxEntity {
 		return nil, tooLarge()
 	}
-	dst := append(make([]byte, 0, size), '{')
+	b := jsontext.BuildObject(make([]byte, 0, size))
 	for i := range d.Properties {
 		pr := &d.Properties[i]
 		if pr.Value == nil || (pr.Empty && p == ForCreate) {
 			continue
 		}
-		if len(dst) > 1 {
-			dst = append(dst, ',')
-		}
-		dst = append(append(append(dst, pr.quote...), ':'), pr.Value...)
+		b.Key(pr.quote).Raw(pr.Value)
 	}
-	return append(dst, '}'), nil
+	return b.Finish(), nil
 }
 
 func tooLarge() error {

@@ -390,8 +390,10 @@ func (x *expander) appendAggregate(dst []byte, a *query.Aggregation, limit int) 
 	if err == nil {
 		err = x.take(0, len(rows))
 	}
-	if dst = append(append(dst, `{"rows":`...), rows...); more {
-		dst = append(dst, `,"more":true`...)
+	b := jsontext.BuildObject(dst)
+	b.Name("rows").Raw(rows)
+	if more {
+		b.Name("more").Bool(true)
 	}
-	return append(dst, '}'), err
+	return b.Finish(), err
 }

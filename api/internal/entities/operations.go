@@ -260,7 +260,9 @@ func validateIncremented(c *Call, t command.Target, body []byte, name, sample st
 	if keys.AnyFold(c.Type.Unique, name) {
 		return fault.New(fault.IllegalArgument, "cannot increment unique property %.100s", name)
 	}
-	update, err := c.MergeCommand(t, append(jsontext.AppendString([]byte{'{'}, name), ":"+sample+"}"...))
+	var patch jsontext.Builder
+	patch.Name(name).Raw([]byte(sample))
+	update, err := c.MergeCommand(t, patch.Finish())
 	if err != nil {
 		return err
 	}

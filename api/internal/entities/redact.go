@@ -88,8 +88,9 @@ func (c *Call) RedactEntity(e *entity.Entity) (err error) {
 			e.JSON = replacement
 		}
 		if c.sent.withheld != "" {
-			removal := append(jsontext.AppendString([]byte{'{'}, c.sent.withheld), ":null}"...)
-			e.JSON, err = new(jsontext.Merger).Merge(e.JSON, removal, nil)
+			var removal jsontext.Builder
+			removal.Name(c.sent.withheld).Null()
+			e.JSON, err = new(jsontext.Merger).Merge(e.JSON, removal.Finish(), nil)
 		}
 	case c.sent.patch != nil:
 		e.JSON, err = c.sent.patch.JSON(document.ForCreate)

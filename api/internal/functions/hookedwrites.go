@@ -165,22 +165,20 @@ func difference(from, to []byte) []byte {
 	for m := range jsontext.Members(from) {
 		remaining[m.Folded()] = m.Value
 	}
-	var patch []byte
-	add := func(key, value []byte) { patch = append(append(append(append(patch, ','), key...), ':'), value...) }
+	var patch jsontext.Builder
 	for m := range jsontext.Members(to) {
 		if !bytes.Equal(remaining[m.Folded()], m.Value) {
-			add(m.Key, m.Value)
+			patch.Key(m.Key).Raw(m.Value)
 		}
 		delete(remaining, m.Folded())
 	}
 	for m := range jsontext.Members(from) {
 		if remaining[m.Folded()] != nil {
-			add(m.Key, []byte("null"))
+			patch.Key(m.Key).Null()
 		}
 	}
-	if patch == nil {
+	if patch.IsEmpty() {
 		return nil
 	}
-	patch[0] = '{'
-	return append(patch, '}')
+	return patch.Finish()
 }

@@ -340,12 +340,7 @@ func increment(value []byte, path []string, amount string) (_ []byte, ok bool) {
 		at, members = len(members), append(members, jsontext.Member{Key: model.Quote(path[0])})
 	}
 	members[at].Value, ok = increment(members[at].Value, path[1:], amount)
-	var object []byte
-	for _, m := range members {
-		object = append(append(append(append(object, ','), m.Key...), ':'), m.Value...)
-	}
-	object[0] = '{'
-	return append(object, '}'), ok
+	return jsontext.ObjectOf(members...), ok
 }
 
 // link returns the operation that connects or disconnects two entities. It reads neither of them.

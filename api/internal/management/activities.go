@@ -165,16 +165,12 @@ func renderActivity(e *entity.Entity, path string) (json.RawMessage, error) {
 		return nil, fault.New(fault.Corrupt, "activity %s is not valid JSON", e.ID)
 	}
 	rendered := *e
-	rendered.JSON = []byte{'{'}
+	var b jsontext.Builder
 	for name, value := range jsontext.Value(e.JSON).Members() {
-		if name == audience {
-			continue
+		if name != audience {
+			b.Name(name).Raw(jsontext.AppendValue(nil, value))
 		}
-		if len(rendered.JSON) > 1 {
-			rendered.JSON = append(rendered.JSON, ',')
-		}
-		rendered.JSON = jsontext.AppendValue(append(jsontext.AppendString(rendered.JSON, name), ':'), value)
 	}
-	rendered.JSON = append(rendered.JSON, '}')
+	rendered.JSON = b.Finish()
 	return wire.AppendEntity(nil, &rendered, &wire.Shape{Type: "activity", Path: path}, nil), nil
 }

@@ -38,30 +38,30 @@ const guest = "guest"
 // selects its recipients. The sender's identity is stored with the target, unless it is
 // query.Unrestricted, so that delivery can be limited to the recipients that the sender may read.
 func appendPathQuery(dst []byte, target []pathToken, by query.Viewer) []byte {
-	dst = append(dst, `{"pathTokens":[`...)
-	for i := range target {
-		t := &target[i]
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = jsontext.AppendString(append(dst, `{"collection":`...), t.Collection)
+	b := jsontext.BuildObject(dst)
+	b.Name("pathTokens").StartArray()
+	for _, t := range target {
+		b.StartObject()
+		b.Name("collection").Text(t.Collection)
 		if t.Identifier != nil {
-			dst = jsontext.AppendString(append(dst, `,"identifier":{"type":"UUID","value":`...), t.Identifier.Value)
-			dst = append(dst, '}')
+			b.Name("identifier").StartObject()
+			b.Name("type").Text("UUID")
+			b.Name("value").Text(t.Identifier.Value)
+			b.EndObject()
 		} else {
-			dst = jsontext.AppendString(append(dst, `,"query":`...), t.Query)
+			b.Name("query").Text(t.Query)
 		}
-		dst = append(dst, '}')
+		b.EndObject()
 	}
-	dst = append(dst, ']')
+	b.EndArray()
 	switch {
 	case by == query.Unrestricted:
 	case by.User.IsZero():
-		dst = append(dst, `,"for":"`+guest+`"`...)
+		b.Name("for").Text(guest)
 	default:
-		dst = append(by.User.AppendText(append(dst, `,"for":"`...)), '"')
+		b.Name("for").Quoted(by.User.AppendText)
 	}
-	return append(dst, '}')
+	return b.Finish()
 }
 
 // hasQuery reports whether any part of a notification's recipient path selects entities by query.

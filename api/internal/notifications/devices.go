@@ -99,8 +99,10 @@ func (c *call) claimToken(property, token string, step entities.Step) error {
 		return err
 	}
 	slices.SortFunc(devices, func(a, b entity.Entity) int { return cmp.Compare(b.Rev, a.Rev) })
-	patch := append(jsontext.AppendString([]byte{'{'}, property), `:null,`...)
-	patch = append(jsontext.AppendString(patch, registrationProperty(property)), `:null}`...)
+	var b jsontext.Builder
+	b.Name(property).Null()
+	b.Name(registrationProperty(property)).Null()
+	patch := b.Finish()
 	for i := 1; i < len(devices); i++ {
 		step.Attempt = i
 		_, err := c.ProposeInternal(command.ReviseEntity{

@@ -2,7 +2,6 @@ package notifications
 
 import (
 	"encoding/json"
-	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/document"
@@ -46,11 +45,12 @@ func recordRegistrations(doc *document.Document, now int64) error {
 		}
 		n := registration{name: registrationProperty(p.Key), value: []byte("null")}
 		if !p.Empty {
-			n.value = strconv.AppendInt([]byte(`{"at":`), now, 10)
+			var b jsontext.Builder
+			b.Name("at").Int(now)
 			if endpoint, ok := endpointOf(p.Value); ok && p.Value[0] == '"' {
-				n.value = jsontext.AppendString(append(n.value, `,"endpoint":`...), endpoint)
+				b.Name("endpoint").Text(endpoint)
 			}
-			n.value = append(n.value, '}')
+			n.value = b.Finish()
 		}
 		list = append(list, n)
 	}

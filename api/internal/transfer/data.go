@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"io"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -235,29 +234,22 @@ func metadataOf(d *transfer.Data, now int64) []byte {
 	if m.Modified <= 0 || m.Modified > now+clockMargin {
 		m.Modified = now
 	}
-	b := []byte{'{'}
+	var b jsontext.Builder
 	member := func(name, text string) {
-		if text == "" || len(text) > maxMetadataString || !printable(text) {
-			return
+		if text != "" && len(text) <= maxMetadataString && printable(text) {
+			b.Name(name).Text(text)
 		}
-		if len(b) > 1 {
-			b = append(b, ',')
-		}
-		b = jsontext.AppendString(append(jsontext.AppendString(b, name), ':'), text)
 	}
 	member("content-type", m.Type)
-	if len(b) > 1 {
-		b = append(b, ',')
-	}
-	b = strconv.AppendUint(append(b, `"content-length":`...), d.Size, 10)
-	b = strconv.AppendInt(append(b, `,"last-modified":`...), m.Modified, 10)
+	b.Name("content-length").Uint(d.Size)
+	b.Name("last-modified").Int(m.Modified)
 	member("etag", m.ETag)
 	member("checksum", m.Checksum)
 	if name := document.CleanFileName(m.Name); name != "" { // A download encodes the name for its header.
-		b = jsontext.AppendString(append(b, `,"filename":`...), name)
+		b.Name("filename").Text(name)
 	}
 	member("error", m.Error)
-	return append(b, '}')
+	return b.Finish()
 }
 
 func printable(text string) bool {

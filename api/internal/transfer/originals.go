@@ -28,20 +28,18 @@ func keepOriginals(object []byte) ([]byte, error) {
 	if len(renamed) == 0 || isExportedEntity(object) {
 		return object, nil
 	}
-	var kept []byte
+	var kept jsontext.Builder
 	for m := range jsontext.Members(object) {
 		switch name := m.Name(); {
 		case renamed[m.Folded()]:
 			return nil, fault.New(fault.IllegalArgument, "column name %.100q is reserved for importing column %.100q; rename one of the columns", name, m.Folded()[len(originalPrefix):])
 		case schema.Dropped(name):
-			kept = jsontext.AppendString(append(kept, ','), originalPrefix+name)
+			kept.Name(originalPrefix + name).Raw(m.Value)
 		default:
-			kept = append(append(kept, ','), m.Key...)
+			kept.Key(m.Key).Raw(m.Value)
 		}
-		kept = append(append(kept, ':'), m.Value...)
 	}
-	kept[0] = '{'
-	return append(kept, '}'), nil
+	return kept.Finish(), nil
 }
 
 // isExportedEntity reports whether a row looks like an entity exported by a server. The

@@ -126,7 +126,7 @@ func RestoreDigits(stored, patch []byte) ([]byte, error) {
 	for m := range jsontext.Members(stored) {
 		current[m.Folded()] = m.Value
 	}
-	var restored []byte
+	var restored jsontext.Builder
 	for m := range jsontext.Members(patch) {
 		value := current[m.Folded()]
 		if value == nil || !isSameValue(value, m.Value) {
@@ -136,10 +136,9 @@ func RestoreDigits(stored, patch []byte) ([]byte, error) {
 			}
 			value = numbers.fromJavaScript(m.Value)
 		}
-		restored = append(append(append(append(restored, ','), m.Key...), ':'), value...)
+		restored.Key(m.Key).Raw(value)
 	}
-	restored[0] = '{'
-	return append(restored, '}'), nil
+	return restored.Finish(), nil
 }
 
 // isSameValue reports whether JavaScript returned a value unchanged. It compares numbers as

@@ -84,11 +84,10 @@ func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byt
 	isFixed := func(name string) bool {
 		return schema.Dropped(name) || len(v.Former) > 0 && schema.DroppedOnUpdate(name) || t.Secret(name)
 	}
-	var changes []byte
-	add := func(key, value []byte) { changes = append(append(append(append(changes, ','), key...), ':'), value...) }
+	var changes jsontext.Builder
 	for member := range jsontext.Members(v.Entity) {
 		if name := member.Folded(); last[name] == nil && !isFixed(name) {
-			add(member.Key, []byte("null"))
+			changes.Key(member.Key).Null()
 		}
 	}
 	for member := range jsontext.Members(replacement) {
@@ -100,14 +99,13 @@ func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byt
 		case isFixed(name):
 			return nil, fault.New(fault.IllegalArgument, "property %.100q is set by the server and must not be changed", member.Name())
 		default:
-			add(member.Key, value)
+			changes.Key(member.Key).Raw(value)
 		}
 	}
-	if changes == nil {
+	if changes.IsEmpty() {
 		return nil, nil
 	}
-	changes[0] = '{'
-	return append(changes, '}'), nil
+	return changes.Finish(), nil
 }
 
 // lastValues returns the values of a replacement by folded name. As in a request body, the last

@@ -248,33 +248,32 @@ func toProblem(err error) problem {
 
 // appendProblem appends the error envelope.
 func appendProblem(dst []byte, p *problem, start, duration int64) []byte {
-	dst = append(dst, `{"error":`...)
-	dst = jsontext.AppendString(dst, string(p.code))
+	b := jsontext.BuildObject(dst)
+	b.Name("error").Text(string(p.code))
 	if p.part.field != "" {
-		dst = appendInt(append(jsontext.AppendString(append(dst, ','), p.part.field), ':'), int64(p.part.index))
+		b.Name(p.part.field).Int(int64(p.part.index))
 	}
 	if p.run.id != "" {
-		dst = jsontext.AppendString(append(dst, `,"run":`...), p.run.id)
+		b.Name("run").Text(p.run.id)
 	}
 	if p.mfaToken != "" {
-		dst = jsontext.AppendString(append(dst, `,"mfa_token":`...), p.mfaToken)
+		b.Name("mfa_token").Text(p.mfaToken)
 	}
 	if !p.oauth {
-		dst = appendInt(append(dst, `,"timestamp":`...), start)
-		dst = appendInt(append(dst, `,"duration":`...), duration)
+		b.Name("timestamp").Int(start)
+		b.Name("duration").Int(duration)
 		if p.exception != "" {
-			dst = jsontext.AppendString(append(dst, `,"exception":`...), p.exception)
+			b.Name("exception").Text(p.exception)
 		}
 	}
 	if p.description != "" {
-		dst = jsontext.AppendString(append(dst, `,"error_description":`...), p.description)
+		b.Name("error_description").Text(p.description)
 	}
 	if p.reason != "" {
-		dst = jsontext.AppendString(append(dst, `,"reason":`...), p.reason)
+		b.Name("reason").Text(p.reason)
 	}
 	if !p.id.IsZero() {
-		dst = append(dst, `,"error_id":"`...)
-		dst = append(p.id.AppendText(dst), '"')
+		b.Name("error_id").Quoted(p.id.AppendText)
 	}
-	return append(dst, '}')
+	return b.Finish()
 }

@@ -81,31 +81,21 @@ func isSecretParam(name string) bool {
 // appendParams appends a JSON object that maps each parameter name to an array of its values. It
 // omits secret parameters.
 func appendParams(dst []byte, params []param) []byte {
-	dst = append(dst, '{')
-	empty := true
+	b := jsontext.BuildObject(dst)
 	for i := range params {
 		name := params[i].name
 		if _, seen := first(params[:i], name); seen || isSecretParam(name) {
 			continue
 		}
-		if !empty {
-			dst = append(dst, ',')
-		}
-		empty = false
-		dst = jsontext.AppendString(dst, name)
-		dst = append(dst, ':', '[')
-		for j := i; j < len(params); j++ {
-			if params[j].name != name {
-				continue
+		b.Name(name).StartArray()
+		for _, p := range params[i:] {
+			if p.name == name {
+				b.Text(p.value)
 			}
-			if j > i {
-				dst = append(dst, ',')
-			}
-			dst = jsontext.AppendString(dst, params[j].value)
 		}
-		dst = append(dst, ']')
+		b.EndArray()
 	}
-	return append(dst, '}')
+	return b.Finish()
 }
 
 // QueryNames returns the names of the parameters in the query string, including duplicates.
