@@ -130,7 +130,7 @@ func recordRejectedUpload(tx *Tx, op *command.AttachBlob) error {
 	if err != nil {
 		return err
 	}
-	patch := append(append([]byte(`{"`+command.FileMetadata+`":`), meta...), '}')
+	patch := fileMetadataPatch(meta)
 	if found {
 		change.Patch, err = merge(tx, orEmpty(change.Patch), patch)
 	} else if change.Create != nil {
@@ -139,4 +139,11 @@ func recordRejectedUpload(tx *Tx, op *command.AttachBlob) error {
 		change.Create = &create
 	}
 	return err
+}
+
+// fileMetadataPatch returns a patch that sets the metadata of an entity's file.
+func fileMetadataPatch(metadata []byte) []byte {
+	var b jsontext.Builder
+	b.Name(command.FileMetadata).Raw(metadata)
+	return b.Finish()
 }

@@ -118,7 +118,7 @@ func importChunk(tx *Tx, op *command.ImportData, p *locatedEntity, b *entity.Blo
 func attachImported(tx *Tx, p *locatedEntity, op *command.ImportData, b *entity.Blob) error {
 	d := draftAt(tx, 0)
 	defer releaseDrafts(tx)
-	metadata := append(append([]byte(`{"`+command.FileMetadata+`":`), orEmpty(op.Metadata)...), '}')
+	metadata := fileMetadataPatch(orEmpty(op.Metadata))
 	json, err := merge(tx, p.JSON, metadata)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func withFileMetadata(tx *Tx, object []byte, e *entity.Entity) ([]byte, error) {
 	if !ok {
 		return object, nil
 	}
-	metadata := append(append([]byte(`{"`+command.FileMetadata+`":`), p.Value...), '}')
+	metadata := fileMetadataPatch(p.Value)
 	return merge(tx, object, metadata)
 }
 

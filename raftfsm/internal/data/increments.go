@@ -73,7 +73,7 @@ func exactSums(tx *Tx, c *catalog.Collection, object []byte, add []command.Adden
 			}
 		}
 	}
-	patch = objectOf(changed)
+	patch = jsontext.ObjectOf(changed...)
 	return sums, patch, checkIncrementable(tx, c, object, patch, found)
 }
 
@@ -132,7 +132,7 @@ func increment(tx *Tx, value []byte, path []string, a *command.Addend) (updated 
 	if members[at].Value, sum, err = increment(tx, members[at].Value, path[1:], a); err != nil {
 		return nil, "", err
 	}
-	return objectOf(members), sum, nil
+	return jsontext.ObjectOf(members...), sum, nil
 }
 
 // exactSum adds an amount to a JSON value and returns the sum as a JSON number.
@@ -157,16 +157,4 @@ func exactSum(tx *Tx, value []byte, a *command.Addend) (string, error) {
 
 func errCannotIncrement(a *command.Addend, reason string) error {
 	return command.Reject(fault.PropertyTypeConversion, "cannot increment property %s: %s", command.Excerpt(a.Path()), reason)
-}
-
-// objectOf returns a compact JSON object with the given members.
-func objectOf(members []jsontext.Member) []byte {
-	object := []byte{'{'}
-	for i, member := range members {
-		if i > 0 {
-			object = append(object, ',')
-		}
-		object = append(append(append(object, member.Key...), ':'), member.Value...)
-	}
-	return append(object, '}')
 }

@@ -1,7 +1,6 @@
 package data
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -39,7 +38,9 @@ func patchGroupName(stored, patch []byte) []byte {
 	if next, given := jsontext.Find(patch, "name"); given && !equalFoldStrings(next, name) {
 		return patch
 	}
-	return append(append(append(slices.Clone(patch[:len(patch)-1]), `,"name":`...), path.Value...), '}')
+	b := jsontext.Extend(patch)
+	b.Name("name").Raw(path.Value)
+	return b.Finish()
 }
 
 // equalFoldStrings reports whether two properties are equal strings, ignoring case and surrounding

@@ -164,7 +164,7 @@ func floatSums(tx *Tx, now []byte, add []command.Addend) (sums []string, patch [
 		}
 	}
 	sums = make([]string, len(add))
-	patch = []byte{'{'}
+	var b jsontext.Builder
 	for i := range add {
 		a := &add[i]
 		if err := tx.Charge(work.Of(len(former[i].Value), txn.PriceUniqueByte)); err != nil {
@@ -177,12 +177,9 @@ func floatSums(tx *Tx, now []byte, add []command.Addend) (sums []string, patch [
 		if err != nil {
 			return nil, nil, command.RejectWith(err)
 		}
-		if i > 0 {
-			patch = append(patch, ',')
-		}
-		patch = append(append(append(patch, name...), ':'), sums[i]...)
+		b.Key(name).Raw([]byte(sums[i]))
 	}
-	return sums, append(patch, '}'), nil
+	return sums, b.Finish(), nil
 }
 
 // sumOf adds the increment a to a property's value and returns the sum as JSON. A missing property

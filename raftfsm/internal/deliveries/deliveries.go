@@ -3,14 +3,13 @@
 package deliveries
 
 import (
-	"strconv"
-
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -60,12 +59,14 @@ func writeDeliveryStats(tx *data.Tx, d *deliveryUpdate, rules *command.Rules, id
 	tx.Key = keys.AppendDeliveries(tx.Key[:0], tx.Partition, tx.App, d.number)
 	tx.Value = entity.AppendDeliveries(tx.Value[:0], &d.stats)
 	tx.Batch.Set(tx.Key, tx.Value)
-	patch := append([]byte(nil), `{"deviceProcessedCount":`...)
-	patch = strconv.AppendUint(patch, d.stats.Total(), 10)
-	patch = strconv.AppendUint(append(patch, `,"expectedCount":`...), d.stats.Total(), 10)
-	patch = strconv.AppendUint(append(patch, `,"statistics":{"sent":`...), d.stats.Sent, 10)
-	patch = strconv.AppendUint(append(patch, `,"errors":`...), d.stats.Errors(), 10)
-	patch = append(patch, `}}`...)
+	var b jsontext.Builder
+	b.Name("deviceProcessedCount").Uint(d.stats.Total())
+	b.Name("expectedCount").Uint(d.stats.Total())
+	b.Name("statistics").StartObject()
+	b.Name("sent").Uint(d.stats.Sent)
+	b.Name("errors").Uint(d.stats.Errors())
+	b.EndObject()
+	patch := b.Finish()
 	if id.IsZero() {
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -180,23 +179,20 @@ func NextApp(tx *data.Tx) (entity.AppID, error) {
 
 // applicationJSON returns the stored JSON for a [command.NewApplication].
 func applicationJSON(name string, organization entity.ID, number entity.AppID, a *command.NewApplication) []byte {
-	b := append([]byte(nil), `{"name":`...)
-	b = appendQuoted(b, name)
-	b = append(b, `,"organization":"`...)
-	b = organization.AppendText(b)
-	b = append(b, `","number":`...)
-	b = strconv.AppendUint(b, uint64(number), 10)
-	b = append(b, `,"partition":`...)
-	b = strconv.AppendUint(b, uint64(a.Partition), 10)
-	b = append(b, `,"open":`...)
-	b = strconv.AppendBool(b, a.Open)
+	var b jsontext.Builder
+	b.Name("name").Raw(appendQuoted(nil, name))
+	b.Name("organization").Quoted(organization.AppendText)
+	b.Name("number").Uint(uint64(number))
+	b.Name("partition").Uint(uint64(a.Partition))
+	b.Name("open").Bool(a.Open)
 	if a.Owned {
-		b = append(b, `,"owned":true`...)
+		b.Name("owned").Bool(true)
 	}
-	return append(b, '}')
+	return b.Finish()
 }
 
-// appendQuoted appends s to dst as a JSON string.
+// appendQuoted appends s to dst as a JSON string. Its escapes differ from those of
+// [jsontext.AppendString], and are part of the stored format.
 func appendQuoted(dst []byte, s string) []byte {
 	s = strings.ToValidUTF8(s, "\ufffd")
 	dst = append(dst, '"')
