@@ -41,14 +41,11 @@ func (c *comparer) run(ctx context.Context) (err error) {
 	if c.set, err = c.fill(ctx, c.testCluster); err != nil {
 		return err
 	}
-	if err := c.cluster.StopAll(); err != nil {
-		return err
-	}
 	other, err := c.deploy(ctx, "against", func(b *testCluster) { b.binary = c.against })
 	if err != nil {
 		return err
 	}
-	if err := other.cluster.StopAll(); err != nil {
+	if err := errors.Join(c.cluster.StopAll(), other.cluster.StopAll()); err != nil {
 		return err
 	}
 	sides := []*deployment{{c.testCluster, c.set}, other}

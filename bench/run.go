@@ -98,16 +98,16 @@ func (r *runner) run(ctx context.Context) (err error) {
 	if err := r.recordFootprint("filled", time.Since(startTime)); err != nil {
 		return err
 	}
-	var multiNode *clusterBench
-	if r.clusterNodes > 1 {
-		if multiNode, err = r.startCluster(ctx); err != nil {
-			return fmt.Errorf("start %d-node cluster: %w", r.clusterNodes, err)
-		}
-	}
 	var encrypted *deployment
 	if r.withTLS {
 		if encrypted, err = r.startWithTLS(ctx); err != nil {
 			return fmt.Errorf("start server with TLS: %w", err)
+		}
+	}
+	var multiNode *clusterBench
+	if r.clusterNodes > 1 { // Start this cluster last, because startCluster also stops it.
+		if multiNode, err = r.startCluster(ctx); err != nil {
+			return fmt.Errorf("start %d-node cluster: %w", r.clusterNodes, err)
 		}
 	}
 	for _, n := range r.connections {

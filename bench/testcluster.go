@@ -165,7 +165,8 @@ func (b *testCluster) recreateCluster(ctx context.Context) error {
 }
 
 // startSibling starts another cluster in a subdirectory. It has the configuration of b, as changed
-// by configure, and is closed together with b.
+// by configure, and is closed together with b. All other clusters must be running, because the new
+// one could otherwise take their ports.
 func (b *testCluster) startSibling(ctx context.Context, dir string, configure func(*testCluster)) (*testCluster, error) {
 	s := *b
 	s.cluster, s.cleanups, s.siblings, s.dataDir = nil, nil, nil, filepath.Join(b.scratch, dir)
