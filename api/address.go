@@ -8,27 +8,11 @@ import (
 	"github.com/valyala/fasthttp"
 )
 
-// clientHeader carries the client's IP address in a forwarded request. It is trusted only on
-// connections between nodes.
-const clientHeader = "X-Trellis-Client"
-
-// secureHeader indicates whether the client of a forwarded request used TLS. It is trusted only on
-// connections between nodes.
-const secureHeader = "X-Trellis-Secure"
-
 // clientAddress returns the IP address of a request's client and reports whether the client uses
-// TLS. It uses the headers set by trusted proxies and other nodes, and otherwise the connection
-// itself. If a trusted proxy reports the original host, clientAddress also sets that host on the
-// request.
+// TLS. It uses the headers set by trusted proxies, and otherwise the connection itself. If a
+// trusted proxy reports the original host, clientAddress also sets that host on the request.
 func (s *Server) clientAddress(fh *fasthttp.RequestCtx) (addr netip.Addr, secure bool) {
 	h := &fh.Request.Header
-	if _, peer := fh.Conn().(peerConn); peer {
-		addr, err := netip.ParseAddr(string(h.Peek(clientHeader)))
-		if err != nil {
-			addr = netip.Addr{}
-		}
-		return addr.Unmap(), string(h.Peek(secureHeader)) == "true"
-	}
 	remote, ok := fh.RemoteAddr().(*net.TCPAddr)
 	if !ok {
 		return netip.Addr{}, fh.IsTLS() // in-memory listener used by tests

@@ -174,6 +174,7 @@ func TestForwardedOverTLS(t *testing.T) {
 		}
 		req.Close = true
 		req.Header.Set(secureHeader, "true")
+		req.Header.Set(envelopeHeader, (&envelope{secure: true}).sign(stubParts().EnvelopeKey, []byte("GET"), []byte(req.URL.Path)))
 		res, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)

@@ -66,7 +66,12 @@ type Parts struct {
 	// token. It is required if [Config.LocalOnly] is set.
 	IsHostedForm func(*wire.Request) bool
 
-	// ActionKey authenticates the requests of actions between nodes. All nodes must use the same key.
+	// EnvelopeKey authenticates forwarded requests. All nodes must use the same key, and it must not
+	// be derivable from a backup.
+	EnvelopeKey auth.Key
+	// Protocol returns the cluster's protocol version. If the field is nil, the newest is assumed.
+	Protocol func() uint32
+	// ActionKey authenticates the forwarded requests of actions before protocol 12.
 	ActionKey auth.Key
 
 	// Sites, which may be nil, handles all requests for the host names of static sites.
@@ -107,6 +112,9 @@ type Parts struct {
 	// PreferLeader returns a [wire.PreferLeaderError] if a POST to the given path under an
 	// application should be forwarded to the partition's leader. The field may be nil.
 	PreferLeader func(ctx context.Context, app *wire.Application, segments []string) error
+	// Call, which is nil on a standalone node, runs [Server.ServeCall] on another node. It returns
+	// [errors.ErrUnsupported] if that node is too old.
+	Call func(ctx context.Context, node, path string, body []byte) ([]byte, error)
 	// PeerCalls holds the handlers for [Server.CallPeer], by path.
 	PeerCalls map[string]func(body []byte) ([]byte, error)
 

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -68,6 +67,9 @@ type peers struct {
 // overflowing that node's accept queue, and from slowing all handshakes until they time out.
 const maxDials = 16
 
+// dialFunc connects to the API of another node.
+type dialFunc func(ctx context.Context, node string) (net.Conn, error)
+
 // dialGroup limits the dials to one node. It is replaced when a dial fails.
 type dialGroup struct {
 	slots  chan struct{}
@@ -75,7 +77,7 @@ type dialGroup struct {
 }
 
 // dial connects to a node. Its error wraps errUnreachable.
-func (p *peers) dial(ctx context.Context, node string, dial func(context.Context, string) (net.Conn, error)) (net.Conn, error) {
+func (p *peers) dial(ctx context.Context, node string, dial dialFunc) (net.Conn, error) {
 	p.mu.Lock()
 	if p.dialing == nil {
 		p.dialing = make(map[string]*dialGroup)
@@ -152,7 +154,7 @@ func (p *peers) inspect(node string, h *fasthttp.ResponseHeader) error {
 	return nil
 }
 
-func (p *peers) client(node string, dial func(context.Context, string) (net.Conn, error)) *fasthttp.HostClient {
+func (p *peers) client(node string, dial dialFunc) *fasthttp.HostClient {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c, ok := p.clients[node]; ok {
@@ -212,7 +214,8 @@ func (l peerListener) Accept() (net.Conn, error) {
 }
 
 // ServePeers serves requests that other nodes forward to ln, until [Server.Shutdown] is called.
-// While it runs, it also sends this node's rate limit counts to the other nodes.
+// While it runs, it also sends this node's rate limit counts to the other nodes. It must not be
+// called before [Server.Install].
 func (s *Server) ServePeers(ln net.Listener) error {
 	ctx, stop := context.WithCancel(s.ctx)
 	var reporter sync.WaitGroup
@@ -225,8 +228,8 @@ func (s *Server) ServePeers(ln net.Listener) error {
 // declines reports whether this node should decline a forwarded request that failed with err, so
 // that the sender tries another node. A request is declined if it has had no effect and the error
 // is specific to this node.
-func (s *Server) declines(fh *fasthttp.RequestCtx, req *wire.Request, err error) bool {
-	if _, peer := fh.Conn().(peerConn); !peer || err == nil {
+func (s *Server) declines(req *wire.Request, err error) bool {
+	if !req.Forwarded || err == nil {
 		return false
 	}
 	if req.Wrote() { // Only a mutation can be retried after it has proposed a command.
@@ -241,10 +244,7 @@ func (s *Server) declines(fh *fasthttp.RequestCtx, req *wire.Request, err error)
 // forwarded if it has already proposed a write or if its body cannot be restored.
 func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span, err error) error {
 	parts := s.parts.Load()
-	if parts == nil || parts.ForwardTargets == nil || !fault.Is(err, fault.NoReplica) || req.Wrote() {
-		return err
-	}
-	if _, forwarded := fh.Conn().(peerConn); forwarded {
+	if parts == nil || parts.ForwardTargets == nil || !fault.Is(err, fault.NoReplica) || req.Wrote() || req.Forwarded {
 		return err
 	}
 	repeatable, bodyErr := req.Rewind(bulkBytes)
@@ -252,50 +252,72 @@ func (s *Server) forward(fh *fasthttp.RequestCtx, req *wire.Request, span *traci
 		s.log.Debug("failed to forward request", "error", bodyErr)
 		return clientErrorOr(bodyErr, err)
 	}
-	prepareForward(fh, req, parts, span)
-	if err := s.forwardToAny(fh, req, parts, err, repeatable); err != nil {
+	if err := s.forwardToAny(fh, req, parts, span, err, repeatable); err != nil {
 		return err
 	}
 	req.Abandon()
 	return nil
 }
 
-// declaresReservedTrailer reports whether the Trailer header names one of the server's own headers.
-// Such a request is invalid even if it comes from another node, because a node of version 0.1 then
-// passes on the client's value of that header instead of its own.
-func declaresReservedTrailer(h *fasthttp.RequestHeader) bool {
-	return slices.ContainsFunc(h.PeekTrailerKeys(), func(name []byte) bool {
-		return strings.HasPrefix(strings.ToLower(string(name)), "x-trellis-")
-	})
-}
-
-// prepareForward sets the path and the headers that the other node needs.
-func prepareForward(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, span *tracing.Span) {
-	// If a trailer has the name of a header, fasthttp's Set changes the trailer and keeps the
-	// client's header, which the other node would trust. Deleting Trailer turns all trailers that
-	// have been read into ordinary headers, so it must come first.
-	fh.Request.Header.Del("Trailer")
-	fh.Request.Header.Del(mutationHeader)
-	if fh.Request.Header.Del(siteHeader); req.IsSite() {
-		fh.Request.Header.Set(siteHeader, "true")
-	}
-	host := string(fh.Host())
-	fh.Request.Header.SetHost(host)
-	// The receiving node treats a body without a Content-Type as JSON. Stop fasthttp from adding
-	// its default Content-Type, which would make the request look like a file upload.
-	fh.Request.Header.SetNoDefaultContentType(true)
-	// The connection to the other node is already encrypted. fasthttp's client would reject a
-	// request that arrived over TLS, because its scheme does not match the client's.
-	fh.URI().SetScheme("http")
+// outgoingRequest builds the request for one attempt to forward req, which must have been rewound.
+// It copies only the method, target, end-to-end headers and body, so that no framing, trailer or
+// metadata between nodes comes from the client. The result shares its body with fh.
+func (p *Parts) outgoingRequest(fh *fasthttp.RequestCtx, req *wire.Request, span *tracing.Span, repeatable bool) *fasthttp.Request {
+	out := new(fasthttp.Request)
+	h, uri := &out.Header, out.URI()
+	h.SetMethodBytes(fh.Method())
+	uri.SetHostBytes(fh.Host())
 	// Send the path exactly as this node checked it. By default, fasthttp would decode the path and
 	// resolve "..".
-	fh.URI().DisablePathNormalizing = true
-	fh.URI().SetPath("/" + strings.TrimLeft(req.Path(), "/"))
-	fh.Request.Header.Set(clientHeader, forwardedClient(parts.ActionKey, req.Address(), req.ActionOf))
-	fh.Request.Header.Set(secureHeader, strconv.FormatBool(req.Secure()))
-	fh.Request.Header.Set(wire.IDHeader, req.ID()) // Both nodes log the same request ID.
-	span.Inject(traceHeader{&fh.Request.Header})
+	uri.DisablePathNormalizing = true
+	uri.SetPath("/" + strings.TrimLeft(req.Path(), "/"))
+	uri.SetQueryString(req.RawQuery())
+
+	for name, value := range fh.Request.Header.All() {
+		if isEndToEnd(name) {
+			h.AddBytesKV(name, value)
+		}
+	}
+	// The receiving node treats a body without a Content-Type as JSON. Stop fasthttp from adding
+	// its default Content-Type, which would make the request look like a file upload.
+	h.SetNoDefaultContentType(true)
+	h.Set(wire.IDHeader, req.ID()) // Both nodes log the same request ID.
+	span.Inject(traceHeader{h})
+
+	e := newEnvelope(req, repeatable)
+	h.Set(envelopeHeader, e.sign(p.EnvelopeKey, h.Method(), uri.RequestURI()))
+	if p.mayHaveOldPeers() {
+		setOldHeaders(p.ActionKey, h, &e)
+	}
+
+	if length := fh.Request.Header.ContentLength(); !repeatable {
+		out.SetBodyStream(clientBody{fh.RequestBodyStream(), &fh.Request}, max(length, -1))
+	} else if length > 0 {
+		out.SetBodyRaw(fh.Request.Body())
+	}
+	return out
 }
+
+// isEndToEnd reports whether a client's header, given by its canonical name, is forwarded. A header
+// that Connection names is still forwarded, because both nodes must check the same request.
+func isEndToEnd(name []byte) bool {
+	switch string(name) {
+	case "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authorization", "Te", "Upgrade",
+		"Host", "Expect", "Content-Length", "Transfer-Encoding", "Trailer",
+		envelopeHeader, clientHeader, secureHeader, siteHeader, mutationHeader:
+		return false
+	}
+	return true
+}
+
+// clientBody streams the body of a client's request into an outgoing request.
+type clientBody struct {
+	io.Reader
+	source *fasthttp.Request
+}
+
+// Close detaches the body from the client's request, so that it is not read a second time.
+func (b clientBody) Close() error { return b.source.CloseBodyStream() }
 
 // forwardToAny forwards a request to each node returned by parts.ForwardTargets until one responds.
 // If none does, it returns the error to send to the client.
@@ -303,12 +325,12 @@ func prepareForward(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, sp
 // It tries the next node only if there is no risk of applying the request twice. A node may decline
 // the request, for example while a replica is being moved. In that case forwardToAny waits after
 // trying the remaining nodes, and then tries all nodes again.
-func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, notHereErr error, repeatable bool) error {
+func (s *Server) forwardToAny(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, span *tracing.Span, notHereErr error, repeatable bool) error {
 	for round := 1; ; round++ {
 		declined := false
 		for _, node := range s.peers.order(parts.ForwardTargets(notHereErr)) {
-			sendMutation(fh, req, repeatable)
-			err := s.forwardTo(fh, req, parts, node)
+			out := parts.outgoingRequest(fh, req, span, repeatable)
+			err := s.forwardTo(fh, req, out, parts, node)
 			if err == nil {
 				return nil
 			}
@@ -353,8 +375,8 @@ func clientErrorOr(err, fallback error) error {
 	return fallback
 }
 
-// forwardTo sends a request to one node and relays the response.
-func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, parts *Parts, node string) error {
+// forwardTo sends out, the outgoing copy of req, to one node and relays the response.
+func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, out *fasthttp.Request, parts *Parts, node string) error {
 	from := fairshare.Address(req.Address())
 	if !s.forwarding.Take(from, 1) {
 		return fault.New(fault.Overloaded, "too many concurrent forwarded requests")
@@ -363,19 +385,19 @@ func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, parts *Pa
 	switch {
 	case isFeed(fh) && !req.Function && !req.IsSite():
 		release()
-		return s.forwardStream(fh, req, node, parts.Dial)
+		return s.forwardStream(fh, req, out, node, parts.Dial)
 	case req.Long() || isBulk(fh, req):
-		return s.forwardBulk(fh, req, node, parts.Dial, release)
+		return s.forwardBulk(fh, req, out, node, parts.Dial, release)
 	}
-	return s.forwardPooled(fh, req, node, parts.Dial, release)
+	return s.forwardPooled(fh, req, out, node, parts.Dial, release)
 }
 
 // forwardPooled sends a request with a small body to another node over a pooled connection and
 // relays the response. It calls the end callback when the connection is released.
-func (s *Server) forwardPooled(fh *fasthttp.RequestCtx, req *wire.Request, node string, dial func(context.Context, string) (net.Conn, error), end func()) error {
+func (s *Server) forwardPooled(fh *fasthttp.RequestCtx, req *wire.Request, out *fasthttp.Request, node string, dial dialFunc, end func()) error {
 	deadline, _ := req.Context().Deadline()
 	resp := &peerResponse{newPeerResponse(), end}
-	if err := s.peers.client(node, dial).DoDeadline(&fh.Request, resp.Response, deadline); err != nil {
+	if err := s.peers.client(node, dial).DoDeadline(out, resp.Response, deadline); err != nil {
 		_ = resp.Close() // The earlier error takes precedence.
 		return err
 	}

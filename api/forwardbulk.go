@@ -126,7 +126,7 @@ func (r *bulkResponse) Close() error {
 
 // forwardBulk streams a request to another node over a dedicated connection and streams the
 // response back. It calls the end callback when the transfer has finished or failed.
-func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, node string, dial func(context.Context, string) (net.Conn, error), end func()) (err error) {
+func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, out *fasthttp.Request, node string, dial dialFunc, end func()) (err error) {
 	conn, err := s.peers.dial(s.ctx, node, dial)
 	if err != nil {
 		end()
@@ -143,7 +143,7 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, node st
 	}()
 	paced := &pacedConn{Conn: conn, timeout: s.cfg.BodyTimeout, client: fh.Conn()}
 	writer := bufio.NewWriterSize(paced, bulkBuffer)
-	sendErr := fh.Request.Write(writer)
+	sendErr := out.Write(writer)
 	if sendErr == nil {
 		sendErr = writer.Flush()
 	}

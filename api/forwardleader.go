@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -21,8 +19,6 @@ import (
 // retried after a failure, because all attempts commit with the same request ID.
 
 const (
-	// mutationHeader carries a [wire.Mutation] and the time of sending between nodes.
-	mutationHeader = "X-Trellis-Mutation"
 	// maxMutationAge is the age at which a node declines a forwarded mutation. A node that was paused
 	// must not run it after the state machine has forgotten the request ID of another try.
 	maxMutationAge = 10 * time.Second
@@ -31,39 +27,6 @@ const (
 )
 
 var errLeaderChanged = errors.New("the node is no longer the leader")
-
-// sendMutation sets the mutationHeader of a request that is about to be forwarded. A request
-// without the header is never handed back by the other node.
-func sendMutation(fh *fasthttp.RequestCtx, req *wire.Request, repeatable bool) {
-	if m := &req.Mutation; repeatable && m.IsCall {
-		if m.ID.IsZero() {
-			m.ID = entity.NewID()
-		}
-		fh.Request.Header.Set(mutationHeader, fmt.Sprintf("%s %t %d", m.ID, m.Repeated, time.Now().UnixMilli()))
-	}
-}
-
-// receiveMutation removes the mutationHeader from a request, and uses it if another node sent it.
-func receiveMutation(fh *fasthttp.RequestCtx, req *wire.Request) error {
-	value := string(fh.Request.Header.Peek(mutationHeader))
-	if value == "" {
-		return nil
-	}
-	fh.Request.Header.Del(mutationHeader)
-	if !req.Forwarded {
-		return nil
-	}
-	var id string
-	var sent int64
-	if _, err := fmt.Sscanf(value, "%s %t %d", &id, &req.Mutation.Repeated, &sent); err != nil {
-		return fault.New(fault.BadRequest, "header %s is reserved", mutationHeader) // An older node has passed it on.
-	}
-	req.Mutation.ID, _ = entity.ParseID(id)
-	if time.Since(time.UnixMilli(sent)) > maxMutationAge {
-		return fault.New(fault.NoReplica, "the forwarded request has expired")
-	}
-	return nil
-}
 
 // dispatchMutation tries the leader and this node in turn for a request that has failed with err.
 // It returns resp and err unless err is a [wire.PreferLeaderError].
@@ -105,13 +68,11 @@ func (s *Server) forwardToLeader(fh *fasthttp.RequestCtx, req *wire.Request, spa
 	if repeatable, err := req.Rewind(bulkBytes); err != nil || !repeatable || !s.forwarding.Take(from, 1) {
 		return false
 	}
-	prepareForward(fh, req, parts, span)
-	sendMutation(fh, req, true)
+	out := parts.outgoingRequest(fh, req, span, true)
 	resp := &peerResponse{newPeerResponse(), func() { s.forwarding.Release(from, 1) }}
-	err := doWhile(req.Context(), s.peers.client(node, parts.Dial), &fh.Request, resp, func() bool {
+	err := doWhile(req.Context(), s.peers.client(node, parts.Dial), out, resp, func() bool {
 		return leader.IsRemote() && slices.Index(parts.ForwardTargets(leader.Err), node) == 0
 	})
-	fh.Request.Header.Del(mutationHeader)
 	if err == nil {
 		err = s.relayPooled(fh, req, node, resp)
 	}
@@ -129,12 +90,10 @@ func (s *Server) forwardToLeader(fh *fasthttp.RequestCtx, req *wire.Request, spa
 	return false
 }
 
-// doWhile sends a copy of a request and waits for the response as long as wanted returns true. If
+// doWhile sends a request and waits for the response as long as wanted returns true. If
 // it returns an error, resp is closed by the deadline of ctx.
-func doWhile(ctx context.Context, client *fasthttp.HostClient, req *fasthttp.Request, resp *peerResponse, wanted func() bool) error {
-	out := new(fasthttp.Request)
-	req.CopyTo(out)
-	out.SetBody(req.Body())
+func doWhile(ctx context.Context, client *fasthttp.HostClient, out *fasthttp.Request, resp *peerResponse, wanted func() bool) error {
+	out.SetBodyRaw(slices.Clone(out.Body())) // Sending can outlive the client's request.
 	deadline, _ := ctx.Deadline()
 	done, abandoned := make(chan error), make(chan struct{})
 	defer close(abandoned)

@@ -34,7 +34,7 @@ func isFeed(fh *fasthttp.RequestCtx) bool {
 // forwardStream sends a request to another node and relays the response until either side closes
 // the connection. The stream counts against the stream limits of the client's address and of the
 // application in the path.
-func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, node string, dial func(context.Context, string) (net.Conn, error)) error {
+func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, out *fasthttp.Request, node string, dial dialFunc) error {
 	from := fairshare.Address(req.Address()).In(s.appOf(req))
 	if !s.limits.Streams.Take(from, 1) {
 		return fault.New(fault.Overloaded, "too many streams")
@@ -47,11 +47,11 @@ func (s *Server) forwardStream(fh *fasthttp.RequestCtx, req *wire.Request, node 
 		release()
 		return fmt.Errorf("%w: %w", errUnreachable, err)
 	}
-	fh.Request.Header.SetConnectionClose()
+	out.SetConnectionClose()
 	err = conn.SetDeadline(time.Now().Add(s.cfg.RequestTimeout))
 	if err == nil {
 		writer := bufio.NewWriterSize(conn, relayBuffer)
-		if err = fh.Request.Write(writer); err == nil {
+		if err = out.Write(writer); err == nil {
 			err = writer.Flush()
 		}
 	}

@@ -3,13 +3,9 @@ package api
 import (
 	"bufio"
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/hex"
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"strings"
 	"sync"
 
@@ -63,52 +59,6 @@ func (s *Server) parentContext(fh *fasthttp.RequestCtx) context.Context {
 		return c.ctx
 	}
 	return s.ctx
-}
-
-// identifyAction sets req.ActionOf and the client's address if an action made the request.
-//
-// Between nodes, [clientHeader] has the form ADDRESS;APPLICATION;MAC. It grants full access to the
-// application, so the MAC protects it even if a client manages to have a node relay the header.
-func (s *Server) identifyAction(fh *fasthttp.RequestCtx, req *wire.Request) {
-	switch c := fh.Conn().(type) {
-	case *actionConn:
-		req.ActionOf = c.app
-		req.SetClient(auth.AddressOf(c.ctx), false)
-	case peerConn:
-		parts := s.parts.Load()
-		if parts == nil {
-			return
-		}
-		if addr, app, ok := parseForwardedAction(parts.ActionKey, req.Header(clientHeader)); ok {
-			req.ActionOf = app
-			req.SetClient(addr, false)
-		}
-	}
-}
-
-// parseForwardedAction parses and authenticates the value that [forwardedClient] returns for the
-// request of an action.
-func parseForwardedAction(key auth.Key, value string) (addr netip.Addr, app entity.ID, ok bool) {
-	address, rest, _ := strings.Cut(value, ";")
-	id, _, _ := strings.Cut(rest, ";")
-	if app, ok = entity.ParseID(id); !ok {
-		return addr, entity.ID{}, false
-	}
-	addr, _ = netip.ParseAddr(address) // A background task has no address.
-	return addr, app, hmac.Equal([]byte(value), []byte(forwardedClient(key, addr, app)))
-}
-
-// forwardedClient returns the value of [clientHeader] for a request from addr. actionOf is the
-// application whose action made the request, or zero.
-func forwardedClient(key auth.Key, addr netip.Addr, actionOf entity.ID) string {
-	value := addr.WithZone("").String()
-	if actionOf.IsZero() {
-		return value
-	}
-	value += ";" + actionOf.String()
-	mac := hmac.New(sha256.New, key[:])
-	mac.Write([]byte(value))
-	return value + ";" + hex.EncodeToString(mac.Sum(nil))
 }
 
 // checkActionPath returns an error unless an action may make the request. Actions reach only their

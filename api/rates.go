@@ -2,14 +2,13 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
@@ -26,8 +25,7 @@ const (
 	rateSyncInterval = 100 * time.Millisecond
 	// rateSyncTimeout is the timeout for sending rate limit counts to one node.
 	rateSyncTimeout = time.Second
-	// metersPath is the path that receives rate limit counts. It is served only on connections
-	// between nodes.
+	// metersPath identifies the call with which a node sends its rate limit counts.
 	metersPath = "/meters"
 )
 
@@ -151,27 +149,24 @@ func (s *Server) broadcastRateCounts(ctx context.Context) {
 		}
 		var wg sync.WaitGroup
 		for _, node := range parts.Peers() {
-			wg.Go(func() { s.sendRateCounts(node, parts, counts) })
+			wg.Go(func() { s.sendRateCounts(ctx, node, counts) })
 		}
 		wg.Wait()
 	}
 }
 
-func (s *Server) sendRateCounts(node string, parts *Parts, counts []byte) {
-	req, resp := fasthttp.AcquireRequest(), fasthttp.AcquireResponse()
-	defer fasthttp.ReleaseRequest(req)
-	defer fasthttp.ReleaseResponse(resp)
-	req.Header.SetMethod("POST")
-	req.SetRequestURI("http://" + node + metersPath)
-	req.SetBodyRaw(counts)
-	if err := s.peers.client(node, parts.Dial).DoTimeout(req, resp, rateSyncTimeout); err != nil {
+func (s *Server) sendRateCounts(ctx context.Context, node string, counts []byte) {
+	ctx, cancel := context.WithTimeout(ctx, rateSyncTimeout)
+	defer cancel()
+	if _, err := s.CallPeer(ctx, node, metersPath, counts); err != nil {
 		s.log.Debug("failed to send rate limit counts", "node", node, "error", err)
 	}
 }
 
-// receiveRateCounts merges the rate limit counts that another node has sent.
-func (s *Server) receiveRateCounts(fh *fasthttp.RequestCtx) {
-	if parts := s.parts.Load(); parts != nil && !parts.meter.Merge(fh.Request.Body()) {
-		fh.SetStatusCode(fasthttp.StatusBadRequest)
+// mergeRateCounts adds the rate limit counts that another node has sent.
+func (p *Parts) mergeRateCounts(counts []byte) error {
+	if !p.meter.Merge(counts) {
+		return errors.New("malformed rate limit counts")
 	}
+	return nil
 }

@@ -203,13 +203,11 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	switch {
 	case ambiguous(&fh.Request.Header):
 		wire.Fail(fh, fault.New(fault.BadRequest, "ambiguous request framing: conflicting, unsupported or folded headers"))
-	case declaresReservedTrailer(&fh.Request.Header):
-		wire.Fail(fh, fault.New(fault.BadRequest, "header Trailer must not name a field that starts with X-Trellis-"))
 	case len(fh.Request.Header.RequestURI()) > s.cfg.URIBytes:
 		wire.Fail(fh, fault.New(fault.URITooLong, "path and query string must be at most %d bytes long (got %d)", s.cfg.URIBytes, len(fh.Request.Header.RequestURI())))
 	case t.err == nil && !isAPI:
 		s.handleSite(fh, &t)
-	case session == nil && s.servePeerCall(fh):
+	case session == nil && s.serveOldPeerCall(fh, &t):
 		return
 	case fh.IsOptions() && isPreflight(&fh.Request.Header):
 		wire.Preflight(fh)
@@ -218,7 +216,7 @@ func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	}
 	if s.draining.Load() && !fh.Hijacked() {
 		fh.SetConnectionClose()
-		if _, peer := fh.Conn().(peerConn); peer {
+		if t.forwarded {
 			fh.Response.Header.Set(drainingHeader, "true")
 		}
 	}
@@ -233,12 +231,9 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 	ctx, span := s.cfg.Traces.StartRequest(s.parentContext(fh), traceHeader{&fh.Request.Header})
 	req, err := wire.NewRequest(ctx, fh, &s.limits)
 	err = cmp.Or(t.err, err)
-	req.SetClient(t.addr, t.secure)
-	s.identifyAction(fh, req)
+	t.identify(req)
 	_, req.Monitoring = fh.Conn().(monitorConn)
-	_, req.Forwarded = fh.Conn().(peerConn)
 	req.Mutation.IsCall = req.Method() == "POST" && wire.MayCallFunction(req.Segments())
-	err = cmp.Or(err, receiveMutation(fh, req))
 	if session != nil {
 		err = cmp.Or(err, session.Admit(req))
 	}
@@ -270,7 +265,7 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 	if timings == nil {
 		timings = s.metrics.unrouted
 	}
-	declined := s.declines(fh, req, err)
+	declined := s.declines(req, err)
 	// A request that was relayed or declined is recorded by the node that handles it.
 	if parts := s.parts.Load(); parts != nil && parts.Audit != nil && !declined {
 		parts.Audit(req, err)

@@ -3,19 +3,15 @@ package api
 import (
 	"bytes"
 	"context"
-	"net/netip"
 	"strings"
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
 )
-
-// siteHeader marks a forwarded request for a site, which the other node must never treat as a
-// request for the API. It is honored only on connections between nodes.
-const siteHeader = "X-Trellis-Site"
 
 // siteRoute is the route of all requests for sites in metrics, logs and traces.
 const siteRoute = "site"
@@ -26,8 +22,15 @@ type target struct {
 	host  sites.Host
 	err   error // if not nil, neither the API nor a site may handle the request
 
-	addr   netip.Addr // address of the client
-	secure bool       // whether the client uses TLS
+	envelope
+	forwarded bool // whether another node sent the request
+}
+
+// identify stores the request's origin in req.
+func (t *target) identify(req *wire.Request) {
+	req.SetClient(t.address, t.secure)
+	req.Forwarded, req.ActionOf = t.forwarded, t.actionOf
+	req.Mutation.ID, req.Mutation.Repeated = t.mutation, t.repeated
 }
 
 // findTarget identifies the client of a request and classifies the host name. For a request to the
@@ -35,32 +38,29 @@ type target struct {
 func (s *Server) findTarget(fh *fasthttp.RequestCtx) (t target) {
 	var buf [256]byte
 	header := append(buf[:0], sentHost(&fh.Request.Header)...) // clientAddress may overwrite the header.
-	t.addr, t.secure = s.clientAddress(fh)
-	if t.parts = s.parts.Load(); t.parts == nil {
+	t.parts = s.parts.Load()
+	switch conn := fh.Conn().(type) {
+	case *actionConn: // Neither an action nor the metrics port is the origin of a site.
+		t.address, t.actionOf = auth.AddressOf(conn.ctx), conn.app
+		return t
+	case monitorConn:
+		t.address, t.secure = s.clientAddress(fh)
+		return t
+	case peerConn: // Decline first, because classifying the host name can wait for the registry.
+		t.forwarded = true
+		t.envelope, t.err = t.parts.admitForwarded(&fh.Request.Header)
+	default:
+		t.address, t.secure = s.clientAddress(fh)
+	}
+	if t.err != nil || t.parts == nil || t.parts.Sites == nil {
 		return t
 	}
-	// Decline first, because classifying the host name can wait for the registry.
-	if _, forwarded := fh.Conn().(peerConn); forwarded && t.parts.CheckForwarded != nil {
-		if err := t.parts.CheckForwarded(); err != nil && !t.parts.worksWithoutQuorum(&fh.Request.Header) {
-			t.err = err
-		}
-	}
-	if t.err != nil || t.parts.Sites == nil {
-		return t
-	}
-	forwardedSite, localOnly := false, s.cfg.LocalOnly
-	switch fh.Conn().(type) {
-	case monitorConn, *actionConn: // Neither is the origin of a site.
-		return t
-	case peerConn:
-		forwardedSite = len(fh.Request.Header.Peek(siteHeader)) > 0
-		localOnly = false // The node that the client contacted has checked the name.
-	}
+	localOnly := s.cfg.LocalOnly && !t.forwarded // The node that the client contacted checks the name.
 	mayBeStale := func() bool { return t.parts.worksWithoutQuorum(&fh.Request.Header) }
 	t.host, t.err = t.parts.Sites.Classify(s.ctx, fh.Host(), mayBeStale)
 	switch {
 	case t.err != nil:
-	case forwardedSite && t.host.Kind == sites.APIHost:
+	case t.site && t.host.Kind == sites.APIHost:
 		t.err = fault.New(fault.NoReplica, "this node does not know the host name of the site; retry later")
 	case localOnly && t.host.Kind == sites.APIHost && wire.IsRebindable(string(fh.Host())):
 		t.err = fault.New(fault.ForbiddenOperation, "host name %.300q is not allowed on a loopback server; use localhost or an IP address, or set --base-url", string(fh.Host()))
@@ -115,7 +115,7 @@ func (p *Parts) worksWithoutQuorum(h *fasthttp.RequestHeader) bool {
 func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	ctx, span := s.cfg.Traces.StartRequest(s.ctx, traceHeader{&fh.Request.Header})
 	req := wire.NewSiteRequest(ctx, fh, &s.limits)
-	req.SetClient(t.addr, t.secure)
+	t.identify(req)
 	req.Route = siteRoute
 	id, method, attrs := req.ID(), req.Method(), s.logAttrs(req)
 	defer func() { span.End(method, siteRoute, id, fh.Response.StatusCode()) }()
@@ -127,14 +127,14 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 		}
 	}
 	if resp != nil || err != nil {
-		declined := s.declines(fh, req, err)
+		declined := s.declines(req, err)
 		s.finish(req, resp, err)
 		if declined {
 			fh.Response.Header.Set(declinedHeader, "true")
 		}
 		fh.Response.Header.Set(wire.IDHeader, id)
 	}
-	if _, peer := fh.Conn().(peerConn); !peer && len(s.cfg.TrustedProxies) > 0 {
+	if !t.forwarded && len(s.cfg.TrustedProxies) > 0 {
 		// These headers may have selected the site, and a script may have sent them.
 		fh.Response.Header.Add("Vary", "X-Forwarded-Host, Forwarded")
 	}

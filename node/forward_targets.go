@@ -9,8 +9,10 @@ import (
 
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/replica"
+	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // CheckLocal returns a NotHere error if another node should handle requests for app. That is the
@@ -118,3 +120,27 @@ func (n *Node) DialAPI(ctx context.Context, node string) (net.Conn, error) {
 // ForwardListener returns the listener that accepts API requests forwarded by other nodes, or nil
 // if the node has no cluster secret. The node closes the listener on shutdown.
 func (n *Node) ForwardListener() net.Listener { return n.forwarded }
+
+// APIHandler handles a call from the API server of another node. It is called concurrently.
+type APIHandler func(path string, body []byte) ([]byte, error)
+
+// HandleAPICalls sets the handler for other nodes' [Node.CallAPI]. Until then, such calls fail.
+func (n *Node) HandleAPICalls(handle APIHandler) { n.apiHandler.Store(&handle) }
+
+// CallAPI runs another node's [APIHandler], over a connection that never carries a client's
+// request. It returns [errors.ErrUnsupported] if that node does not support protocol 12.
+func (n *Node) CallAPI(ctx context.Context, node, path string, body []byte) ([]byte, error) {
+	k, err := n.links.to(entity.NodeID(node))
+	if err != nil {
+		return nil, err
+	}
+	return k.client.API(ctx, rpc.APICall{Path: path, Body: body})
+}
+
+func (n *Node) serveAPICall(_ context.Context, call rpc.APICall) ([]byte, error) {
+	handle := n.apiHandler.Load()
+	if handle == nil {
+		return nil, fault.New(fault.NoQuorum, "node %s is still starting", n.ID())
+	}
+	return (*handle)(call.Path, call.Body)
+}

@@ -31,10 +31,11 @@ type Node struct {
 	cluster entity.Cluster
 	started time.Time
 
-	network    *peer.Network  // nil on a standalone node, which has no cluster secret
-	gossip     *gossip.Gossip // nil on a standalone node
-	rpc        *rpc.Server    // nil on a standalone node
-	forwarded  net.Listener   // nil on a standalone node
+	network    *peer.Network              // nil on a standalone node, which has no cluster secret
+	gossip     *gossip.Gossip             // nil on a standalone node
+	rpc        *rpc.Server                // nil on a standalone node
+	forwarded  net.Listener               // nil on a standalone node
+	apiHandler atomic.Pointer[APIHandler] // set by HandleAPICalls
 	links      *links
 	advertised struct{ cluster, gossip string }
 

@@ -221,6 +221,7 @@ func (n *Node) services() rpc.Services {
 		Digest:       func(ctx context.Context, q rpc.Digest) (any, error) { return n.serveDigest(ctx, q) },
 		Spool:        n.serveSpool,
 		LogEntries:   n.serveLogEntries,
+		API:          n.serveAPICall,
 		Report:       func() any { return n.Report() },
 		Applications: func(_ context.Context, q rpc.Applications) (any, error) { return n.reportApplications(q) },
 		Space:        func() any { return spaceResponse{n.DiskSpace(), n.leaderlessTimes()} },

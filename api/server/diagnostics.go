@@ -21,8 +21,7 @@ const (
 	requestsPath    = "/system/requests"
 	slowQueriesPath = "/system/queries/slow"
 
-	// These are the paths of the calls between nodes. They are under /status, because a node that
-	// does not serve them then responds with 404 without recording a denied request in the audit log.
+	// These are the paths of the calls between nodes.
 	peerRequestsPath    = "/status/peer/requests"
 	peerSlowQueriesPath = "/status/peer/slow-queries"
 

@@ -13,6 +13,7 @@ package server
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -425,7 +426,8 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 	peers := s.Node.ForwardListener()
 	if peers != nil {
 		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
-		parts.CheckForwarded = s.Node.CheckForwarded
+		parts.CheckForwarded, parts.Call, parts.Protocol = s.Node.CheckForwarded, s.Node.CallAPI, s.Node.Protocol
+		parts.EnvelopeKey = auth.DeriveKey(sha256.Sum256(s.cfg.Node.Secret), "forwarded request")
 		parts.PreferLeader, parts.PeerCalls = s.functions.PreferLeader, s.functions.PeerCalls()
 		maps.Copy(parts.PeerCalls, recent.peerCalls())
 	}
@@ -433,6 +435,7 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 		return err
 	}
 	if peers != nil {
+		s.Node.HandleAPICalls(s.front.ServeCall)
 		s.serving.Go(func() { s.failed <- s.front.ServePeers(peers) })
 	}
 	return nil

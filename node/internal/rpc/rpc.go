@@ -60,6 +60,12 @@ type Applications struct {
 	Minutes   int              `json:"minutes"`   // period for which requests are counted
 }
 
+// APICall is a call between the API servers of two nodes. Its contents are opaque to this package.
+type APICall struct {
+	Path string `json:"path"`
+	Body []byte `json:"body"`
+}
+
 // Services holds the handlers for calls from other nodes. The handlers are called concurrently and
 // must return promptly when their context is canceled.
 type Services struct {
@@ -81,6 +87,7 @@ type Services struct {
 	Spool func(ctx context.Context, p entity.Partition) (SpoolReader, error)
 	// LogEntries returns applied log entries to a leader that must archive them.
 	LogEntries func(ctx context.Context, q LogRequest) ([]LogEntry, error)
+	API        func(ctx context.Context, call APICall) ([]byte, error)
 
 	// Rejects, which may be nil, reports whether the node at the other end of a connection must not
 	// rely on the local replicas. Its Heartbeat and Progress calls then return zero values. They
@@ -103,6 +110,7 @@ const (
 	pathSpace        = "/space"
 	pathReport       = "/report"
 	pathTasks        = "/tasks"
+	pathAPI          = "/api"
 )
 
 // callTimeout is the server-side timeout for a call.
@@ -142,6 +150,7 @@ func NewServer(services Services, log *slog.Logger) *Server {
 	r.POST(pathReport, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Report(), nil }))
 	r.POST(pathSpace, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Space(), nil }))
 	r.POST(pathTasks, jsonHandler(s, func(context.Context, struct{}) (any, error) { return services.Tasks() }))
+	r.POST(pathAPI, jsonHandler(s, services.API))
 	s.http = &fasthttp.Server{
 		Handler:               r.Handler,
 		MaxRequestBodySize:    MaxBytes + 16<<20,
@@ -429,6 +438,13 @@ func (c *Client) Space(ctx context.Context, result any) error {
 	return c.callJSON(ctx, pathSpace, struct{}{}, result)
 }
 
+// API sends a call to the remote node's API server and returns the result. It returns
+// [errors.ErrUnsupported] if the node does not support protocol 12.
+func (c *Client) API(ctx context.Context, call APICall) (result []byte, err error) {
+	err = c.callJSON(ctx, pathAPI, call, &result)
+	return result, err
+}
+
 func (c *Client) callJSON(ctx context.Context, path string, q, a any) error {
 	b, err := json.Marshal(q)
 	if err != nil {
@@ -464,6 +480,8 @@ func (c *Client) call(ctx context.Context, path string, body []byte) ([]byte, er
 	switch status := resp.StatusCode(); status {
 	case fasthttp.StatusOK:
 		return append([]byte(nil), resp.Body()...), nil
+	case fasthttp.StatusNotFound:
+		return nil, fmt.Errorf("call %s: %w", path, errors.ErrUnsupported)
 	case statusError:
 		var f wireError
 		if err := json.Unmarshal(resp.Body(), &f); err != nil {
