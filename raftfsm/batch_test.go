@@ -137,7 +137,7 @@ func TestOneOfTwoWritersSucceeds(t *testing.T) {
 	if out := f.run(command.When{Absent: true, Op: create}); !out.Created {
 		t.Errorf("create-if-absent did not create the entity: %+v", out)
 	}
-	wantFault(t, f.run(command.When{If: "rubbish", Op: create}), fault.IllegalArgument, "a condition is damaged")
+	wantFault(t, f.run(command.When{If: "rubbish", Op: create}), fault.IllegalArgument, "malformed condition")
 	f.mustVerify()
 }
 
@@ -205,8 +205,8 @@ func TestBatchesAreLimited(t *testing.T) {
 	for n := range command.MaxBatch + 1 {
 		ops = append(ops, newItem(n+1, `{}`))
 	}
-	wantFault(t, f.run(command.Batch{}), fault.IllegalArgument, "a batch has 1 to 500 operations, not 0")
-	wantFault(t, f.run(command.Batch{Ops: ops}), fault.IllegalArgument, "a batch has 1 to 500 operations, not 501")
+	wantFault(t, f.run(command.Batch{}), fault.IllegalArgument, "batch must contain 1 to 500 operations (got 0)")
+	wantFault(t, f.run(command.Batch{Ops: ops}), fault.IllegalArgument, "batch must contain 1 to 500 operations (got 501)")
 	if out := f.run(command.Batch{Ops: ops[1:]}); out.Fault != nil || len(out.Steps) != command.MaxBatch {
 		t.Errorf("500 operations: %v", out.Fault)
 	}
@@ -218,7 +218,7 @@ func TestBatchesAreLimited(t *testing.T) {
 		}
 	}
 	before := f.digest()
-	const tooLarge = "the entities of a batch have at most 100000 index entries and 8388608 bytes"
+	const tooLarge = "batch is too large: its entities must total at most 100000 index entries and 8388608 bytes"
 	numbers := make([]string, 8000)
 	for i := range numbers {
 		numbers[i] = fmt.Sprint(i)

@@ -471,6 +471,6 @@ func TestSecretLimitsAndPurge(t *testing.T) {
 	}
 	wantFault(t, f.do(command.SetSecret{Name: "S0", Sealed: []byte("c"), Expect: []byte("b")}), fault.Conflict, "secret S0 was modified concurrently")
 	f.do(command.PurgeApplication{})
-	wantFault(t, f.do(deployOf()), fault.NotFound, "the application was deleted")
+	wantFault(t, f.do(deployOf()), fault.NotFound, "application has been deleted")
 	f.mustVerify() // Verification reports any key that a purged application still has.
 }

@@ -99,7 +99,7 @@ func TestOldestIdempotencyRecordsAreEvicted(t *testing.T) {
 	}
 	f.mustVerify()
 	f.run(command.PurgeApplication{})
-	wantFault(t, f.apply(idempotentItem(100, 1, 1))[0], fault.NotFound, "the application was deleted")
+	wantFault(t, f.apply(idempotentItem(100, 1, 1))[0], fault.NotFound, "application has been deleted")
 	f.mustVerify()
 }
 

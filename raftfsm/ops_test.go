@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -62,8 +64,25 @@ func testOperations(t *testing.T, protocol uint32) {
 				b.WriteString("version grew\n")
 			}
 			writeDifference(&b, before, f.dumpShared(cmd.App))
+			if protocol >= 12 {
+				if want := rewordErrors(d.Expected); b.String() != want {
+					t.Errorf("%s: got\n%swant\n%s", d.Pos, &b, want)
+				}
+				return d.Expected
+			}
 			return b.String()
 		})
+	})
+}
+
+var errorLine = regexp.MustCompile(`(?m)^((?:item \d+: )?\w+: )(.*)$`)
+
+// rewordErrors converts the expected output, whose errors have the wording that protocols before 12
+// store, to the current wording.
+func rewordErrors(expected string) string {
+	return errorLine.ReplaceAllStringFunc(expected, func(line string) string {
+		parts := errorLine.FindStringSubmatch(line)
+		return parts[1] + fault.Reword(parts[2])
 	})
 }
 

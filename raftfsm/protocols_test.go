@@ -130,3 +130,16 @@ func TestPartlyWrittenFollowUpRejectsTheCommand(t *testing.T) {
 		}
 	}
 }
+
+// TestEachCommandStoresTheWordingOfItsProtocol also covers a retry through a node that uses another
+// protocol, which gets the recorded outcome.
+func TestEachCommandStoresTheWordingOfItsProtocol(t *testing.T) {
+	f := newFixture(t, testPartition, 0)
+	wording := map[uint32]string{11: "a batch has 1 to 500 operations, not 0", 12: "batch must contain 1 to 500 operations (got 0)"}
+	for i, protocol := range []uint32{11, 12, 11} {
+		cmd := command.Command{Request: requestOf(i + 1), App: 16, Op: command.Batch{}}
+		for _, attempt := range []uint32{protocol, 11, 12} {
+			wantFault(t, f.applyAt(attempt, cmd)[0], fault.IllegalArgument, wording[protocol])
+		}
+	}
+}

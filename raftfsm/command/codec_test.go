@@ -392,6 +392,7 @@ func TestSamplesSetEveryField(t *testing.T) {
 	visit(reflect.ValueOf(samples()))
 	visit(reflect.ValueOf(sampleRecords()))
 	delete(set, "fault.Error.Cause") // The cause is local to a node and is never encoded.
+	delete(set, "fault.Error.OldMessage")
 	delete(set, "command.Outcome.Work")
 	delete(set, "command.Outcome.Deferred")
 	for _, path := range slices.Sorted(maps.Keys(set)) {

@@ -116,6 +116,8 @@ type Error struct {
 	Message string // description that is safe to return to any client
 	Cause   error  // underlying error, which is only logged and never leaves the node
 	Reason  string // code that a function chose for its rejection; set only if Code is Rejected
+	// OldMessage, if not empty, is the wording of Message that protocols before 12 store.
+	OldMessage string
 }
 
 // Error returns the code, message and cause, formatted for logging.

@@ -2,6 +2,7 @@ package fault
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -9,18 +10,40 @@ import (
 )
 
 // Replicated is like [New], for an error that the state machine produces while it applies a
-// command.
+// command. An argument of type *Error is formatted as its message.
 //
 // The messages of such errors are stored, for example in idempotency records, and replicas that run
-// different releases must store identical bytes. The returned error therefore always uses the
-// wording with which the message was first released, even if the format argument has since been
-// reworded. Use [Reword] to obtain the current wording for display.
+// different releases must store identical bytes. The state machine must therefore store the result
+// of [Error.ForProtocol], and rewording a message requires a new protocol version.
 func Replicated(code Code, format string, args ...any) *Error {
-	return New(code, cmp.Or(storedFormats[format], format), args...)
+	current, old := slices.Clone(args), slices.Clone(args)
+	for i, arg := range args {
+		if inner, ok := arg.(*Error); ok {
+			current[i], old[i] = inner.Message, cmp.Or(inner.OldMessage, inner.Message)
+		}
+	}
+	e := New(code, format, current...)
+	if message := fmt.Sprintf(cmp.Or(storedFormats[format], format), old...); message != e.Message {
+		e.OldMessage = message
+	}
+	return e
 }
 
-// Reword returns the current wording of a message created by [Replicated]. It returns any other
-// message unchanged. It is safe for concurrent use.
+// ForProtocol returns the error with the message that a command of the given protocol version
+// stores. It returns e itself if all versions store the same message.
+func (e *Error) ForProtocol(version uint32) *Error {
+	if e.OldMessage == "" {
+		return e
+	}
+	stored := *e
+	if stored.OldMessage = ""; version < 12 {
+		stored.Message = e.OldMessage
+	}
+	return &stored
+}
+
+// Reword returns the current wording of a message that was stored before protocol 12. It returns
+// any other message unchanged. It is safe for concurrent use.
 func Reword(message string) string {
 	for _, r := range rewordings() {
 		if !strings.Contains(message, r.keyword) {

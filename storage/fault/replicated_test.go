@@ -23,11 +23,19 @@ func TestReplicatedMessagesAreStoredUnchangedAndDisplayedReworded(t *testing.T) 
 				args = append(args, fmt.Sprint("100% of $1\n", i))
 			}
 		}
-		message := Replicated(Conflict, current, args...).Message
+		e := Replicated(Conflict, current, args...)
+		message := e.ForProtocol(11).Message
 		if want := fmt.Sprintf(stored, args...); message != want {
 			t.Errorf("stored message = %q, want %q", message, want)
 		}
 		want := fmt.Sprintf(current, args...)
+		if got := e.ForProtocol(12).Message; got != want {
+			t.Errorf("protocol 12 stores %q, want %q", got, want)
+		}
+		outer := Replicated(Conflict, "a: %s", e)
+		if outer.ForProtocol(11).Message != "a: "+message || outer.ForProtocol(12).Message != "a: "+want {
+			t.Errorf("nested message has the wordings %q and %q", outer.OldMessage, outer.Message)
+		}
 		if got := Reword(message); got != want {
 			t.Errorf("Reword(%q) = %q, want %q", message, got, want)
 		}

@@ -1,9 +1,8 @@
 package fault
 
 // storedFormats maps the current format string of an error created by Replicated to the format
-// string that Trellis 0.1 used, which is the wording that is stored. Both strings must have the
-// same formatting verbs in the same order. To reword a message, change its key here and at the call
-// site, or add an entry if it has none. Never change a value.
+// string that protocols before 12 store. Both strings must have the same formatting verbs in the
+// same order, and neither may change.
 var storedFormats = map[string]string{
 	"%d earlier settings changes are still being indexed; retry later":                                   "%d earlier changes of the settings are not done yet",
 	"access denied by the %q rule of collection %s":                                                      "the rule %q of collection %s does not allow this",

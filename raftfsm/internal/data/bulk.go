@@ -205,6 +205,6 @@ func skipItem(tx *Tx, res *txn.Result, i int, err error) error {
 	if f == nil || tx.StopsAt(i, err) || f == errUnhooked.Fault || f == functions.ErrQueueFull.Fault {
 		return err
 	}
-	res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.Message, Reason: f.Reason})
+	res.Errors = append(res.Errors, command.ItemError{Index: i, Code: f.Code, Message: f.ForProtocol(tx.Protocol).Message, Reason: f.Reason})
 	return nil
 }

@@ -155,7 +155,7 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	}
 	if err = model.Complete(&tx.Meter, c.Name, next, a.Teams.Roles); fault.Is(err, fault.IllegalArgument) {
 		// The prefix is the path of the collection in a configuration file.
-		return command.Reject(fault.IllegalArgument, "collections.%s: %s", c.Name, fault.ClientError(err).Message)
+		return command.Reject(fault.IllegalArgument, "collections.%s: %s", c.Name, fault.ClientError(err))
 	}
 	return modelError(err)
 }

@@ -72,6 +72,7 @@ func (tx *Tx) Finish(res txn.Result, err error) (txn.Result, error) {
 	if !ok {
 		return txn.Result{}, err
 	}
+	rejected.Fault = rejected.Fault.ForProtocol(tx.Protocol)
 	if isUnvalidated(err) {
 		rejected.Unvalidated, rejected.Unhooked = tx.validation.unvalidated, tx.validation.hooks.missing
 	}

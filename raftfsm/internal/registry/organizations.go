@@ -148,7 +148,7 @@ func RestoreApplication(tx *data.Tx, op *command.RestoreApplication) (txn.Result
 		ID: e.ID, Created: e.Created, Modified: max(tx.Time, e.Modified+1), JSON: e.JSON, Credentials: []command.Credential{op.Secret},
 	})
 	if f := command.RejectionCause(err); f != nil {
-		return txn.Result{}, command.Reject(fault.Conflict, "name is in use by another application: %s", f.Message)
+		return txn.Result{}, command.Reject(fault.Conflict, "name is in use by another application: %s", f)
 	}
 	if err != nil {
 		return txn.Result{}, err

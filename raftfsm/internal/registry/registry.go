@@ -231,7 +231,7 @@ func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, 
 		ID: e.ID, Created: e.Created, Modified: max(tx.Time, e.Modified+1), JSON: e.JSON,
 	})
 	if f := command.RejectionCause(err); f != nil {
-		return txn.Result{}, command.Reject(fault.Conflict, "name is in use by a deleted application: %s", f.Message)
+		return txn.Result{}, command.Reject(fault.Conflict, "name is in use by a deleted application: %s", f)
 	}
 	if err != nil {
 		return txn.Result{}, err
