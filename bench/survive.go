@@ -258,9 +258,7 @@ func (s *survivalTest) samplePeakMemory() {
 	}
 }
 
-// stoppedByWatchdog reports whether a node's log shows that its disk watchdog stopped it. It
-// recognizes the current message and the message of release 0.1.
+// stoppedByWatchdog reports whether a node's log shows that its disk watchdog stopped it.
 func stoppedByWatchdog(log string) bool {
-	return strings.Contains(log, "disk write has been blocked") ||
-		strings.Contains(log, "the disk has not taken a write")
+	return strings.Contains(log, "disk write has been blocked")
 }
