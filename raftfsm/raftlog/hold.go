@@ -65,6 +65,29 @@ func (s *Store) truncate(through uint64) error {
 	return s.deletePrefix(through)
 }
 
+// TrimTrailing finds the last obsolete entry among the given number of entries that end at the
+// marker, and deletes all entries before it, except for held entries. The obsolete entry itself
+// remains, because Raft needs its term to send the next one. Raft cannot send the first entry of a
+// truncated log, and sends a snapshot instead.
+func (s *Store) TrimTrailing(trailing uint64, isObsolete func(*raft.Log) bool) error {
+	marker, _, err := s.log.Marker(s.partition)
+	if err != nil {
+		return err
+	}
+	for index := marker.Index; index > marker.Index-min(marker.Index, trailing); index-- {
+		var e raft.Log
+		switch err := s.GetLog(index, &e); {
+		case errors.Is(err, raft.ErrLogNotFound):
+			return nil
+		case err != nil:
+			return err
+		case isObsolete(&e):
+			return s.truncate(index - 1)
+		}
+	}
+	return nil
+}
+
 func (s *Store) deletePrefix(through uint64) error {
 	if first := s.log.First(s.partition); first == 0 || through < first {
 		return nil

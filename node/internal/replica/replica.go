@@ -144,6 +144,8 @@ type Replica struct {
 	markedBytes atomic.Uint64 // total bytes appended to the log as of the last marker (log truncation point)
 	markedIndex atomic.Uint64
 	markedAt    atomic.Int64 // time of the last marker (log truncation point), in Unix nanoseconds
+	// discardedBefore is the last protocol version for which DiscardOldEntries has succeeded.
+	discardedBefore atomic.Uint32
 
 	closed  atomic.Bool // set by Close; prevents new views
 	ctx     context.Context
