@@ -140,6 +140,11 @@ func (n *Node) tryJoin(ctx context.Context) (*replica.Replica, string, error) {
 			formed = append(formed, p)
 		case p.Expect == uint32(n.cfg.Expect):
 			candidates = append(candidates, p.ID)
+		default:
+			continue
+		}
+		if err := entity.CheckProtocol(min(p.Protocol, entity.Protocol)); err != nil {
+			return nil, "", fmt.Errorf("join node %s: %w", p.ID, err)
 		}
 	}
 	if len(formed) > 0 {
@@ -318,7 +323,10 @@ func (n *Node) register(ctx context.Context, m entity.Member, replaces bool) err
 	if err != nil {
 		return err
 	}
-	if m.Protocol < needed {
+	if err := entity.CheckProtocol(needed); err != nil { // The version may have been only in the log.
+		return err
+	}
+	if needed = max(needed, entity.OldestProtocol); m.Protocol < needed {
 		return fault.New(fault.Conflict, "node %s supports protocol version %d, but the cluster requires version %d; upgrade the node", m.ID, m.Protocol, needed)
 	}
 	op := command.PutMember{Member: m}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -343,4 +344,4 @@ func (n *Node) serveHasReplica(ctx context.Context, req rpc.Replica) (bool, erro
 }
 
 // Protocol returns the protocol version that the cluster uses, as far as this node knows.
-func (n *Node) Protocol() uint32 { return max(entity.OldestProtocol, n.protocol.Load()) }
+func (n *Node) Protocol() uint32 { return cmp.Or(n.protocol.Load(), entity.OldestProtocol) }

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -18,6 +19,8 @@ type Topology struct {
 	// Paused pauses the cluster until a ResumeCluster command is applied. If it is false, a
 	// cluster that is already paused remains paused.
 	Paused bool
+	// Protocol, if not zero, replaces the cluster's protocol version.
+	Protocol uint32
 }
 
 // ReplaceTopology replaces the cluster ID, members and placements in the system partition. It
@@ -38,6 +41,9 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 	b.DeleteRange(keys.NodeRange())
 	b.DeleteRange(keys.PlacementRange())
 	b.Set(keys.AppendCluster(nil), entity.AppendCluster(nil, &cluster))
+	if h.Protocol != 0 {
+		b.Set(keys.AppendProtocol(nil), binary.AppendUvarint(nil, uint64(h.Protocol)))
+	}
 	if h.Paused {
 		b.Set(keys.AppendPaused(nil), nil)
 	}

@@ -107,19 +107,21 @@ func TestOpenRejectsOtherFormatVersion(t *testing.T) {
 	}
 }
 
-// TestOpenRejectsNewerProtocol verifies that an older binary neither opens nor modifies the data of
-// a cluster that uses a newer protocol.
-func TestOpenRejectsNewerProtocol(t *testing.T) {
-	disk := storagetest.NewDisk()
-	for _, used := range []uint64{entity.Protocol, entity.Protocol + 1} {
-		store := storagetest.Open(t, disk)
-		b := store.State().NewBatch(entity.System)
-		b.Set(keys.AppendProtocol(nil), binary.AppendUvarint(nil, used))
-		if err := errors.Join(b.Commit(), b.Close(), store.State().Flush(), store.Close()); err != nil {
-			t.Fatal(err)
+// TestOpenRejectsUnsupportedProtocol verifies that a binary does not open the data of a cluster
+// whose protocol is too new or too old.
+func TestOpenRejectsUnsupportedProtocol(t *testing.T) {
+	for unsupported, want := range map[uint64]string{entity.Protocol + 1: "upgrade this node", entity.OldestProtocol - 1: "to Trellis 0.2 first"} {
+		disk := storagetest.NewDisk()
+		for _, used := range []uint64{entity.OldestProtocol, entity.Protocol, unsupported} {
+			store := storagetest.Open(t, disk)
+			b := store.State().NewBatch(entity.System)
+			b.Set(keys.AppendProtocol(nil), binary.AppendUvarint(nil, used))
+			if err := errors.Join(b.Commit(), b.Close(), store.State().Flush(), store.Close()); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if _, err := openAs(disk, ""); !fault.Is(err, fault.Conflict) || !strings.Contains(err.Error(), "upgrade this node") {
-		t.Errorf("got %v, want a Conflict error with upgrade instructions", err)
+		if _, err := openAs(disk, ""); !fault.Is(err, fault.Conflict) || !strings.Contains(err.Error(), want) {
+			t.Errorf("protocol %d: got %v, want a Conflict error with upgrade instructions", unsupported, err)
+		}
 	}
 }

@@ -31,6 +31,10 @@ const (
 	workRecover = "recover"
 )
 
+// oldestBackupProtocol is the protocol version of release 0.1.0. Unlike a data directory, a backup
+// contains no commands, so restoring it requires only the readers of its stored data.
+const oldestBackupProtocol = 9
+
 // Config specifies the data directory and version of the restored or recovered node.
 type Config struct {
 	Storage storage.Config
@@ -99,7 +103,7 @@ func create(cfg *Config, manifest archive.Manifest, fill func(*storage.Store) er
 // partitions in the store. It sets done.Orphans.
 func makeCluster(cfg *Config, store *storage.Store, done *Restored) (err error) {
 	self := localMember(cfg, store)
-	home := raftfsm.Topology{Cluster: done.Cluster, Members: []entity.Member{self}, Paused: true}
+	home := raftfsm.Topology{Cluster: done.Cluster, Members: []entity.Member{self}, Paused: true, Protocol: entity.Protocol}
 	only := entity.Replica{Node: self.ID, Number: 1, Voter: true}
 	for p := range entity.Partition(done.Manifest.Partitions + 1) {
 		home.Placements = append(home.Placements, entity.Placement{
@@ -127,7 +131,7 @@ func makeCluster(cfg *Config, store *storage.Store, done *Restored) (err error) 
 }
 
 // validateManifest checks that the restored system partition belongs to the cluster named in the
-// manifest, and that this release supports the cluster's protocol version.
+// manifest, and that this release can read the data of the cluster's protocol version.
 func validateManifest(store *storage.Store, m archive.Manifest) error {
 	view := store.State().View(entity.System)
 	cluster, found, err := storage.ReadCluster(view)
@@ -143,6 +147,8 @@ func validateManifest(store *storage.Store, m archive.Manifest) error {
 		return fault.New(fault.Corrupt, "backup manifest and system partition belong to different clusters")
 	case cluster.Partitions != m.Partitions:
 		return fault.New(fault.Corrupt, "cluster has %d application partitions, but the backup or archive has %d", cluster.Partitions, m.Partitions)
+	case protocol >= oldestBackupProtocol && protocol <= entity.Protocol:
+		return nil
 	}
 	return entity.CheckProtocol(protocol)
 }

@@ -23,7 +23,7 @@ func CheckProtocol(used uint32) error {
 		return fault.New(fault.Conflict, "cluster uses protocol %d, but this version of Trellis supports at most %d; upgrade this node",
 			used, Protocol)
 	case used != 0 && used < OldestProtocol:
-		return fault.New(fault.Conflict, "cluster uses protocol %d, but this version of Trellis requires at least %d; upgrade all nodes to an intermediate version first",
+		return fault.New(fault.Conflict, "cluster uses protocol %d, but this version of Trellis requires at least %d; upgrade all nodes to Trellis 0.2 first",
 			used, OldestProtocol)
 	}
 	return nil

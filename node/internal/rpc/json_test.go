@@ -12,6 +12,7 @@ import (
 func TestJSONMessagesAreStable(t *testing.T) {
 	goldentest.CompareJSON(t, "json.golden", map[string]any{
 		"applications request": Applications{},
+		"api request":          APICall{},
 		"join request":         Join{},
 		"join response":        JoinResponse{},
 		"adopt request":        Bootstrap{},

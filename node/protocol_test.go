@@ -1,0 +1,78 @@
+package node_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/node"
+	"github.com/trellisdb/trellis/node/internal/gossip"
+	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+func TestOldEntriesAreDiscardedAfterAnUpgrade(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		protocol := uint32(entity.OldestProtocol)
+		c, app := startWithApp(t, 3, func(_ int, cfg *node.Config) { cfg.MaxProtocol, cfg.MarkerMaxAge = protocol, 2*time.Second })
+		c.stop(2)
+		c.write(0, app, "missed")
+		c.write(0, app, "last")
+		last := c.nodes[c.leaderOf(1)].Raft(1).LastIndex()
+		waittest.Pass(5 * time.Second)
+		if c.nodes[0].FirstLogIndex(1) > 1 {
+			t.Fatal("the trailing entries were discarded before the upgrade")
+		}
+		protocol = entity.Protocol
+		c.stop(0)
+		c.stop(1)
+		c.start(3, 0, 1)
+		waittest.Until(t, "the old entries are discarded", func() bool {
+			return min(c.nodes[0].FirstLogIndex(1), c.nodes[1].FirstLogIndex(1)) >= last
+		})
+		c.start(3, 2)
+		c.write(2, app, "after")
+		c.verifyReplicas(0, entity.System, 1)
+	})
+}
+
+func TestOldEntriesAreDiscardedOnlyOnceArchived(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		n := startArchiving(t, func(cfg *node.Config) { cfg.MaxProtocol, cfg.TrailingEntries = entity.OldestProtocol, 64 })
+		n.store.down.Store(true)
+		n.write("a", "b", "c")
+		last := n.Raft(1).LastIndex()
+		stop(t, n.Node)
+
+		n.start(func(cfg *node.Config) { cfg.TrailingEntries = 64 })
+		waittest.Until(t, "the archived entries are discarded", func() bool { return n.FirstLogIndex(1) > 1 })
+		n.store.down.Store(false)
+		waittest.Until(t, "the other old entries are discarded", func() bool { return n.FirstLogIndex(1) >= last })
+		if timeline := n.archive(1)[0]; !timeline.has("a") || !timeline.has("c") {
+			t.Error("entries were discarded before they were archived")
+		}
+	})
+}
+
+func TestNodeDoesNotJoinAnUnsupportedVersion(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 2, func(_ int, cfg *node.Config) { cfg.NameWait = time.Second })
+		cfg := c.config(0, 1)
+		old, err := gossip.Start(gossip.Config{
+			Bind: cfg.GossipAddr, Secret: cfg.Secret, Sockets: cfg.Sockets, Log: cfg.Log,
+			Self: gossip.Peer{ID: "old~0a1b2c3d", Cluster: entity.NewID(), ClusterAddr: cfg.ClusterAddr, Protocol: entity.OldestProtocol - 1},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer old.Close(t.Context())
+		if err := c.launch(1, c.config(1, 1)); !strings.Contains(fmt.Sprint(err), "to Trellis 0.2 first") {
+			t.Errorf("got %v, want an error that names the intermediate version", err)
+		}
+	})
+}
