@@ -2,7 +2,7 @@ package fault
 
 // storedFormats maps the current format string of an error created by Replicated to the format
 // string that protocols before 12 store. Both strings must have the same formatting verbs in the
-// same order, and neither may change.
+// same order. Never change a value.
 var storedFormats = map[string]string{
 	"%d earlier settings changes are still being indexed; retry later":                                   "%d earlier changes of the settings are not done yet",
 	"access denied by the %q rule of collection %s":                                                      "the rule %q of collection %s does not allow this",
