@@ -119,7 +119,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	components, err := settings.Config(cmp.Or(cfg.Logger, slog.Default()))
+	components, err := settings.Resolve(cmp.Or(cfg.Logger, slog.Default()))
 	if err != nil {
 		return nil, err
 	}

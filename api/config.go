@@ -9,10 +9,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/api/internal/tracing"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Config configures a [Server]. All limits are required; see [DefaultConfig].
 type Config struct {
+	BaseURL        string   `key:"base-url" help:"public URL of the API, used for links in responses (default: derived from the first --domain, or from each request)"`
+	Origins        []string `key:"allowed-origins" help:"origins (https://HOST), in addition to the server's own, whose pages may authenticate with a password cached by the browser, and may manage a loopback server"`
+	TrustedProxies Networks `key:"trusted-proxies" help:"addresses or CIDR networks of trusted proxies; the server honors their X-Forwarded-For, X-Forwarded-Proto and X-Forwarded-Host headers, and falls back to their Forwarded header"`
+	Portal         bool     `key:"portal" default:"true" help:"serve the web portal at /portal/; if false, serve only the API"`
+	LogRequests    bool     `key:"log-requests" help:"log the ID, path, caller, status and duration of every request, but not its query string"`
+
 	HeaderBytes    int   // maximum size of the request line and headers; also the size of each connection's read buffer
 	URIBytes       int   // maximum size of the path and query string
 	BodyBytes      int   // maximum size of one request body, after decompression
@@ -33,16 +40,6 @@ type Config struct {
 	RequestTimeout time.Duration // timeout for a handler to produce a response
 	GzipFrom       int           // minimum response size for gzip compression, in bytes; 0 disables compression
 
-	// TrustedProxies lists the networks whose X-Forwarded-* headers are trusted. The Forwarded
-	// header is used if those headers are absent.
-	TrustedProxies []netip.Prefix
-
-	BaseURL string // public base URL for the "uri" field; if empty, the request's scheme and host are used
-
-	// Origins lists the origins, formatted as in the Origin header, whose pages may use Basic
-	// credentials cached by the browser. The server's own origin is always allowed.
-	Origins []string
-
 	// LocalOnly protects a development server from the web pages that its user visits. The server
 	// then rejects host names other than local ones and those of sites, and management requests from
 	// origins that are neither local nor in Origins.
@@ -50,18 +47,35 @@ type Config struct {
 
 	Version string // version reported by /status
 
-	Portal bool // whether to serve the portal and redirect browsers from / to it
-
-	LogRequests bool            // whether to log each request; the entry is written when the response is ready
-	Traces      *tracing.Tracer // request tracer; nil disables tracing
+	Traces *tracing.Tracer // request tracer; nil disables tracing
 
 	// Metrics is the registry for the server's metrics. It may be nil.
 	Metrics prometheus.Registerer
 }
 
+// Networks is a list of IP networks.
+type Networks []netip.Prefix
+
+// ParseList implements [setting.ListParser]. Each entry is an IP address or a CIDR network.
+func (n *Networks) ParseList(entries []string) error {
+	*n = nil
+	for _, text := range entries {
+		p, err := netip.ParsePrefix(text)
+		if err != nil {
+			addr, addrErr := netip.ParseAddr(text)
+			if addrErr != nil {
+				return fmt.Errorf("entries must be IP addresses or CIDR networks (got %q)", text)
+			}
+			p = netip.PrefixFrom(addr, addr.BitLen())
+		}
+		*n = append(*n, p.Masked())
+	}
+	return nil
+}
+
 // DefaultConfig returns a valid configuration with the default limits.
 func DefaultConfig() Config {
-	return Config{
+	return setting.WithDefaults(Config{
 		HeaderBytes:    16 << 10,
 		URIBytes:       12 << 10,
 		BodyBytes:      16 << 20,
@@ -78,8 +92,7 @@ func DefaultConfig() Config {
 		RequestTimeout: 15 * time.Second,
 		GzipFrom:       2 << 10,
 		Version:        "dev",
-		Portal:         true,
-	}
+	})
 }
 
 func (c *Config) validate() error {

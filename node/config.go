@@ -14,32 +14,40 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/seal"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Config configures a node. Use [DefaultConfig] to obtain default values.
 type Config struct {
-	Name       string // node name, stored in the data directory; if empty, a random name is chosen at first start
-	Version    string // program version, for display only
-	Zone       string // availability zone of the node; replicas are spread across zones
-	Partitions int    // number of application partitions (1 to 1024), fixed when the cluster is created
-	Storage    storage.Config
+	Name         string        `key:"node-id" help:"name of this node, which is saved in the data directory (default: random)"`
+	Zone         string        `key:"zone" help:"availability zone of this node; the replicas of a partition are spread across zones"`
+	Partitions   int           `key:"partitions" default:"8" range:"1,1024" help:"number of application partitions; for an existing cluster, it must match the number that the cluster was created with"`
+	ReplaceAfter time.Duration `key:"replace-after" default:"5m" range:"10s," help:"time for which a node may be down before its replicas are rebuilt on other nodes"`
+	// MinFreeBytes is the reserve; see command.Tier. Its default is roughly the space needed to flush
+	// and compact the log and state databases.
+	MinFreeBytes uint64 `key:"min-free-mb" unit:"MiB" default:"512" range:"64,1073741824" help:"disk space to keep in reserve, in MiB; with less free space, the node rejects writes other than sign-ins, revocations and deletes"`
 
-	// Secret authenticates nodes to each other. If it is empty, the node runs standalone and does
-	// not listen for other nodes.
-	Secret           []byte
-	TLS              *TLSFiles // if nil, connections between nodes are not encrypted
-	ClusterAddr      string    // HOST:PORT on which to listen for other nodes
-	ClusterAdvertise string    // HOST:PORT that other nodes use to reach this node; defaults to ClusterAddr
-	GossipAddr       string    // HOST:PORT on which to listen for gossip, over both UDP and TCP
-	GossipAdvertise  string    // gossip address advertised to other nodes; defaults to GossipAddr
-	HTTPAddr         string    // address of the REST API, which other nodes display in the cluster status
-	Join             []string  // gossip addresses of other nodes
-	// Expect is the number of nodes that bootstrap a new cluster together. If it is 1 and Join is
-	// set, the node joins an existing cluster instead.
-	Expect int
+	// If Secret is empty, the node runs standalone and does not listen for other nodes. The listen
+	// addresses have no requires tag, because the container image always sets them.
+	Secret           []byte `key:"cluster-secret,noflag" help:"the shared secret that authenticates nodes, at least 32 characters long"`
+	ClusterAddr      string `key:"cluster-addr" default:"127.0.0.1:8081" help:"listen address for connections from other nodes"`
+	ClusterAdvertise string `key:"cluster-advertise" requires:"cluster-secret" help:"address at which other nodes reach --cluster-addr (default: --cluster-addr, with the advertised gossip host in place of a wildcard host)"`
+	GossipAddr       string `key:"gossip-addr" default:"127.0.0.1:8082" help:"listen address of the gossip protocol, which nodes use to discover each other"`
+	GossipAdvertise  string `key:"gossip-advertise" requires:"cluster-secret" help:"address at which other nodes reach --gossip-addr (default: --gossip-addr)"`
 
-	Replication  int           // number of replicas per partition until [Node.SetReplication] is called
-	ReplaceAfter time.Duration // time that a node may be down before its replicas are moved to other nodes
+	CertFile string `key:"cluster-cert" requires:"cluster-secret" help:"PEM file with the TLS certificate for connections between nodes; requires --cluster-key and --cluster-ca"`
+	KeyFile  string `key:"cluster-key" help:"PEM file with the private key for --cluster-cert"`
+	CAFile   string `key:"cluster-ca" help:"PEM file with the certificate of the CA that signed the --cluster-cert of every node"`
+
+	// If Expect is 1 and Join is set, the node joins an existing cluster.
+	Expect int      `key:"bootstrap-expect" default:"1" range:"1,5" help:"number of nodes required to bootstrap a new cluster"`
+	Join   []string `key:"join" help:"gossip addresses of other nodes in the cluster to join"`
+
+	Version  string // program version, for display only
+	HTTPAddr string // address of the REST API, which other nodes display in the cluster status
+	Storage  storage.Config
+
+	Replication int // number of replicas per partition until [Node.SetReplication] is called
 	// MinWeightBytes is the total size of the application partitions below which their sizes do not
 	// affect placement.
 	MinWeightBytes uint64
@@ -62,7 +70,6 @@ type Config struct {
 	MarkerLogBytes  uint64        // log growth, in bytes, that triggers a new checkpoint
 	MarkerMaxAge    time.Duration // maximum time between checkpoints of a partition that has new log entries
 	TrailingEntries uint64        // number of log entries retained before the checkpoint when the log is truncated
-	MinFreeBytes    uint64        // the reserve: free disk space, in bytes, below which the node rejects ordinary writes; see command.Tier
 	SpaceInterval   time.Duration // interval at which free disk space is checked
 	// StallLimit is the time after which a disk operation is considered hung, which halts the node.
 	// A log entry that takes this long to apply is reported as slow but does not halt the node.
@@ -109,16 +116,13 @@ type WriteScheduler interface {
 // DefaultConfig returns the default configuration for the data directory dir. The caller must set
 // Log and Halt.
 func DefaultConfig(dir string) Config {
-	return Config{
-		Partitions:     8,
+	return setting.WithDefaults(Config{
 		Storage:        storage.DefaultConfig(dir),
 		QueueCommands:  8192,
 		QueueBytes:     64 << 20,
 		EntryCommands:  256,
 		EntryBytes:     1 << 20,
-		Expect:         1,
 		Replication:    3,
-		ReplaceAfter:   5 * time.Minute,
 		MinWeightBytes: 1 << 30,
 		NameWait:       30 * time.Second,
 		// ProposeTimeout equals the timeout for API requests, so that a proposal can reuse the
@@ -130,11 +134,10 @@ func DefaultConfig(dir string) Config {
 		MarkerLogBytes:  32 << 20,
 		MarkerMaxAge:    5 * time.Minute,
 		TrailingEntries: 64,
-		MinFreeBytes:    512 << 20, // roughly the space needed to flush and compact the log and state databases
 		SpaceInterval:   time.Second,
 		StallLimit:      4 * time.Second,
 		Tasks:           tasks.DefaultConfig(),
-	}
+	})
 }
 
 // interval returns the polling interval d, shortened by [Config.Speedup].
@@ -186,5 +189,11 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// TLSFiles holds the paths of the PEM files used for TLS between nodes.
-type TLSFiles = peer.TLSFiles
+// tlsFiles returns the operator's certificates for connections between nodes, or nil if there are
+// none.
+func (c *Config) tlsFiles() *peer.TLSFiles {
+	if c.CertFile == "" {
+		return nil
+	}
+	return &peer.TLSFiles{Cert: c.CertFile, Key: c.KeyFile, CA: c.CAFile}
+}

@@ -174,7 +174,7 @@ func (n *Node) connect(ctx context.Context) error {
 		var err error
 		n.network, err = peer.Listen(ctx, n.cfg.ClusterAddr, peer.Config{
 			ID: n.ID(), Cluster: func() entity.ID { return n.store.Identity().Cluster },
-			Secret: n.cfg.Secret, TLS: n.cfg.TLS, Sockets: n.cfg.Sockets, Log: n.cfg.Log.With("part", "peer"),
+			Secret: n.cfg.Secret, TLS: n.cfg.tlsFiles(), Sockets: n.cfg.Sockets, Log: n.cfg.Log.With("part", "peer"),
 		})
 		if err != nil {
 			return fmt.Errorf("listen on cluster port: %w", err)

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trellisdb/trellis/push/provider"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Verify is the policy for checking a notifier's credentials with its push service.
@@ -22,14 +23,14 @@ const (
 
 // Config configures an Engine. Use DefaultConfig to obtain the default values.
 type Config struct {
-	Providers   provider.Set
-	Verify      Verify
-	AllReceipts bool // write receipts for successful deliveries even if the notification does not request them
+	Verify   Verify `key:"push-verify,noflag" default:"warn" choices:"strict,warn,off" help:"selects how a new notifier's credentials are checked: strict, warn or off"`
+	Receipts string `key:"push-receipts,noflag" default:"errors" choices:"errors,all" help:"selects whether a receipt is stored only for failed deliveries (errors) or for every delivery (all)"`
+	// Each notifier may have two in-flight messages that do not count toward NodeInFlight.
+	NodeInFlight int `key:"push-in-flight,noflag" default:"1000" range:"1," help:"the maximum number of push messages in flight on a node"`
+	InFlight     InFlightLimits
 
-	InFlight map[string]int // maximum number of in-flight messages per notifier, by provider name
-	// NodeInFlight is the maximum number of in-flight messages on the node. Each notifier may have
-	// two in-flight messages that do not count toward this limit.
-	NodeInFlight        int
+	Providers provider.Set
+
 	MaxPools            int // maximum number of concurrently active notifiers
 	MaxConcurrentWrites int // maximum number of concurrent outcome writes per notifier
 
@@ -50,12 +51,20 @@ type Config struct {
 	Metrics prometheus.Registerer
 }
 
+// InFlightLimits holds the maximum number of in-flight messages per notifier, by provider.
+type InFlightLimits struct {
+	Apple   int `key:"push-workers-apple,noflag" default:"100" range:"1,10000" help:"the maximum number of messages in flight per APNs notifier"`
+	Google  int `key:"push-workers-google,noflag" default:"100" range:"1,10000" help:"the maximum number of messages in flight per FCM notifier"`
+	Windows int `key:"push-workers-windows,noflag" default:"20" range:"1,10000" help:"the maximum number of messages in flight per WNS notifier"`
+	WebPush int `key:"push-workers-webpush,noflag" default:"20" range:"1,10000" help:"the maximum number of messages in flight per Web Push notifier"`
+	Noop    int `key:"push-workers-noop,noflag" default:"100" range:"1,10000" help:"the maximum number of messages in flight per noop notifier"`
+	Other   int // limit for any other provider in Config.Providers
+}
+
 // DefaultConfig returns the default configuration. The caller must set Providers.
 func DefaultConfig() Config {
-	return Config{
-		Verify:                 VerifyWarn,
-		InFlight:               map[string]int{provider.Apple: 100, provider.Google: 100, provider.Windows: 20, provider.WebPush: 20, provider.Noop: 100},
-		NodeInFlight:           1000,
+	return setting.WithDefaults(Config{
+		InFlight:               InFlightLimits{Other: 20},
 		MaxPools:               1000,
 		MaxConcurrentWrites:    4,
 		BreakerPause:           time.Minute,
@@ -68,17 +77,13 @@ func DefaultConfig() Config {
 		MaxWait:                time.Minute,
 		IdleTimeout:            10 * time.Minute,
 		CloseTimeout:           3 * time.Second,
-	}
+	})
 }
 
 func (c *Config) validate(log *slog.Logger) error {
 	switch {
 	case len(c.Providers) == 0:
 		return fmt.Errorf("push: no providers configured")
-	case c.Verify != VerifyStrict && c.Verify != VerifyWarn && c.Verify != VerifyOff:
-		return fmt.Errorf("push: credential verification mode must be strict, warn or off (got %q)", c.Verify)
-	case c.NodeInFlight < 1:
-		return fmt.Errorf("push: NodeInFlight must be positive (got %d)", c.NodeInFlight)
 	case c.MaxPools < 1:
 		return fmt.Errorf("push: MaxPools must be positive (got %d)", c.MaxPools)
 	case c.MaxConcurrentWrites < 1:
@@ -106,10 +111,8 @@ func (c *Config) validate(log *slog.Logger) error {
 	case log == nil:
 		return fmt.Errorf("push: missing logger")
 	}
-	for name, n := range c.InFlight {
-		if n < 1 || n > 10_000 {
-			return fmt.Errorf("push: in-flight limit for provider %s must be between 1 and 10000 (got %d)", name, n)
-		}
+	if err := setting.Of(c).Check(); err != nil {
+		return fmt.Errorf("push: %w", err)
 	}
 	return nil
 }
@@ -117,12 +120,22 @@ func (c *Config) validate(log *slog.Logger) error {
 // maxPageSize keeps a page of deliveries within the size limit of a single command.
 const maxPageSize = 1000
 
-// defaultInFlight is the in-flight limit for providers that have no entry in Config.InFlight.
-const defaultInFlight = 20
+// allReceipts reports whether successful deliveries get a receipt even if their notification does
+// not request one.
+func (c *Config) allReceipts() bool { return c.Receipts == "all" }
 
 func (c *Config) inFlight(kind string) int {
-	if n := c.InFlight[kind]; n > 0 {
-		return n
+	switch kind {
+	case provider.Apple:
+		return c.InFlight.Apple
+	case provider.Google:
+		return c.InFlight.Google
+	case provider.Windows:
+		return c.InFlight.Windows
+	case provider.WebPush:
+		return c.InFlight.WebPush
+	case provider.Noop:
+		return c.InFlight.Noop
 	}
-	return defaultInFlight
+	return c.InFlight.Other
 }

@@ -399,7 +399,7 @@ func TestDeletedDevicesAreCounted(t *testing.T) {
 		}
 		w.notifier("n", "fake")
 		list = w.devices("n", tokens(400)...)
-		w.start(fake(s), func(c *Config) { c.InFlight["fake"] = 1 })
+		w.start(fake(s), func(c *Config) { c.InFlight.Other = 1 })
 		got := w.awaitFinished(w.notify(`{"n":"x"}`, ""))
 		if want := `"FINISHED" {"sent":300,"errors":100} 400`; got != want {
 			t.Errorf("final state = %s, want %s", got, want)

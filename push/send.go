@@ -230,7 +230,7 @@ func (p *pool) handleAttempt(it *item, sender *senderHandle, r provider.Result, 
 // required.
 func (p *pool) finishDelivery(it *item, o outcome, now time.Time) {
 	v := command.DeliveryResult{Device: it.device, Attempts: it.attempts, State: o.state}
-	if it.notif.wantsReceipt(o.state == entity.DeliverySent, p.e.cfg.AllReceipts) {
+	if it.notif.wantsReceipt(o.state == entity.DeliverySent, p.e.cfg.allReceipts()) {
 		var payload json.RawMessage
 		if it.payload != nil {
 			payload = it.payload.Receipt()

@@ -377,7 +377,7 @@ func (s *stepper) abortVerdicts(v *storage.View, end func(attempts int) outcome)
 		if end != nil {
 			o := end(int(d.Attempts))
 			verdict.State = o.state
-			if s.notif.wantsReceipt(false, s.cfg.AllReceipts) {
+			if s.notif.wantsReceipt(false, s.cfg.allReceipts()) {
 				verdict.Receipt, err = s.unsentReceipt(v, d.device, d.Notifier, known, &o)
 			}
 		}

@@ -182,7 +182,7 @@ func TestConfigurationIsChecked(t *testing.T) {
 		func(c *Config) { c.NodeInFlight = 0 },
 		func(c *Config) { c.PageSize = maxPageSize + 1 },
 		func(c *Config) { c.BatchDelay = 0 },
-		func(c *Config) { c.InFlight = map[string]int{"apple": -1} },
+		func(c *Config) { c.InFlight.Apple = -1 },
 	} {
 		cfg := DefaultConfig()
 		cfg.Providers = provider.Set{provider.Noop: noop.Provider{}}

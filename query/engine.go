@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Config contains the limits and dependencies of an [Engine].
@@ -35,7 +36,7 @@ type Config struct {
 	// the query's error.
 	MaxTime time.Duration
 
-	SlowAfter time.Duration // duration after which a query is logged as slow; zero disables slow query logging
+	SlowAfter time.Duration `key:"slow-query" default:"1s" range:"0s," help:"log queries that take longer than this duration, with their plan but without their values; 0 disables the slow query log"`
 	Log       *slog.Logger  // logger for slow queries; nil disables slow query logging
 
 	// Metrics is the registry for the engine's metrics. It may be nil.
@@ -68,7 +69,7 @@ type Memory interface {
 
 // DefaultConfig returns a configuration with the default limits.
 func DefaultConfig() Config {
-	return Config{MaxKeys: 1_000_000, MaxSet: 50_000, PageBytes: 16 << 20, MaxTime: 20 * time.Second}
+	return setting.WithDefaults(Config{MaxKeys: 1_000_000, MaxSet: 50_000, PageBytes: 16 << 20, MaxTime: 20 * time.Second})
 }
 
 // Engine runs queries. It is safe for concurrent use.

@@ -169,6 +169,7 @@ func config(dir string, mailbox *Mailbox) server.Config {
 	cfg.Accounts.BcryptCost = 4
 	cfg.Accounts.SuperuserName, cfg.SuperuserPassword = SuperuserName, SuperuserPassword
 	cfg.Uploads.FileBytes = assets.MinFileBytes
+	cfg.Bucket.Keep, cfg.Query.SlowAfter = 0, 0
 	cfg.Services = []accounts.Service{{Name: "facebook", Parameter: "fb_access_token", Prefix: "fb_"}}
 	cfg.Challenge = challenge.None{}
 	cfg.EmailSender, cfg.CheckPush = mailbox, Providers{}

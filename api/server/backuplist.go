@@ -51,7 +51,7 @@ func backupsDescription() wire.Description {
 func (s *Server) listBackups(req *wire.Request) (*wire.Response, error) {
 	list := backupList{
 		Cluster: s.Node.Cluster().ID.String(), Scheduled: s.cfg.Backups != nil, Archiving: s.cfg.Node.Archive != nil,
-		Store: s.cfg.BackupLocation, Backups: []storedBackup{}, Ranges: []restorableRange{},
+		Store: s.cfg.BackupStore.To, Backups: []storedBackup{}, Ranges: []restorableRange{},
 	}
 	if list.Scheduled {
 		ctx, cancel := context.WithTimeout(req.StreamContext(), backupListTimeout)

@@ -12,9 +12,11 @@ import (
 	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
+	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/changes"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/counters"
 	"github.com/trellisdb/trellis/api/internal/counters/requests"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/email"
@@ -30,27 +32,33 @@ import (
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/push"
-	"github.com/trellisdb/trellis/push/egress"
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Config holds the configuration of each server component, and the options that affect several
-// components. Use [DefaultConfig] to obtain initial values. [Start] fills in the following, so the
-// caller does not need to set them:
+// components. Every tagged field, at any depth, is a setting; see package [setting].
+//
+// Use [DefaultConfig] to obtain initial values, or [ParseSettings] and [Config.Resolve] to apply an
+// operator's settings. [Start] fills in the following, so the caller does not need to set them:
 //   - the node's address and logger
 //   - the cluster keys
 //   - the metrics registry
 //   - the Directory.Warn callback
 type Config struct {
-	Addr string      // HOST:PORT on which the REST API listens
-	TLS  *tls.Config // TLS configuration of the REST API; nil means plain HTTP
-	// HTTPS, if not nil, enables automatic certificates at Addr. Start then sets TLS.
-	HTTPS *HTTPSConfig
-	// MetricsAddr is the HOST:PORT on which metrics and the node's status are served over plain
-	// HTTP, without authentication. If it is empty, they are available only to the superuser, at
-	// Addr.
-	MetricsAddr string
+	Addr          string `key:"http-addr" default:"127.0.0.1:8080" help:"listen address of the REST API; with --domain, it serves local programs without TLS"`
+	MetricsAddr   string `key:"metrics-addr" help:"listen address that serves /metrics and the detailed /status without authentication, such as 127.0.0.1:8083 (default: only the superuser can read them, through the REST API)"`
+	TLSCertFile   string `key:"tls-cert" help:"PEM file with the TLS certificate chain for the REST API; requires --tls-key"`
+	TLSKeyFile    string `key:"tls-key" help:"PEM file with the private key for --tls-cert"`
+	SecretKeyFile string `key:"secret-key-file" help:"file with the keys that encrypt stored secrets, one per line, newest first (default: use the cluster secret)"`
+	PushCAFile    string `key:"push-ca-file,noflag" help:"a PEM file with the root certificates used to verify push services and webhook receivers, instead of the system's root certificates"`
+	// SuperuserPassword is applied at startup, unless an earlier startup of the cluster has already
+	// applied the same value. If it is empty, the superuser keeps the current password, if any; see
+	// Server.Password.
+	SuperuserPassword string `key:"superuser-password,noflag" help:"the superuser's password; if it is empty, the first start generates one"`
+
+	TLS *tls.Config // TLS configuration of the REST API; nil means plain HTTP
 	// Exposed reports whether other machines can reach the server. It only enables warnings.
 	Exposed bool
 
@@ -68,18 +76,21 @@ type Config struct {
 	Webhooks       webhooks.Config
 	Functions      functions.Config
 	Sites          sites.Config // Start adds HTTPS.Domains and the host of API.BaseURL to Sites.APINames
+	HTTPS          HTTPSConfig  // with a domain, Start sets TLS to serve automatic certificates at Addr
+	Traces         tracing.Config
+	Uploads        assets.SpoolConfig
+	Thumbnails     assets.ThumbnailConfig
+	Bucket         assets.BucketConfig
+	Counters       counters.Config
+	Notifications  notifications.Config
+	PushServices   provider.Config
+	Email          email.Config
+	Recaptcha      challenge.ServiceConfig
+	TestAccount    management.TestAccount
+	Identity       IdentityConfig
+	BackupStore    BackupConfig
 
-	// RequirePartitions makes Start fail if the cluster already exists and its number of partitions
-	// differs from Node.Partitions.
-	RequirePartitions bool
-
-	// SuperuserPassword sets the superuser's password at startup, unless an earlier startup of the
-	// cluster has already applied the same value. If SuperuserPassword is empty, the superuser
-	// keeps the current password. If there is no current password, the server generates one; see
-	// Server.Password.
-	SuperuserPassword string
-	TestAccount       *management.TestAccount // test account to create at startup; may be nil
-	Services          []accounts.Service      // server-wide identity providers; may be empty
+	Services []accounts.Service // server-wide identity providers; may be empty
 	// IdentityProviders is the client used to contact the identity providers that individual
 	// applications configure. If it is nil, those providers are disabled.
 	IdentityProviders accounts.IdentityProviders
@@ -88,26 +99,15 @@ type Config struct {
 	Challenge   pages.Challenge
 	EmailSender email.Sender
 
-	Uploads    assets.SpoolConfig
-	Thumbnails assets.ThumbnailConfig
 	Objects    Objects // external object store for files; may be nil
 	NewObjects bool    // whether new files are stored in Objects
-	// ObjectKeep is the minimum time for which an object outlives its file. Zero deletes it
-	// immediately.
-	ObjectKeep time.Duration
 
-	Traces  *tracing.Config  // export configuration for request traces; nil disables tracing
 	Backups *backup.Schedule // backup schedule, which must be the same on all nodes; nil disables scheduled backups
-	// BackupLocation is the setting backup-to. It is only displayed to the superuser.
-	BackupLocation string
 
-	UniqueTokens bool // whether a push token may be registered to only one device
-	ZeroAdds     bool // whether an event that adds 0 to a counter leaves the counter unchanged instead of resetting it
 	// CheckPush, if not nil, is used instead of the push engine to validate notifiers, payloads and
 	// device tokens. The server then sends no notifications.
 	CheckPush notifications.Push
 
-	ChangesBytes uint64 // approximate size limit of each application's change journal, in bytes
 	// QueryBytes is the total working memory for all queries. It must be at least 110 MiB, so that
 	// one client's share exceeds [query.MaxMemory].
 	QueryBytes int64
@@ -120,6 +120,10 @@ type Config struct {
 
 	CountTimeout time.Duration // timeout for flushing request counters and audit events during Close
 	Log          *slog.Logger
+
+	// ParseSettings sets these fields.
+	memory   MemoryBudget
+	explicit map[string]bool // setting keys for which the operator supplied a non-empty value
 }
 
 // Objects is a bucket in an object store.
@@ -131,10 +135,10 @@ type Objects interface {
 // uploadsName is the subdirectory of the data directory that holds uploads in progress.
 const uploadsName = "uploads"
 
-// DefaultConfig returns the default configuration for the data directory dir.
+// DefaultConfig returns the default configuration for the data directory dir. A component needs an
+// entry here only for fields that are not settings.
 func DefaultConfig(dir string) Config {
-	return Config{
-		Addr:           "127.0.0.1:8080",
+	return setting.WithDefaults(Config{
 		Node:           node.DefaultConfig(dir),
 		API:            api.DefaultConfig(),
 		Query:          query.DefaultConfig(),
@@ -144,17 +148,19 @@ func DefaultConfig(dir string) Config {
 		Transfer:       transfer.DefaultConfig(),
 		RequestCounter: requests.DefaultConfig(),
 		Changes:        changes.DefaultConfig(),
-		ChangesBytes:   1 << 30,
 		QueryBytes:     160 << 20,
 		Validation:     validation.DefaultConfig(),
 		Push:           push.DefaultConfig(),
-		Webhooks:       webhooks.Config{Config: egress.DefaultConfig()},
+		Webhooks:       webhooks.DefaultConfig(),
+		PushServices:   provider.DefaultConfig(),
+		Email:          email.Config{SMTPConfig: email.DefaultSMTPConfig()},
+		Recaptcha:      challenge.DefaultServiceConfig("", ""),
 		Functions:      functions.DefaultConfig(),
 		Sites:          sites.Config{Development: true, CacheBytes: 32 << 20},
 		Uploads:        assets.DefaultSpoolConfig(filepath.Join(dir, uploadsName)),
 		Thumbnails:     assets.DefaultThumbnailConfig(),
 		CountTimeout:   3 * time.Second,
-	}
+	})
 }
 
 // sitesConfig returns c.Sites with all configured host names of the API.
@@ -164,9 +170,7 @@ func (c *Config) sitesConfig() sites.Config {
 	if base, err := url.Parse(c.API.BaseURL); err == nil && base.Host != "" {
 		sc.APINames = append(slices.Clone(sc.APINames), base.Host)
 	}
-	if c.HTTPS != nil {
-		sc.APINames = slices.Concat(sc.APINames, c.HTTPS.Domains)
-	}
+	sc.APINames = slices.Concat(sc.APINames, c.HTTPS.Domains)
 	return sc
 }
 
@@ -182,12 +186,12 @@ func (c *Config) setDefaults() (err error) {
 		}
 	}
 	if c.EmailSender == nil {
-		if c.EmailSender, err = new(AccountSettings).newEmailSender(c.Log); err != nil {
+		if c.EmailSender, err = email.NewSender(c.Email, c.Log); err != nil {
 			return err
 		}
 	}
 	if c.Push.Providers == nil {
-		c.Push.Providers, err = push.NewProviders(provider.DefaultConfig())
+		c.Push.Providers, err = push.NewProviders(c.PushServices)
 	}
 	return err
 }

@@ -14,22 +14,22 @@ const exposedAdminPasswordLength = 8
 
 // exposedBy returns the name of a setting that makes the server reachable from other machines. It
 // returns "" if the server is reachable only over the loopback interface.
-func (c *Settings) exposedBy() string {
-	clustered := c.ClusterSecret != "" // Without a cluster secret, the node does not listen for other nodes.
+func (c *Config) exposedBy() string {
+	clustered := len(c.Node.Secret) > 0 // Without a cluster secret, the node does not listen for other nodes.
 	switch {
 	case len(c.HTTPS.Domains) > 0:
 		return "domain"
-	case !IsLoopback(c.HTTPAddr):
+	case !IsLoopback(c.Addr):
 		return "http-addr"
-	case c.BaseURL != "":
+	case c.API.BaseURL != "":
 		return "base-url"
-	case len(c.Proxies) > 0:
+	case len(c.API.TrustedProxies) > 0:
 		return "trusted-proxies"
-	case clustered && !IsLoopback(c.ClusterAddr):
+	case clustered && !IsLoopback(c.Node.ClusterAddr):
 		return "cluster-addr"
-	case clustered && !IsLoopback(c.GossipAddr):
+	case clustered && !IsLoopback(c.Node.GossipAddr):
 		return "gossip-addr"
-	case c.Metrics != "" && !IsLoopback(c.Metrics):
+	case c.MetricsAddr != "" && !IsLoopback(c.MetricsAddr):
 		return "metrics-addr"
 	}
 	return ""
@@ -37,7 +37,7 @@ func (c *Settings) exposedBy() string {
 
 // applyExposedDefaults replaces Usergrid's permissive defaults with stricter ones if the server is
 // reachable from other machines. It does not change settings that the operator has set explicitly.
-func (c *Settings) applyExposedDefaults() {
+func (c *Config) applyExposedDefaults() {
 	if c.exposedBy() == "" {
 		return
 	}
@@ -45,22 +45,22 @@ func (c *Settings) applyExposedDefaults() {
 		c.Accounts.PublicRegistration = false
 	}
 	if !c.explicit["new-applications"] {
-		c.NewApplications = management.AccessOwner
+		c.Management.NewApplications = management.AccessOwner
 	}
 	if !c.explicit["admin-password-min-length"] {
-		c.Accounts.AdminPasswordLength = exposedAdminPasswordLength
+		c.Accounts.AdminPolicy.MinLength = exposedAdminPasswordLength
 	}
 }
 
 // logExposure logs the effective values of the settings whose defaults depend on whether the server
 // is reachable from other machines.
-func (c *Settings) logExposure(log *slog.Logger) {
+func (c *Config) logExposure(log *slog.Logger) {
 	sandbox := "open"
-	if c.NewApplications == management.AccessOwner {
+	if c.Management.NewApplications == management.AccessOwner {
 		sandbox = "closed"
 	}
-	log = log.With("part", "serve", "public-registration", c.Accounts.PublicRegistration, "new-applications", c.NewApplications,
-		"new-sandboxes", sandbox, "admin-password-min-length", c.Accounts.AdminPasswordLength)
+	log = log.With("part", "serve", "public-registration", c.Accounts.PublicRegistration, "new-applications", c.Management.NewApplications,
+		"new-sandboxes", sandbox, "admin-password-min-length", c.Accounts.AdminPolicy.MinLength)
 	if key := c.exposedBy(); key != "" {
 		log.Info("server is exposed; using safe defaults for settings that are not set", "because", key)
 	} else {

@@ -19,7 +19,7 @@ func (s *Server) newFiles() *tasks.Files {
 		return nil
 	}
 	cfg := tasks.FilesConfig{
-		Objects: s.cfg.Objects, NewObjects: s.cfg.NewObjects, Keep: s.cfg.ObjectKeep,
+		Objects: s.cfg.Objects, NewObjects: s.cfg.NewObjects, Keep: s.cfg.Bucket.Keep,
 		Cluster: s.Node.Cluster().ID, View: s.Node.View, Metrics: s.registry,
 	}
 	if s.cfg.Backups != nil {

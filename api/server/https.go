@@ -21,7 +21,10 @@ import (
 type HTTPSConfig struct {
 	certificates.Config
 
-	RedirectAddr string // HOST:PORT that serves ACME challenges and redirects to HTTPS
+	Addr         string `key:"https-addr" default:":443" requires:"domain" help:"listen address for HTTPS with --domain"`
+	RedirectAddr string `key:"redirect-addr" default:":80" requires:"domain" help:"listen address for ACME challenges and redirects to HTTPS with --domain"`
+	CAFile       string `key:"acme-ca" requires:"domain" help:"PEM file with the certificates to trust for connections to --acme-directory (default: the system's)"`
+
 	// LocalAddr is the HOST:PORT that serves the API without TLS. Commands on the node's machine use
 	// it, because they must also work when there is no valid certificate.
 	LocalAddr string
@@ -40,7 +43,7 @@ type automaticHTTPS struct {
 // newHTTPS creates the certificate manager and sets the API's TLS configuration, if automatic
 // certificates are enabled.
 func (s *Server) newHTTPS() {
-	if s.cfg.HTTPS != nil {
+	if len(s.cfg.HTTPS.Domains) > 0 {
 		s.https = &automaticHTTPS{manager: certificates.New(s.cfg.HTTPS.Config, s.cfg.Log)}
 		s.cfg.TLS = s.https.manager.TLSConfig()
 	}

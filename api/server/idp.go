@@ -14,9 +14,22 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
+// IdentityConfig configures sign-in through external identity providers.
+type IdentityConfig struct {
+	FacebookURL       string   `key:"facebook-url,noflag" help:"overrides the base URL of the Facebook Graph API"`
+	FacebookAppID     string   `key:"facebook-app-id,noflag" help:"the Facebook app ID used by applications that do not configure their own"`
+	FacebookAppSecret string   `key:"facebook-app-secret,noflag" help:"the secret of the Facebook app"`
+	FoursquareURL     string   `key:"foursquare-url,noflag" help:"the base URL of the Foursquare API; it requires accept-foreign-tokens"`
+	PingURL           string   `key:"pingident-url,noflag" help:"the URL of a PingIdentity userinfo endpoint; it requires accept-foreign-tokens"`
+	ForeignTokens     bool     `key:"accept-foreign-tokens,noflag" help:"allows sign-in through identity providers whose tokens do not identify the OAuth client for which they were issued"`
+	OIDCIssuer        string   `key:"oidc-issuer,noflag" help:"the OpenID Connect issuer used by applications that do not configure their own"`
+	OIDCClients       []string `key:"oidc-client-ids,noflag" help:"lists the client IDs accepted in ID tokens from oidc-issuer"`
+	OIDCAllowPrivate  bool     `key:"oidc-allow-private,noflag" help:"lets applications use OpenID Connect issuers on private networks"`
+}
+
 // services returns the server-wide identity providers. A provider that is not configured is still
 // included, so that its route exists and rejects requests.
-func (c *AccountSettings) services(log *slog.Logger) ([]accounts.Service, error) {
+func (c *IdentityConfig) services(log *slog.Logger) ([]accounts.Service, error) {
 	facebook, err := newIfConfigured(cmp.Or(c.FacebookAppID, c.FacebookAppSecret), func() (idp.Provider, error) {
 		return idp.NewFacebook(idp.FacebookConfig{URL: cmp.Or(c.FacebookURL, idp.DefaultTenantsConfig().Facebook), AppID: c.FacebookAppID, AppSecret: c.FacebookAppSecret, HTTP: idp.DefaultHTTP()})
 	})
@@ -75,7 +88,7 @@ func tokenChecker(p idp.Provider, name string, log *slog.Logger) func(context.Co
 
 // tenantProviders returns the client used to contact identity providers that are configured per
 // application.
-func (c *AccountSettings) tenantProviders(log *slog.Logger) (accounts.IdentityProviders, error) {
+func (c *IdentityConfig) tenantProviders(log *slog.Logger) (accounts.IdentityProviders, error) {
 	cfg := idp.DefaultTenantsConfig()
 	cfg.Facebook, cfg.AllowPrivate = cmp.Or(c.FacebookURL, cfg.Facebook), c.OIDCAllowPrivate
 	all, err := idp.NewTenants(cfg)

@@ -17,7 +17,7 @@ const jobTimeout = 2 * time.Minute
 func (s *Server) tasks() []tasks.Kind {
 	kinds := append(tasks.Kinds(s.newFiles()),
 		tasks.Reseal(s.Directory.Reseal),
-		tasks.TrimJournals(s.cfg.Changes.Retention, s.cfg.ChangesBytes),
+		tasks.TrimJournals(s.cfg.Changes.Retention, s.cfg.Changes.JournalBytes),
 		tasks.SendEmail(emailDeliverer{s.cfg.EmailSender, s.Directory, s.cfg.Log.With("part", "mail")}),
 		s.webhookTask(),
 		s.callsTask(),

@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/changes"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage"
 )
 
 // referenceBudget is the budget, in bytes, for which the sizes in [DefaultConfig] are chosen.
@@ -22,6 +21,9 @@ const referenceBudget = 1536 << 20
 // maxBudget caps the budget from which sizes are derived, so that they stay within the limits of
 // their settings.
 const maxBudget = 256 << 30
+
+// minBlockCache is the smallest derived size of the block cache, in bytes.
+const minBlockCache = 8 << 20
 
 // MemoryBudget is the amount of memory from which a node derives the sizes of its caches and pools.
 // See decision 0109.
@@ -81,34 +83,25 @@ func (b MemoryBudget) scale(size, maxDivisor int64) int64 {
 // leaves most of it to the page cache and lets three nodes share a machine.
 func (b MemoryBudget) blockCacheBytes() int64 {
 	base := min(b.Bytes, referenceBudget)
-	return max(minCacheMB<<20, base/12+(min(b.Bytes, maxBudget)-base)/5)
+	return max(minBlockCache, base/12+(min(b.Bytes, maxBudget)-base)/5)
 }
 
-// applyMemoryDefaults derives each memory setting that is 0 from the budget.
-func (c *Settings) applyMemoryDefaults(budget MemoryBudget) {
+// applyMemoryDefaults derives the sizes of the caches and pools from the budget, except for memory
+// settings that are not 0. The argument reference holds the sizes for referenceBudget.
+func (c *Config) applyMemoryDefaults(budget MemoryBudget, reference *Config) {
 	c.memory = budget
-	reference := DefaultConfig(c.DataDir)
-	scaledMB := func(size int64) int { return int(budget.scale(size, 4) >> 20) }
-	c.CacheMB = cmp.Or(c.CacheMB, int(budget.blockCacheBytes()>>20))
-	c.FunctionsMB = cmp.Or(c.FunctionsMB, scaledMB(reference.Functions.Memory))
-	c.Assets.ThumbnailCacheMB = cmp.Or(c.Assets.ThumbnailCacheMB, scaledMB(int64(reference.Thumbnails.CacheBytes)))
-	c.Assets.ThumbnailMemoryMB = cmp.Or(c.Assets.ThumbnailMemoryMB, scaledMB(int64(reference.Thumbnails.MemoryBytes)))
-}
+	budget.ScalePools(c)
+	wholeMiB := func(size int64) int64 { return size >> 20 << 20 }
+	scaled := func(size int) int { return int(wholeMiB(budget.scale(int64(size), 4))) }
+	c.Functions.Memory = cmp.Or(c.Functions.Memory, wholeMiB(budget.scale(reference.Functions.Memory, 4)))
+	c.Thumbnails.CacheBytes = cmp.Or(c.Thumbnails.CacheBytes, scaled(reference.Thumbnails.CacheBytes))
+	c.Thumbnails.MemoryBytes = cmp.Or(c.Thumbnails.MemoryBytes, scaled(reference.Thumbnails.MemoryBytes))
 
-// storage returns the configuration of the node's store.
-func (c *Settings) storage() storage.Config {
-	sc := storage.DefaultConfig(c.DataDir)
-	sc.CacheBytes = int64(c.CacheMB) << 20
-	sc.RowCacheBytes = c.memory.scale(sc.RowCacheBytes, 4)
+	sc := &c.Node.Storage
+	sc.CacheBytes = cmp.Or(sc.CacheBytes, wholeMiB(budget.blockCacheBytes()))
+	sc.RowCacheBytes = budget.scale(sc.RowCacheBytes, 4)
 	// Memtables only shrink, because larger ones would lengthen the log replay after a crash.
-	sc.StateMemtableBytes = min(sc.StateMemtableBytes, uint64(c.memory.scale(int64(sc.StateMemtableBytes), 4))) // #nosec G115 -- small and positive
-	return sc
-}
-
-// StorageMemory returns the maximum combined size of the block cache and the memtables, in bytes.
-func (c *Settings) StorageMemory() int64 {
-	sc := c.storage()
-	return sc.PebbleBytes()
+	sc.StateMemtableBytes = min(sc.StateMemtableBytes, uint64(budget.scale(int64(sc.StateMemtableBytes), 4))) // #nosec G115 -- small and positive
 }
 
 // ScalePools adjusts the pools and caches that have no setting to the budget.
@@ -137,14 +130,14 @@ func (b MemoryBudget) ScalePools(sc *Config) {
 }
 
 // logMemory logs the memory budget and the sizes that result from it.
-func (c *Settings) logMemory(log *slog.Logger) {
+func (c *Config) logMemory(log *slog.Logger) {
 	log = log.With("part", "serve")
 	if c.memory.err != nil {
 		log.Warn("failed to read a memory limit; set GOMEMLIMIT if the budget is too high", "error", c.memory.err)
 	}
-	log.Info("memory budget", "budget_mb", c.memory.Bytes>>20, "source", c.memory.source, "cache_mb", c.CacheMB,
-		"functions_mb", c.FunctionsMB, "thumbnail_memory_mb", c.Assets.ThumbnailMemoryMB)
-	if c.StorageMemory() > c.memory.Bytes/4*3 {
+	log.Info("memory budget", "budget_mb", c.memory.Bytes>>20, "source", c.memory.source, "cache_mb", c.Node.Storage.CacheBytes>>20,
+		"functions_mb", c.Functions.Memory>>20, "thumbnail_memory_mb", c.Thumbnails.MemoryBytes>>20)
+	if c.Node.Storage.PebbleBytes() > c.memory.Bytes/4*3 {
 		log.Warn("block cache and memtables exceed three quarters of the memory budget; raise GOMEMLIMIT (with a unit, as in 384MiB), lower --cache-mb or add memory")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -44,12 +45,15 @@ func TestDetectMemory(t *testing.T) {
 }
 
 // configFor returns the configuration that results from a memory budget, and the startup log.
-func configFor(t *testing.T, settings Settings, budgetMB int64) (Config, string) {
+func configFor(t *testing.T, values map[string]any, budgetMB int64) (Config, string) {
 	t.Helper()
 	var log strings.Builder
-	settings.applyMemoryDefaults(MemoryBudget{Bytes: budgetMB << 20})
-	cfg, err := settings.Config(slog.New(slog.NewTextHandler(&log, nil)))
-	if err := errors.Join(err, settings.check()); err != nil {
+	settings, err := parseSettings(values, MemoryBudget{Bytes: budgetMB << 20})
+	if err != nil {
+		t.Fatalf("budget of %d MiB: %v", budgetMB, err)
+	}
+	cfg, err := settings.Resolve(slog.New(slog.NewTextHandler(&log, nil)))
+	if err != nil {
 		t.Fatalf("budget of %d MiB: %v", budgetMB, err)
 	}
 	return cfg, log.String()
@@ -66,7 +70,7 @@ func TestSizesFollowTheMemoryBudget(t *testing.T) {
 		24576:   {4736, 64, 46, 276, 368, 460, 1472, 1472},
 		1 << 40: {52249, 64, 355, 2132, 2842, 3553, 11370, 11370},
 	} {
-		cfg, _ := configFor(t, DefaultSettings(), budgetMB)
+		cfg, _ := configFor(t, nil, budgetMB)
 		store := cfg.Node.Storage
 		got := sizes{store.CacheBytes >> 20, int64(store.StateMemtableBytes >> 20), store.RowCacheBytes >> 20, cfg.API.BodiesBytes >> 20,
 			cfg.API.ResponsesBytes >> 20, cfg.QueryBytes >> 20, cfg.Functions.Memory >> 20, int64(cfg.Thumbnails.MemoryBytes >> 20)}
@@ -82,7 +86,7 @@ func TestInternalLimitsFollowTheMemoryBudget(t *testing.T) {
 		1536: {160, 96, 128, 96, 128, 64, 32, 64, 10_000},
 		6144: {220, 132, 176, 132, 176, 88, 44, 64, 13_750},
 	} {
-		c, _ := configFor(t, DefaultSettings(), budgetMB)
+		c, _ := configFor(t, nil, budgetMB)
 		got := []int{int(c.Changes.MessageBytes >> 20), int(c.Changes.ConditionBytes >> 20), int(c.API.WindowsBytes >> 20),
 			c.API.WorkingBytes >> 20, c.Validation.WorkingBytes >> 20, c.Validation.CacheBytes >> 20,
 			int(c.Sites.CacheBytes >> 20), c.Node.QueueBytes >> 20, c.Directory.CacheEntries}
@@ -93,7 +97,7 @@ func TestInternalLimitsFollowTheMemoryBudget(t *testing.T) {
 }
 
 func TestSmallBudgetKeepsTheShareOfOneClient(t *testing.T) {
-	small, _ := configFor(t, DefaultSettings(), 384)
+	small, _ := configFor(t, nil, 384)
 	reference := DefaultConfig("")
 	first := fairshare.Address(netip.MustParseAddr("10.0.0.1")).In(entity.FirstApp)
 	second := fairshare.Address(netip.MustParseAddr("10.0.0.2")).In(entity.FirstApp)
@@ -118,16 +122,35 @@ func TestSmallBudgetKeepsTheShareOfOneClient(t *testing.T) {
 }
 
 func TestExplicitSizesOverrideTheMemoryBudget(t *testing.T) {
-	settings := DefaultSettings()
-	if _, log := configFor(t, settings, 384); !strings.Contains(log, "budget_mb=384") || strings.Contains(log, "WARN") {
+	if _, log := configFor(t, nil, 384); !strings.Contains(log, "budget_mb=384") || strings.Contains(log, "WARN") {
 		t.Errorf("unexpected log with default sizes:\n%s", log)
 	}
-	settings.CacheMB, settings.FunctionsMB = 300, 40
-	cfg, log := configFor(t, settings, 384)
+	cfg, log := configFor(t, map[string]any{"cache-mb": 300, "functions-mb": 40}, 384)
 	if cfg.Node.Storage.CacheBytes != 300<<20 || cfg.Functions.Memory != 40<<20 {
 		t.Errorf("got %d bytes for the cache and %d for functions", cfg.Node.Storage.CacheBytes, cfg.Functions.Memory)
 	}
 	if !strings.Contains(log, "lower --cache-mb") {
 		t.Errorf("no warning about the oversized cache:\n%s", log)
 	}
+}
+
+// TestDefaultConfigMatchesDeclarations detects a default in a DefaultConfig function that differs
+// from the field's tag. Tests would use the former, and production the latter.
+func TestDefaultConfigMatchesDeclarations(t *testing.T) {
+	parsed, err := parseSettings(nil, MemoryBudget{Bytes: referenceBudget})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var compare func(got, want reflect.Value)
+	compare = func(got, want reflect.Value) {
+		for field, value := range got.Fields() {
+			declared := want.FieldByIndex(field.Index)
+			if key := field.Tag.Get("key"); key != "" && !reflect.DeepEqual(value.Interface(), declared.Interface()) {
+				t.Errorf("%s is %v in DefaultConfig, but its declared default is %v", key, value, declared)
+			} else if value.Kind() == reflect.Struct {
+				compare(value, declared)
+			}
+		}
+	}
+	compare(reflect.ValueOf(DefaultConfig("")), reflect.ValueOf(*parsed))
 }

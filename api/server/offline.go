@@ -27,7 +27,7 @@ type ExportOptions = transfer.ExportOptions
 // The state must contain the system partition and the application's partition, as of the given
 // time. The settings provide the bucket of files, which is only read, and the keys that decrypt
 // the settings of identity providers.
-func (c *Settings) ExportState(ctx context.Context, state *storage.State, org, name string, at time.Time, o ExportOptions, w io.Writer) error {
+func (c *Config) ExportState(ctx context.Context, state *storage.State, org, name string, at time.Time, o ExportOptions, w io.Writer) error {
 	if o.Collection != "" {
 		t, err := schema.Of(o.Collection)
 		if err != nil {
@@ -44,7 +44,7 @@ func (c *Settings) ExportState(ctx context.Context, state *storage.State, org, n
 	if err != nil {
 		return err
 	}
-	bucket, err := c.Assets.bucket()
+	bucket, err := c.Bucket.Open()
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (c *Settings) ExportState(ctx context.Context, state *storage.State, org, n
 	})
 }
 
-func (c *Settings) openRestoredDirectory(ctx context.Context, restored restoredState) (*directory.Directory, error) {
+func (c *Config) openRestoredDirectory(ctx context.Context, restored restoredState) (*directory.Directory, error) {
 	if err := c.readKeys(); err != nil {
 		return nil, err
 	}
@@ -80,9 +80,7 @@ func (c *Settings) openRestoredDirectory(ctx context.Context, restored restoredS
 	if err != nil {
 		return nil, err
 	}
-	dc := directory.DefaultConfig()
-	dc.Keys = c.secretKeys
-	return directory.New(dc, record.Key, restored, nil)
+	return directory.New(c.Directory, record.Key, restored, nil)
 }
 
 // restoredState implements [directory.Cluster] for a state that never changes.

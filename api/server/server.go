@@ -7,8 +7,8 @@
 // until startup completes, all requests except diagnostics and stale reads receive status 503.
 // Server.Close stops the components in reverse order.
 //
-// [Settings] holds the operator's settings as plain values, and [Settings.Config] converts them to
-// the components' configurations. The package reads no flags or environment variables.
+// [Config] holds the components' configurations, and [ParseSettings] stores the operator's settings
+// in them. The package reads no flags or environment variables.
 package server
 
 import (
@@ -105,7 +105,7 @@ type Server struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	https *automaticHTTPS // nil if Config.HTTPS is nil
+	https *automaticHTTPS // nil if Config.HTTPS has no domain
 }
 
 // ErrRemoved reports that the node was removed from its cluster.
@@ -170,7 +170,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if s.Node.Paused() {
 		s.log.Warn(`cluster is paused because it was restored; run "trellis cluster resume" if it replaces the original`)
 	}
-	if actual := int(s.Node.Cluster().Partitions); cfg.RequirePartitions && actual != cfg.Node.Partitions {
+	if actual := int(s.Node.Cluster().Partitions); cfg.explicit["partitions"] && actual != cfg.Node.Partitions {
 		return fmt.Errorf("--partitions must be %d to match the existing cluster (got %d)", actual, cfg.Node.Partitions)
 	}
 	if s.requests, err = requests.Start(cfg.RequestCounter, s.Node, cfg.Log); err != nil {
@@ -234,13 +234,14 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	cfg.Notifications.Push, cfg.Notifications.Secrets, cfg.Notifications.Engine = pushes, s.Directory, queries
 	kinds := slices.Concat(
 		roles.Kinds(),
 		s.Accounts.Kinds(),
 		activities.Kinds(),
 		assets.Kinds(),
-		counters.Kinds(s.requests, cfg.ZeroAdds),
-		notifications.Kinds(notifications.Config{Push: pushes, Secrets: s.Directory, Engine: queries, UniqueTokens: cfg.UniqueTokens}),
+		counters.Kinds(s.requests, cfg.Counters),
+		notifications.Kinds(cfg.Notifications),
 	)
 	roleHandlers := roles.New(s.Directory)
 	collectionHandlers := collections.New(data, s.Directory, s.validator)
@@ -297,8 +298,8 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err := manage.Prepare(ctx); err != nil {
 		return err
 	}
-	if cfg.TestAccount != nil {
-		if err := manage.SetUpTestAccount(ctx, *cfg.TestAccount); err != nil {
+	if cfg.TestAccount.Enabled {
+		if err := manage.SetUpTestAccount(ctx, cfg.TestAccount); err != nil {
 			return err
 		}
 	}
@@ -324,8 +325,8 @@ func (n dataNode) Propose(ctx context.Context, app entity.AppID, cmd command.Com
 // listen opens the API's port. Until the node is ready, responses report that the server is
 // starting.
 func (s *Server) listen(ctx context.Context) (err error) {
-	if s.cfg.Traces != nil {
-		if s.cfg.API.Traces, err = tracing.Start(*s.cfg.Traces); err != nil {
+	if s.cfg.Traces.URL != "" {
+		if s.cfg.API.Traces, err = tracing.Start(s.cfg.Traces); err != nil {
 			return err
 		}
 	}
@@ -357,7 +358,7 @@ func (s *Server) listen(ctx context.Context) (err error) {
 
 func (s *Server) openDirectory(passwords *password.Checker) (*directory.Directory, error) {
 	dc := s.cfg.Directory
-	if s.cfg.TestAccount != nil {
+	if s.cfg.TestAccount.Enabled {
 		dc.TestUsername = s.cfg.TestAccount.Username
 	}
 	dc.Warn = func(app entity.ID) {

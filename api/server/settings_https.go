@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -16,29 +15,14 @@ import (
 	"github.com/trellisdb/trellis/api/internal/certificates"
 )
 
-// HTTPSSettings holds the settings of automatic certificates.
-type HTTPSSettings struct {
-	Domains      []string `koanf:"domain"`
-	Addr         string   `koanf:"https-addr"`
-	RedirectAddr string   `koanf:"redirect-addr"`
-	Directory    string   `koanf:"acme-directory"`
-	CAFile       string   `koanf:"acme-ca"`
-	Email        string   `koanf:"acme-email"`
-}
-
-func defaultHTTPS() HTTPSSettings {
-	return HTTPSSettings{Addr: ":443", RedirectAddr: ":80", Directory: certificates.LetsEncrypt}
-}
-
 // applyDomains normalizes and validates the settings of automatic certificates, and derives the
 // base URL from them.
-func (c *Settings) applyDomains() error {
-	h, defaults := &c.HTTPS, defaultHTTPS()
-	h.Addr, h.RedirectAddr, h.Directory = cmp.Or(h.Addr, defaults.Addr), cmp.Or(h.RedirectAddr, defaults.RedirectAddr), cmp.Or(h.Directory, defaults.Directory)
+func (c *Config) applyDomains() error {
+	h := &c.HTTPS
 	if len(h.Domains) == 0 {
 		return nil
 	}
-	if c.TLSCert != "" || c.TLSKey != "" {
+	if c.TLSCertFile != "" || c.TLSKeyFile != "" {
 		return errors.New("--domain obtains certificates automatically, so it cannot be combined with --tls-cert or --tls-key")
 	}
 	h.Domains = slices.Clone(h.Domains)
@@ -60,19 +44,19 @@ func (c *Settings) applyDomains() error {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 			return fmt.Errorf("--%s must be [HOST]:PORT with a port from 1 to 65535 (got %q)", key, addr)
 		}
-		if overlaps(addr, c.HTTPAddr) {
+		if overlaps(addr, c.Addr) {
 			return fmt.Errorf("--http-addr must differ from --%s (both use port %s); with --domain, it serves the API without TLS to local programs", key, port)
 		}
 	}
 	if overlaps(h.Addr, h.RedirectAddr) {
 		return fmt.Errorf("--https-addr and --redirect-addr must use different ports (got %q and %q)", h.Addr, h.RedirectAddr)
 	}
-	if c.BaseURL == "" {
+	if c.API.BaseURL == "" {
 		_, port, _ := net.SplitHostPort(h.Addr)
-		c.BaseURL = "https://" + strings.TrimSuffix(net.JoinHostPort(h.Domains[0], port), ":443")
+		c.API.BaseURL = "https://" + strings.TrimSuffix(net.JoinHostPort(h.Domains[0], port), ":443")
 	}
-	if u, err := url.Parse(c.BaseURL); err != nil || u.Scheme != "https" || u.Path != "" || !slices.Contains(h.Domains, u.Hostname()) {
-		return fmt.Errorf("--base-url must have the form https://HOST[:PORT], where HOST is a --domain (got %q)", c.BaseURL)
+	if u, err := url.Parse(c.API.BaseURL); err != nil || u.Scheme != "https" || u.Path != "" || !slices.Contains(h.Domains, u.Hostname()) {
+		return fmt.Errorf("--base-url must have the form https://HOST[:PORT], where HOST is a --domain (got %q)", c.API.BaseURL)
 	}
 	return nil
 }
@@ -84,28 +68,35 @@ func overlaps(a, b string) bool {
 	return errA == nil && errB == nil && portA == portB && (hostA == hostB || IsWildcard(hostA) || IsWildcard(hostB))
 }
 
-// apply enables automatic certificates in sc if a domain is set. The API's address becomes the
-// local address.
-func (h *HTTPSSettings) apply(sc *Config) error {
+// resolveHTTPS completes the configuration of automatic certificates if a domain is set. The API's
+// address becomes the local address.
+func (c *Config) resolveHTTPS() (err error) {
+	h := &c.HTTPS
 	if len(h.Domains) == 0 {
 		return nil
 	}
-	sc.HTTPS = &HTTPSConfig{
-		Config:       certificates.Config{Domains: h.Domains, Directory: h.Directory, Email: h.Email, UserAgent: "Trellis/" + Version},
-		RedirectAddr: h.RedirectAddr, LocalAddr: sc.Addr,
+	if !IsLoopback(c.Addr) {
+		c.Log.Warn("--http-addr serves the API without TLS; do not expose it to the internet", "part", "serve", "address", c.Addr)
 	}
-	if !IsLoopback(sc.Addr) {
-		sc.Log.Warn("--http-addr serves the API without TLS; do not expose it to the internet", "part", "serve", "address", sc.Addr)
+	h.LocalAddr, c.Addr = c.Addr, h.Addr
+	h.UserAgent = "Trellis/" + Version
+	h.Roots, err = readRoots("--acme-ca", h.CAFile)
+	return err
+}
+
+// readRoots reads the root certificates in a PEM file that the named setting specifies. It returns
+// nil, which selects the system's roots, if path is empty.
+func readRoots(name, path string) (*x509.CertPool, error) {
+	if path == "" {
+		return nil, nil
 	}
-	if sc.Addr = h.Addr; h.CAFile == "" {
-		return nil
-	}
-	text, err := os.ReadFile(h.CAFile)
+	text, err := os.ReadFile(path)
 	if err != nil {
-		return fmt.Errorf("read --acme-ca: %w", err)
+		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
-	if sc.HTTPS.Roots = x509.NewCertPool(); !sc.HTTPS.Roots.AppendCertsFromPEM(text) {
-		return fmt.Errorf("--acme-ca %s must contain at least one certificate in PEM format", h.CAFile)
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("%s %s must contain at least one certificate in PEM format", name, path)
 	}
-	return nil
+	return roots, nil
 }

@@ -1,33 +1,43 @@
 package server
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // TestPushConfiguration verifies that the defaults match the documentation and that invalid
 // settings are rejected at startup.
 func TestPushConfiguration(t *testing.T) {
-	cfg := defaultPush()
-	if pc, err := cfg.engine(); err != nil || pc.InFlight["apple"] != 100 || pc.InFlight["webpush"] != 20 || len(pc.Providers) != 5 || pc.AllReceipts {
+	load := func(values map[string]any) (Config, error) {
+		parsed, err := ParseSettings(values)
+		if err != nil {
+			return Config{}, err
+		}
+		return parsed.Resolve(slog.New(slog.DiscardHandler))
+	}
+	cfg, err := load(nil)
+	if err == nil {
+		err = cfg.setDefaults()
+	}
+	if pc := cfg.Push; err != nil || pc.InFlight.Apple != 100 || pc.InFlight.WebPush != 20 || len(pc.Providers) != 5 || pc.Receipts != "errors" {
 		t.Errorf("%+v, %v", pc, err)
 	}
 	noCertificate := filepath.Join(t.TempDir(), "ca.pem")
 	if err := os.WriteFile(noCertificate, []byte("nothing"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for name, change := range map[string]func(*PushSettings){
-		"push-receipts": func(c *PushSettings) { c.Receipts = "some" },
-		"APNs":          func(c *PushSettings) { c.APNSProduction = "http://plain.example" },
-		"push-ca-file":  func(c *PushSettings) { c.CAFile = noCertificate },
+	for name, values := range map[string]map[string]any{
+		"push-receipts": {"push-receipts": "some"},
+		"APNs":          {"push-apns-production": "http://plain.example"},
+		"push-ca-file":  {"push-ca-file": noCertificate},
 	} {
-		cfg := defaultPush()
-		change(&cfg)
-		if _, err := cfg.engine(); err == nil || !strings.Contains(err.Error(), name) {
+		if _, err := load(values); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -51,9 +61,8 @@ func TestPushSettingsAreDocumented(t *testing.T) {
 			}
 		}
 	}
-	known, _ := keysOf(reflect.TypeFor[PushSettings]())
+	known := slices.DeleteFunc(setting.Of(new(Config)).Keys(), func(key string) bool { return !strings.HasPrefix(key, "push-") })
 	slices.Sort(documented)
-	slices.Sort(known)
 	if !slices.Equal(documented, known) {
 		t.Errorf("documented settings = %v, want %v", documented, known)
 	}

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -37,14 +38,18 @@ func TestAccountsConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := cfg.Accounts
-	if !a.ConfirmAdmins || !a.ApproveOrganizations || a.PublicRegistration || a.Operator != "ops@example.org" || a.PasswordLength != 9 || a.AdminPasswordLength != 4 {
+	a, r := cfg.Accounts, cfg.Accounts.Registration
+	if !r.ConfirmAdmins || !r.ApproveOrganizations || a.PublicRegistration || r.Operator != "ops@example.org" || a.Policy.MinLength != 9 || a.AdminPolicy.MinLength != 4 {
 		t.Errorf("%+v, %v", a, err)
 	}
-	if len(a.AllowRedirects) != 2 || a.SMTPPort != 587 || a.ApproveAdmins {
+	want := a.Redirects
+	if err := want.ParseList([]string{"a.example", "b.example"}); err != nil {
+		t.Fatal(err)
+	}
+	if !reflect.DeepEqual(a.Redirects, want) || cfg.Email.Port != 587 || r.ApproveAdmins {
 		t.Errorf("%+v", a)
 	}
-	if sc, err := cfg.Config(slog.New(slog.DiscardHandler)); err != nil || sc.Accounts.Views["management.users.user.activate"] != "https://x.example/a" {
+	if sc, err := cfg.Resolve(slog.New(slog.DiscardHandler)); err != nil || sc.Accounts.Views["management.users.user.activate"] != "https://x.example/a" {
 		t.Errorf("%v, %v", sc.Accounts.Views, err)
 	}
 	for _, text := range []string{

@@ -49,8 +49,8 @@ const requestTimeout = 30 * time.Second
 // the environment, because other users can see command lines. It must not be a flag's default
 // value, because --help prints defaults.
 func (o *apiClient) addFlags(c *cobra.Command) {
-	c.PersistentFlags().StringVar(&o.url, "url", "http://"+defaults.HTTPAddr, "URL of any node's REST API (env: TRELLIS_URL; otherwise derived from TRELLIS_HTTP_ADDR)")
-	c.PersistentFlags().StringVar(&o.name, "superuser", defaults.SuperuserName, "name of the superuser (env: TRELLIS_SUPERUSER_NAME); the password is read from TRELLIS_SUPERUSER_PASSWORD, and a one-time code from TRELLIS_MFA_CODE")
+	c.PersistentFlags().StringVar(&o.url, "url", "http://"+defaults.Addr, "URL of any node's REST API (env: TRELLIS_URL; otherwise derived from TRELLIS_HTTP_ADDR)")
+	c.PersistentFlags().StringVar(&o.name, "superuser", defaults.Accounts.SuperuserName, "name of the superuser (env: TRELLIS_SUPERUSER_NAME); the password is read from TRELLIS_SUPERUSER_PASSWORD, and a one-time code from TRELLIS_MFA_CODE")
 	c.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		// Call checkInput here, because Cobra runs this hook instead of the root command's
 		// PersistentPreRunE hook, which normally calls it.
@@ -83,7 +83,7 @@ func (o *apiClient) configure(addFlags *pflag.FlagSet) error {
 	case url != "":
 		o.url = url
 	default:
-		if o.url, err = localURL(cmp.Or(node["http-addr"], defaults.HTTPAddr), node["tls-cert"] != ""); err != nil {
+		if o.url, err = localURL(cmp.Or(node["http-addr"], defaults.Addr), node["tls-cert"] != ""); err != nil {
 			return err
 		}
 		if o.password == "" && node["data-dir"] != "" {

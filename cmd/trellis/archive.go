@@ -97,13 +97,13 @@ func (s *archiveSource) isFile() (bool, error) {
 
 // settings loads the settings that are needed to read a store. It ignores all other settings, so
 // that a node's configuration file can be used on another machine.
-func (s *archiveSource) settings() (*server.Settings, error) {
+func (s *archiveSource) settings() (*server.Config, error) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.String("config", s.config, "")
 	cfg, err := loadSelectedConfig(flags, func(key string) bool {
 		return strings.HasPrefix(key, "backup-s3-") || strings.HasPrefix(key, "asset-s3-") || key == "secret-key-file" || key == "cluster-secret"
 	})
-	return cfg.Settings, err
+	return cfg.Config, err
 }
 
 // open opens the archive of the selected cluster.
@@ -117,7 +117,7 @@ func (s *archiveSource) open(ctx context.Context) (*backup.Archive, error) {
 	if err != nil {
 		return nil, err
 	}
-	store, err := settings.Backups.OpenStore(s.from)
+	store, err := settings.BackupStore.OpenStore(s.from)
 	if err != nil {
 		return nil, fmt.Errorf("open %s with the backup-s3-… settings: %w", s.from, err)
 	}

@@ -32,7 +32,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sc, err := settings.Config(slog.New(slog.DiscardHandler))
+		sc, err := settings.Resolve(slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -112,7 +112,7 @@ func TestInterruptedOrderIsTakenOver(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		req.SetBasicAuth(defaults.SuperuserName, clusterPassword)
+		req.SetBasicAuth(defaults.Accounts.SuperuserName, clusterPassword)
 		resp, err := http.DefaultClient.Do(req)
 		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
 	})

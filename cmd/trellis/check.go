@@ -29,7 +29,7 @@ if it finds a problem. It does not repair corruption, but it completes operation
 that were in progress when the node stopped, as the next start would.`,
 		Args: cobra.NoArgs,
 	}
-	dir := cmd.Flags().String("data-dir", "trellis-data", "data directory of the node to verify (env: TRELLIS_DATA_DIR)")
+	dir := cmd.Flags().String("data-dir", defaults.Node.Storage.Dir, "data directory of the node to verify (env: TRELLIS_DATA_DIR)")
 	cmd.PreRunE = defaultToNodeSettings("data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return check(cmd.Context(), *dir, cmd.OutOrStdout())

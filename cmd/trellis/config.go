@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/knadh/koanf/parsers/yaml"
@@ -19,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // envPrefix is the prefix of all environment variables that configure a node. For example,
@@ -28,30 +28,18 @@ const envPrefix = "TRELLIS_"
 // processConfig holds the settings that apply to the process rather than to the server that it
 // runs.
 type processConfig struct {
-	ShutdownDelay time.Duration `koanf:"shutdown-delay"`
-	PprofAddr     string        `koanf:"pprof-addr"`
-	LogLevel      string        `koanf:"log-level"`
-	LogFormat     string        `koanf:"log-format"`
+	File          string        `key:"config" help:"path of a YAML configuration file whose keys are the flag names"`
+	ShutdownDelay time.Duration `key:"shutdown-delay" default:"5s" range:"0s,10m" help:"time for which a clustered node fails /status but keeps serving after SIGTERM, so that load balancers can react"`
+	PprofAddr     string        `key:"pprof-addr" help:"loopback listen address of the pprof profiler (default: disabled)"`
+	LogLevel      string        `key:"log-level" default:"info" help:"minimum log level: debug, info, warn or error"`
+	LogFormat     string        `key:"log-format" default:"text" choices:"text,json" help:"log format: text or json"`
 }
-
-var (
-	defaultProcess = processConfig{ShutdownDelay: 5 * time.Second, LogLevel: "info", LogFormat: "text"}
-	// processKeys lists the setting keys that are not passed to the server.
-	processKeys = []string{"config", "shutdown-delay", "pprof-addr", "log-level", "log-format"}
-)
 
 // serveConfig is the configuration of the serve command.
 type serveConfig struct {
 	processConfig
-	*server.Settings                // parsed and validated server settings
-	values           map[string]any // explicitly configured server settings, by key
-}
-
-// serveKeys returns the keys of all settings of the serve command, and the subset of keys whose
-// values are lists.
-func serveKeys() (known, lists []string) {
-	known, lists = server.SettingKeys()
-	return append(known, processKeys...), lists
+	*server.Config                // parsed and validated server settings
+	values         map[string]any // explicitly configured server settings, by key
 }
 
 // loadConfig merges the configuration file, the environment and the flags, in increasing order of
@@ -63,7 +51,7 @@ func loadConfig(fs *pflag.FlagSet) (serveConfig, error) {
 // loadSelectedConfig is like [loadConfig], but uses the default for each server setting whose key
 // is not selected.
 func loadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (serveConfig, error) {
-	cfg := serveConfig{processConfig: defaultProcess}
+	var cfg serveConfig
 	k := koanf.New("\x00") // Setting keys are flat, so use a path delimiter that never occurs in a key.
 	path, err := fs.GetString("config")
 	if err != nil {
@@ -72,7 +60,7 @@ func loadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (serv
 	if path == "" {
 		path = os.Getenv(envPrefix + "CONFIG")
 	}
-	known, lists := serveKeys()
+	known := serveSettings.Keys()
 	if err := checkVariables(os.Environ(), known); err != nil {
 		return cfg, err
 	}
@@ -91,9 +79,6 @@ func loadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (serv
 			return "", nil
 		}
 		origins[key] = name
-		if slices.Contains(lists, key) {
-			return key, strings.FieldsFunc(value, func(r rune) bool { return r == ',' })
-		}
 		return key, value
 	}})
 	if err := k.Load(environment, nil); err != nil {
@@ -107,23 +92,21 @@ func loadSelectedConfig(fs *pflag.FlagSet, selected func(key string) bool) (serv
 	// Discard the recorded origin of each setting that a flag overrides, so that an error message
 	// does not blame the configuration file or the environment for the flag's value.
 	fs.Visit(func(f *pflag.Flag) { delete(origins, f.Name) })
-	if err := k.Unmarshal("", &cfg.processConfig); err != nil {
-		return cfg, origins.annotate(fmt.Errorf("decode configuration: %w", err))
-	}
 	cfg.values = k.Raw()
-	maps.DeleteFunc(cfg.values, func(key string, _ any) bool { return slices.Contains(processKeys, key) || !selected(key) })
-	if cfg.Settings, err = server.ParseSettings(cfg.values); err != nil {
+	process := setting.Of(&cfg.processConfig)
+	if err := process.Apply(cfg.values); err != nil {
+		return cfg, origins.annotate(err)
+	}
+	maps.DeleteFunc(cfg.values, func(key string, _ any) bool { return process.Lookup(key) != nil || !selected(key) })
+	if cfg.Config, err = server.ParseSettings(cfg.values); err != nil {
 		return cfg, origins.annotate(err)
 	}
 	return cfg, origins.annotate(cfg.validate())
 }
 
 func (c *processConfig) validate() error {
-	switch {
-	case c.ShutdownDelay < 0 || c.ShutdownDelay > 10*time.Minute:
-		return fmt.Errorf("--shutdown-delay must be between 0s and 10m (got %s)", c.ShutdownDelay)
-	case c.LogFormat != "text" && c.LogFormat != "json":
-		return fmt.Errorf("--log-format must be text or json (got %q)", c.LogFormat)
+	if err := setting.Of(c).Check(); err != nil {
+		return err
 	}
 	if c.PprofAddr != "" {
 		if _, _, err := net.SplitHostPort(c.PprofAddr); err != nil {

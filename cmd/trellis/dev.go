@@ -66,7 +66,8 @@ is not set, a password is generated and saved to a file.`,
 	c.Flags().IntVar(&d.nodes, "nodes", 3, "number of nodes in the cluster, from 1 to 5")
 	c.Flags().StringVar(&d.dataDir, "data-dir", "trellis-dev", "parent directory of the nodes' data directories")
 	c.Flags().IntVar(&d.port, "port", 8080, "API port of the first node; the other nodes use the following ports, and each node also uses its API port plus 1000 and plus 2000")
-	c.Flags().BoolVar(&d.localWebhooks, "webhooks-allow-localhost", false, localWebhooksHelp)
+	webhooks := serveSettings.Lookup("webhooks-allow-localhost")
+	c.Flags().BoolVar(&d.localWebhooks, webhooks.Key, false, webhooks.Help)
 	return c
 }
 
@@ -148,7 +149,7 @@ func (d *devCluster) printReady(passwordFile string) {
 		where, set = "in TRELLIS_SUPERUSER_PASSWORD", ""
 	}
 	fmt.Fprintf(d.out, "The cluster is ready. The password of the superuser %q is %s\nShow the cluster status: %strellis cluster status --url http://%s\n",
-		defaults.SuperuserName, where, set, d.addr(0, 0))
+		defaults.Accounts.SuperuserName, where, set, d.addr(0, 0))
 }
 
 var errAllNodesExited = errors.New("all nodes have exited")
@@ -186,7 +187,7 @@ func (d *devCluster) startNode(ctx context.Context, binary string, i int, secret
 		cmd.Args = append(cmd.Args, "--webhooks-allow-localhost")
 	}
 	cmd.Env = append(os.Environ(), envPrefix+"JOIN="+strings.Join(others, ","), envPrefix+"CLUSTER_SECRET="+secret,
-		envPrefix+"SUPERUSER_NAME="+defaults.SuperuserName, envPrefix+"SUPERUSER_PASSWORD="+password,
+		envPrefix+"SUPERUSER_NAME="+defaults.Accounts.SuperuserName, envPrefix+"SUPERUSER_PASSWORD="+password,
 		fmt.Sprintf("GOMEMLIMIT=%d", server.ProcessMemory().Bytes/int64(d.nodes)))
 	cmd.Stderr = os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

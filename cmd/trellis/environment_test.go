@@ -53,8 +53,8 @@ func TestUnrelatedVariablesAreIgnored(t *testing.T) {
 	cfg, err := configure(t, "# nothing\n", "TRELLIS_URL=http://x", "TRELLIS_TOKEN=x", "TRELLIS_CLIENT_ID=x", "TRELLIS_SERVICE_HOST=10.0.0.1",
 		"TRELLIS_SERVICE_PORT_HTTP=8080", "TRELLIS_PORT=tcp://10.0.0.1:8080", "TRELLIS_PORT_8080_TCP_ADDR=10.0.0.1", "TRELLIS_SMTP_PORT=tcp://10.0.0.1:25",
 		"TRELLIS_ZONE=b")
-	if err != nil || cfg.Zone != "b" || cfg.Accounts.SMTPPort != 587 {
-		t.Errorf("%v, zone %q, SMTP port %d", err, cfg.Zone, cfg.Accounts.SMTPPort)
+	if err != nil || cfg.Node.Zone != "b" || cfg.Email.Port != 587 {
+		t.Errorf("%v, zone %q, SMTP port %d", err, cfg.Node.Zone, cfg.Email.Port)
 	}
 }
 

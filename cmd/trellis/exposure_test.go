@@ -18,7 +18,7 @@ func startConfigured(t *testing.T, dir, file string) (*apitest.Server, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sc, err := cfg.Config(slog.New(slog.DiscardHandler))
+	sc, err := cfg.Resolve(slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestDefaultsDependOnExposure(t *testing.T) {
 				t.Fatal(err)
 			}
 			var log strings.Builder
-			if _, err := cfg.Config(slog.New(slog.NewTextHandler(&log, nil))); err != nil || !strings.Contains(log.String(), tc.want) {
+			if _, err := cfg.Resolve(slog.New(slog.NewTextHandler(&log, nil))); err != nil || !strings.Contains(log.String(), tc.want) {
 				t.Errorf("got %s, want %s", &log, tc.want)
 			}
 		})

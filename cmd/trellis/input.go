@@ -70,8 +70,7 @@ func checkInput(c *cobra.Command, args []string) error {
 	if isGroup || slices.Contains(exempt, c.Name()) || c.HasParent() && c.Parent().Name() == "completion" {
 		return nil
 	}
-	known, _ := serveKeys()
-	errs := []error{checkVariables(os.Environ(), known)}
+	errs := []error{checkVariables(os.Environ(), serveSettings.Keys())}
 	if slices.Contains(args, "") {
 		errs = append(errs, errors.New("arguments must not be empty"))
 	}

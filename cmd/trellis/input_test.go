@@ -91,7 +91,7 @@ func TestSettingsWithoutEffectAreLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	var log strings.Builder
-	if _, err := cfg.Config(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))); err != nil {
+	if _, err := cfg.Resolve(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))); err != nil {
 		t.Fatal(err)
 	}
 	if got := log.String(); strings.Count(got, "\n") != 2 || !strings.Contains(got, "backup-keep") || !strings.Contains(got, "smtp-port") {
@@ -104,7 +104,7 @@ func TestWildcardClusterAddressIsNotAdvertised(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sc, err := cfg.Config(slog.New(slog.DiscardHandler))
+	sc, err := cfg.Resolve(slog.New(slog.DiscardHandler))
 	if got := sc.Node.ClusterAdvertise; err != nil || got != "node-1:8081" {
 		t.Errorf("got %q, %v", got, err)
 	}
@@ -164,7 +164,7 @@ func TestLogArchivingSettings(t *testing.T) {
 		settings, err := configure(t, "backup-to: backups\n"+c.settings)
 		enabled := false
 		if err == nil {
-			cfg, configErr := settings.Config(slog.New(slog.DiscardHandler))
+			cfg, configErr := settings.Resolve(slog.New(slog.DiscardHandler))
 			enabled, err = cfg.Node.Archive != nil, configErr
 		}
 		if enabled != c.wantEnabled || (err != nil) != (c.wantError != "") || err != nil && !strings.Contains(err.Error(), c.wantError) {

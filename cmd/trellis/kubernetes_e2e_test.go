@@ -180,7 +180,7 @@ func TestKubernetesManifests(t *testing.T) {
 			t.Fatal(err)
 		}
 		if password != "" {
-			req.SetBasicAuth(defaults.SuperuserName, password)
+			req.SetBasicAuth(defaults.Accounts.SuperuserName, password)
 		}
 		res, err := http.DefaultClient.Do(req)
 		if err != nil && !exits.IsZero() && time.Now().After(exits) {

@@ -17,7 +17,7 @@ func httpGet(url, password string) (int, string, error) {
 		return 0, "", err
 	}
 	if password != "" {
-		req.SetBasicAuth(defaults.SuperuserName, password)
+		req.SetBasicAuth(defaults.Accounts.SuperuserName, password)
 	}
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {

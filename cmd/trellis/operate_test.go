@@ -82,7 +82,7 @@ func checkMonitoredMetricsExist(t *testing.T, exposed string) {
 // TestInstallFilesUseKnownSettings verifies that every flag and environment variable in
 // docs/install is a valid server setting.
 func TestInstallFilesUseKnownSettings(t *testing.T) {
-	known, _ := serveKeys()
+	known := serveSettings.Keys()
 	set := 0
 	for file, pattern := range map[string]string{
 		"kubernetes.yaml":         `- --([a-z-]+)|\b(TRELLIS_[A-Z0-9_]+)`,

@@ -11,7 +11,7 @@ func TestAllowedOrigins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sc, err := cfg.Config(slog.Default())
+	sc, err := cfg.Resolve(slog.Default())
 	if err != nil || !slices.Equal(sc.API.Origins, []string{"https://portal.example", "http://localhost:3000"}) {
 		t.Errorf("%v, %v", sc.API.Origins, err)
 	}

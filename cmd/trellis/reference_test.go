@@ -2,17 +2,15 @@ package main
 
 import (
 	"fmt"
-	"go/ast"
-	"go/parser"
-	"go/token"
+	"os"
 	"path/filepath"
-	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/trellisdb/trellis/storage/goldentest"
 )
@@ -47,27 +45,18 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 }
 
 // TestSettingsReferenceIsCurrent verifies that the documentation of the server settings matches the
-// code. The expected description of a setting is the help text of its flag or, if it has no flag,
-// the comment on its struct field.
+// code.
 func TestSettingsReferenceIsCurrent(t *testing.T) {
-	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	addServeFlags(flags)
-	comments, values := settingComments(t), map[string]string{}
-	collectDefaults(reflect.ValueOf(defaults), values)
-
 	var page strings.Builder
 	fmt.Fprintf(&page, "# All settings\n\n%s\n\n", generatedNotice)
 	page.WriteString("Each setting is a key in the configuration file and an environment variable: `data-dir` is `TRELLIS_DATA_DIR`. " +
 		"Some settings are also flags of `trellis serve`. See [Server configuration](configuration.md).\n\n" +
 		"| Setting | Flag | Default | Description |\n| --- | --- | --- | --- |\n")
-	keys, _ := serveKeys()
-	for _, key := range slices.Sorted(slices.Values(keys)) {
-		isFlag, value, text := "", values[key], comments[key]
-		if flag := flags.Lookup(key); flag != nil {
-			isFlag, value, text = "Yes", flag.DefValue, flag.Usage
-		}
-		if text == "" {
-			t.Fatalf("setting %s needs a flag or a field comment", key)
+	for _, key := range serveSettings.Keys() {
+		s := serveSettings.Lookup(key)
+		isFlag, value, text := "", fmt.Sprint(s.Default), s.Help
+		if s.HasFlag {
+			isFlag = "Yes"
 		}
 		if value = strings.Trim(value, "[]"); value != "" {
 			value = "`" + value + "`"
@@ -77,39 +66,27 @@ func TestSettingsReferenceIsCurrent(t *testing.T) {
 	goldentest.CompareFile(t, repositoryRoot+"/docs/reference/settings.md", page.String())
 }
 
-// collectDefaults copies the field values of a settings struct into the map out, keyed by setting
-// name.
-func collectDefaults(settings reflect.Value, out map[string]string) {
-	for field, value := range settings.Fields() {
-		if key := field.Tag.Get("koanf"); key != "" && value.Kind() == reflect.Struct {
-			collectDefaults(value, out)
-		} else if key != "" {
-			out[key] = fmt.Sprint(value)
+// TestEveryDeclaredSettingIsReachable detects a configuration that is missing from server.Config,
+// or that server.Config holds by pointer. An operator could not set its fields.
+func TestEveryDeclaredSettingIsReachable(t *testing.T) {
+	declaration := regexp.MustCompile(`^\t+\w+ +\S+ +\x60.*\bkey:"([^",]+)`)
+	var declared []string
+	for _, file := range repositoryFiles(t, ".go") {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
 		}
-	}
-}
-
-// settingComments returns a map from setting key to the doc comment of the corresponding struct
-// field, with the leading field name removed.
-func settingComments(t *testing.T) map[string]string {
-	t.Helper()
-	paths, err := filepath.Glob(repositoryRoot + "/api/server/settings*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	comments := map[string]string{}
-	for _, path := range paths {
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments)
+		text, err := os.ReadFile(filepath.Join(repositoryRoot, file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for node := range ast.Preorder(file) {
-			if field, ok := node.(*ast.Field); ok && field.Tag != nil && field.Doc != nil {
-				text := strings.Join(strings.Fields(field.Doc.Text())[1:], " ")
-				key := reflect.StructTag(strings.Trim(field.Tag.Value, "`")).Get("koanf")
-				comments[key] = strings.TrimSuffix(strings.TrimPrefix(text, "is "), ".")
+		for line := range strings.Lines(string(text)) {
+			if match := declaration.FindStringSubmatch(line); match != nil {
+				declared = append(declared, match[1])
 			}
 		}
 	}
-	return comments
+	slices.Sort(declared)
+	if diff := cmp.Diff(declared, serveSettings.Keys()); diff != "" {
+		t.Errorf("settings differ (-declared +reachable from server.Config):\n%s", diff)
+	}
 }

@@ -78,7 +78,7 @@ func oversubscribeCPUs() {
 // serve runs a node until ctx is canceled. It writes the startup banner to out.
 func serve(ctx context.Context, cfg serveConfig, out io.Writer) (err error) {
 	log := cfg.logger(os.Stderr)
-	defer tuneGC(newGCPolicy(server.ProcessMemory(), cfg.StorageMemory(), cachesInHeap))()
+	defer tuneGC(newGCPolicy(server.ProcessMemory(), cfg.Node.Storage.PebbleBytes(), cachesInHeap))()
 	if os.Getenv("GOMAXPROCS") == "" {
 		oversubscribeCPUs()
 	}
@@ -162,19 +162,19 @@ func exitIfShutdownHangs(ctx context.Context, timeout time.Duration, log *slog.L
 
 // printBanner prints the URL of the API and instructions for signing in.
 func printBanner(ctx context.Context, out io.Writer, cfg serveConfig, s *trellis.Server) error {
-	dir, err := filepath.Abs(cfg.DataDir)
+	dir, err := filepath.Abs(cfg.Node.Storage.Dir)
 	if err != nil {
-		dir = cfg.DataDir
+		dir = cfg.Node.Storage.Dir
 	}
 	url := s.URL()
 	text := fmt.Sprintf("Trellis %s is listening on %s (data directory: %s)\n", server.Version, url, dir)
 	publicURL := url
 	if len(cfg.HTTPS.Domains) > 0 {
-		publicURL = cfg.BaseURL
+		publicURL = cfg.API.BaseURL
 		text += fmt.Sprintf("Public URL: %s (\"trellis certificates list\" shows whether its certificate is ready)\n", publicURL)
 	}
 	var instructions string
-	if cfg.Portal {
+	if cfg.API.Portal {
 		instructions = "Portal: " + publicURL + server.PortalPath + "\n"
 	}
 	if passwordFile := s.PasswordFile(); passwordFile != "" {
@@ -193,7 +193,7 @@ func printBanner(ctx context.Context, out io.Writer, cfg serveConfig, s *trellis
 The password of the superuser %q is in %s
 Sign in: curl %s/management/token -d '{"grant_type":"password","username":"%s","password":"'$(cat %s)'"}'
 
-`, cfg.SuperuserName, passwordFile, url, cfg.SuperuserName, passwordFile)
+`, cfg.Accounts.SuperuserName, passwordFile, url, cfg.Accounts.SuperuserName, passwordFile)
 	}
 	if _, err := io.WriteString(out, text+instructions); err != nil {
 		return fmt.Errorf("print startup banner: %w", err)

@@ -8,27 +8,23 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Endpoints specifies the addresses of the push services. DefaultConfig supplies the public
 // endpoints. All URLs must use https, but may refer to a private network because the operator is
 // trusted.
 type Endpoints struct {
-	APNSProduction  string // base URL of the APNs production environment
-	APNSDevelopment string // base URL of the APNs development environment
-	FCM             string // base URL of FCM, to which /v1/projects/... is appended
-	// FCMToken is the URL of the OAuth token endpoint for FCM. If it is empty, each service
-	// account's token_uri is used instead, provided that it belongs to Google.
-	FCMToken string
-	GCM      string // full URL for legacy messages; if empty, legacy messages cannot be sent
-	WNSToken string // overrides the WNS token endpoint; if empty, Microsoft's endpoints are used
-
-	// WNSHosts lists the hosts allowed in channel URLs, without ports. An entry that starts with a
-	// dot matches any host with that suffix.
-	WNSHosts []string
-
-	// AllowPrivate permits device channels and subscriptions to use loopback and private addresses.
-	AllowPrivate bool
+	APNSProduction  string `key:"push-apns-production,noflag" default:"https://api.push.apple.com" help:"the base URL of the APNs production environment"`
+	APNSDevelopment string `key:"push-apns-development,noflag" default:"https://api.sandbox.push.apple.com" help:"the base URL of the APNs development environment"`
+	FCM             string `key:"push-fcm-endpoint,noflag" default:"https://fcm.googleapis.com" help:"the base URL of FCM"`
+	// If FCMToken is empty, each service account's token_uri is used, provided that it belongs to
+	// Google.
+	FCMToken     string   `key:"push-fcm-token-endpoint,noflag" help:"overrides the token URL of FCM service accounts"`
+	GCM          string   `key:"push-gcm-endpoint,noflag" help:"the URL of the Google Cloud Messaging endpoint, which is used by notifiers that have a legacy API key"`
+	WNSToken     string   `key:"push-wns-token-endpoint,noflag" help:"overrides the token URL of WNS"`
+	WNSHosts     []string `key:"push-wns-hosts,noflag" default:".notify.windows.com" help:"lists the hosts allowed in WNS channel URIs; a leading dot matches subdomains"`
+	AllowPrivate bool     `key:"push-webpush-allow-private,noflag" help:"allows Web Push subscriptions and WNS channels on private networks"`
 
 	// RootCAs contains the certificate authorities trusted for push services. If it is nil, the
 	// system roots are used.
@@ -41,13 +37,11 @@ type Config struct {
 
 	Timeout time.Duration // timeout for each HTTP request
 
-	// APNSMaxPayload is the maximum size of an APNs payload in bytes, from 1 to 4096. VoIP payloads
-	// may be 25% larger.
-	APNSMaxPayload int
-	// APNSClearBadTokens specifies whether to remove a device's token when APNs returns
-	// BadDeviceToken. Use it with care: a notifier that is configured for the wrong APNs
-	// environment gets that error for every device.
-	APNSClearBadTokens bool
+	// VoIP payloads may exceed APNSMaxPayload by 25%.
+	APNSMaxPayload int `key:"push-apns-max-payload,noflag" default:"4096" range:"1,4096" help:"the maximum size of an APNs payload, in bytes"`
+	// Use APNSClearBadTokens with care: a notifier that is configured for the wrong APNs environment
+	// gets BadDeviceToken for every device.
+	APNSClearBadTokens bool `key:"push-apns-clear-bad-tokens,noflag" help:"removes a push token from every device that has it when APNs rejects the token with BadDeviceToken"`
 
 	// Now returns the current time. Providers use it to determine when certificates, access tokens
 	// and messages expire.
@@ -56,17 +50,7 @@ type Config struct {
 
 // DefaultConfig returns a configuration that uses the public push services.
 func DefaultConfig() Config {
-	return Config{
-		Endpoints: Endpoints{
-			APNSProduction:  "https://api.push.apple.com",
-			APNSDevelopment: "https://api.sandbox.push.apple.com",
-			FCM:             "https://fcm.googleapis.com",
-			WNSHosts:        []string{".notify.windows.com"},
-		},
-		Timeout:        10 * time.Second,
-		APNSMaxPayload: 4096,
-		Now:            time.Now,
-	}
+	return setting.WithDefaults(Config{Timeout: 10 * time.Second, Now: time.Now})
 }
 
 // Check returns an error if the configuration is invalid.
@@ -74,8 +58,8 @@ func (c *Config) Check() error {
 	if c.Timeout <= 0 || c.Timeout > 10*time.Minute {
 		return fmt.Errorf("push: request timeout must be positive and at most 10 minutes (got %s)", c.Timeout)
 	}
-	if c.APNSMaxPayload < 1 || c.APNSMaxPayload > 4096 {
-		return fmt.Errorf("push: maximum APNs payload size must be between 1 and 4096 bytes (got %d)", c.APNSMaxPayload)
+	if err := setting.Of(c).Check(); err != nil {
+		return fmt.Errorf("push: %w", err)
 	}
 	if c.Now == nil {
 		return fmt.Errorf("push: Config.Now must not be nil")

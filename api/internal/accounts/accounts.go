@@ -19,71 +19,85 @@ import (
 	"github.com/trellisdb/trellis/api/internal/redirect"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Config configures password rules, token lifetimes, registration and the hosted pages.
 type Config struct {
 	password.Config
 
-	Policy, AdminPolicy password.Policy // password policies for application users and for admin users
-	MaxTokenMillis      int64           // default and maximum token lifetime, in milliseconds
-	SuperuserName       string          // superuser's username, or empty for no superuser; see [Accounts.EnsureSuperuser]
-	// ResetSuperuserMFA removes the superuser's second factor when a new value of the
-	// superuser-password setting takes effect.
-	ResetSuperuserMFA bool
+	Policy       password.Policy // for application users
+	AdminPolicy  password.AdminPolicy
+	Registration Registration
+	MailLimits   MailLimits
 
-	PublicRegistration bool // if false, only the superuser can register admin users and organizations
-	Registration       Registration
-	// LegacyApproval reproduces a Usergrid behavior: if an application requires an administrator's
-	// approval but no email confirmation, its users can sign in without being approved.
-	LegacyApproval bool
+	// If SuperuserName is empty, there is no superuser; see [Accounts.EnsureSuperuser].
+	SuperuserName     string `key:"superuser-name,noflag" default:"superuser" help:"the username of the superuser"`
+	ResetSuperuserMFA bool   `key:"superuser-reset-mfa,noflag" help:"removes the superuser's second factor when a new value of superuser-password takes effect"`
 
-	// KeepTokens makes password changes behave as in Usergrid: a user's access tokens stay valid,
-	// and the user's PIN stays valid even if an administrator makes the change. A password reset
-	// through an email link still revokes the tokens and the PIN.
-	KeepTokens bool
-	PinSignIn  bool // allows application users to sign in with a PIN
+	PublicRegistration bool `key:"public-registration,noflag" default:"true" help:"lets any client register administrators and organizations; the default is false if the server is reachable from other machines"`
+	LegacyApproval     bool `key:"users-legacy-approval,noflag" help:"lets application users sign in before an administrator has approved them, as Usergrid does, provided that approval is the only remaining requirement"`
+	PinSignIn          bool `key:"pin-sign-in,noflag" default:"true" help:"lets application users sign in with a PIN"`
+	RevealAccounts     bool `key:"reveal-accounts,noflag" help:"lets password reset and activation routes reveal whether an account exists"`
+	// KeepTokens also keeps a user's PIN valid if an administrator changes the password. A password
+	// reset through an email link still revokes the tokens and the PIN.
+	KeepTokens bool `key:"keep-tokens,noflag" help:"keeps access tokens valid after a password change, as Usergrid does"`
 
-	// LoginURL is the sign-in link on the page that confirms a password reset. If it is empty, the
-	// page has no link.
-	LoginURL string
+	LoginURL  string         `key:"login-url,noflag" help:"the sign-in URL that the password reset page links to"`
+	Views     Views          `key:"views,noflag" help:"lists PAGE=URL pairs, each of which redirects a built-in web page to an external URL"`
+	Redirects redirect.Allow `key:"allow-redirects,noflag" help:"lists the URIs, hosts and schemes to which /management/authorize may redirect"`
+
+	TemplateOrganizations []string `key:"mail-template-orgs,noflag" help:"lists the names or UUIDs of the organizations that may set email templates, or * for all. By default, only the first organization may"`
+
+	MaxTokenMillis int64 // default and maximum token lifetime, in milliseconds
 	// ChallengeJSONRequests requires a solved CAPTCHA in password reset requests that are sent as
 	// JSON. By default, only the HTML form requires one.
 	ChallengeJSONRequests bool
-	// RevealAccounts lets the response to a password reset request reveal whether the account
-	// exists.
-	RevealAccounts bool
-	// Views maps the name of a hosted page, such as "management.users.user.activate", to a URL. The
-	// client is redirected to that URL instead of receiving the built-in page.
-	Views     map[string]string
-	Redirects redirect.Allow // redirect URIs allowed at /management/authorize
-
-	MailLimits MailLimits
-	// TemplateOrganizations lists the names or UUIDs of the organizations whose applications may
-	// have their own email templates, or "*" for all. If it is empty, only the first one may.
-	TemplateOrganizations []string
 }
 
-// DefaultConfig returns a working configuration without a superuser.
+// DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
-	return Config{
-		Config: password.DefaultConfig(), Policy: password.DefaultPolicy(), AdminPolicy: password.DefaultPolicy(),
-		MaxTokenMillis: 7 * 24 * 3600 * 1000, PublicRegistration: true, PinSignIn: true,
-		MailLimits: MailLimits{PerClient: 200, PerApplication: 1000},
+	return setting.WithDefaults(Config{
+		Config:         password.DefaultConfig(),
+		Policy:         password.DefaultPolicy(),
+		AdminPolicy:    password.AdminPolicy{MaxBytes: password.MaxBytes},
+		MaxTokenMillis: 7 * 24 * 3600 * 1000,
+	})
+}
+
+// Views maps the name of a hosted page, such as "management.users.user.activate", to a URL. The
+// client is redirected to that URL instead of receiving the built-in page.
+type Views map[string]string
+
+// ParseList implements [setting.ListParser]. Each entry has the form PAGE=URL.
+func (v *Views) ParseList(entries []string) error {
+	*v = Views{}
+	for _, entry := range entries {
+		name, address, _ := strings.Cut(entry, "=")
+		name = strings.TrimPrefix(strings.TrimSpace(name), "usergrid.view.")
+		if name == "" || !strings.HasPrefix(address, "https://") && !strings.HasPrefix(address, "http://") {
+			return fmt.Errorf("entries must have the form PAGE=URL (got %q)", entry)
+		}
+		(*v)[name] = address
 	}
+	return nil
 }
 
 // Registration specifies the approval and confirmation steps that new admin users and organizations
 // must complete, and which notifications are sent.
 type Registration struct {
-	ApproveOrganizations, ConfirmOrganizations bool
-	ApproveAdmins, ConfirmAdmins               bool
-	NotifyAdmins                               bool // notify admin users when they are activated
-	NotifyOfOrganizations, NotifyOfAdmins      bool // notify the operator of new organizations and admin users
-	// Operator is the email address of the server's operator. OrganizationOperator and
-	// AdminOperator, if set, override it for emails about organizations and about admin users,
-	// respectively. If no address is set, no emails are sent to the operator.
-	Operator, OrganizationOperator, AdminOperator string
+	ApproveOrganizations  bool `key:"approve-organizations,noflag" help:"requires the operator to approve each new organization"`
+	ConfirmOrganizations  bool `key:"confirm-organizations,noflag" help:"requires the owner to confirm a new organization by email"`
+	ApproveAdmins         bool `key:"approve-admins,noflag" help:"requires the operator to approve each new administrator"`
+	ConfirmAdmins         bool `key:"confirm-admins,noflag" help:"requires new administrators to verify their email address"`
+	NotifyAdmins          bool `key:"notify-admins,noflag" help:"sends an email to an administrator whose account has been activated"`
+	NotifyOfOrganizations bool `key:"notify-of-organizations,noflag" help:"notifies the operator of each new organization"`
+	NotifyOfAdmins        bool `key:"notify-of-admins,noflag" help:"notifies the operator of each new administrator"`
+
+	// If no address is set, no emails are sent to the operator.
+	Operator             string `key:"operator-email,noflag" help:"the email address that receives approval requests and notifications"`
+	OrganizationOperator string `key:"operator-email-organizations,noflag" help:"overrides operator-email for emails about organizations"`
+	AdminOperator        string `key:"operator-email-admins,noflag" help:"overrides operator-email for emails about administrators"`
 }
 
 // OrganizationsOpen reports whether new organizations are active immediately, without approval or

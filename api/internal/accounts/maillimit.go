@@ -23,10 +23,10 @@ type MailLimits struct {
 	// PerClient is the number of emails per hour that one IP address may trigger with administrator
 	// or client credentials. Requests from guests and application users at that address are counted
 	// separately and may trigger a quarter as many.
-	PerClient int
+	PerClient int `key:"mail-per-client,noflag" default:"200" range:"0,1000000000" help:"limits the number of emails that one client can trigger per hour on each node"`
 	// PerApplication is the number of emails per hour that one application may send. An
 	// organization as a whole may send twice as many.
-	PerApplication int
+	PerApplication int `key:"mail-per-application,noflag" default:"1000" range:"0,1000000000" help:"limits the number of emails that one application can trigger per hour on each node"`
 }
 
 // Hourly limits on the emails sent to one recipient. The limit for all senders combined is higher

@@ -46,7 +46,7 @@ func realmOf(app entity.AppID) *realm {
 // policy returns the password policy for the accounts of app.
 func (s *Accounts) policy(app entity.AppID) *password.Policy {
 	if app == entity.Management {
-		return &s.Config.AdminPolicy
+		return (*password.Policy)(&s.Config.AdminPolicy)
 	}
 	return &s.Config.Policy
 }

@@ -2,7 +2,9 @@ package assets
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"time"
 
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/objects"
@@ -52,4 +54,31 @@ func (b Bucket) DeleteAll(ctx context.Context, prefix string) (done bool, err er
 		}
 	}
 	return len(list) < deleteBatchSize, nil
+}
+
+// BucketConfig configures the storage of files in an object store.
+type BucketConfig struct {
+	Store string        `key:"asset-store" default:"cluster" choices:"cluster,s3" help:"storage backend for newly uploaded files: cluster or s3"`
+	Keep  time.Duration `key:"asset-keep" default:"192h" range:"0s," help:"minimum time for which the S3 object of a deleted file is kept for restores; it is also kept while a scheduled backup needs it; 0 deletes it immediately"`
+
+	Endpoint  string `key:"asset-s3-endpoint" help:"URL of the S3-compatible object store for uploaded files, without bucket or path"`
+	Region    string `key:"asset-s3-region" requires:"asset-s3-endpoint" help:"region of the object store at --asset-s3-endpoint (default: detected automatically)"`
+	Name      string `key:"asset-s3-bucket" requires:"asset-s3-endpoint" help:"S3 bucket for uploaded files; the credentials are read from TRELLIS_ASSET_S3_ACCESS_KEY and TRELLIS_ASSET_S3_SECRET_KEY"`
+	PathStyle bool   `key:"asset-s3-path-style" requires:"asset-s3-endpoint" help:"use path-style instead of virtual-hosted-style bucket URLs for --asset-s3-endpoint"`
+	AccessKey string `key:"asset-s3-access-key,noflag" requires:"asset-s3-endpoint" help:"the access key ID for the file bucket"`
+	SecretKey string `key:"asset-s3-secret-key,noflag" requires:"asset-s3-endpoint" help:"the secret access key for the file bucket"`
+}
+
+// Open creates the object store client. It returns nil if no object store is configured.
+func (c *BucketConfig) Open() (*objects.Bucket, error) {
+	if c.Endpoint == "" {
+		return nil, nil
+	}
+	b, err := objects.Open(objects.Config{
+		Endpoint: c.Endpoint, Region: c.Region, Bucket: c.Name, AccessKey: c.AccessKey, SecretKey: c.SecretKey, PathStyle: c.PathStyle,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("open object store for files: %w", err)
+	}
+	return b, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // MinFileBytes is the smallest allowed value of the file size limit, in bytes.
@@ -29,15 +30,14 @@ const maxDiscardBytes = 1 << 30
 // [DefaultSpoolConfig].
 type SpoolConfig struct {
 	Dir       string // directory used only by the spool; OpenSpool deletes its contents
-	FileBytes int64  // maximum size of one file, in bytes; at least MinFileBytes
-	// AllBytes is the maximum total size of the spooled files, in bytes. It must be at least twice
-	// FileBytes, because one client may use only half of it.
-	AllBytes int64
+	FileBytes int64  `key:"max-asset-mb" unit:"MiB" default:"50" range:"5,262144" help:"maximum size of a file uploaded to an entity, in MiB; larger files are discarded"`
+	// AllBytes must be at least twice FileBytes, because one client may use only half of it.
+	AllBytes int64 `key:"uploads-mb" unit:"MiB" default:"2048" help:"maximum disk space for uploads in progress, in MiB; a single client can use at most half of it"`
 }
 
 // DefaultSpoolConfig returns the default configuration for a spool in dir.
 func DefaultSpoolConfig(dir string) SpoolConfig {
-	return SpoolConfig{Dir: dir, FileBytes: 50 << 20, AllBytes: 2 << 30}
+	return setting.WithDefaults(SpoolConfig{Dir: dir})
 }
 
 // Spool keeps uploaded files on disk until they are stored. It is safe for

@@ -21,10 +21,10 @@ import (
 
 // ThumbnailConfig limits the memory that a node uses for thumbnails.
 type ThumbnailConfig struct {
-	CacheBytes int // size of the cache
+	CacheBytes int `key:"thumbnail-cache-mb" unit:"MiB" range:"1,16384" help:"size of the in-memory thumbnail cache, in MiB; 0 derives the size from the available memory"`
 	// MemoryBytes limits the memory for creating thumbnails. A quarter holds files, and the rest
 	// holds decoded images. One image can use at most half of each part.
-	MemoryBytes int
+	MemoryBytes int `key:"thumbnail-memory-mb" unit:"MiB" range:"32,16384" help:"maximum memory for creating thumbnails, in MiB; decoding one image can use at most 3/8 of it; 0 derives the size from the available memory"`
 }
 
 // DefaultThumbnailConfig returns limits that are sufficient for photos of 48 megapixels.

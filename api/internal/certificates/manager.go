@@ -29,9 +29,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// LetsEncrypt is the directory URL of the default CA.
-const LetsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
-
 const (
 	// maxJobs is the maximum number of names for which one node contacts the CA concurrently.
 	maxJobs = 32
@@ -42,12 +39,12 @@ const (
 
 // Config configures a [Manager].
 type Config struct {
-	// Domains lists the host names of the API. The first one is used for clients that do not send a
-	// server name.
-	Domains   []string
-	Directory string         // URL of the CA's ACME directory
+	// The first of Domains is used for clients that do not send a server name.
+	Domains   []string `key:"domain" help:"public host names of the API; the node serves them over HTTPS with certificates from --acme-directory, whose terms of service you accept"`
+	Directory string   `key:"acme-directory" default:"https://acme-v02.api.letsencrypt.org/directory" requires:"domain" help:"directory URL of the ACME certificate authority for --domain"`
+	Email     string   `key:"acme-email" requires:"domain" help:"contact address of the ACME account (default: none)"`
+
 	Roots     *x509.CertPool // authorities trusted for connections to the CA; nil selects the system's
-	Email     string         // contact address of the account; may be empty
 	UserAgent string
 	// PollInterval is the interval between checks of the local replica and of the approved names.
 	// The default is one second.

@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Cluster is the subset of a node's methods that live queries use.
@@ -40,9 +41,10 @@ type Cluster interface {
 
 // Config configures live queries. All fields are required.
 type Config struct {
-	// Retention is the time for which changes are kept in a collection's journal. A journal without
-	// subscribers also expires after this time.
-	Retention         time.Duration
+	// A journal without subscribers also expires after Retention.
+	Retention    time.Duration `key:"changes-keep" default:"24h" range:"1m," help:"retention period of the change journal, from which disconnected live query clients resume"`
+	JournalBytes uint64        `key:"changes-mb" unit:"MiB" default:"1024" range:"1,1048576" help:"approximate size limit of each application's change journal, in MiB"`
+
 	KeepAliveInterval time.Duration // idle time after which a stream sends a keep-alive event
 	// Timeout is the time allowed for a client to read a message. It also limits the time spent
 	// confirming that the local replica is up to date.
@@ -63,10 +65,10 @@ const (
 
 // DefaultConfig returns the default configuration for live queries.
 func DefaultConfig() Config {
-	return Config{
-		Retention: 24 * time.Hour, KeepAliveInterval: 15 * time.Second, Timeout: 30 * time.Second, MaxRecords: 10_000,
+	return setting.WithDefaults(Config{
+		KeepAliveInterval: 15 * time.Second, Timeout: 30 * time.Second, MaxRecords: 10_000,
 		MessageBytes: 160 << 20, ConditionBytes: 96 << 20,
-	}
+	})
 }
 
 // Parts contains the dependencies of [Handlers].

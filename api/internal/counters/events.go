@@ -263,7 +263,7 @@ func (c *call) counterDelta(doc *document.Document, now int64) (t command.Counte
 	}
 	if doc.Has(countersProperty) {
 		var object []byte
-		if object, t.Increments, err = parseIncrements(doc.Value(countersProperty), !c.zeroAdds); err == nil {
+		if object, t.Increments, err = parseIncrements(doc.Value(countersProperty), c.cfg.ZeroResets); err == nil {
 			// Set needs the JSON-encoded name only when it adds a property, so pass nil.
 			doc.Set(countersProperty, nil, object)
 		}

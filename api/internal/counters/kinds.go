@@ -7,11 +7,16 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
+// Config configures events and counters.
+type Config struct {
+	ZeroResets bool `key:"counters-zero-resets" default:"true" help:"reset a counter when an event increments it by 0; if false, such an event leaves the counter unchanged"`
+}
+
 // Kinds returns the definitions of the events and counters collections. Before the handlers of
 // these collections read request counts, they flush the counts that are buffered in the given
-// Counter. An event that increments a counter by 0 resets that counter, unless zeroAdds is true.
-func Kinds(requests *requests.Counter, zeroAdds bool) []entities.Kind {
-	newCall := func(c *entities.Call) *call { return &call{Call: c, requests: requests, zeroAdds: zeroAdds} }
+// Counter.
+func Kinds(requests *requests.Counter, cfg Config) []entities.Kind {
+	newCall := func(c *entities.Call) *call { return &call{Call: c, requests: requests, cfg: cfg} }
 	return []entities.Kind{
 		{Collection: "events", Hooks: eventHooks{newCall}},
 		{Collection: "counters", Hooks: counterHooks{newCall}},
@@ -62,5 +67,5 @@ func (h counterHooks) Intercept(c *entities.Call) (*wire.Response, bool, error) 
 type call struct {
 	*entities.Call
 	requests *requests.Counter
-	zeroAdds bool
+	cfg      Config
 }

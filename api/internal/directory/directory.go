@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/seal"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Cluster is the subset of a node's methods that the directory uses.
@@ -30,6 +31,8 @@ type Cluster interface {
 
 // Config configures a [Directory]. Only CacheEntries is required.
 type Config struct {
+	NewApplicationQuota int64 `key:"new-application-quota-mb" unit:"MiB" range:"0,1073741824" help:"storage quota of each new application, including sandboxes, in MiB; 0 means unlimited"`
+
 	TestUsername string // username of the administrator account that is reserved for testing; empty if there is none
 	CacheEntries int    // maximum number of entries in each cache; also limits their total size
 	// Warn, if not nil, reports that an application's default role grants unrestricted access to
@@ -40,12 +43,10 @@ type Config struct {
 	// cluster key is used instead. That offers less protection, because the cluster key is stored
 	// alongside the encrypted data.
 	Keys [][]byte
-	// NewApplicationQuota is the storage quota of new applications, in bytes. Zero means unlimited.
-	NewApplicationQuota int64
 }
 
 // DefaultConfig returns the default configuration.
-func DefaultConfig() Config { return Config{CacheEntries: 10_000} }
+func DefaultConfig() Config { return setting.WithDefaults(Config{CacheEntries: 10_000}) }
 
 // Directory resolves names and credentials. It is safe for concurrent use.
 type Directory struct {

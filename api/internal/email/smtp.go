@@ -13,6 +13,8 @@ import (
 
 	gomail "github.com/wneessen/go-mail"
 	"github.com/wneessen/go-mail/smtp"
+
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Security specifies how the connection to the SMTP server is encrypted.
@@ -29,13 +31,14 @@ const (
 
 // SMTPConfig configures the connection to an SMTP server. Use [DefaultSMTPConfig] for the defaults.
 type SMTPConfig struct {
-	Host     string // host name or IP address, which the server's certificate must match
-	Port     int
-	Security Security
-	Username string // user name for SMTP authentication; if empty, no authentication is performed
-	Password string
-	From     string // sender address, such as "Acme <noreply@example.org>"
-	Hello    string // host name to send in the HELO command
+	Host     string   `key:"smtp-host,noflag" help:"the host name of the SMTP server"`
+	Port     int      `key:"smtp-port,noflag" default:"587" range:"1,65535" requires:"smtp-host" help:"the port of the SMTP server"`
+	Security Security `key:"smtp-security,noflag" default:"starttls" choices:"tls,starttls,opportunistic,none" requires:"smtp-host" help:"the encryption of SMTP connections: tls, starttls, opportunistic or none"`
+	Username string   `key:"smtp-username,noflag" requires:"smtp-host" help:"the username for SMTP authentication"`
+	Password string   `key:"smtp-password,noflag" requires:"smtp-host" help:"the password for SMTP authentication"`
+	Hello    string   `key:"smtp-hello,noflag" default:"localhost" requires:"smtp-host" help:"the host name sent in the SMTP EHLO command"`
+	From     string   `key:"mail-from,noflag" help:"the sender address of emails"`
+
 	// Timeout applies to the connection setup and, separately, to each email.
 	Timeout time.Duration
 	RootCAs *x509.CertPool // trusted certificate authorities; nil means the system roots
@@ -43,7 +46,7 @@ type SMTPConfig struct {
 
 // DefaultSMTPConfig returns the default configuration. The caller must set Host and From.
 func DefaultSMTPConfig() SMTPConfig {
-	return SMTPConfig{Port: 587, Security: StartTLS, Hello: "localhost", Timeout: 20 * time.Second}
+	return setting.WithDefaults(SMTPConfig{Timeout: 20 * time.Second})
 }
 
 func (c *SMTPConfig) check() error {
@@ -55,18 +58,12 @@ func (c *SMTPConfig) check() error {
 		return fmt.Errorf("email: invalid SMTP host %q", c.Host)
 	case badName(c.Hello):
 		return fmt.Errorf("email: invalid HELO name %q", c.Hello)
-	case c.Port < 1 || c.Port > 65535:
-		return fmt.Errorf("email: SMTP port must be between 1 and 65535 (got %d)", c.Port)
 	case c.Timeout <= 0:
 		return fmt.Errorf("email: SMTP timeout must be positive (got %s)", c.Timeout)
 	case c.Username == "" && c.Password != "":
 		return fmt.Errorf("email: SMTP password requires a username")
 	}
-	switch c.Security {
-	case ImplicitTLS, StartTLS, Opportunistic, Plain:
-		return nil
-	}
-	return fmt.Errorf("email: invalid SMTP security mode %q; must be %s, %s, %s or %s", c.Security, ImplicitTLS, StartTLS, Opportunistic, Plain)
+	return setting.Of(c).Check()
 }
 
 // SMTP is a [Sender] that delivers through an SMTP server. Each call to Send opens a new

@@ -24,22 +24,20 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Config holds the operator's settings.
 type Config struct {
-	Enabled bool
-	// EmailsPerHour limits the emails that one organization sends from this node. It must be positive.
-	EmailsPerHour int
-	// Organizations lists the names or UUIDs of the organizations that may run code, or "*" for all.
-	// If it is empty, only the cluster's first organization may.
-	Organizations []string
-	Memory        int64 // memory for runs, programs and logs, in bytes
-	AllowPrivate  bool  // whether fetch may reach loopback and private addresses
+	Enabled       bool     `key:"functions" default:"true" help:"allow the organizations in --functions-orgs to deploy and run functions"`
+	EmailsPerHour int      `key:"functions-emails-per-hour" default:"200" range:"1,1000000" help:"emails that the functions of one organization may send per hour, counted on each node; further emails wait in the queue"`
+	Organizations []string `key:"functions-orgs" help:"names or UUIDs of the organizations that may run functions, or * for all (default: the first organization that was created in the cluster)"`
+	Memory        int64    `key:"functions-mb" unit:"MiB" range:"32,1048576" help:"memory for function runs, cached code and function logs, in MiB; one organization can use at most half; 0 derives the size from the available memory"`
+	AllowPrivate  bool     `key:"functions-allow-private" help:"allow functions to fetch from loopback and private addresses; unsafe unless all deployed code is trusted"`
 }
 
 // DefaultConfig returns the default settings.
-func DefaultConfig() Config { return Config{Enabled: true, Memory: 512 << 20, EmailsPerHour: 200} }
+func DefaultConfig() Config { return setting.WithDefaults(Config{Memory: 512 << 20}) }
 
 // Cluster is the part of a node that functions use. Its Propose method must validate schemas,
 // and must be wrapped by [Meter].

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/webhooks"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Cluster is the subset of a node's methods that the handlers use.
@@ -26,17 +27,13 @@ type Cluster interface {
 
 // Config configures the management API.
 type Config struct {
+	NewApplications   string        `key:"new-applications" default:"open" choices:"open,owner" help:"initial access mode of new applications: open (users have full access, as in Usergrid) or owner (users can see only their own entities); the default is owner on an exposed server"`
+	PurgeAfter        time.Duration `key:"purge-after" default:"720h" range:"0s," help:"retention period for the data of a deleted application or organization"`
+	DeleteUnconfirmed bool          `key:"delete-unconfirmed,noflag" help:"allows a request to delete an application without supplying the application's name as confirmation"`
+
 	SandboxName string // name of the application that is created with each new organization
-	// NewApplications is the default access mode of new applications, either [AccessOpen] or
-	// [AccessOwner].
-	NewApplications string
-	// PurgeAfter is the retention period for the data of a deleted application or organization.
-	PurgeAfter time.Duration
 	// MaxMeasured is the maximum number of entities that one request to a _size endpoint may scan.
 	MaxMeasured uint64
-	// DeleteUnconfirmed allows an application to be deleted without supplying its name as
-	// confirmation.
-	DeleteUnconfirmed bool
 	// SettingPrefix is the name prefix of the custom settings that an organization may have in
 	// addition to the predefined settings.
 	SettingPrefix string
@@ -44,7 +41,7 @@ type Config struct {
 
 // DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
-	return Config{SandboxName: "sandbox", NewApplications: AccessOpen, PurgeAfter: 30 * 24 * time.Hour, SettingPrefix: "usergrid.view.", MaxMeasured: 1_000_000}
+	return setting.WithDefaults(Config{SandboxName: "sandbox", SettingPrefix: "usergrid.view.", MaxMeasured: 1_000_000})
 }
 
 // Parts holds the dependencies of the handlers. All fields are required.

@@ -17,13 +17,13 @@ import (
 // TestAccount describes an organization, owner and application that are created at startup for
 // testing clients. All fields are required.
 type TestAccount struct {
-	Organization, Application       string
-	Username, Name, Email, Password string
-}
-
-// DefaultTestAccount returns Usergrid's default test account, without a password.
-func DefaultTestAccount() TestAccount {
-	return TestAccount{Organization: "test-organization", Application: "test-app", Username: "test", Name: "Test User", Email: "test@usergrid.com"}
+	Enabled      bool   `key:"setup-test-account,noflag" help:"creates a test organization, administrator and application at startup"`
+	Organization string `key:"test-account-organization,noflag" default:"test-organization" requires:"setup-test-account" help:"the name of the test organization"`
+	Application  string `key:"test-account-app,noflag" default:"test-app" requires:"setup-test-account" help:"the name of the test application"`
+	Username     string `key:"test-account-username,noflag" default:"test" requires:"setup-test-account" help:"the username of the test administrator"`
+	Name         string `key:"test-account-name,noflag" default:"Test User" requires:"setup-test-account" help:"the full name of the test administrator"`
+	Email        string `key:"test-account-email,noflag" default:"test@usergrid.com" requires:"setup-test-account" help:"the email address of the test administrator"`
+	Password     string `key:"test-account-password,noflag" requires:"setup-test-account" help:"the password of the test administrator; setup-test-account requires it"`
 }
 
 // Check returns an error if the test account is invalid.

@@ -18,11 +18,11 @@ import (
 
 // Config contains the dependencies and settings for [Kinds].
 type Config struct {
+	UniqueTokens bool `key:"push-unique-tokens,noflag" help:"removes a push token from all other devices when a device registers it"`
+
 	Push    Push
 	Secrets Secrets
 	Engine  *query.Engine
-	// UniqueTokens restricts each push token to the device that registered it most recently.
-	UniqueTokens bool
 }
 
 // Secrets encrypts and decrypts notifier secrets. They cannot be hashed, because sending a

@@ -7,19 +7,33 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
-// Policy specifies the requirements for passwords. Minimums are counted in characters.
+// Policy specifies the requirements for passwords. Minimums are counted in characters. Special
+// characters are ASCII punctuation and symbols.
 type Policy struct {
-	MinLength    int
+	MinLength    int `key:"password-min-length,noflag" default:"4" range:"0,100" help:"the minimum length of an application user's password"`
+	MinUppercase int `key:"password-min-uppercase,noflag" range:"0,100" help:"the minimum number of uppercase letters in an application user's password"`
+	MinDigits    int `key:"password-min-digits,noflag" range:"0,100" help:"the minimum number of digits in an application user's password"`
+	MinSpecial   int `key:"password-min-special,noflag" range:"0,100" help:"the minimum number of special characters in an application user's password"`
 	MaxBytes     int
-	MinUppercase int
-	MinDigits    int
-	MinSpecial   int // minimum number of ASCII punctuation characters or symbols
 }
 
+// AdminPolicy is a [Policy] with the settings for administrators. Convert it to Policy to use it.
+type AdminPolicy struct {
+	MinLength    int `key:"admin-password-min-length,noflag" default:"4" range:"0,100" help:"the minimum length of an administrator's password; the default is 8 if the server is reachable from other machines"`
+	MinUppercase int `key:"admin-password-min-uppercase,noflag" range:"0,100" help:"the minimum number of uppercase letters in an administrator's password"`
+	MinDigits    int `key:"admin-password-min-digits,noflag" range:"0,100" help:"the minimum number of digits in an administrator's password"`
+	MinSpecial   int `key:"admin-password-min-special,noflag" range:"0,100" help:"the minimum number of special characters in an administrator's password"`
+	MaxBytes     int
+}
+
+// MaxBytes is the default maximum size of a password.
+const MaxBytes = 1024
+
 // DefaultPolicy returns a policy that is compatible with Usergrid's default.
-func DefaultPolicy() Policy { return Policy{MinLength: 4, MaxBytes: 1024} }
+func DefaultPolicy() Policy { return setting.WithDefaults(Policy{MaxBytes: MaxBytes}) }
 
 // Check returns a PasswordPolicy error if password violates the policy. The message is intended for
 // the user and lists all unmet requirements.

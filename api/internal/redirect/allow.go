@@ -39,6 +39,13 @@ func ParseAllow(entries []string) (Allow, error) {
 	return a, nil
 }
 
+// ParseList replaces a with the result of [ParseAllow], so that an Allow can be a setting. It must
+// not be called once a is in use.
+func (a *Allow) ParseList(entries []string) (err error) {
+	*a, err = ParseAllow(entries)
+	return err
+}
+
 func parseRule(entry string) (rule, error) {
 	if strings.Contains(entry, "*") {
 		return rule{}, errors.New("wildcards are not supported; list each host or URI")

@@ -96,7 +96,7 @@ func TestFileIsMovedDeletedAndImportedAgain(t *testing.T) {
 	}
 	t.Cleanup(bucket.Close)
 	r := newClientWithOptions(t, apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.Objects, c.NewObjects, c.ObjectKeep = assets.Bucket{Client: bucket}, true, time.Second
+		c.Objects, c.NewObjects, c.Bucket.Keep = assets.Bucket{Client: bucket}, true, time.Second
 	}})
 	do := func(method, path, token, body string) string {
 		t.Helper()

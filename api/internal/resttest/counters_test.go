@@ -220,7 +220,7 @@ func testZeroResetsCounter(t *testing.T, r *counterClient) {
 // option is set.
 func TestZeroAddsOption(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.ZeroAdds = true }})
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Counters.ZeroResets = false }})
 	r := counterClientFor(t, s, s.Admin)
 	r.OK("POST", "/events", `{"timestamp":5,"counters":{"a":5}}`)
 	r.OK("POST", "/events", `{"timestamp":5,"counters":{"a":0,"b":0}}`)

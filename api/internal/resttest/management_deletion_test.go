@@ -114,11 +114,11 @@ func TestPurgeOrganization(t *testing.T) {
 func TestServerStartsAfterTestAccountIsDeleted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	account := management.TestAccount{Organization: "acme", Application: "shop", Username: "test", Name: "Test", Email: "test@example.org", Password: password}
+	account := management.TestAccount{Enabled: true, Organization: "acme", Application: "shop", Username: "test", Name: "Test", Email: "test@example.org", Password: password}
 	for _, name := range []string{"delete and purge", "recreate and delete", "skip"} {
 		t.Run(name, func(t *testing.T) {
 			w := apitest.NewEmptyWorldWith(t, dir, apitest.Options{Config: func(c *server.Config) {
-				if c.TestAccount = &account; name == "delete and purge" {
+				if c.TestAccount = account; name == "delete and purge" {
 					c.Management.PurgeAfter = 0
 				}
 			}})

@@ -6,7 +6,6 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/accounts"
-	"github.com/trellisdb/trellis/api/internal/management"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -14,15 +13,15 @@ import (
 // sign in without confirmation.
 func TestTestAccount(t *testing.T) {
 	t.Parallel()
-	account := management.DefaultTestAccount()
+	account := server.DefaultConfig("").TestAccount
 	if account.Check() == nil {
 		t.Error("test account without a password was accepted")
 	}
-	account.Password = "try-me-out"
+	account.Enabled, account.Password = true, "try-me-out"
 	opts := apitest.Options{
 		Empty: true,
 		Config: func(c *server.Config) {
-			c.TestAccount = &account
+			c.TestAccount = account
 			c.Accounts.Registration = accounts.Registration{ConfirmAdmins: true, ApproveOrganizations: true, Operator: "boss@example.org"}
 		},
 	}

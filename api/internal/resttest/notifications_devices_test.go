@@ -168,7 +168,7 @@ func TestTokens(t *testing.T) {
 // token last keeps it.
 func TestUniqueTokens(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.UniqueTokens = true }})
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Notifications.UniqueTokens = true }})
 	r := notificationClientFor(t, s, s.Admin)
 	r.OK("POST", "/devices", `[{"name":"a","x.notifier.id":"T*k"},{"name":"b","x.notifier.id":"t*k"},{"name":"c","y.notifier.id":"T*k"},{"name":"d","x.notifier.id":"Took"}]`)
 	r.OK("POST", "/users", `{"username":"ana"}`)

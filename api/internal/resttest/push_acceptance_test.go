@@ -286,7 +286,7 @@ func oneMessagePerDevice(t *testing.T, w *pushWorld) {
 }
 
 func TestNotificationTermination(t *testing.T) {
-	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.InFlight["noop"] = 5 }})
+	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.InFlight.Noop = 5 }})
 	w.ok("POST", "/notifiers", `{"name":"fake","provider":"noop"}`)
 	w.devices(300, "d", "fake", func(string) string { return quoted("slow:50") })
 	id := w.notify("/devices/*", `{"fake":"x"}`, "")

@@ -51,7 +51,7 @@ func TestUnresponsiveServiceIsIsolated(t *testing.T) {
 	w := newPushWorld(t, pushOptions{
 		services: func(_ *providertest.Services, c *provider.Config) { c.Timeout = time.Minute },
 		engine: func(c *push.Config) {
-			c.InFlight[provider.Apple], c.NodeInFlight = 8, 4
+			c.InFlight.Apple, c.NodeInFlight = 8, 4
 			c.Verify = push.VerifyOff
 		},
 	})
@@ -110,7 +110,7 @@ func TestServiceOutageDuringBroadcast(t *testing.T) {
 	const inFlight = 4
 	w := newPushWorld(t, pushOptions{
 		services: func(_ *providertest.Services, c *provider.Config) { c.Timeout = time.Minute },
-		engine:   func(c *push.Config) { c.InFlight[provider.Google] = inFlight },
+		engine:   func(c *push.Config) { c.InFlight.Google = inFlight },
 	})
 	w.notifier(w.services.GoogleBody(t, "droid"))
 	list := w.devices(60, "d", "droid", quoted)
@@ -194,7 +194,7 @@ func retryAfterIsHonored(t *testing.T, w *pushWorld) {
 // TestSlowDown verifies that a notifier stops sending for a while after the push service rate
 // limits it.
 func TestSlowDown(t *testing.T) {
-	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.InFlight[provider.Google] = 1 }})
+	w := newPushWorld(t, pushOptions{engine: func(c *push.Config) { c.InFlight.Google = 1 }})
 	w.notifier(w.services.GoogleBody(t, "droid"))
 	for _, name := range w.devices(10, "d", "droid", quoted) {
 		if name == "d004" {

@@ -66,7 +66,7 @@ func (n *httpsNode) restart() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	cfg, err := settings.Config(slog.New(slog.NewTextHandler(n.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})))
+	cfg, err := settings.Resolve(slog.New(slog.NewTextHandler(n.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -276,7 +276,7 @@ func TestDomainSettings(t *testing.T) {
 	t.Parallel()
 	for addr, want := range map[string]string{"": "https://a.example.org", "[::]:8443": "https://a.example.org:8443"} {
 		s, err := server.ParseSettings(map[string]any{"domain": "a.example.org,b.example.org", "https-addr": addr})
-		if err != nil || s.BaseURL != want || s.HTTPS.RedirectAddr != ":80" || s.NewApplications != "owner" {
+		if err != nil || s.API.BaseURL != want || s.HTTPS.RedirectAddr != ":80" || s.Management.NewApplications != "owner" {
 			t.Errorf("https-addr %q: %+v, %v", addr, s, err)
 		}
 	}
@@ -299,7 +299,7 @@ func TestDomainSettings(t *testing.T) {
 		values[c[0]] = c[1]
 		s, err := server.ParseSettings(values)
 		if err == nil {
-			_, err = s.Config(slog.New(slog.DiscardHandler))
+			_, err = s.Resolve(slog.New(slog.DiscardHandler))
 		}
 		if err == nil || !strings.Contains(err.Error(), c[2]) {
 			t.Errorf("%s=%s: error is %v, want %q", c[0], c[1], err, c[2])

@@ -19,15 +19,18 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 // Config configures a [Tracer]. URL and Log are required.
 type Config struct {
-	URL         string  // base URL of an OTLP/HTTP collector, such as "http://127.0.0.1:4318"
-	SampleRatio float64 // fraction of requests to sample if they are not already part of a trace, from 0 to 1
-	Node        string  // name of the node
-	Version     string
-	Log         *slog.Logger
+	URL         string  `key:"traces-to" help:"URL of an OpenTelemetry collector (OTLP over HTTP), such as http://127.0.0.1:4318 (default: tracing is disabled)"`
+	SampleRatio float64 `key:"traces-share" default:"1" range:"0,1" requires:"traces-to" help:"fraction of requests to trace, from 0 to 1; a request that is part of a client's trace follows the client's sampling decision"`
+
+	Node    string // name of the node
+	Version string
+	Log     *slog.Logger
 }
 
 // Check returns an error if the URL or the sample ratio is invalid.
@@ -35,10 +38,7 @@ func (c *Config) Check() error {
 	if at, err := url.Parse(c.URL); err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" {
 		return fmt.Errorf("invalid collector URL %q: must be an HTTP or HTTPS URL, such as http://127.0.0.1:4318", c.URL)
 	}
-	if !(c.SampleRatio >= 0 && c.SampleRatio <= 1) {
-		return fmt.Errorf("trace sample ratio must be between 0 and 1 (got %g)", c.SampleRatio)
-	}
-	return nil
+	return setting.Of(c).Check()
 }
 
 // Tracer creates spans for requests. It is safe for concurrent use. A nil Tracer records nothing.

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/storage/setting"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -57,22 +58,19 @@ type Settings interface {
 
 // Config configures export limits and the object store that jobs use.
 type Config struct {
+	Endpoint    string `key:"export-endpoint" help:"URL of the S3-compatible object store for exports and imports; each request specifies the bucket and the access keys"`
+	Region      string `key:"export-region" help:"region of the object store at --export-endpoint (default: detected automatically)"`
+	PathStyle   bool   `key:"export-path-style" help:"use path-style instead of virtual-hosted-style bucket URLs for --export-endpoint"`
+	AnyEndpoint bool   `key:"export-any-endpoint" help:"allow export and import requests to specify any object store; this lets application administrators make the node connect to any address"`
+
 	MaxExports  int           // maximum number of concurrent streamed exports per node; one organization may use at most half
 	MaxDuration time.Duration // time limit for a streamed export; deleted data stays on disk while an export runs
-	// Endpoint is the URL of the S3-compatible store that jobs read from and write to. If it is
-	// empty, no store is configured for jobs.
-	Endpoint  string
-	Region    string
-	PathStyle bool // true to put the bucket name in the URL path rather than in the host name
-	// AnyEndpoint allows requests to specify a different object store. This lets any application
-	// administrator make the node connect to an arbitrary address.
-	AnyEndpoint bool
-	FileBytes   int // approximate size of each exported file, in bytes; the file is buffered in memory
+	FileBytes   int           // approximate size of each exported file, in bytes; the file is buffered in memory
 }
 
 // DefaultConfig returns the default configuration, which has no object store.
 func DefaultConfig() Config {
-	return Config{MaxExports: 8, MaxDuration: 2 * time.Hour, FileBytes: 8 << 20}
+	return setting.WithDefaults(Config{MaxExports: 8, MaxDuration: 2 * time.Hour, FileBytes: 8 << 20})
 }
 
 // Handlers serves exports and imports and runs the steps of their tasks. It is safe for concurrent

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
+	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/storage/setting"
 )
 
 const (
@@ -38,9 +40,16 @@ type Message struct {
 
 // Config holds the operator's settings for webhooks.
 type Config struct {
-	egress.Config
-	// AllowLocalhost allows receivers on this machine, with or without TLS.
-	AllowLocalhost bool
+	AllowLocalhost bool `key:"webhooks-allow-localhost" help:"allow webhook URLs on this machine, such as http://localhost:3000; use it only for development, because it applies to every organization"`
+	AllowPrivate   bool `key:"push-webhook-allow-private,noflag" help:"allows webhook URLs on private networks"`
+
+	Timeout time.Duration  // timeout for each request
+	RootCAs *x509.CertPool // trusted certificate authorities; nil selects the system's
+}
+
+// DefaultConfig returns the default configuration, which blocks private addresses.
+func DefaultConfig() Config {
+	return setting.WithDefaults(Config{Timeout: egress.DefaultConfig().Timeout})
 }
 
 // Sender posts messages that are signed as specified by https://www.standardwebhooks.com. It blocks
@@ -52,10 +61,11 @@ type Sender struct {
 
 // NewSender creates a Sender. The caller must call [Sender.Close] when done.
 func NewSender(cfg Config) *Sender {
+	outbound := egress.Config{Timeout: cfg.Timeout, RootCAs: cfg.RootCAs, AllowPrivate: cfg.AllowPrivate}
 	return &Sender{
 		cfg:    cfg,
-		remote: egress.NewClient(cfg.Config, egress.ClientOptions{Guarded: true, Connections: maxConnsPerHost}),
-		local:  egress.NewClient(cfg.Config, egress.ClientOptions{Loopback: true, Connections: maxConnsPerHost}),
+		remote: egress.NewClient(outbound, egress.ClientOptions{Guarded: true, Connections: maxConnsPerHost}),
+		local:  egress.NewClient(outbound, egress.ClientOptions{Loopback: true, Connections: maxConnsPerHost}),
 	}
 }
 

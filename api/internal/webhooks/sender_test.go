@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/trellisdb/trellis/push/egress"
 )
 
 // TestSign checks the signature against the example in the Standard Webhooks specification.
@@ -24,7 +22,7 @@ func TestSign(t *testing.T) {
 func TestPrivateAddresses(t *testing.T) {
 	inside := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("request reached the private address") }))
 	defer inside.Close()
-	s := NewSender(Config{Config: egress.DefaultConfig()})
+	s := NewSender(DefaultConfig())
 	defer s.Close()
 	if err := s.Check(t.Context(), inside.URL); err == nil {
 		t.Error("URL was not rejected")
@@ -50,7 +48,7 @@ func TestSlowReceiver(t *testing.T) {
 		panic(http.ErrAbortHandler) // Returning would complete a response with status 200.
 	}))
 	defer slow.Close()
-	cfg := Config{Config: egress.DefaultConfig()}
+	cfg := DefaultConfig()
 	cfg.AllowPrivate, cfg.Timeout = true, 300*time.Millisecond
 	cfg.RootCAs = slow.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
 	s := NewSender(cfg)
@@ -72,7 +70,7 @@ func TestLocalhost(t *testing.T) {
 	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer receiver.Close()
 	for _, allow := range []bool{false, true} {
-		s := NewSender(Config{Config: egress.Config{Timeout: time.Minute, AllowPrivate: !allow}, AllowLocalhost: allow})
+		s := NewSender(Config{Timeout: time.Minute, AllowPrivate: !allow, AllowLocalhost: allow})
 		for _, url := range []string{receiver.URL, strings.Replace(receiver.URL, "127.0.0.1", "localhost", 1)} {
 			for _, err := range []error{s.Check(t.Context(), url), s.Send(t.Context(), Message{URL: url})} {
 				if allow != (err == nil) || !allow && !strings.Contains(err.Error(), "--webhooks-allow-localhost") {

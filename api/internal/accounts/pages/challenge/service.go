@@ -18,13 +18,14 @@ import (
 // ServiceConfig configures an external CAPTCHA service. The service must be compatible with
 // reCAPTCHA's siteverify API.
 type ServiceConfig struct {
-	PublicKey  string
-	PrivateKey string
-	VerifyURL  string        // URL of the siteverify endpoint
-	ScriptURL  string        // URL of the widget's script
-	Class      string        // CSS class of the element that the widget renders into
-	Sources    []string      // script and frame sources to allow in the content security policy
-	Timeout    time.Duration // timeout for one verification request
+	PublicKey  string `key:"recaptcha-public-key,noflag" help:"the reCAPTCHA site key for password reset requests"`
+	PrivateKey string `key:"recaptcha-private-key,noflag" help:"the reCAPTCHA secret key"`
+
+	VerifyURL string        // URL of the siteverify endpoint
+	ScriptURL string        // URL of the widget's script
+	Class     string        // CSS class of the element that the widget renders into
+	Sources   []string      // script and frame sources to allow in the content security policy
+	Timeout   time.Duration // timeout for one verification request
 }
 
 // DefaultServiceConfig returns the configuration for Google reCAPTCHA with the given keys.
