@@ -12,6 +12,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
 
@@ -39,7 +40,7 @@ func TestClientAddress(t *testing.T) {
 		{"127.0.0.0/8", []string{"::ffff:198.51.100.1"}, "198.51.100.1"},
 	} {
 		ts := start(t, func(c *Config, p *Parts) {
-			p.Routes = []wire.Route{{Method: "GET", Pattern: "/management/x", Handle: handler}}
+			p.Routes = []route.Route{stubRoute("GET /management/x", 0, handler)}
 			if tc.trusted != "" {
 				c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix(tc.trusted)}
 			}

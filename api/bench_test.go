@@ -89,10 +89,10 @@ func benchmarkGet(b *testing.B, wrap func(wire.Handler) wire.Handler) {
 	parts := stubParts()
 	e := entity.Entity{ID: shopID, Created: 1, Modified: 2, JSON: []byte(`{"name":"hammer","price":3.25,"description":"` + strings.Repeat("x", 200) + `"}`)}
 	shape := wire.Shape{Type: "item", Path: "/items"}
-	parts.Data = func(req *wire.Request) (*wire.Response, error) {
+	get := func(req *wire.Request) (*wire.Response, error) {
 		return req.Entities("/items").Append(&e, &shape, nil), nil
 	}
-	parts.Data = wrap(parts.Data)
+	setData(&parts, wrap(get))
 	s, err := New(DefaultConfig(), parts, slog.New(slog.DiscardHandler))
 	if err != nil {
 		b.Fatal(err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
 
@@ -29,9 +30,10 @@ func (s *Server) checkLength(h *fasthttp.RequestHeader) error {
 		ctx, cancel := context.WithTimeout(s.ctx, s.cfg.RequestTimeout)
 		defer cancel()
 		method, segments := wire.Target(h)
-		inMemory, data := parts.bodyLimit(ctx, method, segments)
+		e, data := parts.match(ctx, method, segments)
+		inMemory := e.bodyLimit(method)
 		limit = min(limit, int64(inMemory))
-		if inMemory == wire.LargeBody && (mayBeUpload(h.ContentType(), data) || parts.tables.top.find(segments).isUpload(method)) {
+		if e.has(method, route.Upload) || inMemory == route.LargeBody && parts.tables.mayBeUpload(h.ContentType(), data) {
 			limit = max(limit, parts.UploadBytes)
 		}
 	}
@@ -45,47 +47,23 @@ func (s *Server) checkLength(h *fasthttp.RequestHeader) error {
 // enough for any route.
 const startingBodyBytes = 16 << 30
 
-// bodyLimit returns the maximum size, in bytes, of a request body that is read into memory for the
-// given path. If the path may refer to application data, it also returns the path segments after
-// the application name.
-func (p *Parts) bodyLimit(ctx context.Context, method string, segments []string) (limit int, data []string) {
-	if e := p.tables.top.find(segments); e != nil || len(segments) == 0 || !isApplicationPath(segments) {
-		return e.bodyLimit(method), nil
-	}
-	_, rest, err := p.resolve(ctx, segments)
-	if err != nil {
-		// The application lookup failed. Use the largest limit, so that the client later gets the
-		// lookup error instead of a less useful 413.
-		return p.tables.data.bodyLimit(method), segments
-	}
-	if path, _ := p.tables.reserved.tablePath(rest, method); path != nil {
-		return p.tables.applications.find(path).bodyLimit(method), nil
-	}
-	return p.tables.data.bodyLimit(method), rest
-}
-
 // bodyLimit returns the body size limit of the endpoint's route for a method. e may be nil.
 func (e *endpoint) bodyLimit(method string) int {
-	if e == nil || e.routes[method] == nil {
+	if e.route(method) == nil {
 		return wire.MaxParameterBytes
 	}
 	return e.routes[method].bodyLimit()
 }
 
-// isUpload reports whether the endpoint's route for a method streams its body. e may be nil.
-func (e *endpoint) isUpload(method string) bool {
-	return e != nil && e.routes[method] != nil && e.routes[method].Upload
-}
-
 func (r *instrumentedRoute) bodyLimit() int { return cmp.Or(r.BodyBytes, wire.MaxParameterBytes) }
 
 // mayBeUpload reports whether a request to an application data path can be a file upload.
-func mayBeUpload(contentType []byte, path []string) bool {
+func (t *tables) mayBeUpload(contentType []byte, path []string) bool {
 	switch len(path) {
 	case 0:
 		return false
 	case 1: // The path names a collection, which accepts files only in multipart forms.
 		return strings.Contains(strings.ToLower(string(contentType)), "multipart/")
 	}
-	return !wire.IsAlwaysBuffered(contentType) || strings.EqualFold(path[len(path)-1], "data")
+	return !wire.IsAlwaysBuffered(contentType) || t.mayTransfer(route.Upload, path)
 }

@@ -87,7 +87,7 @@ func largeResponse(size int) wire.Handler {
 
 func TestLargeResponseIsComplete(t *testing.T) {
 	const size = 300 << 10
-	ts := start(t, func(_ *Config, p *Parts) { p.Data = largeResponse(size) })
+	ts := start(t, func(_ *Config, p *Parts) { setData(p, largeResponse(size)) })
 	for _, headers := range []string{"", "Accept-Encoding: gzip\r\n"} {
 		text := ts.send(t, "GET", "/acme/shop/x?callback=f", headers, "").body
 		if headers != "" {
@@ -113,7 +113,7 @@ func TestLargeResponseIsComplete(t *testing.T) {
 func TestForwardedResponseIsBudgeted(t *testing.T) {
 	t.Parallel()
 	const size = 2 << 20
-	there := start(t, func(_ *Config, p *Parts) { p.Data = largeResponse(size) })
+	there := start(t, func(_ *Config, p *Parts) { setData(p, largeResponse(size)) })
 	for _, budget := range []int64{1 << 20, 16 << 20} {
 		here := start(t, func(c *Config, p *Parts) {
 			c.ResponsesBytes, c.RequestTimeout = budget, time.Minute

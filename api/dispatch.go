@@ -10,8 +10,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/audit"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/requestlog"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/openapi"
@@ -19,31 +21,28 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// Parts holds the handlers and dependencies that a [Server] needs to serve requests. The server
-// authenticates each request before calling a handler. The handlers in Routes perform their own
-// authorization, except that the server restricts paths under /system to the superuser.
+// Parts holds the handlers and dependencies that a [Server] needs to serve requests.
 type Parts struct {
 	// Authenticate identifies the caller and sets Request.Principal, even if the request has no
 	// credentials. It returns an error if the credentials are invalid.
-	Authenticate func(*wire.Request) error
+	Authenticate func(*wire.Request, directory.Credentials) error
 	// Resolve looks up an application within an organization. Each can be given as a name or a
 	// UUID. ResolveID looks up an application by its UUID. Both return an
 	// OrganizationApplicationNotFound error if the application does not exist.
 	Resolve   func(ctx context.Context, organization, application string) (*wire.Application, error)
 	ResolveID func(ctx context.Context, id entity.ID) (*wire.Application, error)
 
-	Routes []wire.Route // all routes except the server's built-in routes and the application data route
-	Data   wire.Handler // handler for all remaining paths under an application; it must check permissions
+	Routes []route.Route // all routes except the built-in ones
+	// Serve enforces the policy of a route and calls its handler; see [route.Resolver.Serve].
+	Serve func(*route.Entry, *wire.Request) (*wire.Response, error)
+	// CountTraffic, which may be nil, wraps the routes that have the flag [route.AppTraffic].
+	CountTraffic func(wire.Handler) wire.Handler
 
-	// UploadBytes is the maximum Content-Length of a file upload to Data. Uploads are not held in
-	// memory.
+	// UploadBytes is the maximum Content-Length of a file upload. Uploads are not held in memory.
 	UploadBytes int64
 
-	// Descriptions holds the OpenAPI documentation for the handlers in Routes and Data.
-	//
 	// Collections returns the collections that the caller may see in the request's application.
-	Descriptions []wire.Description
-	Collections  func(*wire.Request) ([]openapi.Collection, error)
+	Collections func(*wire.Request) ([]openapi.Collection, error)
 
 	Cluster cluster.Node                // used to record and look up the outcomes of requests with an idempotency key
 	Healthy func(context.Context) error // returns nil if the node can serve requests
@@ -119,7 +118,7 @@ type Parts struct {
 	PeerCalls map[string]func(body []byte) ([]byte, error)
 
 	tables tables
-	apiDoc *openapi.API
+	apiDoc openapi.API
 	meter  *fairshare.Meter // request counters for rate limiting
 }
 
@@ -133,7 +132,7 @@ func (p *Parts) validate() error {
 		{"ResolveID", p.ResolveID == nil},
 		{"Routes", len(p.Routes) == 0},
 		{"Access", p.Access == nil},
-		{"Data", p.Data == nil},
+		{"Serve", p.Serve == nil},
 		{"Cluster", p.Cluster == nil},
 		{"Collections", p.Collections == nil},
 		{"Healthy", p.Healthy == nil},
@@ -162,7 +161,7 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Response, error) {
 		return nil, errStarting()
 	}
 	if !req.ActionOf.IsZero() {
-		if err := checkActionPath(req); err != nil {
+		if err := parts.tables.checkAction(req); err != nil {
 			return nil, err
 		}
 	}
@@ -180,16 +179,16 @@ func (s *Server) dispatch(req *wire.Request) (*wire.Response, error) {
 	if e.requiresFresh() {
 		req.IgnoreStale()
 	}
-	diagnostic := e != nil && req.Method() == "GET" && e.routes["GET"] != nil && e.routes["GET"].Diagnostic
+	diagnostic := req.Method() == "GET" && e.has("GET", route.Diagnostic)
 	if parts.starting() && !diagnostic && !req.Stale() {
 		return nil, errStarting()
 	}
-	if err := checkLocal(req, parts, segments); err != nil {
+	if err := checkLocal(req, parts, e.neededApplication(req.Method(), segments)); err != nil {
 		return nil, err
 	}
 	if req.MayExceedParameters() { // Authentication may read the body, so set the size limit first.
-		limit, _ := parts.bodyLimit(req.Context(), req.Method(), segments)
-		if err := req.LimitBody(limit); err != nil {
+		matched, _ := parts.match(req.Context(), req.Method(), segments)
+		if err := req.LimitBody(matched.bodyLimit(req.Method())); err != nil {
 			return nil, err
 		}
 	}
@@ -240,10 +239,10 @@ func (s *Server) authenticate(req *wire.Request, parts *Parts) error {
 		req.Principal = &auth.Principal{Kind: auth.AppClient, ID: req.ActionOf, App: req.ActionOf}
 		return nil
 	}
-	err := parts.Authenticate(req)
+	err := parts.identify(req)
 	if req.Stale() && fault.ClientError(err) != nil {
 		req.RequireFresh()
-		err = parts.Authenticate(req)
+		err = parts.identify(req)
 	}
 	return err
 }
@@ -257,7 +256,7 @@ func (s *Server) authenticateWithoutQuorum(req *wire.Request, parts *Parts) erro
 		}
 	}
 	req.AllowStale()
-	return parts.Authenticate(req)
+	return parts.identify(req)
 }
 
 // application resolves the application at the start of a path and dispatches the request by the
@@ -294,9 +293,6 @@ func (p *Parts) application(req *wire.Request, segments []string) (*wire.Respons
 		req.Audit.Action = audit.AccessDenied
 		return nil, err
 	}
-	if err := rejectEntityBody(req, rest); err != nil {
-		return nil, err
-	}
 	resp, err := p.applicationRoute(req, path)
 	return resp, explainReserved(req, rest, path != nil, err)
 }
@@ -320,26 +316,21 @@ func isApplicationPath(segments []string) bool {
 	return segments[0] != "management" && segments[0] != "system"
 }
 
-// partitionSegments returns the path segments that identify the application whose data a request
-// accesses. The result may also include the rest of the path. It is nil if the request accesses
-// only the registry of organizations and applications.
-func partitionSegments(segments []string) []string {
-	switch {
-	case isApplicationPath(segments):
+// neededApplication returns the path segments that identify the application whose data a request
+// accesses, and possibly the rest of the path. It returns nil if the request accesses only the
+// registry. e is the request's endpoint in the top-level table, and may be nil.
+func (e *endpoint) neededApplication(method string, segments []string) []string {
+	if isApplicationPath(segments) {
 		return segments
-	case segments[0] == "system" && len(segments) > 2 && strings.EqualFold(segments[1], "applications"):
-		return segments[2:3]
-	case segments[0] == "management" && len(segments) > 5: // orgs/{org}/apps/{app}/…
-		switch strings.ToLower(segments[5]) {
-		case "access", "collections", "config", "exports", "functions", "import", "imports", "quota", "site", "tasks", "webhooks":
-			return []string{segments[2], segments[4]}
-		}
+	}
+	if r := e.route(method); r != nil && r.Needs == route.AppData {
+		return r.Application(segments)
 	}
 	return nil
 }
 
 // checkLocal verifies, before the body is read, that this node can serve the application named in
-// the path. It ignores other errors in the path, which are reported later.
+// segments, which may be nil. It ignores other errors in the path, which are reported later.
 func checkLocal(req *wire.Request, parts *Parts, segments []string) error {
 	if parts.CheckLocal != nil && req.InSession() && parts.CheckLocal(entity.Management) != nil {
 		// Do not forward a request that was authenticated by the portal's session cookie. The
@@ -347,7 +338,7 @@ func checkLocal(req *wire.Request, parts *Parts, segments []string) error {
 		// would treat it as an ordinary token and could return it.
 		return errStarting()
 	}
-	if segments = partitionSegments(segments); parts.CheckLocal == nil || segments == nil {
+	if parts.CheckLocal == nil || segments == nil {
 		return nil
 	}
 	app, rest, err := parts.resolve(req.Context(), segments)

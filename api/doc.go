@@ -5,7 +5,7 @@
 // credentials, the application named in the path, authorization, and finally the body and the
 // handler. Access to an application is denied by default.
 //
-// Each route is a table entry with a method, a path pattern and a handler. A path that matches no
+// The features declare their routes with [route.Route], including who may call them. A path with no
 // route refers to application data or is not found. The tables also drive the per-route metrics and
 // the coverage of the authorization and cluster tests. Paths are split into segments before they
 // are decoded, and both routing and permission checks use only those segments, so the two always

@@ -16,6 +16,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -152,7 +153,7 @@ func FuzzForwarding(f *testing.F) {
 		if attempts, parts.Protocol = nil, nil; upgrading {
 			parts.Protocol = func() uint32 { return 11 }
 		}
-		parts.Authenticate = func(req *wire.Request) error {
+		parts.Authenticate = func(req *wire.Request, _ directory.Credentials) error {
 			if current = req; readsBody {
 				_, _ = req.Body() // Forwarding reports the error.
 			}

@@ -386,7 +386,7 @@ func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, out *fast
 	case isFeed(fh) && !req.Function && !req.IsSite():
 		release()
 		return s.forwardStream(fh, req, out, node, parts.Dial)
-	case req.Long() || isBulk(fh, req):
+	case req.Long() || parts.tables.isBulk(fh, req):
 		return s.forwardBulk(fh, req, out, node, parts.Dial, release)
 	}
 	return s.forwardPooled(fh, req, out, node, parts.Dial, release)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -36,13 +37,13 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 			t.Error("a forwarded request is forwarded again")
 			return nil, errors.New("no")
 		}
-		p.Data = func(req *wire.Request) (*wire.Response, error) {
+		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			body, err := req.Body()
 			if err != nil {
 				return nil, err
 			}
 			return wire.Management("there").Field("saw", fmt.Sprint(req.Method(), " ", req.Segments(), " ", req.Query("q"), " ", req.Header("X-Test"), " ", req.ID(), " ", string(body))), nil
-		}
+		})
 	})
 	peers, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -65,10 +66,10 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 			}
 			return new(net.Dialer).DialContext(ctx, "tcp", peers.Addr().String())
 		}
-		p.Data = func(*wire.Request) (*wire.Response, error) {
+		setData(p, func(*wire.Request) (*wire.Response, error) {
 			t.Error("request was handled locally")
 			return nil, errNotHere
-		}
+		})
 	})
 	client := &http.Client{Transport: &http.Transport{
 		DialContext:       func(context.Context, string, string) (net.Conn, error) { return here.ln.Dial() },
@@ -127,7 +128,7 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 func TestStreamsAreRelayed(t *testing.T) {
 	resume := make(chan struct{})
 	there := start(t, func(_ *Config, p *Parts) {
-		p.Routes = append(p.Routes, wire.Route{Method: "GET", Pattern: wire.ApplicationPrefix + "/{collection}/_changes", Handle: func(*wire.Request) (*wire.Response, error) {
+		p.Routes = append(p.Routes, stubRoute("GET "+route.InApp+"/{collection}/_changes", route.ReserveExact, func(*wire.Request) (*wire.Response, error) {
 			return wire.Takeover(wire.EventStream, func(conn net.Conn, head []byte) {
 				defer func() { _ = conn.Close() }()
 				for _, part := range []string{string(head) + "data: 1\n\n", "data: 2\n\n"} {
@@ -137,7 +138,7 @@ func TestStreamsAreRelayed(t *testing.T) {
 					<-resume
 				}
 			}), nil
-		}})
+		}))
 	})
 	here := start(t, func(_ *Config, p *Parts) {
 		p.CheckLocal = func(entity.AppID) error { return errNotHere }

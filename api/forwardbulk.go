@@ -6,14 +6,13 @@ import (
 	"errors"
 	"io"
 	"net"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
@@ -31,36 +30,23 @@ const (
 
 // isBulk reports whether a request or its response may be arbitrarily large. Such a transfer has no
 // overall deadline as long as it makes progress.
-func isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
+func (t *tables) isBulk(fh *fasthttp.RequestCtx, req *wire.Request) bool {
 	if n := fh.Request.Header.ContentLength(); n == -1 || n > bulkBytes || n > 0 && !wire.IsAlwaysBuffered(fh.Request.Header.ContentType()) {
 		return true
 	}
 	if req.IsSite() {
 		return sites.MayBeLarge(req.Path())
 	}
-	if req.Method() != "GET" {
-		return false
-	}
-	last := ""
-	if segments := req.Segments(); len(segments) > 0 {
-		last = strings.ToLower(segments[len(segments)-1])
-	}
-	return last == "data" || last == "export" || isFileURL(req) || assets.WantsData(req.Header("Accept"))
-}
-
-// isFileURL reports whether a path ends with [fileWord] and an optional file name.
-func isFileURL(req *wire.Request) bool {
-	segments := req.Segments()
-	return slices.Contains(segments[max(0, len(segments)-2):], fileWord)
+	return req.Method() == "GET" && (t.mayTransfer(route.Download, req.Segments()) || assets.WantsData(req.Header("Accept")))
 }
 
 // extraResponseTime returns the time that another node may need for a request in addition to the
 // request timeout.
-func extraResponseTime(req *wire.Request) time.Duration {
+func (t *tables) extraResponseTime(req *wire.Request) time.Duration {
 	switch {
 	case req.Long():
 		return wire.MaxActionTime
-	case isFileURL(req) && req.HasQuery("thumb"):
+	case req.HasQuery("thumb") && t.mayTransfer(route.Download, req.Segments()):
 		return assets.MaxThumbnailWait
 	}
 	return 0
@@ -153,7 +139,7 @@ func (s *Server) forwardBulk(fh *fasthttp.RequestCtx, req *wire.Request, out *fa
 	if sendErr != nil { // Sending can fail because the other node responded early, so still read its response.
 		wire.CloseUnread(fh)
 	}
-	wait := s.cfg.RequestTimeout + time.Duration(paced.written/minBulkRate)*time.Second + extraResponseTime(req)
+	wait := s.cfg.RequestTimeout + time.Duration(paced.written/minBulkRate)*time.Second + s.parts.Load().tables.extraResponseTime(req)
 	if err := conn.SetReadDeadline(time.Now().Add(wait)); err != nil {
 		return err
 	}

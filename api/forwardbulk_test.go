@@ -42,7 +42,7 @@ func startServerPairOn(t *testing.T, network sockets, change func(*Config), data
 	f := &serverPair{}
 	f.target = start(t, func(c *Config, p *Parts) {
 		change(c)
-		p.Data = data
+		setData(p, data)
 	})
 	peers, err := network.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -189,7 +189,7 @@ func TestForwardedThumbnailMayWaitInTheQueue(t *testing.T) {
 		var fh fasthttp.RequestCtx
 		fh.Request.SetRequestURI(target)
 		req, err := wire.NewRequest(t.Context(), &fh, &wire.Limits{Timeout: time.Hour})
-		if got := extraResponseTime(req); err != nil || got != want {
+		if got := featureTables().extraResponseTime(req); err != nil || got != want {
 			t.Errorf("%s: got %v, %v; want %v", target, got, err, want)
 		}
 		req.Abandon()

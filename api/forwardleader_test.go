@@ -24,12 +24,12 @@ func TestMutationRunsLocallyWithoutLeader(t *testing.T) {
 		peers, resume := testPeers{}, make(chan struct{})
 		var remote, local atomic.Pointer[wire.Mutation]
 		peers.add(t, "paused", func(p *Parts) {
-			p.Data = func(req *wire.Request) (*wire.Response, error) {
+			setData(p, func(req *wire.Request) (*wire.Response, error) {
 				m := req.Mutation
 				remote.Store(&m)
 				<-resume
 				return wire.Management("remote"), nil
-			}
+			})
 		})
 		t.Cleanup(func() { close(resume) })
 		here := start(t, func(_ *Config, p *Parts) {
@@ -44,12 +44,12 @@ func TestMutationRunsLocallyWithoutLeader(t *testing.T) {
 				}
 				return peers[node].Dial()
 			}
-			p.Data = func(req *wire.Request) (*wire.Response, error) {
+			setData(p, func(req *wire.Request) (*wire.Response, error) {
 				m := req.Mutation
 				local.Store(&m)
 				body, err := req.Body()
 				return wire.Management("local").Field("body", string(body)), err
-			}
+			})
 		})
 		client := &http.Client{Transport: &http.Transport{
 			DialContext:       func(context.Context, string, string) (net.Conn, error) { return here.ln.Dial() },

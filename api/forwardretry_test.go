@@ -42,7 +42,7 @@ func (peers testPeers) add(t *testing.T, name string, change func(*Parts)) *test
 func (peers testPeers) origin(t *testing.T, handle wire.Handler, order ...string) *testServer {
 	t.Helper()
 	return start(t, func(_ *Config, p *Parts) {
-		p.Data = handle
+		setData(p, handle)
 		p.ForwardTargets = func(error) []string { return order }
 		p.Dial = func(_ context.Context, node string) (net.Conn, error) {
 			if peers[node] == nil {
@@ -77,9 +77,9 @@ func TestForwardingTriesEveryNode(t *testing.T) {
 	t.Parallel()
 	var calls atomic.Int32
 	peers := testPeers{}
-	peers.add(t, "moved", func(p *Parts) { p.Data = readThenNotHere })
+	peers.add(t, "moved", func(p *Parts) { setData(p, readThenNotHere) })
 	peers.add(t, "starting", func(p *Parts) { p.Starting = func() bool { return true } })
-	peers.add(t, "good", func(p *Parts) { p.Data = echoBody(&calls) })
+	peers.add(t, "good", func(p *Parts) { setData(p, echoBody(&calls)) })
 
 	const small, jsonType = `{"a":1}`, "Content-Type: application/json\r\n"
 	large := fmt.Sprintf(`{"a":%q}`, strings.Repeat("x", 2*bulkBytes))
@@ -116,8 +116,8 @@ func TestRequestThatWroteIsNotForwarded(t *testing.T) {
 		return nil, errNotHere
 	}
 	peers := testPeers{}
-	peers.add(t, "wrote", func(p *Parts) { p.Data = wrote })
-	peers.add(t, "good", func(p *Parts) { p.Data = echoBody(&calls) })
+	peers.add(t, "wrote", func(p *Parts) { setData(p, wrote) })
+	peers.add(t, "good", func(p *Parts) { setData(p, echoBody(&calls)) })
 	for name, origin := range map[string]*testServer{
 		"on the first node":  peers.origin(t, wrote, "good"),
 		"on the second node": peers.origin(t, alwaysNotHere, "wrote", "good"),
@@ -131,8 +131,8 @@ func TestRequestThatWroteIsNotForwarded(t *testing.T) {
 func TestDrainingNodeIsAvoided(t *testing.T) {
 	var draining, other atomic.Int32
 	peers := testPeers{}
-	peers.add(t, "draining", func(p *Parts) { p.Data = echoBody(&draining) }).Drain()
-	peers.add(t, "other", func(p *Parts) { p.Data = echoBody(&other) })
+	peers.add(t, "draining", func(p *Parts) { setData(p, echoBody(&draining)) }).Drain()
+	peers.add(t, "other", func(p *Parts) { setData(p, echoBody(&other)) })
 	origin := peers.origin(t, alwaysNotHere, "draining", "other")
 	a := origin.send(t, "GET", "/acme/shop/items", "", "")
 	if a.status != 200 || draining.Load() != 1 || a.header.Get(drainingHeader) != "" {
@@ -154,8 +154,8 @@ func TestNodeWithoutLeaderServesOnlyStaleReads(t *testing.T) {
 	} {
 		var leaderless, good atomic.Int32
 		peers := testPeers{}
-		peers.add(t, "leaderless", func(p *Parts) { p.Data = echoBody(&leaderless); change(p) })
-		peers.add(t, "good", func(p *Parts) { p.Data = echoBody(&good) })
+		peers.add(t, "leaderless", func(p *Parts) { setData(p, echoBody(&leaderless)); change(p) })
+		peers.add(t, "good", func(p *Parts) { setData(p, echoBody(&good)) })
 		origin := peers.origin(t, alwaysNotHere, "leaderless", "good")
 		if a := origin.send(t, "POST", "/acme/shop/items", "", "{}"); a.status != 200 || good.Load() != 1 {
 			t.Errorf("%s partition: a write was not declined (status %d)", name, a.status)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -25,7 +26,7 @@ func TestTrailersCannotForgeHeadersBetweenNodes(t *testing.T) {
 
 	parts := *f.origin.parts.Load()
 	parts.CheckLocal = nil
-	parts.Authenticate = func(req *wire.Request) error {
+	parts.Authenticate = func(req *wire.Request, _ directory.Credentials) error {
 		if _, err := req.Body(); err != nil {
 			return err
 		}

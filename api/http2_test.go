@@ -25,6 +25,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -77,8 +78,8 @@ func startTLS(t *testing.T, change func(*Config, *Parts)) *tlsServer {
 }
 
 func useStreamingData(_ *Config, p *Parts) {
-	p.Data = streamingData
-	p.Routes = append(p.Routes, wire.Route{Method: "GET", Pattern: "/{org}/{app}/{collection}/_changes", Handle: streamingData})
+	setData(p, streamingData)
+	p.Routes = append(p.Routes, stubRoute("GET /{org}/{app}/{collection}/_changes", route.ReserveExact, streamingData))
 }
 
 // streamingData extends [data] with streamed responses.

@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -24,7 +25,7 @@ func (p *Parts) reconcileIdempotent(req *wire.Request, segments []string, resp *
 	// If a request succeeds without proposing a command, assume that its route does not support
 	// idempotency keys, as is the case for sign-in. The exception is the application data route,
 	// which always supports them.
-	if !isDefinitive(failure) || req.Proposed() && !reused || failure == nil && req.Route != dataRoute {
+	if !isDefinitive(failure) || req.Proposed() && !reused || failure == nil && req.Route != route.Data {
 		return resp, failure
 	}
 	key, ok, err := req.IdempotencyKey(0)
@@ -81,7 +82,7 @@ func (p *Parts) outcomeApp(req *wire.Request, segments []string, failure error) 
 	if isApplicationPath(segments) { // The path names an application that does not exist.
 		return entity.Management, false
 	}
-	if named := partitionSegments(segments); named != nil {
+	if named := p.tables.top.find(segments).neededApplication(req.Method(), segments); named != nil {
 		if app, _, err := p.resolve(req.Context(), named); err == nil {
 			access, err := p.Access(req.Context(), caller, app)
 			return app.Number, err == nil && access.Everything()

@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -25,7 +26,7 @@ type actionConn struct {
 }
 
 // ServeAction serves a request that an action makes as the client of its application. The request
-// needs no credentials, and is limited to the paths that [checkActionPath] allows. The caller must
+// needs no credentials, and is limited to the routes that allow [route.Actions]. The caller must
 // close the response body, which waits for the handler to return.
 func (s *Server) ServeAction(app entity.ID, req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(req.Context())
@@ -61,9 +62,10 @@ func (s *Server) parentContext(fh *fasthttp.RequestCtx) context.Context {
 	return s.ctx
 }
 
-// checkActionPath returns an error unless an action may make the request. Actions reach only their
-// own application, and neither credentials, tokens nor live queries.
-func checkActionPath(req *wire.Request) error {
+// checkAction confines the request of an action to its own application. In addition to the policy
+// of the matching route, it rejects paths that only resemble a route that is closed to actions,
+// because the data route accepts many spellings of a path.
+func (t *tables) checkAction(req *wire.Request) error {
 	segments := req.Segments()
 	if len(segments) < 2 || segments[0] != "apps" || segments[1] != req.ActionOf.String() {
 		return fault.New(fault.ForbiddenOperation, "ctx.app can reach only its own application")
@@ -72,23 +74,15 @@ func checkActionPath(req *wire.Request) error {
 		return fault.New(fault.ForbiddenOperation, "requests of ctx.app must not have credentials")
 	}
 	rest := segments[2:]
+	path, _ := t.reserved.tablePath(rest, req.Method())
+	r := t.applications.find(path).route(req.Method())
+	admitted := r != nil && r.Allow.Has(route.Actions)
 	for i, segment := range rest {
 		word := strings.ToLower(segment)
 		if end := strings.IndexAny(word, ";\x00"); end >= 0 {
 			word = word[:end]
 		}
-		denied := word == changesWord || word == ".." || word == "."
-		switch word {
-		case "auth", "authorize", "export": // An export can contain password hashes.
-			denied = i == 0
-		case "_sessions", "_mfa", "_recoverycodes", "_passkeys", "_emailcode", "_providers", "_upgrade":
-			denied = true
-		case "token", "credentials":
-			// After a plain collection name, the word is the name of an entity.
-			_, byID := entity.ParseID(rest[0])
-			denied = i != 1 || byID || strings.ContainsAny(rest[0], ";\x00")
-		}
-		if denied {
+		if word == ".." || word == "." || !admitted && t.reserved.isClosedToActions(word, i, rest[0]) {
 			return fault.New(fault.ForbiddenOperation, "ctx.app must not use the path segment %q: credentials, tokens, exports and live queries are not available to functions", word)
 		}
 	}
@@ -107,7 +101,7 @@ func (p *Parts) classifyCall(req *wire.Request) error {
 		if err != nil && fault.ClientError(err) == nil {
 			return err
 		}
-		if req.Function = err == nil && len(rest) > 1 && strings.EqualFold(rest[0], wire.FunctionsWord); req.Function {
+		if req.Function = err == nil && p.tables.applications.find(rest).has(req.Method(), route.CallsFunction); req.Function {
 			// A node without a replica cannot determine whether the function is an action.
 			if p.CheckLocal != nil && p.CheckLocal(app.Number) != nil {
 				req.AllowLong()

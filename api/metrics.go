@@ -49,7 +49,7 @@ func (m *serverMetrics) instrument(t *tables) {
 	for _, known := range []map[string]*endpoint{t.top.known, t.applications.known, {"": t.data}} {
 		for _, e := range known {
 			for method, r := range e.routes {
-				r.requests, r.timings = m.requests.WithLabelValues(method, r.Pattern), m.timings(method, r.Pattern)
+				r.requests, r.timings = m.requests.WithLabelValues(method, r.Path), m.timings(method, r.Path)
 			}
 		}
 	}

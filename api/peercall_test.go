@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -24,7 +25,7 @@ func testPeerHandlers(t *testing.T, sender, receiver uint32) {
 	f := startServerPair(t, func(*Config) {}, func(*wire.Request) (*wire.Response, error) { return wire.Management("ok"), nil })
 	origin, target := *f.origin.parts.Load(), *f.target.parts.Load()
 	// A node forwards a request for any path if it has no replica of the token's application.
-	origin.Authenticate = func(*wire.Request) error { return errNotHere }
+	origin.Authenticate = func(*wire.Request, directory.Credentials) error { return errNotHere }
 	target.PeerCalls = map[string]func([]byte) ([]byte, error){"/call": func([]byte) ([]byte, error) { return nil, nil }}
 	origin.Protocol, target.Protocol = func() uint32 { return sender }, func() uint32 { return receiver }
 	hasRPC := true

@@ -2,119 +2,116 @@ package api
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/inflect"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
-
-// changesWord is the last segment in the path of a live query.
-const changesWord = schema.ChangesWord
-
-// fileWord is the segment that follows an entity in a file URL.
-const fileWord = "_file"
 
 // reservedWords holds the fixed path segments, such as "token", of the routes under /{org}/{app}.
 // The server uses them to distinguish requests for those routes from requests for application data,
 // whose path segments are chosen by clients.
 type reservedWords struct {
-	prefixes map[string]bool          // words that are reserved as the first segment of any path
-	leaves   map[string]bool          // words that are reserved only in single-segment paths
-	actions  map[userAction]*endpoint // routes in the users collection
+	first map[string][]*route.Entry   // routes by their first segment
+	users map[userPath][]*route.Entry // routes in the users collection
+	exact []*route.Entry              // routes with the flag ReserveExact
+	// These are the words of the routes that are closed to actions, by their position in the path.
+	closedFirst, closedNested map[string]bool
 }
 
-// userAction identifies a route in the users collection.
-type userAction struct {
-	word   string // last segment
+// userPath identifies a route in the users collection.
+type userPath struct {
+	word   string // segment that follows the user, or the collection if there are only two
 	length int    // number of segments
 }
 
-// passkeysWord is the path segment of the passkey routes.
-const passkeysWord = "_passkeys"
-
-// actionWord returns the lowercase word that identifies a route in the users collection. It is the
-// last segment, unless that is the ID of a passkey or a session.
-func actionWord(segments []string) string {
-	if len(segments) == 4 && (strings.EqualFold(segments[2], passkeysWord) || strings.EqualFold(segments[2], "_sessions")) {
-		return strings.ToLower(segments[2])
-	}
-	return strings.ToLower(segments[len(segments)-1])
+func userPathOf(segments []string) userPath {
+	return userPath{strings.ToLower(segments[min(2, len(segments)-1)]), len(segments)}
 }
 
 func newReservedWords() reservedWords {
-	return reservedWords{prefixes: map[string]bool{}, leaves: map[string]bool{}, actions: map[userAction]*endpoint{}}
+	return reservedWords{
+		first: map[string][]*route.Entry{}, users: map[userPath][]*route.Entry{},
+		closedFirst: map[string]bool{}, closedNested: map[string]bool{},
+	}
 }
 
-// add reserves the words in the pattern of endpoint e. The pattern is relative to an application.
-func (w *reservedWords) add(pattern string, e *endpoint) {
-	segments := strings.Split(strings.ToLower(strings.TrimPrefix(pattern, "/")), "/")
-	switch last := segments[len(segments)-1]; {
-	// Live query routes need no reserved word, because tablePath recognizes their last segment
-	// itself.
-	case last == changesWord:
-	case segments[0] == schema.User.Type().Collection:
-		w.actions[userAction{actionWord(segments), len(segments)}] = e
+// add reserves the word that identifies a route.
+func (w *reservedWords) add(e *route.Entry) {
+	word, closed := strings.ToLower(e.Segments[0]), w.closedNested
+	switch {
+	case e.Flags.Has(route.ReserveExact):
+		word, _ = lastWord(e)
+		w.exact = append(w.exact, e)
+	case word == schema.User.Type().Collection:
+		key := userPathOf(e.Segments)
+		word, w.users[key] = key.word, append(w.users[key], e)
 	default:
-		w.prefixes[segments[0]] = true
+		closed, w.first[word] = w.closedFirst, append(w.first[word], e)
 	}
+	if !e.Allow.Has(route.Actions) {
+		closed[word] = true
+	}
+}
+
+// addOperation records an operation of the data route, which reserves no word.
+func (w *reservedWords) addOperation(e *route.Entry) {
+	if word, _ := lastWord(e); e.Flags.Has(route.ClosedToActions) {
+		w.closedNested[word] = true
+	}
+}
+
+// isClosedToActions reports whether a lowercase word at position i of a path may refer to a route
+// that is closed to actions. first is the first segment of that path.
+func (w *reservedWords) isClosedToActions(word string, i int, first string) bool {
+	if i == 0 || strings.HasPrefix(word, "_") {
+		return w.closedFirst[word] || w.closedNested[word]
+	}
+	// After a plain collection name, the word is the name of an entity.
+	_, byID := entity.ParseID(first)
+	return w.closedNested[word] && (i > 1 || byID || strings.ContainsAny(first, ";\x00"))
 }
 
 // tablePath returns the path to look up in the application route table, with the name of the users
 // collection normalized. It returns nil if the request is for application data. The result depends
 // on the method, because some words are reserved only for certain methods. The boolean result
-// reports whether the path can be accessed without a permission.
+// reports whether the routes of that word leave the callers of other tenants to their policies.
 func (w *reservedWords) tablePath(segments []string, method string) (path []string, open bool) {
-	if len(segments) == 0 {
+	n := len(segments)
+	if n == 0 {
 		return nil, false
 	}
-	if first := strings.ToLower(segments[0]); w.prefixes[first] || len(segments) == 1 && w.leaves[first] {
-		return segments, first == "token" || first == "authorize" || first == "status" || first == passkeysWord || first == "_emailcode"
-	}
-	last := len(segments) - 1
-	if method == "GET" && last < 2 && segments[last] == changesWord {
-		return segments, false
-	}
-	if last == 0 || last > 1 && segments[2] == fileWord { // A file can have any name.
-		return nil, false
-	}
-	word, users := actionWord(segments), schema.User.Type().Collection
-	e := w.actions[userAction{word, len(segments)}]
-	if e == nil || inflect.Collection(segments[0]) != users {
-		return nil, false
-	}
-	switch word {
-	// These path segments never refer to application data. Use their route even if it does not
-	// support the request method, so that the client gets 405 (Method Not Allowed).
-	case "token", "revoketoken", "revoketokens":
-	default:
-		if e.routes[method] == nil {
-			return nil, false
+	routes := w.first[strings.ToLower(segments[0])]
+	for _, e := range routes {
+		if !e.Flags.Has(route.ReservePath) || len(e.Segments) == n {
+			return segments, areOpen(routes...)
 		}
 	}
-	// Among the routes under the users collection, only the one that issues a token requires a
-	// permission. The others, such as revoking a token or following an email link, are authorized
-	// by the token in the request.
-	return append([]string{users}, segments[1:]...), word != "token"
+	for _, e := range w.exact {
+		if e.Method == method && len(e.Segments) == n && e.Segments[n-1] == segments[n-1] {
+			return segments, areOpen(e)
+		}
+	}
+	routes, users := w.users[userPathOf(segments)], schema.User.Type().Collection
+	for _, e := range routes {
+		if (e.Method == method || e.Flags.Has(route.ReservePath)) && inflect.Collection(segments[0]) == users {
+			return append([]string{users}, segments[1:]...), areOpen(routes...)
+		}
+	}
+	return nil, false
 }
 
-// rejectEntityBody rejects an attempt to create an entity at a route that would ignore the body and
-// perform a destructive action. The routes themselves deny callers without full access.
-func rejectEntityBody(req *wire.Request, segments []string) error {
-	if req.Method() != "POST" || len(segments) != 1 || !req.Access.Everything() {
-		return nil
-	}
-	word := strings.ToLower(segments[0])
-	if word != "credentials" && word != "resetroles" {
-		return nil
-	}
-	hasData, err := req.HasEntityData()
-	if err == nil && hasData {
-		err = fault.New(fault.IllegalArgument, "collection name %q is reserved for an API route, whose request body must be empty (nothing was changed)", word)
-	}
-	return err
+// areOpen reports whether all routes can be authorized without the caller's permissions.
+func areOpen(routes ...*route.Entry) bool {
+	return !slices.ContainsFunc(routes, func(e *route.Entry) bool {
+		return !e.Allow.Has(route.Public | route.Self | route.OtherTenants)
+	})
 }
 
 // explainReserved adds a hint to the error of a request that appears to use a reserved name as a

@@ -3,10 +3,6 @@ package api
 import (
 	"strings"
 	"testing"
-
-	"github.com/trellisdb/trellis/api/internal/batches"
-	"github.com/trellisdb/trellis/api/internal/management"
-	"github.com/trellisdb/trellis/api/internal/wire"
 )
 
 // TestReservedWords checks how the server classifies a list of paths under an application: as a
@@ -14,19 +10,9 @@ import (
 // route can shadow a client's existing collection, so any change to the expected results is an API
 // change.
 func TestReservedWords(t *testing.T) {
-	routes := []wire.Route{{Method: "POST", Pattern: batches.Pattern}}
-	for _, r := range management.Routes() {
-		routes = append(routes, wire.Route{Method: r.Method, Pattern: r.Pattern})
-	}
-	table, reserved := newTable(0), newReservedWords()
-	for _, r := range routes {
-		if below, ok := strings.CutPrefix(r.Pattern, wire.ApplicationPrefix); ok {
-			reserved.add(below, table.add(r, below))
-		}
-	}
-	reserved.leaves["status"], reserved.leaves[openAPIFile] = true, true
-	if len(reserved.prefixes) != 8 || len(reserved.actions) != 18 {
-		t.Errorf("prefixes %v, actions %v; want 8 and 18", reserved.prefixes, reserved.actions)
+	reserved := featureTables().reserved
+	if len(reserved.first) != 10 || len(reserved.users) != 18 {
+		t.Errorf("first segments %v, user paths %v; want 10 and 18", reserved.first, reserved.users)
 	}
 	for want, requests := range map[string][]string{
 		"open": {
@@ -34,11 +20,11 @@ func TestReservedWords(t *testing.T) {
 			"GET users/a/resetpw", "GET users/a/activate", "GET users/a/CONFIRM", "GET users/a/reactivate", "DELETE users/a/_sessions/others",
 		},
 		"route": {
-			"GET credentials/x", "GET auth", "PUT export", "GET _batch/x", "GET " + openAPIFile, "GET _changes", "GET items/_changes",
+			"GET credentials/x", "GET auth", "PUT export", "GET _batch/x", "GET openapi.json", "GET _changes", "GET items/_changes",
 			"POST users/a/token",
 		},
 		"data": {
-			"GET items", "GET users", "GET status/x", "GET " + openAPIFile + "/x", "POST _changes", "GET _CHANGES", "GET items/a/_changes",
+			"GET items", "GET users", "GET status/x", "GET openapi.json/x", "POST _changes", "GET _CHANGES", "GET items/a/_changes",
 			"GET users/token", "GET items/a/token", "PUT users/resetpw", "POST users/a/activate", "GET users/confirm", "GET users/a/b/token",
 		},
 	} {

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/fasthttp/router"
@@ -9,13 +11,10 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/client"
-	"github.com/trellisdb/trellis/api/internal/audit"
 	"github.com/trellisdb/trellis/api/internal/portal"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
-
-// dataRoute is the route pattern for application data.
-const dataRoute = wire.ApplicationPrefix + "/{path:*}"
 
 // tables holds all routes of the API. A path that matches no route refers to application data or is
 // not found.
@@ -24,87 +23,148 @@ type tables struct {
 	applications *table        // routes under /{org}/{app}, with that prefix removed; excludes the application data route
 	reserved     reservedWords // words that distinguish the routes in the applications table from data paths
 	data         *endpoint
+	entries      []*route.Entry // all routes and data operations, in order of declaration
+	transfers    []*route.Entry // the entries that have the flag Download
 }
 
-func (s *Server) tables(parts *Parts) tables {
-	t := tables{top: newTable(1), applications: newTable(0), reserved: newReservedWords(), data: newEndpoint()}
-	t.data.cacheable = true
-	for _, r := range s.openRoutes(parts) {
-		t.top.add(r, r.Pattern).open = true
-	}
-	files := client.Routes()
+// newTables validates and registers the built-in routes and the routes of parts.
+func (s *Server) newTables(parts *Parts) (t tables, err error) {
+	t = tables{top: newTable(1), applications: newTable(0), reserved: newReservedWords(), data: newEndpoint()}
+	routes := slices.Concat(parts.Routes, s.builtinRoutes(parts), client.Routes())
 	if s.cfg.Portal {
-		files = append(files, portal.Routes()...)
+		routes = append(routes, portal.Routes()...)
 	}
-	for _, r := range files {
-		e := t.top.add(r, r.Pattern)
-		e.open, e.cacheable = true, true
+	if t.entries, err = route.Entries(routes); err != nil {
+		return t, err
 	}
-	for _, r := range parts.Routes {
-		if below, ok := strings.CutPrefix(r.Pattern, wire.ApplicationPrefix); ok {
-			t.reserved.add(below, t.applications.add(r, below))
-		} else {
-			t.top.add(r, r.Pattern)
+	for _, e := range t.entries {
+		r := &instrumentedRoute{Entry: e, serve: parts.handlerOf(e)}
+		switch {
+		case e.IsDataOperation():
+			t.reserved.addOperation(e)
+		case e.Path == route.Data:
+			t.data.add(r)
+		case e.InApp:
+			t.applications.add(r)
+			t.reserved.add(e)
+		default:
+			t.top.add(r)
+		}
+		if e.Flags.Has(route.Download) {
+			t.transfers = append(t.transfers, e)
 		}
 	}
-	addLeaf := func(word string, handle func(*wire.Request) (*wire.Response, error)) {
-		t.applications.add(wire.Route{Method: "GET", Pattern: wire.ApplicationPrefix + "/" + word, Handle: handle, AllowStale: true}, "/"+word)
-		t.reserved.leaves[word] = true
+	return t, nil
+}
+
+// Routes returns all routes and data operations. [Server.Install] must have been called.
+func (s *Server) Routes() []*route.Entry { return slices.Clone(s.parts.Load().tables.entries) }
+
+// handlerOf returns the handler that enforces the policy of e and then calls e.Handle.
+func (p *Parts) handlerOf(e *route.Entry) wire.Handler {
+	serve := func(req *wire.Request) (*wire.Response, error) { return p.Serve(e, req) }
+	switch {
+	case e.Allow.Has(route.Operators):
+		return p.operatorsOnly(serve)
+	case e.InApp && e.Flags.Has(route.AppTraffic) && p.CountTraffic != nil:
+		return p.CountTraffic(serve)
 	}
-	addLeaf("status", parts.applicationStatus)
-	addLeaf(openAPIFile, parts.describeApplication)
-	for method, limit := range map[string]int{"GET": 0, "POST": wire.LargeBody, "PUT": wire.LargeBody, "DELETE": 0} {
-		t.data.add(wire.Route{Method: method, Pattern: dataRoute, Handle: parts.Data, BodyBytes: limit})
+	return serve
+}
+
+// match returns the endpoint of a request that has not been dispatched yet, or nil if there is
+// none. For the data route, it also returns the path below the application. If the application
+// cannot be resolved, it returns the data route, so that the client later gets that error.
+func (p *Parts) match(ctx context.Context, method string, segments []string) (_ *endpoint, data []string) {
+	if e := p.tables.top.find(segments); e != nil || len(segments) == 0 || !isApplicationPath(segments) {
+		return e, nil
 	}
-	return t
+	_, rest, err := p.resolve(ctx, segments)
+	if err != nil {
+		return p.tables.data, segments
+	}
+	if path, _ := p.tables.reserved.tablePath(rest, method); path != nil {
+		return p.tables.applications.find(path), nil
+	}
+	return p.tables.data, rest
+}
+
+// mayTransfer reports whether a path ends like that of a download that has the given flag. It
+// compares only the last literal segment, because the name of an entity can span several segments.
+func (t *tables) mayTransfer(flag route.Flags, path []string) bool {
+	return slices.ContainsFunc(t.transfers, func(e *route.Entry) bool {
+		word, following := lastWord(e)
+		return e.Flags.Has(flag) && following < len(path) && strings.EqualFold(path[len(path)-1-following], word)
+	})
+}
+
+// lastWord returns the last literal segment of a route, and the number of placeholders after it.
+func lastWord(e *route.Entry) (word string, following int) {
+	for i, s := range slices.Backward(e.Segments) {
+		if s[0] != '{' {
+			return s, len(e.Segments) - 1 - i
+		}
+	}
+	return "", 0
 }
 
 // endpoint is the set of routes that share a path pattern.
 type endpoint struct {
 	routes    map[string]*instrumentedRoute // routes by HTTP method
-	open      bool                          // whether requests are served without authentication
+	open      bool                          // whether the dispatcher skips authentication
 	cacheable bool                          // whether clients may cache the responses
 }
 
 // instrumentedRoute is a route together with its request metrics.
 type instrumentedRoute struct {
-	wire.Route
-	action   string // action in the audit log; empty if there is none
+	*route.Entry
+	serve    wire.Handler
 	requests prometheus.Counter
 	timings  *wire.Timings
 }
 
 func newEndpoint() *endpoint { return &endpoint{routes: map[string]*instrumentedRoute{}} }
 
-// add registers a route. It panics if the method is already registered, which is a programming
+// add registers a route. It panics if the route conflicts with another one, which is a programming
 // error.
-func (e *endpoint) add(r wire.Route) {
-	if e.routes[r.Method] != nil {
-		panic("duplicate route: " + r.Method + " " + r.Pattern)
+func (e *endpoint) add(r *instrumentedRoute) {
+	open, cacheable := r.Allow.Has(route.Unauthenticated|route.Operators), r.Flags.Has(route.Cacheable)
+	switch {
+	case e.routes[r.Method] != nil:
+		panic("duplicate route: " + r.Method + " " + r.Path)
+	case len(e.routes) > 0 && (open != e.open || cacheable != e.cacheable):
+		panic("the methods of " + r.Path + " must agree on authentication and caching")
 	}
-	action, _ := audit.ActionOf(r.Method, r.Pattern) // A test checks that every route is classified.
-	e.routes[r.Method] = &instrumentedRoute{Route: r, action: action}
+	e.routes[r.Method], e.open, e.cacheable = r, open, cacheable
+}
+
+// route returns the route for a method, or nil if there is none. e may be nil.
+func (e *endpoint) route(method string) *instrumentedRoute {
+	if e == nil {
+		return nil
+	}
+	return e.routes[method]
+}
+
+// has reports whether the route for a method has any of the given flags. e may be nil.
+func (e *endpoint) has(method string, flags route.Flags) bool {
+	r := e.route(method)
+	return r != nil && r.Flags.Has(flags)
 }
 
 // classify sets the route and the audit action of a request that is rejected before it reaches
 // [endpoint.handle]. e may be nil.
 func (e *endpoint) classify(req *wire.Request) {
-	if e == nil {
-		return
-	}
-	if r := e.routes[req.Method()]; r != nil {
-		req.Route, req.Audit.Action = r.Pattern, r.action
+	if r := e.route(req.Method()); r != nil {
+		req.Route, req.Audit.Action = r.Path, r.AuditAction()
 	}
 }
 
 // requiresFresh reports whether GET requests to the endpoint must read up-to-date data regardless
 // of [wire.ConsistencyHeader]. e may be nil.
 func (e *endpoint) requiresFresh() bool {
-	if e == nil {
-		return false
-	}
-	r := e.routes["GET"]
-	return r != nil && !r.AllowStale && !r.Diagnostic
+	r := e.route("GET")
+	return r != nil && !r.Flags.Has(route.AllowStale|route.Diagnostic)
 }
 
 // handle calls the route for the request's method. If the endpoint serves neither application data
@@ -115,7 +175,7 @@ func (e *endpoint) handle(req *wire.Request) (*wire.Response, error) {
 	if !e.cacheable {
 		req.NoStore()
 	}
-	if !e.cacheable && (r == nil || !r.Conditional) {
+	if !e.cacheable && !e.has(req.Method(), route.Conditional) {
 		if err := req.RejectConditional(); err != nil {
 			return nil, err
 		}
@@ -124,11 +184,11 @@ func (e *endpoint) handle(req *wire.Request) (*wire.Response, error) {
 		return nil, wire.NoRoute(true)
 	}
 	r.requests.Inc()
-	req.Timings, req.Route, req.Audit.Action = r.timings, r.Pattern, r.action
+	req.Timings, req.Route, req.Audit.Action = r.timings, r.Path, r.AuditAction()
 	if err := req.LimitBody(r.bodyLimit()); err != nil {
 		return nil, err
 	}
-	return r.Handle(req)
+	return r.serve(req)
 }
 
 // table maps paths to endpoints. If several patterns match, a literal segment takes precedence over
@@ -143,6 +203,7 @@ type table struct {
 	known         map[string]*endpoint // endpoints by the path registered with the router
 	firstSegments map[string]bool      // set of the first segments of all patterns
 	exact         int                  // number of leading segments that are case-sensitive
+	subtree       []string             // pattern of the route that also serves the paths below its own
 }
 
 // leadingPlaceholder is the normalized first segment of a pattern that starts with a placeholder.
@@ -155,9 +216,9 @@ func newTable(exact int) *table {
 	return &table{router: router.New(), known: map[string]*endpoint{}, firstSegments: map[string]bool{}, exact: exact}
 }
 
-// add registers a route for a pattern and returns its endpoint.
-func (t *table) add(r wire.Route, pattern string) *endpoint {
-	segments := strings.FieldsFunc(pattern, func(c rune) bool { return c == '/' })
+// add registers a route.
+func (t *table) add(r *instrumentedRoute) {
+	segments := slices.Clone(r.Segments)
 	for i, s := range segments {
 		if s[0] == '{' { // The router requires all placeholders at the same position to have the same name.
 			segments[i] = fmt.Sprintf("{%d}", i)
@@ -171,7 +232,9 @@ func (t *table) add(r wire.Route, pattern string) *endpoint {
 		t.router.ANY(path, func(fh *fasthttp.RequestCtx) { fh.SetUserValue(endpointKey, e) })
 	}
 	e.add(r)
-	return e
+	if r.Flags.Has(route.CallsFunction) {
+		t.subtree = r.Segments
+	}
 }
 
 // find returns the endpoint for the decoded path segments, or nil if there is none.
@@ -179,8 +242,8 @@ func (t *table) find(segments []string) *endpoint {
 	if !t.firstSegments[t.first(segments)] && !t.firstSegments[leadingPlaceholder] { // Fast path: most requests are for application data.
 		return nil
 	}
-	if len(segments) > 2 && t.first(segments) == wire.FunctionsWord { // An endpoint function also serves the paths below its name.
-		segments = segments[:2]
+	if n := len(t.subtree); n > 0 && len(segments) > n && t.first(segments) == t.subtree[0] {
+		segments = segments[:n]
 	}
 	storeEndpoint, _ := t.router.Lookup(router.MethodWild, t.path(segments), nil)
 	if storeEndpoint == nil {

@@ -1,12 +1,20 @@
 package api
 
 import (
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/batches"
+	"github.com/trellisdb/trellis/api/internal/changes"
 	"github.com/trellisdb/trellis/api/internal/management"
+	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
@@ -57,15 +65,31 @@ type sample struct {
 	patterns [][]string
 }
 
+// featureTables returns tables with the routes of the features that have the most varied paths.
+// Their handlers must not be called.
+func featureTables() *tables {
+	t, err := new(Server).newTables(&Parts{Routes: slices.Concat(
+		new(accounts.Accounts).Routes(), new(management.Handlers).Routes(), new(transfer.Handlers).Routes(),
+		new(batches.Handlers).Routes(), new(changes.Handlers).Routes(), assets.Routes(),
+	)})
+	if err != nil {
+		panic(err)
+	}
+	return &t
+}
+
 func samples() []sample {
-	port, applications := sample{table: newTable(1)}, sample{table: newTable(0), prefix: wire.ApplicationPrefix}
-	for _, r := range management.Routes() {
+	port, applications := sample{table: newTable(1)}, sample{table: newTable(0), prefix: route.InApp}
+	for _, e := range featureTables().entries {
+		if e.IsDataOperation() || e.Path == "/" {
+			continue
+		}
 		of := &port
-		if strings.HasPrefix(r.Pattern, wire.ApplicationPrefix) {
+		if e.InApp {
 			of = &applications
 		}
-		of.add(wire.Route{Method: r.Method, Pattern: r.Pattern}, strings.TrimPrefix(r.Pattern, of.prefix))
-		of.patterns = append(of.patterns, split(r.Pattern, of.prefix))
+		of.add(&instrumentedRoute{Entry: e})
+		of.patterns = append(of.patterns, split(e.Path, of.prefix))
 	}
 	return []sample{port, applications}
 }
@@ -83,7 +107,7 @@ func (s *sample) compare(t *testing.T, segments []string) {
 	got := ""
 	if e := s.find(segments); e != nil {
 		for _, r := range e.routes {
-			got = strings.Join(split(r.Pattern, s.prefix), "/")
+			got = strings.Join(split(r.Path, s.prefix), "/")
 		}
 	}
 	if want := findLinear(s.patterns, segments, s.exact); got != want {
@@ -145,8 +169,64 @@ func TestDuplicateRoutePanics(t *testing.T) {
 			t.Error("registering a duplicate route did not panic")
 		}
 	}()
-	table := newTable(1)
-	for _, pattern := range []string{"/orgs/{a}", "/organizations/{b}"} {
-		table.add(wire.Route{Method: "GET", Pattern: pattern}, pattern)
+	new(Server).newTables(&Parts{Routes: []route.Route{stubRoute("GET /orgs/{a}", 0, nil), stubRoute("GET /organizations/{b}", 0, nil)}})
+}
+
+func TestIncompleteRouteFailsAtStartup(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		want   string // part of the error; empty if the route is valid
+		change func(*route.Route)
+	}{
+		{"", func(*route.Route) {}},
+		{"Pattern", func(r *route.Route) { *r = route.Route{} }},
+		{"Handle", func(r *route.Route) { r.Handle = nil }},
+		{"Audit", func(r *route.Route) { r.Audit = "" }},
+		{"Doc", func(r *route.Route) { r.Doc = "" }},
+		{"Needs", func(r *route.Route) { r.Needs = 0 }},
+		{"name an application", func(r *route.Route) { r.Pattern = "PUT " + route.Org + "/lease" }},
+		{"Allow", func(r *route.Route) { r.Allow = 0 }},
+		{"Allow", func(r *route.Route) { r.Allow = route.APIKeys }},
+		{"Allow", func(r *route.Route) { r.Allow = route.Members | route.Public }},
+		{"Allow", func(r *route.Route) { r.Allow = route.Unauthenticated }},
+		{"Allow", func(r *route.Route) { r.Allow = route.FullAccess }},
+		{"Allow", func(r *route.Route) { r.Aliases = []string{"/system/lease"} }},
+		{"operation", func(r *route.Route) { *r = route.DataOperations([]route.Route{*r})[0] }},
+	} {
+		parts, r := stubParts(), stubRoute("PUT "+route.App+"/lease", 0, nil)
+		r.Needs = route.AppData
+		tc.change(&r)
+		parts.Routes = append(parts.Routes, r)
+		_, err := New(DefaultConfig(), parts, slog.New(slog.DiscardHandler))
+		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("%+v: got error %v, want %q", r, err, tc.want)
+		}
+	}
+}
+
+func TestRoutesDenyUnlistedClients(t *testing.T) {
+	t.Parallel()
+	app := &wire.Application{Application: auth.Application{ID: shopID}}
+	for client, p := range map[route.Policy]*auth.Principal{
+		route.APIKeys:        {Kind: auth.APIKey, App: shopID},
+		route.Actions:        {Kind: auth.AppClient, App: shopID},
+		route.AnonymousUsers: {Kind: auth.AppUser, App: shopID, AnonymousUser: true},
+	} {
+		for _, listed := range []route.Policy{0, client, route.AllClients &^ client} {
+			r := stubRoute("POST "+route.InApp+"/_lease", 0, echo("lease"))
+			r.Allow = route.CheckedByHandler | listed
+			entries, err := route.Entries([]route.Route{r})
+			if err != nil {
+				t.Fatal(err)
+			}
+			req, done := wire.Internal(t.Context(), app, p, auth.Access{})
+			if client == route.Actions {
+				req.ActionOf = shopID
+			}
+			if _, err := new(route.Resolver).Serve(entries[0], req); (err == nil) != (listed == client) {
+				t.Errorf("%v with policy %b: got error %v", p.Kind, r.Allow, err)
+			}
+			done()
+		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/requestlog"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
@@ -63,13 +64,17 @@ func New(cfg Config, parts Parts, log *slog.Logger) (*Server, error) {
 }
 
 // Install provides the server's handlers and dependencies, after which the server can handle
-// requests. It returns an error if a required field of parts is not set.
+// requests. It returns an error if a required field of parts is not set or a route is invalid.
 func (s *Server) Install(parts Parts) error {
 	if err := parts.validate(); err != nil {
 		return err
 	}
-	parts.apiDoc = s.description(&parts)
-	parts.tables, parts.meter = s.tables(&parts), fairshare.NewMeter(maxMetered)
+	t, err := s.newTables(&parts)
+	if err != nil {
+		return fmt.Errorf("api: %w", err)
+	}
+	parts.tables, parts.meter = t, fairshare.NewMeter(maxMetered)
+	parts.apiDoc = openapi.API{Version: s.cfg.Version, Routes: t.entries}
 	s.metrics.instrument(&parts.tables)
 	s.parts.Store(&parts)
 	return nil

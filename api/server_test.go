@@ -19,7 +19,10 @@ import (
 	"github.com/valyala/fasthttp"
 	"github.com/valyala/fasthttp/fasthttputil"
 
+	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/openapi"
 	"github.com/trellisdb/trellis/node/simtest"
@@ -108,7 +111,7 @@ func stubParts() Parts {
 	app := &wire.Application{Application: auth.Application{ID: shopID, Open: true}, Number: 16, Name: "shop", OrganizationName: "acme"}
 	unknown := fault.New(fault.OrganizationApplicationNotFound, "Could not find application")
 	return Parts{
-		Authenticate: func(req *wire.Request) error {
+		Authenticate: func(req *wire.Request, _ directory.Credentials) error {
 			req.Principal = auth.Guest()
 			switch req.Header("Authorization") {
 			case "":
@@ -139,19 +142,47 @@ func stubParts() Parts {
 			return p.Permissions([]*auth.Set{auth.NewSet([]*auth.Permission{everything})}), nil
 		},
 		Collections: func(*wire.Request) ([]openapi.Collection, error) { return nil, nil },
-		Routes: []wire.Route{
-			{Method: "GET", Pattern: "/management/orgs/{org}", Handle: echo("management")},
-			{Method: "GET", Pattern: "/apps", Handle: echo("applications")},
-			{Method: "GET", Pattern: "/system/database", Handle: echo("system")},
-			{Method: "GET", Pattern: "/{org}/{app}/token", Handle: echo("accounts")},
-			{Method: "GET", Pattern: "/{org}/{app}/credentials", Handle: echo("accounts")},
-			{Method: "GET", Pattern: "/{org}/{app}/users/{user}/revoketokens", Handle: echo("accounts")},
-		},
-		Data:        data,
+		Routes: append([]route.Route{
+			dataRoute("GET,DELETE", 0, data),
+			dataRoute("POST,PUT", route.LargeBody, data),
+			stubRoute("GET /management/orgs/{name}", 0, echo("management")),
+			stubRoute("GET /apps", 0, echo("applications")),
+			stubRoute("GET /system/database", 0, echo("system")),
+			stubRoute("GET /{org}/{app}/token", 0, echo("accounts")),
+			stubRoute("GET /{org}/{app}/credentials", 0, echo("accounts")),
+			stubRoute("GET /{org}/{app}/users/{user}/revoketokens", route.ReservePath, echo("accounts")),
+		}, route.DataOperations([]route.Route{
+			{Pattern: "GET /{org}/{app}/assets/{entity}/data", Flags: route.Download | route.Upload, Doc: "A stub."},
+			assets.Routes()[0],
+		})...),
+		Serve:       new(route.Resolver).Serve,
 		UploadBytes: 1 << 30,
 		Cluster:     emptyCluster{},
 		Healthy:     func(context.Context) error { return nil },
 	}
+}
+
+// stubRoute returns a route that is open to all callers, unless it is below /system.
+func stubRoute(pattern string, flags route.Flags, handle wire.Handler) route.Route {
+	allow := route.Public | route.AllClients
+	if strings.Contains(pattern, " /system/") {
+		allow = route.Superuser
+	}
+	return route.Route{
+		Pattern: pattern, Handle: func(c *route.Call) (*wire.Response, error) { return handle(c.Req) },
+		Allow: allow, Audit: route.NotAudited, Flags: flags, Doc: "A stub.",
+	}
+}
+
+func dataRoute(methods string, bodyBytes int, handle wire.Handler) route.Route {
+	r := stubRoute(methods+" "+route.Data, route.AppTraffic|route.Cacheable, handle)
+	r.BodyBytes = bodyBytes
+	return r
+}
+
+// setData replaces the handler of the data route in the result of stubParts.
+func setData(p *Parts, handle wire.Handler) {
+	p.Routes[0], p.Routes[1] = dataRoute("GET,DELETE", 0, handle), dataRoute("POST,PUT", route.LargeBody, handle)
 }
 
 // emptyCluster is a fake cluster that stores no data.

@@ -8,6 +8,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -108,7 +109,7 @@ func (p *Parts) worksWithoutQuorum(h *fasthttp.RequestHeader) bool {
 	}
 	_, segments := wire.Target(h)
 	e := p.tables.top.find(segments)
-	return e != nil && (e.open || e.routes["GET"] != nil && e.routes["GET"].Diagnostic)
+	return e != nil && (e.open || e.has("GET", route.Diagnostic))
 }
 
 // handleSite responds to a request whose host name does not serve the API.

@@ -9,31 +9,59 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/portal"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// openRoutes returns the server's built-in status and documentation routes. They require no
-// authentication, but node details are restricted to operators.
-func (s *Server) openRoutes(parts *Parts) []wire.Route {
-	return []wire.Route{
-		{Method: "GET", Pattern: "/", Handle: s.root},
-		{Method: "GET", Pattern: "/" + openAPIFile, Handle: openAPIHandler(parts.apiDoc.Document)},
-		{Method: "GET", Pattern: "/docs", Handle: docsPage},
-		{Method: "GET", Pattern: "/status", Handle: func(req *wire.Request) (*wire.Response, error) { return s.health(req, parts) }},
-		{Method: "GET", Pattern: "/status/heap", Handle: parts.operatorsOnly(heapStatus)},
-		{Method: "GET", Pattern: "/status/queue", Handle: queueStatus},
-		{Method: "GET", Pattern: "/lb-status", Handle: parts.loadBalancerStatus},
-		{Method: "GET", Pattern: "/metrics", Handle: parts.operatorsOnly(parts.metrics)},
-		{Method: "GET", Pattern: "/testproperties", Handle: func(*wire.Request) (*wire.Response, error) {
-			return nil, fault.New(fault.NotAllowed, "not in test mode")
-		}},
-	}
+// builtinRoutes returns the server's own status and documentation routes.
+func (s *Server) builtinRoutes(parts *Parts) []route.Route {
+	return []route.Route{{
+		Pattern: "GET /", Handle: s.root, Allow: route.Unauthenticated, Audit: route.NotAudited,
+		Doc: "Redirects browsers to the portal and other clients to /status.", Content: "text/html",
+	}, {
+		Pattern: "GET /openapi.json", Handle: openAPIHandler(parts.apiDoc.Document),
+		Allow: route.Unauthenticated, Audit: route.NotAudited,
+		Doc: "Returns this OpenAPI document.", Content: "application/json",
+	}, {
+		Pattern: "GET /docs", Handle: docsPage, Allow: route.Unauthenticated, Audit: route.NotAudited,
+		Doc: "Returns the API documentation as an HTML page.", Content: "text/html",
+	}, {
+		Pattern: "GET /status", Handle: s.health, Allow: route.Unauthenticated, Audit: route.NotAudited,
+		Doc: "Reports the health of the node. Details are included only for operators.",
+		Query: []route.Parameter{{"ignore_error", "false", "if false, return an error when the node cannot serve requests"},
+			{"caught_up", "true", "also return 503 while a replica of the node is not up to date"}},
+		Response: `{"status": {"version": "1.0.0", "uptime": 360000, "cassandraAvailable": true}}`,
+	}, {
+		Pattern: "GET /status/queue", Handle: queueStatus, Allow: route.Unauthenticated, Audit: route.NotAudited,
+		Doc: "Returns a queue depth of 0, because Trellis uses no external queue.", Response: `{"status": {"depth": 0}}`,
+	}, {
+		Pattern: "GET /lb-status", Handle: parts.loadBalancerStatus, Allow: route.Unauthenticated, Audit: route.NotAudited,
+		Doc: "Returns 200 while the node accepts requests. Intended for load balancers.", Content: "text/plain",
+	}, {
+		Pattern: "GET /testproperties", Handle: testProperties, Allow: route.Unauthenticated, Audit: route.NotAudited,
+		Doc: "Always fails, because Trellis has no test mode.",
+	}, {
+		Pattern: "GET /status/heap", Handle: heapStatus, Allow: route.Operators, Audit: route.NotAudited,
+		Doc: "Returns the memory usage of the node. Restricted to operators.", Response: `{"status": {"used": "52.1 MB"}}`,
+	}, {
+		Pattern: "GET /metrics", Handle: parts.metrics, Allow: route.Operators, Audit: route.NotAudited,
+		Doc: "Returns the metrics of the node in Prometheus format. Restricted to operators.", Content: "text/plain",
+	}, {
+		Pattern: "GET " + route.InApp + "/status", Handle: parts.applicationStatus,
+		Allow: route.Public | route.AllClients, Audit: route.NotAudited, Flags: route.AllowStale | route.ReservePath,
+		Doc: "Reports whether an application is available.", Response: `{"status": "ok"}`,
+	}, {
+		Pattern: "GET " + route.InApp + "/openapi.json", Handle: parts.describeApplication,
+		Allow: route.CheckedByHandler | route.AllClients, Audit: route.NotAudited, Flags: route.AllowStale | route.ReservePath,
+		Doc:     "Returns the OpenAPI document of an application, including its collections and the properties of their entities.",
+		Content: "application/json",
+	}}
 }
 
 // root redirects browsers to the portal and other clients to /status.
-func (s *Server) root(req *wire.Request) (*wire.Response, error) {
-	if s.cfg.Portal && pages.WantsHTML(req.Header("Accept")) {
+func (s *Server) root(c *route.Call) (*wire.Response, error) {
+	if s.cfg.Portal && pages.WantsHTML(c.Req.Header("Accept")) {
 		return wire.Redirect(portal.Path), nil
 	}
 	return wire.Redirect("/status"), nil
@@ -47,7 +75,7 @@ func (p *Parts) requireOperator(req *wire.Request) error {
 		return nil
 	}
 	req.AllowStale()
-	if err := p.Authenticate(req); err != nil {
+	if err := p.identify(req); err != nil {
 		return err
 	}
 	if req.Principal == nil || req.Principal.Kind != auth.Superuser {
@@ -75,14 +103,14 @@ func (p *Parts) ready(req *wire.Request) error {
 }
 
 // loadBalancerStatus responds with 200 if the node accepts requests, and with 503 otherwise.
-func (p *Parts) loadBalancerStatus(req *wire.Request) (*wire.Response, error) {
-	if p.ready(req) != nil {
+func (p *Parts) loadBalancerStatus(c *route.Call) (*wire.Response, error) {
+	if p.ready(c.Req) != nil {
 		return wire.Raw(503, "", nil), nil
 	}
 	return wire.Raw(200, "", nil), nil
 }
 
-func heapStatus(*wire.Request) (*wire.Response, error) {
+func heapStatus(*route.Call) (*wire.Response, error) {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return wire.Management("").Field("status", map[string]string{
@@ -91,11 +119,11 @@ func heapStatus(*wire.Request) (*wire.Response, error) {
 	}), nil
 }
 
-func queueStatus(*wire.Request) (*wire.Response, error) {
+func queueStatus(*route.Call) (*wire.Response, error) {
 	return wire.Management("").Field("status", map[string]any{"provider": "LOCAL", "depth": 0}), nil
 }
 
-func (p *Parts) metrics(*wire.Request) (*wire.Response, error) {
+func (p *Parts) metrics(*route.Call) (*wire.Response, error) {
 	if p.Metrics == nil {
 		return nil, wire.NoRoute(false)
 	}
@@ -105,19 +133,20 @@ func (p *Parts) metrics(*wire.Request) (*wire.Response, error) {
 
 func megabytes(n uint64) string { return fmt.Sprintf("%.1f MB", float64(n)/(1<<20)) }
 
-func (s *Server) health(req *wire.Request, parts *Parts) (*wire.Response, error) {
-	caughtUp, invalid := strconv.ParseBool(req.Query("caught_up"))
-	if invalid != nil && req.HasQuery("caught_up") {
-		return nil, fault.New(fault.IllegalArgument, "caught_up must be true or false (got %.100q)", req.Query("caught_up"))
+func (s *Server) health(c *route.Call) (*wire.Response, error) {
+	parts := s.parts.Load()
+	caughtUp, invalid := strconv.ParseBool(c.Req.Query("caught_up"))
+	if invalid != nil && c.Req.HasQuery("caught_up") {
+		return nil, fault.New(fault.IllegalArgument, "caught_up must be true or false (got %.100q)", c.Req.Query("caught_up"))
 	}
-	err := parts.ready(req)
+	err := parts.ready(c.Req)
 	if err == nil && caughtUp && parts.CaughtUp != nil {
-		err = parts.CaughtUp(req.Context())
+		err = parts.CaughtUp(c.Req.Context())
 	}
 	color := "GREEN"
 	if err != nil {
 		color = "RED"
-		if ignore, bad := strconv.ParseBool(req.Query("ignore_error")); bad == nil && !ignore {
+		if ignore, bad := strconv.ParseBool(c.Req.Query("ignore_error")); bad == nil && !ignore {
 			return nil, fmt.Errorf("check node health: %w", err)
 		}
 	}
@@ -129,7 +158,7 @@ func (s *Server) health(req *wire.Request, parts *Parts) (*wire.Response, error)
 	if parts.Status != nil {
 		// A caller with invalid credentials gets the status without details. It must not get an
 		// error, which would make the node appear unhealthy.
-		status.Node = parts.Status(parts.requireOperator(req) == nil)
+		status.Node = parts.Status(parts.requireOperator(c.Req) == nil)
 	}
 	resp := wire.Management("").Field("status", status)
 	if fault.Is(err, fault.NoQuorum) || fault.Is(err, fault.Stopping) {
@@ -150,9 +179,13 @@ type healthStatus struct {
 }
 
 // applicationStatus handles /{org}/{app}/status. It is called only if the application exists.
-func (p *Parts) applicationStatus(req *wire.Request) (*wire.Response, error) {
-	if err := p.Healthy(req.Context()); err != nil {
-		return nil, fmt.Errorf("check health of application %s: %w", req.App.ID, err)
+func (p *Parts) applicationStatus(c *route.Call) (*wire.Response, error) {
+	if err := p.Healthy(c.Req.Context()); err != nil {
+		return nil, fmt.Errorf("check health of application %s: %w", c.Req.App.ID, err)
 	}
 	return wire.Management("get application status").Field("status", "ok"), nil
+}
+
+func testProperties(*route.Call) (*wire.Response, error) {
+	return nil, fault.New(fault.NotAllowed, "not in test mode")
 }

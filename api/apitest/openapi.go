@@ -16,6 +16,7 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
 
@@ -135,7 +136,7 @@ func (d *Description) check(method, path string, a Response) error {
 		return nil // Files (including JSON files) and HTML pages have no schema.
 	}
 	pattern := d.Pattern(path)
-	isDataPath := strings.HasPrefix(pattern, wire.ApplicationPrefix+"/") || pattern == ""
+	isDataPath := strings.HasPrefix(pattern, route.InApp+"/") || pattern == ""
 	item, _ := d.Doc["paths"].(map[string]any)[pattern].(map[string]any)
 	operation, _ := item[method].(map[string]any)
 	var location []string

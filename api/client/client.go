@@ -12,9 +12,11 @@ import (
 	"embed"
 	"errors"
 	"io/fs"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/static"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
@@ -31,29 +33,38 @@ func Declarations() ([]byte, error) { return files.ReadFile("client.d.ts") }
 func Module() ([]byte, error) { return files.ReadFile("client.js") }
 
 // Routes returns the routes that serve the client library. They require no authentication.
-func Routes() []wire.Route {
-	return []wire.Route{
+func Routes() []route.Route {
+	return []route.Route{
 		// Deno locates a module's type declarations through the X-TypeScript-Types header.
-		route("client.js", files.ReadFile, "text/javascript; charset=utf-8", static.Header{Name: "X-TypeScript-Types", Value: "/client.d.ts"}),
-		route("client.js.map", files.ReadFile, "application/json"),
-		route("client.d.ts", files.ReadFile, "application/typescript; charset=utf-8"),
-		route("client.tgz", func(string) ([]byte, error) { return tarball() }, "application/gzip"),
+		fileRoute("client.js", "Returns the client library for JavaScript and TypeScript.",
+			files.ReadFile, "text/javascript; charset=utf-8", static.Header{Name: "X-TypeScript-Types", Value: "/client.d.ts"}),
+		fileRoute("client.js.map", "Returns the source map of the client library.",
+			files.ReadFile, "application/json"),
+		fileRoute("client.d.ts", "Returns the TypeScript declarations of the client library.",
+			files.ReadFile, "application/typescript; charset=utf-8"),
+		fileRoute("client.tgz", "Returns the client library and its React hooks as an npm package.",
+			func(string) ([]byte, error) { return tarball() }, "application/gzip"),
 	}
 }
 
-// route returns a route that serves a file. It calls load on the first request.
-func route(name string, load func(name string) ([]byte, error), contentType string, headers ...static.Header) wire.Route {
+// fileRoute returns a route that serves a file. It calls load on the first request.
+func fileRoute(name, doc string, load func(name string) ([]byte, error), contentType string, headers ...static.Header) route.Route {
 	handler := sync.OnceValues(func() (wire.Handler, error) {
 		content, err := load(name)
 		return static.Serve(content, contentType, headers...), err
 	})
-	return wire.Route{Method: "GET", Pattern: "/" + name, Handle: func(req *wire.Request) (*wire.Response, error) {
+	serve := func(c *route.Call) (*wire.Response, error) {
 		handle, err := handler()
 		if err != nil {
 			return nil, err
 		}
-		return handle(req)
-	}}
+		return handle(c.Req)
+	}
+	mediaType, _, _ := strings.Cut(contentType, ";")
+	return route.Route{
+		Pattern: "GET /" + name, Handle: serve, Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
+		Doc: doc, Content: mediaType,
+	}
 }
 
 // tarball returns the npm package. All nodes that run the same binary return the same bytes, which

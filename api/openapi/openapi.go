@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -21,15 +22,15 @@ type object = map[string]any
 // API holds the input from which OpenAPI documents are generated.
 type API struct {
 	Version string // server version
-	Routes  []wire.Description
+	Routes  []*route.Entry
 }
 
 // Document returns the OpenAPI document for all routes, encoded as JSON.
 func (a *API) Document() []byte {
 	doc := a.document("Trellis", "A distributed application backend that implements the Apache Usergrid API.", "/")
 	paths := doc["paths"].(object)
-	for i := range a.Routes {
-		addPaths(paths, &a.Routes[i], "", nil)
+	for _, e := range a.Routes {
+		addOperation(paths, e, e.Path, nil)
 	}
 	addOperationIDs(paths)
 	return encode(doc)
@@ -61,9 +62,9 @@ type Property struct {
 func (a *API) Application(name, base string, collections []Collection) []byte {
 	doc := a.document(name, "The API of application "+name+", including its collections.", base)
 	paths, schemas := doc["paths"].(object), doc["components"].(object)["schemas"].(object)
-	for i := range a.Routes {
-		if r := routesUnder(&a.Routes[i], wire.ApplicationPrefix); len(r.Routes) > 0 {
-			addPaths(paths, &r, "", nil)
+	for _, e := range a.Routes {
+		if e.InApp {
+			addOperation(paths, e, "/"+strings.Join(e.Segments, "/"), nil)
 		}
 	}
 	names, remaining := nameSet{}, maxBundledBytes
@@ -74,14 +75,9 @@ func (a *API) Application(name, base string, collections []Collection) []byte {
 		if strings.Contains(c.Name, "%") {
 			continue // openapi-typescript fails on such a path. The routes under /{collection} apply.
 		}
-		for k := range a.Routes {
-			r := routesUnder(&a.Routes[k], wire.ApplicationPrefix+"/{collection}")
-			r.Routes = slices.DeleteFunc(r.Routes, func(route string) bool {
-				_, path, _ := strings.Cut(route, " ")
-				return path != "/" && path != "/{entity}"
-			})
-			if len(r.Routes) > 0 {
-				addPaths(paths, &r, "/"+url.PathEscape(c.Name), ref("schemas", schema))
+		for _, e := range a.Routes {
+			if rest, ok := strings.CutPrefix(e.Path, route.InApp+"/{collection}"); ok && (rest == "" || rest == "/{entity}") {
+				addOperation(paths, e, "/"+url.PathEscape(c.Name)+rest, ref("schemas", schema))
 			}
 		}
 	}
@@ -167,49 +163,28 @@ func extractPercentProperties(value any, prefix string, names nameSet, defs obje
 	}
 }
 
-// routesUnder returns a copy of d that contains only the routes whose paths start with pattern. It
-// removes that prefix from each path.
-func routesUnder(d *wire.Description, pattern string) wire.Description {
-	r := *d
-	r.Routes = nil
-	for _, route := range d.Routes {
-		method, path, _ := strings.Cut(route, " ")
-		if rest, ok := strings.CutPrefix(path, pattern); ok && (rest == "" || rest[0] == '/') {
-			if rest == "" {
-				rest = "/"
-			}
-			r.Routes = append(r.Routes, method+" "+rest)
-		}
-	}
-	return r
-}
-
 var placeholder = regexp.MustCompile(`\{(\w+)\}`)
 
-// addPaths adds the routes in the description d to an OpenAPI "paths" object, prepending prefix to
-// each path. The last argument is the schema of the entities that the routes return, or nil if the
-// entities may have any type.
-func addPaths(paths object, d *wire.Description, prefix string, entity any) {
-	for _, route := range d.Routes {
-		method, path, _ := strings.Cut(route, " ")
-		if path = prefix + path; prefix != "" {
-			path = strings.TrimSuffix(path, "/")
-		}
-		path = unifyPlaceholders(paths, path)
-		item, _ := paths[path].(object)
-		if item == nil {
-			item = object{}
-			if names := placeholder.FindAllStringSubmatch(path, -1); names != nil {
-				var parameters []any
-				for _, name := range names {
-					parameters = append(parameters, object{"name": name[1], "in": "path", "required": true, "description": placeholders[name[1]], "schema": object{"type": "string"}})
-				}
-				item["parameters"] = parameters
-			}
-			paths[path] = item
-		}
-		item[strings.ToLower(method)] = operation(d, method, path, entity)
+// addOperation adds a route to an OpenAPI "paths" object under the given path. The last argument is
+// the schema of the entities that the route returns, or nil if the entities may have any type.
+func addOperation(paths object, e *route.Entry, path string, entity any) {
+	if e.Path == route.Data {
+		return // Its operations are documented individually.
 	}
+	path = unifyPlaceholders(paths, path)
+	item, _ := paths[path].(object)
+	if item == nil {
+		item = object{}
+		if names := placeholder.FindAllStringSubmatch(path, -1); names != nil {
+			var parameters []any
+			for _, name := range names {
+				parameters = append(parameters, object{"name": name[1], "in": "path", "required": true, "description": e.Placeholder(name[1]), "schema": object{"type": "string"}})
+			}
+			item["parameters"] = parameters
+		}
+		paths[path] = item
+	}
+	item[strings.ToLower(e.Method)] = operation(e.Route, e.Method, path, entity)
 }
 
 // unifyPlaceholders returns an existing path that differs from path only in its placeholder names,
@@ -228,20 +203,7 @@ func unifyPlaceholders(paths object, path string) string {
 	return path
 }
 
-// placeholders maps each path parameter to its description.
-var placeholders = map[string]string{
-	"org": "name or UUID of the organization", "app": "name or UUID of the application", "application": "UUID of the application",
-	"user": "username, email address or UUID of an administrator; `me` refers to the caller", "who": "username, email address or UUID of a user; `me` refers to the caller",
-	"collection": "name of a collection", "entity": "UUID or name of an entity", "verb": "name of the connection, such as `likes`",
-	"team": "UUID of the team", "member": "UUID of the member, or me", "invitation": "UUID of the invitation",
-	"other": "collection of the other entity", "target": "UUID or name of the other entity", "job": "UUID of the job", "task": "ID of the task", "file": "UUID of the file",
-	"provider": "name of the identity provider", "service": "name of the identity provider", "node": "ID or name of the node", "partition": "number of the partition",
-	"host":     "host name of a site",
-	"domain":   "host name with an automatic certificate",
-	"filename": "any file name; it does not select the file", "plugin": "ignored", "deleted": "name or UUID of the deleted application",
-}
-
-func operation(d *wire.Description, method, path string, entity any) object {
+func operation(d *route.Route, method, path string, entity any) object {
 	summary, rest, more := strings.Cut(d.Doc, ". ")
 	op := object{"summary": strings.TrimSuffix(summary, "."), "tags": []string{tagOf(path)}, "responses": responses(d, entity)}
 	if more {
@@ -259,7 +221,7 @@ func operation(d *wire.Description, method, path string, entity any) object {
 		if entity != nil && method != http.MethodDelete {
 			schema, example = anyObject(), object{}
 		}
-		if method == http.MethodPost && (entity != nil && !strings.HasSuffix(path, "}") || d.Data && strings.HasSuffix(path, "/{collection}")) {
+		if method == http.MethodPost && (entity != nil && !strings.HasSuffix(path, "}") || d.Entities && strings.HasSuffix(path, "/{collection}")) {
 			schema = object{"oneOf": []any{anyObject(), object{"type": "array", "items": anyObject()}}}
 		}
 		op["requestBody"] = object{"required": d.BodyRequired, "content": object{"application/json": object{"schema": schema, "example": example}}}
@@ -325,7 +287,7 @@ func tagOf(path string) string {
 	return "data"
 }
 
-func responses(d *wire.Description, entity any) object {
+func responses(d *route.Route, entity any) object {
 	all := object{"default": ref("responses", "Error")}
 	for _, status := range []int{400, 401, 404, 429, 503} {
 		all[strconv.Itoa(status)] = ref("responses", strconv.Itoa(status))
@@ -345,7 +307,7 @@ func responses(d *wire.Description, entity any) object {
 		return all
 	}
 	schema := ref("schemas", "Answer")
-	if d.Data {
+	if d.Entities {
 		schema = ref("schemas", "Entities")
 	}
 	media := object{"schema": schema}
@@ -355,7 +317,7 @@ func responses(d *wire.Description, entity any) object {
 	if d.Response != "" {
 		members, example := inferSchema(d.Response)
 		media["schema"] = object{"allOf": []any{schema, members}}
-		if fields, ok := example.(object); ok && d.Data { // The example must conform to the schema.
+		if fields, ok := example.(object); ok && d.Entities { // The example must conform to the schema.
 			fields["timestamp"], fields["duration"] = 1797634290000, 1
 		}
 		media["example"] = example

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -41,21 +42,6 @@ type ApplicationView struct {
 	Reads       float64 `json:"readsPerSecond"`
 	Writes      float64 `json:"writesPerSecond"`
 	RateLimited float64 `json:"rateLimitedPerSecond"`
-}
-
-func applicationsDescription() wire.Description {
-	return wire.Description{
-		Routes: []string{"GET /system/applications"}, Doc: "Lists the applications with their partition, storage usage and request rates in the whole cluster.",
-		Query: []wire.Parameter{
-			{"partition", "1", "list only the applications in this partition"},
-			{"sort", "used", "sort in descending order of used (the default), requests, reads or writes"},
-			{"minutes", "10", "period over which the rates are averaged, from 1 to 10 (the default)"},
-			{"limit", "100", "maximum number of applications, up to 1000"},
-			{"cursor", "…", "cursor of the previous page"},
-		},
-		Response: `{"data": {"applications": [{"name": "acme/shop", "uuid": "01a2b3c4-5e11-41e7-8000-0242ac110002", "partition": 1, "deleted": false, "used": 1048576, "quota": 0,
-			"counting": false, "readsPerSecond": 12.5, "writesPerSecond": 0.5, "rateLimitedPerSecond": 0.5}], "missing": ["n1-7f3a"], "cursor": "…"}}`,
-	}
 }
 
 // applicationSortKey returns the function that computes the sort key for a value of the parameter
@@ -121,20 +107,20 @@ func positiveParameter(req *wire.Request, name string, fallback, limit int) (int
 }
 
 // listApplications handles GET /system/applications.
-func listApplications(req *wire.Request, n *node.Node) (*wire.Response, error) {
-	order := cmp.Or(req.Query("sort"), "used")
+func (s *Server) listApplications(c *route.Call) (*wire.Response, error) {
+	order := cmp.Or(c.Req.Query("sort"), "used")
 	key := applicationSortKey(order)
 	if key == nil {
 		return nil, fault.New(fault.IllegalArgument, "sort must be used, requests, reads or writes (got %.100q)", order)
 	}
-	partition, partitionErr := positiveParameter(req, "partition", 0, int(n.Cluster().Partitions))
-	minutes, minutesErr := positiveParameter(req, "minutes", node.MaxTrafficMinutes, node.MaxTrafficMinutes)
-	limit, limitErr := positiveParameter(req, "limit", defaultApplicationsLimit, MaxApplicationsLimit)
-	after, cursorErr := parseApplicationCursor(req.Query("cursor"), order)
+	partition, partitionErr := positiveParameter(c.Req, "partition", 0, int(s.Node.Cluster().Partitions))
+	minutes, minutesErr := positiveParameter(c.Req, "minutes", node.MaxTrafficMinutes, node.MaxTrafficMinutes)
+	limit, limitErr := positiveParameter(c.Req, "limit", defaultApplicationsLimit, MaxApplicationsLimit)
+	after, cursorErr := parseApplicationCursor(c.Req.Query("cursor"), order)
 	if err := cmp.Or(partitionErr, minutesErr, limitErr, cursorErr); err != nil {
 		return nil, err
 	}
-	list, missing, err := n.Applications(req.Context(), entity.Partition(partition), minutes)
+	list, missing, err := s.Node.Applications(c.Req.Context(), entity.Partition(partition), minutes)
 	if err != nil {
 		return nil, err
 	}

@@ -5,15 +5,13 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node/backup"
 )
 
-const (
-	backupsPath = "/system/backups"
-	// backupListTimeout replaces the request timeout, which is too short to list a large archive.
-	backupListTimeout = time.Minute
-)
+// backupListTimeout replaces the request timeout, which is too short to list a large archive.
+const backupListTimeout = time.Minute
 
 // backupList is the response of GET /system/backups. All times are in Unix milliseconds.
 type backupList struct {
@@ -39,22 +37,14 @@ type restorableRange struct {
 	Open bool  `json:"open"`
 }
 
-func backupsDescription() wire.Description {
-	return wire.Description{
-		Routes: []string{"GET " + backupsPath}, Doc: "Lists the scheduled backups and the ranges of time to which the cluster can be restored. If the store cannot be read, `data.error` contains the cause.",
-		Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "scheduled": true, "archiving": true, "store": "s3://acme-backups/trellis",
-			"backups": [{"name": "trellis-….tar", "started": 1767225600000, "bytes": 1048576}], "ranges": [{"from": 1767225600000, "to": 1767312000000, "open": true}]}}`,
-	}
-}
-
 // listBackups handles GET /system/backups.
-func (s *Server) listBackups(req *wire.Request) (*wire.Response, error) {
+func (s *Server) listBackups(c *route.Call) (*wire.Response, error) {
 	list := backupList{
 		Cluster: s.Node.Cluster().ID.String(), Scheduled: s.cfg.Backups != nil, Archiving: s.cfg.Node.Archive != nil,
 		Store: s.cfg.BackupStore.To, Backups: []storedBackup{}, Ranges: []restorableRange{},
 	}
 	if list.Scheduled {
-		ctx, cancel := context.WithTimeout(req.StreamContext(), backupListTimeout)
+		ctx, cancel := context.WithTimeout(c.Req.StreamContext(), backupListTimeout)
 		defer cancel()
 		if err := s.readBackupStore(ctx, &list); err != nil {
 			list.Error = err.Error()

@@ -7,59 +7,89 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// systemRoutes returns the superuser's routes for managing the cluster and its tasks.
-func (s *Server) systemRoutes() []wire.Route {
-	const cluster, member, tasks = "/system/cluster", "/system/cluster/nodes/{node}", "/system/tasks"
-	withNode := func(handle func(*wire.Request, *node.Node) (*wire.Response, error)) wire.Handler {
-		return func(req *wire.Request) (*wire.Response, error) { return handle(req, s.Node) }
-	}
-	return []wire.Route{
-		{Method: "GET", Pattern: "/system/backup", Handle: s.sendBackup}, // streams a backup of all partitions
-		// This route returns the cluster members, replica placement and node health.
-		{Method: "GET", Pattern: cluster, Handle: withNode(showCluster), Diagnostic: true},
-		{Method: "PUT", Pattern: cluster + "/settings", Handle: withNode(setClusterSettings)},
-		{Method: "GET", Pattern: "/system/applications", Handle: withNode(listApplications), Diagnostic: true},
-		// This route compares the state hashes of all replicas of a partition.
-		{Method: "GET", Pattern: cluster + "/verify/{partition}", Handle: withNode(verify)},
-		{Method: "PUT", Pattern: cluster + "/resume", Handle: withNode(resume)},                   // ends the pause of a restored cluster
-		{Method: "PUT", Pattern: member + "/drain", Handle: withNode(setState(entity.Draining))},  // moves the node's replicas to other nodes
-		{Method: "PUT", Pattern: member + "/activate", Handle: withNode(setState(entity.Active))}, // cancels a drain
-		// This route removes a node permanently. It requires force=true if the node has replicas.
-		{Method: "DELETE", Pattern: member, Handle: withNode(setState(entity.Removed))},
-		// This route lists each task's state, progress and last error.
-		{Method: "GET", Pattern: tasks, Handle: withNode(showTasks)},
-		{Method: "PUT", Pattern: tasks + "/{task}/retry", Handle: withNode(changeTask("retry task"))}, // retries a failed task immediately
-		{Method: "DELETE", Pattern: tasks + "/{task}", Handle: withNode(changeTask("cancel task"))},   // cancels a task in any state
-	}
-}
-
-// systemDescriptions returns the API documentation for systemRoutes.
-func systemDescriptions() []wire.Description {
-	const cluster, member, tasks = "/system/cluster", "/system/cluster/nodes/{node}", "/system/tasks"
-	return []wire.Description{
-		{Routes: []string{"GET /system/backup"}, Doc: "Downloads a backup of all data in the cluster. Used by `trellis backup`.", Content: backupType},
-		{Routes: []string{"GET " + cluster}, Doc: "Returns the nodes of the cluster and the placement of its partitions. `unreachable` lists the pairs of live nodes in which `from` cannot reach the cluster port of `to`.",
-			Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "paused": false, "unreachable": [], "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true, "bytes": 1048576, "weight": 0.375, "freeBytes": 1073741824}], "replicas": 3, "partitions": [{"partition": 1, "leader": "n1-7f3a", "bytes": 1048576, "apply": 0.02, "weight": 0.125}]}}`},
-		{Routes: []string{"PUT " + cluster + "/settings"}, Doc: "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
-			Body: `{"replicas": 5}`, Response: `{"status": "ok", "data": {"replicas": 5, "activeNodes": 5}}`},
-		applicationsDescription(),
-		backupsDescription(),
-		{Routes: []string{"GET " + cluster + "/verify/{partition}"}, Doc: "Compares the data of all replicas of a partition.", Response: `{"data": {"partition": 1, "agree": true}}`},
-		{Routes: []string{"PUT " + cluster + "/resume"}, Doc: "Resumes a restored cluster, which then sends webhooks, emails and notifications, runs queued function calls and deletes objects.", Response: `{"status": "ok"}`},
-		{Routes: []string{"PUT " + member + "/drain"}, Doc: "Moves the replicas of a node to other nodes.", Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "draining"}}`},
-		{Routes: []string{"PUT " + member + "/activate"}, Doc: "Returns a drained node to service.", Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "active"}}`},
-		{Routes: []string{"DELETE " + member}, Doc: "Removes a node permanently. Returns 409, even with `force`, if no other node is active and alive.", Query: []wire.Parameter{{"force", "true", "remove the node even if it has replicas"}},
-			Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "removed"}}`},
-		{Routes: []string{"GET " + tasks}, Doc: "Lists the background tasks of the cluster, failed tasks first."},
-		{Routes: []string{"PUT " + tasks + "/{task}/retry"}, Doc: "Retries a failed task immediately.", Response: `{"status": "ok"}`},
-		{Routes: []string{"DELETE " + tasks + "/{task}"}, Doc: "Cancels a task in any state.", Response: `{"status": "ok"}`},
-	}
+// clusterRoutes returns the superuser's routes for the cluster, its backups and its tasks. Their
+// handlers are in this package because they need the node itself.
+func (s *Server) clusterRoutes() []route.Route {
+	placeholders := map[string]string{"partition": "number of the partition", "node": "ID or name of the node"}
+	return []route.Route{{
+		Pattern: "GET /system/cluster", Handle: s.showCluster,
+		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
+		Doc: "Returns the nodes of the cluster and the placement of its partitions. `unreachable` lists the pairs of live nodes in " +
+			"which `from` cannot reach the cluster port of `to`.",
+		Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "paused": false, "unreachable": [], "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true, "bytes": 1048576, "weight": 0.375, "freeBytes": 1073741824}], "replicas": 3, "partitions": [{"partition": 1, "leader": "n1-7f3a", "bytes": 1048576, "apply": 0.02, "weight": 0.125}]}}`,
+	}, {
+		Pattern: "PUT /system/cluster/settings", Handle: s.setClusterSettings, Allow: route.Superuser, Audit: "cluster.settings",
+		Doc:  "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
+		Body: `{"replicas": 5}`, Response: `{"status": "ok", "data": {"replicas": 5, "activeNodes": 5}}`,
+	}, {
+		Pattern: "GET /system/cluster/verify/{partition}", Handle: s.verify, Allow: route.Superuser, Audit: "cluster.verify",
+		Doc: "Compares the data of all replicas of a partition.", Placeholders: placeholders,
+		Response: `{"data": {"partition": 1, "agree": true}}`,
+	}, {
+		Pattern: "PUT /system/cluster/resume", Handle: s.resume, Allow: route.Superuser, Audit: "cluster.resume",
+		Doc:      "Resumes a restored cluster, which then sends webhooks, emails and notifications, runs queued function calls and deletes objects.",
+		Response: `{"status": "ok"}`,
+	}, {
+		Pattern: "PUT /system/cluster/nodes/{node}/drain", Handle: s.setState(entity.Draining),
+		Allow: route.Superuser, Audit: "cluster.drain",
+		Doc: "Moves the replicas of a node to other nodes.", Placeholders: placeholders,
+		Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "draining"}}`,
+	}, {
+		Pattern: "PUT /system/cluster/nodes/{node}/activate", Handle: s.setState(entity.Active),
+		Allow: route.Superuser, Audit: "cluster.activate",
+		Doc: "Returns a drained node to service.", Placeholders: placeholders,
+		Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "active"}}`,
+	}, {
+		Pattern: "DELETE /system/cluster/nodes/{node}", Handle: s.setState(entity.Removed),
+		Allow: route.Superuser, Audit: "cluster.remove",
+		Doc:          "Removes a node permanently. Returns 409, even with `force`, if no other node is active and alive.",
+		Placeholders: placeholders, Query: []route.Parameter{{"force", "true", "remove the node even if it has replicas"}},
+		Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "removed"}}`,
+	}, {
+		Pattern: "GET /system/applications", Handle: s.listApplications,
+		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
+		Doc: "Lists the applications with their partition, storage usage and request rates in the whole cluster.",
+		Query: []route.Parameter{
+			{"partition", "1", "list only the applications in this partition"},
+			{"sort", "used", "sort in descending order of used (the default), requests, reads or writes"},
+			{"minutes", "10", "period over which the rates are averaged, from 1 to 10 (the default)"},
+			{"limit", "100", "maximum number of applications, up to 1000"},
+			{"cursor", "…", "cursor of the previous page"},
+		},
+		Response: `{"data": {"applications": [{"name": "acme/shop", "uuid": "01a2b3c4-5e11-41e7-8000-0242ac110002", "partition": 1, "deleted": false, "used": 1048576, "quota": 0,
+			"counting": false, "readsPerSecond": 12.5, "writesPerSecond": 0.5, "rateLimitedPerSecond": 0.5}], "missing": ["n1-7f3a"], "cursor": "…"}}`,
+	}, {
+		Pattern: "GET /system/backup", Handle: s.sendBackup, Allow: route.Superuser, Audit: "backup.download",
+		Doc: "Downloads a backup of all data in the cluster. Used by `trellis backup`.", Content: backupType,
+	}, {
+		Pattern: "GET /system/backups", Handle: s.listBackups,
+		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
+		Doc: "Lists the scheduled backups and the ranges of time to which the cluster can be restored. If the store cannot be read, " +
+			"`data.error` contains the cause.",
+		Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "scheduled": true, "archiving": true, "store": "s3://acme-backups/trellis",
+			"backups": [{"name": "trellis-….tar", "started": 1767225600000, "bytes": 1048576}], "ranges": [{"from": 1767225600000, "to": 1767312000000, "open": true}]}}`,
+	}, {
+		Pattern: "POST /system/files/move", Handle: s.moveFiles, Allow: route.Superuser, Audit: "files.move",
+		Doc: "Starts a task in each partition that moves the files stored in the cluster to the object store. `GET /system/tasks` " +
+			"lists the tasks until they finish.",
+		Response: `{"status": "ok", "data": {"tasks": ["1-01a2b3c4-5e11-41e7-8000-0242ac110002"]}}`,
+	}, {
+		Pattern: "GET /system/tasks", Handle: s.showTasks, Allow: route.Superuser, Audit: route.NotAudited,
+		Doc: "Lists the background tasks of the cluster, failed tasks first.",
+	}, {
+		Pattern: "PUT /system/tasks/{task}/retry", Handle: s.changeTask("retry task"), Allow: route.Superuser, Audit: "task.retry",
+		Doc: "Retries a failed task immediately.", Response: `{"status": "ok"}`,
+	}, {
+		Pattern: "DELETE /system/tasks/{task}", Handle: s.changeTask("cancel task"), Allow: route.Superuser, Audit: "task.cancel",
+		Doc: "Cancels a task in any state.", Response: `{"status": "ok"}`,
+	}}
 }
 
 // Verification is the response of GET /system/cluster/verify.
@@ -69,46 +99,46 @@ type Verification struct {
 	Replicas  []node.ReplicaDigest `json:"replicas"`
 }
 
-func verify(req *wire.Request, n *node.Node) (*wire.Response, error) {
-	p, err := strconv.ParseUint(req.Segments()[3], 10, 32)
+func (s *Server) verify(c *route.Call) (*wire.Response, error) {
+	p, err := strconv.ParseUint(c.Segment("partition"), 10, 32)
 	if err != nil {
-		return nil, fault.New(fault.IllegalArgument, "partition must be a number (got %.100q)", req.Segments()[3])
+		return nil, fault.New(fault.IllegalArgument, "partition must be a number (got %.100q)", c.Segment("partition"))
 	}
 	// Use a separate timeout, because verifying the replicas can take longer than the request
 	// timeout.
-	ctx, cancel := context.WithTimeout(req.StreamContext(), node.VerifyTimeout)
+	ctx, cancel := context.WithTimeout(c.Req.StreamContext(), node.VerifyTimeout)
 	defer cancel()
 	v := Verification{Partition: uint32(p)}
-	if v.Replicas, v.Agree, err = n.Verify(ctx, entity.Partition(p)); err != nil {
+	if v.Replicas, v.Agree, err = s.Node.Verify(ctx, entity.Partition(p)); err != nil {
 		return nil, err
 	}
 	return wire.Management("verify replicas").Field("data", v), nil
 }
 
 // setState returns a handler that sets a node's membership state.
-func setState(state entity.MemberState) func(*wire.Request, *node.Node) (*wire.Response, error) {
-	return func(req *wire.Request, n *node.Node) (*wire.Response, error) {
-		force, err := strconv.ParseBool(req.Query("force"))
-		if err != nil && req.HasQuery("force") {
-			return nil, fault.New(fault.IllegalArgument, "force must be true or false (got %.100q)", req.Query("force"))
+func (s *Server) setState(state entity.MemberState) route.Handler {
+	return func(c *route.Call) (*wire.Response, error) {
+		force, err := strconv.ParseBool(c.Req.Query("force"))
+		if err != nil && c.Req.HasQuery("force") {
+			return nil, fault.New(fault.IllegalArgument, "force must be true or false (got %.100q)", c.Req.Query("force"))
 		}
 		if force {
-			req.Audit.Detail = "forced"
+			c.Req.Audit.Detail = "forced"
 		}
-		m, err := n.FindMember(req.Context(), req.Segments()[3])
+		m, err := s.Node.FindMember(c.Req.Context(), c.Segment("node"))
 		if err == nil {
-			err = n.SetMemberState(req.Context(), m.ID, state, force)
+			err = s.Node.SetMemberState(c.Req.Context(), m.ID, state, force)
 		}
 		if err != nil {
 			return nil, err
 		}
 		change := StateChange{Node: string(m.ID), State: state.String()}
 		if state == entity.Draining {
-			s, err := n.ClusterStatus(req.Context())
+			status, err := s.Node.ClusterStatus(c.Req.Context())
 			if err != nil {
 				return nil, err
 			}
-			change.Stuck = s.StuckPartitions(m.ID)
+			change.Stuck = status.StuckPartitions(m.ID)
 		}
 		return wire.Management("set state of node").Field("status", "ok").Field("data", change), nil
 	}
@@ -120,8 +150,8 @@ type ClusterSettings struct {
 	ActiveNodes int    `json:"activeNodes"` // upper bound of the number of replicas that a partition gets
 }
 
-func setClusterSettings(req *wire.Request, n *node.Node) (*wire.Response, error) {
-	body, err := req.JSON()
+func (s *Server) setClusterSettings(c *route.Call) (*wire.Response, error) {
+	body, err := c.Req.JSON()
 	if err != nil {
 		return nil, err
 	}
@@ -130,8 +160,8 @@ func setClusterSettings(req *wire.Request, n *node.Node) (*wire.Response, error)
 		return nil, fault.New(fault.IllegalArgument, `body must be {"replicas": 3} or {"replicas": 5}`)
 	}
 	result := ClusterSettings{Replicas: settings["replicas"]}
-	req.Audit.Detail = fmt.Sprint("replicas=", result.Replicas)
-	members, err := n.Members()
+	c.Req.Audit.Detail = fmt.Sprint("replicas=", result.Replicas)
+	members, err := s.Node.Members()
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +170,7 @@ func setClusterSettings(req *wire.Request, n *node.Node) (*wire.Response, error)
 			result.ActiveNodes++
 		}
 	}
-	if err := n.SetReplication(req.Context(), result.Replicas); err != nil {
+	if err := s.Node.SetReplication(c.Req.Context(), result.Replicas); err != nil {
 		return nil, err
 	}
 	return wire.Management("set cluster settings").Field("status", "ok").Field("data", result), nil
@@ -223,19 +253,19 @@ type ReplicaView struct {
 	Lag     uint64 `json:"lag"`     // number of log entries by which the replica is behind the leader's commit index
 }
 
-func showCluster(req *wire.Request, n *node.Node) (*wire.Response, error) {
-	s, err := n.ClusterStatus(req.Context())
+func (s *Server) showCluster(c *route.Call) (*wire.Response, error) {
+	status, err := s.Node.ClusterStatus(c.Req.Context())
 	if err != nil {
 		return nil, err
 	}
-	v := viewOf(&s)
-	v.Paused = n.Paused()
+	v := viewOf(&status)
+	v.Paused = s.Node.Paused()
 	return wire.Management("get cluster").Field("data", v), nil
 }
 
 // resume handles PUT /system/cluster/resume.
-func resume(req *wire.Request, n *node.Node) (*wire.Response, error) {
-	if err := n.Resume(req.Context()); err != nil {
+func (s *Server) resume(c *route.Call) (*wire.Response, error) {
+	if err := s.Node.Resume(c.Req.Context()); err != nil {
 		return nil, err
 	}
 	return wire.Management("resume cluster").Field("status", "ok"), nil
@@ -399,13 +429,13 @@ func statusOf(r node.Report, details bool) statusView {
 const backupType = "application/x-tar"
 
 // sendBackup handles GET /system/backup by streaming a backup of all partitions.
-func (s *Server) sendBackup(req *wire.Request) (*wire.Response, error) {
-	backup, err := s.Node.Backup(req.StreamContext())
+func (s *Server) sendBackup(c *route.Call) (*wire.Response, error) {
+	backup, err := s.Node.Backup(c.Req.StreamContext())
 	if err != nil {
 		return nil, err
 	}
-	req.Audit.Detail = "with password hashes"
-	name := "trellis-" + req.Time().UTC().Format("20060102-150405") + ".tar"
+	c.Req.Audit.Detail = "with password hashes"
+	name := "trellis-" + c.Req.Time().UTC().Format("20060102-150405") + ".tar"
 	resp := wire.Stream(backupType, backup).Header("Content-Disposition", `attachment; filename="`+name+`"`)
 	if s.warnIfBackupsRevealSecrets() {
 		resp.Header(WarningHeader, unprotectedBackupWarning)

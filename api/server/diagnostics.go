@@ -12,15 +12,13 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/requestlog"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
 const (
-	requestsPath    = "/system/requests"
-	slowQueriesPath = "/system/queries/slow"
-
 	// These are the paths of the calls between nodes.
 	peerRequestsPath    = "/status/peer/requests"
 	peerSlowQueriesPath = "/status/peer/slow-queries"
@@ -49,18 +47,14 @@ type slowQuery struct {
 	Node string `json:"node"` // name of the node that ran the query
 }
 
-func (d diagnostics) routes() []wire.Route {
-	return []wire.Route{
-		{Method: "GET", Pattern: requestsPath, Handle: d.listRequests, Diagnostic: true},
-		{Method: "GET", Pattern: slowQueriesPath, Handle: d.listSlowQueries, Diagnostic: true},
-	}
-}
-
-func diagnosticDescriptions() []wire.Description {
+// routes returns the routes that search the entries of all nodes.
+func (d diagnostics) routes() []route.Route {
 	const missing = `"missing": [{"node": "n3", "reason": "unreachable"}]`
-	return []wire.Description{{
-		Routes: []string{"GET " + requestsPath}, Doc: "Searches the recent requests and errors of all nodes, newest first.",
-		Query: []wire.Parameter{
+	return []route.Route{{
+		Pattern: "GET /system/requests", Handle: d.listRequests,
+		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
+		Doc: "Searches the recent requests and errors of all nodes, newest first.",
+		Query: []route.Parameter{
 			{"q", "POST orders", "words that must all occur in the request, or the ID of a request, caller or error"},
 			{"status", "errors", "a status such as 404, a class such as 5xx, or errors for 4xx and 5xx"},
 			{"application", "acme/shop", "list only the requests for this application"},
@@ -71,8 +65,10 @@ func diagnosticDescriptions() []wire.Description {
 			"route": "/{org}/{app}/{path:*}", "application": "acme/shop", "address": "192.0.2.7", "callerType": "app user",
 			"caller": "01a2b3c4-5e11-41e7-8000-0242ac110002", "status": 401, "error": "unauthorized"}], "more": false, ` + missing + `}`,
 	}, {
-		Routes: []string{"GET " + slowQueriesPath}, Doc: "Lists recent slow queries, newest first, with literal values removed.",
-		Query:    []wire.Parameter{{"scope", "cluster", "node (the default) for the node that receives the request, or cluster for all nodes"}},
+		Pattern: "GET /system/queries/slow", Handle: d.listSlowQueries,
+		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
+		Doc:      "Lists recent slow queries, newest first, with literal values removed.",
+		Query:    []route.Parameter{{"scope", "cluster", "node (the default) for the node that receives the request, or cluster for all nodes"}},
 		Response: `{"data": [{"node": "n1", "collection": "items", "query": "price > ?"}], ` + missing + `}`,
 	}}
 }
@@ -154,14 +150,14 @@ func (s *Server) queryPeer(ctx context.Context, id, path string, q requestlog.Fi
 }
 
 // listRequests handles GET /system/requests.
-func (d diagnostics) listRequests(req *wire.Request) (*wire.Response, error) {
-	words, application := req.Query("q"), req.Query("application")
+func (d diagnostics) listRequests(c *route.Call) (*wire.Response, error) {
+	words, application := c.Req.Query("q"), c.Req.Query("application")
 	if n := max(len(words), len(application)); n > maxFilterBytes {
 		return nil, fault.New(fault.IllegalArgument, "q and application must be at most %d bytes long (got %d)", maxFilterBytes, n)
 	}
-	lowest, highest, statusErr := parseStatusRange(req.Query("status"))
-	took, tookErr := positiveParameter(req, "min_ms", 0, math.MaxInt32)
-	limit, limitErr := positiveParameter(req, "limit", defaultRequestsLimit, requestlog.Capacity)
+	lowest, highest, statusErr := parseStatusRange(c.Req.Query("status"))
+	took, tookErr := positiveParameter(c.Req, "min_ms", 0, math.MaxInt32)
+	limit, limitErr := positiveParameter(c.Req, "limit", defaultRequestsLimit, requestlog.Capacity)
 	if err := cmp.Or(statusErr, tookErr, limitErr); err != nil {
 		return nil, err
 	}
@@ -169,7 +165,7 @@ func (d diagnostics) listRequests(req *wire.Request) (*wire.Response, error) {
 		Words: words, Application: application, MinStatus: lowest, MaxStatus: highest, MinTook: took,
 		Limit: limit + 1, // The additional entry reveals whether there are more.
 	}
-	list, missing, err := gather(req.Context(), d.server, peerRequestsPath, filter, d.localRequests)
+	list, missing, err := gather(c.Req.Context(), d.server, peerRequestsPath, filter, d.localRequests)
 	if err != nil {
 		return nil, err
 	}
@@ -196,13 +192,13 @@ func parseStatusRange(status string) (lowest, highest int, err error) {
 }
 
 // listSlowQueries handles GET /system/queries/slow.
-func (d diagnostics) listSlowQueries(req *wire.Request) (*wire.Response, error) {
+func (d diagnostics) listSlowQueries(c *route.Call) (*wire.Response, error) {
 	const action = "get slow queries"
-	switch scope := req.Query("scope"); scope {
+	switch scope := c.Req.Query("scope"); scope {
 	case "", "node":
 		return wire.Management(action).Field("data", d.queries.SlowQueries()), nil
 	case "cluster":
-		list, missing, err := gather(req.Context(), d.server, peerSlowQueriesPath, requestlog.Filter{}, d.localSlowQueries)
+		list, missing, err := gather(c.Req.Context(), d.server, peerSlowQueriesPath, requestlog.Filter{}, d.localSlowQueries)
 		if err != nil {
 			return nil, err
 		}

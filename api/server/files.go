@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/tasks"
@@ -40,27 +41,13 @@ func (s *Server) oldestBackup(ctx context.Context) (time.Time, error) {
 	return time.Time{}, err
 }
 
-const moveFilesPath = "/system/files/move"
-
-func (s *Server) fileRoutes() []wire.Route {
-	return []wire.Route{{Method: "POST", Pattern: moveFilesPath, Handle: s.moveFiles}}
-}
-
-func fileDescriptions() []wire.Description {
-	return []wire.Description{{
-		Routes:   []string{"POST " + moveFilesPath},
-		Doc:      "Starts a task in each partition that moves the files stored in the cluster to the object store. `GET /system/tasks` lists the tasks until they finish.",
-		Response: `{"status": "ok", "data": {"tasks": ["1-01a2b3c4-5e11-41e7-8000-0242ac110002"]}}`,
-	}}
-}
-
 // FileMove is the response of POST /system/files/move.
 type FileMove struct {
 	Tasks []string `json:"tasks"` // IDs of the tasks, one per application partition
 }
 
 // moveFiles handles POST /system/files/move.
-func (s *Server) moveFiles(req *wire.Request) (*wire.Response, error) {
+func (s *Server) moveFiles(c *route.Call) (*wire.Response, error) {
 	switch {
 	case s.cfg.Objects == nil || !s.cfg.NewObjects:
 		return nil, fault.New(fault.IllegalArgument, "to move files, every node must run with --asset-store s3")
@@ -70,7 +57,7 @@ func (s *Server) moveFiles(req *wire.Request) (*wire.Response, error) {
 	var move FileMove
 	task := tasks.MoveFilesTask()
 	for p := entity.System + 1; uint32(p) <= s.Node.Cluster().Partitions; p++ {
-		if err := s.Node.StartTask(req.Context(), p, task); err != nil {
+		if err := s.Node.StartTask(c.Req.Context(), p, task); err != nil {
 			return nil, fmt.Errorf("start moving the files of partition %d: %w", p, err)
 		}
 		move.Tasks = append(move.Tasks, taskID(p, task.ID))

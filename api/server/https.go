@@ -12,8 +12,6 @@ import (
 
 	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/internal/certificates"
-	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
 )
 
@@ -110,43 +108,6 @@ func (s *Server) publicURL() string {
 	return s.URL()
 }
 
-const certificatesPath = "/system/certificates"
-
-func (s *Server) certificateRoutes() []wire.Route {
-	return []wire.Route{
-		{Method: "GET", Pattern: certificatesPath, Handle: s.listCertificates, Diagnostic: true},
-		{Method: "PUT", Pattern: certificatesPath + "/{domain}/retry", Handle: s.retryCertificate},
-	}
-}
-
-func certificateDescriptions() []wire.Description {
-	return []wire.Description{
-		{Routes: []string{"GET " + certificatesPath}, Doc: "Lists the automatic certificates that this node serves, with their expiry and last error.",
-			Response: `{"data": [{"name": "api.example.org", "state": "valid", "issuer": "CN=E7", "expires": 1806105600000, "renews": 1803513600000, "ordering": false, "failures": 1, "nextAttempt": 1803513610000, "lastError": "dns: no valid A records found"}]}`},
-		{Routes: []string{"PUT " + certificatesPath + "/{domain}/retry"}, Doc: "Retries a failed certificate order immediately.", Response: `{"status": "ok"}`},
-	}
-}
-
-// listCertificates handles GET /system/certificates.
-func (s *Server) listCertificates(*wire.Request) (*wire.Response, error) {
-	list := []CertificateStatus{}
-	if s.https != nil {
-		list = s.https.manager.Statuses()
-	}
-	return wire.Management("get certificates").Field("data", list), nil
-}
-
-// retryCertificate handles PUT /system/certificates/{domain}/retry.
-func (s *Server) retryCertificate(req *wire.Request) (*wire.Response, error) {
-	if s.https == nil {
-		return nil, fault.New(fault.EntityNotFound, "this node has no automatic certificates, because --domain is not set")
-	}
-	if err := s.https.manager.Retry(req.Context(), strings.ToLower(req.Segments()[2])); err != nil {
-		return nil, err
-	}
-	return wire.Management("retry certificate").Field("status", "ok"), nil
-}
-
 // collectCertificates reports the metrics of all certificates.
 func (s *Server) collectCertificates(out metrics.Scrape) {
 	expires := func(seconds int64, labels ...string) {
@@ -169,4 +130,12 @@ func (s *Server) collectCertificates(out metrics.Scrape) {
 			expires(cert.Leaf.NotAfter.Unix(), "use", "api")
 		}
 	}
+}
+
+// certificateManager returns nil if automatic certificates are disabled.
+func (s *Server) certificateManager() *certificates.Manager {
+	if s.https == nil {
+		return nil
+	}
+	return s.https.manager
 }

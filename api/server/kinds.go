@@ -4,28 +4,25 @@ import (
 	"context"
 	"time"
 
-	"github.com/trellisdb/trellis/api/internal/transfer"
+	"github.com/trellisdb/trellis/api/internal/background"
+	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/node/tasks"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// jobTimeout is the timeout for one step of an export or import, which may access an object store.
-const jobTimeout = 2 * time.Minute
-
 // tasks returns the kinds of background tasks and their handlers.
-func (s *Server) tasks() []tasks.Kind {
+func (s *Server) tasks(features []feature) []tasks.Kind {
 	kinds := append(tasks.Kinds(s.newFiles()),
 		tasks.Reseal(s.Directory.Reseal),
 		tasks.TrimJournals(s.cfg.Changes.Retention, s.cfg.Changes.JournalBytes),
 		tasks.SendEmail(emailDeliverer{s.cfg.EmailSender, s.Directory, s.cfg.Log.With("part", "mail")}),
-		s.webhookTask(),
-		s.callsTask(),
-		tasks.Kind{Name: entity.TaskImport, Timeout: jobTimeout, Run: transferStep(s.transfer.ImportStep)},
-		tasks.Kind{Name: entity.TaskExport, Timeout: jobTimeout, Run: transferStep(s.transfer.ExportStep)},
-		tasks.Kind{Name: entity.TaskImportFile, Timeout: jobTimeout, Run: transferStep(s.transfer.FileImportStep)},
-		tasks.Kind{Name: entity.TaskExportFile, Timeout: jobTimeout, Run: transferStep(s.transfer.FileExportStep)},
 	)
+	for _, f := range features {
+		for _, k := range f.tasks {
+			kinds = append(kinds, s.taskKind(k))
+		}
+	}
 	if s.cfg.Backups != nil {
 		kinds = append(kinds, s.backupTask())
 	}
@@ -35,16 +32,23 @@ func (s *Server) tasks() []tasks.Kind {
 	return kinds
 }
 
-// transferStep adapts an export or import step function to a task handler.
-func transferStep(run func(context.Context, *entity.Task, transfer.Host) (transfer.Step, error)) tasks.Handler {
-	return func(ctx context.Context, job *tasks.Job) (tasks.Step, error) {
-		s, err := run(ctx, &job.Task, job)
-		if s.Idle {
-			return tasks.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, err
-		}
-		return tasks.Step{Effect: s.Effect, Validated: s.Validated, Finish: s.Finish, Done: s.Done, Total: max(s.Total, job.Task.Total), Body: s.Body}, err
+// taskKind adapts a feature's kind of task to the task runner.
+func (s *Server) taskKind(k background.Kind) tasks.Kind {
+	run := func(ctx context.Context, job *tasks.Job) (tasks.Step, error) {
+		step, err := k.Run(ctx, &job.Task, taskHost{job, s.Node})
+		step.Total = max(step.Total, job.Task.Total)
+		return tasks.Step(step), err
 	}
+	return tasks.Kind{Name: k.Name, Run: run, Timeout: k.Timeout, MaxAttempts: k.MaxAttempts}
 }
+
+// taskHost implements [background.Host].
+type taskHost struct {
+	*tasks.Job
+	node *node.Node
+}
+
+func (h taskHost) Wake() { h.node.WakeTask(h.Partition, h.Task.ID) }
 
 // restorePollInterval is the interval at which a notification task checks whether its deleted
 // application has been restored.

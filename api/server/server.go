@@ -33,7 +33,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/audit"
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/batches"
 	"github.com/trellisdb/trellis/api/internal/changes"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/collections"
@@ -51,12 +50,10 @@ import (
 	"github.com/trellisdb/trellis/api/internal/requestlog"
 	"github.com/trellisdb/trellis/api/internal/roles"
 	"github.com/trellisdb/trellis/api/internal/sites"
-	"github.com/trellisdb/trellis/api/internal/teams"
 	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/webhooks"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/query"
@@ -94,6 +91,8 @@ type Server struct {
 	changes         *changes.Handlers
 	transfer        *transfer.Handlers
 	functions       *functions.Service
+	management      *management.Handlers
+	diagnostics     diagnostics
 	webhooks        *webhooks.Service
 	sender          *webhooks.Sender // posts webhook messages
 
@@ -266,18 +265,20 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	proposer.SetHooks(s.functions)
-	manage := management.New(cfg.Management, management.Parts{
-		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Schemas: s.validator, Passwords: passwords, Engine: queries,
-		Transfer: s.transfer, Webhooks: s.webhooks, Functions: s.functions, Sites: s.Sites, AuditLog: s.AuditLog, Log: cfg.Log,
+	s.management = management.New(cfg.Management, management.Parts{
+		Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Passwords: passwords, Engine: queries,
+		CancelTask: s.transfer.Cancel, CheckAPIName: s.Sites.CheckAPIName, Log: cfg.Log,
 	})
 	s.startCertificates(ctx)
 	s.Node.ListenForCalls(s.functions.WakeQueue)
 	s.warnIfBackupsShareDisk(ctx)
 	s.warnIfBackupsRevealSecrets()
-	if err := s.Node.RunTasks(s.tasks()); err != nil {
+	s.diagnostics = diagnostics{server: s, queries: queries, requests: new(requestlog.Log)}
+	features := s.features()
+	if err := s.Node.RunTasks(s.tasks(features)); err != nil {
 		return err
 	}
-	if err := s.installAPI(manage, queries); err != nil {
+	if err := s.installAPI(features); err != nil {
 		return err
 	}
 
@@ -295,11 +296,11 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err := s.ensureSuperuser(ctx); err != nil {
 		return err
 	}
-	if err := manage.Prepare(ctx); err != nil {
+	if err := s.management.Prepare(ctx); err != nil {
 		return err
 	}
 	if cfg.TestAccount.Enabled {
-		if err := manage.SetUpTestAccount(ctx, cfg.TestAccount); err != nil {
+		if err := s.management.SetUpTestAccount(ctx, cfg.TestAccount); err != nil {
 			return err
 		}
 	}
@@ -390,31 +391,22 @@ func (s *Server) openAccounts(passwords *password.Checker, signing auth.SigningK
 }
 
 // installAPI installs the request handlers, after which the API serves requests.
-func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) error {
+func (s *Server) installAPI(features []feature) error {
 	metrics.OnScrape(s.registry, s.collect)
-	counted := slices.Concat(s.changes.Routes(), teams.New(s.Data, s.Accounts).Routes(), s.functions.Routes())
-	for i := range counted {
-		counted[i].Handle = s.requests.Counting(counted[i].Handle)
-	}
-	recent := diagnostics{server: s, queries: queries, requests: new(requestlog.Log)}
+	resolver := s.Accounts.Resolver()
 	parts := api.Parts{
 		ActionKey:    auth.DeriveKey(s.Node.Cluster().Key, "forwarded action"),
-		Authenticate: manage.Authenticate,
-		Resolve:      manage.Resolve,
-		ResolveID:    manage.ResolveID,
-		Access:       manage.Access,
+		Authenticate: resolver.Authenticate,
+		Resolve:      resolver.Resolve,
+		ResolveID:    resolver.ResolveID,
+		Access:       resolver.Access,
 		IsHostedForm: s.Accounts.IsHostedForm,
 		Audit:        s.AuditLog.Observe,
-		Requests:     recent.requests,
+		Requests:     s.diagnostics.requests,
 		Sites:        s.Sites,
-		Routes: append(slices.Concat(manage.Routes(), s.systemRoutes(), recent.routes(), s.certificateRoutes(), s.fileRoutes(), counted),
-			wire.Route{Method: "GET", Pattern: backupsPath, Handle: s.listBackups, Diagnostic: true},
-			wire.Route{Method: "POST", Pattern: batches.Pattern, BodyBytes: batches.MaxBytes, Handle: s.requests.Counting(batches.New(s.Data).Handle)}),
-		Descriptions: slices.Concat(management.Descriptions(), systemDescriptions(), diagnosticDescriptions(), certificateDescriptions(), fileDescriptions(),
-			[]wire.Description{batches.Description()}, changes.Descriptions(),
-			teams.Descriptions(), functions.Descriptions(), assets.Descriptions(), collections.Descriptions(s.Data.Kinds())),
+		Serve:        resolver.Serve,
 		Collections:  collections.Describer(s.Data),
-		Data:         s.requests.Counting(s.Data.Handle),
+		CountTraffic: s.requests.Counting,
 		UploadBytes:  s.Assets.Spool().UploadBytes(),
 		CountRequest: s.Node.CountRequest,
 		Cluster:      s.Node,
@@ -424,13 +416,16 @@ func (s *Server) installAPI(manage *management.Handlers, queries *query.Engine) 
 		Metrics:      s.renderMetrics,
 		Status:       s.status,
 	}
+	for _, f := range features {
+		parts.Routes = append(parts.Routes, f.routes...)
+	}
 	peers := s.Node.ForwardListener()
 	if peers != nil {
 		parts.ForwardTargets, parts.CheckLocal, parts.Dial, parts.Peers = s.Node.ForwardTargets, s.Node.CheckLocal, s.Node.DialAPI, s.Node.LivePeers
 		parts.CheckForwarded, parts.Call, parts.Protocol = s.Node.CheckForwarded, s.Node.CallAPI, s.Node.Protocol
 		parts.EnvelopeKey = auth.DeriveKey(sha256.Sum256(s.cfg.Node.Secret), "forwarded request")
 		parts.PreferLeader, parts.PeerCalls = s.functions.PreferLeader, s.functions.PeerCalls()
-		maps.Copy(parts.PeerCalls, recent.peerCalls())
+		maps.Copy(parts.PeerCalls, s.diagnostics.peerCalls())
 	}
 	if err := s.front.Install(parts); err != nil {
 		return err

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -30,8 +30,8 @@ type taskView struct {
 	LastError   string `json:"lastError,omitempty"`
 }
 
-func showTasks(req *wire.Request, n *node.Node) (*wire.Response, error) {
-	list, err := n.Tasks(req.Context())
+func (s *Server) showTasks(c *route.Call) (*wire.Response, error) {
+	list, err := s.Node.Tasks(c.Req.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -55,17 +55,17 @@ func showTasks(req *wire.Request, n *node.Node) (*wire.Response, error) {
 }
 
 // changeTask returns a handler that retries or cancels a task.
-func changeTask(action string) func(*wire.Request, *node.Node) (*wire.Response, error) {
-	return func(req *wire.Request, n *node.Node) (*wire.Response, error) {
-		p, id, ok := parseTaskID(req.Segments()[2])
-		if !ok || uint32(p) > n.Cluster().Partitions {
+func (s *Server) changeTask(action string) route.Handler {
+	return func(c *route.Call) (*wire.Response, error) {
+		p, id, ok := parseTaskID(c.Segment("task"))
+		if !ok || uint32(p) > s.Node.Cluster().Partitions {
 			return nil, fault.New(fault.EntityNotFound, "task not found")
 		}
-		change := n.CancelTask
+		change := s.Node.CancelTask
 		if action == "retry task" {
-			change = n.RetryTask
+			change = s.Node.RetryTask
 		}
-		if err := change(req.Context(), p, id); err != nil {
+		if err := change(c.Req.Context(), p, id); err != nil {
 			return nil, err
 		}
 		return wire.Management(action).Field("status", "ok").Field("data", map[string]string{"id": taskID(p, id)}), nil

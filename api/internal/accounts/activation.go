@@ -151,13 +151,13 @@ func (c *Call) linkFailed(l *linkPage) (*wire.Response, error) {
 	return page(c.pages.BadActivation(l.subject)), nil
 }
 
-// Activate handles the link that an approver follows to activate an account.
-func (c *Call) Activate() (*wire.Response, error) {
+// serveActivate handles the link that an approver follows to activate an account.
+func serveActivate(c *Call) (*wire.Response, error) {
 	return c.followLink(&linkPage{action: "activate user", view: "users.user.activate"}, entity.TokenActivate)
 }
 
-// Confirm handles the link that a user follows to confirm an email address.
-func (c *Call) Confirm() (*wire.Response, error) {
+// serveConfirm handles the link that a user follows to confirm an email address.
+func serveConfirm(c *Call) (*wire.Response, error) {
 	return c.followLink(&linkPage{action: "confirm user", view: "users.user.confirm", confirm: true}, entity.TokenConfirm)
 }
 
@@ -312,7 +312,7 @@ func (c *Call) sendUnauthenticatedEmail(id entity.ID, send func() error) error {
 	if err != nil && !fault.Is(err, fault.TooManyRequests) {
 		return err
 	}
-	if c.proposed == 0 {
+	if !c.Proposed() {
 		// Propose a no-op so that the request takes as long as one that sends an email.
 		_, err := c.ProposeIn(c.app(), 0, command.RevokeToken{})
 		return err
@@ -320,11 +320,11 @@ func (c *Call) sendUnauthenticatedEmail(id entity.ID, send func() error) error {
 	return nil
 }
 
-// Reactivate resends an account's activation emails. It never activates an application user. An
-// admin user cannot be suspended, and is activated if confirmation and approval are no longer
+// serveReactivate resends an account's activation emails. It never activates an application user.
+// An admin user cannot be suspended, and is activated if confirmation and approval are no longer
 // required. For an admin user whose organization is not yet active, Reactivate resends the
 // organization's emails and leaves the account inactive.
-func (c *Call) Reactivate() (*wire.Response, error) {
+func serveReactivate(c *Call) (*wire.Response, error) {
 	a, err := c.account()
 	if err != nil {
 		return nil, err

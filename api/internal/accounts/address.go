@@ -137,7 +137,7 @@ func (s *Accounts) applyUserEmailChange(c *entities.Call, doc *document.Document
 		// the whole entity that they read, including the old value.
 		doc.SetAs("confirmed", strconv.AppendBool(nil, verifies))
 	}
-	call := &Call{Accounts: s, Req: c.Req}
+	call := s.callFor(c.Req)
 	var ops []command.Op
 	switch {
 	case changes && admin:

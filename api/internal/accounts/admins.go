@@ -11,8 +11,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// ShowAdmin responds with an admin user, the user's organizations and an access token.
-func (c *Call) ShowAdmin() (*wire.Response, error) {
+// serveShowAdmin responds with an admin user, the user's organizations and an access token.
+func serveShowAdmin(c *Call) (*wire.Response, error) {
 	shallow := c.Req.Query("shallow") == "true"
 	list, err := c.dir.OrganizationsOf(c.Req.Context(), c.Admin, !shallow)
 	if err != nil {
@@ -45,8 +45,8 @@ func (c *Call) ShowAdmin() (*wire.Response, error) {
 	return wire.Management("get admin user").Field("status", "ok").Field("data", object), nil
 }
 
-// CreateAdmin registers an admin user.
-func (c *Call) CreateAdmin() (*wire.Response, error) {
+// serveCreateAdmin registers an admin user.
+func serveCreateAdmin(c *Call) (*wire.Response, error) {
 	if err := c.MayRegister(); err != nil {
 		return nil, err
 	}
@@ -131,8 +131,8 @@ func (c *Call) customProperties(exclude []string) (map[string]json.RawMessage, e
 	return directory.CustomProperties(text, slices.Concat(adminFields, exclude)...)
 }
 
-// UpdateAdmin handles a PUT request that updates an admin user.
-func (c *Call) UpdateAdmin() (*wire.Response, error) {
+// serveUpdateAdmin handles a PUT request that updates an admin user.
+func serveUpdateAdmin(c *Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	username, name, email := a.Get("username"), a.Get("name"), a.Get("email")
 	old, next, password := a.Exact("oldpassword"), a.Exact("newpassword"), a.Exact("password")
@@ -233,9 +233,9 @@ func (c *Call) adminPatch(username, name, email string) (directory.Fields, error
 	return patch, nil
 }
 
-// AdminPassword handles PUT and POST requests that change an admin user's password. The old
+// serveAdminPassword handles PUT and POST requests that change an admin user's password. The old
 // password authorizes the request; the superuser does not need it.
-func (c *Call) AdminPassword() (*wire.Response, error) {
+func serveAdminPassword(c *Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	old, next := a.Exact("oldpassword"), a.Exact("newpassword")
 	if old == "" {
@@ -266,9 +266,9 @@ func (c *Call) AdminPassword() (*wire.Response, error) {
 	return wire.Management("set user password"), nil
 }
 
-// AdminOrganizations lists an admin user's organizations. Query parameters select deleted
+// serveAdminOrganizations lists an admin user's organizations. Query parameters select deleted
 // organizations or pending invitations instead.
-func (c *Call) AdminOrganizations() (*wire.Response, error) {
+func serveAdminOrganizations(c *Call) (*wire.Response, error) {
 	const action = "get user management"
 	respond := func(list []*directory.Organization, err error) (*wire.Response, error) {
 		names := make(map[string]string, len(list))

@@ -175,8 +175,9 @@ func (c *Call) checkCreateRule(a *directory.Account, patch directory.Fields) err
 	})
 }
 
-// Upgrade turns the calling anonymous user into a full user with an email address and a password.
-func (c *Call) Upgrade() (*wire.Response, error) {
+// serveUpgrade turns the calling anonymous user into a full user with an email address and a
+// password.
+func serveUpgrade(c *Call) (*wire.Response, error) {
 	a, err := c.credentialOwner(false)
 	if err != nil {
 		return nil, err

@@ -94,9 +94,9 @@ func (c *Call) redirects() (redirect.Allow, error) {
 	return app.Redirects()
 }
 
-// AuthorizeForm serves the sign-in form, or redirects to an identity provider if the request
+// serveAuthorizeForm serves the sign-in form, or redirects to an identity provider if the request
 // selects one.
-func (c *Call) AuthorizeForm() (*wire.Response, error) {
+func serveAuthorizeForm(c *Call) (*wire.Response, error) {
 	w, rejection, err := c.readAuthorization()
 	if err != nil || rejection != nil {
 		return rejection, err
@@ -124,9 +124,9 @@ func (c *Call) signInForm(w *authorization, message string) (*wire.Response, err
 	return page(c.pages.SignIn(c.visit(), w.SignIn)), nil
 }
 
-// Authorize handles a submitted sign-in form. On success, it redirects to the client with an
+// serveAuthorize handles a submitted sign-in form. On success, it redirects to the client with an
 // authorization code.
-func (c *Call) Authorize() (*wire.Response, error) {
+func serveAuthorize(c *Call) (*wire.Response, error) {
 	w, rejection, err := c.readAuthorization()
 	if err != nil || rejection != nil {
 		return rejection, err

@@ -1,7 +1,7 @@
-package management
+package accounts
 
 import (
-	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -10,8 +10,8 @@ import (
 )
 
 // showBranding returns the display name, return URL and email templates of an application.
-func (c *call) showBranding() (*wire.Response, error) {
-	b, err := accounts.BrandingOf(c.app)
+func showBranding(c *route.Call) (*wire.Response, error) {
+	b, err := BrandingOf(c.App)
 	if err != nil {
 		return nil, err
 	}
@@ -19,8 +19,8 @@ func (c *call) showBranding() (*wire.Response, error) {
 }
 
 // setBranding replaces the branding of an application.
-func (c *call) setBranding() (*wire.Response, error) {
-	if err := c.Req.LimitBody(4 * accounts.MaxBrandingBytes); err != nil { // JSON escapes lengthen the templates.
+func (s *Accounts) setBranding(c *route.Call) (*wire.Response, error) {
+	if err := c.Req.LimitBody(4 * MaxBrandingBytes); err != nil { // JSON escapes lengthen the templates.
 		return nil, err
 	}
 	text, err := c.Req.JSON()
@@ -30,15 +30,15 @@ func (c *call) setBranding() (*wire.Response, error) {
 	if jsontext.First(text) != '{' {
 		return nil, fault.New(fault.JSONMapping, "body must be a JSON object")
 	}
-	var b accounts.Branding
+	var b Branding
 	if err := schema.DecodeStrictly(text, &b); err != nil {
 		return nil, err
 	}
-	patch, err := c.BrandingPatch(c.Req.Context(), &c.app.Application, &b)
+	patch, err := s.BrandingPatch(c.Req.Context(), &c.App.Application, &b)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.Propose(command.UpdateEntity{Rules: command.Applications(), Target: command.Target{ID: c.app.ID}, Patch: patch.JSON()}); err != nil {
+	if _, err := c.Propose(command.UpdateEntity{Rules: command.Applications(), Target: command.Target{ID: c.App.ID}, Patch: patch.JSON()}); err != nil {
 		return nil, err
 	}
 	return wire.Management("put application branding").Field("data", b), nil

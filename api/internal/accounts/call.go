@@ -1,77 +1,55 @@
 package accounts
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
-	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// Call holds one request and the objects that its path identifies. Package management creates the
-// Call and authorizes the request before invoking a handler. Only a Call from [Accounts.NewCall]
-// can render pages.
+// Call holds the state of one request that concerns an account. Create it with [Accounts.NewCall].
 type Call struct {
+	*route.Call
 	*Accounts
 
-	Req   *wire.Request
-	Org   *directory.Organization // organization in a management path, or nil
-	Admin *directory.Account      // admin user that a management path identifies or the request created, or nil
-	Who   string                  // last user or organization name that appears in the request path, as the client wrote it
+	Who string // last user or organization name that appears in the request path, as the client wrote it
 
 	pages *pages.Site // hosted pages with the branding of the request's application
 
-	method, result string // labels of the request's sign-in attempt; see [Call.CountSignIn]
+	method, result string // labels of the request's sign-in attempt; see [Call.countSignIn]
 
-	proposed int  // number of commands proposed so far
 	recovery bool // whether this is a password reset or reactivation request
 }
 
-// NewCall returns the Call for a request.
-func (s *Accounts) NewCall(req *wire.Request) Call {
-	c := Call{Accounts: s, Req: req, pages: s.pages}
-	if app := req.App; app != nil {
+// NewCall returns the Call for a request to a route.
+func (s *Accounts) NewCall(rc *route.Call) *Call {
+	c := &Call{Call: rc, Accounts: s, pages: s.pages}
+	if app := rc.Req.App; app != nil {
 		c.pages = s.pages.WithBranding(app.DisplayName, app.ReturnURL)
 	}
 	return c
 }
 
-// Propose runs op and any additional operations as one atomic command in the management
-// application. It returns a rejection as an error. If the request has an idempotency key, a retry
-// returns the outcome of the first attempt.
-func (c *Call) Propose(op command.Op, then ...command.Op) (command.Outcome, error) {
-	return c.ProposeIn(entity.Management, 0, op, then...)
+// callFor returns the Call for a request that another package handles. It has no path segments.
+func (s *Accounts) callFor(req *wire.Request) *Call {
+	return s.NewCall(&route.Call{Req: req, Cluster: s.cluster, Directory: s.dir})
 }
 
-// ProposeIn is like [Call.Propose] but runs the command in app. now is the command's timestamp in
-// Unix milliseconds; 0 means the current time.
-func (c *Call) ProposeIn(app entity.AppID, now int64, op command.Op, then ...command.Op) (command.Outcome, error) {
-	if len(then) > 0 {
-		op = command.Together{First: op, Then: then}
+// handle adapts a handler to a route, and counts the sign-in that the request attempts.
+func (s *Accounts) handle(serve func(*Call) (*wire.Response, error)) route.Handler {
+	return func(rc *route.Call) (*wire.Response, error) {
+		c := s.NewCall(rc)
+		c.Who = cmp.Or(c.Segment("who"), c.Segment("user"), c.Segment("org"))
+		resp, err := serve(c)
+		c.countSignIn(err)
+		return resp, err
 	}
-	return c.run(command.Unrestricted(), command.Command{App: app, Time: now, Op: op})
 }
-
-// run proposes the request's next command, with the idempotency key if the request has one.
-func (c *Call) run(by command.Caller, cmd command.Command) (command.Outcome, error) {
-	key, named, err := c.Req.PrepareCommand(c.proposed)
-	if err != nil {
-		return command.Outcome{}, err
-	}
-	c.proposed++
-	if named {
-		cmd.Request, cmd.Idempotent = key.Command, &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}
-	}
-	return cluster.Run(c.Req.Context(), c.cluster, by, cmd)
-}
-
-// Now returns the time of the request, in Unix milliseconds.
-func (c *Call) Now() int64 { return c.Req.Time().UnixMilli() }
 
 // app returns the application that the request addresses, or entity.Management for a request about
 // admin users.
@@ -105,18 +83,6 @@ func (c *Call) workflow() entity.ID {
 		return c.Org.ID
 	}
 	return entity.ID{}
-}
-
-// IsSelf reports whether the caller is either the superuser or the admin user named in the path.
-func (c *Call) IsSelf() bool {
-	p := c.Req.Principal
-	return p.Kind == auth.Superuser || (p.Kind == auth.Admin && c.Admin != nil && p.ID == c.Admin.ID)
-}
-
-// NoAdminAccess returns the Unauthorized error for a caller that is neither the superuser nor the
-// admin user named in the path.
-func NoAdminAccess() error {
-	return fault.New(fault.Unauthorized, "No admin user access authorized")
 }
 
 // oauth converts InvalidGrant and UnauthorizedClient errors to the OAuth error format that token
@@ -189,6 +155,11 @@ func (c *Call) visit() pages.Visit {
 
 // IsHostedForm reports whether req submits a hosted form with a valid CSRF token.
 func (s *Accounts) IsHostedForm(req *wire.Request) bool {
-	c, form := s.NewCall(req), wire.Args{Req: req}
+	c, form := s.callFor(req), wire.Args{Req: req}
 	return req.Method() == "POST" && s.pages.HasValidToken(c.visit(), form.Get(pages.FormField))
+}
+
+// Resolver returns the resolver that authorizes requests according to the settings of s.
+func (s *Accounts) Resolver() *route.Resolver {
+	return &route.Resolver{Cluster: s.cluster, Directory: s.dir, Accounts: s, RevealAccounts: s.Config.RevealAccounts}
 }

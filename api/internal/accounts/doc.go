@@ -19,9 +19,9 @@
 //
 // Names are resolved by directory.FindAccount.
 //
-// The remaining files contain request handlers, most of which are methods of [Call]. Package
-// management defines the routes and their access rules. Package entities serves the other paths
-// under /{org}/{app}/users/{user}, using the hooks from [Accounts.Kinds].
+// The remaining files contain request handlers, whose routes are declared in routes.go. Package
+// entities serves the other paths under /{org}/{app}/users/{user}, using the hooks from
+// [Accounts.Kinds].
 //
 // Package password hashes and compares passwords, and package throttle delays repeated failed
 // attempts. Neither depends on this package.

@@ -82,9 +82,9 @@ func (c *Call) readAddressee(address string) (a *directory.Account, r authRecord
 	return a, r, state, err
 }
 
-// RequestEmailCode emails a sign-in code. The response does not depend on whether the account
+// serveRequestEmailCode emails a sign-in code. The response does not depend on whether the account
 // exists.
-func (c *Call) RequestEmailCode() (*wire.Response, error) {
+func serveRequestEmailCode(c *Call) (*wire.Response, error) {
 	args := wire.Args{Req: c.Req}
 	address := args.Get("email")
 	if args.Err != nil {

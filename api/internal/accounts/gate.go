@@ -80,7 +80,7 @@ func (c *Call) completeSignIn(a *directory.Account, to destination) (*wire.Respo
 		}
 	case step == stepCode && code != "" && to.page == nil:
 		c.result = resultSecondFactor
-		c.CountSignIn(nil)
+		c.countSignIn(nil)
 		c.startAttempt("mfa")
 		if err := retryOnConflict(func() error { return c.useCode(a, code) }); err != nil {
 			return nil, oauthMFA(err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -43,8 +44,8 @@ func readGrant(req *wire.Request) (grantRequest, error) {
 	return g, a.Err
 }
 
-// ManagementToken handles /management/token.
-func (c *Call) ManagementToken() (*wire.Response, error) {
+// serveManagementToken handles /management/token.
+func serveManagementToken(c *Call) (*wire.Response, error) {
 	g, err := readGrant(c.Req)
 	if err != nil {
 		return nil, err
@@ -201,18 +202,18 @@ func (c *Call) clientGrant(client *auth.Principal, life int64) (*wire.Response, 
 	return resp.Field("organization", org.Object()), nil
 }
 
-// Me handles /management/me. For a GET request with an admin user's token, it responds with the
-// user and the token. It treats other requests as token requests.
-func (c *Call) Me() (*wire.Response, error) {
+// serveMe handles /management/me. For a GET request with an admin user's token, it responds with
+// the user and the token. It treats other requests as token requests.
+func serveMe(c *Call) (*wire.Response, error) {
 	p := c.Req.Principal
 	if c.Req.Method() != "GET" || p.Kind == auth.Anonymous || p.Kind == auth.OrgClient || p.Kind == auth.AppClient {
-		return c.ManagementToken()
+		return serveManagementToken(c)
 	}
 	if !p.IsAdmin() {
-		return nil, NoAdminAccess()
+		return nil, route.NoAdminAccess()
 	}
 	if p.Token == "" { // The request used Basic authentication.
-		return c.ManagementToken()
+		return serveManagementToken(c)
 	}
 	admin, err := c.dir.Account(c.Req.Context(), entity.Management, p.ID.String())
 	if err != nil {
@@ -221,8 +222,8 @@ func (c *Call) Me() (*wire.Response, error) {
 	return c.tokenResponse(admin, currentGrant(p))
 }
 
-// ApplicationToken handles /{org}/{app}/token.
-func (c *Call) ApplicationToken() (*wire.Response, error) {
+// serveApplicationToken handles /{org}/{app}/token.
+func serveApplicationToken(c *Call) (*wire.Response, error) {
 	g, err := readGrant(c.Req)
 	if err != nil {
 		return nil, err
@@ -356,12 +357,12 @@ func (c *Call) refreshToken(ttl string, life int64) (*wire.Response, error) {
 	return c.tokenResponse(user, g)
 }
 
-// UserToken handles /{org}/{app}/users/{user}/token, which lets a caller with full access to the
-// application obtain an access token for any of its users. Application users cannot use this
+// serveUserToken handles /{org}/{app}/users/{user}/token, which lets a caller with full access to
+// the application obtain an access token for any of its users. Application users cannot use this
 // endpoint, even for their own account. If the caller used client credentials, rotating the client
 // secret revokes the issued token. The user's second factor is not checked, because the caller
 // could also remove it.
-func (c *Call) UserToken() (*wire.Response, error) {
+func serveUserToken(c *Call) (*wire.Response, error) {
 	if !c.Req.Access.Everything() {
 		if c.Req.Principal.Kind == auth.AppUser {
 			return nil, oauth(fault.New(fault.UnauthorizedClient, "application users cannot request user tokens"))

@@ -7,18 +7,12 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
-
-// NoOrganizationAccess returns the Unauthorized error for an organization that does not exist or
-// that the caller may not access.
-func NoOrganizationAccess() error {
-	return fault.New(fault.Unauthorized, "No organization access authorized")
-}
 
 // describeByName returns a user object that contains only the identifier from the request, so that
 // inviting a user reveals nothing else about the account.
@@ -122,11 +116,11 @@ func (c *Call) listInvitations() (*wire.Response, error) {
 // organization c.Org. The error does not reveal whether the organization exists.
 func (c *Call) requireInvitation() error {
 	if c.Org == nil || c.Admin == nil {
-		return NoOrganizationAccess()
+		return route.NoOrganizationAccess()
 	}
 	invited, err := c.dir.IsInvited(c.Req.Context(), c.Org.ID, c.Admin)
 	if err == nil && !invited {
-		err = NoOrganizationAccess()
+		err = route.NoOrganizationAccess()
 	}
 	return err
 }
@@ -134,9 +128,9 @@ func (c *Call) requireInvitation() error {
 // manages reports whether the caller may manage the members of the organization in the path.
 func (c *Call) manages() bool { return c.Org != nil && c.Req.Principal.Manages(c.Org.ID) }
 
-// JoinOrganization is like [Call.PutMember], but serves the route under the admin user's URL
+// serveJoinOrganization is like [servePutMember], but serves the route under the admin user's URL
 // instead of the organization's. An invited user sends this request to accept the invitation.
-func (c *Call) JoinOrganization() (*wire.Response, error) {
+func serveJoinOrganization(c *Call) (*wire.Response, error) {
 	const action = "add user to organization"
 	if !c.manages() {
 		if err := c.requireInvitation(); err != nil {
@@ -150,12 +144,12 @@ func (c *Call) JoinOrganization() (*wire.Response, error) {
 	return wire.Management(action).Field("data", object), err
 }
 
-// LeaveOrganization is like [Call.RemoveMember], but serves the route under the admin user's URL
-// instead of the organization's. An invited user sends this request to decline the invitation.
-func (c *Call) LeaveOrganization() (*wire.Response, error) {
+// serveLeaveOrganization is like [serveRemoveMember], but serves the route under the admin user's
+// URL instead of the organization's. An invited user sends this request to decline the invitation.
+func serveLeaveOrganization(c *Call) (*wire.Response, error) {
 	const action = "remove user from organization"
 	if c.manages() {
-		_, err := c.RemoveMember()
+		_, err := serveRemoveMember(c)
 		return wire.Management(action).Field("data", directory.NewOrganizationObject(c.Org, true)), err
 	}
 	if err := c.requireInvitation(); err != nil {
@@ -168,9 +162,9 @@ func (c *Call) LeaveOrganization() (*wire.Response, error) {
 	return wire.Management(action).Field("data", object), err
 }
 
-// RemoveMember removes an admin user from an organization, or withdraws an invitation. An
+// serveRemoveMember removes an admin user from an organization, or withdraws an invitation. An
 // invitation can be withdrawn even if the invited account has since been renamed or deleted.
-func (c *Call) RemoveMember() (*wire.Response, error) {
+func serveRemoveMember(c *Call) (*wire.Response, error) {
 	const action = "remove user from organization"
 	if removed, err := c.removeIfMember(); err != nil || removed {
 		if err != nil {

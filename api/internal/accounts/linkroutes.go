@@ -51,8 +51,8 @@ func newLinkObject(link *entity.IdentityLink) linkObject {
 	return linkObject{strings.TrimPrefix(link.Name(), entity.LinkRecordPrefix), cmp.Or(link.Provider, p.Service), p.issuer, p.ID, link.Email, link.Created}
 }
 
-// ListLinks lists the identity providers with which a user can sign in.
-func (c *Call) ListLinks() (*wire.Response, error) {
+// serveListLinks lists the identity providers with which a user can sign in.
+func serveListLinks(c *Call) (*wire.Response, error) {
 	a, err := c.credentialOwner(true)
 	if err != nil {
 		return nil, err
@@ -126,8 +126,9 @@ func (c *Call) linkableService(name string) (*Service, error) {
 	return s, err
 }
 
-// Link adds an identity provider to the caller's account. An anonymous user becomes a full user.
-func (c *Call) Link() (*wire.Response, error) {
+// serveLink adds an identity provider to the caller's account. An anonymous user becomes a full
+// user.
+func serveLink(c *Call) (*wire.Response, error) {
 	a, err := c.credentialOwner(false)
 	if err != nil {
 		return nil, err
@@ -177,8 +178,8 @@ func (c *Call) otherMethods(a *directory.Account) (passwordOrCode, passkeys bool
 	return len(a.Password.Value) > 0 || settings.EmailCode && a.EmailVerified(), settings.Passkeys != nil, err
 }
 
-// Unlink removes an identity provider from an account, unless it is the last way to sign in.
-func (c *Call) Unlink() (*wire.Response, error) {
+// serveUnlink removes an identity provider from an account, unless it is the last way to sign in.
+func serveUnlink(c *Call) (*wire.Response, error) {
 	a, err := c.credentialOwner(true)
 	if err != nil {
 		return nil, err

@@ -4,15 +4,16 @@ import (
 	"strconv"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// ListMembers responds with the members of an organization, or with its pending invitations if
+// serveListMembers responds with the members of an organization, or with its pending invitations if
 // invited=true.
-func (c *Call) ListMembers() (*wire.Response, error) {
+func serveListMembers(c *Call) (*wire.Response, error) {
 	if c.Req.Query("invited") == "true" {
 		return c.listInvitations()
 	}
@@ -27,12 +28,12 @@ func (c *Call) ListMembers() (*wire.Response, error) {
 	return wire.Management("get organization users").Field("data", list), nil
 }
 
-// ShowMember responds with one member of an organization. If the caller is that member or the
-// superuser, the response is the same as that of [Call.ShowAdmin]. For other callers, the response
+// serveShowMember responds with one member of an organization. If the caller is that member or the
+// superuser, the response is the same as that of [serveShowAdmin]. For other callers, the response
 // omits the access token and the member's other organizations.
-func (c *Call) ShowMember() (*wire.Response, error) {
+func serveShowMember(c *Call) (*wire.Response, error) {
 	if c.IsSelf() {
-		return c.ShowAdmin()
+		return serveShowAdmin(c)
 	}
 	m, err := c.dir.Describe(c.Req.Context(), c.Org.ID, true)
 	if err != nil {
@@ -46,9 +47,9 @@ func (c *Call) ShowMember() (*wire.Response, error) {
 	return wire.Management("get admin user").Field("status", "ok").Field("data", object), nil
 }
 
-// Invite creates an admin user as a member of the organization, or invites the existing admin user
-// who has the given email address.
-func (c *Call) Invite() (*wire.Response, error) {
+// serveInvite creates an admin user as a member of the organization, or invites the existing admin
+// user who has the given email address.
+func serveInvite(c *Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	email, password := a.Get("email"), a.Exact("password")
 	existing := true
@@ -66,7 +67,7 @@ func (c *Call) Invite() (*wire.Response, error) {
 		return nil, bad("email is required")
 	}
 	if existing {
-		if err := c.MayLookUp(email); err != nil {
+		if err := c.MayLookUp(c.Call, email); err != nil {
 			return nil, err
 		}
 		admin, err := c.dir.AccountBy(c.Req.Context(), entity.Management, "email", email)
@@ -127,9 +128,9 @@ func mapNotFound(err error) error {
 	return err
 }
 
-// PutMember invites an admin user to an organization. If the user is already a member and the
+// servePutMember invites an admin user to an organization. If the user is already a member and the
 // request has a body, it updates the account instead.
-func (c *Call) PutMember() (*wire.Response, error) {
+func servePutMember(c *Call) (*wire.Response, error) {
 	member, err := c.dir.IsMember(c.Req.Context(), c.Org.ID, c.Admin.ID)
 	if err != nil {
 		return nil, err
@@ -140,10 +141,10 @@ func (c *Call) PutMember() (*wire.Response, error) {
 			return nil, err
 		}
 		if hasFields && !c.IsSelf() {
-			return nil, NoAdminAccess()
+			return nil, route.NoAdminAccess()
 		}
 		if hasFields {
-			return c.UpdateAdmin()
+			return serveUpdateAdmin(c)
 		}
 	}
 	const action = "add user to organization"

@@ -26,8 +26,8 @@ func newSignInCounter(reg prometheus.Registerer) *prometheus.CounterVec {
 // counts as a failure unless c.result is set later.
 func (c *Call) startAttempt(method string) { c.method, c.result = method, resultFailure }
 
-// CountSignIn counts the request's sign-in attempt, if it made one. err is the handler's error.
-func (c *Call) CountSignIn(err error) {
+// countSignIn counts the request's sign-in attempt, if it made one. err is the handler's error.
+func (c *Call) countSignIn(err error) {
 	if c.method == "" {
 		return
 	}

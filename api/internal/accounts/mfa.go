@@ -3,6 +3,7 @@ package accounts
 import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -20,8 +21,8 @@ func (c *Call) requiresMFA(a *directory.Account) (bool, error) {
 	return err == nil && app.SignIn.RequireMFA, err
 }
 
-// ShowMFA responds with the state of an account's second factor.
-func (c *Call) ShowMFA() (*wire.Response, error) {
+// serveShowMFA responds with the state of an account's second factor.
+func serveShowMFA(c *Call) (*wire.Response, error) {
 	a, err := c.credentialOwner(true)
 	if err != nil {
 		return nil, err
@@ -61,8 +62,8 @@ func (c *Call) enrollee() (a *directory.Account, signingIn bool, err error) {
 	return p.account, true, err
 }
 
-// StartMFA starts to set up an authenticator app, and responds with its secret.
-func (c *Call) StartMFA() (*wire.Response, error) {
+// serveStartMFA starts to set up an authenticator app, and responds with its secret.
+func serveStartMFA(c *Call) (*wire.Response, error) {
 	a, signingIn, err := c.enrollee()
 	if err == nil && !signingIn {
 		err = c.requireRecentAuth(a)
@@ -78,9 +79,9 @@ func (c *Call) StartMFA() (*wire.Response, error) {
 	return wire.Management("set up second factor").Field("data", data).Header("Cache-Control", "no-store"), nil
 }
 
-// ConfirmMFA enables the authenticator app that [Call.StartMFA] set up. It revokes all sessions,
-// and responds with a new token and the recovery codes.
-func (c *Call) ConfirmMFA() (*wire.Response, error) {
+// serveConfirmMFA enables the authenticator app that [serveStartMFA] set up. It revokes all
+// sessions, and responds with a new token and the recovery codes.
+func serveConfirmMFA(c *Call) (*wire.Response, error) {
 	a, signingIn, err := c.enrollee()
 	if err != nil {
 		return nil, err
@@ -111,10 +112,10 @@ func (c *Call) ConfirmMFA() (*wire.Response, error) {
 	return resp.Field("recovery_codes", codes).Header("Cache-Control", "no-store"), nil
 }
 
-// RemoveMFA removes an account's second factor. The owner must send a code, and cannot remove a
-// factor that is required. A reset by an administrator also revokes the account's tokens, because a
-// lost device may hold one of them.
-func (c *Call) RemoveMFA() (*wire.Response, error) {
+// serveRemoveMFA removes an account's second factor. The owner must send a code, and cannot remove
+// a factor that is required. A reset by an administrator also revokes the account's tokens, because
+// a lost device may hold one of them.
+func serveRemoveMFA(c *Call) (*wire.Response, error) {
 	a, err := c.credentialOwner(true)
 	if err != nil {
 		return nil, err
@@ -159,8 +160,8 @@ func (c *Call) enabledFactor(a *directory.Account) (authRecord, error) {
 	return factor, err
 }
 
-// ReplaceRecoveryCodes replaces the caller's recovery codes, and responds with the new ones.
-func (c *Call) ReplaceRecoveryCodes() (*wire.Response, error) {
+// serveReplaceRecoveryCodes replaces the caller's recovery codes, and responds with the new ones.
+func serveReplaceRecoveryCodes(c *Call) (*wire.Response, error) {
 	a, err := c.credentialOwner(false)
 	if err != nil {
 		return nil, err
@@ -195,19 +196,20 @@ func (c *Call) ReplaceRecoveryCodes() (*wire.Response, error) {
 	return wire.Management("replace recovery codes").Field("recovery_codes", codes).Header("Cache-Control", "no-store"), nil
 }
 
-// ShowMFAPolicy reports whether an organization requires a second factor of its administrators.
-func (c *Call) ShowMFAPolicy() (*wire.Response, error) {
+// serveShowMFAPolicy reports whether an organization requires a second factor of its
+// administrators.
+func serveShowMFAPolicy(c *Call) (*wire.Response, error) {
 	policy, err := c.readRecord(c.Req.Context(), entity.Management, directory.MFAPolicyRecord(c.Org.ID))
 	return wire.Management("get second factor policy").Field("data", map[string]bool{"required": policy.exists()}), err
 }
 
-// SetMFAPolicy sets whether an organization requires a second factor of its administrators. The
-// caller must be the superuser or have a second factor, so that callers cannot lock themselves out
-// and a client secret cannot lift the requirement.
-func (c *Call) SetMFAPolicy() (*wire.Response, error) {
+// serveSetMFAPolicy sets whether an organization requires a second factor of its administrators.
+// The caller must be the superuser or have a second factor, so that callers cannot lock themselves
+// out and a client secret cannot lift the requirement.
+func serveSetMFAPolicy(c *Call) (*wire.Response, error) {
 	ctx, p := c.Req.Context(), c.Req.Principal
 	if !p.IsAdmin() {
-		return nil, NoAdminAccess()
+		return nil, route.NoAdminAccess()
 	}
 	body, err := c.Req.Object()
 	if err != nil {

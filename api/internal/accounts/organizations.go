@@ -134,13 +134,13 @@ func addresses(admins []*directory.Account) string {
 	return strings.Join(list, ", ")
 }
 
-// ActivateOrganization handles the link that the operator follows to approve an organization.
-func (c *Call) ActivateOrganization() (*wire.Response, error) {
+// serveActivateOrganization handles the link that the operator follows to approve an organization.
+func serveActivateOrganization(c *Call) (*wire.Response, error) {
 	return c.followOrganization(&linkPage{action: "activate organization", view: "management.organizations.organization.activate"})
 }
 
-// ConfirmOrganization handles the confirmation link that was sent to an organization's owner.
-func (c *Call) ConfirmOrganization() (*wire.Response, error) {
+// serveConfirmOrganization handles the confirmation link that was sent to an organization's owner.
+func serveConfirmOrganization(c *Call) (*wire.Response, error) {
 	return c.followOrganization(&linkPage{action: "confirm organization", view: "management.organizations.organization.confirm", confirm: true})
 }
 
@@ -213,9 +213,9 @@ func (c *Call) activateOrganization(org *directory.Organization, notify bool) er
 	}
 }
 
-// ReactivateOrganization resends an organization's activation emails, or activates the organization
-// if no approval or confirmation is required.
-func (c *Call) ReactivateOrganization() (*wire.Response, error) {
+// serveReactivateOrganization resends an organization's activation emails, or activates the
+// organization if no approval or confirmation is required.
+func serveReactivateOrganization(c *Call) (*wire.Response, error) {
 	if err := c.sendUnauthenticatedEmail(c.workflow(), func() error { return c.restartOrganizationActivation(c.Org) }); err != nil {
 		return nil, err
 	}

@@ -265,7 +265,7 @@ func (o *Outbox) startActivation(p *mailSubject, t signUpRules) (active bool) {
 // TooManyRequests error if the email would exceed a rate limit. If the commands are not applied,
 // the caller must call undo, so that the email does not count toward the limits.
 func (s *Accounts) TeamInvitationEmail(req *wire.Request, address, team, link string) (ops []command.Op, undo func(), err error) {
-	o := (&Call{Accounts: s, Req: req}).Outbox()
+	o := s.callFor(req).Outbox()
 	o.send("user-team-invitation", []Recipient{{Address: address}}, map[string]string{"team_name": team, "invitation_url": link})
 	return o.ops, o.refund, o.err
 }

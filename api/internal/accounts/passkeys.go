@@ -91,8 +91,8 @@ func (c *Call) passkeysOf(a *directory.Account) (list []passkey, err error) {
 	return list, nil
 }
 
-// ListPasskeys responds with an account's passkeys, oldest first.
-func (c *Call) ListPasskeys() (*wire.Response, error) {
+// serveListPasskeys responds with an account's passkeys, oldest first.
+func serveListPasskeys(c *Call) (*wire.Response, error) {
 	a, err := c.credentialOwner(true)
 	if err != nil {
 		return nil, err
@@ -109,8 +109,8 @@ func optionsResponse(action string, options map[string]any) *wire.Response {
 	return wire.Management(action).Field("data", map[string]any{"publicKey": options}).Header("Cache-Control", "no-store")
 }
 
-// StartPasskey responds with the options for creating a passkey.
-func (c *Call) StartPasskey() (*wire.Response, error) {
+// serveStartPasskey responds with the options for creating a passkey.
+func serveStartPasskey(c *Call) (*wire.Response, error) {
 	a, err := c.credentialOwner(false)
 	if err != nil {
 		return nil, err
@@ -139,8 +139,8 @@ func (c *Call) passkeyName(fallback string) (string, error) {
 	return name, args.Err
 }
 
-// AddPasskey stores the passkey that was created with the options from [Call.StartPasskey].
-func (c *Call) AddPasskey() (*wire.Response, error) {
+// serveAddPasskey stores the passkey that was created with the options from [serveStartPasskey].
+func serveAddPasskey(c *Call) (*wire.Response, error) {
 	if _, err := c.credentialOwner(false); err != nil {
 		return nil, err
 	}
@@ -254,8 +254,9 @@ func (c *Call) ownedPasskey(a *directory.Account, id string) (authRecord, passke
 	return r, p, err
 }
 
-// RenamePasskey changes the name of one of the caller's passkeys.
-func (c *Call) RenamePasskey(id string) (*wire.Response, error) {
+// serveRenamePasskey changes the name of one of the caller's passkeys.
+func serveRenamePasskey(c *Call) (*wire.Response, error) {
+	id := c.Segment("passkey")
 	a, err := c.credentialOwner(false)
 	if err != nil {
 		return nil, err
@@ -301,8 +302,9 @@ func (c *Call) checkNotOnlyPasskeys(a *directory.Account) ([]command.AuthChange,
 	return []command.AuthChange{manual.unchanged()}, err
 }
 
-// RemovePasskey deletes a passkey. The account's owner must authenticate again.
-func (c *Call) RemovePasskey(id string) (*wire.Response, error) {
+// serveRemovePasskey deletes a passkey. The account's owner must authenticate again.
+func serveRemovePasskey(c *Call) (*wire.Response, error) {
+	id := c.Segment("passkey")
 	a, err := c.credentialOwner(true)
 	if err == nil {
 		_, _, err = c.ownedPasskey(a, id)

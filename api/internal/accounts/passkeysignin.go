@@ -12,8 +12,8 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// PasskeyChallenge responds with the options for signing in with a passkey.
-func (c *Call) PasskeyChallenge() (*wire.Response, error) {
+// servePasskeyChallenge responds with the options for signing in with a passkey.
+func servePasskeyChallenge(c *Call) (*wire.Response, error) {
 	rp, err := c.relyingParty(destination{})
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -27,19 +28,19 @@ func (s *Accounts) mayRename(req *wire.Request, app entity.AppID, a *directory.A
 // MayLookUp applies the rate limit of [Accounts.mayClaim] when a member of the organization c.Org
 // looks up an admin user by name, because the response reveals whether that account exists. Looking
 // up another member of the organization is not limited.
-func (c *Call) MayLookUp(name string) error {
+func (s *Accounts) MayLookUp(c *route.Call, name string) error {
 	if c.Req.Principal.Kind == auth.Superuser || strings.EqualFold(name, "me") {
 		return nil
 	}
 	ctx := c.Req.Context()
-	a, err := c.dir.FindAccount(ctx, entity.Management, name)
+	a, err := s.dir.FindAccount(ctx, entity.Management, name)
 	if err != nil {
 		return err
 	}
 	if a != nil {
-		if member, err := c.dir.IsMember(ctx, c.Org.ID, a.ID); err != nil || member {
+		if member, err := s.dir.IsMember(ctx, c.Org.ID, a.ID); err != nil || member {
 			return err
 		}
 	}
-	return c.mayClaim(c.Req, entity.Management, name)
+	return s.mayClaim(c.Req, entity.Management, name)
 }

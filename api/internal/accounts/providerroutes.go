@@ -1,25 +1,25 @@
-package management
+package accounts
 
 import (
 	"cmp"
 	"encoding/json"
 
-	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // showProviders lists the identity providers of an application, without their secrets.
-func (c *call) showProviders() (*wire.Response, error) {
-	all, _, err := c.ProviderSettings(c.Req.Context(), c.app.ID)
+func (s *Accounts) showProviders(c *route.Call) (*wire.Response, error) {
+	all, _, err := s.ProviderSettings(c.Req.Context(), c.App.ID)
 	if err != nil {
 		return nil, err
 	}
-	parsed := map[string]*accounts.Provider{}
+	parsed := map[string]*Provider{}
 	for name, settings := range all {
-		if parsed[name], err = c.readProvider(name, settings); err != nil {
+		if parsed[name], err = readProvider(c, name, settings); err != nil {
 			return nil, err
 		}
 	}
@@ -28,23 +28,23 @@ func (c *call) showProviders() (*wire.Response, error) {
 
 // setProvider stores an application's settings for an identity provider. The settings do not appear
 // in the application entity.
-func (c *call) setProvider() (*wire.Response, error) {
-	name, err := accounts.ProviderName(c.Req.Query("provider_key"))
+func (s *Accounts) setProvider(c *route.Call) (*wire.Response, error) {
+	name, err := ProviderName(c.Req.Query("provider_key"))
 	if err != nil {
 		return nil, err
 	}
-	settings, err := c.providerFromBody()
+	settings, err := providerFromBody(c)
 	if err != nil {
 		return nil, err
 	}
-	parsed, err := c.readProvider(name, settings)
+	parsed, err := readProvider(c, name, settings)
 	if err == nil {
-		err = c.CheckProvider(c.Req.Context(), parsed)
+		err = s.CheckProvider(c.Req.Context(), parsed)
 	}
 	if err != nil {
 		return nil, err
 	}
-	err = c.changeProviders(func(all directory.Fields) error {
+	err = s.changeProviders(c, func(all directory.Fields) error {
 		all[name] = settings
 		return nil
 	})
@@ -52,28 +52,28 @@ func (c *call) setProvider() (*wire.Response, error) {
 		return nil, err
 	}
 	c.Req.Audit.Detail = name
-	return wire.Management("post signin provider configuration").Field("status", "ok").Field("data", map[string]*accounts.Provider{name: parsed}), nil
+	return wire.Management("post signin provider configuration").Field("status", "ok").Field("data", map[string]*Provider{name: parsed}), nil
 }
 
 // readProvider parses a provider's settings and adds the redirect URI that administrators must
 // register with the provider.
-func (c *call) readProvider(name string, settings []byte) (*accounts.Provider, error) {
-	p, err := accounts.ReadProvider(name, settings)
+func readProvider(c *route.Call, name string, settings []byte) (*Provider, error) {
+	p, err := ReadProvider(name, settings)
 	if err == nil && p.Issuer != "" {
-		p.RedirectURI = accounts.ReturnAddress(cmp.Or(c.app.BaseURL, c.Req.BaseURL()), c.app.OrganizationName, c.app.Name, name)
+		p.RedirectURI = ReturnAddress(cmp.Or(c.App.BaseURL, c.Req.BaseURL()), c.App.OrganizationName, c.App.Name, name)
 	}
 	return p, err
 }
 
 // providerFromBody reads a provider's settings from the request body.
-func (c *call) providerFromBody() (json.RawMessage, error) {
+func providerFromBody(c *route.Call) (json.RawMessage, error) {
 	body, err := c.Req.Object()
 	if err != nil {
 		return nil, err
 	}
 	for key, value := range body.Members() {
 		if value.IsObject() || value.IsArray() && key != "client_ids" {
-			err = illegalArgument("setting %q must be a string, a number or a boolean", fault.Ellipsize(key, 100))
+			err = bad("setting %q must be a string, a number or a boolean", fault.Ellipsize(key, 100))
 		}
 	}
 	if err != nil {
@@ -88,12 +88,12 @@ func (c *call) providerFromBody() (json.RawMessage, error) {
 
 // removeProvider deletes an application's settings for a provider, so that the server-wide settings
 // apply again.
-func (c *call) removeProvider() (*wire.Response, error) {
-	name, err := accounts.ProviderName(c.Req.Query("provider_key"))
+func (s *Accounts) removeProvider(c *route.Call) (*wire.Response, error) {
+	name, err := ProviderName(c.Req.Query("provider_key"))
 	if err != nil {
 		return nil, err
 	}
-	err = c.changeProviders(func(all directory.Fields) error {
+	err = s.changeProviders(c, func(all directory.Fields) error {
 		if all[name] == nil {
 			return fault.New(fault.EntityNotFound, "identity provider %s is not configured for this application", name)
 		}
@@ -107,8 +107,8 @@ func (c *call) removeProvider() (*wire.Response, error) {
 	return wire.Management("delete signin provider configuration").Field("status", "ok"), nil
 }
 
-func (c *call) changeProviders(edit func(all directory.Fields) error) error {
-	return c.ChangeProviders(c.Req.Context(), c.app.ID, func(op command.Op) error {
+func (s *Accounts) changeProviders(c *route.Call, edit func(all directory.Fields) error) error {
+	return s.ChangeProviders(c.Req.Context(), c.App.ID, func(op command.Op) error {
 		_, err := c.Propose(op)
 		return err
 	}, edit)

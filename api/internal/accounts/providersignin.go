@@ -107,9 +107,10 @@ func unavailableMessage(p *Provider) string {
 	return p.Button + " is unavailable or does not recognize this application. Please try again later or use another sign-in method."
 }
 
-// Return handles the callback from an identity provider. If the user authenticated, it redirects to
-// the client as after a password sign-in. Otherwise it renders the sign-in form again.
-func (c *Call) Return(name string) (*wire.Response, error) {
+// serveReturn handles the callback from an identity provider. If the user authenticated, it
+// redirects to the client as after a password sign-in. Otherwise it renders the sign-in form again.
+func serveReturn(c *Call) (*wire.Response, error) {
+	name := c.Segment("provider")
 	c.startAttempt("provider")
 	a := wire.Args{Req: c.Req}
 	state, code, iss, providerError := a.Get("state"), a.Get("code"), a.Get("iss"), a.Get("error")

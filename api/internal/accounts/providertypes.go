@@ -66,17 +66,18 @@ func (p *Provider) AppleKey() *idp.AppleKey {
 	return &idp.AppleKey{TeamID: p.TeamID, KeyID: p.KeyID, PEM: p.PrivateKey}
 }
 
-// appleNameField is the callback parameter in which [Call.RelayCallback] passes on a user's name.
+// appleNameField is the callback parameter in which [serveRelayCallback] passes on a user's name.
 const appleNameField = "name"
 
-// maxCallbackQuery is the maximum length of the query that [Call.RelayCallback] builds.
+// maxCallbackQuery is the maximum length of the query that [serveRelayCallback] builds.
 const maxCallbackQuery = 6 << 10
 
-// RelayCallback handles a provider's callback in the form_post response mode by redirecting the
-// browser to [Call.Return]. Browsers do not send the SameSite=Lax sign-in cookie with a cross-site
-// POST, but they do send it with the GET that follows. RelayCallback trusts and changes nothing, so
-// a forged POST achieves no more than a link to the callback URL.
-func (c *Call) RelayCallback(name string) (*wire.Response, error) {
+// serveRelayCallback handles a provider's callback in the form_post response mode by redirecting
+// the browser to [serveReturn]. Browsers do not send the SameSite=Lax sign-in cookie with a
+// cross-site POST, but they do send it with the GET that follows. RelayCallback trusts and changes
+// nothing, so a forged POST achieves no more than a link to the callback URL.
+func serveRelayCallback(c *Call) (*wire.Response, error) {
+	name := c.Segment("provider")
 	name, err := ProviderName(name)
 	if err != nil {
 		return nil, err

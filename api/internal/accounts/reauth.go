@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -44,7 +45,7 @@ func (c *Call) credentialOwner(allowAdmin bool) (a *directory.Account, err error
 	switch {
 	case c.isOwner(a):
 	case !admin || !allowAdmin:
-		return nil, fault.New(fault.Unauthorized, "only the owner of the account can make this request")
+		return nil, route.NotAccountOwner()
 	case a == nil:
 		return nil, fault.New(fault.ServiceResourceNotFound, "Service resource not found")
 	}
@@ -58,7 +59,7 @@ func (c *Call) credentialOwner(allowAdmin bool) (a *directory.Account, err error
 // session. If the verification replaces a legacy password hash, a receives the new hash.
 func (c *Call) requireRecentAuth(a *directory.Account) error {
 	if !c.isOwner(a) {
-		return fault.New(fault.Unauthorized, "only the owner of the account can make this request")
+		return route.NotAccountOwner()
 	}
 	if a.Anonymous {
 		return anonymousError("add credentials")

@@ -14,16 +14,16 @@ import (
 
 const actionReset = "reset user password"
 
-// ResetForm serves the form for requesting a password reset.
-func (c *Call) ResetForm() (*wire.Response, error) {
+// serveResetForm serves the form for requesting a password reset.
+func serveResetForm(c *Call) (*wire.Response, error) {
 	if customURL := c.view("management.users.resetpw", entity.ID{}); customURL != "" && c.Req.App == nil {
 		return wire.Found(customURL), nil
 	}
 	return page(c.pages.ResetRequest(c.visit(), pages.ResetRequest{})), nil
 }
 
-// RequestReset sends a password reset link to an admin user or application user.
-func (c *Call) RequestReset() (*wire.Response, error) {
+// serveRequestReset sends a password reset link to an admin user or application user.
+func serveRequestReset(c *Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	who := a.Get("email")
 	json, err := c.formWantsJSON()
@@ -116,9 +116,9 @@ func (c *Call) hint(a *directory.Account) string {
 	return a.DeliveryEmail
 }
 
-// AccountForm serves the page that a password reset or address verification link opens. If the
+// serveAccountForm serves the page that a password reset or address verification link opens. If the
 // token is missing or invalid, it serves the form for requesting a new link.
-func (c *Call) AccountForm() (*wire.Response, error) {
+func serveAccountForm(c *Call) (*wire.Response, error) {
 	a, err := c.account()
 	if err != nil {
 		return nil, err
@@ -144,8 +144,8 @@ func (c *Call) AccountForm() (*wire.Response, error) {
 	return page(c.pages.ResetAccount(c.visit(), pages.ResetAccount{Email: c.hint(a), Message: message})), nil
 }
 
-// Reset handles the submission of the forms that [Call.AccountForm] serves.
-func (c *Call) Reset() (*wire.Response, error) {
+// serveReset handles the submission of the forms that [serveAccountForm] serves.
+func serveReset(c *Call) (*wire.Response, error) {
 	account, err := c.account()
 	if err != nil {
 		return nil, err

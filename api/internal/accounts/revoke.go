@@ -6,14 +6,15 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// RevokeTokens revokes all tokens of an account.
-func (c *Call) RevokeTokens() (*wire.Response, error) {
+// serveRevokeTokens revokes all tokens of an account.
+func serveRevokeTokens(c *Call) (*wire.Response, error) {
 	a, err := c.revocable(&accessToken{})
 	if err != nil {
 		return nil, err
@@ -24,7 +25,7 @@ func (c *Call) RevokeTokens() (*wire.Response, error) {
 	if c.Req.App != nil {
 		by = entities.CallerOf(c.Req)
 	}
-	_, err = c.run(by, command.Command{App: a.App, Op: followedBy(revokeAll(a.App, a.ID), []command.Op{revokeAllSessions(a.ID)})})
+	_, err = c.Run(by, command.Command{App: a.App, Op: followedBy(revokeAll(a.App, a.ID), []command.Op{revokeAllSessions(a.ID)})})
 	if fault.Is(err, fault.ServiceResourceNotFound) {
 		err = entities.NotFound() // Respond as if the user did not exist.
 	}
@@ -34,9 +35,9 @@ func (c *Call) RevokeTokens() (*wire.Response, error) {
 	return wire.Management("revoked user tokens"), nil
 }
 
-// RevokeToken revokes one token of an account. The caller must either possess the token or be
+// serveRevokeToken revokes one token of an account. The caller must either possess the token or be
 // allowed to revoke all of the account's tokens.
-func (c *Call) RevokeToken() (*wire.Response, error) {
+func serveRevokeToken(c *Call) (*wire.Response, error) {
 	args := wire.Args{Req: c.Req}
 	text := args.Get("token")
 	if args.Err != nil {
@@ -83,7 +84,7 @@ func (p *accessToken) belongsTo(a *directory.Account) bool {
 func (c *Call) revocable(token *accessToken) (*directory.Account, error) {
 	if c.Req.App == nil {
 		if !token.belongsTo(c.Admin) && !c.IsSelf() {
-			return nil, NoAdminAccess()
+			return nil, route.NoAdminAccess()
 		}
 		return c.Admin, nil
 	}

@@ -8,12 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Default and maximum number of sessions per page.
@@ -44,33 +42,15 @@ func (s *Accounts) storeToken(ctx context.Context, app entity.AppID, put command
 	return err
 }
 
-// sessionsAccount returns the account whose sessions the path names, and whether it is the caller's
-// own. An application user's sessions are available only to that user and to callers with full
-// access; path permissions do not apply. Package management authorizes requests for administrators.
+// sessionsAccount returns the account whose sessions the path names, and whether the request itself
+// belongs to one of them.
 func (c *Call) sessionsAccount() (a *directory.Account, own bool, err error) {
-	p := c.Req.Principal
-	switch {
-	case c.Req.App == nil:
-		a, own = c.Admin, p.ID == c.Admin.ID
-	case c.Req.Access.Everything():
-		a, err = c.dir.Account(c.Req.Context(), c.app(), c.Who)
-	default:
-		if own = p.Kind == auth.AppUser && p.App == c.Req.App.ID; own {
-			who := c.Who
-			if strings.EqualFold(who, "me") {
-				who = p.ID.String()
-			}
-			a, err = c.dir.FindAccount(c.Req.Context(), c.app(), who)
-		}
-		if err == nil && (a == nil || a.ID != p.ID) {
-			err = fault.New(fault.Unauthorized, "sessions are available only to their user and to administrators")
-		}
-	}
-	return a, own && p.Token != "", err
+	a, err = c.credentialOwner(true)
+	return a, c.isOwner(a) && c.Req.Principal.Token != "", err
 }
 
-// ListSessions returns one page of an account's sessions.
-func (c *Call) ListSessions() (*wire.Response, error) {
+// serveListSessions returns one page of an account's sessions.
+func serveListSessions(c *Call) (*wire.Response, error) {
 	a, own, err := c.sessionsAccount()
 	if err != nil {
 		return nil, err
@@ -120,9 +100,10 @@ func sessionsPage(req *wire.Request) (from entity.ID, limit int, err error) {
 	return from, limit, nil
 }
 
-// RevokeSession revokes the session with the given ID. The ID "others" means all of the account's
-// sessions except the one that makes the request.
-func (c *Call) RevokeSession(id string) (*wire.Response, error) {
+// serveRevokeSession revokes the session with the given ID. The ID "others" means all of the
+// account's sessions except the one that makes the request.
+func serveRevokeSession(c *Call) (*wire.Response, error) {
+	id := c.Segment("session")
 	a, own, err := c.sessionsAccount()
 	if err != nil {
 		return nil, err

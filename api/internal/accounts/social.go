@@ -23,9 +23,10 @@ type Service struct {
 	issuer string // issuer of an application's own provider; empty for a server-wide provider
 }
 
-// Social handles /{org}/{app}/auth/{service}, which exchanges an identity provider's token for an
-// access token.
-func (c *Call) Social(service string) (*wire.Response, error) {
+// serveSocial handles /{org}/{app}/auth/{service}, which exchanges an identity provider's token for
+// an access token.
+func serveSocial(c *Call) (*wire.Response, error) {
+	service := c.Segment("service")
 	c.startAttempt("provider")
 	s, err := c.service(strings.ToLower(service))
 	if err != nil {

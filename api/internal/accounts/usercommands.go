@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -16,6 +17,26 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/legacyhash"
 )
+
+// userOperations documents the requests for a user that the data route passes to this package.
+func userOperations() []route.Route {
+	return route.DataOperations([]route.Route{{
+		Pattern: "PUT " + route.User + "/password",
+		Doc:     "Changes the password of a user.", Body: `{"oldpassword": "secret", "newpassword": "a better one"}`, BodyRequired: true,
+	}, {
+		Pattern: "POST " + route.User + "/setpin",
+		Doc:     "Sets the PIN of a user.", Body: `{"pin": "1234", "password": "secret"}`,
+	}, {
+		Pattern: "POST " + route.User + "/sendpin",
+		Doc:     "Sends a user's PIN to that user by email.",
+	}, {
+		Pattern: "POST " + route.User + "/deactivate",
+		Doc:     "Deactivates a user and revokes the user's tokens.",
+	}, {
+		Pattern: "GET,PUT " + route.User + "/credentials", Flags: route.ClosedToActions,
+		Doc: "Exports or imports a user's password hash. Requires the superuser.", Response: `{"credentials": {}}`,
+	}})
+}
 
 const maxSecret = 4096 // maximum length of an imported password hash, in bytes
 
@@ -156,7 +177,7 @@ func (s *Accounts) sendPin(c *entities.Call) (*wire.Response, error) {
 	if a.DeliveryEmail == "" {
 		return nil, bad("user has no email address")
 	}
-	o := (&Call{Accounts: s, Req: c.Req}).Outbox()
+	o := s.callFor(c.Req).Outbox()
 	o.send("user-pin", recipientsOf([]*directory.Account{a}), map[string]string{"pin": pin})
 	if err := o.flush(); err != nil {
 		return nil, err

@@ -238,7 +238,7 @@ func (s *Accounts) activationCommands(c *entities.Call, create *command.NewEntit
 		return nil, nil, err
 	}
 	a.DeliveryEmail = a.Email
-	call := &Call{Accounts: s, Req: c.Req}
+	call := s.callFor(c.Req)
 	o := call.Outbox()
 	o.now = max(o.now, a.Created)
 	o.startActivation(call.mailSubject(a, call.workflow()), t)
@@ -377,7 +377,7 @@ func (s *Accounts) password(c *entities.Call, segment string) (*wire.Response, e
 		who = c.Req.Principal.ID.String()
 	}
 	next := NewPassword{Old: old, New: password, Force: force, Token: c.Req.Principal.Token}
-	if err := (&Call{Accounts: s, Req: c.Req}).SetPassword(c.Req.App.Number, who, next); err != nil {
+	if err := s.callFor(c.Req).SetPassword(c.Req.App.Number, who, next); err != nil {
 		return nil, err
 	}
 	return wire.Management("set user password"), nil

@@ -1,4 +1,6 @@
-package management
+// Package apikeys serves the routes that create, list and revoke the API keys of organizations and
+// applications. Package directory authenticates the keys.
+package apikeys
 
 import (
 	"cmp"
@@ -10,6 +12,7 @@ import (
 	"unicode"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -17,7 +20,28 @@ import (
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
-const organizationKeysPath, applicationKeysPath = "/management/orgs/{org}/keys", anApp + "/keys"
+// Routes returns the routes that manage API keys. They are closed to the keys themselves.
+func Routes() []route.Route {
+	const aKey = `"id": ` + route.ExampleID + `, "name": "reports", "suffix": "9f3c", "fullAccess": false, "roles": ["staff"], "permissions": ["get:/orders/**"], ` +
+		`"creator": ` + route.ExampleID + `, "created": 1797634290000, "expires": 4102444800000`
+	return []route.Route{{
+		Pattern: "GET " + route.Org + "/keys", Aliases: []string{route.App + "/keys"}, Handle: listAPIKeys, Needs: route.Registry,
+		Allow: route.Members, Audit: route.NotAudited,
+		Doc: "Lists API keys, without the keys themselves.", Response: `{"data": [{` + aKey + `, "lastUsed": 1797634290000}]}`,
+	}, {
+		Pattern: "POST " + route.Org + "/keys", Aliases: []string{route.App + "/keys"}, Handle: createAPIKey, Needs: route.Registry,
+		Allow: route.Members, Audit: "key.create",
+		Doc: "Creates an API key, which only this response contains. Requires `permissions`, `roles` (for applications only) or " +
+			"`\"fullAccess\": true`.",
+		Body: `{"name": "reports", "permissions": ["get:/orders/**"], "expires": 4102444800000}`, BodyRequired: true,
+		Response: `{"data": {` + aKey + `, "key": "trellis_…"}}`,
+	}, {
+		Pattern: "DELETE " + route.Org + "/keys/{key}", Aliases: []string{route.App + "/keys/{key}"}, Handle: revokeAPIKey,
+		Needs: route.Registry,
+		Allow: route.Members, Audit: "key.revoke",
+		Doc: "Revokes the API key with the given ID.",
+	}}
+}
 
 // Limits on the definition of an API key.
 const (
@@ -26,30 +50,6 @@ const (
 	maxKeyRoles   = 16
 	maxKeyExpiry  = 253402300799999 // end of the year 9999, in Unix milliseconds
 )
-
-func apiKeyRoutes() (routes []Route) {
-	for _, path := range []string{organizationKeysPath, applicationKeysPath} {
-		routes = append(routes,
-			Route{"GET", path, Members, 0, (*call).listAPIKeys, nil},
-			Route{"POST", path, Members, 0, (*call).createAPIKey, nil},
-			Route{"DELETE", path + "/{key}", Members, 0, (*call).revokeAPIKey, nil})
-	}
-	return routes
-}
-
-func apiKeyDescriptions() []wire.Description {
-	const aKey = `"id": ` + anID + `, "name": "reports", "suffix": "9f3c", "fullAccess": false, "roles": ["staff"], "permissions": ["get:/orders/**"], ` +
-		`"creator": ` + anID + `, "created": 1797634290000, "expires": 4102444800000`
-	return []wire.Description{
-		{Routes: on(get, organizationKeysPath, applicationKeysPath), Doc: "Lists API keys, without the keys themselves.", Response: `{"data": [{` + aKey + `, "lastUsed": 1797634290000}]}`},
-		{
-			Routes: on(post, organizationKeysPath, applicationKeysPath), Body: `{"name": "reports", "permissions": ["get:/orders/**"], "expires": 4102444800000}`, BodyRequired: true,
-			Doc:      "Creates an API key, which only this response contains. Requires `permissions`, `roles` (for applications only) or `\"fullAccess\": true`.",
-			Response: `{"data": {` + aKey + `, "key": "trellis_…"}}`,
-		},
-		{Routes: on(remove, organizationKeysPath+"/{key}", applicationKeysPath+"/{key}"), Doc: "Revokes the API key with the given ID."},
-	}
-}
 
 // keyObject is an API key in a response.
 type keyObject struct {
@@ -71,15 +71,15 @@ func newKeyObject(k *entity.APIKey) keyObject {
 }
 
 // keyOwner returns the organization or application whose keys the path names.
-func (c *call) keyOwner() entity.ID {
-	if c.app != nil {
-		return c.app.ID
+func keyOwner(c *route.Call) entity.ID {
+	if c.App != nil {
+		return c.App.ID
 	}
 	return c.Org.ID
 }
 
-func (c *call) listAPIKeys() (*wire.Response, error) {
-	list, err := c.dir.APIKeys(c.Req.Context(), c.keyOwner())
+func listAPIKeys(c *route.Call) (*wire.Response, error) {
+	list, err := c.Directory.APIKeys(c.Req.Context(), keyOwner(c))
 	if err == nil {
 		err = c.Req.ReserveResponse(len(list) * maxKeyRequest)
 	}
@@ -94,14 +94,14 @@ func (c *call) listAPIKeys() (*wire.Response, error) {
 	return wire.Management("get API keys").Field("data", objects), nil
 }
 
-func (c *call) createAPIKey() (*wire.Response, error) {
+func createAPIKey(c *route.Call) (*wire.Response, error) {
 	body, err := c.Req.JSON()
 	if err != nil {
 		return nil, err
 	}
-	k, err := parseAPIKey(body, c.app != nil, c.Now())
+	k, err := parseAPIKey(body, c.App != nil, c.Now())
 	if err == nil && len(k.Roles) > 0 {
-		err = c.dir.RequireRoles(c.Req.Context(), c.app, k.Roles)
+		err = c.Directory.RequireRoles(c.Req.Context(), c.App, k.Roles)
 	}
 	if err != nil {
 		return nil, err
@@ -109,13 +109,13 @@ func (c *call) createAPIKey() (*wire.Response, error) {
 	c.Req.Audit.Detail = k.Name + ": " + describeAccess(&k)
 	var entropy [auth.APIKeyEntropy]byte
 	_, _ = rand.Read(entropy[:]) // rand.Read never returns an error.
-	text := auth.NewAPIKey(c.keyOwner(), entropy)
+	text := auth.NewAPIKey(keyOwner(c), entropy)
 	k.Hash, k.Suffix, k.Creator = sha256.Sum256([]byte(text)), text[len(text)-4:], c.Req.Principal.ID
-	if _, err := c.Propose(command.CreateAPIKey{Owner: c.keyOwner(), Key: k}); err != nil {
+	if _, err := c.Propose(command.CreateAPIKey{Owner: keyOwner(c), Key: k}); err != nil {
 		return nil, err
 	}
 	// If the request repeats an idempotency key, the command had no effect and text is not valid.
-	list, err := c.dir.APIKeys(c.Req.Context(), c.keyOwner())
+	list, err := c.Directory.APIKeys(c.Req.Context(), keyOwner(c))
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func describeAccess(k *entity.APIKey) string {
 // parseAPIKey parses and validates the body of a request that creates an API key.
 func parseAPIKey(body []byte, forApplication bool, now int64) (k entity.APIKey, err error) {
 	if len(body) > maxKeyRequest {
-		return k, illegalArgument("the definition of an API key must be at most %d bytes long", maxKeyRequest)
+		return k, fault.New(fault.IllegalArgument, "the definition of an API key must be at most %d bytes long", maxKeyRequest)
 	}
 	var in struct {
 		Name        string   `json:"name"`
@@ -154,7 +154,7 @@ func parseAPIKey(body []byte, forApplication bool, now int64) (k entity.APIKey, 
 		Expires     *int64   `json:"expires"`
 	}
 	if json.Unmarshal(body, &in) != nil {
-		return k, illegalArgument("body must be a JSON object with name (string), fullAccess (boolean), roles and permissions (lists of strings), and expires (integer)")
+		return k, fault.New(fault.IllegalArgument, "body must be a JSON object with name (string), fullAccess (boolean), roles and permissions (lists of strings), and expires (integer)")
 	}
 	for m := range jsontext.Members(body) {
 		if err := fault.CheckKnown("property", m.Name(), "name", "fullAccess", "roles", "permissions", "expires"); err != nil {
@@ -167,15 +167,15 @@ func parseAPIKey(body []byte, forApplication bool, now int64) (k entity.APIKey, 
 	}
 	switch limited := len(in.Roles)+len(in.Permissions) > 0; {
 	case k.Name == "" || len(k.Name) > maxKeyName || strings.ContainsFunc(k.Name, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return k, illegalArgument("name must be 1 to %d bytes of printable characters", maxKeyName)
+		return k, fault.New(fault.IllegalArgument, "name must be 1 to %d bytes of printable characters", maxKeyName)
 	case limited == in.FullAccess:
-		return k, illegalArgument(`an API key must have either "fullAccess": true, or permissions or roles`)
+		return k, fault.New(fault.IllegalArgument, `an API key must have either "fullAccess": true, or permissions or roles`)
 	case len(in.Roles) > 0 && !forApplication:
-		return k, illegalArgument("an organization's key cannot have roles, because roles belong to one application; use permissions")
+		return k, fault.New(fault.IllegalArgument, "an organization's key cannot have roles, because roles belong to one application; use permissions")
 	case len(in.Roles) > maxKeyRoles:
-		return k, illegalArgument("too many roles (maximum %d)", maxKeyRoles)
+		return k, fault.New(fault.IllegalArgument, "too many roles (maximum %d)", maxKeyRoles)
 	case in.Expires != nil && (k.Expires <= now || k.Expires > maxKeyExpiry):
-		return k, illegalArgument("expires must be a future time in milliseconds since the Unix epoch; omit it for a key that never expires")
+		return k, fault.New(fault.IllegalArgument, "expires must be a future time in milliseconds since the Unix epoch; omit it for a key that never expires")
 	}
 	for _, text := range in.Permissions {
 		p, err := auth.ParsePermission(text)
@@ -183,22 +183,22 @@ func parseAPIKey(body []byte, forApplication bool, now int64) (k entity.APIKey, 
 			return k, err
 		}
 		if ops, _, ok := strings.Cut(strings.TrimSpace(text), ":"); !ok || ops == "" || ops[0] == '/' {
-			return k, illegalArgument(`permission %.100q must start with its operations, as in "get:/orders/**" or "get,post,put,delete:/orders/**"`, text)
+			return k, fault.New(fault.IllegalArgument, `permission %.100q must start with its operations, as in "get:/orders/**" or "get,post,put,delete:/orders/**"`, text)
 		}
 		if strings.Contains(p.String(), "${user}") {
-			return k, illegalArgument("permissions of an API key must not contain ${user}, because a key is not a user")
+			return k, fault.New(fault.IllegalArgument, "permissions of an API key must not contain ${user}, because a key is not a user")
 		}
 		k.Permissions = append(k.Permissions, p.String())
 	}
 	return k, auth.CheckSize(k.Permissions)
 }
 
-func (c *call) revokeAPIKey() (*wire.Response, error) {
-	id, ok := entity.ParseID(c.segment("key"))
+func revokeAPIKey(c *route.Call) (*wire.Response, error) {
+	id, ok := entity.ParseID(c.Segment("key"))
 	if !ok { // Do not repeat the segment, because it may be the key itself.
-		return nil, illegalArgument("the path must end with the ID of an API key")
+		return nil, fault.New(fault.IllegalArgument, "the path must end with the ID of an API key")
 	}
-	list, err := c.dir.APIKeys(c.Req.Context(), c.keyOwner())
+	list, err := c.Directory.APIKeys(c.Req.Context(), keyOwner(c))
 	if err != nil {
 		return nil, err
 	}
@@ -207,7 +207,7 @@ func (c *call) revokeAPIKey() (*wire.Response, error) {
 			c.Req.Audit.Target, c.Req.Audit.Detail = id.String(), k.Name+": "+describeAccess(k)
 		}
 	}
-	if _, err := c.Propose(command.RevokeAPIKey{Owner: c.keyOwner(), ID: id}); err != nil {
+	if _, err := c.Propose(command.RevokeAPIKey{Owner: keyOwner(c), ID: id}); err != nil {
 		return nil, err
 	}
 	return wire.Management("revoke API key"), nil

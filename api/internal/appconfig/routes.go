@@ -1,23 +1,45 @@
-package management
+package appconfig
 
 import (
 	"cmp"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/appconfig"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-func (c *call) configService() *appconfig.Service {
-	return &appconfig.Service{Cluster: c.Parts.Cluster, Directory: c.dir, Accounts: c.Accounts, Webhooks: c.Webhooks, Schemas: c.Schemas}
+// Routes returns the routes that read and apply configurations.
+func (s *Service) Routes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET " + route.App + "/config", Handle: s.showConfig, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc:      "Returns the declarative configuration of an application, without defaults and secrets.",
+		Response: `{"data": {"version": 1, "access": "owner"}, "etag": "1.mxtl1jdc"}`,
+	}, {
+		Pattern: "PUT " + route.App + "/config", Handle: s.applyConfig, Needs: route.AppData, BodyBytes: route.LargeBody,
+		Allow: route.Members | route.APIKeys, Audit: "application.apply", Flags: route.Conditional,
+		Doc: "Makes an application match a configuration. Each change also has `from` and `to`, of any JSON type. Supports `If-Match`.",
+		Query: []route.Parameter{
+			{"dryRun", "false", "if true, only validate the configuration and report the changes"},
+			{"prune", "false", "if true, drop the collections, roles, providers and webhooks that the configuration omits"},
+			{"allowDestructive", "false", "if true, allow changes that delete or expose data"},
+		},
+		Body: `{"version": 1, "access": "owner", "collections": {"lists": {"rules": {"read": "true"}}}}`, BodyRequired: true,
+		Response: `{"data": {"changes": [{"path": "access", "destructive": false}], "unmanaged": ["roles.editor"], "warnings": []}}`,
+	}, {
+		Pattern: "DELETE " + route.App + "/collections/{collection}", Handle: s.dropCollection, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "collection.drop",
+		Doc:   "Drops a data collection with its entities, files and settings, in the background.",
+		Query: []route.Parameter{{"confirm", "lists", "name of the collection"}},
+	}}
 }
 
 // showConfig returns the declarative configuration of an application.
-func (c *call) showConfig() (*wire.Response, error) {
-	doc, etag, err := c.configService().Read(c.Req, c.app)
+func (s *Service) showConfig(c *route.Call) (*wire.Response, error) {
+	doc, etag, err := s.Read(c.Req, c.App)
 	if err != nil {
 		return nil, err
 	}
@@ -26,22 +48,22 @@ func (c *call) showConfig() (*wire.Response, error) {
 }
 
 // applyConfig makes an application match the configuration in the request body.
-func (c *call) applyConfig() (*wire.Response, error) {
-	o := appconfig.Options{By: cmp.Or(c.Req.Principal.Email, "generic credentials")}
+func (s *Service) applyConfig(c *route.Call) (*wire.Response, error) {
+	o := Options{By: cmp.Or(c.Req.Principal.Email, "generic credentials")}
 	flags := map[string]*bool{"dryRun": &o.DryRun, "prune": &o.Prune, "allowDestructive": &o.AllowDestructive}
 	params := entities.Params{URLQuery: c.Req}
 	for _, name := range c.Req.QueryNames() { // A misspelled dryRun must not apply the changes.
 		switch value := strings.ToLower(c.Req.Query(name)); {
 		case flags[name] == nil && params.Neutral(name):
 		case flags[name] == nil:
-			return nil, illegalArgument("unknown parameter %.100q; must be dryRun, prune or allowDestructive", name)
+			return nil, invalid("unknown parameter %.100q; must be dryRun, prune or allowDestructive", name)
 		case value != "true" && value != "false":
-			return nil, illegalArgument("parameter %s must be true or false", name)
+			return nil, invalid("parameter %s must be true or false", name)
 		default:
 			*flags[name] = value == "true"
 		}
 	}
-	err := c.Req.LimitBody(appconfig.MaxBytes)
+	err := c.Req.LimitBody(MaxBytes)
 	if err == nil {
 		o.Condition, err = c.Req.Condition()
 	}
@@ -53,7 +75,7 @@ func (c *call) applyConfig() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	result, err := c.configService().Apply(c.Req, c.app, text, o)
+	result, err := s.Apply(c.Req, c.App, text, o)
 	if err != nil {
 		return nil, err
 	}
@@ -68,14 +90,14 @@ func (c *call) applyConfig() (*wire.Response, error) {
 }
 
 // dropCollection starts a task that deletes a data collection with its entities and settings.
-func (c *call) dropCollection() (*wire.Response, error) {
-	name := c.segment("collection")
+func (s *Service) dropCollection(c *route.Call) (*wire.Response, error) {
+	name := c.Segment("collection")
 	if c.Req.Query("confirm") != name {
-		return nil, illegalArgument("parameter confirm must repeat the name of the collection; nothing was changed")
+		return nil, invalid("parameter confirm must repeat the name of the collection; nothing was changed")
 	}
 	typ, err := schema.Of(name)
 	if err == nil {
-		err = c.configService().Drop(c.Req.Context(), c.app, typ, c.proposeInApp)
+		err = s.Drop(c.Req.Context(), c.App, typ, c.Apply)
 	}
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -88,30 +89,28 @@ func (f *Files) ServeURL(c *entities.Call, name string) (*wire.Response, error) 
 	return f.store.send(c.Req, c.Req.App.Number, &file)
 }
 
-// Descriptions returns the API description of file URLs.
-func Descriptions() []wire.Description {
-	const collection = wire.ApplicationPrefix + "/{collection}/"
-	const file = collection + "{entity}/" + entities.FileWord
-	thumb := wire.Parameter{"thumb", "100x100", "thumbnail size from the collection's setting `thumbnails`: `WxH` crops and `WxHf` fits"}
-	download := wire.Parameter{"download", "true", "if empty or true, browsers save the file instead of displaying it"}
-	return []wire.Description{
-		{
-			Routes:  []string{"GET " + file, "GET " + file + "/{filename}"},
-			Doc:     "Downloads an entity's file or a thumbnail of it, regardless of the `Accept` header. Requires the permission to read the entity, or a signature.",
-			Query:   []wire.Parameter{thumb, download, {signatureParam, "AAABo…", "signature of a signed URL"}},
-			Content: "*/*",
+// Routes documents file URLs, which are operations of the data route.
+func Routes() []route.Route {
+	thumb := route.Parameter{"thumb", "100x100", "thumbnail size from the collection's setting `thumbnails`: `WxH` crops and `WxHf` fits"}
+	download := route.Parameter{"download", "true", "if empty or true, browsers save the file instead of displaying it"}
+	return route.DataOperations([]route.Route{{
+		Pattern: "GET " + entities.EntityPath + "/_file", Aliases: []string{entities.EntityPath + "/_file/{filename}"},
+		Flags: route.Download,
+		Doc: "Downloads an entity's file or a thumbnail of it, regardless of the `Accept` header. Requires the permission to read the " +
+			"entity, or a signature.",
+		Placeholders: map[string]string{"filename": "any file name; it does not select the file"},
+		Query:        []route.Parameter{thumb, download, {signatureParam, "AAABo…", "signature of a signed URL"}}, Content: "*/*",
+	}, {
+		Pattern: "GET " + entities.CollectionPath + "/_fileurls",
+		Doc: "Returns short-lived signed URLs for the files of up to 100 entities. Each element of `files` has either a URL or an " +
+			"error, and requires the permission to read its entity.",
+		Query: []route.Parameter{
+			{"entity", "milk", "UUID or name of an entity; repeatable"}, thumb, download,
+			{"ttl", "1800", "maximum lifetime of the URLs in seconds, up to 86400"},
 		},
-		{
-			Routes: []string{"GET " + collection + signWord},
-			Doc:    "Returns short-lived signed URLs for the files of up to 100 entities. Each element of `files` has either a URL or an error, and requires the permission to read its entity.",
-			Query: []wire.Parameter{
-				{"entity", "milk", "UUID or name of an entity; repeatable"}, thumb, download,
-				{"ttl", "1800", "maximum lifetime of the URLs in seconds, up to 86400"},
-			},
-			Response: `{"files": [{"url": "https://example.org/acme/shop/items/01a2b3c4-5e11-41e7-8000-0242ac110002/_file/milk.jpg?signature=AAABo",
+		Response: `{"files": [{"url": "https://example.org/acme/shop/items/01a2b3c4-5e11-41e7-8000-0242ac110002/_file/milk.jpg?signature=AAABo",
 				"path": "/items/01a2b3c4-5e11-41e7-8000-0242ac110002/_file/milk.jpg?signature=AAABo", "expires": 1500000000000}]}
 				{"files": [{"status": 404, "error": "entity_not_found", "error_description": "entity has no attached file"}]}`,
-			Data: true,
-		},
-	}
+		Entities: true,
+	}})
 }

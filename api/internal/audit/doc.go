@@ -1,7 +1,7 @@
 // Package audit records administrative sign-ins and changes in the replicated audit log, and reads
 // that log.
 //
-// Every route is classified in routes.go. While a request runs, its handlers complete a
+// Every route declares its action. While a request runs, its handlers complete a
 // [wire.Audit]. The node that produces the response passes the request to [Log.Observe], which
 // derives the events, writes them to the server's log and queues them. One goroutine stores the
 // queue in the system partition, and retries while that fails.

@@ -1,15 +1,29 @@
-package management
+package audit
 
 import (
-	"github.com/trellisdb/trellis/api/internal/audit"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/fault"
 )
+
+// Routes returns the routes that read the audit log.
+func (l *Log) Routes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET " + route.Org + "/audit", Handle: l.listAuditEvents,
+		Allow: route.Members, Audit: route.NotAudited, Flags: route.OrgMayBeDeleted,
+		Doc: "Lists the audit events of an organization, newest first.", Query: auditParameters, Response: auditEvents,
+	}, {
+		Pattern: "GET /system/audit", Handle: l.listAuditEvents, Allow: route.Superuser, Audit: route.NotAudited,
+		Doc: "Lists the audit events of all organizations and of the cluster, newest first.", Query: auditParameters,
+		Response: auditEvents,
+	}}
+}
 
 // listAuditEvents returns the audit events of the organization in the path. On the superuser's
 // route, which names no organization, it returns all events.
-func (c *call) listAuditEvents() (*wire.Response, error) {
-	q := audit.NewQuery()
+func (l *Log) listAuditEvents(c *route.Call) (*wire.Response, error) {
+	q := NewQuery()
 	if c.Org != nil {
 		q.Organization = &c.Org.ID
 	}
@@ -19,13 +33,13 @@ func (c *call) listAuditEvents() (*wire.Response, error) {
 			continue
 		}
 		if len(c.Req.QueryAll(name)) > 1 {
-			return nil, illegalArgument("parameter %.100q must be given at most once", name)
+			return nil, fault.New(fault.IllegalArgument, "parameter %.100q must be given at most once", name)
 		}
 		if err := q.Set(name, c.Req.Query(name)); err != nil {
 			return nil, err
 		}
 	}
-	events, cursor, err := c.AuditLog.Read(c.Req.Context(), &q)
+	events, cursor, err := l.Read(c.Req.Context(), &q)
 	if err != nil {
 		return nil, err
 	}
@@ -36,37 +50,12 @@ func (c *call) listAuditEvents() (*wire.Response, error) {
 	return resp, nil
 }
 
-// describeTarget adds the objects that the request addressed or created to its audit event.
-func (c *call) describeTarget(succeeded bool) {
-	a := &c.Req.Audit
-	a.Account = c.Admin.Identity()
-	if c.Org != nil {
-		a.Organization, a.OrganizationName = c.Org.ID, c.Org.Name
-	}
-	if c.app != nil {
-		a.Organization, a.OrganizationName, a.Application = c.app.Organization, c.app.OrganizationName, c.app.FullName()
-	}
-	if !succeeded {
-		return
-	}
-	switch c.route.Who {
-	case Self: // The request may have created the organization.
-		a.Authorized = true
-	case Invited: // The caller has become a member, unless it declined an invitation.
-		a.Authorized = c.Req.Method() == "PUT"
-	case Public: // Some public routes respond with status 200 to an invalid link or an unknown name.
-		if !c.Req.MayHaveWritten() {
-			a.Action = ""
-		}
-	}
-}
-
-// auditEvents is an example response of [call.listAuditEvents].
-const auditEvents = `{"data": [{"id": 42, "time": 1797634290000, "lastTime": 1797634290000, "count": 1, "actor": {"type": "admin", "uuid": ` + anID + `, "name": "ann"}, ` +
-	`"address": "192.0.2.1", "action": "role.permissions", "route": "POST /{org}/{app}/{path:*}", "organization": ` + anID + `, "application": "acme/shop", ` +
+// auditEvents is an example response of [Log.listAuditEvents].
+const auditEvents = `{"data": [{"id": 42, "time": 1797634290000, "lastTime": 1797634290000, "count": 1, "actor": {"type": "admin", "uuid": ` + route.ExampleID + `, "name": "ann"}, ` +
+	`"address": "192.0.2.1", "action": "role.permissions", "route": "POST /{org}/{app}/{path:*}", "organization": ` + route.ExampleID + `, "application": "acme/shop", ` +
 	`"target": "/roles/guest/permissions", "detail": "grant delete:/**", "result": "denied", "error": "unauthorized", "request": "req-1"}], "cursor": "42"}`
 
-var auditParameters = []wire.Parameter{
+var auditParameters = []route.Parameter{
 	{"action", "role", "an action, or the first words of an action"},
 	{"actor", "ann", "name or UUID of the caller"},
 	{"target", "guest", "text that the target contains"},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,9 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
+
+// AccessDenied is the action of a denied request whose route has no action of its own.
+const AccessDenied = "access"
 
 // Results of an event.
 const (
@@ -285,4 +289,9 @@ func (l *Log) identify(ctx context.Context, p *auth.Principal) (as wire.Identity
 		application = as.Name
 	}
 	return wire.Identity{Kind: p.Kind, ID: p.ID, Name: p.Key.Name, Organization: as.Organization}, "api_key", application, nil
+}
+
+// isDataAction reports whether an action can be part of an application's ordinary traffic.
+func isDataAction(action string) bool {
+	return slices.ContainsFunc([]string{"entities.", "user.", "group.", "team."}, func(prefix string) bool { return strings.HasPrefix(action, prefix) })
 }

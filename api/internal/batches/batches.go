@@ -2,28 +2,15 @@ package batches
 
 import (
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
-// Pattern is the route pattern of the POST requests that [Handlers.Handle] serves.
-const Pattern = wire.ApplicationPrefix + "/_batch"
-
 // MaxBytes is the maximum size of a batch request body, in bytes.
 const MaxBytes = 4 << 20
-
-// Description returns the API description of the batch route.
-func Description() wire.Description {
-	return wire.Description{
-		Routes: []string{"POST " + Pattern}, Doc: "Runs up to 500 operations atomically. Each operation sees the effects of the earlier operations.",
-		Body: `{"operations": [
-			{"id": "o", "method": "POST", "path": "/orders", "body": {"total": 12.5}},
-			{"method": "PUT", "path": "/items/milk", "add": {"stock": -1, "stats.revenue": 12.5}, "if": "stock >= 1"}]}`, BodyRequired: true,
-		Response: `{"data": [{"result": "created", "uuid": "01a2b3c4-5e11-41e7-8000-0242ac110002", "etag": "1.mxtl1jdc"}]}`, Data: true,
-	}
-}
 
 // Handlers serves batch requests. It is safe for concurrent use.
 type Handlers struct{ data *entities.Handlers }
@@ -31,10 +18,24 @@ type Handlers struct{ data *entities.Handlers }
 // New returns batch handlers that run operations through the given data API handlers.
 func New(data *entities.Handlers) *Handlers { return &Handlers{data} }
 
+// Routes returns the batch route. Each operation is authorized like a separate request.
+func (h *Handlers) Routes() []route.Route {
+	return []route.Route{{
+		Pattern: "POST " + route.InApp + "/_batch", Handle: h.Handle, BodyBytes: MaxBytes,
+		Allow: route.CheckedByHandler | route.AllClients, Audit: route.AuditedByHandler, Flags: route.AppTraffic,
+		Doc: "Runs up to 500 operations atomically. Each operation sees the effects of the earlier operations.",
+		Body: `{"operations": [
+			{"id": "o", "method": "POST", "path": "/orders", "body": {"total": 12.5}},
+			{"method": "PUT", "path": "/items/milk", "add": {"stock": -1, "stats.revenue": 12.5}, "if": "stock >= 1"}]}`, BodyRequired: true,
+		Response: `{"data": [{"result": "created", "uuid": "01a2b3c4-5e11-41e7-8000-0242ac110002", "etag": "1.mxtl1jdc"}]}`,
+		Entities: true,
+	}}
+}
+
 // Handle runs the operations in a batch request atomically. If an operation fails, none of them
 // takes effect, and the error identifies the failed operation.
-func (h *Handlers) Handle(req *wire.Request) (*wire.Response, error) {
-	text, err := req.JSON()
+func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
+	text, err := c.Req.JSON()
 	switch {
 	case err != nil:
 		return nil, err
@@ -45,7 +46,7 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, refs := h.data.Operations(req), references{}
+	all, refs := h.data.Operations(c.Req), references{}
 	adds := make([][]command.Addend, len(list))
 	for i, element := range list {
 		o, err := parse(element)
@@ -65,7 +66,7 @@ func (h *Handlers) Handle(req *wire.Request) (*wire.Response, error) {
 	case len(steps) != len(list):
 		return nil, fault.New(fault.Uncaught, "batch of %d operations returned %d results", len(list), len(steps))
 	}
-	return req.Entities("").RawField("data", encodeResults(steps, adds)), nil
+	return c.Req.Entities("").RawField("data", encodeResults(steps, adds)), nil
 }
 
 // addOperation appends o to the batch after resolving its references to entities created by earlier

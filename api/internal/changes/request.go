@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -16,28 +17,28 @@ const maxWait = 60
 
 // Handle serves a live query request. It responds with an event stream if the client accepts
 // server-sent events, and with a single message otherwise.
-func (h *Handlers) Handle(req *wire.Request) (*wire.Response, error) {
-	f, err := h.newFeed(req)
+func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
+	f, err := h.newFeed(c.Req)
 	if err != nil {
 		return nil, err
 	}
 	wait := 0
-	if text := req.Query("wait"); text != "" {
+	if text := c.Req.Query("wait"); text != "" {
 		if wait, err = strconv.Atoi(text); err != nil || wait < 0 || wait > maxWait {
 			return nil, fault.New(fault.IllegalArgument, "parameter \"wait\" must be an integer between 0 and %d seconds (got %.40q)", maxWait, text)
 		}
 	}
-	f.since = req.Query("since")
-	if last := req.Header("Last-Event-ID"); last != "" {
+	f.since = c.Req.Query("since")
+	if last := c.Req.Header("Last-Event-ID"); last != "" {
 		f.since = last
 	}
-	if req.WantsEvents() {
-		return f.serveStream(req)
+	if c.Req.WantsEvents() {
+		return f.serveStream(c.Req)
 	}
 	defer f.release()
-	m, err := f.firstMessage(req)
+	m, err := f.firstMessage(c.Req)
 	if err == nil && wait > 0 && m.isEmpty() {
-		m, err = f.longPoll(req, time.Duration(wait)*time.Second, m)
+		m, err = f.longPoll(c.Req, time.Duration(wait)*time.Second, m)
 	}
 	if err != nil {
 		return nil, err

@@ -3,6 +3,8 @@ package connections
 import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/inflect"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage"
@@ -107,4 +109,54 @@ func (h *Handler) Serve(c *entities.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	return change()
+}
+
+// Routes documents connections and the relations of the given kinds, which are operations of the
+// data route.
+func Routes(kinds []*entities.Kind) []route.Route {
+	placeholders := map[string]string{
+		"verb":  "name of the connection, such as `likes`",
+		"other": "collection of the other entity",
+	}
+	all := []route.Route{{
+		Pattern:      "GET " + entities.EntityPath + "/{verb}",
+		Doc:          "Lists the targets of an entity's connections with the given verb. Prefix the verb with `connecting/` to list incoming connections.",
+		Placeholders: placeholders, Query: entities.ListParameters, Response: entities.ExampleList, Entities: true,
+	}, {
+		Pattern: "POST " + entities.EntityPath + "/{verb}/{other}/{target}",
+		Doc:     "Connects two entities with the given verb.", Placeholders: placeholders, Entities: true,
+	}, {
+		Pattern: "DELETE " + entities.EntityPath + "/{verb}/{other}/{target}",
+		Doc:     "Deletes a connection.", Placeholders: placeholders, Entities: true,
+	}}
+	for _, k := range kinds {
+		all = append(all, relationsOf(k)...)
+	}
+	return route.DataOperations(all)
+}
+
+// relationsOf documents the memberships and lists of a built-in collection.
+func relationsOf(k *entities.Kind) (all []route.Route) {
+	describe := func(word string) (path, name string) {
+		return k.EntityPath() + "/" + word, "the " + word + " of a " + inflect.Type(k.Collection)
+	}
+	for _, m := range k.Members {
+		path, name := describe(m.Word)
+		all = append(all,
+			route.Route{Pattern: "GET " + path, Doc: "Lists " + name + ".", Query: entities.PageParameters, Entities: true},
+			route.Route{Pattern: "POST " + path, Doc: "Creates an entity and adds it to " + name + ".", Body: entities.ExampleEntity, Entities: true},
+			route.Route{Pattern: "POST " + path + "/{target}", Doc: "Adds an existing entity to " + name + ".", Entities: true},
+			route.Route{Pattern: "DELETE " + path + "/{target}", Doc: "Removes an entity from " + name + ".", Entities: true})
+	}
+	for _, l := range k.Lists {
+		path, name := describe(l.Word)
+		all = append(all,
+			route.Route{Pattern: "GET " + path, Doc: "Lists " + name + ", newest first.", Query: entities.PageParameters, Entities: true},
+			route.Route{Pattern: "POST " + path, Doc: "Adds an activity to " + name + ".", Body: `{"verb": "post", "content": "Hello"}`, Entities: true})
+	}
+	for _, word := range k.Listings {
+		path, name := describe(word)
+		all = append(all, route.Route{Pattern: "GET " + path, Doc: "Lists " + name + ".", Query: entities.PageParameters[1:], Entities: true})
+	}
+	return all
 }

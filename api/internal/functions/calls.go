@@ -2,7 +2,6 @@ package functions
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -45,37 +45,39 @@ func parseCallCursor(text string) (entity.CallState, entity.CallPosition, error)
 	return entity.CallState(state), entity.CallPosition{Order: order, ID: id}, nil
 }
 
-// Calls returns the page of calls that a request's parameters select, and the cursor of the next
-// page if there is one. Waiting calls come first, then retrying and failed calls.
-func (s *Service) Calls(req *wire.Request, app *wire.Application) (calls []Call, cursor string, err error) {
+// listCalls returns the page of calls that the request's parameters select. Waiting calls come
+// first, then retrying and failed calls.
+func (s *Service) listCalls(c *route.Call) (*wire.Response, error) {
+	req, app := c.Req, c.App
+	var err error
 	first, last, limit := entity.CallWaiting, entity.CallFailed, 100
 	if text := req.Query("state"); text != "" {
 		if err := fault.CheckKnown("state", text, stateNames[1:]...); err != nil {
-			return nil, "", err
+			return nil, err
 		}
 		first = entity.CallState(slices.Index(stateNames, text))
 		last = first
 	}
 	if text := req.Query("limit"); text != "" {
 		if limit, err = entities.StrictLimit([]string{text}, 1000); err != nil {
-			return nil, "", err
+			return nil, err
 		}
 	}
 	var after entity.CallPosition
 	if text := req.Query("cursor"); text != "" {
 		state, at, err := parseCallCursor(text)
 		if err != nil {
-			return nil, "", err
+			return nil, err
 		}
 		if state < first || state > last {
-			return nil, "", invalid("the cursor belongs to a list of %s calls; state must not change between pages", stateNames[state])
+			return nil, invalid("the cursor belongs to a list of %s calls; state must not change between pages", stateNames[state])
 		}
 		first, after = state, at
 	}
 	if err := req.ReserveResponse(limit * (entity.MaxCallError + 256)); err != nil {
-		return nil, "", err
+		return nil, err
 	}
-	calls = []Call{}
+	calls, cursor := []Call{}, ""
 	err = cluster.Read(req.Context(), s.parts.Cluster, app.Number, func(v *storage.View) error {
 		size, position := uint64(0), ""
 		for state := first; state <= last; state, after = state+1, (entity.CallPosition{}) {
@@ -98,25 +100,37 @@ func (s *Service) Calls(req *wire.Request, app *wire.Application) (calls []Call,
 		}
 		return nil
 	})
-	return calls, cursor, err
+	if err != nil {
+		return nil, err
+	}
+	resp := wire.Management("get function calls").Field("data", calls)
+	if cursor != "" {
+		resp.Field("cursor", cursor)
+	}
+	return resp, nil
 }
 
-// ChangeCall retries or deletes a call. Deleting the queued call of a schedule skips that time.
-func (s *Service) ChangeCall(ctx context.Context, app *wire.Application, id string, change command.CallChange, propose func(command.Op) (command.Outcome, error)) error {
+// changeCall retries a call or, for a DELETE request, deletes it. Deleting the queued call of a
+// schedule skips that time.
+func changeCall(c *route.Call) (*wire.Response, error) {
+	id, action, change := c.Segment("call"), "retry function call", command.RetryCall
+	if c.Req.Method() == "DELETE" {
+		action, change = "delete function call", command.DeleteCall
+	}
 	var call storedCall
 	parsed, found := entity.ParseID(id)
-	err := cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) (err error) {
+	err := c.Read(c.App.Number, func(v *storage.View) (err error) {
 		if found {
-			call, found, err = readCall(v, app.Number, parsed)
+			call, found, err = readCall(v, c.App.Number, parsed)
 		}
 		return err
 	})
 	if err != nil || !found {
-		return cmp.Or[error](err, fault.New(fault.EntityNotFound, "call %.40q not found; it may have completed", id))
+		return nil, cmp.Or[error](err, fault.New(fault.EntityNotFound, "call %.40q not found; it may have completed", id))
 	}
 	ref, err := call.ref()
 	if err == nil {
-		_, err = propose(command.ChangeCall{Call: ref, Change: change})
+		err = c.Apply(command.ChangeCall{Call: ref, Change: change})
 	}
-	return err
+	return wire.Management(action).Field("data", map[string]string{"id": id}), err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -27,38 +28,47 @@ type Deployment struct {
 	SourceMap *string    `json:"sourceMap,omitempty"`
 }
 
-// Proposer proposes the command of a management request, with the request's idempotency key.
-type Proposer func(command.Op) (command.Outcome, error)
-
 func errNoDeployment() error {
 	return fault.New(fault.EntityNotFound, "the application has no deployed functions")
 }
 
-// Deployment returns an application's deployment with its code.
-func (s *Service) Deployment(ctx context.Context, app *wire.Application) (d Deployment, err error) {
-	err = cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) error {
-		header, err := storage.ReadDeployment(v, app.Number)
+// showDeployment returns an application's deployment with its code.
+func (s *Service) showDeployment(c *route.Call) (*wire.Response, error) {
+	var d Deployment
+	err := c.Read(c.App.Number, func(v *storage.View) error {
+		header, err := storage.ReadDeployment(v, c.App.Number)
 		if err != nil || !header.Live {
 			return cmp.Or(err, errNoDeployment())
 		}
-		manifest, err := storage.ReadManifest(v, app.Number)
+		manifest, err := storage.ReadManifest(v, c.App.Number)
 		if err != nil {
 			return err
 		}
-		b, err := readBundle(v, app.Number)
+		b, err := readBundle(v, c.App.Number)
 		d = Deployment{Number: header.Number, Deployed: header.Time, Functions: describeManifest(&manifest), Code: &b.Code, SourceMap: &b.SourceMap}
 		return err
 	})
-	return d, err
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("get functions").Field("data", d), nil
 }
 
-// Deploy replaces an application's deployment with the one in a request body.
-func (s *Service) Deploy(ctx context.Context, app *wire.Application, body []byte, propose Proposer) (d Deployment, err error) {
+// deploy replaces an application's deployment with the one in the request body.
+func (s *Service) deploy(c *route.Call) (*wire.Response, error) {
+	ctx, app := c.Req.Context(), &c.App.Application
+	body, err := c.Req.JSON()
+	if err == nil {
+		err = c.InitializeApp()
+	}
+	if err != nil {
+		return nil, err
+	}
 	if err := s.checkEnabled(ctx, app); err != nil {
-		return d, err
+		return nil, err
 	}
 	if !s.engine.Reserve(app.Organization, 2*int64(len(body))) {
-		return d, errNoMemory()
+		return nil, errNoMemory()
 	}
 	defer s.engine.Release(app.Organization, 2*int64(len(body)))
 	var in struct {
@@ -67,28 +77,28 @@ func (s *Service) Deploy(ctx context.Context, app *wire.Application, body []byte
 	}
 	switch err := decode(body, &in); {
 	case err != nil:
-		return d, invalid("body must be an object with the strings code and sourceMap: %.200s", err.Error())
+		return nil, invalid("body must be an object with the strings code and sourceMap: %.200s", err.Error())
 	case in.Code == "" || len(in.Code) > entity.MaxCode:
-		return d, invalid("code must be 1 to %d bytes long (got %d)", entity.MaxCode, len(in.Code))
+		return nil, invalid("code must be 1 to %d bytes long (got %d)", entity.MaxCode, len(in.Code))
 	case len(in.SourceMap) > entity.MaxSourceMap:
-		return d, invalid("sourceMap must be at most %d bytes long (got %d)", entity.MaxSourceMap, len(in.SourceMap))
+		return nil, invalid("sourceMap must be at most %d bytes long (got %d)", entity.MaxSourceMap, len(in.SourceMap))
 	}
 	exports, err := s.listExports(ctx, app, sandbox.Bundle{Code: in.Code, SourceMap: in.SourceMap})
 	if err != nil {
-		return d, err
+		return nil, err
 	}
 	op := command.Deploy{Code: []byte(in.Code), SourceMap: []byte(in.SourceMap)}
 	if op.Manifest, err = s.parseManifest(ctx, exports); err != nil {
-		return d, err
+		return nil, err
 	}
 	if op.FirstDue, err = s.firstDue(ctx, app.Number, &op.Manifest); err != nil {
-		return d, err
+		return nil, err
 	}
-	out, err := propose(op)
+	out, err := c.ProposeIn(app.Number, 0, op)
 	if err != nil {
-		return d, err
+		return nil, err
 	}
-	d = Deployment{Number: uint64(out.Handled), Deployed: time.Now().UnixMilli(), Functions: describeManifest(&op.Manifest)}
+	d := Deployment{Number: uint64(out.Handled), Deployed: time.Now().UnixMilli(), Functions: describeManifest(&op.Manifest)}
 	// The deployment has succeeded, so keep the local time if the stored time is unavailable.
 	_ = cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) error {
 		header, err := storage.ReadDeployment(v, app.Number)
@@ -97,23 +107,26 @@ func (s *Service) Deploy(ctx context.Context, app *wire.Application, body []byte
 		}
 		return err
 	})
-	return d, nil
+	return wire.Management("put functions").Field("data", d), nil
 }
 
-// Undeploy deletes an application's deployment and returns the number that the deletion took.
-func (s *Service) Undeploy(ctx context.Context, app *wire.Application, propose Proposer) (uint64, error) {
-	err := cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) error {
-		header, err := storage.ReadDeployment(v, app.Number)
+// undeploy deletes an application's deployment, and returns the number that the deletion took.
+func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
+	err := c.Read(c.App.Number, func(v *storage.View) error {
+		header, err := storage.ReadDeployment(v, c.App.Number)
 		if err == nil && !header.Live {
 			err = errNoDeployment()
 		}
 		return err
 	})
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	out, err := propose(command.Deploy{})
-	return uint64(out.Handled), err
+	out, err := c.ProposeIn(c.App.Number, 0, command.Deploy{})
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("delete functions").Field("data", map[string]int{"number": out.Handled}), nil
 }
 
 // listExports loads a bundle and returns its unvalidated list of definitions.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -171,30 +172,32 @@ func (s *Service) PeerCalls() map[string]func([]byte) ([]byte, error) {
 	}}
 }
 
-// Logs returns the runs on all nodes that a request's parameters select, and the nodes that did not
-// respond.
-func (s *Service) Logs(req *wire.Request, app *wire.Application) (runs []json.RawMessage, unreachable []string, err error) {
+// functionLogs returns the runs on all nodes that the request's parameters select, and the nodes
+// that did not respond.
+func (s *Service) functionLogs(c *route.Call) (*wire.Response, error) {
+	req, app := c.Req, c.App
+	var err error
 	f := logFilter{Org: app.Organization, App: app.ID, Function: req.Query("function"), Since: -1, Limit: 100}
 	if text := req.Query("since"); text != "" {
 		if f.Since, err = strconv.ParseInt(text, 10, 64); err != nil || f.Since < 0 {
-			return nil, nil, invalid("since must be a time in milliseconds since the epoch (got %.40q)", text)
+			return nil, invalid("since must be a time in milliseconds since the epoch (got %.40q)", text)
 		}
 	}
 	if text := req.Query("limit"); text != "" {
 		if f.Limit, err = entities.StrictLimit([]string{text}, 1000); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
 	if len(f.Function) > entity.MaxFunctionName {
-		return nil, nil, invalid("function must be at most %d bytes long", entity.MaxFunctionName)
+		return nil, invalid("function must be at most %d bytes long", entity.MaxFunctionName)
 	}
 	body, err := json.Marshal(&f)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	peers := s.parts.Cluster.LivePeers()
 	if err := req.ReserveResponse((len(peers) + 1) * maxAppLog); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	lists, errs, ctx := make([][]logEntry, len(peers)), make([]error, len(peers)), req.Context()
 	var wg sync.WaitGroup
@@ -207,14 +210,19 @@ func (s *Service) Logs(req *wire.Request, app *wire.Application) (runs []json.Ra
 		})
 	}
 	wg.Wait()
+	var unreachable []string
 	for i, node := range peers {
 		if errs[i] != nil {
 			unreachable = append(unreachable, node)
 		}
 	}
-	runs = []json.RawMessage{}
+	runs := []json.RawMessage{}
 	for _, e := range f.apply(append(slices.Concat(lists...), s.logs.find(&f)...)) {
 		runs = append(runs, e.Record)
 	}
-	return runs, unreachable, nil
+	resp := wire.Management("get function logs").Field("data", runs)
+	if len(unreachable) > 0 {
+		resp.Field("unreachable", unreachable)
+	}
+	return resp, nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -18,17 +19,17 @@ import (
 
 var secretName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
 
-// SecretNames returns the names of an application's secrets, in order.
-func (s *Service) SecretNames(ctx context.Context, app *wire.Application) ([]string, error) {
+// listSecrets returns the names of an application's secrets, in order.
+func (s *Service) listSecrets(c *route.Call) (*wire.Response, error) {
 	names := []string{}
-	err := cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) error {
-		list, err := storage.Secrets(v, app.Number)
+	err := c.Read(c.App.Number, func(v *storage.View) error {
+		list, err := storage.Secrets(v, c.App.Number)
 		for _, secret := range list {
 			names = append(names, secret.Name)
 		}
 		return err
 	})
-	return names, err
+	return wire.Management("get function secrets").Field("data", names), err
 }
 
 func checkSecretName(name string) error {
@@ -38,31 +39,37 @@ func checkSecretName(name string) error {
 	return nil
 }
 
-// SetSecret stores the secret in a request body.
-func (s *Service) SetSecret(app *wire.Application, name string, body []byte, propose Proposer) error {
+// setSecret stores the secret in the request body.
+func (s *Service) setSecret(c *route.Call) (*wire.Response, error) {
+	body, err := c.Req.JSON()
+	if err != nil {
+		return nil, err
+	}
+	name := c.Segment("name")
 	if err := checkSecretName(name); err != nil {
-		return err
+		return nil, err
 	}
 	var in struct{ Value string }
 	// The decoder's error could quote the value.
 	if decode(body, &in) != nil || in.Value == "" || len(in.Value) > entity.MaxSecret {
-		return invalid(`body must have only the property "value", a string of 1 to %d bytes`, entity.MaxSecret)
+		return nil, invalid(`body must have only the property "value", a string of 1 to %d bytes`, entity.MaxSecret)
 	}
-	owner, kind := entity.SecretIdentity(app.Number, name)
+	owner, kind := entity.SecretIdentity(c.App.Number, name)
 	sealed, err := s.parts.Directory.Seal(owner, kind, []byte(in.Value))
 	if err == nil {
-		_, err = propose(command.SetSecret{Name: name, Sealed: sealed})
+		err = c.Apply(command.SetSecret{Name: name, Sealed: sealed})
 	}
-	return err
+	return wire.Management("set function secret"), err
 }
 
-// DeleteSecret deletes a secret.
-func (s *Service) DeleteSecret(name string, propose Proposer) error {
+// deleteSecret deletes a secret.
+func (s *Service) deleteSecret(c *route.Call) (*wire.Response, error) {
+	name := c.Segment("name")
 	err := checkSecretName(name)
 	if err == nil {
-		_, err = propose(command.SetSecret{Name: name})
+		err = c.Apply(command.SetSecret{Name: name})
 	}
-	return err
+	return wire.Management("delete function secret"), err
 }
 
 // openSecrets returns an application's secrets by name.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -17,32 +18,9 @@ import (
 )
 
 const (
-	pathWord    = wire.FunctionsWord
-	callPattern = wire.ApplicationPrefix + "/" + pathWord + "/{name}"
-	maxBody     = 4 << 20 // largest arguments of any kind
+	pathWord = wire.FunctionsWord
+	maxBody  = 4 << 20 // largest arguments of any kind
 )
-
-// Routes returns the routes under an application.
-func (s *Service) Routes() []wire.Route {
-	var routes []wire.Route
-	for _, method := range []string{"GET", "POST", "PUT", "DELETE"} {
-		routes = append(routes, wire.Route{Method: method, Pattern: callPattern, BodyBytes: maxBody, Conditional: true, Handle: s.serve})
-	}
-	return routes
-}
-
-// Descriptions returns the API descriptions of [Service.Routes].
-func Descriptions() []wire.Description {
-	return []wire.Description{{
-		Routes: []string{"POST " + callPattern},
-		Doc:    "Calls a function. The body holds its arguments, and `data` holds its result; both can be any JSON value. The function's `allow` option decides who may call it.",
-		Body:   `{"item": "lamp", "count": 1} [] "" 0.5 true null`, Data: true,
-		Response: `{"data": {}} {"data": []} {"data": ""} {"data": 0.5} {"data": true} {"data": null}`,
-	}, {
-		Routes: []string{"GET " + callPattern, "PUT " + callPattern, "DELETE " + callPattern}, Content: "*/*",
-		Doc: "Calls an endpoint function. An endpoint accepts any method, also at the paths below its name, gets the raw body and decides the response.",
-	}}
-}
 
 // PreferLeader returns a [wire.PreferLeaderError] if a path under an application calls a mutation
 // and the partition's leader is another node. Mutations conflict less on the leader, where they
@@ -73,32 +51,32 @@ func (s *Service) PreferLeader(ctx context.Context, app *wire.Application, segme
 }
 
 // serve calls the function that a request names.
-func (s *Service) serve(req *wire.Request) (*wire.Response, error) {
+func (s *Service) serve(c *route.Call) (*wire.Response, error) {
 	var d *deployed
-	err := cluster.Read(req.Context(), s.parts.Cluster, req.App.Number, func(v *storage.View) (err error) {
-		d, err = s.programs.get(v, req.App)
+	err := cluster.Read(c.Req.Context(), s.parts.Cluster, c.Req.App.Number, func(v *storage.View) (err error) {
+		d, err = s.programs.get(v, c.Req.App)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if f := d.manifest.Function(req.Segments()[1]); f != nil && f.Kind == entity.FunctionEndpoint {
-		return s.serveEndpoint(req, d, f)
+	if f := d.manifest.Function(c.Req.Segments()[1]); f != nil && f.Kind == entity.FunctionEndpoint {
+		return s.serveEndpoint(c.Req, d, f)
 	}
-	if err := cmp.Or(req.Deferred, req.RejectConditional()); err != nil {
+	if err := cmp.Or(c.Req.Deferred, c.Req.RejectConditional()); err != nil {
 		return nil, err
 	}
-	result, err := s.serveByKind(req, d)
+	result, err := s.serveByKind(c.Req, d)
 	if result != nil && result.Rejected {
 		// A Rejection is final. Keep the server from reconciling it with the idempotency key, under
 		// which it is recorded as a successful command.
-		_, _, failed := req.PrepareCommand(0)
+		_, _, failed := c.Req.PrepareCommand(0)
 		return nil, cmp.Or(failed, err, rejection(result))
 	}
 	if err != nil {
 		return nil, err
 	}
-	return req.Entities("").RawField("data", result.JSON), nil
+	return c.Req.Entities("").RawField("data", result.JSON), nil
 }
 
 func (s *Service) serveByKind(req *wire.Request, d *deployed) (*command.FunctionResult, error) {

@@ -3,6 +3,7 @@ package management
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
 
@@ -28,24 +29,24 @@ const unrestrictedDefaultRoleWarning = "the default role grants unrestricted acc
 
 // applicationStatus confirms that the application can be loaded, and returns warnings for its
 // administrators.
-func (c *call) applicationStatus() (*wire.Response, error) {
-	if _, err := c.applicationEntity(c.app); err != nil {
+func applicationStatus(c *route.Call) (*wire.Response, error) {
+	if _, err := applicationEntity(c, c.App); err != nil {
 		return nil, err
 	}
-	ownerOnly, err := c.dir.Owned(c.Req.Context(), c.app.Application.Application, c.app.Number)
+	ownerOnly, err := c.Directory.Owned(c.Req.Context(), c.App.Application.Application, c.App.Number)
 	if err != nil {
 		return nil, err
 	}
-	open, err := c.dir.UnrestrictedCallers(c.Req.Context(), c.app.Number)
+	open, err := c.Directory.UnrestrictedCallers(c.Req.Context(), c.App.Number)
 	if err != nil {
 		return nil, err
 	}
-	_, warnings, err := c.dir.AuditRules(c.Req.Context(), c.app.Number)
+	_, warnings, err := c.Directory.AuditRules(c.Req.Context(), c.App.Number)
 	if err != nil {
 		return nil, err
 	}
-	resp := wire.Management("get application status").Field("status", "ok").Field("application", c.app.ID.String()).Field("open", open)
-	intentionallyOpen := c.app.Open && !ownerOnly // Sandboxes are open by design.
+	resp := wire.Management("get application status").Field("status", "ok").Field("application", c.App.ID.String()).Field("open", open)
+	intentionallyOpen := c.App.Open && !ownerOnly // Sandboxes are open by design.
 	if slices.Contains(open, "users") && !intentionallyOpen {
 		warnings = slices.Insert(warnings, 0, unrestrictedDefaultRoleWarning)
 	}
@@ -61,21 +62,21 @@ const maxGrants = 1000
 // applicationAccess responds with the application's access mode. The response also lists the
 // permission grants, role assignments and collections that allow broader access than the mode
 // implies.
-func (c *call) applicationAccess() (*wire.Response, error) {
-	ctx, app := c.Req.Context(), c.app.Number
-	ownerOnly, err := c.dir.Owned(ctx, c.app.Application.Application, app)
+func applicationAccess(c *route.Call) (*wire.Response, error) {
+	ctx, app := c.Req.Context(), c.App.Number
+	ownerOnly, err := c.Directory.Owned(ctx, c.App.Application.Application, app)
 	if err != nil {
 		return nil, err
 	}
-	open, err := c.dir.UnrestrictedCallers(ctx, app)
+	open, err := c.Directory.UnrestrictedCallers(ctx, app)
 	if err != nil {
 		return nil, err
 	}
-	withoutReadRule, warnings, err := c.dir.AuditRules(ctx, app)
+	withoutReadRule, warnings, err := c.Directory.AuditRules(ctx, app)
 	if err != nil {
 		return nil, err
 	}
-	grants, cursor, err := c.dir.Grants(ctx, app, c.Req.Query("cursor"), maxGrants)
+	grants, cursor, err := c.Directory.Grants(ctx, app, c.Req.Query("cursor"), maxGrants)
 	if err != nil {
 		return nil, err
 	}
@@ -96,19 +97,19 @@ func (c *call) applicationAccess() (*wire.Response, error) {
 
 // setAccess changes an application's access mode. It does not modify existing permission grants or
 // collections; the response lists those that allow broader access than the new mode implies.
-func (c *call) setAccess() (*wire.Response, error) {
+func setAccess(c *route.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	access := a.Get("access")
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	app := c.app.Application.Application
+	app := c.App.Application.Application
 	var err error
 	if app.Owned, err = parseAccessMode(access); err != nil {
 		return nil, err
 	}
-	if err := c.dir.SetAccess(c.Req.Context(), app, c.app.Number, c.proposeInApp); err != nil {
+	if err := c.Directory.SetAccess(c.Req.Context(), app, c.App.Number, c.Apply); err != nil {
 		return nil, err
 	}
-	return c.applicationAccess()
+	return applicationAccess(c)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
@@ -97,8 +98,8 @@ func compact(value any) json.RawMessage {
 func audienceTerm(id entity.ID) string { return strings.ReplaceAll(id.String(), "-", "") }
 
 // memberIDs returns the IDs of an organization's members.
-func (c *call) memberIDs(org entity.ID) ([]entity.ID, error) {
-	members, err := c.dir.Members(c.Req.Context(), org)
+func memberIDs(c *route.Call, org entity.ID) ([]entity.ID, error) {
+	members, err := c.Directory.Members(c.Req.Context(), org)
 	ids := make([]entity.ID, 0, len(members))
 	for _, m := range members {
 		ids = append(ids, m.ID)
@@ -106,17 +107,17 @@ func (c *call) memberIDs(org entity.ID) ([]entity.ID, error) {
 	return ids, err
 }
 
-func (c *call) organizationFeed() (*wire.Response, error) {
-	return c.feed("get organization feed", "/groups/"+c.Org.ID.String()+"/feed", c.Org.ID)
+func (h *Handlers) organizationFeed(c *route.Call) (*wire.Response, error) {
+	return h.feed(c, "get organization feed", "/groups/"+c.Org.ID.String()+"/feed", c.Org.ID)
 }
 
-func (c *call) adminFeed() (*wire.Response, error) {
-	return c.feed("get admin user feed", "/users/"+c.Admin.ID.String()+"/feed", c.Admin.ID)
+func (h *Handlers) adminFeed(c *route.Call) (*wire.Response, error) {
+	return h.feed(c, "get admin user feed", "/users/"+c.Admin.ID.String()+"/feed", c.Admin.ID)
 }
 
 // feed returns a page of the activities that are visible to an organization or administrator,
 // newest first.
-func (c *call) feed(action, path string, viewer entity.ID) (*wire.Response, error) {
+func (h *Handlers) feed(c *route.Call, action, path string, viewer entity.ID) (*wire.Response, error) {
 	limit, err := strconv.Atoi(c.Req.Query("limit"))
 	if err != nil || limit <= 0 {
 		limit = 10
@@ -131,11 +132,11 @@ func (c *call) feed(action, path string, viewer entity.ID) (*wire.Response, erro
 	}
 	entities := []json.RawMessage{}
 	var cursor string
-	err = c.withView(entity.Management, func(v *storage.View) error {
+	err = c.Read(entity.Management, func(v *storage.View) error {
 		if request.From.ID, _, err = storage.ReadCollectionID(v, entity.Management, activitiesName); err != nil {
 			return err
 		}
-		p, err := c.Engine.Run(c.Req.Context(), v, &request)
+		p, err := h.Engine.Run(c.Req.Context(), v, &request)
 		if err != nil {
 			return err
 		}

@@ -7,23 +7,25 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
-func (c *call) listAllApplications() (*wire.Response, error) {
-	apps, err := c.dir.AllApplications(c.Req.Context(), c.Req.Query("deleted") == "true", 10_000)
+func listAllApplications(c *route.Call) (*wire.Response, error) {
+	apps, err := c.Directory.AllApplications(c.Req.Context(), c.Req.Query("deleted") == "true", 10_000)
 	if err != nil {
 		return nil, err
 	}
 	return wire.Management("get applications").Field("status", "ok").Field("applications", directory.ApplicationIDsByName(apps)), nil
 }
 
-func (c *call) listApplications() (*wire.Response, error) {
-	apps, err := c.dir.Applications(c.Req.Context(), c.Org.ID, c.Req.Query("deleted") == "true")
+func listApplications(c *route.Call) (*wire.Response, error) {
+	apps, err := c.Directory.Applications(c.Req.Context(), c.Org.ID, c.Req.Query("deleted") == "true")
 	if err != nil {
 		return nil, err
 	}
@@ -34,11 +36,11 @@ func (c *call) listApplications() (*wire.Response, error) {
 // starts with the access mode from the server's configuration.
 func (h *Handlers) newApplication(name string, sandbox bool) (command.NewApplication, error) {
 	id := entity.NewID()
-	secret, err := h.dir.NewClientSecret(auth.OwnerApplication, id)
+	secret, err := h.Directory.NewClientSecret(auth.OwnerApplication, id)
 	if err != nil {
 		return command.NewApplication{}, err
 	}
-	partition, err := h.cluster.ChoosePartition(sandbox)
+	partition, err := h.Cluster.ChoosePartition(sandbox)
 	return command.NewApplication{ID: id, Name: name, Partition: partition, Secret: string(secret.Value), Open: sandbox, Owned: h.cfg.NewApplications == AccessOwner}, err
 }
 
@@ -68,7 +70,7 @@ func applicationName(org *directory.Organization, name string) (string, error) {
 	return name, directory.CheckName("name", name)
 }
 
-func (c *call) createApplication() (*wire.Response, error) {
+func (h *Handlers) createApplication(c *route.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	given, access := a.Get("name"), a.Get("access")
 	if a.Err != nil {
@@ -91,14 +93,14 @@ func (c *call) createApplication() (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	app, err := c.newApplication(name, false)
+	app, err := h.newApplication(name, false)
 	if err == nil && access != "" {
 		app.Owned, err = parseAccessMode(access)
 	}
 	if err != nil {
 		return nil, err
 	}
-	activity, err := c.activityOps(event{
+	activity, err := activityOps(c, event{
 		verb: "create", sentence: "created a new application named", name: name,
 		objectType: "Application", typ: "application_info", object: app.ID, organization: c.Org.ID,
 	})
@@ -108,28 +110,28 @@ func (c *call) createApplication() (*wire.Response, error) {
 	if _, err := c.ProposeIn(entity.Management, c.Now(), command.CreateApplication{Organization: c.Org.ID, Application: app}, activity...); err != nil {
 		return nil, err
 	}
-	if c.app, err = c.dir.Application(c.Req.Context(), c.Org.ID.String(), name); err != nil {
+	if c.App, err = c.Directory.Application(c.Req.Context(), c.Org.ID.String(), name); err != nil {
 		return nil, err
 	}
 	// Build the response without reading the application's data. A new application has no
 	// collections to list, and this node may not host a replica of the application.
-	rendered, err := directory.AppendApplicationEntity(nil, &c.app.Application, &c.app.Record, nil, true)
+	rendered, err := directory.AppendApplicationEntity(nil, &c.App.Application, &c.App.Record, nil, true)
 	if err != nil {
 		return nil, err
 	}
 	return wire.Management("new application for organization").
-		Field("data", map[string]string{c.app.FullName(): c.app.ID.String()}).
+		Field("data", map[string]string{c.App.FullName(): c.App.ID.String()}).
 		Field("entities", []json.RawMessage{rendered}), nil
 }
 
 // activityOps returns the commands that record e as an activity. It returns nil if the caller is
 // not an administrator.
-func (c *call) activityOps(e event) ([]command.Op, error) {
+func activityOps(c *route.Call, e event) ([]command.Op, error) {
 	p := c.Req.Principal
 	if !p.IsAdmin() {
 		return nil, nil
 	}
-	members, err := c.memberIDs(e.organization)
+	members, err := memberIDs(c, e.organization)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +140,7 @@ func (c *call) activityOps(e event) ([]command.Op, error) {
 
 // applicationResponse returns a response with the common fields that identify an application of the
 // organization.
-func (c *call) applicationResponse(action string, id entity.ID, name string) *wire.Response {
+func applicationResponse(c *route.Call, action string, id entity.ID, name string) *wire.Response {
 	return wire.Management(action).
 		Field("application", id.String()).
 		RawField("params", c.Req.AppendParams(nil)).
@@ -146,13 +148,13 @@ func (c *call) applicationResponse(action string, id entity.ID, name string) *wi
 		Field("applicationName", name)
 }
 
-func (c *call) showApplication() (*wire.Response, error) {
-	rendered, err := c.applicationEntity(c.app)
+func showApplication(c *route.Call) (*wire.Response, error) {
+	rendered, err := applicationEntity(c, c.App)
 	if err != nil {
 		return nil, err
 	}
-	return c.applicationResponse("get", c.app.ID, c.app.Name).
-		Field("uri", c.Req.BaseURL()+"/"+c.app.FullName()).
+	return applicationResponse(c, "get", c.App.ID, c.App.Name).
+		Field("uri", c.Req.BaseURL()+"/"+c.App.FullName()).
 		Field("entities", []json.RawMessage{rendered}), nil
 }
 
@@ -160,43 +162,43 @@ func (c *call) showApplication() (*wire.Response, error) {
 // a deleted application.
 const restorePassword = "restore_password"
 
-func (c *call) deleteApplication() (*wire.Response, error) {
-	identifier := c.segment("app")
+func (h *Handlers) deleteApplication(c *route.Call) (*wire.Response, error) {
+	identifier := c.Segment("app")
 	confirmed := cmp.Or(c.Req.Query("confirm_application_identifier"), c.Req.Query("confirm_application_id"))
-	if !strings.EqualFold(confirmed, identifier) && (confirmed != "" || !c.cfg.DeleteUnconfirmed) {
+	if !strings.EqualFold(confirmed, identifier) && (confirmed != "" || !h.cfg.DeleteUnconfirmed) {
 		return nil, illegalArgument("Cannot delete application without supplying correct application name: confirm_application_identifier must be %q", identifier)
 	}
-	purgeAt, err := c.purgeTime()
+	purgeAt, err := h.purgeTime(c)
 	if err != nil {
 		return nil, err
 	}
-	if c.appDeleted {
-		if err := c.startPurge(); err != nil {
+	if c.AppDeleted {
+		if err := startPurge(c); err != nil {
 			return nil, err
 		}
-		return c.applicationResponse("delete", c.app.ID, c.app.Name), nil
+		return applicationResponse(c, "delete", c.App.ID, c.App.Name), nil
 	}
-	op := command.DeleteApplication{Organization: c.Org.ID, Application: c.app.ID, PurgeAt: purgeAt}
-	lock, err := c.restoreLockOp(command.DeletedApplications(), c.app.ID)
+	op := command.DeleteApplication{Organization: c.Org.ID, Application: c.App.ID, PurgeAt: purgeAt}
+	lock, err := h.restoreLockOp(c, command.DeletedApplications(), c.App.ID)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := c.Propose(op, lock); err != nil {
 		return nil, err
 	}
-	return c.applicationResponse("delete", c.app.ID, c.app.Name), nil
+	return applicationResponse(c, "delete", c.App.ID, c.App.Name), nil
 }
 
 // purgeTime returns the time, in Unix milliseconds, at which the data of the application or
 // organization that the request deletes is purged. With purge=true, which only the superuser may
 // specify, there is no retention period.
-func (c *call) purgeTime() (int64, error) {
+func (h *Handlers) purgeTime(c *route.Call) (int64, error) {
 	immediately, err := c.Req.BoolQuery("purge")
 	switch {
 	case err != nil:
 		return 0, err
 	case !immediately:
-		return c.Req.Time().Add(c.cfg.PurgeAfter).UnixMilli(), nil
+		return c.Req.Time().Add(h.cfg.PurgeAfter).UnixMilli(), nil
 	case c.Req.Principal.Kind != auth.Superuser:
 		return 0, fault.New(fault.Unauthorized, "purge=true requires the superuser, because purged data cannot be restored")
 	}
@@ -207,10 +209,10 @@ func (c *call) purgeTime() (int64, error) {
 // restoreLockOp returns the command that protects a deleted application or organization with a
 // restore password, by storing the password's hash. Only the superuser can set such a password. If
 // the delete request has no password, the command clears the stored hash.
-func (c *call) restoreLockOp(rules command.Rules, id entity.ID) (command.Op, error) {
+func (h *Handlers) restoreLockOp(c *route.Call, rules command.Rules, id entity.ID) (command.Op, error) {
 	fields := directory.Fields{directory.RestoreLock: json.RawMessage("null")}
 	if password := c.Req.Query(restorePassword); password != "" && c.Req.Principal.Kind == auth.Superuser {
-		hash, err := c.Passwords.Hash(c.Req.Context(), password)
+		hash, err := h.Passwords.Hash(c.Req.Context(), password)
 		if err != nil {
 			return nil, err
 		}
@@ -221,11 +223,11 @@ func (c *call) restoreLockOp(rules command.Rules, id entity.ID) (command.Op, err
 
 // checkRestorePassword checks the request's password against the hash stored by restoreLockOp. The
 // superuser does not need the password.
-func (c *call) checkRestorePassword(hash string) error {
+func (h *Handlers) checkRestorePassword(c *route.Call, hash string) error {
 	if hash == "" || c.Req.Principal.Kind == auth.Superuser {
 		return nil
 	}
-	ok, err := c.Passwords.Is(c.Req.Context(), []byte(hash), c.Req.Query(restorePassword))
+	ok, err := h.Passwords.Is(c.Req.Context(), []byte(hash), c.Req.Query(restorePassword))
 	if err == nil && !ok {
 		err = illegalArgument("restore_password is missing or incorrect")
 	}
@@ -233,26 +235,26 @@ func (c *call) checkRestorePassword(hash string) error {
 }
 
 // restoreApplication restores a deleted application, which is identified by its UUID.
-func (c *call) restoreApplication() (*wire.Response, error) {
-	id, ok := entity.ParseID(c.segment("deleted"))
+func (h *Handlers) restoreApplication(c *route.Call) (*wire.Response, error) {
+	id, ok := entity.ParseID(c.Segment("deleted"))
 	if !ok {
-		return nil, fault.New(fault.EntityNotFound, "Deleted application ID %q not found", c.segment("deleted"))
+		return nil, fault.New(fault.EntityNotFound, "Deleted application ID %q not found", c.Segment("deleted"))
 	}
-	deleted, err := c.dir.DeletedApplication(c.Req.Context(), c.Org.ID, id)
+	deleted, err := c.Directory.DeletedApplication(c.Req.Context(), c.Org.ID, id)
 	if err != nil {
 		return nil, err
 	}
 	if deleted == nil {
 		return nil, fault.New(fault.EntityNotFound, "Deleted application ID %s not found", id)
 	}
-	if err := c.checkRestorePassword(deleted.Lock); err != nil {
+	if err := h.checkRestorePassword(c, deleted.Lock); err != nil {
 		return nil, err
 	}
-	secret, err := c.dir.NewClientSecret(auth.OwnerApplication, id)
+	secret, err := c.Directory.NewClientSecret(auth.OwnerApplication, id)
 	if err != nil {
 		return nil, err
 	}
-	activity, err := c.activityOps(event{
+	activity, err := activityOps(c, event{
 		verb: "restore", sentence: "restored an application named", name: deleted.Name,
 		objectType: "Application", typ: "application_info", object: id, organization: c.Org.ID,
 	})
@@ -266,21 +268,48 @@ func (c *call) restoreApplication() (*wire.Response, error) {
 		return nil, err
 	}
 	_, name, _ := strings.Cut(deleted.Name, "/")
-	return c.applicationResponse("restore", id, name), nil
+	return applicationResponse(c, "restore", id, name), nil
 }
 
-func (c *call) applicationCredentials() (*wire.Response, error) {
-	return c.credentials(command.Applications().Collection, auth.OwnerApplication, c.app.ID,
+func applicationCredentials(c *route.Call) (*wire.Response, error) {
+	return credentials(c, command.Applications().Collection, auth.OwnerApplication, c.App.ID,
 		"get application client credentials", "generate application client credentials")
 }
 
 // applicationKeys handles /{org}/{app}/credentials. Application users and guests can never use this
 // route, even if they have unrestricted access to the application.
-func (c *call) applicationKeys() (*wire.Response, error) {
-	resp, err := c.credentials(command.Applications().Collection, auth.OwnerApplication, c.Req.App.ID,
+func applicationKeys(c *route.Call) (*wire.Response, error) {
+	if c.Req.Method() == "POST" {
+		if err := c.Req.RejectEntityData("credentials"); err != nil {
+			return nil, err
+		}
+	}
+	resp, err := credentials(c, command.Applications().Collection, auth.OwnerApplication, c.Req.App.ID,
 		"get application keys", "generate application keys")
 	if err != nil {
 		return nil, err
 	}
 	return resp.Field("status", "ok"), nil
+}
+
+// startPurge ends the retention period of the deleted application c.App by making its purge task
+// due. A concurrent restore removes that task, so a restored application is never purged.
+func startPurge(c *route.Call) error {
+	var task entity.Task
+	var found bool
+	err := c.Read(entity.Management, func(v *storage.View) (err error) {
+		task, found, err = storage.ReadTask(v, c.App.ID)
+		return err
+	})
+	switch {
+	case err != nil:
+	case !found:
+		err = fault.New(fault.Conflict, "application %s has no purge task; if it is still listed as deleted, restore it and then purge it", c.App.FullName())
+	case task.State == entity.TaskDead:
+		_, err = c.Propose(command.RetryTask{ID: task.ID})
+	// A purge that has started keeps its schedule, because it may be waiting for uploads to finish.
+	case task.Step == 0 && task.NotBefore > c.Now():
+		_, err = c.Propose(command.ScheduleTask{ID: task.ID, NotBefore: c.Now()})
+	}
+	return err
 }

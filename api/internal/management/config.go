@@ -1,19 +1,14 @@
 package management
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
-	"github.com/trellisdb/trellis/api/internal/audit"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
-	"github.com/trellisdb/trellis/api/internal/functions"
 	"github.com/trellisdb/trellis/api/internal/password"
-	"github.com/trellisdb/trellis/api/internal/sites"
-	"github.com/trellisdb/trellis/api/internal/transfer"
-	"github.com/trellisdb/trellis/api/internal/validation"
-	"github.com/trellisdb/trellis/api/internal/webhooks"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/setting"
@@ -49,28 +44,25 @@ type Parts struct {
 	Cluster   Cluster
 	Directory *directory.Directory
 	Accounts  *accounts.Accounts
-	Passwords *password.Checker  // verifies the restore passwords of deleted applications
-	Engine    *query.Engine      // runs feed queries
-	Transfer  *transfer.Handlers // handles exports and imports
-	Webhooks  *webhooks.Service
-	Functions *functions.Service
-	Sites     *sites.Service
-	AuditLog  *audit.Log
+	Passwords *password.Checker // verifies the restore passwords of deleted applications
+	Engine    *query.Engine     // runs feed queries
 	Log       *slog.Logger
-	Schemas   *validation.Validator
+
+	// CancelTask cancels a task, together with the import or export that it belongs to.
+	CancelTask func(context.Context, *entity.Task) error
+	// CheckAPIName returns an error if a host name must not appear in the base URL of the API.
+	CheckAPIName func(ctx context.Context, host string) error
 }
 
 // Handlers serves management requests. It is safe for concurrent use.
 type Handlers struct {
 	Parts
-	cfg     Config
-	cluster Cluster
-	dir     *directory.Directory
+	cfg Config
 }
 
 // New creates the management handlers.
 func New(cfg Config, parts Parts) *Handlers {
-	h := &Handlers{Parts: parts, cfg: cfg, cluster: parts.Cluster, dir: parts.Directory}
+	h := &Handlers{Parts: parts, cfg: cfg}
 	h.Log = parts.Log.With("part", "management")
 	return h
 }

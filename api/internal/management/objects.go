@@ -4,10 +4,10 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // credentialsObject is the response body of the credentials endpoints.
@@ -17,9 +17,9 @@ type credentialsObject struct {
 }
 
 // applicationEntity returns the JSON representation of an application.
-func (c *call) applicationEntity(a *directory.Application) (json.RawMessage, error) {
+func applicationEntity(c *route.Call, a *directory.Application) (json.RawMessage, error) {
 	var collections []storage.Collection
-	err := c.withView(a.Number, func(v *storage.View) (err error) {
+	err := c.Read(a.Number, func(v *storage.View) (err error) {
 		collections, err = storage.Collections(v, a.Number)
 		return err
 	})
@@ -29,7 +29,6 @@ func (c *call) applicationEntity(a *directory.Application) (json.RawMessage, err
 	return directory.AppendApplicationEntity(nil, &a.Application, &a.Record, collections, true)
 }
 
-// withView calls f with a read-only view of an application's data.
-func (c *call) withView(app entity.AppID, f func(*storage.View) error) error {
-	return cluster.Read(c.Req.Context(), c.cluster, app, f)
+func illegalArgument(format string, args ...any) error {
+	return fault.New(fault.IllegalArgument, format, args...)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -14,8 +15,8 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-func (c *call) showOrganization() (*wire.Response, error) {
-	org, err := c.dir.Describe(c.Req.Context(), c.Org.ID, true)
+func showOrganization(c *route.Call) (*wire.Response, error) {
+	org, err := c.Directory.Describe(c.Req.Context(), c.Org.ID, true)
 	if err != nil {
 		return nil, err
 	}
@@ -24,20 +25,20 @@ func (c *call) showOrganization() (*wire.Response, error) {
 
 // deleteOrganization marks an organization and its applications as deleted, and schedules the purge
 // of their data.
-func (c *call) deleteOrganization() (*wire.Response, error) {
+func (h *Handlers) deleteOrganization(c *route.Call) (*wire.Response, error) {
 	confirmation := c.Req.Query("confirm_organization_identifier")
 	if !keys.SameFold(confirmation, c.Org.Name) && !strings.EqualFold(confirmation, c.Org.ID.String()) {
 		return nil, illegalArgument("confirm_organization_identifier must be the name or UUID of organization %q", c.Org.Name)
 	}
-	lock, err := c.restoreLockOp(command.Organizations(), c.Org.ID)
+	lock, err := h.restoreLockOp(c, command.Organizations(), c.Org.ID)
 	if err != nil {
 		return nil, err
 	}
-	activity, err := c.organizationActivity("delete", "deleted an organization named")
+	activity, err := organizationActivity(c, "delete", "deleted an organization named")
 	if err != nil {
 		return nil, err
 	}
-	purgeAt, err := c.purgeTime()
+	purgeAt, err := h.purgeTime(c)
 	if err != nil {
 		return nil, err
 	}
@@ -45,41 +46,41 @@ func (c *call) deleteOrganization() (*wire.Response, error) {
 	if _, err := c.Propose(op, append(activity, lock)...); err != nil {
 		return nil, err
 	}
-	return c.organizationResponse("delete organization"), nil
+	return organizationResponse(c, "delete organization"), nil
 }
 
 // restoreOrganization restores a deleted organization and generates a new client secret for it.
-func (c *call) restoreOrganization() (*wire.Response, error) {
-	if err := c.checkRestorePassword(c.Org.Lock); err != nil {
+func (h *Handlers) restoreOrganization(c *route.Call) (*wire.Response, error) {
+	if err := h.checkRestorePassword(c, c.Org.Lock); err != nil {
 		return nil, err
 	}
-	secret, err := c.dir.NewClientSecret(auth.OwnerOrganization, c.Org.ID)
+	secret, err := c.Directory.NewClientSecret(auth.OwnerOrganization, c.Org.ID)
 	if err != nil {
 		return nil, err
 	}
-	activity, err := c.organizationActivity("restore", "restored an organization named")
+	activity, err := organizationActivity(c, "restore", "restored an organization named")
 	if err != nil {
 		return nil, err
 	}
 	if _, err := c.Propose(command.RestoreOrganization{Organization: c.Org.ID, Secret: secret.Value}, activity...); err != nil {
 		return nil, err
 	}
-	return c.organizationResponse("restore organization"), nil
+	return organizationResponse(c, "restore organization"), nil
 }
 
 // organizationActivity returns the commands that record an activity about the request's
 // organization.
-func (c *call) organizationActivity(verb, sentence string) ([]command.Op, error) {
+func organizationActivity(c *route.Call, verb, sentence string) ([]command.Op, error) {
 	e := organizationEvent(c.Org)
 	e.verb, e.sentence = verb, sentence
-	return c.activityOps(e)
+	return activityOps(c, e)
 }
 
-func (c *call) organizationResponse(action string) *wire.Response {
+func organizationResponse(c *route.Call, action string) *wire.Response {
 	return wire.Management(action).Field("status", "ok").Field("data", map[string]string{"uuid": c.Org.ID.String(), "name": c.Org.Name})
 }
 
-func (c *call) listOrganizations() (*wire.Response, error) {
+func listOrganizations(c *route.Call) (*wire.Response, error) {
 	limit, err := strconv.Atoi(c.Req.Query("limit"))
 	if err != nil || limit <= 0 {
 		limit = 10
@@ -91,13 +92,13 @@ func (c *call) listOrganizations() (*wire.Response, error) {
 		}
 	}
 	ctx := c.Req.Context()
-	orgs, next, err := c.dir.Organizations(ctx, c.Req.Query("deleted") == "true", entity.Seq(after), min(limit, 1000))
+	orgs, next, err := c.Directory.Organizations(ctx, c.Req.Query("deleted") == "true", entity.Seq(after), min(limit, 1000))
 	if err != nil {
 		return nil, err
 	}
 	list := make([]directory.OrganizationObject, 0, len(orgs))
 	for _, o := range orgs {
-		apps, err := c.dir.Applications(ctx, o.ID, false)
+		apps, err := c.Directory.Applications(ctx, o.ID, false)
 		if err != nil {
 			return nil, err
 		}
@@ -125,7 +126,7 @@ func checkOrganizationName(name string) error {
 	return directory.CheckName("organization", name)
 }
 
-func (c *call) createOrganization() (*wire.Response, error) {
+func (h *Handlers) createOrganization(c *route.Call) (*wire.Response, error) {
 	isSuperuser := c.Req.Principal.Kind == auth.Superuser
 	kind, err := c.Req.Kind()
 	if err != nil {
@@ -145,27 +146,27 @@ func (c *call) createOrganization() (*wire.Response, error) {
 	if email == "" {
 		return nil, illegalArgument("The email parameter was missing")
 	}
-	n, err := c.newOrganization(name)
+	n, err := h.newOrganization(c, name)
 	if err != nil {
 		return nil, err
 	}
 	var owner *directory.Account
 	if isSuperuser && strings.TrimSpace(password) == "" {
-		if owner, err = c.dir.AccountBy(c.Req.Context(), entity.Management, "email", email); err == nil && owner == nil {
+		if owner, err = c.Directory.AccountBy(c.Req.Context(), entity.Management, "email", email); err == nil && owner == nil {
 			err = illegalArgument("password is required to create administrator %q", email)
 		}
 	} else {
-		r := &c.Accounts.Config.Registration
-		n.op.Owner, owner, err = c.Applicant(email, password, r.AdminsOpen() && r.OrganizationsOpen(), "organization", "properties")
+		r := &h.Accounts.Config.Registration
+		n.op.Owner, owner, err = h.Accounts.NewCall(c).Applicant(email, password, r.AdminsOpen() && r.OrganizationsOpen(), "organization", "properties")
 	}
 	if err != nil {
 		return nil, err
 	}
-	org, owner, err := c.commitOrganization(n, owner)
+	org, owner, err := h.commitOrganization(c, n, owner)
 	if err != nil {
 		return nil, err
 	}
-	ownerObject, err := c.dir.DescribeAdmin(c.Req.Context(), owner)
+	ownerObject, err := c.Directory.DescribeAdmin(c.Req.Context(), owner)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +178,7 @@ func (c *call) createOrganization() (*wire.Response, error) {
 
 // createAdminOrganization creates an additional organization for an existing administrator,
 // including the organization's sandbox application.
-func (c *call) createAdminOrganization() (*wire.Response, error) {
+func (h *Handlers) createAdminOrganization(c *route.Call) (*wire.Response, error) {
 	a := wire.Args{Req: c.Req}
 	name := a.Get("organization")
 	if a.Err != nil {
@@ -189,11 +190,11 @@ func (c *call) createAdminOrganization() (*wire.Response, error) {
 	if err := checkOrganizationName(name); err != nil {
 		return nil, err
 	}
-	n, err := c.newOrganization(name)
+	n, err := h.newOrganization(c, name)
 	if err != nil {
 		return nil, err
 	}
-	org, _, err := c.commitOrganization(n, c.Admin)
+	org, _, err := h.commitOrganization(c, n, c.Admin)
 	if err != nil {
 		return nil, err
 	}
@@ -208,11 +209,11 @@ type pendingOrganization struct {
 
 // commitOrganization atomically creates an organization with its owner, sandbox, activity and
 // outgoing emails.
-func (c *call) commitOrganization(n *pendingOrganization, owner *directory.Account) (*directory.Organization, *directory.Account, error) {
+func (h *Handlers) commitOrganization(c *route.Call, n *pendingOrganization, owner *directory.Account) (*directory.Organization, *directory.Account, error) {
 	if n.op.Owner == nil {
 		n.op.OwnerID = owner.ID
 	}
-	o := c.Outbox()
+	o := h.Accounts.NewCall(c).Outbox()
 	o.AdmitOrganization(n.org, owner, n.op.Owner != nil)
 	created := organizationEvent(n.org)
 	o.Add(created.createCommand(owner, []entity.ID{owner.ID}, c.Now()))
@@ -227,19 +228,19 @@ func (c *call) commitOrganization(n *pendingOrganization, owner *directory.Accou
 
 // newOrganization prepares a new organization and its first application, choosing their IDs and
 // client secrets.
-func (c *call) newOrganization(name string) (*pendingOrganization, error) {
-	if err := c.MayCreateOrganization(name); err != nil {
+func (h *Handlers) newOrganization(c *route.Call, name string) (*pendingOrganization, error) {
+	if err := h.Accounts.NewCall(c).MayCreateOrganization(name); err != nil {
 		return nil, err
 	}
-	app, err := c.newApplication(c.cfg.SandboxName, true)
+	app, err := h.newApplication(h.cfg.SandboxName, true)
 	if err != nil {
 		return nil, err
 	}
-	properties, err := c.organizationProperties()
+	properties, err := organizationProperties(c)
 	if err != nil {
 		return nil, err
 	}
-	active := c.Accounts.Config.Registration.OrganizationsOpen()
+	active := h.Accounts.Config.Registration.OrganizationsOpen()
 	record := directory.Fields{}
 	record.Set("name", name)
 	record.Set("activated", active)
@@ -247,7 +248,7 @@ func (c *call) newOrganization(name string) (*pendingOrganization, error) {
 		return nil, err
 	}
 	e := record.Entity()
-	secret, err := c.dir.NewClientSecret(auth.OwnerOrganization, e.ID)
+	secret, err := c.Directory.NewClientSecret(auth.OwnerOrganization, e.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -260,7 +261,7 @@ func (c *call) newOrganization(name string) (*pendingOrganization, error) {
 
 // organizationProperties returns the "properties" object of a JSON request body, or nil if the body
 // has no such object.
-func (c *call) organizationProperties() (map[string]json.RawMessage, error) {
+func organizationProperties(c *route.Call) (map[string]json.RawMessage, error) {
 	if kind, err := c.Req.Kind(); err != nil || kind != wire.JSONBody {
 		return nil, err
 	}
@@ -280,7 +281,7 @@ func (c *call) organizationProperties() (map[string]json.RawMessage, error) {
 }
 
 // updateOrganization merges the request's properties into the organization's custom properties.
-func (c *call) updateOrganization() (*wire.Response, error) {
+func (h *Handlers) updateOrganization(c *route.Call) (*wire.Response, error) {
 	resp := wire.Management("put").RawField("params", c.Req.AppendParams(nil))
 	if kind, err := c.Req.Kind(); err != nil || kind == wire.NoBody {
 		return resp, err
@@ -288,10 +289,10 @@ func (c *call) updateOrganization() (*wire.Response, error) {
 	if _, err := c.Req.ObjectText(); err != nil {
 		return nil, err
 	}
-	if err := c.RejectSuspension(c.Org.Activated); err != nil {
+	if err := h.Accounts.NewCall(c).RejectSuspension(c.Org.Activated); err != nil {
 		return nil, err
 	}
-	properties, err := c.organizationProperties()
+	properties, err := organizationProperties(c)
 	if err != nil || len(properties) == 0 {
 		return resp, err
 	}
@@ -299,7 +300,7 @@ func (c *call) updateOrganization() (*wire.Response, error) {
 	if err := patch.SetCustom(properties); err != nil {
 		return nil, err
 	}
-	done, err := c.dir.AdmitPatch(c.Req.Context(), command.Organizations().Collection, c.Org.ID, patch.JSON())
+	done, err := c.Directory.AdmitPatch(c.Req.Context(), command.Organizations().Collection, c.Org.ID, patch.JSON())
 	if err != nil {
 		return nil, err
 	}
@@ -308,25 +309,25 @@ func (c *call) updateOrganization() (*wire.Response, error) {
 	return resp, err
 }
 
-func (c *call) organizationCredentials() (*wire.Response, error) {
-	return c.credentials(command.Organizations().Collection, auth.OwnerOrganization, c.Org.ID,
+func organizationCredentials(c *route.Call) (*wire.Response, error) {
+	return credentials(c, command.Organizations().Collection, auth.OwnerOrganization, c.Org.ID,
 		"get organization client credentials", "generate organization client credentials")
 }
 
 // credentials returns the ID and secret of an OAuth client. For a POST request, it rotates the
 // secret first.
-func (c *call) credentials(collection string, owner auth.Owner, id entity.ID, get, generate string) (resp *wire.Response, err error) {
+func credentials(c *route.Call, collection string, owner auth.Owner, id entity.ID, get, generate string) (resp *wire.Response, err error) {
 	action := get
 	var generated []byte
 	if c.Req.Method() == "POST" {
 		action = generate
-		if generated, err = c.rotateSecret(collection, owner, id); err != nil {
+		if generated, err = rotateSecret(c, collection, owner, id); err != nil {
 			return nil, err
 		}
 	}
 	// Return the stored secret rather than the one just generated. If this request is a retry, the
 	// secret from the first attempt is still in effect.
-	secret, _, err := c.dir.ClientSecret(c.Req.Context(), c.Req.Principal, id, generated)
+	secret, _, err := c.Directory.ClientSecret(c.Req.Context(), c.Req.Principal, id, generated)
 	if err != nil {
 		return nil, err
 	}
@@ -335,8 +336,8 @@ func (c *call) credentials(collection string, owner auth.Owner, id entity.ID, ge
 
 // rotateSecret replaces a client secret and revokes the tokens obtained with the old one. It
 // returns the new secret in encrypted form.
-func (c *call) rotateSecret(collection string, owner auth.Owner, id entity.ID) ([]byte, error) {
-	secret, err := c.dir.NewClientSecret(owner, id)
+func rotateSecret(c *route.Call, collection string, owner auth.Owner, id entity.ID) ([]byte, error) {
+	secret, err := c.Directory.NewClientSecret(owner, id)
 	if err != nil {
 		return nil, err
 	}
@@ -345,7 +346,7 @@ func (c *call) rotateSecret(collection string, owner auth.Owner, id entity.ID) (
 		// When a client rotates its own secret, require the stored secret to still be the one that
 		// the client authenticated with. Otherwise, a request that was authenticated just before an
 		// administrator rotated the secret could obtain a new secret and regain access.
-		if _, op.Expect, err = c.dir.ClientSecret(c.Req.Context(), caller, id, nil); err != nil {
+		if _, op.Expect, err = c.Directory.ClientSecret(c.Req.Context(), caller, id, nil); err != nil {
 			return nil, err
 		}
 	}

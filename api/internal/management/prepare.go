@@ -54,7 +54,7 @@ func (h *Handlers) Prepare(ctx context.Context) error {
 
 func (h *Handlers) prepare(ctx context.Context, collection string, fields []string) error {
 	var plan entity.IndexPlan
-	err := cluster.Read(ctx, h.cluster, entity.Management, func(v *storage.View) error {
+	err := cluster.Read(ctx, h.Cluster, entity.Management, func(v *storage.View) error {
 		id, ok, err := storage.ReadCollectionID(v, entity.Management, collection)
 		if err != nil || !ok {
 			return err
@@ -66,7 +66,7 @@ func (h *Handlers) prepare(ctx context.Context, collection string, fields []stri
 	if err != nil || (plan.Generation != 0 && plan.None == (fields == nil) && !plan.All && slices.Equal(plan.Fields, fields)) {
 		return err
 	}
-	_, err = cluster.Do(ctx, h.cluster, command.Unrestricted(), entity.Management, command.PutSettings{
+	_, err = cluster.Do(ctx, h.Cluster, command.Unrestricted(), entity.Management, command.PutSettings{
 		Collection: collection, Task: entity.NewID(), Fields: &command.Fields{None: fields == nil, List: fields},
 	})
 	return err

@@ -5,23 +5,24 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // showRates returns the rate limits of an application or organization.
-func (c *call) showRates() (*wire.Response, error) {
+func showRates(c *route.Call) (*wire.Response, error) {
 	rates := c.Org.Rates
-	if c.app != nil {
-		rates = c.app.Rates
+	if c.App != nil {
+		rates = c.App.Rates
 	}
 	return wire.Management(c.Req.Action()+" rate limits").Field("data", rates), nil
 }
 
 // changeRates updates the rate limits of an application or organization. Omitted limits are
 // unchanged, and 0 or null removes a limit.
-func (c *call) changeRates() (*wire.Response, error) {
+func changeRates(c *route.Call) (*wire.Response, error) {
 	v, err := c.Req.Object()
 	if err != nil {
 		return nil, err
@@ -48,16 +49,16 @@ func (c *call) changeRates() (*wire.Response, error) {
 		return nil, err
 	}
 	rules, id := command.Organizations(), c.Org.ID
-	if c.app != nil {
-		rules, id = command.Applications(), c.app.ID
+	if c.App != nil {
+		rules, id = command.Applications(), c.App.ID
 	}
 	if len(patch) > 0 {
 		if _, err := c.Propose(command.UpdateEntity{Rules: rules, Target: command.Target{ID: id}, Patch: patch.JSON()}); err != nil {
 			return nil, err
 		}
 	}
-	if err := c.resolve(); err != nil { // Reload the records to get the new limits.
+	if err := c.Resolve(); err != nil { // Reload the records to get the new limits.
 		return nil, err
 	}
-	return c.showRates()
+	return showRates(c)
 }

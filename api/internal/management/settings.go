@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 )
@@ -19,27 +20,27 @@ const (
 )
 
 // maySet reports whether name is an allowed organization setting.
-func (c *call) maySet(name string) bool {
+func (h *Handlers) maySet(c *route.Call, name string) bool {
 	switch name {
 	case directory.SettingBaseURL, directory.SettingConnections, directory.SettingOperator:
 		return true
 	}
-	return len(name) <= directory.MaxName && c.cfg.SettingPrefix != "" && strings.HasPrefix(name, c.cfg.SettingPrefix)
+	return len(name) <= directory.MaxName && h.cfg.SettingPrefix != "" && strings.HasPrefix(name, h.cfg.SettingPrefix)
 }
 
 // serverSettings returns the server-wide defaults of the organization settings.
-func (c *call) serverSettings() map[string]string {
+func (h *Handlers) serverSettings(c *route.Call) map[string]string {
 	all := map[string]string{
-		directory.SettingBaseURL: c.Req.BaseURL(), directory.SettingConnections: "all", directory.SettingOperator: c.Accounts.Config.Registration.AdminApprover(),
+		directory.SettingBaseURL: c.Req.BaseURL(), directory.SettingConnections: "all", directory.SettingOperator: h.Accounts.Config.Registration.AdminApprover(),
 	}
-	for name, address := range c.Accounts.Config.Views {
+	for name, address := range h.Accounts.Config.Views {
 		all["usergrid.view."+name] = address
 	}
 	return all
 }
 
 // showSettings returns an organization's configuration.
-func (c *call) showSettings() (*wire.Response, error) {
+func (h *Handlers) showSettings(c *route.Call) (*wire.Response, error) {
 	wanted := func(string) bool { return true }
 	if items := strings.TrimSpace(c.Req.Query("items")); items != "" && items != "*" {
 		list := strings.Split(items, ",")
@@ -49,7 +50,7 @@ func (c *call) showSettings() (*wire.Response, error) {
 		wanted = func(name string) bool { return slices.Contains(list, name) }
 	}
 	own, defaults := map[string]string{}, map[string]string{}
-	for name, value := range c.serverSettings() {
+	for name, value := range h.serverSettings(c) {
 		if wanted(name) {
 			defaults[name] = value
 		}
@@ -71,7 +72,7 @@ func (c *call) showSettings() (*wire.Response, error) {
 
 // changeSettings merges the request's settings into an organization's configuration. An empty value
 // resets a setting to the server's default.
-func (c *call) changeSettings() (*wire.Response, error) {
+func (h *Handlers) changeSettings(c *route.Call) (*wire.Response, error) {
 	v, err := c.Req.Object()
 	if err != nil {
 		return nil, err
@@ -81,7 +82,7 @@ func (c *call) changeSettings() (*wire.Response, error) {
 		text, isString := value.Text()
 		switch {
 		case strings.EqualFold(name, "access_token"):
-		case !c.maySet(name) || !isString || !validSetting(name, text):
+		case !h.maySet(c, name) || !isString || !validSetting(name, text):
 			invalid = append(invalid, name)
 		default:
 			sent[name] = text
@@ -99,7 +100,7 @@ func (c *call) changeSettings() (*wire.Response, error) {
 		return nil, illegalArgument("organization must have at most %d settings", maxSettings)
 	}
 	if base, err := url.Parse(sent[directory.SettingBaseURL]); err == nil {
-		if err := c.Sites.CheckAPIName(c.Req.Context(), base.Host); err != nil {
+		if err := h.CheckAPIName(c.Req.Context(), base.Host); err != nil {
 			return nil, err
 		}
 	}
@@ -114,11 +115,11 @@ func (c *call) changeSettings() (*wire.Response, error) {
 	}
 	result := sent
 	if c.Req.Query("only_changed") != "true" {
-		org, err := c.dir.Organization(c.Req.Context(), c.Org.ID.String())
+		org, err := c.Directory.Organization(c.Req.Context(), c.Org.ID.String())
 		if err != nil {
 			return nil, err
 		}
-		result = c.serverSettings()
+		result = h.serverSettings(c)
 		for name, value := range org.Settings {
 			result[name] = value
 		}

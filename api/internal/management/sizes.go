@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/inflect"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage"
@@ -22,8 +23,8 @@ func sizeResponse(action string, sizes map[string]int64) *wire.Response {
 	return wire.Management(action).Field("metadata", map[string]any{"aggregation": map[string]any{"size": sizes}})
 }
 
-func (c *call) applicationSize() (*wire.Response, error) {
-	sizes, err := c.sizes(func(string) bool { return true })
+func (h *Handlers) applicationSize(c *route.Call) (*wire.Response, error) {
+	sizes, err := h.measureCollections(c, func(string) bool { return true })
 	if err != nil {
 		return nil, err
 	}
@@ -34,20 +35,20 @@ func (c *call) applicationSize() (*wire.Response, error) {
 	return sizeResponse("get application size for all entities", map[string]int64{"application": sum}), nil
 }
 
-func (c *call) collectionsSize() (*wire.Response, error) {
-	sizes, err := c.sizes(func(string) bool { return true })
+func (h *Handlers) collectionsSize(c *route.Call) (*wire.Response, error) {
+	sizes, err := h.measureCollections(c, func(string) bool { return true })
 	if err != nil {
 		return nil, err
 	}
 	return sizeResponse("get collection size for all entities", sizes), nil
 }
 
-func (c *call) collectionSize() (*wire.Response, error) {
-	t, err := schema.Of(c.segment("collection"))
+func (h *Handlers) collectionSize(c *route.Call) (*wire.Response, error) {
+	t, err := schema.Of(c.Segment("collection"))
 	if err != nil {
 		return nil, err
 	}
-	sizes, err := c.sizes(func(name string) bool { return name == t.Collection })
+	sizes, err := h.measureCollections(c, func(name string) bool { return name == t.Collection })
 	if err != nil {
 		return nil, err
 	}
@@ -57,12 +58,12 @@ func (c *call) collectionSize() (*wire.Response, error) {
 	return sizeResponse("get collection size for all entities", sizes), nil
 }
 
-// sizes returns the sizes of the application's collections, keyed by name. It includes only the
-// collections for which wanted returns true.
-func (c *call) sizes(wanted func(string) bool) (map[string]int64, error) {
+// measureCollections returns the sizes of the application's collections, keyed by name. It includes
+// only the collections for which wanted returns true.
+func (h *Handlers) measureCollections(c *route.Call, wanted func(string) bool) (map[string]int64, error) {
 	sizes := map[string]int64{}
-	err := c.withView(c.app.Number, func(v *storage.View) error {
-		all, err := storage.Collections(v, c.app.Number)
+	err := c.Read(c.App.Number, func(v *storage.View) error {
+		all, err := storage.Collections(v, c.App.Number)
 		if err != nil {
 			return err
 		}
@@ -71,11 +72,11 @@ func (c *call) sizes(wanted func(string) bool) (map[string]int64, error) {
 		for i := range all {
 			count += all[i].Count
 		}
-		if count > c.cfg.MaxMeasured {
-			return fault.New(fault.QueryTooCostly, "too many entities to measure: %d (maximum %d)", count, c.cfg.MaxMeasured)
+		if count > h.cfg.MaxMeasured {
+			return fault.New(fault.QueryTooCostly, "too many entities to measure: %d (maximum %d)", count, h.cfg.MaxMeasured)
 		}
 		for i := range all {
-			if sizes[all[i].Name], err = c.measure(v, &all[i]); err != nil {
+			if sizes[all[i].Name], err = measure(c, v, &all[i]); err != nil {
 				return err
 			}
 		}
@@ -84,8 +85,8 @@ func (c *call) sizes(wanted func(string) bool) (map[string]int64, error) {
 	return sizes, err
 }
 
-func (c *call) measure(v *storage.View, col *storage.Collection) (size int64, err error) {
-	it, err := v.Scan(keys.EntityRange(v.Partition(), c.app.Number, col.ID))
+func measure(c *route.Call, v *storage.View, col *storage.Collection) (size int64, err error) {
+	it, err := v.Scan(keys.EntityRange(v.Partition(), c.App.Number, col.ID))
 	if err != nil {
 		return 0, err
 	}

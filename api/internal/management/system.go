@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -13,23 +14,74 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
+// systemRoutes returns the maintenance routes that Usergrid defines.
+func systemRoutes() []route.Route {
+	const rebuildStatus = `{"jobId": ` + route.ExampleID + `, "status": "COMPLETE", "numberProcessed": 300}`
+	return []route.Route{{
+		Pattern: "PUT /system/database/setup", Aliases: []string{"/system/database/bootstrap"}, Handle: setUp,
+		Allow: route.Superuser, Audit: "system.setup",
+		Doc:      "Has no effect, because the database is set up when a cluster first starts. Provided for Usergrid installers.",
+		Response: `{"status": "ok"}`,
+	}, {
+		Pattern: "GET,PUT /system/superuser/setup", Handle: setUpSuperuser, Allow: route.Superuser, Audit: "system.superuser",
+		Doc: "Has no effect, because a node sets up the superuser when it starts. Provided for Usergrid installers.", Response: `{"status": "ok"}`,
+	}, {
+		Pattern: "GET /system/migrate/status", Aliases: []string{"/system/migrate/count"}, Handle: migrations,
+		Allow: route.Superuser, Audit: route.NotAudited,
+		Doc: "Reports that no migration is needed.", Response: `{"status": "ok"}`,
+	}, {
+		Pattern: "PUT /system/migrate/set", Aliases: []string{"/system/migrate/run", "/system/migrate/run/{plugin}"},
+		Handle: migrations, Allow: route.Superuser, Audit: route.NotAudited,
+		Doc: "Reports that no migration is needed.", Placeholders: map[string]string{"plugin": "ignored"}, Response: `{"status": "ok"}`,
+	}, {
+		Pattern: "GET /system/queue/size", Handle: queueSize, Allow: route.Superuser, Audit: route.NotAudited,
+		Doc: "Always returns 0, because indexes are updated atomically with the data.", Response: `{"data": {"queueDepth": 0}}`,
+	}, {
+		Pattern: "POST /system/index/rebuild", Aliases: []string{"/system/index/rebuild/management"}, Handle: rebuildAll,
+		Allow: route.Superuser, Audit: route.NotAudited,
+		Doc: "Reindexes entities that were indexed under earlier settings, in the background.", Response: rebuildStatus,
+	}, {
+		Pattern: "POST /system/index/rebuild/{application}", Aliases: []string{"/system/index/rebuild/{application}/{collection}"},
+		Handle: rebuild, Allow: route.Superuser, Audit: "collection.reindex",
+		Doc: "Reindexes entities that were indexed under earlier settings, in the background.", Response: rebuildStatus,
+	}, {
+		Pattern: "GET /system/index/rebuild/{job}", Handle: rebuildJob, Allow: route.Superuser, Audit: route.NotAudited,
+		Doc: "Returns the progress of an index rebuild.", Response: rebuildStatus,
+	}, {
+		Pattern: "DELETE /system/applications/{application}", Handle: clearApplication, Needs: route.AppData,
+		Allow: route.Superuser, Audit: "application.clear",
+		Doc:      "Deletes the entities of all collections of an application, in the background.",
+		Query:    []route.Parameter{{"confirmApplicationName", "shop", "name of the application, as confirmation"}},
+		Response: `{"data": {"jobId": ` + route.ExampleID + `, "status": "STARTED"}}`,
+	}, {
+		Pattern: "GET /system/applications/{application}/job/{job}", Handle: clearJob, Needs: route.AppData,
+		Allow: route.Superuser, Audit: route.NotAudited,
+		Doc:      "Returns the progress of deleting an application's entities.",
+		Response: `{"data": {"jobId": ` + route.ExampleID + `, "status": "COMPLETE"}}`,
+	}, {
+		Pattern: "POST /system/connection/dedup/{application}", Handle: deduplicateConnections,
+		Allow: route.Superuser, Audit: route.NotAudited,
+		Doc: "Reports that there are no duplicate connections.",
+	}}
+}
+
 // setUp handles Usergrid's database setup requests. It does nothing, because a cluster initializes
 // itself when it first starts.
-func (c *call) setUp() (*wire.Response, error) {
+func setUp(*route.Call) (*wire.Response, error) {
 	return wire.Management("cassandra setup").Field("status", "ok"), nil
 }
 
 // setUpSuperuser does nothing, because a node sets up the superuser when it starts.
-func (c *call) setUpSuperuser() (*wire.Response, error) {
+func setUpSuperuser(*route.Call) (*wire.Response, error) {
 	return wire.Management("superuser setup").Field("status", "ok"), nil
 }
 
 // migrations handles Usergrid's migration requests by reporting that there is nothing to migrate.
-func (c *call) migrations() (*wire.Response, error) {
+func migrations(*route.Call) (*wire.Response, error) {
 	return wire.Management("migrate").Field("status", "ok").Field("data", map[string]any{}), nil
 }
 
-func (c *call) queueSize() (*wire.Response, error) {
+func queueSize(*route.Call) (*wire.Response, error) {
 	return wire.Management("get queue depth").Field("data", map[string]int{"queueDepth": 0}), nil
 }
 
@@ -55,20 +107,20 @@ func (j *job) rebuildResponse() *wire.Response {
 
 // rebuildAll handles a request to rebuild all indexes. It reports immediate completion, because
 // indexes are updated atomically with the data.
-func (c *call) rebuildAll() (*wire.Response, error) {
+func rebuildAll(c *route.Call) (*wire.Response, error) {
 	j := job{id: entity.NewID().String(), status: jobDone, since: c.Now()}
 	return j.rebuildResponse(), nil
 }
 
 // rebuild reindexes a collection whose index settings have changed.
-func (c *call) rebuild() (*wire.Response, error) {
-	app, err := c.liveApplication(c.segment("application"))
+func rebuild(c *route.Call) (*wire.Response, error) {
+	app, err := liveApplication(c, c.Segment("application"))
 	if err != nil {
 		return nil, err
 	}
-	name := c.segment("collection")
+	name := c.Segment("collection")
 	if name == "" {
-		return c.rebuildAll()
+		return rebuildAll(c)
 	}
 	t, err := schema.Of(name)
 	if err != nil {
@@ -85,8 +137,8 @@ func (c *call) rebuild() (*wire.Response, error) {
 	return j.rebuildResponse(), nil
 }
 
-func (c *call) rebuildJob() (*wire.Response, error) {
-	j := job{id: c.segment("job"), status: jobDone, since: c.Now()}
+func rebuildJob(c *route.Call) (*wire.Response, error) {
+	j := job{id: c.Segment("job"), status: jobDone, since: c.Now()}
 	id, task, ok := parseJobID(j.id)
 	if !ok {
 		if _, ok := entity.ParseID(j.id); !ok {
@@ -94,25 +146,25 @@ func (c *call) rebuildJob() (*wire.Response, error) {
 		}
 		return j.rebuildResponse(), nil
 	}
-	app, err := c.liveApplication(id.String())
+	app, err := liveApplication(c, id.String())
 	if err != nil {
 		return nil, err
 	}
-	err = c.withView(app.Number, func(v *storage.View) error { return j.addTaskProgress(v, app.Number, task, entity.TaskReindex) })
+	err = c.Read(app.Number, func(v *storage.View) error { return j.addTaskProgress(v, app.Number, task, entity.TaskReindex) })
 	return j.rebuildResponse(), err
 }
 
 // liveApplication returns the non-deleted application with the given UUID.
-func (c *call) liveApplication(text string) (*directory.Application, error) {
+func liveApplication(c *route.Call, text string) (*directory.Application, error) {
 	id, ok := entity.ParseID(text)
 	if !ok || id == entity.ManagementID {
 		return nil, fault.New(fault.EntityNotFound, "application %.100q not found", text)
 	}
-	app, err := c.dir.ApplicationByID(c.Req.Context(), id)
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), id)
 	if fault.Is(err, fault.OrganizationApplicationNotFound) {
 		err = fault.Wrap(err, fault.EntityNotFound, "application %s not found", id)
 	}
-	c.app = app
+	c.App = app
 	return app, err
 }
 
@@ -139,8 +191,8 @@ func (j *job) addTaskProgress(v *storage.View, app entity.AppID, id entity.ID, k
 
 // clearApplication deletes all entities of an application in the background, using one task per
 // collection.
-func (c *call) clearApplication() (*wire.Response, error) {
-	app, err := c.liveApplication(c.segment("application"))
+func clearApplication(c *route.Call) (*wire.Response, error) {
+	app, err := liveApplication(c, c.Segment("application"))
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +201,7 @@ func (c *call) clearApplication() (*wire.Response, error) {
 		return nil, illegalArgument("confirmApplicationName must be the name of the application")
 	}
 	var collections []storage.Collection
-	err = c.withView(app.Number, func(v *storage.View) error {
+	err = c.Read(app.Number, func(v *storage.View) error {
 		collections, err = storage.Collections(v, app.Number)
 		return err
 	})
@@ -182,17 +234,17 @@ func clearTaskID(job entity.ID, collection string) entity.ID {
 	return id
 }
 
-func (c *call) clearJob() (*wire.Response, error) {
-	app, err := c.liveApplication(c.segment("application"))
+func clearJob(c *route.Call) (*wire.Response, error) {
+	app, err := liveApplication(c, c.Segment("application"))
 	if err != nil {
 		return nil, err
 	}
-	id, ok := entity.ParseID(c.segment("job"))
+	id, ok := entity.ParseID(c.Segment("job"))
 	if !ok {
 		return nil, fault.New(fault.EntityNotFound, "job not found")
 	}
 	j := job{id: id.String(), status: jobDone}
-	err = c.withView(app.Number, func(v *storage.View) error {
+	err = c.Read(app.Number, func(v *storage.View) error {
 		collections, err := storage.Collections(v, app.Number)
 		if err != nil {
 			return err
@@ -215,8 +267,8 @@ func (c *call) clearJob() (*wire.Response, error) {
 }
 
 // deduplicateConnections reports immediate completion, because duplicate connections cannot exist.
-func (c *call) deduplicateConnections() (*wire.Response, error) {
-	if _, err := c.liveApplication(c.segment("application")); err != nil {
+func deduplicateConnections(c *route.Call) (*wire.Response, error) {
+	if _, err := liveApplication(c, c.Segment("application")); err != nil {
 		return nil, err
 	}
 	return wire.Management("deduplicate connections").Field("data", map[string]any{

@@ -3,6 +3,7 @@ package management
 import (
 	"errors"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -55,10 +56,10 @@ func newTaskResponse(t *entity.Task) taskResponse {
 }
 
 // applicationTasks lists the background tasks of an application.
-func (c *call) applicationTasks() (*wire.Response, error) {
+func applicationTasks(c *route.Call) (*wire.Response, error) {
 	result, more := []taskResponse{}, false
-	err := c.withView(c.app.Number, func(v *storage.View) error {
-		list, rest, err := storage.TasksOf(v, c.app.Number, maxTasks)
+	err := c.Read(c.App.Number, func(v *storage.View) error {
+		list, rest, err := storage.TasksOf(v, c.App.Number, maxTasks)
 		for i := range list {
 			result = append(result, newTaskResponse(&list[i]))
 		}
@@ -71,24 +72,24 @@ func (c *call) applicationTasks() (*wire.Response, error) {
 	return wire.Management("get application tasks").Field("data", result).Field("count", len(result)).Field("more", more), nil
 }
 
-// task returns the task named in the path, which must belong to the application.
-func (c *call) task(v *storage.View) (entity.Task, error) {
+// readTask returns the task named in the path, which must belong to the application.
+func readTask(c *route.Call, v *storage.View) (entity.Task, error) {
 	missing := fault.New(fault.EntityNotFound, "task not found; completed tasks are not retained")
-	id, ok := entity.ParseID(c.segment("task"))
+	id, ok := entity.ParseID(c.Segment("task"))
 	if !ok {
 		return entity.Task{}, missing
 	}
 	t, ok, err := storage.ReadTask(v, id)
-	if err == nil && (!ok || t.App != c.app.Number) {
+	if err == nil && (!ok || t.App != c.App.Number) {
 		err = missing
 	}
 	return t, err
 }
 
-func (c *call) applicationTask() (*wire.Response, error) {
+func applicationTask(c *route.Call) (*wire.Response, error) {
 	var result taskResponse
-	err := c.withView(c.app.Number, func(v *storage.View) error {
-		t, err := c.task(v)
+	err := c.Read(c.App.Number, func(v *storage.View) error {
+		t, err := readTask(c, v)
 		result = newTaskResponse(&t)
 		return err
 	})
@@ -99,10 +100,10 @@ func (c *call) applicationTask() (*wire.Response, error) {
 }
 
 // cancelTask cancels a task. Work that has already completed is not undone.
-func (c *call) cancelTask() (*wire.Response, error) {
+func (h *Handlers) cancelTask(c *route.Call) (*wire.Response, error) {
 	var t entity.Task
-	err := c.withView(c.app.Number, func(v *storage.View) (err error) {
-		t, err = c.task(v)
+	err := c.Read(c.App.Number, func(v *storage.View) (err error) {
+		t, err = readTask(c, v)
 		return err
 	})
 	if err != nil {
@@ -111,7 +112,7 @@ func (c *call) cancelTask() (*wire.Response, error) {
 	if !cancellable(t.Kind) {
 		return nil, fault.New(fault.NotAllowed, "tasks of kind %s cannot be canceled", t.Kind)
 	}
-	if err := c.Transfer.Cancel(c.Req.Context(), &t); err != nil {
+	if err := h.CancelTask(c.Req.Context(), &t); err != nil {
 		return nil, err
 	}
 	return wire.Management("cancel application task").Field("data", newTaskResponse(&t)), nil
@@ -119,14 +120,14 @@ func (c *call) cancelTask() (*wire.Response, error) {
 
 // organizationTasks lists an organization's export tasks and the tasks that purge its deleted
 // applications.
-func (c *call) organizationTasks() (*wire.Response, error) {
+func organizationTasks(c *route.Call) (*wire.Response, error) {
 	ctx := c.Req.Context()
-	deleted, err := c.dir.Applications(ctx, c.Org.ID, true)
+	deleted, err := c.Directory.Applications(ctx, c.Org.ID, true)
 	if err != nil {
 		return nil, err
 	}
 	result := []taskResponse{}
-	err = c.withView(entity.Management, func(v *storage.View) error {
+	err = c.Read(entity.Management, func(v *storage.View) error {
 		for _, app := range deleted {
 			t, ok, err := storage.ReadTask(v, app.ID)
 			if err != nil {

@@ -74,7 +74,7 @@ func (h *Handlers) SetUpTestAccount(ctx context.Context, t TestAccount) error {
 
 // trySetUpTestAccount makes a single attempt to create the test account.
 func (h *Handlers) trySetUpTestAccount(ctx context.Context, t *TestAccount) error {
-	org, err := h.dir.AnyOrganization(ctx, t.Organization)
+	org, err := h.Directory.AnyOrganization(ctx, t.Organization)
 	if err == nil && org.Deleted {
 		h.Log.Warn("skipping the test account because its organization is deleted", "organization", org.Name)
 		return nil
@@ -82,12 +82,12 @@ func (h *Handlers) trySetUpTestAccount(ctx context.Context, t *TestAccount) erro
 	if fault.Is(err, fault.Management) {
 		// Another node may have created the organization concurrently.
 		if err = h.createTestOrganization(ctx, t); fault.Is(err, fault.Duplicate) {
-			if _, lookupErr := h.dir.Organization(ctx, t.Organization); lookupErr == nil {
+			if _, lookupErr := h.Directory.Organization(ctx, t.Organization); lookupErr == nil {
 				err = nil
 			}
 		}
 		if err == nil {
-			org, err = h.dir.Organization(ctx, t.Organization)
+			org, err = h.Directory.Organization(ctx, t.Organization)
 		}
 	}
 	if err != nil {
@@ -97,7 +97,7 @@ func (h *Handlers) trySetUpTestAccount(ctx context.Context, t *TestAccount) erro
 	if err != nil {
 		return err
 	}
-	if _, err := h.dir.Application(ctx, org.ID.String(), name); !fault.Is(err, fault.OrganizationApplicationNotFound) {
+	if _, err := h.Directory.Application(ctx, org.ID.String(), name); !fault.Is(err, fault.OrganizationApplicationNotFound) {
 		return err
 	}
 	app, err := h.newApplication(name, false)
@@ -121,7 +121,7 @@ func (h *Handlers) createTestOrganization(ctx context.Context, t *TestAccount) e
 	record.Set("name", t.Organization)
 	record.Set("activated", true)
 	org := record.Entity()
-	secret, err := h.dir.NewClientSecret(auth.OwnerOrganization, org.ID)
+	secret, err := h.Directory.NewClientSecret(auth.OwnerOrganization, org.ID)
 	if err != nil {
 		return err
 	}
@@ -149,6 +149,6 @@ func (h *Handlers) createTestOrganization(ctx context.Context, t *TestAccount) e
 }
 
 func (h *Handlers) proposeAtStart(ctx context.Context, op command.Op) error {
-	_, err := cluster.Do(ctx, h.cluster, command.Unrestricted(), entity.Management, op)
+	_, err := cluster.Do(ctx, h.Cluster, command.Unrestricted(), entity.Management, op)
 	return err
 }

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/static"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
@@ -31,11 +32,11 @@ const Path = "/portal/"
 
 // Routes returns the routes that serve the portal's files. They require no authentication, because
 // the files contain no user data.
-func Routes() []wire.Route { return slices.Clone(routes()) }
+func Routes() []route.Route { return slices.Clone(routes()) }
 
 var routes = sync.OnceValue(newRoutes)
 
-func newRoutes() []wire.Route {
+func newRoutes() []route.Route {
 	handlers := map[string]wire.Handler{}
 	err := fs.WalkDir(files, "web", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
@@ -55,18 +56,21 @@ func newRoutes() []wire.Route {
 	if err != nil {
 		panic(err) // Reading embedded files cannot fail.
 	}
-	serve := func(req *wire.Request) (*wire.Response, error) {
-		handle := handlers[strings.Join(req.Segments()[1:], "/")]
+	serve := func(c *route.Call) (*wire.Response, error) {
+		handle := handlers[strings.Join(c.Req.Segments()[1:], "/")]
 		if handle == nil {
 			return nil, wire.NoRoute(false)
 		}
-		return handle(req)
+		return handle(c.Req)
 	}
-	return []wire.Route{
-		{Method: "GET", Pattern: "/portal", Handle: serve},
-		{Method: "GET", Pattern: "/portal/{file}", Handle: serve},
-		{Method: "GET", Pattern: "/portal/lib/{file}", Handle: serve},
-	}
+	return []route.Route{{
+		Pattern: "GET /portal", Handle: serve, Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
+		Doc: "Serves the portal, a web console for managing applications and the cluster.", Content: "text/html",
+	}, {
+		Pattern: "GET /portal/{file}", Aliases: []string{"/portal/lib/{file}"}, Handle: serve,
+		Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
+		Doc: "Serves the static files of the portal.", Content: "*/*",
+	}}
 }
 
 // index returns the handler for the portal's HTML page.

@@ -1,4 +1,4 @@
-package management
+package quotas
 
 import (
 	"encoding/json"

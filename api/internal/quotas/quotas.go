@@ -1,4 +1,6 @@
-package management
+// Package quotas serves the routes that set storage quotas and report usage. The state machine
+// counts the usage and enforces the quotas.
+package quotas
 
 import (
 	"fmt"
@@ -6,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -14,24 +17,26 @@ import (
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
-func quotaRoutes() []Route {
-	return []Route{
-		{"GET", anApp + "/quota", Members, 0, (*call).showQuota, nil},
-		{"PUT", anApp + "/quota", Members, 0, (*call).setQuota, nil},
-		{"GET", anApp + "/quota/users/{who}", Members, 0, (*call).showUserUsage, nil},
-	}
-}
-
-func quotaDescriptions() []wire.Description {
+// Routes returns the routes for quotas and usage.
+func Routes() []route.Route {
 	const quota = `{"data": {"bytes": 1073741824, "userBytes": 10485760, "used": 52100, "usedByFiles": 40000, "counting": false}}`
-	return []wire.Description{
-		{Routes: on(get, anApp+"/quota"), Response: quota, Doc: "Returns the storage quotas and usage of an application, in bytes. " +
-			"A quota of 0 is unlimited. While `counting` is true, usage is incomplete and quotas are not enforced."},
-		{Routes: on(put, anApp+"/quota"), Body: `{"bytes": 1073741824, "userBytes": 10485760}`, BodyRequired: true, Response: quota,
-			Doc: "Updates the storage quotas of an application. Omitted quotas are unchanged, and 0 removes a quota. Only the superuser can set `bytes`."},
-		{Routes: on(get, anApp+"/quota/users/{who}"), Response: `{"data": {"used": 52100}}`,
-			Doc: "Returns the number of bytes that count against the storage quota of one user."},
-	}
+	return []route.Route{{
+		Pattern: "GET " + route.App + "/quota", Handle: showQuota, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Returns the storage quotas and usage of an application, in bytes. " +
+			"A quota of 0 is unlimited. While `counting` is true, usage is incomplete and quotas are not enforced.",
+		Response: quota,
+	}, {
+		Pattern: "PUT " + route.App + "/quota", Handle: setQuota, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "quota.update",
+		Doc: "Updates the storage quotas of an application. Omitted quotas are unchanged, and 0 removes a quota. Only the superuser " +
+			"can set `bytes`.",
+		Body: `{"bytes": 1073741824, "userBytes": 10485760}`, BodyRequired: true, Response: quota,
+	}, {
+		Pattern: "GET " + route.App + "/quota/users/{who}", Handle: showUserUsage, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Returns the number of bytes that count against the storage quota of one user.", Response: `{"data": {"used": 52100}}`,
+	}}
 }
 
 // quotaResponse is the representation of an application's quotas and usage.
@@ -43,19 +48,13 @@ type quotaResponse struct {
 	Counting    bool  `json:"counting"`
 }
 
-// initializeApplication stores the initial quota and the default roles of the application in the
-// path, unless it has been used before.
-func (c *call) initializeApplication() error {
-	return c.dir.Initialize(c.Req.Context(), &c.app.Application.Application, c.app.Number)
-}
-
-func (c *call) showQuota() (*wire.Response, error) {
-	if err := c.initializeApplication(); err != nil {
+func showQuota(c *route.Call) (*wire.Response, error) {
+	if err := c.InitializeApp(); err != nil {
 		return nil, err
 	}
 	var quota quotaResponse
-	err := c.withView(c.app.Number, func(v *storage.View) error {
-		u, enabled, err := storage.ReadUsage(v, c.app.Number)
+	err := c.Read(c.App.Number, func(v *storage.View) error {
+		u, enabled, err := storage.ReadUsage(v, c.App.Number)
 		quota = quotaResponse{Bytes: u.Quota, UserBytes: u.UserQuota, Used: u.Bytes, UsedByFiles: u.FileBytes, Counting: !enabled || u.Counting()}
 		return err
 	})
@@ -65,7 +64,7 @@ func (c *call) showQuota() (*wire.Response, error) {
 	return wire.Management(c.Req.Action()+" quota").Field("data", quota), nil
 }
 
-func (c *call) setQuota() (*wire.Response, error) {
+func setQuota(c *route.Call) (*wire.Response, error) {
 	body, err := c.Req.Object()
 	if err != nil {
 		return nil, err
@@ -85,13 +84,13 @@ func (c *call) setQuota() (*wire.Response, error) {
 	if op.Bytes != nil && c.Req.Principal.Kind != auth.Superuser {
 		return nil, fault.New(fault.ForbiddenOperation, `only the superuser can set the application's quota ("bytes")`)
 	}
-	if err := c.initializeApplication(); err != nil {
+	if err := c.InitializeApp(); err != nil {
 		return nil, err
 	}
-	if _, err := c.proposeInApplication(op); err != nil {
+	if _, err := c.ProposeIn(c.App.Number, 0, op); err != nil {
 		return nil, err
 	}
-	return c.showQuota()
+	return showQuota(c)
 }
 
 // parseQuota parses the body of a request that changes quotas. A null value removes a quota.
@@ -106,7 +105,7 @@ func parseQuota(body jsontext.Value) (op command.SetQuota, err error) {
 		var n int64
 		if string(value) != "null" {
 			if n, err = strconv.ParseInt(string(value), 10, 64); err != nil || n < 0 || n > entity.MaxQuota {
-				return op, illegalArgument("quota %s must be an integer between 0 and %d", key, int64(entity.MaxQuota))
+				return op, fault.New(fault.IllegalArgument, "quota %s must be an integer between 0 and %d", key, int64(entity.MaxQuota))
 			}
 		}
 		if key == "bytes" {
@@ -118,20 +117,20 @@ func parseQuota(body jsontext.Value) (op command.SetQuota, err error) {
 	return op, nil
 }
 
-func (c *call) showUserUsage() (*wire.Response, error) {
-	if err := c.initializeApplication(); err != nil {
+func showUserUsage(c *route.Call) (*wire.Response, error) {
+	if err := c.InitializeApp(); err != nil {
 		return nil, err
 	}
-	user, err := c.dir.FindAccount(c.Req.Context(), c.app.Number, c.segment("who"))
+	user, err := c.Directory.FindAccount(c.Req.Context(), c.App.Number, c.Segment("who"))
 	if err != nil {
 		return nil, err
 	}
 	if user == nil {
-		return nil, fault.New(fault.ServiceResourceNotFound, "user %q not found", fault.Ellipsize(c.segment("who"), 100))
+		return nil, fault.New(fault.ServiceResourceNotFound, "user %q not found", fault.Ellipsize(c.Segment("who"), 100))
 	}
 	var used int64
-	err = c.withView(c.app.Number, func(v *storage.View) (err error) {
-		used, err = storage.ReadUserUsage(v, c.app.Number, user.ID)
+	err = c.Read(c.App.Number, func(v *storage.View) (err error) {
+		used, err = storage.ReadUserUsage(v, c.App.Number, user.ID)
 		return err
 	})
 	if err != nil {

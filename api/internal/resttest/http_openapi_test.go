@@ -32,7 +32,7 @@ func TestOpenAPIMatchesServer(t *testing.T) {
 		}
 		item, _ := document.Doc["paths"].(map[string]any)[document.Pattern(route.Pattern)].(map[string]any)
 		if item[strings.ToLower(route.Method)] == nil {
-			t.Errorf("%s %s has no description: see Descriptions of its package", route.Method, route.Pattern)
+			t.Errorf("%s %s has no description", route.Method, route.Pattern)
 		}
 	}
 	if served < 150 {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/management"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -137,17 +137,20 @@ func TestAPIKeysCannotObtainCredentials(t *testing.T) {
 	names := strings.NewReplacer("{org}", "acme", "{app}", "shop", "{user}", "acmeowner", "{who}", "lee", "{", "", "}", "")
 	sensitive := regexp.MustCompile(`/(credentials|keys|token|me|password|resetpw|authorize|auth|sessions)(/|$)|^/management.*/users`)
 	secret := regexp.MustCompile(`YWMt|YXA6|b3U6|trellis_`)
-	for _, r := range management.Routes() {
-		c := call{Method: r.Method, Path: names.Replace(r.Pattern), Token: full}
+	for _, r := range w.Routes() {
+		if r.IsDataOperation() || r.Allow.Has(route.Unauthenticated) || r.Flags.Has(route.AppTraffic|route.AllowStale) {
+			continue
+		}
+		c := call{Method: r.Method, Path: names.Replace(r.Path), Token: full}
 		if r.Method == "POST" || r.Method == "PUT" {
 			c.Body = object{}
 		}
-		pattern := strings.TrimSuffix(r.Pattern, "/quota/users/{who}") // This route reveals only a size.
+		pattern := strings.TrimSuffix(r.Path, "/quota/users/{who}") // This route reveals only a size.
 		if a := w.Request(c); secret.MatchString(a.Text) || sensitive.MatchString(pattern) && a.Error() != forbidden {
 			t.Errorf("%s %s with full access: %.300s", c.Method, c.Path, a.Text)
 		}
 		c.Token = limited
-		if a := w.Request(c); a.Error() != no && a.Error() != forbidden && !strings.Contains(r.Pattern, "{who}/revoketoken") {
+		if a := w.Request(c); a.Error() != no && a.Error() != forbidden && !strings.Contains(r.Path, "{who}/revoketoken") {
 			t.Errorf("%s %s with limited access: %.300s", c.Method, c.Path, a.Text)
 		}
 	}

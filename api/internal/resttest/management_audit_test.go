@@ -52,23 +52,6 @@ func fromAddress(address string, c apitest.Call) apitest.Call {
 	return c
 }
 
-func TestEveryRouteIsClassifiedForTheAuditLog(t *testing.T) {
-	t.Parallel()
-	text, err := apitest.Start(t).Metrics()
-	if err != nil {
-		t.Fatal(err)
-	}
-	routes := apitest.Routes(text)
-	if len(routes) < 200 {
-		t.Fatalf("found only %d routes", len(routes))
-	}
-	for r := range routes {
-		if _, classified := audit.ActionOf(r.Method, r.Pattern); !classified {
-			t.Errorf("add %s %s to the table in api/internal/audit/routes.go", r.Method, r.Pattern)
-		}
-	}
-}
-
 // TestAuditLogRecordsRequests sends each request from its own address, and compares the events of
 // that address with "action result actor-type target detail".
 func TestAuditLogRecordsRequests(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/api/internal/management"
 	"github.com/trellisdb/trellis/api/server"
 )
 
@@ -39,12 +38,16 @@ func TestEveryNodeManagesEveryApplication(t *testing.T) {
 	if err != nil || token == "" {
 		t.Fatal(err, signed.Body)
 	}
+	changesCluster := regexp.MustCompile(`^/system/(cluster|backup|files)`)
 	known, others := strings.NewReplacer("{org}", "org1", "{app}", "sandbox", "{collection}", "items"), regexp.MustCompile(`\{\w+\}`)
-	for _, r := range management.Routes() {
-		if !strings.HasPrefix(r.Pattern, "/management/orgs/{org}/") && !strings.HasPrefix(r.Pattern, "/system/") {
+	for _, r := range org.Routes() {
+		if changesCluster.MatchString(r.Path) {
 			continue
 		}
-		path := others.ReplaceAllString(known.Replace(r.Pattern), app.ID.String())
+		if !strings.HasPrefix(r.Path, "/management/orgs/{org}/") && !strings.HasPrefix(r.Path, "/system/") {
+			continue
+		}
+		path := others.ReplaceAllString(known.Replace(r.Path), app.ID.String())
 		for i, s := range cluster.Servers {
 			body := map[string]string{
 				"apps": fmt.Sprintf(`{"name":"new%d"}`, i), "access": `{"access":"owner"}`, "ratelimits": `{"user":1000}`,
@@ -54,7 +57,7 @@ func TestEveryNodeManagesEveryApplication(t *testing.T) {
 				body = ""
 			}
 			if a, err := s.Do(r.Method, path+"?confirmApplicationName=sandbox", token, body); err != nil || a.Code() == "not_here" || a.Status == 401 {
-				t.Errorf("node %d: %s %s: %v %s", i, r.Method, r.Pattern, err, a.Body)
+				t.Errorf("node %d: %s %s: %v %s", i, r.Method, r.Path, err, a.Body)
 			}
 		}
 	}

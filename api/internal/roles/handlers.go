@@ -2,10 +2,13 @@ package roles
 
 import (
 	"context"
+	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/connections"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/inflect"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -52,4 +55,32 @@ func (h *Handlers) Dictionary(c *entities.Call, v *storage.View, o *connections.
 		}
 		return h.changePermissions(c, o, held)
 	}, nil
+}
+
+// Routes documents [Handlers.Commands] and the permissions of the given kinds, which are operations
+// of the data route.
+func Routes(kinds []*entities.Kind) []route.Route {
+	all := []route.Route{{
+		Pattern: "GET " + route.InApp + "/rolenames",
+		Doc:     "Lists the names and titles of the roles.", Response: `{"data": {"guest": {"name": "guest", "title": "Guest"}}}`,
+		Entities: true,
+	}, {
+		Pattern: "PUT,POST " + route.InApp + "/resetroles",
+		Doc:     "Restores any missing default roles.", Entities: true,
+	}}
+	for _, k := range kinds {
+		if !slices.ContainsFunc(k.Sets, func(s wire.Set) bool { return s.Segment == "permissions" }) {
+			continue
+		}
+		path, owner := k.EntityPath()+"/permissions", inflect.Type(k.Collection)
+		all = append(all, route.Route{
+			Pattern: "GET,DELETE " + path, Doc: "Lists the permissions of a " + owner + ", or removes a permission.",
+			Query:    []route.Parameter{{"permission", "get,put:/items/*", "permission to remove"}},
+			Response: `{"data": ["get,put:/items/*"]}`, Entities: true,
+		}, route.Route{
+			Pattern: "POST " + path, Doc: "Adds a permission to a " + owner + ".",
+			Body: `{"permission": "get,put:/items/*"}`, BodyRequired: true, Entities: true,
+		})
+	}
+	return route.DataOperations(all)
 }

@@ -114,6 +114,9 @@ func (h *Handlers) resetRoles(c *entities.Call) (*wire.Response, error) {
 	case !c.Req.Access.Everything():
 		return nil, fault.New(fault.Unauthorized, "No application access authorized")
 	}
+	if err := c.Req.RejectEntityData("resetroles"); err != nil {
+		return nil, err
+	}
 	if err := h.directory.ResetRoles(c.Req.Context(), c.Req.App.Application, c.Req.App.Number); err != nil {
 		return nil, err
 	}

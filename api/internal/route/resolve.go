@@ -1,74 +1,28 @@
-package management
+package route
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
-	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// call holds the state of one request to a route. The embedded accounts.Call holds the organization
-// and account named in the path.
-type call struct {
-	accounts.Call
-	*Handlers
-
-	route      *Route
-	app        *directory.Application // application named by {app} in a management path
-	appDeleted bool                   // whether app is already deleted; possible only for a purge
-	notFound   error                  // lookup error for a name in the path that does not exist
-}
-
-// serve handles a request to route r. It resolves the names in the path, authorizes the caller and
-// calls the route's handler.
-func (h *Handlers) serve(r *Route, req *wire.Request) (_ *wire.Response, err error) {
-	if req.App != nil && req.App.ID == entity.ManagementID {
-		_, err := req.Principal.In(req.App.Application)
-		return nil, err
-	}
-	if req.Head() && r.flags&actsOnGet != 0 {
-		return nil, wire.NoRoute(true)
-	}
-	req.TreatNullAsEmpty()
-	c := &call{Call: h.Accounts.NewCall(req), Handlers: h, route: r}
-	defer func() { c.describeTarget(err == nil) }()
-	// Resolve the path even for a rejected key, so that the organization's audit log gets the event.
-	if err := cmp.Or(r.checkKey(req.Principal), c.resolve()); err != nil {
-		return nil, err
-	}
-	if err := c.authorize(); err != nil {
-		return nil, err
-	}
-	defer func() { c.CountSignIn(err) }()
-	return r.handle(c)
-}
-
-// segment returns the path segment that matches the placeholder {name}, or "" if the route has no
-// such placeholder.
-func (c *call) segment(name string) string {
-	if i := slices.Index(c.route.names, "{"+name+"}"); i >= 0 {
-		return c.Req.Segments()[i]
-	}
-	return ""
-}
-
-// resolve looks up the organization, administrator and application named in the path. Any that do
-// not exist are left nil, and authorize decides whether to reveal that to the caller.
-func (c *call) resolve() (err error) {
+// Resolve looks up the organization, administrator and application named in the path. Any that do
+// not exist are left nil, and are reported only to an authorized caller. A handler needs to call
+// Resolve only to reload an object that it has changed.
+func (c *Call) Resolve() (err error) {
 	ctx := c.Req.Context()
-	org, user := c.segment("org"), c.segment("user")
-	c.Who = cmp.Or(c.segment("who"), user, org)
-	purges := c.route.flags&mayPurge != 0 && c.requestsPurge()
+	org, user := c.Segment("org"), c.Segment("user")
+	mustBeMember := org != "" && !c.route.Flags.Has(UserMayBeOutsider)
+	purges := c.route.Flags.Has(MayPurge) && c.requestsPurge()
 	if org != "" {
-		find := c.dir.Organization
-		if purges || c.route.flags&orgMayBeDeleted != 0 {
-			find = c.dir.AnyOrganization
+		find := c.Directory.Organization
+		if purges || c.route.Flags.Has(OrgMayBeDeleted) {
+			find = c.Directory.AnyOrganization
 		}
 		c.Org, err = find(ctx, org)
 		if err = c.recordNotFound(err); err != nil {
@@ -81,8 +35,8 @@ func (c *call) resolve() (err error) {
 			return err
 		}
 	}
-	if c.route.flags&userInOrg != 0 && c.Org != nil && c.Admin != nil {
-		member, err := c.dir.IsMember(ctx, c.Org.ID, c.Admin.ID)
+	if mustBeMember && c.Org != nil && c.Admin != nil {
+		member, err := c.Directory.IsMember(ctx, c.Org.ID, c.Admin.ID)
 		if err != nil {
 			return err
 		}
@@ -90,14 +44,14 @@ func (c *call) resolve() (err error) {
 			c.notFound = fault.New(fault.Management, "Could not find user for username: %s in organization %s", user, c.Org.Name)
 		}
 	}
-	if c.notFound != nil && c.route.flags&userInOrg != 0 {
+	if c.notFound != nil && mustBeMember {
 		c.Admin = nil // Treat an administrator who is not a member of the organization as nonexistent.
 	}
-	if s := c.segment("app"); s != "" && c.Org != nil {
+	if s := c.Segment("app"); s != "" && c.Org != nil {
 		if purges {
 			return c.recordNotFound(c.resolvePurgeTarget(s))
 		}
-		c.app, err = c.dir.Application(ctx, c.Org.ID.String(), s)
+		c.App, err = c.Directory.Application(ctx, c.Org.ID.String(), s)
 		if fault.Is(err, fault.OrganizationApplicationNotFound) {
 			err = fault.Wrap(err, fault.EntityNotFound, "Could not find application %s/%s", c.Org.Key(), s)
 		}
@@ -107,7 +61,7 @@ func (c *call) resolve() (err error) {
 
 // recordNotFound returns err unchanged unless it is a not-found error. In that case, it saves err
 // in c.notFound, if that field is not already set, and returns nil.
-func (c *call) recordNotFound(err error) error {
+func (c *Call) recordNotFound(err error) error {
 	if !fault.Is(err, fault.Management) && !fault.Is(err, fault.EntityNotFound) {
 		return err
 	}
@@ -117,98 +71,79 @@ func (c *call) recordNotFound(err error) error {
 	return nil
 }
 
-// signInWithProvider signs in a user who was authenticated by an identity provider.
-func (c *call) signInWithProvider() (*wire.Response, error) { return c.Social(c.segment("service")) }
-
-// providerCallback handles the redirect from an identity provider after a user has signed in there.
-func (c *call) providerCallback() (*wire.Response, error) { return c.Return(c.segment("provider")) }
-
-// providerFormCallback handles a callback that an identity provider sends as a form.
-func (c *call) providerFormCallback() (*wire.Response, error) {
-	return c.RelayCallback(c.segment("provider"))
-}
-
 // resolveAdmin resolves the {user} path segment. The name "me" refers to the caller.
-func (c *call) resolveAdmin(who string) (*directory.Account, error) {
+func (c *Call) resolveAdmin(who string) (*directory.Account, error) {
 	if strings.EqualFold(who, "me") {
 		if !c.Req.Principal.IsAdmin() {
 			return nil, fault.New(fault.Unauthorized, "No admin identity for access credentials provided")
 		}
 		who = c.Req.Principal.ID.String()
 	}
-	return c.dir.Account(c.Req.Context(), entity.Management, who)
+	return c.Directory.Account(c.Req.Context(), entity.Management, who)
 }
 
-// authorize checks that the caller may use the route. To keep callers from probing for names, it
-// reports that a name in the path does not exist only after the caller is authorized. If
-// authorization depends on a name that does not exist, access is denied. By default, public routes
-// respond identically whether or not the account exists.
-func (c *call) authorize() error {
-	p := c.Req.Principal
-	mayReveal := true
-	switch c.route.Who {
-	case Public, CheckedByHandler:
-		mayReveal = p.Kind == auth.Superuser || c.Accounts.Config.RevealAccounts
-	case Members:
-		if p.Kind != auth.Superuser && (c.Org == nil || !p.Manages(c.Org.ID)) && !c.isOwnApplicationKey() {
-			if c.Org != nil && slices.Contains(p.Restricted, c.Org.ID) {
-				return p.CheckSecondFactor(c.Org.ID)
-			}
-			return accounts.NoOrganizationAccess()
+// requestsPurge reports whether the superuser sent the request with purge=true.
+func (c *Call) requestsPurge() bool {
+	purge, err := c.Req.BoolQuery("purge") // The handler reports an invalid value.
+	return err == nil && purge && c.Req.Principal.Kind == auth.Superuser
+}
+
+// resolvePurgeTarget finds the live or deleted application of c.Org that has the given name or
+// UUID, and sets c.AppDeleted and the identifying fields of c.App. It returns a Conflict error if
+// both a live and a deleted application have the name.
+func (c *Call) resolvePurgeTarget(segment string) error {
+	id, isID := entity.ParseID(segment)
+	shortName := func(a directory.AppName) string { return a.Name[strings.IndexByte(a.Name, '/')+1:] }
+	matches := func(a directory.AppName) bool {
+		if isID {
+			return a.ID == id
 		}
-	case Invited:
-		if mayReveal = p.Kind == auth.Superuser || c.Org != nil && p.Manages(c.Org.ID); !mayReveal && !c.IsSelf() {
-			return accounts.NoOrganizationAccess()
-		}
-	case Self:
-		if !c.IsSelf() {
-			return accounts.NoAdminAccess()
-		}
-	case Superuser:
-		if p.Kind != auth.Superuser {
-			return wire.NoSystemAccess()
-		}
-	case Permitted:
-		if err := c.Req.Access.Check(auth.OpOf(c.Req.Method()), c.Req.Segments()); err != nil {
+		return keys.SameFold(shortName(a), strings.TrimSpace(segment))
+	}
+	var target directory.AppName
+	for _, deleted := range []bool{false, true} {
+		list, err := c.Directory.Applications(c.Req.Context(), c.Org.ID, deleted)
+		if err != nil {
 			return err
 		}
-	case Administrators:
-		if !c.Req.Access.Everything() {
-			return fault.New(fault.Unauthorized, "Subject does not have permission to access this resource")
+		i := slices.IndexFunc(list, matches)
+		if i < 0 {
+			continue
 		}
-	}
-	if mayReveal && c.Org != nil && (c.route.Who == Members || c.route.Who == Invited) {
-		if err := c.authorizeMember(); err != nil {
-			return err
+		if !target.ID.IsZero() && target.ID != list[i].ID {
+			return fault.New(fault.Conflict, "name %s is ambiguous; specify the UUID of the deleted application (%s) or of the live application (%s)", target.Name, list[i].ID, target.ID)
 		}
+		target, c.AppDeleted = list[i], deleted
 	}
-	if mayReveal && (c.route.flags&userMayBeUnknown == 0 || c.Org == nil) {
-		return c.notFound
+	if target.ID.IsZero() {
+		return fault.New(fault.EntityNotFound, "Could not find application %s/%s", c.Org.Key(), segment)
 	}
+	c.App = new(directory.Application)
+	c.App.ID, c.App.Name, c.App.Organization, c.App.OrganizationName = target.ID, shortName(target), c.Org.ID, c.Org.Name
 	return nil
 }
 
-// authorizeMember performs additional checks after the caller has been found to manage the
-// organization in the path. It rejects the request if the organization is awaiting activation,
-// unless the route has the orgMayBeInactive flag. It also rejects the request if the path names a
-// user whom the caller may not look up.
-func (c *call) authorizeMember() error {
-	if c.route.flags&orgMayBeInactive == 0 {
-		if err := c.MayUseOrganization(c.Req.Context(), c.Req.Principal, c.Org.ID); err != nil {
-			return err
+// describeTarget adds the objects that the request addressed or created to its audit event.
+func (c *Call) describeTarget(succeeded bool) {
+	a := &c.Req.Audit
+	a.Account = c.Admin.Identity()
+	if c.Org != nil {
+		a.Organization, a.OrganizationName = c.Org.ID, c.Org.Name
+	}
+	if c.App != nil {
+		a.Organization, a.OrganizationName, a.Application = c.App.Organization, c.App.OrganizationName, c.App.FullName()
+	}
+	if !succeeded {
+		return
+	}
+	switch c.route.Allow.Callers() {
+	case Self: // The request may have created the organization.
+		a.Authorized = a.Authorized || !c.route.InApp
+	case Invited: // The caller has become a member, unless it declined an invitation.
+		a.Authorized = c.Req.Method() == "PUT"
+	case Public: // Some public routes respond with status 200 to an invalid link or an unknown name.
+		if !c.Req.MayHaveWritten() {
+			a.Action = ""
 		}
 	}
-	if user := c.segment("user"); user != "" {
-		return c.MayLookUp(user)
-	}
-	return nil
-}
-
-// notImplemented handles routes that the Usergrid API defines but this version does not support.
-func (c *call) notImplemented() (*wire.Response, error) {
-	return nil, fault.New(fault.NotImplemented, "this operation is not supported")
-}
-
-func illegalArgument(format string, args ...any) error {
-	return fault.New(fault.IllegalArgument, format, args...)
 }

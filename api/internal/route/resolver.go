@@ -1,49 +1,107 @@
-package management
+package route
 
 import (
+	"cmp"
 	"context"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
+// Accounts provides the checks that depend on the settings for registration.
+type Accounts interface {
+	// MayUseOrganization returns an error if an organization is still awaiting activation.
+	MayUseOrganization(ctx context.Context, p *auth.Principal, org entity.ID) error
+	// MayLookUp returns an error if a member of c.Org has looked up too many other accounts.
+	MayLookUp(c *Call, name string) error
+}
+
+// Resolver looks up callers and the names in paths, and enforces the policies of routes. It is safe
+// for concurrent use.
+type Resolver struct {
+	Cluster        cluster.Node
+	Directory      *directory.Directory
+	Accounts       Accounts
+	RevealAccounts bool // whether public routes reveal that an account does not exist
+}
+
+// Serve authorizes a request that matches e, and calls the route's handler. Unless the route is
+// [Unauthenticated], the request must have been authenticated.
+func (r *Resolver) Serve(e *Entry, req *wire.Request) (_ *wire.Response, err error) {
+	c := &Call{Req: req, Cluster: r.Cluster, Directory: r.Directory, route: e}
+	switch {
+	case e.Allow.Has(Unauthenticated), e.Allow.Has(Operators) && req.Monitoring:
+		return e.Handle(c)
+	case e.InApp && req.App.ID == entity.ManagementID && !e.Flags.Has(AllowStale):
+		// Even a public route must not treat administrators as the users of an application.
+		_, err := req.Principal.In(req.App.Application)
+		return nil, err
+	case e.Flags.Has(ActsOnGet) && req.Head():
+		return nil, wire.NoRoute(true)
+	}
+	if !e.Flags.Has(AppTraffic) {
+		req.TreatNullAsEmpty()
+		defer func() { c.describeTarget(err == nil) }()
+	}
+	if !e.InApp {
+		// Resolve the path even for a rejected key, so that the organization's audit log gets the event.
+		err = c.Resolve()
+	}
+	if err := cmp.Or(c.checkClient(), err); err != nil {
+		return nil, err
+	}
+	if err := r.authorize(c); err != nil {
+		return nil, err
+	}
+	return e.Handle(c)
+}
+
+// authorize checks that the caller may use the route. It reports an unknown name only after that
+// check, so callers cannot probe for names. By default, public routes respond identically whether
+// or not the account exists.
+func (r *Resolver) authorize(c *Call) error {
+	if err := c.checkClass(); err != nil {
+		return err
+	}
+	switch p, allow := c.Req.Principal, c.route.Allow; {
+	case p.AnonymousUser && !allow.Has(Public|AnonymousUsers):
+		return fault.New(fault.Unauthorized, "this endpoint is not available to anonymous users")
+	case allow.Has(Public|CheckedByHandler) && p.Kind != auth.Superuser && !r.RevealAccounts,
+		allow.Has(Invited) && !c.managesOrg():
+		return nil
+	case allow.Has(Members|Invited) && c.Org != nil:
+		if err := r.authorizeMember(c); err != nil || c.route.Flags.Has(UserMayBeUnknown) {
+			return err
+		}
+	}
+	return c.notFound
+}
+
+// authorizeMember rejects a caller that manages c.Org if the organization is awaiting activation,
+// or if the path names an administrator whom the caller may not look up.
+func (r *Resolver) authorizeMember(c *Call) error {
+	if !c.route.Flags.Has(OrgMayBeInactive) {
+		if err := r.Accounts.MayUseOrganization(c.Req.Context(), c.Req.Principal, c.Org.ID); err != nil {
+			return err
+		}
+	}
+	if user := c.Segment("user"); user != "" {
+		return r.Accounts.MayLookUp(c, user)
+	}
+	return nil
+}
+
 // Authenticate verifies the credentials in a request and stores the principal in req.Principal. It
 // returns an error for invalid credentials, even if the route does not require credentials.
-func (h *Handlers) Authenticate(req *wire.Request) error {
-	c := directory.Credentials{
-		AccessToken:   req.Query("access_token"),
-		Authorization: req.Header("Authorization"),
-		ClientID:      req.Query("client_id"),
-		ClientSecret:  req.Query("client_secret"),
-		Basic:         req.CheckBasicAuth,
-	}
-	info := classifyPath(req.Segments())
-	kind := wire.NoBody
-	if req.Method() != "GET" && !req.Function && !info.mayForward && !info.file && (info.management || mayBeForm(req.Header("Content-Type"))) {
-		// Treat an unreadable body as containing no credentials. The handler reports the error when
-		// it parses the body.
-		kind, _ = req.Kind()
-	}
-	if c.AccessToken == "" && (kind == wire.FormBody || (kind == wire.JSONBody && info.management)) {
-		c.AccessToken, _ = req.Param("access_token")
-	}
-	if kind == wire.FormBody && !info.grants && c.ClientID == "" {
-		c.ClientID, _ = req.QueryOrForm("client_id")
-		c.ClientSecret, _ = req.QueryOrForm("client_secret")
-	}
-	if info.emailLink && auth.IsEmailToken(c.AccessToken) {
-		// Some clients take the token from an emailed link and send it in the access_token
-		// parameter. It is not an access token, so ignore it here.
-		c.AccessToken = ""
-	}
-	p, err := h.dir.Authenticate(req.Context(), c)
+func (r *Resolver) Authenticate(req *wire.Request, c directory.Credentials) error {
+	p, err := r.Directory.Authenticate(req.Context(), c)
 	if err != nil {
 		if rejection := fault.ClientError(err); rejection != nil {
-			s := h.dir.RejectedSignIn(req.Context(), c)
+			s := r.Directory.RejectedSignIn(req.Context(), c)
 			// An endpoint function can define its own credentials.
 			if s.Failure = rejection.Code; !req.Function || !s.As.ID.IsZero() {
 				req.Audit.SignIn = s
@@ -56,47 +114,10 @@ func (h *Handlers) Authenticate(req *wire.Request) error {
 	return nil
 }
 
-func mayBeForm(contentType string) bool {
-	return strings.Contains(strings.ToLower(contentType), "form-urlencoded")
-}
-
-// pathInfo holds the facts about a request path that determine how the request is authenticated.
-type pathInfo struct {
-	management bool // the path is under /management
-	grants     bool // the body may contain client credentials to exchange for a token
-	emailLink  bool // the path is the target of a link in an email
-	mayForward bool // the request may be forwarded to another node, so its body must not be consumed
-	file       bool // the body is a file chunk or an archive, so it must not be searched for credentials
-}
-
-func classifyPath(segments []string) (p pathInfo) {
-	if len(segments) == 0 {
-		return p
-	}
-	p.management = segments[0] == "management"
-	p.mayForward = p.management && len(segments) > 5 && (strings.EqualFold(segments[5], "webhooks") || strings.EqualFold(segments[5], "functions") || strings.EqualFold(segments[5], "site"))
-	p.file = p.management && len(segments) == 6 && strings.EqualFold(segments[5], "site")
-	switch strings.ToLower(segments[len(segments)-1]) {
-	case "token":
-		p.grants = true
-	case "authorize":
-		// On the authorize endpoint, client_id is sent without a secret, so it does not
-		// authenticate the request.
-		p.grants = true
-	case "me":
-		p.grants = p.management && len(segments) == 2
-	case "activate", "confirm":
-		p.emailLink = true
-	case "data":
-		p.file = p.management && len(segments) > 5 && strings.EqualFold(segments[5], "imports")
-	}
-	return p
-}
-
 // Resolve looks up an application. The organization and the application can each be given by name
 // or UUID.
-func (h *Handlers) Resolve(ctx context.Context, organization, application string) (*wire.Application, error) {
-	a, err := h.dir.Application(ctx, organization, application)
+func (r *Resolver) Resolve(ctx context.Context, organization, application string) (*wire.Application, error) {
+	a, err := r.Directory.Application(ctx, organization, application)
 	if err != nil {
 		return nil, err
 	}
@@ -104,8 +125,8 @@ func (h *Handlers) Resolve(ctx context.Context, organization, application string
 }
 
 // ResolveID looks up an application by UUID.
-func (h *Handlers) ResolveID(ctx context.Context, id entity.ID) (*wire.Application, error) {
-	a, err := h.dir.ApplicationByID(ctx, id)
+func (r *Resolver) ResolveID(ctx context.Context, id entity.ID) (*wire.Application, error) {
+	a, err := r.Directory.ApplicationByID(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -113,24 +134,9 @@ func (h *Handlers) ResolveID(ctx context.Context, id entity.ID) (*wire.Applicati
 }
 
 // Access returns the permissions that a principal has in an application.
-func (h *Handlers) Access(ctx context.Context, p *auth.Principal, app *wire.Application) (auth.Access, error) {
-	if err := h.Accounts.MayUseOrganization(ctx, p, app.Organization); err != nil {
+func (r *Resolver) Access(ctx context.Context, p *auth.Principal, app *wire.Application) (auth.Access, error) {
+	if err := r.Accounts.MayUseOrganization(ctx, p, app.Organization); err != nil {
 		return auth.Access{}, err
 	}
-	return h.dir.Access(ctx, p, &app.Application, app.Number)
-}
-
-// Routes returns this package's routes with their handlers.
-func (h *Handlers) Routes() []wire.Route {
-	var all []wire.Route
-	for _, r := range Routes() {
-		r.names = strings.Split(strings.TrimPrefix(r.Pattern, wire.ApplicationPrefix)[1:], "/")
-		route := wire.Route{Method: r.Method, Pattern: r.Pattern, Handle: func(req *wire.Request) (*wire.Response, error) { return h.serve(&r, req) }}
-		route.Conditional, route.Upload = r.flags&conditional != 0, r.flags&upload != 0
-		if r.flags&(largeBody|upload) != 0 {
-			route.BodyBytes = wire.LargeBody
-		}
-		all = append(all, route)
-	}
-	return all
+	return r.Directory.Access(ctx, p, &app.Application, app.Number)
 }

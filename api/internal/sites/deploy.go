@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -29,11 +30,12 @@ type Release struct {
 	Size     uint64 `json:"size"`
 }
 
-// Describe returns the releases and host names of an application's site.
-func (s *Service) Describe(ctx context.Context, app *wire.Application) (Site, error) {
+// showSite returns the releases and host names of an application's site.
+func (s *Service) showSite(c *route.Call) (*wire.Response, error) {
+	ctx, app := c.Req.Context(), &c.App.Application
 	t, err := s.table(ctx)
 	if err != nil {
-		return Site{}, err
+		return nil, err
 	}
 	site := Site{Releases: []Release{}, Hosts: t.approved(func(id entity.ID) bool { return id == app.ID }), BaseURL: s.baseURL}
 	if name := developmentHost(app.OrganizationName, app.Name); s.development && name != "" {
@@ -47,60 +49,53 @@ func (s *Service) Describe(ctx context.Context, app *wire.Application) (Site, er
 		}
 		return err
 	})
-	return site, err
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("get site").Field("data", site), nil
 }
 
-// Deploy stores the tar archive in the body of req as a release, activates the release and returns
-// its number. If Deploy fails, the active release does not change.
-func (s *Service) Deploy(req *wire.Request, app *wire.Application, propose Proposer) (uint64, error) {
-	store := s.parts.Assets
+// deploySite stores the tar archive in the request body as a release, and activates the release. If
+// it fails, the active release does not change.
+func (s *Service) deploySite(c *route.Call) (*wire.Response, error) {
+	if err := c.InitializeApp(); err != nil {
+		return nil, err
+	}
+	req, app, store := c.Req, c.App, s.parts.Assets
 	if err := store.Admit(); err != nil {
-		return 0, err
+		return nil, err
 	}
 	up, err := req.Upload(wire.UploadAny)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer up.Close()
 	p, err := newPacker(req, up, store.FileBytes())
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	packed, err := store.Spool().Receive(req.StreamContext(), p)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer func() { _ = packed.Close() }() // The temporary file is discarded even if Close fails.
 	req.SetDigest([]byte(packed.Checksum))
 	blob, err := store.Put(req.StreamContext(), app.Number, app.ID.String(), packed)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	req.ResetDeadline()
 	op := command.DeploySite{Blob: blob.Blob, Whole: blob.Whole, Data: blob.Data, Files: uint64(len(p.files)), ManifestSize: uint64(p.manifestSize)} // #nosec G115 -- not negative
 	for i := range p.files {
 		op.Size += uint64(p.files[i].size) // #nosec G115 -- not negative
 	}
-	out, err := propose(op)
+	out, err := c.ProposeIn(app.Number, 0, op)
 	if err != nil {
 		store.DropIfFailed(req.Context(), app.Number, &blob, err)
-		return 0, err
+		return nil, err
 	}
 	s.deployments.Inc()
-	return uint64(out.Handled), nil // #nosec G115 -- not negative
-}
-
-// RollBack activates a stored release and returns its number. Number 0 selects the release that the
-// active one replaced.
-func (s *Service) RollBack(number uint64, propose Proposer) (uint64, error) {
-	out, err := propose(command.RollBackSite{Release: number})
-	return uint64(out.Handled), err // #nosec G115 -- not negative
-}
-
-// Remove deletes all releases of a site. Its host names remain approved.
-func (s *Service) Remove(propose Proposer) error {
-	_, err := propose(command.RemoveSite{})
-	return err
+	return releaseResponse(c, "deploy site", out.Handled, nil)
 }
 
 // release is a stored release with the record of its blob.

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -175,8 +177,9 @@ type HostInfo struct {
 	Modified      int64  `json:"modified"`
 }
 
-// ListHosts returns all approved and revoked host names, in sorted order.
-func (s *Service) ListHosts(ctx context.Context) ([]HostInfo, error) {
+// listHosts returns all approved and revoked host names, in sorted order.
+func (s *Service) listHosts(c *route.Call) (*wire.Response, error) {
+	ctx := c.Req.Context()
 	t, err := s.table(ctx)
 	if err != nil {
 		return nil, err
@@ -192,39 +195,54 @@ func (s *Service) ListHosts(ctx context.Context) ([]HostInfo, error) {
 		}
 		list = append(list, info)
 	}
-	return list, nil
+	return wire.Management("get hosts").Field("data", list), nil
 }
 
-// ApproveHost serves an application's site on a host name, and returns the normalized name. It
-// rejects the names of the API, including the one on which req arrived.
-func (s *Service) ApproveHost(req *wire.Request, host string, app *wire.Application, propose Proposer) (string, error) {
-	name, err := parseHostName(host)
+// approveHost serves an application's site on a host name. It rejects the names of the API,
+// including the one on which the request arrived.
+func (s *Service) approveHost(c *route.Call) (*wire.Response, error) {
+	fullName, err := c.Req.Param("application")
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	baseHosts, err := s.parts.Directory.BaseURLHosts(req.Context())
+	org, app, _ := strings.Cut(fullName, "/")
+	if org == "" || app == "" {
+		return nil, fault.New(fault.IllegalArgument, "application must have the form ORG/APP (got %.100q)", fullName)
+	}
+	if c.App, err = c.Directory.Application(c.Req.Context(), org, app); err != nil {
+		return nil, err
+	}
+	name, err := parseHostName(c.Segment("host"))
 	if err != nil {
-		return "", err
+		return nil, err
+	}
+	baseHosts, err := s.parts.Directory.BaseURLHosts(c.Req.Context())
+	if err != nil {
+		return nil, err
 	}
 	isName := func(other string) bool { return string(normalizeHost([]byte(other))) == name }
-	if s.apiNames[name] || isName(req.Host()) || slices.ContainsFunc(baseHosts, isName) {
-		return "", fault.New(fault.IllegalArgument, "%s is a host name of the API; a site must have its own name", name)
+	if s.apiNames[name] || isName(c.Req.Host()) || slices.ContainsFunc(baseHosts, isName) {
+		return nil, fault.New(fault.IllegalArgument, "%s is a host name of the API; a site must have its own name", name)
 	}
-	_, err = propose(command.ChangeSiteHost{Change: command.ApproveHost, Name: name, Application: app.ID})
-	return name, err
+	_, err = c.Propose(command.ChangeSiteHost{Change: command.ApproveHost, Name: name, Application: c.App.ID})
+	return hostResponse("approve host", name, err)
 }
 
-// RevokeHost stops serving a site on a host name, and returns the normalized name. The name serves
-// nothing afterward, unless forget is true: it then serves the API, like any unknown name.
-func (s *Service) RevokeHost(host string, forget bool, propose Proposer) (string, error) {
-	name, err := parseHostName(host)
+// revokeHost stops serving a site on a host name. The name serves nothing afterward, unless the
+// parameter forget is true: it then serves the API, like any unknown name.
+func (s *Service) revokeHost(c *route.Call) (*wire.Response, error) {
+	forget, err := strconv.ParseBool(c.Req.Query("forget"))
+	if err != nil && c.Req.HasQuery("forget") {
+		return nil, fault.New(fault.IllegalArgument, "forget must be true or false (got %.40q)", c.Req.Query("forget"))
+	}
+	name, err := parseHostName(c.Segment("host"))
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	op := command.ChangeSiteHost{Change: command.RevokeHost, Name: name}
 	if forget {
-		op.Change = command.ForgetHost
+		op.Change, c.Req.Audit.Detail = command.ForgetHost, "forget"
 	}
-	_, err = propose(op)
-	return name, err
+	_, err = c.Propose(op)
+	return hostResponse("revoke host", name, err)
 }

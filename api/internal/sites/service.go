@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/bytecache"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/metrics"
 )
@@ -45,9 +44,6 @@ type Parts struct {
 	Assets    *assets.Store
 	Metrics   prometheus.Registerer // may be nil
 }
-
-// Proposer proposes the command of a management request, with the request's idempotency key.
-type Proposer func(command.Op) (command.Outcome, error)
 
 // Service deploys and serves the sites of all applications. It is safe for concurrent use.
 type Service struct {

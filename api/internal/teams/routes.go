@@ -6,8 +6,8 @@
 package teams
 
 import (
-	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -33,58 +33,71 @@ type Handlers struct {
 func New(data *entities.Handlers, mailer Mailer) *Handlers { return &Handlers{data, mailer} }
 
 const (
-	teamsPath       = wire.ApplicationPrefix + "/_teams"
+	teamsPath       = route.InApp + "/_teams"
 	teamPath        = teamsPath + "/{team}"
-	invitationsPath = wire.ApplicationPrefix + "/_invitations"
+	invitationsPath = route.InApp + "/_invitations"
 )
 
-type route struct {
-	method, pattern string
-	handle          func(*call) (*wire.Response, error)
-	doc, body       string
-}
-
-func routes() []route {
-	const token = `{"token": "q5Xb0…"}`
-	return []route{
-		{"GET", teamsPath, (*call).listTeams, "Lists the caller's teams, each with `metadata.role`. Administrators get all teams.", ""},
-		{"POST", teamsPath, (*call).createTeam, "Creates a team with the caller as its admin.", `{"name": "Acme"}`},
-		{"GET", teamPath, (*call).getTeam, "Returns a team to one of its members.", ""},
-		{"PUT", teamPath, (*call).updateTeam, "Merges the body into a team. Requires the team role admin.", `{"name": "Acme Inc."}`},
-		{"DELETE", teamPath, (*call).deleteTeam, "Deletes a team with its invitations. Requires the team role admin.", ""},
-		{"GET", teamPath + "/members", (*call).listMembers, "Lists the profiles of a team's members, each with `metadata.role`.", ""},
-		{"PUT", teamPath + "/members/{member}", (*call).setRole, "Changes the role of a member. Requires the team role admin. Administrators can also add a member.", `{"role": "admin"}`},
-		{"DELETE", teamPath + "/members/{member}", (*call).removeMember, "Removes a member. Requires the team role admin, unless the member is `me`.", ""},
-		{"GET", teamPath + "/invitations", (*call).listSent, "Lists a team's open invitations. Requires the team role admin.", ""},
-		{"POST", teamPath + "/invitations", (*call).invite, "Invites an email address to a team. Requires the team role admin.", `{"email": "bo@example.org", "role": "member"}`},
-		{"DELETE", teamPath + "/invitations/{invitation}", (*call).revoke, "Revokes an invitation. Requires the team role admin.", ""},
-		{"GET", invitationsPath, (*call).listReceived, "Lists the invitations to the caller's email address, which must be proven. A confirmation without the password is not sufficient.", ""},
-		{"POST", invitationsPath + "/{invitation}", (*call).redeem, "Accepts an invitation. The token is optional if the caller has proven the invited address.", token},
-		{"DELETE", invitationsPath + "/{invitation}", (*call).redeem, "Declines an invitation. The token is optional if the caller has proven the invited address.", ""},
-	}
-}
-
 // Routes returns the team routes.
-func (h *Handlers) Routes() (all []wire.Route) {
-	for _, r := range routes() {
-		all = append(all, wire.Route{Method: r.method, Pattern: r.pattern, Handle: func(req *wire.Request) (*wire.Response, error) {
-			c, err := h.newCall(req)
-			if err != nil {
-				return nil, err
-			}
-			return r.handle(c)
-		}})
+func (h *Handlers) Routes() []route.Route {
+	const users = route.Users | route.APIKeys | route.Actions
+	placeholders := map[string]string{
+		"team":       "UUID of the team",
+		"member":     "UUID of the member, or me",
+		"invitation": "UUID of the invitation",
 	}
-	return all
-}
-
-// Descriptions returns the API description of the team routes.
-func Descriptions() (all []wire.Description) {
-	for _, r := range routes() {
-		required := r.body != "" && r.pattern != invitationsPath+"/{invitation}"
-		all = append(all, wire.Description{Routes: []string{r.method + " " + r.pattern}, Doc: r.doc, Body: r.body, BodyRequired: required, Data: true})
+	routes := []route.Route{{
+		Pattern: "GET " + teamsPath, Handle: h.handle((*call).listTeams), Allow: users, Audit: route.NotAudited,
+		Doc: "Lists the caller's teams, each with `metadata.role`. Administrators get all teams.",
+	}, {
+		Pattern: "POST " + teamsPath, Handle: h.handle((*call).createTeam), Allow: users, Audit: route.NotAudited,
+		Doc: "Creates a team with the caller as its admin.", Body: `{"name": "Acme"}`, BodyRequired: true,
+	}, {
+		Pattern: "GET " + teamPath, Handle: h.handle((*call).getTeam), Allow: users, Audit: route.NotAudited,
+		Doc: "Returns a team to one of its members.",
+	}, {
+		Pattern: "PUT " + teamPath, Handle: h.handle((*call).updateTeam), Allow: users, Audit: route.NotAudited,
+		Doc:  "Merges the body into a team. Requires the team role admin.",
+		Body: `{"name": "Acme Inc."}`, BodyRequired: true,
+	}, {
+		Pattern: "DELETE " + teamPath, Handle: h.handle((*call).deleteTeam), Allow: users, Audit: "team.delete",
+		Doc: "Deletes a team with its invitations. Requires the team role admin.",
+	}, {
+		Pattern: "GET " + teamPath + "/members", Handle: h.handle((*call).listMembers), Allow: users, Audit: route.NotAudited,
+		Doc: "Lists the profiles of a team's members, each with `metadata.role`.",
+	}, {
+		Pattern: "PUT " + teamPath + "/members/{member}", Handle: h.handle((*call).setRole), Allow: users, Audit: "team.members",
+		Doc: "Changes the role of a member. Requires the team role admin. Administrators can also add a member.", Body: `{"role": "admin"}`, BodyRequired: true,
+	}, {
+		Pattern: "DELETE " + teamPath + "/members/{member}", Handle: h.handle((*call).removeMember),
+		Allow: users, Audit: "team.members",
+		Doc: "Removes a member. Requires the team role admin, unless the member is `me`.",
+	}, {
+		Pattern: "GET " + teamPath + "/invitations", Handle: h.handle((*call).listSent), Allow: users, Audit: route.NotAudited,
+		Doc: "Lists a team's open invitations. Requires the team role admin.",
+	}, {
+		Pattern: "POST " + teamPath + "/invitations", Handle: h.handle((*call).invite), Allow: users, Audit: "team.invitations",
+		Doc:  "Invites an email address to a team. Requires the team role admin.",
+		Body: `{"email": "bo@example.org", "role": "member"}`, BodyRequired: true,
+	}, {
+		Pattern: "DELETE " + teamPath + "/invitations/{invitation}", Handle: h.handle((*call).revoke),
+		Allow: users, Audit: "team.invitations",
+		Doc: "Revokes an invitation. Requires the team role admin.",
+	}, {
+		Pattern: "GET " + invitationsPath, Handle: h.handle((*call).listReceived), Allow: users, Audit: route.NotAudited,
+		Doc: "Lists the invitations to the caller's email address, which must be proven. A confirmation without the password is not sufficient.",
+	}, {
+		Pattern: "POST " + invitationsPath + "/{invitation}", Handle: h.handle((*call).redeem), Allow: users, Audit: "team.members",
+		Doc: "Accepts an invitation. The token is optional if the caller has proven the invited address.", Body: `{"token": "q5Xb0…"}`,
+	}, {
+		Pattern: "DELETE " + invitationsPath + "/{invitation}", Handle: h.handle((*call).redeem),
+		Allow: users, Audit: route.NotAudited,
+		Doc: "Declines an invitation. The token is optional if the caller has proven the invited address.",
+	}}
+	for i := range routes {
+		routes[i].Flags, routes[i].Placeholders, routes[i].Entities = route.AppTraffic, placeholders, true
 	}
-	return all
+	return routes
 }
 
 // call holds the state of one request. The embedded call operates on the groups collection.
@@ -100,15 +113,12 @@ type reader struct {
 	user entity.ID // zero if the caller is an administrator
 }
 
-func (h *Handlers) newCall(req *wire.Request) (*call, error) {
-	c := &call{Call: h.data.NewCall(req).ForType(schema.Group.Type()), mailer: h.mailer, reader: reader{req.App.Number, entities.CallerOf(req).User}}
-	if !req.Access.Everything() && (req.Principal.Kind != auth.AppUser || c.user.IsZero()) {
-		return nil, fault.New(fault.Unauthorized, "teams require a signed-in user")
+// handle adapts a handler to a route.
+func (h *Handlers) handle(serve func(*call) (*wire.Response, error)) route.Handler {
+	return func(c *route.Call) (*wire.Response, error) {
+		groups := h.data.NewCall(c.Req).ForType(schema.Group.Type())
+		return serve(&call{Call: groups, mailer: h.mailer, reader: reader{c.Req.App.Number, entities.CallerOf(c.Req).User}})
 	}
-	if req.Principal.AnonymousUser {
-		return nil, fault.New(fault.Unauthorized, "teams are not available to anonymous users")
-	}
-	return c, nil
 }
 
 func errNotFound(what string) error {

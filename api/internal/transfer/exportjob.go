@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/background"
 	"github.com/trellisdb/trellis/api/internal/transfer/export"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -47,8 +48,8 @@ type exportTaskBody struct {
 const maxExportApps = 400
 
 // ExportStep runs the next step of a task that exports to an object store.
-func (h *Handlers) ExportStep(ctx context.Context, task *entity.Task, host Host) (Step, error) {
-	return step(ctx, h, task, host, func(body *exportTaskBody) (Step, error) {
+func (h *Handlers) ExportStep(ctx context.Context, task *entity.Task, host background.Host) (background.Step, error) {
+	return step(ctx, h, task, host, func(body *exportTaskBody) (background.Step, error) {
 		if task.App == entity.Management {
 			return h.createExportTasks(ctx, task, body, host)
 		}
@@ -67,10 +68,10 @@ const tasksPerStep = 20
 
 // createExportTasks creates one child task for each application to export. Task IDs are derived
 // from the job ID, so a retry creates no duplicates.
-func (h *Handlers) createExportTasks(ctx context.Context, task *entity.Task, body *exportTaskBody, host Host) (Step, error) {
+func (h *Handlers) createExportTasks(ctx context.Context, task *entity.Task, body *exportTaskBody, host background.Host) (background.Step, error) {
 	for range tasksPerStep {
 		if body.Next >= len(body.Apps) {
-			return Step{Finish: true, Done: task.Done}, nil
+			return background.Step{Finish: true, Done: task.Done}, nil
 		}
 		app := &body.Apps[body.Next]
 		child := exportTaskBody{
@@ -80,18 +81,18 @@ func (h *Handlers) createExportTasks(ctx context.Context, task *entity.Task, bod
 		id := exportTaskID(body.Job, child.File)
 		sealed, err := h.sealBody(id, &child)
 		if err != nil {
-			return Step{}, err
+			return background.Step{}, err
 		}
 		err = host.Propose(ctx, app.Number, command.PutTask{Task: command.NewTask{ID: id, Kind: entity.TaskExport, Priority: entity.Idle, Body: sealed}})
 		if fault.Is(err, fault.NotFound) { // The application was purged after the job started.
 			err = reportExportState(ctx, &child, host.Propose, entity.JobFailed, "the application was deleted")
 		}
 		if err != nil {
-			return Step{}, err
+			return background.Step{}, err
 		}
 		body.Next++
 	}
-	return Step{Done: task.Done + tasksPerStep}, nil
+	return background.Step{Done: task.Done + tasksPerStep}, nil
 }
 
 // exportTaskID returns the ID of the task that exports one application of a job.
@@ -116,13 +117,13 @@ func reportExportState(ctx context.Context, body *exportTaskBody, propose propos
 // writeFile writes the next file of an application's export to the object store. Each file is
 // well-formed on its own and is generated from a single storage view. If the task step is retried,
 // it overwrites the same file.
-func (h *Handlers) writeFile(ctx context.Context, task *entity.Task, body *exportTaskBody, host Host) (Step, error) {
+func (h *Handlers) writeFile(ctx context.Context, task *entity.Task, body *exportTaskBody, host background.Host) (background.Step, error) {
 	if len(body.Apps) != 1 {
-		return Step{}, fault.New(fault.Corrupt, "export task lists %d applications, want 1", len(body.Apps))
+		return background.Step{}, fault.New(fault.Corrupt, "export task lists %d applications, want 1", len(body.Apps))
 	}
 	bucket, err := h.bucket(&body.Access)
 	if err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
 	app := body.Apps[0]
 	var content bytes.Buffer
@@ -134,12 +135,12 @@ func (h *Handlers) writeFile(ctx context.Context, task *entity.Task, body *expor
 		return err
 	})
 	if err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
 	key := fmt.Sprintf("%s%s/%s.%06d.json", withTrailingSlash(body.Prefix), app.Name, body.Job, body.Slice)
 	host.Release()
 	if err := bucket.Put(ctx, key, &content, int64(content.Len())); err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
 	body.Slice++
 	body.Bytes += uint64(w.Bytes())
@@ -156,9 +157,9 @@ func (h *Handlers) writeFile(ctx context.Context, task *entity.Task, body *expor
 		state = entity.JobFinished
 	}
 	if err := reportExportState(ctx, body, host.Propose, state, message); err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
-	return Step{Finish: done, Done: body.Lines}, nil
+	return background.Step{Finish: done, Done: body.Lines}, nil
 }
 
 // withTrailingSlash appends a slash to prefix unless prefix is empty or already ends with one.

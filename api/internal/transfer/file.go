@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/background"
 	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -152,8 +153,8 @@ func progressOp(job entity.ID, kind entity.JobKind, files ...entity.JobFile) com
 }
 
 // fileStep runs the next step of a job whose file is stored in the cluster.
-func fileStep[Body any](ctx context.Context, h *Handlers, task *entity.Task, host Host, do func(*Body, *storedFile) (Step, error)) (Step, error) {
-	return step(ctx, h, task, host, func(body *Body) (s Step, err error) {
+func fileStep[Body any](ctx context.Context, h *Handlers, task *entity.Task, host background.Host, do func(*Body, *storedFile) (background.Step, error)) (background.Step, error) {
+	return step(ctx, h, task, host, func(body *Body) (s background.Step, err error) {
 		err = withTaskView(host, func(v *storage.View) error {
 			f, err := openFile(v, task.App, task.ID)
 			if err == nil {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/background"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -79,15 +81,15 @@ func (h *Handlers) StartFileExport(ctx context.Context, order JobRequest, body j
 func (ex *fileExport) name() string { return ex.Collection + ex.Format.Extension() }
 
 // FileExportStep runs the next step of an export to a file in the cluster.
-func (h *Handlers) FileExportStep(ctx context.Context, task *entity.Task, host Host) (Step, error) {
-	return fileStep(ctx, h, task, host, func(ex *fileExport, file *storedFile) (Step, error) {
+func (h *Handlers) FileExportStep(ctx context.Context, task *entity.Task, host background.Host) (background.Step, error) {
+	return fileStep(ctx, h, task, host, func(ex *fileExport, file *storedFile) (background.Step, error) {
 		if ex.Phase == written {
 			op, err := finishJobOp(file.view, task, nil, true)
-			return Step{Finish: true, Effect: op}, err
+			return background.Step{Finish: true, Effect: op}, err
 		}
 		f, err := h.newResultSet(file.view, task.App, ex.Collection, ex.Query)
 		if err != nil {
-			return Step{}, err
+			return background.Step{}, err
 		}
 		w := rows.NewWriter(ex.Format, f.request.From.Type, ex.Layout)
 		if ex.Phase == surveying {
@@ -99,8 +101,8 @@ func (h *Handlers) FileExportStep(ctx context.Context, task *entity.Task, host H
 
 // survey runs one step of a file export's first pass, which counts the entities and assigns a
 // column to each new property.
-func (ex *fileExport) survey(ctx context.Context, task *entity.Task, f *resultSet, w *rows.Writer) (s Step, err error) {
-	s = Step{Total: task.Total, Effect: progressOp(task.ID, entity.JobExport)}
+func (ex *fileExport) survey(ctx context.Context, task *entity.Task, f *resultSet, w *rows.Writer) (s background.Step, err error) {
+	s = background.Step{Total: task.Total, Effect: progressOp(task.ID, entity.JobExport)}
 	for until := time.Now().Add(surveyTime); err == nil && ex.Phase == surveying && time.Now().Before(until); {
 		ex.Cursor, err = f.page(ctx, ex.Cursor, func(e *entity.Entity) error {
 			s.Total++
@@ -115,7 +117,7 @@ func (ex *fileExport) survey(ctx context.Context, task *entity.Task, f *resultSe
 }
 
 // write appends the next page of entities to the file, whose current length is size.
-func (ex *fileExport) write(ctx context.Context, task *entity.Task, f *resultSet, w *rows.Writer, size uint64) (s Step, err error) {
+func (ex *fileExport) write(ctx context.Context, task *entity.Task, f *resultSet, w *rows.Writer, size uint64) (s background.Step, err error) {
 	var data []byte
 	head := w.AppendHead(nil)
 	if size == 0 {
@@ -138,7 +140,7 @@ func (ex *fileExport) write(ctx context.Context, task *entity.Task, f *resultSet
 	// gaining a property, so write the file again from the start.
 	case !bytes.Equal(head, w.AppendHead(nil)):
 		ex.Cursor = ""
-		return Step{Effect: command.Together{First: command.DropBlob{Blob: task.ID}, Then: []command.Op{emptyFile(task.ID)}}}, nil
+		return background.Step{Effect: command.Together{First: command.DropBlob{Blob: task.ID}, Then: []command.Op{emptyFile(task.ID)}}}, nil
 	case end > maxFileBytes:
 		return s, fault.New(fault.IllegalArgument, "export file would exceed %d bytes; use a query to export fewer entities", uint64(maxFileBytes))
 	case ex.Cursor == "":
@@ -152,11 +154,13 @@ func (ex *fileExport) write(ctx context.Context, task *entity.Task, f *resultSet
 	return s, nil
 }
 
-// Download responds with the file of an export. It supports range requests. It returns a Conflict
-// error if the export has not finished, and an EntityNotFound error if the job or its file does not
-// exist.
-func (h *Handlers) Download(req *wire.Request, app *wire.Application, job string) (resp *wire.Response, err error) {
-	err = h.withJob(req.Context(), app.Number, entity.JobExport, app.Organization, job, func(v *storage.View, j *entity.Job) error {
+// downloadExport responds with the file of an export. It supports range requests. It returns a
+// Conflict error if the export has not finished, and an EntityNotFound error if the job or its file
+// does not exist.
+func (h *Handlers) downloadExport(c *route.Call) (*wire.Response, error) {
+	req, app := c.Req, c.App
+	var resp *wire.Response
+	err := h.withJob(req.Context(), app.Number, entity.JobExport, app.Organization, c.Segment("job"), func(v *storage.View, j *entity.Job) error {
 		f, err := openFile(v, app.Number, j.ID)
 		if err != nil {
 			return err
@@ -182,11 +186,12 @@ func attachment(name string) string {
 	return mime.FormatMediaType("attachment", map[string]string{"filename": name})
 }
 
-// DeleteExport deletes an export and its file, and cancels the export if it is still running. It
+// deleteExport deletes an export and its file, and cancels the export if it is still running. It
 // returns an EntityNotFound error if the job does not exist.
-func (h *Handlers) DeleteExport(ctx context.Context, app *wire.Application, job string) error {
+func (h *Handlers) deleteExport(c *route.Call) (*wire.Response, error) {
+	ctx, app := c.Req.Context(), c.App
 	var op command.Together
-	err := h.withJob(ctx, app.Number, entity.JobExport, app.Organization, job, func(v *storage.View, j *entity.Job) (err error) {
+	err := h.withJob(ctx, app.Number, entity.JobExport, app.Organization, c.Segment("job"), func(v *storage.View, j *entity.Job) (err error) {
 		op, err = finishJobOp(v, &entity.Task{ID: j.ID, App: app.Number}, nil, false)
 		op.Then = append(op.Then, command.CancelTask{ID: j.ID}, command.DropJobs{Jobs: []entity.ID{j.ID}})
 		return err
@@ -194,5 +199,5 @@ func (h *Handlers) DeleteExport(ctx context.Context, app *wire.Application, job 
 	if err == nil {
 		_, err = h.do(ctx, app.Number, op)
 	}
-	return err
+	return wire.Management("delete export").Field("status", "ok"), err
 }

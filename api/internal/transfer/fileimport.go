@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/background"
 	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -169,13 +170,13 @@ func (h *Handlers) readUploadState(ctx context.Context, app *wire.Application, j
 
 // FileImportStep imports the next rows of an uploaded file. Each task step is applied exactly once,
 // so no row creates two entities.
-func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host Host) (Step, error) {
-	return fileStep(ctx, h, task, host, func(body *fileImport, f *storedFile) (s Step, err error) {
+func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host background.Host) (background.Step, error) {
+	return fileStep(ctx, h, task, host, func(body *fileImport, f *storedFile) (s background.Step, err error) {
 		if f.Size < task.Total {
 			return s, fault.New(fault.IllegalArgument, "upload stopped after %d of %d bytes; nothing was imported", f.Size, task.Total)
 		}
 		if body.Format == rows.CSV && !body.Survey.Done {
-			return Step{Done: task.Done}, body.Survey.Advance(f, body.Dialect, surveyBytes)
+			return background.Step{Done: task.Done}, body.Survey.Advance(f, body.Dialect, surveyBytes)
 		}
 		typ, err := supportedType(body.Collection)
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -24,7 +25,12 @@ const (
 //   - part: "entities" or "edges". Lines that belong to the other part, and empty objects, are
 //     skipped.
 //   - replace: if "true", entities in the file replace existing entities.
-func (h *Handlers) Import(req *wire.Request, app *wire.Application, credentials bool) (*wire.Response, error) {
+func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
+	req, app := c.Req, &c.App.Application
+	credentials, err := includeCredentials(c)
+	if err != nil {
+		return nil, err
+	}
 	body, err := req.Body()
 	if err != nil {
 		return nil, err

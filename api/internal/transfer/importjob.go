@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/background"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -48,16 +49,16 @@ type importTaskBody struct {
 }
 
 // ImportStep runs the next step of a task that imports from an object store.
-func (h *Handlers) ImportStep(ctx context.Context, task *entity.Task, host Host) (Step, error) {
-	return step(ctx, h, task, host, func(body *importTaskBody) (Step, error) {
+func (h *Handlers) ImportStep(ctx context.Context, task *entity.Task, host background.Host) (background.Step, error) {
+	return step(ctx, h, task, host, func(body *importTaskBody) (background.Step, error) {
 		return h.importStep(ctx, task, body, host)
 	}, func(_ *importTaskBody, cause error) (command.Op, error) {
 		return failJob(task, host, cause)
 	})
 }
 
-func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *importTaskBody, host Host) (Step, error) {
-	s := Step{Done: task.Done}
+func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *importTaskBody, host background.Host) (background.Step, error) {
+	s := background.Step{Done: task.Done}
 	bucket, err := h.bucket(&body.Access)
 	if err != nil {
 		return s, err
@@ -123,7 +124,7 @@ func errImportNotFound() error { return fault.New(fault.NotFound, "import job no
 const filesPerListStep = 500
 
 // listFiles lists the next files in the bucket and returns the command that adds them to the job.
-func listFiles(ctx context.Context, task *entity.Task, body *importTaskBody, host Host, bucket *objects.Bucket) (command.Op, error) {
+func listFiles(ctx context.Context, task *entity.Task, body *importTaskBody, host background.Host, bucket *objects.Bucket) (command.Op, error) {
 	found, err := bucket.List(ctx, body.Prefix, body.After, filesPerListStep)
 	if err != nil {
 		return nil, err
@@ -190,7 +191,7 @@ func verifyFile(ctx context.Context, body *importTaskBody, f *entity.JobFile, bu
 }
 
 // importFile builds the next batch of a file and stores its command in s.Effect.
-func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host Host, body *importTaskBody, f *entity.JobFile, bucket *objects.Bucket, s *Step) (done bool, err error) {
+func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host background.Host, body *importTaskBody, f *entity.JobFile, bucket *objects.Bucket, s *background.Step) (done bool, err error) {
 	r := &objectReader{ctx: ctx, bucket: bucket, key: f.Name, at: int64(body.Point.Position.Offset), size: int64(f.Size)}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	o := &options{part: transfer.Entities, replace: body.Replace, now: time.Now().UnixMilli(), batchSize: host.BatchSize}
@@ -229,7 +230,7 @@ func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host Host,
 
 // validateImport validates the entities in op against their collection's schema, if there is
 // one, and returns the results.
-func (h *Handlers) validateImport(ctx context.Context, app entity.AppID, host Host, op *command.ImportEntities) (*command.Validated, error) {
+func (h *Handlers) validateImport(ctx context.Context, app entity.AppID, host background.Host, op *command.ImportEntities) (*command.Validated, error) {
 	var settings entity.Settings
 	err := withTaskView(host, func(v *storage.View) error {
 		col, ok, err := storage.ReadCollectionID(v, app, op.Rules.Collection)

@@ -46,7 +46,7 @@ type options struct {
 	credentials bool  // true if password hashes are imported
 	now         int64 // current time, in Unix milliseconds
 	// batchSize takes the default maximum number of items per batch and returns the maximum to use;
-	// see [Host.BatchSize]. It is nil unless the import runs as a background task.
+	// see [background.Host.BatchSize]. It is nil unless the import runs as a background task.
 	batchSize func(usual int) int
 	// hasData reports whether an entity already has an attached file. If it does, the import skips
 	// that file's chunks.

@@ -1,43 +1,148 @@
-package management
+package transfer
 
 import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/transfer"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
+// Routes returns the routes for exports and imports.
+func (h *Handlers) Routes() []route.Route {
+	const anImport = `{"uuid": ` + route.ExampleID + `, "type": "import", "state": "STARTED", "created": 1797634290000, "files": 2}`
+	const anExport = `{"uuid": ` + route.ExampleID + `, "type": "export", "state": "STARTED", "created": 1797634290000, "target": "items.csv", "done": 4000, "total": 9000}`
+	const aFile = `{"fileName": "items.ndjson", "state": "FINISHED", "size": 52100, "lines": 300, "importedEntityCount": 300, "failedLineCount": 0, "warnings": ["…"]}`
+	const storeBody = `{"properties": {"storage_provider": "s3", "storage_info": {"bucket_location": "backups", "s3_access_id": "…", "s3_key": "…"}}}`
+	return []route.Route{{
+		Pattern: "POST " + route.Org + "/export", Handle: h.exportOrganization,
+		Allow: route.Members | route.APIKeys, Audit: "export.create",
+		Doc:  "Exports all applications of an organization to an object store, in the background.",
+		Body: storeBody, BodyRequired: true, Response: `{"Export Entity": ` + route.ExampleID + `}`, Status: 202,
+	}, {
+		Pattern: "GET " + route.Org + "/export/{job}", Handle: h.showExport,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Returns the progress of an export.", Response: `{"uuid": ` + route.ExampleID + `, "state": "FINISHED"}`,
+	}, {
+		Pattern: "GET " + route.Org + "/export/{job}/files", Handle: h.exportFiles,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Lists the files of an export.", Response: `{"entities": [` + aFile + `], "count": 1}`,
+	}, {
+		Pattern: "POST " + route.App + "/import", Handle: h.Import, Needs: route.AppData, BodyBytes: route.LargeBody,
+		Allow: route.Members | route.APIKeys, Audit: "import.create",
+		Doc: "Imports up to 10000 lines of newline-delimited JSON. Use `trellis import` for files of any length.",
+		Query: []route.Parameter{
+			{"part", "entities", "`entities` or `edges`; lines of other kinds are skipped"},
+			{"replace", "true", "replace existing entities"},
+		},
+		Body:     `{"uuid": ` + route.ExampleID + `, "type": "item", "name": "milk"}`,
+		Response: `{"status": "ok", "data": {"imported": 300, "existing": 0, "linked": 0, "failed": 1, "errors": [{"line": 17, "error": "json_parse", "error_description": "…"}]}}`,
+	}, {
+		Pattern: "POST " + route.App + "/export", Aliases: []string{route.App + "/collection/{collection}/export"},
+		Handle: h.exportToStore, Needs: route.Registry, Allow: route.Members | route.APIKeys, Audit: "export.create",
+		Doc:  "Exports an application, or one collection, to an object store, in the background.",
+		Body: storeBody, BodyRequired: true, Response: `{"Export Entity": ` + route.ExampleID + `}`, Status: 202,
+	}, {
+		Pattern: "GET " + route.App + "/imports", Handle: h.listImports, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Lists the imports of an application.", Response: `{"entities": [` + anImport + `], "count": 1}`,
+	}, {
+		Pattern: "POST " + route.App + "/imports", Handle: h.startImport, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "import.create",
+		Doc: "Imports files from an object store, in the background. If the body has `collection`, `format` (csv or json) and `size` " +
+			"instead of `properties`, the import waits for a file upload. For CSV, `encoding`, `separator` and `decimal` override the " +
+			"detected format, and `\"typed\": false` disables type inference.",
+		Body: storeBody, BodyRequired: true, Response: `{"entities": [` + anImport + `]}`,
+	}, {
+		Pattern: "GET " + route.App + "/imports/{job}", Handle: h.showImport, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Returns the progress of an import.", Response: `{"entities": [` + anImport + `]}`,
+	}, {
+		Pattern: "GET " + route.App + "/imports/{job}/files", Handle: h.importFiles, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Returns the files of an import and their results.", Response: `{"entities": [` + aFile + `], "count": 1}`,
+	}, {
+		Pattern: "GET " + route.App + "/imports/{job}/files/{file}", Handle: h.showImportFile, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Returns the files of an import and their results.", Response: `{"entities": [` + aFile + `], "count": 1}`,
+	}, {
+		Pattern: "GET " + route.App + "/imports/{job}/files/{file}/errors", Handle: h.importErrors, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Lists the lines of a file that were not imported.", Response: `{"count": 1}`,
+	}, {
+		Pattern: "PUT " + route.App + "/imports/{job}/data", Handle: h.uploadImport, Needs: route.AppData,
+		BodyBytes: route.LargeBody, Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.OpaqueBody,
+		Doc:   "Uploads the file of an import, or a chunk of that file. The import starts when the last byte is received.",
+		Query: []route.Parameter{{"offset", "0", "byte offset of the chunk within the file"}}, Body: `{"name": "milk"}`,
+		Response: `{"entities": [` + anImport + `]}`,
+	}, {
+		Pattern: "GET " + route.App + "/exports", Handle: h.listFileExports, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Returns the progress of collection exports.", Response: `{"entities": [` + anExport + `], "count": 1}`,
+	}, {
+		Pattern: "POST " + route.App + "/exports", Handle: h.startFileExport, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "export.create",
+		Doc: "Exports the results of a query to a CSV or JSON Lines file, in the background. If `decimal` is a comma, a CSV file has " +
+			"semicolons and decimal commas.",
+		Body: `{"collection": "items", "format": "csv", "ql": "price < 4"}`, BodyRequired: true,
+		Response: `{"entities": [` + anExport + `]}`,
+	}, {
+		Pattern: "GET " + route.App + "/exports/{job}", Handle: h.showFileExport, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Returns the progress of collection exports.", Response: `{"entities": [` + anExport + `], "count": 1}`,
+	}, {
+		Pattern: "DELETE " + route.App + "/exports/{job}", Handle: h.deleteExport, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "export.delete",
+		Doc: "Deletes an export and its file.", Response: `{"status": "ok"}`,
+	}, {
+		Pattern: "GET " + route.App + "/exports/{job}/data", Handle: h.downloadExport, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "export.download", Flags: route.Download,
+		Doc: "Downloads the file of an export. The file is available for one day after the export finishes.", Content: "text/csv",
+	}, {
+		Pattern: "GET " + route.InApp + "/export", Handle: h.exportApplication,
+		Allow: route.FullAccess | route.APIKeys, Audit: "export.create", Flags: route.Download,
+		Doc: "Downloads all data of the application as newline-delimited JSON, or only the entities of one collection.",
+		Query: []route.Parameter{
+			{"collection", "items", "export only this collection"},
+			{"format", "csv", "ndjson for an export that can be imported; json or csv for only the entities of the collection"},
+			{"connections", "true", "with collection and the format ndjson or zip, also export the connections and memberships from and to the collection"},
+			{"ql", "price < 4", "query that selects the entities to export"},
+			{"decimal", ".", "decimal mark of a CSV file; a comma also selects semicolons as separators"},
+		},
+		Content: "application/x-ndjson",
+	}}
+}
+
 // Details of the audit events of exports and imports.
 const withHashes, withoutHashes = "with password hashes", "without password hashes"
 
 // exportApplication streams all of an application's data, or the results of a query on one
 // collection.
-func (c *call) exportApplication() (*wire.Response, error) {
+func (h *Handlers) exportApplication(c *route.Call) (*wire.Response, error) {
 	switch format := rows.Format(strings.ToLower(c.Req.Query("format"))); format {
 	case rows.JSON, rows.CSV:
 		c.Req.Audit.Detail = withoutHashes
-		return c.Transfer.ExportQuery(c.Req, c.Req.App, c.Req.Query("collection"), format)
+		return h.ExportQuery(c.Req, c.Req.App, c.Req.Query("collection"), format)
 	case "", "zip", "ndjson":
 	default:
 		return nil, fault.New(fault.IllegalArgument, "unknown export format %q; must be zip, ndjson, json or csv", fault.Ellipsize(string(format), 20))
 	}
-	o, err := c.exportOptions(c.Req.Query("collection"))
+	o, err := parseExportOptions(c, c.Req.Query("collection"))
 	if err != nil {
 		return nil, err
 	}
 	o.Connections = o.Collection != "" && c.Req.Query("connections") == "true"
-	return c.Transfer.Export(c.Req, c.Req.App, o)
+	return h.Export(c.Req, c.Req.App, o)
 }
 
-// exportOptions returns the request's export options. If collection is not empty, the export is
-// limited to that collection.
-func (c *call) exportOptions(collection string) (o transfer.ExportOptions, err error) {
+// parseExportOptions returns the request's export options. If collection is not empty, the export
+// is limited to that collection.
+func parseExportOptions(c *route.Call, collection string) (o ExportOptions, err error) {
 	o.NoData = c.Req.Query("data") == "false"
-	if o.Credentials, err = c.includeCredentials(); err != nil || collection == "" {
+	if o.Credentials, err = includeCredentials(c); err != nil || collection == "" {
 		return o, err
 	}
 	t, err := schema.Of(collection)
@@ -50,7 +155,7 @@ func (c *call) exportOptions(collection string) (o transfer.ExportOptions, err e
 
 // includeCredentials reports whether the caller requested that password hashes be exported or
 // imported. Only the superuser may request this.
-func (c *call) includeCredentials() (bool, error) {
+func includeCredentials(c *route.Call) (bool, error) {
 	if c.Req.Query("credentials") != "true" {
 		c.Req.Audit.Detail = withoutHashes
 		return false, nil
@@ -60,13 +165,4 @@ func (c *call) includeCredentials() (bool, error) {
 		return false, fault.New(fault.Unauthorized, "only the superuser may export or import credentials")
 	}
 	return true, nil
-}
-
-// importLines imports the newline-delimited JSON in the request body.
-func (c *call) importLines() (*wire.Response, error) {
-	credentials, err := c.includeCredentials()
-	if err != nil {
-		return nil, err
-	}
-	return c.Transfer.Import(c.Req, &c.app.Application, credentials)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/background"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -14,33 +15,17 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// Host provides the services that a task step needs from the task runner.
-type Host interface {
-	// View returns a view of the task's partition. The caller must close it.
-	View() (*storage.View, error)
-	// Propose proposes a command for an application other than the task's own. The command must be
-	// idempotent.
-	Propose(ctx context.Context, app entity.AppID, op command.Op) error
-	// Organization returns the ID of the organization that owns the task's application, or zero if
-	// it is unknown.
-	Organization() entity.ID
-	// Release frees the worker slot that the calling task occupies, so that another task can use
-	// it. The calling task keeps running.
-	Release()
-	// BatchSize takes the default maximum number of items per command and returns the maximum that
-	// the current task step should use.
-	BatchSize(usual int) int
-}
+// jobTimeout is the timeout for one step of an export or import, which may access an object store.
+const jobTimeout = 2 * time.Minute
 
-// Step is the result of running one task step.
-type Step struct {
-	Idle      bool               // true if the step did not run because too many steps were running; it must be retried later
-	Effect    command.Op         // command to apply with the step; may be nil
-	Validated *command.Validated // schema validation results for Effect; may be nil
-	Finish    bool
-	Done      uint64
-	Total     uint64 // total amount of work; zero leaves the previous value unchanged
-	Body      []byte
+// Tasks returns the kinds of tasks that run imports and exports.
+func (h *Handlers) Tasks() []background.Kind {
+	return []background.Kind{
+		{Name: entity.TaskImport, Run: h.ImportStep, Timeout: jobTimeout},
+		{Name: entity.TaskExport, Run: h.ExportStep, Timeout: jobTimeout},
+		{Name: entity.TaskImportFile, Run: h.FileImportStep, Timeout: jobTimeout},
+		{Name: entity.TaskExportFile, Run: h.FileExportStep, Timeout: jobTimeout},
+	}
 }
 
 // maxConcurrentSteps is the maximum number of import and export tasks on a node that may access
@@ -61,18 +46,18 @@ const stepTimeLimit = 5 * time.Second
 // state to the first callback, and encrypts the updated state. If the step fails permanently, it
 // calls the second callback with the error and finishes the task.
 func step[Body any](
-	ctx context.Context, h *Handlers, task *entity.Task, host Host, do func(*Body) (Step, error), fail func(*Body, error) (command.Op, error),
-) (Step, error) {
+	ctx context.Context, h *Handlers, task *entity.Task, host background.Host, do func(*Body) (background.Step, error), fail func(*Body, error) (command.Op, error),
+) (background.Step, error) {
 	owner := fairshare.ID(host.Organization())
 	if !h.stepSlots.Take(owner, 1) {
-		return Step{Idle: true}, nil
+		return background.Step{Idle: true, NotBefore: time.Now().Add(time.Second)}, nil
 	}
 	defer h.stepSlots.Release(owner, 1)
 	var body Body
 	if err := h.openBody(task, &body); err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
-	var s Step
+	var s background.Step
 	err := quotaError(task)
 	if err == nil {
 		s, err = do(&body)
@@ -85,9 +70,9 @@ func step[Body any](
 	}
 	effect, err := fail(&body, err)
 	if err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
-	return Step{Finish: true, Done: task.Done, Effect: effect}, nil
+	return background.Step{Finish: true, Done: task.Done, Effect: effect}, nil
 }
 
 func (h *Handlers) sealBody(task entity.ID, body any) ([]byte, error) {
@@ -114,7 +99,7 @@ func (h *Handlers) openBody(task *entity.Task, body any) error {
 }
 
 // withTaskView calls f with a view of the task's partition.
-func withTaskView(host Host, f func(*storage.View) error) error {
+func withTaskView(host background.Host, f func(*storage.View) error) error {
 	view, err := host.View()
 	if err != nil {
 		return err
@@ -124,7 +109,7 @@ func withTaskView(host Host, f func(*storage.View) error) error {
 
 // failJob returns the command that marks the task's job as failed, or nil if the job does not
 // exist.
-func failJob(task *entity.Task, host Host, cause error) (op command.Op, err error) {
+func failJob(task *entity.Task, host background.Host, cause error) (op command.Op, err error) {
 	err = withTaskView(host, func(v *storage.View) error {
 		job, ok, err := storage.ReadJob(v, task.App, task.ID)
 		if ok {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/background"
 	"github.com/trellisdb/trellis/api/internal/changes"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/storage/backoff"
@@ -33,68 +35,67 @@ const (
 	maxFailureDuration = 3 * 24 * time.Hour
 )
 
-// Step is the result of one run of [Service.Deliver], which advances a webhook's background task.
-type Step struct {
-	Idle      bool      // whether the webhook has no new state to store; an idle task may be woken before NotBefore
-	NotBefore time.Time // earliest time of the next step; zero means immediately
-	Done      uint64
-	Body      []byte
+// Tasks returns the kind of task that delivers a webhook. It has no retry limit, because only
+// problems in the cluster can make it fail. An error from the receiver is not a failure of the
+// task.
+func (s *Service) Tasks() []background.Kind {
+	return []background.Kind{{Name: entity.TaskWebhook, Run: s.deliver, MaxAttempts: math.MaxInt}}
 }
 
 // idleWaiter represents an idle webhook that is waiting to be woken by the next data change.
 type idleWaiter struct{ cancel context.CancelFunc }
 
-// Deliver runs the next step of a webhook's background task, posting a message if one is pending.
-// Before it waits for the receiver's response, Deliver calls release to free the task's worker. If
-// there is nothing to post, Deliver arranges for wake to be called when the next data change
+// deliver runs the next step of a webhook's background task, posting a message if one is pending.
+// Before it waits for the receiver's response, deliver frees the task's worker. If
+// there is nothing to post, deliver arranges for the task to be woken when the next data change
 // arrives.
 //
 // Each message is delivered at least once. It is posted again if the result of the step that posted
 // it is not committed.
-func (s *Service) Deliver(ctx context.Context, t *entity.Task, wake, release func()) (Step, error) {
+func (s *Service) deliver(ctx context.Context, t *entity.Task, host background.Host) (background.Step, error) {
 	h, err := decodeHook(t)
 	if err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
 	now := time.Now()
 	if s.resealHeaders(t.ID, &h) {
 		return h.step(t, time.Time{})
 	}
 	if h.stopped() {
-		return Step{Idle: true, NotBefore: now.Add(resealInterval)}, nil
+		return background.Step{Idle: true, NotBefore: now.Add(resealInterval)}, nil
 	}
 	app, err := s.Directory.ApplicationByID(ctx, h.Application)
 	if fault.Is(err, fault.OrganizationApplicationNotFound) {
-		return Step{Idle: true, NotBefore: now.Add(restorePollInterval)}, nil
+		return background.Step{Idle: true, NotBefore: now.Add(restorePollInterval)}, nil
 	}
 	if err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
 	owner := fairshare.ID(app.Organization)
 	if !s.delivering.Take(owner, 1) {
-		return Step{Idle: true, NotBefore: now.Add(busyDelay)}, nil
+		return background.Step{Idle: true, NotBefore: now.Add(busyDelay)}, nil
 	}
 	defer s.delivering.Release(owner, 1)
 	listener, err := s.Feeds.Listen(&app.Application, h.Collection, h.Condition)
 	if err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
 	defer listener.Close()
 	listener.SetLimit(h.limits())
 	// Read linearizably, because a deposed leader could otherwise deliver stale data.
 	next, err := listener.Next(ctx, h.Position, now)
 	if fault.Is(err, fault.Overloaded) {
-		return Step{Idle: true, NotBefore: now.Add(busyDelay)}, nil
+		return background.Step{Idle: true, NotBefore: now.Add(busyDelay)}, nil
 	}
 	if err != nil {
-		return Step{}, err
+		return background.Step{}, err
 	}
 	if next.Empty && (next.More || !h.Partial) {
 		if !next.More && now.Sub(time.UnixMilli(h.PositionSavedAt)) < s.refresh {
-			return Step{Idle: true, NotBefore: now.Add(s.wakeOnChange(t.ID, listener, wake))}, nil
+			return background.Step{Idle: true, NotBefore: now.Add(s.wakeOnChange(t.ID, listener, host.Wake))}, nil
 		}
 	} else {
-		release()
+		host.Release()
 		if err := s.send(ctx, t.ID, &h, &next); err != nil {
 			if h.shrink(&next, err) {
 				return h.step(t, time.Time{})
@@ -110,9 +111,9 @@ func (s *Service) Deliver(ctx context.Context, t *entity.Task, wake, release fun
 }
 
 // step returns the step that stores h in its task.
-func (h *hook) step(t *entity.Task, notBefore time.Time) (Step, error) {
+func (h *hook) step(t *entity.Task, notBefore time.Time) (background.Step, error) {
 	body, err := json.Marshal(h)
-	return Step{NotBefore: notBefore, Done: t.Done, Body: body}, err
+	return background.Step{NotBefore: notBefore, Done: t.Done, Body: body}, err
 }
 
 func (s *Service) send(ctx context.Context, id entity.ID, h *hook, m *changes.Update) error {

@@ -1,21 +1,57 @@
-package management
+package webhooks
 
 import (
 	"strconv"
+	"time"
 
-	"github.com/trellisdb/trellis/api/internal/webhooks"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// parseWebhookChange parses the webhook settings in the request body. It first checks that this
-// node can handle the request, because a request cannot be forwarded after its body has been read.
-func (c *call) parseWebhookChange() (change webhooks.Change, err error) {
-	if err := c.Webhooks.CheckLocalReplica(c.Req.Context(), &c.app.Application); err != nil {
-		return change, err
-	}
+// Routes returns the routes that manage webhooks.
+func (s *Service) Routes() []route.Route {
+	const newWebhook = `{"url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "maxChanges": 100, "headers": {"Authorization": "Bearer …"}}`
+	const aWebhook = `{"uuid": ` + route.ExampleID + `, "url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "maxChanges": 100, "headerNames": ["Authorization"], "sizeLimit": 65536, ` +
+		`"state": "active", "position": "AwEy…", "deliveries": 12, "failures": 0}`
+	return []route.Route{{
+		Pattern: "GET " + route.App + "/webhooks", Handle: s.listWebhooks, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc:      "Lists the webhooks of an application. A webhook posts the changes in a collection to a URL.",
+		Response: `{"data": [` + aWebhook + `], "count": 1}`,
+	}, {
+		Pattern: "POST " + route.App + "/webhooks", Handle: s.createWebhook, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "webhook.create", Flags: route.OpaqueBody,
+		Doc: "Creates a webhook. The response contains the signing secret, which cannot be retrieved later. The values of `headers` " +
+			"are never returned.",
+		Body: newWebhook, BodyRequired: true,
+		Response: `{"data": {"uuid": ` + route.ExampleID + `, "url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "state": "active", "secret": "whsec_…"}}`,
+	}, {
+		Pattern: "GET " + route.App + "/webhooks/{webhook}", Handle: s.showWebhook, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
+		Doc: "Returns the settings and delivery status of a webhook.", Response: `{"data": ` + aWebhook + `}`,
+	}, {
+		Pattern: "PUT " + route.App + "/webhooks/{webhook}", Handle: s.changeWebhook, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "webhook.update", Flags: route.OpaqueBody,
+		Doc: "Updates, pauses or resumes a webhook, or sets the position after which delivery continues. A failed webhook is retried. " +
+			"If the webhook has custom headers, a request that changes `url` must also set `headers`.",
+		Body: `{"paused": false, "since": "AwEy…", "url": "https://example.com/hook", "maxChanges": 100, "headers": {"Authorization": "Bearer …"}} {"headers": null}`, BodyRequired: true,
+		Response: `{"data": ` + aWebhook + `}`,
+	}, {
+		Pattern: "DELETE " + route.App + "/webhooks/{webhook}", Handle: s.removeWebhook, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "webhook.delete", Flags: route.OpaqueBody,
+		Doc: "Deletes a webhook.", Response: `{"data": ` + aWebhook + `}`,
+	}, {
+		Pattern: "POST " + route.App + "/webhooks/{webhook}/secret", Handle: s.rotateWebhook, Needs: route.AppData,
+		Allow: route.Members | route.APIKeys, Audit: "webhook.rotate", Flags: route.OpaqueBody,
+		Doc:      "Generates a new signing secret for a webhook. For one day, messages are also signed with the previous secret.",
+		Response: `{"data": {"uuid": ` + route.ExampleID + `, "secret": "whsec_…"}}`,
+	}}
+}
+
+// parseWebhookChange parses the webhook settings in the request body.
+func parseWebhookChange(c *route.Call) (change Change, err error) {
 	v, err := c.Req.Object()
 	if err != nil {
 		return change, err
@@ -26,22 +62,22 @@ func (c *call) parseWebhookChange() (change webhooks.Change, err error) {
 		case to != nil:
 			text, ok := value.Text()
 			if *to = &text; !ok {
-				err = illegalArgument("%s must be a string", key)
+				err = fault.New(fault.IllegalArgument, "%s must be a string", key)
 			}
 		case key == "paused":
 			paused, ok := value.Bool()
 			if change.Paused = &paused; !ok {
-				err = illegalArgument("paused must be true or false")
+				err = fault.New(fault.IllegalArgument, "paused must be true or false")
 			}
 		case key == "maxChanges":
 			n, failed := strconv.Atoi(string(value))
 			if change.MaxChanges = &n; failed != nil {
-				err = illegalArgument("maxChanges must be an integer between 1 and %d", webhooks.DefaultMaxChanges)
+				err = fault.New(fault.IllegalArgument, "maxChanges must be an integer between 1 and %d", DefaultMaxChanges)
 			}
 		case key == "headers":
-			change.Headers, err = webhooks.ParseHeaders(value)
+			change.Headers, err = ParseHeaders(value)
 		default:
-			err = illegalArgument("unknown webhook setting %q; must be name, url, collection, ql, since, paused, maxChanges or headers", fault.Ellipsize(key, 100))
+			err = fault.New(fault.IllegalArgument, "unknown webhook setting %q; must be name, url, collection, ql, since, paused, maxChanges or headers", fault.Ellipsize(key, 100))
 		}
 		if err != nil {
 			return change, err
@@ -50,16 +86,16 @@ func (c *call) parseWebhookChange() (change webhooks.Change, err error) {
 	return change, nil
 }
 
-func (c *call) listWebhooks() (*wire.Response, error) {
-	list, err := c.Webhooks.List(c.Req.Context(), &c.app.Application)
+func (s *Service) listWebhooks(c *route.Call) (*wire.Response, error) {
+	list, err := s.List(c.Req.Context(), &c.App.Application)
 	if err != nil {
 		return nil, err
 	}
 	return wire.Management("get webhooks").Field("data", list).Field("count", len(list)), nil
 }
 
-func (c *call) createWebhook() (*wire.Response, error) {
-	change, err := c.parseWebhookChange()
+func (s *Service) createWebhook(c *route.Call) (*wire.Response, error) {
+	change, err := parseWebhookChange(c)
 	if err != nil {
 		return nil, err
 	}
@@ -70,39 +106,59 @@ func (c *call) createWebhook() (*wire.Response, error) {
 		// Derive the ID from the idempotency key, so that a retry returns the same webhook.
 		id = entity.HashID(once.Command[:])
 	}
-	status, err := c.Webhooks.Create(c.Req.Context(), &c.app.Application, id, change, c.proposeInApp)
-	return c.webhookResponse(status, err)
+	status, err := s.Create(c.Req.Context(), &c.App.Application, id, change, c.Apply)
+	return webhookResponse(c, status, err)
 }
 
-// proposeInApp proposes a command that modifies the application named in the request path.
-func (c *call) proposeInApp(op command.Op) error {
-	_, err := c.ProposeIn(c.app.Number, 0, op)
-	return err
-}
-
-func (c *call) showWebhook() (*wire.Response, error) {
-	return c.webhookResponse(c.Webhooks.Find(c.Req.Context(), &c.app.Application, c.segment("webhook")))
-}
-
-func (c *call) changeWebhook() (*wire.Response, error) {
-	change, err := c.parseWebhookChange()
+func (s *Service) changeWebhook(c *route.Call) (*wire.Response, error) {
+	change, err := parseWebhookChange(c)
 	if err != nil {
 		return nil, err
 	}
-	return c.webhookResponse(c.Webhooks.Edit(c.Req.Context(), &c.app.Application, c.segment("webhook"), change, c.proposeInApp))
+	status, err := s.Edit(c.Req.Context(), &c.App.Application, c.Segment("webhook"), change, c.Apply)
+	return webhookResponse(c, status, err)
 }
 
-func (c *call) removeWebhook() (*wire.Response, error) {
-	return c.webhookResponse(c.Webhooks.Remove(c.Req.Context(), &c.app.Application, c.segment("webhook"), c.proposeInApp))
+func (s *Service) removeWebhook(c *route.Call) (*wire.Response, error) {
+	status, err := s.Remove(c.Req.Context(), &c.App.Application, c.Segment("webhook"), c.Apply)
+	return webhookResponse(c, status, err)
 }
 
-func (c *call) rotateWebhook() (*wire.Response, error) {
-	return c.webhookResponse(c.Webhooks.Rotate(c.Req.Context(), &c.app.Application, c.segment("webhook"), c.proposeInApp))
-}
-
-func (c *call) webhookResponse(status *webhooks.Webhook, err error) (*wire.Response, error) {
+func webhookResponse(c *route.Call, status *Webhook, err error) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
 	return wire.Management(c.Req.Action()+" webhook").Field("data", status), nil
+}
+
+// showWebhook returns the settings and the delivery status of a webhook.
+func (s *Service) showWebhook(c *route.Call) (*wire.Response, error) {
+	t, h, err := s.find(c.Req.Context(), &c.App.Application, c.Segment("webhook"))
+	if err != nil {
+		return nil, err
+	}
+	return webhookResponse(c, newWebhook(&t, &h), nil)
+}
+
+// rotateWebhook generates a new secret and returns the webhook with that secret. For one day,
+// messages are also signed with the previous secret.
+func (s *Service) rotateWebhook(c *route.Call) (*wire.Response, error) {
+	ctx, app, id := c.Req.Context(), &c.App.Application, c.Segment("webhook")
+	_, err := s.edit(ctx, app, id, c.Apply, func(_ entity.ID, h *hook) error {
+		h.Secret++
+		h.OldSecretExpiry = time.Now().Add(oldSecretGracePeriod).UnixMilli()
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	// Read the secret back from storage. If this request is a retry, the secret generated by the
+	// first attempt is the one in effect.
+	t, h, err := s.find(ctx, app, id)
+	if err != nil {
+		return nil, err
+	}
+	webhook := newWebhook(&t, &h)
+	webhook.Secret = s.secret(t.ID, h.Secret)
+	return webhookResponse(c, webhook, nil)
 }

@@ -188,9 +188,19 @@ func (r *Request) Kind() (BodyKind, error) {
 	return r.body.kind, err
 }
 
-// HasEntityData reports whether the body contains anything other than the caller's credentials.
+// RejectEntityData returns an error if the request appears to create an entity in the named
+// collection. It protects a route of that name that ignores its body and is destructive.
+func (r *Request) RejectEntityData(collection string) error {
+	hasData, err := r.hasEntityData()
+	if err == nil && hasData {
+		err = fault.New(fault.IllegalArgument, "collection name %q is reserved for an API route, whose request body must be empty (nothing was changed)", collection)
+	}
+	return err
+}
+
+// hasEntityData reports whether the body contains anything other than the caller's credentials.
 // A blank body, null and an empty object contain nothing.
-func (r *Request) HasEntityData() (bool, error) {
+func (r *Request) hasEntityData() (bool, error) {
 	r.TreatNullAsEmpty()
 	kind, err := r.Kind()
 	if err != nil || kind == NoBody {

@@ -277,3 +277,18 @@ func appendProblem(dst []byte, p *problem, start, duration int64) []byte {
 	}
 	return b.Finish()
 }
+
+// NoRoute returns the error for a request that matches no route. It returns a NotAllowed error if
+// the path has a route for another method, and a NotFound error otherwise.
+func NoRoute(otherMethod bool) error {
+	if otherMethod {
+		return fault.New(fault.NotAllowed, "method is not allowed for this path")
+	}
+	return fault.New(fault.NotFound, "no such resource")
+}
+
+// NoSystemAccess returns the error for a caller other than the superuser on a route that is
+// restricted to the superuser.
+func NoSystemAccess() error {
+	return Challenge(fault.New(fault.Unauthorized, "No system access authorized"))
+}

@@ -1,0 +1,47 @@
+package api
+
+import (
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/wire"
+)
+
+// identify finds the credentials in a request, verifies them and sets req.Principal.
+func (p *Parts) identify(req *wire.Request) error {
+	c := directory.Credentials{
+		AccessToken:   req.Query("access_token"),
+		Authorization: req.Header("Authorization"),
+		ClientID:      req.Query("client_id"),
+		ClientSecret:  req.Query("client_secret"),
+		Basic:         req.CheckBasicAuth,
+	}
+	segments := req.Segments()
+	routeHas := func(flags route.Flags) bool { // Most requests do not need this lookup.
+		e, _ := p.match(req.Context(), req.Method(), segments)
+		return e.has(req.Method(), flags)
+	}
+	management, kind := segments[0] == "management", wire.NoBody
+	if req.Method() != "GET" && !req.Function && (management || mayBeForm(req)) && !routeHas(route.OpaqueBody|route.Upload) {
+		// Treat an unreadable body as containing no credentials. The handler reports the error when
+		// it parses the body.
+		kind, _ = req.Kind()
+	}
+	if c.AccessToken == "" && (kind == wire.FormBody || kind == wire.JSONBody && management) {
+		c.AccessToken, _ = req.Param("access_token")
+	}
+	if kind == wire.FormBody && c.ClientID == "" && !routeHas(route.OAuth) {
+		c.ClientID, _ = req.QueryOrForm("client_id")
+		c.ClientSecret, _ = req.QueryOrForm("client_secret")
+	}
+	if auth.IsEmailToken(c.AccessToken) && routeHas(route.EmailLink) {
+		c.AccessToken = ""
+	}
+	return p.Authenticate(req, c)
+}
+
+func mayBeForm(req *wire.Request) bool {
+	return strings.Contains(strings.ToLower(req.Header("Content-Type")), "form-urlencoded")
+}

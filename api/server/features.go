@@ -1,0 +1,54 @@
+package server
+
+import (
+	"github.com/trellisdb/trellis/api/internal/apikeys"
+	"github.com/trellisdb/trellis/api/internal/appconfig"
+	"github.com/trellisdb/trellis/api/internal/assets"
+	"github.com/trellisdb/trellis/api/internal/background"
+	"github.com/trellisdb/trellis/api/internal/batches"
+	"github.com/trellisdb/trellis/api/internal/certificates"
+	"github.com/trellisdb/trellis/api/internal/collections"
+	"github.com/trellisdb/trellis/api/internal/connections"
+	"github.com/trellisdb/trellis/api/internal/quotas"
+	"github.com/trellisdb/trellis/api/internal/roles"
+	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/teams"
+)
+
+// feature holds the routes and the kinds of background tasks that one package declares.
+type feature struct {
+	routes []route.Route
+	tasks  []background.Kind
+}
+
+// features lists every feature of the server. It is called once, after the node and the shared
+// services have started.
+func (s *Server) features() []feature {
+	config := appconfig.Service{Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Webhooks: s.webhooks, Schemas: s.validator}
+	return []feature{
+		{routes: s.Accounts.Routes()},
+		{routes: apikeys.Routes()},
+		{routes: config.Routes()},
+		{routes: assets.Routes()},
+		{routes: s.AuditLog.Routes()},
+		{routes: batches.New(s.Data).Routes()},
+		{routes: certificates.Routes(s.certificateManager())},
+		{routes: s.changes.Routes()},
+		{routes: s.clusterRoutes()},
+		{routes: collections.Routes()},
+		{routes: connections.Routes(s.Data.Kinds())},
+		{routes: s.Data.Routes()},
+		{routes: s.diagnostics.routes()},
+		{routes: s.functions.Routes(), tasks: s.functions.Tasks()},
+		{routes: s.management.Routes()},
+		{routes: quotas.Routes()},
+		{routes: roles.Routes(s.Data.Kinds())},
+		{routes: s.Sites.Routes()},
+		{routes: teams.New(s.Data, s.Accounts).Routes()},
+		{routes: s.transfer.Routes(), tasks: s.transfer.Tasks()},
+		{routes: s.webhooks.Routes(), tasks: s.webhooks.Tasks()},
+	}
+}
+
+// Routes returns the server's complete route table, including the operations of the data route.
+func (s *Server) Routes() []*route.Entry { return s.front.Routes() }
