@@ -102,7 +102,7 @@ func (h *Handlers) applicationRecord(c *entities.Call) (e entity.Entity, err err
 // updateApplication handles a PUT request for the application. It merges the properties in the body
 // and creates the collections listed in the body's metadata.
 func (h *Handlers) updateApplication(c *entities.Call) error {
-	if c.Req.Principal.IsLimitedKey() { // The properties control registration and the lifetime of tokens.
+	if c.Req.Principal.IsLimitedKey() {
 		return fault.New(fault.Unauthorized, "an API key needs full access to change the application")
 	}
 	if err := c.Req.LimitBody(entities.MaxSettingsBody); err != nil {
@@ -128,7 +128,7 @@ func (h *Handlers) updateApplication(c *entities.Call) error {
 			continue
 		case directory.IsServerProperty(name):
 			continue
-		case keys.AnyFold([]string{directory.RedirectURIs, directory.SignInProperty}, name) && !c.Req.Access.Everything():
+		case keys.AnyFold(directory.ApplicationSettings(), name) && !c.Req.Access.Everything():
 			return fault.New(fault.Unauthorized, "only administrators of the application may set %s", strings.ToLower(name))
 		case keys.AnyFold(directory.SignInKeys(), name) && !jsontext.IsEmpty(m.Value):
 			return fault.New(fault.IllegalArgument, `%s must be inside %s, as in {%[2]q: {%[1]q: ...}}`, name, directory.SignInProperty)

@@ -208,3 +208,19 @@ func TestConfirmingOrganizationDoesNotApproveItsOwner(t *testing.T) {
 	w.OK(call{Path: pathOf(w, w.Emails.Take(t, "sysadmin-admin-activation", operator).Link)})
 	w.OK(signIn("acmeowner"))
 }
+
+func TestSignUpAndTokenSettingsRequireFullAccess(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	// Both the guests of a sandbox and the users of an open application have the permission /**.
+	for path, token := range map[string]string{"/acme/sandbox": "", "/acme/shop": w.Acme.User} {
+		w.OK(call{Method: "PUT", Path: path, Token: token, Body: object{"color": "red"}})
+		for name, value := range (object{
+			"accesstokenttl": 0, "AccessTokenTTL": nil, "redirect_uris": nil, "sign_in_settings": object{"anonymous": true},
+			"registration_requires_email_confirmation": false, "registration_requires_admin_approval": nil, "notify_admin_of_new_users": false,
+		}) {
+			w.Rejected("401 unauthorized", call{Method: "PUT", Path: path, Token: token, Body: object{name: value}})
+			w.OK(call{Method: "PUT", Path: path, Token: w.Acme.Owner, Body: object{name: value}})
+		}
+	}
+}

@@ -350,7 +350,7 @@ func TestRoot(t *testing.T) {
 			t.Errorf("%s: %v", name, c)
 		}
 	}
-	a = r.OK("PUT", "", `{"accesstokenttl":3600000,"name":"x","number":1,"partition":9,"open":false,"uuid":"x","metadata":{"collections":{"Widget":{},"application":{}}},"color":"red"}`)
+	a = r.as(r.Admin).OK("PUT", "", `{"accesstokenttl":3600000,"name":"x","number":1,"partition":9,"open":false,"uuid":"x","metadata":{"collections":{"Widget":{},"application":{}}},"color":"red"}`)
 	e = a.Entity()
 	if apitest.Number(e["accesstokenttl"]) != 3600000 || e["color"] != "red" || e["name"] != "acme/sandbox" {
 		t.Errorf("after PUT: %s", a.Body)
@@ -363,7 +363,7 @@ func TestRoot(t *testing.T) {
 		t.Errorf("%q", e["odd"])
 	}
 	r.OK("PUT", "", `{"odd":null}`)
-	r.Fails("PUT", "", `{"accesstokenttl":"soon"}`, 400, "illegal_argument")
+	r.as(r.Admin).Fails("PUT", "", `{"accesstokenttl":"soon"}`, 400, "illegal_argument")
 	r.Fails("PUT", "", `[]`, 400, "json_mapping")
 	r.Fails("PUT", "", `{"a":"`+strings.Repeat("x", 70_000)+`"}`, 413, "entity_too_large")
 	r.OK("GET", "?ql=nonsense", "")

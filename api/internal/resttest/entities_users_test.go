@@ -77,7 +77,7 @@ func TestRegistration(t *testing.T) {
 	admin := r.as(r.Admin)
 	for i, condition := range []string{"registration_requires_email_confirmation", "registration_requires_admin_approval"} {
 		user := fmt.Sprint("ana", i)
-		r.OK("PUT", "", `{"`+condition+`":true}`)
+		r.as(r.Admin).OK("PUT", "", `{"`+condition+`":true}`)
 		for _, e := range []map[string]any{
 			r.OK("POST", "/users", `{"username":"`+user+`","password":"sunny-day","activated":true}`).Entity(),
 			r.OK("PUT", "/users/put-"+user, `{"password":"sunny-day"}`).Entity(),
@@ -97,7 +97,7 @@ func TestRegistration(t *testing.T) {
 		if r.Login(r.App, user, "sunny-day") == "" {
 			t.Errorf("%s: cannot sign in after activation", condition)
 		}
-		r.OK("PUT", "", `{"`+condition+`":null}`)
+		r.as(r.Admin).OK("PUT", "", `{"`+condition+`":null}`)
 	}
 	if e := r.OK("POST", "/users", `{"username":"bo"}`).Entity(); e["activated"] != true {
 		t.Errorf("without conditions: %v", e)
@@ -110,11 +110,11 @@ func TestLegacyApproval(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.Accounts.LegacyApproval = true }})
 	r := restFor(t, s, "")
-	r.OK("PUT", "", `{"registration_requires_admin_approval":true}`)
+	r.as(r.Admin).OK("PUT", "", `{"registration_requires_admin_approval":true}`)
 	if e := r.OK("POST", "/users", `{"username":"ana","password":"sunny-day"}`).Entity(); e["activated"] != true || r.Login(r.App, "ana", "sunny-day") == "" {
 		t.Errorf("%v", e)
 	}
-	r.OK("PUT", "", `{"registration_requires_email_confirmation":true}`)
+	r.as(r.Admin).OK("PUT", "", `{"registration_requires_email_confirmation":true}`)
 	if e := r.OK("POST", "/users", `{"username":"bo"}`).Entity(); e["activated"] != false {
 		t.Errorf("%v", e)
 	}
@@ -122,7 +122,7 @@ func TestLegacyApproval(t *testing.T) {
 	// with an invalid address.
 	admin := r.as(r.Admin)
 	admin.Fails("POST", "/users", `{"username":"cy","email":"cy at home"}`, 400, "illegal_argument")
-	r.OK("PUT", "", `{"registration_requires_email_confirmation":false}`)
+	r.as(r.Admin).OK("PUT", "", `{"registration_requires_email_confirmation":false}`)
 	admin.OK("POST", "/users", `{"username":"cy","email":"cy at home"}`)
 }
 
