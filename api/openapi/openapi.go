@@ -216,8 +216,8 @@ func operation(d *route.Route, method, path string, entity any) object {
 	if parameters != nil {
 		op["parameters"] = parameters
 	}
-	if d.Body != "" && method != http.MethodGet {
-		schema, example := inferSchema(d.Body)
+	if d.Example != "" && method != http.MethodGet {
+		schema, example := inferSchema(d.Example)
 		if entity != nil && method != http.MethodDelete {
 			schema, example = anyObject(), object{}
 		}

@@ -26,8 +26,8 @@ func (s *Server) clusterRoutes() []route.Route {
 		Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "paused": false, "unreachable": [], "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true, "bytes": 1048576, "weight": 0.375, "freeBytes": 1073741824}], "replicas": 3, "partitions": [{"partition": 1, "leader": "n1-7f3a", "bytes": 1048576, "apply": 0.02, "weight": 0.125}]}}`,
 	}, {
 		Pattern: "PUT /system/cluster/settings", Handle: s.setClusterSettings, Allow: route.Superuser, Audit: "cluster.settings",
-		Doc:  "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
-		Body: `{"replicas": 5}`, Response: `{"status": "ok", "data": {"replicas": 5, "activeNodes": 5}}`,
+		Doc:     "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
+		Example: `{"replicas": 5}`, Response: `{"status": "ok", "data": {"replicas": 5, "activeNodes": 5}}`,
 	}, {
 		Pattern: "GET /system/cluster/verify/{partition}", Handle: s.verify, Allow: route.Superuser, Audit: "cluster.verify",
 		Doc: "Compares the data of all replicas of a partition.", Placeholders: placeholders,

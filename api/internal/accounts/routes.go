@@ -51,16 +51,16 @@ func (s *Accounts) signInRoutes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET,POST /management/token", Handle: s.handle(serveManagementToken),
 		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.ActsOnGet | route.OAuth,
-		Doc: "Signs in an administrator or a client. GET takes the parameters from the query string.", Query: grant, Body: signIn,
+		Doc: "Signs in an administrator or a client. GET takes the parameters from the query string.", Query: grant, Example: signIn,
 		Response: aToken,
 	}, {
 		Pattern: "GET /management/me", Handle: s.handle(serveMe),
 		Allow: route.CheckedByHandler | route.AnonymousUsers, Audit: route.AuditedByHandler, Flags: route.ActsOnGet,
-		Doc: "Returns the calling administrator and a new token. POST signs in.", Query: grant[:2], Body: signIn, Response: aToken,
+		Doc: "Returns the calling administrator and a new token. POST signs in.", Query: grant[:2], Example: signIn, Response: aToken,
 	}, {
 		Pattern: "POST /management/me", Handle: s.handle(serveMe),
 		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.OAuth,
-		Doc: "Returns the calling administrator and a new token. POST signs in.", Query: grant[:2], Body: signIn, Response: aToken,
+		Doc: "Returns the calling administrator and a new token. POST signs in.", Query: grant[:2], Example: signIn, Response: aToken,
 	}, {
 		Pattern: "GET /management/authorize", Handle: s.handle(serveAuthorizeForm),
 		Allow: route.Public, Audit: route.AuditedByHandler,
@@ -76,7 +76,7 @@ func (s *Accounts) signInRoutes() []route.Route {
 	}, {
 		Pattern: "GET,POST " + route.InApp + "/token", Handle: s.handle(serveApplicationToken),
 		Allow: route.Public, Audit: route.AuditedByHandler, Flags: route.ActsOnGet | route.OAuth,
-		Doc: "Signs in an application user or a client. GET takes the parameters from the query string.", Query: grant, Body: signIn,
+		Doc: "Signs in an application user or a client. GET takes the parameters from the query string.", Query: grant, Example: signIn,
 		Response: `{"access_token": "YWMt…", "expires_in": 604800, "user": {"uuid": ` + route.ExampleID + `, "type": "user", "username": "ann"}}`,
 	}, {
 		Pattern: "GET " + route.InApp + "/authorize", Handle: s.handle(serveAuthorizeForm),
@@ -94,8 +94,8 @@ func (s *Accounts) signInRoutes() []route.Route {
 	}, {
 		Pattern: "POST /management/_emailcode", Aliases: []string{route.InApp + "/_emailcode"},
 		Handle: s.handle(serveRequestEmailCode), Allow: route.Public, Audit: route.NotAudited,
-		Doc:  "Emails a sign-in code. Send `email_token` and `code` to the token endpoint with the grant type `email_code`.",
-		Body: `{"email": "lee@example.org"}`, BodyRequired: true, Response: `{"data": {"email_token": "q83v…", "expires_in": 600}}`,
+		Doc:     "Emails a sign-in code. Send `email_token` and `code` to the token endpoint with the grant type `email_code`.",
+		Example: `{"email": "lee@example.org"}`, BodyRequired: true, Response: `{"data": {"email_token": "q83v…", "expires_in": 600}}`,
 	}, {
 		Pattern: "POST /management/_passkeys", Aliases: []string{route.InApp + "/_passkeys"},
 		Handle: s.handle(servePasskeyChallenge), Allow: route.Public, Audit: route.NotAudited,
@@ -116,7 +116,7 @@ func (s *Accounts) signInRoutes() []route.Route {
 		Allow: route.Permitted | route.AnonymousUsers, Audit: route.NotAudited, Flags: route.ActsOnGet,
 		Doc:          "Signs in a user with a token from an identity provider, and creates the account if it does not exist.",
 		Placeholders: placeholders, Query: []route.Parameter{{"access_token", "ya29…", "token issued by the provider"}},
-		Body: `{"id_token": "eyJ…"}`, Response: `{"access_token": "YWMt…", "expires_in": 604800, "user": {"uuid": ` + route.ExampleID + `}}`,
+		Example: `{"id_token": "eyJ…"}`, Response: `{"access_token": "YWMt…", "expires_in": 604800, "user": {"uuid": ` + route.ExampleID + `}}`,
 	}, {
 		Pattern: "GET " + route.User + "/_providers", Handle: s.handle(serveListLinks),
 		Allow: route.Self | route.AnonymousUsers, Audit: route.NotAudited,
@@ -126,7 +126,7 @@ func (s *Accounts) signInRoutes() []route.Route {
 		Allow: route.Self | route.AnonymousUsers, Audit: "user.provider.link",
 		Doc: "Links a provider to the caller, given `provider` and `token`, or `link_code` and `code_verifier`. Requires `password` or " +
 			"`mfa_code` if the account has one.",
-		Body: `{"provider": "google", "token": "eyJ…", "password": "secret"}`, BodyRequired: true,
+		Example: `{"provider": "google", "token": "eyJ…", "password": "secret"}`, BodyRequired: true,
 		Response: `{"data": ` + link + `}`,
 	}, {
 		Pattern: "DELETE " + route.User + "/_providers", Handle: s.handle(serveUnlink),
@@ -136,8 +136,8 @@ func (s *Accounts) signInRoutes() []route.Route {
 	}, {
 		Pattern: "POST " + route.User + "/_upgrade", Handle: s.handle(serveUpgrade),
 		Allow: route.Self | route.AnonymousUsers, Audit: "user.upgrade",
-		Doc:  "Turns the calling anonymous user into a full user with the same UUID.",
-		Body: `{"email": "ana@example.org", "password": "secret", "username": "ana"}`, BodyRequired: true,
+		Doc:     "Turns the calling anonymous user into a full user with the same UUID.",
+		Example: `{"email": "ana@example.org", "password": "secret", "username": "ana"}`, BodyRequired: true,
 		Response: `{"data": {"uuid": ` + route.ExampleID + `, "username": "ana", "email": "ana@example.org", "activated": true}}`,
 	}}
 }
@@ -147,18 +147,18 @@ func (s *Accounts) adminRoutes() []route.Route {
 	const aMember = `{"username": "bo", "email": "bo@example.com", "name": "Bo", "password": "secret"}`
 	return []route.Route{{
 		Pattern: "POST /management/users", Handle: s.handle(serveCreateAdmin), Allow: route.Public, Audit: "admin.create",
-		Doc:  "Creates an administrator. No authentication is required unless the operator has restricted registration.",
-		Body: aMember, BodyRequired: true, Response: `{"status": "ok", "data": {"user": ` + ExampleAdmin + `}}`,
+		Doc:     "Creates an administrator. No authentication is required unless the operator has restricted registration.",
+		Example: aMember, BodyRequired: true, Response: `{"status": "ok", "data": {"user": ` + ExampleAdmin + `}}`,
 	}, {
 		Pattern: "GET " + route.Admin, Handle: s.handle(serveShowAdmin), Allow: route.Self, Audit: route.AuditedByHandler,
 		Doc: "Returns an administrator.", Response: `{"status": "ok", "data": ` + ExampleAdmin + `}`,
 	}, {
 		Pattern: "PUT " + route.Admin, Handle: s.handle(serveUpdateAdmin), Allow: route.Self, Audit: "admin.update",
-		Doc: "Updates the account of an administrator.", Body: `{"name": "Ann", "email": "ann@example.com"}`, BodyRequired: true,
+		Doc: "Updates the account of an administrator.", Example: `{"name": "Ann", "email": "ann@example.com"}`, BodyRequired: true,
 	}, {
 		Pattern: "PUT,POST " + route.Admin + "/password", Aliases: []string{route.Member + "/password"},
 		Handle: s.handle(serveAdminPassword), Allow: route.Public, Audit: "admin.password",
-		Doc: "Changes a password.", Body: `{"oldpassword": "secret", "newpassword": "a better one"}`, BodyRequired: true,
+		Doc: "Changes a password.", Example: `{"oldpassword": "secret", "newpassword": "a better one"}`, BodyRequired: true,
 	}, {
 		Pattern: "GET " + route.Admin + "/orgs", Handle: s.handle(serveAdminOrganizations),
 		Allow: route.Self, Audit: route.NotAudited,
@@ -182,8 +182,8 @@ func (s *Accounts) adminRoutes() []route.Route {
 		Query: []route.Parameter{{"invited", "true", "list pending invitations instead"}}, Response: `{"data": [` + ExampleAdmin + `]}`,
 	}, {
 		Pattern: "POST " + route.Org + "/users", Handle: s.handle(serveInvite), Allow: route.Members, Audit: "member.add",
-		Doc:  "Creates an administrator as a member of an organization, or sends an invitation if the account already exists.",
-		Body: aMember, BodyRequired: true,
+		Doc:     "Creates an administrator as a member of an organization, or sends an invitation if the account already exists.",
+		Example: aMember, BodyRequired: true,
 		Response: `{"status": "ok", "data": {"user": {"email": "bo@example.com", "invited": true}}}`,
 	}, {
 		Pattern: "GET " + route.Member, Handle: s.handle(serveShowMember), Allow: route.Members, Audit: route.NotAudited,
@@ -257,7 +257,7 @@ func (s *Accounts) emailLinkRoutes() []route.Route {
 	}, {
 		Pattern: "POST " + route.Org + "/_activate", Handle: s.handle(serveActivateOrganization),
 		Allow: route.Public, Audit: "organization.activate",
-		Doc: "Submits the form that activates an account or an organization.", Body: `{"token": "ZW0t…"}`,
+		Doc: "Submits the form that activates an account or an organization.", Example: `{"token": "ZW0t…"}`,
 	}, {
 		Pattern: "GET " + route.User + "/activate", Handle: s.handle(serveActivate),
 		Allow: route.Public | route.Actions, Audit: "user.activate", Flags: route.ActsOnGet | route.EmailLink,
@@ -293,8 +293,8 @@ func (s *Accounts) emailLinkRoutes() []route.Route {
 	}, {
 		Pattern: "POST /management/users/resetpw", Aliases: []string{route.Org + "/users/resetpw", route.InApp + "/users/resetpw"},
 		Handle: s.handle(serveRequestReset), Allow: route.Public | route.Actions, Audit: route.NotAudited,
-		Doc:  "Sends a password reset email. The response is the same whether or not the account exists.",
-		Body: `{"email": "ann@example.com"}`,
+		Doc:     "Sends a password reset email. The response is the same whether or not the account exists.",
+		Example: `{"email": "ann@example.com"}`,
 	}, {
 		Pattern: "GET " + route.Admin + "/resetpw", Aliases: []string{route.Member + "/resetpw", route.User + "/resetpw"},
 		Handle: s.handle(serveAccountForm), Allow: route.Public | route.Actions, Audit: route.AuditedByHandler,
@@ -302,8 +302,8 @@ func (s *Accounts) emailLinkRoutes() []route.Route {
 	}, {
 		Pattern: "POST " + route.Admin + "/resetpw", Aliases: []string{route.Member + "/resetpw", route.User + "/resetpw"},
 		Handle: s.handle(serveReset), Allow: route.Public | route.Actions, Audit: route.AuditedByHandler,
-		Doc:  "Sets a new password, using the token from a password reset email.",
-		Body: `{"token": "ZW0t…", "password1": "a better one", "password2": "a better one"}`,
+		Doc:     "Sets a new password, using the token from a password reset email.",
+		Example: `{"token": "ZW0t…", "password1": "a better one", "password2": "a better one"}`,
 	}}
 }
 
@@ -319,28 +319,28 @@ func (s *Accounts) enrollmentRoutes() []route.Route {
 		Pattern: "PUT " + route.Org + "/_mfa", Handle: s.handle(serveSetMFAPolicy), Allow: route.Members, Audit: "organization.mfa",
 		Doc: "Sets whether the organization requires two-factor authentication. The caller must be the superuser or an administrator " +
 			"with a second factor.",
-		Body: policy, BodyRequired: true, Response: `{"data": ` + policy + `}`,
+		Example: policy, BodyRequired: true, Response: `{"data": ` + policy + `}`,
 	}, {
 		Pattern: "POST " + route.Admin + "/_mfa", Handle: s.handle(serveStartMFA), Allow: route.Self, Audit: "admin.mfa.start",
 		Doc:      "Starts to set up an authenticator app. Requires the caller's `password`, or the `mfa_token` of a sign-in that requires enrollment.",
-		Body:     `{"password": "secret"}`,
+		Example:  `{"password": "secret"}`,
 		Response: `{"data": {"secret": "JBSW…", "uri": "otpauth://totp/…", "qr_code": "data:image/svg+xml;base64,…"}}`,
 	}, {
 		Pattern: "PUT " + route.Admin + "/_mfa", Handle: s.handle(serveConfirmMFA), Allow: route.Self, Audit: "admin.mfa.enable",
-		Doc:  "Enables the second factor with a first code, revokes all sessions, and returns a new token and the recovery codes.",
-		Body: exampleCode, BodyRequired: true,
+		Doc:     "Enables the second factor with a first code, revokes all sessions, and returns a new token and the recovery codes.",
+		Example: exampleCode, BodyRequired: true,
 		Response: `{"access_token": "YWMt…", "expires_in": 604800, "user": {"uuid": ` + route.ExampleID + `}, ` + exampleCodes + `}`,
 	}, {
 		Pattern: "POST " + route.User + "/_mfa", Handle: s.handle(serveStartMFA),
 		Allow: route.CheckedByHandler | route.AnonymousUsers | route.OtherTenants, Audit: route.NotAudited,
 		Doc:      "Starts to set up an authenticator app. Requires the caller's `password`, or the `mfa_token` of a sign-in that requires enrollment.",
-		Body:     `{"password": "secret"}`,
+		Example:  `{"password": "secret"}`,
 		Response: `{"data": {"secret": "JBSW…", "uri": "otpauth://totp/…", "qr_code": "data:image/svg+xml;base64,…"}}`,
 	}, {
 		Pattern: "PUT " + route.User + "/_mfa", Handle: s.handle(serveConfirmMFA),
 		Allow: route.CheckedByHandler | route.AnonymousUsers | route.OtherTenants, Audit: "user.mfa.enable",
-		Doc:  "Enables the second factor with a first code, revokes all sessions, and returns a new token and the recovery codes.",
-		Body: exampleCode, BodyRequired: true,
+		Doc:     "Enables the second factor with a first code, revokes all sessions, and returns a new token and the recovery codes.",
+		Example: exampleCode, BodyRequired: true,
 		Response: `{"access_token": "YWMt…", "expires_in": 604800, "user": {"uuid": ` + route.ExampleID + `}, ` + exampleCodes + `}`,
 	}}
 }
@@ -362,7 +362,7 @@ func (s *Accounts) realmRoutes(account, action string) []route.Route {
 	}, {
 		Pattern: "POST " + account + "/_recoverycodes", Handle: s.handle(serveReplaceRecoveryCodes),
 		Allow: route.Self | route.AnonymousUsers, Audit: action + ".mfa.codes",
-		Doc: "Replaces the caller's recovery codes.", Body: exampleCode, BodyRequired: true, Response: `{` + exampleCodes + `}`,
+		Doc: "Replaces the caller's recovery codes.", Example: exampleCode, BodyRequired: true, Response: `{` + exampleCodes + `}`,
 	}, {
 		Pattern: "GET " + account + "/_passkeys", Handle: s.handle(serveListPasskeys),
 		Allow: route.Self | route.AnonymousUsers, Audit: route.NotAudited,
@@ -370,17 +370,17 @@ func (s *Accounts) realmRoutes(account, action string) []route.Route {
 	}, {
 		Pattern: "POST " + account + "/_passkeys", Handle: s.handle(serveStartPasskey),
 		Allow: route.Self | route.AnonymousUsers, Audit: route.NotAudited,
-		Doc: "Returns WebAuthn creation options. Requires the caller's `password` or `mfa_code`.", Body: `{"password": "secret"}`,
+		Doc: "Returns WebAuthn creation options. Requires the caller's `password` or `mfa_code`.", Example: `{"password": "secret"}`,
 		Response: exampleOptions,
 	}, {
 		Pattern: "PUT " + account + "/_passkeys", Handle: s.handle(serveAddPasskey),
 		Allow: route.Self | route.AnonymousUsers, Audit: action + ".passkey.add",
-		Doc: "Registers a passkey.", Body: `{"name": "Laptop", "credential": {"type": "public-key"}}`, BodyRequired: true,
+		Doc: "Registers a passkey.", Example: `{"name": "Laptop", "credential": {"type": "public-key"}}`, BodyRequired: true,
 		Response: `{"data": ` + passkey + `}`,
 	}, {
 		Pattern: "PUT " + account + "/_passkeys/{passkey}", Handle: s.handle(serveRenamePasskey),
 		Allow: route.Self | route.AnonymousUsers, Audit: action + ".passkey.rename",
-		Doc: "Renames a passkey.", Body: `{"name": "Laptop"}`, BodyRequired: true, Response: `{"data": ` + passkey + `}`,
+		Doc: "Renames a passkey.", Example: `{"name": "Laptop"}`, BodyRequired: true, Response: `{"data": ` + passkey + `}`,
 	}, {
 		Pattern: "DELETE " + account + "/_passkeys/{passkey}", Handle: s.handle(serveRemovePasskey),
 		Allow: route.Self | route.AnonymousUsers, Audit: action + ".passkey.remove",
@@ -392,7 +392,7 @@ func (s *Accounts) realmRoutes(account, action string) []route.Route {
 	}, {
 		Pattern: "POST " + account + "/_activate", Handle: s.handle(serveActivate),
 		Allow: route.Public | route.Actions, Audit: action + ".activate",
-		Doc: "Submits the form that activates an account or an organization.", Body: `{"token": "ZW0t…"}`,
+		Doc: "Submits the form that activates an account or an organization.", Example: `{"token": "ZW0t…"}`,
 	}, {
 		Pattern: "GET " + account + "/_confirm", Handle: s.handle(serveConfirm),
 		Allow: route.Public | route.Actions, Audit: route.NotAudited,
@@ -400,8 +400,8 @@ func (s *Accounts) realmRoutes(account, action string) []route.Route {
 	}, {
 		Pattern: "POST " + account + "/_confirm", Handle: s.handle(serveConfirm),
 		Allow: route.Public | route.Actions, Audit: action + ".confirm",
-		Doc:  "Submits the form that confirms an email address. With the optional `password`, it also proves the address.",
-		Body: `{"token": "ZW0t…", "password": "secret"}`,
+		Doc:     "Submits the form that confirms an email address. With the optional `password`, it also proves the address.",
+		Example: `{"token": "ZW0t…", "password": "secret"}`,
 	}}
 }
 
@@ -416,9 +416,9 @@ func (s *Accounts) settingsRoutes() []route.Route {
 	}, {
 		Pattern: "POST " + route.App + "/sia-provider", Handle: s.setProvider, Needs: route.Registry,
 		Allow: route.Members | route.APIKeys, Audit: "provider.set",
-		Doc:   "Configures an identity provider for an application.",
-		Query: []route.Parameter{{"provider_key", "google", "name of the provider"}},
-		Body:  `{"issuer": "https://accounts.google.com", "client_ids": ["1234.apps.googleusercontent.com"], "client_secret": "…"}`, BodyRequired: true,
+		Doc:     "Configures an identity provider for an application.",
+		Query:   []route.Parameter{{"provider_key", "google", "name of the provider"}},
+		Example: `{"issuer": "https://accounts.google.com", "client_ids": ["1234.apps.googleusercontent.com"], "client_secret": "…"}`, BodyRequired: true,
 		Response: `{"status": "ok", "data": {"google": {"active": true}}}`,
 	}, {
 		Pattern: "DELETE " + route.App + "/sia-provider", Handle: s.removeProvider, Needs: route.Registry,
@@ -432,8 +432,8 @@ func (s *Accounts) settingsRoutes() []route.Route {
 	}, {
 		Pattern: "PUT " + route.App + "/branding", Handle: s.setBranding, Needs: route.Registry,
 		Allow: route.Members | route.APIKeys, Audit: "application.branding",
-		Doc:  "Replaces the display name, return URL and email templates of an application. Omitted settings are removed.",
-		Body: aBranding, BodyRequired: true, Response: `{"data": ` + aBranding + `}`,
+		Doc:     "Replaces the display name, return URL and email templates of an application. Omitted settings are removed.",
+		Example: aBranding, BodyRequired: true, Response: `{"data": ` + aBranding + `}`,
 	}}
 }
 

@@ -22,10 +22,10 @@ import (
 func userOperations() []route.Route {
 	return route.DataOperations([]route.Route{{
 		Pattern: "PUT " + route.User + "/password",
-		Doc:     "Changes the password of a user.", Body: `{"oldpassword": "secret", "newpassword": "a better one"}`, BodyRequired: true,
+		Doc:     "Changes the password of a user.", Example: `{"oldpassword": "secret", "newpassword": "a better one"}`, BodyRequired: true,
 	}, {
 		Pattern: "POST " + route.User + "/setpin",
-		Doc:     "Sets the PIN of a user.", Body: `{"pin": "1234", "password": "secret"}`,
+		Doc:     "Sets the PIN of a user.", Example: `{"pin": "1234", "password": "secret"}`,
 	}, {
 		Pattern: "POST " + route.User + "/sendpin",
 		Doc:     "Sends a user's PIN to that user by email.",

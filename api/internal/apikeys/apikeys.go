@@ -33,7 +33,7 @@ func Routes() []route.Route {
 		Allow: route.Members, Audit: "key.create",
 		Doc: "Creates an API key, which only this response contains. Requires `permissions`, `roles` (for applications only) or " +
 			"`\"fullAccess\": true`.",
-		Body: `{"name": "reports", "permissions": ["get:/orders/**"], "expires": 4102444800000}`, BodyRequired: true,
+		Example: `{"name": "reports", "permissions": ["get:/orders/**"], "expires": 4102444800000}`, BodyRequired: true,
 		Response: `{"data": {` + aKey + `, "key": "trellis_…"}}`,
 	}, {
 		Pattern: "DELETE " + route.Org + "/keys/{key}", Aliases: []string{route.App + "/keys/{key}"}, Handle: revokeAPIKey,

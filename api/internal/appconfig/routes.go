@@ -27,7 +27,7 @@ func (s *Service) Routes() []route.Route {
 			{"prune", "false", "if true, drop the collections, roles, providers and webhooks that the configuration omits"},
 			{"allowDestructive", "false", "if true, allow changes that delete or expose data"},
 		},
-		Body: `{"version": 1, "access": "owner", "collections": {"lists": {"rules": {"read": "true"}}}}`, BodyRequired: true,
+		Example: `{"version": 1, "access": "owner", "collections": {"lists": {"rules": {"read": "true"}}}}`, BodyRequired: true,
 		Response: `{"data": {"changes": [{"path": "access", "destructive": false}], "unmanaged": ["roles.editor"], "warnings": []}}`,
 	}, {
 		Pattern: "DELETE " + route.App + "/collections/{collection}", Handle: s.dropCollection, Needs: route.AppData,

@@ -73,7 +73,7 @@ func Routes() []route.Route {
 		Doc:     "Returns the application without modifying it.", Entities: true,
 	}, {
 		Pattern: "PUT " + route.InApp,
-		Doc:     "Updates the application's properties.", Body: `{"title": "Our shop"}`, Entities: true,
+		Doc:     "Updates the application's properties.", Example: `{"title": "Our shop"}`, Entities: true,
 	}, {
 		Pattern: "GET " + entities.CollectionPath + "/_settings",
 		Doc:     "Returns a collection's settings. Requires administrator access.", Response: settingsResponseExample, Entities: true,
@@ -81,8 +81,8 @@ func Routes() []route.Route {
 		Pattern: "POST,PUT " + entities.CollectionPath + "/_settings",
 		Doc: "Replaces the settings included in the body; `null` removes a setting. In an `owner` application, a missing rule defaults " +
 			"to `false`, and a missing `create` rule is copied from `update`. Requires administrator access.",
-		Query: []route.Parameter{{"replace_all", "false", "if true, also reset the index settings that the body omits"}},
-		Body:  settingsRequestExample, BodyRequired: true,
+		Query:   []route.Parameter{{"replace_all", "false", "if true, also reset the index settings that the body omits"}},
+		Example: settingsRequestExample, BodyRequired: true,
 		Response: settingsResponseExample + ` {"warnings": ["the rule create is missing and was copied from the rule update"]}`,
 		Entities: true,
 	}, {
@@ -93,7 +93,7 @@ func Routes() []route.Route {
 		Doc: "Reports whether permissions and row-level rules would allow a given caller to make a request, without executing the " +
 			"request. If `settings` is given, its rules, stamp, defaults and protection are tested instead of the stored ones. " +
 			"Requires administrator access.",
-		Body: `{"as": "ann", "method": "GET", "entity": "milk", "settings": {"rules": {"read": "owner = ${user}"}}}`, BodyRequired: true,
+		Example: `{"as": "ann", "method": "GET", "entity": "milk", "settings": {"rules": {"read": "owner = ${user}"}}}`, BodyRequired: true,
 	}, {
 		Pattern: "GET " + entities.CollectionPath + "/indexes",
 		Doc:     "Lists the indexed properties.", Query: entities.PageParameters[2:], Response: `{"data": ["name", "price"]}`, Entities: true,

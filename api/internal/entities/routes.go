@@ -76,11 +76,11 @@ func entityOperations() []route.Route {
 		Pattern: "POST " + CollectionPath,
 		Doc: "Creates an entity, or up to 1000 entities if the body is an array. Rejected array elements are reported in `errors`. " +
 			"A multipart form also stores its part `file`; with `strict=true`, its part `properties` holds the entity as JSON.",
-		Body: ExampleEntity, Entities: true,
+		Example: ExampleEntity, Entities: true,
 	}, {
 		Pattern: "PUT " + CollectionPath,
 		Doc:     "Merges the body into each entity that matches the query when it is written, up to 1000 entities. Also requires the get permission.",
-		Query:   []route.Parameter{qlParam, strictParam}, Body: `{"price": 3}`, BodyRequired: true, Entities: true,
+		Query:   []route.Parameter{qlParam, strictParam}, Example: `{"price": 3}`, BodyRequired: true, Entities: true,
 	}, {
 		Pattern: "DELETE " + CollectionPath,
 		Doc: "Deletes one page of the entities that match the query. If `more` is true, repeat it with the last `cursor`, if any. Also " +
@@ -95,7 +95,7 @@ func entityOperations() []route.Route {
 		Pattern: "PUT " + EntityPath,
 		Doc: "Merges the body into an entity, creating the entity if it does not exist. `null` removes a property. Without the get " +
 			"permission, the response omits stored properties.",
-		Body: `{"price": 3}`, BodyRequired: true, Entities: true,
+		Example: `{"price": 3}`, BodyRequired: true, Entities: true,
 	}, {
 		Pattern: "POST " + EntityPath,
 		Doc:     "Returns an entity without modifying it.", Entities: true,

@@ -19,7 +19,7 @@ func (s *Service) Routes() []route.Route {
 		Flags: route.AppTraffic | route.CallsFunction | route.Conditional,
 		Doc: "Calls a function. The body holds its arguments, and `data` holds its result; both can be any JSON value. The function's " +
 			"`allow` option decides who may call it.",
-		Body:     `{"item": "lamp", "count": 1} [] "" 0.5 true null`,
+		Example:  `{"item": "lamp", "count": 1} [] "" 0.5 true null`,
 		Response: `{"data": {}} {"data": []} {"data": ""} {"data": 0.5} {"data": true} {"data": null}`, Entities: true,
 	}, {
 		Pattern: "GET,PUT,DELETE " + route.InApp + "/_functions/{name}", Handle: s.serve, BodyBytes: maxBody,
@@ -36,8 +36,8 @@ func (s *Service) Routes() []route.Route {
 	}, {
 		Pattern: "PUT " + route.App + "/functions", Handle: s.deploy, Needs: route.AppData, BodyBytes: route.LargeBody,
 		Allow: route.Members | route.APIKeys, Audit: "functions.deploy", Flags: route.OpaqueBody,
-		Doc:  "Deploys functions. The code is one ES module that imports only `trellis`. It atomically replaces the previous deployment.",
-		Body: `{"code": "import { query } from 'trellis'; export const hello = query(() => 'Hello')", "sourceMap": ""}`, BodyRequired: true,
+		Doc:     "Deploys functions. The code is one ES module that imports only `trellis`. It atomically replaces the previous deployment.",
+		Example: `{"code": "import { query } from 'trellis'; export const hello = query(() => 'Hello')", "sourceMap": ""}`, BodyRequired: true,
 		Response: `{"data": {` + aDeployment + `}}`,
 	}, {
 		Pattern: "DELETE " + route.App + "/functions", Handle: s.undeploy, Needs: route.AppData,
@@ -70,8 +70,8 @@ func (s *Service) Routes() []route.Route {
 	}, {
 		Pattern: "PUT " + route.App + "/functions/secrets/{name}", Handle: s.setSecret, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "functions.secret.set", Flags: route.OpaqueBody,
-		Doc:  "Sets a secret for actions and endpoints. Its value is never returned.",
-		Body: `{"value": "whsec_…"}`, BodyRequired: true,
+		Doc:     "Sets a secret for actions and endpoints. Its value is never returned.",
+		Example: `{"value": "whsec_…"}`, BodyRequired: true,
 	}, {
 		Pattern: "DELETE " + route.App + "/functions/secrets/{name}", Handle: s.deleteSecret, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "functions.secret.delete", Flags: route.OpaqueBody,

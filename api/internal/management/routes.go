@@ -23,7 +23,7 @@ func (h *Handlers) organizationRoutes() []route.Route {
 		Pattern: "POST /management/orgs", Handle: h.createOrganization, Allow: route.Public, Audit: "organization.create",
 		Doc: "Creates an organization with its first administrator and a sandbox application. No authentication is required unless the " +
 			"operator has restricted registration.",
-		Body: `{"organization": "acme", "username": "ann", "name": "Ann", "email": "ann@example.com", "password": "secret"}`, BodyRequired: true,
+		Example: `{"organization": "acme", "username": "ann", "name": "Ann", "email": "ann@example.com", "password": "secret"}`, BodyRequired: true,
 		Response: `{"status": "ok", "data": {"owner": ` + accounts.ExampleAdmin + `, "organization": ` + accounts.ExampleOrganization + `}}`,
 	}, {
 		Pattern: "GET /management/orgs", Handle: listOrganizations, Allow: route.Superuser, Audit: route.NotAudited,
@@ -40,7 +40,7 @@ func (h *Handlers) organizationRoutes() []route.Route {
 		Doc: "Returns an organization with its applications and members.", Response: `{"organization": ` + accounts.ExampleOrganization + `}`,
 	}, {
 		Pattern: "PUT " + route.Org, Handle: h.updateOrganization, Allow: route.Members, Audit: "organization.update",
-		Doc: "Updates the properties of an organization.", Body: `{"passwordHistorySize": 3}`,
+		Doc: "Updates the properties of an organization.", Example: `{"passwordHistorySize": 3}`,
 	}, {
 		Pattern: "DELETE " + route.Org, Handle: h.deleteOrganization,
 		Allow: route.Members, Audit: "organization.delete", Flags: route.OrgMayBeInactive,
@@ -73,16 +73,16 @@ func (h *Handlers) organizationRoutes() []route.Route {
 		Doc: "Returns the settings of an organization. Requires the superuser.",
 	}, {
 		Pattern: "PUT " + route.Org + "/config", Handle: h.changeSettings, Allow: route.Superuser, Audit: "organization.settings",
-		Doc:  "Updates the settings of an organization. Requires the superuser.",
-		Body: `{"usergrid.api.url.base": "https://api.example.com"}`, BodyRequired: true,
+		Doc:     "Updates the settings of an organization. Requires the superuser.",
+		Example: `{"usergrid.api.url.base": "https://api.example.com"}`, BodyRequired: true,
 	}, {
 		Pattern: "GET " + route.Org + "/ratelimits", Handle: showRates, Needs: route.Registry,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc: "Returns the rate limits, in requests per second.", Response: `{"data": ` + someRates + `}`,
 	}, {
 		Pattern: "PUT " + route.Org + "/ratelimits", Handle: changeRates, Allow: route.Superuser, Audit: "ratelimits.update",
-		Doc:  "Updates the rate limits. Omitted limits are unchanged, and 0 removes a limit. Only the superuser can change an organization's limits.",
-		Body: someRates, BodyRequired: true, Response: `{"data": ` + someRates + `}`,
+		Doc:     "Updates the rate limits. Omitted limits are unchanged, and 0 removes a limit. Only the superuser can change an organization's limits.",
+		Example: someRates, BodyRequired: true, Response: `{"data": ` + someRates + `}`,
 	}, {
 		Pattern: "GET " + route.Org + "/tasks", Handle: organizationTasks,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -94,8 +94,8 @@ func (h *Handlers) organizationRoutes() []route.Route {
 		Response: `{"status": "ok", "entities": [{"verb": "create"}]}`,
 	}, {
 		Pattern: "POST " + route.Admin + "/orgs", Handle: h.createAdminOrganization, Allow: route.Self, Audit: "organization.create",
-		Doc:  "Creates an organization whose first member is the administrator.",
-		Body: `{"organization": "acme"}`, BodyRequired: true, Response: `{"data": ` + accounts.ExampleOrganization + `}`,
+		Doc:     "Creates an organization whose first member is the administrator.",
+		Example: `{"organization": "acme"}`, BodyRequired: true, Response: `{"data": ` + accounts.ExampleOrganization + `}`,
 	}}
 }
 
@@ -116,7 +116,7 @@ func (h *Handlers) applicationRoutes() []route.Route {
 	}, {
 		Pattern: "POST " + route.Org + "/apps", Handle: h.createApplication,
 		Allow: route.Members | route.APIKeys, Audit: "application.create",
-		Doc: "Creates an application.", Body: `{"name": "shop", "access": "owner"}`, BodyRequired: true, Response: someNames,
+		Doc: "Creates an application.", Example: `{"name": "shop", "access": "owner"}`, BodyRequired: true, Response: someNames,
 	}, {
 		Pattern: "GET " + route.App, Handle: showApplication, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -171,7 +171,7 @@ func (h *Handlers) applicationRoutes() []route.Route {
 	}, {
 		Pattern: "PUT " + route.App + "/access", Handle: setAccess, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "application.access",
-		Doc: "Sets the access mode of an application.", Body: `{"access": "owner"}`, BodyRequired: true,
+		Doc: "Sets the access mode of an application.", Example: `{"access": "owner"}`, BodyRequired: true,
 		Response: `{"status": "ok", "data": {"access": "owner"}}`,
 	}, {
 		Pattern: "GET " + route.App + "/ratelimits", Handle: showRates, Needs: route.Registry,
@@ -180,8 +180,8 @@ func (h *Handlers) applicationRoutes() []route.Route {
 	}, {
 		Pattern: "PUT " + route.App + "/ratelimits", Handle: changeRates, Needs: route.Registry,
 		Allow: route.Members | route.APIKeys, Audit: "ratelimits.update",
-		Doc:  "Updates the rate limits. Omitted limits are unchanged, and 0 removes a limit. Only the superuser can change an organization's limits.",
-		Body: someRates, BodyRequired: true, Response: `{"data": ` + someRates + `}`,
+		Doc:     "Updates the rate limits. Omitted limits are unchanged, and 0 removes a limit. Only the superuser can change an organization's limits.",
+		Example: someRates, BodyRequired: true, Response: `{"data": ` + someRates + `}`,
 	}, {
 		Pattern: "GET " + route.App + "/tasks", Handle: applicationTasks, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,

@@ -31,7 +31,7 @@ func Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "quota.update",
 		Doc: "Updates the storage quotas of an application. Omitted quotas are unchanged, and 0 removes a quota. Only the superuser " +
 			"can set `bytes`.",
-		Body: `{"bytes": 1073741824, "userBytes": 10485760}`, BodyRequired: true, Response: quota,
+		Example: `{"bytes": 1073741824, "userBytes": 10485760}`, BodyRequired: true, Response: quota,
 	}, {
 		Pattern: "GET " + route.App + "/quota/users/{who}", Handle: showUserUsage, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,

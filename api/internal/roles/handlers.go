@@ -79,7 +79,7 @@ func Routes(kinds []*entities.Kind) []route.Route {
 			Response: `{"data": ["get,put:/items/*"]}`, Entities: true,
 		}, route.Route{
 			Pattern: "POST " + path, Doc: "Adds a permission to a " + owner + ".",
-			Body: `{"permission": "get,put:/items/*"}`, BodyRequired: true, Entities: true,
+			Example: `{"permission": "get,put:/items/*"}`, BodyRequired: true, Entities: true,
 		})
 	}
 	return route.DataOperations(all)

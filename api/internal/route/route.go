@@ -65,9 +65,9 @@ type Route struct {
 	// [Route.Placeholder].
 	Placeholders map[string]string
 	Query        []Parameter
-	// Body is an example JSON request body, from which the schema is inferred. If a property accepts
+	// Example is a valid JSON request body, from which the schema is inferred. If a property accepts
 	// several types, further examples can follow the first.
-	Body         string
+	Example      string
 	BodyRequired bool
 	Response     string // example JSON response, without the standard envelope fields
 	Content      string // media type of a response that is not JSON

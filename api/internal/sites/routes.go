@@ -42,7 +42,7 @@ func (s *Service) Routes() []route.Route {
 	}, {
 		Pattern: "PUT /system/hosts/{host}", Handle: s.approveHost, Allow: route.Superuser, Audit: "host.approve",
 		Doc:          "Approves a host name for the site of an application. The name then no longer serves the API or the portal.",
-		Placeholders: placeholders, Body: `{"application": "acme/shop"}`, BodyRequired: true, Response: host,
+		Placeholders: placeholders, Example: `{"application": "acme/shop"}`, BodyRequired: true, Response: host,
 	}, {
 		Pattern: "DELETE /system/hosts/{host}", Handle: s.revokeHost, Allow: route.Superuser, Audit: "host.revoke",
 		Doc: "Revokes the host name of a site. The name then serves nothing.", Placeholders: placeholders,

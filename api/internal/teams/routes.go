@@ -51,14 +51,14 @@ func (h *Handlers) Routes() []route.Route {
 		Doc: "Lists the caller's teams, each with `metadata.role`. Administrators get all teams.",
 	}, {
 		Pattern: "POST " + teamsPath, Handle: h.handle((*call).createTeam), Allow: users, Audit: route.NotAudited,
-		Doc: "Creates a team with the caller as its admin.", Body: `{"name": "Acme"}`, BodyRequired: true,
+		Doc: "Creates a team with the caller as its admin.", Example: `{"name": "Acme"}`, BodyRequired: true,
 	}, {
 		Pattern: "GET " + teamPath, Handle: h.handle((*call).getTeam), Allow: users, Audit: route.NotAudited,
 		Doc: "Returns a team to one of its members.",
 	}, {
 		Pattern: "PUT " + teamPath, Handle: h.handle((*call).updateTeam), Allow: users, Audit: route.NotAudited,
-		Doc:  "Merges the body into a team. Requires the team role admin.",
-		Body: `{"name": "Acme Inc."}`, BodyRequired: true,
+		Doc:     "Merges the body into a team. Requires the team role admin.",
+		Example: `{"name": "Acme Inc."}`, BodyRequired: true,
 	}, {
 		Pattern: "DELETE " + teamPath, Handle: h.handle((*call).deleteTeam), Allow: users, Audit: "team.delete",
 		Doc: "Deletes a team with its invitations. Requires the team role admin.",
@@ -67,7 +67,7 @@ func (h *Handlers) Routes() []route.Route {
 		Doc: "Lists the profiles of a team's members, each with `metadata.role`.",
 	}, {
 		Pattern: "PUT " + teamPath + "/members/{member}", Handle: h.handle((*call).setRole), Allow: users, Audit: "team.members",
-		Doc: "Changes the role of a member. Requires the team role admin. Administrators can also add a member.", Body: `{"role": "admin"}`, BodyRequired: true,
+		Doc: "Changes the role of a member. Requires the team role admin. Administrators can also add a member.", Example: `{"role": "admin"}`, BodyRequired: true,
 	}, {
 		Pattern: "DELETE " + teamPath + "/members/{member}", Handle: h.handle((*call).removeMember),
 		Allow: users, Audit: "team.members",
@@ -77,8 +77,8 @@ func (h *Handlers) Routes() []route.Route {
 		Doc: "Lists a team's open invitations. Requires the team role admin.",
 	}, {
 		Pattern: "POST " + teamPath + "/invitations", Handle: h.handle((*call).invite), Allow: users, Audit: "team.invitations",
-		Doc:  "Invites an email address to a team. Requires the team role admin.",
-		Body: `{"email": "bo@example.org", "role": "member"}`, BodyRequired: true,
+		Doc:     "Invites an email address to a team. Requires the team role admin.",
+		Example: `{"email": "bo@example.org", "role": "member"}`, BodyRequired: true,
 	}, {
 		Pattern: "DELETE " + teamPath + "/invitations/{invitation}", Handle: h.handle((*call).revoke),
 		Allow: users, Audit: "team.invitations",
@@ -88,7 +88,7 @@ func (h *Handlers) Routes() []route.Route {
 		Doc: "Lists the invitations to the caller's email address, which must be proven. A confirmation without the password is not sufficient.",
 	}, {
 		Pattern: "POST " + invitationsPath + "/{invitation}", Handle: h.handle((*call).redeem), Allow: users, Audit: "team.members",
-		Doc: "Accepts an invitation. The token is optional if the caller has proven the invited address.", Body: `{"token": "q5Xb0…"}`,
+		Doc: "Accepts an invitation. The token is optional if the caller has proven the invited address.", Example: `{"token": "q5Xb0…"}`,
 	}, {
 		Pattern: "DELETE " + invitationsPath + "/{invitation}", Handle: h.handle((*call).redeem),
 		Allow: users, Audit: route.NotAudited,

@@ -20,8 +20,8 @@ func (h *Handlers) Routes() []route.Route {
 	return []route.Route{{
 		Pattern: "POST " + route.Org + "/export", Handle: h.exportOrganization,
 		Allow: route.Members | route.APIKeys, Audit: "export.create",
-		Doc:  "Exports all applications of an organization to an object store, in the background.",
-		Body: storeBody, BodyRequired: true, Response: `{"Export Entity": ` + route.ExampleID + `}`, Status: 202,
+		Doc:     "Exports all applications of an organization to an object store, in the background.",
+		Example: storeBody, BodyRequired: true, Response: `{"Export Entity": ` + route.ExampleID + `}`, Status: 202,
 	}, {
 		Pattern: "GET " + route.Org + "/export/{job}", Handle: h.showExport,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -38,13 +38,13 @@ func (h *Handlers) Routes() []route.Route {
 			{"part", "entities", "`entities` or `edges`; lines of other kinds are skipped"},
 			{"replace", "true", "replace existing entities"},
 		},
-		Body:     `{"uuid": ` + route.ExampleID + `, "type": "item", "name": "milk"}`,
+		Example:  `{"uuid": ` + route.ExampleID + `, "type": "item", "name": "milk"}`,
 		Response: `{"status": "ok", "data": {"imported": 300, "existing": 0, "linked": 0, "failed": 1, "errors": [{"line": 17, "error": "json_parse", "error_description": "…"}]}}`,
 	}, {
 		Pattern: "POST " + route.App + "/export", Aliases: []string{route.App + "/collection/{collection}/export"},
 		Handle: h.exportToStore, Needs: route.Registry, Allow: route.Members | route.APIKeys, Audit: "export.create",
-		Doc:  "Exports an application, or one collection, to an object store, in the background.",
-		Body: storeBody, BodyRequired: true, Response: `{"Export Entity": ` + route.ExampleID + `}`, Status: 202,
+		Doc:     "Exports an application, or one collection, to an object store, in the background.",
+		Example: storeBody, BodyRequired: true, Response: `{"Export Entity": ` + route.ExampleID + `}`, Status: 202,
 	}, {
 		Pattern: "GET " + route.App + "/imports", Handle: h.listImports, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -55,7 +55,7 @@ func (h *Handlers) Routes() []route.Route {
 		Doc: "Imports files from an object store, in the background. If the body has `collection`, `format` (csv or json) and `size` " +
 			"instead of `properties`, the import waits for a file upload. For CSV, `encoding`, `separator` and `decimal` override the " +
 			"detected format, and `\"typed\": false` disables type inference.",
-		Body: storeBody, BodyRequired: true, Response: `{"entities": [` + anImport + `]}`,
+		Example: storeBody, BodyRequired: true, Response: `{"entities": [` + anImport + `]}`,
 	}, {
 		Pattern: "GET " + route.App + "/imports/{job}", Handle: h.showImport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
@@ -76,7 +76,7 @@ func (h *Handlers) Routes() []route.Route {
 		Pattern: "PUT " + route.App + "/imports/{job}/data", Handle: h.uploadImport, Needs: route.AppData,
 		BodyBytes: route.LargeBody, Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.OpaqueBody,
 		Doc:   "Uploads the file of an import, or a chunk of that file. The import starts when the last byte is received.",
-		Query: []route.Parameter{{"offset", "0", "byte offset of the chunk within the file"}}, Body: `{"name": "milk"}`,
+		Query: []route.Parameter{{"offset", "0", "byte offset of the chunk within the file"}}, Example: `{"name": "milk"}`,
 		Response: `{"entities": [` + anImport + `]}`,
 	}, {
 		Pattern: "GET " + route.App + "/exports", Handle: h.listFileExports, Needs: route.AppData,
@@ -87,7 +87,7 @@ func (h *Handlers) Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "export.create",
 		Doc: "Exports the results of a query to a CSV or JSON Lines file, in the background. If `decimal` is a comma, a CSV file has " +
 			"semicolons and decimal commas.",
-		Body: `{"collection": "items", "format": "csv", "ql": "price < 4"}`, BodyRequired: true,
+		Example: `{"collection": "items", "format": "csv", "ql": "price < 4"}`, BodyRequired: true,
 		Response: `{"entities": [` + anExport + `]}`,
 	}, {
 		Pattern: "GET " + route.App + "/exports/{job}", Handle: h.showFileExport, Needs: route.AppData,

@@ -25,7 +25,7 @@ func (s *Service) Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "webhook.create", Flags: route.OpaqueBody,
 		Doc: "Creates a webhook. The response contains the signing secret, which cannot be retrieved later. The values of `headers` " +
 			"are never returned.",
-		Body: newWebhook, BodyRequired: true,
+		Example: newWebhook, BodyRequired: true,
 		Response: `{"data": {"uuid": ` + route.ExampleID + `, "url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "state": "active", "secret": "whsec_…"}}`,
 	}, {
 		Pattern: "GET " + route.App + "/webhooks/{webhook}", Handle: s.showWebhook, Needs: route.AppData,
@@ -36,7 +36,7 @@ func (s *Service) Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "webhook.update", Flags: route.OpaqueBody,
 		Doc: "Updates, pauses or resumes a webhook, or sets the position after which delivery continues. A failed webhook is retried. " +
 			"If the webhook has custom headers, a request that changes `url` must also set `headers`.",
-		Body: `{"paused": false, "since": "AwEy…", "url": "https://example.com/hook", "maxChanges": 100, "headers": {"Authorization": "Bearer …"}} {"headers": null}`, BodyRequired: true,
+		Example: `{"paused": false, "since": "AwEy…", "url": "https://example.com/hook", "maxChanges": 100, "headers": {"Authorization": "Bearer …"}} {"headers": null}`, BodyRequired: true,
 		Response: `{"data": ` + aWebhook + `}`,
 	}, {
 		Pattern: "DELETE " + route.App + "/webhooks/{webhook}", Handle: s.removeWebhook, Needs: route.AppData,
