@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -49,7 +48,7 @@ func policies(req *wire.Request, app *wire.Application) (all []policy) {
 			all = append(all, policy{prefix + "address", fairshare.Limit{Owner: of, Client: from, Rate: rates.Address}})
 		}
 		if rates.User > 0 && caller.Kind != auth.Anonymous {
-			all = append(all, policy{prefix + "user", fairshare.Limit{Owner: of, Client: meteredCaller(caller), Rate: rates.User}})
+			all = append(all, policy{prefix + "user", fairshare.Limit{Owner: of, Client: fairshare.ID(caller.Identity().Key()), Rate: rates.User}})
 		}
 		if rates.All > 0 {
 			all = append(all, policy{prefix + "all", fairshare.Limit{Owner: of, Rate: rates.All}})
@@ -62,15 +61,6 @@ func policies(req *wire.Request, app *wire.Application) (all []policy) {
 		add("organization-", fairshare.ID(app.Organization), app.OrganizationRates)
 	}
 	return all
-}
-
-// meteredCaller returns the key under which a caller's requests are counted. A user's key includes
-// the application, because any tenant can create a user with the UUID of another caller.
-func meteredCaller(p *auth.Principal) fairshare.Client {
-	if p.Kind == auth.AppUser {
-		return fairshare.ID(entity.HashID(p.App[:], p.ID[:]))
-	}
-	return fairshare.ID(p.ID)
 }
 
 // admit checks the rate limits of an application request, and counts the request in the

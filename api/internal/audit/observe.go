@@ -57,7 +57,7 @@ func (l *Log) Observe(req *wire.Request, err error) {
 	if e.account.IsZero() {
 		manages = manages || p.Manages(e.Organization) || req.Access.Everything()
 	} else {
-		manages = manages || p.IsAdmin() && p.ID == e.account // A user can have any UUID.
+		manages = manages || p.Identity() == auth.AdminIdentity(e.account)
 	}
 	// Any client may be able to call a function, so its requests count as those of users.
 	manages = manages && req.ActionOf.IsZero()
@@ -234,7 +234,7 @@ func (l *Log) addSignIn(e entry, method string, as wire.Identity) {
 
 // credentialUse identifies a caller that sends its secret with every request.
 type credentialUse struct {
-	id      entity.ID
+	caller  auth.Identity
 	address netip.Addr
 }
 
@@ -246,7 +246,7 @@ const maxCredentialUses = 10_000
 // [entity.AuditWindow], so other requests cost only a map lookup.
 func (l *Log) observeCredentials(req *wire.Request) {
 	p, now := req.Principal, req.Time().UnixMilli()
-	use := credentialUse{p.ID, req.Address().WithZone("")}
+	use := credentialUse{p.Identity(), req.Address().WithZone("")}
 	l.uses.RLock()
 	last := l.uses.recorded[use]
 	l.uses.RUnlock()

@@ -46,7 +46,7 @@ type Principal struct {
 	Kind Kind
 
 	// ID is the UUID of the application user, administrator, application, organization or API
-	// key. It is zero for guests.
+	// key. It is zero for guests. It is not unique, so compare callers by [Principal.Identity].
 	ID entity.ID
 
 	// App is the application that an application user, client or API key belongs to.

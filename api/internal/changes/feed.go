@@ -90,10 +90,10 @@ type feed struct {
 
 // setClient sets the client and the user account that are charged for the feed's CPU time and
 // memory. The account ID is zero if the subscriber is a guest or the server itself.
-func (f *feed) setClient(client fairshare.Client, account entity.ID) {
+func (f *feed) setClient(client fairshare.Client, caller auth.Identity) {
 	f.client = client.In(f.app.Number)
-	f.message = f.h.messages.Reserve(f.client.As(account), freeBytes)
-	f.conditions = f.h.conditions.Reserve(f.client.As(account), freeBytes)
+	f.message = f.h.messages.Reserve(f.client.As(caller.Key()), freeBytes)
+	f.conditions = f.h.conditions.Reserve(f.client.As(caller.Key()), freeBytes)
 }
 
 // reserveConditions reserves memory for the feed's parsed queries, plus the given number of bytes
@@ -171,7 +171,7 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 		},
 		fresh: req.Time(), waiter: waiter{inbox: make(chan *message, 1)},
 	}
-	f.setClient(fairshare.Address(f.address), req.Principal.ID)
+	f.setClient(fairshare.Address(f.address), req.Principal.Identity())
 	f.parsed = 2*req.TargetSize() + len(f.credentials.Authorization)
 	f.streaming = req.WantsEvents()
 	var err error

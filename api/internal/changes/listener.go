@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -27,7 +28,7 @@ func (h *Handlers) Listen(app *wire.Application, collection, condition string) (
 		return nil, err
 	}
 	f := &feed{h: h, app: app, internal: true, viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
-	f.setClient(fairshare.ID(app.Organization), entity.ID{})
+	f.setClient(fairshare.ID(app.Organization), auth.Identity{})
 	return &Listener{f}, f.add(collection, q, nil)
 }
 

@@ -98,7 +98,7 @@ func (f *feed) serveStream(req *wire.Request) (resp *wire.Response, err error) {
 
 // acquireSlot reserves one of the node's stream slots for the caller.
 func (f *feed) acquireSlot(req *wire.Request) (free func(), err error) {
-	pool, client := req.Streams(), f.client.As(req.Principal.ID)
+	pool, client := req.Streams(), f.client.As(req.Principal.Identity().Key())
 	if !pool.Take(client, 1) {
 		return nil, fault.New(fault.Overloaded, "too many streams and long-poll requests are open; retry later")
 	}

@@ -118,7 +118,7 @@ func (f *feed) acquireResults() *sharedResults {
 	defer f.h.mu.Unlock()
 	shared := f.h.mu.results[f.sharingKey]
 	if shared == nil {
-		shared = &sharedResults{key: f.sharingKey, lock: make(chan struct{}, 1), memory: f.h.messages.Reserve(f.client.As(f.principal.ID), 0)}
+		shared = &sharedResults{key: f.sharingKey, lock: make(chan struct{}, 1), memory: f.h.messages.Reserve(f.client.As(f.principal.Identity().Key()), 0)}
 		f.h.mu.results[f.sharingKey] = shared
 	}
 	shared.refs++

@@ -29,6 +29,12 @@ type granteePermissions struct {
 	isDefaultRole bool // whether the grantee is the role named "default"
 }
 
+// callerIn identifies a caller and the application that it accesses.
+type callerIn struct {
+	app    entity.AppID
+	caller auth.Identity
+}
+
 // granteeList lists the users, groups and roles from which a principal gets its permissions in an
 // application.
 type granteeList struct {
@@ -154,15 +160,16 @@ func (d *Directory) HasRole(ctx context.Context, app entity.AppID, p *auth.Princ
 // granteesOf returns the roles, groups and user whose permissions apply to a guest, an
 // application user or a limited API key.
 func (d *Directory) granteesOf(ctx context.Context, app entity.AppID, p *auth.Principal, version entity.Version) (granteeList, error) {
-	if p.Kind == auth.APIKey {
-		return d.keyGrantees(ctx, app, p, version)
-	}
-	key := grantee{app, p.ID} // All guests share one cache entry, because their ID is zero.
+	key := callerIn{app, p.Identity()}
 	if h, at, ok := d.grantees.get(key); ok && at == version.Principals {
 		return h, nil
 	}
 	var h granteeList
-	read := func(ctx context.Context) error {
+	read := func(ctx context.Context) (err error) {
+		if p.Kind == auth.APIKey {
+			h.ids, _, err = d.findRoles(ctx, app, p.Key.Roles)
+			return err
+		}
 		return d.withAccountView(ctx, app, func(v *storage.View) (err error) {
 			if p.Kind == auth.Anonymous {
 				h, err = guestGrantees(v, app)

@@ -64,22 +64,6 @@ func keyPrincipal(v *storage.View, owner entity.ID, k *entity.APIKey) (*auth.Pri
 	return p, nil
 }
 
-// keyGrantees returns those roles of an API key that exist in the application.
-func (d *Directory) keyGrantees(ctx context.Context, app entity.AppID, p *auth.Principal, version entity.Version) (h granteeList, err error) {
-	if len(p.Key.Roles) == 0 {
-		return h, nil
-	}
-	// Keys have their own cache, because a client can create a user with the UUID of a key.
-	key := grantee{app, p.ID}
-	if h, at, ok := d.keyRoles.get(key); ok && at == version.Principals {
-		return h, nil
-	}
-	if h.ids, _, err = d.findRoles(ctx, app, p.Key.Roles); err == nil {
-		d.keyRoles.put(key, h, version.Principals)
-	}
-	return h, err
-}
-
 // findRoles returns the UUIDs of the named roles, and the names of those that do not exist.
 func (d *Directory) findRoles(ctx context.Context, app entity.AppID, names []string) (ids []entity.ID, missing []string, err error) {
 	err = d.withView(ctx, app, func(v *storage.View) error {

@@ -64,12 +64,11 @@ type Directory struct {
 	numbers       *cache[entity.AppID, entity.ID]
 	tokens        *cache[[32]byte, session]
 	clients       *cache[[32]byte, *auth.Principal]
-	grantees      *cache[grantee, granteeList]
+	grantees      *cache[callerIn, granteeList]
 	grants        *cache[grantee, granteePermissions]
 	seeded        *cache[entity.AppID, struct{}]
 	warned        *cache[entity.AppID, struct{}]
 	usages        *cache[[32]byte, *tokenUsage]
-	keyRoles      *cache[grantee, granteeList]
 
 	uses chan pendingUse // see [Directory.StartRecordingUses]
 }
@@ -91,12 +90,11 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		numbers:       newCache[entity.AppID, entity.ID](cfg.CacheEntries),
 		tokens:        newCache[[32]byte, session](cfg.CacheEntries),
 		clients:       newCache[[32]byte, *auth.Principal](cfg.CacheEntries),
-		grantees:      newCache[grantee, granteeList](cfg.CacheEntries),
+		grantees:      newCache[callerIn, granteeList](cfg.CacheEntries),
 		grants:        newCache[grantee, granteePermissions](cfg.CacheEntries),
 		seeded:        newCache[entity.AppID, struct{}](cfg.CacheEntries),
 		warned:        newCache[entity.AppID, struct{}](cfg.CacheEntries),
 		usages:        newCache[[32]byte, *tokenUsage](cfg.CacheEntries),
-		keyRoles:      newCache[grantee, granteeList](cfg.CacheEntries),
 		uses:          make(chan pendingUse, maxPendingUses),
 	}
 	d.patching.SetClientLimit(1)

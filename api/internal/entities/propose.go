@@ -3,7 +3,6 @@ package entities
 import (
 	"slices"
 
-	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
@@ -187,14 +186,11 @@ func caller(c *Call) command.Caller { return CallerOf(c.Req) }
 
 // CallerOf returns the identity of a request's caller for evaluating row-level rules.
 func CallerOf(req *wire.Request) command.Caller {
-	p := req.Principal
-	switch {
-	case req.Access.Everything():
+	if req.Access.Everything() {
 		return command.Unrestricted()
-	case p.Kind == auth.AppUser && p.App == req.App.ID:
-		return command.Caller{SubjectToRules: true, User: p.ID}
 	}
-	return command.Caller{SubjectToRules: true}
+	user, _ := req.User()
+	return command.Caller{SubjectToRules: true, User: user}
 }
 
 // ProposeIn proposes a command in any application on behalf of the given caller. Unlike

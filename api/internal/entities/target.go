@@ -21,11 +21,11 @@ func (c *Call) Target(segment string) (command.Target, error) {
 		segment, _ = CutParams(segment)
 	}
 	if c.IsMe(segment) {
-		p := c.Req.Principal
-		if p.Kind != auth.AppUser {
+		user, ok := c.Req.User()
+		if !ok {
 			return command.Target{}, NotFound()
 		}
-		return command.Target{ID: p.ID}, nil
+		return command.Target{ID: user}, nil
 	}
 	if id, ok := entity.ParseID(segment); ok {
 		if id.IsZero() {
@@ -34,10 +34,10 @@ func (c *Call) Target(segment string) (command.Target, error) {
 		return command.Target{ID: id}, nil
 	}
 	value := strings.TrimSpace(segment)
-	if p := c.Req.Principal; c.Type.Grantee == schema.User && p.Kind == auth.AppUser && p.App == c.Req.App.ID && keys.SameFold(value, p.Username) {
+	if user, ok := c.Req.User(); ok && c.Type.Grantee == schema.User && keys.SameFold(value, c.Req.Principal.Username) {
 		// Use the caller's UUID, so that the request cannot affect another user who later takes the
 		// same username.
-		return command.Target{ID: p.ID}, nil
+		return command.Target{ID: user}, nil
 	}
 	if c.Kind.Paths != nil {
 		value = document.CleanPath(value)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -156,7 +155,8 @@ func (s *Service) authorize(ctx context.Context, req *wire.Request, name string,
 	case allowed || f.Allow == entity.AllowAnyone:
 		return nil
 	case f.Allow == entity.AllowUsers:
-		allowed = req.Principal.Kind == auth.AppUser && !req.Principal.AnonymousUser
+		_, isUser := req.User()
+		allowed = isUser && !req.Principal.AnonymousUser
 	case f.Allow == entity.AllowRoles:
 		allowed, err = s.parts.Directory.HasRole(ctx, req.App.Number, req.Principal, f.Roles)
 	}
@@ -167,11 +167,11 @@ func (s *Service) authorize(ctx context.Context, req *wire.Request, name string,
 }
 
 func callerOf(req *wire.Request) caller {
-	switch p := req.Principal; {
+	switch user, isUser := req.User(); {
 	case req.Access.Everything():
 		return adminCaller()
-	case p.Kind == auth.AppUser:
-		return userCaller(p.ID, p.Username)
+	case isUser:
+		return userCaller(user, req.Principal.Username)
 	}
 	return guestCaller()
 }

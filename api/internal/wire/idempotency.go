@@ -104,7 +104,13 @@ func (r *Request) caller() []byte {
 	if r.Principal == nil {
 		return nil
 	}
-	return append(r.Principal.ID[:], byte(r.Principal.Kind))
+	// Stored keys contain the UUID of the application's own users. A user of another application
+	// can have the same UUID.
+	id, ok := r.User()
+	if !ok {
+		id = r.Principal.Identity().Key()
+	}
+	return append(id[:], byte(r.Principal.Kind))
 }
 
 // fingerprint returns a hash that is the same for all attempts of a request. It excludes the

@@ -252,6 +252,15 @@ func (r *Request) As(p *auth.Principal, access auth.Access, method string, segme
 	}
 }
 
+// User returns the caller's UUID if the caller is a user of the request's application. Otherwise it
+// returns the zero UUID and false.
+func (r *Request) User() (user entity.ID, ok bool) {
+	if r.App == nil {
+		return entity.ID{}, false
+	}
+	return r.Principal.Identity().UserIn(r.App.ID)
+}
+
 // Internal returns a synthetic request for work that no client requested. It has no headers, query
 // or body, and its caller accounts for the CPU time that it uses. [Request.Finish] must not be
 // called on it; call done instead.
