@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/counters/requests"
+	"github.com/trellisdb/trellis/api/internal/visible/visibletest"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -88,9 +89,9 @@ func (discardCluster) Propose(context.Context, entity.AppID, command.Command) (c
 func benchmarkGet(b *testing.B, wrap func(wire.Handler) wire.Handler) {
 	parts := stubParts()
 	e := entity.Entity{ID: shopID, Created: 1, Modified: 2, JSON: []byte(`{"name":"hammer","price":3.25,"description":"` + strings.Repeat("x", 200) + `"}`)}
-	shape := wire.Shape{Type: "item", Path: "/items"}
+	item, shape := visibletest.Whole(b, e), wire.Shape{Type: "item", Path: "/items"}
 	get := func(req *wire.Request) (*wire.Response, error) {
-		return req.Entities("/items").Append(&e, &shape, nil), nil
+		return req.Entities("/items").Append(item, &shape, nil), nil
 	}
 	setData(&parts, wrap(get))
 	s, err := New(DefaultConfig(), parts, slog.New(slog.DiscardHandler))

@@ -398,6 +398,7 @@ func (s *search) page() (*Page, error) {
 		p.Total = new(int64(s.skipped + len(s.rows)))
 	}
 	for i := range s.rows {
+		s.rows[i].admitted, s.rows[i].viewer = true, s.req.For
 		last := i == len(s.rows)-1 && s.full()
 		if isDirect || !last && !s.req.Cursors {
 			continue

@@ -126,6 +126,9 @@ type Row struct {
 	Eseq      entity.Seq // sequence number of the edge to the entity; 0 unless the query is over connections
 	Published int64      // publication time in Unix milliseconds; set only for an activity list in its default order
 	Cursor    string     // cursor that resumes after this row; set only if Request.Cursors is true
+
+	admitted bool // whether the read rule is known to allow viewer to read the entity
+	viewer   Viewer
 }
 
 // NoDistance is the value of [Row.Distance] if the entity has no location or the query has no

@@ -102,6 +102,21 @@ func (s *Scope) Hides(e *entity.Entity) (bool, error) {
 	return !readable, err
 }
 
+// Admit is like [Viewer.Admit], for the scope's viewer and read rule. It rejects the rows of other
+// collections, and does not evaluate the query.
+func (s *Scope) Admit(row *Row) (bool, error) {
+	if s.fingerprint == nil || row.Collection != s.From.ID {
+		return false, nil
+	}
+	viewer := Viewer{User: s.caller.User}
+	if s.rule == nil || row.admitted && row.viewer == viewer {
+		return true, nil
+	}
+	hidden, err := s.Hides(&row.Entity)
+	row.admitted, row.viewer = !hidden && err == nil, viewer
+	return row.admitted, err
+}
+
 // Fingerprint returns a key that identifies the scope. Two scopes have the same fingerprint if and
 // only if they apply the same condition and the same effective read rule to the same collection and
 // index generation.

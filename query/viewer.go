@@ -39,11 +39,20 @@ func (w Viewer) RestrictedIn(v *storage.View, app entity.AppID, c entity.Collect
 	return w.RestrictedBy(&settings), err
 }
 
-// CanRead reports whether the read rule of collection c allows the viewer to read a stored entity.
-func (w Viewer) CanRead(v *storage.View, app entity.AppID, c entity.CollectionID, e *entity.Entity) (bool, error) {
-	if w.unrestricted {
+// Admit reports whether the read rule allows the viewer to read a row, and records the result in
+// the row. It does not evaluate the rule if it has already admitted the row, or if the row is the
+// result of a query for the same viewer.
+func (w Viewer) Admit(v *storage.View, app entity.AppID, row *Row) (bool, error) {
+	if w.unrestricted || row.admitted && row.viewer == w {
 		return true, nil
 	}
+	ok, err := w.canRead(v, app, row.Collection, &row.Entity)
+	row.admitted, row.viewer = ok && err == nil, w
+	return row.admitted, err
+}
+
+// canRead evaluates the read rule of collection c for a stored entity.
+func (w Viewer) canRead(v *storage.View, app entity.AppID, c entity.CollectionID, e *entity.Entity) (bool, error) {
 	settings, err := storage.ReadSettings(v, app, c)
 	if err != nil || !w.RestrictedBy(&settings) {
 		return err == nil, err

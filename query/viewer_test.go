@@ -172,7 +172,7 @@ func (m generator) checkDirectQueries(w *fixture, k *testCollection, req Request
 	var want []candidate
 	all := w.naive(&Request{From: req.From, Edges: req.Edges, List: req.List, Query: mustParse(w.t, ""), For: req.For}, planOf)
 	for _, d := range k.sorted() {
-		sees, err := req.For.CanRead(v, testApp, k.id, &d.Entity)
+		sees, err := req.For.Admit(v, testApp, &Row{Collection: k.id, Entity: d.Entity})
 		if err != nil || sees != w.naiveCanRead(req.For, d) {
 			w.t.Errorf("%s: sees %s: %v, %v", what, d.JSON, sees, err)
 		}

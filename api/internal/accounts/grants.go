@@ -7,8 +7,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -139,9 +140,12 @@ func (c *Call) tokenResponse(a *directory.Account, g grant) (*wire.Response, err
 	if a.App != entity.Management {
 		var user []byte
 		err := c.dir.ReadProfile(c.Req.Context(), a, func(v *storage.View, profile *entity.Entity) error {
-			settings, _, err := storage.SettingsByName(v, a.App, users.rules.Collection)
-			model.MaskOf(&settings, a.ID).Apply(profile)
-			user = c.Req.EncodeOrTruncate(profile, &wire.Shape{Type: "user", Path: "/users"})
+			filter, err := visible.User(a.App, a.ID).Filter(v, schema.User.Type())
+			if err != nil {
+				return err
+			}
+			own, err := filter.Read(filter.Row(profile))
+			user = c.Req.EncodeOrTruncate(&own, &wire.Shape{Type: "user", Path: "/users"})
 			return err
 		})
 		if err != nil {

@@ -95,10 +95,7 @@ func (s *Accounts) deactivate(c *entities.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	changed, err := c.WithoutHidden(out.Entities)
-	if err == nil {
-		changed, err = c.Redact(changed)
-	}
+	changed, err := c.Written(out.Entities)
 	if err != nil {
 		return nil, err
 	}

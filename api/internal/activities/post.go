@@ -43,13 +43,10 @@ func postToOutbox(c *entities.Call, v *storage.View, p *entities.Posting) (func(
 		if !found {
 			return nil, entities.NotFound()
 		}
-		c.CopiesFrom(schema.User.Type(), &user, "actor")
-		// Other users can read the activity, so copy only the properties that are visible to everyone.
-		mask, err := query.Viewer{}.MaskIn(v, c.Req.App.Number, p.End.Collection)
-		if err != nil {
+		source := &query.Row{Collection: p.End.Collection, Entity: user}
+		if user, err = c.Reader().CopySource(v, schema.User.Type(), source, "actor"); err != nil {
 			return nil, err
 		}
-		mask.Apply(&user)
 		p.Items.BeforeCreate = func(doc *document.Document, item *command.NewEntity) error {
 			return prepareNewActivity(doc, createdAt(c, item.ID), &user)
 		}

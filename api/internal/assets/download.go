@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -66,11 +67,11 @@ func (*Files) Wanted(accept string) (data, entity bool) {
 }
 
 // Find implements entities.Blobs.
-func (f *Files) Find(c *entities.Call, v *storage.View, e *entity.Entity) (func() (*wire.Response, error), error) {
+func (f *Files) Find(c *entities.Call, v *storage.View, e *visible.Entity) (func() (*wire.Response, error), error) {
 	if c.Req.Query("thumb") != "" {
 		return nil, fault.New(fault.IllegalArgument, "parameter \"thumb\" requires a file URL; append /%s to the path of the entity", entities.FileWord)
 	}
-	h, err := findFile(v, c.Req.App.Number, e)
+	h, err := findFile(v, c.Req.App.Number, e.Content())
 	return func() (*wire.Response, error) { return f.store.send(c.Req, c.Req.App.Number, &h) }, err
 }
 

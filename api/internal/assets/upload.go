@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -304,7 +305,7 @@ func (c *call) authorizePost(t command.Target, in *receivedUpload) error {
 		return errors.Join(err, c.missingUnless(found))
 	}
 	updates := !e.Blob.IsZero() || in.form != nil && len(in.form.Properties) > 0
-	if updates && !c.MayPut(c.Type, &e) {
+	if updates && !c.Reader().May(auth.Put, c.Type, &e) {
 		return c.Req.Access.DenialError()
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/teams"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -164,8 +165,9 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 			return nil, fault.New(fault.IllegalArgument, "parameter %q is not supported for live queries", name)
 		}
 	}
+	user, _ := req.User()
 	f := &feed{
-		h: h, app: req.App, address: req.Address(), principal: req.Principal, viewer: entities.ViewerOf(req.Principal, &req.Access, req.App.ID),
+		h: h, app: req.App, address: req.Address(), principal: req.Principal, viewer: visible.ViewerOf(user, &req.Access),
 		credentials: directory.Credentials{
 			AccessToken: req.Query("access_token"), Authorization: req.Header("Authorization"), ClientID: req.Query("client_id"), ClientSecret: req.Query("client_secret"),
 		},
@@ -319,7 +321,8 @@ func (f *feed) reauthorize(ctx context.Context) (viewerChanged bool, err error) 
 		err = f.checkAccess(&access)
 	}
 	before := f.viewer
-	f.viewer, f.authVersions = entities.ViewerOf(f.principal, &access, f.app.ID), now
+	user, _ := f.principal.Identity().UserIn(f.app.ID)
+	f.viewer, f.authVersions = visible.ViewerOf(user, &access), now
 	return before != f.viewer, err
 }
 

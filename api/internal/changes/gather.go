@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -27,7 +27,6 @@ type source struct {
 	// entity from the subscriber. It is nil if the source serves several subscribers, or if the
 	// read rule does not apply to its only subscriber.
 	restricted *query.Scope
-	masked     bool // whether some subscriber cannot read all properties
 }
 
 // groupScopes groups compiled queries by collection and returns one source per collection. It omits
@@ -44,7 +43,6 @@ func groupScopes(scopes []*query.Scope, w *worker) (list []*source) {
 			from = &source{id: s.From.ID, shape: wire.Shape{Type: s.From.Type, Path: "/" + s.From.Name}}
 			known[s.From.ID], list = from, append(list, from)
 		}
-		from.masked = from.masked || s.Mask() != nil
 		from.scopes, from.scopeIndexes = append(from.scopes, s), append(from.scopeIndexes, int32(i))
 	}
 	for _, from := range list {
@@ -69,15 +67,6 @@ func (s *source) match(e *entity.Entity) ([]int32, error) {
 	return list, nil
 }
 
-// hides reports whether the collection's read rule hides e from the subscriber. It returns false if
-// s.restricted is nil.
-func (s *source) hides(e *entity.Entity) (bool, error) {
-	if s.restricted == nil {
-		return false, nil
-	}
-	return s.restricted.Hides(e)
-}
-
 // batchLimit is an upper bound on the number and total size of the changes that one journal scan
 // reads or one message contains.
 type batchLimit struct{ changes, bytes int }
@@ -85,16 +74,31 @@ type batchLimit struct{ changes, bytes int }
 // changedEntity is an entity that has changed, together with the queries whose results the change
 // affects.
 type changedEntity struct {
-	id      entity.ID
-	encoded []byte  // JSON encoding of the entity for clients; nil if no query matches it
-	in      []int32 // indexes of the queries that match the entity's current version
-	out     []int32 // sorted indexes of the queries that matched a former version but do not match the current one
+	id  entity.ID
+	in  []int32 // indexes of the queries that match the entity's current version
+	out []int32 // sorted indexes of the queries that matched a former version but do not match the current one
+	// encoded holds the JSON that each query of the list "in" receives. Queries whose subscribers
+	// see the same properties share one encoding.
+	encoded []*encodedEntity
+	largest int // size of the largest encoding, in bytes
+	memory  int // memory used by the distinct encodings, in bytes
+}
 
-	// The following fields are set only if some subscriber cannot read all properties. The map caches
-	// the results of changedEntity.maskedBy by mask key.
-	stored *entity.Entity
-	shape  *wire.Shape
-	masked map[string]*changedEntity
+// encodedEntity is an entity as it appears in a message.
+type encodedEntity struct {
+	id      entity.ID
+	encoded []byte // JSON encoding of the visible part; nil for a removal
+}
+
+// distribute calls add for each query whose result loses or receives the entity.
+func (c *changedEntity) distribute(add func(e *encodedEntity, set bool, on int)) {
+	removal := &encodedEntity{id: c.id}
+	for _, on := range c.out {
+		add(removal, false, int(on))
+	}
+	for i, on := range c.in {
+		add(c.encoded[i], true, int(on))
+	}
 }
 
 // scanResult contains the changes made by a range of log entries.
@@ -276,7 +280,7 @@ func (b *batch) record(journal *journalReader) (r entity.JournalEntry, hidden in
 	if err != nil {
 		return r, 0, fmt.Errorf("decode previous entity version in journal of collection %d: %w", journal.from.id, err)
 	}
-	if hides, err := journal.from.hides(&former); err != nil || !hides {
+	if hides, err := journal.from.restricted.Hides(&former); err != nil || !hides {
 		return r, 0, err
 	}
 	hidden, r.Former = len(r.Former), nil
@@ -298,7 +302,7 @@ func (b *batch) skipHidden(journal *journalReader) (bool, error) {
 		return false, err
 	}
 	if found {
-		if hides, err := journal.from.hides(&e); err != nil || !hides {
+		if hides, err := journal.from.restricted.Hides(&e); err != nil || !hides {
 			return false, err
 		}
 		hidden += len(e.JSON)
@@ -327,11 +331,8 @@ func (b *batch) add(journal *journalReader) (bool, error) {
 		if c, err = b.matchCurrent(journal.from, r.Seq, len(r.Former)); err != nil {
 			return false, err
 		}
-		retained += cap(c.encoded) + 2*changeBytes
-		if c.stored != nil { // Allow for the stored entity, a copy without hidden properties and a profile.
-			retained += 3 * cap(c.encoded)
-		}
-		adds, size = len(c.in), len(c.encoded)*max(1, min(len(c.in), maxQueries))
+		retained += c.memory + 2*changeBytes
+		adds, size = len(c.in), c.largest*max(1, min(len(c.in), maxQueries))
 	}
 	if !b.w.shared && size > maxMessage {
 		return false, errTooLarge
@@ -382,10 +383,13 @@ func (b *batch) matchCurrent(from *source, seq entity.Seq, pinned int) (*changed
 	if err != nil || !found {
 		return c, err
 	}
-	if hides, err := from.hides(&e); err != nil {
-		return nil, err
-	} else if hides {
-		return c, b.w.skip(len(e.JSON))
+	row := &query.Row{Collection: from.id, Entity: e}
+	if from.restricted != nil {
+		if ok, err := from.restricted.Admit(row); err != nil {
+			return nil, err
+		} else if !ok {
+			return c, b.w.skip(len(e.JSON))
+		}
 	}
 	// Reserve memory for the entity only now, because its size was unknown before it was read. The
 	// worker holds a CPU slot while reading, so the memory in use without a reservation is limited
@@ -397,19 +401,43 @@ func (b *batch) matchCurrent(from *source, seq entity.Seq, pinned int) (*changed
 		return nil, err
 	}
 	c.id = e.ID
-	if c.in, err = from.match(&e); err == nil && len(c.in) > 0 {
-		c.encoded = encodeEntity(&e, &from.shape)
-		if from.masked {
-			stored := e
-			c.stored, c.shape, c.masked = &stored, &from.shape, map[string]*changedEntity{}
-		}
-	}
-	return c, err
+	return c, from.encodeMatches(c, row)
 }
 
-// encodeEntity encodes an entity for a message, using a single allocation.
-func encodeEntity(e *entity.Entity, shape *wire.Shape) []byte {
-	return wire.AppendEntity(make([]byte, 0, len(e.JSON)+entityOverhead(shape)), e, shape, nil)
+// encodeMatches adds the queries that match a row to c, and encodes the row once for each mask.
+func (s *source) encodeMatches(c *changedEntity, row *query.Row) error {
+	found, err := s.network.Match(&row.Entity)
+	if err != nil {
+		return err
+	}
+	c.in, c.encoded = make([]int32, len(found)), make([]*encodedEntity, len(found))
+	byMask := map[string]*encodedEntity{}
+	for i, at := range found {
+		key := s.scopes[at].Mask().Shared(c.id).Key()
+		e := byMask[key]
+		if e == nil {
+			if e, err = encodeEntity(s.scopes[at], row, &s.shape); err != nil {
+				return err
+			}
+			byMask[key] = e
+			c.largest, c.memory = max(c.largest, len(e.encoded)), c.memory+cap(e.encoded)
+		}
+		c.in[i], c.encoded[i] = s.scopeIndexes[at], e
+	}
+	return nil
+}
+
+// encodeEntity encodes the visible part of a row that a scope has selected.
+func encodeEntity(s *query.Scope, row *query.Row, shape *wire.Shape) (*encodedEntity, error) {
+	e, err := visible.InScope(s, row)
+	if err != nil {
+		return nil, err
+	}
+	if e.IsZero() {
+		return nil, fmt.Errorf("live query selected a hidden entity of collection %d", row.Collection)
+	}
+	buffer := make([]byte, 0, len(e.Content().JSON)+entityOverhead(shape))
+	return &encodedEntity{row.Entity.ID, wire.AppendEntity(buffer, &e, shape, nil)}, nil
 }
 
 // matchFormer returns the indexes of the queries that match a former version of an entity, omitting
@@ -441,7 +469,7 @@ type changeSet struct {
 
 // item is a single change in a message.
 type item struct {
-	c          *changedEntity
+	c          *encodedEntity
 	queryIndex int  // index of the query that the change belongs to; negative if changes are not labeled with their query
 	position   int  // one-based position in a window; zero for other queries
 	rows       bool // true if c.encoded holds the members of an aggregate's change instead of an entity
@@ -449,7 +477,7 @@ type item struct {
 
 // add records a change to a query result. The boolean argument is true if the entity was added to
 // the result or updated, and false if it was removed.
-func (p *changeSet) add(c *changedEntity, set bool, on int) {
+func (p *changeSet) add(c *encodedEntity, set bool, on int) {
 	const overhead = 64 // bytes of JSON syntax per change, including a UUID
 	if set {
 		p.sets = append(p.sets, item{c: c, queryIndex: on})
@@ -517,19 +545,4 @@ func (p *changeSet) appendTo(b []byte) []byte {
 		b = append(b, '}')
 	}
 	return b
-}
-
-// maskedBy returns the change as it is sent to a subscriber with the given mask, which may be nil.
-func (c *changedEntity) maskedBy(mask *model.Mask) *changedEntity {
-	if mask == nil || c.encoded == nil {
-		return c
-	}
-	mask = mask.Shared(c.id)
-	key := mask.Key()
-	if c.masked[key] == nil {
-		e := *c.stored
-		mask.Apply(&e)
-		c.masked[key] = &changedEntity{id: c.id, encoded: encodeEntity(&e, c.shape)}
-	}
-	return c.masked[key]
 }

@@ -384,12 +384,7 @@ func (f *feed) addChanges(w *worker, v *storage.View, applied uint64, skipped qu
 		return err
 	}
 	for _, c := range g.list {
-		for _, on := range c.out {
-			d.add(c, false, f.queryLabel(int(on)))
-		}
-		for _, on := range c.in {
-			d.add(c.maskedBy(f.scopes[on].Mask()), true, f.queryLabel(int(on)))
-		}
+		c.distribute(func(e *encodedEntity, set bool, on int) { d.add(e, set, f.queryLabel(on)) })
 	}
 	if d.from = d.at.Index; g.truncated {
 		d.at.Change, d.more = g.last, true
@@ -454,9 +449,11 @@ func (f *feed) addListing(w *worker, v *storage.View, applied uint64, d *draft) 
 			p.reset(at.queryIndex)
 		}
 		for i := range page.Rows {
-			e := &page.Rows[i].Entity
-			s.Mask().Apply(e)
-			p.add(&changedEntity{id: e.ID, encoded: encodeEntity(e, &shape)}, true, f.queryLabel(at.queryIndex))
+			e, err := encodeEntity(s, &page.Rows[i], &shape)
+			if err != nil {
+				return err
+			}
+			p.add(e, true, f.queryLabel(at.queryIndex))
 		}
 		if at.cursor = page.Cursor; at.cursor == "" {
 			at.pending &^= 1 << at.queryIndex

@@ -63,7 +63,7 @@ type windowRow struct {
 // result is a window or an aggregate, encoded for clients. It is immutable.
 type result struct {
 	*summary
-	encoded []*changedEntity // the entities of a window, or one element with the rows of an aggregate
+	encoded []*encodedEntity // the entities of a window, or one element with the rows of an aggregate
 	size    int              // memory in use, including that of the query's state, in bytes
 	readAt  versions         // for a team list, the versions at some time before its view was opened
 }
@@ -284,16 +284,19 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, previous *result, rese
 		if more {
 			text = append(text, `,"more":true`...)
 		}
-		next.aggregate, next.encoded = sha256.Sum256(text), []*changedEntity{{encoded: text}}
+		next.aggregate, next.encoded = sha256.Sum256(text), []*encodedEntity{{encoded: text}}
 	}
 	shape := wire.Shape{Type: s.From.Type, Path: "/" + s.From.Name}
 	for _, row := range live.Page.Rows {
 		if next.size += 2*len(row.Entity.JSON) + entityOverhead(&shape) + 4*changeBytes; reserve(next.size) != nil {
 			return nil, reserve(next.size)
 		}
-		s.Mask().Apply(&row.Entity)
+		e, err := encodeEntity(s, &row, &shape)
+		if err != nil {
+			return nil, err
+		}
 		next.window = append(next.window, windowRow{row.Entity.ID, row.Entity.ETag()})
-		next.encoded = append(next.encoded, &changedEntity{id: row.Entity.ID, encoded: encodeEntity(&row.Entity, &shape)})
+		next.encoded = append(next.encoded, e)
 	}
 	if previous != nil && previous.aggregate == next.aggregate && slices.Equal(previous.window, next.window) {
 		next.summary = previous.summary
@@ -437,7 +440,7 @@ func (f *feed) addDifference(p *changeSet, i int, next *result) {
 	}
 	for _, row := range sent.window {
 		if _, left := had[row.id]; left {
-			p.add(&changedEntity{id: row.id}, false, on)
+			p.add(&encodedEntity{id: row.id}, false, on)
 		}
 	}
 }

@@ -580,8 +580,7 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		}
 		changeSets := make(map[*subscriberGroup]*changeSet)
 		for _, c := range g.list {
-			t.distribute(changeSets, c, c.out, false)
-			t.distribute(changeSets, c, c.in, true)
+			t.distribute(changeSets, c)
 			if err := t.worker.count(8 * (len(c.out) + len(c.in))); err != nil {
 				return err
 			}
@@ -681,17 +680,16 @@ func (t *tailer) readCollectionState(v *storage.View, name string) (g collection
 }
 
 // distribute adds a change to the change set of each subscriber group that it affects.
-func (t *tailer) distribute(changeSets map[*subscriberGroup]*changeSet, c *changedEntity, roots []int32, set bool) {
-	for _, root := range roots {
+func (t *tailer) distribute(changeSets map[*subscriberGroup]*changeSet, c *changedEntity) {
+	c.distribute(func(e *encodedEntity, set bool, root int) {
 		o := t.owners[root]
 		p := changeSets[o.subscriberGroup]
 		if p == nil {
 			p = &changeSet{}
 			changeSets[o.subscriberGroup] = p
 		}
-		f := o.subscriberGroup.feed
-		p.add(c.maskedBy(f.scopes[o.queryIndex].Mask()), set, f.queryLabel(o.queryIndex))
-	}
+		p.add(e, set, o.subscriberGroup.feed.queryLabel(o.queryIndex))
+	})
 }
 
 // advance moves the tailer to the given log index and returns the messages to deliver. It wakes the

@@ -54,7 +54,7 @@ func (f *feed) refreshTeamList(w *worker, v *storage.View, i int, u *update, res
 	}
 	text := append([]byte(`"rows":`), rows...)
 	return &result{
-		summary: &summary{aggregate: sha256.Sum256(text)}, encoded: []*changedEntity{{encoded: text}},
+		summary: &summary{aggregate: sha256.Sum256(text)}, encoded: []*encodedEntity{{encoded: text}},
 		size: len(text), readAt: f.results.boundAt,
 	}, nil
 }

@@ -50,10 +50,11 @@ func (h *Handlers) rootResponse(c *entities.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	if !c.ReadsEverything() && !c.Req.Access.May(auth.Get, nil) {
-		if err := c.RedactEntity(&record); err != nil {
+		redacted, err := c.Reader().Writes.Redacted(record)
+		if err != nil {
 			return nil, err
 		}
-		return c.Req.Root().Append(&record, &wire.Shape{Type: "application", Path: "/applications"}, nil), nil
+		return c.Req.Root().Append(&redacted, &wire.Shape{Type: "application", Path: "/applications"}, nil), nil
 	}
 	var collections []storage.Collection
 	var uncounted []string // collections whose counts are omitted because they could reveal hidden entities

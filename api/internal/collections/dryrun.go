@@ -281,7 +281,7 @@ func (t *dryRun) checkRules(c *entities.Call) error {
 		}
 		return t.checkCreate(item)
 	}
-	if !t.c.IsCaller(c.Type, stored.ID) {
+	if !t.c.Reader().IsCaller(c.Type, stored.ID) {
 		if err := t.checkRule(entity.RuleRead, &stored, rule.Stored); err != nil {
 			return err
 		}

@@ -75,7 +75,7 @@ func mayAccess(c *entities.Call, v *storage.View, o *Owner, r *relation, op auth
 	defer func() { err = cmp.Or(err, c.Req.Access.Err()) }()
 	own := auth.Literal([]string{typ.Collection})
 	if row != nil {
-		own = append(own, c.PathElementOf(typ, &row.Entity))
+		own = append(own, c.Reader().PathElementOf(typ, &row.Entity))
 	}
 	may := func(op auth.Op) bool { return c.Req.Access.MayAt(op, own) }
 	switch {
@@ -252,7 +252,7 @@ func authorizeNestedStep(c *entities.Call, v *storage.View, o *Owner, r *relatio
 	if err != nil {
 		return err
 	}
-	direct := append(auth.Literal([]string{o.typ.Collection}), c.PathElementOf(o.typ, &e))
+	direct := append(auth.Literal([]string{o.typ.Collection}), c.Reader().PathElementOf(o.typ, &e))
 	if c.MayAt(op, append(direct, step...)) {
 		return nil
 	}

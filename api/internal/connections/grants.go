@@ -46,14 +46,14 @@ func mayJoin(c *entities.Call, v *storage.View, o *Owner, r *relation, row *quer
 	if grantor == nil {
 		return nil // A new role or group has no permissions yet.
 	}
-	return authorizeGrant(c, v, grantor, grantee != nil && c.IsCaller(grantee.typ, grantee.id))
+	return authorizeGrant(c, v, grantor, grantee != nil && c.Reader().IsCaller(grantee.typ, grantee.id))
 }
 
 // mayLeave checks that the caller may remove a membership. This requires permission for both paths
 // to the membership, such as /users/ann/groups/staff and /groups/staff/users/ann. To remove their
 // own membership, callers need permission only for the request path.
 func mayLeave(c *entities.Call, v *storage.View, o *Owner, r *relation, row *query.Row) error {
-	if !needsGrantCheck(c, o, r) || c.IsCaller(o.typ, o.id) || c.IsCaller(r.typ, row.Entity.ID) {
+	if !needsGrantCheck(c, o, r) || c.Reader().IsCaller(o.typ, o.id) || c.Reader().IsCaller(r.typ, row.Entity.ID) {
 		return nil
 	}
 	return authorizeBothDirections(c, v, auth.Delete, o, r, row)
@@ -78,12 +78,12 @@ func authorizeBothDirections(c *entities.Call, v *storage.View, op auth.Op, o *O
 		return entities.NotFound()
 	}
 	words := auth.Literal([]string{o.typ.Collection, r.typ.Collection})
-	near := []auth.PathElement{words[0], c.PathElementOf(o.typ, &e), words[1]}
+	near := []auth.PathElement{words[0], c.Reader().PathElementOf(o.typ, &e), words[1]}
 	// An entity that the request is about to create has no name yet. Represent it with a
 	// placeholder that only a wildcard matches.
 	far := auth.PathElement{Spellings: [][]string{{entities.Selected}}, User: r.typ.Grantee == schema.User}
 	if row != nil {
-		far = c.PathElementOf(r.typ, &row.Entity)
+		far = c.Reader().PathElementOf(r.typ, &row.Entity)
 		near = append(near, far)
 	}
 	if err := c.Req.Access.CheckAt(op, near...); err != nil {

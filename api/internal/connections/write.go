@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -101,17 +102,7 @@ func connect(c *entities.Call, o *Owner, r *relation, op command.Connect) (*wire
 // respondWithTargets responds with the targets of the modified connections. It redacts the entities
 // that the caller may not read.
 func respondWithTargets(c *entities.Call, o *Owner, r *relation, items []entity.Entity, names []string) (*wire.Response, error) {
-	grantsRead := cachedPathGrantsRead(c, o, r)
-	return respondFiltered(c, o, r, items, names, func(v *storage.View, typ *schema.Type, row *query.Row) (bool, error) {
-		if c.MayReturn(typ, &row.Entity) {
-			return true, nil
-		}
-		open, err := grantsRead(v, row)
-		if err == nil && !open {
-			err = c.RedactEntity(&row.Entity)
-		}
-		return true, err
-	})
+	return respondFiltered(c, o, r, items, names, (*visible.Filter).Written)
 }
 
 // cachedPathGrantsRead returns a function that reports whether the request path lets the caller
@@ -119,9 +110,9 @@ func respondWithTargets(c *entities.Call, o *Owner, r *relation, items []entity.
 //
 // A retry returns the current version of an entity, which may have been unlinked since the first
 // attempt. The path no longer grants access to such an entity.
-func cachedPathGrantsRead(c *entities.Call, o *Owner, r *relation) func(*storage.View, *query.Row) (bool, error) {
+func cachedPathGrantsRead(c *entities.Call, v *storage.View, o *Owner, r *relation) visible.PathGrant {
 	var open, known bool
-	return func(v *storage.View, row *query.Row) (_ bool, err error) {
+	return func(row *query.Row) (_ bool, err error) {
 		if !known {
 			open, err = pathGrantsRead(c, v, o, r)
 			known = err == nil
@@ -139,27 +130,24 @@ func cachedPathGrantsRead(c *entities.Call, o *Owner, r *relation) func(*storage
 	}
 }
 
-// respondFiltered responds with the entities in items for which the include callback returns true.
-// The callback receives each entity as a query row, which it may modify.
-func respondFiltered(c *entities.Call, o *Owner, r *relation, items []entity.Entity, names []string, include func(*storage.View, *schema.Type, *query.Row) (bool, error)) (*wire.Response, error) {
+// respondFiltered responds with the result of check for each entity in items. The names argument
+// holds the name of each entity's collection.
+func respondFiltered(c *entities.Call, o *Owner, r *relation, items []entity.Entity, names []string, check entities.Check) (*wire.Response, error) {
 	resp := c.Req.Entities(o.path + "/" + r.displayPath)
 	err := c.ReadLatest(func(v *storage.View) error {
 		s := c.NewPageWriter(v, &query.Request{Query: &ql.Query{}}, resp, func(*schema.Type) string { return o.path + "/" + r.itemPath })
+		grant := cachedPathGrantsRead(c, v, o, r)
+		checkWithGrant := func(f *visible.Filter, row *query.Row) (visible.Entity, error) {
+			f.SetPathGrant(grant)
+			return check(f, row)
+		}
 		for i := range items {
 			col, _, err := storage.ReadCollectionID(v, c.Req.App.Number, names[i])
 			if err != nil {
 				return err
 			}
-			typ, err := c.TypeNamed(names[i])
-			if err != nil {
-				return err
-			}
 			row := query.Row{Collection: col, Entity: items[i], Distance: query.NoDistance}
-			included, err := include(v, typ, &row)
-			if err == nil && included {
-				err = s.Row(&row)
-			}
-			if err != nil {
+			if err := s.RowWith(&row, checkWithGrant); err != nil {
 				return err
 			}
 		}
@@ -171,20 +159,7 @@ func respondFiltered(c *entities.Call, o *Owner, r *relation, items []entity.Ent
 // respondWithReadable is like respondWithTargets, but for entities that the request did not modify.
 // It omits the entities that the caller may not read.
 func respondWithReadable(c *entities.Call, o *Owner, r *relation, items []entity.Entity, names []string) (*wire.Response, error) {
-	if c.Req.Access.Everything() {
-		return respondWithTargets(c, o, r, items, names)
-	}
-	grantsRead := cachedPathGrantsRead(c, o, r)
-	return respondFiltered(c, o, r, items, names, func(v *storage.View, typ *schema.Type, row *query.Row) (bool, error) {
-		open, err := grantsRead(v, row)
-		if err != nil {
-			return false, err
-		}
-		if !open && !c.MayGet(typ, &row.Entity) {
-			return false, c.Req.Access.Err()
-		}
-		return c.ForType(typ).CanSee(v, row.Collection, &row.Entity)
-	})
+	return respondFiltered(c, o, r, items, names, (*visible.Filter).Read)
 }
 
 // connectNew handles a POST to a path that ends in {verb}/{type}. It creates an entity from the

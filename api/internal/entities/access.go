@@ -10,9 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Selected is a placeholder that permission checks substitute for any path segment that selects
@@ -28,6 +26,7 @@ func (c *Call) authorize() error {
 	if err == nil && !granted {
 		err = c.Req.Access.DenialError()
 	}
+	c.authorizedGet = err == nil && c.Req.Method() == "GET"
 	return err
 }
 
@@ -131,40 +130,12 @@ func (c *Call) TargetPathElement(v *storage.View, typ *schema.Type, t *command.T
 	}
 	var element auth.PathElement
 	if found {
-		element = c.PathElementOf(typ, &row.Entity)
+		element = c.Reader().PathElementOf(typ, &row.Entity)
 	} else if typ != nil {
 		element.User = typ.Grantee == schema.User
 	}
 	element.Spellings = append(element.Spellings, named)
 	return element, nil
-}
-
-// PathElementOf returns a path element that lists an entity's UUID and all of its names, for use in
-// permission checks.
-func (c *Call) PathElementOf(typ *schema.Type, e *entity.Entity) auth.PathElement {
-	element := auth.PathElement{Spellings: [][]string{{e.ID.String()}}, User: typ.Grantee == schema.User}
-	element.Self = element.User && c.Req.Principal.Kind == auth.AppUser && c.Req.Principal.ID == e.ID
-	for _, property := range typ.Aliases {
-		name, ok := jsontext.FindText(e.JSON, property)
-		switch {
-		case !ok:
-		case property == "path":
-			if path := auth.SplitPath(name); len(path) > 0 {
-				element.Spellings = append(element.Spellings, path)
-			}
-		default:
-			element.Spellings = append(element.Spellings, []string{name})
-		}
-	}
-	if element.Self {
-		element.Spellings = append(element.Spellings, []string{"me"})
-	}
-	return element
-}
-
-// IsCaller reports whether an entity is the user who sent the request.
-func (c *Call) IsCaller(typ *schema.Type, id entity.ID) bool {
-	return typ.Grantee == schema.User && c.Req.Principal.Kind == auth.AppUser && c.Req.Principal.ID == id
 }
 
 // RequireAdmin returns an Unauthorized error unless the caller has full access to the application.

@@ -1,11 +1,11 @@
 package entities
 
 import (
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -17,7 +17,7 @@ type Blobs interface {
 	Wanted(accept string) (data, entity bool)
 	// Find locates an entity's file and returns a function that sends the file to the client. The
 	// caller must close the storage view v before calling that function.
-	Find(c *Call, v *storage.View, e *entity.Entity) (send func() (*wire.Response, error), err error)
+	Find(c *Call, v *storage.View, e *visible.Entity) (send func() (*wire.Response, error), err error)
 	// ServeURL handles a GET of a file URL; see [FileWord]. The call's path is the entity's path,
 	// and name is the optional file name. It must authorize the caller.
 	ServeURL(c *Call, name string) (*wire.Response, error)
@@ -52,12 +52,12 @@ func (c *Call) WantsData() bool {
 }
 
 // serveFile responds with the file of the entity returned by the find callback.
-func serveFile(c *Call, find func(v *storage.View) (*entity.Entity, error)) (*wire.Response, error) {
+func serveFile(c *Call, find func(v *storage.View) (visible.Entity, error)) (*wire.Response, error) {
 	var send func() (*wire.Response, error)
 	err := c.Read(func(v *storage.View) error {
 		e, err := find(v)
 		if err == nil {
-			send, err = c.h.parts.Blobs.Find(c, v, e)
+			send, err = c.h.parts.Blobs.Find(c, v, &e)
 		}
 		return err
 	})
@@ -69,35 +69,33 @@ func serveFile(c *Call, find func(v *storage.View) (*entity.Entity, error)) (*wi
 
 // serveEntityFile responds with the file of the entity that t identifies.
 func serveEntityFile(c *Call, t command.Target) (*wire.Response, error) {
-	return serveFile(c, func(v *storage.View) (*entity.Entity, error) { return c.findMasked(v, &t) })
+	return serveFile(c, func(v *storage.View) (visible.Entity, error) { return c.findVisible(v, &t) })
 }
 
-// findMasked returns the entity that t identifies, without the parts that are hidden from the
+// findVisible returns the entity that t identifies, without the parts that are hidden from the
 // caller. It returns a not-found error if the caller cannot see the entity.
-func (c *Call) findMasked(v *storage.View, t *command.Target) (*entity.Entity, error) {
-	e, found, err := c.Find(v, t)
+func (c *Call) findVisible(v *storage.View, t *command.Target) (visible.Entity, error) {
+	row, found, err := c.FindRow(v, c.Type, t)
 	if err == nil && !found {
 		err = c.MissingError()
 	}
 	if err != nil {
-		return nil, err
+		return visible.Entity{}, err
 	}
-	mask, err := c.MaskIn(v)
-	mask.Apply(&e)
-	return &e, err
+	return c.visibleRow(v, &row)
 }
 
 // serveQueryFile responds with the file of the single entity that matches a query.
 func serveQueryFile(c *Call, queryReq *query.Request) (*wire.Response, error) {
 	queryReq.Limit = min(queryReq.Limit, 2)
-	return serveFile(c, func(v *storage.View) (*entity.Entity, error) {
+	return serveFile(c, func(v *storage.View) (visible.Entity, error) {
 		var err error
 		if queryReq.From, err = c.Source(v, c.Type); err != nil {
-			return nil, err
+			return visible.Entity{}, err
 		}
 		page, err := c.Run(v, queryReq)
 		if err != nil {
-			return nil, err
+			return visible.Entity{}, err
 		}
 		return c.singleEntity(v, page.Rows)
 	})
@@ -105,14 +103,15 @@ func serveQueryFile(c *Call, queryReq *query.Request) (*wire.Response, error) {
 
 // singleEntity returns the only entity in rows, without the parts that are hidden from the caller.
 // It returns a NotAcceptable error unless there is exactly one row.
-func (c *Call) singleEntity(v *storage.View, rows []query.Row) (*entity.Entity, error) {
+func (c *Call) singleEntity(v *storage.View, rows []query.Row) (visible.Entity, error) {
 	if len(rows) != 1 {
-		return nil, fault.New(fault.NotAcceptable, "request must select exactly one entity to download a file (got %d)", len(rows))
+		return visible.Entity{}, fault.New(fault.NotAcceptable, "request must select exactly one entity to download a file (got %d)", len(rows))
 	}
-	e := rows[0].Entity
-	mask, err := c.Viewer().MaskIn(v, c.Req.App.Number, rows[0].Collection)
-	mask.Apply(&e)
-	return &e, err
+	typ, err := c.TypeOf(v, rows[0].Collection)
+	if err != nil || typ == nil {
+		return visible.Entity{}, err
+	}
+	return c.ForType(typ).visibleRow(v, &rows[0])
 }
 
 // Negotiate runs a handler with content negotiation. If the client prefers a file but none can be
@@ -139,5 +138,5 @@ func (c *Call) PrepareData(v *storage.View, rows []query.Row) (send func() (*wir
 	if err != nil {
 		return nil, err
 	}
-	return c.h.parts.Blobs.Find(c, v, e)
+	return c.h.parts.Blobs.Find(c, v, &e)
 }

@@ -3,6 +3,7 @@ package entities
 import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/document"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -77,7 +78,10 @@ type requestState struct {
 	// undo holds the cleanup functions returned by [CreationEffects]. They run if the next proposed
 	// command is rejected.
 	undo []func()
-	sent callerData // data from the request, which the response may include even if the caller lacks read permission
+
+	writes        visible.Writes     // not recorded for callers with full access
+	sentPatch     *document.Document // argument of SetSentPatch
+	authorizedGet bool               // whether the request is a GET whose path the caller has permission for
 
 	ownerMode *bool // cached result of IsOwnerApplication
 

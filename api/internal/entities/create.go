@@ -86,11 +86,11 @@ func (c *Call) reportActivation(resp *wire.Response, created []entity.Entity) er
 	if activated, _ := jsontext.Find(created[0].JSON, "activated"); string(activated.Value) != "false" {
 		return nil
 	}
-	visible, err := c.WithoutHidden(created)
+	list, err := c.Written(created)
 	if err != nil {
 		return err
 	}
-	if _, found := jsontext.Find(visible[0].JSON, "activated"); !found {
+	if _, found := jsontext.Find(list[0].Content().JSON, "activated"); !found {
 		resp.Field("activationRequired", true)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/index"
@@ -249,82 +250,51 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	if err := x.lookUp(); err != nil {
 		return dst, false, err
 	}
-	row, visible, exists, err := x.c.LocateRow(x.v, typ, &command.Target{ID: id})
+	e, col, exists, err := x.c.locate(x.v, typ, &command.Target{ID: id}, x.c.Viewer())
 	if err == nil && exists { // A hidden entity also takes time to load.
-		err = x.c.Req.Compute(len(row.Entity.JSON), func() error { return nil })
+		err = x.c.Req.Compute(len(e.JSON), func() error { return nil })
 	}
 	if err != nil || !exists {
 		return dst, false, err
 	}
-	permitted := x.c.Req.Access.Everything() || x.c.MayGet(typ, &row.Entity)
-	switch {
-	case x.c.Req.Access.Everything():
-	case typ.Grantee == schema.User && (!permitted || !x.c.IsCaller(typ, id)):
-		permitted, err = true, x.reduceToProfile(&row)
-	case typ.Grantee == schema.Group && (!permitted || !visible):
-		visible, err = x.isTeamMember(id)
-		permitted = visible
-	}
-	if err = cmp.Or(err, x.c.Req.Access.Err()); err != nil || !visible || !permitted {
-		return dst, false, err
-	}
-	text, err := x.appendRow(dst, step, &row)
+	row := &query.Row{Collection: col, Entity: e, Distance: query.NoDistance}
+	text, err := x.appendRow(dst, step, row, (*visible.Filter).Referenced)
 	if err != nil {
 		return dst, false, err
 	}
-	return text, true, nil
+	return text, len(text) > len(dst), nil
 }
 
-func (x *expander) reduceToProfile(user *query.Row) error {
-	settings, err := storage.ReadSettings(x.v, x.c.Req.App.Number, user.Collection)
-	model.ProfileMask(&settings).Apply(&user.Entity)
-	return err
-}
-
-// isTeamMember reports whether a group is a team that the caller belongs to.
-func (x *expander) isTeamMember(group entity.ID) (bool, error) {
-	app, user := x.c.Req.App.Number, x.c.Viewer().User
-	if _, isTeam, err := storage.ReadTeam(x.v, app, group); err != nil || !isTeam || user.IsZero() {
-		return false, err
-	}
-	role, err := storage.RoleIn(x.v, app, user, group)
-	return role != "", err
-}
-
-// appendRow appends a related entity with its own expansions.
-func (x *expander) appendRow(dst []byte, step *expandStep, row *query.Row) ([]byte, error) {
+// appendRow appends a related entity with its own expansions, unless the check hides the entity.
+func (x *expander) appendRow(dst []byte, step *expandStep, row *query.Row, check Check) ([]byte, error) {
 	w := step.writer
-	shape, err := w.shape(row.Collection)
-	if err != nil {
-		return nil, err
+	e, shape, err := w.filterRow(row, check)
+	if err != nil || e.IsZero() {
+		return dst, err
 	}
-	if shape.mask != nil { // The limits must not depend on the size of hidden properties.
-		shape.mask.Apply(&row.Entity)
-		shape.mask = nil
-	}
-	size := shape.Size(&row.Entity, nil)
+	size := shape.Size(e.Content(), nil) // The limits must not depend on the size of hidden properties.
 	if err := x.take(1, size); err != nil {
 		return nil, err
 	}
 	var d wire.Details
-	if row, _, err = w.prepare(row, &shape, &d); err != nil {
+	if _, err = w.describe(&d, shape.typ, row, &e); err != nil {
 		return nil, err
 	}
 	if w.project != nil {
 		mark := w.project.Mark()
-		err = x.c.Req.Compute(len(row.Entity.JSON), func() (err error) {
-			d.Properties, err = w.project.Reduce(&row.Entity, shape.Type, func(n int) error { return x.fits(0, n) })
+		err = x.c.Req.Compute(len(e.Content().JSON), func() (err error) {
+			d.Properties, err = w.project.Reduce(&e, shape.Type, func(n int) error { return x.fits(0, n) })
 			return err
 		})
 		w.project.Reset(mark)
 	}
 	if err == nil { // Replace the estimate with the size that remains after a projection.
-		err = x.take(0, shape.Size(&row.Entity, &d)-len(d.Expand)-size)
+		err = x.take(0, shape.Size(e.Content(), &d)-len(d.Expand)-size)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return wire.AppendEntity(dst, &row.Entity, shape.Shape, &d), nil
+	return wire.AppendEntity(dst, &e, shape.Shape, &d), nil
 }
 
 // appendList appends the result of a reverseStep or a connectionStep.
@@ -352,11 +322,18 @@ func (x *expander) appendList(dst []byte, step *expandStep, source *schema.Type,
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		if dst, err = x.appendRow(dst, step, &page.Rows[i]); err != nil {
+		if dst, err = x.appendRow(dst, step, &page.Rows[i], readListed); err != nil {
 			return nil, err
 		}
 	}
 	return append(strconv.AppendBool(append(dst, `],"more":`...), len(page.Rows) > step.limit), '}'), nil
+}
+
+// readListed is the [Check] for the rows from [expander.runList], which has checked the permission
+// for the path of the step's equivalent request.
+func readListed(f *visible.Filter, row *query.Row) (visible.Entity, error) {
+	f.SetPathGrant(grantSelected)
+	return f.Read(row)
 }
 
 // runList runs the query of a step. If the caller lacks the permission, it runs the query on an
@@ -376,7 +353,7 @@ func (x *expander) runList(step *expandStep, source *schema.Type, row *query.Row
 	if err != nil {
 		return nil, err
 	}
-	if queryReq.Query = step.queryFor(row.Entity.ID); x.c.Req.Access.Everything() || x.c.mayList(typ) {
+	if queryReq.Query = step.queryFor(row.Entity.ID); x.c.Req.Access.Everything() || x.c.Reader().MayList(typ) {
 		queryReq.From, err = x.c.Source(x.v, typ)
 	}
 	if err = cmp.Or(err, x.c.Req.Access.Err(), x.c.ForType(typ).ApplyFilter(queryReq)); err != nil {

@@ -72,10 +72,10 @@ func (c *Call) ReadAuthorized(f func(v *storage.View, e *entity.Entity) error) e
 		return err
 	}
 	return c.Read(func(v *storage.View) error {
-		e, err := c.findMasked(v, &t)
+		e, err := c.findVisible(v, &t)
 		if err != nil {
 			return err
 		}
-		return f(v, e)
+		return f(v, e.Content())
 	})
 }

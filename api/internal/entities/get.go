@@ -17,7 +17,7 @@ func ServeGet(c *Call, t command.Target) (*wire.Response, error) {
 	}
 	resp := c.Req.Entities(c.Path)
 	err := c.Read(func(v *storage.View) error {
-		e, found, err := c.Find(v, &t)
+		row, found, err := c.FindRow(v, c.Type, &t)
 		if err != nil {
 			return err
 		}
@@ -25,21 +25,18 @@ func ServeGet(c *Call, t command.Target) (*wire.Response, error) {
 			return c.explainMissing(v, &t)
 		}
 		if c.Req.Method() == "GET" && c.Req.HasQuery("expand") {
-			return writeExpanded(c, v, resp, &e)
+			return writeExpanded(c, v, resp, &row)
 		}
-		rendered, err := c.maskAll(v, []entity.Entity{e})
-		if err == nil {
-			rendered, err = renderAll(c, rendered)
-		}
+		e, err := c.visibleRow(v, &row)
 		if err != nil {
 			return err
 		}
-		resp.Versioned(&e)
-		if !e.HasOut && !e.HasIn {
-			resp.Append(&rendered[0], c.Shape(), nil)
+		resp.Versioned(e.Content())
+		if !isConnected(e) {
+			resp.Append(&e, c.Shape(), nil)
 			return nil
 		}
-		return appendWithConnections(c, v, resp, rendered)
+		return appendWithConnections(c, v, resp, e)
 	})
 	if err != nil {
 		return nil, err
@@ -82,14 +79,10 @@ func (c *Call) TypeMismatchOr(id entity.ID, missing error) error {
 
 // writeExpanded adds an entity and its related entities to a response. The response has no ETag,
 // because the related entities can change while the entity does not.
-func writeExpanded(c *Call, v *storage.View, resp *wire.Response, e *entity.Entity) error {
+func writeExpanded(c *Call, v *storage.View, resp *wire.Response, row *query.Row) error {
 	writer := c.NewPageWriter(v, &query.Request{Query: wholeEntities}, resp, func(*schema.Type) string { return c.Path })
-	from, err := c.Source(v, c.Type)
-	if err == nil {
-		err = writer.Expand(c.Type)
-	}
-	if err != nil {
+	if err := writer.Expand(c.Type); err != nil {
 		return err
 	}
-	return writer.Row(&query.Row{Collection: from.ID, Entity: *e, Distance: query.NoDistance})
+	return writer.Row(row)
 }

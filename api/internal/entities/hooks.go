@@ -104,6 +104,6 @@ type Orderer interface {
 
 // Renderer changes how stored entities appear in responses.
 type Renderer interface {
-	// Render replaces each entity in list with its client-facing form.
-	Render(c *Call, list []entity.Entity) error
+	// Render replaces e with its client-facing form.
+	Render(c *Call, e *entity.Entity) error
 }

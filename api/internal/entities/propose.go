@@ -170,7 +170,8 @@ func (c *Call) ProposeStep(op command.Op, step Step) (command.Outcome, error) {
 	switch {
 	case out.Fault != nil:
 		err = redactError(c, err)
-	case err == nil:
+	case err == nil && !c.ReadsEverything():
+		c.writes.RecordOutcome(op, &out)
 		err = recordCreated(c, op, &out)
 	}
 	return out, err

@@ -358,7 +358,7 @@ func (w *conditionalWriter) writtenVersion(v *storage.View, ch *Change, version 
 	}
 	readable := len(e.JSON) > 0
 	if readable { // A retry loads the selected entities regardless of the read rule.
-		if readable, err = w.c.ForType(ch.Type).CanSee(v, ch.Collection, &e); err != nil {
+		if readable, err = w.c.Reader().CanSee(v, ch.Type, &query.Row{Collection: ch.Collection, Entity: e}); err != nil {
 			return e, err
 		}
 	}

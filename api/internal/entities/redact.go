@@ -5,122 +5,34 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/document"
-	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // The code in this file ensures that permission to write an entity cannot be used to read it (see
 // design decision 0083). If the caller lacks the get permission, a write request may not contain a
-// query, and its response omits all stored properties.
-
-// callerData is the data that the caller supplied in a write request. The response may include this
-// data even if the caller lacks the get permission. It is not recorded for administrators.
-type callerData struct {
-	// patch holds the properties that the caller sent to update existing entities.
-	patch *document.Document
-	// created has a key for each entity that the request created. The map value is normally nil. If
-	// the request is a retry and the entity has changed since the first attempt, the value holds
-	// the JSON to return instead of the entity's current properties.
-	created map[entity.ID][]byte
-	// withheld names a property that the server copied into the new entities from an entity that
-	// the caller may not read. The response omits this property. If withheld is empty, nothing is
-	// omitted.
-	withheld string
-}
+// query, and [visible.Filter.Written] omits all stored properties from its response.
 
 // ReadsEverything reports whether the response can be returned without redaction. This is true for
 // GET requests and for callers with full access.
 func (c *Call) ReadsEverything() bool { return c.Req.Method() == "GET" || c.Req.Access.Everything() }
 
-// Redact prepares entities of the call's collection for the response to a write. If the caller may
-// not read an entity and did not create it, the entity's properties are replaced with the
-// properties that the caller sent. Redact does not modify its argument.
-func (c *Call) Redact(entities []entity.Entity) ([]entity.Entity, error) {
-	if c.ReadsEverything() || c.mayList(c.Type) {
-		return entities, nil
-	}
-	entities = slices.Clone(entities)
-	for i := range entities {
-		if e := &entities[i]; !mayReturnEntity(c, c.Type, e) {
-			if err := c.RedactEntity(e); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return entities, nil
-}
-
-// mayList reports whether the caller has the permission to query a collection.
-func (c *Call) mayList(typ *schema.Type) bool {
-	return c.Req.Access.May(auth.Get, []string{typ.Collection})
-}
-
-// MayGet reports whether the caller has the get permission for an entity's own path.
-func (c *Call) MayGet(typ *schema.Type, e *entity.Entity) bool {
-	return c.Req.Access.MayAt(auth.Get, append(auth.Literal([]string{typ.Collection}), c.PathElementOf(typ, e)))
-}
-
-// MayPut is like [Call.MayGet], for the put permission.
-func (c *Call) MayPut(typ *schema.Type, e *entity.Entity) bool {
-	return c.Req.Access.Everything() || c.Req.Access.MayAt(auth.Put, append(auth.Literal([]string{typ.Collection}), c.PathElementOf(typ, e)))
-}
-
-// mayReturnEntity reports whether the response to a write may contain all properties of an entity.
-func mayReturnEntity(c *Call, typ *schema.Type, e *entity.Entity) bool {
-	replacement, created := c.sent.created[e.ID]
-	return created && replacement == nil && c.sent.withheld == "" || c.MayGet(typ, e)
-}
-
-// RedactEntity replaces an entity's properties with the properties that the caller sent, and hides
-// the entity's connections. It takes the values from the request, not from the stored entity.
-// Otherwise, a caller could learn a stored value by sending a change that the server ignores.
-func (c *Call) RedactEntity(e *entity.Entity) (err error) {
-	e.HasOut, e.HasIn = false, false
-	switch replacement, created := c.sent.created[e.ID]; {
-	case created:
-		if replacement != nil {
-			e.JSON = replacement
-		}
-		if c.sent.withheld != "" {
-			var removal jsontext.Builder
-			removal.Name(c.sent.withheld).Null()
-			e.JSON, err = new(jsontext.Merger).Merge(e.JSON, removal.Finish(), nil)
-		}
-	case c.sent.patch != nil:
-		e.JSON, err = c.sent.patch.JSON(document.ForCreate)
-	default:
-		e.JSON = []byte("{}")
-	}
-	return err
-}
-
-// CopiesFrom records that the server copies the named property of the new entities from the stored
-// entity source. If the caller may read neither source nor the new entities, the response omits
-// that property.
-func (c *Call) CopiesFrom(typ *schema.Type, source *entity.Entity, property string) {
-	if !c.mayList(typ) && !c.MayGet(typ, source) {
-		c.sent.withheld = property
-	}
-}
-
 // Echo adds a property to the redacted entities in the response, as if the caller had sent it. The
 // value must be derived only from the request, not from stored data.
 func (c *Call) Echo(name string, value []byte) {
-	if c.sent.patch == nil {
-		c.sent.patch = &document.Document{}
+	if c.sentPatch == nil {
+		c.SetSentPatch(&document.Document{})
 	}
-	c.sent.patch.SetAs(name, value)
+	c.sentPatch.SetAs(name, value)
 }
 
 // recordCreated records the entities that a successful command has created.
 func recordCreated(c *Call, op command.Op, out *command.Outcome) error {
-	if c.ReadsEverything() || len(out.Entities) == 0 {
+	if len(out.Entities) == 0 {
 		return nil
 	}
 	switch op := command.Main(op).(type) {
@@ -155,7 +67,7 @@ func recordUpserted(c *Call, rules *command.Rules, create *command.NewEntity, ou
 	// Let the response include all properties of the new entity. This is safe even on a retry,
 	// because the saved result of the first attempt contains the data that the caller sent, not the
 	// entity's current state.
-	c.sent.addCreated(out.Entities[0].ID, nil)
+	c.writes.RecordCreated(out.Entities[0].ID, nil)
 	return nil
 }
 
@@ -172,7 +84,7 @@ func recordItems(c *Call, op *command.CreateEntities, out *command.Outcome) erro
 		}
 		item, e := &op.Items[i], &rest[0]
 		if rest = rest[1:]; item.ID == e.ID {
-			c.sent.addCreated(e.ID, nil)
+			c.writes.RecordCreated(e.ID, nil)
 		} else if err := recordReplayed(c, op.Rules.Collection, e, item.JSON); err != nil { // Each attempt generates new UUIDs, so a different UUID means that an earlier attempt of the request created the entity.
 			return err
 		}
@@ -195,26 +107,19 @@ func recordReplayed(c *Call, collection string, e *entity.Entity, sent []byte) e
 		case err != nil:
 			return err
 		case found && current.Rev == e.Rev:
-			c.sent.addCreated(e.ID, nil)
+			c.writes.RecordCreated(e.ID, nil)
 		case sent != nil:
-			c.sent.addCreated(e.ID, sent)
+			c.writes.RecordCreated(e.ID, sent)
 		}
 		return nil
 	})
-}
-
-func (s *callerData) addCreated(id entity.ID, replacement []byte) {
-	if s.created == nil {
-		s.created = map[entity.ID][]byte{}
-	}
-	s.created[id] = replacement
 }
 
 // AuthorizeQuery returns an Unauthorized error if the request is a write and the caller may not
 // query the call's collection. Without this check, the effects of the write would reveal which
 // entities match the query.
 func (c *Call) AuthorizeQuery() error {
-	if c.ReadsEverything() || c.mayList(c.Type) {
+	if c.ReadsEverything() || c.Reader().MayList(c.Type) {
 		return nil
 	}
 	return c.Req.Access.DenialError()
@@ -232,7 +137,7 @@ func (c *Call) AsGet(n int) *Call {
 
 // mayReadTarget reports whether the caller may read the entity identified by the path.
 func mayReadTarget(c *Call) (bool, error) {
-	if c.Req.Access.Everything() || c.targetsCaller() || c.mayList(c.Type) {
+	if c.Req.Access.Everything() || c.targetsCaller() || c.Reader().MayList(c.Type) {
 		return true, nil
 	}
 	return c.Permitted(auth.Get)
@@ -297,12 +202,8 @@ func authorizeBlindAdd(c *Call, add []command.Addend) error {
 	return nil
 }
 
-// MayReturn reports whether the response to this request may contain all properties of an entity.
-// It considers only permissions for the entity and its collection, not for any connection through
-// which the request reached the entity.
-func (c *Call) MayReturn(typ *schema.Type, e *entity.Entity) bool {
-	return c.ReadsEverything() || mayReturnEntity(c, typ, e) || c.mayList(typ)
+// SetSentPatch records the properties that the caller sent, for use in redacted entities.
+func (c *Call) SetSentPatch(patch *document.Document) {
+	c.sentPatch = patch
+	c.writes.Patch = func() ([]byte, error) { return patch.JSON(document.ForCreate) }
 }
-
-// SetSentPatch records the properties that the caller sent, for use by [Call.RedactEntity].
-func (c *Call) SetSentPatch(patch *document.Document) { c.sent.patch = patch }

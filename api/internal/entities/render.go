@@ -5,10 +5,10 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/projection"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -26,38 +26,26 @@ func (h *Handlers) shapeOf(typ *schema.Type, path string) *wire.Shape {
 // Respond returns a response that contains the entities that a command modified.
 func (c *Call) Respond(entities []entity.Entity) (*wire.Response, error) {
 	resp := c.Req.Entities(c.Path)
-	entities, err := c.WithoutHidden(entities)
-	if err == nil {
-		entities, err = renderAll(c, entities)
-	}
+	list, err := c.Written(entities)
 	if err != nil {
 		return nil, err
 	}
-	connected := func(e entity.Entity) bool { return e.HasOut || e.HasIn }
-	if c.Req.Method() == "DELETE" || !slices.ContainsFunc(entities, connected) {
+	if c.Req.Method() == "DELETE" || !slices.ContainsFunc(list, isConnected) {
 		shape := c.Shape()
-		for i := range entities {
-			resp.Append(&entities[i], shape, nil)
+		for i := range list {
+			resp.Append(&list[i], shape, nil)
 		}
 		return resp, nil
 	}
-	err = c.Read(func(v *storage.View) error { return appendWithConnections(c, v, resp, entities) })
+	err = c.Read(func(v *storage.View) error { return appendWithConnections(c, v, resp, list...) })
 	return resp, err
 }
 
-// renderAll converts stored entities of the call's collection to the form that the caller may see.
-func renderAll(c *Call, entities []entity.Entity) ([]entity.Entity, error) {
-	if hook, ok := c.Kind.Hooks.(Renderer); ok {
-		if err := hook.Render(c, entities); err != nil {
-			return nil, err
-		}
-	}
-	return c.Redact(entities)
-}
+func isConnected(e visible.Entity) bool { return e.Content().HasOut || e.Content().HasIn }
 
 // appendWithConnections adds entities of the call's collection to a response, including their
 // connection metadata.
-func appendWithConnections(c *Call, v *storage.View, resp *wire.Response, entities []entity.Entity) error {
+func appendWithConnections(c *Call, v *storage.View, resp *wire.Response, entities ...visible.Entity) error {
 	id, _, err := storage.ReadCollectionID(v, c.Req.App.Number, c.Type.Collection)
 	if err != nil {
 		return err
@@ -67,7 +55,7 @@ func appendWithConnections(c *Call, v *storage.View, resp *wire.Response, entiti
 	shape := c.Shape()
 	for i := range entities {
 		var d wire.Details
-		if _, err := s.verbs(&d, id, &entities[i]); err != nil {
+		if _, err := s.verbs(&d, id, entities[i].Content()); err != nil {
 			return err
 		}
 		resp.Append(&entities[i], shape, &d)
@@ -139,9 +127,9 @@ func connectionDirections(c *Call) (out, in bool) {
 // collectionFormat describes how the entities of one collection are rendered.
 type collectionFormat struct {
 	*wire.Shape
-	typ      *schema.Type
-	renderer Renderer    // nil if the collection has no Renderer hook
-	mask     *model.Mask // nil if the caller can read all properties
+	typ    *schema.Type
+	kind   *Kind
+	filter *visible.Filter
 }
 
 func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
@@ -154,12 +142,11 @@ func (s *PageWriter) shape(id entity.CollectionID) (collectionFormat, error) {
 	} else if own != nil {
 		typ = own
 	}
-	renderer, _ := s.c.h.kindOf(typ).Hooks.(Renderer)
-	mask, err := s.c.Viewer().MaskIn(s.v, s.c.Req.App.Number, id)
+	filter, err := s.c.filter(s.v, typ, id)
 	if err != nil {
 		return collectionFormat{}, err
 	}
-	shape := collectionFormat{s.c.h.shapeOf(typ, s.path(typ)), typ, renderer, mask}
+	shape := collectionFormat{s.c.h.shapeOf(typ, s.path(typ)), typ, s.c.h.kindOf(typ), filter}
 	s.shapes[id] = shape
 	return shape, nil
 }
@@ -207,18 +194,35 @@ func (s *PageWriter) reserve(n int) error {
 	return err
 }
 
-// Row adds an entity to the response. If it fails for lack of memory, the response is unchanged and
-// [PageWriter.OutOfMemory] reports true.
-func (s *PageWriter) Row(row *query.Row) error {
-	shape, err := s.shape(row.Collection)
-	if err != nil {
+// Row adds an entity to the response, if the caller may read it. If it fails for lack of memory,
+// the response is unchanged and [PageWriter.OutOfMemory] reports true.
+func (s *PageWriter) Row(row *query.Row) error { return s.RowWith(row, (*visible.Filter).Read) }
+
+// A Check is a method of [visible.Filter], such as Read or Written.
+type Check func(*visible.Filter, *query.Row) (visible.Entity, error)
+
+// filterRow returns the visible part of a row, and the format of its collection.
+func (s *PageWriter) filterRow(row *query.Row, check Check) (e visible.Entity, shape collectionFormat, err error) {
+	if shape, err = s.shape(row.Collection); err != nil {
+		return e, shape, err
+	}
+	if row, err = s.c.render(shape.kind, row); err == nil {
+		e, err = check(shape.filter, row)
+	}
+	return e, shape, err
+}
+
+// RowWith is like [PageWriter.Row], but applies the given check instead of [visible.Filter.Read].
+func (s *PageWriter) RowWith(row *query.Row, check Check) error {
+	e, shape, err := s.filterRow(row, check)
+	if err != nil || e.IsZero() {
 		return err
 	}
 	if s.expander != nil {
-		s.expander.startRow(len(row.Entity.JSON))
+		s.expander.startRow(len(e.Content().JSON))
 	}
 	var d wire.Details
-	row, detailed, err := s.prepare(row, &shape, &d)
+	detailed, err := s.describe(&d, shape.typ, row, &e)
 	if err != nil {
 		s.denied = s.expander != nil && s.expander.full
 		return err
@@ -229,36 +233,23 @@ func (s *PageWriter) Row(row *query.Row) error {
 	}
 	switch {
 	case s.project != nil:
-		err = s.reduce(&row.Entity, shape.Shape, details)
+		err = s.reduce(&e, shape.Shape, details)
 	// Only a GET reserves memory here. A write request reserves it before modifying any data, so
 	// that it cannot run out of memory afterward.
 	case s.c.Req.Method() == "GET":
-		err = s.reserve(shape.Size(&row.Entity, details))
+		err = s.reserve(shape.Size(e.Content(), details))
 	}
 	if err == nil {
-		s.resp.Append(&row.Entity, shape.Shape, details)
+		s.resp.Append(&e, shape.Shape, details)
 	}
 	return err
 }
 
-// prepare returns a row in the form that the caller may see, and stores its metadata in d. It
-// reports whether d is not empty.
-func (s *PageWriter) prepare(row *query.Row, shape *collectionFormat, d *wire.Details) (_ *query.Row, detailed bool, err error) {
-	if shape.mask != nil {
-		masked := *row
-		shape.mask.Apply(&masked.Entity)
-		row = &masked
-	}
-	if shape.renderer != nil {
-		rendered := []entity.Entity{row.Entity}
-		if err := shape.renderer.Render(s.c, rendered); err != nil {
-			return nil, false, err
-		}
-		row = &query.Row{Collection: row.Collection, Entity: rendered[0], Distance: row.Distance, Eseq: row.Eseq}
-	}
-	detailed, err = s.verbs(d, row.Collection, &row.Entity)
-	if err != nil {
-		return nil, false, err
+// describe stores the metadata of a row, whose visible part is e, in d. It reports whether d is not
+// empty.
+func (s *PageWriter) describe(d *wire.Details, typ *schema.Type, row *query.Row, e *visible.Entity) (detailed bool, err error) {
+	if detailed, err = s.verbs(d, row.Collection, e.Content()); err != nil {
+		return false, err
 	}
 	if s.near && row.Distance != query.NoDistance {
 		meters := float64(row.Distance) / 1000
@@ -268,21 +259,21 @@ func (s *PageWriter) prepare(row *query.Row, shape *collectionFormat, d *wire.De
 		d.Cursor, detailed = row.Cursor, true
 	}
 	if len(s.steps) > 0 {
-		d.Expand, err = s.expander.expand(s.steps, shape.typ, row)
+		d.Expand, err = s.expander.expand(s.steps, typ, &query.Row{Collection: row.Collection, Entity: *e.Content()})
 	}
-	return row, detailed || d.Expand != nil, err
+	return detailed || d.Expand != nil, err
 }
 
 // reduce removes from an entity all properties that the query does not select, and reserves memory
 // for the result.
-func (s *PageWriter) reduce(e *entity.Entity, shape *wire.Shape, d *wire.Details) error {
+func (s *PageWriter) reduce(e *visible.Entity, shape *wire.Shape, d *wire.Details) error {
 	mark := s.project.Mark()
-	err := s.c.Req.Compute(len(e.JSON), func() (err error) {
+	err := s.c.Req.Compute(len(e.Content().JSON), func() (err error) {
 		d.Properties, err = s.project.Reduce(e, shape.Type, s.reserve)
 		return err
 	})
 	if err == nil {
-		err = s.reserve(shape.Size(e, d) + s.project.Size())
+		err = s.reserve(shape.Size(e.Content(), d) + s.project.Size())
 	}
 	if err != nil {
 		s.project.Reset(mark)

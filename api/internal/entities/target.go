@@ -3,7 +3,6 @@ package entities
 import (
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -64,50 +63,19 @@ func (c *Call) IsMe(segment string) bool {
 	return c.Type.Grantee == schema.User && c.direct == nil && strings.EqualFold(segment, "me")
 }
 
-// Viewer returns the identity of the caller for evaluating read rules.
-func (c *Call) Viewer() query.Viewer {
-	return ViewerOf(c.Req.Principal, &c.Req.Access, c.Req.App.ID)
-}
-
-// ViewerOf returns the identity of a principal for evaluating read rules in an application.
-func ViewerOf(p *auth.Principal, access *auth.Access, app entity.ID) query.Viewer {
-	switch {
-	case access.Everything():
-		return query.Unrestricted
-	case p.Kind == auth.AppUser && p.App == app:
-		return query.Viewer{User: p.ID}
-	}
-	return query.Viewer{}
-}
-
-// CanSee reports whether the read rule lets the caller see a stored entity of the call's
-// collection. Users can always see themselves.
-func (c *Call) CanSee(v *storage.View, col entity.CollectionID, e *entity.Entity) (bool, error) {
-	if c.IsCaller(c.Type, e.ID) {
-		return true, nil
-	}
-	return c.Viewer().CanRead(v, c.Req.App.Number, col, e)
-}
-
 // Find reads the entity identified by t. It returns false if the entity does not exist or the read
 // rule hides it. Handlers must not read entities in ways that bypass the read rule.
 func (c *Call) Find(v *storage.View, t *command.Target) (entity.Entity, bool, error) {
-	e, col, found, err := c.locate(v, t, c.Viewer())
-	if err == nil && found {
-		found, err = c.CanSee(v, col, &e)
-	}
-	if err != nil || !found {
-		return entity.Entity{}, false, err
-	}
-	return e, true, nil
+	row, found, err := c.FindRow(v, c.Type, t)
+	return row.Entity, found, err
 }
 
-// locate is like [Call.Find], but ignores the read rule. The result must not be returned to the
+// locate is like [Call.FindRow], but ignores the read rule. The result must not be returned to the
 // client without a further check.
 // A name resolves as it does for the given viewer.
-func (c *Call) locate(v *storage.View, t *command.Target, viewer query.Viewer) (e entity.Entity, col entity.CollectionID, found bool, err error) {
+func (c *Call) locate(v *storage.View, typ *schema.Type, t *command.Target, viewer query.Viewer) (e entity.Entity, col entity.CollectionID, found bool, err error) {
 	app := c.Req.App.Number
-	col, found, err = storage.ReadCollectionID(v, app, c.Type.Collection)
+	col, found, err = storage.ReadCollectionID(v, app, typ.Collection)
 	if err != nil || !found {
 		return e, col, false, err
 	}
@@ -127,7 +95,7 @@ func (c *Call) locate(v *storage.View, t *command.Target, viewer query.Viewer) (
 // if the caller may not read that entity. The response must reveal only that the value is in use.
 func (c *Call) LookupUnique(property, value string) (id entity.ID, taken bool, err error) {
 	err = c.Read(func(v *storage.View) error {
-		e, _, found, err := c.locate(v, &command.Target{Aliases: []command.Alias{{Property: property, Value: value}}}, query.Unrestricted)
+		e, _, found, err := c.locate(v, c.Type, &command.Target{Aliases: []command.Alias{{Property: property, Value: value}}}, query.Unrestricted)
 		id, taken = e.ID, found
 		return err
 	})
@@ -198,11 +166,10 @@ func (c *Call) LocateRow(v *storage.View, typ *schema.Type, t *command.Target) (
 			return row, false, false, err
 		}
 	}
-	of := c.ForType(typ)
-	if row.Entity, row.Collection, found, err = of.locate(v, t, c.Viewer()); err != nil || !found {
+	if row.Entity, row.Collection, found, err = c.locate(v, typ, t, c.Viewer()); err != nil || !found {
 		return row, false, false, err
 	}
-	visible, err = of.CanSee(v, row.Collection, &row.Entity)
+	visible, err = c.Reader().CanSee(v, typ, &row)
 	return row, visible, err == nil, err
 }
 

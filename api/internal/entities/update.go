@@ -83,10 +83,10 @@ func (c *Call) PreparePatch(doc *document.Document, t *command.Target) error {
 		}
 	}
 	if !c.ReadsEverything() {
-		c.sent.patch = &document.Document{Properties: slices.Clone(doc.Properties[:n])}
+		c.SetSentPatch(&document.Document{Properties: slices.Clone(doc.Properties[:n])})
 		if hook, ok := c.Kind.Hooks.(Deriver); ok {
 			for _, property := range hook.DerivedProperties() {
-				c.sent.patch.Remove(property)
+				c.sentPatch.Remove(property)
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
@@ -140,9 +141,13 @@ func (h *Handlers) feed(c *route.Call, action, path string, viewer entity.ID) (*
 		if err != nil {
 			return err
 		}
+		scope, err := query.NewScope(v, request.App, request.From, nil, request.For)
+		if err != nil {
+			return err
+		}
 		cursor = p.Cursor
 		for i := range p.Rows {
-			rendered, err := renderActivity(&p.Rows[i].Entity, path)
+			rendered, err := renderActivity(scope, p.Rows[i], path)
 			if err != nil {
 				return err
 			}
@@ -161,17 +166,18 @@ func (h *Handlers) feed(c *route.Call, action, path string, viewer entity.ID) (*
 }
 
 // renderActivity returns the JSON representation of an activity, without its audience.
-func renderActivity(e *entity.Entity, path string) (json.RawMessage, error) {
+func renderActivity(scope *query.Scope, row query.Row, path string) (json.RawMessage, error) {
+	e := row.Entity
 	if !json.Valid(e.JSON) {
 		return nil, fault.New(fault.Corrupt, "activity %s is not valid JSON", e.ID)
 	}
-	rendered := *e
 	var b jsontext.Builder
 	for name, value := range jsontext.Value(e.JSON).Members() {
 		if name != audience {
 			b.Name(name).Raw(jsontext.AppendValue(nil, value))
 		}
 	}
-	rendered.JSON = b.Finish()
-	return wire.AppendEntity(nil, &rendered, &wire.Shape{Type: "activity", Path: path}, nil), nil
+	row.Entity.JSON = b.Finish()
+	activity, err := visible.InScope(scope, &row)
+	return wire.AppendEntity(nil, &activity, &wire.Shape{Type: "activity", Path: path}, nil), err
 }

@@ -174,10 +174,6 @@ func (g guarded) DenyUpdate() error { return g.DenyCreate() }
 
 type notificationHooks struct{ guarded }
 
-func (notificationHooks) Render(c *entities.Call, list []entity.Entity) error {
-	return renderExpired(c, list)
-}
-
 type deviceHooks struct{ *router }
 
 func (h deviceHooks) BeforeCreate(c *entities.Call, doc *document.Document, _ *command.NewEntity) error {

@@ -336,30 +336,25 @@ func (c *call) deleteNotifications(p *entities.Params) (*wire.Response, error) {
 	return c.Respond(removed)
 }
 
-// renderExpired updates the "state" property of any notifications that have expired since they were
-// last written.
-func renderExpired(c *entities.Call, entities []entity.Entity) error {
-	for i := range entities {
-		e := &entities[i]
-		f, err := entity.ReadNotificationProperties(e.JSON)
-		if err != nil {
-			return err
-		}
-		state := entity.NotificationState(f, c.Now())
-		if stored, ok := jsontext.FindText(e.JSON, "state"); state != entity.NotificationExpired || ok && stored == state {
-			continue
-		}
-		doc := &document.Document{}
-		for m := range jsontext.Members(e.JSON) {
-			name := m.Name()
-			if keys.SameFold(name, "state") {
-				m.Value = jsontext.AppendString(nil, state)
-			}
-			doc.Set(name, m.Key, m.Value)
-		}
-		if e.JSON, err = doc.JSON(document.ForUpdate); err != nil {
-			return err
-		}
+// Render implements [entities.Renderer]. It updates the "state" property of a notification that has
+// expired since it was last written.
+func (notificationHooks) Render(c *entities.Call, e *entity.Entity) error {
+	f, err := entity.ReadNotificationProperties(e.JSON)
+	if err != nil {
+		return err
 	}
-	return nil
+	state := entity.NotificationState(f, c.Now())
+	if stored, ok := jsontext.FindText(e.JSON, "state"); state != entity.NotificationExpired || ok && stored == state {
+		return nil
+	}
+	doc := &document.Document{}
+	for m := range jsontext.Members(e.JSON) {
+		name := m.Name()
+		if keys.SameFold(name, "state") {
+			m.Value = jsontext.AppendString(nil, state)
+		}
+		doc.Set(name, m.Key, m.Value)
+	}
+	e.JSON, err = doc.JSON(document.ForUpdate)
+	return err
 }

@@ -377,19 +377,13 @@ func (c *call) store(items []newNotification, path string) (*wire.Response, erro
 		}
 		created = append(created, out.Entities...)
 	}
-	created, err := c.Redact(created)
+	list, err := c.Written(created)
 	if err != nil {
 		return nil, err
 	}
-	return c.notificationsResponse(path, created), nil
-}
-
-// notificationsResponse returns a response that lists the given notifications under path.
-func (c *call) notificationsResponse(path string, entities []entity.Entity) *wire.Response {
-	resp := c.Req.Entities(path)
-	shape := c.Shape()
-	for i := range entities {
-		resp.Append(&entities[i], shape, nil)
+	resp, shape := c.Req.Entities(path), c.Shape()
+	for i := range list {
+		resp.Append(&list[i], shape, nil)
 	}
-	return resp
+	return resp, nil
 }

@@ -84,7 +84,7 @@ func (c *call) authorizeDeviceList(v *storage.View, named bool, ids []entity.ID,
 	if !found {
 		return entities.NotFound()
 	}
-	segments := append(auth.Literal([]string{deviceCollection}), c.PathElementOf(typ, &e))
+	segments := append(auth.Literal([]string{deviceCollection}), c.Reader().PathElementOf(typ, &e))
 	return c.Req.Access.CheckAt(auth.Get, append(segments, auth.Literal([]string{word})...)...)
 }
 

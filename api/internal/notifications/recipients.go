@@ -266,8 +266,9 @@ func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner
 	if err != nil || !found {
 		return true, err
 	}
+	row := &query.Row{Collection: col, Entity: e}
 	if w.by.User != e.ID || typ.Grantee != schema.User { // Users can always see their own entity.
-		if sees, err := w.by.CanRead(w.v, w.app, col, &e); err != nil || !sees {
+		if sees, err := w.by.Admit(w.v, w.app, row); err != nil || !sees {
 			return true, err
 		}
 	}
@@ -276,7 +277,7 @@ func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner
 			return true, err
 		}
 	}
-	return w.visit(i, col, &query.Row{Entity: e})
+	return w.visit(i, col, row)
 }
 
 // page reads the current page of the entities that step i of the recipient path selects. If the

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query/ql"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
@@ -106,12 +106,12 @@ func (n *node) child(m jsontext.Member) *node {
 //
 // Before Reduce allocates memory, it calls reserve with the combined size of the list and the
 // object. If reserve fails, Reduce returns that error and leaves the list unchanged.
-func (p *Projection) Reduce(e *entity.Entity, typ string, reserve func(n int) error) ([]byte, error) {
+func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) error) ([]byte, error) {
 	for _, v := range p.values {
 		*v = value{}
 	}
 	p.opened, p.copied, p.reserve, p.err = 0, 0, reserve, nil
-	whole := wire.AppendSystem(make([]byte, 0, len(e.JSON)+len(typ)+128), e, typ)
+	whole := wire.AppendSystem(make([]byte, 0, len(e.Content().JSON)+len(typ)+128), e.Content(), typ)
 	if p.collect(whole, &p.paths); p.err != nil {
 		return nil, p.err
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
+	"github.com/trellisdb/trellis/api/internal/visible/visibletest"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -24,7 +25,7 @@ func TestProjection(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := Of(q)
-		if got, _ := p.Reduce(&e, "book", unlimited); string(got) != want[0] || string(p.list[1:]) != want[1] {
+		if got, _ := p.Reduce(visibletest.Whole(t, e), "book", unlimited); string(got) != want[0] || string(p.list[1:]) != want[1] {
 			t.Errorf("%s: %s and %s, want %s and %s", text, got, p.list, want[0], want[1])
 		}
 	}
@@ -41,7 +42,7 @@ func TestPathsThroughArraysKeepTheirShape(t *testing.T) {
 		`{"a":[{"c":1}],"a.b":2}`:                                  `[2]`,
 	} {
 		p := Of(&ql.Query{Columns: []ql.Column{{Property: "a.b"}}})
-		if _, err := p.Reduce(&entity.Entity{JSON: []byte(object)}, "book", unlimited); err != nil || string(p.list[1:]) != want {
+		if _, err := p.Reduce(visibletest.Whole(t, entity.Entity{JSON: []byte(object)}), "book", unlimited); err != nil || string(p.list[1:]) != want {
 			t.Errorf("%s: got %s, %v; want %s", object, p.list[1:], err, want)
 		}
 	}
@@ -62,7 +63,7 @@ func FuzzProjection(f *testing.F) {
 		}
 		e := entity.Entity{JSON: []byte(object)}
 		reserved := 0
-		got, _ := p.Reduce(&e, "book", func(n int) error { reserved = n; return nil })
+		got, _ := p.Reduce(visibletest.Whole(t, e), "book", func(n int) error { reserved = n; return nil })
 		if !json.Valid(got) {
 			t.Errorf("%s of %s: %s", text, object, got)
 		}

@@ -213,7 +213,7 @@ func permissionsIn(body []byte) (permissions []string, err error) {
 
 // mayGrant returns an error unless the caller itself holds the permission p that it wants to grant.
 func mayGrant(c *entities.Call, o *connections.Owner, p *auth.Permission) error {
-	if c.Req.Access.CanGrant(p, c.IsCaller(o.Type(), o.ID())) {
+	if c.Req.Access.CanGrant(p, c.Reader().IsCaller(o.Type(), o.ID())) {
 		return nil
 	}
 	return cmp.Or(c.Req.Access.Err(), error(fault.New(fault.Unauthorized, "caller must hold the permission %s in order to grant it", p)))

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -51,8 +52,8 @@ func (c *call) visibleName(v *storage.View, t *team) (string, error) {
 // profileName returns the caller's name, or "" if other users cannot see it or the caller is an
 // administrator.
 func (c *call) profileName(v *storage.View) (string, error) {
-	mask, err := c.profileMask(v)
-	if err != nil || c.user.IsZero() || mask.Hides("name") {
+	settings, _, err := storage.SettingsByName(v, c.app, schema.User.Type().Collection)
+	if err != nil || c.user.IsZero() || model.ProfileMask(&settings).Hides("name") {
 		return "", err
 	}
 	user, _, err := c.ForType(schema.User.Type()).Find(v, &command.Target{ID: c.user})

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -59,7 +60,7 @@ func (l *LiveList) Read(v *storage.View, app entity.AppID, user entity.ID, charg
 			return true, charge(size, len(array))
 		})
 	}
-	if err := l.write(v, &reader{app, user}, listWriter{array.add, array.addJSON, scan}); err != nil {
+	if err := l.write(v, newReader(visible.User(app, user)), listWriter{array.add, array.addJSON, scan}); err != nil {
 		return nil, err
 	}
 	return append(array, ']'), nil
@@ -89,8 +90,10 @@ func (l *LiveList) write(v *storage.View, c *reader, out listWriter) error {
 // jsonArray is a JSON array without its closing bracket.
 type jsonArray []byte
 
-func (a *jsonArray) add(e *entity.Entity, shape *wire.Shape, role string) {
-	a.addJSON(wire.AppendEntity(nil, e, shape, &wire.Details{Role: role}))
+func (a *jsonArray) add(e *visible.Entity, shape *wire.Shape, role string) {
+	if !e.IsZero() {
+		a.addJSON(wire.AppendEntity(nil, e, shape, &wire.Details{Role: role}))
+	}
 }
 
 func (a *jsonArray) addJSON(text []byte) {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -22,7 +22,7 @@ type visitor func(key, value []byte) (size int, err error)
 
 // listWriter builds either one page of a response or a complete [LiveList].
 type listWriter struct {
-	add     func(e *entity.Entity, shape *wire.Shape, role string)
+	add     func(e *visible.Entity, shape *wire.Shape, role string)
 	addJSON func(text []byte)
 	scan    func(v *storage.View, lower, upper []byte, visit visitor) error
 }
@@ -30,7 +30,7 @@ type listWriter struct {
 // pageOf returns a writer that adds the requested page to resp.
 func (c *call) pageOf(resp *wire.Response) listWriter {
 	return listWriter{
-		add: func(e *entity.Entity, shape *wire.Shape, role string) {
+		add: func(e *visible.Entity, shape *wire.Shape, role string) {
 			resp.Append(e, shape, &wire.Details{Role: role})
 		},
 		addJSON: func(text []byte) { resp.AppendRaw(text) },

@@ -8,6 +8,7 @@ package teams
 import (
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -109,15 +110,18 @@ type call struct {
 
 // reader reads the teams of an application on behalf of a caller.
 type reader struct {
-	app  entity.AppID
-	user entity.ID // zero if the caller is an administrator
+	app    entity.AppID
+	user   entity.ID // zero if the caller is an administrator
+	caller visible.Reader
 }
+
+func newReader(caller visible.Reader) *reader { return &reader{caller.App, caller.User, caller} }
 
 // handle adapts a handler to a route.
 func (h *Handlers) handle(serve func(*call) (*wire.Response, error)) route.Handler {
 	return func(c *route.Call) (*wire.Response, error) {
 		groups := h.data.NewCall(c.Req).ForType(schema.Group.Type())
-		return serve(&call{Call: groups, mailer: h.mailer, reader: reader{c.Req.App.Number, entities.CallerOf(c.Req).User}})
+		return serve(&call{Call: groups, mailer: h.mailer, reader: *newReader(groups.Reader())})
 	}
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/roles"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -21,8 +21,6 @@ import (
 
 // maxName is the maximum length of a team's name, in characters.
 const maxName = 100
-
-func teamShape() *wire.Shape { return &wire.Shape{Type: "group", Path: "/_teams"} }
 
 // pathOf returns the group path of a team.
 func pathOf(id entity.ID) string { return "team-" + strings.ReplaceAll(id.String(), "-", "") }
@@ -129,28 +127,33 @@ func (c *call) writeTeam(op command.Op, role string) (*wire.Response, error) {
 }
 
 func (c *call) respondTeams(list []entity.Entity, role string) (*wire.Response, error) {
-	list, err := c.WithoutHidden(list)
-	if err != nil {
-		return nil, err
-	}
 	if c.user.IsZero() {
 		role = ""
 	}
 	resp := c.Req.Entities("/_teams")
-	for i := range list {
-		resp.Append(&list[i], teamShape(), &wire.Details{Role: role})
-	}
-	return resp, nil
+	return resp, c.FilterAfterWrite(func(groups *visible.Filter) (err error) {
+		for i := 0; i < len(list) && err == nil; i++ {
+			err = addTeam(c.pageOf(resp), groups, &list[i], role)
+		}
+		return err
+	})
+}
+
+// addTeam adds the visible part of a team to a list, together with the caller's role.
+func addTeam(out listWriter, groups *visible.Filter, team *entity.Entity, role string) error {
+	e, err := groups.Team(team)
+	out.add(&e, &wire.Shape{Type: "group", Path: "/_teams"}, role)
+	return err
 }
 
 func (c *call) getTeam() (*wire.Response, error) {
 	resp := c.Req.Entities("/_teams")
 	return resp, c.withTeam(false, func(v *storage.View, t *team, _ *entity.TeamSettings) error {
-		mask, err := c.MaskIn(v)
-		if mask.Apply(&t.Entity); err == nil {
-			resp.Append(&t.Entity, teamShape(), &wire.Details{Role: t.role})
+		groups, err := c.caller.Filter(v, c.Type)
+		if err != nil {
+			return err
 		}
-		return err
+		return addTeam(c.pageOf(resp), groups, &t.Entity, t.role)
 	})
 }
 
@@ -166,23 +169,16 @@ func (c *call) listTeams() (*wire.Response, error) {
 
 // writeTeams lists the caller's teams, or all teams for an administrator.
 func (c *reader) writeTeams(v *storage.View, out listWriter) error {
-	settings, _, err := storage.SettingsByName(v, c.app, schema.Group.Type().Collection)
+	groups, err := c.caller.Filter(v, schema.Group.Type())
 	if err != nil {
 		return err
 	}
-	var mask *model.Mask
-	if !c.user.IsZero() {
-		mask = model.MaskOf(&settings, c.user)
-	}
-	shape := teamShape()
 	add := func(id entity.ID) (int, error) {
 		t, ok, err := c.readTeam(v, id)
-		size := len(t.JSON)
 		if ok {
-			mask.Apply(&t.Entity)
-			out.add(&t.Entity, shape, t.role)
+			err = addTeam(out, groups, &t.Entity, t.role)
 		}
-		return size, err
+		return len(t.JSON), err
 	}
 	if c.user.IsZero() {
 		lower, upper := keys.ModelRange(v.Partition(), c.app, keys.ModelTeam)
@@ -215,15 +211,6 @@ func (c *reader) writeMemberships(v *storage.View, out listWriter, near entity.E
 	})
 }
 
-// profileMask returns the mask that reduces a member to a profile. It is nil for administrators.
-func (c *reader) profileMask(v *storage.View) (*model.Mask, error) {
-	if c.user.IsZero() {
-		return nil, nil
-	}
-	settings, _, err := storage.SettingsByName(v, c.app, schema.User.Type().Collection)
-	return model.ProfileMask(&settings), err
-}
-
 func memberShape(team entity.ID) *wire.Shape {
 	return &wire.Shape{Type: "user", Path: "/_teams/" + team.String() + "/members"}
 }
@@ -236,19 +223,25 @@ func (c *call) listMembers() (resp *wire.Response, err error) {
 	return resp, err
 }
 
-// writeMembers lists the members of a team. It does not authorize the caller.
+// writeMembers lists the members of a team.
 func (c *reader) writeMembers(v *storage.View, out listWriter, t *team) error {
-	mask, err := c.profileMask(v)
+	users, err := c.caller.Filter(v, schema.User.Type())
+	if err != nil {
+		return err
+	}
+	profileOf, err := users.Members(t.ID)
 	if err != nil {
 		return err
 	}
 	shape := memberShape(t.ID)
 	return c.writeMemberships(v, out, entity.End{Collection: t.collection, Seq: t.Seq}, keys.Inbound, func(user *entity.Entity) (int, error) {
-		size := len(user.JSON)
 		role, err := storage.RoleIn(v, c.app, user.ID, t.ID)
-		mask.Apply(user)
-		out.add(user, shape, role)
-		return size, err
+		if err != nil {
+			return 0, err
+		}
+		profile, err := profileOf(user)
+		out.add(&profile, shape, role)
+		return len(user.JSON), err
 	})
 }
 
@@ -274,13 +267,6 @@ func (c *call) changeMember(role string) (*wire.Response, error) {
 	if op.Team, err = c.pathID(1, "team"); err == nil && !strings.EqualFold(c.Req.Segments()[3], "me") {
 		op.User, err = c.pathID(3, "team member")
 	}
-	var mask *model.Mask
-	if err == nil { // Read the settings first, so that nothing can fail after the write.
-		err = c.ReadLatest(func(v *storage.View) (err error) {
-			mask, err = c.profileMask(v)
-			return err
-		})
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -290,9 +276,13 @@ func (c *call) changeMember(role string) (*wire.Response, error) {
 	}
 	shape := memberShape(op.Team)
 	resp := c.Req.Entities(shape.Path)
-	for _, user := range out.Entities {
-		mask.Apply(&user)
-		resp.Append(&user, shape, &wire.Details{Role: role})
-	}
-	return resp, nil
+	return resp, c.ForType(schema.User.Type()).FilterAfterWrite(func(users *visible.Filter) error {
+		profileOf, err := users.Members(op.Team)
+		if err != nil || len(out.Entities) == 0 {
+			return err
+		}
+		profile, err := profileOf(&out.Entities[0])
+		resp.Append(&profile, shape, &wire.Details{Role: role})
+		return err
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -302,13 +303,13 @@ func (r *Request) Retain(entities []entity.Entity) {
 // EncodeOrTruncate encodes an entity for a response that must not fail, because the request has
 // already taken effect. If there is no memory for the entity, it omits the properties and sets
 // metadata.truncated.
-func (r *Request) EncodeOrTruncate(e *entity.Entity, s *Shape) []byte {
+func (r *Request) EncodeOrTruncate(v *visible.Entity, s *Shape) []byte {
 	const copies = 2 // the result, and the response that includes it
-	if r.reserveMore(copies*len(e.JSON)) != nil {
+	if e := v.Content(); !v.IsZero() && r.reserveMore(copies*len(e.JSON)) != nil {
 		r.limits.Stats.Truncated.Add(1)
 		return appendTruncated(nil, e, s)
 	}
-	return AppendEntity(nil, e, s, nil)
+	return AppendEntity(nil, v, s, nil)
 }
 
 // resizeReservation sets the response reservation to n bytes and reports whether it succeeded.

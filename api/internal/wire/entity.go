@@ -4,6 +4,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -42,8 +43,9 @@ type Details struct {
 	Expand     []byte // JSON object with the related entities, for metadata.expand; omitted if empty
 }
 
-// AppendSystem appends e as a JSON object with its system properties and without
-// metadata.
+// AppendSystem appends e as a JSON object with its system properties and without metadata. It hides
+// nothing, so it is only for recipients with full access, such as functions and exports. Responses
+// use [AppendEntity].
 func AppendSystem(dst []byte, e *entity.Entity, typ string) []byte {
 	dst = append(dst, `{"uuid":"`...)
 	dst = e.ID.AppendText(dst)
@@ -73,9 +75,14 @@ func appendMembers(dst, object []byte) []byte {
 	return dst
 }
 
-// AppendEntity appends the JSON representation of e that clients receive: the system properties,
-// the stored properties verbatim, and the metadata. The details d may be nil.
-func AppendEntity(dst []byte, e *entity.Entity, s *Shape, d *Details) []byte {
+// AppendEntity appends the JSON representation of an entity that clients receive: the system
+// properties, the visible properties verbatim, and the metadata. It appends nothing if v is zero.
+// The details d may be nil.
+func AppendEntity(dst []byte, v *visible.Entity, s *Shape, d *Details) []byte {
+	if v.IsZero() {
+		return dst
+	}
+	e := v.Content()
 	from := len(dst) + len(`{"uuid":"`)
 	if d != nil && d.Properties != nil {
 		dst = append(dst, `{"uuid":"`...)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -106,21 +107,21 @@ func (p *Response) extend(n, spare int) error {
 	return nil
 }
 
-// Append adds the entity e to the response. It does not retain e. The details d may be nil.
+// Append adds v to the response, unless v is zero. It does not retain v. The details d may be nil.
 //
 // If no memory is available, the client gets an error instead of the response. However, if the
 // request has already written data, an error would hide the successful write, so Append adds the
 // entity without its properties and sets metadata.truncated.
-func (p *Response) Append(e *entity.Entity, s *Shape, d *Details) *Response {
-	b := p.req.budget
+func (p *Response) Append(v *visible.Entity, s *Shape, d *Details) *Response {
+	b, e := p.req.budget, v.Content()
 	switch {
-	case p.err != nil:
+	case p.err != nil || v.IsZero():
 	case !b.wrote:
 		if p.err = p.extend(s.Size(e, d), 0); p.err == nil {
-			p.entities = AppendEntity(p.entities, e, s, d)
+			p.entities = AppendEntity(p.entities, v, s, d)
 		}
 	case !b.omitted[e.ID] && p.extend(s.Size(e, d), max(0, b.results-p.n-1)*s.truncatedSize()) == nil:
-		p.entities = AppendEntity(p.entities, e, s, d)
+		p.entities = AppendEntity(p.entities, v, s, d)
 	default:
 		p.req.limits.Stats.Truncated.Add(1)
 		p.separate()
@@ -133,8 +134,8 @@ func (p *Response) Append(e *entity.Entity, s *Shape, d *Details) *Response {
 // returns.
 func (p *Response) Versioned(e *entity.Entity) *Response { p.etag = e.ETag(); return p }
 
-// AppendRaw adds an entity that is already encoded as JSON. If no memory is available, the client
-// gets an error instead of the response.
+// AppendRaw adds a JSON object that is not an entity of a collection, such as an invitation. If no
+// memory is available, the client gets an error instead of the response.
 func (p *Response) AppendRaw(text []byte) *Response {
 	if p.err == nil {
 		if p.err = p.extend(len(text), 0); p.err == nil {

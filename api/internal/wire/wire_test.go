@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/visible"
+	"github.com/trellisdb/trellis/api/internal/visible/visibletest"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -215,14 +217,24 @@ func TestAppendString(t *testing.T) {
 func TestAppendEntity(t *testing.T) {
 	id, _ := entity.ParseID("83e9b7ea-e8f5-11e2-84df-e94123890c7a")
 	e := entity.Entity{ID: id, Created: 1, Modified: 2, JSON: []byte(`{"name":"milk"}`)}
-	got := string(AppendEntity(nil, &e, &Shape{Type: "item", Path: "/items"}, nil))
+	got := string(AppendEntity(nil, visibletest.Whole(t, e), &Shape{Type: "item", Path: "/items"}, nil))
 	if want := `{"uuid":"` + id.String() + `","type":"item","created":1,"modified":2,"name":"milk","metadata":{"path":"/items/` + id.String() + `","etag":"0.2"}}`; got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}
 	e.JSON = []byte(`{}`)
-	got = string(AppendEntity(nil, &e, &Shape{Type: `o"dd`, Path: `/o"dds`, Sets: []Set{{"a", "b"}}, Collections: []string{"c", "d"}}, nil))
+	got = string(AppendEntity(nil, visibletest.Whole(t, e), &Shape{Type: `o"dd`, Path: `/o"dds`, Sets: []Set{{"a", "b"}}, Collections: []string{"c", "d"}}, nil))
 	if !json.Valid([]byte(got)) || !strings.Contains(got, `"sets":{"a":"/o\"dds/`+id.String()+`/b"},"collections":{"c":`) {
 		t.Errorf("%s", got)
+	}
+}
+
+func TestZeroEntityEncodesAsNothing(t *testing.T) {
+	hidden, shape, req := &visible.Entity{}, &Shape{Type: "item", Path: "/items"}, &Request{}
+	if got := append(AppendEntity(nil, hidden, shape, nil), req.EncodeOrTruncate(hidden, shape)...); len(got) > 0 {
+		t.Errorf("got %s, want nothing", got)
+	}
+	if resp := (&Response{req: req}).Append(hidden, shape, nil); resp.Len() > 0 || len(resp.entities) > 0 {
+		t.Errorf("response has %d entities: %s", resp.Len(), resp.entities)
 	}
 }
 
