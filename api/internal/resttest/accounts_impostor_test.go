@@ -1,6 +1,7 @@
 package resttest_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
@@ -34,5 +35,43 @@ func TestUserWithTheUUIDOfAnAdministratorIsAuditedAsAnOutsider(t *testing.T) {
 	w.Rejected("400 illegal_argument", call{Method: "PUT", Path: admin + "/password", Token: token, Body: object{}})
 	if a := w.OK(call{Path: "/management/orgs/acme/audit?actor=impostor", Token: w.Acme.Owner}); a.Str("data", 0, "action") != "" {
 		t.Errorf("the invalid request of an outsider was recorded: %s", a.Text)
+	}
+}
+
+func TestUserOfAnotherApplicationDoesNotShareIdempotencyKeys(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	order := call{Method: "POST", Path: "/acme/shop/orders", Token: w.Acme.User, Body: object{"item": "milk"}, Header: map[string]string{"Idempotency-Key": "order-0123456789abcdef"}}
+	w.OK(order)
+	order.Token = impostorToken(w, w.Acme.UserID)
+	w.Rejected("401 unauthorized", order)
+}
+
+// TestUUIDOfAnotherCallerGrantsNothing gives a user the UUID of each kind of caller in turn.
+func TestUUIDOfAnotherCallerGrantsNothing(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	for _, id := range []string{w.Acme.UserID, w.Acme.OwnerID, w.Acme.ID, w.Acme.AppID} {
+		token := impostorToken(w, id)
+		for _, request := range []string{
+			"GET /management/users/acmeowner", "GET /management/users/acmeowner/sessions", "GET /management/users/acmeowner/_mfa",
+			"PUT /management/users/acmeowner/revoketokens", "GET /management/orgs/acme", "GET /management/orgs/acme/apps/shop/credentials",
+			"GET /acme/shop/users/lee", "GET /acme/shop/users/lee/_sessions", "GET /acme/shop/users/lee/_mfa", "PUT /acme/shop/users/lee/revoketokens",
+			"GET /acme/shop/users/_changes", "GET /acme/shop/_teams",
+		} {
+			method, path, _ := strings.Cut(request, " ")
+			w.Rejected("401 unauthorized", call{Method: method, Path: path, Token: token})
+		}
+		w.OK(call{Method: "DELETE", Path: "/other/shop/users/" + id, Token: w.Other.Owner})
+	}
+}
+
+func TestAdministratorsAndClientsAreNotTheUserWithTheirUUID(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorld(t)
+	for id, token := range map[string]string{w.Acme.OwnerID: w.Acme.Owner, w.Acme.ID: w.Acme.ClientToken, w.Acme.AppID: w.Acme.AppToken} {
+		w.OK(call{Method: "PUT", Path: "/acme/shop/users/" + id, Token: token, Body: object{"username": "twin-" + id}})
+		w.Rejected("404 service_resource_not_found", call{Path: "/acme/shop/users/me", Token: token})
+		w.Rejected("401 unauthorized", call{Method: "POST", Path: "/acme/shop/users/" + id + "/_mfa", Token: token, Body: object{}})
 	}
 }
