@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -142,7 +143,7 @@ func (s *Accounts) applyUserEmailChange(c *entities.Call, doc *document.Document
 	switch {
 	case changes && admin:
 		ops, err = call.emailChangeOps(a, email, administrator)
-	case changes && isCaller(c, a.ID):
+	case changes && c.Reader().IsCaller(schema.User.Type(), a.ID):
 		ops, err = call.emailChangeOps(a, email, owner)
 	}
 	if err == nil && verifies {

@@ -276,7 +276,7 @@ func serveApplicationToken(c *Call) (*wire.Response, error) {
 		}
 		return c.codeGrant(&g, life)
 	case "":
-		if p := c.Req.Principal; p.Kind == auth.AppUser && p.App == c.Req.App.ID && g.username == "" {
+		if _, isUser := c.Req.User(); isUser && g.username == "" {
 			life, err := c.userTokenLifetime(g.ttl)
 			if err != nil {
 				return nil, err

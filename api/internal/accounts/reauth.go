@@ -18,27 +18,33 @@ const recentSignIn = 10 * time.Minute
 
 // isOwner reports whether the request is authenticated as account a.
 func (c *Call) isOwner(a *directory.Account) bool {
-	p := c.Req.Principal
-	if a == nil || p.ID != a.ID {
+	switch caller := c.Req.Principal.Identity(); {
+	case a == nil:
 		return false
+	case a.App == entity.Management:
+		return caller == auth.AdminIdentity(a.ID)
+	default:
+		return a.App == c.app() && caller == auth.UserIdentity(c.Req.App.ID, a.ID)
 	}
-	if a.App == entity.Management {
-		return p.IsAdmin()
+}
+
+// pathUser returns the name of the user in the path. It replaces "me" with the caller's UUID if the
+// caller is a user of the application.
+func (c *Call) pathUser() string {
+	if user, ok := c.Req.User(); ok && strings.EqualFold(c.Who, "me") {
+		return user.String()
 	}
-	return p.Kind == auth.AppUser && p.App == c.Req.App.ID
+	return c.Who
 }
 
 // credentialOwner returns the account named in the path of a route that manages credentials. The
 // caller must be that account. If allowAdmin is set, the caller can also be the superuser or, for
 // an application user, have full access to the application. Path permissions never grant access.
 func (c *Call) credentialOwner(allowAdmin bool) (a *directory.Account, err error) {
-	p, who := c.Req.Principal, c.Who
-	a, admin := c.Admin, p.Kind == auth.Superuser
+	a, admin := c.Admin, c.Req.Principal.Kind == auth.Superuser
 	if c.Req.App != nil {
-		if admin = c.Req.Access.Everything(); strings.EqualFold(who, "me") && p.Kind == auth.AppUser {
-			who = p.ID.String()
-		}
-		if a, err = c.dir.FindAccount(c.Req.Context(), c.app(), who); err != nil {
+		admin = c.Req.Access.Everything()
+		if a, err = c.dir.FindAccount(c.Req.Context(), c.app(), c.pathUser()); err != nil {
 			return nil, err
 		}
 	}

@@ -88,11 +88,7 @@ func (c *Call) revocable(token *accessToken) (*directory.Account, error) {
 		}
 		return c.Admin, nil
 	}
-	p, who := c.Req.Principal, c.Who
-	isAppUser := p.Kind == auth.AppUser && p.App == c.Req.App.ID
-	if strings.EqualFold(who, "me") && isAppUser {
-		who = p.ID.String()
-	}
+	who := c.pathUser()
 	user, err := c.dir.Account(c.Req.Context(), c.app(), who)
 	if err != nil && !fault.Is(err, fault.ServiceResourceNotFound) {
 		return nil, err
@@ -100,7 +96,7 @@ func (c *Call) revocable(token *accessToken) (*directory.Account, error) {
 	path := func(name string) []string { return []string{"users", name, strings.ToLower(c.Req.Segments()[2])} }
 	spellings := [][]string{path(who)}
 	if user != nil {
-		if (isAppUser && p.ID == user.ID) || token.belongsTo(user) {
+		if c.isOwner(user) || token.belongsTo(user) {
 			return user, nil
 		}
 		spellings = append(spellings, path(user.ID.String()), path(user.Username))

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -106,12 +107,6 @@ func (s *Accounts) deactivate(c *entities.Call) (*wire.Response, error) {
 	return wire.Management("Deactivate user").RawField("entities", append(result, ']')), nil
 }
 
-// isCaller reports whether the given application user made the request.
-func isCaller(c *entities.Call, user entity.ID) bool {
-	p := c.Req.Principal
-	return p.Kind == auth.AppUser && p.App == c.Req.App.ID && p.ID == user
-}
-
 // setPin sets the PIN that a user can sign in with. The caller must be an administrator, or must be
 // that user and supply the password.
 func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
@@ -127,7 +122,7 @@ func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
 	id, err := userID(c)
 	if !c.Req.Access.Everything() && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 		verified := false
-		if err == nil && isCaller(c, id) {
+		if err == nil && c.Reader().IsCaller(schema.User.Type(), id) {
 			account, verified, err = s.verifySecret(c.Req.Context(), c.Req.App.Number, id.String(), entity.CredentialPassword, password)
 		}
 		if !verified && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
@@ -154,7 +149,7 @@ func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
 // sendPin emails a user's PIN to the user. Only that user or an administrator may request it.
 func (s *Accounts) sendPin(c *entities.Call) (*wire.Response, error) {
 	id, err := userID(c)
-	if !c.Req.Access.Everything() && !isCaller(c, id) && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
+	if !c.Req.Access.Everything() && !c.Reader().IsCaller(schema.User.Type(), id) && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 		err = c.Req.Access.DenialError()
 	}
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
@@ -371,10 +370,11 @@ func (s *Accounts) password(c *entities.Call, segment string) (*wire.Response, e
 	}
 	who := segment
 	if c.IsMe(segment) {
-		if c.Req.Principal.Kind != auth.AppUser {
+		user, ok := c.Req.User()
+		if !ok {
 			return nil, entities.NotFound()
 		}
-		who = c.Req.Principal.ID.String()
+		who = user.String()
 	}
 	next := NewPassword{Old: old, New: password, Force: force, Token: c.Req.Principal.Token}
 	if err := s.callFor(c.Req).SetPassword(c.Req.App.Number, who, next); err != nil {

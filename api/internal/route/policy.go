@@ -151,7 +151,7 @@ func (c *Call) checkOwnUser() error {
 	}
 	if c.isAppUser() {
 		user, err := c.Directory.FindAccount(c.Req.Context(), c.Req.App.Number, who)
-		if err != nil || user != nil && user.ID == c.Req.Principal.ID {
+		if err != nil || user != nil && c.Req.Principal.Identity() == auth.UserIdentity(c.Req.App.ID, user.ID) {
 			return err
 		}
 	}
@@ -159,8 +159,8 @@ func (c *Call) checkOwnUser() error {
 }
 
 func (c *Call) isAppUser() bool {
-	p := c.Req.Principal
-	return p.Kind == auth.AppUser && p.App == c.Req.App.ID && !p.ID.IsZero()
+	user, ok := c.Req.User()
+	return ok && !user.IsZero()
 }
 
 func (c *Call) managesOrg() bool {
@@ -177,7 +177,7 @@ func (c *Call) isOwnApplicationKey() bool {
 // IsSelf reports whether the caller is the superuser or the administrator {user}.
 func (c *Call) IsSelf() bool {
 	p := c.Req.Principal
-	return p.Kind == auth.Superuser || p.Kind == auth.Admin && c.Admin != nil && p.ID == c.Admin.ID
+	return p.Kind == auth.Superuser || c.Admin != nil && p.Identity() == auth.AdminIdentity(c.Admin.ID)
 }
 
 // NoOrganizationAccess returns the error for an organization that does not exist or that the caller
