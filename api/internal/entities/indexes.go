@@ -45,13 +45,16 @@ func (c *Call) WriteIndexNames(resp *wire.Response, v *storage.View, collections
 		if err != nil {
 			return err
 		}
-		if !ok || col.Count == 0 {
+		if !ok {
 			continue
 		}
 		if restricted, err := c.Viewer().RestrictedIn(v, c.Req.App.Number, col.ID); err != nil {
 			return err
 		} else if restricted { // Property names could reveal information about entities that are hidden from the caller.
 			return c.RequireAdmin()
+		}
+		if col.Count == 0 { // Check this after the rule, because the count includes hidden entities.
+			continue
 		}
 		own, next, err := storage.IndexedProperties(v, c.Req.App.Number, col.ID, after, MaxNames)
 		if err != nil {

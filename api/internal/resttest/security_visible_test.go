@@ -155,7 +155,7 @@ func twinReads(r *apitest.Rest) (paths []string) {
 			paths = append(paths, list+"?"+params)
 		}
 	}
-	return append(paths, "/_changes?on=notes&on=_teams&on=_teams/{team}/members")
+	return append(paths, "/_changes?on=notes&on=users")
 }
 
 func TestReadsDoNotDependOnHiddenData(t *testing.T) {
