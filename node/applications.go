@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // ApplicationLoad describes the size and the recent requests of an application.
@@ -161,7 +162,7 @@ func (n *Node) readUsage(list []ApplicationLoad, use func(*replica.Replica) bool
 }
 
 func readApplicationUsage(view *storage.View, app entity.AppID) (ApplicationUsage, error) {
-	u, enabled, err := storage.ReadUsage(view, app)
+	u, enabled, err := tables.Usage.In(app).Get(view)
 	if err != nil || enabled {
 		return ApplicationUsage{Used: u.Bytes, Quota: u.Quota, Counting: u.Counting()}, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // taskHost adapts a Node to the [tasks.Host] interface.
@@ -67,7 +68,7 @@ func (h taskHost) Organization(app entity.AppID) entity.ID {
 // readOrganizationID reads the ID of the organization that owns app from the system partition. It
 // returns the zero ID for built-in and deleted applications.
 func readOrganizationID(system *storage.View, app entity.AppID) (owner entity.ID, err error) {
-	_, id, found, err := storage.ReadRoute(system, app)
+	route, found, err := tables.Routes.Get(system, app)
 	if err != nil || !found {
 		return owner, err
 	}
@@ -75,7 +76,7 @@ func readOrganizationID(system *storage.View, app entity.AppID) (owner entity.ID
 	if err != nil || !found {
 		return owner, err
 	}
-	record, found, err := storage.ReadEntityByID(system, entity.Management, records, id)
+	record, found, err := storage.ReadEntityByID(system, entity.Management, records, route.ID)
 	if err != nil || !found {
 		return owner, err
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // hostPollInterval is the minimum interval between checks for placement table changes.
@@ -65,7 +65,7 @@ func (n *Node) openReplica(p entity.Partition, self entity.Replica, bootstrap []
 // placements returns the local copy of the placement table.
 func (n *Node) placements() ([]entity.Placement, error) {
 	view := n.store.State().View(entity.System)
-	list, err := storage.Placements(view)
+	list, err := tables.Values(view, tables.Placements)
 	return list, errors.Join(err, view.Close())
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/trellisdb/trellis/node/internal/peer"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // These constants are the timeouts and concurrency limits for RPCs to another node. An RPC that
@@ -181,7 +181,7 @@ func (n *Node) addressOf(id entity.NodeID) (string, error) {
 		}
 	}
 	view := n.store.State().View(entity.System)
-	m, ok, err := storage.ReadMember(view, id)
+	m, ok, err := tables.Members.Get(view, id)
 	if closed := view.Close(); err == nil {
 		err = closed
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -143,14 +143,14 @@ func (r *Report) spareBytes() *uint64 {
 // replica of the system partition.
 func (n *Node) replication() (int, error) {
 	view := n.store.State().View(entity.System)
-	replicas, err := storage.ReadReplication(view)
+	replicas, _, err := tables.Replication.Get(view)
 	if err = errors.Join(err, view.Close()); err != nil {
 		return 0, fmt.Errorf("read replication factor: %w", err)
 	}
 	if replicas == 0 {
 		return n.cfg.Replication, nil
 	}
-	return replicas, nil
+	return int(replicas), nil
 }
 
 // SetReplication sets the number of replicas per application partition. The replicas are added or

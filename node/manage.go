@@ -15,9 +15,9 @@ import (
 	"github.com/trellisdb/trellis/node/internal/placement"
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // These constants configure cluster management: the intervals at which leaders check the placement
@@ -115,7 +115,7 @@ func (n *Node) ensureCluster(ctx context.Context) (entity.Cluster, error) {
 
 func (n *Node) readCluster() (entity.Cluster, bool, error) {
 	view := n.store.State().View(entity.System)
-	cluster, found, err := storage.ReadCluster(view)
+	cluster, found, err := tables.Cluster.Get(view)
 	if err = errors.Join(err, view.Close()); err != nil {
 		return cluster, found, fmt.Errorf("read cluster record: %w", err)
 	}

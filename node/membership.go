@@ -13,9 +13,9 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Retry intervals and timeouts for operations that depend on other nodes.
@@ -359,9 +359,9 @@ func sameMember(a, b entity.Member) bool {
 // system partition.
 func (n *Node) readMembers() (members []entity.Member, protocol uint32, err error) {
 	view := n.store.State().View(entity.System)
-	members, err = storage.Members(view)
+	members, err = tables.Values(view, tables.Members)
 	if err == nil {
-		protocol, err = storage.ReadProtocol(view)
+		protocol, _, err = tables.Protocol.Get(view)
 	}
 	return members, protocol, errors.Join(err, view.Close())
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Node hosts partition replicas. Its methods are safe for concurrent use.
@@ -501,8 +502,8 @@ func (n *Node) partitionOf(ctx context.Context, app entity.AppID) (entity.Partit
 
 func (n *Node) readRoute(app entity.AppID) (entity.Partition, bool, error) {
 	view := n.store.State().View(entity.System)
-	p, _, found, err := storage.ReadRoute(view, app)
-	return p, found, errors.Join(err, view.Close())
+	route, found, err := tables.Routes.Get(view, app)
+	return route.Partition, found, errors.Join(err, view.Close())
 }
 
 // scheduleMarkers periodically creates a marker (a checkpoint that allows log truncation) for each

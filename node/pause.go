@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Paused reports whether the cluster has been restored and not yet resumed. A paused cluster must
@@ -20,8 +20,8 @@ func (n *Node) Paused() bool {
 		return false
 	}
 	view := n.store.State().View(entity.System)
-	_, found, errCluster := storage.ReadCluster(view)
-	paused, errPaused := storage.IsPaused(view)
+	_, found, errCluster := tables.Cluster.Get(view)
+	_, paused, errPaused := tables.Paused.Get(view)
 	if errors.Join(errCluster, errPaused, view.Close()) != nil || !found || paused {
 		return true
 	}

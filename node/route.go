@@ -14,10 +14,10 @@ import (
 	"github.com/trellisdb/trellis/node/internal/replica"
 	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Minimum and maximum backoff delays for retrying a proposal when there is no leader. A leader
@@ -203,7 +203,7 @@ func (n *Node) setLeaderHint(p entity.Partition, at entity.NodeID) {
 // placement reads the placement of partition p from the local placement table.
 func (n *Node) placement(p entity.Partition) (entity.Placement, error) {
 	view := n.store.State().View(entity.System)
-	pl, _, err := storage.ReadPlacement(view, p)
+	pl, _, err := tables.Placements.Get(view, p)
 	return pl, errors.Join(err, view.Close())
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -272,7 +273,7 @@ func (w *workload) finish() {
 		if err != nil {
 			return false
 		}
-		_, found, err := storage.ReadTask(view, taskID)
+		_, found, err := tables.Tasks.Get(view, taskID)
 		return errors.Join(err, view.Close()) == nil && !found
 	})
 	if got := count(w.t, w.nodes[0], w.apps[1]); got != w.lastStep.Load() {

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Limits for a single scan that looks for due deliveries.
@@ -177,7 +178,7 @@ func (t *claimPass) prepare(number entity.Seq) (*preparedNotification, error) {
 // claimDelivery claims one delivery, and either queues it for sending or finishes it immediately if
 // it cannot be sent.
 func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
-	d, ok, err := storage.ReadDelivery(t.v, t.queue.app, at.Notification, at.Device)
+	d, ok, err := tables.Deliveries.In(t.queue.app).Of(at.Notification).Get(t.v, at.Device)
 	if err != nil || !ok || d.State != entity.DeliveryOpen {
 		return err
 	}

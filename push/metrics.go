@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Limits on metric cardinality and collection cost.
@@ -124,7 +125,7 @@ func (e *Engine) addBacklog(l *appQueue, s *backlog) (err error) {
 			continue
 		}
 		seen[uint64(w.Notification)] = true
-		stats, err := storage.ReadDeliveries(v, l.app, w.Notification)
+		stats, _, err := tables.DeliveryStats.In(l.app).Get(v, w.Notification)
 		if err != nil {
 			return err
 		}

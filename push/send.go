@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // senderHandle is an open sender together with its count of in-flight sends.
@@ -56,7 +57,7 @@ func (p *pool) refreshSender(v *storage.View) error {
 	if p.route = r; !changed && p.sender != nil && !p.sender.broken {
 		return nil
 	}
-	sealed, sealedOK, err := storage.ReadCredential(v, p.queue.app, r.id, entity.CredentialNotifier)
+	sealed, sealedOK, err := tables.Credentials.In(p.queue.app).Of(r.id).Get(v, entity.CredentialNotifier)
 	if err != nil {
 		return err
 	}

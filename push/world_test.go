@@ -24,6 +24,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -243,7 +244,7 @@ func (w *world) awaitFinished(id entity.ID) string {
 func (w *world) hasTask(id entity.ID) bool {
 	v := w.view()
 	defer v.Close()
-	_, ok, err := storage.ReadTask(v, entity.PushTask(app, id))
+	_, ok, err := tables.Tasks.Get(v, entity.PushTask(app, id))
 	if err != nil {
 		w.t.Error(err)
 	}

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Limits for writing a batch of delivery outcomes.
@@ -168,5 +168,6 @@ func (e *Engine) deliveryStats(l *appQueue, notification entity.Seq) (stats enti
 		return stats, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	return storage.ReadDeliveries(v, l.app, notification)
+	stats, _, err = tables.DeliveryStats.In(l.app).Get(v, notification)
+	return stats, err
 }

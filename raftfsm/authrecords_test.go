@@ -8,7 +8,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // authFixture applies metered commands, as every cluster with sign-in records does.
@@ -27,12 +27,12 @@ func createAuthOwner(n int) command.CreateEntities {
 }
 
 // putAuth returns the change that creates a record with revision 1. Owner 0 means none.
-func putAuth(name string, owner int, expires int64) command.AuthChange {
-	return command.AuthChange{Name: name, Record: &entity.AuthRecord{Owner: idOf(owner), Revision: idOf(1), Expires: expires}}
+func putAuth(name string, owner int, expires int64) command.RecordChange {
+	return command.RecordChange{Name: name, Record: &entity.NamedRecord{Owner: idOf(owner), Revision: idOf(1), Expires: expires}}
 }
 
-func changeAuth(changes ...command.AuthChange) command.Op {
-	return command.ChangeAuthRecords{Changes: changes}
+func changeAuth(changes ...command.RecordChange) command.Op {
+	return command.ChangeRecords{Changes: changes}
 }
 
 func (f authFixture) want(code fault.Code, op command.Op) {
@@ -47,18 +47,18 @@ func (f authFixture) wantStored(want map[string]bool) {
 	f.t.Helper()
 	v := f.view()
 	for name, exists := range want {
-		if _, found, err := storage.ReadAuthRecord(v, authApp, name); err != nil || found != exists {
+		if _, found, err := tables.Records.In(authApp).Get(v, name); err != nil || found != exists {
 			f.t.Errorf("record %s: found %v, %v", name, found, err)
 		}
 	}
 	f.mustVerify()
 }
 
-func TestAuthRecordsChangeAtomically(t *testing.T) {
+func TestRecordsChangeAtomically(t *testing.T) {
 	f := newAuthFixture(t)
 	f.want("", changeAuth(putAuth("a", 1, 0)))
 	f.want(fault.Conflict, changeAuth(putAuth("b", 1, 0), putAuth("a", 1, 0)))
-	f.want(fault.Conflict, changeAuth(putAuth("b", 1, 0), command.AuthChange{Name: "a", Expect: idOf(2), CheckOnly: true}))
+	f.want(fault.Conflict, changeAuth(putAuth("b", 1, 0), command.RecordChange{Name: "a", Expect: idOf(2), CheckOnly: true}))
 	f.want(fault.ServiceResourceNotFound, changeAuth(putAuth("b", 2, 0)))
 	f.want(fault.IllegalArgument, changeAuth(putAuth("b", 0, 0)))
 	reused := putAuth("b", 1, 0)
@@ -66,8 +66,8 @@ func TestAuthRecordsChangeAtomically(t *testing.T) {
 	f.want(fault.ServiceResourceNotFound, changeAuth(reused))
 	f.wantStored(map[string]bool{"a": true, "b": false})
 
-	var rest []command.AuthChange
-	for i := 1; i < entity.MaxAuthRecords; i++ {
+	var rest []command.RecordChange
+	for i := 1; i < entity.MaxOwnedRecords; i++ {
 		rest = append(rest, putAuth(strconv.Itoa(i), 1, 0))
 	}
 	f.want("", changeAuth(rest...))
@@ -76,7 +76,7 @@ func TestAuthRecordsChangeAtomically(t *testing.T) {
 	f.wantStored(map[string]bool{"a": false, "1": false})
 }
 
-func TestRejectedAuthRecordRevertsTogether(t *testing.T) {
+func TestRejectedRecordRevertsTogether(t *testing.T) {
 	f := newAuthFixture(t)
 	f.want("", changeAuth(putAuth("taken", 1, 0)))
 	f.want(fault.Conflict, command.Together{First: createAuthOwner(2), Then: []command.Op{changeAuth(putAuth("first", 2, 0)), changeAuth(putAuth("taken", 2, 0))}})
@@ -86,18 +86,18 @@ func TestRejectedAuthRecordRevertsTogether(t *testing.T) {
 	f.wantStored(map[string]bool{"free": true})
 }
 
-func TestOnlyExpiredAuthRecordsAreDeleted(t *testing.T) {
+func TestOnlyExpiredRecordsAreDeleted(t *testing.T) {
 	f := newAuthFixture(t)
 	f.want("", changeAuth(putAuth("owned", 1, authTime), putAuth("ownerless", 0, authTime), putAuth("renewed", 0, authTime), putAuth("permanent", 1, 0)))
 	f.want("", changeAuth(putAuth("renewed", 1, authTime+1))) // An expired record counts as absent.
-	f.want("", command.ExpireAuthRecords{Before: authTime, Names: []string{"owned", "ownerless", "renewed", "permanent", "missing"}})
+	f.want("", command.ExpireRecords{Before: authTime, Names: []string{"owned", "ownerless", "renewed", "permanent", "missing"}})
 	f.wantStored(map[string]bool{"owned": false, "ownerless": false, "renewed": true, "permanent": true})
 }
 
-func TestCorruptAuthRecordsAreReported(t *testing.T) {
-	record, listing := keys.AppendAuthRecord(nil, authPartition, authApp, "a"), keys.AppendAuthOwner(nil, authPartition, authApp, idOf(1), "a")
+func TestCorruptRecordsAreReported(t *testing.T) {
+	record, listing := tables.Records.In(authApp).Key(authPartition, "a"), tables.OwnedRecords.In(authApp).Of(idOf(1)).Key(authPartition, "a")
 	for problem, corrupt := range map[string]func(*storage.Batch){
-		"malformed sign-in record":           func(b *storage.Batch) { b.Set(record, []byte{9}) },
+		"malformed named record":             func(b *storage.Batch) { b.Set(record, []byte{9}) },
 		"not listed under an existing owner": func(b *storage.Batch) { b.Delete(listing) },
 		"record that it does not have":       func(b *storage.Batch) { b.Delete(record) },
 	} {

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
@@ -55,13 +56,12 @@ func (f *fixture) blobs() map[entity.ID]entity.Blob {
 	f.t.Helper()
 	all := map[entity.ID]entity.Blob{}
 	v := f.state.View(f.machine.cfg.Partition)
-	it, err := v.Scan(keys.BlobsRange(f.machine.cfg.Partition, 16))
+	it, err := v.Scan(tables.Blobs.In(16).Range(f.machine.cfg.Partition))
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	for ok := it.First(); ok; ok = it.Next() {
-		id, _ := keys.DecodeBlob(it.Key())
-		b, err := entity.DecodeBlob(it.Value())
+		id, b, err := tables.Decode(tables.Blobs.In(16), it.Key(), it.Value())
 		if err != nil {
 			f.t.Fatal(err)
 		}
@@ -253,12 +253,12 @@ func TestVerifyFindsLostData(t *testing.T) {
 		},
 		"chunk short":    func(b *storage.Batch) { b.Set(keys.AppendChunk(nil, p, 16, idOf(7), 1), []byte("x")) },
 		"chunk too many": func(b *storage.Batch) { b.Set(keys.AppendChunk(nil, p, 16, idOf(7), 2), []byte("x")) },
-		"record missing": func(b *storage.Batch) { b.Delete(keys.AppendBlob(nil, p, 16, idOf(7))) },
+		"record missing": func(b *storage.Batch) { tables.Blobs.In(16).Delete(b, idOf(7)) },
 		"nobody's": func(b *storage.Batch) {
-			b.Set(keys.AppendBlob(nil, p, 16, idOf(9)), entity.AppendBlob(nil, &entity.Blob{State: entity.BlobOpen, Chunk: 1}))
+			tables.Blobs.In(16).Put(b, idOf(9), entity.Blob{State: entity.BlobOpen, Chunk: 1})
 		},
 		"another's": func(b *storage.Batch) {
-			b.Set(keys.AppendBlob(nil, p, 16, idOf(9)), entity.AppendBlob(nil, &entity.Blob{State: entity.BlobAttached, Chunk: 1, Owner: entity.End{Collection: 1, Seq: 1}}))
+			tables.Blobs.In(16).Put(b, idOf(9), entity.Blob{State: entity.BlobAttached, Chunk: 1, Owner: entity.End{Collection: 1, Seq: 1}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -359,7 +359,7 @@ func TestMovedBlobKeepsItsUsage(t *testing.T) {
 	fileBytes := func() int64 {
 		v := f.state.View(testPartition)
 		defer v.Close()
-		u, _, err := storage.ReadUsage(v, 16)
+		u, _, err := tables.Usage.In(16).Get(v)
 		if err != nil {
 			t.Fatal(err)
 		}

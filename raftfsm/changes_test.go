@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // follower keeps a query result up to date using only the collection's change journal.
@@ -92,7 +93,7 @@ func TestJournalReproducesQueryResult(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			head, journaled, err := storage.ReadJournal(v, app, id)
+			head, journaled, err := tables.Journals.Of(app).Get(v, id)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -157,7 +158,7 @@ func TestJournalLifecycle(t *testing.T) {
 		v := f.state.View(3)
 		lower, upper := keys.ChangeRange(3, 16, 1)
 		err := v.Each(lower, upper, func(_, _ []byte) error { n++; return nil })
-		head, ok, readErr := storage.ReadJournal(v, 16, 1)
+		head, ok, readErr := tables.Journals.Of(16).Get(v, 1)
 		if err := errors.Join(err, readErr, v.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -210,11 +211,11 @@ func TestVerifyFindsCorruptJournals(t *testing.T) {
 		what    string
 		corrupt func(b *storage.Batch)
 	}{
-		{"which has no journal", func(b *storage.Batch) { b.Delete(keys.AppendJournal(nil, 3, 16, 1)) }},
+		{"which has no journal", func(b *storage.Batch) { tables.Journals.Of(16).Delete(b, 1) }},
 		{"which does not exist", func(b *storage.Batch) {
-			b.Set(keys.AppendJournal(nil, 3, 16, 7), record.Append(nil, &entity.Journal{}))
+			tables.Journals.Of(16).Put(b, 7, entity.Journal{})
 		}},
-		{"malformed journal header", func(b *storage.Batch) { b.Set(keys.AppendJournal(nil, 3, 16, 1), nil) }},
+		{"malformed journal header", func(b *storage.Batch) { b.Set(tables.Journals.Of(16).Key(b.Partition(), 1), nil) }},
 		{"precedes the journal's floor 2", func(b *storage.Batch) { b.Set(at(1), entry(entity.JournalEntry{Seq: 1})) }},
 		{"applied index 3", func(b *storage.Batch) { b.Set(at(9), entry(entity.JournalEntry{Seq: 1})) }},
 		{"previous version is entity 4", func(b *storage.Batch) {

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // codes is a fixture for testing the authorization codes of one user. Tests identify each code by
@@ -49,7 +50,7 @@ func (f codes) redeem(code, token byte, at int64) bool {
 func (f codes) token(hash byte) (entity.Token, bool) {
 	f.t.Helper()
 	v := f.state.View(3)
-	got, ok, err := storage.ReadToken(v, grantsApp, [32]byte{hash})
+	got, ok, err := tables.Tokens.In(grantsApp).Get(v, [32]byte{hash})
 	if err != nil {
 		f.t.Fatal(err)
 	}

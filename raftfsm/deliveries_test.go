@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 var (
@@ -76,7 +77,7 @@ func (f *pushFixture) notificationStats() (string, entity.Deliveries) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	d, err := storage.ReadDeliveries(v, entity.FirstApp, 1)
+	d, _, err := tables.DeliveryStats.In(entity.FirstApp).Get(v, 1)
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -234,7 +235,7 @@ func TestTaskIsRescheduled(t *testing.T) {
 	f.do("", command.PutTask{Task: command.NewTask{ID: idOf(5), Kind: "push", Priority: entity.Normal, NotBefore: 90_000}})
 	f.do("", command.Together{First: command.ReviseEntity{Rules: notificationRules, ID: idOf(1), Rev: 1, Patch: []byte(`{"deliver":1}`)},
 		Then: []command.Op{command.ScheduleTask{ID: idOf(5), NotBefore: 70}}})
-	task, ok, err := storage.ReadTask(f.view(), idOf(5))
+	task, ok, err := tables.Tasks.Get(f.view(), idOf(5))
 	if err != nil || !ok || task.NotBefore != 70 || task.Revision != 1 {
 		t.Errorf("task %+v, %v", task, err)
 	}
@@ -281,12 +282,12 @@ func TestVerifyFindsCorruptDeliveries(t *testing.T) {
 		corrupt func(b *storage.Batch)
 	}{
 		{"missing queue entry for an open delivery", func(b *storage.Batch) { b.Delete(keys.AppendDue(nil, p, app, at)) }},
-		{"does not match an open delivery", func(b *storage.Batch) { b.Delete(keys.AppendDelivery(nil, p, app, 1, 7)) }},
+		{"does not match an open delivery", func(b *storage.Batch) { tables.Deliveries.In(app).Of(1).Delete(b, 7) }},
 		{"has stored statistics", func(b *storage.Batch) {
-			b.Set(keys.AppendDeliveries(nil, p, app, 1), entity.AppendDeliveries(nil, &entity.Deliveries{Sent: 1}))
+			tables.DeliveryStats.In(app).Put(b, 1, entity.Deliveries{Sent: 1})
 		}},
-		{"malformed delivery", func(b *storage.Batch) { b.Set(keys.AppendDelivery(nil, p, app, 1, 7), []byte("x")) }},
-		{"malformed delivery statistics", func(b *storage.Batch) { b.Set(keys.AppendDeliveries(nil, p, app, 1), []byte("x")) }},
+		{"malformed delivery", func(b *storage.Batch) { b.Set(tables.Deliveries.In(app).Of(1).Key(p, 7), []byte("x")) }},
+		{"malformed delivery statistics", func(b *storage.Batch) { b.Set(tables.DeliveryStats.In(app).Key(p, 1), []byte("x")) }},
 		{"malformed delivery queue entry", func(b *storage.Batch) { b.Set(keys.AppendDue(nil, p, app, at), []byte("x")) }},
 	} {
 		f := newPushFixture(t)

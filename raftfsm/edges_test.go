@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // parseEdgeOp parses the connection and bulk operations in data-driven tests.
@@ -349,7 +350,7 @@ func TestManyEdgesAreRemovedInSteps(t *testing.T) {
 	before := f.view()
 	f.must(command.DeleteEntity{Collection: "things", Target: command.Target{ID: thingID(0)}})
 	id := data.EdgeTaskID(entity.TaskDropEdges, 16, hub, 0)
-	task, ok, err := storage.ReadTask(f.view(), id)
+	task, ok, err := tables.Tasks.Get(f.view(), id)
 	if err != nil || !ok || task.Kind != entity.TaskDropEdges || task.App != 16 {
 		t.Fatalf("task: %+v, %v, %v", task, ok, err)
 	}
@@ -604,12 +605,12 @@ func TestVerifyFindsCorruptEdges(t *testing.T) {
 		{"has no edges in direction 'C'", func(b *storage.Batch) { b.Set(keys.AppendEntity(nil, p, app, 1, 2), record(1, 2, true, true)) }},
 		{"nonexistent entity", func(b *storage.Batch) { b.Delete(keys.AppendEntity(nil, p, app, 1, 2)) }},
 		{"still exists", func(b *storage.Batch) {
-			b.Set(keys.AppendTask(nil, p, thingID(50)), entity.AppendTask(nil, &entity.Task{
-				ID: thingID(50), Kind: entity.TaskDropEdges, App: app, State: entity.TaskReady, Body: command.AppendEnds(nil, []entity.End{two})}))
+			tables.Tasks.Put(b, thingID(50), entity.Task{
+				ID: thingID(50), Kind: entity.TaskDropEdges, App: app, State: entity.TaskReady, Body: command.AppendEnds(nil, []entity.End{two})})
 		}},
 		{"endpoint list", func(b *storage.Batch) {
-			b.Set(keys.AppendTask(nil, p, thingID(50)), entity.AppendTask(nil, &entity.Task{
-				ID: thingID(50), Kind: entity.TaskDropEdges, App: app, State: entity.TaskReady, Body: []byte("x")}))
+			tables.Tasks.Put(b, thingID(50), entity.Task{
+				ID: thingID(50), Kind: entity.TaskDropEdges, App: app, State: entity.TaskReady, Body: []byte("x")})
 		}},
 		{"unallocated sequence number", func(b *storage.Batch) { b.Delete(keys.AppendEdges(nil, p, app)) }},
 		{"malformed edge counter", func(b *storage.Batch) { b.Set(keys.AppendEdges(nil, p, app), []byte("x")) }},

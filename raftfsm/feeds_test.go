@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
@@ -242,7 +243,7 @@ func TestSmallAudiencesNeedNoTask(t *testing.T) {
 		t.Errorf("%d entries", n)
 	}
 	f.must(postActivities(fromUser(0), 2000, 3))
-	task, ok, err := storage.ReadTask(f.view(), idOf(502_000))
+	task, ok, err := tables.Tasks.Get(f.view(), idOf(502_000))
 	if err != nil || !ok || task.Kind != entity.TaskFanOut || task.Priority != entity.Urgent || task.Total != 87 {
 		t.Fatalf("task %+v, %v, %v", task, ok, err)
 	}
@@ -284,7 +285,7 @@ func TestManyListEntriesAreRemovedInSteps(t *testing.T) {
 	f.must(command.DeleteEntity{Collection: "activities", Target: command.Target{ID: idOf(10_000)}})
 	end := entity.End{Collection: 3, Seq: 1}
 	id := data.EdgeTaskID(entity.TaskDropEdges, 16, end, 0)
-	task, ok, err := storage.ReadTask(f.view(), id)
+	task, ok, err := tables.Tasks.Get(f.view(), id)
 	if err != nil || !ok {
 		t.Fatalf("task: %v, %v", ok, err)
 	}
@@ -306,7 +307,7 @@ func TestManyListEntriesAreRemovedInSteps(t *testing.T) {
 		f.must(postActivities(fromUser(0), 20_000+i*1000, 1000))
 	}
 	f.must(follow(1, 0))
-	if task, ok, err := storage.ReadTask(f.view(), data.EdgeTaskID(entity.TaskFollow, 16, entity.End{Collection: 1, Seq: 2}, 1)); err != nil || !ok || task.Kind != entity.TaskFollow {
+	if task, ok, err := tables.Tasks.Get(f.view(), data.EdgeTaskID(entity.TaskFollow, 16, entity.End{Collection: 1, Seq: 2}, 1)); err != nil || !ok || task.Kind != entity.TaskFollow {
 		t.Errorf("task of a follower: %+v, %v, %v", task, ok, err)
 	}
 	if n := f.entries(); n != 6000+maxInlineFanOut {
@@ -332,7 +333,7 @@ func TestVerifyFindsCorruptLists(t *testing.T) {
 	back := keys.AppendListedIn(nil, p, app, 1, owner, keys.Outbox)
 	task := func(kind, body string) func(b *storage.Batch) {
 		return func(b *storage.Batch) {
-			b.Set(keys.AppendTask(nil, p, idOf(50)), entity.AppendTask(nil, &entity.Task{ID: idOf(50), Kind: kind, App: app, State: entity.TaskReady, Body: []byte(body)}))
+			tables.Tasks.Put(b, idOf(50), entity.Task{ID: idOf(50), Kind: kind, App: app, State: entity.TaskReady, Body: []byte(body)})
 		}
 	}
 	both := func(owner entity.End, list byte, seq entity.Seq) func(b *storage.Batch) {

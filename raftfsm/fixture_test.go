@@ -18,7 +18,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Names and limits that the replication protocol fixes.
@@ -100,7 +100,7 @@ func newFixtureAt(t testing.TB, protocol uint32, p entity.Partition, dedup uint6
 	if p != entity.System && protocol >= 11 {
 		// Store the record without a command, so that the test's log starts at index 1.
 		b := f.state.NewBatch(p)
-		b.Set(keys.AppendUsage(nil, p, entity.FirstApp), entity.AppendUsage(nil, &entity.Usage{}))
+		tables.Usage.In(entity.FirstApp).Put(b, entity.Usage{})
 		if err := errors.Join(b.Commit(), b.Close()); err != nil {
 			t.Fatal(err)
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/goldentest"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -246,7 +246,7 @@ func TestFullQueueRejectsBeforeWriting(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	f.do(deployOf(itemsTrigger))
 	b := f.state.NewBatch(3)
-	b.Set(keys.Function(3, 16, keys.FunctionQueue), record.Append(nil, &entity.CallQueue{Calls: entity.MaxCalls / 2}))
+	tables.CallQueue.In(16).Put(b, entity.CallQueue{Calls: entity.MaxCalls / 2})
 	if err := b.Commit(); err != nil {
 		t.Fatal(err)
 	}
@@ -289,7 +289,7 @@ func (f *functionsFixture) calls() (calls []entity.Call) {
 	for state := entity.CallWaiting; state <= entity.CallFailed; state++ {
 		list, _, _ := storage.Calls(v, 16, state, entity.CallPosition{}, 5000)
 		for _, at := range list {
-			call, _, _ := storage.ReadCall(v, 16, at.ID)
+			call, _, _ := tables.Calls.In(16).Get(v, at.ID)
 			calls = append(calls, call)
 		}
 	}
@@ -349,7 +349,7 @@ func TestCallQueueModel(t *testing.T) {
 	}
 	f.checkReplica()
 	f.wantProblem("function record", func(b *storage.Batch) {
-		b.Delete(keys.Function(3, 16, keys.FunctionCall, f.calls()[0].ID[:]...))
+		tables.Calls.In(16).Delete(b, f.calls()[0].ID)
 	})
 }
 
@@ -432,7 +432,7 @@ func TestCascadeQueuesTriggersAndInvalidatesReads(t *testing.T) {
 func TestCommitCreatesTeam(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	b := f.state.NewBatch(3)
-	b.Set(keys.Model(3, 16, keys.ModelApplication), record.Append(nil, &entity.AppModel{Teams: entity.TeamSettings{Roles: []string{"admin", "member"}}}))
+	tables.AppModel.In(16).Put(b, entity.AppModel{Teams: entity.TeamSettings{Roles: []string{"admin", "member"}}})
 	if err := b.Commit(); err != nil {
 		t.Fatal(err)
 	}

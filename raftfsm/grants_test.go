@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const grantsApp = entity.FirstApp
@@ -41,7 +41,7 @@ func (f *fixture) wantRejected(app entity.AppID, code fault.Code, op command.Op)
 func (f *fixture) grants(owner entity.ID) []string {
 	f.t.Helper()
 	v := f.state.View(f.machine.cfg.Partition)
-	list, err := storage.Grants(v, grantsApp, owner)
+	list, err := tables.Keys(v, tables.Grants.In(grantsApp).Of(owner))
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -151,11 +151,11 @@ func testTogetherIsAtomic(t *testing.T, protocol uint32) {
 	}
 	found := func() (tokens, tasks bool) {
 		v := f.state.View(3)
-		_, tokens, err := storage.ReadToken(v, grantsApp, token.Hash)
+		_, tokens, err := tables.Tokens.In(grantsApp).Get(v, token.Hash)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, tasks, err = storage.ReadTask(v, idOf(50))
+		_, tasks, err = tables.Tasks.Get(v, idOf(50))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -237,11 +237,11 @@ func TestMembershipAndRestore(t *testing.T) {
 		t.Errorf("restored: %+v", out)
 	}
 	v := f.state.View(entity.System)
-	c, _, err := storage.ReadCredential(v, app, idOf(11), entity.CredentialSecret)
+	c, _, err := tables.Credentials.In(app).Of(idOf(11)).Get(v, entity.CredentialSecret)
 	if err != nil || string(c.Value) != "new" {
 		t.Errorf("secret %q, %v", c.Value, err)
 	}
-	if _, planned, err := storage.ReadTask(v, idOf(11)); err != nil || planned {
+	if _, planned, err := tables.Tasks.Get(v, idOf(11)); err != nil || planned {
 		t.Errorf("purge task exists = %v, want false (error: %v)", planned, err)
 	}
 	if err := v.Close(); err != nil {
@@ -258,7 +258,7 @@ func TestTouchToken(t *testing.T) {
 	f.mustApply(grantsApp, command.TouchToken{Hash: hash, Accessed: 45, Inactive: 3})
 	f.mustApply(grantsApp, command.TouchToken{Hash: [32]byte{6}, Accessed: 45})
 	v := f.state.View(3)
-	got, ok, err := storage.ReadToken(v, grantsApp, hash)
+	got, ok, err := tables.Tokens.In(grantsApp).Get(v, hash)
 	if err != nil || !ok || got.Accessed != 50 || got.Inactive != 40 || got.Expires != 99 {
 		t.Errorf("%+v, %v, %v", got, ok, err)
 	}

@@ -40,7 +40,7 @@ var handlers = handlerTable(
 	handle(data.AttachBlob),
 	handle(data.Batch),
 	handle(data.Cascade),
-	handle(data.ChangeAuthRecords),
+	handle(data.ChangeRecords),
 	handle(data.ClearSettings),
 	handle(data.ClearStep),
 	handle(data.Commit),
@@ -60,7 +60,7 @@ var handlers = handlerTable(
 	handle(data.DetachBlob),
 	handle(data.Disconnect),
 	handle(data.DropEdges),
-	handle(data.ExpireAuthRecords),
+	handle(data.ExpireRecords),
 	handle(data.FinishDrop),
 	handle(data.ImportCounters),
 	handle(data.ImportData),
@@ -204,7 +204,7 @@ func (m *Machine) dispatch(op command.Op) (txn.Result, error) {
 // of other operations validate before they write. The list must not change.
 func hadOwnSavepoint(protocol uint32, op command.Op) bool {
 	switch op := op.(type) {
-	case command.Batch, command.Deliver, command.Configure, command.ChangeAuthRecords,
+	case command.Batch, command.Deliver, command.Configure, command.ChangeRecords,
 		command.Deploy, command.Commit, command.QueueCalls, command.ChangeCall, command.SetSecret,
 		command.DeploySite, command.RollBackSite, command.RemoveSite,
 		command.CreateTeam, command.SetTeamMember, command.InviteToTeam, command.RedeemTeamInvitation:

@@ -12,7 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 var (
@@ -249,7 +249,7 @@ func TestFullQueueStopsNeitherCascadesNorRetries(t *testing.T) {
 	setQueue := func(q entity.CallQueue) {
 		b := f.state.NewBatch(3)
 		defer b.Close()
-		b.Set(keys.Function(3, 16, keys.FunctionQueue), record.Append(nil, &q))
+		tables.CallQueue.In(16).Put(b, q)
 		if err := b.Commit(); err != nil {
 			t.Fatal(err)
 		}

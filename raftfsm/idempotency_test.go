@@ -10,8 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // idempotentItem returns a command that creates an item and carries an idempotency key.
@@ -110,14 +109,14 @@ func TestVerifyFindsCorruptIdempotencyRecords(t *testing.T) {
 		what    string
 		corrupt func(b *storage.Batch)
 	}{
-		{"want number 1", func(b *storage.Batch) { b.Delete(keys.AppendResponseRef(nil, 3, 16, shard, 1)) }},
-		{"idempotency record 1 has no expiry entry", func(b *storage.Batch) { b.Delete(keys.AppendResponseRef(nil, 3, 16, shard, 1)) }},
-		{"stored record has 0", func(b *storage.Batch) { b.Delete(keys.AppendResponse(nil, 3, 16, shard, key)) }},
-		{"malformed idempotency record", func(b *storage.Batch) { b.Set(keys.AppendResponse(nil, 3, 16, shard, key), []byte("x")) }},
+		{"want number 1", func(b *storage.Batch) { tables.ResponseRefs.In(16).Of(shard).Delete(b, 1) }},
+		{"idempotency record 1 has no expiry entry", func(b *storage.Batch) { tables.ResponseRefs.In(16).Of(shard).Delete(b, 1) }},
+		{"stored record has 0", func(b *storage.Batch) { tables.Responses.In(16).Of(shard).Delete(b, key) }},
+		{"malformed idempotency record", func(b *storage.Batch) { b.Set(tables.Responses.In(16).Of(shard).Key(3, key), []byte("x")) }},
 		{"next number 2 and 1 bytes", func(b *storage.Batch) {
-			b.Set(keys.AppendResponseTable(nil, 3, 16, shard), record.Append(nil, &entity.ResponseTable{Next: 2, Bytes: 1}))
+			tables.ResponseShards.In(16).Put(b, shard, entity.ResponseTable{Next: 2, Bytes: 1})
 		}},
-		{"malformed response table header", func(b *storage.Batch) { b.Set(keys.AppendResponseTable(nil, 3, 16, shard), nil) }},
+		{"malformed idempotency shard", func(b *storage.Batch) { b.Set(tables.ResponseShards.In(16).Key(b.Partition(), shard), nil) }},
 	} {
 		f := newFixture(t, 3, 0)
 		for n := range 3 {

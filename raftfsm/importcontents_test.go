@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
@@ -199,7 +200,7 @@ func TestImportedData(t *testing.T) {
 	}
 	v := f.state.View(3)
 	defer v.Close()
-	if _, there, err := storage.ReadBlob(v, importApp, idOf(10)); there || err != nil {
+	if _, there, err := tables.Blobs.In(importApp).Get(v, idOf(10)); there || err != nil {
 		t.Errorf("replaced blob exists = %v, want false (error: %v)", there, err)
 	}
 	f.mustVerify()

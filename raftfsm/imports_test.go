@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
@@ -157,8 +158,8 @@ func TestImportedEntities(t *testing.T) {
 			t.Errorf("seed %d: replicas differ", seed)
 		}
 		v := f.state.View(3)
-		got, ok, err := storage.ReadJobFile(v, importApp, job, 0)
-		errs, err2 := storage.JobErrors(v, importApp, job, 0)
+		got, ok, err := tables.JobFiles.In(importApp).Of(job).Get(v, 0)
+		errs, err2 := tables.Values(v, tables.JobErrors.In(importApp).Of(tables.JobFile{Job: job, Number: 0}))
 		_ = v.Close()
 		sum.Position, sum.Lines = 29, 29
 		if err != nil || err2 != nil || !ok || got != sum || uint64(len(errs)) != sum.Failed {
@@ -193,7 +194,7 @@ func TestJobsAreBoundedAndDropped(t *testing.T) {
 	}
 	v := f.state.View(3)
 	list, err := storage.Jobs(v, importApp)
-	_, second, err2 := storage.ReadJob(v, importApp, idOf(2))
+	_, second, err2 := tables.Jobs.In(importApp).Get(v, idOf(2))
 	_ = v.Close()
 	if err != nil || err2 != nil || len(list) != entity.MaxJobs || !second {
 		t.Errorf("got %d jobs, second job exists = %v; errors: %v, %v", len(list), second, err, err2)
@@ -213,7 +214,7 @@ func TestJobStateIsDerivedFromItsFiles(t *testing.T) {
 	}{{0, entity.JobStarted, entity.JobStarted}, {1, entity.JobFailed, entity.JobStarted}, {0, entity.JobFinished, entity.JobFailed}} {
 		f.try(command.PutJob{Job: entity.Job{ID: id, Kind: entity.JobExport, State: entity.JobStarted}, Files: []entity.JobFile{{Number: tc.number, State: tc.state}}, DeriveState: true})
 		v := f.state.View(3)
-		got, _, err := storage.ReadJob(v, importApp, id)
+		got, _, err := tables.Jobs.In(importApp).Get(v, id)
 		_ = v.Close()
 		if err != nil || got.State != tc.want || got.Target != "b" || got.Files != 2 {
 			t.Errorf("file %d %s: %+v, %v", tc.number, tc.state, got, err)

@@ -6,14 +6,13 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func TestInvitationIsRejectedWithItsEmail(t *testing.T) {
 	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
 	b := f.state.NewBatch(3)
-	b.Set(keys.Model(3, 16, keys.ModelApplication), record.Append(nil, &entity.AppModel{Teams: entity.TeamSettings{Roles: []string{"admin", "member"}}}))
+	tables.AppModel.In(16).Put(b, entity.AppModel{Teams: entity.TeamSettings{Roles: []string{"admin", "member"}}})
 	if err := b.Commit(); err != nil {
 		t.Fatal(err)
 	}

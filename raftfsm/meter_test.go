@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/goldentest"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/work"
 )
@@ -390,7 +391,7 @@ func TestLargeFollowersDoNotPreventPosting(t *testing.T) {
 	}
 	out := f.apply(command.Command{App: 16, Budget: 2 * work.Millisecond, Op: post})[0]
 	view := f.state.View(testPartition)
-	_, queued, err := storage.ReadTask(view, idOf(99))
+	_, queued, err := tables.Tasks.Get(view, idOf(99))
 	if err := errors.Join(err, view.Close()); err != nil || out.Fault != nil || !queued || out.Work > 2*work.Millisecond {
 		t.Errorf("used %d units, task queued: %t, errors: %v, %v", out.Work, queued, out.Fault, err)
 	}

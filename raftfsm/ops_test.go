@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // TestOperations runs the data-driven tests in testdata/ops. Each directive is a command. The
@@ -91,8 +92,8 @@ func rewordErrors(expected string) string {
 func (f *fixture) dumpShared(app entity.AppID) map[string]string {
 	all := f.dump()
 	if f.protocol >= 11 && app >= entity.FirstApp {
-		delete(all, fmt.Sprintf("%d/%c", app, keys.KindUsage))
-		delete(all, fmt.Sprintf("%d/%c", app, keys.KindModel))
+		delete(all, fmt.Sprintf("%d/v", app))
+		delete(all, fmt.Sprintf("%d/Y", app))
 	}
 	return all
 }
@@ -493,20 +494,21 @@ func render(k, v []byte) (string, string) {
 			text += fmt.Sprintf(" generation %d: %d", v[5+2*i], v[6+2*i])
 		}
 		return fmt.Sprintf("%sM c%d", app, k[12]), text
-	case keys.KindLink:
-		if relation, from, to, ok := keys.DecodeLink(k); ok && app != "0/" {
-			return fmt.Sprintf("%sL %d #%d #%d", app, relation, number(from), number(to)), ""
+	case 'L':
+		if tables.Find(k) != nil {
+			return fmt.Sprintf("%sL %d #%d #%d", app, k[9], number(entity.ID(k[10:])), number(entity.ID(k[26:]))), ""
 		}
-	case keys.KindCredential:
-		c, _ := entity.DecodeCredential(v)
+	case 'S':
+		var c entity.Credential
+		_ = entity.Decode(v, &c)
 		return fmt.Sprintf("%sS #%d k%d", app, k[24], k[25]), fmt.Sprintf("%q changed %d revoked %d", c.Value, c.Changed, c.RevokedBefore)
-	case keys.KindToken:
+	case 'A':
 		return app + kind, "token"
-	case keys.KindRoute:
-		p, id, _ := keys.DecodeRouteValue(v)
-		return fmt.Sprintf("%sR %d", app, k[12]), fmt.Sprintf("partition %d #%d", p, number(id))
+	case 'R':
+		_, route, _ := tables.Decode(tables.Routes, k, v)
+		return fmt.Sprintf("%sR %d", app, k[12]), fmt.Sprintf("partition %d #%d", route.Partition, number(route.ID))
 	case 't':
-		if task, err := entity.DecodeTask(v); err == nil {
+		if _, task, err := tables.Decode(tables.Tasks, k, v); err == nil {
 			return fmt.Sprintf("%st #%d", app, number(task.ID)), fmt.Sprintf("%s %s of %d: step %d turn %d attempts %d due %d done %d/%d body %q error %q", task.State, task.Kind,
 				task.App, task.Step, task.Revision, task.Attempts, task.NotBefore, task.Done, task.Total, task.Body, task.LastError)
 		}
@@ -515,7 +517,7 @@ func render(k, v []byte) (string, string) {
 			return fmt.Sprintf("%sq %s p%d app %d due %d #%d", app, q.State, q.Priority, q.App, q.NotBefore, number(q.ID)), string(v)
 		}
 	case 'g':
-		if purged, ok := keys.DecodePurged(k); ok {
+		if purged, _, err := tables.Decode(tables.Purged, k, v); err == nil {
 			return fmt.Sprintf("%sg %d", app, purged), ""
 		}
 	case 'D':

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Orphan identifies the data of an application that the system partition has no route for.
@@ -35,7 +35,7 @@ func DeleteOrphans(state *storage.State) (orphans []Orphan, err error) {
 	if err != nil {
 		return nil, err
 	}
-	cluster, _, err := storage.ReadCluster(system.m.tx.Batch)
+	cluster, _, err := tables.Cluster.Get(system.m.tx.Batch)
 	if err != nil {
 		return nil, err
 	}
@@ -47,11 +47,11 @@ func DeleteOrphans(state *storage.State) (orphans []Orphan, err error) {
 		}
 		needed = max(needed, highest+1)
 		for _, app := range apps {
-			at, _, routed, err := storage.ReadRoute(system.m.tx.Batch, app)
+			route, routed, err := tables.Routes.Get(system.m.tx.Batch, app)
 			if err != nil {
 				return nil, err
 			}
-			if !routed || at != p {
+			if !routed || route.Partition != p {
 				orphans = append(orphans, Orphan{Partition: p, App: app})
 			}
 		}
@@ -64,7 +64,7 @@ func DeleteOrphans(state *storage.State) (orphans []Orphan, err error) {
 	if needed == next {
 		return orphans, nil
 	}
-	system.m.tx.Batch.Set(keys.AppendNextApp(nil), binary.AppendUvarint(nil, uint64(needed)))
+	tables.NextApp.Put(system.m.tx.Batch, uint64(needed))
 	return orphans, system.m.commit()
 }
 
@@ -73,11 +73,7 @@ func DeleteOrphans(state *storage.State) (orphans []Orphan, err error) {
 func applicationsIn(state *storage.State, p entity.Partition) (apps []entity.AppID, highest entity.AppID, err error) {
 	view := state.View(p)
 	defer func() { err = errors.Join(err, view.Close()) }()
-	err = view.Each(keys.AppendPurged(nil, p, 0), keys.AppendPurged(nil, p, ^entity.AppID(0)), func(key, _ []byte) error {
-		app, _ := keys.DecodePurged(key)
-		highest = max(highest, app)
-		return nil
-	})
+	err = tables.Each(view, tables.Purged, func(app entity.AppID, _ struct{}) { highest = max(highest, app) })
 	if err != nil {
 		return nil, 0, err
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // TestFixtureRunsTheRulesOfItsProtocol guards against fixtures that silently test other rules than
@@ -22,7 +22,7 @@ func TestFixtureRunsTheRulesOfItsProtocol(t *testing.T) {
 		f.must(command.PutSettings{Collection: "items"})
 		f.must(newItem(1, `{"name":"a","n":0.1}`))
 		out := f.must(command.When{Add: []command.Addend{{Property: "n", By: entity.Float(0.2)}}, Op: changeItem("a", `{}`)})
-		usage, _, err := storage.ReadUsage(f.view(), entity.FirstApp)
+		usage, _, err := tables.Usage.In(entity.FirstApp).Get(f.view())
 		if err != nil {
 			t.Fatal(err)
 		}

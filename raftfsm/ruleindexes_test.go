@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const sharingRule = "owner = ${user} or shared = true"
@@ -62,7 +63,7 @@ func (f ruleFixture) stored() (s entity.Settings, reindexing bool, shared int) {
 	v := f.state.View(testPartition)
 	c, _, err1 := storage.ReadCollection(v, 16, "notes")
 	s, err2 := storage.ReadSettings(v, 16, c.ID)
-	_, reindexing, err3 := storage.ReadTask(v, s.Job)
+	_, reindexing, err3 := tables.Tasks.Get(v, s.Job)
 	property, _, err4 := storage.PropertyID(v, 16, c.ID, "shared")
 	prefix := keys.AppendValue(keys.AppendOrdered(nil, testPartition, 16, c.ID, property), &entity.Value{Class: entity.BoolClass, Bool: true})
 	err5 := v.Each(prefix, keys.Successor(prefix), func(_, _ []byte) error { shared++; return nil })

@@ -1,14 +1,13 @@
 package raftfsm
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Topology describes a cluster by its ID, members and partition placements.
@@ -28,7 +27,7 @@ type Topology struct {
 // state while Raft is stopped, and the caller must flush the state afterward.
 func ReplaceTopology(state *storage.State, h *Topology) error {
 	view := state.View(entity.System)
-	cluster, found, err := storage.ReadCluster(view)
+	cluster, found, err := tables.Cluster.Get(view)
 	if err = errors.Join(err, view.Close()); err != nil {
 		return fmt.Errorf("read cluster record: %w", err)
 	}
@@ -37,26 +36,26 @@ func ReplaceTopology(state *storage.State, h *Topology) error {
 	}
 	cluster.ID = h.Cluster
 	b := state.NewBatch(entity.System)
-	b.DeleteRange(keys.MemberRange())
-	b.DeleteRange(keys.NodeRange())
-	b.DeleteRange(keys.PlacementRange())
-	b.Set(keys.AppendCluster(nil), entity.AppendCluster(nil, &cluster))
+	b.DeleteRange(tables.Members.Range(entity.System))
+	b.DeleteRange(tables.NodeNames.Range(entity.System))
+	b.DeleteRange(tables.Placements.Range(entity.System))
+	tables.Cluster.Put(b, cluster)
 	if h.Protocol != 0 {
-		b.Set(keys.AppendProtocol(nil), binary.AppendUvarint(nil, uint64(h.Protocol)))
+		tables.Protocol.Put(b, h.Protocol)
 	}
 	if h.Paused {
-		b.Set(keys.AppendPaused(nil), nil)
+		tables.Paused.Put(b, struct{}{})
 	}
 	for i := range h.Members {
 		m := &h.Members[i]
-		b.Set(keys.AppendMember(nil, m.ID), entity.AppendMember(nil, m))
+		tables.Members.Put(b, m.ID, *m)
 		if m.State != entity.Removed {
-			b.Set(keys.AppendNode(nil, m.ID.Name()), []byte(m.ID))
+			tables.NodeNames.Put(b, m.ID.Name(), m.ID)
 		}
 	}
 	for i := range h.Placements {
 		p := &h.Placements[i]
-		b.Set(keys.AppendPlacement(nil, p.Partition), entity.AppendPlacement(nil, p))
+		tables.Placements.Put(b, p.Partition, *p)
 	}
 	return errors.Join(b.Commit(), b.Close())
 }

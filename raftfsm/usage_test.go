@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
@@ -63,7 +64,7 @@ func (f *usageFixture) ok(op command.Op) {
 
 func (f *usageFixture) usage() (u entity.Usage, enabled bool) {
 	v := f.state.View(3)
-	u, enabled, err := storage.ReadUsage(v, 16)
+	u, enabled, err := tables.Usage.In(16).Get(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		f.t.Fatal(err)
 	}
@@ -73,7 +74,8 @@ func (f *usageFixture) usage() (u entity.Usage, enabled bool) {
 func (f *usageFixture) userUsage(user entity.ID) int64 {
 	v := f.state.View(3)
 	defer v.Close()
-	return valueOrPanic(storage.ReadUserUsage(v, 16, user))
+	used, _, err := tables.UserUsage.In(16).Get(v, user)
+	return valueOrPanic(used, err)
 }
 
 // each calls visit for each key of one kind in the application.
@@ -114,8 +116,8 @@ func (m *usageModel) recount(creator entity.ID, enabled bool) {
 	})
 	open := map[entity.ID]bool{}
 	m.each(keys.KindBlob, func(k, v []byte) {
-		id, _ := keys.DecodeBlob(k)
-		switch b := valueOrPanic(entity.DecodeBlob(v)); {
+		id := decodeBlob(k, v).id
+		switch b := decodeBlob(k, v); {
 		case b.State == entity.BlobAttached:
 			m.files += int64(b.Size)
 			m.users[m.creators[b.Owner]] += int64(b.Size)
@@ -244,8 +246,8 @@ func (m *usageModel) fileOp() command.Op {
 	case 13:
 		move := command.MoveBlob{Object: "moved"}
 		m.each(keys.KindBlob, func(k, v []byte) {
-			if b := valueOrPanic(entity.DecodeBlob(v)); b.State == entity.BlobAttached && b.Object == "" {
-				move.Blob, _ = keys.DecodeBlob(k)
+			if b := decodeBlob(k, v); b.State == entity.BlobAttached && b.Object == "" {
+				move.Blob = decodeBlob(k, v).id
 				move.Size = b.Size
 			}
 		})
@@ -263,8 +265,8 @@ func (m *usageModel) fileOp() command.Op {
 	case 6:
 		detach := command.DetachBlob{Change: change}
 		m.each(keys.KindBlob, func(k, v []byte) {
-			if owner := valueOrPanic(entity.DecodeBlob(v)).Owner; owner.Seq != 0 {
-				detach.Blob, _ = keys.DecodeBlob(k)
+			if owner := decodeBlob(k, v).Owner; owner.Seq != 0 {
+				detach.Blob = decodeBlob(k, v).id
 				detach.Change.Target.ID = m.ids[owner]
 				detach.Change.Rules.Collection = usageCollections[number(m.ids[owner])/10]
 			}
@@ -286,7 +288,7 @@ func (m *usageModel) fileOp() command.Op {
 	}
 	var last entity.ID
 	m.each(keys.KindBlob, func(k, v []byte) {
-		if id, _ := keys.DecodeBlob(k); number(id) >= jobFile && valueOrPanic(entity.DecodeBlob(v)).Size == 0 {
+		if id := decodeBlob(k, v).id; number(id) >= jobFile && decodeBlob(k, v).Size == 0 {
 			last = id
 		}
 	})
@@ -486,11 +488,11 @@ func TestNotificationFinishesAboveTheQuota(t *testing.T) {
 func TestVerifyFindsWrongUsage(t *testing.T) {
 	for want, corrupt := range map[string]func(*storage.Batch){
 		"stored usage is 1 bytes": func(b *storage.Batch) {
-			b.Set(keys.AppendUsage(nil, 3, 16), entity.AppendUsage(nil, &entity.Usage{Bytes: 1, Creators: 1}))
+			tables.Usage.In(16).Put(b, entity.Usage{Bytes: 1, Creators: 1})
 		},
-		"differs from the recount by -258": func(b *storage.Batch) { b.Delete(keys.AppendUserUsage(nil, 3, 16, idOf(21))) },
-		"is missing or malformed":          func(b *storage.Batch) { b.Set(keys.AppendUsage(nil, 3, 16), []byte{9}) },
-		"is not being uploaded":            func(b *storage.Batch) { b.Set(keys.AppendReservation(nil, 3, 16, idOf(7)), []byte{2}) },
+		"differs from the recount by -258": func(b *storage.Batch) { tables.UserUsage.In(16).Delete(b, idOf(21)) },
+		"is missing or malformed":          func(b *storage.Batch) { b.Set(tables.Usage.In(16).Key(3), []byte{9}) },
+		"is not being uploaded":            func(b *storage.Batch) { b.Set(tables.Reservations.In(16).Key(3, idOf(7)), []byte{2}) },
 	} {
 		f := newUsageFixture(t)
 		f.ok(command.SetQuota{UserBytes: new(int64(300))})
@@ -540,4 +542,15 @@ func BenchmarkUsage(b *testing.B) {
 	for _, mode := range modes[1:] {
 		b.ReportMetric(quartile(mode.elapsed)/quartile(modes[0].elapsed), mode.name+"/off")
 	}
+}
+
+type decodedBlob struct {
+	entity.Blob
+
+	id entity.ID
+}
+
+func decodeBlob(k, v []byte) decodedBlob {
+	id, b, err := tables.Decode(tables.Blobs.In(16), k, v)
+	return valueOrPanic(decodedBlob{b, id}, err)
 }

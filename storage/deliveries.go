@@ -7,28 +7,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
-
-// ReadDeliveries returns the delivery statistics of a notification. All counts are zero if the
-// notification has had no deliveries.
-func ReadDeliveries(r Reader, app entity.AppID, notification entity.Seq) (entity.Deliveries, error) {
-	raw, ok, err := r.Get(nil, keys.AppendDeliveries(nil, r.Partition(), app, notification))
-	if err != nil || !ok {
-		return entity.Deliveries{}, err
-	}
-	return entity.DecodeDeliveries(raw)
-}
-
-// ReadDelivery returns the delivery record for a notification and a device, and reports whether it
-// exists.
-func ReadDelivery(r Reader, app entity.AppID, notification, device entity.Seq) (entity.Delivery, bool, error) {
-	raw, ok, err := r.Get(nil, keys.AppendDelivery(nil, r.Partition(), app, notification, device))
-	if err != nil || !ok {
-		return entity.Delivery{}, false, err
-	}
-	d, err := entity.DecodeDelivery(raw)
-	return d, err == nil, err
-}
 
 // PendingNotification identifies a notification that has pending deliveries for a given notifier.
 type PendingNotification struct {
@@ -108,25 +88,11 @@ func dueDeliveries(v *View, app entity.AppID, from []byte, notifier, notificatio
 // OpenDeliveries calls f for each pending delivery of a notification, in order of device sequence
 // number, until f returns false. It starts with the first device whose sequence number is greater
 // than the given one.
-func OpenDeliveries(v *View, app entity.AppID, notification, after entity.Seq, f func(device entity.Seq, d entity.Delivery) (bool, error)) (err error) {
-	_, upper := keys.DeliveriesRange(v.Partition(), app, notification)
-	it, err := v.Scan(keys.AppendDelivery(nil, v.Partition(), app, notification, after+1), upper)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		_, device, _, valid := keys.DecodeDelivery(it.Key())
-		d, err := entity.DecodeDelivery(it.Value())
-		if err != nil || !valid {
-			return fault.New(fault.Corrupt, "partition %d: malformed delivery at key %x", v.Partition(), it.Key())
-		}
+func OpenDeliveries(v *View, app entity.AppID, notification, after entity.Seq, f func(device entity.Seq, d entity.Delivery) (bool, error)) error {
+	return tables.Scan(v, tables.Deliveries.In(app).Of(notification), after+1, func(device entity.Seq, d entity.Delivery) (bool, error) {
 		if d.State != entity.DeliveryOpen {
-			continue
+			return true, nil
 		}
-		if more, err := f(device, d); err != nil || !more {
-			return err
-		}
-	}
-	return it.Err()
+		return f(device, d)
+	})
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // openAs opens a store with the given node name and returns its node ID.
@@ -115,7 +115,7 @@ func TestOpenRejectsUnsupportedProtocol(t *testing.T) {
 		for _, used := range []uint64{entity.OldestProtocol, entity.Protocol, unsupported} {
 			store := storagetest.Open(t, disk)
 			b := store.State().NewBatch(entity.System)
-			b.Set(keys.AppendProtocol(nil), binary.AppendUvarint(nil, used))
+			b.Set(tables.Protocol.Key(entity.System), binary.AppendUvarint(nil, used))
 			if err := errors.Join(b.Commit(), b.Close(), store.State().Flush(), store.Close()); err != nil {
 				t.Fatal(err)
 			}

@@ -3,27 +3,34 @@ package storage
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // IsAnonymous reports whether an application user is anonymous.
 func IsAnonymous(r Reader, app entity.AppID, user entity.ID) (bool, error) {
-	_, ok, err := ReadAuthRecord(r, app, entity.AnonymousRecord(user))
-	return ok, err
+	return tables.Records.In(app).Has(r, entity.AnonymousRecord(user))
+}
+
+// HasSecondFactor reports whether an account has a second factor.
+func HasSecondFactor(r Reader, app entity.AppID, account entity.ID) (bool, error) {
+	return tables.Records.In(app).Has(r, entity.SecondFactorRecord(account))
 }
 
 // IdentityLinks returns the external identities of an application user. They include the identity
 // from which the user was created, which has no sign-in record if that was before protocol 11.
 func IdentityLinks(v *View, app entity.AppID, user entity.ID) ([]entity.IdentityLink, error) {
-	names, err := AuthRecordNames(v, app, user, entity.LinkRecordPrefix)
+	names, err := tables.Keys(v, tables.OwnedRecords.In(app).Of(user))
 	if err != nil {
 		return nil, err
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, entity.LinkRecordPrefix) })
 	links := make([]entity.IdentityLink, len(names))
 	for i, name := range names {
-		r, _, err := ReadAuthRecord(v, app, name)
+		r, _, err := tables.Records.In(app).Get(v, name)
 		if err != nil {
 			return nil, err
 		}
@@ -31,7 +38,7 @@ func IdentityLinks(v *View, app entity.AppID, user entity.ID) ([]entity.Identity
 			return nil, fault.Wrap(err, fault.Corrupt, "decode sign-in record %s", name)
 		}
 	}
-	c, _, err := ReadCredential(v, app, user, entity.CredentialIdentity)
+	c, _, err := tables.Credentials.In(app).Of(user).Get(v, entity.CredentialIdentity)
 	if first := (entity.IdentityLink{Identity: string(c.Value)}); first.Identity != "" && first.Identity != entity.UnlinkedIdentity && !slices.Contains(names, first.Name()) {
 		links = append(links, first)
 	}

@@ -29,19 +29,6 @@ func ReadSettings(r Reader, app entity.AppID, c entity.CollectionID) (entity.Set
 	return entity.DefaultSettings(), nil
 }
 
-// ReadCollectionDefaults returns the initial settings for new collections of an application.
-func ReadCollectionDefaults(r Reader, app entity.AppID) (f entity.CollectionDefaults, err error) {
-	var buf, val [64]byte
-	raw, ok, err := r.Get(val[:0], keys.AppendCollectionDefaults(buf[:0], r.Partition(), app))
-	if err != nil || !ok {
-		return f, err
-	}
-	if f, err = entity.DecodeCollectionDefaults(raw); err != nil {
-		err = fmt.Errorf("partition %d: decode collection defaults of application %d: %w", r.Partition(), app, err)
-	}
-	return f, err
-}
-
 // ReadCounters returns the stored entity counts and next sequence number of the collection with the
 // given ID. The Name field of the result is empty. It returns false if these values are not stored.
 func ReadCounters(r Reader, app entity.AppID, id entity.CollectionID) (Collection, bool, error) {

@@ -7,35 +7,19 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 )
-
-// ReadModel decodes the data modeling record with the given key into value, and reports whether the
-// record exists. See [keys.Model].
-func ReadModel(r Reader, key []byte, value record.Record) (bool, error) {
-	raw, ok, err := r.Get(nil, key)
-	if err != nil || !ok {
-		return false, err
-	}
-	return true, entity.Decode(raw, value)
-}
-
-// ReadAppModel returns an application's data modeling settings, or the zero value if it has none.
-func ReadAppModel(r Reader, app entity.AppID) (a entity.AppModel, err error) {
-	_, err = ReadModel(r, keys.Model(r.Partition(), app, keys.ModelApplication), &a)
-	return a, err
-}
 
 // InitialSettings returns the settings that a collection with the given name would have if it were
 // created now. The Plan.Stamped field is not set.
 func InitialSettings(r Reader, app entity.AppID, collection string) (entity.Settings, error) {
 	s := entity.DefaultSettings()
-	defaults, err := ReadCollectionDefaults(r, app)
+	defaults, _, err := tables.CollectionDefaults.In(app).Get(r)
 	if err != nil || defaults.IsZero() {
 		return s, err
 	}
 	defaults.ApplyTo(collection, &s)
-	a, err := ReadAppModel(r, app)
+	a, _, err := tables.AppModel.In(app).Get(r)
 	if a.NameKeys && !entity.IsBuiltIn(collection) {
 		s.UseNameKey()
 	}
@@ -92,9 +76,9 @@ func Constrained(v *View, app entity.AppID, c entity.CollectionID, number uint32
 // Duplicates returns the IDs of at most limit entities that violate a unique key. Entities with
 // equal values are adjacent.
 func Duplicates(v *View, app entity.AppID, c entity.CollectionID, number uint32, limit int) (ids []entity.ID, err error) {
-	lower, upper := keys.ModelRange(v.Partition(), app, keys.ModelDuplicate, keys.ConstraintPart(c, number))
-	err = v.While(lower, upper, func(key, _ []byte) (bool, error) {
-		seqs, err := Constrained(v, app, c, number, key[len(lower):], 0, limit-len(ids))
+	hashes := tables.Duplicates.In(app).Of(tables.Constraint{Collection: c, Number: number})
+	err = tables.Scan(v, hashes, [32]byte{}, func(hash [32]byte, _ struct{}) (bool, error) {
+		seqs, err := Constrained(v, app, c, number, hash[:], 0, limit-len(ids))
 		if err != nil {
 			return false, err
 		}
@@ -108,18 +92,6 @@ func Duplicates(v *View, app entity.AppID, c entity.CollectionID, number uint32,
 		return len(ids) < limit, nil
 	})
 	return ids, err
-}
-
-// ReadTeam returns the number of admins of a team. It returns false if id is not the UUID of a
-// team.
-func ReadTeam(r Reader, app entity.AppID, id entity.ID) (admins uint64, ok bool, err error) {
-	ok, err = ReadModel(r, keys.Model(r.Partition(), app, keys.ModelTeam, id[:]), (*entity.Counter)(&admins))
-	return admins, ok, err
-}
-
-// RoleKey returns the key that stores a user's role in a team.
-func RoleKey(p entity.Partition, app entity.AppID, user, team entity.End) []byte {
-	return keys.Model(p, app, keys.ModelRole, keys.AppendEnd(keys.AppendEnd(nil, user), team))
 }
 
 // RoleIn returns the role of a user in a group, or "" if either does not exist or the user is not a
@@ -140,8 +112,10 @@ func RoleIn(r Reader, app entity.AppID, user, group entity.ID) (string, error) {
 	if _, ok, err = Connected(r, app, source, verb, target); err != nil || !ok {
 		return "", err
 	}
-	role := entity.TeamRole{Role: entity.TeamMember}
-	_, err = ReadModel(r, RoleKey(r.Partition(), app, source, target), &role)
+	role, ok, err := tables.TeamRoles.In(app).Of(source).Get(r, target)
+	if !ok {
+		return entity.TeamMember, err
+	}
 	return role.Role, err
 }
 
@@ -152,12 +126,8 @@ func RolesOf(v *View, app entity.AppID, user entity.ID) (map[entity.ID]string, e
 	if err != nil || !ok {
 		return roles, err
 	}
-	lower, upper := keys.ModelRange(v.Partition(), app, keys.ModelRole, keys.AppendEnd(nil, end))
-	return roles, v.Each(lower, upper, func(_, value []byte) error {
-		var role entity.TeamRole
-		err := entity.Decode(value, &role)
+	return roles, tables.Each(v, tables.TeamRoles.In(app).Of(end), func(_ entity.End, role entity.TeamRole) {
 		roles[role.Team] = role.Role
-		return err
 	})
 }
 
@@ -183,11 +153,11 @@ func InvitationValid(r Reader, app entity.AppID, i *entity.Invitation, teams *en
 // ReadInvitation returns the invitation with the given ID, provided that it was sent to the address
 // with the given hash.
 func ReadInvitation(r Reader, app entity.AppID, address entity.AddressHash, id entity.ID) (i entity.Invitation, ok bool, err error) {
-	team, ok, err := r.Get(nil, keys.Model(r.Partition(), app, keys.ModelInvited, address[:], id[:]))
+	team, ok, err := tables.ReceivedInvitations.In(app).Of(address).Get(r, id)
 	if err != nil || !ok {
 		return i, false, err
 	}
-	ok, err = ReadModel(r, keys.Model(r.Partition(), app, keys.ModelInvitation, team, address[:]), &i)
+	i, ok, err = tables.Invitations.In(app).Of(team).Get(r, address)
 	if err == nil && (!ok || i.ID != id) {
 		err = fault.New(fault.Corrupt, "partition %d: address index of application %d refers to missing invitation %s", r.Partition(), app, id)
 	}
@@ -196,6 +166,6 @@ func ReadInvitation(r Reader, app entity.AppID, address entity.AddressHash, id e
 
 // HasVerified reports whether a user has verified the given email address.
 func HasVerified(r Reader, app entity.AppID, user entity.ID, email string) (bool, error) {
-	c, _, err := ReadCredential(r, app, user, entity.CredentialVerifiedEmail)
+	c, _, err := tables.Credentials.In(app).Of(user).Get(r, entity.CredentialVerifiedEmail)
 	return len(c.Value) > 0 && HashAddress(string(c.Value)) == HashAddress(email), err
 }

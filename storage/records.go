@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Collection holds the name, ID and counters of a collection.
@@ -231,40 +232,17 @@ func ReadEntityByAlias(r Reader, app entity.AppID, c entity.CollectionID, proper
 	return readReferenced(r, app, c, seq)
 }
 
-// ReadCredential returns the credential of the given kind that belongs to owner, and reports
-// whether it exists.
-func ReadCredential(r Reader, app entity.AppID, owner entity.ID, kind byte) (entity.Credential, bool, error) {
-	var buf [48]byte
-	raw, ok, err := r.Get(nil, keys.AppendCredential(buf[:0], r.Partition(), app, owner, kind))
-	if err != nil || !ok {
-		return entity.Credential{}, false, err
-	}
-	c, err := entity.DecodeCredential(raw)
-	return c, err == nil, err
-}
-
-// ReadToken returns the record of the token with the given SHA-256 hash.
-func ReadToken(r Reader, app entity.AppID, hash [32]byte) (entity.Token, bool, error) {
-	var buf, val [64]byte
-	raw, ok, err := r.Get(val[:0], keys.AppendToken(buf[:0], r.Partition(), app, hash))
-	if err != nil || !ok {
-		return entity.Token{}, false, err
-	}
-	t, err := entity.DecodeToken(raw)
-	return t, err == nil, err
-}
-
-// ReadSessionToken is like [ReadToken] but also checks that the token's session is still valid, so
+// ReadSessionToken reads [tables.Tokens] and checks that the token's session is still valid, so
 // it should be used to authenticate clients. If an access token was obtained by refreshing an
 // earlier token, and the session's first token no longer exists, the access token is reported as
 // not found. So is a token whose session does not belong to the account's [entity.SessionEpoch].
 func ReadSessionToken(r Reader, app entity.AppID, hash [32]byte) (entity.Token, bool, error) {
-	t, ok, err := ReadToken(r, app, hash)
+	t, ok, err := tables.Tokens.In(app).Get(r, hash)
 	if err != nil || !ok || t.Purpose != entity.TokenAccess {
 		return t, ok, err
 	}
 	if t.First != [32]byte{} {
-		_, ok, err = ReadToken(r, app, t.First)
+		_, ok, err = tables.Tokens.In(app).Get(r, t.First)
 	}
 	if ok && t.HasSession() {
 		ok, err = inCurrentEpoch(r, app, t.Principal, t.SessionStart(hash))
@@ -272,63 +250,19 @@ func ReadSessionToken(r Reader, app entity.AppID, hash [32]byte) (entity.Token, 
 	return t, ok, err
 }
 
-// ReadCluster returns the cluster record. The reader must belong to the system partition.
-func ReadCluster(r Reader) (entity.Cluster, bool, error) {
-	raw, ok, err := r.Get(nil, keys.AppendCluster(nil))
-	if err != nil || !ok {
-		return entity.Cluster{}, false, err
-	}
-	c, err := entity.DecodeCluster(raw)
-	return c, err == nil, err
-}
-
-// ReadRoute returns the partition and UUID of an application. The reader must belong to the system
-// partition.
-func ReadRoute(r Reader, app entity.AppID) (p entity.Partition, id entity.ID, ok bool, err error) {
-	var buf, val [32]byte
-	raw, ok, err := r.Get(val[:0], keys.AppendRoute(buf[:0], app))
-	if err != nil || !ok {
-		return 0, id, false, err
-	}
-	if p, id, ok = keys.DecodeRouteValue(raw); !ok {
-		return 0, id, false, fault.New(fault.Corrupt, "malformed route for application %d", app)
-	}
-	return p, id, true, nil
-}
-
 // ApplicationCounts returns the number of applications in each partition, omitting partitions that
 // have none. v must be a view of the system partition.
-func ApplicationCounts(v *View) (counts map[entity.Partition]int, err error) {
-	it, err := v.Scan(keys.RouteRange())
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	counts = make(map[entity.Partition]int)
-	for ok := it.First(); ok; ok = it.Next() {
-		p, _, ok := keys.DecodeRouteValue(it.Value())
-		if !ok {
-			return nil, fault.New(fault.Corrupt, "malformed route at key %x", it.Key())
-		}
-		counts[p]++
-	}
-	return counts, it.Err()
+func ApplicationCounts(v *View) (map[entity.Partition]int, error) {
+	counts := make(map[entity.Partition]int)
+	return counts, tables.Each(v, tables.Routes, func(_ entity.AppID, r tables.Route) { counts[r.Partition]++ })
 }
 
-// Links returns, in ascending order, the IDs of the records to which a given record is linked. The
-// relation is one of the Link constants in package keys, such as [keys.LinkMember].
-func Links(v *View, app entity.AppID, relation byte, from entity.ID) (list []entity.ID, err error) {
-	it, err := v.Scan(keys.LinkRange(v.Partition(), app, relation, from))
-	if err != nil {
-		return nil, err
+// inCurrentEpoch reports whether a session is valid in the account's [entity.SessionEpoch].
+func inCurrentEpoch(r Reader, app entity.AppID, account entity.ID, first [32]byte) (bool, error) {
+	epoch, _, err := tables.SessionEpochs.In(app).Get(r, account)
+	if err != nil || epoch == 0 {
+		return err == nil, err
 	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		_, _, to, ok := keys.DecodeLink(it.Key())
-		if !ok {
-			return nil, fault.New(fault.Corrupt, "partition %d: malformed link key %x", v.Partition(), it.Key())
-		}
-		list = append(list, to)
-	}
-	return list, it.Err()
+	s, _, err := tables.Sessions.In(app).Of(account).Get(r, entity.SessionID(first))
+	return err == nil && s.Epoch == uint64(epoch), err
 }

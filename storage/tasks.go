@@ -4,31 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
-
-// ReadTask returns the task with the given ID and reports whether it exists. Completed tasks are
-// deleted.
-func ReadTask(r Reader, id entity.ID) (entity.Task, bool, error) {
-	raw, ok, err := r.Get(nil, keys.AppendTask(nil, r.Partition(), id))
-	if err != nil || !ok {
-		return entity.Task{}, false, err
-	}
-	t, err := entity.DecodeTask(raw)
-	if err == nil && t.ID != id {
-		err = fault.New(fault.Corrupt, "record contains mismatched task ID %s", t.ID)
-	}
-	if err != nil {
-		return entity.Task{}, false, fmt.Errorf("partition %d: decode task %s: %w", r.Partition(), id, err)
-	}
-	return t, true, nil
-}
 
 // Tasks returns up to limit tasks in the given state, in queue order, and reports whether there are
 // more.
@@ -46,7 +29,7 @@ func Tasks(v *View, state entity.TaskState, limit int) (list []entity.Task, more
 		if !ok {
 			return nil, false, fault.New(fault.Corrupt, "partition %d: malformed task queue key %x", v.Partition(), it.Key())
 		}
-		t, ok, err := ReadTask(v, q.ID)
+		t, ok, err := tables.Tasks.Get(v, q.ID)
 		if err != nil {
 			return nil, false, err
 		}
@@ -91,7 +74,7 @@ func TasksOfKind(v *View, app entity.AppID, kind string) (list []entity.Task, er
 					err = fault.New(fault.Corrupt, "partition %d: malformed task queue key %x", v.Partition(), it.Key())
 				} else if string(it.Value()) == kind {
 					var t entity.Task
-					t, _, err = ReadTask(v, q.ID)
+					t, _, err = tables.Tasks.Get(v, q.ID)
 					list = append(list, t)
 				}
 			}
@@ -125,7 +108,7 @@ func tasksOf(v *View, it *Iterator, app entity.AppID, list []entity.Task, limit 
 		case len(list) == limit:
 			return list, true, nil
 		}
-		t, found, err := ReadTask(v, q.ID)
+		t, found, err := tables.Tasks.Get(v, q.ID)
 		if err != nil {
 			return nil, false, err
 		}
@@ -136,11 +119,4 @@ func tasksOf(v *View, it *Iterator, app entity.AppID, list []entity.Task, limit 
 		ok = it.Next()
 	}
 	return list, false, it.Err()
-}
-
-// IsPurged reports whether an application has been purged from the partition.
-func IsPurged(r Reader, app entity.AppID) (bool, error) {
-	var buf [16]byte
-	_, ok, err := r.Get(nil, keys.AppendPurged(buf[:0], r.Partition(), app))
-	return ok, err
 }

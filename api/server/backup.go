@@ -9,8 +9,8 @@ import (
 
 	"github.com/trellisdb/trellis/node/backup"
 	"github.com/trellisdb/trellis/node/tasks"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -128,7 +128,7 @@ func (s *Server) backupStatus() (status *backupStatus, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
-	t, found, err := storage.ReadTask(view, tasks.PeriodicTaskID(entity.TaskBackup))
+	t, found, err := tables.Tasks.Get(view, tasks.PeriodicTaskID(entity.TaskBackup))
 	if err != nil || !found {
 		return nil, err
 	}

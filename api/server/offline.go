@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 	format "github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -74,7 +75,7 @@ func (c *Config) openRestoredDirectory(ctx context.Context, restored restoredSta
 	}
 	var record entity.Cluster
 	err := cluster.Read(ctx, restored, entity.Management, func(v *storage.View) (err error) {
-		record, _, err = storage.ReadCluster(v)
+		record, _, err = tables.Cluster.Get(v)
 		return err
 	})
 	if err != nil {
@@ -92,14 +93,14 @@ func (r restoredState) View(_ context.Context, app entity.AppID) (*storage.View,
 	if app == entity.Management {
 		return system, nil
 	}
-	p, _, found, err := storage.ReadRoute(system, app)
+	route, found, err := tables.Routes.Get(system, app)
 	if err = errors.Join(err, system.Close()); err != nil {
 		return nil, err
 	}
 	if !found {
 		return nil, fmt.Errorf("application %d has no route", app)
 	}
-	return r.state.View(p), nil
+	return r.state.View(route.Partition), nil
 }
 
 // Propose implements [cluster.Proposer]. It always fails.

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/verify"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func newCheck() *cobra.Command {
@@ -57,7 +58,7 @@ func check(ctx context.Context, dir string, out io.Writer) (err error) {
 	defer func() { err = errors.Join(err, store.Close()) }()
 
 	view := store.State().View(entity.System)
-	cluster, found, err := storage.ReadCluster(view)
+	cluster, found, err := tables.Cluster.Get(view)
 	if err = errors.Join(err, view.Close()); err != nil {
 		return fmt.Errorf("check: read cluster record: %w", err)
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func must(t *testing.T, err error) {
@@ -93,10 +93,10 @@ func wantState(t *testing.T, dir string, items [2]uint64, next entity.AppID) {
 			t.Errorf("application %d has %d items, want %d; error %v", i, c.Count, want, err)
 		}
 	}
-	if got, _, err := system.Get(nil, keys.AppendNextApp(nil)); err != nil || !slices.Equal(got, []byte{byte(next)}) {
+	if got, _, err := system.Get(nil, tables.NextApp.Key(entity.System)); err != nil || !slices.Equal(got, []byte{byte(next)}) {
 		t.Errorf("next application number is %v, want %d; error %v", got, next, err)
 	}
-	if _, paused, err := system.Get(nil, keys.AppendPaused(nil)); err != nil || !paused {
+	if _, paused, err := system.Get(nil, tables.Paused.Key(entity.System)); err != nil || !paused {
 		t.Errorf("cluster is not paused; error %v", err)
 	}
 }

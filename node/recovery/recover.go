@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // LocalReplica describes a replica found in a node's data directory.
@@ -140,17 +141,17 @@ func (r *Recovery) readTables(ctx context.Context) (err error) {
 }
 
 func (r *Recovery) readView(view *storage.View) error {
-	cluster, found, err := storage.ReadCluster(view)
+	cluster, found, err := tables.Cluster.Get(view)
 	if err != nil {
 		return err
 	}
 	if !found {
 		return fault.New(fault.Conflict, "node %s has no cluster record; recover from another node", r.Node)
 	}
-	if r.members, err = storage.Members(view); err != nil {
+	if r.members, err = tables.Values(view, tables.Members); err != nil {
 		return err
 	}
-	table, err := storage.Placements(view)
+	table, err := tables.Values(view, tables.Placements)
 	if err != nil {
 		return err
 	}

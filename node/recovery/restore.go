@@ -22,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/storage/archive"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Names of the restore and recover operations. While an operation is in progress, its name is
@@ -134,10 +135,10 @@ func makeCluster(cfg *Config, store *storage.Store, done *Restored) (err error) 
 // manifest, and that this release can read the data of the cluster's protocol version.
 func validateManifest(store *storage.Store, m archive.Manifest) error {
 	view := store.State().View(entity.System)
-	cluster, found, err := storage.ReadCluster(view)
+	cluster, found, err := tables.Cluster.Get(view)
 	var protocol uint32
 	if err == nil {
-		protocol, err = storage.ReadProtocol(view)
+		protocol, _, err = tables.Protocol.Get(view)
 	}
 	if err = errors.Join(err, view.Close()); err != nil {
 		return err

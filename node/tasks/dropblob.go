@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // DropBlob returns the task kind that deletes a blob that no entity references. Such a blob is
@@ -28,7 +28,7 @@ func DropBlob(files *Files) Kind {
 		if err != nil {
 			return Step{}, err
 		}
-		b, exists, err := storage.ReadBlob(view, job.Task.App, id)
+		b, exists, err := tables.Blobs.In(job.Task.App).Get(view, id)
 		if err = errors.Join(err, view.Close()); err != nil {
 			return Step{}, err
 		}

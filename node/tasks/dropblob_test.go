@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -105,7 +105,7 @@ func (w *fakeHost) blob(id entity.ID) (entity.BlobState, bool) {
 	w.t.Helper()
 	v := w.Machines.View(appPartition)
 	defer v.Close()
-	b, ok, err := storage.ReadBlob(v, someApp, id)
+	b, ok, err := tables.Blobs.In(someApp).Get(v, id)
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Parameters of the scan for expired tokens.
@@ -25,7 +26,7 @@ const (
 	longLivedToken = 365 * 24 * time.Hour
 )
 
-// ExpireTokens returns the task kind that deletes expired tokens and sign-in records. It runs once
+// ExpireTokens returns the task kind that deletes expired tokens and named records. It runs once
 // per hour in every partition.
 func ExpireTokens() Kind {
 	return Kind{Name: entity.TaskExpireTokens, Run: expireTokens, EveryPartition: true, Delay: 5 * time.Minute}
@@ -44,7 +45,7 @@ func expireTokens(ctx context.Context, job *Job) (Step, error) {
 		return step, err
 	}
 	for app, names := range s.records {
-		err := job.Propose(ctx, app, command.ExpireAuthRecords{Before: s.before, Names: names})
+		err := job.Propose(ctx, app, command.ExpireRecords{Before: s.before, Names: names})
 		if err != nil && !fault.Is(err, fault.NotFound) { // The application may have been purged.
 			return Step{}, err
 		}
@@ -89,7 +90,7 @@ type tokenSweep struct {
 	maxTokens int   // maximum number of tokens to collect
 	found     []command.TokenRef
 	orphans   map[entity.AppID][]command.TokenRef // long-lived tokens of deleted users
-	records   map[entity.AppID][]string           // names of expired sign-in records
+	records   map[entity.AppID][]string           // names of expired named records
 	next      []byte                              // key at which to resume, without the partition prefix; nil if the sweep is complete
 }
 
@@ -97,19 +98,18 @@ func (s *tokenSweep) run(ctx context.Context, v *storage.View, from []byte) (err
 	s.records = map[entity.AppID][]string{}
 	s.orphans = map[entity.AppID][]command.TokenRef{}
 	records, orphans := 0, 0
-	s.next, err = visitKeys(ctx, v, from, s.maxKeys, keys.TokenRange, func(k, value []byte) (bool, error) {
-		if app, name, ok := keys.DecodeAuthRecord(k); ok {
-			r, err := entity.DecodeAuthRecord(value)
+	s.next, err = visitKeys(ctx, v, from, s.maxKeys, tables.Tokens.Schema, func(app entity.AppID, k, value []byte) (bool, error) {
+		if tables.Find(k) == tables.Records.Schema {
+			name, r, err := tables.Decode(tables.Records.In(app), k, value)
 			if r.Expired(s.before) {
 				s.records[app] = append(s.records[app], name)
 				records++
 			}
-			return records < command.MaxAuthChanges, err
+			return records < command.MaxRecordChanges, err
 		}
-		app, hash, isToken := keys.DecodeToken(k)
-		t, err := entity.DecodeToken(value)
-		if err != nil || !isToken {
-			return false, fault.New(fault.Corrupt, "partition %d: malformed token at key %x", v.Partition(), k)
+		hash, t, err := tables.Decode(tables.Tokens.In(app), k, value)
+		if err != nil {
+			return false, err
 		}
 		if t.Expires != 0 && t.Expires < s.before {
 			s.found = append(s.found, command.TokenRef{App: app, Hash: hash})
@@ -122,21 +122,17 @@ func (s *tokenSweep) run(ctx context.Context, v *storage.View, from []byte) (err
 			}
 		}
 		return len(s.found)+orphans < s.maxTokens, nil
-	}, keys.AuthRecordRange)
+	}, tables.Records.Schema)
 	return err
 }
 
-// keyRange returns a range of keys within an application.
-type keyRange func(entity.Partition, entity.AppID) (lower, upper []byte)
-
-// visitKeys scans one key range in each application and calls visit for each key. The first
-// function argument returns the range to scan for an application. The scan starts at the given key,
-// and stops when visit returns false or limit keys have been scanned. visitKeys returns the key at
-// which to resume, without the partition prefix, or nil if no keys remain. The optional last
-// arguments return further ranges to scan, in ascending order.
+// visitKeys scans the range of a table in each application and calls visit for each key. The scan
+// starts at the given key, and stops when visit returns false or limit keys have been scanned.
+// visitKeys returns the key at which to resume, without the partition prefix, or nil if no keys
+// remain. The optional last arguments are further tables to scan, in ascending order.
 func visitKeys(
 	ctx context.Context, v *storage.View, from []byte, limit int,
-	kind keyRange, visit func(key, value []byte) (bool, error), more ...keyRange,
+	table *tables.Schema, visit func(app entity.AppID, key, value []byte) (bool, error), more ...*tables.Schema,
 ) (next []byte, err error) {
 	p := v.Partition()
 	first, _ := keys.AppRange(p, entity.NoApp+1)
@@ -156,9 +152,9 @@ func visitKeys(
 			return bytes.Clone(k[4:]), ctx.Err()
 		}
 		app, _ := keys.AppOf(k)
-		lower, upper := kind(p, app)
+		lower, upper := table.In(app).Range(p)
 		for i := 0; i < len(more) && bytes.Compare(k, upper) >= 0; i++ {
-			lower, upper = more[i](p, app)
+			lower, upper = more[i].In(app).Range(p)
 		}
 		switch {
 		case bytes.Compare(k, lower) < 0:
@@ -169,7 +165,7 @@ func visitKeys(
 			ok = it.SeekGE(next)
 			continue
 		}
-		if proceed, err = visit(k, it.Value()); err != nil {
+		if proceed, err = visit(app, k, it.Value()); err != nil {
 			return nil, err
 		}
 		ok = it.Next()

@@ -8,7 +8,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Parameters of the scan for expired import and export jobs.
@@ -52,23 +52,18 @@ func expireJobs(ctx context.Context, job *Job) (Step, error) {
 // findExpiredJobs returns jobs from a single application that finished before the given time, and
 // the key at which to resume the scan.
 func findExpiredJobs(ctx context.Context, view *storage.View, from []byte, before int64) (app entity.AppID, found []entity.ID, next []byte, err error) {
-	next, err = visitKeys(ctx, view, from, jobScanLimit, keys.JobsRange, func(k, value []byte) (bool, error) {
-		at, ok := keys.DecodeJob(k)
-		of, _ := keys.AppOf(k)
-		switch {
-		case !ok:
-			return false, fault.New(fault.Corrupt, "partition %d: malformed job key %x", view.Partition(), k)
-		case at.Parts != 1 || at.Job.IsZero():
+	next, err = visitKeys(ctx, view, from, jobScanLimit, tables.Jobs.Schema, func(of entity.AppID, k, value []byte) (bool, error) {
+		if other := tables.Find(k); other != nil && other != tables.Jobs.Schema {
 			return true, nil
 		}
-		j, err := entity.DecodeJob(value)
+		id, j, err := tables.Decode(tables.Jobs.In(of), k, value)
 		if err != nil {
 			return false, err
 		}
 		if !j.State.IsTerminal() || j.Modified >= before {
 			return true, nil
 		}
-		app, found = of, append(found, at.Job)
+		app, found = of, append(found, id)
 		return false, nil
 	})
 	if err == nil && len(found) > 0 {

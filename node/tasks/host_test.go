@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/leaktest"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
@@ -154,7 +155,7 @@ func (w *fakeHost) put(app entity.AppID, kind string, priority entity.Priority) 
 func (w *fakeHost) task(p entity.Partition, id entity.ID) (entity.Task, bool) {
 	w.t.Helper()
 	v := w.Machines.View(p)
-	task, ok, err := storage.ReadTask(v, id)
+	task, ok, err := tables.Tasks.Get(v, id)
 	if err := errors.Join(err, v.Close()); err != nil {
 		w.t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -47,21 +47,15 @@ func expireResponses(ctx context.Context, job *Job) (Step, error) {
 // application's expired responses can take several steps.
 func findExpiredResponses(ctx context.Context, v *storage.View, from []byte, before int64) (found entity.AppID, next []byte, err error) {
 	var at []byte
-	next, err = visitKeys(ctx, v, from, sweepScanLimit, keys.ResponseTableRange, func(k, value []byte) (bool, error) {
-		head, err := entity.DecodeResponseTable(value)
+	next, err = visitKeys(ctx, v, from, sweepScanLimit, tables.ResponseShards.Schema, func(app entity.AppID, k, value []byte) (bool, error) {
+		shard, head, err := tables.Decode(tables.ResponseShards.In(app), k, value)
 		if err != nil || head.First == head.Next {
 			return true, err
 		}
-		app, _ := keys.AppOf(k)
-		shard, _ := keys.DecodeResponseTable(k)
-		raw, ok, err := v.Get(nil, keys.AppendResponseRef(nil, v.Partition(), app, shard, head.First))
+		oldest, ok, err := tables.ResponseRefs.In(app).Of(shard).Get(v, head.First)
 		if err == nil && !ok {
 			err = fault.New(fault.Corrupt, "partition %d: stored response %d of application %d has no position record", v.Partition(), head.First, app)
 		}
-		if err != nil {
-			return false, err
-		}
-		oldest, err := entity.DecodeResponseRef(raw)
 		if err == nil && oldest.Time < before {
 			found, at = app, bytes.Clone(k[4:])
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -75,7 +76,7 @@ func TestDeletedApplicationIsPurged(t *testing.T) {
 			t.Errorf("tasks are left: %+v", list)
 		}
 		v := w.Machines.View(entity.System)
-		if _, _, ok, err := storage.ReadRoute(v, 16); ok || err != nil {
+		if _, ok, err := tables.Routes.Get(v, 16); ok || err != nil {
 			t.Errorf("route was not deleted (error: %v)", err)
 		}
 		_ = v.Close()
@@ -131,7 +132,7 @@ func TestExpiredTokensAreDeleted(t *testing.T) {
 		left := func() (n int) {
 			for app := entity.AppID(16); app < 19; app++ {
 				v := w.Machines.View(appPartition)
-				it, err := v.Scan(keys.TokenRange(appPartition, app))
+				it, err := v.Scan(tables.Tokens.In(app).Range(appPartition))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -324,7 +325,7 @@ func TestLongLivedTokensOfDeletedUsersAreDeleted(t *testing.T) {
 		v := w.Machines.View(appPartition)
 		defer v.Close()
 		for i := range users {
-			if _, stored, err := storage.ReadToken(v, app, [32]byte{1, byte(i)}); err != nil || stored != (i == 0) {
+			if _, stored, err := tables.Tokens.In(app).Get(v, [32]byte{1, byte(i)}); err != nil || stored != (i == 0) {
 				t.Errorf("token %d: stored is %t, error is %v", i, stored, err)
 			}
 		}

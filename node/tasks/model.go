@@ -11,8 +11,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // DropCollection returns the task kind that deletes the entities of a dropped collection, and then
@@ -89,20 +88,14 @@ type queuedEntity struct {
 // nextQueued returns at most limit entries of the cascade queue that follow the given key. If there
 // are none, it starts again with the first entry.
 func nextQueued(v *storage.View, app entity.AppID, after []byte, limit int) (entries []queuedEntity, err error) {
-	lower, upper := keys.ModelRange(v.Partition(), app, keys.ModelCascade)
+	lower, upper := tables.Cascades.In(app).Range(v.Partition())
 	resumed := bytes.HasPrefix(after, lower)
 	if resumed {
 		lower = append(bytes.Clone(after), 0)
 	}
 	err = v.While(lower, upper, func(key, value []byte) (bool, error) {
-		_, parts, ok := keys.DecodeModel(key)
-		if !ok {
-			return false, fault.New(fault.Corrupt, "partition %d: malformed cascade queue key %x", v.Partition(), key)
-		}
-		entry := queuedEntity{key: bytes.Clone(key)}
-		entry.collection, entry.id = keys.DecodeCascadeParts(parts)
-		err := entity.Decode(value, &entry.position)
-		entries = append(entries, entry)
+		collection, id, position, err := tables.DecodeGrouped(tables.Cascades.In(app), key, value)
+		entries = append(entries, queuedEntity{key: bytes.Clone(key), collection: collection, id: id, position: position})
 		return len(entries) < limit, err
 	})
 	if err == nil && len(entries) == 0 && resumed {

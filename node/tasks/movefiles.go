@@ -10,11 +10,9 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -99,19 +97,14 @@ func (f *Files) findMoves(ctx context.Context, job *Job, from []byte) (body move
 		return body, err
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
-	body.Next, err = visitKeys(ctx, view, from, moveScanLimit, keys.BlobsRange, func(k, value []byte) (bool, error) {
-		app, _ := keys.AppOf(k)
-		id, ok := keys.DecodeBlob(k)
-		if !ok {
-			return false, fault.New(fault.Corrupt, "partition %d: malformed blob key %x", view.Partition(), k)
-		}
-		b, err := entity.DecodeBlob(value)
+	body.Next, err = visitKeys(ctx, view, from, moveScanLimit, tables.Blobs.Schema, func(app entity.AppID, k, value []byte) (bool, error) {
+		id, b, err := tables.Decode(tables.Blobs.In(app), k, value)
 		if err != nil || b.State != entity.BlobAttached || b.Chunks() == 0 {
 			return true, err
 		}
-		_, appID, routed, err := storage.ReadRoute(system, app)
+		route, routed, err := tables.Routes.Get(system, app)
 		if routed {
-			name := objects.UniqueName(appID.String() + "/" + id.String())
+			name := objects.UniqueName(route.ID.String() + "/" + id.String())
 			body.Pending = append(body.Pending, pendingMove{App: app, Blob: id, Size: b.Size, Object: name})
 		}
 		return len(body.Pending) < filesPerMoveStep, err
@@ -169,7 +162,7 @@ func (m *pendingMove) read(job *Job) (b entity.Blob, movable bool, err error) {
 	if err != nil {
 		return b, false, err
 	}
-	b, _, err = storage.ReadBlob(view, m.App, m.Blob)
+	b, _, err = tables.Blobs.In(m.App).Get(view, m.Blob)
 	return b, b.State == entity.BlobAttached && b.Object == "" && b.Size == m.Size, errors.Join(err, view.Close())
 }
 

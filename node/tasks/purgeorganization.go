@@ -10,7 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // applicationsPerStep is the maximum number of applications that one step of an organization purge
@@ -75,9 +75,9 @@ func readOrganization(job *Job) (exists bool, live, deleted []entity.ID, err err
 	if _, exists, err = storage.LocateID(v, entity.Management, job.Task.ID); err != nil {
 		return false, nil, nil, err
 	}
-	if live, err = storage.Links(v, entity.Management, keys.LinkApplication, job.Task.ID); err != nil {
+	if live, err = tables.Keys(v, tables.OrgApps.Of(job.Task.ID)); err != nil {
 		return false, nil, nil, err
 	}
-	deleted, err = storage.Links(v, entity.Management, keys.LinkDeletedApp, job.Task.ID)
+	deleted, err = tables.Keys(v, tables.OrgDeletedApps.Of(job.Task.ID))
 	return exists, live, deleted, err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Parameters of the scan for credentials that are encrypted with an old key.
@@ -40,14 +40,14 @@ type resealedCredential struct {
 	collection    string
 	kind          byte
 	before, after []byte
-	secret        string              // name of a function secret; empty for the credential of an entity
-	record        *command.AuthChange // change of a sign-in record; nil for other secrets
+	secret        string                // name of a function secret; empty for the credential of an entity
+	record        *command.RecordChange // change of a named record; nil for other secrets
 }
 
 // op returns the operation that stores the new ciphertext, unless the old one has changed.
 func (c *resealedCredential) op() command.Op {
 	if c.record != nil {
-		return command.ChangeAuthRecords{Changes: []command.AuthChange{*c.record}}
+		return command.ChangeRecords{Changes: []command.RecordChange{*c.record}}
 	}
 	if c.secret != "" {
 		return command.SetSecret{Name: c.secret, Sealed: c.after, Expect: c.before}
@@ -81,15 +81,19 @@ func (r resealer) run(ctx context.Context, job *Job) (Step, error) {
 // scan returns the next batch of credentials that are sealed with an old key, together with their
 // new ciphertexts.
 func (r resealer) scan(ctx context.Context, v *storage.View, from []byte) (found []resealedCredential, next []byte, err error) {
-	next, err = visitKeys(ctx, v, from, resealScanLimit, keys.CredentialsRange, func(k, value []byte) (bool, error) {
-		if app, name, ok := keys.DecodeAuthRecord(k); ok {
-			change, err := r.resealRecord(name, value)
+	next, err = visitKeys(ctx, v, from, resealScanLimit, tables.Credentials.Schema, func(app entity.AppID, k, value []byte) (bool, error) {
+		switch tables.Find(k) {
+		case tables.Records.Schema:
+			change, err := r.resealRecord(app, k, value)
 			if change != nil {
 				found = append(found, resealedCredential{app: app, record: change})
 			}
 			return len(found) < resealBatchSize, err
-		}
-		if app, name, ok := keys.DecodeSecret(k); ok {
+		case tables.Secrets.Schema:
+			name, _, err := tables.Decode(tables.Secrets.In(app), k, value)
+			if err != nil {
+				return false, err
+			}
 			owner, kind := entity.SecretIdentity(app, name)
 			after, changed, err := r.reseal(owner, kind, value)
 			if err != nil {
@@ -100,16 +104,12 @@ func (r resealer) scan(ctx context.Context, v *storage.View, from []byte) (found
 			}
 			return len(found) < resealBatchSize, nil
 		}
-		app, owner, kind, ok := keys.DecodeCredential(k)
-		if !ok {
-			return false, fault.New(fault.Corrupt, "partition %d: malformed credential key %x", v.Partition(), k)
+		owner, kind, c, err := tables.DecodeGrouped(tables.Credentials.In(app), k, value)
+		if err != nil {
+			return false, err
 		}
 		if !entity.SealedCredential(kind) {
 			return true, nil // This kind of credential is hashed, not encrypted, so it does not depend on a key.
-		}
-		c, err := entity.DecodeCredential(value)
-		if err != nil {
-			return false, err
 		}
 		after, changed, err := r.reseal(owner, kind, c.Value)
 		if err != nil {
@@ -124,22 +124,22 @@ func (r resealer) scan(ctx context.Context, v *storage.View, from []byte) (found
 		}
 		found = append(found, resealedCredential{app, owner, collection, kind, bytes.Clone(c.Value), after, "", nil})
 		return len(found) < resealBatchSize, nil
-	}, keys.AuthRecordRange)
+	}, tables.Records.Schema)
 	return found, next, err
 }
 
-// resealRecord returns the change that re-encrypts the secret of an encoded sign-in record, or nil
+// resealRecord returns the change that re-encrypts the secret of an encoded named record, or nil
 // if the record has no secret that is sealed with an old key.
-func (r resealer) resealRecord(name string, value []byte) (*command.AuthChange, error) {
-	record, err := entity.DecodeAuthRecord(bytes.Clone(value))
+func (r resealer) resealRecord(app entity.AppID, k, value []byte) (*command.RecordChange, error) {
+	name, record, err := tables.Decode(tables.Records.In(app), k, bytes.Clone(value))
 	if err != nil || len(record.Sealed) == 0 {
 		return nil, err
 	}
-	after, changed, err := r.reseal(record.Owner, entity.AuthRecordSealKind, record.Sealed)
+	after, changed, err := r.reseal(record.Owner, entity.RecordSealKind, record.Sealed)
 	if err != nil || !changed {
 		return nil, err
 	}
-	change := &command.AuthChange{Name: name, Expect: record.Revision, Record: &record}
+	change := &command.RecordChange{Name: name, Expect: record.Revision, Record: &record}
 	record.Revision, record.Sealed = entity.NewID(), after
 	return change, nil
 }

@@ -8,10 +8,9 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/seal"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -58,7 +57,7 @@ func TestCredentialsAreResealed(t *testing.T) {
 		waittest.Pass(30 * time.Minute)
 		stop()
 		v := w.Machines.View(appPartition)
-		secret, _, err := v.Get(nil, keys.Secret(appPartition, someApp, "KEY"))
+		secret, _, err := v.Get(nil, tables.Secrets.In(someApp).Key(appPartition, "KEY"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +67,7 @@ func TestCredentialsAreResealed(t *testing.T) {
 		for i := range owners {
 			id := ownerOf(i)
 			for _, kind := range []byte{entity.CredentialPin, entity.CredentialProvider} {
-				pin, _, err := storage.ReadCredential(v, someApp, id, kind)
+				pin, _, err := tables.Credentials.In(someApp).Of(id).Get(v, kind)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -76,7 +75,7 @@ func TestCredentialsAreResealed(t *testing.T) {
 					t.Fatalf("owner %d, kind %d: %q, stale %v, %v", i, kind, plain, stale, err)
 				}
 			}
-			password, _, err := storage.ReadCredential(v, someApp, id, entity.CredentialPassword)
+			password, _, err := tables.Credentials.In(someApp).Of(id).Get(v, entity.CredentialPassword)
 			if err != nil || string(password.Value) != "$2a$10$hash" {
 				t.Fatalf("owner %d: the hash became %q, %v", i, password.Value, err)
 			}

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Runner runs the background tasks of the partitions led by a node.
@@ -325,7 +325,7 @@ func (r *Runner) startSteps(l *partitionState, now time.Time) error {
 	}
 	defer func() { _ = view.Close() }() // A failure to close the view does not invalidate the data already read.
 	for id, s := range l.steps {
-		if _, ok, err := storage.ReadTask(view, id); err != nil {
+		if _, ok, err := tables.Tasks.Get(view, id); err != nil {
 			return err
 		} else if !ok {
 			s.stop() // Stop the running step, because its task was canceled or has just finished.
@@ -436,7 +436,7 @@ func (r *Runner) taskExists(p entity.Partition, id entity.ID) (known bool, err e
 	if err != nil {
 		return false, err
 	}
-	_, known, err = storage.ReadTask(view, id)
+	_, known, err = tables.Tasks.Get(view, id)
 	if closed := view.Close(); err == nil {
 		err = closed
 	}

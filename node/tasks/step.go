@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxHalvings is the maximum number of times that the batch size of a task is halved. It is enough
@@ -151,12 +151,12 @@ func (r *Runner) read(p entity.Partition, id entity.ID, app entity.AppID) (t *en
 		return nil, false, err
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
-	task, ok, err := storage.ReadTask(view, id)
+	task, ok, err := tables.Tasks.Get(view, id)
 	if err != nil || !ok {
 		return nil, false, err
 	}
 	if app >= entity.FirstApp {
-		purged, err = storage.IsPurged(view, app)
+		purged, err = tables.Purged.Has(view, app)
 	}
 	return &task, purged, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/metrics"
 	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // ObjectStore is the subset of the object store API that tasks use.
@@ -244,7 +245,7 @@ func (f *Files) usage(ctx context.Context, t *tombstone) (_ objectUsage, err err
 		return inUse, err
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
-	b, exists, err := storage.ReadBlob(view, app, t.blob)
+	b, exists, err := tables.Blobs.In(app).Get(view, t.blob)
 	switch {
 	case err != nil:
 		return inUse, err

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
 
@@ -239,7 +240,7 @@ func TestMoveFilesLeavesNoUnknownObjects(t *testing.T) {
 		v := f.Machines.View(appPartition)
 		var want []string
 		for _, id := range ids[1:] {
-			b, _, err := storage.ReadBlob(v, someApp, id)
+			b, _, err := tables.Blobs.In(someApp).Get(v, id)
 			_, hasChunk, errChunk := v.CopyChunk(nil, someApp, id, 0, 0)
 			f.store.mu.Lock()
 			data := f.store.objects[b.Object].data

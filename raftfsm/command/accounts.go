@@ -17,7 +17,7 @@ const (
 
 // Together applies First and then, unless First is rejected, the follow-up operations in Then. All
 // effects become visible atomically, and the command returns the outcome of First. A rejected
-// follow-up is skipped, except for a [ChangeAuthRecords] or a follow-up of [InviteToTeam].
+// follow-up is skipped, except for a [ChangeRecords] or a follow-up of [InviteToTeam].
 //
 // First must satisfy [Kind.MayLead] and each follow-up must satisfy [Kind.MayFollow]; otherwise the
 // log entry cannot be decoded.

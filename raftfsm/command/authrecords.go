@@ -5,35 +5,35 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// MaxAuthChanges is the maximum number of sign-in records that one operation can name.
-const MaxAuthChanges = 256
+// MaxRecordChanges is the maximum number of sign-in records that one operation can name.
+const MaxRecordChanges = 256
 
-// ChangeAuthRecords changes sign-in records atomically, with compare-and-swap.
+// ChangeRecords changes sign-in records atomically, with compare-and-swap.
 //
 // It is rejected with Conflict if a record does not have the expected revision, with
 // ServiceResourceNotFound if an owner does not exist, and with IllegalArgument if a record is
-// invalid or an owner would have more than [entity.MaxAuthRecords] records. If it is rejected as a
+// invalid or an owner would have more than [entity.MaxOwnedRecords] records. If it is rejected as a
 // follow-up, the whole [Together] is rejected, unlike with other follow-ups.
-type ChangeAuthRecords struct {
-	Changes []AuthChange
+type ChangeRecords struct {
+	Changes []RecordChange
 	// Invalidate makes all nodes discard the principals that they have cached for the application.
 	Invalidate bool
 }
 
-// AuthChange is the change of one sign-in record.
-type AuthChange struct {
+// RecordChange is the change of one sign-in record.
+type RecordChange struct {
 	Name   string
-	Expect entity.ID          // current revision; zero if the record must be absent or expired
-	Record *entity.AuthRecord // new record; nil deletes the record, unless CheckOnly is set
+	Expect entity.ID           // current revision; zero if the record must be absent or expired
+	Record *entity.NamedRecord // new record; nil deletes the record, unless CheckOnly is set
 	// OwnerSeq, if not zero, is the sequence number that the new record's owner must have. It
 	// distinguishes the owner from a later account with the same UUID.
 	OwnerSeq  entity.Seq
 	CheckOnly bool // whether to compare the revision without changing the record
 }
 
-func (ChangeAuthRecords) kind() Kind { return KindChangeAuthRecords }
+func (ChangeRecords) kind() Kind { return KindChangeRecords }
 
-func (o ChangeAuthRecords) fields(c *codec) Op {
+func (o ChangeRecords) fields(c *codec) Op {
 	for i := range record.List(&c.Codec, &o.Changes, len(entity.ID{})) {
 		change := &o.Changes[i]
 		c.Text(&change.Name)
@@ -45,22 +45,22 @@ func (o ChangeAuthRecords) fields(c *codec) Op {
 		c.Bool(&change.CheckOnly)
 	}
 	c.Bool(&o.Invalidate)
-	c.Check(len(o.Changes) <= MaxAuthChanges)
+	c.Check(len(o.Changes) <= MaxRecordChanges)
 	return o
 }
 
-// ExpireAuthRecords deletes each named sign-in record that had expired at the time Before,
+// ExpireRecords deletes each named sign-in record that had expired at the time Before,
 // in Unix milliseconds.
-type ExpireAuthRecords struct {
+type ExpireRecords struct {
 	Before int64
 	Names  []string
 }
 
-func (ExpireAuthRecords) kind() Kind { return KindExpireAuthRecords }
+func (ExpireRecords) kind() Kind { return KindExpireRecords }
 
-func (o ExpireAuthRecords) fields(c *codec) Op {
+func (o ExpireRecords) fields(c *codec) Op {
 	c.Varint(&o.Before)
 	c.TextList(&o.Names)
-	c.Check(len(o.Names) <= MaxAuthChanges)
+	c.Check(len(o.Names) <= MaxRecordChanges)
 	return o
 }

@@ -213,11 +213,11 @@ func samples() []Command {
 		Command{App: 1, Op: RevokeAPIKey{Owner: idOf(1), ID: idOf(2)}},
 		Command{App: 16, Op: RecordUses{Uses: []Use{{Hash: [32]byte{1}, KeyOwner: idOf(1), UserAgent: "curl"}}}},
 		Command{App: 16, Op: RevokeSessions{Account: idOf(1), Session: idOf(2), Others: true, Keep: [32]byte{3}}},
-		Command{App: 16, Op: ChangeAuthRecords{Invalidate: true, Changes: []AuthChange{
-			{Name: "a", Expect: idOf(1), OwnerSeq: 2, Record: &entity.AuthRecord{Owner: idOf(2), Revision: idOf(3), Expires: 4, Value: []byte("v"), Sealed: []byte("s")}},
+		Command{App: 16, Op: ChangeRecords{Invalidate: true, Changes: []RecordChange{
+			{Name: "a", Expect: idOf(1), OwnerSeq: 2, Record: &entity.NamedRecord{Owner: idOf(2), Revision: idOf(3), Expires: 4, Value: []byte("v"), Sealed: []byte("s")}},
 			{Name: "b", CheckOnly: true},
 		}}},
-		Command{App: 16, Op: ExpireAuthRecords{Before: 5, Names: []string{"a"}}},
+		Command{App: 16, Op: ExpireRecords{Before: 5, Names: []string{"a"}}},
 		Command{App: entity.Management, Op: RecordAuditEvents{ExpireBefore: 5, Events: []entity.AuditEvent{{
 			Organization: idOf(1), Pool: entity.AuditDenied, Time: 6, Last: 7, Count: 2, Actor: idOf(2), ActorType: "a", ActorName: "b", Address: "c", Action: "d",
 			Route: "e", OrganizationName: "f", Application: "g", Target: "h", Detail: "i", Result: "j", Error: "k", Request: "l",

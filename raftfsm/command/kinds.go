@@ -110,8 +110,8 @@ const (
 	KindSetSecret  Kind = 103
 	KindHooked     Kind = 104 // not an operation; introduces a Validated with verdicts
 
-	KindChangeAuthRecords Kind = 105
-	KindExpireAuthRecords Kind = 106
+	KindChangeRecords Kind = 105
+	KindExpireRecords Kind = 106
 
 	KindCreateAPIKey   Kind = 108
 	KindRevokeAPIKey   Kind = 109
@@ -196,7 +196,7 @@ var specs = [...]spec{
 	KindClearDeliveries:     {op: ClearDeliveries{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
 	KindCutChanges:          {op: CutChanges{}, scope: ScopeConnections, tier: TierRecovery},
 	KindExpireTokens:        {op: ExpireTokens{}, scope: ScopeOwnTasks, tier: TierRecovery, role: effect},
-	KindExpireAuthRecords:   {op: ExpireAuthRecords{}, scope: ScopeApplications, tier: TierRecovery},
+	KindExpireRecords:       {op: ExpireRecords{}, scope: ScopeApplications, tier: TierRecovery},
 	KindForgetAnswers:       {op: ForgetAnswers{}, scope: ScopeOwnTasks, tier: TierRecovery, role: effect},
 	KindDeleteTeam:          {op: DeleteTeam{}, scope: ScopeConnections, tier: TierRecovery, role: effect | byUsers},
 	KindRemoveSite:          {op: RemoveSite{}, scope: ScopeFiles, tier: TierRecovery},
@@ -265,7 +265,7 @@ var specs = [...]spec{
 	KindCreateEntities:        {op: CreateEntities{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp | byUsers | batched},
 	KindUpdateEntity:          {op: UpdateEntity{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp | byUsers | batched},
 	KindSetCredential:         {op: SetCredential{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp | byUsers},
-	KindChangeAuthRecords:     {op: ChangeAuthRecords{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp},
+	KindChangeRecords:         {op: ChangeRecords{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp},
 	KindReviseEntity:          {op: ReviseEntity{}, scope: ScopeApplications, tier: tierByContent, role: effect | byUsers},
 	KindPutJob:                {op: PutJob{}, scope: ScopeApplications, tier: tierByContent, role: effect | followUp},
 	KindRecordDeliveryResults: {op: RecordDeliveryResults{}, scope: ScopeConnections, tier: tierByContent, role: effect},

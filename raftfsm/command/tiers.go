@@ -89,7 +89,7 @@ func contentTier(app entity.AppID, op Op) Tier {
 			return TierRecovery
 		}
 		return TierSignIn
-	case ChangeAuthRecords:
+	case ChangeRecords:
 		for i := range op.Changes {
 			if op.Changes[i].Record != nil {
 				return TierSignIn

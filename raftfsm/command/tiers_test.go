@@ -34,7 +34,7 @@ func TestTiers(t *testing.T) {
 		return UpdateEntity{Rules: Rules{Collection: collection}, Patch: []byte(patch)}
 	}
 	create, remove := CreateEntities{Rules: Rules{Collection: "activities"}}, DeleteEntity{}
-	storeRecord := ChangeAuthRecords{Changes: []AuthChange{{}, {Record: &entity.AuthRecord{}}}}
+	storeRecord := ChangeRecords{Changes: []RecordChange{{}, {Record: &entity.NamedRecord{}}}}
 	for name, c := range map[string]struct {
 		app  entity.AppID
 		op   Op

@@ -1,75 +1,40 @@
 package verify
 
 import (
-	"bytes"
-	"math"
-
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// audit checks a key of the audit log.
-func (c *checker) audit(k, v []byte) error {
-	valid, err := c.validAuditKey(k, v)
-	if err == nil && !valid {
-		c.problem(k, "audit record is malformed or inconsistent with the audit log")
+// auditEvent checks that an event is within the bounds of the log, and is listed in its pool.
+func (c *checker) auditEvent(k []byte, seq uint64, e *entity.AuditEvent) error {
+	head, _, err := tables.AuditHead.Get(c.view)
+	valid := err == nil && seq >= head.Oldest && seq <= head.Last
+	if valid {
+		valid, err = tables.AuditPools.Has(c.view, tables.PoolOf(e))
 	}
-	return err
+	if valid {
+		valid, err = tables.AuditIndex.Of(tables.PoolOf(e)).Has(c.view, seq)
+	}
+	return c.require(valid, err, k, "audit event %d is not listed in the log or in its pool", seq)
 }
 
-func (c *checker) validAuditKey(k, v []byte) (bool, error) {
-	if c.app != entity.Management {
-		return false, nil
-	}
-	rest := k[len(keys.AuditHead()):]
-	const poolBytes = len(entity.ID{}) + 1
-	switch kind := keys.KindOf(k); {
-	case kind == keys.KindAuditEvent && len(rest) == 8:
-		return c.validAuditEvent(keys.AuditSeq(k), v)
-	case kind == keys.KindAuditIndex && len(rest) == poolBytes+8:
-		e, err := storage.ReadAuditEvent(c.view, keys.AuditSeq(k))
-		return bytes.Equal(k, keys.AuditIndex(e.Organization, e.Pool, keys.AuditSeq(k))), err
-	case kind != keys.KindAuditState:
-		return false, nil
-	case len(rest) == 0:
-		return true, entity.Decode(v, new(entity.AuditHead))
-	case len(rest) == poolBytes:
-		return c.validAuditPool(entity.ID(rest[:poolBytes-1]), entity.AuditPool(rest[poolBytes-1]), v)
-	}
-	seq, ok := keys.DecodeSeq(v)
-	if !ok {
-		return false, nil
-	}
-	e, err := storage.ReadAuditEvent(c.view, uint64(seq))
-	return bytes.Equal(k, keys.AuditLatest(&e)), err
+func (c *checker) auditIndex(k []byte, pool tables.AuditPool, seq uint64, _ *struct{}) error {
+	e, err := storage.ReadAuditEvent(c.view, seq)
+	return c.require(tables.PoolOf(&e) == pool, err, k, "audit event %d is listed in the wrong pool", seq)
 }
 
-func (c *checker) validAuditEvent(seq uint64, v []byte) (bool, error) {
-	var e entity.AuditEvent
-	var head entity.AuditHead
-	if err := entity.Decode(v, &e); err != nil {
-		return false, err
-	}
-	if _, err := storage.ReadModel(c.view, keys.AuditHead(), &head); err != nil || seq < head.Oldest || seq > head.Last {
-		return false, err
-	}
-	if _, found, err := c.get(keys.AuditPoolHead(e.Organization, e.Pool)); err != nil || !found {
-		return false, err
-	}
-	_, listed, err := c.get(keys.AuditIndex(e.Organization, e.Pool, seq))
-	return listed, err
+func (c *checker) auditLatest(k []byte, pool tables.AuditPool, fingerprint [16]byte, seq *entity.Seq) error {
+	e, err := storage.ReadAuditEvent(c.view, uint64(*seq))
+	matches := tables.PoolOf(&e) == pool && e.Fingerprint() == fingerprint
+	return c.require(matches, err, k, "fingerprint does not match audit event %d", *seq)
 }
 
-func (c *checker) validAuditPool(org entity.ID, pool entity.AuditPool, v []byte) (bool, error) {
-	var head entity.AuditPoolHead
-	if err := entity.Decode(v, &head); err != nil {
-		return false, err
-	}
+func (c *checker) auditPool(k []byte, pool tables.AuditPool, head *entity.AuditPoolHead) error {
 	var events uint64
-	err := c.view.Each(keys.AuditIndex(org, pool, head.Oldest), keys.AuditIndex(org, pool, math.MaxUint64), func(_, _ []byte) error {
+	err := tables.Scan(c.view, tables.AuditIndex.Of(pool), head.Oldest, func(uint64, struct{}) (bool, error) {
 		events++
-		return nil
+		return true, nil
 	})
-	return events == head.Events, err
+	return c.require(events == head.Events, err, k, "stored audit event count is %d, but found %d", head.Events, events)
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // chunkRun counts the chunks of one blob, whose keys are consecutive.
@@ -24,7 +25,7 @@ func (c *checker) chunk(k, v []byte) error {
 	}
 	if id != c.chunks.id || c.app != c.chunks.app {
 		c.endChunks()
-		b, known, err := storage.ReadBlob(c.view, c.app, id)
+		b, known, err := tables.Blobs.In(c.app).Get(c.view, id)
 		if err != nil {
 			return err
 		}
@@ -48,20 +49,14 @@ func (c *checker) chunk(k, v []byte) error {
 // endChunks verifies a blob's chunk count after its last chunk has been visited.
 func (c *checker) endChunks() {
 	if r := &c.chunks; r.known && r.chunks != r.blob.Written {
-		c.problem(keys.AppendBlob(nil, c.view.Partition(), r.app, r.id), "stored chunk count is %d, but found %d", r.blob.Written, r.chunks)
+		c.problem(tables.Blobs.In(r.app).Key(c.view.Partition(), r.id), "stored chunk count is %d, but found %d", r.blob.Written, r.chunks)
 	}
 	c.chunks = chunkRun{}
 }
 
 // blob checks a blob record. Every blob must either be attached to an entity or have a removal
 // task.
-func (c *checker) blob(k, v []byte) error {
-	id, ok := keys.DecodeBlob(k)
-	b, err := entity.DecodeBlob(v)
-	if !ok || err != nil {
-		c.problem(k, "malformed blob record")
-		return nil
-	}
+func (c *checker) blob(k []byte, id entity.ID, b *entity.Blob) error {
 	c.report.Blobs++
 	if b.Written > 0 {
 		if some, err := c.hasKeys(keys.ChunkRange(c.view.Partition(), c.app, id)); err != nil {
@@ -71,7 +66,7 @@ func (c *checker) blob(k, v []byte) error {
 		}
 	}
 	if b.State != entity.BlobAttached {
-		_, known, err := storage.ReadTask(c.view, entity.DropBlobTask(c.app, id))
+		_, known, err := tables.Tasks.Get(c.view, entity.DropBlobTask(c.app, id))
 		if err == nil && !known {
 			c.problem(k, "blob %s is not attached to an entity and has no removal task", id)
 		}
@@ -95,7 +90,7 @@ func (c *checker) hasBlob(k []byte, collection entity.CollectionID, e *entity.En
 	if e.Blob.IsZero() {
 		return nil
 	}
-	b, known, err := storage.ReadBlob(c.view, c.app, e.Blob)
+	b, known, err := tables.Blobs.In(c.app).Get(c.view, e.Blob)
 	if err == nil && (!known || b.State != entity.BlobAttached || b.Owner != entity.End{Collection: collection, Seq: e.Seq}) {
 		c.problem(k, "entity %s refers to blob %s, which is not attached to it", e.ID, e.Blob)
 	}

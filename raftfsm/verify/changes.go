@@ -4,14 +4,11 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // journal checks the header of a change journal.
-func (c *checker) journal(k, v []byte, app entity.AppID, id entity.CollectionID) error {
-	if _, err := entity.DecodeJournal(v); err != nil {
-		c.problem(k, "%v", err)
-		return nil
-	}
+func (c *checker) journal(k []byte, app entity.AppID, id entity.CollectionID, _ *entity.Journal) error {
 	_, ok, err := storage.ReadCounters(c.view, app, id)
 	if err == nil && !ok {
 		c.problem(k, "journal belongs to collection %d of application %d, which does not exist", id, app)
@@ -26,7 +23,7 @@ func (c *checker) change(k, v []byte) error {
 		c.problem(k, "malformed journal entry key")
 		return nil
 	}
-	head, ok, err := storage.ReadJournal(c.view, c.app, id)
+	head, ok, err := tables.Journals.Of(c.app).Get(c.view, id)
 	switch {
 	case err != nil:
 		return err

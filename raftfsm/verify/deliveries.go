@@ -1,23 +1,13 @@
 package verify
 
 import (
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// delivery checks a delivery record or a notification's delivery statistics. A pending delivery
-// must have an entry in its notifier's queue.
-func (c *checker) delivery(k, v []byte) error {
-	notification, device, isStats, ok := keys.DecodeDelivery(k)
-	if ok && isStats {
-		return c.deliveryStats(k, v, notification)
-	}
-	d, err := entity.DecodeDelivery(v)
-	if !ok || err != nil {
-		c.problem(k, "malformed delivery record")
-		return nil
-	}
+// delivery checks that a pending delivery has an entry in its notifier's queue.
+func (c *checker) delivery(_ []byte, notification, device entity.Seq, d *entity.Delivery) error {
 	if d.State != entity.DeliveryOpen {
 		return nil
 	}
@@ -29,25 +19,13 @@ func (c *checker) delivery(k, v []byte) error {
 	return err
 }
 
-func (c *checker) deliveryStats(k, v []byte, notification entity.Seq) error {
-	stored, err := entity.DecodeDeliveries(v)
-	if err != nil {
-		c.problem(k, "malformed delivery statistics")
-		return nil
-	}
+func (c *checker) deliveryStats(k []byte, notification entity.Seq, stored *entity.Deliveries) error {
 	var actual entity.Deliveries
-	lower, upper := keys.DeliveriesRange(c.view.Partition(), c.app, notification)
-	err = c.view.Each(lower, upper, func(key, value []byte) error {
-		if _, _, isStats, _ := keys.DecodeDelivery(key); isStats {
-			return nil
-		}
-		if d, err := entity.DecodeDelivery(value); err == nil {
-			*actual.Of(d.State)++
-		}
-		return nil
+	err := tables.Each(c.view, tables.Deliveries.In(c.app).Of(notification), func(_ entity.Seq, d entity.Delivery) {
+		*actual.Of(d.State)++
 	})
-	if err == nil && actual != stored {
-		c.problem(k, "notification %d has stored statistics %+v, but its deliveries add up to %+v", notification, stored, actual)
+	if err == nil && actual != *stored {
+		c.problem(k, "notification %d has stored statistics %+v, but its deliveries add up to %+v", notification, *stored, actual)
 	}
 	return err
 }
@@ -59,7 +37,7 @@ func (c *checker) due(k, v []byte) error {
 		c.problem(k, "malformed delivery queue entry")
 		return nil
 	}
-	d, ok, err := storage.ReadDelivery(c.view, c.app, at.Notification, at.Device)
+	d, ok, err := tables.Deliveries.In(c.app).Of(at.Notification).Get(c.view, at.Device)
 	if err == nil && (!ok || d.State != entity.DeliveryOpen || d.Notifier != at.Notifier || d.Due != at.At) {
 		c.problem(k, "queue entry does not match an open delivery of notification %d", at.Notification)
 	}

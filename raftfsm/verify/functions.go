@@ -1,85 +1,42 @@
 package verify
 
 import (
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// function checks a key of an application's deployment or call queue.
-func (c *checker) function(k, v []byte) error {
-	typ, rest, _ := keys.DecodeFunction(k)
-	valid, err := c.validFunctionKey(typ, rest, k, v)
-	if err == nil && !valid {
-		c.problem(k, "function record of type %q is malformed or inconsistent with the deployment or the call queue", typ)
-	}
-	return err
-}
-
-func (c *checker) validFunctionKey(typ byte, rest, k, v []byte) (bool, error) {
-	switch typ {
-	case keys.FunctionDeployment:
-		return c.validDeployment(v)
-	case keys.FunctionManifest, keys.FunctionCode, keys.FunctionSourceMap:
-		d, err := storage.ReadDeployment(c.view, c.app)
-		return d.Live && len(rest) == 0, err
-	case keys.FunctionCall:
-		return c.validCall(rest, v)
-	case keys.FunctionDue:
-		state, at, ok := keys.DecodeCallOrder(k)
-		call, found, err := storage.ReadCall(c.view, c.app, at.ID)
-		return ok && found && call.State == state && call.Position() == at, err
-	case keys.FunctionSchedule:
-		var s entity.Schedule
-		if err := entity.Decode(v, &s); err != nil {
-			return false, err
-		}
-		m, err := storage.ReadManifest(c.view, c.app)
-		if err != nil {
-			return false, err
-		}
-		f := m.Function(string(rest))
-		call, found, err := storage.ReadCall(c.view, c.app, s.Call)
-		return f != nil && found && call.State != entity.CallFailed && call.Function == f.Name && call.Cron == f.Cron, err
-	case keys.FunctionQueue: // The totals sort after the application's calls.
-		var q entity.CallQueue
-		err := entity.Decode(v, &q)
-		counted := c.calls[c.app]
-		return q.Calls == counted.Calls && q.Bytes == counted.Bytes && q.Failed == counted.Failed && q.Failed <= entity.MaxFailedCalls, err
-	}
-	return false, nil
-}
-
-func (c *checker) validDeployment(v []byte) (bool, error) {
-	var d entity.Deployment
-	if err := entity.Decode(v, &d); err != nil {
-		return false, err
-	}
-	m, err := storage.ReadManifest(c.view, c.app)
+// deployment checks that a deployment's header agrees with its manifest, schedules and code.
+func (c *checker) deployment(k []byte, d *entity.Deployment) error {
+	m, _, err := tables.Manifest.In(c.app).Get(c.view)
 	if err != nil {
-		return false, err
+		return err
 	}
 	bound := 0
 	for i := range m.Functions {
 		f := &m.Functions[i]
-		if _, scheduled, err := storage.ReadSchedule(c.view, c.app, f.Name); err != nil || scheduled != (f.Cron != "") {
-			return false, err
+		scheduled, err := tables.Schedules.In(c.app).Has(c.view, f.Name)
+		if err != nil {
+			return err
 		}
 		if f.Collection != "" {
-			if bound++; d.Bound(f.Collection, f.Kind) != f.Name {
-				return false, nil
-			}
+			bound++
+		}
+		if scheduled != (f.Cron != "") || f.Collection != "" && d.Bound(f.Collection, f.Kind) != f.Name {
+			c.problem(k, "schedule or binding of function %s does not match the manifest", f.Name)
 		}
 	}
-	_, hasCode, err := storage.ReadCode(c.view, c.app)
-	return hasCode == d.Live && bound == len(d.Bindings), err
+	_, hasCode, err := tables.Code.In(c.app).Get(c.view)
+	return c.require(hasCode == d.Live && bound == len(d.Bindings), err, k, "deployment does not match its code or manifest")
 }
 
-func (c *checker) validCall(id, v []byte) (bool, error) {
-	var call entity.Call
-	if err := entity.Decode(v, &call); err != nil {
-		return false, err
-	}
+// deployed checks that a part of a bundle belongs to a live deployment.
+func (c *checker) deployed(k []byte, _ tables.Entry) error {
+	d, _, err := tables.Deployment.In(c.app).Get(c.view)
+	return c.require(d.Live, err, k, "function bundle has no live deployment")
+}
+
+// call counts a call, and checks that the queue and the call's schedule refer to it.
+func (c *checker) call(k []byte, id entity.ID, call *entity.Call) error {
 	if c.calls == nil {
 		c.calls = make(map[entity.AppID]entity.CallQueue)
 	}
@@ -91,15 +48,42 @@ func (c *checker) validCall(id, v []byte) (bool, error) {
 		counted.Bytes += call.Size()
 	}
 	c.calls[c.app] = counted
-	if call.Cron != "" && call.State != entity.CallFailed {
-		if s, _, err := storage.ReadSchedule(c.view, c.app, call.Function); err != nil || s.Call != call.ID {
-			return false, err
-		}
+	_, listed, err := tables.CallQueue.In(c.app).Get(c.view)
+	if listed {
+		listed, err = tables.CallOrder.In(c.app).Of(call.State).Has(c.view, call.Position())
 	}
-	p := c.view.Partition()
-	if _, hasTotals, err := c.view.Get(nil, keys.Function(p, c.app, keys.FunctionQueue)); err != nil || !hasTotals {
-		return false, err
+	if listed && call.Cron != "" && call.State != entity.CallFailed {
+		var s entity.Schedule
+		s, _, err = tables.Schedules.In(c.app).Get(c.view, call.Function)
+		listed = s.Call == id
 	}
-	_, ordered, err := c.view.Get(nil, keys.CallOrder(p, c.app, call.State, call.Position()))
-	return ordered && string(id) == string(call.ID[:]), err
+	return c.require(listed, err, k, "call %s is missing from the call queue or its schedule", id)
+}
+
+func (c *checker) callOrder(k []byte, state entity.CallState, at entity.CallPosition, _ *struct{}) error {
+	call, found, err := tables.Calls.In(c.app).Get(c.view, at.ID)
+	return c.require(found && call.State == state && call.Position() == at, err, k, "queue entry does not match call %s", at.ID)
+}
+
+// callQueue checks the totals of the call queue, which sort after the application's calls.
+func (c *checker) callQueue(k []byte, q *entity.CallQueue) error {
+	counted := c.calls[c.app]
+	valid := q.Calls == counted.Calls && q.Bytes == counted.Bytes && q.Failed == counted.Failed && q.Failed <= entity.MaxFailedCalls
+	return c.require(valid, nil, k, "call queue has stored totals %+v, but its calls add up to %+v", *q, counted)
+}
+
+func (c *checker) schedule(k []byte, function string, s *entity.Schedule) error {
+	m, _, err := tables.Manifest.In(c.app).Get(c.view)
+	if err != nil {
+		return err
+	}
+	f := m.Function(function)
+	call, found, err := tables.Calls.In(c.app).Get(c.view, s.Call)
+	valid := f != nil && found && call.State != entity.CallFailed && call.Function == f.Name && call.Cron == f.Cron
+	return c.require(valid, err, k, "schedule of function %s does not match the manifest or its call", function)
+}
+
+func (c *checker) secret(k []byte, name string, sealed *[]byte) error {
+	valid := len(name) <= entity.MaxSecretName && len(*sealed) > 0 && len(*sealed) <= entity.MaxSealedSecret
+	return c.require(valid, nil, k, "malformed function secret")
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // idempotencyShards accumulates data about the current application's idempotency records during the
@@ -31,45 +31,32 @@ func (a *idempotencyShards) shard(n byte) *shard {
 	return (*a)[n]
 }
 
-func (c *checker) idempotencyRecord(k, v []byte) (err error) {
-	p := c.view.Partition()
-	if n, ok := keys.DecodeResponseTable(k); ok {
-		l := c.idempotency.shard(n)
-		l.head, err = entity.DecodeResponseTable(v)
-		l.next = l.head.First
-		return err
+func (c *checker) responseShard(_ []byte, n byte, head *entity.ResponseTable) error {
+	l := c.idempotency.shard(n)
+	l.head, l.next = *head, head.First
+	return nil
+}
+
+func (c *checker) responseRef(k []byte, n byte, number uint64, expiry *entity.ResponseRef) error {
+	l := c.idempotency.shard(n)
+	if number != l.next {
+		c.problem(k, "idempotency expiry entry is out of sequence; want number %d", l.next)
 	}
-	if n, number, ok := keys.DecodeResponseRef(k); ok {
-		l := c.idempotency.shard(n)
-		expiry, err := entity.DecodeResponseRef(v)
-		if err != nil {
-			return err
-		}
-		if number != l.next {
-			c.problem(k, "idempotency expiry entry is out of sequence; want number %d", l.next)
-		}
-		l.next = number + 1
-		l.bytes += expiry.Bytes
-		stored, ok, err := c.get(keys.AppendResponse(nil, p, c.app, n, expiry.Request))
-		if err == nil && (!ok || uint64(len(stored)) != expiry.Bytes) {
-			c.problem(k, "idempotency expiry entry specifies %d bytes, but the stored record has %d", expiry.Bytes, len(stored))
-		}
-		return err
-	}
-	n, request, ok := keys.DecodeResponse(k)
-	a, err := command.DecodeIdempotencyRecord(v)
-	if err != nil || !ok {
+	l.next = number + 1
+	l.bytes += expiry.Bytes
+	stored, ok, err := tables.Responses.In(c.app).Of(n).Get(c.view, expiry.Request)
+	return c.require(ok && uint64(len(stored)) == expiry.Bytes, err, k,
+		"idempotency expiry entry specifies %d bytes, but the stored record has %d", expiry.Bytes, len(stored))
+}
+
+func (c *checker) response(k []byte, n byte, request [16]byte, encoded *[]byte) error {
+	a, err := command.DecodeIdempotencyRecord(*encoded)
+	if err != nil {
 		c.problem(k, "malformed idempotency record")
 		return nil
 	}
-	stored, ok, err := c.get(keys.AppendResponseRef(nil, p, c.app, n, a.Number))
-	if err != nil {
-		return err
-	}
-	if expiry, err := entity.DecodeResponseRef(stored); err != nil || !ok || expiry.Request != request {
-		c.problem(k, "idempotency record %d has no expiry entry", a.Number)
-	}
-	return nil
+	expiry, ok, err := tables.ResponseRefs.In(c.app).Of(n).Get(c.view, a.Number)
+	return c.require(ok && expiry.Request == request, err, k, "idempotency record %d has no expiry entry", a.Number)
 }
 
 // finishIdempotencyShards compares each shard's header with the entries that were found for that
@@ -77,7 +64,7 @@ func (c *checker) idempotencyRecord(k, v []byte) (err error) {
 func (c *checker) finishIdempotencyShards() {
 	for _, n := range slices.Sorted(maps.Keys(c.idempotency)) {
 		if l := c.idempotency[n]; l.next != l.head.Next || l.bytes != l.head.Bytes {
-			c.problem(keys.AppendResponseTable(nil, c.view.Partition(), c.app, n), "idempotency shard header has next number %d and %d bytes, but its entries give next number %d and %d bytes", l.head.Next, l.head.Bytes, l.next, l.bytes)
+			c.problem(tables.ResponseShards.In(c.app).Key(c.view.Partition(), n), "idempotency shard header has next number %d and %d bytes, but its entries give next number %d and %d bytes", l.head.Next, l.head.Bytes, l.next, l.bytes)
 		}
 	}
 	clear(c.idempotency)

@@ -8,72 +8,39 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// modelRecord checks a key of kind [keys.KindModel].
-func (c *checker) modelRecord(k, v []byte) error {
-	typ, parts, ok := keys.DecodeModel(k)
-	if !ok {
-		c.problem(k, "malformed data modeling key")
-		return nil
+func (c *checker) duplicate(k []byte, key tables.Constraint, hash [32]byte, _ *struct{}) error {
+	seqs, err := storage.Constrained(c.view, c.app, key.Collection, key.Number, hash[:], 0, 2)
+	return c.require(len(seqs) > 1, err, k, "unique key is marked as violated, but has %d entities", len(seqs))
+}
+
+func (c *checker) sequence(k []byte, s tables.Constraint, _ entity.ID, _ *entity.Counter) error {
+	n, err := c.statsOf(c.app, s.Collection)
+	if err == nil && n.settings.Plan.Constraint(s.Number) == nil {
+		c.problem(k, "counter belongs to a sequence that collection %d does not have", s.Collection)
 	}
-	switch typ {
-	case keys.ModelApplication:
-		return c.appModel(k, v)
-	case keys.ModelDuplicate:
-		id, number, hash := keys.DecodeConstraintPart(parts)
-		seqs, err := storage.Constrained(c.view, c.app, id, number, hash, 0, 2)
-		if err == nil && len(seqs) < 2 {
-			c.problem(k, "unique key is marked as violated, but has %d entities", len(seqs))
-		}
-		return err
-	case keys.ModelInvited:
-		_, _, err := storage.ReadInvitation(c.view, c.app, entity.AddressHash(parts[:16]), entity.ID(parts[16:]))
-		return err
-	case keys.ModelInvitation:
-		return c.invitation(k, v)
-	case keys.ModelSent:
-		return entity.Decode(v, new(entity.SentInvitations))
-	case keys.ModelCascade:
-		return entity.Decode(v, new(entity.CascadePosition))
-	case keys.ModelRole:
-		return c.role(k, v, parts)
-	case keys.ModelSequence:
-		id, number, _ := keys.DecodeConstraintPart(parts)
-		n, err := c.statsOf(c.app, id)
-		if err != nil {
-			return err
-		}
-		if n.settings.Plan.Constraint(number) == nil {
-			c.problem(k, "counter belongs to a sequence that collection %d does not have", id)
-		}
-		return entity.Decode(v, new(entity.Counter))
-	}
-	return c.team(k, v, entity.ID(parts))
+	return err
 }
 
 // appModel checks the counts in an application's data modeling record.
-func (c *checker) appModel(k, v []byte) error {
-	var a entity.AppModel
-	if err := entity.Decode(v, &a); err != nil {
-		return err
-	}
+func (c *checker) appModel(k []byte, a *entity.AppModel) error {
 	c.admins = make(map[entity.ID]uint64)
-	queued := uint64(0)
-	lower, upper := keys.ModelRange(c.view.Partition(), c.app, keys.ModelCascade)
-	err := c.view.Each(lower, upper, func(_, _ []byte) error { queued++; return nil })
-	if err == nil && queued != a.Queued {
+	queued, err := tables.Cascades.In(c.app).Count(c.view)
+	if err == nil && uint64(queued) != a.Queued {
 		c.problem(k, "stored length of the cascade queue is %d, but found %d", a.Queued, queued)
 	}
 	return err
 }
 
-func (c *checker) invitation(k, v []byte) error {
-	var i entity.Invitation
-	if err := entity.Decode(v, &i); err != nil {
-		return err
-	}
-	_, isTeam, err := storage.ReadTeam(c.view, c.app, i.Team)
+func (c *checker) receivedInvitation(_ []byte, address entity.AddressHash, id entity.ID, _ *entity.ID) error {
+	_, _, err := storage.ReadInvitation(c.view, c.app, address, id) // It reports a missing invitation as corruption.
+	return err
+}
+
+func (c *checker) invitation(k []byte, _ entity.ID, _ entity.AddressHash, i *entity.Invitation) error {
+	_, isTeam, err := tables.Teams.In(c.app).Get(c.view, i.Team)
 	if err != nil {
 		return err
 	}
@@ -86,16 +53,11 @@ func (c *checker) invitation(k, v []byte) error {
 
 // role checks that a role belongs to a membership, and counts it. Roles sort before teams, so the
 // counts are complete when the teams are checked.
-func (c *checker) role(k, v, parts []byte) error {
-	var role entity.TeamRole
-	if err := entity.Decode(v, &role); err != nil {
-		return err
-	}
+func (c *checker) role(k []byte, user, team entity.End, role *entity.TeamRole) error {
 	verb, _, err := storage.VerbID(c.view, c.app, entity.VerbGroups)
 	if err != nil {
 		return err
 	}
-	user, team := keys.DecodeRoleParts(parts)
 	if _, member, err := storage.Connected(c.view, c.app, user, verb, team); err != nil {
 		return err
 	} else if !member || c.admins == nil {
@@ -109,13 +71,9 @@ func (c *checker) role(k, v, parts []byte) error {
 	return err
 }
 
-func (c *checker) team(k, v []byte, id entity.ID) error {
-	var admins entity.Counter
-	if err := entity.Decode(v, &admins); err != nil {
-		return err
-	}
-	if uint64(admins) != c.admins[id] {
-		c.problem(k, "stored number of admins of team %s is %d, but found %d", id, admins, c.admins[id])
+func (c *checker) team(k []byte, id entity.ID, admins *entity.Counter) error {
+	if uint64(*admins) != c.admins[id] {
+		c.problem(k, "stored number of admins of team %s is %d, but found %d", id, *admins, c.admins[id])
 	}
 	_, exists, err := storage.LocateID(c.view, c.app, id)
 	if err == nil && !exists {
@@ -140,7 +98,7 @@ func (c *checker) constraints(k []byte, n *collectionStats, e *entity.Entity) er
 		if err != nil {
 			return err
 		}
-		_, marked, err := c.get(keys.Model(n.Partition, n.App, keys.ModelDuplicate, keys.ConstraintPart(n.ID, number), hash[:]))
+		marked, err := tables.Duplicates.In(n.App).Of(tables.Constraint{Collection: n.ID, Number: number}).Has(c.view, hash)
 		if err != nil {
 			return err
 		}
@@ -171,8 +129,7 @@ func (c *checker) number(k []byte, n *collectionStats, e *entity.Entity, s *enti
 			return err
 		}
 	}
-	var last entity.Counter
-	_, err = storage.ReadModel(c.view, keys.Model(n.Partition, n.App, keys.ModelSequence, keys.ConstraintPart(n.ID, s.Number), per[:]), &last)
+	last, _, err := tables.Sequences.In(n.App).Of(tables.Constraint{Collection: n.ID, Number: s.Number}).Get(c.view, per)
 	if number, ok := model.ParseNumber(values[0]); err == nil && ok && number > uint64(last) {
 		c.problem(k, "entity %s has the sequence number %d, but the counter is at %d", e.ID, number, last)
 	}

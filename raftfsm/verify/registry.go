@@ -4,29 +4,29 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// credential checks that a credential is well formed and that its owner exists.
-func (c *checker) credential(k, v []byte) error {
-	_, owner, kind, ok := keys.DecodeCredential(k)
-	if !ok {
-		c.problem(k, "malformed credential key")
-		return nil
-	}
-	if _, err := entity.DecodeCredential(v); err != nil || kind == 0 || kind > entity.LastCredential {
+func (c *checker) nextApp(k []byte, next *uint64) error {
+	return c.require(*next >= uint64(entity.FirstApp), nil, k, "malformed application counter")
+}
+
+func (c *checker) replication(k []byte, replicas *uint32) error {
+	return c.require(*replicas == 3 || *replicas == 5, nil, k, "malformed replication factor")
+}
+
+// credential checks that a credential has a known kind and that its owner exists.
+func (c *checker) credential(k []byte, owner entity.ID, kind byte, _ *entity.Credential) error {
+	if kind == 0 || kind > entity.LastCredential {
 		c.problem(k, "malformed credential record")
-		return nil
 	}
 	return c.owner(k, owner)
 }
 
-// grant checks that a permission is well formed and that its owner exists.
-func (c *checker) grant(k, v []byte) error {
-	owner, _, ok := keys.DecodeGrant(k)
-	if !ok || len(v) != 0 {
+// grant checks that a permission is not empty and that its owner exists.
+func (c *checker) grant(k []byte, owner entity.ID, permission string, _ *struct{}) error {
+	if permission == "" {
 		c.problem(k, "malformed permission")
-		return nil
 	}
 	return c.owner(k, owner)
 }
@@ -61,66 +61,50 @@ func (c *checker) exists(k []byte, rules command.Rules, id entity.ID) (entity.En
 	return e, err
 }
 
-func (c *checker) link(k []byte) error {
-	relation, from, to, ok := keys.DecodeLink(k)
-	if !ok || c.app != entity.Management {
-		c.problem(k, "malformed registry link")
-		return nil
+func (c *checker) orgAdmin(k []byte, organization, admin entity.ID, value *string) error {
+	if _, err := c.exists(k, command.Organizations(), organization); err != nil {
+		return err
 	}
-	switch relation {
-	case keys.LinkMember, keys.LinkMemberOf:
-		organization, admin, back := from, to, keys.LinkMemberOf
-		if relation == keys.LinkMemberOf {
-			organization, admin, back = to, from, keys.LinkMember
-		}
-		if _, err := c.exists(k, command.Organizations(), organization); err != nil {
-			return err
-		}
-		if _, err := c.exists(k, command.Admins(), admin); err != nil {
-			return err
-		}
-		return c.reverseLink(k, back, from, to)
-	case keys.LinkInvited, keys.LinkInvitedTo:
-		organization, back := from, keys.LinkInvitedTo
-		if relation == keys.LinkInvitedTo {
-			organization, back = to, keys.LinkInvited
-		}
-		if _, err := c.exists(k, command.Organizations(), organization); err != nil {
-			return err
-		}
-		return c.reverseLink(k, back, from, to)
-	case keys.LinkApplication, keys.LinkDeletedApp:
-		rules := command.Applications()
-		if relation == keys.LinkDeletedApp {
-			rules = command.DeletedApplications()
-		}
-		if _, err := c.exists(k, command.Organizations(), from); err != nil {
-			return err
-		}
-		e, err := c.exists(k, rules, to)
-		if err != nil || e.ID.IsZero() {
-			return err
-		}
-		return c.application(k, from, &e)
+	if _, err := c.exists(k, command.Admins(), admin); err != nil {
+		return err
 	}
-	c.problem(k, "link has unknown relation %d", relation)
-	return nil
+	return c.reverseOf(tables.AdminOrgs)(k, organization, admin, value)
 }
 
-// reverseLink reports a problem if a link has no counterpart in the opposite direction.
-func (c *checker) reverseLink(k []byte, relation byte, from, to entity.ID) error {
-	c.key = keys.AppendLink(c.key[:0], c.view.Partition(), entity.Management, relation, to, from)
-	_, ok, err := c.get(c.key)
-	if err == nil && !ok {
-		c.problem(k, "missing reverse link from %s to %s", to, from)
+func (c *checker) orgInvitee(k []byte, organization, invitee entity.ID, name *string) error {
+	if _, err := c.exists(k, command.Organizations(), organization); err != nil {
+		return err
 	}
-	return err
+	return c.reverseOf(tables.InviteeOrgs)(k, organization, invitee, name)
+}
+
+// reverseOf returns a check that a link has a counterpart in the opposite relation.
+func (c *checker) reverseOf(opposite tables.Links) func(k []byte, from, to entity.ID, _ *string) error {
+	return func(k []byte, from, to entity.ID, _ *string) error {
+		found, err := opposite.Of(to).Has(c.view, from)
+		return c.require(found, err, k, "missing reverse link from %s to %s", to, from)
+	}
+}
+
+// applicationLinks maps the relations that lead to applications to the collections of their
+// targets.
+func applicationLinks() map[tables.Links]command.Rules {
+	return map[tables.Links]command.Rules{
+		tables.OrgApps: command.Applications(), tables.OrgDeletedApps: command.DeletedApplications(),
+	}
 }
 
 // application checks that an application's record agrees with the link from its organization and
 // with the route record that maps the application to its partition.
-func (c *checker) application(k []byte, organization entity.ID, e *entity.Entity) error {
-	record, err := command.ApplicationOf(e)
+func (c *checker) application(k []byte, rules command.Rules, organization, id entity.ID) error {
+	if _, err := c.exists(k, command.Organizations(), organization); err != nil {
+		return err
+	}
+	e, err := c.exists(k, rules, id)
+	if err != nil || e.ID.IsZero() {
+		return err
+	}
+	record, err := command.ApplicationOf(&e)
 	if err != nil {
 		c.problem(k, "%v", err)
 		return nil
@@ -128,9 +112,9 @@ func (c *checker) application(k []byte, organization entity.ID, e *entity.Entity
 	if record.Organization != organization {
 		c.problem(k, "application %s is linked to the wrong organization; its record specifies %s", e.ID, record.Organization)
 	}
-	p, id, ok, err := storage.ReadRoute(c.view, record.Number)
-	if err == nil && (!ok || p != record.Partition || id != e.ID) {
-		c.problem(keys.AppendRoute(nil, record.Number), "route is missing or does not match application %s in partition %d", e.ID, record.Partition)
+	route, ok, err := tables.Routes.Get(c.view, record.Number)
+	if err == nil && (!ok || route.Partition != record.Partition || route.ID != e.ID) {
+		c.problem(tables.Routes.Key(entity.System, record.Number), "route is missing or does not match application %s in partition %d", e.ID, record.Partition)
 	}
 	return err
 }
@@ -138,16 +122,9 @@ func (c *checker) application(k []byte, organization entity.ID, e *entity.Entity
 // route checks a route record, which maps an application number to a partition. The application
 // must exist, even if it is marked as deleted, and its own record must have the same number and
 // partition.
-func (c *checker) route(k, v []byte) error {
-	p, id, ok := keys.DecodeRouteValue(v)
-	number, valid := keys.DecodeRoute(k)
-	if !ok || !valid {
-		c.problem(k, "malformed route")
-		return nil
-	}
-	for relation, rules := range map[byte]command.Rules{
-		keys.LinkApplication: command.Applications(), keys.LinkDeletedApp: command.DeletedApplications(),
-	} {
+func (c *checker) route(k []byte, number entity.AppID, route *tables.Route) error {
+	id := route.ID
+	for relation, rules := range applicationLinks() {
 		e, ok, err := c.record(rules, id)
 		if err != nil {
 			return err
@@ -156,11 +133,10 @@ func (c *checker) route(k, v []byte) error {
 			continue
 		}
 		record, err := command.ApplicationOf(&e)
-		if err != nil || record.Number != number || record.Partition != p {
+		if err != nil || record.Number != number || record.Partition != route.Partition {
 			c.problem(k, "route does not match application %s, which has number %d in partition %d", id, record.Number, record.Partition)
 		}
-		c.key = keys.AppendLink(c.key[:0], c.view.Partition(), entity.Management, relation, record.Organization, id)
-		_, linked, err := c.get(c.key)
+		linked, err := relation.Of(record.Organization).Has(c.view, id)
 		if err == nil && !linked {
 			c.problem(k, "application %s is not linked to its organization", id)
 		}

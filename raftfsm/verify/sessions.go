@@ -1,18 +1,13 @@
 package verify
 
 import (
-	"bytes"
-
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // apiKey checks that an API key is well formed and that its owner exists.
-func (c *checker) apiKey(k, v []byte) error {
-	var key entity.APIKey
-	owner := keys.OwnerOf(k)
-	if entity.Decode(v, &key) != nil || !bytes.Equal(k, keys.APIKey(owner, key.ID())) {
+func (c *checker) apiKey(k []byte, owner, id entity.ID, key *entity.APIKey) error {
+	if key.ID() != id {
 		c.problem(k, "malformed API key")
 		return nil
 	}
@@ -20,10 +15,8 @@ func (c *checker) apiKey(k, v []byte) error {
 }
 
 // sessionEpoch checks that a session epoch is well formed and that its account exists.
-func (c *checker) sessionEpoch(k, v []byte) error {
-	var epoch entity.SessionEpoch
-	account := keys.OwnerOf(k)
-	if entity.Decode(v, &epoch) != nil || epoch == 0 || !bytes.Equal(k, keys.SessionEpoch(c.view.Partition(), c.app, account)) {
+func (c *checker) sessionEpoch(k []byte, account entity.ID, epoch *entity.SessionEpoch) error {
+	if *epoch == 0 {
 		c.problem(k, "malformed session epoch")
 		return nil
 	}
@@ -32,14 +25,12 @@ func (c *checker) sessionEpoch(k, v []byte) error {
 
 // session checks that a session record is well formed and that its first token exists. Like a
 // token, the record may outlive its account.
-func (c *checker) session(k, v []byte) error {
-	var s entity.Session
-	account := keys.OwnerOf(k)
-	if entity.Decode(v, &s) != nil || !bytes.Equal(k, keys.Session(c.view.Partition(), c.app, account, entity.SessionID(s.First))) {
+func (c *checker) session(k []byte, account, id entity.ID, s *entity.Session) error {
+	if entity.SessionID(s.First) != id {
 		c.problem(k, "malformed session record")
 		return nil
 	}
-	t, found, err := storage.ReadToken(c.view, c.app, s.First)
+	t, found, err := tables.Tokens.In(c.app).Get(c.view, s.First)
 	if err == nil && (!found || t.Principal != account) {
 		c.problem(k, "session has no token")
 	}

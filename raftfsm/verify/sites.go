@@ -1,18 +1,15 @@
 package verify
 
 import (
-	"bytes"
 	"slices"
 
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // site checks that a site has its active release, and that each release has its blob.
-func (c *checker) site(k, v []byte) error {
-	var s entity.Site
-	if entity.Decode(v, &s) != nil || !bytes.Equal(k, keys.Site(c.view.Partition(), c.app)) || len(s.Releases) > entity.MaxSiteReleases {
+func (c *checker) site(k []byte, s *entity.Site) error {
+	if len(s.Releases) > entity.MaxSiteReleases {
 		c.problem(k, "malformed site record")
 		return nil
 	}
@@ -20,7 +17,7 @@ func (c *checker) site(k, v []byte) error {
 		c.problem(k, "active release %d of the site does not exist", s.Active)
 	}
 	for _, r := range s.Releases {
-		b, known, err := storage.ReadBlob(c.view, c.app, r.Blob)
+		b, known, err := tables.Blobs.In(c.app).Get(c.view, r.Blob)
 		if err != nil {
 			return err
 		}
@@ -33,27 +30,16 @@ func (c *checker) site(k, v []byte) error {
 
 // releaseBlob checks that an attached blob without an owning entity belongs to a release.
 func (c *checker) releaseBlob(k []byte, id entity.ID) error {
-	s, err := storage.ReadSite(c.view, c.app)
+	s, _, err := tables.Site.In(c.app).Get(c.view)
 	if err == nil && !slices.ContainsFunc(s.Releases, func(r entity.SiteRelease) bool { return r.Blob == id }) {
 		c.problem(k, "blob is not referenced by an entity or by a release of the site")
 	}
 	return err
 }
 
-// siteHost checks the record of a host name, or the count in the head of those records. A record
-// may outlive its application.
-func (c *checker) siteHost(k, v []byte) error {
-	if !bytes.Equal(k, keys.SiteHostsHead()) {
-		if entity.Decode(v, new(entity.SiteHost)) != nil || !bytes.HasPrefix(k, keys.SiteHostsHead()) {
-			c.problem(k, "malformed host name record")
-		}
-		return nil
-	}
-	var head entity.SiteHostsHead
-	if err := entity.Decode(v, &head); err != nil {
-		return err
-	}
-	hosts, err := storage.ReadSiteHosts(c.view)
+// siteHostsHead checks the count of host names. A host name may outlive its application.
+func (c *checker) siteHostsHead(k []byte, head *entity.SiteHostsHead) error {
+	hosts, err := tables.Keys(c.view, tables.SiteHosts)
 	if err == nil && uint64(len(hosts)) != head.Count {
 		c.problem(k, "stored host name count is %d, but found %d", head.Count, len(hosts))
 	}

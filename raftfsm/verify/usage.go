@@ -2,7 +2,6 @@ package verify
 
 import (
 	"bytes"
-	"encoding/binary"
 	"maps"
 	"slices"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // appUsage compares the usage counters of one application with a recount.
@@ -23,9 +23,9 @@ type appUsage struct {
 // startUsage starts the recount of the current application.
 func (c *checker) startUsage() (err error) {
 	c.usage = appUsage{users: map[entity.ID]int64{}}
-	c.usage.stored, c.usage.enabled, err = storage.ReadUsage(c.view, c.app)
+	c.usage.stored, c.usage.enabled, err = tables.Usage.In(c.app).Get(c.view)
 	if fault.Is(err, fault.Corrupt) {
-		return nil // usageKey reports the malformed record.
+		return nil // tableRecord reports the malformed record.
 	}
 	return err
 }
@@ -42,36 +42,36 @@ func (c *checker) recount(k, v []byte) {
 	}
 }
 
-// usageKey checks a key of kind [keys.KindUsage].
-func (c *checker) usageKey(k, v []byte) error {
-	typ, rest, _ := keys.DecodeUsage(k)
-	n, size := binary.Varint(v)
-	isCount := len(rest) == len(entity.ID{}) && size == len(v) && n > 0
-	end, isEnd := keys.DecodeEnd(rest)
-	switch {
-	case !c.usage.enabled:
+// validCount reports a problem and returns false unless n is positive and the application's usage
+// is being counted.
+func (c *checker) validCount(k []byte, n int64) bool {
+	if !c.usage.enabled {
 		c.problem(k, "usage record of application %d is missing or malformed", c.app)
-	case typ == keys.UsageTotal && len(rest) == 0:
-	case typ == keys.UsageUser && isCount:
-		c.usage.users[entity.ID(rest)] -= n
-	case typ == keys.UsageReservation && isCount:
-		c.usage.recount.Bytes += n
-		c.usage.recount.FileBytes += n
-		b, _, err := storage.ReadBlob(c.view, c.app, entity.ID(rest))
-		if err == nil && b.State != entity.BlobOpen {
-			c.problem(k, "space is reserved for blob %s, which is not being uploaded", entity.ID(rest))
-		}
-		return err
-	case typ == keys.UsageCreator && isEnd && len(v) == len(entity.ID{}):
-		return c.creator(k, end, entity.ID(v))
-	default:
-		c.problem(k, "malformed usage key or value")
+	} else if n <= 0 {
+		c.problem(k, "malformed usage counter")
+	}
+	return c.usage.enabled && n > 0
+}
+
+func (c *checker) userUsage(k []byte, user entity.ID, n *int64) error {
+	if c.validCount(k, *n) {
+		c.usage.users[user] -= *n
 	}
 	return nil
 }
 
+func (c *checker) reservation(k []byte, blob entity.ID, n *int64) error {
+	if !c.validCount(k, *n) {
+		return nil
+	}
+	c.usage.recount.Bytes += *n
+	c.usage.recount.FileBytes += *n
+	b, _, err := tables.Blobs.In(c.app).Get(c.view, blob)
+	return c.require(b.State == entity.BlobOpen, err, k, "space is reserved for blob %s, which is not being uploaded", blob)
+}
+
 // creator adds an entity and its file to the recount of the user who created the entity.
-func (c *checker) creator(k []byte, end entity.End, user entity.ID) error {
+func (c *checker) creator(k []byte, end entity.End, user *entity.ID) error {
 	c.usage.recount.Creators++
 	e, found, err := storage.ReadEntity(c.view, c.app, end.Collection, end.Seq)
 	if err != nil {
@@ -81,12 +81,12 @@ func (c *checker) creator(k []byte, end entity.End, user entity.ID) error {
 		c.problem(k, "creator is recorded for nonexistent entity %d of collection %d", end.Seq, end.Collection)
 		return nil
 	}
-	c.usage.users[user] += e.Usage()
+	c.usage.users[*user] += e.Usage()
 	if e.Blob.IsZero() {
 		return nil
 	}
-	b, _, err := storage.ReadBlob(c.view, c.app, e.Blob)
-	c.usage.users[user] += b.Usage()
+	b, _, err := tables.Blobs.In(c.app).Get(c.view, e.Blob)
+	c.usage.users[*user] += b.Usage()
 	return err
 }
 
@@ -94,12 +94,12 @@ func (c *checker) creator(k []byte, end entity.End, user entity.ID) error {
 func (c *checker) endUsage() {
 	u, p := &c.usage, c.view.Partition()
 	if s, r := &u.stored, &u.recount; s.Bytes != r.Bytes || s.FileBytes != r.FileBytes || s.Creators != r.Creators {
-		c.problem(keys.AppendUsage(nil, p, c.app), "stored usage is %d bytes (files: %d, creators: %d), but found %d bytes (files: %d, creators: %d)",
+		c.problem(tables.Usage.In(c.app).Key(p), "stored usage is %d bytes (files: %d, creators: %d), but found %d bytes (files: %d, creators: %d)",
 			s.Bytes, s.FileBytes, s.Creators, r.Bytes, r.FileBytes, r.Creators)
 	}
 	for _, user := range slices.SortedFunc(maps.Keys(u.users), func(a, b entity.ID) int { return bytes.Compare(a[:], b[:]) }) {
 		if difference := u.users[user]; difference != 0 {
-			c.problem(keys.AppendUserUsage(nil, p, c.app, user), "stored usage of user %s differs from the recount by %d bytes", user, -difference)
+			c.problem(tables.UserUsage.In(c.app).Key(p, user), "stored usage of user %s differs from the recount by %d bytes", user, -difference)
 		}
 	}
 }

@@ -3,8 +3,8 @@
 //
 // It checks the invariants of the state machine on any view of a partition, whether from a running
 // node, a data directory or a backup. It never modifies or repairs data. The checker scans all keys
-// once, in order, and validates each key according to its kind. Sums and counts are compared after
-// the scan.
+// once, in order, and validates each key according to its table or kind. Sums and counts are
+// compared after the scan.
 package verify
 
 import (
@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxProblems is the maximum number of problems listed in a report. Further problems are only
@@ -59,7 +60,7 @@ func Partition(ctx context.Context, v *storage.View) (Report, error) {
 	c := checker{
 		view: v, collections: make(map[collectionKey]*collectionStats), seed: maphash.MakeSeed(), pendingCleanup: make(map[appEnd]struct{}),
 	}
-	c.report.Partition = v.Partition()
+	c.report.Partition, c.checks = v.Partition(), c.newTableChecks()
 	if err := c.walk(ctx); err != nil {
 		return Report{}, fmt.Errorf("verify partition %d: %w", v.Partition(), err)
 	}
@@ -69,6 +70,7 @@ func Partition(ctx context.Context, v *storage.View) (Report, error) {
 type checker struct {
 	view           *storage.View
 	report         Report
+	checks         tableChecks
 	collections    map[collectionKey]*collectionStats
 	order          []collectionKey
 	app            entity.AppID // application of the most recently visited key
@@ -92,6 +94,15 @@ func (c *checker) problem(key []byte, format string, args ...any) {
 	if len(c.report.Problems) < maxProblems {
 		c.report.Problems = append(c.report.Problems, Problem{Key: bytes.Clone(key), Description: fmt.Sprintf(format, args...)})
 	}
+}
+
+// require reports a problem unless ok is true or err, the error of the reads that computed ok, is
+// not nil. It returns err.
+func (c *checker) require(ok bool, err error, key []byte, format string, args ...any) error {
+	if err == nil && !ok {
+		c.problem(key, format, args...)
+	}
+	return err
 }
 
 func (c *checker) walk(ctx context.Context) error {
@@ -138,13 +149,6 @@ func (c *checker) visit(k, v []byte) error {
 		c.problem(k, "key is too short or has no kind")
 		return nil
 	}
-	if app == entity.NoApp {
-		if known, err := c.taskKey(k, v); known || err != nil {
-			return err
-		}
-		c.meta(k, v)
-		return nil
-	}
 	if app != c.app {
 		c.endSeries()
 		c.finishIdempotencyShards()
@@ -154,7 +158,7 @@ func (c *checker) visit(k, v []byte) error {
 			return err
 		}
 		c.report.Applications++
-		purged, err := storage.IsPurged(c.view, app)
+		purged, err := tables.Purged.Has(c.view, app)
 		if err != nil {
 			return err
 		}
@@ -169,9 +173,13 @@ func (c *checker) visit(k, v []byte) error {
 		}
 	}
 	c.recount(k, v)
+	if table := tables.Find(k); table != nil {
+		return c.tableRecord(table, k, v)
+	}
+	if app == entity.NoApp {
+		return c.meta(k, v)
+	}
 	switch kind {
-	case keys.KindUsage:
-		return c.usageKey(k, v)
 	case keys.KindEntity:
 		return c.entity(k, v)
 	case keys.KindUUID:
@@ -180,8 +188,6 @@ func (c *checker) visit(k, v []byte) error {
 		return c.unique(k, v)
 	case keys.KindOrdered, keys.KindComposite, keys.KindWord, keys.KindGeo, keys.KindLeftOut, keys.KindConstraint, keys.KindSearch:
 		return c.indexEntry(k, v)
-	case keys.KindModel:
-		return c.modelRecord(k, v)
 	case keys.KindPresent:
 		return c.present(k, v)
 	case keys.KindProperty:
@@ -190,51 +196,12 @@ func (c *checker) visit(k, v []byte) error {
 	case keys.KindSettings:
 		id, ok := keys.DecodeSettings(k)
 		return c.collectionMetadata(k, id, ok)
-	case keys.KindCollectionDefaults:
-		if _, err := entity.DecodeCollectionDefaults(v); err != nil || !bytes.Equal(k, keys.AppendCollectionDefaults(nil, c.view.Partition(), app)) {
-			c.problem(k, "malformed collection defaults record")
-		}
-		return nil
 	case keys.KindCollection:
 		return c.counters(k)
 	case keys.KindName:
 		return c.name(k, v)
-	case keys.KindFunction:
-		return c.function(k, v)
-	case keys.KindCredential:
-		if _, name, ok := keys.DecodeSecret(k); ok {
-			if len(name) > entity.MaxSecretName || len(v) == 0 || len(v) > entity.MaxSealedSecret {
-				c.problem(k, "malformed function secret")
-			}
-			return nil
-		}
-		return c.credential(k, v)
-	case keys.KindToken:
-		_, _, ok := keys.DecodeToken(k)
-		if _, err := entity.DecodeToken(v); err != nil || !ok {
-			c.problem(k, "malformed token record")
-		}
-		return nil
-	case keys.KindAPIKey:
-		return c.apiKey(k, v)
-	case keys.KindSessionEpoch:
-		return c.sessionEpoch(k, v)
-	case keys.KindSession:
-		return c.session(k, v)
-	case keys.KindAuthRecord:
-		return c.authRecord(k, v)
-	case keys.KindAuthOwner:
-		return c.authOwner(k)
-	case keys.KindGrant:
-		return c.grant(k, v)
-	case keys.KindDelivery:
-		return c.delivery(k, v)
 	case keys.KindDue:
 		return c.due(k, v)
-	case keys.KindLink:
-		return c.link(k)
-	case keys.KindRoute:
-		return c.route(k, v)
 	case keys.KindEdgeOut, keys.KindEdgeIn:
 		return c.edge(k, v)
 	case keys.KindEdge:
@@ -243,12 +210,6 @@ func (c *checker) visit(k, v []byte) error {
 		return c.verbCount(k, v)
 	case keys.KindChunk:
 		return c.chunk(k, v)
-	case keys.KindBlob:
-		return c.blob(k, v)
-	case keys.KindSite:
-		return c.site(k, v)
-	case keys.KindSiteHost:
-		return c.siteHost(k, v)
 	case keys.KindCounter:
 		return c.sum(k, v)
 	case keys.KindCounterName:
@@ -257,12 +218,6 @@ func (c *checker) visit(k, v []byte) error {
 		return c.listed(k, v)
 	case keys.KindListedIn:
 		return c.listedIn(k, v)
-	case keys.KindJob:
-		return c.job(k, v)
-	case keys.KindResponse:
-		return c.idempotencyRecord(k, v)
-	case keys.KindAuditEvent, keys.KindAuditIndex, keys.KindAuditState:
-		return c.audit(k, v)
 	case keys.KindChange:
 		return c.change(k, v)
 	case keys.KindEdges:
@@ -270,70 +225,29 @@ func (c *checker) visit(k, v []byte) error {
 			return nil
 		}
 	}
-	c.problem(k, "key has unknown kind %q", kind)
+	c.problem(k, "key is malformed or has unknown kind %q", kind)
 	return nil
 }
 
 // meta checks a key that belongs to the partition itself rather than to an application.
-func (c *checker) meta(k, v []byte) {
-	p := c.view.Partition()
-	if bytes.Equal(k, keys.AppendApplied(nil, p)) {
-		if len(v) != 8 {
-			c.problem(k, "malformed applied index")
-			return
+func (c *checker) meta(k, v []byte) error {
+	if bytes.Equal(k, keys.AppendApplied(nil, c.view.Partition())) {
+		if len(v) == 8 {
+			c.report.Applied = binary.BigEndian.Uint64(v)
 		}
-		c.report.Applied = binary.BigEndian.Uint64(v)
-		return
+		return c.require(len(v) == 8, nil, k, "malformed applied index")
 	}
 	if _, _, ok := keys.DecodeDedup(k); ok {
 		if _, err := command.DecodeRecord(v); err != nil {
 			c.problem(k, "%v", err)
 		}
-		return
+		return nil
 	}
-	if p == entity.System && bytes.Equal(k, keys.AppendCluster(nil)) {
-		if _, err := entity.DecodeCluster(v); err != nil {
-			c.problem(k, "%v", err)
-		}
-		return
-	}
-	if p == entity.System && bytes.Equal(k, keys.AppendNextApp(nil)) {
-		if n, size := binary.Uvarint(v); size != len(v) || n < uint64(entity.FirstApp) {
-			c.problem(k, "malformed application counter")
-		}
-		return
-	}
-	if id, ok := keys.DecodeMember(k); ok && p == entity.System {
-		if m, err := entity.DecodeMember(v); err != nil || m.ID != id {
-			c.problem(k, "malformed member record for node %s", id)
-		}
-		return
-	}
-	if p == entity.System && keys.IsNode(k) {
-		return
-	}
-	if at, ok := keys.DecodePlacement(k); ok && p == entity.System {
-		if placement, err := entity.DecodePlacement(v); err != nil || placement.Partition != at {
-			c.problem(k, "malformed placement for partition %d", at)
-		}
-		return
-	}
-	if p == entity.System && bytes.Equal(k, keys.AppendPaused(nil)) {
-		return
-	}
-	if p == entity.System && bytes.Equal(k, keys.AppendProtocol(nil)) {
-		if _, n := binary.Uvarint(v); n != len(v) {
-			c.problem(k, "malformed protocol version")
-		}
-		return
-	}
-	if p == entity.System && bytes.Equal(k, keys.AppendReplication(nil)) {
-		if replicas, ok := storage.DecodeNumber(v); !ok || replicas != 3 && replicas != 5 {
-			c.problem(k, "malformed replication factor")
-		}
-		return
+	if q, ok := keys.DecodeQueued(k); ok {
+		return c.queued(k, v, q)
 	}
 	c.problem(k, "unknown key in partition metadata")
+	return nil
 }
 
 func (c *checker) get(key []byte) ([]byte, bool, error) {

@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/storagetest"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func idOf(n byte) entity.ID { return entity.ID{15: n} }
@@ -113,29 +114,31 @@ func TestFindsCorruption(t *testing.T) {
 		{"unallocated ID", func(b *storage.Batch) { b.Set(keys.AppendName(nil, p, m, 0, "zebras"), []byte{99}) }},
 		{"malformed ID for name", func(b *storage.Batch) { b.Set(keys.AppendName(nil, p, m, 0, "admins"), nil) }},
 		{"owner", func(b *storage.Batch) {
-			b.Set(keys.AppendCredential(nil, p, m, idOf(9), entity.CredentialPassword), entity.AppendCredential(nil, &entity.Credential{}))
+			tables.Credentials.In(m).Of(idOf(9)).Put(b, entity.CredentialPassword, entity.Credential{})
 		}},
-		{"malformed credential", func(b *storage.Batch) { b.Set(keys.AppendCredential(nil, p, m, idOf(2), 1), []byte("x")) }},
-		{"malformed token", func(b *storage.Batch) { b.Set(keys.AppendToken(nil, p, m, [32]byte{1}), []byte("x")) }},
-		{"missing reverse link", func(b *storage.Batch) { b.Delete(keys.AppendLink(nil, p, m, keys.LinkMemberOf, idOf(2), idOf(1))) }},
-		{"nonexistent user", func(b *storage.Batch) { b.Set(keys.AppendLink(nil, p, m, keys.LinkMember, idOf(1), idOf(9)), nil) }},
-		{"unknown relation", func(b *storage.Batch) { b.Set(keys.AppendLink(nil, p, m, 99, idOf(1), idOf(2)), nil) }},
-		{"is not linked to its organization", func(b *storage.Batch) { b.Delete(keys.AppendLink(nil, p, m, keys.LinkApplication, idOf(1), idOf(3))) }},
-		{"is not linked to its organization", func(b *storage.Batch) { b.Delete(keys.AppendLink(nil, p, m, keys.LinkDeletedApp, idOf(1), idOf(4))) }},
-		{"link refers to nonexistent application", func(b *storage.Batch) { b.Set(keys.AppendLink(nil, p, m, keys.LinkApplication, idOf(1), idOf(4)), nil) }},
-		{"route is missing or does not match application", func(b *storage.Batch) { b.Delete(keys.AppendRoute(nil, entity.FirstApp)) }},
+		{"malformed credential", func(b *storage.Batch) { b.Set(tables.Credentials.In(m).Of(idOf(2)).Key(p, 1), []byte("x")) }},
+		{"malformed token", func(b *storage.Batch) { b.Set(tables.Tokens.In(m).Key(p, [32]byte{1}), []byte("x")) }},
+		{"missing reverse link", func(b *storage.Batch) { tables.AdminOrgs.Of(idOf(2)).Delete(b, idOf(1)) }},
+		{"nonexistent user", func(b *storage.Batch) { tables.OrgAdmins.Of(idOf(1)).Put(b, idOf(9), "") }},
+		{"unknown kind", func(b *storage.Batch) {
+			b.Set(append([]byte("\x00\x00\x00\x00\x00\x00\x00\x01L\x63"), make([]byte, 32)...), nil)
+		}},
+		{"is not linked to its organization", func(b *storage.Batch) { tables.OrgApps.Of(idOf(1)).Delete(b, idOf(3)) }},
+		{"is not linked to its organization", func(b *storage.Batch) { tables.OrgDeletedApps.Of(idOf(1)).Delete(b, idOf(4)) }},
+		{"link refers to nonexistent application", func(b *storage.Batch) { tables.OrgApps.Of(idOf(1)).Put(b, idOf(4), "") }},
+		{"route is missing or does not match application", func(b *storage.Batch) { tables.Routes.Delete(b, entity.FirstApp) }},
 		{"has number 16 in partition 2", func(b *storage.Batch) {
-			b.Set(keys.AppendRoute(nil, entity.FirstApp), keys.AppendRouteValue(nil, 7, idOf(3)))
+			tables.Routes.Put(b, entity.FirstApp, tables.Route{Partition: 7, ID: idOf(3)})
 		}},
-		{"route refers to nonexistent application", func(b *storage.Batch) { b.Set(keys.AppendRoute(nil, 99), keys.AppendRouteValue(nil, 1, idOf(9))) }},
+		{"route refers to nonexistent application", func(b *storage.Batch) { tables.Routes.Put(b, 99, tables.Route{Partition: 1, ID: idOf(9)}) }},
 		{"recorded outcome", func(b *storage.Batch) { b.Set(keys.AppendDedup(nil, p, 0, requestOf(1)), []byte("x")) }},
-		{"cluster record", func(b *storage.Batch) { b.Set(keys.AppendCluster(nil), []byte("x")) }},
-		{"malformed application counter", func(b *storage.Batch) { b.Set(keys.AppendNextApp(nil), []byte{1}) }},
+		{"cluster record", func(b *storage.Batch) { b.Set(tables.Cluster.Key(entity.System), []byte("x")) }},
+		{"malformed application counter", func(b *storage.Batch) { b.Set(tables.NextApp.Key(entity.System), []byte{1}) }},
 		{"missing queue entry for task", func(b *storage.Batch) {
 			task := entity.Task{ID: idOf(50), Kind: "mail", State: entity.TaskReady}
-			b.Set(keys.AppendTask(nil, p, task.ID), entity.AppendTask(nil, &task))
+			tables.Tasks.Put(b, task.ID, task)
 		}},
-		{"malformed record for task", func(b *storage.Batch) { b.Set(keys.AppendTask(nil, p, idOf(50)), []byte("x")) }},
+		{"malformed task record", func(b *storage.Batch) { b.Set(tables.Tasks.Key(p, idOf(50)), []byte("x")) }},
 		{"refers to nonexistent task", func(b *storage.Batch) { b.Set(keys.AppendQueued(nil, p, keys.Queued{ID: idOf(50)}), []byte("mail")) }},
 		{"queue entry does not match task", func(b *storage.Batch) {
 			b.Set(keys.AppendQueued(nil, p, keys.Queued{State: entity.TaskReady, NotBefore: 7, ID: idOf(5)}), []byte("mail"))
@@ -143,8 +146,8 @@ func TestFindsCorruption(t *testing.T) {
 		{"but the task has kind", func(b *storage.Batch) {
 			b.Set(keys.AppendQueued(nil, p, keys.Queued{State: entity.TaskReady, Priority: entity.Idle, App: m, NotBefore: 9000, ID: idOf(5)}), []byte("mail"))
 		}},
-		{"application 1 was purged", func(b *storage.Batch) { b.Set(keys.AppendPurged(nil, p, m), nil) }},
-		{"malformed tombstone", func(b *storage.Batch) { b.Set(keys.AppendPurged(nil, p, 17), []byte("x")) }},
+		{"application 1 was purged", func(b *storage.Batch) { tables.Purged.Put(b, m, struct{}{}) }},
+		{"malformed tombstone", func(b *storage.Batch) { b.Set(tables.Purged.Key(p, 17), []byte("x")) }},
 		{"unknown kind", func(b *storage.Batch) { b.Set([]byte("\x00\x00\x00\x00\x00\x00\x00\x10?x"), nil) }},
 		{"unknown key", func(b *storage.Batch) { b.Set([]byte("\x00\x00\x00\x00\x00\x00\x00\x00?x"), nil) }},
 		{"too short", func(b *storage.Batch) { b.Set([]byte("\x00\x00\x00\x00x"), nil) }},
@@ -169,7 +172,7 @@ func TestCounts(t *testing.T) {
 	}
 	change(t, state, func(b *storage.Batch) {
 		for i := range 2000 {
-			b.Set(keys.AppendToken(nil, entity.System, entity.Management, [32]byte{byte(i), byte(i >> 8), 1}), []byte("x"))
+			b.Set(tables.Tokens.In(entity.Management).Key(entity.System, [32]byte{byte(i), byte(i >> 8), 1}), []byte("x"))
 		}
 	})
 	if report := verified(t, state); report.Found != 2000 || len(report.Problems) != 1000 {

@@ -127,38 +127,12 @@ func (t *Token) Fields(c *record.Codec) {
 	}
 }
 
-// AppendToken appends the encoding of t to dst.
-func AppendToken(dst []byte, t *Token) []byte { return record.Append(dst, t) }
-
-// DecodeToken decodes a record written by [AppendToken]. It returns a Corrupt error if b is
-// malformed.
-func DecodeToken(b []byte) (t Token, err error) {
-	r := record.Reader(b)
-	if t.Fields(&r); !r.Done() {
-		return Token{}, errCorrupt("token record")
-	}
-	return t, nil
-}
-
 // Fields encodes or decodes the credential: a version byte, Changed and RevokedBefore (varints),
 // and Value (the remaining bytes).
 func (c *Credential) Fields(r *record.Codec) {
 	r.Version(1)
 	r.Varint(&c.Changed, &c.RevokedBefore)
 	r.Rest(&c.Value)
-}
-
-// AppendCredential appends the encoding of c to dst.
-func AppendCredential(dst []byte, c *Credential) []byte { return record.Append(dst, c) }
-
-// DecodeCredential decodes a record written by [AppendCredential]. It returns a Corrupt error if b
-// is malformed. The value aliases b.
-func DecodeCredential(b []byte) (c Credential, err error) {
-	r := record.Reader(b)
-	if c.Fields(&r); !r.Done() {
-		return Credential{}, errCorrupt("credential record")
-	}
-	return c, nil
 }
 
 // Fields encodes or decodes the cluster record: a version byte, ID (16 bytes), Key (32 bytes),
@@ -168,17 +142,4 @@ func (c *Cluster) Fields(r *record.Codec) {
 	r.Fixed(c.ID[:], c.Key[:])
 	r.Uint32(&c.Partitions)
 	r.Varint(&c.Created)
-}
-
-// AppendCluster appends the encoding of c to dst.
-func AppendCluster(dst []byte, c *Cluster) []byte { return record.Append(dst, c) }
-
-// DecodeCluster decodes a record written by [AppendCluster]. It returns a Corrupt error if b is
-// malformed.
-func DecodeCluster(b []byte) (c Cluster, err error) {
-	r := record.Reader(b)
-	if c.Fields(&r); !r.Done() {
-		return Cluster{}, errCorrupt("cluster record")
-	}
-	return c, nil
 }

@@ -64,19 +64,6 @@ func (b *Blob) Fields(c *record.Codec) {
 	c.Check(b.Valid() && b.Written <= b.Chunks())
 }
 
-// AppendBlob appends the encoding of b to dst.
-func AppendBlob(dst []byte, b *Blob) []byte { return record.Append(dst, b) }
-
-// DecodeBlob decodes a record written by [AppendBlob]. It returns a Corrupt error if raw is
-// malformed.
-func DecodeBlob(raw []byte) (b Blob, err error) {
-	r := record.Reader(raw)
-	if b.Fields(&r); !r.Done() {
-		return Blob{}, errCorrupt("blob record")
-	}
-	return b, nil
-}
-
 // Valid reports whether the blob's size, chunk size and object name are within the limits.
 func (b *Blob) Valid() bool {
 	if b.Object != "" {

@@ -33,16 +33,3 @@ func (f *CollectionDefaults) Fields(c *record.Codec) {
 	c.Text(&f.Stamp)
 	c.TextList(&f.Except)
 }
-
-// AppendCollectionDefaults appends the encoding of f to dst.
-func AppendCollectionDefaults(dst []byte, f *CollectionDefaults) []byte { return record.Append(dst, f) }
-
-// DecodeCollectionDefaults decodes a record written by [AppendCollectionDefaults]. It returns a
-// Corrupt error if b is malformed.
-func DecodeCollectionDefaults(b []byte) (f CollectionDefaults, err error) {
-	r := record.Reader(b)
-	if f.Fields(&r); !r.Done() {
-		return CollectionDefaults{}, errCorrupt("collection defaults record")
-	}
-	return f, nil
-}

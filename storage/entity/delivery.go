@@ -66,35 +66,9 @@ func (d *Delivery) Fields(c *record.Codec) {
 	c.Uvarint32(&d.Attempts)
 }
 
-// AppendDelivery appends the encoding of d to dst.
-func AppendDelivery(dst []byte, d *Delivery) []byte { return record.Append(dst, d) }
-
-// DecodeDelivery decodes a record written by [AppendDelivery]. It returns a Corrupt error if b is
-// malformed.
-func DecodeDelivery(b []byte) (d Delivery, err error) {
-	r := record.Reader(b)
-	if d.Fields(&r); !r.Done() {
-		return Delivery{}, errCorrupt("delivery record")
-	}
-	return d, nil
-}
-
 // Fields encodes or decodes the counts: a version byte followed by Open, Sent, Failed, Dropped and
 // Rejected as uvarints.
 func (d *Deliveries) Fields(c *record.Codec) {
 	c.Version(1)
 	c.Uvarint(&d.Open, &d.Sent, &d.Failed, &d.Dropped, &d.Rejected)
-}
-
-// AppendDeliveries appends the encoding of d to dst.
-func AppendDeliveries(dst []byte, d *Deliveries) []byte { return record.Append(dst, d) }
-
-// DecodeDeliveries decodes a record written by [AppendDeliveries]. It returns a Corrupt error if b
-// is malformed.
-func DecodeDeliveries(b []byte) (d Deliveries, err error) {
-	r := record.Reader(b)
-	if d.Fields(&r); !r.Done() {
-		return Deliveries{}, errCorrupt("delivery statistics record")
-	}
-	return d, nil
 }

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/record"
 )
 
 func TestRecordRoundTrip(t *testing.T) {
@@ -41,12 +42,12 @@ func TestRecordRoundTrip(t *testing.T) {
 func FuzzRecords(f *testing.F) {
 	f.Add(entity.AppendRecord(nil, &entity.Entity{Seq: 1, Rev: 2, Created: 5, Modified: 6, JSON: []byte("{}")}))
 	f.Add(entity.AppendRecord(nil, &entity.Entity{Seq: 1, Rev: 2, Blob: entity.ID{1}, JSON: []byte("{}")}))
-	f.Add(entity.AppendBlob(nil, &entity.Blob{State: entity.BlobAttached, Size: 1 << 30, Chunk: 1 << 19, Written: 2048, Owner: entity.End{Collection: 3, Seq: 9}}))
-	f.Add(entity.AppendBlob(nil, &entity.Blob{State: entity.BlobDeleting, Size: 5, Object: "a/b"}))
-	f.Add(entity.AppendToken(nil, &entity.Token{Kind: entity.PrincipalAdmin, Created: 1, Expires: 2}))
-	f.Add(entity.AppendToken(nil, &entity.Token{Purpose: entity.TokenCode, First: [32]byte{1}}))
-	f.Add(entity.AppendCredential(nil, &entity.Credential{Changed: 1, Value: []byte("x")}))
-	f.Add(entity.AppendCluster(nil, &entity.Cluster{Partitions: 8, Created: 1}))
+	f.Add(record.Append(nil, &entity.Blob{State: entity.BlobAttached, Size: 1 << 30, Chunk: 1 << 19, Written: 2048, Owner: entity.End{Collection: 3, Seq: 9}}))
+	f.Add(record.Append(nil, &entity.Blob{State: entity.BlobDeleting, Size: 5, Object: "a/b"}))
+	f.Add(record.Append(nil, &entity.Token{Kind: entity.PrincipalAdmin, Created: 1, Expires: 2}))
+	f.Add(record.Append(nil, &entity.Token{Purpose: entity.TokenCode, First: [32]byte{1}}))
+	f.Add(record.Append(nil, &entity.Credential{Changed: 1, Value: []byte("x")}))
+	f.Add(record.Append(nil, &entity.Cluster{Partitions: 8, Created: 1}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if e, err := entity.DecodeRecord(b); err == nil {
 			again, err := entity.DecodeRecord(entity.AppendRecord(nil, &e))
@@ -54,27 +55,27 @@ func FuzzRecords(f *testing.F) {
 				t.Error(err, diff)
 			}
 		}
-		if blob, err := entity.DecodeBlob(b); err == nil {
-			if again, err := entity.DecodeBlob(entity.AppendBlob(nil, &blob)); err != nil || again != blob {
+		if blob, err := decode[entity.Blob](b); err == nil {
+			if again, err := decode[entity.Blob](record.Append(nil, &blob)); err != nil || again != blob {
 				t.Errorf("%+v became %+v, %v", blob, again, err)
 			}
 			if n := blob.Chunks(); n > 0 && (n-1)*blob.Chunk+blob.ChunkSize(n-1) != blob.Size {
 				t.Errorf("the %d chunks of %+v do not add up to its size", n, blob)
 			}
 		}
-		if tok, err := entity.DecodeToken(b); err == nil {
-			if again, err := entity.DecodeToken(entity.AppendToken(nil, &tok)); err != nil || again != tok {
+		if tok, err := decode[entity.Token](b); err == nil {
+			if again, err := decode[entity.Token](record.Append(nil, &tok)); err != nil || again != tok {
 				t.Errorf("%+v became %+v, %v", tok, again, err)
 			}
 		}
-		if c, err := entity.DecodeCredential(b); err == nil {
-			again, err := entity.DecodeCredential(entity.AppendCredential(nil, &c))
+		if c, err := decode[entity.Credential](b); err == nil {
+			again, err := decode[entity.Credential](record.Append(nil, &c))
 			if diff := cmp.Diff(c, again); err != nil || diff != "" {
 				t.Error(err, diff)
 			}
 		}
-		if c, err := entity.DecodeCluster(b); err == nil {
-			if again, err := entity.DecodeCluster(entity.AppendCluster(nil, &c)); err != nil || again != c {
+		if c, err := decode[entity.Cluster](b); err == nil {
+			if again, err := decode[entity.Cluster](record.Append(nil, &c)); err != nil || again != c {
 				t.Errorf("%+v became %+v, %v", c, again, err)
 			}
 		}
@@ -102,4 +103,10 @@ func TestSetEdgeFlagChangesOnlyOneFlag(t *testing.T) {
 	if entity.SetEdgeFlag([]byte{1}, true, true) {
 		t.Error("SetEdgeFlag modified an invalid record")
 	}
+}
+
+// decode decodes a record of type T.
+func decode[T any](b []byte) (value T, err error) {
+	err = entity.Decode(b, any(&value).(record.Record))
+	return value, err
 }

@@ -17,9 +17,9 @@ const MaxLinks = 20
 // UnlinkedIdentity replaces the value of [CredentialIdentity] when that identity is unlinked.
 const UnlinkedIdentity = "-"
 
-// ImportedAuthRecord is a credential kind that occurs only in import commands, from protocol 11.
+// ImportedRecord is a credential kind that occurs only in import commands, from protocol 11.
 // The value is the name of a sign-in record, a zero byte and the record's value.
-const ImportedAuthRecord byte = 255
+const ImportedRecord byte = 255
 
 // AnonymousGroup is the ID of the built-in group that row-level rules call '$anonymous'. No entity
 // has this ID, and its members are exactly the anonymous users.

@@ -120,18 +120,6 @@ func (j *Job) Fields(c *record.Codec) {
 	c.Check(max(len(j.Target), len(j.Collection), len(j.Query), len(j.Message)) <= MaxJobText)
 }
 
-// AppendJob appends the encoding of j to dst.
-func AppendJob(dst []byte, j *Job) []byte { return record.Append(dst, j) }
-
-// DecodeJob decodes a record written by [AppendJob]. It returns a Corrupt error if b is malformed.
-func DecodeJob(b []byte) (j Job, err error) {
-	r := record.Reader(b)
-	if j.Fields(&r); !r.Done() {
-		return Job{}, errCorrupt("job record")
-	}
-	return j, nil
-}
-
 // Fields encodes or decodes the file record: a version byte; State (1 byte); Number, Size,
 // Position, Lines, Imported, Existing, Linked and Failed as uvarints; and the strings Name and
 // Message.
@@ -145,19 +133,6 @@ func (f *JobFile) Fields(c *record.Codec) {
 	c.Check(max(len(f.Name), len(f.Message)) <= MaxJobText)
 }
 
-// AppendJobFile appends the encoding of f to dst.
-func AppendJobFile(dst []byte, f *JobFile) []byte { return record.Append(dst, f) }
-
-// DecodeJobFile decodes a record written by [AppendJobFile]. It returns a Corrupt error if b is
-// malformed.
-func DecodeJobFile(b []byte) (f JobFile, err error) {
-	r := record.Reader(b)
-	if f.Fields(&r); !r.Done() {
-		return JobFile{}, errCorrupt("job file record")
-	}
-	return f, nil
-}
-
 // Fields encodes or decodes the error record: a version byte, Line (uvarint), and the strings Code
 // and Message.
 func (e *JobError) Fields(c *record.Codec) {
@@ -165,17 +140,4 @@ func (e *JobError) Fields(c *record.Codec) {
 	c.Uvarint(&e.Line)
 	c.Text((*string)(&e.Code), &e.Message)
 	c.Check(max(len(e.Code), len(e.Message)) <= MaxJobText)
-}
-
-// AppendJobError appends the encoding of e to dst.
-func AppendJobError(dst []byte, e *JobError) []byte { return record.Append(dst, e) }
-
-// DecodeJobError decodes a record written by [AppendJobError]. It returns a Corrupt error if b is
-// malformed.
-func DecodeJobError(b []byte) (e JobError, err error) {
-	r := record.Reader(b)
-	if e.Fields(&r); !r.Done() {
-		return JobError{}, errCorrupt("job error record")
-	}
-	return e, nil
 }

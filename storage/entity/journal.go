@@ -19,15 +19,6 @@ func (j *Journal) Fields(c *record.Codec) {
 	c.Varint(&j.Until)
 }
 
-// DecodeJournal decodes a stored journal header. It returns a Corrupt error if b is malformed.
-func DecodeJournal(b []byte) (j Journal, err error) {
-	c := record.Reader(b)
-	if j.Fields(&c); !c.Done() {
-		return Journal{}, fault.New(fault.Corrupt, "malformed journal header")
-	}
-	return j, nil
-}
-
 // JournalEntry records one change to an entity in a collection's journal.
 type JournalEntry struct {
 	Time   int64  // time of the command, in Unix milliseconds

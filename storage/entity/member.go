@@ -134,19 +134,6 @@ func (m *Member) Fields(c *record.Codec) {
 	c.Varint(&m.Joined)
 }
 
-// AppendMember appends the encoding of m to dst.
-func AppendMember(dst []byte, m *Member) []byte { return record.Append(dst, m) }
-
-// DecodeMember decodes a record written by [AppendMember]. It returns a Corrupt error if b is
-// malformed.
-func DecodeMember(b []byte) (m Member, err error) {
-	r := record.Reader(b)
-	if m.Fields(&r); !r.Done() {
-		return Member{}, errCorrupt("member record")
-	}
-	return m, nil
-}
-
 // Fields encodes or decodes the placement: a version byte; Formed (1 byte); and Partition, Version,
 // Next and the number of replicas as uvarints. Each replica follows as Number (uvarint), Voter (1
 // byte) and the length-prefixed Node.
@@ -162,17 +149,4 @@ func (p *Placement) Fields(c *record.Codec) {
 		c.Bool(&r.Voter)
 		c.Text((*string)(&r.Node))
 	}
-}
-
-// AppendPlacement appends the encoding of p to dst.
-func AppendPlacement(dst []byte, p *Placement) []byte { return record.Append(dst, p) }
-
-// DecodePlacement decodes a record written by [AppendPlacement]. It returns a Corrupt error if b is
-// malformed.
-func DecodePlacement(b []byte) (p Placement, err error) {
-	r := record.Reader(b)
-	if p.Fields(&r); !r.Done() {
-		return Placement{}, errCorrupt("placement record")
-	}
-	return p, nil
 }

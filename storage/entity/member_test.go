@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/record"
 )
 
 func TestMembersAndPlacementsRoundTrip(t *testing.T) {
@@ -19,7 +20,7 @@ func TestMembersAndPlacementsRoundTrip(t *testing.T) {
 			ClusterAddr: text("cluster"), GossipAddr: text("gossip"), HTTPAddr: text("http"), Zone: text("zone"), Version: text("version"),
 			Protocol: rapid.Uint32().Draw(t, "protocol"), Joined: rapid.Int64().Draw(t, "joined"),
 		}
-		if got, err := entity.DecodeMember(entity.AppendMember(nil, &m)); err != nil || got != m {
+		if got, err := decode[entity.Member](record.Append(nil, &m)); err != nil || got != m {
 			t.Errorf("%+v became %+v, %v", m, got, err)
 		}
 		p := entity.Placement{
@@ -33,7 +34,7 @@ func TestMembersAndPlacementsRoundTrip(t *testing.T) {
 				Node: entity.NodeID(text("node")), Number: rapid.Uint32().Draw(t, "number"), Voter: rapid.Bool().Draw(t, "voter"),
 			})
 		}
-		got, err := entity.DecodePlacement(entity.AppendPlacement(nil, &p))
+		got, err := decode[entity.Placement](record.Append(nil, &p))
 		if diff := cmp.Diff(p, got); err != nil || diff != "" {
 			t.Error(err, diff)
 		}
@@ -69,16 +70,16 @@ func TestNodeNames(t *testing.T) {
 // FuzzMembers verifies that the member and placement decoders never panic and that decoded records
 // survive a round trip.
 func FuzzMembers(f *testing.F) {
-	f.Add(entity.AppendMember(nil, &entity.Member{ID: "n1~0a1b2c3d", State: entity.Active, ClusterAddr: "h:1", Protocol: 1}))
-	f.Add(entity.AppendPlacement(nil, &entity.Placement{Partition: 3, Next: 2, Replicas: []entity.Replica{{Node: "n1~0a1b2c3d", Number: 1, Voter: true}}}))
+	f.Add(record.Append(nil, &entity.Member{ID: "n1~0a1b2c3d", State: entity.Active, ClusterAddr: "h:1", Protocol: 1}))
+	f.Add(record.Append(nil, &entity.Placement{Partition: 3, Next: 2, Replicas: []entity.Replica{{Node: "n1~0a1b2c3d", Number: 1, Voter: true}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if m, err := entity.DecodeMember(b); err == nil {
-			if again, err := entity.DecodeMember(entity.AppendMember(nil, &m)); err != nil || again != m {
+		if m, err := decode[entity.Member](b); err == nil {
+			if again, err := decode[entity.Member](record.Append(nil, &m)); err != nil || again != m {
 				t.Errorf("%+v became %+v, %v", m, again, err)
 			}
 		}
-		if p, err := entity.DecodePlacement(b); err == nil {
-			again, err := entity.DecodePlacement(entity.AppendPlacement(nil, &p))
+		if p, err := decode[entity.Placement](b); err == nil {
+			again, err := decode[entity.Placement](record.Append(nil, &p))
 			if diff := cmp.Diff(p, again); err != nil || diff != "" {
 				t.Error(err, diff)
 			}

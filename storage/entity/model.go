@@ -274,7 +274,7 @@ func (n *Counter) Fields(c *record.Codec) {
 func Decode(b []byte, r record.Record) error {
 	c := record.Reader(b)
 	if r.Fields(&c); !c.Done() {
-		return errCorrupt("data modeling record")
+		return errCorrupt("record")
 	}
 	return nil
 }

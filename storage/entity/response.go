@@ -1,9 +1,6 @@
 package entity
 
-import (
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/record"
-)
+import "github.com/trellisdb/trellis/storage/record"
 
 // ResponseTable is the header of a table of responses that an application has recorded for requests
 // with an idempotency key. The responses are numbered consecutively, in the order of their commands
@@ -37,22 +34,4 @@ func (a *ResponseRef) Fields(c *record.Codec) {
 	c.Fixed(a.Request[:])
 	c.Varint(&a.Time)
 	c.Uvarint(&a.Bytes)
-}
-
-// DecodeResponseTable decodes a stored table header. It returns a Corrupt error if b is malformed.
-func DecodeResponseTable(b []byte) (a ResponseTable, err error) {
-	c := record.Reader(b)
-	if a.Fields(&c); !c.Done() {
-		return ResponseTable{}, fault.New(fault.Corrupt, "malformed response table header")
-	}
-	return a, nil
-}
-
-// DecodeResponseRef decodes a stored reference. It returns a Corrupt error if b is malformed.
-func DecodeResponseRef(b []byte) (a ResponseRef, err error) {
-	c := record.Reader(b)
-	if a.Fields(&c); !c.Done() {
-		return ResponseRef{}, fault.New(fault.Corrupt, "malformed response table entry")
-	}
-	return a, nil
 }

@@ -1,10 +1,6 @@
 package entity
 
-import (
-	"bytes"
-
-	"github.com/trellisdb/trellis/storage/record"
-)
+import "github.com/trellisdb/trellis/storage/record"
 
 // Task is the stored record of a background task in a partition. A task runs as a series of steps,
 // and the record holds its progress and the time of its next step.
@@ -128,20 +124,6 @@ func (t *Task) Fields(c *record.Codec) {
 	c.Bytes(&t.Body)
 	c.Text(&t.LastError)
 	c.Check(ValidTaskKind(t.Kind) && len(t.Body) <= MaxTaskBody && len(t.LastError) <= MaxTaskError)
-}
-
-// AppendTask appends the encoding of t to dst.
-func AppendTask(dst []byte, t *Task) []byte { return record.Append(dst, t) }
-
-// DecodeTask decodes a record written by [AppendTask]. It returns a Corrupt error if b is
-// malformed. The task's body is a copy and does not alias b.
-func DecodeTask(b []byte) (t Task, err error) {
-	r := record.Reader(b)
-	if t.Fields(&r); !r.Done() {
-		return Task{}, errCorrupt("task record")
-	}
-	t.Body = bytes.Clone(t.Body)
-	return t, nil
 }
 
 // jobCountBytes is the number of bytes at the end of a job ID that hold the job's entity count. The

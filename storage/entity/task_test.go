@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/record"
 )
 
 func sampleTask() entity.Task {
@@ -35,7 +36,7 @@ func TestTasksRoundTrip(t *testing.T) {
 		if b := rapid.SliceOfN(rapid.Byte(), 0, 40).Draw(t, "body"); len(b) > 0 {
 			want.Body = b
 		}
-		got, err := entity.DecodeTask(entity.AppendTask(nil, &want))
+		got, err := decode[entity.Task](record.Append(nil, &want))
 		if d := cmp.Diff(want, got); err != nil || d != "" {
 			t.Error(err, d)
 		}
@@ -46,7 +47,7 @@ func TestTasksRoundTrip(t *testing.T) {
 func TestTaskBytes(t *testing.T) {
 	task := sampleTask()
 	const want = "0102030100000000000000000000000000000210" + "8080f4f6905d" + "e887babbc82e" + "0309020507" + "1170757267652d6170706c69636174696f6e" + "04626f6479" + "096974207261696e6564"
-	if got := hex.EncodeToString(entity.AppendTask(nil, &task)); got != want {
+	if got := hex.EncodeToString(record.Append(nil, &task)); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
@@ -66,22 +67,22 @@ func TestTaskKinds(t *testing.T) {
 // causes a Corrupt error.
 func FuzzDecodeTask(f *testing.F) {
 	task := sampleTask()
-	f.Add(entity.AppendTask(nil, &task))
-	f.Add(entity.AppendTask(nil, &entity.Task{Kind: "mail", State: entity.TaskReady}))
+	f.Add(record.Append(nil, &task))
+	f.Add(record.Append(nil, &entity.Task{Kind: "mail", State: entity.TaskReady}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		got, err := entity.DecodeTask(b)
+		got, err := decode[entity.Task](b)
 		if err != nil {
 			if !fault.Is(err, fault.Corrupt) {
 				t.Errorf("error is %v, want corrupt", err)
 			}
 			return
 		}
-		again, err := entity.DecodeTask(entity.AppendTask(nil, &got))
+		again, err := decode[entity.Task](record.Append(nil, &got))
 		if d := cmp.Diff(got, again); err != nil || d != "" {
 			t.Error(err, d)
 		}
-		if n := len(entity.AppendTask(nil, &got)); n > len(b) || (n == len(b) && !bytes.Equal(entity.AppendTask(nil, &got), b)) {
-			t.Errorf("%x became %x", b, entity.AppendTask(nil, &got))
+		if n := len(record.Append(nil, &got)); n > len(b) || (n == len(b) && !bytes.Equal(record.Append(nil, &got), b)) {
+			t.Errorf("%x became %x", b, record.Append(nil, &got))
 		}
 	})
 }

@@ -47,19 +47,6 @@ func (u *Usage) Fields(c *record.Codec) {
 	c.Text(&u.Cursor)
 }
 
-// AppendUsage appends the encoding of u to dst.
-func AppendUsage(dst []byte, u *Usage) []byte { return record.Append(dst, u) }
-
-// DecodeUsage decodes a record written by [AppendUsage]. It returns a Corrupt error if raw is
-// malformed.
-func DecodeUsage(raw []byte) (u Usage, err error) {
-	r := record.Reader(raw)
-	if u.Fields(&r); !r.Done() {
-		return Usage{}, errCorrupt("usage record")
-	}
-	return u, nil
-}
-
 // Usage returns the number of bytes that the entity counts toward a quota, excluding its file.
 func (e *Entity) Usage() int64 { return int64(len(e.JSON)) + EntityOverhead }
 

@@ -6,25 +6,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// AppendBlob appends the key of a blob's metadata record.
-func AppendBlob(dst []byte, p entity.Partition, app entity.AppID, blob entity.ID) []byte {
-	return append(appendApp(dst, p, app, KindBlob), blob[:]...)
-}
-
-// DecodeBlob is the inverse of AppendBlob.
-func DecodeBlob(k []byte) (blob entity.ID, ok bool) {
-	if len(k) != 9+16 || k[8] != KindBlob {
-		return blob, false
-	}
-	copy(blob[:], k[9:])
-	return blob, true
-}
-
-// BlobsRange returns the key range of all blob records of an application.
-func BlobsRange(p entity.Partition, app entity.AppID) (lower, upper []byte) {
-	return rangeOf(appendApp(nil, p, app, KindBlob))
-}
-
 // AppendChunk appends the key of a blob chunk. Chunks are numbered from 0. The key consists of the
 // partition (4 bytes), application (4), 'B', blob ID (16) and chunk number (4).
 func AppendChunk(dst []byte, p entity.Partition, app entity.AppID, blob entity.ID, number uint32) []byte {

@@ -9,8 +9,6 @@ import (
 // KindChange is the key kind for change journal entries.
 const KindChange = 'j' // key: collection, log index and change number; value: journal entry
 
-const metaJournal = 'j' // key: application and collection; value: journal header
-
 // Change identifies a change to an entity. It consists of the index of the Raft log entry that made
 // the change and the zero-based position of the change within that log entry.
 type Change struct {
@@ -36,30 +34,6 @@ func DecodeChange(k []byte) (c entity.CollectionID, at Change, ok bool) {
 // ChangeRange returns the key range of a collection's journal entries.
 func ChangeRange(p entity.Partition, app entity.AppID, c entity.CollectionID) (lower, upper []byte) {
 	return rangeOf(appendCollection(nil, p, app, KindChange, c))
-}
-
-// AppendJournal appends the key of a collection's journal header.
-func AppendJournal(dst []byte, p entity.Partition, app entity.AppID, c entity.CollectionID) []byte {
-	dst = binary.BigEndian.AppendUint32(appendApp(dst, p, entity.NoApp, metaJournal), uint32(app))
-	return binary.BigEndian.AppendUint32(dst, uint32(c))
-}
-
-// DecodeJournal is the inverse of AppendJournal.
-func DecodeJournal(k []byte) (entity.AppID, entity.CollectionID, bool) {
-	if len(k) != 9+4+4 || k[8] != metaJournal || !isMeta(k) {
-		return 0, 0, false
-	}
-	return entity.AppID(binary.BigEndian.Uint32(k[9:])), entity.CollectionID(binary.BigEndian.Uint32(k[13:])), true
-}
-
-// JournalRange returns the key range of all journal headers in a partition.
-func JournalRange(p entity.Partition) (lower, upper []byte) {
-	return rangeOf(appendApp(nil, p, entity.NoApp, metaJournal))
-}
-
-// AppJournalRange returns the key range of an application's journal headers.
-func AppJournalRange(p entity.Partition, app entity.AppID) (lower, upper []byte) {
-	return rangeOf(binary.BigEndian.AppendUint32(appendApp(nil, p, entity.NoApp, metaJournal), uint32(app)))
 }
 
 // Before reports whether change c was applied before o.

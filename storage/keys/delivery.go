@@ -6,47 +6,8 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// Key kinds for push notification deliveries.
-const (
-	// KindDelivery is the key kind for delivery records. A key consists of a notification and a
-	// device. If the device is omitted, the key holds the notification's delivery statistics
-	// instead.
-	KindDelivery = 'q'
-	KindDue      = 'Q' // queue of pending deliveries; key: notifier, notification, due time and device; empty value
-)
-
-// AppendDeliveries appends the key of a notification's delivery statistics. The key consists of the
-// partition (4 bytes), application (4), 'q' and the notification's sequence number (8).
-func AppendDeliveries(dst []byte, p entity.Partition, app entity.AppID, notification entity.Seq) []byte {
-	return binary.BigEndian.AppendUint64(appendApp(dst, p, app, KindDelivery), uint64(notification))
-}
-
-// AppendDelivery appends the key of a delivery record, which is the [AppendDeliveries] key followed
-// by the device's sequence number (8 bytes).
-func AppendDelivery(dst []byte, p entity.Partition, app entity.AppID, notification, device entity.Seq) []byte {
-	return binary.BigEndian.AppendUint64(AppendDeliveries(dst, p, app, notification), uint64(device))
-}
-
-// DeliveriesRange returns the key range of a notification's statistics and delivery records.
-func DeliveriesRange(p entity.Partition, app entity.AppID, notification entity.Seq) (lower, upper []byte) {
-	return rangeOf(AppendDeliveries(nil, p, app, notification))
-}
-
-// DecodeDelivery decodes a key of kind [KindDelivery]. The isStats result reports whether k is the
-// key of a notification's statistics rather than of a single delivery.
-func DecodeDelivery(k []byte) (notification, device entity.Seq, isStats, ok bool) {
-	if len(k) < 9+8 || k[8] != KindDelivery {
-		return 0, 0, false, false
-	}
-	notification = entity.Seq(binary.BigEndian.Uint64(k[9:]))
-	switch len(k) {
-	case 9 + 8:
-		return notification, 0, true, true
-	case 9 + 16:
-		return notification, entity.Seq(binary.BigEndian.Uint64(k[17:])), false, true
-	}
-	return 0, 0, false, false
-}
+// KindDue is the key kind for the queue of pending push notification deliveries.
+const KindDue = 'Q' // key: notifier, notification, due time and device; empty value
 
 // Due is the position of a pending delivery in its notifier's queue.
 type Due struct {

@@ -38,28 +38,3 @@ func TestDueKeys(t *testing.T) {
 		}
 	})
 }
-
-// TestDeliveryKeys verifies that a notification's statistics sort before its deliveries, that
-// deliveries sort by device, and that DeliveriesRange contains both.
-func TestDeliveryKeys(t *testing.T) {
-	stats := keys.AppendDeliveries(nil, 2, 16, 5)
-	first, second := keys.AppendDelivery(nil, 2, 16, 5, 1), keys.AppendDelivery(nil, 2, 16, 5, 256)
-	lower, upper := keys.DeliveriesRange(2, 16, 5)
-	order := [][]byte{keys.AppendDelivery(nil, 2, 16, 4, 1<<64-1), lower, first, second, upper}
-	for i := 1; i < len(order); i++ {
-		if bytes.Compare(order[i-1], order[i]) >= 0 {
-			t.Errorf("key %d is not above the one before it", i)
-		}
-	}
-	if n, _, isStats, ok := keys.DecodeDelivery(stats); !bytes.Equal(stats, lower) || n != 5 || !isStats || !ok {
-		t.Errorf("statistics key: %d, %v, %v", n, isStats, ok)
-	}
-	if n, d, isStats, ok := keys.DecodeDelivery(second); n != 5 || d != 256 || isStats || !ok {
-		t.Errorf("delivery: %d, %d, %v, %v", n, d, isStats, ok)
-	}
-	for cut := range second {
-		if _, _, _, ok := keys.DecodeDelivery(second[:cut]); ok != (cut == len(stats)) {
-			t.Errorf("DecodeDelivery of the first %d bytes: ok = %v", cut, ok)
-		}
-	}
-}

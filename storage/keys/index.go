@@ -31,9 +31,8 @@ const (
 	// constraint number, a normalized word and the inverted sequence number. The value is empty.
 	KindSearch = 'Z'
 
-	KindProperty           = 'p' // key: collection and property; value: property statistics (entity counts)
-	KindSettings           = 's' // key: collection; value: settings record
-	KindCollectionDefaults = 'r' // single key per application; value: default settings for new collections
+	KindProperty = 'p' // key: collection and property; value: property statistics (entity counts)
+	KindSettings = 's' // key: collection; value: settings record
 )
 
 // Reserved IDs of the built-in properties that are indexed for every entity. These IDs are never
@@ -199,12 +198,6 @@ func DecodeSettings(k []byte) (entity.CollectionID, bool) {
 		return 0, false
 	}
 	return entity.CollectionID(binary.BigEndian.Uint32(k[9:])), true
-}
-
-// AppendCollectionDefaults appends the key of an application's default settings for new
-// collections.
-func AppendCollectionDefaults(dst []byte, p entity.Partition, app entity.AppID) []byte {
-	return appendApp(dst, p, app, KindCollectionDefaults)
 }
 
 // IndexRange returns the key range of all indexes of the given kind in a collection.

@@ -18,15 +18,12 @@ func FuzzDecode(f *testing.F) {
 	f.Add(keys.AppendUUID(nil, 1, 16, id))
 	f.Add(keys.AppendUnique(nil, 1, 16, 2, 3, "a\x00b"))
 	f.Add(keys.AppendName(nil, 1, 16, 0, "items"))
-	f.Add(keys.AppendLink(nil, 0, 1, keys.LinkMember, id, id))
-	f.Add(keys.AppendRoute(nil, 16))
 	f.Add(keys.AppendCollection(nil, 1, 16, 2))
 	f.Add(keys.AppendSettings(nil, 1, 16, 2))
 	f.Add(keys.AppendPresent(nil, 1, 16, 2, 3, 5000))
 	f.Add(keys.AppendDedup(nil, 1, 7, [16]byte{9}))
 	f.Add(keys.AppendListed(nil, 1, 16, entity.End{Collection: 2, Seq: 3}, keys.Feed, -4, 5))
 	f.Add(keys.AppendListedIn(nil, 1, 16, 5, entity.End{Collection: 2, Seq: 3}, keys.Outbox))
-	f.Add(keys.AppendBlob(nil, 1, 16, id))
 	f.Add(keys.AppendChunk(nil, 1, 16, id, 7))
 	f.Fuzz(func(t *testing.T, k []byte) {
 		p, ok := keys.PartitionOf(k)
@@ -50,17 +47,11 @@ func FuzzDecode(f *testing.F) {
 		if c, property, first, ok := keys.DecodePresent(k); ok {
 			again = append(again, keys.AppendPresent(nil, p, app, c, property, first), keys.AppendPresent(nil, p, app, c, property, first+keys.PresentBlock-1))
 		}
-		if id, ok := keys.DecodeBlob(k); ok {
-			again = append(again, keys.AppendBlob(nil, p, app, id))
-		}
 		if id, number, ok := keys.DecodeChunk(k); ok {
 			again = append(again, keys.AppendChunk(nil, p, app, id, number))
 		}
 		if owner, name, ok := keys.DecodeName(k); ok {
 			again = append(again, keys.AppendName(nil, p, app, owner, name))
-		}
-		if relation, from, to, ok := keys.DecodeLink(k); ok {
-			again = append(again, keys.AppendLink(nil, p, app, relation, from, to))
 		}
 		if epoch, request, ok := keys.DecodeDedup(k); ok && app == entity.NoApp {
 			again = append(again, keys.AppendDedup(nil, p, epoch, request))

@@ -6,24 +6,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// AppendTask appends the key of a task's record.
-func AppendTask(dst []byte, p entity.Partition, id entity.ID) []byte {
-	return append(appendApp(dst, p, entity.NoApp, metaTask), id[:]...)
-}
-
-// TaskRange returns the key range of all task records in a partition.
-func TaskRange(p entity.Partition) (lower, upper []byte) {
-	return rangeOf(appendApp(nil, p, entity.NoApp, metaTask))
-}
-
-// DecodeTask is the inverse of AppendTask.
-func DecodeTask(k []byte) (entity.ID, bool) {
-	if len(k) != 9+16 || k[8] != metaTask || !isMeta(k) {
-		return entity.ID{}, false
-	}
-	return entity.ID(k[9:]), true
-}
-
 // Queued is the position of a task in its partition's task queue.
 type Queued struct {
 	State     entity.TaskState
@@ -76,28 +58,4 @@ func DecodeQueued(k []byte) (Queued, bool) {
 	return q, q.NotBefore >= 0
 }
 
-// AppendPurged appends the key that marks an application as purged from a partition. Once this key
-// exists, no more data may be written for the application in that partition.
-func AppendPurged(dst []byte, p entity.Partition, app entity.AppID) []byte {
-	return binary.BigEndian.AppendUint32(appendApp(dst, p, entity.NoApp, metaPurged), uint32(app))
-}
-
-// DecodePurged is the inverse of [AppendPurged].
-func DecodePurged(k []byte) (entity.AppID, bool) {
-	if len(k) != 9+4 || k[8] != metaPurged || !isMeta(k) {
-		return 0, false
-	}
-	return entity.AppID(binary.BigEndian.Uint32(k[9:])), true
-}
-
 func isMeta(k []byte) bool { return k[4]|k[5]|k[6]|k[7] == 0 }
-
-// DecodeToken is the inverse of AppendToken.
-func DecodeToken(k []byte) (app entity.AppID, hash [32]byte, ok bool) {
-	if len(k) != 9+32 || k[8] != KindToken {
-		return 0, hash, false
-	}
-	copy(hash[:], k[9:])
-	app, _ = AppOf(k)
-	return app, hash, true
-}

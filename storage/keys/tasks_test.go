@@ -33,27 +33,15 @@ func TestTaskQueueOrder(t *testing.T) {
 
 // FuzzDecodeTaskKeys verifies that encoding a decoded key reproduces the input.
 func FuzzDecodeTaskKeys(f *testing.F) {
-	f.Add(keys.AppendTask(nil, 1, entity.ID{1}))
 	f.Add(keys.AppendQueued(nil, 1, keys.Queued{State: 1, Priority: 2, App: 16, NotBefore: 5, ID: entity.ID{1}}))
-	f.Add(keys.AppendPurged(nil, 1, 16))
-	f.Add(keys.AppendToken(nil, 1, 16, [32]byte{1}))
 	f.Fuzz(func(t *testing.T, k []byte) {
 		p, ok := keys.PartitionOf(k)
 		if !ok {
 			return
 		}
 		var again [][]byte
-		if id, ok := keys.DecodeTask(k); ok {
-			again = append(again, keys.AppendTask(nil, p, id))
-		}
 		if q, ok := keys.DecodeQueued(k); ok {
 			again = append(again, keys.AppendQueued(nil, p, q))
-		}
-		if app, ok := keys.DecodePurged(k); ok {
-			again = append(again, keys.AppendPurged(nil, p, app))
-		}
-		if app, hash, ok := keys.DecodeToken(k); ok {
-			again = append(again, keys.AppendToken(nil, p, app, hash))
 		}
 		for _, a := range again {
 			if !bytes.Equal(a, k) {

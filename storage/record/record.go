@@ -201,6 +201,17 @@ func (c *Codec) Uint32(v *uint32) {
 	}
 }
 
+// Uint64 encodes or decodes an integer as 8 big-endian bytes.
+func (c *Codec) Uint64(v *uint64) {
+	if !c.reading {
+		c.b = binary.BigEndian.AppendUint64(c.b, *v)
+	} else if b := c.take(8); b != nil {
+		*v = binary.BigEndian.Uint64(b)
+	} else {
+		*v = 0
+	}
+}
+
 // Unsigned is like [Codec.Uvarint] but for int64 values that must not be negative.
 func (c *Codec) Unsigned(list ...*int64) {
 	for _, v := range list {

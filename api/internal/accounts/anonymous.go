@@ -219,7 +219,7 @@ func serveUpgrade(c *Call) (*wire.Response, error) {
 }
 
 // upgradeWithProvider turns an anonymous user into a full user and applies the changes of a link.
-func (c *Call) upgradeWithProvider(a *directory.Account, link *entity.IdentityLink, changes []command.AuthChange) error {
+func (c *Call) upgradeWithProvider(a *directory.Account, link *entity.IdentityLink, changes []command.RecordChange) error {
 	if err := c.checkGuestMay([]string{"auth", link.Provider}, auth.Get, auth.Post); err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ type upgrade struct {
 	byPassword      bool // whether the upgrade takes the place of POST /users
 	confirmed       bool // whether a provider has verified email
 	credentials     []command.Credential
-	changes         []command.AuthChange
+	changes         []command.RecordChange
 }
 
 // upgrade atomically removes a user's anonymous marker and stores the new credentials, under the
@@ -296,7 +296,7 @@ func (c *Call) upgrade(a *directory.Account, u *upgrade) (*directory.Account, er
 	for _, credential := range u.credentials {
 		o.Add(setSecret(a.App, a.ID, credential))
 	}
-	o.Add(command.ChangeAuthRecords{Changes: append(u.changes, marker.remove(), fenced), Invalidate: true})
+	o.Add(command.ChangeRecords{Changes: append(u.changes, marker.remove(), fenced), Invalidate: true})
 	out, err := o.ProposeIn(a.App, command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: a.ID}, Patch: patch.JSON()})
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -114,13 +114,13 @@ func (s *Accounts) expireAnonymousIn(ctx context.Context, data cluster.Proposer,
 // anonymousMarkers returns one page of the names of anonymous markers that follow the given name.
 func (s *Accounts) anonymousMarkers(ctx context.Context, app entity.AppID, after string) (names []string, err error) {
 	err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
-		lower := keys.AppendAuthRecord(nil, v.Partition(), app, cmp.Or(after, entity.AnonymousRecordPrefix)+"\x00")
-		it, err := v.Scan(lower, keys.AppendAuthRecord(nil, v.Partition(), app, entity.AnonymousRecordPrefix+"\xff"))
+		lower := tables.Records.In(app).Key(v.Partition(), cmp.Or(after, entity.AnonymousRecordPrefix)+"\x00")
+		it, err := v.Scan(lower, tables.Records.In(app).Key(v.Partition(), entity.AnonymousRecordPrefix+"\xff"))
 		if err != nil {
 			return err
 		}
 		for ok := it.First(); ok && len(names) < anonymousPage; ok = it.Next() {
-			_, name, _ := keys.DecodeAuthRecord(it.Key())
+			name, _, _ := tables.Decode(tables.Records.In(app), it.Key(), it.Value())
 			names = append(names, name)
 		}
 		return errors.Join(it.Err(), it.Close())
@@ -157,7 +157,7 @@ func (s *Accounts) expireUser(ctx context.Context, data cluster.Proposer, app en
 		}
 	}
 	if used < cutoff {
-		notUpgraded := changeRecords(command.AuthChange{Name: directory.UpgradedRecord(a.ID), CheckOnly: true})
+		notUpgraded := changeRecords(command.RecordChange{Name: directory.UpgradedRecord(a.ID), CheckOnly: true})
 		remove := command.DeleteEntity{Collection: users.rules.Collection, Target: command.Target{ID: a.ID}}
 		_, err := cluster.Do(ctx, data, command.Unrestricted(), app, command.Together{First: remove, Then: []command.Op{notUpgraded}})
 		return err == nil, err

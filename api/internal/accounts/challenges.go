@@ -44,7 +44,7 @@ func (s *Accounts) sealChallenge(app entity.AppID, purpose string, life time.Dur
 
 // unsealChallenge decodes an authentic, unexpired challenge into payload. It returns the change
 // that marks the challenge as used, without checking whether it has been.
-func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, payload any) (use command.AuthChange, ok bool) {
+func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, payload any) (use command.RecordChange, ok bool) {
 	const size = chacha20poly1305.NonceSizeX
 	if len(text) > maxChallenge {
 		return use, false
@@ -68,15 +68,15 @@ func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, paylo
 	if n <= 0 || time.Now().UnixMilli() >= expires || json.Unmarshal(plain[n:], payload) != nil {
 		return use, false
 	}
-	marker := &entity.AuthRecord{Revision: entity.NewID(), Expires: expires + challengeMargin.Milliseconds()}
-	return command.AuthChange{Name: "used/" + base64.RawURLEncoding.EncodeToString(raw[:size]), Record: marker}, true
+	marker := &entity.NamedRecord{Revision: entity.NewID(), Expires: expires + challengeMargin.Milliseconds()}
+	return command.RecordChange{Name: "used/" + base64.RawURLEncoding.EncodeToString(raw[:size]), Record: marker}, true
 }
 
 // openChallenge decodes the result of [Accounts.sealChallenge] into payload. It returns false if
 // the challenge is invalid, expired or used. Otherwise it returns the change that marks the
 // challenge as used, which the caller must commit before acting on it. Only one such commit can
 // succeed.
-func (s *Accounts) openChallenge(ctx context.Context, app entity.AppID, purpose, text string, payload any) (use command.AuthChange, ok bool, err error) {
+func (s *Accounts) openChallenge(ctx context.Context, app entity.AppID, purpose, text string, payload any) (use command.RecordChange, ok bool, err error) {
 	if use, ok = s.unsealChallenge(app, purpose, text, payload); !ok {
 		return use, false, nil
 	}

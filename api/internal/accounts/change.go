@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // NewPassword holds the parameters of a password change.
@@ -187,7 +188,7 @@ func (s *Accounts) history(ctx context.Context, a *directory.Account) (former []
 	}
 	var stored entity.Credential
 	err = cluster.Read(ctx, s.cluster, a.App, func(v *storage.View) (err error) {
-		stored, _, err = storage.ReadCredential(v, a.App, a.ID, entity.CredentialHistory)
+		stored, _, err = tables.Credentials.In(a.App).Of(a.ID).Get(v, entity.CredentialHistory)
 		return err
 	})
 	former = decodeHistory(stored.Value)

@@ -15,14 +15,14 @@ import (
 )
 
 // revokePasskeys returns the change that revokes all passkeys of an account.
-func (s *Accounts) revokePasskeys(ctx context.Context, a *directory.Account) (command.AuthChange, error) {
+func (s *Accounts) revokePasskeys(ctx context.Context, a *directory.Account) (command.RecordChange, error) {
 	var index passkeyIndex
 	record, err := s.readRecord(ctx, a.App, passkeyIndexRecord(a.ID.String()))
 	if err == nil && record.exists() {
 		err = record.decode(&index)
 	}
 	if err != nil {
-		return command.AuthChange{}, err
+		return command.RecordChange{}, err
 	}
 	return record.put(a, passkeyIndex{Revoked: append(index.Revoked, index.Active...)})
 }

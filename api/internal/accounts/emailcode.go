@@ -219,5 +219,5 @@ func (c *Call) claimIfUnverified(a *directory.Account) ([]command.Op, error) {
 		return nil, err
 	}
 	ops, err := c.claimWithoutPassword(a)
-	return append(ops, changeRecords(command.AuthChange{Name: factor.name, CheckOnly: true})), err
+	return append(ops, changeRecords(command.RecordChange{Name: factor.name, CheckOnly: true})), err
 }

@@ -40,7 +40,7 @@ func (c *Call) readSetup(a *directory.Account) (record authRecord, secret string
 	if err := record.decode(&setup); err != nil || setup.State != credentialState(a) || setup.Failures >= maxSetupFailures {
 		return record, "", err
 	}
-	plain, err := c.dir.Open(a.ID, entity.AuthRecordSealKind, record.Sealed)
+	plain, err := c.dir.Open(a.ID, entity.RecordSealKind, record.Sealed)
 	return record, string(plain), err
 }
 
@@ -57,7 +57,7 @@ func (c *Call) startSetup(a *directory.Account) (*pages.Authenticator, error) {
 			return err
 		}
 		record.Expires = time.Now().Add(setupLifetime).UnixMilli()
-		if record.Sealed, err = c.dir.Seal(a.ID, entity.AuthRecordSealKind, []byte(key.Secret())); err != nil {
+		if record.Sealed, err = c.dir.Seal(a.ID, entity.RecordSealKind, []byte(key.Secret())); err != nil {
 			return err
 		}
 		change, err := record.put(a, setupState{State: credentialState(a)})

@@ -165,7 +165,7 @@ func (c *Call) newPending(a *directory.Account, step signInStep, to destination)
 type pending struct {
 	account *directory.Account
 	step    signInStep
-	use     command.AuthChange // marks the mfa_token as used
+	use     command.RecordChange // marks the mfa_token as used
 	link    *entity.IdentityLink
 }
 

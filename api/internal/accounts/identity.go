@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // ExternalIdentity describes a user whom an identity provider has authenticated.
@@ -158,7 +159,7 @@ func (s *Accounts) findExternalUser(ctx context.Context, app entity.AppID, p *Ex
 // hasIdentity reports whether user u was created from the external identity p.
 func (s *Accounts) hasIdentity(ctx context.Context, app entity.AppID, u *directory.Account, p *ExternalIdentity) (matches bool, err error) {
 	err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
-		c, _, err := storage.ReadCredential(v, app, u.ID, entity.CredentialIdentity)
+		c, _, err := tables.Credentials.In(app).Of(u.ID).Get(v, entity.CredentialIdentity)
 		matches = bytes.Equal(c.Value, p.identity())
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // applicationSignIn returns the current sign-in settings of the request's application.
@@ -81,10 +82,10 @@ func accountExists() error {
 // checkJoin returns an AccountExists error unless an identity can be linked to an account because
 // of their email addresses. It also returns a change that fails if a provider is unlinked
 // concurrently.
-func (c *Call) checkJoin(a *directory.Account, link *entity.IdentityLink) (command.AuthChange, error) {
+func (c *Call) checkJoin(a *directory.Account, link *entity.IdentityLink) (command.RecordChange, error) {
 	manual, err := c.readRecord(c.Req.Context(), a.App, entity.ManualLinksRecord(a.ID))
 	if err != nil {
-		return command.AuthChange{}, err
+		return command.RecordChange{}, err
 	}
 	// The confirmed property is not sufficient, because the owner of a mailbox can confirm an account
 	// whose password an attacker chose.
@@ -119,7 +120,7 @@ func identityInUse() error {
 }
 
 // linkChanges returns the change that links an identity to an account, or none if the link exists.
-func (c *Call) linkChanges(a *directory.Account, link *entity.IdentityLink) ([]command.AuthChange, error) {
+func (c *Call) linkChanges(a *directory.Account, link *entity.IdentityLink) ([]command.RecordChange, error) {
 	r, err := c.readRecord(c.Req.Context(), a.App, link.Name())
 	switch {
 	case err != nil || r.Owner == a.ID:
@@ -133,13 +134,13 @@ func (c *Call) linkChanges(a *directory.Account, link *entity.IdentityLink) ([]c
 		return nil, bad("account must have at most %d linked providers", entity.MaxLinks)
 	}
 	change, err := r.put(a, link)
-	return []command.AuthChange{change}, err
+	return []command.RecordChange{change}, err
 }
 
 // linksOf returns a user's links, and the identity from which the user was created, if any.
 func (s *Accounts) linksOf(ctx context.Context, a *directory.Account) (links []entity.IdentityLink, first string, err error) {
 	err = cluster.Read(latest(ctx), s.cluster, a.App, func(v *storage.View) error {
-		c, _, err := storage.ReadCredential(v, a.App, a.ID, entity.CredentialIdentity)
+		c, _, err := tables.Credentials.In(a.App).Of(a.ID).Get(v, entity.CredentialIdentity)
 		if err == nil {
 			first = string(c.Value)
 			links, err = storage.IdentityLinks(v, a.App, a.ID)

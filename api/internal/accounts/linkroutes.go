@@ -78,7 +78,7 @@ func (c *Call) redirectWithLinkCode(w *authorization, p *ExternalIdentity) (*wir
 
 // identityToLink verifies the provider token or the link_code of a request. It also returns the
 // change that uses up a link_code.
-func (c *Call) identityToLink() (*ExternalIdentity, []command.AuthChange, error) {
+func (c *Call) identityToLink() (*ExternalIdentity, []command.RecordChange, error) {
 	args := wire.Args{Req: c.Req}
 	name, token, text, verifier := strings.ToLower(args.Get("provider")), args.Get("token"), args.Get("link_code"), args.Get("code_verifier")
 	byCode := text != "" && verifier != "" && name == "" && token == ""
@@ -103,7 +103,7 @@ func (c *Call) identityToLink() (*ExternalIdentity, []command.AuthChange, error)
 		}
 		p := identityOf(&code.Link)
 		p.Username = s.Prefix + p.ID
-		return p, []command.AuthChange{use}, nil
+		return p, []command.RecordChange{use}, nil
 	}
 	s, err := c.linkableService(name)
 	if err != nil {
@@ -159,7 +159,7 @@ func serveLink(c *Call) (*wire.Response, error) {
 
 // storeLink applies the changes of a link, unless the owner of the account's address claims the
 // account concurrently.
-func (c *Call) storeLink(a *directory.Account, changes []command.AuthChange) error {
+func (c *Call) storeLink(a *directory.Account, changes []command.RecordChange) error {
 	record, index, err := c.readPasskeyIndex(a.ID.String())
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ func (c *Call) unlink(a *directory.Account, name string) error {
 	if err != nil {
 		return err
 	}
-	changes := []command.AuthChange{mark, indexRecord.unchanged()}
+	changes := []command.RecordChange{mark, indexRecord.unchanged()}
 	if r.Owner == a.ID {
 		changes = append(changes, r.remove())
 	}

@@ -139,7 +139,7 @@ func serveRemoveMFA(c *Call) (*wire.Response, error) {
 	err = retryOnConflict(func() error {
 		factor, err := c.enabledFactor(a)
 		if err == nil {
-			remove := command.ChangeAuthRecords{Changes: []command.AuthChange{factor.remove()}, Invalidate: true}
+			remove := command.ChangeRecords{Changes: []command.RecordChange{factor.remove()}, Invalidate: true}
 			_, err = c.do(c.Req.Context(), a.App, command.Together{First: remove, Then: then})
 		}
 		return err
@@ -234,9 +234,9 @@ func serveSetMFAPolicy(c *Call) (*wire.Response, error) {
 		}
 		change := policy.remove()
 		if required {
-			change.Record = &entity.AuthRecord{Owner: c.Org.ID, Revision: entity.NewID()}
+			change.Record = &entity.NamedRecord{Owner: c.Org.ID, Revision: entity.NewID()}
 		}
-		_, err = c.do(ctx, entity.Management, command.ChangeAuthRecords{Changes: []command.AuthChange{change}, Invalidate: true})
+		_, err = c.do(ctx, entity.Management, command.ChangeRecords{Changes: []command.RecordChange{change}, Invalidate: true})
 		return err
 	})
 	if err != nil {

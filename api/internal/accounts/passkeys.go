@@ -153,7 +153,7 @@ func serveAddPasskey(c *Call) (*wire.Response, error) {
 
 // openCreation validates a registration challenge. It returns the account as it is now, and the
 // change that marks the challenge as used.
-func (c *Call) openCreation(challenge string, to destination) (*directory.Account, command.AuthChange, error) {
+func (c *Call) openCreation(challenge string, to destination) (*directory.Account, command.RecordChange, error) {
 	var payload pendingSignIn
 	var a *directory.Account
 	use, ok, err := c.openChallenge(c.Req.Context(), c.app(), "passkey create "+to.purpose(), challenge, &payload)
@@ -284,7 +284,7 @@ func serveRenamePasskey(c *Call) (*wire.Response, error) {
 
 // checkNotOnlyPasskeys returns a LastSignInMethod error if an account can sign in only with
 // passkeys. Otherwise it returns the changes that fail if a provider is unlinked concurrently.
-func (c *Call) checkNotOnlyPasskeys(a *directory.Account) ([]command.AuthChange, error) {
+func (c *Call) checkNotOnlyPasskeys(a *directory.Account) ([]command.RecordChange, error) {
 	if a.App == entity.Management { // Administrators always have a password.
 		return nil, nil
 	}
@@ -299,7 +299,7 @@ func (c *Call) checkNotOnlyPasskeys(a *directory.Account) ([]command.AuthChange,
 	if err == nil && len(links) == 0 {
 		err = fault.New(fault.LastSignInMethod, "cannot remove the only sign-in method of the account; add another passkey or link a provider first")
 	}
-	return []command.AuthChange{manual.unchanged()}, err
+	return []command.RecordChange{manual.unchanged()}, err
 }
 
 // serveRemovePasskey deletes a passkey. The account's owner must authenticate again.
@@ -320,7 +320,7 @@ func serveRemovePasskey(c *Call) (*wire.Response, error) {
 		if err != nil || !slices.Contains(index.Active, id) {
 			return cmp.Or(err, noPasskey())
 		}
-		var checks []command.AuthChange
+		var checks []command.RecordChange
 		if len(index.Active) == 1 && c.isOwner(a) {
 			if checks, err = c.checkNotOnlyPasskeys(a); err != nil {
 				return err

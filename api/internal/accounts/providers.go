@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Provider is an identity provider that an application has configured for its users. Its JSON
@@ -204,7 +205,7 @@ func (s *Accounts) ProviderSettings(ctx context.Context, app entity.ID) (directo
 	const kind = entity.CredentialProvider
 	var stored entity.Credential
 	err := cluster.Read(ctx, s.cluster, entity.Management, func(v *storage.View) (err error) {
-		stored, _, err = storage.ReadCredential(v, entity.Management, app, kind)
+		stored, _, err = tables.Credentials.In(entity.Management).Of(app).Get(v, kind)
 		return err
 	})
 	all := directory.Fields{}

@@ -11,12 +11,13 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // authRecord is a sign-in record as it was read. Its methods return changes that apply only if the
 // record has not been modified since. An absent or expired record has only a name.
 type authRecord struct {
-	entity.AuthRecord
+	entity.NamedRecord
 
 	name string
 }
@@ -25,11 +26,11 @@ type authRecord struct {
 // reads, because a client must not be able to hide a second factor that way.
 func (s *Accounts) readRecord(ctx context.Context, app entity.AppID, name string) (r authRecord, err error) {
 	err = cluster.Read(latest(ctx), s.cluster, app, func(v *storage.View) (err error) {
-		r.AuthRecord, _, err = storage.ReadAuthRecord(v, app, name)
+		r.NamedRecord, _, err = tables.Records.In(app).Get(v, name)
 		return err
 	})
 	if r.name = name; r.Expired(time.Now().UnixMilli()) {
-		r.AuthRecord = entity.AuthRecord{}
+		r.NamedRecord = entity.NamedRecord{}
 	}
 	return r, err
 }
@@ -51,9 +52,9 @@ func (r *authRecord) decode(value any) error {
 
 // put returns the change that stores the record with a new JSON value, and with the current
 // r.Sealed and r.Expires. The owner is nil for an ownerless record, which must expire.
-func (r *authRecord) put(owner *directory.Account, value any) (command.AuthChange, error) {
+func (r *authRecord) put(owner *directory.Account, value any) (command.RecordChange, error) {
 	text, err := json.Marshal(value)
-	change := command.AuthChange{Name: r.name, Expect: r.Revision, Record: &entity.AuthRecord{Revision: entity.NewID(), Expires: r.Expires, Value: text, Sealed: r.Sealed}}
+	change := command.RecordChange{Name: r.name, Expect: r.Revision, Record: &entity.NamedRecord{Revision: entity.NewID(), Expires: r.Expires, Value: text, Sealed: r.Sealed}}
 	if owner != nil {
 		change.Record.Owner, change.OwnerSeq = owner.ID, owner.Seq
 	}
@@ -61,19 +62,19 @@ func (r *authRecord) put(owner *directory.Account, value any) (command.AuthChang
 }
 
 // remove returns the change that deletes the record.
-func (r *authRecord) remove() command.AuthChange {
-	return command.AuthChange{Name: r.name, Expect: r.Revision}
+func (r *authRecord) remove() command.RecordChange {
+	return command.RecordChange{Name: r.name, Expect: r.Revision}
 }
 
 // unchanged returns the change that only checks that the record has not been modified.
-func (r *authRecord) unchanged() command.AuthChange {
-	return command.AuthChange{Name: r.name, Expect: r.Revision, CheckOnly: true}
+func (r *authRecord) unchanged() command.RecordChange {
+	return command.RecordChange{Name: r.name, Expect: r.Revision, CheckOnly: true}
 }
 
 // changeRecords returns the command that applies all of the changes or none. It is rejected with
 // Conflict if one of the records has been modified.
-func changeRecords(changes ...command.AuthChange) command.ChangeAuthRecords {
-	return command.ChangeAuthRecords{Changes: changes}
+func changeRecords(changes ...command.RecordChange) command.ChangeRecords {
+	return command.ChangeRecords{Changes: changes}
 }
 
 // maxConflicts is the number of times that retryOnConflict runs a function.

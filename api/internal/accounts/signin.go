@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/legacyhash"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // invalidGrant returns the error for both an unknown user and a wrong password.
@@ -120,7 +121,7 @@ func (s *Accounts) pinMatches(ctx context.Context, app entity.AppID, user entity
 func (s *Accounts) pin(ctx context.Context, app entity.AppID, user entity.ID) (string, error) {
 	var sealed entity.Credential
 	err := cluster.Read(ctx, s.cluster, app, func(v *storage.View) (err error) {
-		sealed, _, err = storage.ReadCredential(v, app, user, entity.CredentialPin)
+		sealed, _, err = tables.Credentials.In(app).Of(user).Get(v, entity.CredentialPin)
 		return err
 	})
 	if err != nil || len(sealed.Value) == 0 {

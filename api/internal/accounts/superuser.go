@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // EnsureSuperuser ensures that the superuser's account exists and has the configured name. It does
@@ -151,7 +152,7 @@ func usedSettings(hashes [][]byte) command.Credential {
 func (s *Accounts) applyPasswordSetting(ctx context.Context, a *directory.Account, setting string) (inEffect bool, err error) {
 	var stored entity.Credential
 	err = cluster.Read(ctx, s.cluster, entity.Management, func(v *storage.View) (err error) {
-		stored, _, err = storage.ReadCredential(v, entity.Management, a.ID, usedSettingsKind)
+		stored, _, err = tables.Credentials.In(entity.Management).Of(a.ID).Get(v, usedSettingsKind)
 		return err
 	})
 	if err != nil {

@@ -101,7 +101,7 @@ func (f *factorState) attempt(secret, code string, now time.Time) (bool, error) 
 // The result is reported only after a compare-and-swap has recorded the attempt, so concurrent
 // guesses on any nodes count one by one. Recovery codes are too long to guess. They are exempt from
 // the lockout, so that an attacker who has the password cannot lock the owner out.
-func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.AuthChange) (err error) {
+func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.RecordChange) (err error) {
 	defer func() { c.auditCode(a, err) }()
 	record, err := c.readFactor(a)
 	if err != nil {
@@ -122,7 +122,7 @@ func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.A
 		}
 		state.Recovery, state.Failures, state.LockedUntil = slices.Delete(state.Recovery, i, i+1), 0, 0
 	} else {
-		secret, err := c.dir.Open(a.ID, entity.AuthRecordSealKind, record.Sealed)
+		secret, err := c.dir.Open(a.ID, entity.RecordSealKind, record.Sealed)
 		if err != nil {
 			return err
 		}

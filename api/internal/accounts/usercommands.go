@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/legacyhash"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // userOperations documents the requests for a user that the data route passes to this package.
@@ -206,7 +207,7 @@ func (s *Accounts) credentials(c *entities.Call, method string) (*wire.Response,
 	}
 	var stored entity.Credential
 	err = c.ReadLatest(func(v *storage.View) (err error) {
-		stored, _, err = storage.ReadCredential(v, c.Req.App.Number, id, entity.CredentialPassword)
+		stored, _, err = tables.Credentials.In(c.Req.App.Number).Of(id).Get(v, entity.CredentialPassword)
 		return err
 	})
 	if err != nil {

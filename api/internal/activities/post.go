@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // postToFeed returns the function that handles a POST request to a feed. The posted activity is
@@ -142,7 +143,7 @@ func waitForTasks(c *entities.Call, tasks []entity.ID) error {
 		delay := backoff.Delay(minPollInterval, maxPollInterval, n)
 		err := c.ReadLatest(func(v *storage.View) error {
 			for ; len(tasks) > 0; tasks = tasks[1:] {
-				if t, found, err := storage.ReadTask(v, tasks[0]); err != nil || found && t.State == entity.TaskReady {
+				if t, found, err := tables.Tasks.Get(v, tasks[0]); err != nil || found && t.State == entity.TaskReady {
 					return err
 				}
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -103,12 +104,12 @@ func (st *state) count(bytes int) error {
 }
 
 func (st *state) readPartition(v *storage.View) (err error) {
-	if st.model, err = storage.ReadAppModel(v, st.app.Number); err != nil {
+	if st.model, _, err = tables.AppModel.In(st.app.Number).Get(v); err != nil {
 		return err
 	}
 	autoCreate := !st.model.NoAutoCreate
 	st.AutoCreate, st.Teams = &autoCreate, schema.FormatTeams(&st.model.Teams)
-	defaults, err := storage.ReadCollectionDefaults(v, st.app.Number)
+	defaults, _, err := tables.CollectionDefaults.In(st.app.Number).Get(v)
 	if err != nil {
 		return err
 	}
@@ -186,7 +187,7 @@ func (st *state) readRoles(v *storage.View, col entity.CollectionID) error {
 		if _, scoped := jsontext.Find(role.JSON, "group"); scoped || strings.Contains(name, ":") {
 			return st.req.Context().Err()
 		}
-		granted, err := storage.Grants(v, st.app.Number, role.ID)
+		granted, err := tables.Keys(v, tables.Grants.In(st.app.Number).Of(role.ID))
 		if err != nil {
 			return err
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Files handles uploads, downloads, URLs and thumbnails of the files attached to entities. It
@@ -111,7 +112,7 @@ func findFile(v *storage.View, app entity.AppID, e *entity.Entity) (h storedFile
 		return h, errNoFile(e)
 	}
 	var found bool
-	if h.blob, found, err = storage.ReadBlob(v, app, e.Blob); err != nil || !found {
+	if h.blob, found, err = tables.Blobs.In(app).Get(v, e.Blob); err != nil || !found {
 		if err == nil {
 			err = errNoFile(e)
 		}

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Open returns a reader for size bytes of a blob, starting at offset. The range must be within the
@@ -86,7 +86,7 @@ func (r *reader) read(p []byte) (n int, movedTo string, err error) {
 	if err != nil || n > 0 || len(p) == 0 {
 		return n, "", err
 	}
-	b, _, err := storage.ReadBlob(view, r.app, r.id)
+	b, _, err := tables.Blobs.In(r.app).Get(view, r.id)
 	if err == nil && b.Object == "" {
 		err = fault.New(fault.EntityNotFound, "file %s was replaced or deleted during the download", r.id)
 	}

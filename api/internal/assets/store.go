@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
 	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Cluster is the subset of a node's methods that [Store] uses.
@@ -295,7 +296,7 @@ func (s *Store) putObject(ctx context.Context, app entity.AppID, key string, blo
 	err := s.beginBlob(ctx, app, blob, size, key, ttl)
 	if fault.Is(err, fault.Conflict) {
 		err = cluster.Read(ctx, s.cluster, app, func(v *storage.View) error {
-			b, _, err := storage.ReadBlob(v, app, blob)
+			b, _, err := tables.Blobs.In(app).Get(v, blob)
 			if key = b.Object; err == nil && (b.State != entity.BlobOpen || key == "") {
 				err = fault.New(fault.Conflict, "file %s is attached to an entity or is being deleted", blob)
 			}

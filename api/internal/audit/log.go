@@ -3,7 +3,6 @@ package audit
 import (
 	"context"
 	"log/slog"
-	"math"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,8 +16,8 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -307,7 +306,7 @@ func (l *Log) copiesOf(ctx context.Context, queued *entry) (copies []entity.Audi
 	}
 	var orgs []entity.ID
 	err = cluster.Read(ctx, l.cluster, entity.Management, func(v *storage.View) (err error) {
-		orgs, err = storage.Links(v, entity.Management, keys.LinkMemberOf, queued.account)
+		orgs, err = tables.Keys(v, tables.AdminOrgs.Of(queued.account))
 		return err
 	})
 	if len(orgs) == 0 {
@@ -332,7 +331,10 @@ func (l *Log) expire(ctx context.Context) error {
 	for range 100 {
 		var oldest entity.AuditEvent
 		err := cluster.Read(ctx, l.cluster, entity.Management, func(v *storage.View) error {
-			return v.While(keys.AuditEvent(0), keys.AuditEvent(math.MaxUint64), func(_, value []byte) (bool, error) { return false, entity.Decode(value, &oldest) })
+			return tables.Scan(v, tables.AuditEvents, 0, func(_ uint64, e entity.AuditEvent) (bool, error) {
+				oldest = e
+				return false, nil
+			})
 		})
 		if err != nil || oldest.Count == 0 || oldest.Time >= expiryTime() {
 			return err

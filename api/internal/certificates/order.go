@@ -34,7 +34,7 @@ const (
 	maxResponseBytes = 1 << 20
 	maxErrorBytes    = 400
 	// maxSealedBytes leaves space in a record for the challenge and the error of a later renewal.
-	maxSealedBytes = entity.MaxAuthRecordSize - 1536
+	maxSealedBytes = entity.MaxRecordSize - 1536
 )
 
 // retryDelays lists the delays after consecutive failed orders; the last one repeats. They allow

@@ -22,7 +22,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // The state is stored in ownerless sign-in records of the management application, which provide
@@ -99,7 +99,7 @@ func hash(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func (m *Manager) decode(stored *entity.AuthRecord) (*nameRecord, error) {
+func (m *Manager) decode(stored *entity.NamedRecord) (*nameRecord, error) {
 	r := &nameRecord{revision: stored.Revision, sealed: bytes.Clone(stored.Sealed)}
 	if err := json.Unmarshal(stored.Value, &r.state); err != nil {
 		return nil, fmt.Errorf("decode certificate record: %w", err)
@@ -119,12 +119,12 @@ func (m *Manager) sealCertificate(key *ecdsa.PrivateKey, chain [][]byte) ([]byte
 	if err != nil {
 		return nil, fmt.Errorf("encode certificate: %w", err)
 	}
-	return m.parts.Sealer.Seal(entity.ID{}, entity.AuthRecordSealKind, plain)
+	return m.parts.Sealer.Seal(entity.ID{}, entity.RecordSealKind, plain)
 }
 
 // openCertificate decrypts a key pair and checks that it is valid for the host name.
 func (m *Manager) openCertificate(name string, sealed []byte) (*tls.Certificate, error) {
-	plain, err := m.parts.Sealer.Open(entity.ID{}, entity.AuthRecordSealKind, sealed)
+	plain, err := m.parts.Sealer.Open(entity.ID{}, entity.RecordSealKind, sealed)
 	if err != nil {
 		return nil, fmt.Errorf("decrypt certificate: %w", err)
 	}
@@ -166,11 +166,10 @@ func (m *Manager) readLocal(read func(*storage.View) error) error {
 // readRecords updates m.loaded from the local replica.
 func (m *Manager) readRecords() error {
 	loaded, hasNewCertificate := make(map[string]*nameRecord, len(m.loaded)), false
-	lower := keys.AppendAuthRecord(nil, entity.System, entity.Management, namePrefix)
+	lower := tables.Records.In(entity.Management).Key(entity.System, namePrefix)
 	err := m.readLocal(func(v *storage.View) error {
 		return v.Each(lower, append(bytes.Clone(lower), 0xff), func(key, value []byte) error {
-			_, name, _ := keys.DecodeAuthRecord(key)
-			stored, err := entity.DecodeAuthRecord(value)
+			name, stored, err := tables.Decode(tables.Records.In(entity.Management), key, value)
 			if err != nil || stored.Expired(time.Now().UnixMilli()) {
 				return err
 			}
@@ -200,22 +199,22 @@ func (m *Manager) readRecords() error {
 
 // read returns a record as of now, or the zero record if it is absent or has expired. It needs a
 // quorum.
-func (m *Manager) read(ctx context.Context, name string) (stored entity.AuthRecord, err error) {
+func (m *Manager) read(ctx context.Context, name string) (stored entity.NamedRecord, err error) {
 	ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
 	err = cluster.Read(ctx, m.parts.Node, entity.Management, func(v *storage.View) (err error) {
-		stored, _, err = storage.ReadAuthRecord(v, entity.Management, name)
+		stored, _, err = tables.Records.In(entity.Management).Get(v, name)
 		return err
 	})
 	if stored.Expired(time.Now().UnixMilli()) {
-		stored = entity.AuthRecord{}
+		stored = entity.NamedRecord{}
 	}
 	return stored, err
 }
 
 // swap replaces a record. It returns a Conflict error unless the record has the expected revision.
-func (m *Manager) swap(ctx context.Context, name string, expect entity.ID, next entity.AuthRecord) error {
+func (m *Manager) swap(ctx context.Context, name string, expect entity.ID, next entity.NamedRecord) error {
 	next.Revision = entity.NewID()
-	op := command.ChangeAuthRecords{Changes: []command.AuthChange{{Name: name, Expect: expect, Record: &next}}}
+	op := command.ChangeRecords{Changes: []command.RecordChange{{Name: name, Expect: expect, Record: &next}}}
 	_, err := cluster.Do(ctx, m.parts.Node, command.Unrestricted(), entity.Management, op)
 	return err
 }
@@ -239,7 +238,7 @@ func (m *Manager) update(ctx context.Context, host string, change func(r *nameRe
 		if err := change(r, now); err != nil {
 			return err
 		}
-		next := entity.AuthRecord{Expires: max(stored.Expires, now.Add(retention).UnixMilli()), Sealed: r.sealed}
+		next := entity.NamedRecord{Expires: max(stored.Expires, now.Add(retention).UnixMilli()), Sealed: r.sealed}
 		if r.cert != nil {
 			next.Expires = max(next.Expires, r.cert.Leaf.NotAfter.Add(retention).UnixMilli())
 		}
@@ -263,7 +262,7 @@ func (m *Manager) accountKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
 			return nil, err
 		}
 		if len(stored.Sealed) > 0 {
-			der, err := m.parts.Sealer.Open(entity.ID{}, entity.AuthRecordSealKind, stored.Sealed)
+			der, err := m.parts.Sealer.Open(entity.ID{}, entity.RecordSealKind, stored.Sealed)
 			if err == nil {
 				return parseKey(der)
 			}
@@ -277,8 +276,8 @@ func (m *Manager) accountKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
 		if err != nil {
 			return nil, fmt.Errorf("encode key: %w", err)
 		}
-		next := entity.AuthRecord{Expires: math.MaxInt64, Value: []byte("{}")}
-		if next.Sealed, err = m.parts.Sealer.Seal(entity.ID{}, entity.AuthRecordSealKind, der); err != nil {
+		next := entity.NamedRecord{Expires: math.MaxInt64, Value: []byte("{}")}
+		if next.Sealed, err = m.parts.Sealer.Seal(entity.ID{}, entity.RecordSealKind, der); err != nil {
 			return nil, err
 		}
 		if err := m.swap(ctx, name, stored.Revision, next); !fault.Is(err, fault.Conflict) || ctx.Err() != nil {
@@ -293,7 +292,7 @@ func (m *Manager) ChallengeResponse(ctx context.Context, host, token string) (st
 	if m.current.Load() == nil {
 		return "", fault.New(fault.NoQuorum, "this node is starting; retry later")
 	}
-	var stored entity.AuthRecord
+	var stored entity.NamedRecord
 	response := func() string {
 		var s state
 		if json.Unmarshal(stored.Value, &s) != nil || s.Token != token {
@@ -304,7 +303,7 @@ func (m *Manager) ChallengeResponse(ctx context.Context, host, token string) (st
 	// The local replica normally has the challenge, because a change of the system partition is
 	// acknowledged only after all responsive nodes have applied it.
 	err := m.readLocal(func(v *storage.View) (err error) {
-		stored, _, err = storage.ReadAuthRecord(v, entity.Management, m.recordName(host))
+		stored, _, err = tables.Records.In(entity.Management).Get(v, m.recordName(host))
 		return err
 	})
 	if response() == "" && m.IsApproved(host) {

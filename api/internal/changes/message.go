@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Limits on the size of a message. A message with a single entity or change may exceed
@@ -266,7 +267,7 @@ func (f *feed) journalFloors(v *storage.View) ([]uint64, error) {
 		if s.From.ID == 0 {
 			continue
 		}
-		head, ok, err := storage.ReadJournal(v, f.app.Number, s.From.ID)
+		head, ok, err := tables.Journals.Of(f.app.Number).Get(v, s.From.ID)
 		if err != nil {
 			return nil, err
 		}

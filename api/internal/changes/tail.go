@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -513,7 +514,7 @@ func (t *tailer) confirmUpToDate(ctx context.Context, names []string) bool {
 			if !exists {
 				continue
 			}
-			head, _, err := storage.ReadJournal(v, t.app, id)
+			head, _, err := tables.Journals.Of(t.app).Get(v, id)
 			if err != nil {
 				return err
 			}
@@ -674,7 +675,7 @@ func (t *tailer) readCollectionState(v *storage.View, name string) (g collection
 	if err != nil {
 		return g, err
 	}
-	head, kept, err := storage.ReadJournal(v, t.app, g.id)
+	head, kept, err := tables.Journals.Of(t.app).Get(v, g.id)
 	g.basis, g.hasJournal, g.floor = query.BasisOf(&settings), kept, head.Floor
 	return g, err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Proposer proposes commands to the replicated state machine.
@@ -113,7 +113,7 @@ func lookupOutcome(ctx context.Context, v Viewer, app entity.AppID, key, fingerp
 		// The first command's outcome is stored under the idempotency key, and each later command's
 		// outcome under its command ID.
 		for _, id := range []command.RequestID{key, commandID} {
-			raw, ok, err := v.Get(nil, keys.AppendResponse(nil, v.Partition(), app, command.ShardOf(key), id))
+			raw, ok, err := tables.Responses.In(app).Of(command.ShardOf(key)).Get(v, id)
 			if err != nil || !ok {
 				return err
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // job is the client-visible state of a background job on a collection.
@@ -70,7 +71,7 @@ func readProgress(c *entities.Call, v *storage.View, j *job, kind string) error 
 		j.status = "UNKNOWN"
 		return nil
 	}
-	task, ok, err := storage.ReadTask(v, j.id)
+	task, ok, err := tables.Tasks.Get(v, j.id)
 	switch {
 	case err != nil:
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Callers other than administrators can grant only the permissions that they hold themselves. This
@@ -115,7 +116,7 @@ func authorizeGrant(c *entities.Call, v *storage.View, grantor *Owner, self bool
 		return err
 	}
 	for _, id := range grantorIDs {
-		granted, err := storage.Grants(v, c.Req.App.Number, id)
+		granted, err := tables.Keys(v, tables.Grants.In(c.Req.App.Number).Of(id))
 		if err != nil {
 			return err
 		}
@@ -141,7 +142,7 @@ func checkFunctionRoles(c *entities.Call, v *storage.View, names []string) error
 	if len(names) == 0 {
 		return nil
 	}
-	manifest, err := storage.ReadManifest(v, c.Req.App.Number)
+	manifest, _, err := tables.Manifest.In(c.Req.App.Number).Get(v)
 	if err != nil {
 		return err
 	}

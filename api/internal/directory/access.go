@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // grantee identifies a user, group or role of an application, any of which can be granted
@@ -293,7 +294,7 @@ func (d *Directory) warn(app entity.ID, number entity.AppID) {
 
 // permissionsOf reads and parses the permissions of a grantee.
 func permissionsOf(v *storage.View, h grantee) ([]*auth.Permission, error) {
-	rawPermissions, err := storage.Grants(v, h.app, h.id)
+	rawPermissions, err := tables.Keys(v, tables.Grants.In(h.app).Of(h.id))
 	if err != nil {
 		return nil, wrapRead("read permissions", err)
 	}
@@ -323,7 +324,7 @@ func (d *Directory) grantsOf(ctx context.Context, h grantee, version entity.Vers
 		return g, false, nil
 	}
 	err = d.withView(ctx, h.app, func(v *storage.View) error {
-		rawPermissions, err := storage.Grants(v, h.app, h.id)
+		rawPermissions, err := tables.Keys(v, tables.Grants.In(h.app).Of(h.id))
 		if err != nil {
 			return wrapRead("read permissions", err)
 		}

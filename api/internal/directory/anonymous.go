@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // AnonymousTokenMillis is the lifetime of an anonymous user's token. It is one millisecond more
@@ -35,7 +36,7 @@ func tokenExpiry(v *storage.View, t *auth.Token, p *auth.Principal, now int64) (
 		return t.Expires, nil
 	}
 	var upgraded Upgraded
-	r, found, err := storage.ReadAuthRecord(v, t.App, UpgradedRecord(p.ID))
+	r, found, err := tables.Records.In(t.App).Get(v, UpgradedRecord(p.ID))
 	if found {
 		err = json.Unmarshal(r.Value, &upgraded)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // authenticateKey returns the principal of an API key and caches it for the given version of the
@@ -21,7 +21,7 @@ func (d *Directory) authenticateKey(ctx context.Context, text string, registry u
 	}
 	s, size := session{app: entity.Management, registry: registry}, 0
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
-		k, found, err := storage.ReadAPIKey(v, owner, entity.HashID(hash[:]))
+		k, found, err := tables.APIKeys.Of(owner).Get(v, entity.HashID(hash[:]))
 		switch {
 		case err != nil:
 			return wrapRead("read API key", err)
@@ -97,11 +97,8 @@ func (d *Directory) RequireRoles(ctx context.Context, app *Application, names []
 // APIKeys returns the API keys of an organization or application, including expired keys.
 func (d *Directory) APIKeys(ctx context.Context, owner entity.ID) (list []entity.APIKey, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
-		lower, upper := keys.APIKeyRange(owner)
-		return v.Each(lower, upper, func(_, value []byte) error {
-			list = append(list, entity.APIKey{})
-			return entity.Decode(value, &list[len(list)-1])
-		})
+		list, err = tables.Values(v, tables.APIKeys.Of(owner))
+		return err
 	})
 	return list, wrapRead("read API keys", err)
 }

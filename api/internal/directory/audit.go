@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // UnrestrictedCallers reports which kinds of callers have unrestricted access to an application
@@ -95,19 +96,18 @@ func (d *Directory) Grants(ctx context.Context, app entity.AppID, cursor string,
 		// The listing scans two key ranges: first the permissions, then the role memberships. The
 		// cursor encodes a key in one of these ranges.
 		parts := [...]struct {
-			kind  byte
-			visit func(key []byte) error
-		}{{keys.KindGrant, w.permission}, {keys.KindEdgeIn, w.membership}}
+			lower, upper []byte
+			visit        func(key []byte) error
+		}{{visit: w.permission}, {visit: w.membership}}
+		parts[0].lower, parts[0].upper = tables.Grants.In(app).Range(v.Partition())
+		parts[1].lower, parts[1].upper = keys.EndsRange(v.Partition(), app, keys.Inbound, roles)
 		after, err := afterCursor(v.Partition(), app, cursor)
 		if err != nil {
 			return err
 		}
 		for _, part := range parts {
-			lower, upper := keys.GrantsRange(v.Partition(), app)
-			if part.kind == keys.KindEdgeIn {
-				lower, upper = keys.EndsRange(v.Partition(), app, keys.Inbound, roles)
-			}
-			if after != nil && keys.KindOf(after) != part.kind {
+			lower, upper := part.lower, part.upper
+			if after != nil && keys.KindOf(after) != keys.KindOf(lower) {
 				continue
 			}
 			if string(after) > string(lower) {
@@ -138,7 +138,7 @@ func afterCursor(p entity.Partition, app entity.AppID, cursor string) ([]byte, e
 	rest, err := base64.RawURLEncoding.DecodeString(cursor)
 	lower, _ := keys.AppRange(p, app)
 	key := slices.Concat(lower, rest)
-	_, _, isGrant := keys.DecodeGrant(key)
+	isGrant := tables.Find(key) == tables.Grants.Schema
 	direction, _, _, _, _, isEdge := keys.DecodeEdge(key)
 	if err != nil || !isGrant && !(isEdge && direction == keys.Inbound) {
 		return nil, fault.New(fault.IllegalArgument, "invalid cursor for this listing")
@@ -188,9 +188,9 @@ func (w *grantWalk) scan(lower, upper []byte, visit func(key []byte) error) (err
 
 // permission adds the permission stored at key to the page, if it belongs to a user or group.
 func (w *grantWalk) permission(key []byte) error {
-	owner, permission, ok := keys.DecodeGrant(key)
-	if !ok {
-		return fault.New(fault.Corrupt, "malformed permission key %x", key)
+	owner, permission, _, err := tables.DecodeGrouped(tables.Grants.In(w.app), key, nil)
+	if err != nil {
+		return err
 	}
 	if owner != w.owner {
 		w.owner, w.ownerGrant = owner, Grant{}

@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Credentials holds the unparsed credentials of a request. Absent credentials are empty.
@@ -154,7 +155,7 @@ func (d *Directory) AuthenticateToken(ctx context.Context, text string) (*auth.P
 			if err != nil || p.Session.IsZero() {
 				return err
 			}
-			s, recorded, err := storage.ReadSession(v, t.App, p.ID, p.Session)
+			s, recorded, err := tables.Sessions.In(t.App).Of(p.ID).Get(v, p.Session)
 			use, p.SessionUnrecorded = newLastUse(s.LastUsed, entity.ID{}), !recorded
 			return wrapRead("read session", err)
 		})
@@ -190,11 +191,11 @@ func (d *Directory) applicationIDByNumber(ctx context.Context, number entity.App
 	}
 	var id entity.ID
 	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
-		_, route, ok, err := storage.ReadRoute(v, number)
+		route, ok, err := tables.Routes.Get(v, number)
 		if err == nil && !ok {
 			err = fault.New(fault.NotFound, "application number %d not found", number)
 		}
-		id = route
+		id = route.ID
 		return err
 	})
 	if err == nil {

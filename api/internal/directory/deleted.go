@@ -10,7 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // The server reserves some properties of an application's record for its own use. Clients can
@@ -33,7 +33,7 @@ type DeletedApplication struct {
 // application.
 func (d *Directory) DeletedApplication(ctx context.Context, org, id entity.ID) (deleted *DeletedApplication, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
-		ids, err := storage.Links(v, entity.Management, keys.LinkDeletedApp, org)
+		ids, err := tables.Keys(v, tables.OrgDeletedApps.Of(org))
 		if err != nil || !slices.Contains(ids, id) {
 			return wrapRead("list deleted applications of "+org.String(), err)
 		}
@@ -87,16 +87,16 @@ func (d *Directory) DeletedOrganizationsOf(ctx context.Context, admin entity.ID,
 // purged. It reads the local replica of the registry, so it needs no quorum.
 func (d *Directory) IsApplicationDeleted(ctx context.Context, app entity.AppID) (bool, error) {
 	ctx = entity.WithFreshness(ctx, entity.Freshness{Stale: true})
-	var id entity.ID
+	var route tables.Route
 	var known bool
 	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		_, id, known, err = storage.ReadRoute(v, app)
+		route, known, err = tables.Routes.Get(v, app)
 		return err
 	})
 	if err != nil || !known {
 		return false, err
 	}
-	if _, err = d.ApplicationByID(ctx, id); fault.Is(err, fault.OrganizationApplicationNotFound) {
+	if _, err = d.ApplicationByID(ctx, route.ID); fault.Is(err, fault.OrganizationApplicationNotFound) {
 		return true, nil
 	}
 	return false, err

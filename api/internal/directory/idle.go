@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // tokenUsage records when this node has seen a token being used. It is tracked only for users who
@@ -67,7 +68,7 @@ func (d *Directory) idle(ctx context.Context, app entity.AppID, p *auth.Principa
 // loadUsage updates u from the token's stored record.
 func (d *Directory) loadUsage(ctx context.Context, app entity.AppID, hash [32]byte, u *tokenUsage) error {
 	return d.withView(ctx, app, func(v *storage.View) error {
-		t, ok, err := storage.ReadToken(v, app, hash)
+		t, ok, err := tables.Tokens.In(app).Get(v, hash)
 		if err != nil || !ok {
 			return wrapRead("read token", err)
 		}

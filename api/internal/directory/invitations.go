@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"slices"
 
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Invitation is a pending invitation to join an organization.
@@ -37,15 +37,10 @@ func InviteeIDs(a *Account) []entity.ID {
 // Invitations returns the pending invitations of an organization.
 func (d *Directory) Invitations(ctx context.Context, org entity.ID) (list []Invitation, err error) {
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
-		it, err := v.Scan(keys.LinkRange(entity.System, entity.Management, keys.LinkInvited, org))
-		if err != nil {
-			return wrapRead("list invitations of "+org.String(), err)
-		}
-		for ok := it.First(); ok; ok = it.Next() {
-			_, _, invitee, _ := keys.DecodeLink(it.Key())
-			list = append(list, Invitation{invitee, string(it.Value())})
-		}
-		return wrapRead("list invitations of "+org.String(), errors.Join(it.Err(), it.Close()))
+		err := tables.Each(v, tables.OrgInvitees.Of(org), func(invitee entity.ID, name string) {
+			list = append(list, Invitation{invitee, name})
+		})
+		return wrapRead("list invitations of "+org.String(), err)
 	})
 	return list, err
 }
@@ -79,7 +74,7 @@ func (d *Directory) IsInvited(ctx context.Context, org entity.ID, a *Account) (i
 func invitingIDs(v *storage.View, a *Account) ([]entity.ID, error) {
 	var ids []entity.ID
 	for _, invitee := range InviteeIDs(a) {
-		more, err := storage.Links(v, entity.Management, keys.LinkInvitedTo, invitee)
+		more, err := tables.Keys(v, tables.InviteeOrgs.Of(invitee))
 		if err != nil {
 			return nil, wrapRead("list invitations to "+invitee.String(), err)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Organization is the record of an organization.
@@ -208,14 +208,14 @@ func applicationOf(view *storage.View, e entity.Entity) (*Application, error) {
 	a.OrganizationName, a.Name, _ = strings.Cut(strings.ToLower(text(v, "name")), "/")
 	a.SignIn = signInSettingsOf(v)
 	a.TokenTTL, a.HasTTL = integer(v, "accesstokenttl")
-	p, id, ok, err := storage.ReadRoute(view, a.Number)
+	route, ok, err := tables.Routes.Get(view, a.Number)
 	if err != nil {
 		return nil, err
 	}
-	if !ok || id != e.ID {
+	if !ok || route.ID != e.ID {
 		return nil, fault.New(fault.Corrupt, "missing routing entry for application %s", e.ID)
 	}
-	a.Partition = p
+	a.Partition = route.Partition
 	o, err := readOrganization(view, org.String())
 	if err != nil || o == nil {
 		return nil, err
@@ -267,7 +267,7 @@ func findBy(r storage.Reader, app entity.AppID, collection, property, value stri
 // secretOf returns a copy of the credential of the given kind that is stored for owner, or the zero
 // value if there is no such credential.
 func secretOf(r storage.Reader, app entity.AppID, owner entity.ID, kind byte) (entity.Credential, error) {
-	c, _, err := storage.ReadCredential(r, app, owner, kind)
+	c, _, err := tables.Credentials.In(app).Of(owner).Get(r, kind)
 	if err != nil {
 		return entity.Credential{}, fmt.Errorf("directory: read credential of %s: %w", owner, err)
 	}
@@ -285,7 +285,7 @@ var (
 
 // organizationIDs returns the IDs of the organizations that an administrator belongs to.
 func organizationIDs(v *storage.View, admin entity.ID) ([]entity.ID, error) {
-	ids, err := storage.Links(v, entity.Management, keys.LinkMemberOf, admin)
+	ids, err := tables.Keys(v, tables.AdminOrgs.Of(admin))
 	return ids, wrapRead("read memberships of "+admin.String(), err)
 }
 

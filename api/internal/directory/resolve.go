@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // route identifies an application as it appears in a request path. org is empty if the path
@@ -199,11 +200,11 @@ func (d *Directory) Applications(ctx context.Context, org entity.ID, deleted boo
 }
 
 func readApplicationNames(v *storage.View, org entity.ID, deleted bool) ([]AppName, error) {
-	relation, collection := keys.LinkApplication, applicationsName
+	relation, collection := tables.OrgApps, applicationsName
 	if deleted {
-		relation, collection = keys.LinkDeletedApp, deletedName
+		relation, collection = tables.OrgDeletedApps, deletedName
 	}
-	ids, err := storage.Links(v, entity.Management, relation, org)
+	ids, err := tables.Keys(v, relation.Of(org))
 	if err != nil {
 		return nil, wrapRead("list applications of "+org.String(), err)
 	}
@@ -413,7 +414,7 @@ func listedOrganization(ctx context.Context, e entity.Entity) (*Organization, er
 }
 
 func readMembers(ctx context.Context, v *storage.View, org entity.ID) ([]*Account, error) {
-	ids, err := storage.Links(v, entity.Management, keys.LinkMember, org)
+	ids, err := tables.Keys(v, tables.OrgAdmins.Of(org))
 	if err != nil {
 		return nil, wrapRead("list members of "+org.String(), err)
 	}

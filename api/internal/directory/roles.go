@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Owned reports whether an application currently restricts its users to their own entities. The
@@ -22,7 +23,7 @@ func (d *Directory) Owned(ctx context.Context, app auth.Application, number enti
 		return false, err
 	}
 	err = d.withView(ctx, number, func(v *storage.View) error {
-		f, err := storage.ReadCollectionDefaults(v, number)
+		f, _, err := tables.CollectionDefaults.In(number).Get(v)
 		owned = !f.IsZero()
 		return wrapRead("read collection defaults", err)
 	})

@@ -8,7 +8,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxScannedSessions is the maximum number of session records that are read for one page.
@@ -30,13 +30,8 @@ type Session struct {
 func (d *Directory) Sessions(ctx context.Context, a *Account, from entity.ID, limit int) (list []Session, next entity.ID, err error) {
 	now, scanned := time.Now().UnixMilli(), 0
 	err = d.withView(ctx, a.App, func(v *storage.View) error {
-		_, upper := keys.SessionRange(v.Partition(), a.App, a.ID)
-		return v.While(keys.Session(v.Partition(), a.App, a.ID, from), upper, func(_, value []byte) (bool, error) {
-			var s Session
-			if err := entity.Decode(value, &s.Session); err != nil {
-				return false, err
-			}
-			s.ID = entity.SessionID(s.First)
+		return tables.Scan(v, tables.Sessions.In(a.App).Of(a.ID), from, func(id entity.ID, stored entity.Session) (bool, error) {
+			s := Session{Session: stored, ID: id}
 			if scanned++; scanned > maxScannedSessions || len(list) == limit {
 				next = s.ID
 				return false, nil

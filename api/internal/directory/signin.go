@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // SignInProperty is the application property that holds the [SignInSettings].
@@ -49,12 +50,12 @@ func SignInKeys() []string {
 // sign-in record, because the management application does not support [command.When].
 func (d *Directory) MergeSignInSettings(ctx context.Context, app entity.ID, patch []byte) (merged []byte, guard command.Op, err error) {
 	now := time.Now()
-	change := command.AuthChange{
+	change := command.RecordChange{
 		Name:   "sign-in-settings/" + app.String(),
-		Record: &entity.AuthRecord{Revision: entity.NewID(), Expires: now.Add(24 * time.Hour).UnixMilli(), Value: []byte("{}")},
+		Record: &entity.NamedRecord{Revision: entity.NewID(), Expires: now.Add(24 * time.Hour).UnixMilli(), Value: []byte("{}")},
 	}
 	err = d.withView(entity.WithFreshness(ctx, entity.Freshness{Since: now}), entity.Management, func(v *storage.View) error {
-		last, _, err := storage.ReadAuthRecord(v, entity.Management, change.Name)
+		last, _, err := tables.Records.In(entity.Management).Get(v, change.Name)
 		if err != nil {
 			return err
 		}
@@ -71,7 +72,7 @@ func (d *Directory) MergeSignInSettings(ctx context.Context, app entity.ID, patc
 		merged, err = mergeSignInSettings(&e, patch)
 		return err
 	})
-	return merged, command.ChangeAuthRecords{Changes: []command.AuthChange{change}}, err
+	return merged, command.ChangeRecords{Changes: []command.RecordChange{change}}, err
 }
 
 func mergeSignInSettings(application *entity.Entity, patch []byte) ([]byte, error) {
@@ -171,7 +172,7 @@ func restrictOrganizations(v *storage.View, p *auth.Principal) error {
 		return err
 	}
 	for _, id := range p.Organizations {
-		_, required, err := storage.ReadAuthRecord(v, entity.Management, MFAPolicyRecord(id))
+		_, required, err := tables.Records.In(entity.Management).Get(v, MFAPolicyRecord(id))
 		if err != nil {
 			return err
 		}
@@ -188,7 +189,7 @@ func (d *Directory) RequiresMFA(ctx context.Context, admin entity.ID) (required 
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		ids, err := organizationIDs(v, admin)
 		for i := 0; i < len(ids) && err == nil && !required; i++ {
-			_, required, err = storage.ReadAuthRecord(v, entity.Management, MFAPolicyRecord(ids[i]))
+			_, required, err = tables.Records.In(entity.Management).Get(v, MFAPolicyRecord(ids[i]))
 		}
 		return err
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Call holds the state of one request in the context of one collection. It is not safe for
@@ -148,7 +149,7 @@ func (c *Call) ObjectBody() ([]byte, error) {
 func (c *Call) IsOwnerApplication() (bool, error) {
 	if c.ownerMode == nil {
 		err := c.ReadLatest(func(v *storage.View) error {
-			defaults, err := storage.ReadCollectionDefaults(v, c.Req.App.Number)
+			defaults, _, err := tables.CollectionDefaults.In(c.Req.App.Number).Get(v)
 			if owner := !defaults.IsZero(); err == nil {
 				c.ownerMode = &owner
 			}

@@ -5,6 +5,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // checkKnown returns a CollectionNotFound error if the call's collection does not exist and the
@@ -17,7 +18,7 @@ func (c *Call) checkKnown(v *storage.View) error {
 	if err != nil || exists && !col.Dropped {
 		return err
 	}
-	a, err := storage.ReadAppModel(v, c.Req.App.Number)
+	a, _, err := tables.AppModel.In(c.Req.App.Number).Get(v)
 	if err == nil && a.NoAutoCreate {
 		err = fault.New(fault.CollectionNotFound, "collection %s not found", c.Type.Collection)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // PathNamed finds the entity identified by the leading path segments, in a collection whose entity
@@ -83,7 +84,7 @@ func groupByName(c *Call, v *storage.View, name string) (entity.ID, bool, error)
 			return entity.ID{}, false, err
 		}
 		for _, id := range IDsOf(page.Rows) {
-			if _, isTeam, err := storage.ReadTeam(v, c.Req.App.Number, id); err != nil || !isTeam {
+			if _, isTeam, err := tables.Teams.In(c.Req.App.Number).Get(v, id); err != nil || !isTeam {
 				return id, err == nil, err
 			}
 		}

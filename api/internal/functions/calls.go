@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxPageBytes is the size of the call records after which a page of calls ends early.
@@ -90,7 +91,7 @@ func (s *Service) listCalls(c *route.Call) (*wire.Response, error) {
 					cursor = position
 					return nil
 				}
-				c, _, err := storage.ReadCall(v, app.Number, at.ID)
+				c, _, err := tables.Calls.In(app.Number).Get(v, at.ID)
 				if err != nil {
 					return err
 				}

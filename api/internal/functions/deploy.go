@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Deployment is the JSON form of an application's deployment.
@@ -36,11 +37,11 @@ func errNoDeployment() error {
 func (s *Service) showDeployment(c *route.Call) (*wire.Response, error) {
 	var d Deployment
 	err := c.Read(c.App.Number, func(v *storage.View) error {
-		header, err := storage.ReadDeployment(v, c.App.Number)
+		header, _, err := tables.Deployment.In(c.App.Number).Get(v)
 		if err != nil || !header.Live {
 			return cmp.Or(err, errNoDeployment())
 		}
-		manifest, err := storage.ReadManifest(v, c.App.Number)
+		manifest, _, err := tables.Manifest.In(c.App.Number).Get(v)
 		if err != nil {
 			return err
 		}
@@ -101,7 +102,7 @@ func (s *Service) deploy(c *route.Call) (*wire.Response, error) {
 	d := Deployment{Number: uint64(out.Handled), Deployed: time.Now().UnixMilli(), Functions: describeManifest(&op.Manifest)}
 	// The deployment has succeeded, so keep the local time if the stored time is unavailable.
 	_ = cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) error {
-		header, err := storage.ReadDeployment(v, app.Number)
+		header, _, err := tables.Deployment.In(app.Number).Get(v)
 		if err == nil && header.Number == d.Number {
 			d.Deployed = header.Time
 		}
@@ -113,7 +114,7 @@ func (s *Service) deploy(c *route.Call) (*wire.Response, error) {
 // undeploy deletes an application's deployment, and returns the number that the deletion took.
 func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 	err := c.Read(c.App.Number, func(v *storage.View) error {
-		header, err := storage.ReadDeployment(v, c.App.Number)
+		header, _, err := tables.Deployment.In(c.App.Number).Get(v)
 		if err == nil && !header.Live {
 			err = errNoDeployment()
 		}
@@ -171,7 +172,7 @@ func (s *Service) firstDue(ctx context.Context, app entity.AppID, m *entity.Mani
 			if f.Cron == "" {
 				continue
 			}
-			schedule, _, err := storage.ReadSchedule(v, app, f.Name)
+			schedule, _, err := tables.Schedules.In(app).Get(v, f.Name)
 			if err == nil {
 				due[i], err = nextCron(f.Cron, max(time.Now().UnixMilli(), schedule.Previous))
 			}

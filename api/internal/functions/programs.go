@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxPrograms is the maximum number of applications whose deployment a node caches.
@@ -47,7 +48,7 @@ type programs struct {
 
 // get returns the deployment in v. If there is none, its manifest is empty.
 func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error) {
-	header, err := storage.ReadDeployment(v, app.Number)
+	header, _, err := tables.Deployment.In(app.Number).Get(v)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +66,7 @@ func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error
 	if !header.Live {
 		return d, nil
 	}
-	if d.manifest, err = storage.ReadManifest(v, app.Number); err != nil {
+	if d.manifest, _, err = tables.Manifest.In(app.Number).Get(v); err != nil {
 		return nil, err
 	}
 	if d.size = int64(len(record.Append(nil, &d.manifest)) + 128*len(d.manifest.Functions)); !p.engine.Reserve(d.org, d.size) {
@@ -119,7 +120,7 @@ func (s *Service) program(ctx context.Context, d *deployed) (*sandbox.Program, e
 	}
 	program, err := s.engine.Load(ctx, sandbox.Source{Org: d.org, Library: s.library, Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
 		err = cluster.Read(ctx, s.parts.Cluster, d.app, func(v *storage.View) error {
-			header, err := storage.ReadDeployment(v, d.app)
+			header, _, err := tables.Deployment.In(d.app).Get(v)
 			if err != nil || header.Number != d.number {
 				return cmp.Or(err, errReplaced)
 			}
@@ -142,10 +143,10 @@ func (s *Service) program(ctx context.Context, d *deployed) (*sandbox.Program, e
 }
 
 func readBundle(v *storage.View, app entity.AppID) (sandbox.Bundle, error) {
-	code, _, err := storage.ReadCode(v, app)
+	code, _, err := tables.Code.In(app).Get(v)
 	if err != nil {
 		return sandbox.Bundle{}, err
 	}
-	sourceMap, _, err := storage.ReadSourceMap(v, app)
+	sourceMap, _, err := tables.SourceMap.In(app).Get(v)
 	return sandbox.Bundle{Code: string(code), SourceMap: string(sourceMap)}, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxCallAttempts is the number of failed attempts after which a queued call is marked as failed.
@@ -37,10 +38,10 @@ type storedCall struct {
 }
 
 func readCall(v *storage.View, app entity.AppID, id entity.ID) (c storedCall, found bool, err error) {
-	if c.Call, found, err = storage.ReadCall(v, app, id); err != nil || c.Cron == "" {
+	if c.Call, found, err = tables.Calls.In(app).Get(v, id); err != nil || c.Cron == "" {
 		return c, found, err
 	}
-	schedule, _, err := storage.ReadSchedule(v, app, c.Function)
+	schedule, _, err := tables.Schedules.In(app).Get(v, c.Function)
 	c.cronTime = schedule.Time
 	return c, found, err
 }

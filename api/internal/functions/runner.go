@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -187,11 +188,11 @@ func (q *callQueue) dispatch(ctx context.Context) (wait time.Duration, needed bo
 	var due []entity.CallPosition
 	partition := v.Partition()
 	err = cluster.WithView(v, func(v *storage.View) error {
-		header, err := storage.ReadDeployment(v, q.app)
+		header, _, err := tables.Deployment.In(q.app).Get(v)
 		if err != nil {
 			return err
 		}
-		totals, err := storage.ReadCallQueue(v, q.app)
+		totals, _, err := tables.CallQueue.In(q.app).Get(v)
 		if wait, needed = maxQueueIdle, header.Live || totals.Calls > 0; err == nil && totals.Calls > 0 {
 			due, wait, err = q.scan(v, time.Now())
 		}

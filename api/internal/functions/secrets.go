@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 var secretName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
@@ -23,11 +24,7 @@ var secretName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
 func (s *Service) listSecrets(c *route.Call) (*wire.Response, error) {
 	names := []string{}
 	err := c.Read(c.App.Number, func(v *storage.View) error {
-		list, err := storage.Secrets(v, c.App.Number)
-		for _, secret := range list {
-			names = append(names, secret.Name)
-		}
-		return err
+		return tables.Each(v, tables.Secrets.In(c.App.Number), func(name string, _ []byte) { names = append(names, name) })
 	})
 	return wire.Management("get function secrets").Field("data", names), err
 }
@@ -74,18 +71,18 @@ func (s *Service) deleteSecret(c *route.Call) (*wire.Response, error) {
 
 // openSecrets returns an application's secrets by name.
 func (s *Service) openSecrets(v *storage.View, app *wire.Application) (map[string]string, error) {
-	list, err := storage.Secrets(v, app.Number)
+	secrets := make(map[string]string)
+	err := tables.Scan(v, tables.Secrets.In(app.Number), "", func(name string, sealed []byte) (bool, error) {
+		owner, kind := entity.SecretIdentity(app.Number, name)
+		plain, err := s.parts.Directory.Open(owner, kind, sealed)
+		if err != nil {
+			return false, fault.Wrap(err, fault.Uncaught, "failed to decrypt a function secret")
+		}
+		secrets[name] = string(plain)
+		return true, nil
+	})
 	if err != nil {
 		return nil, err
-	}
-	secrets := make(map[string]string, len(list))
-	for _, secret := range list {
-		owner, kind := entity.SecretIdentity(app.Number, secret.Name)
-		plain, err := s.parts.Directory.Open(owner, kind, secret.Sealed)
-		if err != nil {
-			return nil, fault.Wrap(err, fault.Uncaught, "failed to decrypt a function secret")
-		}
-		secrets[secret.Name] = string(plain)
 	}
 	return secrets, nil
 }

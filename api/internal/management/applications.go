@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func listAllApplications(c *route.Call) (*wire.Response, error) {
@@ -298,7 +299,7 @@ func startPurge(c *route.Call) error {
 	var task entity.Task
 	var found bool
 	err := c.Read(entity.Management, func(v *storage.View) (err error) {
-		task, found, err = storage.ReadTask(v, c.App.ID)
+		task, found, err = tables.Tasks.Get(v, c.App.ID)
 		return err
 	})
 	switch {

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // systemRoutes returns the maintenance routes that Usergrid defines.
@@ -172,7 +173,7 @@ func liveApplication(c *route.Call, text string) (*directory.Application, error)
 // complete. A job with several tasks has failed if any task has failed, and is complete only if all
 // tasks are complete.
 func (j *job) addTaskProgress(v *storage.View, app entity.AppID, id entity.ID, kind string) error {
-	task, ok, err := storage.ReadTask(v, id)
+	task, ok, err := tables.Tasks.Get(v, id)
 	if err != nil || !ok || task.Kind != kind || task.App != app {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxTasks is the maximum number of tasks in a list response.
@@ -79,7 +80,7 @@ func readTask(c *route.Call, v *storage.View) (entity.Task, error) {
 	if !ok {
 		return entity.Task{}, missing
 	}
-	t, ok, err := storage.ReadTask(v, id)
+	t, ok, err := tables.Tasks.Get(v, id)
 	if err == nil && (!ok || t.App != c.App.Number) {
 		err = missing
 	}
@@ -129,7 +130,7 @@ func organizationTasks(c *route.Call) (*wire.Response, error) {
 	result := []taskResponse{}
 	err = c.Read(entity.Management, func(v *storage.View) error {
 		for _, app := range deleted {
-			t, ok, err := storage.ReadTask(v, app.ID)
+			t, ok, err := tables.Tasks.Get(v, app.ID)
 			if err != nil {
 				return err
 			}
@@ -141,7 +142,7 @@ func organizationTasks(c *route.Call) (*wire.Response, error) {
 		}
 		jobs, err := storage.Jobs(v, entity.Management)
 		for i := range jobs {
-			t, ok, failed := storage.ReadTask(v, jobs[i].ID)
+			t, ok, failed := tables.Tasks.Get(v, jobs[i].ID)
 			if err = errors.Join(err, failed); err == nil && ok && jobs[i].Organization == c.Org.ID && len(result) < maxTasks {
 				item := newTaskResponse(&t)
 				item.Cancellable = false

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxUpdateAttempts is the maximum number of attempts to update an entity that is being modified
@@ -96,7 +97,7 @@ func (c *call) storedNotifier(t *command.Target, in *NotifierInput) (e entity.En
 		if e, found, err = c.Find(v, t); err != nil || !found {
 			return err
 		}
-		sealed, _, err = storage.ReadCredential(v, c.Req.App.Number, e.ID, entity.CredentialNotifier)
+		sealed, _, err = tables.Credentials.In(c.Req.App.Number).Of(e.ID).Get(v, entity.CredentialNotifier)
 		return err
 	})
 	if err != nil || !found {

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Routes returns the routes for quotas and usage.
@@ -54,7 +55,7 @@ func showQuota(c *route.Call) (*wire.Response, error) {
 	}
 	var quota quotaResponse
 	err := c.Read(c.App.Number, func(v *storage.View) error {
-		u, enabled, err := storage.ReadUsage(v, c.App.Number)
+		u, enabled, err := tables.Usage.In(c.App.Number).Get(v)
 		quota = quotaResponse{Bytes: u.Quota, UserBytes: u.UserQuota, Used: u.Bytes, UsedByFiles: u.FileBytes, Counting: !enabled || u.Counting()}
 		return err
 	})
@@ -130,7 +131,7 @@ func showUserUsage(c *route.Call) (*wire.Response, error) {
 	}
 	var used int64
 	err = c.Read(c.App.Number, func(v *storage.View) (err error) {
-		used, err = storage.ReadUserUsage(v, c.App.Number, user.ID)
+		used, _, err = tables.UserUsage.In(c.App.Number).Get(v, user.ID)
 		return err
 	})
 	if err != nil {

@@ -27,7 +27,7 @@ func (p *interrupter) Propose(ctx context.Context, app entity.AppID, cmd command
 		op = together.First
 	}
 	switch op.(type) {
-	case command.PutToken, command.SetCredential, command.ChangeAuthRecords, command.SetInvitation, command.When:
+	case command.PutToken, command.SetCredential, command.ChangeRecords, command.SetInvitation, command.When:
 		if before := p.before.Swap(nil); before != nil {
 			if cmd.Time == 0 {
 				cmd.Time = time.Now().UnixMilli()

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const shopUsers, myProviders, forbidden = "/acme/shop/users", "/acme/shop/users/me/_providers", "403 forbidden_service_operation"
@@ -404,11 +405,11 @@ func TestIdentityWithoutARecordIsALink(t *testing.T) {
 	}
 	name := (&entity.IdentityLink{Identity: "facebook\x00100"}).Name()
 	err = cluster.Read(t.Context(), w.Node, app.Number, func(v *storage.View) error {
-		record, found, err := storage.ReadAuthRecord(v, app.Number, name)
+		record, found, err := tables.Records.In(app.Number).Get(v, name)
 		if !found {
 			t.Fatalf("the identity has no record to delete: %v", err)
 		}
-		remove := command.ChangeAuthRecords{Changes: []command.AuthChange{{Name: name, Expect: record.Revision}}}
+		remove := command.ChangeRecords{Changes: []command.RecordChange{{Name: name, Expect: record.Revision}}}
 		_, err = cluster.Do(t.Context(), w.Node, command.Unrestricted(), app.Number, remove)
 		return err
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/objects"
 	"github.com/trellisdb/trellis/storage/objects/objectstest"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/transfer"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -166,7 +167,7 @@ func (r *assetClient) fileOf(uuid string) (entity.ID, entity.Blob) {
 	id, _ := entity.ParseID(uuid)
 	c, _, errCollection := storage.ReadCollectionID(v, entity.FirstApp, "items")
 	e, _, errEntity := storage.ReadEntityByID(v, entity.FirstApp, c, id)
-	b, found, err := storage.ReadBlob(v, entity.FirstApp, e.Blob)
+	b, found, err := tables.Blobs.In(entity.FirstApp).Get(v, e.Blob)
 	if err = errors.Join(errCollection, errEntity, err, v.Close()); err != nil || !found {
 		r.Fatalf("entity %s has no file: %v", uuid, err)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -208,8 +209,8 @@ export const dropCarts = mutation({ cron: '0 3 * * *' }, async ctx => {
 	var op command.Deploy
 	app, start := s.application().Number, time.Now()
 	err := cluster.Read(t.Context(), s.Node, app, func(v *storage.View) (err error) {
-		if op.Manifest, err = storage.ReadManifest(v, app); err == nil {
-			op.Code, _, err = storage.ReadCode(v, app)
+		if op.Manifest, _, err = tables.Manifest.In(app).Get(v); err == nil {
+			op.Code, _, err = tables.Code.In(app).Get(v)
 		}
 		return err
 	})

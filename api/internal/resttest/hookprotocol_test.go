@@ -13,7 +13,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // fakeHook gives every write the same result.
@@ -106,7 +106,7 @@ func TestHookVerdictsReachEveryRoute(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer v.Close()
-	lower, upper := keys.BlobsRange(v.Partition(), entity.FirstApp)
+	lower, upper := tables.Blobs.In(entity.FirstApp).Range(v.Partition())
 	if err := v.While(lower, upper, func(key, _ []byte) (bool, error) {
 		t.Errorf("a rejected upload left the key %x", key)
 		return false, nil

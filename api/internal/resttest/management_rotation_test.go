@@ -15,8 +15,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // clientOf returns the credentials in a response as "id:secret".
@@ -126,7 +126,7 @@ func TestRotationByEarlierReleaseRevokesTokens(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer v.Close()
-	stored, _, err := storage.ReadCredential(v, entity.Management, id, entity.CredentialSecret)
+	stored, _, err := tables.Credentials.In(entity.Management).Of(id).Get(v, entity.CredentialSecret)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // secretsOf reads the secrets of a notifier directly from storage.
@@ -26,7 +26,7 @@ func (r *notificationClient) secretsOf(id string) string {
 		}
 	}()
 	owner, _ := entity.ParseID(id)
-	c, ok, err := storage.ReadCredential(v, app, owner, entity.CredentialNotifier)
+	c, ok, err := tables.Credentials.In(app).Of(owner).Get(v, entity.CredentialNotifier)
 	if err != nil || !ok {
 		return fmt.Sprintf("none: %v", err)
 	}

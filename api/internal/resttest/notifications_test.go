@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // newPush returns a client for a sandbox application that contains a notifier, users, a group and
@@ -52,7 +53,7 @@ func (r *notificationClient) taskOf(id string) (task entity.Task) {
 	r.withView(func(v *storage.View, app entity.AppID) error {
 		n, _ := entity.ParseID(id)
 		var err error
-		task, _, err = storage.ReadTask(v, entity.PushTask(app, n))
+		task, _, err = tables.Tasks.Get(v, entity.PushTask(app, n))
 		return err
 	})
 	return task

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Directory is the part of the application directory that the handlers use.
@@ -45,7 +46,7 @@ func (h *Handlers) Dictionary(c *entities.Call, v *storage.View, o *connections.
 	if name == "rolenames" {
 		return prepareRoleNames(c, v, o, key)
 	}
-	held, err := storage.Grants(v, c.Req.App.Number, o.ID())
+	held, err := tables.Keys(v, tables.Grants.In(c.Req.App.Number).Of(o.ID()))
 	if err != nil {
 		return nil, err
 	}

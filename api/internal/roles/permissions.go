@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func permissionsResponse(c *entities.Call, held []string) *wire.Response {
@@ -49,7 +50,7 @@ func (h *Handlers) changePermissions(c *entities.Call, o *connections.Owner, hel
 		return nil, err
 	}
 	err = c.ReadLatest(func(v *storage.View) error {
-		held, err = storage.Grants(v, c.Req.App.Number, o.ID())
+		held, err = tables.Keys(v, tables.Grants.In(c.Req.App.Number).Of(o.ID()))
 		return err
 	})
 	if err == nil {

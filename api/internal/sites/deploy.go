@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Site is the JSON form of an application's site.
@@ -42,7 +43,7 @@ func (s *Service) showSite(c *route.Call) (*wire.Response, error) {
 		site.Hosts = append(site.Hosts, name)
 	}
 	err = cluster.Read(ctx, s.parts.Cluster, app.Number, func(v *storage.View) error {
-		stored, err := storage.ReadSite(v, app.Number)
+		stored, _, err := tables.Site.In(app.Number).Get(v)
 		site.Active = stored.Active
 		for _, r := range slices.Backward(stored.Releases) {
 			site.Releases = append(site.Releases, Release{Number: r.Number, Deployed: r.Time, Files: r.Files, Size: r.Size})
@@ -107,7 +108,7 @@ type release struct {
 // readReleases returns the active and the previous release of a site. Either may be nil.
 func (s *Service) readReleases(ctx context.Context, app entity.AppID) (active, previous *release, err error) {
 	err = cluster.Read(ctx, s.parts.Cluster, app, func(v *storage.View) error {
-		site, err := storage.ReadSite(v, app)
+		site, _, err := tables.Site.In(app).Get(v)
 		if err == nil {
 			active, err = readRelease(v, app, site.Release(site.Active))
 		}
@@ -123,7 +124,7 @@ func readRelease(v *storage.View, app entity.AppID, r *entity.SiteRelease) (*rel
 	if r == nil {
 		return nil, nil
 	}
-	blob, found, err := storage.ReadBlob(v, app, r.Blob)
+	blob, found, err := tables.Blobs.In(app).Get(v, r.Blob)
 	if err == nil && !found {
 		err = fault.New(fault.Corrupt, "missing blob of release %d of application %d", r.Number, app)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // HostKind specifies what a host name serves.
@@ -68,7 +69,7 @@ func (s *Service) reloadTable(version uint64) (*hostTable, error) {
 	}
 	t := &hostTable{version: version}
 	err := cluster.Read(s.local, s.parts.Cluster, entity.Management, func(v *storage.View) error {
-		head, err := storage.ReadSiteHostsHead(v)
+		head, _, err := tables.SiteHostsHead.Get(v)
 		if err != nil {
 			return err
 		}
@@ -76,8 +77,8 @@ func (s *Service) reloadTable(version uint64) (*hostTable, error) {
 			t.hosts = old.hosts
 			return nil
 		}
-		t.hosts, err = storage.ReadSiteHosts(v)
-		return err
+		t.hosts = make(map[string]entity.SiteHost)
+		return tables.Each(v, tables.SiteHosts, func(name string, h entity.SiteHost) { t.hosts[name] = h })
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read host names of sites: %w", err)

@@ -19,6 +19,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // appendInvitation adds an invitation to a list. It never includes the token.
@@ -130,7 +131,7 @@ func (c *call) listSent() (resp *wire.Response, err error) {
 
 // writeSent lists the open invitations of a team. It does not authorize the caller.
 func (c *reader) writeSent(v *storage.View, out listWriter, t *team, settings *entity.TeamSettings, now int64) error {
-	lower, upper := keys.ModelRange(v.Partition(), c.app, keys.ModelInvitation, t.ID[:])
+	lower, upper := tables.Invitations.In(c.app).Of(t.ID).Range(v.Partition())
 	return out.scan(v, lower, upper, func(_, value []byte) (int, error) {
 		var i entity.Invitation
 		if err := entity.Decode(value, &i); err != nil {
@@ -182,7 +183,7 @@ func (c *call) listReceived() (*wire.Response, error) {
 			return err
 		}
 		address := storage.HashAddress(email)
-		lower, upper := keys.ModelRange(v.Partition(), c.app, keys.ModelInvited, address[:])
+		lower, upper := tables.ReceivedInvitations.In(c.app).Of(address).Range(v.Partition())
 		return c.writePage(v, resp, lower, upper, func(key, _ []byte) (int, error) {
 			i, valid, err := storage.ReadInvitation(v, c.app, address, entity.ID(key[len(lower):]))
 			if valid {

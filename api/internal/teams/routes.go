@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Mailer builds invitation emails.
@@ -141,7 +142,7 @@ func (c *call) pathID(i int, what string) (entity.ID, error) {
 
 // settings returns the team settings, or a not-found error if teams are disabled.
 func (c *reader) settings(v *storage.View) (entity.TeamSettings, error) {
-	a, err := storage.ReadAppModel(v, c.app)
+	a, _, err := tables.AppModel.In(c.app).Get(v)
 	if err == nil && !a.Teams.Enabled() {
 		err = fault.New(fault.ServiceResourceNotFound, "teams are not enabled for this application")
 	}
@@ -157,7 +158,7 @@ type team struct {
 
 // readTeam returns the group with the given ID, if it is a team. It does not authorize the caller.
 func (c *reader) readTeam(v *storage.View, id entity.ID) (t team, ok bool, err error) {
-	if _, ok, err = storage.ReadTeam(v, c.app, id); err != nil || !ok {
+	if _, ok, err = tables.Teams.In(c.app).Get(v, id); err != nil || !ok {
 		return t, false, err
 	}
 	if t.collection, _, err = storage.ReadCollectionID(v, c.app, schema.Group.Type().Collection); err != nil {

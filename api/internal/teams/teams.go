@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxName is the maximum length of a team's name, in characters.
@@ -181,7 +182,7 @@ func (c *reader) writeTeams(v *storage.View, out listWriter) error {
 		return len(t.JSON), err
 	}
 	if c.user.IsZero() {
-		lower, upper := keys.ModelRange(v.Partition(), c.app, keys.ModelTeam)
+		lower, upper := tables.Teams.In(c.app).Range(v.Partition())
 		return out.scan(v, lower, upper, func(key, _ []byte) (int, error) { return add(entity.ID(key[len(lower):])) })
 	}
 	self, found, err := storage.LocateID(v, c.app, c.user)

@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -66,7 +67,7 @@ func (h *Handlers) hasData(ctx context.Context, app entity.AppID, replace bool) 
 func (h *Handlers) keepsSettings(ctx context.Context, app entity.AppID, replace bool) func() (keeps, owned bool, err error) {
 	return func() (keeps, owned bool, err error) {
 		err = h.read(ctx, app, func(v *storage.View) error {
-			defaults, err := storage.ReadCollectionDefaults(v, app)
+			defaults, _, err := tables.CollectionDefaults.In(app).Get(v)
 			if err != nil {
 				return err
 			}
@@ -91,7 +92,7 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	}
 	o.isModeled = func() (modeled bool, err error) {
 		err = h.read(ctx, app.Number, func(v *storage.View) error {
-			a, err := storage.ReadAppModel(v, app.Number)
+			a, _, err := tables.AppModel.In(app.Number).Get(v)
 			modeled = a.Revision > 0
 			return err
 		})
@@ -158,7 +159,7 @@ func (h *Handlers) stage(ctx context.Context, app entity.AppID, d *transfer.Data
 	}
 	err = h.read(ctx, app, func(v *storage.View) error {
 		var found bool
-		b, found, err = storage.ReadBlob(v, app, op.Staged)
+		b, found, err = tables.Blobs.In(app).Get(v, op.Staged)
 		if err == nil && (!found || b.Written != b.Chunks() || b.Size != d.Size) {
 			err = fault.New(fault.EntityNotFound, "chunks of file %s are missing or have expired; run the import again", d.Blob)
 		}
@@ -170,7 +171,7 @@ func (h *Handlers) stage(ctx context.Context, app entity.AppID, d *transfer.Data
 // putObject writes a blob to the object store, provided that no entity already uses its ID.
 func (h *Handlers) putObject(ctx, uploadCtx context.Context, app App, d *transfer.Data, body io.Reader) error {
 	err := h.read(ctx, app.Number, func(v *storage.View) error {
-		b, found, err := storage.ReadBlob(v, app.Number, d.Blob)
+		b, found, err := tables.Blobs.In(app.Number).Get(v, d.Blob)
 		if err == nil && found && (b.State != entity.BlobOpen || b.Object == "") {
 			err = fault.New(fault.Conflict, "file %s is attached to another entity or is being deleted", d.Blob)
 		}

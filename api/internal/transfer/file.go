@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Limits on jobs that import or export a single collection. Such a job stores its file in the
@@ -113,7 +114,7 @@ func checkFileQuota(v *storage.View, app entity.AppID, job entity.ID) error {
 	others := 0
 	for i := 0; i < len(jobs) && err == nil; i++ {
 		var has bool
-		if _, has, err = storage.ReadBlob(v, app, jobs[i].ID); has && jobs[i].ID != job {
+		if _, has, err = tables.Blobs.In(app).Get(v, jobs[i].ID); has && jobs[i].ID != job {
 			others++
 		}
 	}
@@ -127,14 +128,14 @@ func checkFileQuota(v *storage.View, app entity.AppID, job entity.ID) error {
 // marks the job as finished, or as failed if cause is not nil. It also deletes the file unless keep
 // is true. The warnings of a finished job are stored as the message of its file, one per line.
 func finishJobOp(v *storage.View, task *entity.Task, cause error, keep bool, warnings ...string) (op command.Together, err error) {
-	job, ok, err := storage.ReadJob(v, task.App, task.ID)
+	job, ok, err := tables.Jobs.In(task.App).Get(v, task.ID)
 	if err == nil && !ok {
 		err = errJobNotFound()
 	}
 	if err != nil {
 		return op, err
 	}
-	f, _, err := storage.ReadJobFile(v, task.App, task.ID, 0)
+	f, _, err := tables.JobFiles.In(task.App).Of(task.ID).Get(v, 0)
 	if job.State = entity.JobFinished; cause != nil {
 		job.State, job.Message = entity.JobFailed, messageOf(cause)
 	}
@@ -182,7 +183,7 @@ type storedFile struct {
 }
 
 func openFile(v *storage.View, app entity.AppID, job entity.ID) (*storedFile, error) {
-	b, ok, err := storage.ReadBlob(v, app, job)
+	b, ok, err := tables.Blobs.In(app).Get(v, job)
 	if err == nil && !ok {
 		err = fault.New(fault.EntityNotFound, "job file no longer exists")
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -92,7 +93,7 @@ func (h *Handlers) StartFileImport(ctx context.Context, order JobRequest, body j
 // checkImportSize returns a QuotaExceeded error if a file is larger than the application's quota.
 // The file does not count as usage, so it could otherwise fill the disk regardless of the quota.
 func checkImportSize(v *storage.View, app entity.AppID, size uint64) error {
-	u, _, err := storage.ReadUsage(v, app)
+	u, _, err := tables.Usage.In(app).Get(v)
 	if err == nil && u.Quota != 0 && size > uint64(u.Quota) { // #nosec G115 -- a quota is not negative
 		err = fault.New(fault.QuotaExceeded, "file of %d bytes exceeds the application's storage quota of %d bytes", size, u.Quota)
 	}
@@ -157,7 +158,7 @@ func (h *Handlers) readUploadState(ctx context.Context, app *wire.Application, j
 		case j.State == entity.JobFailed:
 			return fault.New(fault.Conflict, "import has failed: %s", j.Message)
 		}
-		f, _, err := storage.ReadJobFile(v, app.Number, j.ID, 0)
+		f, _, err := tables.JobFiles.In(app.Number).Of(j.ID).Get(v, 0)
 		if u = (uploadState{j.ID, f.Size, f.Size}); err != nil || j.State != entity.JobCreated {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -77,7 +78,7 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 	var f entity.JobFile
 	err = withTaskView(host, func(v *storage.View) (err error) {
 		var ok bool
-		if f, ok, err = storage.ReadJobFile(v, task.App, task.ID, body.File); err == nil && !ok {
+		if f, ok, err = tables.JobFiles.In(task.App).Of(task.ID).Get(v, body.File); err == nil && !ok {
 			err = errImportNotFound()
 		}
 		return err
@@ -132,7 +133,7 @@ func listFiles(ctx context.Context, task *entity.Task, body *importTaskBody, hos
 	var job entity.Job
 	err = withTaskView(host, func(v *storage.View) (err error) {
 		var ok bool
-		if job, ok, err = storage.ReadJob(v, task.App, task.ID); err == nil && !ok {
+		if job, ok, err = tables.Jobs.In(task.App).Get(v, task.ID); err == nil && !ok {
 			err = errImportNotFound()
 		}
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -237,7 +238,7 @@ func (h *Handlers) Job(ctx context.Context, app entity.AppID, kind entity.JobKin
 // the cluster.
 func currentStatus(v *storage.View, app entity.AppID, job *entity.Job) (JobStatus, error) {
 	status := statusOf(job)
-	task, running, err := storage.ReadTask(v, job.ID)
+	task, running, err := tables.Tasks.Get(v, job.ID)
 	switch {
 	case err != nil || job.State.IsTerminal():
 	case running && task.State == entity.TaskDead:
@@ -250,9 +251,9 @@ func currentStatus(v *storage.View, app entity.AppID, job *entity.Job) (JobStatu
 	if err != nil || app == entity.Management || job.Collection == "" {
 		return status, err
 	}
-	f, _, errFile := storage.ReadJobFile(v, app, job.ID, 0)
-	blob, _, errBlob := storage.ReadBlob(v, app, job.ID)
-	drop, _, errDrop := storage.ReadTask(v, entity.DropBlobTask(app, job.ID))
+	f, _, errFile := tables.JobFiles.In(app).Of(job.ID).Get(v, 0)
+	blob, _, errBlob := tables.Blobs.In(app).Get(v, job.ID)
+	drop, _, errDrop := tables.Tasks.Get(v, entity.DropBlobTask(app, job.ID))
 	file := fileStatusOf(job, &f)
 	file.State = status.State
 	status.Progress = &Progress{Done: task.Done, Total: task.Total, Stored: blob.Size, Expires: drop.NotBefore, File: file}
@@ -269,7 +270,7 @@ func (h *Handlers) withJob(
 		return errJobNotFound()
 	}
 	return h.read(ctx, app, func(v *storage.View) error {
-		job, ok, err := storage.ReadJob(v, app, id)
+		job, ok, err := tables.Jobs.In(app).Get(v, id)
 		if err != nil {
 			return err
 		}
@@ -301,7 +302,7 @@ func (h *Handlers) File(ctx context.Context, app entity.AppID, organization enti
 		if !ok {
 			return fault.New(fault.EntityNotFound, "import file %.100q not found", file)
 		}
-		f, ok, err := storage.ReadJobFile(v, app, j.ID, number)
+		f, ok, err := tables.JobFiles.In(app).Of(j.ID).Get(v, number)
 		if err != nil {
 			return err
 		}
@@ -309,7 +310,7 @@ func (h *Handlers) File(ctx context.Context, app entity.AppID, organization enti
 			return fault.New(fault.EntityNotFound, "import file %.100q not found", file)
 		}
 		status = fileStatusOf(j, &f)
-		list, err := storage.JobErrors(v, app, j.ID, number)
+		list, err := tables.Values(v, tables.JobErrors.In(app).Of(tables.JobFile{Job: j.ID, Number: number}))
 		for _, e := range list {
 			errs = append(errs, transfer.LineError{Line: e.Line, Error: string(e.Code), Description: fault.Reword(e.Message)})
 		}
@@ -374,7 +375,7 @@ func (h *Handlers) Cancel(ctx context.Context, task *entity.Task) error {
 			op.Then = append([]command.Op{end.First}, end.Then...)
 			return err
 		case entity.TaskImport:
-			job, ok, err := storage.ReadJob(v, task.App, task.ID)
+			job, ok, err := tables.Jobs.In(task.App).Get(v, task.ID)
 			if ok {
 				job.State, job.Message = entity.JobFailed, canceledMessage
 				op.Then = []command.Op{command.PutJob{Job: job}}

@@ -477,7 +477,7 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 				continue
 			}
 			c.Value = importedRecord(e.ID, c)
-			kind, ok = entity.ImportedAuthRecord, c.Value != "" && len(e.Credentials) <= 2*entity.MaxLinks
+			kind, ok = entity.ImportedRecord, c.Value != "" && len(e.Credentials) <= 2*entity.MaxLinks
 		case transfer.SecondFactor:
 			continue
 		case transfer.UnverifiedEmail:
@@ -496,7 +496,7 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 	return list, nil
 }
 
-// importedRecord returns the value of the [entity.ImportedAuthRecord] for a link or a marker, or ""
+// importedRecord returns the value of the [entity.ImportedRecord] for a link or a marker, or ""
 // if it is invalid. The record's name is derived here, so a file cannot create arbitrary records.
 func importedRecord(user entity.ID, c transfer.Credential) string {
 	var link entity.IdentityLink
@@ -505,7 +505,7 @@ func importedRecord(user entity.ID, c transfer.Credential) string {
 		return entity.AnonymousRecord(user) + "\x00{}"
 	case c.Kind == transfer.Marker && c.Value == transfer.MarkerManualLinks:
 		return entity.ManualLinksRecord(user) + "\x00{}"
-	case c.Kind == transfer.Link && len(c.Value) <= entity.MaxAuthRecordSize && json.Unmarshal([]byte(c.Value), &link) == nil && strings.Contains(link.Identity, "\x00"):
+	case c.Kind == transfer.Link && len(c.Value) <= entity.MaxRecordSize && json.Unmarshal([]byte(c.Value), &link) == nil && strings.Contains(link.Identity, "\x00"):
 		return link.Name() + "\x00" + c.Value
 	}
 	return ""

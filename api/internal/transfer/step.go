@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // jobTimeout is the timeout for one step of an export or import, which may access an object store.
@@ -111,7 +112,7 @@ func withTaskView(host background.Host, f func(*storage.View) error) error {
 // exist.
 func failJob(task *entity.Task, host background.Host, cause error) (op command.Op, err error) {
 	err = withTaskView(host, func(v *storage.View) error {
-		job, ok, err := storage.ReadJob(v, task.App, task.ID)
+		job, ok, err := tables.Jobs.In(task.App).Get(v, task.ID)
 		if ok {
 			job.State, job.Message = entity.JobFailed, messageOf(cause)
 			op = command.PutJob{Job: job}

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Filter converts the stored entities of one collection to the form that a [Reader] may receive.
@@ -135,7 +136,7 @@ func (f *Filter) inTeam(team entity.ID) (bool, error) {
 	if r.Access.Everything() {
 		return true, nil
 	}
-	if _, isTeam, err := storage.ReadTeam(f.view, r.App, team); err != nil || !isTeam || r.User.IsZero() {
+	if _, isTeam, err := tables.Teams.In(r.App).Get(f.view, team); err != nil || !isTeam || r.User.IsZero() {
 		return false, err
 	}
 	role, err := storage.RoleIn(f.view, r.App, r.User, team)

@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -109,7 +110,7 @@ func (s *Service) find(ctx context.Context, app *wire.Application, id string) (t
 		return t, h, missing
 	}
 	err = cluster.Read(ctx, s.Cluster, app.Number, func(v *storage.View) error {
-		t, ok, err = storage.ReadTask(v, key)
+		t, ok, err = tables.Tasks.Get(v, key)
 		if err == nil && (!ok || t.App != app.Number || t.Kind != entity.TaskWebhook) {
 			err = missing
 		}

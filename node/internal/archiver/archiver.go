@@ -32,6 +32,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -243,7 +244,7 @@ func (a *Archiver) Flush(ctx context.Context) {
 // recorded returns the position in the local copy of a partition's task.
 func (a *Archiver) recorded(id entity.Partition) (position, error) {
 	view := a.host.View(id)
-	task, _, err := storage.ReadTask(view, tasks.PeriodicTaskID(entity.TaskArchiveLog))
+	task, _, err := tables.Tasks.Get(view, tasks.PeriodicTaskID(entity.TaskArchiveLog))
 	if err = errors.Join(err, view.Close()); err != nil {
 		return position{}, fmt.Errorf("read archive position: %w", err)
 	}

@@ -2,21 +2,18 @@
 package audit
 
 import (
-	"math"
-
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // RecordEvents applies a [command.RecordAuditEvents]. The size of the command bounds its
 // work, so it does not check the budget. Outcome.Handled is the number of expired events.
 func RecordEvents(tx *txn.Tx, op *command.RecordAuditEvents) (res txn.Result, err error) {
-	var head entity.AuditHead
-	if _, err := storage.ReadModel(tx.Batch, keys.AuditHead(), &head); err != nil {
+	head, _, err := tables.AuditHead.Get(tx.Batch)
+	if err != nil {
 		return res, err
 	}
 	if res.Handled, err = expireEvents(tx, &head, op.ExpireBefore); err != nil {
@@ -27,7 +24,7 @@ func RecordEvents(tx *txn.Tx, op *command.RecordAuditEvents) (res txn.Result, er
 			return res, err
 		}
 	}
-	tx.Put(keys.AuditHead(), &head)
+	tables.AuditHead.Put(tx.Batch, head)
 	return res, nil
 }
 
@@ -35,7 +32,7 @@ func RecordEvents(tx *txn.Tx, op *command.RecordAuditEvents) (res txn.Result, er
 // their number.
 func expireEvents(tx *txn.Tx, head *entity.AuditHead, before int64) (n int, err error) {
 	for ; n < command.MaxAuditEvents; n++ {
-		seq, err := firstSeq(tx, keys.AuditEvent(head.Oldest), keys.AuditEvent(math.MaxUint64))
+		seq, err := firstSeq(tx, tables.AuditEvents, head.Oldest)
 		if err != nil || seq == 0 {
 			return n, err
 		}
@@ -51,22 +48,22 @@ func expireEvents(tx *txn.Tx, head *entity.AuditHead, before int64) (n int, err 
 	return n, nil
 }
 
-// firstSeq returns the first sequence number in a key range, or 0 if the range is empty.
-func firstSeq(tx *txn.Tx, lower, upper []byte) (seq uint64, err error) {
-	err = tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
-		seq = keys.AuditSeq(key)
-		return false
+// firstSeq returns the first key of t that is at least from, or 0 if there is none.
+func firstSeq[V any](tx *txn.Tx, t tables.Table[uint64, V], from uint64) (first uint64, err error) {
+	err = tables.Scan(tx.Batch, t, from, func(seq uint64, _ V) (bool, error) {
+		first = seq
+		return false, nil
 	})
-	return seq, err
+	return first, err
 }
 
 func addEvent(tx *txn.Tx, head *entity.AuditHead, e *entity.AuditEvent) error {
 	if counted, err := countRepetition(tx, e); counted || err != nil {
 		return err
 	}
-	var pool entity.AuditPoolHead
-	poolKey := keys.AuditPoolHead(e.Organization, e.Pool)
-	if _, err := storage.ReadModel(tx.Batch, poolKey, &pool); err != nil {
+	poolID := tables.PoolOf(e)
+	pool, _, err := tables.AuditPools.Get(tx.Batch, poolID)
+	if err != nil {
 		return err
 	}
 	if e.Pool.Public() {
@@ -85,16 +82,16 @@ func addEvent(tx *txn.Tx, head *entity.AuditHead, e *entity.AuditEvent) error {
 	}
 	head.Last++
 	pool.Events++
-	tx.Put(keys.AuditEvent(head.Last), e)
-	tx.Batch.Set(keys.AuditIndex(e.Organization, e.Pool, head.Last), nil)
+	tables.AuditEvents.Put(tx.Batch, head.Last, *e)
+	tables.AuditIndex.Of(tables.PoolOf(e)).Put(tx.Batch, head.Last, struct{}{})
 	if !e.Pool.Ordered() {
-		tx.Batch.Set(keys.AuditLatest(e), keys.AppendSeq(nil, entity.Seq(head.Last)))
+		tables.AuditLatest.Of(tables.PoolOf(e)).Put(tx.Batch, e.Fingerprint(), entity.Seq(head.Last))
 	}
-	tx.Put(poolKey, &pool)
+	tables.AuditPools.Put(tx.Batch, poolID, pool)
 	if e.Pool.Public() || pool.Events <= entity.AuditPoolEvents {
 		return nil
 	}
-	seq, err := firstSeq(tx, keys.AuditIndex(e.Organization, e.Pool, pool.Oldest), keys.AuditIndex(e.Organization, e.Pool, math.MaxUint64))
+	seq, err := firstSeq(tx, tables.AuditIndex.Of(tables.PoolOf(e)), pool.Oldest)
 	if err != nil {
 		return err
 	}
@@ -117,21 +114,8 @@ func countRepetition(tx *txn.Tx, e *entity.AuditEvent) (bool, error) {
 		return false, err
 	}
 	first.Add(e)
-	tx.Put(keys.AuditEvent(seq), &first)
+	tables.AuditEvents.Put(tx.Batch, seq, first)
 	return true, nil
-}
-
-// latestSeq returns the sequence number of the latest event that e repeats, or 0.
-func latestSeq(tx *txn.Tx, e *entity.AuditEvent) (uint64, error) {
-	value, found, err := tx.Batch.Get(nil, keys.AuditLatest(e))
-	if err != nil || !found {
-		return 0, err
-	}
-	seq, ok := keys.DecodeSeq(value)
-	if !ok {
-		return 0, fault.New(fault.Corrupt, "malformed reference to an audit event")
-	}
-	return uint64(seq), nil
 }
 
 // removeEvent removes the oldest event of a pool.
@@ -141,20 +125,26 @@ func removeEvent(tx *txn.Tx, seq uint64, e *entity.AuditEvent) error {
 		return err
 	}
 	if latest == seq {
-		tx.Batch.Delete(keys.AuditLatest(e))
+		tables.AuditLatest.Of(tables.PoolOf(e)).Delete(tx.Batch, e.Fingerprint())
 	}
-	tx.Batch.Delete(keys.AuditEvent(seq))
-	tx.Batch.Delete(keys.AuditIndex(e.Organization, e.Pool, seq))
-	var pool entity.AuditPoolHead
-	poolKey := keys.AuditPoolHead(e.Organization, e.Pool)
-	if _, err := storage.ReadModel(tx.Batch, poolKey, &pool); err != nil {
+	tables.AuditEvents.Delete(tx.Batch, seq)
+	tables.AuditIndex.Of(tables.PoolOf(e)).Delete(tx.Batch, seq)
+	poolID := tables.PoolOf(e)
+	pool, _, err := tables.AuditPools.Get(tx.Batch, poolID)
+	if err != nil {
 		return err
 	}
 	if pool.Events <= 1 {
-		tx.Batch.Delete(poolKey)
+		tables.AuditPools.Delete(tx.Batch, poolID)
 		return nil
 	}
 	pool.Events, pool.Oldest = pool.Events-1, seq+1
-	tx.Put(poolKey, &pool)
+	tables.AuditPools.Put(tx.Batch, poolID, pool)
 	return nil
+}
+
+// latestSeq returns the sequence number of the latest event that e repeats, or 0 if there is none.
+func latestSeq(tx *txn.Tx, e *entity.AuditEvent) (uint64, error) {
+	seq, _, err := tables.AuditLatest.Of(tables.PoolOf(e)).Get(tx.Batch, e.Fingerprint())
+	return uint64(seq), err
 }

@@ -8,10 +8,10 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxPointDeletes is the maximum number of chunks that are deleted individually. Larger blobs are
@@ -27,9 +27,7 @@ func ErrNotFound(id entity.ID) error {
 // Put writes a blob's record and updates the application's usage.
 func Put(tx *txn.Tx, id entity.ID, b *entity.Blob) {
 	tx.Ledger.ChangeBlob(tx.App, id, b)
-	tx.Key = keys.AppendBlob(tx.Key[:0], tx.Partition, tx.App, id)
-	tx.Value = entity.AppendBlob(tx.Value[:0], b)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Blobs.In(tx.App).Put(tx.Batch, id, *b)
 }
 
 // New returns the record for a new blob. It rejects the command if the blob already exists.
@@ -41,7 +39,7 @@ func New(tx *txn.Tx, id entity.ID, size, chunk uint64, object string) (entity.Bl
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return b, err
 	}
-	_, exists, err := storage.ReadBlob(tx.Batch, tx.App, id)
+	_, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, id)
 	if err == nil && exists {
 		err = command.Reject(fault.Conflict, "file %s already exists", id)
 	}
@@ -65,7 +63,7 @@ func ScheduleDrop(tx *txn.Tx, id entity.ID, due int64) error {
 		ID: entity.DropBlobTask(tx.App, id), Kind: entity.TaskDropBlob, App: tx.App, Priority: entity.Idle, State: entity.TaskReady,
 		Created: tx.Time, NotBefore: max(due, 0), Body: bytes.Clone(id[:]),
 	}
-	old, known, err := storage.ReadTask(tx.Batch, t.ID)
+	old, known, err := tables.Tasks.Get(tx.Batch, t.ID)
 	if err != nil {
 		return err
 	}
@@ -77,7 +75,7 @@ func ScheduleDrop(tx *txn.Tx, id entity.ID, due int64) error {
 
 // PutChunk applies a [command.PutChunk].
 func PutChunk(tx *txn.Tx, op *command.PutChunk) (txn.Result, error) {
-	b, exists, err := storage.ReadBlob(tx.Batch, tx.App, op.Blob)
+	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, op.Blob)
 	switch {
 	case err != nil:
 		return txn.Result{}, err
@@ -100,7 +98,7 @@ func PutChunk(tx *txn.Tx, op *command.PutChunk) (txn.Result, error) {
 
 // Append applies a [command.AppendBlob].
 func Append(tx *txn.Tx, op *command.AppendBlob) (txn.Result, error) {
-	b, exists, err := storage.ReadBlob(tx.Batch, tx.App, op.Blob)
+	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, op.Blob)
 	switch {
 	case err != nil:
 		return txn.Result{}, err
@@ -144,7 +142,7 @@ func Attachable(tx *txn.Tx, op *command.AttachBlob) (b entity.Blob, err error) {
 		}
 		return b, err
 	}
-	b, exists, err := storage.ReadBlob(tx.Batch, tx.App, op.Blob)
+	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, op.Blob)
 	switch {
 	case err != nil:
 	case !exists:
@@ -171,7 +169,7 @@ func PutAttached(tx *txn.Tx, op *command.AttachBlob, b *entity.Blob) error {
 // Remove removes an attached blob. If the contents are in an object store, it schedules a task
 // that deletes the object.
 func Remove(tx *txn.Tx, id entity.ID) error {
-	b, exists, err := storage.ReadBlob(tx.Batch, tx.App, id)
+	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, id)
 	if err == nil && !exists {
 		err = fault.New(fault.Corrupt, "partition %d: application %d: entity refers to missing blob %s", tx.Partition, tx.App, id)
 	}
@@ -190,8 +188,7 @@ func Remove(tx *txn.Tx, id entity.ID) error {
 // eraseBlob deletes a blob's record and all of its chunks.
 func eraseBlob(tx *txn.Tx, id entity.ID, b *entity.Blob) {
 	tx.Ledger.ChangeBlob(tx.App, id, nil)
-	tx.Key = keys.AppendBlob(tx.Key[:0], tx.Partition, tx.App, id)
-	tx.Batch.Delete(tx.Key)
+	tables.Blobs.In(tx.App).Delete(tx.Batch, id)
 	eraseChunks(tx, id, b)
 }
 
@@ -213,7 +210,7 @@ func eraseChunks(tx *txn.Tx, id entity.ID, b *entity.Blob) {
 
 // unattachedBlob reads a blob. It rejects the command if the blob is attached to an entity.
 func unattachedBlob(tx *txn.Tx, id entity.ID) (entity.Blob, bool, error) {
-	b, exists, err := storage.ReadBlob(tx.Batch, tx.App, id)
+	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, id)
 	if err == nil && exists && b.State == entity.BlobAttached {
 		err = command.Reject(fault.Conflict, "cannot delete file %s: it is attached to an entity", id)
 	}
@@ -246,7 +243,7 @@ func Move(tx *txn.Tx, op *command.MoveBlob) (txn.Result, error) {
 	if op.Object == "" || len(op.Object) > entity.MaxBlobObject {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "object name must be 1 to %d bytes long", entity.MaxBlobObject)
 	}
-	b, exists, err := storage.ReadBlob(tx.Batch, tx.App, op.Blob)
+	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, op.Blob)
 	switch {
 	case err != nil:
 		return txn.Result{}, err

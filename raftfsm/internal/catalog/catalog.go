@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -99,7 +100,7 @@ func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection st
 	stored, ok, err := storage.ReadCollection(view, app, collection)
 	if ok && app >= entity.FirstApp { // The committed data does not reflect a purge in the current batch.
 		var purged bool
-		purged, err = storage.IsPurged(cat.batch, app)
+		purged, err = tables.Purged.Has(cat.batch, app)
 		ok = !purged
 	}
 	if err != nil {
@@ -113,7 +114,7 @@ func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection st
 	if c.Settings, err = storage.ReadSettings(view, app, c.ID); err != nil {
 		return nil, err
 	}
-	if _, c.Journaled, err = storage.ReadJournal(cat.batch, app, c.ID); err != nil {
+	if _, c.Journaled, err = tables.Journals.Of(app).Get(cat.batch, c.ID); err != nil {
 		return nil, err
 	}
 	c.Unique = slices.Clip(c.Settings.Unique)

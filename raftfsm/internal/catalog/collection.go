@@ -10,7 +10,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -333,7 +333,7 @@ func (c *Collection) droppedSettings() entity.Settings {
 // setDropped changes c.Dropped and the application's count of dropped collections.
 func (c *Collection) setDropped(dropped bool) error {
 	batch := c.catalog.batch
-	a, err := storage.ReadAppModel(batch, c.App)
+	a, _, err := tables.AppModel.In(c.App).Get(batch)
 	if err != nil {
 		return err
 	}
@@ -342,7 +342,7 @@ func (c *Collection) setDropped(dropped bool) error {
 	} else {
 		a.Dropped--
 	}
-	batch.Set(keys.Model(c.Partition, c.App, keys.ModelApplication), record.Append(nil, &a))
+	tables.AppModel.In(c.App).Put(batch, a)
 	c.Dropped, c.settingsChanged = dropped, true
 	c.markChanged()
 	return nil

@@ -6,10 +6,9 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // authOwners returns the collections whose entities can own sign-in records.
@@ -20,8 +19,8 @@ func authOwners(app entity.AppID) []string {
 	return []string{users}
 }
 
-// ChangeAuthRecords applies a [command.ChangeAuthRecords].
-func ChangeAuthRecords(tx *Tx, op *command.ChangeAuthRecords) (txn.Result, error) {
+// ChangeRecords applies a [command.ChangeRecords].
+func ChangeRecords(tx *Tx, op *command.ChangeRecords) (txn.Result, error) {
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return txn.Result{}, err
 	}
@@ -36,14 +35,14 @@ func ChangeAuthRecords(tx *Tx, op *command.ChangeAuthRecords) (txn.Result, error
 	return txn.Result{}, nil
 }
 
-func changeAuthRecord(tx *Tx, change *command.AuthChange) error {
+func changeAuthRecord(tx *Tx, change *command.RecordChange) error {
 	if err := tx.Charge(0); err != nil {
 		return err
 	}
-	if change.Name == "" || len(change.Name) > entity.MaxAuthRecordName {
-		return command.Reject(fault.IllegalArgument, "name of a sign-in record must be 1 to %d bytes long", entity.MaxAuthRecordName)
+	if change.Name == "" || len(change.Name) > entity.MaxRecordName {
+		return command.Reject(fault.IllegalArgument, "name of a sign-in record must be 1 to %d bytes long", entity.MaxRecordName)
 	}
-	stored, found, err := storage.ReadAuthRecord(tx.Batch, tx.App, change.Name)
+	stored, found, err := tables.Records.In(tx.App).Get(tx.Batch, change.Name)
 	if err != nil {
 		return err
 	}
@@ -63,17 +62,17 @@ func changeAuthRecord(tx *Tx, change *command.AuthChange) error {
 	switch {
 	case r == nil:
 		return nil
-	case len(r.Value)+len(r.Sealed) > entity.MaxAuthRecordSize:
-		return command.Reject(fault.IllegalArgument, "sign-in record exceeds %d bytes", entity.MaxAuthRecordSize)
+	case len(r.Value)+len(r.Sealed) > entity.MaxRecordSize:
+		return command.Reject(fault.IllegalArgument, "sign-in record exceeds %d bytes", entity.MaxRecordSize)
 	case r.Revision.IsZero() || r.Revision == change.Expect || r.Owner.IsZero() && r.Expires == 0:
 		return command.Reject(fault.IllegalArgument, "sign-in record must have a new revision, and an owner or an expiration time")
 	case !r.Owner.IsZero():
 		if err := checkAuthOwner(tx, r.Owner, change.OwnerSeq); err != nil {
 			return err
 		}
-		tx.Batch.Set(keys.AppendAuthOwner(nil, tx.Partition, tx.App, r.Owner, change.Name), nil)
+		tables.OwnedRecords.In(tx.App).Of(r.Owner).Put(tx.Batch, change.Name, struct{}{})
 	}
-	tx.Batch.Set(keys.AppendAuthRecord(nil, tx.Partition, tx.App, change.Name), entity.AppendAuthRecord(nil, r))
+	tables.Records.In(tx.App).Put(tx.Batch, change.Name, *r)
 	return nil
 }
 
@@ -90,21 +89,20 @@ func checkAuthOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
 	if !exists {
 		return command.Reject(fault.ServiceResourceNotFound, "owner of the sign-in record does not exist")
 	}
-	count := 0
-	lower, upper := keys.AuthOwnerRange(tx.Partition, tx.App, owner, "")
-	if err := tx.Batch.Scan(lower, upper, func(_, _ []byte) bool { count++; return true }); err != nil {
+	count, err := tables.OwnedRecords.In(tx.App).Of(owner).Count(tx.Batch)
+	if err != nil {
 		return err
 	}
-	if count >= entity.MaxAuthRecords {
-		return command.Reject(fault.IllegalArgument, "account must have at most %d sign-in records", entity.MaxAuthRecords)
+	if count >= entity.MaxOwnedRecords {
+		return command.Reject(fault.IllegalArgument, "account must have at most %d sign-in records", entity.MaxOwnedRecords)
 	}
 	return nil
 }
 
 func deleteAuthRecord(tx *Tx, owner entity.ID, name string) {
-	tx.Batch.Delete(keys.AppendAuthRecord(nil, tx.Partition, tx.App, name))
+	tables.Records.In(tx.App).Delete(tx.Batch, name)
 	if !owner.IsZero() {
-		tx.Batch.Delete(keys.AppendAuthOwner(nil, tx.Partition, tx.App, owner, name))
+		tables.OwnedRecords.In(tx.App).Of(owner).Delete(tx.Batch, name)
 	}
 }
 
@@ -115,10 +113,9 @@ func removeAuthRecords(tx *Tx, c *catalog.Collection, owner entity.ID) error {
 		return nil
 	}
 	var names []string
-	lower, upper := keys.AuthOwnerRange(tx.Partition, c.App, owner, "")
+	lower, upper := tables.OwnedRecords.In(c.App).Of(owner).Range(tx.Partition)
 	err := tx.Unmetered.Scan(lower, upper, func(key, _ []byte) bool {
-		_, name, _ := keys.DecodeAuthOwner(key)
-		names = append(names, name)
+		names = append(names, string(key[len(lower):]))
 		return true
 	})
 	for _, name := range names {
@@ -127,10 +124,10 @@ func removeAuthRecords(tx *Tx, c *catalog.Collection, owner entity.ID) error {
 	return err
 }
 
-// ExpireAuthRecords applies a [command.ExpireAuthRecords].
-func ExpireAuthRecords(tx *Tx, op *command.ExpireAuthRecords) (txn.Result, error) {
+// ExpireRecords applies a [command.ExpireRecords].
+func ExpireRecords(tx *Tx, op *command.ExpireRecords) (txn.Result, error) {
 	for _, name := range op.Names {
-		stored, _, err := storage.ReadAuthRecord(tx.Batch, tx.App, name)
+		stored, _, err := tables.Records.In(tx.App).Get(tx.Batch, name)
 		if err != nil {
 			return txn.Result{}, err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -36,7 +37,7 @@ func Commit(tx *Tx, op *command.Commit) (txn.Result, error) {
 	if op.Completes != nil {
 		var found bool
 		var err error
-		if call, found, err = storage.ReadCall(tx.Batch, tx.App, op.Completes.ID); err != nil {
+		if call, found, err = tables.Calls.In(tx.App).Get(tx.Batch, op.Completes.ID); err != nil {
 			return txn.Result{}, err
 		}
 		if !found || call.Revision != op.Completes.Revision || call.State == entity.CallFailed {
@@ -232,7 +233,7 @@ func (v *readValidator) validateQuery(c *catalog.Collection, r *command.Read) (c
 
 // changed returns the entities that have changed since the run's view, according to the journal.
 func (v *readValidator) changed(c *catalog.Collection) (seqs []entity.Seq, cause command.ConflictCause, err error) {
-	head, known, err := storage.ReadJournal(v.tx.Batch, v.tx.App, c.ID)
+	head, known, err := tables.Journals.Of(v.tx.App).Get(v.tx.Batch, c.ID)
 	if err != nil || !known || head.Floor > v.index {
 		return nil, command.ConflictJournal, err
 	}

@@ -3,6 +3,7 @@ package data
 import (
 	"cmp"
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/trellisdb/trellis/query/model"
@@ -10,10 +11,9 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -23,15 +23,12 @@ const priceDeclaration = work.Microsecond
 // appModel returns an application's data modeling settings. The read is not metered, because
 // commands of earlier protocols call it too, and their cost must not change.
 func appModel(tx *Tx) (entity.AppModel, error) {
-	return storage.ReadAppModel(tx.Unmetered, tx.App)
+	a, _, err := tables.AppModel.In(tx.App).Get(tx.Unmetered)
+	return a, err
 }
 
 func putAppModel(tx *Tx, a *entity.AppModel) {
-	tx.Put(modelKey(tx, keys.ModelApplication), a)
-}
-
-func modelKey(tx *Tx, typ byte, parts ...[]byte) []byte {
-	return keys.Model(tx.Partition, tx.App, typ, parts...)
+	tables.AppModel.In(tx.App).Put(tx.Batch, *a)
 }
 
 // Configure applies a [command.Configure].
@@ -122,7 +119,7 @@ func configureCollection(tx *Tx, change *command.CollectionChange) error {
 	}
 	for i := range before.Plan.Constraints {
 		if old := &before.Plan.Constraints[i]; old.Kind == entity.SequenceConstraint && next.Plan.Constraint(old.Number) == nil {
-			tx.Batch.DeleteRange(keys.ModelRange(c.Partition, c.App, keys.ModelSequence, keys.ConstraintPart(c.ID, old.Number)))
+			tx.Batch.DeleteRange(countersOf(c, old.Number).Range(c.Partition))
 		}
 	}
 	return linkReferrers(tx, c, before.Plan.Constraints, next.Plan.Constraints)
@@ -253,7 +250,7 @@ func startDrop(tx *Tx, name string) error {
 	c.SetSettings(s, c.Older)
 	tx.Notify(c.ID)
 	t := entity.Task{
-		ID:   entity.HashID([]byte(entity.TaskDropCollection), binary.BigEndian.AppendUint32(keys.CollectionPart(c.ID), uint32(c.App))),
+		ID:   entity.HashID([]byte(entity.TaskDropCollection), binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(c.ID)), uint32(c.App))),
 		Kind: entity.TaskDropCollection, App: c.App, Priority: entity.Normal, Total: c.Count,
 		Body: entity.AppendWalk(nil, &entity.Walk{Collection: c.Name, Next: 1, Until: c.Next}),
 	}
@@ -279,7 +276,9 @@ func FinishDrop(tx *Tx, op *command.FinishDrop) (txn.Result, error) {
 		return txn.Result{}, command.Reject(fault.Conflict, "collection %s still has %d entities", c.Name, c.Count)
 	}
 	if slices.ContainsFunc(c.Settings.Plan.Constraints, func(k entity.Constraint) bool { return k.Kind == entity.SequenceConstraint }) {
-		tx.Batch.DeleteRange(keys.ModelRange(c.Partition, c.App, keys.ModelSequence, keys.CollectionPart(c.ID)))
+		lower, _ := countersOf(c, 0).Range(c.Partition)
+		_, upper := countersOf(c, math.MaxUint32).Range(c.Partition)
+		tx.Batch.DeleteRange(lower, upper)
 	}
 	tx.Notify(c.ID)
 	return txn.Result{}, c.Drop()

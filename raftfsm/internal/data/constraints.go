@@ -9,11 +9,11 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -63,7 +63,7 @@ func otherEntities(tx *Tx, c *catalog.Collection, number uint32, value []byte, s
 }
 
 func duplicateKey(tx *Tx, c *catalog.Collection, number uint32, hash keys.KeyHash) []byte {
-	return modelKey(tx, keys.ModelDuplicate, keys.ConstraintPart(c.ID, number), hash[:])
+	return tables.Duplicates.In(tx.App).Of(tables.Constraint{Collection: c.ID, Number: number}).Key(tx.Partition, hash)
 }
 
 // planConstraints sets d.modelWrites and d.violated from the index entries in d. For an update, old
@@ -176,13 +176,9 @@ func findByNameKey(tx *Tx, c *catalog.Collection, name string) (entity.Entity, b
 	return e, true, nil
 }
 
-func counterKey(tx *Tx, c *catalog.Collection, s *model.Sequence, per entity.ID) []byte {
-	return modelKey(tx, keys.ModelSequence, keys.ConstraintPart(c.ID, s.Number), per[:])
-}
-
-func readCounter(tx *Tx, key []byte) (last entity.Counter, err error) {
-	_, err = storage.ReadModel(tx.Batch, key, &last)
-	return last, err
+// countersOf returns the counters of the sequence with the given constraint number.
+func countersOf(c *catalog.Collection, number uint32) tables.Table[entity.ID, entity.Counter] {
+	return tables.Sequences.In(c.App).Of(tables.Constraint{Collection: c.ID, Number: number})
 }
 
 // numbering is the state of an entity in a sequence.
@@ -239,7 +235,7 @@ func assignNumbers(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 		if n.value != nil {
 			continue
 		}
-		last, err := readCounter(tx, counterKey(tx, c, s, n.per))
+		last, _, err := countersOf(c, s.Number).Get(tx.Batch, n.per)
 		if err != nil {
 			return err
 		}
@@ -283,10 +279,10 @@ func planCounter(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity, s 
 			return err
 		}
 	}
-	key := counterKey(tx, c, s, n.per)
-	last, err := readCounter(tx, key)
+	counters := countersOf(c, s.Number)
+	last, _, err := counters.Get(tx.Batch, n.per)
 	if next := entity.Counter(number); err == nil && next > last {
-		d.modelWrites = append(d.modelWrites, modelWrite{key: key, value: record.Append(nil, &next)})
+		d.modelWrites = append(d.modelWrites, modelWrite{key: counters.Key(tx.Partition, n.per), value: record.Append(nil, &next)})
 	}
 	return err
 }
@@ -353,10 +349,10 @@ func importCounter(tx *Tx, item *command.ModelItem) error {
 		if !keys.SameFold(s.Property, item.Property) || (s.Per == "") != item.Target.IsZero() {
 			continue
 		}
-		key := counterKey(tx, c, s, item.Target)
-		last, err := readCounter(tx, key)
+		counters := countersOf(c, s.Number)
+		last, _, err := counters.Get(tx.Batch, item.Target)
 		if next := entity.Counter(min(item.Value, model.MaxNumber)); err == nil && next > last {
-			tx.Put(key, &next)
+			counters.Put(tx.Batch, item.Target, next)
 		}
 		return err
 	}

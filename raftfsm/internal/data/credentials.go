@@ -7,10 +7,9 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/sessions"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // CheckCredentialKind rejects an unknown kind of credential.
@@ -23,19 +22,17 @@ func CheckCredentialKind(kind byte) error {
 
 // PutCredential writes one of an entity's credentials.
 func PutCredential(tx *Tx, owner entity.ID, kind byte, c *entity.Credential) {
-	tx.Key = keys.AppendCredential(tx.Key[:0], tx.Partition, tx.App, owner, kind)
-	tx.Value = entity.AppendCredential(tx.Value[:0], c)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Credentials.In(tx.App).Of(owner).Put(tx.Batch, kind, *c)
 }
 
 // RemoveAccessData removes the credentials and permissions of a deleted entity.
 func RemoveAccessData(tx *Tx, c *catalog.Collection, owner entity.ID) error {
+	credentials := tables.Credentials.In(c.App).Of(owner)
 	for kind := byte(1); kind <= entity.LastCredential; kind++ {
-		tx.Key = keys.AppendCredential(tx.Key[:0], c.Partition, c.App, owner, kind)
-		if _, ok, err := tx.Get(tx.Key); err != nil {
+		if ok, err := credentials.Has(tx.Batch, kind); err != nil {
 			return err
 		} else if ok {
-			tx.Batch.Delete(tx.Key)
+			credentials.Delete(tx.Batch, kind)
 		}
 	}
 	if err := sessions.RemoveSessionsAndKeys(tx.Tx, c, owner); err != nil {
@@ -63,7 +60,7 @@ func SetCredential(tx *Tx, op *command.SetCredential) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
-	stored, _, err := storage.ReadCredential(tx.Batch, tx.App, op.Owner, op.Credential.Kind)
+	stored, _, err := tables.Credentials.In(tx.App).Of(op.Owner).Get(tx.Batch, op.Credential.Kind)
 	if err != nil {
 		return txn.Result{}, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -65,7 +66,7 @@ func checkPost(tx *Tx, op *command.Post) error {
 	case op.Task.IsZero():
 		return command.Reject(fault.IllegalArgument, "missing task ID")
 	}
-	_, known, err := storage.ReadTask(tx.Batch, op.Task)
+	_, known, err := tables.Tasks.Get(tx.Batch, op.Task)
 	if err == nil && known {
 		err = command.Reject(fault.Conflict, "task %s already exists", op.Task)
 	}

@@ -1,16 +1,13 @@
 package data
 
 import (
-	"bytes"
-
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -60,7 +57,7 @@ func SetPermissions(tx *Tx, op *command.SetPermissions) (txn.Result, error) {
 	}
 	for _, permission := range op.Remove {
 		if _, stays := held[permission]; !stays {
-			tx.Batch.Delete(keys.AppendGrant(nil, tx.Partition, tx.App, op.Owner, permission))
+			tables.Grants.In(tx.App).Of(op.Owner).Delete(tx.Batch, permission)
 		}
 	}
 	grant(tx, op.Owner, op.Add)
@@ -69,8 +66,7 @@ func SetPermissions(tx *Tx, op *command.SetPermissions) (txn.Result, error) {
 
 func grant(tx *Tx, owner entity.ID, permissions []string) {
 	for _, permission := range permissions {
-		tx.Key = keys.AppendGrant(tx.Key[:0], tx.Partition, tx.App, owner, permission)
-		tx.Batch.Set(tx.Key, nil)
+		tables.Grants.In(tx.App).Of(owner).Put(tx.Batch, permission, struct{}{})
 	}
 	tx.TouchGrants()
 }
@@ -78,11 +74,8 @@ func grant(tx *Tx, owner entity.ID, permissions []string) {
 // grantsOf returns an owner's permissions, including uncommitted changes in the current batch.
 func grantsOf(tx *Tx, owner entity.ID) (map[string]struct{}, error) {
 	held := make(map[string]struct{})
-	lower, upper := keys.GrantRange(tx.Partition, tx.App, owner)
-	err := tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
-		_, permission, _ := keys.DecodeGrant(key)
+	err := tables.Each(tx.Batch, tables.Grants.In(tx.App).Of(owner), func(permission string, _ struct{}) {
 		held[permission] = struct{}{}
-		return true
 	})
 	return held, err
 }
@@ -96,14 +89,10 @@ func removeGrants(tx *Tx, c *catalog.Collection, owner entity.ID) error {
 }
 
 func revokeAll(tx *Tx, owner entity.ID) error {
-	var revoked [][]byte
-	lower, upper := keys.GrantRange(tx.Partition, tx.App, owner)
-	err := tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
-		revoked = append(revoked, bytes.Clone(key))
-		return true
-	})
-	for _, key := range revoked {
-		tx.Batch.Delete(key)
+	grants := tables.Grants.In(tx.App).Of(owner)
+	revoked, err := tables.Keys(tx.Batch, grants)
+	for _, permission := range revoked {
+		grants.Delete(tx.Batch, permission)
 	}
 	tx.TouchGrants()
 	return err
@@ -190,7 +179,7 @@ func checkDefaults(tx *Tx, f *entity.CollectionDefaults, setsDefaults bool) erro
 		initial := entity.DefaultSettings()
 		return setRules(&initial, &f.Rules, &f.Stamp, false)
 	}
-	present, err := storage.ReadCollectionDefaults(tx.Batch, tx.App)
+	present, _, err := tables.CollectionDefaults.In(tx.App).Get(tx.Batch)
 	if err == nil && present.IsZero() != f.IsZero() {
 		err = command.Reject(fault.Conflict, "access mode of the application was modified concurrently")
 	}
@@ -199,11 +188,9 @@ func checkDefaults(tx *Tx, f *entity.CollectionDefaults, setsDefaults bool) erro
 
 // putDefaults stores the default settings for an application's new collections.
 func putDefaults(tx *Tx, f *entity.CollectionDefaults) {
-	tx.Key = keys.AppendCollectionDefaults(tx.Key[:0], tx.Partition, tx.App)
-	if f.IsZero() {
-		tx.Batch.Delete(tx.Key)
-		return
+	if defaults := tables.CollectionDefaults.In(tx.App); f.IsZero() {
+		defaults.Delete(tx.Batch)
+	} else {
+		defaults.Put(tx.Batch, *f)
 	}
-	tx.Value = entity.AppendCollectionDefaults(tx.Value[:0], f)
-	tx.Batch.Set(tx.Key, tx.Value)
 }

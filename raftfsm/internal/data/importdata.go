@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // ImportData applies a [command.ImportData].
@@ -41,7 +42,7 @@ func importFilePart(tx *Tx, op *command.ImportData) (bool, error) {
 		return false, nil
 	}
 	p.JSON = bytes.Clone(p.JSON) // Copy the JSON because the next call to Find overwrites its buffer.
-	b, exists, err := storage.ReadBlob(tx.Batch, tx.App, op.Blob)
+	b, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, op.Blob)
 	if err != nil {
 		return false, err
 	}

@@ -6,16 +6,15 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // importWithRecords is like importEntity, but also stores the sign-in records among the item's
 // credentials. It rejects the item if one of the records belongs to another user.
 func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (written bool, err error) {
-	isRecord := func(c command.Credential) bool { return c.Kind == entity.ImportedAuthRecord }
+	isRecord := func(c command.Credential) bool { return c.Kind == entity.ImportedRecord }
 	if c.Name != users || !slices.ContainsFunc(item.Credentials, isRecord) {
 		return importEntity(tx, c, op, item)
 	}
@@ -32,7 +31,7 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 		if !isRecord(cr) || exists && (!op.Replace || name == entity.AnonymousRecord(item.ID)) {
 			continue
 		}
-		switch stored, found, err := storage.ReadAuthRecord(tx.Batch, c.App, name); {
+		switch stored, found, err := tables.Records.In(c.App).Get(tx.Batch, name); {
 		case err != nil:
 			return false, err
 		case !found:
@@ -48,9 +47,9 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 	}
 	for _, text := range missing {
 		name, value, _ := strings.Cut(text, "\x00")
-		r := entity.AuthRecord{Revision: entity.HashID([]byte(item.ID.String() + text)), Owner: item.ID, Value: []byte(value)}
-		tx.Batch.Set(keys.AppendAuthOwner(nil, tx.Partition, c.App, item.ID, name), nil)
-		tx.Batch.Set(keys.AppendAuthRecord(nil, tx.Partition, c.App, name), entity.AppendAuthRecord(nil, &r))
+		r := entity.NamedRecord{Revision: entity.HashID([]byte(item.ID.String() + text)), Owner: item.ID, Value: []byte(value)}
+		tables.OwnedRecords.In(c.App).Of(item.ID).Put(tx.Batch, name, struct{}{})
+		tables.Records.In(c.App).Put(tx.Batch, name, r)
 	}
 	return written || len(missing) > 0, nil
 }

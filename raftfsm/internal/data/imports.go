@@ -8,10 +8,10 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // ImportEntities applies a [command.ImportEntities].
@@ -137,7 +137,7 @@ func checkImportPermissions(tx *Tx, c *catalog.Collection, item *command.ImportI
 // hasCredentials reports whether an entity already has all of the given credentials.
 func hasCredentials(tx *Tx, owner entity.ID, credentials []command.Credential) (bool, error) {
 	for _, c := range credentials {
-		stored, _, err := storage.ReadCredential(tx.Batch, tx.App, owner, c.Kind)
+		stored, _, err := tables.Credentials.In(tx.App).Of(owner).Get(tx.Batch, c.Kind)
 		if err != nil || !bytes.Equal(stored.Value, c.Value) {
 			return false, err
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 const (
@@ -21,26 +21,11 @@ func errInvitationNotFound() error {
 	return command.Reject(fault.ServiceResourceNotFound, "invitation not found")
 }
 
-// invitationsOf returns all stored invitations of a team, including expired ones.
-func invitationsOf(tx *Tx, team entity.ID) (list []entity.Invitation, err error) {
-	lower, upper := keys.ModelRange(tx.Partition, tx.App, keys.ModelInvitation, team[:])
-	scanned := tx.Batch.Scan(lower, upper, func(_, value []byte) bool {
-		var i entity.Invitation
-		err = entity.Decode(value, &i)
-		list = append(list, i)
-		return err == nil
-	})
-	if err == nil {
-		err = scanned
-	}
-	return list, err
-}
-
 func removeInvitation(tx *Tx, i *entity.Invitation) {
 	touchTeams(tx)
 	address := storage.HashAddress(i.Email)
-	tx.Batch.Delete(modelKey(tx, keys.ModelInvitation, i.Team[:], address[:]))
-	tx.Batch.Delete(modelKey(tx, keys.ModelInvited, address[:], i.ID[:]))
+	tables.Invitations.In(tx.App).Of(i.Team).Delete(tx.Batch, address)
+	tables.ReceivedInvitations.In(tx.App).Of(address).Delete(tx.Batch, i.ID)
 }
 
 // InviteToTeam applies a [command.InviteToTeam].
@@ -62,15 +47,15 @@ func InviteToTeam(tx *Tx, op *command.InviteToTeam) (txn.Result, error) {
 	if err := countInvitation(tx, &a, address); err != nil {
 		return txn.Result{}, err
 	}
-	invited := modelKey(tx, keys.ModelInvited, address[:], op.ID[:])
-	if _, exists, err := tx.Get(invited); err != nil {
+	received := tables.ReceivedInvitations.In(tx.App).Of(address)
+	if exists, err := received.Has(tx.Batch, op.ID); err != nil {
 		return txn.Result{}, err
 	} else if exists {
 		return txn.Result{}, command.Reject(fault.Conflict, "invitation %s already exists", op.ID)
 	}
 	touchTeams(tx)
-	tx.Batch.Set(invited, op.Team[:])
-	tx.Put(modelKey(tx, keys.ModelInvitation, op.Team[:], address[:]), &entity.Invitation{
+	received.Put(tx.Batch, op.ID, op.Team)
+	tables.Invitations.In(tx.App).Of(op.Team).Put(tx.Batch, address, entity.Invitation{
 		ID: op.ID, Team: op.Team, Sender: tx.caller.identity.User, Email: op.Email, Role: op.Role, Created: tx.Time, Token: op.Token,
 	})
 	return txn.Result{}, nil
@@ -79,7 +64,7 @@ func InviteToTeam(tx *Tx, op *command.InviteToTeam) (txn.Result, error) {
 // makeRoomForInvitation removes a team's invalid invitations and any invitation for the given
 // address. It rejects the command if too many remain.
 func makeRoomForInvitation(tx *Tx, teams *entity.TeamSettings, team entity.ID, address entity.AddressHash) error {
-	list, err := invitationsOf(tx, team)
+	list, err := tables.Values(tx.Batch, tables.Invitations.In(tx.App).Of(team))
 	if err != nil {
 		return err
 	}
@@ -116,9 +101,8 @@ func countInvitation(tx *Tx, a *entity.AppModel, address entity.AddressHash) err
 	if putAppModel(tx, a); !tx.caller.subjectToRules {
 		return nil
 	}
-	var sent entity.SentInvitations
-	key := modelKey(tx, keys.ModelSent, tx.caller.identity.User[:])
-	if _, err := storage.ReadModel(tx.Batch, key, &sent); err != nil {
+	sent, _, err := tables.SentInvitations.In(tx.App).Get(tx.Batch, tx.caller.identity.User)
+	if err != nil {
 		return err
 	}
 	if day := hour / 24; day > sent.Day {
@@ -134,7 +118,7 @@ func countInvitation(tx *Tx, a *entity.AppModel, address entity.AddressHash) err
 		return command.Reject(fault.TooManyRequests, "user may send %d invitations per day, and %d to the same address", entity.MaxSenderInvitations, entity.MaxAddressInvitations)
 	}
 	sent.Addresses = append(sent.Addresses, address)
-	tx.Put(key, &sent)
+	tables.SentInvitations.In(tx.App).Put(tx.Batch, tx.caller.identity.User, sent)
 	return nil
 }
 
@@ -143,7 +127,7 @@ func RevokeTeamInvitation(tx *Tx, op *command.RevokeTeamInvitation) (txn.Result,
 	if _, err := authorizeTeam(tx, op.Team, true); err != nil {
 		return txn.Result{}, err
 	}
-	list, err := invitationsOf(tx, op.Team)
+	list, err := tables.Values(tx.Batch, tables.Invitations.In(tx.App).Of(op.Team))
 	if err != nil {
 		return txn.Result{}, err
 	}

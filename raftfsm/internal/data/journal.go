@@ -4,10 +4,10 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // journal appends the previous version of an entity to the collection's change journal, if the
@@ -38,7 +38,7 @@ func KeepChanges(tx *Tx, op *command.KeepChanges) (txn.Result, error) {
 	if err != nil || !c.Exists {
 		return txn.Result{}, err
 	}
-	head, known, err := storage.ReadJournal(tx.Batch, c.App, c.ID)
+	head, known, err := tables.Journals.Of(c.App).Get(tx.Batch, c.ID)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -59,7 +59,7 @@ func CutChanges(tx *Tx, op *command.CutChanges) (txn.Result, error) {
 	if err != nil || !c.Exists {
 		return txn.Result{}, err
 	}
-	head, known, err := storage.ReadJournal(tx.Batch, c.App, c.ID)
+	head, known, err := tables.Journals.Of(c.App).Get(tx.Batch, c.ID)
 	if err != nil || !known {
 		return txn.Result{}, err
 	}
@@ -67,8 +67,7 @@ func CutChanges(tx *Tx, op *command.CutChanges) (txn.Result, error) {
 	switch {
 	case op.Until != 0 && op.Until == head.Until:
 		tx.Batch.DeleteRange(lower, upper)
-		tx.Key = keys.AppendJournal(tx.Key[:0], c.Partition, c.App, c.ID)
-		tx.Batch.Delete(tx.Key)
+		tables.Journals.Of(c.App).Delete(tx.Batch, c.ID)
 		c.SetJournaled(false)
 	case op.Until == 0 && op.Before > head.Floor+1:
 		before := min(op.Before, tx.Index) // Never delete the journal records that the current log entry has written.
@@ -80,7 +79,5 @@ func CutChanges(tx *Tx, op *command.CutChanges) (txn.Result, error) {
 }
 
 func putJournal(tx *Tx, c *catalog.Collection, head *entity.Journal) {
-	tx.Key = keys.AppendJournal(tx.Key[:0], c.Partition, c.App, c.ID)
-	tx.Value = record.Append(tx.Value[:0], head)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Journals.Of(c.App).Put(tx.Batch, c.ID, *head)
 }

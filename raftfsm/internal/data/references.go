@@ -11,7 +11,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxReferencedBytes is the maximum total size of the reference targets that one command reads.
@@ -281,7 +281,7 @@ func removeModelData(tx *Tx, c *catalog.Collection, e *entity.Entity, dependents
 	err := eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
 		for i := range source.Model().Sequences {
 			if s := &source.Model().Sequences[i]; s.Per == r.Property {
-				tx.Batch.Delete(counterKey(tx, source, s, e.ID))
+				countersOf(source, s.Number).Delete(tx.Batch, e.ID)
 			}
 		}
 		return nil
@@ -295,16 +295,12 @@ func removeModelData(tx *Tx, c *catalog.Collection, e *entity.Entity, dependents
 	return removeTeamData(tx, c, e)
 }
 
-func cascadeKey(tx *Tx, c entity.CollectionID, id entity.ID) []byte {
-	return modelKey(tx, keys.ModelCascade, keys.CollectionPart(c), id[:])
-}
-
 // checkNotQueued rejects the reuse of a deleted entity's UUID while its dependents still exist.
 func checkNotQueued(tx *Tx, c *catalog.Collection, id entity.ID) error {
 	if len(c.Settings.Referrers) == 0 {
 		return nil
 	}
-	_, queued, err := tx.Get(cascadeKey(tx, c.ID, id))
+	queued, err := tables.Cascades.In(tx.App).Of(c.ID).Has(tx.Batch, id)
 	if err == nil && queued {
 		err = command.Reject(fault.Conflict, "dependents of the deleted entity %s are still being removed; retry later", id)
 	}
@@ -314,8 +310,8 @@ func checkNotQueued(tx *Tx, c *catalog.Collection, id entity.ID) error {
 // queueCascade adds a deleted entity to the cascade queue and makes sure that the queue's task
 // runs.
 func queueCascade(tx *Tx, c *catalog.Collection, id entity.ID) error {
-	key := cascadeKey(tx, c.ID, id)
-	_, queued, err := tx.Get(key)
+	queue := tables.Cascades.In(tx.App).Of(c.ID)
+	queued, err := queue.Has(tx.Batch, id)
 	if err != nil {
 		return err
 	}
@@ -324,14 +320,14 @@ func queueCascade(tx *Tx, c *catalog.Collection, id entity.ID) error {
 		return err
 	}
 	wasEmpty := a.Queued == 0
-	if tx.Put(key, &entity.CascadePosition{}); !queued {
+	if queue.Put(tx.Batch, id, entity.CascadePosition{}); !queued {
 		a.Queued++
 		putAppModel(tx, &a)
 	}
 	t := entity.Task{ID: entity.HashID([]byte(entity.TaskCascade), binary.BigEndian.AppendUint32(nil, uint32(c.App))), Kind: entity.TaskCascade, App: c.App, Priority: entity.Normal}
 	// The task finishes only after it has seen an empty queue. Restarting it in that case rejects
 	// its final step. Restarting it for every deletion could starve it.
-	stored, known, err := storage.ReadTask(tx.Batch, t.ID)
+	stored, known, err := tables.Tasks.Get(tx.Batch, t.ID)
 	if err != nil || known && stored.State == entity.TaskReady && !wasEmpty {
 		return err
 	}
@@ -361,14 +357,13 @@ func Cascade(tx *Tx, op *command.Cascade) (txn.Result, error) {
 			break
 		}
 		part := &op.Parts[i]
-		key := cascadeKey(tx, part.Collection, part.Deleted)
-		_, queued, err := tx.Get(key)
+		queued, err := tables.Cascades.In(tx.App).Of(part.Collection).Has(tx.Batch, part.Deleted)
 		switch {
 		case err != nil || !queued:
 		case len(part.Seqs) == 0:
-			err = dequeueCascade(tx, key)
+			err = dequeueCascade(tx, part)
 		default:
-			err = cascadePart(tx, part, key, progressed)
+			err = cascadePart(tx, part, progressed)
 		}
 		if progressed = true; err != nil {
 			return txn.Result{}, err
@@ -377,12 +372,12 @@ func Cascade(tx *Tx, op *command.Cascade) (txn.Result, error) {
 	return txn.Result{}, nil
 }
 
-func dequeueCascade(tx *Tx, key []byte) error {
+func dequeueCascade(tx *Tx, part *command.CascadePart) error {
 	a, err := appModel(tx)
 	if err == nil {
 		a.Queued--
 		putAppModel(tx, &a)
-		tx.Batch.Delete(key)
+		tables.Cascades.In(tx.App).Of(part.Collection).Delete(tx.Batch, part.Deleted)
 	}
 	return err
 }
@@ -390,7 +385,7 @@ func dequeueCascade(tx *Tx, key []byte) error {
 // cascadePart processes dependents of one deleted entity until the work limit is reached. key is
 // the entity's key in the cascade queue, and progressed reports whether the command has already
 // processed anything.
-func cascadePart(tx *Tx, part *command.CascadePart, key []byte, progressed bool) error {
+func cascadePart(tx *Tx, part *command.CascadePart, progressed bool) error {
 	c, err := Open(tx, part.Referrer.Collection, nil)
 	if err != nil {
 		return err
@@ -417,7 +412,7 @@ func cascadePart(tx *Tx, part *command.CascadePart, key []byte, progressed bool)
 		progressed, position.Seq = true, seq
 	}
 	if position.Seq != 0 {
-		tx.Put(key, &position)
+		tables.Cascades.In(tx.App).Of(part.Collection).Put(tx.Batch, part.Deleted, position)
 	}
 	return unlinkDeleted(tx, connected)
 }

@@ -88,7 +88,7 @@ func readGroups(tx *Tx) error {
 		return err
 	}
 	// The read bypasses the meter, because released protocols fix the price of loading groups.
-	_, anonymous, err := tx.Unmetered.Get(nil, keys.AppendAuthRecord(nil, tx.Partition, tx.App, entity.AnonymousRecord(tx.caller.identity.User)))
+	anonymous, err := storage.IsAnonymous(tx.Unmetered, tx.App, tx.caller.identity.User)
 	if err != nil {
 		return err
 	}

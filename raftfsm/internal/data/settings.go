@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -295,7 +296,7 @@ func planReindex(tx *Tx, c *catalog.Collection, generation uint32, id entity.ID,
 	if err := txn.CheckTask(t); err != nil {
 		return nil, err
 	}
-	_, known, err := storage.ReadTask(tx.Batch, id)
+	_, known, err := tables.Tasks.Get(tx.Batch, id)
 	if err == nil && known {
 		err = command.Reject(fault.Conflict, "task %s already exists", id)
 	}

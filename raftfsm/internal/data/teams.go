@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // A team is a group with a team record, which counts its admins. A membership is the usual edge
@@ -34,7 +35,7 @@ func checkTeamSettings(tx *Tx, t *entity.TeamSettings) error {
 	if !t.Enabled() {
 		return nil
 	}
-	defaults, err := storage.ReadCollectionDefaults(tx.Batch, tx.App)
+	defaults, _, err := tables.CollectionDefaults.In(tx.App).Get(tx.Batch)
 	switch {
 	case err != nil:
 		return err
@@ -72,7 +73,7 @@ func authorizeTeam(tx *Tx, id entity.ID, needAdmin bool) (entity.AppModel, error
 	if err != nil {
 		return a, err
 	}
-	_, isTeam, err := storage.ReadTeam(tx.Batch, tx.App, id)
+	_, isTeam, err := tables.Teams.In(tx.App).Get(tx.Batch, id)
 	role := entity.TeamAdmin
 	if err == nil && tx.caller.subjectToRules {
 		role, err = storage.RoleIn(tx.Batch, tx.App, tx.caller.identity.User, id)
@@ -100,7 +101,7 @@ func checkNotTeam(tx *Tx, c *catalog.Collection, id entity.ID) error {
 	if !tx.caller.subjectToRules || c.Name != groups {
 		return nil
 	}
-	_, isTeam, err := storage.ReadTeam(tx.Unmetered, c.App, id)
+	_, isTeam, err := tables.Teams.In(c.App).Get(tx.Unmetered, id)
 	if err == nil && isTeam {
 		err = command.Reject(fault.Unauthorized, "users can manage a team only through /_teams and join it only by invitation")
 	}
@@ -134,7 +135,7 @@ func checkLeaving(tx *Tx, user entity.ID, targets []command.Ref) error {
 // checkOtherAdmin rejects a user's command if the given user is the only admin of a team. It allows
 // the command while teams are disabled, because the user then cannot appoint another admin.
 func checkOtherAdmin(tx *Tx, user, team entity.ID) error {
-	admins, _, err := storage.ReadTeam(tx.Batch, tx.App, team)
+	admins, _, err := tables.Teams.In(tx.App).Get(tx.Batch, team)
 	if err != nil || admins != 1 || !tx.caller.subjectToRules {
 		return err
 	}
@@ -156,16 +157,10 @@ type storedRole struct {
 
 // rolesOf returns the role records of a user.
 func rolesOf(tx *Tx, user entity.End) (roles []storedRole, err error) {
-	lower, upper := keys.ModelRange(tx.Partition, tx.App, keys.ModelRole, keys.AppendEnd(nil, user))
-	scanned := tx.Batch.Scan(lower, upper, func(key, value []byte) bool {
-		role := storedRole{key: bytes.Clone(key)}
-		err = entity.Decode(value, &role.TeamRole)
-		roles = append(roles, role)
-		return err == nil
+	table := tables.TeamRoles.In(tx.App).Of(user)
+	err = tables.Each(tx.Batch, table, func(team entity.End, role entity.TeamRole) {
+		roles = append(roles, storedRole{TeamRole: role, key: table.Key(tx.Partition, team)})
 	})
-	if err == nil {
-		err = scanned
-	}
 	return roles, err
 }
 
@@ -219,26 +214,26 @@ func removeTeamData(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 		return err
 	}
 	if c.Name == users {
-		tx.Batch.Delete(modelKey(tx, keys.ModelSent, e.ID[:]))
+		tables.SentInvitations.In(tx.App).Delete(tx.Batch, e.ID)
 		roles, err := rolesOfDeleted(tx, c, e)
 		for i := 0; i < len(roles) && err == nil; i++ {
 			err = removeRole(tx, roles[i].key, &roles[i].TeamRole)
 		}
 		return err
 	}
-	invitations, err := invitationsOf(tx, e.ID)
+	invitations, err := tables.Values(tx.Batch, tables.Invitations.In(tx.App).Of(e.ID))
 	for i := range invitations {
 		removeInvitation(tx, &invitations[i])
 	}
-	tx.Batch.Delete(modelKey(tx, keys.ModelTeam, e.ID[:]))
+	tables.Teams.In(tx.App).Delete(tx.Batch, e.ID)
 	return err
 }
 
 // dropRole removes the role that belongs to an edge, if the edge is a membership with a role.
 func dropRole(tx *Tx, e *edge) error {
-	var role entity.TeamRole
-	key := storage.RoleKey(tx.Partition, tx.App, e.source, e.target)
-	if found, err := storage.ReadModel(tx.Unmetered, key, &role); err != nil || !found {
+	roles := tables.TeamRoles.In(tx.App).Of(e.source)
+	role, found, err := roles.Get(tx.Unmetered, e.target)
+	if err != nil || !found {
 		return err
 	}
 	if verb, _, err := tx.Catalog.Verb(tx.App, entity.VerbGroups); err != nil || verb != e.verb {
@@ -246,10 +241,10 @@ func dropRole(tx *Tx, e *edge) error {
 	}
 	// The team may have been deleted, and another group may have been created with the same UUID.
 	if end, _, err := locate(tx, role.Team); err != nil || end != e.target {
-		tx.Batch.Delete(key)
+		roles.Delete(tx.Batch, e.target)
 		return err
 	}
-	return removeRole(tx, key, &role)
+	return removeRole(tx, roles.Key(tx.Partition, e.target), &role)
 }
 
 // removeRole deletes a role record and updates the team's number of admins.
@@ -257,7 +252,7 @@ func removeRole(tx *Tx, key []byte, role *entity.TeamRole) error {
 	if tx.Batch.Delete(key); role.Role != entity.TeamAdmin {
 		return nil
 	}
-	admins, isTeam, err := storage.ReadTeam(tx.Batch, tx.App, role.Team)
+	admins, isTeam, err := tables.Teams.In(tx.App).Get(tx.Batch, role.Team)
 	if isTeam && admins > 0 {
 		putTeam(tx, role.Team, admins-1)
 	}
@@ -267,14 +262,14 @@ func removeRole(tx *Tx, key []byte, role *entity.TeamRole) error {
 // touchTeams makes live queries read their lists of teams, members and invitations again.
 func touchTeams(tx *Tx) { touch(tx, groups) }
 
-func putTeam(tx *Tx, id entity.ID, admins uint64) {
+func putTeam(tx *Tx, id entity.ID, admins entity.Counter) {
 	touchTeams(tx)
-	tx.Put(modelKey(tx, keys.ModelTeam, id[:]), (*entity.Counter)(&admins))
+	tables.Teams.In(tx.App).Put(tx.Batch, id, admins)
 }
 
 // markTeam makes a group a team, unless it already is one.
 func markTeam(tx *Tx, id entity.ID) error {
-	if _, isTeam, err := storage.ReadTeam(tx.Batch, tx.App, id); err != nil || isTeam {
+	if _, isTeam, err := tables.Teams.In(tx.App).Get(tx.Batch, id); err != nil || isTeam {
 		return err
 	}
 	putTeam(tx, id, 0)
@@ -312,17 +307,17 @@ func setRole(tx *Tx, user *locatedEntity, team entity.ID, role string) error {
 	if err != nil {
 		return err
 	}
-	key := storage.RoleKey(tx.Partition, tx.App, user.end(), end)
-	if err := removeRole(tx, key, &entity.TeamRole{Team: team, Role: current}); err != nil {
+	roles := tables.TeamRoles.In(tx.App).Of(user.end())
+	if err := removeRole(tx, roles.Key(tx.Partition, end), &entity.TeamRole{Team: team, Role: current}); err != nil {
 		return err
 	}
 	if touchMemberships(tx, entity.VerbGroups); role != entity.TeamMember {
-		tx.Put(key, &entity.TeamRole{Team: team, Role: role})
+		roles.Put(tx.Batch, end, entity.TeamRole{Team: team, Role: role})
 	}
 	if role != entity.TeamAdmin {
 		return nil
 	}
-	admins, _, err := storage.ReadTeam(tx.Batch, tx.App, team)
+	admins, _, err := tables.Teams.In(tx.App).Get(tx.Batch, team)
 	putTeam(tx, team, admins+1)
 	return err
 }
@@ -487,7 +482,7 @@ func importTeam(tx *Tx, item *command.ModelItem) error {
 	if err != nil {
 		return err
 	}
-	if _, isTeam, err := storage.ReadTeam(tx.Batch, tx.App, item.Target); err != nil {
+	if _, isTeam, err := tables.Teams.In(tx.App).Get(tx.Batch, item.Target); err != nil {
 		return err
 	} else if !isTeam {
 		return errTeamNotFound()

@@ -32,7 +32,7 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 	// Only the email contains an invitation's token.
 	_, invites := op.First.(command.InviteToTeam)
 	for _, then := range op.Then {
-		_, changesRecords := then.(command.ChangeAuthRecords)
+		_, changesRecords := then.(command.ChangeRecords)
 		checks, writes := tx.validation.hooks.checks, tx.Batch.Writes()
 		_, err := tx.Apply(then)
 		f, hooked := command.RejectionCause(err), tx.validation.hooks.checks > checks

@@ -7,8 +7,8 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/functions"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -74,7 +74,7 @@ func queueTrigger(tx *Tx, c *catalog.Collection, former, next *entity.Entity) er
 	if call.Cause.Depth++; call.Cause.Depth > entity.MaxTriggerDepth {
 		call.State, call.LastError = entity.CallFailed, "triggers exceed the maximum depth of 8"
 	} else if tx.cascading {
-		q, err := storage.ReadCallQueue(tx.Unmetered, c.App)
+		q, _, err := tables.CallQueue.In(c.App).Get(tx.Unmetered)
 		if err != nil {
 			return err
 		}

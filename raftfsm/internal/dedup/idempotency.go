@@ -7,8 +7,8 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -59,8 +59,8 @@ type IdempotencyStore struct {
 	// are free. These charges are part of the replication protocol.
 	Meter *work.Meter
 
-	totals     map[entity.AppID]*total // per-application totals, computed on first use
-	key, value []byte                  // reusable buffers for encoding storage keys and values
+	totals map[entity.AppID]*total // per-application totals, computed on first use
+	value  []byte                  // reusable buffer for encoding responses
 }
 
 // NewIdempotencyStore returns a store that reads and writes a partition's idempotency records
@@ -102,8 +102,7 @@ func (a *IdempotencyStore) Find(app entity.AppID, request command.RequestID, key
 }
 
 func (a *IdempotencyStore) read(l shard, recordKey command.RequestID) (command.IdempotencyRecord, bool, error) {
-	a.key = keys.AppendResponse(a.key[:0], a.batch.Partition(), l.app, l.n, recordKey)
-	raw, ok, err := a.batch.Get(nil, a.key)
+	raw, ok, err := tables.Responses.In(l.app).Of(l.n).Get(a.batch, recordKey)
 	if err != nil || !ok {
 		return command.IdempotencyRecord{}, false, err
 	}
@@ -133,14 +132,11 @@ func (a *IdempotencyStore) Remember(recordKey RecordKey, stored *command.Idempot
 	stored.Number = head.Next
 	a.value = record.Append(a.value[:0], stored)
 	size := uint64(len(a.value))
-	a.key = keys.AppendResponse(a.key[:0], a.batch.Partition(), l.app, l.n, recordKey.id)
-	a.batch.Set(a.key, a.value)
+	tables.Responses.In(l.app).Of(l.n).Put(a.batch, recordKey.id, a.value)
 	if cap(a.value) > maxArena {
 		a.value = nil
 	}
-	a.key = keys.AppendResponseRef(a.key[:0], a.batch.Partition(), l.app, l.n, head.Next)
-	a.value = record.Append(a.value[:0], &entity.ResponseRef{Request: recordKey.id, Time: time, Bytes: size})
-	a.batch.Set(a.key, a.value)
+	tables.ResponseRefs.In(l.app).Of(l.n).Put(a.batch, head.Next, entity.ResponseRef{Request: recordKey.id, Time: time, Bytes: size})
 	head.Next++
 	head.Bytes += size
 	a.putHead(l, &head)
@@ -171,11 +167,10 @@ func (a *IdempotencyStore) total(app entity.AppID) (*total, error) {
 // eachShard calls f for each shard of an application. f must not modify the shards.
 func (a *IdempotencyStore) eachShard(app entity.AppID, f func(shard, entity.ResponseTable)) error {
 	var decodeErr error
-	lower, upper := keys.ResponseTableRange(a.batch.Partition(), app)
+	lower, upper := tables.ResponseShards.In(app).Range(a.batch.Partition())
 	err := a.batch.Scan(lower, upper, func(k, value []byte) bool {
-		n, _ := keys.DecodeResponseTable(k)
-		var head entity.ResponseTable
-		if head, decodeErr = entity.DecodeResponseTable(value); decodeErr == nil {
+		n, head, err := tables.Decode(tables.ResponseShards.In(app), k, value)
+		if decodeErr = err; err == nil {
 			f(shard{app, n}, head)
 		}
 		return decodeErr == nil
@@ -248,42 +243,27 @@ func (a *IdempotencyStore) Forget(app entity.AppID, before int64, most int) erro
 }
 
 func (a *IdempotencyStore) head(l shard) (entity.ResponseTable, error) {
-	a.key = keys.AppendResponseTable(a.key[:0], a.batch.Partition(), l.app, l.n)
-	raw, ok, err := a.batch.Get(a.value[:0], a.key)
-	if err != nil || !ok {
-		return entity.ResponseTable{}, err
-	}
-	a.value = raw
-	return entity.DecodeResponseTable(raw)
+	head, _, err := tables.ResponseShards.In(l.app).Get(a.batch, l.n)
+	return head, err
 }
 
 func (a *IdempotencyStore) putHead(l shard, head *entity.ResponseTable) {
-	a.key = keys.AppendResponseTable(a.key[:0], a.batch.Partition(), l.app, l.n)
-	a.value = record.Append(a.value[:0], head)
-	a.batch.Set(a.key, a.value)
+	tables.ResponseShards.In(l.app).Put(a.batch, l.n, *head)
 }
 
-// oldest returns a reference to the oldest record in a non-empty shard. It leaves the storage key
-// of that reference in a.key, where [IdempotencyStore.drop] expects it.
+// oldest returns a reference to the oldest record in a non-empty shard.
 func (a *IdempotencyStore) oldest(l shard, head *entity.ResponseTable) (entity.ResponseRef, error) {
-	a.key = keys.AppendResponseRef(a.key[:0], a.batch.Partition(), l.app, l.n, head.First)
-	raw, ok, err := a.batch.Get(a.value[:0], a.key)
-	if err != nil {
-		return entity.ResponseRef{}, err
+	expiry, ok, err := tables.ResponseRefs.In(l.app).Of(l.n).Get(a.batch, head.First)
+	if err == nil && !ok {
+		err = fault.New(fault.Corrupt, "idempotency record %d of application %d has no expiry entry", head.First, l.app)
 	}
-	if !ok {
-		return entity.ResponseRef{}, fault.New(fault.Corrupt, "idempotency record %d of application %d has no expiry entry", head.First, l.app)
-	}
-	a.value = raw
-	return entity.DecodeResponseRef(raw)
+	return expiry, err
 }
 
-// drop removes the oldest record of a shard. It must be called immediately after
-// [IdempotencyStore.oldest], with the reference that was returned.
+// drop removes the oldest record of a shard, given the result of [IdempotencyStore.oldest].
 func (a *IdempotencyStore) drop(l shard, head *entity.ResponseTable, expiry *entity.ResponseRef, all *total) {
-	a.batch.Delete(a.key)
-	a.key = keys.AppendResponse(a.key[:0], a.batch.Partition(), l.app, l.n, expiry.Request)
-	a.batch.Delete(a.key)
+	tables.ResponseRefs.In(l.app).Of(l.n).Delete(a.batch, head.First)
+	tables.Responses.In(l.app).Of(l.n).Delete(a.batch, expiry.Request)
 	head.First++
 	head.Bytes -= expiry.Bytes
 	all.records--

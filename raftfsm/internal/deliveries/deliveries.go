@@ -6,11 +6,11 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // deliveryUpdate holds a notification's delivery statistics while a command modifies its
@@ -29,7 +29,7 @@ func startDeliveryUpdate(tx *data.Tx, number entity.Seq, items int) (deliveryUpd
 	}
 	d := deliveryUpdate{number: number}
 	var err error
-	d.stats, err = storage.ReadDeliveries(tx.Batch, tx.App, number)
+	d.stats, _, err = tables.DeliveryStats.In(tx.App).Get(tx.Batch, number)
 	return d, err
 }
 
@@ -44,9 +44,7 @@ func putDelivery(tx *data.Tx, d *deliveryUpdate, device entity.Seq, old, now *en
 		tx.Batch.Delete(tx.Key)
 	}
 	*d.stats.Of(now.State)++
-	tx.Key = keys.AppendDelivery(tx.Key[:0], tx.Partition, tx.App, d.number, device)
-	tx.Value = entity.AppendDelivery(tx.Value[:0], now)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Deliveries.In(tx.App).Of(d.number).Put(tx.Batch, device, *now)
 	if now.State == entity.DeliveryOpen {
 		due.Notifier, due.At = now.Notifier, now.Due
 		tx.Key = keys.AppendDue(tx.Key[:0], tx.Partition, tx.App, due)
@@ -56,9 +54,7 @@ func putDelivery(tx *data.Tx, d *deliveryUpdate, device entity.Seq, old, now *en
 
 // writeDeliveryStats stores the delivery statistics and copies them into the notification entity.
 func writeDeliveryStats(tx *data.Tx, d *deliveryUpdate, rules *command.Rules, id entity.ID) error {
-	tx.Key = keys.AppendDeliveries(tx.Key[:0], tx.Partition, tx.App, d.number)
-	tx.Value = entity.AppendDeliveries(tx.Value[:0], &d.stats)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.DeliveryStats.In(tx.App).Put(tx.Batch, d.number, d.stats)
 	var b jsontext.Builder
 	b.Name("deviceProcessedCount").Uint(d.stats.Total())
 	b.Name("expectedCount").Uint(d.stats.Total())
@@ -89,7 +85,7 @@ func Queue(tx *data.Tx, op *command.QueueDeliveries) (txn.Result, error) {
 	now := max(tx.Time, 0)
 	fresh := false
 	for _, it := range op.Items {
-		_, known, err := storage.ReadDelivery(tx.Batch, tx.App, op.Number, it.Device)
+		_, known, err := tables.Deliveries.In(tx.App).Of(op.Number).Get(tx.Batch, it.Device)
 		if err != nil {
 			return txn.Result{}, err
 		}
@@ -114,7 +110,7 @@ func RecordResults(tx *data.Tx, op *command.RecordDeliveryResults) (txn.Result, 
 	var res txn.Result
 	done, err := tx.EachItem(len(op.Results), func(i int) error {
 		v := &op.Results[i]
-		old, ok, err := storage.ReadDelivery(tx.Batch, tx.App, op.Number, v.Device)
+		old, ok, err := tables.Deliveries.In(tx.App).Of(op.Number).Get(tx.Batch, v.Device)
 		if err != nil || !ok || old.State != entity.DeliveryOpen || old.Attempts != v.Attempts || d.stats.Of(v.State) == nil {
 			return err
 		}
@@ -151,6 +147,6 @@ func Clear(tx *data.Tx, op *command.ClearDeliveries) (txn.Result, error) {
 	if d.stats.Open > 0 {
 		return txn.Result{}, command.Reject(fault.Conflict, "notification still has %d pending deliveries", d.stats.Open)
 	}
-	tx.Batch.DeleteRange(keys.DeliveriesRange(tx.Partition, tx.App, op.Number))
+	tx.Batch.DeleteRange(tables.Deliveries.In(tx.App).Of(op.Number).Range(tx.Partition))
 	return txn.Result{}, nil
 }

@@ -5,10 +5,9 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -26,7 +25,7 @@ func AdmitCalls(tx *txn.Tx) error {
 	if tx.Calls.Admitted {
 		return nil
 	}
-	q, err := storage.ReadCallQueue(tx.Batch, tx.App)
+	q, _, err := tables.CallQueue.In(tx.App).Get(tx.Batch)
 	if err != nil {
 		return err
 	}
@@ -64,7 +63,7 @@ func Enqueue(tx *txn.Tx, calls []command.NewCall) error {
 		if err := AdmitCalls(tx); err != nil {
 			return err
 		}
-		if _, exists, err := storage.ReadCall(tx.Batch, tx.App, c.ID); err != nil {
+		if _, exists, err := tables.Calls.In(tx.App).Get(tx.Batch, c.ID); err != nil {
 			return err
 		} else if exists {
 			return command.Reject(fault.Conflict, "call %s already exists", c.ID)
@@ -95,7 +94,7 @@ func addCall(tx *txn.Tx, call *entity.Call) error {
 // never rejects the command.
 func PutCall(tx *txn.Tx, call *entity.Call) error {
 	defer func(charged work.Meter) { tx.Meter = charged }(tx.Meter)
-	q, err := storage.ReadCallQueue(tx.Batch, tx.App)
+	q, _, err := tables.CallQueue.In(tx.App).Get(tx.Batch)
 	if err != nil {
 		return err
 	}
@@ -109,9 +108,9 @@ func PutCall(tx *txn.Tx, call *entity.Call) error {
 		q.Bytes += call.Size()
 		err = wakeCalls(tx)
 	}
-	tx.Put(functionKey(tx, keys.FunctionCall, call.ID[:]...), call)
-	tx.Batch.Set(keys.CallOrder(tx.Partition, tx.App, call.State, call.Position()), nil)
-	tx.Put(functionKey(tx, keys.FunctionQueue), &q)
+	tables.Calls.In(tx.App).Put(tx.Batch, call.ID, *call)
+	tables.CallOrder.In(tx.App).Of(call.State).Put(tx.Batch, call.Position(), struct{}{})
+	tables.CallQueue.In(tx.App).Put(tx.Batch, q)
 	return err
 }
 
@@ -121,14 +120,14 @@ func evictFailed(tx *txn.Tx, q *entity.CallQueue) error {
 		return nil
 	}
 	var oldest entity.CallPosition
-	_, upper := keys.CallOrderRange(tx.Partition, tx.App, entity.CallFailed)
+	failed := tables.CallOrder.In(tx.App).Of(entity.CallFailed)
 	// Start after the last eviction, so that the scan does not visit its tombstones.
-	err := tx.Batch.Scan(keys.CallOrder(tx.Partition, tx.App, entity.CallFailed, entity.CallPosition{Order: q.Evicted + 1}), upper, func(key, _ []byte) bool {
-		_, oldest, _ = keys.DecodeCallOrder(key)
-		return false
+	err := tables.Scan(tx.Batch, failed, entity.CallPosition{Order: q.Evicted + 1}, func(at entity.CallPosition, _ struct{}) (bool, error) {
+		oldest = at
+		return false, nil
 	})
-	tx.Batch.Delete(keys.CallOrder(tx.Partition, tx.App, entity.CallFailed, oldest))
-	tx.Batch.Delete(functionKey(tx, keys.FunctionCall, oldest.ID[:]...))
+	failed.Delete(tx.Batch, oldest)
+	tables.Calls.In(tx.App).Delete(tx.Batch, oldest.ID)
 	q.Failed, q.Evicted = q.Failed-1, oldest.Order
 	return err
 }
@@ -137,7 +136,7 @@ func evictFailed(tx *txn.Tx, q *entity.CallQueue) error {
 func wakeCalls(tx *txn.Tx) error {
 	tx.Notify(entity.CallsChanged)
 	t := entity.Task{ID: entity.CallsTask(tx.App), Kind: entity.TaskCalls, App: tx.App, Priority: entity.Urgent}
-	stored, known, err := storage.ReadTask(tx.Batch, t.ID)
+	stored, known, err := tables.Tasks.Get(tx.Batch, t.ID)
 	if err != nil || known && stored.State == entity.TaskReady {
 		return err
 	}
@@ -151,7 +150,7 @@ func CheckCallsDone(tx *txn.Tx, app entity.AppID) error {
 	if err != nil {
 		return err
 	}
-	q, err := storage.ReadCallQueue(tx.Batch, app)
+	q, _, err := tables.CallQueue.In(app).Get(tx.Batch)
 	if err == nil && (d.Live || q.Calls > 0) {
 		err = command.Reject(fault.Conflict, "application still has a deployment or queued calls")
 	}
@@ -160,7 +159,7 @@ func CheckCallsDone(tx *txn.Tx, app entity.AppID) error {
 
 // readCall reads a call. It rejects the command if the call does not exist.
 func readCall(tx *txn.Tx, id entity.ID) (entity.Call, error) {
-	call, found, err := storage.ReadCall(tx.Batch, tx.App, id)
+	call, found, err := tables.Calls.In(tx.App).Get(tx.Batch, id)
 	if err == nil && !found {
 		err = command.Reject(fault.EntityNotFound, "call %s not found", id)
 	}
@@ -168,16 +167,16 @@ func readCall(tx *txn.Tx, id entity.ID) (entity.Call, error) {
 }
 
 func removeCall(tx *txn.Tx, call *entity.Call) error {
-	q, err := storage.ReadCallQueue(tx.Batch, tx.App)
+	q, _, err := tables.CallQueue.In(tx.App).Get(tx.Batch)
 	if call.State == entity.CallFailed {
 		q.Failed--
 	} else {
 		q.Calls--
 		q.Bytes -= call.Size()
 	}
-	tx.Batch.Delete(functionKey(tx, keys.FunctionCall, call.ID[:]...))
-	tx.Batch.Delete(keys.CallOrder(tx.Partition, tx.App, call.State, call.Position()))
-	tx.Put(functionKey(tx, keys.FunctionQueue), &q)
+	tables.Calls.In(tx.App).Delete(tx.Batch, call.ID)
+	tables.CallOrder.In(tx.App).Of(call.State).Delete(tx.Batch, call.Position())
+	tables.CallQueue.In(tx.App).Put(tx.Batch, q)
 	return err
 }
 
@@ -186,7 +185,7 @@ func EndCall(tx *txn.Tx, call *entity.Call, nextCron int64) error {
 	if err := removeCall(tx, call); err != nil || call.Cron == "" || call.State == entity.CallFailed {
 		return err
 	}
-	s, _, err := storage.ReadSchedule(tx.Batch, tx.App, call.Function)
+	s, _, err := tables.Schedules.In(tx.App).Get(tx.Batch, call.Function)
 	if err != nil {
 		return err
 	}
@@ -207,12 +206,12 @@ func queueCron(tx *txn.Tx, function, cron string, previous, due int64) error {
 		ID: entity.HashID([]byte("cron"), unique, []byte(function)), Kind: entity.CallFunction, State: entity.CallWaiting,
 		Function: function, Cron: cron, Created: tx.Time, Due: due,
 	}
-	if _, exists, err := storage.ReadCall(tx.Batch, tx.App, call.ID); err != nil {
+	if _, exists, err := tables.Calls.In(tx.App).Get(tx.Batch, call.ID); err != nil {
 		return err
 	} else if exists {
 		return command.Reject(fault.Conflict, "call %s already exists", call.ID)
 	}
-	tx.Put(functionKey(tx, keys.FunctionSchedule, []byte(function)...), &entity.Schedule{Call: call.ID, Time: due, Previous: previous})
+	tables.Schedules.In(tx.App).Put(tx.Batch, function, entity.Schedule{Call: call.ID, Time: due, Previous: previous})
 	return addCall(tx, &call)
 }
 

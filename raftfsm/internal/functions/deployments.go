@@ -11,17 +11,12 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
-
-func functionKey(tx *txn.Tx, typ byte, rest ...byte) []byte {
-	return keys.Function(tx.Partition, tx.App, typ, rest...)
-}
 
 // Deploy applies a [command.Deploy].
 func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
@@ -33,7 +28,7 @@ func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
 	if err := cmp.Or(err, tx.Afford(work.Of(len(manifest)+len(op.Code)+len(op.SourceMap), txn.PriceWriteByte))); err != nil {
 		return txn.Result{}, err
 	}
-	old, err := storage.ReadDeployment(tx.Batch, tx.App)
+	old, _, err := tables.Deployment.In(tx.App).Get(tx.Batch)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -42,15 +37,15 @@ func Deploy(tx *txn.Tx, op *command.Deploy) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	tx.ForgetDeployment()
-	tx.Put(functionKey(tx, keys.FunctionDeployment), &d)
+	tables.Deployment.In(tx.App).Put(tx.Batch, d)
 	if !d.Live {
 		manifest = nil
 	} else if err := wakeCalls(tx); err != nil {
 		return txn.Result{}, err
 	}
-	setOrDelete(tx, functionKey(tx, keys.FunctionManifest), manifest)
-	setOrDelete(tx, functionKey(tx, keys.FunctionCode), op.Code)
-	setOrDelete(tx, functionKey(tx, keys.FunctionSourceMap), op.SourceMap)
+	setOrDelete(tx, tables.Manifest.In(tx.App).Key(tx.Partition), manifest)
+	setOrDelete(tx, tables.Code.In(tx.App).Key(tx.Partition), op.Code)
+	setOrDelete(tx, tables.SourceMap.In(tx.App).Key(tx.Partition), op.SourceMap)
 	return txn.Result{Outcome: command.Outcome{Handled: int(d.Number)}}, nil
 }
 
@@ -106,7 +101,7 @@ func checkDeployment(op *command.Deploy, manifestSize int) (bindings []entity.Bi
 // deploySchedules removes the calls of obsolete cron schedules and queues the first call of each
 // new schedule.
 func deploySchedules(tx *txn.Tx, op *command.Deploy) error {
-	old, err := storage.ReadManifest(tx.Batch, tx.App)
+	old, _, err := tables.Manifest.In(tx.App).Get(tx.Batch)
 	if err != nil {
 		return err
 	}
@@ -116,7 +111,7 @@ func deploySchedules(tx *txn.Tx, op *command.Deploy) error {
 		if next := op.Manifest.Function(f.Name); f.Cron == "" || next != nil && next.Cron == f.Cron {
 			continue
 		}
-		s, _, err := storage.ReadSchedule(tx.Batch, tx.App, f.Name)
+		s, _, err := tables.Schedules.In(tx.App).Get(tx.Batch, f.Name)
 		if err != nil {
 			return err
 		}
@@ -128,7 +123,7 @@ func deploySchedules(tx *txn.Tx, op *command.Deploy) error {
 			return err
 		}
 		previous[f.Name] = s.Previous
-		tx.Batch.Delete(functionKey(tx, keys.FunctionSchedule, []byte(f.Name)...))
+		tables.Schedules.In(tx.App).Delete(tx.Batch, f.Name)
 	}
 	for i := range op.Manifest.Functions {
 		f := &op.Manifest.Functions[i]
@@ -154,7 +149,7 @@ func SetSecret(tx *txn.Tx, op *command.SetSecret) (txn.Result, error) {
 	if op.Name == "" || len(op.Name) > entity.MaxSecretName || strings.ContainsFunc(op.Name, isNotSecretNameRune) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "secret name %q must be 1 to %d letters, digits or underscores", command.Excerpt(op.Name), entity.MaxSecretName)
 	}
-	key := keys.Secret(tx.Partition, tx.App, op.Name)
+	key := tables.Secrets.In(tx.App).Key(tx.Partition, op.Name)
 	stored, exists, err := tx.Get(key)
 	switch {
 	case err != nil:
@@ -166,9 +161,8 @@ func SetSecret(tx *txn.Tx, op *command.SetSecret) (txn.Result, error) {
 	case !exists && len(op.Sealed) == 0:
 		return txn.Result{}, command.Reject(fault.EntityNotFound, "secret %s not found", op.Name)
 	case !exists:
-		n := 0
-		lower, upper := keys.SecretRange(tx.Partition, tx.App)
-		if err := tx.Batch.Scan(lower, upper, func(_, _ []byte) bool { n++; return true }); err != nil {
+		n, err := tables.Secrets.In(tx.App).Count(tx.Batch)
+		if err != nil {
 			return txn.Result{}, err
 		}
 		if n >= entity.MaxSecrets {

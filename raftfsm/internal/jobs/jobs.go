@@ -2,17 +2,15 @@
 package jobs
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/tasks"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Note applies a [command.NoteJob].
@@ -28,7 +26,7 @@ func RecordProgress(tx *txn.Tx, note *command.JobNote, res txn.Result, existing 
 	if note.Job.IsZero() {
 		return nil
 	}
-	f, ok, err := storage.ReadJobFile(tx.Batch, tx.App, note.Job, note.File)
+	f, ok, err := tables.JobFiles.In(tx.App).Of(note.Job).Get(tx.Batch, note.File)
 	if err != nil || !ok {
 		return err
 	}
@@ -40,9 +38,7 @@ func RecordProgress(tx *txn.Tx, note *command.JobNote, res txn.Result, existing 
 		if f.Failed < entity.MaxJobErrors {
 			e := errs[i]
 			e.Message = fault.Truncate(e.Message, entity.MaxJobText)
-			tx.Key = keys.AppendJobError(tx.Key[:0], tx.Partition, tx.App, note.Job, note.File, uint32(f.Failed))
-			tx.Value = entity.AppendJobError(tx.Value[:0], &e)
-			tx.Batch.Set(tx.Key, tx.Value)
+			tables.JobErrors.In(tx.App).Of(tables.JobFile{Job: note.Job, Number: note.File}).Put(tx.Batch, uint32(f.Failed), e)
 		}
 		f.Failed++
 	}
@@ -56,9 +52,7 @@ func RecordProgress(tx *txn.Tx, note *command.JobNote, res txn.Result, existing 
 }
 
 func putJobFile(tx *txn.Tx, job entity.ID, f *entity.JobFile) {
-	tx.Key = keys.AppendJobFile(tx.Key[:0], tx.Partition, tx.App, job, f.Number)
-	tx.Value = entity.AppendJobFile(tx.Value[:0], f)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.JobFiles.In(tx.App).Of(job).Put(tx.Batch, f.Number, *f)
 }
 
 // Put applies a [command.PutJob].
@@ -69,7 +63,7 @@ func Put(tx *txn.Tx, op *command.PutJob) (txn.Result, error) {
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return txn.Result{}, err
 	}
-	old, known, err := storage.ReadJob(tx.Batch, tx.App, op.Job.ID)
+	old, known, err := tables.Jobs.In(tx.App).Get(tx.Batch, op.Job.ID)
 	if err != nil || !known && op.DeriveState {
 		return txn.Result{}, err
 	}
@@ -81,7 +75,7 @@ func Put(tx *txn.Tx, op *command.PutJob) (txn.Result, error) {
 	}
 	jobs := uint64(0)
 	if !known {
-		if jobs, err = countJobs(tx); err != nil {
+		if jobs, _, err = tables.JobCount.In(tx.App).Get(tx.Batch); err != nil {
 			return txn.Result{}, err
 		}
 		if jobs >= entity.MaxAllJobs || jobs >= entity.MaxJobs && tx.App != entity.Management {
@@ -94,7 +88,7 @@ func Put(tx *txn.Tx, op *command.PutJob) (txn.Result, error) {
 		}
 	}
 	if !known {
-		setJobs(tx, jobs+1)
+		tables.JobCount.In(tx.App).Put(tx.Batch, jobs+1)
 	}
 	if err := putJobFiles(tx, op); err != nil {
 		return txn.Result{}, err
@@ -111,16 +105,14 @@ func Put(tx *txn.Tx, op *command.PutJob) (txn.Result, error) {
 		}
 		job.Modified = modified
 	}
-	tx.Key = keys.AppendJob(tx.Key[:0], tx.Partition, tx.App, job.ID)
-	tx.Value = entity.AppendJob(tx.Value[:0], &job)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Jobs.In(tx.App).Put(tx.Batch, job.ID, job)
 	return txn.Result{}, nil
 }
 
 func putJobFiles(tx *txn.Tx, op *command.PutJob) error {
 	for i := range op.Files {
 		f := op.Files[i]
-		was, known, err := storage.ReadJobFile(tx.Batch, tx.App, op.Job.ID, f.Number)
+		was, known, err := tables.JobFiles.In(tx.App).Of(op.Job.ID).Get(tx.Batch, f.Number)
 		if err != nil {
 			return err
 		}
@@ -136,7 +128,7 @@ func putJobFiles(tx *txn.Tx, op *command.PutJob) error {
 func withDerivedState(tx *txn.Tx, job entity.Job) (entity.Job, error) {
 	failed := 0
 	for n := range job.Files {
-		f, ok, err := storage.ReadJobFile(tx.Batch, tx.App, job.ID, n)
+		f, ok, err := tables.JobFiles.In(tx.App).Of(job.ID).Get(tx.Batch, n)
 		if err != nil {
 			return job, err
 		}
@@ -156,27 +148,6 @@ func withDerivedState(tx *txn.Tx, job entity.Job) (entity.Job, error) {
 	return job, nil
 }
 
-// countJobs returns the number of jobs in an application. The count is stored under the job key for
-// the zero ID.
-func countJobs(tx *txn.Tx) (uint64, error) {
-	tx.Key = keys.AppendJob(tx.Key[:0], tx.Partition, tx.App, entity.ID{})
-	raw, ok, err := tx.Get(tx.Key)
-	if err != nil || !ok {
-		return 0, err
-	}
-	n, size := binary.Uvarint(raw)
-	if size != len(raw) {
-		return 0, fault.New(fault.Corrupt, "malformed job count for application %d", tx.App)
-	}
-	return n, nil
-}
-
-func setJobs(tx *txn.Tx, n uint64) {
-	tx.Key = keys.AppendJob(tx.Key[:0], tx.Partition, tx.App, entity.ID{})
-	tx.Value = binary.AppendUvarint(tx.Value[:0], n)
-	tx.Batch.Set(tx.Key, tx.Value)
-}
-
 // Drop applies a [command.DropJobs].
 func Drop(tx *txn.Tx, op *command.DropJobs) (txn.Result, error) {
 	if err := txn.CheckIDCount(op.Jobs); err != nil {
@@ -184,19 +155,19 @@ func Drop(tx *txn.Tx, op *command.DropJobs) (txn.Result, error) {
 	}
 	done, err := tx.EachItem(len(op.Jobs), func(i int) error {
 		id := op.Jobs[i]
-		job, ok, err := storage.ReadJob(tx.Batch, tx.App, id)
+		job, ok, err := tables.Jobs.In(tx.App).Get(tx.Batch, id)
 		if err != nil || !ok || id.IsZero() || !job.State.IsTerminal() {
 			return err
 		}
-		jobs, err := countJobs(tx)
+		jobs, _, err := tables.JobCount.In(tx.App).Get(tx.Batch)
 		if err != nil {
 			return err
 		}
 		if _, err := blobs.Drop(tx, &command.DropBlob{Blob: id}); err != nil && command.RejectionCause(err) == nil { // Remove the job's file, if any.
 			return err
 		}
-		tx.Batch.DeleteRange(keys.JobRange(tx.Partition, tx.App, id))
-		setJobs(tx, max(jobs, 1)-1)
+		tx.Batch.DeleteRange(tables.JobFiles.In(tx.App).Of(id).Range(tx.Partition))
+		tables.JobCount.In(tx.App).Put(tx.Batch, max(jobs, 1)-1)
 		return nil
 	})
 	return txn.Result{Outcome: command.Outcome{Remaining: len(op.Jobs) - done}}, err

@@ -3,20 +3,18 @@
 package members
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // readMember reads a cluster member, including uncommitted changes in the current batch.
 func readMember(tx *txn.Tx, id entity.NodeID) (entity.Member, bool, error) {
-	member, ok, err := storage.ReadMember(tx.Batch, id)
+	member, ok, err := tables.Members.Get(tx.Batch, id)
 	if err != nil {
 		err = fmt.Errorf("read member %s: %w", id, err)
 	}
@@ -51,13 +49,12 @@ func Put(tx *txn.Tx, op *command.PutMember) (txn.Result, error) {
 // member that this node replaces, that member is marked as removed. Because claimNodeName writes to
 // the batch, Put must call it only after all other checks have passed.
 func claimNodeName(tx *txn.Tx, id, replaces entity.NodeID) error {
-	key := keys.AppendNode(nil, id.Name())
-	owner, ok, err := tx.Batch.Get(nil, key)
+	owner, ok, err := tables.NodeNames.Get(tx.Batch, id.Name())
 	if err != nil {
 		return fmt.Errorf("look up node name %s: %w", id.Name(), err)
 	}
-	if ok && string(owner) != string(id) {
-		other, ok, err := readMember(tx, entity.NodeID(owner))
+	if ok && owner != id {
+		other, ok, err := readMember(tx, owner)
 		if err != nil {
 			return err
 		}
@@ -72,14 +69,12 @@ func claimNodeName(tx *txn.Tx, id, replaces entity.NodeID) error {
 			writeMember(tx, &other)
 		}
 	}
-	tx.Batch.Set(key, []byte(id))
+	tables.NodeNames.Put(tx.Batch, id.Name(), id)
 	return nil
 }
 
 func writeMember(tx *txn.Tx, member *entity.Member) {
-	tx.Key = keys.AppendMember(tx.Key[:0], member.ID)
-	tx.Value = entity.AppendMember(tx.Value[:0], member)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Members.Put(tx.Batch, member.ID, *member)
 }
 
 // SetState applies a [command.SetMemberState].
@@ -111,7 +106,7 @@ func SetPlacements(tx *txn.Tx, op *command.SetPlacements) (txn.Result, error) {
 		if err := checkPlacement(p); err != nil {
 			return txn.Result{}, err
 		}
-		old, _, err := storage.ReadPlacement(tx.Batch, p.Partition)
+		old, _, err := tables.Placements.Get(tx.Batch, p.Partition)
 		if err != nil {
 			return txn.Result{}, fmt.Errorf("read placement of partition %d: %w", p.Partition, err)
 		}
@@ -128,9 +123,7 @@ func SetPlacements(tx *txn.Tx, op *command.SetPlacements) (txn.Result, error) {
 		}
 	}
 	for i := range op.Placements {
-		tx.Key = keys.AppendPlacement(tx.Key[:0], op.Placements[i].Partition)
-		tx.Value = entity.AppendPlacement(tx.Value[:0], &op.Placements[i])
-		tx.Batch.Set(tx.Key, tx.Value)
+		tables.Placements.Put(tx.Batch, op.Placements[i].Partition, op.Placements[i])
 	}
 	tx.TouchPrincipals()
 	return txn.Result{}, nil
@@ -162,7 +155,7 @@ func checkPlacement(p *entity.Placement) error {
 
 // SetProtocol applies a [command.SetProtocol].
 func SetProtocol(tx *txn.Tx, op *command.SetProtocol) (txn.Result, error) {
-	now, err := storage.ReadProtocol(tx.Batch)
+	now, _, err := tables.Protocol.Get(tx.Batch)
 	if err != nil {
 		return txn.Result{}, fmt.Errorf("read protocol version: %w", err)
 	}
@@ -172,9 +165,7 @@ func SetProtocol(tx *txn.Tx, op *command.SetProtocol) (txn.Result, error) {
 	if op.Version > entity.Protocol { // Halt, because later log entries may also require the newer protocol.
 		return txn.Result{}, entity.CheckProtocol(op.Version)
 	}
-	tx.Key = keys.AppendProtocol(tx.Key[:0])
-	tx.Value = binary.AppendUvarint(tx.Value[:0], uint64(op.Version))
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Protocol.Put(tx.Batch, op.Version)
 	tx.TouchPrincipals()
 	return txn.Result{}, nil
 }
@@ -184,9 +175,7 @@ func SetReplication(tx *txn.Tx, op *command.SetReplication) (txn.Result, error) 
 	if op.Replicas != 3 && op.Replicas != 5 {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "replicas must be 3 or 5 (got %d)", op.Replicas)
 	}
-	tx.Key = keys.AppendReplication(tx.Key[:0])
-	tx.Value = storage.AppendNumber(tx.Value[:0], op.Replicas)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Replication.Put(tx.Batch, op.Replicas)
 	return txn.Result{}, nil
 }
 
@@ -195,24 +184,21 @@ func InitCluster(tx *txn.Tx, op *command.InitCluster) (txn.Result, error) {
 	if op.Cluster.ID.IsZero() {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "missing cluster ID")
 	}
-	tx.Key = keys.AppendCluster(tx.Key[:0])
-	_, ok, err := tx.Get(tx.Key)
+	_, ok, err := tables.Cluster.Get(tx.Batch)
 	if err != nil {
 		return txn.Result{}, fmt.Errorf("read cluster record: %w", err)
 	}
 	if ok {
 		return txn.Result{}, nil
 	}
-	tx.Value = entity.AppendCluster(tx.Value[:0], &op.Cluster)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Cluster.Put(tx.Batch, op.Cluster)
 	tx.TouchPrincipals()
 	return txn.Result{}, nil
 }
 
 // ResumeCluster applies a [command.ResumeCluster].
 func ResumeCluster(tx *txn.Tx, _ *command.ResumeCluster) (txn.Result, error) {
-	tx.Key = keys.AppendPaused(tx.Key[:0])
-	tx.Batch.Delete(tx.Key)
+	tables.Paused.Delete(tx.Batch)
 	tx.Changed.Tasks = true // Wake the task runner, which has been skipping tasks.
 	return txn.Result{}, nil
 }

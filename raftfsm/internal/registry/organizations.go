@@ -9,11 +9,10 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/raftfsm/internal/sessions"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // SetMembership applies a [command.SetMembership].
@@ -25,18 +24,16 @@ func SetMembership(tx *data.Tx, op *command.SetMembership) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
-	tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, keys.LinkMember, op.Organization, op.Admin)
-	_, member, err := tx.Get(tx.Key)
+	member, err := tables.OrgAdmins.Of(op.Organization).Has(tx.Batch, op.Admin)
 	if err != nil {
 		return txn.Result{}, err
 	}
 	if member && !op.Member {
-		members := 0
-		lower, upper := keys.LinkRange(tx.Partition, entity.Management, keys.LinkMember, op.Organization)
-		if err := tx.Batch.Scan(lower, upper, func(_, _ []byte) bool { members++; return members < 2 }); err != nil {
+		members, err := links(tx, tables.OrgAdmins, op.Organization, 2)
+		if err != nil {
 			return txn.Result{}, err
 		}
-		if members < 2 {
+		if len(members) < 2 {
 			return txn.Result{}, command.Reject(fault.UnableToLeave, "Organizations must have at least one member.")
 		}
 	}
@@ -52,19 +49,19 @@ func SetMembership(tx *data.Tx, op *command.SetMembership) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	for _, invitee := range open {
-		unlink(tx, keys.LinkInvited, op.Organization, invitee)
-		unlink(tx, keys.LinkInvitedTo, invitee, op.Organization)
+		unlink(tx, tables.OrgInvitees, op.Organization, invitee)
+		unlink(tx, tables.InviteeOrgs, invitee, op.Organization)
 	}
 	res := txn.ResultOf(admins, admin)
 	if res.Created = member != op.Member; !res.Created {
 		return res, nil
 	}
 	if op.Member {
-		link(tx, keys.LinkMember, op.Organization, op.Admin)
-		link(tx, keys.LinkMemberOf, op.Admin, op.Organization)
+		link(tx, tables.OrgAdmins, op.Organization, op.Admin)
+		link(tx, tables.AdminOrgs, op.Admin, op.Organization)
 	} else {
-		unlink(tx, keys.LinkMember, op.Organization, op.Admin)
-		unlink(tx, keys.LinkMemberOf, op.Admin, op.Organization)
+		unlink(tx, tables.OrgAdmins, op.Organization, op.Admin)
+		unlink(tx, tables.AdminOrgs, op.Admin, op.Organization)
 	}
 	tx.TouchPrincipals()
 	return res, nil
@@ -73,8 +70,7 @@ func SetMembership(tx *data.Tx, op *command.SetMembership) (txn.Result, error) {
 // openInvitations returns the invitations in op.Invitations that are still open.
 func openInvitations(tx *data.Tx, op *command.SetMembership) (open []entity.ID, err error) {
 	for _, invitee := range op.Invitations {
-		tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, keys.LinkInvited, op.Organization, invitee)
-		if _, ok, err := tx.Get(tx.Key); err != nil {
+		if ok, err := tables.OrgInvitees.Of(op.Organization).Has(tx.Batch, invitee); err != nil {
 			return nil, err
 		} else if ok {
 			open = append(open, invitee)
@@ -91,25 +87,23 @@ func SetInvitation(tx *data.Tx, op *command.SetInvitation) (txn.Result, error) {
 	if op.Invitee.IsZero() {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "invitation has no recipient")
 	}
-	tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, keys.LinkInvited, op.Organization, op.Invitee)
-	_, open, err := tx.Get(tx.Key)
+	open, err := tables.OrgInvitees.Of(op.Organization).Has(tx.Batch, op.Invitee)
 	if err != nil || open == op.Open {
 		return txn.Result{}, err
 	}
 	if op.Open {
-		invited := 0
-		lower, upper := keys.LinkRange(tx.Partition, entity.Management, keys.LinkInvited, op.Organization)
-		if err := tx.Batch.Scan(lower, upper, func(_, _ []byte) bool { invited++; return true }); err != nil {
+		invited, err := tables.OrgInvitees.Of(op.Organization).Count(tx.Batch)
+		if err != nil {
 			return txn.Result{}, err
 		}
 		if invited >= command.MaxInvitations {
 			return txn.Result{}, command.Reject(fault.IllegalArgument, "organization has reached the limit of %d pending invitations; revoke one first", invited)
 		}
-		tx.Batch.Set(tx.Key, []byte(op.Label))
-		link(tx, keys.LinkInvitedTo, op.Invitee, op.Organization)
+		tables.OrgInvitees.Of(op.Organization).Put(tx.Batch, op.Invitee, op.Label)
+		link(tx, tables.InviteeOrgs, op.Invitee, op.Organization)
 	} else {
-		unlink(tx, keys.LinkInvited, op.Organization, op.Invitee)
-		unlink(tx, keys.LinkInvitedTo, op.Invitee, op.Organization)
+		unlink(tx, tables.OrgInvitees, op.Organization, op.Invitee)
+		unlink(tx, tables.InviteeOrgs, op.Invitee, op.Organization)
 	}
 	tx.TouchPrincipals()
 	return txn.Result{Outcome: command.Outcome{Created: true}}, nil
@@ -124,12 +118,11 @@ func RestoreApplication(tx *data.Tx, op *command.RestoreApplication) (txn.Result
 	if err := data.CheckCredentialKind(op.Secret.Kind); err != nil {
 		return txn.Result{}, err
 	}
-	tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, keys.LinkDeletedApp, op.Organization, op.Application)
-	_, linked, err := tx.Get(tx.Key)
+	linked, err := tables.OrgDeletedApps.Of(op.Organization).Has(tx.Batch, op.Application)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	purge, planned, err := storage.ReadTask(tx.Batch, op.Application)
+	purge, planned, err := tables.Tasks.Get(tx.Batch, op.Application)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -163,8 +156,8 @@ func RestoreApplication(tx *data.Tx, op *command.RestoreApplication) (txn.Result
 	if err := sessions.RemoveAPIKeys(tx.Tx, op.Application); err != nil {
 		return txn.Result{}, err
 	}
-	unlink(tx, keys.LinkDeletedApp, op.Organization, op.Application)
-	link(tx, keys.LinkApplication, op.Organization, op.Application)
+	unlink(tx, tables.OrgDeletedApps, op.Organization, op.Application)
+	link(tx, tables.OrgApps, op.Organization, op.Application)
 	tx.TouchPrincipals()
 	return res, tx.RemoveTask(op.Application)
 }
@@ -224,7 +217,7 @@ func RestoreOrganization(tx *data.Tx, op *command.RestoreOrganization) (txn.Resu
 	if err != nil {
 		return txn.Result{}, err
 	}
-	purge, planned, err := storage.ReadTask(tx.Batch, op.Organization)
+	purge, planned, err := tables.Tasks.Get(tx.Batch, op.Organization)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -254,12 +247,12 @@ func ForgetOrganization(tx *data.Tx, op *command.ForgetOrganization) (txn.Result
 	if err != nil || !o.deleted {
 		return txn.Result{}, err
 	}
-	for _, relation := range []byte{keys.LinkApplication, keys.LinkDeletedApp} {
+	for _, relation := range []tables.Links{tables.OrgApps, tables.OrgDeletedApps} {
 		if apps, err := links(tx, relation, o.ID, 1); err != nil || len(apps) > 0 {
 			return txn.Result{}, err
 		}
 	}
-	for _, relation := range [][2]byte{{keys.LinkInvited, keys.LinkInvitedTo}, {keys.LinkMember, keys.LinkMemberOf}} {
+	for _, relation := range [][2]tables.Links{{tables.OrgInvitees, tables.InviteeOrgs}, {tables.OrgAdmins, tables.AdminOrgs}} {
 		ids, err := links(tx, relation[0], o.ID, maxForgottenLinks)
 		if err != nil {
 			return txn.Result{}, err
@@ -284,12 +277,10 @@ func ForgetOrganization(tx *data.Tx, op *command.ForgetOrganization) (txn.Result
 }
 
 // links returns the targets of at most limit registry links with the given relation and source.
-func links(tx *data.Tx, relation byte, from entity.ID, limit int) (ids []entity.ID, err error) {
-	lower, upper := keys.LinkRange(tx.Partition, entity.Management, relation, from)
-	err = tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
-		_, _, to, _ := keys.DecodeLink(key)
+func links(tx *data.Tx, relation tables.Links, from entity.ID, limit int) (ids []entity.ID, err error) {
+	err = tables.Scan(tx.Batch, relation.Of(from), entity.ID{}, func(to entity.ID, _ string) (bool, error) {
 		ids = append(ids, to)
-		return len(ids) < limit
+		return len(ids) < limit, nil
 	})
 	return ids, err
 }

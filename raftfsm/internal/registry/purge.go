@@ -6,10 +6,10 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/data"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // PurgeApplication applies a [command.PurgeApplication].
@@ -19,9 +19,8 @@ func PurgeApplication(tx *data.Tx, _ *command.PurgeApplication) (txn.Result, err
 	}
 	tx.ForgetApplication()
 	tx.Batch.DeleteRange(keys.AppRange(tx.Partition, tx.App))
-	tx.Batch.DeleteRange(keys.AppJournalRange(tx.Partition, tx.App))
-	tx.Key = keys.AppendPurged(tx.Key[:0], tx.Partition, tx.App)
-	tx.Batch.Set(tx.Key, nil)
+	tx.Batch.DeleteRange(tables.Journals.Of(tx.App).Range(tx.Partition))
+	tables.Purged.Put(tx.Batch, tx.App, struct{}{})
 	tx.TouchPrincipals()
 	return txn.Result{}, nil
 }
@@ -33,7 +32,7 @@ func planPurge(tx *data.Tx, op *command.DeleteApplication, e *entity.Entity) (t 
 	if err != nil {
 		return t, err
 	}
-	stored, known, err := storage.ReadTask(tx.Batch, op.Application)
+	stored, known, err := tables.Tasks.Get(tx.Batch, op.Application)
 	if err != nil {
 		return t, err
 	}
@@ -70,9 +69,8 @@ func ForgetApplication(tx *data.Tx, op *command.ForgetApplication) (txn.Result, 
 	if err := data.RemoveAccessData(tx, c, e.ID); err != nil {
 		return txn.Result{}, err
 	}
-	unlink(tx, keys.LinkDeletedApp, application.Organization, e.ID)
-	tx.Key = keys.AppendRoute(tx.Key[:0], application.Number)
-	tx.Batch.Delete(tx.Key)
+	unlink(tx, tables.OrgDeletedApps, application.Organization, e.ID)
+	tables.Routes.Delete(tx.Batch, application.Number)
 	tx.TouchPrincipals()
 	return txn.Result{}, nil
 }

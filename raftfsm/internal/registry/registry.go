@@ -4,7 +4,6 @@ package registry
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"strings"
 
@@ -15,16 +14,15 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
-func link(tx *data.Tx, relation byte, from, to entity.ID) {
-	tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, relation, from, to)
-	tx.Batch.Set(tx.Key, nil)
+func link(tx *data.Tx, relation tables.Links, from, to entity.ID) {
+	relation.Of(from).Put(tx.Batch, to, "")
 }
 
-func unlink(tx *data.Tx, relation byte, from, to entity.ID) {
-	tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, relation, from, to)
-	tx.Batch.Delete(tx.Key)
+func unlink(tx *data.Tx, relation tables.Links, from, to entity.ID) {
+	relation.Of(from).Delete(tx.Batch, to)
 }
 
 // CreateOrganization applies a [command.CreateOrganization].
@@ -69,8 +67,8 @@ func CreateOrganization(tx *data.Tx, op *command.CreateOrganization) (txn.Result
 		}
 		res.Add(admins, existing)
 	}
-	link(tx, keys.LinkMember, op.Organization.ID, ownerID)
-	link(tx, keys.LinkMemberOf, ownerID, op.Organization.ID)
+	link(tx, tables.OrgAdmins, op.Organization.ID, ownerID)
+	link(tx, tables.AdminOrgs, ownerID, op.Organization.ID)
 	if op.Application != nil {
 		if err := writeApplication(tx, application, number, op.Organization.ID, op.Application, &res); err != nil {
 			return txn.Result{}, err
@@ -150,28 +148,22 @@ func writeApplication(tx *data.Tx, p data.PendingEntity, number entity.AppID, or
 		return err
 	}
 	id := a.ID
-	tx.Key = keys.AppendNextApp(tx.Key[:0])
-	tx.Value = binary.AppendUvarint(tx.Value[:0], uint64(number)+1)
-	tx.Batch.Set(tx.Key, tx.Value)
-	tx.Key = keys.AppendRoute(tx.Key[:0], number)
-	tx.Value = keys.AppendRouteValue(tx.Value[:0], a.Partition, id)
-	tx.Batch.Set(tx.Key, tx.Value)
-	link(tx, keys.LinkApplication, organization, id)
+	tables.NextApp.Put(tx.Batch, uint64(number)+1)
+	tables.Routes.Put(tx.Batch, number, tables.Route{Partition: a.Partition, ID: id})
+	link(tx, tables.OrgApps, organization, id)
 	return nil
 }
 
 // NextApp returns the number that the next application will receive.
 func NextApp(tx *data.Tx) (entity.AppID, error) {
-	tx.Key = keys.AppendNextApp(tx.Key[:0])
-	raw, ok, err := tx.Get(tx.Key)
+	v, ok, err := tables.NextApp.Get(tx.Batch)
 	if err != nil {
 		return 0, err
 	}
 	if !ok {
 		return entity.FirstApp, nil
 	}
-	v, n := binary.Uvarint(raw)
-	if n != len(raw) || v < uint64(entity.FirstApp) || v > 1<<32-1 {
+	if v < uint64(entity.FirstApp) || v > 1<<32-1 {
 		return 0, fault.New(fault.Corrupt, "malformed application counter")
 	}
 	return entity.AppID(v), nil
@@ -211,8 +203,7 @@ func appendQuoted(dst []byte, s string) []byte {
 
 // DeleteApplication applies a [command.DeleteApplication].
 func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, error) {
-	tx.Key = keys.AppendLink(tx.Key[:0], tx.Partition, entity.Management, keys.LinkApplication, op.Organization, op.Application)
-	_, linked, err := tx.Get(tx.Key)
+	linked, err := tables.OrgApps.Of(op.Organization).Has(tx.Batch, op.Application)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -249,8 +240,8 @@ func DeleteApplication(tx *data.Tx, op *command.DeleteApplication) (txn.Result, 
 	if err := data.WritePending(tx, p, &res); err != nil {
 		return txn.Result{}, err
 	}
-	unlink(tx, keys.LinkApplication, op.Organization, op.Application)
-	link(tx, keys.LinkDeletedApp, op.Organization, op.Application)
+	unlink(tx, tables.OrgApps, op.Organization, op.Application)
+	link(tx, tables.OrgDeletedApps, op.Organization, op.Application)
 	tx.TouchPrincipals()
 	if op.PurgeAt != 0 {
 		err = tx.PutTask(&purge)

@@ -12,7 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // Commands of released protocols also maintain session records and API keys. They look for those
@@ -48,7 +48,7 @@ func RecordUses(tx *txn.Tx, op *command.RecordUses) (txn.Result, error) {
 // sessionOf returns the record of a token's session, or a new record if none is stored.
 func sessionOf(tx *txn.Tx, hash [32]byte, t *entity.Token) (entity.Session, error) {
 	first := t.SessionStart(hash)
-	s, found, err := storage.ReadSession(tx.Batch, tx.App, t.Principal, entity.SessionID(first))
+	s, found, err := tables.Sessions.In(tx.App).Of(t.Principal).Get(tx.Batch, entity.SessionID(first))
 	if !found {
 		s = entity.Session{First: first, Created: t.Created, LastUsed: t.Created}
 	}
@@ -56,7 +56,7 @@ func sessionOf(tx *txn.Tx, hash [32]byte, t *entity.Token) (entity.Session, erro
 }
 
 func writeSession(tx *txn.Tx, account entity.ID, s *entity.Session) {
-	tx.Batch.Set(keys.Session(tx.Partition, tx.App, account, entity.SessionID(s.First)), record.Append(nil, s))
+	tables.Sessions.In(tx.App).Of(account).Put(tx.Batch, entity.SessionID(s.First), *s)
 }
 
 func recordSessionUse(tx *txn.Tx, use *command.Use) error {
@@ -82,20 +82,20 @@ func joinEpoch(tx *txn.Tx, hash [32]byte, t *entity.Token) error {
 	if !t.HasSession() || t.SessionStart(hash) != hash {
 		return nil
 	}
-	epoch, err := storage.ReadSessionEpoch(tx.Unmetered, tx.App, t.Principal)
+	epoch, _, err := tables.SessionEpochs.In(tx.App).Get(tx.Unmetered, t.Principal)
 	if err != nil || epoch == 0 {
 		return err
 	}
 	s, err := sessionOf(tx, hash, t)
 	if err == nil {
-		s.Epoch = epoch
+		s.Epoch = uint64(epoch)
 		writeSession(tx, t.Principal, &s)
 	}
 	return err
 }
 
 func revokeSession(tx *txn.Tx, op *command.RevokeSessions) error {
-	s, found, err := storage.ReadSession(tx.Batch, tx.App, op.Account, op.Session)
+	s, found, err := tables.Sessions.In(tx.App).Of(op.Account).Get(tx.Batch, op.Session)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func revokeOtherSessions(tx *txn.Tx, op *command.RevokeSessions) error {
 	if err := tx.RequireEntity(op.Account); err != nil {
 		return err
 	}
-	epoch, err := storage.ReadSessionEpoch(tx.Batch, tx.App, op.Account)
+	epoch, _, err := tables.SessionEpochs.In(tx.App).Get(tx.Batch, op.Account)
 	if err != nil {
 		return err
 	}
@@ -129,12 +129,12 @@ func revokeOtherSessions(tx *txn.Tx, op *command.RevokeSessions) error {
 			return err
 		}
 	}
-	lower, upper := keys.SessionRange(tx.Partition, tx.App, op.Account)
+	lower, upper := tables.Sessions.In(tx.App).Of(op.Account).Range(tx.Partition)
 	if err := removeRange(tx, lower, upper, maxRemovedSessions); err != nil {
 		return err
 	}
-	next := entity.SessionEpoch(epoch + 1)
-	tx.Batch.Set(keys.SessionEpoch(tx.Partition, tx.App, op.Account), record.Append(nil, &next))
+	next := epoch + 1
+	tables.SessionEpochs.In(tx.App).Put(tx.Batch, op.Account, next)
 	if keeps {
 		kept.Epoch = uint64(next)
 		writeSession(tx, op.Account, &kept)
@@ -146,7 +146,7 @@ func revokeOtherSessions(tx *txn.Tx, op *command.RevokeSessions) error {
 // removeSession deletes the record of the session that starts with the given token, if there is
 // one.
 func removeSession(tx *txn.Tx, app entity.AppID, account entity.ID, first [32]byte) error {
-	return removeIfStored(tx, keys.Session(tx.Partition, app, account, entity.SessionID(first)))
+	return removeIfStored(tx, tables.Sessions.In(app).Of(account).Key(tx.Partition, entity.SessionID(first)))
 }
 
 // RemoveSessionsAndKeys deletes the session records and API keys of a deleted entity.
@@ -158,10 +158,10 @@ func RemoveSessionsAndKeys(tx *txn.Tx, c *catalog.Collection, owner entity.ID) e
 	} else if c.Name != "users" {
 		return nil
 	}
-	if err := removeIfStored(tx, keys.SessionEpoch(tx.Partition, c.App, owner)); err != nil {
+	if err := removeIfStored(tx, tables.SessionEpochs.In(c.App).Key(tx.Partition, owner)); err != nil {
 		return err
 	}
-	lower, upper := keys.SessionRange(tx.Partition, c.App, owner)
+	lower, upper := tables.Sessions.In(c.App).Of(owner).Range(tx.Partition)
 	return removeRange(tx, lower, upper, maxRemovedSessions)
 }
 

@@ -5,10 +5,9 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -18,7 +17,7 @@ func PutToken(tx *txn.Tx, op *command.PutToken) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	if first := op.Token.First; first != [32]byte{} {
-		t, ok, err := storage.ReadToken(tx.Batch, tx.App, first)
+		t, ok, err := tables.Tokens.In(tx.App).Get(tx.Batch, first)
 		if err != nil {
 			return txn.Result{}, err
 		}
@@ -37,21 +36,19 @@ func PutToken(tx *txn.Tx, op *command.PutToken) (txn.Result, error) {
 }
 
 func writeToken(tx *txn.Tx, hash [32]byte, t *entity.Token) {
-	tx.Key = keys.AppendToken(tx.Key[:0], tx.Partition, tx.App, hash)
-	tx.Value = entity.AppendToken(tx.Value[:0], t)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Tokens.In(tx.App).Put(tx.Batch, hash, *t)
 }
 
 // TakeCode applies a [command.TakeCode].
 func TakeCode(tx *txn.Tx, op *command.TakeCode) (txn.Result, error) {
-	code, ok, err := storage.ReadToken(tx.Batch, tx.App, op.Code)
+	code, ok, err := tables.Tokens.In(tx.App).Get(tx.Batch, op.Code)
 	if err != nil || !ok || code.Purpose != entity.TokenCode {
 		return txn.Result{}, err
 	}
 	if code.First != [32]byte{} {
 		return RevokeToken(tx, &command.RevokeToken{Hash: code.First})
 	}
-	password, _, err := storage.ReadCredential(tx.Batch, tx.App, code.Principal, entity.CredentialPassword)
+	password, _, err := tables.Credentials.In(tx.App).Of(code.Principal).Get(tx.Batch, entity.CredentialPassword)
 	if err != nil || tx.Time >= code.Expires || code.Created <= password.RevokedBefore {
 		return txn.Result{}, err
 	}
@@ -67,14 +64,14 @@ func TakeCode(tx *txn.Tx, op *command.TakeCode) (txn.Result, error) {
 
 // RevokeToken applies a [command.RevokeToken].
 func RevokeToken(tx *txn.Tx, op *command.RevokeToken) (txn.Result, error) {
-	t, ok, err := storage.ReadToken(tx.Batch, tx.App, op.Hash)
+	t, ok, err := tables.Tokens.In(tx.App).Get(tx.Batch, op.Hash)
 	if err != nil || !ok {
 		return txn.Result{}, err
 	}
-	tx.Batch.Delete(keys.AppendToken(nil, tx.Partition, tx.App, op.Hash))
+	tables.Tokens.In(tx.App).Delete(tx.Batch, op.Hash)
 	// Deleting the session's first token revokes every token that was obtained by refreshing it.
 	if t.Purpose == entity.TokenAccess && t.First != [32]byte{} {
-		tx.Batch.Delete(keys.AppendToken(nil, tx.Partition, tx.App, t.First))
+		tables.Tokens.In(tx.App).Delete(tx.Batch, t.First)
 	}
 	tx.TouchPrincipals()
 	if !t.HasSession() {
@@ -85,7 +82,7 @@ func RevokeToken(tx *txn.Tx, op *command.RevokeToken) (txn.Result, error) {
 
 // TouchToken applies a [command.TouchToken].
 func TouchToken(tx *txn.Tx, op *command.TouchToken) (txn.Result, error) {
-	t, ok, err := storage.ReadToken(tx.Batch, tx.App, op.Hash)
+	t, ok, err := tables.Tokens.In(tx.App).Get(tx.Batch, op.Hash)
 	if err != nil || !ok {
 		return txn.Result{}, err
 	}
@@ -110,13 +107,12 @@ func ExpireTokens(tx *txn.Tx, op *command.ExpireTokens) (txn.Result, error) {
 		if ref.App == entity.NoApp {
 			continue
 		}
-		t, ok, err := storage.ReadToken(tx.Batch, ref.App, ref.Hash)
+		t, ok, err := tables.Tokens.In(ref.App).Get(tx.Batch, ref.Hash)
 		if err != nil {
 			return txn.Result{}, fmt.Errorf("read token of application %d: %w", ref.App, err)
 		}
 		if ok && t.Expires != 0 && t.Expires < op.Before {
-			tx.Key = keys.AppendToken(tx.Key[:0], tx.Partition, ref.App, ref.Hash)
-			tx.Batch.Delete(tx.Key)
+			tables.Tokens.In(ref.App).Delete(tx.Batch, ref.Hash)
 			if err := removeSession(tx, ref.App, t.Principal, ref.Hash); err != nil {
 				return txn.Result{}, err
 			}

@@ -7,15 +7,14 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // activeSite reads the application's site. It rejects the command if no release is active.
 func activeSite(tx *txn.Tx) (entity.Site, error) {
-	site, err := storage.ReadSite(tx.Batch, tx.App)
+	site, _, err := tables.Site.In(tx.App).Get(tx.Batch)
 	if err == nil && site.Active == 0 {
 		err = command.Reject(fault.EntityNotFound, "the application has no site")
 	}
@@ -24,13 +23,13 @@ func activeSite(tx *txn.Tx) (entity.Site, error) {
 
 // store writes a site and returns a result with the number of its active release.
 func store(tx *txn.Tx, site *entity.Site) txn.Result {
-	tx.Put(keys.Site(tx.Partition, tx.App), site)
+	tables.Site.In(tx.App).Put(tx.Batch, *site)
 	return txn.Result{Outcome: command.Outcome{Handled: int(site.Active)}} // #nosec G115 -- counts deployments
 }
 
 // Deploy applies a [command.DeploySite].
 func Deploy(tx *txn.Tx, op *command.DeploySite) (txn.Result, error) {
-	site, err := storage.ReadSite(tx.Batch, tx.App)
+	site, _, err := tables.Site.In(tx.App).Get(tx.Batch)
 	if err != nil {
 		return txn.Result{}, err
 	}
@@ -101,13 +100,11 @@ func ChangeHost(tx *txn.Tx, op *command.ChangeSiteHost) (txn.Result, error) {
 	if op.Name == "" || len(op.Name) > entity.MaxHostName || op.Change < command.ApproveHost || op.Change > command.ForgetHost {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "invalid change of host name %q", command.Excerpt(op.Name))
 	}
-	head, err := storage.ReadSiteHostsHead(tx.Batch)
+	head, _, err := tables.SiteHostsHead.Get(tx.Batch)
 	if err != nil {
 		return txn.Result{}, err
 	}
-	var host entity.SiteHost
-	key := keys.SiteHost(op.Name)
-	known, err := storage.ReadModel(tx.Batch, key, &host)
+	host, known, err := tables.SiteHosts.Get(tx.Batch, op.Name)
 	switch {
 	case err != nil:
 		return txn.Result{}, err
@@ -115,9 +112,9 @@ func ChangeHost(tx *txn.Tx, op *command.ChangeSiteHost) (txn.Result, error) {
 		return txn.Result{}, command.Reject(fault.EntityNotFound, "host name %s is not approved for any site", op.Name)
 	case op.Change == command.ForgetHost:
 		head.Count--
-		tx.Batch.Delete(key)
+		tables.SiteHosts.Delete(tx.Batch, op.Name)
 	case op.Change == command.RevokeHost:
-		tx.Put(key, &entity.SiteHost{Application: host.Application, Revoked: true, Modified: tx.Time})
+		tables.SiteHosts.Put(tx.Batch, op.Name, entity.SiteHost{Application: host.Application, Revoked: true, Modified: tx.Time})
 	case known && host.Application != op.Application:
 		return txn.Result{}, command.Reject(fault.Conflict, "host name %s belongs to application %s, whose scripts may remain in browsers; revoke and forget the name first", op.Name, host.Application)
 	case !known && head.Count >= entity.MaxSiteHosts:
@@ -129,10 +126,10 @@ func ChangeHost(tx *txn.Tx, op *command.ChangeSiteHost) (txn.Result, error) {
 		if !known {
 			head.Count++
 		}
-		tx.Put(key, &entity.SiteHost{Application: op.Application, Modified: tx.Time})
+		tables.SiteHosts.Put(tx.Batch, op.Name, entity.SiteHost{Application: op.Application, Modified: tx.Time})
 	}
 	head.Generation++
-	tx.Put(keys.SiteHostsHead(), &head)
+	tables.SiteHostsHead.Put(tx.Batch, head)
 	tx.TouchPrincipals()
 	return txn.Result{}, nil
 }

@@ -5,14 +5,14 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/functions"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // readTask reads a task. It rejects the command if the task does not exist.
 func readTask(tx *txn.Tx, id entity.ID) (entity.Task, error) {
-	t, ok, err := storage.ReadTask(tx.Batch, id)
+	t, ok, err := tables.Tasks.Get(tx.Batch, id)
 	if err == nil && !ok {
 		err = command.Reject(fault.EntityNotFound, "task %s not found", id)
 	}
@@ -40,7 +40,7 @@ func Put(tx *txn.Tx, op *command.PutTask) (txn.Result, error) {
 	if err := txn.CheckTask(&t); err != nil {
 		return txn.Result{}, err
 	}
-	_, known, err := storage.ReadTask(tx.Batch, t.ID)
+	_, known, err := tables.Tasks.Get(tx.Batch, t.ID)
 	if err != nil || known {
 		return txn.Result{}, err
 	}
@@ -130,7 +130,7 @@ func Cancel(tx *txn.Tx, op *command.CancelTask) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	if t.Kind == entity.TaskCalls { // Without its task, a queue would stop unnoticed.
-		purged, err := storage.IsPurged(tx.Batch, t.App)
+		purged, err := tables.Purged.Has(tx.Batch, t.App)
 		if err == nil && !purged {
 			err = functions.CheckCallsDone(tx, t.App)
 		}

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -217,6 +218,15 @@ func (b *Batch) Scan(lower, upper []byte, visit func(key, value []byte) bool) er
 		b.meter.Add(priceScannedKey + work.Of(len(key)+len(value), PriceReadByte))
 		return visit(key, value)
 	})
+}
+
+// While implements [tables.Scanner] with one [Batch.Scan].
+func (b *Batch) While(lower, upper []byte, visit func(key, value []byte) (bool, error)) (err error) {
+	scanErr := b.Scan(lower, upper, func(key, value []byte) (more bool) {
+		more, err = visit(key, value)
+		return more && err == nil
+	})
+	return cmp.Or(err, scanErr)
 }
 
 // WriteCost returns the cost of writing a key, or of deleting it if value is nil.

@@ -12,7 +12,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
-	"github.com/trellisdb/trellis/storage/record"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -116,11 +116,6 @@ func (tx *Tx) Peek(name string) (*catalog.Collection, error) {
 	return tx.Catalog.Read(tx.App, name)
 }
 
-// Put encodes a record and writes it.
-func (tx *Tx) Put(key []byte, value record.Record) {
-	tx.Batch.Set(key, record.Append(nil, value))
-}
-
 // maxDeployments is the maximum number of applications whose deployment header is cached.
 const maxDeployments = 4096
 
@@ -130,7 +125,7 @@ func (tx *Tx) Deployment(app entity.AppID) (*entity.Deployment, error) {
 	if d := tx.deployments[app]; d != nil {
 		return d, nil
 	}
-	d, err := storage.ReadDeployment(tx.Unmetered, app)
+	d, _, err := tables.Deployment.In(app).Get(tx.Unmetered)
 	if err != nil {
 		return nil, err
 	}
@@ -170,7 +165,7 @@ func (tx *Tx) CheckNotPurged(app entity.AppID) error {
 	}
 	// This read is not charged to the work budget. It happens only on a cache miss, and a command's
 	// cost must be the same on all replicas regardless of their caches.
-	purged, err := storage.IsPurged(tx.Unmetered, app)
+	purged, err := tables.Purged.Has(tx.Unmetered, app)
 	if err == nil && purged {
 		err = command.Reject(fault.NotFound, "application has been deleted")
 	}

@@ -2,16 +2,16 @@ package txn
 
 import (
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // RestartTask stores t as a task that is due now. Any step in progress of a task with the same ID
 // will be rejected.
 func (tx *Tx) RestartTask(t *entity.Task) error {
-	old, known, err := storage.ReadTask(tx.Batch, t.ID)
+	old, known, err := tables.Tasks.Get(tx.Batch, t.ID)
 	if err != nil {
 		return err
 	}
@@ -33,9 +33,7 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 	if err := tx.RemoveTask(t.ID); err != nil {
 		return err
 	}
-	tx.Key = keys.AppendTask(tx.Key[:0], tx.Partition, t.ID)
-	tx.Value = entity.AppendTask(tx.Value[:0], t)
-	tx.Batch.Set(tx.Key, tx.Value)
+	tables.Tasks.Put(tx.Batch, t.ID, *t)
 	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(t))
 	tx.Batch.Set(tx.Key, []byte(t.Kind))
 	tx.adjustTaskCount(t.App, 1)
@@ -44,14 +42,13 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 
 // RemoveTask removes a task if it exists.
 func (tx *Tx) RemoveTask(id entity.ID) error {
-	t, known, err := storage.ReadTask(tx.Batch, id)
+	t, known, err := tables.Tasks.Get(tx.Batch, id)
 	if err != nil || !known {
 		return err
 	}
 	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(&t))
 	tx.Batch.Delete(tx.Key)
-	tx.Key = keys.AppendTask(tx.Key[:0], tx.Partition, id)
-	tx.Batch.Delete(tx.Key)
+	tables.Tasks.Delete(tx.Batch, id)
 	tx.adjustTaskCount(t.App, -1)
 	return nil
 }

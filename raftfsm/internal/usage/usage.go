@@ -14,13 +14,13 @@ package usage
 
 import (
 	"cmp"
-	"encoding/binary"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // maxCached is the maximum number of applications whose usage record is cached.
@@ -40,7 +40,7 @@ type Ledger struct {
 	growth     int64
 	userGrowth map[entity.ID]int64
 
-	key, value []byte // reusable buffers
+	key []byte // reusable buffer
 }
 
 // New returns a ledger that reads from and writes to batch.
@@ -75,7 +75,7 @@ func (l *Ledger) record(app entity.AppID) *entity.Usage {
 	if known {
 		return u
 	}
-	stored, enabled, err := storage.ReadUsage(l.batch, app)
+	stored, enabled, err := tables.Usage.In(app).Get(l.batch)
 	if l.failed(err) {
 		return nil
 	}
@@ -90,9 +90,7 @@ func (l *Ledger) record(app entity.AppID) *entity.Usage {
 }
 
 func (l *Ledger) put(app entity.AppID, u *entity.Usage) {
-	l.key = keys.AppendUsage(l.key[:0], l.p, app)
-	l.value = entity.AppendUsage(l.value[:0], u)
-	l.batch.Set(l.key, l.value)
+	tables.Usage.In(app).Put(l.batch, *u)
 }
 
 // Get returns a copy of an application's usage record, and reports whether counting is enabled.
@@ -140,7 +138,7 @@ func (l *Ledger) Check(app entity.AppID) error {
 		if growth <= 0 {
 			continue
 		}
-		if used, err := storage.ReadUserUsage(l.batch, app, user); !l.failed(err) && used > u.UserQuota {
+		if used, _, err := tables.UserUsage.In(app).Get(l.batch, user); !l.failed(err) && used > u.UserQuota {
 			return command.Reject(fault.QuotaExceeded, "write exceeds the storage quota of %d bytes per user", u.UserQuota)
 		}
 	}
@@ -198,13 +196,11 @@ func (l *Ledger) ChangeEntity(c *EntityChange) {
 	switch {
 	case c.Old != nil:
 		if l.chargeCreator(c.App, u, c.End, delta, growth) && c.New == nil {
-			l.key = keys.AppendCreator(l.key[:0], l.p, c.App, c.End)
-			l.batch.Delete(l.key)
+			tables.Creators.In(c.App).Delete(l.batch, c.End)
 			u.Creators--
 		}
 	case u.UserQuota != 0 && !c.Creator.IsZero():
-		l.key = keys.AppendCreator(l.key[:0], l.p, c.App, c.End)
-		l.batch.Set(l.key, c.Creator[:])
+		tables.Creators.In(c.App).Put(l.batch, c.End, c.Creator)
 		u.Creators++
 		l.chargeUser(c.App, c.Creator, delta, growth)
 	}
@@ -216,40 +212,34 @@ func (l *Ledger) chargeCreator(app entity.AppID, u *entity.Usage, end entity.End
 	if u.Creators == 0 {
 		return false
 	}
-	l.key = keys.AppendCreator(l.key[:0], l.p, app, end)
-	raw, found, err := l.batch.Get(l.value[:0], l.key)
-	if found && len(raw) != len(entity.ID{}) {
-		err = fault.New(fault.Corrupt, "malformed creator at key %x", l.key)
-	}
+	creator, found, err := tables.Creators.In(app).Get(l.batch, end)
 	if l.failed(err) || !found {
 		return false
 	}
-	l.chargeUser(app, entity.ID(raw), delta, growth)
+	l.chargeUser(app, creator, delta, growth)
 	return true
 }
 
 // chargeUser adds delta to a user's usage, of which growth is subject to the quota.
 func (l *Ledger) chargeUser(app entity.AppID, user entity.ID, delta, growth int64) {
-	l.key = keys.AppendUserUsage(l.key[:0], l.p, app, user)
-	used, err := storage.ReadByteCount(l.batch, l.key)
+	used, _, err := tables.UserUsage.In(app).Get(l.batch, user)
 	if l.failed(err) {
 		return
 	}
-	l.putByteCount(used + delta)
+	l.putByteCount(tables.UserUsage.In(app), user, used+delta)
 	if l.userGrowth == nil {
 		l.userGrowth = map[entity.ID]int64{}
 	}
 	l.userGrowth[user] += growth
 }
 
-// putByteCount stores n under l.key, or deletes that key if n is 0.
-func (l *Ledger) putByteCount(n int64) {
+// putByteCount stores a number of bytes, or deletes it if it is 0.
+func (l *Ledger) putByteCount(t tables.Table[entity.ID, int64], id entity.ID, n int64) {
 	if n == 0 {
-		l.batch.Delete(l.key)
-		return
+		t.Delete(l.batch, id)
+	} else {
+		t.Put(l.batch, id, n)
 	}
-	l.value = binary.AppendVarint(l.value[:0], n)
-	l.batch.Set(l.key, l.value)
 }
 
 // ChangeConnection reports that the connection with the given [keys.AppendConnected] key has been
@@ -272,7 +262,7 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 	if u == nil {
 		return
 	}
-	old, existed, err := storage.ReadBlob(l.batch, app, id)
+	old, existed, err := tables.Blobs.In(app).Get(l.batch, id)
 	if l.failed(err) {
 		return
 	}
@@ -280,19 +270,18 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 		next = &entity.Blob{}
 	}
 	var delta int64
-	l.key = keys.AppendReservation(l.key[:0], l.p, app, id)
+	reservations := tables.Reservations.In(app)
 	switch {
 	case !existed && next.State == entity.BlobOpen && next.Size > 0:
 		delta = next.Usage()
-		l.putByteCount(delta)
+		l.putByteCount(reservations, id, delta)
 	case old.State == entity.BlobOpen && next.State != entity.BlobOpen:
-		if reserved, err := storage.ReadByteCount(l.batch, l.key); !l.failed(err) && reserved != 0 {
+		if reserved, _, err := reservations.Get(l.batch, id); !l.failed(err) && reserved != 0 {
 			delta = -reserved
-			l.putByteCount(0)
+			l.putByteCount(reservations, id, 0)
 		}
 	}
-	l.key = keys.AppendBlob(l.key[:0], l.p, app, id)
-	counted := IsCounted(u, l.key)
+	counted := IsCounted(u, tables.Blobs.In(app).Key(l.p, id))
 	for _, version := range [...]struct {
 		blob *entity.Blob
 		size int64

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -24,7 +25,7 @@ func (e *exporter) data(c entity.CollectionID, owner *entity.Entity) (err error)
 	if owner.Blob != e.at.Blob {
 		e.at.Blob, e.at.Chunk = owner.Blob, 0
 	}
-	b, found, err := storage.ReadBlob(e.view, e.App, owner.Blob)
+	b, found, err := tables.Blobs.In(e.App).Get(e.view, owner.Blob)
 	if err == nil && (!found || b.State != entity.BlobAttached) {
 		err = fault.New(fault.Corrupt, "entity %s in partition %d refers to missing blob %s", owner.ID, e.view.Partition(), owner.Blob)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -135,7 +136,7 @@ func (e *exporter) application() error {
 		}
 	}
 	if !e.at.Started && e.Only == "" {
-		defaults, err := storage.ReadCollectionDefaults(e.view, e.App)
+		defaults, _, err := tables.CollectionDefaults.In(e.App).Get(e.view)
 		if err != nil {
 			return err
 		}
@@ -324,11 +325,12 @@ func (e *exporter) entity(c *storage.Collection, it, grants *storage.Iterator) e
 
 // permissions returns the permissions granted directly to owner.
 func (e *exporter) permissions(it *storage.Iterator, owner entity.ID) (list []string, err error) {
-	it.SetBounds(keys.GrantRange(e.view.Partition(), e.App, owner))
+	grants := tables.Grants.In(e.App).Of(owner)
+	it.SetBounds(grants.Range(e.view.Partition()))
 	for ok := it.First(); ok; ok = it.Next() {
-		_, text, ok := keys.DecodeGrant(it.Key())
-		if !ok {
-			return nil, e.corrupt("permission", it.Key())
+		text, _, err := tables.Decode(grants, it.Key(), nil)
+		if err != nil {
+			return nil, err
 		}
 		list = append(list, text)
 	}
@@ -346,7 +348,7 @@ func (e *exporter) credentials(owner entity.ID) ([]transfer.Credential, error) {
 		if kind.name == transfer.Password && !e.Credentials {
 			continue
 		}
-		c, _, err := storage.ReadCredential(e.view, e.App, owner, kind.stored)
+		c, _, err := tables.Credentials.In(e.App).Of(owner).Get(e.view, kind.stored)
 		if err != nil {
 			return nil, err
 		}
@@ -356,7 +358,7 @@ func (e *exporter) credentials(owner entity.ID) ([]transfer.Credential, error) {
 	}
 	// Markers are always exported, because an imported user would have more rights without them.
 	for _, marker := range [][2]string{{transfer.MarkerAnonymous, entity.AnonymousRecord(owner)}, {transfer.MarkerManualLinks, entity.ManualLinksRecord(owner)}} {
-		if _, found, err := storage.ReadAuthRecord(e.view, e.App, marker[1]); err != nil {
+		if _, found, err := tables.Records.In(e.App).Get(e.view, marker[1]); err != nil {
 			return nil, err
 		} else if found {
 			list = append(list, transfer.Credential{Kind: transfer.Marker, Value: marker[0]})

@@ -6,7 +6,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -18,7 +18,7 @@ func needsModel(s *entity.Settings) bool {
 
 // usesModel reports whether the export of an application needs [transfer.Version].
 func usesModel(v *storage.View, app entity.AppID) (bool, error) {
-	a, err := storage.ReadAppModel(v, app)
+	a, _, err := tables.AppModel.In(app).Get(v)
 	if err != nil || a.Revision == 0 {
 		return false, err
 	}
@@ -36,7 +36,7 @@ func usesModel(v *storage.View, app entity.AppID) (bool, error) {
 
 // addAppModel adds the application's data modeling settings to its line.
 func (e *exporter) addAppModel(line *transfer.Application) error {
-	a, err := storage.ReadAppModel(e.view, e.App)
+	a, _, err := tables.AppModel.In(e.App).Get(e.view)
 	if a.NoAutoCreate {
 		line.AutoCreate = new(bool)
 	}
@@ -46,31 +46,32 @@ func (e *exporter) addAppModel(line *transfer.Application) error {
 	return err
 }
 
-// eachModelRecord calls write for each record of the given type that has not been written yet.
-func (e *exporter) eachModelRecord(typ byte, write func(parts, value []byte) error) error {
-	lower, upper := keys.ModelRange(e.view.Partition(), e.App, typ)
+// eachRecord calls write for each record of a table that has not been written yet.
+func (e *exporter) eachRecord(table tables.Span, write func(key, value []byte) error) error {
+	lower, upper := table.Range(e.view.Partition())
 	return e.scan(e.resumeKey(lower), upper, func(key, value []byte) error {
-		_, parts, ok := keys.DecodeModel(key)
-		if !ok {
-			return e.corrupt("data modeling record", key)
-		}
 		if err := e.checkLimits(); err != nil {
 			return err
 		}
 		e.at.Key = bytes.Clone(key)
-		return write(parts, value)
+		return write(key, value)
 	})
 }
 
 func (e *exporter) teams() error {
-	return e.eachModelRecord(keys.ModelTeam, func(parts, _ []byte) error {
+	teams := tables.Teams.In(e.App)
+	return e.eachRecord(teams.Span, func(key, value []byte) error {
+		id, _, err := tables.Decode(teams, key, value)
+		if err != nil {
+			return err
+		}
 		if e.Only != "" {
-			team, found, err := storage.LocateID(e.view, e.App, entity.ID(parts))
+			team, found, err := storage.LocateID(e.view, e.App, id)
 			if err != nil || !found || team.Collection != e.onlyID {
 				return err
 			}
 		}
-		e.w.Model(transfer.Model{Kind: "team", UUID: entity.ID(parts).String()})
+		e.w.Model(transfer.Model{Kind: "team", UUID: id.String()})
 		return nil
 	})
 }
@@ -78,14 +79,11 @@ func (e *exporter) teams() error {
 // roles writes the team roles. It skips the roles in deleted teams, which a task is removing.
 func (e *exporter) roles() error {
 	ids := e.entityIDs()
-	return e.eachModelRecord(keys.ModelRole, func(parts, value []byte) error {
-		var role entity.TeamRole
-		if err := entity.Decode(value, &role); err != nil {
+	roles := tables.TeamRoles.In(e.App)
+	return e.eachRecord(roles.Span, func(key, value []byte) error {
+		userEnd, teamEnd, role, err := tables.DecodeGrouped(roles, key, value)
+		if err != nil || e.omits(userEnd, teamEnd) {
 			return err
-		}
-		userEnd, teamEnd := keys.DecodeRoleParts(parts)
-		if e.omits(userEnd, teamEnd) {
-			return nil
 		}
 		if _, exists, err := ids.of(teamEnd); err != nil || !exists {
 			return err
@@ -104,9 +102,13 @@ func (e *exporter) sequences() error {
 	var loaded entity.CollectionID
 	var name string
 	var settings entity.Settings
-	return e.eachModelRecord(keys.ModelSequence, func(parts, value []byte) (err error) {
-		col, number, per := keys.DecodeConstraintPart(parts)
-		if col != loaded {
+	counters := tables.Sequences.In(e.App)
+	return e.eachRecord(counters.Span, func(key, value []byte) error {
+		constraint, per, last, err := tables.DecodeGrouped(counters, key, value)
+		if err != nil {
+			return err
+		}
+		if col := constraint.Collection; col != loaded {
 			if name, _, err = storage.CollectionName(e.view, e.App, col); err != nil {
 				return err
 			}
@@ -115,25 +117,27 @@ func (e *exporter) sequences() error {
 			}
 			loaded = col
 		}
-		sequence := settings.Plan.Constraint(number)
+		sequence := settings.Plan.Constraint(constraint.Number)
 		if sequence == nil || settings.Dropping || e.Only != "" && e.Only != name {
 			return nil
 		}
-		line := transfer.Model{Kind: "sequence", Collection: name, Name: sequence.Properties[0]}
-		if id := entity.ID(per); !id.IsZero() {
-			line.UUID = id.String()
+		line := transfer.Model{Kind: "sequence", Collection: name, Name: sequence.Properties[0], Value: uint64(last)}
+		if !per.IsZero() {
+			line.UUID = per.String()
 		}
-		if err = entity.Decode(value, (*entity.Counter)(&line.Value)); err == nil {
-			e.w.Model(line)
-		}
-		return err
+		e.w.Model(line)
+		return nil
 	})
 }
 
 // cascades writes the cascade queue, so that an import deletes or clears the remaining dependents.
 func (e *exporter) cascades() error {
-	return e.eachModelRecord(keys.ModelCascade, func(parts, _ []byte) error {
-		col, id := keys.DecodeCascadeParts(parts)
+	queue := tables.Cascades.In(e.App)
+	return e.eachRecord(queue.Span, func(key, value []byte) error {
+		col, id, _, err := tables.DecodeGrouped(queue, key, value)
+		if err != nil {
+			return err
+		}
 		if s, err := storage.ReadSettings(e.view, e.App, col); err != nil || len(s.Referrers) == 0 {
 			return err
 		}
