@@ -348,7 +348,7 @@ func TestCallQueueModel(t *testing.T) {
 		f.mustVerify()
 	}
 	f.checkReplica()
-	f.wantProblem("function record", func(b *storage.Batch) {
+	f.wantProblem("queue entry does not match call", func(b *storage.Batch) {
 		tables.Calls.In(16).Delete(b, f.calls()[0].ID)
 	})
 }
