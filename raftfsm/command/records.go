@@ -5,10 +5,10 @@ import (
 	"github.com/trellisdb/trellis/storage/record"
 )
 
-// MaxRecordChanges is the maximum number of sign-in records that one operation can name.
+// MaxRecordChanges is the maximum number of named records that one operation can name.
 const MaxRecordChanges = 256
 
-// ChangeRecords changes sign-in records atomically, with compare-and-swap.
+// ChangeRecords changes named records atomically, with compare-and-swap.
 //
 // It is rejected with Conflict if a record does not have the expected revision, with
 // ServiceResourceNotFound if an owner does not exist, and with IllegalArgument if a record is
@@ -20,7 +20,7 @@ type ChangeRecords struct {
 	Invalidate bool
 }
 
-// RecordChange is the change of one sign-in record.
+// RecordChange is the change of one named record.
 type RecordChange struct {
 	Name   string
 	Expect entity.ID           // current revision; zero if the record must be absent or expired
@@ -49,7 +49,7 @@ func (o ChangeRecords) fields(c *codec) Op {
 	return o
 }
 
-// ExpireRecords deletes each named sign-in record that had expired at the time Before,
+// ExpireRecords deletes each listed record that had expired at the time Before,
 // in Unix milliseconds.
 type ExpireRecords struct {
 	Before int64

@@ -5,10 +5,12 @@ import (
 	"encoding/hex"
 )
 
-// Prefixes of the names of sign-in records.
+// Prefixes of the names of the sign-in records that packages below the API also read.
 const (
-	LinkRecordPrefix      = "link/"
-	AnonymousRecordPrefix = "anonymous/"
+	LinkRecordPrefix         = "link/"
+	AnonymousRecordPrefix    = "anonymous/"
+	ManualLinksRecordPrefix  = "manual-links/"
+	SecondFactorRecordPrefix = "mfa/"
 )
 
 // MaxLinks is the maximum number of external identities that one user can have.
@@ -34,15 +36,18 @@ type IdentityLink struct {
 	Created  int64  `json:"created,omitempty"`  // in Unix milliseconds
 }
 
-// Name returns the name of the link's sign-in record, which depends only on the identity.
-func (l *IdentityLink) Name() string {
+// Key returns the key of the link's sign-in record, which depends only on the identity.
+func (l *IdentityLink) Key() string {
 	sum := sha256.Sum256([]byte(l.Identity))
-	return LinkRecordPrefix + hex.EncodeToString(sum[:])
+	return hex.EncodeToString(sum[:])
 }
+
+// Name returns the name of the link's sign-in record.
+func (l *IdentityLink) Name() string { return LinkRecordPrefix + l.Key() }
 
 // ManualLinksRecord returns the name of the sign-in record that exists if providers must not be
 // linked to a user automatically, for example because the user has unlinked one.
-func ManualLinksRecord(user ID) string { return "manual-links/" + user.String() }
+func ManualLinksRecord(user ID) string { return ManualLinksRecordPrefix + user.String() }
 
 // AnonymousRecord returns the name of the sign-in record that exists while a user is anonymous.
 func AnonymousRecord(user ID) string { return AnonymousRecordPrefix + user.String() }

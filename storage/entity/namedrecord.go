@@ -2,7 +2,7 @@ package entity
 
 import "github.com/trellisdb/trellis/storage/record"
 
-// Limits on sign-in records.
+// Limits on named records.
 const (
 	MaxRecordName   = 255     // maximum length of a name, in bytes
 	MaxRecordSize   = 8 << 10 // maximum combined size of Value and Sealed, in bytes
@@ -13,11 +13,11 @@ const (
 // is stored under this kind.
 const RecordSealKind byte = 'h'
 
-// NamedRecord is a sign-in record: a small piece of authentication state, such as a second factor or
-// a used challenge, stored under a name that is unique within its application.
+// NamedRecord is a small piece of a feature's state, such as a second factor or a certificate,
+// that is stored under a name that is unique within its application.
 type NamedRecord struct {
-	// Owner is the account or organization with which the record is deleted. It is zero for an
-	// ownerless record, which must expire.
+	// Owner is the entity with which the record is deleted. It is zero for an ownerless record, which
+	// must expire.
 	Owner    ID
 	Revision ID     // changes with every write; never zero in a stored record
 	Expires  int64  // time from which the record counts as absent, in Unix milliseconds; 0 means never
@@ -38,4 +38,4 @@ func (r *NamedRecord) Expired(now int64) bool { return r.Expires != 0 && now >= 
 
 // SecondFactorRecord returns the name of the sign-in record that exists while an account has a
 // second factor.
-func SecondFactorRecord(account ID) string { return "mfa/" + account.String() }
+func SecondFactorRecord(account ID) string { return SecondFactorRecordPrefix + account.String() }

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -163,7 +164,7 @@ func serveConfirm(c *Call) (*wire.Response, error) {
 
 func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (resp *wire.Response, err error) {
 	l.subject, l.view = pages.User, realmOf(c.app()).pages+l.view
-	err = retryOnConflict(func() (err error) {
+	err = records.Retry(func() (err error) {
 		resp, err = c.followLinkOnce(l, purpose)
 		return err
 	})

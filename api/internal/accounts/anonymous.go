@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
@@ -29,8 +30,6 @@ const (
 const (
 	day             = 24 * time.Hour
 	anonymousPrefix = "anonymous-" // followed by the UUID in the generated username
-	// anonymousCountRecord names the sign-in record that holds an application's anonymousCount.
-	anonymousCountRecord = "anonymous-count"
 )
 
 // anonymousCount is an upper bound on the number of anonymous users. Creations increment both
@@ -90,7 +89,7 @@ func (c *Call) anonymousGrant(ttl string) (*wire.Response, error) {
 			return fault.Wrap(err, fault.TooManyRequests, "too many anonymous users were created from this address; retry later")
 		}
 		c.anonymousLimit.Count(ctx)
-		return retryOnConflict(func() (err error) {
+		return records.Retry(func() (err error) {
 			a, err = c.createAnonymous(int64(cmp.Or(settings.MaxAnonymousUsers, defaultMaxAnonymousUsers)))
 			return err
 		})
@@ -104,14 +103,16 @@ func (c *Call) anonymousGrant(ttl string) (*wire.Response, error) {
 
 func (c *Call) createAnonymous(limit int64) (*directory.Account, error) {
 	ctx, app := c.Req.Context(), c.app()
-	r, count, err := c.readAnonymousCount(ctx, app)
+	count, err := c.readAnonymousCount(ctx, app)
 	if err != nil {
 		return nil, err
 	}
-	if count.Live >= limit {
+	if count.Value.Live >= limit {
 		return nil, fault.New(fault.TooManyRequests, "application has reached its limit of %d anonymous users", limit)
 	}
-	counted, err := r.put(nil, anonymousCount{count.Live + 1, count.Created + 1})
+	count.Value.Live++
+	count.Value.Created++
+	counted, err := count.Put()
 	if err != nil {
 		return nil, err
 	}
@@ -120,13 +121,12 @@ func (c *Call) createAnonymous(limit int64) (*directory.Account, error) {
 	fields.Set("activated", true)
 	item := fields.Entity()
 	item.ID = id
-	marker := authRecord{name: entity.AnonymousRecord(id)}
-	marked, err := marker.put(&directory.Account{ID: id}, anonymousMarker{c.Now()})
+	marked, err := putOwned(anonymousMarkers.Absent(id.String()), &directory.Account{ID: id}, anonymousMarker{c.Now()})
 	if err != nil {
 		return nil, err
 	}
 	create := command.CreateEntities{Rules: users.rules, Items: []command.NewEntity{item}}
-	return c.store(ctx, app, command.Together{First: create, Then: []command.Op{changeRecords(counted, marked)}})
+	return c.store(ctx, app, command.Together{First: create, Then: []command.Op{records.Change(counted, marked)}})
 }
 
 // checkGuestMay returns an error unless guests can use one of the operations on a path. An upgrade
@@ -246,7 +246,6 @@ type upgrade struct {
 // upgrade atomically removes a user's anonymous marker and stores the new credentials, under the
 // same registration settings as any other sign-up.
 func (c *Call) upgrade(a *directory.Account, u *upgrade) (*directory.Account, error) {
-	ctx := c.Req.Context()
 	t, err := c.signUpRules()
 	if err != nil {
 		return nil, err
@@ -254,21 +253,21 @@ func (c *Call) upgrade(a *directory.Account, u *upgrade) (*directory.Account, er
 	if t.confirm && u.email == "" {
 		return nil, bad("application requires an email address, and the provider has not verified one")
 	}
-	marker, err := c.readRecord(ctx, a.App, entity.AnonymousRecord(a.ID))
+	marker, err := anonymousMarkers.Get(c.signInRecords(), a.App, a.ID.String())
 	if err != nil {
 		return nil, err
 	}
-	if !marker.exists() {
+	if !marker.Exists() {
 		return nil, bad("user is not anonymous")
 	}
 	life, err := c.userTokenLifetime("")
 	if err != nil {
 		return nil, err
 	}
-	upgraded := directory.Upgraded{TokensExpire: c.Now() + cmp.Or(life, directory.AnonymousTokenMillis)}
-	fence := authRecord{name: directory.UpgradedRecord(a.ID)}
-	fence.Expires = max(c.Now()+day.Milliseconds(), upgraded.TokensExpire)
-	fenced, err := fence.put(nil, upgraded)
+	fence := directory.Upgrades.Absent(a.ID.String())
+	fence.Value.TokensExpire = c.Now() + cmp.Or(life, directory.AnonymousTokenMillis)
+	fence.Expires = max(c.Now()+day.Milliseconds(), fence.Value.TokensExpire)
+	fenced, err := fence.Put()
 	if err != nil {
 		return nil, err
 	}
@@ -296,7 +295,7 @@ func (c *Call) upgrade(a *directory.Account, u *upgrade) (*directory.Account, er
 	for _, credential := range u.credentials {
 		o.Add(setSecret(a.App, a.ID, credential))
 	}
-	o.Add(command.ChangeRecords{Changes: append(u.changes, marker.remove(), fenced), Invalidate: true})
+	o.Add(command.ChangeRecords{Changes: append(u.changes, marker.Remove(), fenced), Invalidate: true})
 	out, err := o.ProposeIn(a.App, command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: a.ID}, Patch: patch.JSON()})
 	if err != nil {
 		return nil, err

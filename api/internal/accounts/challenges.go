@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -42,22 +43,22 @@ func (s *Accounts) sealChallenge(app entity.AppID, purpose string, life time.Dur
 	return base64.RawURLEncoding.EncodeToString(aead.Seal(nonce, nonce, plain, fmt.Appendf(nil, "%d %s", app, purpose))), nil
 }
 
-// unsealChallenge decodes an authentic, unexpired challenge into payload. It returns the change
-// that marks the challenge as used, without checking whether it has been.
-func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, payload any) (use command.RecordChange, ok bool) {
+// unsealChallenge decodes an authentic, unexpired challenge into payload. It returns the record
+// that would mark the challenge as used, without checking whether it has been.
+func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, payload any) (marker records.Record[records.Empty], ok bool) {
 	const size = chacha20poly1305.NonceSizeX
 	if len(text) > maxChallenge {
-		return use, false
+		return marker, false
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil || len(raw) < size {
-		return use, false
+		return marker, false
 	}
 	var plain []byte // stays empty unless a key authenticates the challenge
 	for _, key := range s.challengeKeys {
 		aead, err := chacha20poly1305.NewX(key[:])
 		if err != nil {
-			return use, false
+			return marker, false
 		}
 		if opened, err := aead.Open(nil, raw[:size], raw[size:], fmt.Appendf(nil, "%d %s", app, purpose)); err == nil {
 			plain = opened
@@ -66,10 +67,11 @@ func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, paylo
 	}
 	expires, n := binary.Varint(plain)
 	if n <= 0 || time.Now().UnixMilli() >= expires || json.Unmarshal(plain[n:], payload) != nil {
-		return use, false
+		return marker, false
 	}
-	marker := &entity.NamedRecord{Revision: entity.NewID(), Expires: expires + challengeMargin.Milliseconds()}
-	return command.RecordChange{Name: "used/" + base64.RawURLEncoding.EncodeToString(raw[:size]), Record: marker}, true
+	marker = usedChallenges.Absent(base64.RawURLEncoding.EncodeToString(raw[:size]))
+	marker.Expires = expires + challengeMargin.Milliseconds()
+	return marker, true
 }
 
 // openChallenge decodes the result of [Accounts.sealChallenge] into payload. It returns false if
@@ -77,9 +79,13 @@ func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, paylo
 // challenge as used, which the caller must commit before acting on it. Only one such commit can
 // succeed.
 func (s *Accounts) openChallenge(ctx context.Context, app entity.AppID, purpose, text string, payload any) (use command.RecordChange, ok bool, err error) {
-	if use, ok = s.unsealChallenge(app, purpose, text, payload); !ok {
+	marker, ok := s.unsealChallenge(app, purpose, text, payload)
+	if !ok {
 		return use, false, nil
 	}
-	marker, err := s.readRecord(ctx, app, use.Name)
-	return use, err == nil && !marker.exists(), err
+	stored, err := usedChallenges.Get(records.Latest(ctx, s.cluster), app, marker.Key)
+	if err == nil {
+		use, err = marker.Put()
+	}
+	return use, err == nil && !stored.Exists(), err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -16,15 +17,11 @@ import (
 
 // revokePasskeys returns the change that revokes all passkeys of an account.
 func (s *Accounts) revokePasskeys(ctx context.Context, a *directory.Account) (command.RecordChange, error) {
-	var index passkeyIndex
-	record, err := s.readRecord(ctx, a.App, passkeyIndexRecord(a.ID.String()))
-	if err == nil && record.exists() {
-		err = record.decode(&index)
-	}
+	index, err := passkeyIndexes.Get(records.Latest(ctx, s.cluster), a.App, a.ID.String())
 	if err != nil {
 		return command.RecordChange{}, err
 	}
-	return record.put(a, passkeyIndex{Revoked: append(index.Revoked, index.Active...)})
+	return putOwned(index, a, passkeyIndex{Revoked: append(index.Value.Revoked, index.Value.Active...)})
 }
 
 // claimWithoutPassword is like claimOps, but includes the password change. An existing password is
@@ -66,7 +63,7 @@ func (c *Call) claimOps(a *directory.Account, address string) ([]command.Op, err
 		return nil, err
 	}
 	unlink, err := c.dropUnprovenLinks(a, address)
-	return append([]command.Op{verify, changeRecords(revoke)}, unlink...), err
+	return append([]command.Op{verify, records.Change(revoke)}, unlink...), err
 }
 
 // finishClaim completes the claim of an account, given as it was read before the claim. It unlinks

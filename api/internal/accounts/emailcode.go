@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -70,16 +71,16 @@ func (c *Call) checkEmailCodeEnabled() error {
 
 // readAddressee returns the account that can sign in with a code sent to address, or nil, and its
 // state. It makes the same reads in either case.
-func (c *Call) readAddressee(address string) (a *directory.Account, r authRecord, state emailCodeState, err error) {
+func (c *Call) readAddressee(address string) (a *directory.Account, r records.Record[emailCodeState], err error) {
 	if a, err = c.dir.FindAccount(latest(c.Req.Context()), c.app(), address); err != nil {
-		return nil, r, state, err
+		return nil, r, err
 	}
 	if a != nil && (a.Superuser() || !keys.SameFold(a.DeliveryEmail, address) || c.checkCanSignIn(a) != nil) {
 		a = nil
 	}
-	r, err = c.readValue("email-code/"+accountID(a).String(), &state)
-	state.Failures = slices.DeleteFunc(state.Failures, func(at int64) bool { return at < c.Now()-guessWindow.Milliseconds() })
-	return a, r, state, err
+	r, err = emailCodeRecords.Get(c.signInRecords(), c.app(), accountID(a).String())
+	r.Value.Failures = slices.DeleteFunc(r.Value.Failures, func(at int64) bool { return at < c.Now()-guessWindow.Milliseconds() })
+	return a, r, err
 }
 
 // serveRequestEmailCode emails a sign-in code. The response does not depend on whether the account
@@ -104,7 +105,8 @@ func (c *Call) sendEmailCode(address string, to destination) (string, error) {
 	if len(address) > 254 || !auth.IsPlausibleEmail(address) {
 		return "", bad("email must be an email address")
 	}
-	a, _, state, err := c.readAddressee(address)
+	a, record, err := c.readAddressee(address)
+	state := record.Value
 	if err != nil {
 		return "", err
 	}
@@ -154,7 +156,7 @@ func (c *Call) emailCodeSignIn(to destination) (*wire.Response, error) {
 		return nil, oauth(badEmailCode())
 	}
 	var a *directory.Account
-	err := retryOnConflict(func() (err error) {
+	err := records.Retry(func() (err error) {
 		a, err = c.useEmailCode(address, normalizeCode(code))
 		return err
 	})
@@ -171,11 +173,12 @@ func (c *Call) emailCodeSignIn(to destination) (*wire.Response, error) {
 // compare-and-swap has recorded the attempt.
 func (c *Call) useEmailCode(address, code string) (*directory.Account, error) {
 	ctx, now := c.Req.Context(), time.Now()
-	a, record, state, err := c.readAddressee(address)
+	a, record, err := c.readAddressee(address)
 	if err != nil {
 		return nil, err
 	}
 	auditAttempt(ctx, c.app(), "email_code", a)
+	state := record.Value
 	right := c.matchesEmailCode(cmp.Or(a, &directory.Account{}), &state, code, now) && a != nil
 	var then []command.Op
 	switch {
@@ -191,11 +194,11 @@ func (c *Call) useEmailCode(address, code string) (*directory.Account, error) {
 		state.Failures = append(state.Failures, now.UnixMilli())
 	}
 	record.Expires = now.Add(guessWindow).UnixMilli()
-	change, err := record.put(a, state)
+	change, err := putOwned(record, a, state)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.do(ctx, a.App, followedBy(changeRecords(change), then)); err != nil || !right {
+	if _, err := c.do(ctx, a.App, followedBy(records.Change(change), then)); err != nil || !right {
 		return nil, cmp.Or(err, badEmailCode())
 	}
 	if len(then) == 0 {
@@ -215,9 +218,9 @@ func (c *Call) claimIfUnverified(a *directory.Account) ([]command.Op, error) {
 		return nil, nil
 	}
 	factor, err := c.readFactor(a)
-	if err != nil || factor.exists() {
+	if err != nil || factor.Exists() {
 		return nil, err
 	}
 	ops, err := c.claimWithoutPassword(a)
-	return append(ops, changeRecords(command.RecordChange{Name: factor.name, CheckOnly: true})), err
+	return append(ops, records.Change(factor.Unchanged())), err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -32,15 +33,12 @@ type setupState struct {
 }
 
 // readSetup returns an account's unconfirmed TOTP secret, or "" if it has none that is still valid.
-func (c *Call) readSetup(a *directory.Account) (record authRecord, secret string, err error) {
-	if record, err = c.readRecord(c.Req.Context(), a.App, "mfa-setup/"+a.ID.String()); err != nil || !record.exists() {
+func (c *Call) readSetup(a *directory.Account) (record records.Record[setupState], secret string, err error) {
+	record, err = setupRecords.Get(c.signInRecords(), a.App, a.ID.String())
+	if err != nil || !record.Exists() || record.Value.State != credentialState(a) || record.Value.Failures >= maxSetupFailures {
 		return record, "", err
 	}
-	var setup setupState
-	if err := record.decode(&setup); err != nil || setup.State != credentialState(a) || setup.Failures >= maxSetupFailures {
-		return record, "", err
-	}
-	plain, err := c.dir.Open(a.ID, entity.RecordSealKind, record.Sealed)
+	plain, err := record.Open(c.dir)
 	return record, string(plain), err
 }
 
@@ -51,20 +49,10 @@ func (c *Call) startSetup(a *directory.Account) (*pages.Authenticator, error) {
 	if err != nil {
 		return nil, fmt.Errorf("accounts: generate TOTP secret: %w", err)
 	}
-	err = retryOnConflict(func() error {
-		record, _, err := c.readSetup(a)
-		if err != nil {
-			return err
-		}
-		record.Expires = time.Now().Add(setupLifetime).UnixMilli()
-		if record.Sealed, err = c.dir.Seal(a.ID, entity.RecordSealKind, []byte(key.Secret())); err != nil {
-			return err
-		}
-		change, err := record.put(a, setupState{State: credentialState(a)})
-		if err == nil {
-			_, err = c.do(c.Req.Context(), a.App, changeRecords(change))
-		}
-		return err
+	err = setupRecords.Update(c.signInRecords(), a.App, a.ID.String(), func(r *records.Record[setupState]) error {
+		r.Owner, r.OwnerSeq, r.Value = a.ID, a.Seq, setupState{State: credentialState(a)}
+		r.Expires = time.Now().Add(setupLifetime).UnixMilli()
+		return r.Seal(c.dir, []byte(key.Secret()))
 	})
 	if err != nil {
 		return nil, err
@@ -77,7 +65,7 @@ func (c *Call) startSetup(a *directory.Account) (*pages.Authenticator, error) {
 func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directory.Account, codes []string, err error) {
 	ctx := c.Req.Context()
 	codes, hashes := newRecoveryCodes(a.ID)
-	err = retryOnConflict(func() error {
+	err = records.Retry(func() error {
 		setup, secret, err := c.readSetup(a)
 		if err != nil {
 			return err
@@ -87,27 +75,30 @@ func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directo
 		}
 		step, ok := matchStep(secret, normalizeCode(code), time.Now(), 0)
 		if !ok {
-			return c.failSetup(a, &setup)
+			return c.failSetup(a, setup)
 		}
 		factor, err := c.readFactor(a)
 		if err != nil {
 			return err
 		}
-		indexRecord, index, err := c.readPasskeyIndex(a.ID.String())
+		index, err := c.readPasskeyIndex(a.ID.String())
 		if err != nil {
 			return err
 		}
-		if !factor.exists() {
-			index.BeforeFactor = index.Active
+		if !factor.Exists() {
+			index.Value.BeforeFactor = index.Value.Active
 		}
-		passkeys, err := indexRecord.put(a, index)
+		passkeys, err := putOwned(index, a, index.Value)
 		if err != nil {
 			return err
 		}
-		factor.Sealed = setup.Sealed
-		change, err := factor.put(a, factorState{LastStep: step, Recovery: hashes})
+		factor.Owner = a.ID
+		if err := factor.Seal(c.dir, []byte(secret)); err != nil {
+			return err
+		}
+		change, err := putOwned(factor, a, factorState{LastStep: step, Recovery: hashes})
 		if err == nil {
-			err = c.addCredential(a, revokeAllSessions(a.ID), revokeAll(a.App, a.ID), changeRecords(change, passkeys, setup.remove()))
+			err = c.addCredential(a, revokeAllSessions(a.ID), revokeAll(a.App, a.ID), records.Change(change, passkeys, setup.Remove()))
 		}
 		return err
 	})
@@ -122,17 +113,13 @@ func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directo
 }
 
 // failSetup counts a wrong code for an unconfirmed secret, and returns the error to report.
-func (c *Call) failSetup(a *directory.Account, record *authRecord) error {
-	var setup setupState
-	if err := record.decode(&setup); err != nil {
-		return err
-	}
-	setup.Failures++
-	change, err := record.put(a, setup)
+func (c *Call) failSetup(a *directory.Account, setup records.Record[setupState]) error {
+	setup.Value.Failures++
+	change, err := putOwned(setup, a, setup.Value)
 	if err != nil {
 		return err
 	}
-	if _, err := c.do(c.Req.Context(), a.App, changeRecords(change)); err != nil {
+	if _, err := c.do(c.Req.Context(), a.App, records.Change(change)); err != nil {
 		return err
 	}
 	return invalidCode()

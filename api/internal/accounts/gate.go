@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -82,7 +83,7 @@ func (c *Call) completeSignIn(a *directory.Account, to destination) (*wire.Respo
 		c.result = resultSecondFactor
 		c.countSignIn(nil)
 		c.startAttempt("mfa")
-		if err := retryOnConflict(func() error { return c.useCode(a, code) }); err != nil {
+		if err := records.Retry(func() error { return c.useCode(a, code) }); err != nil {
 			return nil, oauthMFA(err)
 		}
 		return c.finishSignIn(a, to)
@@ -129,7 +130,7 @@ func (c *Call) finishSignIn(a *directory.Account, to destination) (*wire.Respons
 // access to that organization.
 func (c *Call) nextStep(a *directory.Account) (signInStep, error) {
 	factor, err := c.readFactor(a)
-	if err != nil || factor.exists() {
+	if err != nil || factor.Exists() {
 		return stepCode, err
 	}
 	if a.App == entity.Management {
@@ -197,7 +198,7 @@ func (c *Call) openPending(text string, to destination) (p pending, err error) {
 func (c *Call) passSecondStep(token, code string, to destination) (a *directory.Account, err error) {
 	c.startAttempt("mfa")
 	var link *entity.IdentityLink
-	err = retryOnConflict(func() error {
+	err = records.Retry(func() error {
 		p, err := c.openPending(token, to)
 		auditAttempt(c.Req.Context(), c.app(), "mfa", p.account)
 		if err != nil {
@@ -207,7 +208,7 @@ func (c *Call) passSecondStep(token, code string, to destination) (a *directory.
 		case stepCode:
 			return c.useCode(a, code, p.use)
 		case stepNone: // The user has just enrolled on the hosted page.
-			_, err := c.do(c.Req.Context(), a.App, changeRecords(p.use))
+			_, err := c.do(c.Req.Context(), a.App, records.Change(p.use))
 			return err
 		default:
 			return badPending()

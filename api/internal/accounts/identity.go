@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -128,7 +129,7 @@ func (c *Call) newExternalName(p *ExternalIdentity) (entity.ID, string, error) {
 		if u == nil {
 			continue
 		}
-		if manual, err := c.readRecord(c.Req.Context(), u.App, entity.ManualLinksRecord(u.ID)); err != nil || manual.exists() {
+		if manual, err := manualLinks.Get(c.signInRecords(), u.App, u.ID.String()); err != nil || manual.Exists() {
 			id = entity.NewID()
 			return id, "user-" + id.String(), err
 		}
@@ -199,12 +200,11 @@ func (c *Call) createExternalUser(p *ExternalIdentity, profile json.RawMessage, 
 		return nil, err
 	}
 	o := c.Outbox()
-	r := authRecord{name: p.link.Name()}
-	linked, err := r.put(&directory.Account{ID: id}, &p.link)
+	linked, err := putOwned(linkRecords.Absent(p.link.Key()), &directory.Account{ID: id}, p.link)
 	if err != nil {
 		return nil, err
 	}
-	o.Add(changeRecords(linked))
+	o.Add(records.Change(linked))
 	if email != "" && p.link.Trusted {
 		item.Credentials = append(item.Credentials, command.Credential{Kind: entity.CredentialVerifiedEmail, Value: []byte(email)})
 	}

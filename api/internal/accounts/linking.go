@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -53,17 +54,17 @@ func (c *Call) identify(p *ExternalIdentity, name string, s *Service) error {
 // linkedUser returns the user that an identity is linked to, or nil.
 func (c *Call) linkedUser(p *ExternalIdentity) (*directory.Account, error) {
 	ctx := latest(c.Req.Context())
-	r, err := c.readRecord(ctx, c.app(), p.link.Name())
+	r, err := linkRecords.Get(c.signInRecords(), c.app(), p.link.Key())
 	if err != nil {
 		return nil, err
 	}
-	if r.exists() {
+	if r.Exists() {
 		u, err := c.dir.FindAccount(ctx, c.app(), r.Owner.String())
 		if err != nil || u == nil {
 			return nil, err
 		}
 		// A claim of the account may have removed the link before u was read.
-		if r, err = c.readRecord(ctx, c.app(), r.name); err != nil || r.Owner != u.ID {
+		if r, err = linkRecords.Get(c.signInRecords(), c.app(), p.link.Key()); err != nil || r.Owner != u.ID {
 			return nil, err
 		}
 		return u, nil
@@ -83,16 +84,16 @@ func accountExists() error {
 // of their email addresses. It also returns a change that fails if a provider is unlinked
 // concurrently.
 func (c *Call) checkJoin(a *directory.Account, link *entity.IdentityLink) (command.RecordChange, error) {
-	manual, err := c.readRecord(c.Req.Context(), a.App, entity.ManualLinksRecord(a.ID))
+	manual, err := manualLinks.Get(c.signInRecords(), a.App, a.ID.String())
 	if err != nil {
 		return command.RecordChange{}, err
 	}
 	// The confirmed property is not sufficient, because the owner of a mailbox can confirm an account
 	// whose password an attacker chose.
-	if manual.exists() || a.Anonymous || !link.Trusted || !a.EmailVerified() || !keys.SameFold(a.Email, link.Email) {
+	if manual.Exists() || a.Anonymous || !link.Trusted || !a.EmailVerified() || !keys.SameFold(a.Email, link.Email) {
 		err = accountExists()
 	}
-	return manual.unchanged(), err
+	return manual.Unchanged(), err
 }
 
 // joinByEmail links an identity to the account that has verified the same address, which must have
@@ -101,14 +102,14 @@ func (c *Call) joinByEmail(a *directory.Account, link *entity.IdentityLink) erro
 	if link == nil {
 		return nil
 	}
-	return retryOnConflict(func() error {
+	return records.Retry(func() error {
 		unchanged, err := c.checkJoin(a, link)
 		if err != nil {
 			return err
 		}
 		changes, err := c.linkChanges(a, link)
 		if err == nil && len(changes) > 0 {
-			_, err = c.do(c.Req.Context(), a.App, changeRecords(append(changes, unchanged)...))
+			_, err = c.do(c.Req.Context(), a.App, records.Change(append(changes, unchanged)...))
 			c.Req.Audit.Action, c.Req.Audit.Authorized = "user.provider.link", true
 		}
 		return err
@@ -121,11 +122,11 @@ func identityInUse() error {
 
 // linkChanges returns the change that links an identity to an account, or none if the link exists.
 func (c *Call) linkChanges(a *directory.Account, link *entity.IdentityLink) ([]command.RecordChange, error) {
-	r, err := c.readRecord(c.Req.Context(), a.App, link.Name())
+	r, err := linkRecords.Get(c.signInRecords(), a.App, link.Key())
 	switch {
 	case err != nil || r.Owner == a.ID:
 		return nil, err
-	case r.exists():
+	case r.Exists():
 		return nil, identityInUse()
 	}
 	if links, _, err := c.linksOf(c.Req.Context(), a); err != nil {
@@ -133,7 +134,7 @@ func (c *Call) linkChanges(a *directory.Account, link *entity.IdentityLink) ([]c
 	} else if len(links) >= entity.MaxLinks {
 		return nil, bad("account must have at most %d linked providers", entity.MaxLinks)
 	}
-	change, err := r.put(a, link)
+	change, err := putOwned(r, a, *link)
 	return []command.RecordChange{change}, err
 }
 
@@ -169,12 +170,12 @@ func (c *Call) dropUnprovenLinks(a *directory.Account, address string) (ops []co
 		if link.Identity == first {
 			ops = append(ops, unlinkFirstIdentity(a))
 		}
-		r, err := c.readRecord(c.Req.Context(), a.App, link.Name())
+		r, err := linkRecords.Get(c.signInRecords(), a.App, link.Key())
 		if err != nil {
 			return nil, err
 		}
 		if r.Owner == a.ID {
-			ops = append(ops, changeRecords(r.remove()))
+			ops = append(ops, records.Change(r.Remove()))
 		}
 	}
 	return ops, nil

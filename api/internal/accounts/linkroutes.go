@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -48,7 +49,7 @@ func identityOf(link *entity.IdentityLink) *ExternalIdentity {
 
 func newLinkObject(link *entity.IdentityLink) linkObject {
 	p := identityOf(link)
-	return linkObject{strings.TrimPrefix(link.Name(), entity.LinkRecordPrefix), cmp.Or(link.Provider, p.Service), p.issuer, p.ID, link.Email, link.Created}
+	return linkObject{link.Key(), cmp.Or(link.Provider, p.Service), p.issuer, p.ID, link.Email, link.Created}
 }
 
 // serveListLinks lists the identity providers with which a user can sign in.
@@ -160,15 +161,15 @@ func serveLink(c *Call) (*wire.Response, error) {
 // storeLink applies the changes of a link, unless the owner of the account's address claims the
 // account concurrently.
 func (c *Call) storeLink(a *directory.Account, changes []command.RecordChange) error {
-	record, index, err := c.readPasskeyIndex(a.ID.String())
+	index, err := c.readPasskeyIndex(a.ID.String())
 	if err != nil {
 		return err
 	}
-	fence, err := record.put(a, index)
+	fence, err := putOwned(index, a, index.Value)
 	if err != nil {
 		return err
 	}
-	return c.addCredential(a, changeRecords(append(changes, fence)...))
+	return c.addCredential(a, records.Change(append(changes, fence)...))
 }
 
 // otherMethods reports whether a user can sign in with a password or an emailed code, and whether
@@ -192,7 +193,7 @@ func serveUnlink(c *Call) (*wire.Response, error) {
 		err = c.requireRecentAuth(a)
 	}
 	if err == nil {
-		err = retryOnConflict(func() error { return c.unlink(a, entity.LinkRecordPrefix+id) })
+		err = records.Retry(func() error { return c.unlink(a, id) })
 	}
 	if err != nil {
 		return nil, err
@@ -200,15 +201,15 @@ func serveUnlink(c *Call) (*wire.Response, error) {
 	return wire.Management("unlink provider"), nil
 }
 
-func (c *Call) unlink(a *directory.Account, name string) error {
+func (c *Call) unlink(a *directory.Account, key string) error {
 	ctx := c.Req.Context()
 	// Every removal rewrites this record, so two concurrent requests cannot remove the last two
 	// links. It must be read before the links.
-	manual, err := c.readRecord(ctx, a.App, entity.ManualLinksRecord(a.ID))
+	manual, err := manualLinks.Get(c.signInRecords(), a.App, a.ID.String())
 	if err != nil {
 		return err
 	}
-	indexRecord, index, err := c.readPasskeyIndex(a.ID.String())
+	index, err := c.readPasskeyIndex(a.ID.String())
 	if err != nil {
 		return err
 	}
@@ -217,28 +218,28 @@ func (c *Call) unlink(a *directory.Account, name string) error {
 		return err
 	}
 	links, first, err := c.linksOf(ctx, a)
-	i := slices.IndexFunc(links, func(l entity.IdentityLink) bool { return l.Name() == name })
+	i := slices.IndexFunc(links, func(l entity.IdentityLink) bool { return l.Key() == key })
 	switch {
 	case err != nil:
 		return err
 	case i < 0:
 		return fault.New(fault.ServiceResourceNotFound, "account has no linked provider with this id")
-	case len(links) == 1 && !passwordOrCode && (!passkeys || len(index.Active) == 0):
+	case len(links) == 1 && !passwordOrCode && (!passkeys || len(index.Value.Active) == 0):
 		return fault.New(fault.LastSignInMethod, "cannot unlink the only sign-in method of the account; set a password, add a passkey or link another provider first")
 	}
-	r, err := c.readRecord(ctx, a.App, name)
+	r, err := linkRecords.Get(c.signInRecords(), a.App, links[i].Key())
 	if err != nil {
 		return err
 	}
-	mark, err := manual.put(a, struct{}{})
+	mark, err := putOwned(manual, a, struct{}{})
 	if err != nil {
 		return err
 	}
-	changes := []command.RecordChange{mark, indexRecord.unchanged()}
+	changes := []command.RecordChange{mark, index.Unchanged()}
 	if r.Owner == a.ID {
-		changes = append(changes, r.remove())
+		changes = append(changes, r.Remove())
 	}
-	var op command.Op = changeRecords(changes...)
+	var op command.Op = records.Change(changes...)
 	if links[i].Identity == first {
 		op = command.Together{First: unlinkFirstIdentity(a), Then: []command.Op{op}}
 	}

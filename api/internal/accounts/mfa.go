@@ -3,6 +3,7 @@ package accounts
 import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -28,15 +29,11 @@ func serveShowMFA(c *Call) (*wire.Response, error) {
 		return nil, err
 	}
 	factor, err := c.readFactor(a)
-	var state factorState
-	if err == nil && factor.exists() {
-		err = factor.decode(&state)
-	}
 	if err != nil {
 		return nil, err
 	}
 	required, err := c.requiresMFA(a)
-	return wire.Management("get second factor").Field("data", map[string]any{"enabled": factor.exists(), "required": required, "recovery_codes_left": len(state.Recovery)}), err
+	return wire.Management("get second factor").Field("data", map[string]any{"enabled": factor.Exists(), "required": required, "recovery_codes_left": len(factor.Value.Recovery)}), err
 }
 
 // enrollee returns the account that sets up a second factor: the account of the request's
@@ -136,10 +133,10 @@ func serveRemoveMFA(c *Call) (*wire.Response, error) {
 	} else {
 		then = []command.Op{revokeAllSessions(a.ID), revokeAll(a.App, a.ID)}
 	}
-	err = retryOnConflict(func() error {
+	err = records.Retry(func() error {
 		factor, err := c.enabledFactor(a)
 		if err == nil {
-			remove := command.ChangeRecords{Changes: []command.RecordChange{factor.remove()}, Invalidate: true}
+			remove := command.ChangeRecords{Changes: []command.RecordChange{factor.Remove()}, Invalidate: true}
 			_, err = c.do(c.Req.Context(), a.App, command.Together{First: remove, Then: then})
 		}
 		return err
@@ -152,9 +149,9 @@ func serveRemoveMFA(c *Call) (*wire.Response, error) {
 }
 
 // enabledFactor is like readFactor, but returns an error if the account has no second factor.
-func (c *Call) enabledFactor(a *directory.Account) (authRecord, error) {
+func (c *Call) enabledFactor(a *directory.Account) (records.Record[factorState], error) {
 	factor, err := c.readFactor(a)
-	if err == nil && !factor.exists() {
+	if err == nil && !factor.Exists() {
 		err = bad("account has no second factor")
 	}
 	return factor, err
@@ -173,19 +170,15 @@ func serveReplaceRecoveryCodes(c *Call) (*wire.Response, error) {
 		return nil, err
 	}
 	codes, hashes := newRecoveryCodes(a.ID)
-	err = retryOnConflict(func() error {
+	err = records.Retry(func() error {
 		factor, err := c.enabledFactor(a)
 		if err != nil {
 			return err
 		}
-		var state factorState
-		if err := factor.decode(&state); err != nil {
-			return err
-		}
-		state.Recovery = hashes
-		change, err := factor.put(a, state)
+		factor.Value.Recovery = hashes
+		change, err := putOwned(factor, a, factor.Value)
 		if err == nil {
-			err = c.addCredential(a, changeRecords(change))
+			err = c.addCredential(a, records.Change(change))
 		}
 		return err
 	})
@@ -199,8 +192,8 @@ func serveReplaceRecoveryCodes(c *Call) (*wire.Response, error) {
 // serveShowMFAPolicy reports whether an organization requires a second factor of its
 // administrators.
 func serveShowMFAPolicy(c *Call) (*wire.Response, error) {
-	policy, err := c.readRecord(c.Req.Context(), entity.Management, directory.MFAPolicyRecord(c.Org.ID))
-	return wire.Management("get second factor policy").Field("data", map[string]bool{"required": policy.exists()}), err
+	policy, err := directory.MFAPolicies.Get(c.signInRecords(), entity.Management, c.Org.ID.String())
+	return wire.Management("get second factor policy").Field("data", map[string]bool{"required": policy.Exists()}), err
 }
 
 // serveSetMFAPolicy sets whether an organization requires a second factor of its administrators.
@@ -222,19 +215,22 @@ func serveSetMFAPolicy(c *Call) (*wire.Response, error) {
 	if !ok {
 		return nil, bad(`body must be {"required": true} or {"required": false}`)
 	}
-	if own, err := c.readRecord(ctx, entity.Management, entity.SecondFactorRecord(p.ID)); err != nil {
+	if own, err := factorRecords.Get(c.signInRecords(), entity.Management, p.ID.String()); err != nil {
 		return nil, err
-	} else if !own.exists() && p.Kind != auth.Superuser {
+	} else if !own.Exists() && p.Kind != auth.Superuser {
 		return nil, fault.New(fault.MFAEnrollmentRequired, "set up your own second factor before you change this setting")
 	}
-	err = retryOnConflict(func() error {
-		policy, err := c.readRecord(ctx, entity.Management, directory.MFAPolicyRecord(c.Org.ID))
+	err = records.Retry(func() error {
+		policy, err := directory.MFAPolicies.Get(c.signInRecords(), entity.Management, c.Org.ID.String())
 		if err != nil {
 			return err
 		}
-		change := policy.remove()
+		change := policy.Remove()
 		if required {
-			change.Record = &entity.NamedRecord{Owner: c.Org.ID, Revision: entity.NewID()}
+			policy.Owner = c.Org.ID
+			if change, err = policy.Put(); err != nil {
+				return err
+			}
 		}
 		_, err = c.do(ctx, entity.Management, command.ChangeRecords{Changes: []command.RecordChange{change}, Invalidate: true})
 		return err

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -53,39 +54,26 @@ type passkeyIndex struct {
 
 func passkeyID(credentialID []byte) string { return fmt.Sprintf("%x", sha256.Sum256(credentialID)) }
 
-// readValue reads a sign-in record of the request's application, and decodes it if it exists.
-func (c *Call) readValue(name string, value any) (authRecord, error) {
-	r, err := c.readRecord(c.Req.Context(), c.app(), name)
-	if err == nil && r.exists() {
-		err = r.decode(value)
-	}
-	return r, err
+func (c *Call) readPasskey(id string) (records.Record[passkey], error) {
+	return passkeyRecords.Get(c.signInRecords(), c.app(), id)
 }
 
-func (c *Call) readPasskey(id string) (r authRecord, p passkey, err error) {
-	r, err = c.readValue("passkey/"+id, &p)
-	return r, p, err
-}
-
-func passkeyIndexRecord(account string) string { return "passkeys/" + account }
-
-func (c *Call) readPasskeyIndex(account string) (r authRecord, index passkeyIndex, err error) {
-	r, err = c.readValue(passkeyIndexRecord(account), &index)
-	return r, index, err
+func (c *Call) readPasskeyIndex(account string) (records.Record[passkeyIndex], error) {
+	return passkeyIndexes.Get(c.signInRecords(), c.app(), account)
 }
 
 func (c *Call) passkeysOf(a *directory.Account) (list []passkey, err error) {
-	_, index, err := c.readPasskeyIndex(a.ID.String())
+	index, err := c.readPasskeyIndex(a.ID.String())
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range index.Active {
-		r, p, err := c.readPasskey(id)
+	for _, id := range index.Value.Active {
+		r, err := c.readPasskey(id)
 		if err != nil {
 			return nil, err
 		}
-		if r.exists() {
-			list = append(list, p)
+		if r.Exists() {
+			list = append(list, r.Value)
 		}
 	}
 	return list, nil
@@ -190,7 +178,7 @@ func (c *Call) registerPasskey(to destination) (a *directory.Account, p passkey,
 	if a, _, err = c.openCreation(challenge, to); err != nil {
 		return nil, p, err
 	}
-	if err := retryOnConflict(func() error { return c.storePasskey(a.ID.String(), &p, challenge, to) }); err != nil {
+	if err := records.Retry(func() error { return c.storePasskey(a.ID.String(), &p, challenge, to) }); err != nil {
 		return nil, p, err
 	}
 	c.notifyChange(a, "passkey-changed", "a passkey was added")
@@ -200,7 +188,7 @@ func (c *Call) registerPasskey(to destination) (a *directory.Account, p passkey,
 func (c *Call) storePasskey(account string, p *passkey, challenge string, to destination) error {
 	// Read the index before validating the challenge. A concurrent claim of the account then either
 	// invalidates the challenge or causes a conflict.
-	indexRecord, index, err := c.readPasskeyIndex(account)
+	index, err := c.readPasskeyIndex(account)
 	if err != nil {
 		return err
 	}
@@ -208,28 +196,28 @@ func (c *Call) storePasskey(account string, p *passkey, challenge string, to des
 	if err != nil {
 		return err
 	}
-	record, _, err := c.readPasskey(p.ID)
+	record, err := c.readPasskey(p.ID)
 	switch {
 	case err != nil:
 		return err
-	case record.exists():
+	case record.Exists():
 		return bad("credential is already registered")
-	case len(index.Active) >= maxPasskeys:
+	case len(index.Value.Active) >= maxPasskeys:
 		return bad("account must have at most %d passkeys; delete one first", maxPasskeys)
 	}
-	op := changeRecords(use)
-	for _, id := range index.Revoked {
-		old, _, err := c.readPasskey(id)
+	op := records.Change(use)
+	for _, id := range index.Value.Revoked {
+		old, err := c.readPasskey(id)
 		if err != nil {
 			return err
 		}
-		op.Changes = append(op.Changes, old.remove())
+		op.Changes = append(op.Changes, old.Remove())
 	}
-	put, err := record.put(a, p)
+	put, err := putOwned(record, a, *p)
 	if err != nil {
 		return err
 	}
-	list, err := indexRecord.put(a, passkeyIndex{Active: append(index.Active, p.ID), BeforeFactor: index.BeforeFactor})
+	list, err := putOwned(index, a, passkeyIndex{Active: append(index.Value.Active, p.ID), BeforeFactor: index.Value.BeforeFactor})
 	if err == nil {
 		op.Changes = append(op.Changes, put, list)
 		err = c.addCredential(a, op)
@@ -242,16 +230,16 @@ func noPasskey() error {
 }
 
 // ownedPasskey reads an active passkey of an account.
-func (c *Call) ownedPasskey(a *directory.Account, id string) (authRecord, passkey, error) {
-	_, index, err := c.readPasskeyIndex(a.ID.String())
-	if err != nil || !slices.Contains(index.Active, id) {
-		return authRecord{}, passkey{}, cmp.Or(err, noPasskey())
+func (c *Call) ownedPasskey(a *directory.Account, id string) (records.Record[passkey], error) {
+	index, err := c.readPasskeyIndex(a.ID.String())
+	if err != nil || !slices.Contains(index.Value.Active, id) {
+		return records.Record[passkey]{}, cmp.Or(err, noPasskey())
 	}
-	r, p, err := c.readPasskey(id)
+	r, err := c.readPasskey(id)
 	if err == nil && r.Owner != a.ID {
 		err = noPasskey()
 	}
-	return r, p, err
+	return r, err
 }
 
 // serveRenamePasskey changes the name of one of the caller's passkeys.
@@ -266,16 +254,16 @@ func serveRenamePasskey(c *Call) (*wire.Response, error) {
 		return nil, err
 	}
 	var info passkeyInfo
-	err = retryOnConflict(func() error {
-		record, p, err := c.ownedPasskey(a, id)
+	err = records.Retry(func() error {
+		record, err := c.ownedPasskey(a, id)
 		if err != nil {
 			return err
 		}
-		p.Name = name
-		info = p.passkeyInfo
-		change, err := record.put(a, p)
+		record.Value.Name = name
+		info = record.Value.passkeyInfo
+		change, err := putOwned(record, a, record.Value)
 		if err == nil {
-			_, err = c.do(c.Req.Context(), a.App, changeRecords(change))
+			_, err = c.do(c.Req.Context(), a.App, records.Change(change))
 		}
 		return err
 	})
@@ -291,7 +279,7 @@ func (c *Call) checkNotOnlyPasskeys(a *directory.Account) ([]command.RecordChang
 	if passwordOrCode, _, err := c.otherMethods(a); err != nil || passwordOrCode {
 		return nil, err
 	}
-	manual, err := c.readRecord(c.Req.Context(), a.App, entity.ManualLinksRecord(a.ID))
+	manual, err := manualLinks.Get(c.signInRecords(), a.App, a.ID.String())
 	if err != nil {
 		return nil, err
 	}
@@ -299,7 +287,7 @@ func (c *Call) checkNotOnlyPasskeys(a *directory.Account) ([]command.RecordChang
 	if err == nil && len(links) == 0 {
 		err = fault.New(fault.LastSignInMethod, "cannot remove the only sign-in method of the account; add another passkey or link a provider first")
 	}
-	return []command.RecordChange{manual.unchanged()}, err
+	return []command.RecordChange{manual.Unchanged()}, err
 }
 
 // serveRemovePasskey deletes a passkey. The account's owner must authenticate again.
@@ -307,7 +295,7 @@ func serveRemovePasskey(c *Call) (*wire.Response, error) {
 	id := c.Segment("passkey")
 	a, err := c.credentialOwner(true)
 	if err == nil {
-		_, _, err = c.ownedPasskey(a, id)
+		_, err = c.ownedPasskey(a, id)
 	}
 	if err == nil && c.isOwner(a) {
 		err = c.requireRecentAuth(a)
@@ -315,21 +303,22 @@ func serveRemovePasskey(c *Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = retryOnConflict(func() error {
-		record, index, err := c.readPasskeyIndex(a.ID.String())
-		if err != nil || !slices.Contains(index.Active, id) {
+	err = records.Retry(func() error {
+		index, err := c.readPasskeyIndex(a.ID.String())
+		if err != nil || !slices.Contains(index.Value.Active, id) {
 			return cmp.Or(err, noPasskey())
 		}
 		var checks []command.RecordChange
-		if len(index.Active) == 1 && c.isOwner(a) {
+		if len(index.Value.Active) == 1 && c.isOwner(a) {
 			if checks, err = c.checkNotOnlyPasskeys(a); err != nil {
 				return err
 			}
 		}
-		index.Active, index.Revoked = slices.DeleteFunc(index.Active, func(s string) bool { return s == id }), append(index.Revoked, id)
-		change, err := record.put(a, index)
+		index.Value.Active = slices.DeleteFunc(index.Value.Active, func(s string) bool { return s == id })
+		index.Value.Revoked = append(index.Value.Revoked, id)
+		change, err := putOwned(index, a, index.Value)
 		if err == nil {
-			_, err = c.do(c.Req.Context(), a.App, changeRecords(append(checks, change)...))
+			_, err = c.do(c.Req.Context(), a.App, records.Change(append(checks, change)...))
 		}
 		return err
 	})

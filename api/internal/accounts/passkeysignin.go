@@ -8,6 +8,7 @@ import (
 	"github.com/go-webauthn/webauthn/protocol"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -43,7 +44,7 @@ func (c *Call) passkeySignIn(to destination) (*wire.Response, error) {
 	}
 	auditAttempt(c.Req.Context(), c.app(), "passkey", nil)
 	var a *directory.Account
-	err = retryOnConflict(func() (err error) {
+	err = records.Retry(func() (err error) {
 		a, err = c.useAssertion(rp, assertion, to)
 		return err
 	})
@@ -61,11 +62,11 @@ func (c *Call) passkeySignIn(to destination) (*wire.Response, error) {
 // setup.
 func (c *Call) replacesCode(a *directory.Account, id string) (bool, error) {
 	factor, err := c.readFactor(a)
-	if err != nil || !factor.exists() {
+	if err != nil || !factor.Exists() {
 		return false, err
 	}
-	_, index, err := c.readPasskeyIndex(a.ID.String())
-	return slices.Contains(index.Active, id) && !slices.Contains(index.BeforeFactor, id), err
+	index, err := c.readPasskeyIndex(a.ID.String())
+	return slices.Contains(index.Value.Active, id) && !slices.Contains(index.Value.BeforeFactor, id), err
 }
 
 // useAssertion verifies an assertion, and atomically uses up its challenge and stores its counter.
@@ -76,8 +77,8 @@ func (c *Call) useAssertion(rp *relyingParty, r *protocol.ParsedCredentialAssert
 	if !ok {
 		return nil, cmp.Or(err, badAssertion())
 	}
-	record, _, err := c.readPasskey(passkeyID(r.RawID))
-	if err != nil || !record.exists() {
+	record, err := c.readPasskey(passkeyID(r.RawID))
+	if err != nil || !record.Exists() {
 		return nil, cmp.Or(err, badAssertion())
 	}
 	a, err := c.dir.FindAccount(latest(ctx), c.app(), record.Owner.String())
@@ -85,10 +86,11 @@ func (c *Call) useAssertion(rp *relyingParty, r *protocol.ParsedCredentialAssert
 		return nil, cmp.Or(err, badAssertion())
 	}
 	auditAttempt(ctx, a.App, "passkey", a)
-	record, p, err := c.ownedPasskey(a, passkeyID(r.RawID))
+	record, err = c.ownedPasskey(a, passkeyID(r.RawID))
 	if err != nil && !fault.Is(err, fault.ServiceResourceNotFound) {
 		return nil, err
 	}
+	p := record.Value
 	if err != nil || !bytes.Equal(r.Response.UserHandle, userHandle(a)) || !rp.verifyAssertion(r, &p) {
 		return nil, badAssertion()
 	}
@@ -97,9 +99,9 @@ func (c *Call) useAssertion(rp *relyingParty, r *protocol.ParsedCredentialAssert
 	}
 	data := &r.Response.AuthenticatorData
 	p.Counter, p.BackedUp, p.LastUsed = data.Counter, data.Flags.HasBackupState(), c.Now()
-	change, err := record.put(a, p)
+	change, err := putOwned(record, a, p)
 	if err == nil {
-		_, err = c.do(ctx, a.App, changeRecords(use, change))
+		_, err = c.do(ctx, a.App, records.Change(use, change))
 	}
 	return a, err
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -95,7 +96,7 @@ func (c *Call) addPasskeyPage(w *authorization, challenge string, created bool) 
 	if err == nil && created {
 		a, _, err = c.registerPasskey(to)
 	} else if err == nil {
-		_, err = c.do(c.Req.Context(), a.App, changeRecords(use))
+		_, err = c.do(c.Req.Context(), a.App, records.Change(use))
 	}
 	if message, _ := userMessage(err); message != "" {
 		return c.signInForm(w, "The passkey was not added: "+message+". Please sign in again.")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -103,7 +104,7 @@ func (c *Call) requireRecentAuth(a *directory.Account) error {
 // request's mfa_code parameter.
 func (c *Call) requireCode(a *directory.Account) (enrolled bool, err error) {
 	factor, err := c.readFactor(a)
-	if err != nil || !factor.exists() {
+	if err != nil || !factor.Exists() {
 		return false, err
 	}
 	args := wire.Args{Req: c.Req}
@@ -114,7 +115,7 @@ func (c *Call) requireCode(a *directory.Account) (enrolled bool, err error) {
 	case code == "":
 		return true, fault.New(fault.MFARequired, "account has a second factor, so this change requires the mfa_code parameter")
 	}
-	return true, retryOnConflict(func() error { return c.useCode(a, code) })
+	return true, records.Retry(func() error { return c.useCode(a, code) })
 }
 
 // checkPasswordChange requires the second factor for a password change that is authorized by the

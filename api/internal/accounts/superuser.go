@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -76,7 +77,7 @@ func (s *Accounts) SetupCode(ctx context.Context) (string, error) {
 	if err != nil || a == nil {
 		return "", err
 	}
-	if factor, err := s.readRecord(ctx, a.App, entity.SecondFactorRecord(a.ID)); err != nil || factor.exists() {
+	if factor, err := factorRecords.Get(records.Latest(ctx, s.cluster), a.App, a.ID.String()); err != nil || factor.Exists() {
 		return "", err
 	}
 	text := auth.NewCode()
@@ -218,16 +219,16 @@ func (s *Accounts) applyPasswordSetting(ctx context.Context, a *directory.Accoun
 	if err != nil {
 		return false, err
 	}
-	ops := []command.Op{revokeAllSessions(a.ID), change, changeRecords(revoke)}
+	ops := []command.Op{revokeAllSessions(a.ID), change, records.Change(revoke)}
 	var resetsFactor bool
 	if s.Config.ResetSuperuserMFA {
-		factor, err := s.readRecord(ctx, a.App, entity.SecondFactorRecord(a.ID))
+		factor, err := factorRecords.Get(records.Latest(ctx, s.cluster), a.App, a.ID.String())
 		if err != nil {
 			return false, err
 		}
-		if resetsFactor = factor.exists(); resetsFactor {
+		if resetsFactor = factor.Exists(); resetsFactor {
 			s.log.Warn("superuser-reset-mfa is set; removing the superuser's second factor")
-			ops = append(ops, changeRecords(factor.remove()))
+			ops = append(ops, records.Change(factor.Remove()))
 		}
 	}
 	if err := record(change.Credential.Value, ops...); err != nil {

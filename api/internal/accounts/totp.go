@@ -13,6 +13,7 @@ import (
 	"github.com/pquerna/otp/hotp"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -39,8 +40,8 @@ type factorState struct {
 	Recovery    []string `json:"recovery"`           // hashes of the unused recovery codes
 }
 
-func (c *Call) readFactor(a *directory.Account) (authRecord, error) {
-	return c.readRecord(c.Req.Context(), a.App, entity.SecondFactorRecord(a.ID))
+func (c *Call) readFactor(a *directory.Account) (records.Record[factorState], error) {
+	return factorRecords.Get(c.signInRecords(), a.App, a.ID.String())
 }
 
 func invalidCode() error { return fault.New(fault.MFAInvalidCode, "invalid or already used code") }
@@ -96,7 +97,7 @@ func (f *factorState) attempt(secret, code string, now time.Time) (bool, error) 
 
 // useCode verifies and uses up a one-time code or a recovery code, atomically with the changes in
 // onSuccess. The caller must have verified a first factor or a session, because wrong codes lock
-// the factor. It must call useCode through retryOnConflict.
+// the factor. It must call useCode through records.Retry.
 //
 // The result is reported only after a compare-and-swap has recorded the attempt, so concurrent
 // guesses on any nodes count one by one. Recovery codes are too long to guess. They are exempt from
@@ -107,14 +108,10 @@ func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.R
 	if err != nil {
 		return err
 	}
-	if !record.exists() {
+	if !record.Exists() {
 		return invalidCode()
 	}
-	var state factorState
-	if err := record.decode(&state); err != nil {
-		return err
-	}
-	right := true
+	state, right := record.Value, true
 	if code = normalizeCode(code); len(code) == recoveryCodeLength {
 		i := slices.Index(state.Recovery, hashRecoveryCode(a.ID, code))
 		if i < 0 {
@@ -122,7 +119,7 @@ func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.R
 		}
 		state.Recovery, state.Failures, state.LockedUntil = slices.Delete(state.Recovery, i, i+1), 0, 0
 	} else {
-		secret, err := c.dir.Open(a.ID, entity.RecordSealKind, record.Sealed)
+		secret, err := record.Open(c.dir)
 		if err != nil {
 			return err
 		}
@@ -130,11 +127,11 @@ func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.R
 			return err
 		}
 	}
-	change, err := record.put(a, state)
+	change, err := putOwned(record, a, state)
 	if err != nil {
 		return err
 	}
-	op := changeRecords(change)
+	op := records.Change(change)
 	if right {
 		op.Changes = append(op.Changes, onSuccess...)
 	}

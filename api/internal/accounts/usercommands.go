@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
@@ -220,11 +221,11 @@ func (s *Accounts) credentials(c *entities.Call, method string) (*wire.Response,
 	result := credentialRecord{
 		Encrypted: true, Cipher: "bcrypt", Secret: string(stored.Value), CryptoChain: []string{"bcrypt"}, HashType: "bcrypt", CreateDate: stored.Changed,
 	}
-	factor, err := s.readRecord(c.Req.Context(), c.Req.App.Number, entity.SecondFactorRecord(id))
+	factor, err := factorRecords.Get(records.Latest(c.Req.Context(), s.cluster), c.Req.App.Number, id.String())
 	if err != nil {
 		return nil, err
 	}
-	result.SecondFactor = factor.exists()
+	result.SecondFactor = factor.Exists()
 	if legacyhash.Is(result.Secret) {
 		old := legacyhash.RecordOf(result.Secret)
 		result.Secret, result.CryptoChain, result.Cipher, result.HashType = old.Secret, old.CryptoChain, "", ""
@@ -270,11 +271,11 @@ func (s *Accounts) putCredentials(c *entities.Call, user entity.ID) (*wire.Respo
 	}
 	op := command.Together{First: set, Then: then}
 	if body.Credentials.SecondFactor {
-		factor, err := s.readRecord(c.Req.Context(), c.Req.App.Number, entity.SecondFactorRecord(user))
+		factor, err := factorRecords.Get(records.Latest(c.Req.Context(), s.cluster), c.Req.App.Number, user.String())
 		if err != nil {
 			return nil, err
 		}
-		if !factor.exists() { // Like an import, disable the user, because the password would be sufficient here.
+		if !factor.Exists() { // Like an import, disable the user, because the password would be sufficient here.
 			op = command.Together{First: setDisabled(user), Then: append(then, set)}
 		}
 	}

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -58,16 +59,10 @@ type Node interface {
 	FlushRegistry() error
 }
 
-// Sealer encrypts and decrypts stored secrets.
-type Sealer interface {
-	Seal(owner entity.ID, kind byte, secret []byte) ([]byte, error)
-	Open(owner entity.ID, kind byte, sealed []byte) ([]byte, error)
-}
-
 // Parts holds the dependencies of a [Manager].
 type Parts struct {
 	Node   Node
-	Sealer Sealer
+	Sealer records.Sealer
 	// Names, which may be nil, returns the approved host names in addition to Config.Domains, and
 	// the retired names, whose stored certificates are served but not renewed. It should read the
 	// local replica, because these names are not served until it has succeeded.
@@ -193,7 +188,7 @@ func (m *Manager) poll(ctx context.Context) {
 
 	next := snapshot{}
 	for _, name := range slices.Concat(m.cfg.Domains, m.additional) {
-		r := m.loaded[m.recordName(name)]
+		r := m.loaded[m.recordKey(name)]
 		if r == nil {
 			r = &nameRecord{state: state{Name: name}}
 		}
@@ -211,7 +206,7 @@ func (m *Manager) poll(ctx context.Context) {
 	}
 	retired := map[string]*tls.Certificate{}
 	for _, name := range m.retired {
-		if r := m.loaded[m.recordName(name)]; r != nil {
+		if r := m.loaded[m.recordKey(name)]; r != nil {
 			retired[name] = r.cert
 		}
 	}

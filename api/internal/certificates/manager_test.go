@@ -26,7 +26,7 @@ func TestCertificateIsServedAfterItsRecordBecomesUndecryptable(t *testing.T) {
 	cert := &tls.Certificate{Leaf: new(x509.Certificate)}
 	unknownKey := &nameRecord{state: state{Name: name}, certErr: errors.New("unknown key")}
 	for i, r := range []*nameRecord{{state: state{Name: name}, cert: cert}, unknownKey, unknownKey} {
-		m.loaded = map[string]*nameRecord{m.recordName(name): r}
+		m.loaded = map[string]*nameRecord{m.recordKey(name): r}
 		m.poll(t.Context())
 		if got, err := m.certificate(&tls.ClientHelloInfo{ServerName: name}); got != cert {
 			t.Errorf("poll %d: the certificate is not served: %v", i, err)

@@ -11,25 +11,21 @@ import (
 	"crypto/x509"
 	"encoding/asn1"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
-	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// The state is stored in ownerless sign-in records of the management application, which provide
-// compare-and-swap, expiry and key rotation. The names and docs/format/state.md must stay in sync.
-const (
-	accountPrefix = "acme-account/"
-	namePrefix    = "certificate/"
+// The state is stored in ownerless records of the registry, which docs/format/state.md describes.
+var (
+	accountRecords = records.Declare[struct{}]("acme-account/", records.Unlimited)
+	nameRecords    = records.Declare[state]("certificate/", records.Unlimited)
 )
 
 const (
@@ -88,10 +84,10 @@ func (r *nameRecord) isCheckDue(now time.Time) bool {
 	return r.cert != nil && now.UnixMilli() >= r.NextCheck && now.UnixMilli() < r.RenewAt
 }
 
-// recordName includes the directory URL, so that nodes that disagree about the CA during a rolling
+// recordKey includes the directory URL, so that nodes that disagree about the CA during a rolling
 // restart do not keep replacing each other's certificates.
-func (m *Manager) recordName(host string) string {
-	return namePrefix + hash(m.cfg.Directory+" "+host)
+func (m *Manager) recordKey(host string) string {
+	return hash(m.cfg.Directory + " " + host)
 }
 
 func hash(text string) string {
@@ -99,15 +95,12 @@ func hash(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func (m *Manager) decode(stored *entity.NamedRecord) (*nameRecord, error) {
-	r := &nameRecord{revision: stored.Revision, sealed: bytes.Clone(stored.Sealed)}
-	if err := json.Unmarshal(stored.Value, &r.state); err != nil {
-		return nil, fmt.Errorf("decode certificate record: %w", err)
-	}
+func (m *Manager) decode(stored *records.Record[state]) *nameRecord {
+	r := &nameRecord{state: stored.Value, revision: stored.Revision, sealed: stored.Sealed}
 	if len(r.sealed) > 0 {
 		r.cert, r.certErr = m.openCertificate(r.Name, r.sealed)
 	}
-	return r, nil
+	return r
 }
 
 func (m *Manager) sealCertificate(key *ecdsa.PrivateKey, chain [][]byte) ([]byte, error) {
@@ -119,12 +112,15 @@ func (m *Manager) sealCertificate(key *ecdsa.PrivateKey, chain [][]byte) ([]byte
 	if err != nil {
 		return nil, fmt.Errorf("encode certificate: %w", err)
 	}
-	return m.parts.Sealer.Seal(entity.ID{}, entity.RecordSealKind, plain)
+	var secret records.Header
+	err = secret.Seal(m.parts.Sealer, plain)
+	return secret.Sealed, err
 }
 
 // openCertificate decrypts a key pair and checks that it is valid for the host name.
 func (m *Manager) openCertificate(name string, sealed []byte) (*tls.Certificate, error) {
-	plain, err := m.parts.Sealer.Open(entity.ID{}, entity.RecordSealKind, sealed)
+	secret := records.Header{Sealed: sealed}
+	plain, err := secret.Open(m.parts.Sealer)
 	if err != nil {
 		return nil, fmt.Errorf("decrypt certificate: %w", err)
 	}
@@ -166,22 +162,18 @@ func (m *Manager) readLocal(read func(*storage.View) error) error {
 // readRecords updates m.loaded from the local replica.
 func (m *Manager) readRecords() error {
 	loaded, hasNewCertificate := make(map[string]*nameRecord, len(m.loaded)), false
-	lower := tables.Records.In(entity.Management).Key(entity.System, namePrefix)
 	err := m.readLocal(func(v *storage.View) error {
-		return v.Each(lower, append(bytes.Clone(lower), 0xff), func(key, value []byte) error {
-			name, stored, err := tables.Decode(tables.Records.In(entity.Management), key, value)
-			if err != nil || stored.Expired(time.Now().UnixMilli()) {
-				return err
-			}
-			previous := m.loaded[name]
+		return nameRecords.Scan(v, entity.Management, records.Page{}, func(stored *records.Header) error {
+			previous := m.loaded[stored.Key]
 			if previous != nil && previous.revision == stored.Revision {
-				loaded[name] = previous
+				loaded[stored.Key] = previous
 				return nil
 			}
 			if len(stored.Sealed) > 0 && (previous == nil || !bytes.Equal(previous.sealed, stored.Sealed)) {
 				hasNewCertificate = true
 			}
-			loaded[name], err = m.decode(&stored)
+			r, err := nameRecords.Read(v, entity.Management, stored.Key)
+			loaded[stored.Key] = m.decode(&r)
 			return err
 		})
 	})
@@ -197,58 +189,25 @@ func (m *Manager) readRecords() error {
 	return err
 }
 
-// read returns a record as of now, or the zero record if it is absent or has expired. It needs a
-// quorum.
-func (m *Manager) read(ctx context.Context, name string) (stored entity.NamedRecord, err error) {
-	ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
-	err = cluster.Read(ctx, m.parts.Node, entity.Management, func(v *storage.View) (err error) {
-		stored, _, err = tables.Records.In(entity.Management).Get(v, name)
-		return err
-	})
-	if stored.Expired(time.Now().UnixMilli()) {
-		stored = entity.NamedRecord{}
-	}
-	return stored, err
-}
-
-// swap replaces a record. It returns a Conflict error unless the record has the expected revision.
-func (m *Manager) swap(ctx context.Context, name string, expect entity.ID, next entity.NamedRecord) error {
-	next.Revision = entity.NewID()
-	op := command.ChangeRecords{Changes: []command.RecordChange{{Name: name, Expect: expect, Record: &next}}}
-	_, err := cluster.Do(ctx, m.parts.Node, command.Unrestricted(), entity.Management, op)
-	return err
-}
-
 // update applies change to the current record of a host name and stores the result. It calls change
 // again after a concurrent modification, and stores nothing if change returns an error.
 func (m *Manager) update(ctx context.Context, host string, change func(r *nameRecord, now time.Time) error) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	for {
-		stored, err := m.read(ctx, m.recordName(host))
-		if err != nil {
-			return err
-		}
-		r, now := &nameRecord{state: state{Name: host}}, time.Now()
-		if !stored.Revision.IsZero() {
-			if r, err = m.decode(&stored); err != nil {
-				return err
-			}
-		}
+	store := records.Latest(ctx, m.parts.Node)
+	return nameRecords.Update(store, entity.Management, m.recordKey(host), func(stored *records.Record[state]) error {
+		stored.Value.Name = host
+		r, now := m.decode(stored), time.Now()
 		if err := change(r, now); err != nil {
 			return err
 		}
-		next := entity.NamedRecord{Expires: max(stored.Expires, now.Add(retention).UnixMilli()), Sealed: r.sealed}
+		stored.Value, stored.Sealed = r.state, r.sealed
+		stored.Expires = max(stored.Expires, now.Add(retention).UnixMilli())
 		if r.cert != nil {
-			next.Expires = max(next.Expires, r.cert.Leaf.NotAfter.Add(retention).UnixMilli())
+			stored.Expires = max(stored.Expires, r.cert.Leaf.NotAfter.Add(retention).UnixMilli())
 		}
-		if next.Value, err = json.Marshal(r.state); err != nil {
-			return fmt.Errorf("encode certificate record: %w", err)
-		}
-		if err := m.swap(ctx, m.recordName(host), stored.Revision, next); !fault.Is(err, fault.Conflict) || ctx.Err() != nil {
-			return err
-		}
-	}
+		return nil
+	})
 }
 
 // accountKey returns the cluster's key for the CA, and creates it if necessary. It also replaces a
@@ -256,34 +215,28 @@ func (m *Manager) update(ctx context.Context, host string, change func(r *nameRe
 func (m *Manager) accountKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	for name := accountPrefix + hash(m.cfg.Directory); ; {
-		stored, err := m.read(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		if len(stored.Sealed) > 0 {
-			der, err := m.parts.Sealer.Open(entity.ID{}, entity.RecordSealKind, stored.Sealed)
-			if err == nil {
-				return parseKey(der)
+	var der []byte
+	store := records.Latest(ctx, m.parts.Node)
+	err := accountRecords.Update(store, entity.Management, hash(m.cfg.Directory), func(r *records.Record[struct{}]) (err error) {
+		if len(r.Sealed) > 0 {
+			if der, err = r.Open(m.parts.Sealer); err == nil {
+				return errNoChange
 			}
 			m.log.Warn("failed to decrypt ACME account key; creating a new account", "error", err)
 		}
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		if err != nil {
-			return nil, fmt.Errorf("generate key: %w", err)
+			return fmt.Errorf("generate key: %w", err)
 		}
-		der, err := x509.MarshalPKCS8PrivateKey(key)
-		if err != nil {
-			return nil, fmt.Errorf("encode key: %w", err)
+		if der, err = x509.MarshalPKCS8PrivateKey(key); err != nil {
+			return fmt.Errorf("encode key: %w", err)
 		}
-		next := entity.NamedRecord{Expires: math.MaxInt64, Value: []byte("{}")}
-		if next.Sealed, err = m.parts.Sealer.Seal(entity.ID{}, entity.RecordSealKind, der); err != nil {
-			return nil, err
-		}
-		if err := m.swap(ctx, name, stored.Revision, next); !fault.Is(err, fault.Conflict) || ctx.Err() != nil {
-			return key, err
-		}
+		return r.Seal(m.parts.Sealer, der)
+	})
+	if err != nil && !errors.Is(err, errNoChange) {
+		return nil, err
 	}
+	return parseKey(der)
 }
 
 // ChallengeResponse returns the response to the pending HTTP-01 challenge with the given token for
@@ -292,22 +245,22 @@ func (m *Manager) ChallengeResponse(ctx context.Context, host, token string) (st
 	if m.current.Load() == nil {
 		return "", fault.New(fault.NoQuorum, "this node is starting; retry later")
 	}
-	var stored entity.NamedRecord
-	response := func() string {
-		var s state
-		if json.Unmarshal(stored.Value, &s) != nil || s.Token != token {
-			return ""
-		}
-		return s.Response
-	}
+	var stored records.Record[state]
 	// The local replica normally has the challenge, because a change of the system partition is
 	// acknowledged only after all responsive nodes have applied it.
 	err := m.readLocal(func(v *storage.View) (err error) {
-		stored, _, err = tables.Records.In(entity.Management).Get(v, m.recordName(host))
+		stored, err = nameRecords.Read(v, entity.Management, m.recordKey(host))
 		return err
 	})
-	if response() == "" && m.IsApproved(host) {
-		stored, err = m.read(ctx, m.recordName(host))
+	if stored.Value.responseTo(token) == "" && m.IsApproved(host) {
+		stored, err = nameRecords.Get(records.Latest(ctx, m.parts.Node), entity.Management, m.recordKey(host))
 	}
-	return response(), err
+	return stored.Value.responseTo(token), err
+}
+
+func (s *state) responseTo(token string) string {
+	if s.Token != token {
+		return ""
+	}
+	return s.Response
 }

@@ -2,13 +2,11 @@ package directory
 
 import (
 	"cmp"
-	"encoding/json"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/storage"
-	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // AnonymousTokenMillis is the lifetime of an anonymous user's token. It is one millisecond more
@@ -16,12 +14,11 @@ import (
 // user has been upgraded. It is part of the token format and must not change.
 const AnonymousTokenMillis int64 = 20*365*24*3600*1000 + 1
 
-// UpgradedRecord returns the name of the sign-in record that exists for at least a day after an
-// anonymous user is upgraded. It has no owner, so it can still be checked in the command that
-// deletes the user.
-func UpgradedRecord(user entity.ID) string { return "upgraded/" + user.String() }
+// Upgrades holds a record for at least a day after an anonymous user is upgraded, by the user's
+// UUID. The record has no owner, so it can still be checked in the command that deletes the user.
+var Upgrades = records.Declare[Upgraded]("upgraded/", records.Unlimited)
 
-// Upgraded is the value of an [UpgradedRecord].
+// Upgraded is the value of a record of [Upgrades].
 type Upgraded struct {
 	// TokensExpire is the time at which the tokens of the formerly anonymous user expire, in Unix
 	// milliseconds. If it is 0, as written by version 0.2.0, they expire with the record.
@@ -35,15 +32,11 @@ func tokenExpiry(v *storage.View, t *auth.Token, p *auth.Principal, now int64) (
 	if p.Kind != auth.AppUser || p.AnonymousUser || t.Lifetime() != AnonymousTokenMillis {
 		return t.Expires, nil
 	}
-	var upgraded Upgraded
-	r, found, err := tables.Records.In(t.App).Get(v, UpgradedRecord(p.ID))
-	if found {
-		err = json.Unmarshal(r.Value, &upgraded)
-	}
+	r, err := Upgrades.Read(v, t.App, p.ID.String())
 	if err != nil {
 		return 0, wrapRead("read upgrade record", err)
 	}
-	expires := min(t.Expires, cmp.Or(upgraded.TokensExpire, r.Expires))
+	expires := min(t.Expires, cmp.Or(r.Value.TokensExpire, r.Expires))
 	if now >= expires {
 		return 0, fault.New(fault.ExpiredToken, "Unable to authenticate due to expired access token")
 	}

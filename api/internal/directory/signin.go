@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // SignInProperty is the application property that holds the [SignInSettings].
@@ -41,6 +41,9 @@ func SignInKeys() []string {
 	return []string{"requireMfa", "emailCode", "passkeys", "trustedEmailIssuers", "anonymous", "anonymousExpiryDays", "maxAnonymousUsers"}
 }
 
+// signInGuards detects concurrent merges of sign-in settings, by the application's UUID.
+var signInGuards = records.Declare[struct{}]("sign-in-settings/", records.Unlimited)
+
 // MergeSignInSettings returns an application's settings with the keys in patch replaced. The patch
 // must be an object that [ParseSignInSettings] accepts, in which null removes a key. It returns an
 // IllegalArgument error if the result is invalid.
@@ -49,18 +52,15 @@ func SignInKeys() []string {
 // is then rejected with Conflict if another merge was stored first. The guard swaps an expiring
 // sign-in record, because the management application does not support [command.When].
 func (d *Directory) MergeSignInSettings(ctx context.Context, app entity.ID, patch []byte) (merged []byte, guard command.Op, err error) {
-	now := time.Now()
-	change := command.RecordChange{
-		Name:   "sign-in-settings/" + app.String(),
-		Record: &entity.NamedRecord{Revision: entity.NewID(), Expires: now.Add(24 * time.Hour).UnixMilli(), Value: []byte("{}")},
-	}
-	err = d.withView(entity.WithFreshness(ctx, entity.Freshness{Since: now}), entity.Management, func(v *storage.View) error {
-		last, _, err := tables.Records.In(entity.Management).Get(v, change.Name)
+	var change command.RecordChange
+	err = records.Latest(ctx, d.cluster).Read(entity.Management, func(v *storage.View) error {
+		r, err := signInGuards.Read(v, entity.Management, app.String())
 		if err != nil {
 			return err
 		}
-		if !last.Expired(now.UnixMilli()) {
-			change.Expect = last.Revision
+		r.Expires = time.Now().Add(24 * time.Hour).UnixMilli()
+		if change, err = r.Put(); err != nil {
+			return err
 		}
 		e, ok, err := find(v, entity.Management, applicationsName, app)
 		if err != nil {
@@ -72,7 +72,7 @@ func (d *Directory) MergeSignInSettings(ctx context.Context, app entity.ID, patc
 		merged, err = mergeSignInSettings(&e, patch)
 		return err
 	})
-	return merged, command.ChangeRecords{Changes: []command.RecordChange{change}}, err
+	return merged, records.Change(change), err
 }
 
 func mergeSignInSettings(application *entity.Entity, patch []byte) ([]byte, error) {
@@ -133,9 +133,9 @@ func signInSettingsOf(v *record) (s SignInSettings) {
 	return s
 }
 
-// MFAPolicyRecord returns the name of the sign-in record that exists while an organization requires
-// its administrators to have a second factor.
-func MFAPolicyRecord(organization entity.ID) string { return "mfa-policy/" + organization.String() }
+// MFAPolicies holds a record, by UUID, for each organization that requires its administrators to
+// have a second factor.
+var MFAPolicies = records.Declare[records.Empty]("mfa-policy/", records.Unlimited)
 
 // EnrollmentRequired returns the error for a user who lacks a second factor that the application
 // requires.
@@ -172,11 +172,11 @@ func restrictOrganizations(v *storage.View, p *auth.Principal) error {
 		return err
 	}
 	for _, id := range p.Organizations {
-		_, required, err := tables.Records.In(entity.Management).Get(v, MFAPolicyRecord(id))
+		policy, err := MFAPolicies.Read(v, entity.Management, id.String())
 		if err != nil {
 			return err
 		}
-		if required {
+		if policy.Exists() {
 			p.Restricted = append(p.Restricted, id)
 		}
 	}
@@ -189,7 +189,9 @@ func (d *Directory) RequiresMFA(ctx context.Context, admin entity.ID) (required 
 	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
 		ids, err := organizationIDs(v, admin)
 		for i := 0; i < len(ids) && err == nil && !required; i++ {
-			_, required, err = tables.Records.In(entity.Management).Get(v, MFAPolicyRecord(ids[i]))
+			var policy records.Record[records.Empty]
+			policy, err = MFAPolicies.Read(v, entity.Management, ids[i].String())
+			required = policy.Exists()
 		}
 		return err
 	})

@@ -3,6 +3,7 @@ package route
 import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -30,6 +31,8 @@ type Call struct {
 	notFound error // error for the first name in the path that does not exist
 	proposed int   // number of commands proposed so far
 }
+
+var _ records.Store = (*Call)(nil)
 
 // Segment returns the path segment that matches the placeholder {name}, or "" if the route has no
 // such placeholder.

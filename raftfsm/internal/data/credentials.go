@@ -38,7 +38,7 @@ func RemoveAccessData(tx *Tx, c *catalog.Collection, owner entity.ID) error {
 	if err := sessions.RemoveSessionsAndKeys(tx.Tx, c, owner); err != nil {
 		return err
 	}
-	if err := removeAuthRecords(tx, c, owner); err != nil {
+	if err := removeRecords(tx, c, owner); err != nil {
 		return err
 	}
 	return removeGrants(tx, c, owner)

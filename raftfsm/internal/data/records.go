@@ -11,12 +11,17 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
-// authOwners returns the collections whose entities can own sign-in records.
-func authOwners(app entity.AppID) []string {
-	if app == entity.Management {
-		return []string{command.Admins().Collection, command.Organizations().Collection}
+// recordOwners returns the collections whose entities can own named records in a protocol. A
+// deleted application keeps its records until it is purged, because it can be restored.
+func recordOwners(app entity.AppID, protocol uint32) []string {
+	if app != entity.Management {
+		return []string{users}
 	}
-	return []string{users}
+	owners := []string{command.Admins().Collection, command.Organizations().Collection}
+	if protocol < 12 {
+		return owners
+	}
+	return append(owners, command.Applications().Collection, command.DeletedApplications().Collection)
 }
 
 // ChangeRecords applies a [command.ChangeRecords].
@@ -25,7 +30,7 @@ func ChangeRecords(tx *Tx, op *command.ChangeRecords) (txn.Result, error) {
 		return txn.Result{}, err
 	}
 	for i := range op.Changes {
-		if err := changeAuthRecord(tx, &op.Changes[i]); err != nil {
+		if err := changeRecord(tx, &op.Changes[i]); err != nil {
 			return txn.Result{}, err
 		}
 	}
@@ -35,12 +40,12 @@ func ChangeRecords(tx *Tx, op *command.ChangeRecords) (txn.Result, error) {
 	return txn.Result{}, nil
 }
 
-func changeAuthRecord(tx *Tx, change *command.RecordChange) error {
+func changeRecord(tx *Tx, change *command.RecordChange) error {
 	if err := tx.Charge(0); err != nil {
 		return err
 	}
 	if change.Name == "" || len(change.Name) > entity.MaxRecordName {
-		return command.Reject(fault.IllegalArgument, "name of a sign-in record must be 1 to %d bytes long", entity.MaxRecordName)
+		return command.Reject(fault.IllegalArgument, "record name must be 1 to %d bytes long", entity.MaxRecordName)
 	}
 	stored, found, err := tables.Records.In(tx.App).Get(tx.Batch, change.Name)
 	if err != nil {
@@ -50,24 +55,24 @@ func changeAuthRecord(tx *Tx, change *command.RecordChange) error {
 		stored.Revision = entity.ID{}
 	}
 	if stored.Revision != change.Expect {
-		return command.Reject(fault.Conflict, "sign-in record was modified concurrently")
+		return command.Reject(fault.Conflict, "record was modified concurrently")
 	}
 	if change.CheckOnly {
 		return nil
 	}
 	if found {
-		deleteAuthRecord(tx, stored.Owner, change.Name)
+		deleteRecord(tx, stored.Owner, change.Name)
 	}
 	r := change.Record
 	switch {
 	case r == nil:
 		return nil
 	case len(r.Value)+len(r.Sealed) > entity.MaxRecordSize:
-		return command.Reject(fault.IllegalArgument, "sign-in record exceeds %d bytes", entity.MaxRecordSize)
+		return command.Reject(fault.IllegalArgument, "record exceeds %d bytes", entity.MaxRecordSize)
 	case r.Revision.IsZero() || r.Revision == change.Expect || r.Owner.IsZero() && r.Expires == 0:
-		return command.Reject(fault.IllegalArgument, "sign-in record must have a new revision, and an owner or an expiration time")
+		return command.Reject(fault.IllegalArgument, "record must have a new revision, and an owner or an expiration time")
 	case !r.Owner.IsZero():
-		if err := checkAuthOwner(tx, r.Owner, change.OwnerSeq); err != nil {
+		if err := checkRecordOwner(tx, r.Owner, change.OwnerSeq); err != nil {
 			return err
 		}
 		tables.OwnedRecords.In(tx.App).Of(r.Owner).Put(tx.Batch, change.Name, struct{}{})
@@ -76,10 +81,10 @@ func changeAuthRecord(tx *Tx, change *command.RecordChange) error {
 	return nil
 }
 
-// checkAuthOwner returns a rejection unless owner exists and can have another sign-in record.
-func checkAuthOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
+// checkRecordOwner returns a rejection unless owner exists and can have another named record.
+func checkRecordOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
 	exists := false
-	for _, name := range authOwners(tx.App) {
+	for _, name := range recordOwners(tx.App, tx.Protocol) {
 		_, e, found, err := LookUp(tx, name, nil, &command.Target{ID: owner})
 		if err != nil {
 			return err
@@ -87,29 +92,30 @@ func checkAuthOwner(tx *Tx, owner entity.ID, seq entity.Seq) error {
 		exists = exists || found && (seq == 0 || e.Seq == seq)
 	}
 	if !exists {
-		return command.Reject(fault.ServiceResourceNotFound, "owner of the sign-in record does not exist")
+		return command.Reject(fault.ServiceResourceNotFound, "owner of the record does not exist")
 	}
 	count, err := tables.OwnedRecords.In(tx.App).Of(owner).Count(tx.Batch)
 	if err != nil {
 		return err
 	}
 	if count >= entity.MaxOwnedRecords {
-		return command.Reject(fault.IllegalArgument, "account must have at most %d sign-in records", entity.MaxOwnedRecords)
+		return command.Reject(fault.IllegalArgument, "owner must have at most %d records", entity.MaxOwnedRecords)
 	}
 	return nil
 }
 
-func deleteAuthRecord(tx *Tx, owner entity.ID, name string) {
+func deleteRecord(tx *Tx, owner entity.ID, name string) {
 	tables.Records.In(tx.App).Delete(tx.Batch, name)
 	if !owner.IsZero() {
 		tables.OwnedRecords.In(tx.App).Of(owner).Delete(tx.Batch, name)
 	}
 }
 
-// removeAuthRecords removes the sign-in records of a deleted entity. The scan bypasses the meter,
+// removeRecords removes the named records of a deleted entity. The scan bypasses the meter,
 // because the price of deleting an entity without such records is fixed by released protocols.
-func removeAuthRecords(tx *Tx, c *catalog.Collection, owner entity.ID) error {
-	if !slices.Contains(authOwners(c.App), c.Name) {
+func removeRecords(tx *Tx, c *catalog.Collection, owner entity.ID) error {
+	// A command of an earlier protocol can follow one that has given an application a record.
+	if !slices.Contains(recordOwners(c.App, 12), c.Name) {
 		return nil
 	}
 	var names []string
@@ -119,7 +125,7 @@ func removeAuthRecords(tx *Tx, c *catalog.Collection, owner entity.ID) error {
 		return true
 	})
 	for _, name := range names {
-		deleteAuthRecord(tx, owner, name)
+		deleteRecord(tx, owner, name)
 	}
 	return err
 }
@@ -132,7 +138,7 @@ func ExpireRecords(tx *Tx, op *command.ExpireRecords) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 		if stored.Expired(op.Before) {
-			deleteAuthRecord(tx, stored.Owner, name)
+			deleteRecord(tx, stored.Owner, name)
 		}
 	}
 	return txn.Result{}, nil
