@@ -27,10 +27,10 @@ type signUpRules struct {
 // request has no application.
 func (c *Call) signUpRules() (signUpRules, error) {
 	if c.Req.App == nil {
-		r := &c.Config.Registration
+		r := &c.accounts.Config.Registration
 		return signUpRules{r.ConfirmAdmins, r.ApproveAdmins, r.NotifyAdmins, r.NotifyOfAdmins}, nil
 	}
-	return c.signUpRulesOf(c.Req)
+	return c.accounts.signUpRulesOf(c.Req)
 }
 
 // signUpRulesOf returns the rules for users of the request's application.
@@ -102,7 +102,7 @@ func (c *Call) wantsNotification() bool {
 			return err == nil && yes
 		}
 	}
-	return c.Config.Registration.NotifyAdmins
+	return c.accounts.Config.Registration.NotifyAdmins
 }
 
 // linkPage describes the response to an activation or confirmation link.
@@ -180,7 +180,7 @@ func (c *Call) followLinkOnce(l *linkPage, purpose entity.TokenPurpose) (*wire.R
 	if err := c.readLink(l); err != nil {
 		return nil, err
 	}
-	proof, ok, err := c.redeem(c.Req.Context(), a, purpose, l.token)
+	proof, ok, err := c.accounts.redeem(c.Req.Context(), a, purpose, l.token)
 	if err != nil {
 		return nil, err
 	}
@@ -246,7 +246,7 @@ func (c *Call) proveWithPassword(l *linkPage, a *directory.Account, address stri
 	if args.Err != nil || password == "" {
 		return nil, args.Err
 	}
-	verified, right, err := c.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
+	verified, right, err := c.accounts.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
 	if err != nil {
 		return nil, err
 	}
@@ -304,7 +304,7 @@ func (c *Call) sendUnauthenticatedEmail(id entity.ID, send func() error) error {
 	if known {
 		who = id.String() // Key the rate limit by UUID so that the username and email address share one limit.
 	}
-	err := c.mailThrottle.Count(c.Req.Context(), c.app(), who)
+	err := c.accounts.mailThrottle.Count(c.Req.Context(), c.app(), who)
 	if c.recovery = true; err == nil && known {
 		if err = send(); err != nil && !c.hidesRejection() {
 			return err
@@ -357,14 +357,14 @@ func (c *Call) restartActivation(a *directory.Account) error {
 		o.confirmation(p)
 		o.activated(p, t)
 		return o.flush()
-	} else if r := &c.Config.Registration; r.AdminsOpen() && !r.OrganizationsOpen() {
-		list, err := c.dir.Memberships(c.Req.Context(), a.ID, false, 100)
+	} else if r := &c.accounts.Config.Registration; r.AdminsOpen() && !r.OrganizationsOpen() {
+		list, err := c.Directory.Memberships(c.Req.Context(), a.ID, false, 100)
 		if err != nil {
 			return err
 		}
 		if i := slices.IndexFunc(list, func(m directory.Membership) bool { return !m.Organization.Activated }); i >= 0 {
 			// Load the full record, which includes the organization's settings.
-			org, err := c.dir.Organization(c.Req.Context(), list[i].Organization.ID.String())
+			org, err := c.Directory.Organization(c.Req.Context(), list[i].Organization.ID.String())
 			if err != nil {
 				return err
 			}

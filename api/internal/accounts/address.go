@@ -197,7 +197,7 @@ func (c *Call) confirmVerifiedAddress(a *directory.Account, address string) erro
 	// The update can be rejected, for example if the collection's schema forbids the "confirmed"
 	// property. Only log such an error, because the address itself has already been verified.
 	if fault.ClientError(err) != nil {
-		c.log.Warn("failed to mark verified email address as confirmed", "app", a.App, "user", a.ID, "error", err)
+		c.accounts.log.Warn("failed to mark verified email address as confirmed", "app", a.App, "user", a.ID, "error", err)
 		return nil
 	}
 	return err
@@ -234,9 +234,9 @@ type passwordLink struct {
 // emails. Other verification links can only verify the address, and the user must enter the current
 // password.
 func (c *Call) openPasswordLink(a *directory.Account, text string) (passwordLink, bool, error) {
-	p, ok, err := c.redeem(c.Req.Context(), a, entity.TokenResetPassword, text)
+	p, ok, err := c.accounts.redeem(c.Req.Context(), a, entity.TokenResetPassword, text)
 	if err == nil && !ok {
-		p, ok, err = c.redeem(c.Req.Context(), a, entity.TokenVerifyEmail, text)
+		p, ok, err = c.accounts.redeem(c.Req.Context(), a, entity.TokenVerifyEmail, text)
 	}
 	if err != nil || !ok || p.Address == "" {
 		return passwordLink{}, false, err
@@ -285,7 +285,7 @@ func (c *Call) verifyOrDisown(a *directory.Account, token, password string, notM
 		}
 		return c.addressResponse(json, c.pages.AddressRemoved())
 	}
-	verified, has, err := c.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
+	verified, has, err := c.accounts.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
 	if err != nil {
 		return nil, err
 	}
@@ -319,7 +319,7 @@ func (c *Call) storeVerifiedAddress(a *directory.Account, address string, then .
 		return err
 	}
 	// The outcome does not report whether the follow-up that sets the address was rejected.
-	current, err := c.dir.Account(latest(c.Req.Context()), a.App, a.ID.String())
+	current, err := c.Directory.Account(latest(c.Req.Context()), a.App, a.ID.String())
 	if err == nil && !keys.SameFold(current.VerifiedEmail, address) {
 		err = fault.New(fault.Conflict, "another email address was verified concurrently")
 	}

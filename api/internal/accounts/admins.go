@@ -14,11 +14,11 @@ import (
 // serveShowAdmin responds with an admin user, the user's organizations and an access token.
 func serveShowAdmin(c *Call) (*wire.Response, error) {
 	shallow := c.Req.Query("shallow") == "true"
-	list, err := c.dir.OrganizationsOf(c.Req.Context(), c.Admin, !shallow)
+	list, err := c.Directory.OrganizationsOf(c.Req.Context(), c.Admin, !shallow)
 	if err != nil {
 		return nil, err
 	}
-	object, err := c.dir.DescribeAdmin(c.Req.Context(), c.Admin)
+	object, err := c.Directory.DescribeAdmin(c.Req.Context(), c.Admin)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func serveShowAdmin(c *Call) (*wire.Response, error) {
 		if err := c.recheckBasicAuth(); err != nil {
 			return nil, err
 		}
-		g, err := c.issue(c.Req.Context(), c.Admin, c.Config.MaxTokenMillis)
+		g, err := c.accounts.issue(c.Req.Context(), c.Admin, c.accounts.Config.MaxTokenMillis)
 		if err != nil {
 			return nil, err
 		}
@@ -65,7 +65,7 @@ func serveCreateAdmin(c *Call) (*wire.Response, error) {
 // and responds with the new user. addOps can add more commands and emails to the same atomic
 // change.
 func (c *Call) registerAdmin(email, password string, addOps func(*Outbox, *mailSubject)) (*wire.Response, error) {
-	item, admin, err := c.Applicant(email, password, c.Config.Registration.AdminsOpen())
+	item, admin, err := c.Applicant(email, password, c.accounts.Config.Registration.AdminsOpen())
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (c *Call) registerAdmin(email, password string, addOps func(*Outbox, *mailS
 
 // adminResponse returns a management response that contains an admin user.
 func (c *Call) adminResponse(action string, a *directory.Account) (*wire.Response, error) {
-	object, err := c.dir.DescribeAdmin(c.Req.Context(), a)
+	object, err := c.Directory.DescribeAdmin(c.Req.Context(), a)
 	return wire.Management(action).Field("status", "ok").Field("data", map[string]any{"user": object}), err
 }
 
@@ -103,19 +103,19 @@ func (c *Call) Applicant(email, password string, active bool, exclude ...string)
 	a := wire.Args{Req: c.Req}
 	admin := &directory.Account{
 		App: entity.Management, Username: firstNonBlank(a.Get("username"), email), Name: firstNonBlank(a.Get("name"), email), Email: email, DeliveryEmail: email,
-		Activated: active, Confirmed: !c.Config.Registration.ConfirmAdmins,
+		Activated: active, Confirmed: !c.accounts.Config.Registration.ConfirmAdmins,
 	}
 	if a.Err != nil {
 		return nil, nil, a.Err
 	}
-	if err := c.mayClaim(c.Req, entity.Management, admin.Username, email); err != nil {
+	if err := c.accounts.mayClaim(c.Req, entity.Management, admin.Username, email); err != nil {
 		return nil, nil, err
 	}
 	properties, err := c.customProperties(exclude)
 	if err != nil {
 		return nil, nil, err
 	}
-	item, err := c.NewAdmin(c.Req.Context(), admin, password, properties)
+	item, err := c.accounts.NewAdmin(c.Req.Context(), admin, password, properties)
 	return item, admin, err
 }
 
@@ -159,14 +159,14 @@ func serveUpdateAdmin(c *Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.mayRename(c.Req, entity.Management, c.Admin, username, email); err != nil {
+	if err := c.accounts.mayRename(c.Req, entity.Management, c.Admin, username, email); err != nil {
 		return nil, err
 	}
 	then, err := c.adminEmailChangeOps(email, patch)
 	if err != nil {
 		return nil, err
 	}
-	done, err := c.dir.AdmitPatch(c.Req.Context(), command.Admins().Collection, c.Admin.ID, patch.JSON())
+	done, err := c.Directory.AdmitPatch(c.Req.Context(), command.Admins().Collection, c.Admin.ID, patch.JSON())
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func serveUpdateAdmin(c *Call) (*wire.Response, error) {
 	case password != "":
 		// A "password" field is allowed if it equals the current password, because clients may
 		// resend the whole object that they registered with.
-		if _, has, err := c.verifySecret(c.Req.Context(), entity.Management, c.Admin.ID.String(), entity.CredentialPassword, password); err != nil {
+		if _, has, err := c.accounts.verifySecret(c.Req.Context(), entity.Management, c.Admin.ID.String(), entity.CredentialPassword, password); err != nil {
 			return nil, err
 		} else if !has {
 			return nil, bad("cannot change the password with this request; use PUT /management/users/{user}/password (nothing was changed)")
@@ -281,11 +281,11 @@ func serveAdminOrganizations(c *Call) (*wire.Response, error) {
 	case invited && deleted:
 		return nil, bad(`parameters "invited" and "deleted" cannot be combined`)
 	case invited:
-		return respond(c.dir.InvitedTo(c.Req.Context(), c.Admin))
+		return respond(c.Directory.InvitedTo(c.Req.Context(), c.Admin))
 	case deleted:
-		return respond(c.dir.DeletedOrganizationsOf(c.Req.Context(), c.Admin.ID, 10_000))
+		return respond(c.Directory.DeletedOrganizationsOf(c.Req.Context(), c.Admin.ID, 10_000))
 	}
-	list, err := c.dir.Memberships(c.Req.Context(), c.Admin.ID, false, 10_000)
+	list, err := c.Directory.Memberships(c.Req.Context(), c.Admin.ID, false, 10_000)
 	if err != nil {
 		return nil, err
 	}

@@ -77,7 +77,7 @@ func (c *Call) anonymousGrant(ttl string) (*wire.Response, error) {
 	}
 	var a *directory.Account
 	// Serialize the creations on this node, because they all update the same counter.
-	lock := c.anonymousLocks[int(c.app())%len(c.anonymousLocks)]
+	lock := c.accounts.anonymousLocks[int(c.app())%len(c.accounts.anonymousLocks)]
 	select {
 	case lock <- struct{}{}:
 	case <-ctx.Done():
@@ -85,10 +85,10 @@ func (c *Call) anonymousGrant(ttl string) (*wire.Response, error) {
 	}
 	err = func() error {
 		defer func() { <-lock }()
-		if err := c.anonymousLimit.Check(ctx); err != nil {
+		if err := c.accounts.anonymousLimit.Check(ctx); err != nil {
 			return fault.Wrap(err, fault.TooManyRequests, "too many anonymous users were created from this address; retry later")
 		}
-		c.anonymousLimit.Count(ctx)
+		c.accounts.anonymousLimit.Count(ctx)
 		return records.Retry(func() (err error) {
 			a, err = c.createAnonymous(int64(cmp.Or(settings.MaxAnonymousUsers, defaultMaxAnonymousUsers)))
 			return err
@@ -103,7 +103,7 @@ func (c *Call) anonymousGrant(ttl string) (*wire.Response, error) {
 
 func (c *Call) createAnonymous(limit int64) (*directory.Account, error) {
 	ctx, app := c.Req.Context(), c.app()
-	count, err := c.readAnonymousCount(ctx, app)
+	count, err := c.accounts.readAnonymousCount(ctx, app)
 	if err != nil {
 		return nil, err
 	}
@@ -126,13 +126,13 @@ func (c *Call) createAnonymous(limit int64) (*directory.Account, error) {
 		return nil, err
 	}
 	create := command.CreateEntities{Rules: users.rules, Items: []command.NewEntity{item}}
-	return c.store(ctx, app, command.Together{First: create, Then: []command.Op{records.Change(counted, marked)}})
+	return c.accounts.store(ctx, app, command.Together{First: create, Then: []command.Op{records.Change(counted, marked)}})
 }
 
 // checkGuestMay returns an error unless guests can use one of the operations on a path. An upgrade
 // is a sign-up, so it must not be possible in an application that has closed its registration.
 func (c *Call) checkGuestMay(path []string, ops ...auth.Op) error {
-	access, err := c.dir.Access(c.Req.Context(), auth.Guest(), &c.Req.App.Application, c.app())
+	access, err := c.Directory.Access(c.Req.Context(), auth.Guest(), &c.Req.App.Application, c.app())
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (c *Call) checkGuestMay(path []string, ops ...auth.Op) error {
 // collection would let a guest create the user that results from applying patch to a.
 func (c *Call) checkCreateRule(a *directory.Account, patch directory.Fields) error {
 	var tree string
-	err := cluster.Read(c.Req.Context(), c.cluster, a.App, func(v *storage.View) error {
+	err := cluster.Read(c.Req.Context(), c.Cluster, a.App, func(v *storage.View) error {
 		settings, _, err := storage.SettingsByName(v, a.App, users.rules.Collection)
 		tree = strings.Clone(settings.Rules[entity.RuleCreate].Tree)
 		if err == nil {
@@ -163,7 +163,7 @@ func (c *Call) checkCreateRule(a *directory.Account, patch directory.Fields) err
 	if err != nil {
 		return err
 	}
-	return c.dir.ReadProfile(c.Req.Context(), a, func(_ *storage.View, user *entity.Entity) (err error) {
+	return c.Directory.ReadProfile(c.Req.Context(), a, func(_ *storage.View, user *entity.Entity) (err error) {
 		if user.JSON, err = new(jsontext.Merger).Merge(user.JSON, patch.JSON(), nil); err != nil {
 			return err
 		}
@@ -204,10 +204,10 @@ func serveUpgrade(c *Call) (*wire.Response, error) {
 	if err := c.checkGuestMay([]string{users.rules.Collection}, auth.Post); err != nil {
 		return nil, err
 	}
-	if err := c.mayRename(c.Req, a.App, a, u.username, u.email); err != nil {
+	if err := c.accounts.mayRename(c.Req, a.App, a, u.username, u.email); err != nil {
 		return nil, err
 	}
-	hash, err := c.hash(c.Req.Context(), a.App, password)
+	hash, err := c.accounts.hash(c.Req.Context(), a.App, password)
 	if err != nil {
 		return nil, err
 	}
@@ -287,7 +287,7 @@ func (c *Call) upgrade(a *directory.Account, u *upgrade) (*directory.Account, er
 		}
 	}
 	o := c.Outbox()
-	t.approve = t.approve && !c.activatesImmediately(t)
+	t.approve = t.approve && !c.accounts.activatesImmediately(t)
 	if t.confirm = t.confirm && !u.confirmed; t.confirm || t.approve {
 		patch.Set("activated", false)
 		o.startActivation(c.mailSubject(&next, c.workflow()), t)

@@ -85,9 +85,9 @@ func (c *Call) requestError(w *authorization) string {
 // redirects returns the allowlist of redirect URIs that applies to the request.
 func (c *Call) redirects() (redirect.Allow, error) {
 	if c.Req.App == nil {
-		return c.Config.Redirects, nil
+		return c.accounts.Config.Redirects, nil
 	}
-	app, err := c.dir.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
 	if err != nil {
 		return redirect.Allow{}, err
 	}
@@ -154,7 +154,7 @@ func serveAuthorize(c *Call) (*wire.Response, error) {
 		}
 	}
 	c.startAttempt("password")
-	who, err := c.SignIn(c.Req.Context(), c.app(), w.Username, entity.CredentialPassword, w.password)
+	who, err := c.accounts.SignIn(c.Req.Context(), c.app(), w.Username, entity.CredentialPassword, w.password)
 	if message := signInMessage(err); message != "" {
 		return c.signInForm(&w, message)
 	}
@@ -171,7 +171,7 @@ func serveAuthorize(c *Call) (*wire.Response, error) {
 // client.
 func (c *Call) redirectWithCode(w *authorization, who *directory.Account) (*wire.Response, error) {
 	code := auth.Code{Text: auth.NewCode(), Client: w.ClientID, RedirectURI: w.RedirectURI, Challenge: w.CodeChallenge}
-	if err := c.putCode(c.Req.Context(), who, &code, codeLifetime); err != nil {
+	if err := c.accounts.putCode(c.Req.Context(), who, &code, codeLifetime); err != nil {
 		return nil, err
 	}
 	auditGrant(c.Req.Context(), "password", who)

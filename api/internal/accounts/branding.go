@@ -115,7 +115,7 @@ func (c *Call) emailBranding(key email.Key) (email.Branding, error) {
 	if c.Req.App == nil || !key.ForAppUsers() {
 		return email.Branding{}, nil
 	}
-	app, err := c.dir.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
 	if err != nil {
 		return email.Branding{}, err
 	}
@@ -125,12 +125,12 @@ func (c *Call) emailBranding(key email.Key) (email.Branding, error) {
 		return email.Branding{Name: b.DisplayName}, err
 	}
 	// The operator may have withdrawn the permission after the template was stored.
-	allowed, err := c.mayUseTemplates(c.Req.Context(), c.Req.App)
+	allowed, err := c.accounts.mayUseTemplates(c.Req.Context(), c.Req.App)
 	if err != nil {
 		return email.Branding{}, err
 	}
 	if !allowed {
-		c.log.Warn("organization is not in mail-template-orgs; using the server's email template", "application", app.ID, "mail", key)
+		c.accounts.log.Warn("organization is not in mail-template-orgs; using the server's email template", "application", app.ID, "mail", key)
 		return email.Branding{Name: b.DisplayName}, nil
 	}
 	return email.Branding{Name: b.DisplayName, ReturnURL: b.ReturnURL, Template: t}, nil

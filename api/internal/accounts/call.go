@@ -15,7 +15,7 @@ import (
 // Call holds the state of one request that concerns an account. Create it with [Accounts.NewCall].
 type Call struct {
 	*route.Call
-	*Accounts
+	accounts *Accounts
 
 	Who string // last user or organization name that appears in the request path, as the client wrote it
 
@@ -28,7 +28,7 @@ type Call struct {
 
 // NewCall returns the Call for a request to a route.
 func (s *Accounts) NewCall(rc *route.Call) *Call {
-	c := &Call{Call: rc, Accounts: s, pages: s.pages}
+	c := &Call{Call: rc, accounts: s, pages: s.pages}
 	if app := rc.Req.App; app != nil {
 		c.pages = s.pages.WithBranding(app.DisplayName, app.ReturnURL)
 	}
@@ -67,10 +67,10 @@ func (c *Call) account() (*directory.Account, error) {
 	switch {
 	case c.Req.App == nil:
 		return c.Admin, nil
-	case c.Config.RevealAccounts || c.Req.Access.Everything():
-		return c.dir.Account(c.Req.Context(), c.app(), c.Who)
+	case c.accounts.Config.RevealAccounts || c.Req.Access.Everything():
+		return c.Directory.Account(c.Req.Context(), c.app(), c.Who)
 	}
-	return c.dir.FindAccount(c.Req.Context(), c.app(), c.Who)
+	return c.Directory.FindAccount(c.Req.Context(), c.app(), c.Who)
 }
 
 // workflow returns the ID of the organization on whose behalf the request is made, or the zero ID
@@ -101,7 +101,7 @@ func (c *Call) setting(org entity.ID, name string) string {
 	if org.IsZero() {
 		return ""
 	}
-	o, err := c.dir.Organization(c.Req.Context(), org.String())
+	o, err := c.Directory.Organization(c.Req.Context(), org.String())
 	if err != nil {
 		return ""
 	}
@@ -114,7 +114,7 @@ func (c *Call) view(name string, workflow entity.ID) string {
 	if own := c.setting(workflow, "usergrid.view."+name); own != "" {
 		return own
 	}
-	return c.Config.Views[name]
+	return c.accounts.Config.Views[name]
 }
 
 // page converts a rendered page to a response.

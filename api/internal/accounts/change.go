@@ -29,10 +29,10 @@ func (c *Call) SetPassword(app entity.AppID, who string, p NewPassword) error {
 	var a *directory.Account
 	var err error
 	if p.Force {
-		a, err = c.dir.FindAccount(ctx, app, who)
+		a, err = c.Directory.FindAccount(ctx, app, who)
 	} else {
 		var ok bool
-		if a, ok, err = c.verifySecret(ctx, app, who, entity.CredentialPassword, p.Old); err == nil && !ok {
+		if a, ok, err = c.accounts.verifySecret(ctx, app, who, entity.CredentialPassword, p.Old); err == nil && !ok {
 			// Report an unknown user as a wrong password, so that an unauthenticated caller cannot
 			// tell which accounts exist.
 			err = wrongPassword()
@@ -79,23 +79,23 @@ const (
 // access tokens, it stays valid, except after a password reset by email.
 func (c *Call) changePassword(a *directory.Account, password string, by changeActor, requestToken string, then ...command.Op) error {
 	ctx := c.Req.Context()
-	former, historySize, err := c.history(ctx, a)
+	former, historySize, err := c.accounts.history(ctx, a)
 	if err != nil {
 		return err
 	}
-	if err := c.policy(a.App).Check(password); err != nil {
+	if err := c.accounts.policy(a.App).Check(password); err != nil {
 		return err
 	}
 	if historySize > 0 {
 		for _, old := range former {
-			if same, err := c.passwords.Is(ctx, old, password); err != nil {
+			if same, err := c.accounts.passwords.Is(ctx, old, password); err != nil {
 				return err
 			} else if same {
 				return fault.New(fault.PasswordReused, "new password must differ from recently used passwords")
 			}
 		}
 	}
-	hash, err := c.hash(ctx, a.App, password)
+	hash, err := c.accounts.hash(ctx, a.App, password)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (c *Call) changePassword(a *directory.Account, password string, by changeAc
 	case expect == nil:
 		expect = []byte{}
 	}
-	set, extraOps, err := c.setPassword(a.App, a.ID, hash, by)
+	set, extraOps, err := c.accounts.setPassword(a.App, a.ID, hash, by)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (c *Call) changePassword(a *directory.Account, password string, by changeAc
 	then = append(then, extraOps...)
 	now := time.Now().UnixMilli()
 	if set.RevokeTokens && by != mailbox {
-		own, err := c.readAccessToken(ctx, requestToken)
+		own, err := c.accounts.readAccessToken(ctx, requestToken)
 		if err != nil {
 			return err
 		}

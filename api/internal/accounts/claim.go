@@ -29,11 +29,11 @@ func (s *Accounts) revokePasskeys(ctx context.Context, a *directory.Account) (co
 func (c *Call) claimWithoutPassword(a *directory.Account) (ops []command.Op, err error) {
 	hash := command.Credential{Kind: entity.CredentialPassword}
 	if len(a.Password.Value) > 0 {
-		if hash.Value, err = c.passwords.Hash(c.Req.Context(), rand.Text()); err != nil {
+		if hash.Value, err = c.accounts.passwords.Hash(c.Req.Context(), rand.Text()); err != nil {
 			return nil, err
 		}
 	}
-	set, ops, err := c.setPassword(a.App, a.ID, hash, mailbox)
+	set, ops, err := c.accounts.setPassword(a.App, a.ID, hash, mailbox)
 	if err != nil {
 		return nil, err
 	}
@@ -52,13 +52,13 @@ func (c *Call) claimWithoutPassword(a *directory.Account) (ops []command.Op, err
 // Devices may not fit into one command, so claimOps unlinks them immediately, while a failure still
 // leaves the link or code usable. The caller must call [Call.finishClaim] after the command.
 func (c *Call) claimOps(a *directory.Account, address string) ([]command.Op, error) {
-	if err := c.unlinkDevices(c.Req.Context(), a); err != nil {
+	if err := c.accounts.unlinkDevices(c.Req.Context(), a); err != nil {
 		return nil, err
 	}
 	// Also replace an address that was verified after a was read, because it may be the attacker's.
 	verify := setVerifiedAddress(a, address)
 	verify.Expect = nil
-	revoke, err := c.revokePasskeys(c.Req.Context(), a) // This must be read before the links.
+	revoke, err := c.accounts.revokePasskeys(c.Req.Context(), a) // This must be read before the links.
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (c *Call) claimOps(a *directory.Account, address string) ([]command.Op, err
 // the devices that were added before the tokens were revoked, and confirms the address. If the
 // account had no verified address, it also cancels a pending change to another one.
 func (c *Call) finishClaim(a *directory.Account, address string) error {
-	if err := c.unlinkDevices(c.Req.Context(), a); err != nil {
+	if err := c.accounts.unlinkDevices(c.Req.Context(), a); err != nil {
 		return err
 	}
 	claimed := *a

@@ -22,21 +22,21 @@ func (c *Call) codeGrant(g *grantRequest, life int64) (*wire.Response, error) {
 		return nil, err
 	}
 	if client == SetupClient && g.redirectURI == "" {
-		if done, err := c.dir.HasHadOrganization(c.Req.Context()); err != nil {
+		if done, err := c.Directory.HasHadOrganization(c.Req.Context()); err != nil {
 			return nil, err
 		} else if done {
 			return nil, oauth(badCode())
 		}
 	}
 	code := auth.Code{Text: g.code, Client: client, RedirectURI: g.redirectURI, Challenge: auth.CodeChallenge(g.verifier)}
-	stored, known, err := c.readToken(c.Req.Context(), auth.Token{App: c.app(), Hash: code.Key()})
+	stored, known, err := c.accounts.readToken(c.Req.Context(), auth.Token{App: c.app(), Hash: code.Key()})
 	if err != nil {
 		return nil, err
 	}
 	if !known || stored.Purpose != entity.TokenCode {
 		return nil, oauth(badCode())
 	}
-	a, err := c.dir.FindAccount(c.Req.Context(), stored.app, stored.Principal.String())
+	a, err := c.Directory.FindAccount(c.Req.Context(), stored.app, stored.Principal.String())
 	if err != nil {
 		return nil, err
 	}
@@ -44,21 +44,21 @@ func (c *Call) codeGrant(g *grantRequest, life int64) (*wire.Response, error) {
 	if a == nil || (a.App != entity.Management && stored.Seq != a.Seq) {
 		return nil, oauth(badCode())
 	}
-	if err := c.checkCanSignIn(a); err != nil {
+	if err := c.accounts.checkCanSignIn(a); err != nil {
 		return nil, oauth(err)
 	}
-	token, _, granted, err := c.mint(a.App, life)
+	token, _, granted, err := c.accounts.mint(a.App, life)
 	if err != nil {
 		return nil, err
 	}
-	out, err := c.do(c.Req.Context(), a.App, command.TakeCode{Code: stored.hash, Token: token.Hash, Expires: token.Expires})
+	out, err := c.accounts.do(c.Req.Context(), a.App, command.TakeCode{Code: stored.hash, Token: token.Hash, Expires: token.Expires})
 	if err != nil {
 		return nil, err
 	}
 	if !out.Created {
 		return nil, oauth(badCode())
 	}
-	if _, err := c.do(c.Req.Context(), a.App, recordSession(c.Req.Context(), token.Hash)); err != nil {
+	if _, err := c.accounts.do(c.Req.Context(), a.App, recordSession(c.Req.Context(), token.Hash)); err != nil {
 		return nil, err
 	}
 	auditGrant(c.Req.Context(), "authorization_code", a)
@@ -71,8 +71,8 @@ func (c *Call) clientOfCode(g *grantRequest) (string, error) {
 	p := c.Req.Principal
 	if g.clientSecret != "" {
 		var err error
-		if p, err = c.dir.Client(c.Req.Context(), g.clientID, g.clientSecret); fault.Is(err, fault.InvalidGrant) {
-			c.Req.Audit.SignIn = c.dir.ClientSignIn(c.Req.Context(), g.clientID)
+		if p, err = c.Directory.Client(c.Req.Context(), g.clientID, g.clientSecret); fault.Is(err, fault.InvalidGrant) {
+			c.Req.Audit.SignIn = c.Directory.ClientSignIn(c.Req.Context(), g.clientID)
 			err = badCode()
 		}
 		if err != nil {

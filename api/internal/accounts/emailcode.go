@@ -72,10 +72,10 @@ func (c *Call) checkEmailCodeEnabled() error {
 // readAddressee returns the account that can sign in with a code sent to address, or nil, and its
 // state. It makes the same reads in either case.
 func (c *Call) readAddressee(address string) (a *directory.Account, r records.Record[emailCodeState], err error) {
-	if a, err = c.dir.FindAccount(latest(c.Req.Context()), c.app(), address); err != nil {
+	if a, err = c.Directory.FindAccount(latest(c.Req.Context()), c.app(), address); err != nil {
 		return nil, r, err
 	}
-	if a != nil && (a.Superuser() || !keys.SameFold(a.DeliveryEmail, address) || c.checkCanSignIn(a) != nil) {
+	if a != nil && (a.Superuser() || !keys.SameFold(a.DeliveryEmail, address) || c.accounts.checkCanSignIn(a) != nil) {
 		a = nil
 	}
 	r, err = emailCodeRecords.Get(c.signInRecords(), c.app(), accountID(a).String())
@@ -114,8 +114,8 @@ func (c *Call) sendEmailCode(address string, to destination) (string, error) {
 	c.recovery = true
 	// The throttle's key includes the client, so that one client cannot throttle another. The mail
 	// limits bound the total for the recipient.
-	if c.mailThrottle.Count(ctx, c.app(), fmt.Sprint("code ", auth.AddressOf(ctx), " ", mailboxOf(address))) == nil && a != nil {
-		code, long := emailCodes(c.codeKeys[0], a, state.Generation, time.Now())
+	if c.accounts.mailThrottle.Count(ctx, c.app(), fmt.Sprint("code ", auth.AddressOf(ctx), " ", mailboxOf(address))) == nil && a != nil {
+		code, long := emailCodes(c.accounts.codeKeys[0], a, state.Generation, time.Now())
 		if len(state.Failures) >= longCodeGuesses {
 			code = long
 		}
@@ -124,10 +124,10 @@ func (c *Call) sendEmailCode(address string, to destination) (string, error) {
 	if o.err != nil && (!fault.Is(o.err, fault.TooManyRequests) || !c.hidesRejection()) {
 		return "", o.err
 	}
-	if _, err := c.do(ctx, c.app(), followedBy(command.RevokeToken{}, o.ops)); err != nil {
+	if _, err := c.accounts.do(ctx, c.app(), followedBy(command.RevokeToken{}, o.ops)); err != nil {
 		return "", err
 	}
-	return c.sealChallenge(c.app(), "email code "+to.purpose(), emailCodeLifetime, address)
+	return c.accounts.sealChallenge(c.app(), "email code "+to.purpose(), emailCodeLifetime, address)
 }
 
 // followedBy returns the command that runs first atomically with any other commands.
@@ -152,7 +152,7 @@ func (c *Call) emailCodeSignIn(to destination) (*wire.Response, error) {
 	}
 	c.startAttempt("email_code")
 	var address string
-	if _, ok := c.unsealChallenge(c.app(), "email code "+to.purpose(), token, &address); !ok || code == "" {
+	if _, ok := c.accounts.unsealChallenge(c.app(), "email code "+to.purpose(), token, &address); !ok || code == "" {
 		return nil, oauth(badEmailCode())
 	}
 	var a *directory.Account
@@ -179,7 +179,7 @@ func (c *Call) useEmailCode(address, code string) (*directory.Account, error) {
 	}
 	auditAttempt(ctx, c.app(), "email_code", a)
 	state := record.Value
-	right := c.matchesEmailCode(cmp.Or(a, &directory.Account{}), &state, code, now) && a != nil
+	right := c.accounts.matchesEmailCode(cmp.Or(a, &directory.Account{}), &state, code, now) && a != nil
 	var then []command.Op
 	switch {
 	case right:
@@ -188,7 +188,7 @@ func (c *Call) useEmailCode(address, code string) (*directory.Account, error) {
 			return nil, err
 		}
 	case a == nil || len(state.Failures) >= maxGuesses:
-		_, err := c.do(ctx, c.app(), command.RevokeToken{}) // This no-op takes as long as recording an attempt.
+		_, err := c.accounts.do(ctx, c.app(), command.RevokeToken{}) // This no-op takes as long as recording an attempt.
 		return nil, cmp.Or(err, badEmailCode())
 	default:
 		state.Failures = append(state.Failures, now.UnixMilli())
@@ -198,13 +198,13 @@ func (c *Call) useEmailCode(address, code string) (*directory.Account, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.do(ctx, a.App, followedBy(records.Change(change), then)); err != nil || !right {
+	if _, err := c.accounts.do(ctx, a.App, followedBy(records.Change(change), then)); err != nil || !right {
 		return nil, cmp.Or(err, badEmailCode())
 	}
 	if len(then) == 0 {
 		return a, nil
 	}
-	claimed, err := c.dir.FindAccount(latest(ctx), a.App, a.ID.String())
+	claimed, err := c.Directory.FindAccount(latest(ctx), a.App, a.ID.String())
 	if err != nil || claimed == nil || claimed.Seq != a.Seq {
 		return nil, cmp.Or(err, badEmailCode())
 	}

@@ -38,7 +38,7 @@ func (c *Call) readSetup(a *directory.Account) (record records.Record[setupState
 	if err != nil || !record.Exists() || record.Value.State != credentialState(a) || record.Value.Failures >= maxSetupFailures {
 		return record, "", err
 	}
-	plain, err := record.Open(c.dir)
+	plain, err := record.Open(c.Directory)
 	return record, string(plain), err
 }
 
@@ -52,7 +52,7 @@ func (c *Call) startSetup(a *directory.Account) (*pages.Authenticator, error) {
 	err = setupRecords.Update(c.signInRecords(), a.App, a.ID.String(), func(r *records.Record[setupState]) error {
 		r.Owner, r.OwnerSeq, r.Value = a.ID, a.Seq, setupState{State: credentialState(a)}
 		r.Expires = time.Now().Add(setupLifetime).UnixMilli()
-		return r.Seal(c.dir, []byte(key.Secret()))
+		return r.Seal(c.Directory, []byte(key.Secret()))
 	})
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directo
 			return err
 		}
 		factor.Owner = a.ID
-		if err := factor.Seal(c.dir, []byte(secret)); err != nil {
+		if err := factor.Seal(c.Directory, []byte(secret)); err != nil {
 			return err
 		}
 		change, err := putOwned(factor, a, factorState{LastStep: step, Recovery: hashes})
@@ -105,7 +105,7 @@ func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directo
 	if err != nil {
 		return nil, nil, err
 	}
-	if updated, err = c.dir.Account(ctx, a.App, a.ID.String()); err == nil && (updated.Seq != a.Seq || !bytes.Equal(updated.Password.Value, a.Password.Value)) {
+	if updated, err = c.Directory.Account(ctx, a.App, a.ID.String()); err == nil && (updated.Seq != a.Seq || !bytes.Equal(updated.Password.Value, a.Password.Value)) {
 		err = badPending()
 	}
 	c.notifyFactorChange(a, "an authenticator app was set up")
@@ -119,7 +119,7 @@ func (c *Call) failSetup(a *directory.Account, setup records.Record[setupState])
 	if err != nil {
 		return err
 	}
-	if _, err := c.do(c.Req.Context(), a.App, records.Change(change)); err != nil {
+	if _, err := c.accounts.do(c.Req.Context(), a.App, records.Change(change)); err != nil {
 		return err
 	}
 	return invalidCode()
@@ -149,10 +149,10 @@ func (c *Call) notifyChange(a *directory.Account, name, change string) {
 	o.send(emailKey(a, name), recipientsOf([]*directory.Account{a}), map[string]string{"change": change})
 	err := o.err
 	if err == nil && len(o.ops) > 0 {
-		_, err = c.do(c.Req.Context(), a.App, command.Together{First: command.RevokeToken{}, Then: o.ops})
+		_, err = c.accounts.do(c.Req.Context(), a.App, command.Together{First: command.RevokeToken{}, Then: o.ops})
 	}
 	if err != nil {
-		c.log.Warn("failed to send notification of a credential change", "app", a.App, "user", a.ID, "error", err)
+		c.accounts.log.Warn("failed to send notification of a credential change", "app", a.App, "user", a.ID, "error", err)
 	}
 }
 

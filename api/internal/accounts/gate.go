@@ -55,7 +55,7 @@ func (d destination) purpose() string {
 // token or the redirect if no second factor is needed, and otherwise asks the client for the next
 // step.
 func (c *Call) completeSignIn(a *directory.Account, to destination) (*wire.Response, error) {
-	if err := c.checkCanSignIn(a); err != nil {
+	if err := c.accounts.checkCanSignIn(a); err != nil {
 		return nil, oauth(err)
 	}
 	step, err := c.nextStep(a)
@@ -117,7 +117,7 @@ func (c *Call) finishSignIn(a *directory.Account, to destination) (*wire.Respons
 	if to.page != nil {
 		return c.redirectWithCode(to.page, a)
 	}
-	g, err := c.issue(c.Req.Context(), a, to.life)
+	g, err := c.accounts.issue(c.Req.Context(), a, to.life)
 	if err != nil {
 		c.result = resultFailure
 		return nil, oauth(err)
@@ -159,7 +159,7 @@ func credentialState(a *directory.Account) string {
 
 // newPending returns the mfa_token with which a client can complete the given step.
 func (c *Call) newPending(a *directory.Account, step signInStep, to destination) (string, error) {
-	return c.sealChallenge(a.App, to.purpose(), pendingLifetime, pendingSignIn{a.ID.String(), credentialState(a), step, to.link})
+	return c.accounts.sealChallenge(a.App, to.purpose(), pendingLifetime, pendingSignIn{a.ID.String(), credentialState(a), step, to.link})
 }
 
 // pending is a sign-in that is waiting for its second step.
@@ -176,21 +176,21 @@ func badPending() error { return fault.New(fault.InvalidGrant, "invalid or expir
 // the account can no longer sign in.
 func (c *Call) openPending(text string, to destination) (p pending, err error) {
 	var payload pendingSignIn
-	use, ok, err := c.openChallenge(c.Req.Context(), c.app(), to.purpose(), text, &payload)
+	use, ok, err := c.accounts.openChallenge(c.Req.Context(), c.app(), to.purpose(), text, &payload)
 	if err != nil {
 		return p, err
 	}
 	if !ok {
 		return p, badPending()
 	}
-	a, err := c.dir.FindAccount(latest(c.Req.Context()), c.app(), payload.Account)
+	a, err := c.Directory.FindAccount(latest(c.Req.Context()), c.app(), payload.Account)
 	if err != nil {
 		return p, err
 	}
 	if a == nil || credentialState(a) != payload.State {
 		return p, badPending()
 	}
-	return pending{a, payload.Step, use, payload.Link}, c.checkCanSignIn(a)
+	return pending{a, payload.Step, use, payload.Link}, c.accounts.checkCanSignIn(a)
 }
 
 // passSecondStep verifies a code for a pending sign-in, and uses up both the code and the
@@ -208,7 +208,7 @@ func (c *Call) passSecondStep(token, code string, to destination) (a *directory.
 		case stepCode:
 			return c.useCode(a, code, p.use)
 		case stepNone: // The user has just enrolled on the hosted page.
-			_, err := c.do(c.Req.Context(), a.App, records.Change(p.use))
+			_, err := c.accounts.do(c.Req.Context(), a.App, records.Change(p.use))
 			return err
 		default:
 			return badPending()

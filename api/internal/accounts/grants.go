@@ -52,7 +52,7 @@ func serveManagementToken(c *Call) (*wire.Response, error) {
 		return nil, err
 	}
 	// Validate ttl before the expensive password comparison.
-	life, err := c.tokenLifetime(g.ttl, nil)
+	life, err := c.accounts.tokenLifetime(g.ttl, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func serveManagementToken(c *Call) (*wire.Response, error) {
 		if c.Req.Principal.Token != "" {
 			return c.refreshToken(g.ttl, life)
 		}
-		admin, err := c.dir.Account(c.Req.Context(), entity.Management, c.Req.Principal.ID.String())
+		admin, err := c.Directory.Account(c.Req.Context(), entity.Management, c.Req.Principal.ID.String())
 		if err != nil {
 			return nil, err
 		}
@@ -101,8 +101,8 @@ func (c *Call) authenticatedClient(g grantRequest) (*auth.Principal, error) {
 		}
 		return nil, oauth(invalidGrant())
 	}
-	c.Req.Audit.SignIn = c.dir.ClientSignIn(c.Req.Context(), g.clientID)
-	p, err := c.dir.Client(c.Req.Context(), g.clientID, g.clientSecret)
+	c.Req.Audit.SignIn = c.Directory.ClientSignIn(c.Req.Context(), g.clientID)
+	p, err := c.Directory.Client(c.Req.Context(), g.clientID, g.clientSecret)
 	return p, oauth(err)
 }
 
@@ -110,13 +110,13 @@ func (c *Call) authenticatedClient(g grantRequest) (*auth.Principal, error) {
 // of the request's application.
 func (c *Call) userTokenLifetime(ttl string) (int64, error) {
 	if c.Req.App == nil {
-		return c.tokenLifetime(ttl, nil)
+		return c.accounts.tokenLifetime(ttl, nil)
 	}
-	app, err := c.dir.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
 	if err != nil {
 		return 0, err
 	}
-	return c.tokenLifetime(ttl, app)
+	return c.accounts.tokenLifetime(ttl, app)
 }
 
 // signIn handles the password and pin grants.
@@ -127,7 +127,7 @@ func (c *Call) signIn(g *grantRequest, life int64) (*wire.Response, error) {
 		c.startAttempt("pin")
 		kind, secret = entity.CredentialPin, g.pin
 	}
-	a, err := c.SignIn(c.Req.Context(), c.app(), g.username, kind, secret)
+	a, err := c.accounts.SignIn(c.Req.Context(), c.app(), g.username, kind, secret)
 	if err != nil {
 		return nil, oauth(err)
 	}
@@ -139,7 +139,7 @@ func (c *Call) signIn(g *grantRequest, life int64) (*wire.Response, error) {
 func (c *Call) tokenResponse(a *directory.Account, g grant) (*wire.Response, error) {
 	if a.App != entity.Management {
 		var user []byte
-		err := c.dir.ReadProfile(c.Req.Context(), a, func(v *storage.View, profile *entity.Entity) error {
+		err := c.Directory.ReadProfile(c.Req.Context(), a, func(v *storage.View, profile *entity.Entity) error {
 			filter, err := visible.User(a.App, a.ID).Filter(v, schema.User.Type())
 			if err != nil {
 				return err
@@ -157,11 +157,11 @@ func (c *Call) tokenResponse(a *directory.Account, g grant) (*wire.Response, err
 		}
 		return resp, nil
 	}
-	list, err := c.dir.OrganizationsOf(c.Req.Context(), a, false)
+	list, err := c.Directory.OrganizationsOf(c.Req.Context(), a, false)
 	if err != nil {
 		return nil, err
 	}
-	object, err := c.dir.DescribeAdmin(c.Req.Context(), a)
+	object, err := c.Directory.DescribeAdmin(c.Req.Context(), a)
 	if err != nil {
 		return nil, err
 	}
@@ -184,13 +184,13 @@ func (c *Call) clientGrant(client *auth.Principal, life int64) (*wire.Response, 
 	if client.Kind == auth.AppClient {
 		kind = entity.PrincipalAppClient
 	}
-	as, err := c.dir.IdentifyClient(c.Req.Context(), client.Kind, client.ID)
+	as, err := c.Directory.IdentifyClient(c.Req.Context(), client.Kind, client.ID)
 	if err != nil {
 		return nil, err
 	}
 	record := entity.Token{Kind: kind, Principal: client.ID}
 	directory.BindToken(&record, client.Secret)
-	g, err := c.put(c.Req.Context(), entity.Management, record, life)
+	g, err := c.accounts.put(c.Req.Context(), entity.Management, record, life)
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +199,7 @@ func (c *Call) clientGrant(client *auth.Principal, life int64) (*wire.Response, 
 	if client.Kind == auth.AppClient {
 		return resp.Field("application", client.ID.String()), nil
 	}
-	org, err := c.dir.Describe(c.Req.Context(), client.ID, true)
+	org, err := c.Directory.Describe(c.Req.Context(), client.ID, true)
 	if err != nil {
 		return nil, err
 	}
@@ -219,7 +219,7 @@ func serveMe(c *Call) (*wire.Response, error) {
 	if p.Token == "" { // The request used Basic authentication.
 		return serveManagementToken(c)
 	}
-	admin, err := c.dir.Account(c.Req.Context(), entity.Management, p.ID.String())
+	admin, err := c.Directory.Account(c.Req.Context(), entity.Management, p.ID.String())
 	if err != nil {
 		return nil, err
 	}
@@ -257,7 +257,7 @@ func serveApplicationToken(c *Call) (*wire.Response, error) {
 		}
 		return c.secondFactorGrant(life)
 	case "client_credentials":
-		life, err := c.tokenLifetime(g.ttl, nil)
+		life, err := c.accounts.tokenLifetime(g.ttl, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -320,11 +320,11 @@ func refreshLifetime(old *entity.Token, life, now int64) int64 {
 // session, as sign-out does, revokes all tokens of that session. Refreshing does not restore roles
 // that the user lost through inactivity.
 func (c *Call) refreshToken(ttl string, life int64) (*wire.Response, error) {
-	old, err := c.readAccessToken(c.Req.Context(), c.Req.Principal.Token)
+	old, err := c.accounts.readAccessToken(c.Req.Context(), c.Req.Principal.Token)
 	if err != nil {
 		return nil, err
 	}
-	user, err := c.dir.FindAccount(c.Req.Context(), c.app(), c.Req.Principal.ID.String())
+	user, err := c.Directory.FindAccount(c.Req.Context(), c.app(), c.Req.Principal.ID.String())
 	if err != nil {
 		return nil, err
 	}
@@ -348,13 +348,13 @@ func (c *Call) refreshToken(ttl string, life int64) (*wire.Response, error) {
 	if old.life > 0 && old.life <= shortLivedMillis && old.life != normal {
 		life = max(1, min(cmp.Or(life, shortLivedMillis), old.Expires-now))
 	}
-	token, _, g, err := c.mint(c.app(), life)
+	token, _, g, err := c.accounts.mint(c.app(), life)
 	if err != nil {
 		return nil, err
 	}
 	record := old.Token
 	record.Expires, record.First = token.Expires, cmp.Or(old.First, old.hash)
-	if err := c.storeToken(c.Req.Context(), c.app(), command.PutToken{Hash: token.Hash, Token: record}); err != nil {
+	if err := c.accounts.storeToken(c.Req.Context(), c.app(), command.PutToken{Hash: token.Hash, Token: record}); err != nil {
 		return nil, oauth(err)
 	}
 	auditGrant(c.Req.Context(), "refresh", user)
@@ -381,7 +381,7 @@ func serveUserToken(c *Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkCanSignIn(user); err != nil {
+	if err := c.accounts.checkCanSignIn(user); err != nil {
 		return nil, oauth(err)
 	}
 	if step, err := c.nextStep(user); err != nil {
@@ -391,7 +391,7 @@ func serveUserToken(c *Call) (*wire.Response, error) {
 	}
 	record := newTokenRecord(user)
 	directory.BindToken(&record, c.Req.Principal.Secret)
-	g, err := c.put(c.Req.Context(), user.App, record, life)
+	g, err := c.accounts.put(c.Req.Context(), user.App, record, life)
 	if err != nil {
 		return nil, err
 	}

@@ -78,7 +78,7 @@ func (c *Call) findOrCreateExternalUser(p *ExternalIdentity) (*directory.Account
 			return u, nil, err
 		}
 		if email != "" {
-			if u, err = c.dir.AccountBy(ctx, app, "email", email); err != nil {
+			if u, err = c.Directory.AccountBy(ctx, app, "email", email); err != nil {
 				return nil, nil, err
 			}
 		}
@@ -101,11 +101,11 @@ func (c *Call) findOrCreateExternalUser(p *ExternalIdentity) (*directory.Account
 // updateProfile stores the provider's profile if the user was created from the identity p.
 func (c *Call) updateProfile(u *directory.Account, p *ExternalIdentity, profile json.RawMessage) (*directory.Account, error) {
 	ctx := c.Req.Context()
-	if first, err := c.hasIdentity(ctx, u.App, u, p); err != nil || !first {
+	if first, err := c.accounts.hasIdentity(ctx, u.App, u, p); err != nil || !first {
 		return u, err
 	}
 	patch := directory.Fields{p.Service: profile}
-	updated, err := c.store(ctx, u.App, command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: u.ID}, Patch: patch.JSON()})
+	updated, err := c.accounts.store(ctx, u.App, command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: u.ID}, Patch: patch.JSON()})
 	if fault.Is(err, fault.QuotaExceeded) || fault.Is(err, fault.DiskFull) {
 		return u, nil // Keep the old profile, because a full application or disk must still allow sign-ins.
 	}
@@ -122,7 +122,7 @@ func (c *Call) updateProfile(u *directory.Account, p *ExternalIdentity, profile 
 func (c *Call) newExternalName(p *ExternalIdentity) (entity.ID, string, error) {
 	id := p.uuid(c.app())
 	for _, name := range []string{id.String(), p.Username} {
-		u, err := c.dir.FindAccount(latest(c.Req.Context()), c.app(), name)
+		u, err := c.Directory.FindAccount(latest(c.Req.Context()), c.app(), name)
 		if err != nil {
 			return id, "", err
 		}
@@ -133,7 +133,7 @@ func (c *Call) newExternalName(p *ExternalIdentity) (entity.ID, string, error) {
 			id = entity.NewID()
 			return id, "user-" + id.String(), err
 		}
-		if _, first, err := c.linksOf(c.Req.Context(), u); err != nil || first == entity.UnlinkedIdentity {
+		if _, first, err := c.accounts.linksOf(c.Req.Context(), u); err != nil || first == entity.UnlinkedIdentity {
 			return id, "", cmp.Or(err, accountExists())
 		}
 	}
@@ -178,7 +178,7 @@ func (c *Call) createExternalUser(p *ExternalIdentity, profile json.RawMessage, 
 	// An address verified by the provider needs no confirmation link, but the user may still need
 	// approval.
 	unconfirmed := t.confirm && email == ""
-	unapproved := t.approve && !c.Accounts.activatesImmediately(t)
+	unapproved := t.approve && !c.accounts.activatesImmediately(t)
 	id, username, err := c.newExternalName(p)
 	if err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (c *Call) createExternalUser(p *ExternalIdentity, profile json.RawMessage, 
 	}
 	item := record.Entity()
 	item.ID = id
-	if err := c.prepareAccount(ctx, &item, &applicant{app: app, email: email, identity: p.identity()}); err != nil {
+	if err := c.accounts.prepareAccount(ctx, &item, &applicant{app: app, email: email, identity: p.identity()}); err != nil {
 		return nil, err
 	}
 	o := c.Outbox()
@@ -222,7 +222,7 @@ func (c *Call) createExternalUser(p *ExternalIdentity, profile json.RawMessage, 
 	}
 	// Propose the command directly. Outbox.ProposeIn would apply the request's idempotency key,
 	// which sign-ins must ignore.
-	created, err := c.store(ctx, app, entities.Together(command.CreateEntities{Rules: users.rules, Items: []command.NewEntity{item}}, o.ops))
+	created, err := c.accounts.store(ctx, app, entities.Together(command.CreateEntities{Rules: users.rules, Items: []command.NewEntity{item}}, o.ops))
 	if fault.ClientError(err) != nil {
 		o.refund()
 	}

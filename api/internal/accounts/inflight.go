@@ -33,10 +33,10 @@ func expectPassword(a *directory.Account) command.SetCredential {
 // also conflict with the claim of an account that has no password, the commands must rewrite the
 // passkey index.
 func (c *Call) addCredential(a *directory.Account, ops ...command.Op) error {
-	if err := c.checkUnchanged(c.Req.Context(), a); err != nil {
+	if err := c.accounts.checkUnchanged(c.Req.Context(), a); err != nil {
 		return err
 	}
-	_, err := c.do(c.Req.Context(), a.App, followedBy(expectPassword(a), ops))
+	_, err := c.accounts.do(c.Req.Context(), a.App, followedBy(expectPassword(a), ops))
 	return err
 }
 
@@ -50,6 +50,6 @@ func revokeAllSessions(account entity.ID) command.Op {
 // recheckBasicAuth verifies the request's Basic credentials again. A handler that issues a token
 // for them must call it after reading the account, which may already have a new password.
 func (c *Call) recheckBasicAuth() error {
-	_, err := c.dir.Authenticate(latest(c.Req.Context()), directory.Credentials{Authorization: c.Req.Header("Authorization")})
+	_, err := c.Directory.Authenticate(latest(c.Req.Context()), directory.Credentials{Authorization: c.Req.Header("Authorization")})
 	return err
 }

@@ -42,7 +42,7 @@ func nonMemberResponse(action, who string, invited bool) *wire.Response {
 // accepted by whichever account verifies that address. addOrInvite does nothing if the user is
 // already a member.
 func (c *Call) addOrInvite(who string, hasConsent bool) (invited bool, err error) {
-	member, err := c.dir.IsMember(c.Req.Context(), c.Org.ID, c.Admin.ID)
+	member, err := c.Directory.IsMember(c.Req.Context(), c.Org.ID, c.Admin.ID)
 	if err != nil || member {
 		return false, err
 	}
@@ -54,7 +54,7 @@ func (c *Call) addOrInvite(who string, hasConsent bool) (invited bool, err error
 	if auth.IsPlausibleEmail(who) {
 		invitee, to = directory.AddressID(who), who
 	}
-	open, err := c.dir.Invitations(c.Req.Context(), c.Org.ID)
+	open, err := c.Directory.Invitations(c.Req.Context(), c.Org.ID)
 	if err != nil {
 		return false, err
 	}
@@ -82,7 +82,7 @@ func (c *Call) join(invited bool) error {
 // withdraw deletes the organization's invitations for which match returns true, and reports whether
 // it deleted any.
 func (c *Call) withdraw(match func(directory.Invitation) bool) (withdrawn bool, err error) {
-	open, err := c.dir.Invitations(c.Req.Context(), c.Org.ID)
+	open, err := c.Directory.Invitations(c.Req.Context(), c.Org.ID)
 	if err != nil {
 		return false, err
 	}
@@ -101,7 +101,7 @@ func (c *Call) withdraw(match func(directory.Invitation) bool) (withdrawn bool, 
 // listInvitations responds with the organization's pending invitations. Each invitee is identified
 // only by the username, email address or UUID that the inviter specified.
 func (c *Call) listInvitations() (*wire.Response, error) {
-	open, err := c.dir.Invitations(c.Req.Context(), c.Org.ID)
+	open, err := c.Directory.Invitations(c.Req.Context(), c.Org.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (c *Call) requireInvitation() error {
 	if c.Org == nil || c.Admin == nil {
 		return route.NoOrganizationAccess()
 	}
-	invited, err := c.dir.IsInvited(c.Req.Context(), c.Org.ID, c.Admin)
+	invited, err := c.Directory.IsInvited(c.Req.Context(), c.Org.ID, c.Admin)
 	if err == nil && !invited {
 		err = route.NoOrganizationAccess()
 	}
@@ -174,7 +174,7 @@ func serveRemoveMember(c *Call) (*wire.Response, error) {
 	}
 	withdrawn, err := c.withdraw(func(i directory.Invitation) bool { return keys.SameFold(i.InvitedAs, c.Who) })
 	if err == nil && !withdrawn && c.Admin == nil {
-		_, err = c.dir.Account(c.Req.Context(), entity.Management, c.Who)
+		_, err = c.Directory.Account(c.Req.Context(), entity.Management, c.Who)
 	}
 	if err == nil { // The user may have accepted the invitation before it was withdrawn.
 		_, err = c.removeIfMember()
@@ -188,7 +188,7 @@ func (c *Call) removeIfMember() (bool, error) {
 	if c.Admin == nil {
 		return false, nil
 	}
-	member, err := c.dir.IsMember(latest(c.Req.Context()), c.Org.ID, c.Admin.ID)
+	member, err := c.Directory.IsMember(latest(c.Req.Context()), c.Org.ID, c.Admin.ID)
 	if err != nil || !member {
 		return false, err
 	}

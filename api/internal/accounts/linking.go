@@ -19,7 +19,7 @@ import (
 
 // applicationSignIn returns the current sign-in settings of the request's application.
 func (c *Call) applicationSignIn() (directory.SignInSettings, error) {
-	app, err := c.dir.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
 	if err != nil {
 		return directory.SignInSettings{}, err
 	}
@@ -59,7 +59,7 @@ func (c *Call) linkedUser(p *ExternalIdentity) (*directory.Account, error) {
 		return nil, err
 	}
 	if r.Exists() {
-		u, err := c.dir.FindAccount(ctx, c.app(), r.Owner.String())
+		u, err := c.Directory.FindAccount(ctx, c.app(), r.Owner.String())
 		if err != nil || u == nil {
 			return nil, err
 		}
@@ -69,7 +69,7 @@ func (c *Call) linkedUser(p *ExternalIdentity) (*directory.Account, error) {
 		}
 		return u, nil
 	}
-	u, matches, err := c.findExternalUser(ctx, c.app(), p)
+	u, matches, err := c.accounts.findExternalUser(ctx, c.app(), p)
 	if !matches {
 		u = nil
 	}
@@ -109,7 +109,7 @@ func (c *Call) joinByEmail(a *directory.Account, link *entity.IdentityLink) erro
 		}
 		changes, err := c.linkChanges(a, link)
 		if err == nil && len(changes) > 0 {
-			_, err = c.do(c.Req.Context(), a.App, records.Change(append(changes, unchanged)...))
+			_, err = c.accounts.do(c.Req.Context(), a.App, records.Change(append(changes, unchanged)...))
 			c.Req.Audit.Action, c.Req.Audit.Authorized = "user.provider.link", true
 		}
 		return err
@@ -129,7 +129,7 @@ func (c *Call) linkChanges(a *directory.Account, link *entity.IdentityLink) ([]c
 	case r.Exists():
 		return nil, identityInUse()
 	}
-	if links, _, err := c.linksOf(c.Req.Context(), a); err != nil {
+	if links, _, err := c.accounts.linksOf(c.Req.Context(), a); err != nil {
 		return nil, err
 	} else if len(links) >= entity.MaxLinks {
 		return nil, bad("account must have at most %d linked providers", entity.MaxLinks)
@@ -159,7 +159,7 @@ func (c *Call) dropUnprovenLinks(a *directory.Account, address string) (ops []co
 	if a.App == entity.Management || keys.SameFold(a.VerifiedEmail, address) {
 		return nil, nil
 	}
-	links, first, err := c.linksOf(c.Req.Context(), a)
+	links, first, err := c.accounts.linksOf(c.Req.Context(), a)
 	if err != nil {
 		return nil, err
 	}

@@ -58,7 +58,7 @@ func serveListLinks(c *Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	links, _, err := c.linksOf(c.Req.Context(), a)
+	links, _, err := c.accounts.linksOf(c.Req.Context(), a)
 	objects := make([]linkObject, len(links))
 	for i := range links {
 		objects[i] = newLinkObject(&links[i])
@@ -70,7 +70,7 @@ func serveListLinks(c *Call) (*wire.Response, error) {
 // browser may be following an attacker's URL. The client must redeem the code with the user's token
 // and the PKCE verifier.
 func (c *Call) redirectWithLinkCode(w *authorization, p *ExternalIdentity) (*wire.Response, error) {
-	code, err := c.sealChallenge(c.app(), linkCodePurpose, linkCodeLifetime, linkCode{p.link, w.CodeChallenge})
+	code, err := c.accounts.sealChallenge(c.app(), linkCodePurpose, linkCodeLifetime, linkCode{p.link, w.CodeChallenge})
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (c *Call) identityToLink() (*ExternalIdentity, []command.RecordChange, erro
 	}
 	var code linkCode
 	if byCode {
-		use, ok, err := c.openChallenge(c.Req.Context(), c.app(), linkCodePurpose, text, &code)
+		use, ok, err := c.accounts.openChallenge(c.Req.Context(), c.app(), linkCodePurpose, text, &code)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -217,7 +217,7 @@ func (c *Call) unlink(a *directory.Account, key string) error {
 	if err != nil {
 		return err
 	}
-	links, first, err := c.linksOf(ctx, a)
+	links, first, err := c.accounts.linksOf(ctx, a)
 	i := slices.IndexFunc(links, func(l entity.IdentityLink) bool { return l.Key() == key })
 	switch {
 	case err != nil:
@@ -243,6 +243,6 @@ func (c *Call) unlink(a *directory.Account, key string) error {
 	if links[i].Identity == first {
 		op = command.Together{First: unlinkFirstIdentity(a), Then: []command.Op{op}}
 	}
-	_, err = c.do(ctx, a.App, op)
+	_, err = c.accounts.do(ctx, a.App, op)
 	return err
 }

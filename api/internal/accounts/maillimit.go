@@ -223,9 +223,9 @@ func (o *Outbox) charge(m *Mail) error {
 	}
 	var charges []mailCharge
 	if p := c.Req.Principal; p == nil || p.Kind != auth.Superuser {
-		charges = c.Config.MailLimits.charges(from, m)
+		charges = c.accounts.Config.MailLimits.charges(from, m)
 	}
-	exceeded, wait := c.mailLimiter.take(time.Now(), charges, len(m.To))
+	exceeded, wait := c.accounts.mailLimiter.take(time.Now(), charges, len(m.To))
 	if exceeded == nil {
 		o.charges = append(o.charges, charges...)
 		return nil
@@ -239,7 +239,7 @@ func (o *Outbox) charge(m *Mail) error {
 // refund reverses the rate limit charges for the emails in the outbox. Call it only if the emails
 // will definitely not be sent.
 func (o *Outbox) refund() {
-	o.c.mailLimiter.refund(time.Now(), o.charges)
+	o.c.accounts.mailLimiter.refund(time.Now(), o.charges)
 	o.charges = nil
 }
 
@@ -252,5 +252,5 @@ func (c *Call) isAdmin() bool {
 // hidesRejection reports whether to hide from the client that an email was rejected by a rate
 // limit. Reporting the rejection would reveal that the account exists.
 func (c *Call) hidesRejection() bool {
-	return c.recovery && !c.Config.RevealAccounts && !c.Req.Access.Everything()
+	return c.recovery && !c.accounts.Config.RevealAccounts && !c.Req.Access.Everything()
 }

@@ -17,7 +17,7 @@ func serveListMembers(c *Call) (*wire.Response, error) {
 	if c.Req.Query("invited") == "true" {
 		return c.listInvitations()
 	}
-	members, err := c.dir.Members(c.Req.Context(), c.Org.ID)
+	members, err := c.Directory.Members(c.Req.Context(), c.Org.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -35,11 +35,11 @@ func serveShowMember(c *Call) (*wire.Response, error) {
 	if c.IsSelf() {
 		return serveShowAdmin(c)
 	}
-	m, err := c.dir.Describe(c.Req.Context(), c.Org.ID, true)
+	m, err := c.Directory.Describe(c.Req.Context(), c.Org.ID, true)
 	if err != nil {
 		return nil, err
 	}
-	object, err := c.dir.DescribeAdmin(c.Req.Context(), c.Admin)
+	object, err := c.Directory.DescribeAdmin(c.Req.Context(), c.Admin)
 	if err != nil {
 		return nil, err
 	}
@@ -67,10 +67,10 @@ func serveInvite(c *Call) (*wire.Response, error) {
 		return nil, bad("email is required")
 	}
 	if existing {
-		if err := c.MayLookUp(c.Call, email); err != nil {
+		if err := c.accounts.MayLookUp(c.Call, email); err != nil {
 			return nil, err
 		}
-		admin, err := c.dir.AccountBy(c.Req.Context(), entity.Management, "email", email)
+		admin, err := c.Directory.AccountBy(c.Req.Context(), entity.Management, "email", email)
 		if err != nil {
 			return nil, err
 		}
@@ -90,10 +90,10 @@ func serveInvite(c *Call) (*wire.Response, error) {
 func (c *Call) inviteAdmin(admin *directory.Account, email, password string) (*wire.Response, error) {
 	const action = "create user"
 	c.Admin = admin
-	member, err := c.dir.IsMember(c.Req.Context(), c.Org.ID, admin.ID)
+	member, err := c.Directory.IsMember(c.Req.Context(), c.Org.ID, admin.ID)
 	hasConsent := false
 	if err == nil && !member && password != "" {
-		_, hasConsent, err = c.verifySecret(c.Req.Context(), entity.Management, admin.ID.String(), entity.CredentialPassword, password)
+		_, hasConsent, err = c.accounts.verifySecret(c.Req.Context(), entity.Management, admin.ID.String(), entity.CredentialPassword, password)
 	}
 	if err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func mapNotFound(err error) error {
 // servePutMember invites an admin user to an organization. If the user is already a member and the
 // request has a body, it updates the account instead.
 func servePutMember(c *Call) (*wire.Response, error) {
-	member, err := c.dir.IsMember(c.Req.Context(), c.Org.ID, c.Admin.ID)
+	member, err := c.Directory.IsMember(c.Req.Context(), c.Org.ID, c.Admin.ID)
 	if err != nil {
 		return nil, err
 	}

@@ -39,5 +39,5 @@ func (c *Call) countSignIn(err error) {
 			c.result = resultError
 		}
 	}
-	c.signIns.WithLabelValues(c.method, c.result).Inc()
+	c.accounts.signIns.WithLabelValues(c.method, c.result).Inc()
 }

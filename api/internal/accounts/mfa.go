@@ -15,10 +15,10 @@ import (
 // second factor.
 func (c *Call) requiresMFA(a *directory.Account) (bool, error) {
 	if a.App == entity.Management {
-		required, err := c.dir.RequiresMFA(c.Req.Context(), a.ID)
+		required, err := c.Directory.RequiresMFA(c.Req.Context(), a.ID)
 		return required && !a.Superuser(), err
 	}
-	app, err := c.dir.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
 	return err == nil && app.SignIn.RequireMFA, err
 }
 
@@ -137,7 +137,7 @@ func serveRemoveMFA(c *Call) (*wire.Response, error) {
 		factor, err := c.enabledFactor(a)
 		if err == nil {
 			remove := command.ChangeRecords{Changes: []command.RecordChange{factor.Remove()}, Invalidate: true}
-			_, err = c.do(c.Req.Context(), a.App, command.Together{First: remove, Then: then})
+			_, err = c.accounts.do(c.Req.Context(), a.App, command.Together{First: remove, Then: then})
 		}
 		return err
 	})
@@ -232,7 +232,7 @@ func serveSetMFAPolicy(c *Call) (*wire.Response, error) {
 				return err
 			}
 		}
-		_, err = c.do(ctx, entity.Management, command.ChangeRecords{Changes: []command.RecordChange{change}, Invalidate: true})
+		_, err = c.accounts.do(ctx, entity.Management, command.ChangeRecords{Changes: []command.RecordChange{change}, Invalidate: true})
 		return err
 	})
 	if err != nil {

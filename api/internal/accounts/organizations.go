@@ -26,7 +26,7 @@ const (
 // superuser. It does not apply to accounts that the members of an organization create for other
 // people.
 func (c *Call) MayRegister() error {
-	if c.Config.PublicRegistration || c.Req.Principal.Kind == auth.Superuser {
+	if c.accounts.Config.PublicRegistration || c.Req.Principal.Kind == auth.Superuser {
 		return nil
 	}
 	return bad("public registration is disabled; only the superuser can register organizations and administrators")
@@ -40,15 +40,15 @@ func (c *Call) MayCreateOrganization(name string) error {
 		return err
 	}
 	ctx := c.Req.Context()
-	if err := c.nameProbes.Check(ctx); err != nil {
+	if err := c.accounts.nameProbes.Check(ctx); err != nil {
 		return err
 	}
-	_, err := c.dir.AnyOrganization(ctx, name)
+	_, err := c.Directory.AnyOrganization(ctx, name)
 	if fault.Is(err, fault.Management) { // No organization has this name.
 		return nil
 	}
 	if err == nil {
-		c.nameProbes.Count(ctx)
+		c.accounts.nameProbes.Count(ctx)
 	}
 	return err
 }
@@ -71,7 +71,7 @@ func (s *Accounts) MayUseOrganization(ctx context.Context, p *auth.Principal, id
 // to the outbox. If isNew is true, the owner's account is also new, and the owner's registration
 // emails are added as well.
 func (o *Outbox) AdmitOrganization(org *directory.Organization, owner *directory.Account, isNew bool) {
-	if r := &o.c.Config.Registration; isNew && (owner.Activated || !r.AdminsOpen()) {
+	if r := &o.c.accounts.Config.Registration; isNew && (owner.Activated || !r.AdminsOpen()) {
 		t, err := o.c.signUpRules()
 		if err != nil {
 			o.err = err
@@ -85,7 +85,7 @@ func (o *Outbox) AdmitOrganization(org *directory.Organization, owner *directory
 // organization needs neither, it adds the activation notice instead. It reports whether the
 // organization can be activated immediately.
 func (o *Outbox) admitOrganization(org *directory.Organization, owners []*directory.Account) (active bool) {
-	r := &o.c.Config.Registration
+	r := &o.c.accounts.Config.Registration
 	switch {
 	case r.ApproveOrganizations:
 		if to := operator(firstNonBlank(r.OrganizationOperator, r.Operator)); to != nil {
@@ -113,7 +113,7 @@ func (o *Outbox) organizationLink(org *directory.Organization) string {
 }
 
 func (o *Outbox) notifyOperatorOfOrganization(org *directory.Organization, owners []*directory.Account) {
-	if r := &o.c.Config.Registration; r.NotifyOfOrganizations {
+	if r := &o.c.accounts.Config.Registration; r.NotifyOfOrganizations {
 		o.send(mailOperatorOrgActive, operator(firstNonBlank(r.OrganizationOperator, r.Operator)), map[string]string{
 			"organization_name": org.Name, "organization_owners": addresses(owners),
 		})
@@ -149,7 +149,7 @@ func (c *Call) followOrganization(l *linkPage) (*wire.Response, error) {
 		return nil, err
 	}
 	l.subject, l.workflow = pages.Organization, c.workflow()
-	token, ok, err := c.readLinkToken(c.Req.Context(), l.token)
+	token, ok, err := c.accounts.readLinkToken(c.Req.Context(), l.token)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +177,7 @@ const maxOpsPerCommand = 60
 // activateOrganization activates an organization. It also activates the members, unless they must
 // confirm their email addresses or need a separate approval.
 func (c *Call) activateOrganization(org *directory.Organization, notify bool) error {
-	members, err := c.dir.Members(c.Req.Context(), org.ID)
+	members, err := c.Directory.Members(c.Req.Context(), org.ID)
 	if err != nil {
 		return err
 	}
@@ -190,7 +190,7 @@ func (c *Call) activateOrganization(org *directory.Organization, notify bool) er
 	// their email addresses, each member must still do so. If admin users need the operator's
 	// approval but organizations do not, activating the members would let an owner bypass that
 	// approval by confirming the organization.
-	if r := &c.Config.Registration; !r.ConfirmAdmins && (!r.ApproveAdmins || r.ApproveOrganizations) {
+	if r := &c.accounts.Config.Registration; !r.ConfirmAdmins && (!r.ApproveAdmins || r.ApproveOrganizations) {
 		for _, m := range members {
 			if !m.Activated {
 				o.Add(setFlags(admins.rules, m.ID, "activated"))
@@ -223,7 +223,7 @@ func serveReactivateOrganization(c *Call) (*wire.Response, error) {
 }
 
 func (c *Call) restartOrganizationActivation(org *directory.Organization) error {
-	members, err := c.dir.Members(c.Req.Context(), org.ID)
+	members, err := c.Directory.Members(c.Req.Context(), org.ID)
 	if err != nil {
 		return err
 	}
@@ -234,5 +234,5 @@ func (c *Call) restartOrganizationActivation(org *directory.Organization) error 
 	case org.Activated:
 		return nil
 	}
-	return c.activateOrganization(org, c.Config.Registration.NotifyAdmins)
+	return c.activateOrganization(org, c.accounts.Config.Registration.NotifyAdmins)
 }

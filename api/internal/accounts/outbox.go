@@ -79,10 +79,10 @@ func (o *Outbox) send(key string, to []Recipient, variables map[string]string) {
 	}
 	for len(to) > 0 {
 		n := min(len(to), maxRecipients)
-		task, err := o.c.mailer.Task(Mail{Key: key, To: to[:n], Variables: variables, Branding: branding})
+		task, err := o.c.accounts.mailer.Task(Mail{Key: key, To: to[:n], Variables: variables, Branding: branding})
 		to = to[n:]
 		if err != nil {
-			o.c.log.Warn("failed to create email task; skipping email", "mail", key, "request", o.c.Req.ID(), "error", err)
+			o.c.accounts.log.Warn("failed to create email task; skipping email", "mail", key, "request", o.c.Req.ID(), "error", err)
 			continue
 		}
 		// Stagger the due times so that emails are sent in the order in which they were added.
@@ -98,7 +98,7 @@ func (o *Outbox) send(key string, to []Recipient, variables map[string]string) {
 
 // link adds a token record to the outbox and returns a URL that ends with the token.
 func (o *Outbox) link(record entity.Token, path string) string {
-	text, op, err := o.c.newLink(o.c.app(), record, o.now)
+	text, op, err := o.c.accounts.newLink(o.c.app(), record, o.now)
 	if err != nil {
 		o.err = err
 		return ""
@@ -205,10 +205,10 @@ func (o *Outbox) approvers(p *mailSubject) ([]Recipient, map[string]string) {
 		if custom := firstNonBlank(o.c.setting(p.workflow, directory.SettingOperator)); custom != "" {
 			return []Recipient{{Address: custom, role: approver}}, about
 		}
-		return operator(firstNonBlank(o.c.Config.Registration.AdminApprover())), about
+		return operator(firstNonBlank(o.c.accounts.Config.Registration.AdminApprover())), about
 	}
 	about["organization_name"] = o.c.Req.App.OrganizationName
-	members, err := o.c.dir.Members(o.c.Req.Context(), o.c.Req.App.Organization)
+	members, err := o.c.Directory.Members(o.c.Req.Context(), o.c.Req.App.Organization)
 	if err != nil {
 		o.err = err
 	}

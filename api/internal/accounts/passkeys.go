@@ -144,9 +144,9 @@ func serveAddPasskey(c *Call) (*wire.Response, error) {
 func (c *Call) openCreation(challenge string, to destination) (*directory.Account, command.RecordChange, error) {
 	var payload pendingSignIn
 	var a *directory.Account
-	use, ok, err := c.openChallenge(c.Req.Context(), c.app(), "passkey create "+to.purpose(), challenge, &payload)
+	use, ok, err := c.accounts.openChallenge(c.Req.Context(), c.app(), "passkey create "+to.purpose(), challenge, &payload)
 	if ok {
-		a, err = c.dir.FindAccount(latest(c.Req.Context()), c.app(), payload.Account)
+		a, err = c.Directory.FindAccount(latest(c.Req.Context()), c.app(), payload.Account)
 	}
 	if err != nil {
 		return nil, use, err
@@ -154,7 +154,7 @@ func (c *Call) openCreation(challenge string, to destination) (*directory.Accoun
 	if a == nil || credentialState(a) != payload.State || to.page == nil && !c.isOwner(a) {
 		return nil, use, bad("challenge of the credential is invalid, expired or already used")
 	}
-	return a, use, c.checkCanSignIn(a)
+	return a, use, c.accounts.checkCanSignIn(a)
 }
 
 // registerPasskey verifies the request's registration response and stores the passkey.
@@ -263,7 +263,7 @@ func serveRenamePasskey(c *Call) (*wire.Response, error) {
 		info = record.Value.passkeyInfo
 		change, err := putOwned(record, a, record.Value)
 		if err == nil {
-			_, err = c.do(c.Req.Context(), a.App, records.Change(change))
+			_, err = c.accounts.do(c.Req.Context(), a.App, records.Change(change))
 		}
 		return err
 	})
@@ -283,7 +283,7 @@ func (c *Call) checkNotOnlyPasskeys(a *directory.Account) ([]command.RecordChang
 	if err != nil {
 		return nil, err
 	}
-	links, _, err := c.linksOf(c.Req.Context(), a)
+	links, _, err := c.accounts.linksOf(c.Req.Context(), a)
 	if err == nil && len(links) == 0 {
 		err = fault.New(fault.LastSignInMethod, "cannot remove the only sign-in method of the account; add another passkey or link a provider first")
 	}
@@ -318,7 +318,7 @@ func serveRemovePasskey(c *Call) (*wire.Response, error) {
 		index.Value.Revoked = append(index.Value.Revoked, id)
 		change, err := putOwned(index, a, index.Value)
 		if err == nil {
-			_, err = c.do(c.Req.Context(), a.App, records.Change(append(checks, change)...))
+			_, err = c.accounts.do(c.Req.Context(), a.App, records.Change(append(checks, change)...))
 		}
 		return err
 	})

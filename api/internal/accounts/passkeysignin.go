@@ -73,7 +73,7 @@ func (c *Call) replacesCode(a *directory.Account, id string) (bool, error) {
 // It writes nothing unless the signature is valid.
 func (c *Call) useAssertion(rp *relyingParty, r *protocol.ParsedCredentialAssertionData, to destination) (*directory.Account, error) {
 	ctx := c.Req.Context()
-	use, ok, err := c.openChallenge(ctx, c.app(), "passkey get "+to.purpose(), r.Response.CollectedClientData.Challenge, new(int))
+	use, ok, err := c.accounts.openChallenge(ctx, c.app(), "passkey get "+to.purpose(), r.Response.CollectedClientData.Challenge, new(int))
 	if !ok {
 		return nil, cmp.Or(err, badAssertion())
 	}
@@ -81,7 +81,7 @@ func (c *Call) useAssertion(rp *relyingParty, r *protocol.ParsedCredentialAssert
 	if err != nil || !record.Exists() {
 		return nil, cmp.Or(err, badAssertion())
 	}
-	a, err := c.dir.FindAccount(latest(ctx), c.app(), record.Owner.String())
+	a, err := c.Directory.FindAccount(latest(ctx), c.app(), record.Owner.String())
 	if err != nil || a == nil {
 		return nil, cmp.Or(err, badAssertion())
 	}
@@ -94,14 +94,14 @@ func (c *Call) useAssertion(rp *relyingParty, r *protocol.ParsedCredentialAssert
 	if err != nil || !bytes.Equal(r.Response.UserHandle, userHandle(a)) || !rp.verifyAssertion(r, &p) {
 		return nil, badAssertion()
 	}
-	if err := c.checkCanSignIn(a); err != nil {
+	if err := c.accounts.checkCanSignIn(a); err != nil {
 		return nil, err
 	}
 	data := &r.Response.AuthenticatorData
 	p.Counter, p.BackedUp, p.LastUsed = data.Counter, data.Flags.HasBackupState(), c.Now()
 	change, err := putOwned(record, a, p)
 	if err == nil {
-		_, err = c.do(ctx, a.App, records.Change(use, change))
+		_, err = c.accounts.do(ctx, a.App, records.Change(use, change))
 	}
 	return a, err
 }

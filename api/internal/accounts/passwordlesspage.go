@@ -96,7 +96,7 @@ func (c *Call) addPasskeyPage(w *authorization, challenge string, created bool) 
 	if err == nil && created {
 		a, _, err = c.registerPasskey(to)
 	} else if err == nil {
-		_, err = c.do(c.Req.Context(), a.App, records.Change(use))
+		_, err = c.accounts.do(c.Req.Context(), a.App, records.Change(use))
 	}
 	if message, _ := userMessage(err); message != "" {
 		return c.signInForm(w, "The passkey was not added: "+message+". Please sign in again.")

@@ -265,15 +265,15 @@ func (c *Call) service(name string) (*Service, error) {
 		return nil, err
 	}
 	if p != nil && p.Active {
-		return c.applicationService(p), nil
+		return c.accounts.applicationService(p), nil
 	}
-	return c.serverService(name), nil
+	return c.accounts.serverService(name), nil
 }
 
 // provider returns the application's identity provider with the given name, or nil if there is
 // none.
 func (c *Call) provider(name string) (*Provider, error) {
-	settings, _, err := c.ProviderSettings(c.Req.Context(), c.Req.App.ID)
+	settings, _, err := c.accounts.ProviderSettings(c.Req.Context(), c.Req.App.ID)
 	if err != nil || settings[name] == nil {
 		return nil, err
 	}

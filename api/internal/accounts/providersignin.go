@@ -29,10 +29,10 @@ type signInState struct {
 // buttons returns the identity providers to list on the sign-in form: the application's providers
 // that have a button label and that the caller may use.
 func (c *Call) buttons() (list []pages.Provider, err error) {
-	if c.Req.App == nil || c.providers == nil {
+	if c.Req.App == nil || c.accounts.providers == nil {
 		return nil, nil
 	}
-	settings, _, err := c.ProviderSettings(c.Req.Context(), c.Req.App.ID)
+	settings, _, err := c.accounts.ProviderSettings(c.Req.Context(), c.Req.App.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (c *Call) buttons() (list []pages.Provider, err error) {
 // offers reports whether the sign-in form offers the given identity provider to the caller. The
 // caller needs permission for /auth/{name}, the endpoint that accepts the provider's tokens.
 func (c *Call) offers(p *Provider, name string) bool {
-	return p != nil && p.Active && p.Button != "" && c.providers != nil && c.Req.Access.May(auth.Get, []string{"auth", name})
+	return p != nil && p.Active && p.Button != "" && c.accounts.providers != nil && c.Req.Access.May(auth.Get, []string{"auth", name})
 }
 
 // ReturnAddress returns the callback URL to which an identity provider redirects the browser after
@@ -93,7 +93,7 @@ func (c *Call) redirectToProvider(w *authorization, name string) (*wire.Response
 	if err != nil {
 		return c.signInForm(w, fault.ClientError(err).Message)
 	}
-	to, err := c.providers.Address(c.Req.Context(), p, callbackURL, &authRequest)
+	to, err := c.accounts.providers.Address(c.Req.Context(), p, callbackURL, &authRequest)
 	if fault.Is(err, fault.InvalidRequest) {
 		return c.signInForm(w, unavailableMessage(p))
 	}
@@ -153,15 +153,15 @@ func serveReturn(c *Call) (*wire.Response, error) {
 		}
 		return c.signInForm(&w, "You did not sign in with "+p.Button+".")
 	case providerError != "":
-		c.log.Warn("identity provider rejected sign-in", "application", c.Req.App.ID, "provider", name, "error", fault.Ellipsize(providerError, 100))
+		c.accounts.log.Warn("identity provider rejected sign-in", "application", c.Req.App.ID, "provider", name, "error", fault.Ellipsize(providerError, 100))
 		return c.signInForm(&w, unavailableMessage(p))
 	}
-	person, err := c.providers.Exchange(c.Req.Context(), p, callbackURL, &authRequest, code, iss)
+	person, err := c.accounts.providers.Exchange(c.Req.Context(), p, callbackURL, &authRequest, code, iss)
 	if err == nil {
 		if p.Type == ProviderApple && person.Name == "" {
 			person.Name = idp.SanitizeName(c.Req.Query(appleNameField))
 		}
-		if err := c.identify(&person, name, c.applicationService(p)); err != nil {
+		if err := c.identify(&person, name, c.accounts.applicationService(p)); err != nil {
 			return nil, err
 		}
 		if pending.Link {
@@ -187,7 +187,7 @@ func (c *Call) completeProviderSignIn(w *authorization, p *Provider, person *Ext
 		return c.signInForm(w, "An account with this email address already exists. Sign in with another method or reset your password, and then link "+p.Button+".")
 	}
 	if err == nil {
-		err = c.checkCanSignIn(user)
+		err = c.accounts.checkCanSignIn(user)
 	}
 	if fault.Is(err, fault.InvalidRequest) {
 		return c.signInForm(w, "This "+p.Button+" account cannot be used with this application.")

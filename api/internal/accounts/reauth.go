@@ -45,7 +45,7 @@ func (c *Call) credentialOwner(allowAdmin bool) (a *directory.Account, err error
 	a, admin := c.Admin, c.Req.Principal.Kind == auth.Superuser
 	if c.Req.App != nil {
 		admin = c.Req.Access.Everything()
-		if a, err = c.dir.FindAccount(c.Req.Context(), c.app(), c.pathUser()); err != nil {
+		if a, err = c.Directory.FindAccount(c.Req.Context(), c.app(), c.pathUser()); err != nil {
 			return nil, err
 		}
 	}
@@ -76,7 +76,7 @@ func (c *Call) requireRecentAuth(a *directory.Account) error {
 	}
 	ctx := c.Req.Context()
 	if len(a.Password.Value) == 0 {
-		token, err := c.readAccessToken(ctx, c.Req.Principal.Token)
+		token, err := c.accounts.readAccessToken(ctx, c.Req.Principal.Token)
 		if err == nil && (!token.belongsTo(a) || token.Created <= a.Password.RevokedBefore || c.Now()-token.Created > recentSignIn.Milliseconds()) {
 			err = fault.New(fault.ReauthRequired, "this change requires a recent sign-in; sign in again")
 		}
@@ -89,7 +89,7 @@ func (c *Call) requireRecentAuth(a *directory.Account) error {
 	if password == "" {
 		return fault.New(fault.ReauthRequired, "this change requires the password parameter")
 	}
-	verified, right, err := c.verifySecret(ctx, a.App, a.ID.String(), entity.CredentialPassword, password)
+	verified, right, err := c.accounts.verifySecret(ctx, a.App, a.ID.String(), entity.CredentialPassword, password)
 	if err != nil {
 		return err
 	}

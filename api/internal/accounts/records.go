@@ -32,7 +32,7 @@ var (
 
 // signInRecords returns the store for sign-in records. Its reads are linearizable even if the
 // request allows stale reads, because a client must not be able to hide a second factor that way.
-func (c *Call) signInRecords() records.Store { return records.Latest(c.Req.Context(), c.cluster) }
+func (c *Call) signInRecords() records.Store { return records.Latest(c.Req.Context(), c.Cluster) }
 
 // latest returns a context whose reads reflect all writes that were acknowledged before the call.
 func latest(ctx context.Context) context.Context {

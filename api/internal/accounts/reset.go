@@ -44,11 +44,11 @@ func serveRequestReset(c *Call) (*wire.Response, error) {
 	} else if message != "" {
 		return retry(message)
 	}
-	account, err := c.dir.FindAccount(c.Req.Context(), c.app(), who)
+	account, err := c.Directory.FindAccount(c.Req.Context(), c.app(), who)
 	if err != nil {
 		return nil, err
 	}
-	if account == nil && c.Config.RevealAccounts {
+	if account == nil && c.accounts.Config.RevealAccounts {
 		return retry(pages.UnknownEmail)
 	}
 	c.Who = who
@@ -74,7 +74,7 @@ func (c *Call) checkResetForm(json bool) (message string, err error) {
 			return message, err
 		}
 	}
-	if json && !c.Config.ChallengeJSONRequests {
+	if json && !c.accounts.Config.ChallengeJSONRequests {
 		return "", nil
 	}
 	solution, err := challenge.SolutionOf(c.Req.Param)
@@ -110,7 +110,7 @@ func (c *Call) sendReset(a *directory.Account) error {
 // hint returns the email address that the reset form displays in masked form. It returns "" unless
 // [Config.RevealAccounts] is set.
 func (c *Call) hint(a *directory.Account) string {
-	if a == nil || !c.Config.RevealAccounts {
+	if a == nil || !c.accounts.Config.RevealAccounts {
 		return ""
 	}
 	return a.DeliveryEmail
@@ -189,12 +189,12 @@ func serveReset(c *Call) (*wire.Response, error) {
 	// If the submitted "new" password equals the current one, verify the email address and leave
 	// the password unchanged.
 	if ok && link.Purpose == entity.TokenVerifyEmail {
-		if has, err := c.passwords.Is(c.Req.Context(), account.Password.Value, one); err != nil || has {
+		if has, err := c.accounts.passwords.Is(c.Req.Context(), account.Password.Value, one); err != nil || has {
 			return c.recordVerifiedAddress(account, &link, json, err)
 		}
 	}
 	if ok { // Check the policy first, because claimOps unlinks devices.
-		err = c.policy(account.App).Check(one)
+		err = c.accounts.policy(account.App).Check(one)
 	}
 	if ok && err == nil {
 		var claim []command.Op
@@ -222,7 +222,7 @@ func serveReset(c *Call) (*wire.Response, error) {
 	if json {
 		return wire.Management(actionReset), nil
 	}
-	return page(c.pages.PasswordSet(c.Config.LoginURL)), nil
+	return page(c.pages.PasswordSet(c.accounts.Config.LoginURL)), nil
 }
 
 // badToken returns the response for a password reset link with an invalid token.

@@ -49,7 +49,7 @@ func serveRevokeToken(c *Call) (*wire.Response, error) {
 		text = c.Req.Principal.Token
 		c.Req.ClearSessionToken()
 	}
-	token, err := c.readAccessToken(c.Req.Context(), text)
+	token, err := c.accounts.readAccessToken(c.Req.Context(), text)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func serveRevokeToken(c *Call) (*wire.Response, error) {
 	case token.known && !token.belongsTo(a):
 		return nil, bad("token does not belong to this user")
 	case token.app != 0: // token.app is 0 if the token is malformed, in which case there is nothing to revoke.
-		if _, err := c.do(c.Req.Context(), token.app, command.RevokeToken{Hash: token.hash}); err != nil {
+		if _, err := c.accounts.do(c.Req.Context(), token.app, command.RevokeToken{Hash: token.hash}); err != nil {
 			return nil, err
 		}
 	}
@@ -89,7 +89,7 @@ func (c *Call) revocable(token *accessToken) (*directory.Account, error) {
 		return c.Admin, nil
 	}
 	who := c.pathUser()
-	user, err := c.dir.Account(c.Req.Context(), c.app(), who)
+	user, err := c.Directory.Account(c.Req.Context(), c.app(), who)
 	if err != nil && !fault.Is(err, fault.ServiceResourceNotFound) {
 		return nil, err
 	}

@@ -61,11 +61,11 @@ func serveListSessions(c *Call) (*wire.Response, error) {
 	}
 	ctx, p := c.Req.Context(), c.Req.Principal
 	if own && p.SessionUnrecorded { // The session started before protocol 11.
-		if _, err := c.do(ctx, a.App, recordSession(ctx, sha256.Sum256([]byte(p.Token)))); err != nil {
+		if _, err := c.accounts.do(ctx, a.App, recordSession(ctx, sha256.Sum256([]byte(p.Token)))); err != nil {
 			return nil, err
 		}
 	}
-	list, next, err := c.dir.Sessions(ctx, a, from, limit)
+	list, next, err := c.Directory.Sessions(ctx, a, from, limit)
 	if err == nil {
 		err = c.Req.ReserveResponse(len(list) * 2 * entity.MaxUserAgent)
 	}

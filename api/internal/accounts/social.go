@@ -69,7 +69,7 @@ func (c *Call) socialGrant(name string, s *Service) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkCanSignIn(user); err != nil {
+	if err := c.accounts.checkCanSignIn(user); err != nil {
 		return nil, err
 	}
 	return c.completeSignIn(user, destination{life: life, link: link})

@@ -119,7 +119,7 @@ func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.R
 		}
 		state.Recovery, state.Failures, state.LockedUntil = slices.Delete(state.Recovery, i, i+1), 0, 0
 	} else {
-		secret, err := record.Open(c.dir)
+		secret, err := record.Open(c.Directory)
 		if err != nil {
 			return err
 		}
@@ -136,7 +136,7 @@ func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.R
 		op.Changes = append(op.Changes, onSuccess...)
 	}
 	// Ignore the request's idempotency key, because a replayed outcome would not count the attempt.
-	if _, err := c.do(c.Req.Context(), a.App, op); err != nil || right {
+	if _, err := c.accounts.do(c.Req.Context(), a.App, op); err != nil || right {
 		return err
 	}
 	return invalidCode()

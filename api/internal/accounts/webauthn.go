@@ -66,7 +66,7 @@ func (c *Call) relyingParty(to destination) (*relyingParty, error) {
 	if own == nil {
 		return nil, fault.New(fault.ForbiddenOperation, "passkeys are not enabled; set passkeys in the application's sign_in_settings")
 	}
-	rp, base := &relyingParty{name: "Trellis", host: "localhost"}, c.baseURL
+	rp, base := &relyingParty{name: "Trellis", host: "localhost"}, c.accounts.baseURL
 	if app := c.Req.App; app != nil {
 		rp.name, base = cmp.Or(app.DisplayName, app.Name), cmp.Or(app.BaseURL, base)
 	}
@@ -128,7 +128,7 @@ func (c *Call) credentialJSON() ([]byte, error) {
 // requestOptions returns the PublicKeyCredentialRequestOptionsJSON for a sign-in. It stores
 // nothing.
 func (c *Call) requestOptions(rp *relyingParty, to destination) (map[string]any, error) {
-	challenge, err := c.sealChallenge(c.app(), "passkey get "+to.purpose(), ceremonyLifetime, 0)
+	challenge, err := c.accounts.sealChallenge(c.app(), "passkey get "+to.purpose(), ceremonyLifetime, 0)
 	return map[string]any{"challenge": challenge, "rpId": rp.id, "timeout": ceremonyLifetime.Milliseconds(), "userVerification": "required"}, err
 }
 
@@ -153,7 +153,7 @@ func (c *Call) creationOptions(a *directory.Account, to destination) (map[string
 	if app := c.Req.App; app != nil {
 		name = app.OrganizationName + "/" + app.Name + ": " + name
 	}
-	challenge, err := c.sealChallenge(a.App, "passkey create "+to.purpose(), ceremonyLifetime, pendingSignIn{Account: a.ID.String(), State: credentialState(a)})
+	challenge, err := c.accounts.sealChallenge(a.App, "passkey create "+to.purpose(), ceremonyLifetime, pendingSignIn{Account: a.ID.String(), State: credentialState(a)})
 	return map[string]any{
 		"challenge": challenge, "timeout": ceremonyLifetime.Milliseconds(), "attestation": "none",
 		"rp":               map[string]string{"id": rp.id, "name": rp.name},
