@@ -50,7 +50,7 @@ func layerOf(name string) string {
 // package may import a library that is not listed.
 var libraryUsers = map[string][]string{
 	"github.com/cockroachdb/pebble/":  {"storage", "bench/internal/limit"},
-	"github.com/hashicorp/raft":       {"raftfsm/...", "node/..."},
+	"github.com/hashicorp/raft":       {"raftfsm/...", "node/...", "bench/internal/limit"},
 	"github.com/fasthttp/router":      {"node/internal/rpc", "api"},
 	"github.com/hashicorp/memberlist": {"node/internal/gossip"},
 	"github.com/valyala/fasthttp":     {"api", "api/internal/wire", "node/internal/rpc", "bench/..."},
