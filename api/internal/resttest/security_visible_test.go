@@ -84,8 +84,11 @@ func newTwinApp(r *apitest.Rest, name string, withSecrets bool) *twinApp {
 		}
 		app.OK("POST", "/things/x/likes/memos", `{"only":7,`+common+`}`) // The other twin has no memos.
 		bo.OK("POST", "/_teams", `{"name":"Other"}`)
-		app.OK("POST", "/users/bo/setpin", `{"pin":"4711"}`)
-		app.OK("PUT", "/users/bo/password", `{"newpassword":"an0ther-password"}`)
+		for word, body := range map[string]string{"setpin": `{"pin":"4711"}`, "password": `{"newpassword":"an0ther-password"}`} {
+			if resp := app.Request("POST", "/users/bo/"+word, body); resp.Status != 200 {
+				app.Fatalf("%s: %d %s", word, resp.Status, resp.Body)
+			}
+		}
 	}
 	return &twinApp{app, name, []*apitest.Rest{ana.Rest, app.As(""), app.As(key)}, strings.NewReplacer("{team}", team, "{member}", bo.id)}
 }
