@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,7 +33,8 @@ type testStore struct {
 	*nodetest.Machines
 
 	t         *testing.T
-	beforeRun func() // if not nil, runs once before the next command
+	beforeRun func()    // if not nil, runs once before the next command
+	request   entity.ID // if not zero, the request ID of every command, as in a repeated request
 }
 
 func newStore(t *testing.T) *testStore {
@@ -54,7 +56,7 @@ func (s *testStore) Run(by command.Caller, cmd command.Command) (command.Outcome
 		s.beforeRun = nil
 		before()
 	}
-	cmd.By, cmd.Request = by, command.RequestID(entity.NewID())
+	cmd.By, cmd.Request = by, command.RequestID(cmp.Or(s.request, entity.NewID()))
 	out := s.Apply(1, cmd)
 	if out.Fault != nil {
 		return out, out.Fault
@@ -115,6 +117,17 @@ func TestListFollowsOwnersExpiryAndDeletion(t *testing.T) {
 	s.wantList(Page{}, "b1 d1")
 	s.do(command.PurgeApplication{})
 	s.wantList(Page{}, "")
+}
+
+func TestRepeatedDeleteReportsThatTheRecordExisted(t *testing.T) {
+	s := newStore(t)
+	s.want("", s.edit("a", ann, 0))
+	s.request = entity.NewID()
+	for attempt := range 2 {
+		if existed, err := notes.Delete(s, app, "a"); err != nil || !existed {
+			t.Errorf("attempt %d: Delete returned %v and error %v, want true", attempt, existed, err)
+		}
+	}
 }
 
 func TestUpdateRetriesOnlyConcurrentChanges(t *testing.T) {

@@ -106,9 +106,10 @@ func (s spec) scan(v *storage.View, app entity.AppID, page Page, visit func(*Hea
 //
 // It returns an IllegalArgument error if the record or its key is too large or the type's limit is
 // reached, and a ServiceResourceNotFound error if the owner does not exist. If a client repeats a
-// request with its idempotency key, change is called again, but its result is not stored.
+// request with its idempotency key, change is called again, but its result is not stored. The
+// conflicts are also repeated, so after a TooManyRequests error the client needs a new key.
 func (t Type[T]) Update(store Store, app entity.AppID, key string, change func(*Record[T]) error) error {
-	return swap(store, app, func() ([]command.RecordChange, error) {
+	_, err := swap(store, app, func() ([]command.RecordChange, error) {
 		r, err := t.Get(store, app, key)
 		if err == nil {
 			err = change(&r)
@@ -118,29 +119,32 @@ func (t Type[T]) Update(store Store, app entity.AppID, key string, change func(*
 		}
 		return r.putWithinLimit(store, app, &r.Value)
 	})
+	return err
 }
 
-// Delete deletes a record, and reports whether it existed.
+// Delete deletes a record, and reports whether it existed. From protocol 12, it also returns true
+// if an earlier attempt with the request's idempotency key has deleted the record.
 func (t Type[T]) Delete(store Store, app entity.AppID, key string) (existed bool, err error) {
-	err = swap(store, app, func() ([]command.RecordChange, error) {
+	out, err := swap(store, app, func() ([]command.RecordChange, error) {
 		r, err := t.Get(store, app, key)
 		existed = r.Exists()
 		return []command.RecordChange{r.Remove()}, err
 	})
-	return existed, err
+	return existed || out.Handled > 0, err
 }
 
 // swap applies the changes that plan returns, and retries if they conflict. An error of plan is
 // final, even if its code is Conflict.
-func swap(store Store, app entity.AppID, plan func() ([]command.RecordChange, error)) (planErr error) {
-	err := Retry(func() (err error) {
+func swap(store Store, app entity.AppID, plan func() ([]command.RecordChange, error)) (out command.Outcome, err error) {
+	var planErr error
+	err = Retry(func() (err error) {
 		var changes []command.RecordChange
 		if changes, planErr = plan(); planErr == nil {
-			_, err = store.Run(command.Unrestricted(), command.Command{App: app, Op: Change(changes...)})
+			out, err = store.Run(command.Unrestricted(), command.Command{App: app, Op: Change(changes...)})
 		}
 		return err
 	})
-	return cmp.Or(planErr, err)
+	return out, cmp.Or(planErr, err)
 }
 
 // guards holds one record per limited type and owner. Every creation rewrites it, so that two

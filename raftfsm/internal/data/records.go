@@ -29,15 +29,20 @@ func ChangeRecords(tx *Tx, op *command.ChangeRecords) (txn.Result, error) {
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return txn.Result{}, err
 	}
+	var res txn.Result
 	for i := range op.Changes {
-		if err := changeRecord(tx, &op.Changes[i]); err != nil {
+		change := &op.Changes[i]
+		if err := changeRecord(tx, change); err != nil {
 			return txn.Result{}, err
+		}
+		if tx.Protocol >= 12 && !change.Expect.IsZero() {
+			res.Handled++
 		}
 	}
 	if op.Invalidate {
 		tx.TouchPrincipals()
 	}
-	return txn.Result{}, nil
+	return res, nil
 }
 
 func changeRecord(tx *Tx, change *command.RecordChange) error {
