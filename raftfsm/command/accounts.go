@@ -17,7 +17,9 @@ const (
 
 // Together applies First and then, unless First is rejected, the follow-up operations in Then. All
 // effects become visible atomically, and the command returns the outcome of First. A rejected
-// follow-up is skipped, except for a [ChangeRecords] or a follow-up of [InviteToTeam].
+// follow-up is skipped, except for a [ChangeRecords] or a follow-up of [InviteToTeam]. The whole
+// command is also rejected if the follow-up exceeds the budget, finds the call queue full, writes
+// to a hooked collection or, from protocol 12, has already written.
 //
 // First must satisfy [Kind.MayLead] and each follow-up must satisfy [Kind.MayFollow]; otherwise the
 // log entry cannot be decoded.

@@ -309,8 +309,8 @@ func (o RevokeToken) fields(c *codec) Op {
 	return o
 }
 
-// InitCluster stores the cluster's identity, which storage.ReadCluster returns. It has no effect if
-// the identity is already set.
+// InitCluster stores the cluster's identity in tables.Cluster. It has no effect if the identity
+// is already set.
 type InitCluster struct{ Cluster entity.Cluster }
 
 func (InitCluster) kind() Kind { return KindInitCluster }
@@ -449,9 +449,9 @@ func (o SetPlacements) fields(c *codec) Op {
 	return o
 }
 
-// SetProtocol enables the commands and messages of a protocol version, which storage.ReadProtocol
-// returns. The version never decreases. The proposer must first verify that every member supports
-// the version.
+// SetProtocol enables the commands and messages of a protocol version, and stores the version in
+// tables.Protocol. The version never decreases. The proposer must first verify that every member
+// supports the version.
 type SetProtocol struct{ Version uint32 }
 
 func (SetProtocol) kind() Kind { return KindSetProtocol }

@@ -1,7 +1,7 @@
 package command
 
 // SetReplication sets the number of voters of each application partition, which
-// storage.ReadReplication returns. It is rejected with IllegalArgument unless Replicas is 3 or 5.
+// tables.Replication stores. It is rejected with IllegalArgument unless Replicas is 3 or 5.
 type SetReplication struct{ Replicas uint32 }
 
 func (SetReplication) kind() Kind { return KindSetReplication }

@@ -74,7 +74,7 @@ const maxCallbackQuery = 6 << 10
 
 // serveRelayCallback handles a provider's callback in the form_post response mode by redirecting
 // the browser to [serveReturn]. Browsers do not send the SameSite=Lax sign-in cookie with a
-// cross-site POST, but they do send it with the GET that follows. RelayCallback trusts and changes
+// cross-site POST, but they do send it with the GET that follows. The handler trusts and changes
 // nothing, so a forged POST achieves no more than a link to the callback URL.
 func serveRelayCallback(c *Call) (*wire.Response, error) {
 	name := c.Segment("provider")

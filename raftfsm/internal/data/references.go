@@ -382,9 +382,8 @@ func dequeueCascade(tx *Tx, part *command.CascadePart) error {
 	return err
 }
 
-// cascadePart processes dependents of one deleted entity until the work limit is reached. key is
-// the entity's key in the cascade queue, and progressed reports whether the command has already
-// processed anything.
+// cascadePart processes dependents of one deleted entity until the work limit is reached.
+// progressed reports whether the command has already processed anything.
 func cascadePart(tx *Tx, part *command.CascadePart, progressed bool) error {
 	c, err := Open(tx, part.Referrer.Collection, nil)
 	if err != nil {
