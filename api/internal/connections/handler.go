@@ -135,6 +135,14 @@ func Routes(kinds []*entities.Kind) []route.Route {
 	return route.DataOperations(all)
 }
 
+// exampleMembers holds a valid new entity for each collection that has memberships.
+var exampleMembers = map[string]string{
+	"users":   `{"username": "bo"}`,
+	"groups":  `{"path": "staff"}`,
+	"roles":   `{"name": "editor"}`,
+	"devices": `{"name": "phone"}`,
+}
+
 // relationsOf documents the memberships and lists of a built-in collection.
 func relationsOf(k *entities.Kind) (all []route.Route) {
 	describe := func(word string) (path, name string) {
@@ -144,7 +152,7 @@ func relationsOf(k *entities.Kind) (all []route.Route) {
 		path, name := describe(m.Word)
 		all = append(all,
 			route.Route{Pattern: "GET " + path, Doc: "Lists " + name + ".", Query: entities.PageParameters, Entities: true},
-			route.Route{Pattern: "POST " + path, Doc: "Creates an entity and adds it to " + name + ".", Example: entities.ExampleEntity, Entities: true},
+			route.Route{Pattern: "POST " + path, Doc: "Creates an entity and adds it to " + name + ".", Example: exampleMembers[m.Collection], Entities: true},
 			route.Route{Pattern: "POST " + path + "/{target}", Doc: "Adds an existing entity to " + name + ".", Entities: true},
 			route.Route{Pattern: "DELETE " + path + "/{target}", Doc: "Removes an entity from " + name + ".", Entities: true})
 	}
@@ -152,7 +160,7 @@ func relationsOf(k *entities.Kind) (all []route.Route) {
 		path, name := describe(l.Word)
 		all = append(all,
 			route.Route{Pattern: "GET " + path, Doc: "Lists " + name + ", newest first.", Query: entities.PageParameters, Entities: true},
-			route.Route{Pattern: "POST " + path, Doc: "Adds an activity to " + name + ".", Example: `{"verb": "post", "content": "Hello"}`, Entities: true})
+			route.Route{Pattern: "POST " + path, Doc: "Adds an activity to " + name + ".", Example: `{"verb": "post", "content": "Hello", "actor": {"displayName": "Ann"}}`, Entities: true})
 	}
 	for _, word := range k.Listings {
 		path, name := describe(word)

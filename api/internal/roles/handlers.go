@@ -66,7 +66,7 @@ func Routes(kinds []*entities.Kind) []route.Route {
 		Doc:     "Lists the names and titles of the roles.", Response: `{"data": {"guest": {"name": "guest", "title": "Guest"}}}`,
 		Entities: true,
 	}, {
-		Pattern: "PUT,POST " + route.InApp + "/resetroles",
+		Pattern: "POST " + route.InApp + "/resetroles",
 		Doc:     "Restores any missing default roles.", Entities: true,
 	}}
 	for _, k := range kinds {

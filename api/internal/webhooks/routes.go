@@ -12,7 +12,7 @@ import (
 
 // Routes returns the routes that manage webhooks.
 func (s *Service) Routes() []route.Route {
-	const newWebhook = `{"url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "maxChanges": 100, "headers": {"Authorization": "Bearer …"}}`
+	const newWebhook = `{"url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "maxChanges": 100, "headers": {"Authorization": "Bearer 9f3c"}}`
 	const aWebhook = `{"uuid": ` + route.ExampleID + `, "url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "maxChanges": 100, "headerNames": ["Authorization"], "sizeLimit": 65536, ` +
 		`"state": "active", "position": "AwEy…", "deliveries": 12, "failures": 0}`
 	return []route.Route{{
@@ -36,7 +36,7 @@ func (s *Service) Routes() []route.Route {
 		Allow: route.Members | route.APIKeys, Audit: "webhook.update", Flags: route.OpaqueBody,
 		Doc: "Updates, pauses or resumes a webhook, or sets the position after which delivery continues. A failed webhook is retried. " +
 			"If the webhook has custom headers, a request that changes `url` must also set `headers`.",
-		Example: `{"paused": false, "since": "AwEy…", "url": "https://example.com/hook", "maxChanges": 100, "headers": {"Authorization": "Bearer …"}} {"headers": null}`, BodyRequired: true,
+		Example: `{"paused": false, "since": "AwEy…", "url": "https://example.com/hook", "maxChanges": 100, "headers": {"Authorization": "Bearer 9f3c"}} {"headers": null}`, BodyRequired: true,
 		Response: `{"data": ` + aWebhook + `}`,
 	}, {
 		Pattern: "DELETE " + route.App + "/webhooks/{webhook}", Handle: s.removeWebhook, Needs: route.AppData,
