@@ -133,7 +133,7 @@ func (h *Handlers) applicationRoutes() []route.Route {
 		Pattern: "PUT " + route.Org + "/apps/{deleted}", Handle: h.restoreApplication,
 		Allow: route.Members | route.APIKeys, Audit: "application.restore",
 		Doc:          "Restores a deleted application.",
-		Placeholders: map[string]string{"deleted": "name or UUID of the deleted application"},
+		Placeholders: map[string]string{"deleted": "UUID of the deleted application"},
 	}, {
 		Pattern: "GET " + route.App + "/credentials", Handle: applicationCredentials, Needs: route.Registry,
 		Allow: route.Members, Audit: "credentials.read",
