@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,7 +55,33 @@ func (s *Server) newTables(parts *Parts) (t tables, err error) {
 			t.transfers = append(t.transfers, e)
 		}
 	}
+	for _, e := range t.entries {
+		if err := t.checkPath(e); err != nil {
+			return t, fmt.Errorf("invalid route %s %s: %w", e.Method, e.Path, err)
+		}
+	}
 	return t, nil
+}
+
+// checkPath returns an error if a registered route could hide an organization, or if its requests
+// would go to the data route, which has another policy.
+func (t *tables) checkPath(e *route.Entry) error {
+	switch {
+	case e.IsDataOperation(), e.Path == route.Data, e.Path == "/":
+	case e.InApp:
+		example := slices.Clone(e.Segments)
+		for i, s := range example {
+			if s[0] == '{' {
+				example[i] = "-"
+			}
+		}
+		if path, _ := t.reserved.tablePath(example, e.Method); path == nil {
+			return errors.New("the path must reserve a literal segment; see route.InApp, route.User and route.ReserveExact")
+		}
+	case !wire.Reserved(e.Segments[0]):
+		return errors.New("the first segment is a valid organization name; use another prefix, or add it to wire.Reserved")
+	}
+	return nil
 }
 
 // Routes returns all routes and data operations. [Server.Install] must have been called.

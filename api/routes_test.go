@@ -191,6 +191,11 @@ func TestIncompleteRouteFailsAtStartup(t *testing.T) {
 		{"Allow", func(r *route.Route) { r.Allow = route.Unauthenticated }},
 		{"Allow", func(r *route.Route) { r.Allow = route.FullAccess }},
 		{"Allow", func(r *route.Route) { r.Aliases = []string{"/system/lease"} }},
+		{"organization name", func(r *route.Route) { r.Pattern, r.Needs = "PUT /leases/{name}", 0 }},
+		{"must have a segment", func(r *route.Route) { r.Pattern = "PUT " + route.InApp }},
+		{"must reserve", func(r *route.Route) { r.Pattern = "PUT " + route.InApp + "/{collection}/_lease" }},
+		{"must reserve", func(r *route.Route) { r.Pattern = "PUT " + route.User + "/{lease}" }},
+		{"must reserve", func(r *route.Route) { r.Pattern, r.Flags = "PUT "+route.InApp+"/_leases/{name}", route.ReserveExact }},
 		{"operation", func(r *route.Route) { *r = route.DataOperations([]route.Route{*r})[0] }},
 	} {
 		parts, r := stubParts(), stubRoute("PUT "+route.App+"/lease", 0, nil)

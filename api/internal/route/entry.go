@@ -46,6 +46,8 @@ func (e *Entry) problem() string {
 		return "an operation of the data route must not have its own Handle, Allow or Audit"
 	case e.operation:
 		return ""
+	case e.InApp && len(e.Segments) == 0:
+		return "the path must have a segment after route.InApp"
 	case e.Handle == nil:
 		return "missing Handle"
 	case e.Audit == "":

@@ -7,6 +7,8 @@ import (
 
 // reservedNames lists the first path segments that the API uses or may use in the future. An
 // organization cannot have one of these names, because its applications would be unreachable.
+// A route with any other first segment fails at startup. The list is not derived from the routes,
+// because it must not depend on a node's settings, and a new name can hide an organization.
 var reservedNames = []string{
 	"a", "applications", "apps", "o", "organizations", "orgs", "management", "system",
 	"status", "lb-status", "metrics", "testproperties",
