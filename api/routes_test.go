@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
@@ -206,6 +207,22 @@ func TestIncompleteRouteFailsAtStartup(t *testing.T) {
 		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%+v: got error %v, want %q", r, err, tc.want)
 		}
+	}
+}
+
+func TestRoutesDenyManagementApplication(t *testing.T) {
+	t.Parallel()
+	app := &wire.Application{Application: auth.Application{ID: entity.ManagementID}}
+	for flags := route.Flags(1); flags != 0; flags <<= 1 {
+		entries, err := route.Entries([]route.Route{stubRoute("GET "+route.InApp+"/_lease", flags, echo("lease"))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		req, done := wire.Internal(t.Context(), app, auth.Guest(), auth.Access{})
+		if _, err := new(route.Resolver).Serve(entries[0], req); (err == nil) != (flags == route.AppMayBeManagement) {
+			t.Errorf("flags %b: got error %v", flags, err)
+		}
+		done()
 	}
 }
 

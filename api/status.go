@@ -49,8 +49,9 @@ func (s *Server) builtinRoutes(parts *Parts) []route.Route {
 		Doc: "Returns the metrics of the node in Prometheus format. Restricted to operators.", Content: "text/plain",
 	}, {
 		Pattern: "GET " + route.InApp + "/status", Handle: parts.applicationStatus,
-		Allow: route.Public | route.AllClients, Audit: route.NotAudited, Flags: route.AllowStale | route.ReservePath,
-		Doc: "Reports whether an application is available.", Response: `{"status": "ok"}`,
+		Allow: route.Public | route.AllClients, Audit: route.NotAudited,
+		Flags: route.AllowStale | route.ReservePath | route.AppMayBeManagement,
+		Doc:   "Reports whether an application is available.", Response: `{"status": "ok"}`,
 	}, {
 		Pattern: "GET " + route.InApp + "/openapi.json", Handle: parts.describeApplication,
 		Allow: route.CheckedByHandler | route.AllClients, Audit: route.NotAudited, Flags: route.AllowStale | route.ReservePath,

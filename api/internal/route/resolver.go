@@ -36,7 +36,7 @@ func (r *Resolver) Serve(e *Entry, req *wire.Request) (_ *wire.Response, err err
 	switch {
 	case e.Allow.Has(Unauthenticated), e.Allow.Has(Operators) && req.Monitoring:
 		return e.Handle(c)
-	case e.InApp && req.App.ID == entity.ManagementID && !e.Flags.Has(AllowStale):
+	case e.InApp && req.App.ID == entity.ManagementID && !e.Flags.Has(AppMayBeManagement):
 		// Even a public route must not treat administrators as the users of an application.
 		_, err := req.Principal.In(req.App.Application)
 		return nil, err

@@ -156,11 +156,12 @@ const (
 	// ClosedToActions denies one of the [DataOperations] to the actions of functions.
 	ClosedToActions
 
-	OrgMayBeInactive  // {org} may be awaiting activation
-	OrgMayBeDeleted   // {org} may be deleted
-	MayPurge          // {org} and {app} may be deleted if the superuser sends purge=true
-	UserMayBeOutsider // {user} need not be a member of {org}
-	UserMayBeUnknown  // {user} need not exist; the handler reports that error
+	OrgMayBeInactive   // {org} may be awaiting activation
+	OrgMayBeDeleted    // {org} may be deleted
+	AppMayBeManagement // the application in [InApp] may be the one that stores the administrators
+	MayPurge           // {org} and {app} may be deleted if the superuser sends purge=true
+	UserMayBeOutsider  // {user} need not be a member of {org}
+	UserMayBeUnknown   // {user} need not exist; the handler reports that error
 )
 
 // Has reports whether f contains any of the given flags.
