@@ -14,6 +14,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -383,7 +384,7 @@ func (s *Server) forwardTo(fh *fasthttp.RequestCtx, req *wire.Request, out *fast
 	}
 	release := func() { s.forwarding.Release(from, 1) }
 	switch {
-	case isFeed(fh) && !req.Function && !req.IsSite():
+	case fh.IsGet() && !req.Function && !req.IsSite() && parts.tables.mayTransfer(route.Stream, req.Segments()):
 		release()
 		return s.forwardStream(fh, req, out, node, parts.Dial)
 	case req.Long() || parts.tables.isBulk(fh, req):

@@ -126,6 +126,12 @@ func TestRequestsAreForwardedOnce(t *testing.T) {
 // TestStreamsAreRelayed verifies that a forwarded stream is relayed as data arrives and closes when
 // the other node closes it.
 func TestStreamsAreRelayed(t *testing.T) {
+	for _, word := range []string{"_changes", "%5Fchanges"} {
+		t.Run(word, func(t *testing.T) { testStreamIsRelayed(t, "/acme/shop/items/"+word) })
+	}
+}
+
+func testStreamIsRelayed(t *testing.T, path string) {
 	resume := make(chan struct{})
 	there := start(t, func(_ *Config, p *Parts) {
 		p.Routes = append(p.Routes, stubRoute("GET "+route.InApp+"/{collection}/_changes", route.ReserveExact, func(*wire.Request) (*wire.Response, error) {
@@ -146,7 +152,7 @@ func TestStreamsAreRelayed(t *testing.T) {
 		p.Dial = func(context.Context, string) (net.Conn, error) { return there.ln.Dial() }
 	})
 	client := &http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return here.ln.Dial() }}}
-	req, err := http.NewRequest("GET", "http://localhost/acme/shop/items/_changes", nil)
+	req, err := http.NewRequest("GET", "http://localhost"+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"strings"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -23,13 +22,6 @@ const (
 	// one-minute limit of a long poll and the keep-alive interval of a stream.
 	relayIdleTimeout = 90 * time.Second
 )
-
-// isFeed reports whether a request subscribes to changes, in which case its response may last
-// indefinitely.
-func isFeed(fh *fasthttp.RequestCtx) bool {
-	path, _, _ := strings.Cut(string(fh.Request.Header.RequestURI()), "?")
-	return fh.IsGet() && strings.HasSuffix(strings.TrimRight(path, "/"), "/_changes")
-}
 
 // forwardStream sends a request to another node and relays the response until either side closes
 // the connection. The stream counts against the stream limits of the client's address and of the

@@ -25,7 +25,7 @@ type tables struct {
 	reserved     reservedWords // words that distinguish the routes in the applications table from data paths
 	data         *endpoint
 	entries      []*route.Entry // all routes and data operations, in order of declaration
-	transfers    []*route.Entry // the entries that have the flag Download
+	transfers    []*route.Entry // the entries that have the flag Download or Stream
 }
 
 // newTables validates and registers the built-in routes and the routes of parts.
@@ -51,7 +51,7 @@ func (s *Server) newTables(parts *Parts) (t tables, err error) {
 		default:
 			t.top.add(r)
 		}
-		if e.Flags.Has(route.Download) {
+		if e.Flags.Has(route.Download | route.Stream) {
 			t.transfers = append(t.transfers, e)
 		}
 	}
@@ -116,7 +116,7 @@ func (p *Parts) match(ctx context.Context, method string, segments []string) (_ 
 	return p.tables.data, rest
 }
 
-// mayTransfer reports whether a path ends like that of a download that has the given flag. It
+// mayTransfer reports whether a path ends like a download or a stream that has the given flag. It
 // compares only the last literal segment, because the name of an entity can span several segments.
 func (t *tables) mayTransfer(flag route.Flags, path []string) bool {
 	return slices.ContainsFunc(t.transfers, func(e *route.Entry) bool {

@@ -153,6 +153,7 @@ func stubParts() Parts {
 			stubRoute("GET /{org}/{app}/users/{user}/revoketokens", route.ReservePath, echo("accounts")),
 		}, route.DataOperations([]route.Route{
 			{Pattern: "GET /{org}/{app}/assets/{entity}/data", Flags: route.Download | route.Upload, Doc: "A stub."},
+			{Pattern: "GET /{org}/{app}/_changes", Flags: route.Stream, Doc: "A stub."},
 			assets.Routes()[0],
 		})...),
 		Serve:       new(route.Resolver).Serve,

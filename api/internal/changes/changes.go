@@ -202,14 +202,14 @@ func (h *Handlers) Routes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET " + entities.CollectionPath + "/_changes", Handle: h.Handle,
 		Allow: route.CheckedByHandler | route.APIKeys | route.AnonymousUsers, Audit: route.NotAudited,
-		Flags:    route.AppTraffic | route.AllowStale | route.ReserveExact,
+		Flags:    route.AppTraffic | route.AllowStale | route.ReserveExact | route.Stream,
 		Doc:      "Returns the changes to the result of a query. With `Accept: text/event-stream`, the response is a stream of server-sent events.",
 		Query:    append([]route.Parameter{{"ql", "price < 5", "query to subscribe to; empty matches all entities"}, {"limit", "20", "size of a live window, up to 256"}}, more...),
 		Response: example,
 	}, {
 		Pattern: "GET " + route.InApp + "/_changes", Handle: h.Handle,
 		Allow: route.CheckedByHandler | route.APIKeys | route.AnonymousUsers, Audit: route.NotAudited,
-		Flags:    route.AppTraffic | route.AllowStale | route.ReserveExact,
+		Flags:    route.AppTraffic | route.AllowStale | route.ReserveExact | route.Stream,
 		Doc:      "Returns the changes to the results of several queries in one subscription.",
 		Query:    append([]route.Parameter{{"on", "items:price < 5", "query to subscribe to, as COLLECTION, COLLECTION:QUERY, _teams, _teams/UUID/members or _teams/UUID/invitations; repeatable, at most 32 times"}}, more...),
 		Response: example,

@@ -120,6 +120,9 @@ const (
 	// Download marks a GET route whose response may be arbitrarily large. A node relays it without an
 	// overall deadline.
 	Download
+	// Stream marks a GET route whose response may last indefinitely. A node relays its data
+	// immediately, and counts the request against the limits for streams.
+	Stream
 	// Conditional marks a route that evaluates If-Match itself. Others reject conditional writes.
 	Conditional
 	// Cacheable lets clients cache the responses. Other responses may contain secrets.
