@@ -89,8 +89,8 @@ type feed struct {
 	results   feedResults
 }
 
-// setClient sets the client and the user account that are charged for the feed's CPU time and
-// memory. The account ID is zero if the subscriber is a guest or the server itself.
+// setClient sets the client and the caller that are charged for the feed's CPU time and
+// memory. The caller is the zero Identity if the subscriber is a guest or the server itself.
 func (f *feed) setClient(client fairshare.Client, caller auth.Identity) {
 	f.client = client.In(f.app.Number)
 	f.message = f.h.messages.Reserve(f.client.As(caller.Key()), freeBytes)
