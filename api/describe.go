@@ -10,8 +10,8 @@ import (
 
 // openAPIHandler returns the handler that serves the OpenAPI document. The document is built on the
 // first request, because building it takes longer than the rest of the server's startup.
-func openAPIHandler(build func() []byte) route.Handler {
-	document := sync.OnceValue(build)
+func (p *Parts) openAPIHandler() route.Handler {
+	document := sync.OnceValue(func() []byte { return p.apiDoc.Document() })
 	return func(*route.Call) (*wire.Response, error) {
 		return wire.Raw(200, "application/json", document()).Unbudgeted(), nil
 	}

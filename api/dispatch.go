@@ -118,7 +118,7 @@ type Parts struct {
 	PeerCalls map[string]func(body []byte) ([]byte, error)
 
 	tables tables
-	apiDoc openapi.API
+	apiDoc *openapi.API
 	meter  *fairshare.Meter // request counters for rate limiting
 }
 

@@ -74,7 +74,7 @@ func (s *Server) Install(parts Parts) error {
 		return fmt.Errorf("api: %w", err)
 	}
 	parts.tables, parts.meter = t, fairshare.NewMeter(maxMetered)
-	parts.apiDoc = openapi.API{Version: s.cfg.Version, Routes: t.entries}
+	parts.apiDoc = &openapi.API{Version: s.cfg.Version, Routes: t.entries}
 	s.metrics.instrument(&parts.tables)
 	s.parts.Store(&parts)
 	return nil

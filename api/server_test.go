@@ -152,8 +152,8 @@ func stubParts() Parts {
 			stubRoute("GET /{org}/{app}/credentials", 0, echo("accounts")),
 			stubRoute("GET /{org}/{app}/users/{user}/revoketokens", route.ReservePath, echo("accounts")),
 		}, route.DataOperations([]route.Route{
-			{Pattern: "GET /{org}/{app}/assets/{entity}/data", Flags: route.Download | route.Upload, Doc: "A stub."},
-			{Pattern: "GET /{org}/{app}/_changes", Flags: route.Stream, Doc: "A stub."},
+			{Pattern: "GET /{org}/{app}/assets/{entity}/data", Flags: route.Download | route.Upload, Doc: "A stub.", Response: route.Envelope{}},
+			{Pattern: "GET /{org}/{app}/_changes", Flags: route.Stream, Doc: "A stub.", Response: route.Envelope{}},
 			assets.Routes()[0],
 		})...),
 		Serve:       new(route.Resolver).Serve,
@@ -171,7 +171,7 @@ func stubRoute(pattern string, flags route.Flags, handle wire.Handler) route.Rou
 	}
 	return route.Route{
 		Pattern: pattern, Handle: func(c *route.Call) (*wire.Response, error) { return handle(c.Req) },
-		Allow: allow, Audit: route.NotAudited, Flags: flags, Doc: "A stub.",
+		Allow: allow, Audit: route.NotAudited, Flags: flags, Doc: "A stub.", Response: route.Envelope{},
 	}
 }
 

@@ -18,45 +18,45 @@ import (
 func (s *Server) builtinRoutes(parts *Parts) []route.Route {
 	return []route.Route{{
 		Pattern: "GET /", Handle: s.root, Allow: route.Unauthenticated, Audit: route.NotAudited,
-		Doc: "Redirects browsers to the portal and other clients to /status.", Content: "text/html",
+		Doc: "Redirects browsers to the portal and other clients to /status.", Response: route.Media("text/html"),
 	}, {
-		Pattern: "GET /openapi.json", Handle: openAPIHandler(parts.apiDoc.Document),
+		Pattern: "GET /openapi.json", Handle: parts.openAPIHandler(),
 		Allow: route.Unauthenticated, Audit: route.NotAudited,
-		Doc: "Returns this OpenAPI document.", Content: "application/json",
+		Doc: "Returns this OpenAPI document.", Response: route.Object{},
 	}, {
 		Pattern: "GET /docs", Handle: docsPage, Allow: route.Unauthenticated, Audit: route.NotAudited,
-		Doc: "Returns the API documentation as an HTML page.", Content: "text/html",
+		Doc: "Returns the API documentation as an HTML page.", Response: route.Media("text/html"),
 	}, {
 		Pattern: "GET /status", Handle: s.health, Allow: route.Unauthenticated, Audit: route.NotAudited,
-		Doc: "Reports the health of the node. Details are included only for operators.",
-		Query: []route.Parameter{{"ignore_error", "false", "if false, return an error when the node cannot serve requests"},
-			{"caught_up", "true", "also return 503 while a replica of the node is not up to date"}},
-		Response: `{"status": {"version": "1.0.0", "uptime": 360000, "cassandraAvailable": true}}`,
+		Doc:    "Reports the health of the node. Details are included only for operators.",
+		Params: healthParams{}, Response: statusResponse[healthStatus]{},
 	}, {
 		Pattern: "GET /status/queue", Handle: queueStatus, Allow: route.Unauthenticated, Audit: route.NotAudited,
-		Doc: "Returns a queue depth of 0, because Trellis uses no external queue.", Response: `{"status": {"depth": 0}}`,
+		Doc:      "Returns a queue depth of 0, because Trellis uses no external queue.",
+		Response: statusResponse[queueInfo]{},
 	}, {
 		Pattern: "GET /lb-status", Handle: parts.loadBalancerStatus, Allow: route.Unauthenticated, Audit: route.NotAudited,
-		Doc: "Returns 200 while the node accepts requests. Intended for load balancers.", Content: "text/plain",
+		Doc: "Returns 200 while the node accepts requests. Intended for load balancers.", Response: route.Content{},
 	}, {
 		Pattern: "GET /testproperties", Handle: testProperties, Allow: route.Unauthenticated, Audit: route.NotAudited,
-		Doc: "Always fails, because Trellis has no test mode.",
+		Doc: "Always fails, because Trellis has no test mode.", Response: route.Envelope{},
 	}, {
 		Pattern: "GET /status/heap", Handle: heapStatus, Allow: route.Operators, Audit: route.NotAudited,
-		Doc: "Returns the memory usage of the node. Restricted to operators.", Response: `{"status": {"used": "52.1 MB"}}`,
+		Doc: "Returns the memory usage of the node. Restricted to operators.", Response: statusResponse[heapInfo]{},
 	}, {
 		Pattern: "GET /metrics", Handle: parts.metrics, Allow: route.Operators, Audit: route.NotAudited,
-		Doc: "Returns the metrics of the node in Prometheus format. Restricted to operators.", Content: "text/plain",
+		Doc:      "Returns the metrics of the node in Prometheus format. Restricted to operators.",
+		Response: route.Media("text/plain"),
 	}, {
 		Pattern: "GET " + route.InApp + "/status", Handle: parts.applicationStatus,
 		Allow: route.Public | route.AllClients, Audit: route.NotAudited,
 		Flags: route.AllowStale | route.ReservePath | route.AppMayBeManagement,
-		Doc:   "Reports whether an application is available.", Response: `{"status": "ok"}`,
+		Doc:   "Reports whether an application is available.", Response: route.Envelope{},
 	}, {
 		Pattern: "GET " + route.InApp + "/openapi.json", Handle: parts.describeApplication,
 		Allow: route.CheckedByHandler | route.AllClients, Audit: route.NotAudited, Flags: route.AllowStale | route.ReservePath,
-		Doc:     "Returns the OpenAPI document of an application, including its collections and the properties of their entities.",
-		Content: "application/json",
+		Doc:      "Returns the OpenAPI document of an application, including its collections and the properties of their entities.",
+		Response: route.Object{},
 	}}
 }
 
@@ -114,14 +114,14 @@ func (p *Parts) loadBalancerStatus(c *route.Call) (*wire.Response, error) {
 func heapStatus(*route.Call) (*wire.Response, error) {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return wire.Management("").Field("status", map[string]string{
-		"used": megabytes(m.HeapInuse), "free": megabytes(m.HeapIdle - m.HeapReleased),
-		"allocated": megabytes(m.HeapSys - m.HeapReleased), "max": megabytes(m.Sys),
+	return wire.Management("").Field("status", heapInfo{
+		Used: megabytes(m.HeapInuse), Free: megabytes(m.HeapIdle - m.HeapReleased),
+		Allocated: megabytes(m.HeapSys - m.HeapReleased), Max: megabytes(m.Sys),
 	}), nil
 }
 
 func queueStatus(*route.Call) (*wire.Response, error) {
-	return wire.Management("").Field("status", map[string]any{"provider": "LOCAL", "depth": 0}), nil
+	return wire.Management("").Field("status", queueInfo{Provider: "LOCAL", Depth: 0}), nil
 }
 
 func (p *Parts) metrics(*route.Call) (*wire.Response, error) {
@@ -170,13 +170,13 @@ func (s *Server) health(c *route.Call) (*wire.Response, error) {
 
 // healthStatus is the response of /status. All fields except Node match Usergrid.
 type healthStatus struct {
-	Started   int64  `json:"started"` // start time, in milliseconds since the Unix epoch
-	Uptime    int64  `json:"uptime"`  // time since startup, in milliseconds
+	Started   int64  `json:"started" doc:"start time, in milliseconds since the Unix epoch"`
+	Uptime    int64  `json:"uptime" doc:"time since startup, in milliseconds"`
 	Version   string `json:"version"`
 	Available bool   `json:"cassandraAvailable"`
 	Store     string `json:"cassandraStatus"`
 	Index     string `json:"managementAppIndexStatus"`
-	Node      any    `json:"node,omitempty"`
+	Node      any    `json:"node,omitempty" doc:"readiness of the node; for operators, also its partitions and backups"`
 }
 
 // applicationStatus handles /{org}/{app}/status. It is called only if the application exists.

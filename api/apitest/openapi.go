@@ -10,23 +10,32 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/trellisdb/trellis/api/internal/inflect"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/entity"
 )
 
 // Description is a server's OpenAPI description, used to validate responses.
 type Description struct {
 	Doc      map[string]any
-	patterns map[int][][]string // segments of the documented paths, keyed by the number of segments
+	patterns map[patternKey][][]string // segments of the documented paths
+	inApp    []string                  // components that the operations in an application return
 	mu       sync.Mutex
 	compiler *jsonschema.Compiler
 	schemas  map[string]*jsonschema.Schema
+}
+
+type patternKey struct {
+	method   string // in lowercase
+	segments int
 }
 
 // FetchDescription downloads the OpenAPI description from the server at url.
@@ -44,21 +53,40 @@ func FetchDescription(client *http.Client, url string) (d *Description, err erro
 }
 
 // NewDescription parses an OpenAPI document, either the server's /openapi.json or an application's.
+// Unlike the published schemas, those of the result reject undeclared fields.
 func NewDescription(document []byte) (*Description, error) {
 	d := &Description{compiler: jsonschema.NewCompiler(), schemas: map[string]*jsonschema.Schema{}}
 	if err := json.Unmarshal(document, &d.Doc); err != nil {
 		return nil, fmt.Errorf("parse OpenAPI description: %w", err)
 	}
-	d.patterns = map[int][][]string{}
+	d.patterns = map[patternKey][][]string{}
 	paths, _ := d.Doc["paths"].(map[string]any)
-	for pattern := range paths {
+	for pattern, item := range paths {
 		parts := strings.Split(pattern, "/")
-		d.patterns[len(parts)] = append(d.patterns[len(parts)], parts)
+		for method, operation := range item.(map[string]any) {
+			if name := responseComponent(operation); name != "" && strings.HasPrefix(pattern, route.InApp) && !slices.Contains(d.inApp, name) {
+				d.inApp = append(d.inApp, name)
+			}
+			key := patternKey{method, len(parts)}
+			d.patterns[key] = append(d.patterns[key], parts)
+		}
 	}
+	closeObjects(d.Doc)
 	if err := d.compiler.AddResource("urn:api", d.Doc); err != nil {
 		return nil, fmt.Errorf("load OpenAPI description: %w", err)
 	}
 	return d, nil
+}
+
+// closeObjects forbids additional properties in every object schema that does not mention them.
+func closeObjects(value any) {
+	object, _ := value.(map[string]any)
+	for _, child := range object {
+		closeObjects(child)
+	}
+	if object["type"] == "object" && object["additionalProperties"] == nil {
+		object["additionalProperties"] = false
+	}
 }
 
 var pointerEscaper = strings.NewReplacer("~", "~0", "/", "~1")
@@ -82,17 +110,21 @@ func (d *Description) Schema(location ...string) (*jsonschema.Schema, error) {
 	return s, err
 }
 
-// Pattern returns the documented path pattern that matches a request path, or "" if none matches.
+// Pattern returns the documented path pattern that matches a request, or "" if none matches.
 // If several patterns match, a literal segment takes precedence over a placeholder, from left to
 // right.
-func (d *Description) Pattern(path string) string {
+func (d *Description) Pattern(method, path string) string {
 	best, bestScore := "", ""
 	segments := strings.Split(path, "/")
-	for _, parts := range d.patterns[len(segments)] {
+	canonical := strings.Split(abbreviations.Replace(strings.ToLower(path)), "/")
+	if len(segments) > 3 && !wire.Reserved(segments[1]) {
+		canonical[3] = inflect.Collection(segments[3])
+	}
+	for _, parts := range d.patterns[patternKey{strings.ToLower(method), len(segments)}] {
 		score := make([]byte, len(parts))
 		for i, part := range parts {
 			switch {
-			case strings.EqualFold(part, segments[i]):
+			case strings.EqualFold(part, segments[i]), part == canonical[i]:
 				score[i] = '2'
 			case strings.HasPrefix(part, "{") && segments[i] != "" && (i > 1 || !wire.Reserved(segments[i])):
 				score[i] = '1'
@@ -112,15 +144,19 @@ func (d *Description) Pattern(path string) string {
 
 // Check returns an error if a response does not conform to the description of its route.
 func (d *Description) Check(method, path string, a Response) error {
-	if err := d.check(strings.ToLower(method), normalizePath(path), a); err != nil {
-		return fmt.Errorf("response to %s %s (status %d, body %.500s) does not match the OpenAPI description: %w", method, path, a.Status, a.Body, err)
+	normalized := normalizePath(path)
+	pattern := d.Pattern(method, normalized)
+	err := d.check(strings.ToLower(method), pattern, a)
+	if err == nil || a.Status == 200 && isAmbiguous(normalized, pattern) && (d.matchesAny(a, "Entities") || d.matchesAny(a, d.inApp...)) {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("response to %s %s (status %d, body %.500s) does not match the OpenAPI description: %w", method, path, a.Status, a.Body, err)
 }
 
 var (
-	matrix  = regexp.MustCompile(`(;|%7B)[^/]*`)
-	slashes = regexp.MustCompile(`/{2,}`)
+	matrix        = regexp.MustCompile(`(;|%7B)[^/]*`)
+	abbreviations = strings.NewReplacer("/organizations", "/orgs", "/applications", "/apps")
+	slashes       = regexp.MustCompile(`/{2,}`)
 )
 
 // normalizePath removes the inline queries and redundant slashes that Usergrid clients may put in a
@@ -130,23 +166,17 @@ func normalizePath(path string) string {
 	return "/" + strings.Trim(path, "/")
 }
 
-func (d *Description) check(method, path string, a Response) error {
+func (d *Description) check(method, pattern string, a Response) error {
 	media, _, err := mime.ParseMediaType(a.Header.Get("Content-Type"))
 	if err != nil || media != "application/json" || method == "head" || a.Header.Get("Accept-Ranges") != "" {
 		return nil // Files (including JSON files) and HTML pages have no schema.
 	}
-	pattern := d.Pattern(path)
-	isDataPath := strings.HasPrefix(pattern, route.InApp+"/") || pattern == ""
 	item, _ := d.Doc["paths"].(map[string]any)[pattern].(map[string]any)
 	operation, _ := item[method].(map[string]any)
 	var location []string
 	switch {
 	case a.Status >= 400:
 		location = []string{"components", "schemas", "Error"}
-	case operation == nil && isDataPath:
-		// A path can follow any number of connections between entities, so the OpenAPI description
-		// cannot list every such path. Validate against the generic entity list schema.
-		location = []string{"components", "schemas", "Entities"}
 	case operation == nil:
 		return errors.New("route is not documented")
 	default:
@@ -157,11 +187,44 @@ func (d *Description) check(method, path string, a Response) error {
 		}
 		content, _ := response["content"].(map[string]any)
 		described, _ := content[media].(map[string]any)
-		if described["schema"] == nil {
+		if schema, _ := described["schema"].(map[string]any); content["*/*"] != nil || schema["format"] == "binary" {
 			return nil
 		}
 		location = []string{"paths", pattern, method, "responses", status, "content", media, "schema"}
 	}
+	return d.validate(a, location...)
+}
+
+// isAmbiguous reports whether a request for application data may belong to another operation than
+// its pattern suggests. The description cannot list every such path: a path can follow any number
+// of connections, the name of a group can have several segments, and a UUID can replace the names
+// of the organization and the application.
+func isAmbiguous(path, pattern string) bool {
+	first := strings.Split(path, "/")[1]
+	if first == "management" || first == "system" {
+		return false
+	}
+	_, byID := entity.ParseID(first)
+	return byID || pattern == "" || strings.Contains(pattern, "{collection}/{entity}")
+}
+
+// matchesAny reports whether a response conforms to one of the named components.
+func (d *Description) matchesAny(a Response, components ...string) bool {
+	return slices.ContainsFunc(components, func(name string) bool { return d.validate(a, "components", "schemas", name) == nil })
+}
+
+// responseComponent returns the name of the component that an operation returns, or "".
+func responseComponent(operation any) string {
+	for _, key := range []string{"responses", "200", "content", route.JSON, "schema", "$ref"} {
+		object, _ := operation.(map[string]any)
+		operation = object[key]
+	}
+	ref, _ := operation.(string)
+	return strings.TrimPrefix(ref, "#/components/schemas/")
+}
+
+// validate checks the body of a response against the schema at the given location.
+func (d *Description) validate(a Response, location ...string) error {
 	schema, err := d.Schema(location...)
 	if err != nil {
 		return err
@@ -192,6 +255,9 @@ func (s *Server) check(req *http.Request, a Response) error {
 	described.Do(func() { described.by, described.err = FetchDescription(s.client, s.URL) })
 	if described.err != nil {
 		return described.err
+	}
+	if req.Header.Get("Idempotency-Key") != "" && described.by.matchesAny(a, "Envelope", "Entities") {
+		return nil // The response to a retry may omit the result.
 	}
 	return described.by.Check(req.Method, req.URL.EscapedPath(), a)
 }

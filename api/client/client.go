@@ -63,7 +63,7 @@ func fileRoute(name, doc string, load func(name string) ([]byte, error), content
 	mediaType, _, _ := strings.Cut(contentType, ";")
 	return route.Route{
 		Pattern: "GET /" + name, Handle: serve, Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
-		Doc: doc, Content: mediaType,
+		Doc: doc, Response: route.Media(mediaType),
 	}
 }
 

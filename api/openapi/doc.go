@@ -1,7 +1,7 @@
 // Package openapi generates OpenAPI 3.1 documents for the API and provides an HTML page that
 // displays them.
 //
-// A document is built from the descriptions that each package defines for its routes. The document
+// A document is built from the Go types that each package declares for its routes. The document
 // for an application also includes its collections and the properties of their entities. The
 // package does not access stored data; callers supply the collections.
 package openapi

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -19,18 +20,23 @@ import (
 
 type object = map[string]any
 
-// API holds the input from which OpenAPI documents are generated.
+// API holds the input from which OpenAPI documents are generated. It is safe for concurrent use,
+// and must not be modified after its first use.
 type API struct {
 	Version string // server version
 	Routes  []*route.Entry
+
+	once     sync.Once
+	template template
 }
 
 // Document returns the OpenAPI document for all routes, encoded as JSON.
 func (a *API) Document() []byte {
-	doc := a.document("Trellis", "A distributed application backend that implements the Apache Usergrid API.", "/")
+	r := newReflector()
+	doc := a.document(r, "Trellis", "A distributed application backend that implements the Apache Usergrid API.", "/")
 	paths := doc["paths"].(object)
 	for _, e := range a.Routes {
-		addOperation(paths, e, e.Path, nil)
+		addOperation(paths, e, e.Path, r.operation(e))
 	}
 	addOperationIDs(paths)
 	return encode(doc)
@@ -56,29 +62,66 @@ type Property struct {
 	ReadOnly bool            `json:"readOnly,omitempty"` // whether users cannot write the property
 }
 
+// template holds the parts that the documents of all applications share. Most are stored as JSON,
+// because converting and encoding the types for every request would be expensive.
+type template struct {
+	types      *reflector
+	operations map[*route.Entry]object
+	generic    map[*route.Entry]object // operations that are repeated for each collection
+	parameters object                  // parameters of the generic operations
+}
+
+func newTemplate(routes []*route.Entry) template {
+	t := template{types: newReflector(), operations: map[*route.Entry]object{}, generic: map[*route.Entry]object{}, parameters: object{}}
+	for _, e := range routes {
+		if !e.InApp {
+			continue
+		}
+		op := t.types.operation(e)
+		if strings.TrimSuffix(e.Path, "/{entity}") == route.InApp+"/{collection}" {
+			t.types.shareParameters(op, t.parameters)
+			t.generic[e] = decodeValue(encode(op)).(object)
+		}
+		encodeMembers(op)
+		t.operations[e] = op
+	}
+	encodeMembers(t.parameters)
+	encodeMembers(t.types.components)
+	return t
+}
+
+// encodeMembers replaces each member of o by its encoding.
+func encodeMembers(o object) {
+	for name, value := range o {
+		o[name] = json.RawMessage(encode(value))
+	}
+}
+
 // Application returns the OpenAPI document for one application, encoded as JSON. The base argument
 // is the application's URL. The document describes the given collections, which should be those
 // that the caller may see.
 func (a *API) Application(name, base string, collections []Collection) []byte {
-	doc := a.document(name, "The API of application "+name+", including its collections.", base)
-	paths, schemas := doc["paths"].(object), doc["components"].(object)["schemas"].(object)
+	a.once.Do(func() { a.template = newTemplate(a.Routes) })
+	r := a.template.types.clone()
+	doc := a.document(r, name, "The API of application "+name+", including its collections.", base)
+	maps.Copy(doc["components"].(object)["parameters"].(object), a.template.parameters)
+	paths := doc["paths"].(object)
 	for _, e := range a.Routes {
-		if e.InApp {
-			addOperation(paths, e, "/"+strings.Join(e.Segments, "/"), nil)
+		if op, ok := a.template.operations[e]; ok {
+			addOperation(paths, e, "/"+strings.Join(e.Segments, "/"), maps.Clone(op))
 		}
 	}
-	names, remaining := nameSet{}, maxBundledBytes
+	remaining := maxBundledBytes
 	for i := range collections {
 		c := &collections[i]
-		schema := names.add("type." + componentName(c.Type))
-		remaining -= addCollection(schemas, names, schema, c, remaining)
+		schema := r.names.add("type." + componentName(c.Type))
+		remaining -= addCollection(r.components, r.names, schema, c, remaining)
 		if strings.Contains(c.Name, "%") {
 			continue // openapi-typescript fails on such a path. The routes under /{collection} apply.
 		}
-		for _, e := range a.Routes {
-			if rest, ok := strings.CutPrefix(e.Path, route.InApp+"/{collection}"); ok && (rest == "" || rest == "/{entity}") {
-				addOperation(paths, e, "/"+url.PathEscape(c.Name)+rest, ref("schemas", schema))
-			}
+		for e, op := range a.template.generic {
+			path := "/" + url.PathEscape(c.Name) + strings.TrimPrefix(e.Path, route.InApp+"/{collection}")
+			addOperation(paths, e, path, forCollection(op, ref("schemas", schema)))
 		}
 	}
 	addOperationIDs(paths)
@@ -165,9 +208,9 @@ func extractPercentProperties(value any, prefix string, names nameSet, defs obje
 
 var placeholder = regexp.MustCompile(`\{(\w+)\}`)
 
-// addOperation adds a route to an OpenAPI "paths" object under the given path. The last argument is
-// the schema of the entities that the route returns, or nil if the entities may have any type.
-func addOperation(paths object, e *route.Entry, path string, entity any) {
+// addOperation adds the operation of a route to an OpenAPI "paths" object, unless the path already
+// has an operation for that method.
+func addOperation(paths object, e *route.Entry, path string, op object) {
 	if e.Path == route.Data {
 		return // Its operations are documented individually.
 	}
@@ -184,7 +227,9 @@ func addOperation(paths object, e *route.Entry, path string, entity any) {
 		}
 		paths[path] = item
 	}
-	item[strings.ToLower(e.Method)] = operation(e.Route, e.Method, path, entity)
+	if method := strings.ToLower(e.Method); item[method] == nil {
+		item[method] = op
+	}
 }
 
 // unifyPlaceholders returns an existing path that differs from path only in its placeholder names,
@@ -201,49 +246,6 @@ func unifyPlaceholders(paths object, path string) string {
 		}
 	}
 	return path
-}
-
-func operation(d *route.Route, method, path string, entity any) object {
-	summary, rest, more := strings.Cut(d.Doc, ". ")
-	op := object{"summary": strings.TrimSuffix(summary, "."), "tags": []string{tagOf(path)}, "responses": responses(d, entity)}
-	if more {
-		op["description"] = rest
-	}
-	var parameters []any
-	for _, p := range d.Query {
-		parameters = append(parameters, object{"name": p[0], "in": "query", "description": p[2], "schema": object{"type": "string"}, "example": p[1]})
-	}
-	if parameters != nil {
-		op["parameters"] = parameters
-	}
-	if d.Example != "" && method != http.MethodGet {
-		schema, example := inferSchema(d.Example)
-		if entity != nil && method != http.MethodDelete {
-			schema, example = anyObject(), object{}
-		}
-		if method == http.MethodPost && (entity != nil && !strings.HasSuffix(path, "}") || d.Entities && strings.HasSuffix(path, "/{collection}")) {
-			schema = object{"oneOf": []any{anyObject(), object{"type": "array", "items": anyObject()}}}
-		}
-		op["requestBody"] = object{"required": d.BodyRequired, "content": object{"application/json": object{"schema": schema, "example": example}}}
-	}
-	return op
-}
-
-// anyObject returns the schema of an object with arbitrary properties. Generators treat an object
-// schema without additionalProperties as closed.
-func anyObject() object { return object{"type": "object", "additionalProperties": true} }
-
-// addOperationIDs gives each operation a unique ID that consists of its method and path.
-func addOperationIDs(paths object) {
-	ids := nameSet{}
-	for _, path := range slices.Sorted(maps.Keys(paths)) {
-		words := strings.FieldsFunc(path, func(r rune) bool { return !isAlphanumeric(r) })
-		for method, op := range paths[path].(object) {
-			if op, ok := op.(object); ok {
-				op["operationId"] = ids.add(strings.Join(append([]string{method}, words...), "_"))
-			}
-		}
-	}
 }
 
 func isAlphanumeric(r rune) bool {
@@ -287,57 +289,19 @@ func tagOf(path string) string {
 	return "data"
 }
 
-func responses(d *route.Route, entity any) object {
-	all := object{"default": ref("responses", "Error")}
-	for _, status := range []int{400, 401, 404, 429, 503} {
-		all[strconv.Itoa(status)] = ref("responses", strconv.Itoa(status))
-	}
-	status := max(d.Status, 200)
-	ok := object{"description": http.StatusText(status)}
-	all[strconv.Itoa(status)] = ok
-	switch {
-	case d.Content == "text/html":
-		ok["content"] = object{d.Content: object{}, "application/json": object{"schema": ref("schemas", "Answer")}}
-		for _, status := range []int{302, 307} {
-			all[strconv.Itoa(status)] = object{"description": "Redirect to another page"}
-		}
-		return all
-	case d.Content != "":
-		ok["content"] = object{d.Content: object{}}
-		return all
-	}
-	schema := ref("schemas", "Answer")
-	if d.Entities {
-		schema = ref("schemas", "Entities")
-	}
-	media := object{"schema": schema}
-	if entity != nil {
-		media["schema"] = object{"allOf": []any{schema, object{"properties": object{"entities": object{"type": "array", "items": entity}}}}}
-	}
-	if d.Response != "" {
-		members, example := inferSchema(d.Response)
-		media["schema"] = object{"allOf": []any{schema, members}}
-		if fields, ok := example.(object); ok && d.Entities { // The example must conform to the schema.
-			fields["timestamp"], fields["duration"] = 1797634290000, 1
-		}
-		media["example"] = example
-	}
-	ok["content"] = object{"application/json": media}
-	return all
-}
-
 // codes lists the error codes that clients commonly encounter and need to distinguish.
 var codes = []fault.Code{
 	fault.IllegalArgument, fault.JSONParse, fault.JSONMapping, fault.QueryParse, fault.QueryTooCostly, fault.Duplicate, fault.RequiredProperty, fault.PropertyTypeConversion,
 	fault.InvalidGrant, fault.Unauthorized, fault.ExpiredToken, fault.BadAccessToken, fault.InvalidCredentials, fault.ServiceResourceNotFound, fault.EntityNotFound,
 	fault.OrganizationApplicationNotFound, fault.NotFound, fault.TooManyRequests, fault.NoQuorum, fault.Overloaded, fault.DiskFull, fault.Timeout, fault.Stopping,
+	fault.PreconditionFailed,
 }
 
-func (a *API) document(title, summary, base string) object {
+func (a *API) document(r *reflector, title, summary, base string) object {
 	failed := func(description string) object {
-		return object{"description": description, "content": object{"application/json": object{"schema": ref("schemas", "Error")}}}
+		return object{"description": description, "content": r.content(route.Error{})}
 	}
-	errorResponses := object{"Error": failed("Any other status indicates an error")}
+	errorResponses := object{"Failure": failed("Any other status indicates an error")}
 	byStatus := map[int][]string{}
 	for _, code := range codes {
 		byStatus[wire.Status(code)] = append(byStatus[wire.Status(code)], "`"+string(code)+"`")
@@ -345,8 +309,7 @@ func (a *API) document(title, summary, base string) object {
 	for status, list := range byStatus {
 		errorResponses[strconv.Itoa(status)] = failed(http.StatusText(status) + ": " + strings.Join(list, ", "))
 	}
-	text, number := object{"type": "string"}, object{"type": "integer"}
-	times := object{"type": "integer", "description": "milliseconds since the Unix epoch"}
+	r.schemaOf(route.Entity{}) // The schemas of collections refer to this component.
 	return object{
 		"openapi": "3.1.0",
 		"info":    object{"title": title, "description": summary, "version": a.Version},
@@ -361,22 +324,8 @@ func (a *API) document(title, summary, base string) object {
 				"token":    object{"type": "http", "scheme": "bearer", "description": "An `access_token` issued by one of the /token endpoints"},
 				"password": object{"type": "http", "scheme": "basic", "description": "A client ID and secret, or the superuser's credentials"},
 			},
-			"schemas": object{
-				"Answer": object{"type": "object", "properties": object{"action": text, "timestamp": times, "duration": object{"type": "integer", "description": "ms"}}},
-				"Error": object{"type": "object", "required": []string{"error"}, "properties": object{
-					"error": object{"type": "string", "description": "machine-readable error code"}, "error_description": text, "exception": text,
-					"timestamp": times, "duration": number, "error_id": text, "operation": object{"type": "integer", "description": "zero-based index of the batch operation that was rejected"},
-				}},
-				"Entities": object{"allOf": []any{ref("schemas", "Answer")}, "type": "object", "required": []string{"timestamp", "duration"}, "properties": object{
-					"application": text, "params": anyObject(), "path": text, "uri": text, "organization": text, "applicationName": text,
-					"entities": object{"type": "array", "items": ref("schemas", "Entity")},
-					"cursor":   object{"type": "string", "description": "cursor for the next page; absent on the last page"}, "count": number,
-				}},
-				"Entity": object{"type": "object", "required": []string{"uuid", "type"}, "properties": object{
-					"uuid": object{"type": "string", "format": "uuid"}, "type": text, "created": times, "modified": times,
-					"metadata": object{"type": "object", "properties": object{"path": text, "etag": object{"type": "string", "description": "version of the entity, for If-Match"}}},
-				}},
-			},
+			"parameters": maps.Clone(commonHeaders),
+			"schemas":    r.components,
 		},
 	}
 }

@@ -22,7 +22,7 @@ function resolve(doc, value) {
 
 function curl(doc, method, path, operation) {
   const base = new URL(doc.servers[0].url, location.href).href.replace(/\/$/, '')
-  const body = operation.requestBody && operation.requestBody.content['application/json'].example
+  const body = operation.requestBody?.content['application/json']?.example
   const words = [
     'curl',
     method === 'get' ? '' : '-X ' + method.toUpperCase(),
@@ -37,31 +37,62 @@ function curl(doc, method, path, operation) {
   return words.filter(Boolean).join(' ')
 }
 
+// Formats a schema like a TypeScript type. Each component is expanded at most once.
+function outline(doc, schema, indent = '', seen = new Set()) {
+  const nested = (part, extra = '') => outline(doc, part, indent + extra, seen)
+  if (schema.$ref) {
+    if (seen.has(schema.$ref)) return schema.$ref.split('/').pop()
+    seen.add(schema.$ref)
+    return nested(resolve(doc, schema))
+  }
+  if (schema.allOf) return schema.allOf.map((part) => nested(part)).join(' & ')
+  if (schema.anyOf) return schema.anyOf.map((part) => nested(part)).join(' | ')
+  if (schema.enum) return schema.enum.map(json).join(' | ')
+  if (schema.items) return nested(schema.items) + '[]'
+  if (!schema.properties) {
+    const values = schema.additionalProperties
+    if (values) return `Record<string, ${nested(values)}>`
+    return schema.format || [schema.type || 'any'].flat().join(' | ')
+  }
+  const lines = Object.entries(schema.properties).map(([name, property]) => {
+    const optional = schema.required?.includes(name) ? '' : '?'
+    const comment = property.description ? ' // ' + property.description : ''
+    return `${indent}  ${name}${optional}: ${nested(property, '  ')}${comment}\n`
+  })
+  if (schema.additionalProperties) lines.push(indent + '  …\n')
+  return `{\n${lines.join('')}${indent}}`
+}
+
+// Returns an element for each media type of a request body or a response.
+function bodies(doc, message) {
+  return Object.entries(message.content || {}).map(([type, { schema }]) =>
+    createElement('pre', `${type}: ${outline(doc, schema)}`),
+  )
+}
+
 function details(doc, method, path, item, operation) {
   const parts = []
   if (operation.description) parts.push(createElement('p', operation.description))
-  const rows = [...(item.parameters || []), ...(operation.parameters || [])].map((p) =>
+  const declared = [...(item.parameters || []), ...(operation.parameters || [])]
+  const parameters = declared.map((p) => resolve(doc, p))
+  const rows = parameters.map((p) =>
     createElement(
       'tr',
       createElement('td', createElement('code', p.name)),
-      createElement('td', p.in),
+      createElement('td', p.in + (p.required ? ', required' : '')),
+      createElement('td', outline(doc, p.schema)),
       createElement('td', p.description || ''),
     ),
   )
   if (rows.length) parts.push(createElement('table', ...rows))
   parts.push(createElement('pre', curl(doc, method, path, operation)))
+  if (operation.requestBody)
+    parts.push(createElement('p', 'Request body'), ...bodies(doc, operation.requestBody))
   for (const [status, response] of Object.entries(operation.responses)) {
     const resolved = resolve(doc, response)
-    const media = resolved.content && resolved.content['application/json']
-    if (status < '300' && media && media.example)
-      parts.push(
-        createElement('p', status + ' ' + resolved.description),
-        createElement('pre', json(media.example)),
-      )
-    else
-      parts.push(
-        createElement('p', (status === 'default' ? '' : status + ' ') + resolved.description),
-      )
+    const label = status === 'default' ? '' : status + ' '
+    parts.push(createElement('p', label + resolved.description))
+    if (status < '300') parts.push(...bodies(doc, resolved))
   }
   return parts
 }

@@ -1,11 +1,8 @@
 package openapi
 
 import (
-	"encoding/json"
 	"maps"
-	"math"
 	"slices"
-	"strings"
 )
 
 // These constants limit the size of a [Shape]. An object with more than maxProperties properties is
@@ -100,22 +97,4 @@ func (s *Shape) Schema() map[string]any {
 		schema["additionalProperties"] = true // Generators would otherwise assume an empty object.
 	}
 	return schema
-}
-
-// inferSchema returns a schema that matches every example in a sequence of JSON values. It also
-// returns the first example, decoded.
-func inferSchema(examples string) (schema map[string]any, first any) {
-	var s Shape
-	left := math.MaxInt
-	for decoder := json.NewDecoder(strings.NewReader(examples)); decoder.More(); {
-		var value any
-		if err := decoder.Decode(&value); err != nil {
-			// Examples are constants, so invalid JSON is a programming error.
-			panic("example " + examples + ": " + err.Error())
-		}
-		if s.Add(value, &left); first == nil {
-			first = value
-		}
-	}
-	return s.Schema(), first
 }

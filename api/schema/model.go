@@ -19,17 +19,17 @@ import (
 
 // Model is the JSON form of a collection's data modeling settings.
 type Model struct {
-	ReadOnly   []string             `json:"readOnly,omitempty"`
-	Immutable  []string             `json:"immutable,omitempty"`
-	Hidden     []string             `json:"hidden,omitempty"`
-	Public     *[]string            `json:"public,omitempty"`
-	Defaults   json.RawMessage      `json:"defaults,omitempty"`
-	UniqueName *bool                `json:"uniqueName,omitempty"`
-	Unique     [][]string           `json:"unique,omitempty"`
-	References map[string]Reference `json:"references,omitempty"`
-	Sequences  map[string]Sequence  `json:"sequences,omitempty"`
-	Search     []string             `json:"search,omitempty"`
-	Thumbnails []string             `json:"thumbnails,omitempty"`
+	ReadOnly   []string             `json:"readOnly,omitempty" nullable:"true" doc:"properties that users cannot write"`
+	Immutable  []string             `json:"immutable,omitempty" nullable:"true" doc:"properties that users cannot change"`
+	Hidden     []string             `json:"hidden,omitempty" nullable:"true" doc:"properties that users cannot read"`
+	Public     *[]string            `json:"public,omitempty" nullable:"true" doc:"properties of a user that other users can read"`
+	Defaults   json.RawMessage      `json:"defaults,omitempty" doc:"default values, by property"`
+	UniqueName *bool                `json:"uniqueName,omitempty" nullable:"true" doc:"whether names must be unique"`
+	Unique     [][]string           `json:"unique,omitempty" nullable:"true" doc:"properties of each unique key"`
+	References map[string]Reference `json:"references,omitempty" nullable:"true"`
+	Sequences  map[string]Sequence  `json:"sequences,omitempty" nullable:"true"`
+	Search     []string             `json:"search,omitempty" nullable:"true" doc:"properties for full-text search"`
+	Thumbnails []string             `json:"thumbnails,omitempty" nullable:"true" doc:"allowed thumbnail sizes"`
 }
 
 // Reference is the JSON form of an [entity.Reference].

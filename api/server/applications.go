@@ -26,19 +26,19 @@ type ApplicationPage struct {
 	Applications []ApplicationView `json:"applications"`
 	// Missing lists the IDs of the members that did not respond. Their requests are not included.
 	Missing []entity.NodeID `json:"missing"`
-	Cursor  string          `json:"cursor,omitempty"` // empty on the last page
+	Cursor  string          `json:"cursor,omitempty" doc:"empty on the last page"`
 }
 
 // ApplicationView describes an application in an [ApplicationPage].
 type ApplicationView struct {
-	Name      string `json:"name"` // "organization/application"
+	Name      string `json:"name" doc:"organization/application"`
 	UUID      string `json:"uuid"`
 	Partition uint32 `json:"partition"`
-	Deleted   bool   `json:"deleted"` // whether the application is deleted, but not purged yet
+	Deleted   bool   `json:"deleted" doc:"whether the application is deleted, but not purged yet"`
 	// Used and Quota are in bytes. They are nil if the application's partition is unavailable.
 	Used        *int64  `json:"used,omitempty"`
 	Quota       *int64  `json:"quota,omitempty"`
-	Counting    bool    `json:"counting"` // whether existing data is still being added to Used
+	Counting    bool    `json:"counting" doc:"whether existing data is still being added to Used"`
 	Reads       float64 `json:"readsPerSecond"`
 	Writes      float64 `json:"writesPerSecond"`
 	RateLimited float64 `json:"rateLimitedPerSecond"`

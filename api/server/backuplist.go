@@ -16,24 +16,24 @@ const backupListTimeout = time.Minute
 // backupList is the response of GET /system/backups. All times are in Unix milliseconds.
 type backupList struct {
 	Cluster   string            `json:"cluster"`
-	Scheduled bool              `json:"scheduled"`       // whether scheduled backups are enabled
-	Archiving bool              `json:"archiving"`       // whether log archiving is enabled
-	Store     string            `json:"store,omitempty"` // value for "trellis restore --from"
-	Error     string            `json:"error,omitempty"` // set if the store cannot be read
-	Backups   []storedBackup    `json:"backups"`         // oldest first
-	Ranges    []restorableRange `json:"ranges"`          // oldest first
+	Scheduled bool              `json:"scheduled" doc:"whether scheduled backups are enabled"`
+	Archiving bool              `json:"archiving" doc:"whether log archiving is enabled"`
+	Store     string            `json:"store,omitempty" doc:"value for trellis restore --from"`
+	Error     string            `json:"error,omitempty" doc:"set if the store cannot be read"`
+	Backups   []storedBackup    `json:"backups" doc:"oldest first"`
+	Ranges    []restorableRange `json:"ranges" doc:"oldest first"`
 }
 
 type storedBackup struct {
 	Name    string `json:"name"`
-	Started int64  `json:"started"`
-	Bytes   int64  `json:"bytes,omitempty"` // zero if the backup has no index
+	Started int64  `json:"started" doc:"Unix milliseconds"`
+	Bytes   int64  `json:"bytes,omitempty" doc:"zero if the backup has no index"`
 }
 
 // restorableRange is the JSON form of a [backup.Range].
 type restorableRange struct {
-	From int64 `json:"from"`
-	To   int64 `json:"to"`
+	From int64 `json:"from" doc:"Unix milliseconds"`
+	To   int64 `json:"to" doc:"Unix milliseconds"`
 	Open bool  `json:"open"`
 }
 

@@ -23,72 +23,63 @@ func (s *Server) clusterRoutes() []route.Route {
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
 		Doc: "Returns the nodes of the cluster and the placement of its partitions. `unreachable` lists the pairs of live nodes in " +
 			"which `from` cannot reach the cluster port of `to`.",
-		Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "paused": false, "unreachable": [], "nodes": [{"id": "n1-7f3a", "name": "n1", "state": "active", "alive": true, "bytes": 1048576, "weight": 0.375, "freeBytes": 1073741824}], "replicas": 3, "partitions": [{"partition": 1, "leader": "n1-7f3a", "bytes": 1048576, "apply": 0.02, "weight": 0.125}]}}`,
+		Response: route.Result[ClusterView]{},
 	}, {
 		Pattern: "PUT /system/cluster/settings", Handle: s.setClusterSettings, Allow: route.Superuser, Audit: "cluster.settings",
 		Doc:     "Sets the number of replicas of each application partition to 3 or 5. The replicas are added or removed in the background.",
-		Example: `{"replicas": 5}`, Response: `{"status": "ok", "data": {"replicas": 5, "activeNodes": 5}}`,
+		Request: clusterSettingsRequest{}, Response: route.Result[ClusterSettings]{}, Example: `{"replicas": 5}`,
 	}, {
 		Pattern: "GET /system/cluster/verify/{partition}", Handle: s.verify, Allow: route.Superuser, Audit: "cluster.verify",
 		Doc: "Compares the data of all replicas of a partition.", Placeholders: placeholders,
-		Response: `{"data": {"partition": 1, "agree": true}}`,
+		Response: route.Result[Verification]{},
 	}, {
 		Pattern: "PUT /system/cluster/resume", Handle: s.resume, Allow: route.Superuser, Audit: "cluster.resume",
 		Doc:      "Resumes a restored cluster, which then sends webhooks, emails and notifications, runs queued function calls and deletes objects.",
-		Response: `{"status": "ok"}`,
+		Response: route.Envelope{},
 	}, {
 		Pattern: "PUT /system/cluster/nodes/{node}/drain", Handle: s.setState(entity.Draining),
 		Allow: route.Superuser, Audit: "cluster.drain",
 		Doc: "Moves the replicas of a node to other nodes.", Placeholders: placeholders,
-		Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "draining"}}`,
+		Response: route.Result[StateChange]{},
 	}, {
 		Pattern: "PUT /system/cluster/nodes/{node}/activate", Handle: s.setState(entity.Active),
 		Allow: route.Superuser, Audit: "cluster.activate",
-		Doc: "Returns a drained node to service.", Placeholders: placeholders,
-		Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "active"}}`,
+		Doc: "Returns a drained node to service.", Placeholders: placeholders, Response: route.Result[StateChange]{},
 	}, {
 		Pattern: "DELETE /system/cluster/nodes/{node}", Handle: s.setState(entity.Removed),
 		Allow: route.Superuser, Audit: "cluster.remove",
 		Doc:          "Removes a node permanently. Returns 409, even with `force`, if no other node is active and alive.",
-		Placeholders: placeholders, Query: []route.Parameter{{"force", "true", "remove the node even if it has replicas"}},
-		Response: `{"status": "ok", "data": {"node": "n1-7f3a", "state": "removed"}}`,
+		Placeholders: placeholders,
+		Params:       removeNodeParams{}, Response: route.Result[StateChange]{},
 	}, {
 		Pattern: "GET /system/applications", Handle: s.listApplications,
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
-		Doc: "Lists the applications with their partition, storage usage and request rates in the whole cluster.",
-		Query: []route.Parameter{
-			{"partition", "1", "list only the applications in this partition"},
-			{"sort", "used", "sort in descending order of used (the default), requests, reads or writes"},
-			{"minutes", "10", "period over which the rates are averaged, from 1 to 10 (the default)"},
-			{"limit", "100", "maximum number of applications, up to 1000"},
-			{"cursor", "…", "cursor of the previous page"},
-		},
-		Response: `{"data": {"applications": [{"name": "acme/shop", "uuid": "01a2b3c4-5e11-41e7-8000-0242ac110002", "partition": 1, "deleted": false, "used": 1048576, "quota": 0,
-			"counting": false, "readsPerSecond": 12.5, "writesPerSecond": 0.5, "rateLimitedPerSecond": 0.5}], "missing": ["n1-7f3a"], "cursor": "…"}}`,
+		Doc:    "Lists the applications with their partition, storage usage and request rates in the whole cluster.",
+		Params: applicationsParams{}, Response: route.Result[ApplicationPage]{},
 	}, {
 		Pattern: "GET /system/backup", Handle: s.sendBackup, Allow: route.Superuser, Audit: "backup.download",
-		Doc: "Downloads a backup of all data in the cluster. Used by `trellis backup`.", Content: backupType,
+		Doc:      "Downloads a backup of all data in the cluster. Used by `trellis backup`.",
+		Response: route.Media(backupType),
 	}, {
 		Pattern: "GET /system/backups", Handle: s.listBackups,
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
 		Doc: "Lists the scheduled backups and the ranges of time to which the cluster can be restored. If the store cannot be read, " +
 			"`data.error` contains the cause.",
-		Response: `{"data": {"cluster": "01a2b3c4-5e11-41e7-8000-0242ac110002", "scheduled": true, "archiving": true, "store": "s3://acme-backups/trellis",
-			"backups": [{"name": "trellis-….tar", "started": 1767225600000, "bytes": 1048576}], "ranges": [{"from": 1767225600000, "to": 1767312000000, "open": true}]}}`,
+		Response: route.Result[backupList]{},
 	}, {
 		Pattern: "POST /system/files/move", Handle: s.moveFiles, Allow: route.Superuser, Audit: "files.move",
 		Doc: "Starts a task in each partition that moves the files stored in the cluster to the object store. `GET /system/tasks` " +
 			"lists the tasks until they finish.",
-		Response: `{"status": "ok", "data": {"tasks": ["1-01a2b3c4-5e11-41e7-8000-0242ac110002"]}}`,
+		Response: route.Result[FileMove]{},
 	}, {
 		Pattern: "GET /system/tasks", Handle: s.showTasks, Allow: route.Superuser, Audit: route.NotAudited,
-		Doc: "Lists the background tasks of the cluster, failed tasks first.",
+		Doc: "Lists the background tasks of the cluster, failed tasks first.", Response: route.Result[clusterTasks]{},
 	}, {
 		Pattern: "PUT /system/tasks/{task}/retry", Handle: s.changeTask("retry task"), Allow: route.Superuser, Audit: "task.retry",
-		Doc: "Retries a failed task immediately.", Response: `{"status": "ok"}`,
+		Doc: "Retries a failed task immediately.", Response: route.Result[taskReference]{},
 	}, {
 		Pattern: "DELETE /system/tasks/{task}", Handle: s.changeTask("cancel task"), Allow: route.Superuser, Audit: "task.cancel",
-		Doc: "Cancels a task in any state.", Response: `{"status": "ok"}`,
+		Doc: "Cancels a task in any state.", Response: route.Result[taskReference]{},
 	}}
 }
 
@@ -147,7 +138,7 @@ func (s *Server) setState(state entity.MemberState) route.Handler {
 // ClusterSettings is the response of PUT /system/cluster/settings.
 type ClusterSettings struct {
 	Replicas    uint32 `json:"replicas"`
-	ActiveNodes int    `json:"activeNodes"` // upper bound of the number of replicas that a partition gets
+	ActiveNodes int    `json:"activeNodes" doc:"upper bound of the number of replicas that a partition gets"`
 }
 
 func (s *Server) setClusterSettings(c *route.Call) (*wire.Response, error) {
@@ -190,9 +181,9 @@ type StateChange struct {
 type ClusterView struct {
 	Cluster    string          `json:"cluster"`
 	Protocol   uint32          `json:"protocol"`
-	Paused     bool            `json:"paused"`   // whether the cluster has been restored and not yet resumed
-	Replicas   int             `json:"replicas"` // number of replicas per application partition, if there are enough nodes
-	Missing    []string        `json:"missing"`  // IDs of the members that did not respond
+	Paused     bool            `json:"paused" doc:"whether the cluster has been restored and not yet resumed"`
+	Replicas   int             `json:"replicas" doc:"number of replicas per application partition, if there are enough nodes"`
+	Missing    []string        `json:"missing" doc:"IDs of the members that did not respond"`
 	Nodes      []NodeView      `json:"nodes"`
 	Partitions []PartitionView `json:"partitions"`
 	// Unreachable lists the broken links that the responding nodes report.
@@ -209,10 +200,10 @@ type BrokenLink struct {
 type NodeView struct {
 	ID       string `json:"id"`
 	Name     string `json:"name"`
-	State    string `json:"state"` // active, draining or removed
+	State    string `json:"state" enum:"active,draining,removed"`
 	Alive    bool   `json:"alive"`
-	Ready    bool   `json:"ready"`    // whether the node can serve or forward requests
-	CaughtUp bool   `json:"caughtUp"` // whether all of the node's replicas are up to date
+	Ready    bool   `json:"ready" doc:"whether the node can serve or forward requests"`
+	CaughtUp bool   `json:"caughtUp" doc:"whether all of the node's replicas are up to date"`
 	DiskFull bool   `json:"diskFull"`
 	// AcceptedWrites is set while the disk is full, to "sign-ins and deletes", "deletes" or "none".
 	AcceptedWrites string  `json:"acceptedWrites,omitempty"`
@@ -222,11 +213,11 @@ type NodeView struct {
 	Zone           string  `json:"zone,omitempty"`
 	Version        string  `json:"version"`
 	Protocol       uint32  `json:"protocol"`
-	Joined         int64   `json:"joined"` // milliseconds since the Unix epoch
+	Joined         int64   `json:"joined" doc:"milliseconds since the Unix epoch"`
 	Replicas       int     `json:"replicas"`
 	Leads          int     `json:"leads"`
-	Bytes          uint64  `json:"bytes"`  // estimated size of the node's replicas
-	Weight         float64 `json:"weight"` // sum of the weights of the node's replicas
+	Bytes          uint64  `json:"bytes" doc:"estimated size of the node's replicas"`
+	Weight         float64 `json:"weight" doc:"sum of the weights of the node's replicas"`
 	// FreeBytes is the node's free disk space, including its reserve. It is nil if unknown.
 	FreeBytes *uint64 `json:"freeBytes,omitempty"`
 }
@@ -234,11 +225,11 @@ type NodeView struct {
 // PartitionView describes a partition in a [ClusterView].
 type PartitionView struct {
 	Partition uint32        `json:"partition"`
-	Leader    string        `json:"leader"`   // ID of the leader's node; empty if no leader is known
-	Survives  int           `json:"survives"` // number of additional node failures that the partition can tolerate
-	Bytes     uint64        `json:"bytes"`    // estimated size of the largest replica
-	Apply     float64       `json:"apply"`    // fraction of the last hour that was spent applying writes
-	Weight    float64       `json:"weight"`   // share of all bytes plus share of all apply time
+	Leader    string        `json:"leader" doc:"ID of the leader's node; empty if no leader is known"`
+	Survives  int           `json:"survives" doc:"number of additional node failures that the partition can tolerate"`
+	Bytes     uint64        `json:"bytes" doc:"estimated size of the largest replica"`
+	Apply     float64       `json:"apply" doc:"fraction of the last hour that was spent applying writes"`
+	Weight    float64       `json:"weight" doc:"share of all bytes plus share of all apply time"`
 	Replicas  []ReplicaView `json:"replicas"`
 	// Archive is the state of the partition's log archive. It is nil unless the leader archives logs.
 	Archive *node.ArchiveStatus `json:"archive,omitempty"`
@@ -247,10 +238,10 @@ type PartitionView struct {
 // ReplicaView describes a replica in a [PartitionView].
 type ReplicaView struct {
 	Node    string `json:"node"`
-	Role    string `json:"role"`    // leader, follower or nonvoter; "missing" if the node did not report the replica
-	Wanted  bool   `json:"wanted"`  // whether the placement table includes the replica; if false, it is being removed
-	Applied uint64 `json:"applied"` // index of the last applied log entry
-	Lag     uint64 `json:"lag"`     // number of log entries by which the replica is behind the leader's commit index
+	Role    string `json:"role" doc:"leader, follower or nonvoter; missing if the node did not report the replica"`
+	Wanted  bool   `json:"wanted" doc:"whether the placement table includes the replica; if false, it is being removed"`
+	Applied uint64 `json:"applied" doc:"index of the last applied log entry"`
+	Lag     uint64 `json:"lag" doc:"number of log entries by which the replica is behind the leader's commit index"`
 }
 
 func (s *Server) showCluster(c *route.Call) (*wire.Response, error) {

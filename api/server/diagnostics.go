@@ -37,39 +37,28 @@ type diagnostics struct {
 
 // missingNode identifies a node whose entries are not included in a response.
 type missingNode struct {
-	Node   string `json:"node"`   // name of the node
-	Reason string `json:"reason"` // always "unreachable"
+	Node   string `json:"node" doc:"name of the node"`
+	Reason string `json:"reason" doc:"always unreachable"`
 }
 
 // slowQuery is an element of the response of GET /system/queries/slow.
 type slowQuery struct {
 	query.SlowQuery
-	Node string `json:"node"` // name of the node that ran the query
+	Node string `json:"node,omitempty" doc:"name of the node that ran the query"`
 }
 
 // routes returns the routes that search the entries of all nodes.
 func (d diagnostics) routes() []route.Route {
-	const missing = `"missing": [{"node": "n3", "reason": "unreachable"}]`
 	return []route.Route{{
 		Pattern: "GET /system/requests", Handle: d.listRequests,
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
-		Doc: "Searches the recent requests and errors of all nodes, newest first.",
-		Query: []route.Parameter{
-			{"q", "POST orders", "words that must all occur in the request, or the ID of a request, caller or error"},
-			{"status", "errors", "a status such as 404, a class such as 5xx, or errors for 4xx and 5xx"},
-			{"application", "acme/shop", "list only the requests for this application"},
-			{"min_ms", "100", "minimum duration, in milliseconds"},
-			{"limit", "100", "maximum number of requests, up to 1000"},
-		},
-		Response: `{"data": [{"at": 1767225600000, "took": 1.25, "node": "n1", "id": "checkout-42", "method": "POST", "path": "/acme/shop/orders",
-			"route": "/{org}/{app}/{path:*}", "application": "acme/shop", "address": "192.0.2.7", "callerType": "app user",
-			"caller": "01a2b3c4-5e11-41e7-8000-0242ac110002", "status": 401, "error": "unauthorized"}], "more": false, ` + missing + `}`,
+		Doc:    "Searches the recent requests and errors of all nodes, newest first.",
+		Params: requestsParams{}, Response: gathered[requestlog.Entry]{},
 	}, {
 		Pattern: "GET /system/queries/slow", Handle: d.listSlowQueries,
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
-		Doc:      "Lists recent slow queries, newest first, with literal values removed.",
-		Query:    []route.Parameter{{"scope", "cluster", "node (the default) for the node that receives the request, or cluster for all nodes"}},
-		Response: `{"data": [{"node": "n1", "collection": "items", "query": "price > ?"}], ` + missing + `}`,
+		Doc:    "Lists recent slow queries, newest first, with literal values removed.",
+		Params: slowQueriesParams{}, Response: gathered[slowQuery]{},
 	}}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/certificates"
 	"github.com/trellisdb/trellis/api/internal/collections"
 	"github.com/trellisdb/trellis/api/internal/connections"
+	"github.com/trellisdb/trellis/api/internal/counters"
 	"github.com/trellisdb/trellis/api/internal/quotas"
 	"github.com/trellisdb/trellis/api/internal/roles"
 	"github.com/trellisdb/trellis/api/internal/route"
@@ -37,6 +38,7 @@ func (s *Server) features() []feature {
 		{routes: s.clusterRoutes()},
 		{routes: collections.Routes()},
 		{routes: connections.Routes(s.Data.Kinds())},
+		{routes: counters.Routes()},
 		{routes: s.Data.Routes()},
 		{routes: s.diagnostics.routes()},
 		{routes: s.functions.Routes(), tasks: s.functions.Tasks()},

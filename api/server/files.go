@@ -43,7 +43,7 @@ func (s *Server) oldestBackup(ctx context.Context) (time.Time, error) {
 
 // FileMove is the response of POST /system/files/move.
 type FileMove struct {
-	Tasks []string `json:"tasks"` // IDs of the tasks, one per application partition
+	Tasks []string `json:"tasks" doc:"IDs of the tasks, one per application partition"`
 }
 
 // moveFiles handles POST /system/files/move.

@@ -14,19 +14,19 @@ import (
 
 // taskView is the representation of a task in the response of GET /system/tasks.
 type taskView struct {
-	ID        string `json:"id"` // partition number and UUID, joined by a hyphen
+	ID        string `json:"id" doc:"partition number and UUID, joined by a hyphen"`
 	Kind      string `json:"kind"`
-	State     string `json:"state"` // "ready", or "dead" if the task has failed permanently
+	State     string `json:"state" enum:"ready,dead" doc:"ready, or dead if the task has failed permanently"`
 	Partition uint32 `json:"partition"`
 	// numeric ID of the task's application; 0 if the task is not specific to an application
 	Application uint32 `json:"application"`
-	Priority    int    `json:"priority"`  // lower values run first
-	Created     int64  `json:"created"`   // milliseconds since the Unix epoch
-	NotBefore   int64  `json:"notBefore"` // time at which the next step is due, in milliseconds since the Unix epoch
-	Steps       uint64 `json:"steps"`     // number of completed steps
-	Attempts    uint32 `json:"attempts"`  // number of failures since the last completed step
-	Done        uint64 `json:"done"`      // progress, in units that depend on the task kind
-	Total       uint64 `json:"total"`     // total units of work; 0 if unknown
+	Priority    int    `json:"priority" doc:"lower values run first"`
+	Created     int64  `json:"created" doc:"milliseconds since the Unix epoch"`
+	NotBefore   int64  `json:"notBefore" doc:"time at which the next step is due, in milliseconds since the Unix epoch"`
+	Steps       uint64 `json:"steps" doc:"number of completed steps"`
+	Attempts    uint32 `json:"attempts" doc:"number of failures since the last completed step"`
+	Done        uint64 `json:"done" doc:"progress, in units that depend on the task kind"`
+	Total       uint64 `json:"total" doc:"total units of work; 0 if unknown"`
 	LastError   string `json:"lastError,omitempty"`
 }
 
@@ -49,8 +49,8 @@ func (s *Server) showTasks(c *route.Call) (*wire.Response, error) {
 		return cmp.Or(cmp.Compare(a.State, b.State), cmp.Compare(a.Partition, b.Partition))
 	})
 	slices.Sort(list.Partitions)
-	return wire.Management("get tasks").Field("data", map[string]any{
-		"tasks": views, "more": list.More, "partitions": list.Partitions,
+	return wire.Management("get tasks").Field("data", clusterTasks{
+		Tasks: views, More: list.More, Partitions: list.Partitions,
 	}), nil
 }
 
@@ -68,7 +68,7 @@ func (s *Server) changeTask(action string) route.Handler {
 		if err := change(c.Req.Context(), p, id); err != nil {
 			return nil, err
 		}
-		return wire.Management(action).Field("status", "ok").Field("data", map[string]string{"id": taskID(p, id)}), nil
+		return wire.Management(action).Field("status", "ok").Field("data", taskReference{ID: taskID(p, id)}), nil
 	}
 }
 

@@ -215,7 +215,7 @@ func serveUpgrade(c *Call) (*wire.Response, error) {
 	if a, err = c.upgrade(a, &u); err != nil {
 		return nil, err
 	}
-	return wire.Management("upgrade user").Field("data", map[string]any{"uuid": a.ID.String(), "username": a.Username, "email": a.Email, "activated": a.Activated}), nil
+	return wire.Management("upgrade user").Field("data", upgradedUser{UUID: a.ID.String(), Username: a.Username, Email: a.Email, Activated: a.Activated}), nil
 }
 
 // upgradeWithProvider turns an anonymous user into a full user and applies the changes of a link.

@@ -92,7 +92,7 @@ func serveRequestEmailCode(c *Call) (*wire.Response, error) {
 		return nil, args.Err
 	}
 	token, err := c.sendEmailCode(address, destination{})
-	data := map[string]any{emailTokenParam: token, "expires_in": int(emailCodeLifetime.Seconds())}
+	data := emailChallenge{EmailToken: token, ExpiresIn: int(emailCodeLifetime.Seconds())}
 	return wire.Management("send sign-in code").Field("data", data).Header("Cache-Control", "no-store"), err
 }
 

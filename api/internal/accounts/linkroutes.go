@@ -34,7 +34,7 @@ type linkObject struct {
 	Issuer   string `json:"issuer,omitempty"`
 	Subject  string `json:"subject"`
 	Email    string `json:"email,omitempty"`
-	Created  int64  `json:"created,omitempty"`
+	Created  int64  `json:"created,omitempty" doc:"Unix milliseconds"`
 }
 
 // identityOf reverses [ExternalIdentity.identity].

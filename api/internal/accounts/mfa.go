@@ -33,7 +33,7 @@ func serveShowMFA(c *Call) (*wire.Response, error) {
 		return nil, err
 	}
 	required, err := c.requiresMFA(a)
-	return wire.Management("get second factor").Field("data", map[string]any{"enabled": factor.Exists(), "required": required, "recovery_codes_left": len(factor.Value.Recovery)}), err
+	return wire.Management("get second factor").Field("data", mfaStatus{Enabled: factor.Exists(), Required: required, RecoveryCodesLeft: len(factor.Value.Recovery)}), err
 }
 
 // enrollee returns the account that sets up a second factor: the account of the request's
@@ -72,7 +72,7 @@ func serveStartMFA(c *Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	data := map[string]string{"secret": setup.Secret, "uri": setup.URI, "qr_code": qrImage(setup)}
+	data := mfaSetup{Secret: setup.Secret, URI: setup.URI, QRCode: qrImage(setup)}
 	return wire.Management("set up second factor").Field("data", data).Header("Cache-Control", "no-store"), nil
 }
 
@@ -193,7 +193,7 @@ func serveReplaceRecoveryCodes(c *Call) (*wire.Response, error) {
 // administrators.
 func serveShowMFAPolicy(c *Call) (*wire.Response, error) {
 	policy, err := directory.MFAPolicies.Get(c.signInRecords(), entity.Management, c.Org.ID.String())
-	return wire.Management("get second factor policy").Field("data", map[string]bool{"required": policy.Exists()}), err
+	return wire.Management("get second factor policy").Field("data", mfaPolicy{Required: policy.Exists()}), err
 }
 
 // serveSetMFAPolicy sets whether an organization requires a second factor of its administrators.
@@ -241,5 +241,5 @@ func serveSetMFAPolicy(c *Call) (*wire.Response, error) {
 	if c.Req.Audit.Detail = "optional"; required {
 		c.Req.Audit.Detail = "required"
 	}
-	return wire.Management("set second factor policy").Field("data", map[string]bool{"required": required}), nil
+	return wire.Management("set second factor policy").Field("data", mfaPolicy{Required: required}), nil
 }

@@ -26,8 +26,8 @@ const (
 type passkeyInfo struct {
 	ID       string `json:"id"`
 	Name     string `json:"name"`
-	Created  int64  `json:"created"`
-	LastUsed int64  `json:"lastUsed,omitempty"`
+	Created  int64  `json:"created" doc:"Unix milliseconds"`
+	LastUsed int64  `json:"lastUsed,omitempty" doc:"Unix milliseconds"`
 	BackedUp bool   `json:"backedUp"`
 }
 
@@ -94,7 +94,7 @@ func serveListPasskeys(c *Call) (*wire.Response, error) {
 }
 
 func optionsResponse(action string, options map[string]any) *wire.Response {
-	return wire.Management(action).Field("data", map[string]any{"publicKey": options}).Header("Cache-Control", "no-store")
+	return wire.Management(action).Field("data", passkeyOptions{PublicKey: options}).Header("Cache-Control", "no-store")
 }
 
 // serveStartPasskey responds with the options for creating a passkey.

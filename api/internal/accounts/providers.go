@@ -27,20 +27,20 @@ type Provider struct {
 	// lack a token audience, so a provider that has only such settings is stored but inactive.
 	Active bool `json:"active"`
 
-	Type      string   `json:"type,omitempty"`       // ProviderGitHub, ProviderApple or empty
-	Issuer    string   `json:"issuer,omitempty"`     // OpenID Connect issuer URL, or GitHub's base URL
-	ClientIDs []string `json:"client_ids,omitempty"` // accepted token audiences
+	Type      string   `json:"type,omitempty" doc:"github, apple or empty"`
+	Issuer    string   `json:"issuer,omitempty" doc:"OpenID Connect issuer URL, or GitHub's base URL"`
+	ClientIDs []string `json:"client_ids,omitempty" doc:"accepted token audiences"`
 
 	// Browser sign-in uses the first entry of ClientIDs, with the optional ClientSecret.
-	Button       string `json:"button,omitempty"` // label on the sign-in page; if empty, the page omits the provider
-	Scope        string `json:"scope,omitempty"`  // scopes to request; defaults to openid, email and profile
+	Button       string `json:"button,omitempty" doc:"label on the sign-in page; if empty, the page omits the provider"`
+	Scope        string `json:"scope,omitempty" doc:"scopes to request; defaults to openid, email and profile"`
 	ClientSecret string `json:"-"`
-	RedirectURI  string `json:"redirect_uri,omitempty"` // callback URL, which must be registered with the provider
+	RedirectURI  string `json:"redirect_uri,omitempty" doc:"callback URL, which must be registered with the provider"`
 
-	AppID     string `json:"app_id,omitempty"` // Facebook app ID
+	AppID     string `json:"app_id,omitempty" doc:"Facebook app ID"`
 	AppSecret string `json:"-"`
 
-	BaseURL string `json:"base_url,omitempty"` // URL of a GitHub Enterprise host
+	BaseURL string `json:"base_url,omitempty" doc:"URL of a GitHub Enterprise host"`
 
 	// These settings identify the key that signs the client secrets for Apple.
 	TeamID     string `json:"team_id,omitempty"`

@@ -20,9 +20,9 @@ const defaultSessionsPage, maxSessionsPage = 100, 1000
 // sessionObject is a session in a response.
 type sessionObject struct {
 	ID        string `json:"id"`
-	Created   int64  `json:"created"`
-	LastUsed  int64  `json:"lastUsed"`
-	Expires   int64  `json:"expires,omitempty"`
+	Created   int64  `json:"created" doc:"Unix milliseconds"`
+	LastUsed  int64  `json:"lastUsed" doc:"Unix milliseconds"`
+	Expires   int64  `json:"expires,omitempty" doc:"Unix milliseconds"`
 	UserAgent string `json:"userAgent"`
 	Current   bool   `json:"current"`
 }

@@ -25,19 +25,22 @@ import (
 func userOperations() []route.Route {
 	return route.DataOperations([]route.Route{{
 		Pattern: "PUT " + route.User + "/password",
-		Doc:     "Changes the password of a user.", Example: `{"oldpassword": "secret", "newpassword": "a better one"}`, BodyRequired: true,
+		Doc:     "Changes the password of a user.", Request: route.Form(passwordRequest{}), Response: route.Envelope{},
+		Example: `{"oldpassword": "secret", "newpassword": "a better one"}`,
 	}, {
 		Pattern: "POST " + route.User + "/setpin",
-		Doc:     "Sets the PIN of a user.", Example: `{"pin": "1234", "password": "secret"}`,
+		Doc:     "Sets the PIN of a user.", Request: route.Form(pinRequest{}), Response: route.Envelope{},
+		Example: `{"pin": "1234", "password": "secret"}`,
 	}, {
 		Pattern: "POST " + route.User + "/sendpin",
-		Doc:     "Sends a user's PIN to that user by email.",
+		Doc:     "Sends a user's PIN to that user by email.", Response: route.Envelope{},
 	}, {
 		Pattern: "POST " + route.User + "/deactivate",
-		Doc:     "Deactivates a user and revokes the user's tokens.",
+		Doc:     "Deactivates a user and revokes the user's tokens.", Response: deactivatedResult{},
 	}, {
 		Pattern: "GET,PUT " + route.User + "/credentials", Flags: route.ClosedToActions,
-		Doc: "Exports or imports a user's password hash. Requires the superuser.", Response: `{"credentials": {}}`,
+		Doc:     "Exports or imports a user's password hash. Requires the superuser.",
+		Request: credentialsRequest{}, Response: credentialsResult{},
 	}})
 }
 
@@ -187,9 +190,9 @@ type credentialRecord struct {
 	Secret      string   `json:"secret"`
 	CryptoChain []string `json:"cryptoChain"`
 	HashType    string   `json:"hashType"`
-	CreateDate  int64    `json:"createDate"` // Unix milliseconds
+	CreateDate  int64    `json:"createDate" doc:"Unix milliseconds"`
 
-	SecondFactor bool `json:"secondFactor,omitempty"` // whether the password is not sufficient to sign in
+	SecondFactor bool `json:"secondFactor,omitempty" doc:"whether the password is not sufficient to sign in"`
 }
 
 // credentials lets the superuser read or write a user's password hash, in order to migrate users
@@ -242,13 +245,7 @@ func (s *Accounts) putCredentials(c *entities.Call, user entity.ID) (*wire.Respo
 	if err != nil {
 		return nil, err
 	}
-	var body struct {
-		Credentials *struct {
-			legacyhash.Record
-
-			SecondFactor bool `json:"secondFactor"`
-		} `json:"credentials"`
-	}
+	var body credentialsRequest
 	if text != nil {
 		if err := json.Unmarshal(text, &body); err != nil {
 			return nil, bad("credentials must be an object with a string field \"secret\"")
@@ -260,7 +257,9 @@ func (s *Accounts) putCredentials(c *entities.Call, user entity.ID) (*wire.Respo
 	case len(body.Credentials.Secret) > maxSecret:
 		return nil, bad("credentials.secret must be at most %d bytes long", maxSecret)
 	}
-	secret, err := body.Credentials.Hash()
+	sent := body.Credentials
+	record := legacyhash.Record{Secret: sent.Secret, CryptoChain: sent.CryptoChain, HashType: sent.HashType, Cipher: sent.Cipher}
+	secret, err := record.Hash()
 	if err != nil {
 		return nil, bad("invalid credentials: %s", err)
 	}

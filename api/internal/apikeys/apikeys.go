@@ -22,24 +22,22 @@ import (
 
 // Routes returns the routes that manage API keys. They are closed to the keys themselves.
 func Routes() []route.Route {
-	const aKey = `"id": ` + route.ExampleID + `, "name": "reports", "suffix": "9f3c", "fullAccess": false, "roles": ["staff"], "permissions": ["get:/orders/**"], ` +
-		`"creator": ` + route.ExampleID + `, "created": 1797634290000, "expires": 4102444800000`
 	return []route.Route{{
 		Pattern: "GET " + route.Org + "/keys", Aliases: []string{route.App + "/keys"}, Handle: listAPIKeys, Needs: route.Registry,
 		Allow: route.Members, Audit: route.NotAudited,
-		Doc: "Lists API keys, without the keys themselves.", Response: `{"data": [{` + aKey + `, "lastUsed": 1797634290000}]}`,
+		Doc: "Lists API keys, without the keys themselves.", Response: route.List[keyObject]{},
 	}, {
 		Pattern: "POST " + route.Org + "/keys", Aliases: []string{route.App + "/keys"}, Handle: createAPIKey, Needs: route.Registry,
 		Allow: route.Members, Audit: "key.create",
 		Doc: "Creates an API key, which only this response contains. Requires `permissions`, `roles` (for applications only) or " +
 			"`\"fullAccess\": true`.",
-		Example: `{"name": "reports", "permissions": ["get:/orders/**"], "expires": 4102444800000}`, BodyRequired: true,
-		Response: `{"data": {` + aKey + `, "key": "trellis_…"}}`,
+		Request: keyRequest{}, Response: route.Result[keyObject]{},
+		Example: `{"name": "reports", "permissions": ["get:/orders/**"], "expires": 4102444800000}`,
 	}, {
 		Pattern: "DELETE " + route.Org + "/keys/{key}", Aliases: []string{route.App + "/keys/{key}"}, Handle: revokeAPIKey,
 		Needs: route.Registry,
 		Allow: route.Members, Audit: "key.revoke",
-		Doc: "Revokes the API key with the given ID.",
+		Doc: "Revokes the API key with the given ID.", Response: route.Envelope{},
 	}}
 }
 
@@ -55,15 +53,15 @@ const (
 type keyObject struct {
 	ID          string   `json:"id"`
 	Name        string   `json:"name"`
-	Key         string   `json:"key,omitempty"` // set only in the response that creates the key
+	Key         string   `json:"key,omitempty" doc:"set only in the response that creates the key"`
 	Suffix      string   `json:"suffix"`
 	FullAccess  bool     `json:"fullAccess"`
 	Roles       []string `json:"roles,omitempty"`
 	Permissions []string `json:"permissions,omitempty"`
 	Creator     string   `json:"creator"`
-	Created     int64    `json:"created"`
-	Expires     int64    `json:"expires,omitempty"`
-	LastUsed    int64    `json:"lastUsed,omitempty"`
+	Created     int64    `json:"created" doc:"Unix milliseconds"`
+	Expires     int64    `json:"expires,omitempty" doc:"Unix milliseconds"`
+	LastUsed    int64    `json:"lastUsed,omitempty" doc:"Unix milliseconds"`
 }
 
 func newKeyObject(k *entity.APIKey) keyObject {
@@ -146,13 +144,7 @@ func parseAPIKey(body []byte, forApplication bool, now int64) (k entity.APIKey, 
 	if len(body) > maxKeyRequest {
 		return k, fault.New(fault.IllegalArgument, "the definition of an API key must be at most %d bytes long", maxKeyRequest)
 	}
-	var in struct {
-		Name        string   `json:"name"`
-		FullAccess  bool     `json:"fullAccess"`
-		Roles       []string `json:"roles"`
-		Permissions []string `json:"permissions"`
-		Expires     *int64   `json:"expires"`
-	}
+	var in keyRequest
 	if json.Unmarshal(body, &in) != nil {
 		return k, fault.New(fault.IllegalArgument, "body must be a JSON object with name (string), fullAccess (boolean), roles and permissions (lists of strings), and expires (integer)")
 	}

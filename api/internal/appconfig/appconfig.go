@@ -46,7 +46,7 @@ type Service struct {
 // Document is the configuration of an application. It contains no secrets and no times.
 type Document struct {
 	Version     int                    `json:"version"`
-	Access      string                 `json:"access"`
+	Access      string                 `json:"access" enum:"owner,open"`
 	AutoCreate  *bool                  `json:"autoCreateCollections,omitempty"`
 	Teams       *schema.Teams          `json:"teams,omitempty"`
 	Auth        Auth                   `json:"auth,omitzero"`
@@ -62,7 +62,7 @@ type Document struct {
 type Auth struct {
 	RequireEmailConfirmation bool     `json:"requireEmailConfirmation,omitempty"`
 	RequireApproval          bool     `json:"requireApproval,omitempty"`
-	TokenTTL                 *int64   `json:"tokenTtl,omitempty"` // in milliseconds; 0 means that tokens never expire
+	TokenTTL                 *int64   `json:"tokenTtl,omitempty" doc:"in milliseconds; 0 means that tokens never expire"`
 	RedirectURIs             []string `json:"redirectUris,omitempty"`
 	// SignIn holds the settings of the sign-in methods.
 	SignIn directory.SignInSettings `json:"signIn,omitzero"`
@@ -83,7 +83,7 @@ type Webhook struct {
 	Collection string `json:"collection"`
 	Condition  string `json:"ql,omitempty"`
 	Paused     bool   `json:"paused,omitempty"`
-	MaxChanges *int   `json:"maxChanges,omitempty"` // nil selects the default
+	MaxChanges *int   `json:"maxChanges,omitempty" doc:"absent selects the default"`
 }
 
 // newWebhook returns the canonical form of a webhook's settings.
@@ -107,7 +107,7 @@ func (w Webhook) change() webhooks.Change {
 
 // Collection holds the settings of a collection.
 type Collection struct {
-	Fields           any               `json:"fields,omitempty"` // nil, "none" or a list of properties
+	Fields           any               `json:"fields,omitempty" doc:"indexed properties: none or a list; by default, all"`
 	Indexes          [][]string        `json:"indexes,omitempty"`
 	QueueIndex       string            `json:"queueIndex,omitempty"`
 	IndexConsistency string            `json:"indexConsistency,omitempty"`
@@ -121,15 +121,15 @@ type Collection struct {
 // setting that is added, and To is nil for one that is removed.
 type Change struct {
 	Path        string `json:"path"`
-	From        any    `json:"from"`
-	To          any    `json:"to"`
+	From        any    `json:"from" doc:"previous value"`
+	To          any    `json:"to" doc:"new value"`
 	Destructive bool   `json:"destructive"`
 }
 
 // Result describes the effect of applying a configuration.
 type Result struct {
 	Changes   []Change `json:"changes"`
-	Unmanaged []string `json:"unmanaged"` // paths of the objects that the document omits and that are kept
+	Unmanaged []string `json:"unmanaged" doc:"paths of the objects that the document omits and that are kept"`
 	Warnings  []string `json:"warnings"`
 }
 

@@ -17,23 +17,18 @@ func (s *Service) Routes() []route.Route {
 		Pattern: "GET " + route.App + "/config", Handle: s.showConfig, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc:      "Returns the declarative configuration of an application, without defaults and secrets.",
-		Response: `{"data": {"version": 1, "access": "owner"}, "etag": "1.mxtl1jdc"}`,
+		Response: documentResult{},
 	}, {
 		Pattern: "PUT " + route.App + "/config", Handle: s.applyConfig, Needs: route.AppData, BodyBytes: route.LargeBody,
 		Allow: route.Members | route.APIKeys, Audit: "application.apply", Flags: route.Conditional,
-		Doc: "Makes an application match a configuration. Each change also has `from` and `to`, of any JSON type. Supports `If-Match`.",
-		Query: []route.Parameter{
-			{"dryRun", "false", "if true, only validate the configuration and report the changes"},
-			{"prune", "false", "if true, drop the collections, roles, providers and webhooks that the configuration omits"},
-			{"allowDestructive", "false", "if true, allow changes that delete or expose data"},
-		},
-		Example: `{"version": 1, "access": "owner", "collections": {"lists": {"rules": {"read": "true"}}}}`, BodyRequired: true,
-		Response: `{"data": {"changes": [{"path": "access", "destructive": false}], "unmanaged": ["roles.editor"], "warnings": []}}`,
+		Doc:    "Makes an application match a configuration. Each change also has `from` and `to`, of any JSON type. Supports `If-Match`.",
+		Params: applyParams{}, Request: Document{}, Response: route.Result[Result]{},
+		Example: `{"version": 1, "access": "owner", "collections": {"lists": {"rules": {"read": "true"}}}}`,
 	}, {
 		Pattern: "DELETE " + route.App + "/collections/{collection}", Handle: s.dropCollection, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "collection.drop",
-		Doc:   "Drops a data collection with its entities, files and settings, in the background.",
-		Query: []route.Parameter{{"confirm", "lists", "name of the collection"}},
+		Doc:    "Drops a data collection with its entities, files and settings, in the background.",
+		Params: dropParams{}, Response: dropResult{},
 	}}
 }
 

@@ -137,7 +137,7 @@ func (f *Files) Subresource() entities.Subresource {
 type signedURL struct {
 	URL     string `json:"url,omitempty"`
 	Path    string `json:"path,omitempty"`
-	Expires int64  `json:"expires,omitempty"`
+	Expires int64  `json:"expires,omitempty" doc:"Unix milliseconds"`
 
 	Status      int        `json:"status,omitempty"`
 	Error       fault.Code `json:"error,omitempty"`

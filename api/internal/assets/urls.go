@@ -91,26 +91,17 @@ func (f *Files) ServeURL(c *entities.Call, name string) (*wire.Response, error) 
 
 // Routes documents file URLs, which are operations of the data route.
 func Routes() []route.Route {
-	thumb := route.Parameter{"thumb", "100x100", "thumbnail size from the collection's setting `thumbnails`: `WxH` crops and `WxHf` fits"}
-	download := route.Parameter{"download", "true", "if empty or true, browsers save the file instead of displaying it"}
 	return route.DataOperations([]route.Route{{
 		Pattern: "GET " + entities.EntityPath + "/_file", Aliases: []string{entities.EntityPath + "/_file/{filename}"},
 		Flags: route.Download,
 		Doc: "Downloads an entity's file or a thumbnail of it, regardless of the `Accept` header. Requires the permission to read the " +
 			"entity, or a signature.",
 		Placeholders: map[string]string{"filename": "any file name; it does not select the file"},
-		Query:        []route.Parameter{thumb, download, {signatureParam, "AAABo…", "signature of a signed URL"}}, Content: "*/*",
+		Params:       fileParams{}, Response: route.Media("*/*"),
 	}, {
 		Pattern: "GET " + entities.CollectionPath + "/_fileurls",
 		Doc: "Returns short-lived signed URLs for the files of up to 100 entities. Each element of `files` has either a URL or an " +
 			"error, and requires the permission to read its entity.",
-		Query: []route.Parameter{
-			{"entity", "milk", "UUID or name of an entity; repeatable"}, thumb, download,
-			{"ttl", "1800", "maximum lifetime of the URLs in seconds, up to 86400"},
-		},
-		Response: `{"files": [{"url": "https://example.org/acme/shop/items/01a2b3c4-5e11-41e7-8000-0242ac110002/_file/milk.jpg?signature=AAABo",
-				"path": "/items/01a2b3c4-5e11-41e7-8000-0242ac110002/_file/milk.jpg?signature=AAABo", "expires": 1500000000000}]}
-				{"files": [{"status": 404, "error": "entity_not_found", "error_description": "entity has no attached file"}]}`,
-		Entities: true,
+		Params: signParams{}, Response: signedURLList{},
 	}})
 }

@@ -12,11 +12,12 @@ func (l *Log) Routes() []route.Route {
 	return []route.Route{{
 		Pattern: "GET " + route.Org + "/audit", Handle: l.listAuditEvents,
 		Allow: route.Members, Audit: route.NotAudited, Flags: route.OrgMayBeDeleted,
-		Doc: "Lists the audit events of an organization, newest first.", Query: auditParameters, Response: auditEvents,
+		Doc:    "Lists the audit events of an organization, newest first.",
+		Params: listParams{}, Response: route.List[Event]{},
 	}, {
 		Pattern: "GET /system/audit", Handle: l.listAuditEvents, Allow: route.Superuser, Audit: route.NotAudited,
-		Doc: "Lists the audit events of all organizations and of the cluster, newest first.", Query: auditParameters,
-		Response: auditEvents,
+		Doc:    "Lists the audit events of all organizations and of the cluster, newest first.",
+		Params: listParams{}, Response: route.List[Event]{},
 	}}
 }
 
@@ -48,22 +49,4 @@ func (l *Log) listAuditEvents(c *route.Call) (*wire.Response, error) {
 		resp.Field("cursor", cursor)
 	}
 	return resp, nil
-}
-
-// auditEvents is an example response of [Log.listAuditEvents].
-const auditEvents = `{"data": [{"id": 42, "time": 1797634290000, "lastTime": 1797634290000, "count": 1, "actor": {"type": "admin", "uuid": ` + route.ExampleID + `, "name": "ann"}, ` +
-	`"address": "192.0.2.1", "action": "role.permissions", "route": "POST /{org}/{app}/{path:*}", "organization": ` + route.ExampleID + `, "application": "acme/shop", ` +
-	`"target": "/roles/guest/permissions", "detail": "grant delete:/**", "result": "denied", "error": "unauthorized", "request": "req-1"}], "cursor": "42"}`
-
-var auditParameters = []route.Parameter{
-	{"action", "role", "an action, or the first words of an action"},
-	{"actor", "ann", "name or UUID of the caller"},
-	{"target", "guest", "text that the target contains"},
-	{"application", "shop", "name of the application"},
-	{"result", "denied", "success, denied, failure or unknown"},
-	{"address", "192.0.2.1", "IP address of the caller"},
-	{"since", "1797634290000", "earliest time, in milliseconds since the Unix epoch"},
-	{"until", "1797720690000", "time before which the events occurred"},
-	{"limit", "100", "maximum number of events, up to 1000"},
-	{"cursor", "42", "cursor of the previous page"},
 }

@@ -91,18 +91,18 @@ func (q *Query) matches(e *entity.AuditEvent) bool {
 // Event is an event in a response.
 type Event struct {
 	ID           uint64 `json:"id"`
-	Time         int64  `json:"time"`
-	LastTime     int64  `json:"lastTime"`
+	Time         int64  `json:"time" doc:"Unix milliseconds"`
+	LastTime     int64  `json:"lastTime" doc:"Unix milliseconds"`
 	Count        uint64 `json:"count"`
 	Actor        Actor  `json:"actor"`
 	Address      string `json:"address,omitempty"`
 	Action       string `json:"action"`
 	Route        string `json:"route,omitempty"`
-	Organization string `json:"organization,omitempty"` // UUID
+	Organization string `json:"organization,omitempty" doc:"UUID"`
 	Application  string `json:"application,omitempty"`
 	Target       string `json:"target,omitempty"`
 	Detail       string `json:"detail,omitempty"`
-	Result       string `json:"result"`
+	Result       string `json:"result" enum:"success,denied,failure,unknown"`
 	Error        string `json:"error,omitempty"`
 	Request      string `json:"request,omitempty"`
 }

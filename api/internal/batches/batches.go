@@ -23,12 +23,11 @@ func (h *Handlers) Routes() []route.Route {
 	return []route.Route{{
 		Pattern: "POST " + route.InApp + "/_batch", Handle: h.Handle, BodyBytes: MaxBytes,
 		Allow: route.CheckedByHandler | route.AllClients, Audit: route.AuditedByHandler, Flags: route.AppTraffic,
-		Doc: "Runs up to 500 operations atomically. Each operation sees the effects of the earlier operations.",
+		Doc:     "Runs up to 500 operations atomically. Each operation sees the effects of the earlier operations.",
+		Request: batchRequest{}, Response: route.AppResult[[]operationResult]{},
 		Example: `{"operations": [
 			{"id": "o", "method": "POST", "path": "/orders", "body": {"total": 12.5}},
-			{"method": "PUT", "path": "/items/milk", "add": {"stock": -1, "stats.revenue": 12.5}, "if": "stock >= 1"}]}`, BodyRequired: true,
-		Response: `{"data": [{"result": "created", "uuid": "01a2b3c4-5e11-41e7-8000-0242ac110002", "etag": "1.mxtl1jdc"}]}`,
-		Entities: true,
+			{"method": "PUT", "path": "/items/milk", "add": {"stock": -1, "stats.revenue": 12.5}, "if": "stock >= 1"}]}`,
 	}}
 }
 

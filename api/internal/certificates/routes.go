@@ -15,11 +15,12 @@ func Routes(m *Manager) []route.Route {
 		Pattern: "GET /system/certificates", Handle: m.serveList,
 		Allow: route.Superuser, Audit: route.NotAudited, Flags: route.Diagnostic,
 		Doc:      "Lists the automatic certificates that this node serves, with their expiry and last error.",
-		Response: `{"data": [{"name": "api.example.org", "state": "valid", "issuer": "CN=E7", "expires": 1806105600000, "renews": 1803513600000, "ordering": false, "failures": 1, "nextAttempt": 1803513610000, "lastError": "dns: no valid A records found"}]}`,
+		Response: route.List[Status]{},
 	}, {
 		Pattern: "PUT /system/certificates/{domain}/retry", Handle: m.serveRetry, Allow: route.Superuser, Audit: "certificate.retry",
 		Doc:          "Retries a failed certificate order immediately.",
-		Placeholders: map[string]string{"domain": "host name with an automatic certificate"}, Response: `{"status": "ok"}`,
+		Placeholders: map[string]string{"domain": "host name with an automatic certificate"},
+		Response:     route.Envelope{},
 	}}
 }
 

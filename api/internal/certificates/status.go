@@ -12,13 +12,13 @@ import (
 // Status describes the certificate of one host name. Times are in Unix milliseconds.
 type Status struct {
 	Name        string `json:"name"`
-	State       string `json:"state"` // missing, valid or expired
+	State       string `json:"state" enum:"missing,valid,expired"`
 	Issuer      string `json:"issuer,omitempty"`
-	Expires     int64  `json:"expires,omitempty"`
-	Renews      int64  `json:"renews,omitempty"` // time from which the certificate is due for renewal
-	Ordering    bool   `json:"ordering"`         // whether an order is in progress
-	Failures    int    `json:"failures"`         // failed orders since the last success
-	NextAttempt int64  `json:"nextAttempt,omitempty"`
+	Expires     int64  `json:"expires,omitempty" doc:"Unix milliseconds"`
+	Renews      int64  `json:"renews,omitempty" doc:"time from which the certificate is due for renewal"`
+	Ordering    bool   `json:"ordering" doc:"whether an order is in progress"`
+	Failures    int    `json:"failures" doc:"failed orders since the last success"`
+	NextAttempt int64  `json:"nextAttempt,omitempty" doc:"Unix milliseconds"`
 	LastError   string `json:"lastError,omitempty"`
 }
 

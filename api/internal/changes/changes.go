@@ -192,26 +192,17 @@ func (h *Handlers) beginRequest() error {
 
 // Routes returns the routes for live queries. Each query is authorized like a list request.
 func (h *Handlers) Routes() []route.Route {
-	more := []route.Parameter{
-		{"since", "now", "position to resume from, now for future changes only, or empty to receive the complete result first; the Last-Event-ID header takes precedence"},
-		{"wait", "30", "maximum number of seconds to wait for a change; ignored for streams"},
-		{"strict", "true", "if true, reject unknown parameters and text after a query; on /_changes, also reset each query individually"},
-	}
-	const example = `{"changes": [{"set": {"uuid": "01a2b3c4-5e11-41e7-8000-0242ac110002", "type": "item", "name": "milk"}}], "more": false, "position": "…"}
-{"reset": true, "changes": [{"on": 0, "index": 0}, {"out": "01a2b3c4-5e11-41e7-8000-0242ac110002"}, {"reset": true}, {"rows": [{}], "more": true}]}`
 	return []route.Route{{
 		Pattern: "GET " + entities.CollectionPath + "/_changes", Handle: h.Handle,
 		Allow: route.CheckedByHandler | route.APIKeys | route.AnonymousUsers, Audit: route.NotAudited,
-		Flags:    route.AppTraffic | route.AllowStale | route.ReserveExact | route.Stream,
-		Doc:      "Returns the changes to the result of a query. With `Accept: text/event-stream`, the response is a stream of server-sent events.",
-		Query:    append([]route.Parameter{{"ql", "price < 5", "query to subscribe to; empty matches all entities"}, {"limit", "20", "size of a live window, up to 256"}}, more...),
-		Response: example,
+		Flags:  route.AppTraffic | route.AllowStale | route.ReserveExact | route.Stream,
+		Doc:    "Returns the changes to the result of a query. With `Accept: text/event-stream`, the response is a stream of server-sent events.",
+		Params: collectionParams{}, Response: feedResponse,
 	}, {
 		Pattern: "GET " + route.InApp + "/_changes", Handle: h.Handle,
 		Allow: route.CheckedByHandler | route.APIKeys | route.AnonymousUsers, Audit: route.NotAudited,
-		Flags:    route.AppTraffic | route.AllowStale | route.ReserveExact | route.Stream,
-		Doc:      "Returns the changes to the results of several queries in one subscription.",
-		Query:    append([]route.Parameter{{"on", "items:price < 5", "query to subscribe to, as COLLECTION, COLLECTION:QUERY, _teams, _teams/UUID/members or _teams/UUID/invitations; repeatable, at most 32 times"}}, more...),
-		Response: example,
+		Flags:  route.AppTraffic | route.AllowStale | route.ReserveExact | route.Stream,
+		Doc:    "Returns the changes to the results of several queries in one subscription.",
+		Params: applicationParams{}, Response: feedResponse,
 	}}
 }

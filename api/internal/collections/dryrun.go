@@ -44,13 +44,13 @@ type dryRun struct {
 // satisfies it.
 type permissionResult struct {
 	Needed  string  `json:"needed"`
-	Granted *string `json:"granted"`
+	Granted *string `json:"granted" nullable:"true"`
 }
 
 // ruleFailure describes a row-level rule that rejects the simulated request.
 type ruleFailure struct {
-	Name string `json:"name"` // rule name: "read", "create", "update", "delete", "stamp" or "protection"
-	On   string `json:"on"`   // entity version that failed the rule: "stored" or "new"
+	Name string `json:"name" doc:"rule name: read, create, update, delete, stamp or protection"`
+	On   string `json:"on" doc:"entity version that failed the rule: stored or new"`
 	Part string `json:"failed"`
 }
 
@@ -67,13 +67,7 @@ func (h *Handlers) tryRules(c *entities.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	var params struct {
-		As       *string         `json:"as"`
-		Method   string          `json:"method"`
-		Entity   string          `json:"entity"`
-		Body     json.RawMessage `json:"body"`
-		Settings json.RawMessage `json:"settings"`
-	}
+	var params dryRunRequest
 	if text == nil || json.Unmarshal(text, &params) != nil {
 		return nil, fault.New(fault.IllegalArgument, `request body must be a JSON object in which "as", "method" and "entity" are strings`)
 	}

@@ -60,54 +60,50 @@ func (h *Handlers) Subresources() []entities.Subresource {
 // Routes documents [Handlers.Root] and [Handlers.Subresources], which are operations of the data
 // route.
 func Routes() []route.Route {
-	const (
-		settingsRequestExample  = `{"fields": "all", "indexes": [["category", "price desc"]], "rules": {"read": "owner = ${user}"}, "stamp": {"owner": "${user}"}, "schema": {"type": "object", "required": ["price"]}} {"fields": ["category", "price"]}`
-		settingsResponseExample = `{"data": {"fields": "all", "indexes": [{"properties": ["category", "price desc"], "state": "ready", "entries": 300}], "rules": {"read": "owner = ${user}"}, "stamp": {"owner": "${user}"}, "schema": {"type": "object", "required": ["price"]}}}
-		{"data": {"fields": ["category", "price"]}}`
-	)
+	const settingsRequestExample = `{"fields": "all", "indexes": [["category", "price desc"]], "rules": {"read": "owner = ${user}"}, "stamp": {"owner": "${user}"}, "schema": {"type": "object", "required": ["price"]}}`
 	return route.DataOperations([]route.Route{{
 		Pattern: "GET " + route.InApp,
-		Doc:     "Returns the application and its collections.", Entities: true,
+		Doc:     "Returns the application and its collections.", Response: route.Entities{},
 	}, {
 		Pattern: "POST " + route.InApp,
-		Doc:     "Returns the application without modifying it.", Entities: true,
+		Doc:     "Returns the application without modifying it.", Response: route.Entities{},
 	}, {
 		Pattern: "PUT " + route.InApp,
-		Doc:     "Updates the application's properties.", Example: `{"title": "Our shop"}`, Entities: true,
+		Doc:     "Updates the application's properties.", Request: route.Object{}, Response: route.Entities{},
+		Example: `{"title": "Our shop"}`,
 	}, {
 		Pattern: "GET " + entities.CollectionPath + "/_settings",
-		Doc:     "Returns a collection's settings. Requires administrator access.", Response: settingsResponseExample, Entities: true,
+		Doc:     "Returns a collection's settings. Requires administrator access.",
+		Params:  showSettingsParams{}, Response: settingsResult{},
 	}, {
 		Pattern: "POST,PUT " + entities.CollectionPath + "/_settings",
 		Doc: "Replaces the settings included in the body; `null` removes a setting. In an `owner` application, a missing rule defaults " +
 			"to `false`, and a missing `create` rule is copied from `update`. Requires administrator access.",
-		Query:   []route.Parameter{{"replace_all", "false", "if true, also reset the index settings that the body omits"}},
-		Example: settingsRequestExample, BodyRequired: true,
-		Response: settingsResponseExample + ` {"warnings": ["the rule create is missing and was copied from the rule update"]}`,
-		Entities: true,
+		Params: changeSettingsParams{}, Request: settingsRequest{}, Response: settingsResult{},
+		Example: settingsRequestExample,
 	}, {
 		Pattern: "DELETE " + entities.CollectionPath + "/_settings",
-		Doc:     "Removes a collection's index settings. The rules and schema are kept.", Entities: true,
+		Doc:     "Removes a collection's index settings. The rules and schema are kept.", Response: settingsResult{},
 	}, {
 		Pattern: "POST " + entities.CollectionPath + "/_rules/try",
 		Doc: "Reports whether permissions and row-level rules would allow a given caller to make a request, without executing the " +
 			"request. If `settings` is given, its rules, stamp, defaults and protection are tested instead of the stored ones. " +
 			"Requires administrator access.",
-		Example: `{"as": "ann", "method": "GET", "entity": "milk", "settings": {"rules": {"read": "owner = ${user}"}}}`, BodyRequired: true,
+		Request: dryRunRequest{}, Response: route.Result[dryRun]{},
+		Example: `{"as": "ann", "method": "GET", "entity": "milk", "settings": {"rules": {"read": "owner = ${user}"}}}`,
 	}, {
 		Pattern: "GET " + entities.CollectionPath + "/indexes",
-		Doc:     "Lists the indexed properties.", Query: entities.PageParameters[2:], Response: `{"data": ["name", "price"]}`, Entities: true,
+		Doc:     "Lists the indexed properties.", Params: route.CursorParams{}, Response: entities.IndexesResponse{},
 	}, {
-		Pattern:  "POST,PUT,GET " + entities.CollectionPath + "/_reindex",
-		Doc:      "Starts reindexing a collection, or returns the progress of the reindex job. Requires administrator access.",
-		Response: `{"status": "STARTED", "collection": "items", "numberQueued": 0}`,
+		Pattern: "POST,PUT,GET " + entities.CollectionPath + "/_reindex",
+		Doc:     "Starts reindexing a collection, or returns the progress of the reindex job. Requires administrator access.",
+		Request: reindexRequest{}, Response: jobResult{},
 	}, {
-		Pattern:  "POST " + entities.CollectionPath + "/_clear",
-		Doc:      "Starts a background job that deletes all entities in a collection. Requires administrator access.",
-		Response: `{"jobId": "01a2b3c4-5e11-41e7-8000-0242ac110002", "status": "STARTED"}`,
+		Pattern: "POST " + entities.CollectionPath + "/_clear",
+		Doc:     "Starts a background job that deletes all entities in a collection. Requires administrator access.",
+		Request: clearRequest{}, Response: jobResult{},
 	}, {
-		Pattern:  "GET " + entities.CollectionPath + "/_clear/{job}",
-		Doc:      "Returns the progress of a job that clears a collection.",
-		Response: `{"jobId": "01a2b3c4-5e11-41e7-8000-0242ac110002", "status": "COMPLETE"}`,
+		Pattern: "GET " + entities.CollectionPath + "/_clear/{job}",
+		Doc:     "Returns the progress of a job that clears a collection.", Response: jobResult{},
 	}})
 }

@@ -245,7 +245,7 @@ func callerName(c *entities.Call) string {
 type indexResponse struct {
 	Properties []string `json:"properties"`
 	State      string   `json:"state"`
-	Entries    uint64   `json:"entries"` // number of entities in the index
+	Entries    uint64   `json:"entries" doc:"number of entities in the index"`
 }
 
 // settingsResponse returns a collection's settings in their API representation, or nil if there are
@@ -271,21 +271,11 @@ func settingsResponse(c *entities.Call, v *storage.View, allRules bool) (any, er
 		}
 	}
 	fields := s.Plan.FieldsSetting()
-	result := struct {
-		LastUpdated      int64           `json:"lastUpdated"`
-		LastUpdateBy     string          `json:"lastUpdateBy"`
-		LastReindexed    int64           `json:"lastReindexed"`
-		Fields           any             `json:"fields"`
-		QueueIndex       string          `json:"queueIndex,omitempty"`
-		IndexConsistency string          `json:"indexConsistency,omitempty"`
-		Indexes          []indexResponse `json:"indexes,omitempty"`
-
-		Rules  map[string]string `json:"rules,omitempty"`
-		Stamp  json.RawMessage   `json:"stamp,omitempty"`
-		Schema json.RawMessage   `json:"schema,omitempty"`
-		schema.Model
-		Status *constraintStatus `json:"status,omitempty"`
-	}{s.Updated, s.UpdatedBy, s.Reindexed, fields, s.QueueIndex, s.IndexConsistency, nil, rules, json.RawMessage(s.Stamp), json.RawMessage(s.Schema), schema.FormatModel(&s.Model), nil}
+	result := settingsObject{
+		LastUpdated: s.Updated, LastUpdateBy: s.UpdatedBy, LastReindexed: s.Reindexed,
+		Fields: fields, QueueIndex: s.QueueIndex, IndexConsistency: s.IndexConsistency,
+		Rules: rules, Stamp: json.RawMessage(s.Stamp), Schema: json.RawMessage(s.Schema), Model: schema.FormatModel(&s.Model),
+	}
 	if result.Status, err = statusOf(v, app, col.ID, &s); err != nil {
 		return nil, err
 	}
@@ -341,8 +331,8 @@ const maxDuplicateExamples = 10
 // constraintStatus reports whether a collection's keys, references and sequences cover all of its
 // entities.
 type constraintStatus struct {
-	State    string   `json:"state"`              // "building", "duplicates" or "ready"
-	Examples []string `json:"examples,omitempty"` // entities that violate a unique key
+	State    string   `json:"state" enum:"building,duplicates,ready"`
+	Examples []string `json:"examples,omitempty" doc:"entities that violate a unique key"`
 }
 
 // statusOf returns the status of a collection's constraints, or nil if it has none.

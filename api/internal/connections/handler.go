@@ -121,13 +121,14 @@ func Routes(kinds []*entities.Kind) []route.Route {
 	all := []route.Route{{
 		Pattern:      "GET " + entities.EntityPath + "/{verb}",
 		Doc:          "Lists the targets of an entity's connections with the given verb. Prefix the verb with `connecting/` to list incoming connections.",
-		Placeholders: placeholders, Query: entities.ListParameters, Response: entities.ExampleList, Entities: true,
+		Placeholders: placeholders,
+		Params:       entities.ListParams{}, Response: entities.PageResponse{},
 	}, {
 		Pattern: "POST " + entities.EntityPath + "/{verb}/{other}/{target}",
-		Doc:     "Connects two entities with the given verb.", Placeholders: placeholders, Entities: true,
+		Doc:     "Connects two entities with the given verb.", Placeholders: placeholders, Response: route.Entities{},
 	}, {
 		Pattern: "DELETE " + entities.EntityPath + "/{verb}/{other}/{target}",
-		Doc:     "Deletes a connection.", Placeholders: placeholders, Entities: true,
+		Doc:     "Deletes a connection.", Placeholders: placeholders, Response: route.Entities{},
 	}}
 	for _, k := range kinds {
 		all = append(all, relationsOf(k)...)
@@ -150,21 +151,37 @@ func relationsOf(k *entities.Kind) (all []route.Route) {
 	}
 	for _, m := range k.Members {
 		path, name := describe(m.Word)
-		all = append(all,
-			route.Route{Pattern: "GET " + path, Doc: "Lists " + name + ".", Query: entities.PageParameters, Entities: true},
-			route.Route{Pattern: "POST " + path, Doc: "Creates an entity and adds it to " + name + ".", Example: exampleMembers[m.Collection], Entities: true},
-			route.Route{Pattern: "POST " + path + "/{target}", Doc: "Adds an existing entity to " + name + ".", Entities: true},
-			route.Route{Pattern: "DELETE " + path + "/{target}", Doc: "Removes an entity from " + name + ".", Entities: true})
+		all = append(all, route.Route{
+			Pattern: "GET " + path, Doc: "Lists " + name + ".",
+			Params: entities.ListParams{}, Response: entities.PageResponse{},
+		}, route.Route{
+			Pattern: "POST " + path, Doc: "Creates an entity and adds it to " + name + ".",
+			Request: route.Object{}, Response: entities.CreatedResponse{}, Example: exampleMembers[m.Collection],
+		}, route.Route{
+			Pattern: "POST " + path + "/{target}", Doc: "Adds an existing entity to " + name + ".",
+			Response: route.Entities{},
+		}, route.Route{
+			Pattern: "DELETE " + path + "/{target}", Doc: "Removes an entity from " + name + ".",
+			Response: route.Entities{},
+		})
 	}
 	for _, l := range k.Lists {
 		path, name := describe(l.Word)
-		all = append(all,
-			route.Route{Pattern: "GET " + path, Doc: "Lists " + name + ", newest first.", Query: entities.PageParameters, Entities: true},
-			route.Route{Pattern: "POST " + path, Doc: "Adds an activity to " + name + ".", Example: `{"verb": "post", "content": "Hello", "actor": {"displayName": "Ann"}}`, Entities: true})
+		all = append(all, route.Route{
+			Pattern: "GET " + path, Doc: "Lists " + name + ", newest first.",
+			Params: entities.ListParams{}, Response: entities.PageResponse{},
+		}, route.Route{
+			Pattern: "POST " + path, Doc: "Adds an activity to " + name + ".",
+			Request: activityRequest{}, Response: entities.CreatedResponse{},
+			Example: `{"verb": "post", "content": "Hello", "actor": {"displayName": "Ann"}}`,
+		})
 	}
 	for _, word := range k.Listings {
 		path, name := describe(word)
-		all = append(all, route.Route{Pattern: "GET " + path, Doc: "Lists " + name + ".", Query: entities.PageParameters[1:], Entities: true})
+		all = append(all, route.Route{
+			Pattern: "GET " + path, Doc: "Lists " + name + ".",
+			Params: entities.QueryParams{}, Response: entities.PageResponse{},
+		})
 	}
 	return all
 }

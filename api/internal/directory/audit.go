@@ -73,9 +73,9 @@ func (d *Directory) AuditRules(ctx context.Context, app entity.AppID) (names, wa
 // Grant is a permission or role assigned to a specific user or group, in addition to the
 // permissions that all users have.
 type Grant struct {
-	Type       string `json:"type"` // "user" or "group"
+	Type       string `json:"type" enum:"user,group"`
 	UUID       string `json:"uuid"`
-	Name       string `json:"name"` // username, or the path of a group
+	Name       string `json:"name" doc:"username, or the path of a group"`
 	Permission string `json:"permission,omitempty"`
 	Role       string `json:"role,omitempty"`
 }

@@ -13,8 +13,8 @@ const maxPasskeyOrigins = 10
 // PasskeySettings enables passkeys for an application. Without RPID and Origins, passkeys work only
 // on the hosted sign-in page.
 type PasskeySettings struct {
-	RPID    string   `json:"rpId,omitempty"`    // relying party ID of the application's front end
-	Origins []string `json:"origins,omitempty"` // origins of that front end
+	RPID    string   `json:"rpId,omitempty" doc:"relying party ID of the application's front end"`
+	Origins []string `json:"origins,omitempty" doc:"origins of that front end"`
 }
 
 // Covers reports whether pages on the given host can use the relying party ID.

@@ -23,17 +23,17 @@ const SignInProperty = "sign_in_settings"
 // SignInSettings holds an application's settings for sign-in methods. The zero value is the
 // default. The same JSON appears under auth.signIn in the declarative configuration.
 type SignInSettings struct {
-	RequireMFA bool `json:"requireMfa,omitempty"` // whether every user must have a second factor
-	EmailCode  bool `json:"emailCode,omitempty"`  // whether users can sign in with an emailed code
+	RequireMFA bool `json:"requireMfa,omitempty" doc:"whether every user must have a second factor"`
+	EmailCode  bool `json:"emailCode,omitempty" doc:"whether users can sign in with an emailed code"`
 
-	Passkeys *PasskeySettings `json:"passkeys,omitempty"` // nil if passkeys are disabled
+	Passkeys *PasskeySettings `json:"passkeys,omitempty" doc:"absent if passkeys are disabled"`
 
 	// TrustedEmailIssuers lists further issuers whose verified addresses can join existing accounts.
 	TrustedEmailIssuers []string `json:"trustedEmailIssuers,omitempty"`
 
-	Anonymous           bool   `json:"anonymous,omitempty"`           // whether clients can create anonymous users
-	AnonymousExpiryDays uint16 `json:"anonymousExpiryDays,omitempty"` // days without use until deletion; 0 means the default
-	MaxAnonymousUsers   uint32 `json:"maxAnonymousUsers,omitempty"`   // 0 means the default
+	Anonymous           bool   `json:"anonymous,omitempty" doc:"whether clients can create anonymous users"`
+	AnonymousExpiryDays uint16 `json:"anonymousExpiryDays,omitempty" doc:"days without use until deletion; 0 means the default"`
+	MaxAnonymousUsers   uint32 `json:"maxAnonymousUsers,omitempty" doc:"0 means the default"`
 }
 
 // SignInKeys returns the JSON names of the fields of [SignInSettings].

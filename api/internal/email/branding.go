@@ -42,7 +42,7 @@ type Branding struct {
 type AppTemplate struct {
 	Subject string `json:"subject"`
 	Text    string `json:"text"`
-	HTML    string `json:"html,omitempty"` // if empty, the email has only a text part
+	HTML    string `json:"html,omitempty" doc:"if empty, the email has only a text part"`
 }
 
 // ForAppUsers reports whether the email is sent to the users of an application. Only these emails

@@ -116,7 +116,7 @@ type Skipped struct {
 	Index       int    `json:"index"`
 	Error       string `json:"error"`
 	Description string `json:"error_description"`
-	Reason      string `json:"reason,omitempty"` // code of a hook's rejection
+	Reason      string `json:"reason,omitempty" doc:"code of a hook's rejection"`
 }
 
 // createMany creates an entity for each element of a JSON array. Elements that fail are skipped and

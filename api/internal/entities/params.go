@@ -350,5 +350,5 @@ func countOperands(n ql.Node) int {
 // AnalyzeQuery checks q against Usergrid's query limits. It adds a warning to resp for each limit
 // that q exceeds, and returns resp.
 func AnalyzeQuery(resp *wire.Response, q *ql.Query) *wire.Response {
-	return resp.Field("metadata", map[string]any{"queryWarnings": warnings(q)})
+	return resp.Field("metadata", queryAnalysis{QueryWarnings: warnings(q)})
 }

@@ -27,8 +27,8 @@ var stateNames = []string{entity.CallWaiting: "waiting", entity.CallRetrying: "r
 type Call struct {
 	ID        string `json:"id"`
 	Function  string `json:"function"`
-	State     string `json:"state"`
-	Due       int64  `json:"due"`
+	State     string `json:"state" enum:"waiting,retrying,failed"`
+	Due       int64  `json:"due" doc:"Unix milliseconds"`
 	Attempts  uint32 `json:"attempts"`
 	LastError string `json:"lastError,omitempty"`
 }
@@ -133,5 +133,5 @@ func changeCall(c *route.Call) (*wire.Response, error) {
 	if err == nil {
 		err = c.Apply(command.ChangeCall{Call: ref, Change: change})
 	}
-	return wire.Management(action).Field("data", map[string]string{"id": id}), err
+	return wire.Management(action).Field("data", callReference{ID: id}), err
 }

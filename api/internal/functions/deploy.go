@@ -23,7 +23,7 @@ import (
 // Deployment is the JSON form of an application's deployment.
 type Deployment struct {
 	Number    uint64     `json:"number"`
-	Deployed  int64      `json:"deployed"`
+	Deployed  int64      `json:"deployed" doc:"Unix milliseconds"`
 	Functions []Function `json:"functions"`
 	Code      *string    `json:"code,omitempty"`
 	SourceMap *string    `json:"sourceMap,omitempty"`
@@ -72,10 +72,7 @@ func (s *Service) deploy(c *route.Call) (*wire.Response, error) {
 		return nil, errNoMemory()
 	}
 	defer s.engine.Release(app.Organization, 2*int64(len(body)))
-	var in struct {
-		Code      string `json:"code"`
-		SourceMap string `json:"sourceMap"`
-	}
+	var in deployRequest
 	switch err := decode(body, &in); {
 	case err != nil:
 		return nil, invalid("body must be an object with the strings code and sourceMap: %.200s", err.Error())
@@ -127,7 +124,7 @@ func (s *Service) undeploy(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("delete functions").Field("data", map[string]int{"number": out.Handled}), nil
+	return wire.Management("delete functions").Field("data", deploymentReference{Number: out.Handled}), nil
 }
 
 // listExports loads a bundle and returns its unvalidated list of definitions.

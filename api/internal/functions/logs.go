@@ -25,7 +25,7 @@ const (
 // logRecord describes a finished run.
 type logRecord struct {
 	ID         string        `json:"id"`
-	Time       int64         `json:"time"` // end of the run
+	Time       int64         `json:"time" doc:"end of the run"`
 	Node       string        `json:"node"`
 	Function   string        `json:"function"`
 	Kind       string        `json:"kind"`

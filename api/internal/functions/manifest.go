@@ -185,7 +185,7 @@ func cronFieldError(fields []string) error {
 type Function struct {
 	Name       string          `json:"name"`
 	Kind       string          `json:"kind"`
-	Allow      any             `json:"allow,omitempty"`
+	Allow      any             `json:"allow,omitempty" doc:"class of callers, or a list of roles"`
 	Args       json.RawMessage `json:"args,omitempty"`
 	Collection string          `json:"collection,omitempty"`
 	Cron       string          `json:"cron,omitempty"`

@@ -46,7 +46,7 @@ func (s *Service) setSecret(c *route.Call) (*wire.Response, error) {
 	if err := checkSecretName(name); err != nil {
 		return nil, err
 	}
-	var in struct{ Value string }
+	var in secretRequest
 	// The decoder's error could quote the value.
 	if decode(body, &in) != nil || in.Value == "" || len(in.Value) > entity.MaxSecret {
 		return nil, invalid(`body must have only the property "value", a string of 1 to %d bytes`, entity.MaxSecret)

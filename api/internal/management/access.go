@@ -85,7 +85,7 @@ func applicationAccess(c *route.Call) (*wire.Response, error) {
 		access = AccessOwner
 	}
 	resp := wire.Management("get application access").Field("status", "ok").
-		Field("data", map[string]any{"access": access, "open": open, "grants": grants, "unruled": withoutReadRule})
+		Field("data", accessReport{Access: access, Open: open, Grants: grants, Unruled: withoutReadRule})
 	if warnings != nil {
 		resp.Field("warnings", warnings)
 	}

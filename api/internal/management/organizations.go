@@ -77,7 +77,7 @@ func organizationActivity(c *route.Call, verb, sentence string) ([]command.Op, e
 }
 
 func organizationResponse(c *route.Call, action string) *wire.Response {
-	return wire.Management(action).Field("status", "ok").Field("data", map[string]string{"uuid": c.Org.ID.String(), "name": c.Org.Name})
+	return wire.Management(action).Field("status", "ok").Field("data", organizationReference{UUID: c.Org.ID.String(), Name: c.Org.Name})
 }
 
 func listOrganizations(c *route.Call) (*wire.Response, error) {
@@ -170,10 +170,7 @@ func (h *Handlers) createOrganization(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("new organization").Field("status", "ok").Field("data", struct {
-		Owner        directory.AdminObject        `json:"owner"`
-		Organization directory.OrganizationObject `json:"organization"`
-	}{ownerObject, directory.NewOrganizationObject(org, true)}), nil
+	return wire.Management("new organization").Field("status", "ok").Field("data", createdOrganization{ownerObject, directory.NewOrganizationObject(org, true)}), nil
 }
 
 // createAdminOrganization creates an additional organization for an existing administrator,

@@ -17,52 +17,54 @@ import (
 
 // systemRoutes returns the maintenance routes that Usergrid defines.
 func systemRoutes() []route.Route {
-	const rebuildStatus = `{"jobId": ` + route.ExampleID + `, "status": "COMPLETE", "numberProcessed": 300}`
 	return []route.Route{{
 		Pattern: "PUT /system/database/setup", Aliases: []string{"/system/database/bootstrap"}, Handle: setUp,
 		Allow: route.Superuser, Audit: "system.setup",
 		Doc:      "Has no effect, because the database is set up when a cluster first starts. Provided for Usergrid installers.",
-		Response: `{"status": "ok"}`,
+		Response: route.Envelope{},
 	}, {
 		Pattern: "GET,PUT /system/superuser/setup", Handle: setUpSuperuser, Allow: route.Superuser, Audit: "system.superuser",
-		Doc: "Has no effect, because a node sets up the superuser when it starts. Provided for Usergrid installers.", Response: `{"status": "ok"}`,
+		Doc:      "Has no effect, because a node sets up the superuser when it starts. Provided for Usergrid installers.",
+		Response: route.Envelope{},
 	}, {
 		Pattern: "GET /system/migrate/status", Aliases: []string{"/system/migrate/count"}, Handle: migrations,
 		Allow: route.Superuser, Audit: route.NotAudited,
-		Doc: "Reports that no migration is needed.", Response: `{"status": "ok"}`,
+		Doc: "Reports that no migration is needed.", Response: route.Result[route.Object]{},
 	}, {
 		Pattern: "PUT /system/migrate/set", Aliases: []string{"/system/migrate/run", "/system/migrate/run/{plugin}"},
 		Handle: migrations, Allow: route.Superuser, Audit: route.NotAudited,
-		Doc: "Reports that no migration is needed.", Placeholders: map[string]string{"plugin": "ignored"}, Response: `{"status": "ok"}`,
+		Doc: "Reports that no migration is needed.", Placeholders: map[string]string{"plugin": "ignored"},
+		Response: route.Result[route.Object]{},
 	}, {
 		Pattern: "GET /system/queue/size", Handle: queueSize, Allow: route.Superuser, Audit: route.NotAudited,
-		Doc: "Always returns 0, because indexes are updated atomically with the data.", Response: `{"data": {"queueDepth": 0}}`,
+		Doc:      "Always returns 0, because indexes are updated atomically with the data.",
+		Response: route.Result[queueDepth]{},
 	}, {
 		Pattern: "POST /system/index/rebuild", Aliases: []string{"/system/index/rebuild/management"}, Handle: rebuildAll,
 		Allow: route.Superuser, Audit: route.NotAudited,
-		Doc: "Reindexes entities that were indexed under earlier settings, in the background.", Response: rebuildStatus,
+		Doc:      "Reindexes entities that were indexed under earlier settings, in the background.",
+		Response: rebuildResult{},
 	}, {
 		Pattern: "POST /system/index/rebuild/{application}", Aliases: []string{"/system/index/rebuild/{application}/{collection}"},
 		Handle: rebuild, Allow: route.Superuser, Audit: "collection.reindex",
-		Doc: "Reindexes entities that were indexed under earlier settings, in the background.", Response: rebuildStatus,
+		Doc:      "Reindexes entities that were indexed under earlier settings, in the background.",
+		Response: rebuildResult{},
 	}, {
 		Pattern: "GET /system/index/rebuild/{job}", Handle: rebuildJob, Allow: route.Superuser, Audit: route.NotAudited,
-		Doc: "Returns the progress of an index rebuild.", Response: rebuildStatus,
+		Doc: "Returns the progress of an index rebuild.", Response: rebuildResult{},
 	}, {
 		Pattern: "DELETE /system/applications/{application}", Handle: clearApplication, Needs: route.AppData,
 		Allow: route.Superuser, Audit: "application.clear",
-		Doc:      "Deletes the entities of all collections of an application, in the background.",
-		Query:    []route.Parameter{{"confirmApplicationName", "shop", "name of the application, as confirmation"}},
-		Response: `{"data": {"jobId": ` + route.ExampleID + `, "status": "STARTED"}}`,
+		Doc:    "Deletes the entities of all collections of an application, in the background.",
+		Params: clearParams{}, Response: route.Result[jobProgress]{},
 	}, {
 		Pattern: "GET /system/applications/{application}/job/{job}", Handle: clearJob, Needs: route.AppData,
 		Allow: route.Superuser, Audit: route.NotAudited,
-		Doc:      "Returns the progress of deleting an application's entities.",
-		Response: `{"data": {"jobId": ` + route.ExampleID + `, "status": "COMPLETE"}}`,
+		Doc: "Returns the progress of deleting an application's entities.", Response: route.Result[jobProgress]{},
 	}, {
 		Pattern: "POST /system/connection/dedup/{application}", Handle: deduplicateConnections,
 		Allow: route.Superuser, Audit: route.NotAudited,
-		Doc: "Reports that there are no duplicate connections.",
+		Doc: "Reports that there are no duplicate connections.", Response: route.Result[jobProgress]{},
 	}}
 }
 
@@ -83,7 +85,7 @@ func migrations(*route.Call) (*wire.Response, error) {
 }
 
 func queueSize(*route.Call) (*wire.Response, error) {
-	return wire.Management("get queue depth").Field("data", map[string]int{"queueDepth": 0}), nil
+	return wire.Management("get queue depth").Field("data", queueDepth{QueueDepth: 0}), nil
 }
 
 // job is the client-visible status of a background job.
@@ -224,7 +226,7 @@ func clearApplication(c *route.Call) (*wire.Response, error) {
 			return nil, err
 		}
 	}
-	return wire.Management("clear application").Field("data", map[string]string{"jobId": id.String(), "status": jobStarted}), nil
+	return wire.Management("clear application").Field("data", jobProgress{JobID: id.String(), Status: jobStarted}), nil
 }
 
 // clearTaskID returns the ID of the task that clears a collection as part of a job.
@@ -262,8 +264,8 @@ func clearJob(c *route.Call) (*wire.Response, error) {
 	if j.status == jobDone {
 		j.count = entity.JobCount(id)
 	}
-	return wire.Management("clear application").Field("data", map[string]any{
-		"jobId": j.id, "status": j.status, "metadata": map[string]uint64{"count": j.count},
+	return wire.Management("clear application").Field("data", jobProgress{
+		JobID: j.id, Status: j.status, Metadata: map[string]uint64{"count": j.count},
 	}), err
 }
 
@@ -272,7 +274,7 @@ func deduplicateConnections(c *route.Call) (*wire.Response, error) {
 	if _, err := liveApplication(c, c.Segment("application")); err != nil {
 		return nil, err
 	}
-	return wire.Management("deduplicate connections").Field("data", map[string]any{
-		"jobId": entity.NewID().String(), "status": jobDone, "metadata": map[string]uint64{"count": 0},
+	return wire.Management("deduplicate connections").Field("data", jobProgress{
+		JobID: entity.NewID().String(), Status: jobDone, Metadata: map[string]uint64{"count": 0},
 	}), nil
 }

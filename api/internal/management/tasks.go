@@ -19,13 +19,13 @@ const maxTasks = 200
 type taskResponse struct {
 	UUID      string `json:"uuid"`
 	Kind      string `json:"kind"`
-	State     string `json:"state"`   // "ready", or "dead" if the task has failed permanently and needs an operator
-	Created   int64  `json:"created"` // milliseconds since the Unix epoch
-	NotBefore int64  `json:"notBefore"`
+	State     string `json:"state" enum:"ready,dead" doc:"ready, or dead if the task has failed permanently and needs an operator"`
+	Created   int64  `json:"created" doc:"milliseconds since the Unix epoch"`
+	NotBefore int64  `json:"notBefore" doc:"Unix milliseconds"`
 	Steps     uint64 `json:"steps"`
-	Attempts  uint32 `json:"attempts"` // number of failures since the last completed step
-	Done      uint64 `json:"done"`     // progress, in units that depend on the task kind
-	Total     uint64 `json:"total"`    // total units of work; 0 if unknown
+	Attempts  uint32 `json:"attempts" doc:"number of failures since the last completed step"`
+	Done      uint64 `json:"done" doc:"progress, in units that depend on the task kind"`
+	Total     uint64 `json:"total" doc:"total units of work; 0 if unknown"`
 	Subject   string `json:"subject,omitempty"`
 	LastError string `json:"lastError,omitempty"`
 	// Cancellable reports whether the task can be canceled with DELETE.

@@ -65,11 +65,12 @@ func newRoutes() []route.Route {
 	}
 	return []route.Route{{
 		Pattern: "GET /portal", Handle: serve, Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
-		Doc: "Serves the portal, a web console for managing applications and the cluster.", Content: "text/html",
+		Doc:      "Serves the portal, a web console for managing applications and the cluster.",
+		Response: route.Media("text/html"),
 	}, {
 		Pattern: "GET /portal/{file}", Aliases: []string{"/portal/lib/{file}"}, Handle: serve,
 		Allow: route.Unauthenticated, Audit: route.NotAudited, Flags: route.Cacheable,
-		Doc: "Serves the static files of the portal.", Content: "*/*",
+		Doc: "Serves the static files of the portal.", Response: route.Media("*/*"),
 	}}
 }
 

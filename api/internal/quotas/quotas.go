@@ -20,33 +20,34 @@ import (
 
 // Routes returns the routes for quotas and usage.
 func Routes() []route.Route {
-	const quota = `{"data": {"bytes": 1073741824, "userBytes": 10485760, "used": 52100, "usedByFiles": 40000, "counting": false}}`
 	return []route.Route{{
 		Pattern: "GET " + route.App + "/quota", Handle: showQuota, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc: "Returns the storage quotas and usage of an application, in bytes. " +
 			"A quota of 0 is unlimited. While `counting` is true, usage is incomplete and quotas are not enforced.",
-		Response: quota,
+		Response: route.Result[quotaResponse]{},
 	}, {
 		Pattern: "PUT " + route.App + "/quota", Handle: setQuota, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "quota.update",
 		Doc: "Updates the storage quotas of an application. Omitted quotas are unchanged, and 0 removes a quota. Only the superuser " +
 			"can set `bytes`.",
-		Example: `{"bytes": 1073741824, "userBytes": 10485760}`, BodyRequired: true, Response: quota,
+		Request: quotaRequest{}, Response: route.Result[quotaResponse]{},
+		Example: `{"bytes": 1073741824, "userBytes": 10485760}`,
 	}, {
 		Pattern: "GET " + route.App + "/quota/users/{who}", Handle: showUserUsage, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the number of bytes that count against the storage quota of one user.", Response: `{"data": {"used": 52100}}`,
+		Doc:      "Returns the number of bytes that count against the storage quota of one user.",
+		Response: route.Result[userUsage]{},
 	}}
 }
 
 // quotaResponse is the representation of an application's quotas and usage.
 type quotaResponse struct {
-	Bytes       int64 `json:"bytes"`
-	UserBytes   int64 `json:"userBytes"`
-	Used        int64 `json:"used"`
-	UsedByFiles int64 `json:"usedByFiles"`
-	Counting    bool  `json:"counting"`
+	Bytes       int64 `json:"bytes" doc:"quota of the application"`
+	UserBytes   int64 `json:"userBytes" doc:"quota of each user"`
+	Used        int64 `json:"used" doc:"bytes in use"`
+	UsedByFiles int64 `json:"usedByFiles" doc:"part of used that files occupy"`
+	Counting    bool  `json:"counting" doc:"whether the usage is still incomplete"`
 }
 
 func showQuota(c *route.Call) (*wire.Response, error) {
@@ -137,5 +138,5 @@ func showUserUsage(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("get user usage").Field("data", map[string]int64{"used": used}), nil
+	return wire.Management("get user usage").Field("data", userUsage{Used: used}), nil
 }

@@ -11,9 +11,9 @@ import (
 
 // Entry describes a request in the result of a search.
 type Entry struct {
-	At          int64   `json:"at"`   // start time, in Unix milliseconds
-	Took        float64 `json:"took"` // time until the response was ready, in milliseconds
-	Node        string  `json:"node"` // name of the node that handled the request
+	At          int64   `json:"at" doc:"start time, in Unix milliseconds"`
+	Took        float64 `json:"took" doc:"time until the response was ready, in milliseconds"`
+	Node        string  `json:"node" doc:"name of the node that handled the request"`
 	ID          string  `json:"id"`
 	Method      string  `json:"method"`
 	Path        string  `json:"path"`

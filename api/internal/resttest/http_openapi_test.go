@@ -1,6 +1,10 @@
 package resttest_test
 
 import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -30,7 +34,7 @@ func TestOpenAPIMatchesServer(t *testing.T) {
 		if first := strings.Split(route.Pattern, "/")[1]; first != "" && first[0] != '{' && !names.Reserved(first) {
 			t.Errorf("an organization can be called %s, and %s hides it: see api/internal/wire/reserved.go", first, route.Pattern)
 		}
-		item, _ := document.Doc["paths"].(map[string]any)[document.Pattern(route.Pattern)].(map[string]any)
+		item, _ := document.Doc["paths"].(map[string]any)[document.Pattern(route.Method, route.Pattern)].(map[string]any)
 		if item[strings.ToLower(route.Method)] == nil {
 			t.Errorf("%s %s has no description", route.Method, route.Pattern)
 		}
@@ -90,7 +94,8 @@ func TestOpenAPIMatchesServer(t *testing.T) {
 	}
 }
 
-// loadDescription fetches a description and validates it against the OpenAPI schema.
+// loadDescription fetches a description and validates it against the OpenAPI schema. It also
+// validates each example against the type of its request.
 func loadDescription(t *testing.T, r *apitest.Rest, path string) (d *apitest.Description, text string) {
 	t.Helper()
 	a, err := r.Do("GET", path, r.Token, "")
@@ -110,10 +115,16 @@ func loadDescription(t *testing.T, r *apitest.Rest, path string) (d *apitest.Des
 	}
 	for path, item := range d.Doc["paths"].(map[string]any) {
 		for method, op := range item.(map[string]any) {
-			if op, ok := op.(map[string]any); ok && op["requestBody"] != nil {
-				if _, err := d.Schema("paths", path, method, "requestBody", "content", "application/json", "schema"); err != nil {
-					t.Fatalf("%s %s: %v", method, path, err)
-				}
+			media := lookUp(op, "requestBody", "content", "application/json")
+			if media == nil {
+				continue
+			}
+			schema, err := d.Schema("paths", path, method, "requestBody", "content", "application/json", "schema")
+			if example := lookUp(media, "example"); err == nil && example != nil {
+				err = schema.Validate(example)
+			}
+			if err != nil {
+				t.Errorf("request body of %s %s: %v", method, path, err)
 			}
 		}
 	}
@@ -132,7 +143,7 @@ func accepts(t *testing.T, d *apitest.Description, r *apitest.Rest, method, path
 		return
 	}
 	path, _, _ = strings.Cut(path, "?")
-	schema, err := d.Schema("paths", d.Pattern(path), strings.ToLower(method), "requestBody", "content", "application/json", "schema")
+	schema, err := d.Schema("paths", d.Pattern(method, path), strings.ToLower(method), "requestBody", "content", "application/json", "schema")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,5 +153,96 @@ func accepts(t *testing.T, d *apitest.Description, r *apitest.Rest, method, path
 	}
 	if err != nil {
 		t.Errorf("%s %s %s does not match the OpenAPI description: %v", method, path, body, err)
+	}
+}
+
+// lookUp returns the value at a path in decoded JSON, or nil. In an array, a key selects the
+// element with that name.
+func lookUp(value any, path ...string) any {
+	for _, key := range path {
+		list, _ := value.([]any)
+		members, _ := value.(map[string]any)
+		value = members[key]
+		for _, element := range list {
+			if lookUp(element, "name") == key {
+				value = element
+			}
+		}
+	}
+	return value
+}
+
+func TestOpenAPIDeclaresTypes(t *testing.T) {
+	r := apitest.NewSharedRest(t)
+	resp, err := r.Do("GET", "/openapi.json", "", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const collection, item = "paths /{org}/{app}/{collection} ", "paths /{org}/{app}/{collection}/{entity} "
+	for path, want := range map[string]any{
+		item + "put operationId": "putEntity",
+		item + "put requestBody content application/json schema additionalProperties": true,
+		item + "put requestBody content application/octet-stream schema format":       "binary",
+		item + "put parameters If-Match in":                                           "header",
+		item + "put responses 412 $ref":                                               "#/components/responses/412",
+		item + "get responses 206 headers Content-Range schema type":                  "string",
+		collection + "get parameters limit schema type":                               "integer",
+		collection + "get parameters total schema type":                               "boolean",
+		"components schemas Entity properties created format":                         "int64",
+		"components schemas EntitiesFileForm properties file format":                  "binary",
+		"components schemas WebhookList properties data items $ref":                   "#/components/schemas/Webhook",
+		"components schemas Webhook additionalProperties":                             nil,
+	} {
+		if got := lookUp(resp.Fields, strings.Fields(path)...); got != want {
+			t.Errorf("%s is %v, want %v", path, got, want)
+		}
+	}
+
+	d, err := apitest.NewDescription([]byte(resp.Body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for data, valid := range map[string]bool{`{"used":1}`: true, `{"used":1,"free":1}`: false, `{"used":"1"}`: false, `{}`: false} {
+		a := apitest.NewResponse(200, resp.Header, []byte(`{"timestamp":1,"duration":1,"data":`+data+`}`))
+		if err := d.Check("GET", "/management/orgs/acme/apps/shop/quota/users/ann", a); (err == nil) != valid {
+			t.Errorf("data %s: got error %v, want valid = %t", data, err, valid)
+		}
+	}
+}
+
+// TestHandlersReadDeclaredParameters checks that every parameter that a feature reads by a literal
+// name has a field in that feature's package or in the shared types.
+func TestHandlersReadDeclaredParameters(t *testing.T) {
+	undeclared := []string{
+		"access_token", "client_id", "client_secret", // credentials, which every route accepts
+		"send_code", "add_passkey", "passkey_token", // fields of the hosted sign-in pages
+		"confirm_application_id", // Usergrid's other spelling
+	}
+	read := regexp.MustCompile(`(?:[rR]eq\.(?:Query|QueryAll|BoolQuery|Param|LookupParam|Millis)|\b(?:a|args)\.(?:Get|Exact))\("(\w+)"\)`)
+	files, err := filepath.Glob("../*/*.go")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("found %d source files: %v", len(files), err)
+	}
+	sources := map[string]string{}
+	for _, file := range files {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sources[filepath.Base(filepath.Dir(file))] += string(text)
+	}
+	// These packages embed or serve the types of another package.
+	related := map[string]string{"accounts": "entities", "management": "accounts", "notifications": "entities", "route": "management"}
+	for pkg, source := range sources {
+		types := source + sources["route"] + sources[related[pkg]]
+		for _, m := range read.FindAllStringSubmatch(source, -1) {
+			tag := `json:"` + m[1]
+			if !strings.Contains(types, tag+`"`) && !strings.Contains(types, tag+",") && !slices.Contains(undeclared, m[1]) {
+				t.Errorf("package %s reads the parameter %q; declare it in the route's Params or Request", pkg, m[1])
+			}
+		}
 	}
 }

@@ -182,7 +182,7 @@ func operations(t *testing.T, s *apitest.Server) (all []operation) {
 	found := map[apitest.Route][]string{}
 	for pattern, item := range d.Doc["paths"].(map[string]any) {
 		for method, described := range item.(map[string]any) {
-			for _, step := range []string{"requestBody", "content", "application/json", "schema", "properties"} {
+			for _, step := range []string{"requestBody", "content", "application/json", "example"} {
 				object, _ := described.(map[string]any)
 				described = object[step]
 			}

@@ -63,11 +63,10 @@ func (h *Handlers) Dictionary(c *entities.Call, v *storage.View, o *connections.
 func Routes(kinds []*entities.Kind) []route.Route {
 	all := []route.Route{{
 		Pattern: "GET " + route.InApp + "/rolenames",
-		Doc:     "Lists the names and titles of the roles.", Response: `{"data": {"guest": {"name": "guest", "title": "Guest"}}}`,
-		Entities: true,
+		Doc:     "Lists the names and titles of the roles.", Response: route.AppResult[map[string]roleInfo]{},
 	}, {
 		Pattern: "POST " + route.InApp + "/resetroles",
-		Doc:     "Restores any missing default roles.", Entities: true,
+		Doc:     "Restores any missing default roles.", Response: route.AppResult[map[string]string]{},
 	}}
 	for _, k := range kinds {
 		if !slices.ContainsFunc(k.Sets, func(s wire.Set) bool { return s.Segment == "permissions" }) {
@@ -75,12 +74,15 @@ func Routes(kinds []*entities.Kind) []route.Route {
 		}
 		path, owner := k.EntityPath()+"/permissions", inflect.Type(k.Collection)
 		all = append(all, route.Route{
-			Pattern: "GET,DELETE " + path, Doc: "Lists the permissions of a " + owner + ", or removes a permission.",
-			Query:    []route.Parameter{{"permission", "get,put:/items/*", "permission to remove"}},
-			Response: `{"data": ["get,put:/items/*"]}`, Entities: true,
+			Pattern: "GET " + path, Doc: "Lists the permissions of a " + owner + ".",
+			Response: route.AppResult[[]string]{},
+		}, route.Route{
+			Pattern: "DELETE " + path, Doc: "Removes permissions from a " + owner + ".",
+			Params: revokeParams{}, Response: route.AppResult[[]string]{},
 		}, route.Route{
 			Pattern: "POST " + path, Doc: "Adds a permission to a " + owner + ".",
-			Example: `{"permission": "get,put:/items/*"}`, BodyRequired: true, Entities: true,
+			Request: route.Form(permissionRequest{}), Response: route.AppResult[[]string]{},
+			Example: `{"permission": "get,put:/items/*"}`,
 		})
 	}
 	return route.DataOperations(all)

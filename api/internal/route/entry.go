@@ -1,7 +1,9 @@
 package route
 
 import (
+	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -42,6 +44,16 @@ func (e *Entry) problem() string {
 		return "Pattern must be GET, POST, PUT or DELETE, followed by a space and a path"
 	case e.Doc == "":
 		return "missing Doc"
+	case e.Response == nil:
+		return "missing Response"
+	case e.Example != "" && e.Request == nil:
+		return "a route with an Example must have a Request"
+	case e.Example != "" && ContentOf(e.Request)[JSON] != nil && !json.Valid([]byte(e.Example)):
+		return "Example must be one JSON value"
+	case e.Params != nil && reflect.TypeOf(e.Params).Kind() != reflect.Struct:
+		return "Params must be a struct"
+	case slices.ContainsFunc(e.Parameters(), func(p Parameter) bool { return p.Name == "" || p.Required && p.Example == "" }):
+		return "each field of Params must have a json tag, and either omitempty or an example tag"
 	case e.operation && (e.Handle != nil || e.Allow != 0 || e.Audit != ""):
 		return "an operation of the data route must not have its own Handle, Allow or Audit"
 	case e.operation:

@@ -34,7 +34,7 @@ const (
 // Handler serves an authorized request. It must not retain the call.
 type Handler func(*Call) (*wire.Response, error)
 
-// Route declares an endpoint. Pattern, Handle, Allow, Audit and Doc are required.
+// Route declares an endpoint. Pattern, Handle, Allow, Audit, Doc and Response are required.
 type Route struct {
 	// Pattern consists of comma-separated methods, a space and a path, as in "PUT,POST /a/{name}".
 	// GET also matches HEAD, and a placeholder matches one segment. Literal segments ignore case,
@@ -64,25 +64,21 @@ type Route struct {
 	// Placeholders describes the path's placeholders by name. It can omit the common ones; see
 	// [Route.Placeholder].
 	Placeholders map[string]string
-	Query        []Parameter
-	// Example is a valid JSON request body, from which the schema is inferred. If a property accepts
-	// several types, further examples can follow the first.
-	Example      string
-	BodyRequired bool
-	Response     string // example JSON response, without the standard envelope fields
-	Content      string // media type of a response that is not JSON
-	Entities     bool   // whether the response is the standard envelope with an "entities" list
-	Status       int    // status code on success; 0 means 200
+
+	// Params, Request and Response are values of the types from which the OpenAPI document is
+	// generated. A field of such a type is required unless its json tag has omitempty or omitzero.
+	// It can also have the tags doc:"description", enum:"a,b" and nullable:"true".
+	//
+	// Params is a struct with a field for each query parameter. A header has the tag in:"header",
+	// and a required parameter must have the tag example:"value".
+	Params   any
+	Request  any    // JSON request body or a [Content]; nil if there is none
+	Response any    // JSON body of a successful response, such as a [Result], or a [Content]
+	Status   int    // status code on success; 0 means 200
+	Example  string // valid request body
 
 	operation bool // see [DataOperations]
 }
-
-// Parameter documents a query parameter. Its elements are the name, an example value and a
-// description.
-type Parameter [3]string
-
-// ExampleID is a UUID for examples, as a JSON string.
-const ExampleID = `"01a2b3c4-5e11-41e7-8000-0242ac110002"`
 
 // LargeBody is the [Route.BodyBytes] of a route that accepts bodies up to the server's limit.
 const LargeBody = math.MaxInt

@@ -16,9 +16,9 @@ import (
 
 // Site is the JSON form of an application's site.
 type Site struct {
-	Active   uint64    `json:"active"`   // number of the active release; 0 if there is none
-	Releases []Release `json:"releases"` // newest first
-	Hosts    []string  `json:"hosts"`    // host names on which the site is served
+	Active   uint64    `json:"active" doc:"number of the active release; 0 if there is none"`
+	Releases []Release `json:"releases" doc:"newest first"`
+	Hosts    []string  `json:"hosts" doc:"host names on which the site is served"`
 	// BaseURL is the configured URL of the API, if any. The site has the same scheme and port.
 	BaseURL string `json:"baseUrl,omitempty"`
 }
@@ -26,7 +26,7 @@ type Site struct {
 // Release is the JSON form of a release.
 type Release struct {
 	Number   uint64 `json:"number"`
-	Deployed int64  `json:"deployed"`
+	Deployed int64  `json:"deployed" doc:"Unix milliseconds"`
 	Files    uint64 `json:"files"`
 	Size     uint64 `json:"size"`
 }

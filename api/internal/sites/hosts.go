@@ -172,10 +172,10 @@ func (t *hostTable) approved(matches func(app entity.ID) bool) []string {
 // HostInfo is the JSON form of an approved or revoked host name.
 type HostInfo struct {
 	Host          string `json:"host"`
-	Application   string `json:"application,omitempty"` // "org/app"; empty if the application is deleted
+	Application   string `json:"application,omitempty" doc:"org/app; empty if the application is deleted"`
 	ApplicationID string `json:"applicationId"`
 	Revoked       bool   `json:"revoked"`
-	Modified      int64  `json:"modified"`
+	Modified      int64  `json:"modified" doc:"Unix milliseconds"`
 }
 
 // listHosts returns all approved and revoked host names, in sorted order.

@@ -12,42 +12,40 @@ import (
 
 // Routes returns the routes that deploy sites and approve their host names.
 func (s *Service) Routes() []route.Route {
-	const release, host = `{"data": {"active": 2}}`, `{"data": {"host": "app.example.org"}}`
 	placeholders := map[string]string{"host": "host name of a site"}
 	return []route.Route{{
 		Pattern: "GET " + route.App + "/site", Handle: s.showSite, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc: "Returns the releases and host names of an application's static site. `active` is 0 if there are no releases. " +
 			"`baseUrl` is the configured URL of the API, if any, whose scheme and port the site shares.",
-		Response: `{"data": {"active": 2, "hosts": ["app.example.org"], "baseUrl": "https://api.example.org", "releases": [{"number": 2, "deployed": 1797634290000, "files": 12, "size": 52100}]}}`,
+		Response: route.Result[Site]{},
 	}, {
 		Pattern: "PUT " + route.App + "/site", Handle: s.deploySite, Needs: route.AppData, BodyBytes: route.LargeBody,
 		Allow: route.Members | route.APIKeys, Audit: "site.deploy", Flags: route.Upload,
-		Doc:      "Deploys a static site, and atomically activates the new release. The body is a tar archive, optionally compressed with gzip.",
-		Response: release,
+		Doc:     "Deploys a static site, and atomically activates the new release. The body is a tar archive, optionally compressed with gzip.",
+		Request: route.Media("application/x-tar", "application/gzip"), Response: route.Result[activeRelease]{},
 	}, {
 		Pattern: "DELETE " + route.App + "/site", Handle: removeSite, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "site.undeploy", Flags: route.OpaqueBody,
-		Doc: "Deletes all releases of a site. Its host names remain approved.", Response: `{"data": {"active": 0}}`,
+		Doc: "Deletes all releases of a site. Its host names remain approved.", Response: route.Result[activeRelease]{},
 	}, {
 		Pattern: "POST " + route.App + "/site/rollback", Handle: rollBackSite, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "site.rollback", Flags: route.OpaqueBody,
-		Doc:      "Activates a stored release of a site.",
-		Query:    []route.Parameter{{"release", "2", "number of the release; by default, the release that the active one replaced"}},
-		Response: release,
+		Doc:    "Activates a stored release of a site.",
+		Params: rollbackParams{}, Response: route.Result[activeRelease]{},
 	}, {
 		Pattern: "GET /system/hosts", Handle: s.listHosts, Allow: route.Superuser, Audit: route.NotAudited,
-		Doc:      "Lists the approved and revoked host names of all sites.",
-		Response: `{"data": [{"host": "app.example.org", "application": "acme/shop", "applicationId": ` + route.ExampleID + `, "revoked": false, "modified": 1797634290000}]}`,
+		Doc: "Lists the approved and revoked host names of all sites.", Response: route.List[HostInfo]{},
 	}, {
 		Pattern: "PUT /system/hosts/{host}", Handle: s.approveHost, Allow: route.Superuser, Audit: "host.approve",
 		Doc:          "Approves a host name for the site of an application. The name then no longer serves the API or the portal.",
-		Placeholders: placeholders, Example: `{"application": "acme/shop"}`, BodyRequired: true, Response: host,
+		Placeholders: placeholders,
+		Request:      route.Form(hostRequest{}), Response: route.Result[hostReference]{},
+		Example: `{"application": "acme/shop"}`,
 	}, {
 		Pattern: "DELETE /system/hosts/{host}", Handle: s.revokeHost, Allow: route.Superuser, Audit: "host.revoke",
 		Doc: "Revokes the host name of a site. The name then serves nothing.", Placeholders: placeholders,
-		Query:    []route.Parameter{{"forget", "true", "also release the name, so that it serves the API or can be approved for another application"}},
-		Response: host,
+		Params: revokeParams{}, Response: route.Result[hostReference]{},
 	}}
 }
 
@@ -77,12 +75,12 @@ func releaseResponse(c *route.Call, action string, active int, err error) (*wire
 	if active != 0 {
 		c.Req.Audit.Detail = fmt.Sprintf("release %d", active)
 	}
-	return wire.Management(action).Field("data", map[string]int{"active": active}), nil
+	return wire.Management(action).Field("data", activeRelease{Active: active}), nil
 }
 
 func hostResponse(action, host string, err error) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management(action).Field("data", map[string]string{"host": host}), nil
+	return wire.Management(action).Field("data", hostReference{Host: host}), nil
 }

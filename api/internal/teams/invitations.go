@@ -24,16 +24,10 @@ import (
 
 // appendInvitation adds an invitation to a list. It never includes the token.
 func appendInvitation(out listWriter, i *entity.Invitation, teamName string) error {
-	text, err := json.Marshal(struct {
-		UUID     string `json:"uuid"`
-		Type     string `json:"type"`
-		Team     string `json:"team"`
-		TeamName string `json:"teamName,omitempty"`
-		Email    string `json:"email"`
-		Role     string `json:"role"`
-		Created  int64  `json:"created"`
-		Expires  int64  `json:"expires"`
-	}{i.ID.String(), "invitation", i.Team.String(), teamName, i.Email, i.Role, i.Created, i.Expires()})
+	text, err := json.Marshal(invitation{
+		UUID: i.ID.String(), Type: "invitation", Team: i.Team.String(), TeamName: teamName,
+		Email: i.Email, Role: i.Role, Created: i.Created, Expires: i.Expires(),
+	})
 	if err == nil {
 		out.addJSON(text)
 	}
@@ -71,10 +65,7 @@ func invitationLink(page string, id entity.ID, token, team, inviter string) stri
 }
 
 func (c *call) invite() (*wire.Response, error) {
-	var body struct {
-		Email string `json:"email"`
-		Role  string `json:"role"`
-	}
+	var body inviteRequest
 	if err := c.decodeBody(&body); err != nil {
 		return nil, err
 	}
@@ -207,9 +198,7 @@ func (c *call) listReceived() (*wire.Response, error) {
 
 // redeem accepts an invitation on POST and declines it on DELETE.
 func (c *call) redeem() (*wire.Response, error) {
-	var body struct {
-		Token string `json:"token"`
-	}
+	var body redeemRequest
 	op := command.RedeemTeamInvitation{Accept: c.Req.Method() == "POST"}
 	err := c.decodeBody(&body)
 	if err == nil {

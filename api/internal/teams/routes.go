@@ -50,54 +50,63 @@ func (h *Handlers) Routes() []route.Route {
 	}
 	routes := []route.Route{{
 		Pattern: "GET " + teamsPath, Handle: h.handle((*call).listTeams), Allow: users, Audit: route.NotAudited,
-		Doc: "Lists the caller's teams, each with `metadata.role`. Administrators get all teams.",
+		Doc:    "Lists the caller's teams, each with `metadata.role`. Administrators get all teams.",
+		Params: route.PageParams{}, Response: route.Entities{},
 	}, {
 		Pattern: "POST " + teamsPath, Handle: h.handle((*call).createTeam), Allow: users, Audit: route.NotAudited,
-		Doc: "Creates a team with the caller as its admin.", Example: `{"name": "Acme"}`, BodyRequired: true,
+		Doc: "Creates a team with the caller as its admin.", Request: teamRequest{}, Response: route.Entities{},
+		Example: `{"name": "Acme"}`,
 	}, {
 		Pattern: "GET " + teamPath, Handle: h.handle((*call).getTeam), Allow: users, Audit: route.NotAudited,
-		Doc: "Returns a team to one of its members.",
+		Doc: "Returns a team to one of its members.", Response: route.Entities{},
 	}, {
 		Pattern: "PUT " + teamPath, Handle: h.handle((*call).updateTeam), Allow: users, Audit: route.NotAudited,
 		Doc:     "Merges the body into a team. Requires the team role admin.",
-		Example: `{"name": "Acme Inc."}`, BodyRequired: true,
+		Request: teamRequest{}, Response: route.Entities{}, Example: `{"name": "Acme Inc."}`,
 	}, {
 		Pattern: "DELETE " + teamPath, Handle: h.handle((*call).deleteTeam), Allow: users, Audit: "team.delete",
-		Doc: "Deletes a team with its invitations. Requires the team role admin.",
+		Doc: "Deletes a team with its invitations. Requires the team role admin.", Response: route.Entities{},
 	}, {
 		Pattern: "GET " + teamPath + "/members", Handle: h.handle((*call).listMembers), Allow: users, Audit: route.NotAudited,
-		Doc: "Lists the profiles of a team's members, each with `metadata.role`.",
+		Doc:    "Lists the profiles of a team's members, each with `metadata.role`.",
+		Params: route.PageParams{}, Response: route.Entities{},
 	}, {
 		Pattern: "PUT " + teamPath + "/members/{member}", Handle: h.handle((*call).setRole), Allow: users, Audit: "team.members",
-		Doc: "Changes the role of a member. Requires the team role admin. Administrators can also add a member.", Example: `{"role": "admin"}`, BodyRequired: true,
+		Doc:     "Changes the role of a member. Requires the team role admin. Administrators can also add a member.",
+		Request: roleRequest{}, Response: route.Entities{}, Example: `{"role": "admin"}`,
 	}, {
 		Pattern: "DELETE " + teamPath + "/members/{member}", Handle: h.handle((*call).removeMember),
 		Allow: users, Audit: "team.members",
-		Doc: "Removes a member. Requires the team role admin, unless the member is `me`.",
+		Doc: "Removes a member. Requires the team role admin, unless the member is `me`.", Response: route.Entities{},
 	}, {
 		Pattern: "GET " + teamPath + "/invitations", Handle: h.handle((*call).listSent), Allow: users, Audit: route.NotAudited,
-		Doc: "Lists a team's open invitations. Requires the team role admin.",
+		Doc:    "Lists a team's open invitations. Requires the team role admin.",
+		Params: route.PageParams{}, Response: invitationsResponse{},
 	}, {
 		Pattern: "POST " + teamPath + "/invitations", Handle: h.handle((*call).invite), Allow: users, Audit: "team.invitations",
 		Doc:     "Invites an email address to a team. Requires the team role admin.",
-		Example: `{"email": "bo@example.org", "role": "member"}`, BodyRequired: true,
+		Request: inviteRequest{}, Response: invitationsResponse{},
+		Example: `{"email": "bo@example.org", "role": "member"}`,
 	}, {
 		Pattern: "DELETE " + teamPath + "/invitations/{invitation}", Handle: h.handle((*call).revoke),
 		Allow: users, Audit: "team.invitations",
-		Doc: "Revokes an invitation. Requires the team role admin.",
+		Doc: "Revokes an invitation. Requires the team role admin.", Response: route.Entities{},
 	}, {
 		Pattern: "GET " + invitationsPath, Handle: h.handle((*call).listReceived), Allow: users, Audit: route.NotAudited,
-		Doc: "Lists the invitations to the caller's email address, which must be proven. A confirmation without the password is not sufficient.",
+		Doc:    "Lists the invitations to the caller's email address, which must be proven. A confirmation without the password is not sufficient.",
+		Params: route.PageParams{}, Response: invitationsResponse{},
 	}, {
 		Pattern: "POST " + invitationsPath + "/{invitation}", Handle: h.handle((*call).redeem), Allow: users, Audit: "team.members",
-		Doc: "Accepts an invitation. The token is optional if the caller has proven the invited address.", Example: `{"token": "q5Xb0…"}`,
+		Doc:     "Accepts an invitation. The token is optional if the caller has proven the invited address.",
+		Request: redeemRequest{}, Response: route.Entities{}, Example: `{"token": "q5Xb0…"}`,
 	}, {
 		Pattern: "DELETE " + invitationsPath + "/{invitation}", Handle: h.handle((*call).redeem),
 		Allow: users, Audit: route.NotAudited,
-		Doc: "Declines an invitation. The token is optional if the caller has proven the invited address.",
+		Doc:     "Declines an invitation. The token is optional if the caller has proven the invited address.",
+		Request: redeemRequest{}, Response: route.Entities{},
 	}}
 	for i := range routes {
-		routes[i].Flags, routes[i].Placeholders, routes[i].Entities = route.AppTraffic, placeholders, true
+		routes[i].Flags, routes[i].Placeholders = route.AppTraffic, placeholders
 	}
 	return routes
 }

@@ -247,9 +247,7 @@ func (c *reader) writeMembers(v *storage.View, out listWriter, t *team) error {
 }
 
 func (c *call) setRole() (*wire.Response, error) {
-	var body struct {
-		Role string `json:"role"`
-	}
+	var body roleRequest
 	if err := c.decodeBody(&body); err != nil {
 		return nil, err
 	}

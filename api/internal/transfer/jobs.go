@@ -31,14 +31,14 @@ type App struct {
 // JobStatus is the API representation of an import or export job.
 type JobStatus struct {
 	UUID       string `json:"uuid"`
-	Type       string `json:"type"` // "import" or "export"
+	Type       string `json:"type" enum:"import,export"`
 	State      string `json:"state"`
-	Created    int64  `json:"created"`
-	Modified   int64  `json:"modified"`
-	Target     string `json:"target"` // bucket and key prefix, or the name of the file stored in the cluster
+	Created    int64  `json:"created" doc:"Unix milliseconds"`
+	Modified   int64  `json:"modified" doc:"Unix milliseconds"`
+	Target     string `json:"target" doc:"bucket and key prefix, or the name of the file stored in the cluster"`
 	Collection string `json:"collection,omitempty"`
 	Query      string `json:"ql,omitempty"`
-	Files      uint32 `json:"files"` // number of files found so far; for an export, the number of applications
+	Files      uint32 `json:"files" doc:"number of files found so far; for an export, the number of applications"`
 	Message    string `json:"errorMessage,omitempty"`
 	*Progress
 }
@@ -49,10 +49,10 @@ type Progress struct {
 	// in entities for an export.
 	Done   uint64 `json:"done,omitempty"`
 	Total  uint64 `json:"total,omitempty"`
-	Stored uint64 `json:"storedBytes"` // number of bytes of the job's file stored so far
+	Stored uint64 `json:"storedBytes" doc:"number of bytes of the job's file stored so far"`
 	// Expires is the time at which the file will be deleted, in Unix milliseconds. It is zero if
 	// the file has already been deleted.
-	Expires int64      `json:"expires,omitempty"`
+	Expires int64      `json:"expires,omitempty" doc:"Unix milliseconds"`
 	File    FileStatus `json:"file"`
 }
 
@@ -64,7 +64,7 @@ type FileStatus struct {
 	State    string `json:"state"`
 	Name     string `json:"fileName"`
 	Size     uint64 `json:"size"`
-	Position uint64 `json:"position"` // number of bytes read or written so far
+	Position uint64 `json:"position" doc:"number of bytes read or written so far"`
 	Lines    uint64 `json:"lines"`
 	Imported uint64 `json:"importedEntityCount"`
 	Existing uint64 `json:"existingEntityCount"`

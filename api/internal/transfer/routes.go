@@ -13,106 +13,94 @@ import (
 
 // Routes returns the routes for exports and imports.
 func (h *Handlers) Routes() []route.Route {
-	const anImport = `{"uuid": ` + route.ExampleID + `, "type": "import", "state": "STARTED", "created": 1797634290000, "files": 2}`
-	const anExport = `{"uuid": ` + route.ExampleID + `, "type": "export", "state": "STARTED", "created": 1797634290000, "target": "items.csv", "done": 4000, "total": 9000}`
-	const aFile = `{"fileName": "items.ndjson", "state": "FINISHED", "size": 52100, "lines": 300, "importedEntityCount": 300, "failedLineCount": 0, "warnings": ["…"]}`
 	const storeBody = `{"properties": {"storage_provider": "s3", "storage_info": {"bucket_location": "backups", "s3_access_id": "…", "s3_key": "…"}}}`
 	return []route.Route{{
 		Pattern: "POST " + route.Org + "/export", Handle: h.exportOrganization,
 		Allow: route.Members | route.APIKeys, Audit: "export.create",
-		Doc:     "Exports all applications of an organization to an object store, in the background.",
-		Example: storeBody, BodyRequired: true, Response: `{"Export Entity": ` + route.ExampleID + `}`, Status: 202,
+		Doc:    "Exports all applications of an organization to an object store, in the background.",
+		Params: exportParams{}, Request: storeRequest{}, Response: startedExport{}, Status: 202, Example: storeBody,
 	}, {
 		Pattern: "GET " + route.Org + "/export/{job}", Handle: h.showExport,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the progress of an export.", Response: `{"uuid": ` + route.ExampleID + `, "state": "FINISHED"}`,
+		Doc: "Returns the progress of an export.", Response: exportResult{},
 	}, {
 		Pattern: "GET " + route.Org + "/export/{job}/files", Handle: h.exportFiles,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Lists the files of an export.", Response: `{"entities": [` + aFile + `], "count": 1}`,
+		Doc: "Lists the files of an export.", Params: filesParams{}, Response: entityList[FileStatus]{},
 	}, {
 		Pattern: "POST " + route.App + "/import", Handle: h.Import, Needs: route.AppData, BodyBytes: route.LargeBody,
 		Allow: route.Members | route.APIKeys, Audit: "import.create",
-		Doc: "Imports up to 10000 lines of newline-delimited JSON. Use `trellis import` for files of any length.",
-		Query: []route.Parameter{
-			{"part", "entities", "`entities` or `edges`; lines of other kinds are skipped"},
-			{"replace", "true", "replace existing entities"},
-		},
-		Example:  `{"uuid": ` + route.ExampleID + `, "type": "item", "name": "milk"}`,
-		Response: `{"status": "ok", "data": {"imported": 300, "existing": 0, "linked": 0, "failed": 1, "errors": [{"line": 17, "error": "json_parse", "error_description": "…"}]}}`,
+		Doc:    "Imports up to 10000 lines of newline-delimited JSON. Use `trellis import` for files of any length.",
+		Params: importParams{}, Request: route.Media("application/x-ndjson"), Response: importResult{},
+		Example: `{"kind": "entity", "collection": "items", "uuid": "01a2b3c4-5e11-41e7-8000-0242ac110002", "created": 1797634290000, "data": {"name": "milk"}}`,
 	}, {
 		Pattern: "POST " + route.App + "/export", Aliases: []string{route.App + "/collection/{collection}/export"},
 		Handle: h.exportToStore, Needs: route.Registry, Allow: route.Members | route.APIKeys, Audit: "export.create",
-		Doc:     "Exports an application, or one collection, to an object store, in the background.",
-		Example: storeBody, BodyRequired: true, Response: `{"Export Entity": ` + route.ExampleID + `}`, Status: 202,
+		Doc:    "Exports an application, or one collection, to an object store, in the background.",
+		Params: exportParams{}, Request: storeRequest{}, Response: startedExport{}, Status: 202, Example: storeBody,
 	}, {
 		Pattern: "GET " + route.App + "/imports", Handle: h.listImports, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Lists the imports of an application.", Response: `{"entities": [` + anImport + `], "count": 1}`,
+		Doc: "Lists the imports of an application.", Response: entityList[JobStatus]{},
 	}, {
 		Pattern: "POST " + route.App + "/imports", Handle: h.startImport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "import.create",
 		Doc: "Imports files from an object store, in the background. If the body has `collection`, `format` (csv or json) and `size` " +
 			"instead of `properties`, the import waits for a file upload. For CSV, `encoding`, `separator` and `decimal` override the " +
 			"detected format, and `\"typed\": false` disables type inference.",
-		Example: storeBody, BodyRequired: true, Response: `{"entities": [` + anImport + `]}`,
+		Params: credentialsParams{}, Request: importRequest{}, Response: entityList[JobStatus]{}, Example: storeBody,
 	}, {
 		Pattern: "GET " + route.App + "/imports/{job}", Handle: h.showImport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the progress of an import.", Response: `{"entities": [` + anImport + `]}`,
+		Doc: "Returns the progress of an import.", Response: entityList[JobStatus]{},
 	}, {
 		Pattern: "GET " + route.App + "/imports/{job}/files", Handle: h.importFiles, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the files of an import and their results.", Response: `{"entities": [` + aFile + `], "count": 1}`,
+		Doc:    "Returns the files of an import and their results.",
+		Params: filesParams{}, Response: entityList[FileStatus]{},
 	}, {
 		Pattern: "GET " + route.App + "/imports/{job}/files/{file}", Handle: h.showImportFile, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the files of an import and their results.", Response: `{"entities": [` + aFile + `], "count": 1}`,
+		Doc: "Returns the files of an import and their results.", Response: entityList[FileStatus]{},
 	}, {
 		Pattern: "GET " + route.App + "/imports/{job}/files/{file}/errors", Handle: h.importErrors, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Lists the lines of a file that were not imported.", Response: `{"count": 1}`,
+		Doc: "Lists the lines of a file that were not imported.", Response: lineErrorList{},
 	}, {
 		Pattern: "PUT " + route.App + "/imports/{job}/data", Handle: h.uploadImport, Needs: route.AppData,
 		BodyBytes: route.LargeBody, Allow: route.Members | route.APIKeys, Audit: route.NotAudited, Flags: route.OpaqueBody,
-		Doc:   "Uploads the file of an import, or a chunk of that file. The import starts when the last byte is received.",
-		Query: []route.Parameter{{"offset", "0", "byte offset of the chunk within the file"}}, Example: `{"name": "milk"}`,
-		Response: `{"entities": [` + anImport + `]}`,
+		Doc:    "Uploads the file of an import, or a chunk of that file. The import starts when the last byte is received.",
+		Params: uploadParams{}, Request: route.Media("application/octet-stream"), Response: entityList[JobStatus]{},
+		Example: `{"name": "milk"}`,
 	}, {
 		Pattern: "GET " + route.App + "/exports", Handle: h.listFileExports, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the progress of collection exports.", Response: `{"entities": [` + anExport + `], "count": 1}`,
+		Doc: "Returns the progress of collection exports.", Response: entityList[JobStatus]{},
 	}, {
 		Pattern: "POST " + route.App + "/exports", Handle: h.startFileExport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "export.create",
 		Doc: "Exports the results of a query to a CSV or JSON Lines file, in the background. If `decimal` is a comma, a CSV file has " +
 			"semicolons and decimal commas.",
-		Example: `{"collection": "items", "format": "csv", "ql": "price < 4"}`, BodyRequired: true,
-		Response: `{"entities": [` + anExport + `]}`,
+		Request: exportRequest{}, Response: entityList[JobStatus]{},
+		Example: `{"collection": "items", "format": "csv", "ql": "price < 4"}`,
 	}, {
 		Pattern: "GET " + route.App + "/exports/{job}", Handle: h.showFileExport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the progress of collection exports.", Response: `{"entities": [` + anExport + `], "count": 1}`,
+		Doc: "Returns the progress of collection exports.", Response: entityList[JobStatus]{},
 	}, {
 		Pattern: "DELETE " + route.App + "/exports/{job}", Handle: h.deleteExport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "export.delete",
-		Doc: "Deletes an export and its file.", Response: `{"status": "ok"}`,
+		Doc: "Deletes an export and its file.", Response: route.Envelope{},
 	}, {
 		Pattern: "GET " + route.App + "/exports/{job}/data", Handle: h.downloadExport, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "export.download", Flags: route.Download,
-		Doc: "Downloads the file of an export. The file is available for one day after the export finishes.", Content: "text/csv",
+		Doc:    "Downloads the file of an export. The file is available for one day after the export finishes.",
+		Params: route.DownloadParams{}, Response: route.Media("text/csv", "application/x-ndjson"),
 	}, {
 		Pattern: "GET " + route.InApp + "/export", Handle: h.exportApplication,
 		Allow: route.FullAccess | route.APIKeys, Audit: "export.create", Flags: route.Download,
-		Doc: "Downloads all data of the application as newline-delimited JSON, or only the entities of one collection.",
-		Query: []route.Parameter{
-			{"collection", "items", "export only this collection"},
-			{"format", "csv", "ndjson for an export that can be imported; json or csv for only the entities of the collection"},
-			{"connections", "true", "with collection and the format ndjson or zip, also export the connections and memberships from and to the collection"},
-			{"ql", "price < 4", "query that selects the entities to export"},
-			{"decimal", ".", "decimal mark of a CSV file; a comma also selects semicolons as separators"},
-		},
-		Content: "application/x-ndjson",
+		Doc:    "Downloads all data of the application as newline-delimited JSON, or only the entities of one collection.",
+		Params: downloadParams{}, Response: route.Media("application/zip", "application/x-ndjson", "text/csv"),
 	}}
 }
 

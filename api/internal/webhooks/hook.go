@@ -77,22 +77,22 @@ const (
 // Webhook is the API representation of a webhook. Times are in milliseconds since the Unix epoch.
 type Webhook struct {
 	UUID         string   `json:"uuid"`
-	Name         string   `json:"name,omitempty"` // identifies the webhook in a configuration; if empty, the UUID does
+	Name         string   `json:"name,omitempty" doc:"identifies the webhook in a configuration; if empty, the UUID does"`
 	URL          string   `json:"url"`
 	Collection   string   `json:"collection"`
 	Condition    string   `json:"ql"`
-	MaxChanges   int      `json:"maxChanges,omitempty"`  // zero for the default
-	HeaderNames  []string `json:"headerNames,omitempty"` // names of the custom headers; their values are never returned
-	SizeLimit    int      `json:"sizeLimit,omitempty"`   // approximate size of a message in bytes, while it is reduced
+	MaxChanges   int      `json:"maxChanges,omitempty" doc:"zero for the default"`
+	HeaderNames  []string `json:"headerNames,omitempty" doc:"names of the custom headers; their values are never returned"`
+	SizeLimit    int      `json:"sizeLimit,omitempty" doc:"approximate size of a message in bytes, while it is reduced"`
 	State        string   `json:"state"`
-	Created      int64    `json:"created"`
+	Created      int64    `json:"created" doc:"Unix milliseconds"`
 	Position     string   `json:"position"`
 	Deliveries   uint64   `json:"deliveries"`
-	LastDelivery int64    `json:"lastDelivery,omitempty"`
-	Failures     int      `json:"failures"` // number of failures since the last successful delivery
+	LastDelivery int64    `json:"lastDelivery,omitempty" doc:"Unix milliseconds"`
+	Failures     int      `json:"failures" doc:"number of failures since the last successful delivery"`
 	LastError    string   `json:"lastError,omitempty"`
-	NextAttempt  int64    `json:"nextAttempt,omitempty"`
-	Secret       string   `json:"secret,omitempty"` // signing secret; set only when it has just been generated
+	NextAttempt  int64    `json:"nextAttempt,omitempty" doc:"Unix milliseconds"`
+	Secret       string   `json:"secret,omitempty" doc:"signing secret; set only when it has just been generated"`
 }
 
 func newWebhook(t *entity.Task, h *hook) *Webhook {

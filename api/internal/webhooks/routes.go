@@ -13,40 +13,37 @@ import (
 // Routes returns the routes that manage webhooks.
 func (s *Service) Routes() []route.Route {
 	const newWebhook = `{"url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "maxChanges": 100, "headers": {"Authorization": "Bearer 9f3c"}}`
-	const aWebhook = `{"uuid": ` + route.ExampleID + `, "url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "maxChanges": 100, "headerNames": ["Authorization"], "sizeLimit": 65536, ` +
-		`"state": "active", "position": "AwEy…", "deliveries": 12, "failures": 0}`
 	return []route.Route{{
 		Pattern: "GET " + route.App + "/webhooks", Handle: s.listWebhooks, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
 		Doc:      "Lists the webhooks of an application. A webhook posts the changes in a collection to a URL.",
-		Response: `{"data": [` + aWebhook + `], "count": 1}`,
+		Response: route.List[Webhook]{},
 	}, {
 		Pattern: "POST " + route.App + "/webhooks", Handle: s.createWebhook, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "webhook.create", Flags: route.OpaqueBody,
 		Doc: "Creates a webhook. The response contains the signing secret, which cannot be retrieved later. The values of `headers` " +
 			"are never returned.",
-		Example: newWebhook, BodyRequired: true,
-		Response: `{"data": {"uuid": ` + route.ExampleID + `, "url": "https://example.com/hook", "collection": "todos", "ql": "done = false", "state": "active", "secret": "whsec_…"}}`,
+		Request: webhookRequest{}, Response: route.Result[Webhook]{}, Example: newWebhook,
 	}, {
 		Pattern: "GET " + route.App + "/webhooks/{webhook}", Handle: s.showWebhook, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: route.NotAudited,
-		Doc: "Returns the settings and delivery status of a webhook.", Response: `{"data": ` + aWebhook + `}`,
+		Doc: "Returns the settings and delivery status of a webhook.", Response: route.Result[Webhook]{},
 	}, {
 		Pattern: "PUT " + route.App + "/webhooks/{webhook}", Handle: s.changeWebhook, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "webhook.update", Flags: route.OpaqueBody,
 		Doc: "Updates, pauses or resumes a webhook, or sets the position after which delivery continues. A failed webhook is retried. " +
 			"If the webhook has custom headers, a request that changes `url` must also set `headers`.",
-		Example: `{"paused": false, "since": "AwEy…", "url": "https://example.com/hook", "maxChanges": 100, "headers": {"Authorization": "Bearer 9f3c"}} {"headers": null}`, BodyRequired: true,
-		Response: `{"data": ` + aWebhook + `}`,
+		Request: webhookUpdate{}, Response: route.Result[Webhook]{},
+		Example: `{"paused": false, "since": "AwEy…", "url": "https://example.com/hook", "maxChanges": 100, "headers": {"Authorization": "Bearer 9f3c"}}`,
 	}, {
 		Pattern: "DELETE " + route.App + "/webhooks/{webhook}", Handle: s.removeWebhook, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "webhook.delete", Flags: route.OpaqueBody,
-		Doc: "Deletes a webhook.", Response: `{"data": ` + aWebhook + `}`,
+		Doc: "Deletes a webhook.", Response: route.Result[Webhook]{},
 	}, {
 		Pattern: "POST " + route.App + "/webhooks/{webhook}/secret", Handle: s.rotateWebhook, Needs: route.AppData,
 		Allow: route.Members | route.APIKeys, Audit: "webhook.rotate", Flags: route.OpaqueBody,
 		Doc:      "Generates a new signing secret for a webhook. For one day, messages are also signed with the previous secret.",
-		Response: `{"data": {"uuid": ` + route.ExampleID + `, "secret": "whsec_…"}}`,
+		Response: route.Result[Webhook]{},
 	}}
 }
 

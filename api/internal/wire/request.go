@@ -50,9 +50,9 @@ const MaxRate = fairshare.MaxLimit
 
 // Rates holds rate limits in requests per second. Zero means unlimited.
 type Rates struct {
-	Address int `json:"address"` // limit per IP address
-	User    int `json:"user"`    // limit per authenticated caller
-	All     int `json:"all"`     // limit for all callers combined
+	Address int `json:"address" doc:"limit per IP address"`
+	User    int `json:"user" doc:"limit per authenticated caller"`
+	All     int `json:"all" doc:"limit for all callers combined"`
 }
 
 // Limits holds the limits, settings and shared resource pools that apply to requests.

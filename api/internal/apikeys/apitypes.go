@@ -1,0 +1,11 @@
+package apikeys
+
+// This file declares the parameters, requests and responses of the package's routes.
+
+type keyRequest struct {
+	Name        string   `json:"name" doc:"label of the key"`
+	FullAccess  bool     `json:"fullAccess,omitempty" doc:"grant unrestricted access"`
+	Roles       []string `json:"roles,omitempty" doc:"roles of the application"`
+	Permissions []string `json:"permissions,omitempty" doc:"permissions such as get:/orders/**"`
+	Expires     *int64   `json:"expires,omitempty" doc:"expiry time, in Unix milliseconds"`
+}

@@ -1,0 +1,23 @@
+package sites
+
+// This file declares the parameters, requests and responses of the package's routes.
+
+type activeRelease struct {
+	Active int `json:"active" doc:"number of the active release; 0 if there is none"`
+}
+
+type rollbackParams struct {
+	Release int64 `json:"release,omitempty" doc:"number of the release; by default, the release that the active one replaced"`
+}
+
+type hostRequest struct {
+	Application string `json:"application" doc:"name of the application, as ORG/APP"`
+}
+
+type hostReference struct {
+	Host string `json:"host"`
+}
+
+type revokeParams struct {
+	Forget bool `json:"forget,omitempty" doc:"also release the name, so that it can serve the API or another application"`
+}

@@ -1,0 +1,192 @@
+package openapi
+
+import (
+	"encoding/json"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/google/jsonschema-go/jsonschema"
+
+	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/wire"
+)
+
+// operation returns the OpenAPI operation of a route, without its ID.
+func (r *reflector) operation(e *route.Entry) object {
+	summary, rest, more := strings.Cut(e.Doc, ". ")
+	op := object{"summary": strings.TrimSuffix(summary, "."), "tags": []string{tagOf(e.Path)}, "responses": r.responses(e)}
+	if more {
+		op["description"] = rest
+	}
+	if parameters := r.parameters(e); parameters != nil {
+		op["parameters"] = parameters
+	}
+	if e.Request != nil && e.Method != http.MethodGet {
+		op["requestBody"] = r.requestBody(e)
+	}
+	return op
+}
+
+// commonHeaders describes the headers that the server handles for all routes.
+var commonHeaders = object{
+	"IdempotencyKey": object{
+		"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string"},
+		"description": "unique value that makes it safe to retry the request; the response to a retry may have only the envelope",
+	},
+	"Consistency": object{
+		"name": wire.ConsistencyHeader, "in": "header", "schema": object{"type": "string", "enum": []string{"linearizable", "stale"}},
+		"description": "stale allows a response from a replica that may be out of date",
+	},
+}
+
+func (r *reflector) parameters(e *route.Entry) (all []object) {
+	if e.Params != nil {
+		fields := r.structSchema(reflect.TypeOf(e.Params)).Properties
+		for _, p := range e.Parameters() {
+			s := fields[p.Name]
+			parameter := object{"name": p.Name, "in": p.In, "required": p.Required, "description": s.Description, "schema": s}
+			s.Description = ""
+			if p.Example != "" && s.Type == "string" {
+				parameter["example"] = p.Example
+			}
+			all = append(all, parameter)
+		}
+	}
+	switch {
+	case e.Method != http.MethodGet:
+		all = append(all, ref("parameters", "IdempotencyKey"))
+	case e.IsDataOperation() || e.Flags.Has(route.AllowStale):
+		all = append(all, ref("parameters", "Consistency"))
+	}
+	return all
+}
+
+func (r *reflector) content(body any) object {
+	content, types := object{}, route.ContentOf(body)
+	for _, media := range slices.Sorted(maps.Keys(types)) {
+		content[media] = object{"schema": r.schemaOf(types[media])}
+	}
+	return content
+}
+
+// requestBody describes the body of a request. A body is required if it cannot be JSON or has a
+// required field.
+func (r *reflector) requestBody(e *route.Entry) object {
+	content, required := r.content(e.Request), true
+	if media, ok := content[route.JSON].(object); ok {
+		s := media["schema"].(*jsonschema.Schema)
+		if name, ok := strings.CutPrefix(s.Ref, "#/components/schemas/"); ok {
+			s = r.components[name].(*jsonschema.Schema)
+		}
+		required = len(s.Required) > 0
+		if e.Example != "" {
+			media["example"] = json.RawMessage(e.Example)
+		}
+	}
+	return object{"required": required, "content": content}
+}
+
+// responses describes the responses of a route, including those that its request headers imply.
+func (r *reflector) responses(e *route.Entry) object {
+	all := object{"default": ref("responses", "Failure")}
+	addErrors := func(statuses ...int) {
+		for _, status := range statuses {
+			all[strconv.Itoa(status)] = ref("responses", strconv.Itoa(status))
+		}
+	}
+	add := func(status int, body any, headers ...string) {
+		described := object{}
+		for _, name := range headers {
+			described[name] = object{"schema": object{"type": "string"}}
+		}
+		all[strconv.Itoa(status)] = object{"description": http.StatusText(status), "content": r.content(body), "headers": described}
+	}
+	accepts := func(header string) bool {
+		return slices.ContainsFunc(e.Parameters(), func(p route.Parameter) bool { return p.Name == header })
+	}
+	addErrors(400, 401, 404, 429, 503)
+	var headers []string
+	switch {
+	case accepts("If-Match"):
+		headers = []string{"ETag"}
+		addErrors(http.StatusPreconditionFailed)
+	case accepts("Range"):
+		headers = []string{"ETag", "Last-Modified", "Content-Disposition"}
+		add(http.StatusPartialContent, route.Media("*/*"), "ETag", "Content-Range")
+		add(http.StatusNotModified, nil, "ETag")
+		add(http.StatusRequestedRangeNotSatisfiable, route.Error{}, "Content-Range")
+	case route.ContentOf(e.Response)["text/html"] != nil:
+		add(http.StatusFound, nil, "Location")
+		add(http.StatusTemporaryRedirect, nil, "Location")
+	}
+	add(max(e.Status, http.StatusOK), e.Response, headers...)
+	return all
+}
+
+// shareParameters moves the parameters of an operation to components, so that the copies of the
+// operation for each collection are small.
+func (r *reflector) shareParameters(op, components object) {
+	parameters, _ := op["parameters"].([]object)
+	for i, p := range parameters {
+		if name, ok := p["name"].(string); ok {
+			name = r.names.add("param." + name)
+			components[name], parameters[i] = p, ref("parameters", name)
+		}
+	}
+}
+
+// forCollection returns a copy of an operation on any collection, whose response contains entities
+// with the given schema. The copy has no example, because the collection's schema may reject it.
+func forCollection(generic, entity object) object {
+	op := maps.Clone(generic)
+	media := clonePath(op, "responses", "200", "content", route.JSON)
+	entities := object{"properties": object{"entities": object{"type": "array", "items": entity}}}
+	media["schema"] = object{"allOf": []any{media["schema"], entities}}
+	if op["requestBody"] != nil {
+		delete(clonePath(op, "requestBody", "content", route.JSON), "example")
+	}
+	return op
+}
+
+// clonePath replaces each object on a path below parent by a copy, and returns the last copy. It
+// returns nil if the path does not exist.
+func clonePath(parent object, path ...string) object {
+	for _, key := range path {
+		child, ok := parent[key].(object)
+		if !ok {
+			return nil
+		}
+		child = maps.Clone(child)
+		parent[key], parent = child, child
+	}
+	return parent
+}
+
+// idWords shortens the common parts of paths in operation IDs. Earlier pairs take precedence.
+var idWords = strings.NewReplacer(
+	route.App, "/app", route.Member, "/member", route.Org, "/org", route.Admin, "/admin", route.InApp+"/", "/",
+	route.InApp, "/application", "users/{who}", "user", "{collection}/{entity}", "entity", "{collection}", "collection",
+	"{verb}/{other}/{target}", "connection", "{verb}", "connections", "{entity}/", "",
+)
+
+// addOperationIDs gives each operation a unique ID that is derived from its method and path, such
+// as putEntity or getAppWebhooksByWebhook.
+func addOperationIDs(paths object) {
+	ids := nameSet{}
+	for _, path := range slices.Sorted(maps.Keys(paths)) {
+		short := strings.ReplaceAll(idWords.Replace(path), "{", "by/")
+		words := strings.FieldsFunc(short, func(r rune) bool { return !isAlphanumeric(r) })
+		for i := range words {
+			words[i] = capitalize(words[i])
+		}
+		for method, op := range paths[path].(object) {
+			if op, ok := op.(object); ok {
+				op["operationId"] = ids.add(method + strings.Join(words, ""))
+			}
+		}
+	}
+}
