@@ -3,7 +3,8 @@ package resttest_test
 import (
 	"bufio"
 	"bytes"
-	"compress/gzip"
+	"cmp"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
@@ -11,14 +12,17 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"regexp"
 	"runtime/metrics"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/changes"
+	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/testscale"
 )
@@ -61,7 +65,7 @@ type usage struct {
 
 // usage returns the resources that the server has used since it started.
 func (w *victim) usage() (u usage) {
-	for _, p := range w.s.Node.Partitions() {
+	for _, p := range w.Node.Partitions() {
 		u.work += int(p.Work)
 	}
 	u.allocated = allocatedBytes()
@@ -74,151 +78,290 @@ func (u usage) within(limit usage) bool {
 	return u.allocated <= limit.allocated && u.work <= limit.work
 }
 
-// operation is an HTTP method and a path pattern that the test sends requests to.
-type operation struct {
-	method, pattern string
-	properties      []string // properties of the documented request body
-}
-
-// attack is a request input that is designed to consume as many server resources as possible.
+// attack turns an example into a request that consumes as many server resources as possible.
 type attack struct {
-	name    string
-	query   string
-	headers string
-	body    []byte
-	size    int // body size after decompression, in bytes
+	name   string
+	reach  reach
+	modify func(*exampleRequest)
+	encode func(*exampleRequest) // applied after the size of the body is measured; may be nil
 }
 
-// TestAmplification sends worst-case inputs to every operation as every type of caller, and checks
-// that the resources used are proportional to the input. New routes are covered automatically.
-// Without the build tag e2e, it sends only a sample of the combinations.
+// isForAllCallers reports whether every kind of caller sends the attack. With the build tag e2e,
+// that applies to one attack in each encoding and to those that must succeed. The least and the
+// most privileged of the allowed callers send the others.
+func (a attack) isForAllCallers() bool {
+	return testscale.Pick(false, strings.HasPrefix(a.name, "zeros") || a.reach == reachesSuccess)
+}
+
+// reach specifies how far an attack must get if the example succeeds for the caller.
+type reach int
+
+const (
+	reachesAuthentication reach = iota
+	reachesHandler
+	reachesSuccess
+)
+
+// TestAmplification inflates the example of every route, sends it as every kind of caller and in
+// every body encoding, and checks that the resources used are proportional to the input. If the
+// access matrix allows the caller, the request must reach the route's handler. Without the build
+// tag e2e, the test sends only a sample, which has a successful request for each route.
 //
 // It measures the whole process, so it must not run in parallel with other tests.
 func TestAmplification(t *testing.T) {
 	size := *amplificationScale * 40 << 10
-	budget := 24 * size
-	s := newGreedyClient(t, func(c *server.Config) {
-		c.API.ResponsesBytes = int64(max(budget, 1<<20))
+	w := &victim{size: size, budget: 24 * size, statuses: map[int]int{}}
+	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {
+		c.API.ResponsesBytes = int64(max(w.budget, 1<<20))
 		// Use a long timeout, so that the test fails if the server blocks waiting for a request
 		// body.
 		c.API.BodyTimeout = time.Hour
-	}).s
-	w := &victim{s: s, size: size}
-	defer w.disconnect()
-	common := bodyAttacks(size)
-	statuses, combinations := map[int]int{}, 0
-	for _, op := range operations(t, s) {
-		attacks := queryAttacks()
-		if op.method == "POST" || op.method == "PUT" {
-			attacks = slices.Concat(common, propertyAttacks(op, size))
-		}
-		t.Run(op.method+strings.ReplaceAll(op.pattern, "/", "_"), func(t *testing.T) {
-			w.t = t
-			w.repair()
-			for _, caller := range slices.Sorted(maps.Keys(w.callers)) {
-				if status, _, _ := w.send(op, caller, attack{headers: "Content-Length: 10000000000000\r\n"}); status != http.StatusRequestEntityTooLarge {
-					t.Errorf("as %s: status %d for a Content-Length of 10 TB", caller, status)
-				}
-				for _, a := range attacks {
-					if combinations++; combinations%testscale.Pick(13, 1) != 0 {
-						continue
-					}
-					status, excess := w.measure(op, caller, a, budget)
-					statuses[status]++
-					if excess != "" {
-						t.Errorf("as %s, %s: status %d: %s", caller, a.name, status, excess)
-					}
-				}
+	}}
+	// Many routes limit the size or the number of values of a body, and need the smaller attacks.
+	sizes := []int{size, 6000, 600}
+	access, common := readAccessMatrix(t), map[int][]attack{}
+	for _, size := range sizes {
+		common[size] = bodyAttacks(size)
+	}
+	test := func(rt *routeTest, row []string) {
+		w.routeTest = rt
+		defer w.disconnect()
+		w.prepare()
+		var bySize [][]attack
+		for _, size := range sizes {
+			if rt.entry.Method == "POST" || rt.entry.Method == "PUT" {
+				bySize = append(bySize, slices.Concat(common[size], propertyAttacks(rt.request, size)))
+			} else {
+				bySize = append(bySize, queryAttacks(size))
 			}
+		}
+		w.attackRoute(row, bySize)
+	}
+	forEachRoute(t, allRoutes(t), opts, func(rt *routeTest) {
+		row := access[routeName(rt.entry)]
+		if row == nil {
+			rt.t.Fatalf("the route is new. %s", accessHelp)
+		}
+		test(rt, row)
+	})
+	forEachRoute(t, builtinOperations(), opts, func(rt *routeTest) {
+		// These have no row in the matrix, and not all of them support every method.
+		row := make([]string, len(callerKinds))
+		rt.inSandbox = true
+		for i, c := range callerKinds {
+			if c.name == "guest" || c.name == "ann" || c.name == "super" {
+				row[i] = outcomeOf(rt.sendExample(c.name))
+				rt.record(row[i])
+			}
+		}
+		test(rt, row)
+	})
+	t.Logf("responses to allowed callers, by status: %v", w.statuses)
+}
+
+// builtinOperations returns requests to the built-in collections and along connections. They have
+// their own handlers, but the route table covers them only through generic placeholders. They run
+// in a sandbox, where guests also have access.
+func builtinOperations() []*route.Entry {
+	var routes []route.Route
+	for _, r := range [][2]string{
+		{"/users", `{"username": "kim"}`},
+		{"/users/{who}", `{"city": "Oslo"}`},
+		{"/groups", `{"path": "guests"}`},
+		{"/roles", `{"name": "clerk"}`},
+		{"/devices", `{"name": "phone"}`},
+		{"/events", `{"timestamp": 0, "counters": {"clicks": 1}}`},
+		{"/activities", `{"verb": "post", "actor": {"displayName": "Ann"}}`},
+		{"/notifiers", `{"name": "other", "provider": "noop"}`},
+		{"/notifications", `{"payloads": {"fake": "Hi"}}`},
+		{"/devices/{devices}/notifications", `{"payloads": {"fake": "Hi"}}`},
+		{"/assets", `{"name": "logo", "path": "/logo", "owner": "` + annID + `"}`},
+		{"/{collection}", `{"price": 3}`},
+		{"/{collection}/{entity}", `{"price": 3}`},
+		{"/{collection}/*/{verb}", `{"type": "item"}`},
+		{"/{collection}/{entity}/{verb}/{other}", `{"price": 3}`},
+	} {
+		routes = append(routes, route.Route{
+			Pattern: "GET,POST,PUT,DELETE " + route.InApp + r[0], Example: r[1], Doc: "Built in.",
+			Request: route.Any{}, Response: route.Entities{},
 		})
 	}
-	t.Logf("responses by status: %v", statuses)
-	if statuses[http.StatusOK] < statuses[http.StatusNotFound]/2 {
-		t.Error("too few requests succeeded, so the inputs do not reach the handlers")
+	entries, err := route.Entries(route.DataOperations(routes))
+	if err != nil {
+		panic(err)
+	}
+	return entries
+}
+
+// victim sends attacks to one route at a time.
+type victim struct {
+	*routeTest
+	size, budget int         // size of an attack, and the server's memory budget for responses
+	statuses     map[int]int // number of responses to allowed callers
+
+	watched *exampleServer
+	handled atomic.Pointer[route.Route] // route of the watched server whose handler ran last
+
+	conn   net.Conn
+	reader *bufio.Reader
+}
+
+// attackRoute sends the attacks, given the route's row of the access matrix. Each element of
+// bySize holds the same attacks, in descending order of size.
+func (w *victim) attackRoute(row []string, bySize [][]attack) {
+	name, attacks := routeName(w.entry), bySize[0]
+	var allowed []string
+	for i, c := range callerKinds {
+		if row[i] == succeeded {
+			allowed = append(allowed, c.name)
+		}
+		if c.name != "func" && sampled(testscale.Pick(11, 1), name, c.name) {
+			w.checkHugeLength(c.name)
+		}
+		for _, a := range attacks {
+			if row[i] != succeeded && (a.isForAllCallers() || sampled(testscale.Pick(199, 11), name, c.name, a.name)) {
+				w.check(c.name, a)
+			}
+		}
+	}
+	for i, caller := range allowed {
+		for j, a := range attacks {
+			inSample := i == choose(len(allowed), name, a.name) && (j == 0 || sampled(7, a.name, name))
+			if inSample || a.isForAllCallers() || testscale.Pick(false, i == 0 || i == len(allowed)-1) {
+				w.checkAllowed(caller, bySize, j)
+			}
+		}
 	}
 }
 
-// measure sends a worst-case request and returns its status and a description of the limit that it
-// exceeded, if any. Because background tasks also allocate, a limit counts as exceeded only if it
-// is exceeded in all three attempts.
-func (w *victim) measure(op operation, caller string, a attack, budget int) (status int, excess string) {
-	for range 3 {
-		var response int
-		var used usage
-		status, response, used = w.send(op, caller, a)
-		limit := usage{allocFixed + allocPerByte*(a.size+len(a.query)), workFixed + workPerByte*a.size}
-		limit.allocated += allocPerWorkUnit * used.work
-		if op.method == "PUT" && a.query != "" {
-			limit.work += workPerByte * budget
+// checkAllowed sends ever smaller forms of the attack with index i, until the route accepts its
+// size and it gets as far as it must.
+func (w *victim) checkAllowed(caller string, bySize [][]attack, i int) {
+	var got apitest.Response
+	for _, attacks := range bySize {
+		got = w.check(caller, attacks[i])
+		w.statuses[got.Status]++
+		if w.reachOf(got) >= attacks[i].reach && got.Status != http.StatusRequestEntityTooLarge {
+			return
 		}
-		if op.method != "GET" {
-			limit.allocated += allocPerByte * response
-			limit.work += workPerByte * response
+	}
+	if a := bySize[0][i]; w.reachOf(got) < a.reach {
+		w.t.Errorf("as %s, %s: the example succeeds, but the inflated request is rejected too early to test the handler: %d %.200q",
+			caller, a.name, got.Status, got.Body)
+	}
+}
+
+// check sends an attack, and checks its use of resources. Because background tasks also allocate, a
+// limit counts as exceeded only if it is exceeded in all three attempts.
+func (w *victim) check(caller string, a attack) apitest.Response {
+	for attempt := 1; ; attempt++ {
+		w.prepare()
+		r := w.request
+		a.modify(&r)
+		size := len(r.body)
+		if a.encode != nil {
+			a.encode(&r)
 		}
-		if a.query != "" {
-			limit.allocated += allocPerBudgetByte * budget
-		}
-		switch {
-		case status == http.StatusInternalServerError:
-			return status, "internal error"
-		case response > max(budget, 1<<20):
-			return status, fmt.Sprintf("a client that never reads would hold %d bytes, more than the budget", response)
+		w.addData(r)
+		got, response, used := w.measure(caller, r)
+		w.record(outcomeOf(got))
+		// An array can succeed in part, and a wrong password or code can use up an attempt.
+		w.used = w.used || r.method != "GET" && outcomeOf(got) == embeddedError ||
+			strings.HasPrefix(a.name, "long ") && got.Status != http.StatusUnauthorized
+
+		problem := ""
+		switch limit := w.limit(r, size, response, used.work); {
+		case got.Status == http.StatusInternalServerError:
+			problem = "internal error"
+		case response > w.maxResponse():
+			problem = fmt.Sprintf("a client that never reads would hold %d bytes, more than the budget", response)
 		case used.within(limit):
-			return status, ""
+			return got
+		case attempt < 3:
+			continue
+		default:
+			problem = fmt.Sprintf("used %+v, want at most %+v", used, limit)
 		}
-		excess = fmt.Sprintf("used %+v, want at most %+v", used, limit)
+		w.t.Errorf("as %s, %s: %s: %d %.200q", caller, a.name, problem, got.Status, got.Body)
+		return got
 	}
-	return status, excess
 }
 
-// operations returns the method and path pattern of every route and every documented path. DELETE
-// operations come last, so that the test data rarely has to be recreated.
-func operations(t *testing.T, s *apitest.Server) (all []operation) {
-	d, err := apitest.FetchDescription(http.DefaultClient, s.URL)
-	if err != nil {
-		t.Fatal(err)
+// maxResponse returns the maximum size of a response that is held in memory. Live queries reserve
+// their messages in a separate pool, and end a message with the entity that reaches its size limit.
+func (w *victim) maxResponse() int {
+	if w.entry.Flags.Has(route.Stream) {
+		return changes.MaxMessageBytes + w.size + 16<<10 // The limit does not count metadata.
 	}
-	http.DefaultClient.CloseIdleConnections()
-	found := map[apitest.Route][]string{}
-	for pattern, item := range d.Doc["paths"].(map[string]any) {
-		for method, described := range item.(map[string]any) {
-			for _, step := range []string{"requestBody", "content", "application/json", "example"} {
-				object, _ := described.(map[string]any)
-				described = object[step]
+	return max(w.budget, 1<<20)
+}
+
+// limit returns the resources that r may use, given the sizes of its decompressed body and of the
+// response, and the work that it caused.
+func (w *victim) limit(r exampleRequest, size, response, work int) usage {
+	limit := usage{allocFixed + allocPerByte*(size+len(r.query)) + allocPerWorkUnit*work, workFixed + workPerByte*size}
+	if r.method != "GET" {
+		limit.allocated += allocPerByte * response
+		limit.work += workPerByte * response
+	}
+	byQuery := strings.Contains(r.query, "ql=")
+	if r.method == "PUT" && byQuery {
+		limit.work += workPerByte * w.budget
+	}
+	if byQuery || r.method == "GET" || r.method == "DELETE" {
+		limit.allocated += allocPerBudgetByte * w.budget
+	}
+	return limit
+}
+
+// reachOf returns how far the last request got.
+func (w *victim) reachOf(a apitest.Response) reach {
+	name := routeName(w.entry)
+	if w.entry.IsDataOperation() {
+		name = w.entry.Method + " " + route.Data
+	}
+	switch {
+	case w.handled.Load() != w.routes[name].Route:
+		return reachesAuthentication
+	case outcomeOf(a) == succeeded:
+		return reachesSuccess
+	}
+	return reachesHandler
+}
+
+// watch makes the handlers of the current server set w.handled. No request may be in progress.
+func (w *victim) watch() {
+	if w.watched == w.exampleServer {
+		return
+	}
+	w.watched = w.exampleServer
+	w.disconnect()
+	for _, e := range w.routes {
+		if handle := e.Handle; handle != nil {
+			e.Handle = func(c *route.Call) (*wire.Response, error) {
+				w.handled.Store(e.Route)
+				return handle(c)
 			}
-			properties, _ := described.(map[string]any)
-			if method != "parameters" {
-				found[apitest.Route{Method: strings.ToUpper(method), Pattern: pattern}] = slices.Sorted(maps.Keys(properties))
-			}
 		}
 	}
-	text, err := s.Metrics()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for route := range apitest.Routes(text) {
-		if _, documented := found[route]; !documented && !strings.Contains(route.Pattern, "*") {
-			found[route] = nil
+}
+
+// addData creates the entities that make r expensive: large ones for a read, and many for a write
+// by query.
+func (w *victim) addData(r exampleRequest) {
+	switch path := w.entry.Path; {
+	case w.app["data"] != "":
+		return
+	case w.readsOnly() && w.example.before == nil && strings.Contains(path, "{app}"):
+		for i := range 32 {
+			w.doAs("ann", "POST", route.InApp+"/items/{items}/likes/items", fmt.Sprintf(`{"n":%d,"b":"%s"}`, i, strings.Repeat("-", w.size)))
 		}
+	case strings.Contains(r.query, "limit=1000") && strings.HasPrefix(path, route.InApp+"/{collection}"):
+		w.doAs("ann", "POST", route.InApp+"/items", "["+fill(800, `{"k":1}`)+"]")
+	default:
+		return
 	}
-	// Add the built-in collections and the paths that follow connections. They have their own
-	// handlers, but the OpenAPI description covers them only through generic placeholders.
-	for _, path := range []string{
-		"/users", "/users/{who}", "/groups", "/roles", "/devices", "/events", "/activities", "/notifiers", "/notifications", "/assets",
-		"/{collection}/*/{verb}", "/{collection}/{entity}/{verb}/{other}",
-	} {
-		for _, method := range []string{"GET", "POST", "PUT", "DELETE"} {
-			found[apitest.Route{Method: method, Pattern: "/{org}/{app}" + path}] = []string{"counters", "payloads"}
-		}
-	}
-	for route, properties := range found {
-		all = append(all, operation{route.Method, route.Pattern, properties})
-	}
-	order := func(op operation) string {
-		return fmt.Sprint(strings.Index("GET POST PUT DELETE", op.method)+10, op.pattern)
-	}
-	slices.SortFunc(all, func(a, b operation) int { return strings.Compare(order(a), order(b)) })
-	return all
+	w.app["data"] = "added"
 }
 
 // fill repeats element, separated by commas, until the result is about size bytes long. It replaces
@@ -231,223 +374,189 @@ func fill(size int, element string) string {
 	return strings.TrimSuffix(b.String(), ",")
 }
 
-func gzipped(text string) []byte {
-	var b bytes.Buffer
-	z := gzip.NewWriter(&b)
-	_, _ = io.WriteString(z, text)
-	_ = z.Close()
-	return b.Bytes()
-}
-
-func jsonAttack(name, text string) attack {
-	return attack{name: name, headers: "Content-Type: application/json\r\n", body: []byte(text), size: len(text)}
-}
-
-// bodyAttacks returns the worst-case request bodies that the test sends to every route. They
-// include the parameters that most routes require, so that the server does as much work as possible
-// before rejecting a request.
-func bodyAttacks(size int) []attack {
-	const valid = `"grant_type":"password","organization":"taken","username":"taken","email":"taken@example.test","password":"long enough",`
-	zeros := `{` + valid + `"a":[` + fill(size, "0") + `]}`
-	compressed := jsonAttack("compressed", zeros)
-	compressed.headers, compressed.body = compressed.headers+"Content-Encoding: gzip\r\n", gzipped(zeros)
-	// When decompressed, this body exceeds the small size limit of routes that accept only request
-	// parameters.
-	bomb := attack{name: "compressed form", headers: "Content-Type: application/x-www-form-urlencoded\r\nContent-Encoding: gzip\r\n", size: size}
-	bomb.body = gzipped("a=" + strings.Repeat("\xff%", 2*size))
-	byQuery := jsonAttack("by query", `{"b":"`+strings.Repeat("-", size)+`"}`)
-	byQuery.query = "ql=" + url.QueryEscape("select * where k = 1") + "&limit=1000"
-	rejected := jsonAttack("rejected late", `{"owner":"01a2b3c4-5e11-41e7-8000-0242ac110002",`+fill(size, `"m%x":0`)+`}`)
-	rejected.query = byQuery.query
-	part := "--x\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\nb\r\n"
-	form := strings.Repeat(part, size/len(part)) + "--x--"
-	line := jsonAttack("import line", `{"kind":"counter","buckets":[`+fill(size, "[]")+`]}`)
-	line.query = "part=entities"
-	return []attack{
-		compressed, bomb, line,
-		jsonAttack("deep", `{`+valid+strings.Repeat(`"a":{`, 95)+`"a":[`+fill(size, "{}")+`]`+strings.Repeat("}", 96)),
-		jsonAttack("repeated", `{`+valid+fill(size/2, `"uuid":0`)+`,"a":{`+fill(size/2, `"":0`)+`}}`),
-		jsonAttack("array", `[`+fill(min(size, 2000)/2, "{}")+`]`),
-		{name: "multipart", headers: "Content-Type: multipart/form-data; boundary=x\r\n", body: []byte(form), size: len(form)},
-		rejected, byQuery,
+// pad returns a modification that enlarges a body without changing its meaning.
+func pad(size int) func(*exampleRequest) {
+	return func(r *exampleRequest) {
+		if r.contentType == "" {
+			r.body = cmp.Or(r.body, "{}") + strings.Repeat(" ", size)
+		} else {
+			r.body += strings.Repeat("\x00", size) // padding of an archive
+		}
 	}
 }
 
-// propertyAttacks returns bodies that put a long array into each documented property.
-func propertyAttacks(op operation, size int) (all []attack) {
-	for _, name := range op.properties {
-		all = append(all, jsonAttack("long "+name, fmt.Sprintf(`{%q:[%s]}`, name, fill(size, `""`))))
+// addMembers returns a modification that appends members to the example's JSON object.
+func addMembers(members string) func(*exampleRequest) {
+	return func(r *exampleRequest) {
+		if r.setMembers(r.members()); r.body == "{}" {
+			r.body = "{" + members + "}"
+		} else {
+			r.body = r.body[:len(r.body)-1] + "," + members + "}"
+		}
+	}
+}
+
+// setQuery makes r select up to 1000 entities, and keeps its other parameters.
+func setQuery(r *exampleRequest, ql string) {
+	query, _ := url.ParseQuery(r.query)
+	query.Set("limit", "1000")
+	query.Set("ql", ql)
+	r.query = query.Encode()
+}
+
+// bodyAttacks returns the attacks on every route that accepts a body. The first one must succeed.
+func bodyAttacks(size int) (all []attack) {
+	zeros := addMembers(`"a":[` + fill(size/2, "0") + `]`) // A form is twice as long.
+	for _, e := range bodyEncodings {
+		a := attack{"zeros, " + e.name, reachesHandler, zeros, e.encode}
+		if e.universal {
+			all = append(all, attack{"padded, " + e.name, reachesSuccess, pad(size), e.encode})
+			a.modify = addMembers(`"a":[` + fill(size, "0") + `]`)
+		} else if e.name == "form with the token" {
+			a.reach = reachesAuthentication // Some routes do not search the body for credentials.
+		}
+		all = append(all, a)
+	}
+	byQuery := func(r *exampleRequest) { setQuery(r, "select * where k = 1") }
+	part, buckets := formPart("a", "b"), fill(size, "[]")
+	return append(all, []attack{
+		{"deep", reachesHandler, addMembers(strings.Repeat(`"a":{`, 95) + `"a":[` + fill(size, "{}") + `]` + strings.Repeat("}", 95)), nil},
+		{"repeated", reachesHandler, addMembers(fill(size/2, `"uuid":0`) + `,"a":{` + fill(size/2, `"":0`) + `}`), nil},
+		{"by query", reachesHandler, addMembers(`"b":"` + strings.Repeat("-", size) + `"`), byQuery},
+		{"rejected late", reachesHandler, addMembers(`"owner":"01a2b3c4-5e11-41e7-8000-0242ac110002",` + fill(size, `"m%x":0`)), byQuery},
+		{"array", reachesHandler, func(r *exampleRequest) { r.body = "[" + fill(1000, cmp.Or(r.body, "{}")) + "]" }, nil},
+		{"array of empty objects", reachesHandler, func(r *exampleRequest) { r.body = "[" + fill(1000, "{}") + "]" }, nil},
+		{"import line", reachesHandler, func(r *exampleRequest) {
+			r.body, r.query = `{"kind":"counter","buckets":[`+buckets+`]}`, "part=entities"
+		}, nil},
+		{"many parts", reachesHandler, func(r *exampleRequest) {
+			encodeMultipart(r)
+			r.body = strings.Repeat(part, size/len(part)) + r.body
+		}, nil},
+		// When decompressed, this body exceeds the small size limit of routes that accept only request
+		// parameters. Only a quarter of it counts toward the allowance.
+		{"compressed form", reachesHandler, pad(size), func(r *exampleRequest) {
+			encodeURLForm(r)
+			r.body += "&a=" + strings.Repeat("\xff%", 2*size)
+			encodeGzip(r)
+		}},
+	}...)
+}
+
+// propertyAttacks returns attacks that enlarge each member of the example's body, both within its
+// type and by replacing it with a long array.
+func propertyAttacks(example exampleRequest, size int) (all []attack) {
+	for _, name := range slices.Sorted(maps.Keys(example.members())) {
+		replace := func(enlarge func(string) string) func(*exampleRequest) {
+			return func(r *exampleRequest) {
+				members := r.members()
+				members[name] = json.RawMessage(enlarge(string(members[name])))
+				r.setMembers(members)
+			}
+		}
+		all = append(all,
+			attack{"long " + name, reachesHandler, replace(func(v string) string { return enlargeValue(v, size) }), nil},
+			attack{"long array as " + name, reachesHandler, replace(func(string) string { return "[" + fill(size, `""`) + "]" }), nil})
 	}
 	return all
 }
 
-// queryAttacks returns queries that request as much stored data as possible.
-func queryAttacks() []attack {
-	query := func(name, ql string) attack {
-		return attack{name: name, query: "limit=1000&ql=" + url.QueryEscape(ql)}
+// enlargeValue repeats the contents of a JSON string, array or object. It replaces other values
+// with a long number.
+func enlargeValue(value string, size int) string {
+	switch last := len(value) - 1; value[0] {
+	case '"':
+		return `"` + fill(size, value[1:last]) + `"`
+	case '[':
+		return "[" + fill(size, value[1:last]) + "]"
+	case '{':
+		return "{" + fill(size, strings.Replace(value[1:last], `":`, `%x":`, 1)) + "}"
 	}
+	return strings.Repeat("9", size)
+}
+
+// queryAttacks returns the attacks on GET and DELETE routes, which request as much stored data as
+// possible. The first one must succeed.
+func queryAttacks(size int) []attack {
+	query := func(ql string) func(*exampleRequest) { return func(r *exampleRequest) { setQuery(r, ql) } }
 	return []attack{
-		query("repeated columns", "select "+fill(600, "b")),
-		query("ordered", "select * order by n"),
+		{"unchanged", reachesSuccess, func(*exampleRequest) {}, nil},
+		{"many parameters", reachesHandler, func(r *exampleRequest) { r.query += strings.Repeat("&a=0123456789", 240) }, nil},
+		{"repeated columns", reachesHandler, query("select " + fill(600, "b")), nil},
+		{"ordered", reachesHandler, query("select * order by n"), nil},
+		{"body", reachesHandler, addMembers(`"a":[` + strings.Repeat("0,", size/2) + `0]`), encodeGzip},
 	}
 }
 
-// victim holds the organization and the access tokens that the test uses for its worst-case
-// requests.
-type victim struct {
-	t       *testing.T
-	s       *apitest.Server
-	size    int
-	n       int               // number of organizations created so far
-	org     string            // name of the current organization and of its administrator
-	callers map[string]string // access tokens by caller type, except for the superuser
-	// The team routes use a second application, in which the user is the admin of one team.
-	team, teamUser string
-
-	conn   net.Conn
-	reader *bufio.Reader
-}
-
-func (w *victim) do(method, path, token, body string) apitest.Response {
-	w.t.Helper()
-	a, err := w.s.Do(method, path, token, body)
-	if err != nil || a.Status != http.StatusOK {
-		w.t.Fatalf("%s %s: %v %d %.300s", method, path, err, a.Status, a.Body)
-	}
-	return a
-}
-
-// repair replaces the test organization with a new one if an earlier request has revoked one of its
-// tokens or deleted its data.
-func (w *victim) repair() {
-	intact := w.org != ""
-	for _, caller := range []string{"admin", "user"} {
-		if intact {
-			status, _, _ := w.send(operation{method: "GET", pattern: "/{org}/{app}/items/box/has/items/first"}, caller, attack{})
-			intact = status == http.StatusOK
-		}
-	}
-	if intact {
-		if status, _, _ := w.send(operation{method: "GET", pattern: "/{org}/{app}/_teams/{team}/invitations"}, "user", attack{}); status == http.StatusOK {
-			return
-		}
-	}
-	w.n++
-	w.org = fmt.Sprintf("victim%d", w.n)
-	app, login := "/"+w.org+"/sandbox", fmt.Sprintf(`{"grant_type":"password","username":%q,"password":"long enough"}`, w.org)
-	account := fmt.Sprintf(`"username":%q,"email":"%[1]s@example.test","password":"long enough"`, w.org)
-	w.do("POST", "/management/orgs", "", fmt.Sprintf(`{"organization":%q,%s}`, w.org, account))
-	admin := w.do("POST", "/management/token", "", login).Fields["access_token"].(string)
-	w.do("POST", app+"/users", admin, "{"+account+"}")
-	user := w.do("POST", app+"/token", "", login).Fields["access_token"].(string)
-	w.callers = map[string]string{"anonymous": "", "user": user, "admin": admin, "superuser": ""}
-
-	tracker := "/" + w.org + "/tracker"
-	w.do("POST", "/management/orgs/"+w.org+"/apps", admin, `{"name":"tracker","access":"owner"}`)
-	w.do("PUT", "/management/orgs/"+w.org+"/apps/tracker/config", admin, `{"version":1,"access":"owner","teams":{"invitationUrl":"https://example.test/join"}}`)
-	w.do("POST", tracker+"/users", admin, "{"+account+"}")
-	w.teamUser = w.do("POST", tracker+"/token", "", login).Fields["access_token"].(string)
-	w.team = apitest.UUIDOf(w.t, w.do("POST", tracker+"/_teams", w.teamUser, `{"name":"team"}`))
-
-	w.do("POST", app+"/notes/_settings", admin, `{"stamp":{"owner":"${user}"}}`)
-	w.do("POST", app+"/notes", user, `[{"name":"box"},{"name":"first"},`+fill(800, `{"k":1}`)+`]`)
-	w.do("POST", app+"/notes/box/has/notes/first", user, "")
-	w.do("POST", app+"/items", admin, `[{"name":"box"},{"name":"first"}]`)
-	w.do("POST", app+"/items/box/has/items/first", admin, "")
-	if w.n > 1 {
-		// Only the read tests need the large entities created below, and those tests run first,
-		// against the first organization.
-		return
-	}
-	for i := range 32 {
-		w.do("POST", app+"/items/box/has/items", admin, fmt.Sprintf(`{"n":%d,"b":"%s"}`, i, strings.Repeat("-", w.size)))
+// checkHugeLength checks that the server rejects a body of 10 TB without waiting for it.
+func (w *victim) checkHugeLength(caller string) {
+	w.prepare()
+	w.watch()
+	req := w.httpRequest(caller, w.request)
+	var head bytes.Buffer
+	fmt.Fprintf(&head, "%s %s HTTP/1.1\r\nHost: %s\r\nContent-Length: 10000000000000\r\n", req.Method, req.URL.RequestURI(), req.Host)
+	_ = req.Header.Write(&head)
+	head.WriteString("\r\n")
+	if a, _ := w.exchange(head.Bytes()); a.Status != http.StatusRequestEntityTooLarge {
+		w.t.Errorf("as %s: status %d for a Content-Length of 10 TB", caller, a.Status)
 	}
 }
 
-var placeholder = regexp.MustCompile(`\{[^}]*\}`)
-
-// request returns the raw HTTP request for an attack.
-func (w *victim) request(op operation, caller string, a attack) []byte {
-	// Write to a different collection than the one that GET requests read, so that its data stays
-	// unchanged.
-	collection := "notes"
-	if op.method == "GET" {
-		collection = "items"
-	}
-	names := map[string]string{
-		"{org}": w.org, "{app}": "sandbox", "{user}": w.org, "{who}": w.org, "{collection}": collection, "{entity}": "box",
-		"{verb}": "has", "{other}": collection, "{target}": "first",
-	}
-	token := w.callers[caller]
-	if strings.Contains(op.pattern, "/_teams") || strings.Contains(op.pattern, "/_invitations") {
-		names["{app}"], names["{team}"], names["{member}"] = "tracker", w.team, "me"
-		if caller == "user" {
-			token = w.teamUser
-		}
-	}
-	for kind, name := range map[string]string{"users": w.org, "roles": "guest"} {
-		if strings.Contains(op.pattern, "/"+kind+"/{entity}") {
-			names["{entity}"] = name
-		}
-	}
-	path := placeholder.ReplaceAllStringFunc(op.pattern, func(p string) string {
-		if name, ok := names[p]; ok {
-			return name
-		}
-		return "01a2b3c4-5e11-41e7-8000-0242ac110002"
-	})
-	b := fmt.Appendf(nil, "%s %s?%s HTTP/1.1\r\nHost: x\r\n%s", op.method, path, a.query, a.headers)
-	if caller == "superuser" {
-		basic := http.Request{Header: http.Header{}}
-		basic.SetBasicAuth(apitest.SuperuserName, apitest.SuperuserPassword)
-		b = fmt.Appendf(b, "Authorization: %s\r\n", basic.Header.Get("Authorization"))
-	} else if token != "" {
-		b = fmt.Appendf(b, "Authorization: Bearer %s\r\n", token)
-	}
-	if a.body != nil {
-		b = fmt.Appendf(b, "Content-Length: %d\r\n", len(a.body))
-	}
-	return append(append(b, "\r\n"...), a.body...)
-}
-
-// send sends a request. It returns the status, the response size (unless the response is streamed)
+// measure sends a request. It returns the start of the response, its size (unless it is streamed)
 // and the resources used while the request ran.
-func (w *victim) send(op operation, caller string, a attack) (status, response int, used usage) {
-	request := w.request(op, caller, a)
+func (w *victim) measure(caller string, r exampleRequest) (a apitest.Response, size int, used usage) {
+	w.watch()
+	req := w.httpRequest(caller, r)
+	send := func() (apitest.Response, int) { return w.drain(w.roundTrip(caller, req)) }
+	if caller != "func" {
+		var text bytes.Buffer
+		_ = req.Write(&text)
+		send = func() (apitest.Response, int) { return w.exchange(text.Bytes()) }
+	}
+	w.handled.Store(nil)
+	before := w.usage()
+	a, size = send()
+	return a, size, w.usage().minus(before)
+}
+
+// exchange sends a raw request. Unlike an HTTP client, it reads the response even if the server
+// rejects the request without reading it.
+func (w *victim) exchange(request []byte) (apitest.Response, int) {
 	if w.conn == nil {
-		conn, err := w.s.Dial(w.t.Context(), nil)
-		if err != nil {
-			w.t.Fatal(err)
-		}
+		conn, err := w.Dial(w.t.Context(), nil)
+		w.must(err)
 		w.conn, w.reader = conn, bufio.NewReader(conn)
 	}
-	_ = w.conn.SetDeadline(time.Now().Add(2 * time.Minute))
-	before := w.usage()
-	written := make(chan struct{})
+	conn, written := w.conn, make(chan struct{})
+	_ = conn.SetDeadline(time.Now().Add(2 * time.Minute))
 	go func() {
 		defer close(written)
-		_, _ = w.conn.Write(request) // the server may reject the request without reading it
+		_, _ = conn.Write(request)
 	}()
 	resp, err := http.ReadResponse(w.reader, nil)
-	if err == nil {
-		_, err = io.Copy(io.Discard, resp.Body)
-	}
-	used = w.usage().minus(before)
-	if err != nil {
-		w.t.Fatalf("%s %s as %s, %s: %v", op.method, op.pattern, caller, a.name, err)
-	}
+	a, size := w.drain(resp, err)
 	if resp.Close {
-		_ = w.conn.Close()
+		w.disconnect()
 	}
-	if <-written; resp.Close {
-		w.conn = nil
-	}
-	return resp.StatusCode, int(max(resp.ContentLength, 0)), used
+	<-written
+	return a, size
+}
+
+// drain reads a response, and returns its start and its Content-Length.
+func (w *victim) drain(resp *http.Response, err error) (apitest.Response, int) {
+	w.must(err)
+	defer resp.Body.Close()
+	start, err := io.ReadAll(io.LimitReader(resp.Body, 16<<10))
+	w.must(err)
+	_, err = io.Copy(io.Discard, resp.Body)
+	w.must(err)
+	return apitest.Response{Status: resp.StatusCode, Header: resp.Header, Body: string(start)}, int(max(resp.ContentLength, 0))
 }
 
 func (w *victim) disconnect() {
 	if w.conn != nil {
 		_ = w.conn.Close()
+		w.conn = nil
 	}
 }
 
