@@ -112,10 +112,8 @@ func (f *fixture) requestFor(e *route.Entry) exampleRequest {
 		x.before(f)
 	}
 	r := exampleRequest{method: e.Method, path: f.pathFor(e, cmp.Or(x.path, e.Path)), query: f.expand(x.query)}
-	if e.Example != "" && e.Method != "GET" {
-		var first json.RawMessage
-		f.must(json.NewDecoder(strings.NewReader(e.Example)).Decode(&first))
-		r.body = string(first)
+	if e.Method != "GET" {
+		r.body = e.Example
 	}
 	if x.set != "" {
 		members := r.members()
@@ -125,9 +123,10 @@ func (f *fixture) requestFor(e *route.Entry) exampleRequest {
 	if e.Method == "GET" && r.body != "" {
 		r.query, r.body = r.form().Encode(), ""
 	}
+	r.query = cmp.Or(r.query, requiredQuery(e))
 	// If the route reads or deletes something that does not exist yet, PUT creates it.
 	if put := f.routes["PUT "+e.Path]; put != nil && x.before == nil && (e.Method == "GET" || e.Method == "DELETE") && !e.IsDataOperation() {
-		if f.send("super", exampleRequest{method: "GET", path: r.path}).Status == http.StatusNotFound {
+		if f.send("super", exampleRequest{method: "GET", path: r.path, query: r.query}).Status == http.StatusNotFound {
 			f.run(routeName(put))
 		}
 	}
@@ -135,6 +134,17 @@ func (f *fixture) requestFor(e *route.Entry) exampleRequest {
 		x.after(f, &r)
 	}
 	return r
+}
+
+// requiredQuery returns a route's required query parameters with their example values.
+func requiredQuery(e *route.Entry) string {
+	query := url.Values{}
+	for _, p := range e.Parameters() {
+		if p.Required && p.In == "query" {
+			query.Set(p.Name, p.Example)
+		}
+	}
+	return query.Encode()
 }
 
 // run sends the example of the named route as a caller that is allowed to.
