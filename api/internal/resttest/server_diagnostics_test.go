@@ -1,6 +1,7 @@
 package resttest_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -117,24 +118,40 @@ func TestBackupListReportsRestorableTimes(t *testing.T) {
 		c.Node.Archive = &node.ArchiveConfig{Store: store, Interval: 100 * time.Millisecond, HoldBytes: 1 << 30}
 	}})
 	var a apitest.Result
-	waittest.Until(t, "a backup and a range are listed", func() bool {
+	var err error
+	waittest.Until(t, "a backup and a stable range are listed", func() bool {
 		w.OK(apitest.Call{Method: "POST", Path: "/acme/sandbox/teas", Body: map[string]any{}})
 		a = getAsSuperuser(w, "/system/backups")
-		return a.Get("data", "backups", 0, "bytes") != nil && a.Get("data", "ranges", 0, "from") != a.Get("data", "ranges", 0, "to")
+		from := a.Get("data", "ranges", 0, "from")
+		if a.Get("data", "backups", 0, "bytes") == nil || from == a.Get("data", "ranges", 0, "to") {
+			return false
+		}
+		err = planListedRange(t, w, a)
+		// Retention deletes the first snapshots after the backup, which moves the start of the range.
+		return from == getAsSuperuser(w, "/system/backups").Get("data", "ranges", 0, "from")
 	}, &a.Text)
-	archive, err := backup.OpenArchive(t.Context(), backup.Dir(a.Str("data", "store")), w.Node.Cluster().ID)
 	if err != nil {
-		t.Fatal(err)
+		t.Error(err)
+	}
+}
+
+// planListedRange returns an error unless every partition can be restored to both ends of the first
+// range in a response of /system/backups.
+func planListedRange(t *testing.T, w *apitest.World, list apitest.Result) error {
+	archive, err := backup.OpenArchive(t.Context(), backup.Dir(list.Str("data", "store")), w.Node.Cluster().ID)
+	if err != nil {
+		return err
 	}
 	for _, end := range []string{"from", "to"} {
-		millis, _ := a.Get("data", "ranges", 0, end).(float64)
+		millis, _ := list.Get("data", "ranges", 0, end).(float64)
 		at := time.UnixMilli(int64(millis))
 		for p := range entity.Partition(w.Node.Cluster().Partitions + 1) {
 			if _, err := archive.Plan(t.Context(), p, at); err != nil {
-				t.Errorf("the time %q cannot be restored: %v", end, err)
+				return fmt.Errorf("the time %q cannot be restored: %w", end, err)
 			}
 		}
 	}
+	return nil
 }
 
 func TestBackupListReportsUnreadableStore(t *testing.T) {
