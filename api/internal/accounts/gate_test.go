@@ -19,13 +19,13 @@ import (
 func TestTokensAreIssuedOnlyBehindTheGate(t *testing.T) {
 	t.Parallel()
 	allowed := map[string][]string{
-		"finishSignIn":     {"completeSignIn", "secondFactorGrant", "secondFactorPage", "ConfirmMFA", "addPasskeyPage"},
+		"finishSignIn":     {"completeSignIn", "secondFactorGrant", "secondFactorPage", "serveConfirmMFA", "addPasskeyPage"},
 		"addPasskeyForm":   {"finishSignIn"},
-		"creationOptions":  {"addPasskeyForm", "StartPasskey"},
-		"issue":            {"finishSignIn", "ShowAdmin"},
+		"creationOptions":  {"addPasskeyForm", "serveStartPasskey"},
+		"issue":            {"finishSignIn", "serveShowAdmin"},
 		"redirectWithCode": {"finishSignIn"},
 		"putCode":          {"redirectWithCode", "SetupCode"},
-		"newTokenRecord":   {"issue", "putCode", "UserToken"},
+		"newTokenRecord":   {"issue", "putCode", "serveUserToken"},
 		"mint":             {"put", "codeGrant", "refreshToken"},
 		"NewToken":         {"mint"},
 		"PutToken":         {"put", "putCode", "refreshToken", "changePassword", "newLink"},

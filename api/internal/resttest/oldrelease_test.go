@@ -51,7 +51,7 @@ func wantFirstReleaseData(c quotaClient) {
 		"/users/ann/feed":                                    "hello",
 		"/counters?counter=visits&start_time=1600000000000&end_time=1800000000000": `"value":7`,
 	} {
-		if body := string(guest.OK("GET", path, "").Body); !strings.Contains(body, want) || strings.Contains(body, "secret") || strings.Contains(body, "bulb") {
+		if body := guest.OK("GET", path, "").Body; !strings.Contains(body, want) || strings.Contains(body, "secret") || strings.Contains(body, "bulb") {
 			c.Errorf("GET %s: got %s, want only %s", path, body, want)
 		}
 	}

@@ -109,6 +109,7 @@ const (
 // Flags is a set of options. Most routes need none.
 type Flags uint32
 
+// Options of a route.
 const (
 	// Upload marks a route that streams its body with [wire.Request.Upload]. The body may be as large
 	// as a file, and is not searched for credentials.
