@@ -50,10 +50,15 @@ func (c *call) serveCounters() (*wire.Response, error) {
 		read = c.readAfterFlush
 	}
 	err := read(func(v *storage.View) error {
+		hidden, err := c.hiddenCounters(v)
+		if err != nil {
+			return err
+		}
 		for _, s := range requested {
 			if err := c.resolve(v, s); err != nil {
 				return err
 			}
+			s.unavailable = s.unavailable || hidden[s.name]
 		}
 		text, err := c.readSeries(v, distinct(requested), &timeSpan)
 		resp.RawField("counters", text)
@@ -70,7 +75,12 @@ func (c *call) counterNames() (*wire.Response, error) {
 		return nil, err
 	}
 	return resp, c.readAfterFlush(func(v *storage.View) error {
+		hidden, err := c.hiddenCounters(v)
+		if err != nil {
+			return err
+		}
 		names, next, err := storage.CounterNames(v, c.Req.App.Number, after, entities.MaxNames)
+		names = slices.DeleteFunc(names, func(name string) bool { return hidden[name] })
 		resp.Field("data", append([]string{}, names...))
 		if next != "" {
 			resp.Field("cursor", c.NamesCursor(next))
@@ -165,8 +175,7 @@ func (s *series) countsRequests() bool {
 	return s.name == "application" || s.name == requestsCounter || strings.HasPrefix(s.name, requestsCounter+".")
 }
 
-// resolve looks up the user and group of a series, and determines whether the caller may read the
-// series.
+// resolve looks up the user and group of a series.
 func (c *call) resolve(v *storage.View, s *series) error {
 	s.dimensions.Category = s.category
 	known, err := c.resolveDimension(v, &s.user, &s.dimensions.User, schema.User)
@@ -178,35 +187,32 @@ func (c *call) resolve(v *storage.View, s *series) error {
 		return err
 	}
 	s.unavailable = s.unavailable || !known
-	if !s.unavailable {
-		s.unavailable, err = c.revealsHiddenEntities(v, s.name)
-	}
-	return err
+	return nil
 }
 
-// revealsHiddenEntities reports whether a counter counts entities in a collection whose read rule
-// restricts the caller. Such a counter would reveal how many entities are hidden.
-func (c *call) revealsHiddenEntities(v *storage.View, name string) (bool, error) {
+// hiddenCounters returns the names of the counters that count entities in a collection whose read
+// rule restricts the caller. Such a counter would reveal how many entities are hidden, and its
+// existence would reveal that there are any.
+func (c *call) hiddenCounters(v *storage.View) (map[string]bool, error) {
 	if c.Viewer() == query.Unrestricted {
-		return false, nil
-	}
-	collection, one := strings.CutPrefix(name, command.CollectionCounter+".")
-	if !one && name != command.EntitiesCounter && name != command.CollectionCounter {
-		return false, nil
+		return nil, nil
 	}
 	all, err := storage.Collections(v, c.Req.App.Number)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
+	hidden := map[string]bool{}
 	for i := range all {
-		if one && all[i].Name != collection {
-			continue
+		restricted, err := c.Viewer().RestrictedIn(v, c.Req.App.Number, all[i].ID)
+		if err != nil {
+			return nil, err
 		}
-		if binds, err := c.Viewer().RestrictedIn(v, c.Req.App.Number, all[i].ID); err != nil || binds {
-			return binds, err
+		if restricted {
+			hidden[command.CollectionCounter+"."+all[i].Name] = true
+			hidden[command.CollectionCounter], hidden[command.EntitiesCounter] = true, true
 		}
 	}
-	return false, nil
+	return hidden, nil
 }
 
 // resolveDimension looks up the user or group whose UUID or name is in *text, and stores its UUID

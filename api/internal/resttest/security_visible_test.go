@@ -119,8 +119,7 @@ func twinReads(r *apitest.Rest) (paths []string) {
 		patterns = append(patterns, "/{collection}/{entity}/"+word)
 	}
 	for pattern, item := range document.Fields["paths"].(map[string]any) {
-		// The list of counter names is a known exception; see docs/explanation/security-model.md.
-		if rest, ok := strings.CutPrefix(pattern, "/{org}/{app}"); ok && rest != "/counters" && item.(map[string]any)["get"] != nil {
+		if rest, ok := strings.CutPrefix(pattern, "/{org}/{app}"); ok && item.(map[string]any)["get"] != nil {
 			patterns = append(patterns, rest)
 		}
 	}
