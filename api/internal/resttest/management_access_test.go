@@ -458,7 +458,7 @@ func TestAccess(t *testing.T) {
 		// Skip this check if requests are forwarded, because forwarded requests are missing from
 		// the per-route metrics.
 		if n == before[r] && !apitest.Forwarding() {
-			t.Errorf("%s %s is not in the matrix", r.Method, r.Pattern)
+			t.Errorf("%s %s is not tested; add a row to the function matrix in management_access_test.go", r.Method, r.Pattern)
 		}
 	}
 	if !strings.Contains(w.Request(call{Path: "/system/x"}).Header.Get("WWW-Authenticate"), "Usergrid") {
