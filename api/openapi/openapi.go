@@ -73,6 +73,7 @@ type template struct {
 
 func newTemplate(routes []*route.Entry) template {
 	t := template{types: newReflector(), operations: map[*route.Entry]object{}, generic: map[*route.Entry]object{}, parameters: object{}}
+	envelopes := map[string]string{}
 	for _, e := range routes {
 		if !e.InApp {
 			continue
@@ -81,6 +82,7 @@ func newTemplate(routes []*route.Entry) template {
 		if strings.TrimSuffix(e.Path, "/{entity}") == route.InApp+"/{collection}" {
 			t.types.shareParameters(op, t.parameters)
 			t.generic[e] = decodeValue(encode(op)).(object)
+			t.types.omitEntities(t.generic[e], envelopes)
 		}
 		encodeMembers(op)
 		t.operations[e] = op

@@ -139,12 +139,29 @@ func (r *reflector) shareParameters(op, components object) {
 	}
 }
 
+// omitEntities makes an operation refer to a copy of its response schema without the property
+// "entities", which [forCollection] adds. If both parts had that property, TypeScript would use the
+// generic element type in methods such as map. The copies argument maps each original component to
+// the name of its copy.
+func (r *reflector) omitEntities(op object, copies map[string]string) {
+	media := clonePath(op, "responses", "200", "content", route.JSON)
+	name := strings.TrimPrefix(media["schema"].(object)["$ref"].(string), "#/components/schemas/")
+	if copies[name] == "" {
+		s := decodeValue(encode(r.components[name])).(object)
+		delete(s["properties"].(object), "entities")
+		s["required"] = slices.DeleteFunc(listOf(s["required"]), func(p any) bool { return p == "entities" })
+		copies[name] = r.names.add(name + "Envelope")
+		r.components[copies[name]] = s
+	}
+	media["schema"] = ref("schemas", copies[name])
+}
+
 // forCollection returns a copy of an operation on any collection, whose response contains entities
 // with the given schema. The copy has no example, because the collection's schema may reject it.
 func forCollection(generic, entity object) object {
 	op := maps.Clone(generic)
 	media := clonePath(op, "responses", "200", "content", route.JSON)
-	entities := object{"properties": object{"entities": object{"type": "array", "items": entity}}}
+	entities := object{"properties": object{"entities": object{"type": "array", "items": entity}}, "required": []string{"entities"}}
 	media["schema"] = object{"allOf": []any{media["schema"], entities}}
 	if op["requestBody"] != nil {
 		delete(clonePath(op, "requestBody", "content", route.JSON), "example")

@@ -84,7 +84,13 @@ func TestOpenAPIMatchesServer(t *testing.T) {
 		accepts(t, document, r, request.method, request.path, request.body)
 	}
 
-	_, text := loadDescription(t, r, "/acme/sandbox/openapi.json")
+	app, text := loadDescription(t, r, "/acme/sandbox/openapi.json")
+	// Only the collection's own part of a response may declare the type of the entities.
+	parts := lookUp(app.Doc, "paths", "/items", "get", "responses", "200", "content", "application/json", "schema", "allOf").([]any)
+	envelope := lookUp(app.Doc, strings.Split(lookUp(parts[0], "$ref").(string)+"/properties", "/")[1:]...)
+	if lookUp(envelope, "entities") != nil || lookUp(envelope, "cursor") == nil {
+		t.Errorf("the envelope of a list of items has the properties %v, want cursor but not entities", envelope)
+	}
 	if !strings.Contains(text, `"/items/{entity}"`) || !strings.Contains(text, `"price":{"type":"number"}`) || !strings.Contains(text, `"tags":{"items":{"type":"string"},"type":"array"}`) {
 		t.Errorf("the application's description has no items with price and tags: %.3000s", text)
 	}
