@@ -153,6 +153,12 @@ func (d *Description) Check(method, path string, a Response) error {
 	return fmt.Errorf("response to %s %s (status %d, body %.500s) does not match the OpenAPI description: %w", method, path, a.Status, a.Body, err)
 }
 
+// CheckRoute is like [Description.Check] for a request whose route is known. It does not accept the
+// responses of other operations, even if the path is ambiguous.
+func (d *Description) CheckRoute(e *route.Entry, a Response) error {
+	return d.check(strings.ToLower(e.Method), d.Pattern(e.Method, e.Path), a)
+}
+
 var (
 	matrix        = regexp.MustCompile(`(;|%7B)[^/]*`)
 	abbreviations = strings.NewReplacer("/organizations", "/orgs", "/applications", "/apps")
@@ -246,20 +252,26 @@ var described struct {
 	err error
 }
 
+// Description returns the server's OpenAPI description, which the caller must not modify.
+func (s *Server) Description() (*Description, error) {
+	described.Do(func() { described.by, described.err = FetchDescription(s.client, s.URL) })
+	return described.by, described.err
+}
+
 // check validates a response against the OpenAPI description. It skips validation in benchmarks, so
 // that they measure only the server.
 func (s *Server) check(req *http.Request, a Response) error {
 	if benchmarking() {
 		return nil
 	}
-	described.Do(func() { described.by, described.err = FetchDescription(s.client, s.URL) })
-	if described.err != nil {
-		return described.err
+	d, err := s.Description()
+	if err != nil {
+		return err
 	}
-	if req.Header.Get("Idempotency-Key") != "" && described.by.matchesAny(a, "Envelope", "Entities") {
+	if req.Header.Get("Idempotency-Key") != "" && d.matchesAny(a, "Envelope", "Entities") {
 		return nil // The response to a retry may omit the result.
 	}
-	return described.by.Check(req.Method, req.URL.EscapedPath(), a)
+	return d.Check(req.Method, req.URL.EscapedPath(), a)
 }
 
 // benchmarking reports whether the test binary is running benchmarks.

@@ -118,6 +118,9 @@ func TestRouteExamples(t *testing.T) {
 
 // outcomes returns the route's row of the access matrix.
 func (rt *routeTest) outcomes() (row []string) {
+	rt.prepare()
+	description, err := rt.Description()
+	rt.must(err)
 	var failure apitest.Response
 	for _, c := range callerKinds {
 		a := rt.sendExample(c.name)
@@ -128,6 +131,11 @@ func (rt *routeTest) outcomes() (row []string) {
 		}
 		if a.Status >= 500 && outcome != rt.example.outcome() {
 			rt.t.Errorf("as %s: %d %s", c.name, a.Status, a.Body)
+		}
+		if outcome == succeeded && rt.entry.Path != route.Data {
+			if err := description.CheckRoute(rt.entry, a); err != nil {
+				rt.t.Errorf("as %s, the response %.400s does not match the route's Response: %v", c.name, a.Body, err)
+			}
 		}
 	}
 	if r := rt.request; !slices.Contains(row, rt.example.outcome()) {
