@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/collections"
 	"github.com/trellisdb/trellis/api/internal/connections"
 	"github.com/trellisdb/trellis/api/internal/counters"
+	"github.com/trellisdb/trellis/api/internal/notifications"
 	"github.com/trellisdb/trellis/api/internal/quotas"
 	"github.com/trellisdb/trellis/api/internal/roles"
 	"github.com/trellisdb/trellis/api/internal/route"
@@ -39,6 +40,7 @@ func (s *Server) features() []feature {
 		{routes: collections.Routes()},
 		{routes: connections.Routes(s.Data.Kinds())},
 		{routes: counters.Routes()},
+		{routes: notifications.Routes()},
 		{routes: s.Data.Routes()},
 		{routes: s.diagnostics.routes()},
 		{routes: s.functions.Routes(), tasks: s.functions.Tasks()},

@@ -120,9 +120,18 @@ func Routes(kinds []*entities.Kind) []route.Route {
 	}
 	all := []route.Route{{
 		Pattern:      "GET " + entities.EntityPath + "/{verb}",
-		Doc:          "Lists the targets of an entity's connections with the given verb. Prefix the verb with `connecting/` to list incoming connections.",
+		Doc:          "Lists the targets of an entity's connections with the given verb.",
 		Placeholders: placeholders,
 		Params:       entities.ListParams{}, Response: entities.PageResponse{},
+	}, {
+		Pattern:      "GET " + entities.EntityPath + "/connecting/{verb}",
+		Doc:          "Lists the sources of the connections to an entity with the given verb.",
+		Placeholders: placeholders,
+		Params:       entities.ListParams{}, Response: entities.PageResponse{},
+	}, {
+		Pattern: "POST " + entities.EntityPath + "/{verb}/{other}",
+		Doc:     "Creates an entity and connects the first entity to it.", Placeholders: placeholders,
+		Request: route.Object{}, Response: entities.CreatedResponse{}, Example: `{"price": 3}`,
 	}, {
 		Pattern: "POST " + entities.EntityPath + "/{verb}/{other}/{target}",
 		Doc:     "Connects two entities with the given verb.", Placeholders: placeholders, Response: route.Entities{},

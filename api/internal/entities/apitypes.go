@@ -104,5 +104,6 @@ func (createRequest) Alternatives() []any { return []any{route.Object{}, []route
 
 var (
 	createBody = route.Content{route.JSON: createRequest{}, "multipart/form-data": fileForm{}}
+	uploadBody = route.Content{"multipart/form-data": fileForm{}, "application/octet-stream": route.File{}}
 	updateBody = route.Content{route.JSON: route.Object{}, "multipart/form-data": fileForm{}, "application/octet-stream": route.File{}}
 )

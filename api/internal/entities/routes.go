@@ -11,6 +11,8 @@ const (
 	EntityPath     = CollectionPath + "/{entity}"
 )
 
+const rawUploadNote = " The response to an upload is empty unless the body is a multipart form."
+
 // Routes returns the data route, and documents its operations on collections and entities. The
 // handler checks permissions, because they depend on the entities that a path names.
 func (h *Handlers) Routes() []route.Route {
@@ -28,6 +30,10 @@ func (h *Handlers) Routes() []route.Route {
 			operations = append(operations, route.Route{
 				Pattern: "GET " + k.EntityPath() + "/" + DataWord, Flags: route.Download | route.Upload,
 				Doc: "Downloads the entity's file.", Params: route.DownloadParams{}, Response: route.Media("*/*"),
+			}, route.Route{
+				Pattern: "POST " + k.EntityPath() + "/" + DataWord,
+				Doc:     "Uploads the entity's file." + rawUploadNote,
+				Params:  uploadParams{}, Request: uploadBody, Response: route.Entities{},
 			})
 		}
 	}
@@ -68,11 +74,11 @@ func entityOperations() []route.Route {
 	}, {
 		Pattern: "PUT " + EntityPath,
 		Doc: "Merges the body into an entity, creating the entity if it does not exist. `null` removes a property. Without the get " +
-			"permission, the response omits stored properties. A body that is not JSON uploads the entity's file.",
+			"permission, the response omits stored properties. A body that is not JSON uploads the entity's file." + rawUploadNote,
 		Params: updateParams{}, Request: updateBody, Response: CreatedResponse{}, Example: `{"price": 3}`,
 	}, {
 		Pattern: "POST " + EntityPath,
-		Doc:     "Returns an entity without modifying it, or stores its file if the body is an upload.",
+		Doc:     "Returns an entity without modifying it, or stores its file if the body is an upload." + rawUploadNote,
 		Params:  uploadParams{}, Request: updateBody, Response: route.Entities{},
 	}, {
 		Pattern: "DELETE " + EntityPath,

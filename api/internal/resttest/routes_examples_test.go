@@ -277,6 +277,12 @@ func adjustDataExamples() {
 	adjust("DELETE "+item+"/data", routeExample{before: upload("/items/{items}")})
 	adjust("GET "+collection+"/_fileurls", routeExample{query: "entity={items}", before: upload("/items/{items}")})
 	adjust("GET "+app+"/assets/{entity}/data", routeExample{before: upload("/assets/{assets}/data")})
+	adjust("POST "+app+"/assets/{entity}/data", routeExample{after: func(_ *fixture, r *exampleRequest) {
+		r.body, r.contentType = "content", "application/octet-stream"
+	}})
+	for _, recipients := range []string{"devices", "users", "groups"} {
+		adjust("POST "+app+"/"+recipients+"/{entity}/notifications", routeExample{set: `"payloads": {"{notifiers}": "Hi"}`})
+	}
 
 	connect := func(f *fixture, r *exampleRequest) { f.do("POST", r.path, "") }
 	adjust("POST "+item+"/{verb}/{other}/{target}", routeExample{path: item + "/likes/items/{tea}"})

@@ -10,3 +10,14 @@ type permissionRequest struct {
 type revokeParams struct {
 	Permission []string `json:"permission" example:"get,put:/items/*" doc:"permissions to remove"`
 }
+
+type assignRequest struct {
+	Name string `json:"name" doc:"name of the role"`
+}
+
+// assignedRole describes a [roleInfo] after a change. It has only the name if the caller may not
+// list the roles.
+type assignedRole struct {
+	*roleInfo
+	Name string `json:"name"`
+}

@@ -58,8 +58,8 @@ func (h *Handlers) Dictionary(c *entities.Call, v *storage.View, o *connections.
 	}, nil
 }
 
-// Routes documents [Handlers.Commands] and the permissions of the given kinds, which are operations
-// of the data route.
+// Routes documents [Handlers.Commands] and the permissions and role names of the given kinds, which
+// are operations of the data route.
 func Routes(kinds []*entities.Kind) []route.Route {
 	all := []route.Route{{
 		Pattern: "GET " + route.InApp + "/rolenames",
@@ -69,6 +69,9 @@ func Routes(kinds []*entities.Kind) []route.Route {
 		Doc:     "Restores any missing default roles.", Response: route.AppResult[map[string]string]{},
 	}}
 	for _, k := range kinds {
+		if slices.ContainsFunc(k.Sets, func(s wire.Set) bool { return s.Name == "rolenames" }) {
+			all = append(all, roleNameOperations(k)...)
+		}
 		if !slices.ContainsFunc(k.Sets, func(s wire.Set) bool { return s.Segment == "permissions" }) {
 			continue
 		}
@@ -81,9 +84,21 @@ func Routes(kinds []*entities.Kind) []route.Route {
 			Params: revokeParams{}, Response: route.AppResult[[]string]{},
 		}, route.Route{
 			Pattern: "POST " + path, Doc: "Adds a permission to a " + owner + ".",
-			Request: route.Form(permissionRequest{}), Response: route.AppResult[[]string]{},
+			Request: permissionRequest{}, Response: route.AppResult[[]string]{},
 			Example: `{"permission": "get,put:/items/*"}`,
 		})
 	}
 	return route.DataOperations(all)
+}
+
+// roleNameOperations documents the requests that list and assign the roles of a user or group.
+func roleNameOperations(k *entities.Kind) []route.Route {
+	path, owner := k.EntityPath()+"/rolenames", inflect.Type(k.Collection)
+	return []route.Route{{
+		Pattern: "GET " + path, Doc: "Lists the names and titles of the roles of a " + owner + ".",
+		Response: route.AppResult[map[string]roleInfo]{},
+	}, {
+		Pattern: "PUT " + path, Doc: "Assigns a role to a " + owner + " by name.",
+		Request: assignRequest{}, Response: route.AppResult[map[string]assignedRole]{}, Example: `{"name": "admin"}`,
+	}}
 }
