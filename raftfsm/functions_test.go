@@ -356,7 +356,7 @@ func TestCallQueueModel(t *testing.T) {
 // TestFunctionPricesArePinned is like TestPricesArePinned for the commands of functions, and for
 // exact increments.
 func TestFunctionPricesArePinned(t *testing.T) {
-	f := &functionsFixture{fixture: newFixture(t, 3, 0)}
+	f := &functionsFixture{fixture: newFixtureAt(t, 11, 3, 0)}
 	var text strings.Builder
 	pin := func(op command.Op) {
 		out := f.do(op)

@@ -13,7 +13,7 @@ func TestRenamedGroups(t *testing.T) {
 	f, n := newFixture(t, testPartition, 0), 0
 	for _, tc := range []struct{ stored, patch, want string }{
 		{`{"path":"a","name":"a"}`, `{"path":"b"}`, `{"path":"b","name":"b"}`},
-		{`{"path":"a/b","Name":" A/B "}`, `{"title":"x","PATH":"c"}`, `{"path":"c","Name":"c","title":"x"}`},
+		{`{"path":"a/b","name":" A/B "}`, `{"title":"x","PATH":"c"}`, `{"path":"c","name":"c","title":"x"}`},
 		{`{"name":"a","path":"a"}`, `{"name":"a","path":"b"}`, `{"name":"b","path":"b"}`},
 		{`{"name":"a","path":"a"}`, `{"path":"b","name":"c"}`, `{"name":"c","path":"b"}`},
 		{`{"name":"a","path":"a"}`, `{"path":"b","name":null}`, `{"path":"b"}`},

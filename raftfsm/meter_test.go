@@ -435,7 +435,7 @@ func TestModelNamesAreCharged(t *testing.T) {
 	}
 	var text strings.Builder
 	record := func(label, schema string, declared entity.Model, op command.Op) {
-		f := &functionsFixture{fixture: newFixture(t, 3, 0)}
+		f := &functionsFixture{fixture: newFixtureAt(t, 11, 3, 0)}
 		f.declare(command.PutSettings{}, declared)
 		f.do(newItem(1, `{"name":"a","k":1}`))
 		f.declare(command.PutSettings{Schema: &schema}, declared)

@@ -97,7 +97,8 @@ func TestProtocol12NeedsNoNewerKinds(t *testing.T) {
 			return f.machine.Apply(&raft.Log{Index: f.index, Data: command.AppendEntry(nil, []command.Command{cmd})}).([]command.Outcome)[0]
 		}
 		apply(command.Command{Op: command.PutSettings{Collection: "items", Stamp: new(`{"tenant":"t"}`)}})
-		apply(command.Command{By: command.Caller{SubjectToRules: true}, Op: newItem(1, `{"name":"a","n":0.1,"TENANT":"t"}`)})
+		misspelled := apply(command.Command{By: command.Caller{SubjectToRules: true}, Op: newItem(3, `{"TENANT":"t"}`)})
+		apply(command.Command{By: command.Caller{SubjectToRules: true}, Op: newItem(1, `{"name":"a","n":0.1}`)})
 		add := command.When{Add: []command.Addend{{Property: "n", By: entity.Float(0.2)}}, Op: changeItem("a", `{}`)}
 		stored := string(apply(command.Command{Op: add}).Entities[0].JSON)
 		apply(command.Command{Op: command.PutSettings{Collection: "items", Schema: new(`{}`)}})
@@ -107,7 +108,7 @@ func TestProtocol12NeedsNoNewerKinds(t *testing.T) {
 		})
 		for rule, applies := range map[string]bool{
 			"exact increments":               strings.Contains(stored, `"n":0.3,`),
-			"spelling of stamps":             strings.Contains(stored, `"tenant"`),
+			"spelling of stamps":             misspelled.Fault != nil,
 			"marks for repeated numbers":     f.settings("items").Plan.MarksRepeats,
 			"validation of dependent writes": len(chain.Unvalidated) == 2,
 		} {

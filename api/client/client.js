@@ -178,9 +178,7 @@ function encodeJson(body) {
 function isUuid(text) {
   return /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text);
 }
-function foldCase(name) {
-  return name.replace(/\u0130/g, "i").replace(/\u03a3/g, "\u03C3").toLowerCase();
-}
+var strict = { strict: "true" };
 var systemProperties = ["uuid", "type", "created", "modified", "metadata", "file-metadata"];
 function entityBody(input, target) {
   const body = JSON.parse(encodeJson(input) ?? "null");
@@ -188,15 +186,10 @@ function entityBody(input, target) {
     throw new TypeError("Invalid properties: must be an object");
   const known = typeof target === "string" ? { uuid: target } : target ?? {};
   const isCopy = typeof body.metadata?.etag === "string" && typeof body.metadata.path === "string" || isUuid(body.uuid) && typeof body.created === "number" && typeof body.modified === "number";
-  const names = /* @__PURE__ */ new Set();
   for (const [name, value] of Object.entries(body)) {
-    const folded = foldCase(name);
-    if (names.has(folded))
-      throw new TypeError(`Duplicate property "${name}": property names are case-insensitive`);
-    names.add(folded);
-    if (!systemProperties.includes(folded) || value === null || value === known[name]) continue;
+    if (!systemProperties.includes(name) || value === null || value === known[name]) continue;
     const changesType = name === "type" && value && known.type && known.uuid === body.uuid;
-    if (!isCopy || name !== folded || changesType)
+    if (!isCopy || changesType)
       throw new TypeError(
         `Property "${name}" is set by the server and cannot be written; ` + (name === "uuid" ? "use upsert(uuid, \u2026) to choose a UUID" : "use another name")
       );
@@ -810,6 +803,7 @@ var Collection = class extends Query {
     if (!isList && !Object.keys(content).length) content = { name: null };
     const { entities, errors } = await this.app.send("POST", this.path, {
       ...options,
+      query: strict,
       body: content
     });
     if (errors?.length)
@@ -868,7 +862,7 @@ var Collection = class extends Query {
     return this.put(id, upsertBody(this, id, properties), {}, options);
   }
   async put(id, body, headers, options) {
-    return (await this.app.send("PUT", this.entityPath(id), { ...options, body, headers })).entities[0];
+    return (await this.app.send("PUT", this.entityPath(id), { ...options, query: strict, body, headers })).entities[0];
   }
   /** Deletes an entity, including its file and its connections. */
   async delete(id, options = {}) {
@@ -1097,7 +1091,11 @@ var Batch = class {
    * applied and the error's `operation` property is the operation's zero-based index.
    */
   async send(options) {
-    return (await this.app.send("POST", "/_batch", { ...options, body: { operations: this.operations } })).data;
+    return (await this.app.send("POST", "/_batch", {
+      ...options,
+      query: strict,
+      body: { operations: this.operations }
+    })).data;
   }
   add(method, path, fields = {}) {
     this.operations.push({ method, path, ...fields });
@@ -2800,7 +2798,8 @@ var Teams = class {
   }
   /** Creates a team with the signed-in user as its admin. */
   async create(properties, options) {
-    return (await this.app.request("POST", "/_teams", entityBody(properties), options)).entities[0];
+    const message = { ...options, query: strict, body: entityBody(properties) };
+    return (await this.app.send("POST", "/_teams", message)).entities[0];
   }
   /** Returns all teams of the signed-in user. */
   all(options) {
@@ -2824,7 +2823,8 @@ var Teams = class {
   }
   /** Updates the given properties and leaves the others unchanged. Requires a team admin. */
   async update(team, changes, options) {
-    return (await this.app.request("PUT", teamPath(team), entityBody(changes, team), options)).entities[0];
+    const message = { ...options, query: strict, body: entityBody(changes, team) };
+    return (await this.app.send("PUT", teamPath(team), message)).entities[0];
   }
   /** Deletes a team and its invitations. Requires a team admin. */
   async delete(team, options) {
@@ -3013,7 +3013,12 @@ var App = class extends Client {
     if (!username || !password)
       throw new TypeError("signUp requires a password and either a username or an email");
     this.session.requireUserClient("sign up");
-    const message = { ...options, body: entityBody({ ...user, username }), anonymous: true };
+    const message = {
+      ...options,
+      body: entityBody({ ...user, username }),
+      query: strict,
+      anonymous: true
+    };
     const { entities, activationRequired } = await this.send("POST", "/users", message);
     if (activationRequired || entities[0].activated === false)
       return { username, ...entities[0], activated: false };

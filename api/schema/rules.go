@@ -59,15 +59,17 @@ func (t *Type) ParseRules(text json.RawMessage, group GroupFinder) (*entity.RowR
 	return rules, nil
 }
 
-// CheckRulePaths returns an IllegalArgument error if a change to the stored settings would result
-// in a rule with a path through a reference. Such a rule does not read the referenced entity, and
-// any caller can satisfy it with a property whose name contains a dot. An unchanged rule that
-// already had this defect is accepted, so that the other settings remain editable.
-func CheckRulePaths(stored entity.Settings, change *command.CollectionChange) error {
+// CheckPaths returns an IllegalArgument error if a change to the stored settings of a collection
+// would spell a path in two ways, or result in a rule with a path through a reference. Such a rule
+// does not read the referenced entity. A defect that the stored settings already have is accepted,
+// so that the other settings remain editable.
+func CheckPaths(collection string, stored entity.Settings, change *command.CollectionChange) error {
 	next := stored
 	change.ApplyTo(&next.Model)
 	next.Stamp = *cmp.Or(change.Settings.Stamp, &stored.Stamp)
-	for i, row := range cmp.Or(change.Settings.Rules, &stored.Rules) {
+	next.Schema = *cmp.Or(change.Settings.Schema, &stored.Schema)
+	next.Rules = *cmp.Or(change.Settings.Rules, &stored.Rules)
+	for i, row := range next.Rules {
 		if row.Tree == "" {
 			continue
 		}
@@ -81,6 +83,14 @@ func CheckRulePaths(stored entity.Settings, change *command.CollectionChange) er
 				return fault.New(fault.IllegalArgument, "invalid %s rule: path %.100q must not follow the reference %q; rules can compare only the entity's own properties", entity.RuleNames[i], path, reference)
 			}
 		}
+	}
+	conflicts := model.CompilePaths(collection, &next).Conflicts
+	if len(conflicts) == 0 {
+		return nil
+	}
+	existing := model.CompilePaths(collection, &stored).Conflicts
+	if i := slices.IndexFunc(conflicts, func(c string) bool { return !slices.Contains(existing, c) }); i >= 0 {
+		return fault.New(fault.IllegalArgument, "invalid property declarations: %s", conflicts[i])
 	}
 	return nil
 }

@@ -71,12 +71,25 @@ const (
 type ruleParser struct {
 	size        int // length of the rule text, in bytes
 	comparisons int
+	paths       []string // property paths as they are spelled
 }
 
 // ParseRule parses a row-level rule. A rule is a single condition without wildcard patterns,
 // "contains" or "within". It may contain [Truth], [Caller] and [Member] nodes, but Caller and
 // Member must not be negated.
-func ParseRule(text string) (Node, error) {
+func ParseRule(text string) (Node, error) { return new(ruleParser).parse(text) }
+
+// RulePaths returns the property paths of a rule as the text spells them, in order. For an invalid
+// rule, it returns the paths that precede the error.
+func RulePaths(text string) []string {
+	var r ruleParser
+	if text != "" {
+		_, _ = r.parse(text)
+	}
+	return r.paths
+}
+
+func (r *ruleParser) parse(text string) (Node, error) {
 	if len(text) > MaxRule {
 		return nil, fault.New(fault.IllegalArgument, "rule must be at most %d bytes long (got %d)", MaxRule, len(text))
 	}
@@ -84,7 +97,7 @@ func ParseRule(text string) (Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.rule = &ruleParser{size: len(text)}
+	p.rule, r.size = r, len(text)
 	n, err := p.disjunction()
 	if err == nil && p.tok.kind != tokEnd {
 		return nil, unexpected(p.tok)
@@ -113,6 +126,7 @@ func (p *parser) ruleTerm() (Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.rule.paths = append(p.rule.paths, first.text)
 	if word := p.tok; word.kind == tokContains || word.kind == tokWithin {
 		return nil, tokenError(word, fault.QueryParse, "cannot be used in a rule")
 	}

@@ -45,7 +45,12 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 	}
 	if c.Byte(&next); Kind(next) == KindMetered {
 		// Throttle sets the first flag at a fixed byte offset, so its position must not change.
-		if c.Flags(&cmd.Throttled, &versioned); versioned {
+		strict := cmd.Strict && versioned
+		c.Flags(&cmd.Throttled, &versioned, &strict)
+		if c.Check(versioned || !strict); c.Reading() {
+			cmd.Strict = strict
+		}
+		if versioned {
 			c.Uvarint32(&cmd.Protocol)
 			c.Check(cmd.Protocol >= firstEncodedProtocol && cmd.Protocol <= entity.Protocol)
 		}

@@ -118,7 +118,7 @@ type codec struct {
 // 16-byte UUID, which is zero for a guest, follows the application. A command with a budget is
 // preceded by:
 //
-//	KindMetered (1 byte) · flags (1: throttled, 2: versioned) · [protocol (uvarint)] · budget (varint)
+//	KindMetered (1 byte) · flags (1: throttled, 2: versioned, 4: strict) · [protocol (uvarint)] · budget (varint)
 func (c *codec) command(cmd *Command) Kind {
 	kind := c.header(cmd)
 	c.Sized(func() { c.body(cmd, kind) })

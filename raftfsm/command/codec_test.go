@@ -236,6 +236,7 @@ func samples() []Command {
 		Command{App: 16, Op: MoveBlob{Blob: idOf(1), Size: 2, Object: "a/b"}},
 		Command{App: entity.Management, Op: SetReplication{Replicas: 5}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Throttled: true, Op: RemoveSite{}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Strict: true, Op: RemoveSite{}},
 		Command{App: 16, Op: StepTask{Validated: &Validated{}, Effect: PurgeApplication{}}},
 	)
 }

@@ -38,7 +38,10 @@ type Command struct {
 	Budget work.Units
 	// Throttled lowers the work limit of a metered command to the amount returned by
 	// [ThrottledWork]; see [Throttle].
-	Throttled  bool
+	Throttled bool
+	// Strict rejects a patch that spells a stored property differently, instead of merging the two
+	// spellings. It is not encoded before protocol 12.
+	Strict     bool
 	Idempotent *Idempotent // nil unless the request has an idempotency key
 	Validated  *Validated  // nil unless the proposer has run schemas or hooks for Op
 	Op         Op

@@ -58,6 +58,18 @@ type HookVersion struct {
 	Entity []byte
 }
 
+// NewHookVersion describes a write without its Sum. former is nil for a new entity, and next is nil
+// for a deletion.
+func NewHookVersion(former, next *entity.Entity) (v HookVersion) {
+	if next != nil {
+		v.ID, v.Created, v.Modified, v.Entity = next.ID, next.Created, next.Modified, next.JSON
+	}
+	if former != nil { // The new modification time differs in each attempt, so use the stored one.
+		v.ID, v.Created, v.Modified, v.Former = former.ID, former.Created, former.Modified, former.JSON
+	}
+	return v
+}
+
 // Hash returns the value for v.Sum, which identifies the write, the code and the caller.
 func (v *HookVersion) Hash(deployment uint64, collection string, by Caller) (sum [32]byte) {
 	c := record.Writer(nil)

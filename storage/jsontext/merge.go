@@ -1,6 +1,9 @@
 package jsontext
 
-import "slices"
+import (
+	"bytes"
+	"slices"
+)
 
 // change is the update that a patch makes to one property.
 type change struct {
@@ -26,6 +29,13 @@ type Merger struct {
 // If the patch repeats a name, the first spelling and the last value are used. Values are copied
 // verbatim.
 func (m *Merger) Merge(stored, patch []byte, required []string) ([]byte, error) {
+	return m.MergeSpellings(stored, patch, required, nil)
+}
+
+// MergeSpellings is like [Merger.Merge], but calls respell, if it is not nil, for each member of
+// patch that sets a stored property under another spelling. If respell returns true, the property
+// takes the member's spelling. If it returns an error, so does MergeSpellings.
+func (m *Merger) MergeSpellings(stored, patch []byte, required []string, respell func(Member) (bool, error)) ([]byte, error) {
 	defer m.release()
 	if err := m.read(patch); err != nil {
 		return nil, err
@@ -37,6 +47,13 @@ func (m *Merger) Merge(stored, patch []byte, required []string) ([]byte, error) 
 			c.done = true
 			if !IsEmpty(c.Value) {
 				p.Value = c.Value
+				if respell != nil && !bytes.Equal(p.Key, c.Key) && !p.IsExactly(c.Name()) {
+					if replace, err := respell(c.Member); err != nil {
+						return nil, err
+					} else if replace {
+						p.Key = c.Key
+					}
+				}
 			} else if !slices.Contains(required, c.name) {
 				continue
 			}

@@ -2,7 +2,7 @@ import { Batch } from './batch.js'
 import { Client, type Options } from './client.js'
 import { Collection, encodeSegment, type Entity, type Properties } from './collection.js'
 import type { CallParameters, FunctionName, FunctionResult } from './functions.js'
-import { entityBody } from './json.js'
+import { entityBody, strict } from './json.js'
 import { Feed } from './live.js'
 import { Providers, type ProviderToken } from './providers.js'
 import { Sessions, sendToAccount } from './security.js'
@@ -148,7 +148,12 @@ export class App<C extends { [N in keyof C]: object } = {}, F = any> extends Cli
       throw new TypeError('signUp requires a password and either a username or an email')
     this.session.requireUserClient('sign up')
     // Signed-in users may not create other users.
-    const message = { ...options, body: entityBody({ ...user, username }), anonymous: true }
+    const message = {
+      ...options,
+      body: entityBody({ ...user, username }),
+      query: strict,
+      anonymous: true,
+    }
     const { entities, activationRequired } = await this.send('POST', '/users', message)
     // With public profiles, the entity omits `activated`.
     if (activationRequired || entities[0].activated === false)

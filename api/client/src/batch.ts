@@ -12,7 +12,7 @@ import {
   type New,
   type Ref,
 } from './collection.js'
-import { entityBody } from './json.js'
+import { entityBody, strict } from './json.js'
 import { Ql, clausesOf } from './ql.js'
 import type { RequestOptions } from './transport.js'
 
@@ -118,7 +118,11 @@ export class Batch {
    */
   async send(options?: RequestOptions): Promise<Result[]> {
     return (
-      await this.app.send('POST', '/_batch', { ...options, body: { operations: this.operations } })
+      await this.app.send('POST', '/_batch', {
+        ...options,
+        query: strict,
+        body: { operations: this.operations },
+      })
     ).data
   }
 

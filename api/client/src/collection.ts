@@ -1,6 +1,6 @@
 import type { App } from './app.js'
 import { InvalidError, NotFoundError, PartialWriteError, errorFromBody } from './errors.js'
-import { entityBody, isUuid } from './json.js'
+import { entityBody, isUuid, strict } from './json.js'
 import { comparator } from './order.js'
 import { Ql, clausesOf, ql, type Value } from './ql.js'
 import { randomHex, type Progress, type RequestOptions } from './transport.js'
@@ -403,6 +403,7 @@ export class Collection<T extends object = Properties> extends Query<T> {
     if (!isList && !Object.keys(content).length) content = { name: null } // The server ignores {}.
     const { entities, errors } = await this.app.send('POST', this.path, {
       ...options,
+      query: strict,
       body: content,
     })
     if (errors?.length)
@@ -473,8 +474,9 @@ export class Collection<T extends object = Properties> extends Query<T> {
     headers: Record<string, string>,
     options: RequestOptions,
   ): Promise<Entity<T>> {
-    return (await this.app.send('PUT', this.entityPath(id), { ...options, body, headers }))
-      .entities[0]
+    return (
+      await this.app.send('PUT', this.entityPath(id), { ...options, query: strict, body, headers })
+    ).entities[0]
   }
 
   /** Deletes an entity, including its file and its connections. */

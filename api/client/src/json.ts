@@ -26,13 +26,12 @@ export function isUuid(text: string): boolean {
   return /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text)
 }
 
-/** Folds case like the server, which maps each letter to one letter regardless of its context. */
-function foldCase(name: string): string {
-  return name
-    .replace(/\u0130/g, 'i')
-    .replace(/\u03a3/g, '\u03c3')
-    .toLowerCase()
-}
+/**
+ * The query of every write that has properties. The server then stores them as they are, or
+ * rejects them.
+ * @internal
+ */
+export const strict = { strict: 'true' }
 
 const systemProperties = ['uuid', 'type', 'created', 'modified', 'metadata', 'file-metadata']
 
@@ -52,15 +51,11 @@ export function entityBody(input: unknown, target?: string | Properties): Proper
   const isCopy =
     (typeof body.metadata?.etag === 'string' && typeof body.metadata.path === 'string') ||
     (isUuid(body.uuid) && typeof body.created === 'number' && typeof body.modified === 'number')
-  const names = new Set<string>()
   for (const [name, value] of Object.entries(body)) {
-    const folded = foldCase(name)
-    if (names.has(folded))
-      throw new TypeError(`Duplicate property "${name}": property names are case-insensitive`)
-    names.add(folded)
-    if (!systemProperties.includes(folded) || value === null || value === known[name]) continue
+    // The server rejects other spellings, because the write is strict.
+    if (!systemProperties.includes(name) || value === null || value === known[name]) continue
     const changesType = name === 'type' && value && known.type && known.uuid === body.uuid
-    if (!isCopy || name !== folded || changesType)
+    if (!isCopy || changesType)
       throw new TypeError(
         `Property "${name}" is set by the server and cannot be written; ` +
           (name === 'uuid' ? 'use upsert(uuid, …) to choose a UUID' : 'use another name'),

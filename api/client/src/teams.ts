@@ -9,7 +9,7 @@ import {
 } from './collection.js'
 import type { RequestOptions } from './transport.js'
 import { parameterOf } from './url.js'
-import { entityBody } from './json.js'
+import { entityBody, strict } from './json.js'
 
 /** The properties of a team. */
 export interface TeamProperties {
@@ -73,7 +73,8 @@ export class Teams {
 
   /** Creates a team with the signed-in user as its admin. */
   async create(properties: TeamProperties, options?: RequestOptions): Promise<Team> {
-    return (await this.app.request('POST', '/_teams', entityBody(properties), options)).entities[0]
+    const message = { ...options, query: strict, body: entityBody(properties) }
+    return (await this.app.send('POST', '/_teams', message)).entities[0]
   }
 
   /** Returns all teams of the signed-in user. */
@@ -107,8 +108,8 @@ export class Teams {
     changes: Changes<TeamProperties>,
     options?: RequestOptions,
   ): Promise<Team> {
-    return (await this.app.request('PUT', teamPath(team), entityBody(changes, team), options))
-      .entities[0]
+    const message = { ...options, query: strict, body: entityBody(changes, team) }
+    return (await this.app.send('PUT', teamPath(team), message)).entities[0]
   }
 
   /** Deletes a team and its invitations. Requires a team admin. */

@@ -118,13 +118,11 @@ test('writes reject input that would be dropped', async () => {
   assert.deepEqual([note.empty, note.nested], [undefined, { empty: '' }])
   for (const properties of [
     { type: 'urgent' },
-    { Type: 'urgent' },
     { created: new Date() },
     { uuid: app.newUuid() },
     { metadata: { author: 'ana' } },
     { type: 'image/png', metadata: { etag: 'abc' } },
     { uuid: 'INV-1', created: 1700000000 },
-    { title: 'a', Title: 'b' },
     { n: NaN },
     { n: Infinity },
     { n: 1n },
@@ -153,6 +151,22 @@ test('writes reject input that would be dropped', async () => {
         `${write} ${Object.keys(properties ?? {})}`,
       )
   }
+  // The server compares property names.
+  for (const properties of [{ Type: 'a' }, { title: 'a', Title: 'b' }, { n: { ok: 1, OK: 2 } }])
+    for (const write of [
+      () => notes.create(properties),
+      () => notes.update(note, properties),
+      () => notes.upsert('note', properties),
+      () => {
+        const batch = app.batch()
+        batch.create(notes, properties)
+        return batch.send()
+      },
+    ])
+      await assert.rejects(write, { code: 'illegal_argument' }, String(write))
+  await assert.rejects(notes.update(note, { N: 2 }), /another spelling/)
+  const location = { lat: 59.9, lon: 10.7 }
+  assert.deepEqual((await app.collection('spots').create({ location })).location, location)
   for (const call of [
     () => notes.update(note, { ...note, type: 'urgent' }),
     () => notes.upsert('one', { name: 'another' }),

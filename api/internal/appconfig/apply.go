@@ -165,7 +165,7 @@ func (t *target) command(st *state, by string) (*command.Configure, error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.changes)) {
 		if change := t.changes[name]; !equal(t.Collections[name], st.Collections[name]) {
-			if err := schema.CheckRulePaths(st.settings[name], change); err != nil {
+			if err := schema.CheckPaths(name, st.settings[name], change); err != nil {
 				return nil, at(err, "collections", name)
 			}
 			change.Settings.By = by

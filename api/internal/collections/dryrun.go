@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -140,10 +141,11 @@ func (t *dryRun) loadSettings(c *entities.Call) (err error) {
 	if err != nil || t.draft == nil {
 		return err
 	}
-	if err := schema.CheckRulePaths(t.settings, t.draft); err != nil {
+	if err := schema.CheckPaths(c.Type.Collection, t.settings, t.draft); err != nil {
 		return err
 	}
 	t.draft.ApplyTo(&t.settings.Model)
+	t.settings.Modeled = true
 	t.settings.Rules, t.settings.Stamp = *t.draft.Settings.Rules, *t.draft.Settings.Stamp
 	stamp, err := rule.ParseStamp(t.settings.Stamp)
 	if err == nil {
@@ -304,54 +306,47 @@ func (t *dryRun) checkUpdate(target command.Target, stored *entity.Entity) error
 	if err != nil {
 		return err
 	}
-	_, err = model.Compile(&t.settings).CheckPatch(&t.meter, stored.JSON, patch, model.MaskOf(&t.settings, t.user.User).For(stored.ID))
-	if err := t.recordDenial("protection", err); err != nil {
-		return err
-	}
 	written := *stored
-	if written.JSON, err = new(jsontext.Merger).Merge(stored.JSON, patch, t.c.Type.Rules().Required); err != nil {
-		return err
-	}
-	stamp, err := rule.ParseStamp(t.settings.Stamp)
-	if err != nil {
-		return err
-	}
-	if err := t.recordDenial("stamp", stamp.ValidateUpdate(stored.JSON, written.JSON)); err != nil {
-		return err
-	}
-	return t.checkRule(entity.RuleUpdate, &written, rule.Written)
+	return t.recordDenial(t.writer().Update(stored, &written, patch, t.c.Type.Required))
 }
 
 func (t *dryRun) checkCreate(item *command.NewEntity) error {
-	stamp, err := rule.ParseStamp(t.settings.Stamp)
-	if err != nil {
-		return err
-	}
-	e := entity.Entity{ID: item.ID, Created: item.Created, Modified: item.Modified}
-	compiled := model.Compile(&t.settings)
-	e.JSON, err = compiled.CheckCreate(&t.meter, item.JSON)
-	if err := t.recordDenial("protection", err); err != nil || t.Rule != nil {
-		return err
-	}
-	if e.JSON, err = compiled.WithDefaults(&t.meter, e.JSON); err != nil {
-		return err
-	}
-	e.JSON, err = stamp.Apply(e.JSON, &t.user)
-	if err := t.recordDenial("stamp", err); err != nil || t.Rule != nil {
-		return err
-	}
-	return t.checkRule(entity.RuleCreate, &e, rule.Written)
+	return t.recordDenial(t.writer().Create(&entity.Entity{ID: item.ID, Created: item.Created, Modified: item.Modified, JSON: item.JSON}))
 }
 
-// recordDenial records an Unauthorized error as a failure of the named check, and returns any other
-// error unchanged.
-func (t *dryRun) recordDenial(check string, err error) error {
-	if !fault.Is(err, fault.Unauthorized) {
-		return err
+func (t *dryRun) writer() *revision.Writer {
+	w := revision.New(t, t.c.Req.App.Number, t.c.Type.Collection, &t.settings)
+	w.Meter, w.By = &t.meter, command.Caller{SubjectToRules: true, User: t.user.User}
+	return w
+}
+
+// Stamp implements [revision.Host].
+func (t *dryRun) Stamp(entity.ID) (*rule.Stamp, error) { return rule.ParseStamp(t.settings.Stamp) }
+
+// CheckRule implements [revision.Host].
+func (t *dryRun) CheckRule(which int, e *entity.Entity) error {
+	return t.checkRule(which, e, rule.Written)
+}
+
+// RunHook implements [revision.Host]. A dry run tests only access, so it runs no hook.
+func (*dryRun) RunHook(*revision.Writer, *entity.Entity, *entity.Entity) (bool, error) {
+	return false, nil
+}
+
+// CheckSchema implements [revision.Host]. A dry run tests only access, so it accepts every entity.
+func (*dryRun) CheckSchema([]byte) error { return nil }
+
+// recordDenial processes the result of a [revision.Writer]. It records a denial as the failure of
+// the request, unless an earlier check has failed, and returns any other error.
+func (t *dryRun) recordDenial(err error) error {
+	denial, denied := errors.AsType[revision.Denial](err)
+	switch {
+	case t.Rule != nil && command.RejectionCause(err) != nil:
+		return nil
+	case !denied || command.RejectionCause(err) == nil:
+		return revision.ClientError(err)
 	}
-	if t.Rule == nil {
-		t.Rule = &ruleFailure{Name: check, On: "new", Part: fault.ClientError(err).Message}
-	}
+	t.Rule = &ruleFailure{Name: denial.Step, On: "new", Part: command.RejectionCause(err).Message}
 	return nil
 }
 

@@ -316,7 +316,7 @@ func serveIndexes(c *entities.Call) (*wire.Response, error) {
 func proposeSettings(c *entities.Call, change *command.CollectionChange) error {
 	stored, err := c.CurrentSettings()
 	if err == nil {
-		err = schema.CheckRulePaths(stored, change)
+		err = schema.CheckPaths(c.Type.Collection, stored, change)
 	}
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -35,15 +36,15 @@ type schemaViolation struct {
 	Reason string `json:"reason"`
 }
 
-// addValidationReport validates the collection's entities against its schema, newest first, and
-// adds the result to the response. Invalid entities are not modified.
+// addValidationReport validates the collection's entities against its schema and its declared
+// paths, newest first, and adds the result to the response. Invalid entities are not modified.
 func (h *Handlers) addValidationReport(c *entities.Call, v *storage.View, resp *wire.Response) error {
 	col, ok, err := storage.ReadCollectionID(v, c.Req.App.Number, c.Type.Collection)
 	if err != nil || !ok {
 		return err
 	}
 	settings, err := storage.ReadSettings(v, c.Req.App.Number, col)
-	if err != nil || settings.Schema == "" {
+	if err != nil {
 		return err
 	}
 	var after entity.Seq // zero means start from the newest entity
@@ -57,7 +58,7 @@ func (h *Handlers) addValidationReport(c *entities.Call, v *storage.View, resp *
 		}
 		after = entity.Seq(binary.BigEndian.Uint64(position))
 	}
-	found, last, err := h.validateStored(c, v, col, settings.Schema, after)
+	found, last, err := h.validateStored(c, v, col, &settings, after)
 	if err != nil {
 		return err
 	}
@@ -73,7 +74,7 @@ var validationCursorBinding = []byte("unfit")
 // validateStored validates stored entities against a schema, resuming the scan after the given
 // sequence number. If it stops before the end of the collection, it returns the sequence number of
 // the last entity that it validated.
-func (h *Handlers) validateStored(c *entities.Call, v *storage.View, col entity.CollectionID, schema string, after entity.Seq) (found validationReport, last entity.Seq, err error) {
+func (h *Handlers) validateStored(c *entities.Call, v *storage.View, col entity.CollectionID, s *entity.Settings, after entity.Seq) (found validationReport, last entity.Seq, err error) {
 	found.First = []schemaViolation{}
 	lower, upper := keys.EntityRange(v.Partition(), c.Req.App.Number, col)
 	if after != 0 {
@@ -86,6 +87,7 @@ func (h *Handlers) validateStored(c *entities.Call, v *storage.View, col entity.
 	defer func() { err = errors.Join(err, it.Close()) }()
 	session := h.schemas.Start(c.Req.Context())
 	defer session.Close()
+	paths := model.CompilePaths(c.Type.Collection, s)
 	until := time.Now().Add(validationTimeLimit)
 	for more := it.First(); more; more = it.Next() {
 		if found.Compared == maxValidated || found.Compared > 0 && time.Now().After(until) {
@@ -100,7 +102,7 @@ func (h *Handlers) validateStored(c *entities.Call, v *storage.View, col entity.
 		}
 		found.Compared++
 		last = e.Seq
-		reason, err := session.Validate(schema, e.JSON)
+		reason, err := session.ValidateStored(s, paths, e.JSON)
 		if err != nil {
 			return found, 0, err
 		}

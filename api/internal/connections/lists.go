@@ -117,11 +117,11 @@ func selectListed(c *entities.Call, v *storage.View, o *Owner, r *relation, p *e
 		return []query.Row{row}, err
 	}
 	queryReq, err := c.BuildQuery(p, entities.DefaultLimit)
+	if c.Req.Method() == "PUT" {
+		queryReq, err = c.BuildUpdateQuery(p)
+	}
 	if err != nil {
 		return nil, err
-	}
-	if c.Req.Method() == "PUT" {
-		queryReq.Limit = entities.MaxLimit
 	}
 	page, err := selectForWrite(c, v, o, r, &queryReq)
 	if err != nil {

@@ -29,6 +29,11 @@ func changeConnections(c *entities.Call, v *storage.View, owners []Owner, r *rel
 	case len(owners) > 1:
 		return nil, fault.New(fault.IllegalArgument, "path must select exactly one source entity to create or delete connections (got %d)", len(owners))
 	}
+	if c.Req.Method() == "POST" || r.target != nil {
+		if err := c.CheckStrictSingle(); err != nil {
+			return nil, err
+		}
+	}
 	o := &owners[0]
 	switch {
 	case r.list != nil:

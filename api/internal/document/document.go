@@ -3,6 +3,8 @@ package document
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -44,7 +46,22 @@ type Document struct {
 // Normalize converts a JSON object to a document of type t. The input must have passed
 // wire.CheckJSON. A "timestamp" property that is zero or negative is replaced with the now
 // argument.
+//
+// As in Usergrid, names that differ only in case are merged, and the members of a location are
+// renamed. See also [NormalizeStrict].
 func Normalize(t *schema.Type, text []byte, p Purpose, now int64) (*Document, error) {
+	return normalize(t, text, p, now, false)
+}
+
+// NormalizeStrict is like [Normalize], but keeps locations unchanged. It returns an IllegalArgument
+// error if an object at any depth has two names that are equal when case is ignored. Otherwise, a
+// caller's arguments could override a property that a function sets, as in
+// { ...args, admin: false }. It also rejects other spellings of the system properties.
+func NormalizeStrict(t *schema.Type, text []byte, p Purpose, now int64) (*Document, error) {
+	return normalize(t, text, p, now, true)
+}
+
+func normalize(t *schema.Type, text []byte, p Purpose, now int64, strict bool) (*Document, error) {
 	if len(text) > command.MaxEntity {
 		var compact bytes.Buffer
 		if err := json.Compact(&compact, text); err != nil || compact.Len() > command.MaxEntity {
@@ -59,6 +76,9 @@ func Normalize(t *schema.Type, text []byte, p Purpose, now int64) (*Document, er
 	for m := range jsontext.Members(text) {
 		name := m.Name()
 		d.hasMembers = true
+		if err := d.checkName(t, name, m.Value, strict); err != nil {
+			return nil, err
+		}
 		switch {
 		case keys.SameFold(name, "created"), keys.SameFold(name, "modified"):
 			if n, err := strconv.ParseInt(string(m.Value), 10, 64); err == nil && n >= 0 && n < 1<<53 {
@@ -76,13 +96,37 @@ func Normalize(t *schema.Type, text []byte, p Purpose, now int64) (*Document, er
 			}
 			continue
 		}
-		value, err := topValue(t, name, m.Value, now)
+		value, err := topValue(t, name, m.Value, now, strict)
 		if err != nil {
 			return nil, err
 		}
 		d.Set(name, m.Key, value)
 	}
 	return d, nil
+}
+
+// checkName checks the name of a top-level member before it is added to d.
+func (d *Document) checkName(t *schema.Type, name string, value []byte, strict bool) error {
+	// Queries and rules cannot distinguish such a name from the nested property that the server sets.
+	if parent, _, dotted := strings.Cut(name, "."); dotted && !jsontext.IsEmpty(value) && keys.SameFold(parent, command.FileMetadata) {
+		return fault.New(fault.IllegalArgument, "property %.100q must not be set, because the server manages %s", name, command.FileMetadata)
+	}
+	switch {
+	case !strict:
+	case schema.Dropped(name) && name != keys.Fold(name):
+		return fault.New(fault.IllegalArgument, "property %.100q is set by the server and cannot be written; use another name", name)
+	case d.find(name) >= 0, t.Secret(name) && slices.ContainsFunc(d.secrets, func(s Property) bool { return keys.SameFold(s.Key, name) }):
+		return DuplicateNameError(name)
+	}
+	return nil
+}
+
+// ErrDuplicateName is the cause of the errors that [DuplicateNameError] returns.
+var ErrDuplicateName = errors.New("duplicate property name")
+
+// DuplicateNameError returns the IllegalArgument error for an object that repeats a name.
+func DuplicateNameError(name string) error {
+	return fault.Wrap(ErrDuplicateName, fault.IllegalArgument, "duplicate property %.100q: property names are case-insensitive, so they must not differ only in case", name)
 }
 
 // presizeFrom is the body size, in bytes, above which Normalize first counts the body's fields, so
@@ -115,7 +159,7 @@ func replace(list []Property, key string, value []byte) []Property {
 }
 
 // topValue converts the value of a top-level property to the form in which it is stored.
-func topValue(t *schema.Type, name string, sent []byte, now int64) ([]byte, error) {
+func topValue(t *schema.Type, name string, sent []byte, now int64, strict bool) ([]byte, error) {
 	if jsontext.IsEmpty(sent) {
 		return []byte("null"), nil
 	}
@@ -125,6 +169,9 @@ func topValue(t *schema.Type, name string, sent []byte, now int64) ([]byte, erro
 	}
 	switch value[0] {
 	case '{', '[':
+		if strict {
+			return strictValue(value)
+		}
 		return AppendValue(nil, value, name), nil
 	case '"':
 		if keys.AnyFold(t.Unique, name) {
@@ -324,34 +371,6 @@ func (d *Document) JSON(p Purpose) ([]byte, error) {
 
 func tooLarge() error {
 	return fault.New(fault.EntityTooLarge, "entity exceeds the maximum size of %d bytes", command.MaxEntity)
-}
-
-// CheckReservedPaths returns an IllegalArgument error if the document sets a property with a name
-// such as "file-metadata.content-type". Queries and rules cannot distinguish such a property from
-// the nested one that the server sets.
-func (d *Document) CheckReservedPaths() error {
-	for i := range d.Properties {
-		p := &d.Properties[i]
-		if parent, _, dotted := strings.Cut(p.Key, "."); dotted && !p.Empty && keys.SameFold(parent, command.FileMetadata) {
-			return fault.New(fault.IllegalArgument, "property %.100q must not be set, because the server manages %s", p.Key, command.FileMetadata)
-		}
-	}
-	return nil
-}
-
-// CheckDistinctNames returns an IllegalArgument error if two names in a JSON object differ only in
-// case. [Normalize] keeps the last of their values. In a function, that would let the caller's
-// arguments override a property that the code has set, as in { ...args, admin: false }.
-func CheckDistinctNames(object []byte) error {
-	seen := map[string]bool{}
-	for m := range jsontext.Members(object) {
-		name := m.Folded()
-		if seen[name] {
-			return fault.New(fault.IllegalArgument, "duplicate property %.100q: property names are case-insensitive", m.Name())
-		}
-		seen[name] = true
-	}
-	return nil
 }
 
 // RequireAll returns an error if any property that t requires is absent or empty.

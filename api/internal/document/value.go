@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -22,17 +23,26 @@ func AppendValue(dst, value []byte, key string) []byte {
 	return n.dst
 }
 
+// strictValue is like [AppendValue], but follows the rules of [NormalizeStrict].
+func strictValue(value []byte) ([]byte, error) {
+	n := normalizer{src: value, dst: make([]byte, 0, len(value)), strict: true}
+	n.value(false)
+	return n.dst, n.err
+}
+
 // normalizer converts a JSON value to its stored form.
 type normalizer struct {
 	src     []byte // unread input
 	dst     []byte
 	members []span // members of the nested objects currently being parsed, from outermost to innermost
 	scratch []byte
+	strict  bool
+	err     error // the first repeated name, if strict is set
 }
 
 // span is the position of an object member in the output.
 type span struct {
-	hash        uint64 // hash of the decoded key
+	hash        uint64 // hash of the result of normalizer.name
 	key, keyEnd int32
 	value, end  int32
 }
@@ -90,12 +100,12 @@ func (n *normalizer) object(location bool) {
 		if len(n.members) > base {
 			n.dst = append(n.dst, ',')
 		}
-		name := decodedKey(n.src[:size])
+		name := n.name(n.src[:size])
 		m := span{hash: maphash.Bytes(keySeed, name), key: int32(len(n.dst)), keyEnd: int32(len(n.dst) + size)}
 		n.copy(size)
 		n.dst = append(n.dst, ':')
 		m.value = int32(len(n.dst))
-		n.value(n.next() == '{' && keys.SameFold(string(name), "location"))
+		n.value(!n.strict && n.next() == '{' && keys.SameFold(string(name), "location"))
 		m.end = int32(len(n.dst))
 		if len(n.members) == cap(n.members) {
 			n.members = slices.Grow(n.members, max(8, len(n.members)))
@@ -112,17 +122,22 @@ func (n *normalizer) object(location bool) {
 			return
 		}
 	}
-	if len(unique) < len(all) {
+	if len(unique) < len(all) && !n.strict {
 		n.rewrite(start, unique)
 	}
 }
 
-// decodedKey returns the content of a JSON string. It aliases quoted if there are no escapes.
-func decodedKey(quoted []byte) []byte {
-	if bytes.IndexByte(quoted, '\\') < 0 {
-		return quoted[1 : len(quoted)-1]
+// name returns the content of a JSON string, in the form in which names are compared. It may alias
+// quoted.
+func (n *normalizer) name(quoted []byte) []byte {
+	name := quoted[1 : len(quoted)-1]
+	if bytes.IndexByte(quoted, '\\') >= 0 {
+		name = []byte(jsontext.Unquote(quoted))
 	}
-	return []byte(jsontext.Unquote(quoted))
+	if n.strict && slices.ContainsFunc(name, func(c byte) bool { return c >= utf8.RuneSelf || c >= 'A' && c <= 'Z' }) {
+		return keys.AppendFold(nil, string(name))
+	}
+	return name
 }
 
 // withoutRepeats removes duplicate keys from an object's members. For each key, it keeps the
@@ -134,6 +149,9 @@ func (n *normalizer) withoutRepeats(members []span) []span {
 	for _, m := range members {
 		if last := len(unique) - 1; last >= 0 && n.sameKey(unique[last], m) {
 			unique[last].value, unique[last].end = m.value, m.end
+			if n.strict && n.err == nil {
+				n.err = DuplicateNameError(jsontext.Unquote(n.dst[m.key:m.keyEnd]))
+			}
 		} else {
 			unique = append(unique, m)
 		}
@@ -143,7 +161,7 @@ func (n *normalizer) withoutRepeats(members []span) []span {
 
 func (n *normalizer) sameKey(a, b span) bool {
 	x, y := n.dst[a.key:a.keyEnd], n.dst[b.key:b.keyEnd]
-	return a.hash == b.hash && (bytes.Equal(x, y) || bytes.Equal(decodedKey(x), decodedKey(y)))
+	return a.hash == b.hash && (bytes.Equal(x, y) || bytes.Equal(n.name(x), n.name(y)))
 }
 
 // rewrite replaces the object at the end of the output with an object that contains only the given

@@ -45,18 +45,17 @@ func IDsOf(rows []query.Row) []entity.ID {
 	return ids
 }
 
-// updateMany handles a PUT with a query. It updates up to 1000 entities, even if the client sends a
-// lower limit. It updates fewer if there is not enough memory for the response.
+// updateMany handles a PUT with a query. It updates fewer entities than the limit if there is not
+// enough memory for the response.
 func updateMany(c *Call, p *Params) (*wire.Response, error) {
 	patch, unique, err := c.Patch(nil)
 	if err != nil {
 		return nil, err
 	}
-	queryReq, err := c.BuildQuery(p, MaxLimit)
+	queryReq, err := c.BuildUpdateQuery(p)
 	if err != nil {
 		return nil, err
 	}
-	queryReq.Limit = MaxLimit
 	if err := c.ApplyFilter(&queryReq); err != nil {
 		return nil, err
 	}

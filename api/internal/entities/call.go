@@ -36,7 +36,7 @@ type Call struct {
 // NewCall returns a Call that is not associated with a collection. It does not authorize the
 // caller.
 func (h *Handlers) NewCall(req *wire.Request) *Call {
-	return &Call{h: h, Req: req, requestState: &requestState{}}
+	return &Call{h: h, Req: req, requestState: &requestState{strict: req.Query("strict") == "true" || !req.ActionOf.IsZero()}}
 }
 
 // ForType returns a copy of the call that operates on the collection of type typ. The copy shares
@@ -73,6 +73,10 @@ func (c *Call) QueryEngine() *query.Engine { return c.h.parts.Engine }
 
 // requestState is the state shared by all Calls that belong to one request.
 type requestState struct {
+	// strict reports whether the request has strict=true or comes from a function. The writes of such
+	// a request never merge two spellings of a property.
+	strict bool
+
 	afterSuccess []func() error // functions that run after the request succeeds
 	extraOps     []command.Op   // additional commands to apply atomically with the request's main command
 	selected     selected       // entities selected by a bulk write

@@ -31,7 +31,7 @@ func (h *Handlers) Direct(ctx context.Context, app *wire.Application, v *storage
 	}
 	req, done := wire.Internal(ctx, app, client, access)
 	d.call = h.NewCall(req)
-	d.call.direct = v
+	d.call.direct, d.call.strict = v, true
 	return d, done, nil
 }
 

@@ -193,12 +193,21 @@ func checkSelection(c *Call) error {
 	return c.RejectUnknownParams(r.selection, len(r.segments) == 2)
 }
 
-// checkStrictWrite applies strict=true to writes that create entities or name one. Such a write
-// ignores a query, which the client may have intended as a condition.
-func checkStrictWrite(c *Call) (err error) {
+// checkStrictWrite calls [Call.CheckStrictSingle] for writes that create entities or name one.
+func checkStrictWrite(c *Call) error {
 	method, form := c.Req.Method(), c.resource.form
 	if method != "GET" && (form == FormEntity || form == FormCollection && (method == "POST" || !c.Params().Selects())) {
-		_, err = c.Req.Strict("force")
+		return c.CheckStrictSingle()
+	}
+	return nil
+}
+
+// CheckStrictSingle applies strict=true to a write that does not select its entities by a query.
+// Such a write ignores a query, which the client may have intended as a condition.
+func (c *Call) CheckStrictSingle() error {
+	strict, err := c.Req.Strict(c.forceParam()...)
+	if segments := c.Req.Segments(); strict && err == nil && strings.ContainsRune(segments[len(segments)-1], wire.ParamMark) {
+		err = fault.New(fault.IllegalArgument, "the last path segment must not have parameters, because this write does not select entities by a query")
 	}
 	return err
 }

@@ -10,17 +10,14 @@ import (
 )
 
 // Normalize calls [document.Normalize] for the call's collection, within the request's CPU budget.
-// Unless the caller has full access, it also calls [document.Document.CheckReservedPaths]. If
-// the caller is an action, it calls [document.CheckDistinctNames].
+// For a strict request or a function, it calls [document.NormalizeStrict].
 func (c *Call) Normalize(text []byte, p document.Purpose, now int64) (doc *document.Document, err error) {
+	normalize := document.Normalize
+	if c.strict {
+		normalize = document.NormalizeStrict
+	}
 	err = c.Req.Compute(len(text), func() (err error) {
-		doc, err = document.Normalize(c.Type, text, p, now)
-		if err == nil && !c.Req.Access.Everything() {
-			err = doc.CheckReservedPaths()
-		}
-		if err == nil && !c.Req.ActionOf.IsZero() {
-			err = document.CheckDistinctNames(text)
-		}
+		doc, err = normalize(c.Type, text, p, now)
 		return err
 	})
 	return doc, err

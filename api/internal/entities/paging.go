@@ -19,7 +19,7 @@ const (
 
 // The query parameters that strict requests accept.
 var (
-	writeParams = slices.Concat(selectionParams, []string{"force"})
+	writeParams = slices.Concat(wire.QueryAliases, []string{"filter", "limit", "cursor", "reversed"})
 	// extendedParams are supported only by [Call.BuildListQuery].
 	extendedParams = []string{"offset", "total", "expand"}
 	listParams     = slices.Concat(selectionParams, extendedParams, []string{"start", "explain", "analyzeOnly"})
@@ -72,17 +72,15 @@ func (c *Call) BuildListQuery(p *Params, defaultLimit int) (query.Request, error
 func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 	known, isGet := listParams, c.Req.Method() == "GET"
 	if !isGet {
-		known = writeParams
+		known = slices.Concat(writeParams, c.forceParam())
 	}
 	strict, err := c.Req.Strict(known...)
 	if err != nil {
 		return query.Request{}, err
 	}
 	if strict {
-		for _, name := range []string{"reversed", "explain", "analyzeOnly"} {
-			if _, err := c.Req.BoolQuery(name); err != nil {
-				return query.Request{}, err
-			}
+		if err := checkStrictParams(p, known); err != nil {
+			return query.Request{}, err
 		}
 	}
 	q, err := p.AnyQuery(strict)
@@ -111,6 +109,58 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 		queryReq.Limit, err = StrictLimit(limits, MaxLimit)
 	default:
 		queryReq.Limit = LimitOf(limits[0], defaultLimit)
+	}
+	return queryReq, err
+}
+
+// forceParam returns the name of the parameter "force" if a write can honor it. It selects how a
+// user's name is resolved, and skips the verification of a notifier.
+func (c *Call) forceParam() []string {
+	if c.Type.Default || len(c.Segments()) > 2 {
+		return []string{"force"}
+	}
+	return nil
+}
+
+// checkStrictParams returns an IllegalArgument error if a query would ignore a parameter or one of
+// its values. The names in the query string must already have been checked.
+func checkStrictParams(p *Params, known []string) error {
+	for _, own := range p.Segment {
+		name := own.Name
+		if name == unknownMember {
+			name = own.Value
+		}
+		if err := fault.CheckKnown("parameter", name, known...); err != nil {
+			return err
+		}
+		if p.URLQuery != nil && len(p.URLQuery.QueryAll(name)) > 0 {
+			return fault.New(fault.IllegalArgument, "parameter %s must not appear in both the path and the query string", name)
+		}
+	}
+	boolean := []string{"true", "false"}
+	for _, param := range []struct {
+		name    string
+		allowed []string
+	}{
+		{"reversed", boolean}, {"explain", boolean}, {"analyzeOnly", boolean}, {"cursor", nil}, {"start", nil},
+		{"connections", []string{"all", "in", "out", "none"}},
+	} {
+		switch values := slices.Compact(p.All(param.name)); {
+		case len(values) > 1:
+			return fault.New(fault.IllegalArgument, "parameter %s must not have two different values", param.name)
+		case len(values) == 1 && param.allowed != nil && !slices.Contains(param.allowed, values[0]):
+			return fault.New(fault.IllegalArgument, "parameter %s must be %s (got %.40q)", param.name, strings.Join(param.allowed, " or "), values[0])
+		}
+	}
+	return nil
+}
+
+// BuildUpdateQuery is like [Call.BuildQuery] for a PUT on a collection or a list. As in Usergrid,
+// the query selects up to [MaxLimit] entities regardless of the limit, unless the request is strict.
+func (c *Call) BuildUpdateQuery(p *Params) (query.Request, error) {
+	queryReq, err := c.BuildQuery(p, MaxLimit)
+	if !c.strict {
+		queryReq.Limit = MaxLimit
 	}
 	return queryReq, err
 }

@@ -206,7 +206,7 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 	for part := range command.All(op) {
 		auditOp(c, part)
 	}
-	cmd := command.Command{App: app, Op: op}
+	cmd := command.Command{App: app, Op: op, Strict: c.strict}
 	idem, ok, err := c.Req.PrepareCommand(step.number())
 	if err != nil {
 		return command.Outcome{}, err

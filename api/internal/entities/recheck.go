@@ -146,7 +146,7 @@ func (w *conditionalWriter) replay(step Step) (found bool, err error) {
 		return false, err
 	case out.Fault == nil:
 		return true, w.collect(&out)
-	case w.skips(out.Fault), out.Fault.Code == fault.PreconditionFailed, out.Fault.Code == fault.RequestTooLarge:
+	case w.skips(out.Fault), out.Fault.Code == fault.PreconditionFailed, out.Fault.Code == fault.RequestTooLarge, out.Handled > w.opsPerChange:
 		return true, nil
 	}
 	return true, out.Fault
@@ -228,6 +228,8 @@ func (w *conditionalWriter) handleRejection(i int, rejection error) error {
 			return errContended()
 		}
 		w.equivalent = rule.Equivalent(w.c.selected.condition)
+		return nil
+	case !w.skips(rejection) && i > 0: // Apply the earlier changes before the request fails.
 		return nil
 	case !w.skips(rejection):
 		return rejection

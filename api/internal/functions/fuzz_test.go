@@ -1,8 +1,6 @@
 package functions
 
 import (
-	"bytes"
-	"encoding/json"
 	"strings"
 	"testing"
 )
@@ -16,12 +14,6 @@ func FuzzGuestInput(f *testing.F) {
 		_, _, _ = parseAllow([]byte(text))
 		if next, err := nextCron(text, 1e12); err == nil && next <= 1e12 {
 			t.Errorf("next time is %d", next)
-		}
-		var compact bytes.Buffer
-		if json.Compact(&compact, []byte(text)) == nil {
-			if sum, ok := increment(compact.Bytes(), []string{"a", "b"}, "1"); ok && !json.Valid(sum) {
-				t.Errorf("invalid sum %s", sum)
-			}
 		}
 	})
 }

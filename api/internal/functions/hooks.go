@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -74,9 +75,13 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 }
 
 // checkReplacement returns a failure if a hook returned a value that is invalid regardless of the
-// collection's settings.
+// collection's settings. A repeated name is not a failure of the hook, because the caller chooses
+// the spellings of its input. It only rejects the write.
 func checkReplacement(collection string, v *command.HookVersion, replacement []byte) error {
 	patch, err := validation.HookPatch(collection, v, replacement)
+	if errors.Is(err, document.ErrDuplicateName) {
+		return nil
+	}
 	if err == nil && patch != nil {
 		err = model.CheckHookPatch(nil, &entity.Settings{}, patch, false)
 	}

@@ -65,6 +65,8 @@ type Parts struct {
 	CallPeer func(ctx context.Context, node, path string, body []byte) ([]byte, error)
 	// Paused reports whether the cluster is a restored copy that must not contact other systems.
 	Paused func() bool
+	// Protocol returns the protocol version that the cluster uses.
+	Protocol func() uint32
 	// ServeAction serves a request of ctx.app in process, as the client of the application.
 	ServeAction func(app entity.ID, req *http.Request) (*http.Response, error)
 	Log         *slog.Logger

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/readset"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -56,6 +57,7 @@ type writtenKey struct {
 type collection struct {
 	*schema.Type
 	settings *entity.Settings // nil until it is needed
+	writer   *revision.Writer // nil until the first write
 	versions []*version
 	// unnumbered holds the new entities that get sequence numbers at commit.
 	unnumbered map[entity.ID]bool
@@ -288,7 +290,7 @@ func subjectOf(read *command.Read) writtenKey {
 }
 
 // render returns an entity for the guest. If it still lacks its sequence numbers, it names them for
-// "guardUnassigned" in js/collection.js.
+// "received" in js/collection.js.
 func (c *collection) render(v *version) []byte {
 	text := wire.AppendSystem(nil, &v.Entity, c.Name)
 	if !c.unnumbered[v.ID] {

@@ -5,16 +5,12 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/trellisdb/trellis/api/internal/batches"
-	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/teams"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/schema"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -51,14 +47,14 @@ func (tx *transaction) buffer(op command.Op, size int) error {
 	return nil
 }
 
-// write buffers an operation that leaves an entity as next, which the collection's hook may change.
-// former is the result of the entity's lookup, or nil for a new entity.
-func (tx *transaction) write(ctx context.Context, c *collection, op command.Op, size int, former, next *version) error {
-	w, err := tx.check(ctx, c, op, size, former, next)
+// write runs the write sequence on an operation, buffers it and returns the resulting entity. See
+// [transaction.check] for the arguments.
+func (tx *transaction) write(ctx context.Context, c *collection, op command.Op, former *version, skipUnchanged bool) ([]byte, error) {
+	w, err := tx.check(ctx, c, op, former, skipUnchanged)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return tx.bufferChecked(c, w)
+	return c.render(w.next), tx.bufferChecked(c, w)
 }
 
 // bufferChecked buffers a write. Every write of an entity passes through it.
@@ -71,12 +67,12 @@ func (tx *transaction) bufferChecked(c *collection, w *checkedWrite) error {
 			return err
 		}
 	}
-	former, next := w.former, w.next
+	next := w.next
 	if err := tx.run.guest.Charge(int64(len(next.JSON))); err != nil {
 		return err
 	}
-	if at := slices.Index(c.versions, former); at >= 0 {
-		tx.run.guest.Release(int64(len(former.JSON)))
+	if at := slices.IndexFunc(c.versions, func(v *version) bool { return v.ID == next.ID }); at >= 0 {
+		tx.run.guest.Release(int64(len(c.versions[at].JSON)))
 		c.versions[at] = next
 	} else {
 		c.versions = append(c.versions, next)
@@ -96,32 +92,7 @@ func checkBody(c *collection, body []byte, isUpdate bool) error {
 			return invalid("a mutation cannot write property %.100q in collection %s", m.Name(), c.Collection)
 		}
 	}
-	return document.CheckDistinctNames(body)
-}
-
-// created returns a new entity as the state machine will store it, except for sequence numbers.
-func (tx *transaction) created(c *collection, item *command.NewEntity) (*version, error) {
-	v := &version{Entity: entity.Entity{ID: item.ID, Created: item.Created, Modified: item.Modified, JSON: item.JSON}}
-	s, err := tx.settingsOf(c)
-	if err == nil && len(s.Model.Sequences) > 0 {
-		if c.unnumbered == nil {
-			c.unnumbered = map[entity.ID]bool{}
-		}
-		c.unnumbered[item.ID] = true
-	}
-	if err == nil && s.Model.Defaults != "" {
-		v.JSON, err = model.Compile(s).WithDefaults(nil, v.JSON)
-	}
-	return v, err
-}
-
-// patched returns an entity after a patch.
-func patched(c *collection, former *version, patch []byte) (*version, error) {
-	next := &version{Entity: former.Entity}
-	next.Modified = max(time.Now().UnixMilli(), former.Modified+1)
-	var err error
-	next.JSON, err = new(jsontext.Merger).Merge(former.JSON, patch, c.Required)
-	return next, err
+	return nil
 }
 
 // create buffers either all entities of a list or none.
@@ -141,15 +112,10 @@ func (tx *transaction) create(ctx context.Context, c *collection, in *request) (
 		if err != nil {
 			return nil, err
 		}
-		item := &op.(command.CreateEntities).Items[0]
-		next, err := tx.created(c, item)
-		if err != nil {
+		if list[i], err = tx.check(ctx, c, op, nil, false); err != nil {
 			return nil, err
 		}
-		if list[i], err = tx.check(ctx, c, op, len(item.JSON), nil, next); err != nil {
-			return nil, err
-		}
-		if err := cmp.Or(tx.run.guest.Charge(2*int64(len(next.JSON))), tx.run.guest.Check()); err != nil {
+		if err := cmp.Or(tx.run.guest.Charge(2*int64(len(list[i].next.JSON))), tx.run.guest.Check()); err != nil {
 			return nil, err
 		}
 	}
@@ -186,27 +152,20 @@ func (tx *transaction) change(ctx context.Context, c *collection, former *versio
 	if err != nil {
 		return nil, err
 	}
-	patch := updateIn(op).Patch
-	if len(patch) == 0 {
-		return c.render(former), nil
-	}
-	next, err := patched(c, former, patch)
-	if err != nil || bytes.Equal(next.JSON, former.JSON) {
-		return c.render(former), err
-	}
-	err = tx.write(ctx, c, op, len(patch), former, next)
-	return c.render(next), err
-}
-
-// updateIn returns the update that the command of a PUT operation contains.
-func updateIn(op command.Op) command.UpdateEntity {
-	if when, ok := op.(command.When); ok {
-		op = when.Op
-	}
-	return op.(command.UpdateEntity)
+	return tx.write(ctx, c, op, former, true)
 }
 
 func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) ([]byte, error) {
+	if _, isID := entity.ParseID(in.ID); !isID && !c.Default {
+		m, named := jsontext.Find(in.Body, "name")
+		name, isText := m.Text()
+		if !isText {
+			name = string(m.Value)
+		}
+		if named && !keys.SameFold(name, in.ID) {
+			return nil, invalid("invalid name %.100q: must be %.100q; use update to rename", name, in.ID)
+		}
+	}
 	former, err := tx.lookup(c, in.ID)
 	if err != nil {
 		return nil, err
@@ -221,24 +180,10 @@ func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) (
 	if err != nil {
 		return nil, err
 	}
-	update := updateIn(op)
-	if update.Create == nil {
+	if changeIn(op).Create == nil {
 		return nil, invalid("a mutation cannot create %s; use an action", c.Collection)
 	}
-	next, err := tx.created(c, update.Create)
-	if err != nil {
-		return nil, err
-	}
-	err = tx.write(ctx, c, op, len(in.ID)+len(update.Patch)+len(update.Create.JSON), c.deletedVersion(next.ID), next)
-	return c.render(next), err
-}
-
-// deletedVersion returns the version of an entity that the transaction has deleted, or nil.
-func (c *collection) deletedVersion(id entity.ID) *version {
-	if at := slices.IndexFunc(c.versions, func(v *version) bool { return v.ID == id }); at >= 0 {
-		return c.versions[at]
-	}
-	return nil
+	return tx.write(ctx, c, op, nil, false)
 }
 
 func (tx *transaction) delete(ctx context.Context, c *collection, in *request) ([]byte, error) {
@@ -250,11 +195,16 @@ func (tx *transaction) delete(ctx context.Context, c *collection, in *request) (
 	if err != nil {
 		return nil, err
 	}
-	return nil, tx.write(ctx, c, op, 0, former, &version{Entity: entity.Entity{ID: former.ID}, deleted: true})
+	if hook := tx.hookOf(c); hook != nil {
+		if _, err := tx.runHook(ctx, c, hook, &former.Entity, nil); err != nil {
+			return nil, err
+		}
+	}
+	return nil, tx.bufferChecked(c, &checkedWrite{ops: []command.Op{op}, next: &version{Entity: entity.Entity{ID: former.ID}, deleted: true}})
 }
 
 // add buffers increments. It computes the sums on the view, so that get can return them, but the
-// commit depends on the entity only if the function reads it.
+// commit depends on the entity only if the function or a hook reads it.
 func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]byte, error) {
 	if jsontext.First(in.Body) != '{' {
 		return nil, invalid("add requires an object with numeric values")
@@ -272,75 +222,22 @@ func (tx *transaction) add(ctx context.Context, c *collection, in *request) ([]b
 	if err != nil {
 		return nil, err
 	}
-	base, size := former, 2*len(in.ID)+2*len(in.Body)
-	if create := updateIn(op).Create; former == nil && create == nil {
-		err = errNotFound(c, in.ID)
-	} else if former == nil {
-		base, err = tx.created(c, create)
-		former = c.deletedVersion(create.ID)
+	if tx.hookOf(c) != nil {
+		if _, err := tx.lookup(c, in.ID); err != nil {
+			return nil, err
+		}
 	}
-	var next *version
-	if err == nil {
-		next, err = incremented(c, base, put.Add)
+	var w *checkedWrite
+	if former == nil && changeIn(op).Create == nil {
+		err = errNotFound(c, in.ID)
+	} else {
+		w, err = tx.check(ctx, c, op, former, false)
 	}
 	if err != nil { // The error reveals the entity's state.
 		return nil, cmp.Or(tx.record(reads...), err)
 	}
-	next.unread = reads
-	return nil, tx.write(ctx, c, op, size, former, next)
-}
-
-// incremented returns an entity after increments. It mirrors the state machine's arithmetic.
-func incremented(c *collection, v *version, add []command.Addend) (*version, error) {
-	for i := range add {
-		a := &add[i]
-		path := []string{a.Property}
-		if _, whole := jsontext.Find(v.JSON, a.Property); !whole {
-			path = strings.Split(a.Property, ".")
-		}
-		top, _ := jsontext.Find(v.JSON, path[0])
-		value, ok := increment(top.Value, slices.Concat(path[1:], a.Nested), a.Amount)
-		if !ok {
-			return nil, invalid("cannot increment property %.100s: it is not a number, or its parent is not an object", a.Path())
-		}
-		var err error
-		if v, err = patched(c, v, model.With([]byte("{}"), path[0], value)); err != nil {
-			return nil, err
-		}
-	}
-	return v, nil
-}
-
-// increment adds an amount to the number at a path within a JSON value, which is nil if missing.
-func increment(value []byte, path []string, amount string) (_ []byte, ok bool) {
-	missing := value == nil || jsontext.IsEmpty(value)
-	if len(path) == 0 {
-		if missing {
-			value = []byte("0")
-		}
-		x, validValue := command.ParseDecimal(string(value), command.MaxSumDigits)
-		y, validAmount := command.ParseDecimal(amount, command.MaxAmountDigits)
-		if !validValue || !validAmount {
-			return nil, false
-		}
-		return []byte(x.Add(y).String()), true
-	}
-	if missing {
-		value = []byte("{}")
-	}
-	if value[0] != '{' {
-		return nil, false
-	}
-	members, folded := slices.Collect(jsontext.Members(value)), keys.Fold(path[0])
-	at := slices.IndexFunc(members, func(m jsontext.Member) bool { return m.IsExactly(path[0]) })
-	if at < 0 {
-		at = slices.IndexFunc(members, func(m jsontext.Member) bool { return m.Is(folded) })
-	}
-	if at < 0 {
-		at, members = len(members), append(members, jsontext.Member{Key: model.Quote(path[0])})
-	}
-	members[at].Value, ok = increment(members[at].Value, path[1:], amount)
-	return jsontext.ObjectOf(members...), ok
+	w.size, w.next.unread = w.size+2*len(in.Body), reads
+	return nil, tx.bufferChecked(c, w)
 }
 
 // link returns the operation that connects or disconnects two entities. It reads neither of them.
@@ -374,14 +271,11 @@ func (tx *transaction) createTeam(ctx context.Context, c *collection, in *reques
 	if err != nil {
 		return nil, err
 	}
-	team, err := tx.created(c, &op.Team)
-	if err != nil {
-		return nil, err
+	team, err := tx.write(ctx, c, op, nil, false)
+	if err == nil && ok {
+		err = tx.buffer(command.SetTeamMember{Team: op.Team.ID, User: admin, Role: entity.TeamAdmin}, 0)
 	}
-	if err = tx.write(ctx, c, op, len(op.Team.JSON), nil, team); err == nil && ok {
-		err = tx.buffer(command.SetTeamMember{Team: team.ID, User: admin, Role: entity.TeamAdmin}, 0)
-	}
-	return c.render(team), err
+	return team, err
 }
 
 // setMember sets the role of a team's member, or removes the member if the role is empty.

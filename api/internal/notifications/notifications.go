@@ -209,11 +209,11 @@ func (c *call) applyUpdateOnce(id entity.ID, text []byte, step entities.Step) (e
 // check on each.
 func (c *call) selectedNotifications(p *entities.Params, limit int, check func(*storage.View, *entity.Entity, entity.NotificationProperties) error) ([]entity.ID, error) {
 	queryReq, err := c.BuildQuery(p, limit)
+	if limit == entities.MaxLimit {
+		queryReq, err = c.BuildUpdateQuery(p)
+	}
 	if err != nil {
 		return nil, err
-	}
-	if limit == entities.MaxLimit {
-		queryReq.Limit = entities.MaxLimit
 	}
 	page, err := c.SelectMany(&queryReq)
 	if err != nil {

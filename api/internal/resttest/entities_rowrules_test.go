@@ -35,24 +35,24 @@ func TestRulesInSettings(t *testing.T) {
 		}
 	}
 	const stamp = "map[approved:false owner:${user}]"
-	r.OK("PUT", "/notes/_settings", `{"rules":{"read":"Owner = ${user} or ${groups} = 'Staff/Mods'","delete":"false"},"stamp":{"owner":"${user}","approved":false}}`)
-	is("set", "map[delete:false read:Owner = ${user} or ${groups} = 'staff/mods']", stamp)
+	r.OK("PUT", "/notes/_settings", `{"rules":{"read":"owner = ${user} or ${groups} = 'Staff/Mods'","delete":"false"},"stamp":{"owner":"${user}","approved":false}}`)
+	is("set", "map[delete:false read:owner = ${user} or ${groups} = 'staff/mods']", stamp)
 
 	// An update that omits the "rules" and "stamp" settings leaves them unchanged.
 	for _, body := range []string{`{"fields":"all"}`, `{}`, `{"fields":["owner"]}`} {
 		r.OK("POST", "/notes/_settings", body)
 		r.OK("PUT", "/notes/_settings?replace_all=true", body)
-		is(body, "map[delete:false read:Owner = ${user} or ${groups} = 'staff/mods']", stamp)
+		is(body, "map[delete:false read:owner = ${user} or ${groups} = 'staff/mods']", stamp)
 	}
 	r.Fails("PUT", "/notes/_settings", `{"fields":["price"]}`, 400, "illegal_argument")
 	r.Fails("PUT", "/notes/_settings", `{"fields":"none"}`, 400, "illegal_argument")
 	r.OK("DELETE", "/notes/_settings", "")
-	is("deleted", "map[delete:false read:Owner = ${user} or ${groups} = 'staff/mods']", stamp)
+	is("deleted", "map[delete:false read:owner = ${user} or ${groups} = 'staff/mods']", stamp)
 
 	// The rule refers to the group by UUID, so it still refers to the same group after a rename.
 	r.OK("PUT", fmt.Sprintf("/groups/%v", mods), `{"path":"old"}`)
 	r.OK("POST", "/groups", `{"path":"staff/mods"}`)
-	is("renamed", "map[delete:false read:Owner = ${user} or ${groups} = 'old']", stamp)
+	is("renamed", "map[delete:false read:owner = ${user} or ${groups} = 'old']", stamp)
 	again := func() {
 		t.Helper()
 		before := returned()
@@ -65,7 +65,7 @@ func TestRulesInSettings(t *testing.T) {
 	}
 	again()
 	r.OK("DELETE", fmt.Sprintf("/groups/%v", mods), "")
-	is("after the group is deleted", fmt.Sprintf("map[delete:false read:Owner = ${user} or ${groups} = '%v']", mods), stamp)
+	is("after the group is deleted", fmt.Sprintf("map[delete:false read:owner = ${user} or ${groups} = '%v']", mods), stamp)
 	again()
 
 	// An update that includes rules replaces the existing rules.
@@ -184,6 +184,7 @@ func TestUnstampedEntitiesAreReported(t *testing.T) {
 	if got := set(`{"stamp":{"owner":"${user}"}}`); got != "<nil>" {
 		t.Errorf("unstamped counts for an empty collection = %s, want none", got)
 	}
+	set(`{"stamp":null}`)
 	r.OK("POST", "/notes", `[{"name":"a"},{"name":"b","Owner":"x"},{"name":"c","state":"new"}]`)
 	if got := set(`{"stamp":{"owner":"${user}","state":"new"}}`); got != "map[owner:2 state:2]" {
 		t.Errorf("unstamped counts = %s, want 2 each for owner and state", got)

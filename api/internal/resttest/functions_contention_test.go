@@ -109,12 +109,12 @@ func TestGetAgreesWithCommit(t *testing.T) {
 	s.rest("PUT", "/things/_settings", `{"defaults":{"n":5,"state":"new","o":{"k":1}}}`)
 	for i, code := range []string{
 		`await t.add(id, {n: 1, o: {k: 2}})`,
-		`await t.add(id, {N: 1, 'O.K': 2})`,
+		`await t.add(id, {n: 1, 'o.K': 2})`,
 		`await t.create({name: id, state: null, e: '', o: {a: null, b: ''}, l: [null, '']})`,
-		`await t.upsert(id, {state: '', N: 1})`,
-		`await t.create({name: id, Big: 1}); await t.update(id, {big: 2, STATE: null, o: {z: 1}, e: ''})`,
+		`await t.upsert(id, {state: '', n: 1})`,
+		`await t.create({name: id, Big: 1}); await t.update(id, {Big: 2, STATE: null, o: {z: 1}, e: ''})`,
 		`await t.create({name: id, x: 1}); await t.delete(id); await t.upsert(id.toUpperCase(), {y: 1})`,
-		`const e = await t.create({name: id, x: 1}); await t.delete(e); await t.upsert(e.uuid, {name: id}); await t.add(e, {'o.k': 0.1, N: 1e-7})`,
+		`const e = await t.create({name: id, x: 1}); await t.delete(e); await t.upsert(e.uuid, {name: id}); await t.add(e, {'o.k': 0.1, n: 1e-7})`,
 		`await t.create({name: 'old' + id}); await t.update('old' + id, {name: ' ' + id + ' '})`,
 		`await t.create({name: id, 'a.b': 1, s: {X: 1}}); await t.add(id, {'a.b': 1, 's.x': 1, 'p.q': -0.5})`,
 	} {

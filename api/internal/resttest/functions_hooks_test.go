@@ -193,17 +193,19 @@ func TestHooksIgnoreTheCaseOfPropertyNames(t *testing.T) {
 			s.fails(rejected, "denied", create("if ("+check+") throw new Rejection('denied')"))
 		}
 		for _, code := range []string{
-			"delete entity.isOk; entity", "entity.isOk = 0; entity", "const { isOk, ...rest } = entity; rest", "({ ...entity, isOk: 0 })",
+			"delete entity.isOk; entity", "entity.isOk = 0; entity", "const { isOk, ...rest } = entity; rest",
 		} {
 			if a := s.OK(create(code)); strings.Contains(a.Text, "marker") {
 				t.Errorf("hook %q kept the value of %q: %s", code, spelling, a.Text)
 			}
 		}
-		// The hook's value keeps the position of the default, so the client's value comes last.
-		if override := create("({ isOk: 0, ...entity, isOk: 0 })"); spelling == "isOk" {
-			s.OK(override)
-		} else {
-			s.Rejected(functionFailed, override)
+		// Without a read, the result has both spellings.
+		for _, code := range []string{"({ ...entity, isOk: 0 })", "({ isOk: 0, ...entity, isOk: 0 })"} {
+			if spelling != "isOk" {
+				s.fails("400 illegal_argument", "duplicate property", create(code))
+			} else if a := s.OK(create(code)); strings.Contains(a.Text, "marker") {
+				t.Errorf("hook %q kept the value: %s", code, a.Text)
+			}
 		}
 		created := s.OK(create("if (former?.isOk) throw new Rejection('denied')"))
 		s.fails(rejected, "denied", shopRequest(s.user, "PUT", "/things/"+created.Str("entities", 0, "uuid"), `{"n":1}`))

@@ -265,7 +265,10 @@ func TestHiddenPropertiesNeverReachUsers(t *testing.T) {
 	ana, bo := app.signUp("ana"), app.signUp("bo")
 	app.OK("PUT", "/users/ana", `{"risk":"s3cr3t","plan":"pro"}`)
 	app.OK("PUT", "/users/bo", `{"phone":"s3cr3t"}`)
+	// Other spellings can be stored only before the property is declared.
+	app.OK("PUT", "/notes/_settings", `{"hidden":[]}`)
 	note := uuidOf(app.Rest, "POST", "/notes", `{"text":"a","Secret":"s3cr3t","secret.more":"s3cr3t"}`)
+	app.OK("PUT", "/notes/_settings", `{"hidden":["secret"]}`)
 	position := ana.Request("GET", "/notes/_changes?since=now", "").Fields["position"]
 	app.OK("PUT", "/notes/"+note, `{"text":"b"}`)
 	for _, request := range [][3]string{

@@ -176,7 +176,7 @@ func TestHookPatch(t *testing.T) {
 	for replacement, want := range map[string]string{
 		`{"uuid":"` + sampleVersion.ID.String() + `","type":"item","created":5,"modified":6,"big":9007199254740992,"text":"a"}`: ``,
 		` { "TEXT" : "a", "list" : [ 1, 2 ], "empty" : "" } `:                                                                   `{"big":null,"list":[1,2]}`,
-		`{"big":1,"text":"a","Text":"b"}`:                                                                                       `{"big":1,"text":"b"}`,
+		`{"big":1,"text":"a","Text":"b"}`:                                                                                       "error",
 		`{"big":1,"text":"b","Text":"a"}`:                                                                                       "error",
 		`{"modified":7}`:                                                                                                        "error", `{"file-metadata":{}}`: "error", `null`: "error", `{`: "error",
 	} {

@@ -1,11 +1,7 @@
 package validation
 
 import (
-	"slices"
-
 	"github.com/santhosh-tekuri/jsonschema/v6"
-
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // Types is a set of JSON types.
@@ -37,8 +33,8 @@ func (s *Session) Property(schema, name string) (Property, error) {
 	if err != nil || c.problem != "" {
 		return Property{name, anyType}, err
 	}
-	if declared := c.spellings[keys.Fold(name)]; declared != nil && !slices.Contains(declared, name) {
-		name = slices.Min(declared)
+	if declared, ok := c.paths.Spelling(name); ok {
+		name = declared
 	}
 	values := typeFinder{own: ownTypes, known: map[*jsonschema.Schema]Types{}}
 	objects := typeFinder{known: map[*jsonschema.Schema]Types{}, own: func(object *jsonschema.Schema) Types {

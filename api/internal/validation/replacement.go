@@ -35,7 +35,7 @@ func verdictOf(collection string, v *command.HookVersion, result *HookResult) co
 }
 
 // HookPatch returns the patch that turns v.Entity into the replacement that a hook returned, or nil
-// if the hook changed nothing. Changed values are normalized like values in a request body. The
+// if the hook changed nothing. Changed values are normalized like values in a strict request. The
 // replacement may omit or repeat the properties that the server sets, but must not change them. The
 // patch must also pass [model.CheckHookPatch], which needs the collection's settings.
 func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([]byte, error) {
@@ -61,7 +61,7 @@ func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([
 	if err != nil || changes == nil {
 		return nil, err
 	}
-	doc, err := body.Normalize(t, numbers.fromJavaScript(changes), body.ForCreate, time.Now().UnixMilli())
+	doc, err := body.NormalizeStrict(t, numbers.fromJavaScript(changes), body.ForCreate, time.Now().UnixMilli())
 	if err != nil {
 		return nil, err
 	}
@@ -77,61 +77,34 @@ func changedProperties(t *schema.Type, v *command.HookVersion, replacement []byt
 	}
 	current["uuid"], current["type"] = model.Quote(v.ID.String()), model.Quote(t.Name)
 	current["created"], current["modified"] = strconv.AppendInt(nil, v.Created, 10), strconv.AppendInt(nil, v.Modified, 10)
-	last, err := lastValues(replacement, current)
-	if err != nil {
-		return nil, err
+	returned := map[string]bool{}
+	for member := range jsontext.Members(replacement) {
+		name := member.Folded()
+		if returned[name] {
+			return nil, body.DuplicateNameError(member.Name())
+		}
+		returned[name] = true
 	}
 	isFixed := func(name string) bool {
 		return schema.Dropped(name) || len(v.Former) > 0 && schema.DroppedOnUpdate(name) || t.Secret(name)
 	}
 	var changes jsontext.Builder
 	for member := range jsontext.Members(v.Entity) {
-		if name := member.Folded(); last[name] == nil && !isFixed(name) {
+		if name := member.Folded(); !returned[name] && !isFixed(name) {
 			changes.Key(member.Key).Null()
 		}
 	}
 	for member := range jsontext.Members(replacement) {
-		name := member.Folded()
-		value := last[name]
-		delete(last, name)
-		switch {
-		case value == nil || isSameValue(current[name], value):
+		switch name := member.Folded(); {
+		case isSameValue(current[name], member.Value):
 		case isFixed(name):
 			return nil, fault.New(fault.IllegalArgument, "property %.100q is set by the server and must not be changed", member.Name())
 		default:
-			changes.Key(member.Key).Raw(value)
+			changes.Key(member.Key).Raw(member.Value)
 		}
 	}
 	if changes.IsEmpty() {
 		return nil, nil
 	}
 	return changes.Finish(), nil
-}
-
-// lastValues returns the values of a replacement by folded name. As in a request body, the last
-// value of a repeated name counts, but it must not override a change to the value in current.
-// Otherwise, a client could defeat { ...defaults, ...entity, approved: false } by sending
-// "Approved", because JavaScript keeps "approved" at the position of its default.
-func lastValues(replacement []byte, current map[string][]byte) (map[string][]byte, error) {
-	last, previous := map[string][]byte{}, map[string][]byte{}
-	for member := range jsontext.Members(replacement) {
-		name := member.Folded()
-		if previous[name] != nil {
-			return nil, errConflictingSpellings(name)
-		}
-		if last[name] != nil {
-			previous[name] = last[name]
-		}
-		last[name] = member.Value
-	}
-	for name, value := range previous {
-		if !isSameValue(value, last[name]) && !isSameValue(current[name], value) {
-			return nil, errConflictingSpellings(name)
-		}
-	}
-	return last, nil
-}
-
-func errConflictingSpellings(name string) error {
-	return fault.New(fault.IllegalArgument, "property %.100q has conflicting values under names that differ only in case", name)
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
@@ -46,8 +46,7 @@ type compiled struct {
 	root     *jsonschema.Schema
 	operands map[*jsonschema.Schema]*operands
 	depth    int // maximum nesting depth of the subschemas
-	// spellings maps the case-folded name of each top-level property to its declared spellings.
-	spellings map[string][]string
+	paths    *model.Paths
 
 	usesScratch, usesFormat, usesRegexFormat bool
 }
@@ -68,7 +67,7 @@ func invalidSchema(err error) *compiled {
 // document is a decoded schema, with the quantities that determine the cost of compiling it.
 type document struct {
 	root any
-	size int // length of the schema's JSON, in bytes
+	text string // the schema's JSON
 
 	values, subschemas int // number of JSON values, and number of potential subschemas (objects and booleans)
 	depthSum           int // sum of the depths of all values
@@ -82,7 +81,7 @@ type document struct {
 }
 
 func decodeDocument(text string) (*document, error) {
-	d := &document{size: len(text), targets: map[string]bool{}}
+	d := &document{text: text, targets: map[string]bool{}}
 	if err := json.Unmarshal([]byte(text), &d.root); err != nil {
 		return nil, err
 	}
@@ -170,7 +169,7 @@ func (d *document) compileSteps() int {
 // retained estimates the memory used by the compiled schema in bytes, excluding its regular
 // expressions.
 func (d *document) retained() int {
-	return 8*d.size + 128*d.values + 1024*d.subschemas + 4*d.pointerBytes
+	return 8*len(d.text) + 128*d.values + 1024*d.subschemas + 4*d.pointerBytes
 }
 
 // compile compiles a schema document. The default dialect is JSON Schema draft 2020-12. If the
@@ -204,8 +203,8 @@ func (s *Session) compile(d *document) *compiled {
 	if err != nil {
 		return invalidSchema(firstCause(err))
 	}
-	c.spellings = map[string][]string{}
-	c.recordSpellings(c.root, map[*jsonschema.Schema]bool{})
+	c.paths = model.SchemaPaths(d.text)
+	c.memory += model.BytesPerDeclaration * c.paths.Size
 	makeNullableOptional(c.root, map[*jsonschema.Schema]bool{})
 	return c
 }
@@ -360,35 +359,6 @@ func (c *compiled) memoryFor(x extent) int {
 	return n
 }
 
-// recordSpellings records the property names in s, which may be nil, and in every subschema that
-// applies to the same object.
-func (c *compiled) recordSpellings(s *jsonschema.Schema, visited map[*jsonschema.Schema]bool) {
-	if s == nil || visited[s] {
-		return
-	}
-	visited[s] = true
-	names := slices.AppendSeq(slices.Clone(s.Required), maps.Keys(s.Properties))
-	branches := slices.Concat(s.AllOf, s.AnyOf, s.OneOf, []*jsonschema.Schema{s.Ref, s.RecursiveRef, s.Not, s.If, s.Then, s.Else})
-	for name, required := range s.DependentRequired {
-		names = append(append(names, name), required...)
-	}
-	for name, branch := range s.DependentSchemas {
-		names, branches = append(names, name), append(branches, branch)
-	}
-	for name, dependency := range s.Dependencies {
-		required, _ := dependency.([]string)
-		branch, _ := dependency.(*jsonschema.Schema)
-		names, branches = append(append(names, name), required...), append(branches, branch)
-	}
-	for _, name := range names {
-		folded := keys.Fold(name)
-		c.spellings[folded] = append(c.spellings[folded], name)
-	}
-	for _, branch := range branches {
-		c.recordSpellings(branch, visited)
-	}
-}
-
 // makeNullableOptional makes the nullable top-level properties of a subschema optional. The server
 // removes a property whose value is null, so a schema that requires a nullable property would
 // otherwise reject a body that conforms to it. Schema generators describe nullable properties in
@@ -401,18 +371,6 @@ func makeNullableOptional(s *jsonschema.Schema, visited map[*jsonschema.Schema]b
 			makeNullableOptional(branch, visited)
 		}
 	}
-}
-
-// misspelled returns the reason why an entity is invalid if it has a top-level property that
-// differs only in case from a declared one. Queries and rules ignore case, so such a property would
-// take the place of the declared one without being validated.
-func (c *compiled) misspelled(entity []byte) string {
-	for m := range jsontext.Members(entity) {
-		if declared := c.spellings[m.Folded()]; declared != nil && !slices.Contains(declared, m.Name()) {
-			return fmt.Sprintf("%.100s: must be spelled %.100q", m.Name(), slices.Min(declared))
-		}
-	}
-	return ""
 }
 
 // declaresNull reports whether a subschema, which may be nil, explicitly allows null.

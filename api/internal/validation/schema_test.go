@@ -431,10 +431,3 @@ func TestSharedSubschemaIsCheckedOnce(t *testing.T) {
 		t.Errorf("got %v allocations for 100 references, and %v for one", many, one)
 	}
 }
-
-func TestNameIsNotDecodedForEachSpelling(t *testing.T) {
-	c := &compiled{spellings: map[string][]string{"ab": append(strings.Fields(strings.Repeat("AB ", 1000)), "ab")}}
-	if n := testing.AllocsPerRun(5, func() { c.misspelled([]byte(`{"\u0061b":1}`)) }); n > 500 {
-		t.Errorf("got %v allocations for one property", n)
-	}
-}

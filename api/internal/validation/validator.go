@@ -20,6 +20,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/metrics"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // Validation work is measured in steps. One step takes roughly 10 ns of CPU time.
@@ -251,6 +252,27 @@ func (s *Session) Validate(schema string, entity []byte) (reason string, err err
 	}
 }
 
+// ValidateStored is like [Session.Validate] for a stored entity of a collection, which need not have
+// a schema. It also checks the spelling of the collection's declared paths.
+func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, properties []byte) (reason string, err error) {
+	if settings.Schema != "" {
+		validated, err := model.ForSchema(nil, settings, properties)
+		if err == nil {
+			reason, err = s.Validate(settings.Schema, validated)
+		}
+		if err != nil || reason != "" {
+			return reason, err
+		}
+	}
+	_, err = paths.Check(&work.Meter{Limit: command.DefaultBudget}, properties)
+	if errors.Is(err, work.ErrExceeded) {
+		return errTooCostly.Error(), nil
+	} else if err != nil {
+		return fault.ClientError(err).Message, nil
+	}
+	return "", nil
+}
+
 // evaluate performs a single attempt to validate an entity. The result is meaningless if s.stopped
 // is set.
 func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent) (reason string) {
@@ -260,6 +282,7 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 		return ""
 	}
 	encoder := newEncoder(s, x)
+	_, encoder.withFile = c.paths.Spelling(command.FileMetadata)
 	if !encoder.encode(entity, 0) || s.stopped != nil {
 		return encoder.problem
 	}
@@ -267,10 +290,15 @@ func (s *Session) evaluate(c *compiled, schemaSize int, entity []byte, x extent)
 	if valid := e.check(c.root, encoder.out, nil); !valid && s.stopped == nil {
 		return e.reason()
 	}
-	if s.stopped != nil || len(c.spellings) == 0 || !s.charge(len(entity)/bytesPerScanStep) {
+	// Queries and rules ignore case, so another spelling would take the place of a declared property
+	// without being validated.
+	if s.stopped != nil || !s.charge(2*min(c.paths.Depth, x.depth)*len(entity)/bytesPerScanStep) {
 		return ""
 	}
-	return c.misspelled(entity)
+	if _, err := c.paths.Check(nil, entity); err != nil {
+		return fault.ClientError(err).Message
+	}
+	return ""
 }
 
 // load returns a schema from the cache, or compiles it.

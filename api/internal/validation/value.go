@@ -90,10 +90,11 @@ func (x extent) memory() int { return x.encodedSize() + 2*x.bytes + 56*x.members
 
 // encoder converts JSON text that is known to be well-formed to a [value].
 type encoder struct {
-	session *Session
-	out     []byte
-	members []member // members of the objects being encoded, outermost first
-	problem string   // reason the input cannot be encoded
+	session  *Session
+	out      []byte
+	members  []member // members of the objects being encoded, outermost first
+	problem  string   // reason the input cannot be encoded
+	withFile bool     // whether to include an entity's file metadata, because the schema names it
 }
 
 type member struct {
@@ -107,7 +108,7 @@ func newEncoder(s *Session, x extent) encoder {
 
 // encode appends the encoding of a JSON value. It returns false if the input cannot be encoded (see
 // e.problem) or the session has stopped. At depth 0 the input is an entity, and encode omits its
-// server-managed file metadata.
+// server-managed file metadata unless e.withFile is set.
 func (e *encoder) encode(text []byte, depth int) bool {
 	if !e.session.charge(stepsPerVisit + len(text)/bytesPerScanStep) {
 		return false
@@ -165,7 +166,7 @@ func (e *encoder) encodeObject(text []byte, depth int) bool {
 		if !e.session.charge(stepsPerVisit) {
 			return false
 		}
-		if name := e.unquote(m.Key); depth > 0 || string(name) != command.FileMetadata {
+		if name := e.unquote(m.Key); depth > 0 || e.withFile || string(name) != command.FileMetadata {
 			e.members = append(e.members, member{name, m.Value, len(e.members)})
 		}
 	}

@@ -94,7 +94,7 @@ func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection st
 	c := &Collection{
 		Collection: index.Collection{Partition: view.Partition(), App: app, Meter: cat.meter},
 		Name:       collection, Next: 1, Settings: entity.DefaultSettings(),
-		catalog: cat, properties: make(map[string]*property), numbered: make(map[entity.PropertyID]*property),
+		catalog: cat, paths: new(compiledPaths), properties: make(map[string]*property), numbered: make(map[entity.PropertyID]*property),
 	}
 	c.Properties = c
 	stored, ok, err := storage.ReadCollection(view, app, collection)

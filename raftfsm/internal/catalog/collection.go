@@ -44,6 +44,9 @@ type Collection struct {
 	settingsChanged bool         // whether Settings must be written by the next flush
 	model           *model.Model // compiled from Settings on first use
 	rules           *Rules       // compiled rules from Settings, built on first use
+	// paths is compiled from Settings on first use. A savepoint shares the pointer, so that rejected
+	// commands do not compile the schema repeatedly.
+	paths *compiledPaths
 
 	last        entity.PropertyID    // highest property ID that has been stored
 	properties  map[string]*property // recently used and provisional properties, by path
@@ -79,6 +82,7 @@ func (c *Collection) Prepare(unique []string) error {
 	c.catalog.save.saveCollection(c)
 	if c.Dropped { // The defaults may have changed since the collection was dropped.
 		c.Settings, c.rules, c.model = c.droppedSettings(), nil, nil
+		c.paths = new(compiledPaths)
 		if err := c.initDefaults(); err != nil {
 			return err
 		}
@@ -278,6 +282,7 @@ func (c *Collection) SetJournaled(has bool) { c.Journaled = has }
 func (c *Collection) SetSettings(s entity.Settings, older []storage.GenerationCount) {
 	s.Unique, s.HasPartialEntities = c.Settings.Unique, c.Settings.HasPartialEntities
 	c.Settings, c.Older, c.settingsChanged, c.rules, c.model = s, older, true, nil, nil
+	c.paths = new(compiledPaths)
 	c.markChanged()
 }
 
@@ -309,6 +314,25 @@ func (c *Collection) Model() *model.Model {
 		c.model = model.Compile(&c.Settings)
 	}
 	return c.model
+}
+
+type compiledPaths struct {
+	*model.Paths
+	paid uint64 // serial number of the last command that was charged for compiling the paths
+}
+
+// Paths returns the declared paths of the collection. Each command is charged once for compiling
+// them.
+func (c *Collection) Paths() *model.Paths {
+	p := c.paths
+	if p.Paths == nil {
+		p.Paths = model.CompilePaths(c.Name, &c.Settings)
+		c.catalog.paths += p.Size / 4 // A cached property needs about four times as much memory.
+	}
+	if c.catalog.firstUse(&p.paid) {
+		c.Meter.Add(work.Of(p.Size, priceDeclaration) + work.Of(len(c.Settings.Schema), priceSchemaByte))
+	}
+	return p.Paths
 }
 
 // Live reports whether the collection exists and has not been dropped.

@@ -29,10 +29,10 @@ func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
 			return err
 		}
 		if err := checkDelete(tx, c, &e); err != nil {
-			if command.RejectionCause(err) != nil && !txn.IsOverBudget(err) && (isDeniedByRules(err) || len(res.Entities) > 0) {
+			if isDeniedByRules(err) || tx.Protocol < 12 && command.RejectionCause(err) != nil && !txn.IsOverBudget(err) && len(res.Entities) > 0 {
 				return nil
 			}
-			return err
+			return deferRejection(tx, err, len(res.Entities) > 0 || unhooked != nil)
 		}
 		if bytesLeft -= len(e.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
 			return txn.ErrFull
@@ -44,7 +44,7 @@ func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
 		case isUnhooked(err):
 			return deferUnhooked(tx, len(res.Entities), &unhooked)
 		case err != nil:
-			return err
+			return deferRejection(tx, err, len(res.Entities) > 0 || unhooked != nil)
 		}
 		if mayHaveEdges(c, &e) {
 			connected = append(connected, entity.End{Collection: c.ID, Seq: e.Seq})
@@ -61,8 +61,18 @@ func DeleteEntities(tx *Tx, op *command.DeleteEntities) (txn.Result, error) {
 	return res, unlinkDeleted(tx, connected)
 }
 
+// deferRejection returns the result for [txn.Tx.EachItem] after an item of a bulk write has failed.
+// From protocol 12, the command keeps its earlier writes, and leaves the item for the next command.
+// The effect of a failed request then does not depend on how it is divided into commands.
+func deferRejection(tx *Tx, err error, hasEarlierWrites bool) error {
+	if tx.Protocol >= 12 && tx.MayStop && hasEarlierWrites && command.RejectionCause(err) != nil {
+		return txn.ErrFull
+	}
+	return err
+}
+
 // UpdateEntities patches entities one at a time. It skips entities that do not exist or that
-// row-level rules do not allow the caller to update. Any other failure rejects the command.
+// row-level rules do not allow the caller to update. For other failures, see [deferRejection].
 func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 	if err := txn.CheckIDCount(op.IDs); err != nil {
 		return txn.Result{}, err
@@ -94,7 +104,7 @@ func UpdateEntities(tx *Tx, op *command.UpdateEntities) (txn.Result, error) {
 			unvalidated = err
 			return nil
 		case err != nil:
-			return err
+			return deferRejection(tx, err, len(res.Entities) > 0 || unvalidated != nil)
 		}
 		if bytesLeft -= len(d.entity.JSON); bytesLeft < 0 && len(res.Entities) > 0 {
 			return txn.ErrFull

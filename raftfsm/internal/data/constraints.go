@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -244,7 +245,7 @@ func assignNumbers(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 		}
 		e.JSON = model.With(e.JSON, s.Name, strconv.AppendUint(nil, uint64(last)+1, 10))
 	}
-	return checkEntitySize(e.JSON)
+	return revision.CheckSize(e.JSON)
 }
 
 // checkNumbers rejects an update that invalidates an entity's state in a sequence.

@@ -166,6 +166,10 @@ func connectTarget(tx *Tx, op *command.Connect) (txn.Result, locatedEntity, erro
 		return txn.ResultOf(p.collection, p.Entity), p, nil
 	}
 	c, e, found, err := LookUp(tx, op.Rules.Collection, op.Rules.Unique, &op.Target.Target)
+	visible := found
+	if err == nil && found && len(op.Patch) == 0 {
+		visible, err = isUpsertTarget(tx, c, &e, op.Create)
+	}
 	if err != nil {
 		return txn.Result{}, locatedEntity{}, err
 	}
@@ -174,7 +178,7 @@ func connectTarget(tx *Tx, op *command.Connect) (txn.Result, locatedEntity, erro
 	switch {
 	case !found:
 		res, err = upsert(tx, &change, c)
-	case len(op.Patch) > 0:
+	case len(op.Patch) > 0 || !visible:
 		res, err = UpdateEntity(tx, &change)
 	default:
 		err = checkRead(tx, c, &e)

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/internal/usage"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -166,7 +167,9 @@ func addCopy(tx *Tx, res *txn.Result, c *catalog.Collection, e entity.Entity) {
 // checkNew validates item and fills d with the entity to be created. It rejects the command if the
 // item cannot be created.
 func checkNew(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, seq entity.Seq) error {
-	if err := checkIDUnused(tx, c, rules, item.ID); err != nil {
+	if err := checkIDUnused(tx, c, rules, item.ID); tx.Protocol >= 12 && isNotFound(err) {
+		return rejectHidden(tx, c, rules, item, nil)
+	} else if err != nil {
 		return err
 	}
 	if err := checkNotQueued(tx, c, item.ID); err != nil {
@@ -175,12 +178,44 @@ func checkNew(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, ite
 	return checkContent(tx, d, c, rules, item, seq)
 }
 
+// rejectHidden rejects the creation of an item whose name or ID belongs to an entity that the
+// caller cannot read. If the item could not be created anyway, the error is the same as for an
+// unused name. hidden is nil if the entity is in another collection.
+func rejectHidden(tx *Tx, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, hidden *entity.Entity) error {
+	d := draftAt(tx, 0)
+	if err := draftNew(tx, d, c, item, c.Next); err != nil {
+		return err
+	}
+	var taken *index.Set // values of the hidden entity, which would be unused without it
+	if hidden != nil {
+		if err := buildStoredEntries(tx, c, hidden); err != nil {
+			return err
+		}
+		taken = &tx.before
+	}
+	if err := checkKeys(d, c, rules, taken); err != nil {
+		return err
+	}
+	return cmp.Or(checkUnique(tx, c, rules, &d.entries, taken, &d.entity), errNoSuchEntity(c.Name))
+}
+
 // checkContent is like checkNew but does not require the item's ID to be unused.
 func checkContent(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, item *command.NewEntity, seq entity.Seq) error {
+	if err := draftNew(tx, d, c, item, seq); err != nil {
+		return err
+	}
+	if err := checkKeys(d, c, rules, nil); err != nil {
+		return err
+	}
+	return checkUnique(tx, c, rules, &d.entries, nil, &d.entity)
+}
+
+// draftNew is like checkContent but does not require the item's values to be unique.
+func draftNew(tx *Tx, d *draft, c *catalog.Collection, item *command.NewEntity, seq entity.Seq) error {
 	if item.ID.IsZero() {
 		return command.Reject(fault.IllegalArgument, "missing entity ID")
 	}
-	if err := checkEntitySize(item.JSON); err != nil {
+	if err := revision.CheckSize(item.JSON); err != nil {
 		return err
 	}
 	for _, cr := range item.Credentials {
@@ -196,13 +231,7 @@ func checkContent(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules,
 	if o := jsontext.NewObject(item.JSON); o.Err() != nil {
 		return command.RejectWith(o.Err())
 	}
-	if err := checkCreate(tx, c, &d.entity); err != nil {
-		return err
-	}
-	if err := checkHook(tx, c, nil, &d.entity); err != nil {
-		return err
-	}
-	if err := checkSchema(tx, c, d.entity.JSON); err != nil {
+	if err := completeNew(tx, c, &d.entity); err != nil {
 		return err
 	}
 	if err := checkReferences(tx, c, nil, &d.entity); err != nil {
@@ -224,13 +253,7 @@ func checkContent(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules,
 	if err := chargeTrigger(tx, c, nil, &d.entity); err != nil {
 		return err
 	}
-	if err := planConstraints(tx, d, c, nil); err != nil {
-		return err
-	}
-	if err := checkKeys(d, c, rules, nil); err != nil {
-		return err
-	}
-	return checkUnique(tx, c, rules, &d.entries, nil, &d.entity)
+	return planConstraints(tx, d, c, nil)
 }
 
 // checkUnique rejects the command if any of the given index entries contains a unique value that
@@ -302,13 +325,6 @@ func duplicateError(rules *command.Rules, e *index.Entry, id entity.ID) *fault.E
 	}
 	return fault.Replicated(fault.Duplicate, "Entity %s requires that property named %s be unique, value of %s exists",
 		rules.Type, e.Unique, command.Excerpt(strings.TrimSpace(e.Text)))
-}
-
-func checkEntitySize(json []byte) error {
-	if len(json) > command.MaxEntity {
-		return command.Reject(fault.EntityTooLarge, "entity is too large: %d bytes (maximum %d)", len(json), command.MaxEntity)
-	}
-	return nil
 }
 
 // write adds a validated new entity to the batch, and creates the collection if necessary.
@@ -512,7 +528,13 @@ func UpdateEntity(tx *Tx, op *command.UpdateEntity) (txn.Result, error) {
 		return upsert(tx, op, c)
 	}
 	d := draftAt(tx, 0)
-	if err := revise(tx, d, c, &op.Rules, &old, op.Patch); err != nil {
+	if err = checkUpdate(tx, c, &old); err == nil {
+		err = draftUpdate(tx, d, c, &op.Rules, &old, op.Patch)
+	} else if tx.Protocol >= 12 && isNotFound(err) && op.Create != nil { // See isUpsertTarget.
+		old.JSON = bytes.Clone(old.JSON) // Checking references overwrites the buffer of Find.
+		err = rejectHidden(tx, c, &op.Rules, op.Create, &old)
+	}
+	if err != nil {
 		return txn.Result{}, err
 	}
 	e := d.entity
@@ -530,32 +552,14 @@ func revise(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, old *
 	if err := checkUpdate(tx, c, old); err != nil {
 		return err
 	}
-	if err := chargePatch(tx, c, old, patch); err != nil {
-		return err
-	}
-	patch, err := checkProtected(tx, c, old, patch)
-	if err != nil {
-		return err
-	}
-	json, err := applyPatch(tx, old.JSON, patch, rules)
-	if err != nil {
-		return command.RejectWith(err)
-	}
-	if json, err = resetConfirmed(tx, c, old.JSON, patch, json); err != nil {
-		return err
-	}
-	if err := checkEntitySize(json); err != nil {
-		return err
-	}
+	return draftUpdate(tx, d, c, rules, old, patch)
+}
+
+// draftUpdate is like revise, but the caller must have called [checkUpdate].
+func draftUpdate(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, old *entity.Entity, patch []byte) error {
 	d.entity = *old
-	d.entity.JSON, d.entity.Modified, d.entity.Rev = json, max(tx.Time, old.Modified+1), c.Next
-	if err := checkNewVersion(tx, c, old, &d.entity); err != nil {
-		return err
-	}
-	if err := checkHook(tx, c, old, &d.entity); err != nil {
-		return err
-	}
-	if err := checkSchema(tx, c, d.entity.JSON); err != nil {
+	d.entity.Modified, d.entity.Rev = max(tx.Time, old.Modified+1), c.Next
+	if err := completeUpdate(tx, c, old, &d.entity, patch, rules.Required); err != nil {
 		return err
 	}
 	if err := checkRevision(tx, c, old, &d.entity); err != nil {
@@ -575,28 +579,6 @@ func revise(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, old *
 		}
 	}
 	return checkUnique(tx, c, rules, &d.entries, &tx.before, old)
-}
-
-// chargePatch charges the work budget for merging a patch into an entity and for checking that
-// server-assigned properties are unchanged.
-func chargePatch(tx *Tx, c *catalog.Collection, old *entity.Entity, patch []byte) error {
-	oldCost, err := tx.Measure(old.JSON)
-	if err != nil {
-		return err
-	}
-	patchCost, err := tx.Measure(patch)
-	if err != nil {
-		return err
-	}
-	cost := jsontext.MergeCost(oldCost, patchCost)
-	if c.Name == groups { // Add the cost of patchGroupName, which searches both the entity and the patch.
-		cost += oldCost.Find(3) + patchCost.Find(3) + work.Of(len(patch), txn.PriceUniqueByte)
-	}
-	if tx.caller.subjectToRules {
-		stamped := len(c.Settings.Plan.Stamped)
-		cost += oldCost.Find(2*stamped) + patchCost.Find(stamped)
-	}
-	return tx.Charge(cost)
 }
 
 // rebuild builds the index entries of d for the current index plan and loads the old version's
@@ -656,7 +638,8 @@ func replace(tx *Tx, c *catalog.Collection, old *entity.Entity, d *draft) error 
 
 // upsert creates the entity when an update does not find its target.
 func upsert(tx *Tx, op *command.UpdateEntity, c *catalog.Collection) (txn.Result, error) {
-	if err := checkIDUnused(tx, c, &op.Rules, op.Target.ID); err != nil {
+	// checkNew reports an ID that a hidden entity has.
+	if err := checkIDUnused(tx, c, &op.Rules, op.Target.ID); err != nil && (tx.Protocol < 12 || !isNotFound(err) || op.Create == nil || op.Create.ID != op.Target.ID) {
 		return txn.Result{}, err
 	}
 	if op.Create == nil {
@@ -715,7 +698,7 @@ func DeleteEntity(tx *Tx, op *command.DeleteEntity) (txn.Result, error) {
 // Remove deletes an entity with its index entries and its file. If it returns a rejection, it has
 // written nothing.
 func Remove(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
-	if err := checkHook(tx, c, e, nil); err != nil {
+	if _, err := checkHook(tx, c, e, nil); err != nil {
 		return err
 	}
 	if err := checkLastAdmin(tx, c, e); err != nil {

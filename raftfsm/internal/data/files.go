@@ -113,7 +113,10 @@ func recordRejectedUpload(tx *Tx, op *command.AttachBlob) error {
 	var old entity.Entity
 	found := false
 	if !change.Target.ID.IsZero() || len(change.Target.Aliases) > 0 {
-		if old, found, err = Find(tx, c, &change.Target); err != nil {
+		if old, found, err = Find(tx, c, &change.Target); err == nil && found {
+			found, err = isUpsertTarget(tx, c, &old, change.Create)
+		}
+		if err != nil {
 			return err
 		}
 	}

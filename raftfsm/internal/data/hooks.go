@@ -66,23 +66,23 @@ func hookOf(tx *Tx, c *catalog.Collection) (function string, deployment uint64, 
 }
 
 // checkHook rejects a write to a hooked collection unless the command has a verdict that allows it.
-// If the hook replaced the entity, checkHook updates next.JSON. The former version is nil for a new
+// It returns the hook's changes, if there are any. The former version is nil for a new
 // entity, and next is nil for a deletion. The caller's access must already have been checked.
-func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) error {
+func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patch []byte, err error) {
 	function, deployment, err := hookOf(tx, c)
 	if err != nil || function == "" {
-		return err
+		return nil, err
 	}
 	h := &tx.validation.hooks
 	if h.checks++; tx.Protocol < 10 { // The rules of protocol 9 can neither bound nor revert the work.
-		return command.Reject(fault.IllegalArgument, "command must have a work budget to write to collection %s, which has a hook", c.Name)
+		return nil, command.Reject(fault.IllegalArgument, "command must have a work budget to write to collection %s, which has a hook", c.Name)
 	}
-	v := hookVersion(former, next)
+	v := command.NewHookVersion(former, next)
 	if operation, written := h.writers[v.ID]; written && operation != h.operation {
-		return command.Reject(fault.IllegalArgument, "request must not write the same entity twice, because collection %s has a hook", c.Name)
+		return nil, command.Reject(fault.IllegalArgument, "request must not write the same entity twice, because collection %s has a hook", c.Name)
 	}
 	if err := tx.Charge(priceVerdict + work.Of(len(v.Former)+len(v.Entity), txn.PriceHashByte)); err != nil {
-		return err
+		return nil, err
 	}
 	if h.writers == nil {
 		h.writers, h.replaced = map[entity.ID]int{}, map[entity.ID]replacement{}
@@ -91,28 +91,18 @@ func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) error
 	v.Sum = v.Hash(deployment, c.Name, command.Caller{SubjectToRules: tx.caller.subjectToRules, User: tx.caller.identity.User})
 	verdict := h.verdicts[v.Sum]
 	if verdict == nil {
-		return reportUnhooked(tx, c, function, deployment, &v)
+		return nil, reportUnhooked(tx, c, function, deployment, &v)
 	}
 	message := fault.Truncate(verdict.Message, command.MaxHookMessage)
 	switch {
 	case verdict.Action == command.HookAccept:
-		return nil
+		return nil, nil
 	case verdict.Action == command.HookReject:
-		return command.Rejection{Fault: &fault.Error{Code: fault.Rejected, Message: message, Reason: fault.Truncate(verdict.Reason, command.MaxHookReason)}}
+		return nil, command.Rejection{Fault: &fault.Error{Code: fault.Rejected, Message: message, Reason: fault.Truncate(verdict.Reason, command.MaxHookReason)}}
 	case verdict.Action == command.HookReplace && next != nil:
-		return applyHookPatch(tx, c, next, verdict.Patch, former != nil)
+		return verdict.Patch, checkPatchSyntax(tx, c, verdict.Patch)
 	}
-	return command.Reject(fault.IllegalArgument, "hook of collection %s returned an invalid result: %s", c.Name, message)
-}
-
-func hookVersion(former, next *entity.Entity) (v command.HookVersion) {
-	if next != nil {
-		v.ID, v.Created, v.Modified, v.Entity = next.ID, next.Created, next.Modified, next.JSON
-	}
-	if former != nil { // The new modification time differs in each attempt, so use the stored one.
-		v.ID, v.Created, v.Modified, v.Former = former.ID, former.Created, former.Modified, former.JSON
-	}
-	return v
+	return nil, command.Reject(fault.IllegalArgument, "hook of collection %s returned an invalid result: %s", c.Name, message)
 }
 
 // reportUnhooked adds a version to the outcome if it fits, and rejects the write. The first version
@@ -144,24 +134,15 @@ func reportUnhooked(tx *Tx, c *catalog.Collection, function string, deployment u
 	return errUnhooked
 }
 
-// applyHookPatch merges the changes of a hook into e. The patch may contain arbitrary bytes.
-func applyHookPatch(tx *Tx, c *catalog.Collection, e *entity.Entity, patch []byte, isUpdate bool) error {
+// checkPatchSyntax rejects the changes of a hook unless they are a JSON object.
+func checkPatchSyntax(tx *Tx, c *catalog.Collection, patch []byte) error {
 	if err := tx.Charge(work.Of(len(patch), priceVerdictByte)); err != nil {
 		return err
 	}
 	if len(patch) < 2 || patch[0] != '{' || patch[len(patch)-1] != '}' || !utf8.Valid(patch) || !json.Valid(patch) {
 		return command.Reject(fault.IllegalArgument, "hook of collection %s returned an invalid result: %s", c.Name, "not a JSON object")
 	}
-	if err := model.CheckHookPatch(&tx.Meter, &c.Settings, patch, isUpdate && tx.caller.subjectToRules); err != nil {
-		return modelError(err)
-	}
-	merged, err := merge(tx, e.JSON, patch)
-	if err != nil {
-		return err
-	}
-	e.JSON = merged
-	tx.validation.hooks.replaced[e.ID] = replacement{patch: patch, mask: maskOf(tx, c, e.ID)}
-	return checkEntitySize(merged)
+	return nil
 }
 
 // requireHookCheck rejects a new version of an entity that has bypassed [checkHook].

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -124,7 +125,7 @@ func attachImported(tx *Tx, p *locatedEntity, op *command.ImportData, b *entity.
 	if err != nil {
 		return err
 	}
-	if err := checkEntitySize(json); err != nil {
+	if err := revision.CheckSize(json); err != nil {
 		return err
 	}
 	c, old := p.collection, p.Entity

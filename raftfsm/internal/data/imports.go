@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -157,7 +158,7 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	}
 	imported, err := withFileMetadata(tx, item.JSON, old)
 	if err == nil {
-		err = checkEntitySize(imported)
+		err = revision.CheckSize(imported)
 	}
 	if err != nil {
 		return false, err

@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -94,8 +95,10 @@ func createdJSON(tx *Tx, rules *command.Rules, json, current []byte) ([]byte, er
 	if err == nil && binding != nil {
 		// Stamp.Apply fails only if the collection's server-assigned properties have been
 		// reconfigured since the original command. In that case, return the JSON without them.
-		if stamped, err := applyStamp(tx, c, binding.Stamp, json); err == nil {
-			json = stamped
+		if stamped, err := binding.Stamp.Apply(json, &tx.caller.identity); err == nil {
+			if json = stamped; hasRulesOf11(tx, &c.Settings) {
+				json = binding.Stamp.Respell(json)
+			}
 		}
 	}
 	if command.RejectionCause(err) != nil {
@@ -160,7 +163,7 @@ func replayPatch(tx *Tx, current, patch []byte, rules *command.Rules) ([]byte, e
 		// object instead, which is always cheap enough.
 		current = []byte("{}")
 	}
-	json, err := applyPatch(tx, current, patch, rules)
+	json, err := tx.merger.Merge(current, revision.WithGroupName(rules.Collection, current, patch), rules.Required)
 	if err != nil {
 		return nil, fmt.Errorf("reapply patch for retried request: %w", err)
 	}

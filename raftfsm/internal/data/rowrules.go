@@ -1,13 +1,13 @@
 package data
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -259,63 +259,25 @@ func checkRule(tx *Tx, c *catalog.Collection, rules *catalog.Rules, which int, e
 	return err
 }
 
-// checkCreate adds the collection's server-assigned properties to a new entity, and rejects the
-// command if the caller may not create the entity.
-func checkCreate(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
-	if err := prepareNew(tx, c, e); err != nil {
-		return err
-	}
-	rules, err := rulesFor(tx, c, e.ID)
-	if err != nil || rules == nil {
-		return err
-	}
-	if n := rules.Stamp.Len(); n > 0 {
-		// Charge the work budget in advance for Stamp.Apply, which looks up each server-assigned
-		// property and adds it to a copy of the entity.
-		if err := tx.ChargeFind(e.JSON, 3*n); err != nil {
-			return err
-		}
-	}
-	if e.JSON, err = applyStamp(tx, c, rules.Stamp, e.JSON); err != nil {
-		return command.RejectWith(err)
-	}
-	if err := checkEntitySize(e.JSON); err != nil {
-		return err
-	}
-	return checkRule(tx, c, rules, entity.RuleCreate, e, rule.Written)
-}
-
-// applyStamp returns the JSON of a new entity with the server-assigned properties. Protocols before
-// 11 keep the caller's spelling of their names.
-func applyStamp(tx *Tx, c *catalog.Collection, stamp *rule.Stamp, object []byte) ([]byte, error) {
-	object, err := stamp.Apply(object, &tx.caller.identity)
-	if err == nil && hasRulesOf11(tx, &c.Settings) {
-		object = stamp.Respell(object)
-	}
-	return object, err
-}
-
-// checkNewVersion rejects an update that changes a server-assigned property or whose result
-// violates the update rule.
-func checkNewVersion(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
-	rules, err := rulesFor(tx, c, e.ID)
-	if err != nil || rules == nil {
-		return err
-	}
-	if err := rules.Stamp.ValidateUpdate(old.JSON, e.JSON); err != nil {
-		return command.RejectWith(err)
-	}
-	if e.ID == tx.caller.team {
-		return nil
-	}
-	return checkRule(tx, c, rules, entity.RuleUpdate, e, rule.Written)
-}
-
 // canRead reports whether the caller may read an entity. A denial is reported as false rather than
 // as an error, but txn.ErrOverBudget is still returned.
 func canRead(tx *Tx, p *locatedEntity) (bool, error) {
 	err := checkRead(tx, p.collection, &p.Entity)
 	if command.RejectionCause(err) != nil && !txn.IsOverBudget(err) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// isUpsertTarget reports whether a write that may create an entity applies to the stored entity e
+// instead. From protocol 12, such a write treats a hidden entity as missing. It then fails in the
+// same way as for an unused name, so a caller who may not create the entity learns nothing.
+func isUpsertTarget(tx *Tx, c *catalog.Collection, e *entity.Entity, create *command.NewEntity) (bool, error) {
+	if tx.Protocol < 12 || create == nil {
+		return true, nil
+	}
+	err := checkRead(tx, c, e)
+	if isNotFound(err) {
 		return false, nil
 	}
 	return err == nil, err
@@ -329,10 +291,11 @@ func isNotFound(err error) bool {
 }
 
 // isDeniedByRules reports whether err is a rejection caused by row-level rules, in which case a
-// bulk command skips the entity. Property protection is the only other cause of these error codes.
+// bulk command skips the entity. Property protection is the only other cause of these error codes,
+// and it fails the command instead.
 func isDeniedByRules(err error) bool {
 	f := command.RejectionCause(err)
-	return isNotFound(err) || f != nil && f.Code == fault.Unauthorized && !errors.As(err, new(protectionError))
+	return isNotFound(err) || f != nil && f.Code == fault.Unauthorized && !revision.IsProtected(err)
 }
 
 // checkFollowUps rejects a [command.Together] if the caller may not create one of the connections

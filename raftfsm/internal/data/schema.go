@@ -122,14 +122,7 @@ func precheckSchema(tx *Tx, c *catalog.Collection, items []command.NewEntity, pa
 		if hook != "" {
 			e.Created, e.Modified = items[i].Created, max(items[i].Created, items[i].Modified)
 		}
-		err := checkCreate(tx, c, &e)
-		if err == nil {
-			err = checkHook(tx, c, nil, &e)
-		}
-		if err == nil {
-			err = checkSchema(tx, c, e.JSON)
-		}
-		switch {
+		switch err := completeNew(tx, c, &e); {
 		case isUnhooked(err) && unvalidated == nil && len(tx.validation.hooks.verdicts) > 0 && i > 0 && partial && tx.MayStop:
 			return i, nil // Create the items that have verdicts, so that the verdicts of one command stay bounded.
 		case isUnhooked(err) && tx.validation.hooks.full:

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -26,6 +27,7 @@ type Tx struct {
 	indexing   ruleIndexing
 	referenced referenceCache
 	batchUsage batchUsage
+	strict     bool // see command.Command.Strict
 	noTriggers bool // whether the command bypasses hooks and triggers
 	cascading  bool // whether the current operation is a command.Cascade
 	// dropQuota limits how many more edges of deleted entities the operations of the current Batch
@@ -35,6 +37,8 @@ type Tx struct {
 
 // buffers is scratch space that is reused across commands.
 type buffers struct {
+	writer revision.Writer
+	host   writerHost
 	merger jsontext.Merger
 	before index.Set // index entries of the entity being modified
 	drafts []draft
@@ -50,7 +54,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 	tx.Tx.Begin(cmd)
 	*tx = Tx{
 		Tx: tx.Tx, buffers: tx.buffers,
-		caller: callerOf(cmd.By), validation: validationOf(cmd), noTriggers: skipsTriggers(cmd.Op),
+		caller: callerOf(cmd.By), validation: validationOf(cmd), strict: cmd.Strict, noTriggers: skipsTriggers(cmd.Op),
 	}
 }
 

@@ -29,6 +29,9 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 		change.Rules, change.Target = command.Rules{Collection: deletion.Collection, Type: "entity"}, deletion.Target
 	}
 	c, e, found, err := LookUp(tx, change.Rules.Collection, change.Rules.Unique, &change.Target)
+	if err == nil && found {
+		found, err = isUpsertTarget(tx, c, &e, change.Create)
+	}
 	if err == nil {
 		err = checkVisible(tx, c, op, &e, found)
 	}
@@ -114,33 +117,27 @@ func applyAddends(tx *Tx, c *catalog.Collection, change *command.UpdateEntity, o
 	if len(op.Add) == 0 || !found && change.Create == nil {
 		return nil, nil
 	}
-	now, into := e.JSON, change.Patch
+	now := e.JSON
 	if !found {
-		now, into = change.Create.JSON, change.Create.JSON
+		now = change.Create.JSON
 	}
-	var patch []byte
-	if op.Exact {
-		sums, patch, err = exactSums(tx, c, now, op.Add, found)
-	} else {
-		sums, patch, err = floatSums(tx, now, op.Add)
-	}
+	w, err := writerOf(tx, c)
 	if err != nil {
 		return nil, err
 	}
-	if patch, err = merge(tx, orEmpty(into), patch); err != nil {
-		return nil, err
+	var patch []byte
+	if op.Exact {
+		sums, patch, err = w.Sums(now, op.Add, found)
+	} else {
+		sums, patch, err = floatSums(tx, now, op.Add)
 	}
-	if found {
-		change.Patch = patch
-		return sums, nil
+	if err == nil {
+		*change, err = w.WithSums(*change, patch, found)
 	}
-	created := *change.Create
-	created.JSON = patch
-	change.Create = &created
-	return sums, nil
+	return sums, txn.OverBudget(err)
 }
 
-// floatSums is like [exactSums] for the increments of protocol 10, which use float64
+// floatSums is like [revision.Writer.Sums] for the increments of protocol 10, which use float64
 // arithmetic and apply only to top-level properties.
 func floatSums(tx *Tx, now []byte, add []command.Addend) (sums []string, patch []byte, err error) {
 	cost, err := tx.Measure(now)

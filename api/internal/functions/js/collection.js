@@ -1,5 +1,6 @@
 // The collections of queries and mutations. The host enforces which operations a kind may use.
 import { encode, send } from 'trellis:core'
+import { toEntity } from 'trellis:entity'
 import { ql } from 'trellis:ql'
 
 // In a query, an entity represents its UUID.
@@ -28,12 +29,11 @@ export function entityBody(input, target) {
   const { uuid, created, modified } = body
   const isCopy = typeof created === 'number' && typeof modified === 'number' && isUuid(uuid)
   for (const [name, value] of Object.entries(body)) {
-    const folded = name.toLowerCase()
-    if (!systemProperties.includes(folded)) continue
+    if (!systemProperties.includes(name)) continue // The host rejects other spellings.
     delete body[name]
     if (value === null || value === known[name]) continue
     const changesType = name === 'type' && known.type && known.uuid === uuid
-    if (!isCopy || name !== folded || name === 'metadata' || changesType)
+    if (!isCopy || name === 'metadata' || changesType)
       throw new TypeError(`Property "${name}" is set by the server and cannot be written`)
   }
   return body
@@ -44,10 +44,10 @@ function noOptions(options) {
   if (options !== undefined) throw new TypeError('Collections in functions do not take options')
 }
 
-// Makes the sequence numbers of an entity that the run created throw when they are read.
-function guardUnassigned(entity) {
+// Returns an entity from the host. If the run created it, reading its sequence numbers throws.
+function received(entity) {
   const names = entity?.metadata?.unassigned
-  if (!names) return entity
+  if (!names) return toEntity(entity)
   delete entity.metadata
   for (const name of names)
     Object.defineProperty(entity, name, {
@@ -57,7 +57,7 @@ function guardUnassigned(entity) {
         )
       },
     })
-  return entity
+  return toEntity(entity)
 }
 
 class Query {
@@ -78,11 +78,11 @@ class Query {
     if (count === Infinity) return this.all()
     if (!Number.isSafeInteger(count) || count < 0)
       throw new TypeError(`Invalid count ${count}: must be a non-negative integer`)
-    return count === 0 ? [] : send(this.#op, { ...this.#request, limit: count })
+    return count === 0 ? [] : send(this.#op, { ...this.#request, limit: count }).map(received)
   }
 
   async all() {
-    return send(this.#op, this.#request)
+    return send(this.#op, this.#request).map(received)
   }
 
   toJSON() {
@@ -98,7 +98,7 @@ export class Collection extends Query {
   }
 
   #send(op, id, request) {
-    return guardUnassigned(send(op, { collection: this.name, id: idOf(id), ...request }))
+    return received(send(op, { collection: this.name, id: idOf(id), ...request }))
   }
 
   #link(op, id, verb, to) {
@@ -130,7 +130,7 @@ export class Collection extends Query {
     const isList = Array.isArray(body)
     const bodies = Array.from(isList ? body : [body], (entity) => entityBody(entity))
     const created = send('create', { collection: this.name, bodies })
-    return isList ? created.map(guardUnassigned) : guardUnassigned(created[0])
+    return isList ? created.map(received) : received(created[0])
   }
 
   async update(id, changes, options) {
@@ -146,12 +146,7 @@ export class Collection extends Query {
 
   async upsert(id, properties, options) {
     noOptions(options)
-    const body = entityBody(properties, id)
-    const isName = typeof id === 'string' && !isUuid(id) && !/^users?$/i.test(this.name)
-    for (const [name, value] of isName ? Object.entries(body) : [])
-      if (name.toLowerCase() === 'name' && String(value).toLowerCase() !== id.toLowerCase())
-        throw new TypeError(`Invalid name "${value}": must be "${id}"; use update to rename`)
-    return this.#send('upsert', id, { body })
+    return this.#send('upsert', id, { body: entityBody(properties, id) })
   }
 
   async delete(id, options) {

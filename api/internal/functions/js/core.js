@@ -42,11 +42,15 @@ export const transactionContext = unavailable({
     'exists only in actions and endpoints: a mutation can start an action with ctx.schedule()',
 })
 
+// Maps the proxy of each entity to its properties, which can be encoded much faster.
+export const proxyTargets = new WeakMap()
+
 // Like JSON.stringify, but throws for a value that it would silently drop or replace.
 export function encode(body) {
   return JSON.stringify(body, function (key, value) {
     const type = typeof value
     if (type === 'string' || type === 'boolean') return value
+    if (proxyTargets.has(value)) return proxyTargets.get(value)
     let problem
     if (value === null) problem = this[key] instanceof Date && 'an invalid Date'
     else if (type === 'number') problem = !Number.isFinite(value) && String(value)

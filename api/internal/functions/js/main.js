@@ -4,10 +4,12 @@ import * as bundle from 'trellis:bundle'
 import { definitions, encode } from 'trellis:core'
 import { action, endpoint, event } from 'trellis:action'
 import before from 'trellis:before'
+import { toChange } from 'trellis:entity'
 import mutation from 'trellis:mutation'
 import query from 'trellis:query'
 
-const kinds = { query, mutation, before, after: mutation, action, endpoint }
+const after = (trigger) => mutation((ctx, change) => trigger(ctx, toChange(change)))
+const kinds = { query, mutation, before, after, action, endpoint }
 
 function manifest() {
   const list = []

@@ -1,4 +1,4 @@
-package data
+package revision
 
 import (
 	"slices"
@@ -7,8 +7,6 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
-	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -16,33 +14,28 @@ import (
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-// Costs of an exact increment, in work units.
-const (
-	priceIncrement            = 3 * work.Microsecond
-	priceDigit     work.Units = 60 // cost per digit of the operands and the sum
-)
-
-// exactSums applies the increments of a [command.When] whose Exact field is set to an entity's
-// properties. It returns the sums and a patch with the top-level properties that contain them. The
-// caller applies the patch like any other, so protection, rules and the schema all apply.
-func exactSums(tx *Tx, c *catalog.Collection, object []byte, add []command.Addend, found bool) (sums []string, patch []byte, err error) {
-	if !found && c.Settings.Modeled { // A new entity starts from its default values.
-		if object, err = c.Model().WithDefaults(&tx.Meter, object); err != nil {
-			return nil, nil, modelError(err)
+// Sums applies the increments of a [command.When] whose Exact field is set to an entity's
+// properties, which are those of a new entity unless found is true. It returns the sums and a patch
+// with the top-level properties that contain them. The caller adds that patch to the write with
+// [Writer.WithSums], so protection, rules and the schema all apply.
+func (w *Writer) Sums(object []byte, add []command.Addend, found bool) (sums []string, patch []byte, err error) {
+	if !found && w.Settings.Modeled { // A new entity starts from its default values.
+		if object, err = w.Model.WithDefaults(w.Meter, object); err != nil {
+			return nil, nil, rejection(err)
 		}
 	}
 	var names []string // for each addend, its whole property name and the part before the first dot
 	for i := range add {
-		if err := tx.Charge(priceIncrement + work.Of(2*len(add[i].Path()), txn.PriceUniqueByte)); err != nil {
+		if err := charge(w.Meter, priceIncrement+work.Of(2*len(add[i].Path()), priceFoldByte)); err != nil {
 			return nil, nil, err
 		}
 		name := keys.Fold(add[i].Property)
 		first, _, _ := strings.Cut(name, ".")
 		names = append(names, name, first)
 	}
-	stored, err := index.Values(&tx.Meter, object, names...)
+	stored, err := index.Values(w.Meter, object, names...)
 	if err != nil {
-		return nil, nil, txn.OverBudget(err)
+		return nil, nil, err
 	}
 	var changed []jsontext.Member
 	positions := map[string]int{} // index into changed by case-folded name
@@ -61,50 +54,50 @@ func exactSums(tx *Tx, c *catalog.Collection, object []byte, add []command.Adden
 			changed = append(changed, jsontext.Member{Key: model.Quote(path[0]), Value: stored[top]})
 		}
 		var sum string
-		if changed[at].Value, sum, err = increment(tx, changed[at].Value, path[1:], a); err != nil {
+		if changed[at].Value, sum, err = w.increment(changed[at].Value, path[1:], a); err != nil {
 			return nil, nil, err
 		}
 		sums = append(sums, sum)
 	}
 	if !found { // A default keeps its spelling, like a stored property.
-		for member := range jsontext.Members([]byte(c.Settings.Model.Defaults)) {
+		for member := range jsontext.Members([]byte(w.Settings.Model.Defaults)) {
 			if at, ok := positions[member.Folded()]; ok {
 				changed[at].Key = member.Key
 			}
 		}
 	}
 	patch = jsontext.ObjectOf(changed...)
-	return sums, patch, checkIncrementable(tx, c, object, patch, found)
+	return sums, patch, w.checkIncrementable(object, patch, found)
 }
 
 // checkIncrementable rejects a user's increments of protected properties. The usual check is not
 // enough, because it drops a sum that differs from the current value by less than the precision of
 // a float64, and the increment would then appear to succeed.
-func checkIncrementable(tx *Tx, c *catalog.Collection, object, patch []byte, found bool) (err error) {
-	if !tx.caller.subjectToRules || !c.Settings.Modeled {
+func (w *Writer) checkIncrementable(object, patch []byte, found bool) (err error) {
+	if !w.By.SubjectToRules || !w.Settings.Modeled {
 		return nil
 	}
 	var kept []byte
 	if found {
-		kept, err = c.Model().CheckPatch(&tx.Meter, object, patch, nil)
+		kept, err = w.Model.CheckPatch(w.Meter, object, patch, nil)
 	} else {
-		kept, err = c.Model().CheckCreate(&tx.Meter, patch)
+		kept, err = w.Model.CheckCreate(w.Meter, patch)
 	}
 	if err == nil && len(kept) != len(patch) {
 		return command.Reject(fault.Unauthorized, "protected properties cannot be incremented by users")
 	}
-	return modelError(err)
+	return rejection(err)
 }
 
 // increment adds an amount to the number at the given path within a JSON value, which is nil if it
 // is missing. It returns the new value and the sum.
-func increment(tx *Tx, value []byte, path []string, a *command.Addend) (updated []byte, sum string, err error) {
+func (w *Writer) increment(value []byte, path []string, a *command.Addend) (updated []byte, sum string, err error) {
 	missing := value == nil || jsontext.IsEmpty(value)
 	if len(path) == 0 {
 		if missing {
 			value = []byte("0")
 		}
-		sum, err = exactSum(tx, value, a)
+		sum, err = w.exactSum(value, a)
 		return []byte(sum), sum, err
 	}
 	if missing {
@@ -113,9 +106,9 @@ func increment(tx *Tx, value []byte, path []string, a *command.Addend) (updated 
 	if value[0] != '{' {
 		return nil, "", errCannotIncrement(a, "its parent is not an object")
 	}
-	cost, err := tx.Measure(value)
+	cost, err := measure(w.Meter, value)
 	if err == nil {
-		err = tx.Charge(priceIncrement + cost.Find(3) + work.Of(len(value), txn.PriceWriteByte))
+		err = charge(w.Meter, priceIncrement+cost.Find(3)+work.Of(len(value), priceCopyByte))
 	}
 	if err != nil {
 		return nil, "", err
@@ -129,18 +122,18 @@ func increment(tx *Tx, value []byte, path []string, a *command.Addend) (updated 
 	if at < 0 {
 		at, members = len(members), append(members, jsontext.Member{Key: model.Quote(path[0])})
 	}
-	if members[at].Value, sum, err = increment(tx, members[at].Value, path[1:], a); err != nil {
+	if members[at].Value, sum, err = w.increment(members[at].Value, path[1:], a); err != nil {
 		return nil, "", err
 	}
 	return jsontext.ObjectOf(members...), sum, nil
 }
 
 // exactSum adds an amount to a JSON value and returns the sum as a JSON number.
-func exactSum(tx *Tx, value []byte, a *command.Addend) (string, error) {
+func (w *Writer) exactSum(value []byte, a *command.Addend) (string, error) {
 	if first := value[0]; first != '-' && (first < '0' || first > '9') {
 		return "", errCannotIncrement(a, "its value is not a number")
 	}
-	if err := tx.Charge(work.Of(len(value)+len(a.Amount), priceDigit)); err != nil {
+	if err := charge(w.Meter, work.Of(len(value)+len(a.Amount), priceDigit)); err != nil {
 		return "", err
 	}
 	x, validValue := command.ParseDecimal(string(value), command.MaxSumDigits)
@@ -152,9 +145,24 @@ func exactSum(tx *Tx, value []byte, a *command.Addend) (string, error) {
 	if _, finite := entity.ParseNumber(sum); !finite {
 		return "", errCannotIncrement(a, "the result is out of range")
 	}
-	return sum, tx.Charge(work.Of(len(sum), priceDigit))
+	return sum, charge(w.Meter, work.Of(len(sum), priceDigit))
 }
 
 func errCannotIncrement(a *command.Addend, reason string) error {
 	return command.Reject(fault.PropertyTypeConversion, "cannot increment property %s: %s", command.Excerpt(a.Path()), reason)
+}
+
+// WithSums returns a change whose patch, or whose new entity unless found is true, includes the
+// patch that [Writer.Sums] has returned.
+func (w *Writer) WithSums(change command.UpdateEntity, sums []byte, found bool) (_ command.UpdateEntity, err error) {
+	into := &change.Patch
+	if !found {
+		created := *change.Create
+		change.Create, into = &created, &created.JSON
+	}
+	if len(*into) == 0 {
+		*into = []byte("{}")
+	}
+	*into, err = Merge(w.Meter, w.Merger, *into, sums)
+	return change, err
 }

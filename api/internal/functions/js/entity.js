@@ -1,0 +1,46 @@
+import { proxyTargets } from 'trellis:core'
+
+// Like keys.Fold in the server, which maps each letter to one letter regardless of its context.
+const fold = (name) =>
+  name
+    .replace(/\u0130/g, 'i')
+    .replace(/\u03a3/g, '\u03c3')
+    .toLowerCase()
+
+// Accessing a property renames it to the code's spelling. The language itself looks up then and
+// toJSON.
+const trap = (operation) => (target, name) => {
+  if (!(name in target) && typeof name === 'string' && name !== 'then' && name !== 'toJSON') {
+    const matches = (key) => key.length === name.length && fold(key) === fold(name)
+    const spelling = Object.keys(target).find(matches)
+    if (spelling !== undefined) {
+      target[name] = target[spelling]
+      delete target[spelling]
+    }
+  }
+  return operation(target, name)
+}
+
+const ignoreCase = {
+  get: trap(Reflect.get),
+  has: trap(Reflect.has),
+  deleteProperty: trap(Reflect.deleteProperty),
+  getOwnPropertyDescriptor: trap(Reflect.getOwnPropertyDescriptor),
+}
+
+// Returns the form in which hooks, triggers and reads receive an entity, which may be null. The
+// server ignores the case of top-level property names, so code that checks entity.approved must also
+// see "Approved".
+export function toEntity(properties) {
+  if (!properties) return properties
+  const entity = new Proxy(properties, ignoreCase)
+  proxyTargets.set(entity, properties)
+  return entity
+}
+
+// Returns the argument of a hook or a trigger.
+export const toChange = (change) => ({
+  ...change,
+  entity: toEntity(change.entity),
+  former: toEntity(change.former),
+})

@@ -1,0 +1,318 @@
+package model
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// builtInNames lists the properties that the server interprets in each built-in collection. In
+// every other collection, it interprets only "name". The lists affect the outcome of commands, so
+// changing one requires a new protocol version.
+var builtInNames = map[string][]string{
+	"activities":    {"actor", "verb", "published", "content", "title", "category"},
+	"assets":        {"path", "name", "owner"},
+	"devices":       {"name", "badge"},
+	"events":        {"timestamp", "category", "message"},
+	"folders":       {"path", "name", "owner"},
+	"groups":        {"path", "title", "name"},
+	"notifications": {"state", "debug", "saveReceipts", "useGraph", "pathQuery"},
+	"receipts":      {"notificationUUID", "deviceId"},
+	"roles":         {"name", "roleName", "role name", "title", "inactivity", "group"},
+	"users":         {"username", "email", "name", "picture", "activated", "confirmed", "disabled", "deactivated"},
+}
+
+// Paths is the tree of a collection's declared property paths: those that its schema, built-in
+// type, stamp, model or rules name.
+//
+// Rules, queries and merges ignore case, and read the name "a.b" as a nested path. JavaScript and
+// JSON Schema do neither. If a document passes [Paths.Check], both kinds of reader find the same
+// values at every declared path.
+//
+// Paths is immutable.
+type Paths struct {
+	root pathNode
+	// Conflicts describes the declarations that cannot be enforced, such as two spellings of one
+	// path. The first source in the list above determines the spelling of such a path.
+	Conflicts []string
+	Size      int // number of declarations that were processed, which bounds time and memory
+	Depth     int // maximum number of segments in a path
+}
+
+// pathNode is one segment of a path. As in queries, array elements share the node of their array.
+type pathNode struct {
+	children map[string]*pathNode // by case-folded segment
+	parent   *pathNode
+	segment  string
+	source   string // setting that first declared the segment
+	depth    int
+	// names lists the member names that may lead to this node. A name contains dots only if the
+	// schema declares it in that form. If the list is empty, the node is only a part of such a name.
+	names    []string
+	declared bool // whether a setting names this path itself, and not only paths below it
+	builtIn  bool // whether other spellings are corrected instead of rejected
+}
+
+// Names of the sources that get special treatment.
+const (
+	schemaSource  = "the schema"
+	builtInSource = "the built-in type"
+)
+
+// BytesPerDeclaration is the estimated memory for each unit of [Paths.Size].
+const BytesPerDeclaration = 256
+
+// maxConflicts is the maximum length of [Paths.Conflicts].
+const maxConflicts = 64
+
+// CompilePaths returns the declared paths of a collection. It ignores the index settings, because
+// they must not change the result of a request.
+func CompilePaths(collection string, s *entity.Settings) *Paths {
+	p := SchemaPaths(s.Schema)
+	names, ok := builtInNames[collection]
+	if !ok {
+		names = []string{"name"}
+	}
+	for _, name := range names {
+		n := p.root.children[keys.Fold(name)] // A schema may choose another spelling.
+		if n == nil || len(n.names) == 0 {
+			n = p.addMember(&p.root, name, builtInSource)
+		}
+		n.builtIn = true
+	}
+	m := &s.Model
+	p.addPaths("the stamp", memberNames(s.Stamp))
+	p.addPaths("the setting defaults", memberNames(m.Defaults))
+	for _, q := range m.Sequences {
+		p.addPaths("the setting sequences", []string{q.Property, q.Per})
+	}
+	for _, r := range m.References {
+		p.addPaths("the setting references", slices.Concat([]string{r.Property, r.MemberOf}, r.Match))
+	}
+	p.addPaths("the setting unique", slices.Concat(m.Keys...))
+	p.addPaths("the setting readOnly", m.ReadOnly)
+	p.addPaths("the setting immutable", m.Immutable)
+	p.addPaths("the setting hidden", m.Hidden)
+	p.addPaths("the setting public", m.Public)
+	for i, row := range s.Rules {
+		source := "the " + entity.RuleNames[i] + " rule"
+		for _, path := range ql.RulePaths(row.Text) {
+			if collection == "devices" && strings.HasSuffix(keys.Fold(path), ".notifier.id") {
+				p.addMember(&p.root, path, source) // The name of a push token contains dots.
+			} else {
+				p.addPaths(source, []string{path})
+			}
+		}
+	}
+	if _, err := p.Check(nil, []byte(m.Defaults)); err != nil {
+		p.conflict("defaults are invalid: " + fault.ClientError(err).Message)
+	}
+	return p
+}
+
+func memberNames(object string) (names []string) {
+	for m := range jsontext.Members([]byte(object)) {
+		names = append(names, m.Name())
+	}
+	return names
+}
+
+func (p *Paths) conflict(description string) {
+	if len(p.Conflicts) < maxConflicts && !slices.Contains(p.Conflicts, description) {
+		p.Conflicts = append(p.Conflicts, description)
+	}
+}
+
+// addPaths declares paths in dot notation. It skips empty paths.
+func (p *Paths) addPaths(source string, paths []string) {
+	for _, path := range paths {
+		if path == "" {
+			continue
+		}
+		n := &p.root
+		for segment := range strings.SplitSeq(path, ".") {
+			isNew := n.children[keys.Fold(segment)] == nil
+			if n = p.addSegment(n, segment, source); isNew {
+				n.names = []string{segment}
+			}
+		}
+		n.declared = true
+	}
+}
+
+// addMember declares one member of the object at n, and returns the member's node.
+func (p *Paths) addMember(n *pathNode, name, source string) *pathNode {
+	for segment := range strings.SplitSeq(name, ".") {
+		n = p.addSegment(n, segment, source)
+	}
+	// An existing schema that has two spellings must remain satisfiable, so both are allowed.
+	if !slices.Contains(n.names, name) && (len(n.names) == 0 || source == schemaSource && len(n.names) < maxConflicts) {
+		n.names = append(n.names, name)
+	}
+	if len(n.names) > 1 && !keys.SameFold(n.names[0], name) {
+		p.conflict("the schema declares " + excerpt(n.path()) + " both as a nested property and as a name with dots")
+	}
+	n.declared = n.declared || source != builtInSource
+	return n
+}
+
+// addSegment returns the child of n for a segment, and creates it if necessary.
+func (p *Paths) addSegment(n *pathNode, segment, source string) *pathNode {
+	p.Size += 1 + len(segment)/32
+	folded := keys.Fold(segment)
+	child := n.children[folded]
+	if child == nil {
+		if n.children == nil {
+			n.children = map[string]*pathNode{}
+		}
+		child = &pathNode{parent: n, segment: segment, source: source, depth: n.depth + 1}
+		n.children[folded], p.Depth = child, max(p.Depth, child.depth)
+	} else if child.segment != segment && len(p.Conflicts) < maxConflicts {
+		p.conflict(child.source + " spells a property " + excerpt(child.segment) + ", but " + source + " spells it " + excerpt(segment))
+	}
+	return child
+}
+
+func excerpt(name string) string { return string(Quote(fault.Ellipsize(name, 100))) }
+
+// path returns the node's path in dot notation.
+func (n *pathNode) path() string {
+	var segments []string
+	for ; n.parent != nil; n = n.parent {
+		segments = append(segments, n.segment)
+	}
+	slices.Reverse(segments)
+	return strings.Join(segments, ".")
+}
+
+// Spelling returns the declared spelling of a top-level property, or false if it is not declared.
+func (p *Paths) Spelling(name string) (string, bool) {
+	n, _ := p.root.find(keys.Fold(name))
+	switch {
+	case n == nil || len(n.names) == 0:
+		return "", false
+	case slices.Contains(n.names, name):
+		return name, true
+	}
+	return n.names[0], keys.SameFold(n.names[0], name)
+}
+
+// find returns the node of a case-folded member name, or nil. If the name contains dots, it also
+// returns the last declared node that the name passes through, if any.
+func (n *pathNode) find(name string) (found, overlapped *pathNode) {
+	for {
+		segment, rest, dotted := strings.Cut(name, ".")
+		if n = n.children[segment]; n == nil || !dotted {
+			return n, overlapped
+		}
+		if name = rest; n.declared {
+			overlapped = n
+		}
+	}
+}
+
+// Check returns an IllegalArgument error if a document or a patch has another spelling of a
+// declared name, or a name with dots that overlaps a declared path. It returns the object with the
+// names of built-in properties corrected. A top-level null is always valid, so that a patch can
+// remove a property that was stored before its path was declared.
+func (p *Paths) Check(meter *work.Meter, object []byte) ([]byte, error) {
+	respell := false
+	for m := range jsontext.Members(object) {
+		if !meter.Charge(memberCost(m)) {
+			return nil, work.ErrExceeded
+		}
+		folded := m.Folded()
+		if n := p.root.children[folded]; n != nil && n.builtIn && !n.allows(m) {
+			m.Key, respell = Quote(n.names[0]), true
+		}
+		if !jsontext.IsEmpty(m.Value) {
+			if err := p.root.checkMember(meter, m, folded); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if !respell {
+		return object, nil
+	}
+	var b jsontext.Builder
+	for m := range jsontext.Members(object) {
+		meter.Add(memberCost(m))
+		if n := p.root.children[m.Folded()]; n != nil && n.builtIn {
+			m.Key = Quote(n.names[0])
+		}
+		b.Key(m.Key).Raw(m.Value)
+	}
+	return b.Finish(), nil
+}
+
+// allows reports whether a member's name is one of n.names. It decodes the name at most once.
+func (n *pathNode) allows(m jsontext.Member) bool {
+	if len(n.names) == 1 {
+		return m.IsExactly(n.names[0])
+	}
+	return slices.Contains(n.names, m.Name())
+}
+
+// checkMember checks one member of the object at n. folded is the member's case-folded name.
+func (n *pathNode) checkMember(meter *work.Meter, m jsontext.Member, folded string) error {
+	child, overlapped := n.find(folded)
+	switch {
+	case child == nil && overlapped == nil:
+		return nil
+	case child == nil:
+		return n.errMember(m, "name must not overlap the declared path %.100q; use nested objects", overlapped.path())
+	case len(child.names) == 0, child.allows(m):
+	case keys.SameFold(child.names[0], folded) && child.source == schemaSource:
+		return n.errMember(m, "must be spelled %.100q", child.names[0])
+	case keys.SameFold(child.names[0], folded):
+		return n.errMember(m, "must be spelled %.100q, as in %s", child.names[0], child.source)
+	default:
+		return n.errMember(m, "must be written as the property %.100q of the path %.100q, as in %s", child.names[0], child.path(), child.source)
+	}
+	if len(child.children) == 0 {
+		return nil
+	}
+	if jsontext.First(m.Value) != '[' {
+		return child.checkObject(meter, m.Value)
+	}
+	for element := range jsontext.Elements(m.Value) { // Queries do not enter arrays within arrays.
+		if !meter.Charge(priceMember + jsontext.SkipCost(element)) {
+			return work.ErrExceeded
+		}
+		if err := child.checkObject(meter, element); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkObject checks the value at n. It ignores values that are not objects.
+func (n *pathNode) checkObject(meter *work.Meter, value []byte) error {
+	if jsontext.First(value) != '{' {
+		return nil
+	}
+	for m := range jsontext.Members(value) {
+		if !meter.Charge(memberCost(m)) {
+			return work.ErrExceeded
+		}
+		if err := n.checkMember(meter, m, m.Folded()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// errMember returns an error whose message starts with the path of a member of the object at n.
+func (n *pathNode) errMember(m jsontext.Member, format string, args ...any) error {
+	path := m.Name()
+	if n.parent != nil {
+		path = n.path() + "." + path
+	}
+	return invalid("%.100s: "+format, append([]any{path}, args...)...)
+}

@@ -1,0 +1,145 @@
+package model
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+func withRule(text string) *entity.Settings {
+	return &entity.Settings{Rules: entity.RowRules{entity.RuleCreate: {Text: text}}}
+}
+
+func TestEverySourceDeclaresItsPaths(t *testing.T) {
+	const nested = `{"properties":{"isOk":{}}}`
+	all := []*entity.Settings{withRule("a = 1 and not review.isOk = true")}
+	for _, schema := range []string{
+		`{"properties":{"review":` + nested + `}}`,
+		`{"properties":{"review":{"items":[{"required":["isOk"]}]}}}`,
+		`{"anyOf":[{"if":{"properties":{"review":{"dependentRequired":{"a":["isOk"]}}}}}]}`,
+		`{"$defs":{"a/b c":[` + nested + `]},"properties":{"review":{"$ref":"#/$defs/a~1b%20c/0"}}}`,
+		`{"$defs":{"r":{"$anchor":"x","allOf":[` + nested + `]}},"properties":{"review":{"$ref":"#x"}}}`,
+		`{"$defs":{"r":{"$id":"https://example.com/r","$defs":{"n":` + nested + `},"$ref":"#/$defs/n"}},"properties":{"review":{"$ref":"r"}}}`,
+	} {
+		all = append(all, &entity.Settings{Schema: schema})
+	}
+	for _, s := range all {
+		p := CompilePaths("items", s)
+		for document, valid := range map[string]bool{
+			`{"review":{"isOk":true,"Other":1},"other.isOk":1}`: true, `{"review":{"\u0069sOk":true}}`: true, `{"REVIEW":null,"review.isOk":""}`: true,
+			`{"review":{"isok":true}}`: false, `{"review":{"İsOk":true}}`: false, `{"review":[1,{"isO\u212a":null}]}`: false,
+			`{"Review":{}}`: false, `{"review.isOk":true}`: false, `{"review.isok.x":true}`: false, `{"review":{"isOk.":true}}`: false,
+		} {
+			if _, err := p.Check(nil, []byte(document)); (err == nil) != valid || len(p.Conflicts) > 0 {
+				t.Errorf("%s%s: got %v and the conflicts %q for %s", s.Schema, s.Rules[entity.RuleCreate].Text, err, p.Conflicts, document)
+			}
+		}
+	}
+}
+
+func TestSpecialSpellings(t *testing.T) {
+	for _, c := range []struct {
+		collection     string
+		settings       *entity.Settings
+		document, want string
+		conflicts      int
+	}{
+		{"users", withRule(""), `{"EMAIL":"a","Name":null,"name.first":"b"}`, `{"email":"a","name":null,"name.first":"b"}`, 0},
+		{"users", withRule("Email = 'a'"), `{"Email":"a"}`, `{"email":"a"}`, 1},
+		{"items", &entity.Settings{Schema: `{"required":["Name"]}`}, `{"name":"a"}`, `{"Name":"a"}`, 0},
+		{"items", &entity.Settings{Schema: `{"required":["a","A"]}`}, `{"A":1}`, `{"A":1}`, 1},
+		{"items", &entity.Settings{Schema: `{"required":["a.b"]}`, Rules: withRule("a.b = 1").Rules}, `{"a.b":1}`, `{"a.b":1}`, 0},
+		{"items", &entity.Settings{Schema: `{"required":["a.b"]}`}, `{"a":{"b":1}}`, ``, 0},
+		{"items", &entity.Settings{Schema: `{"required":["isOk"]}`, Rules: withRule("isok = true").Rules}, `{"isOk":1}`, `{"isOk":1}`, 1},
+		{"items", &entity.Settings{Model: entity.Model{Defaults: `{"a":{"B":1}}`}, Rules: withRule("a.b = 1").Rules}, `{}`, `{}`, 1},
+		{"devices", withRule("apple.notifier.id = 'x'"), `{"apple.notifier.id":"x"}`, `{"apple.notifier.id":"x"}`, 0},
+	} {
+		p := CompilePaths(c.collection, c.settings)
+		if got, err := p.Check(nil, []byte(c.document)); string(got) != c.want || len(p.Conflicts) != c.conflicts {
+			t.Errorf("%s: got %s, %v and the conflicts %q; want %s", c.document, got, err, p.Conflicts, c.want)
+		}
+	}
+}
+
+func TestPathsAreBounded(t *testing.T) {
+	var definitions []string
+	for i := range 40 { // The references describe 2^40 paths.
+		definitions = append(definitions, fmt.Sprintf(`"%d":{"properties":{"a":{"$ref":"#/$defs/%d"},"b":{"$ref":"#/$defs/%[2]d"}}}`, i, i+1))
+	}
+	p := SchemaPaths(`{"$ref":"#/$defs/0","$defs":{` + strings.Join(definitions, ",") + `}}`)
+	if p.Size > maxSchemaPaths+10 || len(p.Conflicts) != 1 {
+		t.Errorf("got the size %d and the conflicts %q", p.Size, p.Conflicts)
+	}
+	document := `{"a":[` + strings.Repeat(`{},`, 10_000) + `{}]}`
+	if _, err := p.Check(&work.Meter{Limit: work.Millisecond}, []byte(document)); !errors.Is(err, work.ErrExceeded) {
+		t.Errorf("got %v, want %v", err, work.ErrExceeded)
+	}
+}
+
+// pathCounter counts the values that rules find at a path.
+type pathCounter struct {
+	path string
+	n    int
+}
+
+func (c *pathCounter) Point([]byte, float64, float64) {}
+
+func (c *pathCounter) Scalar(path []byte, _ *entity.Value) {
+	if string(path) == c.path {
+		c.n++
+	}
+}
+
+// lookUpExactly returns an object that has only the members of an exact path.
+func lookUpExactly(value []byte, path []string) []byte {
+	if len(path) == 0 {
+		return value
+	}
+	b := jsontext.BuildObject(nil)
+	if value[0] == '[' {
+		b = jsontext.BuildArray(nil)
+		for element := range jsontext.Elements(value) {
+			b.Raw(lookUpExactly(element, path))
+		}
+	}
+	for m := range jsontext.Members(value) {
+		if m.IsExactly(path[0]) {
+			b.Key(m.Key).Raw(lookUpExactly(m.Value, path[1:]))
+		}
+	}
+	return b.Finish()
+}
+
+func FuzzPaths(f *testing.F) {
+	f.Add(`{"review":{"isOk":[1,true]},"a.b":1}`, `{"$ref":"#/a","a":{"$ref":"#"},"required":["x.y"]}`)
+	f.Add(`{"review":[{"isO\u212a":1}],"":{"review.isok":1}}`, `{"$id":"a","$ref":"a#/items/0","items":[{}]}`)
+	p := CompilePaths("items", withRule("review.isOk = true"))
+	f.Fuzz(func(t *testing.T, text, schema string) {
+		var document bytes.Buffer
+		if json.Compact(&document, []byte(text)) != nil || document.Bytes()[0] != '{' {
+			return
+		}
+		_, _ = CompilePaths("items", &entity.Settings{Schema: schema}).Check(nil, document.Bytes())
+		accepted, err := p.Check(nil, document.Bytes())
+		if err != nil {
+			return
+		}
+		var found [2]pathCounter
+		for i, object := range [][]byte{accepted, lookUpExactly(accepted, []string{"review", "isOk"})} {
+			if found[i].path = "review.isok"; index.FlattenPaths(object, []string{found[i].path}, &found[i], nil) != nil {
+				return
+			}
+		}
+		if found[0] != found[1] {
+			t.Errorf("rules find %d values in %s, but an exact lookup finds %d", found[0].n, accepted, found[1].n)
+		}
+	})
+}

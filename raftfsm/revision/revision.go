@@ -1,0 +1,295 @@
+// Package revision computes the next version of an entity from a write.
+//
+// Every writer uses the same sequence of steps, which docs/reference/write-sequence.md describes.
+// The state machine runs it to apply a command. A mutation runs it to see its own writes and to
+// call hooks, and the rule tester runs it to explain a denial. The steps that need stored data or
+// tenant code are delegated to a [Host]. The state machine then checks the constraints, which
+// involve other entities.
+//
+// The package is deterministic and performs no I/O. Its results and its costs are part of the
+// replication protocol. It reports invalid writes as a [command.Rejection], and an exhausted meter
+// as [work.ErrExceeded].
+package revision
+
+import (
+	"errors"
+
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// Host performs the steps that depend on the environment of a [Writer]. The Writer returns the
+// errors of its methods unchanged.
+type Host interface {
+	// Stamp returns the stamp that applies to the caller's write of an entity, or nil.
+	Stamp(id entity.ID) (*rule.Stamp, error)
+	// CheckRule returns an error unless the caller may write e. The argument which is
+	// [entity.RuleCreate] or [entity.RuleUpdate].
+	CheckRule(which int, e *entity.Entity) error
+	// RunHook runs the collection's hook, if there is one, and applies its changes to next with
+	// [Writer.ApplyHookPatch]. It reports whether the hook made changes. former is nil for a new
+	// entity.
+	RunHook(w *Writer, former, next *entity.Entity) (changed bool, err error)
+	// CheckSchema returns an error unless the properties satisfy the collection's schema.
+	CheckSchema(properties []byte) error
+}
+
+// Source specifies where the properties of a write come from.
+type Source byte
+
+// Sources of a write.
+const (
+	// Client input passes through every step.
+	Client Source = iota
+	// Imported rows get no default values.
+	Imported
+	// Final properties get no default values and keep their spelling, because they are the result of
+	// an earlier run of the sequence.
+	Final
+)
+
+// Writer computes the versions that one caller writes to one collection. It is not safe for
+// concurrent use.
+type Writer struct {
+	Host     Host
+	Protocol uint32      // version whose rules apply
+	Meter    *work.Meter // must not be nil
+	Merger   *jsontext.Merger
+
+	App        entity.AppID
+	Collection string
+	Settings   *entity.Settings
+	Model      *model.Model // compiled from Settings
+	Paths      *model.Paths // compiled from Settings; unused before protocol 12
+
+	By     command.Caller
+	Source Source
+	Strict bool // see [command.Command.Strict]
+}
+
+// New returns a Writer that applies the current protocol within the budget of one command. It is
+// for callers outside the state machine.
+func New(host Host, app entity.AppID, collection string, s *entity.Settings) *Writer {
+	return &Writer{
+		Host: host, Protocol: entity.Protocol, Meter: &work.Meter{Limit: command.DefaultBudget}, Merger: new(jsontext.Merger),
+		App: app, Collection: collection, Settings: s, Model: model.Compile(s), Paths: model.CompilePaths(collection, s),
+	}
+}
+
+// Denial wraps the rejection of a write by property protection or by the stamp.
+type Denial struct {
+	error
+	Step string // "protection" or "stamp"
+}
+
+// Unwrap returns the rejection.
+func (d Denial) Unwrap() error { return d.error }
+
+// IsProtected reports whether err is a denial by property protection.
+func IsProtected(err error) bool {
+	d, ok := errors.AsType[Denial](err)
+	return ok && d.Step == "protection"
+}
+
+// Create completes the properties of a new entity. It does not assign sequence numbers.
+func (w *Writer) Create(e *entity.Entity) (err error) {
+	modeled := w.Settings.Modeled && w.Source == Client
+	if modeled && w.By.SubjectToRules {
+		if e.JSON, err = w.Model.CheckCreate(w.Meter, e.JSON); err != nil {
+			return Denial{rejection(err), "protection"}
+		}
+	}
+	if e.JSON, err = w.checkSpelling(e.JSON); err != nil {
+		return err
+	}
+	if modeled {
+		if e.JSON, err = w.Model.WithDefaults(w.Meter, e.JSON); err != nil {
+			return rejection(err)
+		}
+		if err := CheckSize(e.JSON); err != nil {
+			return err
+		}
+	}
+	if err := w.applyStamp(e); err != nil {
+		return err
+	}
+	return w.approve(entity.RuleCreate, nil, e)
+}
+
+// Update sets next.JSON to the result of patching old. A patch cannot remove the required
+// properties. The caller must have checked the read and update rules against old.
+func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []string) (err error) {
+	if err := w.chargePatch(old, patch); err != nil {
+		return err
+	}
+	if w.By.SubjectToRules && w.Settings.Modeled {
+		w.Meter.Add(model.FoldCost(w.Settings.Model.Hidden, w.Settings.Model.Public))
+		if patch, err = w.Model.CheckPatch(w.Meter, old.JSON, patch, model.MaskOf(w.Settings, w.By.User).For(old.ID)); err != nil {
+			return Denial{rejection(err), "protection"}
+		}
+	}
+	if patch, err = w.checkSpelling(patch); err != nil {
+		return err
+	}
+	if next.JSON, err = w.Merger.MergeSpellings(old.JSON, WithGroupName(w.Collection, old.JSON, patch), required, w.respell(w.Strict)); err != nil {
+		return rejection(err)
+	}
+	if next.JSON, err = w.resetConfirmed(old.JSON, patch, next.JSON); err != nil {
+		return err
+	}
+	if err := CheckSize(next.JSON); err != nil {
+		return err
+	}
+	stamp, err := w.Host.Stamp(next.ID)
+	if err != nil {
+		return err
+	}
+	if stamp != nil {
+		if err := stamp.ValidateUpdate(old.JSON, next.JSON); err != nil {
+			return Denial{rejection(err), "stamp"}
+		}
+	}
+	return w.approve(entity.RuleUpdate, old, next)
+}
+
+// approve runs the steps that creations and updates share: the rule, the hook and the schema.
+func (w *Writer) approve(which int, former, next *entity.Entity) error {
+	if err := w.Host.CheckRule(which, next); err != nil {
+		return err
+	}
+	changed, err := w.Host.RunHook(w, former, next)
+	if changed && err == nil {
+		err = CheckSize(next.JSON)
+	}
+	if err != nil {
+		return err
+	}
+	return w.Host.CheckSchema(next.JSON)
+}
+
+// ApplyHookPatch merges the changes of a hook, which must be a valid JSON object, into next.
+func (w *Writer) ApplyHookPatch(next *entity.Entity, patch []byte, isUpdate bool) error {
+	if err := model.CheckHookPatch(w.Meter, w.Settings, patch, isUpdate && w.By.SubjectToRules); err != nil {
+		return rejection(err)
+	}
+	patch, err := w.checkSpelling(patch)
+	if err == nil {
+		err = chargeMerge(w.Meter, next.JSON, patch)
+	}
+	if err != nil {
+		return err
+	}
+	merged, err := w.Merger.MergeSpellings(next.JSON, patch, nil, w.respell(false))
+	if err != nil {
+		return rejection(err)
+	}
+	next.JSON = merged
+	return nil
+}
+
+// checkSpelling applies [model.Paths.Check] to new properties.
+func (w *Writer) checkSpelling(properties []byte) ([]byte, error) {
+	if w.Protocol < 12 || w.Source == Final {
+		return properties, nil
+	}
+	properties, err := w.Paths.Check(w.Meter, properties)
+	return properties, rejection(err)
+}
+
+// respell returns the callback for [jsontext.Merger.MergeSpellings]. A declared spelling replaces
+// the stored one, so that a patch repairs a property that predates its declaration.
+func (w *Writer) respell(strict bool) func(jsontext.Member) (bool, error) {
+	return func(m jsontext.Member) (bool, error) {
+		if w.Protocol < 12 {
+			return false, nil
+		}
+		spelling, declared := w.Paths.Spelling(m.Name())
+		if strict && !declared {
+			return false, fault.Replicated(fault.IllegalArgument,
+				"property %.100q is stored with another spelling, and property names are case-insensitive; use that spelling, or remove the property first", m.Name())
+		}
+		return declared && m.IsExactly(spelling), nil
+	}
+}
+
+// applyStamp adds the server-assigned properties to a new entity.
+func (w *Writer) applyStamp(e *entity.Entity) error {
+	stamp, err := w.Host.Stamp(e.ID)
+	if err != nil || stamp == nil {
+		return err
+	}
+	if n := stamp.Len(); n > 0 { // Stamp.Apply looks up each property and adds it to a copy.
+		if err := chargeFind(w.Meter, e.JSON, 3*n); err != nil {
+			return err
+		}
+	}
+	if e.JSON, err = stamp.Apply(e.JSON, &rule.Caller{User: w.By.User}); err != nil {
+		return Denial{rejection(err), "stamp"}
+	}
+	if w.Protocol < 12 && w.Settings.Modeled { // Later protocols have rejected other spellings.
+		e.JSON = stamp.Respell(e.JSON)
+	}
+	return CheckSize(e.JSON)
+}
+
+// chargePatch charges for merging a patch into an entity, and for checking that the stamped
+// properties are unchanged.
+func (w *Writer) chargePatch(old *entity.Entity, patch []byte) error {
+	oldCost, patchCost, err := measureBoth(w.Meter, old.JSON, patch)
+	if err != nil {
+		return err
+	}
+	cost := jsontext.MergeCost(oldCost, patchCost)
+	if w.Collection == groups { // WithGroupName searches both the entity and the patch.
+		cost += oldCost.Find(3) + patchCost.Find(3) + work.Of(len(patch), priceFoldByte)
+	}
+	if w.By.SubjectToRules {
+		stamped := len(w.Settings.Plan.Stamped)
+		cost += oldCost.Find(2*stamped) + patchCost.Find(stamped)
+	}
+	return charge(w.Meter, cost)
+}
+
+// CheckSize rejects properties that exceed [command.MaxEntity].
+func CheckSize(properties []byte) error {
+	if len(properties) > command.MaxEntity {
+		return command.Reject(fault.EntityTooLarge, "entity is too large: %d bytes (maximum %d)", len(properties), command.MaxEntity)
+	}
+	return nil
+}
+
+// Merge merges a patch into a JSON object without any checks, and charges for doing so. It is for
+// the properties that the server manages.
+func Merge(meter *work.Meter, merger *jsontext.Merger, object, patch []byte) ([]byte, error) {
+	if err := chargeMerge(meter, object, patch); err != nil {
+		return nil, err
+	}
+	merged, err := merger.Merge(object, patch, nil)
+	return merged, rejection(err)
+}
+
+// rejection converts an error of a deterministic function, which may be nil, to a rejection. It
+// returns [work.ErrExceeded] unchanged.
+func rejection(err error) error {
+	if err == nil || errors.Is(err, work.ErrExceeded) {
+		return err
+	}
+	return command.RejectWith(err)
+}
+
+// ClientError converts an error of a [Writer] to the error that the same command would return. It
+// is for callers outside the state machine.
+func ClientError(err error) error {
+	if errors.Is(err, work.ErrExceeded) {
+		return fault.New(fault.RequestTooLarge, "the write exceeds the work limit of one request; use smaller entities")
+	}
+	if f := command.RejectionCause(err); f != nil {
+		return f
+	}
+	return err
+}
