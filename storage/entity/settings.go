@@ -232,10 +232,12 @@ func (s *Settings) Requires(path string) bool {
 }
 
 // Ready reports whether a composite index of the current plan covers every entity in the
-// collection.
+// collection. A composite index stores a property that the entity's plan omits as missing, so the
+// plans must also agree on which of its properties they index.
 func (s *Settings) Ready(c *Composite) bool {
 	for i := range s.Older {
-		if s.Older[i].composite(c.Number) == nil {
+		differs := func(k CompositeKey) bool { return s.Older[i].Covers(k.Property) != s.Plan.Covers(k.Property) }
+		if s.Older[i].composite(c.Number) == nil || slices.ContainsFunc(c.Keys, differs) {
 			return false
 		}
 	}

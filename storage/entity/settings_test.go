@@ -102,6 +102,10 @@ func TestUsableIndexes(t *testing.T) {
 		t.Error("a composite index is ready while an older plan lacks it")
 	}
 	s.Older[0].Composites = s.Plan.Composites
+	if s.Ready(&composite) {
+		t.Error("a composite index is ready while only an older plan indexes one of its properties")
+	}
+	s.Plan.Fields = []string{"a", "b"}
 	if !s.Ready(&composite) {
 		t.Error("a composite index is not ready")
 	}
