@@ -114,6 +114,9 @@ func configureCollection(tx *Tx, change *command.CollectionChange) error {
 	if err := completeModel(tx, c, &next); err != nil {
 		return err
 	}
+	if err := checkDeleteActions(tx, c, &next); err != nil {
+		return err
+	}
 	if err := applySettings(tx, c, next, change.Settings.Task); err != nil {
 		return err
 	}

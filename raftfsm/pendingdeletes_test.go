@@ -1,0 +1,99 @@
+package raftfsm
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// chainFixture has one project, which has one issue, which has one comment.
+type chainFixture struct{ *fixture }
+
+func newChainFixture(t *testing.T, protocol uint32, onDelete entity.DeleteAction) chainFixture {
+	f := chainFixture{newFixtureAt(t, protocol, 3, 0)}
+	f.refer("", "issues", referenceTo("projects", onDelete))
+	f.refer("", "comments", referenceTo("issues", entity.Clear))
+	for i, collection := range []string{"projects", "issues", "comments"} {
+		properties := fmt.Sprintf(`{"parent":"%s"}`, idOf(i))
+		f.do(command.CreateEntities{Rules: command.Rules{Collection: collection}, Items: []command.NewEntity{{ID: idOf(i + 1), JSON: []byte(properties)}}}, "")
+	}
+	return f
+}
+
+func referenceTo(collection string, onDelete entity.DeleteAction) entity.Reference {
+	return entity.Reference{Property: "parent", Collection: collection, OnDelete: onDelete}
+}
+
+// refer replaces the references of a collection, and checks the error code.
+func (f chainFixture) refer(want fault.Code, collection string, references ...entity.Reference) {
+	f.t.Helper()
+	f.do(command.Configure{Collections: []command.CollectionChange{{
+		Settings: command.PutSettings{Collection: collection, Task: idOf(1000 + int(f.index))},
+		Changed:  command.AllModelFields, Model: entity.Model{References: references},
+	}}}, want)
+}
+
+func (f chainFixture) deleteProject() {
+	f.do(command.DeleteEntity{Collection: "projects", Target: command.Target{ID: idOf(1)}}, "")
+}
+
+// cascade processes the only dependent of a deleted entity, and removes the entity from the queue.
+func (f chainFixture) cascade(collection string, deleted entity.ID) {
+	c := f.peek(collection)
+	f.do(command.Cascade{Parts: []command.CascadePart{{Collection: c.ID, Deleted: deleted, Referrer: c.Settings.Referrers[0], Seqs: []entity.Seq{1}}}}, "")
+	f.do(command.Cascade{Parts: []command.CascadePart{{Collection: c.ID, Deleted: deleted}}}, "")
+}
+
+func TestReferencesCannotChangeDuringCascade(t *testing.T) {
+	f := newChainFixture(t, entity.Protocol, entity.Cascade)
+	f.deleteProject()
+	f.refer(fault.Conflict, "issues", referenceTo("projects", entity.Clear))
+	f.refer(fault.Conflict, "issues", referenceTo("projects", entity.Restrict))
+	f.refer(fault.Conflict, "issues", referenceTo("boards", entity.Cascade))
+	f.refer(fault.Conflict, "issues")
+	f.refer(fault.Conflict, "notes", referenceTo("projects", entity.Cascade))
+	f.refer(fault.Conflict, "comments", referenceTo("issues", entity.Cascade))
+	f.refer("", "issues", referenceTo("projects", entity.Cascade))
+	f.refer("", "likes", referenceTo("comments", entity.Cascade)) // The cascade deletes no comment.
+
+	f.cascade("projects", idOf(1))
+	f.refer("", "issues", referenceTo("projects", entity.Clear))
+	f.refer(fault.Conflict, "comments")
+	f.cascade("issues", idOf(2))
+	f.refer("", "comments")
+	f.mustVerify()
+}
+
+func TestReferencesCannotChangeDuringClear(t *testing.T) {
+	f := newChainFixture(t, entity.Protocol, entity.Restrict)
+	walk := entity.AppendWalk(nil, &entity.Walk{Collection: "projects", Next: 1, Until: 2})
+	f.do(command.PutTask{Task: command.NewTask{ID: idOf(50), Kind: entity.TaskClear, Priority: entity.Normal, Body: walk}}, "")
+	f.refer(fault.Conflict, "issues", referenceTo("projects", entity.Cascade))
+	f.refer(fault.Conflict, "issues")
+	f.refer("", "comments")
+	f.do(command.StepTask{ID: idOf(50), Finish: true}, "")
+	f.refer("", "issues")
+}
+
+func TestCanceledCascadeDoesNotBlockReferences(t *testing.T) {
+	f := newChainFixture(t, entity.Protocol, entity.Clear)
+	f.deleteProject()
+	f.refer(fault.Conflict, "issues")
+	v := f.state.View(3)
+	ids, err := tables.Keys(v, tables.Tasks)
+	if closed := v.Close(); err != nil || closed != nil || len(ids) != 1 {
+		t.Fatalf("got tasks %v and errors %v and %v, want one task", ids, err, closed)
+	}
+	f.do(command.CancelTask{ID: ids[0]}, "")
+	f.refer("", "issues")
+}
+
+func TestProtocol11ChangesReferencesDuringCascade(t *testing.T) {
+	f := newChainFixture(t, 11, entity.Clear)
+	f.deleteProject()
+	f.refer("", "issues", referenceTo("projects", entity.Cascade))
+}
