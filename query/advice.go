@@ -32,8 +32,8 @@ func (s *search) advice() string {
 	if s.req.List != nil {
 		return "query the list without another order, or query the activities collection, which is indexed"
 	}
-	if name := s.pendingIndex(condition); name != "" {
-		return fmt.Sprintf("the index on %q is still being built; retry when it is ready", name)
+	if advice := s.missingIndex(condition); advice != "" {
+		return advice
 	}
 	if s.order.search != nil {
 		return "list the searched properties in the collection setting search, or add a condition that an index can narrow down"
@@ -68,9 +68,9 @@ func (s *search) advice() string {
 	return fmt.Sprintf("declare a composite index [%s] in the collection settings", strings.Join(index, ", "))
 }
 
-// pendingIndex returns the name of a property that the query filters or sorts by and whose index is
-// still being built. It returns "" if there is no such property.
-func (s *search) pendingIndex(condition ql.Node) string {
+// missingIndex returns advice about a property that the query filters or sorts by and that has no
+// usable index. It returns "" if there is no such property.
+func (s *search) missingIndex(condition ql.Node) string {
 	settings, err := storage.ReadSettings(s.view, s.req.App, s.req.From.ID)
 	if err != nil {
 		return ""
@@ -80,8 +80,12 @@ func (s *search) pendingIndex(condition ql.Node) string {
 		names = append(names, key.property)
 	}
 	for _, name := range names {
-		if settings.Plan.Covers(name) && !settings.Usable(name) {
-			return name
+		switch {
+		case name == "" || settings.Usable(name): // The sort key of a search has no property.
+		case settings.Plan.Covers(name):
+			return fmt.Sprintf("the index on %q is still being built; retry when it is ready", name)
+		case !s.req.Query.IndexedOnly:
+			return fmt.Sprintf("add %q to the collection setting fields", name)
 		}
 	}
 	return ""

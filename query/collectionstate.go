@@ -88,7 +88,7 @@ func (s *search) checkQuery(p *collectionState) error {
 		return nil
 	}
 	names := s.req.Query.IndexedProperties()
-	if len(names) == 0 && !isExact(s.req.Query) {
+	if len(names) == 0 && !s.req.Query.Exact {
 		return nil
 	}
 	settings, err := s.settings(p)
@@ -151,14 +151,14 @@ func (s *search) admit(c entity.CollectionID, e *entity.Entity) bool {
 	return false
 }
 
-// settings returns the settings of p's collection, reading them on first use.
+// settings returns the result of [settingsFor] for p's collection, reading it on first use.
 func (s *search) settings(p *collectionState) (*entity.Settings, error) {
 	if p.settings == nil {
 		settings, err := storage.ReadSettings(s.view, s.req.App, p.from.ID)
 		if err != nil {
 			return nil, err
 		}
-		p.settings = &settings
+		p.settings = settingsFor(s.req.Query, &settings)
 	}
 	return p.settings, nil
 }

@@ -15,6 +15,8 @@
 //   - A matcher (matcher.go) evaluates the condition and computes the sort values for one entity at
 //     a time. It checks every part of the condition that an index does not guarantee, so every plan
 //     returns the same entities in the same order as a full scan.
+//   - Index settings affect only the cost of a query, unless it has Usergrid's semantics, in which
+//     a property that is not indexed counts as missing (settingsFor in exact.go).
 //   - The planner (plan.go) chooses indexes by reading a few keys from each candidate. If a plan
 //     examines too many keys at run time, another plan resumes from the same position.
 //   - Rank iterators (rows.go) yield entities in the default order, and walks (walk.go) yield them

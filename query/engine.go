@@ -110,7 +110,10 @@ func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page,
 		return page, err
 	}
 	counting := *req
-	counting.Query = &ql.Query{Where: conditionOf(req.Query), Aggregate: &ql.Aggregate{Outputs: []ql.Output{{Func: ql.Count}}}}
+	counting.Query = &ql.Query{
+		Where: conditionOf(req.Query), IndexedOnly: req.Query != nil && req.Query.IndexedOnly,
+		Aggregate: &ql.Aggregate{Outputs: []ql.Output{{Func: ql.Count}}},
+	}
 	counting.Cursor, counting.Explain, counting.MaxGroups = "", false, 1
 	counted, err := e.retry(ctx, v, &counting)
 	if err != nil {
@@ -248,7 +251,7 @@ func testedProperties(q *ql.Query) []string {
 func checkIndexed(names []string, plan *entity.IndexPlan) error {
 	for _, name := range names {
 		if !plan.Covers(name) {
-			return fault.New(fault.IllegalArgument, "property %.100q cannot be used with !=, in, is null or search, because the setting fields excludes it", name)
+			return fault.New(fault.IllegalArgument, "property %.100q cannot be used with !=, in, is null or search, because the setting fields excludes it; add strict=true to evaluate it without an index", name)
 		}
 	}
 	return nil

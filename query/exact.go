@@ -1,6 +1,7 @@
 package query
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/query/model"
@@ -20,22 +21,38 @@ var (
 	classNames    = map[entity.Class]string{entity.NumberClass: "a number", entity.StringClass: "a string", entity.BoolClass: "a boolean"}
 )
 
-// isExact reports whether q, which may be nil, must not treat an inaccessible property as missing.
-func isExact(q *ql.Query) bool { return q != nil && (q.Exact || q.Aggregate != nil) }
+// settingsFor returns the settings under which a query, which may be nil, is evaluated. It is the
+// only place that decides whether the index settings affect a result.
+//
+// The engine treats a property that the current plan omits as missing, but it loads the entities
+// if only an older plan omits it. Unless the query is [ql.Query.IndexedOnly], settingsFor therefore
+// describes a collection that lacks one of the query's properties as if it had just been changed
+// to index everything. In all other cases it returns its argument.
+func settingsFor(q *ql.Query, settings *entity.Settings) *entity.Settings {
+	if q == nil || q.IndexedOnly || settings.Plan.All {
+		return settings
+	}
+	if !slices.ContainsFunc(testedProperties(q), func(name string) bool { return !settings.Plan.Covers(name) }) {
+		return settings
+	}
+	widened := *settings
+	widened.Older = append(slices.Clip(settings.Older), settings.Plan)
+	widened.Plan.All, widened.Plan.None = true, false
+	return &widened
+}
 
 // checkExact returns an IllegalArgument error if an exact query has a condition or a sort key that
 // cannot be evaluated. Such a condition is always false, so its negation would match every entity.
 func checkExact(q *ql.Query, settings *entity.Settings, types PropertyTypes) error {
-	if !isExact(q) {
+	if !q.Exact {
 		return nil
 	}
 	if err := CheckEvaluable(q, settings, types); err != nil {
 		return err
 	}
-	// The outputs of an aggregate do not need an index.
-	for _, name := range testedProperties(&ql.Query{Where: q.Where, Order: q.Order}) {
+	for _, name := range testedProperties(q) {
 		if !settings.Plan.Covers(name) {
-			return errUnevaluable(name, "the setting fields excludes it")
+			return errUnevaluable(name, "the setting fields excludes it; add strict=true to evaluate it without an index")
 		}
 	}
 	return nil

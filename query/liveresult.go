@@ -143,7 +143,7 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 		for k, output := range a.grouping {
 			o := &a.spec.Outputs[output]
 			r.stale = r.stale || o.Func != ql.Value || g.cells[k].Class == 0
-			_ = req.Query.Restrict(&ql.Compare{Property: o.Property, Op: ql.Equal, Value: g.cells[k].Value, Literal: true, Stored: true}) // It fails only for direct queries.
+			_ = req.Query.Restrict(&ql.Compare{Property: o.Property, Op: ql.Equal, Value: g.cells[k].Value, Literal: true}) // It fails only for direct queries.
 		}
 		// A search or a location would change the order of the lookup.
 		if lookups++; r.stale || lookups > maxRespelled || r.matcher.near != nil || len(r.matcher.searches) > 0 {

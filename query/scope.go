@@ -59,7 +59,7 @@ func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, v
 	if err != nil {
 		return nil, err
 	}
-	s := &Scope{From: from, condition: conditionOf(q), plan: settings.Plan, basis: BasisOf(&settings)}
+	s := &Scope{From: from, condition: conditionOf(q), plan: settingsFor(q, &settings).Plan, basis: BasisOf(&settings)}
 	s.fingerprint = binary.BigEndian.AppendUint32(nil, uint32(from.ID))
 	s.fingerprint = binary.BigEndian.AppendUint32(s.fingerprint, settings.Plan.Generation)
 	if from.ID == 0 { // All nonexistent collections have ID 0, so distinguish them by name.
@@ -68,8 +68,10 @@ func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, v
 	if s.condition != nil {
 		s.fingerprint = append(s.fingerprint, ql.Format(s.condition)...)
 	}
+	if s.plan.All != settings.Plan.All { // The same condition could also be evaluated on indexed properties only.
+		s.fingerprint = append(s.fingerprint, 2)
+	}
 	if s.mask = viewer.Mask(&settings); s.mask != nil {
-
 		s.fingerprint = append(append(s.fingerprint, 1), s.mask.Key()...)
 	}
 
@@ -118,8 +120,8 @@ func (s *Scope) Admit(row *Row) (bool, error) {
 }
 
 // Fingerprint returns a key that identifies the scope. Two scopes have the same fingerprint if and
-// only if they apply the same condition and the same effective read rule to the same collection and
-// index generation.
+// only if they apply the same condition, in the same way, and the same effective read rule to the
+// same collection and index generation.
 func (s *Scope) Fingerprint() []byte { return s.fingerprint }
 
 // Size estimates the memory, in bytes, that the scope uses, including its entries in a

@@ -60,7 +60,7 @@ func NewScopeMatcher(scopes []*Scope, meter Meter) *ScopeMatcher {
 	l.meter = meter
 	l.initEmpty(nil, &scopes[0].plan, scopes[0].From.Type)
 	for i, s := range scopes {
-		n.exprs[i] = scopeExpr{kind: exprAnd}
+		n.exprs[i], l.plan = scopeExpr{kind: exprAnd}, &s.plan
 		if s.rule != nil { // Evaluate the read rule first, so that the condition is never evaluated for a hidden entity.
 			n.exprs[i].parts = append(n.exprs[i].parts, n.add(s.rule))
 		}
@@ -132,9 +132,12 @@ func (n *ScopeMatcher) add(node ql.Node) scopeExpr {
 	// is canceled, Match reports the error later.
 	l.Pace(keySteps + len(text))
 	c, compares := node.(*ql.Compare)
-	if compares && c.Stored {
+	switch {
+	case compares && c.Stored:
 		text += " stored"
-	} else {
+	case l.plan.All: // The plans of the scopes can differ; see [settingsFor].
+		text += " all"
+	default:
 		l.neverMatches = l.neverMatches || l.plan.None
 	}
 	nodeID, known := n.leaves[text]

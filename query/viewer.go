@@ -185,6 +185,7 @@ func (w Viewer) CheckQuery(q *ql.Query, settings *entity.Settings, types Propert
 	if q == nil {
 		return nil
 	}
+	settings = settingsFor(q, settings)
 	return cmp.Or(validateProperties(q), checkVisible(q, w.Mask(settings)), checkIndexed(q.IndexedProperties(), &settings.Plan), checkExact(q, settings, types))
 }
 

@@ -26,6 +26,10 @@ type Query struct {
 	// Exact makes the query fail if a condition or sort key cannot be evaluated. By default, the
 	// property counts as missing, as in Usergrid. Exact is not part of the canonical form.
 	Exact bool
+	// IndexedOnly makes a property that is not indexed count as missing, as in Usergrid, or makes the
+	// query fail if Exact is set. Otherwise the result does not depend on the index settings.
+	// IndexedOnly is not part of the canonical form.
+	IndexedOnly bool
 }
 
 // Column is a projected property, spelled as the client wrote it.

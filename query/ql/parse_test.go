@@ -256,7 +256,7 @@ func TestProjection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := &Query{Columns: []Column{{Label: "T", Property: "Pub.City"}}, Labeled: true}
+	want := &Query{Columns: []Column{{Label: "T", Property: "Pub.City"}}, Labeled: true, IndexedOnly: true}
 	if diff := cmp.Diff(want, q); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}

@@ -20,7 +20,8 @@ var start = Position{Line: 1, Column: 1}
 // Parse parses a query. If the query starts with "where" or "order by", "select *" is implied. Any
 // other query that does not start with "select" is parsed as a condition. An empty query selects
 // every entity. Tokens that follow a complete query are ignored, unless it uses syntax that
-// Usergrid does not have.
+// Usergrid does not have. Parse sets [Query.Exact] for an aggregate, and [Query.IndexedOnly] for
+// any other query.
 func Parse(text string) (*Query, error) {
 	p, err := newParser(text)
 	if err != nil {
@@ -30,18 +31,14 @@ func Parse(text string) (*Query, error) {
 }
 
 // ParseStrict is like [Parse], but returns a QueryParse error if tokens follow a complete query.
-// It also sets [Query.Exact].
+// It always sets [Query.Exact], and never [Query.IndexedOnly].
 func ParseStrict(text string) (*Query, error) {
 	p, err := newParser(text)
 	if err != nil {
 		return nil, err
 	}
-	p.strict = true
-	q, err := p.query()
-	if err == nil {
-		q.Exact = true
-	}
-	return q, err
+	p.strict, p.exact = true, true
+	return p.query()
 }
 
 // ParseCondition parses a string that consists of exactly one condition, without "where" or
@@ -69,6 +66,7 @@ type parser struct {
 	// strict is true if tokens after a complete query are an error. Syntax that Usergrid does not have
 	// sets it, because no client can rely on those tokens being ignored.
 	strict bool
+	exact  bool // whether the input belongs to a strict request
 }
 
 func newParser(text string) (*parser, error) {
@@ -125,7 +123,7 @@ func (p *parser) descend() error {
 //
 //	query = "select" projection [ [ "where" ] condition ] [ ordering ] [ ignored ] .
 func (p *parser) query() (*Query, error) {
-	q := &Query{}
+	q := &Query{Exact: p.exact, IndexedOnly: !p.exact}
 	isBareCondition := p.isBareCondition()
 	if p.accept(tokSelect) {
 		if p.startsAggregate() {

@@ -155,7 +155,8 @@ func Walk(n Node, visit func(Node)) {
 }
 
 // IndexedProperties returns the properties that the query tests with "!=", "in", "is null" or
-// "search". Unlike Usergrid's operators, these are invalid for a property that is not indexed.
+// "search". Unlike Usergrid's operators, these are invalid for a property that counts as missing
+// because it is not indexed.
 func (q *Query) IndexedProperties() (names []string) {
 	Walk(q.Where, func(n Node) {
 		switch n := n.(type) {

@@ -220,7 +220,7 @@ func withoutNulls(object []byte) []byte {
 }
 
 // orderByPublished makes publication time the default sort order for a query over the activities
-// collection, provided that the collection indexes the "published" property.
+// collection, unless the query would treat "published" as missing because it is not indexed.
 func orderByPublished(c *entities.Call, v *storage.View, request *query.Request) error {
 	request.Cursors = c.Req.Method() == "GET"
 	q := request.Query
@@ -228,7 +228,7 @@ func orderByPublished(c *entities.Call, v *storage.View, request *query.Request)
 		return nil
 	}
 	settings, err := storage.ReadSettings(v, request.App, request.From.ID)
-	if err != nil || !settings.Plan.Covers("published") {
+	if err != nil || q.IndexedOnly && !settings.Plan.Covers("published") {
 		return err
 	}
 	q.Order = []ql.SortKey{{Property: "published", Desc: !request.OldestFirst}}

@@ -27,6 +27,7 @@ func (h *Handlers) Listen(app *wire.Application, collection, condition string) (
 	if err != nil {
 		return nil, err
 	}
+	q.IndexedOnly = false // A later change of the index settings must not change the result.
 	f := &feed{h: h, app: app, internal: true, viewer: query.Unrestricted, waiter: waiter{inbox: make(chan *message, 1)}}
 	f.setClient(fairshare.ID(app.Organization), auth.Identity{})
 	return &Listener{f}, f.add(collection, q, nil)

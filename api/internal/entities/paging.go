@@ -87,7 +87,8 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 	if err != nil {
 		return query.Request{}, err
 	}
-	q.Exact = strict || !isGet
+	// Functions have no Usergrid clients, even if they send a request that is not strict.
+	q.Exact, q.IndexedOnly = q.Exact || !isGet, q.IndexedOnly && c.Req.ActionOf.IsZero()
 	if !isGet && q.Limit != "" {
 		if strict || !q.LimitIgnorable {
 			return query.Request{}, fault.New(fault.IllegalArgument, "limit in ql requires a GET request; use the parameter limit (nothing was changed)")

@@ -96,6 +96,10 @@ func (c *call) authorizeQueries(target []pathToken) error {
 // validateQueries rejects a recipient query that cannot be evaluated, because its negation would
 // select every device.
 func (c *call) validateQueries(target []pathToken) error {
+	strict, err := c.Req.BoolQuery("strict")
+	if err != nil {
+		return err
+	}
 	for _, token := range target {
 		if token.Query == "" {
 			continue
@@ -109,7 +113,7 @@ func (c *call) validateQueries(target []pathToken) error {
 		if err != nil {
 			return err
 		}
-		q.Exact = true
+		q.Exact, q.IndexedOnly = true, !strict
 		if err := c.Viewer().CheckQuery(q, &settings, of.Type); err != nil {
 			return err
 		}

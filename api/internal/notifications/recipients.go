@@ -119,6 +119,7 @@ func parseTarget(pathQuery []byte) (steps []step, by query.Viewer, err error) {
 // targetQuery parses a query that selects recipients and discards its sort order, which does not
 // affect who is notified. A location query is sorted by creation time instead of by distance,
 // because the position at which to resume reading its results can then be saved in a few bytes.
+// The result does not depend on the index settings, which can change before the query runs.
 func targetQuery(text string) (*ql.Query, error) {
 	q, err := entities.ParseQuery(text)
 	if err != nil {
@@ -377,7 +378,8 @@ func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app e
 	for _, name := range []string{property, property + ".endpoint", registrationProperty(property) + ".endpoint"} {
 		where.List = append(where.List, &ql.Compare{Property: name, Op: ql.Equal, Value: text})
 	}
-	req := query.Request{App: app, For: query.Unrestricted, From: entities.SourceOf(col, typ), Limit: entities.MaxLimit, Query: &ql.Query{Where: where}}
+	q := &ql.Query{Where: where, IndexedOnly: true} // A scan for each invalid token would be too slow.
+	req := query.Request{App: app, For: query.Unrestricted, From: entities.SourceOf(col, typ), Limit: entities.MaxLimit, Query: q}
 	var held []entity.Entity
 	for {
 		page, err := r.engine.Run(ctx, v, &req)
@@ -414,7 +416,8 @@ func (r Recipients) receiptsBy(ctx context.Context, v *storage.View, app entity.
 	if err != nil || !ok {
 		return nil, err
 	}
-	page, err := r.engine.Run(ctx, v, &query.Request{App: app, For: query.Unrestricted, From: entities.SourceOf(col, typ), Query: &ql.Query{Where: cond}, Limit: min(limit, entities.MaxLimit)})
+	q := &ql.Query{Where: cond, IndexedOnly: true} // A scan for each notification would be too slow.
+	page, err := r.engine.Run(ctx, v, &query.Request{App: app, For: query.Unrestricted, From: entities.SourceOf(col, typ), Query: q, Limit: min(limit, entities.MaxLimit)})
 	if err != nil {
 		return nil, err
 	}

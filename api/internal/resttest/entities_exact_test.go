@@ -21,7 +21,6 @@ func TestUnevaluableConditionsAreRejected(t *testing.T) {
 	for _, condition := range []string{
 		"not created >= '2020-01-01'", "modified != true", "created not in (1, 'x')", "not created contains '2020'", "not uuid = 5",
 		"not created.year = 2020", "not metadata.size > 0", "not Author.country = 'NO'", "author.country is null",
-		"not keep = true", "title = 'y' or not (title = 'x' and keep = true)", "keep = true",
 	} {
 		q := strings.ReplaceAll(url.QueryEscape(condition), "+", "%20")
 		for _, path := range []string{"/books?ql=", "/books?filter=", "/books;ql=", "/authors/a/wrote?ql=", "/authors/a/wrote/books?ql="} {
@@ -34,9 +33,13 @@ func TestUnevaluableConditionsAreRejected(t *testing.T) {
 		rejected("GET", "/books?ql=select+count(*)+where+"+q, "")
 		r.OK("GET", "/books?ql="+q, "") // Usergrid clients rely on lenient reads.
 	}
-	rejected("DELETE", "/books?limit=1&ql=order+by+keep", "")
+	// An ordinary GET treats keep as missing, so a write with the same query must not evaluate it.
+	for _, q := range []string{"not+keep=true", "keep=true", "title='y'+or+not+(title='x'+and+keep=true)", "order+by+keep"} {
+		rejected("PUT", "/books?ql="+q, `{"title":"lost"}`)
+		rejected("DELETE", "/books?ql="+q, "")
+		rejected("DELETE", "/authors/a/wrote?ql="+q, "")
+	}
 	rejected("DELETE", "/users?ql=not+activated='true'", "")
-	rejected("GET", "/authors/a?expand=books:editor", "")
 	rejected("GET", "/books?ql=select+author.country,count(*)+group+by+author.country", "")
 	rejected("POST", "/devices;ql=not%20created='x'/notifications", `{"payloads":{"web":"x"}}`)
 	for _, condition := range []string{"not author.country = 'NO'", "not created > '2020'"} {

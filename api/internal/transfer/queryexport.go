@@ -75,6 +75,7 @@ func (h *Handlers) newResultSet(view *storage.View, app entity.AppID, collection
 	if err != nil {
 		return nil, err
 	}
+	q.IndexedOnly = false // A change of the index settings must not affect a pending export.
 	if len(q.Columns) > 0 {
 		return nil, fault.New(fault.IllegalArgument, "export queries must not select individual properties")
 	}
