@@ -59,10 +59,13 @@ func checkExact(q *ql.Query, settings *entity.Settings, types PropertyTypes) err
 }
 
 // CheckEvaluable returns an IllegalArgument error if a query uses a path that entities do not
-// store, or compares a built-in property with a value of another type. It does not require indexes.
-// The types argument may be nil.
+// store, or compares a built-in property or a reference with a value of another type. It does not
+// require indexes. The types argument may be nil.
 func CheckEvaluable(q *ql.Query, settings *entity.Settings, types PropertyTypes) (err error) {
 	classOf := func(property string) entity.Class {
+		if model.TargetOf(settings, property) != "" {
+			return entity.StringClass
+		}
 		if class := systemClasses[property]; class != 0 || types == nil {
 			return class
 		}

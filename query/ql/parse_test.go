@@ -504,7 +504,7 @@ func TestParseCondition(t *testing.T) {
 		{`direct a`, `query_parse: The token 'a' at column 8 on line 1 cannot be parsed`},
 		{"\xff", `query_token: The byte 0xff at column 1 on line 1 is not UTF-8`},
 	} {
-		n, err := ParseCondition(tc.text)
+		n, err := ParseCondition(tc.text, false)
 		got := ""
 		switch {
 		case err != nil:
@@ -532,7 +532,7 @@ func TestRestrict(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, err := ParseCondition(tc.filter)
+		n, err := ParseCondition(tc.filter, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -605,7 +605,7 @@ func FuzzParse(f *testing.F) {
 		`a != 'x*' and b not in (1, 'Y ', true) or "First Name" is not null and in in () limit 5`,
 		`search('Café bu', title, "a b") and c is null order by name collate 'sv' desc`,
 		`select a, week(b, 'Europe/Oslo') as "W k", count(*), sum(c) where d = 1 group by a, "w K" order by count desc limit 3`,
-		terms(3), strings.Repeat("(", maxDepth+1), strings.Repeat("not ", maxDepth) + "a = 1",
+		`not (o.0.a = 1 or "o.1" is null) and o.2 != 3`, terms(3), strings.Repeat("(", maxDepth+1), strings.Repeat("not ", maxDepth) + "a = 1",
 	} {
 		f.Add(text)
 	}
@@ -614,6 +614,9 @@ func FuzzParse(f *testing.F) {
 		if err == nil {
 			checkRoundTrip(t, q)
 			checkCondition(t, q.Where)
+			_, err = ParseStrict(text)
+		}
+		if err == nil {
 			return
 		}
 		var e *fault.Error
@@ -632,7 +635,7 @@ func checkCondition(t *testing.T, n Node) {
 	if n == nil {
 		return
 	}
-	again, err := ParseCondition(Format(n))
+	again, err := ParseCondition(Format(n), false)
 	if err != nil {
 		t.Fatalf("%s: %v", Format(n), err)
 	}

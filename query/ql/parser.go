@@ -2,6 +2,7 @@ package ql
 
 import (
 	"math"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/storage/entity"
@@ -31,7 +32,8 @@ func Parse(text string) (*Query, error) {
 }
 
 // ParseStrict is like [Parse], but returns a QueryParse error if tokens follow a complete query.
-// It always sets [Query.Exact], and never [Query.IndexedOnly].
+// It returns an IllegalArgument error for the negation of a path such as tags.0, which would match
+// every entity if tags is an array. It always sets [Query.Exact], and never [Query.IndexedOnly].
 func ParseStrict(text string) (*Query, error) {
 	p, err := newParser(text)
 	if err != nil {
@@ -42,12 +44,14 @@ func ParseStrict(text string) (*Query, error) {
 }
 
 // ParseCondition parses a string that consists of exactly one condition, without "where" or
-// "direct". It returns a nil Node for an empty string.
-func ParseCondition(text string) (Node, error) {
+// "direct". It returns a nil Node for an empty string. If strict is true, it rejects the same
+// conditions as [ParseStrict].
+func ParseCondition(text string, strict bool) (Node, error) {
 	p, err := newParser(text)
 	if err != nil || p.tok.kind == tokEnd {
 		return nil, err
 	}
+	p.exact = strict
 	n, err := p.disjunction()
 	if err == nil && p.tok.kind != tokEnd {
 		return nil, unexpected(p.tok)
@@ -67,6 +71,8 @@ type parser struct {
 	// sets it, because no client can rely on those tokens being ignored.
 	strict bool
 	exact  bool // whether the input belongs to a strict request
+	// position is the most recent unquoted path that looks as if it selected an array element.
+	position token
 }
 
 func newParser(text string) (*parser, error) {
@@ -327,8 +333,13 @@ func (p *parser) negation() (Node, error) {
 		}
 		negated = !negated
 	}
+	position := p.position
 	n, err := p.primary()
 	p.depth = outerDepth
+	if _, isNot := n.(*Not); err == nil && p.exact && (negated || isNot) && p.position != position {
+		err = tokenError(p.position, fault.IllegalArgument, "cannot be negated, because a path cannot select an array element by position. "+
+			"Omit the number to test all elements, or put the path in double quotes if the number is a property name")
+	}
 	if err != nil || !negated {
 		return n, err
 	}
@@ -569,7 +580,20 @@ func (p *parser) property() (string, error) {
 	if !isProperty(p.tok.kind) {
 		return "", unexpected(p.tok)
 	}
+	if hasPosition(p.tok.text) {
+		p.position = p.tok
+	}
 	return keys.Fold(p.take().text), nil
+}
+
+// hasPosition reports whether a segment of a path consists of digits, as in "tags.0".
+func hasPosition(path string) bool {
+	for segment := range strings.SplitSeq(path, ".") {
+		if segment != "" && strings.Trim(segment, "0123456789") == "" {
+			return true
+		}
+	}
+	return false
 }
 
 func isProperty(k kind) bool {

@@ -87,6 +87,9 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 	if err != nil {
 		return query.Request{}, err
 	}
+	if strict && !isGet && p.hasBlankQuery() {
+		return query.Request{}, fault.New(fault.IllegalArgument, "query of a strict write must not be empty; use ql=select * to select all entities (nothing was changed)")
+	}
 	// Functions have no Usergrid clients, even if they send a request that is not strict.
 	q.Exact, q.IndexedOnly = q.Exact || !isGet, q.IndexedOnly && c.Req.ActionOf.IsZero()
 	if !isGet && q.Limit != "" {
@@ -164,6 +167,11 @@ func (c *Call) BuildUpdateQuery(p *Params) (query.Request, error) {
 		queryReq.Limit = MaxLimit
 	}
 	return queryReq, err
+}
+
+// hasBlankQuery reports whether a query or a filter is present, but all of them are blank.
+func (p *Params) hasBlankQuery() bool {
+	return p.HasQuery() && strings.TrimSpace(p.Text()+strings.Join(p.All("filter"), "")) == ""
 }
 
 // LimitsOf returns the values of the parameter limit, followed by the limit in the query, if any.

@@ -238,7 +238,7 @@ func (p *Params) AnyQuery(strict bool) (*ql.Query, error) {
 		return nil, err
 	}
 	for _, text := range p.All("filter") {
-		condition, err := ql.ParseCondition(text)
+		condition, err := ql.ParseCondition(text, strict)
 		if err != nil {
 			return nil, err
 		}

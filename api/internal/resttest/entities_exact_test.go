@@ -4,6 +4,8 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
 )
 
 func TestUnevaluableConditionsAreRejected(t *testing.T) {
@@ -21,6 +23,7 @@ func TestUnevaluableConditionsAreRejected(t *testing.T) {
 	for _, condition := range []string{
 		"not created >= '2020-01-01'", "modified != true", "created not in (1, 'x')", "not created contains '2020'", "not uuid = 5",
 		"not created.year = 2020", "not metadata.size > 0", "not Author.country = 'NO'", "author.country is null",
+		"not author = 5", "author != true",
 	} {
 		q := strings.ReplaceAll(url.QueryEscape(condition), "+", "%20")
 		for _, path := range []string{"/books?ql=", "/books?filter=", "/books;ql=", "/authors/a/wrote?ql=", "/authors/a/wrote/books?ql="} {
@@ -51,5 +54,37 @@ func TestUnevaluableConditionsAreRejected(t *testing.T) {
 	r.OK("GET", "/books?ql=select+keep,count(*)+group+by+keep", "")
 	if a := r.OK("DELETE", "/books?ql=title='x'+and+not+created=5", ""); len(a.Entities()) != 1 {
 		t.Errorf("valid condition did not delete the book: %s", a.Body)
+	}
+}
+
+func TestStrictRequestRejectsNegatedArrayPosition(t *testing.T) {
+	r := newSharedRest(t)
+	r.OK("POST", "/things", `[{"name":"array","o":[{"a":1}]},{"name":"object","o":{"0":{"a":1}}}]`)
+	for _, condition := range []string{"not o.0.a = 1", "o.0.a != 1", "o.0 is null", "o.0.a not in (1)", "not (b = 1 or o.0.a = 1)"} {
+		q := url.QueryEscape(condition)
+		r.Fails("DELETE", "/things?strict=true&ql="+q, "", 400, "illegal_argument")
+		r.Fails("DELETE", "/things?strict=true&filter="+q, "", 400, "illegal_argument")
+		r.Fails("GET", "/things?strict=true&ql=select+count(*)+where+"+q, "", 400, "illegal_argument")
+		r.OK("GET", "/things?ql="+q, "")
+	}
+	for condition, want := range map[string]string{"o.0.a = 1 and not b = 1": "object", `not "o.0.a" = 1`: "array", "not o.a = 1": "object"} {
+		if got := apitest.Names(r.OK("GET", "/things?strict=true&ql="+url.QueryEscape(condition), "")); got != want {
+			t.Errorf("%s matches %q, want %q", condition, got, want)
+		}
+	}
+}
+
+func TestStrictWriteRejectsEmptyQuery(t *testing.T) {
+	r := newSharedRest(t)
+	r.OK("POST", "/owners", `{"name":"o"}`)
+	r.OK("POST", "/owners/o/has/things", `{"name":"a"}`)
+	for _, path := range []string{"/things?ql=&", "/things?q=%20&", "/things?filter=&limit=5&", "/things;ql=?", "/owners/o/has?ql=&", "/owners/o/has/things?ql=&"} {
+		r.Fails("PUT", path+"strict=true", `{"x":1}`, 400, "illegal_argument")
+		r.Fails("DELETE", path+"strict=true", "", 400, "illegal_argument")
+	}
+	for _, request := range [][2]string{{"GET", "ql=&strict=true"}, {"PUT", "ql="}, {"PUT", "ql=&filter=x=1&strict=true"}, {"DELETE", "ql=select+*&strict=true"}} {
+		if got := apitest.Names(r.OK(request[0], "/things?"+request[1], `{"x":1}`)); got != "a" {
+			t.Errorf("%v selects %q, want all entities", request, got)
+		}
 	}
 }
