@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 )
 
 // restrictPermissions sets the mode of a data directory to 0700 if other users of the machine can
@@ -15,7 +16,7 @@ import (
 //
 // The mode is changed only if the directory is empty or contains a store. For any other directory
 // with unsafe permissions, such as /tmp, restrictPermissions returns an error.
-func restrictPermissions(dir string, log *slog.Logger) error {
+func restrictPermissions(fsys FS, dir string, log *slog.Logger) error {
 	if runtime.GOOS == "windows" { // Windows does not use Unix permission bits.
 		return nil
 	}
@@ -23,11 +24,11 @@ func restrictPermissions(dir string, log *slog.Logger) error {
 	if err != nil || isPrivate(info) {
 		return err
 	}
-	own, err := isStoreOrEmpty(dir)
+	names, err := listContents(fsys, dir)
 	if err != nil {
 		return err
 	}
-	if own {
+	if len(names) == 0 || slices.Contains(names, identityName) {
 		if err = os.Chmod(dir, 0o700); err == nil {
 			updated, err := os.Stat(dir)
 			if err != nil {
@@ -47,19 +48,24 @@ func restrictPermissions(dir string, log *slog.Logger) error {
 // group.
 func isPrivate(dir fs.FileInfo) bool { return dir.Mode().Perm()&0o027 == 0 }
 
-// isStoreOrEmpty reports whether dir contains a store or is empty. It ignores lost+found, which
-// exists on a newly formatted volume.
-func isStoreOrEmpty(dir string) (bool, error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return false, err
-	}
-	empty := true
-	for _, e := range entries {
-		if e.Name() == identityName {
-			return true, nil
+// listContents returns the names in a directory. It omits lost+found, which exists on a newly
+// formatted volume.
+func listContents(fs FS, dir string) ([]string, error) {
+	names, err := fs.List(dir)
+	return slices.DeleteFunc(names, func(name string) bool { return name == "lost+found" }), err
+}
+
+// Erase deletes the store in a directory, which must be closed, and keeps the directory, which may be
+// a mount point. If Erase is interrupted, any unfinished work still prevents the store from opening.
+func Erase(fs FS, dir string) error {
+	names, err := listContents(fs, dir)
+	for _, name := range names {
+		if name != unfinishedName {
+			err = errors.Join(err, fs.RemoveAll(fs.PathJoin(dir, name)))
 		}
-		empty = empty && e.Name() == "lost+found"
 	}
-	return empty, nil
+	if err != nil {
+		return err
+	}
+	return fs.RemoveAll(fs.PathJoin(dir, unfinishedName))
 }

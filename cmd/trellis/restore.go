@@ -42,7 +42,7 @@ original. See "trellis cluster resume".
 	source := &archiveSource{}
 	source.addFlags(cmd, "store, path of a backup file, or - for standard input")
 	source.addTimeFlag(cmd)
-	dir := cmd.Flags().String("data-dir", "", "data directory to create, which must not exist (env: TRELLIS_DATA_DIR)")
+	dir := cmd.Flags().String("data-dir", "", "data directory to create, which must be missing or empty (env: TRELLIS_DATA_DIR)")
 	name := cmd.Flags().String("node-id", "", "name of the restored node (env: TRELLIS_NODE_ID; default: random)")
 	_ = cmd.MarkFlagRequired("from") // cannot fail, because both flags are defined above
 	_ = cmd.MarkFlagRequired("data-dir")

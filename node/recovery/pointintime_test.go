@@ -146,3 +146,28 @@ func TestRestoreFromCorruptSegmentLeavesNoDirectory(t *testing.T) {
 	must(t, err)
 	wantState(t, dir, [2]uint64{2, 0}, entity.FirstApp+1)
 }
+
+func TestRestoreIntoMountedVolume(t *testing.T) {
+	t.Parallel()
+	start, dir := time.Now(), t.TempDir()
+	store, a := newArchive(t, start)
+	must(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0o700))
+	restore := func(at time.Time) error {
+		_, err := recovery.RestoreArchive(t.Context(), config(dir), a, at, func(recovery.Loaded) {})
+		return err
+	}
+	segments, err := filepath.Glob(filepath.Join(store, "log-*", "1", "*", "*3.log"))
+	must(t, err)
+	must(t, os.Truncate(segments[0], 100))
+	if restore(time.Time{}) == nil {
+		t.Fatal("restore from a corrupt segment succeeded")
+	}
+	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 || left[0].Name() != "lost+found" {
+		t.Fatalf("failed restore left %v; error %v", left, err)
+	}
+	must(t, restore(start.Add(2*time.Hour)))
+	if err := restore(start.Add(2 * time.Hour)); err == nil || !strings.Contains(err.Error(), "not empty") {
+		t.Errorf("restore over a store: got error %v", err)
+	}
+	wantState(t, dir, [2]uint64{2, 0}, entity.FirstApp+1)
+}

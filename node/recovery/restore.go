@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm"
@@ -78,11 +79,12 @@ func Restore(ctx context.Context, cfg Config, backup io.Reader) (Restored, error
 }
 
 // create creates a data directory, calls fill to load all partitions into it, and turns the result
-// into a single-node cluster. On failure, it deletes the directory.
+// into a single-node cluster. On failure, it deletes the directory, or empties it if it existed.
 func create(cfg *Config, manifest archive.Manifest, fill func(*storage.Store) error) (Restored, error) {
 	done := Restored{Manifest: manifest, Cluster: entity.NewID()}
 	sc := cfg.Storage
 	sc.New = &storage.Work{Name: workRestore, Cluster: done.Cluster}
+	_, missing := os.Stat(sc.Dir)
 	store, err := storage.Open(sc)
 	if err != nil {
 		return done, err
@@ -95,7 +97,10 @@ func create(cfg *Config, manifest archive.Manifest, fill func(*storage.Store) er
 		err = store.FinishWork()
 	}
 	if err = errors.Join(err, store.Close()); err != nil {
-		return done, errors.Join(err, store.FS().RemoveAll(sc.Dir))
+		if err = errors.Join(err, storage.Erase(store.FS(), sc.Dir)); errors.Is(missing, os.ErrNotExist) {
+			err = errors.Join(err, store.FS().Remove(sc.Dir))
+		}
+		return done, err
 	}
 	return done, nil
 }
