@@ -66,6 +66,7 @@ var handlers = handlerTable(
 	handle(data.ImportData),
 	handle(data.ImportEdges),
 	handle(data.ImportEntities),
+	handle(data.DropMemberships),
 	handle(data.ImportFeeds),
 	handle(data.ImportModel),
 	handle(data.InviteToTeam),

@@ -31,7 +31,12 @@ func newImport() *cobra.Command {
 		Long: `Import files written by "trellis export" into an existing application. Entities
 keep their IDs and timestamps.
 
-Existing entities, files and counters are left unchanged unless --replace is set.
+Entities are restored as they were stored, even if they violate a schema or a
+unique key. Existing entities, files and counters are left unchanged unless
+--replace is set. With --replace, or if the application is empty, all settings,
+permissions and memberships also return to their exported state, and users cannot
+access the exported collections until the import has finished.
+
 Activities that are already in a feed are never removed. A line that cannot be
 imported, for example because of a duplicate name, is reported and does not stop
 the import. To resume an interrupted import, run the same command again.
@@ -85,6 +90,8 @@ type importCommand struct {
 	unprotected bool // whether a setting or one of the roles guest and default was rejected
 
 	part     transfer.Part
+	header   []byte // first line of the current export; each request repeats it, so that it is restored
+	warned   map[string]bool
 	batch    lineBatch
 	total    transfer.Result
 	progress progress
@@ -92,8 +99,9 @@ type importCommand struct {
 
 // lineSource provides the lines to import.
 type lineSource interface {
-	// Count returns the number of lines in one part of the import. An import has two parts: the
-	// entities, and the edges between entities.
+	// Parts returns the parts of the import, in order.
+	Parts() []transfer.Part
+	// Count returns the number of lines in one part of the import.
 	Count(part transfer.Part) uint64
 	// Guards calls put for each line that controls access to the other lines, such as settings.
 	Guards(put importer.LineFunc) error
@@ -134,7 +142,10 @@ func (im *importCommand) run(ctx context.Context, args []string) (err error) {
 				im.printf("skipped: %s", passwordsNeedFlag)
 			}
 		}
-		return im.send(ctx, e)
+		if err = im.send(ctx, e); err != nil && !errors.Is(err, errReported) {
+			im.printf("note: collections may be locked for users until this import has been repeated successfully")
+		}
+		return err
 	}
 	spool, err := importer.NewSpool()
 	if err != nil {
@@ -271,9 +282,14 @@ func (im *importCommand) requestJSON(ctx context.Context, method, path string, b
 // send imports all lines from the source and prints a summary. It returns errReported if any line
 // failed.
 func (im *importCommand) send(ctx context.Context, from lineSource) error {
-	im.progress.start(im.stderr, from.Count(transfer.Entities)+from.Count(transfer.Edges))
+	var total uint64
+	for _, part := range from.Parts() {
+		total += from.Count(part)
+	}
+	im.progress.start(im.stderr, total)
 	defer im.progress.clear()
 	put := func(at importer.Location, line []byte) error { return im.put(ctx, at, line) }
+	im.warned = map[string]bool{}
 	im.part, im.guarding = transfer.Entities, true
 	err := from.Guards(put)
 	if err == nil {
@@ -286,7 +302,7 @@ func (im *importCommand) send(ctx context.Context, from lineSource) error {
 		return errors.New("no data was imported, because the settings or roles that protect it could not be imported")
 	}
 	im.guarding = false
-	for _, im.part = range []transfer.Part{transfer.Entities, transfer.Edges} {
+	for _, im.part = range from.Parts() {
 		if err = from.Lines(im.part, put); err == nil {
 			err = im.flush(ctx)
 		}
@@ -316,7 +332,23 @@ type lineBatch struct {
 
 // put appends a line to the current batch, and sends the batch when it is full.
 func (im *importCommand) put(ctx context.Context, at importer.Location, line []byte) error {
+	if im.from == "trellis" && at.Line == 1 {
+		im.header = bytes.Clone(line)
+		return im.flush(ctx)
+	}
 	p := &im.batch
+	if len(p.locations) == 0 && im.header != nil {
+		p.add(importer.Location{File: at.File, Line: 1}, im.header)
+	}
+	im.progress.add(1)
+	if p.add(at, line); p.body.Len() >= maxBatchBytes || len(p.locations) >= maxBatchLines {
+		return im.flush(ctx)
+	}
+	return nil
+}
+
+func (p *lineBatch) add(at importer.Location, line []byte) {
+	p.locations = append(p.locations, at)
 	if bytes.IndexByte(line, '\n') == len(line)-1 {
 		p.body.Write(line)
 	} else {
@@ -327,10 +359,6 @@ func (im *importCommand) put(ctx context.Context, at importer.Location, line []b
 		}
 		p.body.WriteByte('\n')
 	}
-	if p.locations = append(p.locations, at); p.body.Len() >= maxBatchBytes || len(p.locations) >= maxBatchLines {
-		return im.flush(ctx)
-	}
-	return nil
 }
 
 // flush sends the current batch and prints the errors that the server reports for its lines.
@@ -340,6 +368,9 @@ func (im *importCommand) flush(ctx context.Context) error {
 		return nil
 	}
 	query := url.Values{"part": {string(im.part)}}
+	if im.part == transfer.Rules { // The server runs this pass at the end of each request for edges.
+		query.Set("part", string(transfer.Edges))
+	}
 	if im.replace {
 		query.Set("replace", "true")
 	}
@@ -352,6 +383,12 @@ func (im *importCommand) flush(ctx context.Context) error {
 		return err
 	}
 	im.total.Add(&got, 0)
+	for _, warning := range got.Warnings {
+		if !im.warned[warning] {
+			im.warned[warning] = true
+			im.printf("note: %s", warning)
+		}
+	}
 	for _, e := range got.Errors {
 		at := ""
 		if e.Line > 0 && e.Line <= uint64(len(p.locations)) {
@@ -365,7 +402,6 @@ func (im *importCommand) flush(ctx context.Context) error {
 	if im.guarding && got.Failed > 0 && !onlyCustomRolesFailed(p.body.Bytes(), &got) {
 		im.unprotected = true
 	}
-	im.progress.add(uint64(len(p.locations)))
 	p.body.Reset()
 	p.locations = p.locations[:0]
 	return nil
@@ -432,6 +468,14 @@ type exportFiles struct {
 	files   []importer.File
 	headers []*transfer.Header
 	counts  map[transfer.Part]uint64
+	// collections holds the headers and collection lines, so that the last pass need not read the
+	// files again.
+	collections []locatedLine
+}
+
+type locatedLine struct {
+	at   importer.Location
+	line []byte
 }
 
 // readExports verifies the files and counts their lines. It returns an error if a file is corrupt,
@@ -452,9 +496,15 @@ func readExports(files []importer.File) (*exportFiles, error) {
 		}
 		e.headers = append(e.headers, header)
 		e.counts[transfer.Entities] += seen.Collections + seen.Entities
+		e.counts[transfer.Rules] += seen.Collections
 		e.counts[transfer.Edges] += seen.Edges + seen.Chunks + seen.Feeds + seen.Counters
 	}
 	return e, nil
+}
+
+// Parts implements lineSource.
+func (e *exportFiles) Parts() []transfer.Part {
+	return []transfer.Part{transfer.Entities, transfer.Edges, transfer.Rules}
 }
 
 // Count implements lineSource.
@@ -466,14 +516,33 @@ func isGuard(l *transfer.Line) bool {
 }
 
 // Guards implements lineSource.
-func (e *exportFiles) Guards(put importer.LineFunc) error { return e.each(isGuard, put) }
+func (e *exportFiles) Guards(put importer.LineFunc) error {
+	var repeats bool // whether the last pass needs the current line
+	return e.each(func(l *transfer.Line) bool {
+		repeats = l.Kind == transfer.KindHeader || l.In(transfer.Rules)
+		return isGuard(l)
+	}, func(at importer.Location, line []byte) error {
+		if repeats {
+			e.collections = append(e.collections, locatedLine{at, bytes.Clone(line)})
+		}
+		return put(at, line)
+	})
+}
 
 // Lines implements lineSource.
 func (e *exportFiles) Lines(part transfer.Part, put importer.LineFunc) error {
+	if part == transfer.Rules {
+		for _, c := range e.collections {
+			if err := put(c.at, c.line); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	return e.each(func(l *transfer.Line) bool { return l.In(part) && !isGuard(l) }, put)
 }
 
-// each calls put for each line that matches.
+// each calls put for the header of each file, and for each line that matches.
 func (e *exportFiles) each(matches func(*transfer.Line) bool, put importer.LineFunc) error {
 	for _, f := range e.files {
 		if err := eachLine(f, matches, put); err != nil {
@@ -494,7 +563,7 @@ func eachLine(f importer.File, matches func(*transfer.Line) bool, put importer.L
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
-		if err == nil && matches(line) {
+		if err == nil && (matches(line) || line.Kind == transfer.KindHeader) {
 			err = put(importer.Location{File: f.Name, Line: r.Position().Number}, r.Raw())
 		}
 		if err != nil {

@@ -238,6 +238,9 @@ func samples() []Command {
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Throttled: true, Op: RemoveSite{}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Strict: true, Op: RemoveSite{}},
 		Command{App: 16, Op: StepTask{Validated: &Validated{}, Effect: PurgeApplication{}}},
+		Command{App: 16, Op: ImportEntities{Rules: rules, Replace: true, Restore: true, WithFiles: true, WithCredentials: true, Exported: 1700000000000, Items: []ImportItem{{NewEntity: item}}}},
+		Command{App: 16, Op: Configure{Restore: true, NameKeys: true}},
+		Command{App: 16, Op: DropMemberships{IDs: []entity.ID{idOf(1), idOf(2)}}},
 	)
 }
 

@@ -31,13 +31,37 @@ type ImportEntities struct {
 	Replace bool
 	Adopt   bool
 	Note    JobNote
+
+	// Restore specifies that the items are stored entities from an export, and not new input. They
+	// are exempt from schemas and unique keys.
+	//
+	// With Replace, an item also takes its ID and its unique values from any other entity. An entity
+	// with the ID in another collection is deleted, and a unique value of another entity gets that
+	// entity's ID as a suffix. A replaced entity loses the file and the email addresses that the
+	// item does not have.
+	Restore bool
+	// The following fields are used only with Restore. WithFiles reports whether [ImportData] will
+	// provide the files that the items describe. WithCredentials reports whether the items list all
+	// passwords, linked identities and markers, so that a replaced user loses any others.
+	WithFiles, WithCredentials bool
+	// Exported is the time of the export. If names are unique per owner, only an entity that was
+	// modified later loses its name, because the export may itself contain duplicates.
+	Exported int64
 }
 
-func (ImportEntities) kind() Kind { return KindImportEntities }
+func (o ImportEntities) kind() Kind {
+	if o.Restore {
+		return KindRestoreEntities
+	}
+	return KindImportEntities
+}
 
 func (o ImportEntities) fields(c *codec) Op {
 	o.Rules.fields(c)
-	c.Bool(&o.Replace, &o.Adopt)
+	if c.Bool(&o.Replace, &o.Adopt); o.Restore {
+		c.Flags(&o.WithFiles, &o.WithCredentials)
+		c.Varint(&o.Exported)
+	}
 	o.Note.fields(c)
 	for i := range record.List(&c.Codec, &o.Items, minEntity+2) {
 		item := &o.Items[i]
@@ -78,6 +102,19 @@ func (o ImportEdges) fields(c *codec) Op {
 		c.Text(&e.Verb)
 		c.Uvarint(&e.Line)
 	}
+	return o
+}
+
+// DropMemberships removes the memberships from and to entities, including their team roles, so that
+// a restore can replace them. It skips IDs that do not exist, and stops at its work limit.
+// Outcome.Handled is the number of leading IDs that have no memberships left. The command is
+// rejected with IllegalArgument if it has more than [MaxMany] IDs.
+type DropMemberships struct{ IDs []entity.ID }
+
+func (DropMemberships) kind() Kind { return KindDropMemberships }
+
+func (o DropMemberships) fields(c *codec) Op {
+	c.ids(&o.IDs)
 	return o
 }
 

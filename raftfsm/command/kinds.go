@@ -132,6 +132,10 @@ const (
 
 	KindSetQuota   Kind = 128
 	KindCountUsage Kind = 129
+
+	KindRestoreEntities Kind = 140
+	KindRestoreSettings Kind = 141
+	KindDropMemberships Kind = 142
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -189,6 +193,7 @@ var specs = [...]spec{
 	KindDropBlob:            {op: DropBlob{}, scope: ScopeFiles, tier: TierRecovery, role: effect | followUp},
 	KindMarkBlobForDeletion: {op: MarkBlobForDeletion{}, scope: ScopeFiles, tier: TierRecovery, role: effect},
 	KindDropEdges:           {op: DropEdges{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
+	KindDropMemberships:     {op: DropMemberships{}, since: 12, scope: ScopeConnections, tier: TierRecovery},
 	KindDropJobs:            {op: DropJobs{}, scope: ScopeApplications, tier: TierRecovery, role: effect | followUp},
 	KindClearStep:           {op: ClearStep{}, scope: ScopeApplications, tier: TierRecovery, role: effect},
 	KindFinishDrop:          {op: FinishDrop{}, scope: ScopeConnections, tier: TierRecovery, role: effect},
@@ -252,13 +257,14 @@ var specs = [...]spec{
 	KindKeepChanges: {op: KeepChanges{}, scope: ScopeConnections, tier: TierSignIn},
 
 	// Operations that contain other operations.
-	KindWhen:      {op: When{}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
-	KindWhenExact: {op: When{Exact: true}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
-	KindTogether:  {op: Together{}, scope: ScopeApplications, tier: tierByContent, role: effect | byUsers},
-	KindBatch:     {op: Batch{}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers},
-	KindCommit:    {op: Commit{}, scope: ScopeConnections, tier: tierByContent},
-	KindConfigure: {op: Configure{}, scope: ScopeConnections, tier: tierByContent, role: effect},
-	KindStepTask:  {op: StepTask{}, scope: ScopeOwnTasks, tier: tierByContent},
+	KindWhen:            {op: When{}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
+	KindWhenExact:       {op: When{Exact: true}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
+	KindTogether:        {op: Together{}, scope: ScopeApplications, tier: tierByContent, role: effect | byUsers},
+	KindBatch:           {op: Batch{}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers},
+	KindCommit:          {op: Commit{}, scope: ScopeConnections, tier: tierByContent},
+	KindConfigure:       {op: Configure{}, scope: ScopeConnections, tier: tierByContent, role: effect},
+	KindRestoreSettings: {op: Configure{Restore: true}, since: 12, scope: ScopeConnections, tier: tierByContent, role: effect},
+	KindStepTask:        {op: StepTask{}, scope: ScopeOwnTasks, tier: tierByContent},
 
 	// Operations that can either add or delete data.
 	KindPutTask:               {op: PutTask{}, scope: ScopeOwnTasks, tier: tierByContent, role: followUp | byUsers},
@@ -292,6 +298,7 @@ var specs = [...]spec{
 	KindAppendBlob:           {op: AppendBlob{}, scope: ScopeFiles, tier: TierOrdinary, role: effect},
 	KindAttachBlob:           {op: AttachBlob{}, scope: ScopeFiles, tier: TierOrdinary, role: effect | byUsers},
 	KindImportEntities:       {op: ImportEntities{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
+	KindRestoreEntities:      {op: ImportEntities{Restore: true}, since: 12, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindImportEdges:          {op: ImportEdges{}, scope: ScopeConnections, tier: TierOrdinary, role: effect},
 	KindImportFeeds:          {op: ImportFeeds{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},
 	KindImportCounters:       {op: ImportCounters{}, scope: ScopeApplications, tier: TierOrdinary, role: effect},

@@ -32,6 +32,12 @@ type Configure struct {
 
 	Collections []CollectionChange
 	Drop        []string // data collections to drop; those that do not exist are skipped
+
+	// Restore specifies that the settings come from an export. They are not checked against team
+	// roles or other collections, which may not have been restored yet, and may make the names of
+	// existing entities unique. A false NameKeys is stored if Teams is not nil. A collection whose
+	// PutSettings.By is empty counts as having no declared settings.
+	Restore bool
 }
 
 // CollectionChange changes the settings of one collection, and creates it if necessary.
@@ -85,7 +91,12 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 	}
 }
 
-func (Configure) kind() Kind { return KindConfigure }
+func (o Configure) kind() Kind {
+	if o.Restore {
+		return KindRestoreSettings
+	}
+	return KindConfigure
+}
 
 func (o Configure) fields(c *codec) Op {
 	c.Flags(&o.DryRun, &o.NameKeys)

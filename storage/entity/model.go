@@ -1,6 +1,7 @@
 package entity
 
 import (
+	"encoding/binary"
 	"math"
 	"slices"
 
@@ -114,6 +115,16 @@ func (k *Constraint) Same(o *Constraint) bool {
 func (p *IndexPlan) Constraint(number uint32) *Constraint {
 	for i := range p.Constraints {
 		if p.Constraints[i].Number == number {
+			return &p.Constraints[i]
+		}
+	}
+	return nil
+}
+
+// NameKey returns the plan's key on "owner" and "name", or nil if names are not unique per owner.
+func (p *IndexPlan) NameKey() *Constraint {
+	for i := range p.Constraints {
+		if p.Constraints[i].NameKey {
 			return &p.Constraints[i]
 		}
 	}
@@ -243,6 +254,11 @@ func (a *AppModel) Fields(c *record.Codec) {
 	c.Uvarint(&a.Revision, &a.Dropped, &a.Queued, &a.Invitations)
 	c.Varint(&a.InvitationHour)
 	a.Teams.Fields(c)
+}
+
+// CascadeTask returns the ID of the task that processes an application's cascade queue.
+func CascadeTask(app AppID) ID {
+	return HashID([]byte(TaskCascade), binary.BigEndian.AppendUint32(nil, uint32(app)))
 }
 
 // CascadePosition is the value of an entry in the cascade queue. It identifies the dependent that

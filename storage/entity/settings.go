@@ -45,7 +45,8 @@ type Settings struct {
 	Declared bool  // whether the settings were set by a client rather than being the defaults
 	Updated  int64 // time of the last update, in Unix milliseconds
 	// UpdatedBy identifies the caller that last updated the settings. It is an administrator's
-	// email address or a description such as "app credentials".
+	// email address or a description such as "app credentials". An import also uses it to recognize
+	// the collections that a restore has locked.
 	UpdatedBy        string
 	Reindexed        int64 // time of the last reindex request, in Unix milliseconds; 0 means never
 	QueueIndex       string

@@ -43,14 +43,15 @@ const (
 	KindModel // a team, a role in a team, the counter of a sequence, or a pending cascade
 )
 
-// Part identifies one of the two passes that an import makes over its files.
+// Part identifies one of the passes that an import makes over its files.
 type Part string
 
-// The two import passes, in order. The entities of all files are imported before any line that
+// The import passes, in order. The entities of all files are imported before any line that
 // refers to an entity.
 const (
 	Entities Part = "entities" // collections and entities
 	Edges    Part = "edges"    // connections, memberships, file chunks, feeds and counters
+	Rules    Part = "rules"    // the rules of the collections that a restore has locked
 )
 
 // Line is a parsed line of an export file. Number is the line number, starting at 1. Kind
@@ -86,9 +87,11 @@ func (l *Line) In(p Part) bool {
 	switch l.Kind {
 	case KindApplication:
 		return p == Entities
-	case KindCollection, KindEntity, KindExtras:
-		// An entity line from a Usergrid export can also contain edges, so both passes may need it.
-		return p == Entities || len(l.Edges) > 0
+	case KindCollection:
+		return p != Edges
+	case KindEntity, KindExtras:
+		// An entity line from a Usergrid export can also contain edges, so two passes may need it.
+		return p == Entities || p == Edges && len(l.Edges) > 0
 	case KindEdge, KindData, KindFeed, KindCounter, KindModel:
 		return p == Edges
 	}
@@ -130,6 +133,9 @@ type Application struct {
 	// settings, and is nil if teams are disabled.
 	AutoCreate *bool           `json:"autoCreateCollections,omitempty"`
 	Teams      json.RawMessage `json:"teams,omitempty"`
+	// UniqueNames is true if the access mode is AccessOwner, but names in new collections are unique
+	// across all owners, as in release 0.1.
+	UniqueNames bool `json:"uniqueNames,omitempty"`
 }
 
 // Rates holds an application's rate limits, in requests per second. Zero means unlimited.
@@ -145,7 +151,8 @@ const (
 	AccessOwner = "owner" // users can see only their own entities
 )
 
-// Collection describes a collection. Settings is nil if the collection has no explicit settings.
+// Collection describes a collection. Settings is nil if the collection has no rules and all other
+// settings have their default values.
 type Collection struct {
 	Kind     string    `json:"kind"` // always "collection"
 	Name     string    `json:"name"`

@@ -77,10 +77,11 @@ type record struct {
 	Feeds    uint64 `json:"feeds"`
 	Counters uint64 `json:"counters"`
 
-	AutoCreate *bool           `json:"autoCreateCollections"`
-	Teams      json.RawMessage `json:"teams"`
-	Role       string          `json:"role"`
-	Value      uint64          `json:"value"`
+	AutoCreate  *bool           `json:"autoCreateCollections"`
+	Teams       json.RawMessage `json:"teams"`
+	UniqueNames bool            `json:"uniqueNames"`
+	Role        string          `json:"role"`
+	Value       uint64          `json:"value"`
 }
 
 // maxListValues is the maximum total number of values in the arrays of one line. The limit is
@@ -134,7 +135,7 @@ func parseLine(raw []byte) (*Line, error) {
 		}
 		return &Line{Kind: KindApplication, Application: &Application{
 			Kind: rec.Kind, Access: rec.Access, Properties: rec.Properties, Rates: rec.Rates, Providers: rec.Providers,
-			AutoCreate: rec.AutoCreate, Teams: rec.Teams,
+			AutoCreate: rec.AutoCreate, Teams: rec.Teams, UniqueNames: rec.UniqueNames,
 		}}, nil
 	case "collection":
 		c := &Collection{Kind: rec.Kind, Name: rec.Name, Settings: rec.Settings}

@@ -1,5 +1,7 @@
 package transfer
 
+import "slices"
+
 // Result summarizes the effect of importing a set of lines.
 type Result struct {
 	Imported        uint64      `json:"imported"` // number of entities that were created or replaced
@@ -11,6 +13,8 @@ type Result struct {
 	Counted         uint64      `json:"counted"`  // number of counter lines that were imported
 	Failed          uint64      `json:"failed"`   // number of lines that could not be imported
 	Errors          []LineError `json:"errors"`   // errors for a limited number of the failed lines
+	// Warnings describes changes to data that the file does not contain, and other limitations.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // LineError describes why a line could not be imported.
@@ -21,7 +25,7 @@ type LineError struct {
 }
 
 // Add adds the counts and errors of another result to r. Errors are appended only until r holds
-// maxErrors of them.
+// maxErrors of them. The same limit applies to warnings, which are not repeated.
 func (r *Result) Add(other *Result, maxErrors int) {
 	r.Imported += other.Imported
 	r.Existing += other.Existing
@@ -31,6 +35,11 @@ func (r *Result) Add(other *Result, maxErrors int) {
 	r.Listed += other.Listed
 	r.Counted += other.Counted
 	r.Failed += other.Failed
+	for _, warning := range other.Warnings {
+		if len(r.Warnings) < maxErrors && !slices.Contains(r.Warnings, warning) {
+			r.Warnings = append(r.Warnings, warning)
+		}
+	}
 	r.Errors = append(r.Errors, other.Errors[:max(0, min(len(other.Errors), maxErrors-len(r.Errors)))]...)
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -61,17 +62,34 @@ func (s *Accounts) Carried(ctx context.Context, app entity.ID, secrets bool) (a 
 	return a, nil
 }
 
-// Carry applies imported application settings. Settings that the import omits, including provider
-// secrets, are left unchanged. Carry applies all valid settings and returns an error that lists the
-// invalid ones.
-func (s *Accounts) Carry(ctx context.Context, app entity.ID, a *transfer.Application) error {
+// Carry applies imported application settings. Settings that the import omits are removed if exact
+// is true, and otherwise left unchanged. A provider keeps the secrets that the import omits. Carry
+// applies all valid settings and returns an error that lists the invalid ones.
+func (s *Accounts) Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool) error {
+	var former transfer.Application // the settings to remove unless the import has them
+	if exact {
+		var err error
+		if former, err = s.Carried(ctx, app, false); err != nil {
+			return err
+		}
+	}
 	propose := func(op command.Op) error {
 		_, err := s.do(ctx, entity.Management, op)
 		return err
 	}
 	patch := directory.Fields{}
 	var errs []error
-	for _, name := range slices.Sorted(maps.Keys(a.Properties)) {
+	names := slices.Sorted(maps.Keys(a.Properties))
+	imported := make(map[string]bool, len(names))
+	for _, name := range names {
+		imported[keys.Fold(name)] = true
+	}
+	for name := range former.Properties {
+		if !imported[keys.Fold(name)] {
+			patch[name] = []byte("null")
+		}
+	}
+	for _, name := range names {
 		if directory.IsServerProperty(name) {
 			continue
 		}
@@ -91,10 +109,16 @@ func (s *Accounts) Carry(ctx context.Context, app entity.ID, a *transfer.Applica
 	default:
 		defer done()
 	}
+	if former.Rates != nil {
+		for _, property := range []string{directory.RateOfAddress, directory.RateOfUser, directory.RateOfAll} {
+			patch[property] = []byte("null")
+		}
+	}
 	if a.Rates != nil {
 		for property, rate := range map[string]int{directory.RateOfAddress: a.Rates.Address, directory.RateOfUser: a.Rates.User, directory.RateOfAll: a.Rates.All} {
 			if rate < 0 || rate > wire.MaxRate {
 				errs = append(errs, fault.New(fault.IllegalArgument, "rate limit must be between 0 and %d requests per second (got %d)", wire.MaxRate, rate))
+				delete(patch, property)
 			} else if rate > 0 {
 				patch[property] = strconv.AppendInt(nil, int64(rate), 10)
 			}
@@ -105,10 +129,11 @@ func (s *Accounts) Carry(ctx context.Context, app entity.ID, a *transfer.Applica
 			return err
 		}
 	}
-	if len(a.Providers) == 0 {
+	if len(a.Providers)+len(former.Providers) == 0 {
 		return errors.Join(errs...)
 	}
 	err := s.ChangeProviders(ctx, app, propose, func(all directory.Fields) error {
+		maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool { return exact && a.Providers[name] == nil })
 		for _, name := range slices.Sorted(maps.Keys(a.Providers)) {
 			settings, err := s.importedProvider(ctx, name, a.Providers[name], all[name])
 			if err != nil {

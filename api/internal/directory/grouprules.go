@@ -15,8 +15,8 @@ import (
 // group. An application therefore cannot have both such a rule and a permission that allows anyone
 // to join. A request that would create this combination is rejected.
 
-// publicRoles returns the roles that any client can obtain.
-func publicRoles() []string { return []string{guestRole, defaultRole, anonymousRole} }
+// PublicRoles returns the roles that any client can obtain.
+func PublicRoles() []string { return []string{guestRole, defaultRole, anonymousRole} }
 
 // CheckGroupRules returns an IllegalArgument error if the rules depend on group membership and the
 // application allows any caller to join any group.
@@ -24,11 +24,11 @@ func (d *Directory) CheckGroupRules(ctx context.Context, app auth.Application, n
 	if rules == nil {
 		return nil
 	}
-	if named, err := referencesGroups(rules); err != nil || !named {
+	if named, err := ReferencesGroups(rules); err != nil || !named {
 		return err
 	}
 	return d.withView(ctx, number, func(v *storage.View) error {
-		for _, role := range publicRoles() {
+		for _, role := range PublicRoles() {
 			permission, err := storedJoinPermission(v, app, number, role, nil)
 			if err != nil {
 				return err
@@ -46,7 +46,7 @@ func (d *Directory) CheckGroupRules(ctx context.Context, app auth.Application, n
 // on groups.
 func (d *Directory) CheckGrants(ctx context.Context, app auth.Application, number entity.AppID, role entity.ID, permissions []string) error {
 	return d.withView(ctx, number, func(v *storage.View) error {
-		for _, name := range publicRoles() {
+		for _, name := range PublicRoles() {
 			e, ok, err := findBy(v, number, "roles", "name", name)
 			if err != nil {
 				return err
@@ -62,7 +62,7 @@ func (d *Directory) CheckGrants(ctx context.Context, app auth.Application, numbe
 // CheckRole is like [Directory.CheckGrants], but is used when a role is replaced. The permissions
 // argument is the role's complete new list, so the role's stored permissions are ignored.
 func (d *Directory) CheckRole(ctx context.Context, app auth.Application, number entity.AppID, role string, permissions []string) error {
-	if !slices.Contains(publicRoles(), role) {
+	if !slices.Contains(PublicRoles(), role) {
 		return nil
 	}
 	permission, err := joinPermission(app, role, nil, permissions)
@@ -92,7 +92,7 @@ func checkNoGroupRules(v *storage.View, number entity.AppID, role, permission st
 		if err != nil {
 			return wrapRead("read settings of "+all[i].Name, err)
 		}
-		if named, err := referencesGroups(&s.Rules); err != nil {
+		if named, err := ReferencesGroups(&s.Rules); err != nil {
 			return err
 		} else if named {
 			return fault.New(fault.IllegalArgument, "cannot grant post:%s to role %s: anyone could join any group and bypass the rules of %s that use ${groups}",
@@ -102,7 +102,8 @@ func checkNoGroupRules(v *storage.View, number entity.AppID, role, permission st
 	return nil
 }
 
-func referencesGroups(rules *entity.RowRules) (bool, error) {
+// ReferencesGroups reports whether any of the rules depends on the groups of the caller.
+func ReferencesGroups(rules *entity.RowRules) (bool, error) {
 	for i := range rules {
 		if rules[i].Tree == "" {
 			continue
@@ -165,8 +166,8 @@ func joinPermission(app auth.Application, role string, held []*auth.Permission, 
 // CheckJoinable is like [Directory.CheckRole], but does not read storage. It checks the permissions
 // of a role against the rules of the named collection.
 func CheckJoinable(app auth.Application, role string, permissions []string, collection string, rules *entity.RowRules) error {
-	named, err := referencesGroups(rules)
-	if err != nil || !named || !slices.Contains(publicRoles(), role) {
+	named, err := ReferencesGroups(rules)
+	if err != nil || !named || !slices.Contains(PublicRoles(), role) {
 		return err
 	}
 	permission, err := joinPermission(app, role, nil, permissions)

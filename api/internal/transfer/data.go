@@ -85,7 +85,8 @@ func (h *Handlers) keepsSettings(ctx context.Context, app entity.AppID, replace 
 func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	of := auth.Application{ID: app.ID}
 	o.hasData, o.keepsSettings = h.hasData(ctx, app.Number, o.replace), h.keepsSettings(ctx, app.Number, o.replace)
-	o.applySettings = func(a *transfer.Application) error { return h.apps.Carry(ctx, app.ID, a) }
+	o.applySettings = func(a *transfer.Application) error { return h.apps.Carry(ctx, app.ID, a, o.export != nil) }
+	o.target = &restoreTarget{ctx: ctx, h: h, app: app}
 	o.checkRules = func(rules *entity.RowRules) error { return h.dir.CheckGroupRules(ctx, of, app.Number, rules) }
 	o.checkSchema = func(t *schema.Type, text json.RawMessage) (*string, error) {
 		return h.schemas.ParseSchema(ctx, t, text)

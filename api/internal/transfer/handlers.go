@@ -23,6 +23,8 @@ type Cluster interface {
 	// LongView returns a storage view of app that is intended for a long-running scan of the whole
 	// application.
 	LongView(ctx context.Context, app entity.AppID) (*storage.View, error)
+	// Protocol returns the protocol version that the cluster uses.
+	Protocol() uint32
 }
 
 // Directory provides the role and secret operations that the handlers use.
@@ -50,10 +52,10 @@ type Settings interface {
 	// Carried returns the application's settings for inclusion in an export. Secret values are
 	// included only if secrets is true.
 	Carried(ctx context.Context, app entity.ID, secrets bool) (transfer.Application, error)
-	// Carry applies imported settings to an application. Settings that are absent are left
-	// unchanged. If a setting is invalid, Carry applies the rest and returns an IllegalArgument
-	// error.
-	Carry(ctx context.Context, app entity.ID, a *transfer.Application) error
+	// Carry applies imported settings to an application. Settings that are absent are removed if
+	// exact is true, and otherwise left unchanged. If a setting is invalid, Carry applies the rest
+	// and returns an IllegalArgument error.
+	Carry(ctx context.Context, app entity.ID, a *transfer.Application, exact bool) error
 }
 
 // Config configures export limits and the object store that jobs use.

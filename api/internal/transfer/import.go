@@ -20,10 +20,11 @@ const (
 )
 
 // Import imports the lines in the request body, which is one chunk of a file that the client sends
-// in several requests. It is safe to resend a chunk. Import accepts these query parameters:
+// in several requests. It is safe to resend a chunk. A chunk that starts with the header of an
+// export is restored. Import accepts these query parameters:
 //
 //   - part: "entities" or "edges". Lines that belong to the other part, and empty objects, are
-//     skipped.
+//     skipped. The part "edges" ends with the pass [transfer.Rules].
 //   - replace: if "true", entities in the file replace existing entities.
 func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	req, app := c.Req, &c.App.Application
@@ -40,7 +41,6 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 		part: transfer.Part(req.Query("part")), replace: req.Query("replace") == "true", credentials: credentials, now: req.Time().UnixMilli(),
 	}
 	h.installCallbacks(req.Context(), im.app, &im.o)
-	at := transfer.Position{Source: transfer.Trellis}
 	if im.o.part != transfer.Entities && im.o.part != transfer.Edges {
 		return nil, fault.New(fault.IllegalArgument, "parameter \"part\" must be entities or edges (got %.40q)", im.o.part)
 	}
@@ -50,22 +50,32 @@ func (h *Handlers) Import(c *route.Call) (*wire.Response, error) {
 	if err := h.dir.SeedRoles(req.Context(), app.Application, app.Number); err != nil {
 		return nil, err
 	}
+	if err = im.runPass(body); err == nil && im.o.part == transfer.Edges {
+		im.o.part = transfer.Rules
+		err = im.runPass(body)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return wire.Management("import").Field("status", "ok").Field("data", im.sum), nil
+}
+
+// runPass imports the lines of the current part.
+func (im *lineImport) runPass(body []byte) error {
+	at := transfer.Position{Source: transfer.Trellis}
 	p := &planner{r: transfer.Resume(bytes.NewReader(body), at), o: &im.o, at: checkpoint{Position: at}}
 	for {
 		// Acquire and immediately release a slot in the CPU queue, so that the import yields to
 		// other requests. Do not hold the slot while building the batch, which may block on reads.
-		if err := req.Compute(min(len(body), batchBytes), func() error { return nil }); err != nil {
-			return nil, err
+		if err := im.req.Compute(min(len(body), batchBytes), func() error { return nil }); err != nil {
+			return err
 		}
 		b, err := p.next()
 		if err == nil {
 			err = im.run(b)
 		}
-		if err != nil {
-			return nil, err
-		}
-		if b.end {
-			return wire.Management("import").Field("status", "ok").Field("data", im.sum), nil
+		if err != nil || b.end {
+			return err
 		}
 	}
 }
@@ -88,7 +98,7 @@ func (im *lineImport) run(b *batch) error {
 	for i := range b.rejected {
 		im.fail(b.rejected[i].Line, b.rejected[i].Code, b.rejected[i].Message)
 	}
-	im.sum.AlreadyAttached += b.hadData
+	im.sum.Add(&transfer.Result{AlreadyAttached: b.hadData, Warnings: b.warnings}, maxErrors)
 	switch op := b.op.(type) {
 	case nil:
 		return nil

@@ -29,6 +29,7 @@ const (
 	verifying
 	importingEntities
 	importingEdges // This phase also imports attached files, feeds and counters.
+	unlocking      // This phase runs only if a file is restored.
 )
 
 // importTaskBody is the state of an import task. It is stored as JSON, so the field names must not
@@ -47,6 +48,18 @@ type importTaskBody struct {
 	Saved []byte `json:"Saved"`
 	// Application is the ID of the destination application.
 	Application entity.ID `json:"Application"`
+	// Export is the header of the current file, if that file is restored. Restores is true once any
+	// file has had such a header.
+	Export   *transfer.Header `json:"Export,omitempty"`
+	Restores bool             `json:"Restores,omitempty"`
+}
+
+// lastPhase returns the final phase of the task. It is valid once all entities have been imported.
+func (body *importTaskBody) lastPhase() phase {
+	if body.Restores {
+		return unlocking
+	}
+	return importingEdges
 }
 
 // ImportStep runs the next step of a task that imports from an object store.
@@ -71,7 +84,7 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 	}
 	if body.File >= body.Files {
 		body.Phase++
-		s.Finish = body.Phase > importingEdges
+		s.Finish = body.Phase > body.lastPhase()
 		body.startFile(0)
 		return s, nil
 	}
@@ -104,7 +117,7 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 		f.State, f.Message = entity.JobFailed, messageOf(err)
 	case err != nil || !done:
 		return s, err
-	case body.Phase == importingEdges && f.State != entity.JobFailed:
+	case body.Phase == body.lastPhase() && f.State != entity.JobFailed:
 		f.State = entity.JobFinished
 	}
 	if f.State != state {
@@ -116,7 +129,7 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 
 // startFile moves the task to the beginning of the given file.
 func (body *importTaskBody) startFile(file uint32) {
-	body.File, body.Point, body.Saved = file, checkpoint{}, nil
+	body.File, body.Point, body.Saved, body.Export = file, checkpoint{}, nil, nil
 }
 
 func errImportNotFound() error { return fault.New(fault.NotFound, "import job no longer exists") }
@@ -195,15 +208,19 @@ func verifyFile(ctx context.Context, body *importTaskBody, f *entity.JobFile, bu
 func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host background.Host, body *importTaskBody, f *entity.JobFile, bucket *objects.Bucket, s *background.Step) (done bool, err error) {
 	r := &objectReader{ctx: ctx, bucket: bucket, key: f.Name, at: int64(body.Point.Position.Offset), size: int64(f.Size)}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	o := &options{part: transfer.Entities, replace: body.Replace, now: time.Now().UnixMilli(), batchSize: host.BatchSize}
+	o := &options{part: transfer.Entities, replace: body.Replace, now: time.Now().UnixMilli(), batchSize: host.BatchSize, export: body.Export}
 	h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, o)
-	if body.Phase == importingEdges {
+	switch body.Phase {
+	case importingEdges:
 		o.part = transfer.Edges
+	case unlocking:
+		o.part = transfer.Rules
 	}
 	b, err := (&planner{r: transfer.Resume(r, body.Point.Position), o: o, at: body.Point}).next()
 	if err != nil {
 		return false, err
 	}
+	body.Export, body.Restores = o.export, body.Restores || o.export != nil
 	if b.end && b.op == nil && len(b.rejected) == 0 {
 		return true, nil
 	}
@@ -220,11 +237,15 @@ func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host backg
 	}
 	next := b.next.Position
 	note := command.JobNote{Job: task.ID, File: f.Number, Position: next.Offset, Lines: next.Number, Rejected: b.rejected}
+	if body.Phase == unlocking { // The whole file has already been counted.
+		note.Position, note.Lines = f.Position, f.Lines
+	} else {
+		s.Done += next.Number - body.Point.Position.Number
+	}
 	if s.Effect = b.operation(note); data != nil {
 		data.Line, data.Note = b.lines[0], note
 		s.Effect = *data
 	}
-	s.Done += next.Number - body.Point.Position.Number
 	body.Point = b.next
 	return false, nil
 }

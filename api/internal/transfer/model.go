@@ -20,7 +20,7 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 	if err != nil {
 		return err
 	}
-	if !modeled && a.AutoCreate == nil && a.Teams == nil {
+	if !modeled && a.AutoCreate == nil && a.Teams == nil && p.o.export == nil {
 		if len(seed) == 0 {
 			return nil
 		}
@@ -43,7 +43,8 @@ func (p *planner) addAppModel(b *batch, line *transfer.Line, seed []command.Op) 
 	op, err := extendBatch[command.Configure](b, line.Number, 0, limit{items: 1})
 	if err == nil {
 		autoCreate := a.AutoCreate == nil || *a.AutoCreate
-		op.Before, op.Teams, op.AutoCreate, op.NameKeys = seed, &teams, &autoCreate, a.Access == transfer.AccessOwner
+		op.Before, op.Teams, op.AutoCreate, op.NameKeys = seed, &teams, &autoCreate, a.Access == transfer.AccessOwner && !a.UniqueNames
+		op.Restore = p.o.export != nil
 	}
 	return err
 }
@@ -56,7 +57,7 @@ func (p *planner) addCollectionModel(b *batch, line *transfer.Line, typ *schema.
 		return false, err
 	}
 	// Apply a change of the access mode first, because the checks of a collection depend on it.
-	if op, ok := b.op.(*command.Configure); ok && len(op.Collections) == 0 {
+	if op, ok := b.op.(*command.Configure); ok && (len(op.Collections) == 0 || op.Restore) {
 		return false, errFull
 	}
 	change := command.CollectionChange{Settings: put}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -45,6 +46,9 @@ type options struct {
 	replace     bool  // true if entities in the file replace existing entities
 	credentials bool  // true if password hashes are imported
 	now         int64 // current time, in Unix milliseconds
+	// export is the header of the export that is being restored. It is nil for foreign data.
+	export *transfer.Header
+	target *restoreTarget
 	// batchSize takes the default maximum number of items per batch and returns the maximum to use;
 	// see [background.Host.BatchSize]. It is nil unless the import runs as a background task.
 	batchSize func(usual int) int
@@ -102,6 +106,7 @@ type batch struct {
 	size     int               // total size of the items in op
 	hadData  uint64            // number of entities that already had an attached file, which the import kept
 	rejected []entity.JobError // errors of the rejected lines
+	warnings []string
 	next     checkpoint
 	end      bool // true if the end of the file was reached
 	// scale, if not nil, takes the default maximum number of items per batch and returns the
@@ -115,6 +120,18 @@ var errFull = errors.New("import batch is full")
 // next returns the next batch. The final batch of the file has its end field set, and is not
 // necessarily empty. An error means that the rest of the file cannot be read.
 func (p *planner) next() (*batch, error) {
+	b, err := p.fill()
+	if err != nil {
+		return nil, err
+	}
+	if op, ok := b.op.(*command.ImportEntities); ok && op.Restore && op.Replace {
+		err = p.prepareReplace(b, op)
+	}
+	return b, err
+}
+
+// fill adds lines to a new batch until it is full.
+func (p *planner) fill() (*batch, error) {
 	b := &batch{scale: p.o.batchSize}
 	start := p.at.Position.Offset
 	for n := 0; n < readLines && p.at.Position.Offset-start < readBytes && !b.isFull(); n++ {
@@ -124,15 +141,22 @@ func (p *planner) next() (*batch, error) {
 		}
 		err := p.invalid
 		switch {
-		case errors.Is(err, io.EOF):
+		// The collection lines of an export precede its data.
+		case errors.Is(err, io.EOF), err == nil && p.o.part == transfer.Rules && isData(p.line):
 			b.end, b.next = true, p.at
 			return b, nil
 		case err != nil && p.r.Broken():
 			return nil, err
-		case err != nil && p.o.part == transfer.Edges:
+		case err != nil && p.o.part != transfer.Entities:
 			err = nil // The error was already reported during the first pass, which imports the entities.
+		case err == nil && p.line.Kind == transfer.KindHeader:
+			p.startRestore(b, p.line.Header)
 		case err == nil && p.line.In(p.o.part):
 			err = p.add(b, p.line)
+			// The data of a restore must not be imported without the settings that protect it.
+			if f, isLineErr := asLineError(err); isLineErr && p.o.export != nil && p.line.Kind == transfer.KindCollection {
+				return nil, fault.New(fault.PreconditionFailed, "cannot restore the settings of collection %.100q: %s", p.line.Collection.Name, f.Message)
+			}
 		}
 		if errors.Is(err, errFull) {
 			break
@@ -291,56 +315,31 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 	if err != nil {
 		return err
 	}
+	if p.o.export != nil || p.o.part == transfer.Rules {
+		if done, err := p.restoreCollection(b, line, typ); done || err != nil {
+			return err
+		}
+	}
 	var op command.Op = command.CreateEntities{Rules: typ.Rules()}
 	if s := line.Collection.Settings; s != nil {
-		all, none, list, err := s.FieldList()
-		if err != nil {
-			return err
-		}
-		composites, err := s.Composites()
-		if err != nil {
-			return err
-		}
-		rules, err := typ.ParseRules(s.Rules, groupByID)
+		put, err := p.parseSettings(typ, s)
 		if err != nil {
 			return err
 		}
 		keeps, _, err := p.o.keepsSettings()
+		if err == nil {
+			err = p.protectGroups(put.Rules, keeps)
+		}
+		if err == nil {
+			put.Stamp, err = p.stampOf(&put, keeps)
+		}
 		if err != nil {
 			return err
 		}
-		if err := p.o.checkRules(rules); keeps && err != nil {
-			return err
-		} else if fault.Is(err, fault.IllegalArgument) {
-			// The default roles let users join any group, which would let them bypass the imported
-			// row-level rules, so revoke that permission. Any roles in the import file replace the
-			// default roles later.
-			if err := p.o.closeRoles(); err != nil {
-				return err
-			}
-		} else if err != nil {
+		if done, err := p.addCollectionModel(b, line, typ, put); done || err != nil {
 			return err
 		}
-		stamp, err := p.stampOf(typ, s, rules, keeps)
-		if err != nil {
-			return err
-		}
-		declared, err := p.o.checkSchema(typ, s.Schema)
-		if err != nil {
-			return err
-		}
-		fields := &command.Fields{All: all, None: none, List: list}
-		if !all && !none {
-			fields.Declared = typ.Declared()
-		}
-		op = command.PutSettings{
-			Collection: typ.Collection, Task: entity.NewID(), Replace: true, By: "import",
-			Fields: fields, Composites: &composites, QueueIndex: &s.QueueIndex, IndexConsistency: &s.IndexConsistency,
-			Rules: rules, Stamp: stamp, Schema: declared,
-		}
-		if done, err := p.addCollectionModel(b, line, typ, op.(command.PutSettings)); done || err != nil {
-			return err
-		}
+		op = put
 	}
 	ops, err := extendBatch[settings](b, line.Number, 0, limit{items: batchSettings})
 	if err == nil {
@@ -349,15 +348,52 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 	return err
 }
 
+// parseSettings returns the command that stores the settings in s, except for the data model. The
+// rules, the stamp and the schema are nil if s omits them.
+func (p *planner) parseSettings(typ *schema.Type, s *transfer.Settings) (put command.PutSettings, err error) {
+	fields := &command.Fields{}
+	if fields.All, fields.None, fields.List, err = s.FieldList(); err != nil {
+		return put, err
+	}
+	if !fields.All && !fields.None {
+		fields.Declared = typ.Declared()
+	}
+	composites, err := s.Composites()
+	if err != nil {
+		return put, err
+	}
+	put = command.PutSettings{
+		Collection: typ.Collection, Task: entity.NewID(), Replace: true, By: "import",
+		Fields: fields, Composites: &composites, QueueIndex: &s.QueueIndex, IndexConsistency: &s.IndexConsistency,
+	}
+	if put.Rules, err = typ.ParseRules(s.Rules, groupByID); err != nil {
+		return put, err
+	}
+	if put.Stamp, err = typ.ParseStamp(s.Stamp); err != nil {
+		return put, err
+	}
+	put.Schema, err = p.o.checkSchema(typ, s.Schema)
+	return put, err
+}
+
+// protectGroups ensures that users cannot bypass imported rules by joining a group. It revokes that
+// permission from the default roles, or returns an error if keeps is true.
+func (p *planner) protectGroups(rules *entity.RowRules, keeps bool) error {
+	err := p.o.checkRules(rules)
+	if !keeps && fault.Is(err, fault.IllegalArgument) {
+		return p.o.closeRoles()
+	}
+	return err
+}
+
 // stampOf returns the stamp to store for a collection, or nil to keep the current one. keeps is the
 // result of p.o.keepsSettings.
-func (p *planner) stampOf(typ *schema.Type, s *transfer.Settings, rules *entity.RowRules, keeps bool) (*string, error) {
-	stamp, err := typ.ParseStamp(s.Stamp)
-	if err != nil || stamp != nil || rules == nil {
-		return stamp, err
+func (p *planner) stampOf(put *command.PutSettings, keeps bool) (*string, error) {
+	if put.Stamp != nil || put.Rules == nil {
+		return put.Stamp, nil
 	}
 	if keeps {
-		if unused, err := p.o.isUnused(typ.Collection); err != nil || !unused {
+		if unused, err := p.o.isUnused(put.Collection); err != nil || !unused {
 			return nil, err
 		}
 	}
@@ -393,10 +429,11 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 	if err != nil {
 		return err
 	}
-	if op, ok := b.op.(*command.ImportEntities); ok && op.Rules.Collection != typ.Collection {
+	// Apply any other batch first, because it may contain rules that affect the checks of a role.
+	if op, ok := b.op.(*command.ImportEntities); b.op != nil && (!ok || op.Rules.Collection != typ.Collection) {
 		return errFull
 	}
-	item, err := p.item(typ, line)
+	item, err := p.item(b, typ, line)
 	if err != nil {
 		return err
 	}
@@ -405,16 +442,19 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 		return err
 	}
 	op.Rules, op.Replace, op.Adopt = typ.Rules(), p.o.replace, typ.Grantee == schema.Role
+	if export := p.o.export; export != nil {
+		op.Restore, op.WithFiles, op.WithCredentials = true, !export.NoData, export.Credentials && p.o.credentials
+		op.Exported = export.Exported
+	}
 	op.Items = append(op.Items, item)
 	return nil
 }
 
-// item builds the import item for an entity. A missing creation time is derived from the entity's
-// UUID. Timestamps too far in the future are rejected, because a later update must be able to
-// advance the modification time.
-func (p *planner) item(typ *schema.Type, line *transfer.Line) (item command.ImportItem, err error) {
-	e := line.Entity
-	item = command.ImportItem{NewEntity: command.NewEntity{ID: e.ID, Created: e.Created, Modified: e.Modified}, Line: line.Number}
+// foreignEntity validates and normalizes an entity that is not restored. A missing creation time is
+// derived from the entity's UUID. Timestamps too far in the future are rejected, because a later
+// update must be able to advance the modification time.
+func (p *planner) foreignEntity(typ *schema.Type, e *transfer.Entity) (item command.NewEntity, err error) {
+	item = command.NewEntity{ID: e.ID, Created: e.Created, Modified: e.Modified}
 	if item.Created <= 0 {
 		var ok bool
 		if item.Created, ok = e.ID.Time(); !ok || item.Created <= 0 || item.Created > p.o.now {
@@ -425,7 +465,17 @@ func (p *planner) item(typ *schema.Type, line *transfer.Line) (item command.Impo
 	if item.Modified > p.o.now+clockMargin {
 		return item, fault.New(fault.IllegalArgument, "entity %s has a modification time in the future (%d)", e.ID, item.Modified)
 	}
-	if item.JSON, err = document.Imported(typ, e.JSON, p.o.now); err != nil {
+	item.JSON, err = document.Imported(typ, e.JSON, p.o.now)
+	return item, err
+}
+
+// item builds the import item for an entity that is about to be added to b.
+func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item command.ImportItem, err error) {
+	e, convert := line.Entity, p.foreignEntity
+	if item.Line = line.Number; p.o.export != nil {
+		convert = p.restoredEntity
+	}
+	if item.NewEntity, err = convert(typ, e); err != nil {
 		return item, err
 	}
 	if typ.Grantee != schema.NoGrantee {
@@ -442,15 +492,25 @@ func (p *planner) item(typ *schema.Type, line *transfer.Line) (item command.Impo
 	}
 	if typ.Grantee == schema.Role {
 		name, _ := jsontext.FindText(item.JSON, "name")
-		if err := p.o.checkGrant(strings.ToLower(name), item.Permissions); err != nil {
+		err := p.o.checkGrant(strings.ToLower(name), item.Permissions)
+		if fault.Is(err, fault.IllegalArgument) && p.o.export != nil && p.o.export.Only == "" && p.o.replace {
+			err = p.o.target.lockOthers(b, "the restored roles let anyone join the groups in its rules", func(_ string, rules *entity.RowRules) (bool, error) {
+				return directory.ReferencesGroups(rules)
+			})
+		}
+		if err != nil {
 			return item, err
 		}
 	}
 	if typ.Grantee == schema.User {
 		// Exports omit the secret of a second factor. Disable such an account, so that its password
-		// is not sufficient until an administrator decides otherwise.
+		// is not sufficient until an administrator decides otherwise, unless it still has a factor.
 		if p.o.credentials && slices.ContainsFunc(e.Credentials, func(c transfer.Credential) bool { return c.Kind == transfer.SecondFactor }) {
-			if item.JSON, err = new(jsontext.Merger).Merge(item.JSON, []byte(`{"disabled":true}`), nil); err != nil {
+			enrolled, err := p.o.target.hasSecondFactor(e.ID)
+			if err == nil && !enrolled {
+				item.JSON, err = new(jsontext.Merger).Merge(item.JSON, []byte(`{"disabled":true}`), nil)
+			}
+			if err != nil {
 				return item, err
 			}
 		}
@@ -460,7 +520,7 @@ func (p *planner) item(typ *schema.Type, line *transfer.Line) (item command.Impo
 }
 
 // credentialsOf returns the credentials of an imported user, which can include a password hash and
-// verified and unverified email addresses. If the input has no unverified address, credentialsOf
+// verified and unverified email addresses. If foreign input has no unverified address, credentialsOf
 // uses the user's "email" property for it.
 func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []command.Credential, err error) {
 	hasEmail := false
@@ -490,7 +550,7 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 		}
 		list = append(list, command.Credential{Kind: kind, Value: []byte(c.Value)})
 	}
-	if email, _ := jsontext.FindText(properties, "email"); !hasEmail && auth.IsPlausibleEmail(email) {
+	if email, _ := jsontext.FindText(properties, "email"); !hasEmail && p.o.export == nil && auth.IsPlausibleEmail(email) {
 		list = append(list, command.Credential{Kind: entity.CredentialUnverifiedEmail, Value: []byte(email)})
 	}
 	return list, nil

@@ -142,6 +142,9 @@ func (p *Proposer) newEntities(app entity.AppID, op command.Op) (list []command.
 				add(op.Rules.Collection, &op.Items[i])
 			}
 		case command.ImportEntities:
+			if op.Restore {
+				continue
+			}
 			for i := range op.Items {
 				add(op.Rules.Collection, &op.Items[i].NewEntity)
 			}

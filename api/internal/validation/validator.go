@@ -427,10 +427,10 @@ func (s *Session) verdict(schema string, entity []byte) (command.ValidationResul
 }
 
 // Import validates the entities of an import against their collection's schema and returns the
-// results, or nil if there is no schema.
+// results, or nil if there is no schema or the entities are restored.
 // Background tasks must call Import because their commands bypass [Proposer].
 func (v *Validator) Import(ctx context.Context, settings *entity.Settings, op *command.ImportEntities) (*command.Validated, error) {
-	if settings.Schema == "" {
+	if settings.Schema == "" || op.Restore {
 		return nil, nil
 	}
 	s := v.Start(ctx)

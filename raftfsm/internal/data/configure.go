@@ -36,6 +36,7 @@ func Configure(tx *Tx, op *command.Configure) (txn.Result, error) {
 	if err := configureApplication(tx, op); err != nil {
 		return txn.Result{}, err
 	}
+	tx.restoring = op.Restore
 	for i := range op.Collections {
 		if err := configureCollection(tx, &op.Collections[i]); err != nil {
 			return txn.Result{}, err
@@ -81,7 +82,7 @@ func configureApplication(tx *Tx, op *command.Configure) error {
 		return command.Reject(fault.PreconditionFailed, "configuration of the application was modified concurrently")
 	}
 	a.Revision++
-	a.NameKeys = a.NameKeys || op.NameKeys
+	a.NameKeys = op.NameKeys || a.NameKeys && (!op.Restore || op.Teams == nil)
 	if op.AutoCreate != nil {
 		a.NoAutoCreate = !*op.AutoCreate
 	}
@@ -107,8 +108,10 @@ func configureCollection(tx *Tx, change *command.CollectionChange) error {
 		return err
 	}
 	before := c.Settings
-	next.Modeled = true
-	if change.ApplyTo(&next.Model); before.Model.OrdinaryName && !next.Model.OrdinaryName && c.Count > 0 {
+	if next.Modeled = true; tx.restoring && change.Settings.By == "" {
+		next.Declared, next.Updated = false, 0
+	}
+	if change.ApplyTo(&next.Model); before.Model.OrdinaryName && !next.Model.OrdinaryName && c.Count > 0 && !tx.restoring {
 		return command.Reject(fault.IllegalArgument, "uniqueName can be enabled only while collection %s is empty", c.Name)
 	}
 	if err := completeModel(tx, c, &next); err != nil {
@@ -152,6 +155,9 @@ func completeModel(tx *Tx, c *catalog.Collection, next *entity.Settings) error {
 	a, err := appModel(tx)
 	if err != nil {
 		return err
+	}
+	if tx.restoring {
+		a.Teams.Roles = comparedRoles(&next.Rules)
 	}
 	if err = model.Complete(&tx.Meter, c.Name, next, a.Teams.Roles); fault.Is(err, fault.IllegalArgument) {
 		// The prefix is the path of the collection in a configuration file.
@@ -214,9 +220,12 @@ func validateLinks(tx *Tx, name string) error {
 		if len(target.Settings.Referrers) > entity.MaxReferrers {
 			return command.Reject(fault.IllegalArgument, "collection %s must be the target of at most %d references", target.Name, entity.MaxReferrers)
 		}
-		if err := model.ValidateLink(c.Name, r, target.Model()); err != nil {
+		if err := model.ValidateLink(c.Name, r, target.Model()); err != nil && !tx.restoring {
 			return command.RejectWith(err)
 		}
+	}
+	if tx.restoring {
+		return nil
 	}
 	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
 		return modelError(model.ValidateLink(source.Name, r, c.Model()))

@@ -141,7 +141,10 @@ func releaseKeys(tx *Tx, writes []modelWrite, c *catalog.Collection, seq entity.
 // checkKeys rejects a write that violates a unique key. before holds the entries of the stored
 // version, and is nil for a new entity. The error names only the key, because the other entity may
 // be hidden from the caller.
-func checkKeys(d *draft, c *catalog.Collection, rules *command.Rules, before *index.Set) error {
+func checkKeys(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, before *index.Set) error {
+	if tx.restoring { // A key may have been declared over entities that violate it.
+		return nil
+	}
 	if key := d.entries.InvalidKey(); key != nil && (before == nil || before.InvalidKey() == nil) {
 		return command.Reject(fault.IllegalArgument, "properties of the unique key (%s) must not be arrays or objects", model.KeyName(c.Meter, &c.Settings, key))
 	}

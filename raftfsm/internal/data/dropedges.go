@@ -88,7 +88,8 @@ func dropEnds(tx *Tx, ends []entity.End, quota *dropQuota) (left []entity.End, e
 			return ends[i:], nil
 		}
 		for _, direction := range [...]byte{keys.Outbound, keys.Inbound} {
-			done, err := dropDirection(tx, end, direction, quota)
+			lower, upper := keys.EdgesRange(tx.Partition, tx.App, direction, end)
+			done, err := dropRange(tx, lower, upper, direction, quota)
 			if err != nil {
 				return nil, err
 			}
@@ -112,12 +113,11 @@ func dropEnds(tx *Tx, ends []entity.End, quota *dropQuota) (left []entity.End, e
 // may be rewritten. An activity list entry counts as one edge.
 type dropQuota struct{ edges, bytes int }
 
-// dropDirection removes an entity's edges in one direction and reports whether it removed all of
-// them.
-func dropDirection(tx *Tx, end entity.End, direction byte, quota *dropQuota) (done bool, err error) {
+// dropRange removes the edges in a range of keys, which must have the given direction. It reports
+// whether it removed all of them.
+func dropRange(tx *Tx, lower, upper []byte, direction byte, quota *dropQuota) (done bool, err error) {
 	var list []edge
 	done = true
-	lower, upper := keys.EdgesRange(tx.Partition, tx.App, direction, end)
 	scanned := tx.Batch.Scan(lower, upper, func(key, _ []byte) bool {
 		if len(list) == quota.edges {
 			done = false

@@ -193,7 +193,7 @@ func rejectHidden(tx *Tx, c *catalog.Collection, rules *command.Rules, item *com
 		}
 		taken = &tx.before
 	}
-	if err := checkKeys(d, c, rules, taken); err != nil {
+	if err := checkKeys(tx, d, c, rules, taken); err != nil {
 		return err
 	}
 	return cmp.Or(checkUnique(tx, c, rules, &d.entries, taken, &d.entity), errNoSuchEntity(c.Name))
@@ -204,7 +204,7 @@ func checkContent(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules,
 	if err := draftNew(tx, d, c, item, seq); err != nil {
 		return err
 	}
-	if err := checkKeys(d, c, rules, nil); err != nil {
+	if err := checkKeys(tx, d, c, rules, nil); err != nil {
 		return err
 	}
 	return checkUnique(tx, c, rules, &d.entries, nil, &d.entity)
@@ -568,7 +568,7 @@ func draftUpdate(tx *Tx, d *draft, c *catalog.Collection, rules *command.Rules, 
 	if err := rebuild(tx, d, c, old); err != nil {
 		return err
 	}
-	if err := checkKeys(d, c, rules, &tx.before); err != nil {
+	if err := checkKeys(tx, d, c, rules, &tx.before); err != nil {
 		return err
 	}
 	// The properties that the read rule uses must be small enough to index. Skip this check if the

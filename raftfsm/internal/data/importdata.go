@@ -131,7 +131,7 @@ func attachImported(tx *Tx, p *locatedEntity, op *command.ImportData, b *entity.
 	c, old := p.collection, p.Entity
 	d.entity = old
 	d.entity.JSON, d.entity.Blob, d.entity.Rev = json, op.Blob, c.Next
-	if err := rebuild(tx, d, c, &old); err != nil {
+	if err := rebuildWithFreeName(tx, d, c, &old); err != nil {
 		return err
 	}
 	// The command can no longer be rejected beyond this point.

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,10 +13,12 @@ import (
 )
 
 // importWithRecords is like importEntity, but also stores the sign-in records among the item's
-// credentials. It rejects the item if one of the records belongs to another user.
+// credentials. It rejects the item if one of the records belongs to another user, unless the item
+// is restored with all of its credentials and replaces the stored ones.
 func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (written bool, err error) {
 	isRecord := func(c command.Credential) bool { return c.Kind == entity.ImportedRecord }
-	if c.Name != users || !slices.ContainsFunc(item.Credentials, isRecord) {
+	exact := op.Restore && op.Replace && op.WithCredentials
+	if c.Name != users || !exact && !slices.ContainsFunc(item.Credentials, isRecord) {
 		return importEntity(tx, c, op, item)
 	}
 	exists := false
@@ -25,17 +28,26 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 		}
 	}
 	var missing []string
+	obsolete := map[string]entity.ID{} // owners of the records to delete, by name
+	if exact {
+		if obsolete, err = exportedRecords(tx, item.ID); err != nil {
+			return false, err
+		}
+	}
 	for _, cr := range item.Credentials {
-		name, _, _ := strings.Cut(string(cr.Value), "\x00")
-		// An import never makes an existing user anonymous, because the user could then expire.
-		if !isRecord(cr) || exists && (!op.Replace || name == entity.AnonymousRecord(item.ID)) {
+		name, value, _ := strings.Cut(string(cr.Value), "\x00")
+		// A user who keeps a later password or identity must not become anonymous, and then expire.
+		if !isRecord(cr) || exists && !exact && (!op.Replace || name == entity.AnonymousRecord(item.ID)) {
 			continue
 		}
+		delete(obsolete, name)
 		switch stored, found, err := tables.Records.In(c.App).Get(tx.Batch, name); {
 		case err != nil:
 			return false, err
 		case !found:
 			missing = append(missing, string(cr.Value))
+		case exact && (stored.Owner != item.ID || string(stored.Value) != value):
+			obsolete[name], missing = stored.Owner, append(missing, string(cr.Value))
 		case stored.Owner != item.ID:
 			return false, command.Reject(fault.IdentityInUse, "an identity of user %s is linked to another user", item.ID)
 		}
@@ -45,11 +57,25 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 	if written, err = importEntity(tx, c, op, &plain); err != nil {
 		return false, err
 	}
+	for _, name := range slices.Sorted(maps.Keys(obsolete)) {
+		deleteRecord(tx, obsolete[name], name)
+	}
 	for _, text := range missing {
 		name, value, _ := strings.Cut(text, "\x00")
 		r := entity.NamedRecord{Revision: entity.HashID([]byte(item.ID.String() + text)), Owner: item.ID, Value: []byte(value)}
 		tables.OwnedRecords.In(c.App).Of(item.ID).Put(tx.Batch, name, struct{}{})
 		tables.Records.In(c.App).Put(tx.Batch, name, r)
 	}
-	return written || len(missing) > 0, nil
+	return written || len(missing)+len(obsolete) > 0, nil
+}
+
+// exportedRecords returns the owner, by name, of each record of a user that an export would include.
+func exportedRecords(tx *Tx, user entity.ID) (map[string]entity.ID, error) {
+	owners := map[string]entity.ID{}
+	err := tables.Each(tx.Batch, tables.OwnedRecords.In(tx.App).Of(user), func(name string, _ struct{}) {
+		if strings.HasPrefix(name, entity.LinkRecordPrefix) || name == entity.AnonymousRecord(user) || name == entity.ManualLinksRecord(user) {
+			owners[name] = user
+		}
+	})
+	return owners, err
 }

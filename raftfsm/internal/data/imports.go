@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -28,10 +29,10 @@ func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
 	if err := checkNotDropping(c); err != nil {
 		return txn.Result{}, err
 	}
-	tx.indexing.importing = true
-	defer func() { tx.indexing.importing = false }()
+	tx.indexing.importing, tx.restoring = true, op.Restore
+	defer func() { tx.indexing.importing, tx.restoring = false, false }()
 	validated := len(op.Items)
-	if c.Settings.Schema != "" {
+	if c.Settings.Schema != "" && !op.Restore {
 		items := make([]command.NewEntity, len(op.Items))
 		for i := range op.Items {
 			items[i] = op.Items[i].NewEntity
@@ -75,6 +76,11 @@ func importEntity(tx *Tx, c *catalog.Collection, op *command.ImportEntities, ite
 	if err := checkImportPermissions(tx, c, item); err != nil {
 		return false, err
 	}
+	if op.Restore && op.Replace {
+		if err := makeRoom(tx, c, op, item); err != nil {
+			return false, err
+		}
+	}
 	if c.Exists {
 		old, found, err := findID(tx, c, item.ID)
 		if err != nil {
@@ -84,8 +90,13 @@ func importEntity(tx *Tx, c *catalog.Collection, op *command.ImportEntities, ite
 			return reimport(tx, c, op, item, &old)
 		}
 	}
-	d := draftAt(tx, 0)
-	err = checkNew(tx, d, c, &op.Rules, &item.NewEntity, c.Next)
+	d, created := draftAt(tx, 0), item.NewEntity
+	if op.Restore {
+		if created.JSON, _, err = restoredFile(tx, op, item.JSON, &entity.Entity{}); err != nil {
+			return false, err
+		}
+	}
+	err = checkNew(tx, d, c, &op.Rules, &created, c.Next)
 	if f := command.RejectionCause(err); f != nil && f.Code == fault.Duplicate && op.Adopt {
 		if evicted, failed := evictConflicting(tx, c, &op.Rules, item); failed != nil || evicted {
 			if failed != nil {
@@ -96,7 +107,7 @@ func importEntity(tx *Tx, c *catalog.Collection, op *command.ImportEntities, ite
 			// The extra work is bounded, because the first validation stayed within the limit.
 			limit := tx.Meter.Limit
 			tx.Meter.Limit = 0
-			err = checkNew(tx, d, c, &op.Rules, &item.NewEntity, c.Next)
+			err = checkNew(tx, d, c, &op.Rules, &created, c.Next)
 			tx.Meter.Limit = limit
 		}
 	}
@@ -156,7 +167,15 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	if err := checkSchema(tx, c, item.JSON); err != nil {
 		return false, err
 	}
-	imported, err := withFileMetadata(tx, item.JSON, old)
+	var imported []byte
+	var err error
+	blob, credentials := old.Blob, item.Credentials
+	if op.Restore {
+		imported, blob, err = restoredFile(tx, op, item.JSON, old)
+		credentials = restoredCredentials(c, op, item)
+	} else {
+		imported, err = withFileMetadata(tx, item.JSON, old)
+	}
 	if err == nil {
 		err = revision.CheckSize(imported)
 	}
@@ -169,18 +188,21 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	}
 	modified := max(item.Created, item.Modified)
 	regrants := len(held) != len(item.Permissions) || slices.ContainsFunc(item.Permissions, func(permission string) bool { _, has := held[permission]; return !has })
-	if bytes.Equal(old.JSON, imported) && old.Created == item.Created && old.Modified == modified && !regrants {
-		if same, err := hasCredentials(tx, old.ID, item.Credentials); same || err != nil {
+	// A restored entity must claim its name before a reindex gives the name to another entity.
+	reindexes := op.Restore && old.Generation != c.Settings.Plan.Generation
+	if bytes.Equal(old.JSON, imported) && old.Created == item.Created && old.Modified == modified && blob == old.Blob && !regrants && !reindexes {
+		if same, err := hasCredentials(tx, old.ID, credentials); same || err != nil {
 			return false, err
 		}
 	}
 	d := draftAt(tx, 0)
 	d.entity = *old
+	d.entity.Blob = blob
 	d.entity.JSON, d.entity.Created, d.entity.Modified, d.entity.Rev = imported, item.Created, modified, c.Next
 	if err := rebuild(tx, d, c, old); err != nil {
 		return false, err
 	}
-	if err := checkKeys(d, c, &op.Rules, &tx.before); err != nil {
+	if err := checkKeys(tx, d, c, &op.Rules, &tx.before); err != nil {
 		return false, err
 	}
 	if err := checkUnique(tx, c, &op.Rules, &d.entries, &tx.before, old); err != nil {
@@ -194,8 +216,17 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 	if err := replace(tx, c, old, d); err != nil {
 		return false, err
 	}
-	for i := range item.Credentials {
-		PutCredential(tx, old.ID, item.Credentials[i].Kind, &entity.Credential{Changed: modified, Value: item.Credentials[i].Value})
+	if blob != old.Blob {
+		if err := blobs.Remove(tx.Tx, old.Blob); err != nil {
+			return false, err
+		}
+	}
+	for _, cr := range credentials {
+		if !op.Restore {
+			PutCredential(tx, old.ID, cr.Kind, &entity.Credential{Changed: modified, Value: cr.Value})
+		} else if err := restoreCredential(tx, old.ID, cr, modified); err != nil {
+			return false, err
+		}
 	}
 	if regrants {
 		if err := removeGrants(tx, c, old.ID); err != nil {

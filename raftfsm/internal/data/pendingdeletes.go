@@ -49,7 +49,7 @@ func pendingDeletion(tx *Tx, names []string) (string, error) {
 		return "", err
 	}
 	// The queue outlives a canceled task, and must then not block the settings forever.
-	cascading, err := tables.Tasks.Has(tx.Batch, cascadeTaskID(tx.App))
+	cascading, err := tables.Tasks.Has(tx.Batch, entity.CascadeTask(tx.App))
 	if err != nil {
 		return "", err
 	}

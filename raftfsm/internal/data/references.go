@@ -1,8 +1,6 @@
 package data
 
 import (
-	"encoding/binary"
-
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -324,7 +322,7 @@ func queueCascade(tx *Tx, c *catalog.Collection, id entity.ID) error {
 		a.Queued++
 		putAppModel(tx, &a)
 	}
-	t := entity.Task{ID: cascadeTaskID(c.App), Kind: entity.TaskCascade, App: c.App, Priority: entity.Normal}
+	t := entity.Task{ID: entity.CascadeTask(c.App), Kind: entity.TaskCascade, App: c.App, Priority: entity.Normal}
 	// The task finishes only after it has seen an empty queue. Restarting it in that case rejects
 	// its final step. Restarting it for every deletion could starve it.
 	stored, known, err := tables.Tasks.Get(tx.Batch, t.ID)
@@ -332,11 +330,6 @@ func queueCascade(tx *Tx, c *catalog.Collection, id entity.ID) error {
 		return err
 	}
 	return tx.RestartTask(&t)
-}
-
-// cascadeTaskID returns the ID of the task that processes an application's cascade queue.
-func cascadeTaskID(app entity.AppID) entity.ID {
-	return entity.HashID([]byte(entity.TaskCascade), binary.BigEndian.AppendUint32(nil, uint32(app)))
 }
 
 // importCascade queues a deleted entity whose dependents were exported before its cascade reached
@@ -451,7 +444,7 @@ func cascadeTo(tx *Tx, c *catalog.Collection, r *model.Reference, deleted entity
 	if d.entity.JSON, err = merge(tx, e.JSON, model.With([]byte("{}"), r.Name, []byte("null"))); err != nil {
 		return err
 	}
-	if err := rebuild(tx, d, c, &e); err != nil {
+	if err := rebuildWithFreeName(tx, d, c, &e); err != nil {
 		return err
 	}
 	return replace(tx, c, &e, d)

@@ -62,7 +62,7 @@ func validationOf(cmd *command.Command) (f schemaValidation) {
 // validated against that schema. For the one exception, see schemaValidation.speculate.
 func checkSchema(tx *Tx, c *catalog.Collection, json []byte) error {
 	schema := c.Settings.Schema
-	if schema == "" {
+	if schema == "" || tx.restoring {
 		return nil
 	}
 	json, err := model.ForSchema(&tx.Meter, &c.Settings, json)

@@ -385,7 +385,7 @@ func ReindexStep(tx *Tx, op *command.ReindexStep) (txn.Result, error) {
 		d.entity = *e
 		c.DiscardProvisional()
 		tx.ExtendForFirstItem(i)
-		if err := rebuild(tx, d, c, e); command.RejectionCause(err) != nil && !tx.StopsAt(i, err) {
+		if err := rebuildWithFreeName(tx, d, c, e); command.RejectionCause(err) != nil && !tx.StopsAt(i, err) {
 			// Skip an entity that cannot be reindexed. It keeps its old index entries, and the
 			// reindex task reports it.
 			return nil

@@ -29,6 +29,7 @@ type Tx struct {
 	batchUsage batchUsage
 	strict     bool // see command.Command.Strict
 	noTriggers bool // whether the command bypasses hooks and triggers
+	restoring  bool // whether the current operation restores an export; see command.ImportEntities.Restore
 	cascading  bool // whether the current operation is a command.Cascade
 	// dropQuota limits how many more edges of deleted entities the operations of the current Batch
 	// may remove in total. It is nil outside a Batch.

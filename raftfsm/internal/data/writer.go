@@ -28,7 +28,9 @@ func writerOf(tx *Tx, c *catalog.Collection) (*revision.Writer, error) {
 		App: c.App, Collection: c.Name, Settings: &c.Settings, Model: c.Model(), By: tx.By, Strict: tx.strict,
 	}
 	w := &tx.writer
-	if w.By.SubjectToRules = tx.caller.subjectToRules; tx.indexing.importing {
+	if w.By.SubjectToRules = tx.caller.subjectToRules; tx.restoring {
+		w.Source = revision.Final
+	} else if tx.indexing.importing {
 		w.Source = revision.Imported
 	}
 	if tx.Protocol < 12 {

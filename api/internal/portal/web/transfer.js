@@ -140,48 +140,60 @@ function Import({ path }) {
   const [run, busy, error] = useAction(async (form) => {
     const file = form.elements.file.files[0],
       replace = form.elements.replace.checked
-    const totals = { errors: [] }
+    const totals = { errors: [], warnings: [] }
     const show = (more) => setState({ ...totals, ...more })
     show({ status: 'Reading the file …' })
     const total = 2 * (await validateExport(file))
     let done = 0
-    // Import entities first, because a connection requires both of its entities to exist.
+    // Each request starts with the export's header, so that the server restores its lines.
+    let header,
+      batch = [], // pairs of a line number and a line
+      length = 0
+    const flush = async (part) => {
+      if (!batch.length) return
+      const { data } = await withRetry(() =>
+        request('POST', path, {
+          query: { part, replace },
+          body: new Blob([[header, ...batch.map(([, line]) => line)].join('\n')]),
+          headers: { 'Content-Type': 'application/x-ndjson' },
+          quiet: done > 0,
+        }),
+      )
+      for (const name of ['imported', 'existing', 'linked', 'failed'])
+        totals[name] = (totals[name] ?? 0) + data[name]
+      for (const e of data.errors)
+        if (totals.errors.length < maxErrors)
+          totals.errors.push([batch[e.line - 2]?.[0] ?? 1, e.error_description])
+      totals.warnings = [...new Set([...totals.warnings, ...(data.warnings ?? [])])].slice(
+        0,
+        maxErrors,
+      )
+      done += batch.length
+      batch = []
+      length = 0
+      show({ done, total })
+    }
+    const add = async (part, number, line) => {
+      if (batch.length === maxBatchLines || length + line.length > maxBatchBytes) await flush(part)
+      batch.push([number, line])
+      length += line.length
+    }
+    // Import entities first, because a connection requires both of its entities to exist. Send the
+    // collections last with the edges, because that unlocks them for users.
+    const collections = []
     for (const part of ['entities', 'edges']) {
-      let batch = [],
-        length = 0,
-        first = 1
-      const flush = async () => {
-        const { data } = await withRetry(() =>
-          request('POST', path, {
-            query: { part, replace },
-            body: new Blob([batch.join('\n')]),
-            headers: { 'Content-Type': 'application/x-ndjson' },
-            quiet: done > 0,
-          }),
-        )
-        for (const name of ['imported', 'existing', 'linked', 'failed'])
-          totals[name] = (totals[name] ?? 0) + data[name]
-        for (const e of data.errors)
-          if (totals.errors.length < maxErrors)
-            totals.errors.push([first + e.line - 1, e.error_description])
-        done += batch.length
-        first += batch.length
-        batch = []
-        length = 0
-        show({ done, total })
-      }
+      let number = 0
       for await (const line of lines(file)) {
         if (stopped.current) return
-        if (
-          batch.length === maxBatchLines ||
-          (batch.length && length + line.length > maxBatchBytes)
-        )
-          await flush()
-        batch.push(line)
-        length += line.length
+        if (++number === 1) header = line
+        else if (part === 'edges' && line.startsWith('{"kind":"collection"'))
+          collections.push([number, line])
+        else await add(part, number, line)
       }
-      await flush()
+      await flush(part)
     }
+    for (const [number, line] of collections) await add('edges', number, line)
+    await flush('edges')
     show({ finished: true })
   })
   return html`<form onSubmit=${(e) => {
@@ -190,11 +202,12 @@ function Import({ path }) {
   }}>
       <${Field} label="Export file (.ndjson or .ndjson.gz)"><input type="file" name="file" required accept=".ndjson,.gz" onChange=${() => setState()} /><//>
       <p><label><input type="checkbox" name="replace" /> Overwrite existing entities (by default, they are left unchanged)</label></p>
-      <p class="quiet">An import can change access control even without overwriting: the file contains roles and rules, and its roles replace the application's default roles.</p>
+      <p class="quiet">An import can change access control even without overwriting: the file contains roles and rules, and its roles replace the application's default roles. If you overwrite, or the application is empty, users cannot access the imported collections until the import has finished, so keep this page open.</p>
       <${ErrorMessage} error=${error} />
       <p><button class="primary" disabled=${busy}>Import</button> ${busy && state?.total && html`<progress aria-label="Progress" value=${state.done} max=${state.total} />`}
         <span role="status">${state?.status ?? (state?.imported !== undefined && `${count(state.imported)} entities imported, ${count(state.existing)} already existed, ${count(state.linked)} connections${state.failed ? `, ${count(state.failed)} lines failed` : ''}${state.finished ? '.' : ' …'}`)}</span></p>
     </form>
+    ${state?.warnings.map((warning) => html`<p>Note: ${warning}.</p>`)}
     ${
       state?.errors.length > 0 &&
       html`<${Table} rows=${state.errors} columns=${[

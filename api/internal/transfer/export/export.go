@@ -256,7 +256,7 @@ func (e *exporter) collection(c *storage.Collection) error {
 	if err != nil {
 		return err
 	}
-	if s.Declared || s.HasRules() {
+	if s.Declared || s.HasRules() || s.Schema != "" || needsModel(&s) { // Clearing the settings resets only Declared.
 		line.Settings = transfer.SettingsOf(&s)
 		if needsModel(&s) {
 			line.Settings.Model = transfer.MustMarshal(schema.FormatModel(&s.Model))

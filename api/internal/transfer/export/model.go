@@ -37,6 +37,7 @@ func usesModel(v *storage.View, app entity.AppID) (bool, error) {
 // addAppModel adds the application's data modeling settings to its line.
 func (e *exporter) addAppModel(line *transfer.Application) error {
 	a, _, err := tables.AppModel.In(e.App).Get(e.view)
+	line.UniqueNames = line.Access == transfer.AccessOwner && !a.NameKeys
 	if a.NoAutoCreate {
 		line.AutoCreate = new(bool)
 	}

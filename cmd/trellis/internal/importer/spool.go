@@ -267,8 +267,11 @@ func describeCounts(counts map[string]int) (lines []string) {
 	return lines
 }
 
-// Count returns the number of lines that the given pass of an import sends to the server. An import
-// has two passes, one for entities and one for edges. An attached file counts as one line.
+// Parts returns the passes of the import, in order.
+func (s *Spool) Parts() []transfer.Part { return []transfer.Part{transfer.Entities, transfer.Edges} }
+
+// Count returns the number of lines that the given pass of an import sends to the server. An
+// attached file counts as one line.
 func (s *Spool) Count(part transfer.Part) uint64 {
 	if part == transfer.Entities {
 		return uint64(len(s.entityRefs))

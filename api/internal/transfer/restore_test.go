@@ -1,0 +1,63 @@
+package transfer
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/transfer"
+)
+
+// clusterAt is a cluster that only reports its protocol.
+type clusterAt struct {
+	Cluster
+	protocol uint32
+}
+
+func (c clusterAt) Protocol() uint32 { return c.protocol }
+
+func TestRestoreRequiresProtocol12(t *testing.T) {
+	text := `{"kind":"header","format":"trellis-export","version":2}{"kind":"entity","collection":"items","uuid":"` + testID(1) + `","data":{}}`
+	for _, protocol := range []uint32{11, 12} {
+		o := &options{part: transfer.Entities, now: 1, target: &restoreTarget{h: &Handlers{cluster: clusterAt{protocol: protocol}}}}
+		b, err := (&planner{r: transfer.NewReader(strings.NewReader(text)), o: o}).next()
+		if err != nil {
+			t.Fatal(err)
+		}
+		cmd := command.Command{Op: b.operation(command.JobNote{})}
+		if cmd.MinProtocol() != protocol || (len(b.warnings) > 0) != (protocol == 11) {
+			t.Errorf("protocol %d: got command %+v and warnings %q", protocol, cmd.Op, b.warnings)
+		}
+	}
+}
+
+// FuzzRestoredEntity verifies that a restored entity has no secrets or system properties, and that
+// restoring it again does not change it.
+func FuzzRestoredEntity(f *testing.F) {
+	f.Add([]byte(`{"username":"a", "Password":"x","uuid":1,"deactivated":1.5,"disabled":"1","a.b":{"k":1,"K":2}}`))
+	f.Add([]byte(`{"username":7,"file-metadata":{"last-modified":1,"content-length":"x","etag":"\n"}}`))
+	p, users := &planner{o: &options{now: 1}}, schema.User.Type()
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if jsontext.First(text) != '{' {
+			return
+		}
+		item, err := p.restoredEntity(users, &transfer.Entity{ID: entity.ID{1}, JSON: text})
+		if err != nil {
+			return
+		}
+		for m := range jsontext.Members(item.JSON) {
+			if users.Secret(m.Name()) || schema.Dropped(m.Name()) && !m.Is(command.FileMetadata) {
+				t.Errorf("%s keeps %s", text, m.Key)
+			}
+		}
+		again, err := p.restoredEntity(users, &transfer.Entity{ID: entity.ID{1}, JSON: item.JSON})
+		if err != nil || !json.Valid(item.JSON) || !bytes.Equal(again.JSON, item.JSON) {
+			t.Errorf("%s becomes %s and then %s: %v", text, item.JSON, again.JSON, err)
+		}
+	})
+}

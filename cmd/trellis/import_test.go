@@ -1,0 +1,50 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/apitest"
+)
+
+// TestImportRestoresInSeveralRequests restores more users than fit in one request, and more
+// memberships of one group than one command can remove.
+func TestImportRestoresInSeveralRequests(t *testing.T) {
+	s := apitest.Start(t)
+	t.Setenv("TRELLIS_TOKEN", s.Admin)
+	t.Setenv("TRELLIS_URL", s.URL)
+	r := &apitest.Rest{T: t, Server: s, Token: s.Admin}
+	var users, members strings.Builder
+	for i := range maxBatchLines + 10 {
+		fmt.Fprintf(&users, `{"kind":"entity","collection":"users","uuid":"10000000-0000-4000-8000-%012d","data":{"username":"u%d"}}`+"\n", i+1, i)
+		fmt.Fprintf(&members, `{"kind":"membership","verb":"roles","source":["users","u%d"],"target":["roles","admin"]}`+"\n", i)
+	}
+	load := func(part, lines string) {
+		if a, err := s.Do("POST", "/management/orgs/acme/apps/sandbox/import?part="+part, s.Admin, lines); err != nil || !strings.Contains(a.Body, `"failed":0`) {
+			t.Fatalf("%v %.500s", err, a.Body)
+		}
+	}
+	load("entities", users.String())
+	r.OK("POST", "/zebras", `{"name":"old"}`)
+	r.OK("PUT", "/zebras/_settings", `{"schema":{"required":["stripes"]}}`)
+	before := r.Request("GET", "/export?format=ndjson", "").Body
+	file := filepath.Join(t.TempDir(), "sandbox.ndjson")
+	if err := os.WriteFile(file, []byte(before), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	load("edges", members.String())
+	r.OK("PUT", "/zebras/old", `{"stripes":1}`)
+	r.OK("PUT", "/zebras/_settings", `{"rules":{"read":"false"}}`)
+	if out, err := runAsSuperuser(t, "", "import", "--org", "acme", "--app", "sandbox", "--replace", file); err != nil {
+		t.Fatal(out)
+	}
+	want, got := strings.Split(before, "\n"), strings.Split(r.Request("GET", "/export?format=ndjson", "").Body, "\n")
+	if !slices.Equal(want[1:len(want)-2], got[1:len(got)-2]) {
+		t.Errorf("export has %d lines after the restore, want %d; it starts with %q", len(got), len(want), got[:6])
+	}
+}

@@ -1,0 +1,275 @@
+package data
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+	"github.com/trellisdb/trellis/storage/work"
+)
+
+// This file contains the parts of an import that apply only to a restore (decision 0125).
+
+// makeRoom takes the ID and the unique values of a restored item from other entities.
+// These changes remain if the item is then rejected or left for a later command.
+func makeRoom(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) error {
+	end, found, err := locate(tx, item.ID)
+	if err == nil && found && end.Collection != c.ID {
+		var other *catalog.Collection
+		if other, err = collectionByID(tx, end.Collection); err == nil {
+			_, err = DeleteEntity(tx, &command.DeleteEntity{Collection: other.Name, Target: command.Target{ID: item.ID}})
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if !c.Exists || c.Settings.Plan.OrdinaryName {
+		return releaseOwnedName(tx, c, op, item)
+	}
+	if err := tx.ChargeFind(item.JSON, len(op.Rules.Unique)); err != nil {
+		return err
+	}
+	if op.Adopt && (!found || end.Collection != c.ID) { // A role without members is deleted instead of renamed.
+		if _, err := evictConflicting(tx, c, &op.Rules, item); err != nil {
+			return err
+		}
+	}
+	for _, property := range op.Rules.Unique {
+		if value, ok := jsontext.FindText(item.JSON, property); ok {
+			if err := releaseValue(tx, c, op, item.ID, value); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// releaseValue renames each entity other than keeper that has a value in a unique property.
+func releaseValue(tx *Tx, c *catalog.Collection, op *command.ImportEntities, keeper entity.ID, value string) error {
+	for _, property := range op.Rules.Unique {
+		old, found, err := findAlias(tx, c, []command.Alias{{Property: property, Value: value}})
+		if err == nil && found && old.ID != keeper {
+			err = displace(tx, c, old, property)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// releaseOwnedName renames a later entity that has the owner and the name of a restored item, if
+// names are unique per owner.
+func releaseOwnedName(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) error {
+	key := c.Settings.Plan.NameKey()
+	if key == nil {
+		return nil
+	}
+	hash, state, err := index.KeyOf(&tx.Meter, key, item.JSON)
+	if err != nil || state != index.KeyPresent {
+		return txn.OverBudget(err)
+	}
+	seqs, err := otherEntities(tx, c, key.Number, hash[:], 0, 2)
+	for i := 0; i < len(seqs) && err == nil; i++ {
+		var old entity.Entity
+		if old, _, err = readIndexed(tx, c, seqs[i]); err == nil && old.ID != item.ID && old.Modified > op.Exported {
+			err = displace(tx, c, old, "name")
+		}
+	}
+	return err
+}
+
+// displace stores a renamed version of an entity.
+func displace(tx *Tx, c *catalog.Collection, old entity.Entity, property string) error {
+	old.JSON = bytes.Clone(old.JSON)
+	d := draftAt(tx, 0)
+	d.entity = old
+	if err := rename(tx, c, &d.entity, property); err != nil {
+		return err
+	}
+	if err := rebuild(tx, d, c, &old); err != nil {
+		return err
+	}
+	touch(tx, c.Name)
+	return replace(tx, c, &old, d)
+}
+
+// isTaken reports whether any entity has a value in any unique property.
+func isTaken(tx *Tx, c *catalog.Collection, value string) (bool, error) {
+	for _, u := range c.Unique {
+		if err := tx.Charge(work.Of(len(value), txn.PriceUniqueByte)); err != nil {
+			return false, err
+		}
+		tx.Key = keys.AppendUnique(tx.Key[:0], c.Partition, c.App, c.ID, u.ID, value)
+		if _, taken, err := tx.Get(tx.Key); err != nil || taken {
+			return taken, err
+		}
+	}
+	return false, nil
+}
+
+// rename makes e a new version in which a unique property has the entity's ID as a suffix.
+func rename(tx *Tx, c *catalog.Collection, e *entity.Entity, property string) (err error) {
+	if err := tx.ChargeFind(e.JSON, 1); err != nil {
+		return err
+	}
+	value, _ := jsontext.FindText(e.JSON, property)
+	for taken := true; taken; {
+		value += "-" + e.ID.String()
+		if taken, err = isTaken(tx, c, value); err != nil {
+			return err
+		}
+	}
+	e.Modified, e.Rev = max(tx.Time, e.Modified+1), c.Next
+	e.JSON, err = merge(tx, e.JSON, model.With([]byte("{}"), property, jsontext.AppendString(nil, value)))
+	return err
+}
+
+// rebuildWithFreeName is like [rebuild], for a write that does not check unique values. If a
+// restore has made names unique since old was written, it renames an entity whose name is taken.
+func rebuildWithFreeName(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity) error {
+	if plan, ok := c.Settings.PlanOf(old.Generation); ok && plan.OrdinaryName && !c.Settings.Plan.OrdinaryName {
+		if err := tx.ChargeFind(d.entity.JSON, 1); err != nil {
+			return err
+		}
+		if name, named := jsontext.FindText(d.entity.JSON, "name"); named {
+			taken, err := isTaken(tx, c, name)
+			if taken {
+				err = rename(tx, c, &d.entity, "name")
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return rebuild(tx, d, c, old)
+}
+
+// restoredFile returns the properties and the blob of a restored entity that replaces old, which is
+// zero for a new entity. The metadata always describes the file that the entity actually has. Until
+// an exported file is attached, null keeps the position of its metadata among the properties.
+func restoredFile(tx *Tx, op *command.ImportEntities, object []byte, old *entity.Entity) ([]byte, entity.ID, error) {
+	if err := tx.ChargeFind(object, 3); err != nil {
+		return nil, old.Blob, err
+	}
+	metadata, _ := jsontext.Find(object, command.FileMetadata)
+	uploaded, hadFile := jsontext.Find(orEmpty(metadata.Value), "last-modified")
+	if !hadFile { // The metadata is missing, or only records a rejected upload.
+		return object, entity.ID{}, nil
+	}
+	if !old.Blob.IsZero() {
+		err := tx.ChargeFind(old.JSON, 2)
+		stored, _ := jsontext.Find(old.JSON, command.FileMetadata)
+		if current, _ := jsontext.Find(orEmpty(stored.Value), "last-modified"); err == nil && !bytes.Equal(current.Value, uploaded.Value) {
+			object, err = withFileMetadata(tx, object, old)
+		}
+		return object, old.Blob, err
+	}
+	var b jsontext.Builder
+	for m := range jsontext.Members(object) {
+		if !m.Is(command.FileMetadata) {
+			b.Key(m.Key).Raw(m.Value)
+		} else if op.WithFiles {
+			b.Key(m.Key).Raw([]byte("null"))
+		}
+	}
+	return b.Finish(), entity.ID{}, nil
+}
+
+// restoredCredentials returns the credentials of an item. For a user, it adds an empty value for
+// each kind that the export would have contained.
+func restoredCredentials(c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) []command.Credential {
+	if c.Name != users {
+		return item.Credentials
+	}
+	kinds := []byte{entity.CredentialUnverifiedEmail, entity.CredentialVerifiedEmail}
+	if op.WithCredentials {
+		kinds = append(kinds, entity.CredentialPassword)
+	}
+	list := slices.Clone(item.Credentials)
+	for _, kind := range kinds {
+		if !slices.ContainsFunc(list, func(cr command.Credential) bool { return cr.Kind == kind }) {
+			list = append(list, command.Credential{Kind: kind})
+		}
+	}
+	return list
+}
+
+// restoreCredential sets or clears the value of a credential. Revoked tokens remain revoked.
+func restoreCredential(tx *Tx, owner entity.ID, cr command.Credential, changed int64) error {
+	credentials := tables.Credentials.In(tx.App).Of(owner)
+	stored, _, err := credentials.Get(tx.Batch, cr.Kind)
+	switch {
+	case err != nil || bytes.Equal(stored.Value, cr.Value):
+	case len(cr.Value) == 0 && stored.RevokedBefore == 0:
+		credentials.Delete(tx.Batch, cr.Kind)
+	default:
+		stored.Changed, stored.Value = changed, cr.Value
+		credentials.Put(tx.Batch, cr.Kind, stored)
+	}
+	return err
+}
+
+// comparedRoles returns the team roles that valid rules refer to.
+func comparedRoles(rules *entity.RowRules) (all []string) {
+	for i := range rules {
+		if r, err := rule.Decode(rules[i].Tree); err == nil {
+			for _, roles := range r.RoleComparisons() {
+				all = append(all, roles...)
+			}
+		}
+	}
+	return all
+}
+
+// DropMemberships applies a [command.DropMemberships].
+func DropMemberships(tx *Tx, op *command.DropMemberships) (res txn.Result, err error) {
+	if len(op.IDs) > command.MaxMany {
+		return res, command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(op.IDs), command.MaxMany)
+	}
+	touchMemberships(tx, entity.VerbGroups)
+	quota := &dropQuota{edges: maxDropped, bytes: maxDroppedBytes}
+	err = tx.Opportunistically(func() error {
+		for ; res.Handled < len(op.IDs) && tx.Meter.Charge(0); res.Handled++ {
+			if done, err := dropMemberships(tx, op.IDs[res.Handled], quota); err != nil || !done {
+				return err
+			}
+		}
+		return nil
+	})
+	return res, err
+}
+
+// dropMemberships removes memberships of one entity, and reports whether it removed all of them.
+func dropMemberships(tx *Tx, id entity.ID, quota *dropQuota) (done bool, err error) {
+	end, found, err := locate(tx, id)
+	if err != nil || !found {
+		return true, err
+	}
+	for _, name := range []string{entity.VerbRoles, entity.VerbGroups, entity.VerbDevices} {
+		verb, known, err := tx.Catalog.Verb(tx.App, name)
+		if err != nil {
+			return false, err
+		}
+		if !known {
+			continue
+		}
+		for _, direction := range [...]byte{keys.Outbound, keys.Inbound} {
+			lower, upper := keys.EdgeRange(tx.Partition, tx.App, direction, end, verb)
+			if done, err := dropRange(tx, lower, upper, direction, quota); err != nil || !done {
+				return false, err
+			}
+		}
+	}
+	return true, nil
+}
