@@ -28,14 +28,16 @@ type Position struct {
 	Source Source `json:"Source"`
 	Offset uint64 `json:"At"`     // byte offset in the file
 	Number uint64 `json:"Number"` // number of JSON objects read so far
+	// Key is the name of the field of a Usergrid export that encloses the position, if there is one.
+	Key string `json:"Key,omitempty"`
 }
 
 // Reader reads an export file line by line. For an invalid line, it returns a JSONParse or
 // IllegalArgument error that includes the line number. The caller can continue with the next line
 // unless [Reader.Broken] returns true.
 type Reader struct {
-	// DefaultType is the type assigned to Usergrid entities that do not specify a type. If it is
-	// empty, such entities are rejected.
+	// DefaultType is the type assigned to Usergrid entities that do not specify a type and are not
+	// listed under the name of a collection. If it is empty, such entities are rejected.
 	DefaultType string
 
 	s          *scanner
@@ -60,12 +62,12 @@ func NewReader(r io.Reader) *Reader {
 // verify the counts or the checksum in the trailer.
 func Resume(r io.Reader, at Position) *Reader {
 	s := newScanner(r)
-	s.offset, s.number, s.inWrapper = at.Offset, at.Number, at.Source == Usergrid
+	s.offset, s.number, s.inWrapper, s.key = at.Offset, at.Number, at.Source == Usergrid, at.Key
 	return &Reader{s: s, source: at.Source, started: at.Number > 0}
 }
 
 // Position returns the position in the file just after the last line that was read.
-func (r *Reader) Position() Position { return Position{r.source, r.s.offset, r.s.number} }
+func (r *Reader) Position() Position { return Position{r.source, r.s.offset, r.s.number, r.s.key} }
 
 // Raw returns the unparsed JSON object of the last line that was read. The slice is valid until the
 // next call to [Reader.Next].
