@@ -131,10 +131,11 @@ func TestReservedColumnsAreRenamed(t *testing.T) {
 		"dated,"+id+",invoice,20240105,20240106\n"+
 		"unmodified,"+id+",invoice,1798230000000\n"+
 		"both,,boot,,,sandal\n"))
-	if job.File.Imported != 4 || job.File.Failed != 1 {
+	if job.File.Imported != 5 || job.File.Failed != 0 {
 		t.Errorf("%+v", job.File)
 	}
 	for name, want := range map[string]string{
+		"both":       `"original_Type_2":"boot","original_type":"sandal"`,
 		"dated":      `"original_Type":"invoice"`,
 		"unmodified": `"original_Type":"invoice"`,
 		"shoe":       `"name":"shoe","original_uuid":"` + id + `","original_Type":"boot","original_created":"2020-01-01"}`,
@@ -207,7 +208,7 @@ func TestLossyRowsAreReported(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t)
 	job := w.waitForJob(w.uploadImport(shopManagement, "devices", "json", `[{"a":1,"A":2},{"timestamp":0},{"badge":1.5},{"badge":"1.5"},{"badge":2,"timestamp":"0"}]`))
-	if job.File.Imported != 1 || job.File.Failed != 4 {
+	if job.File.Imported != 3 || job.File.Failed != 2 {
 		t.Errorf("%+v %+v", job, job.Progress)
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/index"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -35,12 +37,22 @@ type fileImport struct {
 	Typed       bool          `json:"Typed"`
 	At          rows.Position `json:"At"`
 	Dialect     rows.Dialect  `json:"Dialect"`
-	Survey      rows.Survey   `json:"Survey"`   // first pass over a CSV file, which precedes the import
-	Exported    bool          `json:"Exported"` // whether a row was exported by a server; see isExportedEntity
+	Survey      rows.Survey   `json:"Survey"`            // first pass over a CSV file, which precedes the import
+	Exported    bool          `json:"Exported"`          // whether a row was exported by a server; see isExportedEntity
+	Renamed     bool          `json:"Renamed,omitempty"` // whether a column was renamed; see keepOriginals
+	// Creates is true if the collection was unused when the first row was read. Repeats is true once
+	// the import has therefore allowed its names to repeat.
+	Creates bool `json:"Creates,omitempty"`
+	Repeats bool `json:"Repeats,omitempty"`
 }
 
 // warnExported reports the properties that are dropped from the rows that a server exported.
 const warnExported = "exported entities were imported as new entities, without uuid, type, created, modified, metadata and file-metadata"
+
+const (
+	warnRenamed = "columns were renamed because their names are reserved or repeated, for example to original_type or price_2"
+	warnRepeats = "the values of the column name are not unique strings, so the collection has uniqueName false and its entities are addressed by UUID"
+)
 
 // surveyBytes is the number of bytes of a CSV file that one task step surveys.
 const surveyBytes = 4 << 20
@@ -192,18 +204,35 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		}
 		p := &planner{o: &options{now: time.Now().UnixMilli(), batchSize: host.BatchSize}}
 		h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, p.o)
-		b, err := body.next(r, typ, p)
-		if errors.Is(err, io.EOF) {
-			warnings := r.Warnings()
-			if body.Exported {
-				warnings = append(warnings, warnExported)
+		start := body.At
+		if start == (rows.Position{}) && !body.Creates && !typ.Default {
+			if body.Creates, err = isUnused(f.view, f.app, typ.Collection); err != nil {
+				return s, err
 			}
+		}
+		var declared *model.Paths // The initial settings, such as an owner, must not reject a column.
+		if body.Creates {
+			initial, err := storage.InitialSettings(f.view, f.app, typ.Collection)
+			if err != nil {
+				return s, err
+			}
+			declared = model.CompilePaths(typ.Collection, &initial)
+		}
+		b, err := body.next(r, typ, declared, p)
+		if errors.Is(err, io.EOF) {
+			warnings := slices.Concat(body.warnings(), r.Warnings())
 			s.Finish = true
 			s.Effect, err = finishJobOp(f.view, task, nil, false, warnings...)
 			return s, err
 		}
 		if err != nil {
 			return s, err
+		}
+		if op, ok := b.op.(*command.ImportEntities); ok && body.Creates && !body.Repeats {
+			if change, err := allowRepeatedNames(f.view, f.app, op); err != nil || change != nil {
+				body.At, body.Repeats = start, true // The next step reads the same rows again.
+				return background.Step{Done: task.Done, Effect: change}, err
+			}
 		}
 		s.Done = uint64(body.At.Offset) // #nosec G115 -- not negative
 		s.Effect = b.operation(command.JobNote{Job: task.ID, Position: s.Done, Lines: body.At.Line, Rejected: b.rejected})
@@ -212,6 +241,65 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		}
 		return s, err
 	})
+}
+
+// warnings returns the changes that the import has made in order to keep the rows.
+func (im *fileImport) warnings() (list []string) {
+	if im.Repeats {
+		list = append(list, warnRepeats)
+	}
+	if im.Exported {
+		list = append(list, warnExported)
+	}
+	if im.Renamed {
+		list = append(list, warnRenamed)
+	}
+	return list
+}
+
+// allowRepeatedNames returns the command that makes "name" an ordinary property of a collection, or
+// nil if no item of op would be rejected because of its name.
+func allowRepeatedNames(v *storage.View, app entity.AppID, op *command.ImportEntities) (command.Op, error) {
+	s, _, err := storage.SettingsByName(v, app, op.Rules.Collection)
+	if err != nil {
+		return nil, err
+	}
+	if rejects, err := rejectsName(v, app, &s, op); err != nil || !rejects {
+		return nil, err
+	}
+	isNameKey := func(key []string) bool { return slices.Equal(key, []string{"owner", "name"}) }
+	return command.Configure{Collections: []command.CollectionChange{{
+		Settings: command.PutSettings{Collection: op.Rules.Collection, Task: entity.NewID(), By: "import"},
+		Model:    entity.Model{OrdinaryName: true, Keys: slices.DeleteFunc(slices.Clone(s.Model.Keys), isNameKey)},
+		Changed:  command.ModelUniqueName | command.ModelKeys,
+	}}}, nil
+}
+
+// rejectsName reports whether the name of an item is invalid, or is also that of another item or of
+// a stored entity. If names are unique per owner, the owners must also be equal.
+func rejectsName(v *storage.View, app entity.AppID, s *entity.Settings, op *command.ImportEntities) (bool, error) {
+	seen := map[string]bool{}
+	for i := range op.Items {
+		object, value := op.Items[i].JSON, ""
+		if key := s.Plan.NameKey(); key != nil {
+			switch hash, state, _ := index.KeyOf(nil, key, object); state { // Without a meter, KeyOf cannot fail.
+			case index.KeyInvalid:
+				return true, nil
+			case index.KeyPresent:
+				value = string(hash[:])
+			}
+		} else if name, named := jsontext.FindText(object, "name"); named && !s.Plan.OrdinaryName {
+			value = keys.Fold(name)
+		}
+		if value == "" {
+			continue
+		}
+		if stored, err := namesakes(v, app, s, &op.Rules, object); err != nil || len(stored) > 0 || seen[value] {
+			return true, err
+		}
+		seen[value] = true
+	}
+	return false, nil
 }
 
 // declareColumns restricts each column to the types that the collection's built-in declarations and
@@ -261,7 +349,8 @@ var (
 )
 
 // next builds a batch from the next rows of the uploaded file. It returns io.EOF if no rows remain.
-func (im *fileImport) next(r *rows.Reader, typ *schema.Type, p *planner) (*batch, error) {
+// See [keepOriginals] for declared.
+func (im *fileImport) next(r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner) (*batch, error) {
 	b := &batch{scale: p.o.batchSize}
 	for start, jsonBytes := im.At, 0; !b.isFull() && max(im.At.Offset-start.Offset, int64(jsonBytes)) < batchBytes; im.At = r.Position() {
 		row, err := r.Next()
@@ -272,7 +361,7 @@ func (im *fileImport) next(r *rows.Reader, typ *schema.Type, p *planner) (*batch
 			break
 		}
 		jsonBytes += len(row.JSON)
-		if err = p.addRow(b, typ, row); errors.Is(err, errFull) {
+		if err = im.addRow(p, b, typ, declared, row); errors.Is(err, errFull) {
 			break
 		}
 		if lineErr, isLineErr := asLineError(err); isLineErr {
@@ -287,7 +376,7 @@ func (im *fileImport) next(r *rows.Reader, typ *schema.Type, p *planner) (*batch
 }
 
 // addRow adds a row to a batch as a new entity.
-func (p *planner) addRow(b *batch, typ *schema.Type, row rows.Row) (err error) {
+func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *model.Paths, row rows.Row) (err error) {
 	if row.Fault != nil {
 		return row.Fault
 	}
@@ -299,49 +388,45 @@ func (p *planner) addRow(b *batch, typ *schema.Type, row rows.Row) (err error) {
 		if err := checkLossless(typ, row.JSON); err != nil {
 			return err
 		}
-		if row.JSON, err = keepOriginals(row.JSON); err == nil && typ.Grantee == schema.User {
-			row.JSON, err = newUser(typ, row.JSON)
-		}
-		if err != nil {
-			return err
+		var renamed bool
+		row.JSON, renamed = keepOriginals(row.JSON, declared)
+		if im.Renamed = im.Renamed || renamed; typ.Grantee == schema.User {
+			if row.JSON, err = newUser(typ, row.JSON); err != nil {
+				return err
+			}
 		}
 	}
 	e := &transfer.Entity{ID: entity.NewID(), Collection: typ.Collection, JSON: row.JSON}
 	if err := p.addEntity(b, &transfer.Line{Number: row.Line, Entity: e}); err != nil {
 		return err
 	}
-	if op, ok := b.op.(*command.ImportEntities); ok {
-		// Do not let the row replace an existing role with the same name, because the file format
-		// cannot represent a role's permissions.
-		op.Adopt = false
+	op := b.op.(*command.ImportEntities)
+	// Do not let the row replace an existing role with the same name, because the file format cannot
+	// represent a role's permissions.
+	op.Adopt = false
+	// A timestamp that is not positive means the current time in a request, but is data in a table.
+	if m, ok := jsontext.Find(row.JSON, "timestamp"); ok && isNumber(m.Value) {
+		var patch jsontext.Builder
+		patch.Key(m.Key).Raw(m.Value)
+		item := &op.Items[len(op.Items)-1]
+		item.JSON, err = new(jsontext.Merger).Merge(item.JSON, patch.Finish(), nil)
 	}
-	return nil
+	return err
 }
 
-// checkLossless rejects a row with a value that the server would drop or replace when it stores the
-// entity.
+// checkLossless rejects a row with a fraction in a built-in integer property, because the server
+// would truncate it.
 func checkLossless(typ *schema.Type, object []byte) error {
-	seen := map[string]bool{}
 	for m := range jsontext.Members(object) {
-		name := m.Folded()
-		if seen[name] {
-			return fault.New(fault.IllegalArgument, "duplicate property %.100q; property names are case-insensitive", m.Name())
-		}
-		seen[name] = true
-		isInteger := typ.Class(name) == schema.Integer
-		if !isInteger && name != "timestamp" {
+		if typ.Class(m.Name()) != schema.Integer {
 			continue
 		}
 		value := string(m.Value)
-		if text, isString := m.Text(); isString && isInteger {
+		if text, isString := m.Text(); isString {
 			value = strings.TrimSpace(text)
 		}
-		switch n, err := strconv.ParseFloat(value, 64); {
-		case err != nil:
-		case isInteger && n != math.Trunc(n):
+		if n, err := strconv.ParseFloat(value, 64); err == nil && n != math.Trunc(n) {
 			return fault.New(fault.PropertyTypeConversion, "property %.100q must be an integer (got %.40s)", m.Name(), value)
-		case !isInteger && n <= 0:
-			return fault.New(fault.IllegalArgument, "property %.100q must be positive, because the server replaces other values with the current time; rename it", m.Name())
 		}
 	}
 	return nil

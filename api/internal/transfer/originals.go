@@ -5,41 +5,59 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // originalPrefix is prepended to the name of an imported column that collides with a server-managed
 // property.
 const originalPrefix = "original_"
 
-// keepOriginals renames the columns of a row that collide with server-managed properties, such as a
-// "type" column in a product table, because the server would otherwise drop them silently. The row
-// must be a valid JSON object. If the row already has a column with the new name, keepOriginals
-// returns an IllegalArgument error.
-func keepOriginals(object []byte) ([]byte, error) {
-	renamed := map[string]bool{}
-	for m := range jsontext.Members(object) {
-		if schema.Dropped(m.Name()) {
-			renamed[originalPrefix+m.Folded()] = true
-		}
+// keepOriginals renames the columns of a row that the server would otherwise drop silently, and
+// reports whether there were any. A column that collides with a server-managed property, such as
+// "type" in a product table, gets a prefix. So does a column that is another spelling of one of the
+// declared paths, which may be nil. A name that is taken, ignoring case, gets a number as in a CSV
+// header. The row must be a valid JSON object.
+func keepOriginals(object []byte, declared *model.Paths) (row []byte, renamed bool) {
+	isExported := isExportedEntity(object)
+	isMisspelled := func(object []byte) bool {
+		_, err := declared.Check(nil, object)
+		return err != nil
 	}
-	if len(renamed) == 0 || isExportedEntity(object) {
-		return object, nil
+	hasMisspelled := declared != nil && isMisspelled(object)
+	collides := func(m jsontext.Member) bool {
+		return !isExported && schema.Dropped(m.Name()) || hasMisspelled && isMisspelled(model.With([]byte("{}"), m.Name(), m.Value))
+	}
+	taken := map[string]bool{}
+	for m := range jsontext.Members(object) {
+		renamed = renamed || taken[m.Folded()] || collides(m)
+		taken[m.Folded()] = true
+	}
+	if !renamed {
+		return object, false
 	}
 	var kept jsontext.Builder
+	seen := map[string]bool{}
+	last := map[string]int{} // last suffix of each name, because searching again would take quadratic time
 	for m := range jsontext.Members(object) {
-		switch name := m.Name(); {
-		case renamed[m.Folded()]:
-			return nil, fault.New(fault.IllegalArgument, "column name %.100q is reserved for importing column %.100q; rename one of the columns", name, m.Folded()[len(originalPrefix):])
-		case schema.Dropped(name):
-			kept.Name(originalPrefix + name).Raw(m.Value)
-		default:
+		name := m.Name()
+		if collides(m) {
+			name = originalPrefix + name
+		} else if !seen[m.Folded()] {
+			seen[m.Folded()] = true
 			kept.Key(m.Key).Raw(m.Value)
+			continue
 		}
+		for base, folded := name, keys.Fold(name); taken[keys.Fold(name)]; {
+			last[folded] = max(last[folded], 1) + 1
+			name = base + "_" + strconv.Itoa(last[folded])
+		}
+		taken[keys.Fold(name)] = true
+		kept.Name(name).Raw(m.Value)
 	}
-	return kept.Finish(), nil
+	return kept.Finish(), true
 }
 
 // isExportedEntity reports whether a row looks like an entity exported by a server. The

@@ -17,12 +17,20 @@ func FuzzKeepOriginals(f *testing.F) {
 	f.Add([]byte(`{}`))
 	f.Add([]byte(` { "\u0074ype" : [1] , "a":{"type":2}}`))
 	f.Add([]byte(`{"original_uuid":1,"UUID":2}`))
+	f.Add([]byte(`{"a":1,"A":2,"a_2":3,"a":4,"type":5,"Type":6}`))
 	f.Fuzz(func(t *testing.T, row []byte) {
 		if wire.CheckJSON(row) != nil || jsontext.First(row) != '{' {
 			return
 		}
-		kept, err := keepOriginals(row)
-		if err != nil || isExportedEntity(row) {
+		kept, _ := keepOriginals(row, nil)
+		seen := map[string]bool{}
+		for m := range jsontext.Members(kept) {
+			if seen[m.Folded()] {
+				t.Errorf("%s becomes %s, which repeats %s", row, kept, m.Key)
+			}
+			seen[m.Folded()] = true
+		}
+		if isExportedEntity(row) {
 			return
 		}
 		same := func(before, after jsontext.Member) bool {
