@@ -40,7 +40,7 @@ func TestDeniedWriteDoesNotRevealAHiddenName(t *testing.T) {
 			"plain":      func(name string) apitest.Call { return shopRequest(s.user, "PUT", "/items/"+name, body) },
 			"connection": func(name string) apitest.Call { return shopRequest(s.user, "PUT", "/parents/p/has/items/"+name, body) },
 			"upload": func(name string) apitest.Call {
-				return upload(shopRequest(s.user, "PUT", "/items/"+name+"?strict=true", body), "image/png")
+				return formWithFile(shopRequest(s.user, "PUT", "/items/"+name+"?strict=true", body), "image/png")
 			},
 			"conditional": func(name string) apitest.Call {
 				c := shopRequest(s.user, "PUT", "/items/"+name, body)

@@ -204,8 +204,8 @@ func (c *writerClient) byQuery(w logicalWrite, byCondition bool) string {
 	return classOf(a.Str("error"))
 }
 
-// upload returns a strict form with properties and a file of the given type.
-func upload(call apitest.Call, mediaType string) apitest.Call {
+// formWithFile returns a strict form with properties and a file of the given type.
+func formWithFile(call apitest.Call, mediaType string) apitest.Call {
 	content := map[string]string{"image/png": "\x89PNG\r\n\x1a\n", "application/pdf": "%PDF-1.4"}[mediaType]
 	call.Type, call.Body = "multipart/form-data; boundary=b", fmt.Sprintf(
 		"--b\r\nContent-Disposition: form-data; name=properties\r\n\r\n%s\r\n"+
@@ -217,7 +217,7 @@ func (c *writerClient) withFile(w logicalWrite) string {
 	if !c.strict || w.Op != "create" && w.Op != "upsert" { // Other forms contain only strings.
 		return unsupported
 	}
-	return c.class(upload(c.single(w), "image/png"))
+	return c.class(formWithFile(c.single(w), "image/png"))
 }
 
 func (c *writerClient) throughConnection(w logicalWrite) string {

@@ -74,7 +74,7 @@ func (g writeGenerator) settings(independent bool) drawnSettings {
 	set("immutable", g.pick(`[]`, `["kind"]`), "kind")
 	set("hidden", g.pick(`[]`, `["secret"]`))
 	set("rules", fmt.Sprintf(`{"read":%q,"create":%q,"update":%q,"delete":%q}`,
-		g.pick("true", "owner = ${user} or review.ok = true or kind = 'a'", "not kind = 'b'"),
+		g.pick("true", "owner = ${user} or review.ok = true or kind = 'a'", "kind = 'a'"),
 		g.pick("true", "true", "not locked = true", "not review.ok = true", "false"),
 		g.pick("true", "true", "not locked = true"), g.pick("true", "not n = 5")), "review.ok", "kind", "locked")
 	if !independent {
@@ -85,10 +85,14 @@ func (g writeGenerator) settings(independent bool) drawnSettings {
 	return s
 }
 
-// indexes draws settings that must not change any result.
-func (g writeGenerator) indexes() string {
-	const ruled = `"owner","review.ok","kind"`
-	return fmt.Sprintf(`{"fields":%s,"indexes":%s}`, g.pick(`"all"`, `[`+ruled+`]`, `[`+ruled+`,"group","n"]`), g.pick(`[]`, `[["kind","owner"]]`))
+// indexes draws settings that must not change any result. A write by query that is not strict needs
+// an index for its condition.
+func (g writeGenerator) indexes(strict bool) string {
+	needed := `"owner","review.ok","kind"`
+	if !strict {
+		needed += `,"group","name"`
+	}
+	return fmt.Sprintf(`{"fields":%s,"indexes":%s}`, g.pick(`"all"`, `[`+needed+`]`, `[`+needed+`,"n"]`), g.pick(`[]`, `[["kind","owner"]]`))
 }
 
 // Values of properties. Each list holds the alternatives for one property.

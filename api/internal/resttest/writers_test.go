@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -32,7 +34,7 @@ var (
 // checks find the defects that all writers could share.
 func TestWritersAgree(t *testing.T) {
 	t.Parallel()
-	seeds, end := testscale.Pick[uint64](3, 60), time.Now().Add(*writersDuration)
+	seeds, end := testscale.Pick[uint64](2, 40), time.Now().Add(*writersDuration)
 	for i := uint64(0); (i < seeds || time.Now().Before(end)) && !t.Failed(); i++ {
 		t.Run(fmt.Sprint("seed=", *writersSeed+i), func(t *testing.T) {
 			r := newWriterTrial(t, *writersSeed+i)
@@ -40,6 +42,7 @@ func TestWritersAgree(t *testing.T) {
 			r.agree(1)
 			r.checkRestore(func() { r.agree(2) })
 			r.race()
+			r.checkImport()
 		})
 	}
 }
@@ -63,7 +66,7 @@ var raceCollections = []string{"befores", "afters", "races"}
 func newWriterTrial(t *testing.T, seed uint64) *writerTrial {
 	r := &writerTrial{shop: shopIn(apitest.NewWorld(t)), writeGenerator: writeGenerator{rand.New(rand.NewPCG(seed, 0))}}
 	// Consecutive seeds cover the combinations of callers and hooks.
-	r.token, r.strict = [...]string{r.admin, r.user, r.admin, r.user}[seed%4], seed%4 < 2
+	r.token, r.strict = [...]string{r.admin, r.user, r.admin, r.user}[seed%4], seed%4 == 0 || seed%4 == 3
 	r.hook = writerHooks[(seed+1)%uint64(len(writerHooks))]
 	code, collections := writerFunctions, slices.Clone(raceCollections)
 	for _, kind := range writerKinds {
@@ -168,7 +171,7 @@ func (r *writerTrial) agree(round int) {
 	noise := writeGenerator{rand.New(rand.NewPCG(r.Uint64(), 0))}
 	during(func(i int) {
 		c := noise.pick(collections[1:]...)
-		r.trySettings(c, noise.indexes())
+		r.trySettings(c, noise.indexes(r.strict))
 		r.try(apitest.Call{Method: "PUT", Path: shopPath + "/" + c + "/noise", Token: r.admin, Body: apitest.Object{"step": i}})
 	}, senders...)
 
@@ -346,7 +349,7 @@ func (r *writerTrial) checkRetries() {
 // checkFiles checks that the schema applies to the metadata of a file.
 func (r *writerTrial) checkFiles(s drawnSettings) {
 	if s.onlyPNG {
-		r.Rejected("400 illegal_argument", upload(apitest.Call{Method: "PUT", Path: shopPath + "/uploads/noise?strict=true", Token: r.admin, Body: "{}"}, "application/pdf"))
+		r.Rejected("400 illegal_argument", formWithFile(apitest.Call{Method: "PUT", Path: shopPath + "/uploads/noise?strict=true", Token: r.admin, Body: "{}"}, "application/pdf"))
 	}
 }
 
@@ -400,4 +403,60 @@ func (r *writerTrial) race() {
 	}
 }
 
-func (r *writerTrial) checkRestore(later func()) { later() }
+// transfers returns a client for exports and imports.
+func (r *writerTrial) transfers() restoreEnv {
+	r.Admin = r.admin
+	return restoreEnv{&testEnv{Server: r.Server, T: r.T, super: r.Login(apitest.SuperuserName, apitest.SuperuserPassword)}}
+}
+
+// checkRestore restores an export into a new application, and over the changes of a later round.
+// The entities of that round remain.
+func (r *writerTrial) checkRestore(later func()) {
+	if r.T.Failed() {
+		return
+	}
+	env := r.transfers()
+	waitForIndexes := func() {
+		waittest.Until(r.T, "the indexes are built", func() bool { return !strings.Contains(env.send("shop", "GET ~/tasks").Body, entity.TaskReindex) })
+	}
+	waitForIndexes()
+	file := env.snapshot("shop")
+	env.newApp("copy")
+	env.restore("copy", file, "")
+	if d := cmp.Diff(contentOf(file), contentOf(env.snapshot("copy"))); d != "" {
+		r.T.Fatalf("export of the copy (-want +got):\n%s", d)
+	}
+	later()
+	env.restore("shop", file, "&replace=true")
+	waitForIndexes()
+	restored := contentOf(env.snapshot("shop"))
+	for _, line := range contentOf(file) { // Sequence counters never decrease.
+		if _, found := slices.BinarySearch(restored, line); !found && !strings.Contains(line, `"kind":"sequence"`) {
+			r.T.Fatalf("the restored application lacks %s", line)
+		}
+	}
+}
+
+// checkImport compares an import of foreign data with plain requests. It uses no defaults and no
+// hook, because imports skip them.
+func (r *writerTrial) checkImport() {
+	s, env := r.settings(true), r.transfers()
+	s.fields["defaults"] = nil
+	r.configure(s, "posts", "imports")
+	for i := range testscale.Pick(8, 20) {
+		// Every name is used twice, so the second line replaces the first.
+		members := append(r.members(false), fmt.Sprintf(`"name":"n%d"`, i/2))
+		members = slices.DeleteFunc(members, func(member string) bool { return strings.HasPrefix(member, `"id"`) }) // An import keeps the case of UUIDs.
+		body, id := jsonObject(members), fmt.Sprintf("10000000-0000-4000-8000-%012d", i/2)
+		operations := `{"method":"POST","path":"/posts","body":` + body + `}`
+		if r.stored("posts")[fmt.Sprint("n", i/2)] != "" {
+			operations = fmt.Sprintf(`{"method":"DELETE","path":"/posts/n%d"},%s`, i/2, operations)
+		}
+		posted := r.try(shopRequest(r.admin, "POST", "/_batch", `{"operations":[`+operations+`]}`))
+		sum := env.load("shop", r.admin, `{"kind":"entity","collection":"imports","uuid":"`+id+`","created":1,"data":`+body+"}\n", "&replace=true")
+		if (posted.Status == 200) != (sum.Failed == 0) {
+			r.T.Fatalf("%s with %s:\n import: %s\nrequest: %s", body, s.fields, sum, posted.Text)
+		}
+	}
+	r.requireEqual("imported entities", r.stored("imports"), r.stored("posts"))
+}

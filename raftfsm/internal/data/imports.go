@@ -164,17 +164,23 @@ func reimport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *c
 		return false, nil
 	}
 	old.JSON = bytes.Clone(old.JSON) // Copy the JSON because the next call to Find overwrites its buffer.
-	if err := checkSchema(tx, c, item.JSON); err != nil {
-		return false, err
-	}
 	var imported []byte
 	var err error
+	replacement := entity.Entity{ID: item.ID, JSON: item.JSON}
+	if tx.Protocol < 12 {
+		err = checkSchema(tx, c, item.JSON)
+	} else {
+		err = completeNew(tx, c, &replacement)
+	}
+	if err != nil {
+		return false, err
+	}
 	blob, credentials := old.Blob, item.Credentials
 	if op.Restore {
 		imported, blob, err = restoredFile(tx, op, item.JSON, old)
 		credentials = restoredCredentials(c, op, item)
 	} else {
-		imported, err = withFileMetadata(tx, item.JSON, old)
+		imported, err = withFileMetadata(tx, replacement.JSON, old)
 	}
 	if err == nil {
 		err = revision.CheckSize(imported)
