@@ -63,7 +63,19 @@ func (l *Locks[K]) InUse(key K) bool {
 // returns nil if ctx is canceled first. The keys must be distinct and must not be modified
 // afterward. A caller that already holds a ticket of the table can deadlock.
 func (l *Locks[K]) Acquire(ctx context.Context, client Client, keys []K) *Ticket[K] {
-	t := &Ticket[K]{table: l, keys: keys, client: client, granted: make(chan struct{})}
+	return l.acquire(ctx, &Ticket[K]{keys: keys, client: client})
+}
+
+// AcquireInOrder is like [Locks.Acquire], but serves the waiting requests in ascending order of
+// position. A caller that needs further locks can therefore release its ticket and acquire another
+// without losing its place. The positions of concurrent callers must be distinct and positive, and
+// a table must not be used with both methods.
+func (l *Locks[K]) AcquireInOrder(ctx context.Context, position uint64, keys []K) *Ticket[K] {
+	return l.acquire(ctx, &Ticket[K]{keys: keys, sequence: position})
+}
+
+func (l *Locks[K]) acquire(ctx context.Context, t *Ticket[K]) *Ticket[K] {
+	t.table, t.granted = l, make(chan struct{})
 	l.enqueue(t)
 	select {
 	case <-t.granted:
@@ -90,8 +102,12 @@ func (l *Locks[K]) enqueue(t *Ticket[K]) {
 		current, t.round = max(current, lock.round), max(t.round, lock.round+1, lock.last[t.client]+1)
 	}
 	l.count.Store(int64(len(l.mu.locks)))
-	l.mu.sequence++
-	t.sequence = l.mu.sequence
+	if t.sequence == 0 {
+		l.mu.sequence++
+		t.sequence = l.mu.sequence
+	} else {
+		t.round = 0 // Only the position determines the order.
+	}
 	for _, key := range t.keys {
 		lock := l.mu.locks[key]
 		// Advance every lock that the ticket needs to the same round-robin round. A new lock starts

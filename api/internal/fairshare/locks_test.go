@@ -50,3 +50,23 @@ func TestReleasedTicketDoesNotAffectTheNextOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestEarlierPositionIsServedFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var locks fairshare.Locks[string]
+		owner := locks.AcquireInOrder(t.Context(), 5, []string{"a"})
+		var order []uint64
+		for _, position := range []uint64{7, 9, 2, 8} {
+			go func() {
+				ticket := locks.AcquireInOrder(t.Context(), position, []string{"a", "b"})
+				order = append(order, position)
+				ticket.Release()
+			}()
+			synctest.Wait()
+		}
+		owner.Release()
+		if synctest.Wait(); !slices.Equal(order, []uint64{2, 7, 8, 9}) || locks.Len() != 0 {
+			t.Errorf("got order %v and %d locks", order, locks.Len())
+		}
+	})
+}

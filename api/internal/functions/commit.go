@@ -174,7 +174,7 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		if failed != nil {
 			subject = subjectOf(failed)
 		}
-		names := queueNames(wanted)
+		names := queueNames(wanted...)
 		r.result = nil // Retain nothing of the attempt while waiting.
 		if !position.enter(ctx, names) {
 			return nil, contended()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
@@ -14,8 +15,8 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// maxHeldQueues is the maximum number of queues that a call joins after one attempt.
-const maxHeldQueues = 8
+// maxHeldQueues is the maximum number of queues that a call joins. An entity can have two.
+const maxHeldQueues = 128
 
 // maxYield is the maximum time for which a commit waits for the reservations of other calls.
 const maxYield = time.Second
@@ -25,15 +26,24 @@ type queueKey struct {
 	read string
 }
 
-// queues holds the FIFO queues in which conflicting mutations wait. They only reduce conflicts;
+// queues holds the queues in which conflicting mutations wait. They only reduce conflicts;
 // correctness does not depend on them. Their length is bounded by the number of concurrent calls.
+//
+// A call gets a position when it first waits, and keeps it in every queue that it joins later. It
+// therefore waits for each earlier call at most once, however often its reads change.
 type queues struct {
-	heads fairshare.Locks[queueKey] // the call at the head of a queue holds its lock
+	heads        fairshare.Locks[queueKey] // the call at the head of a queue holds its lock
+	lastPosition atomic.Uint64
 
 	mu sync.Mutex
 	// reserved holds the subjects (entities, collections and verbs) on which a call has repeatedly
-	// conflicted. The channel is closed when the reservation is released.
-	reserved map[reservation]chan struct{}
+	// conflicted.
+	reserved map[reservation]reservationOwner
+}
+
+type reservationOwner struct {
+	position uint64
+	released chan struct{} // closed when the reservation is released
 }
 
 type reservation struct {
@@ -43,16 +53,16 @@ type reservation struct {
 
 // ticket is one call's position at the head of some queues.
 type ticket struct {
-	queues *queues
-	app    entity.AppID
-	held   []string // names of the queues
-	locks  *fairshare.Ticket[queueKey]
+	queues   *queues
+	app      entity.AppID
+	position uint64   // 0 until the call first waits
+	held     []string // names of the queues
+	locks    *fairshare.Ticket[queueKey]
 	// reserved lists the reservations that the call owns.
 	reserved []reservation
 }
 
-// describeRead describes the entity, query, connections or settings that a read observed. Reads
-// with the same description share a queue.
+// describeRead describes the entity, query, connections or settings that a read observed.
 func describeRead(r *command.Read) string {
 	switch {
 	case r.Kind == command.ReadQuery:
@@ -62,15 +72,26 @@ func describeRead(r *command.Read) string {
 	case r.Kind == command.ReadEdges:
 		return fmt.Sprintf("the connections %q of entity number %d in collection %s", r.Verb, r.Source.Seq, r.Collection)
 	case r.ID.IsZero() && len(r.Target.Aliases) > 0:
-		return fmt.Sprintf("entity %.200q in collection %s", keys.Fold(r.Target.Aliases[0].Value), r.Collection)
+		return describeName(r)
 	}
 	return "entity " + cmp.Or(r.ID, r.Target.ID).String() + " in collection " + r.Collection
 }
 
-// queueNames returns the queues for the first reads of a list.
-func queueNames(reads []*command.Read) (names []string) {
-	for _, read := range reads[:min(len(reads), maxHeldQueues)] {
-		names = append(names, describeRead(read))
+func describeName(r *command.Read) string {
+	return fmt.Sprintf("entity %.200q in collection %s", keys.Fold(r.Target.Aliases[0].Value), r.Collection)
+}
+
+// queueNames returns the queues for the first reads of a list. An entity that was found by name has
+// two: that of its UUID, and that of the name, which stays the same if the entity is deleted or
+// created.
+func queueNames(reads ...*command.Read) (names []string) {
+	for _, read := range reads {
+		if len(names) >= maxHeldQueues {
+			break
+		}
+		if names = append(names, describeRead(read)); !read.ID.IsZero() && len(read.Target.Aliases) > 0 {
+			names = append(names, describeName(read))
+		}
 	}
 	return names
 }
@@ -78,28 +99,38 @@ func queueNames(reads []*command.Read) (names []string) {
 // busy returns a read for which a queue exists, or nil.
 func (t *ticket) busy(reads []*command.Read) *command.Read {
 	for _, read := range reads {
-		if t.queues.heads.InUse(queueKey{t.app, describeRead(read)}) {
-			return read
+		for _, name := range queueNames(read) {
+			if t.queues.heads.InUse(queueKey{t.app, name}) {
+				return read
+			}
 		}
 	}
 	return nil
 }
 
 // enter waits until the call is at the head of the named queues, and reports whether it got there
-// before ctx was canceled. A call that already heads the first queue keeps its position. Otherwise
-// it leaves its queues and joins all of them in one step, so that calls cannot deadlock.
+// before ctx was canceled. Unless the call already heads all of them, it leaves its queues and joins
+// the old and the new ones in one step, so that calls cannot deadlock.
 func (t *ticket) enter(ctx context.Context, names []string) bool {
-	if len(names) == 0 || slices.Contains(t.held, names[0]) {
+	names = names[:min(len(names), maxHeldQueues)]
+	if !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(t.held, name) }) {
 		return true
 	}
-	names = slices.Compact(slices.Sorted(slices.Values(slices.Concat(names, t.held))))
+	for _, name := range t.held {
+		if len(names) < maxHeldQueues && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	t.leave()
 	wanted := make([]queueKey, len(names))
 	for i, name := range names {
 		wanted[i] = queueKey{t.app, name}
 	}
-	// All calls count as one client, so they are served in the order of their arrival.
-	if t.locks = t.queues.heads.Acquire(ctx, fairshare.Client{}, wanted); t.locks == nil {
+	if t.position == 0 {
+		t.position = t.queues.lastPosition.Add(1)
+	}
+	if t.locks = t.queues.heads.AcquireInOrder(ctx, t.position, wanted); t.locks == nil {
 		return false
 	}
 	t.held = names
@@ -114,17 +145,17 @@ func (t *ticket) reserve(subject writtenKey) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.reserved == nil {
-		q.reserved = map[reservation]chan struct{}{}
+		q.reserved = map[reservation]reservationOwner{}
 	}
-	if q.reserved[key] == nil {
-		q.reserved[key], t.reserved = make(chan struct{}), append(t.reserved, key)
+	if _, taken := q.reserved[key]; !taken {
+		q.reserved[key], t.reserved = reservationOwner{t.position, make(chan struct{})}, append(t.reserved, key)
 	}
 }
 
 func (t *ticket) unreserve() {
 	for _, key := range t.reserved {
 		t.queues.mu.Lock()
-		close(t.queues.reserved[key])
+		close(t.queues.reserved[key].released)
 		delete(t.queues.reserved, key)
 		t.queues.mu.Unlock()
 	}
@@ -132,16 +163,13 @@ func (t *ticket) unreserve() {
 }
 
 // yield waits up to maxYield until other calls release their reservations of the written subjects.
-// A call that owns a reservation does not wait, so calls cannot wait for each other.
+// A call that owns a reservation waits only for earlier calls, so calls cannot wait for each other.
 func (t *ticket) yield(ctx context.Context, written map[writtenKey]bool) {
-	if len(t.reserved) > 0 {
-		return
-	}
 	var releases []chan struct{}
 	t.queues.mu.Lock()
 	for subject := range written {
-		if released := t.queues.reserved[reservation{t.app, subject}]; released != nil {
-			releases = append(releases, released)
+		if owner, ok := t.queues.reserved[reservation{t.app, subject}]; ok && (len(t.reserved) == 0 || owner.position < t.position) {
+			releases = append(releases, owner.released)
 		}
 	}
 	t.queues.mu.Unlock()
