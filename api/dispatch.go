@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/sites"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/openapi"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -43,6 +44,9 @@ type Parts struct {
 
 	// Collections returns the collections that the caller may see in the request's application.
 	Collections func(*wire.Request) ([]openapi.Collection, error)
+
+	// Replay responds to a retry on the application data route with the recorded entities.
+	Replay func(*wire.Request, *command.Record) (*wire.Response, error)
 
 	Cluster cluster.Node                // used to record and look up the outcomes of requests with an idempotency key
 	Healthy func(context.Context) error // returns nil if the node can serve requests

@@ -57,6 +57,12 @@ func (p *Parts) reconcileIdempotent(req *wire.Request, segments []string, resp *
 	switch succeeded, err := cluster.Succeeded(req.Context(), p.Cluster, app, key.Key, key.Fingerprint, command.RequestID{}); {
 	case err != nil:
 		return nil, err
+	case succeeded && req.Route == route.Data && req.App != nil:
+		rec, _, err := cluster.Recorded(req.Context(), p.Cluster, app, key.Key, key.Fingerprint, command.RequestID{})
+		if err != nil {
+			return nil, err
+		}
+		return p.Replay(req, &rec)
 	case succeeded:
 		return replayedSuccess(req), nil
 	}
@@ -110,22 +116,22 @@ func (p *Parts) recordNoOp(req *wire.Request, app entity.AppID, key wire.Idempot
 // earlier attempt of the same request, replayNoOp returns that attempt's result. Otherwise it
 // returns the KeyReused error that the caller passed in.
 func (p *Parts) replayNoOp(req *wire.Request, app entity.AppID, key wire.IdempotencyKey, reused error) (*wire.Response, error) {
-	switch out, found, err := cluster.Recorded(req.Context(), p.Cluster, app, key.Key, key.Fingerprint); {
+	switch rec, found, err := cluster.Recorded(req.Context(), p.Cluster, app, key.Key, key.Fingerprint, command.RequestID{}); {
 	case err != nil:
 		return nil, err
 	case !found:
 		return nil, reused
-	case out.Fault != nil:
-		return nil, out.Fault
+	case rec.Outcome.Fault != nil:
+		return nil, rec.Outcome.Fault
 	}
 	return replayedSuccess(req), nil
 }
 
 // replayedSuccess returns the response for a request whose earlier attempt succeeded. The response
-// does not include the affected entities.
+// says that it does not include the result.
 func replayedSuccess(req *wire.Request) *wire.Response {
 	if req.App == nil {
-		return wire.Management(req.Action()).Field("status", "ok")
+		return wire.Management(req.Action()).Field("status", "ok").Truncated()
 	}
-	return req.Root()
+	return req.Root().Truncated()
 }

@@ -74,7 +74,7 @@ func (s *Server) collect(out metrics.Scrape) {
 	out.Gauge("trellis_http_body_bytes", "Memory held for request bodies.", float64(s.limits.Bodies.Used()))
 	out.Gauge("trellis_http_response_bytes", "Memory held for responses that clients have not yet read.", float64(s.limits.Responses.Used()))
 	out.Counter("trellis_http_budget_denied_total", "Memory or CPU reservations that were denied. A denial shortens a list response and may fail other requests.", float64(s.limits.Stats.Denied.Load()))
-	out.Counter("trellis_http_truncated_entities_total", "Written entities that were returned without their properties for lack of memory.", float64(s.limits.Stats.Truncated.Load()))
+	out.Counter("trellis_http_truncated_entities_total", "Written entities that were returned without their properties, for lack of memory or in the response to a retry.", float64(s.limits.Stats.Truncated.Load()))
 	if parts := s.parts.Load(); parts != nil {
 		out.Counter("trellis_http_rate_limited_total", "Requests rejected with 429 because they exceeded the rate limit of an application or organization.", float64(parts.meter.Rejected()))
 	}

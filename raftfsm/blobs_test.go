@@ -234,7 +234,7 @@ func TestAttachIsDeduplicated(t *testing.T) {
 		t.Errorf("%+v", again)
 	}
 	f.do(patchThing(1, `{"name":"b"}`), "")
-	if later := attach(7); string(later.Entities[0].JSON) != `{"name":"a"}` {
+	if later := attach(7); !later.Entities[0].Truncated || later.Entities[0].Blob != idOf(7) {
 		t.Errorf("%s", later.Entities[0].JSON)
 	}
 	if rep := f.mustVerify(); rep.Blobs != 1 {

@@ -467,7 +467,7 @@ func TestConnectIsDeduplicated(t *testing.T) {
 	f.create(things, 0, 5)
 	run := func(n int, op command.Op) command.Outcome {
 		t.Helper()
-		out := f.apply(command.Command{Request: requestOf(n), Time: 1000, App: 16, Op: op})[0]
+		out := f.apply(withKey(command.Command{Request: requestOf(n), Time: 1000, App: 16, Op: op}))[0]
 		if out.Fault != nil {
 			t.Fatal(out.Fault)
 		}
@@ -497,7 +497,7 @@ func TestConnectIsDeduplicated(t *testing.T) {
 			continue
 		}
 		for n, e := range again.Entities {
-			if e.ID != first[i].Entities[n].ID || !bytes.Contains(e.JSON, []byte(`"name"`)) {
+			if e.ID != first[i].Entities[n].ID || !bytes.Equal(e.JSON, first[i].Entities[n].JSON) {
 				t.Errorf("%T: entity %d is %s %s", op, n, e.ID, e.JSON)
 			}
 		}

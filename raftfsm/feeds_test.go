@@ -217,9 +217,9 @@ func TestPostIsDeduplicated(t *testing.T) {
 	if got := f.entries(); got != want {
 		t.Errorf("%d entries, had %d", got, want)
 	}
-	// A retry returns the activity as it was created, even after the activity has been deleted.
+	// Without an idempotency key, no copy of the activity is kept.
 	f.must(command.DeleteEntity{Collection: "activities", Target: command.Target{ID: idOf(1000)}})
-	if again := run(0); string(again.Entities[0].JSON) != string(first[0].Entities[0].JSON) {
+	if again := run(0); again.Entities[0].ID != first[0].Entities[0].ID || !again.Entities[0].Truncated {
 		t.Errorf("retry after the activity was deleted: %s", again.Entities[0].JSON)
 	}
 	f.mustVerify()

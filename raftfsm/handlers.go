@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/audit"
 	"github.com/trellisdb/trellis/raftfsm/internal/blobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/data"
+	"github.com/trellisdb/trellis/raftfsm/internal/dedup"
 	"github.com/trellisdb/trellis/raftfsm/internal/deliveries"
 	"github.com/trellisdb/trellis/raftfsm/internal/functions"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
@@ -248,5 +249,9 @@ func recordNoOp(_ *txn.Tx, op *command.RecordNoOp) (txn.Result, error) {
 }
 
 func forgetAnswers(tx *txn.Tx, op *command.ForgetAnswers) (txn.Result, error) {
+	// Only protocol 12 creates details, so this changes nothing in a state of an earlier release.
+	if err := dedup.ExpireDetails(tx.Unmetered, op.App, op.Before, tx.Time); err != nil {
+		return txn.Result{}, err
+	}
 	return txn.Result{}, tx.Idempotency.Forget(op.App, op.Before, command.MaxForgotten)
 }

@@ -314,13 +314,15 @@ func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
 		if err != nil {
 			return command.Outcome{}, err
 		}
-		return data.ReplayOutcome(m.tx, cmd.Op, &rec)
+		return data.ReplayOutcome(m.tx, cmd, &rec)
 	}
 	res, err := m.applyCommand(cmd)
-	if err == nil && remembered && res.IsFinal() {
-		m.window.Remember(cmd.Request, &command.Record{
-			App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.Where,
-		})
+	if err != nil || !remembered || !res.IsFinal() {
+		return res.Outcome, err
+	}
+	rec, err := data.RecordOutcome(m.tx, cmd, &res)
+	if err == nil {
+		m.window.Remember(cmd.Request, &rec)
 	}
 	return res.Outcome, err
 }
@@ -345,16 +347,18 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 		return command.Outcome{}, err
 	}
 	if known {
-		return data.ReplayOutcome(m.tx, cmd.Op, &rec)
+		return data.ReplayOutcome(m.tx, cmd, &rec)
 	}
 	res, err := m.applyCommand(cmd)
 	// Clients retry a 429 with the same key, so recording a full queue would fail every retry.
 	if err != nil || !res.IsFinal() || res.Fault == functions.ErrQueueFull.Fault {
 		return res.Outcome, err
 	}
-	return res.Outcome, m.tx.Idempotency.Remember(as, &command.IdempotencyRecord{Fingerprint: keyed.Fingerprint, Command: cmd.Request, Selected: keyed.Selected, Record: command.Record{
-		App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.Where,
-	}}, cmd.Time)
+	if rec, err = data.RecordOutcome(m.tx, cmd, &res); err != nil {
+		return command.Outcome{}, err
+	}
+	stored := command.IdempotencyRecord{Fingerprint: keyed.Fingerprint, Command: cmd.Request, Selected: keyed.Selected, Record: rec}
+	return res.Outcome, m.tx.Idempotency.Remember(as, &stored, cmd.Time, m.tx.OutcomeQuota())
 }
 
 // applyCommand executes a command. A rejection is returned as an outcome, not as an error.

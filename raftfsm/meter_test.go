@@ -401,19 +401,26 @@ func TestLargeFollowersDoNotPreventPosting(t *testing.T) {
 // request could cause a large read at no charge, by reusing an idempotency key whose record
 // contains a large entity.
 func TestReplaysAreCharged(t *testing.T) {
-	f := newFixture(t, testPartition, 0)
-	const size = 100_000
-	f.run(newItem(1, `{"a":"`+strings.Repeat("x", size)+`"}`))
-	deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
-	keyed := func(fingerprint int) command.Command {
-		return command.Command{Request: requestOf(1), App: 16, Idempotent: &command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(fingerprint)}, Op: deletion}
-	}
-	f.apply(keyed(3))
-	for name, cmd := range map[string]command.Command{"same request": keyed(3), "another request": keyed(4)} {
-		if out := f.apply(cmd)[0]; out.Work < size {
-			t.Errorf("%s: charged %d units for reading %d bytes", name, out.Work, size)
+	forEachProtocol(t, func(t *testing.T, protocol uint32) {
+		if protocol < 10 {
+			return // Its commands have no budget.
 		}
-	}
+		f := newFixtureAt(t, protocol, testPartition, 0)
+		const size = 100_000
+		f.run(newItem(1, `{"a":"`+strings.Repeat("x", size)+`"}`))
+		deletion := command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}
+		keyed := func(fingerprint int) command.Command {
+			return command.Command{Request: requestOf(1), App: 16, Idempotent: &command.Idempotent{Key: requestOf(2), Fingerprint: requestOf(fingerprint)}, Op: deletion}
+		}
+		f.apply(keyed(3))
+		if out := f.apply(keyed(3))[0]; out.Work < size {
+			t.Errorf("same request: charged %d units for reading %d bytes", out.Work, size)
+		}
+		// From protocol 12, the record is small, and another request does not read its details.
+		if out := f.apply(keyed(4))[0]; (out.Work >= size) != (protocol < 12) {
+			t.Errorf("another request: charged %d units", out.Work)
+		}
+	})
 }
 
 func TestImportAcceptsEntitiesOverBudget(t *testing.T) {

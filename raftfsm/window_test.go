@@ -64,10 +64,10 @@ func TestRetryGetsTheRecordedOutcome(t *testing.T) {
 		t.Errorf("same request ID with another command: got %+v, want Conflict", out)
 	}
 
-	// If the entity has been deleted, the retry returns the properties from the request.
+	// If the entity has been deleted, a retry without an idempotency key lacks its properties.
 	f.apply(command.Command{App: 16, Op: command.DeleteEntity{Collection: "items", Target: command.Target{ID: idOf(1)}}})
 	out := f.apply(milk)[0]
-	if out.Fault != nil || out.Entities[0].ID != idOf(1) || string(out.Entities[0].JSON) != `{"name":"milk"}` {
+	if out.Fault != nil || out.Entities[0].ID != idOf(1) || !out.Entities[0].Truncated {
 		t.Errorf("after its deletion: %+v", out)
 	}
 

@@ -266,3 +266,16 @@ func inCurrentEpoch(r Reader, app entity.AppID, account entity.ID, first [32]byt
 	s, _, err := tables.Sessions.In(app).Of(account).Get(r, entity.SessionID(first))
 	return err == nil && s.Epoch == uint64(epoch), err
 }
+
+// ReadDetails returns the details of a command's outcome, which are empty if none are stored.
+func ReadDetails(r tables.Reader, app entity.AppID, request [16]byte) (entity.Details, error) {
+	head, found, err := tables.DetailsHead.In(app).Get(r)
+	if err != nil || !found {
+		return entity.Details{}, err
+	}
+	details, found, err := tables.Details.In(app).Of(head.Generation).Get(r, request)
+	if err == nil && !found {
+		details, _, err = tables.Details.In(app).Of(head.Generation-1).Get(r, request)
+	}
+	return details, err
+}

@@ -525,6 +525,7 @@ var Transport = class {
           }
           if (as) return await download(response, message.onProgress);
           const result = JSON.parse(await response.text() || "{}");
+          if (method !== "GET" && result.truncated === true) denyResult(result);
           if (!(response.redirected && method !== "GET" && result.action === "get")) return result;
           error = unexpected("redirected a write");
         } else {
@@ -558,6 +559,13 @@ var Transport = class {
     }
   }
 };
+function denyResult(response) {
+  const get = () => {
+    throw new TrellisError("result_unavailable", "The write succeeded, but its result is lost", 200);
+  };
+  for (const name of ["entities", "data"])
+    Object.defineProperty(response, name, { get, enumerable: false });
+}
 function throwIfAborted(signal) {
   if (signal?.aborted)
     throw signal.reason ?? Object.assign(new Error("The request was aborted"), { name: "AbortError" });

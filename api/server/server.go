@@ -249,6 +249,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	})
 	s.Data = entities.New(entities.Parts{
 		Cluster:      data,
+		Protocol:     s.Node.Protocol,
 		Engine:       queries,
 		Blobs:        files,
 		Connections:  &connections.Handler{Dictionary: roleHandlers.Dictionary},
@@ -410,6 +411,7 @@ func (s *Server) installAPI(features []feature) error {
 		UploadBytes:  s.Assets.Spool().UploadBytes(),
 		CountRequest: s.Node.CountRequest,
 		Cluster:      s.Node,
+		Replay:       s.Data.Replay,
 		Healthy:      s.Node.Serving,
 		CaughtUp:     s.Node.Healthy,
 		Starting:     func() bool { return !s.started.Load() },

@@ -3,6 +3,7 @@ package tasks
 import (
 	"bytes"
 	"context"
+	"math"
 	"time"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -48,21 +49,32 @@ func expireResponses(ctx context.Context, job *Job) (Step, error) {
 func findExpiredResponses(ctx context.Context, v *storage.View, from []byte, before int64) (found entity.AppID, next []byte, err error) {
 	var at []byte
 	next, err = visitKeys(ctx, v, from, sweepScanLimit, tables.ResponseShards.Schema, func(app entity.AppID, k, value []byte) (bool, error) {
-		shard, head, err := tables.Decode(tables.ResponseShards.In(app), k, value)
-		if err != nil || head.First == head.Next {
-			return true, err
-		}
-		oldest, ok, err := tables.ResponseRefs.In(app).Of(shard).Get(v, head.First)
-		if err == nil && !ok {
-			err = fault.New(fault.Corrupt, "partition %d: stored response %d of application %d has no position record", v.Partition(), head.First, app)
-		}
-		if err == nil && oldest.Time < before {
+		oldest, err := oldestResponse(v, app, k, value)
+		if err == nil && oldest < before {
 			found, at = app, bytes.Clone(k[4:])
 		}
 		return found == entity.NoApp, err
-	})
+	}, tables.DetailsHead.Schema)
 	if found != entity.NoApp {
 		next = at
 	}
 	return found, next, err
+}
+
+// oldestResponse returns the time from which the retention of a shard's oldest response, or of a
+// generation of details, is measured. k and value belong to the header of either.
+func oldestResponse(v *storage.View, app entity.AppID, k, value []byte) (int64, error) {
+	if bytes.Equal(k, tables.DetailsHead.In(app).Key(v.Partition())) {
+		head, _, err := tables.DetailsHead.In(app).Get(v)
+		return head.Started, err
+	}
+	shard, head, err := tables.Decode(tables.ResponseShards.In(app), k, value)
+	if err != nil || head.First == head.Next {
+		return math.MaxInt64, err
+	}
+	oldest, ok, err := tables.ResponseRefs.In(app).Of(shard).Get(v, head.First)
+	if err == nil && !ok {
+		err = fault.New(fault.Corrupt, "partition %d: stored response %d of application %d has no position record", v.Partition(), head.First, app)
+	}
+	return oldest.Time, err
 }

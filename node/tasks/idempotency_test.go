@@ -48,3 +48,26 @@ func TestExpiredResponsesAreDeleted(t *testing.T) {
 		w.Close()
 	})
 }
+
+func TestExpiredDetailsAreDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFakeHost(t, appPartition)
+		id, started := entity.ID{1}, time.Now().Add(-23*time.Hour).UnixMilli()
+		w.Apply(appPartition, command.Command{App: 16, Op: command.CreateEntities{
+			Rules: command.Rules{Collection: "items", Type: "item"}, Items: []command.NewEntity{{ID: id, JSON: []byte("{}")}},
+		}})
+		w.Apply(appPartition, command.Command{Request: command.RequestID{1}, Time: started, App: 16, Op: command.DeleteEntity{Collection: "items", Target: command.Target{ID: id}}})
+		before := w.countKeys(16)
+		_, stop := w.run(pollRarely, ExpireResponses())
+		waittest.Pass(2 * time.Hour)
+		if n := w.countKeys(16); n != before {
+			t.Errorf("%d of %d keys are left in the previous generation", n, before)
+		}
+		waittest.Pass(25 * time.Hour)
+		if n := w.countKeys(16); n != before-2 {
+			t.Errorf("%d of %d keys are left, want neither the details nor their header", n, before)
+		}
+		stop()
+		w.Close()
+	})
+}

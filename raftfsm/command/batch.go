@@ -129,16 +129,27 @@ func (c *codec) etag(t *entity.ETag) {
 // ones. Every operation must satisfy [Kind.MayBatch]; otherwise the log entry cannot be decoded. A
 // CreateEntities must have exactly one item, and a Disconnect exactly one target.
 //
-// Outcome.Steps contains the result of each operation, and Outcome.Entities is empty. If an
-// operation is rejected, Outcome.Fault is its error and Outcome.Handled is its 1-based position.
+// Outcome.Steps contains the result of each operation. If an operation is rejected, Outcome.Fault
+// is its error and Outcome.Handled is its 1-based position.
 // The position is 0 if the batch as a whole was rejected.
 //
 // A batch is rejected with IllegalArgument if it is empty or has more than [MaxBatch] operations. A
 // batch with several operations is rejected with RequestTooLarge if it exceeds [MaxBatchEntries],
 // [MaxBatchBytes] or [MaxBatchRead].
-type Batch struct{ Ops []Op }
+type Batch struct {
+	Ops []Op
+	// Returning fills Outcome.Entities with the entity of each operation, except those that change
+	// connections. Entities beyond [MaxBatchBytes] are truncated. It makes the operation a
+	// [KindReturningBatch].
+	Returning bool
+}
 
-func (Batch) kind() Kind { return KindBatch }
+func (o Batch) kind() Kind {
+	if o.Returning {
+		return KindReturningBatch
+	}
+	return KindBatch
+}
 
 func (o Batch) fields(c *codec) Op {
 	for i := range record.List(&c.Codec, &o.Ops, 2) {

@@ -241,6 +241,7 @@ func samples() []Command {
 		Command{App: 16, Op: ImportEntities{Rules: rules, Replace: true, Restore: true, WithFiles: true, WithCredentials: true, Exported: 1700000000000, Items: []ImportItem{{NewEntity: item}}}},
 		Command{App: 16, Op: Configure{Restore: true, NameKeys: true}},
 		Command{App: 16, Op: DropMemberships{IDs: []entity.ID{idOf(1), idOf(2)}}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Batch{Ops: []Op{DeleteEntity{Collection: "items"}}, Returning: true}},
 	)
 }
 
@@ -315,6 +316,7 @@ func sampleRecords() []Record {
 			Deployment: 2, Collection: "items", Function: "check", Schema: "{}", Unvalidated: []string{"a"}, Hidden: []string{"A"},
 			Versions: []HookVersion{{Sum: [32]byte{1}, ID: idOf(1), Created: 5, Modified: 300, Former: []byte("{}"), Entity: []byte(`{"a":1}`)}},
 		}}}},
+		{App: 17, Kind: KindUpdateEntity, Outcome: Outcome{Entities: []entity.Entity{{ID: idOf(1), Truncated: true, JSON: []byte("{}")}}}, Collections: []entity.CollectionID{0}},
 	}
 }
 

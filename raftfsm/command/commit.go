@@ -65,6 +65,9 @@ type FunctionResult struct {
 	Reason, Message string
 }
 
+// IsTruncated reports whether r is the replayed result of a mutation whose value was not kept.
+func (r *FunctionResult) IsTruncated() bool { return !r.Rejected && len(r.JSON) == 0 }
+
 func (r *FunctionResult) fields(c *record.Codec) {
 	c.Bytes(&r.JSON)
 	c.Bool(&r.Rejected)

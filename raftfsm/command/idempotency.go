@@ -91,7 +91,8 @@ func ShardOf(key RequestID) byte { return key[len(key)-1] % IdempotencyShards }
 // removes.
 const MaxForgotten = 2000
 
-// ForgetAnswers removes up to [MaxForgotten] of an application's oldest idempotency records.
+// ForgetAnswers removes up to [MaxForgotten] of an application's oldest idempotency records, and
+// the expired generation of its [entity.Details].
 //
 // The type must not be renamed, because its name can appear in a replicated error message.
 type ForgetAnswers struct {

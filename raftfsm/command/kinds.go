@@ -136,6 +136,7 @@ const (
 	KindRestoreEntities Kind = 140
 	KindRestoreSettings Kind = 141
 	KindDropMemberships Kind = 142
+	KindReturningBatch  Kind = 143
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -261,6 +262,7 @@ var specs = [...]spec{
 	KindWhenExact:       {op: When{Exact: true}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers | batched},
 	KindTogether:        {op: Together{}, scope: ScopeApplications, tier: tierByContent, role: effect | byUsers},
 	KindBatch:           {op: Batch{}, scope: ScopeConnections, tier: tierByContent, role: effect | byUsers},
+	KindReturningBatch:  {op: Batch{Returning: true}, since: 12, scope: ScopeConnections, tier: tierByContent, role: byUsers},
 	KindCommit:          {op: Commit{}, scope: ScopeConnections, tier: tierByContent},
 	KindConfigure:       {op: Configure{}, scope: ScopeConnections, tier: tierByContent, role: effect},
 	KindRestoreSettings: {op: Configure{Restore: true}, since: 12, scope: ScopeConnections, tier: tierByContent, role: effect},

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/record"
@@ -9,7 +11,8 @@ import (
 const recordVersion = 1
 
 // Record is a command's outcome as it is stored for detecting and responding to retries of the
-// command. To save space, it omits any entity JSON that can be read from the partition's state.
+// command. From protocol 12, it omits everything that can be large; see [Record.Reduce]. Earlier
+// records omit only the entity JSON that can be read from the partition's state.
 type Record struct {
 	App  entity.AppID // application of the command
 	Kind Kind         // kind of the command
@@ -19,6 +22,59 @@ type Record struct {
 	// Collections has one element per entity in Outcome.Entities: the ID of the entity's
 	// collection, or 0 if the record contains the whole entity.
 	Collections []entity.CollectionID
+}
+
+// maxRecordedResult is the maximum size of a mutation's result in a reduced record, in bytes.
+const maxRecordedResult = 1 << 10
+
+// Reduce removes a large result of a mutation and the messages of skipped items from the record,
+// and returns them. It does not modify the data that the record shares with an outcome.
+func (r *Record) Reduce() (d entity.Details) {
+	o := &r.Outcome
+	if o.Function != nil && len(o.Function.JSON) > maxRecordedResult {
+		d.Result, o.Function = o.Function.JSON, &FunctionResult{}
+	}
+	o.Errors = slices.Clone(o.Errors)
+	for i := range o.Errors {
+		d.Errors, o.Errors[i].Message = append(d.Errors, o.Errors[i].Message), ""
+	}
+	return d
+}
+
+// Restore completes the outcome of a decoded record from its details, which may be empty. The
+// function stored returns the entity at a position, or the zero value.
+//
+// An entity gets the stored properties if it still has the recorded version, and otherwise its
+// copy in the details. Without either, it is [entity.Entity.Truncated].
+func (r *Record) Restore(d *entity.Details, stored func(entity.End) (entity.Entity, error)) error {
+	o := &r.Outcome
+	if o.Function != nil && len(d.Result) > 0 {
+		o.Function.JSON = d.Result
+	}
+	for i := range o.Errors {
+		if i < len(d.Errors) {
+			o.Errors[i].Message = d.Errors[i]
+		} else if o.Errors[i].Message == "" {
+			o.Errors[i].Message = "an earlier attempt of the request rejected this element; its description is no longer available"
+		}
+	}
+	for i, c := range r.Collections {
+		e := &o.Entities[i]
+		if c == 0 {
+			continue
+		}
+		switch current, err := stored(entity.End{Collection: c, Seq: e.Seq}); {
+		case err != nil:
+			return err
+		case current.ID == e.ID && current.ETag() == e.ETag():
+			e.JSON = current.JSON
+		case i < len(d.Entities) && len(d.Entities[i]) > 0:
+			e.JSON = d.Entities[i]
+		default:
+			e.Truncate()
+		}
+	}
+	return nil
 }
 
 // minRecorded is the minimum encoded size of an entity in a Record, in bytes.
@@ -114,20 +170,23 @@ func codeError(c *record.Codec, code *fault.Code, message, reason *string) {
 	}
 }
 
-// codeEntity encodes or decodes an entity. The entity's JSON is omitted unless whole is set.
+// codeEntity encodes or decodes an entity. The entity's JSON is omitted unless whole is set. A
+// whole entity without JSON is [entity.Entity.Truncated].
 func codeEntity(c *record.Codec, e *entity.Entity, whole bool) {
 	if c.Reading() {
 		var stored []byte
 		c.Bytes(&stored)
 		var err error
 		*e, err = entity.DecodeRecord(stored)
-		if c.Check(err == nil && (whole || len(e.JSON) == 0)); len(e.JSON) == 0 {
+		if c.Check(err == nil && (whole || len(e.JSON) == 0)); !whole {
 			e.JSON = nil
+		} else if len(e.JSON) == 0 {
+			e.Truncate()
 		}
 		return
 	}
 	stripped := *e
-	if !whole {
+	if !whole || e.Truncated {
 		stripped.JSON = nil
 	}
 	var buf [80]byte

@@ -179,9 +179,15 @@ type Entity struct {
 	Rev      Seq  // revision number; each change to the entity takes the collection's next sequence number
 	HasOut   bool // whether the entity has outgoing connections
 	HasIn    bool // whether the entity has incoming connections
-	Blob     ID   // ID of the attached blob, or zero if there is none
+	// Truncated reports that JSON is an empty object in place of the properties, which are not
+	// available. It is never stored, and is set only in the result of a write.
+	Truncated bool
+	Blob      ID // ID of the attached blob, or zero if there is none
 	// Generation identifies the version of the collection's [IndexPlan] that was used to index the
 	// entity. Only the state machine sets it; code that creates an entity leaves it zero.
 	Generation uint32
 	JSON       []byte
 }
+
+// Truncate removes the entity's properties, and marks it as [Entity.Truncated].
+func (e *Entity) Truncate() { e.JSON, e.Truncated = []byte("{}"), true }

@@ -92,6 +92,8 @@ func goldenRecords() map[string][]byte {
 
 		"site 1": record.Append(nil, &entity.Site{Last: 3, Active: 2, Previous: 1,
 			Releases: []entity.SiteRelease{{Number: 2, Replaced: 1, Time: 1700000000000, Blob: id(1), Files: 4, Size: 300, ManifestSize: 5}}}),
+		"details 1":         record.Append(nil, &entity.Details{Entities: [][]byte{nil, []byte("{}")}, Result: []byte("1"), Errors: []string{"a"}}),
+		"details head 1":    record.Append(nil, &entity.DetailsHead{Generation: 300, Started: 1700000000000, Bytes: 301}),
 		"usage 1":           record.Append(nil, &entity.Usage{Quota: 300, UserQuota: 2, Bytes: 400, FileBytes: 3, Creators: 4, Cursor: "E"}),
 		"site host 1":       record.Append(nil, &entity.SiteHost{Application: id(1), Revoked: true, Modified: 1700000000000}),
 		"site hosts head 1": record.Append(nil, &entity.SiteHostsHead{Generation: 300, Count: 2}),

@@ -35,3 +35,50 @@ func (a *ResponseRef) Fields(c *record.Codec) {
 	c.Varint(&a.Time)
 	c.Uvarint(&a.Bytes)
 }
+
+// DetailsHead describes the current generation of an application's [Details]. Only the current and
+// the previous generation exist.
+type DetailsHead struct {
+	Generation uint64
+	Started    int64  // time at which the generation started, in Unix milliseconds
+	Bytes      uint64 // size of the generation
+}
+
+// Fields encodes or decodes the header: a version byte, Generation (uvarint), Started (varint) and
+// Bytes (uvarint).
+func (h *DetailsHead) Fields(c *record.Codec) {
+	c.Version(1)
+	c.Uvarint(&h.Generation)
+	c.Varint(&h.Started)
+	c.Uvarint(&h.Bytes)
+}
+
+// Details holds the large parts of a command's outcome, which its record omits.
+type Details struct {
+	Entities [][]byte // properties of each entity; empty for an entity that was not kept
+	Result   []byte   // result of a mutation
+	Errors   []string // message of each skipped item
+}
+
+// Size returns the approximate size of the encoded details, in bytes. It is 0 if they are empty.
+func (d *Details) Size() int {
+	size := len(d.Result)
+	for _, properties := range d.Entities {
+		size += 1 + len(properties)
+	}
+	for _, message := range d.Errors {
+		size += 1 + len(message)
+	}
+	return size
+}
+
+// Fields encodes or decodes the details: a version byte, Entities, Result and Errors. Each list and
+// each string is prefixed with its length (uvarint).
+func (d *Details) Fields(c *record.Codec) {
+	c.Version(1)
+	for i := range record.List(c, &d.Entities, 1) {
+		c.Bytes(&d.Entities[i])
+	}
+	c.Bytes(&d.Result)
+	c.TextList(&d.Errors)
+}

@@ -213,3 +213,11 @@ var (
 	// Responses holds each shard's encoded responses, by idempotency key or request ID.
 	Responses = perApp(groups[byte, [16]byte, []byte]("a\x02", "idempotency"))
 )
+
+// The large parts of recent outcomes, with or without an idempotency key.
+var (
+	// DetailsHead describes the current generation of [Details].
+	DetailsHead = perApp(row[entity.DetailsHead]("a\x03", "outcome details header"))
+	// Details holds the details of each generation, by request ID.
+	Details = perApp(groups[uint64, [16]byte, entity.Details]("a\x04", "outcome details"))
+)

@@ -89,6 +89,8 @@ func sampleKeys() map[string][]byte {
 		"Deliveries":          Deliveries.In(app).Of(300).Key(p, 2),
 		"ResponseShards":      ResponseShards.In(app).Key(p, 2),
 		"ResponseRefs":        ResponseRefs.In(app).Of(2).Key(p, 300),
+		"DetailsHead":         DetailsHead.In(app).Key(p),
+		"Details":             Details.In(app).Of(300).Key(p, a),
 		"Responses":           Responses.In(app).Of(2).Key(p, a),
 	}
 }

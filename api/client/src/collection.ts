@@ -23,6 +23,11 @@ export type Entity<T = Properties> = T & {
     readonly path: string
     /** The related entities, by step. It is present only if the request used `expand`. */
     readonly expand: Properties
+    /**
+     * True if a write succeeded, but its response lacks the entity's properties and `path`, for
+     * example because it is a late retry and the entity has changed since.
+     */
+    readonly truncated?: boolean
     readonly [name: string]: unknown
   }
 }

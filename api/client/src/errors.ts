@@ -79,6 +79,7 @@ export type ErrorCode =
   | 'user_not_activated'
   | 'user_disabled'
   | 'partial_write'
+  | 'result_unavailable'
   | (string & {})
 
 /** The base class of all server and network errors. The message is intended for developers. */

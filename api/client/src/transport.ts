@@ -166,6 +166,7 @@ export class Transport {
           }
           if (as) return await download(response, message.onProgress)
           const result = JSON.parse((await response.text()) || '{}')
+          if (method !== 'GET' && result.truncated === true) denyResult(result)
           // After a redirect, such as one from HTTP to HTTPS, fetch repeats a POST as a GET.
           if (!(response.redirected && method !== 'GET' && result.action === 'get')) return result
           error = unexpected('redirected a write')
@@ -203,6 +204,18 @@ export class Transport {
       await sleep(delay, signal)
     }
   }
+}
+
+/**
+ * Makes the use of a truncated response's result throw. A method that returns nothing still
+ * succeeds, because the write has been applied.
+ */
+function denyResult(response: object): void {
+  const get = () => {
+    throw new TrellisError('result_unavailable', 'The write succeeded, but its result is lost', 200)
+  }
+  for (const name of ['entities', 'data'])
+    Object.defineProperty(response, name, { get, enumerable: false })
 }
 
 /** Implements `AbortSignal.throwIfAborted`, which React Native lacks, as it does `reason`. */

@@ -77,6 +77,23 @@ test('retries an upload with the same body', async (t) => {
   assert.equal(seen.length, 3)
 })
 
+test('reports the missing parts of a replayed response', async (t) => {
+  const items = new App(url + '/acme/sandbox').collection('replays')
+  const create = () => items.create({ text: 'x'.repeat(5000) }, { idempotencyKey: 'large' })
+  const first = await create()
+  await items.delete(first)
+  const again = await create()
+  assert.deepEqual(
+    [again.uuid, again.metadata.truncated, again.text],
+    [first.uuid, true, undefined],
+  )
+
+  const truncated = { status: 200, body: '{"action":"post","entities":[],"truncated":true}' }
+  const app = new App((await proxy(t, truncated, truncated)).address + '/acme/sandbox')
+  await assert.rejects(app.call('checkout'), { code: 'result_unavailable' })
+  await app.request('POST', '/items')
+})
+
 test('fails over to the next node immediately', async (t) => {
   const down = await proxy(t, 'reset', 'reset', 'reset', 'reset')
   const healthy = await proxy(t)

@@ -82,17 +82,25 @@ func Succeeded(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint
 	return commandID != (command.RequestID{}) || len(all.Entities) <= max(1, handled), err
 }
 
-// Recorded returns the outcome of the first command of the request with the given idempotency key
-// and fingerprint. The outcome does not include the JSON of its entities.
-func Recorded(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint command.RequestID) (out command.Outcome, found bool, err error) {
-	recorded, found, err := lookupOutcome(ctx, v, app, key, fingerprint, command.RequestID{})
-	return recorded.Record.Outcome, found, err
-}
-
-// RecordedCommand is like [Recorded], but for the command with the given ID.
-func RecordedCommand(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint, commandID command.RequestID) (out command.Outcome, found bool, err error) {
+// Recorded returns the record of one command of the request with the given idempotency key and
+// fingerprint. A zero commandID selects the first command. The outcome is complete, as described
+// for [command.Record.Restore], but no read rule has been applied to its entities.
+func Recorded(ctx context.Context, v Viewer, app entity.AppID, key, fingerprint, commandID command.RequestID) (rec command.Record, found bool, err error) {
 	recorded, found, err := lookupOutcome(ctx, v, app, key, fingerprint, commandID)
-	return recorded.Record.Outcome, found, err
+	if err != nil || !found {
+		return rec, false, err
+	}
+	err = Read(ctx, v, app, func(v *storage.View) error {
+		details, err := storage.ReadDetails(v, app, recorded.Command)
+		if err != nil {
+			return err
+		}
+		return recorded.Record.Restore(&details, func(at entity.End) (entity.Entity, error) {
+			e, _, err := storage.ReadEntity(v, app, at.Collection, at.Seq)
+			return e, err
+		})
+	})
+	return recorded.Record, err == nil, err
 }
 
 // SelectedBefore returns the entities that a query selected in an earlier attempt of the request

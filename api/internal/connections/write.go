@@ -113,8 +113,8 @@ func respondWithTargets(c *entities.Call, o *Owner, r *relation, items []entity.
 // cachedPathGrantsRead returns a function that reports whether the request path lets the caller
 // read an entity in the response to a write. It memoizes [pathGrantsRead].
 //
-// A retry returns the current version of an entity, which may have been unlinked since the first
-// attempt. The path no longer grants access to such an entity.
+// The entity of a retry may have been unlinked since the first attempt. The path no longer grants
+// access to such an entity.
 func cachedPathGrantsRead(c *entities.Call, v *storage.View, o *Owner, r *relation) visible.PathGrant {
 	var open, known bool
 	return func(row *query.Row) (_ bool, err error) {

@@ -96,6 +96,9 @@ var indexedNames = map[string]bool{
 }
 
 func parseRecord(e *entity.Entity) (*record, error) {
+	if e.Truncated { // Without its properties, an account would seem to have no restrictions.
+		return nil, fault.New(fault.Conflict, "the request was applied, but its result has since been changed and is no longer available")
+	}
 	v := &record{json: e.JSON, indexed: make([]indexedField, 0, 8)}
 	o := jsontext.NewObject(e.JSON)
 	for m, ok := o.Next(); ok; m, ok = o.Next() {

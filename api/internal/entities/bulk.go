@@ -216,7 +216,9 @@ func (c *Call) ProposeInSteps(ids []entity.ID, op func([]entity.ID) command.Op) 
 		if update, ok := step.(command.UpdateEntities); ok {
 			unstored := len(update.Patch)
 			for k := range out.Entities {
-				unstored -= len(out.Entities[k].JSON)
+				if unstored -= len(out.Entities[k].JSON); out.Entities[k].Truncated {
+					unstored = 0 // A retry does not know the size of the entity.
+				}
 			}
 			wasted += max(0, unstored)
 		}

@@ -47,6 +47,7 @@ type Connections interface {
 // Parts contains the dependencies of [Handlers] and the handlers that other packages implement.
 type Parts struct {
 	Cluster     Cluster
+	Protocol    func() uint32 // returns the cluster's protocol version
 	Engine      *query.Engine
 	Blobs       Blobs
 	Connections Connections

@@ -166,6 +166,7 @@ func (c *Call) ProposeStep(op command.Op, step Step) (command.Outcome, error) {
 	if err != nil {
 		return command.Outcome{}, err
 	}
+	c.mayReconstruct = c.h.parts.Protocol() < 12
 	out, err := c.ProposeIn(c.Req.App.Number, caller(c), op, step)
 	switch {
 	case out.Fault != nil:

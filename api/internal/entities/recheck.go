@@ -13,7 +13,6 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // A write by query selects entities from a view, so they can change before its commands are
@@ -140,16 +139,17 @@ func (w *conditionalWriter) replay(step Step) (found bool, err error) {
 	if err != nil || !c.IsResumed() {
 		return false, err
 	}
-	out, found, err := cluster.RecordedCommand(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
-	switch {
+	rec, found, err := cluster.Recorded(c.Req.Context(), c.h.parts.Cluster, c.Req.App.Number, idem.Key, idem.Fingerprint, idem.Command)
+	switch out := &rec.Outcome; {
 	case err != nil || !found:
 		return false, err
 	case out.Fault == nil:
-		return true, w.collect(&out)
+		c.writes.RecordOutcome(command.Batch{}, out)
+		return true, w.collect(out, true)
 	case w.skips(out.Fault), out.Fault.Code == fault.PreconditionFailed, out.Fault.Code == fault.RequestTooLarge, out.Handled > w.opsPerChange:
 		return true, nil
 	}
-	return true, out.Fault
+	return true, rec.Outcome.Fault
 }
 
 // propose proposes one command for the first pending changes, and processes its outcome.
@@ -170,8 +170,8 @@ func (w *conditionalWriter) propose(step Step) error {
 		switch {
 		case !w.c.HasQueryCondition():
 		// A frequently updated entity might never keep its version for long enough, so let the
-		// state machine evaluate the condition. A batch does not return the entities that it
-		// deletes, so their versions must be known.
+		// state machine evaluate the condition. Before protocol 12, a batch does not return the
+		// entities that it deletes, so their versions must be known.
 		case w.equivalent != "" && (n == 1 || !ch.deletes()):
 			when.If = w.equivalent
 		default:
@@ -181,13 +181,13 @@ func (w *conditionalWriter) propose(step Step) error {
 	}
 	op := ops[0]
 	if len(ops) > 1 {
-		op = command.Batch{Ops: ops}
+		op = command.Batch{Ops: ops, Returning: w.c.h.parts.Protocol() >= 12}
 	}
 	out, err := w.c.ProposeStep(op, step)
 	switch {
 	case err == nil:
 		w.size = min(2*w.size, w.maxSize)
-		return w.collect(&out)
+		return w.collect(&out, false)
 	case out.Fault == nil:
 		return err
 	case fault.Is(err, fault.RequestTooLarge) && n > 1:
@@ -315,10 +315,11 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 
 // collect adds the entities that a command has written to the result. It identifies them by UUID,
 // because the outcome may belong to another attempt of the request, which skipped other entities.
-func (w *conditionalWriter) collect(out *command.Outcome) error {
+// If the outcome is replayed, it truncates the entities that the caller may no longer read.
+func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 	written := slices.Clone(out.Entities)
 	for _, step := range out.Steps {
-		if step.Action != command.Connected && step.Action != command.Disconnected {
+		if len(out.Entities) == 0 && step.Action != command.Connected && step.Action != command.Disconnected {
 			written = append(written, entity.Entity{ID: step.ID, Rev: step.ETag.Rev, Modified: step.ETag.Modified})
 		}
 	}
@@ -334,7 +335,17 @@ func (w *conditionalWriter) collect(out *command.Outcome) error {
 					return err
 				}
 			}
-			w.wasted += max(0, len(ch.Patch)-len(e.JSON))
+			if replayed {
+				readable, err := w.c.Reader().CanSee(v, ch.Type, &query.Row{Collection: ch.Collection, Entity: e})
+				if err != nil {
+					return err
+				}
+				if !readable {
+					e.Truncate()
+				}
+			} else if !e.Truncated {
+				w.wasted += max(0, len(ch.Patch)-len(e.JSON))
+			}
 			w.Entities, w.Collections = append(w.Entities, e), append(w.Collections, ch.Type.Collection)
 			w.c.Req.Retain(w.Entities[len(w.Entities)-1:])
 			clear(w.pending[:i+1]) // Free the selected versions.
@@ -344,31 +355,16 @@ func (w *conditionalWriter) collect(out *command.Outcome) error {
 	})
 }
 
-// writtenVersion returns the entity to report for a change that resulted in the given version. If
-// that version has already been replaced, it applies the patch to the last version that was read.
+// writtenVersion returns the entity of a change that resulted in the given version, for a batch
+// before protocol 12. The entity is truncated if that version is no longer available.
 func (w *conditionalWriter) writtenVersion(v *storage.View, ch *Change, version entity.ETag) (entity.Entity, error) {
-	e, blank := ch.Entity, entity.Entity{ID: ch.Entity.ID, JSON: []byte("{}")}
-	if ch.deletes() {
-		if !ch.matched { // An earlier attempt deleted the entity.
-			return blank, nil
-		}
-		return e, nil
+	if ch.deletes() && ch.matched || !ch.deletes() && ch.Entity.ETag() == version {
+		return ch.Entity, nil
 	}
-	current, found, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, e.ID)
-	if err != nil || found && current.ETag() == version {
-		return current, err
-	}
-	readable := len(e.JSON) > 0
-	if readable { // A retry loads the selected entities regardless of the read rule.
-		if readable, err = w.c.Reader().CanSee(v, ch.Type, &query.Row{Collection: ch.Collection, Entity: e}); err != nil {
-			return e, err
-		}
-	}
-	if !readable {
-		e = blank
-	}
-	if e.Rev, e.Modified = version.Rev, version.Modified; ch.Patch != nil {
-		e.JSON, err = new(jsontext.Merger).Merge(e.JSON, ch.Patch, nil)
+	e, found, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
+	if !found || e.ETag() != version {
+		e = entity.Entity{ID: ch.Entity.ID, Created: ch.Entity.Created, Modified: version.Modified, Rev: version.Rev}
+		e.Truncate()
 	}
 	return e, err
 }

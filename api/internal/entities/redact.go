@@ -62,12 +62,12 @@ func recordUpserted(c *Call, rules *command.Rules, create *command.NewEntity, ou
 	case !out.Created:
 		return nil
 	case create == nil:
-		return recordReplayed(c, rules.Collection, &out.Entities[0], nil)
+		return recordReplayed(c, rules.Collection, &out.Entities[0])
 	}
 	// Let the response include all properties of the new entity. This is safe even on a retry,
 	// because the saved result of the first attempt contains the data that the caller sent, not the
 	// entity's current state.
-	c.writes.RecordCreated(out.Entities[0].ID, nil)
+	c.writes.RecordCreated(out.Entities[0].ID)
 	return nil
 }
 
@@ -84,34 +84,30 @@ func recordItems(c *Call, op *command.CreateEntities, out *command.Outcome) erro
 		}
 		item, e := &op.Items[i], &rest[0]
 		if rest = rest[1:]; item.ID == e.ID {
-			c.writes.RecordCreated(e.ID, nil)
-		} else if err := recordReplayed(c, op.Rules.Collection, e, item.JSON); err != nil { // Each attempt generates new UUIDs, so a different UUID means that an earlier attempt of the request created the entity.
+			c.writes.RecordCreated(e.ID)
+		} else if err := recordReplayed(c, op.Rules.Collection, e); err != nil { // Each attempt generates new UUIDs, so a different UUID means that an earlier attempt of the request created the entity.
 			return err
 		}
 	}
 	return nil
 }
 
-// recordReplayed decides what the response may reveal about an entity that an earlier attempt of
-// the request created. If the entity has not changed since its creation, the caller may see all of
-// its properties. Otherwise the response shows only the properties that the caller sent. These come
-// from the last argument or, if it is nil, from the request's patch.
-func recordReplayed(c *Call, collection string, e *entity.Entity, sent []byte) error {
+// recordReplayed records an entity that an earlier attempt of the request created. Before protocol
+// 12, the outcome is reliable only if the entity has not changed since, so it is otherwise truncated.
+func recordReplayed(c *Call, collection string, e *entity.Entity) error {
+	if c.writes.RecordCreated(e.ID); !c.mayReconstruct {
+		return nil
+	}
 	return c.ReadLatest(func(v *storage.View) error {
-		col, found, err := storage.ReadCollectionID(v, c.Req.App.Number, collection)
-		if err != nil || !found {
+		col, _, err := storage.ReadCollectionID(v, c.Req.App.Number, collection)
+		if err != nil {
 			return err
 		}
 		current, found, err := storage.ReadEntityByID(v, c.Req.App.Number, col, e.ID)
-		switch {
-		case err != nil:
-			return err
-		case found && current.Rev == e.Rev:
-			c.writes.RecordCreated(e.ID, nil)
-		case sent != nil:
-			c.writes.RecordCreated(e.ID, sent)
+		if !found || current.Rev != e.Rev {
+			e.Truncate()
 		}
-		return nil
+		return err
 	})
 }
 

@@ -257,13 +257,13 @@ func resultOf(out *command.Outcome, err error) (*command.FunctionResult, error) 
 
 // recorded returns the outcome that an earlier request with the same key has recorded.
 func (s *Service) recorded(ctx context.Context, app entity.AppID, key *wire.IdempotencyKey) (_ *command.FunctionResult, found bool, err error) {
-	out, found, err := cluster.Recorded(ctx, s.parts.Cluster, app, key.Key, key.Fingerprint)
+	rec, found, err := cluster.Recorded(ctx, s.parts.Cluster, app, key.Key, key.Fingerprint, command.RequestID{})
 	if err != nil || !found {
 		return nil, false, err
 	}
-	if out.Fault != nil {
-		return nil, true, out.Fault
+	if rec.Outcome.Fault != nil {
+		return nil, true, rec.Outcome.Fault
 	}
-	result, err := resultOf(&out, nil)
+	result, err := resultOf(&rec.Outcome, nil)
 	return result, true, err
 }

@@ -75,6 +75,9 @@ func (s *Service) serve(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if result.IsTruncated() {
+		return c.Req.Entities("").Field("data", nil).Truncated(), nil
+	}
 	return c.Req.Entities("").RawField("data", result.JSON), nil
 }
 

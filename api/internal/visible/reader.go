@@ -42,6 +42,10 @@ func (r Reader) CanSee(v *storage.View, typ *schema.Type, row *query.Row) (bool,
 	if r.IsCaller(typ, row.Entity.ID) {
 		return true, nil
 	}
+	if row.Entity.Truncated && !r.Access.Everything() { // A rule cannot be evaluated without properties.
+		settings, err := storage.ReadSettings(v, r.App, row.Collection)
+		return settings.Rules[entity.RuleRead].Tree == "", err
+	}
 	return ViewerOf(r.User, r.Access).Admit(v, r.App, row)
 }
 

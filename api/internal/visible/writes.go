@@ -16,9 +16,9 @@ type Writes struct {
 	// Patch returns the properties that the caller sent to update existing entities. It may be nil.
 	Patch func() ([]byte, error)
 
-	returned map[entity.ID]bool   // entities in the outcomes of the caller's commands
-	created  map[entity.ID][]byte // arguments of RecordCreated
-	withheld string               // property that is omitted from redacted new entities, or ""
+	returned map[entity.ID]bool // entities in the outcomes of the caller's commands
+	created  map[entity.ID]bool // entities that the request created
+	withheld string             // property that is omitted from redacted new entities, or ""
 }
 
 // RecordOutcome records the outcome, original or replayed, of a command that ran on behalf of the
@@ -42,14 +42,12 @@ func (w *Writes) RecordOutcome(op command.Op, out *command.Outcome) {
 	}
 }
 
-// RecordCreated records that the request created an entity. The replacement is normally nil. If the
-// request is a retry and the entity has changed since the first attempt, it is the JSON to return
-// instead of the entity's current properties.
-func (w *Writes) RecordCreated(id entity.ID, replacement []byte) {
+// RecordCreated records that the request, or an earlier attempt of it, created an entity.
+func (w *Writes) RecordCreated(id entity.ID) {
 	if w.created == nil {
-		w.created = map[entity.ID][]byte{}
+		w.created = map[entity.ID]bool{}
 	}
-	w.created[id] = replacement
+	w.created[id] = true
 }
 
 // CopySource returns the part of a stored entity that the server may copy into the named property
@@ -77,15 +75,15 @@ func (f *Filter) Written(row *query.Row) (Entity, error) {
 			return Entity{}, err
 		}
 	}
-	replacement, created := w.created[e.ID]
-	if created && replacement == nil && w.withheld == "" {
+	created := w.created[e.ID]
+	if created && w.withheld == "" {
 		return masked(&e, f.mask), nil
 	}
 	permitted, err := f.permitsWritten(row)
 	switch {
 	case err != nil || permitted:
 	case created:
-		err = w.redactCreated(&e, replacement)
+		err = w.redactCreated(&e)
 	default:
 		err = w.redact(&e)
 	}
@@ -120,7 +118,7 @@ func (w *Writes) Redacted(e entity.Entity) (Entity, error) {
 }
 
 func (w *Writes) redact(e *entity.Entity) (err error) {
-	e.JSON, e.Blob, e.HasOut, e.HasIn = []byte("{}"), entity.ID{}, false, false
+	e.JSON, e.Blob, e.HasOut, e.HasIn, e.Truncated = []byte("{}"), entity.ID{}, false, false, false
 	if w.Patch != nil {
 		e.JSON, err = w.Patch()
 	}
@@ -128,11 +126,8 @@ func (w *Writes) redact(e *entity.Entity) (err error) {
 }
 
 // redactCreated removes the data that the caller did not supply from a new entity.
-func (w *Writes) redactCreated(e *entity.Entity, replacement []byte) (err error) {
+func (w *Writes) redactCreated(e *entity.Entity) (err error) {
 	e.HasOut, e.HasIn = false, false
-	if replacement != nil {
-		e.JSON = replacement
-	}
 	if w.withheld != "" {
 		var removal jsontext.Builder
 		removal.Name(w.withheld).Null()

@@ -53,10 +53,10 @@ type budget struct {
 	computed   int              // bytes processed since the request last held a CPU slot
 	computing  bool             // whether the request holds a CPU slot
 
-	wrote   bool               // whether a command was proposed
-	results int                // number of entities passed to ReserveResults
-	omitted map[entity.ID]bool // entities whose properties are left out of the response because memory ran out; see Retain
-	kept    int                // bytes of response memory reserved by ReserveLoaded and ReserveIn
+	wrote   bool // whether a command was proposed
+	results int  // number of entities passed to ReserveResults
+
+	kept int // bytes of response memory reserved by ReserveLoaded and ReserveIn
 }
 
 // BudgetStats counts how often requests ran out of memory. It is safe for concurrent use.
@@ -287,16 +287,10 @@ func ReserveIn(ctx context.Context, n int) error {
 // out. Instead, Retain drops the properties of each entity that does not fit, and [Response.Append]
 // marks that entity as truncated.
 func (r *Request) Retain(entities []entity.Entity) {
-	b := r.budget
 	for i := range entities {
-		e := &entities[i]
-		if r.ReserveLoaded(e) == nil {
-			continue
+		if e := &entities[i]; r.ReserveLoaded(e) != nil {
+			e.Truncate()
 		}
-		if b.omitted == nil {
-			b.omitted = map[entity.ID]bool{}
-		}
-		b.omitted[e.ID], e.JSON = true, []byte("{}")
 	}
 }
 

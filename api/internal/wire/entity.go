@@ -83,6 +83,9 @@ func AppendEntity(dst []byte, v *visible.Entity, s *Shape, d *Details) []byte {
 		return dst
 	}
 	e := v.Content()
+	if e.Truncated {
+		return appendTruncated(dst, e, s)
+	}
 	from := len(dst) + len(`{"uuid":"`)
 	if d != nil && d.Properties != nil {
 		dst = append(dst, `{"uuid":"`...)
@@ -180,11 +183,12 @@ func quotedSize(s string) int {
 // appendTruncated appends an entity without its properties.
 func appendTruncated(dst []byte, e *entity.Entity, s *Shape) []byte {
 	dst = AppendSystem(dst, &entity.Entity{ID: e.ID, Created: e.Created, Modified: e.Modified}, s.Type)
-	return append(dst[:len(dst)-1], `,"metadata":{"truncated":true}}`...)
+	dst = e.ETag().Append(append(dst[:len(dst)-1], `,"metadata":{"etag":"`...))
+	return append(dst, `","truncated":true}}`...)
 }
 
 // truncatedSize returns an upper bound on the size of an entity that appendTruncated appends.
-func (s *Shape) truncatedSize() int { return 144 + quotedSize(s.Type) }
+func (s *Shape) truncatedSize() int { return 192 + quotedSize(s.Type) }
 
 // appendVerbs appends a JSON object that maps each connection verb to its path.
 func (s *Shape) appendVerbs(dst []byte, opening, under string, id []byte, verbs []string) []byte {

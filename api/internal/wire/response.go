@@ -111,16 +111,16 @@ func (p *Response) extend(n, spare int) error {
 //
 // If no memory is available, the client gets an error instead of the response. However, if the
 // request has already written data, an error would hide the successful write, so Append adds the
-// entity without its properties and sets metadata.truncated.
+// entity without its properties and sets metadata.truncated, as for a truncated entity.
 func (p *Response) Append(v *visible.Entity, s *Shape, d *Details) *Response {
 	b, e := p.req.budget, v.Content()
 	switch {
 	case p.err != nil || v.IsZero():
-	case !b.wrote:
+	case !b.wrote && !e.Truncated:
 		if p.err = p.extend(s.Size(e, d), 0); p.err == nil {
 			p.entities = AppendEntity(p.entities, v, s, d)
 		}
-	case !b.omitted[e.ID] && p.extend(s.Size(e, d), max(0, b.results-p.n-1)*s.truncatedSize()) == nil:
+	case !e.Truncated && p.extend(s.Size(e, d), max(0, b.results-p.n-1)*s.truncatedSize()) == nil:
 		p.entities = AppendEntity(p.entities, v, s, d)
 	default:
 		p.req.limits.Stats.Truncated.Add(1)
@@ -129,6 +129,10 @@ func (p *Response) Append(v *visible.Entity, s *Shape, d *Details) *Response {
 	}
 	return p
 }
+
+// Truncated adds the field "truncated", which tells the client that an earlier attempt of its request
+// succeeded, but that the response lacks all or part of that attempt's result.
+func (p *Response) Truncated() *Response { return p.Field("truncated", true) }
 
 // Versioned sets the ETag header to the version of e, which must be the entity that the response
 // returns.

@@ -15,7 +15,8 @@ type batchUsage struct {
 	bytes   int // size of the entity records written, in bytes
 	// size of the entities read, in bytes; an entity counts again each time a rule or condition is
 	// evaluated on it
-	read int
+	read     int
+	returned int // size of the entities in the result, in bytes
 }
 
 // check rejects a batch whose operations together exceed the batch limits.
@@ -35,8 +36,27 @@ func Batch(tx *Tx, op *command.Batch) (txn.Result, error) {
 	if n := len(op.Ops); n == 0 || n > command.MaxBatch {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "batch must contain 1 to %d operations (got %d)", command.MaxBatch, n)
 	}
+	var res txn.Result
+	if op.Returning {
+		tx.returned = &res
+		defer func() { tx.returned = nil }()
+	}
 	steps, err := runAll(tx, op.Ops)
-	return txn.Result{Outcome: command.Outcome{Steps: steps, Handled: len(steps)}}, err
+	res.Steps, res.Handled = steps, len(steps)
+	return res, err
+}
+
+// returnEntity adds the entity of one operation to the result of a batch that returns entities.
+func returnEntity(tx *Tx, step *command.Step, one *txn.Result) {
+	all := tx.returned
+	if all == nil || step.Action == command.Connected || step.Action == command.Disconnected {
+		return
+	}
+	e := one.Entities[0]
+	if tx.batchUsage.returned += len(e.JSON); tx.batchUsage.returned > command.MaxBatchBytes {
+		e.Truncate()
+	}
+	all.Entities, all.Where, all.Copied = append(all.Entities, e), append(all.Where, one.Where[0]), all.Copied || one.Copied
 }
 
 func runAll(tx *Tx, ops []command.Op) ([]command.Step, error) {
@@ -80,6 +100,7 @@ func runAll(tx *Tx, ops []command.Op) ([]command.Step, error) {
 			return nil, err
 		}
 		steps = append(steps, stepOf(ops[i], &res))
+		returnEntity(tx, &steps[len(steps)-1], &res)
 		if len(ops) > 1 {
 			if err := tx.batchUsage.check(); err != nil {
 				return nil, err

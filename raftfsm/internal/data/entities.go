@@ -152,16 +152,12 @@ func createEach(tx *Tx, c *catalog.Collection, op *command.CreateEntities, n int
 	return res, err
 }
 
-// addCopy adds an entity to res that a retry must not read back from its collection, for example
-// because it is deleted. Collection ID 0 makes the deduplication record store a copy instead. The
-// copy omits the properties that are hidden from the caller, because it may outlive the settings.
+// addCopy adds an entity to res that a retry may be unable to read from its collection, for example
+// because it is deleted. It omits the properties that are hidden from the caller.
 func addCopy(tx *Tx, res *txn.Result, c *catalog.Collection, e entity.Entity) {
-	if mask := maskOf(tx, c, e.ID); mask != nil {
-		tx.Meter.Add(mask.Cost(e.JSON))
-		mask.Apply(&e)
-	}
-	res.Entities = append(res.Entities, e)
-	res.Where = append(res.Where, 0)
+	maskEntity(tx, c, &e)
+	res.Add(c, e)
+	requireCopy(tx, res, len(res.Entities)-1)
 }
 
 // checkNew validates item and fills d with the entity to be created. It rejects the command if the

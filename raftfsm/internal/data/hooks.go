@@ -172,7 +172,7 @@ func deferUnhooked(tx *Tx, written int, rejection *error) error {
 }
 
 // recordReplaced arranges for the deduplication record to store a copy of each entity that a hook
-// replaced, because a retry could not reconstruct it from the command; see [addCopy].
+// replaced, because a retry before protocol 12 could not reconstruct it; see [addCopy].
 func recordReplaced(tx *Tx, res *txn.Result) {
 	if len(tx.validation.hooks.replaced) == 0 {
 		return
@@ -181,7 +181,7 @@ func recordReplaced(tx *Tx, res *txn.Result) {
 		e := &res.Entities[i]
 		if r, ok := tx.validation.hooks.replaced[e.ID]; ok && res.Where[i] != 0 {
 			tx.Meter.Add(jsontext.SkipCost(e.JSON) + work.Of(len(e.JSON), txn.PriceWriteByte))
-			if res.Where[i] = 0; r.mask != nil {
+			if requireCopy(tx, res, i); r.mask != nil {
 				r.mask.Apply(e)
 			}
 		}

@@ -20,6 +20,14 @@ func maskOf(tx *Tx, c *catalog.Collection, id entity.ID) *model.Mask {
 	return model.MaskOf(&c.Settings, tx.caller.identity.User).For(id)
 }
 
+// maskEntity removes the properties that are hidden from the caller.
+func maskEntity(tx *Tx, c *catalog.Collection, e *entity.Entity) {
+	if mask := maskOf(tx, c, e.ID); mask != nil {
+		tx.Meter.Add(mask.Cost(e.JSON))
+		mask.Apply(e)
+	}
+}
+
 // checkVisible rejects a conditional operation that tests or increments a property that the caller
 // cannot read. If found is false, e is ignored.
 func checkVisible(tx *Tx, c *catalog.Collection, op *command.When, e *entity.Entity, found bool) error {

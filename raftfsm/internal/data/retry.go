@@ -1,171 +1,142 @@
 package data
 
 import (
-	"fmt"
-
 	"github.com/trellisdb/trellis/raftfsm/command"
-	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/raftfsm/internal/dedup"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-// ReplayOutcome returns the recorded outcome of a command that is being retried. The record
-// normally omits the JSON of the entities, so ReplayOutcome reads it from the current state. If an
-// entity has changed since the original command, ReplayOutcome reconstructs its JSON instead. It
-// uses the JSON in the command if the command created the entity, and otherwise applies the
-// command's patch to the current entity.
-func ReplayOutcome(tx *Tx, op command.Op, rec *command.Record) (command.Outcome, error) {
-	if rec.App != tx.App || rec.Kind != command.KindOf(op) {
-		return command.Outcome{Fault: fault.Replicated(fault.Conflict, "request ID was already used for a different request")}, nil
+var errOtherRequest = fault.Replicated(fault.Conflict, "request ID was already used for a different request")
+
+// RecordOutcome returns the record from which [ReplayOutcome] responds to retries of a command.
+// From protocol 12, it stores the large parts of the outcome separately; see design decision 0123.
+func RecordOutcome(tx *Tx, cmd *command.Command, res *txn.Result) (rec command.Record, err error) {
+	rec = command.Record{App: cmd.App, Kind: cmd.Kind(), Outcome: res.Outcome, Collections: res.Where}
+	if tx.Protocol < 12 {
+		return rec, nil
 	}
-	tx.Meter.Add(txn.PriceOperation)
-	changed := 0 // total size of the entities that have changed since the original command, in bytes
-	for i, c := range rec.Collections {
-		if c == 0 { // Collection ID 0 means that the record already contains the entity's JSON.
-			tx.Meter.Add(work.Of(len(rec.Outcome.Entities[i].JSON), txn.PriceReadByte))
+	rec.Kind = command.KindOf(withoutFollowUps(cmd.Op))
+	details := rec.Reduce()
+	if rec.Kind == command.KindStepTask { // Tasks do not use the details.
+		return rec, nil
+	}
+	if cmd.Idempotent != nil || res.Copied {
+		if details.Entities, err = copyEntities(tx, res); err != nil {
+			return rec, err
+		}
+	}
+	tx.Meter.Add(work.Of(details.Size(), txn.PriceWriteByte))
+	return rec, dedup.KeepDetails(tx.Unmetered, cmd, &details, tx.OutcomeQuota())
+}
+
+// withoutFollowUps returns the part of an operation that is the same in all attempts of a request.
+// For example, an upsert has follow-ups only while its entity does not exist.
+func withoutFollowUps(op command.Op) command.Op {
+	if all, ok := op.(command.Together); ok {
+		return all.First
+	}
+	return op
+}
+
+// requireCopy arranges for a copy of entity i to be recorded even without an idempotency key.
+func requireCopy(tx *Tx, res *txn.Result, i int) {
+	if res.Copied = true; tx.Protocol < 12 {
+		res.Where[i] = 0 // The record itself holds the copy.
+	}
+}
+
+// copyEntities returns the properties of the entities in res that fit into the limits of one
+// outcome. It omits those that are hidden from the caller, because a copy may outlive the settings.
+func copyEntities(tx *Tx, res *txn.Result) ([][]byte, error) {
+	tx.caller = callerOf(tx.By)
+	// Even a list without copies is stored, so that it replaces those of an expired use of the key.
+	copies, left := make([][]byte, len(res.Entities)), dedup.MaxCopiedBytes
+	for i, e := range res.Entities {
+		if e.Truncated || len(e.JSON) > left || len(e.JSON) > dedup.MaxOptionalCopy && !res.Copied {
 			continue
 		}
-		recorded := &rec.Outcome.Entities[i]
-		var current entity.Entity
-		var ok bool
-		var err error
-		// The entities may have grown so much since the original command that reading them all
-		// would exceed the budget. Once the size or work limit is reached, stop reading and rebuild
-		// the remaining entities from the command alone, as if they had been deleted.
-		if tx.Protocol < 10 || changed < command.MaxManyBytes && tx.Meter.Used < tx.Budget {
-			if current, ok, err = entityAt(tx, nil, c, recorded.Seq); err != nil {
+		if left -= len(e.JSON); tx.caller.subjectToRules {
+			c, err := collectionByID(tx, res.Where[i])
+			if command.RejectionCause(err) != nil {
+				continue
+			} else if err != nil {
+				return nil, err
+			}
+			maskEntity(tx, c, &e)
+		}
+		copies[i] = e.JSON
+	}
+	return copies, nil
+}
+
+// ReplayOutcome returns the recorded outcome of a command that is being retried. Each entity has
+// the version that the original command returned, or is [entity.Entity.Truncated].
+func ReplayOutcome(tx *Tx, cmd *command.Command, rec *command.Record) (command.Outcome, error) {
+	if tx.Protocol < 12 {
+		return reconstructOutcome(tx, cmd.Op, rec)
+	}
+	if rec.App != tx.App || rec.Kind != cmd.Kind() && rec.Kind != command.KindOf(withoutFollowUps(cmd.Op)) {
+		return command.Outcome{Fault: errOtherRequest}, nil
+	}
+	tx.Meter.Add(txn.PriceOperation)
+	details, err := storage.ReadDetails(tx.Batch, tx.App, cmd.Request)
+	if err != nil {
+		return command.Outcome{}, err
+	}
+	stored := func(at entity.End) (e entity.Entity, err error) {
+		if tx.Meter.Used < tx.Budget { // The entities may have grown since the original command.
+			e, _, err = entityAt(tx, nil, at.Collection, at.Seq)
+		}
+		return e, err
+	}
+	if err := rec.Restore(&details, stored); err != nil {
+		return command.Outcome{}, err
+	}
+	// A retry without an idempotency key belongs to the request that is still waiting for a response.
+	if cmd.Idempotent == nil || !tx.caller.subjectToRules || !replaysStoredData(cmd.Op, &rec.Outcome) {
+		return rec.Outcome, nil
+	}
+	for i, c := range rec.Collections {
+		if e := &rec.Outcome.Entities[i]; c != 0 && !e.Truncated {
+			if err := truncateUnreadable(tx, c, e, stored); err != nil {
 				return command.Outcome{}, err
 			}
-		}
-		switch {
-		case !ok || current.ID != recorded.ID: // The entity has been deleted.
-			recorded.JSON, err = replayedJSON(tx, op, recorded.ID, rec.Outcome.Created, []byte("{}"))
-		case current.Rev == recorded.Rev:
-			*recorded = current
-		default:
-			changed += len(current.JSON)
-			var properties []byte
-			if properties, err = readableJSON(tx, c, &current); err == nil {
-				recorded.JSON, err = replayedJSON(tx, op, recorded.ID, rec.Outcome.Created, properties)
-			}
-		}
-		if err != nil {
-			return command.Outcome{}, err
 		}
 	}
 	return rec.Outcome, nil
 }
 
-// readableJSON returns the current properties of an entity for a retried command, or an empty
-// object if the caller may no longer read the entity.
-func readableJSON(tx *Tx, number entity.CollectionID, e *entity.Entity) ([]byte, error) {
-	if !tx.caller.subjectToRules {
-		return e.JSON, nil
+// replaysStoredData reports whether the read rule applies to the entities of a replayed outcome. It
+// applies neither to an entity that the caller has created, nor to teams and their members.
+func replaysStoredData(op command.Op, out *command.Outcome) bool {
+	switch command.Main(op).(type) {
+	case command.CreateEntities, command.CreateEvents, command.Post,
+		command.CreateTeam, command.UpdateTeam, command.DeleteTeam, command.SetTeamMember, command.RedeemTeamInvitation:
+		return false
+	}
+	return !out.Created
+}
+
+// truncateUnreadable truncates a recorded entity unless the current read rule admits it or its
+// current version. The recorded version is not enough, because a copy lacks hidden properties.
+func truncateUnreadable(tx *Tx, number entity.CollectionID, e *entity.Entity, stored func(entity.End) (entity.Entity, error)) error {
+	current, err := stored(entity.End{Collection: number, Seq: e.Seq})
+	if err != nil {
+		return err
 	}
 	c, err := collectionByID(tx, number)
 	if err == nil {
-		err = checkRead(tx, c, e)
-	}
-	if command.RejectionCause(err) != nil {
-		return []byte("{}"), nil
-	}
-	return e.JSON, err
-}
-
-// createdJSON returns the JSON of an entity that a command creates, including the collection's
-// current server-assigned properties.
-// Sequence numbers are taken from current, the entity's stored properties.
-func createdJSON(tx *Tx, rules *command.Rules, json, current []byte) ([]byte, error) {
-	json, err := withAssigned(tx, rules.Collection, json, current)
-	if err != nil {
-		return nil, err
-	}
-	if !tx.caller.subjectToRules {
-		return json, nil
-	}
-	c, err := Open(tx, rules.Collection, nil)
-	var binding *catalog.Rules
-	if err == nil {
-		binding, err = rulesFor(tx, c, entity.ID{})
-	}
-	if err == nil && binding != nil {
-		// Stamp.Apply fails only if the collection's server-assigned properties have been
-		// reconfigured since the original command. In that case, return the JSON without them.
-		if stamped, err := binding.Stamp.Apply(json, &tx.caller.identity); err == nil {
-			if json = stamped; hasRulesOf11(tx, &c.Settings) {
-				json = binding.Stamp.Respell(json)
-			}
+		if err = checkRead(tx, c, e); command.RejectionCause(err) != nil && current.ID == e.ID {
+			err = checkRead(tx, c, &current)
 		}
 	}
 	if command.RejectionCause(err) != nil {
-		// Ignore the rejection, which means that the calling user has been deleted. The
-		// server-assigned properties cannot be reconstructed in that case, so return the JSON
-		// without them.
-		err = nil
+		e.Truncate()
+		return nil
 	}
-	return json, err
-}
-
-// replayedJSON reconstructs the JSON of an entity after op. If op created the entity, the result is
-// the JSON from op. Otherwise it is the current JSON with op's patch applied.
-func replayedJSON(tx *Tx, op command.Op, id entity.ID, created bool, current []byte) ([]byte, error) {
-	if _, isStep := op.(command.StepTask); isStep {
-		return current, nil
-	}
-	switch op := command.Main(op).(type) {
-	case command.CreateEntities:
-		for i := range op.Items {
-			if op.Items[i].ID == id {
-				return createdJSON(tx, &op.Rules, op.Items[i].JSON, current)
-			}
-		}
-	case command.CreateEvents:
-		return replayedJSON(tx, op.Create, id, created, current)
-	case command.Post:
-		return replayedJSON(tx, op.Create, id, created, current)
-	case command.CountEvent:
-		if created && op.Create != nil {
-			return createdJSON(tx, &op.Rules, op.Create.JSON, current)
-		}
-	case command.UpdateEntity:
-		if created && op.Create != nil {
-			return createdJSON(tx, &op.Rules, op.Create.JSON, current)
-		}
-		return replayPatch(tx, current, orEmpty(op.Patch), &op.Rules)
-	case command.AttachBlob:
-		return replayedJSON(tx, op.Change, id, created, current)
-	case command.DetachBlob:
-		return replayedJSON(tx, op.Change, id, created, current)
-	case command.UpdateEntities:
-		return replayPatch(tx, current, op.Patch, &op.Rules)
-	case command.ReviseEntity:
-		return replayPatch(tx, current, op.Patch, &op.Rules)
-	case command.Connect:
-		if created && op.Create != nil {
-			return createdJSON(tx, &op.Rules, op.Create.JSON, current)
-		}
-		if len(op.Patch) > 0 {
-			return replayPatch(tx, current, op.Patch, &op.Rules)
-		}
-	}
-	return current, nil
-}
-
-func replayPatch(tx *Tx, current, patch []byte, rules *command.Rules) ([]byte, error) {
-	currentCost, ok := jsontext.Measure(&tx.Meter, current)
-	patchCost, _ := jsontext.Measure(nil, patch)
-	if !ok || !tx.Meter.Charge(jsontext.MergeCost(currentCost, patchCost)) {
-		// Merging the patch into the current entity would exceed the budget. Merge it into an empty
-		// object instead, which is always cheap enough.
-		current = []byte("{}")
-	}
-	json, err := tx.merger.Merge(current, revision.WithGroupName(rules.Collection, current, patch), rules.Required)
-	if err != nil {
-		return nil, fmt.Errorf("reapply patch for retried request: %w", err)
-	}
-	return json, nil
+	return err
 }

@@ -34,6 +34,7 @@ type Tx struct {
 	// dropQuota limits how many more edges of deleted entities the operations of the current Batch
 	// may remove in total. It is nil outside a Batch.
 	dropQuota *dropQuota
+	returned  *txn.Result // result of the current Batch if it returns entities, otherwise nil
 }
 
 // buffers is scratch space that is reused across commands.

@@ -65,8 +65,7 @@ func When(tx *Tx, op *command.When) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 		res.Sums = added
-		// Store the entity's JSON in the deduplication record, because a retry could not
-		// reconstruct the incremented values.
+		// Record a copy, because a retry before protocol 12 could not reconstruct the sums.
 		updated := res.Entities[0]
 		res.Entities, res.Where = res.Entities[:0], res.Where[:0]
 		addCopy(tx, &res, c, updated)

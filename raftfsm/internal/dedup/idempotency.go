@@ -112,8 +112,9 @@ func (a *IdempotencyStore) read(l shard, recordKey command.RequestID) (command.I
 }
 
 // Remember stores the outcome of a command for which Find returned no record. It does nothing if
-// the application has been purged. The time argument is the command's timestamp.
-func (a *IdempotencyStore) Remember(recordKey RecordKey, stored *command.IdempotencyRecord, time int64) error {
+// the application has been purged. The time argument is the command's timestamp. A storage quota
+// other than 0 lowers the limit on the size of the application's records.
+func (a *IdempotencyStore) Remember(recordKey RecordKey, stored *command.IdempotencyRecord, time, quota int64) error {
 	l := shard{stored.Record.App, recordKey.shard}
 	head, err := a.head(l)
 	// An empty shard may mean that the application was purged, in which case nothing may be stored.
@@ -142,7 +143,7 @@ func (a *IdempotencyStore) Remember(recordKey RecordKey, stored *command.Idempot
 	a.putHead(l, &head)
 	all.records++
 	all.bytes += size
-	for n := 0; n < maxEvictions && (all.records > a.MaxRecords || all.bytes > a.MaxBytes); n++ {
+	for n := 0; n < maxEvictions && (all.records > a.MaxRecords || all.bytes > limitFor(a.MaxBytes, quota)); n++ {
 		if err := a.evictOne(l.app, all); err != nil {
 			return err
 		}

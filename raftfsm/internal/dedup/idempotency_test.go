@@ -41,7 +41,7 @@ func TestRecordsAreFoundUntilEvicted(t *testing.T) {
 			t.Fatal(err)
 		}
 		stored := command.IdempotencyRecord{Command: keyOf(-n), Record: command.Record{App: 16 + app}}
-		if err := a.Remember(as, &stored, int64(n)); err != nil {
+		if err := a.Remember(as, &stored, int64(n), 0); err != nil {
 			t.Fatal(err)
 		}
 		switch {

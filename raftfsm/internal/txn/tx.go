@@ -87,6 +87,9 @@ type Result struct {
 	command.Outcome
 	Where []entity.CollectionID // collection of each entity; stored in command.Record.Collections
 	Sums  []string              // new values of the incremented properties; reported in command.Step.Added
+	// Copied reports that a retry may be unable to read the entities from their collections, so
+	// copies are recorded even without an idempotency key.
+	Copied bool
 }
 
 // NewResult returns an empty result with capacity for n entities.
@@ -110,4 +113,14 @@ func (r *Result) Add(c *catalog.Collection, e entity.Entity) {
 // running the command again.
 func (r *Result) IsFinal() bool {
 	return len(r.Unvalidated) == 0 && len(r.Unhooked) == 0 && !r.Throttled && r.Conflict == nil
+}
+
+// OutcomeQuota returns the storage quota that limits the recorded outcomes of the command's
+// application, or 0 if there is none.
+func (tx *Tx) OutcomeQuota() int64 {
+	if tx.Protocol < 12 {
+		return 0
+	}
+	u, _ := tx.Ledger.Get(tx.App)
+	return u.Quota
 }
