@@ -354,6 +354,11 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 	if err != nil || !res.IsFinal() || res.Fault == functions.ErrQueueFull.Fault {
 		return res.Outcome, err
 	}
+	// The proposer repeats a compare-and-swap with the same request ID until it succeeds.
+	if m.tx.Protocol >= 12 && cmd.Kind() == command.KindChangeRecords && res.Fault != nil && res.Fault.Code == fault.Conflict {
+		res.Conflict = &command.Conflict{Cause: command.ConflictRead}
+		return res.Outcome, nil
+	}
 	if rec, err = data.RecordOutcome(m.tx, cmd, &res); err != nil {
 		return command.Outcome{}, err
 	}

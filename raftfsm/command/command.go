@@ -538,7 +538,8 @@ type Outcome struct {
 	Throttled bool
 	// Function is the result of the function whose [Commit] was applied.
 	Function *FunctionResult
-	// Conflict is set if a Commit failed validation. The outcome is not recorded.
+	// Conflict is set if a Commit failed validation or, from protocol 12, if a [ChangeRecords] with
+	// an idempotency key found another revision. The outcome is not recorded.
 	Conflict *Conflict
 
 	// The following fields are set only for commands with a budget. They are neither recorded nor

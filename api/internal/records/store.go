@@ -106,8 +106,8 @@ func (s spec) scan(v *storage.View, app entity.AppID, page Page, visit func(*Hea
 //
 // It returns an IllegalArgument error if the record or its key is too large or the type's limit is
 // reached, and a ServiceResourceNotFound error if the owner does not exist. If a client repeats a
-// request with its idempotency key, change is called again, but its result is not stored. The
-// conflicts are also repeated, so after a TooManyRequests error the client needs a new key.
+// request with its idempotency key, change is called again, but its result is not stored. Before
+// protocol 12, the conflicts are also repeated, so a TooManyRequests error requires a new key.
 func (t Type[T]) Update(store Store, app entity.AppID, key string, change func(*Record[T]) error) error {
 	_, err := swap(store, app, func() ([]command.RecordChange, error) {
 		r, err := t.Get(store, app, key)

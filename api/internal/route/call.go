@@ -72,6 +72,7 @@ func (c *Call) Apply(op command.Op) error {
 // Run proposes the request's next command on behalf of a caller, with the idempotency key if the
 // request has one.
 func (c *Call) Run(by command.Caller, cmd command.Command) (command.Outcome, error) {
+	hadProposed := c.Req.Proposed()
 	key, named, err := c.Req.PrepareCommand(c.proposed)
 	if err != nil {
 		return command.Outcome{}, err
@@ -80,7 +81,13 @@ func (c *Call) Run(by command.Caller, cmd command.Command) (command.Outcome, err
 	if named {
 		cmd.Request, cmd.Idempotent = key.Command, &command.Idempotent{Key: key.Key, Fingerprint: key.Fingerprint}
 	}
-	return cluster.Run(c.Req.Context(), c.Cluster, by, cmd)
+	out, err := cluster.Run(c.Req.Context(), c.Cluster, by, cmd)
+	if out.Conflict != nil { // The outcome is not recorded, so the next command takes its place.
+		if c.proposed--; !hadProposed {
+			c.Req.RetractCommand()
+		}
+	}
+	return out, err
 }
 
 // Proposed reports whether the call has proposed a command.

@@ -72,6 +72,10 @@ func (r *Request) PrepareCommand(step int) (o IdempotencyKey, ok bool, err error
 	return r.IdempotencyKey(step)
 }
 
+// RetractCommand reverts the first call of [Request.PrepareCommand], whose command has neither had
+// an effect nor used the idempotency key.
+func (r *Request) RetractCommand() { r.proposed = false }
+
 // Proposed reports whether [Request.PrepareCommand] has been called.
 func (r *Request) Proposed() bool { return r.proposed }
 
