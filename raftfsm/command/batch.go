@@ -140,7 +140,7 @@ type Batch struct {
 	Ops []Op
 	// Returning fills Outcome.Entities with the entity of each operation, except those that change
 	// connections. Entities beyond [MaxBatchBytes] are truncated. It makes the operation a
-	// [KindReturningBatch].
+	// [KindReturningBatch], which may also contain an [Unlist] of one activity.
 	Returning bool
 }
 
@@ -153,7 +153,7 @@ func (o Batch) kind() Kind {
 
 func (o Batch) fields(c *codec) Op {
 	for i := range record.List(&c.Codec, &o.Ops, 2) {
-		c.nestedOp(&o.Ops[i], Kind.MayBatch)
+		c.nestedOp(&o.Ops[i], func(k Kind) bool { return k.MayBatch() || o.Returning && k == KindUnlist })
 	}
 	return o
 }

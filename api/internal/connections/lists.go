@@ -87,6 +87,9 @@ func changeList(c *entities.Call, v *storage.View, o *Owner, r *relation) (func(
 		}
 		return func() (*wire.Response, error) { return putListed(c, o, r, rows) }, nil
 	}
+	if c.HasQueryCondition() && c.CanUnlistConditionally() {
+		return func() (*wire.Response, error) { return unlistMatching(c, o, r, rows) }, nil
+	}
 	return func() (*wire.Response, error) { return unlist(c, o, r, entities.IDsOf(rows)) }, nil
 }
 
@@ -160,6 +163,19 @@ func unlist(c *entities.Call, o *Owner, r *relation, ids []entity.ID) (*wire.Res
 		return nil, err
 	}
 	return respondWithReadable(c, o, r, removed, repeated(r.typ.Collection, len(removed)))
+}
+
+// unlistMatching removes the selected activities that still satisfy the query's condition.
+func unlistMatching(c *entities.Call, o *Owner, r *relation, rows []query.Row) (*wire.Response, error) {
+	changes := make([]entities.Change, len(rows))
+	for i, row := range rows {
+		changes[i] = entities.Change{Row: row, Type: r.typ, Edge: command.Unlist{Owner: o.ref(), List: r.list.Key, IDs: []entity.ID{row.Entity.ID}}}
+	}
+	written, err := c.WriteSelected(changes)
+	if err != nil {
+		return nil, err
+	}
+	return respondWithReadable(c, o, r, written.Entities, written.Collections)
 }
 
 func newPosting(c *entities.Call, o *Owner, r *relation) *entities.Posting {

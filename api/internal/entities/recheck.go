@@ -30,6 +30,9 @@ func errContended() error {
 // HasQueryCondition reports whether the request has selected entities for a write by a condition.
 func (c *Call) HasQueryCondition() bool { return c.selected.condition != nil }
 
+// CanUnlistConditionally reports whether [Change.Edge] may be a [command.Unlist].
+func (c *Call) CanUnlistConditionally() bool { return c.h.parts.Protocol() >= 12 }
+
 // Recheck returns [NotFound] if the request is a write by query, and the entity with the given ID
 // does not satisfy the query's condition in v. The caller must make its write conditional on the
 // entity's version in v.
@@ -55,7 +58,7 @@ type Change struct {
 	query.Row
 	Type  *schema.Type
 	Patch []byte
-	// Edge is a Connect that accompanies Patch, a Disconnect if there is no Patch, or nil.
+	// Edge is a Connect that accompanies Patch, a Disconnect or an Unlist if there is no Patch, or nil.
 	Edge command.Op
 
 	matched bool // whether the version in Row is known to satisfy the condition

@@ -61,7 +61,7 @@ func TestWriteByQueryRechecksCondition(t *testing.T) {
 		{"PUT DELETE", "/users/ana/likes/items", "items", ""},
 		{"PUT DELETE", "/groups/team/users", "users", ""},
 		{"PUT DELETE", "/users/ana/groups", "groups", ""},
-		{"PUT", "/users/ana/activities", "activities", `,"verb":"post"`},
+		{"PUT DELETE", "/users/ana/activities", "activities", `,"verb":"post"`},
 		{"PUT DELETE", "/notifications", "notifications", `,"payloads":{"web":"x"},"deliver":4000000000`},
 	} {
 		for method := range strings.FieldsSeq(tc.methods) {

@@ -119,6 +119,8 @@ func checkSingleEntity(op command.Op) error {
 		ok = len(op.Items) == 1 && !op.Partial
 	case command.Disconnect:
 		ok = len(op.Targets) == 1
+	case command.Unlist:
+		ok = len(op.IDs) == 1
 	}
 	if !ok {
 		return command.Reject(fault.IllegalArgument, "each operation in a batch must affect exactly one entity")
@@ -148,7 +150,7 @@ func stepOf(op command.Op, res *txn.Result) command.Step {
 		s.Action, s.ETag = command.Deleted, entity.ETag{}
 	case command.Connect:
 		s.Action, s.ETag = command.Connected, entity.ETag{}
-	case command.Disconnect:
+	case command.Disconnect, command.Unlist:
 		s.Action, s.ETag = command.Disconnected, entity.ETag{}
 	}
 	return s
