@@ -12,7 +12,7 @@ const (
 	// MaxCopiedBytes limits the properties that are copied from the entities of one outcome.
 	MaxCopiedBytes = 256 << 10
 	// MaxOptionalCopy is the maximum size of an entity that is copied although a retry can read it
-	// while it is unchanged. Larger copies would reduce the throughput of writes by more than 5%.
+	// while it is unchanged. The CPU time of a write grows with the size of its copy.
 	MaxOptionalCopy = 4 << 10
 
 	maxDetailBytes = 64 << 20 // limit of an application's details
