@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -84,6 +85,13 @@ func TestReusedKeyDoesNotReplayOlderCopy(t *testing.T) {
 	f.run(changeItem("a", `{"n":2}`))
 	if e := f.apply(cmd)[0].Entities[0]; !e.Truncated {
 		t.Errorf("got %.100s, want a truncated entity", e.JSON)
+	}
+}
+
+func TestReusedKeyDoesNotReplayOlderResult(t *testing.T) {
+	rec := command.Record{Outcome: command.Outcome{Function: &command.FunctionResult{JSON: []byte(`"new"`)}}}
+	if err := rec.Restore(&entity.Details{Result: []byte(`"old"`)}, nil); err != nil || string(rec.Outcome.Function.JSON) != `"new"` {
+		t.Errorf("got %s, %v", rec.Outcome.Function.JSON, err)
 	}
 }
 

@@ -36,6 +36,9 @@ func testOperations(t *testing.T, protocol uint32) {
 		now := int64(1000)
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			now += 10
+			if before := 0; d.MaybeScanArgs(t, "before-protocol", &before) && int(protocol) >= before {
+				return d.Expected
+			}
 			cmd := command.Command{Time: now, App: 16, Op: parseOp(t, d)}
 			if p == entity.System {
 				cmd.App = entity.Management

@@ -28,6 +28,10 @@ var builtInNames = map[string][]string{
 	"users":         {"username", "email", "name", "picture", "activated", "confirmed", "disabled", "deactivated"},
 }
 
+// actorNames lists the members that the server adds to the actor of an activity. They are declared
+// only if a setting names them, and then in this spelling.
+var actorNames = []string{"uuid", "email", "username", "displayName", "picture", "image", "entityType", "objectType"}
+
 // Paths is the tree of a collection's declared property paths: those that its schema, built-in
 // type, stamp, model or rules name.
 //
@@ -41,8 +45,12 @@ type Paths struct {
 	// Conflicts describes the declarations that cannot be enforced, such as two spellings of one
 	// path. The first source in the list above determines the spelling of such a path.
 	Conflicts []string
-	Size      int // number of declarations that were processed, which bounds time and memory
-	Depth     int // maximum number of segments in a path
+	// Size is the number of steps that compiling took, apart from decoding the schema. It bounds the
+	// memory of the tree.
+	Size      int
+	Cost      work.Units // cost of compiling
+	hasTokens bool       // whether the entities are devices, whose push tokens have names with dots
+	Depth     int        // maximum number of segments in a path
 }
 
 // pathNode is one segment of a path. As in queries, array elements share the node of their array.
@@ -65,8 +73,20 @@ const (
 	builtInSource = "the built-in type"
 )
 
-// BytesPerDeclaration is the estimated memory for each unit of [Paths.Size].
-const BytesPerDeclaration = 256
+// BytesPerStep is the estimated maximum memory for each unit of [Paths.Size].
+const BytesPerStep = 128
+
+// Costs of compiling paths. They are part of the replication protocol; see package work.
+const (
+	stepsPerNode      = 3
+	stepsPerSubschema = 3
+	stepsPerConflict  = 16
+
+	priceStep       work.Units = 200
+	priceSchemaByte work.Units = 15  // cost per byte of decoding a schema
+	priceValue      work.Units = 600 // cost of decoding and indexing one value of a schema
+	priceRuleByte   work.Units = 60
+)
 
 // maxConflicts is the maximum length of [Paths.Conflicts].
 const maxConflicts = 64
@@ -75,6 +95,8 @@ const maxConflicts = 64
 // they must not change the result of a request.
 func CompilePaths(collection string, s *entity.Settings) *Paths {
 	p := SchemaPaths(s.Schema)
+	defer func(size int) { p.Cost += work.Of(p.Size-size, priceStep) }(p.Size)
+	p.hasTokens = collection == "devices"
 	names, ok := builtInNames[collection]
 	if !ok {
 		names = []string{"name"}
@@ -85,6 +107,11 @@ func CompilePaths(collection string, s *entity.Settings) *Paths {
 			n = p.addMember(&p.root, name, builtInSource)
 		}
 		n.builtIn = true
+	}
+	if collection == "activities" {
+		for _, name := range actorNames {
+			p.addSegment(p.root.children["actor"], name, builtInSource)
+		}
 	}
 	m := &s.Model
 	p.addPaths("the stamp", memberNames(s.Stamp))
@@ -101,15 +128,10 @@ func CompilePaths(collection string, s *entity.Settings) *Paths {
 	p.addPaths("the setting hidden", m.Hidden)
 	p.addPaths("the setting public", m.Public)
 	for i, row := range s.Rules {
-		source := "the " + entity.RuleNames[i] + " rule"
-		for _, path := range ql.RulePaths(row.Text) {
-			if collection == "devices" && strings.HasSuffix(keys.Fold(path), ".notifier.id") {
-				p.addMember(&p.root, path, source) // The name of a push token contains dots.
-			} else {
-				p.addPaths(source, []string{path})
-			}
-		}
+		p.Cost += work.Of(len(row.Text), priceRuleByte)
+		p.addPaths("the "+entity.RuleNames[i]+" rule", ql.RulePaths(row.Text))
 	}
+	p.Cost += work.Of(len(s.Stamp)+(1+p.Depth)*len(m.Defaults), priceSchemaByte)
 	if _, err := p.Check(nil, []byte(m.Defaults)); err != nil {
 		p.conflict("defaults are invalid: " + fault.ClientError(err).Message)
 	}
@@ -124,22 +146,29 @@ func memberNames(object string) (names []string) {
 }
 
 func (p *Paths) conflict(description string) {
+	p.Size += stepsPerConflict
 	if len(p.Conflicts) < maxConflicts && !slices.Contains(p.Conflicts, description) {
 		p.Conflicts = append(p.Conflicts, description)
 	}
 }
 
-// addPaths declares paths in dot notation. It skips empty paths.
+// isExempt reports whether the server chooses the spelling of a case-folded path, or of a top-level
+// name. No client can write the metadata of a file, and devices have no schema and no hook.
+func (p *Paths) isExempt(path string) bool {
+	return topLevel(path) == fileMetadata || p.hasTokens && strings.Contains(path, ".notifier.")
+}
+
+// addPaths declares paths in dot notation. It skips empty and exempt paths.
 func (p *Paths) addPaths(source string, paths []string) {
 	for _, path := range paths {
-		if path == "" {
+		if path == "" || p.isExempt(keys.Fold(path)) {
 			continue
 		}
 		n := &p.root
 		for segment := range strings.SplitSeq(path, ".") {
 			isNew := n.children[keys.Fold(segment)] == nil
-			if n = p.addSegment(n, segment, source); isNew {
-				n.names = []string{segment}
+			if n = p.addSegment(n, segment, source); isNew || n.source == builtInSource && len(n.names) == 0 {
+				n.names = []string{n.segment}
 			}
 		}
 		n.declared = true
@@ -152,11 +181,11 @@ func (p *Paths) addMember(n *pathNode, name, source string) *pathNode {
 		n = p.addSegment(n, segment, source)
 	}
 	// An existing schema that has two spellings must remain satisfiable, so both are allowed.
-	if !slices.Contains(n.names, name) && (len(n.names) == 0 || source == schemaSource && len(n.names) < maxConflicts) {
+	if p.Size += len(n.names) / 4; !slices.Contains(n.names, name) && (len(n.names) == 0 || source == schemaSource && len(n.names) < maxConflicts) {
 		n.names = append(n.names, name)
 	}
 	if len(n.names) > 1 && !keys.SameFold(n.names[0], name) {
-		p.conflict("the schema declares " + excerpt(n.path()) + " both as a nested property and as a name with dots")
+		p.conflict("the schema declares " + excerpt(name) + " both as a nested property and as a name with dots")
 	}
 	n.declared = n.declared || source != builtInSource
 	return n
@@ -164,16 +193,17 @@ func (p *Paths) addMember(n *pathNode, name, source string) *pathNode {
 
 // addSegment returns the child of n for a segment, and creates it if necessary.
 func (p *Paths) addSegment(n *pathNode, segment, source string) *pathNode {
-	p.Size += 1 + len(segment)/32
+	p.Size += 1 + len(segment)/8
 	folded := keys.Fold(segment)
 	child := n.children[folded]
 	if child == nil {
 		if n.children == nil {
 			n.children = map[string]*pathNode{}
 		}
+		p.Size += stepsPerNode
 		child = &pathNode{parent: n, segment: segment, source: source, depth: n.depth + 1}
 		n.children[folded], p.Depth = child, max(p.Depth, child.depth)
-	} else if child.segment != segment && len(p.Conflicts) < maxConflicts {
+	} else if child.segment != segment {
 		p.conflict(child.source + " spells a property " + excerpt(child.segment) + ", but " + source + " spells it " + excerpt(segment))
 	}
 	return child
@@ -231,7 +261,7 @@ func (p *Paths) Check(meter *work.Meter, object []byte) ([]byte, error) {
 		if n := p.root.children[folded]; n != nil && n.builtIn && !n.allows(m) {
 			m.Key, respell = Quote(n.names[0]), true
 		}
-		if !jsontext.IsEmpty(m.Value) {
+		if !jsontext.IsEmpty(m.Value) && !p.isExempt(folded) {
 			if err := p.root.checkMember(meter, m, folded); err != nil {
 				return nil, err
 			}

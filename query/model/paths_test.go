@@ -26,6 +26,7 @@ func TestEverySourceDeclaresItsPaths(t *testing.T) {
 		`{"properties":{"review":{"items":[{"required":["isOk"]}]}}}`,
 		`{"anyOf":[{"if":{"properties":{"review":{"dependentRequired":{"a":["isOk"]}}}}}]}`,
 		`{"$defs":{"a/b c":[` + nested + `]},"properties":{"review":{"$ref":"#/$defs/a~1b%20c/0"}}}`,
+		`{"$defs":{"n":` + nested + `},"properties":{"review":{"id":"ignored","$ref":"#/$defs/n"}}}`,
 		`{"$defs":{"r":{"$anchor":"x","allOf":[` + nested + `]}},"properties":{"review":{"$ref":"#x"}}}`,
 		`{"$defs":{"r":{"$id":"https://example.com/r","$defs":{"n":` + nested + `},"$ref":"#/$defs/n"}},"properties":{"review":{"$ref":"r"}}}`,
 	} {
@@ -60,7 +61,12 @@ func TestSpecialSpellings(t *testing.T) {
 		{"items", &entity.Settings{Schema: `{"required":["a.b"]}`}, `{"a":{"b":1}}`, ``, 0},
 		{"items", &entity.Settings{Schema: `{"required":["isOk"]}`, Rules: withRule("isok = true").Rules}, `{"isOk":1}`, `{"isOk":1}`, 1},
 		{"items", &entity.Settings{Model: entity.Model{Defaults: `{"a":{"B":1}}`}, Rules: withRule("a.b = 1").Rules}, `{}`, `{}`, 1},
-		{"devices", withRule("apple.notifier.id = 'x'"), `{"apple.notifier.id":"x"}`, `{"apple.notifier.id":"x"}`, 0},
+		{"items", &entity.Settings{Schema: `{"$ref":"#/missing"}`}, `{}`, `{}`, 1},
+		// A rule must not reject the names that the server writes.
+		{"devices", withRule("apple = true and apple.notifier.id = 'x'"), `{"apple.notifier.id":"x"}`, `{"apple.notifier.id":"x"}`, 0},
+		{"items", withRule("File-Metadata.Content-Type = 'x'"), `{"file-metadata":{"content-type":"x"}}`, `{"file-metadata":{"content-type":"x"}}`, 0},
+		{"activities", withRule("actor.UUID = ${user}"), `{"actor":{"uuid":"x","Email":"y"}}`, `{"actor":{"uuid":"x","Email":"y"}}`, 1},
+		{"activities", withRule("actor.uuid = ${user}"), `{"actor":{"UUID":"x"}}`, ``, 0},
 	} {
 		p := CompilePaths(c.collection, c.settings)
 		if got, err := p.Check(nil, []byte(c.document)); string(got) != c.want || len(p.Conflicts) != c.conflicts {
@@ -75,12 +81,41 @@ func TestPathsAreBounded(t *testing.T) {
 		definitions = append(definitions, fmt.Sprintf(`"%d":{"properties":{"a":{"$ref":"#/$defs/%d"},"b":{"$ref":"#/$defs/%[2]d"}}}`, i, i+1))
 	}
 	p := SchemaPaths(`{"$ref":"#/$defs/0","$defs":{` + strings.Join(definitions, ",") + `}}`)
-	if p.Size > maxSchemaPaths+10 || len(p.Conflicts) != 1 {
+	if p.Size > maxSchemaPaths+100 || len(p.Conflicts) != 1 {
 		t.Errorf("got the size %d and the conflicts %q", p.Size, p.Conflicts)
 	}
 	document := `{"a":[` + strings.Repeat(`{},`, 10_000) + `{}]}`
 	if _, err := p.Check(&work.Meter{Limit: work.Millisecond}, []byte(document)); !errors.Is(err, work.ErrExceeded) {
 		t.Errorf("got %v, want %v", err, work.ErrExceeded)
+	}
+}
+
+// BenchmarkCompilePaths reports the CPU time per charged unit, which must not be far above 1 ns.
+func BenchmarkCompilePaths(b *testing.B) {
+	repeat := func(n int, format string) string {
+		list := make([]string, n)
+		for i := range list {
+			list[i] = strings.ReplaceAll(format, "@", fmt.Sprint(i))
+		}
+		return strings.Join(list, ",")
+	}
+	references := `{"properties":{` + repeat(500, `"p@":{"$ref":"#/$defs/a"}`) + `},"$defs":{"a":`
+	for name, schema := range map[string]string{
+		"typical":   `{"properties":{` + repeat(20, `"property@":{"type":"string","maxLength":100}`) + `}}`,
+		"objects":   `{"x":[` + repeat(8000, `{"a":{}}`) + `]}`,
+		"lists":     references + `{"additionalItems":[` + repeat(5000, `[[1]]`) + `]}}}`,
+		"names":     references + `{"required":[` + repeat(5000, `"É@"`) + `]}}}`,
+		"dots":      references + `{"required":["` + strings.Repeat("a.", 10_000) + `"]}}}`,
+		"conflicts": references + `{"required":[` + repeat(2000, `"a@","A@"`) + `]}}}`,
+		"branches":  references + `{"allOf":[` + repeat(9000, `{}`) + `]}}}`,
+	} {
+		b.Run(name, func(b *testing.B) {
+			var p *Paths
+			for b.Loop() {
+				p = CompilePaths("items", &entity.Settings{Schema: schema})
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(p.Cost), "ns/unit")
+		})
 	}
 }
 

@@ -7,10 +7,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // maxSchemaPaths limits [Paths.Size] for a schema, because references can multiply its paths.
-const maxSchemaPaths = 20_000
+const maxSchemaPaths = 100_000
 
 // SchemaPaths returns the paths that a JSON Schema names in any of its branches. It follows
 // references within the schema. Paths below patternProperties and additionalProperties have no
@@ -21,24 +23,28 @@ func SchemaPaths(schema string) *Paths {
 	if schema == "" || json.Unmarshal([]byte(schema), &root) != nil {
 		return w.paths
 	}
+	w.root = root
 	w.index(root)
 	// The traversal is breadth-first, so that the limit affects only the deepest paths.
 	w.queue = []subschema{{root, root, &w.paths.root}}
-	for i := 0; i < len(w.queue); i++ {
-		if w.paths.Size++; w.paths.Size > maxSchemaPaths {
-			w.paths.conflict("the schema must declare at most " + strconv.Itoa(maxSchemaPaths) + " properties and subschemas, counted once per reference")
-			break
-		}
+	for i := 0; i < len(w.queue) && !w.isFull(); i++ {
 		w.visit(w.queue[i])
 	}
+	if w.isFull() {
+		w.paths.Conflicts = append(w.paths.Conflicts, "the schema declares too many properties, counted once per reference")
+	}
+	w.paths.Cost += work.Of(w.paths.Size, priceStep) + work.Of(len(schema), priceSchemaByte)
 	return w.paths
 }
 
 type schemaWalker struct {
 	paths     *Paths
+	root      any
 	resources map[string]any // subschemas by "#" and their anchor, or by the last segment of their ID
 	queue     []subschema
 }
+
+func (w *schemaWalker) isFull() bool { return w.paths.Size > maxSchemaPaths }
 
 // subschema is a schema that applies to the values at one path.
 type subschema struct {
@@ -47,7 +53,12 @@ type subschema struct {
 	at     *pathNode
 }
 
-func sortedKeys(object map[string]any) []string { return slices.Sorted(maps.Keys(object)) }
+func sortedKeys(object map[string]any) []string {
+	if len(object) == 0 {
+		return nil
+	}
+	return slices.Sorted(maps.Keys(object))
+}
 
 func lastSegment(uri string) string { return uri[strings.LastIndexByte(uri, '/')+1:] }
 
@@ -62,6 +73,7 @@ func idOf(object map[string]any) string {
 
 // index records the subschemas that have an ID or an anchor.
 func (w *schemaWalker) index(value any) {
+	w.paths.Cost += priceValue
 	list, _ := value.([]any)
 	for _, element := range list {
 		w.index(element)
@@ -94,7 +106,8 @@ func (w *schemaWalker) visit(s subschema) {
 	for _, keyword := range []string{"dependentRequired", "dependentSchemas", "dependencies"} {
 		dependencies, _ := object[keyword].(map[string]any)
 		for _, name := range sortedKeys(dependencies) {
-			w.add([]any{name, dependencies[name]}, s.base, s.at)
+			w.paths.addMember(s.at, name, schemaSource)
+			w.add(dependencies[name], s.base, s.at)
 		}
 	}
 	for _, keyword := range []string{
@@ -103,23 +116,32 @@ func (w *schemaWalker) visit(s subschema) {
 		w.add(object[keyword], s.base, s.at)
 	}
 	if reference, ok := object["$ref"].(string); ok {
+		// Whether an ID starts a resource depends on the draft and on the neighboring keywords.
 		target, base := w.resolve(reference, s.base)
+		if target == nil {
+			target, base = w.resolve(reference, w.root)
+		}
+		if target == nil && !strings.Contains(reference, "//json-schema.org/") {
+			w.paths.conflict("the reference " + excerpt(reference) + " of the schema cannot be followed; use a path such as #/$defs/name")
+		}
 		w.add(target, base, s.at)
 	}
 }
 
 // add processes a subschema, a property name, or a list of either.
 func (w *schemaWalker) add(value, base any, at *pathNode) {
-	switch value := value.(type) {
-	case string:
-		w.paths.addMember(at, value, schemaSource)
-	case map[string]any:
-		w.paths.Size++
-		w.queue = append(w.queue, subschema{value, base, at})
-	case []any:
-		w.paths.Size += len(value) / 8
-		for _, element := range value {
-			w.add(element, base, at)
+	list, isList := value.([]any)
+	if !isList && value != nil {
+		list = []any{value}
+	}
+	w.paths.Size += len(list)
+	for _, element := range list {
+		switch element := element.(type) {
+		case string:
+			w.paths.addMember(at, element, schemaSource)
+		case map[string]any:
+			w.paths.Size += stepsPerSubschema
+			w.queue = append(w.queue, subschema{element, base, at})
 		}
 	}
 }
@@ -127,7 +149,7 @@ func (w *schemaWalker) add(value, base any, at *pathNode) {
 // resolve returns the target of a reference and the target's resource. The target is nil if it is
 // outside the schema.
 func (w *schemaWalker) resolve(reference string, base any) (target, resource any) {
-	w.paths.Size += len(reference) / 32
+	w.paths.Size += stepsPerSubschema + len(reference)/4
 	id, fragment, _ := strings.Cut(reference, "#")
 	if id != "" {
 		base = w.resources[lastSegment(id)]

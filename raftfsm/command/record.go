@@ -48,7 +48,7 @@ func (r *Record) Reduce() (d entity.Details) {
 // copy in the details. Without either, it is [entity.Entity.Truncated].
 func (r *Record) Restore(d *entity.Details, stored func(entity.End) (entity.Entity, error)) error {
 	o := &r.Outcome
-	if o.Function != nil && len(d.Result) > 0 {
+	if o.Function != nil && o.Function.IsTruncated() { // Otherwise, d may belong to an expired use of the key.
 		o.Function.JSON = d.Result
 	}
 	for i := range o.Errors {

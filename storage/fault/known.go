@@ -15,6 +15,9 @@ func CheckKnown(noun, name string, known ...string) error {
 	if suggestion := Nearest(name, max(1, len(name)/3), known); suggestion != "" {
 		return errDidYouMean(noun, name, suggestion)
 	}
+	if len(known) == 0 {
+		return New(IllegalArgument, "unknown %s %q", noun, Ellipsize(name, 100))
+	}
 	return New(IllegalArgument, "unknown %s %q; must be one of: %s", noun, Ellipsize(name, 100), strings.Join(known, ", "))
 }
 

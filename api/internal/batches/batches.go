@@ -34,9 +34,6 @@ func (h *Handlers) Routes() []route.Route {
 // Handle runs the operations in a batch request atomically. If an operation fails, none of them
 // takes effect, and the error identifies the failed operation.
 func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
-	if _, err := c.Req.Strict(); err != nil {
-		return nil, err
-	}
 	text, err := c.Req.JSON()
 	switch {
 	case err != nil:

@@ -99,6 +99,9 @@ func (h *Handlers) parseSettingsUpdate(c *entities.Call) (change command.Collect
 	if err := c.Req.LimitBody(entities.MaxSettingsBody); err != nil {
 		return change, err
 	}
+	if _, err := c.Req.Strict("replace_all"); err != nil {
+		return change, err
+	}
 	replace := c.Req.Query("replace_all")
 	if !keys.AnyFold([]string{"", "true", "false"}, replace) {
 		return change, fault.New(fault.IllegalArgument, "parameter replace_all must be true or false (got %.100q)", replace)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -120,7 +121,7 @@ func (c *Call) buildQuery(p *Params, defaultLimit int) (query.Request, error) {
 // forceParam returns the name of the parameter "force" if a write can honor it. It selects how a
 // user's name is resolved, and skips the verification of a notifier.
 func (c *Call) forceParam() []string {
-	if c.Type.Default || len(c.Segments()) > 2 {
+	if c.Type.Grantee == schema.User || len(c.Type.Sealed) > 0 || len(c.Segments()) > 2 {
 		return []string{"force"}
 	}
 	return nil

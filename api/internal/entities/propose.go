@@ -204,6 +204,9 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 	if err := c.Req.Access.Err(); err != nil {
 		return command.Outcome{}, err
 	}
+	if err := c.Req.EnsureStrict(); err != nil {
+		return command.Outcome{}, err
+	}
 	for part := range command.All(op) {
 		auditOp(c, part)
 	}

@@ -17,7 +17,10 @@ import (
 // collection, "me" refers to the caller.
 func (c *Call) Target(segment string) (command.Target, error) {
 	if c.direct == nil {
-		segment, _ = CutParams(segment)
+		var ignored []Param
+		if segment, ignored = CutParams(segment); c.strict && len(ignored) > 0 {
+			return command.Target{}, fault.New(fault.IllegalArgument, "path segment %.100q names one entity, so it must not have parameters", segment)
+		}
 	}
 	if c.IsMe(segment) {
 		user, ok := c.Req.User()

@@ -106,7 +106,7 @@ func (tx *transaction) writerOf(c *collection) (*revision.Writer, error) {
 	}
 	c.writer = revision.New(nil, tx.app, c.Collection, s)
 	c.writer.Strict = true
-	return c.writer, tx.run.guest.Charge(int64(c.writer.Paths.Size) * model.BytesPerDeclaration)
+	return c.writer, tx.run.guest.Charge(int64(c.writer.Paths.Size) * model.BytesPerStep)
 }
 
 // changeIn returns an operation on one entity in the form of an update.

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/teams"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -152,7 +153,25 @@ func (tx *transaction) change(ctx context.Context, c *collection, former *versio
 	if err != nil {
 		return nil, err
 	}
-	return tx.write(ctx, c, op, former, true)
+	update := changeIn(op)
+	update.Patch = withoutRespelled(former.JSON, update.Patch)
+	return tx.write(ctx, c, update, former, true)
+}
+
+// withoutRespelled removes the members of a patch that repeat a stored value under another spelling.
+// Reading a property can rename it, and { ...entity } must remain a valid patch.
+func withoutRespelled(stored, patch []byte) []byte {
+	current := map[string]jsontext.Member{}
+	for m := range jsontext.Members(stored) {
+		current[m.Folded()] = m
+	}
+	var kept jsontext.Builder
+	for m := range jsontext.Members(patch) {
+		if old := current[m.Folded()]; old.Key == nil || bytes.Equal(old.Key, m.Key) || !model.EqualJSON(old.Value, m.Value) {
+			kept.Key(m.Key).Raw(m.Value)
+		}
+	}
+	return kept.Finish()
 }
 
 func (tx *transaction) upsert(ctx context.Context, c *collection, in *request) ([]byte, error) {

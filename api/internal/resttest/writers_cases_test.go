@@ -1,6 +1,7 @@
 package resttest_test
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -99,11 +100,13 @@ export const log = after('items', (ctx, { entity }) => ctx.collection('logs').cr
 	s.waitForQueue(0)
 	s.returns(`[true,true,true,true]`, s.eval("read",
 		`const a = await c('items').get('a'); return [a.seenByHook, (await c('logs').get('log')).seen, a.approved, (await c('items').first()).approved]`))
+	s.returns(`1`, s.eval("write", `const a = await c('items').get('a'); return a.approved && (await c('items').update(a, { ...a, n: 1 })).n`))
 	s.fails("500 function_failed", "another spelling", s.eval("write", `await c('items').update('a', { approved: false })`))
 }
 
 func TestStrictWriteHonorsOrRejectsEachParameter(t *testing.T) {
 	r := apitest.NewSharedRest(t)
+	r = r.As(r.Admin)
 	r.OK("POST", "/items", `[{"name":"a"},{"name":"b"},{"name":"c"}]`)
 	r.OK("POST", "/items/a/likes/items/b", "")
 	if a := r.OK("PUT", "/items?strict=true&limit=2&ql=select+*", `{"n":1}`); apitest.Names(a) != "c b" || a.Cursor() == "" {
@@ -116,10 +119,14 @@ func TestStrictWriteHonorsOrRejectsEachParameter(t *testing.T) {
 		"PUT /items/a?force=true", "PUT /items/a;limit=1?", "POST /items;limit=1?", "PUT /items?ql=n=2&connections=none", "PUT /items?ql=n=2&force=name",
 		"PUT /items;limit=1?ql=n=2&limit=2", "DELETE /items?ql=n=2&reversed=true&reversed=false", `PUT /items/{"ql":"n=2","page":2}?`,
 		"POST /items/a/likes/items/c?ql=n=0", "PUT /items/a/likes/items/b?ql=n=0", "DELETE /items/a/likes/items/b?ql=n=0", "POST /_batch?ql=n=0",
+		"PUT /items/a;ql=n=0/likes/items/b?", "PUT /items/_settings?ql=n=0", "POST /roles/guest/permissions?ql=n=0",
 	} {
 		method, path, _ := strings.Cut(request, " ")
-		body := `{"operations":[{"method":"DELETE","path":"/items/a"}]}`
-		r.Fails(method, path+"&strict=true", body, 400, "illegal_argument")
+		body := map[string]string{"/_batch?ql=n=0": `{"operations":[{"method":"DELETE","path":"/items/a"}]}`, "/roles/guest/permissions?ql=n=0": `{"permission":"get:/a"}`}[path]
+		body = cmp.Or(body, `{"fields":"all"}`)
+		if a := r.Fails(method, path+"&strict=true", body, 400, "illegal_argument"); !strings.Contains(a.Body, "parameter") {
+			t.Errorf("%s: %s", request, a.Body)
+		}
 	}
 }
 

@@ -178,6 +178,9 @@ func sentPermissions(c *entities.Call) ([]string, error) {
 		}
 	}
 	if len(permissions) == 0 {
+		if _, err := c.Req.Strict("permission"); err != nil {
+			return nil, err
+		}
 		permissions = c.Req.QueryAll("permission")
 	}
 	return permissions, nil

@@ -28,9 +28,6 @@ func pathOf(id entity.ID) string { return "team-" + strings.ReplaceAll(id.String
 
 // teamBody returns the body of a request that creates or updates a team.
 func (c *call) teamBody() ([]byte, error) {
-	if _, err := c.Req.Strict(); err != nil {
-		return nil, err
-	}
 	text, err := c.ObjectBody()
 	if err == nil && text == nil {
 		err = fault.New(fault.JSONParse, "request body is required")

@@ -210,7 +210,7 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 		}
 		return err
 	})
-	if err == nil && op.Rules.Collection == "roles" && p.o.export.Only == "" {
+	if err == nil && op.Rules.Collection == schema.Role.Type().Collection && p.o.export.Only == "" {
 		err = p.lockUnprotected(b)
 	}
 	hasMembers := slices.Contains([]string{"users", "groups", "roles", "devices"}, op.Rules.Collection)

@@ -204,7 +204,7 @@ func (s *Session) compile(d *document) *compiled {
 		return invalidSchema(firstCause(err))
 	}
 	c.paths = model.SchemaPaths(d.text)
-	c.memory += model.BytesPerDeclaration * c.paths.Size
+	c.memory += model.BytesPerStep * c.paths.Size
 	makeNullableOptional(c.root, map[*jsonschema.Schema]bool{})
 	return c
 }

@@ -113,6 +113,7 @@ type Request struct {
 	rawQuery       string
 	query          []param
 	queryParsed    bool
+	strictChecked  bool      // whether Strict has checked the parameters
 	echoed         []param   // body parameters to echo in the response
 	segments       []string  // decoded path segments; the application prefix is removed during dispatch
 	segmentBuf     [8]string // backing array for segments, large enough for most paths

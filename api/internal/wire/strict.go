@@ -29,6 +29,7 @@ func (r *Request) Strict(known ...string) (bool, error) {
 		return false, err
 	}
 	r.SetResponseHeader(StrictHeader, "true")
+	r.strictChecked = true
 	for _, name := range r.QueryNames() {
 		if hint := replacements[name]; hint != "" {
 			return true, fault.New(fault.IllegalArgument, "unknown parameter %q; %s", name, hint)
@@ -41,6 +42,14 @@ func (r *Request) Strict(known ...string) (bool, error) {
 		}
 	}
 	return true, nil
+}
+
+// EnsureStrict calls [Request.Strict] without known parameters, unless the handler has called it.
+func (r *Request) EnsureStrict() (err error) {
+	if !r.strictChecked {
+		_, err = r.Strict()
+	}
+	return err
 }
 
 // BoolQuery returns the value of a query parameter that must be true or false. An absent parameter

@@ -327,10 +327,10 @@ func (c *Collection) Paths() *model.Paths {
 	p := c.paths
 	if p.Paths == nil {
 		p.Paths = model.CompilePaths(c.Name, &c.Settings)
-		c.catalog.paths += p.Size / 4 // A cached property needs about four times as much memory.
+		c.catalog.paths += p.Size / 16
 	}
 	if c.catalog.firstUse(&p.paid) {
-		c.Meter.Add(work.Of(p.Size, priceDeclaration) + work.Of(len(c.Settings.Schema), priceSchemaByte))
+		c.Meter.Add(p.Cost)
 	}
 	return p.Paths
 }

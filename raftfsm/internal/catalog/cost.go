@@ -16,9 +16,6 @@ const (
 	priceField    work.Units = 300 // cost of each property listed in a collection's index plans
 	priceNameByte work.Units = 10  // cost per byte of a property path
 	priceName     work.Units = 300 // cost of each collection name that NameOf may have to scan
-
-	priceDeclaration work.Units = 150 // cost of each unit of model.Paths.Size
-	priceSchemaByte  work.Units = 10  // cost per byte of decoding a schema
 )
 
 // StartCommand marks the start of a new command for the purpose of work accounting.
