@@ -370,3 +370,19 @@ func TestRestoreFromObjectStore(t *testing.T) {
 		t.Errorf("export after the restore (-want +got):\n%s", d)
 	}
 }
+
+// TestRestoreWaitsForClear restores only the newest entity, which the clear task reaches last.
+func TestRestoreWaitsForClear(t *testing.T) {
+	w := newRestoreEnv(t)
+	for range 3 {
+		w.run("shop", "POST /items ["+strings.Repeat(`{"filler":1},`, 999)+`{"filler":1}]`)
+	}
+	w.run("shop", `POST /items {"name":"tea"}`)
+	lines := slices.DeleteFunc(strings.Split(w.snapshot("shop"), "\n"), func(line string) bool {
+		return strings.Contains(line, "filler") || strings.HasPrefix(line, `{"kind":"end"`)
+	})
+	w.run("shop", "POST /items/_clear")
+	w.restore("shop", strings.Join(lines, "\n"), "&replace=true")
+	w.awaitTasks("shop")
+	w.run("shop", "GET /items/tea")
+}

@@ -262,25 +262,37 @@ func (t *restoreTarget) applyPlan(plan func(*storage.View) ([]command.Op, error)
 	return err
 }
 
-// awaitSettings returns the settings of a collection once they can be changed. If cascades is true,
-// it also waits for the application's pending cascades, which could delete restored entities.
-func (t *restoreTarget) awaitSettings(collection string, cascades bool) (s entity.Settings, err error) {
+// awaitSettings returns the settings of a collection once they can be changed. If deletions is true,
+// it also waits for the tasks that could delete restored entities.
+func (t *restoreTarget) awaitSettings(collection string, deletions bool) (s entity.Settings, err error) {
 	for attempt := 0; ; attempt++ {
-		var cascade entity.Task
-		var cascading bool
+		var deleting bool
 		err = t.read(func(v *storage.View) (err error) {
-			if s, _, err = storage.SettingsByName(v, t.app.Number, collection); err == nil && cascades {
-				cascade, cascading, err = tables.Tasks.Get(v, entity.CascadeTask(t.app.Number))
+			if s, _, err = storage.SettingsByName(v, t.app.Number, collection); err == nil && deletions {
+				deleting, err = isDeleting(v, t.app.Number, collection)
 			}
 			return err
 		})
-		if err != nil || !s.Dropping && len(s.Older) < entity.MaxPlans && (!cascading || cascade.State != entity.TaskReady) {
+		if err != nil || !s.Dropping && len(s.Older) < entity.MaxPlans && !deleting {
 			return s, err
 		}
 		if !backoff.Sleep(t.ctx, backoff.Delay(10*time.Millisecond, time.Second, attempt)) {
-			return s, fault.New(fault.Overloaded, "cannot restore collection %s until a drop, reindex or cascade has finished; retry later", collection)
+			return s, fault.New(fault.Overloaded, "cannot restore collection %s until a drop, clear, reindex or cascade has finished; retry later", collection)
 		}
 	}
+}
+
+// isDeleting reports whether a task is clearing a collection or cascading any deletion.
+func isDeleting(v *storage.View, app entity.AppID, collection string) (bool, error) {
+	cascade, found, err := tables.Tasks.Get(v, entity.CascadeTask(app))
+	if err != nil || found && cascade.State == entity.TaskReady {
+		return true, err
+	}
+	clears, err := storage.TasksOfKind(v, app, entity.TaskClear)
+	return slices.ContainsFunc(clears, func(task entity.Task) bool {
+		walk, err := entity.DecodeWalk(task.Body) // A task with a malformed body deletes nothing.
+		return err == nil && task.State == entity.TaskReady && walk.Collection == collection
+	}), err
 }
 
 // resetRoles ensures that a role that the export lacks grants nothing to all callers. It deletes the
