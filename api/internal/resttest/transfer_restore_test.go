@@ -386,3 +386,27 @@ func TestRestoreWaitsForClear(t *testing.T) {
 	w.awaitTasks("shop")
 	w.run("shop", "GET /items/tea")
 }
+
+// TestLastExportDeterminesRules restores two exports in one job, as happens if they share a prefix.
+func TestLastExportDeterminesRules(t *testing.T) {
+	t.Parallel()
+	store := newStoreEnv(t, 1<<20)
+	w := restoreEnv{store.testEnv}
+	w.run("shop", `POST /notes {"name":"public"}`)
+	store.put("daily/1.json", w.export("shop", w.Admin, ""))
+	w.run("shop", `PUT /notes/_settings {"rules":{"read":"shared = true"}}`, `POST /notes {"name":"secret"}`)
+	store.put("daily/2.json", w.export("shop", w.Admin, ""))
+	job := w.waitForJob(w.startJob(shopManagement+"/imports", `{"replace":true,`+jobRequestBody(bucketName + "/daily/")[1:]))
+	if got := w.send("shop", "GET /notes/_settings").Body; job.State != "FINISHED" || !strings.Contains(got, "shared = true") {
+		t.Errorf("job is %s, and the settings are %s", job.State, got)
+	}
+}
+
+func TestOnlyItsExportUnlocksCollection(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /notes {"name":"secret"}`)
+	w.run("shop", "POST ~/import?part=entities&replace=true "+w.snapshot("shop"), `POST ~/import?part=edges {"kind":"collection","name":"notes"}`)
+	if got := w.send("shop", "GET /notes/_settings").Body; !strings.Contains(got, `"read":"false"`) {
+		t.Errorf("foreign data unlocked the collection: %s", got)
+	}
+}

@@ -141,8 +141,7 @@ func (p *planner) fill() (*batch, error) {
 		}
 		err := p.invalid
 		switch {
-		// The collection lines of an export precede its data.
-		case errors.Is(err, io.EOF), err == nil && p.o.part == transfer.Rules && isData(p.line):
+		case errors.Is(err, io.EOF), err == nil && p.o.part == transfer.Rules && p.endsRules(p.line):
 			b.end, b.next = true, p.at
 			return b, nil
 		case err != nil && p.r.Broken():
@@ -315,7 +314,7 @@ func (p *planner) addSettings(b *batch, line *transfer.Line) error {
 	if err != nil {
 		return err
 	}
-	if p.o.export != nil || p.o.part == transfer.Rules {
+	if p.o.export != nil {
 		if done, err := p.restoreCollection(b, line, typ); done || err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -34,8 +35,15 @@ import (
 // restored values could expose data. A restore therefore first gives each collection its exported
 // settings with rules that deny everything, and stores the exported rules last.
 
-// lockedBy is the [entity.Settings.UpdatedBy] of a collection that is waiting for its exported rules.
-const lockedBy = "unfinished restore"
+// lockPrefix starts the [entity.Settings.UpdatedBy] of a collection that is waiting for its exported
+// rules.
+const lockPrefix = "unfinished restore"
+
+// lockedBy returns the UpdatedBy of the collections that the restore of an export has locked. It
+// identifies the export, because the rules of another export may not protect the restored data.
+func lockedBy(export *transfer.Header) string {
+	return lockPrefix + " of the export from " + time.UnixMilli(export.Exported).UTC().Format(time.RFC3339Nano)
+}
 
 const warnOldProtocol = "the export was validated like foreign data and its settings were merged, because an exact restore requires that all nodes are upgraded"
 
@@ -44,9 +52,14 @@ func lockedRules() *entity.RowRules {
 	return &entity.RowRules{never, never, never, never}
 }
 
-// isData reports whether a line belongs to the part of an export that follows the settings.
-func isData(line *transfer.Line) bool {
-	return line.Kind != transfer.KindHeader && line.Kind != transfer.KindApplication && line.Kind != transfer.KindCollection && line.Kind != transfer.KindBlank
+// endsRules reports whether the pass [transfer.Rules] can stop at a line. The collection lines of an
+// export precede its data, and foreign data unlocks nothing.
+func (p *planner) endsRules(line *transfer.Line) bool {
+	switch line.Kind {
+	case transfer.KindHeader, transfer.KindApplication, transfer.KindBlank:
+		return false
+	}
+	return line.Kind != transfer.KindCollection || p.o.export == nil
 }
 
 // startRestore treats the lines that follow a header as stored state.
@@ -70,8 +83,7 @@ func (p *planner) restoreCollection(b *batch, line *transfer.Line, typ *schema.T
 		return false, errFull
 	}
 	stored, err := p.o.target.awaitSettings(typ.Collection, p.o.part == transfer.Entities)
-	locked := stored.UpdatedBy == lockedBy
-	if err != nil || p.o.part == transfer.Rules && !locked {
+	if err != nil || p.o.part == transfer.Rules && stored.UpdatedBy != lockedBy(p.o.export) {
 		return true, err
 	}
 	change, err := p.exportedSettings(typ, line.Collection.Settings)
@@ -79,6 +91,7 @@ func (p *planner) restoreCollection(b *batch, line *transfer.Line, typ *schema.T
 		return false, err
 	}
 	if p.o.part == transfer.Entities {
+		locked := strings.HasPrefix(stored.UpdatedBy, lockPrefix)
 		if exact, err := p.prepareCollection(typ, &change.Settings, locked); err != nil || !exact {
 			return false, err
 		}
@@ -110,7 +123,7 @@ func (p *planner) prepareCollection(typ *schema.Type, put *command.PutSettings, 
 	case p.o.export.Only != "":
 		err = p.protectGroups(put.Rules, keeps)
 	}
-	if put.By = lockedBy; !typ.NoRowRules {
+	if put.By = lockedBy(p.o.export); !typ.NoRowRules {
 		put.Rules = lockedRules()
 	}
 	return true, err
