@@ -410,3 +410,27 @@ func TestOnlyItsExportUnlocksCollection(t *testing.T) {
 		t.Errorf("foreign data unlocked the collection: %s", got)
 	}
 }
+
+// TestExportWithCorruptFileIsNotRestored corrupts the file with the rules or the memberships.
+func TestExportWithCorruptFileIsNotRestored(t *testing.T) {
+	t.Parallel()
+	store := newStoreEnv(t, 500)
+	w := restoreEnv{store.testEnv}
+	w.run("shop", `POST /notes [{"name":"a"},{"name":"b"},{"name":"c"}]`, `PUT /notes/_settings {"rules":{"read":"false"}}`,
+		`POST /users {"username":"ann"}`, `POST /users/ann/roles/admin`)
+	store.runExport("/apps/shop/export", bucketName+"/daily")
+	w.newApp("copy")
+	for app, lost := range map[string]string{"copy": `"kind":"collection"`, "shop": `"kind":"membership"`} {
+		for key, text := range store.files("daily/") {
+			if strings.Contains(text, lost) {
+				text = text[:len(text)/2]
+			}
+			store.put(app+"/"+key, text)
+		}
+		before := contentOf(w.export(app, w.Admin, ""))
+		job := w.waitForJob(w.startJob("/management/orgs/acme/apps/"+app+"/imports", `{"replace":true,`+jobRequestBody(bucketName + "/" + app + "/")[1:]))
+		if d := cmp.Diff(before, contentOf(w.export(app, w.Admin, ""))); job.State != "FAILED" || d != "" {
+			t.Errorf("job is %s, and changed %s (-before +after):\n%s", job.State, app, d)
+		}
+	}
+}

@@ -52,6 +52,8 @@ type importTaskBody struct {
 	// file has had such a header.
 	Export   *transfer.Header `json:"Export,omitempty"`
 	Restores bool             `json:"Restores,omitempty"`
+	// Incomplete is true once any file has failed.
+	Incomplete bool `json:"Incomplete,omitempty"`
 }
 
 // lastPhase returns the final phase of the task. It is valid once all entities have been imported.
@@ -114,7 +116,7 @@ func (h *Handlers) importStep(ctx context.Context, task *entity.Task, body *impo
 	state := f.State
 	switch {
 	case isBadFile(err):
-		f.State, f.Message = entity.JobFailed, messageOf(err)
+		f.State, f.Message, body.Incomplete = entity.JobFailed, messageOf(err), true
 	case err != nil || !done:
 		return s, err
 	case body.Phase == body.lastPhase() && f.State != entity.JobFailed:
@@ -208,7 +210,7 @@ func verifyFile(ctx context.Context, body *importTaskBody, f *entity.JobFile, bu
 func (h *Handlers) importFile(ctx context.Context, task *entity.Task, host background.Host, body *importTaskBody, f *entity.JobFile, bucket *objects.Bucket, s *background.Step) (done bool, err error) {
 	r := &objectReader{ctx: ctx, bucket: bucket, key: f.Name, at: int64(body.Point.Position.Offset), size: int64(f.Size)}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	o := &options{part: transfer.Entities, replace: body.Replace, now: time.Now().UnixMilli(), batchSize: host.BatchSize, export: body.Export}
+	o := &options{part: transfer.Entities, replace: body.Replace, now: time.Now().UnixMilli(), batchSize: host.BatchSize, export: body.Export, incomplete: body.Incomplete}
 	h.installCallbacks(ctx, App{Number: task.App, ID: body.Application}, o)
 	switch body.Phase {
 	case importingEdges:

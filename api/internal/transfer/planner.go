@@ -49,6 +49,9 @@ type options struct {
 	// export is the header of the export that is being restored. It is nil for foreign data.
 	export *transfer.Header
 	target *restoreTarget
+	// incomplete is true if another file of the import is corrupt or missing. An export is then
+	// rejected, because that file may hold its rules, or the memberships that a restore adds again.
+	incomplete bool
 	// batchSize takes the default maximum number of items per batch and returns the maximum to use;
 	// see [background.Host.BatchSize]. It is nil unless the import runs as a background task.
 	batchSize func(usual int) int
@@ -149,6 +152,9 @@ func (p *planner) fill() (*batch, error) {
 		case err != nil && p.o.part != transfer.Entities:
 			err = nil // The error was already reported during the first pass, which imports the entities.
 		case err == nil && p.line.Kind == transfer.KindHeader:
+			if p.o.incomplete {
+				return nil, fault.New(fault.IllegalArgument, "cannot restore an export while another file under the prefix is corrupt or missing; repair or remove that file")
+			}
 			p.startRestore(b, p.line.Header)
 		case err == nil && p.line.In(p.o.part):
 			err = p.add(b, p.line)
