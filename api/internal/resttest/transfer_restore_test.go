@@ -434,3 +434,15 @@ func TestExportWithCorruptFileIsNotRestored(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreReportsLaterCollectionsWithoutRules(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /items {"name":"tea"}`)
+	file := w.snapshot("shop")
+	w.run("shop", `DELETE /roles/default/permissions?permission=get,put,post,delete:/**`, `POST /salaries {"name":"ann"}`,
+		`PUT /notes/_settings {"rules":{"read":"false"}}`)
+	got := w.send("shop", "POST ~/import?part=entities&replace=true "+file).Body
+	if strings.Count(got, "has no read rule") != 1 || !strings.Contains(got, "collection salaries") {
+		t.Errorf("response must report only salaries: %s", got)
+	}
+}

@@ -239,14 +239,22 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 }
 
 // lockUnprotected locks the data collections without rules if the restored access mode is "owner",
-// because the roles of that mode rely on rules.
+// because the roles of that mode rely on rules. It adds a warning to b for each other data
+// collection without a read rule, because later permissions may have been its only protection.
 func (p *planner) lockUnprotected(b *batch) error {
 	_, owned, err := p.o.keepsSettings()
-	if err != nil || !owned {
+	if err != nil {
 		return err
 	}
 	return p.o.target.lockOthers(b, "the restored access mode is owner", func(collection string, rules *entity.RowRules) (bool, error) {
-		return !entity.IsBuiltIn(collection) && *rules == entity.RowRules{}, nil
+		if entity.IsBuiltIn(collection) || rules[entity.RuleRead].Tree != "" {
+			return false, nil
+		}
+		if owned && *rules == (entity.RowRules{}) {
+			return true, nil
+		}
+		b.warnings = append(b.warnings, fmt.Sprintf("collection %s is not in the export and has no read rule, so the restored permissions may expose it", collection))
+		return false, nil
 	})
 }
 
