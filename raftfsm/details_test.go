@@ -95,7 +95,8 @@ func TestReusedKeyDoesNotReplayOlderResult(t *testing.T) {
 	}
 }
 
-// TestRetryBeforeProtocol12 verifies that a cluster replays a copy during an upgrade, and afterward.
+// TestRetryBeforeProtocol12 verifies that a cluster replays a copy during an upgrade, and
+// afterward.
 func TestRetryBeforeProtocol12(t *testing.T) {
 	f := newFixtureAt(t, 11, testPartition, 0)
 	create := withKey(createItem(1, 1, `{"name":"a"}`))

@@ -55,8 +55,9 @@ func listContents(fs FS, dir string) ([]string, error) {
 	return slices.DeleteFunc(names, func(name string) bool { return name == "lost+found" }), err
 }
 
-// Erase deletes the store in a directory, which must be closed, and keeps the directory, which may be
-// a mount point. If Erase is interrupted, any unfinished work still prevents the store from opening.
+// Erase deletes the store in a directory, which must be closed, and keeps the directory, which may
+// be a mount point. If Erase is interrupted, any unfinished work still prevents the store from
+// opening.
 func Erase(fs FS, dir string) error {
 	names, err := listContents(fs, dir)
 	for _, name := range names {

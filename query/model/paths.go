@@ -303,7 +303,7 @@ func (n *pathNode) checkMember(meter *work.Meter, m jsontext.Member, folded stri
 	case keys.SameFold(child.names[0], folded):
 		return n.errMember(m, "must be spelled %.100q, as in %s", child.names[0], child.source)
 	default:
-		return n.errMember(m, "must be written as the property %.100q of the path %.100q, as in %s", child.names[0], child.path(), child.source)
+		return n.errMember(m, "must be nested as in %s, where the path %.100q ends with the name %.100q", child.source, child.path(), child.names[0])
 	}
 	if len(child.children) == 0 {
 		return nil

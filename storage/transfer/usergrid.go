@@ -33,8 +33,8 @@ type object map[string]json.RawMessage
 //	collections, connections, dictionaries        related data of an entity (Export tool 1.x)
 //
 // An object in the last format does not name its entity, so the key argument supplies the entity's
-// UUID. Any other key is the collection of an entity that has no type field. The typ argument is the
-// default type if there is no key; the caller may derive it from the file name.
+// UUID. Any other key is the collection of an entity that has no type field. The typ argument is
+// the default type if there is no key; the caller may derive it from the file name.
 func parseUsergrid(raw []byte, key, typ string) (*Line, error) {
 	if !utf8.Valid(raw) {
 		return nil, fault.New(fault.JSONParse, "invalid UTF-8")

@@ -230,5 +230,5 @@ test('signUp does not try to sign in if a profile hides that verification is req
   const app = new App(admin.url, { fetch: (url, init) => (requests.push(url), fetch(url, init)) })
   const user = await app.signUp({ email: 'ana+profiles@example.org', password: 'first-one' })
   assert.equal(user.activated, false)
-  assert.deepEqual(requests, [admin.url + '/users'])
+  assert.deepEqual(requests, [admin.url + '/users?strict=true'])
 })

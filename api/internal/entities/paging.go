@@ -161,7 +161,8 @@ func checkStrictParams(p *Params, known []string) error {
 }
 
 // BuildUpdateQuery is like [Call.BuildQuery] for a PUT on a collection or a list. As in Usergrid,
-// the query selects up to [MaxLimit] entities regardless of the limit, unless the request is strict.
+// the query selects up to [MaxLimit] entities regardless of the limit, unless the request is
+// strict.
 func (c *Call) BuildUpdateQuery(p *Params) (query.Request, error) {
 	queryReq, err := c.BuildQuery(p, MaxLimit)
 	if !c.strict {

@@ -58,7 +58,8 @@ type Change struct {
 	query.Row
 	Type  *schema.Type
 	Patch []byte
-	// Edge is a Connect that accompanies Patch, a Disconnect or an Unlist if there is no Patch, or nil.
+	// Edge is a Connect that accompanies Patch, a Disconnect or an Unlist if there is no Patch, or
+	// nil.
 	Edge command.Op
 
 	matched bool // whether the version in Row is known to satisfy the condition

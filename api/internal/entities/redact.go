@@ -93,7 +93,8 @@ func recordItems(c *Call, op *command.CreateEntities, out *command.Outcome) erro
 }
 
 // recordReplayed records an entity that an earlier attempt of the request created. Before protocol
-// 12, the outcome is reliable only if the entity has not changed since, so it is otherwise truncated.
+// 12, the outcome is reliable only if the entity has not changed since, so it is otherwise
+// truncated.
 func recordReplayed(c *Call, collection string, e *entity.Entity) error {
 	if c.writes.RecordCreated(e.ID); !c.mayReconstruct {
 		return nil

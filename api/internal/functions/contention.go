@@ -109,8 +109,8 @@ func (t *ticket) busy(reads []*command.Read) *command.Read {
 }
 
 // enter waits until the call is at the head of the named queues, and reports whether it got there
-// before ctx was canceled. Unless the call already heads all of them, it leaves its queues and joins
-// the old and the new ones in one step, so that calls cannot deadlock.
+// before ctx was canceled. Unless the call already heads all of them, it leaves its queues and
+// joins the old and the new ones in one step, so that calls cannot deadlock.
 func (t *ticket) enter(ctx context.Context, names []string) bool {
 	names = names[:min(len(names), maxHeldQueues)]
 	if !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(t.held, name) }) {

@@ -42,8 +42,8 @@ func (h mutationHost) RunHook(w *revision.Writer, former, next *entity.Entity) (
 }
 
 // check runs the write sequence on an operation that creates or updates one entity, and buffers
-// nothing. former is nil for a new entity. If skipUnchanged is true, a patch that changes nothing is
-// not a write.
+// nothing. former is nil for a new entity. If skipUnchanged is true, a patch that changes nothing
+// is not a write.
 func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, former *version, skipUnchanged bool) (*checkedWrite, error) {
 	writer, err := tx.writerOf(c)
 	if err != nil {

@@ -158,8 +158,8 @@ func (tx *transaction) change(ctx context.Context, c *collection, former *versio
 	return tx.write(ctx, c, update, former, true)
 }
 
-// withoutRespelled removes the members of a patch that repeat a stored value under another spelling.
-// Reading a property can rename it, and { ...entity } must remain a valid patch.
+// withoutRespelled removes the members of a patch that repeat a stored value under another
+// spelling. Reading a property can rename it, and { ...entity } must remain a valid patch.
 func withoutRespelled(stored, patch []byte) []byte {
 	current := map[string]jsontext.Member{}
 	for m := range jsontext.Members(stored) {

@@ -10,8 +10,8 @@ import (
 	"github.com/trellisdb/trellis/storage/testscale"
 )
 
-// contendedMutations lists the bodies of mutations whose concurrent calls all conflict. In each, t is
-// an empty collection and i is the number of the call. maxRuns bounds the runs of any one call.
+// contendedMutations lists the bodies of mutations whose concurrent calls all conflict. In each, t
+// is an empty collection and i is the number of the call. maxRuns bounds the runs of any one call.
 var contendedMutations = []struct {
 	name, code string
 	maxRuns    int

@@ -144,7 +144,8 @@ func TestRetryOfTeamWriteReturnsOriginalResponse(t *testing.T) {
 	}
 }
 
-// wantTruncated checks that a retry has returned the version of the first attempt, without properties.
+// wantTruncated checks that a retry has returned the version of the first attempt, without
+// properties.
 func wantTruncated(t *testing.T, first, again apitest.Result) {
 	t.Helper()
 	e, _ := again.Get("entities", 0).(map[string]any)

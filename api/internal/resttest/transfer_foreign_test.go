@@ -22,7 +22,8 @@ func TestUsergridEntitiesWithoutType(t *testing.T) {
 	w.in("shop", "GET", "/cats/tom", "")
 }
 
-// TestNewCollectionKeepsEveryRow imports tables whose columns collide with the server's conventions.
+// TestNewCollectionKeepsEveryRow imports tables whose columns collide with the server's
+// conventions.
 func TestNewCollectionKeepsEveryRow(t *testing.T) {
 	w := newRestoreEnv(t)
 	w.must("POST", "/management/orgs/acme/apps", w.Admin, `{"name":"owned","access":"owner"}`)

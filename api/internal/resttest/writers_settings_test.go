@@ -155,7 +155,8 @@ type logicalWrite struct {
 
 func (w logicalWrite) String() string { return fmt.Sprintf("%s %s %s", w.Op, w.Name, w.Body) }
 
-// writes draws at least n writes. Their property "step" starts at first, so that each one is a change.
+// writes draws at least n writes. Their property "step" starts at first, so that each one is a
+// change.
 func (g writeGenerator) writes(first, n int, target string, throughJavaScript bool) (list []logicalWrite) {
 	for i := first; len(list) < n; i++ {
 		w := logicalWrite{Name: g.pick("a", "b", "c", "d", "e", "f")}

@@ -29,9 +29,9 @@ var (
 )
 
 // TestWritersAgree sends the same random writes through every writer, each to its own collection.
-// The collections have the same random settings and hooks, but different indexes. The errors, stored
-// entities and triggers must be equal, also while other clients write and change settings. Further
-// checks find the defects that all writers could share.
+// The collections have the same random settings and hooks, but different indexes. The errors,
+// stored entities and triggers must be equal, also while other clients write and change settings.
+// Further checks find the defects that all writers could share.
 func TestWritersAgree(t *testing.T) {
 	t.Parallel()
 	seeds, end := testscale.Pick[uint64](2, 40), time.Now().Add(*writersDuration)

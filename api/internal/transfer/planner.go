@@ -525,8 +525,8 @@ func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item co
 }
 
 // credentialsOf returns the credentials of an imported user, which can include a password hash and
-// verified and unverified email addresses. If foreign input has no unverified address, credentialsOf
-// uses the user's "email" property for it.
+// verified and unverified email addresses. If foreign input has no unverified address,
+// credentialsOf uses the user's "email" property for it.
 func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []command.Credential, err error) {
 	hasEmail := false
 	for _, c := range e.Credentials {

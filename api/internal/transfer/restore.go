@@ -35,8 +35,8 @@ import (
 // restored values could expose data. A restore therefore first gives each collection its exported
 // settings with rules that deny everything, and stores the exported rules last.
 
-// lockPrefix starts the [entity.Settings.UpdatedBy] of a collection that is waiting for its exported
-// rules.
+// lockPrefix starts the [entity.Settings.UpdatedBy] of a collection that is waiting for its
+// exported rules.
 const lockPrefix = "unfinished restore"
 
 // lockedBy returns the UpdatedBy of the collections that the restore of an export has locked. It
@@ -52,8 +52,8 @@ func lockedRules() *entity.RowRules {
 	return &entity.RowRules{never, never, never, never}
 }
 
-// endsRules reports whether the pass [transfer.Rules] can stop at a line. The collection lines of an
-// export precede its data, and foreign data unlocks nothing.
+// endsRules reports whether the pass [transfer.Rules] can stop at a line. The collection lines of
+// an export precede its data, and foreign data unlocks nothing.
 func (p *planner) endsRules(line *transfer.Line) bool {
 	switch line.Kind {
 	case transfer.KindHeader, transfer.KindApplication, transfer.KindBlank:
@@ -208,8 +208,8 @@ func restoredMetadata(value []byte, now int64) []byte {
 }
 
 // prepareReplace removes the memberships of the entities that op replaces, if the second pass will
-// restore them. It also adds a warning to b for each entity that op will rename or delete, and locks
-// the collections that restored roles would expose.
+// restore them. It also adds a warning to b for each entity that op will rename or delete, and
+// locks the collections that restored roles would expose.
 func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 	ids := make([]entity.ID, len(op.Items))
 	for i := range op.Items {
@@ -283,8 +283,8 @@ func (t *restoreTarget) applyPlan(plan func(*storage.View) ([]command.Op, error)
 	return err
 }
 
-// awaitSettings returns the settings of a collection once they can be changed. If deletions is true,
-// it also waits for the tasks that could delete restored entities.
+// awaitSettings returns the settings of a collection once they can be changed. If deletions is
+// true, it also waits for the tasks that could delete restored entities.
 func (t *restoreTarget) awaitSettings(collection string, deletions bool) (s entity.Settings, err error) {
 	for attempt := 0; ; attempt++ {
 		var deleting bool
@@ -316,8 +316,9 @@ func isDeleting(v *storage.View, app entity.AppID, collection string) (bool, err
 	}), err
 }
 
-// resetRoles ensures that a role that the export lacks grants nothing to all callers. It deletes the
-// initial roles of an application without data, and otherwise revokes the public roles' permissions.
+// resetRoles ensures that a role that the export lacks grants nothing to all callers. It deletes
+// the initial roles of an application without data, and otherwise revokes the public roles'
+// permissions.
 func (t *restoreTarget) resetRoles() error {
 	used, _, err := t.h.keepsSettings(t.ctx, t.app.Number, false)()
 	if err != nil {
@@ -355,8 +356,9 @@ func (t *restoreTarget) resetRoles() error {
 	})
 }
 
-// lockOthers locks the collections that the restored roles would expose, and adds warnings to b. The
-// exported collections are already locked, so exposes can match only collections outside the export.
+// lockOthers locks the collections that the restored roles would expose, and adds warnings to b.
+// The exported collections are already locked, so exposes can match only collections outside the
+// export.
 func (t *restoreTarget) lockOthers(b *batch, reason string, exposes func(collection string, rules *entity.RowRules) (bool, error)) error {
 	return t.applyPlan(func(v *storage.View) (ops []command.Op, err error) {
 		all, err := storage.Collections(v, t.app.Number)

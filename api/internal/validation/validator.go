@@ -252,8 +252,8 @@ func (s *Session) Validate(schema string, entity []byte) (reason string, err err
 	}
 }
 
-// ValidateStored is like [Session.Validate] for a stored entity of a collection, which need not have
-// a schema. It also checks the spelling of the collection's declared paths.
+// ValidateStored is like [Session.Validate] for a stored entity of a collection, which need not
+// have a schema. It also checks the spelling of the collection's declared paths.
 func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, properties []byte) (reason string, err error) {
 	if settings.Schema != "" {
 		validated, err := model.ForSchema(nil, settings, properties)

@@ -69,7 +69,8 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 	return written || len(missing)+len(obsolete) > 0, nil
 }
 
-// exportedRecords returns the owner, by name, of each record of a user that an export would include.
+// exportedRecords returns the owner, by name, of each record of a user that an export would
+// include.
 func exportedRecords(tx *Tx, user entity.ID) (map[string]entity.ID, error) {
 	owners := map[string]entity.ID{}
 	err := tables.Each(tx.Batch, tables.OwnedRecords.In(tx.App).Of(user), func(name string, _ struct{}) {
