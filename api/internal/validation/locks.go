@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -15,12 +16,15 @@ import (
 )
 
 const (
-	// lockLease is the maximum time for which a command may hold entity locks, so that a slow
-	// command cannot block other writers for long.
-	lockLease = 250 * time.Millisecond
+	// A command may hold entity locks for lockLease, so that a slow command cannot block other
+	// writers for long. If replication is slow, the lease lasts for leaseAttempts round trips
+	// instead, because a command must be able to wait for the writes of the other nodes.
+	lockLease     = 250 * time.Millisecond
+	leaseAttempts = 32
+	maxRoundTrip  = 200 * time.Millisecond // limit of the estimate in [entityLocks]
 	// After writesPerGap consecutive writes to an entity, a node pauses its writes to that entity
 	// so that other nodes can make progress. The pause is at least gapAttempts times the duration
-	// of one write attempt, and is capped at maxGap.
+	// of one write attempt, and is capped at maxGap unless replication is slow.
 	writesPerGap = 4
 	gapAttempts  = 3
 	maxGap       = 100 * time.Millisecond
@@ -38,7 +42,20 @@ type entityLocks struct {
 	others func() []string
 	seed   maphash.Seed
 	table  fairshare.Locks[uint64]
+	// roundTrip estimates the duration of a cheap proposal, in nanoseconds.
+	roundTrip atomic.Int64
 }
+
+// observe records the duration of a proposal. The estimate falls immediately and rises slowly, so
+// that a client cannot extend its leases with expensive commands while other clients write.
+// Concurrent calls can lose a sample, which is harmless.
+func (l *entityLocks) observe(d time.Duration) {
+	sample, estimate := int64(min(d, maxRoundTrip)), l.roundTrip.Load()
+	l.roundTrip.Store(min(sample, estimate+(sample-estimate)/16))
+}
+
+// roundTrips returns the estimated duration of n proposals.
+func (l *entityLocks) roundTrips(n int64) time.Duration { return time.Duration(n * l.roundTrip.Load()) }
 
 // lease holds the entity locks of one command for a limited time. Only the goroutine that proposes
 // the command may use it.
@@ -46,7 +63,8 @@ type lease struct {
 	locks  *entityLocks
 	ticket *fairshare.Ticket[uint64]
 	since  time.Time
-	expiry *time.Timer // releases the locks after lockLease, or after the pause for other nodes
+	term   time.Duration
+	expiry *time.Timer // releases the locks when the lease ends, or after the pause for other nodes
 	inGap  bool
 }
 
@@ -167,8 +185,12 @@ func (l *entityLocks) lock(ctx context.Context, keys []uint64) (*lease, error) {
 	if t == nil {
 		return nil, errContended(context.Cause(ctx))
 	}
-	return &lease{locks: l, ticket: t, since: time.Now(), expiry: time.AfterFunc(lockLease, t.Release)}, nil
+	term := max(lockLease, l.roundTrips(leaseAttempts))
+	return &lease{locks: l, ticket: t, since: time.Now(), term: term, expiry: time.AfterFunc(term, t.Release)}, nil
 }
+
+// isActive reports whether l is not nil and has not expired.
+func (l *lease) isActive() bool { return l != nil && time.Since(l.since) < l.term }
 
 // finish records that the command completed after the given number of attempts. After writesPerGap
 // consecutive writes to an entity, it keeps the locks for a short pause, so that other nodes get a
@@ -180,7 +202,8 @@ func (l *lease) finish(attempts int) {
 	if l.inGap = l.ticket.CountUse(writesPerGap) && len(l.locks.others()) > 0 && l.expiry.Stop(); l.inGap {
 		// Randomize the length of the pause so that it does not always favor the same node.
 		attempt := time.Since(l.since) / time.Duration(attempts)
-		l.expiry.Reset(min(maxGap, gapAttempts*attempt+rand.N(2*attempt+1)))
+		limit := max(maxGap, l.locks.roundTrips(gapAttempts+2))
+		l.expiry.Reset(min(limit, gapAttempts*attempt+rand.N(2*attempt+1)))
 	}
 }
 

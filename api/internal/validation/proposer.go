@@ -3,6 +3,7 @@ package validation
 import (
 	"context"
 	"errors"
+	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
@@ -59,11 +60,13 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	var hooks commandHooks
 	for attempt := range maxAttempts {
 		cmd.Validated = hooks.validated(verdicts)
+		start := time.Now()
 		out, err := p.inner.Propose(ctx, app, cmd)
 		if err != nil || len(out.Unvalidated)+len(out.Unhooked) == 0 {
 			held.finish(attempt + 1 - lockedFrom)
 			return out, err
 		}
+		p.locks.observe(time.Since(start))
 		conflict := attempt > 0 && len(out.Unvalidated) > 0 || hooks.conflicts(out.Unhooked)
 		if conflict {
 			p.validator.conflicts.Inc()
@@ -77,7 +80,9 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 			return notWritten(err)
 		}
 		// A hook sees the stored version, so it conflicts with every other write to the entity.
-		if held == nil && (conflict || len(out.Unhooked) > 0 && p.locks.isContended(app, op)) {
+		// A command whose lease has expired queues again, so that competing commands do not pile up.
+		if !held.isActive() && (conflict || len(out.Unhooked) > 0 && p.locks.isContended(app, op)) {
+			held.release()
 			lockedFrom = attempt + 1
 			if held, err = p.locks.acquire(ctx, app, op); err != nil {
 				return notWritten(err)

@@ -75,13 +75,16 @@ func peers(n int) func() []string { return func() []string { return make([]strin
 
 // TestContendedWritesSucceed verifies that concurrent writes to the same entities all succeed
 // within their simulated deadlines. Writes sent through a follower must succeed too, even though
-// the leader can complete another write during each of the follower's attempts.
+// the leader can complete another write during each of the follower's attempts. The number of
+// attempts per write must not grow if replication is slow.
 func TestContendedWritesSucceed(t *testing.T) {
 	const ms = time.Millisecond
 	for name, latencies := range map[string][]time.Duration{
 		"one node":       {ms},
 		"three nodes":    {ms, 3 * ms / 2, 3 * ms / 2},
 		"slow followers": {ms, 2 * ms, 5 * ms / 2},
+		"slow node":      {150 * ms},
+		"slow cluster":   {40 * ms, 60 * ms, 60 * ms},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			state := &counters{values: map[entity.ID]int{}}
@@ -89,12 +92,12 @@ func TestContendedWritesSucceed(t *testing.T) {
 			for _, latency := range latencies {
 				nodes = append(nodes, NewProposer(simulatedNode{state, latency}, NewValidator(DefaultConfig(), nil), peers(len(latencies)-1)))
 			}
-			end := time.Now().Add(6 * time.Second)
+			end := time.Now().Add(6000 * latencies[0])
 			var clients sync.WaitGroup
 			for i := range 64 {
 				clients.Go(func() {
 					for time.Now().Before(end) {
-						ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+						ctx, cancel := context.WithTimeout(t.Context(), 5000*latencies[0])
 						// Some commands update the same two entities in opposite orders, to check
 						// for deadlocks.
 						_, err := cluster.Do(ctx, nodes[i%len(nodes)], command.Unrestricted(), 1, increment([][]byte{{1}, {1, 2}, {2, 1}, {1}}[i%4]...))
@@ -106,7 +109,7 @@ func TestContendedWritesSucceed(t *testing.T) {
 				})
 			}
 			clients.Wait()
-			time.Sleep(maxGap)
+			time.Sleep(time.Second) // Let the last pause end.
 			writes := state.values[entity.ID{1}]
 			if t.Logf("%s: %d writes, %d attempts", name, writes, state.attempts); state.attempts > 8*writes {
 				t.Errorf("%s: too many attempts", name)
