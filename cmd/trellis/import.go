@@ -241,6 +241,11 @@ func (im *importCommand) restrict(ctx context.Context, spool *importer.Spool) er
 			im.printf("changed the application's access mode to owner, because %s", reason)
 		}
 	}
+	for _, collection := range spool.RepeatedNames {
+		if err := im.allowRepeatedNames(ctx, collection); err != nil {
+			return err
+		}
+	}
 	for _, r := range spool.Restrictions() {
 		im.printf("%s", r)
 		if r.Rules.NamesGroups() {

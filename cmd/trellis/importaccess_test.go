@@ -315,3 +315,30 @@ func TestImportKeepsValues(t *testing.T) {
 		}
 	}
 }
+
+func TestUsergridImportKeepsRepeatedNames(t *testing.T) {
+	s := apitest.Start(t)
+	t.Setenv("TRELLIS_SUPERUSER_PASSWORD", apitest.SuperuserPassword)
+	w, dir := &apitest.World{T: t, Server: s}, t.TempDir()
+	row := func(id int, name string) string {
+		return fmt.Sprintf(`{"Metadata":{"uuid":"10000000-0000-4000-8000-%012d","name":%q}}`, id, name)
+	}
+	writeFiles(t, dir, map[string]string{
+		"u.json": `{"collections":{"things":[` + row(1, "a") + "," + row(2, "A") + `],"cats":[` + row(3, "a") + "," + row(3, "a") + `]}}`,
+	})
+	for app, access := range map[string]string{"shop": "open", "owned": "owner", "configured": "open"} {
+		w.OK(apitest.Call{Method: "POST", Path: "/management/orgs/acme/apps", Token: s.Admin, Body: apitest.Object{"name": app, "access": access}})
+		creates, want := app != "configured", "0 lines failed"
+		if !creates {
+			want = "1 lines failed"
+			w.OK(apitest.Call{Method: "PUT", Path: "/acme/" + app + "/things/_settings", Token: s.Admin, Body: apitest.Object{"fields": "all"}})
+		}
+		for attempt := range 2 {
+			out, err := execute(t, "import", "--url", s.URL, "--superuser", apitest.SuperuserName, "--org", "acme", "--app", app, "--from", "usergrid", dir)
+			if !strings.Contains(out, want) || strings.Contains(out, "names repeat in things") != (creates && attempt == 0) {
+				t.Errorf("%s, attempt %d: %v\n%s", app, attempt, err, out)
+			}
+		}
+		w.OK(apitest.Call{Path: "/acme/" + app + "/cats/a", Token: s.Admin})
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
@@ -124,4 +125,29 @@ func (im *importCommand) noteExistingRoles(ctx context.Context, spool *importer.
 		}
 		return ctx.Err()
 	})
+}
+
+// allowRepeatedNames makes "name" an ordinary property of a collection, unless the collection
+// already has entities or settings of its own.
+func (im *importCommand) allowRepeatedNames(ctx context.Context, name string) error {
+	collection := url.PathEscape(name)
+	var page entityPage
+	if err := im.get(ctx, collection+"?limit=1", &page); err != nil || len(page.Entities) > 0 {
+		return err
+	}
+	var current struct {
+		LastUpdated int64      `json:"lastUpdated"`
+		Unique      [][]string `json:"unique"`
+	}
+	if err := im.get(ctx, collection+"/_settings", &current); err != nil || current.LastUpdated != 0 {
+		return err
+	}
+	isNameKey := func(key []string) bool { return slices.Equal(key, []string{"owner", "name"}) }
+	body := transfer.MustMarshal(map[string]any{"uniqueName": false, "unique": slices.DeleteFunc(current.Unique, isNameKey)})
+	path := fmt.Sprintf("/%s/%s/%s/_settings?replace_all=false", url.PathEscape(im.org), url.PathEscape(im.app), collection)
+	if err := im.requestJSON(ctx, http.MethodPut, path, body, nil); err != nil {
+		return fmt.Errorf("allow repeated names in collection %s: %w", name, err)
+	}
+	im.printf("note: names repeat in %s, so the collection has uniqueName false and its entities are addressed by UUID", name)
+	return nil
 }

@@ -48,6 +48,7 @@ func TestNewCollectionKeepsEveryRow(t *testing.T) {
 			{"csv", "Name,Owner,Sepal.Length\na,x,1\nb,y,2\n", 2, false, `"Sepal.Length":2`},
 			{"json", `[{"NAME":"a","OWNER":"x","owner.id":1,"name.first":"b","location":{"lat":1,"lon":2}}]`, 1, false, `name.first":"b"`},
 			{"json", `[{"a":1,"A":2}]`, 1, false, `"a":1,"A_2":2`},
+			{"csv", "File-Metadata.x,name\n2,a\n", 1, false, `"original_File-Metadata.x":2`},
 		} {
 			collection := fmt.Sprintf("table%ds", i)
 			job := w.waitForJob(w.uploadImport("/management/orgs/acme/apps/"+app, collection, tc.format, tc.text))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -28,6 +29,9 @@ func keepOriginals(object []byte, declared *model.Paths) (row []byte, renamed bo
 	}
 	hasMisspelled := declared != nil && isMisspelled(object)
 	collides := func(m jsontext.Member) bool {
+		if parent, _, dotted := strings.Cut(m.Name(), "."); dotted && keys.SameFold(parent, command.FileMetadata) {
+			return true
+		}
 		return !isExported && schema.Dropped(m.Name()) || hasMisspelled && isMisspelled(model.With([]byte("{}"), m.Name(), m.Value))
 	}
 	taken := map[string]bool{}

@@ -56,6 +56,9 @@ type Spool struct {
 	// HasPermissions is true if the import includes the roles named "guest" and "default". The
 	// permissions of those roles then control access as they did in the source system.
 	HasPermissions bool
+	// RepeatedNames lists the data collections in which several entities have the same name. It is
+	// needed only if their restrictions keep names unique.
+	RepeatedNames []string
 
 	entities, edges, others, chunks *section
 

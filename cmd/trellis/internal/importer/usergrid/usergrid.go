@@ -9,6 +9,7 @@ package usergrid
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ import (
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/cmd/trellis/internal/importer"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/legacyhash"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
@@ -42,7 +45,7 @@ func Read(files []importer.File, o Options, to *importer.Spool) error {
 	}
 	r := &reader{
 		options: o, spool: to, fileMetadata: map[entity.ID]json.RawMessage{}, needsFile: map[entity.ID]bool{},
-		modified: map[entity.ID]int64{}, roles: map[string]bool{},
+		modified: map[entity.ID]int64{}, roles: map[string]bool{}, names: map[[16]byte]bool{},
 	}
 	for _, f := range files {
 		if err := r.read(f); err != nil {
@@ -183,6 +186,7 @@ type reader struct {
 	needsFile    map[entity.ID]bool            // entities that have file metadata
 	modified     map[entity.ID]int64           // modification time of each entity that was read
 	roles        map[string]bool               // results of importer.DefaultRole
+	names        map[[16]byte]bool             // hashes of the collection and the name of each entity
 	foundData    bool                          // whether the input contains an object that is not empty
 }
 
@@ -262,7 +266,9 @@ func (r *reader) readLines(in *transfer.Reader, file string) error {
 
 // inspect records the parts of an entity that cannot be imported from its line.
 func (r *reader) inspect(at importer.Location, e *transfer.Entity) {
-	if modified, seen := r.modified[e.ID]; seen && modified != e.Modified {
+	if modified, seen := r.modified[e.ID]; !seen {
+		r.recordName(e)
+	} else if modified != e.Modified {
 		r.spool.Reject(at, fmt.Errorf("the input contains several versions of entity %s, of which only one is imported", e.ID))
 	}
 	r.modified[e.ID] = e.Modified
@@ -278,6 +284,26 @@ func (r *reader) inspect(at importer.Location, e *transfer.Entity) {
 	if slices.ContainsFunc(t.Sealed, func(name string) bool { return properties[name] != nil }) {
 		r.spool.Drop("keys and certificates of "+t.Collection+", which must be set again", 1)
 	}
+}
+
+// recordName adds an entity's collection to [importer.Spool.RepeatedNames] if an earlier entity has
+// the same name. Usergrid does not reliably keep names unique.
+func (r *reader) recordName(e *transfer.Entity) {
+	t, err := schema.Of(e.Collection)
+	m, named := jsontext.Find(e.JSON, "name")
+	if err != nil || !named || jsontext.IsEmpty(m.Value) || !schema.IsData(t.Collection) || slices.Contains(r.spool.RepeatedNames, t.Collection) {
+		return
+	}
+	name, isString := m.Text()
+	if !isString { // The server converts a number or a boolean to a string.
+		name = string(m.Value)
+	}
+	sum := sha256.Sum256([]byte(t.Collection + "\x00" + keys.Fold(strings.TrimSpace(name))))
+	hash := [16]byte(sum[:])
+	if r.names[hash] {
+		r.spool.RepeatedNames = append(r.spool.RepeatedNames, t.Collection)
+	}
+	r.names[hash] = true
 }
 
 // readFileMetadata reads the metadata of assets whose contents are stored in separate files.
