@@ -256,3 +256,7 @@ func (p *IndexPlan) composite(number uint32) *Composite {
 	}
 	return nil
 }
+
+// RestoreLockPrefix starts the [Settings.UpdatedBy] of a collection that a restore has locked until
+// it stores the exported rules. The value is stored, so it must not change.
+const RestoreLockPrefix = "unfinished restore"

@@ -10,6 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -162,6 +164,16 @@ func TestRestoreIsExact(t *testing.T) {
 		"moved": {
 			before: []string{`PUT /items/` + one + ` {"a":1}`},
 			later:  []string{`DELETE /items/` + one, `PUT /laters/` + one + ` {"b":1}`},
+		},
+		"moved-with-restrict": {
+			before: []string{`PUT /items/` + one + ` {"a":1}`, `PUT /kids/_settings {"references":{"p":{"collection":"others","onDelete":"restrict"}}}`},
+			later:  []string{`DELETE /items/` + one, `PUT /others/` + one + ` {"b":1}`, `POST /kids {"later":true,"p":"` + one + `"}`},
+			want:   map[string]string{"/kids": `"p":"` + one},
+		},
+		"moved-with-cascade": {
+			before: []string{`PUT /items/` + one + ` {"a":1}`, `PUT /kids/_settings {"references":{"p":{"collection":"others","onDelete":"cascade"}}}`},
+			later:  []string{`DELETE /items/` + one, `PUT /others/` + one + ` {"b":1}`, `POST /kids {"later":true,"p":"` + one + `"}`},
+			want:   map[string]string{"/kids": `"p":"` + one},
 		},
 		"reversed-references": {
 			before: []string{`PUT /apples/_settings {"references":{"p":{"collection":"pears"}}}`},
@@ -444,5 +456,91 @@ func TestRestoreReportsLaterCollectionsWithoutRules(t *testing.T) {
 	got := w.send("shop", "POST ~/import?part=entities&replace=true "+file).Body
 	if strings.Count(got, "has no read rule") != 1 || !strings.Contains(got, "collection salaries") {
 		t.Errorf("response must report only salaries: %s", got)
+	}
+}
+
+func TestRestoreReportsLaterTeams(t *testing.T) {
+	app := newModeledApp(apitest.NewRest(t), "tracker", trackerConfig)
+	ana := app.signUp("ana")
+	old := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Old"}`)
+	bo := app.signUp("bo")
+	file := app.Request("GET", "/export?format=ndjson", "").Body
+	later := uuidOf(ana.Rest, "POST", "/_teams", `{"name":"Later"}`)
+	app.join(later, bo, "member")
+	got := app.manage("POST", "/import?part=entities&replace=true", file, 200).Body
+	if !strings.Contains(got, later+" was created after") || !strings.Contains(got, "lost its admin "+ana.id) || strings.Contains(got, old) || strings.Contains(got, bo.id) {
+		t.Errorf("response must report only the later team and its admin: %s", got)
+	}
+}
+
+func TestRestoreLockSurvivesSettingsChanges(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /items {"name":"tea"}`, `PUT /items/_settings {"rules":{"read":"a = 1"}}`)
+	file := w.snapshot("shop")
+	for change, want := range map[string]string{
+		`PUT /items/_settings {"indexes":[["a","b"]]}`: "a = 1",
+		`PUT /items/_settings {"hidden":["h"]}`:        "a = 1",
+		`DELETE /items/_settings`:                      "a = 1",
+		`PUT /items/_settings {"rules":{"read":"false","create":"false","update":"false","delete":"false"}}`: "a = 1",
+		`PUT /items/_settings {"rules":{"read":"a = 2"}}`:                                                    "a = 2",
+	} {
+		w.run("shop", "POST ~/import?part=entities&replace=true "+file, change, "POST ~/import?part=edges "+file)
+		if got := w.send("shop", "GET /items/_settings").Body; !strings.Contains(got, want) || strings.Contains(got, "unfinished") {
+			t.Errorf("settings after %s: %s", change, got)
+		}
+	}
+}
+
+func TestRestoreKeepsRenamedEntitiesWithinMaximumSize(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `POST /items {"name":"a"}`, `POST /groups {"path":"a"}`)
+	file := w.snapshot("shop")
+	w.run("shop", "DELETE /items/a", "DELETE /groups/a")
+	item, group := w.in("shop", "POST", "/items", `{"name":"a"}`), w.in("shop", "POST", "/groups", `{"path":"a"}`)
+	half := strings.Repeat("x", command.MaxEntity/2-20)
+	for _, path := range []string{"/items/a", "/groups/a"} {
+		w.in("shop", "PUT", path, `{"p":"`+half+`"}`)
+		w.in("shop", "PUT", path, `{"q":"`+half+`"}`)
+	}
+	got := w.send("shop", "POST ~/import?part=entities&replace=true "+file).Body
+	if !strings.Contains(got, item+" lost its name") || !strings.Contains(got, group+" has a conflicting path") || strings.Contains(got, group+" lost its name") {
+		t.Errorf("want a warning for the item and only an error for the group: %s", got)
+	}
+	w.newApp("copy")
+	header, rest, _ := strings.Cut(w.snapshot("shop"), "\n")
+	for line := range strings.Lines(rest) {
+		if sum := w.load("copy", w.Admin, header+"\n"+line, ""); sum.Failed > 0 {
+			t.Errorf("restore of %.200s: %s", line, sum)
+		}
+	}
+	w.in("copy", "GET", "/items/"+item, "")
+}
+
+func TestRestoreReportsDuplicateOwnedNames(t *testing.T) {
+	w := newRestoreEnv(t)
+	w.run("shop", `PUT ~/access {"access":"owner"}`, `POST /items {"name":"a"}`)
+	older := w.snapshot("shop")
+	w.run("shop", `DELETE /items/a`, `POST /items {"name":"a"}`)
+	newer := w.snapshot("shop")
+	w.restore("shop", older, "&replace=true")
+	if got := w.send("shop", "POST ~/import?part=entities&replace=true "+newer).Body; !strings.Contains(got, "same owner and name") {
+		t.Errorf("response lacks a warning: %s", got)
+	}
+}
+
+func TestRestoreAllowsForLaterReferences(t *testing.T) {
+	w := newRestoreEnv(t)
+	const refer = `/_settings {"references":{"p":{"collection":"items"}}}`
+	w.run("shop", "PUT /kids"+refer)
+	file := w.snapshot("shop")
+	w.run("shop", `PUT /kids/_settings {"references":null}`)
+	for i := range entity.MaxReferrers {
+		w.run("shop", fmt.Sprintf("PUT /later%ds%s", i, refer))
+	}
+	w.restore("shop", file, "&replace=true")
+	w.newApp("copy")
+	w.restore("copy", w.snapshot("shop"), "")
+	if a := w.send("shop", "PUT /others"+refer); a.Status != 400 {
+		t.Errorf("another reference: got %d %s, want 400", a.Status, a.Body)
 	}
 }

@@ -118,6 +118,10 @@ func (im *lineImport) run(b *batch) error {
 	}
 	for _, e := range out.Errors {
 		im.fail(b.lines[e.Index], e.Code, e.Message)
+		delete(b.itemWarnings, e.Index)
+	}
+	for i := range b.lines {
+		im.sum.Add(&transfer.Result{Warnings: b.itemWarnings[i]}, maxErrors)
 	}
 	done := uint64(out.Handled)
 	switch b.op.(type) {

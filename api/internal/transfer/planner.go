@@ -110,8 +110,10 @@ type batch struct {
 	hadData  uint64            // number of entities that already had an attached file, which the import kept
 	rejected []entity.JobError // errors of the rejected lines
 	warnings []string
-	next     checkpoint
-	end      bool // true if the end of the file was reached
+	// itemWarnings holds the warnings that apply only if an item of op succeeds, by item index.
+	itemWarnings map[int][]string
+	next         checkpoint
+	end          bool // true if the end of the file was reached
 	// scale, if not nil, takes the default maximum number of items per batch and returns the
 	// maximum to use, which may be lower.
 	scale func(usual int) int

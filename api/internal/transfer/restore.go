@@ -35,14 +35,10 @@ import (
 // restored values could expose data. A restore therefore first gives each collection its exported
 // settings with rules that deny everything, and stores the exported rules last.
 
-// lockPrefix starts the [entity.Settings.UpdatedBy] of a collection that is waiting for its
-// exported rules.
-const lockPrefix = "unfinished restore"
-
 // lockedBy returns the UpdatedBy of the collections that the restore of an export has locked. It
 // identifies the export, because the rules of another export may not protect the restored data.
 func lockedBy(export *transfer.Header) string {
-	return lockPrefix + " of the export from " + time.UnixMilli(export.Exported).UTC().Format(time.RFC3339Nano)
+	return entity.RestoreLockPrefix + " of the export from " + time.UnixMilli(export.Exported).UTC().Format(time.RFC3339Nano)
 }
 
 const warnOldProtocol = "the export was validated like foreign data and its settings were merged, because an exact restore requires that all nodes are upgraded"
@@ -91,7 +87,7 @@ func (p *planner) restoreCollection(b *batch, line *transfer.Line, typ *schema.T
 		return false, err
 	}
 	if p.o.part == transfer.Entities {
-		locked := strings.HasPrefix(stored.UpdatedBy, lockPrefix)
+		locked := strings.HasPrefix(stored.UpdatedBy, entity.RestoreLockPrefix)
 		if exact, err := p.prepareCollection(typ, &change.Settings, locked); err != nil || !exact {
 			return false, err
 		}
@@ -216,10 +212,11 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 		ids[i] = op.Items[i].ID
 	}
 	t := p.o.target
+	b.itemWarnings = map[int][]string{}
 	err := t.read(func(v *storage.View) error {
 		s, _, err := storage.SettingsByName(v, t.app.Number, op.Rules.Collection)
 		for i := 0; i < len(ids) && err == nil; i++ {
-			err = t.warnOfConflicts(v, b, &s, op, &op.Items[i], ids)
+			b.itemWarnings[i], err = t.conflictWarnings(v, &s, op, &op.Items[i], ids)
 		}
 		return err
 	})
@@ -229,6 +226,9 @@ func (p *planner) prepareReplace(b *batch, op *command.ImportEntities) error {
 	hasMembers := slices.Contains([]string{"users", "groups", "roles", "devices"}, op.Rules.Collection)
 	if !hasMembers || p.o.export.Only != "" && !p.o.export.Connections {
 		return err
+	}
+	if err == nil && op.Rules.Collection == schema.User.Type().Collection {
+		err = t.read(func(v *storage.View) error { return t.warnOfLaterTeams(v, b, ids, op.Exported) })
 	}
 	for err == nil && len(ids) > 0 {
 		var out command.Outcome
@@ -379,23 +379,94 @@ func (t *restoreTarget) lockOthers(b *batch, reason string, exposes func(collect
 	})
 }
 
-// warnOfConflicts adds a warning to b for each entity that has the ID or a unique value of an item,
-// unless that entity is among those that the same command restores.
-func (t *restoreTarget) warnOfConflicts(v *storage.View, b *batch, s *entity.Settings, op *command.ImportEntities, item *command.ImportItem, restored []entity.ID) error {
-	collection, _, found, err := storage.Locate(v, t.app.Number, item.ID)
-	if err != nil {
+// warnOfLaterTeams adds a warning to b for each team that was created after the export and has one
+// of the users as a member, and for each of its admins among them. The restore removes these
+// memberships like all others, because a team can grant permissions.
+func (t *restoreTarget) warnOfLaterTeams(v *storage.View, b *batch, users []entity.ID, exported int64) error {
+	app := t.app.Number
+	if a, _, err := tables.AppModel.In(app).Get(v); err != nil || !a.HasTeams {
 		return err
 	}
+	later := map[entity.End]entity.ID{} // zero for a group that is not a later team
+	for _, user := range users {
+		groups, err := groupsOf(v, app, user)
+		if err != nil {
+			return err
+		}
+		for _, group := range groups {
+			team, seen := later[group]
+			if !seen {
+				if team, err = teamCreatedSince(v, app, group, exported); err != nil {
+					return err
+				}
+				later[group] = team
+			}
+			if team.IsZero() {
+				continue
+			}
+			if !seen {
+				b.warnings = append(b.warnings, fmt.Sprintf("team %s was created after the export and lost its restored members; add them again or delete the team", team))
+			}
+			if role, err := storage.RoleIn(v, app, user, team); err != nil {
+				return err
+			} else if role == entity.TeamAdmin {
+				b.warnings = append(b.warnings, fmt.Sprintf("team %s lost its admin %s", team, user))
+			}
+			if len(b.warnings) >= maxErrors {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// groupsOf returns the groups of a user, who need not exist.
+func groupsOf(v *storage.View, app entity.AppID, user entity.ID) ([]entity.End, error) {
+	end, found, err := storage.LocateID(v, app, user)
+	if err != nil || !found {
+		return nil, err
+	}
+	verb, known, err := storage.VerbID(v, app, entity.VerbGroups)
+	if err != nil || !known {
+		return nil, err
+	}
+	return storage.Edges(v, app, end, keys.Outbound, verb)
+}
+
+// teamCreatedSince returns the ID of a group if it is a team that was created at or after a time in
+// Unix milliseconds. Otherwise it returns zero.
+func teamCreatedSince(v *storage.View, app entity.AppID, group entity.End, since int64) (entity.ID, error) {
+	e, found, err := storage.ReadEntity(v, app, group.Collection, group.Seq)
+	if err != nil || !found || e.Created < since {
+		return entity.ID{}, err
+	}
+	if _, isTeam, err := tables.Teams.In(app).Get(v, e.ID); err != nil || !isTeam {
+		return entity.ID{}, err
+	}
+	return e.ID, nil
+}
+
+// conflictWarnings returns a warning for each entity that has the ID or a unique value of an item,
+// unless that entity is among those that the same command restores.
+func (t *restoreTarget) conflictWarnings(v *storage.View, s *entity.Settings, op *command.ImportEntities, item *command.ImportItem, restored []entity.ID) (warnings []string, err error) {
+	collection, _, found, err := storage.Locate(v, t.app.Number, item.ID)
+	if err != nil {
+		return nil, err
+	}
 	if found && collection != op.Rules.Collection {
-		b.warnings = append(b.warnings, fmt.Sprintf("entity %s was moved from %s back to %s", item.ID, collection, op.Rules.Collection))
+		warnings = append(warnings, fmt.Sprintf("entity %s was moved from %s back to %s", item.ID, collection, op.Rules.Collection))
 	}
 	others, err := namesakes(v, t.app.Number, s, &op.Rules, item.JSON)
 	for _, other := range others {
-		if !slices.Contains(restored, other.ID) && (!s.Plan.OrdinaryName || other.Modified > op.Exported) {
-			b.warnings = append(b.warnings, fmt.Sprintf("%s %s lost its name or another unique value to the restored entity %s", op.Rules.Type, other.ID, item.ID))
+		switch {
+		case slices.Contains(restored, other.ID):
+		case s.Plan.OrdinaryName && other.Modified <= op.Exported:
+			warnings = append(warnings, fmt.Sprintf("%s %s has the same owner and name as the restored entity %s; rename or delete one of them", op.Rules.Type, other.ID, item.ID))
+		default:
+			warnings = append(warnings, fmt.Sprintf("%s %s lost its name or another unique value to the restored entity %s", op.Rules.Type, other.ID, item.ID))
 		}
 	}
-	return err
+	return warnings, err
 }
 
 // namesakes returns stored entities that have a unique value of an object or, if names are unique

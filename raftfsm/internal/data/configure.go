@@ -217,7 +217,11 @@ func validateLinks(tx *Tx, name string) error {
 		if err != nil {
 			return err
 		}
-		if len(target.Settings.Referrers) > entity.MaxReferrers {
+		switch n := len(target.Settings.Referrers); {
+		case tx.restoring && n > maxRestoredReferrers:
+			return command.Reject(fault.IllegalArgument, "restored collection %s must be the target of at most %d references; "+
+				"remove references to it from other collections and repeat the import", target.Name, maxRestoredReferrers)
+		case !tx.restoring && n > entity.MaxReferrers:
 			return command.Reject(fault.IllegalArgument, "collection %s must be the target of at most %d references", target.Name, entity.MaxReferrers)
 		}
 		if err := model.ValidateLink(c.Name, r, target.Model()); err != nil && !tx.restoring {

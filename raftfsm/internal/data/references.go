@@ -234,9 +234,10 @@ func hasDependent(tx *Tx, c *catalog.Collection, e *entity.Entity, source *catal
 }
 
 // checkDependents rejects the deletion of an entity that a restricting reference refers to. It
-// reports whether the entity may have dependents that must be deleted or cleared.
+// reports whether the entity may have dependents that must be deleted or cleared. A restore ignores
+// dependents, because later entities must neither block it nor be lost.
 func checkDependents(tx *Tx, c *catalog.Collection, e *entity.Entity) (dependents bool, err error) {
-	if len(c.Settings.Referrers) == 0 {
+	if len(c.Settings.Referrers) == 0 || tx.restoring {
 		return false, nil
 	}
 	var restricted error // reported last, so that a reference that is being built fails a whole bulk delete

@@ -3,6 +3,7 @@ package data
 import (
 	"bytes"
 	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/model"
@@ -19,6 +20,24 @@ import (
 )
 
 // This file contains the parts of an import that apply only to a restore (decision 0125).
+
+// maxRestoredReferrers is the maximum number of references to one collection during a restore. It
+// allows for the exported references in addition to those of later collections.
+const maxRestoredReferrers = 2 * entity.MaxReferrers
+
+// keepRestoreLock copies the lock of an unfinished restore to a collection's next settings, so that
+// the restore still unlocks the collection. A change of the rules releases the lock.
+func keepRestoreLock(tx *Tx, c *catalog.Collection, next *entity.Settings) {
+	if tx.Protocol < 12 || tx.restoring || !strings.HasPrefix(c.Settings.UpdatedBy, entity.RestoreLockPrefix) {
+		return
+	}
+	for i := range next.Rules {
+		if next.Rules[i].Tree != c.Settings.Rules[i].Tree {
+			return
+		}
+	}
+	next.UpdatedBy = c.Settings.UpdatedBy
+}
 
 // makeRoom takes the ID and the unique values of a restored item from other entities.
 // These changes remain if the item is then rejected or left for a later command.
@@ -118,20 +137,30 @@ func isTaken(tx *Tx, c *catalog.Collection, value string) (bool, error) {
 	return false, nil
 }
 
-// rename makes e a new version in which a unique property has the entity's ID as a suffix.
+// rename makes e a new version in which a unique property has the entity's ID as a suffix. If the
+// entity would exceed the maximum size, rename removes the property instead. In a built-in
+// collection, which may require the property, it then returns a rejection.
 func rename(tx *Tx, c *catalog.Collection, e *entity.Entity, property string) (err error) {
 	if err := tx.ChargeFind(e.JSON, 1); err != nil {
 		return err
 	}
-	value, _ := jsontext.FindText(e.JSON, property)
+	old, _ := jsontext.Find(e.JSON, property)
+	value, _ := old.Text()
 	for taken := true; taken; {
 		value += "-" + e.ID.String()
 		if taken, err = isTaken(tx, c, value); err != nil {
 			return err
 		}
 	}
+	encoded := jsontext.AppendString(nil, value)
+	if len(e.JSON)-len(old.Value)+len(encoded) > command.MaxEntity {
+		if entity.IsBuiltIn(c.Name) {
+			return command.Reject(fault.EntityTooLarge, "entity %s has a conflicting %s and is too large to be renamed; shrink or delete it and repeat the import", e.ID, property)
+		}
+		encoded = []byte("null")
+	}
 	e.Modified, e.Rev = max(tx.Time, e.Modified+1), c.Next
-	e.JSON, err = merge(tx, e.JSON, model.With([]byte("{}"), property, jsontext.AppendString(nil, value)))
+	e.JSON, err = merge(tx, e.JSON, model.With([]byte("{}"), property, encoded))
 	return err
 }
 

@@ -80,6 +80,7 @@ func nextSettings(tx *Tx, c *catalog.Collection, op *command.PutSettings, allowR
 		next.Schema = *s
 	}
 	next.Declared, next.Updated = true, tx.Time
+	keepRestoreLock(tx, c, &next)
 	return next, nil
 }
 
@@ -112,6 +113,7 @@ func ClearSettings(tx *Tx, op *command.ClearSettings) (txn.Result, error) {
 	}
 	next := withDefaultIndexes(c.Settings)
 	next.Declared, next.Updated, next.UpdatedBy = false, 0, ""
+	keepRestoreLock(tx, c, &next)
 	return txn.Result{}, applySettings(tx, c, next, op.Task)
 }
 
