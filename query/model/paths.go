@@ -97,6 +97,9 @@ func CompilePaths(collection string, s *entity.Settings) *Paths {
 	p := SchemaPaths(s.Schema)
 	defer func(size int) { p.Cost += work.Of(p.Size-size, priceStep) }(p.Size)
 	p.hasTokens = collection == "devices"
+	if n := p.root.children[fileMetadata]; n != nil && (n.segment != fileMetadata || len(n.names) == 0) {
+		p.conflict("the schema must declare the metadata of a file as an object named " + excerpt(fileMetadata))
+	}
 	names, ok := builtInNames[collection]
 	if !ok {
 		names = []string{"name"}
@@ -166,8 +169,7 @@ func (p *Paths) addPaths(source string, paths []string) {
 		}
 		n := &p.root
 		for segment := range strings.SplitSeq(path, ".") {
-			isNew := n.children[keys.Fold(segment)] == nil
-			if n = p.addSegment(n, segment, source); isNew || n.source == builtInSource && len(n.names) == 0 {
+			if n = p.addSegment(n, segment, source); len(n.names) == 0 {
 				n.names = []string{n.segment}
 			}
 		}

@@ -62,6 +62,12 @@ func TestSpecialSpellings(t *testing.T) {
 		{"items", &entity.Settings{Schema: `{"required":["isOk"]}`, Rules: withRule("isok = true").Rules}, `{"isOk":1}`, `{"isOk":1}`, 1},
 		{"items", &entity.Settings{Model: entity.Model{Defaults: `{"a":{"B":1}}`}, Rules: withRule("a.b = 1").Rules}, `{}`, `{}`, 1},
 		{"items", &entity.Settings{Schema: `{"$ref":"#/missing"}`}, `{}`, `{}`, 1},
+		// The prefix of a name with dots gets its spelling from the other settings.
+		{"items", &entity.Settings{Schema: `{"required":["a.b.c"]}`, Rules: withRule("a.b.d = 1").Rules}, `{"a":{"B":{"d":1}}}`, ``, 0},
+		{"items", &entity.Settings{Schema: `{"required":["a.b.c"]}`, Rules: withRule("a.b.d = 1").Rules}, `{"a.b":{"d":1}}`, ``, 0},
+		{"items", &entity.Settings{Schema: `{"required":["a.b"]}`, Stamp: `{"a":1}`}, `{"A":1}`, ``, 0},
+		{"items", &entity.Settings{Schema: `{"required":["File-Metadata"]}`}, `{}`, `{}`, 1},
+		{"items", &entity.Settings{Schema: `{"required":["file-metadata.etag"]}`}, `{}`, `{}`, 1},
 		// A rule must not reject the names that the server writes.
 		{"devices", withRule("apple = true and apple.notifier.id = 'x'"), `{"apple.notifier.id":"x"}`, `{"apple.notifier.id":"x"}`, 0},
 		{"items", withRule("File-Metadata.Content-Type = 'x'"), `{"file-metadata":{"content-type":"x"}}`, `{"file-metadata":{"content-type":"x"}}`, 0},
