@@ -252,11 +252,13 @@ func (in *receivedUpload) appendFileProperties(object []byte, now int64, create 
 // creates it only for a PUT request with a multipart form.
 func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error) {
 	creates := up.Multipart && c.Req.Method() == "PUT" && !c.DataOnly()
+	var missing error
 	if !creates {
-		// Look up the entity first, so that a client cannot upload a large file for an entity that
-		// does not exist.
-		if _, found, err := c.Lookup(&t); err != nil || !found {
-			return nil, errors.Join(err, c.missingUnless(found))
+		// Look up the entity first, so that a client does not upload a large file for an entity
+		// that does not exist. However, only the body identifies the retry of an earlier success.
+		_, found, err := c.Lookup(&t)
+		if missing = errors.Join(err, c.missingUnless(found)); missing != nil && c.Req.Header("Idempotency-Key") == "" {
+			return nil, missing
 		}
 	}
 	in, err := c.receive(up)
@@ -264,6 +266,9 @@ func (c *call) attach(t command.Target, up *wire.Upload) (*wire.Response, error)
 		return nil, err
 	}
 	defer func() { _ = in.file.Close() }() // The temporary file is discarded even if Close fails.
+	if missing != nil {
+		return nil, missing
+	}
 	if c.DataOnly() && in.file == nil {
 		return nil, fault.New(fault.IllegalArgument, "File Not Found")
 	}

@@ -271,3 +271,17 @@ func TestRetryOfUpsertWithEmail(t *testing.T) {
 		t.Errorf("got %s, want %s", again, first)
 	}
 }
+
+func TestRetryOfUploadSucceedsAfterDeletion(t *testing.T) {
+	s := newShop(t, evaluators)
+	raw := keyedCall(s.admin, "PUT", "/items/a", "abc")
+	raw.Type = "image/png"
+	for _, upload := range []apitest.Call{raw, formWithFile(keyedCall(s.admin, "POST", "/items/a?strict=true", "{}"), "image/png")} {
+		s.rest("POST", "/items", `{"name":"a"}`)
+		s.OK(upload)
+		s.rest("DELETE", "/items/a", nil)
+		s.OK(upload)
+		upload.Header["Idempotency-Key"] += "2"
+		s.Rejected("404 service_resource_not_found", upload)
+	}
+}
