@@ -83,9 +83,9 @@ func TestSchemaIsEnforcedOnAllWritePaths(t *testing.T) {
 
 // TestContendedWritesWithSchema updates one entity concurrently through three nodes, in a
 // collection that has a schema. Some requests increment a shared number, and the others each set a
-// different property.
+// different property. The last request waits for about 100 consecutive proposals, so the test does
+// not share the process with tests that compile or run JavaScript.
 func TestContendedWritesWithSchema(t *testing.T) {
-	t.Parallel()
 	const clients, writes = 48, 2
 	s, err := apitest.StartCluster(t).NewOrganization()
 	if err != nil {
