@@ -97,11 +97,11 @@ func (c *Call) reportActivation(resp *wire.Response, created []entity.Entity) er
 }
 
 // createCommand returns the command that creates an entity from a JSON object, or nil if the object
-// is empty.
+// is empty and the request is not strict.
 func createCommand(c *Call, text []byte) (*command.CreateEntities, error) {
 	id, created := NewID()
 	doc, err := c.Normalize(text, document.ForCreate, created)
-	if err != nil || !doc.Sent() {
+	if err != nil || !doc.Sent() && !c.strict {
 		return nil, err
 	}
 	item, err := c.NewEntity(doc, id)

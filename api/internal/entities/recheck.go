@@ -226,6 +226,7 @@ func (w *conditionalWriter) handleRejection(i int, rejection error) error {
 	ch := &w.pending[i]
 	w.stale, w.size = true, max(i, 1)
 	w.wasted += len(ch.Patch)
+	var failure error
 	switch {
 	case fault.Is(rejection, fault.PreconditionFailed) && w.c.HasQueryCondition():
 		if w.conflicts++; w.conflicts == maxConflicts {
@@ -233,18 +234,19 @@ func (w *conditionalWriter) handleRejection(i int, rejection error) error {
 		}
 		w.equivalent = rule.Equivalent(w.c.selected.condition)
 		return nil
-	case !w.skips(rejection) && i > 0: // Apply the earlier changes before the request fails.
-		return nil
 	case !w.skips(rejection):
-		return rejection
+		failure = rejection
 	case fault.Is(rejection, fault.Unauthorized):
-		if err := w.c.ReadLatest(func(v *storage.View) error { return w.checkProtected(v, ch) }); err != nil {
-			return err
+		if failure = w.c.ReadLatest(func(v *storage.View) error { return w.checkProtected(v, ch) }); failure == nil {
+			w.Denied = rejection
 		}
-		w.Denied = rejection
 	}
-	w.skip(i)
-	return nil
+	if failure == nil {
+		w.skip(i)
+	} else if i > 0 {
+		return nil // Apply the earlier changes before the request fails.
+	}
+	return failure
 }
 
 func (w *conditionalWriter) skip(i int) { w.pending, w.conflicts = slices.Delete(w.pending, i, i+1), 0 }

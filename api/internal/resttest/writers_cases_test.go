@@ -143,3 +143,23 @@ func TestFailedWriteByQueryKeepsEarlierChanges(t *testing.T) {
 		}
 	}
 }
+
+func TestWriteByQueryKeepsChangesBeforeAProtectedProperty(t *testing.T) {
+	s := newShop(t, evaluators)
+	s.rest("PUT", "/items/_settings", `{"immutable":["kind"]}`)
+	s.rest("POST", "/items", `[{"name":"a","kind":1},{"name":"b","kind":2},{"name":"c","kind":1}]`)
+	s.Rejected("401 unauthorized", shopRequest(s.user, "PUT", "/items?ql=kind+gt+0+order+by+name", `{"kind":1,"done":true}`))
+	if got := s.rest("GET", "/items?ql=done=true", nil).Each("entities", "name"); !slices.Equal(got, []string{"a"}) {
+		t.Errorf("changed %q, want only a", got)
+	}
+}
+
+func TestStrictWriteCreatesAnEntityWithoutProperties(t *testing.T) {
+	s := newShop(t, evaluators)
+	s.rest("POST", "/items", `{}`)
+	s.rest("POST", "/items?strict=true", `{}`)
+	s.rest("POST", "/_batch?strict=true", `{"operations":[{"method":"POST","path":"/items","body":{}}]}`)
+	if got := s.rest("GET", "/items", nil).Each("entities", "uuid"); len(got) != 2 {
+		t.Errorf("got %d entities, want 2", len(got))
+	}
+}
