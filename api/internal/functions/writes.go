@@ -153,21 +153,27 @@ func (tx *transaction) change(ctx context.Context, c *collection, former *versio
 	if err != nil {
 		return nil, err
 	}
+	writer, err := tx.writerOf(c)
+	if err != nil {
+		return nil, err
+	}
 	update := changeIn(op)
-	update.Patch = withoutRespelled(former.JSON, update.Patch)
+	update.Patch = withoutRespelled(writer.Paths, former.JSON, update.Patch)
 	return tx.write(ctx, c, update, former, true)
 }
 
 // withoutRespelled removes the members of a patch that repeat a stored value under another
-// spelling. Reading a property can rename it, and { ...entity } must remain a valid patch.
-func withoutRespelled(stored, patch []byte) []byte {
+// spelling. Reading a property can rename it, and { ...entity } must remain a valid patch. Declared
+// properties are kept, so that the write sequence rejects or repairs their spelling.
+func withoutRespelled(paths *model.Paths, stored, patch []byte) []byte {
 	current := map[string]jsontext.Member{}
 	for m := range jsontext.Members(stored) {
 		current[m.Folded()] = m
 	}
 	var kept jsontext.Builder
 	for m := range jsontext.Members(patch) {
-		if old := current[m.Folded()]; old.Key == nil || bytes.Equal(old.Key, m.Key) || !model.EqualJSON(old.Value, m.Value) {
+		_, declared := paths.Spelling(m.Name())
+		if old := current[m.Folded()]; declared || old.Key == nil || bytes.Equal(old.Key, m.Key) || !model.EqualJSON(old.Value, m.Value) {
 			kept.Key(m.Key).Raw(m.Value)
 		}
 	}

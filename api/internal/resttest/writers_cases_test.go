@@ -102,6 +102,12 @@ export const log = after('items', (ctx, { entity }) => ctx.collection('logs').cr
 		`const a = await c('items').get('a'); return [a.seenByHook, (await c('logs').get('log')).seen, a.approved, (await c('items').first()).approved]`))
 	s.returns(`1`, s.eval("write", `const a = await c('items').get('a'); return a.approved && (await c('items').update(a, { ...a, n: 1 })).n`))
 	s.fails("500 function_failed", "another spelling", s.eval("write", `await c('items').update('a', { approved: false })`))
+	s.rest("PUT", "/items/_settings", `{"readOnly":["approved"]}`)
+	s.fails("500 function_failed", "must be spelled", s.eval("write", `await c('items').update('a', { APPROVED: true })`))
+	s.OK(s.eval("write", `await c('items').update('a', { approved: true })`))
+	if a := s.rest("GET", "/items/a", nil); a.Get("entities", 0, "approved") != true {
+		t.Errorf("the spelling was not repaired: %s", a.Text)
+	}
 }
 
 func TestStrictWriteHonorsOrRejectsEachParameter(t *testing.T) {

@@ -130,7 +130,14 @@ func (g writeGenerator) members(throughJavaScript bool) []string {
 		}
 	}
 	for g.oneIn(3) {
-		members = append(members, g.pick(awkwardValues...))
+		member := g.pick(awkwardValues...)
+		// Unlike other strict writers, a mutation may repeat a stored value under another spelling
+		// of an undeclared name. Avoid that case by giving each spelling its own value.
+		name, value, _ := strings.Cut(member, ":")
+		if throughJavaScript && value != "null" && (name != strings.ToLower(name) || strings.Contains(name, `\u`)) {
+			member = name + ":" + name
+		}
+		members = append(members, member)
 	}
 	if !throughJavaScript && g.oneIn(6) {
 		members = append(members, g.pick(exactValues...))
