@@ -87,9 +87,7 @@ func (c *Collection) Prepare(unique []string) error {
 			return err
 		}
 	}
-	if c.catalog.firstUse(&c.paid) {
-		c.Meter.Add(c.cost())
-	}
+	c.ChargeLoad()
 	for _, property := range unique {
 		if _, ok := c.UniqueID(property); ok {
 			continue

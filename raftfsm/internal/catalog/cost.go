@@ -40,3 +40,11 @@ func (c *Collection) cost() work.Units {
 	fields += len(m.ReadOnly) + len(m.Immutable) + len(m.Hidden) + len(m.Public) + 4*len(c.Settings.Plan.Constraints) + len(c.Settings.Referrers)
 	return priceCollection + model.NamesCost(m) + work.Of(fields, priceField) + work.Units(len(c.Settings.Schema))
 }
+
+// ChargeLoad charges for reading and compiling the collection's settings, once per command and
+// whether or not they were cached.
+func (c *Collection) ChargeLoad() {
+	if c.catalog.firstUse(&c.paid) {
+		c.Meter.Add(c.cost())
+	}
+}

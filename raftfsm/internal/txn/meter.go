@@ -14,8 +14,8 @@ import (
 
 // These constants are the costs of the state machine's operations, in work units. They determine
 // the outcome of metered commands, so changing one requires a new protocol version.
-// TestPricesArePinned detects changes, and FuzzCostPerUnit searches for commands that take more
-// time than they are charged for.
+// TestPricesArePinned detects changes, and BenchmarkCostPerUnit searches for commands that take
+// more time than they are charged for.
 //
 // A charge may depend only on the command and on the replicated state. In particular, it must not
 // depend on whether a cache has a value, or on how Raft divides the log into batches.

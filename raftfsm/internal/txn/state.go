@@ -103,17 +103,21 @@ func (s *State) NextChange() keys.Change {
 	return keys.Change{Index: s.Index, Number: s.journaled - 1}
 }
 
-// PricePeek is the cost of [Tx.Peek]. The collection is almost always cached.
+// PricePeek is the cost of [Tx.Peek], excluding [catalog.Collection.ChargeLoad].
 const PricePeek = 2 * work.Microsecond
 
 // Peek returns a collection for reading. Unlike data.Open, it keeps any state that the current
 // command has prepared for the collection.
-func (tx *Tx) Peek(name string) (*catalog.Collection, error) {
+func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 	tx.Meter.Add(PricePeek)
-	if c := tx.Catalog.Cached(tx.App, name); c != nil {
-		return c, nil
+	if c = tx.Catalog.Cached(tx.App, name); c == nil {
+		c, err = tx.Catalog.Read(tx.App, name)
 	}
-	return tx.Catalog.Read(tx.App, name)
+	// The settings of a dropped collection depend on whether it is cached, so they are not charged.
+	if err == nil && tx.Protocol >= 12 && c.Live() {
+		c.ChargeLoad()
+	}
+	return c, err
 }
 
 // maxDeployments is the maximum number of applications whose deployment header is cached.
