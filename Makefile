@@ -49,7 +49,7 @@ JS_SOURCES = 'api/internal/portal/**/*.{js,ts}' 'api/openapi/*.js' 'api/client/{
 
 .PHONY: portal build release check format lint layers test e2e forwarded http2 race alerts alerts-faults \
 	browser client test-client format-js lint-js reference fuzz bench soak soak-ci survive planned \
-	upgrade proxies test-example race-build test-server
+	cost upgrade proxies test-example race-build test-server
 
 build:
 	$(GO) build -trimpath -o trellis ./cmd/trellis
@@ -200,6 +200,12 @@ survive: test-server
 # Grows, shrinks and restarts a cluster under load. No request may fail.
 planned: test-server
 	$(GO) run ./bench planned --server $(TEST_SERVER) --ready 2m
+
+# Fails if a command takes far more CPU time per unit of work than an ordinary create. It has no
+# short form, because the unit tests already check that its workloads run.
+COSTTIME ?= 2m
+cost:
+	$(if $(SHORT),@echo "runs only in the full form",$(GO) test -vet=off -v -run '^$$' -bench CostPerUnit -benchtime 1x ./raftfsm -cost-search $(COSTTIME))
 
 # Upgrades a cluster of the latest release to the work tree; see docs/versions.md.
 upgrade:

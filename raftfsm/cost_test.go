@@ -8,31 +8,44 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
-var costSearch = flag.Duration("cost-search", 0, "how long TestCostPerUnit searches for the most underpriced command")
+var (
+	costSearch    = flag.Duration("cost-search", 0, "how long BenchmarkCostPerUnit searches for the most underpriced command")
+	costWorkloads = flag.String("cost-workloads", "", "comma-separated workloads that BenchmarkCostPerUnit measures instead of its own")
+)
+
+const (
+	maxCostRatio    = 5 // highest allowed CPU time per unit, relative to an ordinary create
+	costAttempts    = 4 // number of measurements that must all exceed maxCostRatio
+	baselineSamples = 5
+)
 
 // cost is the measured cost of applying and committing the command of a workload.
 type cost struct {
 	workload  workload
 	units     work.Units
-	cpu       time.Duration // CPU time of the applying thread
-	allocated uint64        // bytes allocated
-	fault     bool
+	cpu       time.Duration  // CPU time of the applying thread
+	allocated uint64         // bytes allocated
+	rejection string         // message of the first error; empty if the command succeeded
+	kinds     []command.Kind // kinds of the command and of its nested operations
+	ratio     float64        // nanosPerUnit relative to an ordinary create
 }
 
 // nanosPerUnit returns the CPU time per work unit, in nanoseconds. It adds a constant to the number
 // of units so that the overhead of committing a log entry does not dominate the result for cheap
 // commands.
-func (c cost) nanosPerUnit() float64 { return float64(c.cpu) / float64(c.units+5*work.Millisecond) }
+func (c cost) nanosPerUnit() float64 { return float64(c.cpu) / float64(c.units+work.Millisecond) }
 
 func threadCPU(t testing.TB) time.Duration {
 	var ts unix.Timespec
@@ -42,9 +55,30 @@ func threadCPU(t testing.TB) time.Duration {
 	return time.Duration(ts.Nano())
 }
 
+// cleanupScope collects cleanup functions, so that a search can close each database after use.
+type cleanupScope struct {
+	testing.TB
+	cleanups []func()
+}
+
+func (s *cleanupScope) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
+
+func (s *cleanupScope) close() {
+	for _, f := range slices.Backward(s.cleanups) {
+		f()
+	}
+}
+
 // measure applies the command of a workload, and checks its work and its allocations.
-func (w workload) measure(t *testing.T) cost {
-	f, cmd := w.prepare(t)
+func (w workload) measure(t testing.TB) cost {
+	scope := &cleanupScope{TB: t}
+	defer scope.close()
+	f, cmd := w.prepare(scope)
+	var kinds []command.Kind
+	f.machine.tx.Apply = func(op command.Op) (txn.Result, error) {
+		kinds = append(kinds, command.KindOf(op))
+		return f.machine.dispatch(op)
+	}
 	entry := entryOf(f.index+1, cmd)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -57,11 +91,16 @@ func (w workload) measure(t *testing.T) cost {
 	if !ok {
 		t.Fatalf("%v: halted: %v", w, f.halted)
 	}
-	c := cost{workload: w, units: outcomes[0].Work, cpu: cpu, allocated: after.TotalAlloc - before.TotalAlloc, fault: outcomes[0].Fault != nil}
+	c := cost{workload: w, units: outcomes[0].Work, cpu: cpu, allocated: after.TotalAlloc - before.TotalAlloc, kinds: kinds}
+	if out := outcomes[0]; out.Fault != nil {
+		c.rejection = out.Fault.Message
+	} else if len(out.Errors) > 0 {
+		c.rejection = out.Errors[0].Message
+	}
 	// Allow a margin, because reads and small writes are charged only after they happen and can
 	// overshoot the budget.
 	limit := cmd.Budget + command.Slice(cmd.Budget)
-	if cmd.Kind() == command.KindReindexStep {
+	if kind := cmd.Kind(); kind == command.KindReindexStep || kind == command.KindImportEntities || kind == command.KindRestoreEntities {
 		limit *= 2
 	}
 	if c.units > limit {
@@ -86,10 +125,23 @@ var hostileWorkloads = []string{
 	"batch-add unindexed members escaped-names zeros 30kB x8",
 	"batch-check wide-rules array short-names uuids 250kB x500",
 	"events default members short-names zeros 1kB x1",
+	"create search string short-names han 250kB x8",
+	"update search string short-names thai 30kB x8",
+	"create keys string short-names han 1MB x1",
+	"update keys members escaped-names zeros 30kB x8",
+	"create references members short-names zeros 250kB x8",
+	"cold-update referrers members short-names zeros 10B x8",
+	"cold-update references members short-names zeros 10B x60",
+	"commit-queries default array short-names subnormals 1kB x8",
+	"commit-settings fields members short-names zeros 10B x500",
+	"configure referrers members short-names zeros 10B x60",
+	"hook default members short-names zeros 250kB x1",
+	"team-member default string short-names blobs 5MB x1",
+	"site-deploy default string short-names blobs 1MB x1",
 }
 
 // FuzzCostPerUnit searches for commands that exceed their work budget or allocate more memory than
-// they are charged for. TestCostPerUnit performs a similar search for excessive CPU time.
+// they are charged for. BenchmarkCostPerUnit performs a similar search for excessive CPU time.
 func FuzzCostPerUnit(f *testing.F) {
 	for _, s := range hostileWorkloads[:testscale.Pick(2, len(hostileWorkloads))] {
 		w := parseWorkload(s)
@@ -102,16 +154,62 @@ func FuzzCostPerUnit(f *testing.F) {
 	})
 }
 
-// TestCostPerUnit reports the commands with the highest CPU time per work unit charged. With
-// -cost-search, it looks for worse commands by mutating the worst workloads found so far and by
-// generating random ones. Times depend on the machine, so the test only logs them. Decision 0069
-// records the results on which the cost constants are based.
-//
-//	go test ./raftfsm -run TestCostPerUnit -v -timeout 0 -cost-search 10m | grep -v -e === -e ---
+// typicalWorkloads returns a workload for every operation, and an update under all settings.
+func typicalWorkloads(shape string) (list []workload) {
+	for _, op := range workloadOps {
+		list = append(list, parseWorkload(op.name+" default "+shape))
+	}
+	for _, settings := range workloadSettings[1:] {
+		list = append(list, parseWorkload("update "+settings.name+" "+shape))
+	}
+	return list
+}
+
+// TestCostPerUnit verifies that BenchmarkCostPerUnit covers every kind of command that is not
+// listed in unsearchedKinds, and that its commands succeed unless they are too large.
 func TestCostPerUnit(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	covered := map[command.Kind]bool{}
+	for _, w := range typicalWorkloads("members short-names strings 10B x1") {
+		c := w.measure(t)
+		if c.rejection != "" {
+			t.Errorf("%v: %s", w, c.rejection)
+		}
+		for _, kind := range c.kinds {
+			covered[kind] = true
+		}
+	}
+	for reason, kinds := range unsearchedKinds {
+		for _, kind := range kinds {
+			if covered[kind] {
+				t.Errorf("kind %d is already covered; remove it from %q", kind, reason)
+			}
+			covered[kind] = true
+		}
+	}
+	for i := range 256 {
+		if kind := command.Kind(i); kind.Protocol() != 0 && !covered[kind] {
+			t.Errorf("kind %d needs a workload in featureOps or a reason in unsearchedKinds", kind)
+		}
+	}
+}
+
+// BenchmarkCostPerUnit fails if a command takes more than maxCostRatio times the CPU time per work
+// unit of an ordinary create. It measures the typical and the hostile workloads. For the duration
+// of -cost-search, it then mutates the worst workloads and generates random ones. "make cost" runs
+// it.
+func BenchmarkCostPerUnit(b *testing.B) {
+	ordinary := parseWorkload("create default members short-names strings 1kB x500")
+	var samples []float64
+	// baseline takes another sample and returns the median, which follows the machine's load.
+	baseline := func() float64 {
+		samples = append(samples, ordinary.measure(b).nanosPerUnit())
+		recent := slices.Sorted(slices.Values(samples[max(0, len(samples)-baselineSamples):]))
+		return recent[len(recent)/2]
+	}
+	var base float64
+	for range baselineSamples {
+		base = baseline()
+	}
 	var costs []cost
 	seen := map[string]bool{}
 	try := func(w workload) {
@@ -119,37 +217,43 @@ func TestCostPerUnit(t *testing.T) {
 			return
 		}
 		seen[w.String()] = true
-		var c cost
-		t.Run(w.String(), func(t *testing.T) { c = w.measure(t) })
-		// This workload is among the most expensive so far, so measure it again to rule out noise.
-		if len(costs) > 0 && c.nanosPerUnit() > costs[min(len(costs)-1, 20)].nanosPerUnit() {
-			t.Run(w.String(), func(t *testing.T) { c.cpu = min(c.cpu, w.measure(t).cpu) })
+		c := w.measure(b)
+		c.ratio = c.nanosPerUnit() / base
+		// Noise only adds time, so the best of several attempts counts.
+		for attempt := 1; attempt < costAttempts && c.ratio > maxCostRatio; attempt++ {
+			base, c.cpu = baseline(), min(c.cpu, w.measure(b).cpu)
+			c.ratio = c.nanosPerUnit() / base
+		}
+		if c.ratio > maxCostRatio {
+			b.Errorf("%q takes %.1f times the CPU time per unit of a create, want at most %d", w, c.ratio, maxCostRatio)
 		}
 		costs = append(costs, c)
-		slices.SortFunc(costs, func(a, b cost) int { return cmp.Compare(b.nanosPerUnit(), a.nanosPerUnit()) })
+		slices.SortFunc(costs, func(a, b cost) int { return cmp.Compare(b.ratio, a.ratio) })
 	}
-	try(parseWorkload("create default members short-names strings 1kB x500"))
+	names := strings.Split(*costWorkloads, ",")
+	if *costWorkloads == "" {
+		names = hostileWorkloads
+		for _, w := range typicalWorkloads("members short-names words 1kB x500") {
+			try(w)
+		}
+	}
+	for _, name := range names {
+		try(parseWorkload(name))
+	}
 	for deadline := time.Now().Add(*costSearch); time.Now().Before(deadline); {
-		var w workload
-		if len(seen) <= len(hostileWorkloads) {
-			w = parseWorkload(hostileWorkloads[len(seen)-1])
-		} else if w = costs[rng.IntN(min(len(costs), 20))].workload; rng.IntN(2) == 0 {
-			w[rng.IntN(len(w))] = byte(rng.Uint32())
-		} else {
-			for i := range w {
-				w[i] = byte(rng.Uint32())
+		w := costs[rand.IntN(min(len(costs), 20))].workload
+		mutated, all := rand.IntN(len(w)), rand.IntN(2) == 0
+		for i := range w {
+			if all || i == mutated {
+				w[i] = byte(rand.Uint32())
 			}
 		}
 		try(w)
 	}
-	report := func(title string) {
-		t.Logf("%s, of %d workloads:", title, len(costs))
-		for _, c := range costs[:min(len(costs), 20)] {
-			t.Logf("%5.2f ns/unit  CPU %4d ms  charged %4d ms  allocated %4d MB  rejected %-5t  %v",
-				c.nanosPerUnit(), c.cpu.Milliseconds(), c.units/work.Millisecond, c.allocated>>20, c.fault, c.workload)
-		}
+	b.ReportMetric(costs[0].ratio, "worst-ratio")
+	b.Logf("a create takes %.2f ns/unit; the highest ratios of %d workloads are:", base, len(costs))
+	for _, c := range costs[:min(len(costs), 20)] {
+		b.Logf("%5.1f  CPU %4d ms  charged %4d ms  allocated %4d MB  rejected %-5t  %v",
+			c.ratio, c.cpu.Milliseconds(), c.units/work.Millisecond, c.allocated>>20, c.rejection != "", c.workload)
 	}
-	report("highest CPU time per unit")
-	slices.SortFunc(costs, func(a, b cost) int { return cmp.Compare(b.cpu, a.cpu) })
-	report("highest CPU time")
 }

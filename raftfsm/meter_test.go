@@ -206,8 +206,8 @@ func TestPricesArePinned(t *testing.T) {
 // workloadPrices lists the work that a protocol charges for a sample of the workloads.
 func workloadPrices(t *testing.T, protocol uint32) string {
 	var text strings.Builder
-	for i := range len(workloadOps) + len(workloadValues) {
-		w := workload{byte(i), byte(i), byte(i), byte(i / 2), byte(i), byte(1 + i%2), 1}
+	for i := range len(basicOps) + len(workloadValues) {
+		w := workload{byte(i % len(basicOps)), byte(i % len(basicSettings)), byte(i), byte(i / 2), byte(i), byte(1 + i%2), 1}
 		if choose(workloadSettings, w[1]).name == "composites" && choose(workloadLayouts, w[2]).name == "cube" {
 			w[6] = 0
 		}

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -180,13 +181,23 @@ func fieldSettings() command.PutSettings {
 	return command.PutSettings{Fields: fields}
 }
 
-var workloadSettings = []option[command.PutSettings]{
-	{"default", command.PutSettings{}},
-	{"owner", ownerSettings(mustRule("owner = ${user}"))},
-	{"wide-rules", ownerSettings(wideRule)},
-	{"composites", compositeSettings()},
-	{"fields", fieldSettings()},
-	{"unindexed", command.PutSettings{Fields: &command.Fields{None: true}}},
+func withSettings(op command.PutSettings) func(*stage) {
+	op.Collection = "items"
+	return func(s *stage) { s.setUp(op) }
+}
+
+var (
+	workloadSettings = slices.Concat(basicSettings, featureSettings)
+	workloadOps      = slices.Concat(basicOps, featureOps)
+)
+
+var basicSettings = []option[func(*stage)]{
+	{"default", withSettings(command.PutSettings{})},
+	{"owner", withSettings(ownerSettings(mustRule("owner = ${user}")))},
+	{"wide-rules", withSettings(ownerSettings(wideRule))},
+	{"composites", withSettings(compositeSettings())},
+	{"fields", withSettings(fieldSettings())},
+	{"unindexed", withSettings(command.PutSettings{Fields: &command.Fields{None: true}})},
 }
 
 // stage is a fixture in which the collection for a workload has been created.
@@ -194,13 +205,16 @@ type stage struct {
 	*fixture
 	json  []byte // JSON of one entity
 	count int
+
+	admin     bool               // whether commands come from an administrator instead of stageUser
+	validated *command.Validated // hook verdicts that commands carry
 }
 
 var stageUser = idOf(1 << 40)
 
 func (s *stage) command(op command.Op) command.Command {
-	cmd := command.Command{App: 16, Time: 1000, Budget: command.DefaultBudget, Op: op}
-	if cmd.Kind().AllowedForUsers() {
+	cmd := command.Command{App: 16, Time: 1000, Budget: command.DefaultBudget, Validated: s.validated, Op: op}
+	if command.KindOf(op).AllowedForUsers() && !s.admin {
 		cmd.By = command.Caller{SubjectToRules: true, User: stageUser}
 	}
 	return cmd
@@ -214,6 +228,17 @@ func (s *stage) complete(op command.Op) command.Outcome {
 		s.t.Fatal(err)
 	}
 	return out
+}
+
+// setUp applies operations as an administrator. They must succeed.
+func (s *stage) setUp(ops ...command.Op) {
+	admin := *s
+	admin.admin = true
+	for _, op := range ops {
+		if out := admin.complete(op); out.Fault != nil {
+			s.t.Fatalf("%T: %v", op, out.Fault)
+		}
+	}
 }
 
 func (s *stage) create(json []byte) command.CreateEntities {
@@ -264,9 +289,9 @@ func itemRef(id entity.ID) command.Ref {
 
 var smallPatch = []byte(`{"p":1,"q":2,"r":3,"s":4,"t":5,"u":6,"d":7}`)
 
-// workloadOps lists the operations that a workload can measure. Each function stores the entities
+// basicOps lists the operations whose prices are pinned. Each function stores the entities
 // that its operation needs and returns the operation.
-var workloadOps = []option[func(*stage) command.Op]{
+var basicOps = []option[func(*stage) command.Op]{
 	{"create", func(s *stage) command.Op { return s.create(s.json) }},
 	{"create-all", func(s *stage) command.Op {
 		op := s.create(s.json)
@@ -362,12 +387,7 @@ func (w workload) prepareAt(t testing.TB, protocol uint32) (*fixture, command.Co
 	s.json = []byte("{" + choose(workloadLayouts, w[2]).value(choose(workloadSizes, w[5]).value, choose(workloadNames, w[3]).value, choose(workloadValues, w[4]).value) + "}")
 	s.count = min(choose(workloadCounts, w[6]).value, 16<<20/len(s.json)) // Stay within the 16 MiB limit on a request body.
 	user := command.CreateEntities{Rules: command.Rules{Collection: users}, Items: []command.NewEntity{{ID: stageUser, JSON: []byte("{}")}}}
-	settings := choose(workloadSettings, w[1]).value
-	settings.Collection = "items"
-	for _, op := range []command.Op{user, settings} {
-		if out := s.complete(op); out.Fault != nil {
-			t.Fatalf("%T: %v", op, out.Fault)
-		}
-	}
+	s.setUp(user)
+	choose(workloadSettings, w[1]).value(s)
 	return s.fixture, s.command(choose(workloadOps, w[0]).value(s))
 }

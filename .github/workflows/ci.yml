@@ -47,6 +47,7 @@ jobs:
           - soak
           - survive
           - planned
+          - cost
           - upgrade
     steps:
       - uses: actions/checkout@v5
