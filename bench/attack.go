@@ -79,6 +79,7 @@ func (a *attack) flags(f *pflag.FlagSet) {
 	f.IntVar(&a.addresses, "addresses", 30, "number of loopback source addresses that the attackers share")
 	f.IntVar(&a.nice, "nice", 19, "nice level of the attacker process")
 	f.IntVar(&a.nodes, "nodes", a.nodes, "number of nodes")
+	f.Int64Var(&a.memoryMB, "memory-mb", 0, "run each node in a cgroup with this memory limit, in MiB, instead of setting GOMEMLIMIT (requires root)")
 	f.DurationVar(&a.duration, "duration", time.Minute, "duration of the attack")
 }
 
@@ -90,6 +91,8 @@ func (a *attack) prepare(context.Context) error {
 		return fmt.Errorf("--attackers must be at least 1 (got %d)", a.clients)
 	case a.duration <= 0:
 		return fmt.Errorf("--duration must be positive (got %s)", a.duration)
+	case a.memoryMB < 0:
+		return fmt.Errorf("--memory-mb must not be negative (got %d)", a.memoryMB)
 	case len(a.names) == 0:
 		return errors.New("--attacks must not be empty")
 	case a.addresses < 1 || a.addresses > maxAddresses:
@@ -101,9 +104,21 @@ func (a *attack) prepare(context.Context) error {
 			return fmt.Errorf("unknown attack %q; --help lists the attacks", name)
 		}
 		a.cases = append(a.cases, attackCases[i])
+		a.tls = a.tls || strings.HasPrefix(name, http2AttackPrefix)
+	}
+	if a.tls {
+		args, err := a.tlsArguments()
+		if err != nil {
+			return err
+		}
+		a.args = append(a.args, args...)
+	}
+	memoryLimit := attackMemoryLimit
+	if a.memoryMB != 0 {
+		memoryLimit = "GOMEMLIMIT=" // The nodes must derive their budget from the cgroup.
 	}
 	a.args = append(a.args, "--partitions", "1", "--base-url", "http://127.0.0.1")
-	a.env = []string{attackMemoryLimit, "TRELLIS_MAIL_SPOOL=" + a.mailDir(), "TRELLIS_MAIL_FROM=bench@example.com"}
+	a.env = []string{memoryLimit, "TRELLIS_FUNCTIONS_ORGS=attackers", "TRELLIS_MAIL_SPOOL=" + a.mailDir(), "TRELLIS_MAIL_FROM=bench@example.com"}
 	return os.MkdirAll(a.mailDir(), 0o700)
 }
 
@@ -117,12 +132,13 @@ func (a *attack) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("set up victim tenant: %w", err)
 	}
-	env, job, err := a.setUpAttacks(ctx)
-	if err != nil {
-		return err
-	}
 	r := &attackReport{names: a.names}
 	if r.baseline, err = measureVictim(ctx, victim.user, baselineDuration, "idle"); err != nil {
+		return err
+	}
+	// The setup follows the baseline, because it leaves background work, such as triggers.
+	env, job, err := a.setUpAttacks(ctx)
+	if err != nil {
 		return err
 	}
 	if err := a.measureAttack(ctx, job, victim.user, r); err != nil {
@@ -151,14 +167,21 @@ func (a *attack) setUpAttacks(ctx context.Context) (*attackEnv, *attackJob, erro
 	env := &attackEnv{tenant: t, testCluster: a.testCluster, sandbox: t.user}
 	env.sandbox.App, env.sandbox.Token = "sandbox", ""
 	job := &attackJob{Nodes: a.cluster.Addrs(), Clients: a.clients, Addresses: a.addresses}
+	var failures error
 	for _, c := range a.cases {
 		plan, err := c.setUp(ctx, env)
+		if err == nil {
+			err = plan.verify(ctx, t.user.Addr)
+		}
+		if exited := a.exitError(); exited != nil {
+			return nil, nil, fmt.Errorf("set up attack %s: %w", c.name, exited)
+		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("set up attack %s: %w", c.name, err)
+			failures = errors.Join(failures, fmt.Errorf("set up attack %s: %w", c.name, err))
 		}
 		job.Plans = append(job.Plans, plan)
 	}
-	return env, job, nil
+	return env, job, failures
 }
 
 // measureAttack runs the given attack job. While the attack runs, it measures the victim's latency

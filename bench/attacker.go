@@ -33,6 +33,7 @@ const (
 	readAll    readMode = iota // Read the whole response and reuse the connection.
 	readHeader                 // Read only the header of a successful response.
 	readEvent                  // Read an event stream up to its first event.
+	readFrames                 // Use HTTP/2, and read up to the response to finalStream.
 )
 
 const (
@@ -47,6 +48,8 @@ const (
 	// streamRetryDelay is the delay before retrying a rejected event stream. It matches a browser's
 	// retry delay.
 	streamRetryDelay = 5 * time.Second
+	// unreadHold is the time for which an attacker leaves a response unread.
+	unreadHold = 5 * time.Second
 )
 
 // attackPlan describes the traffic of one attack. The fields are exported for encoding/gob.
@@ -57,6 +60,37 @@ type attackPlan struct {
 	Hold         time.Duration // how long to keep the connection open after partially reading a response
 	Unique       bool          // whether to replace uniquePlaceholder with a new value in each request
 	Concentrated bool          // whether to connect from a single address to a single node
+
+	probes []probe // requests that verify sends; the attacker process does not receive them
+}
+
+// verify returns an error unless the plan's requests reach their target on an idle node. Responses
+// during the attack cannot show that, because an overloaded node may reject all of them.
+func (p *attackPlan) verify(ctx context.Context, node string) (err error) {
+	if p.Read == readFrames {
+		node = client.HTTP2Addr(node)
+	}
+	for _, probe := range p.probes {
+		err = errors.Join(err, probe.check(node))
+	}
+	if err != nil || p.Read != readFrames {
+		return err
+	}
+	conn, err := client.DialContext(ctx, &net.Dialer{Timeout: client.Timeout}, node)
+	if err != nil {
+		return err
+	}
+	defer conn.Close() //nolint:errcheck // the open streams are abandoned
+	if err := conn.SetDeadline(time.Now().Add(client.Timeout)); err != nil {
+		return err
+	}
+	if _, err := conn.Write(p.Requests[0]); err != nil {
+		return err
+	}
+	if status := finalStatus(conn); status != "200" {
+		return fmt.Errorf("request after the HTTP/2 frames: got %s, want 200", status)
+	}
+	return nil
 }
 
 // attackJob is the input of the attacker process.
@@ -170,10 +204,13 @@ type attacker struct {
 // argument determines the connection's start delay and which request it sends first.
 func (a *attacker) run(ctx context.Context, source net.IP, node string, index int) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: source}, Control: deferPortSelection}
+	if a.Read == readFrames {
+		node = client.HTTP2Addr(node)
+	}
 	next := index
 	for delay := time.Duration(index) * connectInterval; client.Sleep(ctx, delay) == nil; {
 		delay = reconnectDelay
-		conn, err := dialer.DialContext(ctx, "tcp", node)
+		conn, err := client.DialContext(ctx, &dialer, node)
 		if err != nil {
 			a.record(ctx, "connection failed", 0)
 			delay = time.Second
@@ -219,6 +256,9 @@ func (a *attacker) exchange(conn net.Conn, reader *bufio.Reader, request []byte)
 	// Read the response even if the write fails, because the server may respond and close the
 	// connection before it has read the whole request.
 	_, writeErr := conn.Write(request)
+	if a.Read == readFrames {
+		return finalStatus(reader), false
+	}
 	resp, err := http.ReadResponse(reader, nil) //nolint:bodyclose // Close would read the rest; the caller closes conn
 	if err != nil {
 		return "no response", false

@@ -46,6 +46,21 @@ var attackCases = []attackCase{
 	{"queries", queryFloodAttack},
 	{"sign-ins", signInFloodAttack},
 	{"idle", idleConnectionsAttack},
+	{"compressed-update", compressedUpdateAttack},
+	{"large-reads", largeReadsAttack},
+	{"large-writes", largeWritesAttack},
+	{"function-limits", functionLimitsAttack},
+	{"function-writes", functionWritesAttack},
+	{"search", searchAttack},
+	{"aggregates", aggregatesAttack},
+	{"constraints", constraintsAttack},
+	{"teams", teamsAttack},
+	{"thumbnails", thumbnailsAttack},
+	{"site-deploys", siteDeploysAttack},
+	{"site-downloads", siteDownloadsAttack},
+	{"http2-resets", http2ResetsAttack},
+	{"http2-bodies", http2BodiesAttack},
+	{"http2-unread", http2UnreadAttack},
 }
 
 // attackEnv holds the attackers' organization and the state that the attacks share during setup.
@@ -55,6 +70,7 @@ type attackEnv struct {
 	sandbox     client.Application // sandbox application, accessed without a token
 
 	hasPages bool           // whether createPages has run
+	slabs    []string       // UUIDs of the entities that createSlabs has stored
 	checks   []func() error // attack-specific checks that run after the measurement
 }
 
@@ -296,7 +312,7 @@ func incompleteBodiesAttack(_ context.Context, e *attackEnv) (attackPlan, error)
 
 func unreadResponsesAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
 	plan := repeating(e.sandbox.Request(http.MethodGet, e.sandbox.Path("pages")+"?limit=200", nil))
-	plan.Connections, plan.Read, plan.Hold = 100, readHeader, 5*time.Second
+	plan.Connections, plan.Read, plan.Hold = 100, readHeader, unreadHold
 	return plan, e.createPages(ctx)
 }
 

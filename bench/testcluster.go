@@ -46,7 +46,8 @@ type testCluster struct {
 	netns    bool
 	disks    bool
 	clock    bool
-	tls      bool // whether args enable TLS
+	tls      bool  // whether args enable TLS
+	memoryMB int64 // memory limit of each node's cgroup, in MiB; 0 for none
 
 	out       io.Writer
 	scratch   string
@@ -191,7 +192,7 @@ func (b *testCluster) config() cluster.Config {
 		env = append([]string{"TRELLIS_SHUTDOWN_DELAY=0s"}, env...)
 	}
 	return cluster.Config{Nodes: b.nodes, Growing: b.growing, Binary: b.binary, Dir: b.dir(), Superuser: b.superuser, Password: b.password,
-		Secret: b.secret(), Args: b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, Seed: b.seed}
+		Secret: b.secret(), Args: b.args, TLS: b.tls, Env: env, Ready: b.ready, Network: b.netns, Disks: b.disks, MemoryBytes: b.memoryMB << 20, Seed: b.seed}
 }
 
 // secret returns the cluster secret. It is derived from the password, so that a later run can reuse

@@ -76,7 +76,7 @@ func (s *subscriber) Do() load.Outcome {
 // subscribe opens a stream and reads its first message.
 func (s *subscriber) subscribe(path string) load.Outcome {
 	var err error
-	if s.conn, err = net.DialTimeout("tcp", s.user.Addr, client.Timeout); err != nil {
+	if s.conn, err = client.Dial(&net.Dialer{Timeout: client.Timeout}, s.user.Addr); err != nil {
 		return load.Outcome{Err: err}
 	}
 	if err := s.conn.SetDeadline(time.Now().Add(client.Timeout)); err != nil {

@@ -3,6 +3,7 @@ package client
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"encoding/base64"
 	"errors"
@@ -46,10 +47,19 @@ func AddrOf(text string) (string, error) {
 // Dial connects to HOST:PORT or to an address returned by [AddrOf]. TLS connections use the
 // system's root certificates.
 func Dial(d *net.Dialer, addr string) (net.Conn, error) {
-	if host, ok := strings.CutPrefix(addr, tlsPrefix); ok {
-		return (&tls.Dialer{NetDialer: d}).Dial("tcp", host)
+	return DialContext(context.Background(), d, addr)
+}
+
+// DialContext is like [Dial], but stops when ctx is canceled.
+func DialContext(ctx context.Context, d *net.Dialer, addr string) (net.Conn, error) {
+	if hostOf(addr) == addr {
+		return d.DialContext(ctx, "tcp", addr)
 	}
-	return d.Dial("tcp", addr)
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if strings.HasPrefix(addr, http2Prefix) {
+		config.NextProtos = []string{"h2"}
+	}
+	return (&tls.Dialer{NetDialer: d, Config: config}).DialContext(ctx, "tcp", hostOf(addr))
 }
 
 // Conn is a single HTTP keep-alive connection. It connects on first use and reconnects after an

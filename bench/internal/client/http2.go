@@ -18,7 +18,7 @@ const http2Prefix = "h2://"
 func TLSAddr(hostPort string) string { return tlsPrefix + hostPort }
 
 // HTTP2Addr converts the address of a server that uses TLS to one for which a [Conn] uses HTTP/2.
-// [Dial] does not accept the result.
+// [Dial] negotiates HTTP/2 for the result.
 func HTTP2Addr(addr string) string { return http2Prefix + hostOf(addr) }
 
 func hostOf(addr string) string {

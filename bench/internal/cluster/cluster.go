@@ -26,20 +26,21 @@ const stopTimeout = 30 * time.Second
 
 // Config configures a cluster.
 type Config struct {
-	Nodes     int
-	Growing   bool // whether node 0 starts as a single-node cluster that the other nodes join later
-	Binary    string
-	Dir       string // parent directory of the nodes' data directories and logs
-	Superuser string
-	Password  string
-	Secret    string        // cluster secret shared by all nodes
-	Args      []string      // extra arguments for "serve"
-	TLS       bool          // whether Args enable TLS for the REST API
-	Env       []string      // extra environment variables for each node
-	Ready     time.Duration // timeout for a node to become ready
-	Network   bool          // whether each node runs in its own network namespace
-	Disks     bool          // whether each node has its own file system
-	Seed      uint64        // seed for simulated packet loss
+	Nodes       int
+	Growing     bool // whether node 0 starts as a single-node cluster that the other nodes join later
+	Binary      string
+	Dir         string // parent directory of the nodes' data directories and logs
+	Superuser   string
+	Password    string
+	Secret      string        // cluster secret shared by all nodes
+	Args        []string      // extra arguments for "serve"
+	TLS         bool          // whether Args enable TLS for the REST API
+	Env         []string      // extra environment variables for each node
+	Ready       time.Duration // timeout for a node to become ready
+	Network     bool          // whether each node runs in its own network namespace
+	Disks       bool          // whether each node has its own file system
+	MemoryBytes int64         // if not 0, each node runs in its own cgroup with this memory limit
+	Seed        uint64        // seed for simulated packet loss
 }
 
 // Cluster is a set of server processes, numbered from 0. It is not safe for concurrent use.
@@ -54,8 +55,9 @@ type node struct {
 	http, peers, gossip string          // listen addresses
 	process             *server.Process // nil if the node is stopped
 	paused              bool
-	disk                *disk // nil unless the node has its own file system
-	clock               int   // wall clock offset, in seconds
+	disk                *disk  // nil unless the node has its own file system
+	cgroup              string // directory of the node's cgroup; empty if it has none
+	clock               int    // wall clock offset, in seconds
 }
 
 // New allocates the nodes' addresses and creates their network and disks, if configured. It does
@@ -239,8 +241,9 @@ func (c *Cluster) config(i int) server.Config {
 			"TRELLIS_PUBLIC_REGISTRATION=true", "TRELLIS_NEW_APPLICATIONS=open", "TRELLIS_ADMIN_PASSWORD_MIN_LENGTH=4"},
 	}
 	cfg.Env = append(cfg.Env, c.cfg.Env...)
+	cfg.Wrap = n.cgroupWrapper()
 	if c.mesh != nil {
-		cfg.Wrap = c.mesh.Wrap(i)
+		cfg.Wrap = append(cfg.Wrap, c.mesh.Wrap(i)...)
 	}
 	return cfg
 }
@@ -254,6 +257,11 @@ func (c *Cluster) Start(i int) error {
 	}
 	if err := os.MkdirAll(filepath.Dir(c.LogFile(i)), 0o755); err != nil {
 		return fmt.Errorf("create log directory of node %d: %w", i, err)
+	}
+	if c.cfg.MemoryBytes != 0 && n.cgroup == "" {
+		if err := n.createCgroup(c.cfg.MemoryBytes); err != nil {
+			return errors.Join(fmt.Errorf("create cgroup of node %d: %w", i, err), n.removeCgroup())
+		}
 	}
 	p, err := server.Launch(c.config(i))
 	if err != nil {
@@ -393,9 +401,12 @@ func (c *Cluster) Check(ctx context.Context, i int) (server.CheckReport, error) 
 	return server.Check(ctx, c.cfg.Binary, c.DataDir(i))
 }
 
-// Close kills all running nodes and removes the cluster's network and disks.
+// Close kills all running nodes and removes the cluster's cgroups, network and disks.
 func (c *Cluster) Close() error {
 	err := c.KillAll()
+	for _, n := range c.nodes {
+		err = errors.Join(err, n.removeCgroup())
+	}
 	if c.mesh != nil {
 		err = errors.Join(err, c.mesh.Close())
 		c.mesh = nil

@@ -50,9 +50,9 @@ func (c *Cluster) Replicas() [][]Replica {
 			continue
 		}
 		done.Go(func() {
-			conn := client.NewConn(n.http, statusTimeout)
+			conn := client.NewConn(c.Addr(i), statusTimeout)
 			defer conn.Close() //nolint:errcheck // there are no pending writes
-			if _, body, err := conn.Do(client.AppendRequest(nil, "GET", "/status", n.http, "", nil, client.Basic(c.cfg.Superuser, c.cfg.Password))); err == nil {
+			if _, body, err := conn.Do(client.AppendRequest(nil, "GET", "/status", c.Addr(i), "", nil, client.Basic(c.cfg.Superuser, c.cfg.Password))); err == nil {
 				all[i] = parseReplicas(body)
 			}
 		})
