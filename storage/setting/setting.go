@@ -78,9 +78,9 @@ func (s *Setting) parse(value any) (any, error) {
 	return result.Elem().Interface(), err
 }
 
-// set stores an operator's value in the field, or the default if value is nil.
+// set stores an operator's value in the field, or the default if the value is unset.
 func (s *Setting) set(value any) error {
-	if value == nil {
+	if value == nil || value == "" && s.isNumeric() {
 		value = s.Default
 	}
 	value, err := s.parse(value)
@@ -102,6 +102,12 @@ func (s *Setting) set(value any) error {
 		s.field.Set(v.Convert(s.field.Type()))
 	}
 	return nil
+}
+
+// isNumeric reports whether the setting is a number or a duration.
+func (s *Setting) isNumeric() bool {
+	v := reflect.ValueOf(s.Default)
+	return v.CanInt() || v.CanFloat()
 }
 
 // get returns the field's value in the type and unit of s.Default. The field must not be a
@@ -173,8 +179,9 @@ func (l List) Keys() []string {
 }
 
 // Apply sets every field to its entry in values, or to its default if the entry is missing or nil.
-// A value has the field's type or is a string such as "true" or "5m". An empty string is the zero
-// value of every type except durations. Apply ignores unknown keys and does not call [List.Check].
+// A value has the field's type or is a string such as "true" or "5m". An empty string selects the
+// default of a number or a duration, and is the zero value of other types.
+// Apply ignores unknown keys and does not call [List.Check].
 func (l List) Apply(values map[string]any) error {
 	for _, s := range l {
 		if err := s.set(values[s.Key]); err != nil {

@@ -43,13 +43,13 @@ func TestApplyAndCheck(t *testing.T) {
 		"{{2097152 1h0m0s} true 0 a [x y] [] 0}": {"ttl": nil, "other": 1},
 		"{{67108864 1s} true 1 c [z] [65] 2}":    {"size-mb": "64", "ttl": "1s", "ratio": "1", "mode": "c", "hosts": "z,", "secret": "A", "entries": "p,q"},
 		"{{1048576 1m0s} false 9 a [z] [] 0}":    {"size-mb": 1, "ttl": time.Minute, "enabled": false, "ratio": 9, "hosts": []any{"z"}},
-		"{{2097152 1h0m0s} false 0 a [] [] 0}":   {"enabled": "", "ratio": "", "hosts": ""},
+		"{{2097152 1h0m0s} false 0 a [] [] 0}":   {"enabled": "", "size-mb": "", "ttl": "", "ratio": "", "hosts": ""},
 
 		"--size-mb must be between 1 and 64 (got 65)":          {"size-mb": 65},
 		"--size-mb must be between 1 and 64 (got -1)":          {"size-mb": -1},
 		"--size-mb is invalid: 17592186044417 is out of range": {"size-mb": int64(1<<44 + 1)},
 		"--ttl must be at least 1s (got 999ms)":                {"ttl": "999ms"},
-		`--ttl is invalid: time: invalid duration ""`:          {"ttl": ""},
+		`--ttl is invalid: time: invalid duration "x"`:         {"ttl": "x"},
 		"--ratio must be between 0 and 1 (got NaN)":            {"ratio": "NaN"},
 		`mode must be a, b or c (got "")`:                      {"mode": ""},
 	} {
