@@ -98,13 +98,8 @@ func (c *caller) decode(v *storage.View, app entity.AppID, tree string) (*rule.R
 	}
 	c.User = c.viewer.User
 	if r.UsesGroups() && !c.groupsLoaded && !c.User.IsZero() {
-		if c.Groups, err = storage.GroupsOf(v, app, c.User, rule.MaxGroups); err != nil {
+		if err := LoadGroups(v, app, &c.Caller); err != nil {
 			return nil, err
-		}
-		if anonymous, err := storage.IsAnonymous(v, app, c.User); err != nil {
-			return nil, err
-		} else if anonymous {
-			c.Groups = append(c.Groups, entity.AnonymousGroup)
 		}
 		c.groupsLoaded = true
 	}
@@ -114,6 +109,24 @@ func (c *caller) decode(v *storage.View, app entity.AppID, tree string) (*rule.R
 		}
 	}
 	return r, nil
+}
+
+// LoadGroups reads the memberships of c.User into c, including those in the built-in groups. A
+// deleted user belongs to no group.
+func LoadGroups(v *storage.View, app entity.AppID, c *rule.Caller) (err error) {
+	if c.Groups, err = storage.GroupsOf(v, app, c.User, rule.MaxGroups); err != nil {
+		return err
+	}
+	anonymous, err := storage.IsAnonymous(v, app, c.User)
+	if err != nil {
+		return err
+	}
+	if anonymous {
+		c.Groups = append(c.Groups, entity.AnonymousGroup)
+		return nil
+	}
+	_, c.Registered, err = v.Shared(keys.AppendUUID(nil, v.Partition(), app, c.User))
+	return err
 }
 
 // Mask returns the mask that removes the properties that the viewer cannot read in a collection

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -322,6 +323,9 @@ func (m *Machine) applyOnce(cmd *command.Command) (command.Outcome, error) {
 	}
 	rec, err := data.RecordOutcome(m.tx, cmd, &res)
 	if err == nil {
+		err = dedup.Offload(m.tx.Unmetered, cmd, &rec, m.tx.Ledger.Quota(cmd.App))
+	}
+	if err == nil {
 		m.window.Remember(cmd.Request, &rec)
 	}
 	return res.Outcome, err
@@ -363,7 +367,7 @@ func (m *Machine) applyIdempotent(cmd *command.Command, keyed *command.Idempoten
 		return command.Outcome{}, err
 	}
 	stored := command.IdempotencyRecord{Fingerprint: keyed.Fingerprint, Command: cmd.Request, Selected: keyed.Selected, Record: rec}
-	return res.Outcome, m.tx.Idempotency.Remember(as, &stored, cmd.Time, m.tx.OutcomeQuota())
+	return res.Outcome, m.tx.Idempotency.Remember(as, &stored, cmd.Time, m.tx.Ledger.Quota(cmd.App))
 }
 
 // applyCommand executes a command. A rejection is returned as an outcome, not as an error.
@@ -399,12 +403,15 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data
 		// to free space for its other operations.
 		if err == nil && hasQuota && reversible {
-			if err = tx.Ledger.Check(tx.App); err != nil {
+			if err = cmp.Or(tx.Ledger.Check(tx.App), tx.Ledger.CheckAllowances(tx.App, tx.By)); err != nil {
 				m.usage.overQuota.Add(1)
 			}
 		}
 		if err == nil && tx.Meter.Aborted { // A throttled operation has skipped part of its work.
 			err = txn.ErrOverBudget
+		}
+		if err == nil {
+			err = data.LimitJournals(tx)
 		}
 		return res, err
 	}

@@ -1214,6 +1214,8 @@ declare interface CollectionSettings {
     search?: string[] | null;
     /** The allowed thumbnail sizes: `'100x100'` crops, and `'800x600f'` fits. */
     thumbnails?: string[] | null;
+    /** The maximum size of a user or device that a guest writes, including its file. */
+    guestBytes?: number | null;
     /** The build state, set by the server. `examples` lists UUIDs of entities with duplicate keys. */
     readonly status?: {
         readonly state: 'building' | 'duplicates' | 'ready';
@@ -1272,6 +1274,11 @@ declare interface Quota {
     used: number;
     /** The part of `used` that files and site releases use. */
     usedByFiles: number;
+    /** The separate limits on data that `used` omits, by name. Present if there is a quota. */
+    allowances?: Record<string, {
+        bytes: number;
+        used: number;
+    }>;
     /** Whether existing data is still being counted. If it is, quotas are not enforced. */
     counting: boolean;
 }

@@ -30,6 +30,7 @@ type Model struct {
 	Sequences  map[string]Sequence  `json:"sequences,omitempty" nullable:"true"`
 	Search     []string             `json:"search,omitempty" nullable:"true" doc:"properties for full-text search"`
 	Thumbnails []string             `json:"thumbnails,omitempty" nullable:"true" doc:"allowed thumbnail sizes"`
+	GuestBytes *uint64              `json:"guestBytes,omitempty" nullable:"true" doc:"maximum size of a user or device that a guest writes, including its file"`
 }
 
 // Reference is the JSON form of an [entity.Reference].
@@ -52,6 +53,9 @@ func FormatModel(m *entity.Model) Model {
 	if m.HasPublic {
 		public := append([]string{}, m.Public...)
 		f.Public = &public
+	}
+	if m.GuestBytes > 0 {
+		f.GuestBytes = new(m.GuestBytes)
 	}
 	if m.OrdinaryName {
 		f.UniqueName = new(bool)
@@ -88,6 +92,7 @@ var modelSettings = []modelSetting{
 	{"sequences", command.ModelSequences, "an object that maps properties to objects with an optional per", func(m *Model) any { return &m.Sequences }},
 	{"search", command.ModelSearch, nameList, func(m *Model) any { return &m.Search }},
 	{"thumbnails", command.ModelThumbnails, `an array of sizes such as "100x100"`, func(m *Model) any { return &m.Thumbnails }},
+	{"guestBytes", command.ModelGuestBytes, "a positive integer", func(m *Model) any { return &m.GuestBytes }},
 }
 
 // maxModelSetting is the maximum size of the JSON of one data modeling setting, in bytes.
@@ -117,6 +122,11 @@ func (t *Type) ParseModel(text []byte) (m entity.Model, changed command.ModelFie
 		changed |= s.field
 	}
 	m = entity.Model{ReadOnly: f.ReadOnly, Immutable: f.Immutable, Hidden: f.Hidden, Keys: f.Unique, Search: f.Search, Thumbnails: f.Thumbnails, OrdinaryName: f.UniqueName != nil && !*f.UniqueName}
+	if f.GuestBytes != nil {
+		if m.GuestBytes = *f.GuestBytes; m.GuestBytes == 0 || m.GuestBytes > entity.MaxQuota {
+			return m, 0, fault.New(fault.IllegalArgument, "setting guestBytes must be between 1 and %d, or null for the default", int64(entity.MaxQuota))
+		}
+	}
 	if m.HasPublic = f.Public != nil; m.HasPublic {
 		m.Public = *f.Public
 	}

@@ -214,7 +214,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.Accounts, err = s.openAccounts(passwords, signing); err != nil {
+	if s.Accounts, err = s.openAccounts(proposer, passwords, signing); err != nil {
 		return err
 	}
 	s.stopExpiry = s.Accounts.StartExpiringAnonymous(data)
@@ -370,7 +370,7 @@ func (s *Server) openDirectory(passwords *password.Checker) (*directory.Director
 }
 
 // openAccounts creates the account service and its HTML pages.
-func (s *Server) openAccounts(passwords *password.Checker, signing auth.SigningKeys) (*accounts.Accounts, error) {
+func (s *Server) openAccounts(writes cluster.Proposer, passwords *password.Checker, signing auth.SigningKeys) (*accounts.Accounts, error) {
 	pc := pages.DefaultConfig(signing.Derive("form"))
 	if s.cfg.Challenge != nil {
 		pc.Challenge = s.cfg.Challenge
@@ -379,9 +379,9 @@ func (s *Server) openAccounts(passwords *password.Checker, signing auth.SigningK
 	if err != nil {
 		return nil, err
 	}
-	var writer cluster.Node = s.Node
+	writer := dataNode{s.Node, writes}
 	if s.cfg.AccountProposer != nil {
-		writer = dataNode{s.Node, s.cfg.AccountProposer(s.Node)}
+		writer.writes = s.cfg.AccountProposer(writes)
 	}
 	return accounts.New(s.cfg.Accounts, accounts.Parts{
 		Cluster: writer, Key: s.Node.Cluster().Key, SigningKeys: signing,

@@ -12,9 +12,13 @@ import (
 // CheckHookPatch returns an IllegalArgument error if the changes of a hook include the name, a
 // stamped property or a sequence number. If userUpdate is true, immutable properties are also
 // rejected, because a user could otherwise change them through the properties that the hook derives
-// them from. Read-only and hidden properties are allowed.
-func CheckHookPatch(meter *work.Meter, s *entity.Settings, patch []byte, userUpdate bool) error {
-	fixed := []string{"name"}
+// them from. Read-only and hidden properties are allowed. A hook can change a user's name, which is
+// not an identifier, but not the user's account state.
+func CheckHookPatch(meter *work.Meter, collection string, s *entity.Settings, patch []byte, userUpdate bool) error {
+	var fixed []string
+	if collection != users {
+		fixed = append(fixed, "name")
+	}
 	for member := range jsontext.Members([]byte(s.Stamp)) {
 		fixed = append(fixed, member.Folded())
 	}
@@ -33,6 +37,8 @@ func CheckHookPatch(meter *work.Meter, s *entity.Settings, patch []byte, userUpd
 			return work.ErrExceeded
 		}
 		switch name := member.Folded(); {
+		case collection == users && isAccountState(topLevel(name)):
+			return fault.Replicated(fault.IllegalArgument, "hook must not change property %.100q, which is part of the account's state", member.Name())
 		case slices.Contains(fixed, name):
 			return fault.Replicated(fault.IllegalArgument, "hook must not change property %.100q: names, stamps and sequence numbers are fixed", member.Name())
 		case slices.Contains(frozen, topLevel(name)):

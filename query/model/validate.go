@@ -46,7 +46,7 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRole
 	if err := m.validateRoles(collection, &s.Rules, teamRoles); err != nil {
 		return err
 	}
-	return m.completeSchema(meter, s)
+	return m.completeSchema(meter, collection, s)
 }
 
 // ValidateLimits checks that the collection supports the model's settings and that no list is too
@@ -54,7 +54,10 @@ func Complete(meter *work.Meter, collection string, s *entity.Settings, teamRole
 func ValidateLimits(collection string, m *entity.Model) error {
 	restricted := *m
 	restricted.Thumbnails = nil // Every collection supports thumbnails.
+	restricted.GuestBytes = 0
 	switch builtIn := entity.IsBuiltIn(collection); {
+	case m.GuestBytes > 0 && !entity.HasGuestLimit(collection):
+		return invalid("setting guestBytes is allowed only for collections users and devices")
 	case builtIn && collection != users && collection != groups && !restricted.IsZero():
 		return invalid("built-in collection %s does not support property protection, keys, references or sequences", collection)
 	case builtIn && (m.OrdinaryName || len(m.Keys)+len(m.References)+len(m.Sequences) > 0):
@@ -279,7 +282,7 @@ func (m *Model) validateRoles(collection string, rules *entity.RowRules, teamRol
 
 // completeSchema checks the schema against the model and determines the properties that are removed
 // before validation.
-func (m *Model) completeSchema(meter *work.Meter, s *entity.Settings) error {
+func (m *Model) completeSchema(meter *work.Meter, collection string, s *entity.Settings) error {
 	if s.Unvalidated = nil; s.Schema == "" {
 		return nil
 	}
@@ -303,6 +306,12 @@ func (m *Model) completeSchema(meter *work.Meter, s *entity.Settings) error {
 		}
 	}
 	assigned := append(slices.Clone(m.stamped), fileMetadata)
+	if collection == users {
+		if at := slices.IndexFunc(mentioned, func(name string) bool { return slices.Contains(accountStatus, name) }); at >= 0 {
+			return invalid("schema must not use property %q, because the server manages the status of accounts", mentioned[at])
+		}
+		removed, assigned = append(removed, accountStatus...), append(assigned, accountIdentifiers...)
+	}
 	for member := range jsontext.Members(m.defaults) {
 		assigned = append(assigned, member.Folded())
 	}

@@ -17,6 +17,9 @@ type Caller struct {
 	// Groups lists the groups that the caller belongs to, in any order. It is needed only if
 	// [Rule.UsesGroups] returns true.
 	Groups []entity.ID
+	// Registered reports whether the caller belongs to [entity.RegisteredGroup]. Groups omits that
+	// group, so that "property = ${groups}" cannot share an entity with all users.
+	Registered bool
 	// Roles holds the caller's team roles by group. A group without an entry counts as
 	// [entity.TeamMember]. It is needed only if [Rule.UsesRoles] returns true.
 	Roles map[entity.ID]string
@@ -26,8 +29,18 @@ type Caller struct {
 // contains "property = ${groups}".
 const MaxGroups = 200
 
-// anonymousGroup is the name of [entity.AnonymousGroup] in the text of a rule.
-const anonymousGroup = "$anonymous"
+// builtInGroups holds the names that the groups without an entity have in the text of a rule.
+var builtInGroups = map[entity.ID]string{entity.AnonymousGroup: "$anonymous", entity.RegisteredGroup: "$registered"}
+
+// findBuiltInGroup returns the built-in group with the given name or UUID.
+func findBuiltInGroup(text string) (entity.ID, bool) {
+	for id, name := range builtInGroups {
+		if text == name || text == id.String() {
+			return id, true
+		}
+	}
+	return entity.ID{}, false
+}
 
 // Rule is a compiled row-level rule.
 type Rule struct {
@@ -50,8 +63,8 @@ func Parse(text string, group func(name string) (entity.ID, error)) (r *Rule, st
 	stored = text
 	members := membersOf(nil, root)
 	for _, m := range slices.Backward(members) {
-		id := entity.AnonymousGroup
-		if m.Group != anonymousGroup && m.Group != id.String() {
+		id, builtIn := findBuiltInGroup(m.Group)
+		if !builtIn {
 			if id, err = group(m.Group); err != nil {
 				return nil, "", err
 			}
@@ -78,8 +91,8 @@ func Display(stored string, path func(entity.ID) (string, bool, error)) (string,
 	}
 	for _, m := range slices.Backward(membersOf(nil, root)) {
 		id, _ := entity.ParseID(m.Group)
-		name, ok := anonymousGroup, true
-		if id != entity.AnonymousGroup {
+		name, ok := builtInGroups[id]
+		if !ok {
 			if name, ok, err = path(id); err != nil {
 				return "", err
 			}
@@ -147,6 +160,13 @@ func propertyOf(n ql.Node) (string, bool) {
 // UsesGroups reports whether the rule depends on the caller's group memberships.
 func (r *Rule) UsesGroups() bool { return r.groups }
 
+// UsesJoinableGroups is like [Rule.UsesGroups], but ignores [entity.RegisteredGroup], which no
+// permission lets a user join.
+func (r *Rule) UsesJoinableGroups() bool {
+	return slices.ContainsFunc(r.leaves, func(l leaf) bool { return l.variable == ql.Groups }) ||
+		slices.ContainsFunc(membersOf(nil, r.root), func(m *ql.Member) bool { return m.Group != entity.RegisteredGroup.String() })
+}
+
 // UsesCaller reports whether the rule depends on the caller's identity or group memberships.
 func (r *Rule) UsesCaller() bool {
 	return r.groups || slices.ContainsFunc(r.leaves, func(l leaf) bool { return l.compare == nil })
@@ -167,10 +187,10 @@ func (r *Rule) AllProperties() []string {
 }
 
 // Groups returns the IDs of the groups that the rule references explicitly, except for
-// [entity.AnonymousGroup].
+// built-in groups.
 func (r *Rule) Groups() (ids []entity.ID) {
 	for _, m := range membersOf(nil, r.root) {
-		if id, _ := entity.ParseID(m.Group); id != entity.AnonymousGroup {
+		if id, _ := entity.ParseID(m.Group); builtInGroups[id] == "" {
 			ids = append(ids, id)
 		}
 	}
@@ -247,6 +267,9 @@ func equal(property string, ids ...entity.ID) []ql.Node {
 // isMember reports whether the caller belongs to the group with the given UUID.
 func (c *Caller) isMember(group string) bool {
 	id, ok := entity.ParseID(group)
+	if id == entity.RegisteredGroup {
+		return c.Registered
+	}
 	return ok && slices.Contains(c.Groups, id)
 }
 

@@ -60,6 +60,7 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 	} else {
 		first = next
 	}
+	c.unversioned = !versioned
 	if c.Reading() {
 		kind, cmd.By.SubjectToRules = Kind(first&^subjectToRulesBit), first&subjectToRulesBit != 0
 	}

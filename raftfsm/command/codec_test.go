@@ -242,6 +242,9 @@ func samples() []Command {
 		Command{App: 16, Op: Configure{Restore: true, NameKeys: true}},
 		Command{App: 16, Op: DropMemberships{IDs: []entity.ID{idOf(1), idOf(2)}}},
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Batch{Ops: []Op{DeleteEntity{Collection: "items"}}, Returning: true}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
+			Settings: PutSettings{Collection: "devices"}, Changed: ModelGuestBytes, Model: entity.Model{GuestBytes: 300},
+		}}}},
 	)
 }
 
@@ -277,7 +280,7 @@ func sampleConfigure() Configure {
 		NameKeys: true, AutoCreate: new(true), Teams: &entity.TeamSettings{Roles: []string{"admin", "member"}, InvitationURL: "https://example.org/join"},
 		Drop: []string{"drafts"},
 		Collections: []CollectionChange{{
-			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields &^ ModelThumbnails,
+			Settings: PutSettings{Collection: "items"}, Changed: AllModelFields &^ (ModelThumbnails | ModelGuestBytes),
 			Model: entity.Model{
 				ReadOnly: []string{"plan"}, Immutable: []string{"team"}, Hidden: []string{"score"}, Public: []string{"name"}, HasPublic: true,
 				Search: []string{"title"}, Defaults: `{"plan":"free"}`, OrdinaryName: true, Keys: [][]string{{"team", "name"}},
@@ -615,5 +618,15 @@ func TestEncodedCommandsMakeTheSameEntry(t *testing.T) {
 	}
 	if got, want := AppendEncoded(nil, encoded), AppendEntry(nil, cmds); !bytes.Equal(got, want) {
 		t.Errorf("got  %x\nwant %x", got, want)
+	}
+}
+
+func TestProtocol11OmitsNewModelFields(t *testing.T) {
+	encode := func(fields ModelFields) []byte {
+		op := Configure{Collections: []CollectionChange{{Changed: fields}}}
+		return AppendCommand(nil, &Command{App: 16, Protocol: 11, Budget: DefaultBudget, Op: op})
+	}
+	if got, want := encode(AllModelFields), encode(ModelThumbnails<<1-1); !bytes.Equal(got, want) {
+		t.Errorf("got %x, want the released encoding %x", got, want)
 	}
 }

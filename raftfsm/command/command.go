@@ -469,6 +469,9 @@ func (o SetProtocol) fields(c *codec) Op {
 func (c *Command) MinProtocol() (version uint32) {
 	for op := range All(c.Op) {
 		version = max(version, op.kind().Protocol())
+		if hasSettingsOf12(op) {
+			version = max(version, 12)
+		}
 	}
 	return version
 }

@@ -1,6 +1,9 @@
 package command
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/record"
 )
@@ -63,8 +66,9 @@ const (
 	ModelSequences
 	ModelSearch
 	ModelThumbnails
+	ModelGuestBytes
 
-	AllModelFields = ModelThumbnails<<1 - 1
+	AllModelFields = ModelGuestBytes<<1 - 1
 )
 
 // ApplyTo copies the changed fields of the model to m.
@@ -84,6 +88,7 @@ func (c *CollectionChange) ApplyTo(m *entity.Model) {
 		{ModelSequences, func() { m.Sequences = c.Model.Sequences }},
 		{ModelSearch, func() { m.Search = c.Model.Search }},
 		{ModelThumbnails, func() { m.Thumbnails = c.Model.Thumbnails }},
+		{ModelGuestBytes, func() { m.GuestBytes = c.Model.GuestBytes }},
 	} {
 		if c.Changed&f.field != 0 {
 			f.copy()
@@ -120,12 +125,40 @@ func (o Configure) fields(c *codec) Op {
 			change.Settings = settings.(PutSettings)
 		}
 		change.Model.Fields(&c.Codec)
-		c.Uvarint32((*uint32)(&change.Changed))
-		c.Check(change.Changed <= AllModelFields)
+		c.modelFields(&change.Changed)
 	}
 	c.TextList(&o.Drop)
 	c.Check(len(o.Before) <= MaxThen && len(o.Collections)+len(o.Drop) <= MaxConfigured)
 	return o
+}
+
+// modelFields encodes or decodes a set of fields. A command of protocol 11 omits ModelGuestBytes,
+// which it could only reset; see [Command.MinProtocol].
+func (c *codec) modelFields(fields *ModelFields) {
+	known := AllModelFields
+	if c.unversioned {
+		known &^= ModelGuestBytes
+		if !c.Reading() {
+			fields = new(*fields &^ ModelGuestBytes)
+		}
+	}
+	c.Uvarint32((*uint32)(fields))
+	c.Check(*fields <= known)
+}
+
+// hasSettingsOf12 reports whether an operation of an older kind contains a setting that protocol 12
+// introduced: a guest limit, a schema or hook for users, or a rule with [entity.RegisteredGroup].
+func hasSettingsOf12(op Op) bool {
+	switch op := op.(type) {
+	case Configure:
+		return slices.ContainsFunc(op.Collections, func(c CollectionChange) bool { return c.Model.GuestBytes > 0 || hasSettingsOf12(c.Settings) })
+	case PutSettings:
+		isNew := func(r entity.RowRule) bool { return strings.Contains(r.Text, entity.RegisteredGroup.String()) }
+		return op.Collection == "users" && op.Schema != nil && *op.Schema != "" || op.Rules != nil && slices.ContainsFunc(op.Rules[:], isNew)
+	case Deploy:
+		return slices.ContainsFunc(op.Manifest.Functions, func(f entity.Function) bool { return f.Kind == entity.FunctionBefore && f.Collection == "users" })
+	}
+	return false
 }
 
 // FinishDrop removes the settings of a collection that is being dropped. It is the last step of an

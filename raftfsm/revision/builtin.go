@@ -3,6 +3,7 @@ package revision
 import (
 	"strings"
 
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -10,6 +11,25 @@ import (
 )
 
 const users, groups = "users", "groups"
+
+// IsAccountWrite reports whether a patch changes only the state of a user's account. Such a write
+// bypasses the hook and the schema, so that neither can block a confirmation or a suspension.
+// A username or address is still checked if a user or guest writes it, or if it upgrades an
+// anonymous user, which is a sign-up.
+func (w *Writer) IsAccountWrite(patch []byte) bool {
+	return w.Collection == users && model.HasOnlyAccountState(patch, !w.By.SubjectToRules && !w.Anonymous)
+}
+
+// isAnonymousSignIn reports whether the server creates e as an anonymous user, who has no profile
+// to check and whose username is derived from the UUID.
+func (w *Writer) isAnonymousSignIn(e *entity.Entity) bool {
+	if w.By.SubjectToRules || !w.IsAccountWrite(e.JSON) {
+		return false
+	}
+	username, _ := jsontext.FindText(e.JSON, "username")
+	_, hasEmail := jsontext.Find(e.JSON, "email")
+	return !hasEmail && strings.HasSuffix(username, e.ID.String())
+}
 
 // resetConfirmed sets an account's "confirmed" property to false if a patch changes the email
 // address and does not itself set "confirmed". This must happen in the state machine, because an

@@ -70,6 +70,8 @@ type Writer struct {
 	By     command.Caller
 	Source Source
 	Strict bool // see [command.Command.Strict]
+	// Anonymous reports whether the updated entity is an anonymous user.
+	Anonymous bool
 }
 
 // New returns a Writer that applies the current protocol within the budget of one command. It is
@@ -98,6 +100,7 @@ func IsProtected(err error) bool {
 
 // Create completes the properties of a new entity. It does not assign sequence numbers.
 func (w *Writer) Create(e *entity.Entity) (err error) {
+	anonymous := w.isAnonymousSignIn(e)
 	modeled := w.Settings.Modeled && w.Source == Client
 	if modeled && w.By.SubjectToRules {
 		if e.JSON, err = w.Model.CheckCreate(w.Meter, e.JSON); err != nil {
@@ -115,7 +118,7 @@ func (w *Writer) Create(e *entity.Entity) (err error) {
 			return err
 		}
 	}
-	if err := w.applyStamp(e); err != nil {
+	if err := w.applyStamp(e); err != nil || anonymous {
 		return err
 	}
 	return w.approve(entity.RuleCreate, nil, e)
@@ -127,14 +130,17 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 	if err := w.chargePatch(old, patch); err != nil {
 		return err
 	}
+	accountWrite := w.IsAccountWrite(patch)
 	if w.By.SubjectToRules && w.Settings.Modeled {
 		w.Meter.Add(model.FoldCost(w.Settings.Model.Hidden, w.Settings.Model.Public))
 		if patch, err = w.Model.CheckPatch(w.Meter, old.JSON, patch, model.MaskOf(w.Settings, w.By.User).For(old.ID)); err != nil {
 			return Denial{rejection(err), "protection"}
 		}
 	}
-	if patch, err = w.checkSpelling(patch); err != nil {
-		return err
+	if !accountWrite {
+		if patch, err = w.checkSpelling(patch); err != nil {
+			return err
+		}
 	}
 	if next.JSON, err = w.Merger.MergeSpellings(old.JSON, WithGroupName(w.Collection, old.JSON, patch), required, w.respell(w.Strict)); err != nil {
 		return rejection(err)
@@ -153,6 +159,9 @@ func (w *Writer) Update(old, next *entity.Entity, patch []byte, required []strin
 		if err := stamp.ValidateUpdate(old.JSON, next.JSON); err != nil {
 			return Denial{rejection(err), "stamp"}
 		}
+	}
+	if accountWrite {
+		return w.Host.CheckRule(entity.RuleUpdate, next)
 	}
 	return w.approve(entity.RuleUpdate, old, next)
 }
@@ -174,7 +183,7 @@ func (w *Writer) approve(which int, former, next *entity.Entity) error {
 
 // ApplyHookPatch merges the changes of a hook, which must be a valid JSON object, into next.
 func (w *Writer) ApplyHookPatch(next *entity.Entity, patch []byte, isUpdate bool) error {
-	if err := model.CheckHookPatch(w.Meter, w.Settings, patch, isUpdate && w.By.SubjectToRules); err != nil {
+	if err := model.CheckHookPatch(w.Meter, w.Collection, w.Settings, patch, isUpdate && w.By.SubjectToRules); err != nil {
 		return rejection(err)
 	}
 	patch, err := w.checkSpelling(patch)

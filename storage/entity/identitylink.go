@@ -27,6 +27,10 @@ const ImportedRecord byte = 255
 // has this ID, and its members are exactly the anonymous users.
 var AnonymousGroup = ID{6: 0x80, 8: 0x80, 15: 0xa0}
 
+// RegisteredGroup is the ID of the built-in group that row-level rules call '$registered'. From
+// protocol 12, its members are exactly the users who are not anonymous.
+var RegisteredGroup = ID{6: 0x80, 8: 0x80, 15: 0xa1}
+
 // IdentityLink is the JSON value of the sign-in record that links an external identity to a user.
 type IdentityLink struct {
 	Identity string `json:"identity"`           // in the format of [CredentialIdentity]

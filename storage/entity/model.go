@@ -28,7 +28,17 @@ type Model struct {
 	Sequences    []Sequence  // sorted by property name
 	Search       []string    // property paths that have a search index
 	Thumbnails   []string    // allowed thumbnail sizes; see [ParseThumbnailSize]
+
+	// GuestBytes limits the size of a user or device that a guest writes, including its file. If it
+	// is 0, the limit is [DefaultGuestBytes] in the access mode "owner", and otherwise there is none.
+	GuestBytes uint64
 }
+
+// DefaultGuestBytes is the default of [Model.GuestBytes]. It is part of the replication protocol.
+const DefaultGuestBytes = 16 << 10
+
+// HasGuestLimit reports whether [Model.GuestBytes] applies to a collection.
+func HasGuestLimit(collection string) bool { return collection == "users" || collection == "devices" }
 
 // Limits on a [Model]. They are not configurable, because all replicas must apply commands
 // identically.
@@ -155,15 +165,16 @@ func (s *Settings) UseNameKey() {
 // IsZero reports whether the model declares nothing.
 func (m *Model) IsZero() bool {
 	return len(m.ReadOnly)+len(m.Immutable)+len(m.Hidden)+len(m.Keys)+len(m.References)+len(m.Sequences)+len(m.Search)+len(m.Thumbnails) == 0 &&
-		!m.HasPublic && !m.OrdinaryName && m.Defaults == ""
+		!m.HasPublic && !m.OrdinaryName && m.Defaults == "" && m.GuestBytes == 0
 }
 
 // Fields encodes or decodes the model: a flags byte (HasPublic, OrdinaryName, whether there are
-// thumbnail sizes); the string lists ReadOnly, Immutable, Hidden, Public and Search; Defaults; the
-// lists of keys, references and sequences; and the thumbnail sizes, if there are any.
+// thumbnail sizes, whether GuestBytes is set); the string lists ReadOnly, Immutable, Hidden, Public
+// and Search; Defaults; the lists of keys, references and sequences; and, if they are flagged, the
+// thumbnail sizes and GuestBytes.
 func (m *Model) Fields(c *record.Codec) {
-	hasThumbnails := len(m.Thumbnails) > 0
-	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails)
+	hasThumbnails, hasGuestBytes := len(m.Thumbnails) > 0, m.GuestBytes > 0
+	c.Flags(&m.HasPublic, &m.OrdinaryName, &hasThumbnails, &hasGuestBytes)
 	c.TextList(&m.ReadOnly, &m.Immutable, &m.Hidden, &m.Public, &m.Search)
 	c.Text(&m.Defaults)
 	for i := range record.List(c, &m.Keys, 1) {
@@ -182,6 +193,10 @@ func (m *Model) Fields(c *record.Codec) {
 	if hasThumbnails {
 		c.TextList(&m.Thumbnails)
 		c.Check(len(m.Thumbnails) > 0)
+	}
+	if hasGuestBytes {
+		c.Uvarint(&m.GuestBytes)
+		c.Check(m.GuestBytes > 0)
 	}
 }
 

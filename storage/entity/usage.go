@@ -53,3 +53,30 @@ func (e *Entity) Usage() int64 { return int64(len(e.JSON)) + EntityOverhead }
 // Usage returns the number of bytes that the blob counts toward a quota while it is attached or
 // while space is reserved for it.
 func (b *Blob) Usage() int64 { return int64(min(b.Size, maxFileUsage)) } // #nosec G115 -- at most maxFileUsage
+
+// minAllowance is the size, in bytes, below which a quota does not lower a limit.
+const minAllowance = 1 << 20
+
+// ScaleLimit scales a limit on data that a quota does not count to that quota, which is 0 if there
+// is none. The result is part of the replication protocol.
+func ScaleLimit(limit uint64, quota int64) uint64 {
+	if quota <= 0 {
+		return limit
+	}
+	return min(limit, max(uint64(quota), minAllowance))
+}
+
+// ExtraTokens lists the hashes of the tokens that an account has received while its application
+// was at the limit for tokens, oldest first. Some of the tokens may no longer exist.
+type ExtraTokens [][32]byte
+
+// MaxExtraTokens is the maximum length of [ExtraTokens].
+const MaxExtraTokens = 16
+
+// Fields encodes or decodes the record: a version byte and the list of hashes.
+func (t *ExtraTokens) Fields(c *record.Codec) {
+	c.Version(1)
+	for i := range record.List(c, (*[][32]byte)(t), 32) {
+		c.Fixed((*t)[i][:])
+	}
+}

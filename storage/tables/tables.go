@@ -182,6 +182,12 @@ var (
 	Reservations = perApp(table[entity.ID, int64]("vr", "reservation"))
 	// Creators maps an entity to the user who created it.
 	Creators = perApp(table[entity.End, entity.ID]("vc", "creator"))
+	// AllowanceUsage holds the bytes that are charged to each [Allowance] while there is a quota.
+	AllowanceUsage = perApp(table[byte, int64]("vb", "allowance usage"))
+	// JournalStart holds the log index at which the newer generation of journal entries starts.
+	JournalStart = perApp(row[uint64]("vj", "journal generation"))
+	// ExtraTokens holds each account's tokens beyond [TokenBytes], by purpose.
+	ExtraTokens = perApp(groups[entity.ID, byte, entity.ExtraTokens]("vt", "extra tokens"))
 )
 
 // Import and export jobs. The range of a job's files also contains the job and its errors.

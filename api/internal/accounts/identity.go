@@ -106,8 +106,9 @@ func (c *Call) updateProfile(u *directory.Account, p *ExternalIdentity, profile 
 	}
 	patch := directory.Fields{p.Service: profile}
 	updated, err := c.accounts.store(ctx, u.App, command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: u.ID}, Patch: patch.JSON()})
-	if fault.Is(err, fault.QuotaExceeded) || fault.Is(err, fault.DiskFull) {
-		return u, nil // Keep the old profile, because a full application or disk must still allow sign-ins.
+	switch fault.CodeOf(err) {
+	case fault.QuotaExceeded, fault.DiskFull, fault.IllegalArgument, fault.Rejected, fault.FunctionFailed, fault.FunctionsDisabled, fault.TooManyRequests, fault.Overloaded:
+		return u, nil // Keep the old profile, because no limit, schema or hook may prevent a sign-in.
 	}
 	if err == nil {
 		updated.Password = u.Password // A command's outcome has no credentials.

@@ -125,7 +125,7 @@ func (d *differ) allowsEveryone(collection, name string) bool {
 		return false
 	}
 	r, err := rule.Decode(change.Settings.Rules[slices.Index(entity.RuleNames[:], name)].Tree)
-	return err != nil || r.Condition(&rule.Caller{User: entity.NewID()}) == nil
+	return err != nil || r.Condition(&rule.Caller{User: entity.NewID(), Registered: true}) == nil
 }
 
 // lacksAny reports whether the JSON array list lacks an element of the array wanted, ignoring case.

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/query/rule"
@@ -358,7 +359,7 @@ func (t *dryRun) loadRule(which int) (*rule.Rule, error) {
 	}
 	r, err := rule.Decode(t.settings.Rules[which].Tree)
 	if err == nil && r.UsesGroups() && t.user.Groups == nil && !t.user.User.IsZero() {
-		t.user.Groups, err = storage.GroupsOf(t.v, t.c.Req.App.Number, t.user.User, rule.MaxGroups)
+		err = query.LoadGroups(t.v, t.c.Req.App.Number, &t.user)
 	}
 	if err == nil && r.UsesRoles() && t.user.Roles == nil {
 		t.user.Roles, err = storage.RolesOf(t.v, t.c.Req.App.Number, t.user.User)

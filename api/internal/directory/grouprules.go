@@ -102,13 +102,13 @@ func checkNoGroupRules(v *storage.View, number entity.AppID, role, permission st
 	return nil
 }
 
-// ReferencesGroups reports whether any of the rules depends on the groups of the caller.
+// ReferencesGroups reports whether any of the rules depends on groups that a caller can join.
 func ReferencesGroups(rules *entity.RowRules) (bool, error) {
 	for i := range rules {
 		if rules[i].Tree == "" {
 			continue
 		}
-		if r, err := rule.Decode(rules[i].Tree); err != nil || r.UsesGroups() {
+		if r, err := rule.Decode(rules[i].Tree); err != nil || r.UsesJoinableGroups() {
 			return err == nil, err
 		}
 	}

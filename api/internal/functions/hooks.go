@@ -83,7 +83,7 @@ func checkReplacement(collection string, v *command.HookVersion, replacement []b
 		return nil
 	}
 	if err == nil && patch != nil {
-		err = model.CheckHookPatch(nil, &entity.Settings{}, patch, false)
+		err = model.CheckHookPatch(nil, collection, &entity.Settings{}, patch, false)
 	}
 	if f := fault.ClientError(err); f != nil {
 		const usage = "A hook must return nothing to accept the write, return an object such as { ...entity, text } to change it, or throw a Rejection"

@@ -144,7 +144,7 @@ func (s *Service) parseCollection(kind entity.FunctionKind, value []byte) (strin
 	switch {
 	case err != nil:
 		return "", err
-	case kind == entity.FunctionBefore && !schema.IsData(typ.Collection):
+	case kind == entity.FunctionBefore && !schema.IsData(typ.Collection) && typ.Grantee != schema.User:
 		return "", invalid("built-in collection %s cannot have a hook", typ.Collection)
 	case !entities.HasStoredForm(typ):
 		return "", invalid("collection %s has no change feed, so it cannot have a trigger", typ.Collection)

@@ -220,7 +220,7 @@ func (tx *transaction) delete(ctx context.Context, c *collection, in *request) (
 	if err != nil {
 		return nil, err
 	}
-	if hook := tx.hookOf(c); hook != nil {
+	if hook := tx.hookOf(c); hook != nil && model.HookSeesDeletions(c.Collection) {
 		if _, err := tx.runHook(ctx, c, hook, &former.Entity, nil); err != nil {
 			return nil, err
 		}

@@ -3,6 +3,7 @@
 package quotas
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -48,6 +49,28 @@ type quotaResponse struct {
 	Used        int64 `json:"used" doc:"bytes in use"`
 	UsedByFiles int64 `json:"usedByFiles" doc:"part of used that files occupy"`
 	Counting    bool  `json:"counting" doc:"whether the usage is still incomplete"`
+
+	Allowances map[string]allowance `json:"allowances,omitempty" doc:"separate limits on the data that used omits; present if there is a quota"`
+}
+
+// allowance is the representation of a [tables.Allowance].
+type allowance struct {
+	Bytes uint64 `json:"bytes" doc:"limit"`
+	Used  uint64 `json:"used" doc:"bytes in use; for outcomes and journals, only those of the newer half"`
+}
+
+// readAllowances returns the allowances of an application that has a quota, by name.
+func readAllowances(v *storage.View, app entity.AppID, quota int64) (map[string]allowance, error) {
+	details, _, err := tables.DetailsHead.In(app).Get(v)
+	used := map[tables.Allowance]uint64{tables.OutcomeBytes: details.Bytes}
+	err = errors.Join(err,
+		tables.Each(v, tables.ResponseShards.In(app), func(_ byte, shard entity.ResponseTable) { used[tables.IdempotencyBytes] += shard.Bytes }),
+		tables.Each(v, tables.AllowanceUsage.In(app), func(a byte, n int64) { used[tables.Allowance(a)] = uint64(max(n, 0)) }))
+	all := map[string]allowance{}
+	for a := tables.OutcomeBytes; a <= tables.LastAllowance; a++ {
+		all[a.String()] = allowance{Bytes: a.Limit(quota), Used: used[a]}
+	}
+	return all, err
 }
 
 func showQuota(c *route.Call) (*wire.Response, error) {
@@ -58,6 +81,9 @@ func showQuota(c *route.Call) (*wire.Response, error) {
 	err := c.Read(c.App.Number, func(v *storage.View) error {
 		u, enabled, err := tables.Usage.In(c.App.Number).Get(v)
 		quota = quotaResponse{Bytes: u.Quota, UserBytes: u.UserQuota, Used: u.Bytes, UsedByFiles: u.FileBytes, Counting: !enabled || u.Counting()}
+		if err == nil && u.Quota != 0 {
+			quota.Allowances, err = readAllowances(v, c.App.Number, u.Quota)
+		}
 		return err
 	})
 	if err != nil {

@@ -76,7 +76,7 @@ func TestSchemaIsEnforcedOnAllWritePaths(t *testing.T) {
 	}
 
 	r.Fails("PUT", "/items/_settings", `{"schema":{"$ref":"http://127.0.0.1:1/schema"}}`, 400, "illegal_argument")
-	r.Fails("PUT", "/users/_settings", `{"schema":{"type":"object"}}`, 400, "illegal_argument")
+	r.Fails("PUT", "/roles/_settings", `{"schema":{"type":"object"}}`, 400, "illegal_argument")
 	r.OK("PUT", "/items/_settings", `{"schema":null}`)
 	r.OK("PUT", "/items/old", `{"color":"red"}`)
 }

@@ -113,7 +113,7 @@ func TestDeployment(t *testing.T) {
 		`export const a = mutation({cron: '@daily'}, () => {})`:                  "five fields",
 		`export const a = query({allow: 'all'}, () => {})`:                       "allow must",
 		`export const a = query({args: {type: 1}}, () => {})`:                    "invalid schema",
-		`export const a = before('users', () => {})`:                             "cannot have a hook",
+		`export const a = before('roles', () => {})`:                             "cannot have a hook",
 		`export const a = after('item', () => {}), b = after('items', () => {})`: "only one",
 	} {
 		s.fails(illegal, want, s.deployment(code))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -51,9 +52,11 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	if err != nil {
 		return command.Outcome{}, err
 	}
-	held, err := p.locks.join(ctx, app, op)
-	if err != nil {
-		return command.Outcome{}, err
+	var held *lease
+	if !isAccountWrite(&cmd) {
+		if held, err = p.locks.join(ctx, app, op); err != nil {
+			return command.Outcome{}, err
+		}
 	}
 	defer func() { held.release() }()
 	lockedFrom := 0 // index of the first attempt made while holding the locks
@@ -96,6 +99,14 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 		}
 	}
 	return notWritten(errContended(nil))
+}
+
+// isAccountWrite reports whether the server or an administrator changes only the state of an
+// account. Such a command must not queue behind the user's own writes, which could delay it.
+func isAccountWrite(cmd *command.Command) bool {
+	update, ok := command.Main(cmd.Op).(command.UpdateEntity)
+	return ok && !cmd.By.SubjectToRules && len(update.Patch) > len("{}") &&
+		(&revision.Writer{Collection: update.Rules.Collection}).IsAccountWrite(update.Patch)
 }
 
 // notWritten returns the results of Propose for a command that has had no effect. It also sets the

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -49,6 +50,18 @@ func Count(tx *Tx, op *command.Count) (txn.Result, error) {
 	return txn.Result{Outcome: command.Outcome{Remaining: len(op.Deltas) - done}}, err
 }
 
+// countEvent applies the delta of an event, and charges its new buckets to their allowance.
+func countEvent(tx *Tx, t *command.CounterDelta) error {
+	if tx.Ledger.Quota(tx.App) != 0 {
+		size, err := tx.Counters.Growth(tx.App, t)
+		if err != nil {
+			return err
+		}
+		tx.Ledger.Charge(tx.App, tables.CounterBytes, size)
+	}
+	return tx.Counters.Count(tx.App, t)
+}
+
 // CreateEvents applies a [command.CreateEvents].
 func CreateEvents(tx *Tx, op *command.CreateEvents) (txn.Result, error) {
 	if len(op.Deltas) != len(op.Create.Items) {
@@ -67,7 +80,7 @@ func CreateEvents(tx *Tx, op *command.CreateEvents) (txn.Result, error) {
 			skipped = skipped[1:]
 			continue
 		}
-		if err := tx.Counters.Count(tx.App, &op.Deltas[i]); err != nil {
+		if err := countEvent(tx, &op.Deltas[i]); err != nil {
 			return txn.Result{}, err
 		}
 	}
@@ -100,7 +113,7 @@ func CountEvent(tx *Tx, op *command.CountEvent) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
-	return res, tx.Counters.Count(tx.App, &op.CounterDelta)
+	return res, countEvent(tx, &op.CounterDelta)
 }
 
 // ImportCounters applies a [command.ImportCounters].

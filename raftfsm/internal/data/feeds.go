@@ -63,6 +63,8 @@ func checkPost(tx *Tx, op *command.Post) error {
 		return command.Reject(fault.IllegalArgument, "only activities can be posted to a feed")
 	case len(op.Create.Items) > entity.MaxFanOutActivities:
 		return command.Reject(fault.IllegalArgument, "too many activities: %d (maximum %d)", len(op.Create.Items), entity.MaxFanOutActivities)
+	case tx.Ledger.Exceeds(tx.App, tables.FeedBytes):
+		return command.Reject(fault.QuotaExceeded, "write exceeds the space that the application's storage quota allows for feeds")
 	case op.Task.IsZero():
 		return command.Reject(fault.IllegalArgument, "missing task ID")
 	}
@@ -266,6 +268,10 @@ func entityExists(tx *Tx, end entity.End) (bool, error) {
 func Deliver(tx *Tx, op *command.Deliver) (txn.Result, error) {
 	if n := len(op.Activities); n > command.MaxDelivered || len(op.Feeds) > command.MaxDelivered || n*len(op.Feeds) > command.MaxDelivered {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "delivering %d activities to %d feeds exceeds the limit of %d feed entries", n, len(op.Feeds), command.MaxDelivered)
+	}
+	// A rejection would leave failed tasks, which count toward the limit that emails also need.
+	if tx.Ledger.Exceeds(tx.App, tables.FeedBytes) {
+		return txn.Result{}, nil
 	}
 	list, examined, err := existingActivities(tx, op.Activities)
 	switch {

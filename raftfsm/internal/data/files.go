@@ -48,7 +48,14 @@ func attachToEntity(tx *Tx, op *command.AttachBlob, b *entity.Blob, res *txn.Res
 	if err := replaceBlob(tx, res, op.Blob); err != nil {
 		return err
 	}
-	return blobs.PutAttached(tx.Tx, op, b)
+	if err := blobs.PutAttached(tx.Tx, op, b); err != nil || !isLimitedGuest(tx, op.Change.Rules.Collection) {
+		return err
+	}
+	c, err := tx.Peek(op.Change.Rules.Collection)
+	if err != nil {
+		return err
+	}
+	return checkGuestSize(tx, c, &res.Entities[0])
 }
 
 // replaceBlob removes the current blob of the entity in res and stores the new blob ID in the

@@ -40,6 +40,7 @@ type hookState struct {
 	checks    int               // number of writes to hooked collections attempted so far
 	writers   map[entity.ID]int // operation that writes each entity
 	replaced  map[entity.ID]replacement
+	account   entity.ID // user of the latest write that changed only account state
 
 	missing []command.Unhooked
 	bytes   int  // size of missing
@@ -70,7 +71,7 @@ func hookOf(tx *Tx, c *catalog.Collection) (function string, deployment uint64, 
 // entity, and next is nil for a deletion. The caller's access must already have been checked.
 func checkHook(tx *Tx, c *catalog.Collection, former, next *entity.Entity) (patch []byte, err error) {
 	function, deployment, err := hookOf(tx, c)
-	if err != nil || function == "" {
+	if err != nil || function == "" || next == nil && !model.HookSeesDeletions(c.Name) {
 		return nil, err
 	}
 	h := &tx.validation.hooks
@@ -147,7 +148,7 @@ func checkPatchSyntax(tx *Tx, c *catalog.Collection, patch []byte) error {
 
 // requireHookCheck rejects a new version of an entity that has bypassed [checkHook].
 func requireHookCheck(tx *Tx, c *catalog.Collection, old, next *entity.Entity) error {
-	if _, checked := tx.validation.hooks.writers[old.ID]; checked || next.Rev == old.Rev {
+	if _, checked := tx.validation.hooks.writers[old.ID]; checked || next.Rev == old.Rev || old.ID == tx.validation.hooks.account {
 		return nil
 	}
 	function, _, err := hookOf(tx, c)

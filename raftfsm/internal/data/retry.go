@@ -30,7 +30,7 @@ func RecordOutcome(tx *Tx, cmd *command.Command, res *txn.Result) (rec command.R
 		}
 	}
 	tx.Meter.Add(work.Of(details.Size(), txn.PriceWriteByte))
-	return rec, dedup.KeepDetails(tx.Unmetered, cmd, &details, tx.OutcomeQuota())
+	return rec, dedup.KeepDetails(tx.Unmetered, cmd, &details, tx.Ledger.Quota(tx.App))
 }
 
 // withoutFollowUps returns the part of an operation that is the same in all attempts of a request.

@@ -92,6 +92,7 @@ func readGroups(tx *Tx) error {
 	if err != nil {
 		return err
 	}
+	tx.caller.identity.Registered = !anonymous && tx.Protocol >= 12
 	if anonymous {
 		tx.caller.identity.Groups = []entity.ID{entity.AnonymousGroup}
 	}
@@ -130,6 +131,9 @@ func readGroups(tx *Tx) error {
 		if ok {
 			tx.caller.identity.Groups = append(tx.caller.identity.Groups, e.ID)
 		}
+	}
+	if tx.Protocol < 12 { // An ordinary group can have this ID.
+		tx.caller.identity.Registered = slices.Contains(tx.caller.identity.Groups, entity.RegisteredGroup)
 	}
 	tx.caller.groupsLoaded = true
 	return nil

@@ -78,7 +78,7 @@ func queueTrigger(tx *Tx, c *catalog.Collection, former, next *entity.Entity) er
 		if err != nil {
 			return err
 		}
-		if functions.IsQueueFull(&q) {
+		if functions.IsQueueFull(tx.Tx, &q) {
 			call.State, call.LastError = entity.CallFailed, "the queue of function calls was full"
 		}
 	}

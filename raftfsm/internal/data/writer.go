@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -91,7 +92,10 @@ func completeNew(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	if err != nil {
 		return err
 	}
-	return txn.OverBudget(w.Create(e))
+	if err := w.Create(e); err != nil {
+		return txn.OverBudget(err)
+	}
+	return checkGuestSize(tx, c, e)
 }
 
 // completeUpdate runs the write sequence on a patch, up to the constraints, and sets next.JSON.
@@ -100,7 +104,20 @@ func completeUpdate(tx *Tx, c *catalog.Collection, old, next *entity.Entity, pat
 	if err != nil {
 		return err
 	}
-	return txn.OverBudget(w.Update(old, next, patch, required))
+	if c.Name == users {
+		// The read bypasses the meter, because released protocols fix the price of an update.
+		if w.Anonymous, err = storage.IsAnonymous(tx.Unmetered, tx.App, old.ID); err != nil {
+			return err
+		}
+	}
+	if w.IsAccountWrite(patch) {
+		tx.validation.hooks.account = old.ID
+	}
+	// A guest may update an entity that already exceeds the guest limit, unless it grows.
+	if err := w.Update(old, next, patch, required); err != nil || len(next.JSON) <= len(old.JSON) {
+		return txn.OverBudget(err)
+	}
+	return checkGuestSize(tx, c, next)
 }
 
 // merge calls [revision.Merge] with the command's meter.

@@ -155,7 +155,7 @@ func (w *Window) Lookup(b *storage.Batch, request command.RequestID) (command.Re
 	if err != nil {
 		return command.Record{}, fmt.Errorf("decode recorded outcome of request %x: %w", request, err)
 	}
-	return rec, nil
+	return reload(b, request, &rec)
 }
 
 // record returns a copy of a request's encoded record.

@@ -4,6 +4,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -15,19 +16,8 @@ const (
 	// while it is unchanged. The CPU time of a write grows with the size of its copy.
 	MaxOptionalCopy = 4 << 10
 
-	maxDetailBytes = 64 << 20 // limit of an application's details
-	minLimit       = 1 << 20  // value below which a quota does not lower a limit
-	detailOverhead = 48       // charged for the key and the framing of one outcome's details
+	detailOverhead = 48 // charged for the key and the framing of one outcome's details
 )
-
-// limitFor scales a limit on an application's recorded outcomes to its storage quota, which is 0 if
-// there is none.
-func limitFor(limit uint64, quota int64) uint64 {
-	if quota <= 0 {
-		return limit
-	}
-	return min(limit, max(uint64(quota), minLimit))
-}
 
 // KeepDetails stores the details of a command's outcome, unless they are empty.
 //
@@ -35,7 +25,7 @@ func limitFor(limit uint64, quota int64) uint64 {
 // generation is full, the previous one is deleted. The newest details are therefore always kept,
 // and they never displace a record, on which deduplication depends.
 func KeepDetails(b *storage.Batch, cmd *command.Command, d *entity.Details, quota int64) error {
-	capacity := limitFor(maxDetailBytes, quota) / 2
+	capacity := tables.OutcomeBytes.Limit(quota) / 2
 	if uint64(d.Size())+detailOverhead > capacity {
 		d.Errors = nil // The limits of the other parts are lower than any capacity.
 	}
@@ -77,4 +67,38 @@ func ExpireDetails(b *storage.Batch, app entity.AppID, before, now int64) error 
 func nextGeneration(b *storage.Batch, app entity.AppID, head entity.DetailsHead, now int64) entity.DetailsHead {
 	b.DeleteRange(tables.Details.In(app).Of(head.Generation - 1).Range(b.Partition()))
 	return entity.DetailsHead{Generation: head.Generation + 1, Started: now}
+}
+
+// maxWindowItems is the number of entities, steps and errors above which [Offload] moves a record.
+const maxWindowItems = 8
+
+// errOffloaded is the outcome of a retry whose record was moved to details that have been evicted.
+var errOffloaded = fault.Replicated(fault.Timeout, "the write was applied, but its result is no longer available")
+
+func offloadedID(request command.RequestID) command.RequestID {
+	return command.RequestID(entity.HashID([]byte("record"), request[:]))
+}
+
+// Offload moves a long record of an application with a quota to the application's details, because
+// no quota covers the deduplication window. It replaces rec with a short record for the window,
+// which still prevents a retry from being applied.
+func Offload(b *storage.Batch, cmd *command.Command, rec *command.Record, quota int64) error {
+	if o := &rec.Outcome; quota == 0 || len(o.Entities)+len(o.Steps)+len(o.Errors) <= maxWindowItems {
+		return nil
+	}
+	d := entity.Details{Result: command.AppendRecord(nil, rec)}
+	*rec = command.Record{App: rec.App, Kind: rec.Kind, Outcome: command.Outcome{Fault: errOffloaded}}
+	return KeepDetails(b, &command.Command{App: cmd.App, Time: cmd.Time, Request: offloadedID(cmd.Request)}, &d, quota)
+}
+
+// reload reverses [Offload] if the details still exist, and otherwise returns rec.
+func reload(b *storage.Batch, request command.RequestID, rec *command.Record) (command.Record, error) {
+	if f := rec.Outcome.Fault; f == nil || f.Code != errOffloaded.Code {
+		return *rec, nil
+	}
+	d, err := storage.ReadDetails(b, rec.App, offloadedID(request))
+	if err != nil || len(d.Result) == 0 {
+		return *rec, err
+	}
+	return command.DecodeRecord(d.Result)
 }

@@ -36,8 +36,7 @@ type total struct{ records, bytes uint64 }
 // Limits on an application's idempotency records. They are not configurable because all replicas
 // must reach the same decision.
 const (
-	maxRecords     = 1_000_000
-	maxRecordBytes = 1 << 30
+	maxRecords = 1_000_000
 	// maxEvictions is the maximum number of records that are evicted when one record is added.
 	maxEvictions = 64
 )
@@ -67,7 +66,7 @@ type IdempotencyStore struct {
 // through batch. The checkNotPurged function must return an error for a purged application, so that
 // no more records are written for it.
 func NewIdempotencyStore(batch *storage.Batch, checkNotPurged func(entity.AppID) error) *IdempotencyStore {
-	return &IdempotencyStore{batch: batch, checkNotPurged: checkNotPurged, MaxRecords: maxRecords, MaxBytes: maxRecordBytes, totals: make(map[entity.AppID]*total)}
+	return &IdempotencyStore{batch: batch, checkNotPurged: checkNotPurged, MaxRecords: maxRecords, MaxBytes: tables.IdempotencyBytes.Limit(0), totals: make(map[entity.AppID]*total)}
 }
 
 // Drop discards the cached totals of an application.
@@ -143,7 +142,7 @@ func (a *IdempotencyStore) Remember(recordKey RecordKey, stored *command.Idempot
 	a.putHead(l, &head)
 	all.records++
 	all.bytes += size
-	for n := 0; n < maxEvictions && (all.records > a.MaxRecords || all.bytes > limitFor(a.MaxBytes, quota)); n++ {
+	for n := 0; n < maxEvictions && (all.records > a.MaxRecords || all.bytes > entity.ScaleLimit(a.MaxBytes, quota)); n++ {
 		if err := a.evictOne(l.app, all); err != nil {
 			return err
 		}

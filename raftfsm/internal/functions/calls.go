@@ -29,7 +29,7 @@ func AdmitCalls(tx *txn.Tx) error {
 	if err != nil {
 		return err
 	}
-	if IsQueueFull(&q) || !tx.Calls.Background && (q.Calls >= entity.MaxCalls/2 || q.Bytes >= entity.MaxCallBytes/2) {
+	if IsQueueFull(tx, &q) || !tx.Calls.Background && (q.Calls >= entity.MaxCalls/2 || q.Bytes >= maxQueueBytes(tx)/2) {
 		return ErrQueueFull
 	}
 	tx.Calls.Admitted = true
@@ -37,9 +37,11 @@ func AdmitCalls(tx *txn.Tx) error {
 }
 
 // IsQueueFull reports whether a queue has reached its limit on the number or size of calls.
-func IsQueueFull(q *entity.CallQueue) bool {
-	return q.Calls >= entity.MaxCalls || q.Bytes >= entity.MaxCallBytes
+func IsQueueFull(tx *txn.Tx, q *entity.CallQueue) bool {
+	return q.Calls >= entity.MaxCalls || q.Bytes >= maxQueueBytes(tx)
 }
+
+func maxQueueBytes(tx *txn.Tx) uint64 { return tables.CallBytes.Limit(tx.Ledger.Quota(tx.App)) }
 
 // QueueCalls applies a [command.QueueCalls].
 func QueueCalls(tx *txn.Tx, op *command.QueueCalls) (txn.Result, error) {
@@ -102,7 +104,9 @@ func PutCall(tx *txn.Tx, call *entity.Call) error {
 		q.LastFailure++
 		q.Failed++
 		call.Failure = q.LastFailure
-		err = evictFailed(tx, &q)
+		for err == nil && (q.Failed > entity.MaxFailedCalls || q.Failed > 1 && tx.Ledger.Exceeds(tx.App, tables.CallBytes)) {
+			err = evictFailed(tx, &q)
+		}
 	} else {
 		q.Calls++
 		q.Bytes += call.Size()
@@ -114,11 +118,8 @@ func PutCall(tx *txn.Tx, call *entity.Call) error {
 	return err
 }
 
-// evictFailed removes the oldest failed call if there are too many.
+// evictFailed removes the oldest failed call.
 func evictFailed(tx *txn.Tx, q *entity.CallQueue) error {
-	if q.Failed <= entity.MaxFailedCalls {
-		return nil
-	}
 	var oldest entity.CallPosition
 	failed := tables.CallOrder.In(tx.App).Of(entity.CallFailed)
 	// Start after the last eviction, so that the scan does not visit its tombstones.

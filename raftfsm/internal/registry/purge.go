@@ -22,7 +22,10 @@ func PurgeApplication(tx *data.Tx, _ *command.PurgeApplication) (txn.Result, err
 	tx.Batch.DeleteRange(tables.Journals.Of(tx.App).Range(tx.Partition))
 	tables.Purged.Put(tx.Batch, tx.App, struct{}{})
 	tx.TouchPrincipals()
-	return txn.Result{}, nil
+	if tx.Protocol < 12 {
+		return txn.Result{}, nil
+	}
+	return txn.Result{}, tx.RemoveTasks()
 }
 
 // planPurge returns the task that purges a deleted application. The task replaces any earlier purge

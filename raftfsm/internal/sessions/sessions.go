@@ -158,6 +158,9 @@ func RemoveSessionsAndKeys(tx *txn.Tx, c *catalog.Collection, owner entity.ID) e
 	} else if c.Name != "users" {
 		return nil
 	}
+	if err := removeExtraTokens(tx, owner); err != nil {
+		return err
+	}
 	if err := removeIfStored(tx, tables.SessionEpochs.In(c.App).Key(tx.Partition, owner)); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -32,7 +33,56 @@ func PutToken(tx *txn.Tx, op *command.PutToken) (txn.Result, error) {
 		}
 	}
 	writeToken(tx, op.Hash, &op.Token)
-	return txn.Result{}, joinEpoch(tx, op.Hash, &op.Token)
+	return txn.Result{}, admitToken(tx, op.Hash, &op.Token)
+}
+
+// admitToken must be called for each new token. Once an application has used its allowance for
+// tokens, a new token displaces one of the same account and purpose. Rejecting it would let one
+// user prevent all sign-ins.
+func admitToken(tx *txn.Tx, hash [32]byte, t *entity.Token) error {
+	if err := joinEpoch(tx, hash, t); err != nil || !tx.Ledger.Exceeds(tx.App, tables.TokenBytes) {
+		return err
+	}
+	lists := tables.ExtraTokens.In(tx.App).Of(t.Principal)
+	extra, _, err := lists.Get(tx.Batch, byte(t.Purpose))
+	if err != nil || slices.Contains(extra, hash) {
+		return err
+	}
+	if at := slices.Index(extra, t.First); at >= 0 { // A refreshed session needs its first token.
+		extra = append(slices.Delete(extra, at, at+1), t.First)
+	}
+	if extra = append(extra, hash); len(extra) > entity.MaxExtraTokens {
+		err = evictTokens(tx, t.Principal, extra[:1])
+		extra = extra[1:]
+	}
+	lists.Put(tx.Batch, byte(t.Purpose), extra)
+	return err
+}
+
+// evictTokens deletes tokens of an account, and the sessions that they started.
+func evictTokens(tx *txn.Tx, account entity.ID, hashes entity.ExtraTokens) error {
+	tx.TouchPrincipals()
+	for _, hash := range hashes {
+		tables.Tokens.In(tx.App).Delete(tx.Batch, hash)
+		if err := removeSession(tx, tx.App, account, hash); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeExtraTokens deletes the [entity.ExtraTokens] of a deleted account.
+func removeExtraTokens(tx *txn.Tx, account entity.ID) error {
+	if tx.Ledger.Quota(tx.App) == 0 {
+		return nil
+	}
+	table := tables.ExtraTokens.In(tx.App).Of(account)
+	lists, err := tables.Values(tx.Batch, table)
+	if err != nil || len(lists) == 0 {
+		return err
+	}
+	tx.Batch.DeleteRange(table.Range(tx.Partition))
+	return evictTokens(tx, account, slices.Concat(lists...))
 }
 
 func writeToken(tx *txn.Tx, hash [32]byte, t *entity.Token) {
@@ -59,7 +109,7 @@ func TakeCode(tx *txn.Tx, op *command.TakeCode) (txn.Result, error) {
 	// revoked. Keep the code until that token expires, so that reuse can be detected.
 	code.First, code.Expires = op.Token, op.Expires
 	writeToken(tx, op.Code, &code)
-	return txn.Result{Outcome: command.Outcome{Created: true}}, joinEpoch(tx, op.Token, &token)
+	return txn.Result{Outcome: command.Outcome{Created: true}}, admitToken(tx, op.Token, &token)
 }
 
 // RevokeToken applies a [command.RevokeToken].

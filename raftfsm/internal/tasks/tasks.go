@@ -30,7 +30,7 @@ func taskAt(tx *txn.Tx, id entity.ID, revision uint64) (entity.Task, error) {
 
 // Put applies a [command.PutTask].
 func Put(tx *txn.Tx, op *command.PutTask) (txn.Result, error) {
-	// Clamp the priority to the valid range, because Tx.countTasks would not count a task with any
+	// Clamp the priority to the valid range, because Tx.eachQueued would not find a task with any
 	// other priority.
 	priority := min(max(op.Task.Priority, entity.Urgent), entity.Idle)
 	t := entity.Task{

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -180,7 +181,8 @@ func (tx *Tx) Opportunistically(run func() error) error {
 // the contents of a cache.
 type Batch struct {
 	*storage.Batch
-	meter *work.Meter
+	meter  *work.Meter
+	ledger *usage.Ledger // receives the changes of measured keys; see [tables.Bound]
 }
 
 // Get is like [storage.Batch.Get], and records its cost.
@@ -196,18 +198,21 @@ func (b *Batch) Get(dst, key []byte) ([]byte, bool, error) {
 // Set is like [storage.Batch.Set], and records its cost.
 func (b *Batch) Set(key, value []byte) {
 	b.meter.Add(WriteCost(key, value))
+	b.ledger.ChangeKey(key, len(key)+len(value))
 	b.Batch.Set(key, value)
 }
 
 // Delete is like [storage.Batch.Delete], and records its cost.
 func (b *Batch) Delete(key []byte) {
 	b.meter.Add(WriteCost(key, nil))
+	b.ledger.ChangeKey(key, 0)
 	b.Batch.Delete(key)
 }
 
 // DeleteRange is like [storage.Batch.DeleteRange], and records its cost.
 func (b *Batch) DeleteRange(lower, upper []byte) {
 	b.meter.Add(priceDeleteRange)
+	b.ledger.DeleteRange(lower, upper)
 	b.Batch.DeleteRange(lower, upper)
 }
 

@@ -72,8 +72,7 @@ func (tx *Tx) CheckTaskLimit() error {
 	}
 	n, known := tx.TaskCounts[tx.App]
 	if !known {
-		var err error
-		if n, err = tx.countTasks(); err != nil {
+		if err := tx.eachQueued(func([]byte) { n++ }); err != nil {
 			return err
 		}
 		if tx.TaskCounts == nil || len(tx.TaskCounts) >= maxTaskCounts {
@@ -87,15 +86,25 @@ func (tx *Tx) CheckTaskLimit() error {
 	return nil
 }
 
-// countTasks counts the stored tasks of an application.
-func (tx *Tx) countTasks() (n int, err error) {
+// RemoveTasks removes all tasks of the command's application.
+func (tx *Tx) RemoveTasks() error {
+	var ids []entity.ID
+	err := tx.eachQueued(func(key []byte) { ids = append(ids, entity.ID(key[len(key)-len(entity.ID{}):])) })
+	for i := 0; i < len(ids) && err == nil; i++ {
+		err = tx.RemoveTask(ids[i])
+	}
+	return err
+}
+
+// eachQueued calls visit with the queue key of each of the application's tasks.
+func (tx *Tx) eachQueued(visit func(key []byte)) (err error) {
 	for _, state := range []entity.TaskState{entity.TaskReady, entity.TaskDead} {
 		for priority := entity.Urgent; priority <= entity.Idle && err == nil; priority++ {
 			lower, upper := keys.QueuedRange(tx.Partition, state, priority, tx.App)
-			err = tx.Unmetered.Scan(lower, upper, func(_, _ []byte) bool { n++; return true })
+			err = tx.Unmetered.Scan(lower, upper, func(key, _ []byte) bool { visit(key); return true })
 		}
 	}
-	return n, err
+	return err
 }
 
 // CheckTask rejects a task with an invalid ID, kind, body or due time.

@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -59,9 +60,11 @@ func New(state *storage.State, p entity.Partition, apply func(command.Op) (Resul
 		Unmetered:   batch,
 		Catalog:     catalog.New(state, batch, &tx.Meter),
 		Counters:    counters.New(p, batch, tx.CheckNotPurged, &tx.Meter),
-		Ledger:      usage.New(batch),
+		Ledger:      usage.New(batch, &tx.Meter),
 		Idempotency: dedup.NewIdempotencyStore(batch, tx.CheckNotPurged),
 	}
+	tx.Batch.ledger = tx.Ledger
+	tx.Catalog.OnName = func(app entity.AppID, size int) { tx.Ledger.Charge(app, tables.NameBytes, int64(size)) }
 	tx.Idempotency.Meter = &tx.Meter
 	return tx
 }
@@ -80,6 +83,7 @@ func (tx *Tx) Begin(cmd *command.Command) {
 		Calls:   CallContext{Cause: entity.Cause{User: cmd.By.User, Admin: byAdmin}},
 	}
 	tx.Catalog.StartCommand()
+	tx.Ledger.HasAllowances = protocol >= 12
 }
 
 // Result is the outcome of an operation, with details that the proposer does not receive.
@@ -113,14 +117,4 @@ func (r *Result) Add(c *catalog.Collection, e entity.Entity) {
 // running the command again.
 func (r *Result) IsFinal() bool {
 	return len(r.Unvalidated) == 0 && len(r.Unhooked) == 0 && !r.Throttled && r.Conflict == nil
-}
-
-// OutcomeQuota returns the storage quota that limits the recorded outcomes of the command's
-// application, or 0 if there is none.
-func (tx *Tx) OutcomeQuota() int64 {
-	if tx.Protocol < 12 {
-		return 0
-	}
-	u, _ := tx.Ledger.Get(tx.App)
-	return u.Quota
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // maxCached is the maximum number of applications whose usage record is cached.
@@ -31,6 +32,10 @@ const maxCached = 4096
 // The methods that report a change return no error. After a storage failure they have no effect,
 // and [Ledger.Err] returns the failure.
 type Ledger struct {
+	// HasAllowances reports whether the protocol of the current command scales limits to quotas.
+	HasAllowances bool
+
+	meter *work.Meter // charged only for measuring allowances
 	batch *storage.Batch
 	p     entity.Partition
 	known map[entity.AppID]*entity.Usage // records as they are in batch; nil if counting is not enabled
@@ -39,13 +44,14 @@ type Ledger struct {
 	// Net growth since [Ledger.StartCommand] that is subject to quotas, in bytes.
 	growth     int64
 	userGrowth map[entity.ID]int64
+	charged    [tables.LastAllowance + 1]int64
 
 	key []byte // reusable buffer
 }
 
 // New returns a ledger that reads from and writes to batch.
-func New(batch *storage.Batch) *Ledger {
-	return &Ledger{batch: batch, p: batch.Partition(), known: map[entity.AppID]*entity.Usage{}}
+func New(batch *storage.Batch, meter *work.Meter) *Ledger {
+	return &Ledger{batch: batch, meter: meter, p: batch.Partition(), known: map[entity.AppID]*entity.Usage{}}
 }
 
 // Err returns the first storage failure that the ledger has encountered. The caller must check it
@@ -103,6 +109,11 @@ func (l *Ledger) Get(app entity.AppID) (entity.Usage, bool) {
 
 // Set stores an application's usage record, which enables counting.
 func (l *Ledger) Set(app entity.AppID, u *entity.Usage) {
+	if u.Quota == 0 { // Deletions are no longer measured, so the charges would become too high.
+		for a := tables.OutcomeBytes; a <= tables.LastAllowance; a++ {
+			l.ResetAllowance(app, a)
+		}
+	}
 	l.put(app, u)
 	l.Forget(app)
 }
@@ -116,6 +127,7 @@ func IsCounted(u *entity.Usage, key []byte) bool {
 // enforced in the command's application.
 func (l *Ledger) StartCommand(app entity.AppID) (enforced bool) {
 	l.growth, l.userGrowth = 0, nil
+	clear(l.charged[:])
 	u := l.record(app)
 	return u != nil && u.Enforced()
 }

@@ -141,6 +141,7 @@ const completionsOf = (names, teams) => [
   ...[...names, 'uuid'].map((label) => ({ label, detail: 'property' })),
   { label: currentUser, detail: 'the caller' },
   { label: '${groups}', detail: 'the caller’s teams and groups' },
+  { label: "${groups} = '$registered'", detail: 'the caller is signed in and not anonymous' },
   ...(teams ? [...new Set(['admin', 'member', ...(teams.roles ?? [])])] : []).map((role) => ({
     label: `\${groups:${role}}`,
     detail: 'teams in which the caller has this role',

@@ -177,6 +177,7 @@ const titles = {
   search: 'Search index',
   fields: 'Automatic indexes',
   thumbnails: 'Thumbnail sizes',
+  guestBytes: 'Size limit for guests',
   teams: 'Teams',
   'teams.roles': 'Team roles',
   'roles.guest': 'Permissions of guests',

@@ -2,6 +2,7 @@ package export
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage"
@@ -13,7 +14,8 @@ import (
 // needsModel reports whether a collection would behave differently if it were imported without its
 // data modeling settings.
 func needsModel(s *entity.Settings) bool {
-	return !s.Model.IsZero() || len(s.Unvalidated) > 0 && s.Stamp != ""
+	return !s.Model.IsZero() || len(s.Unvalidated) > 0 && s.Stamp != "" ||
+		slices.Contains(s.Unvalidated, "activated") // The schema of users does not see the status.
 }
 
 // usesModel reports whether the export of an application needs [transfer.Version].

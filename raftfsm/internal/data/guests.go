@@ -1,0 +1,40 @@
+package data
+
+import (
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// checkGuestSize rejects a guest's write of a user or device that, together with its file, exceeds
+// [entity.Model.GuestBytes].
+func checkGuestSize(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
+	if !isLimitedGuest(tx, c.Name) {
+		return nil
+	}
+	limit, size := c.Settings.Model.GuestBytes, uint64(len(e.JSON))
+	if limit == 0 {
+		if _, owned, err := tables.CollectionDefaults.In(tx.App).Get(tx.Batch); err != nil || !owned {
+			return err
+		}
+		limit = entity.DefaultGuestBytes
+	}
+	if !e.Blob.IsZero() {
+		b, _, err := tables.Blobs.In(tx.App).Get(tx.Batch, e.Blob)
+		if err != nil {
+			return err
+		}
+		size += b.Size
+	}
+	if size > limit { // The message omits the size, which includes hidden properties.
+		return command.Reject(fault.EntityTooLarge, "entity and its file exceed the %d bytes that the setting guestBytes of collection %s allows for guests", limit, c.Name)
+	}
+	return nil
+}
+
+// isLimitedGuest reports whether [checkGuestSize] can reject the caller's writes to a collection.
+func isLimitedGuest(tx *Tx, collection string) bool {
+	return tx.Protocol >= 12 && tx.By.SubjectToRules && tx.By.User.IsZero() && entity.HasGuestLimit(collection)
+}

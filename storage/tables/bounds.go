@@ -1,0 +1,145 @@
+package tables
+
+import (
+	"strings"
+
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// Allowance identifies a limit, in bytes per application, on data that a storage quota does not
+// count. The values are stored.
+type Allowance byte
+
+// Allowances. Each comment describes what happens at the limit.
+const (
+	OutcomeBytes     Allowance = 1 + iota // The older half is deleted.
+	IdempotencyBytes                      // The oldest records of the busiest caller are deleted.
+	JournalBytes                          // The older half is deleted.
+	CallBytes                             // New calls are rejected, and failed calls are deleted.
+	TokenBytes                            // Each account keeps only its newest further tokens.
+	PermissionBytes                       // New permissions are rejected.
+	CounterBytes                          // Events that need a new bucket are rejected.
+	NameBytes                             // New names are rejected for users and guests.
+	FeedBytes                             // New posts are rejected, and pending deliveries are dropped.
+
+	LastAllowance = FeedBytes
+)
+
+var allowances = [...]struct {
+	name string
+	max  uint64
+}{
+	OutcomeBytes:     {"outcomes", 64 << 20},
+	IdempotencyBytes: {"idempotency", 1 << 30},
+	JournalBytes:     {"journals", entity.MaxQuota},
+	CallBytes:        {"calls", entity.MaxCallBytes},
+	TokenBytes:       {"tokens", entity.MaxQuota},
+	PermissionBytes:  {"permissions", entity.MaxQuota},
+	CounterBytes:     {"counters", entity.MaxQuota},
+	NameBytes:        {"names", entity.MaxQuota},
+	FeedBytes:        {"feeds", entity.MaxQuota},
+}
+
+// String returns the name of the allowance in responses and stored error messages.
+func (a Allowance) String() string { return allowances[a].name }
+
+// Limit returns the size of the allowance under a storage quota, which is 0 if there is none.
+func (a Allowance) Limit(quota int64) uint64 { return entity.ScaleLimit(allowances[a].max, quota) }
+
+// BoundClass specifies what limits the total size of a kind of key.
+type BoundClass byte
+
+// Classes of bounds.
+const (
+	Counted      BoundClass = 1 + iota // The storage quota counts the data.
+	Proportional                       // The data belongs to counted or limited data.
+	Limited                            // The data is charged to an [Allowance].
+	Capped                             // The number and size of the records have fixed limits.
+	Expiring                           // Only the rate of writes and a lifetime limit the data.
+	Operational                        // The data describes the cluster or its tenants.
+)
+
+// Bound declares the bound of some kinds of key.
+type Bound struct {
+	// Prefixes lists the starts of the keys after the application, separated by spaces.
+	Prefixes  string
+	Class     BoundClass
+	Allowance Allowance // set if Class is Limited
+	// Measured reports whether the state machine charges each write of such a key to the allowance,
+	// so that handlers need not do so.
+	Measured bool
+	scope    scope
+}
+
+// bounds declares the bound of every kind of key. The rows with Measured are part of the
+// replication protocol. TestEveryKindHasBound fails for a kind or a table without a row.
+var bounds = []Bound{
+	// Entities, connections and files.
+	{scope: appScope, Prefixes: "E D b B", Class: Counted},
+	// Index entries and constraints, per entity.
+	{scope: appScope, Prefixes: "W U I X T Z G P O K Yd Ys", Class: Proportional},
+	// Edges and team roles, per connection.
+	{scope: appScope, Prefixes: "C c V Yr", Class: Proportional},
+	// Credentials, session epochs, owned records, teams, invitations and usage, per entity.
+	{scope: appScope, Prefixes: "S l i Yt Yi Ye Yl vu vr vc vt", Class: Proportional},
+	// Push deliveries, per device and unfinished notification.
+	{scope: appScope, Prefixes: "q Q", Class: Proportional},
+	// Counts and settings, per name of a collection or property.
+	{scope: appScope, Prefixes: "M p s", Class: Proportional},
+
+	{scope: appScope, Prefixes: "a\x03 a\x04", Class: Limited, Allowance: OutcomeBytes},
+	{scope: appScope, Prefixes: "a\x00 a\x01 a\x02", Class: Limited, Allowance: IdempotencyBytes},
+	{scope: appScope, Prefixes: "j", Class: Limited, Allowance: JournalBytes},
+	{scope: appScope, Prefixes: "ui uq", Class: Limited, Allowance: CallBytes, Measured: true},
+	{scope: appScope, Prefixes: "A m", Class: Limited, Allowance: TokenBytes, Measured: true},
+	{scope: appScope, Prefixes: "g", Class: Limited, Allowance: PermissionBytes, Measured: true},
+	{scope: appScope, Prefixes: "F f", Class: Limited, Allowance: FeedBytes, Measured: true},
+	// The built-in counters are not charged. They grow with time, not with the number of requests.
+	{scope: appScope, Prefixes: "N n", Class: Limited, Allowance: CounterBytes},
+	{scope: appScope, Prefixes: "d", Class: Limited, Allowance: NameBytes},
+
+	// Single records, the deployment with its schedules and secrets, and jobs.
+	{scope: appScope, Prefixes: "e r w Ya va vb vj ud um uc us uz ur J S" + zeroID + "\x00", Class: Capped},
+	// Named records, which are proportional if they have an owner, and pending cascades.
+	{scope: appScope, Prefixes: "h Yq", Class: Expiring},
+
+	// The deduplication window and tasks.
+	{scope: partitionScope, Prefixes: "D t q", Class: Capped},
+	// Journal headers, per collection.
+	{scope: partitionScope, Prefixes: "j", Class: Proportional},
+	{scope: partitionScope, Prefixes: "a g", Class: Operational},
+	{scope: systemScope, Prefixes: "c n v r y m k p", Class: Operational},
+	// The audit log and API keys.
+	{scope: registryScope, Prefixes: "H o t k", Class: Capped},
+	{scope: registryScope, Prefixes: "L R x", Class: Operational},
+}
+
+type boundPrefix struct {
+	prefix string
+	bound  *Bound
+}
+
+// boundsByKind indexes bounds by the first byte of each prefix.
+var boundsByKind = func() (index [256][]boundPrefix) {
+	for i := range bounds {
+		for prefix := range strings.SplitSeq(bounds[i].Prefixes, " ") {
+			index[prefix[0]] = append(index[prefix[0]], boundPrefix{prefix, &bounds[i]})
+		}
+	}
+	return index
+}()
+
+// BoundOf returns the bound of a stored key, or nil if none is declared. If several rows match, the
+// last one applies.
+func BoundOf(key []byte) (found *Bound) {
+	p, _ := keys.PartitionOf(key)
+	app, _ := keys.AppOf(key)
+	for _, b := range boundsByKind[keys.KindOf(key)] {
+		rest := key[keys.AppPrefixLen:]
+		if len(rest) >= len(b.prefix) && string(rest[:len(b.prefix)]) == b.prefix && b.bound.scope.includes(p, app) {
+			found = b.bound
+		}
+	}
+	return found
+}
