@@ -34,7 +34,7 @@ func (h taskHost) View(p entity.Partition) (*storage.View, error) {
 	if r == nil {
 		return nil, replica.NotHere(p)
 	}
-	return r.View()
+	return h.n.taskView(r.View())
 }
 
 // ProposeIn is like [Node.Propose], but takes a partition instead of an application.

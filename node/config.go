@@ -56,6 +56,7 @@ type Config struct {
 	// failure yet.
 	NameWait time.Duration
 
+	ReadBudgets    ReadBudgets    // accounts for large values that views read; if nil, reads are free
 	WriteScheduler WriteScheduler // admission control for writes; if nil, all writes are admitted immediately
 	QueueCommands  int            // maximum number of queued commands per partition; Propose rejects further commands
 	QueueBytes     int            // maximum total size of a partition's queued and in-flight commands, in bytes
@@ -101,6 +102,14 @@ type Config struct {
 type Sockets interface {
 	peer.Sockets
 	gossip.Sockets
+}
+
+// ReadBudgets creates the budget of each view. Implementations must be safe for concurrent use.
+type ReadBudgets interface {
+	// ForContext returns a budget that charges the reader to which ctx belongs.
+	ForContext(ctx context.Context, app entity.AppID) storage.Budget
+	// ForTask returns a budget that never denies a read, for background tasks and long scans.
+	ForTask() storage.Budget
 }
 
 // WriteScheduler decides the order in which writes are admitted. Implementations must be safe for

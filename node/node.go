@@ -419,7 +419,24 @@ func (n *Node) View(ctx context.Context, app entity.AppID) (*storage.View, error
 	if err != nil {
 		return nil, err
 	}
-	return r.View()
+	return n.readerView(ctx, r, app)
+}
+
+// readerView opens a view that charges the reader to which ctx belongs.
+func (n *Node) readerView(ctx context.Context, r *replica.Replica, app entity.AppID) (*storage.View, error) {
+	view, err := r.View()
+	if err == nil && n.cfg.ReadBudgets != nil {
+		view.SetBudget(n.cfg.ReadBudgets.ForContext(ctx, app))
+	}
+	return view, err
+}
+
+// taskView gives a newly opened view the budget of a task, unless err is not nil.
+func (n *Node) taskView(view *storage.View, err error) (*storage.View, error) {
+	if err == nil && n.cfg.ReadBudgets != nil {
+		view.SetBudget(n.cfg.ReadBudgets.ForTask())
+	}
+	return view, err
 }
 
 // LongView is like [Node.View], but is intended for scans that may take minutes. The returned view
@@ -430,7 +447,7 @@ func (n *Node) LongView(ctx context.Context, app entity.AppID) (*storage.View, e
 	if err != nil {
 		return nil, err
 	}
-	return r.LongView()
+	return n.taskView(r.LongView())
 }
 
 // StaleView returns a view of the local replica without contacting other nodes, together with an
@@ -446,7 +463,7 @@ func (n *Node) StaleView(ctx context.Context, app entity.AppID) (*storage.View, 
 		return nil, 0, replica.NotHere(p)
 	}
 	age := r.Age() // Read the age before opening the view, so that the view's data is never older than reported.
-	view, err := r.View()
+	view, err := n.readerView(ctx, r, app)
 	return view, age, err
 }
 

@@ -106,6 +106,16 @@ func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page,
 		defer e.cfg.Memory.Give(ctx, req.App, size)
 	}
 	page, err := e.retry(ctx, v, req)
+	// The search has released its memory, and a page includes its first row even if the response
+	// has no capacity for it. Charge that row to the view's reader.
+	if err == nil && len(page.Rows) > 0 {
+		if size := len(page.Rows[0].Entity.JSON); !v.Reserve(size) {
+			if err := v.Wait(size); err != nil {
+				return nil, err
+			}
+			page, err = e.retry(ctx, v, req)
+		}
+	}
 	if err != nil || !req.Total || req.Limit == 0 || page.Total != nil {
 		return page, err
 	}
@@ -144,7 +154,8 @@ func (e *Engine) retry(ctx context.Context, v *storage.View, req *Request) (*Pag
 // search needed.
 func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, reserved int) (page *Page, needed int, err error) {
 	reqCopy := *req
-	s := &search{cfg: &e.cfg, tune: &e.tune, view: v, req: &reqCopy}
+	// The meter charges the search's reads, because a search must not wait in its CPU slot.
+	s := &search{cfg: &e.cfg, tune: &e.tune, view: v.Prepaid(), req: &reqCopy}
 	s.meter = meter{ctx: ctx, app: req.App, scheduler: e.cfg.Scheduler, memory: e.cfg.Memory, limit: e.cfg.MaxKeys - req.Spent, reserved: reserved}
 	defer s.meter.release()
 	if e.cfg.Scheduler != nil {

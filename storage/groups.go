@@ -10,6 +10,7 @@ import (
 // returns an IllegalArgument error if the user belongs to more than limit groups. A deleted user
 // has no groups.
 func GroupsOf(v *View, app entity.AppID, user entity.ID, limit int) ([]entity.ID, error) {
+	v = v.Transient()
 	users, ok, err := ReadCollectionID(v, app, "users")
 	if err != nil || !ok {
 		return nil, err

@@ -111,6 +111,8 @@ type Config struct {
 	// QueryBytes is the total working memory for all queries. It must be at least 110 MiB, so that
 	// one client's share exceeds [query.MaxMemory].
 	QueryBytes int64
+	// ReadBytes is the total memory for large stored values that requests and tasks have read.
+	ReadBytes int64
 
 	// Proposer, if not nil, wraps the cluster.Proposer through which application data is written.
 	// Tests use it to interrupt requests.
@@ -148,6 +150,7 @@ func DefaultConfig(dir string) Config {
 		Transfer:       transfer.DefaultConfig(),
 		RequestCounter: requests.DefaultConfig(),
 		Changes:        changes.DefaultConfig(),
+		ReadBytes:      128 << 20,
 		QueryBytes:     160 << 20,
 		Validation:     validation.DefaultConfig(),
 		Push:           push.DefaultConfig(),

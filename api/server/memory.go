@@ -12,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/changes"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/api/internal/wire"
 )
 
@@ -113,6 +114,7 @@ func (b MemoryBudget) ScalePools(sc *Config) {
 	}
 	scalePool(&sc.API.BodiesBytes, wire.MinBodyShare)
 	scalePool(&sc.API.ResponsesBytes, wire.MaxResponseBytes)
+	scalePool(&sc.ReadBytes, readbudget.MaxBytes)
 	scalePool(&sc.QueryBytes, minQueryShare)
 	scalePool(&sc.Changes.MessageBytes, changes.MinMessageShare)
 	scalePool(&sc.Changes.ConditionBytes, changes.MinConditionShare)

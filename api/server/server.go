@@ -47,6 +47,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/notifications"
 	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/api/internal/portal"
+	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/api/internal/requestlog"
 	"github.com/trellisdb/trellis/api/internal/roles"
 	"github.com/trellisdb/trellis/api/internal/sites"
@@ -77,7 +78,8 @@ type Server struct {
 	Push       *push.Engine // nil if Config.CheckPush is set
 	Password   string       // path of the file that holds the superuser's password, if it was generated
 
-	QueryMemory *fairshare.Pool // working memory of queries, in bytes
+	QueryMemory *fairshare.Pool  // working memory of queries, in bytes
+	ReadMemory  *readbudget.Pool // memory for large stored values
 
 	cfg             Config
 	stopUses        func() // stops the writer of last-use times
@@ -161,6 +163,8 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 
 	cfg.Node.HTTPAddr, cfg.Node.Log = s.Addr().String(), cfg.Log
+	s.ReadMemory = readbudget.NewPool(cfg.ReadBytes)
+	cfg.Node.ReadBudgets = s.ReadMemory
 	cfg.Node.WriteScheduler = newWriteScheduler(&cfg.Node, cfg.API.Connections)
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
 		return err
@@ -182,7 +186,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	s.validator = validation.NewValidator(cfg.Validation, reg)
 	s.validator.GiveWayTo(cfg.API.Urgent)
-	proposer := validation.NewProposer(s.Node, s.validator, s.Node.LivePeers)
+	proposer := validation.NewProposer(s.Node, s.validator, s.ReadMemory, s.Node.LivePeers)
 	data := dataNode{s.Node, proposer}
 	if cfg.Proposer != nil {
 		data.writes = cfg.Proposer(data.writes)

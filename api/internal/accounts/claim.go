@@ -132,7 +132,7 @@ func linkedDevices(v *storage.View, a *directory.Account, from []byte) (devices 
 		if !ok {
 			return false, fault.New(fault.Corrupt, "partition %d: malformed edge key %x", v.Partition(), key)
 		}
-		device, found, err := storage.ReadEntity(v, a.App, far.Collection, far.Seq)
+		device, found, err := storage.ReadEntity(v.Transient(), a.App, far.Collection, far.Seq)
 		if size += len(device.JSON); found {
 			devices = append(devices, command.Ref{Collection: "devices", Target: command.Target{ID: device.ID}})
 		}

@@ -78,7 +78,7 @@ func userID(c *entities.Call) (entity.ID, error) {
 	var e entity.Entity
 	var found bool
 	err = c.ReadLatest(func(v *storage.View) error {
-		e, found, err = c.Find(v, &t)
+		e, found, err = c.Find(v.Transient(), &t)
 		return err
 	})
 	if err == nil && !found {

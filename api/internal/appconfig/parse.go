@@ -246,9 +246,9 @@ func (t *target) parseCollections(st *state, v *storage.View, collections map[st
 	}
 	stored := func(name string) (entity.Entity, bool, error) {
 		if id, isID := entity.ParseID(name); isID {
-			return storage.ReadEntityByID(v, st.app.Number, groups, id)
+			return storage.ReadEntityByID(v.Transient(), st.app.Number, groups, id)
 		}
-		return storage.ReadEntityByAlias(v, st.app.Number, groups, "path", document.CleanPath(name))
+		return storage.ReadEntityByAlias(v.Transient(), st.app.Number, groups, "path", document.CleanPath(name))
 	}
 	for _, path := range t.Groups {
 		if _, exists, err := stored(path); err != nil {

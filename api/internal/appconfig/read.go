@@ -165,7 +165,7 @@ func (st *state) readGroupPaths(v *storage.View, rules *entity.RowRules) error {
 			if _, known := st.groupPaths[id]; known {
 				continue
 			}
-			group, _, err := storage.ReadEntityByID(v, st.app.Number, groups, id)
+			group, _, err := storage.ReadEntityByID(v.Transient(), st.app.Number, groups, id)
 			if err != nil {
 				return err
 			}

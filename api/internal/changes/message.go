@@ -173,6 +173,7 @@ func (f *feed) buildNext(w *worker) (m *message, err error) {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
+		v = v.Prepaid() // The worker reserves memory, and must not wait for it in a CPU slot.
 		applied, err := v.Applied()
 		if err != nil {
 			return err

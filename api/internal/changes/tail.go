@@ -547,6 +547,7 @@ func (t *tailer) round(ctx context.Context) (list []delivery, err error) {
 		return nil, err
 	}
 	err = cluster.WithView(v, func(v *storage.View) error {
+		v = v.Prepaid() // The worker reserves memory, and must not wait for it in a CPU slot.
 		applied, err := v.Applied()
 		if err != nil {
 			return err

@@ -9,10 +9,12 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/api/internal/tracing"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -56,7 +58,9 @@ func Run(ctx context.Context, p Proposer, by command.Caller, cmd command.Command
 	out, err := command.Complete(cmd, func(part command.Command) (command.Outcome, error) {
 		return p.Propose(spanCtx, part.App, part)
 	})
-	if err == nil && out.Fault != nil {
+	if out.Fault == nil {
+		readbudget.Wrote(ctx)
+	} else if err == nil {
 		err = out.Fault
 	}
 	end(err)
@@ -152,7 +156,9 @@ func Read(ctx context.Context, v Viewer, app entity.AppID, f func(*storage.View)
 // compaction indefinitely.
 func WithView(view *storage.View, f func(*storage.View) error) (err error) {
 	defer func() {
-		if closeErr := view.Close(); err == nil && closeErr != nil {
+		// A denied read takes precedence, because f may have mistaken the missing value for a
+		// corrupt one.
+		if closeErr := view.Close(); closeErr != nil && (err == nil || fault.Is(err, fault.Corrupt)) {
 			err = fmt.Errorf("close storage view: %w", closeErr)
 		}
 	}()

@@ -34,9 +34,9 @@ func groupFinder(c *entities.Call, v *storage.View) (schema.GroupFinder, error) 
 		if hasGroups {
 			e, found, err := entity.Entity{}, false, error(nil)
 			if isID {
-				e, found, err = storage.ReadEntityByID(v, app, groups, id)
+				e, found, err = storage.ReadEntityByID(v.Transient(), app, groups, id)
 			} else {
-				e, found, err = storage.ReadEntityByAlias(v, app, groups, "path", document.CleanPath(name))
+				e, found, err = storage.ReadEntityByAlias(v.Transient(), app, groups, "path", document.CleanPath(name))
 			}
 			if err != nil || found {
 				return e.ID, err
@@ -94,7 +94,7 @@ func groupPaths(c *entities.Call, v *storage.View) func(entity.ID) (string, bool
 		if err != nil || !hasGroups {
 			return "", false, err
 		}
-		e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, groups, id)
+		e, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, groups, id)
 		path, named := jsontext.FindText(e.JSON, "path")
 		return path, found && named, err
 	}

@@ -224,7 +224,7 @@ func (s *sample) addByProperty(name string) (err error) {
 		if !found() {
 			return it.Err()
 		}
-		e, ok, err := storage.ReadEntity(s.v, s.app, s.c, keys.Tail(it.Key()))
+		e, ok, err := storage.ReadEntity(s.v.Transient(), s.app, s.c, keys.Tail(it.Key()))
 		if err == nil && ok {
 			err = s.add(&e)
 		}

@@ -237,7 +237,7 @@ func authorizeNestedStep(c *entities.Call, v *storage.View, o *Owner, r *relatio
 	if c.Req.Access.Everything() || r.group != nil || !r.declared() && op == auth.Get {
 		return nil
 	}
-	e, found, err := storage.ReadEntity(v, c.Req.App.Number, o.end.Collection, o.end.Seq)
+	e, found, err := storage.ReadEntity(v.Transient(), c.Req.App.Number, o.end.Collection, o.end.Seq)
 	if err != nil {
 		return err
 	}

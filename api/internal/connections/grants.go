@@ -71,7 +71,7 @@ func needsGrantCheck(c *entities.Call, o *Owner, r *relation) bool {
 // request path is not enough, because that path may be neither of the two. The row argument is the
 // target entity, or nil if the request creates it.
 func authorizeBothDirections(c *entities.Call, v *storage.View, op auth.Op, o *Owner, r *relation, row *query.Row) error {
-	e, found, err := storage.ReadEntity(v, c.Req.App.Number, o.end.Collection, o.end.Seq)
+	e, found, err := storage.ReadEntity(v.Transient(), c.Req.App.Number, o.end.Collection, o.end.Seq)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func authorizeGrant(c *entities.Call, v *storage.View, grantor *Owner, self bool
 			return err
 		}
 	} else {
-		role, _, err := storage.ReadEntity(v, c.Req.App.Number, grantor.end.Collection, grantor.end.Seq)
+		role, _, err := storage.ReadEntity(v.Transient(), c.Req.App.Number, grantor.end.Collection, grantor.end.Seq)
 		if err != nil {
 			return err
 		}

@@ -171,7 +171,7 @@ func (d *Directory) granteesOf(ctx context.Context, app entity.AppID, p *auth.Pr
 			h.ids, _, err = d.findRoles(ctx, app, p.Key.Roles)
 			return err
 		}
-		return d.withAccountView(ctx, app, func(v *storage.View) (err error) {
+		return d.withView(ctx, app, func(v *storage.View) (err error) {
 			if p.Kind == auth.Anonymous {
 				h, err = guestGrantees(v, app)
 			} else {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
-	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -61,27 +60,13 @@ func (a *Account) loadProperties(ctx context.Context, e *entity.Entity) {
 	}
 }
 
-// withAccountView is like withView for a function that loads the entity of an account. The size of
-// an entity is unknown until it is in memory, so the number of concurrent calls is limited instead.
-// f must not wait for anything but storage.
-func (d *Directory) withAccountView(ctx context.Context, app entity.AppID, f func(*storage.View) error) error {
-	return d.withView(ctx, app, func(v *storage.View) error {
-		client := fairshare.Address(auth.AddressOf(ctx)).In(app)
-		if !d.loading.Enter(ctx, client, 1) {
-			return fault.New(fault.Overloaded, "too many concurrent requests for accounts; retry later")
-		}
-		defer d.loading.Leave(client, 1)
-		return f(v)
-	})
-}
-
 // ReadProfile calls f with the current entity of an account. f must neither block nor call the
 // directory, and must reserve memory for any part of the entity that it keeps. ReadProfile returns
 // a ServiceResourceNotFound error if the account has been deleted.
 func (d *Directory) ReadProfile(ctx context.Context, a *Account, f func(*storage.View, *entity.Entity) error) error {
 	// The request may have created or changed the account.
 	ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
-	return d.withAccountView(ctx, a.App, func(v *storage.View) error {
+	return d.withView(ctx, a.App, func(v *storage.View) error {
 		e, ok, err := find(v, a.App, AccountsCollection(a.App), a.ID)
 		if err != nil {
 			return err
@@ -141,7 +126,7 @@ func AccountsCollection(app entity.AppID) string {
 // FindAccount returns the account with the given UUID, email address or username, or nil if no such
 // account exists.
 func (d *Directory) FindAccount(ctx context.Context, app entity.AppID, identifier string) (a *Account, err error) {
-	err = d.withAccountView(ctx, app, func(v *storage.View) error {
+	err = d.withView(ctx, app, func(v *storage.View) error {
 		a, err = findAccount(v, app, identifier)
 		return err
 	})
@@ -226,7 +211,7 @@ func (d *Directory) Account(ctx context.Context, app entity.AppID, identifier st
 // AccountBy returns the account whose unique property has the given value, or nil if no such
 // account exists.
 func (d *Directory) AccountBy(ctx context.Context, app entity.AppID, property, value string) (a *Account, err error) {
-	err = d.withAccountView(ctx, app, func(v *storage.View) error {
+	err = d.withView(ctx, app, func(v *storage.View) error {
 		a, err = accountLoader(v, app)(findBy(v, app, AccountsCollection(app), property, value))
 		return err
 	})

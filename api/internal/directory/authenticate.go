@@ -145,7 +145,7 @@ func (d *Directory) AuthenticateToken(ctx context.Context, text string) (*auth.P
 		}
 	}
 	if err == nil {
-		err = d.withAccountView(ctx, t.App, func(v *storage.View) (err error) {
+		err = d.withView(ctx, t.App, func(v *storage.View) (err error) {
 			if p, err = d.principalOf(v, t, app); err == nil && settings != nil {
 				err = checkEnrolled(v, settings, p)
 			}

@@ -57,7 +57,6 @@ type Directory struct {
 	hmacKey   [32]byte // per-process random key used to derive credential cache keys
 	ring      *seal.Ring
 	patching  *fairshare.Queue // ensures that only one update of each record is in progress on this node; see AdmitPatch
-	loading   *fairshare.Queue // limits the profiles in memory; see withAccountView
 
 	organizations *cache[string, *Organization]
 	applications  *cache[route, *Application]
@@ -84,7 +83,6 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		// The queues need no length limit, because the server's connection limit already bounds the
 		// number of waiting requests.
 		patching:      fairshare.NewQueue(math.MaxInt32, math.MaxInt32),
-		loading:       fairshare.NewQueue(2*fairshare.NumCPU, math.MaxInt32),
 		organizations: newCache[string, *Organization](cfg.CacheEntries),
 		applications:  newCache[route, *Application](cfg.CacheEntries),
 		numbers:       newCache[entity.AppID, entity.ID](cfg.CacheEntries),
@@ -98,7 +96,6 @@ func New(cfg Config, key [32]byte, node Cluster, passwords *password.Checker) (*
 		uses:          make(chan pendingUse, maxPendingUses),
 	}
 	d.patching.SetClientLimit(1)
-	d.loading.SetClientLimit(fairshare.NumCPU)
 	if _, err := rand.Read(d.hmacKey[:]); err != nil {
 		return nil, fmt.Errorf("directory: generate HMAC key: %w", err)
 	}
@@ -124,8 +121,10 @@ func (d *Directory) version(ctx context.Context, app entity.AppID) (uint64, erro
 	return v.Principals, err
 }
 
+// withView calls f with a transient view, because the directory keeps only small parts of the
+// entities that it reads, or reserves memory for them.
 func (d *Directory) withView(ctx context.Context, app entity.AppID, f func(*storage.View) error) error {
-	return cluster.Read(ctx, d.cluster, app, f)
+	return cluster.Read(ctx, d.cluster, app, func(v *storage.View) error { return f(v.Transient()) })
 }
 
 // wrapRead annotates err with a description of the failed read. Errors that already have an error

@@ -119,7 +119,7 @@ func ServerError(err error) error {
 // of the entity's names, for use in permission checks. The last argument holds the segments of the
 // request path that identify the entity. If t is a UUID, typ may be nil.
 func (c *Call) TargetPathElement(v *storage.View, typ *schema.Type, t *command.Target, named []string) (auth.PathElement, error) {
-	row, found, err := c.FindRow(v, typ, t)
+	row, found, err := c.FindRow(v.Transient(), typ, t)
 	if err != nil {
 		return auth.PathElement{}, err
 	}

@@ -169,7 +169,6 @@ func deleteEach(c *Call, hook Deleter, ids []entity.ID) ([]entity.Entity, error)
 		if err != nil {
 			return nil, err
 		}
-		c.Req.Retain(deleted)
 		all = append(all, deleted...)
 	}
 	return all, nil
@@ -222,7 +221,6 @@ func (c *Call) ProposeInSteps(ids []entity.ID, op func([]entity.ID) command.Op) 
 			}
 			wasted += max(0, unstored)
 		}
-		c.Req.Retain(out.Entities)
 		all = append(all, out.Entities...)
 		// out.Handled can exceed len(ids) on a retry. The outcome is then replayed from the first
 		// attempt, whose query may have selected more entities.

@@ -250,7 +250,7 @@ func (x *expander) appendTarget(dst []byte, step *expandStep, typ *schema.Type, 
 	if err := x.lookUp(); err != nil {
 		return dst, false, err
 	}
-	e, col, exists, err := x.c.locate(x.v, typ, &command.Target{ID: id}, x.c.Viewer())
+	e, col, exists, err := x.c.locate(x.v.Transient(), typ, &command.Target{ID: id}, x.c.Viewer())
 	if err == nil && exists { // A hidden entity also takes time to load.
 		err = x.c.Req.Compute(len(e.JSON), func() error { return nil })
 	}

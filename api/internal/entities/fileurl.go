@@ -72,6 +72,7 @@ func (c *Call) ReadAuthorized(f func(v *storage.View, e *entity.Entity) error) e
 		return err
 	}
 	return c.Read(func(v *storage.View) error {
+		v = v.Transient()
 		e, err := c.findVisible(v, &t)
 		if err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // Normalize calls [document.Normalize] for the call's collection, within the request's CPU budget.
@@ -31,6 +32,10 @@ const MaxSettingsBody = 2 << 20
 // skippedBytes is the approximate size of the error report for one element of an array.
 const skippedBytes = 128
 
+// maxGrowth limits the bytes that one bulk write adds to its entities, because the log, the state
+// machine, the outcomes and the response each hold a copy of them.
+const maxGrowth = 16 << 20
+
 // wholeEntities is a query that selects all properties of each entity.
 var wholeEntities = &ql.Query{}
 
@@ -48,6 +53,9 @@ func selectWithinBudget(c *Call, v *storage.View, queryReq *query.Request, path 
 	s := c.NewPageWriter(v, &query.Request{Query: wholeEntities}, nil, func(*schema.Type) string { return path })
 	size := 0
 	for i := range page.Rows {
+		if i*growth > maxGrowth {
+			return page, truncate(c, page, i, fault.New(fault.QueryTooCostly, "update would add more than %d bytes; select fewer entities", maxGrowth))
+		}
 		row := &page.Rows[i]
 		shape, err := s.shape(row.Collection)
 		if err != nil {

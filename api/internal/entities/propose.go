@@ -92,7 +92,7 @@ func reloadSelection(c *Call, all *command.Selection) (*query.Page, error) {
 	shape, growth, size := c.Shape(), growth(c), 0
 	return page, c.ReadLatest(func(v *storage.View) error {
 		for i, s := range all.Entities {
-			e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, s.Collection, s.ID)
+			e, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, s.Collection, s.ID)
 			if err != nil {
 				return err
 			}
@@ -196,7 +196,8 @@ func CallerOf(req *wire.Request) command.Caller {
 }
 
 // ProposeIn proposes a command in any application on behalf of the given caller. Unlike
-// [Call.ProposeStep], it does not apply the request's condition or redact errors.
+// [Call.ProposeStep], it does not apply the request's condition or redact errors. It truncates the
+// outcome's entities if there is no memory for them; see [wire.Request.Retain].
 func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, step Step) (command.Outcome, error) {
 	// The work that a request may spend on matching permissions is limited. If an earlier check
 	// exceeded the limit, it may have denied access wrongly, so do not propose a command that may
@@ -224,6 +225,7 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		runAll(c.undo)
 	}
 	c.undo = nil
+	c.Req.Retain(out.Entities)
 	return out, err
 }
 

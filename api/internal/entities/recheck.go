@@ -299,7 +299,7 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 	rules := ruleMatchers{}
 	for n, bytes := 0, 0; w.hasCapacity(n, bytes); {
 		ch := &w.pending[n]
-		e, keep, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
+		e, keep, err := storage.ReadEntityByID(v.Transient(), w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
 		if err == nil && keep && (!ch.matched || e.ETag() != ch.Entity.ETag()) {
 			ch.Entity, ch.matched = e, true
 			err = w.c.ForType(ch.Type).Recheck(v, e.ID)
@@ -340,6 +340,9 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 				if e, err = w.writtenVersion(v, ch, e.ETag()); err != nil {
 					return err
 				}
+				if w.c.Req.ReserveLoaded(&e) != nil {
+					e.Truncate()
+				}
 			}
 			if replayed {
 				readable, err := w.c.Reader().CanSee(v, ch.Type, &query.Row{Collection: ch.Collection, Entity: e})
@@ -353,7 +356,6 @@ func (w *conditionalWriter) collect(out *command.Outcome, replayed bool) error {
 				w.wasted += max(0, len(ch.Patch)-len(e.JSON))
 			}
 			w.Entities, w.Collections = append(w.Entities, e), append(w.Collections, ch.Type.Collection)
-			w.c.Req.Retain(w.Entities[len(w.Entities)-1:])
 			clear(w.pending[:i+1]) // Free the selected versions.
 			w.pending, w.conflicts = w.pending[i+1:], 0
 		}
@@ -367,7 +369,7 @@ func (w *conditionalWriter) writtenVersion(v *storage.View, ch *Change, version 
 	if ch.deletes() && ch.matched || !ch.deletes() && ch.Entity.ETag() == version {
 		return ch.Entity, nil
 	}
-	e, found, err := storage.ReadEntityByID(v, w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
+	e, found, err := storage.ReadEntityByID(v.Transient(), w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
 	if !found || e.ETag() != version {
 		e = entity.Entity{ID: ch.Entity.ID, Created: ch.Entity.Created, Modified: version.Modified, Rev: version.Rev}
 		e.Truncate()

@@ -104,7 +104,7 @@ func recordReplayed(c *Call, collection string, e *entity.Entity) error {
 		if err != nil {
 			return err
 		}
-		current, found, err := storage.ReadEntityByID(v, c.Req.App.Number, col, e.ID)
+		current, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, col, e.ID)
 		if !found || current.Rev != e.Rev {
 			e.Truncate()
 		}

@@ -30,6 +30,13 @@ func (c *Call) Respond(entities []entity.Entity) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(list) > 1 {
+		shape, size := c.Shape(), 0
+		for i := range list {
+			size += shape.Size(list[i].Content(), nil) + 1
+		}
+		resp.Grow(size)
+	}
 	if c.Req.Method() == "DELETE" || !slices.ContainsFunc(list, isConnected) {
 		shape := c.Shape()
 		for i := range list {

@@ -98,7 +98,7 @@ func (c *Call) locate(v *storage.View, typ *schema.Type, t *command.Target, view
 // if the caller may not read that entity. The response must reveal only that the value is in use.
 func (c *Call) LookupUnique(property, value string) (id entity.ID, taken bool, err error) {
 	err = c.Read(func(v *storage.View) error {
-		e, _, found, err := c.locate(v, c.Type, &command.Target{Aliases: []command.Alias{{Property: property, Value: value}}}, query.Unrestricted)
+		e, _, found, err := c.locate(v.Transient(), c.Type, &command.Target{Aliases: []command.Alias{{Property: property, Value: value}}}, query.Unrestricted)
 		id, taken = e.ID, found
 		return err
 	})

@@ -131,6 +131,18 @@ func (p *Pool) Take(h Client, n int64) bool { return p.take(h, n, 1, p.minShare)
 // required ones.
 func (p *Pool) TakeSpare(h Client, n int64) bool { return p.take(h, n, 8, 0) }
 
+// Admit is like [Pool.Take], but lets a client use only about a quarter of the free units. It is
+// intended for the first units of an operation, so that admitted operations can still grow. An
+// unused pool admits any operation that fits.
+func (p *Pool) Admit(h Client, n int64) bool { return p.take(h, n, 4, n) }
+
+// Overdraw acquires n units even if they are not available, for an operation that must not fail.
+func (p *Pool) Overdraw(h Client, n int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.add(h, n)
+}
+
 func (p *Pool) take(h Client, n, factor, minShare int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -207,7 +219,13 @@ const (
 // Waiters are not queued. The fair-share limit already keeps units free for light users, and a
 // queue would force [Pool.Release] to check every waiter.
 func (p *Pool) Wait(ctx context.Context, h Client, n int64) bool {
-	for retry := 0; !p.Take(h, n); retry++ {
+	return Retry(ctx, func() bool { return p.Take(h, n) })
+}
+
+// Retry calls take with exponential backoff until it succeeds. It returns false if ctx is canceled
+// first.
+func Retry(ctx context.Context, take func() bool) bool {
+	for retry := 0; !take(); retry++ {
 		delay := backoff.Delay(minBackoff, maxBackoff, retry)
 		if !backoff.Sleep(ctx, delay/2+rand.N(delay/2)) {
 			return false

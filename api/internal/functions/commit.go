@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
@@ -61,11 +62,13 @@ func (e contentionError) Unwrap() error { return e.error }
 // attempt runs the function once on a new view, and returns the transaction and sets r.result. It
 // holds neither the view nor an instance afterward.
 func (r *run) attempt(ctx context.Context) (tx *transaction, err error) {
+	ctx = readbudget.NoWait(ctx) // Other readers may be waiting for the run's instance or locks.
 	for range maxReloads {
 		if r.record.Attempts > 0 {
 			ctx = entity.WithFreshness(ctx, entity.Freshness{Since: time.Now()})
 		}
 		err = cluster.Read(ctx, r.s.parts.Cluster, r.app.Number, func(v *storage.View) error {
+			v = v.Transient() // The run is charged for the entities that it keeps.
 			if err := r.refresh(ctx, v); err != nil {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
+	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -119,12 +120,12 @@ func (s *Service) program(ctx context.Context, d *deployed) (*sandbox.Program, e
 		return program, nil
 	}
 	program, err := s.engine.Load(ctx, sandbox.Source{Org: d.org, Library: s.library, Bundle: func(ctx context.Context) (b sandbox.Bundle, err error) {
-		err = cluster.Read(ctx, s.parts.Cluster, d.app, func(v *storage.View) error {
+		err = cluster.Read(readbudget.NoWait(ctx), s.parts.Cluster, d.app, func(v *storage.View) error {
 			header, _, err := tables.Deployment.In(d.app).Get(v)
 			if err != nil || header.Number != d.number {
 				return cmp.Or(err, errReplaced)
 			}
-			b, err = readBundle(v, d.app)
+			b, err = readBundle(v.Transient(), d.app)
 			return err
 		})
 		return b, err

@@ -177,7 +177,6 @@ func (c *call) changeNotifications(p *entities.Params) (*wire.Response, error) {
 			return nil, err
 		}
 		changed = append(changed, e)
-		c.Req.Retain(changed[len(changed)-1:])
 	}
 	if len(changed) == 0 {
 		return nil, entities.NotFound()
@@ -278,7 +277,7 @@ func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, erro
 		}
 		task := c.pushTask(id, c.Now())
 		step.Attempt = attempt
-		_, err = c.ProposeStep(command.Together{
+		out, err := c.ProposeStep(command.Together{
 			First: command.ReviseEntity{Rules: c.Type.Rules(), ID: id, Rev: e.Rev, Patch: []byte("{}")},
 			Then: []command.Op{
 				command.DeleteEntities{Collection: c.Type.Collection, IDs: []entity.ID{id}},
@@ -287,6 +286,9 @@ func (c *call) deleteByID(id entity.ID, step entities.Step) (entity.Entity, erro
 		}, step)
 		if fault.Is(err, fault.Conflict) {
 			continue
+		}
+		if len(out.Entities) > 0 && out.Entities[0].Truncated {
+			e.Truncate() // The response has no memory for the notification.
 		}
 		if err == nil {
 			err = c.dropReceipts(id, step)
@@ -331,7 +333,6 @@ func (c *call) deleteNotifications(p *entities.Params) (*wire.Response, error) {
 			return nil, err
 		}
 		removed = append(removed, e)
-		c.Req.Retain(removed[len(removed)-1:])
 	}
 	return c.Respond(removed)
 }

@@ -78,7 +78,7 @@ func (c *call) selectNotifications(v *storage.View, p *entities.PathSelection) (
 		return list, path, nil
 	}
 	for _, id := range ids[:min(len(ids), maxQueues)] {
-		e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, from.ID, id)
+		e, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, from.ID, id)
 		if err != nil {
 			return nil, "", err
 		}
@@ -217,7 +217,7 @@ func (c *call) inFlightDevices(v *storage.View, notification entity.Seq, positio
 		return nil, nil, err
 	}
 	err = storage.OpenDeliveries(v, app, notification, after, func(device entity.Seq, _ entity.Delivery) (bool, error) {
-		e, found, err := storage.ReadEntity(v, app, col, device)
+		e, found, err := storage.ReadEntity(v.Transient(), app, col, device)
 		if found {
 			devices, err = append(devices, e), c.Req.ReserveLoaded(&e)
 		}

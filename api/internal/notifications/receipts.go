@@ -84,7 +84,7 @@ func (c *call) notificationsOfReceipts(p entities.PathSelection) (resp *wire.Res
 			return err
 		}
 		for _, id := range ids {
-			e, found, err := storage.ReadEntityByID(v, c.Req.App.Number, col, id)
+			e, found, err := storage.ReadEntityByID(v.Transient(), c.Req.App.Number, col, id)
 			if err != nil {
 				return err
 			}

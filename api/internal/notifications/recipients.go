@@ -263,7 +263,7 @@ func (w *walk) visit(i int, col entity.CollectionID, row *query.Row) (done bool,
 
 // walkNamed is like walkStep, for a step that selects a single entity by ID.
 func (w *walk) walkNamed(i int, typ *schema.Type, col entity.CollectionID, owner entity.End) (done bool, err error) {
-	e, found, err := storage.ReadEntityByID(w.v, w.app, col, w.steps[i].id)
+	e, found, err := storage.ReadEntityByID(w.v.Transient(), w.app, col, w.steps[i].id)
 	if err != nil || !found {
 		return true, err
 	}

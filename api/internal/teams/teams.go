@@ -175,7 +175,7 @@ func (c *reader) writeTeams(v *storage.View, out listWriter) error {
 		return err
 	}
 	add := func(id entity.ID) (int, error) {
-		t, ok, err := c.readTeam(v, id)
+		t, ok, err := c.readTeam(v.Transient(), id)
 		if ok {
 			err = addTeam(out, groups, &t.Entity, t.role)
 		}
@@ -204,7 +204,7 @@ func (c *reader) writeMemberships(v *storage.View, out listWriter, near entity.E
 	lower, upper := keys.EdgeRange(v.Partition(), c.app, direction, near, verb)
 	return out.scan(v, lower, upper, func(key, _ []byte) (int, error) {
 		_, _, _, _, far, _ := keys.DecodeEdge(key)
-		e, exists, err := storage.ReadEntity(v, c.app, far.Collection, far.Seq)
+		e, exists, err := storage.ReadEntity(v.Transient(), c.app, far.Collection, far.Seq)
 		if !exists { // A task is removing the edges of a deleted entity.
 			return 0, err
 		}

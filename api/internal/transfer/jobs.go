@@ -199,7 +199,7 @@ func jobsToPrune(jobs []entity.Job, limit int) (finished []entity.ID, ok bool) {
 }
 
 func (h *Handlers) read(ctx context.Context, app entity.AppID, f func(*storage.View) error) error {
-	return cluster.Read(ctx, h.cluster, app, f)
+	return cluster.Read(ctx, h.cluster, app, func(v *storage.View) error { return f(v.Transient()) })
 }
 
 func (h *Handlers) do(ctx context.Context, app entity.AppID, op command.Op) (command.Outcome, error) {

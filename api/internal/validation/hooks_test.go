@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/raftfsm"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/command/commandtest"
@@ -70,7 +71,7 @@ func newHookedApp(t *testing.T, hook func(v *command.HookVersion) (HookResult, e
 		t.Fatal(err)
 	}
 	a := &hookedApp{machine: machine, hook: hook}
-	a.Proposer = NewProposer(machineOf{a}, NewValidator(DefaultConfig(), nil), peers(0))
+	a.Proposer = NewProposer(machineOf{a}, NewValidator(DefaultConfig(), nil), readbudget.NewPool(1<<30), peers(0))
 	a.SetHooks(a)
 	a.deploy()
 	return a

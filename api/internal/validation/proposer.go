@@ -8,8 +8,10 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -22,6 +24,7 @@ const (
 // Proposer proposes commands and ensures that the entities they write conform to their collections'
 // schemas and hooks. It is safe for concurrent use.
 type Proposer struct {
+	memory    *readbudget.Pool
 	inner     cluster.Proposer
 	validator *Validator
 	declared  *lru.Cache[collectionKey, string] // most recently seen schema of each collection
@@ -36,9 +39,9 @@ type collectionKey struct {
 
 // NewProposer returns a Proposer that passes commands to inner. The function passed as others must
 // return all live nodes in the cluster except this node.
-func NewProposer(inner cluster.Proposer, validator *Validator, others func() []string) *Proposer {
+func NewProposer(inner cluster.Proposer, validator *Validator, memory *readbudget.Pool, others func() []string) *Proposer {
 	declared, _ := lru.New[collectionKey, string](maxCollections) // lru.New fails only if the size is less than 1.
-	return &Proposer{inner: inner, validator: validator, declared: declared, locks: newEntityLocks(others)}
+	return &Proposer{inner: inner, validator: validator, memory: memory, declared: declared, locks: newEntityLocks(others)}
 }
 
 // Propose proposes a command. If the command would write entity content that has not been
@@ -61,6 +64,12 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	defer func() { held.release() }()
 	lockedFrom := 0 // index of the first attempt made while holding the locks
 	var hooks commandHooks
+	var versions storage.Budget // charged for the versions that await a verdict; nil if all are small
+	defer func() {
+		if versions != nil {
+			_ = versions.Close() // Close only repeats the error from Wait.
+		}
+	}()
 	for attempt := range maxAttempts {
 		cmd.Validated = hooks.validated(verdicts)
 		start := time.Now()
@@ -68,6 +77,16 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 		if err != nil || len(out.Unvalidated)+len(out.Unhooked) == 0 {
 			held.finish(attempt + 1 - lockedFrom)
 			return out, err
+		}
+		if size := pendingBytes(&out); size > storage.FreeValueBytes {
+			if versions == nil { // Waiting would not help, because the versions are already in memory.
+				versions = p.memory.ForContext(readbudget.NoWait(ctx), app)
+			}
+			if !versions.Reserve(nil, size) {
+				if err := versions.Wait(nil, size); err != nil {
+					return notWritten(err)
+				}
+			}
 		}
 		p.locks.observe(time.Since(start))
 		conflict := attempt > 0 && len(out.Unvalidated) > 0 || hooks.conflicts(out.Unhooked)
@@ -107,6 +126,19 @@ func isAccountWrite(cmd *command.Command) bool {
 	update, ok := command.Main(cmd.Op).(command.UpdateEntity)
 	return ok && !cmd.By.SubjectToRules && len(update.Patch) > len("{}") &&
 		(&revision.Writer{Collection: update.Rules.Collection}).IsAccountWrite(update.Patch)
+}
+
+// pendingBytes returns the size of the versions that await a schema's or a hook's verdict.
+func pendingBytes(out *command.Outcome) (size int) {
+	for _, u := range out.Unvalidated {
+		size += len(u.JSON)
+	}
+	for _, u := range out.Unhooked {
+		for _, v := range u.Versions {
+			size += len(v.Former) + len(v.Entity)
+		}
+	}
+	return size
 }
 
 // notWritten returns the results of Propose for a command that has had no effect. It also sets the

@@ -116,6 +116,7 @@ func (r *Request) admit(content []byte) error {
 		return overloaded("large request bodies")
 	}
 	r.budget.queue, r.budget.processing = queue, slots
+	r.ctx.reads.Slots.Add(1)
 	return nil
 }
 
@@ -160,6 +161,7 @@ func (r *Request) releaseBody() {
 	if r.budget.processing > 0 {
 		r.budget.queue.Leave(r.client(), r.budget.processing)
 		r.budget.processing = 0
+		r.ctx.reads.Slots.Add(-1)
 	}
 }
 
@@ -183,7 +185,9 @@ func (r *Request) compute(ctx context.Context, size int, f func() error) error {
 		return overloaded("large requests")
 	}
 	b.computed, b.computing = 0, true
+	r.ctx.reads.Slots.Add(1)
 	defer func() {
+		r.ctx.reads.Slots.Add(-1)
 		b.computing = false
 		r.limits.CPU.Leave(r.client(), 1)
 	}()
@@ -279,8 +283,7 @@ func ReserveIn(ctx context.Context, n int) error {
 	return nil
 }
 
-// Retain reserves response memory for the entities that a write command has returned. A request
-// that proposes several commands calls it for each result.
+// Retain reserves response memory for the entities that a write command has returned.
 //
 // The entities can be larger than expected, because other clients may have modified them
 // concurrently. The write has already been applied, so the request must not fail if memory runs

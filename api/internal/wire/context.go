@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
@@ -16,9 +17,10 @@ import (
 type deadlineContext struct {
 	context.Context // the server's context
 	deadline        time.Time
-	fresh           entity.Freshness // consistency required of reads that use this context
-	slot            atomic.Value     // see [SlotOf]
-	address         netip.Addr       // IP address of the client
+	fresh           entity.Freshness   // consistency required of reads that use this context
+	slot            atomic.Value       // see [SlotOf]
+	address         netip.Addr         // IP address of the client
+	reads           readbudget.Account // large stored values that the request has read
 
 	mu struct {
 		sync.Mutex
@@ -36,8 +38,8 @@ func newDeadlineContext(parent context.Context, start, deadline time.Time) *dead
 // requestKey is the context key for the *Request.
 type requestKey struct{}
 
-// Value implements [context.Context]. It provides the required read freshness, the client's address
-// and the request.
+// Value implements [context.Context]. It provides the required read freshness, the client's
+// address, the account for reads and the request.
 func (c *deadlineContext) Value(key any) any {
 	switch key {
 	case slotKey{}:
@@ -46,6 +48,8 @@ func (c *deadlineContext) Value(key any) any {
 		return &c.fresh
 	case auth.AddressKey{}:
 		return c.address
+	case readbudget.AccountKey{}:
+		return &c.reads
 	case requestKey{}:
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -113,8 +117,9 @@ func (c *deadlineContext) extend(by time.Duration) {
 	}
 }
 
-// finish cancels the context and stops its timer.
+// finish cancels the context, stops its timer and ends the charges for its reads.
 func (c *deadlineContext) finish() {
+	c.reads.Close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.finished, c.mu.req = true, nil

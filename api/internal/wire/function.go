@@ -55,6 +55,7 @@ func (r *Request) Park() (release func(), err error) {
 		return nil, overloaded("long-running requests")
 	}
 	r.releaseBody()
+	r.ctx.reads.Release()
 	r.AllowLong()
 	return func() { streams.Release(client, 1) }, nil
 }

@@ -1,0 +1,241 @@
+// Package readbudget limits the memory that holds large stored values. Each view charges the
+// [Account] of the request that opened it, so handlers need not reserve memory before they read.
+//
+// Only a reader that holds no charge may wait for memory. Other readers get an error instead,
+// because they could deadlock. See decision 0127.
+package readbudget
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+const (
+	// MaxBytes is the maximum total size of the values that one request keeps.
+	MaxBytes = 64 << 20
+	// maxWait limits a wait for memory if the context has no earlier deadline.
+	maxWait = 15 * time.Second
+)
+
+// Pool is a node's memory for large stored values. It implements node.ReadBudgets.
+type Pool struct{ bytes *fairshare.Pool }
+
+// NewPool returns a pool of the given size in bytes.
+func NewPool(size int64) *Pool { return &Pool{fairshare.NewPoolWithMinShare(size, MaxBytes)} }
+
+// Used returns the number of bytes that are charged.
+func (p *Pool) Used() int64 { return p.bytes.Used() }
+
+// ForContext returns a budget that charges the [Account] in ctx. Without an account, as in a
+// stream, all values count as transient.
+func (p *Pool) ForContext(ctx context.Context, app entity.AppID) storage.Budget {
+	return &budget{pool: p.bytes, ctx: ctx, app: app}
+}
+
+// ForTask returns a budget for work whose concurrency is limited by other means. Its reads are
+// transient. They neither wait nor fail, but leave less memory for requests.
+func (p *Pool) ForTask() storage.Budget {
+	return &budget{pool: p.bytes, ctx: context.Background(), task: true}
+}
+
+// AccountKey is the context key for an *[Account].
+type AccountKey struct{}
+
+type noWaitKey struct{}
+
+// NoWait returns a context whose reads fail instead of waiting for memory. Use it while holding a
+// resource that other readers may be waiting for.
+func NoWait(ctx context.Context) context.Context { return context.WithValue(ctx, noWaitKey{}, true) }
+
+// Wrote records that the request of ctx may have changed data. Its later reads are never denied,
+// because an error would hide the change from the client.
+func Wrote(ctx context.Context) {
+	if a, ok := ctx.Value(AccountKey{}).(*Account); ok {
+		a.wrote.Store(true)
+	}
+}
+
+// Account holds the charges of one request. The zero value is ready for concurrent use.
+type Account struct {
+	// Slots is the number of queues in which the request holds a slot. While it is positive, the
+	// request does not wait for memory; see [NoWait].
+	Slots atomic.Int32
+
+	wrote  atomic.Bool
+	closed atomic.Bool
+	ledger atomic.Pointer[ledger] // nil until the first large value
+}
+
+// ledger records the charges of a reader. Its mutex is acquired before the pool's.
+type ledger struct {
+	pool   *fairshare.Pool
+	client fairshare.Client
+
+	mu    sync.Mutex
+	total int                  // bytes of the kept values, and of the open views' transient values
+	kept  map[string]keptValue // by storage key
+}
+
+type keptValue struct {
+	size int    // bytes charged
+	copy []byte // most recent result of Share
+}
+
+// Release ends the charges for the values that the request has kept. The caller must have dropped
+// those values.
+func (a *Account) Release() {
+	l := a.ledger.Load()
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, v := range l.kept {
+		l.release(v.size)
+	}
+	clear(l.kept)
+}
+
+// Close is like [Account.Release], for the end of the request. Later reads are transient.
+func (a *Account) Close() {
+	a.closed.Store(true)
+	a.Release()
+}
+
+func (l *ledger) release(n int) {
+	l.pool.Release(l.client, int64(n))
+	l.total -= n
+}
+
+// budget implements [storage.Budget] for one view.
+type budget struct {
+	pool    *fairshare.Pool
+	ctx     context.Context // stored because reads take no context
+	app     entity.AppID
+	task    bool
+	account atomic.Pointer[Account] // nil until the first large value
+
+	// The ledger's mutex guards the following fields.
+	transient int // size of the largest transient value
+	denied    error
+}
+
+// lock returns the reader's account and its locked ledger. It creates them on first use, so that
+// small requests do not pay for them.
+func (b *budget) lock() (*Account, *ledger) {
+	if b.account.Load() == nil {
+		a, ok := b.ctx.Value(AccountKey{}).(*Account)
+		if !ok {
+			a = new(Account)
+			a.Close()
+		}
+		client := fairshare.Address(auth.AddressOf(b.ctx)).In(b.app)
+		a.ledger.CompareAndSwap(nil, &ledger{pool: b.pool, client: client, kept: map[string]keptValue{}})
+		b.account.CompareAndSwap(nil, a)
+	}
+	a := b.account.Load()
+	l := a.ledger.Load()
+	l.mu.Lock()
+	return a, l
+}
+
+func (b *budget) mayWait(a *Account, l *ledger) bool {
+	return l.total == 0 && a.Slots.Load() == 0 && b.ctx.Value(noWaitKey{}) == nil
+}
+
+// Reserve implements [storage.Budget]. A key that is read repeatedly is charged once.
+func (b *budget) Reserve(key []byte, size int) bool {
+	a, l := b.lock()
+	defer l.mu.Unlock()
+	keep := key != nil && !a.closed.Load()
+	more := size - b.transient
+	if keep {
+		more = size - l.kept[string(key)].size
+	}
+	if more <= 0 {
+		return true
+	}
+	take := l.pool.Take
+	if b.mayWait(a, l) {
+		take = l.pool.Admit // Leave memory for the readers that cannot wait.
+	}
+	if l.total+more > MaxBytes || !take(l.client, int64(more)) {
+		return false
+	}
+	l.total += more
+	if keep {
+		l.kept[string(key)] = keptValue{size: size}
+	} else {
+		b.transient = size
+	}
+	return true
+}
+
+// Wait implements [storage.Budget].
+func (b *budget) Wait(key []byte, size int) error {
+	a, l := b.lock()
+	mayWait, wrote := !b.task && b.mayWait(a, l), a.wrote.Load()
+	l.mu.Unlock()
+	if mayWait {
+		timeout := maxWait
+		if deadline, ok := b.ctx.Deadline(); ok && wrote {
+			timeout = min(timeout, time.Until(deadline)/2) // Leave time to complete the request.
+		}
+		ctx, cancel := context.WithTimeout(b.ctx, timeout)
+		defer cancel()
+		if fairshare.Retry(ctx, func() bool { return b.Reserve(key, size) }) {
+			return nil
+		}
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if b.task || wrote {
+		more := max(0, size-b.transient)
+		l.pool.Overdraw(l.client, int64(more))
+		l.total, b.transient = l.total+more, b.transient+more
+		return nil
+	}
+	var err error = fault.New(fault.Overloaded, "not enough memory to read large entities; retry later")
+	if l.total+size > MaxBytes {
+		err = fault.New(fault.QueryTooCostly, "request would hold more than %d bytes of stored data; request fewer entities", MaxBytes)
+	}
+	b.denied = cmp.Or(b.denied, err)
+	return err
+}
+
+// Share implements [storage.Budget]. Repeated reads of a kept value return the same copy.
+func (b *budget) Share(key, value []byte) []byte {
+	_, l := b.lock()
+	defer l.mu.Unlock()
+	v, kept := l.kept[string(key)]
+	if !bytes.Equal(v.copy, value) {
+		v.copy = bytes.Clone(value)[:len(value):len(value)]
+	}
+	if kept {
+		l.kept[string(key)] = v
+	}
+	return v.copy
+}
+
+// Close implements [storage.Budget].
+func (b *budget) Close() error {
+	if b.account.Load() == nil {
+		return nil
+	}
+	_, l := b.lock()
+	defer l.mu.Unlock()
+	l.release(b.transient)
+	b.transient = 0
+	return b.denied
+}

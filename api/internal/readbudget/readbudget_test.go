@@ -1,0 +1,123 @@
+package readbudget_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"github.com/trellisdb/trellis/api/internal/readbudget"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/storagetest"
+)
+
+const (
+	size     = 2 * storage.FreeValueBytes
+	values   = 20
+	poolSize = 10 * size // One client can hold five values.
+)
+
+func key(i int) []byte { return keys.AppendName(nil, 1, entity.FirstApp, 0, fmt.Sprint(i)) }
+
+func newRequest(t *testing.T) (context.Context, *readbudget.Account) {
+	a := new(readbudget.Account)
+	return context.WithValue(t.Context(), readbudget.AccountKey{}, a), a
+}
+
+func TestViewsChargeTheirReader(t *testing.T) {
+	state := storagetest.Open(t, storagetest.NewDisk()).State()
+	batch := state.NewBatch(1)
+	for i := range values {
+		batch.Set(key(i), make([]byte, size))
+	}
+	if err := batch.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	if err := state.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	get := func(v *storage.View, i int) error { _, _, err := v.Get(nil, key(i)); return err }
+	shared := func(v *storage.View, i int) error { _, _, err := v.Shared(key(i)); return err }
+	scan := func(v *storage.View, _ int) error { return v.Each(nil, nil, func(_, _ []byte) error { return nil }) }
+	for _, c := range []struct {
+		name         string
+		read         func(*storage.View, int) error
+		open, closed int64 // values that are charged while the view is open, and afterward
+		denied       bool
+	}{
+		{"Get", get, 5, 5, true},
+		{"Shared", shared, 5, 5, true},
+		{"one key", func(v *storage.View, _ int) error { return shared(v, 0) }, 1, 1, false},
+		{"Transient", func(v *storage.View, i int) error { return shared(v.Transient(), i) }, 1, 0, false},
+		{"Prepaid", func(v *storage.View, i int) error { return shared(v.Prepaid(), i) }, 0, 0, false},
+		{"scan", scan, 1, 0, false},
+		{"scan without memory", func(v *storage.View, i int) error {
+			if i < 5 {
+				return get(v, i)
+			}
+			return scan(v, i)
+		}, 5, 5, true},
+	} {
+		ctx, account := newRequest(t)
+		pool, view := readbudget.NewPool(poolSize), state.View(1)
+		view.SetBudget(pool.ForContext(ctx, entity.FirstApp))
+		var err error
+		for i := 0; i < values && err == nil; i++ {
+			err = c.read(view, i)
+		}
+		open := pool.Used()
+		if closeErr := view.Close(); fault.Is(err, fault.Overloaded) != c.denied || (closeErr != nil) != c.denied {
+			t.Errorf("%s: the read returned %v, and Close returned %v", c.name, err, closeErr)
+		}
+		closed := pool.Used()
+		if account.Close(); open != c.open*size || closed != c.closed*size || pool.Used() != 0 {
+			t.Errorf("%s: charged %d, %d and %d bytes, want %d, %d and 0", c.name, open, closed, pool.Used(), c.open*size, c.closed*size)
+		}
+	}
+}
+
+func TestOnlyReadersThatHoldNothingWait(t *testing.T) {
+	for _, c := range []struct {
+		name                        string
+		charge, slot, noWait, wrote bool
+		waits, succeeds             bool
+	}{
+		{name: "nothing", waits: true, succeeds: true},
+		{name: "charge", charge: true},
+		{name: "slot", slot: true},
+		{name: "NoWait", noWait: true},
+		{name: "charge after a write", charge: true, wrote: true, succeeds: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, account := newRequest(t)
+			if c.slot {
+				account.Slots.Add(1)
+			}
+			if c.noWait {
+				ctx = readbudget.NoWait(ctx)
+			}
+			if c.wrote {
+				readbudget.Wrote(ctx)
+			}
+			pool := readbudget.NewPool(poolSize)
+			reader, task := pool.ForContext(ctx, entity.FirstApp), pool.ForTask()
+			if c.charge {
+				reader.Reserve(key(0), size)
+			}
+			if err := task.Wait(nil, poolSize); err != nil || reader.Reserve(key(1), size) {
+				t.Fatalf("%s: the task did not exhaust the pool: %v", c.name, err)
+			}
+			result := make(chan error, 1)
+			go func() { result <- reader.Wait(key(1), size) }()
+			synctest.Wait()
+			waits := len(result) == 0
+			_ = task.Close()
+			if err := <-result; waits != c.waits || (err == nil) != c.succeeds {
+				t.Errorf("%s: waits = %v, error = %v", c.name, waits, err)
+			}
+		})
+	}
+}

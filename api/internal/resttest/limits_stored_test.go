@@ -1,0 +1,179 @@
+package resttest_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"runtime"
+	"runtime/metrics"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/route"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+// TestLargeStoredData is the opposite of [TestAmplification]. It sends the small example of each
+// route of an application concurrently, while the user, the team and the entity have almost the
+// maximum size, and checks the live heap. Without the build tag e2e, it tests only a few routes.
+//
+// It measures the whole process, so it must not run in parallel with other tests.
+func TestLargeStoredData(t *testing.T) {
+	const (
+		requests = 48 // One copy for each request takes 228 MiB.
+		maxHeap  = 160 << 20
+	)
+	sample := []string{"GET " + route.InApp + "/users/{who}", "POST " + route.User + "/setpin", "GET " + route.InApp + "/_teams/{team}/members"}
+	routes := slices.DeleteFunc(append(allRoutes(t), builtinOperations()...), func(e *route.Entry) bool {
+		return !strings.Contains(e.Path, "{app") || !testscale.Pick(slices.Contains(sample, routeName(e)), true)
+	})
+	if len(routes) < len(sample) {
+		t.Fatalf("only %d of the routes %q exist", len(routes), sample)
+	}
+	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {
+		c.ReadBytes, c.API.ResponsesBytes, c.API.RequestTimeout = 64<<20, 32<<20, time.Minute
+	}}
+	access := readAccessMatrix(t)
+	forEachRoute(t, routes, opts, func(rt *routeTest) {
+		rt.prepare()
+		caller, row := "super", access[routeName(rt.entry)]
+		for i, c := range slices.Backward(callerKinds) {
+			if row != nil && row[i] == succeeded && c.name != "func" && caller != "ann" {
+				caller = c.name
+			}
+		}
+		var all []*http.Request
+		for range requests {
+			all = append(all, rt.httpRequest(caller, rt.request))
+		}
+		rt.enlargeEntities()
+		var statuses []int
+		growth := heapGrowth(func() { statuses = rt.sendConcurrently(all) })
+		rt.t.Logf("as %s: %d MiB, statuses %v", caller, growth>>20, statuses)
+		if growth > maxHeap {
+			rt.t.Errorf("the live heap grew by %d MiB, want at most %d", growth>>20, maxHeap>>20)
+		}
+		if slices.Contains(statuses, http.StatusInternalServerError) || slices.Contains(row, succeeded) && statuses[0] >= 400 {
+			rt.t.Errorf("got the statuses %v, want a success and no internal error", statuses)
+		}
+		waittest.Until(rt.t, "all memory is returned", func() bool { return rt.ReadMemory.Used() == 0 })
+	})
+}
+
+// enlargeEntities adds a large property to the user, the groups and the item that the fixture has
+// created so far.
+func (rt *routeTest) enlargeEntities() {
+	for name, collection := range map[string]string{
+		"who": "users", "member": "users", "items": "items", "groups": "groups", "team": "groups", route.InApp + "/_teams/{team}": "groups",
+	} {
+		if id := rt.app[name]; id != "" && rt.app["large "+name] == "" {
+			rt.app["large "+name] = id
+			a := rt.send("super", exampleRequest{method: "PUT", path: rt.expand(route.InApp) + "/" + collection + "/" + id, body: largeBody(command.MaxEntity - 4096)})
+			if a.Status != http.StatusOK {
+				rt.t.Fatalf("failed to enlarge %s: %d %.200s", name, a.Status, a.Body)
+			}
+		}
+	}
+}
+
+func largeBody(size int) string { return `{"large":"` + strings.Repeat("-", size) + `"}` }
+
+// sendConcurrently discards the responses, and returns their distinct statuses in ascending order.
+func (rt *routeTest) sendConcurrently(all []*http.Request) []int {
+	statuses := make([]int, len(all))
+	var wg sync.WaitGroup
+	for i, req := range all {
+		wg.Go(func() {
+			resp, err := rt.RoundTrip(req)
+			if err == nil {
+				defer resp.Body.Close()
+				statuses[i] = resp.StatusCode
+				_, err = io.Copy(io.Discard, resp.Body)
+			}
+			if err != nil {
+				rt.t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	slices.Sort(statuses)
+	return slices.Compact(statuses)
+}
+
+// heapGrowth returns the peak growth of the live heap while f runs. A peak must last for two
+// collections, because a collection counts the garbage that is allocated while it runs as live.
+func heapGrowth(f func()) (peak int) {
+	live := func() int {
+		runtime.GC()
+		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+		metrics.Read(sample)
+		return int(sample[0].Value.Uint64())
+	}
+	before, done := live(), make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	for previous := before; ; {
+		select {
+		case <-done:
+			return peak
+		case <-time.After(20 * time.Millisecond):
+		}
+		current := live()
+		peak, previous = max(peak, min(previous, current)-before), current
+	}
+}
+
+func TestReadsAreCharged(t *testing.T) {
+	t.Parallel()
+	const size = 100 << 10
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.ReadBytes = 10 * size }})
+	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)
+	r.OK("POST", "/users", `{"username":"ana"}`)
+	const entities = 16
+	for i := range entities {
+		r.OK("PUT", fmt.Sprint("/groups/g", i), largeBody(size))
+		r.OK("POST", fmt.Sprint("/users/ana/groups/g", i), "")
+	}
+	// A request can read more than the pool holds.
+	for _, path := range []string{"/groups?limit=100", "/users/ana/groups?limit=100", "/groups?limit=100&ql=order+by+path"} {
+		if n := len(r.OK("GET", path, "").Entities()); n != entities {
+			t.Errorf("%s returned %d entities, want %d", path, n, entities)
+		}
+	}
+
+	r.OK("PUT", "/notes/free", largeBody(size))
+	r.OK("PUT", "/drafts/checked", largeBody(size))
+	r.OK("PUT", "/drafts/_settings", `{"schema":{"type":"object"}}`)
+	task := s.ReadMemory.ForTask()
+	if err := task.Wait(nil, 10*size); err != nil {
+		t.Fatal(err)
+	}
+	r.OK("GET", "/users/ana", "")
+	r.OK("PUT", "/notes/free", `{"n":1}`)
+	r.Fails("PUT", "/drafts/checked", `{"n":1}`, http.StatusServiceUnavailable, "overloaded")
+	// A request with a large body holds a slot, so its reads fail instead of waiting.
+	r.Fails("PUT", "/notes?ql=n%3D1", largeBody(3*size), http.StatusServiceUnavailable, "overloaded")
+	if err := task.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if e := r.OK("GET", "/drafts/checked", "").Entity(); e["n"] != nil {
+		t.Error("the rejected write was applied")
+	}
+	waittest.Until(t, "all memory is returned", func() bool { return s.ReadMemory.Used() == 0 })
+}
+
+func TestWriteByQueryLimitsItsGrowth(t *testing.T) {
+	r := apitest.NewRest(t)
+	r.OK("POST", "/notes", "["+fill(12*8, `{"k":1}`)+"]")
+	pages, seen := followCursors(r, "PUT", "/notes?ql=k%3D1", `{"n":1}`+strings.Repeat(" ", 2<<20), nil)
+	wantEachOnce(t, "PUT", pages, seen, 12)
+}
