@@ -28,7 +28,7 @@ SHORT_BROWSER = TestBrowser$$ TestBrowserSignsIn TestBrowserFirstRun TestBrowser
 	TestBrowserPortalCluster TestBrowserPortalDesignTracker TestBrowserPortalHostileData \
 	TestBrowserPortalManages TestClientInBrowser TestTodoPageAsSiteInBrowser
 # Tests with deliberately expensive requests, which exceed the request timeout when slowed down.
-HEAVY = TestAmplification$$
+HEAVY = TestAmplification$$ TestLargeStoredData$$
 
 REST = ./api/internal/resttest
 # Packages with their own goroutines or locks.
