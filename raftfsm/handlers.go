@@ -41,6 +41,7 @@ var handlers = handlerTable(
 	handle(data.AttachBlob),
 	handle(data.Batch),
 	handle(data.Cascade),
+	handle(data.ChangeAccount),
 	handle(data.ChangeRecords),
 	handle(data.ClearSettings),
 	handle(data.ClearStep),

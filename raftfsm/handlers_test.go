@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -244,6 +245,7 @@ func accountExamples(r *rejectionTest) {
 	r.check(
 		newOne(users, 1, `{"email":"bo@example.org"}`),
 		command.SetCredential{Collection: users, Owner: user, Credential: command.Credential{Kind: entity.CredentialPassword, Value: []byte("hash")}},
+		command.ChangeAccount{Rules: typeOf(users), ID: user, Event: account.Event{Kind: account.Approve, Evidence: account.Administrator}, Emails: []account.Effect{{Send: account.ActivationNotice}}},
 		command.SetPermissions{Collection: users, Owner: user, Add: []string{"get:/**"}},
 		command.PutToken{Hash: [32]byte{1}, Token: token},
 		command.PutToken{Hash: [32]byte{2}, Token: code},

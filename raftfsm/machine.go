@@ -396,6 +396,9 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 	hasQuota := tx.Ledger.StartCommand(tx.App)
 	reversible := !txn.IsIrreversible(op)
 	run := func() (txn.Result, error) {
+		if err := data.CheckSession(tx); err != nil {
+			return txn.Result{}, err
+		}
 		res, err := tx.Apply(op)
 		if err == nil {
 			err = data.ReplanOutdated(tx)

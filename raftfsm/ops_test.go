@@ -98,6 +98,11 @@ func (f *fixture) dumpShared(app entity.AppID) map[string]string {
 		delete(all, fmt.Sprintf("%d/v", app))
 		delete(all, fmt.Sprintf("%d/Y", app))
 	}
+	for key := range all { // From protocol 12, an update of a user also stores the delivery address.
+		if f.protocol >= 12 && strings.HasSuffix(key, fmt.Sprintf(" k%d", entity.CredentialUnverifiedEmail)) {
+			delete(all, key)
+		}
+	}
 	return all
 }
 

@@ -42,7 +42,7 @@ var unsearchedKinds = map[string][]command.Kind{
 	"it is a wrapper or a variant of operations that have a workload": {
 		command.KindStepTask, command.KindTogether, command.KindPutSettings, command.KindReturningBatch, command.KindRestoreSettings,
 		command.KindReviseEntity, command.KindDetachBlob, command.KindCount, command.KindCountEvent, command.KindSeedRoles,
-		command.KindClearSettings, command.KindReindex,
+		command.KindClearSettings, command.KindReindex, command.KindChangeAccount,
 	},
 }
 

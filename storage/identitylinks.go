@@ -10,6 +10,12 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
+// RangeReader is a [Reader] that can also scan.
+type RangeReader interface {
+	Reader
+	tables.Scanner
+}
+
 // IsAnonymous reports whether an application user is anonymous.
 func IsAnonymous(r Reader, app entity.AppID, user entity.ID) (bool, error) {
 	return tables.Records.In(app).Has(r, entity.AnonymousRecord(user))
@@ -22,7 +28,7 @@ func HasSecondFactor(r Reader, app entity.AppID, account entity.ID) (bool, error
 
 // IdentityLinks returns the external identities of an application user. They include the identity
 // from which the user was created, which has no sign-in record if that was before protocol 11.
-func IdentityLinks(v *View, app entity.AppID, user entity.ID) ([]entity.IdentityLink, error) {
+func IdentityLinks(v RangeReader, app entity.AppID, user entity.ID) ([]entity.IdentityLink, error) {
 	names, err := tables.Keys(v, tables.OwnedRecords.In(app).Of(user))
 	if err != nil {
 		return nil, err

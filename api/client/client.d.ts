@@ -114,6 +114,8 @@ declare interface RequestOptions {
      * may be repeated after a page reload.
      */
     idempotencyKey?: string;
+    /** A one-time code, which users with a second factor need to rename or delete their account. */
+    mfaCode?: string;
 }
 /**
  * A value that can be interpolated into a query. A `Date` matches both stored forms of a time: an
@@ -378,8 +380,14 @@ declare abstract class Client<U extends {
      * Sets a new password with the link from a password reset email, for apps that open such links
      * themselves. It signs out all of the account's sessions. Throws an `InvalidError` if the link has
      * expired or was used.
+     *
+     * Pass `mfaCode` if the server responds with `mfa_required`. The reset removes passkeys and linked
+     * providers, unless the address was already proven and `keepCredentials` is set.
      */
-    resetPassword(link: string, password: string): Promise<void>;
+    resetPassword(link: string, password: string, options?: {
+        mfaCode?: string;
+        keepCredentials?: boolean;
+    }): Promise<void>;
     /**
      * Sends the verification email again, to a username or email address, or to the signed-in user.
      * Like `requestPasswordReset`, it does not reveal whether the account exists.

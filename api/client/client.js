@@ -870,7 +870,8 @@ var Collection = class extends Query {
     return this.put(id, upsertBody(this, id, properties), {}, options);
   }
   async put(id, body, headers, options) {
-    return (await this.app.send("PUT", this.entityPath(id), { ...options, query: strict, body, headers })).entities[0];
+    const message = { ...options, query: { ...strict, mfa_code: options.mfaCode }, body, headers };
+    return (await this.app.send("PUT", this.entityPath(id), message)).entities[0];
   }
   /** Deletes an entity, including its file and its connections. */
   async delete(id, options = {}) {
@@ -882,7 +883,8 @@ var Collection = class extends Query {
    */
   async remove(id, options = {}) {
     const headers = { "If-Match": ifMatchHeader(options.ifMatch) };
-    return (await this.app.send("DELETE", this.entityPath(id), { ...options, headers })).entities[0];
+    const message = { ...options, query: { mfa_code: options.mfaCode }, headers };
+    return (await this.app.send("DELETE", this.entityPath(id), message)).entities[0];
   }
   /**
    * Returns a reference to an entity without fetching it:
@@ -1689,15 +1691,24 @@ var Client = class {
    * Sets a new password with the link from a password reset email, for apps that open such links
    * themselves. It signs out all of the account's sessions. Throws an `InvalidError` if the link has
    * expired or was used.
+   *
+   * Pass `mfaCode` if the server responds with `mfa_required`. The reset removes passkeys and linked
+   * providers, unless the address was already proven and `keepCredentials` is set.
    */
-  async resetPassword(link, password) {
+  async resetPassword(link, password, options = {}) {
     const [path, uuid] = /\/users\/([\w-]+)\/resetpw(?=\?)/.exec(link) ?? [];
     const token = parameterOf(link, "token");
     if (!path || !token || !password)
       throw new TypeError(
         "resetPassword requires a password and a link \u2026/users/{uuid}/resetpw?token=\u2026"
       );
-    const body = { token, password1: password, password2: password };
+    const body = {
+      token,
+      password1: password,
+      password2: password,
+      mfa_code: options.mfaCode,
+      keep_credentials: options.keepCredentials
+    };
     await this.send("POST", path, { body, anonymous: true });
     await this.ready;
     if (this.user?.uuid === uuid) await this.session.save(void 0);

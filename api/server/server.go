@@ -374,7 +374,7 @@ func (s *Server) openDirectory(passwords *password.Checker) (*directory.Director
 }
 
 // openAccounts creates the account service and its HTML pages.
-func (s *Server) openAccounts(writes cluster.Proposer, passwords *password.Checker, signing auth.SigningKeys) (*accounts.Accounts, error) {
+func (s *Server) openAccounts(proposer cluster.Proposer, passwords *password.Checker, signing auth.SigningKeys) (*accounts.Accounts, error) {
 	pc := pages.DefaultConfig(signing.Derive("form"))
 	if s.cfg.Challenge != nil {
 		pc.Challenge = s.cfg.Challenge
@@ -383,12 +383,11 @@ func (s *Server) openAccounts(writes cluster.Proposer, passwords *password.Check
 	if err != nil {
 		return nil, err
 	}
-	writer := dataNode{s.Node, writes}
 	if s.cfg.AccountProposer != nil {
-		writer.writes = s.cfg.AccountProposer(writes)
+		proposer = s.cfg.AccountProposer(proposer)
 	}
 	return accounts.New(s.cfg.Accounts, accounts.Parts{
-		Cluster: writer, Key: s.Node.Cluster().Key, SigningKeys: signing,
+		Cluster: dataNode{s.Node, proposer}, Protocol: s.Node.Protocol, Key: s.Node.Cluster().Key, SigningKeys: signing,
 		Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
 		Services: s.cfg.Services, IdentityProviders: s.cfg.IdentityProviders, Log: s.cfg.Log, Metrics: s.registry,
 		BaseURL: s.cfg.API.BaseURL, AuditMFAReset: s.AuditLog.RecordSuperuserMFAReset,

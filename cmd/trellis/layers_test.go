@@ -22,7 +22,7 @@ var layers = map[string][]string{
 	".":          {"api/server"},
 	"api/server": {"api/...", "node/...", "push/...", "query/...", "raftfsm/command", "storage/..."},
 	// Handlers reach the node and the push engine only through interfaces.
-	"api":  {"push/egress", "query/...", "index", "raftfsm/command", "raftfsm/readset", "raftfsm/revision", "storage/..."},
+	"api":  {"push/egress", "query/...", "index", "raftfsm/account/...", "raftfsm/command", "raftfsm/readset", "raftfsm/revision", "storage/..."},
 	"push": {"raftfsm/command", "storage/..."},
 	"node": {"raftfsm/...", "query/...", "storage/..."},
 	// The state machine must not use the query planner, because plans may change between releases.

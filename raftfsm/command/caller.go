@@ -45,9 +45,9 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 	}
 	if c.Byte(&next); Kind(next) == KindMetered {
 		// Throttle sets the first flag at a fixed byte offset, so its position must not change.
-		strict := cmd.Strict && versioned
-		c.Flags(&cmd.Throttled, &versioned, &strict)
-		if c.Check(versioned || !strict); c.Reading() {
+		strict, session := cmd.Strict && versioned, cmd.Session != [32]byte{} && versioned
+		c.Flags(&cmd.Throttled, &versioned, &strict, &session)
+		if c.Check(versioned || !strict && !session); c.Reading() {
 			cmd.Strict = strict
 		}
 		if versioned {
@@ -56,6 +56,10 @@ func (c *codec) prefix(cmd *Command) (kind Kind) {
 		}
 		c.Varint((*int64)(&cmd.Budget))
 		c.Check(cmd.Budget >= MinBudget && cmd.Budget <= maxBudget)
+		if session {
+			c.Fixed(cmd.Session[:])
+			c.Check(cmd.Session != [32]byte{})
+		}
 		c.Byte(&first)
 	} else {
 		first = next

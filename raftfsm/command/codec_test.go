@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/goldentest"
@@ -245,6 +246,15 @@ func samples() []Command {
 		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Op: Configure{Collections: []CollectionChange{{
 			Settings: PutSettings{Collection: "devices"}, Changed: ModelGuestBytes, Model: entity.Model{GuestBytes: 300},
 		}}}},
+		Command{App: 16, Protocol: 12, Budget: DefaultBudget, Session: [32]byte{1}, Op: ChangeAccount{
+			Rules: Admins(), ID: idOf(1), Policy: account.Policy{Admins: true, Confirm: true, Approve: true, LegacyApproval: true, KeepTokens: true},
+			Event: account.Event{
+				Kind: account.Add, Evidence: account.Mailbox, Revision: account.Revision{2}, Address: "a@b", Access: account.Link,
+				Profile:   account.Profile{Username: "u", Email: "c@d", Activated: true, Confirmed: true, Disabled: true, Deactivated: true},
+				Anonymous: true, FirstLink: true, Keep: true,
+			},
+			Emails: []account.Effect{{Revoke: account.PIN, Send: account.SecurityNotice, To: "a@b"}}, Ops: []Op{RevokeToken{Hash: [32]byte{3}}},
+		}},
 	)
 }
 

@@ -9,6 +9,7 @@
 package command
 
 import (
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/record"
@@ -41,7 +42,10 @@ type Command struct {
 	Throttled bool
 	// Strict rejects a patch that spells a stored property differently, instead of merging the two
 	// spellings. It is not encoded before protocol 12.
-	Strict     bool
+	Strict bool
+	// Session, if not zero, is the hash of the caller's access token. From protocol 12, the command is
+	// rejected if that token has been revoked since the request was authenticated.
+	Session    [32]byte
 	Idempotent *Idempotent // nil unless the request has an idempotency key
 	Validated  *Validated  // nil unless the proposer has run schemas or hooks for Op
 	Op         Op
@@ -481,8 +485,12 @@ func (c *Command) MinProtocol() (version uint32) {
 // use of a token or an API key, or store an idempotency record or audit events.
 func (c *Command) KeepsVersion() bool {
 	for op := range All(c.Op) {
-		switch op.(type) {
+		switch op := op.(type) {
 		case Together, PutToken, TouchToken, RecordUses, RecordNoOp, RecordAuditEvents:
+		case ChangeAccount:
+			if op.Event.Kind != account.SignIn {
+				return false
+			}
 		default:
 			return false
 		}

@@ -137,6 +137,7 @@ const (
 	KindRestoreSettings Kind = 141
 	KindDropMemberships Kind = 142
 	KindReturningBatch  Kind = 143
+	KindChangeAccount   Kind = 144
 )
 
 // Scope specifies the applications in which an operation is valid, or that the operation applies to
@@ -266,6 +267,7 @@ var specs = [...]spec{
 	KindCommit:          {op: Commit{}, scope: ScopeConnections, tier: tierByContent},
 	KindConfigure:       {op: Configure{}, scope: ScopeConnections, tier: tierByContent, role: effect},
 	KindRestoreSettings: {op: Configure{Restore: true}, since: 12, scope: ScopeConnections, tier: tierByContent, role: effect},
+	KindChangeAccount:   {op: ChangeAccount{}, since: 12, scope: ScopeApplications, tier: tierByContent, role: effect | followUp | byUsers},
 	KindStepTask:        {op: StepTask{}, scope: ScopeOwnTasks, tier: tierByContent},
 
 	// Operations that can either add or delete data.

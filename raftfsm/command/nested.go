@@ -16,6 +16,8 @@ func nested(op Op) (main Op, others []Op) {
 		return nil, op.Ops
 	case Commit:
 		return nil, op.Ops
+	case ChangeAccount:
+		return nil, op.Ops
 	case Configure:
 		return nil, op.Before
 	}

@@ -3,6 +3,7 @@ package command
 import (
 	"slices"
 
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -65,6 +66,11 @@ func contentTier(app entity.AppID, op Op) Tier {
 		return ordinaryIf(len(op.Add) > 0, tierOf(app, op.Op))
 	case Together:
 		return togetherTier(app, &op)
+	case ChangeAccount:
+		if op.Event.Kind == account.Remove { // The notice must not hold back the removal of a credential.
+			return TierRecovery
+		}
+		return min(TierSignIn, lowestTier(app, op.Ops))
 	case Commit:
 		return ordinaryIf(len(op.Calls) > 0, lowestTier(app, op.Ops))
 	case PutTask:

@@ -203,15 +203,28 @@ export abstract class Client<U extends { uuid: string }> {
    * Sets a new password with the link from a password reset email, for apps that open such links
    * themselves. It signs out all of the account's sessions. Throws an `InvalidError` if the link has
    * expired or was used.
+   *
+   * Pass `mfaCode` if the server responds with `mfa_required`. The reset removes passkeys and linked
+   * providers, unless the address was already proven and `keepCredentials` is set.
    */
-  async resetPassword(link: string, password: string): Promise<void> {
+  async resetPassword(
+    link: string,
+    password: string,
+    options: { mfaCode?: string; keepCredentials?: boolean } = {},
+  ): Promise<void> {
     const [path, uuid] = /\/users\/([\w-]+)\/resetpw(?=\?)/.exec(link) ?? []
     const token = parameterOf(link, 'token')
     if (!path || !token || !password)
       throw new TypeError(
         'resetPassword requires a password and a link …/users/{uuid}/resetpw?token=…',
       )
-    const body = { token, password1: password, password2: password }
+    const body = {
+      token,
+      password1: password,
+      password2: password,
+      mfa_code: options.mfaCode,
+      keep_credentials: options.keepCredentials,
+    }
     await this.send('POST', path, { body, anonymous: true })
     await this.ready
     if (this.user?.uuid === uuid) await this.session.save(undefined)

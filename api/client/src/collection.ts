@@ -479,9 +479,8 @@ export class Collection<T extends object = Properties> extends Query<T> {
     headers: Record<string, string>,
     options: RequestOptions,
   ): Promise<Entity<T>> {
-    return (
-      await this.app.send('PUT', this.entityPath(id), { ...options, query: strict, body, headers })
-    ).entities[0]
+    const message = { ...options, query: { ...strict, mfa_code: options.mfaCode }, body, headers }
+    return (await this.app.send('PUT', this.entityPath(id), message)).entities[0]
   }
 
   /** Deletes an entity, including its file and its connections. */
@@ -497,7 +496,8 @@ export class Collection<T extends object = Properties> extends Query<T> {
     // Always send If-Match, so that the server never treats this as a delete of the whole
     // collection.
     const headers = { 'If-Match': ifMatchHeader(options.ifMatch) }
-    return (await this.app.send('DELETE', this.entityPath(id), { ...options, headers })).entities[0]
+    const message = { ...options, query: { mfa_code: options.mfaCode }, headers }
+    return (await this.app.send('DELETE', this.entityPath(id), message)).entities[0]
   }
 
   /**

@@ -21,6 +21,8 @@ export interface RequestOptions {
    * may be repeated after a page reload.
    */
   idempotencyKey?: string
+  /** A one-time code, which users with a second factor need to rename or delete their account. */
+  mfaCode?: string
 }
 
 /**

@@ -188,6 +188,15 @@ test('second factor and sessions of an administrator', async () => {
   )
 })
 
+test('second factor protects renaming and deletion', async () => {
+  const app = await signUp('club', 'uma')
+  const { codes } = await enroll(app)
+  await assert.rejects(app.users.update('me', { username: 'una' }), { code: 'mfa_required' })
+  await app.users.update('me', { username: 'una' }, { mfaCode: codes[0] })
+  await assert.rejects(app.users.delete('me'), { code: 'mfa_required' })
+  await app.users.delete('me', { mfaCode: codes[1] })
+})
+
 test('second factor after a provider sign-in', async () => {
   const app = connect('club')
   const token = { id_token: provider.idToken('fay') }

@@ -141,6 +141,8 @@ type Mail struct {
 type Recipient struct {
 	Name, Address string
 	role          recipientRole
+	noticeOf      entity.ID // for a security notice, the account that has changed
+	proven        bool      // for a security notice, whether that account has proven Address
 }
 
 // recipientRole determines which per-recipient limits apply to an email.
@@ -156,7 +158,8 @@ const (
 
 // Parts holds the dependencies of [Accounts]. All fields are required unless noted otherwise.
 type Parts struct {
-	Cluster           cluster.Node
+	Cluster           cluster.Node     // must validate schemas and run hooks
+	Protocol          func() uint32    // returns the protocol version of the cluster
 	Key               [32]byte         // cluster master key
 	SigningKeys       auth.SigningKeys // keys for sign-in challenges and emailed codes
 	Directory         *directory.Directory
@@ -200,6 +203,7 @@ type Accounts struct {
 	auditMFAReset func()
 
 	cluster       cluster.Node
+	protocol      func() uint32
 	dir           *directory.Directory
 	tokenKey      auth.Key
 	challengeKeys auth.SigningKeys
@@ -248,7 +252,7 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 		mailLimiter:  newMailLimiter(maxBuckets, p.Metrics),
 		mailer:       p.Mailer, pages: p.Pages, services: p.Services, providers: p.IdentityProviders, log: p.Log.With("part", "accounts"),
 		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), codeKeys: p.SigningKeys.Derive("emailed code"),
-		baseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
+		protocol: p.Protocol, baseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
 	}, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -89,6 +90,7 @@ func (c *Call) rejectSubmission(l *linkPage, message string) (*wire.Response, er
 
 func (c *Call) linkForm(l *linkPage, message string) *wire.Response {
 	return page(c.pages.LinkForm(c.visit(), pages.LinkForm{
+		Account: l.account,
 		Subject: l.subject, Confirm: l.confirm, OfferProof: l.offerProof, Token: l.token, Redirect: c.view(l.view, l.workflow), Message: message,
 	}))
 }
@@ -113,6 +115,7 @@ type linkPage struct {
 	confirm  bool   // true for a confirmation link, false for an activation link
 	workflow entity.ID
 
+	account    string // name of the account, for its approver
 	token      string
 	opensForm  bool // whether the request must only return the form
 	offerProof bool // whether the form asks for the account's password
@@ -136,7 +139,7 @@ func (c *Call) linkSucceeded(l *linkPage, awaitsApproval bool) (*wire.Response, 
 	case l.confirm:
 		return page(c.pages.Confirmed(l.subject)), nil
 	}
-	return page(c.pages.Activated(l.subject)), nil
+	return page(c.pages.Activated(l.subject, l.account)), nil
 }
 
 // linkFailed returns the response for a link with an invalid or expired token.
@@ -166,6 +169,9 @@ func (c *Call) followLink(l *linkPage, purpose entity.TokenPurpose) (resp *wire.
 	l.subject, l.view = pages.User, realmOf(c.app()).pages+l.view
 	err = records.Retry(func() (err error) {
 		resp, err = c.followLinkOnce(l, purpose)
+		if fault.Is(err, fault.PreconditionFailed) { // Protocol 11 compares the version of the entity.
+			return errStaleEvidence
+		}
 		return err
 	})
 	return resp, err
@@ -184,55 +190,44 @@ func (c *Call) followLinkOnce(l *linkPage, purpose entity.TokenPurpose) (*wire.R
 	if err != nil {
 		return nil, err
 	}
-	l.workflow = proof.Workflow
-	// A confirmation link is valid only for the address that it was sent to.
-	if !ok || l.confirm && !keys.SameFold(proof.Address, a.Email) {
+	if l.workflow = proof.Workflow; !ok {
 		return c.linkFailed(l)
+	}
+	e := account.Event{Kind: account.Approve, Evidence: account.Administrator}
+	if l.confirm {
+		e = account.Event{Kind: account.Confirm, Evidence: account.Mailbox, Address: proof.Address}
+		e.FirstLink = proof.Seq == 0 && a.ETag.Modified == a.Created
 	}
 	t, err := c.signUpRules()
 	if err != nil {
 		return nil, err
 	}
-	// An administrator can create a user who is confirmed but must still follow the first link.
-	justCreated := proof.Seq == 0 && a.ETag.Modified == a.Created
-	if l.confirm && !justCreated && isSuspended(a, t) {
+	state, err := c.stateOf(a)
+	if err != nil {
+		return nil, err
+	}
+	e.Revision = state.Revision
+	if _, _, err := account.Step(state.State, c.accounts.accountPolicy(a.App, t), e); err != nil {
 		return c.linkFailed(l)
 	}
-	l.offerProof = l.confirm && len(a.Password.Value) > 0 && !a.EmailVerified()
+	if l.account = a.Username; a.Email != "" && a.Email != a.Username {
+		l.account += " (" + a.Email + ")"
+	}
+	l.offerProof = l.confirm && len(a.Password.Value) > 0 && !a.Proves(a.Email)
 	if form, err := c.requireSubmission(l); form != nil || err != nil {
 		return form, err
 	}
 	if form, err := c.proveWithPassword(l, a, proof.Address); form != nil || err != nil {
 		return form, err
 	}
-	awaitsApproval := l.confirm && t.approve && !a.Activated
-	switch {
-	case (a.Activated || awaitsApproval) && (a.Confirmed || !l.confirm): // The link was already used, so there is nothing to change.
-	case awaitsApproval:
-		o, p := c.Outbox(), c.mailSubject(a, l.workflow)
-		var about map[string]string
-		if a.App == entity.Management {
-			about = map[string]string{"confirmed_email": a.Email}
-		}
-		o.send(realmOf(a.App).confirmed, p.recipient(), about)
-		o.approval(p)
-		_, err = o.ProposeIn(a.App, confirmEmail(a))
-	default:
-		if a.App == entity.Management {
-			t.notifyUser = c.wantsNotification()
-		}
-		op := setFlags(realmOf(a.App).rules, a.ID, "activated")
-		if l.confirm {
-			op = confirmEmail(a, "activated")
-		}
-		o := c.Outbox()
-		o.activated(c.mailSubject(a, entity.ID{}), t)
-		err = o.activate(a, op)
-	}
-	if err != nil {
+	ch := c.newChange(a, e)
+	ch.keyed, ch.subject.workflow = true, l.workflow
+	if err := ch.commit(); fault.Is(err, fault.ForbiddenOperation) { // The account was just suspended.
+		return c.linkFailed(l)
+	} else if err != nil {
 		return nil, err
 	}
-	return c.linkSucceeded(l, awaitsApproval)
+	return c.linkSucceeded(l, !ch.next.Activated)
 }
 
 // proveWithPassword verifies an address if its confirmation form was submitted with the account's
@@ -246,36 +241,14 @@ func (c *Call) proveWithPassword(l *linkPage, a *directory.Account, address stri
 	if args.Err != nil || password == "" {
 		return nil, args.Err
 	}
-	verified, right, err := c.accounts.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
+	right, err := c.checkPassword(a, password)
 	if err != nil {
 		return nil, err
 	}
 	if !right {
 		return c.rejectSubmission(l, pages.IncorrectPassword)
 	}
-	a.Password = verified.Password // The verification may have replaced a legacy hash.
-	return nil, c.storeVerifiedAddress(a, address)
-}
-
-// isSuspended reports whether only an administrator may activate an account. Imports and earlier
-// releases do not set "deactivated", so this is also true for an inactive application user who is
-// already confirmed and needs no approval.
-func isSuspended(a *directory.Account, t signUpRules) bool {
-	return a.Deactivated || a.App != entity.Management && !a.Activated && a.Confirmed && !t.approve
-}
-
-// activate commits the update that activates an account atomically with the outbox. It returns a
-// Conflict error if an application user has changed since a was read, because that change may be a
-// suspension.
-func (o *Outbox) activate(a *directory.Account, update command.Op) error {
-	if a.App != entity.Management {
-		update = command.When{Versions: []entity.ETag{a.ETag}, Op: update}
-	}
-	_, err := o.ProposeIn(a.App, update)
-	if fault.Is(err, fault.PreconditionFailed) {
-		return fault.New(fault.Conflict, "user was modified concurrently")
-	}
-	return err
+	return nil, c.prove(a, address)
 }
 
 // setFlags returns the command that sets boolean properties of an account or organization to true.
@@ -299,12 +272,13 @@ func accountID(a *directory.Account) entity.ID {
 // function. Requesting such an email requires no credentials. Nothing is sent if id is zero or a
 // rate limit is exceeded. To prevent account enumeration, the response and its timing are the same
 // in every case, unless the caller is allowed to learn which accounts exist.
-func (c *Call) sendUnauthenticatedEmail(id entity.ID, send func() error) error {
+func (c *Call) sendUnauthenticatedEmail(purpose string, id entity.ID, send func() error) error {
 	who, known := c.Who, !id.IsZero()
 	if known {
 		who = id.String() // Key the rate limit by UUID so that the username and email address share one limit.
 	}
-	err := c.accounts.mailThrottle.Count(c.Req.Context(), c.app(), who)
+	// Each purpose has its own limit, so that a throttled owner has already received a usable link.
+	err := c.accounts.mailThrottle.Count(c.Req.Context(), c.app(), purpose+" "+who)
 	if c.recovery = true; err == nil && known {
 		if err = send(); err != nil && !c.hidesRejection() {
 			return err
@@ -313,12 +287,20 @@ func (c *Call) sendUnauthenticatedEmail(id entity.ID, send func() error) error {
 	if err != nil && !fault.Is(err, fault.TooManyRequests) {
 		return err
 	}
+	if err != nil && known {
+		c.logUnsent(id, err)
+	}
 	if !c.Proposed() {
 		// Propose a no-op so that the request takes as long as one that sends an email.
 		_, err := c.ProposeIn(c.app(), 0, command.RevokeToken{})
 		return err
 	}
 	return nil
+}
+
+// logUnsent reports an email that a limit has prevented, if the response must not reveal that.
+func (c *Call) logUnsent(id entity.ID, err error) {
+	c.accounts.log.Warn("account email not sent because of a rate limit", "app", c.app(), "user", id, "request", c.Req.ID(), "error", err)
 }
 
 // serveReactivate resends an account's activation emails. It never activates an application user.
@@ -330,7 +312,7 @@ func serveReactivate(c *Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.sendUnauthenticatedEmail(accountID(a), func() error { return c.restartActivation(a) }); err != nil {
+	if err := c.sendUnauthenticatedEmail("activation", accountID(a), func() error { return c.restartActivation(a) }); err != nil {
 		return nil, err
 	}
 	return wire.Management("reactivate user"), nil
@@ -340,7 +322,10 @@ func (c *Call) restartActivation(a *directory.Account) error {
 	t, err := c.signUpRules()
 	// If no confirmation or approval is required, an inactive application user has no link to follow.
 	noSteps := a.App != entity.Management && !a.Activated && !t.confirm && !t.approve
-	if err != nil || a.Superuser() || noSteps || isSuspended(a, t) {
+	if err != nil || a.Superuser() || noSteps {
+		return err
+	}
+	if state, err := c.stateOf(a); err != nil || state.Suspended(c.accounts.accountPolicy(a.App, t)) {
 		return err
 	}
 	o, p := c.Outbox(), c.mailSubject(a, entity.ID{})
@@ -372,7 +357,8 @@ func (c *Call) restartActivation(a *directory.Account) error {
 		}
 	}
 	if o.startActivation(p, t) && !a.Activated {
-		return o.activate(a, setFlags(admins.rules, a.ID, "activated"))
+		_, err := o.ProposeIn(a.App, setFlags(admins.rules, a.ID, "activated"))
+		return err
 	}
 	return o.flush()
 }

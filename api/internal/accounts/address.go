@@ -1,8 +1,8 @@
 package accounts
 
 import (
+	"cmp"
 	"strconv"
-	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/auth"
@@ -10,53 +10,55 @@ import (
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// deliveryAddress returns a credential that records the given email address as an account's
-// unverified delivery address. The account's emails are sent to that address until the account has
-// a verified one. The boolean result is false if the address is clearly malformed.
-func deliveryAddress(email string) (command.Credential, bool) {
-	email = strings.TrimSpace(email)
-	return command.Credential{Kind: entity.CredentialUnverifiedEmail, Value: []byte(email)}, auth.IsPlausibleEmail(email)
+// edit describes a write of the names of an account.
+type edit struct {
+	username, email string // values after the write
+	proves          bool   // whether an administrator declares email proven
+	password, code  string // the owner's optional credentials
 }
 
-// setVerifiedAddress returns the command that stores an account's verified email address. The
-// command has no effect if another address has been verified since the account was read.
-func setVerifiedAddress(a *directory.Account, address string) command.SetCredential {
-	op := setSecret(a.App, a.ID, command.Credential{Kind: entity.CredentialVerifiedEmail, Value: []byte(address)})
-	op.Expect = append([]byte{}, a.VerifiedEmail...)
-	return op
+// editOps returns the commands that must follow a write of the names of account a. They supply the
+// evidence and the emails. If the owner requests a new address, it receives a verification link.
+func (c *Call) editOps(a *directory.Account, e edit) (ops []command.Op, err error) {
+	byOwner, changesEmail := c.isOwner(a) && !c.administers(), account.Differ(a.Email, e.email)
+	switch {
+	case !byOwner || !changesEmail || a.DeliveryEmail != "": // Only a first address needs a credential.
+	case len(a.Password.Value) == 0:
+		_, err = c.checkRecentSignIn(a)
+	case e.password != "":
+		_, err = c.checkPassword(a, e.password)
+	}
+	if err == nil && byOwner && (changesEmail || account.Differ(a.Username, e.username)) {
+		err = c.checkOptionalCode(a, e.code)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ch := c.newChange(a, account.Event{Kind: account.Edit, Profile: account.Profile{Username: e.username, Email: e.email}})
+	ch.notice = "an administrator replaced the email address"
+	if e.proves {
+		if ch.event.Address = e.email; e.email == "" {
+			return nil, noAddressToProve()
+		}
+	}
+	if byOwner && changesEmail && auth.IsPlausibleEmail(e.email) {
+		ch.verificationMail(ch.subject, e.email)
+	}
+	if ops, err = ch.prepare(); err != nil {
+		ch.refund()
+	}
+	return ops, err
 }
 
-// emailChangeOps returns the commands that accompany a change of an account's email address.
-//
-// If an administrator makes the change, emails go to the new address unless the account already has
-// a verified address. If the account's owner makes the change, the new address receives a
-// verification link, and all other emails still go to the old address. A stolen access token is
-// therefore not enough to take over the account. An account that had no address uses the new one
-// immediately.
-//
-// If sending the verification link would exceed a rate limit, emailChangeOps returns a
-// TooManyRequests error, so that the address is never changed without the link being sent.
-func (c *Call) emailChangeOps(a *directory.Account, email string, by changeActor) ([]command.Op, error) {
-	to, ok := deliveryAddress(email)
-	if !ok {
-		return nil, nil
-	}
-	set := setSecret(a.App, a.ID, to)
-	if by == administrator {
-		return []command.Op{set}, nil
-	}
-	set.Expect = []byte{}
-	o := c.Outbox()
-	o.Add(set)
-	o.verificationMail(c.mailSubject(a, c.workflow()), email)
-	return o.ops, o.err
+func noAddressToProve() error {
+	return bad("cannot mark the email address as verified: the account has no valid email address")
 }
 
 // verificationMail adds an email with an address verification link to the outbox. The email omits
@@ -66,34 +68,28 @@ func (o *Outbox) verificationMail(p *mailSubject, address string) {
 	o.send(realmOf(p.App).address, []Recipient{{Address: address}}, map[string]string{"proof_url": url})
 }
 
-// adminEmailChangeOps is like [Call.emailChangeOps], but for a PUT request that updates the admin
-// user c.Admin. It also sets the "confirmed" property in the patch. The email argument is empty if
-// the request body has no address. If the caller is the superuser, the request can also mark the
-// address as verified.
-func (c *Call) adminEmailChangeOps(email string, patch directory.Fields) (ops []command.Op, err error) {
-	a, by := c.Admin, owner
-	if c.Req.Principal.Kind == auth.Superuser {
-		by = administrator
+// adminEditOps is like [Call.editOps] for a PUT request that updates the admin user c.Admin. Names
+// that the request omits are empty. It also sets the "confirmed" property in the patch.
+func (c *Call) adminEditOps(username, email string, patch directory.Fields) ([]command.Op, error) {
+	a, args := c.Admin, wire.Args{Req: c.Req}
+	e := edit{
+		username: cmp.Or(username, a.Username), email: cmp.Or(email, a.Email), proves: c.administers() && args.Get("proven") == "true",
+		password: args.Exact("password"), code: args.Get(mfaCodeParam),
 	}
-	if email != "" && !keys.SameFold(email, a.Email) {
-		patch.Set("confirmed", false)
-		if ops, err = c.emailChangeOps(a, email, by); err != nil {
-			return nil, err
-		}
+	if args.Err != nil || username == "" && email == "" && !e.proves {
+		return nil, args.Err
 	}
-	args := wire.Args{Req: c.Req}
-	if by != administrator || args.Get("proven") != "true" {
-		return ops, args.Err
+	if e.proves || account.Differ(a.Email, e.email) {
+		patch.Set("confirmed", e.proves)
 	}
-	patch.Set("confirmed", true)
-	op, err := markVerified(a, firstNonBlank(email, a.Email))
-	return append(ops, op), err
+	// Unchanged names also need the evidence, because they may differ when the patch is applied.
+	return c.editOps(a, e)
 }
 
 // applyUserEmailChange checks the username and email address in a PUT request for an application
-// user, and adds the commands returned by [Call.emailChangeOps]. If the caller is an administrator,
-// the request can also mark the address as verified. The target t is nil for an update by query;
-// such an update does not change where the user's emails are sent.
+// user, and adds the commands returned by [Call.editOps]. If the caller is an administrator,
+// the request can also mark the address as verified. The target t is nil for an update by query,
+// which carries neither credentials nor emails.
 func (s *Accounts) applyUserEmailChange(c *entities.Call, doc *document.Document, t *command.Target) error {
 	admin := c.Req.Access.Everything()
 	verifies := admin && string(doc.Value("proven")) == "true"
@@ -121,9 +117,6 @@ func (s *Accounts) applyUserEmailChange(c *entities.Call, doc *document.Document
 	if changes && c.Req.Principal.IsLimitedKey() {
 		return limitedKeyError("change the email address of a user")
 	}
-	if changes && a != nil && a.Anonymous {
-		return anonymousError("have an email address")
-	}
 	if changes && requiresValidEmail(c, email) && !auth.IsPlausibleEmail(email) {
 		return invalidEmail(email)
 	}
@@ -138,25 +131,37 @@ func (s *Accounts) applyUserEmailChange(c *entities.Call, doc *document.Document
 		// the whole entity that they read, including the old value.
 		doc.SetAs("confirmed", strconv.AppendBool(nil, verifies))
 	}
+	if !sent {
+		email = a.Email
+	}
+	e := edit{username: cmp.Or(username, a.Username), email: email, proves: verifies, code: c.Req.Query(mfaCodeParam)}
+	if !changes && !verifies && (admin || !account.Differ(a.Username, e.username) || e.code == "") {
+		return nil
+	}
+	e.password, _ = doc.Secret("password")
+	ops, err := s.callFor(c.Req).editOps(a, e)
+	c.AddCommands(ops...)
+	return err
+}
+
+// supplyDeletionCode verifies the mfa_code parameter of a request with which users delete their own
+// account, and adds the evidence to the request's command.
+func (s *Accounts) supplyDeletionCode(c *entities.Call) error {
+	user, signedIn := c.Req.User()
+	code := c.Req.Query(mfaCodeParam)
+	if !signedIn || code == "" {
+		return nil
+	}
 	call := s.callFor(c.Req)
-	var ops []command.Op
-	switch {
-	case changes && admin:
-		ops, err = call.emailChangeOps(a, email, administrator)
-	case changes && c.Reader().IsCaller(schema.User.Type(), a.ID):
-		ops, err = call.emailChangeOps(a, email, owner)
-	}
-	if err == nil && verifies {
-		if !sent {
-			email = a.Email
-		}
-		var op command.Op
-		op, err = markVerified(a, email)
-		ops = append(ops, op)
-	}
+	a, err := s.dir.Account(c.Req.Context(), c.Req.App.Number, user.String())
 	if err == nil {
-		c.AddCommands(ops...)
+		err = call.checkOptionalCode(a, code)
 	}
+	if err != nil {
+		return err
+	}
+	ops, err := call.newChange(a, account.Event{Kind: account.Delete}).prepare()
+	c.AddCommands(ops...)
 	return err
 }
 
@@ -171,53 +176,6 @@ func (s *Accounts) targetAccount(c *entities.Call, t *command.Target) (*director
 		return nil, err
 	}
 	return s.dir.FindAccount(c.Req.Context(), c.Req.App.Number, e.ID.String())
-}
-
-// confirmEmail returns the command that marks an account's email address as verified and sets the
-// given boolean properties to true. The command also sets the "email" property to that address, so
-// that it cannot mark a different address as verified if the address is changed concurrently.
-func confirmEmail(a *directory.Account, flags ...string) command.UpdateEntity {
-	patch := directory.Fields{}
-	patch.Set("email", a.Email)
-	patch.Set("confirmed", true)
-	for _, flag := range flags {
-		patch.Set(flag, true)
-	}
-	return command.UpdateEntity{Rules: realmOf(a.App).rules, Target: command.Target{ID: a.ID}, Patch: patch.JSON()}
-}
-
-// confirmVerifiedAddress sets an account's "confirmed" property after its owner has verified the
-// current email address. It does nothing if the account is not activated yet, because the owner
-// must then still follow the confirmation link in order to request approval.
-func (c *Call) confirmVerifiedAddress(a *directory.Account, address string) error {
-	if a.Confirmed || !a.Activated || !keys.SameFold(address, a.Email) {
-		return nil
-	}
-	_, err := c.ProposeIn(a.App, 0, confirmEmail(a))
-	// The update can be rejected, for example if the collection's schema forbids the "confirmed"
-	// property. Only log such an error, because the address itself has already been verified.
-	if fault.ClientError(err) != nil {
-		c.accounts.log.Warn("failed to mark verified email address as confirmed", "app", a.App, "user", a.ID, "error", err)
-		return nil
-	}
-	return err
-}
-
-// markVerified returns the command with which an administrator marks an account's email address as
-// verified.
-func markVerified(a *directory.Account, email string) (command.Op, error) {
-	address, err := verifiedAddress(email)
-	return setSecret(a.App, a.ID, address), err
-}
-
-// verifiedAddress returns the credential for an address that an administrator marks as verified.
-func verifiedAddress(email string) (command.Credential, error) {
-	to, ok := deliveryAddress(email)
-	if !ok {
-		return to, bad("cannot mark the email address as verified: the account has no valid email address")
-	}
-	to.Kind = entity.CredentialVerifiedEmail
-	return to, nil
 }
 
 // passwordLink is a validated email link for resetting a password or for verifying an email
@@ -246,105 +204,57 @@ func (c *Call) openPasswordLink(a *directory.Account, text string) (passwordLink
 	return o, o.canSetPassword || (p.Purpose == entity.TokenVerifyEmail && (isDeliveryAddress || keys.SameFold(p.Address, a.Email))), nil
 }
 
-// canDisown reports whether the recipient of an email link may remove their email address from the
-// given account, which belongs to someone else. It returns false if the account's emails are
-// already delivered to that address, because the recipient can then reset the password and take
-// control of the account instead.
-func (o *passwordLink) canDisown(a *directory.Account) bool {
-	return !keys.SameFold(o.Address, a.DeliveryEmail)
+// passwordLinkPage returns the page that a reset or verification link opens, or nil if its token is
+// unusable. The page offers to release the address if the link cannot simply take the account.
+func (c *Call) passwordLinkPage(a *directory.Account, token, message string) (*wire.Response, error) {
+	link, valid, err := c.openPasswordLink(a, token)
+	if err != nil {
+		return nil, err
+	}
+	_, holder, err := c.openMailboxLink(token)
+	if err != nil || !valid && holder == nil {
+		return nil, err
+	}
+	var state stored.Account
+	if valid {
+		if state, err = c.stateOf(a); err != nil {
+			return nil, err
+		}
+	}
+	needsCode := state.NeedsFactor(link.Address)
+	if !valid || !link.canSetPassword {
+		if !valid {
+			message = cmp.Or(message, pages.InvalidToken)
+		}
+		return page(c.pages.ProveAddress(c.visit(), pages.ProveAddress{
+			Token: token, Stranger: holder != nil, ReleaseOnly: !valid, NeedsCode: needsCode, Message: message,
+		})), nil
+	}
+	return page(c.pages.SetPassword(c.visit(), pages.SetPassword{
+		Token: token, Proves: link.Purpose == entity.TokenVerifyEmail, Message: message, NeedsCode: needsCode, OfferKeep: state.Proven,
+		Stranger: holder != nil && (needsCode || !state.Activated || state.Disabled || holder.ID != a.ID),
+	})), nil
 }
 
-// verifyOrDisown handles the form of an address verification link. The recipient either enters the
-// account's current password to verify the address, or states that the account is not theirs.
-func (c *Call) verifyOrDisown(a *directory.Account, token, password string, notMine, json bool) (*wire.Response, error) {
+// verifyAddress proves the address of a link with the account's password. It returns false if the
+// token is unusable.
+func (c *Call) verifyAddress(a *directory.Account, token, password, code string) (bool, error) {
 	link, ok, err := c.openPasswordLink(a, token)
-	switch {
-	case err != nil:
-		return nil, err
-	case !ok || (notMine && !link.canDisown(a)):
-		return c.badToken(a, json)
+	if err != nil || !ok {
+		return false, err
 	}
-	retry := func(message string) (*wire.Response, error) {
-		if json {
-			return nil, bad("%s", message)
-		}
-		return page(c.pages.ProveAddress(c.visit(), pages.ProveAddress{Token: token, Stranger: link.canDisown(a), Message: message})), nil
+	if right, err := c.checkPassword(a, password); err != nil || !right {
+		return true, cmp.Or(err, bad("%s", pages.IncorrectPassword))
 	}
-	if !json {
-		form := wire.Args{Req: c.Req}
-		if message, err := userMessage(c.pages.VerifyForm(c.visit(), pages.ForPassword, form.Get(pages.FormField))); err != nil {
-			return nil, err
-		} else if message != "" {
-			return retry(message)
-		}
+	if err := c.checkOptionalCode(a, code); err != nil {
+		return true, err
 	}
-	used := command.RevokeToken{Hash: link.hash}
-	if notMine {
-		if _, err := c.ProposeIn(a.App, 0, disown(a), used); err != nil {
-			return nil, err
-		}
-		return c.addressResponse(json, c.pages.AddressRemoved())
-	}
-	verified, has, err := c.accounts.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
-	if err != nil {
-		return nil, err
-	}
-	if !has {
-		return retry(pages.IncorrectPassword)
-	}
-	a.Password = verified.Password // The verification may have replaced a legacy hash.
-	return c.recordVerifiedAddress(a, &link, json, nil)
+	return true, c.prove(a, link.Address, command.RevokeToken{Hash: link.hash})
 }
 
-// recordVerifiedAddress records that the email address that received a link is verified, and
-// revokes the link's token. If the caller passes a non-nil error, recordVerifiedAddress returns it
-// without doing anything.
-func (c *Call) recordVerifiedAddress(a *directory.Account, link *passwordLink, json bool, err error) (*wire.Response, error) {
-	if err != nil {
-		return nil, err
-	}
-	if err := c.storeVerifiedAddress(a, link.Address, command.RevokeToken{Hash: link.hash}); err != nil {
-		return nil, err
-	}
-	if err := c.confirmVerifiedAddress(a, link.Address); err != nil {
-		return nil, err
-	}
-	return c.addressResponse(json, c.pages.AddressVerified())
-}
-
-// storeVerifiedAddress stores a verified address atomically with any additional commands. It
-// returns a Conflict error if the password or the verified address has changed since a was read.
-func (c *Call) storeVerifiedAddress(a *directory.Account, address string, then ...command.Op) error {
-	if _, err := c.ProposeIn(a.App, 0, expectPassword(a), append(then, setVerifiedAddress(a, address))...); err != nil {
-		return err
-	}
-	// The outcome does not report whether the follow-up that sets the address was rejected.
-	current, err := c.Directory.Account(latest(c.Req.Context()), a.App, a.ID.String())
-	if err == nil && !keys.SameFold(current.VerifiedEmail, address) {
-		err = fault.New(fault.Conflict, "another email address was verified concurrently")
-	}
-	return err
-}
-
-func (c *Call) addressResponse(json bool, p pages.Page) (*wire.Response, error) {
-	c.auditLinkUse("email.verify")
-	if json {
-		return wire.Management("prove address"), nil
-	}
-	return page(p), nil
-}
-
-// disown returns the command that removes the email address from an account. If the address is also
-// the username, the command renames the account so that the real owner of the address can register
-// with it.
-func disown(a *directory.Account) command.UpdateEntity {
-	patch := directory.Fields{"email": []byte("null")}
-	if keys.SameFold(a.Username, a.Email) {
-		patch.Set("username", "user-"+a.ID.String())
-	}
-	rules := realmOf(a.App).rules
-	// Bypass the rule that admin users must have an email address. This is safe because the
-	// account's emails are delivered to an address other than the one being removed.
-	rules.Required = nil
-	return command.UpdateEntity{Rules: rules, Target: command.Target{ID: a.ID}, Patch: patch.JSON()}
+// prove commits the proof of an address that has received the request's link.
+func (c *Call) prove(a *directory.Account, address string, ops ...command.Op) error {
+	ch := c.newChange(a, account.Event{Kind: account.Prove, Evidence: account.Mailbox, Address: address})
+	ch.keyed, ch.notice, ch.ops = true, "the email address was replaced", ops
+	return ch.commit()
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -94,7 +95,7 @@ func (c *Call) adminResponse(action string, a *directory.Account) (*wire.Respons
 
 // adminFields lists the body fields that are never stored as custom properties. It includes the
 // privilege flags, which a request body must not be able to set.
-var adminFields = []string{"username", "name", "email", "activated", "confirmed", "disabled", "adminuser", "uuid", "applicationid", "type", "superuser", "invite", "proven"}
+var adminFields = []string{"username", "name", "email", "activated", "confirmed", "disabled", "adminuser", "uuid", "applicationid", "type", "superuser", "invite", "proven", mfaCodeParam}
 
 // Applicant builds a new admin user from the request parameters. It returns the entity to create
 // and the corresponding account. JSON fields that are neither built in nor listed in exclude become
@@ -162,7 +163,7 @@ func serveUpdateAdmin(c *Call) (*wire.Response, error) {
 	if err := c.accounts.mayRename(c.Req, entity.Management, c.Admin, username, email); err != nil {
 		return nil, err
 	}
-	then, err := c.adminEmailChangeOps(email, patch)
+	then, err := c.adminEditOps(username, email, patch)
 	if err != nil {
 		return nil, err
 	}
@@ -188,8 +189,9 @@ func serveUpdateAdmin(c *Call) (*wire.Response, error) {
 		}
 	}
 	if len(patch) > 0 || len(then) > 0 {
-		_, err := c.Propose(command.UpdateEntity{Rules: command.Admins(), Target: command.Target{ID: c.Admin.ID}, Patch: patch.JSON()}, then...)
-		if err != nil {
+		update := command.UpdateEntity{Rules: command.Admins(), Target: command.Target{ID: c.Admin.ID}, Patch: patch.JSON()}
+		cmd := command.Command{App: entity.Management, Op: followedBy(update, then), Session: entities.SessionOf(c.Req)}
+		if _, err := c.Run(command.Unrestricted(), cmd); err != nil {
 			return nil, err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -97,7 +98,6 @@ func (c *Call) anonymousGrant(ttl string) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.Anonymous = true
 	return c.completeSignIn(a, destination{life: anonymousLifetime(ttl, life)})
 }
 
@@ -116,17 +116,14 @@ func (c *Call) createAnonymous(limit int64) (*directory.Account, error) {
 	if err != nil {
 		return nil, err
 	}
-	id, fields := entity.NewID(), directory.Fields{}
-	fields.Set("username", anonymousPrefix+id.String())
-	fields.Set("activated", true)
-	item := fields.Entity()
-	item.ID = id
+	id := entity.NewID()
 	marked, err := putOwned(anonymousMarkers.Absent(id.String()), &directory.Account{ID: id}, anonymousMarker{c.Now()})
 	if err != nil {
 		return nil, err
 	}
-	create := command.CreateEntities{Rules: users.rules, Items: []command.NewEntity{item}}
-	return c.accounts.store(ctx, app, command.Together{First: create, Then: []command.Op{records.Change(counted, marked)}})
+	ch := c.newSignUp(id, account.Event{Anonymous: true, Profile: account.Profile{Username: anonymousPrefix + id.String()}}, directory.Fields{})
+	ch.Add(records.Change(counted, marked))
+	return ch.create()
 }
 
 // checkGuestMay returns an error unless guests can use one of the operations on a path. An upgrade
@@ -146,13 +143,13 @@ func (c *Call) checkGuestMay(path []string, ops ...auth.Op) error {
 
 // checkCreateRule returns an error unless the create rule and the property protection of the users
 // collection would let a guest create the user that results from applying patch to a.
-func (c *Call) checkCreateRule(a *directory.Account, patch directory.Fields) error {
+func (c *Call) checkCreateRule(a *directory.Account, patch []byte) error {
 	var tree string
 	err := cluster.Read(c.Req.Context(), c.Cluster, a.App, func(v *storage.View) error {
 		settings, _, err := storage.SettingsByName(v, a.App, users.rules.Collection)
 		tree = strings.Clone(settings.Rules[entity.RuleCreate].Tree)
 		if err == nil {
-			_, err = model.Compile(&settings).CheckCreate(nil, patch.JSON())
+			_, err = model.Compile(&settings).CheckCreate(nil, patch)
 		}
 		return err
 	})
@@ -163,8 +160,8 @@ func (c *Call) checkCreateRule(a *directory.Account, patch directory.Fields) err
 	if err != nil {
 		return err
 	}
-	return c.Directory.ReadProfile(c.Req.Context(), a, func(_ *storage.View, user *entity.Entity) (err error) {
-		if user.JSON, err = new(jsontext.Merger).Merge(user.JSON, patch.JSON(), nil); err != nil {
+	check := func(_ *storage.View, user *entity.Entity) (err error) {
+		if user.JSON, err = new(jsontext.Merger).Merge(user.JSON, patch, nil); err != nil {
 			return err
 		}
 		allowed, err := r.Matches(&rule.Caller{}, user, rule.Written)
@@ -172,7 +169,11 @@ func (c *Call) checkCreateRule(a *directory.Account, patch directory.Fields) err
 			err = fault.New(fault.ForbiddenOperation, "create rule of the users collection does not allow this sign-up")
 		}
 		return err
-	})
+	}
+	if a.Seq == 0 {
+		return check(nil, &entity.Entity{ID: a.ID, JSON: []byte("{}")})
+	}
+	return c.Directory.ReadProfile(c.Req.Context(), a, check)
 }
 
 // serveUpgrade turns the calling anonymous user into a full user with an email address and a
@@ -183,36 +184,35 @@ func serveUpgrade(c *Call) (*wire.Response, error) {
 		return nil, err
 	}
 	args := wire.Args{Req: c.Req}
-	u := upgrade{email: args.Get("email"), username: args.Get("username"), byPassword: true}
+	u := account.Profile{Email: args.Get("email"), Username: args.Get("username")}
 	password := args.Exact("password")
 	switch {
 	case args.Err != nil:
 		return nil, args.Err
 	case !a.Anonymous:
 		return nil, bad("user is not anonymous")
-	case u.email == "" || password == "":
+	case u.Email == "" || password == "":
 		return nil, bad("email and password are required")
 	}
-	if err := CheckEmail(u.email); err != nil {
+	if err := CheckEmail(u.Email); err != nil {
 		return nil, err
 	}
-	if u.username != "" {
-		if err := CheckUsername(u.username); err != nil {
+	if u.Username != "" {
+		if err := CheckUsername(u.Username); err != nil {
 			return nil, err
 		}
 	}
 	if err := c.checkGuestMay([]string{users.rules.Collection}, auth.Post); err != nil {
 		return nil, err
 	}
-	if err := c.accounts.mayRename(c.Req, a.App, a, u.username, u.email); err != nil {
+	if err := c.accounts.mayRename(c.Req, a.App, a, u.Username, u.Email); err != nil {
 		return nil, err
 	}
 	hash, err := c.accounts.hash(c.Req.Context(), a.App, password)
 	if err != nil {
 		return nil, err
 	}
-	u.credentials = []command.Credential{hash}
-	if a, err = c.upgrade(a, &u); err != nil {
+	if a, err = c.upgrade(a, account.Event{Kind: account.SignUp, Profile: u}, setSecret(a.App, a.ID, hash)); err != nil {
 		return nil, err
 	}
 	return wire.Management("upgrade user").Field("data", upgradedUser{UUID: a.ID.String(), Username: a.Username, Email: a.Email, Activated: a.Activated}), nil
@@ -223,34 +223,21 @@ func (c *Call) upgradeWithProvider(a *directory.Account, link *entity.IdentityLi
 	if err := c.checkGuestMay([]string{"auth", link.Provider}, auth.Get, auth.Post); err != nil {
 		return err
 	}
-	u := upgrade{email: link.Email, confirmed: link.Email != "", changes: changes}
-	if link.Trusted {
-		u.credentials = []command.Credential{{Kind: entity.CredentialVerifiedEmail, Value: []byte(link.Email)}}
-	}
-	_, err := c.upgrade(a, &u)
+	_, err := c.upgrade(a, providerSignUp(link, "", link.Email), records.Change(changes...))
 	if fault.Is(err, fault.Duplicate) {
 		return accountExists()
 	}
 	return err
 }
 
-// upgrade describes the full user that an anonymous user becomes.
-type upgrade struct {
-	email, username string
-	byPassword      bool // whether the upgrade takes the place of POST /users
-	confirmed       bool // whether a provider has verified email
-	credentials     []command.Credential
-	changes         []command.RecordChange
-}
-
 // upgrade atomically removes a user's anonymous marker and stores the new credentials, under the
 // same registration settings as any other sign-up.
-func (c *Call) upgrade(a *directory.Account, u *upgrade) (*directory.Account, error) {
+func (c *Call) upgrade(a *directory.Account, e account.Event, credential command.Op) (*directory.Account, error) {
 	t, err := c.signUpRules()
 	if err != nil {
 		return nil, err
 	}
-	if t.confirm && u.email == "" {
+	if t.confirm && e.Profile.Email == "" {
 		return nil, bad("application requires an email address, and the provider has not verified one")
 	}
 	marker, err := anonymousMarkers.Get(c.signInRecords(), a.App, a.ID.String())
@@ -271,34 +258,26 @@ func (c *Call) upgrade(a *directory.Account, u *upgrade) (*directory.Account, er
 	if err != nil {
 		return nil, err
 	}
-	next, patch := *a, directory.Fields{}
-	if next.Username = cmp.Or(u.username, a.Username); next.Username == anonymousPrefix+a.ID.String() {
-		next.Username = "user-" + a.ID.String()
-	}
-	patch.Set("username", next.Username)
-	if to, ok := deliveryAddress(u.email); ok {
-		next.Email, next.DeliveryEmail, u.credentials = u.email, u.email, append(u.credentials, to)
-		patch.Set("email", u.email)
-		patch.Set("confirmed", u.confirmed)
-	}
-	if u.byPassword {
-		if err := c.checkCreateRule(a, patch); err != nil {
+	if e.Profile.Username = cmp.Or(e.Profile.Username, a.Username); e.Profile.Username == anonymousPrefix+a.ID.String() {
+		e.Profile.Username = "user-" + a.ID.String()
+		if taken, err := c.Directory.FindAccount(c.Req.Context(), a.App, e.Profile.Username); err != nil {
 			return nil, err
+		} else if taken != nil {
+			e.Profile.Username = "user-" + entity.NewID().String()
 		}
 	}
-	o := c.Outbox()
-	t.approve = t.approve && !c.accounts.activatesImmediately(t)
-	if t.confirm = t.confirm && !u.confirmed; t.confirm || t.approve {
-		patch.Set("activated", false)
-		o.startActivation(c.mailSubject(&next, c.workflow()), t)
+	upgraded := *a
+	upgraded.Email, upgraded.DeliveryEmail = e.Profile.Email, e.Profile.Email
+	ch := c.newChange(&upgraded, e)
+	ch.keyed = true
+	ch.entity = func(next *account.State) (command.Op, error) {
+		patch := withProfile(directory.Fields{}, next).JSON()
+		return command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: a.ID}, Patch: patch}, c.checkCreateRule(a, patch)
 	}
-	for _, credential := range u.credentials {
-		o.Add(setSecret(a.App, a.ID, credential))
-	}
-	o.Add(command.ChangeRecords{Changes: append(u.changes, marker.Remove(), fenced), Invalidate: true})
-	out, err := o.ProposeIn(a.App, command.UpdateEntity{Rules: users.rules, Target: command.Target{ID: a.ID}, Patch: patch.JSON()})
-	if err != nil {
+	ch.Add(credential)
+	ch.Add(command.ChangeRecords{Changes: []command.RecordChange{marker.Remove(), fenced}, Invalidate: true})
+	if err := ch.commit(); err != nil {
 		return nil, err
 	}
-	return accountOf(a.App, &out)
+	return c.Directory.Account(latest(c.Req.Context()), a.App, a.ID.String())
 }

@@ -167,6 +167,7 @@ type adminUpdate struct {
 	Name        string `json:"name,omitempty" doc:"display name"`
 	Email       string `json:"email,omitempty"`
 	Proven      bool   `json:"proven,omitempty" doc:"mark the address as proven; superuser only"`
+	MFACode     string `json:"mfa_code,omitempty" doc:"required for a new username or email if the account has a second factor"`
 	Password    string `json:"password,omitempty" doc:"current password"`
 	OldPassword string `json:"oldpassword,omitempty" doc:"current password, for setting newpassword"`
 	NewPassword string `json:"newpassword,omitempty"`
@@ -241,6 +242,10 @@ type resetRequest struct {
 	Password2 string `json:"password2,omitempty" doc:"new password again"`
 	Password  string `json:"password,omitempty" doc:"current password, to prove the address instead"`
 	Stranger  bool   `json:"stranger,omitempty" doc:"remove the address from an account that is not the recipient's"`
+
+	NewPassword     string `json:"newpassword,omitempty" doc:"with stranger, the password of a new account for the address"`
+	MFACode         string `json:"mfa_code,omitempty" doc:"required if the account has a second factor and has not proven the address"`
+	KeepCredentials bool   `json:"keep_credentials,omitempty" doc:"keep passkeys and providers; applies only to a proven address"`
 }
 
 type mfaPolicy struct {

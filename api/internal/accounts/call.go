@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -24,6 +25,10 @@ type Call struct {
 	method, result string // labels of the request's sign-in attempt; see [Call.countSignIn]
 
 	recovery bool // whether this is a password reset or reactivation request
+
+	// evidence holds the credentials that the request has shown for its account. Only the functions
+	// that verify them add to it.
+	evidence account.Evidence
 }
 
 // NewCall returns the Call for a request to a route.

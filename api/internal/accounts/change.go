@@ -3,10 +3,10 @@ package accounts
 import (
 	"context"
 	"encoding/binary"
-	"time"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -44,40 +44,27 @@ func (c *Call) SetPassword(app entity.AppID, who string, p NewPassword) error {
 	if a == nil {
 		return fault.New(fault.ServiceResourceNotFound, "Service resource not found")
 	}
-	if a.Anonymous {
-		return anonymousError("have a password")
-	}
 	c.Req.Audit.Authorized = app == entity.Management
-	by := owner
-	if p.Force {
-		by = administrator
-	} else if err := c.checkPasswordChange(a); err != nil {
-		return err
+	if !p.Force {
+		c.evidence |= account.Credential
+		if err := c.checkPasswordChange(a); err != nil {
+			return err
+		}
 	}
-	return c.changePassword(a, p.New, by, p.Token)
+	return c.changePassword(a, p.New, account.Event{Kind: account.Add, Access: account.Password}, p.Token)
 }
 
 func wrongPassword() error {
 	return fault.New(fault.WrongPassword, "Unable to authenticate due to username or password being incorrect")
 }
 
-// changeActor identifies who changes a password, which determines the credentials that the change
-// revokes.
-type changeActor byte
-
-const (
-	owner         changeActor = iota // the user, authorized by the old password
-	administrator                    // an administrator, who does not need the old password
-	mailbox                          // the recipient of a password reset link
-)
-
 // changePassword checks a new password against the policy and the password history, and stores it
-// atomically with any additional commands.
+// atomically with the event e and any additional commands.
 //
 // It returns a Conflict error if the password was changed concurrently, unless an administrator
 // makes the change and the account has no password history. If requestToken is one of the account's
-// access tokens, it stays valid, except after a password reset by email.
-func (c *Call) changePassword(a *directory.Account, password string, by changeActor, requestToken string, then ...command.Op) error {
+// access tokens, it stays valid.
+func (c *Call) changePassword(a *directory.Account, password string, e account.Event, requestToken string, then ...command.Op) error {
 	ctx := c.Req.Context()
 	former, historySize, err := c.accounts.history(ctx, a)
 	if err != nil {
@@ -99,21 +86,13 @@ func (c *Call) changePassword(a *directory.Account, password string, by changeAc
 	if err != nil {
 		return err
 	}
-	expect := a.Password.Value
-	switch {
-	case by == administrator && historySize == 0:
-		expect = nil
-	case expect == nil:
-		expect = []byte{}
+	ch := c.newChange(a, e)
+	ch.keyed, ch.notice = true, "the password was changed"
+	if ch.event.Evidence.Has(account.Administrator) && c.evidence == 0 && historySize == 0 {
+		ch.event.Revision = account.Revision{}
 	}
-	set, extraOps, err := c.accounts.setPassword(a.App, a.ID, hash, by)
-	if err != nil {
-		return err
-	}
-	set.Expect = expect
-	then = append(then, extraOps...)
-	now := time.Now().UnixMilli()
-	if set.RevokeTokens && by != mailbox {
+	then = append(then, setSecret(a.App, a.ID, hash))
+	if !c.accounts.Config.KeepTokens {
 		own, err := c.accounts.readAccessToken(ctx, requestToken)
 		if err != nil {
 			return err
@@ -121,7 +100,7 @@ func (c *Call) changePassword(a *directory.Account, password string, by changeAc
 		// A password change revokes all tokens created before it. To keep the token that authorized
 		// this request valid, store it again with a later creation time.
 		if own.belongsTo(a) {
-			own.Created, own.First = max(now, a.Password.RevokedBefore)+1, [32]byte{}
+			own.Created, own.First = ch.now+1, [32]byte{}
 			then = append(then, command.PutToken{Hash: own.hash, Token: own.Token})
 			then = append(then, recordSession(ctx, own.hash))
 		}
@@ -129,31 +108,12 @@ func (c *Call) changePassword(a *directory.Account, password string, by changeAc
 	if kept := former[:min(len(former), historySize)]; len(kept) > 0 {
 		then = append(then, setSecret(a.App, a.ID, command.Credential{Kind: entity.CredentialHistory, Value: appendHistory(nil, kept)}))
 	}
-	_, err = c.ProposeIn(a.App, now, set, then...)
-	return err
-}
-
-// setPassword returns the commands that store a password hash and revoke all of the account's
-// tokens. Unless the owner makes the change, the commands also clear the PIN, which an attacker may
-// have set. If [Config.KeepTokens] is set, only a reset by email revokes tokens and clears the PIN.
-func (s *Accounts) setPassword(app entity.AppID, id entity.ID, hash command.Credential, by changeActor) (set command.SetCredential, then []command.Op, err error) {
-	set = setSecret(app, id, hash)
-	if s.Config.KeepTokens && by != mailbox {
-		return set, nil, nil
-	}
-	set.RevokeTokens, then = true, []command.Op{revokeAllSessions(id)}
-	if by != owner && app != entity.Management { // Admin users have no PIN.
-		none, err := s.sealPin(id, "")
-		if err != nil {
-			return set, nil, err
-		}
-		then = append(then, setSecret(app, id, none))
-	}
-	return set, then, nil
+	ch.ops = then
+	return ch.commit()
 }
 
 // setSecret returns the command that sets a credential of an account, such as its password, PIN or
-// password history. All credential changes use it. It does not revoke tokens; see setPassword.
+// password history. It does not revoke tokens.
 func setSecret(app entity.AppID, id entity.ID, c command.Credential) command.SetCredential {
 	return command.SetCredential{Collection: directory.AccountsCollection(app), Owner: id, Credential: c}
 }

@@ -6,16 +6,14 @@
 //
 // Each security-sensitive operation is implemented in one place:
 //
-//   - register.go creates accounts (Accounts.prepareAccount).
+//   - core.go changes accounts (Call.newChange), as package raftfsm/account allows and requires.
 //   - signin.go verifies passwords and PINs, with throttling (Accounts.verifySecret).
-//   - change.go sets passwords (Call.changePassword) and revokes the affected credentials
-//     (Accounts.setPassword).
+//   - reauth.go collects the evidence for changes of credentials.
 //   - links.go creates and redeems the tokens in email links (Accounts.newLink, Accounts.redeem).
 //   - tokens.go issues and looks up access tokens.
-//   - inflight.go keeps requests in flight from outlasting a password change or a revocation.
 //   - codes.go exchanges the authorization codes from authorize.go for access tokens.
 //   - outbox.go composes emails and selects their recipients.
-//   - address.go tracks the delivery address of an account and verifies addresses.
+//   - address.go and release.go handle the requests that change, prove and release addresses.
 //
 // Names are resolved by directory.FindAccount.
 //

@@ -3,6 +3,7 @@ package accounts
 import (
 	"cmp"
 	"crypto/hmac"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -123,6 +125,8 @@ func (c *Call) sendEmailCode(address string, to destination) (string, error) {
 	}
 	if o.err != nil && (!fault.Is(o.err, fault.TooManyRequests) || !c.hidesRejection()) {
 		return "", o.err
+	} else if o.err != nil {
+		c.logUnsent(accountID(a), o.err)
 	}
 	if _, err := c.accounts.do(ctx, c.app(), followedBy(command.RevokeToken{}, o.ops)); err != nil {
 		return "", err
@@ -180,13 +184,9 @@ func (c *Call) useEmailCode(address, code string) (*directory.Account, error) {
 	auditAttempt(ctx, c.app(), "email_code", a)
 	state := record.Value
 	right := c.accounts.matchesEmailCode(cmp.Or(a, &directory.Account{}), &state, code, now) && a != nil
-	var then []command.Op
 	switch {
 	case right:
 		state.Generation = entity.NewID().String()
-		if then, err = c.claimIfUnverified(a); err != nil {
-			return nil, err
-		}
 	case a == nil || len(state.Failures) >= maxGuesses:
 		_, err := c.accounts.do(ctx, c.app(), command.RevokeToken{}) // This no-op takes as long as recording an attempt.
 		return nil, cmp.Or(err, badEmailCode())
@@ -198,29 +198,40 @@ func (c *Call) useEmailCode(address, code string) (*directory.Account, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.accounts.do(ctx, a.App, followedBy(records.Change(change), then)); err != nil || !right {
+	if right && !a.Proven {
+		// An account with a second factor is not claimed, because the code alone does not sign in to it.
+		if factor, err := c.readFactor(a); err != nil {
+			return nil, err
+		} else if !factor.Exists() {
+			return c.claim(a, records.Change(change))
+		}
+	}
+	if _, err := c.accounts.do(ctx, a.App, records.Change(change)); err != nil || !right {
 		return nil, cmp.Or(err, badEmailCode())
 	}
-	if len(then) == 0 {
-		return a, nil
-	}
-	claimed, err := c.Directory.FindAccount(latest(ctx), a.App, a.ID.String())
-	if err != nil || claimed == nil || claimed.Seq != a.Seq {
-		return nil, cmp.Or(err, badEmailCode())
-	}
-	return claimed, c.finishClaim(a, a.DeliveryEmail)
+	return a, nil
 }
 
-// claimIfUnverified returns the commands that claim an account whose address was never verified. An
-// account with a second factor is not claimed, because the code alone does not sign in to it.
-func (c *Call) claimIfUnverified(a *directory.Account) ([]command.Op, error) {
-	if a.VerifiedEmail != "" {
-		return nil, nil
+// claim gives an account to the recipient of a code, which the command use marks as used. It
+// returns the updated account.
+func (c *Call) claim(a *directory.Account, use command.Op) (*directory.Account, error) {
+	ctx, ops := c.Req.Context(), []command.Op{use}
+	// Store a random password, because a recent session could otherwise take the password's place.
+	if len(a.Password.Value) > 0 {
+		hash, err := c.accounts.passwords.Hash(ctx, rand.Text())
+		if err != nil {
+			return nil, err
+		}
+		ops = append(ops, setSecret(a.App, a.ID, command.Credential{Kind: entity.CredentialPassword, Value: hash}))
 	}
-	factor, err := c.readFactor(a)
-	if err != nil || factor.Exists() {
+	ch := c.newChange(a, account.Event{Kind: account.Recover, Evidence: account.Mailbox, Address: a.DeliveryEmail})
+	ch.ops = ops
+	if err := ch.commit(); err != nil {
 		return nil, err
 	}
-	ops, err := c.claimWithoutPassword(a)
-	return append(ops, records.Change(factor.Unchanged())), err
+	claimed, err := c.Directory.FindAccount(latest(ctx), a.App, a.ID.String())
+	if err != nil || claimed == nil || claimed.Seq != a.Seq || !claimed.Proves(a.DeliveryEmail) {
+		return nil, cmp.Or(err, badEmailCode())
+	}
+	return claimed, nil
 }

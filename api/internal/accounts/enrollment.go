@@ -14,7 +14,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
-	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -77,6 +77,7 @@ func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directo
 		if !ok {
 			return c.failSetup(a, setup)
 		}
+		c.evidence |= reauthenticated
 		factor, err := c.readFactor(a)
 		if err != nil {
 			return err
@@ -98,7 +99,7 @@ func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directo
 		}
 		change, err := putOwned(factor, a, factorState{LastStep: step, Recovery: hashes})
 		if err == nil {
-			err = c.addCredential(a, revokeAllSessions(a.ID), revokeAll(a.App, a.ID), records.Change(change, passkeys, setup.Remove()))
+			err = c.changeCredential(a, account.Add, account.Factor, "an authenticator app was set up", records.Change(change, passkeys, setup.Remove()))
 		}
 		return err
 	})
@@ -108,7 +109,6 @@ func (c *Call) confirmSetup(a *directory.Account, code string) (updated *directo
 	if updated, err = c.Directory.Account(ctx, a.App, a.ID.String()); err == nil && (updated.Seq != a.Seq || !bytes.Equal(updated.Password.Value, a.Password.Value)) {
 		err = badPending()
 	}
-	c.notifyFactorChange(a, "an authenticator app was set up")
 	return updated, codes, err
 }
 
@@ -125,35 +125,12 @@ func (c *Call) failSetup(a *directory.Account, setup records.Record[setupState])
 	return invalidCode()
 }
 
-// notifyFactorChange emails the owner of an account about a change of its second factor. It only
-// logs a failure, because an email limit must not prevent or hide the change.
-func (c *Call) notifyFactorChange(a *directory.Account, change string) {
-	c.notifyChange(a, "mfa-changed", change)
-}
-
 // emailKey returns the template key of an email that exists for both kinds of account.
 func emailKey(a *directory.Account, name string) string {
 	if a.App == entity.Management {
 		return "admin-" + name
 	}
 	return "user-" + name
-}
-
-// notifyChange emails the owner of an account about a change to its credentials. It only logs a
-// failure, because the change has already been made.
-func (c *Call) notifyChange(a *directory.Account, name, change string) {
-	if a.DeliveryEmail == "" {
-		return
-	}
-	o := c.Outbox()
-	o.send(emailKey(a, name), recipientsOf([]*directory.Account{a}), map[string]string{"change": change})
-	err := o.err
-	if err == nil && len(o.ops) > 0 {
-		_, err = c.accounts.do(c.Req.Context(), a.App, command.Together{First: command.RevokeToken{}, Then: o.ops})
-	}
-	if err != nil {
-		c.accounts.log.Warn("failed to send notification of a credential change", "app", a.App, "user", a.ID, "error", err)
-	}
 }
 
 // authenticatorSetup returns the otpauth URI of a secret and its QR code.

@@ -1,13 +1,13 @@
 package accounts
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -150,12 +150,8 @@ type pendingSignIn struct {
 	Link    *entity.IdentityLink `json:"l,omitempty"`
 }
 
-// credentialState returns a value that changes when an account's password is changed, its tokens
-// are revoked, or it is replaced by another account with the same UUID.
-func credentialState(a *directory.Account) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%d %d %s", a.Seq, a.Password.RevokedBefore, a.Password.Value))
-	return fmt.Sprintf("%x", sum[:16])
-}
+// credentialState returns the revision of an account in the form that challenges contain.
+func credentialState(a *directory.Account) string { return fmt.Sprintf("%x", a.Revision()) }
 
 // newPending returns the mfa_token with which a client can complete the given step.
 func (c *Call) newPending(a *directory.Account, step signInStep, to destination) (string, error) {
@@ -208,6 +204,7 @@ func (c *Call) passSecondStep(token, code string, to destination) (a *directory.
 		case stepCode:
 			return c.useCode(a, code, p.use)
 		case stepNone: // The user has just enrolled on the hosted page.
+			c.evidence |= account.SecondFactor
 			_, err := c.accounts.do(c.Req.Context(), a.App, records.Change(p.use))
 			return err
 		default:

@@ -26,10 +26,11 @@ func TestTokensAreIssuedOnlyBehindTheGate(t *testing.T) {
 		"redirectWithCode": {"finishSignIn"},
 		"putCode":          {"redirectWithCode", "SetupCode"},
 		"newTokenRecord":   {"issue", "putCode", "serveUserToken"},
-		"mint":             {"put", "codeGrant", "refreshToken"},
+		"mint":             {"issue", "put", "codeGrant", "refreshToken"},
 		"NewToken":         {"mint"},
-		"PutToken":         {"put", "putCode", "refreshToken", "changePassword", "newLink"},
+		"PutToken":         {"issue", "put", "putCode", "refreshToken", "changePassword", "newLink"},
 		"storeToken":       {"put", "refreshToken"},
+		"startSession":     {"issue"},
 		"TakeCode":         {"codeGrant"},
 	}
 	files, err := filepath.Glob("../*/*.go")

@@ -13,10 +13,11 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
-	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -77,8 +78,8 @@ func (c *Call) findOrCreateExternalUser(p *ExternalIdentity) (*directory.Account
 			u, err = c.updateProfile(u, p, profile)
 			return u, nil, err
 		}
-		if email != "" {
-			if u, err = c.Directory.AccountBy(ctx, app, "email", email); err != nil {
+		if auth.IsPlausibleEmail(email) {
+			if u, err = c.Directory.FindAccount(ctx, app, email); err != nil {
 				return nil, nil, err
 			}
 		}
@@ -111,14 +112,15 @@ func (c *Call) updateProfile(u *directory.Account, p *ExternalIdentity, profile 
 		return u, nil // Keep the old profile, because no limit, schema or hook may prevent a sign-in.
 	}
 	if err == nil {
-		updated.Password = u.Password // A command's outcome has no credentials.
+		// A command's outcome has no credentials.
+		updated.Password, updated.DeliveryEmail, updated.Proven = u.Password, u.DeliveryEmail, u.Proven
 	}
 	return updated, err
 }
 
 // newExternalName returns the UUID and the username for a new user. They are derived from the
 // identity, unless an account that has unlinked the identity still has them. If the identity was
-// removed by [Call.dropUnprovenLinks], it returns an AccountExists error instead, so that a
+// removed by a recovery of the account, it returns an AccountExists error instead, so that a
 // legitimate user does not get an empty account.
 func (c *Call) newExternalName(p *ExternalIdentity) (entity.ID, string, error) {
 	id := p.uuid(c.app())
@@ -136,6 +138,10 @@ func (c *Call) newExternalName(p *ExternalIdentity) (entity.ID, string, error) {
 		}
 		if _, first, err := c.accounts.linksOf(c.Req.Context(), u); err != nil || first == entity.UnlinkedIdentity {
 			return id, "", cmp.Or(err, accountExists())
+		}
+		// Any user can take the derived username, which must not block the sign-up.
+		if state, err := c.stateOf(u); err != nil || state.SelfNamed && u.ID != id {
+			return id, "user-" + entity.NewID().String(), err
 		}
 	}
 	return id, p.Username, nil
@@ -171,63 +177,48 @@ func (s *Accounts) hasIdentity(ctx context.Context, app entity.AppID, u *directo
 // createExternalUser creates the user for an external identity, under the same registration
 // settings as any other sign-up. email is an address that the provider has verified, or empty.
 func (c *Call) createExternalUser(p *ExternalIdentity, profile json.RawMessage, email string) (*directory.Account, error) {
-	ctx, app := c.Req.Context(), c.app()
 	t, err := c.signUpRules()
 	if err != nil {
 		return nil, err
 	}
-	// An address verified by the provider needs no confirmation link, but the user may still need
-	// approval.
-	unconfirmed := t.confirm && email == ""
-	unapproved := t.approve && !c.accounts.activatesImmediately(t)
 	id, username, err := c.newExternalName(p)
 	if err != nil {
 		return nil, err
 	}
 	record := directory.Fields{p.Service: profile}
-	record.Set("username", username)
-	record.Set("activated", !unconfirmed && !unapproved)
-	for name, value := range map[string]string{"name": p.Name, "email": email, "picture": p.Picture} {
-		if value != "" {
-			record.Set(name, value)
+	err = c.Read(c.app(), func(v *storage.View) error {
+		settings, _, err := storage.SettingsByName(v, c.app(), users.rules.Collection)
+		for name, value := range map[string]string{"name": p.Name, "picture": p.Picture} {
+			if value != "" && !declares(&settings.Model, name) {
+				record.Set(name, value)
+			}
 		}
-	}
-	if email != "" {
-		record.Set("confirmed", true)
-	}
-	item := record.Entity()
-	item.ID = id
-	if err := c.accounts.prepareAccount(ctx, &item, &applicant{app: app, email: email, identity: p.identity()}); err != nil {
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
-	o := c.Outbox()
+	identity := command.Credential{Kind: entity.CredentialIdentity, Value: p.identity()}
+	ch := c.newSignUp(id, providerSignUp(&p.link, username, email), record, identity)
 	linked, err := putOwned(linkRecords.Absent(p.link.Key()), &directory.Account{ID: id}, p.link)
 	if err != nil {
 		return nil, err
 	}
-	o.Add(records.Change(linked))
-	if email != "" && p.link.Trusted {
-		item.Credentials = append(item.Credentials, command.Credential{Kind: entity.CredentialVerifiedEmail, Value: []byte(email)})
+	ch.Add(records.Change(linked))
+	if t.confirm && !t.approve && email != "" { // The provider has taken the place of the confirmation.
+		ch.activated(ch.subject, signUpRules{notifyApprovers: t.notifyApprovers})
 	}
-	o.now = max(o.now, item.Created)
-	user := c.mailSubject(&directory.Account{ID: item.ID, App: app, Email: firstNonBlank(email, p.Username)}, c.workflow())
-	switch {
-	case unapproved:
-		o.approval(user)
-	case t.confirm && !unconfirmed:
-		o.activated(user, signUpRules{notifyApprovers: t.notifyApprovers})
+	return ch.create()
+}
+
+// providerSignUp returns the event of a sign-up with an identity. email is the address that the
+// provider has verified, or empty.
+func providerSignUp(link *entity.IdentityLink, username, email string) account.Event {
+	e := account.Event{Kind: account.SignUp, Evidence: account.Issuer, Profile: account.Profile{Username: username, Email: email}}
+	if link.Trusted && auth.IsPlausibleEmail(email) {
+		e.Evidence, e.Address = account.Issuer|account.Mailbox, email
 	}
-	if o.err != nil {
-		o.refund()
-		return nil, o.err
-	}
-	// Propose the command directly. Outbox.ProposeIn would apply the request's idempotency key,
-	// which sign-ins must ignore.
-	created, err := c.accounts.store(ctx, app, entities.Together(command.CreateEntities{Rules: users.rules, Items: []command.NewEntity{item}}, o.ops))
-	if fault.ClientError(err) != nil {
-		o.refund()
-	}
-	return created, err
+	return e
 }
 
 // Limits on the nesting depth and the number of values in a stored profile.

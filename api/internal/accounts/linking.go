@@ -3,17 +3,18 @@ package accounts
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -90,7 +91,7 @@ func (c *Call) checkJoin(a *directory.Account, link *entity.IdentityLink) (comma
 	}
 	// The confirmed property is not sufficient, because the owner of a mailbox can confirm an account
 	// whose password an attacker chose.
-	if manual.Exists() || a.Anonymous || !link.Trusted || !a.EmailVerified() || !keys.SameFold(a.Email, link.Email) {
+	if manual.Exists() || a.Anonymous || !link.Trusted || !a.Proves(link.Email) {
 		err = accountExists()
 	}
 	return manual.Unchanged(), err
@@ -109,11 +110,20 @@ func (c *Call) joinByEmail(a *directory.Account, link *entity.IdentityLink) erro
 		}
 		changes, err := c.linkChanges(a, link)
 		if err == nil && len(changes) > 0 {
-			_, err = c.accounts.do(c.Req.Context(), a.App, records.Change(append(changes, unchanged)...))
+			ch := c.newChange(a, account.Event{Kind: account.Add, Access: account.Link, Evidence: account.Mailbox, Address: link.Email})
+			ch.notice = linkNotice(link)
+			ch.Add(records.Change(append(changes, unchanged)...))
+			if err = ch.commit(); errors.Is(err, errStaleEvidence) {
+				return oauth(invalidGrant())
+			}
 			c.Req.Audit.Action, c.Req.Audit.Authorized = "user.provider.link", true
 		}
 		return err
 	})
+}
+
+func linkNotice(link *entity.IdentityLink) string {
+	return "the sign-in provider " + link.Provider + " was linked"
 }
 
 func identityInUse() error {
@@ -149,36 +159,6 @@ func (s *Accounts) linksOf(ctx context.Context, a *directory.Account) (links []e
 		return err
 	})
 	return links, first, err
-}
-
-// dropUnprovenLinks returns the commands that accompany the first proof that someone owns an
-// account's address. Until then, an attacker may have given that address to an account with an
-// identity of their own. The commands therefore remove every link, including the identity that
-// created the account, unless a trusted provider has verified that address for it.
-func (c *Call) dropUnprovenLinks(a *directory.Account, address string) (ops []command.Op, err error) {
-	if a.App == entity.Management || keys.SameFold(a.VerifiedEmail, address) {
-		return nil, nil
-	}
-	links, first, err := c.accounts.linksOf(c.Req.Context(), a)
-	if err != nil {
-		return nil, err
-	}
-	for _, link := range links {
-		if link.Trusted && keys.SameFold(link.Email, address) {
-			continue
-		}
-		if link.Identity == first {
-			ops = append(ops, unlinkFirstIdentity(a))
-		}
-		r, err := linkRecords.Get(c.signInRecords(), a.App, link.Key())
-		if err != nil {
-			return nil, err
-		}
-		if r.Owner == a.ID {
-			ops = append(ops, records.Change(r.Remove()))
-		}
-	}
-	return ops, nil
 }
 
 // unlinkFirstIdentity returns the command that removes the identity from which a user was created.

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -150,7 +151,7 @@ func serveLink(c *Call) (*wire.Response, error) {
 	if changes = append(changes, use...); err == nil && a.Anonymous {
 		err = c.upgradeWithProvider(a, &p.link, changes)
 	} else if err == nil {
-		err = c.storeLink(a, changes)
+		err = c.changeCredential(a, account.Add, account.Link, linkNotice(&p.link), records.Change(changes...))
 	}
 	if err != nil {
 		return nil, err
@@ -158,25 +159,11 @@ func serveLink(c *Call) (*wire.Response, error) {
 	return wire.Management("link provider").Field("data", newLinkObject(&p.link)), nil
 }
 
-// storeLink applies the changes of a link, unless the owner of the account's address claims the
-// account concurrently.
-func (c *Call) storeLink(a *directory.Account, changes []command.RecordChange) error {
-	index, err := c.readPasskeyIndex(a.ID.String())
-	if err != nil {
-		return err
-	}
-	fence, err := putOwned(index, a, index.Value)
-	if err != nil {
-		return err
-	}
-	return c.addCredential(a, records.Change(append(changes, fence)...))
-}
-
 // otherMethods reports whether a user can sign in with a password or an emailed code, and whether
 // the application accepts passkeys.
 func (c *Call) otherMethods(a *directory.Account) (passwordOrCode, passkeys bool, err error) {
 	settings, err := c.applicationSignIn()
-	return len(a.Password.Value) > 0 || settings.EmailCode && a.EmailVerified(), settings.Passkeys != nil, err
+	return len(a.Password.Value) > 0 || settings.EmailCode && a.Proven, settings.Passkeys != nil, err
 }
 
 // serveUnlink removes an identity provider from an account, unless it is the last way to sign in.
@@ -239,10 +226,9 @@ func (c *Call) unlink(a *directory.Account, key string) error {
 	if r.Owner == a.ID {
 		changes = append(changes, r.Remove())
 	}
-	var op command.Op = records.Change(changes...)
+	ops := []command.Op{records.Change(changes...)}
 	if links[i].Identity == first {
-		op = command.Together{First: unlinkFirstIdentity(a), Then: []command.Op{op}}
+		ops = append(ops, unlinkFirstIdentity(a))
 	}
-	_, err = c.accounts.do(ctx, a.App, op)
-	return err
+	return c.changeCredential(a, account.Remove, account.Link, "a sign-in provider was unlinked", ops...)
 }

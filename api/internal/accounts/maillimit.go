@@ -3,6 +3,7 @@ package accounts
 import (
 	"hash/maphash"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -39,6 +40,10 @@ const (
 	noticeFactor     = 20 // factor by which the limits are raised for emails that notify an approver of sign-ups
 )
 
+// noticesPerAccount is the hourly limit on the security notices of one account. It also limits the
+// changes that require a notice.
+const noticesPerAccount = 60
+
 // maxBuckets limits the number of counters in memory.
 const maxBuckets = 1 << 18
 
@@ -50,6 +55,8 @@ const (
 	classOrdinary mailClass = iota
 	classRecovery           // password resets and reactivations, which need no credentials
 	classNotice             // approval requests and sign-up notices
+	classSecurity           // notices of changed credentials and addresses
+	classReserve            // recovery emails that exceed a limit that other clients share
 )
 
 // These constants name the scope of an email rate limit in error messages and metrics.
@@ -97,6 +104,16 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 			list = append(list, mailCharge{b, perHour, count})
 		}
 	}
+	// Only changes of the same account count toward the limit for its notices. Anyone can register an
+	// address, so notices to an unproven one also count toward a limit of the client that causes them.
+	if len(m.To) == 1 && !m.To[0].noticeOf.IsZero() {
+		to := m.To[0]
+		add(bucket{scope: scopeRecipient, class: classSecurity, tenant: from.app, mailbox: to.noticeOf.String(), admin: from.admin}, noticesPerAccount, 1)
+		if !to.proven && from.client != (fairshare.Client{}) {
+			add(bucket{scope: scopeClient, class: classSecurity, client: from.client, mailbox: mailboxOf(to.Address)}, noticesPerAccount, 1)
+		}
+		return list
+	}
 	class := classOrdinary
 	if from.recovery {
 		class = classRecovery
@@ -140,6 +157,15 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 		add(bucket{scope: scopeOrganization, class: class, tenant: from.organization}, 2*l.PerApplication, len(m.To))
 	}
 	return list
+}
+
+// reserveCharges replaces the charges that other clients share with one email per hour for the
+// application, the exact address and the template. A client that uses up this reserve has sent the
+// owner of the address the very email that the owner needs.
+func reserveCharges(from mailSender, m *Mail, charges []mailCharge) []mailCharge {
+	own := slices.DeleteFunc(slices.Clone(charges), func(c mailCharge) bool { return c.client == fairshare.Client{} })
+	reserve := bucket{scope: scopeRecipient, class: classReserve, tenant: from.app, mailbox: strings.ToLower(m.To[0].Address), template: m.Key}
+	return append(own, mailCharge{reserve, 1, 1})
 }
 
 // mailboxOf normalizes an address so that common variants of the same mailbox compare equal. It
@@ -226,6 +252,10 @@ func (o *Outbox) charge(m *Mail) error {
 		charges = c.accounts.Config.MailLimits.charges(from, m)
 	}
 	exceeded, wait := c.accounts.mailLimiter.take(time.Now(), charges, len(m.To))
+	if exceeded != nil && exceeded.client == (fairshare.Client{}) && c.hidesRejection() && len(m.To) == 1 && m.To[0].role == 0 {
+		charges = reserveCharges(from, m, charges)
+		exceeded, wait = c.accounts.mailLimiter.take(time.Now(), charges, 1)
+	}
 	if exceeded == nil {
 		o.charges = append(o.charges, charges...)
 		return nil

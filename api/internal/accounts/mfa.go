@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -120,7 +121,6 @@ func serveRemoveMFA(c *Call) (*wire.Response, error) {
 	if _, err := c.enabledFactor(a); err != nil {
 		return nil, err
 	}
-	var then []command.Op
 	if c.isOwner(a) {
 		if required, err := c.requiresMFA(a); err != nil {
 			return nil, err
@@ -130,21 +130,18 @@ func serveRemoveMFA(c *Call) (*wire.Response, error) {
 		if err := c.requireRecentAuth(a); err != nil {
 			return nil, err
 		}
-	} else {
-		then = []command.Op{revokeAllSessions(a.ID), revokeAll(a.App, a.ID)}
 	}
 	err = records.Retry(func() error {
 		factor, err := c.enabledFactor(a)
 		if err == nil {
 			remove := command.ChangeRecords{Changes: []command.RecordChange{factor.Remove()}, Invalidate: true}
-			_, err = c.accounts.do(c.Req.Context(), a.App, command.Together{First: remove, Then: then})
+			err = c.changeCredential(a, account.Remove, account.Factor, "the authenticator app was removed", remove)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.notifyFactorChange(a, "the authenticator app was removed")
 	return wire.Management("remove second factor"), nil
 }
 
@@ -178,14 +175,13 @@ func serveReplaceRecoveryCodes(c *Call) (*wire.Response, error) {
 		factor.Value.Recovery = hashes
 		change, err := putOwned(factor, a, factor.Value)
 		if err == nil {
-			err = c.addCredential(a, records.Change(change))
+			err = c.changeCredential(a, account.Add, account.RecoveryCodes, "the recovery codes were replaced", records.Change(change))
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.notifyFactorChange(a, "the recovery codes were replaced")
 	return wire.Management("replace recovery codes").Field("recovery_codes", codes).Header("Cache-Control", "no-store"), nil
 }
 

@@ -216,7 +216,7 @@ func (c *Call) activateOrganization(org *directory.Organization, notify bool) er
 // serveReactivateOrganization resends an organization's activation emails, or activates the
 // organization if no approval or confirmation is required.
 func serveReactivateOrganization(c *Call) (*wire.Response, error) {
-	if err := c.sendUnauthenticatedEmail(c.workflow(), func() error { return c.restartOrganizationActivation(c.Org) }); err != nil {
+	if err := c.sendUnauthenticatedEmail("activation", c.workflow(), func() error { return c.restartOrganizationActivation(c.Org) }); err != nil {
 		return nil, err
 	}
 	return wire.Management("reactivate organization"), nil

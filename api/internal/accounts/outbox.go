@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -16,8 +17,8 @@ import (
 
 // Outbox collects the commands that send emails about a change, so that they can be committed
 // atomically with that change. The commands create the email tasks and store the tokens of the
-// links in the emails. An email that cannot be built is logged and skipped without failing the
-// change.
+// links in the emails. An email that cannot be built fails the change, unless it is invalid,
+// as with a malformed address. That case is logged.
 type Outbox struct {
 	c   *Call
 	now int64 // timestamp of the command, in Unix milliseconds
@@ -81,9 +82,13 @@ func (o *Outbox) send(key string, to []Recipient, variables map[string]string) {
 		n := min(len(to), maxRecipients)
 		task, err := o.c.accounts.mailer.Task(Mail{Key: key, To: to[:n], Variables: variables, Branding: branding})
 		to = to[n:]
-		if err != nil {
+		if fault.Is(err, fault.IllegalArgument) { // The email can never be sent.
 			o.c.accounts.log.Warn("failed to create email task; skipping email", "mail", key, "request", o.c.Req.ID(), "error", err)
 			continue
+		}
+		if err != nil {
+			o.err = fmt.Errorf("accounts: create email %s: %w", key, err)
+			return
 		}
 		// Stagger the due times so that emails are sent in the order in which they were added.
 		task.NotBefore = o.now + int64(len(o.ops))
@@ -215,7 +220,7 @@ func (o *Outbox) approvers(p *mailSubject) ([]Recipient, map[string]string) {
 	var list []Recipient
 	for i, m := range members {
 		for _, to := range recipientsOf(members[i : i+1]) {
-			if to.role = approver; keys.SameFold(m.VerifiedEmail, to.Address) {
+			if to.role = approver; m.Proves(to.Address) {
 				to.role = verifiedApprover
 			}
 			list = append(list, to)

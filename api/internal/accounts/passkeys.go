@@ -12,6 +12,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -41,25 +43,14 @@ type passkey struct {
 	Counter      uint32 `json:"counter"`
 }
 
-// passkeyIndex is the value of the sign-in record that lists an account's passkeys. A passkey is
-// valid only while it is in Active. Revoking all passkeys changes only this record, so sign-ins
-// with one of them cannot make the revocation fail with a conflict.
-type passkeyIndex struct {
-	Active  []string `json:"active,omitempty"`
-	Revoked []string `json:"revoked,omitempty"` // passkeys whose records the next registration deletes
-	// BeforeFactor lists the passkeys that existed when the second factor was enabled. They do not
-	// replace a code, because a stolen password was enough to add them.
-	BeforeFactor []string `json:"beforeFactor,omitempty"`
-}
-
 func passkeyID(credentialID []byte) string { return fmt.Sprintf("%x", sha256.Sum256(credentialID)) }
 
 func (c *Call) readPasskey(id string) (records.Record[passkey], error) {
 	return passkeyRecords.Get(c.signInRecords(), c.app(), id)
 }
 
-func (c *Call) readPasskeyIndex(account string) (records.Record[passkeyIndex], error) {
-	return passkeyIndexes.Get(c.signInRecords(), c.app(), account)
+func (c *Call) readPasskeyIndex(owner string) (records.Record[stored.PasskeyIndex], error) {
+	return passkeyIndexes.Get(c.signInRecords(), c.app(), owner)
 }
 
 func (c *Call) passkeysOf(a *directory.Account) (list []passkey, err error) {
@@ -154,6 +145,7 @@ func (c *Call) openCreation(challenge string, to destination) (*directory.Accoun
 	if a == nil || credentialState(a) != payload.State || to.page == nil && !c.isOwner(a) {
 		return nil, use, bad("challenge of the credential is invalid, expired or already used")
 	}
+	c.evidence |= reauthenticated
 	return a, use, c.accounts.checkCanSignIn(a)
 }
 
@@ -181,14 +173,11 @@ func (c *Call) registerPasskey(to destination) (a *directory.Account, p passkey,
 	if err := records.Retry(func() error { return c.storePasskey(a.ID.String(), &p, challenge, to) }); err != nil {
 		return nil, p, err
 	}
-	c.notifyChange(a, "passkey-changed", "a passkey was added")
 	return a, p, nil
 }
 
-func (c *Call) storePasskey(account string, p *passkey, challenge string, to destination) error {
-	// Read the index before validating the challenge. A concurrent claim of the account then either
-	// invalidates the challenge or causes a conflict.
-	index, err := c.readPasskeyIndex(account)
+func (c *Call) storePasskey(owner string, p *passkey, challenge string, to destination) error {
+	index, err := c.readPasskeyIndex(owner)
 	if err != nil {
 		return err
 	}
@@ -217,10 +206,10 @@ func (c *Call) storePasskey(account string, p *passkey, challenge string, to des
 	if err != nil {
 		return err
 	}
-	list, err := putOwned(index, a, passkeyIndex{Active: append(index.Value.Active, p.ID), BeforeFactor: index.Value.BeforeFactor})
+	list, err := putOwned(index, a, stored.PasskeyIndex{Active: append(index.Value.Active, p.ID), BeforeFactor: index.Value.BeforeFactor})
 	if err == nil {
 		op.Changes = append(op.Changes, put, list)
-		err = c.addCredential(a, op)
+		err = c.changeCredential(a, account.Add, account.Passkey, "a passkey was added", op)
 	}
 	return err
 }
@@ -318,13 +307,12 @@ func serveRemovePasskey(c *Call) (*wire.Response, error) {
 		index.Value.Revoked = append(index.Value.Revoked, id)
 		change, err := putOwned(index, a, index.Value)
 		if err == nil {
-			_, err = c.accounts.do(c.Req.Context(), a.App, records.Change(append(checks, change)...))
+			err = c.changeCredential(a, account.Remove, account.Passkey, "a passkey was removed", records.Change(append(checks, change)...))
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.notifyChange(a, "passkey-changed", "a passkey was removed")
 	return wire.Management("remove passkey"), nil
 }

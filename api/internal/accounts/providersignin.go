@@ -189,7 +189,7 @@ func (c *Call) completeProviderSignIn(w *authorization, p *Provider, person *Ext
 	if err == nil {
 		err = c.accounts.checkCanSignIn(user)
 	}
-	if fault.Is(err, fault.InvalidRequest) {
+	if fault.Is(err, fault.InvalidRequest) || fault.Is(err, fault.Unauthorized) {
 		return c.signInForm(w, "This "+p.Button+" account cannot be used with this application.")
 	}
 	if message := signInMessage(err); message != "" {

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -72,12 +73,14 @@ func (c *Call) requireRecentAuth(a *directory.Account) error {
 		return anonymousError("add credentials")
 	}
 	if enrolled, err := c.requireCode(a); err != nil || enrolled {
+		if err == nil {
+			c.evidence |= account.Credential // Within a session, the code takes the place of the password.
+		}
 		return err
 	}
-	ctx := c.Req.Context()
 	if len(a.Password.Value) == 0 {
-		token, err := c.accounts.readAccessToken(ctx, c.Req.Principal.Token)
-		if err == nil && (!token.belongsTo(a) || token.Created <= a.Password.RevokedBefore || c.Now()-token.Created > recentSignIn.Milliseconds()) {
+		recent, err := c.checkRecentSignIn(a)
+		if err == nil && !recent {
 			err = fault.New(fault.ReauthRequired, "this change requires a recent sign-in; sign in again")
 		}
 		return err
@@ -89,15 +92,11 @@ func (c *Call) requireRecentAuth(a *directory.Account) error {
 	if password == "" {
 		return fault.New(fault.ReauthRequired, "this change requires the password parameter")
 	}
-	verified, right, err := c.accounts.verifySecret(ctx, a.App, a.ID.String(), entity.CredentialPassword, password)
-	if err != nil {
-		return err
+	right, err := c.checkPassword(a, password)
+	if err == nil && !right {
+		err = wrongPassword()
 	}
-	if !right {
-		return wrongPassword()
-	}
-	a.Password.Value = verified.Password.Value
-	return nil
+	return err
 }
 
 // requireCode reports whether an account has a second factor. If so, it verifies and uses up the
@@ -126,4 +125,45 @@ func (c *Call) checkPasswordChange(a *directory.Account) error {
 	}
 	_, err := c.requireCode(a)
 	return err
+}
+
+// recheckBasicAuth verifies the request's Basic credentials again. A handler that issues a token
+// for them must call it after reading the account, which may already have a new password.
+func (c *Call) recheckBasicAuth() error {
+	_, err := c.Directory.Authenticate(latest(c.Req.Context()), directory.Credentials{Authorization: c.Req.Header("Authorization")})
+	return err
+}
+
+// reauthenticated is the evidence of a challenge that was issued, at the same revision, to a caller
+// who had passed all factors.
+const reauthenticated = account.Credential | account.SecondFactor
+
+// checkPassword reports whether password is the password of account a, and records the evidence.
+func (c *Call) checkPassword(a *directory.Account, password string) (bool, error) {
+	verified, right, err := c.accounts.verifySecret(c.Req.Context(), a.App, a.ID.String(), entity.CredentialPassword, password)
+	if err != nil || !right {
+		return false, err
+	}
+	a.Password.Value = verified.Password.Value // The verification may have replaced a legacy hash.
+	c.evidence |= account.Credential
+	return true, nil
+}
+
+// checkRecentSignIn reports whether the request's session belongs to account a and started within
+// recentSignIn, and records the evidence. The account must have no password.
+func (c *Call) checkRecentSignIn(a *directory.Account) (bool, error) {
+	token, err := c.accounts.readAccessToken(c.Req.Context(), c.Req.Principal.Token)
+	if err != nil || !token.belongsTo(a) || token.Created <= a.Password.RevokedBefore || c.Now()-token.Created > recentSignIn.Milliseconds() {
+		return false, err
+	}
+	c.evidence |= account.Credential
+	return true, nil
+}
+
+// checkOptionalCode verifies a code of the account's second factor, unless the code is empty.
+func (c *Call) checkOptionalCode(a *directory.Account, code string) error {
+	if code == "" {
+		return nil
+	}
+	return records.Retry(func() error { return c.useCode(a, code) })
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -16,9 +17,12 @@ var (
 	factorRecords    = records.Declare[factorState](entity.SecondFactorRecordPrefix, records.Unlimited)
 	setupRecords     = records.Declare[setupState]("mfa-setup/", records.Unlimited)
 	emailCodeRecords = records.Declare[emailCodeState]("email-code/", records.Unlimited)
-	passkeyIndexes   = records.Declare[passkeyIndex]("passkeys/", records.Unlimited)
+	passkeyIndexes   = records.Declare[stored.PasskeyIndex](stored.PasskeyIndexPrefix, records.Unlimited)
 	manualLinks      = records.Declare[struct{}](entity.ManualLinksRecordPrefix, records.Unlimited)
 	anonymousMarkers = records.Declare[anonymousMarker](entity.AnonymousRecordPrefix, records.Unlimited)
+
+	// The state machine maintains these records. The declaration reserves their prefix.
+	_ = records.Declare[records.Empty](stored.AddressPrefix, records.Unlimited)
 
 	// passkeyRecords is keyed by passkey ID, and bounded by maxPasskeys.
 	passkeyRecords = records.Declare[passkey]("passkey/", records.Unlimited)

@@ -3,6 +3,7 @@ package accounts
 import (
 	"testing"
 
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/goldentest"
 )
@@ -17,7 +18,7 @@ func TestSignInRecordsAreStable(t *testing.T) {
 		"link":                entity.IdentityLink{},
 		"link code":           linkCode{},
 		"passkey":             passkey{},
-		"passkey index":       passkeyIndex{},
+		"passkey index":       stored.PasskeyIndex{},
 		"pending sign-in":     pendingSignIn{},
 		"second factor":       factorState{},
 		"second factor setup": setupState{},

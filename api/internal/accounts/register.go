@@ -10,6 +10,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -23,23 +25,14 @@ func bad(format string, args ...any) error { return fault.New(fault.IllegalArgum
 type applicant struct {
 	app               entity.AppID
 	username, email   string
-	requireValidEmail bool   // whether email must be a plausible email address
-	identity          []byte // identity at an external provider, or nil
+	requireValidEmail bool // whether email must be a plausible email address
 	password, pin     string
 }
 
-// prepareAccount validates an applicant and adds the applicant's credentials to the new entity. It
-// is called for every new account, including the superuser, the test account and accounts created
-// through an identity provider.
+// prepareAccount validates an applicant and adds the applicant's credentials to the new entity.
 func (s *Accounts) prepareAccount(ctx context.Context, item *command.NewEntity, who *applicant) error {
 	if err := who.check(item.ID); err != nil {
 		return err
-	}
-	if who.identity != nil {
-		item.Credentials = append(item.Credentials, command.Credential{Kind: entity.CredentialIdentity, Value: who.identity})
-	}
-	if to, ok := deliveryAddress(who.email); ok {
-		item.Credentials = append(item.Credentials, to)
 	}
 	if who.password != "" {
 		c, err := s.hash(ctx, who.app, who.password)
@@ -179,6 +172,9 @@ func (s *Accounts) NewAdmin(ctx context.Context, a *directory.Account, secret st
 		if secret, err = password.Random(); err != nil {
 			return nil, err
 		}
+	}
+	if email := strings.TrimSpace(a.Email); auth.IsPlausibleEmail(email) {
+		item.Credentials = stored.Credentials(entity.Management, &account.State{}, &account.State{Address: email})
 	}
 	return &item, s.prepareAccount(ctx, &item, &applicant{app: entity.Management, username: a.Username, email: a.Email, password: secret})
 }

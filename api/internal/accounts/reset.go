@@ -1,15 +1,20 @@
 package accounts
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages/challenge"
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 const actionReset = "reset user password"
@@ -44,15 +49,15 @@ func serveRequestReset(c *Call) (*wire.Response, error) {
 	} else if message != "" {
 		return retry(message)
 	}
-	account, err := c.Directory.FindAccount(c.Req.Context(), c.app(), who)
+	user, err := c.Directory.FindAccount(c.Req.Context(), c.app(), who)
 	if err != nil {
 		return nil, err
 	}
-	if account == nil && c.accounts.Config.RevealAccounts {
+	if user == nil && c.accounts.Config.RevealAccounts {
 		return retry(pages.UnknownEmail)
 	}
 	c.Who = who
-	if err := c.sendReset(account); err != nil {
+	if err := cmp.Or(c.sendReset(user), c.sendToMailbox(user, who)); err != nil {
 		return nil, err
 	}
 	if json {
@@ -100,9 +105,32 @@ func (c *Call) sendReset(a *directory.Account) error {
 	if a != nil && a.Superuser() {
 		a = nil
 	}
-	return c.sendUnauthenticatedEmail(accountID(a), func() error {
+	return c.sendUnauthenticatedEmail("reset", accountID(a), func() error {
 		o := c.Outbox()
 		o.resetMail(c.mailSubject(a, c.workflow()))
+		return o.flush()
+	})
+}
+
+// sendToMailbox completes a reset request that names an address. Any account can take an address as
+// a name, so holder, which may be nil, is not necessarily the account that receives emails there.
+func (c *Call) sendToMailbox(holder *directory.Account, address string) error {
+	if !auth.IsPlausibleEmail(address) {
+		return nil
+	}
+	addressee, err := c.Directory.Addressee(c.Req.Context(), c.app(), address)
+	if err == nil && addressee != nil && addressee.ID != accountID(holder) {
+		err = c.sendReset(addressee)
+	}
+	if err != nil || holder == nil || account.Same(holder.DeliveryEmail, address) {
+		return err
+	}
+	if state, err := c.stateOf(holder); err != nil || !state.Releases(address) {
+		return err
+	}
+	return c.sendUnauthenticatedEmail("release "+keys.Fold(address), holder.ID, func() error {
+		o := c.Outbox()
+		o.verificationMail(c.mailSubject(holder, c.workflow()), address)
 		return o.flush()
 	})
 }
@@ -124,18 +152,11 @@ func serveAccountForm(c *Call) (*wire.Response, error) {
 		return nil, err
 	}
 	token := c.Req.Query("token")
-	link, ok, err := c.openPasswordLink(a, token)
-	if err != nil {
-		return nil, err
-	}
 	if customURL := c.view("management.users.user.resetpw", c.workflow()); customURL != "" && c.Req.App == nil {
 		return wire.Found(customURL), nil
 	}
-	if ok && link.canSetPassword {
-		return page(c.pages.SetPassword(c.visit(), pages.SetPassword{Token: token, Proves: link.Purpose == entity.TokenVerifyEmail})), nil
-	}
-	if ok {
-		return page(c.pages.ProveAddress(c.visit(), pages.ProveAddress{Token: token, Stranger: link.canDisown(a)})), nil
+	if form, err := c.passwordLinkPage(a, token, ""); form != nil || err != nil {
+		return form, err
 	}
 	message := ""
 	if token != "" {
@@ -146,7 +167,7 @@ func serveAccountForm(c *Call) (*wire.Response, error) {
 
 // serveReset handles the submission of the forms that [serveAccountForm] serves.
 func serveReset(c *Call) (*wire.Response, error) {
-	account, err := c.account()
+	user, err := c.account()
 	if err != nil {
 		return nil, err
 	}
@@ -156,85 +177,109 @@ func serveReset(c *Call) (*wire.Response, error) {
 	if err := errors.Join(a.Err, err); err != nil {
 		return nil, err
 	}
-	current, notMine := a.Exact("password"), a.Get("stranger") == "true"
+	current, notMine, newPassword := a.Exact("password"), a.Get("stranger") == "true", a.Exact("newpassword")
+	code, keep := a.Get(mfaCodeParam), a.Get("keep_credentials") == "true"
 	switch {
 	case a.Err != nil:
 		return nil, a.Err
-	case token != "" && (current != "" || notMine):
-		return c.verifyOrDisown(account, token, current, notMine, json)
-	case one == "" && two == "":
-		return c.resendReset(account, token, json)
+	case one == "" && two == "" && (token == "" || current == "" && !notMine):
+		return c.resendReset(user, token, json)
+	case !json:
+		err = c.pages.VerifyForm(c.visit(), pages.ForPassword, a.Get(pages.FormField))
 	}
-	retry := func(message string) (*wire.Response, error) {
-		if json {
-			return nil, bad("%s", message)
-		}
-		return page(c.pages.SetPassword(c.visit(), pages.SetPassword{Token: token, Message: message})), nil
+	if err == nil && one != "" && one == two && current == "" {
+		current, err = c.unchangedPassword(user, token, one)
 	}
-	if !json {
-		if message, err := userMessage(c.pages.VerifyForm(c.visit(), pages.ForPassword, a.Get(pages.FormField))); err != nil {
-			return nil, err
-		} else if message != "" {
-			return retry(message)
-		}
-	}
-	link, ok, err := c.openPasswordLink(account, token)
-	if err != nil {
-		return nil, err
-	}
-	ok = ok && link.canSetPassword
-	if ok && one != two {
-		return retry(pages.PasswordMismatch)
-	}
-	// If the submitted "new" password equals the current one, verify the email address and leave
-	// the password unchanged.
-	if ok && link.Purpose == entity.TokenVerifyEmail {
-		if has, err := c.accounts.passwords.Is(c.Req.Context(), account.Password.Value, one); err != nil || has {
-			return c.recordVerifiedAddress(account, &link, json, err)
-		}
-	}
-	if ok { // Check the policy first, because claimOps unlinks devices.
-		err = c.accounts.policy(account.App).Check(one)
-	}
-	if ok && err == nil {
-		var claim []command.Op
-		if claim, err = c.claimOps(account, link.Address); err == nil {
-			err = c.changePassword(account, one, mailbox, "", append(claim, command.RevokeToken{Hash: link.hash})...)
-		}
-	}
-	if fault.Is(err, fault.Conflict) { // A concurrent request used the link first.
-		ok, err = false, nil
-	}
-	var f *fault.Error
+	var valid bool
+	action, event, done := "prove address", "email.verify", c.pages.AddressVerified
 	switch {
-	case errors.As(err, &f) && (f.Code == fault.PasswordPolicy || f.Code == fault.PasswordReused) && !json:
-		return retry(f.Message)
+	case err != nil:
+	case notMine:
+		if done = c.pages.AddressRemoved; newPassword != "" {
+			done = c.pages.AccountCreated
+		}
+		valid, err = c.release(token, newPassword)
+	case current != "":
+		valid, err = c.verifyAddress(user, token, current, code)
+	default:
+		action, event, done = actionReset, "password.reset", func() pages.Page { return c.pages.PasswordSet(c.accounts.Config.LoginURL) }
+		valid, err = c.resetPassword(user, token, one, two, code, keep)
+	}
+	switch {
+	case err != nil && !json:
+		return c.retryPasswordLink(user, token, err)
 	case err != nil:
 		return nil, err
-	case !ok:
-		return c.badToken(account, json)
+	case !valid:
+		return c.badToken(user, json)
 	}
-	if err := c.finishClaim(account, link.Address); err != nil {
-		return nil, err
+	if c.auditLinkUse(event); json {
+		return wire.Management(action), nil
 	}
-	c.auditLinkUse("password.reset")
-	c.auditUser(account)
-	if json {
-		return wire.Management(actionReset), nil
+	return page(done()), nil
+}
+
+// unchangedPassword returns password if token belongs to a verification link and the "new" password
+// is the current one. The form then only verifies the address.
+func (c *Call) unchangedPassword(a *directory.Account, token, password string) (string, error) {
+	link, ok, err := c.openPasswordLink(a, token)
+	if err != nil || !ok || !link.canSetPassword || link.Purpose != entity.TokenVerifyEmail {
+		return "", err
 	}
-	return page(c.pages.PasswordSet(c.accounts.Config.LoginURL)), nil
+	if same, err := c.accounts.passwords.Is(c.Req.Context(), a.Password.Value, password); err != nil || !same {
+		return "", err
+	}
+	return password, nil
+}
+
+// resetPassword recovers an account with a link. It returns false if the token is unusable.
+func (c *Call) resetPassword(a *directory.Account, token, password, repeated, code string, keep bool) (bool, error) {
+	link, ok, err := c.openPasswordLink(a, token)
+	switch {
+	case err != nil || !ok || !link.canSetPassword:
+		return false, err
+	case password != repeated:
+		return true, bad("%s", pages.PasswordMismatch)
+	}
+	if err := c.checkOptionalCode(a, code); err != nil {
+		return true, err
+	}
+	e := account.Event{Kind: account.Recover, Evidence: account.Mailbox, Address: link.Address, Keep: keep}
+	err = c.changePassword(a, password, e, "", command.RevokeToken{Hash: link.hash})
+	if fault.Is(err, fault.Conflict) { // A concurrent request used the link or replaced the address.
+		return false, nil
+	}
+	if err == nil {
+		c.auditUser(a)
+	}
+	return true, err
+}
+
+// retryPasswordLink renders the form of a link again if the user can correct the given error.
+func (c *Call) retryPasswordLink(a *directory.Account, token string, cause error) (*wire.Response, error) {
+	correctable := []fault.Code{
+		fault.IllegalArgument, fault.PasswordPolicy, fault.PasswordReused, fault.MFARequired, fault.MFAInvalidCode, fault.ForbiddenOperation,
+	}
+	f := fault.ClientError(cause)
+	if f == nil || !slices.Contains(correctable, f.Code) {
+		return nil, cause
+	}
+	if form, err := c.passwordLinkPage(a, token, f.Message); form != nil || err != nil {
+		return form, err
+	}
+	return c.badToken(a, false)
 }
 
 // badToken returns the response for a password reset link with an invalid token.
-func (c *Call) badToken(account *directory.Account, json bool) (*wire.Response, error) {
+func (c *Call) badToken(user *directory.Account, json bool) (*wire.Response, error) {
 	if json {
 		return nil, bad("Could not find user, or invalid token")
 	}
-	return page(c.pages.ResetAccount(c.visit(), pages.ResetAccount{Email: c.hint(account), Message: pages.InvalidToken})), nil
+	return page(c.pages.ResetAccount(c.visit(), pages.ResetAccount{Email: c.hint(user), Message: pages.InvalidToken})), nil
 }
 
 // resendReset sends a new password reset link to the account in the URL.
-func (c *Call) resendReset(account *directory.Account, token string, json bool) (*wire.Response, error) {
+func (c *Call) resendReset(user *directory.Account, token string, json bool) (*wire.Response, error) {
 	message, err := c.checkResetForm(json)
 	switch {
 	case err != nil:
@@ -245,9 +290,9 @@ func (c *Call) resendReset(account *directory.Account, token string, json bool) 
 	case token != "":
 		return page(c.pages.SetPassword(c.visit(), pages.SetPassword{Token: token, Message: pages.NoPassword})), nil
 	default:
-		return page(c.pages.ResetAccount(c.visit(), pages.ResetAccount{Email: c.hint(account), Message: message})), nil
+		return page(c.pages.ResetAccount(c.visit(), pages.ResetAccount{Email: c.hint(user), Message: message})), nil
 	}
-	if err := c.sendReset(account); err != nil {
+	if err := c.sendReset(user); err != nil {
 		return nil, err
 	}
 	if json {

@@ -106,3 +106,10 @@ func (c *Call) revocable(token *accessToken) (*directory.Account, error) {
 	}
 	return user, err
 }
+
+// revokeAllSessions returns the operation that must accompany every revocation of an account's
+// tokens. That revocation compares timestamps, so it misses a token that has a later timestamp but
+// was committed first.
+func revokeAllSessions(id entity.ID) command.Op {
+	return command.RevokeSessions{Account: id, Others: true}
+}

@@ -12,6 +12,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -151,18 +153,18 @@ func usedSettings(hashes [][]byte) command.Credential {
 // node with an outdated configuration cannot restore a leaked password. An empty value also leaves
 // the password unchanged. The result reports whether the account now has the configured password.
 func (s *Accounts) applyPasswordSetting(ctx context.Context, a *directory.Account, setting string) (inEffect bool, err error) {
-	var stored entity.Credential
+	var history entity.Credential
 	err = cluster.Read(ctx, s.cluster, entity.Management, func(v *storage.View) (err error) {
-		stored, _, err = tables.Credentials.In(entity.Management).Of(a.ID).Get(v, usedSettingsKind)
+		history, _, err = tables.Credentials.In(entity.Management).Of(a.ID).Get(v, usedSettingsKind)
 		return err
 	})
 	if err != nil {
 		return false, err
 	}
-	used := decodeHistory(stored.Value)
+	used := decodeHistory(history.Value)
 	record := func(hash []byte, then ...command.Op) error {
 		set := setSecret(entity.Management, a.ID, usedSettings(append([][]byte{hash}, used...)))
-		set.Expect = append([]byte{}, stored.Value...)
+		set.Expect = append([]byte{}, history.Value...)
 		_, err := s.do(ctx, entity.Management, command.Together{First: set, Then: then})
 		switch {
 		case fault.Is(err, fault.Conflict):
@@ -215,11 +217,16 @@ func (s *Accounts) applyPasswordSetting(ctx context.Context, a *directory.Accoun
 	if change.Credential, err = s.hash(ctx, entity.Management, setting); err != nil {
 		return false, err
 	}
-	revoke, err := s.revokePasskeys(ctx, a)
+	var revoke stored.Writes
+	err = records.Latest(ctx, s.cluster).Read(a.App, func(v *storage.View) (err error) {
+		superuser := stored.Account{App: a.App, ID: a.ID}
+		revoke, err = superuser.Writes(v, &superuser.State, account.Passkey)
+		return err
+	})
 	if err != nil {
 		return false, err
 	}
-	ops := []command.Op{revokeAllSessions(a.ID), change, records.Change(revoke)}
+	ops := []command.Op{revokeAllSessions(a.ID), change, records.Change(revoke.Records...)}
 	var resetsFactor bool
 	if s.Config.ResetSuperuserMFA {
 		factor, err := factorRecords.Get(records.Latest(ctx, s.cluster), a.App, a.ID.String())
@@ -258,7 +265,7 @@ func (s *Accounts) renameSuperuser(ctx context.Context, a *directory.Account) er
 	}
 	patch := directory.Fields{}
 	patch.Set("username", s.Config.SuperuserName)
-	if a.Email == superuserAddress(a.Username) {
+	if a.Email == superuserAddress(a.Username) && !a.Proven {
 		patch.Set("email", superuserAddress(s.Config.SuperuserName))
 	}
 	_, err := s.do(ctx, entity.Management, command.UpdateEntity{Rules: admins.rules, Target: command.Target{ID: a.ID}, Patch: patch.JSON()})

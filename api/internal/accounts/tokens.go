@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"fmt"
 	"strconv"
 	"strings"
@@ -55,15 +54,15 @@ func (s *Accounts) tokenLifetime(ttl string, app *directory.Application) (int64,
 // expiry. It returns an InvalidGrant error if the account's password was changed or its tokens were
 // revoked since a was read.
 func (s *Accounts) issue(ctx context.Context, a *directory.Account, life int64) (grant, error) {
-	g, err := s.put(ctx, a.App, newTokenRecord(a), life)
+	token, created, g, err := s.mint(a.App, life)
 	if err != nil {
 		return grant{}, err
 	}
-	// Check after storing the token, so that a change is either seen here or revokes the token. With
-	// expectPassword, every sign-in would invalidate the application's cached principals.
-	if err = s.checkUnchanged(ctx, a); fault.Is(err, fault.ReauthRequired) {
-		_, err = s.do(ctx, a.App, command.RevokeToken{Hash: sha256.Sum256([]byte(g.token))})
-		err = cmp.Or(err, invalidGrant())
+	record := newTokenRecord(a)
+	record.Created, record.Expires = max(created, record.Created), token.Expires
+	err = s.startSession(ctx, a, token.Hash, command.PutToken{Hash: token.Hash, Token: record})
+	if fault.Is(err, fault.Conflict) || fault.Is(err, fault.ServiceResourceNotFound) {
+		err = invalidGrant()
 	}
 	if err != nil {
 		return grant{}, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -65,17 +66,17 @@ func matchStep(secret, code string, now time.Time, after int64) (step int64, ok 
 }
 
 // newRecoveryCodes returns a set of recovery codes and their hashes.
-func newRecoveryCodes(account entity.ID) (codes, hashes []string) {
+func newRecoveryCodes(owner entity.ID) (codes, hashes []string) {
 	for range recoveryCodeCount {
 		code := strings.ToLower(rand.Text()[:recoveryCodeLength])
 		codes = append(codes, fmt.Sprintf("%s-%s-%s-%s", code[:4], code[4:8], code[8:12], code[12:]))
-		hashes = append(hashes, hashRecoveryCode(account, code))
+		hashes = append(hashes, hashRecoveryCode(owner, code))
 	}
 	return codes, hashes
 }
 
-func hashRecoveryCode(account entity.ID, code string) string {
-	sum := sha256.Sum256(append(account[:], code...))
+func hashRecoveryCode(owner entity.ID, code string) string {
+	sum := sha256.Sum256(append(owner[:], code...))
 	return base64.RawStdEncoding.EncodeToString(sum[:])
 }
 
@@ -103,7 +104,11 @@ func (f *factorState) attempt(secret, code string, now time.Time) (bool, error) 
 // guesses on any nodes count one by one. Recovery codes are too long to guess. They are exempt from
 // the lockout, so that an attacker who has the password cannot lock the owner out.
 func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.RecordChange) (err error) {
-	defer func() { c.auditCode(a, err) }()
+	defer func() {
+		if c.auditCode(a, err); err == nil {
+			c.evidence |= account.SecondFactor
+		}
+	}()
 	record, err := c.readFactor(a)
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -123,12 +124,16 @@ func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
 	if pin == "" {
 		return nil, bad("pin is required")
 	}
-	var account *directory.Account // nil for an administrator's request
+	call := s.callFor(c.Req)
+	var user *directory.Account
 	id, err := userID(c)
+	if err == nil {
+		user, err = s.dir.Account(c.Req.Context(), c.Req.App.Number, id.String())
+	}
 	if !c.Req.Access.Everything() && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 		verified := false
-		if err == nil && c.Reader().IsCaller(schema.User.Type(), id) {
-			account, verified, err = s.verifySecret(c.Req.Context(), c.Req.App.Number, id.String(), entity.CredentialPassword, password)
+		if call.isOwner(user) {
+			verified, err = call.checkPassword(user, password)
 		}
 		if !verified && (err == nil || fault.Is(err, fault.ServiceResourceNotFound)) {
 			err = wrongPassword()
@@ -141,11 +146,10 @@ func (s *Accounts) setPin(c *entities.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	var op command.Op = setSecret(c.Req.App.Number, id, sealed)
-	if account != nil {
-		op = command.Together{First: expectPassword(account), Then: []command.Op{op}}
-	}
-	if _, err := c.Propose(op); err != nil {
+	ch := call.newChange(user, account.Event{Kind: account.Add, Access: account.PIN})
+	ch.keyed, ch.notice = true, "a PIN was set"
+	ch.Add(setSecret(user.App, id, sealed))
+	if err := ch.commit(); err != nil {
 		return nil, err
 	}
 	return wire.Management("set user pin"), nil
@@ -264,21 +268,29 @@ func (s *Accounts) putCredentials(c *entities.Call, user entity.ID) (*wire.Respo
 		return nil, bad("invalid credentials: %s", err)
 	}
 	hash := command.Credential{Kind: entity.CredentialPassword, Value: []byte(secret)}
-	set, then, err := s.setPassword(c.Req.App.Number, user, hash, administrator)
+	a, err := s.dir.Account(c.Req.Context(), c.Req.App.Number, user.String())
 	if err != nil {
 		return nil, err
 	}
-	op := command.Together{First: set, Then: then}
+	ch := s.callFor(c.Req).newChange(a, account.Event{Kind: account.Add, Access: account.Password})
+	ch.event.Revision = account.Revision{}
+	ch.Add(setSecret(a.App, user, hash))
+	var ops []command.Op
 	if body.Credentials.SecondFactor {
 		factor, err := factorRecords.Get(records.Latest(c.Req.Context(), s.cluster), c.Req.App.Number, user.String())
 		if err != nil {
 			return nil, err
 		}
 		if !factor.Exists() { // Like an import, disable the user, because the password would be sufficient here.
-			op = command.Together{First: setDisabled(user), Then: append(then, set)}
+			ops = append(ops, setDisabled(user))
 		}
 	}
-	if _, err := c.Propose(op); err != nil {
+	then, err := ch.prepare()
+	if err != nil {
+		return nil, err
+	}
+	ops = append(ops, then...)
+	if _, err := c.Propose(followedBy(ops[0], ops[1:])); err != nil {
 		return nil, err
 	}
 	return wire.Management("set user credentials"), nil

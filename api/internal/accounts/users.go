@@ -11,6 +11,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -69,6 +71,8 @@ func (h userHooks) Intercept(c *entities.Call) (resp *wire.Response, done bool, 
 		}
 		resp, err = entities.ServeGet(c, t)
 		return resp, true, err
+	case c.Req.Method() == "DELETE" && len(c.Segments()) == 2:
+		return nil, false, h.accounts.supplyDeletionCode(c)
 	case setsPassword(c):
 		resp, err = h.accounts.password(c, c.Segments()[1])
 		return resp, true, err
@@ -135,15 +139,23 @@ func (s *Accounts) newUser(c *entities.Call, doc *document.Document, item *comma
 		return err
 	}
 	stripStatusProperties(c, doc)
-	if err := verifyNewAddress(c, doc, item, email); err != nil {
+	proves := c.Req.Access.Everything() && string(doc.Value("proven")) == "true"
+	doc.Remove("proven")
+	next, _, err := s.stepNewUser(c, t, email, proves)
+	if err != nil {
 		return err
 	}
-	doc.SetAs("activated", strconv.AppendBool(nil, s.startsActivated(t, item)))
+	if proves {
+		doc.SetAs("confirmed", []byte("true"))
+		auditUserUpdate(c.Req, "proven")
+	}
+	item.Credentials = append(item.Credentials, stored.Credentials(c.Req.App.Number, &account.State{}, &next)...)
+	doc.SetAs("activated", strconv.AppendBool(nil, next.Activated))
 	if !sent || doc.Has("picture") {
 		return nil
 	}
 	settings, err := c.CurrentSettings()
-	if err == nil && !declaresPicture(&settings.Model) {
+	if err == nil && !declares(&settings.Model, "picture") {
 		doc.SetString("picture", gravatar(email))
 	}
 	return err
@@ -159,32 +171,23 @@ func checkIdentifiers(c *entities.Call, doc *document.Document) error {
 	return doc.CheckNames(c.Type)
 }
 
-// verifyNewAddress marks the email address of a new user as verified if an administrator sends
-// "proven": true. The property itself is never stored.
-func verifyNewAddress(c *entities.Call, doc *document.Document, item *command.NewEntity, email string) error {
-	verifies := c.Req.Access.Everything() && string(doc.Value("proven")) == "true"
-	doc.Remove("proven")
-	if !verifies {
-		return nil
+// stepNewUser applies the sign-up event to a user that a data request creates. The result depends
+// on no stored state, so the request can store it with an ordinary command.
+func (s *Accounts) stepNewUser(c *entities.Call, t signUpRules, email string, proves bool) (account.State, []account.Effect, error) {
+	e := account.Event{Kind: account.SignUp, Profile: account.Profile{Email: email}}
+	if c.Req.Access.Everything() {
+		e.Evidence = account.Administrator
 	}
-	address, err := verifiedAddress(email)
-	if err != nil {
-		return err
+	if proves {
+		if e.Address = email; email == "" {
+			return account.State{}, nil, noAddressToProve()
+		}
 	}
-	item.Credentials = append(item.Credentials, address)
-	doc.SetAs("confirmed", []byte("true"))
-	auditUserUpdate(c.Req, "proven")
-	return nil
+	return account.Step(account.State{}, s.accountPolicy(c.Req.App.Number, t), e)
 }
 
 func hasVerifiedAddress(user *command.NewEntity) bool {
 	return slices.ContainsFunc(user.Credentials, func(c command.Credential) bool { return c.Kind == entity.CredentialVerifiedEmail })
-}
-
-// startsActivated reports whether a new user can sign in immediately. A verified address replaces
-// the confirmation, but not the approval.
-func (s *Accounts) startsActivated(t signUpRules, user *command.NewEntity) bool {
-	return s.activatesImmediately(t) || !t.approve && hasVerifiedAddress(user)
 }
 
 // limitedKeyError rejects a change through which the holder of a limited API key could sign in as a
@@ -193,11 +196,11 @@ func limitedKeyError(action string) error {
 	return fault.New(fault.ForbiddenOperation, "an API key needs full access to %s", action)
 }
 
-// declaresPicture reports whether the settings of the users collection determine the picture of a
-// new user, in which case the server must not add one.
-func declaresPicture(m *entity.Model) bool {
-	_, hasDefault := jsontext.Find([]byte(m.Defaults), "picture")
-	return hasDefault || keys.AnyFold(m.ReadOnly, "picture") || keys.AnyFold(m.Hidden, "picture")
+// declares reports whether the settings of the users collection determine a property of a new user,
+// in which case the server must not add it.
+func declares(m *entity.Model, property string) bool {
+	_, hasDefault := jsontext.Find([]byte(m.Defaults), property)
+	return hasDefault || keys.AnyFold(m.ReadOnly, property) || keys.AnyFold(m.Hidden, property)
 }
 
 // requiresValidEmail reports whether email must be validated as an email address. As in Usergrid,
@@ -207,16 +210,14 @@ func requiresValidEmail(c *entities.Call, email string) bool {
 	return email != "" && !c.Req.Access.Everything()
 }
 
-// activatesImmediately reports whether new users of an application can sign in without email
-// confirmation or an administrator's approval.
-func (s *Accounts) activatesImmediately(t signUpRules) bool {
-	return !t.confirm && (!t.approve || s.Config.LegacyApproval)
-}
-
 // needsActivation reports whether new users must be confirmed or approved before they can sign in.
 func (s *Accounts) needsActivation(c *entities.Call) (bool, error) {
 	t, err := s.signUpRulesOf(c.Req)
-	return !s.activatesImmediately(t), err
+	if err != nil {
+		return false, err
+	}
+	next, _, err := s.stepNewUser(c, t, "", false)
+	return !next.Activated, err
 }
 
 // activationCommands returns the commands that store a new user's confirmation or approval emails
@@ -224,23 +225,22 @@ func (s *Accounts) needsActivation(c *entities.Call) (bool, error) {
 // emails do not count toward the rate limits.
 func (s *Accounts) activationCommands(c *entities.Call, create *command.NewEntity) (ops []command.Op, undo func(), err error) {
 	t, err := s.signUpRulesOf(c.Req)
-	if err != nil || s.startsActivated(t, create) {
+	if err != nil {
 		return nil, nil, err
 	}
-	t.confirm = t.confirm && !hasVerifiedAddress(create)
 	// The user has not been stored yet and so has no sequence number. Leave the entity's Seq field
 	// unset.
 	a, err := directory.AccountOf(entity.Entity{ID: create.ID, Created: create.Created, JSON: create.JSON}, c.Req.App.Number)
-	// If confirmation is required but the user has no email address, send nothing. Only an
-	// administrator can activate such an account.
-	if err != nil || (t.confirm && a.Email == "") {
+	if err != nil {
 		return nil, nil, err
 	}
-	a.DeliveryEmail = a.Email
-	call := s.callFor(c.Req)
-	o := call.Outbox()
-	o.now = max(o.now, a.Created)
-	o.startActivation(call.mailSubject(a, call.workflow()), t)
+	next, effects, err := s.stepNewUser(c, t, a.Email, hasVerifiedAddress(create))
+	if err != nil || len(effects) == 0 {
+		return nil, nil, err
+	}
+	a.DeliveryEmail = next.Address
+	o := s.callFor(c.Req).newChange(a, account.Event{Kind: account.SignUp})
+	o.compose(effects, t)
 	if o.err != nil {
 		o.refund()
 		return nil, nil, o.err

@@ -5,7 +5,8 @@ import (
 	"net/netip"
 	"strings"
 	"unicode"
-	"unicode/utf8"
+
+	"github.com/trellisdb/trellis/raftfsm/account"
 )
 
 // AddressKey is the context key for the client's IP address, a netip.Addr.
@@ -19,16 +20,14 @@ func AddressOf(ctx context.Context) netip.Addr {
 }
 
 // MaxEmailLength is the maximum length of an email address, in bytes.
-const MaxEmailLength = 320
+const MaxEmailLength = account.MaxAddress
 
 // IsPlausibleEmail reports whether text has the form of an email address: valid UTF-8 of at most
 // [MaxEmailLength] bytes, with characters on both sides of an @ and no spaces or control
 // characters. The same check is used when storing an address, looking it up and sending email to
 // it. It does not guarantee that the address is deliverable.
 func IsPlausibleEmail(text string) bool {
-	at := strings.LastIndexByte(text, '@')
-	return at > 0 && at < len(text)-1 && len(text) <= MaxEmailLength && utf8.ValidString(text) &&
-		!strings.ContainsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
+	return account.IsAddress(text)
 }
 
 // Mailbox returns the address to which emails for an account's address are delivered.

@@ -7,6 +7,8 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -35,10 +37,11 @@ type Account struct {
 	// creation or last set by an administrator. It can differ from Email, because a change to Email
 	// by a non-administrator does not affect it.
 	//
-	// VerifiedEmail is the verified email address, or "" if there is none.
+	// Proven reports whether that address is verified.
 	//
 	// Both fields are set only by [Directory.FindAccount] and [Directory.Members].
-	DeliveryEmail, VerifiedEmail string
+	DeliveryEmail string
+	Proven        bool
 
 	// properties holds an administrator's custom properties as a JSON object. It is nil unless
 	// loadProperties has reserved memory for them.
@@ -48,10 +51,13 @@ type Account struct {
 // Superuser reports whether this is the superuser's account.
 func (a *Account) Superuser() bool { return a.App == entity.Management && a.ID == entity.SuperuserID }
 
-// EmailVerified reports whether the account's current email address has been verified.
-func (a *Account) EmailVerified() bool {
-	return a.VerifiedEmail != "" && keys.SameFold(a.VerifiedEmail, a.Email)
+// Proves implements [account.State.Proves] for an account whose addresses have been loaded.
+func (a *Account) Proves(address string) bool {
+	return account.State{Address: a.DeliveryEmail, Proven: a.Proven}.Proves(address)
 }
+
+// Revision returns the revision at which the account was read.
+func (a *Account) Revision() account.Revision { return stored.Revision(a.Seq, &a.Password) }
 
 // loadProperties sets a.properties from the account's entity, if the response has memory for them.
 func (a *Account) loadProperties(ctx context.Context, e *entity.Entity) {
@@ -143,7 +149,12 @@ func findAccount(r storage.Reader, app entity.AppID, identifier string) (*Accoun
 			return a, err
 		}
 	}
-	return nil, nil
+	// A proven address keeps identifying its account until its successor is proven.
+	id, proven, err := stored.Addressee(r, app, identifier)
+	if err != nil || !proven {
+		return nil, err
+	}
+	return accountLoader(r, app)(find(r, app, collection, id))
 }
 
 // Names returns the aliases to try when looking up an account by name, in order of precedence. The
@@ -179,18 +190,23 @@ func accountLoader(r storage.Reader, app entity.AppID) func(entity.Entity, bool,
 	}
 }
 
-// readEmailAddresses loads the account's delivery address and verified address.
-func (a *Account) readEmailAddresses(r storage.Reader) error {
-	verified, err := secretOf(r, a.App, a.ID, entity.CredentialVerifiedEmail)
-	if err != nil {
-		return err
-	}
-	if a.DeliveryEmail, a.VerifiedEmail = string(verified.Value), string(verified.Value); a.VerifiedEmail != "" {
-		return nil
-	}
-	given, err := secretOf(r, a.App, a.ID, entity.CredentialUnverifiedEmail)
-	a.DeliveryEmail = bounded(string(given.Value))
+// readEmailAddresses loads the account's delivery address.
+func (a *Account) readEmailAddresses(r storage.Reader) (err error) {
+	a.DeliveryEmail, a.Proven, err = stored.Address(r, a.App, a.ID)
 	return err
+}
+
+// Addressee returns the account that still receives its emails at an address after a change of its
+// email property, or nil.
+func (d *Directory) Addressee(ctx context.Context, app entity.AppID, address string) (a *Account, err error) {
+	err = d.withView(ctx, app, func(v *storage.View) error {
+		id, _, err := stored.Addressee(v, app, address)
+		if err == nil && !id.IsZero() {
+			a, err = findAccount(v, app, id.String())
+		}
+		return err
+	})
+	return a, err
 }
 
 // Account is like [Directory.FindAccount] but returns an error if the account does not exist. The

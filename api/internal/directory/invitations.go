@@ -28,7 +28,7 @@ func AddressID(address string) (id entity.ID) {
 // InviteeIDs returns the IDs under which an administrator can receive invitations: the account's
 // own ID and, if its email address is verified, the [AddressID] of that address.
 func InviteeIDs(a *Account) []entity.ID {
-	if a.EmailVerified() {
+	if a.Proves(a.Email) {
 		return []entity.ID{a.ID, AddressID(a.Email)}
 	}
 	return []entity.ID{a.ID}

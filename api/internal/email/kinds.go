@@ -40,6 +40,8 @@ const (
 	UserSignInCode      Key = "user-sign-in-code"     // sent to the application user
 	AdminPasskeyChanged Key = "admin-passkey-changed" // sent to the admin user
 	UserPasskeyChanged  Key = "user-passkey-changed"  // sent to the application user
+	AdminSignInChanged  Key = "admin-sign-in-changed" // sent to the admin user
+	UserSignInChanged   Key = "user-sign-in-changed"  // sent to the application user
 	// UserTeamInvitation invites the owner of an email address to join a team.
 	UserTeamInvitation Key = "user-team-invitation"
 	UserPin            Key = "user-pin" // sent to the application user
@@ -120,6 +122,8 @@ func kinds() []kind {
 		{UserSignInCode, "", []string{"code"}, nil},
 		{AdminPasskeyChanged, "", []string{"change"}, nil},
 		{UserPasskeyChanged, "", []string{"change"}, nil},
+		{AdminSignInChanged, "", []string{"change"}, nil},
+		{UserSignInChanged, "", []string{"change"}, nil},
 		{UserTeamInvitation, "invitation_url", []string{"team_name"}, nil},
 		{UserPin, "", []string{"pin"}, nil},
 	}

@@ -49,6 +49,8 @@ func TestEveryMail(t *testing.T) {
 		UserSignInCode:                 "Your Sign-In Code",
 		AdminPasskeyChanged:            "Passkeys Changed",
 		UserPasskeyChanged:             "Passkeys Changed",
+		AdminSignInChanged:             "Sign-In Settings Changed",
+		UserSignInChanged:              "Sign-In Settings Changed",
 		UserPin:                        "Your app pin",
 	}
 	if len(want) != len(Keys()) {

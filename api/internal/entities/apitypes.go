@@ -51,6 +51,7 @@ type getParams struct {
 type deleteParams struct {
 	targetParams
 	route.ConditionParams
+	MFACode string `json:"mfa_code,omitempty" doc:"one-time code with which users who have a second factor rename or delete their account"`
 }
 
 type uploadParams struct {

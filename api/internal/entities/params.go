@@ -95,7 +95,7 @@ var selectionParams = slices.Concat(wire.QueryAliases, []string{"filter", "limit
 // "client_secret" is also present, and "force" is neutral only if its value is "email" or "name".
 func (p *Params) Neutral(name string) bool {
 	switch name {
-	case "callback", "_", "access_token", "client_secret", "grant_type", "strict":
+	case "callback", "_", "access_token", "client_secret", "grant_type", "mfa_code", "strict":
 		return true
 	case "client_id":
 		return p.Has("client_secret")

@@ -1,6 +1,7 @@
 package entities
 
 import (
+	"crypto/sha256"
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
@@ -186,6 +187,14 @@ func (c *Call) ProposeInternal(op command.Op, step Step) (command.Outcome, error
 
 func caller(c *Call) command.Caller { return CallerOf(c.Req) }
 
+// SessionOf returns the value of [command.Command.Session] for a request of an account.
+func SessionOf(req *wire.Request) [32]byte {
+	if req.Principal.Token == "" {
+		return [32]byte{}
+	}
+	return sha256.Sum256([]byte(req.Principal.Token))
+}
+
 // CallerOf returns the identity of a request's caller for evaluating row-level rules.
 func CallerOf(req *wire.Request) command.Caller {
 	if req.Access.Everything() {
@@ -212,6 +221,9 @@ func (c *Call) ProposeIn(app entity.AppID, by command.Caller, op command.Op, ste
 		auditOp(c, part)
 	}
 	cmd := command.Command{App: app, Op: op, Strict: c.strict}
+	if !by.User.IsZero() && app == c.Req.App.Number && command.NeedsSession(op) {
+		cmd.Session = SessionOf(c.Req)
+	}
 	idem, ok, err := c.Req.PrepareCommand(step.number())
 	if err != nil {
 		return command.Outcome{}, err

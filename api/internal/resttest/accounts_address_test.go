@@ -73,11 +73,10 @@ func TestEmailVerification(t *testing.T) {
 	w.OK(call{Path: users + "/me", Token: token})
 	w.Rejected("400 illegal_argument", followLink(link, object{"password": "pw4ana"}))
 
-	// After an administrator changes the address, emails still go to the old verified address until
-	// the new one is verified.
+	// After an administrator changes the address, the old one receives no more links.
 	change := func(body object) { w.OK(call{Method: "PUT", Path: users + "/ana", Token: w.Acme.Owner, Body: body}) }
 	change(object{"email": "third@example.org"})
-	reset(w, users, "ana", "user-password-reset", "new@example.org")
+	reset(w, users, "ana", "user-password-reset", "third@example.org")
 	change(object{"proven": true})
 	reset(w, users, "third@example.org", "user-password-reset", "third@example.org")
 	if got := w.OK(call{Path: users + "/ana", Token: w.Acme.Owner}); strings.Contains(got.Text, "proven") {
@@ -86,7 +85,7 @@ func TestEmailVerification(t *testing.T) {
 	// A change of address takes effect immediately if the user had no address, or if an
 	// administrator replaces an unverified one.
 	w.OK(call{Method: "POST", Path: users, Token: w.Acme.Owner, Body: object{"username": "bo", "password": "pw4bo"}})
-	w.OK(call{Method: "PUT", Path: users + "/me", Token: w.UserToken("acme/shop", "bo", "pw4bo"), Body: object{"email": "bo@example.org"}})
+	w.OK(call{Method: "PUT", Path: users + "/me", Token: w.UserToken("acme/shop", "bo", "pw4bo"), Body: object{"email": "bo@example.org", "password": "pw4bo"}})
 	reset(w, users, "bo", "user-password-reset", "bo@example.org")
 	w.OK(call{Method: "PUT", Path: users + "/bo", Token: w.Acme.Owner, Body: object{"email": "bo2@example.org"}})
 	reset(w, users, "bo", "user-password-reset", "bo2@example.org")
@@ -96,7 +95,7 @@ func TestEmailVerification(t *testing.T) {
 	w.OK(call{Method: "PUT", Path: "/management/users/acmeowner", Token: w.Super, Body: object{"email": "chief@example.org", "proven": true}})
 	reset(w, "/management/users", "acmeowner", "admin-password-reset", "chief@example.org")
 	w.OK(call{Method: "PUT", Path: "/management/users/acmeowner", Token: w.Super, Body: object{"email": admin}})
-	reset(w, "/management/users", "acmeowner", "admin-password-reset", "chief@example.org")
+	reset(w, "/management/users", "acmeowner", "admin-password-reset", admin)
 }
 
 func me(w *world, token string) string {
@@ -140,9 +139,9 @@ func TestAdministratorCreatesUserWithVerifiedAddress(t *testing.T) {
 	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"registration_requires_email_confirmation": true}})
 	create("", "eve", false, false)
 	create(w.Acme.Owner, "ana", true, true)
-	// Only a verified address keeps receiving emails after an administrator replaces it.
+	// Only a verified address is notified when an administrator replaces it.
 	w.OK(call{Method: "PUT", Path: users + "/ana", Token: w.Acme.Owner, Body: object{"email": "new@example.org"}})
-	reset(w, users, "ana", "user-password-reset", "ana@example.org")
+	w.Emails.Take(t, signInNotice, "ana@example.org")
 
 	w.OK(call{Method: "PUT", Path: "/acme/shop", Token: w.Acme.Owner, Body: object{"registration_requires_admin_approval": true}})
 	create(w.Acme.Owner, "bo", true, false)

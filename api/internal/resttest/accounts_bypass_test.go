@@ -59,7 +59,9 @@ func TestEmailChangeClearsConfirmed(t *testing.T) {
 			}
 			n++
 			email := fmt.Sprintf("lee%d@example.org", n)
-			w.OK(call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: object{"email": email, "proven": true}})
+			// An administrator cannot replace a proven address by query.
+			proven := token != w.Acme.Owner || !strings.Contains(path, "?ql=")
+			w.OK(call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: object{"email": email, "proven": proven, "confirmed": true}})
 			if change(object{"email": strings.ToUpper(email)}); confirmed() != true {
 				t.Errorf("%s: the same address is no longer confirmed", path)
 			}

@@ -15,7 +15,7 @@ import (
 )
 
 // interrupter calls a function once, before the next command that changes a token, a credential or
-// an invitation, or that is conditional. The command keeps its earlier timestamp.
+// an invitation, that creates or connects, or that is conditional. It keeps its earlier timestamp.
 type interrupter struct {
 	cluster.Proposer
 	before *atomic.Pointer[func()]
@@ -27,7 +27,8 @@ func (p *interrupter) Propose(ctx context.Context, app entity.AppID, cmd command
 		op = together.First
 	}
 	switch op.(type) {
-	case command.PutToken, command.SetCredential, command.ChangeRecords, command.SetInvitation, command.When:
+	case command.ChangeAccount, command.PutToken, command.SetCredential, command.ChangeRecords, command.SetInvitation, command.When,
+		command.Connect, command.CreateEntities:
 		if before := p.before.Swap(nil); before != nil {
 			if cmd.Time == 0 {
 				cmd.Time = time.Now().UnixMilli()
@@ -148,9 +149,9 @@ func TestRevocationInFlightCoversNewerToken(t *testing.T) {
 	}
 }
 
-// TestResetReplacesAddressVerifiedInFlight verifies an attacker's address just before the owner's
-// password reset commits. Later reset links must go to the owner.
-func TestResetReplacesAddressVerifiedInFlight(t *testing.T) {
+// TestResetInFlightFailsAfterAddressIsReplaced proves a new address just before a reset through the
+// previous one commits. The result must be the same as without the race.
+func TestResetInFlightFailsAfterAddressIsReplaced(t *testing.T) {
 	t.Parallel()
 	w := newInterruptedWorld(t)
 	w.addUser("ana")
@@ -158,8 +159,8 @@ func TestResetReplacesAddressVerifiedInFlight(t *testing.T) {
 	verify := followLink(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), object{"password": password})
 	link := reset(w.world, shopUsers, "ana", "user-password-reset", "ana@example.org")
 	w.overtakeWith(verify)
-	w.OK(followLink(link, object{"password1": "pw4victim", "password2": "pw4victim"}))
-	reset(w.world, shopUsers, "ana", "user-password-reset", "ana@example.org")
+	w.Rejected(arg, followLink(link, chosenPassword("pw4victim")))
+	w.Emails.Take(t, signInNotice, "ana@example.org")
 }
 
 // TestHashUpgradeIsNotAPasswordChange adds credentials with the first use of an imported password.

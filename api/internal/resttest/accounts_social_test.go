@@ -55,11 +55,11 @@ func TestSignInWithIdentityProvider(t *testing.T) {
 		t.Errorf("sign-in with another user's email address: %d %s", bob.Status, bob.Text)
 	}
 	// An attacker registers the username that the server would assign to a Facebook user. That
-	// user's sign-in must fail instead of using the attacker's account.
+	// user's sign-in must neither fail nor use the attacker's account.
 	w.OK(call{Method: "POST", Path: "/acme/sandbox/users", Body: object{"username": "fb_300", "password": "pw4mallory", "facebook": object{"id": "300"}}})
 	w.OK(call{Method: "PUT", Path: "/acme/sandbox/users/fb_300", Body: object{"facebook": object{"id": "300"}}})
-	if a := by("of-mallory"); a.Status != 400 || a.Str("error") != "invalid_request" || a.Str("access_token") != "" {
-		t.Errorf("sign-in when another user has the generated username: got %d %s, want 400", a.Status, a.Text)
+	if a := by("of-mallory"); a.Status != 200 || !strings.HasPrefix(a.Str("user", "username"), "user-") {
+		t.Errorf("sign-in when another user has the generated username: got %d %s, want a new user", a.Status, a.Text)
 	}
 	w.OK(call{Path: path + "?fb_access_token=of-disabled"})
 	w.OK(call{Method: "PUT", Path: "/acme/sandbox/users/fb_500", Token: w.Acme.Owner, Body: object{"disabled": true}})

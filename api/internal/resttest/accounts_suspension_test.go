@@ -32,7 +32,7 @@ func TestOnlyAdministratorEndsSuspension(t *testing.T) {
 		w.Rejected(arg, followLink(strings.TrimPrefix(link, w.URL), object{"password": password}))
 		w.Rejected(grant, code)
 		resetPassword(w.world, address, password)
-		w.Rejected(grant, w.provider(name, address))
+		w.Rejected("400 account_exists", w.provider(name, address)) // The reset has proven nothing.
 		setShopProperties(w.world, object{"registration_requires_email_confirmation": false})
 		w.OK(call{Path: user + "/reactivate"})
 		w.Rejected(grant, signInUser(name))

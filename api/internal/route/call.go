@@ -54,8 +54,8 @@ func (c *Call) Propose(op command.Op, then ...command.Op) (command.Outcome, erro
 	return c.ProposeIn(entity.Management, 0, op, then...)
 }
 
-// ProposeIn is like [Call.Propose], but runs the command in app. Row-level rules, schemas and hooks
-// do not apply. now is the command's time in Unix milliseconds; 0 means the current time.
+// ProposeIn is like [Call.Propose], but runs the command in app. Row-level rules do not apply.
+// now is the command's time in Unix milliseconds; 0 means the current time.
 func (c *Call) ProposeIn(app entity.AppID, now int64, op command.Op, then ...command.Op) (command.Outcome, error) {
 	if len(then) > 0 {
 		op = command.Together{First: op, Then: then}

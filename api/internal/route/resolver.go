@@ -73,6 +73,8 @@ func (r *Resolver) authorize(c *Call) error {
 	case allow.Has(Public|CheckedByHandler) && p.Kind != auth.Superuser && !r.RevealAccounts,
 		allow.Has(Invited) && !c.managesOrg():
 		return nil
+	case allow.Has(Self) && c.Org != nil && c.notFound == nil && !c.route.Flags.Has(OrgMayBeInactive):
+		return r.Accounts.MayUseOrganization(c.Req.Context(), p, c.Org.ID)
 	case allow.Has(Members|Invited) && c.Org != nil:
 		if err := r.authorizeMember(c); err != nil || c.route.Flags.Has(UserMayBeUnknown) {
 			return err

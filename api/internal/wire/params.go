@@ -71,7 +71,7 @@ func isSecretParam(name string) bool {
 	}
 	switch strings.ToLower(name) {
 	case "access_token", "client_id", "client_secret", "username", "password", "client_credentials", "token",
-		"fb_access_token", "fq_access_token", "ping_access_token", "oldpassword", "newpassword", "pin", "restore_password",
+		"fb_access_token", "fq_access_token", "ping_access_token", "oldpassword", "newpassword", "pin", "restore_password", "mfa_code",
 		"p12certificate", "certificatepassword", "authkey", "apikey", "serviceaccount", "clientsecret", "vapidprivatekey":
 		return true
 	}

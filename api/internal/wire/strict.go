@@ -11,7 +11,7 @@ import (
 const StrictHeader = "X-Trellis-Strict"
 
 // commonParams lists the query parameters that every route accepts.
-var commonParams = []string{"strict", "access_token", "client_id", "client_secret", "grant_type", "callback"}
+var commonParams = []string{"strict", "access_token", "client_id", "client_secret", "grant_type", "mfa_code", "callback"}
 
 // replacements maps parameters of other products to hints.
 var replacements = map[string]string{

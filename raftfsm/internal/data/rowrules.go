@@ -212,7 +212,10 @@ func checkUpdate(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 
 // checkDelete rejects the command unless the caller may both read and delete the stored entity.
 func checkDelete(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
-	return checkAccess(tx, c, e, entity.RuleDelete)
+	if err := checkAccess(tx, c, e, entity.RuleDelete); err != nil {
+		return err
+	}
+	return stepWrite(tx, c, e, nil)
 }
 
 // checkAccess checks a stored entity against the read rule and then against the rule with the given

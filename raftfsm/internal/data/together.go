@@ -4,6 +4,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/functions"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -12,6 +13,7 @@ import (
 //   - The operations exceed the budget, or a follow-up finds the call queue full.
 //   - The follow-up writes to a hooked collection, changes records or follows an invitation.
 //   - From protocol 12, the follow-up has already written, because it cannot be reverted by itself.
+//   - From protocol 12, the follow-up changes an account or sends an email.
 func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 	if tx.Protocol >= 10 && txn.IsIrreversible(op.First) {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "operation of type %T cannot be combined with other operations", op.First)
@@ -37,7 +39,7 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 		_, err := tx.Apply(then)
 		f, hooked := command.RejectionCause(err), tx.validation.hooks.checks > checks
 		essential := invites || hooked || changesRecords || f == functions.ErrQueueFull.Fault
-		if err != nil && (f == nil || tx.Protocol >= 10 && essential || tx.Protocol >= 12 && tx.Batch.Writes() > writes) {
+		if err != nil && (f == nil || tx.Protocol >= 10 && essential || tx.Protocol >= 12 && (tx.Batch.Writes() > writes || concernsAccount(then))) {
 			return txn.Result{}, err
 		}
 		if tx.Meter.Exceeded {
@@ -48,4 +50,14 @@ func Together(tx *Tx, op *command.Together) (txn.Result, error) {
 		return txn.Result{}, txn.ErrOverBudget
 	}
 	return res, nil
+}
+
+func concernsAccount(op command.Op) bool {
+	switch op := op.(type) {
+	case command.ChangeAccount:
+		return true
+	case command.PutTask:
+		return op.Task.Kind == entity.TaskEmail
+	}
+	return false
 }

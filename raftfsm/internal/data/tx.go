@@ -23,6 +23,7 @@ type Tx struct {
 	*buffers
 
 	caller     caller
+	accounts   accountEvidence
 	validation schemaValidation
 	indexing   ruleIndexing
 	referenced referenceCache
@@ -55,7 +56,7 @@ func NewTx(base *txn.Tx) *Tx { return &Tx{Tx: base, buffers: new(buffers)} }
 func (tx *Tx) Begin(cmd *command.Command) {
 	tx.Tx.Begin(cmd)
 	*tx = Tx{
-		Tx: tx.Tx, buffers: tx.buffers,
+		Tx: tx.Tx, buffers: tx.buffers, accounts: accountEvidence{op: cmd.Op, session: cmd.Session},
 		caller: callerOf(cmd.By), validation: validationOf(cmd), strict: cmd.Strict, noTriggers: skipsTriggers(cmd.Op),
 	}
 }

@@ -8,6 +8,7 @@ import (
 // LinkForm holds the data for the form that an activation or confirmation link opens.
 type LinkForm struct {
 	Subject    Subject
+	Account    string // name of the account that an approver activates
 	Confirm    bool   // true for a confirmation link, false for an activation link
 	OfferProof bool   // whether the form has an optional password field
 	Token      string // token from the email link, sent back in a hidden field
@@ -17,7 +18,7 @@ type LinkForm struct {
 
 // LinkForm renders the form that activates an account or organization, or confirms an address.
 func (s *Site) LinkForm(v Visit, d LinkForm) Page {
-	title, text, button := "Activate Account", "Activate the account that is named in the email, so that its user can sign in.", "Activate"
+	title, text, button := "Activate Account", "Activate the account "+d.Account+", so that its user can sign in.", "Activate"
 	switch {
 	case d.Subject == Organization:
 		title, text = "Activate Organization", "Activate the organization that is named in the email."

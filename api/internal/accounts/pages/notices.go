@@ -39,12 +39,13 @@ func (s *Site) withReturnLink(n notice) notice {
 	return n
 }
 
-// Activated renders the page that confirms the activation of an account or organization.
-func (s *Site) Activated(subject Subject) Page {
+// Activated renders the page that confirms the activation of an organization, or of the account
+// with the given name. Its reader is the approver.
+func (s *Site) Activated(subject Subject, account string) Page {
 	if subject == Organization {
 		return s.notice(notice{Title: "Organization Activated", Text: "The organization has been activated. Its members can now sign in."})
 	}
-	return s.notice(notice{Title: "Account Activated", Text: "Your account has been activated. You can now sign in."})
+	return s.notice(notice{Title: "Account Activated", Text: "The account " + account + " has been activated. Its user can now sign in."})
 }
 
 // Confirmed renders the page for a successful confirmation of an email address or organization.

@@ -56,9 +56,12 @@ type SetPassword struct {
 	Username string // hidden username for the browser's password manager
 	// Proves is true if the form was opened from an address verification link. Such a form also
 	// accepts the account's current password instead of a new one.
-	Proves  bool
-	Message string // optional alert text, such as a password policy violation
-	Status  int    // HTTP status; 0 means 200
+	Proves    bool
+	NeedsCode bool   // whether to ask for a code of the second factor
+	OfferKeep bool   // whether the owner can keep passkeys and providers
+	Stranger  bool   // whether to offer removing the address from the account
+	Message   string // optional alert text, such as a password policy violation
+	Status    int    // HTTP status; 0 means 200
 }
 
 // SetPassword renders the new password form, which has the fields token, password1 and password2.
@@ -73,9 +76,11 @@ func (s *Site) SetPassword(v Visit, d SetPassword) Page {
 // ProveAddress holds the data for the page on which the recipient of a verification link confirms
 // or denies owning the account.
 type ProveAddress struct {
-	Token    string // token from the email link, sent back in a hidden field
-	Stranger bool   // whether to offer removing the address from the account
-	Message  string // optional alert text
+	Token       string // token from the email link, sent back in a hidden field
+	Stranger    bool   // whether to offer removing the address from the account
+	ReleaseOnly bool   // whether that is the only choice
+	NeedsCode   bool   // whether to ask for a code of the second factor
+	Message     string // optional alert text
 }
 
 // ProveAddress renders the address verification page. The page has a form that verifies the
@@ -93,6 +98,11 @@ func (s *Site) AddressVerified() Page {
 // AddressRemoved renders the page that confirms the removal of an email address from an account.
 func (s *Site) AddressRemoved() Page {
 	return s.notice(notice{Title: "Email Address Removed", Text: "Your email address has been removed from the account."})
+}
+
+// AccountCreated renders the page that confirms the move of an email address to a new account.
+func (s *Site) AccountCreated() Page {
+	return s.notice(notice{Title: "Account Created", Text: "Your email address now belongs to a new account with the password that you chose."})
 }
 
 // InstructionsSent renders the page that follows a password reset request. The page is the same

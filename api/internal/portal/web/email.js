@@ -65,6 +65,11 @@ const emails = {
     when: 'A passkey is added or removed',
     text: 'The passkeys of your account have changed: ${change}.',
   },
+  'user-sign-in-changed': {
+    title: 'Your sign-in settings changed',
+    when: 'A password, PIN, provider or address changes',
+    text: 'The sign-in settings of your account have changed: ${change}.',
+  },
   'user-pin': { title: 'Your PIN', when: 'A user requests a PIN', text: 'Your PIN is ${pin}.' },
 }
 

@@ -1,0 +1,90 @@
+package accounts
+
+import (
+	"crypto/rand"
+	"strings"
+
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// openMailboxLink validates the token of a reset or verification link as evidence of a mailbox. It
+// ignores the account for which the link was sent, because that account's holder could revoke the
+// link or move the address to another account. holder is the account that would release the
+// address, or nil.
+func (c *Call) openMailboxLink(text string) (link tokenRecord, holder *directory.Account, err error) {
+	link, ok, err := c.accounts.readLinkToken(c.Req.Context(), text)
+	isPasswordLink := link.Purpose == entity.TokenResetPassword || link.Purpose == entity.TokenVerifyEmail
+	if err != nil || !ok || !isPasswordLink || link.app != c.app() || !auth.IsPlausibleEmail(link.Address) {
+		return link, nil, err
+	}
+	if holder, err = c.Directory.FindAccount(latest(c.Req.Context()), c.app(), link.Address); err != nil || holder == nil {
+		return link, nil, err
+	}
+	state, err := c.stateOf(holder)
+	if err != nil || !state.Releases(link.Address) {
+		return link, nil, err
+	}
+	return link, holder, nil
+}
+
+// release removes the address of an emailed link from the account that holds it without proof. If
+// password is not empty, the same command creates a new account, so that no other account can take
+// the address in between. It returns false if the token is unusable.
+func (c *Call) release(token, password string) (bool, error) {
+	link, holder, err := c.openMailboxLink(token)
+	if err != nil || holder == nil {
+		return false, err
+	}
+	// The new username is random, because another account could take a predictable one.
+	e := account.Event{Kind: account.Release, Evidence: account.Mailbox, Address: link.Address}
+	e.Profile.Username = "user-" + strings.ToLower(rand.Text())
+	ch := c.newChange(holder, e)
+	ch.keyed = true
+	ch.Add(command.RevokeToken{Hash: link.hash})
+	if password == "" {
+		return true, ch.commit()
+	}
+	if c.Req.App == nil {
+		if err := c.addAdminWithAddress(ch.Outbox, link.Address, password); err != nil {
+			return true, err
+		}
+		return true, ch.commit()
+	}
+	if err := c.checkGuestMay([]string{users.rules.Collection}, auth.Post); err != nil {
+		return true, err
+	}
+	hash, err := c.accounts.hash(c.Req.Context(), c.app(), password)
+	if err != nil {
+		return true, err
+	}
+	id := entity.NewID()
+	e.Profile = account.Profile{Username: "user-" + id.String(), Email: link.Address}
+	return true, ch.commit(c.newSignUp(id, e, directory.Fields{}, hash))
+}
+
+// addAdminWithAddress adds the registration of an admin user with a proven address to an outbox.
+func (c *Call) addAdminWithAddress(o *Outbox, address, password string) error {
+	if err := c.MayRegister(); err != nil {
+		return err
+	}
+	t, err := c.signUpRules()
+	if err != nil {
+		return err
+	}
+	admin := &directory.Account{
+		App: entity.Management, Username: address, Name: address, Email: address, DeliveryEmail: address, Activated: !t.approve, Confirmed: true,
+	}
+	item, err := c.accounts.NewAdmin(c.Req.Context(), admin, password, nil)
+	if err != nil {
+		return err
+	}
+	item.Credentials = append(item.Credentials, command.Credential{Kind: entity.CredentialVerifiedEmail, Value: []byte(address)})
+	o.Add(command.CreateEntities{Rules: admins.rules, Items: []command.NewEntity{*item}})
+	t.confirm = false
+	o.startActivation(c.mailSubject(admin, entity.ID{}), t)
+	return nil
+}

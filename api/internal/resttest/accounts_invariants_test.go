@@ -1,0 +1,403 @@
+package resttest_test
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/server"
+	"github.com/trellisdb/trellis/storage/testscale"
+)
+
+const myAccount, needsCode, signInNotice = shopUsers + "/me", "403 mfa_required", "user-sign-in-changed"
+
+// join registers a user as a guest, and returns the user's UUID and a token.
+func (w providerWorld) join(username, email string) (id, token string) {
+	w.T.Helper()
+	body := object{"username": username, "password": password}
+	if email != "" {
+		body["email"] = email
+	}
+	w.OK(call{Method: "POST", Path: shopUsers, Body: body})
+	a := w.OK(signInUser(username))
+	return a.Str("user", "uuid"), a.Str("access_token")
+}
+
+func editAccount(token string, body object) call {
+	return call{Method: "PUT", Path: myAccount, Token: token, Body: body}
+}
+
+func chosenPassword(pw string) object { return object{"password1": pw, "password2": pw} }
+
+func TestStrangerCannotBlockAnAddress(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	for name, squat := range map[string]func(address string) (id, link string){
+		"username": func(address string) (string, string) {
+			id, _ := w.join(address, "")
+			w.join("user-"+id, "")
+			return id, reset(w.world, shopUsers, address, "user-address", address)
+		},
+		"requested": func(address string) (string, string) {
+			id, token := w.join("requester", "eve@example.org")
+			w.OK(editAccount(token, object{"email": address}))
+			w.Emails.Take(t, "user-address", address)
+			return id, reset(w.world, shopUsers, address, "user-address", address)
+		},
+		"factor": func(address string) (string, string) {
+			id, token := w.join("enroller", address)
+			enroll(w.world, myFactor, token, password)
+			link := reset(w.world, shopUsers, address, "user-password-reset", address)
+			w.Rejected(needsCode, followLink(link, chosenPassword("pw4victim")))
+			return id, link
+		},
+		"deactivated": func(address string) (string, string) {
+			id, token := w.join("quitter", address)
+			w.OK(call{Method: "POST", Path: myAccount + "/deactivate", Token: token})
+			resetPassword(w.world, address, "pw4victim")
+			return id, reset(w.world, shopUsers, address, "user-password-reset", address)
+		},
+		"moved": func(address string) (string, string) {
+			_, token := w.join("mover", address)
+			link := reset(w.world, shopUsers, address, "user-password-reset", address)
+			w.OK(call{Method: "DELETE", Path: myAccount, Token: token})
+			id, _ := w.join("mover", address)
+			return id, link
+		},
+	} {
+		address := name + "@example.org"
+		squatter, link := squat(address)
+		w.Rejected("400 account_exists", w.provider(name, address))
+		if page := w.OK(call{Path: link, Header: map[string]string{"Accept": "text/html"}}); !strings.Contains(page.Text, `name="stranger"`) {
+			t.Errorf("%s: the page does not offer a new account: %s", name, page.Text)
+		}
+		w.OK(followLink(link, object{"stranger": true, "newpassword": "pw4victim"}))
+		own := w.OK(passwordGrant(shopToken, address, "pw4victim", "")).Str("user", "uuid")
+		if joined := w.OK(w.provider(name, address)).Str("user", "uuid"); own == squatter || joined != own {
+			t.Errorf("%s: signed in as %s and %s; the stranger is %s", name, own, joined, squatter)
+		}
+		w.OK(call{Path: shopUsers + "/" + squatter, Token: w.Acme.Owner})
+	}
+
+	const admins, address = "/management/users", "chief@example.org"
+	w.OK(call{Method: "POST", Path: admins, Body: object{"email": address, "password": password}})
+	enroll(w.world, admins+"/me/_mfa", w.Login(address, password), password)
+	w.OK(followLink(reset(w.world, admins, address, "admin-password-reset", address), object{"stranger": true, "newpassword": "pw4victim"}))
+	w.Login(address, "pw4victim")
+}
+
+func TestProvenAndAssignedAddressesAreNotReleased(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	_, token := w.join("ana", "ana@example.org")
+	_, enabled := enroll(w.world, myFactor, token, password)
+	form := chosenPassword("pw4victim")
+	form["mfa_code"] = enabled.Str("recovery_codes", 0)
+	w.OK(followLink(reset(w.world, shopUsers, "ana", "user-password-reset", "ana@example.org"), form))
+	w.OK(call{Method: "POST", Path: shopUsers, Token: w.Acme.Owner, Body: object{"username": "bo", "email": "bo@example.org"}})
+	for _, name := range []string{"ana", "bo"} {
+		w.Rejected(arg, followLink(reset(w.world, shopUsers, name, "user-password-reset", name+"@example.org"), object{"stranger": true}))
+	}
+}
+
+func TestSessionAloneDoesNotChangeRecovery(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	for name, proven := range map[string]bool{"ana": true, "bo": false} {
+		address := name + "@example.org"
+		id, stolen := w.join(name, address)
+		w.OK(call{Method: "PUT", Path: shopUsers + "/" + id, Token: w.Acme.Owner, Body: object{"proven": proven}})
+		w.OK(editAccount(stolen, object{"email": "thief-" + address, "username": "hidden-" + name}))
+		if proven {
+			w.OK(signInUser(address))
+			w.Rejected("400 duplicate_unique_property_exists", call{Method: "POST", Path: shopUsers, Body: object{"username": address}})
+		}
+		resetPassword(w.world, address, "pw4victim")
+		if a := w.OK(passwordGrant(shopToken, address, "pw4victim", "")); a.Str("user", "uuid") != id || a.Str("user", "email") != address {
+			t.Error(a.Text)
+		}
+	}
+	_, stolen := w.join("cy", "")
+	w.OK(editAccount(stolen, object{"email": "thief@example.org"}))
+	w.Rejected(arg, followLink(pathOf(w.world, w.Emails.Take(t, "user-address", "thief@example.org").Link), chosenPassword("pw4thief")))
+}
+
+func TestReplacedMailboxCannotResetPassword(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	for name, path := range map[string]string{"ana": "/ana", "bo": "?ql=" + url.QueryEscape("username = 'bo'")} {
+		address := name + "@example.org"
+		w.OK(call{Method: "POST", Path: shopUsers, Token: w.Acme.Owner, Body: object{"username": name, "email": address, "proven": name == "ana"}})
+		link := reset(w.world, shopUsers, name, "user-password-reset", address)
+		if name == "ana" { // A query cannot carry the notice.
+			w.Rejected("409 conflict", call{Method: "PUT", Path: shopUsers + "?ql=" + url.QueryEscape("username = 'ana'"), Token: w.Acme.Owner, Body: object{"email": "x@example.org"}})
+		}
+		w.OK(call{Method: "PUT", Path: shopUsers + path, Token: w.Acme.Owner, Body: object{"email": "new-" + address}})
+		w.Rejected(arg, followLink(link, chosenPassword("pw4thief")))
+		reset(w.world, shopUsers, name, "user-password-reset", "new-"+address)
+	}
+	w.Emails.Take(t, signInNotice, "ana@example.org")
+}
+
+func TestResetRemovesProviderOfPasswordThief(t *testing.T) {
+	t.Parallel()
+	for protocol, notice := range map[uint32]string{11: "user-mfa-changed", 12: signInNotice} {
+		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
+		const address = "ana@example.org"
+		id, _ := w.join("ana", address)
+		resetPassword(w.world, address, password)
+		stolen := w.OK(signInUser("ana")).Str("access_token")
+		w.OK(w.link(stolen, "thief", password))
+		w.Emails.Take(t, notice, address)
+		form := chosenPassword(password)
+		form["keep_credentials"] = true
+		w.OK(followLink(reset(w.world, shopUsers, "ana", "user-password-reset", address), form))
+		w.Rejected(revoked, call{Path: myAccount, Token: stolen})
+		if w.OK(w.provider("thief", "")).Str("user", "uuid") != id {
+			t.Error("the provider was not kept")
+		}
+		resetPassword(w.world, address, "pw4victim")
+		w.wantLockedOut(id, w.provider("thief", ""))
+	}
+}
+
+func TestSecondFactorProtectsNamesAndDeletion(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	_, token := w.join("ana", "ana@example.org")
+	_, enabled := enroll(w.world, myFactor, token, password)
+	token = enabled.Str("access_token")
+	ana, query, rename := shopUsers+"/ana", shopUsers+"?ql="+url.QueryEscape("username = 'ana'"), object{"username": "renamed"}
+	for _, c := range []call{
+		{Method: "PUT", Path: ana, Body: rename},
+		{Method: "PUT", Path: ana, Body: object{"EMAIL": nil}},
+		{Method: "PUT", Path: query, Body: rename},
+		{Method: "POST", Path: "/acme/shop/_batch", Body: object{"operations": []object{{"method": "PUT", "path": "/users/ana", "body": rename}}}},
+		{Method: "POST", Path: ana + "/deactivate"},
+		{Method: "DELETE", Path: ana},
+		{Method: "DELETE", Path: query},
+	} {
+		for _, c.Token = range []string{token, w.Acme.User} {
+			w.Rejected(needsCode, c)
+		}
+	}
+	_, other := enroll(w.world, myFactor, w.Acme.User, "pw4lee")
+	w.Rejected(needsCode, call{Method: "DELETE", Path: ana + "?mfa_code=" + other.Str("recovery_codes", 0), Token: other.Str("access_token")})
+	w.OK(editAccount(token, object{"username": "ana", "email": "ana@example.org", "city": "Oslo"}))
+	w.OK(call{Method: "PUT", Path: myAccount + "?strict=true&mfa_code=" + enabled.Str("recovery_codes", 0), Token: token, Body: rename})
+	w.OK(call{Method: "DELETE", Path: myAccount + "?strict=true&mfa_code=" + enabled.Str("recovery_codes", 1), Token: token})
+
+	_, enabled = enroll(w.world, "/management/users/me/_mfa", w.Acme.Owner, password)
+	update := call{Method: "PUT", Path: "/management/users/me", Token: enabled.Str("access_token"), Body: rename}
+	w.Rejected(needsCode, update)
+	update.Path += "?mfa_code=" + enabled.Str("recovery_codes", 0)
+	w.OK(update)
+}
+
+func TestOtherEmailsDoNotSuppressSecurityNotice(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	_, token := w.join("eve", "eve@example.org")
+	var last response
+	for i := range 12 {
+		last = w.Request(editAccount(token, object{"email": fmt.Sprintf("lee+%d@example.org", i)}))
+	}
+	if last.Status != 429 {
+		t.Fatalf("the mailbox has not reached its limit: %s", last.Text)
+	}
+	enroll(w.world, myFactor, w.Acme.User, "pw4lee")
+	w.Emails.Take(t, "user-mfa-changed", "lee@example.org")
+}
+
+func TestEverySignUpObeysCreateRule(t *testing.T) {
+	t.Parallel()
+	for protocol, denied := range map[uint32]string{11: forbidden, 12: no} {
+		w := newProviderWorld(t, func(c *server.Config) { c.Node.MaxProtocol = protocol })
+		anonymous := call{Method: "POST", Path: shopToken, Body: object{"grant_type": "anonymous"}}
+		token := w.OK(anonymous).Str("access_token")
+		w.OK(call{Method: "PUT", Path: shopUsers + "/_settings", Token: w.Acme.Owner, Body: object{"rules": object{"create": "email = 'ana@example.org'"}}})
+		w.Rejected(denied, w.provider("eve", "eve@example.org"))
+		w.Rejected(denied, anonymous)
+		w.Rejected(forbidden, w.link(token, "eve", ""))
+		w.OK(w.provider("ana", "ana@example.org"))
+	}
+}
+
+func TestDeviceLinkInFlightDoesNotSurviveClaim(t *testing.T) {
+	t.Parallel()
+	w := newInterruptedWorld(t)
+	w.OK(call{Method: "POST", Path: "/acme/shop/devices", Token: w.Acme.User, Body: object{"name": "phone"}})
+	for _, c := range []call{{Method: "POST", Path: myAccount + "/devices/phone"}, {Method: "POST", Path: myAccount + "/devices", Body: object{"name": "late"}}} {
+		c.Token = w.UserToken("acme/shop", "lee", "pw4lee")
+		w.overtakeWith(followLink(reset(w.world, shopUsers, "lee", "user-password-reset", "lee@example.org"), chosenPassword("pw4lee")))
+		w.Rejected("401 auth_invalid", c)
+	}
+}
+
+func TestApprovalPagesNameTheAccount(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	setShopProperties(w.world, object{"registration_requires_admin_approval": true})
+	registerUser(w.world, "kim")
+	approver := w.OK(call{Path: "/management/users/me", Token: w.Acme.Owner}).Str("data", "email")
+	link := w.Emails.Take(t, "admin-user-activation", approver).Link
+	for _, path := range []string{strings.TrimPrefix(link, w.URL), pathOf(w.world, link)} {
+		if page := w.OK(call{Path: path, Header: map[string]string{"Accept": "text/html"}}); !strings.Contains(page.Text, "kim (kim@example.org)") {
+			t.Error(page.Text)
+		}
+	}
+}
+
+func TestOwnAccountBelowInactiveOrganization(t *testing.T) {
+	t.Parallel()
+	w := newRegistrationWorld(t, func(r *accounts.Registration) { r.ApproveOrganizations = true })
+	w.OK(call{Method: "POST", Path: "/management/users", Body: object{"username": "kim", "email": "kim@example.org", "password": password}})
+	token := w.Login("kim", password)
+	w.OK(call{Method: "POST", Path: "/management/users/kim/orgs", Token: token, Body: object{"organization": "kims"}})
+	w.Rejected(forbidden, call{Method: "PUT", Path: "/management/orgs/kims/users/kim/revoketokens", Token: token})
+	w.OK(call{Method: "PUT", Path: "/management/users/kim/revoketokens", Token: token})
+}
+
+func TestOtherClientsDoNotSuppressResetLink(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	const address = "ana@example.org"
+	w.OK(call{Method: "POST", Path: "/acme/sandbox/users", Body: object{"username": "a", "email": address}})
+	for i := range 5 { // Use up the organization's limit for this address and template.
+		w.OK(call{Method: "DELETE", Path: "/acme/sandbox/users/" + address})
+		w.OK(call{Method: "POST", Path: "/acme/sandbox/users", Body: object{"username": fmt.Sprint("a", i), "email": address}})
+		reset(w.world, "/acme/sandbox/users", address, "user-password-reset", address)
+	}
+	w.join("ana", address)
+	resetPassword(w.world, address, "pw4victim")
+}
+
+// TestAccountTraces replays traces of the search in package raftfsm/account, and compares the final
+// state with that of the model.
+func TestAccountTraces(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../../raftfsm/account/testdata/traces.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
+	for i := 0; i < len(lines); i += testscale.Pick(8, 1) {
+		t.Run(fmt.Sprint("line ", i+1), func(t *testing.T) {
+			trace, want, _ := strings.Cut(lines[i], " => ")
+			r := traceReplay{providerWorld: newProviderWorld(t)}
+			for step := range strings.SplitSeq(trace, "; ") {
+				words := append(strings.Fields(step), "")
+				r.run(words[0], words[1], words[2])
+			}
+			if got := r.state(); got != want {
+				t.Errorf("%s:\n got %s\nwant %s", trace, got, want)
+			}
+		})
+	}
+}
+
+// traceReplay translates the actions of the model to requests. All passwords have the same text.
+type traceReplay struct {
+	providerWorld
+	id, stolen    string
+	knowsPassword bool     // whether the attacker has the password
+	codes         []string // unused recovery codes
+}
+
+func (r *traceReplay) code() (code string) {
+	if len(r.codes) > 0 {
+		code, r.codes = r.codes[0], r.codes[1:]
+	}
+	return code
+}
+
+func (r *traceReplay) session() string {
+	return r.OK(call{Path: shopUsers + "/" + r.id + "/token", Token: r.Acme.Owner}).Str("access_token")
+}
+
+// emailedLink requests the link that the server sends to an address.
+func (r *traceReplay) emailedLink(address string) string {
+	if _, delivery, _ := r.addresses(); delivery == address {
+		return reset(r.world, shopUsers, r.id, "user-password-reset", address)
+	}
+	link := reset(r.world, shopUsers, address, "user-address", address)
+	if _, delivery, _ := r.addresses(); delivery != "" {
+		r.Emails.Take(r.T, "user-password-reset", delivery)
+	}
+	return link
+}
+
+func (r *traceReplay) run(actor, action, address string) {
+	user, token := shopUsers+"/"+r.id, map[string]string{"admin": r.Acme.Owner, "attacker": r.stolen}[actor]
+	switch action {
+	case "registers", "registers-without-address":
+		body := object{"username": "first", "password": password}
+		if address != "" {
+			body["email"] = address
+		}
+		r.id = r.OK(call{Method: "POST", Path: shopUsers, Token: token, Body: body}).Str("entities", 0, "uuid")
+		r.knowsPassword = actor == "attacker"
+	case "steals-password":
+		r.knowsPassword = true
+	case "steals-session":
+		r.stolen = r.session()
+	case "signs-in":
+		r.stolen = r.OK(passwordGrant(shopToken, r.id, password, r.code())).Str("access_token")
+	case "sets-email", "sets-username":
+		body := object{strings.TrimPrefix(action, "sets-"): address}
+		if r.knowsPassword {
+			body["password"] = password
+		}
+		r.OK(call{Method: "PUT", Path: user + "?mfa_code=" + r.code(), Token: token, Body: body})
+		if actor == "attacker" && action == "sets-email" {
+			r.Emails.Take(r.T, "user-address", address)
+		}
+	case "resets":
+		r.OK(followLink(r.emailedLink(address), object{"password1": password, "password2": password, "mfa_code": r.code()}))
+		r.knowsPassword = actor == "attacker"
+	case "proves":
+		r.OK(followLink(r.emailedLink(address), object{"password": password, "mfa_code": r.code()}))
+	case "releases":
+		r.OK(followLink(r.emailedLink(address), object{"stranger": true}))
+	case "links-provider":
+		link := r.link(token, "thief", password)
+		link.Path += "?mfa_code=" + r.code()
+		r.OK(link)
+	case "adds-factor":
+		_, enabled := enroll(r.world, myFactor, r.session(), password)
+		for i := range 10 {
+			r.codes = append(r.codes, enabled.Str("recovery_codes", i))
+		}
+	case "removes-factor":
+		r.OK(call{Method: "DELETE", Path: user + "/_mfa", Token: token})
+		r.codes = nil
+	case "changes-password":
+		r.OK(call{Method: "PUT", Path: user + "/password", Token: r.session(), Body: object{"oldpassword": password, "newpassword": password}})
+	default:
+		r.T.Fatalf("unknown action %q", action)
+	}
+}
+
+func (r *traceReplay) addresses() (email, delivery string, proven bool) {
+	app, err := r.Directory.Application(r.T.Context(), "acme", "shop")
+	if err != nil {
+		r.T.Fatal(err)
+	}
+	a, err := r.Directory.Account(r.T.Context(), app.Number, r.id)
+	if err != nil {
+		r.T.Fatal(err)
+	}
+	return a.Email, a.DeliveryEmail, a.Proven
+}
+
+func (r *traceReplay) state() string {
+	email, delivery, proven := r.addresses()
+	get := func(suffix string) response {
+		return r.OK(call{Path: shopUsers + "/" + r.id + suffix, Token: r.Acme.Owner})
+	}
+	return fmt.Sprintf("email=%s address=%s proven=%t factor=%v session=%t link=%t", email, delivery, proven, get("/_mfa").Get("data", "enabled"),
+		r.Request(call{Path: myAccount, Token: r.stolen}).Status == 200, get("/_providers").Str("data", 0, "id") != "")
+}

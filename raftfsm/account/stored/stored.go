@@ -1,0 +1,130 @@
+// Package stored loads an [account.State] from an account's properties, credentials and records,
+// and converts the result of [account.Step] to writes. The state machine and the proposer both use
+// it, so it must be deterministic.
+package stored
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+
+	"github.com/trellisdb/trellis/raftfsm/account"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
+)
+
+// Prefixes of the names of the records that this package writes.
+const (
+	PasskeyIndexPrefix = "passkeys/"
+	// AddressPrefix is followed by the hash of an address. The record is owned by the account that
+	// receives its emails there while its email property has another value.
+	AddressPrefix = "address/"
+)
+
+// selfNamedKind is the kind of the credential that stores [account.State.SelfNamed] for application
+// users, who have no password history. A new kind would change the cost of released commands.
+const selfNamedKind = entity.CredentialHistory
+
+// maxName is the length at which names are truncated. It exceeds that of any valid name.
+const maxName = 2048
+
+// Account is the state of a stored account. State is zero if the account does not exist.
+type Account struct {
+	App entity.AppID
+	ID  entity.ID
+	account.State
+}
+
+// ProfileOf returns the profile in the properties of an account. It does not retain them.
+func ProfileOf(app entity.AppID, properties []byte) account.Profile {
+	name := func(m jsontext.Member) string {
+		text, _ := m.Text()
+		return strings.Clone(fault.Truncate(text, maxName))
+	}
+	p := account.Profile{Confirmed: app == entity.Management}
+	for m := range jsontext.Members(properties) {
+		switch isTrue := string(m.Value) == "true"; {
+		case m.Is("username"):
+			p.Username = name(m)
+		case m.Is("email"):
+			p.Email = name(m)
+		case m.Is("activated"):
+			p.Activated = isTrue
+		case m.Is("confirmed"):
+			p.Confirmed = isTrue
+		case m.Is("disabled"):
+			p.Disabled = isTrue
+		case m.Is("deactivated"):
+			p.Deactivated = true
+		}
+	}
+	return p
+}
+
+// Revision returns the revision of the account with the given sequence number and password. It is
+// derived instead of stored, so that imports and commands of earlier protocols also change it.
+func Revision(seq entity.Seq, password *entity.Credential) account.Revision {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %d %s", seq, password.RevokedBefore, password.Value))
+	return account.Revision(sum[:16])
+}
+
+// Address returns the address that receives an account's emails, and whether it is proven.
+func Address(r tables.Reader, app entity.AppID, id entity.ID) (address string, proven bool, err error) {
+	credentials := tables.Credentials.In(app).Of(id)
+	c, _, err := credentials.Get(r, entity.CredentialVerifiedEmail)
+	if proven = len(c.Value) > 0; err == nil && !proven {
+		c, _, err = credentials.Get(r, entity.CredentialUnverifiedEmail)
+	}
+	return string(c.Value[:min(len(c.Value), maxName)]), proven, err
+}
+
+// Load returns the account that has the entity e. It does not set AddressTaken.
+func Load(r tables.Reader, app entity.AppID, e *entity.Entity) (a Account, err error) {
+	a.App, a.ID, a.Profile = app, e.ID, ProfileOf(app, e.JSON)
+	credentials := tables.Credentials.In(app).Of(e.ID)
+	password, _, err := credentials.Get(r, entity.CredentialPassword)
+	if err != nil {
+		return a, err
+	}
+	a.Revision = Revision(e.Seq, &password)
+	if a.Address, a.Proven, err = Address(r, app, e.ID); err != nil {
+		return a, err
+	}
+	if a.HasFactor, err = storage.HasSecondFactor(r, app, e.ID); err != nil {
+		return a, err
+	}
+	if app == entity.Management { // Any member of an organization can create an admin user.
+		a.SelfNamed = e.ID != entity.SuperuserID
+		return a, nil
+	}
+	if a.SelfNamed, err = credentials.Has(r, selfNamedKind); err != nil {
+		return a, err
+	}
+	a.Anonymous, err = storage.IsAnonymous(r, app, e.ID)
+	return a, err
+}
+
+func addressRecord(address string) string {
+	return fmt.Sprintf("%s%x", AddressPrefix, sha256.Sum256([]byte(keys.Fold(strings.TrimSpace(address)))))
+}
+
+// Addressee returns the account that still receives its emails at an address after a change of its
+// email property, or the zero ID. It ignores a record that an import has made obsolete.
+func Addressee(r tables.Reader, app entity.AppID, address string) (id entity.ID, proven bool, err error) {
+	if !account.IsAddress(strings.TrimSpace(address)) {
+		return id, false, nil
+	}
+	record, found, err := tables.Records.In(app).Get(r, addressRecord(address))
+	if err != nil || !found {
+		return id, false, err
+	}
+	current, proven, err := Address(r, app, record.Owner)
+	if err != nil || !account.Same(current, address) {
+		return id, false, err
+	}
+	return record.Owner, proven, nil
+}
