@@ -42,6 +42,7 @@ func TestContendedMutationsRunFewTimes(t *testing.T) {
 			callers := testscale.Pick(16, 64)
 			const callsEach = 3
 			for _, m := range contendedMutations {
+				terms := sumOfTerms(t, s.Cluster)
 				var wg sync.WaitGroup
 				for caller := range callers {
 					wg.Go(func() {
@@ -60,10 +61,21 @@ func TestContendedMutationsRunFewTimes(t *testing.T) {
 					runs, total = append(runs, count), total+count
 				}
 				t.Logf("%s: %d calls, %d runs, at most %d for one call", m.name, len(runs), total, slices.Max(runs))
-				if slices.Max(runs) > m.maxRuns {
-					t.Errorf("%s: a call ran %d times, want at most %d", m.name, slices.Max(runs), m.maxRuns)
+				// The queues are local to the leader, so a call starts again after each election.
+				if limit := m.maxRuns * (1 + sumOfTerms(t, s.Cluster) - terms); slices.Max(runs) > limit {
+					t.Errorf("%s: a call ran %d times, want at most %d", m.name, slices.Max(runs), limit)
 				}
 			}
 		})
 	}
+}
+
+// sumOfTerms returns a number that grows with each election in a cluster, or 0 if c is nil.
+func sumOfTerms(t *testing.T, c *apitest.Cluster) (sum int) {
+	if c != nil {
+		for _, s := range c.Servers {
+			sum = max(sum, int(s.Metric(t, "trellis_partition_term")))
+		}
+	}
+	return sum
 }
