@@ -8,6 +8,17 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/accounts/activation"
+	"github.com/trellisdb/trellis/api/internal/accounts/adminusers"
+	"github.com/trellisdb/trellis/api/internal/accounts/anonymous"
+	"github.com/trellisdb/trellis/api/internal/accounts/authorize"
+	"github.com/trellisdb/trellis/api/internal/accounts/branding"
+	"github.com/trellisdb/trellis/api/internal/accounts/emailcode"
+	"github.com/trellisdb/trellis/api/internal/accounts/mfa"
+	"github.com/trellisdb/trellis/api/internal/accounts/passkeys"
+	"github.com/trellisdb/trellis/api/internal/accounts/passwords"
+	"github.com/trellisdb/trellis/api/internal/accounts/providers"
+	"github.com/trellisdb/trellis/api/internal/accounts/sessions"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/batches"
@@ -69,8 +80,11 @@ type sample struct {
 // featureTables returns tables with the routes of the features that have the most varied paths.
 // Their handlers must not be called.
 func featureTables() *tables {
+	a := new(accounts.Accounts)
 	t, err := new(Server).newTables(&Parts{Routes: slices.Concat(
-		new(accounts.Accounts).Routes(), new(management.Handlers).Routes(), new(transfer.Handlers).Routes(),
+		a.Routes(), activation.Routes(a), adminusers.Routes(a), anonymous.Routes(a), authorize.Routes(a), branding.Routes(a),
+		emailcode.Routes(a), mfa.Routes(a), passkeys.Routes(a), passwords.Routes(a), providers.Routes(a), sessions.Routes(a),
+		new(management.Handlers).Routes(), new(transfer.Handlers).Routes(),
 		new(batches.Handlers).Routes(), new(changes.Handlers).Routes(), assets.Routes(),
 	)})
 	if err != nil {

@@ -1,6 +1,21 @@
 package server
 
 import (
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/accounts/activation"
+	"github.com/trellisdb/trellis/api/internal/accounts/adminusers"
+	"github.com/trellisdb/trellis/api/internal/accounts/anonymous"
+	"github.com/trellisdb/trellis/api/internal/accounts/appusers"
+	"github.com/trellisdb/trellis/api/internal/accounts/authorize"
+	"github.com/trellisdb/trellis/api/internal/accounts/branding"
+	"github.com/trellisdb/trellis/api/internal/accounts/emailcode"
+	"github.com/trellisdb/trellis/api/internal/accounts/mfa"
+	"github.com/trellisdb/trellis/api/internal/accounts/passkeys"
+	"github.com/trellisdb/trellis/api/internal/accounts/passwords"
+	"github.com/trellisdb/trellis/api/internal/accounts/providers"
+	"github.com/trellisdb/trellis/api/internal/accounts/sessions"
 	"github.com/trellisdb/trellis/api/internal/apikeys"
 	"github.com/trellisdb/trellis/api/internal/appconfig"
 	"github.com/trellisdb/trellis/api/internal/assets"
@@ -29,6 +44,18 @@ func (s *Server) features() []feature {
 	config := appconfig.Service{Cluster: s.Node, Directory: s.Directory, Accounts: s.Accounts, Webhooks: s.webhooks, Schemas: s.validator}
 	return []feature{
 		{routes: s.Accounts.Routes()},
+		{routes: activation.Routes(s.Accounts)},
+		{routes: adminusers.Routes(s.Accounts)},
+		{routes: anonymous.Routes(s.Accounts)},
+		{routes: appusers.Routes()},
+		{routes: authorize.Routes(s.Accounts)},
+		{routes: branding.Routes(s.Accounts)},
+		{routes: emailcode.Routes(s.Accounts)},
+		{routes: mfa.Routes(s.Accounts)},
+		{routes: passkeys.Routes(s.Accounts)},
+		{routes: passwords.Routes(s.Accounts)},
+		{routes: providers.Routes(s.Accounts)},
+		{routes: sessions.Routes(s.Accounts)},
 		{routes: apikeys.Routes()},
 		{routes: config.Routes()},
 		{routes: assets.Routes()},
@@ -52,6 +79,13 @@ func (s *Server) features() []feature {
 		{routes: s.transfer.Routes(), tasks: s.transfer.Tasks()},
 		{routes: s.webhooks.Routes(), tasks: s.webhooks.Tasks()},
 	}
+}
+
+// grantTypes lists the grant types of every sign-in method.
+func (s *Server) grantTypes() []accounts.GrantType {
+	return slices.Concat(
+		anonymous.GrantTypes(&s.cfg.Accounts), emailcode.GrantTypes(), mfa.GrantTypes(), passkeys.GrantTypes(), passwords.GrantTypes(),
+	)
 }
 
 // Routes returns the server's complete route table, including the operations of the data route.

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/accounts/idp"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
+	"github.com/trellisdb/trellis/api/internal/accounts/providers"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -113,7 +114,7 @@ func (t *tenants) Check(ctx context.Context, p *accounts.Provider, token string)
 		profile, err := t.all.Facebook(ctx, p.AppID, p.AppSecret, token)
 		return identityFromProfile(profile, err, "facebook", t.log)
 	}
-	if p.Type == accounts.ProviderGitHub {
+	if p.Type == providers.ProviderGitHub {
 		profile, err := t.all.GitHub(ctx, gitHubApp(p), token)
 		return identityFromProfile(profile, err, p.Issuer, t.log)
 	}
@@ -131,7 +132,7 @@ func (t *tenants) Acceptable(ctx context.Context, p *accounts.Provider) error {
 
 // Address implements [accounts.IdentityProviders].
 func (t *tenants) Address(ctx context.Context, p *accounts.Provider, redirectURI string, a *pages.AuthRequest) (string, error) {
-	if p.Type == accounts.ProviderGitHub {
+	if p.Type == providers.ProviderGitHub {
 		return gitHubApp(p).AuthorizationURL(signInState(redirectURI, a)), nil
 	}
 	address, err := t.all.AuthorizationURL(ctx, oauthClient(p), signInState(redirectURI, a))
@@ -146,7 +147,7 @@ func (t *tenants) Address(ctx context.Context, p *accounts.Provider, redirectURI
 func (t *tenants) Exchange(ctx context.Context, p *accounts.Provider, redirectURI string, a *pages.AuthRequest, code, iss string) (accounts.ExternalIdentity, error) {
 	var profile idp.Profile
 	var err error
-	if p.Type == accounts.ProviderGitHub {
+	if p.Type == providers.ProviderGitHub {
 		profile, err = t.all.GitHubExchange(ctx, gitHubApp(p), signInState(redirectURI, a), code, iss)
 	} else {
 		profile, err = t.all.Exchange(ctx, oauthClient(p), signInState(redirectURI, a), code, iss)
@@ -161,10 +162,10 @@ func (t *tenants) Exchange(ctx context.Context, p *accounts.Provider, redirectUR
 // provider p.
 func oauthClient(p *accounts.Provider) idp.Client {
 	scope := cmp.Or(p.Scope, "openid email profile")
-	if p.Type == accounts.ProviderApple {
+	if p.Type == providers.ProviderApple {
 		scope = "name email"
 	}
-	return idp.Client{Issuer: p.Issuer, ID: p.ClientIDs[0], Secret: p.ClientSecret, Scopes: strings.Fields(scope), Apple: p.AppleKey()}
+	return idp.Client{Issuer: p.Issuer, ID: p.ClientIDs[0], Secret: p.ClientSecret, Scopes: strings.Fields(scope), Apple: providers.AppleKey(p)}
 }
 
 func gitHubApp(p *accounts.Provider) idp.GitHubApp {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/accounts/providers"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
@@ -58,7 +59,7 @@ func (c *Config) ExportState(ctx context.Context, state *storage.State, org, nam
 		}
 		return assets.Bucket{Client: bucket}.Get(ctx, b.Object, offset, size)
 	}
-	options := o.For(transfer.App{Number: app.Number, ID: app.ID, Name: app.FullName()}, at, accounts.ForExport(restored, dir), openObject)
+	options := o.For(transfer.App{Number: app.Number, ID: app.ID, Name: app.FullName()}, at, providers.Settings{Accounts: accounts.ForExport(restored, dir)}, openObject)
 	if o.Collection == "" {
 		if _, err := options.Settings(ctx); err != nil {
 			return fmt.Errorf("read application settings, which may require the secret-key-file or cluster-secret that was in use: %w", err)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/accounts/adminusers"
 	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/storage"
 )
@@ -23,7 +24,7 @@ const PasswordFile = "superuser-password"
 func (s *Server) ensureSuperuser(ctx context.Context) error {
 	path := filepath.Join(s.cfg.Node.Storage.Dir, PasswordFile)
 	offered := false
-	inEffect, err := s.Accounts.EnsureSuperuser(ctx, s.cfg.SuperuserPassword, func() (string, error) {
+	inEffect, err := adminusers.EnsureSuperuser(ctx, s.Accounts, s.cfg.SuperuserPassword, func() (string, error) {
 		offered = true
 		return loadOrCreatePassword(path)
 	})

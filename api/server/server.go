@@ -28,7 +28,11 @@ import (
 
 	"github.com/trellisdb/trellis/api"
 	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/accounts/anonymous"
+	"github.com/trellisdb/trellis/api/internal/accounts/appusers"
+	"github.com/trellisdb/trellis/api/internal/accounts/authorize"
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
+	"github.com/trellisdb/trellis/api/internal/accounts/providers"
 	"github.com/trellisdb/trellis/api/internal/activities"
 	"github.com/trellisdb/trellis/api/internal/assets"
 	"github.com/trellisdb/trellis/api/internal/audit"
@@ -221,8 +225,8 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if s.Accounts, err = s.openAccounts(proposer, passwords, signing); err != nil {
 		return err
 	}
-	s.stopExpiry = s.Accounts.StartExpiringAnonymous(data)
-	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, s.Accounts, queries, s.validator)
+	s.stopExpiry = anonymous.StartExpiring(s.Accounts, data)
+	s.transfer = transfer.New(cfg.Transfer, data, s.Directory, s.Assets, providers.Settings{Accounts: s.Accounts}, queries, s.validator)
 	s.changes = changes.New(cfg.Changes, changes.Parts{
 		Cluster: s.Node, ID: s.Node.Cluster().ID, Directory: s.Directory, Engine: queries, Queue: scheduler.queue, Log: cfg.Log, Metrics: reg,
 	})
@@ -240,7 +244,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	cfg.Notifications.Push, cfg.Notifications.Secrets, cfg.Notifications.Engine = pushes, s.Directory, queries
 	kinds := slices.Concat(
 		roles.Kinds(),
-		s.Accounts.Kinds(),
+		appusers.Kinds(s.Accounts),
 		activities.Kinds(),
 		assets.Kinds(),
 		counters.Kinds(s.requests, cfg.Counters),
@@ -391,6 +395,7 @@ func (s *Server) openAccounts(proposer cluster.Proposer, passwords *password.Che
 		Directory: s.Directory, Passwords: passwords, Mailer: mailer{s.Directory}, Pages: site,
 		Services: s.cfg.Services, IdentityProviders: s.cfg.IdentityProviders, Log: s.cfg.Log, Metrics: s.registry,
 		BaseURL: s.cfg.API.BaseURL, AuditMFAReset: s.AuditLog.RecordSuperuserMFAReset,
+		GrantTypes: s.grantTypes(), Forms: authorize.Forms(),
 	})
 }
 

@@ -31,7 +31,7 @@ type Config struct {
 	Registration Registration
 	MailLimits   MailLimits
 
-	// If SuperuserName is empty, there is no superuser; see [Accounts.EnsureSuperuser].
+	// If SuperuserName is empty, there is no superuser; see adminusers.EnsureSuperuser.
 	SuperuserName     string `key:"superuser-name,noflag" default:"superuser" help:"the username of the superuser"`
 	ResetSuperuserMFA bool   `key:"superuser-reset-mfa,noflag" help:"removes the superuser's second factor when a new value of superuser-password takes effect"`
 
@@ -111,9 +111,10 @@ func (r *Registration) OrganizationsOpen() bool {
 func (r *Registration) AdminsOpen() bool { return !r.ApproveAdmins && !r.ConfirmAdmins }
 
 // AdminApprover returns the email address that receives approval requests for new admin users.
-func (r *Registration) AdminApprover() string { return firstNonBlank(r.AdminOperator, r.Operator) }
+func (r *Registration) AdminApprover() string { return FirstNonBlank(r.AdminOperator, r.Operator) }
 
-func firstNonBlank(values ...string) string {
+// FirstNonBlank returns the first value that contains more than white space, or "".
+func FirstNonBlank(values ...string) string {
 	for _, t := range values {
 		if strings.TrimSpace(t) != "" {
 			return t
@@ -171,6 +172,9 @@ type Parts struct {
 	Log               *slog.Logger
 	BaseURL           string // configured public URL of the server; may be empty
 
+	GrantTypes []GrantType // declared by the sign-in methods
+	Forms      Forms
+
 	// AuditMFAReset, if not nil, is called after a setting has removed the superuser's second factor.
 	AuditMFAReset func()
 
@@ -200,28 +204,29 @@ type IdentityProviders interface {
 type Accounts struct {
 	Config Config // read-only after New
 
-	auditMFAReset func()
+	// The subpackages share these dependencies, most of which come from [Parts]. They must not be
+	// replaced after New.
+	AuditMFAReset func()
+	Cluster       cluster.Node
+	Directory     *directory.Directory
+	CodeKeys      auth.SigningKeys
+	Passwords     *password.Checker
+	MailThrottle  *throttle.Throttle // limits emails requested by unauthenticated clients
+	NameProbes    *throttle.Window   // counts, per IP address, attempts to register a name that is already in use
+	Services      []Service
+	Providers     IdentityProviders
+	Log           *slog.Logger
+	BaseURL       string
 
-	cluster       cluster.Node
 	protocol      func() uint32
-	dir           *directory.Directory
 	tokenKey      auth.Key
 	challengeKeys auth.SigningKeys
-	codeKeys      auth.SigningKeys
-	passwords     *password.Checker
-	mailThrottle  *throttle.Throttle // limits emails requested by unauthenticated clients
-	nameProbes    *throttle.Window   // counts, per IP address, attempts to register a name that is already in use
 	mailLimiter   *mailLimiter
 	mailer        Mailer
 	pages         *pages.Site
-	services      []Service
-	providers     IdentityProviders
-	log           *slog.Logger
-	baseURL       string
 	signIns       *prometheus.CounterVec
-
-	anonymousLimit *throttle.Window // counts the anonymous users created per IP address
-	anonymousLocks []chan struct{}  // locks for creating anonymous users, indexed by application number
+	grantTypes    map[string]GrantType
+	forms         Forms
 }
 
 // These constants limit the number of emails that unauthenticated clients can request before they
@@ -240,23 +245,32 @@ func New(cfg Config, p Parts) (*Accounts, error) {
 	if cfg.MaxTokenMillis < 1 {
 		return nil, fmt.Errorf("accounts: maximum token lifetime must be at least 1ms (got %dms)", cfg.MaxTokenMillis)
 	}
-	locks := make([]chan struct{}, 16)
-	for i := range locks {
-		locks[i] = make(chan struct{}, 1)
+	grantTypes := map[string]GrantType{}
+	for _, t := range p.GrantTypes {
+		if _, exists := grantTypes[t.Name]; exists {
+			return nil, fmt.Errorf("accounts: grant type %q is declared twice", t.Name)
+		}
+		grantTypes[t.Name] = t
 	}
 	return &Accounts{
-		anonymousLimit: throttle.NewWindow(anonymousPerHour, time.Hour, cfg.MaxTracked), anonymousLocks: locks,
-		Config: cfg, cluster: p.Cluster, auditMFAReset: p.AuditMFAReset, dir: p.Directory, tokenKey: auth.DeriveKey(p.Key, "token"), passwords: p.Passwords,
-		mailThrottle: throttle.New(mailsPerAccount, mailsPerClientIP, time.Hour, cfg.MaxTracked),
-		nameProbes:   throttle.NewWindow(maxTakenNames, time.Minute, cfg.MaxTracked),
+		grantTypes: grantTypes, forms: p.Forms,
+		Config: cfg, Cluster: p.Cluster, AuditMFAReset: p.AuditMFAReset, Directory: p.Directory, tokenKey: auth.DeriveKey(p.Key, "token"), Passwords: p.Passwords,
+		MailThrottle: throttle.New(mailsPerAccount, mailsPerClientIP, time.Hour, cfg.MaxTracked),
+		NameProbes:   throttle.NewWindow(maxTakenNames, time.Minute, cfg.MaxTracked),
 		mailLimiter:  newMailLimiter(maxBuckets, p.Metrics),
-		mailer:       p.Mailer, pages: p.Pages, services: p.Services, providers: p.IdentityProviders, log: p.Log.With("part", "accounts"),
-		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), codeKeys: p.SigningKeys.Derive("emailed code"),
-		protocol: p.Protocol, baseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
+		mailer:       p.Mailer, pages: p.Pages, Services: p.Services, Providers: p.IdentityProviders, Log: p.Log.With("part", "accounts"),
+		challengeKeys: p.SigningKeys.Derive("sign-in challenge"), CodeKeys: p.SigningKeys.Derive("emailed code"),
+		protocol: p.Protocol, BaseURL: p.BaseURL, signIns: newSignInCounter(p.Metrics),
 	}, nil
 }
 
-// do proposes a command that is not subject to row-level rules. It returns a rejection as an error.
-func (s *Accounts) do(ctx context.Context, app entity.AppID, op command.Op) (command.Outcome, error) {
-	return cluster.Do(ctx, s.cluster, command.Unrestricted(), app, op)
+// Do proposes a command that is not subject to row-level rules. It returns a rejection as an error.
+func (s *Accounts) Do(ctx context.Context, app entity.AppID, op command.Op) (command.Outcome, error) {
+	return cluster.Do(ctx, s.Cluster, command.Unrestricted(), app, op)
+}
+
+// ForExport returns an Accounts that can only read the settings of applications. It serves exports
+// of a restored state, for which no server is running.
+func ForExport(node cluster.Node, dir *directory.Directory) *Accounts {
+	return &Accounts{Cluster: node, Directory: dir}
 }

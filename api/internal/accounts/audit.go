@@ -10,10 +10,10 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// auditAttempt notes that the request tries to authenticate as account a of app, which is nil if
+// AuditAttempt notes that the request tries to authenticate as account a of app, which is nil if
 // the name is unknown. The audit log records a failed sign-in unless [auditGrant] follows.
 // Application users are not recorded.
-func auditAttempt(ctx context.Context, app entity.AppID, method string, a *directory.Account) {
+func AuditAttempt(ctx context.Context, app entity.AppID, method string, a *directory.Account) {
 	if app == entity.Management {
 		wire.AuditOf(ctx).SignIn = wire.SignIn{Method: method, As: a.Identity()}
 	}
@@ -28,9 +28,9 @@ func auditGrant(ctx context.Context, method string, a *directory.Account) {
 	}
 }
 
-// auditLinkUse records the successful use of an emailed link under the given action, which is
+// AuditLinkUse records the successful use of an emailed link under the given action, which is
 // relative to the type of the account.
-func (c *Call) auditLinkUse(action string) {
+func (c *Call) AuditLinkUse(action string) {
 	if c.Req.App != nil {
 		c.Req.Audit.Action = "user." + action
 		return
@@ -38,17 +38,17 @@ func (c *Call) auditLinkUse(action string) {
 	c.Req.Audit.Action, c.Req.Audit.Authorized = "admin."+action, true
 }
 
-// auditUser makes application user a the target of the request's event. It is needed if the caller
+// AuditUser makes application user a the target of the request's event. It is needed if the caller
 // has no access token, because the path of such a request is not recorded.
-func (c *Call) auditUser(a *directory.Account) {
+func (c *Call) AuditUser(a *directory.Account) {
 	if c.Req.App != nil {
 		c.Req.Audit.Target = "/users/" + a.Username
 	}
 }
 
-// auditUserUpdate notes that an update of an application user sets a property that determines who
+// AuditUserUpdate notes that an update of an application user sets a property that determines who
 // can sign in as that user.
-func auditUserUpdate(req *wire.Request, property string) {
+func AuditUserUpdate(req *wire.Request, property string) {
 	req.Audit.Action = "user.update"
 	req.Audit.AddDetail(property)
 }

@@ -16,37 +16,37 @@ import (
 // Call holds the state of one request that concerns an account. Create it with [Accounts.NewCall].
 type Call struct {
 	*route.Call
-	accounts *Accounts
+	Accounts *Accounts
 
 	Who string // last user or organization name that appears in the request path, as the client wrote it
 
-	pages *pages.Site // hosted pages with the branding of the request's application
+	Pages *pages.Site // hosted pages with the branding of the request's application
 
-	method, result string // labels of the request's sign-in attempt; see [Call.countSignIn]
+	method, Result string // labels of the request's sign-in attempt; see [Call.countSignIn]
 
-	recovery bool // whether this is a password reset or reactivation request
+	Recovery bool // whether this is a password reset or reactivation request
 
-	// evidence holds the credentials that the request has shown for its account. Only the functions
+	// Evidence holds the credentials that the request has shown for its account. Only the functions
 	// that verify them add to it.
-	evidence account.Evidence
+	Evidence account.Evidence
 }
 
 // NewCall returns the Call for a request to a route.
 func (s *Accounts) NewCall(rc *route.Call) *Call {
-	c := &Call{Call: rc, accounts: s, pages: s.pages}
+	c := &Call{Call: rc, Accounts: s, Pages: s.pages}
 	if app := rc.Req.App; app != nil {
-		c.pages = s.pages.WithBranding(app.DisplayName, app.ReturnURL)
+		c.Pages = s.pages.WithBranding(app.DisplayName, app.ReturnURL)
 	}
 	return c
 }
 
-// callFor returns the Call for a request that another package handles. It has no path segments.
-func (s *Accounts) callFor(req *wire.Request) *Call {
-	return s.NewCall(&route.Call{Req: req, Cluster: s.cluster, Directory: s.dir})
+// CallFor returns the Call for a request that another package handles. It has no path segments.
+func (s *Accounts) CallFor(req *wire.Request) *Call {
+	return s.NewCall(&route.Call{Req: req, Cluster: s.Cluster, Directory: s.Directory})
 }
 
-// handle adapts a handler to a route, and counts the sign-in that the request attempts.
-func (s *Accounts) handle(serve func(*Call) (*wire.Response, error)) route.Handler {
+// Handle adapts a handler to a route, and counts the sign-in that the request attempts.
+func (s *Accounts) Handle(serve func(*Call) (*wire.Response, error)) route.Handler {
 	return func(rc *route.Call) (*wire.Response, error) {
 		c := s.NewCall(rc)
 		c.Who = cmp.Or(c.Segment("who"), c.Segment("user"), c.Segment("org"))
@@ -56,31 +56,31 @@ func (s *Accounts) handle(serve func(*Call) (*wire.Response, error)) route.Handl
 	}
 }
 
-// app returns the application that the request addresses, or entity.Management for a request about
-// admin users.
-func (c *Call) app() entity.AppID {
+// AppNumber returns the application that the request addresses, or entity.Management for a request
+// about admin users.
+func (c *Call) AppNumber() entity.AppID {
 	if c.Req.App == nil {
 		return entity.Management
 	}
 	return c.Req.App.Number
 }
 
-// account returns the account named in the request path. If there is no such account, callers that
-// may list users get an error. Other callers get a nil account and no error, to prevent account
-// enumeration.
-func (c *Call) account() (*directory.Account, error) {
+// PathAccount returns the account named in the request path. If there is no such account, callers
+// that may list users get an error. Other callers get a nil account and no error, to prevent
+// account enumeration.
+func (c *Call) PathAccount() (*directory.Account, error) {
 	switch {
 	case c.Req.App == nil:
 		return c.Admin, nil
-	case c.accounts.Config.RevealAccounts || c.Req.Access.Everything():
-		return c.Directory.Account(c.Req.Context(), c.app(), c.Who)
+	case c.Accounts.Config.RevealAccounts || c.Req.Access.Everything():
+		return c.Directory.Account(c.Req.Context(), c.AppNumber(), c.Who)
 	}
-	return c.Directory.FindAccount(c.Req.Context(), c.app(), c.Who)
+	return c.Directory.FindAccount(c.Req.Context(), c.AppNumber(), c.Who)
 }
 
-// workflow returns the ID of the organization on whose behalf the request is made, or the zero ID
+// Workflow returns the ID of the organization on whose behalf the request is made, or the zero ID
 // if there is none.
-func (c *Call) workflow() entity.ID {
+func (c *Call) Workflow() entity.ID {
 	switch {
 	case c.Req.App != nil:
 		return c.Req.App.Organization
@@ -90,9 +90,9 @@ func (c *Call) workflow() entity.ID {
 	return entity.ID{}
 }
 
-// oauth converts InvalidGrant and UnauthorizedClient errors to the OAuth error format that token
-// endpoints use.
-func oauth(err error) error {
+// OAuthError converts InvalidGrant and UnauthorizedClient errors to the OAuth error format that
+// token endpoints use.
+func OAuthError(err error) error {
 	var f *fault.Error
 	if errors.As(err, &f) && (f.Code == fault.InvalidGrant || f.Code == fault.UnauthorizedClient) {
 		return wire.OAuth(err)
@@ -113,17 +113,17 @@ func (c *Call) setting(org entity.ID, name string) string {
 	return o.Settings[name]
 }
 
-// view returns the custom URL that replaces a hosted page, or "" to serve the built-in page. A
+// View returns the custom URL that replaces a hosted page, or "" to serve the built-in page. A
 // setting of the given organization overrides the server configuration.
-func (c *Call) view(name string, workflow entity.ID) string {
+func (c *Call) View(name string, workflow entity.ID) string {
 	if own := c.setting(workflow, "usergrid.view."+name); own != "" {
 		return own
 	}
-	return c.accounts.Config.Views[name]
+	return c.Accounts.Config.Views[name]
 }
 
-// page converts a rendered page to a response.
-func page(p pages.Page) *wire.Response {
+// Page converts a rendered page to a response.
+func Page(p pages.Page) *wire.Response {
 	content := ""
 	for _, h := range p.Header {
 		if h.Name == "Content-Type" {
@@ -139,19 +139,19 @@ func page(p pages.Page) *wire.Response {
 	return resp
 }
 
-// wantsPage reports whether the Accept header explicitly requests HTML.
-func (c *Call) wantsPage() bool { return pages.WantsHTML(c.Req.Header("Accept")) }
+// WantsPage reports whether the Accept header explicitly requests HTML.
+func (c *Call) WantsPage() bool { return pages.WantsHTML(c.Req.Header("Accept")) }
 
-// formWantsJSON reports whether a form submission gets a JSON response, which is the case if the
+// FormWantsJSON reports whether a form submission gets a JSON response, which is the case if the
 // body is JSON or the client does not request HTML.
-func (c *Call) formWantsJSON() (bool, error) {
+func (c *Call) FormWantsJSON() (bool, error) {
 	kind, err := c.Req.Kind()
-	return kind == wire.JSONBody || !c.wantsPage(), err
+	return kind == wire.JSONBody || !c.WantsPage(), err
 }
 
-// visit returns the URL and headers of the request, which package pages needs in order to render
+// Visit returns the URL and headers of the request, which package pages needs in order to render
 // and verify forms.
-func (c *Call) visit() pages.Visit {
+func (c *Call) Visit() pages.Visit {
 	return pages.Visit{
 		BaseURL: c.Req.BaseURL(), Path: c.Req.Path(), Cookie: c.Req.Header("Cookie"), Origin: c.Req.Header("Origin"),
 		FetchSite: c.Req.Header("Sec-Fetch-Site"), ContentType: c.Req.Header("Content-Type"),
@@ -160,11 +160,21 @@ func (c *Call) visit() pages.Visit {
 
 // IsHostedForm reports whether req submits a hosted form with a valid CSRF token.
 func (s *Accounts) IsHostedForm(req *wire.Request) bool {
-	c, form := s.callFor(req), wire.Args{Req: req}
-	return req.Method() == "POST" && s.pages.HasValidToken(c.visit(), form.Get(pages.FormField))
+	c, form := s.CallFor(req), wire.Args{Req: req}
+	return req.Method() == "POST" && s.pages.HasValidToken(c.Visit(), form.Get(pages.FormField))
 }
 
 // Resolver returns the resolver that authorizes requests according to the settings of s.
 func (s *Accounts) Resolver() *route.Resolver {
-	return &route.Resolver{Cluster: s.cluster, Directory: s.dir, Accounts: s, RevealAccounts: s.Config.RevealAccounts}
+	return &route.Resolver{Cluster: s.Cluster, Directory: s.Directory, Accounts: s, RevealAccounts: s.Config.RevealAccounts}
+}
+
+// UserMessage returns the message of an IllegalArgument error, for display on a page. Any other
+// error is returned unchanged.
+func UserMessage(err error) (message string, other error) {
+	var f *fault.Error
+	if errors.As(err, &f) && f.Code == fault.IllegalArgument {
+		return f.Message, nil
+	}
+	return "", err
 }

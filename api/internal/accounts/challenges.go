@@ -23,10 +23,10 @@ const (
 	challengeMargin = 10 * time.Minute
 )
 
-// sealChallenge returns an encrypted string that contains payload as JSON and expires after life.
+// SealChallenge returns an encrypted string that contains payload as JSON and expires after life.
 // It stores nothing, so it is safe to call for unauthenticated clients. The challenge can be opened
 // on any node, but only with the same application and purpose.
-func (s *Accounts) sealChallenge(app entity.AppID, purpose string, life time.Duration, payload any) (string, error) {
+func (s *Accounts) SealChallenge(app entity.AppID, purpose string, life time.Duration, payload any) (string, error) {
 	text, err := json.Marshal(payload)
 	if err != nil {
 		return "", err
@@ -43,9 +43,9 @@ func (s *Accounts) sealChallenge(app entity.AppID, purpose string, life time.Dur
 	return base64.RawURLEncoding.EncodeToString(aead.Seal(nonce, nonce, plain, fmt.Appendf(nil, "%d %s", app, purpose))), nil
 }
 
-// unsealChallenge decodes an authentic, unexpired challenge into payload. It returns the record
+// UnsealChallenge decodes an authentic, unexpired challenge into payload. It returns the record
 // that would mark the challenge as used, without checking whether it has been.
-func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, payload any) (marker records.Record[records.Empty], ok bool) {
+func (s *Accounts) UnsealChallenge(app entity.AppID, purpose, text string, payload any) (marker records.Record[records.Empty], ok bool) {
 	const size = chacha20poly1305.NonceSizeX
 	if len(text) > maxChallenge {
 		return marker, false
@@ -74,16 +74,16 @@ func (s *Accounts) unsealChallenge(app entity.AppID, purpose, text string, paylo
 	return marker, true
 }
 
-// openChallenge decodes the result of [Accounts.sealChallenge] into payload. It returns false if
+// OpenChallenge decodes the result of [Accounts.SealChallenge] into payload. It returns false if
 // the challenge is invalid, expired or used. Otherwise it returns the change that marks the
 // challenge as used, which the caller must commit before acting on it. Only one such commit can
 // succeed.
-func (s *Accounts) openChallenge(ctx context.Context, app entity.AppID, purpose, text string, payload any) (use command.RecordChange, ok bool, err error) {
-	marker, ok := s.unsealChallenge(app, purpose, text, payload)
+func (s *Accounts) OpenChallenge(ctx context.Context, app entity.AppID, purpose, text string, payload any) (use command.RecordChange, ok bool, err error) {
+	marker, ok := s.UnsealChallenge(app, purpose, text, payload)
 	if !ok {
 		return use, false, nil
 	}
-	stored, err := usedChallenges.Get(records.Latest(ctx, s.cluster), app, marker.Key)
+	stored, err := usedChallenges.Get(records.Latest(ctx, s.Cluster), app, marker.Key)
 	if err == nil {
 		use, err = marker.Put()
 	}

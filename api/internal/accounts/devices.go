@@ -16,10 +16,10 @@ import (
 // unlinkDevices removes all links from a user to devices, so that the devices no longer receive the
 // user's push notifications. If ctx expires first, the links that were removed stay removed.
 func (s *Accounts) unlinkDevices(ctx context.Context, a *directory.Account) error {
-	user := command.Ref{Collection: users.rules.Collection, Target: command.Target{ID: a.ID}}
+	user := command.Ref{Collection: UserRealm.Rules.Collection, Target: command.Target{ID: a.ID}}
 	for from, more := []byte(nil), a.App != entity.Management; more; more = from != nil {
 		var devices []command.Ref
-		err := cluster.Read(latest(ctx), s.cluster, a.App, func(v *storage.View) (err error) {
+		err := cluster.Read(Latest(ctx), s.Cluster, a.App, func(v *storage.View) (err error) {
 			devices, from, err = linkedDevices(v, a, from)
 			return err
 		})
@@ -27,7 +27,7 @@ func (s *Accounts) unlinkDevices(ctx context.Context, a *directory.Account) erro
 			return err
 		}
 		for len(devices) > 0 {
-			out, err := s.do(ctx, a.App, command.Disconnect{Source: user, Verb: entity.VerbDevices, Targets: devices})
+			out, err := s.Do(ctx, a.App, command.Disconnect{Source: user, Verb: entity.VerbDevices, Targets: devices})
 			if fault.Is(err, fault.ServiceResourceNotFound) { // The devices were deleted concurrently.
 				break
 			}

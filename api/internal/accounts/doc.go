@@ -1,26 +1,21 @@
-// Package accounts manages the accounts of admin users and application users.
+// Package accounts is the core that all sign-in methods and account features share.
 //
-// Both kinds of account share one implementation. The realm values admins and users (realm.go) hold
+// Admin users and application users have one implementation. [AdminRealm] and [UserRealm] hold
 // their differences. Functions take the ID of the application that owns the account; admin users
-// belong to entity.Management.
+// belong to entity.Management. Names are resolved by directory.FindAccount.
 //
 // Each security-sensitive operation is implemented in one place:
 //
-//   - core.go changes accounts (Call.newChange), as package raftfsm/account allows and requires.
-//   - signin.go verifies passwords and PINs, with throttling (Accounts.verifySecret).
+//   - core.go changes accounts ([Call.NewChange]), as package raftfsm/account allows and requires.
+//   - gate.go ends every sign-in and enforces second factors ([Call.CompleteSignIn]).
+//   - signin.go verifies passwords and PINs, with throttling ([Accounts.VerifySecret]).
 //   - reauth.go collects the evidence for changes of credentials.
-//   - links.go creates and redeems the tokens in email links (Accounts.newLink, Accounts.redeem).
-//   - tokens.go issues and looks up access tokens.
-//   - codes.go exchanges the authorization codes from authorize.go for access tokens.
+//   - links.go creates and redeems the tokens in email links.
+//   - tokens.go issues and looks up access tokens, and grants.go serves the token endpoints.
+//   - codes.go issues authorization codes and exchanges them for access tokens.
 //   - outbox.go composes emails and selects their recipients.
-//   - address.go and release.go handle the requests that change, prove and release addresses.
 //
-// Names are resolved by directory.FindAccount.
-//
-// The remaining files contain request handlers, whose routes are declared in routes.go. Package
-// entities serves the other paths under /{org}/{app}/users/{user}, using the hooks from
-// [Accounts.Kinds].
-//
-// Package password hashes and compares passwords, and package throttle delays repeated failed
-// attempts. Neither depends on this package.
+// The sign-in methods are in the subpackages passwords, passkeys, emailcode, providers, mfa and
+// anonymous. Like the other account features, they import this package and declare their own
+// routes. This package calls them only through [GrantType] and [Forms].
 package accounts

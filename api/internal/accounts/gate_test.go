@@ -14,30 +14,35 @@ import (
 )
 
 // TestTokensAreIssuedOnlyBehindTheGate fails if new code can create a token or an authorization
-// code without passing through completeSignIn. Add a caller only if it cannot bypass a second
+// code without passing through CompleteSignIn. Add a caller only if it cannot bypass a second
 // factor.
 func TestTokensAreIssuedOnlyBehindTheGate(t *testing.T) {
 	t.Parallel()
 	allowed := map[string][]string{
-		"finishSignIn":     {"completeSignIn", "secondFactorGrant", "secondFactorPage", "serveConfirmMFA", "addPasskeyPage"},
-		"addPasskeyForm":   {"finishSignIn"},
-		"creationOptions":  {"addPasskeyForm", "serveStartPasskey"},
-		"issue":            {"finishSignIn", "serveShowAdmin"},
-		"redirectWithCode": {"finishSignIn"},
+		"FinishSignIn":     {"CompleteSignIn", "mfa.secondFactorGrant", "authorize.secondFactorPage", "mfa.serveConfirmMFA", "authorize.addPasskeyPage"},
+		"addPasskeyForm":   {"authorize.Forms"},
+		"AddPasskeyForm":   {"FinishSignIn", "authorize.Forms"},
+		"CreationOptions":  {"authorize.addPasskeyForm", "passkeys.serveStartPasskey"},
+		"Issue":            {"FinishSignIn", "adminusers.serveShowAdmin", "pages.render"}, // render issues a CAPTCHA
+		"redirectWithCode": {"FinishSignIn"},
 		"putCode":          {"redirectWithCode", "SetupCode"},
-		"newTokenRecord":   {"issue", "putCode", "serveUserToken"},
-		"mint":             {"issue", "put", "codeGrant", "refreshToken"},
+		"newTokenRecord":   {"Issue", "putCode", "serveUserToken"},
+		"mint":             {"Issue", "put", "codeGrant", "refreshToken"},
 		"NewToken":         {"mint"},
-		"PutToken":         {"issue", "put", "putCode", "refreshToken", "changePassword", "newLink"},
+		"PutToken":         {"Issue", "put", "putCode", "refreshToken", "passwords.changePassword", "newLink"},
 		"storeToken":       {"put", "refreshToken"},
-		"startSession":     {"issue"},
+		"startSession":     {"Issue"},
 		"TakeCode":         {"codeGrant"},
 	}
 	files, err := filepath.Glob("../*/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
-	for _, name := range files {
+	nested, err := filepath.Glob("../accounts/*/*.go")
+	if err != nil || len(nested) == 0 {
+		t.Fatal(nested, err)
+	}
+	for _, name := range slices.Concat(files, nested) {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
 		}
@@ -45,15 +50,17 @@ func TestTokensAreIssuedOnlyBehindTheGate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		inAccounts := strings.HasPrefix(filepath.ToSlash(name), "../accounts/")
 		for _, decl := range file.Decls {
 			f, ok := decl.(*ast.FuncDecl)
 			if !ok || f.Body == nil {
 				continue
 			}
+			caller := strings.TrimPrefix(file.Name.Name+"."+f.Name.Name, "accounts.")
 			ast.Inspect(f.Body, func(n ast.Node) bool {
 				id, ok := n.(*ast.Ident)
-				if ok && (file.Name.Name == "accounts" || id.IsExported()) && allowed[id.Name] != nil && !slices.Contains(allowed[id.Name], f.Name.Name) {
-					t.Errorf("%s: %s uses %s; a sign-in must end with completeSignIn", name, f.Name.Name, id.Name)
+				if ok && (inAccounts || id.IsExported()) && allowed[id.Name] != nil && !slices.Contains(allowed[id.Name], caller) {
+					t.Errorf("%s: %s uses %s; a sign-in must end with CompleteSignIn", name, caller, id.Name)
 				}
 				return true
 			})
@@ -66,7 +73,7 @@ func TestLockoutGrowsAndEnds(t *testing.T) {
 	const secret, code = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ", "081804" // from RFC 6238, appendix B
 	valid := time.Unix(1111111109, 0)
 	now := valid.Add(-3 * time.Minute)
-	var f factorState
+	var f FactorState
 	for _, wait := range []time.Duration{0, 0, 0, 0, time.Minute, 2 * time.Minute} {
 		if ok, err := f.attempt(secret, "x", now); ok || err != nil {
 			t.Fatal(ok, err)
@@ -88,16 +95,27 @@ func TestLockoutGrowsAndEnds(t *testing.T) {
 func FuzzChallenge(f *testing.F) {
 	s := Accounts{challengeKeys: auth.SigningKeys{{1}}}
 	for _, life := range []time.Duration{time.Hour, -time.Hour} {
-		text, err := s.sealChallenge(2, "a", life, 7)
-		if _, ok := s.unsealChallenge(2, "a", text, new(int)); err != nil || ok != (life > 0) {
+		text, err := s.SealChallenge(2, "a", life, 7)
+		if _, ok := s.UnsealChallenge(2, "a", text, new(int)); err != nil || ok != (life > 0) {
 			f.Fatal(life, ok, err)
 		}
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		_, otherApp := s.unsealChallenge(3, "a", text, new(int))
-		if _, otherPurpose := s.unsealChallenge(2, "b", text, new(int)); otherApp || otherPurpose {
+		_, otherApp := s.UnsealChallenge(3, "a", text, new(int))
+		if _, otherPurpose := s.UnsealChallenge(2, "b", text, new(int)); otherApp || otherPurpose {
 			t.Errorf("accepted %q", text)
 		}
 	})
+}
+
+func TestChallengesExpire(t *testing.T) {
+	t.Parallel()
+	s := Accounts{challengeKeys: auth.SigningKeys{{1}}}
+	for life, want := range map[time.Duration]bool{time.Hour: true, -time.Hour: false} {
+		text, err := s.SealChallenge(2, "mfa", life, 7)
+		if _, got := s.UnsealChallenge(2, "mfa", text, new(int)); err != nil || got != want {
+			t.Errorf("challenge with lifetime %v: accepted = %v, error %v", life, got, err)
+		}
+	}
 }

@@ -16,6 +16,14 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
+// GrantType declares a value of the grant_type parameter of the token endpoints.
+type GrantType struct {
+	Name      string
+	UsersOnly bool // whether the endpoint for administrators rejects the grant
+	// SignIn verifies the request's credentials and passes the account to the sign-in gate.
+	SignIn func(*Call, Destination) (*wire.Response, error)
+}
+
 // grantRequest holds the parameters of a request to a token endpoint.
 type grantRequest struct {
 	grant, username, password, pin, clientID, clientSecret, ttl string
@@ -30,7 +38,7 @@ func readGrant(req *wire.Request) (grantRequest, error) {
 			return grantRequest{}, err
 		}
 		if kind == wire.NoBody && !req.HasQuery("grant_type") && req.Principal.Kind == auth.Anonymous {
-			return grantRequest{}, bad("missing json post data")
+			return grantRequest{}, BadRequest("missing json post data")
 		}
 	}
 	a := wire.Args{Req: req}
@@ -52,19 +60,14 @@ func serveManagementToken(c *Call) (*wire.Response, error) {
 		return nil, err
 	}
 	// Validate ttl before the expensive password comparison.
-	life, err := c.accounts.tokenLifetime(g.ttl, nil)
+	life, err := c.Accounts.tokenLifetime(g.ttl, nil)
 	if err != nil {
 		return nil, err
 	}
+	if t, ok := c.Accounts.grantTypes[g.grant]; ok && !t.UsersOnly {
+		return t.SignIn(c, Destination{Life: life})
+	}
 	switch {
-	case g.grant == "password":
-		return c.signIn(&g, life)
-	case g.grant == "passkey":
-		return c.passkeySignIn(destination{life: life})
-	case g.grant == "email_code":
-		return c.emailCodeSignIn(destination{life: life})
-	case g.grant == "mfa":
-		return c.secondFactorGrant(life)
 	case g.grant == "client_credentials":
 		client, err := c.authenticatedClient(g)
 		if err != nil {
@@ -81,14 +84,14 @@ func serveManagementToken(c *Call) (*wire.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := c.recheckBasicAuth(); err != nil {
+		if err := c.RecheckBasicAuth(); err != nil {
 			return nil, err
 		}
-		c.startAttempt("basic")
-		auditAttempt(c.Req.Context(), entity.Management, "basic", admin)
-		return c.completeSignIn(admin, destination{life: life})
+		c.StartAttempt("basic")
+		AuditAttempt(c.Req.Context(), entity.Management, "basic", admin)
+		return c.CompleteSignIn(admin, Destination{Life: life})
 	}
-	return nil, oauth(invalidGrant())
+	return nil, OAuthError(invalidGrant())
 }
 
 // authenticatedClient returns the client identified by the client_id and client_secret parameters.
@@ -99,44 +102,29 @@ func (c *Call) authenticatedClient(g grantRequest) (*auth.Principal, error) {
 		if p := c.Req.Principal; p.Token == "" && (p.Kind == auth.OrgClient || p.Kind == auth.AppClient) {
 			return p, nil
 		}
-		return nil, oauth(invalidGrant())
+		return nil, OAuthError(invalidGrant())
 	}
 	c.Req.Audit.SignIn = c.Directory.ClientSignIn(c.Req.Context(), g.clientID)
 	p, err := c.Directory.Client(c.Req.Context(), g.clientID, g.clientSecret)
-	return p, oauth(err)
+	return p, OAuthError(err)
 }
 
-// userTokenLifetime returns the lifetime of a new user token, in milliseconds, subject to the limit
+// UserTokenLifetime returns the lifetime of a new user token, in milliseconds, subject to the limit
 // of the request's application.
-func (c *Call) userTokenLifetime(ttl string) (int64, error) {
+func (c *Call) UserTokenLifetime(ttl string) (int64, error) {
 	if c.Req.App == nil {
-		return c.accounts.tokenLifetime(ttl, nil)
+		return c.Accounts.tokenLifetime(ttl, nil)
 	}
 	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
 	if err != nil {
 		return 0, err
 	}
-	return c.accounts.tokenLifetime(ttl, app)
-}
-
-// signIn handles the password and pin grants.
-func (c *Call) signIn(g *grantRequest, life int64) (*wire.Response, error) {
-	kind, secret := entity.CredentialPassword, g.password
-	c.startAttempt("password")
-	if g.grant == "pin" {
-		c.startAttempt("pin")
-		kind, secret = entity.CredentialPin, g.pin
-	}
-	a, err := c.accounts.SignIn(c.Req.Context(), c.app(), g.username, kind, secret)
-	if err != nil {
-		return nil, oauth(err)
-	}
-	return c.completeSignIn(a, destination{life: life})
+	return c.Accounts.tokenLifetime(ttl, app)
 }
 
 // tokenResponse returns a response with a token and its account, including an admin user's
 // organizations. In a portal session, the token is set as a cookie and omitted from the body.
-func (c *Call) tokenResponse(a *directory.Account, g grant) (*wire.Response, error) {
+func (c *Call) tokenResponse(a *directory.Account, g IssuedToken) (*wire.Response, error) {
 	if a.App != entity.Management {
 		var user []byte
 		err := c.Directory.ReadProfile(c.Req.Context(), a, func(v *storage.View, profile *entity.Entity) error {
@@ -168,14 +156,14 @@ func (c *Call) tokenResponse(a *directory.Account, g grant) (*wire.Response, err
 	object.Organizations = directory.OrganizationObjectsByName(list, false)
 	resp := grantResponse(g)
 	if c.Req.InSession() {
-		c.Req.SetSessionToken(g.token, g.life)
+		c.Req.SetSessionToken(g.Token, g.life)
 		resp = wire.Object().Field("expires_in", g.life)
 	}
 	return resp.Field("passwordChanged", a.Password.Changed).Field("user", object), nil
 }
 
-func grantResponse(g grant) *wire.Response {
-	return wire.Object().Field("access_token", g.token).Field("expires_in", g.life)
+func grantResponse(g IssuedToken) *wire.Response {
+	return wire.Object().Field("access_token", g.Token).Field("expires_in", g.life)
 }
 
 // clientGrant issues an access token for an organization or application client.
@@ -190,7 +178,7 @@ func (c *Call) clientGrant(client *auth.Principal, life int64) (*wire.Response, 
 	}
 	record := entity.Token{Kind: kind, Principal: client.ID}
 	directory.BindToken(&record, client.Secret)
-	g, err := c.accounts.put(c.Req.Context(), entity.Management, record, life)
+	g, err := c.Accounts.put(c.Req.Context(), entity.Management, record, life)
 	if err != nil {
 		return nil, err
 	}
@@ -232,32 +220,16 @@ func serveApplicationToken(c *Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if t, ok := c.Accounts.grantTypes[g.grant]; ok {
+		life, err := c.UserTokenLifetime(g.ttl)
+		if err != nil {
+			return nil, err
+		}
+		return t.SignIn(c, Destination{Life: life})
+	}
 	switch g.grant {
-	case "anonymous":
-		return c.anonymousGrant(g.ttl)
-	case "password", "pin":
-		life, err := c.userTokenLifetime(g.ttl)
-		if err != nil {
-			return nil, err
-		}
-		return c.signIn(&g, life)
-	case "passkey", "email_code":
-		life, err := c.userTokenLifetime(g.ttl)
-		if err != nil {
-			return nil, err
-		}
-		if g.grant == "passkey" {
-			return c.passkeySignIn(destination{life: life})
-		}
-		return c.emailCodeSignIn(destination{life: life})
-	case "mfa":
-		life, err := c.userTokenLifetime(g.ttl)
-		if err != nil {
-			return nil, err
-		}
-		return c.secondFactorGrant(life)
 	case "client_credentials":
-		life, err := c.accounts.tokenLifetime(g.ttl, nil)
+		life, err := c.Accounts.tokenLifetime(g.ttl, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -266,25 +238,25 @@ func serveApplicationToken(c *Call) (*wire.Response, error) {
 			return nil, err
 		}
 		if access, err := client.In(c.Req.App.Application); err != nil || !access.Everything() {
-			return nil, oauth(invalidGrant())
+			return nil, OAuthError(invalidGrant())
 		}
 		return c.clientGrant(client, life)
 	case "authorization_code":
-		life, err := c.userTokenLifetime(g.ttl)
+		life, err := c.UserTokenLifetime(g.ttl)
 		if err != nil {
 			return nil, err
 		}
 		return c.codeGrant(&g, life)
 	case "":
 		if _, isUser := c.Req.User(); isUser && g.username == "" {
-			life, err := c.userTokenLifetime(g.ttl)
+			life, err := c.UserTokenLifetime(g.ttl)
 			if err != nil {
 				return nil, err
 			}
 			return c.refreshToken(g.ttl, life)
 		}
 	}
-	return nil, oauth(invalidGrant())
+	return nil, OAuthError(invalidGrant())
 }
 
 // maxSessionMillis is the maximum time after a sign-in for which refreshing can keep a session
@@ -320,24 +292,24 @@ func refreshLifetime(old *entity.Token, life, now int64) int64 {
 // session, as sign-out does, revokes all tokens of that session. Refreshing does not restore roles
 // that the user lost through inactivity.
 func (c *Call) refreshToken(ttl string, life int64) (*wire.Response, error) {
-	old, err := c.accounts.readAccessToken(c.Req.Context(), c.Req.Principal.Token)
+	old, err := c.Accounts.ReadAccessToken(c.Req.Context(), c.Req.Principal.Token)
 	if err != nil {
 		return nil, err
 	}
-	user, err := c.Directory.FindAccount(c.Req.Context(), c.app(), c.Req.Principal.ID.String())
+	user, err := c.Directory.FindAccount(c.Req.Context(), c.AppNumber(), c.Req.Principal.ID.String())
 	if err != nil {
 		return nil, err
 	}
-	if !old.known || user == nil { // The token was revoked or the user was deleted after the request was authenticated.
-		return nil, oauth(invalidGrant())
+	if !old.Known || user == nil { // The token was revoked or the user was deleted after the request was authenticated.
+		return nil, OAuthError(invalidGrant())
 	}
-	normal, err := c.userTokenLifetime("")
+	normal, err := c.UserTokenLifetime("")
 	if err != nil {
 		return nil, err
 	}
 	now := time.Now().UnixMilli()
 	if user.Anonymous {
-		life = anonymousLifetime(ttl, life)
+		life = AnonymousLifetime(ttl, life)
 	} else {
 		life = refreshLifetime(&old.Token, life, now)
 	}
@@ -348,14 +320,14 @@ func (c *Call) refreshToken(ttl string, life int64) (*wire.Response, error) {
 	if old.life > 0 && old.life <= shortLivedMillis && old.life != normal {
 		life = max(1, min(cmp.Or(life, shortLivedMillis), old.Expires-now))
 	}
-	token, _, g, err := c.accounts.mint(c.app(), life)
+	token, _, g, err := c.Accounts.mint(c.AppNumber(), life)
 	if err != nil {
 		return nil, err
 	}
 	record := old.Token
-	record.Expires, record.First = token.Expires, cmp.Or(old.First, old.hash)
-	if err := c.accounts.storeToken(c.Req.Context(), c.app(), command.PutToken{Hash: token.Hash, Token: record}); err != nil {
-		return nil, oauth(err)
+	record.Expires, record.First = token.Expires, cmp.Or(old.First, old.Hash)
+	if err := c.Accounts.storeToken(c.Req.Context(), c.AppNumber(), command.PutToken{Hash: token.Hash, Token: record}); err != nil {
+		return nil, OAuthError(err)
 	}
 	auditGrant(c.Req.Context(), "refresh", user)
 	return c.tokenResponse(user, g)
@@ -369,29 +341,29 @@ func (c *Call) refreshToken(ttl string, life int64) (*wire.Response, error) {
 func serveUserToken(c *Call) (*wire.Response, error) {
 	if !c.Req.Access.Everything() {
 		if c.Req.Principal.Kind == auth.AppUser {
-			return nil, oauth(fault.New(fault.UnauthorizedClient, "application users cannot request user tokens"))
+			return nil, OAuthError(fault.New(fault.UnauthorizedClient, "application users cannot request user tokens"))
 		}
 		return nil, c.Req.Access.Check(0)
 	}
-	life, err := c.userTokenLifetime(c.Req.Query("ttl"))
+	life, err := c.UserTokenLifetime(c.Req.Query("ttl"))
 	if err != nil {
 		return nil, err
 	}
-	user, err := c.account()
+	user, err := c.PathAccount()
 	if err != nil {
 		return nil, err
 	}
-	if err := c.accounts.checkCanSignIn(user); err != nil {
-		return nil, oauth(err)
+	if err := c.Accounts.CheckCanSignIn(user); err != nil {
+		return nil, OAuthError(err)
 	}
-	if step, err := c.nextStep(user); err != nil {
+	if step, err := c.NextStep(user); err != nil {
 		return nil, err
-	} else if step == stepEnroll { // The token would be rejected on its first use.
+	} else if step == StepEnroll { // The token would be rejected on its first use.
 		return nil, wire.OAuth(directory.EnrollmentRequired())
 	}
 	record := newTokenRecord(user)
 	directory.BindToken(&record, c.Req.Principal.Secret)
-	g, err := c.accounts.put(c.Req.Context(), user.App, record, life)
+	g, err := c.Accounts.put(c.Req.Context(), user.App, record, life)
 	if err != nil {
 		return nil, err
 	}

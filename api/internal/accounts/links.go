@@ -30,50 +30,50 @@ func (s *Accounts) newLink(app entity.AppID, record entity.Token, created int64)
 	return text, command.PutToken{Hash: token.Hash, Token: record}, nil
 }
 
-// tokenRecord is the stored record of a token, together with its application and hash.
-type tokenRecord struct {
+// TokenRecord is the stored record of a token, together with its application and hash.
+type TokenRecord struct {
 	entity.Token
 
-	app  entity.AppID
-	hash [32]byte
+	App  entity.AppID
+	Hash [32]byte
 }
 
-// is reports whether the token was issued for the given principal and purpose.
-func (p *tokenRecord) is(app entity.AppID, kind entity.PrincipalKind, principal entity.ID, purpose entity.TokenPurpose) bool {
-	return p.app == app && p.Kind == kind && p.Principal == principal && p.Purpose == purpose
+// Is reports whether the token was issued for the given principal and purpose.
+func (p *TokenRecord) Is(app entity.AppID, kind entity.PrincipalKind, principal entity.ID, purpose entity.TokenPurpose) bool {
+	return p.App == app && p.Kind == kind && p.Principal == principal && p.Purpose == purpose
 }
 
 // readToken returns the stored record of a token, or false if there is none.
-func (s *Accounts) readToken(ctx context.Context, t auth.Token) (p tokenRecord, ok bool, err error) {
-	p.app, p.hash = t.App, t.Hash
-	err = cluster.Read(ctx, s.cluster, t.App, func(v *storage.View) (err error) {
+func (s *Accounts) readToken(ctx context.Context, t auth.Token) (p TokenRecord, ok bool, err error) {
+	p.App, p.Hash = t.App, t.Hash
+	err = cluster.Read(ctx, s.Cluster, t.App, func(v *storage.View) (err error) {
 		p.Token, ok, err = storage.ReadSessionToken(v, t.App, t.Hash)
 		return err
 	})
 	if fault.Is(err, fault.NotFound) { // The token's application does not exist.
-		return tokenRecord{}, false, nil
+		return TokenRecord{}, false, nil
 	}
 	return p, ok, err
 }
 
-// readLinkToken returns the record of an email link's token. It returns false if the token is
+// ReadLinkToken returns the record of an email link's token. It returns false if the token is
 // malformed, unknown, expired or already used.
-func (s *Accounts) readLinkToken(ctx context.Context, text string) (tokenRecord, bool, error) {
+func (s *Accounts) ReadLinkToken(ctx context.Context, text string) (TokenRecord, bool, error) {
 	t, err := auth.ParseEmailToken(s.tokenKey, text)
 	if err != nil {
-		return tokenRecord{}, false, nil
+		return TokenRecord{}, false, nil
 	}
 	p, ok, err := s.readToken(ctx, t)
 	return p, ok && p.Purpose != entity.TokenAccess && time.Now().UnixMilli() < p.Expires, err
 }
 
-// redeem validates the token of an email link for the given account, which may be nil, and returns
+// Redeem validates the token of an email link for the given account, which may be nil, and returns
 // the token's record. It returns false if the token is for another account or purpose, or has been
 // revoked. Every account-related link is validated here.
-func (s *Accounts) redeem(ctx context.Context, a *directory.Account, purpose entity.TokenPurpose, text string) (tokenRecord, bool, error) {
-	p, ok, err := s.readLinkToken(ctx, text)
+func (s *Accounts) Redeem(ctx context.Context, a *directory.Account, purpose entity.TokenPurpose, text string) (TokenRecord, bool, error) {
+	p, ok, err := s.ReadLinkToken(ctx, text)
 	switch {
-	case err != nil || !ok || a == nil || !p.is(a.App, realmOf(a.App).principal, a.ID, purpose),
+	case err != nil || !ok || a == nil || !p.Is(a.App, RealmOf(a.App).principal, a.ID, purpose),
 		a.App != entity.Management && !issuedFor(&p.Token, a),
 		// A password change invalidates all earlier password reset links, so each such link works
 		// only once.

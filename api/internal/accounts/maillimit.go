@@ -110,7 +110,7 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 		to := m.To[0]
 		add(bucket{scope: scopeRecipient, class: classSecurity, tenant: from.app, mailbox: to.noticeOf.String(), admin: from.admin}, noticesPerAccount, 1)
 		if !to.proven && from.client != (fairshare.Client{}) {
-			add(bucket{scope: scopeClient, class: classSecurity, client: from.client, mailbox: mailboxOf(to.Address)}, noticesPerAccount, 1)
+			add(bucket{scope: scopeClient, class: classSecurity, client: from.client, mailbox: MailboxOf(to.Address)}, noticesPerAccount, 1)
 		}
 		return list
 	}
@@ -124,7 +124,7 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 			continue
 		}
 		unverified++
-		b, factor := bucket{scope: scopeRecipient, class: class, mailbox: mailboxOf(to.Address)}, 1
+		b, factor := bucket{scope: scopeRecipient, class: class, mailbox: MailboxOf(to.Address)}, 1
 		if to.role == approver && !from.recovery {
 			b.class, factor = classNotice, noticeFactor
 		}
@@ -168,10 +168,10 @@ func reserveCharges(from mailSender, m *Mail, charges []mailCharge) []mailCharge
 	return append(own, mailCharge{reserve, 1, 1})
 }
 
-// mailboxOf normalizes an address so that common variants of the same mailbox compare equal. It
+// MailboxOf normalizes an address so that common variants of the same mailbox compare equal. It
 // ignores case, dots, quotes and a "+tag" suffix. If two different mailboxes compare equal, the
 // only consequence is that they share a rate limit.
-func mailboxOf(address string) string {
+func MailboxOf(address string) string {
 	local, domain, _ := strings.Cut(strings.ToLower(address), "@")
 	local, _, _ = strings.Cut(local, "+")
 	return mailboxPunctuation.Replace(local) + "@" + strings.TrimRight(domain, ".")
@@ -242,34 +242,34 @@ func (l *mailLimiter) refund(now time.Time, charges []mailCharge) {
 // charge counts an email against the rate limits, and returns a TooManyRequests error if it exceeds
 // one. The superuser is exempt.
 func (o *Outbox) charge(m *Mail) error {
-	c := o.c
-	from := mailSender{client: fairshare.Address(c.Req.Address()), admin: c.isAdmin(), recovery: c.recovery, organization: c.workflow()}
+	c := o.Call
+	from := mailSender{client: fairshare.Address(c.Req.Address()), admin: c.isAdmin(), recovery: c.Recovery, organization: c.Workflow()}
 	if c.Req.App != nil {
 		from.app = c.Req.App.ID
 	}
 	var charges []mailCharge
 	if p := c.Req.Principal; p == nil || p.Kind != auth.Superuser {
-		charges = c.accounts.Config.MailLimits.charges(from, m)
+		charges = c.Accounts.Config.MailLimits.charges(from, m)
 	}
-	exceeded, wait := c.accounts.mailLimiter.take(time.Now(), charges, len(m.To))
-	if exceeded != nil && exceeded.client == (fairshare.Client{}) && c.hidesRejection() && len(m.To) == 1 && m.To[0].role == 0 {
+	exceeded, wait := c.Accounts.mailLimiter.take(time.Now(), charges, len(m.To))
+	if exceeded != nil && exceeded.client == (fairshare.Client{}) && c.HidesRejection() && len(m.To) == 1 && m.To[0].role == 0 {
 		charges = reserveCharges(from, m, charges)
-		exceeded, wait = c.accounts.mailLimiter.take(time.Now(), charges, 1)
+		exceeded, wait = c.Accounts.mailLimiter.take(time.Now(), charges, 1)
 	}
 	if exceeded == nil {
 		o.charges = append(o.charges, charges...)
 		return nil
 	}
-	if !c.hidesRejection() {
+	if !c.HidesRejection() {
 		c.Req.SetResponseHeader("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 	}
 	return fault.New(fault.TooManyRequests, "request exceeds the limit of %d emails per hour for this %s; create fewer users or retry later", exceeded.perHour, exceeded.scope)
 }
 
-// refund reverses the rate limit charges for the emails in the outbox. Call it only if the emails
+// Refund reverses the rate limit charges for the emails in the outbox. Call it only if the emails
 // will definitely not be sent.
-func (o *Outbox) refund() {
-	o.c.accounts.mailLimiter.refund(time.Now(), o.charges)
+func (o *Outbox) Refund() {
+	o.Call.Accounts.mailLimiter.refund(time.Now(), o.charges)
 	o.charges = nil
 }
 
@@ -279,8 +279,8 @@ func (c *Call) isAdmin() bool {
 	return p != nil && p.Kind != auth.Anonymous && p.Kind != auth.AppUser && !p.IsLimitedKey()
 }
 
-// hidesRejection reports whether to hide from the client that an email was rejected by a rate
+// HidesRejection reports whether to hide from the client that an email was rejected by a rate
 // limit. Reporting the rejection would reveal that the account exists.
-func (c *Call) hidesRejection() bool {
-	return c.recovery && !c.accounts.Config.RevealAccounts && !c.Req.Access.Everything()
+func (c *Call) HidesRejection() bool {
+	return c.Recovery && !c.Accounts.Config.RevealAccounts && !c.Req.Access.Everything()
 }

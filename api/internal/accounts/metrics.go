@@ -12,7 +12,7 @@ const (
 	resultSuccess      = "success"
 	resultSecondFactor = "second_factor" // the method succeeded, and another step must follow
 	resultFailure      = "failure"
-	resultThrottled    = "throttled"
+	ResultThrottled    = "throttled"
 	resultError        = "error"
 )
 
@@ -22,9 +22,9 @@ func newSignInCounter(reg prometheus.Registerer) *prometheus.CounterVec {
 	return v
 }
 
-// startAttempt notes that the request tries a sign-in method, which must be a constant. The attempt
+// StartAttempt notes that the request tries a sign-in method, which must be a constant. The attempt
 // counts as a failure unless c.result is set later.
-func (c *Call) startAttempt(method string) { c.method, c.result = method, resultFailure }
+func (c *Call) StartAttempt(method string) { c.method, c.Result = method, resultFailure }
 
 // countSignIn counts the request's sign-in attempt, if it made one. err is the handler's error.
 func (c *Call) countSignIn(err error) {
@@ -34,10 +34,10 @@ func (c *Call) countSignIn(err error) {
 	if err != nil {
 		switch status, _ := wire.Describe(err); {
 		case status == 429:
-			c.result = resultThrottled
+			c.Result = ResultThrottled
 		case status >= 500:
-			c.result = resultError
+			c.Result = resultError
 		}
 	}
-	c.accounts.signIns.WithLabelValues(c.method, c.result).Inc()
+	c.Accounts.signIns.WithLabelValues(c.method, c.Result).Inc()
 }

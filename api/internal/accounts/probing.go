@@ -12,20 +12,20 @@ import (
 	"github.com/trellisdb/trellis/storage/keys"
 )
 
-// mayRename applies the rate limit of [Accounts.mayClaim] to a change of username or email address,
+// MayRename applies the rate limit of [Accounts.MayClaim] to a change of username or email address,
 // because the response reveals whether the new name is in use. Empty and unchanged names are
 // exempt. The account being renamed may be nil if it is unknown.
-func (s *Accounts) mayRename(req *wire.Request, app entity.AppID, a *directory.Account, names ...string) error {
+func (s *Accounts) MayRename(req *wire.Request, app entity.AppID, a *directory.Account, names ...string) error {
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return name == "" || a != nil && (keys.SameFold(name, a.Username) || keys.SameFold(name, a.Email))
 	})
 	if len(names) == 0 {
 		return nil
 	}
-	return s.mayClaim(req, app, names...)
+	return s.MayClaim(req, app, names...)
 }
 
-// MayLookUp applies the rate limit of [Accounts.mayClaim] when a member of the organization c.Org
+// MayLookUp applies the rate limit of [Accounts.MayClaim] when a member of the organization c.Org
 // looks up an admin user by name, because the response reveals whether that account exists. Looking
 // up another member of the organization is not limited.
 func (s *Accounts) MayLookUp(c *route.Call, name string) error {
@@ -33,14 +33,14 @@ func (s *Accounts) MayLookUp(c *route.Call, name string) error {
 		return nil
 	}
 	ctx := c.Req.Context()
-	a, err := s.dir.FindAccount(ctx, entity.Management, name)
+	a, err := s.Directory.FindAccount(ctx, entity.Management, name)
 	if err != nil {
 		return err
 	}
 	if a != nil {
-		if member, err := s.dir.IsMember(ctx, c.Org.ID, a.ID); err != nil || member {
+		if member, err := s.Directory.IsMember(ctx, c.Org.ID, a.ID); err != nil || member {
 			return err
 		}
 	}
-	return s.mayClaim(c.Req, entity.Management, name)
+	return s.MayClaim(c.Req, entity.Management, name)
 }

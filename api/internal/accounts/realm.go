@@ -7,15 +7,15 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
-// realm holds the values that differ between admin users and application users.
-type realm struct {
+// Realm holds the values that differ between admin users and application users.
+type Realm struct {
 	principal entity.PrincipalKind // principal kind of the accounts' tokens
-	rules     command.Rules        // constraints that the state machine enforces on the accounts
-	pages     string               // prefix of the hosted page names
+	Rules     command.Rules        // constraints that the state machine enforces on the accounts
+	Pages     string               // prefix of the hosted page names
 
 	// The remaining fields are email template keys.
 	reset           string // email with a password reset link
-	address         string // email with an address verification link
+	Address         string // email with an address verification link
 	confirmation    string // email with a confirmation link
 	confirmed       string // notice that the address is confirmed and approval is pending
 	approval        string // email to approvers with an activation link
@@ -24,27 +24,28 @@ type realm struct {
 }
 
 var (
-	admins = realm{
-		principal: entity.PrincipalAdmin, rules: command.Admins(), pages: "management.",
-		reset: "admin-password-reset", address: "admin-address", confirmation: "admin-confirmation", confirmed: "admin-confirmed",
+	AdminRealm = Realm{
+		principal: entity.PrincipalAdmin, Rules: command.Admins(), Pages: "management.",
+		reset: "admin-password-reset", Address: "admin-address", confirmation: "admin-confirmation", confirmed: "admin-confirmed",
 		approval: "sysadmin-admin-activation", activated: "admin-activated", activatedNotice: "sysadmin-admin-activated",
 	}
-	users = realm{
-		principal: entity.PrincipalAppUser, rules: schema.User.Type().Rules(), pages: "applications.",
-		reset: "user-password-reset", address: "user-address", confirmation: "user-confirmation", confirmed: "user-confirmed",
+	UserRealm = Realm{
+		principal: entity.PrincipalAppUser, Rules: schema.User.Type().Rules(), Pages: "applications.",
+		reset: "user-password-reset", Address: "user-address", confirmation: "user-confirmation", confirmed: "user-confirmed",
 		approval: "admin-user-activation", activated: "user-activated", activatedNotice: "admin-user-activated",
 	}
 )
 
-func realmOf(app entity.AppID) *realm {
+// RealmOf returns the realm of the accounts of app.
+func RealmOf(app entity.AppID) *Realm {
 	if app == entity.Management {
-		return &admins
+		return &AdminRealm
 	}
-	return &users
+	return &UserRealm
 }
 
-// policy returns the password policy for the accounts of app.
-func (s *Accounts) policy(app entity.AppID) *password.Policy {
+// Policy returns the password policy for the accounts of app.
+func (s *Accounts) Policy(app entity.AppID) *password.Policy {
 	if app == entity.Management {
 		return (*password.Policy)(&s.Config.AdminPolicy)
 	}

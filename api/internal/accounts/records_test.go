@@ -12,15 +12,9 @@ import (
 // challenges, which one node seals and another opens.
 func TestSignInRecordsAreStable(t *testing.T) {
 	goldentest.CompareJSON(t, "records.golden", map[string]any{
-		"anonymous count":     anonymousCount{},
-		"anonymous marker":    anonymousMarker{},
-		"emailed code":        emailCodeState{},
-		"link":                entity.IdentityLink{},
-		"link code":           linkCode{},
-		"passkey":             passkey{},
-		"passkey index":       stored.PasskeyIndex{},
-		"pending sign-in":     pendingSignIn{},
-		"second factor":       factorState{},
-		"second factor setup": setupState{},
+		"link":            entity.IdentityLink{},
+		"passkey index":   stored.PasskeyIndex{},
+		"pending sign-in": PendingSignIn{},
+		"second factor":   FactorState{},
 	})
 }

@@ -19,30 +19,33 @@ import (
 
 const maxPin = 128 // maximum PIN length, in bytes
 
-func bad(format string, args ...any) error { return fault.New(fault.IllegalArgument, format, args...) }
-
-// applicant holds the names and credentials of an account that is about to be created.
-type applicant struct {
-	app               entity.AppID
-	username, email   string
-	requireValidEmail bool // whether email must be a plausible email address
-	password, pin     string
+// BadRequest returns an IllegalArgument error with a formatted message.
+func BadRequest(format string, args ...any) error {
+	return fault.New(fault.IllegalArgument, format, args...)
 }
 
-// prepareAccount validates an applicant and adds the applicant's credentials to the new entity.
-func (s *Accounts) prepareAccount(ctx context.Context, item *command.NewEntity, who *applicant) error {
+// Applicant holds the names and credentials of an account that is about to be created.
+type Applicant struct {
+	App               entity.AppID
+	username, Email   string
+	RequireValidEmail bool // whether email must be a plausible email address
+	Password, Pin     string
+}
+
+// PrepareAccount validates an applicant and adds the applicant's credentials to the new entity.
+func (s *Accounts) PrepareAccount(ctx context.Context, item *command.NewEntity, who *Applicant) error {
 	if err := who.check(item.ID); err != nil {
 		return err
 	}
-	if who.password != "" {
-		c, err := s.hash(ctx, who.app, who.password)
+	if who.Password != "" {
+		c, err := s.Hash(ctx, who.App, who.Password)
 		if err != nil {
 			return err
 		}
 		item.Credentials = append(item.Credentials, c)
 	}
-	if who.pin != "" {
-		c, err := s.sealPin(item.ID, who.pin)
+	if who.Pin != "" {
+		c, err := s.SealPin(item.ID, who.Pin)
 		if err != nil {
 			return err
 		}
@@ -51,25 +54,25 @@ func (s *Accounts) prepareAccount(ctx context.Context, item *command.NewEntity, 
 	return nil
 }
 
-// mayClaim returns a TooManyRequests error if the client's IP address has tried too many names that
+// MayClaim returns a TooManyRequests error if the client's IP address has tried too many names that
 // are already in use. This limits account enumeration, because registration cannot hide that a name
 // is taken. Callers that may list the accounts are exempt.
-func (s *Accounts) mayClaim(req *wire.Request, app entity.AppID, names ...string) error {
+func (s *Accounts) MayClaim(req *wire.Request, app entity.AppID, names ...string) error {
 	if req.Principal.Kind == auth.Superuser || req.Access.Everything() {
 		return nil
 	}
 	ctx := req.Context()
-	if err := s.nameProbes.Check(ctx); err != nil {
+	if err := s.NameProbes.Check(ctx); err != nil {
 		return err
 	}
 	for _, name := range names {
 		if name == "" {
 			continue
 		}
-		if a, err := s.dir.FindAccount(ctx, app, name); err != nil {
+		if a, err := s.Directory.FindAccount(ctx, app, name); err != nil {
 			return err
 		} else if a != nil {
-			s.nameProbes.Count(ctx)
+			s.NameProbes.Count(ctx)
 			return nil // A duplicate name is not an error here, because the state machine rejects it later.
 		}
 	}
@@ -77,48 +80,50 @@ func (s *Accounts) mayClaim(req *wire.Request, app entity.AppID, names ...string
 }
 
 // check validates the applicant's username and email address. id is the UUID of the new account.
-func (who *applicant) check(id entity.ID) error {
+func (who *Applicant) check(id entity.ID) error {
 	switch {
 	case id == entity.SuperuserID: // The superuser's name is not validated, because it comes from the configuration.
-	case who.app == entity.Management:
+	case who.App == entity.Management:
 		if err := CheckUsername(who.username); err != nil {
 			return err
 		}
-		return CheckEmail(who.email)
-	case who.requireValidEmail && !auth.IsPlausibleEmail(who.email):
-		return invalidEmail(who.email)
+		return CheckEmail(who.Email)
+	case who.RequireValidEmail && !auth.IsPlausibleEmail(who.Email):
+		return InvalidEmail(who.Email)
 	}
 	return nil
 }
 
-// hash returns the credential to store for a password. It returns a PasswordPolicy error if the
+// Hash returns the credential to store for a password. It returns a PasswordPolicy error if the
 // password violates the policy.
-func (s *Accounts) hash(ctx context.Context, app entity.AppID, password string) (command.Credential, error) {
-	if err := s.policy(app).Check(password); err != nil {
+func (s *Accounts) Hash(ctx context.Context, app entity.AppID, password string) (command.Credential, error) {
+	if err := s.Policy(app).Check(password); err != nil {
 		return command.Credential{}, err
 	}
-	hash, err := s.passwords.Hash(ctx, password)
+	hash, err := s.Passwords.Hash(ctx, password)
 	return command.Credential{Kind: entity.CredentialPassword, Value: hash}, err
 }
 
-func (s *Accounts) sealPin(user entity.ID, pin string) (command.Credential, error) {
+// SealPin returns the credential that stores a user's PIN in encrypted form.
+func (s *Accounts) SealPin(user entity.ID, pin string) (command.Credential, error) {
 	if len(pin) > maxPin {
-		return command.Credential{}, bad("PIN must be at most %d bytes long", maxPin)
+		return command.Credential{}, BadRequest("PIN must be at most %d bytes long", maxPin)
 	}
-	sealed, err := s.dir.Seal(user, entity.CredentialPin, []byte(pin))
+	sealed, err := s.Directory.Seal(user, entity.CredentialPin, []byte(pin))
 	return command.Credential{Kind: entity.CredentialPin, Value: sealed}, err
 }
 
-// store runs a command that creates or updates one account, and returns that account.
-func (s *Accounts) store(ctx context.Context, app entity.AppID, op command.Op) (*directory.Account, error) {
-	out, err := s.do(ctx, app, op)
+// Store runs a command that creates or updates one account, and returns that account.
+func (s *Accounts) Store(ctx context.Context, app entity.AppID, op command.Op) (*directory.Account, error) {
+	out, err := s.Do(ctx, app, op)
 	if err != nil {
 		return nil, err
 	}
-	return accountOf(app, &out)
+	return AccountOf(app, &out)
 }
 
-func accountOf(app entity.AppID, out *command.Outcome) (*directory.Account, error) {
+// AccountOf returns the account that a command wrote.
+func AccountOf(app entity.AppID, out *command.Outcome) (*directory.Account, error) {
 	if len(out.Entities) != 1 {
 		return nil, fmt.Errorf("accounts: command returned %d entities, want 1", len(out.Entities))
 	}
@@ -129,7 +134,7 @@ func accountOf(app entity.AppID, out *command.Outcome) (*directory.Account, erro
 // URL path.
 func CheckUsername(username string) error {
 	if strings.EqualFold(username, "me") || strings.EqualFold(username, "resetpw") {
-		return bad("username %q is reserved", username)
+		return BadRequest("username %q is reserved", username)
 	}
 	return directory.CheckName("username", username)
 }
@@ -138,20 +143,21 @@ func CheckUsername(username string) error {
 // address to confirm their account and to reset their password.
 func CheckEmail(email string) error {
 	if !auth.IsPlausibleEmail(email) {
-		return invalidEmail(email)
+		return InvalidEmail(email)
 	}
 	return directory.CheckName("email", email)
 }
 
-func invalidEmail(email string) error {
-	return bad("invalid email address %q", fault.Truncate(email, directory.MaxName))
+// InvalidEmail returns the error for a malformed email address.
+func InvalidEmail(email string) error {
+	return BadRequest("invalid email address %q", fault.Truncate(email, directory.MaxName))
 }
 
 // NewAdmin builds the entity for a new admin user and sets a.ID to its UUID. If secret is blank,
 // the account gets a random password that is never revealed.
 func (s *Accounts) NewAdmin(ctx context.Context, a *directory.Account, secret string, properties map[string]json.RawMessage) (*command.NewEntity, error) {
 	if len(a.Name) > directory.MaxName {
-		return nil, bad("name must be at most %d bytes long (got %d)", directory.MaxName, len(a.Name))
+		return nil, BadRequest("name must be at most %d bytes long (got %d)", directory.MaxName, len(a.Name))
 	}
 	record := directory.Fields{}
 	for key, value := range map[string]any{
@@ -176,5 +182,29 @@ func (s *Accounts) NewAdmin(ctx context.Context, a *directory.Account, secret st
 	if email := strings.TrimSpace(a.Email); auth.IsPlausibleEmail(email) {
 		item.Credentials = stored.Credentials(entity.Management, &account.State{}, &account.State{Address: email})
 	}
-	return &item, s.prepareAccount(ctx, &item, &applicant{app: entity.Management, username: a.Username, email: a.Email, password: secret})
+	return &item, s.PrepareAccount(ctx, &item, &Applicant{App: entity.Management, username: a.Username, Email: a.Email, Password: secret})
+}
+
+// MayRegister returns an error if public registration is disabled and the caller is not the
+// superuser. It does not apply to accounts that the members of an organization create for other
+// people.
+func (c *Call) MayRegister() error {
+	if c.Accounts.Config.PublicRegistration || c.Req.Principal.Kind == auth.Superuser {
+		return nil
+	}
+	return BadRequest("public registration is disabled; only the superuser can register organizations and administrators")
+}
+
+// MayUseOrganization returns an error if an organization still awaits approval or confirmation,
+// unless the caller is the superuser. This check is needed in addition to the one at sign-in,
+// because an admin user who can already sign in may create another organization.
+func (s *Accounts) MayUseOrganization(ctx context.Context, p *auth.Principal, id entity.ID) error {
+	if s.Config.Registration.OrganizationsOpen() || p.Kind == auth.Superuser || id.IsZero() {
+		return nil
+	}
+	org, err := s.Directory.Organization(ctx, id.String())
+	if err == nil && !org.Activated {
+		err = fault.New(fault.ForbiddenOperation, "organization %q must be activated before it can be used", org.Name)
+	}
+	return err
 }

@@ -29,25 +29,25 @@ func (s *Accounts) SignIn(ctx context.Context, app entity.AppID, who string, kin
 	if kind == entity.CredentialPin && !s.Config.PinSignIn {
 		return nil, invalidGrant()
 	}
-	a, ok, err := s.verifySecret(ctx, app, who, kind, secret)
+	a, ok, err := s.VerifySecret(ctx, app, who, kind, secret)
 	if err != nil {
 		return nil, err
 	}
-	auditAttempt(ctx, app, "password", a)
+	AuditAttempt(ctx, app, "password", a)
 	if !ok {
 		wire.AuditOf(ctx).SignIn.Failure = fault.InvalidGrant // The sign-in page responds without an error.
 		return nil, invalidGrant()
 	}
-	return a, s.checkCanSignIn(a)
+	return a, s.CheckCanSignIn(a)
 }
 
-// checkCanSignIn returns an error if an account is disabled or not activated. It also returns an
+// CheckCanSignIn returns an error if an account is disabled or not activated. It also returns an
 // error, with status 403, for an admin user who has not completed a required email confirmation. An
 // admin user with a pending address change may still sign in, because the new address may contain a
 // typo or may have been set by an attacker, and the user would otherwise be locked out.
-func (s *Accounts) checkCanSignIn(a *directory.Account) error {
+func (s *Accounts) CheckCanSignIn(a *directory.Account) error {
 	switch {
-	case s.dir.CanAlwaysSignIn(a):
+	case s.Directory.CanAlwaysSignIn(a):
 	case a.App == entity.Management && s.Config.Registration.ConfirmAdmins && !a.Confirmed && (a.DeliveryEmail == "" || keys.SameFold(a.Email, a.DeliveryEmail)):
 		return &wire.OAuthError{Status: 403, Code: fault.InvalidGrant, Description: "User must be confirmed to authenticate"}
 	case a.Disabled:
@@ -58,11 +58,11 @@ func (s *Accounts) checkCanSignIn(a *directory.Account) error {
 	return nil
 }
 
-// verifySecret looks up an account and compares secret with its password or PIN, depending on kind.
+// VerifySecret looks up an account and compares secret with its password or PIN, depending on kind.
 // It returns a TooManyRequests error after too many failures for one account or from one IP
 // address. If the account is unknown, it takes the same time and returns a nil account.
-func (s *Accounts) verifySecret(ctx context.Context, app entity.AppID, who string, kind byte, secret string) (*directory.Account, bool, error) {
-	a, err := s.dir.FindAccount(ctx, app, who)
+func (s *Accounts) VerifySecret(ctx context.Context, app entity.AppID, who string, kind byte, secret string) (*directory.Account, bool, error) {
+	a, err := s.Directory.FindAccount(ctx, app, who)
 	if err != nil {
 		return nil, false, err
 	}
@@ -71,12 +71,12 @@ func (s *Accounts) verifySecret(ctx context.Context, app entity.AppID, who strin
 		found, who = *a, a.ID.String() // Throttle by UUID so that the username and email address share one limit.
 	}
 	if kind == entity.CredentialPin {
-		ok, err := s.passwords.Try(ctx, app, who, func() (bool, error) { return s.pinMatches(ctx, app, found.ID, secret) })
+		ok, err := s.Passwords.Try(ctx, app, who, func() (bool, error) { return s.pinMatches(ctx, app, found.ID, secret) })
 		return a, ok, err
 	}
-	ok, err := s.passwords.Check(ctx, app, who, found.Password.Value, secret)
+	ok, err := s.Passwords.Check(ctx, app, who, found.Password.Value, secret)
 	if !ok && secret != "" {
-		auditAttempt(ctx, app, "password", a)
+		AuditAttempt(ctx, app, "password", a)
 	}
 	if ok && err == nil && legacyhash.Is(string(found.Password.Value)) {
 		err = s.upgradeHash(ctx, a, secret)
@@ -87,24 +87,24 @@ func (s *Accounts) verifySecret(ctx context.Context, app entity.AppID, who strin
 // upgradeHash replaces an imported legacy hash with a native one after the password has been
 // verified.
 func (s *Accounts) upgradeHash(ctx context.Context, a *directory.Account, password string) error {
-	hash, err := s.passwords.Hash(ctx, password)
+	hash, err := s.Passwords.Hash(ctx, password)
 	if err != nil {
 		return err
 	}
-	set := setSecret(a.App, a.ID, command.Credential{Kind: entity.CredentialPassword, Value: hash})
+	set := SetSecret(a.App, a.ID, command.Credential{Kind: entity.CredentialPassword, Value: hash})
 	set.Expect = a.Password.Value
-	_, err = cluster.Run(ctx, s.cluster, command.Unrestricted(), command.Command{App: a.App, Time: time.Now().UnixMilli(), Op: set})
+	_, err = cluster.Run(ctx, s.Cluster, command.Unrestricted(), command.Command{App: a.App, Time: time.Now().UnixMilli(), Op: set})
 	if !fault.Is(err, fault.Conflict) {
 		a.Password.Value = hash
 		return err
 	}
 	// A concurrent request has replaced the hash. Adopt its hash if the password is the same, because
 	// the replacement would otherwise count as a password change.
-	current, err := s.dir.FindAccount(latest(ctx), a.App, a.ID.String())
+	current, err := s.Directory.FindAccount(Latest(ctx), a.App, a.ID.String())
 	if err != nil || current == nil {
 		return err
 	}
-	same, err := s.passwords.Is(ctx, current.Password.Value, password)
+	same, err := s.Passwords.Is(ctx, current.Password.Value, password)
 	if same {
 		a.Password.Value = current.Password.Value
 	}
@@ -113,20 +113,38 @@ func (s *Accounts) upgradeHash(ctx context.Context, a *directory.Account, passwo
 
 // pinMatches reports whether pin is the user's PIN.
 func (s *Accounts) pinMatches(ctx context.Context, app entity.AppID, user entity.ID, pin string) (bool, error) {
-	stored, err := s.pin(ctx, app, user)
+	stored, err := s.Pin(ctx, app, user)
 	return err == nil && pin != "" && stored != "" && auth.SecretsEqual(stored, pin), err
 }
 
-// pin returns a user's PIN, or "" if the user has none.
-func (s *Accounts) pin(ctx context.Context, app entity.AppID, user entity.ID) (string, error) {
+// Pin returns a user's PIN, or "" if the user has none.
+func (s *Accounts) Pin(ctx context.Context, app entity.AppID, user entity.ID) (string, error) {
 	var sealed entity.Credential
-	err := cluster.Read(ctx, s.cluster, app, func(v *storage.View) (err error) {
+	err := cluster.Read(ctx, s.Cluster, app, func(v *storage.View) (err error) {
 		sealed, _, err = tables.Credentials.In(app).Of(user).Get(v, entity.CredentialPin)
 		return err
 	})
 	if err != nil || len(sealed.Value) == 0 {
 		return "", err
 	}
-	plain, err := s.dir.Open(user, entity.CredentialPin, sealed.Value)
+	plain, err := s.Directory.Open(user, entity.CredentialPin, sealed.Value)
 	return string(plain), err
+}
+
+// ApplicationSignIn returns the current sign-in settings of the request's application.
+func (c *Call) ApplicationSignIn() (directory.SignInSettings, error) {
+	app, err := c.Directory.ApplicationByID(c.Req.Context(), c.Req.App.ID)
+	if err != nil {
+		return directory.SignInSettings{}, err
+	}
+	return app.SignIn, nil
+}
+
+// SignInSettings returns the settings of the request's application. Administrators can use both
+// passkeys and emailed codes.
+func (c *Call) SignInSettings() (directory.SignInSettings, error) {
+	if c.Req.App == nil {
+		return directory.SignInSettings{EmailCode: true, Passkeys: &directory.PasskeySettings{}}, nil
+	}
+	return c.ApplicationSignIn()
 }

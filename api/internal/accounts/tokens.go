@@ -11,6 +11,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -19,9 +20,9 @@ import (
 // noExpirySeconds is the expires_in value reported for a token that never expires: 20 years.
 const noExpirySeconds = 630_720_000
 
-// grant is an access token and its lifetime.
-type grant struct {
-	token string
+// IssuedToken is an access token and its lifetime.
+type IssuedToken struct {
+	Token string
 	life  int64 // lifetime, in whole seconds
 }
 
@@ -39,24 +40,24 @@ func (s *Accounts) tokenLifetime(ttl string, app *directory.Application) (int64,
 	}
 	requested, err := strconv.ParseInt(ttl, 10, 64)
 	if err != nil || requested < 0 {
-		return 0, bad("ttl must be a number >= 0")
+		return 0, BadRequest("ttl must be a number >= 0")
 	}
 	if requested == 0 {
 		return limit, nil
 	}
 	if bound := cmp.Or(limit, noExpirySeconds*1000); requested > bound {
-		return 0, bad("Your token age cannot be more than the maximum age of %d milliseconds", bound)
+		return 0, BadRequest("Your token age cannot be more than the maximum age of %d milliseconds", bound)
 	}
 	return requested, nil
 }
 
-// issue creates and stores an access token for an account. life is in milliseconds, and 0 means no
+// Issue creates and stores an access token for an account. life is in milliseconds, and 0 means no
 // expiry. It returns an InvalidGrant error if the account's password was changed or its tokens were
 // revoked since a was read.
-func (s *Accounts) issue(ctx context.Context, a *directory.Account, life int64) (grant, error) {
+func (s *Accounts) Issue(ctx context.Context, a *directory.Account, life int64) (IssuedToken, error) {
 	token, created, g, err := s.mint(a.App, life)
 	if err != nil {
-		return grant{}, err
+		return IssuedToken{}, err
 	}
 	record := newTokenRecord(a)
 	record.Created, record.Expires = max(created, record.Created), token.Expires
@@ -65,7 +66,7 @@ func (s *Accounts) issue(ctx context.Context, a *directory.Account, life int64) 
 		err = invalidGrant()
 	}
 	if err != nil {
-		return grant{}, err
+		return IssuedToken{}, err
 	}
 	auditGrant(ctx, "token", a)
 	return g, nil
@@ -76,7 +77,7 @@ func (s *Accounts) issue(ctx context.Context, a *directory.Account, life int64) 
 func newTokenRecord(a *directory.Account) entity.Token {
 	// The token's creation time must be later than the account's last revocation of tokens, even if
 	// that revocation was recorded by a node whose clock is ahead.
-	record := entity.Token{Kind: realmOf(a.App).principal, Principal: a.ID, Created: a.Password.RevokedBefore + 1}
+	record := entity.Token{Kind: RealmOf(a.App).principal, Principal: a.ID, Created: a.Password.RevokedBefore + 1}
 	if a.App != entity.Management {
 		record.Seq = a.Seq
 	}
@@ -84,17 +85,17 @@ func newTokenRecord(a *directory.Account) entity.Token {
 }
 
 // put creates an access token, sets the creation and expiry times in record, and stores the record.
-func (s *Accounts) put(ctx context.Context, app entity.AppID, record entity.Token, life int64) (grant, error) {
+func (s *Accounts) put(ctx context.Context, app entity.AppID, record entity.Token, life int64) (IssuedToken, error) {
 	token, created, g, err := s.mint(app, life)
 	if err != nil {
-		return grant{}, err
+		return IssuedToken{}, err
 	}
 	record.Created, record.Expires = max(created, record.Created), token.Expires
 	return g, s.storeToken(ctx, app, command.PutToken{Hash: token.Hash, Token: record})
 }
 
 // mint generates a token that is valid from now, without storing a record for it.
-func (s *Accounts) mint(app entity.AppID, life int64) (token auth.Token, created int64, g grant, err error) {
+func (s *Accounts) mint(app entity.AppID, life int64) (token auth.Token, created int64, g IssuedToken, err error) {
 	var entropy [auth.TokenEntropy]byte
 	if _, err := rand.Read(entropy[:]); err != nil {
 		return token, 0, g, fmt.Errorf("accounts: generate access token: %w", err)
@@ -105,33 +106,70 @@ func (s *Accounts) mint(app entity.AppID, life int64) (token auth.Token, created
 	if life > 0 {
 		expires, g.life = created+life, life/1000
 	}
-	token, g.token = auth.NewToken(s.tokenKey, app, created, expires, entropy)
+	token, g.Token = auth.NewToken(s.tokenKey, app, created, expires, entropy)
 	return token, created, g, nil
 }
 
 // currentGrant returns the token that a principal authenticated with, and its remaining lifetime.
-func currentGrant(p *auth.Principal) grant {
+func currentGrant(p *auth.Principal) IssuedToken {
 	if p.Expires == 0 {
-		return grant{p.Token, noExpirySeconds}
+		return IssuedToken{p.Token, noExpirySeconds}
 	}
-	return grant{p.Token, max(0, (p.Expires-time.Now().UnixMilli())/1000)}
+	return IssuedToken{p.Token, max(0, (p.Expires-time.Now().UnixMilli())/1000)}
 }
 
-// accessToken is the result of looking up an access token that a client has presented.
-type accessToken struct {
-	tokenRecord
+// AccessToken is the result of looking up an access token that a client has presented.
+type AccessToken struct {
+	TokenRecord
 
-	known bool  // false if the token is expired, malformed or has no record
+	Known bool  // false if the token is expired, malformed or has no record
 	life  int64 // original lifetime in milliseconds, or 0 for no expiry
 }
 
-// readAccessToken parses an access token and reads its record.
-func (s *Accounts) readAccessToken(ctx context.Context, text string) (p accessToken, err error) {
+// ReadAccessToken parses an access token and reads its record.
+func (s *Accounts) ReadAccessToken(ctx context.Context, text string) (p AccessToken, err error) {
 	t, err := auth.ParseToken(s.tokenKey, text, time.Now().UnixMilli())
 	if err != nil {
 		return p, nil
 	}
 	p.life = t.Lifetime()
-	p.tokenRecord, p.known, err = s.readToken(ctx, t)
+	p.TokenRecord, p.Known, err = s.readToken(ctx, t)
 	return p, err
+}
+
+// AnonymousLifetime returns the lifetime of an anonymous user's token, given a valid ttl parameter
+// and the lifetime that another user would get. By default, the token outlasts the account, because
+// it is the only way to reach it.
+func AnonymousLifetime(ttl string, life int64) int64 {
+	if requested, err := strconv.ParseInt(strings.TrimSpace(ttl), 10, 64); err == nil && requested > 0 {
+		return life
+	}
+	return directory.AnonymousTokenMillis
+}
+
+// BelongsTo reports whether p is a valid access token of account a.
+func (p *AccessToken) BelongsTo(a *directory.Account) bool {
+	return p.Known && a != nil && p.Is(a.App, RealmOf(a.App).principal, a.ID, p.Purpose)
+}
+
+// RevokeAllSessions returns the operation that must accompany every revocation of an account's
+// tokens. That revocation compares timestamps, so it misses a token that has a later timestamp but
+// was committed first.
+func RevokeAllSessions(id entity.ID) command.Op {
+	return command.RevokeSessions{Account: id, Others: true}
+}
+
+// RecordSession returns the operation that creates or updates the record of a token's session.
+func RecordSession(ctx context.Context, token [32]byte) command.Op {
+	return command.RecordUses{Uses: []command.Use{{Hash: token, UserAgent: wire.UserAgentOf(ctx)}}}
+}
+
+// storeToken stores an access token and, if it belongs to an account, records its session.
+func (s *Accounts) storeToken(ctx context.Context, app entity.AppID, put command.PutToken) error {
+	var op command.Op = put
+	if put.Token.HasSession() {
+		op = command.Together{First: put, Then: []command.Op{RecordSession(ctx, put.Hash)}}
+	}
+	_, err := s.Do(ctx, app, op)
+	return err
 }

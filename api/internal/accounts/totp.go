@@ -32,29 +32,31 @@ const (
 	maxLockout   = 12 * time.Hour
 )
 
-// factorState is the value of the sign-in record of a second factor. The record's sealed field
+// FactorState is the value of the sign-in record of a second factor. The record's sealed field
 // holds the TOTP secret.
-type factorState struct {
+type FactorState struct {
 	LastStep    int64    `json:"step"`               // time step of the last accepted code
 	Failures    int      `json:"failures,omitempty"` // number of consecutive wrong codes
 	LockedUntil int64    `json:"locked,omitempty"`   // in Unix milliseconds
 	Recovery    []string `json:"recovery"`           // hashes of the unused recovery codes
 }
 
-func (c *Call) readFactor(a *directory.Account) (records.Record[factorState], error) {
-	return factorRecords.Get(c.signInRecords(), a.App, a.ID.String())
+// ReadFactor returns the record of an account's second factor, which may not exist.
+func (c *Call) ReadFactor(a *directory.Account) (records.Record[FactorState], error) {
+	return FactorRecords.Get(c.SignInRecords(), a.App, a.ID.String())
 }
 
-func invalidCode() error { return fault.New(fault.MFAInvalidCode, "invalid or already used code") }
+// InvalidCode returns the error for a one-time code that is wrong or already used.
+func InvalidCode() error { return fault.New(fault.MFAInvalidCode, "invalid or already used code") }
 
-// normalizeCode removes the separators from a code and converts it to lowercase.
-func normalizeCode(code string) string {
+// NormalizeCode removes the separators from a code and converts it to lowercase.
+func NormalizeCode(code string) string {
 	return strings.ToLower(strings.NewReplacer(" ", "", "-", "").Replace(code))
 }
 
-// matchStep returns the time step, later than after, for which code is valid. It allows a clock
+// MatchStep returns the time step, later than after, for which code is valid. It allows a clock
 // difference of one step (RFC 6238, section 5.2).
-func matchStep(secret, code string, now time.Time, after int64) (step int64, ok bool) {
+func MatchStep(secret, code string, now time.Time, after int64) (step int64, ok bool) {
 	current := now.Unix() / totpPeriod
 	for step = current + 1; step >= current-1 && step > after; step-- {
 		// #nosec G115 -- the step is positive
@@ -65,8 +67,8 @@ func matchStep(secret, code string, now time.Time, after int64) (step int64, ok 
 	return 0, false
 }
 
-// newRecoveryCodes returns a set of recovery codes and their hashes.
-func newRecoveryCodes(owner entity.ID) (codes, hashes []string) {
+// NewRecoveryCodes returns a set of recovery codes and their hashes.
+func NewRecoveryCodes(owner entity.ID) (codes, hashes []string) {
 	for range recoveryCodeCount {
 		code := strings.ToLower(rand.Text()[:recoveryCodeLength])
 		codes = append(codes, fmt.Sprintf("%s-%s-%s-%s", code[:4], code[4:8], code[8:12], code[12:]))
@@ -82,11 +84,11 @@ func hashRecoveryCode(owner entity.ID, code string) string {
 
 // attempt checks a normalized one-time code and updates the state. It returns an error, without
 // checking the code, during a lockout.
-func (f *factorState) attempt(secret, code string, now time.Time) (bool, error) {
+func (f *FactorState) attempt(secret, code string, now time.Time) (bool, error) {
 	if wait := f.LockedUntil - now.UnixMilli(); wait > 0 {
 		return false, fault.New(fault.TooManyRequests, "too many wrong codes; retry in %d seconds or use a recovery code", wait/1000+1)
 	}
-	if step, ok := matchStep(secret, code, now, f.LastStep); ok {
+	if step, ok := MatchStep(secret, code, now, f.LastStep); ok {
 		f.LastStep, f.Failures, f.LockedUntil = step, 0, 0
 		return true, nil
 	}
@@ -106,21 +108,21 @@ func (f *factorState) attempt(secret, code string, now time.Time) (bool, error) 
 func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.RecordChange) (err error) {
 	defer func() {
 		if c.auditCode(a, err); err == nil {
-			c.evidence |= account.SecondFactor
+			c.Evidence |= account.SecondFactor
 		}
 	}()
-	record, err := c.readFactor(a)
+	record, err := c.ReadFactor(a)
 	if err != nil {
 		return err
 	}
 	if !record.Exists() {
-		return invalidCode()
+		return InvalidCode()
 	}
 	state, right := record.Value, true
-	if code = normalizeCode(code); len(code) == recoveryCodeLength {
+	if code = NormalizeCode(code); len(code) == recoveryCodeLength {
 		i := slices.Index(state.Recovery, hashRecoveryCode(a.ID, code))
 		if i < 0 {
-			return invalidCode()
+			return InvalidCode()
 		}
 		state.Recovery, state.Failures, state.LockedUntil = slices.Delete(state.Recovery, i, i+1), 0, 0
 	} else {
@@ -132,7 +134,7 @@ func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.R
 			return err
 		}
 	}
-	change, err := putOwned(record, a, state)
+	change, err := PutOwned(record, a, state)
 	if err != nil {
 		return err
 	}
@@ -141,8 +143,8 @@ func (c *Call) useCode(a *directory.Account, code string, onSuccess ...command.R
 		op.Changes = append(op.Changes, onSuccess...)
 	}
 	// Ignore the request's idempotency key, because a replayed outcome would not count the attempt.
-	if _, err := c.accounts.do(c.Req.Context(), a.App, op); err != nil || right {
+	if _, err := c.Accounts.Do(c.Req.Context(), a.App, op); err != nil || right {
 		return err
 	}
-	return invalidCode()
+	return InvalidCode()
 }

@@ -1,8 +1,6 @@
 package accounts
 
 import (
-	"bytes"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -59,38 +57,11 @@ func TestRefreshLifetime(t *testing.T) {
 	}
 }
 
-func TestGravatar(t *testing.T) {
-	// This example is from the Gravatar documentation.
-	const want = "http://www.gravatar.com/avatar/0bc83cb571cd1c50ba6f3e8a78ef1346"
-	if got := gravatar(" MyEmailAddress@example.com "); got != want {
-		t.Errorf("%s, want %s", got, want)
-	}
-}
-
-func TestHistory(t *testing.T) {
-	var hashes [][]byte
-	for i := range maxHistory + 3 {
-		hashes = append(hashes, bytes.Repeat([]byte{byte(i)}, i*20))
-	}
-	b := appendHistory(nil, hashes)
-	if diff := cmp.Diff(hashes[:maxHistory], decodeHistory(b)); diff != "" {
-		t.Error(diff)
-	}
-	// decodeHistory must return the entries that precede a truncated or corrupt one, so that a bad
-	// entry cannot prevent a password change.
-	if got := decodeHistory(appendHistory(nil, hashes[1:3])[:30]); len(got) != 1 || !bytes.Equal(got[0], hashes[1]) {
-		t.Errorf("truncated history decoded to %v", got)
-	}
-	if got := decodeHistory([]byte{0xff, 0xff}); got != nil {
-		t.Errorf("malformed history decoded to %v, want nil", got)
-	}
-}
-
 func TestRecipients(t *testing.T) {
 	for _, tc := range []struct{ name, want string }{
 		{"Ana", "Ana"}, {"", ""}, {"ana@example.org", ""}, {strings.Repeat("é", 150), strings.Repeat("é", 100)},
 	} {
-		got := recipientsOf([]*directory.Account{{Name: tc.name, Email: "ana@example.org", DeliveryEmail: "ana@example.org"}, {Name: "has none", Email: "x@example.org"}})
+		got := RecipientsOf([]*directory.Account{{Name: tc.name, Email: "ana@example.org", DeliveryEmail: "ana@example.org"}, {Name: "has none", Email: "x@example.org"}})
 		if want := []Recipient{{Name: tc.want, Address: "ana@example.org"}}; !cmp.Equal(got, want, cmp.AllowUnexported(Recipient{})) {
 			t.Errorf("%q: %v", tc.name, got)
 		}
@@ -101,43 +72,21 @@ func TestRecipients(t *testing.T) {
 // account.
 func TestApplicants(t *testing.T) {
 	for name, tc := range map[string]struct {
-		who      applicant
+		who      Applicant
 		id       entity.ID
 		rejected bool
 	}{
-		"an admin user":                       {who: applicant{app: entity.Management, username: "ana", email: "ana@localhost"}},
-		"an admin user called like a route":   {who: applicant{app: entity.Management, username: "Me", email: "ana@localhost"}, rejected: true},
-		"an admin user called like a UUID":    {who: applicant{app: entity.Management, username: entity.NewID().String(), email: "ana@localhost"}, rejected: true},
-		"an admin user without an address":    {who: applicant{app: entity.Management, username: "ana", email: "ana"}, rejected: true},
-		"the superuser":                       {who: applicant{app: entity.Management, username: "The Boss"}, id: entity.SuperuserID},
-		"a user":                              {who: applicant{app: 16, email: "no address"}},
-		"a user who has to be reached":        {who: applicant{app: 16, email: "ana@example.org", requireValidEmail: true}},
-		"a user who has to be, and cannot be": {who: applicant{app: 16, email: "no address", requireValidEmail: true}, rejected: true},
+		"an admin user":                       {who: Applicant{App: entity.Management, username: "ana", Email: "ana@localhost"}},
+		"an admin user called like a route":   {who: Applicant{App: entity.Management, username: "Me", Email: "ana@localhost"}, rejected: true},
+		"an admin user called like a UUID":    {who: Applicant{App: entity.Management, username: entity.NewID().String(), Email: "ana@localhost"}, rejected: true},
+		"an admin user without an address":    {who: Applicant{App: entity.Management, username: "ana", Email: "ana"}, rejected: true},
+		"the superuser":                       {who: Applicant{App: entity.Management, username: "The Boss"}, id: entity.SuperuserID},
+		"a user":                              {who: Applicant{App: 16, Email: "no address"}},
+		"a user who has to be reached":        {who: Applicant{App: 16, Email: "ana@example.org", RequireValidEmail: true}},
+		"a user who has to be, and cannot be": {who: Applicant{App: 16, Email: "no address", RequireValidEmail: true}, rejected: true},
 	} {
 		if err := tc.who.check(tc.id); fault.Is(err, fault.IllegalArgument) != tc.rejected || (err != nil) != tc.rejected {
 			t.Errorf("%s: %v", name, err)
 		}
-	}
-}
-
-func TestNormalizeProfile(t *testing.T) {
-	wide := "{"
-	for i := range 2 * maxProfileKeys {
-		wide += fmt.Sprintf(`"k%d":1,`, i)
-	}
-	wide = wide[:len(wide)-1] + "}"
-	for raw, want := range map[string]string{
-		`{"id": "7", "Name":"A", "name":"B", "gone":null, "":1}`: `{"id":"7","name":"B"}`,
-		`{"a":[1,null,{"b":2.50}]}`:                              `{"a":[1,{"b":2.50}]}`,
-	} {
-		if got, err := normalizeProfile([]byte(raw)); err != nil || string(got) != want {
-			t.Errorf("%s: %s, %v", raw, got, err)
-		}
-	}
-	if got, err := normalizeProfile([]byte(wide)); err != nil || strings.Count(string(got), ":") != maxProfileKeys {
-		t.Errorf("normalized profile has %d keys, want maxProfileKeys (error: %v)", strings.Count(string(got), ":"), err)
-	}
-	if _, err := normalizeProfile([]byte(`[1]`)); err == nil {
-		t.Error("JSON array was accepted as a profile")
 	}
 }

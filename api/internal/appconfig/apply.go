@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/trellisdb/trellis/api/internal/accounts/providers"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
@@ -240,7 +241,7 @@ func (s *Service) applyRemaining(ctx context.Context, st *state, t *target) erro
 		}
 	}
 	if len(t.Auth.Providers)+len(st.Auth.Providers) > 0 && !equal(t.Auth.Providers, st.Auth.Providers) {
-		err := s.Accounts.ChangeProviders(ctx, st.app.ID, func(op command.Op) error { return s.propose(ctx, entity.Management, op) }, func(all directory.Fields) error {
+		err := providers.ChangeProviders(ctx, s.Accounts, st.app.ID, func(op command.Op) error { return s.propose(ctx, entity.Management, op) }, func(all directory.Fields) error {
 			maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool { _, kept := t.Auth.Providers[name]; return !kept })
 			for name, settings := range t.Auth.Providers {
 				complete, err := withSecrets(settings, all[name]) // The secret may have been stored since the check.

@@ -9,7 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/accounts/branding"
+	"github.com/trellisdb/trellis/api/internal/accounts/providers"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
@@ -113,7 +114,7 @@ func (s *Service) parse(st *state, text []byte) (*target, error) {
 		return nil, err
 	}
 	if !equal(t.Branding, st.Branding) {
-		if t.branding, err = s.Accounts.BrandingPatch(ctx, &st.app.Application, &t.Branding); err != nil {
+		if t.branding, err = branding.Patch(ctx, s.Accounts, &st.app.Application, &t.Branding); err != nil {
 			return nil, err
 		}
 	}
@@ -167,8 +168,8 @@ func (s *Service) parseAuth(ctx context.Context, st *state, t *target) error {
 	if _, err := directory.ParseSignInSettings(mustMarshal(t.Auth.SignIn)); err != nil {
 		return at(err, "auth", "signIn")
 	}
-	if len(t.Auth.Providers) > accounts.MaxProviders {
-		return at(invalid("must list at most %d providers", accounts.MaxProviders), "auth", "providers")
+	if len(t.Auth.Providers) > providers.MaxProviders {
+		return at(invalid("must list at most %d providers", providers.MaxProviders), "auth", "providers")
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Auth.Providers)) {
 		if err := s.checkProvider(ctx, st, name, t.Auth.Providers[name]); err != nil {
@@ -179,7 +180,7 @@ func (s *Service) parseAuth(ctx context.Context, st *state, t *target) error {
 }
 
 func (s *Service) checkProvider(ctx context.Context, st *state, name string, settings directory.Fields) error {
-	if canonical, err := accounts.ProviderName(name); err != nil || canonical != name {
+	if canonical, err := providers.ProviderName(name); err != nil || canonical != name {
 		return invalid("provider name must be 1 to 32 lowercase letters, digits, underscores or hyphens")
 	}
 	for key := range settings {
@@ -191,11 +192,11 @@ func (s *Service) checkProvider(ctx context.Context, st *state, name string, set
 	if err != nil {
 		return err
 	}
-	p, err := accounts.ReadProvider(name, complete)
+	p, err := providers.ReadProvider(name, complete)
 	if err != nil || equal(settings, st.Auth.Providers[name]) {
 		return err
 	}
-	return s.Accounts.CheckProvider(ctx, p)
+	return providers.CheckProvider(ctx, s.Accounts, p)
 }
 
 // withSecrets returns the settings of a provider together with the secrets in its stored settings.

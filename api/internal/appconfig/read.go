@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/accounts/providers"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
@@ -213,7 +214,7 @@ func (s *Service) readAuth(ctx context.Context, st *state) (err error) {
 			return fault.Wrap(err, fault.Corrupt, "decode redirect URIs of application %s", st.app.ID)
 		}
 	}
-	if st.providers, _, err = s.Accounts.ProviderSettings(ctx, st.app.ID); err != nil {
+	if st.providers, _, err = providers.ProviderSettings(ctx, s.Accounts, st.app.ID); err != nil {
 		return err
 	}
 	for name, text := range st.providers {

@@ -1,7 +1,7 @@
 package management
 
 import (
-	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/accounts/adminusers"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/route"
 )
@@ -13,7 +13,7 @@ type adminOrganizationRequest struct {
 }
 
 type organizationRequest struct {
-	accounts.AdminRequest
+	adminusers.AdminRequest
 	adminOrganizationRequest
 	Properties route.Any `json:"properties,omitempty" doc:"object with custom properties of the organization"`
 }

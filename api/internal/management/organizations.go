@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/trellisdb/trellis/api/internal/accounts/activation"
+	"github.com/trellisdb/trellis/api/internal/accounts/adminusers"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/route"
@@ -157,7 +159,7 @@ func (h *Handlers) createOrganization(c *route.Call) (*wire.Response, error) {
 		}
 	} else {
 		r := &h.Accounts.Config.Registration
-		n.op.Owner, owner, err = h.Accounts.NewCall(c).Applicant(email, password, r.AdminsOpen() && r.OrganizationsOpen(), "organization", "properties")
+		n.op.Owner, owner, err = adminusers.Applicant(h.Accounts.NewCall(c), email, password, r.AdminsOpen() && r.OrganizationsOpen(), "organization", "properties")
 	}
 	if err != nil {
 		return nil, err
@@ -211,7 +213,7 @@ func (h *Handlers) commitOrganization(c *route.Call, n *pendingOrganization, own
 		n.op.OwnerID = owner.ID
 	}
 	o := h.Accounts.NewCall(c).Outbox()
-	o.AdmitOrganization(n.org, owner, n.op.Owner != nil)
+	activation.AdmitOrganization(o, n.org, owner, n.op.Owner != nil)
 	created := organizationEvent(n.org)
 	o.Add(created.createCommand(owner, []entity.ID{owner.ID}, c.Now()))
 	out, err := o.ProposeIn(entity.Management, *n.op)
@@ -226,7 +228,7 @@ func (h *Handlers) commitOrganization(c *route.Call, n *pendingOrganization, own
 // newOrganization prepares a new organization and its first application, choosing their IDs and
 // client secrets.
 func (h *Handlers) newOrganization(c *route.Call, name string) (*pendingOrganization, error) {
-	if err := h.Accounts.NewCall(c).MayCreateOrganization(name); err != nil {
+	if err := adminusers.MayCreateOrganization(h.Accounts.NewCall(c), name); err != nil {
 		return nil, err
 	}
 	app, err := h.newApplication(h.cfg.SandboxName, true)
@@ -286,7 +288,7 @@ func (h *Handlers) updateOrganization(c *route.Call) (*wire.Response, error) {
 	if _, err := c.Req.ObjectText(); err != nil {
 		return nil, err
 	}
-	if err := h.Accounts.NewCall(c).RejectSuspension(c.Org.Activated); err != nil {
+	if err := adminusers.RejectSuspension(h.Accounts.NewCall(c), c.Org.Activated); err != nil {
 		return nil, err
 	}
 	properties, err := organizationProperties(c)

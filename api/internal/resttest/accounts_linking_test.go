@@ -14,6 +14,7 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/accounts/anonymous"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -255,7 +256,7 @@ func TestAnonymousUsers(t *testing.T) {
 	}
 
 	sweep := func(days time.Duration, before func()) {
-		if err := f.Accounts.ExpireAnonymous(t.Context(), interceptor{f.Node, before}, time.Now().Add(days*24*time.Hour)); err != nil {
+		if err := anonymous.Expire(t.Context(), f.Accounts, interceptor{f.Node, before}, time.Now().Add(days*24*time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -229,8 +229,13 @@ func TestHandlersReadDeclaredParameters(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found %d source files: %v", len(files), err)
 	}
+	// The packages below accounts share the token endpoints, so they count as one feature.
+	nested, err := filepath.Glob("../accounts/*/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
 	sources := map[string]string{}
-	for _, file := range files {
+	for _, file := range slices.Concat(files, nested) {
 		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}
@@ -238,7 +243,7 @@ func TestHandlersReadDeclaredParameters(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sources[filepath.Base(filepath.Dir(file))] += string(text)
+		sources[strings.Split(filepath.ToSlash(file), "/")[1]] += string(text)
 	}
 	// These packages embed or serve the types of another package.
 	related := map[string]string{"accounts": "entities", "management": "accounts", "notifications": "entities", "route": "management"}

@@ -1,0 +1,3 @@
+// Package adminusers manages admin users, including the superuser, and their memberships in
+// organizations.
+package adminusers

@@ -1,0 +1,2 @@
+// Package anonymous creates, upgrades and expires anonymous users.
+package anonymous

@@ -1,0 +1,15 @@
+package anonymous
+
+import (
+	"testing"
+
+	"github.com/trellisdb/trellis/storage/goldentest"
+)
+
+// TestSignInRecordsAreStable pins the JSON values that one node writes and another reads.
+func TestSignInRecordsAreStable(t *testing.T) {
+	goldentest.CompareJSON(t, "records.golden", map[string]any{
+		"anonymous count":  anonymousCount{},
+		"anonymous marker": anonymousMarker{},
+	})
+}

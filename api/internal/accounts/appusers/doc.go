@@ -1,0 +1,2 @@
+// Package appusers implements the hooks and commands of the users collection.
+package appusers

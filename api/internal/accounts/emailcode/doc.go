@@ -1,0 +1,2 @@
+// Package emailcode implements sign-in with a code that is sent by email.
+package emailcode

@@ -1,0 +1,2 @@
+// Package passkeys registers WebAuthn credentials and implements sign-in with them.
+package passkeys

@@ -1,0 +1,113 @@
+package passkeys
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/go-webauthn/webauthn/protocol"
+
+	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// servePasskeyChallenge responds with the options for signing in with a passkey.
+func servePasskeyChallenge(c *accounts.Call) (*wire.Response, error) {
+	rp, err := RelyingPartyOf(c, accounts.Destination{})
+	if err != nil {
+		return nil, err
+	}
+	options, err := RequestOptions(c, rp, accounts.Destination{})
+	return optionsResponse("start passkey sign-in", options), err
+}
+
+func badAssertion() error {
+	return fault.New(fault.InvalidGrant, "invalid passkey, or expired challenge")
+}
+
+// SignIn signs in with the request's WebAuthn assertion.
+func SignIn(c *accounts.Call, to accounts.Destination) (*wire.Response, error) {
+	rp, err := RelyingPartyOf(c, to)
+	if err != nil {
+		return nil, err
+	}
+	c.StartAttempt("passkey")
+	text, err := credentialJSON(c)
+	if err != nil {
+		return nil, accounts.OAuthError(badAssertion())
+	}
+	assertion, err := protocol.ParseCredentialRequestResponseBytes(text)
+	if err != nil {
+		return nil, accounts.OAuthError(badAssertion())
+	}
+	accounts.AuditAttempt(c.Req.Context(), c.AppNumber(), "passkey", nil)
+	var a *directory.Account
+	err = records.Retry(func() (err error) {
+		a, err = useAssertion(c, rp, assertion, to)
+		return err
+	})
+	if err != nil {
+		return nil, accounts.OAuthError(err)
+	}
+	if to.MultiFactor, err = replacesCode(c, a, passkeyID(assertion.RawID)); err != nil {
+		return nil, err
+	}
+	return c.CompleteSignIn(a, to)
+}
+
+// replacesCode reports whether an account has a second factor that a passkey satisfies. It reads
+// the factor first, so that it cannot see a new factor with the passkey index from before the
+// setup.
+func replacesCode(c *accounts.Call, a *directory.Account, id string) (bool, error) {
+	factor, err := c.ReadFactor(a)
+	if err != nil || !factor.Exists() {
+		return false, err
+	}
+	index, err := ReadIndex(c, a.ID.String())
+	return slices.Contains(index.Value.Active, id) && !slices.Contains(index.Value.BeforeFactor, id), err
+}
+
+// useAssertion verifies an assertion, and atomically uses up its challenge and stores its counter.
+// It writes nothing unless the signature is valid.
+func useAssertion(c *accounts.Call, rp *RelyingParty, r *protocol.ParsedCredentialAssertionData, to accounts.Destination) (*directory.Account, error) {
+	ctx := c.Req.Context()
+	use, ok, err := c.Accounts.OpenChallenge(ctx, c.AppNumber(), "passkey get "+to.Purpose(), r.Response.CollectedClientData.Challenge, new(int))
+	if !ok {
+		return nil, cmp.Or(err, badAssertion())
+	}
+	record, err := readPasskey(c, passkeyID(r.RawID))
+	if err != nil || !record.Exists() {
+		return nil, cmp.Or(err, badAssertion())
+	}
+	a, err := c.Directory.FindAccount(accounts.Latest(ctx), c.AppNumber(), record.Owner.String())
+	if err != nil || a == nil {
+		return nil, cmp.Or(err, badAssertion())
+	}
+	accounts.AuditAttempt(ctx, a.App, "passkey", a)
+	record, err = ownedPasskey(c, a, passkeyID(r.RawID))
+	if err != nil && !fault.Is(err, fault.ServiceResourceNotFound) {
+		return nil, err
+	}
+	p := record.Value
+	if err != nil || !bytes.Equal(r.Response.UserHandle, userHandle(a)) || !rp.verifyAssertion(r, &p) {
+		return nil, badAssertion()
+	}
+	if err := c.Accounts.CheckCanSignIn(a); err != nil {
+		return nil, err
+	}
+	data := &r.Response.AuthenticatorData
+	p.Counter, p.BackedUp, p.LastUsed = data.Counter, data.Flags.HasBackupState(), c.Now()
+	change, err := accounts.PutOwned(record, a, p)
+	if err == nil {
+		_, err = c.Accounts.Do(ctx, a.App, records.Change(use, change))
+	}
+	return a, err
+}
+
+// GrantTypes returns the grant type for passkeys.
+func GrantTypes() []accounts.GrantType {
+	return []accounts.GrantType{{Name: "passkey", SignIn: SignIn}}
+}

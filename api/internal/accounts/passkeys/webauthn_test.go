@@ -1,0 +1,20 @@
+package passkeys
+
+import (
+	"testing"
+
+	"github.com/go-webauthn/webauthn/protocol"
+)
+
+func FuzzWebAuthnResponse(f *testing.F) {
+	f.Add([]byte(`{"id":"AA","rawId":"AA","type":"public-key","response":{"clientDataJSON":"e30","attestationObject":"oA","authenticatorData":"AA"}}`))
+	rp := RelyingParty{id: "localhost"}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if p, _, err := rp.verifyCreation(text); err == nil && len(p.PublicKey) > maxPublicKey {
+			t.Errorf("accepted %q", text)
+		}
+		if r, err := protocol.ParseCredentialRequestResponseBytes(text); err == nil && rp.verifyAssertion(r, &passkey{RPID: rp.id}) {
+			t.Errorf("accepted %q without a key", text)
+		}
+	})
+}

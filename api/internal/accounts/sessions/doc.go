@@ -1,0 +1,2 @@
+// Package sessions lists and revokes the sessions and tokens of accounts.
+package sessions
