@@ -184,6 +184,10 @@ func typeName(t reflect.Type) string {
 	var prefix, name string
 	for _, m := range typeWord.FindAllStringSubmatch(t.String(), -1) {
 		pkg, word := m[1], capitalize(roleSuffix.ReplaceAllString(m[2], ""))
+		// The subpackages of accounts share its prefix. Only type arguments have a path in m.
+		if strings.Contains(t.PkgPath()+m[0], "/internal/accounts/") {
+			pkg = "accounts"
+		}
 		name = word + name
 		if pkg != "" && pkg != "route" {
 			prefix = pkg
