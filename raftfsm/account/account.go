@@ -26,12 +26,15 @@ type Profile struct {
 // by another account with the same UUID. Evidence is valid only at one revision.
 type Revision [16]byte
 
+// PasswordBytes is the length of the prefix of a [Revision] that a revocation does not change.
+const PasswordBytes = 8
+
 // State is the state of an account. The zero value is an account that does not exist.
 type State struct {
 	Profile
 	Address      string // address that receives the account's emails and can recover it, or ""
 	Proven       bool   // whether Address is known to belong to the holder of the credentials
-	AddressTaken bool   // whether another account has taken Address as a name; only [Recover] reads it
+	AddressTaken bool   // for [Recover] and [Release], whether another account has Address as a name
 	SelfNamed    bool   // whether the account's names were chosen without an administrator
 	Anonymous    bool
 	HasFactor    bool // whether the account has a second factor
@@ -79,6 +82,8 @@ const (
 	Mailbox                            // an emailed link or code, or a trusted issuer, for [Event.Address]
 	Issuer                             // any identity provider
 	Administrator                      // full access to the application, or an approver's link
+	Intent                             // the request says whether its address is proven, so it is not a copy of an entity
+	Function                           // the administrator is a function, which may pass on the input of any caller
 )
 
 // Has reports whether e contains all of the given evidence.

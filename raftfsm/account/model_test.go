@@ -25,6 +25,7 @@ type request struct {
 	action   *action
 	evidence Evidence
 	stale    bool // whether the account's revision has changed since
+	replaced bool // whether its password has changed since
 }
 
 type world struct {
@@ -65,7 +66,9 @@ func allActions() []*action {
 		{actor: "scanner", name: "proves " + owners, event: link(Prove, owners)},
 
 		{actor: "admin", name: "registers " + owners, event: signUp(owners)},
-		{actor: "admin", name: "sets-email " + owners, event: edit, edit: email(owners)},
+		{actor: "admin", name: "sets-email " + owners, event: Event{Kind: Edit, Evidence: Intent}, edit: email(owners)},
+		{actor: "admin", name: "writes-back", event: edit, edit: email(attackers)},
+		{actor: "function", name: "sets-email " + attackers, event: Event{Kind: Edit, Evidence: Administrator | Function | Intent}, edit: email(attackers)},
 		{actor: "admin", name: "approves", event: Event{Kind: Approve}},
 		{actor: "admin", name: "suspends", event: edit, edit: func(p *Profile) { p.Activated, p.Deactivated = false, true }},
 		{actor: "admin", name: "activates", event: edit, edit: func(p *Profile) { p.Activated, p.Deactivated = true, false }},
@@ -127,6 +130,8 @@ func (m *modeled) verify(a *action) (request, bool) {
 		ok = ok && m.Activated && m.owner&Password != 0 && m.attacker&Factor == 0
 	case a.event.Kind == SignIn, a.event.Kind == Add && a.actor == "owner":
 		ok = ok && m.Activated && (!m.HasFactor || held&Factor != 0)
+	case a.name == "writes-back":
+		ok = ok && m.Proves(owners)
 	case a.event.Kind == Remove:
 		ok = ok && m.HasFactor
 	case a.needs == Sessions:
@@ -156,6 +161,9 @@ func (md *model) commit(w world, i int, r request) (_ world, accepted bool, viol
 		a.edit(&e.Profile)
 	}
 	if r.stale {
+		e.Revision[PasswordBytes] = 1
+	}
+	if r.replaced {
 		e.Revision[0] = 1
 	}
 	m.AddressTaken = other.holds(m.Address)
@@ -167,6 +175,7 @@ func (md *model) commit(w world, i int, r request) (_ world, accepted bool, viol
 	revoked := m.track(a, effects, md.policy)
 	if i == 0 && w.inFlight.action != nil && revoked&(Sessions|Password) != 0 {
 		w.inFlight.stale = true
+		w.inFlight.replaced = w.inFlight.replaced || revoked&Password != 0
 	}
 	violation = violated(&old, m, r, effects)
 	if e.Kind == Delete {
@@ -223,16 +232,18 @@ func violated(old, m *modeled, r request, effects []Effect) string {
 		violated bool
 		text     string
 	}{
-		{0, r.stale && kind != Release, "revoked evidence was accepted"},
+		{0, r.stale && kind != Release && (kind != Recover || r.replaced), "revoked evidence was accepted"},
 		{1, m.Proven && (!old.Proven || moved) && kind != SignUp && kind != Recover && !r.evidence.Has(Mailbox|Credential), "proof without a credential"},
 		{1, kind == Recover && a.event.Address != old.Address, "another mailbox recovered the account"},
 		{1, kind == Add && r.evidence.Has(Mailbox) && (!old.Proven || old.Address != owners), "a provider joined without proof"},
 		{2, attackerRemains && !old.Proven, "the attacker kept access after a claim"},
 		{3, kind == Release && old.Proven && (moved || !m.Proven), "a proven address was released"},
 		{4, a.actor == "attacker" && !hasCredential && (kind == Add || kind == Edit && moved), "a session changed sign-in or recovery"},
-		{4, !admin && !hasFactor && (kind == Delete || kind == Edit && old.Profile != m.Profile || kind == Prove && moved), "the second factor was skipped"},
+		{4, a.actor == "function" && moved, "a function changed recovery"},
+		{4, !r.evidence.Has(Administrator) && !hasFactor && (kind == Delete || kind == Edit && old.Profile != m.Profile || kind == Prove && moved), "the second factor was skipped"},
 		{5, attackerRemains && old.Proven, "the attacker kept access after a reset"},
-		{5, admin && old.Email != m.Email && m.Address != m.Email, "a replaced address still receives links"},
+		{5, admin && (old.Email != m.Email || r.evidence.Has(Intent)) && m.Address != m.Email, "a replaced address still receives links"},
+		{5, a.name == "writes-back" && old.Proven && moved, "a copy of the entity replaced a proven address"},
 		{6, old.Address != "" && !notified && (kind == Add || moved && kind != Release && (old.Proven || !admin)), "the owner was not notified"},
 		{7, m.Activated && (m.banned || m.awaitsApproval && kind != SignUp), "the account was activated without an administrator"},
 		{8, m.Activated && m.awaitsApproval, "a sign-up skipped approval"},

@@ -106,9 +106,10 @@ func TestSearchDetectsEachMissingInvariant(t *testing.T) {
 // TestSampleTraces records the traces that TestAccountTraces in package resttest replays over HTTP,
 // each with the state in which it must end.
 func TestSampleTraces(t *testing.T) {
-	// These actions need a link that the server sends only under other policies, or add no state.
+	// These actions need a link that the server sends only under other policies, need a deployed
+	// function, or add no state.
 	actions := slices.DeleteFunc(allActions(), func(a *action) bool {
-		return a.event.Kind == Confirm || a.event.Anonymous || a.event.Evidence.Has(Issuer) || a.name == "suspends"
+		return a.event.Kind == Confirm || a.event.Anonymous || a.event.Evidence.Has(Issuer) || a.name == "suspends" || a.actor == "function"
 	})
 	nodes, _ := (&model{invariants[:], Policy{}, actions}).search(scope{})
 	// The server sends only three links in a row for one account.

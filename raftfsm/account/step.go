@@ -10,6 +10,7 @@ var (
 	errReauth    = fault.Replicated(fault.ReauthRequired, "this change requires a credential of the account")
 	errFactor    = fault.Replicated(fault.MFARequired, "account has a second factor, so this change requires its owner and the mfa_code parameter")
 	errStatus    = fault.Replicated(fault.ForbiddenOperation, "only an administrator can change the status of this account")
+	errIntent    = fault.Replicated(fault.Conflict, `replacing a proven email address requires "proven": true or false, in a request for this user only`)
 	errAnonymous = fault.Replicated(fault.ForbiddenOperation,
 		"an anonymous user cannot have credentials or an email address; use POST /users/me/_upgrade or link a provider first")
 )
@@ -63,6 +64,9 @@ func (t *transition) changesEmail() bool { return Differ(t.old.Email, t.next.Ema
 func (t *transition) revoke(a Access)    { t.effects = append(t.effects, Effect{Revoke: a}) }
 func (t *transition) send(m Message)     { t.effects = append(t.effects, Effect{Send: m}) }
 
+// assignsAddresses reports whether the caller can decide who owns an address.
+func (t *transition) assignsAddresses() bool { return t.byAdmin() && !t.Evidence.Has(Function) }
+
 // apply makes the change that the event requests, whether or not the evidence is sufficient.
 func (t *transition) apply() error {
 	n := &t.next
@@ -73,7 +77,7 @@ func (t *transition) apply() error {
 			return fault.Replicated(fault.Conflict, "account is already registered")
 		}
 		n.Username, n.Email, n.Address = t.Profile.Username, t.Profile.Email, addressIn(t.Profile.Email)
-		n.Anonymous, n.SelfNamed, n.Activated = t.Anonymous, !t.byAdmin(), true
+		n.Anonymous, n.SelfNamed, n.Activated = t.Anonymous, !t.assignsAddresses(), true
 		n.Proven = t.Address != ""
 		n.Confirmed = n.Proven || t.Evidence.Has(Issuer) && n.Address != ""
 	case Edit:
@@ -128,9 +132,14 @@ func (t *transition) activate() {
 }
 
 // evidenceIsCurrent rejects evidence that a password change or a revocation has overtaken. A
-// release is exempt, because the account's holder could otherwise prevent it.
+// release is exempt, because the account's holder could otherwise prevent it. For the same reason,
+// a revocation does not overtake a recovery that needs only the mailbox.
 func evidenceIsCurrent(t *transition) error {
 	if t.Revision == t.old.Revision || t.Kind == Release || t.byAdmin() && t.Revision == (Revision{}) {
+		return nil
+	}
+	samePassword := [PasswordBytes]byte(t.Revision[:]) == [PasswordBytes]byte(t.old.Revision[:])
+	if t.Kind == Recover && samePassword && !t.old.NeedsFactor(t.Address) {
 		return nil
 	}
 	return ErrStale
@@ -145,7 +154,7 @@ func proofBindsMailbox(t *transition) error {
 		if t.Address != "" && t.next.Address == "" {
 			return fault.Replicated(fault.IllegalArgument, "cannot mark the email address as verified: the account has no valid email address")
 		}
-		ok = t.Address == "" || Same(t.Address, t.next.Email) && (t.byAdmin() || mailbox && t.Kind == SignUp)
+		ok = t.Address == "" || Same(t.Address, t.next.Email) && (t.assignsAddresses() || mailbox && t.Kind == SignUp)
 	case Confirm:
 		ok = mailbox && Same(t.Address, t.old.Email)
 	case Prove:
@@ -182,7 +191,7 @@ func onlyProofReserves(t *transition) error {
 		}
 	case Edit:
 		takesName := Differ(t.old.Username, n.Username) && addressIn(n.Username) != ""
-		n.SelfNamed = n.SelfNamed || !t.byAdmin() && (takesName || n.Address != t.old.Address)
+		n.SelfNamed = n.SelfNamed || !t.assignsAddresses() && (takesName || n.Address != t.old.Address)
 	case Recover:
 		if t.old.Releases(t.Address) {
 			if t.lacksFactor() {
@@ -203,6 +212,9 @@ func onlyProofReserves(t *transition) error {
 		if Same(n.Address, t.Address) {
 			n.Address = ""
 		}
+		if t.changesEmail() && !n.AddressTaken { // Cancel the pending change, if there is one.
+			n.Email, n.Confirmed = n.Address, n.Confirmed || n.Activated && n.Proven
+		}
 	default:
 	}
 	return nil
@@ -211,15 +223,15 @@ func onlyProofReserves(t *transition) error {
 // sessionIsNotEnough requires a credential for changes of sign-in and recovery, and the second
 // factor for changes that could lock its holder out.
 func sessionIsNotEnough(t *transition) error {
+	if t.Kind == Edit && !t.assignsAddresses() && !t.Evidence.Has(Credential) {
+		t.next.Address = t.old.Address
+	}
 	if t.byAdmin() {
 		return nil
 	}
 	var needsFactor bool
 	switch t.Kind {
 	case Edit:
-		if !t.Evidence.Has(Credential) {
-			t.next.Address = t.old.Address
-		}
 		needsFactor = t.changesEmail() || Differ(t.old.Username, t.next.Username) || t.old.Activated != t.next.Activated
 	case Delete:
 		needsFactor = true
@@ -248,7 +260,10 @@ func recoveryIsComplete(t *transition) error {
 		if !t.Keep {
 			t.revoke(Passkey | Link)
 		}
-	case t.Kind == Edit && t.byAdmin() && t.changesEmail() && !Same(t.next.Email, t.next.Address):
+	case t.Kind == Edit && t.assignsAddresses() && (t.changesEmail() || t.Evidence.Has(Intent)) && !Same(t.next.Email, t.next.Address):
+		if t.old.Proven && !t.Evidence.Has(Intent) {
+			return errIntent
+		}
 		t.next.Address, t.next.Proven = addressIn(t.next.Email), false
 	case t.Kind == Add && t.Access == Password && !t.policy.KeepTokens:
 		t.revoke(Sessions)

@@ -17,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/password"
 	"github.com/trellisdb/trellis/api/internal/redirect"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/setting"
@@ -142,8 +143,10 @@ type Mail struct {
 type Recipient struct {
 	Name, Address string
 	role          recipientRole
-	noticeOf      entity.ID // for a security notice, the account that has changed
-	proven        bool      // for a security notice, whether that account has proven Address
+	noticeOf      entity.ID      // for a security notice, the account that has changed
+	changed       account.Access // for a security notice, the credential that has changed, if any
+	proven        bool           // whether the account has proven Address
+	named         bool           // whether Address is the account's email property
 }
 
 // recipientRole determines which per-recipient limits apply to an email.
@@ -230,7 +233,7 @@ type Accounts struct {
 }
 
 // These constants limit the number of emails that unauthenticated clients can request before they
-// are throttled. One limit applies per account and the other per client IP address.
+// are throttled. Both apply per client IP address, the first one for each account.
 const (
 	mailsPerAccount  = 3
 	mailsPerClientIP = 20

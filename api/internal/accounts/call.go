@@ -24,7 +24,8 @@ type Call struct {
 
 	method, Result string // labels of the request's sign-in attempt; see [Call.countSignIn]
 
-	Recovery bool // whether this is a password reset or reactivation request
+	Recovery         bool // whether this is a password reset or reactivation request
+	proposedRecovery bool // whether [Call.proposeRecovery] has been called
 
 	// Evidence holds the credentials that the request has shown for its account. Only the functions
 	// that verify them add to it.

@@ -48,9 +48,7 @@ func (c *Call) NewChange(a *directory.Account, e account.Event) *Change {
 		if c.IsOwner(a) {
 			e.Evidence |= account.Session
 		}
-		if c.Administers() {
-			e.Evidence |= account.Administrator
-		}
+		e.Evidence |= c.AdminEvidence()
 	}
 	o := c.Outbox()
 	// A revocation must change the revision, even if the previous one came from a faster clock.
@@ -64,6 +62,17 @@ func (c *Call) Administers() bool {
 		return c.Req.Principal.Kind == auth.Superuser
 	}
 	return c.Req.Access.Everything()
+}
+
+// AdminEvidence returns the evidence that the caller has as an administrator, if it is one.
+func (c *Call) AdminEvidence() account.Evidence {
+	switch {
+	case !c.Administers():
+		return 0
+	case !c.Req.ActionOf.IsZero():
+		return account.Administrator | account.Function
+	}
+	return account.Administrator
 }
 
 // ChangeCredential commits an Add or Remove event with the commands that store it.
@@ -118,6 +127,8 @@ func (ch *Change) Prepare() ([]command.Op, error) {
 		e.Profile, e.Revision = current.Profile, current.Revision
 		e.Profile.Username, e.Profile.Email = names.Username, names.Email
 	}
+	// Under protocol 11, restoring the previous address would fail the release if that name is taken.
+	current.AddressTaken = op.Event.Kind == account.Release && c.Accounts.protocol() < 12
 	next, effects, err := account.Step(current.State, op.Policy, op.Event)
 	if errors.Is(err, account.ErrStale) {
 		return nil, ErrStaleEvidence
@@ -150,7 +161,7 @@ func (ch *Change) Compose(effects []account.Effect, t SignUpRules) (emails []acc
 	for _, effect := range effects {
 		switch effect.Send {
 		case account.SecurityNotice:
-			to := Recipient{Address: effect.To, noticeOf: p.ID, proven: p.Proves(effect.To)}
+			to := Recipient{Address: effect.To, noticeOf: p.ID, changed: ch.Event.Access, proven: p.Proves(effect.To)}
 			ch.Send(EmailKey(p.Account, ch.noticeTemplate()), []Recipient{to}, map[string]string{"change": ch.Notice})
 		case account.ConfirmationLink:
 			ch.Confirmation(p)

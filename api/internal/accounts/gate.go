@@ -127,7 +127,7 @@ func (c *Call) FinishSignIn(a *directory.Account, to Destination) (*wire.Respons
 	if to.Page != nil {
 		return c.redirectWithCode(to.Page, a)
 	}
-	g, err := c.Accounts.Issue(c.Req.Context(), a, to.Life)
+	g, err := c.Accounts.IssueToken(c.Req.Context(), a, to.Life)
 	if err != nil {
 		c.Result = resultFailure
 		return nil, OAuthError(err)

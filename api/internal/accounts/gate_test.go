@@ -23,15 +23,15 @@ func TestTokensAreIssuedOnlyBehindTheGate(t *testing.T) {
 		"addPasskeyForm":   {"authorize.Forms"},
 		"AddPasskeyForm":   {"FinishSignIn", "authorize.Forms"},
 		"CreationOptions":  {"authorize.addPasskeyForm", "passkeys.serveStartPasskey"},
-		"Issue":            {"FinishSignIn", "adminusers.serveShowAdmin", "pages.render"}, // render issues a CAPTCHA
+		"IssueToken":       {"FinishSignIn", "adminusers.serveShowAdmin"},
 		"redirectWithCode": {"FinishSignIn"},
 		"putCode":          {"redirectWithCode", "SetupCode"},
-		"newTokenRecord":   {"Issue", "putCode", "serveUserToken"},
-		"mint":             {"Issue", "put", "codeGrant", "refreshToken"},
+		"newTokenRecord":   {"IssueToken", "putCode", "serveUserToken"},
+		"mint":             {"IssueToken", "put", "codeGrant", "refreshToken"},
 		"NewToken":         {"mint"},
-		"PutToken":         {"Issue", "put", "putCode", "refreshToken", "passwords.changePassword", "newLink"},
+		"PutToken":         {"IssueToken", "put", "putCode", "refreshToken", "passwords.changePassword", "newLink"},
 		"storeToken":       {"put", "refreshToken"},
-		"startSession":     {"Issue"},
+		"startSession":     {"IssueToken"},
 		"TakeCode":         {"codeGrant"},
 	}
 	files, err := filepath.Glob("../*/*.go")

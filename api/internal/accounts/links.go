@@ -76,8 +76,8 @@ func (s *Accounts) Redeem(ctx context.Context, a *directory.Account, purpose ent
 	case err != nil || !ok || a == nil || !p.Is(a.App, RealmOf(a.App).principal, a.ID, purpose),
 		a.App != entity.Management && !issuedFor(&p.Token, a),
 		// A password change invalidates all earlier password reset links, so each such link works
-		// only once.
-		purpose == entity.TokenResetPassword && (p.Created < a.Password.Changed || p.Created <= a.Password.RevokedBefore),
+		// only once. A revocation of tokens does not, because it would let others prevent a reset.
+		purpose == entity.TokenResetPassword && p.Created < a.Password.Changed,
 		// A password change does not invalidate other kinds of link, because an invited user
 		// receives both a reset link and a confirmation link and may set the password first.
 		purpose != entity.TokenResetPassword && (a.Deactivated || (p.Created <= a.Password.RevokedBefore && a.Password.RevokedBefore != a.Password.Changed)):

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
@@ -40,8 +41,8 @@ const (
 	noticeFactor     = 20 // factor by which the limits are raised for emails that notify an approver of sign-ups
 )
 
-// noticesPerAccount is the hourly limit on the security notices of one account. It also limits the
-// changes that require a notice.
+// noticesPerAccount is the hourly limit on the security notices about one type of credential of an
+// account. It also limits the changes that require a notice.
 const noticesPerAccount = 60
 
 // maxBuckets limits the number of counters in memory.
@@ -76,6 +77,9 @@ type bucket struct {
 	tenant   entity.ID
 	mailbox  string
 	template string
+	changed  account.Access
+
+	proven, named bool // see [Recipient]
 }
 
 // mailCharge is a number of emails to be counted in a bucket.
@@ -105,12 +109,13 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 		}
 	}
 	// Only changes of the same account count toward the limit for its notices. Anyone can register an
-	// address, so notices to an unproven one also count toward a limit of the client that causes them.
+	// address, so notices to an unproven one also count toward limits of the client that causes them.
 	if len(m.To) == 1 && !m.To[0].noticeOf.IsZero() {
 		to := m.To[0]
-		add(bucket{scope: scopeRecipient, class: classSecurity, tenant: from.app, mailbox: to.noticeOf.String(), admin: from.admin}, noticesPerAccount, 1)
+		add(bucket{scope: scopeRecipient, class: classSecurity, tenant: from.app, mailbox: to.noticeOf.String(), changed: to.changed, admin: from.admin}, noticesPerAccount, 1)
 		if !to.proven && from.client != (fairshare.Client{}) {
 			add(bucket{scope: scopeClient, class: classSecurity, client: from.client, mailbox: MailboxOf(to.Address)}, noticesPerAccount, 1)
+			add(bucket{scope: scopeClient, class: classSecurity, client: from.client, admin: from.admin}, l.PerClient, 1)
 		}
 		return list
 	}
@@ -161,10 +166,12 @@ func (l MailLimits) charges(from mailSender, m *Mail) (list []mailCharge) {
 
 // reserveCharges replaces the charges that other clients share with one email per hour for the
 // application, the exact address and the template. A client that uses up this reserve has sent the
-// owner of the address the very email that the owner needs.
+// owner of the address the very email that the owner needs. Any number of accounts can receive
+// emails at an address, so those that hold it by proof or by name have separate reserves.
 func reserveCharges(from mailSender, m *Mail, charges []mailCharge) []mailCharge {
 	own := slices.DeleteFunc(slices.Clone(charges), func(c mailCharge) bool { return c.client == fairshare.Client{} })
 	reserve := bucket{scope: scopeRecipient, class: classReserve, tenant: from.app, mailbox: strings.ToLower(m.To[0].Address), template: m.Key}
+	reserve.proven, reserve.named = m.To[0].proven, m.To[0].named
 	return append(own, mailCharge{reserve, 1, 1})
 }
 

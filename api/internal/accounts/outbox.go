@@ -1,11 +1,14 @@
 package accounts
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/email"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -41,11 +44,36 @@ func (o *Outbox) ProposeIn(app entity.AppID, op command.Op) (command.Outcome, er
 		o.Refund()
 		return command.Outcome{}, o.Err
 	}
-	out, err := o.Call.ProposeIn(app, o.Now, op, o.Ops...)
+	propose := o.Call.ProposeIn
+	if o.Call.Recovery {
+		propose = o.Call.proposeRecovery
+	}
+	out, err := propose(app, o.Now, op, o.Ops...)
 	if out.Fault != nil {
 		o.Refund()
 	}
 	return out, err
+}
+
+// recoveryTimeout limits the wait for the command of a recovery email.
+const recoveryTimeout = 10 * time.Second
+
+// proposeRecovery proposes the emails that a client has requested without credentials. They count
+// toward limits that the recipient depends on, so the client must not be able to keep them from
+// being sent. It therefore ignores the request's idempotency key, deadline and cancellation.
+func (c *Call) proposeRecovery(app entity.AppID, now int64, op command.Op, then ...command.Op) (command.Outcome, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Req.Context()), recoveryTimeout)
+	defer cancel()
+	c.proposedRecovery = true
+	return cluster.Run(ctx, c.Cluster, command.Unrestricted(), command.Command{App: app, Time: now, Op: FollowedBy(op, then)})
+}
+
+// PadRecovery proposes a no-op if the request has sent no email, so that it takes equally long.
+func (c *Call) PadRecovery() (err error) {
+	if !c.proposedRecovery {
+		_, err = c.proposeRecovery(c.AppNumber(), 0, command.RevokeToken{})
+	}
+	return err
 }
 
 // Flush commits the contents of the outbox when there is no other change to commit.
@@ -153,7 +181,7 @@ func RecipientsOf(accounts []*directory.Account) []Recipient {
 		if name == a.Email {
 			name = ""
 		}
-		list = append(list, Recipient{Name: name, Address: a.DeliveryEmail})
+		list = append(list, Recipient{Name: name, Address: a.DeliveryEmail, proven: a.Proven, named: keys.SameFold(a.Email, a.DeliveryEmail)})
 	}
 	return list
 }

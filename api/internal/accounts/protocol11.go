@@ -83,6 +83,9 @@ func (ch *Change) translateWrites(current *stored.Account) (ops []command.Op, er
 	if err != nil {
 		return nil, err
 	}
+	if ch.Event.Kind == account.Recover && current.Proven { // Undo a concurrent proof of another address.
+		w.Credentials = append(w.Credentials, command.Credential{Kind: entity.CredentialVerifiedEmail, Value: []byte(ch.Next.Address)})
+	}
 	for _, credential := range w.Credentials {
 		if credential.Kind == entity.CredentialPin {
 			if credential, err = c.Accounts.SealPin(a.ID, ""); err != nil {

@@ -51,10 +51,10 @@ func (s *Accounts) tokenLifetime(ttl string, app *directory.Application) (int64,
 	return requested, nil
 }
 
-// Issue creates and stores an access token for an account. life is in milliseconds, and 0 means no
-// expiry. It returns an InvalidGrant error if the account's password was changed or its tokens were
-// revoked since a was read.
-func (s *Accounts) Issue(ctx context.Context, a *directory.Account, life int64) (IssuedToken, error) {
+// IssueToken creates and stores an access token for an account. life is in milliseconds, and 0
+// means no expiry. It returns an InvalidGrant error if the account's password was changed or its
+// tokens were revoked since a was read.
+func (s *Accounts) IssueToken(ctx context.Context, a *directory.Account, life int64) (IssuedToken, error) {
 	token, created, g, err := s.mint(a.App, life)
 	if err != nil {
 		return IssuedToken{}, err

@@ -65,12 +65,12 @@ func TestEmailChangeClearsConfirmed(t *testing.T) {
 			if change(object{"email": strings.ToUpper(email)}); confirmed() != true {
 				t.Errorf("%s: the same address is no longer confirmed", path)
 			}
-			if change(object{"EMAIL": "new-" + email}); confirmed() != false {
+			if change(object{"EMAIL": "new-" + email, "proven": false}); confirmed() != false {
 				t.Errorf("%s: a new address is confirmed", path)
 			}
 		}
 	}
-	for _, body := range []object{{"email": nil}, {"email": "echo@example.org", "confirmed": true}} {
+	for _, body := range []object{{"email": nil, "proven": false}, {"email": "echo@example.org", "confirmed": true, "proven": false}} {
 		w.OK(call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: object{"email": "lee@example.org", "proven": true}})
 		if w.OK(call{Method: "PUT", Path: lee, Token: w.Acme.Owner, Body: body}); confirmed() != false {
 			t.Errorf("still confirmed after %v", body)

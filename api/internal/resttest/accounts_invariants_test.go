@@ -135,7 +135,7 @@ func TestReplacedMailboxCannotResetPassword(t *testing.T) {
 		if name == "ana" { // A query cannot carry the notice.
 			w.Rejected("409 conflict", call{Method: "PUT", Path: shopUsers + "?ql=" + url.QueryEscape("username = 'ana'"), Token: w.Acme.Owner, Body: object{"email": "x@example.org"}})
 		}
-		w.OK(call{Method: "PUT", Path: shopUsers + path, Token: w.Acme.Owner, Body: object{"email": "new-" + address}})
+		w.OK(call{Method: "PUT", Path: shopUsers + path, Token: w.Acme.Owner, Body: object{"email": "new-" + address, "proven": false}})
 		w.Rejected(arg, followLink(link, chosenPassword("pw4thief")))
 		reset(w.world, shopUsers, name, "user-password-reset", "new-"+address)
 	}
@@ -348,6 +348,9 @@ func (r *traceReplay) run(actor, action, address string) {
 		r.stolen = r.OK(passwordGrant(shopToken, r.id, password, r.code())).Str("access_token")
 	case "sets-email", "sets-username":
 		body := object{strings.TrimPrefix(action, "sets-"): address}
+		if actor == "admin" {
+			body["proven"] = false
+		}
 		if r.knowsPassword {
 			body["password"] = password
 		}

@@ -65,7 +65,7 @@ func TestAccountWritesBypassSchemaAndHook(t *testing.T) {
 		if a := f.send("super", request); outcomeOf(a) != succeeded {
 			t.Errorf("%s: %d %.300s", name, a.Status, a.Body)
 		}
-		f.do("PUT", route.User, `{"disabled":true,"email":"{unique}@example.org"}`)
+		f.do("PUT", route.User, `{"disabled":true,"email":"{unique}@example.org","proven":false}`)
 		f.do("DELETE", route.User, "")
 	}
 }

@@ -21,7 +21,7 @@ import (
 const (
 	PasskeyIndexPrefix = "passkeys/"
 	// AddressPrefix is followed by the hash of an address. The record is owned by the account that
-	// receives its emails there while its email property has another value.
+	// receives its emails there and whose email property has had another value.
 	AddressPrefix = "address/"
 )
 
@@ -68,7 +68,9 @@ func ProfileOf(app entity.AppID, properties []byte) account.Profile {
 // Revision returns the revision of the account with the given sequence number and password. It is
 // derived instead of stored, so that imports and commands of earlier protocols also change it.
 func Revision(seq entity.Seq, password *entity.Credential) account.Revision {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%d %d %s", seq, password.RevokedBefore, password.Value))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s", seq, password.Value))
+	revocation := sha256.Sum256(fmt.Append(nil, password.RevokedBefore))
+	copy(sum[account.PasswordBytes:], revocation[:])
 	return account.Revision(sum[:16])
 }
 

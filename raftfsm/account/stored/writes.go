@@ -138,18 +138,18 @@ func (a *Account) revokeLinks(r storage.RangeReader, w *Writes, address string) 
 }
 
 // indexAddress maintains the record that [Addressee] reads. An account takes the record from
-// another one only by proving the address first.
+// another one only by proving the address first. It keeps the record if its email property returns
+// to the address, because a stolen session could otherwise pass the record to another account.
 func (a *Account) indexAddress(r storage.RangeReader, w *Writes, next *account.State) error {
 	if a.State == *next {
 		return nil
 	}
-	indexed := next.Address != "" && !account.Same(next.Address, next.Email)
-	if a.Address != "" && (!indexed || !account.Same(a.Address, next.Address)) {
+	if a.Address != "" && !account.Same(a.Address, next.Address) {
 		if err := a.remove(r, w, addressRecord(a.Address)); err != nil {
 			return err
 		}
 	}
-	if !indexed {
+	if next.Address == "" || account.Same(next.Address, next.Email) {
 		return nil
 	}
 	holder, proven, err := Addressee(r, a.App, next.Address)

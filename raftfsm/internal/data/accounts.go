@@ -58,8 +58,9 @@ func changeAccount(tx *Tx, op *command.ChangeAccount) error {
 	defer func() { tx.By, tx.caller, tx.accounts.signingUp = by, restricted, entity.ID{} }()
 	tx.By, tx.caller = command.Unrestricted(), caller{}
 
-	// The write that this operation follows has applied its event, but not an administrator's proof.
-	if kind := op.Event.Kind; kind != account.Delete && (kind != account.Edit || op.Event.Address != "") {
+	// The write that this operation follows has applied its event, but not an administrator's proof,
+	// nor the assignment of an address that the email property already had.
+	if kind := op.Event.Kind; kind != account.Delete && (kind != account.Edit || op.Event.Address != "" || op.Event.Evidence.Has(account.Intent)) {
 		if err := applyEvent(tx, op); err != nil {
 			return err
 		}
@@ -132,7 +133,7 @@ func loadAccount(tx *Tx, op *command.ChangeAccount) (stored.Account, error) {
 	if err := tx.ChargeFind(e.JSON, 2); err != nil {
 		return a, err
 	}
-	if a, err = stored.Load(tx.Batch, tx.App, &e); err != nil || op.Event.Kind != account.Recover {
+	if a, err = stored.Load(tx.Batch, tx.App, &e); err != nil || a.Address == "" || op.Event.Kind != account.Recover && op.Event.Kind != account.Release {
 		return a, err
 	}
 	other, found, err := findAlias(tx, c, []command.Alias{{Property: "email", Value: a.Address}, {Property: "username", Value: a.Address}})
@@ -157,7 +158,7 @@ func stepAccount(a *stored.Account, op *command.ChangeAccount) (next account.Sta
 }
 
 // patchAccount stores the properties that [account.Step] has changed. It skips the size limit, the
-// schema and the hook, because the account's holder could use them to prevent a recovery.
+// quotas, the schema and the hook, with which the account's holder could prevent a recovery.
 func patchAccount(tx *Tx, op *command.ChangeAccount, patch []byte) error {
 	c, old, err := findExisting(tx, op.Rules.Collection, op.Rules.Unique, op.ID)
 	if err != nil {
@@ -181,7 +182,8 @@ func patchAccount(tx *Tx, op *command.ChangeAccount, patch []byte) error {
 		return err
 	}
 	touch(tx, c.Name)
-	return replace(tx, c, &old, d)
+	tx.Ledger.WaiveAll(func() { err = replace(tx, c, &old, d) })
+	return err
 }
 
 // stepWrite passes an ordinary write of an account's entity through [account.Step], and keeps the
@@ -211,6 +213,9 @@ func stepWrite(tx *Tx, c *catalog.Collection, old, next *entity.Entity) error {
 	mayBeOwner := c.App == entity.Management && a.ID != entity.SuperuserID && op.Event.Profile.Email != a.Email
 	if !tx.caller.subjectToRules && !mayBeOwner {
 		op.Event.Evidence = account.Administrator
+	}
+	if _, isMutation := tx.accounts.op.(command.Commit); isMutation {
+		op.Event.Evidence |= account.Function
 	}
 	if together, ok := tx.accounts.op.(command.Together); ok {
 		for _, then := range together.Then {

@@ -171,6 +171,14 @@ func (l *Ledger) Waive(write func()) {
 	l.growth = growth
 }
 
+// WaiveAll is like [Ledger.Waive], but also exempts the growth from the quotas of users.
+func (l *Ledger) WaiveAll(write func()) {
+	userGrowth := l.userGrowth
+	l.userGrowth = nil
+	l.Waive(write)
+	l.userGrowth = userGrowth
+}
+
 // EntityChange describes the creation, update or deletion of an entity.
 type EntityChange struct {
 	App        entity.AppID

@@ -240,8 +240,9 @@ func SendUnauthenticatedEmail(c *accounts.Call, purpose string, id entity.ID, se
 	if known {
 		who = id.String() // Key the rate limit by UUID so that the username and email address share one limit.
 	}
-	// Each purpose has its own limit, so that a throttled owner has already received a usable link.
-	err := c.Accounts.MailThrottle.Count(c.Req.Context(), c.AppNumber(), purpose+" "+who)
+	// The throttle also counts requests that send nothing, so clients must not share it. The mail
+	// limits bound the total for the recipient.
+	err := c.Accounts.MailThrottle.Count(c.Req.Context(), c.AppNumber(), c.Req.Address().String()+" "+purpose+" "+who)
 	if c.Recovery = true; err == nil && known {
 		if err = send(); err != nil && !c.HidesRejection() {
 			return err
@@ -253,12 +254,7 @@ func SendUnauthenticatedEmail(c *accounts.Call, purpose string, id entity.ID, se
 	if err != nil && known {
 		LogUnsent(c, id, err)
 	}
-	if !c.Proposed() {
-		// Propose a no-op so that the request takes as long as one that sends an email.
-		_, err := c.ProposeIn(c.AppNumber(), 0, command.RevokeToken{})
-		return err
-	}
-	return nil
+	return c.PadRecovery()
 }
 
 // LogUnsent reports an email that a limit has prevented, if the response must not reveal that.

@@ -41,7 +41,7 @@ func serveShowAdmin(c *accounts.Call) (*wire.Response, error) {
 		if err := c.RecheckBasicAuth(); err != nil {
 			return nil, err
 		}
-		g, err := c.Accounts.Issue(c.Req.Context(), c.Admin, c.Accounts.Config.MaxTokenMillis)
+		g, err := c.Accounts.IssueToken(c.Req.Context(), c.Admin, c.Accounts.Config.MaxTokenMillis)
 		if err != nil {
 			return nil, err
 		}

@@ -175,10 +175,7 @@ func checkIdentifiers(c *entities.Call, doc *document.Document) error {
 // stepNewUser applies the sign-up event to a user that a data request creates. The result depends
 // on no stored state, so the request can store it with an ordinary command.
 func stepNewUser(s *accounts.Accounts, c *entities.Call, t accounts.SignUpRules, email string, proves bool) (account.State, []account.Effect, error) {
-	e := account.Event{Kind: account.SignUp, Profile: account.Profile{Email: email}}
-	if c.Req.Access.Everything() {
-		e.Evidence = account.Administrator
-	}
+	e := account.Event{Kind: account.SignUp, Evidence: s.CallFor(c.Req).AdminEvidence(), Profile: account.Profile{Email: email}}
 	if proves {
 		if e.Address = email; email == "" {
 			return account.State{}, nil, emailaddress.NoAddressToProve()

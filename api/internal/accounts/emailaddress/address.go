@@ -23,6 +23,7 @@ import (
 type edit struct {
 	username, email string // values after the write
 	proves          bool   // whether an administrator declares email proven
+	explicit        bool   // whether an administrator sends email together with "proven": false
 	password, code  string // the owner's optional credentials
 }
 
@@ -45,6 +46,9 @@ func editOps(c *accounts.Call, a *directory.Account, e edit) (ops []command.Op, 
 	}
 	ch := c.NewChange(a, account.Event{Kind: account.Edit, Profile: account.Profile{Username: e.username, Email: e.email}})
 	ch.Notice = "an administrator replaced the email address"
+	if e.explicit || e.proves {
+		ch.Event.Evidence |= account.Intent
+	}
 	if e.proves {
 		if ch.Event.Address = e.email; e.email == "" {
 			return nil, NoAddressToProve()
@@ -78,6 +82,7 @@ func AdminEditOps(c *accounts.Call, username, email string, patch directory.Fiel
 	e := edit{
 		username: cmp.Or(username, a.Username), email: cmp.Or(email, a.Email), proves: c.Administers() && args.Get("proven") == "true",
 		password: args.Exact("password"), code: args.Get(accounts.MFACodeParam),
+		explicit: c.Administers() && email != "" && args.Get("proven") == "false",
 	}
 	if args.Err != nil || username == "" && email == "" && !e.proves {
 		return nil, args.Err
@@ -96,7 +101,10 @@ func AdminEditOps(c *accounts.Call, username, email string, patch directory.Fiel
 func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.Document, t *command.Target) error {
 	admin := c.Req.Access.Everything()
 	verifies := admin && string(doc.Value("proven")) == "true"
+	explicit, byAction := admin && doc.Value("email") != nil && string(doc.Value("proven")) == "false", !c.Req.ActionOf.IsZero()
 	doc.Remove("proven")
+	code, _ := doc.Text(accounts.MFACodeParam)
+	doc.Remove(accounts.MFACodeParam)
 	if verifies && t == nil {
 		return accounts.BadRequest(`cannot set property "proven" in an update by query; update one user per request`)
 	}
@@ -106,12 +114,15 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 	if !sent && !verifies && (admin || username == "") {
 		return nil
 	}
+	if sent && byAction && t == nil {
+		return accounts.BadRequest(`a function cannot set property "email" in an update by query; update one user per request`)
+	}
 	a, err := TargetAccount(s, c, t)
 	if err != nil {
 		return err
 	}
 	changes := sent && (a == nil || !keys.SameFold(email, a.Email))
-	if changes {
+	if changes || explicit {
 		accounts.AuditUserUpdate(c.Req, "email")
 	}
 	if verifies {
@@ -129,6 +140,11 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 	if err := s.MayRename(c.Req, c.Req.App.Number, a, username, email); err != nil || a == nil {
 		return err
 	}
+	if changes && admin && !explicit && !verifies {
+		if err := rejectStaleCopy(c, doc, t); err != nil {
+			return err
+		}
+	}
 	if verifies || changes && a.Confirmed {
 		// Overwrite "confirmed" even if the request body sets it, because clients often send back
 		// the whole entity that they read, including the old value.
@@ -137,13 +153,28 @@ func ApplyUserEmailChange(s *accounts.Accounts, c *entities.Call, doc *document.
 	if !sent {
 		email = a.Email
 	}
-	e := edit{username: cmp.Or(username, a.Username), email: email, proves: verifies, code: c.Req.Query(accounts.MFACodeParam)}
-	if !changes && !verifies && (admin || !account.Differ(a.Username, e.username) || e.code == "") {
+	e := edit{username: cmp.Or(username, a.Username), email: email, proves: verifies, explicit: explicit, code: cmp.Or(c.Req.Query(accounts.MFACodeParam), code)}
+	// An action always identifies itself, because the address may differ when the write is applied.
+	if !changes && !verifies && !explicit && !byAction && (admin || !account.Differ(a.Username, e.username) || e.code == "") {
 		return nil
 	}
 	e.password, _ = doc.Secret("password")
 	ops, err := editOps(s.CallFor(c.Req), a, e)
 	c.AddCommands(ops...)
+	return err
+}
+
+// rejectStaleCopy returns a Conflict error if doc is a copy of an earlier version of the user,
+// whose email property a stolen session may have set.
+func rejectStaleCopy(c *entities.Call, doc *document.Document, t *command.Target) error {
+	modified, isCopy := doc.Time("modified")
+	if !isCopy {
+		return nil
+	}
+	e, found, err := c.Lookup(t)
+	if err == nil && found && e.Modified != modified {
+		err = fault.New(fault.Conflict, `user was modified after it was read; to replace its email address, read it again or omit "modified"`)
+	}
 	return err
 }
 
@@ -203,7 +234,7 @@ func OpenPasswordLink(c *accounts.Call, a *directory.Account, text string) (Pass
 		return PasswordLink{}, false, err
 	}
 	isDeliveryAddress := keys.SameFold(p.Address, a.DeliveryEmail)
-	o := PasswordLink{p, isDeliveryAddress && !a.Superuser() && p.Created >= a.Password.Changed && p.Created > a.Password.RevokedBefore}
+	o := PasswordLink{p, isDeliveryAddress && !a.Superuser() && p.Created >= a.Password.Changed}
 	return o, o.CanSetPassword || (p.Purpose == entity.TokenVerifyEmail && (isDeliveryAddress || keys.SameFold(p.Address, a.Email))), nil
 }
 
@@ -214,7 +245,7 @@ func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message str
 	if err != nil {
 		return nil, err
 	}
-	_, holder, err := openMailboxLink(c, token)
+	mailbox, holder, err := openMailboxLink(c, token, false)
 	if err != nil || !valid && holder == nil {
 		return nil, err
 	}
@@ -226,7 +257,7 @@ func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message str
 	}
 	needsCode := state.NeedsFactor(link.Address)
 	if !valid || !link.CanSetPassword {
-		if !valid {
+		if !valid && mailbox.Purpose == entity.TokenResetPassword {
 			message = cmp.Or(message, pages.InvalidToken)
 		}
 		return accounts.Page(c.Pages.ProveAddress(c.Visit(), pages.ProveAddress{
@@ -235,7 +266,7 @@ func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message str
 	}
 	return accounts.Page(c.Pages.SetPassword(c.Visit(), pages.SetPassword{
 		Token: token, Proves: link.Purpose == entity.TokenVerifyEmail, Message: message, NeedsCode: needsCode, OfferKeep: state.Proven,
-		Stranger: holder != nil && (needsCode || !state.Activated || state.Disabled || holder.ID != a.ID),
+		Stranger: holder != nil && (needsCode || !state.Activated || state.Disabled || holder.ID != a.ID || !account.Same(a.Email, link.Address)),
 	})), nil
 }
 

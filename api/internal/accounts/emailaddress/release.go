@@ -2,6 +2,7 @@ package emailaddress
 
 import (
 	"crypto/rand"
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
@@ -13,30 +14,39 @@ import (
 )
 
 // openMailboxLink validates the token of a reset or verification link as evidence of a mailbox. It
-// ignores the account for which the link was sent, because that account's holder could revoke the
-// link or move the address to another account. holder is the account that would release the
-// address, or nil.
-func openMailboxLink(c *accounts.Call, text string) (link accounts.TokenRecord, holder *directory.Account, err error) {
+// does not depend on the account for which the link was sent, because that account's holder could
+// revoke the link or move the address to another account.
+//
+// holder is the account that would release the address, or nil. The link's own account comes first,
+// unless a sign-up follows, which needs the address from the account that has it as a name.
+func openMailboxLink(c *accounts.Call, text string, signsUp bool) (link accounts.TokenRecord, holder *directory.Account, err error) {
 	link, ok, err := c.Accounts.ReadLinkToken(c.Req.Context(), text)
 	isPasswordLink := link.Purpose == entity.TokenResetPassword || link.Purpose == entity.TokenVerifyEmail
 	if err != nil || !ok || !isPasswordLink || link.App != c.AppNumber() || !auth.IsPlausibleEmail(link.Address) {
 		return link, nil, err
 	}
-	if holder, err = c.Directory.FindAccount(accounts.Latest(c.Req.Context()), c.AppNumber(), link.Address); err != nil || holder == nil {
-		return link, nil, err
+	candidates := []string{link.Principal.String(), link.Address}
+	if signsUp {
+		slices.Reverse(candidates)
 	}
-	state, err := c.StateOf(holder)
-	if err != nil || !state.Releases(link.Address) {
-		return link, nil, err
+	for _, who := range candidates {
+		if holder, err = c.Directory.FindAccount(accounts.Latest(c.Req.Context()), c.AppNumber(), who); err != nil {
+			return link, nil, err
+		} else if holder == nil {
+			continue
+		}
+		if state, err := c.StateOf(holder); err != nil || state.Releases(link.Address) {
+			return link, holder, err
+		}
 	}
-	return link, holder, nil
+	return link, nil, nil
 }
 
 // Release removes the address of an emailed link from the account that holds it without proof. If
 // password is not empty, the same command creates a new account, so that no other account can take
 // the address in between. It returns false if the token is unusable.
 func Release(c *accounts.Call, token, password string) (bool, error) {
-	link, holder, err := openMailboxLink(c, token)
+	link, holder, err := openMailboxLink(c, token, password != "")
 	if err != nil || holder == nil {
 		return false, err
 	}

@@ -126,12 +126,12 @@ func Send(c *accounts.Call, address string, to accounts.Destination) (string, er
 		}
 		o.Send(accounts.EmailKey(a, "sign-in-code"), []accounts.Recipient{{Address: a.DeliveryEmail}}, map[string]string{"code": code})
 	}
-	if o.Err != nil && (!fault.Is(o.Err, fault.TooManyRequests) || !c.HidesRejection()) {
-		return "", o.Err
-	} else if o.Err != nil {
-		activation.LogUnsent(c, activation.AccountID(a), o.Err)
+	if err := o.Flush(); fault.Is(err, fault.TooManyRequests) && c.HidesRejection() {
+		activation.LogUnsent(c, activation.AccountID(a), err)
+	} else if err != nil {
+		return "", err
 	}
-	if _, err := c.Accounts.Do(ctx, c.AppNumber(), accounts.FollowedBy(command.RevokeToken{}, o.Ops)); err != nil {
+	if err := c.PadRecovery(); err != nil {
 		return "", err
 	}
 	return c.Accounts.SealChallenge(c.AppNumber(), "email code "+to.Purpose(), emailCodeLifetime, address)
@@ -198,7 +198,7 @@ func useEmailCode(c *accounts.Call, address, code string) (*directory.Account, e
 		if factor, err := c.ReadFactor(a); err != nil {
 			return nil, err
 		} else if !factor.Exists() {
-			return claim(c, a, records.Change(change))
+			return claim(c, a, records.Change(change, factor.Unchanged()))
 		}
 	}
 	if _, err := c.Accounts.Do(ctx, a.App, records.Change(change)); err != nil || !right {

@@ -102,7 +102,8 @@ func (s *Site) AddressRemoved() Page {
 
 // AccountCreated renders the page that confirms the move of an email address to a new account.
 func (s *Site) AccountCreated() Page {
-	return s.notice(notice{Title: "Account Created", Text: "Your email address now belongs to a new account with the password that you chose."})
+	return s.notice(notice{Title: "Account Created", Text: "Your email address now belongs to a new account with the password that you chose. " +
+		"If new accounts need approval, you can sign in once an administrator has approved it."})
 }
 
 // InstructionsSent renders the page that follows a password reset request. The page is the same

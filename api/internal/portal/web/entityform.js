@@ -45,6 +45,8 @@ async function update(url, before, draft, base) {
   const body = Object.fromEntries(
     names.map((name) => [name, isEmpty(own(draft, name)) ? null : draft[name]]),
   )
+  // The server replaces a user's proven address only on explicit request.
+  if (base.type === 'user' && 'email' in body) body.proven ??= false
   const headers = { 'If-Match': `"${base.metadata.etag}"` }
   const options = { body, headers, secret: hasCredentials(body) }
   return (await request('PUT', `${url}/${base.uuid}`, options)).entities[0]
