@@ -70,7 +70,7 @@ type Writer struct {
 	By     command.Caller
 	Source Source
 	Strict bool // see [command.Command.Strict]
-	// Anonymous reports whether the updated entity is an anonymous user.
+	// Anonymous reports whether the written entity is an anonymous user.
 	Anonymous bool
 }
 
@@ -120,6 +120,9 @@ func (w *Writer) Create(e *entity.Entity) (err error) {
 	}
 	if err := w.applyStamp(e); err != nil || anonymous {
 		return err
+	}
+	if w.Anonymous { // There is no profile for the hook and the schema to check.
+		return w.Host.CheckRule(entity.RuleCreate, e)
 	}
 	return w.approve(entity.RuleCreate, nil, e)
 }

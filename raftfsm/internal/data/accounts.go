@@ -19,6 +19,7 @@ type accountEvidence struct {
 	op        command.Op // the whole operation, which may contain a ChangeAccount
 	session   [32]byte
 	signingUp entity.ID // account whose current write has already passed account.Step
+	anonymous bool      // whether signingUp is a new anonymous user
 
 	drafted entity.ID     // account whose update has been drafted, but not written
 	writes  stored.Writes // changes that accompany that update
@@ -67,7 +68,7 @@ func changeAccount(tx *Tx, op *command.ChangeAccount) error {
 	}
 	for i, nested := range op.Ops {
 		if i == 0 && op.Event.Kind == account.SignUp {
-			tx.accounts.signingUp = op.ID
+			tx.accounts.signingUp, tx.accounts.anonymous = op.ID, op.Event.Anonymous
 			if _, creates := nested.(command.CreateEntities); creates {
 				tx.By, tx.caller = by, restricted
 			}

@@ -92,6 +92,7 @@ func completeNew(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	if err != nil {
 		return err
 	}
+	w.Anonymous = tx.accounts.anonymous && e.ID == tx.accounts.signingUp
 	if err := w.Create(e); err != nil {
 		return txn.OverBudget(err)
 	}
