@@ -377,7 +377,7 @@ func adjustRealmExamples(base, account, self, realm, address string) {
 	adjust("PUT,POST "+account+"/revoketoken", routeExample{query: "token={" + self + "}"})
 	adjust("POST "+base+"/_emailcode", routeExample{set: `"email": "` + address + `"`, before: enable})
 	adjust("POST "+base+"/_passkeys", routeExample{before: enable, repeatable: true})
-	adjust("POST "+base+"/users/resetpw", routeExample{set: `"email": "` + address + `"`, before: needing(account), repeatable: true})
+	adjust("POST "+base+"/users/resetpw", routeExample{set: `"email": "` + address + `"`, before: needing(account), repeatable: realm == "admin"})
 	adjust("GET "+account+"/reactivate", routeExample{repeatable: realm == "admin"})
 	adjust("GET,POST "+account+"/resetpw", routeExample{set: `"token": "{token}"`, before: func(f *fixture) {
 		f.run("POST " + base + "/users/resetpw")
