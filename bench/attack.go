@@ -291,6 +291,8 @@ func (r *attackReport) missedGoals() (missed []error) {
 	for i, result := range r.attacks {
 		if result.Sent == 0 {
 			missed = append(missed, fmt.Errorf("attack %s sent no request", r.names[i]))
+		} else if result.Reached == 0 {
+			missed = append(missed, fmt.Errorf("attack %s did not reach its target (outcomes: %s)", r.names[i], formatCounts(result.Outcomes)))
 		}
 	}
 	for i, n := range r.nodes {

@@ -43,6 +43,11 @@ const (
 	// connectInterval is the delay between opening successive connections of an attack. It keeps an
 	// attack with thousands of connections from starving the other attacks in this process.
 	connectInterval = time.Millisecond
+	// maxHandshakes is the number of connections that one attack opens concurrently. Thousands of
+	// TLS handshakes would delay this process until the node's timeouts close its connections.
+	maxHandshakes = 16
+	// maxHeadStart is the maximum time for which the other attacks wait for an early one.
+	maxHeadStart = time.Minute
 	// reconnectDelay is the delay before an attacker replaces a closed connection.
 	reconnectDelay = 10 * time.Millisecond
 	// streamRetryDelay is the delay before retrying a rejected event stream. It matches a browser's
@@ -60,6 +65,8 @@ type attackPlan struct {
 	Hold         time.Duration // how long to keep the connection open after partially reading a response
 	Unique       bool          // whether to replace uniquePlaceholder with a new value in each request
 	Concentrated bool          // whether to connect from a single address to a single node
+	Early        bool          // whether the other attacks wait until each connection has an outcome
+	TimesOut     bool          // whether status 408 is an intended outcome
 
 	probes []probe // requests that verify sends; the attacker process does not receive them
 }
@@ -105,21 +112,27 @@ type attackJob struct {
 type attackResult struct {
 	Connections int
 	Sent        int
+	Reached     int            // number of responses, excluding unintended ones with status 408
 	Outcomes    map[string]int // number of responses by status and error code
 	Slowest     time.Duration  // highest latency of any completed request
 }
 
 // startAttacker runs an attack job in a child process at the given nice level, so that the attack
-// does not delay the victim's clients, which run in this process. The caller must call the returned
-// function to stop the attack and obtain one result for each attack plan.
+// does not delay the victim's clients, which run in this process. It returns when all attacks have
+// started. The caller must call the returned function to stop the attack and obtain one result for
+// each attack plan.
 func startAttacker(ctx context.Context, job *attackJob, nice int) (stop func() ([]attackResult, error), err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("locate current executable: %w", err)
 	}
-	var output bytes.Buffer
 	cmd := exec.CommandContext(ctx, "nice", "-n", strconv.Itoa(nice), self, "attacker")
-	cmd.Stdout, cmd.Stderr = &output, os.Stderr
+	cmd.Stderr = os.Stderr
+	output, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, fmt.Errorf("start attacker process: %w", err)
+	}
+	decoder := gob.NewDecoder(output)
 	input, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -128,13 +141,16 @@ func startAttacker(ctx context.Context, job *attackJob, nice int) (stop func() (
 		return nil, fmt.Errorf("start attacker process: %w", err)
 	}
 	stop = func() (results []attackResult, err error) {
-		if err := errors.Join(input.Close(), cmd.Wait()); err != nil {
+		if err := errors.Join(input.Close(), decoder.Decode(&results), cmd.Wait()); err != nil {
 			return nil, fmt.Errorf("stop attacker process: %w", err)
 		}
-		err = gob.NewDecoder(&output).Decode(&results)
-		return results, err
+		return results, nil
 	}
-	if err := gob.NewEncoder(input).Encode(job); err != nil {
+	var started bool
+	if err = gob.NewEncoder(input).Encode(job); err == nil {
+		err = decoder.Decode(&started)
+	}
+	if err != nil {
 		_, stopErr := stop()
 		return nil, errors.Join(fmt.Errorf("send job to attacker process: %w", err), stopErr)
 	}
@@ -142,7 +158,8 @@ func startAttacker(ctx context.Context, job *attackJob, nice int) (stop func() (
 }
 
 // attackerCommand returns the command of the child process. It reads a job from standard input,
-// attacks until standard input is closed, and writes the results to standard output.
+// and attacks until standard input is closed. It writes true to standard output when all attacks
+// have started, and the results when they have ended.
 func attackerCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "attacker", Short: "Send the requests of the attack command", Hidden: true, Args: cobra.NoArgs,
@@ -157,7 +174,12 @@ func attackerCommand() *cobra.Command {
 				_, _ = io.Copy(io.Discard, os.Stdin) // A read error also means that the parent process has finished.
 				cancel()
 			}()
-			return gob.NewEncoder(os.Stdout).Encode(job.run(ctx))
+			output := gob.NewEncoder(os.Stdout)
+			wait := job.start(ctx)
+			if err := output.Encode(true); err != nil {
+				return fmt.Errorf("report start of attacks: %w", err)
+			}
+			return output.Encode(wait())
 		},
 	}
 }
@@ -172,37 +194,58 @@ func (j *attackJob) clientsOf(plan int) (clients []int) {
 	return clients
 }
 
-// run runs all plans until ctx is canceled.
-func (j *attackJob) run(ctx context.Context) []attackResult {
+// start starts all plans, which run until ctx is canceled. The returned function waits for them.
+func (j *attackJob) start(ctx context.Context) (wait func() []attackResult) {
 	results := make([]attackResult, len(j.Plans))
-	var running sync.WaitGroup
+	var running, early sync.WaitGroup
+	headStart, endHeadStart := context.WithTimeout(ctx, maxHeadStart)
+	defer endHeadStart()
 	for p, plan := range j.Plans {
 		clients := j.clientsOf(p)
 		results[p] = attackResult{Connections: max(plan.Connections, len(clients)), Outcomes: map[string]int{}}
-		a := &attacker{attackPlan: plan, result: &results[p]}
+		a := &attacker{attackPlan: plan, result: &results[p], handshakes: make(chan struct{}, maxHandshakes)}
 		for i := range results[p].Connections {
 			id, node := clients[i%len(clients)], j.Nodes[(p+i)%len(j.Nodes)]
 			if plan.Concentrated {
 				id, node = clients[0], j.Nodes[0]
 			}
 			source := net.IPv4(127, 0, 0, byte(2+id%j.Addresses)) // The victim uses 127.0.0.1.
-			running.Go(func() { a.run(ctx, source, node, i) })
+			if plan.Early {
+				early.Add(1)
+				running.Go(func() { a.run(ctx, source, node, i, sync.OnceFunc(early.Done)) })
+				continue
+			}
+			running.Go(func() {
+				<-headStart.Done()
+				a.run(ctx, source, node, i, func() {})
+			})
 		}
 	}
-	running.Wait()
-	return results
+	running.Go(func() {
+		early.Wait()
+		endHeadStart()
+	})
+	<-headStart.Done()
+	return func() []attackResult {
+		running.Wait()
+		return results
+	}
 }
 
 // attacker runs one plan. It is safe for concurrent use.
 type attacker struct {
 	attackPlan
+	handshakes chan struct{} // holds one element for each connection that is being opened
+
 	mu     sync.Mutex // guards result
 	result *attackResult
 }
 
 // run sends requests over one connection, reconnecting as needed, until ctx is canceled. The index
-// argument determines the connection's start delay and which request it sends first.
-func (a *attacker) run(ctx context.Context, source net.IP, node string, index int) {
+// argument determines the connection's start delay and which request it sends first. It calls
+// attempted after each outcome and when it returns.
+func (a *attacker) run(ctx context.Context, source net.IP, node string, index int, attempted func()) {
+	defer attempted()
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: source}, Control: deferPortSelection}
 	if a.Read == readFrames {
 		node = client.HTTP2Addr(node)
@@ -210,9 +253,12 @@ func (a *attacker) run(ctx context.Context, source net.IP, node string, index in
 	next := index
 	for delay := time.Duration(index) * connectInterval; client.Sleep(ctx, delay) == nil; {
 		delay = reconnectDelay
+		a.handshakes <- struct{}{}
 		conn, err := client.DialContext(ctx, &dialer, node)
+		<-a.handshakes
 		if err != nil {
 			a.record(ctx, "connection failed", 0)
+			attempted()
 			delay = time.Second
 			continue
 		}
@@ -223,6 +269,7 @@ func (a *attacker) run(ctx context.Context, source net.IP, node string, index in
 			start := time.Now()
 			outcome, reusable = a.exchange(conn, reader, a.Requests[next%len(a.Requests)])
 			a.record(ctx, outcome, time.Since(start))
+			attempted()
 		}
 		switch {
 		case outcome == "200":
@@ -291,6 +338,10 @@ func (a *attacker) record(ctx context.Context, outcome string, elapsed time.Dura
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.result.Outcomes[outcome]++
+	code, _, _ := strings.Cut(outcome, " ")
+	if status, err := strconv.Atoi(code); err == nil && (status != http.StatusRequestTimeout || a.TimesOut) {
+		a.result.Reached++
+	}
 	a.result.Slowest = max(a.result.Slowest, elapsed)
 }
 

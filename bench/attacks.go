@@ -242,7 +242,7 @@ func costlyStreamsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) 
 }
 
 func streamSlotsAttack(ctx context.Context, e *attackEnv) (attackPlan, error) {
-	plan := attackPlan{Connections: 10_000, Read: readEvent, Hold: time.Hour, Concentrated: true}
+	plan := attackPlan{Connections: 10_000, Read: readEvent, Hold: time.Hour, Concentrated: true, Early: true}
 	for i := range 20 {
 		user, _, err := signUp(ctx, e.user, fmt.Sprint("listener", i))
 		if err != nil {
@@ -330,5 +330,5 @@ func signInFloodAttack(_ context.Context, e *attackEnv) (attackPlan, error) {
 }
 
 func idleConnectionsAttack(context.Context, *attackEnv) (attackPlan, error) {
-	return attackPlan{Requests: [][]byte{{}}, Connections: 100}, nil
+	return attackPlan{Requests: [][]byte{{}}, Connections: 100, TimesOut: true}, nil
 }
