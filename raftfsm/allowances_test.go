@@ -58,22 +58,10 @@ func TestAllowances(t *testing.T) {
 			return command.CreateEvents{Create: create(i, "{}"), Deltas: []command.CounterDelta{delta}}
 		}},
 		"feeds": {'F', fault.QuotaExceeded, func(f *usageFixture, i int) command.Op {
-			f.ok(create(i, "{}"))
-			op := command.Post{Create: create(1000+i, "{}"), By: command.Publisher{User: user}, Task: idOf(i)}
-			op.Create.Rules.Collection = "activities"
-			var deliver command.Deliver
-			for k := 1; i == 2 && k <= 400; k++ {
-				op.Create.Items = append(op.Create.Items, command.NewEntity{ID: idOf(2000 + k), JSON: []byte("{}")})
-			}
 			if i == 2 {
-				f.ok(op.Create)
+				f.addFollowers(200)
 			}
-			for k := range 400 {
-				deliver.Activities = append(deliver.Activities, entity.ActivityRef{Seq: entity.Seq(k + 1)})
-			}
-			deliver.Feeds = []entity.End{{Collection: f.peek("users").ID, Seq: entity.Seq(i)}}
-			f.ok(deliver)
-			return op
+			return postOfUser(1000+i, 1)
 		}},
 		"names": {'d', fault.QuotaExceeded, func(_ *usageFixture, i int) command.Op {
 			json := `{"a":1`
@@ -100,12 +88,13 @@ func TestAllowances(t *testing.T) {
 			case "counters": // Existing buckets can still be incremented.
 				op := tc.write(f, 2).(command.CreateEvents)
 				op.Create = create(200, "{}")
-				f.ok(op)
+				f.want("", user, op)
 			case "permissions": // A deletion frees the allowance.
 				f.ok(command.DeleteEntity{Collection: "users", Target: command.Target{ID: idOf(2)}})
-				f.ok(tc.write(f, 200))
-			case "names":
-				f.ok(tc.write(f, 200))
+				f.want("", user, tc.write(f, 200))
+			}
+			if tc.last == fault.QuotaExceeded { // Administrators are exempt.
+				f.ok(tc.write(f, 201))
 			}
 			f.mustVerify()
 			f.checkReplica()
@@ -153,4 +142,157 @@ func TestLongOutcomesLeaveTheWindow(t *testing.T) {
 	if out := f.send(cmd); out.Fault == nil || out.Fault.Code != fault.Timeout {
 		t.Errorf("retry after the eviction: %v", out.Fault)
 	}
+}
+
+// newAllowanceFixture returns a fixture with a quota of 1 MiB and the user with ID 1.
+func newAllowanceFixture(t *testing.T) *usageFixture {
+	f := newUsageFixture(t)
+	f.ok(command.SetQuota{Bytes: new(int64(1 << 20))})
+	f.ok(creationIn("users", 1, "{}"))
+	return f
+}
+
+func creationIn(collection string, id int, json string) command.CreateEntities {
+	return command.CreateEntities{Rules: command.Rules{Collection: collection}, Items: []command.NewEntity{{ID: idOf(id), JSON: []byte(json)}}}
+}
+
+func postOfUser(firstID, activities int) command.Post {
+	op := command.Post{Create: creationIn("activities", firstID, "{}"), By: command.Publisher{User: idOf(1), Audience: entity.Followers}, Task: idOf(firstID)}
+	for i := 1; i < activities; i++ {
+		op.Create.Items = append(op.Create.Items, command.NewEntity{ID: idOf(firstID + i), JSON: []byte("{}")})
+	}
+	return op
+}
+
+func followOfUser(follower int) command.Connect {
+	ref := func(id int) command.Ref {
+		return command.Ref{Collection: "users", Target: command.Target{ID: idOf(id)}}
+	}
+	return command.Connect{Source: ref(follower), Verb: "following", Target: ref(1)}
+}
+
+func (f *usageFixture) addFollowers(n int) {
+	for i := range n {
+		f.ok(creationIn("users", 2+i, "{}"))
+		f.ok(followOfUser(2 + i))
+	}
+}
+
+func (f *usageFixture) charged(a tables.Allowance) int64 {
+	used, _, err := tables.AllowanceUsage.In(16).Get(f.state.NewBatch(3), byte(a))
+	return valueOrPanic(used, err)
+}
+
+func TestFeedsAreAdmittedWhenPosted(t *testing.T) {
+	f := newAllowanceFixture(t)
+	f.addFollowers(200)
+	f.want(fault.QuotaExceeded, idOf(1), postOfUser(1000, 100))
+	f.want("", idOf(1), postOfUser(1000, 50))
+	f.want(fault.QuotaExceeded, idOf(1), postOfUser(2000, 50)) // The first post is still pending.
+	f.ok(postOfUser(2000, 50))
+	f.ok(creationIn("users", 500, "{}"))
+	f.want(fault.QuotaExceeded, idOf(500), followOfUser(500))
+
+	stored := func() int { return f.sizeOf(keys.KindRange(3, 16, 'F')) + f.sizeOf(keys.KindRange(3, 16, 'f')) }
+	before := stored()
+	f.ok(command.Deliver{Activities: []entity.ActivityRef{{Seq: 1}}, Feeds: []entity.End{{Collection: f.peek("users").ID, Seq: 2}}})
+	if got := stored() - before; got != 76 {
+		t.Errorf("a delivery beyond the allowance stored %d bytes, want 76", got)
+	}
+	f.ok(command.StepTask{ID: idOf(1000), Finish: true})
+	f.ok(command.StepTask{ID: idOf(2000), Finish: true})
+	if got := f.charged(tables.FeedBytes); got != int64(stored()) {
+		t.Errorf("%d bytes are charged for %d", got, stored())
+	}
+	f.want("", idOf(1), postOfUser(3000, 50))
+	f.checkReplica()
+	f.ok(command.PurgeApplication{})
+	if size := f.sizeOf(keys.AppRange(3, 16)); size != 0 {
+		t.Errorf("%d bytes remain after a purge", size)
+	}
+}
+
+func TestFirstNamesAreFree(t *testing.T) {
+	f := newAllowanceFixture(t)
+	for i := 0; i < 100 && f.charged(tables.NameBytes) <= 1<<20; i++ {
+		json := `{"a":1`
+		for k := range 100 {
+			json += fmt.Sprintf(`,"p%0200d":1`, 100*i+k)
+		}
+		f.ok(creationIn("users", 2, json+"}"))
+		f.ok(command.DeleteEntity{Collection: "users", Target: command.Target{ID: idOf(2)}})
+	}
+	f.want("", idOf(1), creationIn("users", 2, `{"username":"ann","email":"ann@example.org","activated":true}`))
+	f.want("", idOf(1), creationIn("notes", 3, `{"text":"milk"}`))
+	f.want("", idOf(2), followOfUser(2))
+	f.want(fault.QuotaExceeded, idOf(1), creationIn("users", 4, `{"age":1}`))
+	f.ok(creationIn("users", 4, `{"age":1}`))
+	f.want("", idOf(1), creationIn("users", 5, `{"age":1}`))
+
+	f.ok(command.SetQuota{Bytes: new(int64(0))})
+	f.ok(command.SetQuota{Bytes: new(int64(1 << 20))})
+	f.want("", idOf(1), creationIn("users", 6, `{"city":1}`))
+}
+
+func TestCounterCharges(t *testing.T) {
+	f := newAllowanceFixture(t)
+	const minute, year = 60_000, 365 * 24 * 3_600_000
+	for i, inc := range []command.Increment{{Name: "a", By: 1}, {Name: "application.a", By: 1}, {Name: "b", Reset: true}} {
+		for k, step := range []struct {
+			time    int64
+			charged bool
+		}{{0, true}, {0, false}, {minute, false}, {year, true}, {year, false}} {
+			before := f.charged(tables.CounterBytes)
+			delta := command.CounterDelta{Time: step.time, Increments: []command.Increment{inc}}
+			f.want("", idOf(1), command.CreateEvents{Create: creationIn("events", 10*i+k+2, "{}"), Deltas: []command.CounterDelta{delta}})
+			if got := f.charged(tables.CounterBytes) - before; (got > 0) != step.charged {
+				t.Errorf("event %d of %s was charged %d bytes", k, inc.Name, got)
+			}
+		}
+	}
+	f.checkReplica()
+}
+
+func TestInvalidTokensAreEvictedFirst(t *testing.T) {
+	f := newAllowanceFixture(t)
+	for i := range 60 {
+		f.ok(command.PutToken{Hash: [32]byte{1, byte(i)}, Token: entity.Token{Kind: 1, Principal: idOf(2), Address: strings.Repeat("x", 25_000)}})
+	}
+	live := [32]byte{2}
+	f.ok(command.PutToken{Hash: live, Token: entity.Token{Kind: 1, Principal: idOf(1)}})
+	for i := range 2 * entity.MaxExtraTokens {
+		f.ok(command.PutToken{Hash: [32]byte{3, byte(i)}, Token: entity.Token{Kind: 1, Principal: idOf(1), Expires: 1}})
+		f.ok(command.PutToken{Hash: [32]byte{4, byte(i)}, Token: entity.Token{Kind: 1, Principal: idOf(1)}})
+		f.ok(command.RevokeToken{Hash: [32]byte{4, byte(i)}})
+	}
+	for _, hash := range [][32]byte{live, {3}} {
+		if stored := valueOrPanic(tables.Tokens.In(16).Has(f.state.NewBatch(3), hash)); stored != (hash == live) {
+			t.Errorf("token %d: stored = %v", hash[0], stored)
+		}
+	}
+}
+
+func TestOnlyLargeJournalsAreCut(t *testing.T) {
+	f := newAllowanceFixture(t)
+	f.ok(creationIn("orders", 2, "{}"))
+	f.ok(command.KeepChanges{Collection: "orders", Until: 1 << 50})
+	f.ok(command.KeepChanges{Collection: "users", Until: 1 << 50})
+	update := func(collection string, id int) {
+		f.ok(command.UpdateEntity{Rules: command.Rules{Collection: collection}, Target: command.Target{ID: idOf(id)}, Patch: fmt.Appendf(nil, `{"a":"%050000d"}`, f.index)})
+	}
+	size := func(collection string) int { return f.sizeOf(keys.ChangeRange(3, 16, f.peek(collection).ID)) }
+	for range 20 { // Entries that have expired do not make a journal large.
+		update("orders", 2)
+		f.ok(command.CutChanges{Collection: "orders", Before: 1 << 50})
+	}
+	update("orders", 2)
+	backlog := size("orders")
+	for range 60 {
+		update("users", 1)
+	}
+	if size("orders") != backlog || size("users") > 3<<19 {
+		t.Errorf("orders has %d of %d bytes, and users has %d", size("orders"), backlog, size("users"))
+	}
+	f.mustVerify()
+	f.checkReplica()
 }

@@ -13,7 +13,8 @@ var (
 	accountIdentifiers = []string{"email", "username"}
 )
 
-func isAccountState(name string) bool {
+// IsAccountState reports whether a property of a user holds account state.
+func IsAccountState(name string) bool {
 	return slices.Contains(accountStatus, name) || slices.Contains(accountIdentifiers, name)
 }
 

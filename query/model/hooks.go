@@ -37,7 +37,7 @@ func CheckHookPatch(meter *work.Meter, collection string, s *entity.Settings, pa
 			return work.ErrExceeded
 		}
 		switch name := member.Folded(); {
-		case collection == users && isAccountState(topLevel(name)):
+		case collection == users && IsAccountState(topLevel(name)):
 			return fault.Replicated(fault.IllegalArgument, "hook must not change property %.100q, which is part of the account's state", member.Name())
 		case slices.Contains(fixed, name):
 			return fault.Replicated(fault.IllegalArgument, "hook must not change property %.100q: names, stamps and sequence numbers are fixed", member.Name())

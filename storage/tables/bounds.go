@@ -5,23 +5,25 @@ import (
 
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/record"
 )
 
 // Allowance identifies a limit, in bytes per application, on data that a storage quota does not
 // count. The values are stored.
 type Allowance byte
 
-// Allowances. Each comment describes what happens at the limit.
+// Allowances. Each comment describes what happens at the limit. The last four reject only the
+// commands of users and guests.
 const (
 	OutcomeBytes     Allowance = 1 + iota // The older half is deleted.
 	IdempotencyBytes                      // The oldest records of the busiest caller are deleted.
-	JournalBytes                          // The older half is deleted.
+	JournalBytes                          // The largest journals lose their older entries.
 	CallBytes                             // New calls are rejected, and failed calls are deleted.
 	TokenBytes                            // Each account keeps only its newest further tokens.
 	PermissionBytes                       // New permissions are rejected.
-	CounterBytes                          // Events that need a new bucket are rejected.
-	NameBytes                             // New names are rejected for users and guests.
-	FeedBytes                             // New posts are rejected, and pending deliveries are dropped.
+	CounterBytes                          // New series and backdated buckets are rejected.
+	NameBytes                             // Names beyond those that are free are rejected.
+	FeedBytes                             // Posts and follows that add entries are rejected.
 
 	LastAllowance = FeedBytes
 )
@@ -46,6 +48,21 @@ func (a Allowance) String() string { return allowances[a].name }
 
 // Limit returns the size of the allowance under a storage quota, which is 0 if there is none.
 func (a Allowance) Limit(quota int64) uint64 { return entity.ScaleLimit(allowances[a].max, quota) }
+
+// JournalSize is an upper bound on the bytes that were written to a change journal under a quota
+// and are still stored. The entries form two generations.
+type JournalSize struct {
+	Start        uint64 // log index at which the newer generation starts
+	Older, Newer uint64
+}
+
+// Fields encodes or decodes the size: a version byte, and Start, Older and Newer (uvarints).
+func (s *JournalSize) Fields(c *record.Codec) {
+	c.Version(1)
+	c.Uvarint(&s.Start)
+	c.Uvarint(&s.Older)
+	c.Uvarint(&s.Newer)
+}
 
 // BoundClass specifies what limits the total size of a kind of key.
 type BoundClass byte
@@ -86,7 +103,7 @@ var bounds = []Bound{
 	// Push deliveries, per device and unfinished notification.
 	{scope: appScope, Prefixes: "q Q", Class: Proportional},
 	// Counts and settings, per name of a collection or property.
-	{scope: appScope, Prefixes: "M p s", Class: Proportional},
+	{scope: appScope, Prefixes: "M p s vj", Class: Proportional},
 
 	{scope: appScope, Prefixes: "a\x03 a\x04", Class: Limited, Allowance: OutcomeBytes},
 	{scope: appScope, Prefixes: "a\x00 a\x01 a\x02", Class: Limited, Allowance: IdempotencyBytes},
@@ -95,12 +112,12 @@ var bounds = []Bound{
 	{scope: appScope, Prefixes: "A m", Class: Limited, Allowance: TokenBytes, Measured: true},
 	{scope: appScope, Prefixes: "g", Class: Limited, Allowance: PermissionBytes, Measured: true},
 	{scope: appScope, Prefixes: "F f", Class: Limited, Allowance: FeedBytes, Measured: true},
-	// The built-in counters are not charged. They grow with time, not with the number of requests.
+	// The current buckets of existing series are not charged, and grow with time.
 	{scope: appScope, Prefixes: "N n", Class: Limited, Allowance: CounterBytes},
 	{scope: appScope, Prefixes: "d", Class: Limited, Allowance: NameBytes},
 
 	// Single records, the deployment with its schedules and secrets, and jobs.
-	{scope: appScope, Prefixes: "e r w Ya va vb vj ud um uc us uz ur J S" + zeroID + "\x00", Class: Capped},
+	{scope: appScope, Prefixes: "e r w Ya va vb ud um uc us uz ur J S" + zeroID + "\x00", Class: Capped},
 	// Named records, which are proportional if they have an owner, and pending cascades.
 	{scope: appScope, Prefixes: "h Yq", Class: Expiring},
 

@@ -184,8 +184,8 @@ var (
 	Creators = perApp(table[entity.End, entity.ID]("vc", "creator"))
 	// AllowanceUsage holds the bytes that are charged to each [Allowance] while there is a quota.
 	AllowanceUsage = perApp(table[byte, int64]("vb", "allowance usage"))
-	// JournalStart holds the log index at which the newer generation of journal entries starts.
-	JournalStart = perApp(row[uint64]("vj", "journal generation"))
+	// JournalSizes holds the size of each change journal that was written under a quota.
+	JournalSizes = perApp(table[entity.CollectionID, JournalSize]("vj", "journal size"))
 	// ExtraTokens holds each account's tokens beyond [TokenBytes], by purpose.
 	ExtraTokens = perApp(groups[entity.ID, byte, entity.ExtraTokens]("vt", "extra tokens"))
 )

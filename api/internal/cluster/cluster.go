@@ -56,11 +56,14 @@ func Run(ctx context.Context, p Proposer, by command.Caller, cmd command.Command
 	defer entity.Wrote(ctx)
 	spanCtx, end := tracing.StartSpan(ctx, "write")
 	out, err := command.Complete(cmd, func(part command.Command) (command.Outcome, error) {
-		return p.Propose(spanCtx, part.App, part)
+		out, err := p.Propose(spanCtx, part.App, part)
+		notApplied := fault.Is(err, fault.Overloaded) || fault.Is(err, fault.DiskFull) || fault.Is(err, fault.Stopping)
+		if out.Fault == nil && !notApplied {
+			readbudget.Wrote(ctx)
+		}
+		return out, err
 	})
-	if out.Fault == nil {
-		readbudget.Wrote(ctx)
-	} else if err == nil {
+	if err == nil && out.Fault != nil {
 		err = out.Fault
 	}
 	end(err)

@@ -157,6 +157,15 @@ func (b *budget) mayWait(a *Account, l *ledger) bool {
 func (b *budget) Reserve(key []byte, size int) bool {
 	a, l := b.lock()
 	defer l.mu.Unlock()
+	take := l.pool.Take
+	if b.mayWait(a, l) {
+		take = l.pool.Admit // Leave memory for the readers that cannot wait.
+	}
+	return b.charge(a, l, key, size, func(more int) bool { return l.total+more <= MaxBytes && take(l.client, int64(more)) })
+}
+
+// charge records a value in the locked ledger, if acquire grants the bytes that it adds.
+func (b *budget) charge(a *Account, l *ledger, key []byte, size int, acquire func(more int) bool) bool {
 	keep := key != nil && !a.closed.Load()
 	more := size - b.transient
 	if keep {
@@ -165,11 +174,7 @@ func (b *budget) Reserve(key []byte, size int) bool {
 	if more <= 0 {
 		return true
 	}
-	take := l.pool.Take
-	if b.mayWait(a, l) {
-		take = l.pool.Admit // Leave memory for the readers that cannot wait.
-	}
-	if l.total+more > MaxBytes || !take(l.client, int64(more)) {
+	if !acquire(more) {
 		return false
 	}
 	l.total += more
@@ -201,9 +206,10 @@ func (b *budget) Wait(key []byte, size int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if b.task || wrote {
-		more := max(0, size-b.transient)
-		l.pool.Overdraw(l.client, int64(more))
-		l.total, b.transient = l.total+more, b.transient+more
+		b.charge(a, l, key, size, func(more int) bool {
+			l.pool.Overdraw(l.client, int64(more))
+			return true
+		})
 		return nil
 	}
 	var err error = fault.New(fault.Overloaded, "not enough memory to read large entities; retry later")

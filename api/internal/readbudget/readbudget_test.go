@@ -6,7 +6,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/readbudget"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -119,5 +121,30 @@ func TestOnlyReadersThatHoldNothingWait(t *testing.T) {
 				t.Errorf("%s: waits = %v, error = %v", c.name, waits, err)
 			}
 		})
+	}
+}
+
+type failingProposer fault.Code
+
+func (p failingProposer) Propose(context.Context, entity.AppID, command.Command) (command.Outcome, error) {
+	return command.Outcome{}, fault.New(fault.Code(p), "failed")
+}
+
+func TestOnlyPossibleWritesOverdraw(t *testing.T) {
+	for code, want := range map[fault.Code]int64{fault.Timeout: values * size, fault.Overloaded: 0, fault.DiskFull: 0, fault.Stopping: 0} {
+		ctx, account := newRequest(t)
+		if _, err := cluster.Do(ctx, failingProposer(code), command.Unrestricted(), entity.FirstApp, command.Count{}); !fault.Is(err, code) {
+			t.Fatalf("got %v, want %s", err, code)
+		}
+		pool := readbudget.NewPool(poolSize)
+		reader := pool.ForContext(readbudget.NoWait(ctx), entity.FirstApp)
+		for i := range values {
+			_ = reader.Wait(key(i), size)
+		}
+		_ = reader.Close()
+		used := pool.Used()
+		if account.Close(); used != want || pool.Used() != 0 {
+			t.Errorf("%s: charged %d and %d bytes, want %d and 0", code, used, pool.Used(), want)
+		}
 	}
 }

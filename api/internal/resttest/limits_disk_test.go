@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/testscale"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 // setQuota sets the quota of the fixture's application, and returns the application's number.
@@ -140,4 +142,49 @@ func TestGuestLimit(t *testing.T) {
 	w.must("POST", "/acme/copy/users", "", `{"username":"ann"}`)
 	admin.OK("PUT", "/devices/_settings", `{"guestBytes":null}`)
 	tooLarge("POST", "/devices", paddedObject(20_000))
+}
+
+func TestAnonymousUsersHaveTheGuestLimit(t *testing.T) {
+	t.Parallel()
+	f := newLinkFixture(t)
+	f.admin.OK("PUT", "", `{"sign_in_settings":{"anonymous":true}}`)
+	f.admin.OK("PUT", "/devices/_settings", `{"guestBytes":1000}`)
+	f.admin.OK("PUT", "/users/_settings", `{"guestBytes":1000}`)
+	f.admin.OK("POST", "/roles", `{"name":"anonymous"}`)
+	succeeds(f.admin, "POST", "/roles/anonymous/permissions", `{"permission":"get,put,post:/**"}`)
+	anonymous := f.As(field(succeeds(f.Rest, "POST", "/token", `{"grant_type":"anonymous"}`), "access_token"))
+	anonymous.OK("POST", "/devices", paddedObject(500))
+	anonymous.Fails("POST", "/devices", paddedObject(2000), 413, "entity_too_large")
+	anonymous.Fails("PUT", "/users/me", paddedObject(2000), 413, "entity_too_large")
+	registered := f.As(field(succeeds(f.Rest, "GET", f.path("ann", ""), ""), "access_token"))
+	registered.OK("POST", "/devices", paddedObject(2000))
+}
+
+func TestWebhookResetsAfterItsJournalIsCut(t *testing.T) {
+	to := newReceiver(t)
+	r := start(t, to)
+	r.OK("POST", "/todos", `{"name":"large"}`)
+	org, name, _ := strings.Cut(r.App[1:], "/")
+	app, err := r.Directory.Application(t.Context(), org, name)
+	if err == nil {
+		_, err = cluster.Do(t.Context(), r.Node, command.Unrestricted(), app.Number, command.SetQuota{Bytes: new(int64(1 << 20))})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	to.create(r, `"collection":"todos"`)
+	to.withLock(func() { // The receiver blocks while the lock is held.
+		r.OK("POST", "/todos", `{"name":"milk"}`)
+		waittest.Until(t, "a message arrives", func() bool { return to.received.Load() > 0 })
+		r.OK("POST", "/todos", `{"name":"eggs"}`)
+		for i := range 12 {
+			r.OK("PUT", "/todos/large", paddedObject(200_000+i))
+		}
+	})
+	to.waitForNames("large", "milk", "eggs")
+	to.withLock(func() {
+		if to.resets == 0 {
+			t.Error("the webhook did not report a reset")
+		}
+	})
 }

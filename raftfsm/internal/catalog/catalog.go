@@ -31,8 +31,8 @@ const (
 
 // Catalog is the collection cache of a partition. It is not safe for concurrent use.
 type Catalog struct {
-	// OnName, if not nil, receives the stored size of each new collection, property or verb name.
-	OnName func(app entity.AppID, size int)
+	// OnName, if not nil, receives each new collection, property or verb name.
+	OnName func(app entity.AppID, owner entity.CollectionID, name string, number uint32)
 
 	state *storage.State
 	batch *storage.Batch
@@ -230,9 +230,8 @@ func (cat *Catalog) next(app entity.AppID, owner entity.CollectionID) (uint32, e
 // putNumber stores the ID of a name in a name-to-ID dictionary. The entry for the empty name holds
 // the next ID to assign.
 func (cat *Catalog) putNumber(app entity.AppID, owner entity.CollectionID, text string, number uint32) {
-	const overhead = 64 // approximate size of the keys that accompany a name
 	if text != "" && cat.OnName != nil {
-		cat.OnName(app, len(text)+overhead)
+		cat.OnName(app, owner, text, number)
 	}
 	cat.key = keys.AppendName(cat.key[:0], cat.batch.Partition(), app, owner, text)
 	cat.value = storage.AppendNumber(cat.value[:0], number)

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/work"
@@ -11,38 +12,85 @@ import (
 
 // These constants are part of the replication protocol.
 const (
-	bucketBytes = 64                   // charged for a bucket or a name, excluding its strings
-	priceBucket = 6 * work.Microsecond // cost of reading and rewriting a bucket
+	bucketBytes   = 64                   // charged for a bucket or a name, excluding its strings
+	priceBucket   = 6 * work.Microsecond // cost of reading and rewriting a bucket
+	currentMillis = 10 * 60 * 1000       // maximum distance of a current event from its command
 )
 
 // storedResolutions lists the resolutions that every increment writes, finest first.
 var storedResolutions = [...]entity.Resolution{entity.Minute, entity.Hour, entity.Day, entity.Whole}
 
-// Growth returns the approximate number of bytes that [Counters.Count] will add for a delta.
-func (n *Counters) Growth(app entity.AppID, t *command.CounterDelta) (size int64, err error) {
+// Growth returns the approximate number of bytes that [Counters.Count] will add for a delta. It
+// omits the buckets of existing series that are current at the time now, because their number
+// depends on time rather than on requests.
+func (n *Counters) Growth(app entity.AppID, t *command.CounterDelta, now int64) (size int64, err error) {
+	current := t.Time >= now-currentMillis && t.Time <= now+currentMillis
 	for _, inc := range t.Increments {
-		if inc.Reset {
-			size += 2 * int64(entity.Resolutions) * bucketBytes
-		}
-		for counterName, ok := inc.Name, true; ok; counterName, ok = parent(counterName) {
-			c, exists, err := n.counter(app, counterName)
-			if err != nil {
+		// Otherwise, the stored buckets of built-in counters would depend on how the log is batched.
+		if root, _, _ := strings.Cut(inc.Name, "."); root == "application" {
+			if err := n.Flush(); err != nil {
 				return 0, err
 			}
-			if !exists {
-				size += int64(len(counterName)) + bucketBytes
-			}
-			// Whether the buckets of a built-in counter are stored yet depends on how the log is batched.
-			root, _, _ := strings.Cut(counterName, ".")
-			given := t.Dimensions.Mask()
-			for subset, more := given, true; more; subset, more = (subset-1)&given, subset != 0 {
-				d, missing := t.Dimensions.Only(subset), len(storedResolutions)
-				if exists && root != "application" {
-					if missing, err = n.missingBuckets(app, c.ID, &d, t.Time); err != nil {
-						return 0, err
-					}
+		}
+		var more int
+		switch {
+		case inc.Name == uncounted:
+		case inc.Reset:
+			more, err = n.resetGrowth(app, inc.Name, t.Time, current)
+		default:
+			more, err = n.incrementGrowth(app, inc.Name, t, current)
+		}
+		if err != nil {
+			return 0, err
+		}
+		size += int64(more)
+	}
+	return size, nil
+}
+
+// resetGrowth implements [Counters.Growth] for a reset, which stores a marker and a zero for each
+// resolution.
+func (n *Counters) resetGrowth(app entity.AppID, counterName string, at int64, current bool) (size int, err error) {
+	c, exists, err := n.counter(app, counterName)
+	switch {
+	case err != nil || exists && current:
+		return 0, err
+	case !exists:
+		return len(counterName) + (1+2*int(entity.Resolutions))*bucketBytes, nil
+	}
+	for r := range entity.Resolution(entity.Resolutions) {
+		n.meter.Add(priceBucket)
+		reset, err := storage.ReadReset(n.batch, app, c.ID, r, r.Bucket(at))
+		if err != nil {
+			return 0, err
+		}
+		if reset == 0 {
+			size += 2 * bucketBytes
+		}
+	}
+	return size, nil
+}
+
+// incrementGrowth implements [Counters.Growth] for an increment of a counter and its parents.
+func (n *Counters) incrementGrowth(app entity.AppID, counterName string, t *command.CounterDelta, current bool) (size int, err error) {
+	for ok := true; ok; counterName, ok = parent(counterName) {
+		c, exists, err := n.counter(app, counterName)
+		if err != nil {
+			return 0, err
+		}
+		if !exists {
+			size += len(counterName) + bucketBytes
+		}
+		given := t.Dimensions.Mask()
+		for subset, more := given, true; more; subset, more = (subset-1)&given, subset != 0 {
+			d, missing := t.Dimensions.Only(subset), len(storedResolutions)
+			if exists {
+				if missing, err = n.missingBuckets(app, c.ID, &d, t.Time); err != nil {
+					return 0, err
 				}
-				size += int64(missing * (bucketBytes + len(d.Category)))
+			}
+			if isNew := missing == len(storedResolutions); isNew || !current {
+				size += missing * (bucketBytes + len(d.Category))
 			}
 		}
 	}

@@ -53,7 +53,7 @@ func Count(tx *Tx, op *command.Count) (txn.Result, error) {
 // countEvent applies the delta of an event, and charges its new buckets to their allowance.
 func countEvent(tx *Tx, t *command.CounterDelta) error {
 	if tx.Ledger.Quota(tx.App) != 0 {
-		size, err := tx.Counters.Growth(tx.App, t)
+		size, err := tx.Counters.Growth(tx.App, t, tx.Time)
 		if err != nil {
 			return err
 		}

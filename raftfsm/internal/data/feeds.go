@@ -41,7 +41,7 @@ func Post(tx *Tx, op *command.Post) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
 	}
-	// The command can no longer be rejected beyond this point.
+	// Beyond this point, only a quota or an allowance can reject the command.
 	for i := range res.Entities {
 		e := &res.Entities[i]
 		p := entity.ActivityRef{Seq: e.Seq, Published: publishedOf(e)}
@@ -63,8 +63,6 @@ func checkPost(tx *Tx, op *command.Post) error {
 		return command.Reject(fault.IllegalArgument, "only activities can be posted to a feed")
 	case len(op.Create.Items) > entity.MaxFanOutActivities:
 		return command.Reject(fault.IllegalArgument, "too many activities: %d (maximum %d)", len(op.Create.Items), entity.MaxFanOutActivities)
-	case tx.Ledger.Exceeds(tx.App, tables.FeedBytes):
-		return command.Reject(fault.QuotaExceeded, "write exceeds the space that the application's storage quota allows for feeds")
 	case op.Task.IsZero():
 		return command.Reject(fault.IllegalArgument, "missing task ID")
 	}
@@ -268,10 +266,6 @@ func entityExists(tx *Tx, end entity.End) (bool, error) {
 func Deliver(tx *Tx, op *command.Deliver) (txn.Result, error) {
 	if n := len(op.Activities); n > command.MaxDelivered || len(op.Feeds) > command.MaxDelivered || n*len(op.Feeds) > command.MaxDelivered {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "delivering %d activities to %d feeds exceeds the limit of %d feed entries", n, len(op.Feeds), command.MaxDelivered)
-	}
-	// A rejection would leave failed tasks, which count toward the limit that emails also need.
-	if tx.Ledger.Exceeds(tx.App, tables.FeedBytes) {
-		return txn.Result{}, nil
 	}
 	list, examined, err := existingActivities(tx, op.Activities)
 	switch {

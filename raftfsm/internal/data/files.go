@@ -48,7 +48,7 @@ func attachToEntity(tx *Tx, op *command.AttachBlob, b *entity.Blob, res *txn.Res
 	if err := replaceBlob(tx, res, op.Blob); err != nil {
 		return err
 	}
-	if err := blobs.PutAttached(tx.Tx, op, b); err != nil || !isLimitedGuest(tx, op.Change.Rules.Collection) {
+	if err := blobs.PutAttached(tx.Tx, op, b); err != nil || !mayLimitGuest(tx, op.Change.Rules.Collection) {
 		return err
 	}
 	c, err := tx.Peek(op.Change.Rules.Collection)

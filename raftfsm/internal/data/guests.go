@@ -3,16 +3,22 @@ package data
 import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
 // checkGuestSize rejects a guest's write of a user or device that, together with its file, exceeds
-// [entity.Model.GuestBytes].
+// [entity.Model.GuestBytes]. An anonymous user counts as a guest.
 func checkGuestSize(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
-	if !isLimitedGuest(tx, c.Name) {
+	if !mayLimitGuest(tx, c.Name) {
 		return nil
+	}
+	if !tx.By.User.IsZero() {
+		if anonymous, err := storage.IsAnonymous(tx.Batch, tx.App, tx.By.User); err != nil || !anonymous {
+			return err
+		}
 	}
 	limit, size := c.Settings.Model.GuestBytes, uint64(len(e.JSON))
 	if limit == 0 {
@@ -34,7 +40,7 @@ func checkGuestSize(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	return nil
 }
 
-// isLimitedGuest reports whether [checkGuestSize] can reject the caller's writes to a collection.
-func isLimitedGuest(tx *Tx, collection string) bool {
-	return tx.Protocol >= 12 && tx.By.SubjectToRules && tx.By.User.IsZero() && entity.HasGuestLimit(collection)
+// mayLimitGuest reports whether [checkGuestSize] can reject the caller's writes to a collection.
+func mayLimitGuest(tx *Tx, collection string) bool {
+	return tx.Protocol >= 12 && tx.By.SubjectToRules && entity.HasGuestLimit(collection)
 }

@@ -1,10 +1,12 @@
 package data
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
-	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/record"
@@ -27,7 +29,7 @@ func journal(tx *Tx, c *catalog.Collection, seq entity.Seq, former *entity.Entit
 	tx.Value = record.Append(tx.Value[:0], &r)
 	// Bypass the work meter, because the caller has already charged the budget for this write.
 	tx.Unmetered.Set(tx.Key, tx.Value)
-	tx.Ledger.Charge(c.App, tables.JournalBytes, int64(len(tx.Key)+len(tx.Value)))
+	tx.Ledger.ChargeJournal(c.App, c.ID, len(tx.Key)+len(tx.Value))
 	if cap(tx.Value) > txn.MaxBuffer {
 		tx.Value, tx.former = nil, nil
 	}
@@ -65,15 +67,26 @@ func CutChanges(tx *Tx, op *command.CutChanges) (txn.Result, error) {
 	if err != nil || !known {
 		return txn.Result{}, err
 	}
+	// The read bypasses the meter, because released protocols fix the price of this command.
+	size, measured, err := tables.JournalSizes.In(c.App).Get(tx.Unmetered, c.ID)
+	if err != nil {
+		return txn.Result{}, err
+	}
 	lower, upper := keys.ChangeRange(c.Partition, c.App, c.ID)
 	switch {
 	case op.Until != 0 && op.Until == head.Until:
 		tx.Batch.DeleteRange(lower, upper)
 		tables.Journals.Of(c.App).Delete(tx.Batch, c.ID)
 		c.SetJournaled(false)
+		if measured {
+			tables.JournalSizes.In(c.App).Delete(tx.Batch, c.ID)
+		}
 	case op.Until == 0 && op.Before > head.Floor+1:
 		// Never delete the journal records that the current log entry has written.
 		cutJournal(tx, c.ID, head, min(op.Before, tx.Index))
+		if measured && min(op.Before, tx.Index) >= size.Start {
+			startGeneration(tx, c.ID, size)
+		}
 	}
 	return txn.Result{}, nil
 }
@@ -90,38 +103,52 @@ func cutJournal(tx *Tx, c entity.CollectionID, head entity.Journal, before uint6
 	tables.Journals.Of(tx.App).Put(tx.Batch, c, head)
 }
 
-// LimitJournals keeps the journals of an application with a quota within their allowance. It must
+// startGeneration records that the older generation of a journal has been deleted.
+func startGeneration(tx *Tx, c entity.CollectionID, size tables.JournalSize) {
+	tables.JournalSizes.In(tx.App).Put(tx.Batch, c, tables.JournalSize{Start: tx.Index + 1, Older: size.Newer})
+}
+
+// LimitJournals keeps the journals of an application with a quota near their allowance. It must
 // be called after each successful command, and never rejects it.
 //
-// The entries form two generations. When the newer one reaches half of the allowance, the older one
-// is deleted. A journal without older entries is unchanged, so that its subscribers can resume.
+// It acts whenever half of the allowance has been written. The smallest journals that together fit
+// into the other half are unchanged, and the others lose their older generation.
 func LimitJournals(tx *Tx) error {
 	const a = tables.JournalBytes
-	if !tx.Ledger.HasGrown(a) || tx.Ledger.Used(tx.App, a) <= a.Limit(tx.Ledger.Quota(tx.App))/2 {
+	if !tx.Ledger.HasGrown(a) {
 		return nil
 	}
-	start, _, err := tables.JournalStart.In(tx.App).Get(tx.Batch)
-	if err != nil || start > tx.Index {
-		return err
+	half := a.Limit(tx.Ledger.Quota(tx.App)) / 2
+	if tx.Ledger.Used(tx.App, a) <= half {
+		return nil
 	}
-	var journals []storage.CollectionJournal
-	err = tables.Each(tx.Batch, tables.Journals.Of(tx.App), func(c entity.CollectionID, head entity.Journal) {
-		journals = append(journals, storage.CollectionJournal{Collection: c, Journal: head})
+	type sized struct {
+		tables.JournalSize
+		collection entity.CollectionID
+	}
+	var journals []sized
+	err := tables.Each(tx.Batch, tables.JournalSizes.In(tx.App), func(c entity.CollectionID, size tables.JournalSize) {
+		journals = append(journals, sized{size, c})
 	})
-	if err != nil {
+	// Never delete the journal records that the current log entry has written.
+	if err != nil || slices.ContainsFunc(journals, func(j sized) bool { return j.Start > tx.Index }) {
 		return err
 	}
+	slices.SortStableFunc(journals, func(x, y sized) int { return cmp.Compare(x.Older+x.Newer, y.Older+y.Newer) })
+	var total uint64
 	for _, j := range journals {
-		lower, _ := keys.ChangeRange(tx.Partition, tx.App, j.Collection)
-		upper, hasOlder := keys.AppendChange(nil, tx.Partition, tx.App, j.Collection, keys.Change{Index: start}), false
-		if err := tx.Batch.Scan(lower, upper, func(_, _ []byte) bool { hasOlder = true; return false }); err != nil {
+		if total += j.Older + j.Newer; total <= half {
+			continue
+		}
+		head, known, err := tables.Journals.Of(tx.App).Get(tx.Batch, j.collection)
+		if err != nil {
 			return err
 		}
-		if hasOlder {
-			cutJournal(tx, j.Collection, j.Journal, start)
+		if known && j.Start > head.Floor+1 {
+			cutJournal(tx, j.collection, head, j.Start)
 		}
+		startGeneration(tx, j.collection, j.JournalSize)
 	}
-	tables.JournalStart.In(tx.App).Put(tx.Batch, tx.Index+1)
 	tx.Ledger.ResetAllowance(tx.App, a)
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/tables"
@@ -51,17 +52,43 @@ func admitToken(tx *txn.Tx, hash [32]byte, t *entity.Token) error {
 	if at := slices.Index(extra, t.First); at >= 0 { // A refreshed session needs its first token.
 		extra = append(slices.Delete(extra, at, at+1), t.First)
 	}
-	if extra = append(extra, hash); len(extra) > entity.MaxExtraTokens {
-		err = evictTokens(tx, t.Principal, extra[:1])
-		extra = extra[1:]
+	if len(extra) >= entity.MaxExtraTokens {
+		at, err := indexOfInvalid(tx, t.Principal, extra)
+		if err != nil {
+			return err
+		}
+		if at < 0 { // Only a valid token can still be accepted from a cache.
+			at = 0
+			tx.TouchPrincipals()
+		}
+		if err := evictTokens(tx, t.Principal, extra[at:at+1]); err != nil {
+			return err
+		}
+		extra = slices.Delete(extra, at, at+1)
 	}
-	lists.Put(tx.Batch, byte(t.Purpose), extra)
-	return err
+	lists.Put(tx.Batch, byte(t.Purpose), append(extra, hash))
+	return nil
+}
+
+// indexOfInvalid returns the index of the first revoked or expired token, or -1 if there is none.
+func indexOfInvalid(tx *txn.Tx, account entity.ID, hashes entity.ExtraTokens) (int, error) {
+	password, _, err := tables.Credentials.In(tx.App).Of(account).Get(tx.Batch, entity.CredentialPassword)
+	if err != nil {
+		return 0, err
+	}
+	for i, hash := range hashes {
+		t, valid, err := storage.ReadSessionToken(tx.Batch, tx.App, hash)
+		expired := t.Expires != 0 && t.Expires < tx.Time
+		revoked := t.HasSession() && password.RevokedBefore != 0 && t.Created <= password.RevokedBefore
+		if err != nil || !valid || expired || revoked {
+			return i, err
+		}
+	}
+	return -1, nil
 }
 
 // evictTokens deletes tokens of an account, and the sessions that they started.
 func evictTokens(tx *txn.Tx, account entity.ID, hashes entity.ExtraTokens) error {
-	tx.TouchPrincipals()
 	for _, hash := range hashes {
 		tables.Tokens.In(tx.App).Delete(tx.Batch, hash)
 		if err := removeSession(tx, tx.App, account, hash); err != nil {
@@ -82,6 +109,7 @@ func removeExtraTokens(tx *txn.Tx, account entity.ID) error {
 		return err
 	}
 	tx.Batch.DeleteRange(table.Range(tx.Partition))
+	tx.TouchPrincipals()
 	return evictTokens(tx, account, slices.Concat(lists...))
 }
 

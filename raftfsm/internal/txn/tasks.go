@@ -36,6 +36,7 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 	tables.Tasks.Put(tx.Batch, t.ID, *t)
 	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(t))
 	tx.Batch.Set(tx.Key, []byte(t.Kind))
+	tx.Ledger.ChargeTask(t, 1)
 	tx.adjustTaskCount(t.App, 1)
 	return nil
 }
@@ -49,6 +50,7 @@ func (tx *Tx) RemoveTask(id entity.ID) error {
 	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(&t))
 	tx.Batch.Delete(tx.Key)
 	tables.Tasks.Delete(tx.Batch, id)
+	tx.Ledger.ChargeTask(&t, -1)
 	tx.adjustTaskCount(t.App, -1)
 	return nil
 }

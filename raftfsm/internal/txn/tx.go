@@ -16,7 +16,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -64,7 +63,7 @@ func New(state *storage.State, p entity.Partition, apply func(command.Op) (Resul
 		Idempotency: dedup.NewIdempotencyStore(batch, tx.CheckNotPurged),
 	}
 	tx.Batch.ledger = tx.Ledger
-	tx.Catalog.OnName = func(app entity.AppID, size int) { tx.Ledger.Charge(app, tables.NameBytes, int64(size)) }
+	tx.Catalog.OnName = tx.Ledger.ChargeName
 	tx.Idempotency.Meter = &tx.Meter
 	return tx
 }

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -14,6 +15,14 @@ import (
 
 // priceMeasuredKey is the cost of finding the stored size of a key.
 const priceMeasuredKey = 4 * work.Microsecond
+
+// These constants are part of the replication protocol.
+const (
+	freeNames      = 256 // free names per dictionary, and collections that have free names
+	maxFreeName    = 64  // maximum length of a free name, in bytes
+	nameOverhead   = 64  // approximate size of the keys that accompany a name
+	feedEntryBytes = 76  // size of a feed entry and its reverse entry
+)
 
 // Quota returns the storage quota to which an application's allowances are scaled, or 0 if there is
 // none.
@@ -100,12 +109,49 @@ func (l *Ledger) DeleteRange(lower, upper []byte) {
 	l.Charge(app, a, -size)
 }
 
+// ChargeJournal charges a new entry of a collection's journal, if the application has a quota.
+func (l *Ledger) ChargeJournal(app entity.AppID, c entity.CollectionID, bytes int) {
+	if l.Quota(app) == 0 {
+		return
+	}
+	l.Charge(app, tables.JournalBytes, int64(bytes))
+	if size, _, err := tables.JournalSizes.In(app).Get(l.batch, c); !l.failed(err) {
+		size.Newer += uint64(bytes)
+		tables.JournalSizes.In(app).Put(l.batch, c, size)
+	}
+}
+
+// ChargeName charges a name that has received a number in the dictionary of owner. The first names
+// of each dictionary are free, so that writes to one collection cannot block those to another.
+func (l *Ledger) ChargeName(app entity.AppID, owner entity.CollectionID, name string, number uint32) {
+	hasFreeNames := owner <= freeNames || owner == keys.Verbs
+	// Guests can use up the first names of users, which must not prevent sign-ups.
+	forSignUp := model.IsAccountState(name) || name == "name" || name == "picture"
+	if hasFreeNames && (number <= freeNames && len(name) <= maxFreeName || forSignUp) {
+		return
+	}
+	l.Charge(app, tables.NameBytes, int64(len(name)+nameOverhead))
+}
+
+// ChargeTask reserves the feed entries of a fan-out task while it is stored, so that later posts
+// are not admitted to the same space. sign is 1 to reserve them and -1 to release them.
+func (l *Ledger) ChargeTask(t *entity.Task, sign int64) {
+	if t.Kind != entity.TaskFanOut || l.Quota(t.App) == 0 {
+		return
+	}
+	// A task with a malformed body fails without delivering anything.
+	if to, err := entity.DecodeFanOut(t.Body); err == nil {
+		feeds := t.Total - min(t.Done, t.Total)
+		l.Charge(t.App, tables.FeedBytes, sign*int64(feeds)*int64(len(to.Activities))*feedEntryBytes)
+	}
+}
+
 // CheckAllowances returns a rejection if the current command has grown data that cannot be evicted
-// beyond its allowance. Administrators and the server can always add names, because suspending a
-// user may need a new property.
+// beyond its allowance. Administrators are exempt so that users cannot block them, and the server
+// is exempt so that it can finish the work of acknowledged commands.
 func (l *Ledger) CheckAllowances(app entity.AppID, by command.Caller) error {
-	for _, a := range [...]tables.Allowance{tables.PermissionBytes, tables.CounterBytes, tables.NameBytes} {
-		if l.HasGrown(a) && (a != tables.NameBytes || by.SubjectToRules) && l.Exceeds(app, a) {
+	for _, a := range [...]tables.Allowance{tables.PermissionBytes, tables.CounterBytes, tables.NameBytes, tables.FeedBytes} {
+		if by.SubjectToRules && l.HasGrown(a) && l.Exceeds(app, a) {
 			return command.Reject(fault.QuotaExceeded, "write exceeds the space that the application's storage quota allows for %s", a.String())
 		}
 	}
