@@ -283,8 +283,8 @@ func compareFile(app client.Target, path string, want []byte) error {
 }
 
 // volatileFields lists the response fields that depend on the time, the serving node or the number
-// of delivery attempts.
-var volatileFields = []string{"timestamp", "duration", "uri", "params", "cursor", "position", "deliveries", "failures", "lastError", "nextAttempt", "state", "lastDelivery", "lastUsed"}
+// of delivery attempts. The use of allowances depends on recent requests.
+var volatileFields = []string{"allowances", "timestamp", "duration", "uri", "params", "cursor", "position", "deliveries", "failures", "lastError", "nextAttempt", "state", "lastDelivery", "lastUsed"}
 
 func removeVolatileFields(v any) {
 	switch v := v.(type) {
