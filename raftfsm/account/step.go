@@ -10,7 +10,6 @@ var (
 	errReauth    = fault.Replicated(fault.ReauthRequired, "this change requires a credential of the account")
 	errFactor    = fault.Replicated(fault.MFARequired, "account has a second factor, so this change requires its owner and the mfa_code parameter")
 	errStatus    = fault.Replicated(fault.ForbiddenOperation, "only an administrator can change the status of this account")
-	errIntent    = fault.Replicated(fault.Conflict, `replacing a proven email address requires "proven": true or false, in a request for this user only`)
 	errAnonymous = fault.Replicated(fault.ForbiddenOperation,
 		"an anonymous user cannot have credentials or an email address; use POST /users/me/_upgrade or link a provider first")
 )
@@ -261,10 +260,12 @@ func recoveryIsComplete(t *transition) error {
 			t.revoke(Passkey | Link)
 		}
 	case t.Kind == Edit && t.assignsAddresses() && (t.changesEmail() || t.Evidence.Has(Intent)) && !Same(t.next.Email, t.next.Address):
-		if t.old.Proven && !t.Evidence.Has(Intent) {
-			return errIntent
-		}
 		t.next.Address, t.next.Proven = addressIn(t.next.Email), false
+		// The write may repeat an address that a stolen session had requested, so it is not enough
+		// to appoint the successor of a proven address.
+		if t.old.Proven && !t.Evidence.Has(Intent) {
+			t.next.Address = ""
+		}
 	case t.Kind == Add && t.Access == Password && !t.policy.KeepTokens:
 		t.revoke(Sessions)
 		if t.byAdmin() {

@@ -358,6 +358,8 @@ func (r *traceReplay) run(actor, action, address string) {
 		if actor == "attacker" && action == "sets-email" {
 			r.Emails.Take(r.T, "user-address", address)
 		}
+	case "writes-back":
+		r.OK(call{Method: "PUT", Path: user, Token: token, Body: object{"email": "attacker@example.org"}})
 	case "resets":
 		r.OK(followLink(r.emailedLink(address), object{"password1": password, "password2": password, "mfa_code": r.code()}))
 		r.knowsPassword = actor == "attacker"

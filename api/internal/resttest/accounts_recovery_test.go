@@ -93,8 +93,10 @@ func TestStaleCopyDoesNotReplaceAddress(t *testing.T) {
 		reset(w.world, shopUsers, name, resetEmail, address)
 		body := object{"email": "new-" + address, "modified": current}
 		if proven {
-			w.Rejected("409 conflict", w.adminEdit(name, body))
-			body["proven"] = false
+			link := reset(w.world, shopUsers, name, resetEmail, address)
+			w.OK(w.adminEdit(name, body))
+			w.Rejected(arg, followLink(link, chosenPassword("pw4thief")))
+			body = object{"email": "new-" + address, "proven": false}
 		}
 		w.OK(w.adminEdit(name, body))
 		reset(w.world, shopUsers, name, resetEmail, "new-"+address)
