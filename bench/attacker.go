@@ -87,7 +87,7 @@ func (p *attackPlan) verify(ctx context.Context, node string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer conn.Close() //nolint:errcheck // the open streams are abandoned
+	defer conn.Close()
 	if err := conn.SetDeadline(time.Now().Add(client.Timeout)); err != nil {
 		return err
 	}

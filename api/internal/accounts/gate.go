@@ -25,6 +25,7 @@ const pendingLifetime = 10 * time.Minute
 // SignInStep is the step that an account must complete after its first factor.
 type SignInStep byte
 
+// Steps of a sign-in.
 const (
 	StepNone   SignInStep = iota // the sign-in is complete
 	stepCode                     // the user must enter a one-time code or a recovery code

@@ -23,6 +23,7 @@ type Realm struct {
 	activatedNotice string // activation notice to the approvers
 }
 
+// The realms of admin users and application users.
 var (
 	AdminRealm = Realm{
 		principal: entity.PrincipalAdmin, Rules: command.Admins(), Pages: "management.",

@@ -97,7 +97,7 @@ func addPasskeyPage(c *accounts.Call, w *accounts.Authorization, challenge strin
 	to := accounts.Destination{Page: w}
 	a, use, err := passkeys.OpenCreation(c, challenge, to)
 	if err == nil && created {
-		a, _, err = passkeys.Register(c, to)
+		a, err = passkeys.Register(c, to)
 	} else if err == nil {
 		_, err = c.Accounts.Do(c.Req.Context(), a.App, records.Change(use))
 	}

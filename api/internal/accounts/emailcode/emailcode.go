@@ -24,6 +24,7 @@ import (
 )
 
 const (
+	// TokenParam is the parameter that carries the token of an emailed sign-in link.
 	TokenParam = "email_token"
 
 	// A code belongs to a time step, and is valid for emailCodeSteps steps including that one.

@@ -125,7 +125,7 @@ func serveAddPasskey(c *accounts.Call) (*wire.Response, error) {
 	if _, err := c.CredentialOwner(false); err != nil {
 		return nil, err
 	}
-	_, p, err := Register(c, accounts.Destination{})
+	_, p, err := register(c, accounts.Destination{})
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +152,13 @@ func OpenCreation(c *accounts.Call, challenge string, to accounts.Destination) (
 }
 
 // Register verifies the request's registration response and stores the passkey.
-func Register(c *accounts.Call, to accounts.Destination) (a *directory.Account, p passkey, err error) {
+// It returns the passkey's account.
+func Register(c *accounts.Call, to accounts.Destination) (*directory.Account, error) {
+	a, _, err := register(c, to)
+	return a, err
+}
+
+func register(c *accounts.Call, to accounts.Destination) (a *directory.Account, p passkey, err error) {
 	rp, err := RelyingPartyOf(c, to)
 	if err != nil {
 		return nil, p, err

@@ -22,7 +22,9 @@ const (
 	ceremonyLifetime = 10 * time.Minute // time allowed for answering a WebAuthn challenge
 	maxCredential    = 16 << 10         // maximum size of a WebAuthn response, in bytes
 	maxPublicKey     = 1100             // maximum size of a COSE key in bytes, which allows 8192-bit RSA
-	CredentialParam  = "credential"
+
+	// CredentialParam is the parameter that carries a WebAuthn response.
+	CredentialParam = "credential"
 )
 
 // passkeyAlgorithms lists the accepted signature algorithms in order of preference.
