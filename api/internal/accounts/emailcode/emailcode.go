@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// TokenParam is the parameter that carries the token of an emailed sign-in link.
+	// TokenParam is the parameter that carries the token returned by the request for a code.
 	TokenParam = "email_token"
 
 	// A code belongs to a time step, and is valid for emailCodeSteps steps including that one.
