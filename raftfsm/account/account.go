@@ -34,6 +34,7 @@ type State struct {
 	Profile
 	Address      string // address that receives the account's emails and can recover it, or ""
 	Proven       bool   // whether Address is known to belong to the holder of the credentials
+	Retired      string // proven address that was replaced without a successor; it receives only notices
 	AddressTaken bool   // for [Recover] and [Release], whether another account has Address as a name
 	SelfNamed    bool   // whether the account's names were chosen without an administrator
 	Anonymous    bool

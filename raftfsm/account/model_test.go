@@ -1,6 +1,9 @@
 package account
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // The two mailboxes.
 const owners, attackers = "owner@example.org", "attacker@example.org"
@@ -11,7 +14,8 @@ type modeled struct {
 	attacker, owner Access // what each of them holds
 	banned          bool   // whether an administrator has suspended the account
 	awaitsApproval  bool
-	squatted        bool // whether the attacker registered it, and the owner could never use it
+	lost            string // proven address that a copy of the entity has replaced, until it has a successor
+	squatted        bool   // whether the attacker registered it, and the owner could never use it
 }
 
 func (m *modeled) exists() bool { return m.Username != "" }
@@ -131,7 +135,7 @@ func (m *modeled) verify(a *action) (request, bool) {
 	case a.event.Kind == SignIn, a.event.Kind == Add && a.actor == "owner":
 		ok = ok && m.Activated && (!m.HasFactor || held&Factor != 0)
 	case a.name == "writes-back":
-		ok = ok && m.Proves(owners)
+		ok = ok && (m.Proves(owners) || m.lost != "")
 	case a.event.Kind == Remove:
 		ok = ok && m.HasFactor
 	case a.needs == Sessions:
@@ -172,6 +176,11 @@ func (md *model) commit(w world, i int, r request) (_ world, accepted bool, viol
 		return w, false, ""
 	}
 	m.State, m.AddressTaken = next, false
+	if m.Address != "" {
+		m.lost = ""
+	} else if old.Proven {
+		m.lost = old.Address
+	}
 	revoked := m.track(a, effects, md.policy)
 	if i == 0 && w.inFlight.action != nil && revoked&(Sessions|Password) != 0 {
 		w.inFlight.stale = true
@@ -223,7 +232,7 @@ func violated(old, m *modeled, r request, effects []Effect) string {
 	a, kind := r.action, r.action.event.Kind
 	admin, moved, notified := a.actor == "admin", old.Address != m.Address, false
 	for _, e := range effects {
-		notified = notified || e == Effect{Send: SecurityNotice, To: old.Address}
+		notified = notified || e == Effect{Send: SecurityNotice, To: cmp.Or(old.Address, old.lost)}
 	}
 	hasCredential, hasFactor := r.evidence.Has(Credential), !old.HasFactor || r.evidence.Has(SecondFactor)
 	attackerRemains := kind == Recover && a.actor == "owner" && m.attacker&^Factor != 0
@@ -244,7 +253,8 @@ func violated(old, m *modeled, r request, effects []Effect) string {
 		{5, attackerRemains && old.Proven, "the attacker kept access after a reset"},
 		{5, admin && (old.Email != m.Email || r.evidence.Has(Intent)) && m.Address != m.Email && m.Address != "", "a replaced address still receives links"},
 		{5, a.name == "writes-back" && old.Proven && moved && m.Address != "", "a copy of the entity replaced a proven address"},
-		{6, old.Address != "" && !notified && (kind == Add || moved && kind != Release && (old.Proven || !admin)), "the owner was not notified"},
+		{5, old.lost != "" && moved && kind != Prove && !r.evidence.Has(Intent), "a retired address got a successor without intent or proof"},
+		{6, cmp.Or(old.Address, old.lost) != "" && !notified && (kind == Add || moved && kind != Release && (old.Proven || !admin)), "the owner was not notified"},
 		{7, m.Activated && (m.banned || m.awaitsApproval && kind != SignUp), "the account was activated without an administrator"},
 		{8, m.Activated && m.awaitsApproval, "a sign-up skipped approval"},
 	} {

@@ -1,6 +1,10 @@
 package account
 
-import "github.com/trellisdb/trellis/storage/fault"
+import (
+	"cmp"
+
+	"github.com/trellisdb/trellis/storage/fault"
+)
 
 // ErrStale rejects an event whose evidence was verified at another revision.
 var ErrStale = fault.Replicated(fault.Conflict, "credentials of the account were modified concurrently")
@@ -84,7 +88,7 @@ func (t *transition) apply() error {
 	case Confirm, Approve:
 		t.activate()
 	case Prove, Recover:
-		n.Address, n.Proven = t.Address, true
+		n.Address, n.Proven, n.Retired = t.Address, true, ""
 		if t.Kind == Recover && !Same(n.Email, t.Address) { // Cancel the pending change.
 			if n.Email = t.Address; n.AddressTaken {
 				n.Email = ""
@@ -110,8 +114,8 @@ func (t *transition) edit() {
 	n.Profile = t.Profile
 	switch {
 	case t.Address != "":
-		n.Address, n.Proven = addressIn(t.Address), true
-	case n.Address == "" && t.changesEmail():
+		n.Address, n.Proven, n.Retired = addressIn(t.Address), true, ""
+	case n.Address == "" && n.Retired == "" && t.changesEmail():
 		n.Address = addressIn(n.Email)
 	}
 }
@@ -260,11 +264,11 @@ func recoveryIsComplete(t *transition) error {
 			t.revoke(Passkey | Link)
 		}
 	case t.Kind == Edit && t.assignsAddresses() && (t.changesEmail() || t.Evidence.Has(Intent)) && !Same(t.next.Email, t.next.Address):
-		t.next.Address, t.next.Proven = addressIn(t.next.Email), false
+		t.next.Address, t.next.Proven, t.next.Retired = addressIn(t.next.Email), false, ""
 		// The write may repeat an address that a stolen session had requested, so it is not enough
 		// to appoint the successor of a proven address.
-		if t.old.Proven && !t.Evidence.Has(Intent) {
-			t.next.Address = ""
+		if (t.old.Proven || t.old.Retired != "") && !t.Evidence.Has(Intent) {
+			t.next.Address, t.next.Retired = "", cmp.Or(t.old.Address, t.old.Retired)
 		}
 	case t.Kind == Add && t.Access == Password && !t.policy.KeepTokens:
 		t.revoke(Sessions)
@@ -288,8 +292,8 @@ func ownerIsNotified(t *transition) error {
 		notify = Differ(t.old.Address, t.next.Address) && (t.old.Proven || !t.byAdmin())
 	default:
 	}
-	if notify && t.old.Address != "" {
-		t.effects = append(t.effects, Effect{Send: SecurityNotice, To: t.old.Address})
+	if to := cmp.Or(t.old.Address, t.old.Retired); notify && to != "" {
+		t.effects = append(t.effects, Effect{Send: SecurityNotice, To: to})
 	}
 	return nil
 }

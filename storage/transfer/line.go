@@ -198,6 +198,13 @@ const (
 	Marker          = "marker"   // [MarkerAnonymous] or [MarkerManualLinks]
 )
 
+// Credential kinds that are written to the field "account", because release 0.2 rejects unknown
+// kinds in "credentials".
+const (
+	RetiredEmail = "retired"    // verified address that was replaced without a successor
+	SelfNamed    = "self-named" // "true" if the names were chosen without an administrator
+)
+
 // Values of a [Marker] credential.
 const (
 	MarkerAnonymous   = "anonymous"    // the user is anonymous

@@ -40,6 +40,7 @@ type record struct {
 	Data        json.RawMessage `json:"data"`
 	Permissions []string        `json:"permissions"`
 	Credentials json.RawMessage `json:"credentials"` // a boolean in a header, an array in an entity line
+	Account     []Credential    `json:"account"`
 
 	Verb   string    `json:"verb"`
 	Source [2]string `json:"source"`
@@ -199,6 +200,7 @@ func (rec *record) entity() (*Line, error) {
 	if len(rec.Credentials) > 0 && json.Unmarshal(rec.Credentials, &e.Credentials) != nil {
 		return nil, fault.New(fault.IllegalArgument, "credentials of entity %s are malformed", id)
 	}
+	e.Credentials = append(e.Credentials, rec.Account...)
 	return &Line{Kind: KindEntity, Entity: e}, nil
 }
 

@@ -73,8 +73,19 @@ func (w *Writer) Entity(collection []byte, e *entity.Entity, permissions []strin
 	if len(permissions) > 0 {
 		b.Name("permissions").Raw(w.marshal(permissions))
 	}
-	if len(credentials) > 0 {
-		b.Name("credentials").Raw(w.marshal(credentials))
+	var general, account []Credential
+	for _, c := range credentials {
+		if c.Kind == RetiredEmail || c.Kind == SelfNamed {
+			account = append(account, c)
+		} else {
+			general = append(general, c)
+		}
+	}
+	if len(general) > 0 {
+		b.Name("credentials").Raw(w.marshal(general))
+	}
+	if len(account) > 0 {
+		b.Name("account").Raw(w.marshal(account))
 	}
 	w.writeLine(append(b.Finish(), '\n'))
 }

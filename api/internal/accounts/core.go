@@ -267,9 +267,14 @@ func WithProfile(properties directory.Fields, s *account.State) directory.Fields
 	return properties
 }
 
-// Create commits a sign-up without a password, and returns the account for a sign-in.
-func (ch *Change) Create() (*directory.Account, error) {
-	if err := ch.Commit(); err != nil {
+// Create commits a sign-up without a password, and returns the account for a sign-in. If release is
+// not nil, it is applied first, in the same command.
+func (ch *Change) Create(release *Change) (*directory.Account, error) {
+	all := []*Change{ch}
+	if release != nil {
+		all = []*Change{release, ch}
+	}
+	if err := all[0].Commit(all[1:]...); err != nil {
 		return nil, err
 	}
 	a, err := ch.Call.Directory.Account(Latest(ch.Call.Req.Context()), ch.Subject.App, ch.Subject.ID.String())

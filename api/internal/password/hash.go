@@ -162,6 +162,11 @@ func (p *Checker) Try(ctx context.Context, app entity.AppID, who string, compare
 	return p.failures.Try(ctx, app, who, compare)
 }
 
+// Trust exempts the client's IP address from the failures that others cause for an account.
+func (p *Checker) Trust(ctx context.Context, app entity.AppID, who string) {
+	p.failures.Trust(ctx, app, who)
+}
+
 // Check compares password with an account's hash, with the throttling of [Checker.Try]. hash is nil
 // if the account does not exist.
 func (p *Checker) Check(ctx context.Context, app entity.AppID, who string, hash []byte, password string) (bool, error) {

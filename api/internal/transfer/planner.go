@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -549,6 +550,12 @@ func (p *planner) credentialsOf(e *transfer.Entity, properties []byte) (list []c
 			continue
 		case transfer.UnverifiedEmail:
 			kind, ok, hasEmail = entity.CredentialUnverifiedEmail, auth.IsPlausibleEmail(c.Value), true
+		case transfer.RetiredEmail:
+			kind, ok, hasEmail = entity.CredentialUnverifiedEmail, auth.IsPlausibleEmail(c.Value), true
+			c.Value = stored.RetiredPrefix + c.Value
+		case transfer.SelfNamed:
+			kind, ok = stored.SelfNamedKind, c.Value == "true"
+			c.Value = "\x01"
 		case transfer.VerifiedEmail:
 			kind, ok = entity.CredentialVerifiedEmail, auth.IsPlausibleEmail(c.Value)
 		}

@@ -25,9 +25,12 @@ const (
 	AddressPrefix = "address/"
 )
 
-// selfNamedKind is the kind of the credential that stores [account.State.SelfNamed] for application
+// SelfNamedKind is the kind of the credential that stores [account.State.SelfNamed] for application
 // users, who have no password history. A new kind would change the cost of released commands.
-const selfNamedKind = entity.CredentialHistory
+const SelfNamedKind = entity.CredentialHistory
+
+// RetiredPrefix marks the value of an unverified address as [account.State.Retired].
+const RetiredPrefix = "\x00"
 
 // maxName is the length at which names are truncated. It exceeds that of any valid name.
 const maxName = 2048
@@ -76,12 +79,23 @@ func Revision(seq entity.Seq, password *entity.Credential) account.Revision {
 
 // Address returns the address that receives an account's emails, and whether it is proven.
 func Address(r tables.Reader, app entity.AppID, id entity.ID) (address string, proven bool, err error) {
+	var s account.State
+	err = readAddress(r, app, id, &s)
+	return s.Address, s.Proven, err
+}
+
+// readAddress sets Address, Proven and Retired.
+func readAddress(r tables.Reader, app entity.AppID, id entity.ID, s *account.State) error {
 	credentials := tables.Credentials.In(app).Of(id)
 	c, _, err := credentials.Get(r, entity.CredentialVerifiedEmail)
-	if proven = len(c.Value) > 0; err == nil && !proven {
+	if s.Proven = len(c.Value) > 0; err == nil && !s.Proven {
 		c, _, err = credentials.Get(r, entity.CredentialUnverifiedEmail)
 	}
-	return string(c.Value[:min(len(c.Value), maxName)]), proven, err
+	s.Address = string(c.Value[:min(len(c.Value), maxName)])
+	if retired, ok := strings.CutPrefix(s.Address, RetiredPrefix); ok {
+		s.Address, s.Retired = "", retired
+	}
+	return err
 }
 
 // Load returns the account that has the entity e. It does not set AddressTaken.
@@ -93,7 +107,7 @@ func Load(r tables.Reader, app entity.AppID, e *entity.Entity) (a Account, err e
 		return a, err
 	}
 	a.Revision = Revision(e.Seq, &password)
-	if a.Address, a.Proven, err = Address(r, app, e.ID); err != nil {
+	if err = readAddress(r, app, e.ID, &a.State); err != nil {
 		return a, err
 	}
 	if a.HasFactor, err = storage.HasSecondFactor(r, app, e.ID); err != nil {
@@ -103,7 +117,7 @@ func Load(r tables.Reader, app entity.AppID, e *entity.Entity) (a Account, err e
 		a.SelfNamed = e.ID != entity.SuperuserID
 		return a, nil
 	}
-	if a.SelfNamed, err = credentials.Has(r, selfNamedKind); err != nil {
+	if a.SelfNamed, err = credentials.Has(r, SelfNamedKind); err != nil {
 		return a, err
 	}
 	a.Anonymous, err = storage.IsAnonymous(r, app, e.ID)

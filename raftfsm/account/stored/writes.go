@@ -56,7 +56,9 @@ func Patch(old, next account.Profile) []byte {
 
 // Credentials returns the credentials that store the difference between two states.
 func Credentials(app entity.AppID, old, next *account.State) (list []command.Credential) {
-	if old.Address != next.Address {
+	if next.Retired != "" && old.Retired == "" {
+		list = append(list, command.Credential{Kind: entity.CredentialUnverifiedEmail, Value: []byte(RetiredPrefix + next.Retired)})
+	} else if old.Address != next.Address || old.Retired != next.Retired {
 		list = append(list, command.Credential{Kind: entity.CredentialUnverifiedEmail, Value: []byte(next.Address)})
 	}
 	switch {
@@ -66,7 +68,7 @@ func Credentials(app entity.AppID, old, next *account.State) (list []command.Cre
 		list = append(list, command.Credential{Kind: entity.CredentialVerifiedEmail})
 	}
 	if next.SelfNamed && !old.SelfNamed && app != entity.Management {
-		list = append(list, command.Credential{Kind: selfNamedKind, Value: []byte{1}})
+		list = append(list, command.Credential{Kind: SelfNamedKind, Value: []byte{1}})
 	}
 	return list
 }
@@ -157,6 +159,16 @@ func (a *Account) indexAddress(r storage.RangeReader, w *Writes, next *account.S
 		return err
 	}
 	return a.put(r, w, addressRecord(next.Address), nil)
+}
+
+// IndexImported returns the writes that let [Addressee] find an imported user, whose credentials
+// are already stored.
+func IndexImported(r storage.RangeReader, app entity.AppID, id entity.ID, email string) (w Writes, err error) {
+	a, next := Account{App: app, ID: id}, account.State{Profile: account.Profile{Email: email}}
+	if err = readAddress(r, app, id, &next); err == nil {
+		err = a.indexAddress(r, &w, &next)
+	}
+	return w, err
 }
 
 // put adds the change that stores a record of the account.

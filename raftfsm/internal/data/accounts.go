@@ -253,6 +253,25 @@ func isReserved(tx *Tx, c *catalog.Collection, name string, id entity.ID) (bool,
 	return proven && holder != id, err
 }
 
+// indexImportedAddress indexes the address of an imported user who has a pending address change. It
+// never rejects, because the user is already written.
+func indexImportedAddress(tx *Tx, c *catalog.Collection, item *command.ImportItem) error {
+	if !holdsAccounts(tx, c) || len(item.Credentials) == 0 {
+		return nil
+	}
+	limit := tx.Meter.Limit
+	tx.Meter.Limit = 0
+	defer func() { tx.Meter.Limit = limit }()
+	if err := tx.ChargeFind(item.JSON, 2); err != nil {
+		return err
+	}
+	writes, err := stored.IndexImported(tx.Batch, c.App, item.ID, stored.ProfileOf(c.App, item.JSON).Email)
+	if err != nil {
+		return err
+	}
+	return writeAccount(tx, item.ID, &writes)
+}
+
 // writeAccount applies writes that were computed from the current state. It never rejects.
 func writeAccount(tx *Tx, id entity.ID, w *stored.Writes) error {
 	for _, credential := range w.Credentials {

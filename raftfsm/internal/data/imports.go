@@ -53,6 +53,7 @@ func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
 			return skipItem(tx, &res, i, err)
 		case written:
 			res.Handled++
+			return indexImportedAddress(tx, c, &op.Items[i])
 		default:
 			existing++
 		}

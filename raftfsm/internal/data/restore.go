@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
@@ -221,7 +222,7 @@ func restoredCredentials(c *catalog.Collection, op *command.ImportEntities, item
 	if c.Name != users {
 		return item.Credentials
 	}
-	kinds := []byte{entity.CredentialUnverifiedEmail, entity.CredentialVerifiedEmail}
+	kinds := []byte{entity.CredentialUnverifiedEmail, entity.CredentialVerifiedEmail, stored.SelfNamedKind}
 	if op.WithCredentials {
 		kinds = append(kinds, entity.CredentialPassword)
 	}

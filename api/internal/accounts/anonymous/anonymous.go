@@ -106,7 +106,7 @@ func (cr *creator) createAnonymous(c *accounts.Call, limit int64) (*directory.Ac
 	}
 	ch := c.NewSignUp(id, account.Event{Anonymous: true, Profile: account.Profile{Username: anonymousPrefix + id.String()}}, directory.Fields{})
 	ch.Add(records.Change(counted, marked))
-	return ch.Create()
+	return ch.Create(nil)
 }
 
 // serveUpgrade turns the calling anonymous user into a full user with an email address and a

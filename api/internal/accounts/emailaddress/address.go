@@ -255,17 +255,21 @@ func PasswordLinkPage(c *accounts.Call, a *directory.Account, token, message str
 			return nil, err
 		}
 	}
+	profile, _, err := profileForm(c)
+	if err != nil {
+		return nil, err
+	}
 	needsCode := state.NeedsFactor(link.Address)
 	if !valid || !link.CanSetPassword {
 		if !valid && mailbox.Purpose == entity.TokenResetPassword {
 			message = cmp.Or(message, pages.InvalidToken)
 		}
 		return accounts.Page(c.Pages.ProveAddress(c.Visit(), pages.ProveAddress{
-			Token: token, Stranger: holder != nil, ReleaseOnly: !valid, NeedsCode: needsCode, Message: message,
+			Token: token, Stranger: holder != nil, ReleaseOnly: !valid, NeedsCode: needsCode, Message: message, Profile: profile,
 		})), nil
 	}
 	return accounts.Page(c.Pages.SetPassword(c.Visit(), pages.SetPassword{
-		Token: token, Proves: link.Purpose == entity.TokenVerifyEmail, Message: message, NeedsCode: needsCode, OfferKeep: state.Proven,
+		Token: token, Proves: link.Purpose == entity.TokenVerifyEmail, Message: message, NeedsCode: needsCode, OfferKeep: state.Proven, Profile: profile,
 		Stranger: holder != nil && (needsCode || !state.Activated || state.Disabled || holder.ID != a.ID || !account.Same(a.Email, link.Address)),
 	})), nil
 }

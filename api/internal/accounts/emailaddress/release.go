@@ -1,16 +1,23 @@
 package emailaddress
 
 import (
+	"cmp"
 	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // openMailboxLink validates the token of a reset or verification link as evidence of a mailbox. It
@@ -50,13 +57,13 @@ func Release(c *accounts.Call, token, password string) (bool, error) {
 	if err != nil || holder == nil {
 		return false, err
 	}
-	// The new username is random, because another account could take a predictable one.
-	e := account.Event{Kind: account.Release, Evidence: account.Mailbox, Address: link.Address}
-	e.Profile.Username = "user-" + strings.ToLower(rand.Text())
-	ch := c.NewChange(holder, e)
+	ch := newRelease(c, holder, link.Address)
 	ch.Keyed = true
 	ch.Add(command.RevokeToken{Hash: link.Hash})
 	if password == "" {
+		if err := rememberRelease(c, ch); err != nil {
+			return true, err
+		}
 		return true, ch.Commit()
 	}
 	if c.Req.App == nil {
@@ -68,13 +75,65 @@ func Release(c *accounts.Call, token, password string) (bool, error) {
 	if err := c.CheckGuestMay([]string{accounts.UserRealm.Rules.Collection}, auth.Post); err != nil {
 		return true, err
 	}
+	profile, username, err := newProfile(c)
+	if err != nil {
+		return true, err
+	}
 	hash, err := c.Accounts.Hash(c.Req.Context(), c.AppNumber(), password)
 	if err != nil {
 		return true, err
 	}
-	id := entity.NewID()
-	e.Profile = account.Profile{Username: "user-" + id.String(), Email: link.Address}
-	return true, ch.Commit(c.NewSignUp(id, e, directory.Fields{}, hash))
+	id, e := entity.NewID(), account.Event{Evidence: account.Mailbox, Address: link.Address}
+	e.Profile = account.Profile{Username: cmp.Or(username, "user-"+id.String()), Email: link.Address}
+	return true, ch.Commit(c.NewSignUp(id, e, profile, hash))
+}
+
+func newRelease(c *accounts.Call, holder *directory.Account, address string) *accounts.Change {
+	// The new username is random, because another account could take a predictable one.
+	e := account.Event{Kind: account.Release, Evidence: account.Mailbox, Address: address}
+	e.Profile.Username = "user-" + strings.ToLower(rand.Text())
+	return c.NewChange(holder, e)
+}
+
+// releaseLifetime is the time for which [RepeatRelease] can repeat a release.
+const releaseLifetime = time.Hour
+
+func readRelease(c *accounts.Call, address string) (records.Record[records.Empty], error) {
+	return releases.Get(c.SignInRecords(), c.AppNumber(), fmt.Sprintf("%x", sha256.Sum256([]byte(keys.Fold(address)))))
+}
+
+// rememberRelease records a release for [RepeatRelease] if guests cannot sign up with a password.
+// The owner then needs a second request to create an account.
+func rememberRelease(c *accounts.Call, ch *accounts.Change) error {
+	if c.Req.App == nil {
+		return nil
+	}
+	if err := c.CheckGuestMay([]string{accounts.UserRealm.Rules.Collection}, auth.Post); !fault.Is(err, fault.ForbiddenOperation) {
+		return err
+	}
+	record, err := readRelease(c, ch.Event.Address)
+	if err != nil {
+		return err
+	}
+	record.Expires = c.Now() + releaseLifetime.Milliseconds()
+	put, err := record.Put()
+	ch.Add(records.Change(put))
+	return err
+}
+
+// RepeatRelease returns the change that removes the address of a trusted identity from holder, if
+// the address was recently released and holder has not proven it. Otherwise it returns nil.
+func RepeatRelease(c *accounts.Call, holder *directory.Account, link *entity.IdentityLink) (*accounts.Change, error) {
+	if holder == nil || !link.Trusted {
+		return nil, nil
+	}
+	if record, err := readRelease(c, link.Email); err != nil || !record.Exists() {
+		return nil, err
+	}
+	if state, err := c.StateOf(holder); err != nil || !state.Releases(link.Email) {
+		return nil, err
+	}
+	return newRelease(c, holder, link.Email), nil
 }
 
 // addAdminWithAddress adds the registration of an admin user with a proven address to an outbox.

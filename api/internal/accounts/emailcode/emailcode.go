@@ -120,7 +120,10 @@ func Send(c *accounts.Call, address string, to accounts.Destination) (string, er
 	c.Recovery = true
 	// The throttle's key includes the client, so that one client cannot throttle another. The mail
 	// limits bound the total for the recipient.
-	if c.Accounts.MailThrottle.Count(ctx, c.AppNumber(), fmt.Sprint("code ", auth.AddressOf(ctx), " ", accounts.MailboxOf(address))) == nil && a != nil {
+	throttled := c.Accounts.MailThrottle.Count(ctx, c.AppNumber(), fmt.Sprint("code ", auth.AddressOf(ctx), " ", accounts.MailboxOf(address)))
+	if a != nil && throttled != nil {
+		activation.LogUnsent(c, a.ID, throttled)
+	} else if a != nil {
 		code, long := emailCodes(c.Accounts.CodeKeys[0], a, state.Generation, time.Now())
 		if len(state.Failures) >= longCodeGuesses {
 			code = long

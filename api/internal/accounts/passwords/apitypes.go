@@ -1,6 +1,8 @@
 package passwords
 
 import (
+	"encoding/json"
+
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/accounts/activation"
 )
@@ -26,4 +28,6 @@ type resetRequest struct {
 	NewPassword     string `json:"newpassword,omitempty" doc:"with stranger, the password of a new account for the address"`
 	MFACode         string `json:"mfa_code,omitempty" doc:"required if the account has a second factor and has not proven the address"`
 	KeepCredentials bool   `json:"keep_credentials,omitempty" doc:"keep passkeys and providers; applies only to a proven address"`
+
+	Profile json.RawMessage `json:"profile,omitempty" doc:"with newpassword, the properties of a new application user"`
 }

@@ -244,6 +244,7 @@ func resetPassword(c *accounts.Call, a *directory.Account, token, password, repe
 	}
 	if err == nil {
 		c.AuditUser(a)
+		c.Accounts.Passwords.Trust(c.Req.Context(), a.App, a.ID.String())
 	}
 	return true, err
 }
@@ -252,6 +253,7 @@ func resetPassword(c *accounts.Call, a *directory.Account, token, password, repe
 func retryPasswordLink(c *accounts.Call, a *directory.Account, token string, cause error) (*wire.Response, error) {
 	correctable := []fault.Code{
 		fault.IllegalArgument, fault.PasswordPolicy, fault.PasswordReused, fault.MFARequired, fault.MFAInvalidCode, fault.ForbiddenOperation,
+		fault.Duplicate, fault.Rejected,
 	}
 	f := fault.ClientError(cause)
 	if f == nil || !slices.Contains(correctable, f.Code) {

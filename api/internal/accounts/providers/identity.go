@@ -15,6 +15,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/accounts"
 	"github.com/trellisdb/trellis/api/internal/accounts/anonymous"
+	"github.com/trellisdb/trellis/api/internal/accounts/emailaddress"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/directory"
@@ -66,6 +67,13 @@ func FindOrCreateExternalUser(c *accounts.Call, p *accounts.ExternalIdentity) (*
 				return nil, nil, err
 			}
 		}
+		release, err := emailaddress.RepeatRelease(c, u, &p.Link)
+		if err != nil {
+			return nil, nil, err
+		}
+		if release != nil {
+			u = nil
+		}
 		if u != nil && p.Issuer != "" {
 			if again, err := linkedUser(c, p); err != nil || again != nil { // A concurrent sign-in created u.
 				return again, nil, err
@@ -75,7 +83,7 @@ func FindOrCreateExternalUser(c *accounts.Call, p *accounts.ExternalIdentity) (*
 		} else if u != nil {
 			email = "" // Keep the accounts apart.
 		}
-		if u, err = createExternalUser(c, p, profile, email); !fault.Is(err, fault.Duplicate) && !fault.Is(err, fault.Conflict) {
+		if u, err = createExternalUser(c, p, profile, email, release); !fault.Is(err, fault.Duplicate) && !fault.Is(err, fault.Conflict) {
 			return u, nil, err
 		}
 	}
@@ -159,7 +167,7 @@ func hasIdentity(ctx context.Context, s *accounts.Accounts, app entity.AppID, u 
 
 // createExternalUser creates the user for an external identity, under the same registration
 // settings as any other sign-up. email is an address that the provider has verified, or empty.
-func createExternalUser(c *accounts.Call, p *accounts.ExternalIdentity, profile json.RawMessage, email string) (*directory.Account, error) {
+func createExternalUser(c *accounts.Call, p *accounts.ExternalIdentity, profile json.RawMessage, email string, release *accounts.Change) (*directory.Account, error) {
 	t, err := c.SignUpRules()
 	if err != nil {
 		return nil, err
@@ -191,7 +199,7 @@ func createExternalUser(c *accounts.Call, p *accounts.ExternalIdentity, profile 
 	if t.Confirm && !t.Approve && email != "" { // The provider has taken the place of the confirmation.
 		ch.Activated(ch.Subject, accounts.SignUpRules{NotifyApprovers: t.NotifyApprovers})
 	}
-	return ch.Create()
+	return ch.Create(release)
 }
 
 // Limits on the nesting depth and the number of values in a stored profile.

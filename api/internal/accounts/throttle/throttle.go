@@ -211,6 +211,12 @@ func (t *Throttle) Try(ctx context.Context, app entity.AppID, who string, compar
 	return ok, nil
 }
 
+// Trust treats the client's IP address as if it had signed in to an account. The client must have
+// shown by other means that it owns the account.
+func (t *Throttle) Trust(ctx context.Context, app entity.AppID, who string) {
+	t.finish(&attempt{account: accountOf(app, who), from: fairshare.Address(auth.AddressOf(ctx))}, succeeded, time.Now())
+}
+
 // Count counts a request toward the limits of an account and of the client's IP address, in the
 // same way as a wrong password. It returns a TooManyRequests error if the account or the address is
 // throttled.

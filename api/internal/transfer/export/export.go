@@ -21,6 +21,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/raftfsm/account/stored"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -344,7 +345,12 @@ func (e *exporter) credentials(owner entity.ID) ([]transfer.Credential, error) {
 	for _, kind := range []struct {
 		stored byte
 		name   string
-	}{{entity.CredentialPassword, transfer.Password}, {entity.CredentialUnverifiedEmail, transfer.UnverifiedEmail}, {entity.CredentialVerifiedEmail, transfer.VerifiedEmail}} {
+	}{
+		{entity.CredentialPassword, transfer.Password},
+		{entity.CredentialUnverifiedEmail, transfer.UnverifiedEmail},
+		{entity.CredentialVerifiedEmail, transfer.VerifiedEmail},
+		{stored.SelfNamedKind, transfer.SelfNamed},
+	} {
 		if kind.name == transfer.Password && !e.Credentials {
 			continue
 		}
@@ -352,7 +358,13 @@ func (e *exporter) credentials(owner entity.ID) ([]transfer.Credential, error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(c.Value) > 0 {
+		switch address, retired := bytes.CutPrefix(c.Value, []byte(stored.RetiredPrefix)); {
+		case len(c.Value) == 0:
+		case kind.name == transfer.SelfNamed:
+			list = append(list, transfer.Credential{Kind: kind.name, Value: "true"})
+		case kind.name == transfer.UnverifiedEmail && retired:
+			list = append(list, transfer.Credential{Kind: transfer.RetiredEmail, Value: string(address)})
+		default:
 			list = append(list, transfer.Credential{Kind: kind.name, Value: string(c.Value)})
 		}
 	}

@@ -1,0 +1,112 @@
+package emailaddress
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/internal/accounts"
+	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/directory"
+	"github.com/trellisdb/trellis/api/internal/document"
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/keys"
+)
+
+// maxProfile is the maximum size of the profile in a release, in bytes.
+const maxProfile = 64 << 10
+
+// profileForm returns the properties that the release form asks for, and the schema of users that
+// requires them. It returns nothing unless guests may sign up.
+func profileForm(c *accounts.Call) (names []string, users jsontext.Value, err error) {
+	if c.Req.App == nil {
+		return nil, nil, nil
+	}
+	collection := accounts.UserRealm.Rules.Collection
+	if err := c.CheckGuestMay([]string{collection}, auth.Post); fault.Is(err, fault.ForbiddenOperation) {
+		return nil, nil, nil
+	} else if err != nil {
+		return nil, nil, err
+	}
+	err = cluster.Read(c.Req.Context(), c.Cluster, c.AppNumber(), func(v *storage.View) error {
+		settings, _, err := storage.SettingsByName(v, c.AppNumber(), collection)
+		users = jsontext.Value(settings.Schema)
+		if required := users.Get("required"); err == nil && required != nil {
+			err = json.Unmarshal(required, &names)
+		}
+		names = slices.DeleteFunc(names, func(name string) bool { return name == "email" || accounts.Declares(&settings.Model, name) })
+		return err
+	})
+	return names, users, err
+}
+
+// submittedProfile returns the profile in a JSON body, or else the one in the fields of the form.
+func submittedProfile(c *accounts.Call) ([]byte, error) {
+	if kind, err := c.Req.Kind(); err != nil {
+		return nil, err
+	} else if kind == wire.JSONBody {
+		body, err := c.Req.Object()
+		if profile := body.Get("profile"); err != nil || profile != nil {
+			return profile, err
+		}
+	}
+	names, users, err := profileForm(c)
+	if err != nil {
+		return nil, err
+	}
+	args, fields := wire.Args{Req: c.Req}, directory.Fields{}
+	for _, name := range names {
+		text, typ := args.Get("profile."+name), string(users.Get("properties").Get(name).Get("type"))
+		if typ != "" && typ != `"string"` && json.Valid([]byte(text)) {
+			fields[name] = []byte(text)
+		} else {
+			fields.Set(name, text)
+		}
+	}
+	return fields.JSON(), args.Err
+}
+
+// newProfile returns the properties of the user that a release creates, without account state, and
+// the chosen username, if any. The state machine checks them like those of any guest's sign-up.
+func newProfile(c *accounts.Call) (fields directory.Fields, username string, err error) {
+	text, err := submittedProfile(c)
+	if err != nil {
+		return nil, "", err
+	}
+	if len(text) > maxProfile || text[0] != '{' {
+		return nil, "", accounts.BadRequest("profile must be an object of at most %d bytes", maxProfile)
+	}
+	if err := wire.CheckJSON(text); err != nil {
+		return nil, "", err
+	}
+	doc, err := document.Normalize(schema.User.Type(), text, document.ForCreate, c.Now())
+	if err != nil {
+		return nil, "", err
+	}
+	if username, _ = doc.Text("username"); username != "" {
+		if err := accounts.CheckUsername(username); err != nil {
+			return nil, "", err
+		}
+	}
+	if err := doc.CheckNames(schema.User.Type()); err != nil {
+		return nil, "", err
+	}
+	if text, err = doc.JSON(document.ForCreate); err != nil {
+		return nil, "", err
+	}
+	fields = directory.Fields{}
+	for m := range jsontext.Members(text) {
+		if name := jsontext.Unquote(m.Key); !model.IsAccountState(keys.Fold(name)) {
+			fields[name] = json.RawMessage(m.Value)
+		}
+	}
+	if username != "" {
+		err = c.Accounts.MayClaim(c.Req, c.AppNumber(), username)
+	}
+	return fields, username, err
+}
