@@ -4,6 +4,7 @@ package throttle
 
 import (
 	"context"
+	"crypto/sha256"
 	"net/netip"
 	"strings"
 	"sync"
@@ -18,15 +19,11 @@ import (
 // account identifies an account by its application and the normalized name used in the attempt.
 type account struct {
 	app  entity.AppID
-	name string
+	name [sha256.Size]byte // a hash, so that a counter retains no part of the request
 }
 
 func accountOf(app entity.AppID, name string) account {
-	name = strings.ToLower(strings.TrimSpace(name))
-	if len(name) > 256 {
-		name = name[:256]
-	}
-	return account{app, name}
+	return account{app, sha256.Sum256([]byte(strings.ToLower(strings.TrimSpace(name))))}
 }
 
 // counterKey identifies a counter of failed attempts. A counter belongs to an account, to an IP

@@ -3,6 +3,8 @@ package throttle
 import (
 	"fmt"
 	"net/netip"
+	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -137,4 +139,24 @@ func TestThrottleOfAddresses(t *testing.T) {
 	if err := y.try(various(2), "::ffff:192.0.2.9", failed); !fault.Is(err, fault.TooManyRequests) {
 		t.Errorf("the same address, mapped: %v", err)
 	}
+}
+
+func TestCountersDoNotRetainNames(t *testing.T) {
+	const names, nameBytes = 500, 64 << 10
+	liveHeap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	throttle, before := New(3, 100, time.Second, names), liveHeap()
+	for i := range names {
+		if err := throttle.Count(t.Context(), 16, fmt.Sprint(i, strings.Repeat("x", nameBytes))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if retained := liveHeap() - before; retained > names*nameBytes/10 {
+		t.Errorf("%d counters retain %d bytes", names, retained)
+	}
+	runtime.KeepAlive(throttle)
 }
