@@ -130,7 +130,6 @@ func TestProviderSignUpRepeatsRelease(t *testing.T) {
 	t.Parallel()
 	w := newProviderWorld(t)
 	squatter, token := w.join(anasAddress, "")
-	w.OK(call{Method: "DELETE", Path: "/acme/shop/roles/guest/permissions?permission=post:/users", Token: w.Acme.Owner})
 	w.Rejected("400 account_exists", w.provider("ana", anasAddress))
 	w.OK(followLink(reset(w.world, shopUsers, anasAddress, "user-address", anasAddress), object{"stranger": true}))
 	w.OK(editAccount(token, object{"username": anasAddress}))
@@ -139,6 +138,20 @@ func TestProviderSignUpRepeatsRelease(t *testing.T) {
 	w.trust(issuerURL)
 	a := w.OK(w.provider("ana", anasAddress))
 	if own := a.Str("user", "uuid"); own == squatter || w.OK(w.provider("second", anasAddress)).Str("user", "uuid") != own {
+		t.Error(a.Text)
+	}
+}
+
+func TestUntrustedProviderRepeatsReleaseWithoutPasswordSignUps(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	w.trust("https://other.example")
+	squatter, token := w.join(anasAddress, "")
+	w.OK(call{Method: "DELETE", Path: "/acme/shop/roles/guest/permissions?permission=post:/users", Token: w.Acme.Owner})
+	w.Rejected("400 account_exists", w.provider("ana", anasAddress))
+	w.OK(followLink(reset(w.world, shopUsers, anasAddress, "user-address", anasAddress), object{"stranger": true}))
+	w.OK(editAccount(token, object{"username": anasAddress}))
+	if a := w.OK(w.provider("ana", anasAddress)); a.Str("user", "uuid") == squatter || a.Str("user", "email") != anasAddress {
 		t.Error(a.Text)
 	}
 }

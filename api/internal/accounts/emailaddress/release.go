@@ -102,14 +102,11 @@ func readRelease(c *accounts.Call, address string) (records.Record[records.Empty
 	return releases.Get(c.SignInRecords(), c.AppNumber(), fmt.Sprintf("%x", sha256.Sum256([]byte(keys.Fold(address)))))
 }
 
-// rememberRelease records a release for [RepeatRelease] if guests cannot sign up with a password.
-// The owner then needs a second request to create an account.
+// rememberRelease records a release for [RepeatRelease]. It is for releases that create no account,
+// after which another account can take the address before the owner signs up.
 func rememberRelease(c *accounts.Call, ch *accounts.Change) error {
 	if c.Req.App == nil {
 		return nil
-	}
-	if err := c.CheckGuestMay([]string{accounts.UserRealm.Rules.Collection}, auth.Post); !fault.Is(err, fault.ForbiddenOperation) {
-		return err
 	}
 	record, err := readRelease(c, ch.Event.Address)
 	if err != nil {
@@ -121,11 +118,17 @@ func rememberRelease(c *accounts.Call, ch *accounts.Change) error {
 	return err
 }
 
-// RepeatRelease returns the change that removes the address of a trusted identity from holder, if
-// the address was recently released and holder has not proven it. Otherwise it returns nil.
+// RepeatRelease returns the change that removes the address of an identity from holder, if the
+// address was recently released and holder has not proven it. Otherwise it returns nil. The issuer
+// must be trusted, unless providers are the only way to sign up.
 func RepeatRelease(c *accounts.Call, holder *directory.Account, link *entity.IdentityLink) (*accounts.Change, error) {
-	if holder == nil || !link.Trusted {
+	if holder == nil {
 		return nil, nil
+	}
+	if !link.Trusted {
+		if err := c.CheckGuestMay([]string{accounts.UserRealm.Rules.Collection}, auth.Post); !fault.Is(err, fault.ForbiddenOperation) {
+			return nil, err
+		}
 	}
 	if record, err := readRelease(c, link.Email); err != nil || !record.Exists() {
 		return nil, err
