@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 )
@@ -20,6 +21,7 @@ func (t *Cache) Of(segment string) (*Type, error) {
 	if typ, ok := t.known.Load(segment); ok {
 		return typ.(*Type), nil
 	}
+	segment = strings.Clone(segment) // The key and the type must not retain the rest of the path.
 	typ, err := Of(segment)
 	if err == nil && t.size.Load() < maxTypes {
 		if _, loaded := t.known.LoadOrStore(segment, typ); !loaded {

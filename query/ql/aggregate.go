@@ -94,9 +94,10 @@ func (o *Output) Location() (*time.Location, bool) {
 	if err != nil {
 		return nil, false
 	}
-	zone, err := time.LoadLocationFromTZData(o.Zone, data)
+	name := strings.Clone(o.Zone) // The cache must not retain the text of the query.
+	zone, err := time.LoadLocationFromTZData(name, data)
 	if err == nil {
-		zones.Store(o.Zone, zone)
+		zones.Store(name, zone)
 	}
 	return zone, err == nil
 }
