@@ -81,9 +81,13 @@ func Parse(text string, group func(name string) (entity.ID, error)) (r *Rule, st
 	return compile(mapComparisons(root, func(n ql.Node) ql.Node { return n })), stored, nil
 }
 
+// MaxDisplayedPath is the length of the longest group path that [Display] inserts, in bytes.
+const MaxDisplayedPath = 256
+
 // Display converts the stored text of a rule, as returned by [Parse], into a readable form by
 // replacing each group UUID with the group's current path. The given function must return a group's
-// path, or false if the group has been deleted. The UUIDs of deleted groups are left unchanged.
+// path, or false if the group has been deleted. The UUIDs of deleted groups, and of groups whose
+// paths exceed [MaxDisplayedPath], are left unchanged.
 func Display(stored string, path func(entity.ID) (string, bool, error)) (string, error) {
 	root, err := ql.ParseRule(stored)
 	if err != nil {
@@ -97,7 +101,7 @@ func Display(stored string, path func(entity.ID) (string, bool, error)) (string,
 				return "", err
 			}
 		}
-		if ok {
+		if ok && len(name) <= MaxDisplayedPath {
 			stored = stored[:m.From] + quote(name) + stored[m.To:]
 		}
 	}

@@ -123,6 +123,12 @@ func TestDisplayUsesCurrentGroupPaths(t *testing.T) {
 	if err != nil || displayed != want {
 		t.Errorf("%s, %v\nwant %s", displayed, err, want)
 	}
+	displayed, err = rule.Display(kept, func(entity.ID) (string, bool, error) {
+		return strings.Repeat("g", rule.MaxDisplayedPath+1), true, nil
+	})
+	if err != nil || displayed != kept {
+		t.Errorf("with long paths: %s, %v\nwant %s", displayed, err, kept)
+	}
 }
 
 func TestCondition(t *testing.T) {

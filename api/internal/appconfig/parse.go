@@ -272,7 +272,7 @@ func (t *target) parseCollections(st *state, v *storage.View, collections map[st
 		if err == nil && !exists {
 			err = invalid("group %.100q does not exist; list it under groups", name)
 		}
-		st.groupPaths[group.ID], _ = jsontext.FindText(group.JSON, "path")
+		st.groupPaths[group.ID] = displayedPath(&group)
 		return group.ID, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(collections)) {

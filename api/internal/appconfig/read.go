@@ -170,16 +170,24 @@ func (st *state) readGroupPaths(v *storage.View, rules *entity.RowRules) error {
 			if err != nil {
 				return err
 			}
-			st.groupPaths[id], _ = jsontext.FindText(group.JSON, "path")
+			st.groupPaths[id] = displayedPath(&group)
 		}
 	}
 	return err
 }
 
+// displayedPath returns the path by which rules refer to a group, or "" if they use its UUID.
+func displayedPath(group *entity.Entity) string {
+	if path, _ := jsontext.FindText(group.JSON, "path"); len(path) <= rule.MaxDisplayedPath {
+		return path
+	}
+	return ""
+}
+
 // readRoles reads the application-wide roles. The roles of a group are data, not configuration.
 func (st *state) readRoles(v *storage.View, col entity.CollectionID) error {
 	lower, upper := keys.EntityRange(v.Partition(), st.app.Number, col)
-	return v.Each(lower, upper, func(_, value []byte) error {
+	return v.Streaming().Each(lower, upper, func(_, value []byte) error {
 		role, err := entity.DecodeRecord(value)
 		if err != nil {
 			return err

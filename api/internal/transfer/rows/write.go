@@ -43,6 +43,7 @@ type Writer struct {
 	typ         string
 	layout      Layout
 	columnIndex map[string]int // column index by case-folded name, so that names that differ only in case share a column
+	headerBytes int            // total size of layout.Columns
 	cells       []string
 }
 
@@ -54,6 +55,7 @@ func NewWriter(format Format, typ string, layout Layout) *Writer {
 	w.layout.Types = append(w.layout.Types, make([]Type, len(layout.Columns)-len(layout.Types))...)
 	for i, name := range layout.Columns {
 		w.columnIndex[jsontext.Member{Key: []byte(name)}.Folded()] = i
+		w.headerBytes += len(name)
 	}
 	return w
 }
@@ -63,7 +65,7 @@ func (w *Writer) Layout() Layout { return w.layout }
 
 // Survey assigns a column to each property of an entity and records the type of its value. It does
 // nothing unless the format is CSV. It returns an IllegalArgument error if there are more than
-// MaxColumns distinct properties.
+// MaxColumns distinct properties, or if their names exceed 256 KiB.
 func (w *Writer) Survey(e *entity.Entity) error {
 	if w.format != CSV {
 		return nil
@@ -74,6 +76,9 @@ func (w *Writer) Survey(e *entity.Entity) error {
 		if !known {
 			if index = len(l.Columns); index == MaxColumns {
 				return fault.New(fault.IllegalArgument, "too many distinct properties for CSV (maximum %d); export as JSON instead", MaxColumns)
+			}
+			if w.headerBytes += len(m.Key); w.headerBytes > maxHeaderBytes {
+				return fault.New(fault.IllegalArgument, "property names exceed the limit of %d bytes for a CSV header; export as JSON instead", maxHeaderBytes)
 			}
 			w.columnIndex[m.Folded()] = index
 			l.Columns, l.Types = append(l.Columns, string(m.Key)), append(l.Types, 0)
