@@ -6,11 +6,15 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// FreeValueBytes is the size of the largest value that a view reads without charging its [Budget].
+// FreeValueBytes is the size of the largest value or [List] that a view reads without charging its
+// [Budget].
 const FreeValueBytes = 64 << 10
 
-// A Budget accounts for the large values that are read through one view. It must be safe for
-// concurrent use.
+// itemBytes is the estimated memory for an item of a list, in addition to its stored size.
+const itemBytes = 32
+
+// A Budget accounts for the large values and lists that are read through one view. It must be safe
+// for concurrent use.
 //
 // A value with a key is charged for as long as the reader may keep it. A nil key denotes a
 // transient value, which the reader drops before it reads the next one, so only the largest such
@@ -23,7 +27,10 @@ type Budget interface {
 	Wait(key []byte, size int) error
 	// Share returns an immutable copy of a value that has been charged.
 	Share(key, value []byte) []byte
-	// Close is called when the view is closed. It returns the first error that Wait returned.
+	// Collect charges the list with the given name, which has grown to size bytes. It may block,
+	// and returns an error if the list must be abandoned.
+	Collect(name []byte, size int) error
+	// Close is called when the view is closed. It returns the first error of Wait or Collect.
 	Close() error
 }
 
@@ -31,12 +38,47 @@ type Budget interface {
 func (v *View) SetBudget(b Budget) { v.budget = b }
 
 // Transient returns an alias of v whose charges do not add up, and end when v is closed. Use it for
-// values that are dropped, or reserved elsewhere, before the next read. The alias must not be
-// closed.
+// values that are dropped, or reserved elsewhere, before the next read. Lists are still charged.
+// The alias must not be closed.
 func (v *View) Transient() *View {
 	alias := *v
 	alias.transient = true
 	return &alias
+}
+
+// Streaming returns an alias of v whose scans are not charged as lists. Use it for a scan that
+// drops each item, or reserves memory for it elsewhere. The alias must not be closed.
+func (v *View) Streaming() *View {
+	alias := *v
+	alias.streaming = true
+	return &alias
+}
+
+// A List charges a view's budget for items that a reader collects. Every iterator has one, so only
+// a reader that collects the results of point reads needs its own. It is not safe for concurrent
+// use.
+type List struct {
+	budget        Budget // nil if the list is free
+	name          []byte
+	size, charged int
+}
+
+// List returns an empty list. A request pays only for the largest of its lists with the same name.
+func (v *View) List(name []byte) List {
+	if v.streaming {
+		return List{}
+	}
+	return List{budget: v.budget, name: name}
+}
+
+// Add charges an item of the given size. It may block. After an error, the caller must drop the
+// list.
+func (l *List) Add(size int) error {
+	if l.size += itemBytes + size; l.budget == nil || l.size-l.charged <= FreeValueBytes {
+		return nil
+	}
+	l.charged = l.size
+	return l.budget.Collect(l.name, l.size)
 }
 
 // Prepaid returns an alias of v that charges nothing and never waits for memory. It is for readers
@@ -90,6 +132,19 @@ func (v *View) load(dst, key []byte, shared bool) ([]byte, bool, error) {
 			return dst, false, err
 		}
 	}
+}
+
+// collect adds the item to which the iterator has moved, if any, to its list. It reports whether
+// the item may be read.
+func (i *Iterator) collect(moved bool) bool {
+	if !moved || i.list.budget == nil {
+		return moved
+	}
+	if i.valueErr == nil {
+		lazy := pebbleIterator(i.it).LazyValue()
+		i.valueErr = i.list.Add(len(i.it.Key()) + lazy.Len())
+	}
+	return i.valueErr == nil
 }
 
 // charge charges the iterator's current value before Pebble loads it from a blob file.

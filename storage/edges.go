@@ -139,19 +139,21 @@ func CollectionName(v *View, app entity.AppID, c entity.CollectionID) (string, b
 	if text, ok := v.state.names.name(at); ok {
 		return text, true, nil
 	}
-	list, err := collectionNames(v, app)
-	if err != nil {
-		return "", false, err
-	}
 	found := ""
-	for text, id := range list {
-		at.id = id
+	lower, upper := keys.NameRange(v.Partition(), app, 0)
+	err := v.Streaming().Each(lower, upper, func(key, value []byte) error {
+		text, id, err := decodeDictionaryEntry(v, key, value)
+		if err != nil || text == "" {
+			return err
+		}
+		at.id = entity.CollectionID(id)
 		v.state.names.putName(at, text)
-		if id == c {
+		if at.id == c {
 			found = text
 		}
-	}
-	return found, found != "", nil
+		return nil
+	})
+	return found, err == nil && found != "", err
 }
 
 // LocateID returns the collection ID and sequence number of the entity with the given UUID.
@@ -175,25 +177,4 @@ func Locate(v *View, app entity.AppID, id entity.ID) (name string, end entity.En
 	}
 	name, found, err = CollectionName(v, app, end.Collection)
 	return name, end, found, err
-}
-
-// collectionNames returns the IDs of an application's collections, keyed by name.
-func collectionNames(v *View, app entity.AppID) (list map[string]entity.CollectionID, err error) {
-	it, err := v.Scan(keys.NameRange(v.Partition(), app, 0))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	list = make(map[string]entity.CollectionID)
-	for ok := it.First(); ok; ok = it.Next() {
-		_, text, ok := keys.DecodeName(it.Key())
-		n, size := binary.Uvarint(it.Value())
-		if !ok || size != len(it.Value()) || n == 0 || n > 1<<32-1 {
-			return nil, fault.New(fault.Corrupt, "partition %d: malformed dictionary entry at key %x", v.Partition(), it.Key())
-		}
-		if text != "" {
-			list[text] = entity.CollectionID(n)
-		}
-	}
-	return list, it.Err()
 }

@@ -108,7 +108,7 @@ func Properties(v *View, app entity.AppID, c entity.CollectionID) (list []Proper
 	assigned := 0
 	lower, upper := keys.NameRange(v.Partition(), app, c)
 	err = v.Each(lower, upper, func(key, value []byte) error {
-		name, n, err := decodeProperty(v, key, value)
+		name, n, err := decodeDictionaryEntry(v, key, value)
 		if err != nil {
 			return err
 		}
@@ -147,7 +147,7 @@ func Properties(v *View, app entity.AppID, c entity.CollectionID) (list []Proper
 	return list, nil
 }
 
-func decodeProperty(v *View, key, value []byte) (name string, number uint32, err error) {
+func decodeDictionaryEntry(v *View, key, value []byte) (name string, number uint32, err error) {
 	_, name, ok := keys.DecodeName(key)
 	number, valid := DecodeNumber(value)
 	if !ok || !valid {
@@ -176,7 +176,7 @@ func IndexedProperties(v *View, app entity.AppID, c entity.CollectionID, after s
 	defer func() { err = errors.Join(err, it.Close()) }()
 	seen := 0
 	for ok := it.First(); ok; ok = it.Next() {
-		name, number, err := decodeProperty(v, it.Key(), it.Value())
+		name, number, err := decodeDictionaryEntry(v, it.Key(), it.Value())
 		if err != nil {
 			return nil, "", err
 		}

@@ -72,7 +72,7 @@ func (r *Runner) countTasks(p entity.Partition, byKind map[string]*KindStats) (e
 }
 
 func countQueue(view *storage.View, state entity.TaskState, byKind map[string]*KindStats) (err error) {
-	it, err := view.Scan(keys.QueueRange(view.Partition(), state))
+	it, err := view.Streaming().Scan(keys.QueueRange(view.Partition(), state))
 	if err != nil {
 		return err
 	}

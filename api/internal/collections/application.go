@@ -71,10 +71,7 @@ func (h *Handlers) rootResponse(c *entities.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	size := len(record.JSON)
-	for i := range collections {
-		size += 4*len(collections[i].Name) + 64
-	}
+	size := directory.ApplicationEntitySize(&record, collections)
 	if err := c.Req.ReserveResponse(size); err != nil {
 		return nil, err
 	}

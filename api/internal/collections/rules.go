@@ -116,7 +116,7 @@ func countUnstamped(c *entities.Call, v *storage.View, stamp string) (missing ma
 	for m := range jsontext.Members([]byte(stamp)) {
 		names = append(names, m.Name())
 	}
-	it, err := v.Scan(keys.EntityRange(v.Partition(), c.Req.App.Number, col))
+	it, err := v.Streaming().Scan(keys.EntityRange(v.Partition(), c.Req.App.Number, col))
 	if err != nil {
 		return nil, err
 	}

@@ -191,7 +191,7 @@ func (s *sample) read() error {
 }
 
 func (s *sample) addNewest() (err error) {
-	it, err := s.v.Scan(keys.EntityRange(s.v.Partition(), s.app, s.c))
+	it, err := s.v.Streaming().Scan(keys.EntityRange(s.v.Partition(), s.app, s.c))
 	if err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (s *sample) addByProperty(name string) (err error) {
 		return err
 	}
 	lower := keys.AppendOrdered(nil, s.v.Partition(), s.app, s.c, id)
-	it, err := s.v.Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, s.c, id+1))
+	it, err := s.v.Streaming().Scan(lower, keys.AppendOrdered(nil, s.v.Partition(), s.app, s.c, id+1))
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func (h *Handlers) validateStored(c *entities.Call, v *storage.View, col entity.
 	if after != 0 {
 		lower = append(keys.AppendEntity(nil, v.Partition(), c.Req.App.Number, col, after), 0)
 	}
-	it, err := v.Scan(lower, upper)
+	it, err := v.Streaming().Scan(lower, upper)
 	if err != nil {
 		return found, 0, err
 	}

@@ -60,9 +60,10 @@ func (c *call) serveCounters() (*wire.Response, error) {
 			}
 			s.unavailable = s.unavailable || hidden[s.name]
 		}
-		text, err := c.readSeries(v, distinct(requested), &timeSpan)
-		resp.RawField("counters", text)
-		return err
+		unique, remaining := distinct(requested), maxBuckets
+		return resp.ListField("counters", len(unique), func(dst []byte, i int) ([]byte, error) {
+			return c.appendSeries(dst, v, unique[i], &timeSpan, &remaining)
+		})
 	})
 	return resp, err
 }
@@ -257,30 +258,25 @@ func distinct(requested []*series) []*series {
 	return list
 }
 
-// readSeries reads the given series and returns them as a JSON array.
-func (c *call) readSeries(v *storage.View, list []*series, timeSpan *span) ([]byte, error) {
-	b := jsontext.BuildArray(nil)
-	remaining := maxBuckets
-	for _, s := range list {
-		if err := c.Req.Context().Err(); err != nil {
-			return nil, context.Cause(c.Req.Context())
-		}
-		b.StartObject()
-		b.Name("name").Text(s.name)
-		for _, d := range [...]struct{ name, value string }{{"user", s.user}, {"group", s.group}, {"category", s.category}} {
-			if d.value != "" {
-				b.Name(d.name).Text(d.value)
-			}
-		}
-		b.Name("values").StartArray()
-		buckets, pad, err := c.buckets(v, s, timeSpan, &remaining)
-		if err != nil {
-			return nil, err
-		}
-		timeSpan.appendValues(&b, buckets, pad)
-		b.EndArray()
-		b.EndObject()
+// appendSeries reads a series and appends it to dst as a JSON object.
+func (c *call) appendSeries(dst []byte, v *storage.View, s *series, timeSpan *span, remaining *int) ([]byte, error) {
+	if err := c.Req.Context().Err(); err != nil {
+		return nil, context.Cause(c.Req.Context())
 	}
+	buckets, pad, err := c.buckets(v, s, timeSpan, remaining)
+	if err != nil {
+		return nil, err
+	}
+	b := jsontext.BuildObject(dst)
+	b.Name("name").Text(s.name)
+	for _, d := range [...]struct{ name, value string }{{"user", s.user}, {"group", s.group}, {"category", s.category}} {
+		if d.value != "" {
+			b.Name(d.name).Text(d.value)
+		}
+	}
+	b.Name("values").StartArray()
+	timeSpan.appendValues(&b, buckets, pad)
+	b.EndArray()
 	return b.Finish(), nil
 }
 

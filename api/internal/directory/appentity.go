@@ -57,10 +57,11 @@ func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.E
 	b.Name("applicationName").Text(app.Name)
 	b.Name("metadata").StartObject()
 	b.Name("collections").StartObject()
+	uncounted = slices.Sorted(slices.Values(uncounted))
 	for _, c := range withStandardCollections(collections) {
 		b.Name(c.Name).StartObject()
 		b.Name("title").Text(title(c.Name))
-		if !slices.Contains(uncounted, c.Name) {
+		if _, omit := slices.BinarySearch(uncounted, c.Name); !omit {
 			b.Name("count").Uint(c.Count)
 		}
 		b.Name("name").Text(c.Name)
@@ -70,6 +71,15 @@ func AppendApplicationEntity(dst []byte, app *wire.Application, record *entity.E
 	b.EndObject()
 	b.EndObject()
 	return b.Finish(), nil
+}
+
+// ApplicationEntitySize estimates the number of bytes that [AppendApplicationEntity] appends.
+func ApplicationEntitySize(record *entity.Entity, collections []storage.Collection) int {
+	size := len(record.JSON)
+	for i := range collections {
+		size += 4*len(collections[i].Name) + 64
+	}
+	return size
 }
 
 // withStandardCollections adds the collections that are always listed, and sorts the result by

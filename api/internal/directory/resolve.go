@@ -361,7 +361,7 @@ func scanFrom(v *storage.View, collection string, after entity.Seq, limit int, f
 	if after > 0 {
 		lower = append(keys.AppendEntity(nil, entity.System, entity.Management, c.ID, after), 0)
 	}
-	it, err := v.Scan(lower, upper)
+	it, err := v.Streaming().Scan(lower, upper) // Listings keep only names, or call reserveRecord.
 	if err != nil {
 		return wrapRead("list "+collection, err)
 	}

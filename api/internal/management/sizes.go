@@ -86,7 +86,7 @@ func (h *Handlers) measureCollections(c *route.Call, wanted func(string) bool) (
 }
 
 func measure(c *route.Call, v *storage.View, col *storage.Collection) (size int64, err error) {
-	it, err := v.Scan(keys.EntityRange(v.Partition(), c.App.Number, col.ID))
+	it, err := v.Streaming().Scan(keys.EntityRange(v.Partition(), c.App.Number, col.ID))
 	if err != nil {
 		return 0, err
 	}

@@ -1,5 +1,5 @@
-// Package readbudget limits the memory that holds large stored values. Each view charges the
-// [Account] of the request that opened it, so handlers need not reserve memory before they read.
+// Package readbudget limits the memory that holds large stored values and lists. Each view charges
+// the [Account] of the request that opened it, so handlers need not reserve before they read.
 //
 // Only a reader that holds no charge may wait for memory. Other readers get an error instead,
 // because they could deadlock. See decision 0127.
@@ -25,6 +25,17 @@ const (
 	MaxBytes = 64 << 20
 	// maxWait limits a wait for memory if the context has no earlier deadline.
 	maxWait = 15 * time.Second
+
+	// listCopies is the ratio of a list's charge to its size. It allows for decoding and rendering.
+	listCopies = 4
+	// minListBytes is the least that a request pays for lists that are not free. It limits how many
+	// requests are admitted, so that their lists can grow.
+	minListBytes = 1 << 20
+	// maxListBytes is the most that a request pays for lists. Only a few such requests fit in the
+	// pool, but no list is too long to be read.
+	maxListBytes = MaxBytes / 2
+	// listsKey is the ledger's key for the charge of all lists. It is not a storage key.
+	listsKey = "lists"
 )
 
 // Pool is a node's memory for large stored values. It implements node.ReadBudgets.
@@ -57,8 +68,8 @@ type noWaitKey struct{}
 // resource that other readers may be waiting for.
 func NoWait(ctx context.Context) context.Context { return context.WithValue(ctx, noWaitKey{}, true) }
 
-// Wrote records that the request of ctx may have changed data. Its later reads are never denied,
-// because an error would hide the change from the client.
+// Wrote records that the request of ctx may have changed data. Its later reads, except those of
+// long lists, are never denied, because an error would hide the change from the client.
 func Wrote(ctx context.Context) {
 	if a, ok := ctx.Value(AccountKey{}).(*Account); ok {
 		a.wrote.Store(true)
@@ -84,6 +95,9 @@ type ledger struct {
 	mu    sync.Mutex
 	total int                  // bytes of the kept values, and of the open views' transient values
 	kept  map[string]keptValue // by storage key
+
+	lists  map[string]int // largest size of each list, by name
+	listed int            // sum of those sizes
 }
 
 type keptValue struct {
@@ -104,6 +118,8 @@ func (a *Account) Release() {
 		l.release(v.size)
 	}
 	clear(l.kept)
+	clear(l.lists)
+	l.listed = 0
 }
 
 // Close is like [Account.Release], for the end of the request. Later reads are transient.
@@ -140,7 +156,7 @@ func (b *budget) lock() (*Account, *ledger) {
 			a.Close()
 		}
 		client := fairshare.Address(auth.AddressOf(b.ctx)).In(b.app)
-		a.ledger.CompareAndSwap(nil, &ledger{pool: b.pool, client: client, kept: map[string]keptValue{}})
+		a.ledger.CompareAndSwap(nil, &ledger{pool: b.pool, client: client, kept: map[string]keptValue{}, lists: map[string]int{}})
 		b.account.CompareAndSwap(nil, a)
 	}
 	a := b.account.Load()
@@ -186,8 +202,31 @@ func (b *budget) charge(a *Account, l *ledger, key []byte, size int, acquire fun
 	return true
 }
 
+// Collect implements [storage.Budget]. Only requests pay for lists. Other readers are limited in
+// number, or reserve memory in a pool of their own.
+func (b *budget) Collect(name []byte, size int) error {
+	a, l := b.lock()
+	if a.closed.Load() {
+		l.mu.Unlock()
+		return nil
+	}
+	if more := size - l.lists[string(name)]; more > 0 {
+		l.lists[string(name)] = size
+		l.listed += more
+	}
+	total := min(max(listCopies*l.listed, minListBytes), maxListBytes)
+	l.mu.Unlock()
+	if b.Reserve([]byte(listsKey), total) {
+		return nil
+	}
+	// A long list must not overdraw the pool, because any number of requests can write first.
+	return b.wait([]byte(listsKey), total, total == minListBytes)
+}
+
 // Wait implements [storage.Budget].
-func (b *budget) Wait(key []byte, size int) error {
+func (b *budget) Wait(key []byte, size int) error { return b.wait(key, size, true) }
+
+func (b *budget) wait(key []byte, size int, mayOverdraw bool) error {
 	a, l := b.lock()
 	mayWait, wrote := !b.task && b.mayWait(a, l), a.wrote.Load()
 	l.mu.Unlock()
@@ -205,15 +244,17 @@ func (b *budget) Wait(key []byte, size int) error {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if b.task || wrote {
+	if mayOverdraw && (b.task || wrote) {
 		b.charge(a, l, key, size, func(more int) bool {
 			l.pool.Overdraw(l.client, int64(more))
 			return true
 		})
 		return nil
 	}
-	var err error = fault.New(fault.Overloaded, "not enough memory to read large entities; retry later")
-	if l.total+size > MaxBytes {
+	var err error = fault.New(fault.Overloaded, "not enough memory to read large entities or lists; retry later")
+	if wrote { // The other codes would tell the client that the request had no effect.
+		err = fault.New(fault.Timeout, "not enough memory to read a long list; the request may have taken effect")
+	} else if l.total+size-l.kept[string(key)].size > MaxBytes {
 		err = fault.New(fault.QueryTooCostly, "request would hold more than %d bytes of stored data; request fewer entities", MaxBytes)
 	}
 	b.denied = cmp.Or(b.denied, err)

@@ -43,7 +43,9 @@ func TestViewsChargeTheirReader(t *testing.T) {
 	}
 	get := func(v *storage.View, i int) error { _, _, err := v.Get(nil, key(i)); return err }
 	shared := func(v *storage.View, i int) error { _, _, err := v.Shared(key(i)); return err }
-	scan := func(v *storage.View, _ int) error { return v.Each(nil, nil, func(_, _ []byte) error { return nil }) }
+	scan := func(v *storage.View, _ int) error {
+		return v.Streaming().Each(nil, nil, func(_, _ []byte) error { return nil })
+	}
 	for _, c := range []struct {
 		name         string
 		read         func(*storage.View, int) error
@@ -145,6 +147,56 @@ func TestOnlyPossibleWritesOverdraw(t *testing.T) {
 		used := pool.Used()
 		if account.Close(); used != want || pool.Used() != 0 {
 			t.Errorf("%s: charged %d and %d bytes, want %d and 0", code, used, pool.Used(), want)
+		}
+	}
+}
+
+func TestScansAreChargedAsLists(t *testing.T) {
+	const items, mib = 10_000, 1 << 20
+	state := storagetest.Open(t, storagetest.NewDisk()).State()
+	batch := state.NewBatch(1)
+	for i := range items {
+		batch.Set(key(i), make([]byte, 1000))
+	}
+	if err := batch.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		name             string
+		items            int
+		pool, charged    int64
+		streaming, wrote bool
+		denied           fault.Code
+	}{
+		{name: "short", items: 50},
+		{name: "smallest charge", items: 200, pool: 4 * mib, charged: mib},
+		{name: "largest charge", items: items, pool: 128 * mib, charged: 32 * mib},
+		{name: "streaming", items: items, streaming: true},
+		{name: "no memory", items: items, pool: 4 * mib, denied: fault.Overloaded},
+		{name: "after a write", items: 200, wrote: true, charged: mib},
+		{name: "long after a write", items: items, wrote: true, denied: fault.Timeout},
+	} {
+		ctx, account := newRequest(t)
+		pool, view := readbudget.NewPool(c.pool), state.View(1)
+		view.SetBudget(pool.ForContext(readbudget.NoWait(ctx), entity.FirstApp))
+		if c.wrote {
+			readbudget.Wrote(ctx)
+		}
+		err := cluster.WithView(view, func(v *storage.View) error {
+			if c.streaming {
+				v = v.Streaming()
+			}
+			for range 3 { // A repeated scan is charged once, and an ignored denial is still reported.
+				n := 0
+				_ = v.While(nil, nil, func(_, _ []byte) (bool, error) { n++; return n < c.items, nil })
+			}
+			return nil
+		})
+		if c.denied != "" && !fault.Is(err, c.denied) || c.denied == "" && (err != nil || pool.Used() != c.charged) {
+			t.Errorf("%s: got %d bytes and the error %v, want %d and %q", c.name, pool.Used(), err, c.charged, c.denied)
+		}
+		if account.Close(); pool.Used() != 0 {
+			t.Errorf("%s: %d bytes remain charged", c.name, pool.Used())
 		}
 	}
 }

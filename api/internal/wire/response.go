@@ -196,7 +196,8 @@ func (p *Response) Field(name string, value any) *Response {
 }
 
 // RawField adds a top-level field whose value is already encoded as JSON. If no memory is
-// available, the client gets an error instead of the response.
+// available, the client gets an error instead of the response. Use [Response.ListField] for a value
+// that can be much larger than the data that the request has read.
 func (p *Response) RawField(name string, value []byte) *Response {
 	if p.err == nil && p.req != nil {
 		p.err = p.Reserve(len(value))
@@ -208,6 +209,23 @@ func (p *Response) RawField(name string, value []byte) *Response {
 	p.fields = append(jsontext.AppendString(p.fields, name), ':')
 	p.fields = append(p.fields, value...)
 	return p
+}
+
+// ListField adds a top-level field whose value is an array of n elements, and reserves memory as
+// the array grows. appendElement must append the JSON of element i to dst. After an error, the
+// response must be discarded. The response must have been created by [Request.Entities].
+func (p *Response) ListField(name string, n int, appendElement func(dst []byte, i int) ([]byte, error)) error {
+	p.RawField(name, []byte{'['})
+	for i := 0; i < n && p.err == nil; i++ {
+		if i > 0 {
+			p.fields = append(p.fields, ',')
+		}
+		if p.fields, p.err = appendElement(p.fields, i); p.err == nil {
+			p.err = p.Reserve(0)
+		}
+	}
+	p.fields = append(p.fields, ']')
+	return p.err
 }
 
 // Raw returns a response with the given status, content type and body. The caller must not modify
