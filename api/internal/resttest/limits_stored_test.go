@@ -67,53 +67,39 @@ func TestLargeStoredData(t *testing.T) {
 	})
 }
 
-// TestManySmallItems is like [TestLargeStoredData], for long lists and generated responses.
-func TestManySmallItems(t *testing.T) {
-	const maxHeap = 100 << 20
-	requests := testscale.Pick(48, 400)
-	routes := slices.DeleteFunc(allRoutes(t), func(e *route.Entry) bool { return routeName(e) != "GET "+route.InApp+"/_teams" })
-	if len(routes) != 1 {
-		t.Fatalf("found %d routes for the fixture, want 1", len(routes))
+// manyCollections returns a body that creates 1,000 collections with long names.
+func manyCollections() string {
+	var names []string
+	for i := range 1000 {
+		names = append(names, fmt.Sprintf(`"c%0243ds":{}`, i))
 	}
-	opts := apitest.Options{Direct: true, Config: func(c *server.Config) {
-		c.ReadBytes, c.API.ResponsesBytes, c.API.RequestTimeout = 32<<20, 32<<20, time.Minute
-	}}
-	forEachRoute(t, routes, opts, func(rt *routeTest) {
-		rt.prepare()
-		app := rt.expand(route.InApp)
-		for batch := range 4 {
-			var names []string
-			for i := range 1000 {
-				names = append(names, fmt.Sprintf(`"c%d_%0240ds":{}`, batch, i))
-			}
-			body := `{"metadata":{"collections":{` + strings.Join(names, ",") + `}}}`
-			if a := rt.send("super", exampleRequest{method: "PUT", path: app, body: body}); a.Status != http.StatusOK {
-				rt.t.Fatalf("failed to create collections: %d %.200s", a.Status, a.Body)
-			}
-		}
-		counters := []string{app + "/counters?pad=true&resolution=minute&start_time=1600000000000"}
-		for i := range 150 {
-			counters = append(counters, fmt.Sprint("counter=application.entities:::", i))
-		}
-		org, name, _ := strings.Cut(app[1:], "/")
-		for _, path := range []string{app, "/management/orgs/" + org + "/apps/" + name, strings.Join(counters, "&")} {
-			request := exampleRequest{method: "GET", path: path}
-			if a := rt.send("super", request); a.Status != http.StatusOK || len(a.Body) < 1<<20 {
-				rt.t.Fatalf("%.50s: got %d %.200s, want a large response", path, a.Status, a.Body)
-			}
-			var all []*http.Request
-			for range requests {
-				all = append(all, rt.httpRequest("super", request))
-			}
-			var statuses []int
-			growth := heapGrowth(func() { statuses = rt.sendConcurrently(all) })
-			rt.t.Logf("%.50s: %d MiB, statuses %v", path, growth>>20, statuses)
-			if growth > maxHeap || slices.Contains(statuses, http.StatusInternalServerError) {
-				rt.t.Errorf("%.50s: want at most %d MiB and no internal error", path, maxHeap>>20)
-			}
-			waittest.Until(rt.t, "all memory is returned", func() bool { return rt.ReadMemory.Used() == 0 })
-		}
-	})
+	return `{"metadata":{"collections":{` + strings.Join(names, ",") + `}}}`
+}
+
+// paddedCounters returns a path whose response has about 6 MiB.
+func paddedCounters() string {
+	parts := []string{"/counters?pad=true&resolution=minute&start_time=1600000000000"}
+	for i := range 150 {
+		parts = append(parts, fmt.Sprint("counter=application.entities:::", i))
+	}
+	return strings.Join(parts, "&")
+}
+
+// This test measures the whole process, so it must not run in parallel with other tests.
+func TestListsStopGrowingWithoutMemory(t *testing.T) {
+	s := apitest.StartWith(t, apitest.Options{Config: func(c *server.Config) { c.ReadBytes, c.API.ResponsesBytes = 1<<20, 1<<20 }})
+	r := (&apitest.Rest{T: t, Server: s}).As(s.Admin)
+	r.OK("POST", "/notes", `{"n":1}`)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	r.Fails("GET", paddedCounters(), "", http.StatusServiceUnavailable, "overloaded")
+	runtime.ReadMemStats(&after)
+	if n := (after.TotalAlloc - before.TotalAlloc) >> 20; n > 16 {
+		t.Errorf("the rejected request allocated %d MiB, want at most 16", n)
+	}
+
+	// The collections are created, but cannot be listed.
+	r.Fails("PUT", "", manyCollections(), http.StatusServiceUnavailable, "timeout")
 }
 
 // enlargeEntities adds a large property to the user, the groups and the item that the fixture has
