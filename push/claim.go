@@ -16,18 +16,20 @@ import (
 
 // Limits for a single scan that looks for due deliveries.
 const (
-	maxScanNotifications = 1024 // maximum number of notifications discovered or scanned in one pass
+	maxScanNotifications = 128 // maximum number of notifications discovered or scanned in one pass
 	// maxScanStates limits the number of notifications whose scan position a pool remembers. Above
-	// this limit, the pool discards the positions of finished notifications.
-	maxScanStates = 8192
+	// this limit, the pool discards the positions of notifications that have no due deliveries.
+	maxScanStates = 256
 	minQuantum    = 16 // minimum number of deliveries claimed from one notification before moving to the next
 )
 
-// preparedNotification is a notification with its payload translated for the pool's notifier.
+// preparedNotification is a notification with its payload translated for the pool's notifier. It
+// omits the notification's target and original payloads.
 type preparedNotification struct {
 	*storedNotification
 	payload      provider.Payload
 	translateErr error // error from translating the payload, if any
+	bytes        int   // memory that each delivery is charged for the payload
 }
 
 // claimDue claims due deliveries, visiting notifications in round-robin order. It sets p.drained if
@@ -41,21 +43,22 @@ func (p *pool) claimDue(now time.Time) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	if err := p.refreshSender(v); err != nil {
+	properties, err := p.refreshRoute(v)
+	if err != nil {
 		return err
 	}
-	t := claimPass{pool: p, v: v, now: now, until: now.UnixMilli()}
+	t := claimPass{pool: p, v: v, properties: properties, now: now, until: now.UnixMilli()}
 	if p.route == nil || p.giveUp {
 		t.until = math.MaxInt64
 	}
-	if p.scans.needsDiscovery || len(p.scans.states) > maxScanStates {
+	if p.scans.needsDiscovery && len(p.scans.order) <= maxScanNotifications {
 		if err := p.scans.discover(v, p.queue.app, p.notifier, p.load); err != nil {
 			return err
 		}
 		p.lastFullScan = now
 	}
 	p.scans.enqueueDue(t.until)
-	for scanned := 0; scanned < maxScanNotifications && t.found < claimBatchSize; scanned++ {
+	for scanned := 0; scanned < maxScanNotifications && t.found < claimBatchSize && p.hasMemory(); scanned++ {
 		number, w := p.scans.pop()
 		if w == nil {
 			break
@@ -65,6 +68,7 @@ func (p *pool) claimDue(now time.Time) (err error) {
 			return err
 		}
 	}
+	p.scans.trim(now.Add(time.Second).UnixMilli())
 	p.drained, p.next = p.scans.idle(), time.Time{}
 	if p.drained {
 		p.giveUp = false
@@ -82,6 +86,8 @@ type claimPass struct {
 	now   time.Time
 	until int64 // latest due time to claim, in Unix milliseconds
 	found int
+
+	properties []byte // the stored notifier
 }
 
 // scanNotification claims the next group of due deliveries of one notification.
@@ -128,9 +134,11 @@ func (t *claimPass) scanNotification(number entity.Seq, w *scanState) error {
 		if err := t.claimDelivery(n, d); err != nil {
 			return err
 		}
-	}
-	if t.load[number] == 0 {
-		delete(t.prepared, number)
+		if !t.hasMemory() {
+			w.from, w.started = d, true
+			t.scans.enqueue(number)
+			break
+		}
 	}
 	return nil
 }
@@ -169,9 +177,13 @@ func (t *claimPass) prepare(number entity.Seq) (*preparedNotification, error) {
 	}
 	fresh := &preparedNotification{storedNotification: n}
 	if t.route != nil {
-		fresh.payload, fresh.translateErr = t.e.translate(t.route, n)
+		fresh.payload, fresh.translateErr = t.e.translate(t.route, t.properties, n)
+		fresh.bytes = payloadCopies * len(t.route.payloadOf(n))
+		if fresh.translateErr == nil {
+			fresh.bytes += receiptPayloadBytes(fresh.payload.Receipt())
+		}
 	}
-	t.prepared[number] = fresh
+	n.payloads, n.pathQuery, n.filters = nil, nil, nil
 	return fresh, nil
 }
 
@@ -188,8 +200,8 @@ func (t *claimPass) claimDelivery(n *preparedNotification, at keys.Due) error {
 		return err
 	}
 	t.found++
-	t.pool.claimed++
-	t.load[it.notification]++
+	t.charge(it, n)
+	t.prepared[it.notification] = n
 	attempts := int(d.Attempts)
 	switch {
 	case n.storedNotification == nil || n.facts.Canceled:

@@ -32,6 +32,7 @@ type Config struct {
 	Providers provider.Set
 
 	MaxPools            int // maximum number of concurrently active notifiers
+	MemoryBytes         int // memory for the claimed deliveries of all applications
 	MaxConcurrentWrites int // maximum number of concurrent outcome writes per notifier
 
 	BreakerPause           time.Duration // time for which a notifier is paused after its credentials are rejected
@@ -66,6 +67,7 @@ func DefaultConfig() Config {
 	return setting.WithDefaults(Config{
 		InFlight:               InFlightLimits{Other: 20},
 		MaxPools:               1000,
+		MemoryBytes:            64 << 20,
 		MaxConcurrentWrites:    4,
 		BreakerPause:           time.Minute,
 		RetryCap:               5 * time.Minute,
@@ -86,6 +88,8 @@ func (c *Config) validate(log *slog.Logger) error {
 		return fmt.Errorf("push: no providers configured")
 	case c.MaxPools < 1:
 		return fmt.Errorf("push: MaxPools must be positive (got %d)", c.MaxPools)
+	case c.MemoryBytes < 1:
+		return fmt.Errorf("push: MemoryBytes must be positive (got %d)", c.MemoryBytes)
 	case c.MaxConcurrentWrites < 1:
 		return fmt.Errorf("push: MaxConcurrentWrites must be positive (got %d)", c.MaxConcurrentWrites)
 	case c.PageSize < 1 || c.PageSize > maxPageSize:

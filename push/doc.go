@@ -14,7 +14,8 @@
 //     failing push service affects only that notifier. Within a pool, notifications are served
 //     round-robin.
 //   - At most a few thousand deliveries of a broadcast are in memory at a time, regardless of its
-//     size.
+//     size. Each application has a share of Config.MemoryBytes and Config.MaxPools. Deliveries
+//     that do not fit wait in storage.
 //   - Delivery outcomes are written in batches, with at most Config.MaxConcurrentWrites concurrent
 //     commands per pool. Client requests never wait for these writes.
 //   - A node starts no new deliveries for a partition after it has lost leadership.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -25,6 +26,11 @@ type Engine struct {
 	log     *slog.Logger
 	slots   chan struct{} // semaphore that enforces Config.NodeInFlight
 	counts  *counts
+
+	reads    chan struct{} // semaphore that enforces maxNodeReads
+	memory   *budget       // enforces Config.MemoryBytes
+	pools    *budget       // enforces Config.MaxPools
+	partials *budget       // enforces maxPartialDeliveries
 
 	running context.Context // canceled by Close to prevent new work
 	stop    context.CancelFunc
@@ -52,6 +58,8 @@ func Start(cfg Config, host Host, targets Targets, secrets Secrets, log *slog.Lo
 		return nil, err
 	}
 	e := &Engine{cfg: cfg, host: host, targets: targets, secrets: secrets, log: log.With("part", "push"), slots: make(chan struct{}, cfg.NodeInFlight)}
+	e.reads = make(chan struct{}, maxNodeReads)
+	e.memory, e.pools, e.partials = newBudget(cfg.MemoryBytes), newBudget(cfg.MaxPools), newBudget(maxPartialDeliveries)
 	e.counts = newCounts(cfg.Metrics)
 	e.mu.queues = map[queueKey]*appQueue{}
 	e.running, e.stop = context.WithCancel(context.Background())
@@ -191,6 +199,8 @@ func (e *Engine) wake(p entity.Partition, app entity.AppID) error {
 	if err := errors.Join(err, v.Close()); err != nil {
 		return fmt.Errorf("application %d: scan open deliveries: %w", app, err)
 	}
+	// If there are not enough pools, the same notifiers must not always come first.
+	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
 	for _, n := range found {
 		l.wake(n, 0)
 	}
@@ -211,20 +221,23 @@ func waitingNotifiers(v *storage.View, app entity.AppID) (list []entity.Seq, err
 	}
 }
 
-// startPool starts a pool's goroutine. It returns false if the engine is closed or Config.MaxPools
-// has been reached.
+// startPool starts a pool's goroutine. It returns false if the engine is closed or the application
+// has used up its share of Config.MaxPools.
 func (e *Engine) startPool(p *pool) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.mu.closed || e.mu.pools >= e.cfg.MaxPools {
+	if e.mu.closed || e.pools.room(p.queue.app) <= 0 {
 		return false
 	}
 	e.mu.pools++
+	e.pools.add(p.queue.app, 1)
 	e.done.Go(func() {
 		p.run()
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		e.mu.pools--
+		e.pools.add(p.queue.app, -1)
+		e.partials.add(p.queue.app, -len(p.accepted))
 	})
 	return true
 }

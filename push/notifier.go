@@ -34,6 +34,9 @@ func (e *Engine) CheckNotifier(ctx context.Context, in provider.Input) (properti
 	if err != nil {
 		return nil, nil, err
 	}
+	if size := len(n.Text("name")); size > maxNameBytes {
+		return nil, nil, fault.New(fault.IllegalArgument, "notifier name must not be longer than %d bytes (got %d)", maxNameBytes, size)
+	}
 	if err := e.verify(ctx, n); err != nil {
 		return nil, nil, err
 	}
@@ -115,12 +118,12 @@ func (e *Engine) notifierAndProvider(properties []byte) (*provider.Notifier, pro
 }
 
 // translate converts a notification's payload to the format of the notifier's push service.
-func (e *Engine) translate(r *route, n *storedNotification) (provider.Payload, error) {
+func (e *Engine) translate(r *route, properties []byte, n *storedNotification) (provider.Payload, error) {
 	payload := r.payloadOf(n)
 	if payload == nil {
 		return nil, fault.New(fault.IllegalArgument, "notification no longer has a payload for this notifier")
 	}
-	stored, err := ParseNotifier(r.json, nil)
+	stored, err := ParseNotifier(properties, nil)
 	if err != nil {
 		return nil, err
 	}

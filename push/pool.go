@@ -2,6 +2,7 @@ package push
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/push/provider"
@@ -21,9 +22,6 @@ const (
 	// sendTimeout is the overall timeout for a send. It is a safeguard in case the sender does not
 	// time out by itself.
 	sendTimeout = 2 * time.Minute
-	// maxPartialDeliveries limits how many partially sent multipart messages a pool tracks. For
-	// each such message, the pool stores the number of parts that the push service has accepted.
-	maxPartialDeliveries = 10_000
 )
 
 // item is a claimed delivery, with the data needed to send it.
@@ -67,7 +65,10 @@ type pool struct {
 	throttledUntil time.Time
 	inFlight       int
 	ready          []*item
-	claimed        int // number of claimed deliveries whose outcome is not yet written
+	claimed        map[deliveryKey]int // bytes charged for each delivery whose outcome is not yet written
+	bytes          int                 // sum of claimed
+	memoryRetry    time.Time           // see awaitMemory
+	yielding       bool                // whether the pool has stopped claiming in order to exit
 	load           map[entity.Seq]int
 	batches        map[entity.Seq]*verdictBatch
 	writes         int
@@ -82,11 +83,12 @@ type pool struct {
 }
 
 func newPool(l *appQueue, notifier entity.Seq) *pool {
-	return &pool{
+	p := &pool{
 		queue: l, e: l.e, notifier: notifier, woken: make(chan struct{}, 1), sendResults: make(chan sendResult), writeResults: make(chan writeResult),
-		load: map[entity.Seq]int{}, batches: map[entity.Seq]*verdictBatch{}, prepared: map[entity.Seq]*preparedNotification{},
 		accepted: map[deliveryKey]int{}, scans: scanQueue{states: map[entity.Seq]*scanState{}, needsDiscovery: true}, lastUsed: time.Now(),
 	}
+	p.resetClaims()
+	return p
 }
 
 // requestScan wakes the pool to scan for deliveries of the given notification, or of all
@@ -105,13 +107,18 @@ func (p *pool) signal() {
 }
 
 // run is the pool's main loop. It returns when leadership is lost or the pool has been idle for
-// Config.IdleTimeout, after all in-flight sends and pending writes have finished.
+// Config.IdleTimeout, after all in-flight sends and pending writes have finished. If the
+// application is short of pools, it returns as soon as it has no work, or after a turn of
+// Config.IdleTimeout. The tasks of unfinished notifications start the pool again.
 func (p *pool) run() {
 	defer func() { p.retire(p.sender) }()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	turnEnd := time.Now().Add(p.e.cfg.IdleTimeout)
 	for {
 		now := time.Now()
+		short := p.queue.shortOfPools(now)
+		p.yielding = short && now.After(turnEnd)
 		done, isLeader := p.queue.ctx.Done(), p.queue.isLeader()
 		until := now.Add(rescanInterval)
 		if isLeader {
@@ -122,8 +129,9 @@ func (p *pool) run() {
 		}
 		until = earlier(until, p.flushBatches(now, !isLeader))
 		stopped := p.queue.ctx.Err() != nil
-		if p.inFlight == 0 && p.writes == 0 && p.claimed == 0 {
-			if (stopped || now.Sub(p.lastUsed) >= p.e.cfg.IdleTimeout) && p.queue.remove(p) {
+		if p.inFlight == 0 && p.writes == 0 && len(p.claimed) == 0 {
+			finished := p.drained && p.next.IsZero()
+			if (stopped || p.yielding || short && finished || now.Sub(p.lastUsed) >= p.e.cfg.IdleTimeout) && p.queue.remove(p) {
 				return
 			}
 		} else {
@@ -177,18 +185,26 @@ func (p *pool) work(now time.Time) (until time.Time) {
 	if !p.next.IsZero() && !now.Before(p.next) {
 		p.drained, p.next = false, time.Time{}
 	}
-	if !p.drained && len(p.ready) < claimBatchSize/2 && p.claimed < maxClaimed {
-		if err := p.claimDue(now); err != nil {
+	if p.wantsClaims() && !p.awaitMemory(now) {
+		if err := p.queue.limitRead(p.queue.ctx, func() error { return p.claimDue(time.Now()) }); err != nil {
 			p.drained, p.next = true, p.logReadError(now, err)
 		}
-		if !p.drained && len(p.ready) == 0 && p.claimed < maxClaimed {
+		if !p.awaitMemory(time.Now()) && p.wantsClaims() && len(p.ready) == 0 {
 			return now // The scan stopped at its size limit without finding a due delivery, so scan again immediately.
 		}
 	}
 	if p.startSends() {
 		return now.Add(slotRetryDelay)
 	}
+	if now.Before(p.memoryRetry) {
+		return p.memoryRetry
+	}
 	return p.next
+}
+
+// wantsClaims reports whether the pool should look for more deliveries.
+func (p *pool) wantsClaims() bool {
+	return !p.drained && !p.yielding && len(p.ready) < claimBatchSize/2 && len(p.claimed) < maxClaimed
 }
 
 // logReadError logs a failure to read the partition and returns the time at which to retry.
@@ -201,16 +217,18 @@ func (p *pool) logReadError(now time.Time, err error) time.Time {
 
 // refreshNotifier periodically reloads the notifier while deliveries are ready or the notifier is
 // paused. Changing or deleting the notifier cancels the pause.
-func (p *pool) refreshNotifier(now time.Time) (err error) {
+func (p *pool) refreshNotifier(now time.Time) error {
 	if len(p.ready) == 0 && !p.breaker.paused(now) || now.Sub(p.lastRefresh) < notifierRefreshInterval {
 		return nil
 	}
-	v, err := p.e.host.View(p.queue.partition)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, v.Close()) }()
-	return p.refreshSender(v)
+	return p.queue.limitRead(p.queue.ctx, func() error {
+		v, err := p.e.host.View(p.queue.partition)
+		if err != nil {
+			return err
+		}
+		_, err = p.refreshRoute(v)
+		return errors.Join(err, v.Close())
+	})
 }
 
 // startSends sends ready deliveries up to the pool's in-flight limit. It reports whether it stopped
@@ -233,7 +251,8 @@ func (p *pool) startSends() (slotsExhausted bool) {
 			}
 		}
 		n := p.nextBatchSize()
-		items := p.ready[:n:n]
+		items := slices.Clone(p.ready[:n])
+		clear(p.ready[:n]) // The array must not keep items alive after their memory is refunded.
 		if p.ready = p.ready[n:]; len(p.ready) == 0 {
 			p.ready = nil
 		}
@@ -284,12 +303,25 @@ func (p *pool) reopen(deliveries []deliveryKey) {
 // releaseClaims releases the pool's claims on the given deliveries.
 func (p *pool) releaseClaims(deliveries []deliveryKey) {
 	p.queue.claims.release(deliveries...)
-	p.claimed -= len(deliveries)
+	size := 0
 	for _, at := range deliveries {
+		size += p.claimed[at]
+		delete(p.claimed, at)
+		delete(p.prepared, at.notification) // This may have been the only claim that was charged for it.
 		if p.load[at.notification]--; p.load[at.notification] <= 0 {
 			delete(p.load, at.notification)
-			delete(p.prepared, at.notification)
 		}
 	}
+	p.bytes -= size
+	p.e.memory.add(p.queue.app, -size)
+	if len(p.claimed) == 0 {
+		p.resetClaims()
+	}
 	p.drained = false
+}
+
+// resetClaims replaces the maps that grow with the number of claims, because maps do not shrink.
+func (p *pool) resetClaims() {
+	p.claimed, p.load = map[deliveryKey]int{}, map[entity.Seq]int{}
+	p.batches, p.prepared = map[entity.Seq]*verdictBatch{}, map[entity.Seq]*preparedNotification{}
 }

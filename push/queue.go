@@ -3,6 +3,7 @@ package push
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -15,10 +16,12 @@ type appQueue struct {
 	ctx       context.Context // canceled when leadership is lost; no new work starts afterward
 	stop      context.CancelFunc
 	claims    *claimSet
+	reads     chan struct{} // semaphore that enforces maxAppReads
 
 	mu struct {
 		sync.Mutex
-		pools map[entity.Seq]*pool // keyed by notifier
+		pools      map[entity.Seq]*pool // keyed by notifier
+		poolDenied time.Time            // last time at which a pool could not be started
 		// The following maps are keyed by notification. When a notification finishes or restarts,
 		// its task removes it from the maps by calling forget.
 		halted  map[entity.Seq]bool // notifications for which sending has been stopped
@@ -71,7 +74,7 @@ func (b *claimSet) count() int {
 }
 
 func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *appQueue {
-	l := &appQueue{e: e, app: app, partition: p, claims: b}
+	l := &appQueue{e: e, app: app, partition: p, claims: b, reads: make(chan struct{}, maxAppReads)}
 	l.ctx, l.stop = context.WithCancel(e.running)
 	l.mu.pools = map[entity.Seq]*pool{}
 	l.mu.halted, l.mu.awaited, l.mu.rejections = map[entity.Seq]bool{}, map[entity.Seq]bool{}, map[entity.Seq]string{}
@@ -83,8 +86,8 @@ func newAppQueue(e *Engine, p entity.Partition, app entity.AppID, b *claimSet) *
 func (l *appQueue) isLeader() bool { return l.ctx.Err() == nil && l.e.host.Leads(l.partition) }
 
 // wake signals a notifier's worker pool to look for pending deliveries of the given notification. A
-// notification of 0 selects all notifications. The pool is started if necessary. If that would
-// exceed Config.MaxPools, wake does nothing, and the notification's task calls wake again later.
+// notification of 0 selects all notifications. The pool is started if necessary. If no pool is
+// available, the notification's task calls wake again later.
 func (l *appQueue) wake(notifier, notification entity.Seq) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,11 +95,20 @@ func (l *appQueue) wake(notifier, notification entity.Seq) {
 	if p == nil {
 		p = newPool(l, notifier)
 		if l.ctx.Err() != nil || !l.e.startPool(p) {
+			l.mu.poolDenied = time.Now()
 			return
 		}
 		l.mu.pools[notifier] = p
 	}
 	p.requestScan(notification)
+}
+
+// shortOfPools reports whether the application has used up its share of the pools, or did so
+// recently enough that some of its idle pools may not have noticed.
+func (l *appQueue) shortOfPools(now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return now.Sub(l.mu.poolDenied) < 2*rescanInterval || l.e.pools.room(l.app) <= 0
 }
 
 func (l *appQueue) wakeAll() {
@@ -165,11 +177,17 @@ func (l *appQueue) isAwaited(notification entity.Seq) bool {
 	return l.mu.awaited[notification]
 }
 
+// maxRejections limits the reasons that are saved for an application. Further notifications fail
+// with a message that refers to their receipts.
+const maxRejections = 256
+
 // setRejection saves the reason for a rejected delivery of the notification.
 func (l *appQueue) setRejection(notification entity.Seq, why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.rejections[notification] = why
+	if _, ok := l.mu.rejections[notification]; ok || len(l.mu.rejections) < maxRejections {
+		l.mu.rejections[notification] = why
+	}
 }
 
 func (l *appQueue) rejection(notification entity.Seq) string {

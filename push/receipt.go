@@ -1,6 +1,7 @@
 package push
 
 import (
+	"bytes"
 	"encoding/json"
 	"time"
 
@@ -44,8 +45,25 @@ func expiredOutcome(attempts int) outcome {
 	return outcome{state: entity.DeliveryFailed, code: 0, message: "the notification has expired", attempts: attempts}
 }
 
+// maxReceiptPayload is the size of the largest payload that a receipt repeats. It exceeds the
+// limits of the push services.
+const maxReceiptPayload = 64 << 10
+
+// receiptPayloadBytes returns the space that a receipt needs for its two copies of a payload.
+func receiptPayloadBytes(payload json.RawMessage) int {
+	if len(payload) > maxReceiptPayload {
+		return 0
+	}
+	var escaped bytes.Buffer
+	json.HTMLEscape(&escaped, payload)
+	return 2 * escaped.Len()
+}
+
 // newReceipt builds the receipt entity for a delivery.
 func newReceipt(n *storedNotification, device entity.ID, r *route, token string, payload json.RawMessage, o *outcome, now time.Time) *command.NewEntity {
+	if len(payload) > maxReceiptPayload {
+		payload = nil
+	}
 	receipt := struct {
 		Notification string          `json:"notificationUUID"`
 		Device       string          `json:"deviceId,omitempty"`

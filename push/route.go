@@ -12,7 +12,7 @@ import (
 
 // route is a stored notifier together with its provider. Notifications store one payload per
 // notifier, and devices store one token per notifier. A route is used to look up the payload and
-// the token that belong to its notifier.
+// the token that belong to its notifier. It omits the notifier's properties, which can be large.
 type route struct {
 	number   entity.Seq
 	id       entity.ID
@@ -20,8 +20,11 @@ type route struct {
 	name     string
 	kind     string // provider name
 	provider provider.Provider
-	json     []byte
 }
+
+// maxNameBytes limits the name of a notifier, because every route and receipt holds a copy. A
+// notifier that was stored with a longer name is addressed only by its UUID.
+const maxNameBytes = 2 << 10
 
 // tokenSuffix is the suffix of the device properties that store tokens.
 const tokenSuffix = ".notifier.id"
@@ -83,35 +86,40 @@ func newRoute(e *entity.Entity, set provider.Set) (*route, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decode notifier %s: %w", e.ID, err)
 	}
-	r := &route{number: e.Seq, id: e.ID, rev: e.Rev, name: textOf(o, "name"), kind: textOf(o, "provider"), json: e.JSON}
+	r := &route{number: e.Seq, id: e.ID, rev: e.Rev, name: textOf(o, "name"), kind: textOf(o, "provider")}
+	if len(r.name) > maxNameBytes {
+		r.name = ""
+	}
 	if r.provider = set[r.kind]; r.provider == nil {
 		return nil, fmt.Errorf("notifier %s has unknown provider %q", e.ID, r.kind)
 	}
 	return r, nil
 }
 
-// routeByNumber loads the notifier with the given sequence number. It returns nil if the notifier
-// does not exist.
-func routeByNumber(v storage.Reader, app entity.AppID, number entity.Seq, set provider.Set) (*route, error) {
+// routeByNumber loads the notifier with the given sequence number, and its properties. It returns
+// nil if the notifier does not exist.
+func routeByNumber(v storage.Reader, app entity.AppID, number entity.Seq, set provider.Set) (*route, []byte, error) {
 	c, ok, err := storage.ReadCollectionID(v, app, notifiers)
 	if err != nil || !ok {
-		return nil, err
+		return nil, nil, err
 	}
 	e, ok, err := storage.ReadEntity(v, app, c, number)
 	if err != nil || !ok {
-		return nil, err
+		return nil, nil, err
 	}
-	return newRoute(&e, set)
+	r, err := newRoute(&e, set)
+	return r, e.JSON, err
 }
 
 // routesOf returns the notifiers named in a notification's payloads, in payload order. Deleted
-// notifiers are skipped.
+// and repeated notifiers are skipped.
 func routesOf(v storage.Reader, app entity.AppID, n *storedNotification, set provider.Set) ([]*route, error) {
 	c, ok, err := storage.ReadCollectionID(v, app, notifiers)
 	if err != nil || !ok {
 		return nil, err
 	}
 	var list []*route
+	seen := map[entity.Seq]bool{}
 	for i := range n.payloads {
 		if isNull(n.payloads[i].Value) {
 			continue
@@ -120,9 +128,10 @@ func routesOf(v storage.Reader, app entity.AppID, n *storedNotification, set pro
 		if err != nil {
 			return nil, err
 		}
-		if !ok {
+		if !ok || seen[e.Seq] {
 			continue
 		}
+		seen[e.Seq] = true
 		r, err := newRoute(&e, set)
 		if err != nil {
 			return nil, err

@@ -1,6 +1,9 @@
 package push
 
 import (
+	"cmp"
+	"maps"
+	"math"
 	"sync"
 
 	"github.com/trellisdb/trellis/storage"
@@ -27,6 +30,21 @@ type scanQueue struct {
 	// track.
 	needsDiscovery bool
 	discoverCursor *storage.PendingNotification // resume position for discover; nil starts at the beginning
+	// rediscoverAt is the time, in Unix milliseconds, at which to look for the notifications for
+	// which the queue had no room. It is 0 if there are none.
+	rediscoverAt int64
+}
+
+// trim discards the states that are not queued if there are more than maxScanStates. It schedules a
+// discovery for their next due delivery, but not before the given time.
+func (w *scanQueue) trim(notBefore int64) {
+	if len(w.states) <= maxScanStates {
+		return
+	}
+	if next := w.nextDue(); next != w.rediscoverAt {
+		w.rediscoverAt = min(max(next, notBefore), cmp.Or(w.rediscoverAt, math.MaxInt64))
+	}
+	maps.DeleteFunc(w.states, func(_ entity.Seq, state *scanState) bool { return !state.queued })
 }
 
 // restart schedules a scan of the notification from its first delivery.
@@ -75,6 +93,10 @@ func (w *scanQueue) drop(notification entity.Seq) { delete(w.states, notificatio
 
 // enqueueDue enqueues the notifications that have a scheduled delivery due at or before now.
 func (w *scanQueue) enqueueDue(now int64) {
+	// A discovery in progress must finish first, because it may have passed the notifications.
+	if w.rediscoverAt != 0 && w.rediscoverAt <= now && !w.needsDiscovery {
+		w.rediscoverAt, w.needsDiscovery = 0, true
+	}
 	for number, state := range w.states {
 		if state.next != 0 && state.next <= now {
 			state.next = 0
@@ -86,6 +108,7 @@ func (w *scanQueue) enqueueDue(now int64) {
 // nextDue returns the earliest due time of any scheduled delivery, in Unix milliseconds, or 0 if no
 // delivery is scheduled.
 func (w *scanQueue) nextDue() (first int64) {
+	first = w.rediscoverAt
 	for _, state := range w.states {
 		if state.next != 0 && (first == 0 || state.next < first) {
 			first = state.next
@@ -156,7 +179,14 @@ func (a *scanRequests) drainTo(w *scanQueue) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for number := range a.notifications {
+		if len(w.order) >= maxScanNotifications {
+			w.rediscoverAt = 1 // as soon as possible
+			break
+		}
 		w.enqueue(number)
+	}
+	if a.any && w.discoverCursor != nil {
+		w.rediscoverAt = 1
 	}
 	w.needsDiscovery = w.needsDiscovery || a.any
 	a.notifications, a.any = nil, false

@@ -30,15 +30,20 @@ func (o *senderHandle) maxBatch() int {
 	return 1
 }
 
-// refreshSender reloads the notifier and updates p.sender to match. If the notifier has been
+// refreshRoute reloads the notifier and returns its properties, which the caller must not retain.
+func (p *pool) refreshRoute(v *storage.View) ([]byte, error) {
+	r, properties, err := routeByNumber(v, p.queue.app, p.notifier, p.e.cfg.Providers)
+	if err != nil {
+		return nil, err
+	}
+	return properties, p.refreshSender(v, r, properties)
+}
+
+// refreshSender updates p.sender to match the reloaded notifier. If the notifier has been
 // deleted, p.sender becomes nil. If the notifier cannot be opened, p.sender rejects every message.
 // If the notifier has changed, the claims on unsent deliveries are released, so that their messages
 // are rebuilt with the new settings.
-func (p *pool) refreshSender(v *storage.View) error {
-	r, err := routeByNumber(v, p.queue.app, p.notifier, p.e.cfg.Providers)
-	if err != nil {
-		return err
-	}
+func (p *pool) refreshSender(v *storage.View, r *route, properties []byte) error {
 	p.lastRefresh = time.Now()
 	changed := r == nil || p.route == nil || p.route.rev != r.rev
 	if changed {
@@ -64,7 +69,7 @@ func (p *pool) refreshSender(v *storage.View) error {
 	if !sealedOK {
 		sealed.Value = nil
 	}
-	fresh, err := p.e.openSender(r, sealed.Value)
+	fresh, err := p.e.openSender(r, properties, sealed.Value)
 	if err != nil {
 		if p.sender == nil || !p.sender.broken {
 			p.e.log.Warn("failed to open notifier", "application", p.queue.app, "notifier", r.id, "error", err)
@@ -77,7 +82,7 @@ func (p *pool) refreshSender(v *storage.View) error {
 }
 
 // openSender decrypts a notifier's secrets and opens a sender for it.
-func (e *Engine) openSender(r *route, sealed []byte) (*senderHandle, error) {
+func (e *Engine) openSender(r *route, properties, sealed []byte) (*senderHandle, error) {
 	var plain []byte
 	var err error
 	if sealed != nil {
@@ -85,7 +90,7 @@ func (e *Engine) openSender(r *route, sealed []byte) (*senderHandle, error) {
 			return nil, fmt.Errorf("decrypt notifier secrets: %w", err)
 		}
 	}
-	n, err := ParseNotifier(r.json, plain)
+	n, err := ParseNotifier(properties, plain)
 	if err != nil {
 		return nil, err
 	}
@@ -220,8 +225,8 @@ func (p *pool) handleAttempt(it *item, sender *senderHandle, r provider.Result, 
 		p.finishDelivery(it, failedOutcome(r, attempt), now)
 		return
 	}
-	if r.Accepted > 0 && len(p.accepted) < maxPartialDeliveries {
-		p.accepted[it.deliveryKey] = r.Accepted
+	if r.Accepted > 0 {
+		p.setAccepted(it.deliveryKey, r.Accepted)
 	}
 	p.e.counts.of(p.kind()).retries.Inc()
 	p.addVerdict(it.notif, it.deliveryKey, command.DeliveryResult{Device: it.device, Attempts: it.attempts, State: entity.DeliveryOpen, Due: at.UnixMilli()}, now)
@@ -238,7 +243,7 @@ func (p *pool) finishDelivery(it *item, o outcome, now time.Time) {
 		}
 		v.Receipt = newReceipt(it.notif, it.id, it.route, it.registration.token.Display, payload, &o, now)
 	}
-	delete(p.accepted, it.deliveryKey)
+	p.setAccepted(it.deliveryKey, 0)
 	p.recordOutcome(it.notif.number, o)
 	p.addVerdict(it.notif, it.deliveryKey, v, now)
 }

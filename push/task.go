@@ -81,7 +81,7 @@ func (s *stepper) read() error {
 // update applies the patch built by f to the stored notification, and then reloads the
 // notification.
 func (s *stepper) update(f func(n *storedNotification, patch map[string]any)) error {
-	_, err := s.revise(s.task.Partition, s.task.App, notifications, s.state.notification, func(e *entity.Entity) ([]byte, error) {
+	_, err := s.revise(s.queue, notifications, s.state.notification, func(e *entity.Entity) ([]byte, error) {
 		n, err := parseNotification(e)
 		if err != nil {
 			return nil, err
@@ -367,19 +367,22 @@ func (s *stepper) abortVerdicts(v *storage.View, end func(attempts int) outcome)
 		if !s.queue.claims.has(deliveryKey{s.state.number, device}) {
 			list = append(list, open{device, d})
 		}
-		s.state.cursor = device
 		return len(list) < limit, nil
 	})
-	known := map[entity.Seq]*route{}
-	for i := 0; err == nil && i < len(list); i++ {
+	size := 0
+	for i := 0; err == nil && i < len(list) && size < maxBatchBytes; i++ {
 		d := &list[i]
+		s.state.cursor = d.device
 		verdict := command.DeliveryResult{Device: d.device, Attempts: d.Attempts, State: entity.DeliveryDropped}
 		if end != nil {
 			o := end(int(d.Attempts))
 			verdict.State = o.state
 			if s.notif.wantsReceipt(false, s.cfg.allReceipts()) {
-				verdict.Receipt, err = s.unsentReceipt(v, d.device, d.Notifier, known, &o)
+				verdict.Receipt, err = s.unsentReceipt(v, d.device, d.Notifier, &o)
 			}
+		}
+		if verdict.Receipt != nil {
+			size += len(verdict.Receipt.JSON)
 		}
 		verdicts = append(verdicts, verdict)
 	}
@@ -387,14 +390,10 @@ func (s *stepper) abortVerdicts(v *storage.View, end func(attempts int) outcome)
 }
 
 // unsentReceipt builds the receipt for an aborted delivery.
-func (s *stepper) unsentReceipt(v *storage.View, device, notifier entity.Seq, known map[entity.Seq]*route, o *outcome) (*command.NewEntity, error) {
-	r, ok := known[notifier]
-	if !ok {
-		var err error
-		if r, err = routeByNumber(v, s.task.App, notifier, s.cfg.Providers); err != nil {
-			return nil, err
-		}
-		known[notifier] = r
+func (s *stepper) unsentReceipt(v *storage.View, device, notifier entity.Seq, o *outcome) (*command.NewEntity, error) {
+	r, properties, err := routeByNumber(v, s.task.App, notifier, s.cfg.Providers)
+	if err != nil {
+		return nil, err
 	}
 	e, ok, err := readDevice(v, s.task.App, device)
 	if err != nil {
@@ -403,7 +402,7 @@ func (s *stepper) unsentReceipt(v *storage.View, device, notifier entity.Seq, kn
 	var token string
 	var payload []byte
 	if r != nil {
-		if translated, err := s.translate(r, s.notif); err == nil {
+		if translated, err := s.translate(r, properties, s.notif); err == nil {
 			payload = translated.Receipt()
 		}
 		if ok {

@@ -53,7 +53,7 @@ func (e *Engine) clearTokenInProperty(l *appQueue, property, token string, drop 
 		}
 		changed := false
 		for i := range matches {
-			revised, err := e.reviseDevice(l, matches[i].ID, drop)
+			revised, err := e.reviseDevice(l, matches[i], drop)
 			if err != nil {
 				return err
 			}
@@ -66,13 +66,19 @@ func (e *Engine) clearTokenInProperty(l *appQueue, property, token string, drop 
 	return nil
 }
 
-func (e *Engine) devicesWithToken(l *appQueue, property, token string) (list []entity.Entity, err error) {
-	v, err := e.host.View(l.partition)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, v.Close()) }()
-	return e.targets.DevicesWithToken(e.sending, v, l.app, property, token, tokenPageSize)
+func (e *Engine) devicesWithToken(l *appQueue, property, token string) (list []entity.ID, err error) {
+	err = l.limitRead(e.sending, func() error {
+		v, err := e.host.View(l.partition)
+		if err != nil {
+			return err
+		}
+		found, err := e.targets.DevicesWithToken(e.sending, v, l.app, property, token, tokenPageSize)
+		for i := range found {
+			list = append(list, found[i].ID)
+		}
+		return errors.Join(err, v.Close())
+	})
+	return list, err
 }
 
 // deadTokenPatch returns a function that builds the patch to remove an invalid token from a device.
@@ -146,26 +152,32 @@ func (e *Engine) replaceToken(l *appQueue, it *item, token string) {
 // reviseDevice applies the patch returned by change to a device, and reports whether the device was
 // modified. It does nothing if the patch is nil or the device has been deleted.
 func (e *Engine) reviseDevice(l *appQueue, id entity.ID, change func(*entity.Entity) ([]byte, error)) (bool, error) {
-	return e.revise(l.partition, l.app, devices, id, change)
+	return e.revise(l, devices, id, change)
 }
 
 // revise updates an entity with optimistic concurrency control. If the entity is modified before
 // the patch is applied, revise reads it again and retries.
-func (e *Engine) revise(p entity.Partition, app entity.AppID, rules command.Rules, id entity.ID, change func(*entity.Entity) ([]byte, error)) (changed bool, err error) {
+func (e *Engine) revise(l *appQueue, rules command.Rules, id entity.ID, change func(*entity.Entity) ([]byte, error)) (changed bool, err error) {
 	for range maxReviseAttempts {
-		stored, ok, err := e.readEntity(p, app, rules.Collection, id)
-		if err != nil || !ok {
-			return false, err
-		}
-		patch, err := change(&stored)
+		var patch []byte
+		var rev entity.Seq
+		err := l.limitRead(e.sending, func() error {
+			stored, ok, err := e.readEntity(l.partition, l.app, rules.Collection, id)
+			if err != nil || !ok {
+				return err
+			}
+			rev = stored.Rev
+			patch, err = change(&stored)
+			return err
+		})
 		if err != nil || patch == nil {
 			return false, err
 		}
 		if !json.Valid(patch) {
 			return false, fault.New(fault.Uncaught, "patch for entity %s is not valid JSON", id)
 		}
-		err = e.proposeWithRetry(app, command.Command{
-			Request: command.RequestID(entity.NewID()), Op: command.ReviseEntity{Rules: rules, ID: id, Rev: stored.Rev, Patch: patch},
+		err = e.proposeWithRetry(l.app, command.Command{
+			Request: command.RequestID(entity.NewID()), Op: command.ReviseEntity{Rules: rules, ID: id, Rev: rev, Patch: patch},
 		})
 		switch {
 		case err == nil:

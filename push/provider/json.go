@@ -3,6 +3,7 @@ package provider
 import (
 	"bytes"
 	"encoding/json"
+	"strings"
 
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -84,6 +85,6 @@ const MaxTokenBytes = 4 << 10
 // Provider.Token. An oversized token is truncated, and is later rejected by the push service.
 func TextToken(value json.RawMessage) (Token, bool) {
 	text, ok := JSONString(value)
-	text = fault.Truncate(text, MaxTokenBytes)
+	text = strings.Clone(fault.Truncate(text, MaxTokenBytes)) // Do not retain the part that is cut off.
 	return Token{Text: text, Display: text}, ok && text != ""
 }

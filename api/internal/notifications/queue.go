@@ -275,6 +275,7 @@ func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (notifiers []
 	if !ok || payloads.Value[0] != '{' {
 		return nil, nil
 	}
+	seen := map[entity.Seq]bool{}
 	for m := range jsontext.Members(payloads.Value) {
 		if m.Value[0] == 'n' {
 			continue
@@ -283,7 +284,9 @@ func (c *call) payloadNotifiers(v *storage.View, e *entity.Entity) (notifiers []
 		if err != nil {
 			return nil, err
 		}
-		if found {
+		// A notifier has many spellings, but the view charges for it only once.
+		if found && !seen[n.Seq] {
+			seen[n.Seq] = true
 			notifiers = append(notifiers, n)
 		}
 	}

@@ -20,8 +20,9 @@ import (
 
 // Limits on the work done by one call to Recipients.Devices.
 const (
-	ownerPageSize   = 256  // number of groups or users read per page
-	maxWalkEntities = 5000 // maximum number of groups, users and devices visited per batch
+	ownerPageSize   = 256     // number of groups or users read per page
+	maxWalkEntities = 5000    // maximum number of groups, users and devices visited per batch
+	maxWalkBytes    = 4 << 20 // total size of the devices at which a batch ends
 )
 
 // Recipients finds the devices that a notification is addressed to. It is safe for concurrent use.
@@ -173,6 +174,7 @@ type walk struct {
 	limit     int
 	left      int // number of entities that may still be visited in this batch
 	found     []entity.Entity
+	bytes     int // total size of found
 }
 
 // stepPosition records how far a traversal has advanced at one level of a notification's recipient
@@ -200,7 +202,9 @@ func (r rank) compare(o rank) int {
 
 // stopped reports whether the traversal must end the current batch, because it has found enough
 // devices or visited the maximum number of entities.
-func (w *walk) stopped() bool { return len(w.found) >= w.limit || w.left <= 0 }
+func (w *walk) stopped() bool {
+	return len(w.found) >= w.limit || w.bytes >= maxWalkBytes || w.left <= 0
+}
 
 // walkStep visits the entities that step i of the recipient path selects, and descends into the
 // later steps. The owner argument is the group or user selected by the previous step. walkStep
@@ -255,6 +259,7 @@ func (w *walk) visit(i int, col entity.CollectionID, row *query.Row) (done bool,
 	if i == len(w.steps)-1 {
 		if w.matchesFilters(row.Entity.JSON) {
 			w.found = append(w.found, row.Entity)
+			w.bytes += len(row.Entity.JSON)
 		}
 		return true, nil
 	}
@@ -362,7 +367,7 @@ func sameValue(a, b []byte) bool {
 
 // DevicesWithToken returns up to limit devices that have the given push token in property. The
 // property's value is either the token itself or a push subscription (a JSON object, possibly
-// encoded as a string) whose endpoint is the token.
+// encoded as a string) whose endpoint is the token. The devices are returned without their JSON.
 func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app entity.AppID, property, token string, limit int) ([]entity.Entity, error) {
 	typ := schema.Default(deviceCollection)
 	property, token = keys.Fold(property), strings.TrimSpace(token)
@@ -393,6 +398,7 @@ func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app e
 			}
 			// The query ignores case, but tokens are case-sensitive.
 			if identity, ok := tokenIdentity(registration.Value); ok && identity == token {
+				page.Rows[i].Entity.JSON = nil
 				if held = append(held, page.Rows[i].Entity); len(held) == limit {
 					return held, nil
 				}

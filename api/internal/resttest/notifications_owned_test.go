@@ -142,11 +142,33 @@ func TestFindDevicesBySubscription(t *testing.T) {
 	r.withView(func(v *storage.View, app entity.AppID) error {
 		found, err := r.Recipients.DevicesWithToken(r.Context(), v, app, "WEB.notifier.id", endpoint, 100)
 		for i := range found {
-			list = append(list, nameOf(found[i].JSON))
+			if found[i].JSON != nil {
+				t.Error("the JSON of a device was retained")
+			}
+			list = append(list, fmt.Sprint(r.OK("GET", "/devices/"+found[i].ID.String(), "").Entity()["name"]))
 		}
 		return err
 	})
 	if got, want := sortedNames(list), "case escaped object order plain spaced text"; got != want {
 		t.Errorf("devices with the subscription = %s, want %s", got, want)
+	}
+}
+
+func TestRecipientBatchesAreLimitedInBytes(t *testing.T) {
+	r := newPush(t)
+	for i := range 3 {
+		r.OK("POST", "/users/ana/devices", fmt.Sprintf(`{"name":"big%d","pad":%q}`, i, strings.Repeat("x", 2<<20)))
+	}
+	id := apitest.UUIDOf(t, r.OK("POST", "/users/ana/notifications", `{"payloads":{"fake":"x"}}`))
+	target := r.property(id, "pathQuery")
+	r.withView(func(v *storage.View, app entity.AppID) error {
+		found, _, err := r.Recipients.Devices(r.Context(), v, app, target, nil, false, nil, 100)
+		if len(found) != 2 {
+			t.Errorf("the first batch has %d devices, want 2", len(found))
+		}
+		return err
+	})
+	if got, want := sortedNames(r.recipients(id, 100)), "ana0 ana1 big0 big1 big2"; got != want {
+		t.Errorf("recipients = %s, want %s", got, want)
 	}
 }

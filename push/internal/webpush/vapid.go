@@ -2,6 +2,7 @@ package webpush
 
 import (
 	"crypto/ecdsa"
+	"crypto/sha256"
 	"sync"
 	"time"
 
@@ -13,7 +14,8 @@ import (
 const (
 	tokenLifetime  = 12 * time.Hour // validity period of a VAPID token; push services allow at most 24 hours
 	tokenReuseTime = 8 * time.Hour
-	maxOrigins     = 256 // maximum number of push service origins in each cache; far more than exist in practice
+	maxOrigins     = 32  // maximum number of push service origins in each cache
+	maxOriginBytes = 270 // length of the longest origin that is cached; longer host names are invalid in DNS
 )
 
 // newOriginCache returns an empty cache that is keyed by the origin of a push service.
@@ -51,7 +53,9 @@ func (v *vapid) authorization(origin string) (string, error) {
 		return "", err
 	}
 	cached := signedToken{header: "vapid t=" + token + ", k=" + v.public, signed: now}
-	v.tokens.Add(origin, cached)
+	if len(origin) <= maxOriginBytes {
+		v.tokens.Add(origin, cached)
+	}
 	return cached.header, nil
 }
 
@@ -59,10 +63,13 @@ func (v *vapid) authorization(origin string) (string, error) {
 // reject, with no success in between, before the notifier's credentials are assumed to be at fault.
 const rejectionThreshold = 3
 
+// endpointSet holds hashes of endpoints, because an endpoint can be long.
+type endpointSet map[[sha256.Size]byte]bool
+
 // rejectionTracker tracks authorization failures per push service.
 type rejectionTracker struct {
 	mu sync.Mutex
-	by *lru.Cache[string, map[string]bool] // maps an origin to the endpoints rejected since its last success
+	by *lru.Cache[string, endpointSet] // maps an origin to the endpoints rejected since its last success
 }
 
 // reset clears the rejections recorded for an origin.
@@ -79,11 +86,11 @@ func (r *rejectionTracker) recordRejection(origin, endpoint string) bool {
 	defer r.mu.Unlock()
 	endpoints, ok := r.by.Get(origin)
 	if !ok {
-		endpoints = map[string]bool{}
+		endpoints = endpointSet{}
 		r.by.Add(origin, endpoints)
 	}
 	if len(endpoints) < rejectionThreshold {
-		endpoints[endpoint] = true
+		endpoints[sha256.Sum256([]byte(endpoint))] = true
 	}
 	return len(endpoints) >= rejectionThreshold
 }

@@ -1,0 +1,236 @@
+package push
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/trellisdb/trellis/push/provider"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/waittest"
+)
+
+func (w *world) awaitSent(id entity.ID, n int) {
+	w.t.Helper()
+	if got, want := w.awaitFinished(id), fmt.Sprintf(`"FINISHED" {"sent":%d,"errors":0} %d`, n, n); got != want {
+		w.t.Errorf("final state = %s, want %s", got, want)
+	}
+}
+
+// fanOut creates n notifiers with one device each, and notifies all of the devices.
+func (w *world) fanOut(n int, payload string) entity.ID {
+	var payloads []string
+	for _, name := range tokens(n) {
+		w.notifier(name, "fake")
+		w.devices(name, name)
+		payloads = append(payloads, fmt.Sprintf("%q:%q", name, payload))
+	}
+	return w.notify("{"+strings.Join(payloads, ",")+"}", "")
+}
+
+// stalledService returns a service that accepts messages only after resume is called.
+func stalledService() (s *service, resume func()) {
+	gate, resume := context.WithCancel(context.Background())
+	return &service{respond: func(context.Context, provider.Message) provider.Result {
+		<-gate.Done()
+		return provider.Result{}
+	}}, resume
+}
+
+func TestApplicationIsLimitedToItsShare(t *testing.T) {
+	for name, c := range map[string]struct{ memory, pools, most int }{
+		"memory":             {400 << 10, 1000, 5},
+		"oversized delivery": {1, 1000, maxAppReads},
+		"pools":              {64 << 20, 8, 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				s, resume := stalledService()
+				e := w.start(fake(s), func(cfg *Config) {
+					cfg.MemoryBytes, cfg.MaxPools, cfg.MaxWait, cfg.IdleTimeout = c.memory, c.pools, cfg.Wait, 1000*time.Hour
+				}).engine
+				id := w.fanOut(12, strings.Repeat("x", 10<<10))
+				time.Sleep(5 * time.Second)
+				if n := s.count(); n == 0 || n > c.most {
+					t.Errorf("%d messages in flight, want 1 to %d", n, c.most)
+				}
+				if e.pools.room(app+1) <= 0 || c.memory > 1 && e.memory.room(app+1) <= 0 {
+					t.Error("no room is left for another application")
+				}
+				resume()
+				w.awaitSent(id, 12)
+				assertSentOnce(t, s, tokens(12))
+				synctest.Wait()
+				if got := e.memory.room(app); got != c.memory {
+					t.Errorf("%d bytes are free, want %d", got, c.memory)
+				}
+			})
+		})
+	}
+}
+
+func TestStalledNotifierLeavesMemoryForOthers(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s, resume := stalledService()
+		w.start(fake(s), func(c *Config) { c.MemoryBytes = 100 << 10 })
+		w.notifier("stalled", "fake")
+		w.notifier("n", "noop")
+		w.devices("stalled", tokens(100)...)
+		w.devices("n", tokens(50)...)
+		stalled := w.notify(`{"stalled":"x"}`, "")
+		waittest.Until(t, "sending has started", func() bool { return s.count() > 0 })
+		w.awaitSent(w.notify(`{"n":"x"}`, ""), 50)
+		resume()
+		w.awaitSent(stalled, 100)
+		assertSentOnce(t, s, tokens(100))
+	})
+}
+
+func TestBusyPoolYieldsAfterItsTurn(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s := &service{respond: succeed, latency: 100 * time.Millisecond}
+		w.start(fake(s), func(c *Config) { c.MaxPools, c.MemoryBytes, c.IdleTimeout, c.MaxWait = 1, 1, time.Second, c.Wait })
+		w.notifier("busy", "fake")
+		w.notifier("n", "noop")
+		w.devices("busy", tokens(400)...)
+		w.devices("n", "late")
+		w.notify(`{"busy":"x"}`, "")
+		waittest.Until(t, "sending has started", func() bool { return s.count() > 0 })
+		w.awaitSent(w.notify(`{"n":"x"}`, ""), 1)
+		if s.count() == 400 {
+			t.Error("the second notifier waited for the whole broadcast")
+		}
+	})
+}
+
+func TestOnlyNeededPartsOfNotificationAreKept(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		notifier := w.notifier("ab", "fake")
+		id := w.notify(fmt.Sprintf(`{"ab":1,"AB":2,"aB":3,"%s":4}`, notifier.ID), `,"filters":{"a":1}`)
+		v := w.view()
+		defer v.Close()
+		n, err := notificationByID(v, app, id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		routes, err := routesOf(v, app, n, fake(&service{}))
+		if err != nil || len(routes) != 1 {
+			t.Fatalf("got %d routes and error %v, want 1 route", len(routes), err)
+		}
+		pass := claimPass{pool: newPool(&appQueue{app: app}, notifier.Seq), v: v, properties: notifier.JSON}
+		pass.route = routes[0]
+		got, err := pass.prepare(n.number)
+		if err != nil || got.payload == nil || got.payloads != nil || got.filters != nil || got.pathQuery != nil {
+			t.Errorf("prepare = %+v, %v; want only the translated payload", got, err)
+		}
+	})
+}
+
+func TestConcurrentReadsAreLimited(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		e := w.start(nil, nil).engine
+		var reading atomic.Int64
+		for i, want := range []int64{maxAppReads, maxNodeReads, maxNodeReads} {
+			l := e.queueFor(partition, app+entity.AppID(i))
+			for range 10 {
+				e.done.Go(func() {
+					_ = l.limitRead(e.running, func() error {
+						reading.Add(1)
+						<-e.running.Done()
+						return nil
+					})
+				})
+			}
+			if synctest.Wait(); reading.Load() != want {
+				t.Errorf("%d applications have %d reads, want %d", i+1, reading.Load(), want)
+			}
+		}
+	})
+}
+
+func TestExpiryWritesReceiptsInLimitedBatches(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		e := w.start(nil, nil).engine
+		e.pools.add(app+1, e.cfg.MaxPools) // Keep the deliveries unclaimed.
+		w.notifier("n", "noop")
+		w.devices("n", tokens(10)...)
+		id := w.notify(fmt.Sprintf(`{"n":%q}`, strings.Repeat("x", maxBatchBytes/4)), fmt.Sprintf(`,"expire":%d`, time.Now().Add(5*time.Second).UnixMilli()))
+		time.Sleep(2 * time.Second)
+		s := stepper{Engine: e, task: Task{App: app, Partition: partition}, queue: e.queueFor(partition, app), state: progress{notification: id}}
+		if err := s.read(); err != nil {
+			t.Fatal(err)
+		}
+		s.state.number = s.notif.number
+		v := w.view()
+		defer v.Close()
+		if got, err := s.abortVerdicts(v, expiredOutcome); err != nil || len(got) != 2 || s.state.cursor != got[1].Device {
+			t.Errorf("got %d results, cursor %d and error %v; want 2 results", len(got), s.state.cursor, err)
+		}
+		if w.awaitFinished(id); len(w.receipts()) != 10 {
+			t.Errorf("got %d receipts, want 10", len(w.receipts()))
+		}
+	})
+}
+
+func TestReceiptOmitsOversizedPayload(t *testing.T) {
+	payload := provider.Marshal(strings.Repeat("<", maxReceiptPayload))
+	if r := newReceipt(&storedNotification{}, entity.ID{}, nil, "", payload, &outcome{}, time.Now()); len(r.JSON) > itemBytes {
+		t.Errorf("receipt has %d bytes", len(r.JSON))
+	}
+}
+
+func TestNotifierNameIsLimited(t *testing.T) {
+	e := Engine{cfg: Config{Providers: fake(&service{}), Verify: VerifyOff}}
+	members := map[string]json.RawMessage{"provider": provider.Marshal("fake"), "name": provider.Marshal(strings.Repeat("n", maxNameBytes+1))}
+	if _, _, err := e.CheckNotifier(t.Context(), provider.Input{Members: members}); err == nil {
+		t.Error("an oversized name was accepted")
+	}
+	if r, err := newRoute(&entity.Entity{JSON: provider.Marshal(members)}, e.cfg.Providers); err != nil || r.name != "" {
+		t.Errorf("newRoute kept an oversized name or failed: %v", err)
+	}
+}
+
+func TestTrimmedScansAreRediscovered(t *testing.T) {
+	w := scanQueue{states: map[entity.Seq]*scanState{}}
+	for number := range entity.Seq(2 * maxScanStates) {
+		w.states[number] = &scanState{next: 50 + int64(number)}
+	}
+	w.enqueue(7)
+	if w.trim(10); len(w.states) != 1 || w.nextDue() != 50 {
+		t.Errorf("%d states, next due at %d; want 1, 50", len(w.states), w.nextDue())
+	}
+	if w.enqueueDue(50); !w.needsDiscovery {
+		t.Error("discarded states were not scheduled for discovery")
+	}
+}
+
+func TestRetriesOfManyNotificationsAreNotLost(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s := &service{respond: func(_ context.Context, m provider.Message) provider.Result {
+			if m.Attempt == 1 {
+				return provider.Result{Outcome: provider.Retry, Code: "Busy", RetryAfter: 10 * time.Second}
+			}
+			return provider.Result{}
+		}}
+		w.notifier("n", "fake")
+		w.devices("n", "t")
+		ids := make([]entity.ID, maxScanStates+10)
+		for i := range ids {
+			ids[i] = w.notify(`{"n":"x"}`, "")
+		}
+		// The tasks must not poll, because that would also find the deliveries.
+		w.start(fake(s), func(c *Config) { c.Wait, c.MaxWait = time.Hour, time.Hour })
+		time.Sleep(15 * time.Second)
+		for _, id := range ids {
+			w.awaitSent(id, 1)
+		}
+		if s.count() != 2*len(ids) {
+			t.Errorf("got %d attempts, want %d", s.count(), 2*len(ids))
+		}
+	})
+}
