@@ -93,8 +93,12 @@ func TestAllowances(t *testing.T) {
 				f.ok(command.DeleteEntity{Collection: "users", Target: command.Target{ID: idOf(2)}})
 				f.want("", user, tc.write(f, 200))
 			}
-			if tc.last == fault.QuotaExceeded { // Administrators are exempt.
+			if tc.last == fault.QuotaExceeded { // Administrators have a higher ceiling.
 				f.ok(tc.write(f, 201))
+				f.fill(func(i int) command.Op { return tc.write(f, 300+i) })
+				if size := f.sizeOf(keys.KindRange(3, 16, tc.kind)); size > 3*quota {
+					t.Errorf("an administrator stored %d bytes under a quota of %d", size, quota)
+				}
 			}
 			f.mustVerify()
 			f.checkReplica()
@@ -241,7 +245,7 @@ func TestCounterCharges(t *testing.T) {
 		for k, step := range []struct {
 			time    int64
 			charged bool
-		}{{0, true}, {0, false}, {minute, false}, {year, true}, {year, false}} {
+		}{{0, true}, {0, false}, {minute, true}, {year, true}, {year, false}} {
 			before := f.charged(tables.CounterBytes)
 			delta := command.CounterDelta{Time: step.time, Increments: []command.Increment{inc}}
 			f.want("", idOf(1), command.CreateEvents{Create: creationIn("events", 10*i+k+2, "{}"), Deltas: []command.CounterDelta{delta}})

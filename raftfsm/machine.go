@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -199,7 +198,7 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 		if m.cfg.OnOutcomes != nil {
 			m.cfg.OnOutcomes(entry, outcomes)
 		}
-		if m.tx.Batch.Size() > m.maxApply || m.tx.Batch.Rescanned() > maxRescanned {
+		if m.tx.Batch.Size() > m.maxApply || m.tx.Batch.Rescanned() > maxRescanned || m.tx.Catalog.IsFull() {
 			if err := m.commit(); err != nil {
 				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.tx.Index, err))
 			}
@@ -242,7 +241,9 @@ func (m *Machine) commit() error {
 	if err := m.tx.Counters.Flush(); err != nil {
 		return err
 	}
-	m.tx.Catalog.Flush()
+	if err := m.tx.Catalog.Flush(); err != nil {
+		return err
+	}
 	m.window.Flush(m.tx.Unmetered)
 	m.tx.Batch.SetApplied(m.tx.Index)
 	if err := m.tx.Batch.Commit(); err != nil {
@@ -406,7 +407,7 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data
 		// to free space for its other operations.
 		if err == nil && hasQuota && reversible {
-			if err = cmp.Or(tx.Ledger.Check(tx.App), tx.Ledger.CheckAllowances(tx.App, tx.By)); err != nil {
+			if err = tx.CheckQuotas(); err != nil {
 				m.usage.overQuota.Add(1)
 			}
 		}

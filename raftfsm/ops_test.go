@@ -381,6 +381,9 @@ func (f *fixture) dump() map[string]string {
 				continue
 			}
 			k, value := render(it.Key(), it.Value())
+			if f.protocol < 12 && keys.KindOf(it.Key()) == keys.KindPresent && value == "" {
+				continue // All protocols share the expected output; see TestEmptyBitmaps.
+			}
 			if c, ok := indexOf(it.Key()); ok && !f.dumpIndexKeys {
 				k = fmt.Sprintf("%s%c c%d", k[:strings.IndexByte(k, '/')+1], it.Key()[8], c)
 				n := 0

@@ -212,7 +212,7 @@ func (m *bitmapMerge) MergeOlder(value []byte) error {
 }
 
 // Finish implements pebble.ValueMerger. An empty bitmap is kept rather than deleted, because the
-// existence of a key must not depend on when compactions ran.
+// existence of a key must not depend on when compactions ran. The state machine deletes it.
 func (m *bitmapMerge) Finish(includesBase bool) ([]byte, io.Closer, error) {
 	return m.change.append(nil, includesBase), nil, nil
 }

@@ -12,42 +12,60 @@ import (
 // count. The values are stored.
 type Allowance byte
 
-// Allowances. Each comment describes what happens at the limit. The last four reject only the
-// commands of users and guests.
+// Allowances. Each comment describes what happens at the limit.
 const (
 	OutcomeBytes     Allowance = 1 + iota // The older half is deleted.
 	IdempotencyBytes                      // The oldest records of the busiest caller are deleted.
 	JournalBytes                          // The largest journals lose their older entries.
 	CallBytes                             // New calls are rejected, and failed calls are deleted.
 	TokenBytes                            // Each account keeps only its newest further tokens.
-	PermissionBytes                       // New permissions are rejected.
-	CounterBytes                          // New series and backdated buckets are rejected.
+	PermissionBytes                       // New permissions and team invitations are rejected.
+	CounterBytes                          // New buckets are rejected.
 	NameBytes                             // Names beyond those that are free are rejected.
 	FeedBytes                             // Posts and follows that add entries are rejected.
+	SettingsBytes                         // Larger settings of collections are rejected.
+	JobBytes                              // Imports and exports that add records or files are rejected.
+	DeliveryBytes                         // New push deliveries are rejected.
+	TaskBytes                             // New tasks are rejected, unless they clean up.
+	StatisticsBytes                       // Built-in counters record days, and then only totals.
 
-	LastAllowance = FeedBytes
+	LastAllowance = StatisticsBytes
 )
 
+// minWorkspace is the minimum size, in bytes, of the allowances for the server's own work.
+const minWorkspace = 16 << 20
+
 var allowances = [...]struct {
-	name string
-	max  uint64
+	name     string
+	min, max uint64
+	rejects  bool
 }{
-	OutcomeBytes:     {"outcomes", 64 << 20},
-	IdempotencyBytes: {"idempotency", 1 << 30},
-	JournalBytes:     {"journals", entity.MaxQuota},
-	CallBytes:        {"calls", entity.MaxCallBytes},
-	TokenBytes:       {"tokens", entity.MaxQuota},
-	PermissionBytes:  {"permissions", entity.MaxQuota},
-	CounterBytes:     {"counters", entity.MaxQuota},
-	NameBytes:        {"names", entity.MaxQuota},
-	FeedBytes:        {"feeds", entity.MaxQuota},
+	OutcomeBytes:     {name: "outcomes", max: 64 << 20},
+	IdempotencyBytes: {name: "idempotency", max: 1 << 30},
+	JournalBytes:     {name: "journals", max: entity.MaxQuota},
+	CallBytes:        {name: "calls", max: entity.MaxCallBytes},
+	TokenBytes:       {name: "tokens", max: entity.MaxQuota},
+	PermissionBytes:  {name: "permissions", max: entity.MaxQuota, rejects: true},
+	CounterBytes:     {name: "counters", max: entity.MaxQuota, rejects: true},
+	NameBytes:        {name: "names", max: entity.MaxQuota, rejects: true},
+	FeedBytes:        {name: "feeds", max: entity.MaxQuota, rejects: true},
+	SettingsBytes:    {name: "settings", max: entity.MaxQuota, rejects: true},
+	JobBytes:         {name: "jobs", min: minWorkspace, max: entity.MaxQuota, rejects: true},
+	DeliveryBytes:    {name: "deliveries", min: minWorkspace, max: entity.MaxQuota, rejects: true},
+	TaskBytes:        {name: "tasks", min: minWorkspace, max: entity.MaxQuota},
+	StatisticsBytes:  {name: "statistics", min: minWorkspace, max: entity.MaxQuota},
 }
 
 // String returns the name of the allowance in responses and stored error messages.
 func (a Allowance) String() string { return allowances[a].name }
 
 // Limit returns the size of the allowance under a storage quota, which is 0 if there is none.
-func (a Allowance) Limit(quota int64) uint64 { return entity.ScaleLimit(allowances[a].max, quota) }
+func (a Allowance) Limit(quota int64) uint64 {
+	return max(allowances[a].min, entity.ScaleLimit(allowances[a].max, quota))
+}
+
+// Rejects reports whether any command that grows the data beyond its limit is rejected.
+func (a Allowance) Rejects() bool { return allowances[a].rejects }
 
 // JournalSize is an upper bound on the bytes that were written to a change journal under a quota
 // and are still stored. The entries form two generations.
@@ -92,37 +110,39 @@ type Bound struct {
 // bounds declares the bound of every kind of key. The rows with Measured are part of the
 // replication protocol. TestEveryKindHasBound fails for a kind or a table without a row.
 var bounds = []Bound{
-	// Entities, connections and files.
+	// Entities, connections and files. The files of imports and exports are charged to JobBytes.
 	{scope: appScope, Prefixes: "E D b B", Class: Counted},
 	// Index entries and constraints, per entity.
 	{scope: appScope, Prefixes: "W U I X T Z G P O K Yd Ys", Class: Proportional},
 	// Edges and team roles, per connection.
 	{scope: appScope, Prefixes: "C c V Yr", Class: Proportional},
-	// Credentials, session epochs, owned records, teams, invitations and usage, per entity.
-	{scope: appScope, Prefixes: "S l i Yt Yi Ye Yl vu vr vc vt", Class: Proportional},
-	// Push deliveries, per device and unfinished notification.
-	{scope: appScope, Prefixes: "q Q", Class: Proportional},
-	// Counts and settings, per name of a collection or property.
-	{scope: appScope, Prefixes: "M p s vj", Class: Proportional},
+	// Credentials, session epochs, owned records, teams, invitation rates and usage, per entity.
+	{scope: appScope, Prefixes: "S l i Yt Yl vu vr vc vt", Class: Proportional},
+	// Counts, per name of a collection or property.
+	{scope: appScope, Prefixes: "M p vj", Class: Proportional},
 
 	{scope: appScope, Prefixes: "a\x03 a\x04", Class: Limited, Allowance: OutcomeBytes},
 	{scope: appScope, Prefixes: "a\x00 a\x01 a\x02", Class: Limited, Allowance: IdempotencyBytes},
 	{scope: appScope, Prefixes: "j", Class: Limited, Allowance: JournalBytes},
 	{scope: appScope, Prefixes: "ui uq", Class: Limited, Allowance: CallBytes, Measured: true},
 	{scope: appScope, Prefixes: "A m", Class: Limited, Allowance: TokenBytes, Measured: true},
-	{scope: appScope, Prefixes: "g", Class: Limited, Allowance: PermissionBytes, Measured: true},
+	{scope: appScope, Prefixes: "g Yi Ye", Class: Limited, Allowance: PermissionBytes, Measured: true},
 	{scope: appScope, Prefixes: "F f", Class: Limited, Allowance: FeedBytes, Measured: true},
-	// The current buckets of existing series are not charged, and grow with time.
+	{scope: appScope, Prefixes: "J", Class: Limited, Allowance: JobBytes, Measured: true},
+	// The buckets that the server adds to built-in counters are charged to StatisticsBytes.
 	{scope: appScope, Prefixes: "N n", Class: Limited, Allowance: CounterBytes},
 	{scope: appScope, Prefixes: "d", Class: Limited, Allowance: NameBytes},
+	{scope: appScope, Prefixes: "s", Class: Limited, Allowance: SettingsBytes},
+	{scope: appScope, Prefixes: "q Q", Class: Limited, Allowance: DeliveryBytes},
+	{scope: partitionScope, Prefixes: "t q", Class: Limited, Allowance: TaskBytes},
 
-	// Single records, the deployment with its schedules and secrets, and jobs.
-	{scope: appScope, Prefixes: "e r w Ya va vb ud um uc us uz ur J S" + zeroID + "\x00", Class: Capped},
+	// Single records, and the deployment with its schedules and secrets.
+	{scope: appScope, Prefixes: "e r w Ya va vb ud um uc us uz ur S" + zeroID + "\x00", Class: Capped},
 	// Named records, which are proportional if they have an owner, and pending cascades.
 	{scope: appScope, Prefixes: "h Yq", Class: Expiring},
 
-	// The deduplication window and tasks.
-	{scope: partitionScope, Prefixes: "D t q", Class: Capped},
+	// The deduplication window.
+	{scope: partitionScope, Prefixes: "D", Class: Capped},
 	// Journal headers, per collection.
 	{scope: partitionScope, Prefixes: "j", Class: Proportional},
 	{scope: partitionScope, Prefixes: "a g", Class: Operational},

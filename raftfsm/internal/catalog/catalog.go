@@ -27,12 +27,15 @@ const (
 	maxCollections = 4096
 	maxPaths       = 1 << 16 // maximum number of cached properties across all collections
 	maxVerbs       = 4096
+	maxBytes       = 8 << 20 // maximum encoded size of the cached settings and property names
 )
 
 // Catalog is the collection cache of a partition. It is not safe for concurrent use.
 type Catalog struct {
 	// OnName, if not nil, receives each new collection, property or verb name.
 	OnName func(app entity.AppID, owner entity.CollectionID, name string, number uint32)
+	// PrunesBitmaps reports whether the current command deletes the presence bitmaps that it empties.
+	PrunesBitmaps bool
 
 	state *storage.State
 	batch *storage.Batch
@@ -43,9 +46,11 @@ type Catalog struct {
 	known   map[name]*Collection
 	changed []*Collection
 	paths   int // number of cached properties
+	bytes   int // size of the settings and property names cached since the last eviction
 	verbs   map[name]entity.VerbID
 	names   map[collectionKey]string // collection names cached by NameOf
 	save    savepoint
+	err     error // first storage failure of a method that returns no error
 
 	key, value []byte // reusable buffers for encoding storage keys and values
 }
@@ -72,7 +77,7 @@ func New(state *storage.State, batch *storage.Batch, meter *work.Meter) *Catalog
 // Reset clears the cache. Call it after the state has been replaced, when no changes are waiting to
 // be flushed.
 func (cat *Catalog) Reset() {
-	cat.known, cat.changed, cat.paths = make(map[name]*Collection), nil, 0
+	cat.known, cat.changed, cat.paths, cat.bytes = make(map[name]*Collection), nil, 0, 0
 	cat.verbs, cat.names = make(map[name]entity.VerbID), make(map[collectionKey]string)
 }
 
@@ -127,18 +132,26 @@ func (cat *Catalog) readFrom(view *storage.View, app entity.AppID, collection st
 	}
 	c.last = entity.PropertyID(next - 1)
 	cat.known[name{app, collection}] = c
+	cat.bytes += len(c.encodeSettings())
 	return c, nil
 }
 
 // Flush writes all pending changes to the batch. It must be called before the batch is committed.
-func (cat *Catalog) Flush() {
+func (cat *Catalog) Flush() error {
 	for _, c := range cat.changed {
 		c.flush()
 	}
+	clear(cat.changed)
 	cat.changed = cat.changed[:0]
-	if len(cat.known) > maxCollections || cat.paths > maxPaths {
-		cat.known, cat.paths = make(map[name]*Collection), 0
+	if cat.IsFull() {
+		cat.known, cat.paths, cat.bytes, cat.value = make(map[name]*Collection), 0, 0, nil
 	}
+	return cat.err
+}
+
+// IsFull reports whether the cache exceeds a size limit, so that the next flush will clear it.
+func (cat *Catalog) IsFull() bool {
+	return len(cat.known) > maxCollections || cat.paths > maxPaths || cat.bytes > maxBytes
 }
 
 // Forget evicts a purged application from the cache and discards the pending changes to its

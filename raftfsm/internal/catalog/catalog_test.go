@@ -63,7 +63,9 @@ func (f *fixture) register(c *Collection) {
 
 func (f *fixture) commit() {
 	f.Helper()
-	f.Flush()
+	if err := f.Flush(); err != nil {
+		f.Fatal(err)
+	}
 	if err := f.batch.Commit(); err != nil {
 		f.Fatal(err)
 	}

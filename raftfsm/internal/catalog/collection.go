@@ -55,8 +55,9 @@ type Collection struct {
 	kept        int         // number of provisional properties that Prepare added; DiscardProvisional keeps these
 	counted     []*property // properties whose statistics have changed
 
-	saved uint64 // serial number of the most recent savepoint into which this collection was copied
-	paid  uint64 // serial number of the last command that was charged the cost of loading this collection
+	saved      uint64 // serial number of the most recent savepoint into which this collection was copied
+	paid       uint64 // serial number of the last command that was charged the cost of loading this collection
+	configured uint64 // serial number of the last command that changed the settings
 
 	plannedID entity.CollectionID // ID that Register will assign if the collection does not exist yet
 }
@@ -140,6 +141,7 @@ func (c *Collection) property(path string) (*property, error) {
 	}
 	c.properties[path], c.numbered[p.id] = p, p
 	c.catalog.paths++
+	c.catalog.bytes += len(path)
 	return p, nil
 }
 
@@ -217,8 +219,7 @@ func (c *Collection) Register() error {
 		c.ID, c.Exists = entity.CollectionID(next), true
 		cat.putNumber(c.App, 0, c.Name, next)
 		cat.putNumber(c.App, 0, "", next+1)
-		c.settingsChanged = true
-		c.markChanged()
+		c.markSettingsChanged()
 		cat.known[name{c.App, c.Name}] = c
 	}
 	if c.Dropped {
@@ -236,8 +237,8 @@ func (c *Collection) Register() error {
 		c.provisional, c.kept = c.provisional[:0], 0
 	}
 	if len(c.Unique) > len(c.Settings.Unique) {
-		c.Settings.Unique, c.settingsChanged = c.Unique, true
-		c.markChanged()
+		c.Settings.Unique = c.Unique
+		c.markSettingsChanged()
 	}
 	return nil
 }
@@ -248,6 +249,12 @@ func (c *Collection) markChanged() {
 		c.changed = true
 		c.catalog.changed = append(c.catalog.changed, c)
 	}
+}
+
+// markSettingsChanged schedules the collection and its settings to be written by the next flush.
+func (c *Collection) markSettingsChanged() {
+	c.settingsChanged, c.configured = true, c.catalog.command
+	c.markChanged()
 }
 
 // Created records that an entity was created with the next sequence number.
@@ -279,9 +286,9 @@ func (c *Collection) SetJournaled(has bool) { c.Journaled = has }
 // older index plan.
 func (c *Collection) SetSettings(s entity.Settings, older []storage.GenerationCount) {
 	s.Unique, s.HasPartialEntities = c.Settings.Unique, c.Settings.HasPartialEntities
-	c.Settings, c.Older, c.settingsChanged, c.rules, c.model = s, older, true, nil, nil
+	c.Settings, c.Older, c.rules, c.model = s, older, nil, nil
 	c.paths = new(compiledPaths)
-	c.markChanged()
+	c.markSettingsChanged()
 }
 
 // flush writes the collection's pending changes to the batch.
@@ -292,18 +299,25 @@ func (c *Collection) flush() {
 	cat.batch.Set(cat.key, cat.value)
 	if c.settingsChanged {
 		cat.key = keys.AppendSettings(cat.key[:0], c.Partition, c.App, c.ID)
-		settings := c.Settings
-		if c.Dropped { // The cached settings depend on which commands have opened the collection.
-			settings = c.droppedSettings()
-		}
-		cat.value = entity.AppendSettings(cat.value[:0], &settings)
-		cat.batch.Set(cat.key, cat.value)
+		encoded := c.encodeSettings()
+		cat.batch.Set(cat.key, encoded)
+		cat.bytes += len(encoded)
 	}
 	for _, p := range c.counted {
 		p.flush(c)
 	}
 	c.counted = c.counted[:0]
 	c.changed, c.settingsChanged = false, false
+}
+
+// encodeSettings returns the settings as they are stored, in the catalog's reusable buffer.
+func (c *Collection) encodeSettings() []byte {
+	settings := c.Settings
+	if c.Dropped { // The cached settings depend on which commands have opened the collection.
+		settings = c.droppedSettings()
+	}
+	c.catalog.value = entity.AppendSettings(c.catalog.value[:0], &settings)
+	return c.catalog.value
 }
 
 // Model returns the compiled data modeling settings of the collection.
@@ -365,7 +379,7 @@ func (c *Collection) setDropped(dropped bool) error {
 		a.Dropped--
 	}
 	tables.AppModel.In(c.App).Put(batch, a)
-	c.Dropped, c.settingsChanged = dropped, true
-	c.markChanged()
+	c.Dropped = dropped
+	c.markSettingsChanged()
 	return nil
 }

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/index"
@@ -22,6 +23,9 @@ type property struct {
 	// property. All of the changes belong to the same block of the bitmap.
 	present *storage.Presence // nil if the bitmap has no pending changes
 	block   entity.Seq
+	// prune reports whether the bitmap is deleted if it is empty. Only the last change decides, so
+	// that the existence of the key does not depend on how the log is batched.
+	prune bool
 }
 
 // note records whether an entity now has a value for the property.
@@ -33,6 +37,7 @@ func (p *property) note(c *Collection, seq entity.Seq, has bool) {
 		p.present, p.block = new(storage.Presence), seq
 	}
 	p.present.Set(seq, has)
+	p.prune = !has && c.catalog.PrunesBitmaps
 }
 
 // merge writes the pending bitmap changes to the batch.
@@ -40,10 +45,31 @@ func (p *property) merge(c *Collection) {
 	if p.present == nil {
 		return
 	}
-	var key [32]byte
-	var change [512]byte
-	c.catalog.batch.Merge(keys.AppendPresent(key[:0], c.Partition, c.App, c.ID, p.id, p.block), p.present.Append(change[:0]))
+	var buf [32]byte
+	var value [512]byte
+	cat, key := c.catalog, keys.AppendPresent(buf[:0], c.Partition, c.App, c.ID, p.id, p.block)
+	cat.batch.Merge(key, p.present.Append(value[:0]))
 	p.present = nil
+	switch {
+	case !p.prune:
+	case p.with == 0:
+		cat.batch.Delete(key)
+	default:
+		cat.err = cmp.Or(cat.err, cat.deleteIfEmpty(key))
+	}
+}
+
+// deleteIfEmpty deletes a presence bitmap if none of its bits are set.
+func (cat *Catalog) deleteIfEmpty(key []byte) (err error) {
+	if cat.value, _, err = cat.batch.Get(cat.value[:0], key); err != nil {
+		return err
+	}
+	if bitmap, ok := storage.DecodeBitmap(cat.value); ok && bitmap == (storage.Bitmap{}) {
+		cat.batch.Delete(key)
+	} else {
+		cat.batch.Set(key, cat.value) // Otherwise, each read would merge all earlier changes again.
+	}
+	return nil
 }
 
 // flush writes the property's bitmap changes and statistics to the batch.
@@ -127,7 +153,8 @@ func (c *Collection) UpdatePartiallyIndexed(before, after bool) {
 	default:
 		c.PartiallyIndexed++
 		if !c.Settings.HasPartialEntities {
-			c.Settings.HasPartialEntities, c.settingsChanged = true, true
+			c.Settings.HasPartialEntities = true
+			c.markSettingsChanged()
 		}
 	}
 	c.markChanged()
@@ -156,7 +183,7 @@ func (c *Collection) LeaveGeneration(generation uint32) {
 	}
 	c.Older = without(c.Older, func(o storage.GenerationCount) bool { return o.Generation == generation })
 	c.Settings.Older = without(c.Settings.Older, func(p entity.IndexPlan) bool { return p.Generation == generation })
-	c.settingsChanged = true
+	c.markSettingsChanged()
 }
 
 // without returns a copy of list that omits the elements for which remove returns true.

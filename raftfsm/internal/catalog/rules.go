@@ -64,6 +64,5 @@ func (c *Collection) AmendPlans(required []string) {
 	for i := range c.Settings.Older {
 		c.Settings.Older[i].Required = required
 	}
-	c.settingsChanged = true
-	c.markChanged()
+	c.markSettingsChanged()
 }

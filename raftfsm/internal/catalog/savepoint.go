@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/work"
 )
 
 // savepoint holds the original values of the cached data that has changed since [Catalog.Save].
@@ -36,6 +38,27 @@ func (cat *Catalog) Save() {
 	s := &cat.save
 	s.open, s.changed = true, len(cat.changed)
 	s.number++
+}
+
+// MeasureSettings reports the old and new size of all settings that have changed since
+// [Catalog.Save].
+func (cat *Catalog) MeasureSettings(report func(app entity.AppID, c entity.CollectionID, before, after int)) {
+	size := func(c Collection) int {
+		if !c.Exists {
+			return 0
+		}
+		if c.Settings.Dropping { // The rules that lock the collection must not prevent dropping it.
+			c.Settings.Rules = entity.RowRules{}
+		}
+		n := len(c.encodeSettings())
+		cat.meter.Add(work.Units(n))
+		return n
+	}
+	for i := range cat.save.collections {
+		if s := &cat.save.collections[i]; s.c.configured == cat.command {
+			report(s.c.App, s.c.ID, size(s.was), size(*s.c))
+		}
+	}
 }
 
 // Keep releases the savepoint and keeps all changes made since [Catalog.Save].

@@ -13,6 +13,7 @@ package counters
 import (
 	"strings"
 
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -28,6 +29,9 @@ const maxCached = 4096
 
 // Counters manages the counters of a partition. It is not safe for concurrent use.
 type Counters struct {
+	// Ledger is charged for new buckets. It must be set before the first use.
+	Ledger *usage.Ledger
+
 	partition      entity.Partition
 	batch          *storage.Batch
 	checkNotPurged func(entity.AppID) error

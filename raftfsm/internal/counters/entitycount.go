@@ -1,6 +1,8 @@
 package counters
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -42,7 +44,12 @@ func (n *Counters) AddEntities(app entity.AppID, collection string, time, change
 	if app < entity.FirstApp {
 		return nil
 	}
-	minute := entity.Minute.Bucket(time)
+	minute, err := n.placeStatistic(app, entity.Minute.Bucket(time), func(at int64) (int64, error) {
+		return n.entityCountGrowth(app, collection, at)
+	})
+	if err != nil {
+		return err
+	}
 	for i := len(n.pending) - 1; i >= max(0, len(n.pending)-coalesceWindow); i-- {
 		if p := &n.pending[i]; p.app == app && p.minute == minute && p.collection == collection {
 			p.change += change
@@ -57,6 +64,23 @@ func (n *Counters) AddEntities(app entity.AppID, collection string, time, change
 	}
 	n.pending = append(n.pending, p)
 	return nil
+}
+
+// entityCountGrowth returns the approximate number of bytes that counting a collection's entities
+// adds in a minute. The result must not depend on which deltas have been flushed.
+func (n *Counters) entityCountGrowth(app entity.AppID, collection string, minute int64) (int64, error) {
+	for _, p := range slices.Backward(n.pending) {
+		if p.app == app && p.minute == minute && p.collection == collection {
+			return 0, nil
+		}
+	}
+	c, exists, err := n.counter(app, command.CollectionCounter+"."+collection)
+	if err == nil && exists {
+		if missing, err := n.missingBuckets(app, c.ID, &entity.Dimensions{}, minute); missing == 0 {
+			return 0, err
+		}
+	}
+	return 2 * bucketBytes, err // Other collections share three of the four counters.
 }
 
 // Flush writes the pending changes from [Counters.AddEntities]. It must be called before every

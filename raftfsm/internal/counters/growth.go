@@ -4,27 +4,67 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
 // These constants are part of the replication protocol.
 const (
-	bucketBytes   = 64                   // charged for a bucket or a name, excluding its strings
-	priceBucket   = 6 * work.Microsecond // cost of reading and rewriting a bucket
-	currentMillis = 10 * 60 * 1000       // maximum distance of a current event from its command
+	bucketBytes = 64                   // charged for a bucket or a name, excluding its strings
+	priceBucket = 6 * work.Microsecond // cost of reading and rewriting a bucket
 )
 
 // storedResolutions lists the resolutions that every increment writes, finest first.
 var storedResolutions = [...]entity.Resolution{entity.Minute, entity.Hour, entity.Day, entity.Whole}
 
-// Growth returns the approximate number of bytes that [Counters.Count] will add for a delta. It
-// omits the buckets of existing series that are current at the time now, because their number
-// depends on time rather than on requests.
-func (n *Counters) Growth(app entity.AppID, t *command.CounterDelta, now int64) (size int64, err error) {
-	current := t.Time >= now-currentMillis && t.Time <= now+currentMillis
+// CountEvent is like [Counters.Count], and charges the new buckets to [tables.CounterBytes].
+func (n *Counters) CountEvent(app entity.AppID, t *command.CounterDelta) error {
+	if n.Ledger.Quota(app) != 0 {
+		size, err := n.growth(app, t)
+		if err != nil {
+			return err
+		}
+		n.Ledger.Charge(app, tables.CounterBytes, size)
+	}
+	return n.Count(app, t)
+}
+
+// CountStatistic is like [Counters.Count] for the server's own counts, which are never rejected.
+func (n *Counters) CountStatistic(app entity.AppID, t command.CounterDelta) error {
+	at, err := n.placeStatistic(app, t.Time, func(at int64) (int64, error) {
+		t.Time = at
+		return n.growth(app, &t)
+	})
+	if t.Time = at; err != nil {
+		return err
+	}
+	return n.Count(app, &t)
+}
+
+// placeStatistic returns the time under which a built-in counter records a change, and charges the
+// growth at that time. As [tables.StatisticsBytes] fills, the time becomes the start of the day and
+// then 0, so that totals stay exact without new buckets.
+func (n *Counters) placeStatistic(app entity.AppID, at int64, growth func(at int64) (int64, error)) (int64, error) {
+	if n.Ledger.Quota(app) == 0 {
+		return at, nil
+	}
+	for _, ceiling := range [...]usage.Ceiling{usage.UserCeiling, usage.BackgroundCeiling} {
+		size, err := growth(at)
+		if err != nil || size == 0 || !n.Ledger.ExceedsCeiling(app, tables.StatisticsBytes, ceiling) {
+			n.Ledger.Charge(app, tables.StatisticsBytes, size)
+			return at, err
+		}
+		at = entity.Day.Bucket(at)
+	}
+	return 0, nil
+}
+
+// growth returns the approximate number of bytes that [Counters.Count] will add for a delta.
+func (n *Counters) growth(app entity.AppID, t *command.CounterDelta) (size int64, err error) {
 	for _, inc := range t.Increments {
 		// Otherwise, the stored buckets of built-in counters would depend on how the log is batched.
 		if root, _, _ := strings.Cut(inc.Name, "."); root == "application" {
@@ -36,9 +76,9 @@ func (n *Counters) Growth(app entity.AppID, t *command.CounterDelta, now int64) 
 		switch {
 		case inc.Name == uncounted:
 		case inc.Reset:
-			more, err = n.resetGrowth(app, inc.Name, t.Time, current)
+			more, err = n.resetGrowth(app, inc.Name, t.Time)
 		default:
-			more, err = n.incrementGrowth(app, inc.Name, t, current)
+			more, err = n.incrementGrowth(app, inc.Name, t)
 		}
 		if err != nil {
 			return 0, err
@@ -48,12 +88,12 @@ func (n *Counters) Growth(app entity.AppID, t *command.CounterDelta, now int64) 
 	return size, nil
 }
 
-// resetGrowth implements [Counters.Growth] for a reset, which stores a marker and a zero for each
+// resetGrowth implements [Counters.growth] for a reset, which stores a marker and a zero for each
 // resolution.
-func (n *Counters) resetGrowth(app entity.AppID, counterName string, at int64, current bool) (size int, err error) {
+func (n *Counters) resetGrowth(app entity.AppID, counterName string, at int64) (size int, err error) {
 	c, exists, err := n.counter(app, counterName)
 	switch {
-	case err != nil || exists && current:
+	case err != nil:
 		return 0, err
 	case !exists:
 		return len(counterName) + (1+2*int(entity.Resolutions))*bucketBytes, nil
@@ -71,8 +111,8 @@ func (n *Counters) resetGrowth(app entity.AppID, counterName string, at int64, c
 	return size, nil
 }
 
-// incrementGrowth implements [Counters.Growth] for an increment of a counter and its parents.
-func (n *Counters) incrementGrowth(app entity.AppID, counterName string, t *command.CounterDelta, current bool) (size int, err error) {
+// incrementGrowth implements [Counters.growth] for an increment of a counter and its parents.
+func (n *Counters) incrementGrowth(app entity.AppID, counterName string, t *command.CounterDelta) (size int, err error) {
 	for ok := true; ok; counterName, ok = parent(counterName) {
 		c, exists, err := n.counter(app, counterName)
 		if err != nil {
@@ -88,10 +128,9 @@ func (n *Counters) incrementGrowth(app entity.AppID, counterName string, t *comm
 				if missing, err = n.missingBuckets(app, c.ID, &d, t.Time); err != nil {
 					return 0, err
 				}
+				n.meter.Add(work.Of(min(missing+1, len(storedResolutions)), priceBucket))
 			}
-			if isNew := missing == len(storedResolutions); isNew || !current {
-				size += missing * (bucketBytes + len(d.Category))
-			}
+			size += missing * (bucketBytes + len(d.Category))
 		}
 	}
 	return size, nil
@@ -100,7 +139,6 @@ func (n *Counters) incrementGrowth(app entity.AppID, counterName string, t *comm
 // missingBuckets returns the number of buckets that an increment of one series creates.
 func (n *Counters) missingBuckets(app entity.AppID, id entity.CounterID, d *entity.Dimensions, at int64) (int, error) {
 	for i, r := range storedResolutions {
-		n.meter.Add(priceBucket)
 		n.key = keys.AppendBucket(keys.AppendCounterSeries(n.key[:0], n.partition, app, id, d), r, r.Bucket(at))
 		sum, found, err := n.batch.Get(nil, n.key)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -16,6 +17,11 @@ import (
 func (n *Counters) Import(app entity.AppID, part *command.CounterPart, replace bool) (bool, error) {
 	if err := part.Valid(); err != nil {
 		return false, command.RejectWith(err)
+	}
+	if n.Ledger.Quota(app) != 0 { // Charges must not depend on how the log is batched.
+		if err := n.Flush(); err != nil {
+			return false, err
+		}
 	}
 	c, known, err := n.counter(app, part.Name)
 	if err != nil {
@@ -29,6 +35,9 @@ func (n *Counters) Import(app entity.AppID, part *command.CounterPart, replace b
 	}
 	if c, err = n.getOrCreate(app, part.Name, part.Named); err != nil {
 		return false, err
+	}
+	if !known {
+		n.Ledger.Charge(app, tables.CounterBytes, int64(len(part.Name)+bucketBytes))
 	}
 	if c.Resets != part.Resets {
 		c.Resets = part.Resets
@@ -54,10 +63,14 @@ func (n *Counters) importDay(app entity.AppID, c *storage.Counter, part *command
 		return false, err
 	}
 	whole := -before.Value
+	added := len(part.Cells)
 	if exists {
-		if err := n.clearDay(series, day); err != nil {
+		cleared, err := n.clearDay(series, day)
+		if added -= cleared; err != nil {
 			return false, err
 		}
+	} else {
+		added += 2 // the sums of the day and of all time
 	}
 	var hours [24]struct {
 		sum    int64
@@ -73,21 +86,27 @@ func (n *Counters) importDay(app entity.AppID, c *storage.Counter, part *command
 	}
 	for i := range hours {
 		if hours[i].exists {
+			added++
 			n.setSum(keys.AppendBucket(series, entity.Hour, day+int64(i)*entity.Hour.Interval()), storage.Sum{Value: hours[i].sum})
 		}
 	}
 	n.setSum(keys.AppendBucket(series, entity.Day, day), storage.Sum{Value: total})
 	n.value = storage.AppendSum(n.value[:0], storage.Sum{Value: whole + total})
 	n.batch.Merge(keys.AppendBucket(series, entity.Whole, 0), n.value)
+	n.chargeBuckets(app, part, added)
 	return true, nil
+}
+
+func (n *Counters) chargeBuckets(app entity.AppID, part *command.CounterPart, added int) {
+	n.Ledger.Charge(app, tables.CounterBytes, int64(added*(bucketBytes+len(part.Dimensions.Category))))
 }
 
 // priceClearedBucket is the cost of finding and deleting a bucket. It is part of the replication
 // protocol.
 const priceClearedBucket = 3 * work.Microsecond
 
-// clearDay removes the minute and hour buckets of one day from a series.
-func (n *Counters) clearDay(series []byte, day int64) error {
+// clearDay removes the minute and hour buckets of one day from a series, and returns their number.
+func (n *Counters) clearDay(series []byte, day int64) (cleared int, err error) {
 	last := day + entity.Day.Interval() - 1
 	for _, r := range []entity.Resolution{entity.Minute, entity.Hour} {
 		var found [][]byte
@@ -97,14 +116,15 @@ func (n *Counters) clearDay(series []byte, day int64) error {
 			return true
 		})
 		if err != nil {
-			return err
+			return 0, err
 		}
+		cleared += len(found)
 		n.meter.Add(work.Of(len(found)+4, priceClearedBucket))
 		for _, key := range found {
 			n.batch.Delete(key)
 		}
 	}
-	return nil
+	return cleared, nil
 }
 
 func (n *Counters) sumAt(key []byte) (s storage.Sum, exists bool, err error) {
@@ -141,6 +161,9 @@ func (n *Counters) importCells(app entity.AppID, c *storage.Counter, part *comma
 		}
 		if exists && !replace {
 			continue
+		}
+		if !exists {
+			n.chargeBuckets(app, part, 1)
 		}
 		changed = true
 		if cell.Clears {

@@ -284,8 +284,11 @@ func planCounter(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity, s 
 		}
 	}
 	counters := countersOf(c, s.Number)
-	last, _, err := counters.Get(tx.Batch, n.per)
+	last, found, err := counters.Get(tx.Batch, n.per)
 	if next := entity.Counter(number); err == nil && next > last {
+		if !found && tx.restoring {
+			chargeImportedCounter(tx)
+		}
 		d.modelWrites = append(d.modelWrites, modelWrite{key: counters.Key(tx.Partition, n.per), value: record.Append(nil, &next)})
 	}
 	return err
@@ -342,6 +345,13 @@ func ImportModel(tx *Tx, op *command.ImportModel) (txn.Result, error) {
 	return res, jobs.RecordProgress(tx.Tx, &op.Note, res, 0, func(i int) uint64 { return op.Items[i].Line }, func(*entity.JobFile) {})
 }
 
+// chargeImportedCounter charges for a new counter of a sequence. Its target may never be imported,
+// in which case no deletion removes the counter.
+func chargeImportedCounter(tx *Tx) {
+	const size = 40 // part of the replication protocol
+	tx.Ledger.Charge(tx.App, tables.CounterBytes, size)
+}
+
 // importCounter raises the counter of a sequence.
 func importCounter(tx *Tx, item *command.ModelItem) error {
 	c, err := Open(tx, item.Collection, nil)
@@ -354,8 +364,11 @@ func importCounter(tx *Tx, item *command.ModelItem) error {
 			continue
 		}
 		counters := countersOf(c, s.Number)
-		last, _, err := counters.Get(tx.Batch, item.Target)
+		last, found, err := counters.Get(tx.Batch, item.Target)
 		if next := entity.Counter(min(item.Value, model.MaxNumber)); err == nil && next > last {
+			if !found {
+				chargeImportedCounter(tx)
+			}
 			counters.Put(tx.Batch, item.Target, next)
 		}
 		return err

@@ -8,7 +8,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/tables"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -45,21 +44,9 @@ func Count(tx *Tx, op *command.Count) (txn.Result, error) {
 		if err := tx.Charge(deltaCost(&op.Deltas[i])); err != nil {
 			return err
 		}
-		return tx.Counters.Count(tx.App, &op.Deltas[i])
+		return tx.Counters.CountStatistic(tx.App, op.Deltas[i])
 	})
 	return txn.Result{Outcome: command.Outcome{Remaining: len(op.Deltas) - done}}, err
-}
-
-// countEvent applies the delta of an event, and charges its new buckets to their allowance.
-func countEvent(tx *Tx, t *command.CounterDelta) error {
-	if tx.Ledger.Quota(tx.App) != 0 {
-		size, err := tx.Counters.Growth(tx.App, t, tx.Time)
-		if err != nil {
-			return err
-		}
-		tx.Ledger.Charge(tx.App, tables.CounterBytes, size)
-	}
-	return tx.Counters.Count(tx.App, t)
 }
 
 // CreateEvents applies a [command.CreateEvents].
@@ -80,7 +67,7 @@ func CreateEvents(tx *Tx, op *command.CreateEvents) (txn.Result, error) {
 			skipped = skipped[1:]
 			continue
 		}
-		if err := countEvent(tx, &op.Deltas[i]); err != nil {
+		if err := tx.Counters.CountEvent(tx.App, &op.Deltas[i]); err != nil {
 			return txn.Result{}, err
 		}
 	}
@@ -113,7 +100,7 @@ func CountEvent(tx *Tx, op *command.CountEvent) (txn.Result, error) {
 			return txn.Result{}, err
 		}
 	}
-	return res, countEvent(tx, &op.CounterDelta)
+	return res, tx.Counters.CountEvent(tx.App, &op.CounterDelta)
 }
 
 // ImportCounters applies a [command.ImportCounters].

@@ -119,7 +119,7 @@ func addConnection(tx *Tx, op *command.Connect, feeds bool) (txn.Result, error) 
 		}
 	}
 	touchMemberships(tx, verb.name)
-	// The command can no longer be rejected beyond this point.
+	// Before protocol 12, the command can no longer be rejected beyond this point.
 	if !known {
 		tx.Catalog.RegisterVerb(tx.App, verb.name, verb.id)
 	}

@@ -13,6 +13,10 @@ import (
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
+// deliveryBytes is the approximate size of a delivery and its queue entry. It is part of the
+// replication protocol.
+const deliveryBytes = 64
+
 // deliveryUpdate holds a notification's delivery statistics while a command modifies its
 // deliveries.
 type deliveryUpdate struct {
@@ -93,6 +97,7 @@ func Queue(tx *data.Tx, op *command.QueueDeliveries) (txn.Result, error) {
 			continue
 		}
 		fresh = true
+		tx.Ledger.Charge(tx.App, tables.DeliveryBytes, deliveryBytes)
 		putDelivery(tx, &d, it.Device, nil, &entity.Delivery{State: entity.DeliveryOpen, Notifier: it.Notifier, Due: now, Queued: now})
 	}
 	if !fresh {
@@ -147,6 +152,7 @@ func Clear(tx *data.Tx, op *command.ClearDeliveries) (txn.Result, error) {
 	if d.stats.Open > 0 {
 		return txn.Result{}, command.Reject(fault.Conflict, "notification still has %d pending deliveries", d.stats.Open)
 	}
+	tx.Ledger.Charge(tx.App, tables.DeliveryBytes, -deliveryBytes*int64(d.stats.Total()))
 	tx.Batch.DeleteRange(tables.Deliveries.In(tx.App).Of(op.Number).Range(tx.Partition))
 	return txn.Result{}, nil
 }

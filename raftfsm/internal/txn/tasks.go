@@ -1,7 +1,10 @@
 package txn
 
 import (
+	"slices"
+
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -24,13 +27,25 @@ func (tx *Tx) RestartTask(t *entity.Task) error {
 // maxTaskCounts is the maximum number of applications whose task count is cached.
 const maxTaskCounts = 4096
 
-// PutTask writes a task, replacing any task with the same ID.
+// reservedTasks is the part of [entity.MaxTasks] that only administrators and the server can use.
+const reservedTasks = 1000
+
+// unlimitedTasks lists the kinds that are exempt from the task limit. They clean up after a
+// deletion, or exist once per application.
+var unlimitedTasks = []string{entity.TaskDropEdges, entity.TaskDropBlob, entity.TaskDropCollection, entity.TaskCascade, entity.TaskCalls}
+
+// PutTask writes a task, replacing any task with the same ID. Since protocol 12, it applies
+// [Tx.CheckTaskLimit] to a new task.
 //
 // Only PutTask and RemoveTask modify tasks, and both check whether the task is already stored
 // before they adjust the cached task count. The cached count therefore always equals the count that
 // a restarted replica would compute, so all replicas enforce the task limit identically.
 func (tx *Tx) PutTask(t *entity.Task) error {
-	if err := tx.RemoveTask(t.ID); err != nil {
+	replaced, err := tx.removeTask(t.ID)
+	if err == nil && !replaced && tx.Protocol >= 12 && !slices.Contains(unlimitedTasks, t.Kind) {
+		err = tx.CheckTaskLimit()
+	}
+	if err != nil {
 		return err
 	}
 	tables.Tasks.Put(tx.Batch, t.ID, *t)
@@ -43,16 +58,21 @@ func (tx *Tx) PutTask(t *entity.Task) error {
 
 // RemoveTask removes a task if it exists.
 func (tx *Tx) RemoveTask(id entity.ID) error {
+	_, err := tx.removeTask(id)
+	return err
+}
+
+func (tx *Tx) removeTask(id entity.ID) (existed bool, err error) {
 	t, known, err := tables.Tasks.Get(tx.Batch, id)
 	if err != nil || !known {
-		return err
+		return false, err
 	}
 	tx.Key = keys.AppendQueued(tx.Key[:0], tx.Partition, keys.QueuedOf(&t))
 	tx.Batch.Delete(tx.Key)
 	tables.Tasks.Delete(tx.Batch, id)
 	tx.Ledger.ChargeTask(&t, -1)
 	tx.adjustTaskCount(t.App, -1)
-	return nil
+	return true, nil
 }
 
 // adjustTaskCount adds change to an application's cached task count.
@@ -66,8 +86,8 @@ func (tx *Tx) adjustTaskCount(app entity.AppID, change int) {
 	tx.Changed.Tasks = true
 }
 
-// CheckTaskLimit rejects a new task if the application already has too many pending tasks. Tasks
-// that clean up after a deletion bypass this check.
+// CheckTaskLimit rejects a new task if the application already has too many pending tasks. A
+// handler calls it only if it must reject before its first write, as protocols before 12 require.
 func (tx *Tx) CheckTaskLimit() error {
 	if tx.App < entity.FirstApp {
 		return nil
@@ -82,7 +102,11 @@ func (tx *Tx) CheckTaskLimit() error {
 		}
 		tx.TaskCounts[tx.App] = n
 	}
-	if n >= entity.MaxTasks {
+	limit := entity.MaxTasks
+	if tx.Protocol >= 12 && tx.ceiling() != usage.AdminCeiling {
+		limit -= reservedTasks
+	}
+	if n >= limit || tx.Ledger.ExceedsCeiling(tx.App, tables.TaskBytes, tx.ceiling()) {
 		return command.Reject(fault.TooManyRequests, "application has reached the limit of %d background tasks", n)
 	}
 	return nil

@@ -7,6 +7,7 @@
 package txn
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -40,6 +41,8 @@ type Tx struct {
 	MayStop bool // whether the current operation may stop before its last item
 
 	Calls CallContext
+
+	isTaskStep bool
 }
 
 // CallContext holds the state of a command that affects the function calls that it queues.
@@ -62,7 +65,7 @@ func New(state *storage.State, p entity.Partition, apply func(command.Op) (Resul
 		Ledger:      usage.New(batch, &tx.Meter),
 		Idempotency: dedup.NewIdempotencyStore(batch, tx.CheckNotPurged),
 	}
-	tx.Batch.ledger = tx.Ledger
+	tx.Batch.ledger, tx.Counters.Ledger = tx.Ledger, tx.Ledger
 	tx.Catalog.OnName = tx.Ledger.ChargeName
 	tx.Idempotency.Meter = &tx.Meter
 	return tx
@@ -74,15 +77,38 @@ func (tx *Tx) Begin(cmd *command.Command) {
 	if cmd.Budget == 0 {
 		protocol = 9
 	}
-	byAdmin := !cmd.By.SubjectToRules && cmd.Kind() != command.KindStepTask
+	isTaskStep := cmd.Kind() == command.KindStepTask
+	byAdmin := !cmd.By.SubjectToRules && !isTaskStep
 	*tx = Tx{
-		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol,
+		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, isTaskStep: isTaskStep,
 		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
 		MayStop: protocol >= 10 && command.MayStop(cmd.Op),
 		Calls:   CallContext{Cause: entity.Cause{User: cmd.By.User, Admin: byAdmin}},
 	}
 	tx.Catalog.StartCommand()
 	tx.Ledger.HasAllowances = protocol >= 12
+	tx.Catalog.PrunesBitmaps = protocol >= 12
+}
+
+// ceiling returns the share of each allowance that the command may fill. It depends on the cause
+// rather than on tx.By, because mutations are exempt from rules regardless of their caller.
+func (tx *Tx) ceiling() usage.Ceiling {
+	switch {
+	case tx.Calls.Cause.Admin:
+		return usage.AdminCeiling
+	case tx.Calls.Background || tx.isTaskStep:
+		return usage.BackgroundCeiling
+	}
+	return usage.UserCeiling
+}
+
+// CheckQuotas rejects a command whose net effect exceeds a quota or an allowance. It must be called
+// once, at the end of the command's savepoint.
+func (tx *Tx) CheckQuotas() error {
+	if tx.Ledger.Quota(tx.App) != 0 {
+		tx.Catalog.MeasureSettings(tx.Ledger.ChargeSettings)
+	}
+	return cmp.Or(tx.Ledger.Check(tx.App), tx.Ledger.CheckAllowances(tx.App, tx.ceiling()))
 }
 
 // Result is the outcome of an operation, with details that the proposer does not receive.

@@ -18,10 +18,23 @@ const priceMeasuredKey = 4 * work.Microsecond
 
 // These constants are part of the replication protocol.
 const (
-	freeNames      = 256 // free names per dictionary, and collections that have free names
-	maxFreeName    = 64  // maximum length of a free name, in bytes
-	nameOverhead   = 64  // approximate size of the keys that accompany a name
-	feedEntryBytes = 76  // size of a feed entry and its reverse entry
+	freeNames      = 256  // free names per dictionary, and collections that have free names
+	maxFreeName    = 64   // maximum length of a free name, in bytes
+	nameOverhead   = 64   // approximate size of the keys that accompany a name
+	feedEntryBytes = 76   // size of a feed entry and its reverse entry
+	freeSettings   = 4096 // free bytes in the settings of each collection that has free names
+	taskOverhead   = 160  // approximate size of a task and its queue entry, excluding its strings
+)
+
+// Ceiling is the multiple of an allowance that a command may fill. Each class of writers has space
+// that the lower classes cannot take.
+type Ceiling uint64
+
+// Ceilings. They are part of the replication protocol.
+const (
+	UserCeiling       Ceiling = 1 // users and guests, and the mutations that they call
+	BackgroundCeiling Ceiling = 2 // tasks and queued calls, which finish acknowledged work
+	AdminCeiling      Ceiling = 3 // administrators, their functions, and the server
 )
 
 // Quota returns the storage quota to which an application's allowances are scaled, or 0 if there is
@@ -46,7 +59,12 @@ func (l *Ledger) Used(app entity.AppID, a tables.Allowance) uint64 {
 
 // Exceeds reports whether an application uses more than an allowance.
 func (l *Ledger) Exceeds(app entity.AppID, a tables.Allowance) bool {
-	return l.Used(app, a) > a.Limit(l.Quota(app))
+	return l.ExceedsCeiling(app, a, UserCeiling)
+}
+
+// ExceedsCeiling reports whether an application uses more than a multiple of an allowance.
+func (l *Ledger) ExceedsCeiling(app entity.AppID, a tables.Allowance, c Ceiling) bool {
+	return l.Used(app, a) > uint64(c)*a.Limit(l.Quota(app))
 }
 
 // HasGrown reports whether the current command has increased the use of an allowance.
@@ -133,9 +151,19 @@ func (l *Ledger) ChargeName(app entity.AppID, owner entity.CollectionID, name st
 	l.Charge(app, tables.NameBytes, int64(len(name)+nameOverhead))
 }
 
-// ChargeTask reserves the feed entries of a fan-out task while it is stored, so that later posts
-// are not admitted to the same space. sign is 1 to reserve them and -1 to release them.
+// ChargeSettings charges a change in the size of a collection's settings. Small settings of the
+// first collections are free, because ordinary writes create them.
+func (l *Ledger) ChargeSettings(app entity.AppID, c entity.CollectionID, before, after int) {
+	if c <= freeNames {
+		before, after = max(before, freeSettings), max(after, freeSettings)
+	}
+	l.Charge(app, tables.SettingsBytes, int64(after-before))
+}
+
+// ChargeTask charges a task while it is stored. It also reserves the feed entries of a fan-out, so
+// that later posts are not admitted to the same space. sign is 1 to charge and -1 to release.
 func (l *Ledger) ChargeTask(t *entity.Task, sign int64) {
+	l.Charge(t.App, tables.TaskBytes, sign*int64(taskOverhead+len(t.Body)+len(t.LastError)))
 	if t.Kind != entity.TaskFanOut || l.Quota(t.App) == 0 {
 		return
 	}
@@ -147,11 +175,14 @@ func (l *Ledger) ChargeTask(t *entity.Task, sign int64) {
 }
 
 // CheckAllowances returns a rejection if the current command has grown data that cannot be evicted
-// beyond its allowance. Administrators are exempt so that users cannot block them, and the server
-// is exempt so that it can finish the work of acknowledged commands.
-func (l *Ledger) CheckAllowances(app entity.AppID, by command.Caller) error {
-	for _, a := range [...]tables.Allowance{tables.PermissionBytes, tables.CounterBytes, tables.NameBytes, tables.FeedBytes} {
-		if by.SubjectToRules && l.HasGrown(a) && l.Exceeds(app, a) {
+// beyond its ceiling.
+func (l *Ledger) CheckAllowances(app entity.AppID, ceiling Ceiling) error {
+	for a := tables.OutcomeBytes; a <= tables.LastAllowance; a++ {
+		c := ceiling
+		if a == tables.JobBytes { // Only administrators start jobs, so their tasks need no lower ceiling.
+			c = AdminCeiling
+		}
+		if a.Rejects() && l.HasGrown(a) && l.ExceedsCeiling(app, a, c) {
 			return command.Reject(fault.QuotaExceeded, "write exceeds the space that the application's storage quota allows for %s", a.String())
 		}
 	}

@@ -276,7 +276,8 @@ func (l *Ledger) ChangeConnection(app entity.AppID, key []byte, change int64) {
 // nil. It must be called before the batch is changed.
 //
 // A blob counts while it is attached. Before that, the size that it was created with is reserved.
-// The files of imports and exports are created empty and never attached, so they do not count.
+// The files of imports and exports are created empty and never attached. They are charged to
+// [tables.JobBytes] instead.
 func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 	u := l.record(app)
 	if u == nil {
@@ -299,7 +300,11 @@ func (l *Ledger) ChangeBlob(app entity.AppID, id entity.ID, next *entity.Blob) {
 		if reserved, _, err := reservations.Get(l.batch, id); !l.failed(err) && reserved != 0 {
 			delta = -reserved
 			l.putByteCount(reservations, id, 0)
+		} else {
+			l.Charge(app, tables.JobBytes, -old.Usage())
 		}
+	case old.State == entity.BlobOpen:
+		l.Charge(app, tables.JobBytes, next.Usage()-old.Usage())
 	}
 	counted := IsCounted(u, tables.Blobs.In(app).Key(l.p, id))
 	for _, version := range [...]struct {
