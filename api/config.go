@@ -30,6 +30,9 @@ type Config struct {
 	// Urgent reports whether the node has high-priority work to do. While it returns true,
 	// CPU-intensive processing of large requests should pause. The field may be nil.
 	Urgent func() bool
+	// LowMemory, which may be nil, reports whether the heap is almost full. While it returns true,
+	// the server admits few concurrent requests.
+	LowMemory func() bool
 
 	Connections    int           // maximum number of open connections, divided among clients; excess connections get a 503
 	Streams        int           // maximum number of concurrent change streams and long polls, divided among clients

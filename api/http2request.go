@@ -176,8 +176,10 @@ func convertRequest(dst *fasthttp.Request, r *http.Request, limit int) (int, err
 	p.reader.Reset(&p.source)
 	h := &dst.Header
 	if h.Read(p.reader) != nil || dst.URI().Parse(h.Host(), h.RequestURI()) != nil {
+		*h = fasthttp.RequestHeader{} // See limitHeaders.
 		return 0, fault.New(fault.BadRequest, "malformed request")
 	}
+	limitHeaders(h)
 	if r.ContentLength != 0 || !h.IsGet() && !h.IsHead() {
 		h.SetContentLength(int(r.ContentLength))
 	}

@@ -12,6 +12,7 @@ import (
 // serverMetrics holds the metrics that a [Server] updates.
 type serverMetrics struct {
 	panics    prometheus.Counter
+	shed      prometheus.Counter
 	requests  *prometheus.CounterVec
 	durations *prometheus.HistogramVec
 	unrouted  *wire.Timings // requests that were rejected before they reached a route
@@ -38,6 +39,7 @@ func newServerMetrics(reg prometheus.Registerer) serverMetrics {
 	m.floods = metrics.Counter(reg, "trellis_http2_floods_total", "HTTP/2 connections that were closed because the client sent too many frames without completing requests.")
 	m.protocolErrors = metrics.Counter(reg, "trellis_http2_protocol_errors_total", "Invalid or unexpected HTTP/2 frames received.")
 	m.abortedStreams = metrics.Counter(reg, "trellis_http2_aborted_streams_total", "HTTP/2 responses that were not completed because of a timeout, an error, overload or a reset by the client.")
+	m.shed = metrics.Counter(reg, "trellis_http_low_memory_rejections_total", "Requests rejected with 503 because the live heap was near the memory limit.")
 	m.unrouted, m.forwarded = m.timings("any", "none"), m.timings("any", "forwarded")
 	m.site = m.timings("any", siteRoute)
 	return m

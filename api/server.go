@@ -51,6 +51,9 @@ type Server struct {
 
 	draining atomic.Bool // set by Drain
 
+	lowMemorySlots *fairshare.Pool // requests that were admitted while the node was low on memory
+	wasLowMemory   atomic.Bool
+
 	metrics serverMetrics
 }
 
@@ -89,6 +92,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	s := &Server{cfg: cfg, log: log.With("part", "api"), started: time.Now(), metrics: newServerMetrics(cfg.Metrics)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.open, s.forwarding = fairshare.NewPool(int64(cfg.Connections)), fairshare.NewPool(maxForwarded)
+	s.lowMemorySlots = fairshare.NewPool(lowMemoryRequests)
 	s.http2 = newHTTP2State(cfg.WindowsBytes)
 	s.limits = wire.Limits{
 		BodyBytes:         cfg.BodyBytes,
@@ -194,6 +198,12 @@ func poll(ctx context.Context, done func() bool) bool {
 // serve is the fasthttp request handler.
 func (s *Server) serve(fh *fasthttp.RequestCtx) {
 	defer s.recoverPanic(fh)
+	renewResponseHeader(fh)
+	if len(fh.Request.Header.Peek(tooManyFieldsHeader)) > 0 {
+		wire.Fail(fh, errTooManyFields)
+		s.counts[4].Add(1)
+		return
+	}
 	if s.serveRedirect(fh) {
 		return
 	}
@@ -248,7 +258,9 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 	var record requestlog.Record
 	record.Start(req)
 	var resp *wire.Response
-	if err == nil {
+	if err == nil && s.lowMemory() {
+		resp, err = s.dispatchWithLowMemory(req)
+	} else if err == nil {
 		resp, err = s.safeDispatch(req)
 	}
 	// Copy these values now, because req is invalid once the response is written.
@@ -382,6 +394,7 @@ func ambiguous(h *fasthttp.RequestHeader) bool {
 // first bytes of the body before it calls any handler.
 func (s *Server) headReceived(h *fasthttp.RequestHeader) fasthttp.RequestConfig {
 	s.metrics.http1Requests.Inc()
+	limitHeaders(h)
 	if n := h.ContentLength(); n <= 0 && n != -1 {
 		return fasthttp.RequestConfig{}
 	}
@@ -421,6 +434,7 @@ func (s *Server) handleReadError(fh *fasthttp.RequestCtx, err error) {
 		err = fault.New(fault.BadRequest, "malformed request")
 	}
 	wire.Fail(fh, err)
+	fh.Request.Header = fasthttp.RequestHeader{} // See limitHeaders.
 	s.counts[4].Add(1)
 }
 

@@ -158,6 +158,10 @@ func (s *Server) start(ctx context.Context) (err error) {
 		n := started.Load()
 		return n != nil && n.LongApplyRunning() || overload.Active()
 	}
+	if cfg.API.LowMemory == nil {
+		cfg.API.LowMemory = new(fairshare.MemoryPressure).Active
+	}
+	cfg.Changes.LowMemory = cfg.API.LowMemory
 	s.newHTTPS()
 	if err := s.listen(ctx); err != nil {
 		return explainListenError(err)

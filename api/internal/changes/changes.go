@@ -56,6 +56,10 @@ type Config struct {
 	// each limit, or [MinMessageShare] and [MinConditionShare] if those are larger.
 	MessageBytes   int64 // memory for messages that are being built or sent, in bytes
 	ConditionBytes int64 // memory for parsed and compiled conditions, in bytes
+
+	// LowMemory, which may be nil, reports whether the heap is almost full. While it returns true,
+	// each stream closes when it next has work to do.
+	LowMemory func() bool
 }
 
 // The memory that one client must be able to reserve for its largest feed, in bytes.

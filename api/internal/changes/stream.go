@@ -188,6 +188,9 @@ func (s *stream) run() error {
 		if err := wire.ClientContext(s.conn).Err(); err != nil {
 			return err
 		}
+		if low := s.h.cfg.LowMemory; low != nil && low() {
+			return fault.New(fault.Overloaded, "node is low on memory")
+		}
 		m, err := s.receive()
 		if err != nil || s.waiting {
 			return err
