@@ -51,6 +51,15 @@ func (b *builder) release() {
 	if len(b.seen) > maxKeptEntries || cap(b.words) > maxKeptEntries {
 		b.words, b.seen = nil, nil
 	}
+	clear(b.seen)
+	for k, part := range &b.parts {
+		if clear(part); cap(part) > maxKeptEntries {
+			b.parts[k] = nil
+		}
+	}
+	if cap(b.encodedBuf) > maxKeptBytes {
+		b.encodedBuf = nil
+	}
 }
 
 // build adds the entity's index entries to the set and sorts them. It does not add the entries that
@@ -212,6 +221,7 @@ func (b *builder) addWords(number entity.PropertyID, text string) {
 	if b.flat.meter != nil && !b.flat.charge(wordsCost(text)) {
 		return
 	}
+	clear(b.words) // A word beyond the new length would keep its entity in memory.
 	b.words = terms(b.words[:0], text)
 	if len(b.words) == 1 && len(b.words[0]) == len(text) {
 		// A single-word string needs no word index entry, because its entry in the ordered index
@@ -316,6 +326,7 @@ func (b *builder) addComposites() {
 		b.encodedBuf = b.encodedBuf[:0]
 		combinations := 1
 		for k := range c.Keys {
+			clear(b.parts[k])
 			b.parts[k] = b.components(b.parts[k][:0], &c.Keys[k])
 			combinations *= min(len(b.parts[k]), MaxCombinations+1)
 			if !b.flat.charge(priceToken + work.Of(len(b.parts[k]), priceToken) + work.Of(len(b.encodedBuf), 1)) {

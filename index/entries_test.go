@@ -422,3 +422,16 @@ func BenchmarkBuild(b *testing.B) {
 	}
 	b.ReportMetric(float64(len(s.Entries())), "entries")
 }
+
+func TestBuilderDoesNotRetainEntities(t *testing.T) {
+	var s Set
+	c := usersCollection(propertyIDs{})
+	e := entity.Entity{Seq: 1, JSON: []byte(`{"a":"` + strings.Repeat("x ", 100) + `","b":"y z"}`)}
+	if err := s.Build(&c, &entity.IndexPlan{Generation: 1, All: true}, &e); err != nil {
+		t.Fatal(err)
+	}
+	b := &s.builder
+	if words := strings.Join(b.words[:cap(b.words)], ""); words != "" || len(b.seen) > 0 {
+		t.Errorf("words %q and %v are retained", words, b.seen)
+	}
+}

@@ -25,6 +25,10 @@ const maxDepth = 512
 // every level would read the same bytes many times.
 const maxSkipDepth = 1
 
+// maxKeptText is the buffer capacity, in bytes, that a flattener keeps between documents. It is
+// small because every live query can have its own flattener.
+const maxKeptText = 4 << 10
+
 // A Visitor receives the values that [Flatten] finds.
 type Visitor interface {
 	// Scalar receives a non-empty case-folded string, a number or a boolean. The path and the
@@ -89,6 +93,9 @@ func (f *flattener) run(json []byte) error {
 	f.json, f.at, f.path, f.stopped = json, 0, f.path[:0], false
 	ok := f.charge(work.Of(len(json), priceByte)) && len(json) > 0 && json[0] == '{' && f.object(0) && f.at == len(json)
 	f.json = nil
+	if cap(f.path)+cap(f.text) > maxKeptText {
+		f.path, f.text = nil, nil
+	}
 	switch {
 	case f.stopped:
 		return work.ErrExceeded
@@ -260,9 +267,6 @@ func (f *flattener) string(quoted []byte) {
 	}
 	f.visitor.Scalar(f.path, &f.value)
 	f.value.String = ""
-	if cap(f.text) > 64<<10 {
-		f.text = nil // Do not retain a large buffer.
-	}
 }
 
 // literal passes a number or a boolean to the visitor.

@@ -284,6 +284,7 @@ func (a *Aggregation) remove(e *entity.Entity, typ string, age uint64) (valid bo
 
 // eachGroup reads an entity into a.current and calls visit for each group that it belongs to.
 func (a *Aggregation) eachGroup(e *entity.Entity, typ string, visit func(*group) error) error {
+	defer a.current.release()
 	if err := a.current.read(e, typ); err != nil {
 		return err
 	}
@@ -328,7 +329,12 @@ func (a *Aggregation) spell(g *group) error {
 
 // respell gives the cells of a group the spelling of e, which must be its newest entity.
 func (a *Aggregation) respell(g *group, e *entity.Entity, typ string) error {
-	a.current.entity, a.current.typ, a.current.spellings, g.newest = *e, typ, nil, uint64(e.Seq)
+	defer a.current.release()
+	a.current.entity, a.current.typ, g.newest = *e, typ, uint64(e.Seq)
+	for k, output := range a.grouping {
+		values := &a.current.values[output]
+		values.distinct = append(values.distinct, g.cells[k])
+	}
 	return a.spell(g)
 }
 
@@ -430,6 +436,7 @@ type entityValues struct {
 	values    []outputValues       // by output
 	spellings map[[2]string][]byte // JSON strings by property and case-folded value; built on first use
 	text      []byte               // storage for the strings in values
+	kept      string               // copy in text of the string being visited, if it has one
 	key       []byte               // key of the most recently used group
 	flattener index.PathFlattener
 	visited   int
@@ -444,11 +451,24 @@ type outputValues struct {
 	best     cell
 }
 
-func (v *entityValues) read(e *entity.Entity, typ string) error {
-	v.entity, v.typ, v.spellings, v.text, v.err = *e, typ, nil, v.text[:0], nil
-	for i := range v.values {
-		v.values[i] = outputValues{distinct: v.values[i].distinct[:0]}
+// release drops the entity, its values and any large buffers.
+func (v *entityValues) release() {
+	v.entity, v.spellings, v.text, v.kept, v.err = entity.Entity{}, nil, v.text[:0], "", nil
+	if cap(v.text)+cap(v.key) > maxKeptScratch {
+		v.text, v.key = nil, nil
 	}
+	for i := range v.values {
+		distinct := v.values[i].distinct
+		if clear(distinct); cap(distinct)*cellSize > maxKeptScratch {
+			distinct = nil
+		}
+		v.values[i] = outputValues{distinct: distinct[:0]}
+	}
+}
+
+// read collects the values of an entity. The caller must call release afterward.
+func (v *entityValues) read(e *entity.Entity, typ string) error {
+	v.entity, v.typ = *e, typ
 	if len(v.outputs) > len(v.paths) {
 		v.Scalar([]byte("created"), &entity.Value{Class: entity.NumberClass, Number: entity.Int(e.Created)})
 		v.Scalar([]byte("modified"), &entity.Value{Class: entity.NumberClass, Number: entity.Int(e.Modified)})
@@ -473,16 +493,26 @@ func (v *entityValues) read(e *entity.Entity, typ string) error {
 	return v.err
 }
 
-// keep returns a copy of a value that is valid until the next entity is read.
+// keep returns a copy of a value that is valid until release. All outputs share one copy.
 func (v *entityValues) keep(value *entity.Value) cell {
 	c := cell{Value: *value}
-	v.text = append(v.text, value.String...)
-	c.String = unsafeString(v.text[len(v.text)-len(value.String):])
+	if v.kept == "" && value.String != "" {
+		if size := len(v.text) + len(value.String); size > maxKeptScratch && v.a.meter != nil {
+			// Finding the spelling takes a second copy.
+			if v.err = v.a.meter.Scratch(2 * size); v.err != nil {
+				return cell{}
+			}
+		}
+		v.text = append(v.text, value.String...)
+		v.kept = unsafeString(v.text[len(v.text)-len(value.String):])
+	}
+	c.String = v.kept
 	return c
 }
 
 // Scalar implements [index.Visitor].
 func (v *entityValues) Scalar(path []byte, value *entity.Value) {
+	v.kept = ""
 	for _, output := range v.outputs[string(path)] {
 		if v.visited++; v.visited%checkEvery == 0 && v.err == nil && v.a.meter != nil {
 			v.err = v.a.meter.Pause(0)
@@ -516,7 +546,7 @@ func (v *entityValues) addDistinct(values *outputValues, value *entity.Value) {
 		return
 	}
 	c := v.keep(value)
-	if values.distinct = append(values.distinct, c); values.seen == nil {
+	if values.distinct = append(values.distinct, c); values.seen == nil || v.err != nil {
 		return
 	}
 	if values.seen[c.Value] = true; len(values.distinct) > v.a.maxGroups {
@@ -533,10 +563,20 @@ func (v *entityValues) spelling(path string, c *cell) string {
 		return ""
 	}
 	if v.spellings == nil {
-		v.spellings = map[[2]string][]byte{{"type", keys.Fold(v.typ)}: model.Quote(v.typ)}
+		// Record only the strings that the result can contain. The entity may have far more.
+		v.spellings = map[[2]string][]byte{}
+		for i := range v.values {
+			property, values := v.a.spec.Outputs[i].Property, &v.values[i]
+			v.spellings[[2]string{property, values.best.String}] = nil
+			for k := range values.distinct {
+				v.spellings[[2]string{property, values.distinct[k].String}] = nil
+			}
+		}
+		v.spellings[[2]string{"type", keys.Fold(v.typ)}] = model.Quote(v.typ)
 		for _, path := range v.paths {
 			eachString(v.entity.JSON, path, func(text []byte) {
-				if key := [2]string{path, keys.Fold(jsontext.Unquote(text))}; v.spellings[key] == nil {
+				key := [2]string{path, keys.Fold(jsontext.Unquote(text))}
+				if first, wanted := v.spellings[key]; wanted && first == nil {
 					v.spellings[key] = text
 				}
 			})

@@ -45,6 +45,13 @@ type matcher struct {
 	collators     []*collator // by sort key; nil for the keys without a collation
 }
 
+const (
+	// maxKeptScratch is the size in bytes up to which a buffer is reused for the next entity. A live
+	// query keeps its buffers indefinitely, and is not charged for them.
+	maxKeptScratch = 4 << 10
+	stringSize     = 16 // size of a string header
+)
+
 // systemProperty identifies a property that is stored outside an entity's JSON.
 type systemProperty int
 
@@ -174,7 +181,11 @@ func (l *matcher) match(e *entity.Entity) (bool, error) {
 		l.text(w, unsafeString(e.ID.AppendText(l.idText[:0])))
 	}
 	if len(l.paths) > 0 {
-		if err := l.flat.Flatten(e.JSON, l); err != nil {
+		err := l.flat.Flatten(e.JSON, l)
+		if cap(l.words)*stringSize > maxKeptScratch {
+			l.words = nil
+		}
+		if err != nil {
 			return false, fault.Wrap(err, fault.Corrupt, "evaluate entity %s", e.ID)
 		}
 	}
@@ -386,7 +397,6 @@ func (l *matcher) segments(w *propertyTests, s string, runs bool) {
 // growRun increases the capacity of run.Graphemes, after reserving the memory from the meter. It
 // returns false if the meter denies the reservation.
 func (l *matcher) growRun(run *index.Part) bool {
-	const stringSize = 16
 	n := len(run.Graphemes) + len(run.Graphemes)/4 + 32
 	if l.meter != nil && l.err == nil {
 		l.err = l.meter.Scratch(n * stringSize)

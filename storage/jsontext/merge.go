@@ -116,10 +116,11 @@ func (m *Merger) position(name string) int {
 	return -1
 }
 
-// release frees m's buffers if a large patch has made them too big to keep for reuse.
+// release drops m's references to the patch, and frees its buffer if it is too big to keep.
 func (m *Merger) release() {
-	if cap(m.changes) > 16*mapThreshold {
-		m.changes, m.byName = nil, nil
+	clear(m.changes)
+	if m.byName = nil; cap(m.changes) > 16*mapThreshold {
+		m.changes = nil
 	}
 }
 

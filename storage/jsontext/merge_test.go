@@ -82,3 +82,17 @@ func FuzzMerge(f *testing.F) {
 		}
 	})
 }
+
+func TestMergerDoesNotRetainPatches(t *testing.T) {
+	var m Merger
+	for _, patch := range []string{`{"a":1,"b":2}`, `{"a":1}`} {
+		if _, err := m.Merge([]byte(`{}`), []byte(patch), nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range m.changes[:cap(m.changes)] {
+		if c.Value != nil {
+			t.Errorf("member %s is retained", c.Key)
+		}
+	}
+}
