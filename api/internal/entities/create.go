@@ -154,20 +154,24 @@ func (c *Call) NewArray(text []byte) (b *Array, err error) {
 	// Write hooks may block, so if there are any, do not hold a slot in the CPU queue for the whole
 	// array. A slot is acquired separately for each element instead.
 	if _, hooked := c.Kind.Hooks.(WriteHooks); hooked || c.BeforeCreate != nil {
-		return newArray(c, elements)
+		return newArray(c, elements, len(text))
 	}
 	err = c.Req.Compute(len(text), func() (err error) {
-		b, err = newArray(c, elements)
+		b, err = newArray(c, elements, len(text))
 		return err
 	})
 	return b, err
 }
 
-func newArray(c *Call, elements [][]byte) (*Array, error) {
+func newArray(c *Call, elements [][]byte, size int) (*Array, error) {
 	b := &Array{
 		Create: command.CreateEntities{Rules: c.Type.Rules(), Partial: true}, errs: make([]*Skipped, len(elements)), indexes: make([]int, 0, len(elements)),
 	}
+	grown := 0
 	for i, element := range elements {
+		if err := c.Req.Context().Err(); err != nil {
+			return nil, fault.Wrap(err, fault.Overloaded, "array was not processed in time; retry later")
+		}
 		item, err := c.NewItem(element)
 		f := fault.ClientError(err)
 		switch {
@@ -176,10 +180,18 @@ func newArray(c *Call, elements [][]byte) (*Array, error) {
 		case err != nil:
 			return nil, err
 		default:
+			if grown += max(0, len(item.JSON)-len(element)); grown > maxGrowth {
+				return nil, fault.New(fault.RequestTooLarge, "server would add more than %d bytes to the array; send fewer entities", maxGrowth)
+			}
 			b.Create.Items, b.indexes = append(b.Create.Items, item), append(b.indexes, i)
 		}
 	}
-	return b, nil
+	return b, c.reserveCreated(len(elements), size+grown)
+}
+
+// reserveCreated reserves memory for a response with n new entities of the given total size.
+func (c *Call) reserveCreated(n, size int) error {
+	return c.Req.ReserveResults(n, size+n*(c.Shape().Size(&entity.Entity{}, nil)+skippedBytes))
 }
 
 // Elements splits a JSON array of new entities into its objects, and reserves memory for a response
@@ -192,8 +204,7 @@ func (c *Call) Elements(text []byte) (elements [][]byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n := len(elements)
-	return elements, c.Req.ReserveResults(n, len(text)+n*(c.Shape().Size(&entity.Entity{}, nil)+skippedBytes))
+	return elements, c.reserveCreated(len(elements), len(text))
 }
 
 func splitArray(text []byte) (elements [][]byte, err error) {
@@ -228,14 +239,19 @@ func (b *Array) Report(out *command.Outcome, resp *wire.Response) {
 	}
 }
 
-// NewItem parses a JSON object and returns the entity to create, with a new UUID.
+// NewItem parses a JSON object and returns the entity to create, with a new UUID. It reserves
+// memory for the properties that hooks add, which the size of the body does not account for.
 func (c *Call) NewItem(text []byte) (command.NewEntity, error) {
 	id, created := NewID()
 	doc, err := c.Normalize(text, document.ForCreate, created)
 	if err != nil {
 		return command.NewEntity{}, err
 	}
-	return c.NewEntity(doc, id)
+	item, err := c.NewEntity(doc, id)
+	if added := len(item.JSON) - len(text); err == nil && added > freeGrowth {
+		err = c.Req.Reserve(2 * added) // The item and the encoded command each hold a copy.
+	}
+	return item, err
 }
 
 // createInChunks proposes the items of an array in as few commands as the state machine's

@@ -36,6 +36,9 @@ const skippedBytes = 128
 // machine, the outcomes and the response each hold a copy of them.
 const maxGrowth = 16 << 20
 
+// freeGrowth is the number of bytes that hooks may add to a new entity without a reservation.
+const freeGrowth = 512
+
 // wholeEntities is a query that selects all properties of each entity.
 var wholeEntities = &ql.Query{}
 

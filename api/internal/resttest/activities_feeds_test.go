@@ -485,3 +485,19 @@ func testSyncWaitsForDelivery(t *testing.T, r *activityClient) {
 		}
 	}
 }
+
+func TestActorCopiesAreLimited(t *testing.T) { runActivityTest(t, testActorCopiesAreLimited) }
+
+func testActorCopiesAreLimited(t *testing.T, r *activityClient) {
+	picture := strings.Repeat("x", 256<<10)
+	r.OK("POST", "/users", `{"username":"ana","picture":"`+picture+`"}`)
+	const activity = `{"verb":"post","content":"x"}`
+	a := r.Request("POST", "/users/ana/activities", "["+strings.Repeat(activity+",", 70)+activity+"]")
+	if a.Status != 413 || !strings.Contains(a.Body, "send fewer entities") {
+		t.Errorf("large array: %d %.200s", a.Status, a.Body)
+	}
+	r.wantList("/users/ana/activities", "")
+	if a := r.OK("POST", "/users/ana/activities", "["+activity+"]"); !strings.Contains(a.Body, picture) {
+		t.Error("actor lacks the picture")
+	}
+}

@@ -1,14 +1,17 @@
 package transfer
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/background"
@@ -218,7 +221,7 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 			}
 			declared = model.CompilePaths(typ.Collection, &initial)
 		}
-		b, err := body.next(r, typ, declared, p)
+		b, err := body.next(r, typ, declared, p, &h.largeRow)
 		if errors.Is(err, io.EOF) {
 			warnings := slices.Concat(body.warnings(), r.Warnings())
 			s.Finish = true
@@ -350,7 +353,7 @@ var (
 
 // next builds a batch from the next rows of the uploaded file. It returns io.EOF if no rows remain.
 // See [keepOriginals] for declared.
-func (im *fileImport) next(r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner) (*batch, error) {
+func (im *fileImport) next(r *rows.Reader, typ *schema.Type, declared *model.Paths, p *planner, largeRow *sync.Mutex) (*batch, error) {
 	b := &batch{scale: p.o.batchSize}
 	for start, jsonBytes := im.At, 0; !b.isFull() && max(im.At.Offset-start.Offset, int64(jsonBytes)) < batchBytes; im.At = r.Position() {
 		row, err := r.Next()
@@ -361,7 +364,14 @@ func (im *fileImport) next(r *rows.Reader, typ *schema.Type, declared *model.Pat
 			break
 		}
 		jsonBytes += len(row.JSON)
-		if err = im.addRow(p, b, typ, declared, row); errors.Is(err, errFull) {
+		add := func() error {
+			if len(row.JSON) > batchBytes {
+				largeRow.Lock()
+				defer largeRow.Unlock()
+			}
+			return im.addRow(p, b, typ, declared, row)
+		}
+		if err = add(); errors.Is(err, errFull) {
 			break
 		}
 		if lineErr, isLineErr := asLineError(err); isLineErr {
@@ -385,6 +395,9 @@ func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *m
 	}
 	// Skip this for invalid JSON, which addEntity reports below.
 	if wire.CheckJSON(row.JSON) == nil && jsontext.First(row.JSON) == '{' {
+		if err := checkRowSize(row.JSON); err != nil {
+			return err
+		}
 		if err := checkLossless(typ, row.JSON); err != nil {
 			return err
 		}
@@ -412,6 +425,24 @@ func (im *fileImport) addRow(p *planner, b *batch, typ *schema.Type, declared *m
 		item.JSON, err = new(jsontext.Merger).Merge(item.JSON, patch.Finish(), nil)
 	}
 	return err
+}
+
+// maxRowMembers is the maximum number of top-level properties in a row, including repeated names.
+const maxRowMembers = 1 << 17
+
+// checkRowSize rejects a valid JSON object that is too large to convert.
+func checkRowSize(object []byte) error {
+	members := 0
+	for range jsontext.Members(object) {
+		if members++; members > maxRowMembers {
+			return fault.New(fault.EntityTooLarge, "row must have at most %d properties", maxRowMembers)
+		}
+	}
+	var compact bytes.Buffer
+	if len(object) > command.MaxEntity && (json.Compact(&compact, object) != nil || compact.Len() > command.MaxEntity) {
+		return fault.New(fault.EntityTooLarge, "entity exceeds the maximum size of %d bytes", command.MaxEntity)
+	}
+	return nil
 }
 
 // checkLossless rejects a row with a fraction in a built-in integer property, because the server

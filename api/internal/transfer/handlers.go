@@ -87,6 +87,7 @@ type Handlers struct {
 	schemas     *validation.Validator
 	exportSlots *fairshare.Pool // limits concurrent streamed exports
 	stepSlots   *fairshare.Pool // limits the number of import and export task steps that run concurrently
+	largeRow    sync.Mutex      // held while a large row is converted, which takes many times its size
 	stores      struct {
 		sync.Mutex
 		open map[bucketAccess]*objects.Bucket

@@ -24,7 +24,7 @@ import (
 const (
 	batchSettings   = 32
 	batchEntities   = 300
-	batchBytes      = 512 << 10 // maximum bytes of JSON, unless the batch is a single entity
+	batchBytes      = 512 << 10 // maximum bytes of data, unless the batch is a single item
 	batchEdges      = 500
 	batchActivities = command.MaxDelivered // maximum number of activities across all feeds
 	batchBuckets    = command.MaxCells     // maximum number of buckets across all counters
@@ -445,7 +445,14 @@ func (p *planner) addEntity(b *batch, line *transfer.Line) error {
 	if err != nil {
 		return err
 	}
-	op, err := extendBatch[command.ImportEntities](b, line.Number, len(item.JSON), limit{batchEntities, batchBytes})
+	size := len(item.JSON)
+	for _, permission := range item.Permissions {
+		size += len(permission)
+	}
+	for _, c := range item.Credentials {
+		size += len(c.Value)
+	}
+	op, err := extendBatch[command.ImportEntities](b, line.Number, size, limit{batchEntities, batchBytes})
 	if err != nil {
 		return err
 	}
@@ -606,7 +613,8 @@ func (p *planner) addEdge(b *batch, e *transfer.Edge, line uint64) error {
 	} else if entity.ReservedVerb(e.Verb) {
 		return fault.New(fault.IllegalArgument, "verb %.60q is reserved and cannot be used for a connection", e.Verb)
 	}
-	op, err := extendBatch[command.ImportEdges](b, line, 0, limit{items: batchEdges})
+	size := len(e.Verb) + len(e.Source.Collection) + len(e.Source.Name) + len(e.Target.Collection) + len(e.Target.Name)
+	op, err := extendBatch[command.ImportEdges](b, line, size, limit{batchEdges, batchBytes})
 	if err == nil {
 		op.Edges = append(op.Edges, edge)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -157,5 +158,34 @@ func TestErrorClassification(t *testing.T) {
 	}
 	if got := messageOf(errors.New("secret path")); strings.Contains(got, "secret") {
 		t.Errorf("internal error was exposed to the client: %s", got)
+	}
+}
+
+func TestBatchSizeIncludesNamesAndPermissions(t *testing.T) {
+	p, b := &planner{o: &options{now: 1}}, &batch{}
+	end := transfer.EdgeEnd{Collection: "items", Name: strings.Repeat("x", batchBytes/3)}
+	for _, want := range []error{nil, errFull} {
+		if err := p.addEdge(b, &transfer.Edge{Verb: "likes", Source: end, Target: end}, 1); !errors.Is(err, want) {
+			t.Errorf("addEdge = %v, want %v", err, want)
+		}
+	}
+	b = &batch{}
+	e := &transfer.Entity{Collection: "groups", JSON: []byte(`{"path":"g"}`), Permissions: []string{"get:/" + strings.Repeat("x", 100)}}
+	if err := p.addEntity(b, &transfer.Line{Entity: e}); err != nil || b.size < 100 {
+		t.Errorf("addEntity = %v, with size %d", err, b.size)
+	}
+}
+
+func TestLargeRowIsRejectedBeforeRenaming(t *testing.T) {
+	typ, err := schema.Of("items")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, members := range []string{strings.Repeat(`"a":0,`, 1<<17), `"a":"` + strings.Repeat("x", command.MaxEntity) + `",`} {
+		var im fileImport
+		err := im.addRow(&planner{o: &options{now: 1}}, &batch{}, typ, nil, rows.Row{JSON: []byte("{" + members + `"a":0}`)})
+		if !fault.Is(err, fault.EntityTooLarge) || im.Renamed {
+			t.Errorf("%.12s: error %v, renamed %t", members, err, im.Renamed)
+		}
 	}
 }

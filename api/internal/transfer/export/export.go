@@ -101,6 +101,10 @@ func WriteNext(ctx context.Context, v *storage.View, o Options, at Checkpoint, w
 	return e.at, done, w.Err()
 }
 
+// maxSettingsExcess is the number of bytes by which the collection settings may exceed the size
+// limit of a file. They are all in the first file, which the caller holds in memory.
+const maxSettingsExcess = 16 << 20
+
 // errFull indicates that the current file has reached its size limit.
 var errFull = errors.New("export file reached its size limit")
 
@@ -161,6 +165,9 @@ func (e *exporter) application() error {
 		}
 		if err := e.collection(&collections[i]); err != nil {
 			return err
+		}
+		if e.w.Bytes()-maxSettingsExcess > e.maxBytes {
+			return fault.New(fault.IllegalArgument, "collection settings exceed %d bytes; use a streamed export instead", e.maxBytes+maxSettingsExcess)
 		}
 	}
 	e.at.Started = true

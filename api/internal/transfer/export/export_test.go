@@ -224,3 +224,11 @@ func TestWriteStopsOnCancel(t *testing.T) {
 		t.Error("canceled export ran to completion")
 	}
 }
+
+func TestSettingsOfFirstFileAreLimited(t *testing.T) {
+	// A negative file size uses up the allowance, so that small settings exceed it.
+	_, _, err := export.WriteNext(t.Context(), populatedView(t), options(), export.Checkpoint{}, transfer.NewWriter(&bytes.Buffer{}), -16<<20)
+	if err == nil || !strings.Contains(err.Error(), "use a streamed export") {
+		t.Errorf("got %v, want an error about the size of the settings", err)
+	}
+}

@@ -160,7 +160,7 @@ func (r *Reader) typeColumns(cfg *Config) error {
 func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 	text, escaped := unescape(cell)
 	if c.Type == String || escaped && c.Type&String != 0 {
-		return jsontext.AppendString(dst, text), nil
+		return appendText(dst, text)
 	}
 	trimmed := strings.TrimSpace(text)
 	var value string
@@ -182,7 +182,7 @@ func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 	case value != "":
 		return append(dst, value...), nil
 	case c.Type&String != 0:
-		return jsontext.AppendString(dst, text), nil
+		return appendText(dst, text)
 	}
 	var names []string
 	for _, t := range []Type{Number, Boolean, Structured} {
@@ -191,4 +191,18 @@ func (c *Column) appendValue(dst []byte, cell string) ([]byte, *fault.Error) {
 		}
 	}
 	return nil, fault.New(fault.PropertyTypeConversion, "column %.100q: %.40q is not a valid %s value", c.Name, trimmed, strings.Join(names, " or "))
+}
+
+// appendText appends a JSON string to a row, unless escaping would make the row exceed maxRow.
+func appendText(row []byte, text string) ([]byte, *fault.Error) {
+	size := len(row) + len(text)
+	for _, c := range []byte(text) {
+		if c == '<' || c < ' ' && c != '\n' && c != '\r' && c != '\t' {
+			size += len(`\u0000`) - 1
+		}
+	}
+	if size > maxRow {
+		return nil, fault.New(fault.EntityTooLarge, "row exceeds %d bytes as JSON", maxRow)
+	}
+	return jsontext.AppendString(row, text), nil
 }

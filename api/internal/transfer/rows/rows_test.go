@@ -201,3 +201,10 @@ func TestRenamingColumnsTakesLinearWork(t *testing.T) {
 		t.Errorf("%v allocations for %d columns", n, columns)
 	}
 }
+
+func TestEscapingCannotExceedRowLimit(t *testing.T) {
+	got := read(t, "a,b\nx,"+strings.Repeat("<", 2<<20)+"\ny,z\n", rows.CSV, rows.Dialect{Separator: ","}, false)
+	if want := `2 row exceeds 10485760 bytes as JSON | 3 {"a":"y","b":"z"}`; got != want {
+		t.Errorf("got %.100s, want %s", got, want)
+	}
+}
