@@ -1,9 +1,9 @@
 package transfer
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -90,20 +90,58 @@ type record struct {
 // exports stay far below the limit.
 const maxListValues = 1 << 17
 
-// checkLists returns an error if a line's arrays are too long to decode safely. It ignores the
-// "data" and "properties" fields, whose values are kept as raw JSON.
-func checkLists(raw []byte) error {
+// countValues estimates the number of values that are nested in a JSON value. It omits strings that
+// are at least as long as a UUID, which take only a few times their size when they are decoded, so
+// that an entity can have as many connections as fit in a line.
+func countValues(raw []byte) (n int) {
+	const uuidLength = 36
+	for i := 0; i < len(raw); i++ {
+		switch raw[i] {
+		case ',', '[', '{':
+			n++
+		case '"':
+			start := i
+			for i++; i < len(raw) && raw[i] != '"'; i++ {
+				if raw[i] == '\\' {
+					i++
+				}
+			}
+			if i-start > uuidLength && i+1 < len(raw) && raw[i+1] == ',' {
+				i++
+			}
+		}
+	}
+	return n
+}
+
+// countMembers returns the number of members of a JSON object, or 0 for any other value.
+func countMembers(raw []byte) (n int) {
+	if jsontext.First(raw) == '{' {
+		for range jsontext.Members(raw) {
+			n++
+		}
+	}
+	return n
+}
+
+// checkLists returns an error if a line has too many values to decode safely. It ignores the
+// contents of the named fields, which hold entities as raw JSON.
+func checkLists(raw []byte, entityFields ...string) error {
 	if len(raw) <= maxListValues {
 		return nil
 	}
 	values := 0
 	for m := range jsontext.Members(raw) {
-		if first := m.Value[0]; (first == '[' || first == '{') && !m.Is("data") && !m.Is("properties") {
-			values += bytes.Count(m.Value, []byte{','})
+		if values++; !slices.Contains(entityFields, m.Name()) {
+			values += countValues(m.Value)
 		}
 	}
+	return checkValueCount(values)
+}
+
+func checkValueCount(values int) error {
 	if values > maxListValues {
-		return fault.New(fault.IllegalArgument, "too many array values in line: %d (maximum %d)", values, maxListValues)
+		return fault.New(fault.IllegalArgument, "too many values in line: %d (maximum %d)", values, maxListValues)
 	}
 	return nil
 }
@@ -115,7 +153,7 @@ func parseLine(raw []byte) (*Line, error) {
 	if !utf8.Valid(raw) {
 		return nil, fault.New(fault.JSONParse, "invalid UTF-8")
 	}
-	if err := checkLists(raw); err != nil {
+	if err := checkLists(raw, "data"); err != nil {
 		return nil, err
 	}
 	var rec record

@@ -39,11 +39,23 @@ func parseUsergrid(raw []byte, key, typ string) (*Line, error) {
 	if !utf8.Valid(raw) {
 		return nil, fault.New(fault.JSONParse, "invalid UTF-8")
 	}
+	if err := checkValueCount(countMembers(raw)); err != nil {
+		return nil, err
+	}
 	var o object
 	if err := json.Unmarshal(raw, &o); err != nil {
 		return nil, fault.Wrap(err, fault.JSONParse, "invalid JSON: %.200s", err.Error())
 	}
 	owner, keyed := entity.ParseID(key)
+	var err error
+	if keyed {
+		err = checkLists(raw)
+	} else if o["uuid"] == nil {
+		err = cmp.Or(checkLists(raw, "Metadata", "entity"), checkValueCount(countMembers(o["Metadata"])+countMembers(o["entity"])))
+	}
+	if err != nil {
+		return nil, err
+	}
 	switch typ = cmp.Or(key, typ); {
 	case keyed:
 		return parseRelatedData(owner, o)
@@ -126,9 +138,8 @@ func parseEntity(raw []byte, o object, typ string) (*Line, error) {
 // the API returns. That tool nests most properties under a "dynamic_properties" field, both at the
 // top level and in nested objects. flattenEntity moves them up into the enclosing object.
 func flattenEntity(raw []byte) ([]byte, object, error) {
-	// Limit the number of JSON values, estimated by counting commas, because decoded values use far
-	// more memory than their JSON text.
-	if bytes.Count(raw, []byte{','}) > maxListValues {
+	// Limit the number of JSON values, which use far more memory when they are decoded.
+	if countValues(raw) > maxListValues {
 		return nil, nil, fault.New(fault.EntityTooLarge, "entity with dynamic_properties must have at most %d values", maxListValues)
 	}
 	var value map[string]any
@@ -174,6 +185,9 @@ func flatten(value any) {
 // Only the application's counters are imported.
 func parseApplication(id entity.ID, o object) (*Line, error) {
 	line := &Line{Kind: KindExtras, Entity: &Entity{ID: id, Collection: "application"}, Extras: &Extras{}}
+	if err := checkValueCount(countValues(o["metadata"])); err != nil {
+		return nil, err
+	}
 	var metadata struct {
 		Counters map[string]int64 `json:"counters"`
 	}
@@ -425,6 +439,9 @@ func (l *Line) addCredentials(raw json.RawMessage) error {
 // eachList calls fn for each field of the given object, in order of field name. Each field must be
 // an array of UUIDs.
 func (l *Line) eachList(lists object, fn func(name string, ids []entity.ID) error) error {
+	if len(l.Entity.Collection) > maxKey { // Callers process the type once for each ID.
+		return fault.New(fault.IllegalArgument, "type of entity %s is too long", l.Entity.ID)
+	}
 	for _, name := range slices.Sorted(maps.Keys(lists)) {
 		var values []string
 		if err := json.Unmarshal(lists[name], &values); err != nil {

@@ -28,6 +28,7 @@ func TestInvalidContentLinesAreRejected(t *testing.T) {
 		{data(a, c, 5, 3, 3, "ab"), "entity_not_found"}, // The first chunk is missing.
 		{data(a, c, 5, 3, 1, "abc"), "illegal_argument"},
 		{data(a, c, 5, 3, 0, "ab"), "illegal_argument"},
+		{data(a, c, 5, 1, 0, "a"), "illegal_argument"},
 		{data(a, c, 5, 0, 0, "abcde"), "illegal_argument"},
 		{data(a, "x", 2, 4, 0, "ab"), "illegal_argument"},
 		{data(a, c, 6<<20, 1<<20, 0, strings.Repeat("a", 1<<20)), "request_too_large"},

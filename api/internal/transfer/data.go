@@ -112,6 +112,10 @@ func (h *Handlers) installCallbacks(ctx context.Context, app App, o *options) {
 	}
 }
 
+// minChunkBytes is the minimum chunk size of a file with more than two chunks. Each chunk needs a
+// key, which the storage quota does not count.
+const minChunkBytes = 4 << 10
+
 // importChunk processes one chunk of an imported file. It returns the command that the caller must
 // propose next, or nil if there is none. It is idempotent. Uploads to the object store use
 // uploadCtx instead of ctx.
@@ -119,6 +123,9 @@ func (h *Handlers) importChunk(ctx, uploadCtx context.Context, app App, d *trans
 	typ, err := supportedType(d.Collection)
 	if err != nil {
 		return nil, err
+	}
+	if d.Chunk < minChunkBytes && d.Size > 2*d.Chunk {
+		return nil, fault.New(fault.IllegalArgument, "chunks of the file of entity %s must have at least %d bytes (got %d)", d.ID, minChunkBytes, d.Chunk)
 	}
 	if limit := h.data.FileBytes(); d.Size > uint64(limit) { // #nosec G115 -- not negative
 		return nil, fault.New(fault.RequestTooLarge, "file of entity %s is too large: %d bytes (maximum %d)", d.ID, d.Size, limit)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
@@ -484,13 +485,25 @@ func (p *planner) foreignEntity(typ *schema.Type, e *transfer.Entity) (item comm
 	return item, err
 }
 
+// largeEntity is held while a large entity is converted, which can take many times its size.
+var largeEntity sync.Mutex
+
+// convertEntity calls convert, for one large entity at a time.
+func convertEntity(convert func(*schema.Type, *transfer.Entity) (command.NewEntity, error), typ *schema.Type, e *transfer.Entity) (command.NewEntity, error) {
+	if len(e.JSON) > batchBytes {
+		largeEntity.Lock()
+		defer largeEntity.Unlock()
+	}
+	return convert(typ, e)
+}
+
 // item builds the import item for an entity that is about to be added to b.
 func (p *planner) item(b *batch, typ *schema.Type, line *transfer.Line) (item command.ImportItem, err error) {
 	e, convert := line.Entity, p.foreignEntity
 	if item.Line = line.Number; p.o.export != nil {
 		convert = p.restoredEntity
 	}
-	if item.NewEntity, err = convert(typ, e); err != nil {
+	if item.NewEntity, err = convertEntity(convert, typ, e); err != nil {
 		return item, err
 	}
 	if typ.Grantee != schema.NoGrantee {
