@@ -12,6 +12,8 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/pages"
 	"github.com/trellisdb/trellis/api/internal/accounts/providers"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -98,18 +100,42 @@ func (c *IdentityConfig) tenantProviders(log *slog.Logger) (accounts.IdentityPro
 
 // NewIdentityProviders returns a value for [Config.IdentityProviders] that uses the given client.
 func NewIdentityProviders(all *idp.Tenants, log *slog.Logger) accounts.IdentityProviders {
-	return &tenants{all, log}
+	calls := fairshare.NewQueue(maxProviderCalls, maxProviderWaiters)
+	calls.SetStrictLimits(maxProviderCalls/4, maxProviderCalls/4)
+	return &tenants{all, log, calls}
 }
+
+// Limits on the concurrent calls of a node to the identity providers of applications. Each call can
+// hold a response of the maximum size.
+const (
+	maxProviderCalls   = 64
+	maxProviderWaiters = 4096
+)
 
 // tenants implements [accounts.IdentityProviders] for identity providers that are configured per
 // application.
 type tenants struct {
-	all *idp.Tenants
-	log *slog.Logger
+	all   *idp.Tenants
+	log   *slog.Logger
+	calls *fairshare.Queue
+}
+
+// enter waits until the request may call a provider. The caller must call leave afterward.
+func (t *tenants) enter(ctx context.Context) (leave func(), err error) {
+	client := wire.ClientIn(ctx)
+	if !t.calls.Enter(ctx, client, 1) {
+		return nil, fault.Wrap(ctx.Err(), fault.Overloaded, "too many concurrent sign-ins with identity providers; retry later")
+	}
+	return func() { t.calls.Leave(client, 1) }, nil
 }
 
 // Check implements [accounts.IdentityProviders].
 func (t *tenants) Check(ctx context.Context, p *accounts.Provider, token string) (accounts.ExternalIdentity, error) {
+	leave, err := t.enter(ctx)
+	if err != nil {
+		return accounts.ExternalIdentity{}, err
+	}
+	defer leave()
 	if p.Issuer == "" {
 		profile, err := t.all.Facebook(ctx, p.AppID, p.AppSecret, token)
 		return identityFromProfile(profile, err, "facebook", t.log)
@@ -135,6 +161,11 @@ func (t *tenants) Address(ctx context.Context, p *accounts.Provider, redirectURI
 	if p.Type == providers.ProviderGitHub {
 		return gitHubApp(p).AuthorizationURL(signInState(redirectURI, a)), nil
 	}
+	leave, err := t.enter(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer leave()
 	address, err := t.all.AuthorizationURL(ctx, oauthClient(p), signInState(redirectURI, a))
 	if err != nil {
 		t.log.Warn("failed to build the identity provider's authorization URL", "issuer", p.Issuer, "error", err)
@@ -145,8 +176,12 @@ func (t *tenants) Address(ctx context.Context, p *accounts.Provider, redirectURI
 
 // Exchange implements [accounts.IdentityProviders].
 func (t *tenants) Exchange(ctx context.Context, p *accounts.Provider, redirectURI string, a *pages.AuthRequest, code, iss string) (accounts.ExternalIdentity, error) {
+	leave, err := t.enter(ctx)
+	if err != nil {
+		return accounts.ExternalIdentity{}, err
+	}
+	defer leave()
 	var profile idp.Profile
-	var err error
 	if p.Type == providers.ProviderGitHub {
 		profile, err = t.all.GitHubExchange(ctx, gitHubApp(p), signInState(redirectURI, a), code, iss)
 	} else {

@@ -26,6 +26,24 @@ const (
 	MaxBatchResponseBytes = 1 << 20
 )
 
+// maxHeaderFields is the maximum number of header fields in a response.
+const maxHeaderFields = 256
+
+// MaxValues is the maximum result of [CountValues] for a response body that is decoded into lists
+// or maps, which take many times the size of their text.
+const MaxValues = 8192
+
+// CountValues returns an upper bound on the number of values that start in a part of a JSON or form
+// body, not counting the first value of the body.
+func CountValues(text []byte) (n int) {
+	for _, c := range text {
+		if c == ',' || c == '[' || c == '{' || c == '&' {
+			n++
+		}
+	}
+	return n
+}
+
 // maxRequestsPerConn is the number of in-flight requests allowed per connection. It is below the
 // usual HTTP/2 limit of 100 streams, because a request can block forever in http.Transport if it
 // finds every connection at its stream limit.
@@ -92,6 +110,8 @@ func NewClient(cfg Config, opt ClientOptions) *Client {
 		HTTP2: &http.HTTP2Config{
 			SendPingTimeout:             cfg.Timeout,                      // Ping a connection that has been idle for this long.
 			PingTimeout:                 max(cfg.Timeout, minPingTimeout), // Close the connection if the ping is not acknowledged in time.
+			MaxReadFrameSize:            16 << 10,
+			MaxReceiveBufferPerStream:   256 << 10,
 			StrictMaxConcurrentRequests: opt.HTTP2,
 		},
 	}
@@ -122,11 +142,23 @@ func (c *Client) Reconnect() {
 }
 
 func (c *Client) roundTrip(req *http.Request) (*http.Response, error) {
-	if c.h2 != nil {
-		return c.h2.roundTrip(req)
-	}
 	// Call the transport directly, because an http.Client would follow redirects.
-	return c.transport.RoundTrip(req)
+	send := c.transport.RoundTrip
+	if c.h2 != nil {
+		send = c.h2.roundTrip
+	}
+	resp, err := send(req)
+	if err != nil {
+		return nil, err
+	}
+	fields := len(resp.Trailer)
+	for _, values := range resp.Header {
+		fields += len(values)
+	}
+	if fields > maxHeaderFields {
+		return nil, errors.Join(errors.New("response has too many header fields"), resp.Body.Close())
+	}
+	return resp, nil
 }
 
 // RoundTrip implements [http.RoundTripper] with the client's address checks. The caller must limit

@@ -29,6 +29,16 @@ const (
 // memory.
 const putPartSize = 8 << 20
 
+// Limits on responses, which may come from a server that a tenant controls. A document is any body
+// other than the data of an object. The limits allow a listing of 1,000 keys of the maximum length.
+const (
+	maxHeaderBytes   = 64 << 10
+	maxDocumentBytes = 4 << 20
+	maxElements      = 20_000
+	maxAttributes    = 1 << 16
+	maxListedBytes   = 4 << 10 // key and ETag of one listed object
+)
+
 // Config holds the location of a bucket and the credentials for accessing it.
 type Config struct {
 	Endpoint  string // URL with only a scheme, host and port, such as "https://s3.eu-central-1.amazonaws.com"
@@ -82,6 +92,7 @@ func Open(cfg Config) (*Bucket, error) {
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.Proxy = nil
+	transport.MaxResponseHeaderBytes = maxHeaderBytes
 	transport.ResponseHeaderTimeout = timeout
 	transport.DisableCompression = true // Prevent net/http from decompressing objects that are stored compressed.
 	lookup := minio.BucketLookupDNS
@@ -91,7 +102,7 @@ func Open(cfg Config) (*Bucket, error) {
 	client, err := minio.New(at.Host, &minio.Options{
 		Creds:        credentials.NewStaticV4(cfg.AccessKey, cfg.SecretKey, ""),
 		Secure:       at.Scheme == "https",
-		Transport:    noRedirectTransport{transport},
+		Transport:    guardedTransport{transport},
 		Region:       cfg.Region,
 		BucketLookup: lookup,
 		MaxRetries:   3,
@@ -102,12 +113,13 @@ func Open(cfg Config) (*Bucket, error) {
 	return &Bucket{core: minio.Core{Client: client}, transport: transport, name: cfg.Bucket}, nil
 }
 
-// noRedirectTransport rejects redirects, so that an object store cannot divert requests and their
+// guardedTransport rejects redirects, so that an object store cannot divert requests and their
 // data to a host that is not configured.
-type noRedirectTransport struct{ *http.Transport }
+type guardedTransport struct{ *http.Transport }
 
-// RoundTrip implements [http.RoundTripper]. It returns an error if the response is a redirect.
-func (d noRedirectTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+// RoundTrip implements [http.RoundTripper]. It returns an error if the response is a redirect or
+// a document that exceeds the limits.
+func (d guardedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := d.Transport.RoundTrip(req)
 	if err != nil {
 		return nil, err
@@ -115,9 +127,24 @@ func (d noRedirectTransport) RoundTrip(req *http.Request) (*http.Response, error
 	switch resp.StatusCode {
 	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
 		return nil, errors.Join(errRedirected, resp.Body.Close())
+	case http.StatusOK, http.StatusPartialContent:
+		if req.Method == http.MethodGet && req.URL.RawQuery == "" {
+			return resp, nil // The data of an object is streamed.
+		}
 	}
+	document, err := io.ReadAll(io.LimitReader(resp.Body, maxDocumentBytes+1))
+	if err = errors.Join(err, resp.Body.Close()); err != nil {
+		return nil, err
+	}
+	count := func(s string) int { return bytes.Count(document, []byte(s)) }
+	if len(document) > maxDocumentBytes || count("<")-count("</") > maxElements || count("=") > maxAttributes {
+		return nil, errTooLarge
+	}
+	resp.Body = io.NopCloser(bytes.NewReader(document))
 	return resp, nil
 }
+
+var errTooLarge = errors.New("object store response is too large")
 
 var errRedirected = errors.New("object store responded with a redirect; check the endpoint and region")
 
@@ -168,6 +195,9 @@ func (b *Bucket) Get(ctx context.Context, key string, offset, length int64) (io.
 	if err != nil {
 		return nil, b.classify(ctx, "get", key, err)
 	}
+	if length > 0 {
+		body = http.MaxBytesReader(nil, body, length)
+	}
 	return body, nil
 }
 
@@ -199,19 +229,21 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 // List returns, in key order, up to limit objects whose keys start with prefix. If the "after"
 // parameter is not empty, only keys that sort after it are listed. The limit is capped at 1000.
 func (b *Bucket) List(ctx context.Context, prefix, after string, limit int) ([]Object, error) {
-	ctx, stop := context.WithCancel(ctx) // Without cancellation, minio-go would continue listing in the background.
-	defer stop()
 	limit = min(limit, 1000)
 	var found []Object
-	for info := range b.core.Client.ListObjects(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true, MaxKeys: limit}) {
+	for info := range b.core.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true, MaxKeys: limit}) {
 		if info.Err != nil {
 			return nil, b.classify(ctx, "list", prefix, info.Err)
+		}
+		if len(info.Key)+len(info.ETag) > maxListedBytes {
+			return nil, b.classify(ctx, "list", prefix, errTooLarge)
 		}
 		if found = append(found, objectOf(&info)); len(found) >= limit {
 			break
 		}
 	}
-	return found, nil
+	// The iterator stops without an error if the context is canceled.
+	return found, b.classify(ctx, "list", prefix, ctx.Err())
 }
 
 // ListLevel returns all keys that start with prefix, in no particular order. Like a directory
@@ -287,7 +319,7 @@ func (b *Bucket) classify(ctx context.Context, action, key string, err error) er
 	if !errors.As(err, &resp) {
 		return fault.Wrap(fmt.Errorf("%s: %w", where, err), fault.NoQuorum, "object store is unreachable")
 	}
-	err = fmt.Errorf("%s: unexpected status %d (%s)", where, resp.StatusCode, resp.Code)
+	err = fmt.Errorf("%s: unexpected status %d (%.100s)", where, resp.StatusCode, resp.Code)
 	switch {
 	case resp.StatusCode == http.StatusNotFound:
 		return fault.Wrap(err, fault.EntityNotFound, "object %q not found in bucket %s", key, b.name)
@@ -296,7 +328,7 @@ func (b *Bucket) classify(ctx context.Context, action, key string, err error) er
 	case resp.StatusCode >= 500 || resp.StatusCode == http.StatusTooManyRequests:
 		return fault.Wrap(err, fault.NoQuorum, "object store is temporarily unavailable")
 	}
-	return fault.Wrap(err, fault.IllegalArgument, "object store rejected the request: %s", resp.Code)
+	return fault.Wrap(err, fault.IllegalArgument, "object store rejected the request: %.100s", resp.Code)
 }
 
 // checkKey rejects keys that S3 does not allow (it requires 1 to 1024 bytes of UTF-8), and keys

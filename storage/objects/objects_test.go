@@ -250,3 +250,27 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestResponsesAreLimited(t *testing.T) {
+	for name, tc := range map[string]struct{ header, body string }{
+		"valid":      {body: strings.Repeat("<Contents><Key>"+strings.Repeat("k", 3072)+"</Key></Contents>", 1000)},
+		"header":     {header: strings.Repeat("x", 1<<17)},
+		"bytes":      {body: strings.Repeat(" ", 4<<20)},
+		"elements":   {body: strings.Repeat("<Contents/>", 20_000)},
+		"attributes": {body: "<a" + strings.Repeat(` a=""`, 1<<17) + "/>"},
+		"key":        {body: "<Contents><Key>" + strings.Repeat("k", 5000) + "</Key></Contents>"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Padding", tc.header)
+				fmt.Fprint(w, "<ListBucketResult>", tc.body, "</ListBucketResult>")
+			}))
+			defer s.Close()
+			b := open(t, objects.Config{Endpoint: s.URL, Region: "r", Bucket: bucket, AccessKey: "a", SecretKey: "s", PathStyle: true})
+			if _, err := b.List(t.Context(), "", "", 1000); (err == nil) != (name == "valid") {
+				t.Errorf("List returned the error %v", err)
+			}
+		})
+	}
+}

@@ -114,9 +114,10 @@ func New(cfg Config, log *slog.Logger) *Manager {
 	cfg.PollInterval = cmp.Or(cfg.PollInterval, time.Second)
 	m := &Manager{cfg: cfg, log: log.With("part", "certificates"), stop: func() {}}
 	m.transport = &http.Transport{
-		Proxy:           http.ProxyFromEnvironment,
-		TLSClientConfig: &tls.Config{RootCAs: cfg.Roots, MinVersion: tls.VersionTLS12},
-		IdleConnTimeout: requestTimeout,
+		Proxy:                  http.ProxyFromEnvironment,
+		TLSClientConfig:        &tls.Config{RootCAs: cfg.Roots, MinVersion: tls.VersionTLS12},
+		IdleConnTimeout:        requestTimeout,
+		MaxResponseHeaderBytes: 64 << 10,
 	}
 	m.mu.busy, m.mu.errors = map[string]bool{}, map[string]error{}
 	return m

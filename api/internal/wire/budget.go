@@ -283,6 +283,15 @@ func ReserveIn(ctx context.Context, n int) error {
 	return nil
 }
 
+// ClientIn returns the client that pays for the request associated with ctx, or the zero client if
+// there is no request. It must be called from the handler's goroutine.
+func ClientIn(ctx context.Context) fairshare.Client {
+	if r, _ := ctx.Value(requestKey{}).(*Request); r != nil {
+		return r.client()
+	}
+	return fairshare.Client{}
+}
+
 // Retain reserves response memory for the entities that a write command has returned.
 //
 // The entities can be larger than expected, because other clients may have modified them

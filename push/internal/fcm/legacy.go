@@ -146,7 +146,7 @@ func (s *legacySender) results(a egress.Response, n int) []provider.Result {
 		return repeatResult(n, provider.FailNotifier(provider.CodeBadResponse, fmt.Sprintf("%d from GCM", a.Status)))
 	}
 	var parsed legacyResponse
-	if err := json.Unmarshal(a.Body, &parsed); err != nil || len(parsed.Results) != n {
+	if egress.CountValues(a.Body) > egress.MaxValues || json.Unmarshal(a.Body, &parsed) != nil || len(parsed.Results) != n {
 		return repeatResult(n, provider.Transient(provider.NotifierLevel, provider.CodeBadResponse, "GCM returned status 200 without a result for each device"))
 	}
 	out := make([]provider.Result, n)

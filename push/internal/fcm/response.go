@@ -50,7 +50,7 @@ func parseError(body []byte) apiError {
 			} `json:"details"`
 		} `json:"error"`
 	}
-	if err := json.Unmarshal(body, &parsed); err != nil {
+	if egress.CountValues(body) > egress.MaxValues || json.Unmarshal(body, &parsed) != nil {
 		return apiError{}
 	}
 	f := apiError{code: parsed.Error.Status, message: parsed.Error.Message}

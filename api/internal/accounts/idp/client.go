@@ -60,7 +60,8 @@ func newClient(cfg HTTP) (*client, error) {
 		MaxIdleConnsPerHost:    4,
 		MaxIdleConns:           64,
 		IdleConnTimeout:        30 * time.Second,
-		MaxResponseHeaderBytes: 64 << 10,
+		MaxResponseHeaderBytes: 32 << 10,
+		HTTP2:                  &http.HTTP2Config{MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: 256 << 10},
 	}
 	return &client{http: &http.Client{Transport: limitedTransport{transport}, Timeout: cfg.Timeout, CheckRedirect: sameHost}}, nil
 }
@@ -84,7 +85,7 @@ func sameHost(next *http.Request, via []*http.Request) error {
 var errTooLong = errors.New("provider response is too large")
 
 // limitedTransport is an HTTP transport that limits the size of response bodies. Reading more than
-// maxDocumentBytes of decompressed data from a body returns errTooLong.
+// maxDocumentBytes of decompressed data or [egress.MaxValues] values returns errTooLong.
 type limitedTransport struct{ *http.Transport }
 
 // RoundTrip implements [http.RoundTripper].
@@ -98,7 +99,8 @@ func (b limitedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 
 type limitedBody struct {
 	io.ReadCloser
-	left int
+	left   int
+	values int
 }
 
 func (b *limitedBody) Read(p []byte) (int, error) {
@@ -106,6 +108,9 @@ func (b *limitedBody) Read(p []byte) (int, error) {
 		p = p[:b.left+1]
 	}
 	n, err := b.ReadCloser.Read(p)
+	if b.values += egress.CountValues(p[:n]); b.values > egress.MaxValues {
+		return 0, errTooLong
+	}
 	if n > b.left {
 		return b.left, errTooLong
 	}

@@ -299,7 +299,7 @@ func readKeys(body []byte) ([]jose.JSONWebKey, error) {
 		return nil, fmt.Errorf("key set is not valid JSON: %w", err)
 	}
 	var keys []jose.JSONWebKey
-	for _, raw := range set.Keys {
+	for _, raw := range set.Keys[:min(len(set.Keys), 2*maxKeys)] {
 		var key jose.JSONWebKey
 		// Ignore unsupported keys (RFC 7517, section 5).
 		if json.Unmarshal(raw, &key) != nil || !key.IsPublic() || key.Use == "enc" || len(key.KeyID)+len(key.Algorithm) > maxKeyName {

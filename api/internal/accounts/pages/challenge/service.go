@@ -81,8 +81,11 @@ func NewService(cfg ServiceConfig) (*Service, error) {
 	return &Service{cfg, &http.Client{
 		// Disable keep-alives so that a Service does not need to be closed. Verification requests
 		// are too rare to benefit from connection reuse.
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSHandshakeTimeout: cfg.Timeout},
-		Timeout:   cfg.Timeout,
+		Transport: &http.Transport{
+			Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSHandshakeTimeout: cfg.Timeout,
+			MaxResponseHeaderBytes: 32 << 10, MaxConnsPerHost: 64,
+		},
+		Timeout: cfg.Timeout,
 		// Do not follow redirects, because the request body contains the private key.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}, nil
@@ -140,14 +143,14 @@ func (s *Service) verify(ctx context.Context, response string) (bool, error) {
 		return false, fmt.Errorf("unexpected HTTP status %d", res.StatusCode)
 	}
 	var verdict struct {
-		Success bool     `json:"success"`
-		Errors  []string `json:"error-codes"`
+		Success bool       `json:"success"`
+		Errors  [16]string `json:"error-codes"` // Further codes are skipped.
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxVerdict)).Decode(&verdict); err != nil {
 		return false, fmt.Errorf("decode verification response: %w", err)
 	}
-	if !verdict.Success && slices.ContainsFunc(verdict.Errors, func(e string) bool { return strings.HasSuffix(e, "-input-secret") }) {
-		return false, fmt.Errorf("CAPTCHA service rejected the private key: %q", verdict.Errors)
+	if !verdict.Success && slices.ContainsFunc(verdict.Errors[:], func(e string) bool { return strings.HasSuffix(e, "-input-secret") }) {
+		return false, fmt.Errorf("CAPTCHA service rejected the private key: %q", slices.DeleteFunc(verdict.Errors[:], func(e string) bool { return e == "" }))
 	}
 	return verdict.Success, nil
 }
