@@ -36,6 +36,8 @@ type Config struct {
 	SuperuserName     string `key:"superuser-name,noflag" default:"superuser" help:"the username of the superuser"`
 	ResetSuperuserMFA bool   `key:"superuser-reset-mfa,noflag" help:"removes the superuser's second factor when a new value of superuser-password takes effect"`
 
+	MaxAdmins int `key:"max-admins,noflag" default:"10000" range:"1," help:"number of administrators beyond which only the superuser can create more"`
+
 	PublicRegistration bool `key:"public-registration,noflag" default:"true" help:"lets any client register administrators and organizations; the default is false if the server is reachable from other machines"`
 	LegacyApproval     bool `key:"users-legacy-approval,noflag" help:"lets application users sign in before an administrator has approved them, as Usergrid does, provided that approval is the only remaining requirement"`
 	PinSignIn          bool `key:"pin-sign-in,noflag" default:"true" help:"lets application users sign in with a PIN"`

@@ -208,3 +208,21 @@ func (s *Accounts) MayUseOrganization(ctx context.Context, p *auth.Principal, id
 	}
 	return err
 }
+
+// MayAddAdmin returns an error if the cluster has too many admin users for the caller to add one.
+func (c *Call) MayAddAdmin() error {
+	return c.MayAddRecord(command.Admins().Collection, c.Accounts.Config.MaxAdmins)
+}
+
+// MayAddRecord returns a QuotaExceeded error if a collection of the management application has
+// reached a limit, unless the caller is the superuser. Concurrent requests can exceed the limit.
+func (c *Call) MayAddRecord(collection string, limit int) error {
+	if c.Req.Principal.Kind == auth.Superuser {
+		return nil
+	}
+	n, err := c.Directory.Count(c.Req.Context(), collection)
+	if err == nil && n >= uint64(max(0, limit)) {
+		err = fault.New(fault.QuotaExceeded, "server has reached its limit of %d %s; ask the operator to raise max-%[2]s", limit, collection)
+	}
+	return err
+}

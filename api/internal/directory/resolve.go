@@ -193,13 +193,13 @@ type AppName struct {
 func (d *Directory) Applications(ctx context.Context, org entity.ID, deleted bool) ([]AppName, error) {
 	var names []AppName
 	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		names, err = readApplicationNames(v, org, deleted)
+		names, err = readApplicationNames(v, newListing(v, org), org, deleted)
 		return err
 	})
 	return names, err
 }
 
-func readApplicationNames(v *storage.View, org entity.ID, deleted bool) ([]AppName, error) {
+func readApplicationNames(v *storage.View, rows *storage.List, org entity.ID, deleted bool) ([]AppName, error) {
 	relation, collection := tables.OrgApps, applicationsName
 	if deleted {
 		relation, collection = tables.OrgDeletedApps, deletedName
@@ -219,6 +219,9 @@ func readApplicationNames(v *storage.View, org entity.ID, deleted bool) ([]AppNa
 		}
 		name, err := recordName(&e)
 		if err != nil {
+			return nil, err
+		}
+		if err := rows.Add(len(id) + len(name)); err != nil {
 			return nil, err
 		}
 		names = append(names, AppName{ID: id, Name: strings.ToLower(name)})
@@ -346,6 +349,16 @@ func (d *Directory) HasHadOrganization(ctx context.Context) (created bool, err e
 	return created, err
 }
 
+// Count returns the number of entities in a collection of the management application.
+func (d *Directory) Count(ctx context.Context, collection string) (n uint64, err error) {
+	err = d.withView(ctx, entity.Management, func(v *storage.View) error {
+		c, _, err := storage.ReadCollection(v, entity.Management, collection)
+		n = c.Count
+		return wrapRead("read collection "+collection, err)
+	})
+	return n, err
+}
+
 // scan calls f for up to limit entities in a collection of the management application, newest
 // first.
 func scan(v *storage.View, collection string, limit int, f func(entity.Entity) error) error {
@@ -382,7 +395,7 @@ func scanFrom(v *storage.View, collection string, after entity.Seq, limit int, f
 func (d *Directory) Members(ctx context.Context, org entity.ID) ([]*Account, error) {
 	var admins []*Account
 	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		admins, err = readMembers(ctx, v, org)
+		admins, err = readMembers(ctx, v, newListing(v, org), org)
 		return err
 	})
 	return admins, err
@@ -413,7 +426,18 @@ func listedOrganization(ctx context.Context, e entity.Entity) (*Organization, er
 	return o, nil
 }
 
-func readMembers(ctx context.Context, v *storage.View, org entity.ID) ([]*Account, error) {
+// listedBytes is the approximate size of an organization or administrator in a response, without
+// its names and custom properties.
+const listedBytes = 384
+
+// newListing returns the list that charges a request for the organizations, applications and
+// members that it collects for one organization or administrator.
+func newListing(v *storage.View, owner entity.ID) *storage.List {
+	rows := v.List(owner[:])
+	return &rows
+}
+
+func readMembers(ctx context.Context, v *storage.View, rows *storage.List, org entity.ID) ([]*Account, error) {
 	ids, err := tables.Keys(v, tables.OrgAdmins.Of(org))
 	if err != nil {
 		return nil, wrapRead("list members of "+org.String(), err)
@@ -430,6 +454,9 @@ func readMembers(ctx context.Context, v *storage.View, org entity.ID) ([]*Accoun
 		a, err := AccountOf(e, entity.Management)
 		if err == nil {
 			err = a.readEmailAddresses(v)
+		}
+		if err == nil { // A response repeats each name about three times.
+			err = rows.Add(listedBytes + 3*(len(a.Username)+len(a.Name)+len(a.Email)))
 		}
 		if err != nil {
 			return nil, err
@@ -456,8 +483,9 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 		if err != nil {
 			return err
 		}
+		rows := newListing(v, admin)
 		for _, id := range ids[:min(limit, len(ids))] {
-			m, err := readMembership(ctx, v, id, members)
+			m, err := readMembership(ctx, v, rows, id, members)
 			if err != nil {
 				return err
 			}
@@ -476,7 +504,7 @@ func (d *Directory) Memberships(ctx context.Context, admin entity.ID, members bo
 func (d *Directory) Describe(ctx context.Context, org entity.ID, members bool) (*Membership, error) {
 	var m *Membership
 	err := d.withView(ctx, entity.Management, func(v *storage.View) (err error) {
-		m, err = readMembership(ctx, v, org, members)
+		m, err = readMembership(ctx, v, newListing(v, org), org, members)
 		return err
 	})
 	if err == nil && m == nil {
@@ -485,7 +513,7 @@ func (d *Directory) Describe(ctx context.Context, org entity.ID, members bool) (
 	return m, err
 }
 
-func readMembership(ctx context.Context, v *storage.View, id entity.ID, members bool) (*Membership, error) {
+func readMembership(ctx context.Context, v *storage.View, rows *storage.List, id entity.ID, members bool) (*Membership, error) {
 	e, ok, err := find(v, entity.Management, organizationsName, id)
 	if err != nil || !ok || isDeleted(&e) {
 		return nil, err
@@ -494,11 +522,14 @@ func readMembership(ctx context.Context, v *storage.View, id entity.ID, members 
 	if m.Organization, err = listedOrganization(ctx, e); err != nil {
 		return nil, err
 	}
-	if m.Applications, err = readApplicationNames(v, id, false); err != nil {
+	if err := rows.Add(listedBytes + len(m.Organization.Name)); err != nil {
+		return nil, err
+	}
+	if m.Applications, err = readApplicationNames(v, rows, id, false); err != nil {
 		return nil, err
 	}
 	if members {
-		m.Members, err = readMembers(ctx, v, id)
+		m.Members, err = readMembers(ctx, v, rows, id)
 	}
 	return m, err
 }

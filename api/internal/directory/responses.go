@@ -136,8 +136,9 @@ func (d *Directory) OrganizationsOf(ctx context.Context, a *Account, members boo
 	}
 	var list []Membership
 	err := d.withView(ctx, entity.Management, func(v *storage.View) error {
+		rows := newListing(v, a.ID)
 		return scan(v, organizationsName, maxSuperuserOrganizations, func(e entity.Entity) error {
-			m, err := readMembership(ctx, v, e.ID, members)
+			m, err := readMembership(ctx, v, rows, e.ID, members)
 			if m != nil {
 				list = append(list, *m)
 			}

@@ -94,6 +94,9 @@ func (h *Handlers) createApplication(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := h.mayAddApplication(c); err != nil {
+		return nil, err
+	}
 	app, err := h.newApplication(name, false)
 	if err == nil && access != "" {
 		app.Owned, err = parseAccessMode(access)
@@ -101,7 +104,7 @@ func (h *Handlers) createApplication(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	activity, err := activityOps(c, event{
+	activity, err := h.activityOps(c, event{
 		verb: "create", sentence: "created a new application named", name: name,
 		objectType: "Application", typ: "application_info", object: app.ID, organization: c.Org.ID,
 	})
@@ -126,11 +129,14 @@ func (h *Handlers) createApplication(c *route.Call) (*wire.Response, error) {
 }
 
 // activityOps returns the commands that record e as an activity. It returns nil if the caller is
-// not an administrator.
-func activityOps(c *route.Call, e event) ([]command.Op, error) {
+// not an administrator. It first deletes old activities to make room.
+func (h *Handlers) activityOps(c *route.Call, e event) ([]command.Op, error) {
 	p := c.Req.Principal
 	if !p.IsAdmin() {
 		return nil, nil
+	}
+	if err := h.pruneActivities(c, e.organization); err != nil {
+		return nil, err
 	}
 	members, err := memberIDs(c, e.organization)
 	if err != nil {
@@ -255,7 +261,7 @@ func (h *Handlers) restoreApplication(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	activity, err := activityOps(c, event{
+	activity, err := h.activityOps(c, event{
 		verb: "restore", sentence: "restored an application named", name: deleted.Name,
 		objectType: "Application", typ: "application_info", object: id, organization: c.Org.ID,
 	})

@@ -26,6 +26,10 @@ type Config struct {
 	PurgeAfter        time.Duration `key:"purge-after" default:"720h" range:"0s," help:"retention period for the data of a deleted application or organization"`
 	DeleteUnconfirmed bool          `key:"delete-unconfirmed,noflag" help:"allows a request to delete an application without supplying the application's name as confirmation"`
 
+	MaxApplications  int `key:"max-applications,noflag" default:"1000" range:"1," help:"number of applications in an organization, including deleted ones, beyond which only the superuser can create more"`
+	MaxOrganizations int `key:"max-organizations,noflag" default:"10000" range:"1," help:"number of organizations, including deleted ones, beyond which only the superuser can create more"`
+	MaxActivities    int // number of activities that are kept for each organization
+
 	SandboxName string // name of the application that is created with each new organization
 	// MaxMeasured is the maximum number of entities that one request to a _size endpoint may scan.
 	MaxMeasured uint64
@@ -36,7 +40,7 @@ type Config struct {
 
 // DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
-	return setting.WithDefaults(Config{SandboxName: "sandbox", SettingPrefix: "usergrid.view.", MaxMeasured: 1_000_000})
+	return setting.WithDefaults(Config{SandboxName: "sandbox", SettingPrefix: "usergrid.view.", MaxMeasured: 1_000_000, MaxActivities: 1000})
 }
 
 // Parts holds the dependencies of the handlers. All fields are required.

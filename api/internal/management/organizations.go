@@ -36,7 +36,7 @@ func (h *Handlers) deleteOrganization(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	activity, err := organizationActivity(c, "delete", "deleted an organization named")
+	activity, err := h.organizationActivity(c, "delete", "deleted an organization named")
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (h *Handlers) restoreOrganization(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	activity, err := organizationActivity(c, "restore", "restored an organization named")
+	activity, err := h.organizationActivity(c, "restore", "restored an organization named")
 	if err != nil {
 		return nil, err
 	}
@@ -72,10 +72,10 @@ func (h *Handlers) restoreOrganization(c *route.Call) (*wire.Response, error) {
 
 // organizationActivity returns the commands that record an activity about the request's
 // organization.
-func organizationActivity(c *route.Call, verb, sentence string) ([]command.Op, error) {
+func (h *Handlers) organizationActivity(c *route.Call, verb, sentence string) ([]command.Op, error) {
 	e := organizationEvent(c.Org)
 	e.verb, e.sentence = verb, sentence
-	return activityOps(c, e)
+	return h.activityOps(c, e)
 }
 
 func organizationResponse(c *route.Call, action string) *wire.Response {
@@ -229,6 +229,9 @@ func (h *Handlers) commitOrganization(c *route.Call, n *pendingOrganization, own
 // client secrets.
 func (h *Handlers) newOrganization(c *route.Call, name string) (*pendingOrganization, error) {
 	if err := adminusers.MayCreateOrganization(h.Accounts.NewCall(c), name); err != nil {
+		return nil, err
+	}
+	if err := h.Accounts.NewCall(c).MayAddRecord(command.Organizations().Collection, h.cfg.MaxOrganizations); err != nil {
 		return nil, err
 	}
 	app, err := h.newApplication(h.cfg.SandboxName, true)

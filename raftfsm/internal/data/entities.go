@@ -587,7 +587,8 @@ func upsert(tx *Tx, op *command.UpdateEntity, c *catalog.Collection) (txn.Result
 
 // DeleteEntity applies a [command.DeleteEntity].
 func DeleteEntity(tx *Tx, op *command.DeleteEntity) (txn.Result, error) {
-	if tx.App == entity.Management {
+	// Activities are the only management entities to which no other record refers.
+	if tx.App == entity.Management && (tx.Protocol < 12 || op.Collection != "activities") {
 		return txn.Result{}, command.Reject(fault.ForbiddenOperation, "entities of the management application cannot be deleted directly")
 	}
 	c, e, found, err := LookUp(tx, op.Collection, nil, &op.Target)

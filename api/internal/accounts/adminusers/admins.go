@@ -116,6 +116,9 @@ func Applicant(c *accounts.Call, email, password string, active bool, exclude ..
 	if err := c.Accounts.MayClaim(c.Req, entity.Management, admin.Username, email); err != nil {
 		return nil, nil, err
 	}
+	if err := c.MayAddAdmin(); err != nil {
+		return nil, nil, err
+	}
 	properties, err := customProperties(c, exclude)
 	if err != nil {
 		return nil, nil, err

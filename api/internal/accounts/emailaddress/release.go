@@ -144,6 +144,9 @@ func addAdminWithAddress(c *accounts.Call, o *accounts.Outbox, address, password
 	if err := c.MayRegister(); err != nil {
 		return err
 	}
+	if err := c.MayAddAdmin(); err != nil {
+		return err
+	}
 	t, err := c.SignUpRules()
 	if err != nil {
 		return err
