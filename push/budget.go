@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/panics"
 )
 
 const (
@@ -97,7 +98,9 @@ func (p *pool) setAccepted(at deliveryKey, parts int) {
 // limitRead calls read within the limits on concurrent reads. The function must not wait for Raft
 // or the network, and must not retain the entities that it reads.
 func (l *appQueue) limitRead(ctx context.Context, read func() error) error {
-	return withSlot(ctx, l.reads, func() error { return withSlot(ctx, l.e.reads, read) })
+	return panics.Catch(l.e.log, "push scan", func() error {
+		return withSlot(ctx, l.reads, func() error { return withSlot(ctx, l.e.reads, read) })
+	})
 }
 
 func withSlot(ctx context.Context, slots chan struct{}, f func() error) error {

@@ -221,13 +221,14 @@ func (p *pool) refreshNotifier(now time.Time) error {
 	if len(p.ready) == 0 && !p.breaker.paused(now) || now.Sub(p.lastRefresh) < notifierRefreshInterval {
 		return nil
 	}
-	return p.queue.limitRead(p.queue.ctx, func() error {
+	return p.queue.limitRead(p.queue.ctx, func() (err error) {
 		v, err := p.e.host.View(p.queue.partition)
 		if err != nil {
 			return err
 		}
+		defer func() { err = errors.Join(err, v.Close()) }()
 		_, err = p.refreshRoute(v)
-		return errors.Join(err, v.Close())
+		return err
 	})
 }
 

@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -104,7 +106,7 @@ func (p *pool) retire(o *senderHandle) {
 		return
 	}
 	if o.retired = true; o.inFlight == 0 {
-		p.e.done.Go(o.sender.Close)
+		p.e.closeSender(o.sender)
 	}
 }
 
@@ -141,9 +143,9 @@ func (p *pool) sendAsync(o *senderHandle, items []*item, slot bool) {
 		for i, it := range items {
 			switch {
 			case results[i].TokenInvalid:
-				p.e.clearToken(p.queue, it, results[i].InvalidSince)
+				panics.Run(p.e.log, "push token", func() { p.e.clearToken(p.queue, it, results[i].InvalidSince) })
 			case results[i].NewToken != "":
-				p.e.replaceToken(p.queue, it, results[i].NewToken)
+				panics.Run(p.e.log, "push token", func() { p.e.replaceToken(p.queue, it, results[i].NewToken) })
 			}
 		}
 		p.sendResults <- sendResult{o, slot, items, results}
@@ -154,15 +156,18 @@ func (p *pool) sendAsync(o *senderHandle, items []*item, slot bool) {
 func (e *Engine) send(s provider.Sender, messages []provider.Message) (results []provider.Result) {
 	ctx, cancel := context.WithTimeout(e.sending, sendTimeout)
 	defer cancel()
-	defer func() {
-		if r := recover(); r != nil {
-			e.log.Error("push provider panicked", "panic", r)
-			results = make([]provider.Result, len(messages))
-			for i := range results {
-				results[i] = provider.FailNotifier("InternalError", "internal error in the push service client")
-			}
-		}
-	}()
+	if panics.Run(e.log, "push provider", func() { results = sendAll(ctx, s, messages) }) {
+		return results
+	}
+	return slices.Repeat([]provider.Result{provider.FailNotifier("InternalError", "internal error in the push service client")}, len(messages))
+}
+
+// closeSender closes a sender in a new goroutine.
+func (e *Engine) closeSender(s provider.Sender) {
+	e.done.Go(func() { panics.Run(e.log, "push provider", s.Close) })
+}
+
+func sendAll(ctx context.Context, s provider.Sender, messages []provider.Message) (results []provider.Result) {
 	if b, ok := s.(provider.Batcher); ok && len(messages) > 1 {
 		if results = b.SendBatch(ctx, messages); len(results) != len(messages) {
 			panic(fmt.Sprintf("got %d results for %d messages", len(results), len(messages)))
@@ -178,7 +183,7 @@ func (p *pool) handleSendResult(l sendResult) {
 		<-p.e.slots
 	}
 	if l.sender.inFlight--; l.sender.retired && l.sender.inFlight == 0 {
-		p.e.done.Go(l.sender.sender.Close)
+		p.e.closeSender(l.sender.sender)
 	}
 	now := time.Now()
 	for i, it := range l.items {

@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -91,7 +92,7 @@ func (g *verdictBatch) takeChunk() *verdictBatch {
 func (p *pool) write(g *verdictBatch) {
 	l, e := p.queue, p.e
 	p.e.done.Go(func() {
-		err := e.writeBatch(l, g)
+		err := panics.Catch(e.log, "push outcomes", func() error { return e.writeBatch(l, g) })
 		if err != nil {
 			e.log.Warn("failed to write delivery outcomes; messages will be sent again", "application", l.app, "notification", g.notif.id, "deliveries", len(g.deliveries), "error", err)
 		}

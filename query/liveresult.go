@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/ql"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -41,6 +42,31 @@ func (e *Engine) NewLiveResult(req *Request, scope *Scope) (*LiveResult, error) 
 	return r, nil
 }
 
+// Size estimates the memory, in bytes, that the result keeps between calls. It excludes the
+// entities of a window, and includes the query and the scope, which can outlive their subscriber.
+func (r *LiveResult) Size() int {
+	size := liveResultSize + ParsedSize(r.req.Query) + r.scope.Size() + cap(r.last) + len(r.Page.Cursor)
+	for _, key := range r.matcher.order.keys {
+		size += propertyTestsSize + len(key.property) + 2*r.matcher.order.maxStringLen
+	}
+	if a := r.Page.Aggregation; a != nil {
+		size += a.Size() + propertyTestsSize*len(a.spec.Outputs)
+	}
+	return size
+}
+
+// releaseScratch drops the working memory for one entity, which [LiveResult.Size] does not count.
+func (r *LiveResult) releaseScratch() {
+	l := &r.matcher
+	l.meter, l.scratch, l.words, l.flat = nil, nil, nil, index.Flattener{}
+	clear(l.collators)
+	if r.Page != nil && r.Page.Aggregation != nil {
+		v := &r.Page.Aggregation.current
+		clear(v.values)
+		*v = entityValues{a: v.a, outputs: v.outputs, paths: v.paths, values: v.values}
+	}
+}
+
 // Stale reports whether the next refresh runs the query, so that further changes are irrelevant.
 func (r *LiveResult) Stale() bool { return r.stale }
 
@@ -52,6 +78,7 @@ func (r *LiveResult) Invalidate() { r.stale = true }
 // deleted. The evaluation is charged to meter. After an error, the result is stale.
 func (r *LiveResult) Apply(former, current *entity.Entity, meter Meter) (err error) {
 	r.matcher.meter = meter
+	defer r.releaseScratch()
 	for i, e := range []*entity.Entity{former, current} {
 		if e == nil || r.stale {
 			continue
@@ -91,6 +118,7 @@ func (r *LiveResult) applyMatch(e *entity.Entity, remove bool) {
 // is called with the size of a window's entities as they are loaded. Refresh returns the errors of
 // reserve and [Engine.Run].
 func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer, reserve func(bytes int) error) (changed bool, err error) {
+	defer r.releaseScratch()
 	r.req.For = viewer
 	if !r.stale && r.changed {
 		if err := r.restoreSpellings(ctx, v); err != nil {
@@ -115,7 +143,6 @@ func (r *LiveResult) Refresh(ctx context.Context, v *storage.View, viewer Viewer
 	}
 	if r.last = nil; err == nil && len(page.Rows) == req.Limit {
 		last := &page.Rows[len(page.Rows)-1].Entity
-		r.matcher.meter = nil
 		_, err = r.matcher.match(last)
 		r.last = r.matcher.appendPosition(nil, last, last.Seq)
 	}

@@ -40,11 +40,14 @@ const (
 	// the stored record, a case-folded string and the copy in the result.
 	EntityCopies = 3
 
-	rankSize          = 16  // size of one entry in a rank set, including spare capacity
-	geoEntrySize      = 48  // size of one candidate in a location search
-	itemSize          = 64  // size of one sort candidate, excluding its sort key
-	nodeSize          = 256 // size of one parsed and compiled condition node, excluding its strings
-	propertyTestsSize = 768 // size of the lookup tables for the comparisons of one property
+	rankSize          = 16   // size of one entry in a rank set, including spare capacity
+	geoEntrySize      = 48   // size of one candidate in a location search
+	itemSize          = 64   // size of one sort candidate, excluding its sort key
+	nodeSize          = 256  // size of one parsed and compiled condition node, excluding its strings
+	propertyTestsSize = 768  // size of the lookup tables for the comparisons of one property
+	scopeSize         = 768  // size of a Scope without a condition
+	nameSize          = 48   // size of a string in a list, excluding its text
+	liveResultSize    = 2048 // size of an empty LiveResult
 	// textSize is the estimated memory needed for each byte of a search string, after the string
 	// has been split into words or into the parts of a wildcard pattern.
 	textSize = 48
@@ -252,7 +255,11 @@ func ParsedSize(q *ql.Query) int {
 	if q == nil {
 		return 0
 	}
-	return conditionSize(q.Where)/2 + 32*(len(q.Order)+len(q.Columns)+len(q.Direct))
+	size := nodeSize + conditionSize(q.Where)/2 + 32*(len(q.Columns)+len(q.Direct)) + nodeSize/2*len(q.Order)
+	if q.Aggregate != nil {
+		size += nodeSize * len(q.Aggregate.Outputs)
+	}
+	return size
 }
 
 // conditionSize estimates the memory used by the parsed and compiled forms of a condition, in

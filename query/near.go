@@ -86,8 +86,8 @@ func (r *ringSearch) run() {
 // stored in the cursor. Each ring covers the distances in (inner, outer], in millimeters. The
 // callback also receives the ring's outer radius in meters.
 func (s *search) eachRing(within *ql.Within, visit func(radius float64, inner, outer int64) bool) {
-	minDistance := int64(-1) // Entities nearer than this distance were returned on earlier pages.
-	radius := within.Meters / firstRingDivisor
+	minDistance := int64(-1)                             // Entities nearer than this distance were returned on earlier pages.
+	radius := max(within.Meters/firstRingDivisor, 0.001) // A radius of zero would never grow.
 	if s.after != nil {
 		v, _, ok := keys.DecodeValue(s.after.encodedKeys[0])
 		if !ok || v.Class != entity.NumberClass {

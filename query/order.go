@@ -181,6 +181,7 @@ func (l *matcher) sortValue(key int32, v *entity.Value) {
 	if k := &l.order.keys[key]; k.kind == byCollation && v.Class == entity.StringClass {
 		if l.collators[key] == nil {
 			l.collators[key] = &collator{Collator: collate.New(language.Make(k.collation))}
+			l.Pace(yieldSteps) // Creating a collator is slow.
 		}
 		l.spend(keySteps)
 		v = &entity.Value{Class: entity.StringClass, String: l.collators[key].key(v.String)}

@@ -2,6 +2,8 @@ package query
 
 import (
 	"encoding/binary"
+	"slices"
+	"strings"
 
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/query/ql"
@@ -16,8 +18,8 @@ import (
 type Scope struct {
 	From        Collection
 	fingerprint []byte
-	condition   ql.Node // the query's condition; nil matches all entities
-	plan        entity.IndexPlan
+	condition   ql.Node          // the query's condition; nil matches all entities
+	plan        entity.IndexPlan // reduced to the properties that the query and the rule use
 	basis       Basis
 	groups      bool
 	mask        *model.Mask // nil if the viewer can read all properties
@@ -59,7 +61,12 @@ func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, v
 	if err != nil {
 		return nil, err
 	}
-	s := &Scope{From: from, condition: conditionOf(q), plan: settingsFor(q, &settings).Plan, basis: BasisOf(&settings)}
+	s := &Scope{From: from, condition: conditionOf(q), basis: BasisOf(&settings)}
+	plan := &settingsFor(q, &settings).Plan
+	s.plan = entity.IndexPlan{Generation: plan.Generation, None: plan.None, All: plan.All}
+	if q != nil {
+		s.keepFields(plan, testedProperties(q))
+	}
 	s.fingerprint = binary.BigEndian.AppendUint32(nil, uint32(from.ID))
 	s.fingerprint = binary.BigEndian.AppendUint32(s.fingerprint, settings.Plan.Generation)
 	if from.ID == 0 { // All nonexistent collections have ID 0, so distinguish them by name.
@@ -86,9 +93,24 @@ func NewScope(v *storage.View, app entity.AppID, from Collection, q *ql.Query, v
 	s.groups = r.UsesGroups()
 	if s.rule = r.Condition(&caller.Caller); s.rule != nil {
 		s.readRule, s.caller = r, caller.Caller
+		s.keepFields(plan, propertiesOf(nil, s.rule))
 		s.fingerprint = append(append(s.fingerprint, 0), ql.Format(s.rule)...)
 	}
 	return s, nil
+}
+
+// keepFields makes the scope's plan agree with the collection's plan on the given properties.
+func (s *Scope) keepFields(plan *entity.IndexPlan, names []string) {
+	if plan.All {
+		return
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		// A field includes its nested properties, unlike a property that is always indexed.
+		if plan.Covers(name + ".") {
+			s.plan.Fields = append(s.plan.Fields, name)
+		}
+	}
 }
 
 // Restricted reports whether the read rule can hide entities from the scope's viewer.
@@ -127,7 +149,11 @@ func (s *Scope) Fingerprint() []byte { return s.fingerprint }
 // Size estimates the memory, in bytes, that the scope uses, including its entries in a
 // [ScopeMatcher].
 func (s *Scope) Size() int {
-	size := nodeSize + len(s.fingerprint) + conditionSize(s.condition)
+	size := scopeSize + cap(s.fingerprint) + conditionSize(s.condition) + nameSize*len(s.plan.Fields)
+	size += (len(s.basis.rule) + len(s.basis.mask)) * 5 / 4 // Allocations are rounded up.
+	if s.mask != nil {
+		size += len(s.basis.mask) + nameSize*strings.Count(s.basis.mask, ".")
+	}
 	if s.rule != nil {
 		size += conditionSize(s.rule) + 2*len(s.basis.rule) + nodeSize + len(entity.ID{})*len(s.caller.Groups)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -399,7 +400,8 @@ func (r *Runner) withinFairShare(organization entity.ID) bool {
 func (r *Runner) start(l *partitionState, q queuedTask, work func() bool) {
 	r.freeWorkers--
 	r.running.Go(func() {
-		ok := work()
+		ok := false
+		panics.Run(r.log, "task", func() { ok = work() })
 		r.results <- stepResult{partitionState: l, id: q.ID, failed: !ok}
 	})
 }
@@ -460,11 +462,10 @@ func requestID(action string, id entity.ID, created int64, stepNumber uint64) co
 }
 
 // runHandler calls a task handler and converts a panic into an error.
-func runHandler(ctx context.Context, run Handler, job *Job) (s Step, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v", p)
-		}
-	}()
-	return run(ctx, job)
+func (r *Runner) runHandler(ctx context.Context, run Handler, job *Job) (s Step, err error) {
+	err = panics.Catch(r.log, "task step", func() (err error) {
+		s, err = run(ctx, job)
+		return err
+	})
+	return s, err
 }

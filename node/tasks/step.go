@@ -53,7 +53,7 @@ func (r *Runner) step(ctx context.Context, l *partitionState, q queuedTask, idle
 	halvings, _ := stored.(int)
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	release := func() { r.results <- stepResult{partitionState: l, id: q.ID, releaseOnly: true} }
-	s, err := runHandler(limited, kind.Run, &Job{
+	s, err := r.runHandler(limited, kind.Run, &Job{
 		Task: *t, Partition: p, Now: time.Now(), Paused: r.cfg.Paused(),
 		host: r.host, halvings: halvings, release: release,
 	})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,7 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/metrics"
 	"github.com/trellisdb/trellis/storage/objects"
+	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -266,7 +268,7 @@ func (s *Store) putChunks(ctx context.Context, app entity.AppID, blob entity.ID,
 		workers.Go(func() {
 			buf := make([]byte, chunk)
 			for n := next.Add(1) - 1; n < count && ctx.Err() == nil; n = next.Add(1) - 1 {
-				if err := s.putChunk(ctx, app, blob, f, n, buf); err != nil {
+				if err := panics.Catch(slog.Default(), "upload", func() error { return s.putChunk(ctx, app, blob, f, n, buf) }); err != nil {
 					cancel(err)
 				}
 			}

@@ -6,8 +6,10 @@ import (
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
-// These constants limit the total [Size] of a set of permissions. Once parsed, permissions use up
-// to about 200 bytes of memory per unit of Size.
+// UnitBytes is the approximate maximum memory of parsed permissions per unit of [Size].
+const UnitBytes = 200
+
+// These constants limit the total [Size] of a set of permissions.
 const (
 	MaxGranteeSize = 16_000 // limit for one user, group or role
 	MaxCallerSize  = 50_000 // limit for a caller, including the caller's groups and roles

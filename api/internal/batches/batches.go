@@ -46,11 +46,12 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	all, refs := h.data.Operations(c.Req), references{}
+	grow := limitGrowth(c.Req.Reserve)
 	adds := make([][]command.Addend, len(list))
 	for i, element := range list {
 		o, err := parse(element)
 		if err == nil {
-			adds[i], err = o.Add, addOperation(all, refs, &o)
+			adds[i], err = o.Add, addOperation(all, refs, &o, grow)
 		}
 		if err != nil {
 			return nil, wire.InOperation(i, err)
@@ -70,14 +71,16 @@ func (h *Handlers) Handle(c *route.Call) (*wire.Response, error) {
 
 // addOperation appends o to the batch after resolving its references to entities created by earlier
 // operations.
-func addOperation(all *entities.Operations, refs references, o *operation) error {
+func addOperation(all *entities.Operations, refs references, o *operation, grow func(n int) error) (err error) {
 	if _, duplicate := refs[o.id]; duplicate {
 		return fault.New(fault.IllegalArgument, "duplicate operation id %q", o.id)
 	}
 	if err := refs.resolvePath(o.Segments); err != nil {
 		return err
 	}
-	o.Body = refs.resolveBody(o.Body)
+	if o.Body, err = refs.resolveBody(o.Body, grow); err != nil {
+		return err
+	}
 	created, err := all.Add(&o.Operation)
 	if err == nil && o.id != "" {
 		refs[o.id] = created

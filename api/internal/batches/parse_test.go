@@ -17,7 +17,7 @@ func TestReferences(t *testing.T) {
 		`"{o}"`: `"ID"`, `{"a":"{o}","{o}" : 1,"b":["x{o}","{p}","{O}"," {o}"]}`: `{"a":"ID","{o}" : 1,"b":["x{o}","{p}","{O}"," {o}"]}`,
 		`["\u007bo}","\"{o}","{o}"]`: `["ID","\"{o}","ID"]`, `{}`: `{}`, `"{}"`: `"{}"`,
 	} {
-		if got := string(known.resolveBody([]byte(text))); got != strings.ReplaceAll(want, "ID", id.String()) {
+		if got, err := known.resolveBody([]byte(text), unlimited); err != nil || string(got) != strings.ReplaceAll(want, "ID", id.String()) {
 			t.Errorf("%s became %s", text, got)
 		}
 	}
@@ -52,9 +52,23 @@ func FuzzBatch(f *testing.F) {
 				continue
 			}
 			_ = known.resolvePath(o.Segments)
-			if body := known.resolveBody(o.Body); o.Body != nil && !json.Valid(body) {
+			if body, err := known.resolveBody(o.Body, unlimited); err != nil || o.Body != nil && !json.Valid(body) {
 				t.Fatalf("%s became %s", o.Body, body)
 			}
 		}
 	})
+}
+
+func unlimited(int) error { return nil }
+
+func TestGrowthOfReferencesIsLimitedAndReserved(t *testing.T) {
+	reserved, known := 0, references{"o": entity.NewID()}
+	grow := limitGrowth(func(n int) error { reserved += n; return nil })
+	body := []byte("[" + strings.Repeat(`"{o}",`, 40_000) + "0]")
+	if got, err := known.resolveBody(body, grow); err != nil || reserved < len(got) {
+		t.Errorf("reserved %d bytes for %d: %v", reserved, len(got), err)
+	}
+	if _, err := known.resolveBody(body, grow); !fault.Is(err, fault.RequestTooLarge) {
+		t.Errorf("second body: %v", err)
+	}
 }

@@ -38,10 +38,11 @@ func (r references) resolvePath(segments []string) error {
 }
 
 // resolveBody returns the JSON in text with each reference string replaced by its UUID. Object keys
-// and all other strings are left unchanged. The input must be valid JSON.
-func (r references) resolveBody(text []byte) []byte {
+// and all other strings are left unchanged. The input must be valid JSON. grow is called with the
+// number of bytes that each replacement adds, and its error is returned.
+func (r references) resolveBody(text []byte, grow func(n int) error) ([]byte, error) {
 	if len(r) == 0 || !bytes.Contains(text, []byte(`"{`)) && !bytes.Contains(text, []byte(`"\u007`)) {
-		return text
+		return text, nil
 	}
 	var written []byte
 	from := 0
@@ -51,6 +52,9 @@ func (r references) resolveBody(text []byte) []byte {
 		}
 		end := i + jsontext.StringEnd(text[i:])
 		if id, ok := r.lookup(jsontext.Unquote(text[i:end])); ok && jsontext.First(text[end:]) != ':' {
+			if err := grow(quotedIDBytes - (end - i)); err != nil {
+				return nil, err
+			}
 			written = append(append(written, text[from:i]...), '"')
 			written = append(id.AppendText(written), '"')
 			from = end
@@ -58,7 +62,29 @@ func (r references) resolveBody(text []byte) []byte {
 		i = end - 1
 	}
 	if written == nil {
-		return text
+		return text, nil
 	}
-	return append(written, text[from:]...)
+	return append(written, text[from:]...), nil
+}
+
+const (
+	quotedIDBytes = 38
+	maxGrowth     = 2 << 20  // maximum number of bytes that references add to a batch
+	growthStep    = 16 << 10 // number of added bytes that are reserved at a time
+	growthCopies  = 4        // the body, the document, the entity and the encoded command
+)
+
+// limitGrowth returns a function that limits and reserves the bytes that references add to a batch.
+func limitGrowth(reserve func(n int) error) func(n int) error {
+	total, covered := 0, growthStep
+	return func(n int) error {
+		switch total += n; {
+		case total > maxGrowth:
+			return fault.New(fault.RequestTooLarge, "references would add more than %d bytes to the batch", maxGrowth)
+		case total > covered:
+			covered += growthStep
+			return reserve(growthCopies * growthStep)
+		}
+		return nil
+	}
 }

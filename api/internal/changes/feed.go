@@ -175,6 +175,9 @@ func (h *Handlers) newFeed(req *wire.Request) (*feed, error) {
 	}
 	f.setClient(fairshare.Address(f.address), req.Principal.Identity())
 	f.parsed = 2*req.TargetSize() + len(f.credentials.Authorization)
+	if key := req.Principal.Key; key != nil { // A stream keeps its principal after the request ends.
+		f.parsed += auth.UnitBytes * key.Size
+	}
 	f.streaming = req.WantsEvents()
 	var err error
 	if segments := req.Segments(); len(segments) == 2 {

@@ -11,6 +11,7 @@ import (
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/panics"
 )
 
 // Listener is a live query that the server runs for its own use. It is not subject to row-level
@@ -87,9 +88,10 @@ func (l *Listener) Await(ctx context.Context, done func(changed bool)) error {
 	f.message.Release()
 	go func() {
 		defer f.h.running.Done()
-		changed := f.waitForChange(ctx)
+		changed := true // After a panic, the caller must look for changes itself.
+		panics.Run(f.h.Log, "change listener", func() { changed = f.waitForChange(ctx) })
 		f.release()
-		done(changed)
+		panics.Run(f.h.Log, "change listener", func() { done(changed) })
 	}()
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/keys"
+	"github.com/trellisdb/trellis/storage/panics"
 )
 
 // This file maintains the results of windows and aggregates.
@@ -206,7 +207,7 @@ func (f *feed) finishWithResults(w *worker, v *storage.View, applied uint64, flo
 	}
 	u := &update{from: d.from, at: d.at.Index, changes: d.changeSet}
 	started := time.Now()
-	err := f.refreshResults(w, v, floors, u)
+	err := panics.Catch(f.h.Log, "live results", func() error { return f.refreshResults(w, v, floors, u) })
 	r.shared.notBefore = time.Now().Add(delayFactor * time.Since(started))
 	if err != nil { // Some results may be ahead of the others.
 		r.shared.last, r.shared.live = nil, [maxQueries]*query.LiveResult{}
@@ -274,10 +275,11 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, previous *result, rese
 	if changed, err := live.Refresh(w.ctx, v, f.viewer, func(bytes int) error { return reserve(2 * bytes) }); err != nil || !changed {
 		return previous, err
 	}
-	next := &result{summary: &summary{}, size: s.Size()}
+	next := &result{summary: &summary{}, size: live.Size()}
 	if a := live.Page.Aggregation; a != nil {
-		if next.size += a.Size() + a.RowsSize(q.limit); reserve(next.size) != nil {
-			return nil, reserve(next.size)
+		next.size += a.RowsSize(q.limit)
+		if err := reserve(next.size); err != nil {
+			return nil, err
 		}
 		rows, more := a.Rows(q.limit)
 		text := append([]byte(`"rows":`), rows...)
@@ -288,8 +290,9 @@ func (f *feed) refresh(w *worker, v *storage.View, i int, previous *result, rese
 	}
 	shape := wire.Shape{Type: s.From.Type, Path: "/" + s.From.Name}
 	for _, row := range live.Page.Rows {
-		if next.size += 2*len(row.Entity.JSON) + entityOverhead(&shape) + 4*changeBytes; reserve(next.size) != nil {
-			return nil, reserve(next.size)
+		next.size += 2*len(row.Entity.JSON) + entityOverhead(&shape) + 4*changeBytes
+		if err := reserve(next.size); err != nil {
+			return nil, err
 		}
 		e, err := encodeEntity(s, &row, &shape)
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/panics"
 )
 
 // stream sends a feed to a client as server-sent events. It has a goroutine only while it has work
@@ -53,7 +54,9 @@ func (f *feed) streamResponse(first *message, release func()) *wire.Response {
 		f.h.counts.streams.Inc()
 		s.wakeups.Store(1) // Mark the stream as running, so that wake does not start a second goroutine.
 		unwatch := context.AfterFunc(f.h.ctx, s.interrupt)
-		err := s.writeFirst(fmt.Appendf(head, "retry: %d\n", 500+rand.IntN(2500)), first.encoded().event)
+		err := panics.Catch(f.h.Log, "live query stream", func() error {
+			return s.writeFirst(fmt.Appendf(head, "retry: %d\n", 500+rand.IntN(2500)), first.encoded().event)
+		})
 		first = nil // Allow the message to be garbage collected now that it has been sent.
 		f.message.Release()
 		unwatch()
@@ -171,7 +174,7 @@ func (s *stream) wake() {
 // work runs the stream until all wakeups have been handled or the stream closes.
 func (s *stream) work() {
 	for calls := s.wakeups.Load(); calls > 0; calls = s.wakeups.Add(-calls) {
-		if err := s.run(); err != nil {
+		if err := panics.Catch(s.h.Log, "live query stream", s.run); err != nil {
 			if s.tail.ctx.Err() == nil {
 				s.h.Log.Debug("live query stream closed", "application", s.app.Number, "error", err)
 			}
@@ -291,8 +294,8 @@ func (s *stream) acceptMessage(m *message) (*message, error) {
 		if err := w.enter(); err != nil {
 			return nil, err
 		}
+		defer w.leave()
 		m.encoded()
-		w.leave()
 	}
 	s.at = m.at
 	return m, nil

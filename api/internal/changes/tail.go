@@ -16,6 +16,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -225,7 +226,11 @@ func (h *Handlers) acquireTailer(f *feed) *tailer {
 		t.memory, t.cache = h.messages.Reserve(client, freeBytes), h.messages.Reserve(client, freeBytes)
 		t.worker = worker{ctx: t.ctx, queue: h.Queue, client: client, shared: true, memory: &t.memory}
 		h.mu.tails[app] = t
-		h.running.Go(func() { t.run(t.ctx) })
+		h.running.Go(func() {
+			if !panics.Run(h.Log, "live query tailer", func() { t.run(t.ctx) }) && t.ctx.Err() == nil {
+				t.shutdown()
+			}
+		})
 	}
 	t.refs++
 	return t
@@ -385,7 +390,10 @@ func (t *tailer) run(ctx context.Context) {
 			if confirming == nil {
 				confirming = make(chan bool, 1)
 				result, names := confirming, t.collectionNames()
-				t.h.running.Go(func() { result <- t.confirmUpToDate(ctx, names) })
+				t.h.running.Go(func() {
+					defer close(result)
+					panics.Run(t.h.Log, "live query tailer", func() { result <- t.confirmUpToDate(ctx, names) })
+				})
 			}
 		case <-t.wake:
 		}

@@ -48,6 +48,7 @@ const (
 const (
 	treeFactor      = 80       // bytes of memory needed to decode one byte of an entity's JSON
 	declaredFactor  = 3        // memory per byte of a declared schema
+	modeledBytes    = 128      // size of a schema that is equivalent to one modeled property
 	shapeBytes      = 1 << 10  // memory for the description of one property or array element type
 	collectionBytes = 32 << 10 // memory for the route descriptions of one collection
 )
@@ -114,7 +115,19 @@ func describeCollection(c *entities.Call, v *storage.View, col *storage.Collecti
 		return d, err
 	}
 	mask := c.Viewer().Mask(&settings)
-	d.Modeled = modeledProperties(&settings, mask)
+	modeled := modeledProperties(&settings, mask)
+	size := len(settings.Model.Defaults)
+	for name, property := range modeled {
+		size += modeledBytes + len(name) + len(property.Target)
+	}
+	if size > remaining.declared {
+		return d, nil
+	}
+	remaining.declared -= size
+	if err := c.Req.Reserve(declaredFactor * size); err != nil {
+		return d, err
+	}
+	d.Modeled = modeled
 	if settings.Schema != "" {
 		if len(settings.Schema) > remaining.declared {
 			return d, nil

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -87,6 +89,9 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 	sets, size := make([]*auth.Set, 0, len(granteesOf.ids)), 0
 	if p.Key != nil {
 		size = p.Key.Size
+		if err := holdSet(ctx, p.Key.Permissions, size, size); err != nil {
+			return auth.Access{}, err
+		}
 	}
 	for _, id := range granteesOf.ids {
 		g, fresh, err := d.grantsOf(ctx, grantee{number, id}, version)
@@ -106,6 +111,9 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 		if g.set == nil {
 			continue
 		}
+		if err := holdSet(ctx, g.set, g.size, size); err != nil {
+			return auth.Access{}, err
+		}
 		if g.idleTimeout > 0 {
 			if out, err := d.idle(ctx, number, p, g.idleTimeout); err != nil {
 				return auth.Access{}, err
@@ -116,6 +124,17 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 		sets = append(sets, g.set)
 	}
 	return p.Permissions(sets), nil
+}
+
+// freePermissions is the total [auth.Size] of the permissions that a request holds without charge.
+const freePermissions = storage.FreeValueBytes / auth.UnitBytes
+
+// holdSet charges a set of the given size to the request, unless the caller's total so far is free.
+func holdSet(ctx context.Context, set *auth.Set, size, total int) error {
+	if total <= freePermissions {
+		return nil
+	}
+	return wire.Hold(ctx, set, size*auth.UnitBytes)
 }
 
 // HasRole reports whether a guest or a user of an application has one of the named roles, directly
@@ -323,21 +342,33 @@ func (d *Directory) grantsOf(ctx context.Context, h grantee, version entity.Vers
 	if g, at, ok := d.grants.get(h); ok && at == version.Grants {
 		return g, false, nil
 	}
-	err = d.withView(ctx, h.app, func(v *storage.View) error {
-		rawPermissions, err := tables.Keys(v, tables.Grants.In(h.app).Of(h.id))
-		if err != nil {
+	var rawPermissions []string
+	err = d.withView(ctx, h.app, func(v *storage.View) (err error) {
+		if rawPermissions, err = tables.Keys(v, tables.Grants.In(h.app).Of(h.id)); err != nil {
 			return wrapRead("read permissions", err)
-		}
-		var list []*auth.Permission
-		if list, g.tooLarge = parsePermissions(rawPermissions); len(list) > 0 {
-			g.set, g.size = auth.NewSet(list), auth.Size(rawPermissions...)
 		}
 		return g.readRole(v, h)
 	})
-	if err == nil {
-		d.grants.putWeighted(h, g, version.Grants, g.size)
+	if err != nil {
+		return g, true, err
 	}
-	return g, true, err
+	size := auth.Size(rawPermissions...)
+	if size > freePermissions { // Let concurrent requests share one copy.
+		client := fairshare.Client{}.In(h.app)
+		if !d.compiling.Enter(ctx, client, 1) {
+			return g, true, fault.New(fault.Overloaded, "too many requests are waiting for their permissions; retry later")
+		}
+		defer d.compiling.Leave(client, 1)
+		if g, at, ok := d.grants.get(h); ok && at == version.Grants {
+			return g, false, nil
+		}
+	}
+	var list []*auth.Permission
+	if list, g.tooLarge = parsePermissions(rawPermissions); len(list) > 0 {
+		g.set, g.size = auth.NewSet(list), size
+	}
+	d.grants.putWeighted(h, g, version.Grants, g.size)
+	return g, true, nil
 }
 
 // readRole fills in the role-specific fields of g. It does nothing if the grantee is a user or a

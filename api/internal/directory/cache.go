@@ -18,7 +18,11 @@ func weightOf(bytes int) int { return bytes >> 10 * 16 }
 // principalWeight returns the cache weight of a principal. The weight depends on the principal's
 // size, because a user's name and email address can be very long.
 func principalWeight(p *auth.Principal) int {
-	return weightOf(len(p.Username) + len(p.Email) + len(p.Name) + len(p.Token) + idBytes*(len(p.Organizations)+len(p.Restricted)))
+	weight := weightOf(len(p.Username) + len(p.Email) + len(p.Name) + len(p.Token) + idBytes*(len(p.Organizations)+len(p.Restricted)))
+	if p.Key != nil {
+		weight += p.Key.Size
+	}
+	return weight
 }
 
 // idBytes is the size of an entity.ID, in bytes.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/storage/panics"
 )
 
 // Limits on the requests of one run.
@@ -119,7 +120,11 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 	l.pending[id] = cancel
 	l.workers.Go(func() {
 		defer cancel()
-		in, err := t.exchange(req.WithContext(ctx), &out)
+		var in incoming
+		err := panics.Catch(r.s.parts.Log, "fetch", func() (err error) {
+			in, err = t.exchange(req.WithContext(ctx), &out)
+			return err
+		})
 		if !out.App {
 			outcome := "ok"
 			if errors.Is(err, egress.ErrForbidden) || errors.Is(err, errPaused) {

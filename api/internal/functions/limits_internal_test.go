@@ -2,27 +2,35 @@ package functions
 
 import (
 	"fmt"
+	"log/slog"
 	goruntime "runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage/entity"
 )
 
 func TestMaskingDoesNotCopySecretsForEachLine(t *testing.T) {
-	r := &run{secrets: map[string]string{}}
-	for i := range 100 {
-		r.secrets[fmt.Sprint("S", i)] = fmt.Sprint(i, strings.Repeat("\x01", 8000))
+	s, secrets := &Service{masking: fairshare.NewQueue(1, 1)}, map[string]string{}
+	mask := func(text string) string {
+		rec := logRecord{Error: text}
+		s.maskRecord(&wire.Application{}, &rec, secrets)
+		return rec.Error
 	}
-	if got := r.mask(`a 7\u0001\u00`); got != "a ***" {
+	for i := range 100 {
+		secrets[fmt.Sprint("S", i)] = fmt.Sprint(i, strings.Repeat("\x01", 8000))
+	}
+	if got := mask(`a 7\u0001\u00`); got != "a ***" {
 		t.Errorf("got %q", got)
 	}
 	var before, after goruntime.MemStats
 	goruntime.ReadMemStats(&before)
 	for range 200 {
-		r.mask("x")
+		mask("x")
 	}
 	goruntime.ReadMemStats(&after)
 	if n := after.TotalAlloc - before.TotalAlloc; n > 200<<20 {
@@ -62,5 +70,24 @@ func TestLogsOfManyOrganizationsLeaveMemoryForRuns(t *testing.T) {
 	}
 	if !engine.Reserve(entity.NewID(), memory/2) {
 		t.Error("logs hold more than half of the pool")
+	}
+}
+
+func TestOutputIsWithheldWithoutAMaskingSlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, rec := &Service{masking: fairshare.NewQueue(1, 1)}, logRecord{Error: "text"}
+		s.masking.Enter(t.Context(), fairshare.Client{}, 1)
+		if s.maskRecord(&wire.Application{}, &rec, map[string]string{}); rec.Error != withheldText {
+			t.Errorf("got %q", rec.Error)
+		}
+	})
+}
+
+func TestPanicOfAQueuedCallIsContained(t *testing.T) {
+	var log strings.Builder
+	s := &Service{parts: Parts{Log: slog.New(slog.NewTextHandler(&log, nil))}} // It has no cluster.
+	s.runCall(t.Context(), &wire.Application{}, entity.NewID())
+	if !strings.Contains(log.String(), "attemptCall") {
+		t.Errorf("log has no stack: %s", &log)
 	}
 }

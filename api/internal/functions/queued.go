@@ -14,6 +14,7 @@ import (
 	"github.com/trellisdb/trellis/storage/backoff"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/tables"
 )
 
@@ -59,7 +60,7 @@ func (c *storedCall) ref() (ref command.CallRef, err error) {
 // runCall attempts a queued call once. If it cannot record an outcome, the call stays due, so
 // runCall waits before it returns.
 func (s *Service) runCall(ctx context.Context, app *wire.Application, id entity.ID) {
-	if err := s.attemptCall(ctx, app, id); err != nil {
+	if err := panics.Catch(s.parts.Log, "queued call", func() error { return s.attemptCall(ctx, app, id) }); err != nil {
 		s.warnUnlessTransient(ctx, "failed to run queued call; retrying", app.Number, err)
 		backoff.Sleep(ctx, s.parts.Backoff)
 	}

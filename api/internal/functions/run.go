@@ -89,7 +89,6 @@ type run struct {
 	result    *command.FunctionResult
 	loop      *eventLoop        // only for actions and endpoints
 	secrets   map[string]string // nil until they are needed
-	masked    []string          // result of secretForms; nil until it is needed
 	unhandled string            // first rejected promise without a handler
 }
 
@@ -302,21 +301,17 @@ func (s *Service) sandboxError(app *wire.Application, err error) error {
 // finish logs the run and returns the error for its caller, which is also set for a Rejection.
 func (r *run) finish(result *command.FunctionResult, err error) error {
 	rec := &r.record
-	switch f := guestFailure(err); {
+	f := guestFailure(err)
+	switch {
 	case f != nil:
-		f = &failure{r.mask(f.message), r.mask(f.stack)}
 		rec.Outcome, rec.Error, rec.Stack = "failed", f.message, f.stack
-		message := "the function failed; an administrator can find the cause in its log"
-		if r.caller.Admin {
-			message = f.describe()
-		}
-		err = fault.New(fault.FunctionFailed, "%s", message)
+		err = fault.New(fault.FunctionFailed, "the function failed; an administrator can find the cause in its log")
 	case err != nil:
 		detail, contended := errors.AsType[contentionError](err)
 		err = r.s.sandboxError(r.app, err)
 		rec.Outcome, rec.Error = "failed", "internal error"
 		if known, ok := errors.AsType[*fault.Error](err); ok {
-			rec.Error = r.mask(known.Message)
+			rec.Error = known.Message
 		}
 		if fault.ClientError(err) != nil {
 			rec.Outcome = "rejected"
@@ -327,15 +322,17 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 			rec.Error += "; the last conflict was on " + detail.read
 		}
 	case result.Rejected:
-		rec.Outcome, rec.Error, err = "rejected", r.mask(result.Reason+": "+result.Message), rejection(result)
+		rec.Outcome, rec.Error, err = "rejected", result.Reason+": "+result.Message, rejection(result)
 	default:
 		rec.Outcome = "ok"
 	}
+	r.s.maskRecord(r.app, rec, r.secrets)
+	if f != nil && r.caller.Admin {
+		masked := failure{rec.Error, rec.Stack}
+		err = fault.New(fault.FunctionFailed, "%s", masked.describe())
+	}
 	if fault.Is(err, fault.FunctionFailed) {
 		err = wire.InRun(rec.ID, err)
-	}
-	for i := range rec.Console {
-		rec.Console[i].Text = r.mask(rec.Console[i].Text)
 	}
 	elapsed := time.Since(r.started)
 	rec.DurationMs = float64(elapsed.Microseconds()) / 1000

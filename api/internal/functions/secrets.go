@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -106,27 +108,15 @@ func (s *Service) localSecrets(app *wire.Application) (secrets map[string]string
 	return secrets, err
 }
 
-// mask hides the application's secrets in text. It applies to all kinds of functions, because an
-// action can pass a secret to a mutation.
-func (r *run) mask(text string) string {
-	if text == "" {
-		return ""
-	}
-	if r.secrets == nil {
-		var err error
-		if r.secrets, err = r.s.localSecrets(r.app); err != nil {
-			return withheldText
-		}
-	}
-	if r.masked == nil {
-		r.masked = secretForms(r.secrets)
-	}
-	return maskSecrets(text, r.masked)
-}
+const (
+	maskingSlots   = 4 // each slot can need about 10 MB
+	maxMaskingWait = 10 * time.Second
+)
 
-// maskRecord hides the application's secrets in a log record that does not belong to a run. It
-// reads the secrets only if the record contains output.
-func (s *Service) maskRecord(app *wire.Application, rec *logRecord) {
+// maskRecord hides secrets in a log record that contains output. If secrets is nil, it reads those
+// of the application. It applies to all kinds of functions, because an action can pass a secret to
+// a mutation.
+func (s *Service) maskRecord(app *wire.Application, rec *logRecord, secrets map[string]string) {
 	fields := []*string{&rec.Error, &rec.Stack}
 	for i := range rec.Console {
 		fields = append(fields, &rec.Console[i].Text)
@@ -134,8 +124,20 @@ func (s *Service) maskRecord(app *wire.Application, rec *logRecord) {
 	if fields = slices.DeleteFunc(fields, func(field *string) bool { return *field == "" }); len(fields) == 0 {
 		return
 	}
-	secrets, err := s.localSecrets(app)
-	forms := secretForms(secrets)
+	ctx, cancel := context.WithTimeout(context.Background(), maxMaskingWait)
+	defer cancel()
+	var err error
+	client := fairshare.Client{}.In(app.Number)
+	if s.masking.Enter(ctx, client, 1) {
+		defer s.masking.Leave(client, 1)
+		if secrets == nil {
+			secrets, err = s.localSecrets(app)
+		}
+	} else {
+		secrets, err = nil, context.DeadlineExceeded
+	}
+	longest := slices.MaxFunc(fields, func(a, b *string) int { return len(*a) - len(*b) })
+	forms := secretForms(secrets, len(*longest))
 	for _, field := range fields {
 		if err != nil {
 			*field = withheldText
@@ -146,9 +148,10 @@ func (s *Service) maskRecord(app *wire.Application, rec *logRecord) {
 }
 
 // secretForms returns each secret as it is, as it is escaped in JSON, and as console.log escapes it
-// inside an object.
-func secretForms(secrets map[string]string) (forms []string) {
+// inside an object. It omits the part of a secret that cannot fit in a text of the given length.
+func secretForms(secrets map[string]string, length int) (forms []string) {
 	for _, value := range secrets {
+		value = value[:min(len(value), length+utf8.UTFMax)]
 		quoted := jsontext.AppendString(nil, value)
 		escaped := string(quoted[1 : len(quoted)-1])
 		logged := strings.ReplaceAll(strings.ReplaceAll(escaped, `\"`, `"`), `'`, `\'`)

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -85,7 +86,8 @@ type Service struct {
 	runner   *runner
 	firstOrg atomic.Pointer[entity.ID]
 
-	actionArgs  *fairshare.Pool // bytes of arguments of the actions that requests have called
+	actionArgs  *fairshare.Pool  // bytes of arguments of the actions that requests have called
+	masking     *fairshare.Queue // limits how many log records are masked at a time
 	egress      *egress.Client
 	stopping    context.Context // canceled by StopActions
 	stopActions context.CancelFunc
@@ -145,6 +147,7 @@ func New(config Config, parts Parts) (*Service, error) {
 		parts: parts, config: config, library: library, engine: engine, actionArgs: fairshare.NewPool(config.Memory / 4),
 		programs:  programs{engine: engine, byApp: map[entity.AppID]*deployed{}},
 		logs:      logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
+		masking:   fairshare.NewQueue(maskingSlots, math.MaxInt32),
 		runner:    newRunner(parts.Metrics),
 		runs:      metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
 		durations: metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),

@@ -8,6 +8,7 @@ package projection
 
 import (
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/visible"
@@ -39,16 +40,19 @@ type column struct {
 	value *value
 }
 
-// node is a node in the tree of selected paths. Each edge is a case-folded path segment.
+// node is a node in the tree of selected paths. The tree is implicit in their sorted list, so that
+// a path needs no memory per segment.
 type node struct {
-	children map[string]*node
-	value    *value // nil if no selected path terminates at this node
+	children []*value // values of the paths below the node, sorted by path
+	offset   int      // length of the prefix that those paths share
+	value    *value   // nil if no selected path terminates at this node
 }
 
 // value holds the result of evaluating one selected property path on the current entity. If the
 // path passes through arrays, the result is a JSON array of all matches, with the same nesting as
 // in the entity.
 type value struct {
+	path   string // case-folded path, followed by a dot
 	text   []byte // JSON encoding of the result; nil if nothing was found
 	arrays int    // number of brackets in text that are not closed yet
 	at     int    // number of objects and arrays that had been entered when the last match was found
@@ -67,37 +71,33 @@ func Of(q *ql.Query) *Projection {
 		return nil
 	}
 	p := &Projection{labeled: q.Labeled, list: []byte{'['}, columns: make([]column, len(q.Columns))}
+	byPath := map[string]*value{}
 	for i, c := range q.Columns {
-		n := &p.paths
-		for segment := range strings.SplitSeq(keys.Fold(c.Property), ".") {
-			if n.children[segment] == nil {
-				if n.children == nil {
-					n.children = map[string]*node{}
-				}
-				n.children[segment] = &node{}
-			}
-			n = n.children[segment]
+		path := keys.Fold(c.Property) + "."
+		if byPath[path] == nil {
+			byPath[path] = &value{path: path}
+			p.values = append(p.values, byPath[path])
 		}
-		if n.value == nil {
-			n.value = &value{}
-			p.values = append(p.values, n.value)
-		}
-		if p.columns[i].value = n.value; q.Labeled {
+		if p.columns[i].value = byPath[path]; q.Labeled {
 			p.columns[i].label = append(jsontext.AppendString(nil, c.Label), ':')
 		}
 	}
+	slices.SortFunc(p.values, func(a, b *value) int { return strings.Compare(a.path, b.path) })
+	p.paths.children = p.values
 	return p
 }
 
-// child returns the node for a JSON object member, or nil if the member is not selected. The
+// child returns the node for a JSON object member, or false if the member is not selected. The
 // member's name may contain dots.
-func (n *node) child(m jsontext.Member) *node {
-	for segment := range strings.SplitSeq(m.Folded(), ".") {
-		if n = n.children[segment]; n == nil {
-			break
-		}
+func (n node) child(m jsontext.Member) (node, bool) {
+	prefix, list := m.Folded()+".", n.children
+	list = list[sort.Search(len(list), func(i int) bool { return list[i].path[n.offset:] >= prefix }):]
+	list = list[:sort.Search(len(list), func(i int) bool { return !strings.HasPrefix(list[i].path[n.offset:], prefix) })]
+	child := node{children: list, offset: n.offset + len(prefix)}
+	if len(list) > 0 && len(list[0].path) == child.offset {
+		child.value, child.children = list[0], list[1:]
 	}
-	return n
+	return child, len(list) > 0
 }
 
 // Reduce appends the selected values of e to the projection's list of result rows. It returns a
@@ -108,11 +108,11 @@ func (n *node) child(m jsontext.Member) *node {
 // object. If reserve fails, Reduce returns that error and leaves the list unchanged.
 func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) error) ([]byte, error) {
 	for _, v := range p.values {
-		*v = value{}
+		*v = value{path: v.path}
 	}
 	p.opened, p.copied, p.reserve, p.err = 0, 0, reserve, nil
 	whole := wire.AppendSystem(make([]byte, 0, len(e.Content().JSON)+len(typ)+128), e.Content(), typ)
-	if p.collect(whole, &p.paths); p.err != nil {
+	if p.collect(whole, p.paths); p.err != nil {
 		return nil, p.err
 	}
 	row, found, distinct := len("[],"), false, 0
@@ -138,7 +138,7 @@ func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) e
 	if p.labeled {
 		return p.appendColumns(make([]byte, 0, row), false), nil
 	}
-	if reduced := reduce(make([]byte, 0, object), whole, &p.paths, true); len(reduced) > 0 {
+	if reduced := reduce(make([]byte, 0, object), whole, p.paths, true); len(reduced) > 0 {
 		return reduced, nil
 	}
 	return []byte("{}"), nil
@@ -198,7 +198,7 @@ func (p *Projection) Finish(reply *wire.Response) {
 }
 
 // collect scans a JSON value and records the matches for all selected paths below n.
-func (p *Projection) collect(text []byte, n *node) {
+func (p *Projection) collect(text []byte, n node) {
 	if len(n.children) == 0 || text[0] != '{' && text[0] != '[' {
 		return
 	}
@@ -216,7 +216,7 @@ func (p *Projection) collect(text []byte, n *node) {
 		}
 	} else {
 		for m := range jsontext.Members(text) {
-			if child := n.child(m); child != nil {
+			if child, ok := n.child(m); ok {
 				p.found(child.value, m.Value)
 				p.collect(m.Value, child)
 			}
@@ -267,7 +267,7 @@ func (p *Projection) found(v *value, text []byte) {
 
 // reduce appends to dst the parts of a JSON value that match the selected paths below n. It appends
 // nothing if no path matches. If top is true, it omits the "uuid" and "type" properties.
-func reduce(dst, text []byte, n *node, top bool) []byte {
+func reduce(dst, text []byte, n node, top bool) []byte {
 	start := len(dst)
 	switch text[0] {
 	case '[':
@@ -279,8 +279,8 @@ func reduce(dst, text []byte, n *node, top bool) []byte {
 		}
 	case '{':
 		for m := range jsontext.Members(text) {
-			child := n.child(m)
-			if child == nil || top && (m.Is("uuid") || m.Is("type")) {
+			child, ok := n.child(m)
+			if !ok || top && (m.Is("uuid") || m.Is("type")) {
 				continue
 			}
 			at := len(dst)

@@ -2,6 +2,7 @@ package projection
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/internal/visible/visibletest"
@@ -74,4 +75,11 @@ func FuzzProjection(f *testing.F) {
 			t.Errorf("%s of %s lists %s", text, object, list)
 		}
 	})
+}
+
+func TestPathSegmentsNeedNoMemory(t *testing.T) {
+	q := &ql.Query{Columns: []ql.Column{{Property: strings.Repeat("a.", 5000) + "a"}}}
+	if n := testing.AllocsPerRun(5, func() { Of(q) }); n > 20 {
+		t.Errorf("%.0f allocations for one column", n)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
+	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/server"
 	"github.com/trellisdb/trellis/storage/waittest"
 )
@@ -175,4 +176,49 @@ func TestExcessParametersAreRejected(t *testing.T) {
 	r.OK("POST", "/cats", `{"name":"tom"}`)
 	r.Fails("DELETE", "/cats?"+strings.Repeat("limit=1&", 256)+"ql=name='other'", "", http.StatusBadRequest, "illegal_argument")
 	r.OK("GET", "/cats/tom?"+strings.Repeat("limit=1&", 255)+"limit=1", "")
+}
+
+func TestWaitingRequestsAreChargedForTheirPermissions(t *testing.T) {
+	t.Parallel()
+	g := newGreedyClient(t, func(*server.Config) {})
+	admin := (&apitest.Rest{T: t, Server: g.s}).As(g.s.Admin)
+	admin.OK("POST", "/items", `{"n":1}`)
+	admin.OK("POST", "/users", `{"username":"ana","password":"ana-secret"}`)
+	signedIn, err := g.s.Do("POST", g.s.App+"/token", "", `{"grant_type":"password","username":"ana","password":"ana-secret"}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	token := signedIn.Fields["access_token"]
+	size := 0
+	for i := range 40 {
+		permission := fmt.Sprint("get:/p", i, strings.Repeat("/a", 20))
+		admin.OK("POST", "/users/ana/permissions", `{"permission":"`+permission+`"}`)
+		size += auth.UnitBytes * auth.Size(permission)
+	}
+	for copies := 1; copies <= 3; copies++ {
+		admin.OK("POST", "/users/ana/permissions", fmt.Sprintf(`{"permission":"get:/q%d"}`, copies))
+		g.sendRaw(fmt.Sprintf("GET %s/items/_changes?since=now&wait=60&access_token=%s HTTP/1.1\r\nHost: localhost\r\n\r\n", g.s.App, token))
+		waittest.Until(t, "each copy is charged", func() bool { return g.metric("http_body_bytes")/size == copies })
+	}
+	waittest.Until(t, "the charges end with the polls", func() bool {
+		admin.OK("POST", "/items", `{"n":1}`)
+		return g.metric("http_body_bytes") == 0
+	})
+}
+
+func TestDescriptionLimitsModeledProperties(t *testing.T) {
+	r := apitest.NewRest(t)
+	r = r.As(r.Admin)
+	const collections = 90
+	var defaults strings.Builder
+	for i := range 400 {
+		fmt.Fprintf(&defaults, `"p%d":0,`, i)
+	}
+	for i := range collections {
+		r.OK("PUT", fmt.Sprintf("/c%02ditems/_settings", i), fmt.Sprintf(`{"defaults":{%s"marker%02d":0}}`, &defaults, i))
+	}
+	status, _, text := r.Exchange("GET", r.App+"/openapi.json", "")
+	if first, last := strings.Contains(text, "marker00"), strings.Contains(text, fmt.Sprint("marker", collections-1)); !first || last {
+		t.Errorf("status %d; describes the first collection: %t, the last: %t", status, first, last)
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/panics"
 	"github.com/trellisdb/trellis/storage/transfer"
 )
 
@@ -141,14 +143,9 @@ func (s *stream) Read(p []byte) (int, error) {
 
 // fill writes the whole file. It recovers from panics, so that a panic fails only this stream and
 // not the node.
-func (s *stream) fill(w io.Writer) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic during export: %v", p)
-		}
-	}()
+func (s *stream) fill(w io.Writer) error {
 	buffered := bufio.NewWriterSize(w, 64<<10)
-	return errors.Join(s.write(s.ctx, buffered), buffered.Flush())
+	return panics.Catch(slog.Default(), "export", func() error { return errors.Join(s.write(s.ctx, buffered), buffered.Flush()) })
 }
 
 // Close stops the export, even if it is incomplete, and releases its resources.

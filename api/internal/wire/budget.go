@@ -57,6 +57,8 @@ type budget struct {
 	results int  // number of entities passed to ReserveResults
 
 	kept int // bytes of response memory reserved by ReserveLoaded and ReserveIn
+
+	held []any // values charged by Hold
 }
 
 // BudgetStats counts how often requests ran out of memory. It is safe for concurrent use.

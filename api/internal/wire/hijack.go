@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/panics"
 )
 
 // EventStream is the media type of server-sent events.
@@ -113,7 +115,11 @@ func Hijack(fh *fasthttp.RequestCtx, serve func(net.Conn)) {
 			// connection must not block.
 			c = l.Conn
 		}
-		go serve(c)
+		go func() {
+			if !panics.Run(slog.Default(), "stream", func() { serve(c) }) {
+				_ = c.Close() // The connection may already be closed.
+			}
+		}()
 	})
 }
 

@@ -72,6 +72,8 @@ type Limits struct {
 	OversizedFrom     int              // working memory, in bytes, above which a body waits in the Oversized queue
 	CPU               *fairshare.Queue // slots for CPU-bound work on large bodies and responses
 	Stats             BudgetStats
+
+	held heldValues
 }
 
 // Request is an HTTP request from a client. It is not safe for concurrent use.
@@ -214,6 +216,7 @@ func Target(h *fasthttp.RequestHeader) (method string, segments []string) {
 func (r *Request) release() {
 	r.ctx.finish()
 	r.releaseBody()
+	r.releaseHeld()
 	r.resizeReservation(0)
 	query, entities := r.query, r.response.entities
 	clear(query)

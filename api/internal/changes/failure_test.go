@@ -1,0 +1,72 @@
+package changes
+
+import (
+	"errors"
+	"log/slog"
+	"testing"
+
+	"github.com/trellisdb/trellis/api/internal/fairshare"
+	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/query"
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/storagetest"
+)
+
+// feedWithoutCluster returns a feed that panics when it needs the cluster.
+func feedWithoutCluster(t *testing.T) *feed {
+	h := &Handlers{
+		Parts: Parts{Log: slog.New(slog.DiscardHandler), Engine: query.New(query.DefaultConfig())},
+		ctx:   t.Context(), counts: newCounts(nil), messages: fairshare.NewPool(1 << 20),
+	}
+	h.mu.tails = map[entity.AppID]*tailer{}
+	return &feed{h: h, app: &wire.Application{Number: 7}, results: feedResults{shared: &sharedResults{}}}
+}
+
+func TestPanicStopsOnlyTheTailer(t *testing.T) {
+	f := feedWithoutCluster(t)
+	tail := f.h.acquireTailer(f)
+	f.h.running.Wait()
+	if tail.ctx.Err() == nil || len(f.h.mu.tails) != 0 {
+		t.Error("the tailer was not shut down")
+	}
+}
+
+func TestPanicClosesOnlyTheStream(t *testing.T) {
+	released := make(chan struct{})
+	s := &stream{feed: feedWithoutCluster(t), tail: &tailer{ctx: t.Context()}, release: func() { close(released) }}
+	s.results.behind = true
+	s.wake()
+	<-released
+}
+
+func TestPanicDiscardsSharedResults(t *testing.T) {
+	f := feedWithoutCluster(t)
+	shared := f.results.shared
+	f.results.locked, shared.last, shared.memory = true, &update{}, f.h.messages.Reserve(f.client, 0)
+	if _, err := f.finishWithResults(f.newWorker(t.Context(), false), nil, 0, nil, &draft{}, false); err == nil || shared.last != nil {
+		t.Errorf("error %v, last update %v", err, shared.last)
+	}
+}
+
+func TestRefreshReportsABriefShortageOfMemory(t *testing.T) {
+	f, v := feedWithoutCluster(t), storagetest.Open(t, storagetest.NewDisk()).State().View(1)
+	defer v.Close()
+	q, err := ql.Parse("select count(*)")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := query.NewScope(v, f.app.Number, query.Collection{Name: "items", Type: "item"}, q, f.viewer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.queries, f.scopes = []collectionQuery{{query: q, limit: 1}}, []*query.Scope{s}
+	next := errNoMemory
+	_, err = f.refresh(f.newWorker(t.Context(), false), v, 0, nil, func(int) (err error) {
+		err, next = next, nil
+		return err
+	})
+	if !errors.Is(err, errNoMemory) {
+		t.Errorf("got %v, want the error of the reservation", err)
+	}
+}

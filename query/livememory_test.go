@@ -1,0 +1,158 @@
+package query
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/query/ql"
+	"github.com/trellisdb/trellis/query/rule"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+)
+
+// numberedTerms returns n copies of a pattern, with each # replaced by the number of the copy.
+func numberedTerms(n int, pattern string) (terms []string) {
+	for i := range n {
+		terms = append(terms, strings.ReplaceAll(pattern, "#", fmt.Sprint(i)))
+	}
+	return terms
+}
+
+// TestLiveQueriesAreChargedForTheirHeap compares the memory that subscriptions keep with their
+// charge. Add a case for each new kind of query or collection setting.
+func TestLiveQueriesAreChargedForTheirHeap(t *testing.T) {
+	list := func(n int, pattern, separator string) string {
+		return strings.Join(numberedTerms(n, pattern), separator)
+	}
+	long := strings.Repeat("x", 200)
+	queries := map[string]string{
+		"all":         "select *",
+		"equalities":  "where " + list(60, "p# = #", " or "),
+		"ranges":      "where " + list(60, "n > -#", " and "),
+		"negations":   "where " + list(60, "not p# = 'a'", " and "),
+		"in":          "where n in (" + list(100, "#", ",") + ")",
+		"null":        "where " + list(30, "q#.a.b.c is null", " and "),
+		"patterns":    "where " + list(8, "p# = 'a*b*a*b*'", " or "),
+		"words":       "where " + list(8, "p# contains 'a'", " or "),
+		"runs":        "where " + list(8, "p# contains '日本語'", " or "),
+		"search":      "where search('a b c d e f', p0, p1, p2)",
+		"circles":     "where " + list(8, "location within 100# of 1, 1", " or "),
+		"order":       "order by " + list(26, "p#", ","),
+		"collations":  "order by " + list(26, "p# collate 'de'", ","),
+		"count":       "select count(*)",
+		"sums":        "select " + list(12, "sum(n) as s#", ","),
+		"extremes":    "select " + list(12, "max(p#) as s#", ","),
+		"groups":      "select tags, count(*) group by tags",
+		"long groups": "select p0, p1, count(*) group by p0, p1",
+		"deep paths":  "select " + list(12, "sum(q#"+strings.Repeat(".a", 100)+") as s#", ","),
+		"zones":       "select " + list(3, "day(created, 'Europe/London') as d#", ",") + ", count(*) group by d0, d1, d2",
+	}
+	readRule, ruleText, err := rule.Parse("n = 1 or "+list(14, "r# = '"+long[:40]+"'", " or "), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, configure := range map[string]func(*entity.Settings){
+		"default": func(*entity.Settings) {},
+		"fields": func(s *entity.Settings) {
+			s.Plan.All, s.Plan.Fields = false, append(numberedTerms(1000, long+"#"), "n")
+		},
+		"hidden": func(s *entity.Settings) { s.Model.Hidden = numberedTerms(100, long+"#") },
+		"rule and schema": func(s *entity.Settings) {
+			s.Rules[entity.RuleRead] = entity.RowRule{Text: ruleText, Tree: readRule.Tree()}
+			s.Schema, s.Model.Hidden = `{"title":"`+strings.Repeat(long, 300)+`"}`, numberedTerms(100, "h#")
+		},
+	} {
+		w := newFixture(t)
+		k := w.addCollection("things", "thing")
+		w.commit(func(b *storage.Batch) {
+			configure(&k.settings)
+			k.putSettings(b)
+			k.add(b, entity.NewID(), 1, 1, `{"n":1,"location":{"latitude":1,"longitude":1},"tags":[`+list(100, `"t#"`, ",")+`],`+
+				list(26, `"p#":"`+strings.Repeat("A b ", 100)+`日本語"`, ",")+`}`)
+		})
+		for shape, text := range queries {
+			if name == "default" || shape == "all" || shape == "ranges" || shape == "sums" {
+				t.Run(name+"/"+shape, func(t *testing.T) { checkLiveCharges(t, k, text) })
+			}
+		}
+	}
+}
+
+func checkLiveCharges(t *testing.T, k *testCollection, text string) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	v, e := k.w.state.View(testPartition), &k.sorted()[0].Entity
+	defer func() { must(v.Close()) }()
+	subscribe := func() (*ql.Query, *Scope) {
+		q := mustParse(t, text)
+		s, err := NewScope(v, testApp, k.source(), q, Viewer{})
+		must(err)
+		return q, s
+	}
+	checkCharge(t, "scopes", func(n int) (any, int) {
+		queries, scopes, charge := make([]*ql.Query, n), make([]*Scope, n), 0
+		for i := range n {
+			queries[i], scopes[i] = subscribe()
+			charge += ParsedSize(queries[i]) + scopes[i].Size()
+		}
+		m := NewScopeMatcher(scopes, nil)
+		_, err := m.Match(e)
+		must(err)
+		return []any{queries, scopes, m}, charge
+	})
+	checkCharge(t, "results", func(n int) (any, int) {
+		results, charge := make([]*LiveResult, n), 0
+		for i := range n {
+			q, s := subscribe()
+			r, err := k.w.engine.NewLiveResult(&Request{App: testApp, From: k.source(), Query: q, Limit: 1, MaxGroups: 1000}, s)
+			must(err)
+			_, err = r.Refresh(t.Context(), v, Viewer{}, func(int) error { return nil })
+			must(err)
+			if i%2 == 0 {
+				must(r.Apply(nil, e, nil))
+			}
+			r.Page.Rows = nil // The caller charges for the entities.
+			results[i], charge = r, charge+r.Size()
+		}
+		return results, charge
+	})
+}
+
+// checkCharge fails the test if the values that build returns keep more memory than their charge.
+// It tries several times, because caches and other goroutines also allocate.
+func checkCharge(t *testing.T, what string, build func(n int) (values any, charge int)) {
+	const n = 16
+	measure := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.GC() // The second collection empties each sync.Pool.
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	for attempt := range 3 {
+		before := measure()
+		values, charge := build(n)
+		used := measure() - before
+		runtime.KeepAlive(values)
+		if used <= charge {
+			return
+		}
+		if attempt == 2 {
+			t.Errorf("%s keep %d bytes each, but are charged %d", what, used/n, charge/n)
+		}
+	}
+}
+
+func TestRingsOfATinyCircleEnd(t *testing.T) {
+	rings := 0
+	new(search).eachRing(&ql.Within{Meters: 5e-324}, func(float64, int64, int64) bool { rings++; return rings < 100 })
+	if rings != 1 {
+		t.Errorf("visited %d rings, want 1", rings)
+	}
+}
