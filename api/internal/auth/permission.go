@@ -130,13 +130,20 @@ func (p *Permission) Grants(op Op, path []string, caller Caller) bool {
 	return false
 }
 
-// SplitPath splits a path at slashes and omits empty segments.
+// MaxPathSegments exceeds the number of segments in any permission or request path.
+const MaxPathSegments = 1024
+
+// SplitPath splits a path at slashes and omits empty segments. It returns at most
+// [MaxPathSegments], the last of which then contains the rest of the path.
 func SplitPath(path string) []string {
 	var segments []string
-	for s := range strings.SplitSeq(path, "/") {
-		if s != "" {
-			segments = append(segments, s)
+	for path = strings.Trim(path, "/"); path != ""; path = strings.TrimLeft(path, "/") {
+		if len(segments) == MaxPathSegments-1 {
+			return append(segments, path)
 		}
+		var segment string
+		segment, path, _ = strings.Cut(path, "/")
+		segments = append(segments, segment)
 	}
 	return segments
 }

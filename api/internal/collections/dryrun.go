@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/visible"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -92,6 +93,9 @@ func (h *Handlers) tryRules(c *entities.Call) (*wire.Response, error) {
 	}
 	if err := t.parseDraft(c, params.Settings); err != nil {
 		return nil, err
+	}
+	if len(params.Entity) > visible.MaxNameBytes {
+		return nil, fault.New(fault.IllegalArgument, `field "entity" must be at most %d bytes long`, visible.MaxNameBytes)
 	}
 	principal, err := lookupPrincipal(c, params.As)
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -12,7 +11,12 @@ import (
 
 // CleanPath returns the stored form of an entity's path property, without leading, trailing or
 // repeated slashes.
-func CleanPath(path string) string { return strings.Join(auth.SplitPath(path), "/") }
+func CleanPath(path string) string {
+	for strings.Contains(path, "//") {
+		path = strings.ReplaceAll(path, "//", "/")
+	}
+	return strings.Trim(path, "/")
+}
 
 // CheckNames validates the document's name and path according to the rules of type t, and
 // normalizes the path. It returns an IllegalArgument error if either is invalid.

@@ -180,8 +180,9 @@ func newArray(c *Call, elements [][]byte, size int) (*Array, error) {
 		case err != nil:
 			return nil, err
 		default:
-			if grown += max(0, len(item.JSON)-len(element)); grown > maxGrowth {
-				return nil, fault.New(fault.RequestTooLarge, "server would add more than %d bytes to the array; send fewer entities", maxGrowth)
+			grown += max(0, len(item.JSON)-len(element))
+			if err := CheckGrowth(grown); err != nil {
+				return nil, err
 			}
 			b.Create.Items, b.indexes = append(b.Create.Items, item), append(b.indexes, i)
 		}
@@ -248,10 +249,28 @@ func (c *Call) NewItem(text []byte) (command.NewEntity, error) {
 		return command.NewEntity{}, err
 	}
 	item, err := c.NewEntity(doc, id)
-	if added := len(item.JSON) - len(text); err == nil && added > freeGrowth {
-		err = c.Req.Reserve(2 * added) // The item and the encoded command each hold a copy.
+	if err == nil {
+		err = c.ReserveGrowth(len(item.JSON) - len(text))
 	}
 	return item, err
+}
+
+// ReserveGrowth reserves memory for the bytes that the server has added to a new entity. It returns
+// an Overloaded error if no memory is available.
+func (c *Call) ReserveGrowth(added int) error {
+	if added <= freeGrowth {
+		return nil
+	}
+	return c.Req.Reserve(2 * added) // The item and the encoded command each hold a copy.
+}
+
+// CheckGrowth returns a RequestTooLarge error if the server has added too many bytes to the
+// entities of an array.
+func CheckGrowth(added int) error {
+	if added > maxGrowth {
+		return fault.New(fault.RequestTooLarge, "server would add more than %d bytes to the array; send fewer entities", maxGrowth)
+	}
+	return nil
 }
 
 // createInChunks proposes the items of an array in as few commands as the state machine's

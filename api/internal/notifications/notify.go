@@ -2,6 +2,7 @@ package notifications
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"strconv"
 	"strings"
@@ -223,10 +224,16 @@ func (c *call) notify(target []pathToken, path string) (*wire.Response, error) {
 	}
 	var items []newNotification
 	err = c.ReadLatest(func(v *storage.View) error {
+		grown := 0
 		for _, text := range bodies {
 			id, _ := entities.NewID()
 			n, err := of.newNotification(v, text, id, target)
 			if err != nil {
+				return err
+			}
+			added := max(0, len(n.item.JSON)-len(text))
+			grown += added
+			if err := cmp.Or(entities.CheckGrowth(grown), c.ReserveGrowth(added)); err != nil {
 				return err
 			}
 			items = append(items, n)

@@ -107,9 +107,11 @@ func (n node) child(m jsontext.Member) (node, bool) {
 // Before Reduce allocates memory, it calls reserve with the combined size of the list and the
 // object. If reserve fails, Reduce returns that error and leaves the list unchanged.
 func (p *Projection) Reduce(e *visible.Entity, typ string, reserve func(n int) error) ([]byte, error) {
-	for _, v := range p.values {
-		*v = value{path: v.path}
-	}
+	defer func() { // The values alias a copy of the whole entity.
+		for _, v := range p.values {
+			*v = value{path: v.path}
+		}
+	}()
 	p.opened, p.copied, p.reserve, p.err = 0, 0, reserve, nil
 	whole := wire.AppendSystem(make([]byte, 0, len(e.Content().JSON)+len(typ)+128), e.Content(), typ)
 	if p.collect(whole, p.paths); p.err != nil {

@@ -62,17 +62,20 @@ func (r Reader) May(op auth.Op, typ *schema.Type, e *entity.Entity) bool {
 	return r.Access.MayAt(op, append(auth.Literal([]string{typ.Collection}), r.PathElementOf(typ, e)))
 }
 
+// MaxNameBytes is the length of the longest name that a permission can match.
+const MaxNameBytes = 12 << 10
+
 // PathElementOf returns a path element that lists an entity's UUID and all of its names, for use in
-// permission checks.
+// permission checks. It omits names that are too long for a request path.
 func (r Reader) PathElementOf(typ *schema.Type, e *entity.Entity) auth.PathElement {
 	element := auth.PathElement{Spellings: [][]string{{e.ID.String()}}, User: typ.Grantee == schema.User}
 	element.Self = r.IsCaller(typ, e.ID)
 	for _, property := range typ.Aliases {
 		name, ok := jsontext.FindText(e.JSON, property)
 		switch {
-		case !ok:
+		case !ok || len(name) > MaxNameBytes:
 		case property == "path":
-			if path := auth.SplitPath(name); len(path) > 0 {
+			if path := auth.SplitPath(name); len(path) > 0 && len(path) < auth.MaxPathSegments {
 				element.Spellings = append(element.Spellings, path)
 			}
 		default:

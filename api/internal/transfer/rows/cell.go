@@ -146,12 +146,18 @@ func parseNumber(cell string, mark byte) (n number) {
 	return n
 }
 
+// maxGroupedBytes exceeds the length of the largest float64 with thousands separators.
+const maxGroupedBytes = 1 << 10
+
 // ungroup removes the thousands separators from an integer. It returns false if the integer is not
 // grouped correctly, either in threes or in the Indian style, as in 12,34,567.
 func ungroup(grouped string) (string, bool) {
 	rest := strings.TrimLeft(grouped, digits)
 	if rest == "" {
 		return grouped, true
+	}
+	if len(grouped) > maxGroupedBytes {
+		return "", false
 	}
 	mark := string([]rune(rest)[0])
 	if !strings.ContainsAny(mark, ".,"+groupMarks) {
