@@ -159,7 +159,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return n != nil && n.LongApplyRunning() || overload.Active()
 	}
 	if cfg.API.LowMemory == nil {
-		cfg.API.LowMemory = new(fairshare.MemoryPressure).Active
+		cfg.API.LowMemory = fairshare.NewMemoryPressure(ProcessMemory().Bytes).Active
 	}
 	cfg.Changes.LowMemory = cfg.API.LowMemory
 	s.newHTTPS()
@@ -172,6 +172,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 
 	cfg.Node.HTTPAddr, cfg.Node.Log = s.Addr().String(), cfg.Log
 	s.ReadMemory = readbudget.NewPool(cfg.ReadBytes)
+	s.ReadMemory.SuspendWhile(cfg.API.LowMemory)
 	cfg.Node.ReadBudgets = s.ReadMemory
 	cfg.Node.WriteScheduler = newWriteScheduler(&cfg.Node, cfg.API.Connections)
 	if s.Node, err = node.Start(ctx, cfg.Node); err != nil {
@@ -219,6 +220,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	scheduler := newQueryScheduler(cfg.API.Connections + cfg.API.Streams)
 	scheduler.queue.GiveWayTo(cfg.API.Urgent)
 	s.QueryMemory = fairshare.NewPoolWithMinShare(cfg.QueryBytes, minQueryShare)
+	s.QueryMemory.SuspendWhile(cfg.API.LowMemory)
 	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.QueryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
 	queries := query.New(cfg.Query)

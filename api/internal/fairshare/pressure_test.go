@@ -14,17 +14,21 @@ func TestMemoryPressureFollowsLiveHeap(t *testing.T) {
 	const limit = 128 << 20
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
 	synctest.Test(t, func(t *testing.T) {
-		var pressure fairshare.MemoryPressure
+		pool := fairshare.NewPool(100)
+		pool.SuspendWhile(fairshare.NewMemoryPressure(limit).Active)
 		expect := func(state string, want bool) {
-			runtime.GC()
-			time.Sleep(time.Second)
-			if got := pressure.Active(); got != want {
+			time.Sleep(time.Minute)
+			if got := !pool.Wait(t.Context(), fairshare.Client{}, 1); got != want {
 				t.Errorf("%s: got %v, want %v", state, got, want)
 			}
 		}
 		expect("empty heap", false)
 		data := make([]byte, limit)
-		expect("heap has just filled", false)
+		runtime.GC()
+		if fairshare.NewMemoryPressure(4 * limit).Active() {
+			t.Error("a quarter of the budget counts as pressure")
+		}
+		expect("heap has filled", true)
 		expect("heap stays full", true)
 		runtime.KeepAlive(data)
 		expect("data was dropped", false)

@@ -90,6 +90,8 @@ type Pool struct {
 	size     int64
 	minShare int64 // total usage up to which Take ignores the shares; see NewPoolWithMinShare
 
+	suspended func() bool // set by SuspendWhile; may be nil
+
 	mu     sync.Mutex
 	used   int64
 	usedBy map[Client]int64
@@ -143,7 +145,17 @@ func (p *Pool) Overdraw(h Client, n int64) {
 	p.add(h, n)
 }
 
+// SuspendWhile makes the pool act as if it were exhausted while condition returns true. [Pool.Wait]
+// then fails immediately, so that its caller frees its memory. Call SuspendWhile before the pool is
+// used.
+func (p *Pool) SuspendWhile(condition func() bool) { p.suspended = condition }
+
+func (p *Pool) isSuspended() bool { return p.suspended != nil && p.suspended() }
+
 func (p *Pool) take(h Client, n, factor, minShare int64) bool {
+	if p.isSuspended() {
+		return false
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	left := p.size - p.used - n
@@ -219,7 +231,12 @@ const (
 // Waiters are not queued. The fair-share limit already keeps units free for light users, and a
 // queue would force [Pool.Release] to check every waiter.
 func (p *Pool) Wait(ctx context.Context, h Client, n int64) bool {
-	return Retry(ctx, func() bool { return p.Take(h, n) })
+	taken := false
+	Retry(ctx, func() bool {
+		taken = p.Take(h, n)
+		return taken || p.isSuspended()
+	})
+	return taken
 }
 
 // Retry calls take with exponential backoff until it succeeds. It returns false if ctx is canceled

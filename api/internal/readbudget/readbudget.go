@@ -44,6 +44,9 @@ type Pool struct{ bytes *fairshare.Pool }
 // NewPool returns a pool of the given size in bytes.
 func NewPool(size int64) *Pool { return &Pool{fairshare.NewPoolWithMinShare(size, MaxBytes)} }
 
+// SuspendWhile denies new charges while condition returns true. Call it before the pool is used.
+func (p *Pool) SuspendWhile(condition func() bool) { p.bytes.SuspendWhile(condition) }
+
 // Used returns the number of bytes that are charged.
 func (p *Pool) Used() int64 { return p.bytes.Used() }
 
