@@ -12,6 +12,7 @@ import (
 	"github.com/trellisdb/trellis/push/provider"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/testscale"
 	"github.com/trellisdb/trellis/storage/waittest"
@@ -732,6 +733,30 @@ func TestConcurrentNotifications(t *testing.T) {
 		}
 		if got := slices.Collect(maps.Values(s.sends())); !slices.Equal(got, []int{count, count, count}) {
 			t.Errorf("sends %v", got)
+		}
+	})
+}
+
+func TestNotificationBeyondQuotaFailsAndIsCleared(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		var pages, clears atomic.Int32
+		w.rejectEffect = func(op command.Op) error {
+			switch op.(type) {
+			case command.ClearDeliveries:
+				clears.Add(1)
+			case command.QueueDeliveries:
+				if pages.Add(1) > 1 {
+					return fault.New(fault.QuotaExceeded, "no space")
+				}
+			}
+			return nil
+		}
+		w.start(nil, func(c *Config) { c.PageSize = 2 })
+		w.notifier("n", "noop")
+		w.devices("n", tokens(5)...)
+		got := w.awaitFinished(w.notify(`{"n":"x"}`, ""))
+		if want := `"FAILED" {"sent":2,"errors":0} 2`; got != want || clears.Load() != 1 {
+			t.Errorf("got %s and %d clears, want %s and 1", got, clears.Load(), want)
 		}
 	})
 }

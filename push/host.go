@@ -49,7 +49,8 @@ type Task struct {
 	App       entity.AppID
 	Partition entity.Partition
 	Body      []byte
-	Attempts  int // number of consecutive failed steps
+	Attempts  int    // number of consecutive failed steps
+	LastError string // text of the last failed step's error
 	Now       time.Time
 	// BatchSize returns the number of items that the step should process, given the default batch
 	// size. The result is smaller than the default if earlier steps exceeded their work budget. If

@@ -140,3 +140,16 @@ func TestConfigIsChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestProvidersLimitRawPayloads(t *testing.T) {
+	all, err := NewProviders(providertest.Start(t).Config())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, p := range all {
+		_, err := p.Translate(provider.Notifier{}, []byte(`"hi"`+strings.Repeat(" ", provider.MaxRawPayload)))
+		if fault.Is(err, fault.IllegalArgument) != (name != provider.Noop) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}

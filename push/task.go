@@ -3,6 +3,7 @@ package push
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/trellisdb/trellis/push/provider"
@@ -211,6 +212,11 @@ func (s *stepper) resolve() (Step, error) {
 // page reads the next page of devices that the notification targets, and chooses the notifier
 // through which to reach each device.
 func (s *stepper) page() (items []command.NewDelivery, next []byte, err error) {
+	// Space is freed only when a notification ends, so notifications that wait for it could block
+	// each other forever.
+	if s.task.Attempts >= maxUncaught && strings.HasPrefix(s.task.LastError, string(fault.QuotaExceeded)+":") {
+		return nil, nil, fault.New(fault.QuotaExceeded, "the application's storage quota allows no more deliveries in progress")
+	}
 	if s.notif.pathQuery == nil {
 		return nil, nil, nil
 	}

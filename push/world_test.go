@@ -41,6 +41,7 @@ type world struct {
 	mu           sync.Mutex
 	nodes        []*fakeNode
 	dropResponse func(command.Command) bool // reports whether to drop the response to a command; nil drops no responses
+	rejectEffect func(command.Op) error     // fails a task step instead of its effect; may be nil
 	diskFull     bool                       // whether delivery results are rejected for lack of disk space
 }
 
@@ -303,7 +304,10 @@ func (w *world) start(services provider.Set, change func(*Config)) *fakeNode {
 	tc := tasks.DefaultConfig()
 	tc.Log = log
 	kinds := []tasks.Kind{{Name: entity.TaskPush, Run: func(ctx context.Context, job *tasks.Job) (tasks.Step, error) {
-		s, err := n.engine.Step(ctx, Task{App: job.Task.App, Partition: job.Partition, Body: job.Task.Body, Attempts: int(job.Task.Attempts), Now: job.Now})
+		s, err := n.engine.Step(ctx, Task{App: job.Task.App, Partition: job.Partition, Body: job.Task.Body, Attempts: int(job.Task.Attempts), LastError: job.Task.LastError, Now: job.Now})
+		if err == nil && w.rejectEffect != nil {
+			err = w.rejectEffect(s.Effect)
+		}
 		return tasks.Step{Effect: s.Effect, Finish: s.Finish, NotBefore: s.NotBefore, Body: s.Body}, err
 	}}}
 	if n.runner, err = tasks.New(tc, n); err == nil {

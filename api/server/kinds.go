@@ -63,6 +63,9 @@ func (s *Server) notify(ctx context.Context, job *tasks.Job) (tasks.Step, error)
 	} else if deleted {
 		return tasks.Step{Idle: true, NotBefore: time.Now().Add(restorePollInterval)}, nil
 	}
-	next, err := s.Push.Step(ctx, push.Task{App: job.Task.App, Partition: job.Partition, Body: job.Task.Body, Attempts: int(job.Task.Attempts), Now: job.Now, BatchSize: job.BatchSize})
+	next, err := s.Push.Step(ctx, push.Task{
+		App: job.Task.App, Partition: job.Partition, Body: job.Task.Body, Attempts: int(job.Task.Attempts), LastError: job.Task.LastError,
+		Now: job.Now, BatchSize: job.BatchSize,
+	})
 	return tasks.Step{Effect: next.Effect, Finish: next.Finish, NotBefore: next.NotBefore, Body: next.Body}, err
 }

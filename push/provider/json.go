@@ -88,3 +88,15 @@ func TextToken(value json.RawMessage) (Token, bool) {
 	text = strings.Clone(fault.Truncate(text, MaxTokenBytes)) // Do not retain the part that is cut off.
 	return Token{Text: text, Display: text}, ok && text != ""
 }
+
+// MaxRawPayload is the maximum size of a payload as submitted, in bytes. It leaves room for escapes
+// and options in the largest payload that any push service accepts.
+const MaxRawPayload = 128 << 10
+
+// CheckRawPayload returns an IllegalArgument error if a payload is too large to be parsed.
+func CheckRawPayload(raw json.RawMessage) error {
+	if len(raw) > MaxRawPayload {
+		return fault.New(fault.IllegalArgument, "payload must be at most %d bytes long (got %d)", MaxRawPayload, len(raw))
+	}
+	return nil
+}

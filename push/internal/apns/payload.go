@@ -37,6 +37,9 @@ var topicSuffixes = map[string]string{
 // Translate builds an APNs payload from a JSON object or a string. A string is either an alert
 // message or a complete payload encoded as JSON.
 func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider.Payload, error) {
+	if err := provider.CheckRawPayload(raw); err != nil {
+		return nil, err
+	}
 	members, err := payloadMembers(raw)
 	if err != nil {
 		return nil, err

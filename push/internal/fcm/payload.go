@@ -38,6 +38,9 @@ func (p *payload) Receipt() json.RawMessage { return p.receipt }
 
 // Translate builds an FCM payload from a string, a data object, or a complete v1 API message.
 func (p *Provider) Translate(n provider.Notifier, raw json.RawMessage) (provider.Payload, error) {
+	if err := provider.CheckRawPayload(raw); err != nil {
+		return nil, err
+	}
 	if text, ok := provider.JSONString(raw); ok {
 		return fromText(text, n.Text("stringPayloadAs") == "notification")
 	}

@@ -25,6 +25,9 @@ func (p *payload) Receipt() json.RawMessage { return p.receipt }
 // Translate builds a payload from a string or a JSON object. The browser receives the value
 // unchanged, except that the _webpush member is removed.
 func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider.Payload, error) {
+	if err := provider.CheckRawPayload(raw); err != nil {
+		return nil, err
+	}
 	out := &payload{ttl: -1}
 	if text, ok := provider.JSONString(raw); ok {
 		out.plain = []byte(text)

@@ -43,6 +43,9 @@ func (p *payload) Receipt() json.RawMessage { return p.receipt }
 // Translate builds a WNS payload from a string, which is sent as a toast, or from an object with
 // toast, badge, tile or raw members.
 func (p *Provider) Translate(_ provider.Notifier, raw json.RawMessage) (provider.Payload, error) {
+	if err := provider.CheckRawPayload(raw); err != nil {
+		return nil, err
+	}
 	var members jsontext.Fields
 	if _, ok := provider.JSONString(raw); ok {
 		members = jsontext.Fields{{Name: "toast", Value: bytes.TrimSpace(raw)}}
