@@ -36,6 +36,12 @@ const (
 // unchanged from Usergrid.
 const prefix = "$usergrid$"
 
+// These limits bound the work of a verification, which hashes the salt once in each step.
+const (
+	maxSteps     = 8
+	maxHashBytes = 8 << 10 // including the salt
+)
+
 // Hash converts the record to the password hash that Trellis stores, which is either a bcrypt hash
 // or a hash in this package's legacy format. It returns an error if the record uses an unsupported
 // hash algorithm.
@@ -46,6 +52,9 @@ func (r *Record) Hash() (string, error) {
 	}
 	if len(steps) == 0 {
 		steps = []string{stepBcrypt} // A record that names no hash algorithm uses bcrypt.
+	}
+	if len(steps) > maxSteps {
+		return "", fmt.Errorf("hash must have at most %d steps (got %d)", maxSteps, len(steps))
 	}
 	for i, step := range steps {
 		if !slices.Contains([]string{stepBcrypt, stepSHA1, stepMD5, stepPlain}, step) {
@@ -118,9 +127,10 @@ func Matches(hash, password string) bool {
 
 func constantTimeEqual(a []byte, b string) bool { return subtle.ConstantTimeCompare(a, []byte(b)) == 1 }
 
+// splitHash returns no steps if the hash is malformed or exceeds a limit.
 func splitHash(hash string) (steps []string, salt, secret string) {
 	list := strings.SplitN(strings.TrimPrefix(hash, prefix), "$", 3)
-	if !Is(hash) || len(list) != 3 {
+	if !Is(hash) || len(list) != 3 || len(hash) > maxHashBytes || strings.Count(list[0], ",") >= maxSteps {
 		return nil, "", ""
 	}
 	return strings.Split(list[0], ","), decodeBase64(list[1]), list[2]

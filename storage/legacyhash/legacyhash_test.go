@@ -2,6 +2,8 @@ package legacyhash_test
 
 import (
 	"encoding/base64"
+	"slices"
+	"strings"
 	"testing"
 
 	"golang.org/x/crypto/bcrypt"
@@ -86,4 +88,18 @@ func FuzzHash(f *testing.F) {
 			t.Errorf("hash %q has a bcrypt step or matches both %q and another password", hash, password)
 		}
 	})
+}
+
+func TestWorkIsLimited(t *testing.T) {
+	for steps, want := range map[int]bool{8: true, 9: false} {
+		r := legacyhash.Record{Secret: "cHc", CryptoChain: slices.Repeat([]string{"plaintext"}, steps)}
+		_, err := r.Hash()
+		matches := legacyhash.Matches("$usergrid$"+strings.Join(r.CryptoChain, ",")+"$$cHc", "pw")
+		if (err == nil) != want || matches != want {
+			t.Errorf("%d steps: got error %v and match %t", steps, err, matches)
+		}
+	}
+	if legacyhash.Matches(legacyhash.WithSalt("$usergrid$plaintext$$cHc", strings.Repeat("s", 8<<10)), "pw") {
+		t.Error("a hash with an oversized salt was verified")
+	}
 }
