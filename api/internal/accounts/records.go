@@ -51,3 +51,6 @@ func FollowedBy(first command.Op, then []command.Op) command.Op {
 	}
 	return command.Together{First: first, Then: then}
 }
+
+// createdAdmins lists the admin users that each organization has created, including former members.
+var createdAdmins = records.Declare[records.Empty]("created-admin/", records.Unlimited)

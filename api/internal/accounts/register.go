@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/password"
+	"github.com/trellisdb/trellis/api/internal/records"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/account/stored"
@@ -209,9 +211,41 @@ func (s *Accounts) MayUseOrganization(ctx context.Context, p *auth.Principal, id
 	return err
 }
 
-// MayAddAdmin returns an error if the cluster has too many admin users for the caller to add one.
+// MayAddAdmin returns a QuotaExceeded error if the caller may not create another admin user. So
+// that no tenant can block the others, Config.MaxAdmins is divided:
+//   - Self-registration leaves a fifth of it free.
+//   - An organization can create at most a tenth of it.
+//   - An organization can always create a thousandth of it, even if the cluster is full.
 func (c *Call) MayAddAdmin() error {
-	return c.MayAddRecord(command.Admins().Collection, c.Accounts.Config.MaxAdmins)
+	admins, limit := command.Admins().Collection, c.Accounts.Config.MaxAdmins
+	if c.Org == nil || c.Req.Principal.Kind == auth.Superuser {
+		return c.MayAddRecord(admins, limit-limit/5)
+	}
+	prefix, share := c.Org.ID.String()+"/", max(1, limit/10)
+	list, err := createdAdmins.List(c.SignInRecords(), entity.Management, records.Page{After: prefix, Limit: share})
+	if err != nil {
+		return err
+	}
+	list = slices.DeleteFunc(list, func(r records.Record[records.Empty]) bool { return !strings.HasPrefix(r.Key, prefix) })
+	switch {
+	case len(list) >= share:
+		return fault.New(fault.QuotaExceeded, "organization has created its limit of %d admins; ask the operator to raise max-admins", share)
+	case len(list) < limit/1000:
+		return nil
+	}
+	return c.MayAddRecord(admins, limit)
+}
+
+// CountAdmin charges a new admin user to the request's organization, if it has one.
+func (o *Outbox) CountAdmin(admin entity.ID) error {
+	if o.Call.Org == nil {
+		return nil
+	}
+	r := createdAdmins.Absent(o.Call.Org.ID.String() + "/" + admin.String())
+	r.Owner = admin
+	put, err := r.Put()
+	o.Add(records.Change(put))
+	return err
 }
 
 // MayAddRecord returns a QuotaExceeded error if a collection of the management application has

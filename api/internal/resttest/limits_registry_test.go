@@ -38,6 +38,21 @@ func TestRegistryRecordsAreLimited(t *testing.T) {
 	r.Fails("POST", "/orgs/acme/apps", `{"name":"app3"}`, http.StatusForbidden, "quota_exceeded")
 }
 
+func TestRegistryAdminsAreShared(t *testing.T) {
+	t.Parallel()
+	r := registryClient(t, func(c *server.Config) { c.Accounts.MaxAdmins = 5 })
+	admin := func(name string) string {
+		return fmt.Sprintf(`{"username":%q,"email":"%[1]s@example.com","password":"long-secret"}`, name)
+	}
+	registryOK(r, "POST", "/users/dana/orgs", `{"organization":"other"}`)
+	registryOK(r, "POST", "/orgs/acme/users", admin("ann"))
+	registryOK(r, "DELETE", "/orgs/acme/users/ann", "")
+	r.Fails("POST", "/orgs/acme/users", admin("bob"), http.StatusForbidden, "quota_exceeded")
+	registryOK(r, "POST", "/users", admin("bob"))
+	r.Fails("POST", "/users", admin("cal"), http.StatusForbidden, "quota_exceeded")
+	registryOK(r, "POST", "/orgs/other/users", admin("cal"))
+}
+
 func TestRegistryKeepsNewestActivities(t *testing.T) {
 	t.Parallel()
 	r := registryClient(t, func(c *server.Config) { c.Management.MaxActivities = 2 })

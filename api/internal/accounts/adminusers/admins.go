@@ -79,6 +79,9 @@ func registerAdmin(c *accounts.Call, email, password string, addOps func(*accoun
 		return nil, err
 	}
 	o, p := c.Outbox(), c.MailSubject(admin, c.Workflow())
+	if err := o.CountAdmin(admin.ID); err != nil {
+		return nil, err
+	}
 	o.StartActivation(p, t)
 	addOps(o, p)
 	out, err := o.ProposeIn(entity.Management, command.CreateEntities{Rules: accounts.AdminRealm.Rules, Items: []command.NewEntity{*item}})

@@ -144,7 +144,8 @@ func addAdminWithAddress(c *accounts.Call, o *accounts.Outbox, address, password
 	if err := c.MayRegister(); err != nil {
 		return err
 	}
-	if err := c.MayAddAdmin(); err != nil {
+	// The owner of an address may use the part of the limit that other registrations leave free.
+	if err := c.MayAddRecord(command.Admins().Collection, c.Accounts.Config.MaxAdmins); err != nil {
 		return err
 	}
 	t, err := c.SignUpRules()
