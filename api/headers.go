@@ -5,6 +5,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/storage/fault"
 )
 
@@ -14,9 +15,17 @@ const (
 	// The buffers of earlier requests are reused only for headers within both of these limits.
 	maxReusedFields = 24
 	maxReusedBytes  = 1 << 10
+	// maxIdleResponseBytes is the size of the response headers that an idle connection may retain.
+	maxIdleResponseBytes = 8 << 10
+	// freeHeadBytes is the memory for a parsed head that a slot in Server.open pays for. The rest is
+	// charged to a pool of headsBytes.
+	freeHeadBytes = 24 << 10
+	headsBytes    = 64 << 20
 	// tooManyFieldsHeader marks a request whose headers [limitHeaders] has discarded.
 	tooManyFieldsHeader = "X-Trellis-Too-Many-Fields"
 )
+
+var errNoHeadMemory = fault.New(fault.Overloaded, "too many requests with large headers; retry later")
 
 var errTooManyFields = fault.New(fault.HeadersTooLong, "request must have at most %d headers and cookies", maxHeaderFields)
 
@@ -42,10 +51,49 @@ func limitHeaders(h *fasthttp.RequestHeader) {
 	}
 }
 
-// renewResponseHeader is like [limitHeaders] for the response, which can repeat request headers.
-func renewResponseHeader(fh *fasthttp.RequestCtx) {
-	if h := &fh.Request.Header; len(h.RawHeaders())+len(h.RequestURI()) > maxReusedBytes {
-		fh.Response.Header = fasthttp.ResponseHeader{}
-		fh.Response.Header.SetNoDefaultContentType(true)
+// releaseHeaders runs after the handler, and frees the buffers of a large head, which would stay
+// with an idle connection. It also treats the response as [limitHeaders] treats the request.
+func releaseHeaders(fh *fasthttp.RequestCtx) {
+	if h := &fh.Request.Header; len(h.RawHeaders())+len(h.RequestURI())+len(h.Method()) > maxReusedBytes {
+		discardHead(fh)
 	}
+	h, size, fields := &fh.Response.Header, 0, 0
+	for name, value := range h.All() {
+		size, fields = size+len(name)+len(value), fields+1
+	}
+	if size > maxReusedBytes || fields > maxReusedFields {
+		var compact fasthttp.ResponseHeader
+		h.CopyTo(&compact)
+		*h = fasthttp.ResponseHeader{}
+		compact.CopyTo(h)
+	}
+	if size > maxIdleResponseBytes && !fh.Hijacked() {
+		h.SetConnectionClose()
+	}
+}
+
+func discardHead(fh *fasthttp.RequestCtx) {
+	*fh.URI() = fasthttp.URI{}
+	fh.Request.Header = fasthttp.RequestHeader{}
+}
+
+// headCost estimates the memory of a parsed head, less the part that its connection pays for.
+func headCost(size, fields int) int64 { return int64(max(0, 5*size+192*fields-freeHeadBytes)) }
+
+// reservation is an adjustable part of a pool. It is not safe for concurrent use.
+type reservation struct {
+	pool   *fairshare.Pool
+	client fairshare.Client
+	held   int64
+}
+
+// resize sets the size of the reservation, and reports whether the client's share allows it.
+func (r *reservation) resize(want int64) bool {
+	if want < r.held {
+		r.pool.Release(r.client, r.held-want)
+	} else if want > r.held && !r.pool.Take(r.client, want-r.held) {
+		return false
+	}
+	r.held = want
+	return true
 }

@@ -67,7 +67,8 @@ func startTLS(t *testing.T, change func(*Config, *Parts)) *tlsServer {
 	go func() { served <- ts.ServeTLS(ln, config) }()
 	t.Cleanup(func() { // The test's connections have been closed by now.
 		waittest.Until(t, "all reservations are released", func() bool {
-			return ts.open.Used()+ts.http2.windows.Used()+ts.http2.rejected.Used()+ts.limits.Responses.Used()+ts.limits.Streams.Used() == 0
+			return ts.heads.Used()+ts.http2.backlogs.Used() == 0 &&
+				ts.open.Used()+ts.http2.windows.Used()+ts.http2.rejected.Used()+ts.limits.Responses.Used()+ts.limits.Streams.Used() == 0
 		})
 		_ = ln.Close() // Shutdown may have closed the listener.
 		if err := <-served; err != nil {
@@ -465,7 +466,7 @@ func TestHTTP2Timeouts(t *testing.T) {
 		for _, sent := range []string{"PRI", http2.ClientPreface + "\x00\x00\x01\x01\x00\x00\x00\x00\x01\x82"} {
 			near, far := net.Pipe()
 			go func() { _, _ = io.WriteString(near, sent) }()
-			g := newFrameGuard(far, short, nil)
+			g := newFrameGuard(far, testBacklog(), short, nil)
 			if _, err := io.ReadAll(g); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("after %q: got %v, want a timeout", sent, err)
 			}
@@ -642,7 +643,7 @@ func FuzzFrameGuard(f *testing.F) {
 	f.Add([]byte("\x00\x00\x01\x01\x00\x00\x00\x00\x01\x82\x00\x00\x00\x09\x04\x00\x00\x00\x01"))
 	f.Fuzz(func(t *testing.T, frames []byte) {
 		input := append([]byte(http2.ClientPreface), frames...)
-		whole, split := newFrameGuard(nil, 0, nil), newFrameGuard(nil, 0, nil)
+		whole, split := newFrameGuard(nil, testBacklog(), 0, nil), newFrameGuard(nil, testBacklog(), 0, nil)
 		ok := whole.scan(input)
 		for i := range input {
 			ok = ok && split.scan(input[i:i+1])

@@ -11,6 +11,14 @@ import (
 // maxBacklog is the maximum number of streams in a connection's [streamBacklog].
 const maxBacklog = 8
 
+const (
+	// maxTotalBacklog is the number of streams in all backlogs beyond which connections must wait.
+	maxTotalBacklog = 256
+	// Each byte of a header block beyond freeBlockBytes is charged as blockExpansion bytes.
+	freeBlockBytes = 2 << 10
+	blockExpansion = 32
+)
+
 var errBacklog = errors.New("client does not accept the responses to its invalid HTTP/2 requests")
 
 // streamBacklog counts the open streams of a connection that are not in the server's handler, and
@@ -28,13 +36,16 @@ type streamBacklog struct {
 	handlers int
 	finished bool // whether the connection accepts no more streams
 
+	streams, blocks reservation // parts of http2State.backlogs and Server.heads
+	blockCost       int64       // memory for the largest header block since the backlog was last empty
+
 	// These fields follow the frame boundaries in sent data, like those of [frameGuard].
 	header       [frameHeaderBytes]byte
 	filled, skip int
 }
 
-func newStreamBacklog() *streamBacklog {
-	return &streamBacklog{changed: make(chan struct{}, 1), open: map[uint32]struct{}{}}
+func newStreamBacklog(streams, blocks reservation) *streamBacklog {
+	return &streamBacklog{changed: make(chan struct{}, 1), open: map[uint32]struct{}{}, streams: streams, blocks: blocks}
 }
 
 func streamID(header *[frameHeaderBytes]byte) uint32 {
@@ -90,7 +101,37 @@ func (b *streamBacklog) addHandlers(n int) {
 	b.signal()
 }
 
+// size returns the number of streams in the backlog. The caller must hold b.mu.
+func (b *streamBacklog) size() int64 { return int64(max(0, len(b.open)-b.handlers)) }
+
+// chargeBlock reserves memory for decoding a header block, and reports whether it succeeded.
+func (b *streamBacklog) chargeBlock(size int) bool {
+	if size <= freeBlockBytes {
+		return true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.blockCost = max(b.blockCost, int64(min(size, 2*maxFrameBytes)-freeBlockBytes)*blockExpansion)
+	return b.blocks.resize(b.size() * b.blockCost)
+}
+
+// close releases the reservations of a closed connection.
+func (b *streamBacklog) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.finished = true
+	clear(b.open)
+	b.signal()
+}
+
+// signal shrinks the reservations to the backlog, and wakes the reader. The caller must hold b.mu.
 func (b *streamBacklog) signal() {
+	n := b.size()
+	if n == 0 {
+		b.blockCost = 0
+	}
+	b.streams.resize(min(b.streams.held, n))
+	b.blocks.resize(min(b.blocks.held, n*b.blockCost))
 	select {
 	case b.changed <- struct{}{}:
 	default:
@@ -100,7 +141,7 @@ func (b *streamBacklog) signal() {
 func (b *streamBacklog) exceeds(limit int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.finished && len(b.open)-b.handlers > limit
+	return !b.finished && (b.size() > int64(limit) || !b.streams.resize(b.size()))
 }
 
 // wait blocks until the backlog has at most limit streams. It returns an error if closed is closed,

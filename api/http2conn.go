@@ -39,6 +39,7 @@ const (
 // http2State is the state that a server's HTTP/2 connections share.
 type http2State struct {
 	windows  *fairshare.Pool // memory reserved for flow control windows, in bytes
+	backlogs *fairshare.Pool // streams in a streamBacklog
 	rejected *fairshare.Pool // excess streams that are being sent an overload response
 
 	rejectTimeout time.Duration // a field so that tests can extend it
@@ -54,7 +55,8 @@ type http2State struct {
 func newHTTP2State(windowsBytes int64) *http2State {
 	h := &http2State{
 		windows: fairshare.NewPool(windowsBytes), rejected: fairshare.NewPool(maxRejectedStreams),
-		drained: make(chan struct{}), stopping: make(chan struct{}), rejectTimeout: rejectTimeout,
+		backlogs: fairshare.NewPool(maxTotalBacklog),
+		drained:  make(chan struct{}), stopping: make(chan struct{}), rejectTimeout: rejectTimeout,
 	}
 	h.drain, h.stop = sync.OnceFunc(func() { close(h.drained) }), sync.OnceFunc(func() { close(h.stopping) })
 	return h
@@ -74,7 +76,7 @@ type http2Conn struct {
 	mu struct {
 		sync.Mutex
 		usage         connUsage
-		slots, window int64 // units held in Server.open and http2State.windows
+		slots, window reservation // units held in Server.open and http2State.windows
 	}
 }
 
@@ -101,9 +103,13 @@ func (s *Server) serveHTTP2(conn *tls.Conn, admitted bool) {
 	s.http2.conns.Add(1)
 	defer s.http2.conns.Add(-1)
 	c := &http2Conn{server: s, tls: conn, client: s.clientOf(conn), admitted: admitted}
-	c.frames = newFrameGuard(conn, s.cfg.HeadTimeout, s.metrics.floods.Inc)
+	c.frames = newFrameGuard(conn, newStreamBacklog(c.reserve(s.http2.backlogs), c.reserve(s.heads)), s.cfg.HeadTimeout, s.metrics.floods.Inc)
+	c.mu.slots, c.mu.window = c.reserve(s.open), c.reserve(s.http2.windows)
+	defer c.frames.backlog.close()
+	s.conns.add(c.client, c)
+	defer s.conns.remove(c.client, c)
 	if admitted {
-		c.mu.usage.open, c.mu.slots = 1, 1
+		c.mu.usage.open, c.mu.slots.held = 1, 1
 		defer c.release(connUsage{open: 1})
 	} else {
 		defer time.AfterFunc(s.http2.rejectTimeout, c.abort).Stop()
@@ -163,6 +169,20 @@ func (s *Server) serveHTTP2(conn *tls.Conn, admitted bool) {
 	}
 }
 
+// reserve returns an empty reservation for the connection's client.
+func (c *http2Conn) reserve(pool *fairshare.Pool) reservation {
+	return reservation{pool: pool, client: c.client}
+}
+
+func (c *http2Conn) closeIfWaiting() {
+	c.mu.Lock()
+	handlers := c.mu.usage.requests + c.mu.usage.takenOver
+	c.mu.Unlock()
+	if handlers == 0 {
+		c.abort()
+	}
+}
+
 // goAway tells the client to open no more streams. The connection closes after the last stream.
 func (c *http2Conn) goAway() {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -216,17 +236,8 @@ func (c *http2Conn) addUsage(u connUsage, sign int64) {
 // updateReservations makes the connection's reservations match its usage, and reports whether it
 // succeeded. The caller must hold c.mu.
 func (c *http2Conn) updateReservations() bool {
-	resize := func(pool *fairshare.Pool, held *int64, want int64) bool {
-		if want < *held {
-			pool.Release(c.client, *held-want)
-		} else if want > *held && !pool.Take(c.client, want-*held) {
-			return false
-		}
-		*held = want
-		return true
-	}
-	hasSlots := resize(c.server.open, &c.mu.slots, c.mu.usage.slots())
-	return resize(c.server.http2.windows, &c.mu.window, max(0, min(c.mu.usage.bodyBytes, connWindow)-freeWindow)) && hasSlots
+	hasSlots := c.mu.slots.resize(c.mu.usage.slots())
+	return c.mu.window.resize(max(0, min(c.mu.usage.bodyBytes, connWindow)-freeWindow)) && hasSlots
 }
 
 // singleConnListener is a listener that returns one connection and is then closed.

@@ -67,14 +67,15 @@ type frameGuard struct {
 	inBlock     bool // whether a header block or the preface is incomplete
 	endsBlock   bool // whether the current frame completes the block
 	hasDeadline bool
+	blockBytes  int // size of the current header block
 	unchecked   int // number of body bytes received since the backlog was last known to be empty
 	err         error
 }
 
-func newFrameGuard(conn net.Conn, headTimeout time.Duration, onFlood func()) *frameGuard {
+func newFrameGuard(conn net.Conn, backlog *streamBacklog, headTimeout time.Duration, onFlood func()) *frameGuard {
 	return &frameGuard{
 		Conn: conn, headTimeout: headTimeout, onFlood: onFlood, closed: make(chan struct{}),
-		backlog: newStreamBacklog(), aborted: make(chan struct{}),
+		backlog: backlog, aborted: make(chan struct{}),
 		credit: maxFrameCredit, refilled: time.Now(), skip: prefaceBytes, inBlock: true, endsBlock: true,
 	}
 }
@@ -153,6 +154,12 @@ func (g *frameGuard) startFrame() bool {
 	switch kind, flags := h[3], h[4]; kind {
 	case frameHeaders, frameContinuation:
 		g.inBlock, g.endsBlock = true, flags&flagEndHeaders != 0
+		if kind == frameHeaders {
+			g.blockBytes = 0
+		}
+		if g.blockBytes += g.skip; !g.backlog.chargeBlock(g.blockBytes) {
+			return false
+		}
 	case frameData:
 		g.unchecked += g.skip
 		// A client can have a window of data in flight when its request is rejected. Such data is

@@ -54,6 +54,11 @@ func (c *http2Conn) serveStream(st *http2Stream, r *http.Request) (err error) {
 	if r.ContentLength >= 0 {
 		usage.bodyBytes = min(r.ContentLength, streamWindow)
 	}
+	head := c.reserve(s.heads)
+	defer head.resize(0)
+	if !head.resize(http2HeadCost(r)) {
+		return errNoHeadMemory // An overload response would retain the head until the client reads it.
+	}
 	if !c.admitted || !c.charge(usage) {
 		return c.rejectStream(st, r)
 	}
@@ -63,11 +68,24 @@ func (c *http2Conn) serveStream(st *http2Stream, r *http.Request) (err error) {
 	}
 	// The stream may stay open for days, so free everything that only the request needed.
 	_ = r.Body.Close() // Closing an HTTP/2 request body cannot fail.
+	fields := len(r.Header) + len(r.Trailer)
 	clear(r.Header)
-	c.charge(connUsage{takenOver: 1}) // This needs no additional reservation, so it succeeds.
+	head.resize(min(head.held, headCost(0, fields))) // Maps do not shrink.
+	c.charge(connUsage{takenOver: 1})                // This needs no additional reservation, so it succeeds.
 	c.release(usage)
 	usage = connUsage{takenOver: 1}
 	return st.runTakeover()
+}
+
+// http2HeadCost returns the [headCost] of a request.
+func http2HeadCost(r *http.Request) int64 {
+	size, fields := len(r.Method)+len(r.Host)+len(r.RequestURI), len(r.Trailer)
+	for name, values := range r.Header {
+		for _, value := range values {
+			size, fields = size+len(name)+len(value), fields+1
+		}
+	}
+	return headCost(size, fields)
 }
 
 // rejectStream sends an overload response, like [listener.respondOverloaded].
@@ -192,6 +210,8 @@ func checkHTTP2Request(r *http.Request) error {
 	invalid := func(problem string) error { return fault.New(fault.BadRequest, "malformed request: %s", problem) }
 	hosts, lengths := r.Header["Host"], r.Header["Content-Length"]
 	switch {
+	case len(r.Trailer) > maxHeaderFields:
+		return errTooManyFields
 	case !httpguts.ValidHeaderFieldName(r.Method):
 		return invalid(":method must be a token")
 	case !strings.HasPrefix(r.RequestURI, "/") && (r.RequestURI != "*" || r.Method != "OPTIONS"),

@@ -1,10 +1,17 @@
 package api
 
-import "net"
+import (
+	"net"
+
+	"github.com/trellisdb/trellis/api/internal/wire"
+)
 
 // monitorConn is a connection to the metrics port. Its client can read the node's full status and
 // metrics without credentials, but cannot use the rest of the API.
 type monitorConn struct{ net.Conn }
+
+// NetConn returns the wrapped connection.
+func (c monitorConn) NetConn() net.Conn { return c.Conn }
 
 type monitorListener struct{ net.Listener }
 
@@ -18,4 +25,6 @@ func (l monitorListener) Accept() (net.Conn, error) {
 }
 
 // ServeMonitors serves status and metrics requests on ln until [Server.Shutdown] is called.
-func (s *Server) ServeMonitors(ln net.Listener) error { return s.serveListener(monitorListener{ln}) }
+func (s *Server) ServeMonitors(ln net.Listener) error {
+	return s.serveListener(monitorListener{wire.LingerListener(ln)})
+}

@@ -46,6 +46,7 @@ type Server struct {
 	stop       context.CancelFunc
 	started    time.Time
 	open       *fairshare.Pool  // open connections and HTTP/2 requests
+	heads      *fairshare.Pool  // memory for large request heads, in bytes
 	forwarding *fairshare.Pool  // forwarded requests in flight
 	counts     [6]atomic.Uint64 // response counts, indexed by the first digit of the status code
 
@@ -53,6 +54,7 @@ type Server struct {
 
 	lowMemorySlots *fairshare.Pool // requests that were admitted while the node was low on memory
 	wasLowMemory   atomic.Bool
+	conns          connTable
 
 	metrics serverMetrics
 }
@@ -93,6 +95,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.open, s.forwarding = fairshare.NewPool(int64(cfg.Connections)), fairshare.NewPool(maxForwarded)
 	s.lowMemorySlots = fairshare.NewPool(lowMemoryRequests)
+	s.heads = fairshare.NewPool(headsBytes)
 	s.http2 = newHTTP2State(cfg.WindowsBytes)
 	s.limits = wire.Limits{
 		BodyBytes:         cfg.BodyBytes,
@@ -197,8 +200,8 @@ func poll(ctx context.Context, done func() bool) bool {
 
 // serve is the fasthttp request handler.
 func (s *Server) serve(fh *fasthttp.RequestCtx) {
+	defer releaseHeaders(fh)
 	defer s.recoverPanic(fh)
-	renewResponseHeader(fh)
 	if len(fh.Request.Header.Peek(tooManyFieldsHeader)) > 0 {
 		wire.Fail(fh, errTooManyFields)
 		s.counts[4].Add(1)
@@ -413,6 +416,7 @@ func (s *Server) expect(fh *fasthttp.RequestCtx) int {
 	}
 	wire.Fail(fh, err)
 	s.counts[4].Add(1)
+	releaseHeaders(fh)
 	return fasthttp.StatusRequestEntityTooLarge
 }
 
@@ -420,7 +424,10 @@ func (s *Server) expect(fh *fasthttp.RequestCtx) int {
 func (s *Server) handleReadError(fh *fasthttp.RequestCtx, err error) {
 	var small *fasthttp.ErrSmallBuffer
 	var timeout interface{ Timeout() bool }
+	guard, _ := wire.ReaderOf(fh.Conn()).(*headGuard)
 	switch {
+	case guard != nil && guard.err != nil:
+		err = guard.err
 	case errors.As(err, &small):
 		err = errHeadersTooLong(s.cfg.HeaderBytes)
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
@@ -434,8 +441,8 @@ func (s *Server) handleReadError(fh *fasthttp.RequestCtx, err error) {
 		err = fault.New(fault.BadRequest, "malformed request")
 	}
 	wire.Fail(fh, err)
-	fh.Request.Header = fasthttp.RequestHeader{} // See limitHeaders.
-	s.counts[4].Add(1)
+	discardHead(fh)
+	s.counts[fh.Response.StatusCode()/100].Add(1)
 }
 
 func errHeadersTooLong(limit int) error {
@@ -443,11 +450,18 @@ func errHeadersTooLong(limit int) error {
 }
 
 func (s *Server) connState(conn net.Conn, state fasthttp.ConnState) {
-	if _, inMemory := conn.(*actionConn); inMemory {
-		return
-	}
-	if state == fasthttp.StateClosed || state == fasthttp.StateHijacked {
-		s.open.Release(s.clientOf(conn), 1)
+	switch g, _ := wire.ReaderOf(conn).(*headGuard); {
+	case state == fasthttp.StateNew && wire.ReaderOf(conn) != nil:
+		g = &headGuard{memory: reservation{pool: s.heads, client: s.clientOf(conn)}}
+		g.source = wire.SetReader(conn, g)
+		s.conns.add(g.memory.client, g)
+	case g == nil: // The connection does not come from a listener.
+	case state == fasthttp.StateIdle:
+		g.responded()
+	case state == fasthttp.StateClosed, state == fasthttp.StateHijacked:
+		g.memory.resize(0)
+		s.conns.remove(g.memory.client, g)
+		s.open.Release(g.memory.client, 1)
 	}
 }
 
@@ -503,7 +517,7 @@ func (l *listener) Close() error {
 func (l *listener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
-		if err != nil || l.server.open.Take(l.server.clientOf(conn), 1) {
+		if err != nil || l.server.admitConn(l.server.clientOf(conn)) {
 			return conn, err
 		}
 		l.reject(conn)

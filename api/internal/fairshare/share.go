@@ -251,6 +251,13 @@ func Retry(ctx context.Context, take func() bool) bool {
 	return true
 }
 
+// UsedBy returns the number of units that client h holds.
+func (p *Pool) UsedBy(h Client) int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.usedBy[h]
+}
+
 // UsedByOthers returns the number of units that clients other than h hold.
 func (p *Pool) UsedByOthers(h Client) int64 {
 	p.mu.Lock()

@@ -198,7 +198,7 @@ func (r *Request) closeJSONP(dst []byte) []byte {
 	return append(dst, ')')
 }
 
-// send passes the response body b to fasthttp without copying it. The body must have been built in
+// send passes the response body b to fasthttp, normally without a copy. The body must be built in
 // buf. Because fasthttp takes ownership of the memory, send replaces the slice in buf, normally
 // with the one that fasthttp previously used for the response body.
 func (r *Request) send(buf *buffer, b []byte) {
@@ -207,9 +207,16 @@ func (r *Request) send(buf *buffer, b []byte) {
 		r.fh.Response.Header.SetContentEncoding("gzip")
 		b = fasthttp.AppendGzipBytesLevel(nil, b, fasthttp.CompressBestSpeed)
 	}
-	if len(b) <= smallResponseBytes {
+	if cap(b) <= smallResponseBytes {
 		buf.b = r.fh.Response.SwapBody(b)
 		return
+	}
+	if len(b) <= smallResponseBytes {
+		r.fh.Response.SetBody(b) // Copy the body, because an idle connection keeps its buffer.
+		return
+	}
+	if cap(b) > 2*len(b) {
+		b = append([]byte(nil), b...) // Only the length is charged.
 	}
 	buf.b = nil
 	r.sendBuffers(buf, net.Buffers{b}, len(b))

@@ -25,7 +25,7 @@ func (l lingerListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	wrapped := &lingerConn{Conn: conn}
+	wrapped := &lingerConn{Conn: conn, reader: conn}
 	if session, ok := conn.(tlsSession); ok {
 		return lingerTLSConn{wrapped, session}, nil
 	}
@@ -38,6 +38,26 @@ func (l lingerListener) Accept() (net.Conn, error) {
 type lingerConn struct {
 	net.Conn
 	unread atomic.Bool // set by CloseUnread
+	reader io.Reader
+}
+
+// Read implements io.Reader.
+func (c *lingerConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
+
+// SetReader makes conn read from r until it is hijacked, and returns the connection from which r
+// must read. conn must come from a [LingerListener], and must not be in use yet.
+func SetReader(conn net.Conn, r io.Reader) net.Conn {
+	c := findLingerConn(conn)
+	c.reader = r
+	return c.Conn
+}
+
+// ReaderOf returns the reader that was passed to [SetReader], if any.
+func ReaderOf(conn net.Conn) io.Reader {
+	if c := findLingerConn(conn); c != nil {
+		return c.reader
+	}
+	return nil
 }
 
 // tlsSession holds the methods that fasthttp looks for to detect a TLS connection.
