@@ -9,7 +9,6 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
-	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
 	"github.com/trellisdb/trellis/storage/tables"
 )
@@ -237,11 +236,7 @@ func (t *claimPass) readDevice(it *item) (failure *provider.Result, err error) {
 	if t.route == nil {
 		return nil, nil
 	}
-	o, err := jsontext.ParseFields(e.JSON)
-	if err != nil {
-		return nil, err
-	}
-	if it.registration, ok = t.route.tokenOf(o); !ok {
+	if it.registration, ok = t.route.tokenOf(e.JSON); !ok {
 		r := provider.Fail(codeNotRegistered, "the device is no longer registered with the notifier")
 		return &r, nil
 	}

@@ -60,15 +60,21 @@ type deviceToken struct {
 
 // tokenOf returns the device's token for the notifier, and reports whether the device has such a
 // token.
-func (r *route) tokenOf(device jsontext.Fields) (deviceToken, bool) {
+func (r *route) tokenOf(device []byte) (deviceToken, bool) {
 	for _, property := range r.properties() {
-		if value := device.GetFold(property); !isNull(value) {
+		if value := valueOf(device, property); !isNull(value) {
 			if t, ok := r.provider.Token(value); ok && t.Text != "" {
 				return deviceToken{property: property, token: t}, true
 			}
 		}
 	}
 	return deviceToken{}, false
+}
+
+// valueOf returns the value of a device's property, or nil.
+func valueOf(device []byte, property string) []byte {
+	m, _ := jsontext.Find(device, property)
+	return m.Value
 }
 
 // payloadOf returns the notification's first payload for the notifier, or nil.
@@ -151,7 +157,7 @@ func findNotifier(v storage.Reader, app entity.AppID, c entity.CollectionID, key
 }
 
 // chooseRoute returns the first route for which the device has a token.
-func chooseRoute(routes []*route, device jsontext.Fields) (*route, bool) {
+func chooseRoute(routes []*route, device []byte) (*route, bool) {
 	for _, r := range routes {
 		if _, ok := r.tokenOf(device); ok {
 			return r, true

@@ -11,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Limits and intervals for task steps.
@@ -234,11 +233,7 @@ func (s *stepper) page() (items []command.NewDelivery, next []byte, err error) {
 			return err
 		}
 		for i := range found {
-			o, err := jsontext.ParseFields(found[i].JSON)
-			if err != nil {
-				return fault.Wrap(err, fault.Corrupt, "decode device %s", found[i].ID)
-			}
-			if r, ok := chooseRoute(routes, o); ok {
+			if r, ok := chooseRoute(routes, found[i].JSON); ok {
 				items = append(items, command.NewDelivery{Device: found[i].Seq, Notifier: r.number})
 			}
 		}
@@ -412,11 +407,7 @@ func (s *stepper) unsentReceipt(v *storage.View, device, notifier entity.Seq, o 
 			payload = translated.Receipt()
 		}
 		if ok {
-			o, err := jsontext.ParseFields(e.JSON)
-			if err != nil {
-				return nil, err
-			}
-			h, _ := r.tokenOf(o)
+			h, _ := r.tokenOf(e.JSON)
 			token = h.token.Display
 		}
 	}

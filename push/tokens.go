@@ -3,7 +3,6 @@ package push
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // Limits on the work done to remove an invalid token.
@@ -88,7 +86,7 @@ func deadTokenPatch(r *route, token string, since time.Time) func(*entity.Entity
 	return func(device *entity.Entity) ([]byte, error) {
 		return tokenPatch(device, r, token, nil, func(registered int64) bool {
 			return since.IsZero() || registered <= since.UnixMilli()
-		})
+		}), nil
 	}
 }
 
@@ -100,11 +98,11 @@ func registrationProperty(property string) string {
 
 // registeredAt returns the time at which a device registered a token, in Unix milliseconds. If the
 // time was not recorded, it returns the device's modification time as an upper bound.
-func registeredAt(device *entity.Entity, o jsontext.Fields, property string) int64 {
+func registeredAt(device *entity.Entity, property string) int64 {
 	var registration struct {
 		At int64 `json:"at"`
 	}
-	if raw := o.GetFold(registrationProperty(property)); json.Unmarshal(raw, &registration) == nil && registration.At > 0 {
+	if raw := valueOf(device.JSON, registrationProperty(property)); json.Unmarshal(raw, &registration) == nil && registration.At > 0 {
 		return registration.At
 	}
 	return device.Modified
@@ -114,19 +112,15 @@ func registeredAt(device *entity.Entity, o jsontext.Fields, property string) int
 // the token if the value is nil. The callback receives the time at which the token was registered,
 // and reports whether the property that holds the token should be changed. The patch is nil if no
 // property needs to change.
-func tokenPatch(device *entity.Entity, r *route, token string, value any, wanted func(registered int64) bool) ([]byte, error) {
-	o, err := jsontext.ParseFields(device.JSON)
-	if err != nil {
-		return nil, fmt.Errorf("decode device %s: %w", device.ID, err)
-	}
+func tokenPatch(device *entity.Entity, r *route, token string, value any, wanted func(registered int64) bool) []byte {
 	var registration any
 	if value != nil {
 		registration = map[string]int64{"at": time.Now().UnixMilli()}
 	}
 	patch := map[string]any{}
 	for _, property := range r.properties() {
-		stored := o.GetFold(property)
-		if isNull(stored) || !wanted(registeredAt(device, o, property)) {
+		stored := valueOf(device.JSON, property)
+		if isNull(stored) || !wanted(registeredAt(device, property)) {
 			continue
 		}
 		if t, ok := r.provider.Token(stored); ok && t.Display == token {
@@ -134,15 +128,15 @@ func tokenPatch(device *entity.Entity, r *route, token string, value any, wanted
 		}
 	}
 	if len(patch) == 0 {
-		return nil, nil
+		return nil
 	}
-	return provider.Marshal(patch), nil
+	return provider.Marshal(patch)
 }
 
 // replaceToken replaces a device's token with the new token supplied by the push service.
 func (e *Engine) replaceToken(l *appQueue, it *item, token string) {
 	_, err := e.reviseDevice(l, it.id, func(device *entity.Entity) ([]byte, error) {
-		return tokenPatch(device, it.route, it.registration.token.Display, token, func(int64) bool { return true })
+		return tokenPatch(device, it.route, it.registration.token.Display, token, func(int64) bool { return true }), nil
 	})
 	if err != nil && e.sending.Err() == nil {
 		e.log.Warn("failed to replace device token; will retry after the next message", "application", l.app, "notifier", it.route.id, "device", it.id, "error", err)

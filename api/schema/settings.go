@@ -79,6 +79,21 @@ func (t *Type) ParseSettings(text []byte, group GroupFinder) (op command.PutSett
 	return op, nil
 }
 
+// Limits that apply before a setting is decoded.
+const (
+	maxIndexesBytes = 128 << 10
+	maxListedFields = 10 * entity.MaxFields // includes repeated names
+)
+
+// CountElements returns the length of a JSON array, or 0 for any other value. Use it to check a
+// limit before decoding, because a request reserves no memory for the elements of its arrays.
+func CountElements(value []byte) (n int) {
+	for range jsontext.Elements(value) {
+		n++
+	}
+	return n
+}
+
 // nullable is a setting that distinguishes an absent JSON field from a null one. Its pointer is nil
 // if the field is absent, and points to a zero value if the field is null.
 type nullable[T any] struct{ value *T }
@@ -127,6 +142,9 @@ func checkSettings(text []byte) error {
 		if slices.ContainsFunc(seen, is) {
 			return fault.New(fault.IllegalArgument, "duplicate setting %s", name)
 		}
+		if is("indexes") && len(m.Value) > maxIndexesBytes {
+			return fault.New(fault.IllegalArgument, "indexes must be at most %d bytes long", maxIndexesBytes)
+		}
 		if slices.ContainsFunc(settings, is) || slices.ContainsFunc(ignored, is) {
 			seen = append(seen, name)
 			continue
@@ -155,6 +173,8 @@ func (t *Type) parseFields(raw json.RawMessage) (*command.Fields, error) {
 		return &command.Fields{All: true}, nil
 	case json.Unmarshal(raw, &word) == nil && strings.EqualFold(word, "none"):
 		return &command.Fields{None: true}, nil
+	case CountElements(raw) > maxListedFields:
+		return nil, fault.New(fault.IllegalArgument, "fields must list at most %d properties", entity.MaxFields)
 	case json.Unmarshal(raw, &list) == nil:
 		return &command.Fields{List: list, Declared: t.Declared()}, nil
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query/model"
@@ -77,10 +78,13 @@ func (c *Call) CheckCreateRule(a *directory.Account, patch []byte) error {
 	err := cluster.Read(c.Req.Context(), c.Cluster, a.App, func(v *storage.View) error {
 		settings, _, err := storage.SettingsByName(v, a.App, UserRealm.Rules.Collection)
 		tree = strings.Clone(settings.Rules[entity.RuleCreate].Tree)
-		if err == nil {
-			_, err = model.Compile(&settings).CheckCreate(nil, patch)
+		if err != nil {
+			return err
 		}
-		return err
+		return compiled.WithModel(c.Req, &settings, len(patch), func(m *model.Model) error {
+			_, err := m.CheckCreate(nil, patch)
+			return err
+		})
 	})
 	if err != nil || tree == "" {
 		return err

@@ -10,6 +10,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/accounts/providers"
 	"github.com/trellisdb/trellis/api/internal/auth"
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/directory"
 	"github.com/trellisdb/trellis/api/internal/webhooks"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -51,7 +52,7 @@ func (s *Service) Apply(req *wire.Request, app *directory.Application, text []by
 	if err := req.Compute(memoryFactor*(st.bytes+len(text)), func() error { res.Changes = t.diff(st); return nil }); err != nil {
 		return nil, err
 	}
-	op, err := t.command(st, o.By)
+	op, err := t.command(req, st, o.By)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +152,7 @@ func (t *target) enablesNameKeys(st *state) bool {
 
 // command returns the command that changes the application's partition, or nil if nothing changes
 // there.
-func (t *target) command(st *state, by string) (*command.Configure, error) {
+func (t *target) command(req *wire.Request, st *state, by string) (*command.Configure, error) {
 	app := st.app.Application.Application
 	app.Owned = t.Access == accessOwner
 	if err := t.checkJoinable(st, app); err != nil {
@@ -166,7 +167,7 @@ func (t *target) command(st *state, by string) (*command.Configure, error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.changes)) {
 		if change := t.changes[name]; !equal(t.Collections[name], st.Collections[name]) {
-			if err := schema.CheckPaths(name, st.settings[name], change); err != nil {
+			if err := compiled.CheckChange(req, name, st.settings[name], change); err != nil {
 				return nil, at(err, "collections", name)
 			}
 			change.Settings.By = by

@@ -129,7 +129,12 @@ func (c *call) checkStrict(in *receivedUpload) error {
 	if jsontext.First(text) != '{' {
 		return fault.New(fault.IllegalArgument, "form part %q must be a JSON object", propertiesPart)
 	}
-	if err := c.Req.Compute(len(text), func() error { return wire.CheckJSON(text) }); err != nil {
+	if err := c.Req.Compute(len(text), func() error {
+		if err := c.Req.ReserveMembers(text); err != nil {
+			return err
+		}
+		return wire.CheckJSON(text)
+	}); err != nil {
 		return err
 	}
 	if _, found := jsontext.Find(text, fileText); found {

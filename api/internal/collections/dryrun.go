@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/visible"
@@ -146,7 +147,7 @@ func (t *dryRun) loadSettings(c *entities.Call) (err error) {
 	if err != nil || t.draft == nil {
 		return err
 	}
-	if err := schema.CheckPaths(c.Type.Collection, t.settings, t.draft); err != nil {
+	if err := compiled.CheckChange(c.Req, c.Type.Collection, t.settings, t.draft); err != nil {
 		return err
 	}
 	t.draft.ApplyTo(&t.settings.Model)
@@ -312,17 +313,26 @@ func (t *dryRun) checkUpdate(target command.Target, stored *entity.Entity) error
 		return err
 	}
 	written := *stored
-	return t.recordDenial(t.writer().Update(stored, &written, patch, t.c.Type.Required))
+	return t.write(len(stored.JSON)+len(patch), func(w *revision.Writer) error {
+		return w.Update(stored, &written, patch, t.c.Type.Required)
+	})
 }
 
 func (t *dryRun) checkCreate(item *command.NewEntity) error {
-	return t.recordDenial(t.writer().Create(&entity.Entity{ID: item.ID, Created: item.Created, Modified: item.Modified, JSON: item.JSON}))
+	return t.write(len(item.JSON), func(w *revision.Writer) error {
+		return w.Create(&entity.Entity{ID: item.ID, Created: item.Created, Modified: item.Modified, JSON: item.JSON})
+	})
 }
 
-func (t *dryRun) writer() *revision.Writer {
-	w := revision.New(t, t.c.Req.App.Number, t.c.Type.Collection, &t.settings)
-	w.Meter, w.By = &t.meter, command.Caller{SubjectToRules: true, User: t.user.User}
-	return w
+// write simulates a write that processes size bytes, and records its denial.
+func (t *dryRun) write(size int, apply func(*revision.Writer) error) error {
+	w, err := compiled.Writer(t.c.Req, t.c.Req.App.Number, t.c.Type.Collection, &t.settings)
+	if err != nil {
+		return err
+	}
+	w.Host, w.Meter, w.By = t, &t.meter, command.Caller{SubjectToRules: true, User: t.user.User}
+	const decodedWeight = 70 // The writer decodes protected values in order to compare them.
+	return t.c.Req.Compute(decodedWeight*size, func() error { return t.recordDenial(apply(w)) })
 }
 
 // Stamp implements [revision.Host].

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
@@ -319,7 +320,7 @@ func serveIndexes(c *entities.Call) (*wire.Response, error) {
 func proposeSettings(c *entities.Call, change *command.CollectionChange) error {
 	stored, err := c.CurrentSettings()
 	if err == nil {
-		err = schema.CheckPaths(c.Type.Collection, stored, change)
+		err = compiled.CheckChange(c.Req, c.Type.Collection, stored, change)
 	}
 	if err != nil {
 		return err

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -76,6 +76,10 @@ var validationCursorBinding = []byte("unfit")
 // the last entity that it validated.
 func (h *Handlers) validateStored(c *entities.Call, v *storage.View, col entity.CollectionID, s *entity.Settings, after entity.Seq) (found validationReport, last entity.Seq, err error) {
 	found.First = []schemaViolation{}
+	paths, err := compiled.Paths(c.Req, c.Type.Collection, s)
+	if err != nil {
+		return found, 0, err
+	}
 	lower, upper := keys.EntityRange(v.Partition(), c.Req.App.Number, col)
 	if after != 0 {
 		lower = append(keys.AppendEntity(nil, v.Partition(), c.Req.App.Number, col, after), 0)
@@ -87,7 +91,6 @@ func (h *Handlers) validateStored(c *entities.Call, v *storage.View, col entity.
 	defer func() { err = errors.Join(err, it.Close()) }()
 	session := h.schemas.Start(c.Req.Context())
 	defer session.Close()
-	paths := model.CompilePaths(c.Type.Collection, s)
 	until := time.Now().Add(validationTimeLimit)
 	for more := it.First(); more; more = it.Next() {
 		if found.Compared == maxValidated || found.Compared > 0 && time.Now().After(until) {

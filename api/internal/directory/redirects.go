@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/redirect"
+	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 	"github.com/trellisdb/trellis/storage/keys"
@@ -53,12 +54,12 @@ const maxRedirects = 20
 // the format accepted by [redirect.ParseAllow]. It returns an IllegalArgument error for any other
 // value.
 func ParseRedirects(value []byte) (redirect.Allow, error) {
+	if n := schema.CountElements(value); n > maxRedirects {
+		return redirect.Allow{}, fault.New(fault.IllegalArgument, "%s must have at most %d entries (got %d)", RedirectURIs, maxRedirects, n)
+	}
 	var entries []string
 	if err := json.Unmarshal(value, &entries); err != nil {
 		return redirect.Allow{}, fault.New(fault.IllegalArgument, "%s must be an array of strings", RedirectURIs)
-	}
-	if len(entries) > maxRedirects {
-		return redirect.Allow{}, fault.New(fault.IllegalArgument, "%s must have at most %d entries (got %d)", RedirectURIs, maxRedirects, len(entries))
 	}
 	allow, err := redirect.ParseAllow(entries)
 	if err != nil {

@@ -99,9 +99,15 @@ func mergeSignInSettings(application *entity.Entity, patch []byte) ([]byte, erro
 	return merged, err
 }
 
+// maxSignInBytes is the maximum size of the value of [SignInProperty].
+const maxSignInBytes = 128 << 10
+
 // ParseSignInSettings parses the value of [SignInProperty]. It returns an IllegalArgument error for
 // an unknown field or an invalid value.
 func ParseSignInSettings(value []byte) (s SignInSettings, err error) {
+	if len(value) > maxSignInBytes {
+		return s, fault.New(fault.IllegalArgument, "%s must be at most %d bytes long", SignInProperty, maxSignInBytes)
+	}
 	for m := range jsontext.Members(value) {
 		if err := fault.CheckKnown("key of "+SignInProperty, m.Name(), SignInKeys()...); err != nil {
 			return SignInSettings{}, err

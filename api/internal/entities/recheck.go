@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/model"
@@ -262,8 +263,8 @@ func (w *conditionalWriter) checkProtected(v *storage.View, ch *Change) error {
 	if allowed, err := w.ruleAllows(v, ch, ruleMatchers{}); err != nil || !allowed {
 		return err
 	}
-	return w.c.Req.Compute(len(ch.Entity.JSON)+len(ch.Patch), func() error {
-		_, err := model.Compile(&settings).CheckPatch(nil, ch.Entity.JSON, ch.Patch, w.c.Viewer().Mask(&settings).For(ch.Entity.ID))
+	return compiled.WithModel(w.c.Req, &settings, len(ch.Entity.JSON)+len(ch.Patch), func(m *model.Model) error {
+		_, err := m.CheckPatch(nil, ch.Entity.JSON, ch.Patch, w.c.Viewer().Mask(&settings).For(ch.Entity.ID))
 		return err
 	})
 }

@@ -40,6 +40,9 @@ var (
 	}
 )
 
+// maxExportsBytes is the maximum size of the JSON that describes the exports of a bundle.
+const maxExportsBytes = 2 * entity.MaxManifest
+
 // export is a definition as the guest reports it.
 type export struct {
 	Name    string                     `json:"name"`
@@ -49,6 +52,9 @@ type export struct {
 
 // parseManifest validates the exports that a bundle reported.
 func (s *Service) parseManifest(ctx context.Context, text string) (m entity.Manifest, err error) {
+	if len(text) > maxExportsBytes {
+		return m, invalid("the definitions of a bundle's functions must be at most %d bytes long", maxExportsBytes)
+	}
 	var exports []export
 	if err := json.Unmarshal([]byte(text), &exports); err != nil {
 		return m, invalid("the bundle has an invalid list of functions")

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/revision"
@@ -104,9 +104,11 @@ func (tx *transaction) writerOf(c *collection) (*revision.Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.writer = revision.New(nil, tx.app, c.Collection, s)
+	if c.writer, err = compiled.Writer(compiled.InSlot(tx.run.guest.Charge), tx.app, c.Collection, s); err != nil {
+		return nil, err
+	}
 	c.writer.Strict = true
-	return c.writer, tx.run.guest.Charge(int64(c.writer.Paths.Size) * model.BytesPerStep)
+	return c.writer, nil
 }
 
 // changeIn returns an operation on one entity in the form of an update.

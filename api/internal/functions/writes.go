@@ -166,14 +166,11 @@ func (tx *transaction) change(ctx context.Context, c *collection, former *versio
 // spelling. Reading a property can rename it, and { ...entity } must remain a valid patch. Declared
 // properties are kept, so that the write sequence rejects or repairs their spelling.
 func withoutRespelled(paths *model.Paths, stored, patch []byte) []byte {
-	current := map[string]jsontext.Member{}
-	for m := range jsontext.Members(stored) {
-		current[m.Folded()] = m
-	}
+	current := validation.PatchedMembers(stored, patch)
 	var kept jsontext.Builder
 	for m := range jsontext.Members(patch) {
 		_, declared := paths.Spelling(m.Name())
-		if old := current[m.Folded()]; declared || old.Key == nil || bytes.Equal(old.Key, m.Key) || !model.EqualJSON(old.Value, m.Value) {
+		if old := current[m.Folded()]; declared || old.Key == nil || bytes.Equal(old.Key, m.Key) || !validation.EqualInJavaScript(old.Value, m.Value) {
 			kept.Key(m.Key).Raw(m.Value)
 		}
 	}

@@ -3,7 +3,6 @@ package notifications
 import (
 	"strings"
 
-	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/entities"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -11,7 +10,6 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
-	"github.com/trellisdb/trellis/storage/keys"
 )
 
 // interceptNotifications handles notification requests that the generic collection handlers cannot
@@ -348,14 +346,13 @@ func (notificationHooks) Render(c *entities.Call, e *entity.Entity) error {
 	if stored, ok := jsontext.FindText(e.JSON, "state"); state != entity.NotificationExpired || ok && stored == state {
 		return nil
 	}
-	doc := &document.Document{}
+	rendered := jsontext.BuildObject(make([]byte, 0, len(e.JSON)+len(state)))
 	for m := range jsontext.Members(e.JSON) {
-		name := m.Name()
-		if keys.SameFold(name, "state") {
+		if m.Is("state") {
 			m.Value = jsontext.AppendString(nil, state)
 		}
-		doc.Set(name, m.Key, m.Value)
+		rendered.Key(m.Key).Raw(m.Value)
 	}
-	e.JSON, err = doc.JSON(document.ForUpdate)
-	return err
+	e.JSON = rendered.Finish()
+	return nil
 }

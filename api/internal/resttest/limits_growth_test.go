@@ -29,3 +29,21 @@ func TestSmallInputsDoNotExpandWithoutLimit(t *testing.T) {
 		t.Errorf("a deep path has %d segments", len(segments))
 	}
 }
+
+func TestArraysAreLimitedBeforeDecoding(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorldWith(t, apitest.Options{})
+	zeros := make([]int, 70_000) // Decoding would report the type of the elements instead.
+	for _, c := range []call{
+		{Method: "POST", Path: "/roles/guest/permissions", Body: object{"permissions": zeros}},
+		{Method: "PUT", Path: "/items/_settings", Body: object{"fields": zeros}},
+		{Method: "PUT", Path: "/items/_settings", Body: object{"indexes": zeros}},
+		{Method: "PUT", Body: object{"redirect_uris": zeros}},
+		{Method: "PUT", Body: object{"sign_in_settings": object{"trustedEmailIssuers": zeros}}},
+	} {
+		c.Path, c.Token = "/acme/shop"+c.Path, w.Acme.Owner
+		if a := w.Rejected("400 illegal_argument", c); !strings.Contains(a.Text, "at most") {
+			t.Error(a.Text)
+		}
+	}
+}

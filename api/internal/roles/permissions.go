@@ -33,7 +33,7 @@ func (h *Handlers) changePermissions(c *entities.Call, o *connections.Owner, hel
 		return nil, fault.New(fault.IllegalArgument, "You must supply a 'permission' property")
 	}
 	if len(permissions) > command.MaxPermissions {
-		return nil, fault.New(fault.IllegalArgument, "request must contain at most %d permissions (got %d)", command.MaxPermissions, len(permissions))
+		return nil, tooManyPermissions(len(permissions))
 	}
 	if err := auth.CheckSize(permissions); err != nil {
 		return nil, err
@@ -202,8 +202,10 @@ func permissionsIn(body []byte) (permissions []string, err error) {
 		}
 		var one string
 		var list []string
-		switch {
+		switch count := len(permissions) + schema.CountElements(m.Value); {
 		case jsontext.IsEmpty(m.Value):
+		case count > command.MaxPermissions:
+			return nil, tooManyPermissions(count)
 		case json.Unmarshal(m.Value, &one) == nil:
 			permissions = append(permissions, one)
 		case json.Unmarshal(m.Value, &list) == nil:
@@ -213,6 +215,10 @@ func permissionsIn(body []byte) (permissions []string, err error) {
 		}
 	}
 	return permissions, nil
+}
+
+func tooManyPermissions(count int) error {
+	return fault.New(fault.IllegalArgument, "request must contain at most %d permissions (got %d)", command.MaxPermissions, count)
 }
 
 // mayGrant returns an error unless the caller itself holds the permission p that it wants to grant.

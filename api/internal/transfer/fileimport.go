@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/background"
+	"github.com/trellisdb/trellis/api/internal/compiled"
 	"github.com/trellisdb/trellis/api/internal/transfer/rows"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -215,11 +216,9 @@ func (h *Handlers) FileImportStep(ctx context.Context, task *entity.Task, host b
 		}
 		var declared *model.Paths // The initial settings, such as an owner, must not reject a column.
 		if body.Creates {
-			initial, err := storage.InitialSettings(f.view, f.app, typ.Collection)
-			if err != nil {
+			if declared, err = compiled.InitialPaths(f.view, f.app, typ.Collection); err != nil {
 				return s, err
 			}
-			declared = model.CompilePaths(typ.Collection, &initial)
 		}
 		b, err := body.next(r, typ, declared, p, &h.largeRow)
 		if errors.Is(err, io.EOF) {

@@ -3,10 +3,8 @@ package validation
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"iter"
 	"math"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -122,13 +120,10 @@ func RestoreDigits(stored, patch []byte) ([]byte, error) {
 	if len(NewNumberMap(patch).stored) == 0 {
 		return patch, nil
 	}
-	current := map[string][]byte{}
-	for m := range jsontext.Members(stored) {
-		current[m.Folded()] = m.Value
-	}
+	current := PatchedMembers(stored, patch)
 	var restored jsontext.Builder
 	for m := range jsontext.Members(patch) {
-		value := current[m.Folded()]
+		value := current[m.Folded()].Value
 		if value == nil || !isSameValue(value, m.Value) {
 			numbers := NewNumberMap(value)
 			if len(numbers.shifted) > 0 && len(NewNumberMap(m.Value).stored) > 0 {
@@ -151,8 +146,7 @@ func isSameValue(stored, returned []byte) bool {
 		same, _ := model.Equal(nil, stored, returned) // Without a meter, Equal cannot fail.
 		return same
 	}
-	var x, y any
-	return json.Unmarshal(stored, &x) == nil && json.Unmarshal(returned, &y) == nil && reflect.DeepEqual(x, y)
+	return EqualInJavaScript(stored, returned)
 }
 
 // numbersIn yields the offset and text of each number in a JSON value, without its sign.

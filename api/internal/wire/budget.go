@@ -122,6 +122,15 @@ func (r *Request) admit(content []byte) error {
 	return nil
 }
 
+// ReserveMembers reserves the memory for parsing the members of a JSON document that is not the
+// request's body, such as a part of a form. It returns the same errors as [Request.Reserve].
+func (r *Request) ReserveMembers(document []byte) error {
+	if cost := memberBytes * countMembers(document); cost > freeWork {
+		return r.Reserve(cost)
+	}
+	return nil
+}
+
 // countMembers estimates the number of JSON object members by counting the colons outside strings.
 // It treats a line break as the end of a string, so that an invalid line in an import cannot hide
 // the members on later lines.

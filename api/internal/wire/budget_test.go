@@ -63,3 +63,13 @@ func TestBurstOfMediumBodiesIsAdmitted(t *testing.T) {
 		}
 	}
 }
+
+func TestMembersOutsideTheBodyAreReserved(t *testing.T) {
+	r, err := admitNow(t, testLimits(), 1, "")
+	if err == nil {
+		err = r.ReserveMembers([]byte(strings.Repeat(`"":0,`, 1000)))
+	}
+	if err != nil || r.budget.body != 1000*memberBytes {
+		t.Errorf("reserved %d bytes: %v", r.budget.body, err)
+	}
+}

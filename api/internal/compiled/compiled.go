@@ -1,0 +1,107 @@
+// Package compiled compiles a collection's settings outside the state machine, within the budget
+// of the caller. References let a schema of a few kilobytes expand to megabytes of paths, so the
+// size of a request or of the settings does not bound this work.
+package compiled
+
+import (
+	"bytes"
+	"encoding/json"
+	"math"
+	"slices"
+
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/raftfsm/revision"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+// Budget pays for a compilation. A *wire.Request is a Budget.
+type Budget interface {
+	// Compute calls f, in a CPU slot if size is large.
+	Compute(size int, f func() error) error
+	// Reserve reserves n bytes until the caller has finished.
+	Reserve(n int) error
+}
+
+// InSlot is the [Budget] of a caller that already holds a slot, such as a function run. The
+// function reserves memory.
+type InSlot func(n int64) error
+
+// Compute implements [Budget].
+func (InSlot) Compute(_ int, f func() error) error { return f() }
+
+// Reserve implements [Budget].
+func (reserve InSlot) Reserve(n int) error { return reserve(int64(n)) }
+
+// run calls compile in a CPU slot. If compile returns paths, run reserves their memory before it
+// leaves the slot, so that the number of slots bounds the memory that is not reserved.
+func run(b Budget, compile func() (kept *model.Paths, err error)) error {
+	return b.Compute(math.MaxInt/2, func() error {
+		kept, err := compile()
+		if err != nil || kept == nil {
+			return err
+		}
+		return b.Reserve(kept.Size * model.BytesPerStep)
+	})
+}
+
+// Paths returns the declared paths of a collection, or the error of the budget.
+func Paths(b Budget, collection string, s *entity.Settings) (paths *model.Paths, err error) {
+	if err := run(b, func() (*model.Paths, error) {
+		paths = model.CompilePaths(collection, s)
+		return paths, nil
+	}); err != nil {
+		return nil, err
+	}
+	return paths, nil
+}
+
+// InitialPaths returns the declared paths of a collection that does not exist yet. It needs no
+// budget, because initial settings have no schema.
+func InitialPaths(r storage.Reader, app entity.AppID, collection string) (*model.Paths, error) {
+	initial, err := storage.InitialSettings(r, app, collection)
+	if err != nil {
+		return nil, err
+	}
+	return model.CompilePaths(collection, &initial), nil
+}
+
+// Writer returns a writer without a host, or the error of the budget.
+func Writer(b Budget, app entity.AppID, collection string, s *entity.Settings) (w *revision.Writer, err error) {
+	if err := run(b, func() (*model.Paths, error) {
+		w = revision.New(nil, app, collection, s)
+		return w.Paths, nil
+	}); err != nil {
+		return nil, err
+	}
+	return w, nil
+}
+
+// WithModel calls use with a collection's model. The function processes size bytes, and must
+// neither block nor keep the model. A model does not expand, so small ones need no slot.
+func WithModel(b Budget, s *entity.Settings, size int, use func(*model.Model) error) error {
+	for _, name := range slices.Concat(s.Model.ReadOnly, s.Model.Immutable, s.Model.Hidden) {
+		size += len(name)
+	}
+	return b.Compute(size, func() error { return use(model.Compile(s)) })
+}
+
+// maxModelDots bounds the paths of a model that the state machine has yet to validate. A valid
+// model names only top-level properties, apart from a few short paths.
+const maxModelDots = 16 << 10
+
+// CheckChange calls [schema.CheckPaths] within a budget. It also returns an IllegalArgument error
+// if the new model is too large to compile.
+func CheckChange(b Budget, collection string, stored entity.Settings, change *command.CollectionChange) error {
+	text, err := json.Marshal(&change.Model)
+	if err != nil {
+		return err
+	}
+	if bytes.Count(text, []byte{'.'}) > maxModelDots {
+		return fault.New(fault.IllegalArgument, "data modeling settings must name top-level properties")
+	}
+	return run(b, func() (*model.Paths, error) { return nil, schema.CheckPaths(collection, stored, change) })
+}
