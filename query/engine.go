@@ -30,6 +30,10 @@ type Config struct {
 	Scheduler Scheduler // shares CPU time between queries; if nil, all queries run concurrently
 	Memory    Memory    // shares working memory between queries; if nil, memory is unlimited
 
+	// Pages returns the budget of the request associated with ctx. If Pages or its result is nil,
+	// rows are charged to Memory, and only while the query runs.
+	Pages func(ctx context.Context) PageBudget
+
 	// MaxTime is the time limit for queries that are exempt from MaxKeys. It should be longer than
 	// the request timeout, but shorter than the timeout for one step of a background task.
 	// Otherwise, a task that runs a slow query would time out and be retried instead of receiving
@@ -91,11 +95,21 @@ func (e *Engine) MaxKeys() int { return e.cfg.MaxKeys }
 // Run executes a request on a view. It returns an IllegalArgument error if the cursor belongs to a
 // different request, a QueryTooCostly error if the query exceeds its key, memory or time limit, and
 // a Timeout error if ctx is canceled. It also passes on errors from [Config.Scheduler] and
-// [Config.Memory].
+// [Config.Memory], and from the [PageBudget].
 //
 // If the client's memory quota is exhausted, Run releases the query's resources, waits for a larger
 // reservation and restarts the query.
 func (e *Engine) Run(ctx context.Context, v *storage.View, req *Request) (*Page, error) {
+	if req.HasCapacity == nil && !req.OmitJSON && e.cfg.Pages != nil {
+		if budget := e.cfg.Pages(ctx); budget != nil {
+			return e.runCharged(ctx, v, *req, budget)
+		}
+	}
+	return e.run(ctx, v, req)
+}
+
+// run is like [Engine.Run], but does not charge a [PageBudget].
+func (e *Engine) run(ctx context.Context, v *storage.View, req *Request) (*Page, error) {
 	// If the parsed query is large, reserve memory for it now, and reject the query if the
 	// reservation fails. Waiting for a reservation would not reduce memory use, because the parsed
 	// query has already been allocated.
@@ -174,7 +188,9 @@ func (e *Engine) attempt(ctx context.Context, v *storage.View, req *Request, res
 			e.logSlow(s)
 		}
 	}()
-	page, err = s.execute()
+	if page, err = s.execute(); err == nil && req.OmitJSON {
+		page.dropJSON()
+	}
 	return page, s.meter.needed(), err
 }
 

@@ -167,6 +167,7 @@ func (r *LiveResult) restoreSpellings(ctx context.Context, v *storage.View) erro
 		}
 		req := r.req
 		req.Query, req.Limit = &ql.Query{Where: req.Query.Where}, 1
+		req.HasCapacity = func(int, int) bool { return true } // The only row is charged to the view.
 		for k, output := range a.grouping {
 			o := &a.spec.Outputs[output]
 			r.stale = r.stale || o.Func != ql.Value || g.cells[k].Class == 0

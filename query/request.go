@@ -31,8 +31,14 @@ type Request struct {
 	// HasCapacity reports whether the response can hold the given number of entities with the given
 	// total size. If it returns false, the page ends early with a cursor, but always includes at
 	// least one entity. A direct query has no cursor, so it fails with an Overloaded error instead.
-	// A nil function imposes no limit.
+	// A caller that sets HasCapacity accounts for the page. Otherwise, the [PageBudget] is charged.
 	HasCapacity func(entities, bytes int) bool
+	// Transient declares that the caller drops the rows, or charges them elsewhere, before its next
+	// query. The page must fit in the [PageBudget], but is not added to the pages that are kept.
+	Transient bool
+	// OmitJSON returns the entities without their JSON, so that the page needs no [PageBudget]. The
+	// caller may use only the fields of such a page, not its methods.
+	OmitJSON bool
 
 	Cursor  string // cursor returned with the previous page; empty for the first page
 	Binding []byte // additional data that cursors are bound to, such as the URL path

@@ -59,6 +59,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/transfer"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/webhooks"
+	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/node"
 	"github.com/trellisdb/trellis/push"
 	"github.com/trellisdb/trellis/query"
@@ -223,6 +224,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.QueryMemory.SuspendWhile(cfg.API.LowMemory)
 	cfg.Query.Scheduler, cfg.Query.Memory = scheduler, queryMemory{s.QueryMemory}
 	cfg.Query.Log = cfg.Log.With("part", "query")
+	cfg.Query.Pages = wire.PagesIn
 	queries := query.New(cfg.Query)
 	signing, err := s.signingKeys()
 	if err != nil {

@@ -172,9 +172,10 @@ func ClientError(err error) *Error {
 	return f
 }
 
-// Truncate shortens text to at most limit bytes of valid UTF-8, for use in a message.
+// Truncate shortens text to at most limit bytes of valid UTF-8, for use in a message. The result
+// is a copy, so it does not keep text in memory.
 func Truncate(text string, limit int) string {
-	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), limit)], ""))
 }
 
 // Ellipsize is like [Truncate] but appends an ellipsis if text is longer than limit.

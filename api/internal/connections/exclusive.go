@@ -94,7 +94,7 @@ func sourcesOf(c *entities.Call, v *storage.View, link *command.Connect) ([]enti
 		return nil, err
 	}
 	page, err := c.QueryEngine().Run(c.Req.Context(), v, &query.Request{
-		App: app, For: query.Unrestricted, Query: &ql.Query{}, Limit: entities.MaxLimit,
+		App: app, For: query.Unrestricted, Query: &ql.Query{}, Limit: entities.MaxLimit, OmitJSON: true,
 		Edges: &query.Edges{
 			Near: entity.End{Collection: col, Seq: e.Seq}, Direction: keys.Inbound, Verbs: []entity.VerbID{verb}, Only: from.ID,
 			Collection: func(id entity.CollectionID) (query.Collection, bool) { return from, id == from.ID },

@@ -99,8 +99,12 @@ func authorizeGrant(c *entities.Call, v *storage.View, grantor *Owner, self bool
 	grantorIDs := []entity.ID{grantor.id}
 	var roleNames []string
 	if grantor.typ.Grantee == schema.Group {
-		err := EachRole(c, v, grantor, func(role *entity.Entity) {
-			grantorIDs, roleNames = append(grantorIDs, role.ID), append(roleNames, roleName(role.JSON))
+		size := 0
+		err := EachRole(c, v, grantor, func(role *entity.Entity) error {
+			name := roleName(role.JSON)
+			grantorIDs, roleNames = append(grantorIDs, role.ID), append(roleNames, name)
+			size += len(role.ID) + len(name)
+			return c.Req.ReservePage(size)
 		})
 		if err != nil {
 			return err

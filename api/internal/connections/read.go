@@ -313,7 +313,7 @@ func getIndexes(c *entities.Call, v *storage.View, owners []Owner, r *relation) 
 		}
 	} else {
 		for i := range owners {
-			page, err := runEdges(c, v, &owners[i], r, &query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: connectionsLimit})
+			page, err := runEdges(c, v, &owners[i], r, &query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: connectionsLimit, Transient: true})
 			if err != nil {
 				return nil, err
 			}
@@ -343,9 +343,10 @@ func prepareConnectedFile(c *entities.Call, v *storage.View, owners []Owner, r *
 }
 
 // firstConnected follows r, the last step of the path, from each entity in owners and returns the
-// entities that it reaches. It returns at most two entities per owner.
+// entities that it reaches. It stops at the second distinct entity.
 func firstConnected(c *entities.Call, v *storage.View, owners []Owner, r *relation, queryReq *query.Request) ([]query.Row, error) {
 	queryReq.Limit = min(queryReq.Limit, 2)
+	queryReq.Transient = true // Many owners can lead to the same entity, which is kept only once.
 	var all []query.Row
 	seen := map[entity.ID]bool{}
 	for i := range owners {
@@ -368,7 +369,9 @@ func firstConnected(c *entities.Call, v *storage.View, owners []Owner, r *relati
 		for _, row := range rows {
 			if !seen[row.Entity.ID] {
 				seen[row.Entity.ID] = true
-				all = append(all, row)
+				if all = append(all, row); len(all) == 2 {
+					return all, nil
+				}
 			}
 		}
 	}

@@ -83,6 +83,7 @@ func findSources(c *entities.Call, v *storage.View, every bool, own []entities.P
 		if queryReq.From, err = c.Source(v, c.Type); err != nil {
 			return nil, err
 		}
+		queryReq.Transient = true
 		page, err := c.Run(v, &queryReq)
 		if err != nil {
 			return nil, err
@@ -134,6 +135,7 @@ func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]O
 		}
 	}
 	var next []Owner
+	pathBytes := 0
 	seen := map[entity.ID]bool{}
 	for i := range owners {
 		rows, err := rowsOf(reader, v, &owners[i], step)
@@ -151,6 +153,10 @@ func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]O
 				return nil, err
 			}
 			next = append(next, ownerOf(row.Collection, &row.Entity, typ, owners[i].path+"/"+r.itemPath))
+			pathBytes += len(next[len(next)-1].path)
+			if err := c.Req.ReservePage(pathBytes); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if r.target != nil && len(next) == 0 {
@@ -160,7 +166,7 @@ func follow(c *entities.Call, v *storage.View, owners []Owner, r *relation) ([]O
 }
 
 // rowsOf returns the entities that a path step selects from o: either the entity identified in the
-// path or one page of connected entities.
+// path or one page of connected entities. The caller must drop them before its next query.
 func rowsOf(c *entities.Call, v *storage.View, o *Owner, r *relation) ([]query.Row, error) {
 	if r.target != nil {
 		row, found, err := findConnected(c, v, o, r)
@@ -173,6 +179,7 @@ func rowsOf(c *entities.Call, v *storage.View, o *Owner, r *relation) ([]query.R
 	if err != nil {
 		return nil, err
 	}
+	queryReq.Transient = true
 	page, err := runEdges(c, v, o, r, &queryReq)
 	if err != nil {
 		return nil, err

@@ -424,7 +424,7 @@ func (c *call) position(v *storage.View, queryReq *query.Request, after entity.I
 	if err != nil {
 		return 0, err
 	}
-	page, err := c.Run(v, &query.Request{App: queryReq.App, From: queryReq.From, Query: q, Limit: 1})
+	page, err := c.Run(v, &query.Request{App: queryReq.App, From: queryReq.From, Query: q, Limit: 1, Transient: true})
 	if err != nil {
 		return 0, err
 	}

@@ -34,5 +34,5 @@ func CleanFileName(name string) string {
 	if strings.Trim(name, ".") == "" {
 		return ""
 	}
-	return name
+	return strings.Clone(name) // A substring would keep the whole input in memory.
 }

@@ -1,8 +1,6 @@
 package entities
 
 import (
-	"cmp"
-
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
@@ -102,21 +100,8 @@ func (c *Call) WritePage(v *storage.View, resp *wire.Response, queryReq *query.R
 // Memory is reserved for the entities as they are loaded. A handler that passes the page's cursor
 // to the client should set [query.Request.HasCapacity], so that the page ends early if memory is
 // low. If that field is nil, Run returns an error when memory is low, because the handler would
-// otherwise silently miss entities.
+// otherwise silently miss entities. Such pages add up, unless [query.Request.Transient] is set.
 func (c *Call) Run(v *storage.View, queryReq *query.Request) (*query.Page, error) {
 	queryReq.For, queryReq.Owner = c.Viewer(), c.Req.App
-	if queryReq.HasCapacity != nil {
-		return c.h.parts.Engine.Run(c.Req.Context(), v, queryReq)
-	}
-	var denied error
-	queryReq.HasCapacity = func(_, bytes int) bool {
-		denied = cmp.Or(denied, c.Req.ReserveResponse(bytes))
-		return denied == nil
-	}
-	page, err := c.h.parts.Engine.Run(c.Req.Context(), v, queryReq)
-	queryReq.HasCapacity = nil
-	if err = cmp.Or(err, denied); err != nil {
-		return nil, err
-	}
-	return page, nil
+	return c.h.parts.Engine.Run(c.Req.Context(), v, queryReq)
 }

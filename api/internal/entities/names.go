@@ -97,7 +97,7 @@ func (c *Call) hasEntityNamed(v *storage.View, name string) (bool, error) {
 		return false, err
 	}
 	named := &ql.Compare{Property: "name", Op: ql.Equal, Literal: true, Value: entity.Value{Class: entity.StringClass, String: keys.Fold(name)}}
-	page, err := c.Run(v, &query.Request{App: c.Req.App.Number, From: from, Query: &ql.Query{Where: named, IndexedOnly: true}, Limit: 1})
+	page, err := c.Run(v, &query.Request{App: c.Req.App.Number, From: from, Query: &ql.Query{Where: named, IndexedOnly: true}, Limit: 1, Transient: true})
 	if fault.Is(err, fault.Unauthorized) { // Names are hidden from the caller.
 		return false, nil
 	}

@@ -76,7 +76,7 @@ func groupByName(c *Call, v *storage.View, name string) (entity.ID, bool, error)
 	}
 	named := &ql.Compare{Property: "name", Op: ql.Equal, Value: entity.Value{Class: entity.StringClass, String: keys.Fold(strings.TrimSpace(name))}}
 	for _, limit := range []int{1, MaxLimit} { // The newest group is almost never a team.
-		page, err := c.Run(v, &query.Request{App: c.Req.App.Number, From: from, Query: &ql.Query{Where: named}, Limit: limit})
+		page, err := c.Run(v, &query.Request{App: c.Req.App.Number, From: from, Query: &ql.Query{Where: named}, Limit: limit, Transient: true})
 		if fault.Is(err, fault.Unauthorized) { // The name is hidden from the caller.
 			return entity.ID{}, false, nil
 		}

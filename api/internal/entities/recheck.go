@@ -46,7 +46,7 @@ func (c *Call) Recheck(v *storage.View, id entity.ID) error {
 		return err
 	}
 	q := &ql.Query{Direct: []string{id.String()}, Where: c.selected.condition, Exact: true}
-	page, err := c.Run(v, &query.Request{App: c.Req.App.Number, From: from, Query: q, Limit: 1})
+	page, err := c.Run(v, &query.Request{App: c.Req.App.Number, From: from, Query: q, Limit: 1, Transient: true})
 	if err == nil && len(page.Rows) == 0 {
 		err = NotFound()
 	}
@@ -104,6 +104,7 @@ type conditionalWriter struct {
 	equivalent    string // the condition as a rule, if possible; set after the first conflict
 	conflicts     int    // version conflicts since the last progress
 	wasted        int    // see maxWastedPatch
+	held          int    // total size of the entities of all changes
 }
 
 // WriteSelected applies changes in order, and takes ownership of the slice. All changes must set
@@ -114,6 +115,7 @@ func (c *Call) WriteSelected(changes []Change) (Written, error) {
 	w := conditionalWriter{c: c, pending: changes, opsPerChange: 1, stale: c.IsResumed()}
 	for i := range changes {
 		changes[i].matched = !c.IsResumed()
+		w.held += len(changes[i].Entity.JSON)
 		if changes[i].Edge != nil {
 			w.opsPerChange = 2
 		}
@@ -302,6 +304,11 @@ func (w *conditionalWriter) refresh(v *storage.View) error {
 		ch := &w.pending[n]
 		e, keep, err := storage.ReadEntityByID(v.Transient(), w.c.Req.App.Number, ch.Collection, ch.Entity.ID)
 		if err == nil && keep && (!ch.matched || e.ETag() != ch.Entity.ETag()) {
+			w.held += len(e.JSON) - len(ch.Entity.JSON)
+			if w.c.Req.ReservePage(w.held) != nil {
+				// The other codes would tell the client that the request had no effect.
+				return fault.New(fault.Timeout, "not enough memory for the selected entities; the request may have taken effect")
+			}
 			ch.Entity, ch.matched = e, true
 			err = w.c.ForType(ch.Type).Recheck(v, e.ID)
 		}

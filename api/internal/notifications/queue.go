@@ -170,7 +170,7 @@ func (c *call) filterDevices(v *storage.View, queryReq *query.Request, devices [
 	if err := restricted.Restrict(anyOf("uuid", entities.IDsOf(rows))); err != nil {
 		return nil, err
 	}
-	page, err := c.Run(v, &query.Request{App: queryReq.App, From: from, Query: &restricted, Limit: len(rows)})
+	page, err := c.Run(v, &query.Request{App: queryReq.App, From: from, Query: &restricted, Limit: len(rows), Transient: true})
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package notifications
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/entities"
@@ -44,6 +45,7 @@ func (c *call) selectedIDs(v *storage.View, p *entities.PathSelection) (ids []en
 	if queryReq.From, err = c.Source(v, c.Type); err != nil {
 		return nil, "", false, err
 	}
+	queryReq.Transient = true
 	page, err := c.Run(v, &queryReq)
 	if err != nil {
 		return nil, "", false, err
@@ -116,6 +118,7 @@ func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Re
 		return nil, err
 	}
 	queryReq.Binding = []byte(path)
+	queryReq.Transient = true // The rows that are kept are reserved below.
 	wanted := queryReq.Limit
 	found := &query.Page{}
 	for scanned := 0; scanned < maxReceiptScan && wanted > 0; {
@@ -134,6 +137,7 @@ func (c *call) notificationsWithReceipts(v *storage.View, path string) (*wire.Re
 				if err := c.Req.ReserveLoaded(&page.Rows[i].Entity); err != nil {
 					return nil, err
 				}
+				page.Rows[i].Entity.JSON = slices.Clone(page.Rows[i].Entity.JSON) // Small rows share blocks.
 				found.Rows = append(found.Rows, page.Rows[i])
 				wanted--
 			}

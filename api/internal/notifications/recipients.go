@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/api/internal/entities"
+	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/schema"
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/ql"
@@ -79,8 +80,10 @@ func parseTarget(pathQuery []byte) (steps []step, by query.Viewer, err error) {
 		return nil, by, nil
 	}
 	var target struct {
-		PathTokens []pathToken `json:"pathTokens"`
-		For        *string     `json:"for"`
+		// A valid path has at most three tokens. The fourth is rejected below, and the decoder
+		// skips the rest.
+		PathTokens [4]json.RawMessage `json:"pathTokens"`
+		For        *string            `json:"for"`
 	}
 	if err := json.Unmarshal(pathQuery, &target); err != nil {
 		return nil, by, fault.Wrap(err, fault.IllegalArgument, "notification target is malformed")
@@ -93,7 +96,14 @@ func parseTarget(pathQuery []byte) (steps []step, by query.Viewer, err error) {
 			return nil, by, fault.New(fault.IllegalArgument, `field "for" of notification target must be a UUID (got %q)`, fault.Ellipsize(*target.For, 128))
 		}
 	}
-	for _, t := range target.PathTokens {
+	for _, text := range target.PathTokens {
+		if text == nil {
+			break
+		}
+		var t pathToken
+		if err := json.Unmarshal(text, &t); err != nil {
+			return nil, by, fault.Wrap(err, fault.IllegalArgument, "notification target is malformed")
+		}
 		_, known := hops[t.Collection]
 		if n := len(steps); !known || n > 0 && hops[steps[n-1].collection].to != t.Collection {
 			return nil, by, fault.New(fault.IllegalArgument, "unexpected collection %q in notification target path", fault.Ellipsize(t.Collection, 128))
@@ -256,14 +266,22 @@ func (w *walk) walkStep(i int, owner entity.End) (done bool, err error) {
 // instead descends into the group's users or the user's devices.
 func (w *walk) visit(i int, col entity.CollectionID, row *query.Row) (done bool, err error) {
 	w.left--
-	if i == len(w.steps)-1 {
-		if w.matchesFilters(row.Entity.JSON) {
-			w.found = append(w.found, row.Entity)
-			w.bytes += len(row.Entity.JSON)
-		}
+	if i < len(w.steps)-1 {
+		row.Entity.JSON = nil
+		return w.walkStep(i+1, entity.End{Collection: col, Seq: row.Entity.Seq})
+	}
+	if !w.matchesFilters(row.Entity.JSON) {
 		return true, nil
 	}
-	return w.walkStep(i+1, entity.End{Collection: col, Seq: row.Entity.Seq})
+	w.bytes += len(row.Entity.JSON)
+	if budget := wire.PagesIn(w.ctx); budget != nil {
+		if err := budget.ReservePage(w.bytes); err != nil {
+			return false, err
+		}
+	}
+	row.Entity.JSON = slices.Clone(row.Entity.JSON) // Small rows share blocks with rejected rows.
+	w.found = append(w.found, row.Entity)
+	return true, nil
 }
 
 // walkNamed is like walkStep, for a step that selects a single entity by ID.
@@ -294,6 +312,9 @@ func (w *walk) page(i int, typ *schema.Type, col entity.CollectionID, owner enti
 	req := query.Request{App: w.app, For: w.by, From: entities.SourceOf(col, typ), Query: s.query, Limit: ownerPageSize, Cursor: w.positions[i].cursor}
 	if i == len(w.steps)-1 {
 		req.Limit = min(w.limit-len(w.found), entities.MaxLimit)
+		req.Transient = true // The devices that are kept are reserved by visit.
+	} else {
+		req.OmitJSON = true
 	}
 	if i > 0 {
 		sub := hops[w.steps[i-1].collection]
@@ -384,7 +405,7 @@ func (r Recipients) DevicesWithToken(ctx context.Context, v *storage.View, app e
 		where.List = append(where.List, &ql.Compare{Property: name, Op: ql.Equal, Value: text})
 	}
 	q := &ql.Query{Where: where, IndexedOnly: true} // A scan for each invalid token would be too slow.
-	req := query.Request{App: app, For: query.Unrestricted, From: entities.SourceOf(col, typ), Limit: entities.MaxLimit, Query: q}
+	req := query.Request{App: app, For: query.Unrestricted, From: entities.SourceOf(col, typ), Limit: entities.MaxLimit, Query: q, Transient: true}
 	var held []entity.Entity
 	for {
 		page, err := r.engine.Run(ctx, v, &req)
@@ -423,7 +444,9 @@ func (r Recipients) receiptsBy(ctx context.Context, v *storage.View, app entity.
 		return nil, err
 	}
 	q := &ql.Query{Where: cond, IndexedOnly: true} // A scan for each notification would be too slow.
-	page, err := r.engine.Run(ctx, v, &query.Request{App: app, For: query.Unrestricted, From: entities.SourceOf(col, typ), Query: q, Limit: min(limit, entities.MaxLimit)})
+	page, err := r.engine.Run(ctx, v, &query.Request{
+		App: app, For: query.Unrestricted, From: entities.SourceOf(col, typ), Query: q, Limit: min(limit, entities.MaxLimit), Transient: true,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -74,11 +74,28 @@ func prepareRoleNames(c *entities.Call, v *storage.View, o *connections.Owner, r
 // rolesOf returns the roles of a user or group, keyed by name.
 func rolesOf(c *entities.Call, v *storage.View, o *connections.Owner) (map[string]roleInfo, error) {
 	all := map[string]roleInfo{}
-	err := connections.EachRole(c, v, o, func(role *entity.Entity) {
+	err := connections.EachRole(c, v, o, roleCollector(c, all))
+	return all, err
+}
+
+// roleCollector returns a function that reserves memory for a role and adds it to all.
+func roleCollector(c *entities.Call, all map[string]roleInfo) func(*entity.Entity) error {
+	const (
+		copies     = 4 // the map, two buffers during encoding, and the response
+		entryBytes = 64
+	)
+	size := 0
+	return func(role *entity.Entity) error {
+		name, _ := jsontext.Find(role.JSON, "name")
+		title, _ := jsontext.Find(role.JSON, "title")
+		size += copies*(2*len(name.Value)+len(title.Value)) + entryBytes // The name is also the key.
+		if err := c.Req.ReserveResponse(size); err != nil {
+			return err
+		}
 		info := roleInfoOf(role)
 		all[info.Name] = info
-	})
-	return all, err
+		return nil
+	}
 }
 
 // roleInfo describes a role in a rolenames response.
@@ -107,8 +124,9 @@ func roleInfoOf(e *entity.Entity) (info roleInfo) {
 // allRoles returns the application's roles, excluding the roles that belong to groups.
 func allRoles(c *entities.Call) (map[string]roleInfo, error) {
 	of := c.ForType(schema.Role.Type())
-	all, size := map[string]roleInfo{}, 0
-	queryReq := query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: entities.MaxLimit}
+	all := map[string]roleInfo{}
+	collect := roleCollector(c, all)
+	queryReq := query.Request{App: c.Req.App.Number, Query: &ql.Query{}, Limit: entities.MaxLimit, Transient: true}
 	if err := excludeGroupRoles(&queryReq); err != nil {
 		return nil, err
 	}
@@ -122,12 +140,9 @@ func allRoles(c *entities.Call) (map[string]roleInfo, error) {
 				return err
 			}
 			for i := range found.Rows {
-				info := roleInfoOf(&found.Rows[i].Entity)
-				size += 3*len(info.Name) + len(info.Title) + 64
-				if err := c.Req.ReserveResponse(size); err != nil {
+				if err := collect(&found.Rows[i].Entity); err != nil {
 					return err
 				}
-				all[info.Name] = info
 			}
 			queryReq.Cursor = found.Cursor
 		}

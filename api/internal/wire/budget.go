@@ -7,6 +7,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/visible"
+	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 )
@@ -56,7 +57,8 @@ type budget struct {
 	wrote   bool // whether a command was proposed
 	results int  // number of entities passed to ReserveResults
 
-	kept int // bytes of response memory reserved by ReserveLoaded and ReserveIn
+	kept  int // bytes of response memory reserved by ReserveLoaded and ReserveIn
+	pages int // total size of the query pages passed to KeepPage
 
 	held []any // values charged by Hold
 }
@@ -290,6 +292,22 @@ func (r *Request) reserveMore(n int) error {
 func ReserveIn(ctx context.Context, n int) error {
 	if r, _ := ctx.Value(requestKey{}).(*Request); r != nil {
 		return r.reserveMore(n)
+	}
+	return nil
+}
+
+// ReservePage implements [query.PageBudget]. Pages share the response's reservation, because most
+// of them become the response. It returns the same errors as [Request.ReserveResponse].
+func (r *Request) ReservePage(bytes int) error { return r.ReserveResponse(r.budget.pages + bytes) }
+
+// KeepPage implements [query.PageBudget].
+func (r *Request) KeepPage(bytes int) { r.budget.pages += bytes }
+
+// PagesIn returns the page budget of the request associated with ctx, or nil if there is no
+// request. The budget must be used from the handler's goroutine.
+func PagesIn(ctx context.Context) query.PageBudget {
+	if r, _ := ctx.Value(requestKey{}).(*Request); r != nil {
+		return r
 	}
 	return nil
 }
