@@ -127,3 +127,24 @@ func TestLowMemoryLimitsConnections(t *testing.T) {
 	excess := ts.dialHTTP2(3, largeWindow)
 	excess.awaitStatus(excess.get("a"), 503)
 }
+
+// FuzzHeadGuard verifies that the guard passes its input unchanged, and that its verdict does not
+// depend on how the input is divided into reads.
+func FuzzHeadGuard(f *testing.F) {
+	f.Add(openHead + "Content-Length: 2\r\n\r\n{}" + openHead)
+	f.Add(openTrailers + strings.Repeat("a:\n", 20))
+	f.Fuzz(func(t *testing.T, text string) {
+		accepts := func(input io.Reader) bool {
+			g := &headGuard{source: &scriptedConn{input: input}, memory: reservation{pool: fairshare.NewPool(headsBytes)}}
+			got, err := io.ReadAll(g)
+			if !strings.HasPrefix(text, string(got)) || err == nil && len(got) != len(text) {
+				t.Errorf("read %q with error %v", got, err)
+			}
+			return err == nil
+		}
+		whole, split := accepts(strings.NewReader(text)), accepts(iotest.OneByteReader(strings.NewReader(text)))
+		if whole != split && len(text) <= maxTrailerBytes { // A final blank line counts only if it is split.
+			t.Errorf("accepted in one read: %v; byte by byte: %v", whole, split)
+		}
+	})
+}
