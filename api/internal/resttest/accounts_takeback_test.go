@@ -155,3 +155,31 @@ func TestUntrustedProviderRepeatsReleaseWithoutPasswordSignUps(t *testing.T) {
 		t.Error(a.Text)
 	}
 }
+
+func TestDerivedUUIDAndUsernameCannotBeBlocked(t *testing.T) {
+	t.Parallel()
+	w := newProviderWorld(t)
+	for _, taken := range []string{"devices", "users", "username"} {
+		first := w.OK(w.provider(taken, ""))
+		id := first.Str("user", "uuid")
+		w.OK(call{Method: "DELETE", Path: shopUsers + "/" + id, Token: w.Acme.Owner})
+		take := call{Method: "PUT", Path: "/acme/shop/" + taken + "/" + id, Token: w.Acme.Owner, Body: object{"username": "squatter"}}
+		if taken == "username" {
+			take = editAccount(w.Acme.User, object{"username": first.Str("user", "username")})
+		}
+		w.OK(take)
+		own := w.OK(w.provider(taken, ""))
+		if !strings.HasPrefix(own.Str("user", "username"), "user-") || w.OK(w.provider(taken, "")).Str("user", "uuid") != own.Str("user", "uuid") {
+			t.Errorf("%s: %s", taken, own.Text)
+		}
+	}
+}
+
+func TestUnchangedPasswordDoesNotHideNewPIN(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorldWith(t, apitest.Options{})
+	w.OK(editAccount(w.Acme.User, object{"password": "pw4lee"}))
+	if a := w.Request(editAccount(w.Acme.User, object{"password": "pw4lee", "pin": "987654"})); !strings.Contains(a.Text, "cannot change pin") {
+		t.Error(a.Text)
+	}
+}

@@ -288,8 +288,10 @@ func rejectSecretChange(s *accounts.Accounts, c *entities.Call, doc *document.Do
 			if err != nil || !found {
 				return err
 			}
-			if _, has, err := s.VerifySecret(c.Req.Context(), c.Req.App.Number, e.ID.String(), credential.kind, secret); err != nil || has {
+			if _, has, err := s.VerifySecret(c.Req.Context(), c.Req.App.Number, e.ID.String(), credential.kind, secret); err != nil {
 				return err
+			} else if has {
+				continue
 			}
 		}
 		return accounts.BadRequest("cannot change %s with this request; use %s (nothing was changed)", credential.name, credential.change)

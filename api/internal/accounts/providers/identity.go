@@ -44,8 +44,8 @@ func derivedID(p *accounts.ExternalIdentity, app entity.AppID) entity.ID {
 // FindOrCreateExternalUser returns the application user for an external identity, creating the user
 // on first sign-in. If the identity can join an existing account, it also returns the link, which
 // must be stored only after the account's second factor. It returns an AccountExists error if
-// another account has the address and cannot be joined, and an InvalidRequest error if an unrelated
-// user already has the username or the profile is invalid.
+// another account has the address and cannot be joined, and an InvalidRequest error if the profile
+// is invalid.
 func FindOrCreateExternalUser(c *accounts.Call, p *accounts.ExternalIdentity) (*directory.Account, *entity.IdentityLink, error) {
 	ctx, app := accounts.Latest(c.Req.Context()), c.AppNumber()
 	profile, err := normalizeProfile(p.Profile)
@@ -53,7 +53,7 @@ func FindOrCreateExternalUser(c *accounts.Call, p *accounts.ExternalIdentity) (*
 		return nil, nil, fault.Wrap(err, fault.InvalidRequest, "invalid user")
 	}
 	email := p.Email
-	for range 3 { // Retry in case a concurrent request creates the user or takes the address.
+	for attempt := range 3 { // Another request may create the user, or take its address, name or UUID.
 		u, err := linkedUser(c, p)
 		if err != nil {
 			return nil, nil, err
@@ -83,7 +83,8 @@ func FindOrCreateExternalUser(c *accounts.Call, p *accounts.ExternalIdentity) (*
 		} else if u != nil {
 			email = "" // Keep the accounts apart.
 		}
-		if u, err = createExternalUser(c, p, profile, email, release); !fault.Is(err, fault.Duplicate) && !fault.Is(err, fault.Conflict) {
+		u, err = createExternalUser(c, p, profile, email, release, attempt > 0)
+		if code := fault.CodeOf(err); code != fault.Duplicate && code != fault.Conflict && code != fault.UnexpectedEntityType {
 			return u, nil, err
 		}
 	}
@@ -110,32 +111,35 @@ func updateProfile(c *accounts.Call, u *directory.Account, p *accounts.ExternalI
 }
 
 // newExternalName returns the UUID and the username for a new user. They are derived from the
-// identity, unless an account that has unlinked the identity still has them. If the identity was
-// removed by a recovery of the account, it returns an AccountExists error instead, so that a
-// legitimate user does not get an empty account.
-func newExternalName(c *accounts.Call, p *accounts.ExternalIdentity) (entity.ID, string, error) {
-	id := derivedID(p, c.AppNumber())
-	for _, name := range []string{id.String(), p.Username} {
-		u, err := c.Directory.FindAccount(accounts.Latest(c.Req.Context()), c.AppNumber(), name)
-		if err != nil {
-			return id, "", err
-		}
-		if u == nil {
-			continue
-		}
-		if manual, err := accounts.ManualLinks.Get(c.SignInRecords(), u.App, u.ID.String()); err != nil || manual.Exists() {
-			id = entity.NewID()
-			return id, "user-" + id.String(), err
-		}
-		if _, first, err := c.Accounts.LinksOf(c.Req.Context(), u); err != nil || first == entity.UnlinkedIdentity {
-			return id, "", cmp.Or(err, accounts.AccountExists())
-		}
-		// Any user can take the derived username, which must not block the sign-up.
-		if state, err := c.StateOf(u); err != nil || state.SelfNamed && u.ID != id {
-			return id, "user-" + entity.NewID().String(), err
-		}
+// identity if they are free, and are otherwise random, because anyone can predict and take them.
+// They are also random after a collision. If the identity was removed by a recovery of its account,
+// it returns an AccountExists error, so that a legitimate user does not get an empty account.
+func newExternalName(c *accounts.Call, p *accounts.ExternalIdentity, collided bool) (entity.ID, string, error) {
+	ctx, id, random := accounts.Latest(c.Req.Context()), derivedID(p, c.AppNumber()), entity.NewID()
+	randomName := "user-" + random.String()
+	u, err := c.Directory.FindAccount(ctx, c.AppNumber(), id.String())
+	if err == nil && u != nil {
+		err = checkNotRecovered(c, u)
+	}
+	if err != nil || u != nil || collided {
+		return random, randomName, err
+	}
+	if u, err = c.Directory.FindAccount(ctx, c.AppNumber(), p.Username); err != nil || u != nil {
+		return id, randomName, err
 	}
 	return id, p.Username, nil
+}
+
+// checkNotRecovered returns an AccountExists error if a recovery has removed the identity from
+// which u was created.
+func checkNotRecovered(c *accounts.Call, u *directory.Account) error {
+	if manual, err := accounts.ManualLinks.Get(c.SignInRecords(), u.App, u.ID.String()); err != nil || manual.Exists() {
+		return err
+	}
+	if _, first, err := c.Accounts.LinksOf(c.Req.Context(), u); err != nil || first == entity.UnlinkedIdentity {
+		return cmp.Or(err, accounts.AccountExists())
+	}
+	return nil
 }
 
 // findExternalUser looks up the user linked to an external identity. If no user is linked, it
@@ -167,12 +171,12 @@ func hasIdentity(ctx context.Context, s *accounts.Accounts, app entity.AppID, u 
 
 // createExternalUser creates the user for an external identity, under the same registration
 // settings as any other sign-up. email is an address that the provider has verified, or empty.
-func createExternalUser(c *accounts.Call, p *accounts.ExternalIdentity, profile json.RawMessage, email string, release *accounts.Change) (*directory.Account, error) {
+func createExternalUser(c *accounts.Call, p *accounts.ExternalIdentity, profile json.RawMessage, email string, release *accounts.Change, collided bool) (*directory.Account, error) {
 	t, err := c.SignUpRules()
 	if err != nil {
 		return nil, err
 	}
-	id, username, err := newExternalName(c, p)
+	id, username, err := newExternalName(c, p, collided)
 	if err != nil {
 		return nil, err
 	}
