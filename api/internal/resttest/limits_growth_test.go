@@ -1,12 +1,17 @@
 package resttest_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/trellisdb/trellis/api/apitest"
 	"github.com/trellisdb/trellis/api/internal/auth"
+	"github.com/trellisdb/trellis/api/internal/cluster"
+	"github.com/trellisdb/trellis/storage"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/tables"
 )
 
 func TestSmallInputsDoNotExpandWithoutLimit(t *testing.T) {
@@ -45,5 +50,43 @@ func TestArraysAreLimitedBeforeDecoding(t *testing.T) {
 		if a := w.Rejected("400 illegal_argument", c); !strings.Contains(a.Text, "at most") {
 			t.Error(a.Text)
 		}
+	}
+}
+
+func TestResetOfRolesExceedsTheQuotaOnlySlightly(t *testing.T) {
+	t.Parallel()
+	w := apitest.NewWorldWith(t, apitest.Options{})
+	reset := call{Method: "POST", Path: "/acme/shop/resetroles", Token: w.Acme.Owner}
+	w.OK(call{Method: "POST", Path: "/acme/shop/notes", Token: w.Acme.Owner, Body: object{"name": "big", "text": strings.Repeat("x", 100<<10)}})
+	w.OK(call{Method: "PUT", Path: "/management/orgs/acme/apps/shop/quota", Token: w.Super, Body: object{"bytes": 1}})
+	w.OK(reset)
+	w.OK(call{Method: "DELETE", Path: "/acme/shop/roles/guest", Token: w.Acme.Owner})
+	w.Rejected("403 quota_exceeded", reset)
+	w.OK(call{Method: "DELETE", Path: "/acme/shop/notes/big", Token: w.Acme.Owner})
+	w.OK(reset)
+}
+
+func TestReimportsReplaceTheAddressRecord(t *testing.T) {
+	t.Parallel()
+	w, id := apitest.NewWorldWith(t, apitest.Options{}), entity.NewID()
+	var lines strings.Builder
+	for i := range 5 {
+		fmt.Fprintf(&lines, `{"kind":"entity","collection":"users","uuid":"%s","created":1,"modified":1,`+
+			`"data":{"username":"u","email":"u@example.org"},"credentials":[{"kind":"proven","value":"p%d@example.org"}]}`+"\n", id, i)
+	}
+	if sum := (&testEnv{Server: w.Server, T: t}).load("shop", w.Acme.Owner, lines.String(), "&replace=true"); sum.Failed != 0 {
+		t.Fatal(sum)
+	}
+	app, err := w.Directory.Application(t.Context(), "acme", "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var records int
+	err = cluster.Read(t.Context(), w.Node, app.Number, func(v *storage.View) (err error) {
+		records, err = tables.OwnedRecords.In(app.Number).Of(id).Count(v)
+		return err
+	})
+	if err != nil || records != 1 {
+		t.Errorf("got %d records and %v, want 1", records, err)
 	}
 }

@@ -253,10 +253,19 @@ func isReserved(tx *Tx, c *catalog.Collection, name string, id entity.ID) (bool,
 	return proven && holder != id, err
 }
 
+// addressBeforeImport returns the address of the user that an item will replace, or "".
+func addressBeforeImport(tx *Tx, c *catalog.Collection, op *command.ImportEntities, item *command.ImportItem) (string, error) {
+	if !holdsAccounts(tx, c) || !op.Replace {
+		return "", nil
+	}
+	address, _, err := stored.Address(tx.Batch, c.App, item.ID)
+	return address, err
+}
+
 // indexImportedAddress indexes the address of an imported user who has a pending address change. It
 // never rejects, because the user is already written.
-func indexImportedAddress(tx *Tx, c *catalog.Collection, item *command.ImportItem) error {
-	if !holdsAccounts(tx, c) || len(item.Credentials) == 0 {
+func indexImportedAddress(tx *Tx, c *catalog.Collection, item *command.ImportItem, previous string) error {
+	if !holdsAccounts(tx, c) || len(item.Credentials) == 0 && previous == "" {
 		return nil
 	}
 	limit := tx.Meter.Limit
@@ -265,7 +274,7 @@ func indexImportedAddress(tx *Tx, c *catalog.Collection, item *command.ImportIte
 	if err := tx.ChargeFind(item.JSON, 2); err != nil {
 		return err
 	}
-	writes, err := stored.IndexImported(tx.Batch, c.App, item.ID, stored.ProfileOf(c.App, item.JSON).Email)
+	writes, err := stored.IndexImported(tx.Batch, c.App, item.ID, previous, stored.ProfileOf(c.App, item.JSON).Email)
 	if err != nil {
 		return err
 	}

@@ -109,6 +109,10 @@ func SeedRoles(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	return res, err
 }
 
+// maxResetExcess is the number of bytes above its quota from which an application can no longer
+// recreate its default roles. It is part of the replication protocol.
+const maxResetExcess = 64 << 10
+
 func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil || (c.Exists && !op.Reset && !op.Exact) {
@@ -130,7 +134,8 @@ func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	}
 	var res txn.Result
 	write := func() { res, err = createEntities(tx, &create, nil) }
-	if !c.Exists || op.Reset { // Every request needs the default roles, even above the quota.
+	// Every request needs the default roles, even above the quota.
+	if !c.Exists || op.Reset && (tx.Protocol < 12 || tx.Ledger.Fits(tx.App, -maxResetExcess)) {
 		tx.Ledger.Waive(write)
 	} else {
 		write()

@@ -52,6 +52,11 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 			return false, command.Reject(fault.IdentityInUse, "an identity of user %s is linked to another user", item.ID)
 		}
 	}
+	if exists && !exact {
+		if err := checkAddedRecords(tx, item.ID, len(missing)); err != nil {
+			return false, err
+		}
+	}
 	plain := *item
 	plain.Credentials = slices.DeleteFunc(slices.Clone(item.Credentials), isRecord)
 	if written, err = importEntity(tx, c, op, &plain); err != nil {
@@ -67,6 +72,18 @@ func importWithRecords(tx *Tx, c *catalog.Collection, op *command.ImportEntities
 		tables.Records.In(c.App).Put(tx.Batch, name, r)
 	}
 	return written || len(missing)+len(obsolete) > 0, nil
+}
+
+// checkAddedRecords returns a rejection if a user cannot have n more records.
+func checkAddedRecords(tx *Tx, user entity.ID, n int) error {
+	if tx.Protocol < 12 || n == 0 {
+		return nil
+	}
+	count, err := tables.OwnedRecords.In(tx.App).Of(user).Count(tx.Batch)
+	if err == nil && count+n > entity.MaxOwnedRecords {
+		return command.Reject(fault.IllegalArgument, "owner must have at most %d records", entity.MaxOwnedRecords)
+	}
+	return err
 }
 
 // exportedRecords returns the owner, by name, of each record of a user that an export would

@@ -47,13 +47,17 @@ func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
 	done, err := tx.EachItem(validated, func(i int) error {
 		c.DiscardProvisional()
 		tx.ExtendForFirstItem(i)
+		previous, err := addressBeforeImport(tx, c, op, &op.Items[i])
+		if err != nil {
+			return err
+		}
 		written, err := importWithRecords(tx, c, op, &op.Items[i])
 		switch {
 		case err != nil:
 			return skipItem(tx, &res, i, err)
 		case written:
 			res.Handled++
-			return indexImportedAddress(tx, c, &op.Items[i])
+			return indexImportedAddress(tx, c, &op.Items[i], previous)
 		default:
 			existing++
 		}
