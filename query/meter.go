@@ -51,6 +51,8 @@ const (
 	// textSize is the estimated memory needed for each byte of a search string, after the string
 	// has been split into words or into the parts of a wildcard pattern.
 	textSize = 48
+	// lookupSize is like textSize for a ranked search, which can look up each character in an index.
+	lookupSize = 128
 )
 
 // errTooCostly stops a search that has examined too many keys or exceeds [MaxMemory]. It is
@@ -300,7 +302,7 @@ func (e *sizeEstimate) add(n ql.Node) {
 		e.addLeaf(n.Property, 0)
 	case *ql.Search:
 		for _, property := range n.Properties {
-			e.addLeaf(property, nodeSize+len(n.Text))
+			e.addLeaf(property, nodeSize+lookupSize*len(n.Text))
 		}
 	}
 	e.bytes += nodeSize

@@ -24,6 +24,13 @@ type pattern struct {
 	instructions int
 }
 
+// noOnePass is a prefix that keeps the regexp package from building a one-pass matcher, which can
+// copy a character class for every instruction. It does not change which strings match.
+const noOnePass = "()"
+
+// String returns the expression as it appears in the schema.
+func (p *pattern) String() string { return p.Regexp.String()[len(noOnePass):] }
+
 // parseSteps estimates the work of parsing a regular expression. Two constructs cost far more than
 // their length suggests: a Unicode class copies a table, and a case-insensitive range is folded
 // one character at a time.
@@ -105,13 +112,11 @@ func (p *patternCompiler) compile(text string) (jsonschema.Regexp, error) {
 	}
 	memory := 1024
 	for i := range program.Inst {
-		// Include the copy of each character class that the regexp package's one-pass matcher
-		// keeps.
 		memory += 128 + 8*len(program.Inst[i].Rune)
 	}
 	if p.memory += memory; !p.session.charge(parseSteps(text) + memory) {
 		return nil, errPatternTooCostly
 	}
-	re, err := regexp.Compile(text)
+	re, err := regexp.Compile(noOnePass + text)
 	return &pattern{re, len(program.Inst)}, err
 }

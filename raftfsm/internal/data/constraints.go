@@ -286,7 +286,7 @@ func planCounter(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity, s 
 	counters := countersOf(c, s.Number)
 	last, found, err := counters.Get(tx.Batch, n.per)
 	if next := entity.Counter(number); err == nil && next > last {
-		if !found && tx.restoring {
+		if !found && (tx.indexing.importing || old != nil) { // Only a create always checks the target.
 			chargeImportedCounter(tx)
 		}
 		d.modelWrites = append(d.modelWrites, modelWrite{key: counters.Key(tx.Partition, n.per), value: record.Append(nil, &next)})
