@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -9,6 +10,11 @@ import (
 // FreeValueBytes is the size of the largest value or [List] that a view reads without charging its
 // [Budget].
 const FreeValueBytes = 64 << 10
+
+// freeListsBytes is the total size of a view's short lists above which they are charged as one
+// list. The charge does not grow, because most readers drop such lists, but it limits the number of
+// these readers.
+const freeListsBytes = 3 * FreeValueBytes
 
 // itemBytes is the estimated memory for an item of a list, in addition to its stored size.
 const itemBytes = 32
@@ -35,7 +41,7 @@ type Budget interface {
 }
 
 // SetBudget makes the view charge b. It must be called before the view is used.
-func (v *View) SetBudget(b Budget) { v.budget = b }
+func (v *View) SetBudget(b Budget) { v.budget, v.uncharged = b, new(atomic.Int64) }
 
 // Transient returns an alias of v whose charges do not add up, and end when v is closed. Use it for
 // values that are dropped, or reserved elsewhere, before the next read. Lists are still charged.
@@ -61,6 +67,7 @@ type List struct {
 	budget        Budget // nil if the list is free
 	name          []byte
 	size, charged int
+	uncharged     *atomic.Int64 // shared by the lists of a view
 }
 
 // List returns an empty list. A request pays only for the largest of its lists with the same name.
@@ -68,17 +75,24 @@ func (v *View) List(name []byte) List {
 	if v.streaming {
 		return List{}
 	}
-	return List{budget: v.budget, name: name}
+	return List{budget: v.budget, name: name, uncharged: v.uncharged}
 }
 
 // Add charges an item of the given size. It may block. After an error, the caller must drop the
 // list.
 func (l *List) Add(size int) error {
-	if l.size += itemBytes + size; l.budget == nil || l.size-l.charged <= FreeValueBytes {
-		return nil
+	size += itemBytes
+	switch l.size += size; {
+	case l.budget == nil:
+	case l.size-l.charged > FreeValueBytes:
+		l.charged = l.size
+		return l.budget.Collect(l.name, l.size)
+	case l.charged == 0:
+		if total := l.uncharged.Add(int64(size)); total > freeListsBytes && total-int64(size) <= freeListsBytes {
+			return l.budget.Collect([]byte("short lists"), FreeValueBytes)
+		}
 	}
-	l.charged = l.size
-	return l.budget.Collect(l.name, l.size)
+	return nil
 }
 
 // Prepaid returns an alias of v that charges nothing and never waits for memory. It is for readers

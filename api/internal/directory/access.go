@@ -86,7 +86,7 @@ func (d *Directory) Access(ctx context.Context, p *auth.Principal, app *auth.App
 	if granteesOf.missing {
 		return auth.NoGuests(), nil
 	}
-	sets, size := make([]*auth.Set, 0, len(granteesOf.ids)), 0
+	sets, size := make([]*auth.Set, 0, min(len(granteesOf.ids), 16)), 0
 	if p.Key != nil {
 		size = p.Key.Size
 		if err := holdSet(ctx, p.Key.Permissions, size, size); err != nil {
@@ -260,12 +260,17 @@ func userGrantees(v *storage.View, app entity.AppID, user entity.ID) (granteeLis
 		}
 	}
 	add(groups)
+	collected := v.List([]byte("grantees"))
 	for _, end := range append([]member{{end: self}}, groups...) {
 		roles, err := members(v, app, end.end, entity.VerbRoles)
 		if err != nil {
 			return h, err
 		}
+		before := len(h.ids)
 		add(roles)
+		if err := collected.Add((len(h.ids) - before) * len(entity.ID{})); err != nil {
+			return h, err
+		}
 	}
 	return h, nil
 }

@@ -163,12 +163,13 @@ func TestScansAreChargedAsLists(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name             string
-		items            int
+		items, moreScans int
 		pool, charged    int64
 		streaming, wrote bool
 		denied           fault.Code
 	}{
 		{name: "short", items: 50},
+		{name: "many short", items: 50, moreScans: 100, pool: 4 * mib, charged: mib},
 		{name: "smallest charge", items: 200, pool: 4 * mib, charged: mib},
 		{name: "largest charge", items: items, pool: 128 * mib, charged: 32 * mib},
 		{name: "streaming", items: items, streaming: true},
@@ -186,7 +187,7 @@ func TestScansAreChargedAsLists(t *testing.T) {
 			if c.streaming {
 				v = v.Streaming()
 			}
-			for range 3 { // A repeated scan is charged once, and an ignored denial is still reported.
+			for range 3 + c.moreScans { // A repeated scan is charged once, and an ignored denial is still reported.
 				n := 0
 				_ = v.While(nil, nil, func(_, _ []byte) (bool, error) { n++; return n < c.items, nil })
 			}
