@@ -130,3 +130,14 @@ func (c *Config) validate() error {
 	}
 	return nil
 }
+
+// LimitToFiles lowers the limits on connections and streams so that they leave an eighth of the
+// given number of file descriptors free. It reports whether it changed them. Zero means no limit.
+func (c *Config) LimitToFiles(files uint64) bool {
+	available, wanted := int(min(files, 1<<30)/8*7), c.Connections+c.Streams // #nosec G115 -- small
+	if files == 0 || wanted <= available {
+		return false
+	}
+	c.Connections, c.Streams = max(1, c.Connections*available/wanted), max(1, c.Streams*available/wanted)
+	return true
+}

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -488,6 +489,8 @@ const (
 	// sniffTimeout is the time that an excess connection is given to send its request before it is
 	// rejected.
 	sniffTimeout = 200 * time.Millisecond
+	// acceptRetryDelay is the time that a listener waits when no file descriptor is available.
+	acceptRetryDelay = 250 * time.Millisecond
 )
 
 // listener enforces the total and per-address connection limits. It rejects excess connections with
@@ -517,6 +520,11 @@ func (l *listener) Close() error {
 func (l *listener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
+		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) { // Clients can cause these errors.
+			l.server.log.Warn("failed to accept a connection; retrying", "error", err)
+			time.Sleep(acceptRetryDelay)
+			continue
+		}
 		if err != nil || l.server.admitConn(l.server.clientOf(conn)) {
 			return conn, err
 		}

@@ -2,5 +2,5 @@
 
 package storage
 
-// openFileLimit returns 0, because the limit is unknown on this platform.
-func openFileLimit() uint64 { return 0 }
+// OpenFileLimit returns 0, because the limit is unknown on this platform.
+func OpenFileLimit() uint64 { return 0 }

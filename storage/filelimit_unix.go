@@ -4,8 +4,8 @@ package storage
 
 import "syscall"
 
-// openFileLimit returns the number of files that the process may open, or 0 if it is unknown.
-func openFileLimit() uint64 {
+// OpenFileLimit returns the number of files that the process may open, or 0 if it is unknown.
+func OpenFileLimit() uint64 {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return 0

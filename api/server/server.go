@@ -65,6 +65,7 @@ import (
 	"github.com/trellisdb/trellis/query"
 	"github.com/trellisdb/trellis/query/cursor"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/metrics"
 )
@@ -158,6 +159,9 @@ func (s *Server) start(ctx context.Context) (err error) {
 	cfg.API.Urgent = func() bool {
 		n := started.Load()
 		return n != nil && n.LongApplyRunning() || overload.Active()
+	}
+	if files := storage.OpenFileLimit(); cfg.API.LimitToFiles(files) {
+		s.log.Warn("limit on open files is low; accepting fewer clients", "files", files, "connections", cfg.API.Connections, "streams", cfg.API.Streams)
 	}
 	if cfg.API.LowMemory == nil {
 		cfg.API.LowMemory = fairshare.NewMemoryPressure(ProcessMemory().Bytes).Active
