@@ -115,6 +115,7 @@ func NewClient(cfg Config, opt ClientOptions) *Client {
 			StrictMaxConcurrentRequests: opt.HTTP2,
 		},
 	}
+	LimitHandshakes(t)
 	c := &Client{transport: t, timeout: cfg.Timeout, slots: make(chan struct{}, maxRequestsPerConn*opt.Connections)}
 	if opt.HTTP2 {
 		t.Protocols = new(http.Protocols)
@@ -149,7 +150,7 @@ func (c *Client) roundTrip(req *http.Request) (*http.Response, error) {
 	}
 	resp, err := send(req)
 	if err != nil {
-		return nil, err
+		return nil, WithoutCertificates(err)
 	}
 	fields := len(resp.Trailer)
 	for _, values := range resp.Header {
@@ -235,6 +236,7 @@ func Describe(err error) string {
 		authority x509.UnknownAuthorityError
 		hostname  x509.HostnameError
 		invalid   x509.CertificateInvalidError
+		untrusted *tls.CertificateVerificationError
 		in        *url.Error
 	)
 	if errors.As(err, &in) {
@@ -249,7 +251,7 @@ func Describe(err error) string {
 		return "the service did not respond in time"
 	case errors.As(err, &dns):
 		return "cannot resolve the host name of the service"
-	case errors.As(err, &authority), errors.As(err, &hostname), errors.As(err, &invalid):
+	case errors.As(err, &authority), errors.As(err, &hostname), errors.As(err, &invalid), errors.As(err, &untrusted):
 		return "the service's certificate is not trusted"
 	case errors.As(err, &operation) && operation.Op == "dial":
 		return "cannot connect to the service"

@@ -63,6 +63,7 @@ func newClient(cfg HTTP) (*client, error) {
 		MaxResponseHeaderBytes: 32 << 10,
 		HTTP2:                  &http.HTTP2Config{MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: 256 << 10},
 	}
+	egress.LimitHandshakes(transport)
 	return &client{http: &http.Client{Transport: limitedTransport{transport}, Timeout: cfg.Timeout, CheckRedirect: sameHost}}, nil
 }
 
@@ -213,4 +214,6 @@ func rejected(format string, args ...any) error {
 }
 
 // unavailable returns an error that wraps both ErrUnavailable and cause.
-func unavailable(cause error) error { return fmt.Errorf("%w: %w", ErrUnavailable, cause) }
+func unavailable(cause error) error {
+	return fmt.Errorf("%w: %w", ErrUnavailable, egress.WithoutCertificates(cause))
+}
