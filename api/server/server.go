@@ -166,7 +166,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if cfg.API.LowMemory == nil {
 		cfg.API.LowMemory = fairshare.NewMemoryPressure(ProcessMemory().Bytes).Active
 	}
-	cfg.Changes.LowMemory = cfg.API.LowMemory
+	cfg.Changes.LowMemory, cfg.Validation.LowMemory = cfg.API.LowMemory, cfg.API.LowMemory
 	s.newHTTPS()
 	if err := s.listen(ctx); err != nil {
 		return explainListenError(err)

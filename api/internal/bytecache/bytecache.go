@@ -54,6 +54,13 @@ func (c *Cache[K, V]) Add(key K, value V, size int) {
 	}
 }
 
+// Clear removes all values.
+func (c *Cache[K, V]) Clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.entries.Purge()
+}
+
 // Bytes returns the total size of the values.
 func (c *Cache[K, V]) Bytes() int {
 	c.mu.Lock()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/cluster"
 	"github.com/trellisdb/trellis/api/internal/document"
+	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/validation"
 	"github.com/trellisdb/trellis/api/internal/wire"
@@ -24,6 +25,7 @@ const (
 	requestHookCPU = time.Second            // limit for all runs of one request
 	hookTimeout    = 15 * time.Second       // applies only if the write has no deadline
 	maxHookRecords = 20                     // log records of one request, excluding a failure
+	smallHookArgs  = 8 << 10                // size of the versions that need no slot, in bytes
 )
 
 // hookRunner runs the hooks of one request, or of one attempt of a mutation. Each run has a fresh
@@ -40,7 +42,11 @@ type hookRunner struct {
 // for the client. If the deployment has been replaced, both are errReplaced.
 func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
 	limits := &runtime{cpu: min(hookCPU, requestHookCPU-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps}}
-	r := h.s.newRunWith(limits, h.app, d, f, h.caller, hookArgs(typ, v))
+	args, err := h.args(ctx, typ, v)
+	if err != nil {
+		return result, err, err
+	}
+	r := h.s.newRunWith(limits, h.app, d, f, h.caller, args)
 	r.omitRecord = h.omitRecord
 	cause = sandbox.ErrCPU
 	if r.runtime.cpu > 0 {
@@ -108,8 +114,19 @@ func (h *hookRunner) omitRecord(rec *logRecord) bool {
 	return false
 }
 
-// hookArgs returns the two versions that a hook sees.
-func hookArgs(typ string, v *command.HookVersion) []byte {
+// args returns the two versions that a hook sees. Large versions wait for a slot, because mapping
+// their numbers takes many times their size.
+func (h *hookRunner) args(ctx context.Context, typ string, v *command.HookVersion) ([]byte, error) {
+	if len(v.Entity)+len(v.Former) > smallHookArgs {
+		client := fairshare.ID(h.app.ID)
+		if !h.s.mapping.Enter(ctx, client, 1) {
+			return nil, fault.New(fault.Overloaded, "too many large entities are waiting for hooks; retry later")
+		}
+		defer h.s.mapping.Leave(client, 1)
+		if validation.HasTooManyNumbers(v.Entity, v.Former) {
+			return nil, fault.New(fault.EntityTooLarge, "entity and its former version must have at most %d numbers of 15 or more digits to pass through a hook", validation.MaxLongNumbers)
+		}
+	}
 	numbers := validation.NewNumberMap(v.Entity, v.Former)
 	render := func(properties []byte) []byte {
 		if len(properties) == 0 {
@@ -117,7 +134,7 @@ func hookArgs(typ string, v *command.HookVersion) []byte {
 		}
 		return wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: numbers.ToJavaScript(properties)}, typ)
 	}
-	return fmt.Appendf(nil, `{"entity":%s,"former":%s}`, render(v.Entity), render(v.Former))
+	return fmt.Appendf(nil, `{"entity":%s,"former":%s}`, render(v.Entity), render(v.Former)), nil
 }
 
 // hookSession runs hooks for writes that do not come from a mutation.

@@ -88,6 +88,7 @@ type Service struct {
 
 	actionArgs  *fairshare.Pool  // bytes of arguments of the actions that requests have called
 	masking     *fairshare.Queue // limits how many log records are masked at a time
+	mapping     *fairshare.Queue // limits how many large arguments of hooks are built at a time
 	egress      *egress.Client
 	stopping    context.Context // canceled by StopActions
 	stopActions context.CancelFunc
@@ -147,6 +148,7 @@ func New(config Config, parts Parts) (*Service, error) {
 		parts: parts, config: config, library: library, engine: engine, actionArgs: fairshare.NewPool(config.Memory / 4),
 		programs:  programs{engine: engine, byApp: map[entity.AppID]*deployed{}},
 		logs:      logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
+		mapping:   fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
 		masking:   fairshare.NewQueue(maskingSlots, math.MaxInt32),
 		runner:    newRunner(parts.Metrics),
 		runs:      metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),

@@ -45,6 +45,25 @@ func (a longNumber) compare(b longNumber) int {
 	return cmp.Or(cmp.Compare(a.nearest, b.nearest), order)
 }
 
+// MaxLongNumbers is the number of long numbers above which a [NumberMap] takes too much memory for
+// a hook.
+const MaxLongNumbers = 50_000
+
+// HasTooManyNumbers reports whether the documents have more than [MaxLongNumbers] long numbers.
+func HasTooManyNumbers(documents ...[]byte) bool {
+	n := 0
+	for _, document := range documents {
+		for _, text := range numbersIn(document) {
+			if _, long := parseLong(text); long {
+				if n++; n > MaxLongNumbers {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
 // NewNumberMap returns the assignment for the numbers in the given JSON documents.
 func NewNumberMap(documents ...[]byte) *NumberMap {
 	var all []longNumber

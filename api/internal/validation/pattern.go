@@ -54,6 +54,10 @@ func parseSteps(text string) int {
 	return steps
 }
 
+// retainedByParser estimates the bytes that a compiled expression keeps from parsing, because a
+// character class keeps the capacity that it needed before its ranges were merged.
+func retainedByParser(text string) int { return parseSteps(text) / 2 }
+
 // parsePattern parses a regular expression, after counting the estimated work against the session's
 // limit.
 func (s *Session) parsePattern(text string) (*syntax.Regexp, error) {
@@ -64,7 +68,7 @@ func (s *Session) parsePattern(text string) (*syntax.Regexp, error) {
 	return syntax.Parse(text, syntax.Perl)
 }
 
-// minInstructions returns a lower bound on the size of an expression's program, without expanding
+// minInstructions estimates the smallest size of an expression's program, without expanding
 // counted repetitions. The parser limits the product of nested repetition counts to 1,000.
 func minInstructions(re *syntax.Regexp) int {
 	n := 0
@@ -76,7 +80,7 @@ func minInstructions(re *syntax.Regexp) int {
 		return len(re.Rune)
 	case re.Op == syntax.OpRepeat:
 		return n * max(re.Min, re.Max, 1)
-	case re.Op == syntax.OpCapture || len(re.Sub) == 0:
+	case re.Op == syntax.OpCapture, re.Op == syntax.OpStar, re.Op == syntax.OpPlus, re.Op == syntax.OpQuest, len(re.Sub) == 0:
 		return n + 1
 	}
 	return n
@@ -114,7 +118,7 @@ func (p *patternCompiler) compile(text string) (jsonschema.Regexp, error) {
 	for i := range program.Inst {
 		memory += 128 + 8*len(program.Inst[i].Rune)
 	}
-	if p.memory += memory; !p.session.charge(parseSteps(text) + memory) {
+	if p.memory += memory + retainedByParser(text); !p.session.charge(parseSteps(text) + memory) {
 		return nil, errPatternTooCostly
 	}
 	re, err := regexp.Compile(noOnePass + text)

@@ -53,6 +53,10 @@ type Config struct {
 	// It is a soft limit: the last session to be admitted may push memory use above it.
 	WorkingBytes int
 	CacheBytes   int // size of the cache of compiled schemas
+
+	// LowMemory, which may be nil, reports whether the heap is almost full. A compilation then
+	// clears the cache, because the sizes of its entries are only estimates.
+	LowMemory func() bool
 }
 
 // DefaultConfig returns the default memory limits.
@@ -83,7 +87,8 @@ type Validator struct {
 
 	steps, tooCostly, conflicts prometheus.Counter
 
-	schemas *bytecache.Cache[string, *compiled] // keyed by the schema's JSON
+	schemas   *bytecache.Cache[string, *compiled] // keyed by the schema's JSON
+	lowMemory func() bool
 }
 
 // GiveWayTo registers a function that reports whether the node has higher-priority work to do. Long
@@ -101,6 +106,7 @@ func NewValidator(cfg Config, reg prometheus.Registerer) *Validator {
 		cpu:         fairshare.NewQueue(max(1, fairshare.NumCPU/2), maxWaiting),
 		compiling:   fairshare.NewQueue(1, maxWaiting),
 		entitySteps: maxEntitySteps,
+		lowMemory:   cfg.LowMemory,
 		schemas:     bytecache.New[string, *compiled](cfg.CacheBytes),
 
 		steps:     metrics.Counter(reg, "trellis_schema_steps_total", "Work spent on compiling JSON Schemas and validating entities; a step is roughly 10 ns of CPU time."),
@@ -360,6 +366,9 @@ func (s *Session) compileAndStore(text string, steps int) (*compiled, error) {
 		return nil, nil
 	default:
 		c = invalidSchema(errors.New("regular expressions or constants are too complex to compile"))
+	}
+	if low := s.validator.lowMemory; low != nil && low() {
+		s.validator.schemas.Clear()
 	}
 	s.validator.schemas.Add(text, c, len(text)+c.memory)
 	return c, nil
