@@ -21,11 +21,12 @@ import (
 )
 
 const (
-	hookCPU        = 100 * time.Millisecond // limit for one run of a hook
-	requestHookCPU = time.Second            // limit for all runs of one request
-	hookTimeout    = 15 * time.Second       // applies only if the write has no deadline
-	maxHookRecords = 20                     // log records of one request, excluding a failure
-	smallHookArgs  = 8 << 10                // size of the versions that need no slot, in bytes
+	hookCPU         = 100 * time.Millisecond // limit for one run of a hook
+	requestHookCPU  = time.Second            // limit for all runs of one request
+	hookTimeout     = 15 * time.Second       // applies only if the write has no deadline
+	maxHookRecords  = 20                     // log records of one request, excluding a failure
+	hookResultBytes = 64 << 20               // total size of the large results that wait for conversion on a node
+	smallConversion = 8 << 10                // size of the largest conversion without a slot, in bytes
 )
 
 // hookRunner runs the hooks of one request, or of one attempt of a mutation. Each run has a fresh
@@ -69,7 +70,7 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	case json.Unmarshal(r.result.JSON, &replacement) != nil || len(replacement) > 1:
 		cause = sandbox.ErrMisuse
 	case len(replacement) == 1:
-		result.Replacement, cause = replacement[0], checkReplacement(f.Collection, v, replacement[0])
+		result.Replacement, cause = replacement[0], h.check(ctx, f.Collection, v, replacement[0])
 	}
 	if err = r.finish(r.result, cause); cause == nil {
 		return result, nil, nil
@@ -78,6 +79,18 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 		err = wire.InRun(r.record.ID, err)
 	}
 	return result, cause, err
+}
+
+// check calls [checkReplacement] within the limits on memory.
+func (h *hookRunner) check(ctx context.Context, collection string, v *command.HookVersion, replacement []byte) error {
+	if size := len(replacement); size > storage.FreeValueBytes { // The run no longer pays for its result.
+		client := fairshare.ID(h.app.ID)
+		if !h.s.hookResults.Take(client, int64(size)) {
+			return fault.New(fault.Overloaded, "not enough memory for the result of the hook; retry later")
+		}
+		defer h.s.hookResults.Release(client, int64(size))
+	}
+	return h.convert(ctx, len(v.Entity)+len(v.Former)+len(replacement), func() error { return checkReplacement(collection, v, replacement) })
 }
 
 // checkReplacement returns a failure if a hook returned a value that is invalid regardless of the
@@ -114,27 +127,36 @@ func (h *hookRunner) omitRecord(rec *logRecord) bool {
 	return false
 }
 
-// args returns the two versions that a hook sees. Large versions wait for a slot, because mapping
-// their numbers takes many times their size.
-func (h *hookRunner) args(ctx context.Context, typ string, v *command.HookVersion) ([]byte, error) {
-	if len(v.Entity)+len(v.Former) > smallHookArgs {
+// convert calls f, which converts size bytes to or from JavaScript. A large conversion waits for a
+// slot, because it takes many times that size.
+func (h *hookRunner) convert(ctx context.Context, size int, f func() error) error {
+	if size > smallConversion {
 		client := fairshare.ID(h.app.ID)
-		if !h.s.mapping.Enter(ctx, client, 1) {
-			return nil, fault.New(fault.Overloaded, "too many large entities are waiting for hooks; retry later")
+		if !h.s.converting.Enter(ctx, client, 1) {
+			return fault.New(fault.Overloaded, "too many large entities are waiting for hooks; retry later")
 		}
-		defer h.s.mapping.Leave(client, 1)
-		if validation.HasTooManyNumbers(v.Entity, v.Former) {
-			return nil, fault.New(fault.EntityTooLarge, "entity and its former version must have at most %d numbers of 15 or more digits to pass through a hook", validation.MaxLongNumbers)
-		}
+		defer h.s.converting.Leave(client, 1)
 	}
-	numbers := validation.NewNumberMap(v.Entity, v.Former)
+	return f()
+}
+
+// args returns the two versions that a hook sees.
+func (h *hookRunner) args(ctx context.Context, typ string, v *command.HookVersion) ([]byte, error) {
+	var next, former []byte
+	err := h.convert(ctx, len(v.Entity)+len(v.Former), func() (err error) {
+		next, former, err = validation.HookVersions(v)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
 	render := func(properties []byte) []byte {
 		if len(properties) == 0 {
 			return []byte("null")
 		}
-		return wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: numbers.ToJavaScript(properties)}, typ)
+		return wire.AppendSystem(nil, &entity.Entity{ID: v.ID, Created: v.Created, Modified: v.Modified, JSON: properties}, typ)
 	}
-	return fmt.Appendf(nil, `{"entity":%s,"former":%s}`, render(v.Entity), render(v.Former)), nil
+	return fmt.Appendf(nil, `{"entity":%s,"former":%s}`, render(next), render(former)), nil
 }
 
 // hookSession runs hooks for writes that do not come from a mutation.

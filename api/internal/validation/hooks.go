@@ -1,13 +1,16 @@
 package validation
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 
+	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
@@ -107,6 +110,21 @@ type commandHooks struct {
 	list     []*checked
 	position map[entity.ID]int // index into list
 	bytes    int
+	memory   storage.Budget // charged for the patches; nil while they are small
+}
+
+// reservePatches charges patches of the given total size, and the versions that result from them.
+func (p *Proposer) reservePatches(ctx context.Context, h *commandHooks, size int) error {
+	if size <= storage.FreeValueBytes {
+		return nil
+	}
+	if h.memory == nil {
+		h.memory = p.memory.ForContext(readbudget.NoWait(ctx), h.request.app)
+	}
+	if h.memory.Reserve(nil, 2*size) {
+		return nil
+	}
+	return h.memory.Wait(nil, 2*size)
 }
 
 // conflicts reports whether an entity or the deployment has changed since the hook ran.
@@ -204,16 +222,18 @@ func (p *Proposer) runHook(ctx context.Context, by command.Caller, h *commandHoo
 	}
 	// Validate afterward, because a validation must not wait for a CPU slot while a hook holds one.
 	var verdicts []command.HookVerdict
+	var denied error
 	size, stopped := h.bytes, false
 	err = h.request.session.Run(ctx, &call, func(result HookResult) bool {
 		if !stopped {
 			verdict := verdictOf(u.Collection, &call.Versions[len(verdicts)], &result)
 			verdicts, size = append(verdicts, verdict), size+len(verdict.Patch)
-			stopped = size > maxVerdictBytes || len(verdicts) == len(call.Versions)
+			denied = p.reservePatches(ctx, h, size)
+			stopped = denied != nil || size > maxVerdictBytes || len(verdicts) == len(call.Versions)
 		}
 		return !stopped
 	})
-	if err != nil {
+	if err = cmp.Or(err, denied); err != nil {
 		return added, err
 	}
 	if !stopped {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
 )
@@ -45,23 +46,44 @@ func (a longNumber) compare(b longNumber) int {
 	return cmp.Or(cmp.Compare(a.nearest, b.nearest), order)
 }
 
-// MaxLongNumbers is the number of long numbers above which a [NumberMap] takes too much memory for
+// maxLongNumbers is the number of long numbers above which a [NumberMap] takes too much memory for
 // a hook.
-const MaxLongNumbers = 50_000
+const maxLongNumbers = 50_000
 
-// HasTooManyNumbers reports whether the documents have more than [MaxLongNumbers] long numbers.
-func HasTooManyNumbers(documents ...[]byte) bool {
-	n := 0
-	for _, document := range documents {
-		for _, text := range numbersIn(document) {
-			if _, long := parseLong(text); long {
-				if n++; n > MaxLongNumbers {
-					return true
-				}
+var errDigitsTooLong = fault.New(fault.EntityTooLarge, "value exceeds %d bytes with the stored digits of its numbers", command.MaxEntity)
+
+// hasLongNumbers reports whether a document has more than limit long numbers.
+func hasLongNumbers(document []byte, limit int) bool {
+	for _, text := range numbersIn(document) {
+		if _, long := parseLong(text); long {
+			if limit--; limit < 0 {
+				return true
 			}
 		}
 	}
 	return false
+}
+
+// HookVersions returns the new and the former version of an entity as a hook must receive them. It
+// returns an EntityTooLarge error if the new version has too many long numbers.
+func HookVersions(v *command.HookVersion) (next, former []byte, err error) {
+	if hasLongNumbers(v.Entity, maxLongNumbers) {
+		return nil, nil, fault.New(fault.EntityTooLarge, "entity must have at most %d numbers of 15 or more digits to pass through a hook", maxLongNumbers)
+	}
+	numbers, complete := hookNumbers(v)
+	if former = v.Former; complete {
+		former = numbers.ToJavaScript(former)
+	}
+	return numbers.ToJavaScript(v.Entity), former, nil
+}
+
+// hookNumbers returns the assignment for a hook. It omits a former version with too many long
+// numbers, so that such an entity can still be shrunk or deleted.
+func hookNumbers(v *command.HookVersion) (_ *NumberMap, complete bool) {
+	if hasLongNumbers(v.Former, maxLongNumbers) {
+		return NewNumberMap(v.Entity), false
+	}
+	return NewNumberMap(v.Entity, v.Former), true
 }
 
 // NewNumberMap returns the assignment for the numbers in the given JSON documents.
@@ -121,34 +143,46 @@ func (n *NumberMap) ToJavaScript(document []byte) []byte {
 	})
 }
 
-// fromJavaScript restores the stored digits in a JSON value that JavaScript has produced.
+// fromJavaScript restores the stored digits in a JSON value that JavaScript has produced. It
+// returns nil if they would make the value too large for an entity.
 func (n *NumberMap) fromJavaScript(value []byte) []byte {
 	if len(n.stored) == 0 {
 		return value
 	}
-	return replaceNumbers(value, func(text []byte) string {
+	restored := 0
+	value = replaceNumbers(value, func(text []byte) string {
 		f, _ := strconv.ParseFloat(string(text), 64) // An invalid number matches nothing.
+		if restored += len(n.stored[f]); restored > command.MaxEntity {
+			return ""
+		}
 		return n.stored[f]
 	})
+	if restored > command.MaxEntity {
+		return nil
+	}
+	return value
 }
 
 // RestoreDigits returns a mutation's patch with the digits that JavaScript dropped when it read the
 // stored entity. Unlike a hook, a mutation reads the nearest float64 of every number, so
 // RestoreDigits returns an IllegalArgument error if it cannot determine which number is meant.
 func RestoreDigits(stored, patch []byte) ([]byte, error) {
-	if len(NewNumberMap(patch).stored) == 0 {
+	if !hasLongNumbers(patch, 0) {
 		return patch, nil
 	}
-	current := PatchedMembers(stored, patch)
+	current, grown := PatchedMembers(stored, patch), 0
 	var restored jsontext.Builder
 	for m := range jsontext.Members(patch) {
 		value := current[m.Folded()].Value
 		if value == nil || !isSameValue(value, m.Value) {
 			numbers := NewNumberMap(value)
-			if len(numbers.shifted) > 0 && len(NewNumberMap(m.Value).stored) > 0 {
+			if len(numbers.shifted) > 0 && hasLongNumbers(m.Value, 0) {
 				return nil, fault.New(fault.IllegalArgument, "cannot change property %.100q, because JavaScript cannot distinguish its numbers; store them as strings", m.Name())
 			}
 			value = numbers.fromJavaScript(m.Value)
+			if grown += len(value) - len(m.Value); value == nil || grown > command.MaxEntity {
+				return nil, errDigitsTooLong
+			}
 		}
 		restored.Key(m.Key).Raw(value)
 	}

@@ -3,7 +3,11 @@ package validation
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
+
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 func FuzzIntegersSurviveJavaScript(f *testing.F) {
@@ -27,4 +31,26 @@ func FuzzIntegersSurviveJavaScript(f *testing.F) {
 			t.Errorf("got %s (%v), want %s", got, err, want)
 		}
 	})
+}
+
+func TestLongNumbersInHooksAreLimited(t *testing.T) {
+	numbers := func(n int) []byte { return []byte(`{"a":[` + strings.Repeat("1e16,", n) + "1]}") }
+	most, excess := numbers(maxLongNumbers), numbers(maxLongNumbers+1)
+	for name, v := range map[string]*command.HookVersion{
+		"update": {Entity: most, Former: most}, "shrink": {Entity: numbers(1), Former: excess}, "delete": {Former: excess},
+	} {
+		if _, _, err := HookVersions(v); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if _, _, err := HookVersions(&command.HookVersion{Entity: excess}); !fault.Is(err, fault.EntityTooLarge) {
+		t.Errorf("too many numbers: %v", err)
+	}
+	if _, err := HookPatch("items", &command.HookVersion{Entity: numbers(0), Former: excess}, numbers(1)); err == nil {
+		t.Error("accepted a number whose digits may be lost")
+	}
+	long := []byte(`{"a":10000000000000000.` + strings.Repeat("0", 80) + "1}")
+	if _, err := RestoreDigits(long, numbers(100_000)); !fault.Is(err, fault.EntityTooLarge) {
+		t.Errorf("repeated long number: %v", err)
+	}
 }

@@ -24,10 +24,3 @@ func TestPatternsDoNotCopyClasses(t *testing.T) {
 		t.Errorf("compiling allocated %d bytes, and %d without the prefix", got, allocated(""))
 	}
 }
-
-func TestLongNumbersOfBothVersionsAreCounted(t *testing.T) {
-	half := []byte("[" + strings.Repeat("1e16,2,", MaxLongNumbers/2) + "3]")
-	if HasTooManyNumbers(half, half) || !HasTooManyNumbers(half, half, []byte("[1e17]")) {
-		t.Errorf("the limit is not %d", MaxLongNumbers)
-	}
-}

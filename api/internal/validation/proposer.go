@@ -66,8 +66,10 @@ func (p *Proposer) Propose(ctx context.Context, app entity.AppID, cmd command.Co
 	var hooks commandHooks
 	var versions storage.Budget // charged for the versions that await a verdict; nil if all are small
 	defer func() {
-		if versions != nil {
-			_ = versions.Close() // Close only repeats the error from Wait.
+		for _, budget := range [...]storage.Budget{versions, hooks.memory} {
+			if budget != nil {
+				_ = budget.Close() // Close only repeats the error from Wait.
+			}
 		}
 	}()
 	for attempt := range maxAttempts {

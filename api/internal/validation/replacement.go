@@ -55,13 +55,20 @@ func HookPatch(collection string, v *command.HookVersion, replacement []byte) ([
 	if err != nil {
 		return nil, err
 	}
-	numbers, seen := NewNumberMap(v.Entity, v.Former), *v
+	numbers, complete := hookNumbers(v)
+	seen := *v
 	seen.Entity = numbers.ToJavaScript(v.Entity)
 	changes, err := changedProperties(t, &seen, replacement)
 	if err != nil || changes == nil {
 		return nil, err
 	}
-	doc, err := body.NormalizeStrict(t, numbers.fromJavaScript(changes), body.ForCreate, time.Now().UnixMilli())
+	if !complete && hasLongNumbers(changes, 0) {
+		return nil, fault.New(fault.IllegalArgument, "cannot set long numbers, because the former version has too many to restore their digits")
+	}
+	if changes = numbers.fromJavaScript(changes); changes == nil {
+		return nil, errDigitsTooLong
+	}
+	doc, err := body.NormalizeStrict(t, changes, body.ForCreate, time.Now().UnixMilli())
 	if err != nil {
 		return nil, err
 	}
