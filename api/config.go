@@ -35,6 +35,7 @@ type Config struct {
 	LowMemory func() bool
 
 	Connections    int           // maximum number of open connections, divided among clients; excess connections get a 503
+	Handlers       int           // number of requests that run concurrently, divided among clients; excess requests wait
 	Streams        int           // maximum number of concurrent change streams and long polls, divided among clients
 	HeadTimeout    time.Duration // timeout for reading the request headers, measured from the first byte
 	BodyTimeout    time.Duration // timeout for reading the request body, or each 64 KiB of an upload
@@ -87,6 +88,7 @@ func DefaultConfig() Config {
 		WindowsBytes:   128 << 20,
 		WorkingBytes:   96 << 20,
 		Connections:    4096,
+		Handlers:       256,
 		Streams:        12_800, // One application can use at most 4/5 of the streams.
 		HeadTimeout:    15 * time.Second,
 		BodyTimeout:    45 * time.Second,
@@ -114,6 +116,7 @@ func (c *Config) validate() error {
 		{"total HTTP/2 window bytes", c.WindowsBytes, 2 * connWindow},
 		{"working bytes", int64(c.WorkingBytes), 1 << 20},
 		{"connections", int64(c.Connections), 1},
+		{"handlers", int64(c.Handlers), 1},
 		{"streams", int64(c.Streams), 1},
 		{"head timeout", int64(c.HeadTimeout), 1},
 		{"body timeout", int64(c.BodyTimeout), 1},

@@ -432,6 +432,27 @@ func TestHTTP2StreamsAreChargedLikeConnections(t *testing.T) {
 	other.result(other.get("x")).want(t, "another client", 200, "")
 }
 
+func TestRequestsThatAwaitBodiesHoldNoSlot(t *testing.T) {
+	const requests = 20
+	var entered atomic.Int32
+	ts := startTLS(t, func(c *Config, p *Parts) {
+		c.Handlers, c.BodyTimeout = 1, time.Hour
+		setData(p, func(req *wire.Request) (*wire.Response, error) {
+			entered.Add(1)
+			_, err := req.Body()
+			return req.Entities("/data"), err
+		})
+	})
+	c := ts.dialHTTP2(1, 1<<20)
+	for range requests {
+		c.post(2)
+	}
+	waittest.Until(t, "all handlers await their bodies", func() bool {
+		return entered.Load() == requests && ts.limits.Running.Stats().Running == 0
+	})
+	c.awaitStatus(c.get("/acme/shop/a"), 200)
+}
+
 func TestHTTP2Timeouts(t *testing.T) {
 	t.Parallel()
 	const short = 50 * time.Millisecond

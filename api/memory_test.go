@@ -9,8 +9,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/storage/waittest"
 )
 
 func TestConnectionsDoNotAccumulateHeaders(t *testing.T) {
@@ -57,31 +59,37 @@ func TestHeaderFieldsAreLimited(t *testing.T) {
 	}
 }
 
-func TestLowMemoryLimitsConcurrentRequests(t *testing.T) {
+func TestLowMemoryStopsRunningRequests(t *testing.T) {
 	var low atomic.Bool
 	entered, finish := make(chan struct{}), make(chan struct{})
 	ts := start(t, func(c *Config, p *Parts) {
-		c.LowMemory = low.Load
+		c.LowMemory, c.Handlers, c.RequestTimeout = low.Load, 20, time.Hour
 		setData(p, func(req *wire.Request) (*wire.Response, error) {
 			if req.Segments()[0] == "held" {
 				entered <- struct{}{}
-				<-finish
+				select {
+				case <-finish:
+				case <-req.Context().Done():
+					return nil, req.Context().Err()
+				}
 			}
 			return req.Entities("/data"), nil
 		})
 	})
-	low.Store(true)
-	var held sync.WaitGroup
-	for range lowMemoryRequests { // The in-memory connections have no address, and so no share.
-		held.Go(func() { ts.send(t, "GET", "/acme/shop/held", "", "").want(t, "admitted", 200, "") })
+	var kept, stopped sync.WaitGroup
+	for range 4 {
+		kept.Go(func() { ts.send(t, "GET", "/acme/shop/held", "", "").want(t, "old request", 200, "") })
 		<-entered
 	}
-	ts.send(t, "GET", "/acme/shop/a", "", "").want(t, "above the limit", 503, "overloaded")
-	ts.send(t, "GET", "/status", "", "").want(t, "health check", 200, "")
-	low.Store(false)
-	ts.send(t, "GET", "/acme/shop/a", "", "").want(t, "enough memory", 200, "")
+	for range 6 {
+		stopped.Go(func() { ts.send(t, "GET", "/acme/shop/held", "", "").want(t, "new request", 503, "timeout") })
+		<-entered
+	}
+	kept.Go(func() { ts.send(t, "GET", "/acme/shop/a", "", "").want(t, "waiting request", 200, "") })
+	waittest.Until(t, "a request waits", func() bool { return ts.limits.Running.Stats().Waiting == 1 })
 	low.Store(true)
+	stopped.Wait()
+	ts.send(t, "GET", "/status", "", "").want(t, "health check", 200, "")
 	close(finish)
-	held.Wait()
-	ts.send(t, "GET", "/acme/shop/a", "", "").want(t, "below the limit", 200, "")
+	kept.Wait()
 }

@@ -12,7 +12,6 @@ import (
 // serverMetrics holds the metrics that a [Server] updates.
 type serverMetrics struct {
 	panics    prometheus.Counter
-	shed      prometheus.Counter
 	requests  *prometheus.CounterVec
 	durations *prometheus.HistogramVec
 	unrouted  *wire.Timings // requests that were rejected before they reached a route
@@ -39,7 +38,6 @@ func newServerMetrics(reg prometheus.Registerer) serverMetrics {
 	m.floods = metrics.Counter(reg, "trellis_http2_floods_total", "HTTP/2 connections that were closed because the client sent too many frames without completing requests.")
 	m.protocolErrors = metrics.Counter(reg, "trellis_http2_protocol_errors_total", "Invalid or unexpected HTTP/2 frames received.")
 	m.abortedStreams = metrics.Counter(reg, "trellis_http2_aborted_streams_total", "HTTP/2 responses that were not completed because of a timeout, an error, overload or a reset by the client.")
-	m.shed = metrics.Counter(reg, "trellis_http_low_memory_rejections_total", "Requests rejected with 503 because the live heap was near the memory limit.")
 	m.unrouted, m.forwarded = m.timings("any", "none"), m.timings("any", "forwarded")
 	m.site = m.timings("any", siteRoute)
 	return m
@@ -73,6 +71,10 @@ func (s *Server) collect(out metrics.Scrape) {
 	out.Gauge("trellis_http2_connections", "Open HTTP/2 connections.", float64(s.http2.conns.Load()))
 	out.Gauge("trellis_http2_window_bytes", "Memory reserved for the flow control windows of HTTP/2 request bodies.", float64(s.http2.windows.Used()))
 	out.Gauge("trellis_http_streams", "Change streams and long polls that the node serves or relays. Streams are not counted as open connections.", float64(s.limits.Streams.Used()))
+	requests := s.limits.Running.Stats()
+	out.Gauge("trellis_http_running_requests", "Requests whose handlers are running, except for those that await a body, an action or a change.", float64(requests.Running))
+	out.Gauge("trellis_http_waiting_requests", "Requests that wait because their address has too many running requests.", float64(requests.Waiting))
+	out.Counter("trellis_http_low_memory_rejections_total", "Requests and connections that were rejected or stopped because the live heap was near the memory limit.", float64(requests.Shed+s.shedConns.Load()))
 	out.Gauge("trellis_http_body_bytes", "Memory held for request bodies.", float64(s.limits.Bodies.Used()))
 	out.Gauge("trellis_http_response_bytes", "Memory held for responses that clients have not yet read.", float64(s.limits.Responses.Used()))
 	out.Counter("trellis_http_budget_denied_total", "Memory or CPU reservations that were denied. A denial shortens a list response and may fail other requests.", float64(s.limits.Stats.Denied.Load()))

@@ -5,13 +5,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/fairshare"
-	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/storage/fault"
 )
-
-// lowMemoryRequests is the number of concurrent requests that a node admits while it is low on
-// memory. One address gets about an eighth of them.
-const lowMemoryRequests = 64
 
 const (
 	// lowMemoryConns is the number of connections that a client may have while memory is low.
@@ -78,7 +72,7 @@ func (t *connTable) shed() {
 // admitConn takes a slot in s.open for a new connection, and reports whether it succeeded.
 func (s *Server) admitConn(client fairshare.Client) bool {
 	if s.lowMemory() && client != (fairshare.Client{}) && s.open.UsedBy(client) >= lowMemoryConns {
-		s.metrics.shed.Inc()
+		s.shedConns.Add(1)
 		return false
 	}
 	return s.open.Take(client, 1)
@@ -99,19 +93,4 @@ func (s *Server) lowMemory() bool {
 		s.conns.shed()
 	}
 	return low
-}
-
-// dispatchWithLowMemory dispatches a request only if few others are running. Health checks and
-// monitoring are exempt.
-func (s *Server) dispatchWithLowMemory(req *wire.Request) (*wire.Response, error) {
-	if req.Monitoring || req.Path() == "/status" {
-		return s.safeDispatch(req)
-	}
-	client := fairshare.Address(req.Address())
-	if !s.lowMemorySlots.TakeSpare(client, 1) {
-		s.metrics.shed.Inc()
-		return nil, fault.New(fault.Overloaded, "node is low on memory; retry later")
-	}
-	defer s.lowMemorySlots.Release(client, 1)
-	return s.safeDispatch(req)
 }

@@ -53,9 +53,9 @@ type Server struct {
 
 	draining atomic.Bool // set by Drain
 
-	lowMemorySlots *fairshare.Pool // requests that were admitted while the node was low on memory
-	wasLowMemory   atomic.Bool
-	conns          connTable
+	shedConns    atomic.Uint64 // connections that were rejected while the node was low on memory
+	wasLowMemory atomic.Bool
+	conns        connTable
 
 	metrics serverMetrics
 }
@@ -95,7 +95,6 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 	s := &Server{cfg: cfg, log: log.With("part", "api"), started: time.Now(), metrics: newServerMetrics(cfg.Metrics)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.open, s.forwarding = fairshare.NewPool(int64(cfg.Connections)), fairshare.NewPool(maxForwarded)
-	s.lowMemorySlots = fairshare.NewPool(lowMemoryRequests)
 	s.heads = fairshare.NewPool(headsBytes)
 	s.http2 = newHTTP2State(cfg.WindowsBytes)
 	s.limits = wire.Limits{
@@ -109,6 +108,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		Bodies:            fairshare.NewPoolWithMinShare(cfg.BodiesBytes, wire.MinBodyShare),
 		Responses:         fairshare.NewPoolWithMinShare(cfg.ResponsesBytes, wire.MaxResponseBytes),
 		Streams:           fairshare.NewPool(int64(cfg.Streams)),
+		Running:           fairshare.NewAdmission(cfg.Handlers, s.lowMemory),
 		CPU:               wire.NewCPUQueue(2 * cfg.Connections),
 	}
 	s.limits.CPU.GiveWayTo(cfg.Urgent)
@@ -262,9 +262,7 @@ func (s *Server) handle(fh *fasthttp.RequestCtx, t *target, session *wire.Sessio
 	var record requestlog.Record
 	record.Start(req)
 	var resp *wire.Response
-	if err == nil && s.lowMemory() {
-		resp, err = s.dispatchWithLowMemory(req)
-	} else if err == nil {
+	if err == nil {
 		resp, err = s.safeDispatch(req)
 	}
 	// Copy these values now, because req is invalid once the response is written.
@@ -340,7 +338,10 @@ func (s *Server) safeDispatch(req *wire.Request) (resp *wire.Response, err error
 			resp, err = nil, fmt.Errorf("panic: %v\n%s", v, debug.Stack())
 		}
 	}()
-	return s.dispatch(req)
+	if req.Monitoring || req.Path() == "/status" {
+		return s.dispatch(req) // Health checks and monitoring never wait.
+	}
+	return req.Run(s.dispatch)
 }
 
 // finish writes the response and logs errors that are hidden from the client.

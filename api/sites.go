@@ -120,7 +120,9 @@ func (s *Server) handleSite(fh *fasthttp.RequestCtx, t *target) {
 	req.Route = siteRoute
 	id, method, attrs := req.ID(), req.Method(), s.logAttrs(req)
 	defer func() { span.End(method, siteRoute, id, fh.Response.StatusCode()) }()
-	resp, err := t.parts.Sites.Serve(req, t.host, func(app *wire.Application) error { return t.parts.admitSite(req, app) })
+	resp, err := req.Run(func(req *wire.Request) (*wire.Response, error) {
+		return t.parts.Sites.Serve(req, t.host, func(app *wire.Application) error { return t.parts.admitSite(req, app) })
+	})
 	timings := s.metrics.site
 	if err != nil {
 		if err = s.forward(fh, req, span, err); err == nil {

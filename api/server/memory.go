@@ -125,6 +125,9 @@ func (b MemoryBudget) ScalePools(sc *Config) {
 	// The write queue only shrinks, because a longer one would add latency but no throughput.
 	sc.Node.QueueBytes = min(sc.Node.QueueBytes, int(b.scale(int64(sc.Node.QueueBytes), 2)))
 
+	// Running requests use memory that no pool counts, so their number follows the whole budget.
+	sc.API.Handlers = max(int(int64(sc.API.Handlers)*min(b.Bytes, maxBudget)/referenceBudget), sc.API.Handlers/4)
+
 	sc.API.WindowsBytes = b.scale(sc.API.WindowsBytes, 4)
 	sc.Validation.CacheBytes = int(b.scale(int64(sc.Validation.CacheBytes), 4))
 	sc.Sites.CacheBytes = b.scale(sc.Sites.CacheBytes, 4)

@@ -150,3 +150,14 @@ tests:
         eval_time: 61m
         exp_samples:
           - {labels: '{alertname="TrellisClusterPaused"}', value: 1}
+
+  - name: load shedding fires immediately
+    interval: 1m
+    input_series:
+      - {series: 'trellis_http_low_memory_rejections_total{job="trellis",instance="a"}', values: 0x5 7x20}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="TrellisLowMemory"}', value: 1}

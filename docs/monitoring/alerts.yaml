@@ -222,6 +222,14 @@ groups:
           meaning: Orders are failing (trellis_certificate_order_failures), or the cluster has no quorum. Clients are not affected until the certificate expires.
           action: Run "trellis certificates list", fix the reported error, and run "trellis certificates retry". See docs/operations/https.md#check-the-certificates.
 
+      - alert: TrellisLowMemory
+        expr: increase(trellis_http_low_memory_rejections_total[10m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} sheds load because its memory is almost full."
+          meaning: The node stops the requests of its busiest clients and closes live query streams.
+          action: Limit the responsible tenant, or give the node more memory. See docs/operations/runbooks/tenant-overloads-the-cluster.md.
+
       - alert: TrellisPushLate
         expr: trellis_push_oldest_seconds > 900
         for: 10m

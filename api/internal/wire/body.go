@@ -53,6 +53,25 @@ type stream struct {
 	left     int64  // bytes remaining according to Content-Length; negative if the length is unknown
 }
 
+// prefetchedBytes is the size of the largest HTTP/1.1 body that fasthttp reads before it calls the
+// handler.
+const prefetchedBytes = 8 << 10
+
+// pausingReader releases a request's slot while it waits for the client. Otherwise, the unread
+// bodies of waiting requests could fill an HTTP/2 connection's window and stall the running ones.
+type pausingReader struct {
+	req *Request
+	src io.Reader
+}
+
+// Read implements io.Reader. It ignores the request's deadline, which an upload may exceed.
+func (p pausingReader) Read(b []byte) (n int, err error) {
+	if !p.req.budget.permit.Pause(p.req.ctx.Context, func() { n, err = p.src.Read(b) }) {
+		return 0, p.req.ctx.Context.Err()
+	}
+	return n, err
+}
+
 // Read implements io.Reader.
 func (s *stream) Read(p []byte) (int, error) {
 	if len(s.buffered) > 0 {
@@ -81,7 +100,11 @@ func (r *Request) bodyStream() *stream {
 		if r.body.stream.src = r.fh.RequestBodyStream(); r.body.stream.src == nil {
 			return nil
 		}
-		r.body.stream.left = int64(r.fh.Request.Header.ContentLength())
+		length := r.fh.Request.Header.ContentLength()
+		if _, http2 := r.fh.Conn().(MultiplexedConn); http2 || length == -1 || length > prefetchedBytes {
+			r.body.stream.src = pausingReader{r, r.body.stream.src}
+		}
+		r.body.stream.left = int64(length)
 	}
 	return &r.body.stream
 }

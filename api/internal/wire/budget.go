@@ -47,6 +47,7 @@ type budget struct {
 	client     fairshare.Client
 	identified bool // whether the client field has been set
 
+	permit     fairshare.Permit // slot in Limits.Running
 	body       int64            // bytes taken from Limits.Bodies
 	processing int              // number of slots held in Limits.Processing or Limits.Oversized
 	queue      *fairshare.Queue // queue that granted the processing slots
@@ -71,6 +72,22 @@ type BudgetStats struct {
 
 func overloaded(what string) error {
 	return fault.New(fault.Overloaded, "not enough capacity for %s; retry later", what)
+}
+
+// Run calls h once the client may run another request. It returns an Overloaded error if that does
+// not happen before the deadline. While memory is low, the deadline of a running request can expire
+// early. See decision 0129.
+func (r *Request) Run(h Handler) (*Response, error) {
+	client := fairshare.Address(r.Address())
+	if !r.Address().IsValid() { // A scheduled or queued action has no caller.
+		client = fairshare.ID(r.ActionOf)
+	}
+	if !r.limits.Running.Enter(r.ctx, client, &r.budget.permit) {
+		r.limits.Stats.Denied.Add(1)
+		return nil, overloaded("more concurrent requests")
+	}
+	defer r.budget.permit.Leave()
+	return h(r)
 }
 
 // Reserve reserves n bytes of working memory until the request finishes. A handler must call it

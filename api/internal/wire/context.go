@@ -27,6 +27,7 @@ type deadlineContext struct {
 		timed    context.Context
 		cancel   context.CancelFunc
 		finished bool
+		expired  bool     // set by Expire
 		req      *Request // nil after the request has finished
 	}
 }
@@ -71,7 +72,7 @@ func (c *deadlineContext) Done() <-chan struct{} {
 	defer c.mu.Unlock()
 	if c.mu.timed == nil {
 		c.mu.timed, c.mu.cancel = context.WithDeadline(c.Context, c.deadline)
-		if c.mu.finished {
+		if c.mu.finished || c.mu.expired {
 			c.mu.cancel()
 		}
 	}
@@ -83,6 +84,8 @@ func (c *deadlineContext) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
+	case c.mu.expired:
+		return context.DeadlineExceeded
 	case c.mu.timed != nil:
 		return c.mu.timed.Err()
 	case c.mu.finished:
@@ -91,6 +94,16 @@ func (c *deadlineContext) Err() error {
 		return context.DeadlineExceeded
 	}
 	return c.Context.Err()
+}
+
+// Expire implements fairshare.Job. Neither reset nor extend undoes it.
+func (c *deadlineContext) Expire() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.expired = true
+	if c.mu.cancel != nil {
+		c.mu.cancel()
+	}
 }
 
 // reset restarts the context as if the request had begun at the given time. The deadline becomes

@@ -56,6 +56,7 @@ func (r *Request) Park() (release func(), err error) {
 	}
 	r.releaseBody()
 	r.ctx.reads.Release()
+	r.budget.permit.Leave() // The action's own requests need slots.
 	r.AllowLong()
 	return func() { streams.Release(client, 1) }, nil
 }

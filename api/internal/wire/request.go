@@ -73,6 +73,8 @@ type Limits struct {
 	CPU               *fairshare.Queue // slots for CPU-bound work on large bodies and responses
 	Stats             BudgetStats
 
+	Running *fairshare.Admission // slots for running handlers
+
 	held heldValues
 }
 
