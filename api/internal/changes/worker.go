@@ -114,12 +114,16 @@ func (w *worker) Pause(int) error {
 
 // yield releases the CPU slot and waits for the next time slice.
 func (w *worker) yield() error {
-	w.leave()
-	runtime.Gosched()
+	w.queue.Pause(w.ctx, w.client, func() {
+		w.leave()
+		runtime.Gosched()
+	})
+	w.started, w.slice = time.Now(), 0
 	if err := w.ctx.Err(); err != nil {
+		w.leave()
 		return fault.Wrap(err, fault.Timeout, "timed out while building the live query message")
 	}
-	return w.enter()
+	return nil
 }
 
 // Scratch implements [query.Meter].

@@ -2,6 +2,7 @@ package fairshare
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -28,7 +29,8 @@ type Queue struct {
 	clientLimit int // maximum number of slots per client, which a single large job may exceed
 	free        int // number of free slots; negative if the last job took more slots than were free
 	inUse       map[Client]int
-	scheduled   []*clientQueue // queues of the waiting clients, in the order in which they will be served
+	paused      map[Client]int64 // number of jobs in Pause
+	scheduled   []*clientQueue   // queues of the waiting clients, in the order in which they will be served
 	queues      map[Client]*clientQueue
 	round       int64 // round-robin round in which a slot was last granted
 
@@ -58,7 +60,7 @@ type waiter struct {
 func NewQueue(size, waiting int) *Queue {
 	return &Queue{
 		waiting: NewPool(int64(waiting)), clientLimit: size, free: size, inUse: map[Client]int{}, queues: map[Client]*clientQueue{},
-		byAddress: map[Client]int64{}, byApp: map[entity.AppID]int64{},
+		paused: map[Client]int64{}, byAddress: map[Client]int64{}, byApp: map[entity.AppID]int64{},
 	}
 }
 
@@ -82,6 +84,9 @@ func (q *Queue) SetStrictLimits(client, address int) {
 
 // allows reports whether client h may take more slots under the per-client and per-address limits.
 func (q *Queue) allows(h Client, slots int) bool {
+	if q.paused[h] >= maxInterleaved {
+		return false
+	}
 	if q.addressLimit == 0 {
 		return q.inUse[h] < q.clientLimit
 	}
@@ -107,7 +112,7 @@ func (q *Queue) Enter(ctx context.Context, h Client, slots int) bool {
 		return false
 	}
 	defer q.waiting.Release(h, 1)
-	l, ready := q.wait(h, slots)
+	l, ready := q.wait(h, slots, math.MaxInt)
 	q.mu.Unlock()
 
 	select {
@@ -146,9 +151,9 @@ func (q *Queue) take(h Client, slots int) {
 	}
 }
 
-// wait appends a waiter to the queue of client h. The returned channel is closed when the slots are
-// granted.
-func (q *Queue) wait(h Client, slots int) (*clientQueue, chan struct{}) {
+// wait inserts a waiter into the queue of client h, behind at most position others. The returned
+// channel is closed when the slots are granted.
+func (q *Queue) wait(h Client, slots, position int) (*clientQueue, chan struct{}) {
 	l := q.queues[h]
 	if l == nil {
 		l = &clientQueue{client: h}
@@ -156,7 +161,7 @@ func (q *Queue) wait(h Client, slots int) (*clientQueue, chan struct{}) {
 		q.schedule(l)
 	}
 	ready := make(chan struct{})
-	l.waiters = append(l.waiters, waiter{ready, slots})
+	l.waiters = slices.Insert(l.waiters, min(position, len(l.waiters)), waiter{ready, slots})
 	return l, ready
 }
 
@@ -201,21 +206,20 @@ func (q *Queue) GiveWay(ctx context.Context) {
 	}
 }
 
+// maxInterleaved is the number of a client's jobs that take turns. A job keeps its memory while it
+// yields, so further jobs do not start until one of these has ended.
+const maxInterleaved = 8
+
 // Yield passes the caller's slot to a waiter, if there is one, and blocks until the caller is
 // granted a slot again. Long-running work that holds one slot should call it regularly between
 // [Queue.Enter] and [Queue.Leave]. If ctx is canceled, Yield returns early; the caller must then
 // stop working and still call Leave.
 func (q *Queue) Yield(ctx context.Context, h Client) {
 	if q.urgent != nil && q.urgent() {
-		q.Leave(h, 1)
-		q.GiveWay(ctx)
-		if !q.Enter(ctx, h, 1) {
-			q.mu.Lock()
-			defer q.mu.Unlock()
-			// The context was canceled. Take a slot anyway, even if that exceeds the limit, because
-			// the caller's next call to Leave or Yield will release one.
-			q.take(h, 1)
-		}
+		q.Pause(ctx, h, func() {
+			q.Leave(h, 1)
+			q.GiveWay(ctx)
+		})
 		return
 	}
 	q.mu.Lock()
@@ -223,16 +227,35 @@ func (q *Queue) Yield(ctx context.Context, h Client) {
 		q.mu.Unlock()
 		return
 	}
-	l, ready := q.wait(h, 1)
+	l, ready := q.wait(h, 1, maxInterleaved-1)
 	q.leave(h, 1)
 	q.mu.Unlock()
+	q.resume(ctx, l, ready)
+}
+
+// Pause is like [Queue.Yield], but calls f, which must release the caller's slot and may block.
+func (q *Queue) Pause(ctx context.Context, h Client, f func()) {
+	q.mu.Lock()
+	addTo(q.paused, h, 1)
+	q.mu.Unlock()
+	f()
+	q.mu.Lock()
+	others := int(addTo(q.paused, h, -1))
+	l, ready := q.wait(h, 1, max(0, maxInterleaved-1-others))
+	q.leave(h, 0)
+	q.mu.Unlock()
+	q.resume(ctx, l, ready)
+}
+
+// resume waits until a job that has yielded has a slot again.
+func (q *Queue) resume(ctx context.Context, l *clientQueue, ready chan struct{}) {
 	select {
 	case <-ready:
 	case <-ctx.Done():
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		if l.cancel(ready) {
-			q.take(h, 1) // Take a slot anyway, even above the limit, because the caller will release one in Leave.
+			q.take(l.client, 1) // Take a slot anyway, even above the limit, because the caller will release one in Leave.
 		}
 	}
 }

@@ -1,0 +1,38 @@
+package fairshare_test
+
+import (
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/trellisdb/trellis/api/internal/fairshare"
+)
+
+func TestYieldingJobsStartInSmallGroups(t *testing.T) {
+	for _, urgency := range []float64{0, 0.2, 0.9} {
+		synctest.Test(t, func(t *testing.T) {
+			q, client := fairshare.NewQueue(2, 1000), fairshare.Client{}
+			q.GiveWayTo(func() bool { return rand.Float64() < urgency })
+			var started atomic.Int32
+			var jobs sync.WaitGroup
+			for range 100 {
+				jobs.Go(func() {
+					q.Enter(t.Context(), client, 1)
+					defer q.Leave(client, 1)
+					defer started.Add(-1)
+					if n := started.Add(1); n > 2*(8+2) {
+						t.Errorf("urgency %v: %d jobs have started", urgency, n)
+					}
+					for range 50 {
+						time.Sleep(time.Millisecond)
+						q.Yield(t.Context(), client)
+					}
+				})
+			}
+			jobs.Wait()
+		})
+	}
+}
