@@ -338,7 +338,7 @@ func (s *Server) safeDispatch(req *wire.Request) (resp *wire.Response, err error
 			resp, err = nil, fmt.Errorf("panic: %v\n%s", v, debug.Stack())
 		}
 	}()
-	if req.Monitoring || req.Path() == "/status" {
+	if req.Monitoring || req.Path() == "/status" || req.Path() == "/lb-status" {
 		return s.dispatch(req) // Health checks and monitoring never wait.
 	}
 	return req.Run(s.dispatch)

@@ -10,6 +10,8 @@ import (
 const (
 	// minRunning is the number of requests that a client may run even if no slot is free.
 	minRunning = 8
+	// pausedPerSlot is the number of paused requests for each slot.
+	pausedPerSlot = 4
 	// lowMemoryRunning is the number of requests that a client may run while memory is low.
 	lowMemoryRunning = 4
 	// lowMemoryTotal is the number of running requests at which all new ones are rejected while
@@ -24,6 +26,7 @@ const (
 type Admission struct {
 	slots     int
 	lowMemory func() bool
+	paused    *Pool
 
 	mu       sync.Mutex
 	clients  map[Client]*admitted
@@ -63,7 +66,7 @@ type Permit struct {
 // NewAdmission returns an Admission with the given number of slots, of which one client can use
 // half. It calls lowMemory for each request, and periodically while a client runs many requests.
 func NewAdmission(slots int, lowMemory func() bool) *Admission {
-	return &Admission{slots: slots, lowMemory: lowMemory, clients: map[Client]*admitted{}}
+	return &Admission{slots: slots, lowMemory: lowMemory, paused: NewPool(int64(pausedPerSlot * slots)), clients: map[Client]*admitted{}}
 }
 
 // Enter blocks until client h may run a request, and stores its slot in p. The caller must then
@@ -84,13 +87,17 @@ func (a *Admission) Enter(job Job, h Client, p *Permit) bool {
 }
 
 // Pause releases the permit's slot, if it has one, while it calls f. It then waits for a slot ahead
-// of the client's new requests, and returns false if ctx is canceled first.
+// of the client's new requests, and returns false if ctx is canceled first. Paused requests still
+// hold memory, so the permit keeps its slot if the client has too many of them.
 func (p *Permit) Pause(ctx context.Context, f func()) bool {
 	a := p.admission
-	p.Leave()
-	if f(); a == nil {
+	if a == nil || !a.paused.Take(p.client, 1) {
+		f()
 		return true
 	}
+	defer a.paused.Release(p.client, 1)
+	p.Leave()
+	f()
 	a.mu.Lock()
 	p.admission = a
 	ready := a.enqueue(p, (*list.List).PushFront)

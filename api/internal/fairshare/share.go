@@ -81,6 +81,14 @@ func Address(a netip.Addr) Client {
 	return h
 }
 
+// Site is like [Address], but maps a whole IPv6 /48, the usual limit for one subscriber, to one
+// client. Use it for a resource of which every client is guaranteed a part.
+func Site(a netip.Addr) Client {
+	h := Address(a)
+	clear(h.id[6:8])
+	return h
+}
+
 // ID returns the client for the user, application or organization with the given UUID.
 func ID(id entity.ID) Client { return Client{kind: byID, id: id} }
 

@@ -78,7 +78,7 @@ func overloaded(what string) error {
 // not happen before the deadline. While memory is low, the deadline of a running request can expire
 // early. See decision 0129.
 func (r *Request) Run(h Handler) (*Response, error) {
-	client := fairshare.Address(r.Address())
+	client := fairshare.Site(r.Address())
 	if !r.Address().IsValid() { // A scheduled or queued action has no caller.
 		client = fairshare.ID(r.ActionOf)
 	}

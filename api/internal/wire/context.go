@@ -67,7 +67,20 @@ func (c *deadlineContext) Deadline() (time.Time, bool) {
 }
 
 // Done implements [context.Context]. The first call starts the deadline timer.
-func (c *deadlineContext) Done() <-chan struct{} {
+func (c *deadlineContext) Done() <-chan struct{} { return c.timed().Done() }
+
+// AfterFunc is used by package context to cancel derived contexts. Without it, each would need a
+// goroutine, which panics if it observes a channel that reset or extend has closed.
+func (c *deadlineContext) AfterFunc(f func()) (stop func() bool) {
+	return context.AfterFunc(c.timed(), func() {
+		if c.Err() != nil {
+			f()
+		}
+	})
+}
+
+// timed returns a context that ends at the current deadline.
+func (c *deadlineContext) timed() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.timed == nil {
@@ -76,7 +89,7 @@ func (c *deadlineContext) Done() <-chan struct{} {
 			c.mu.cancel()
 		}
 	}
-	return c.mu.timed.Done()
+	return c.mu.timed
 }
 
 // Err implements [context.Context] without starting the deadline timer.
