@@ -17,6 +17,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/trellisdb/trellis/storage/handshake"
 )
 
 // MaxResponseBytes is the default limit on the size of a response body. MaxBatchResponseBytes is
@@ -115,7 +117,7 @@ func NewClient(cfg Config, opt ClientOptions) *Client {
 			StrictMaxConcurrentRequests: opt.HTTP2,
 		},
 	}
-	LimitHandshakes(t)
+	handshake.Limit(t)
 	c := &Client{transport: t, timeout: cfg.Timeout, slots: make(chan struct{}, maxRequestsPerConn*opt.Connections)}
 	if opt.HTTP2 {
 		t.Protocols = new(http.Protocols)
@@ -150,7 +152,7 @@ func (c *Client) roundTrip(req *http.Request) (*http.Response, error) {
 	}
 	resp, err := send(req)
 	if err != nil {
-		return nil, WithoutCertificates(err)
+		return nil, handshake.WithoutCertificates(err)
 	}
 	fields := len(resp.Trailer)
 	for _, values := range resp.Header {

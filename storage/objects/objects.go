@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/handshake"
 )
 
 // Limits that S3 imposes on multipart uploads. MinPart is the minimum size in bytes of every part
@@ -95,6 +96,7 @@ func Open(cfg Config) (*Bucket, error) {
 	transport.MaxResponseHeaderBytes = maxHeaderBytes
 	transport.ResponseHeaderTimeout = timeout
 	transport.DisableCompression = true // Prevent net/http from decompressing objects that are stored compressed.
+	handshake.Limit(transport)
 	lookup := minio.BucketLookupDNS
 	if cfg.PathStyle {
 		lookup = minio.BucketLookupPath
@@ -122,7 +124,7 @@ type guardedTransport struct{ *http.Transport }
 func (d guardedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := d.Transport.RoundTrip(req)
 	if err != nil {
-		return nil, err
+		return nil, handshake.WithoutCertificates(err)
 	}
 	switch resp.StatusCode {
 	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/push/egress"
+	"github.com/trellisdb/trellis/storage/handshake"
 )
 
 // MaxProfileBytes is the maximum size of the response in which a provider describes a token or its
@@ -63,7 +64,7 @@ func newClient(cfg HTTP) (*client, error) {
 		MaxResponseHeaderBytes: 32 << 10,
 		HTTP2:                  &http.HTTP2Config{MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: 256 << 10},
 	}
-	egress.LimitHandshakes(transport)
+	handshake.Limit(transport)
 	return &client{http: &http.Client{Transport: limitedTransport{transport}, Timeout: cfg.Timeout, CheckRedirect: sameHost}}, nil
 }
 
@@ -215,5 +216,5 @@ func rejected(format string, args ...any) error {
 
 // unavailable returns an error that wraps both ErrUnavailable and cause.
 func unavailable(cause error) error {
-	return fmt.Errorf("%w: %w", ErrUnavailable, egress.WithoutCertificates(cause))
+	return fmt.Errorf("%w: %w", ErrUnavailable, handshake.WithoutCertificates(cause))
 }

@@ -1,4 +1,4 @@
-package egress
+package handshake
 
 import (
 	"crypto/ed25519"
@@ -21,6 +21,7 @@ func TestHandshakesAreLimited(t *testing.T) {
 		for extra, want := range map[*x509.Certificate]error{
 			{DNSNames: slices.Repeat([]string{"www.example.org"}, 1000)}: nil,
 			{DNSNames: slices.Repeat([]string{"www.example.org"}, 2000)}: errHandshakeTooLarge,
+			{DNSNames: slices.Repeat([]string{"a"}, 5000)}:               errHandshakeTooLarge,
 			{URIs: slices.Repeat([]*url.URL{{Path: "a"}}, 1000)}:         errHandshakeTooLarge,
 		} {
 			der, err := x509.CreateCertificate(rand.Reader, extra, extra, key.Public(), key)
@@ -34,7 +35,7 @@ func TestHandshakesAreLimited(t *testing.T) {
 			*chain = append(*chain, der)
 			transport := server.Client().Transport.(*http.Transport)
 			transport.DialContext, transport.TLSClientConfig.MaxVersion = new(net.Dialer).DialContext, version
-			LimitHandshakes(transport)
+			Limit(transport)
 			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL, nil)
 			resp, err := transport.RoundTrip(req)
 			if err == nil {

@@ -1,4 +1,5 @@
-package egress
+// Package handshake limits the memory that the TLS certificates of an untrusted server can take.
+package handshake
 
 import (
 	"context"
@@ -15,6 +16,8 @@ const (
 	maxHandshakeBytes = 32 << 10
 	// maxChainEntries limits the entries of a certificate chain that take far more memory when parsed.
 	maxChainEntries = 512
+	// namesPerEntry is the number of plain strings, such as host names, that count as one entry.
+	namesPerEntry = 4
 
 	// Types of TLS record, from RFC 8446, section 5.1.
 	recordHandshake       = 22
@@ -23,9 +26,9 @@ const (
 
 var errHandshakeTooLarge = fmt.Errorf("tls: handshake exceeds %d bytes or %d certificate entries", maxHandshakeBytes, maxChainEntries)
 
-// LimitHandshakes limits the certificates that t accepts, which could otherwise take 20 MB for each
-// connection. The transport must have a DialContext and a TLSClientConfig, and no proxy.
-func LimitHandshakes(t *http.Transport) {
+// Limit limits the certificates that t accepts, which could otherwise take 20 MB for each
+// connection. The transport must have a DialContext and no proxy.
+func Limit(t *http.Transport) {
 	dial := t.DialContext
 	t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
@@ -34,10 +37,14 @@ func LimitHandshakes(t *http.Transport) {
 		}
 		return &handshakeConn{Conn: conn}, nil
 	}
+	if t.TLSClientConfig == nil {
+		t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+	}
 	t.TLSClientConfig.VerifyConnection = func(s tls.ConnectionState) error {
 		entries := 0
 		for _, c := range s.PeerCertificates {
 			entries += len(c.URIs) + len(c.Extensions) + len(c.Policies) + len(c.UnknownExtKeyUsage) + len(c.Subject.Names) + len(c.Issuer.Names)
+			entries += (len(c.DNSNames) + len(c.EmailAddresses) + len(c.CRLDistributionPoints)) / namesPerEntry
 		}
 		if entries > maxChainEntries {
 			return errHandshakeTooLarge
