@@ -366,7 +366,16 @@ func (d *Document) JSON(p Purpose) ([]byte, error) {
 		}
 		b.Key(pr.quote).Raw(pr.Value)
 	}
-	return b.Finish(), nil
+	return Shrink(b.Finish()), nil
+}
+
+// Shrink returns text, or a copy if it has much unused capacity. Callers charge for the length of a
+// document, which does not include the space of removed properties.
+func Shrink(text []byte) []byte {
+	if cap(text)-len(text) > 1024+len(text)/4 {
+		return bytes.Clone(text)
+	}
+	return text
 }
 
 func tooLarge() error {

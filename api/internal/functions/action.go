@@ -237,5 +237,8 @@ func (s *Service) serveAction(req *wire.Request, r *run) (*command.FunctionResul
 	if err == nil { // The run's memory has been released, but a slow client can keep the response in memory.
 		err = req.ReserveResponse(len(result.JSON) + r.loop.responseBytes)
 	}
-	return result, err
+	if err != nil {
+		return nil, err
+	}
+	return result, nil
 }

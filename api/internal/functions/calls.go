@@ -104,11 +104,11 @@ func (s *Service) listCalls(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp := wire.Management("get function calls").Field("data", calls)
-	if cursor != "" {
+	resp, err := escapedResponse(req, "get function calls", calls, len(calls)*entity.MaxCallError)
+	if err == nil && cursor != "" {
 		resp.Field("cursor", cursor)
 	}
-	return resp, nil
+	return resp, err
 }
 
 // changeCall retries a call or, for a DELETE request, deletes it. Deleting the queued call of a

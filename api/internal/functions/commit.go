@@ -86,7 +86,7 @@ func (r *run) attempt(ctx context.Context) (tx *transaction, err error) {
 				return err
 			}
 			r.tx = tx
-			defer func() { r.tx, tx.collections = nil, nil }()
+			defer func() { r.tx, tx.collections, tx.recorded = nil, nil, nil }()
 			return r.execute(ctx)
 		})
 		if !errors.Is(err, errReplaced) && !errors.Is(err, sandbox.ErrClosed) {
@@ -141,8 +141,6 @@ func (r *run) commitWithRetries(ctx context.Context, o commitOptions) (*command.
 		commit.Result, commit.Completes = *r.result, o.completes
 		if r.result.Rejected {
 			commit.Ops, commit.Calls, tx.written = nil, nil, nil
-		} else if o.completes != nil { // No caller receives the result.
-			commit.Result.JSON = []byte("null")
 		}
 		writes := len(commit.Ops)+len(commit.Calls) > 0
 		if first && !writes && o.key == nil && o.completes == nil && !o.repeated {

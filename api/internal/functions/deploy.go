@@ -52,7 +52,17 @@ func (s *Service) showDeployment(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wire.Management("get functions").Field("data", d), nil
+	return escapedResponse(c.Req, "get functions", d, len(*d.Code)+len(*d.SourceMap))
+}
+
+// escapedResponse returns a response with data that contains size bytes of arbitrary strings. JSON
+// can need six bytes for each of them, and encoding makes several copies.
+func escapedResponse(req *wire.Request, action string, data any, size int) (*wire.Response, error) {
+	if err := req.ReserveResponse(6 * size); err != nil {
+		return nil, err
+	}
+	resp := wire.Management(action)
+	return resp, req.Compute(size, func() error { resp.Field("data", data); return nil })
 }
 
 // deploy replaces an application's deployment with the one in the request body.
@@ -85,6 +95,11 @@ func (s *Service) deploy(c *route.Call) (*wire.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	decoded := 24 * int64(len(exports)) // A few bytes of code can generate the longest list.
+	if !s.engine.Reserve(app.Organization, decoded) {
+		return nil, errNoMemory()
+	}
+	defer s.engine.Release(app.Organization, decoded)
 	op := command.Deploy{Code: []byte(in.Code), SourceMap: []byte(in.SourceMap)}
 	if op.Manifest, err = s.parseManifest(ctx, exports); err != nil {
 		return nil, err

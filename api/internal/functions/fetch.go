@@ -111,6 +111,7 @@ func opFetch(_ context.Context, r *run, payload string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	out.Headers = nil // If the payload repeats the name, the list keeps the capacity of the longest value.
 	t := &transfer{r: r, charged: int64(len(payload)) + 8<<10}
 	if err := r.guest.Charge(t.charged); err != nil {
 		return "", err
@@ -217,7 +218,10 @@ func (t *transfer) exchange(req *http.Request, out *outgoing) (in incoming, err 
 		resp, err = t.r.s.parts.ServeAction(t.r.app.ID, req)
 	} else {
 		c := http.Client{Transport: t.r.s.egress, CheckRedirect: func(next *http.Request, via []*http.Request) error {
-			return checkRedirect(out.Redirect, next, via)
+			if err := checkRedirect(out.Redirect, next, via); err != nil {
+				return err
+			}
+			return t.charge(connectionBytes) // A request keeps the headers and certificates of each redirect.
 		}}
 		if resp, err = c.Do(req); err == nil {
 			in.URL, in.Redirected = resp.Request.URL.String(), resp.Request.Response != nil

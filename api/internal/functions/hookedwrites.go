@@ -66,9 +66,22 @@ func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Fun
 	if tx.hooks == nil {
 		tx.hooks = &hookRunner{s: r.s, app: r.app, caller: r.caller}
 	}
+	// The suspended write keeps the new version and the patch that led to it.
+	held := 2 * int64(len(v.Entity))
+	if err := r.guest.Charge(held); err != nil {
+		return nil, err
+	}
+	defer func() { r.guest.Release(held) }()
 	var result validation.HookResult
 	var cause error
-	if err := r.guest.Block(func() { result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v) }); err != nil {
+	if err := r.guest.Block(func() {
+		if result, cause, _ = tx.hooks.run(ctx, r.deployment, f, c.Name, v); cause == nil {
+			if cause = r.guest.Charge(int64(len(result.Patch))); cause != nil {
+				result.Patch = nil
+			}
+			held += int64(len(result.Patch))
+		}
+	}); err != nil {
 		return nil, err
 	}
 	switch failed := guestFailure(cause); {
@@ -78,11 +91,8 @@ func (tx *transaction) runHook(ctx context.Context, c *collection, f *entity.Fun
 		return nil, cause
 	case result.Rejected:
 		return nil, &hookRejection{result.Reason, result.Message}
+	case result.Invalid != nil:
+		return nil, result.Invalid
 	}
-	scratch := 4 * int64(len(result.Replacement))
-	if err := r.guest.Charge(scratch); err != nil {
-		return nil, err
-	}
-	defer r.guest.Release(scratch)
-	return validation.HookPatch(c.Collection, v, result.Replacement)
+	return result.Patch, nil
 }

@@ -2,7 +2,6 @@ package functions
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
+	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 const (
@@ -25,7 +25,8 @@ const (
 	requestHookCPU  = time.Second            // limit for all runs of one request
 	hookTimeout     = 15 * time.Second       // applies only if the write has no deadline
 	maxHookRecords  = 20                     // log records of one request, excluding a failure
-	hookResultBytes = 64 << 20               // total size of the large results that wait for conversion on a node
+	hookValueBytes  = 64 << 20               // minimum size of [Service.hookValues]
+	conversionBytes = 2 << 20                // size of the running conversions at which others wait
 	smallConversion = 8 << 10                // size of the largest conversion without a slot, in bytes
 )
 
@@ -37,13 +38,16 @@ type hookRunner struct {
 	caller caller
 	cpu    time.Duration // total of all runs so far
 	logged int           // number of log records so far
+	held   int64         // bytes of [Service.hookValues] that the current run holds
 }
 
 // run runs the hook f on one version. If it fails, cause is the original error and err is the error
-// for the client. If the deployment has been replaced, both are errReplaced.
+// for the client. If the deployment has been replaced, both are errReplaced. The caller must charge
+// for the patch before it waits for anything.
 func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, typ string, v *command.HookVersion) (result validation.HookResult, cause, err error) {
 	limits := &runtime{cpu: min(hookCPU, requestHookCPU-h.cpu), maxResult: command.MaxEntity + 64<<10, ops: []map[string]hostOp{callOps}}
-	args, err := h.args(ctx, typ, v)
+	defer h.release()
+	args, err := h.convert(ctx, len(v.Entity)+len(v.Former), func() ([]byte, error) { return hookArgs(typ, v) })
 	if err != nil {
 		return result, err, err
 	}
@@ -56,7 +60,7 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	if r.guest != nil {
 		h.cpu += r.guest.CPU()
 	}
-	var replacement []json.RawMessage
+	r.args = nil
 	switch {
 	case errors.Is(cause, errReplaced), errors.Is(cause, sandbox.ErrClosed):
 		return result, errReplaced, errReplaced
@@ -67,10 +71,9 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	case cause != nil:
 	case r.result.Rejected:
 		result = validation.HookResult{Rejected: true, Reason: r.result.Reason, Message: r.result.Message}
-	case json.Unmarshal(r.result.JSON, &replacement) != nil || len(replacement) > 1:
-		cause = sandbox.ErrMisuse
-	case len(replacement) == 1:
-		result.Replacement, cause = replacement[0], h.check(ctx, f.Collection, v, replacement[0])
+	default:
+		result, cause = h.resultOf(ctx, f.Collection, v, r.result.JSON)
+		r.result.JSON = nil
 	}
 	if err = r.finish(r.result, cause); cause == nil {
 		return result, nil, nil
@@ -81,34 +84,61 @@ func (h *hookRunner) run(ctx context.Context, d *deployed, f *entity.Function, t
 	return result, cause, err
 }
 
-// check calls [checkReplacement] within the limits on memory.
-func (h *hookRunner) check(ctx context.Context, collection string, v *command.HookVersion, replacement []byte) error {
-	if size := len(replacement); size > storage.FreeValueBytes { // The run no longer pays for its result.
-		client := fairshare.ID(h.app.ID)
-		if !h.s.hookResults.Take(client, int64(size)) {
-			return fault.New(fault.Overloaded, "not enough memory for the result of the hook; retry later")
+// hold reserves memory for the one value that a run keeps outside the sandbox: first its arguments,
+// then its result, and then its patch.
+func (h *hookRunner) hold(value []byte) error {
+	if more := int64(len(value)) - h.held; more > storage.FreeValueBytes {
+		if !h.s.hookValues.Take(fairshare.ID(h.app.ID), more) {
+			return errHooksBusy()
 		}
-		defer h.s.hookResults.Release(client, int64(size))
+		h.held += more
 	}
-	return h.convert(ctx, len(v.Entity)+len(v.Former)+len(replacement), func() error { return checkReplacement(collection, v, replacement) })
+	return nil
 }
 
-// checkReplacement returns a failure if a hook returned a value that is invalid regardless of the
-// collection's settings. A repeated name is not a failure of the hook, because the caller chooses
-// the spellings of its input. It only rejects the write.
-func checkReplacement(collection string, v *command.HookVersion, replacement []byte) error {
-	patch, err := validation.HookPatch(collection, v, replacement)
-	if errors.Is(err, document.ErrDuplicateName) {
-		return nil
+func (h *hookRunner) release() {
+	if h.held > 0 {
+		h.s.hookValues.Release(fairshare.ID(h.app.ID), h.held)
+		h.held = 0
 	}
-	if err == nil && patch != nil {
-		err = model.CheckHookPatch(nil, collection, &entity.Settings{}, patch, false)
+}
+
+func errHooksBusy() error {
+	return fault.New(fault.Overloaded, "too many large entities are waiting for hooks; retry later")
+}
+
+// resultOf converts the list of at most one replacement that a hook returned. It returns a failure
+// if the replacement is invalid regardless of the collection's settings. A repeated name only
+// rejects the write, because the caller chooses the spellings of its input.
+func (h *hookRunner) resultOf(ctx context.Context, collection string, v *command.HookVersion, list []byte) (result validation.HookResult, err error) {
+	if jsontext.First(list) != '[' {
+		return result, sandbox.ErrMisuse
 	}
-	if f := fault.ClientError(err); f != nil {
+	var replacement []byte
+	for element := range jsontext.Elements(list) {
+		if replacement != nil {
+			return result, sandbox.ErrMisuse
+		}
+		replacement = element
+	}
+	if err := h.hold(list); err != nil || replacement == nil {
+		return result, err
+	}
+	result.Patch, err = h.convert(ctx, len(v.Entity)+len(v.Former)+len(replacement), func() ([]byte, error) {
+		patch, err := validation.HookPatch(collection, v, replacement)
+		if err == nil && patch != nil {
+			err = model.CheckHookPatch(nil, collection, &entity.Settings{}, patch, false)
+		}
+		return patch, err
+	})
+	switch f := fault.ClientError(err); {
+	case errors.Is(err, document.ErrDuplicateName):
+		result.Invalid, err = f, nil
+	case f != nil:
 		const usage = "A hook must return nothing to accept the write, return an object such as { ...entity, text } to change it, or throw a Rejection"
-		return &failure{message: fmt.Sprintf("the hook returned an invalid value: %s. %s", f.Message, usage)}
+		err = &failure{message: fmt.Sprintf("the hook returned an invalid value: %s. %s", f.Message, usage)}
 	}
-	return err
+	return result, err
 }
 
 // omitRecord keeps a bulk write from evicting the application's log. It keeps the first run, a
@@ -127,26 +157,29 @@ func (h *hookRunner) omitRecord(rec *logRecord) bool {
 	return false
 }
 
-// convert calls f, which converts size bytes to or from JavaScript. A large conversion waits for a
-// slot, because it takes many times that size.
-func (h *hookRunner) convert(ctx context.Context, size int, f func() error) error {
+// convert calls f, which converts size bytes to or from JavaScript, and holds its result. A large
+// conversion waits for its turn, because it takes many times that size.
+func (h *hookRunner) convert(ctx context.Context, size int, f func() ([]byte, error)) ([]byte, error) {
 	if size > smallConversion {
-		client := fairshare.ID(h.app.ID)
-		if !h.s.converting.Enter(ctx, client, 1) {
-			return fault.New(fault.Overloaded, "too many large entities are waiting for hooks; retry later")
+		client, slots := fairshare.ID(h.app.ID), min(fairshare.NumCPU, 1+size*fairshare.NumCPU/conversionBytes)
+		if !h.s.converting.Enter(ctx, client, slots) {
+			return nil, errHooksBusy()
 		}
-		defer h.s.converting.Leave(client, 1)
+		defer h.s.converting.Leave(client, slots)
 	}
-	return f()
+	value, err := f()
+	if err == nil {
+		err = h.hold(value)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return value, nil
 }
 
-// args returns the two versions that a hook sees.
-func (h *hookRunner) args(ctx context.Context, typ string, v *command.HookVersion) ([]byte, error) {
-	var next, former []byte
-	err := h.convert(ctx, len(v.Entity)+len(v.Former), func() (err error) {
-		next, former, err = validation.HookVersions(v)
-		return err
-	})
+// hookArgs returns the two versions that a hook sees.
+func hookArgs(typ string, v *command.HookVersion) ([]byte, error) {
+	next, former, err := validation.HookVersions(v)
 	if err != nil {
 		return nil, err
 	}

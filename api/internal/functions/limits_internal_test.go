@@ -8,10 +8,14 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/api/internal/fairshare"
 	"github.com/trellisdb/trellis/api/internal/functions/sandbox"
 	"github.com/trellisdb/trellis/api/internal/wire"
+	"github.com/trellisdb/trellis/api/schema"
+	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 func TestMaskingDoesNotCopySecretsForEachLine(t *testing.T) {
@@ -96,5 +100,33 @@ func TestLargeExportsAreNotDecoded(t *testing.T) {
 	_, err := new(Service).parseManifest(t.Context(), "["+strings.Repeat("0,", maxExportsBytes/2)+"0]")
 	if err == nil || !strings.Contains(err.Error(), "at most") {
 		t.Errorf("got %v, want an error about the size", err)
+	}
+}
+
+func TestValuesOfHooksNeedMemory(t *testing.T) {
+	s := &Service{hookValues: fairshare.NewPool(1 << 20), converting: fairshare.NewQueue(1, 1)}
+	h := hookRunner{s: s, app: new(wire.Application)}
+	large := `{"a":"` + strings.Repeat("x", 1<<20) + `"}`
+	if _, _, err := h.run(t.Context(), nil, nil, "item", &command.HookVersion{Entity: []byte(large)}); !fault.Is(err, fault.Overloaded) {
+		t.Errorf("arguments: got %v", err)
+	}
+	v := &command.HookVersion{Entity: []byte(`{"a":10000000000000000.` + strings.Repeat("0", 80) + "1}")}
+	for name, replacement := range map[string]string{"result": large, "patch": `{"a":[` + strings.Repeat("1e16,", 20_000) + "1]}"} {
+		if _, err := h.resultOf(t.Context(), "items", v, []byte("["+replacement+"]")); !fault.Is(err, fault.Overloaded) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+	if h.release(); s.hookValues.Used() != 0 {
+		t.Errorf("leaked %d bytes", s.hookValues.Used())
+	}
+}
+
+func TestNewEntityKeepsNoSpaceForNullProperties(t *testing.T) {
+	doc, err := document.NormalizeStrict(&schema.Type{}, []byte(`{"`+strings.Repeat("x", 1<<20)+`":null}`), document.ForCreate, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text, err := doc.JSON(document.ForCreate); err != nil || cap(text) > 2048 {
+		t.Errorf("capacity %d, error %v", cap(text), err)
 	}
 }

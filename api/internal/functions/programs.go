@@ -70,7 +70,11 @@ func (p *programs) get(v *storage.View, app *wire.Application) (*deployed, error
 	if d.manifest, _, err = tables.Manifest.In(app.Number).Get(v); err != nil {
 		return nil, err
 	}
-	if d.size = int64(len(record.Append(nil, &d.manifest)) + 128*len(d.manifest.Functions)); !p.engine.Reserve(d.org, d.size) {
+	d.size = int64(len(record.Append(nil, &d.manifest)))
+	for i := range d.manifest.Functions {
+		d.size += int64(128 + 32*len(d.manifest.Functions[i].Roles))
+	}
+	if !p.engine.Reserve(d.org, d.size) {
 		return nil, errNoMemory()
 	}
 	p.mu.Lock()

@@ -146,6 +146,7 @@ func (s *Service) callFunction(ctx context.Context, app *wire.Application, d *de
 		return none, err
 	}
 	r := s.newRun(app, d, f, by, args)
+	r.discardsResult = true
 	var result *command.FunctionResult
 	if f.Kind == entity.FunctionAction {
 		result, err = r.act(ctx, call.ID.String())

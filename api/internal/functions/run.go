@@ -82,6 +82,8 @@ type run struct {
 	admit func(context.Context, *entity.Function) error
 	// omitRecord, if not nil, reports whether the finished run is left out of the log.
 	omitRecord func(*logRecord) bool
+	// discardsResult is set if no caller receives the result, which is then null.
+	discardsResult bool
 
 	// The following fields are valid during an attempt.
 	guest     *sandbox.Run
@@ -237,8 +239,11 @@ func opReturn(_ context.Context, r *run, payload string) (string, error) {
 	if r.result != nil || !json.Valid(result) {
 		return "", sandbox.ErrMisuse
 	}
+	if r.discardsResult {
+		result = []byte("null")
+	}
 	r.result = &command.FunctionResult{JSON: result}
-	return "null", nil
+	return "null", r.guest.Charge(int64(len(result)))
 }
 
 func opReject(_ context.Context, r *run, payload string) (string, error) {
@@ -325,6 +330,10 @@ func (r *run) finish(result *command.FunctionResult, err error) error {
 		rec.Outcome, rec.Error, err = "rejected", result.Reason+": "+result.Message, rejection(result)
 	default:
 		rec.Outcome = "ok"
+	}
+	// Masking can wait, so drop the values that are no longer charged.
+	if r.args = nil; err != nil {
+		r.result, r.loop = nil, nil
 	}
 	r.s.maskRecord(r.app, rec, r.secrets)
 	if f != nil && r.caller.Admin {

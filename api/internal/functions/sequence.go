@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trellisdb/trellis/api/internal/compiled"
+	"github.com/trellisdb/trellis/api/internal/document"
 	"github.com/trellisdb/trellis/query/rule"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/revision"
@@ -74,6 +75,7 @@ func (tx *transaction) check(ctx context.Context, c *collection, op command.Op, 
 		}
 		c.unnumbered[next.ID] = true
 	}
+	next.JSON = document.Shrink(next.JSON)
 	w := &checkedWrite{ops: []command.Op{op}, next: next}
 	switch {
 	case hook == nil:

@@ -88,7 +88,7 @@ type Service struct {
 
 	actionArgs  *fairshare.Pool  // bytes of arguments of the actions that requests have called
 	masking     *fairshare.Queue // limits how many log records are masked at a time
-	hookResults *fairshare.Pool  // bytes of the large results of hooks that are being checked
+	hookValues  *fairshare.Pool  // bytes of the large arguments and results of hooks
 	converting  *fairshare.Queue // limits how many large values of hooks are converted at a time
 	egress      *egress.Client
 	stopping    context.Context // canceled by StopActions
@@ -147,15 +147,15 @@ func New(config Config, parts Parts) (*Service, error) {
 		fetches: metrics.CounterVec(parts.Metrics, "trellis_functions_fetches_total", "Outbound requests of functions by outcome: ok, failed or blocked.", "outcome"),
 
 		parts: parts, config: config, library: library, engine: engine, actionArgs: fairshare.NewPool(config.Memory / 4),
-		programs:    programs{engine: engine, byApp: map[entity.AppID]*deployed{}},
-		logs:        logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
-		hookResults: fairshare.NewPool(hookResultBytes),
-		converting:  fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
-		masking:     fairshare.NewQueue(maskingSlots, math.MaxInt32),
-		runner:      newRunner(parts.Metrics),
-		runs:        metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
-		durations:   metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),
-		conflicts:   metrics.Counter(parts.Metrics, "trellis_functions_conflicts_total", "Attempts of mutations that failed validation."),
+		programs:   programs{engine: engine, byApp: map[entity.AppID]*deployed{}},
+		logs:       logs{engine: engine, limit: config.Memory / 4, orgLimit: config.Memory / 16, orgs: map[entity.ID]*orgLog{}},
+		hookValues: fairshare.NewPool(max(hookValueBytes, config.Memory/4)),
+		converting: fairshare.NewQueue(fairshare.NumCPU, math.MaxInt32),
+		masking:    fairshare.NewQueue(maskingSlots, math.MaxInt32),
+		runner:     newRunner(parts.Metrics),
+		runs:       metrics.CounterVec(parts.Metrics, "trellis_functions_runs_total", "Function runs by kind and outcome.", "kind", "outcome"),
+		durations:  metrics.Durations(parts.Metrics, "trellis_functions_run_duration_seconds", "Duration of function runs, including all attempts.", "kind"),
+		conflicts:  metrics.Counter(parts.Metrics, "trellis_functions_conflicts_total", "Attempts of mutations that failed validation."),
 	}, nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
 	"github.com/trellisdb/trellis/storage/jsontext"
+	"github.com/trellisdb/trellis/storage/record"
 )
 
 // Limits on one attempt.
@@ -133,7 +134,7 @@ func (tx *transaction) collection(name string) (*collection, error) {
 	c := tx.collections[typ.Collection]
 	if c == nil {
 		c = &collection{Type: typ}
-		tx.collections[typ.Collection], err = c, tx.run.guest.Charge(1024)
+		tx.collections[typ.Collection], err = c, tx.run.guest.Charge(int64(1024+4*len(name)))
 	}
 	return c, err
 }
@@ -202,7 +203,8 @@ func (tx *transaction) settingsOf(c *collection) (*entity.Settings, error) {
 		return nil, err
 	}
 	c.settings = &s
-	return c.settings, cmp.Or(tx.record(read), tx.run.guest.Charge(int64(len(s.Schema)+len(s.Model.Defaults))))
+	const copies = 4 // allows for decoding and for the compiled model
+	return c.settings, cmp.Or(tx.record(read), tx.run.guest.Charge(copies*int64(len(record.Append(nil, &s)))))
 }
 
 // resolve returns the entity that a name or a UUID identifies after the transaction's own writes,

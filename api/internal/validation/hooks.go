@@ -8,17 +8,19 @@ import (
 
 	"github.com/trellisdb/trellis/api/internal/readbudget"
 	"github.com/trellisdb/trellis/api/internal/wire"
-	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
-	"github.com/trellisdb/trellis/storage/jsontext"
 )
 
 // maxVerdictBytes is the maximum total size of the hook verdicts in one command. It allows one
 // patch of the maximum size.
 const maxVerdictBytes = command.MaxEntity + 64<<10
+
+// freePatchBytes is the memory for verdicts that needs no reservation. It suffices for an array of
+// the maximum length with small patches.
+const freePatchBytes = 512 << 10
 
 // ErrDeploymentChanged is returned by [HookSession.Run] if the requested deployment has been
 // replaced. The [Proposer] then obtains the current deployment from the state machine.
@@ -51,7 +53,8 @@ type HookCall struct {
 
 // HookResult is the result of one run of a hook. The zero value accepts the write.
 type HookResult struct {
-	Replacement     []byte // JSON of the entity that the hook returned, or nil if it returned nothing
+	Patch           []byte       // result of [HookPatch], or nil if the hook changed nothing
+	Invalid         *fault.Error // reason why the entity that the hook returned cannot be written
 	Rejected        bool
 	Reason, Message string // code and message of a rejection
 }
@@ -113,18 +116,20 @@ type commandHooks struct {
 	memory   storage.Budget // charged for the patches; nil while they are small
 }
 
-// reservePatches charges patches of the given total size, and the versions that result from them.
+// reservePatches charges the patches that the request has cached, and a command with patches of the
+// given total size. The charge lasts as long as the cache, until the request ends. It never
+// overdraws the pool, because any number of requests can write first.
 func (p *Proposer) reservePatches(ctx context.Context, h *commandHooks, size int) error {
-	if size <= storage.FreeValueBytes {
+	if size = h.request.bytes + 2*size; size <= freePatchBytes {
 		return nil
 	}
 	if h.memory == nil {
 		h.memory = p.memory.ForContext(readbudget.NoWait(ctx), h.request.app)
 	}
-	if h.memory.Reserve(nil, 2*size) {
+	if h.memory.Reserve([]byte("patches"), size) {
 		return nil
 	}
-	return h.memory.Wait(nil, 2*size)
+	return fault.New(fault.Overloaded, "not enough memory for the changes that hooks made; retry later")
 }
 
 // conflicts reports whether an entity or the deployment has changed since the hook ran.
@@ -226,7 +231,7 @@ func (p *Proposer) runHook(ctx context.Context, by command.Caller, h *commandHoo
 	size, stopped := h.bytes, false
 	err = h.request.session.Run(ctx, &call, func(result HookResult) bool {
 		if !stopped {
-			verdict := verdictOf(u.Collection, &call.Versions[len(verdicts)], &result)
+			verdict := verdictOf(&call.Versions[len(verdicts)], &result)
 			verdicts, size = append(verdicts, verdict), size+len(verdict.Patch)
 			denied = p.reservePatches(ctx, h, size)
 			stopped = denied != nil || size > maxVerdictBytes || len(verdicts) == len(call.Versions)
@@ -256,19 +261,10 @@ func (p *Proposer) runHook(ctx context.Context, by command.Caller, h *commandHoo
 }
 
 // validateHooked validates the entity that results from a verdict against the collection's schema.
-func (s *Session) validateHooked(u *command.Unhooked, v *command.HookVersion, verdict *command.HookVerdict) (_ []command.ValidationResult, err error) {
+func (s *Session) validateHooked(u *command.Unhooked, v *command.HookVersion, verdict *command.HookVerdict) ([]command.ValidationResult, error) {
 	if u.Schema == "" || len(v.Entity) == 0 || verdict.Action != command.HookAccept && verdict.Action != command.HookReplace {
 		return nil, nil
 	}
-	json := v.Entity
-	if verdict.Action == command.HookReplace {
-		if json, err = new(jsontext.Merger).Merge(json, verdict.Patch, nil); err != nil {
-			return nil, err
-		}
-	}
-	if json, err = model.ForSchema(nil, &entity.Settings{Unvalidated: u.Unvalidated, Model: entity.Model{Hidden: u.Hidden}}, json); err != nil {
-		return nil, err
-	}
-	result, err := s.verdict(u.Schema, json)
+	result, err := s.verdict(&entity.Settings{Schema: u.Schema, Unvalidated: u.Unvalidated, Model: entity.Model{Hidden: u.Hidden}}, v.Entity, verdict.Patch)
 	return []command.ValidationResult{result}, err
 }

@@ -77,6 +77,11 @@ func newHookedApp(t *testing.T, hook func(v *command.HookVersion) (HookResult, e
 	return a
 }
 
+func replacedBy(v *command.HookVersion, replacement string) HookResult {
+	patch, err := HookPatch("items", v, []byte(replacement))
+	return HookResult{Patch: patch, Invalid: fault.ClientError(err)}
+}
+
 func createItems(bodies ...string) command.CreateEntities {
 	op := command.CreateEntities{Rules: hookedItems, Partial: len(bodies) > 1}
 	for i, body := range bodies {
@@ -88,7 +93,7 @@ func createItems(bodies ...string) command.CreateEntities {
 func TestHookAndSchemaTakeOneExtraAttempt(t *testing.T) {
 	a := newHookedApp(t, func(v *command.HookVersion) (HookResult, error) {
 		return map[string]HookResult{
-			`{"a":1}`: {Replacement: []byte(`{"b": 1}`)}, `{"a":2}`: {Rejected: true, Reason: "two"}, `{"b":3}`: {Replacement: []byte(`{}`)}, `{"a":4}`: {Replacement: []byte(`{"created":7}`)},
+			`{"a":1}`: replacedBy(v, `{"b": 1}`), `{"a":2}`: {Rejected: true, Reason: "two"}, `{"b":3}`: replacedBy(v, `{}`), `{"a":4}`: replacedBy(v, `{"created":7}`),
 		}[string(v.Entity)], nil
 	})
 	schema := `{"required":["b"]}`
@@ -139,7 +144,7 @@ func TestContendedHookedWritesAreSerializable(t *testing.T) {
 	a := newHookedApp(t, func(v *command.HookVersion) (HookResult, error) {
 		var former struct{ N int }
 		json.Unmarshal(v.Former, &former)
-		return HookResult{Replacement: fmt.Appendf(nil, `{"n":%d}`, former.N+1)}, nil
+		return replacedBy(v, fmt.Sprintf(`{"n":%d}`, former.N+1)), nil
 	})
 	a.do(createItems(`{}`))
 	update := command.UpdateEntity{Rules: hookedItems, Target: command.Target{ID: entity.ID{1}}, Patch: []byte(`{"a":1}`)}
@@ -159,7 +164,7 @@ func TestContendedHookedWritesAreSerializable(t *testing.T) {
 
 func TestVerdictsOfOneCommandAreBounded(t *testing.T) {
 	large := []byte(`{"a":"` + strings.Repeat("x", 2_600_000) + `"}`)
-	a := newHookedApp(t, func(*command.HookVersion) (HookResult, error) { return HookResult{Replacement: large}, nil })
+	a := newHookedApp(t, func(*command.HookVersion) (HookResult, error) { return HookResult{Patch: large}, nil })
 	array := createItems(`{}`, `{}`)
 	atomic := array
 	atomic.Partial = false
@@ -198,4 +203,22 @@ func FuzzHookPatch(f *testing.F) {
 			t.Errorf("invalid patch %q", patch)
 		}
 	})
+}
+
+func TestPatchesAreChargedUntilTheRequestEnds(t *testing.T) {
+	patch := []byte(`{"a":"` + strings.Repeat("x", 1<<20) + `"}`)
+	a := newHookedApp(t, func(*command.HookVersion) (HookResult, error) { return HookResult{Patch: patch}, nil })
+	for _, size := range []int64{1 << 20, 1 << 30} {
+		a.memory = readbudget.NewPool(size)
+		account := new(readbudget.Account)
+		ctx := context.WithValue(t.Context(), readbudget.AccountKey{}, account)
+		readbudget.Wrote(ctx)
+		_, err := cluster.Do(ctx, a.Proposer, command.Unrestricted(), 16, createItems(`{}`))
+		if fits := size > 1<<20; fault.Is(err, fault.Overloaded) == fits || a.memory.Used() > 1<<20 != fits {
+			t.Errorf("pool of %d bytes: charged %d, error %v", size, a.memory.Used(), err)
+		}
+		if account.Close(); a.memory.Used() != 0 {
+			t.Errorf("leaked %d bytes", a.memory.Used())
+		}
+	}
 }

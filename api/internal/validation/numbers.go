@@ -46,8 +46,7 @@ func (a longNumber) compare(b longNumber) int {
 	return cmp.Or(cmp.Compare(a.nearest, b.nearest), order)
 }
 
-// maxLongNumbers is the number of long numbers above which a [NumberMap] takes too much memory for
-// a hook.
+// maxLongNumbers is the number of long numbers above which a [NumberMap] takes too much memory.
 const maxLongNumbers = 50_000
 
 var errDigitsTooLong = fault.New(fault.EntityTooLarge, "value exceeds %d bytes with the stored digits of its numbers", command.MaxEntity)
@@ -174,9 +173,15 @@ func RestoreDigits(stored, patch []byte) ([]byte, error) {
 	var restored jsontext.Builder
 	for m := range jsontext.Members(patch) {
 		value := current[m.Folded()].Value
-		if value == nil || !isSameValue(value, m.Value) {
+		switch {
+		case value != nil && isSameValue(value, m.Value):
+		case !hasLongNumbers(m.Value, 0):
+			value = m.Value
+		case hasLongNumbers(value, maxLongNumbers):
+			return nil, fault.New(fault.EntityTooLarge, "cannot restore the digits of property %.100q, because it has more than %d numbers of 15 or more digits", m.Name(), maxLongNumbers)
+		default:
 			numbers := NewNumberMap(value)
-			if len(numbers.shifted) > 0 && hasLongNumbers(m.Value, 0) {
+			if len(numbers.shifted) > 0 {
 				return nil, fault.New(fault.IllegalArgument, "cannot change property %.100q, because JavaScript cannot distinguish its numbers; store them as strings", m.Name())
 			}
 			value = numbers.fromJavaScript(m.Value)

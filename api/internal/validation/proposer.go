@@ -165,7 +165,7 @@ func (p *Proposer) validate(ctx context.Context, verdicts []command.ValidationRe
 	s := p.validator.Start(ctx)
 	defer s.Close()
 	for i := range versions {
-		verdict, err := s.verdict(versions[i].Schema, versions[i].JSON)
+		verdict, err := s.verdict(&entity.Settings{Schema: versions[i].Schema}, versions[i].JSON, nil)
 		if err != nil {
 			return nil, err
 		}

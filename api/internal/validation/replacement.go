@@ -15,21 +15,16 @@ import (
 )
 
 // verdictOf converts the result of a hook to the form that the state machine accepts.
-func verdictOf(collection string, v *command.HookVersion, result *HookResult) command.HookVerdict {
+func verdictOf(v *command.HookVersion, result *HookResult) command.HookVerdict {
 	verdict := command.HookVerdict{Sum: v.Sum, Action: command.HookAccept}
-	if result.Rejected {
+	switch {
+	case result.Rejected:
 		verdict.Action = command.HookReject
 		verdict.Reason, verdict.Message = fault.Truncate(result.Reason, command.MaxHookReason), fault.Truncate(result.Message, command.MaxHookMessage)
-		return verdict
-	}
-	switch patch, err := HookPatch(collection, v, result.Replacement); {
-	case err != nil:
-		verdict.Action, verdict.Message = command.HookInvalid, "replacement is unusable"
-		if f := fault.ClientError(err); f != nil {
-			verdict.Message = fault.Truncate(f.Message, command.MaxHookMessage)
-		}
-	case patch != nil:
-		verdict.Action, verdict.Patch = command.HookReplace, patch
+	case result.Invalid != nil:
+		verdict.Action, verdict.Message = command.HookInvalid, fault.Truncate(result.Invalid.Message, command.MaxHookMessage)
+	case result.Patch != nil:
+		verdict.Action, verdict.Patch = command.HookReplace, result.Patch
 	}
 	return verdict
 }

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"maps"
 	"math/big"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
@@ -76,25 +78,52 @@ type document struct {
 	comparisons        int // number of comparisons that the metaschema's uniqueItems checks may need
 	refs               int
 	targets            map[string]bool
+	arrays             map[string]bool // names of the properties that hold an array, as a JSON pointer spells them
 	ids, idBytes       int
+	baseBytes          int  // maximum total length of nested IDs, which bounds the length of a base URL
 	external           bool // whether a $ref may cause a metaschema to be loaded
 }
 
 func decodeDocument(text string) (*document, error) {
-	d := &document{text: text, targets: map[string]bool{}}
+	d := &document{text: text, targets: map[string]bool{}, arrays: map[string]bool{"allOf": true, "anyOf": true}} // The metaschemas have these arrays.
 	if err := json.Unmarshal([]byte(text), &d.root); err != nil {
 		return nil, err
 	}
-	d.measure(d.root, "", "", 0, 0)
+	d.measure(d.root, "", "", 0, 0, 0)
 	if d.depth > maxSchemaDepth || d.pointerBytes > maxPointerBytes || d.compileSteps() > maxCompileSteps {
 		return nil, errors.New("schema is too complex to compile; use fewer subschemas or references")
+	}
+	for target := range d.targets {
+		if d.respellsIndex(target) {
+			return nil, fmt.Errorf("array index in reference %.100q must have no sign and no leading zeros", target)
+		}
 	}
 	return d, nil
 }
 
+var pointerEscaper = strings.NewReplacer("~", "~0", "/", "~1")
+
+// respellsIndex reports whether a reference may select an array element by an index such as 01,
+// which RFC 6901 forbids. The jsonschema library compiles the element again for each spelling.
+func (d *document) respellsIndex(ref string) bool {
+	_, pointer, _ := strings.Cut(ref, "#")
+	pointer, _ = url.PathUnescape(pointer) // The library rejects an invalid escape.
+	inArray := false
+	for token := range strings.SplitSeq(strings.TrimPrefix(pointer, "/"), "/") {
+		index, err := strconv.Atoi(token)
+		isIndex := inArray && err == nil
+		if isIndex && token != strconv.Itoa(index) {
+			return true
+		}
+		inArray = isIndex || d.arrays[token]
+	}
+	return false
+}
+
 // measure adds the JSON value v and its descendants to the document's statistics. The name argument
-// is the name of the property that holds v, and parent is the name of the enclosing property.
-func (d *document) measure(v any, parent, name string, depth, pointer int) {
+// is the name of the property that holds v, and parent is the name of the enclosing property. The
+// base argument is the total length of the enclosing IDs.
+func (d *document) measure(v any, parent, name string, depth, pointer, base int) {
 	d.depth = max(d.depth, depth)
 	d.values++
 	d.depthSum += depth
@@ -103,10 +132,11 @@ func (d *document) measure(v any, parent, name string, depth, pointer int) {
 	case bool:
 		d.subschemas++
 	case []any:
+		d.arrays[pointerEscaper.Replace(name)] = true
 		before, rivals := d.values, min(len(v), 20)
 		for _, element := range v {
 			n := d.values
-			if d.measure(element, "", "", depth+1, pointer+4); d.values > n+1 {
+			if d.measure(element, "", "", depth+1, pointer+4, base); d.values > n+1 {
 				rivals++
 			}
 		}
@@ -119,11 +149,16 @@ func (d *document) measure(v any, parent, name string, depth, pointer int) {
 		}
 	case map[string]any:
 		d.subschemas++
+		before := d.idBytes
 		for key, child := range v {
 			if text, ok := child.(string); ok {
 				d.measureKeyword(key, text)
 			}
-			d.measure(child, name, key, depth+1, pointer+1+len(key))
+		}
+		base += d.idBytes - before
+		d.baseBytes = max(d.baseBytes, base)
+		for key, child := range v {
+			d.measure(child, name, key, depth+1, pointer+1+len(key), base)
 		}
 	}
 }
@@ -159,7 +194,7 @@ func (d *document) compileSteps() int {
 	steps += d.subschemas * (d.subschemas + d.pointerBytes/256) / 2
 	// The jsonschema compiler copies its state for each distinct $ref target.
 	steps += targets * (10*d.subschemas + 50*d.ids)
-	steps += (d.ids + d.refs) * (2*d.idBytes + 5*d.ids) // The compiler resolves a URL for each ID and reference.
+	steps += (d.ids + d.refs) * (2*d.idBytes + 30*d.baseBytes + 5*d.ids) // The compiler resolves a URL for each ID and reference.
 	if d.external {
 		steps += 2_000_000
 	}
@@ -167,9 +202,13 @@ func (d *document) compileSteps() int {
 }
 
 // retained estimates the memory used by the compiled schema in bytes, excluding its regular
-// expressions.
+// expressions and operands.
 func (d *document) retained() int {
-	return 8*len(d.text) + 128*d.values + 1024*d.subschemas + 4*d.pointerBytes
+	n := 8*len(d.text) + 128*d.values + 1024*d.subschemas + 8*d.pointerBytes
+	if d.external { // Each schema has its own copy of the metaschemas that it refers to.
+		n += min(d.refs, 5) * (256 << 10)
+	}
+	return n
 }
 
 // compile compiles a schema document. The default dialect is JSON Schema draft 2020-12. If the
@@ -198,7 +237,7 @@ func (s *Session) compile(d *document) *compiled {
 	if err == nil {
 		var root subtree
 		root, err = c.prepare(s, c.root, map[*jsonschema.Schema]subtree{})
-		c.depth, c.memory = root.depth, d.retained()+patterns.memory
+		c.depth, c.memory = root.depth, c.memory+d.retained()+patterns.memory
 	}
 	if err != nil {
 		return invalidSchema(firstCause(err))
@@ -279,7 +318,7 @@ func (c *compiled) prepare(session *Session, s *jsonschema.Schema, known map[*js
 		return size, nil
 	}
 	var err error
-	c.operands[s], err = operandsOf(session, s)
+	c.operands[s], err = c.operandsOf(session, s)
 	return size, err
 }
 
@@ -307,7 +346,7 @@ func hasNumericKeyword(s *jsonschema.Schema) bool {
 	return s.Minimum != nil || s.Maximum != nil || s.ExclusiveMinimum != nil || s.ExclusiveMaximum != nil || s.MultipleOf != nil
 }
 
-func operandsOf(session *Session, s *jsonschema.Schema) (o *operands, err error) {
+func (c *compiled) operandsOf(session *Session, s *jsonschema.Schema) (o *operands, err error) {
 	float := func(r *big.Rat) (f float64) {
 		if r != nil {
 			f, _ = r.Float64() // No precision is lost, because the schema's numbers were originally parsed as float64.
@@ -320,6 +359,7 @@ func operandsOf(session *Session, s *jsonschema.Schema) (o *operands, err error)
 		if failed != nil || !e.encode(text, 1) {
 			err = errors.New(`value of "const" or "enum" is too complex`)
 		}
+		c.memory += 2 * len(e.out) // Constants can contain each other, so the size of the schema is no bound.
 		return string(e.out)
 	}
 	o = &operands{

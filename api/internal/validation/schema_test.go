@@ -137,6 +137,8 @@ func TestCostlyOrInvalidSchemasAreRejected(t *testing.T) {
 		"many subschemas":          `{"allOf":[` + list(20_000, `{}`) + `]}`,
 		"long pointers":            `{"properties":{"` + long + `":{"allOf":[` + list(4_000, `{}`) + `]}}}`,
 		"long base URL":            `{"$id":"http://a/` + long + `/","allOf":[` + list(2_000, `{"$id":"§"}`) + `]}`,
+		"escaped base URL":         `{"$id":"http://a/` + strings.Repeat("é", 15_000) + `/","allOf":[` + list(400, `{"$id":"§"}`) + `]}`,
+		"nested base URLs":         `{"$id":"http://a/","not":` + strings.Repeat(`{"$id":"`+long[:1_000]+`/","not":`, 20) + `{"allOf":[` + list(400, `{"$id":"§"}`) + `]}` + strings.Repeat("}", 21),
 		"deep":                     strings.Repeat(`{"not":`, 900) + `{}` + strings.Repeat(`}`, 900),
 		"many errors":              `{"allOf":[` + list(15_000, `1`) + `]}`,
 		"colliding enum":           `{"$schema":"http://json-schema.org/draft-04/schema","enum":[` + colliding(1_500) + `]}`,

@@ -229,44 +229,65 @@ func (s *Session) halt(why error) bool {
 // otherwise the reason, prefixed with the path of the invalid property. An entity is also reported
 // as invalid if it exceeds a validation limit or if the schema cannot be compiled. Validate returns
 // an Overloaded error if the context is canceled.
-func (s *Session) Validate(schema string, entity []byte) (reason string, err error) {
-	x := extentOf(entity)
+func (s *Session) Validate(schema string, value []byte) (reason string, err error) {
+	_, reason, err = s.validate(&entity.Settings{Schema: schema}, value, nil)
+	return reason, err
+}
+
+// validate is like [Session.Validate] for the result of [schemaInput], which it also returns. It
+// builds that copy only within a reservation, so that a waiting session does not hold it.
+func (s *Session) validate(settings *entity.Settings, properties, patch []byte) ([]byte, string, error) {
+	x, copies := extentOf(properties), 0
+	if len(patch)+len(settings.Unvalidated) > 0 {
+		added := extentOf(patch)
+		x = extent{x.bytes + added.bytes, x.values + added.values, x.members + added.members, max(x.depth, added.depth)}
+		copies = 2*x.bytes + 128*added.members
+	}
 	for {
-		c, err := s.load(schema)
+		c, err := s.load(settings.Schema)
 		if err != nil {
-			return "", err
+			return nil, "", err
 		}
-		if c.problem != "" {
-			return "the schema of the collection is not supported and must be replaced: " + c.problem, nil
-		}
-		need := c.memoryFor(x)
+		need := c.memoryFor(x) + copies
 		// The reservation includes the compiled schema, because the session keeps the schema in
 		// memory even if the cache evicts it.
 		if s.units == 0 && need <= freeMemory || need+c.memory <= s.units*memoryUnit {
-			reason = s.evaluate(c, len(schema), entity, x)
-			switch {
+			input, err := schemaInput(settings, properties, patch)
+			if err != nil {
+				return nil, "", err
+			}
+			if c.problem != "" {
+				return input, "the schema of the collection is not supported and must be replaced: " + c.problem, nil
+			}
+			switch reason := s.evaluate(c, len(settings.Schema), input, x); {
 			case errors.Is(s.stopped, errTooCostly):
 				s.validator.tooCostly.Inc()
-				return errTooCostly.Error(), nil
+				return input, errTooCostly.Error(), nil
 			case !errors.Is(s.stopped, errMustQueue):
-				return reason, s.stopped
+				return input, reason, s.stopped
 			}
 		}
 		if err := s.reserve(need + c.memory); err != nil {
-			return "", err
+			return nil, "", err
 		}
 	}
+}
+
+// schemaInput returns the properties that a schema sees after a patch, which may be nil.
+func schemaInput(settings *entity.Settings, properties, patch []byte) (_ []byte, err error) {
+	if patch != nil {
+		if properties, err = new(jsontext.Merger).Merge(properties, patch, nil); err != nil {
+			return nil, err
+		}
+	}
+	return model.ForSchema(nil, settings, properties)
 }
 
 // ValidateStored is like [Session.Validate] for a stored entity of a collection, which need not
 // have a schema. It also checks the spelling of the collection's declared paths.
 func (s *Session) ValidateStored(settings *entity.Settings, paths *model.Paths, properties []byte) (reason string, err error) {
 	if settings.Schema != "" {
-		validated, err := model.ForSchema(nil, settings, properties)
-		if err == nil {
-			reason, err = s.Validate(settings.Schema, validated)
-		}
-		if err != nil || reason != "" {
+		if _, reason, err = s.validate(settings, properties, nil); err != nil || reason != "" {
 			return reason, err
 		}
 	}
@@ -427,12 +448,12 @@ func (v *Validator) CheckSatisfiable(ctx context.Context, text *string) error {
 }
 
 // verdict validates an entity and returns the result in the form that the state machine accepts.
-func (s *Session) verdict(schema string, entity []byte) (command.ValidationResult, error) {
-	reason, err := s.Validate(schema, entity)
+func (s *Session) verdict(settings *entity.Settings, properties, patch []byte) (command.ValidationResult, error) {
+	input, reason, err := s.validate(settings, properties, patch)
 	if err != nil {
 		return command.ValidationResult{}, err
 	}
-	return command.ValidationResult{Sum: command.ValidationSum(schema, entity), Violation: reason}, nil
+	return command.ValidationResult{Sum: command.ValidationSum(settings.Schema, input), Violation: reason}, nil
 }
 
 // Import validates the entities of an import against their collection's schema and returns the
@@ -446,11 +467,8 @@ func (v *Validator) Import(ctx context.Context, settings *entity.Settings, op *c
 	defer s.Close()
 	verdicts := make([]command.ValidationResult, len(op.Items))
 	for i := range op.Items {
-		validated, err := model.ForSchema(nil, settings, op.Items[i].JSON)
-		if err == nil {
-			verdicts[i], err = s.verdict(settings.Schema, validated)
-		}
-		if err != nil {
+		var err error
+		if verdicts[i], err = s.verdict(settings, op.Items[i].JSON, nil); err != nil {
 			return nil, err
 		}
 	}

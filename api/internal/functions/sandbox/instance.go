@@ -96,7 +96,8 @@ func canExecuteMemory() bool {
 	return unix.Mprotect(page, unix.PROT_READ|unix.PROT_EXEC) == nil
 }
 
-// linearMemory is an instance's memory, mapped outside the Go heap.
+// linearMemory is an instance's memory, mapped outside the Go heap. Only the charged part is
+// accessible, so that the kernel cannot round it up to a huge page.
 type linearMemory struct {
 	in      *instance
 	mapping []byte
@@ -114,6 +115,9 @@ func (m *linearMemory) Reallocate(size uint64) []byte {
 	if more := int(size) - m.size; more > 0 {
 		abortOn(m.in.run.Charge(int64(more)))
 		m.size += more
+	}
+	if err := unix.Mprotect(m.bytes(), unix.PROT_READ|unix.PROT_WRITE); err != nil {
+		abortOn(fmt.Errorf("%w: grow the memory: %w", ErrInternal, err))
 	}
 	return m.mapping[:size:size]
 }
@@ -162,7 +166,7 @@ func (r *Run) instantiate(ctx context.Context, size int) (err error) {
 	if err != nil {
 		return err
 	}
-	mapping, err := unix.Mmap(-1, 0, MaxMemoryBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE|unix.MAP_NORESERVE)
+	mapping, err := unix.Mmap(-1, 0, MaxMemoryBytes, unix.PROT_NONE, unix.MAP_ANON|unix.MAP_PRIVATE|unix.MAP_NORESERVE)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/trellisdb/trellis/storage/entity"
 )
@@ -75,4 +76,19 @@ func TestBlockCountedChargesTheRun(t *testing.T) {
 	if err := r.Call(t.Context(), "", `1`); !errors.Is(err, ErrCPU) {
 		t.Errorf("got %v; want %v", err, ErrCPU)
 	}
+}
+
+func TestClosedRunDoesNotKeepItsImage(t *testing.T) {
+	p := evaluator(t, newEngine(t, 64<<20), 1)
+	r, err := p.Start(t.Context(), Options{CPU: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	img := weak.Make(r.image)
+	r.Close()
+	p.Close()
+	if runtime.GC(); img.Value() != nil {
+		t.Error("the image is still in memory")
+	}
+	runtime.KeepAlive(r)
 }

@@ -282,5 +282,6 @@ func (r *Run) Close() {
 		r.in.close()
 		r.in = nil
 	}
+	r.image, r.sourceMap = nil, nil // The owner may keep the run after the image is evicted.
 	r.Release(r.charged)
 }
