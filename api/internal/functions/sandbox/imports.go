@@ -59,7 +59,9 @@ func (r *Run) invokeWith(args ...uint64) {
 	for i, arg := range args {
 		binary.LittleEndian.PutUint32(in.slice(in.handles.scratch+uint64(4*i), 4), uint32(arg))
 	}
+	r.dropStack("qjs_execute_pending_job")
 	result := in.call("qjs_call", in.handles.enter, in.handles.undefined, uint64(len(args)), in.handles.scratch)
+	r.dropStack("qjs_call")
 	failed := in.call("qjs_is_exception", result) != 0
 	for _, handle := range append(args, result) {
 		in.call("qjs_free_value", handle)
@@ -76,6 +78,13 @@ func (r *Run) invokeWith(args ...uint64) {
 			exception := in.call("qjs_get_exception")
 			r.invokeWith(in.newString("throw"), exception)
 		}
+	}
+}
+
+// dropStack frees the native stack that an export may have grown, because a run pays for only one.
+func (r *Run) dropStack(export string) {
+	if r.nativeStack > 0 {
+		delete(r.in.functions, export)
 	}
 }
 

@@ -92,3 +92,27 @@ func TestClosedRunDoesNotKeepItsImage(t *testing.T) {
 	}
 	runtime.KeepAlive(r)
 }
+
+func TestNativeStacksAreCharged(t *testing.T) {
+	liveHeap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	p := evaluator(t, newEngine(t, 512<<20), 1)
+	before := liveHeap()
+	r, err := p.Start(t.Context(), Options{CPU: time.Minute, Host: func(_ context.Context, r *Run, _, _ string) (string, error) {
+		if used, charged := liveHeap()-before, r.nativeStack+instanceOverhead; used > charged {
+			t.Errorf("used %d bytes, charged %d", used, charged)
+		}
+		return "", nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	if err := r.Call(t.Context(), "", `(async () => { const f = n => n && 1 + f(n - 1); f(1900); await 0; f(1900) })()`); err != nil {
+		t.Error(err)
+	}
+}
