@@ -33,6 +33,10 @@ import (
 // system call and one or two packets.
 const writeBuffer = 16 << 10
 
+// handlersPerCPUSlot makes the slots for large requests follow the memory budget, like
+// [Config.Handlers]. A small container can have many CPUs.
+const handlersPerCPUSlot = 64
+
 // Server is the HTTP server of the API. Create one with [New] or [NewStarting]. It is safe for
 // concurrent use.
 type Server struct {
@@ -109,7 +113,7 @@ func NewStarting(cfg Config, log *slog.Logger) (*Server, error) {
 		Responses:         fairshare.NewPoolWithMinShare(cfg.ResponsesBytes, wire.MaxResponseBytes),
 		Streams:           fairshare.NewPool(int64(cfg.Streams)),
 		Running:           fairshare.NewAdmission(cfg.Handlers, s.lowMemory),
-		CPU:               wire.NewCPUQueue(2 * cfg.Connections),
+		CPU:               wire.NewCPUQueue(cfg.Handlers/handlersPerCPUSlot, 2*cfg.Connections),
 	}
 	s.limits.CPU.GiveWayTo(cfg.Urgent)
 	s.limits.SetWorkingMemory(cfg.WorkingBytes, 2*cfg.Connections)

@@ -238,9 +238,10 @@ func (r *Request) Yield() error {
 	return nil
 }
 
-// NewCPUQueue returns a queue for Limits.CPU that leaves one CPU free for small requests.
-func NewCPUQueue(waiting int) *fairshare.Queue {
-	return fairshare.NewQueue(max(1, fairshare.NumCPU-1), waiting)
+// NewCPUQueue returns a queue for Limits.CPU that leaves one CPU free for small requests. It has at
+// most maxSlots slots, because the temporary memory of their work is not reserved.
+func NewCPUQueue(maxSlots, waiting int) *fairshare.Queue {
+	return fairshare.NewQueue(max(1, min(maxSlots, fairshare.NumCPU-1)), waiting)
 }
 
 // entityExtra is the approximate size of an entity's system properties and metadata.

@@ -22,7 +22,7 @@ func FuzzCountMembers(f *testing.F) {
 }
 
 func testLimits() *Limits {
-	l := &Limits{Bodies: fairshare.NewPool(16 << 20), CPU: NewCPUQueue(10)}
+	l := &Limits{Bodies: fairshare.NewPool(16 << 20), CPU: NewCPUQueue(1, 10)}
 	l.SetWorkingMemory(16<<20, 10)
 	return l
 }

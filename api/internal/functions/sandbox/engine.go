@@ -25,10 +25,14 @@ import (
 
 const maxWaiters = 1 << 16
 
+// memoryPerSlot is the part of [Config.Memory] that each default slot requires. A host call can
+// briefly use almost that much on the Go heap.
+const memoryPerSlot = 128 << 20
+
 // Config configures an [Engine].
 type Config struct {
 	Memory  int64                 // size of the memory pool, in bytes
-	Slots   int                   // number of runs that execute concurrently; 0 means half of the CPUs
+	Slots   int                   // number of runs that execute concurrently; 0 means half of the CPUs, if Memory allows
 	Log     *slog.Logger          // nil means the default logger
 	Metrics prometheus.Registerer // may be nil
 }
@@ -59,7 +63,7 @@ type organization struct {
 // New returns an engine. The WebAssembly module is compiled when the process first loads a program.
 func New(config Config) (*Engine, error) {
 	if config.Slots <= 0 {
-		config.Slots = max(1, fairshare.NumCPU/2)
+		config.Slots = max(1, min(fairshare.NumCPU/2, int(config.Memory/memoryPerSlot)))
 	}
 	if config.Log == nil {
 		config.Log = slog.Default()
