@@ -414,6 +414,7 @@ func (b *builder) combine(c *entity.Composite) {
 		if s.arena = append(s.arena, flags); repeated {
 			s.arena = append(s.arena, keys.RepeatMark)
 		}
+		s.compositeBytes += len(s.arena) - start
 		if !b.add(start, middle) {
 			return
 		}

@@ -64,11 +64,12 @@ type PropertyUse struct {
 // Set contains the index entries of one entity, sorted by key. The zero value is an empty set that
 // is ready to use, and [Set.Build] reuses its memory. A Set is not safe for concurrent use.
 type Set struct {
-	arena        []byte
-	entries      []Entry
-	uses         []PropertyUse
-	hasOmissions bool
-	builder      builder
+	arena          []byte
+	entries        []Entry
+	uses           []PropertyUse
+	hasOmissions   bool
+	compositeBytes int
+	builder        builder
 
 	omittedRequired string
 	invalidKey      *entity.Constraint
@@ -84,6 +85,9 @@ func (s *Set) Uses() []PropertyUse { return s.uses }
 // HasOmissions reports whether part of the entity was omitted from the indexes because of size
 // limits. If so, the set contains entries that record the omissions; see keys.AppendLeftOut.
 func (s *Set) HasOmissions() bool { return s.hasOmissions }
+
+// CompositeBytes returns the total size of the entries of composite indexes.
+func (s *Set) CompositeBytes() int { return s.compositeBytes }
 
 // Has reports whether the set contains an entry with the given key.
 func (s *Set) Has(key []byte) bool {
@@ -115,7 +119,7 @@ func (s *Set) Reset() {
 	}
 	clear(s.entries) // The old entries may reference larger buffers that should be garbage collected.
 	s.arena, s.entries, s.uses, s.hasOmissions = s.arena[:0], s.entries[:0], s.uses[:0], false
-	s.omittedRequired, s.invalidKey = "", nil
+	s.omittedRequired, s.invalidKey, s.compositeBytes = "", nil, 0
 }
 
 // Build replaces the contents of s with the index entries of entity e in collection c under the

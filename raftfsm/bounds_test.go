@@ -183,7 +183,7 @@ func TestProportionalKeysReturnToBaseline(t *testing.T) {
 		counts := map[string]int{}
 		for kind := byte('A'); kind <= 'z'; kind++ {
 			f.each(kind, func(key, _ []byte) {
-				if class := tables.BoundOf(key).Class; class == tables.Proportional || class == tables.Counted {
+				if b := tables.BoundOf(key); b.Class == tables.Proportional || b.Class == tables.Counted || b.Allowance >= tables.AccountBytes {
 					counts[string(kind)]++
 				}
 			})

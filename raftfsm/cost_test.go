@@ -138,6 +138,8 @@ var hostileWorkloads = []string{
 	"hook default members short-names zeros 250kB x1",
 	"team-member default string short-names blobs 5MB x1",
 	"site-deploy default string short-names blobs 1MB x1",
+	"recover-account default members short-names zeros 250kB x500",
+	"recover-account default string short-names blobs 1MB x1",
 }
 
 // FuzzCostPerUnit searches for commands that exceed their work budget or allocate more memory than

@@ -78,7 +78,7 @@ type Machine struct {
 	cmds    []command.Command
 
 	applied  progress
-	usage    struct{ work, rejected, deferred, throttled, overQuota atomic.Uint64 }
+	usage    struct{ work, rejected, deferred, throttled, overQuota, overAllowance atomic.Uint64 }
 	versions [versionSlots]struct{ principals, grants atomic.Uint64 }
 }
 
@@ -153,12 +153,17 @@ type Usage struct {
 	// and exceeded the resulting lower work limit; see [command.Throttle].
 	Throttled uint64
 	OverQuota uint64 // commands that were rejected because they exceeded a storage quota
+	// OverAllowance is the part of OverQuota that exceeded only an allowance.
+	OverAllowance uint64
 }
 
 // Usage returns the machine's cumulative work statistics. It is safe for concurrent use.
 func (m *Machine) Usage() Usage {
 	u := &m.usage
-	return Usage{Work: u.work.Load(), Rejected: u.rejected.Load(), Deferred: u.deferred.Load(), Throttled: u.throttled.Load(), OverQuota: u.overQuota.Load()}
+	return Usage{
+		Work: u.work.Load(), Rejected: u.rejected.Load(), Deferred: u.deferred.Load(), Throttled: u.throttled.Load(),
+		OverQuota: u.overQuota.Load(), OverAllowance: u.overAllowance.Load(),
+	}
 }
 
 // Apply applies a single log entry. See [Machine.ApplyBatch].
@@ -407,9 +412,7 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 		// Only the net effect of the whole command counts toward a quota, so a batch can delete data
 		// to free space for its other operations.
 		if err == nil && hasQuota && reversible {
-			if err = tx.CheckQuotas(); err != nil {
-				m.usage.overQuota.Add(1)
-			}
+			err = m.checkQuotas()
 		}
 		if err == nil && tx.Meter.Aborted { // A throttled operation has skipped part of its work.
 			err = txn.ErrOverBudget
@@ -433,6 +436,18 @@ func (m *Machine) execute(op command.Op) (txn.Result, error) {
 		return tx.Atomically(run)
 	}
 	return run()
+}
+
+// checkQuotas calls [txn.Tx.CheckQuotas] and counts its rejections.
+func (m *Machine) checkQuotas() error {
+	err := m.tx.CheckQuotas()
+	if err != nil {
+		m.usage.overQuota.Add(1)
+		if m.tx.Ledger.Check(m.tx.App) == nil {
+			m.usage.overAllowance.Add(1)
+		}
+	}
+	return err
 }
 
 // Version returns the version of an application's principals and permissions. Cached data remains

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/trellisdb/trellis/raftfsm/account"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/readset"
 	"github.com/trellisdb/trellis/storage/entity"
@@ -42,7 +43,7 @@ var unsearchedKinds = map[string][]command.Kind{
 	"it is a wrapper or a variant of operations that have a workload": {
 		command.KindStepTask, command.KindTogether, command.KindPutSettings, command.KindReturningBatch, command.KindRestoreSettings,
 		command.KindReviseEntity, command.KindDetachBlob, command.KindCount, command.KindCountEvent, command.KindSeedRoles,
-		command.KindClearSettings, command.KindReindex, command.KindChangeAccount,
+		command.KindClearSettings, command.KindReindex,
 	},
 }
 
@@ -345,6 +346,25 @@ var featureOps = []option[func(*stage) command.Op]{
 		}
 		return command.RevokeSessions{Account: stageUser, Others: true, Keep: [32]byte{1}}
 	}},
+	// The recovery rewrites the profile, and revokes the sessions.
+	{"recover-account", func(s *stage) command.Op {
+		s.complete(command.UpdateEntity{Rules: typeOf(users), Target: command.Target{ID: stageUser}, Patch: s.json})
+		s.setUp(addressOfUser(stageUser, "ann@example.org"), command.RevokeSessions{Account: stageUser, Others: true})
+		token := entity.Token{Kind: entity.PrincipalAppUser, Principal: stageUser, Purpose: entity.TokenAccess, Created: 5, Expires: 5000}
+		for i := range s.count {
+			s.setUp(command.PutToken{Hash: [32]byte{1, byte(i), byte(i >> 8)}, Token: token})
+		}
+		return recoveryOfUser(stageUser, "ann@example.org")
+	}},
+}
+
+func addressOfUser(user entity.ID, address string) command.Op {
+	return command.SetCredential{Collection: users, Owner: user, Credential: command.Credential{Kind: entity.CredentialUnverifiedEmail, Value: []byte(address)}}
+}
+
+func recoveryOfUser(user entity.ID, address string) command.Op {
+	event := account.Event{Kind: account.Recover, Evidence: account.Mailbox | account.Administrator, Address: address}
+	return command.ChangeAccount{Rules: command.Rules{Collection: users}, ID: user, Event: event}
 }
 
 // TestReferringCollectionsAreCharged verifies that, since protocol 12, an update pays for the

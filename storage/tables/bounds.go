@@ -28,8 +28,11 @@ const (
 	DeliveryBytes                         // New push deliveries are rejected.
 	TaskBytes                             // New tasks are rejected, unless they clean up.
 	StatisticsBytes                       // Built-in counters record days, and then only totals.
+	AccountBytes                          // Sign-ups and further ways to sign in are rejected.
+	ModelBytes                            // New sequence counters, teams and team roles are rejected.
+	CompositeBytes                        // Writes that add entries beyond those that are free are rejected.
 
-	LastAllowance = StatisticsBytes
+	LastAllowance = CompositeBytes
 )
 
 // minWorkspace is the minimum size, in bytes, of the allowances for the server's own work.
@@ -38,6 +41,7 @@ const minWorkspace = 16 << 20
 var allowances = [...]struct {
 	name     string
 	min, max uint64
+	factor   int64 // multiple of the quota; 0 means 1
 	rejects  bool
 }{
 	OutcomeBytes:     {name: "outcomes", max: 64 << 20},
@@ -54,6 +58,9 @@ var allowances = [...]struct {
 	DeliveryBytes:    {name: "deliveries", min: minWorkspace, max: entity.MaxQuota, rejects: true},
 	TaskBytes:        {name: "tasks", min: minWorkspace, max: entity.MaxQuota},
 	StatisticsBytes:  {name: "statistics", min: minWorkspace, max: entity.MaxQuota},
+	AccountBytes:     {name: "accounts", factor: 8, max: entity.MaxQuota, rejects: true},
+	ModelBytes:       {name: "model", factor: 4, max: entity.MaxQuota, rejects: true},
+	CompositeBytes:   {name: "composites", factor: 4, max: entity.MaxQuota, rejects: true},
 }
 
 // String returns the name of the allowance in responses and stored error messages.
@@ -61,7 +68,7 @@ func (a Allowance) String() string { return allowances[a].name }
 
 // Limit returns the size of the allowance under a storage quota, which is 0 if there is none.
 func (a Allowance) Limit(quota int64) uint64 {
-	return max(allowances[a].min, entity.ScaleLimit(allowances[a].max, quota))
+	return max(allowances[a].min, entity.ScaleLimit(allowances[a].max, quota*max(allowances[a].factor, 1)))
 }
 
 // Rejects reports whether any command that grows the data beyond its limit is rejected.
@@ -91,7 +98,6 @@ const (
 	Proportional                       // The data belongs to counted or limited data.
 	Limited                            // The data is charged to an [Allowance].
 	Capped                             // The number and size of the records have fixed limits.
-	Expiring                           // Only the rate of writes and a lifetime limit the data.
 	Operational                        // The data describes the cluster or its tenants.
 )
 
@@ -112,12 +118,13 @@ type Bound struct {
 var bounds = []Bound{
 	// Entities, connections and files. The files of imports and exports are charged to JobBytes.
 	{scope: appScope, Prefixes: "E D b B", Class: Counted},
-	// Index entries and constraints, per entity.
-	{scope: appScope, Prefixes: "W U I X T Z G P O K Yd Ys", Class: Proportional},
-	// Edges and team roles, per connection.
-	{scope: appScope, Prefixes: "C c V Yr", Class: Proportional},
-	// Credentials, session epochs, owned records, teams, invitation rates and usage, per entity.
-	{scope: appScope, Prefixes: "S l i Yt Yl vu vr vc vt", Class: Proportional},
+	// Index entries, which are computed from their entity. A kind that handlers write or delete
+	// individually must be measured instead, because one of them may forget the deletion.
+	{scope: appScope, Prefixes: "W U I T Z G P O K", Class: Proportional},
+	// Edges, which are written and deleted together with their connection.
+	{scope: appScope, Prefixes: "C c V", Class: Proportional},
+	// The records of quotas and allowances, per entity or file.
+	{scope: appScope, Prefixes: "vu vr vc vt", Class: Proportional},
 	// Counts, per name of a collection or property.
 	{scope: appScope, Prefixes: "M p vj", Class: Proportional},
 
@@ -129,6 +136,10 @@ var bounds = []Bound{
 	{scope: appScope, Prefixes: "g Yi Ye", Class: Limited, Allowance: PermissionBytes, Measured: true},
 	{scope: appScope, Prefixes: "F f", Class: Limited, Allowance: FeedBytes, Measured: true},
 	{scope: appScope, Prefixes: "J", Class: Limited, Allowance: JobBytes, Measured: true},
+	// Named records without an owner are not charged, because sign-ins need them. They expire.
+	{scope: appScope, Prefixes: "S l i h", Class: Limited, Allowance: AccountBytes, Measured: true},
+	{scope: appScope, Prefixes: "Yd Ys Yq Yt Yr Yl", Class: Limited, Allowance: ModelBytes, Measured: true},
+	{scope: appScope, Prefixes: "X", Class: Limited, Allowance: CompositeBytes},
 	// The buckets that the server adds to built-in counters are charged to StatisticsBytes.
 	{scope: appScope, Prefixes: "N n", Class: Limited, Allowance: CounterBytes},
 	{scope: appScope, Prefixes: "d", Class: Limited, Allowance: NameBytes},
@@ -138,8 +149,6 @@ var bounds = []Bound{
 
 	// Single records, and the deployment with its schedules and secrets.
 	{scope: appScope, Prefixes: "e r w Ya va vb ud um uc us uz ur S" + zeroID + "\x00", Class: Capped},
-	// Named records, which are proportional if they have an owner, and pending cascades.
-	{scope: appScope, Prefixes: "h Yq", Class: Expiring},
 
 	// The deduplication window.
 	{scope: partitionScope, Prefixes: "D", Class: Capped},
@@ -150,6 +159,16 @@ var bounds = []Bound{
 	// The audit log and API keys.
 	{scope: registryScope, Prefixes: "H o t k", Class: Capped},
 	{scope: registryScope, Prefixes: "L R x", Class: Operational},
+}
+
+// MeasuredSize returns the number of bytes that a record of a measured kind is charged.
+func MeasuredSize(key, value []byte) int64 {
+	if keys.KindOf(key) == Records.Schema.prefix[0] {
+		if _, r, err := Decode(Records.In(0), key, value); err == nil && r.Owner.IsZero() {
+			return 0
+		}
+	}
+	return int64(len(key) + len(value))
 }
 
 type boundPrefix struct {

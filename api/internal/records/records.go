@@ -11,7 +11,8 @@
 //
 // A record is stored in an application, or in the registry if the application is
 // [entity.Management]. It is deleted with its application, with its owner, or after it expires.
-// Records are included in backups, but not in exports or storage quotas.
+// Records are included in backups, but not in exports. Under a storage quota, those with an owner
+// are charged to [tables.AccountBytes].
 package records
 
 import (

@@ -50,6 +50,8 @@ type Status struct {
 	Deferred   uint64 `json:"deferred"`           // number of commands deferred to a later entry since startup
 	Throttled  uint64 `json:"throttled"`          // number of commands aborted by throttling since startup
 	OverQuota  uint64 `json:"overQuota,omitzero"` // number of commands rejected by storage quotas since startup
+	// OverAllowance is the part of OverQuota that exceeded only an allowance.
+	OverAllowance uint64 `json:"overAllowance,omitzero"`
 }
 
 // Status returns the replica's current state and statistics.
@@ -76,7 +78,7 @@ func (r *Replica) Status() Status {
 	}
 	usage := r.machine.Usage()
 	s.Work, s.OverBudget, s.Deferred, s.Throttled = usage.Work, usage.Rejected, usage.Deferred, usage.Throttled
-	s.OverQuota = usage.OverQuota
+	s.OverQuota, s.OverAllowance = usage.OverQuota, usage.OverAllowance
 	if age := r.Age(); age >= 0 {
 		s.Fresh = int64(age / time.Millisecond)
 	}

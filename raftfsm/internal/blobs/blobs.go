@@ -39,6 +39,7 @@ func New(tx *txn.Tx, id entity.ID, size, chunk uint64, object string) (entity.Bl
 	if err := tx.CheckNotPurged(tx.App); err != nil {
 		return b, err
 	}
+	tx.Ledger.RequireSpace(tables.TaskBytes) // Deleting the blob may need a task.
 	_, exists, err := tables.Blobs.In(tx.App).Get(tx.Batch, id)
 	if err == nil && exists {
 		err = command.Reject(fault.Conflict, "file %s already exists", id)

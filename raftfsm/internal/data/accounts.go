@@ -8,6 +8,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/storage"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -47,6 +48,12 @@ func holdsAccounts(tx *Tx, c *catalog.Collection) bool {
 
 // ChangeAccount applies a [command.ChangeAccount].
 func ChangeAccount(tx *Tx, op *command.ChangeAccount) (txn.Result, error) {
+	switch e := &op.Event; {
+	case e.Kind == account.Recover, e.Kind == account.Release:
+		tx.Ledger.AccountCeiling = usage.RecoveryCeiling
+	case e.Kind == account.SignUp, e.Kind == account.Add && e.Access&(account.Passkey|account.Link) != 0:
+		tx.Ledger.AccountCeiling = usage.UserCeiling
+	}
 	if op.Event.Kind == account.SignUp {
 		return txn.Result{}, changeAccount(tx, op)
 	}
@@ -183,7 +190,7 @@ func patchAccount(tx *Tx, op *command.ChangeAccount, patch []byte) error {
 		return err
 	}
 	touch(tx, c.Name)
-	tx.Ledger.WaiveAll(func() { err = replace(tx, c, &old, d) })
+	tx.Ledger.WaiveAccount(func() { err = replace(tx, c, &old, d) })
 	return err
 }
 

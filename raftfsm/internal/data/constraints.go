@@ -33,6 +33,7 @@ type modelWrite struct {
 // applyModelWrites performs writes that have already been charged to the work budget.
 func applyModelWrites(tx *Tx, writes []modelWrite) {
 	for _, w := range writes {
+		tx.Ledger.ChangeKey(w.key, w.value, w.remove)
 		if w.remove {
 			tx.Unmetered.Delete(w.key)
 		} else {
@@ -284,11 +285,8 @@ func planCounter(tx *Tx, d *draft, c *catalog.Collection, old *entity.Entity, s 
 		}
 	}
 	counters := countersOf(c, s.Number)
-	last, found, err := counters.Get(tx.Batch, n.per)
+	last, _, err := counters.Get(tx.Batch, n.per)
 	if next := entity.Counter(number); err == nil && next > last {
-		if !found && (tx.indexing.importing || old != nil) { // Only a create always checks the target.
-			chargeImportedCounter(tx)
-		}
 		d.modelWrites = append(d.modelWrites, modelWrite{key: counters.Key(tx.Partition, n.per), value: record.Append(nil, &next)})
 	}
 	return err
@@ -345,13 +343,6 @@ func ImportModel(tx *Tx, op *command.ImportModel) (txn.Result, error) {
 	return res, jobs.RecordProgress(tx.Tx, &op.Note, res, 0, func(i int) uint64 { return op.Items[i].Line }, func(*entity.JobFile) {})
 }
 
-// chargeImportedCounter charges for a new counter of a sequence. Its target may never be imported,
-// in which case no deletion removes the counter.
-func chargeImportedCounter(tx *Tx) {
-	const size = 40 // part of the replication protocol
-	tx.Ledger.Charge(tx.App, tables.CounterBytes, size)
-}
-
 // importCounter raises the counter of a sequence.
 func importCounter(tx *Tx, item *command.ModelItem) error {
 	c, err := Open(tx, item.Collection, nil)
@@ -364,11 +355,8 @@ func importCounter(tx *Tx, item *command.ModelItem) error {
 			continue
 		}
 		counters := countersOf(c, s.Number)
-		last, found, err := counters.Get(tx.Batch, item.Target)
+		last, _, err := counters.Get(tx.Batch, item.Target)
 		if next := entity.Counter(min(item.Value, model.MaxNumber)); err == nil && next > last {
-			if !found {
-				chargeImportedCounter(tx)
-			}
 			counters.Put(tx.Batch, item.Target, next)
 		}
 		return err

@@ -278,6 +278,7 @@ func write(tx *Tx, d *draft, c *catalog.Collection) error {
 	}
 	putEntity(tx, c, &d.entity)
 	countEntity(tx, c, nil, &d.entity)
+	tx.Ledger.ChargeComposites(c.App, 0, d.entries.CompositeBytes())
 	tx.batchUsage.entries += len(d.entries.Entries())
 	for _, e := range d.entries.Entries() {
 		// Bypass the work meter, because checkNew has already charged the budget for this write.
@@ -552,6 +553,7 @@ func replace(tx *Tx, c *catalog.Collection, old *entity.Entity, d *draft) error 
 	}
 	putEntity(tx, c, &d.entity)
 	countEntity(tx, c, old, &d.entity)
+	tx.Ledger.ChargeComposites(c.App, tx.before.CompositeBytes(), d.entries.CompositeBytes())
 	tx.batchUsage.entries += len(tx.before.Entries()) + len(d.entries.Entries())
 	index.Difference(&tx.before, &d.entries, tx.Unmetered.Delete, tx.Unmetered.Set)
 	applyModelWrites(tx, d.modelWrites)
@@ -664,6 +666,7 @@ func Remove(tx *Tx, c *catalog.Collection, e *entity.Entity) error {
 	for _, entry := range tx.before.Entries() {
 		tx.Unmetered.Delete(entry.Key)
 	}
+	tx.Ledger.ChargeComposites(c.App, tx.before.CompositeBytes(), 0)
 	c.UpdateUses(e.Seq, tx.before.Uses(), nil)
 	c.UpdatePartiallyIndexed(tx.before.HasOmissions(), false)
 	c.LeaveGeneration(e.Generation)

@@ -109,10 +109,6 @@ func SeedRoles(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	return res, err
 }
 
-// maxResetExcess is the number of bytes above its quota from which an application can no longer
-// recreate its default roles. It is part of the replication protocol.
-const maxResetExcess = 64 << 10
-
 func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil || (c.Exists && !op.Reset && !op.Exact) {
@@ -135,7 +131,7 @@ func seed(tx *Tx, op *command.SeedRoles) (txn.Result, error) {
 	var res txn.Result
 	write := func() { res, err = createEntities(tx, &create, nil) }
 	// Every request needs the default roles, even above the quota.
-	if !c.Exists || op.Reset && (tx.Protocol < 12 || tx.Ledger.Fits(tx.App, -maxResetExcess)) {
+	if !c.Exists || op.Reset {
 		tx.Ledger.Waive(write)
 	} else {
 		write()

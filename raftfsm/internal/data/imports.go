@@ -9,6 +9,7 @@ import (
 	"github.com/trellisdb/trellis/raftfsm/internal/catalog"
 	"github.com/trellisdb/trellis/raftfsm/internal/jobs"
 	"github.com/trellisdb/trellis/raftfsm/internal/txn"
+	"github.com/trellisdb/trellis/raftfsm/internal/usage"
 	"github.com/trellisdb/trellis/raftfsm/revision"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/fault"
@@ -29,6 +30,7 @@ func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
 	if err := checkNotDropping(c); err != nil {
 		return txn.Result{}, err
 	}
+	tx.Ledger.AccountCeiling = usage.BackgroundCeiling
 	tx.indexing.importing, tx.restoring = true, op.Restore
 	defer func() { tx.indexing.importing, tx.restoring = false, false }()
 	validated := len(op.Items)

@@ -286,7 +286,7 @@ func removeModelData(tx *Tx, c *catalog.Collection, e *entity.Entity, dependents
 		return nil
 	})
 	if err == nil && dependents {
-		err = queueCascade(tx, c, e.ID)
+		tx.Ledger.WaiveDerived(func() { err = queueCascade(tx, c, e.ID) })
 	}
 	if err != nil {
 		return err
@@ -299,6 +299,7 @@ func checkNotQueued(tx *Tx, c *catalog.Collection, id entity.ID) error {
 	if len(c.Settings.Referrers) == 0 {
 		return nil
 	}
+	tx.Ledger.RequireSpace(tables.ModelBytes) // Deleting the entity may queue it.
 	queued, err := tables.Cascades.In(tx.App).Of(c.ID).Has(tx.Batch, id)
 	if err == nil && queued {
 		err = command.Reject(fault.Conflict, "dependents of the deleted entity %s are still being removed; retry later", id)
@@ -362,7 +363,7 @@ func Cascade(tx *Tx, op *command.Cascade) (txn.Result, error) {
 		case len(part.Seqs) == 0:
 			err = dequeueCascade(tx, part)
 		default:
-			err = cascadePart(tx, part, progressed)
+			tx.Ledger.WaiveDerived(func() { err = cascadePart(tx, part, progressed) })
 		}
 		if progressed = true; err != nil {
 			return txn.Result{}, err

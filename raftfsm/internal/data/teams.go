@@ -24,6 +24,10 @@ import (
 // maxInvitationURL is the maximum length of [entity.TeamSettings.InvitationURL], in bytes.
 const maxInvitationURL = 2048
 
+// maxUserRoles limits the role records of a user, all of which the user's deletion loads. It is
+// needed because administrators can add a user to more than [rule.MaxGroups] groups.
+const maxUserRoles = 1000
+
 func errTeamNotFound() error { return command.Reject(fault.ServiceResourceNotFound, "team not found") }
 
 func errLastAdmin() error {
@@ -308,6 +312,13 @@ func setRole(tx *Tx, user *locatedEntity, team entity.ID, role string) error {
 		return err
 	}
 	roles := tables.TeamRoles.In(tx.App).Of(user.end())
+	if tx.Protocol >= 12 && current == entity.TeamMember {
+		if n, err := roles.Count(tx.Batch); err != nil {
+			return err
+		} else if n >= maxUserRoles {
+			return command.Reject(fault.IllegalArgument, "user must have a role other than member in at most %d teams", maxUserRoles)
+		}
+	}
 	if err := removeRole(tx, roles.Key(tx.Partition, end), &entity.TeamRole{Team: team, Role: current}); err != nil {
 		return err
 	}

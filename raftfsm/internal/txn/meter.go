@@ -198,14 +198,14 @@ func (b *Batch) Get(dst, key []byte) ([]byte, bool, error) {
 // Set is like [storage.Batch.Set], and records its cost.
 func (b *Batch) Set(key, value []byte) {
 	b.meter.Add(WriteCost(key, value))
-	b.ledger.ChangeKey(key, len(key)+len(value))
+	b.ledger.ChangeKey(key, value, false)
 	b.Batch.Set(key, value)
 }
 
 // Delete is like [storage.Batch.Delete], and records its cost.
 func (b *Batch) Delete(key []byte) {
 	b.meter.Add(WriteCost(key, nil))
-	b.ledger.ChangeKey(key, 0)
+	b.ledger.ChangeKey(key, nil, true)
 	b.Batch.Delete(key)
 }
 

@@ -94,7 +94,7 @@ func (tx *Tx) CheckTaskLimit() error {
 	}
 	n, known := tx.TaskCounts[tx.App]
 	if !known {
-		if err := tx.eachQueued(func([]byte) { n++ }); err != nil {
+		if err := tx.eachQueued(func([]byte) bool { n++; return true }); err != nil {
 			return err
 		}
 		if tx.TaskCounts == nil || len(tx.TaskCounts) >= maxTaskCounts {
@@ -112,22 +112,32 @@ func (tx *Tx) CheckTaskLimit() error {
 	return nil
 }
 
-// RemoveTasks removes all tasks of the command's application.
+// maxRemovedTasks limits the memory of [Tx.RemoveTasks], because cleanup tasks have no maximum
+// number. It is part of the replication protocol.
+const maxRemovedTasks = 2 * entity.MaxTasks
+
+// RemoveTasks removes at most maxRemovedTasks tasks of the command's application, starting with the
+// failed ones. The task runner removes any others when they are due.
 func (tx *Tx) RemoveTasks() error {
 	var ids []entity.ID
-	err := tx.eachQueued(func(key []byte) { ids = append(ids, entity.ID(key[len(key)-len(entity.ID{}):])) })
+	err := tx.eachQueued(func(key []byte) bool {
+		ids = append(ids, entity.ID(key[len(key)-len(entity.ID{}):]))
+		return len(ids) < maxRemovedTasks
+	})
 	for i := 0; i < len(ids) && err == nil; i++ {
 		err = tx.RemoveTask(ids[i])
 	}
 	return err
 }
 
-// eachQueued calls visit with the queue key of each of the application's tasks.
-func (tx *Tx) eachQueued(visit func(key []byte)) (err error) {
-	for _, state := range []entity.TaskState{entity.TaskReady, entity.TaskDead} {
-		for priority := entity.Urgent; priority <= entity.Idle && err == nil; priority++ {
+// eachQueued calls visit with the queue key of each of the application's tasks, until visit returns
+// false.
+func (tx *Tx) eachQueued(visit func(key []byte) bool) (err error) {
+	more := true
+	for _, state := range []entity.TaskState{entity.TaskDead, entity.TaskReady} {
+		for priority := entity.Urgent; priority <= entity.Idle && more && err == nil; priority++ {
 			lower, upper := keys.QueuedRange(tx.Partition, state, priority, tx.App)
-			err = tx.Unmetered.Scan(lower, upper, func(key, _ []byte) bool { visit(key); return true })
+			err = tx.Unmetered.Scan(lower, upper, func(key, _ []byte) bool { more = visit(key); return more })
 		}
 	}
 	return err

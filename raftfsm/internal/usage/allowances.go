@@ -13,8 +13,11 @@ import (
 // This file tracks the data that is limited separately from the quota; see [tables.Allowance]. Data
 // that predates the quota is not charged, so an allowance limits the growth since then.
 
-// priceMeasuredKey is the cost of finding the stored size of a key.
-const priceMeasuredKey = 4 * work.Microsecond
+// Costs of finding the stored size of a key.
+const (
+	priceMeasuredKey = 4 * work.Microsecond
+	priceScannedKey  = work.Microsecond / 2
+)
 
 // These constants are part of the replication protocol.
 const (
@@ -24,6 +27,10 @@ const (
 	feedEntryBytes = 76   // size of a feed entry and its reverse entry
 	freeSettings   = 4096 // free bytes in the settings of each collection that has free names
 	taskOverhead   = 160  // approximate size of a task and its queue entry, excluding its strings
+	freeComposites = 2048 // free bytes in the composite index entries of each entity
+
+	// maxRefundedCounters limits the work of removing a sequence. Further counters stay charged.
+	maxRefundedCounters = 20_000
 )
 
 // Ceiling is the multiple of an allowance that a command may fill. Each class of writers has space
@@ -35,6 +42,7 @@ const (
 	UserCeiling       Ceiling = 1 // users and guests, and the mutations that they call
 	BackgroundCeiling Ceiling = 2 // tasks and queued calls, which finish acknowledged work
 	AdminCeiling      Ceiling = 3 // administrators, their functions, and the server
+	RecoveryCeiling   Ceiling = 4 // recoveries of accounts; only for [Ledger.AccountCeiling]
 )
 
 // Quota returns the storage quota to which an application's allowances are scaled, or 0 if there is
@@ -98,18 +106,22 @@ func (l *Ledger) measured(key []byte) (entity.AppID, tables.Allowance, bool) {
 	return app, b.Allowance, l.Quota(app) != 0
 }
 
-// ChangeKey reports that a key and its value are about to have the given total size, which is 0 for
-// a deletion. It must be called before the batch is changed.
-func (l *Ledger) ChangeKey(key []byte, size int) {
+// ChangeKey reports that a key is about to be set to value, or deleted. It must be called before
+// the batch is changed.
+func (l *Ledger) ChangeKey(key, value []byte, deleted bool) {
 	app, a, ok := l.measured(key)
 	if !ok {
 		return
 	}
 	l.meter.Add(priceMeasuredKey)
-	if old, found, err := l.batch.Get(nil, key); !l.failed(err) && found {
-		size -= len(key) + len(old)
+	var size int64
+	if !deleted {
+		size = tables.MeasuredSize(key, value)
 	}
-	l.Charge(app, a, int64(size))
+	if old, found, err := l.batch.Get(nil, key); !l.failed(err) && found {
+		size -= tables.MeasuredSize(key, old)
+	}
+	l.Charge(app, a, size)
 }
 
 // DeleteRange is like [Ledger.ChangeKey] for the deletion of a range of keys of one kind.
@@ -118,14 +130,34 @@ func (l *Ledger) DeleteRange(lower, upper []byte) {
 	if !ok {
 		return
 	}
-	var size int64
+	var size, scanned int64
 	l.failed(l.batch.Scan(lower, upper, func(key, value []byte) bool {
-		l.meter.Add(priceMeasuredKey)
-		size += int64(len(key) + len(value))
-		return true
+		l.meter.Add(priceScannedKey + work.Of(len(value), 2))
+		size += tables.MeasuredSize(key, value)
+		scanned++
+		return a != tables.ModelBytes || scanned < maxRefundedCounters
 	}))
 	l.Charge(app, a, -size)
 }
+
+// ChargeComposites charges a change in the size of an entity's composite index entries. The free
+// part does not depend on the entity's size, so that removing other properties is never rejected.
+func (l *Ledger) ChargeComposites(app entity.AppID, before, after int) {
+	l.Charge(app, tables.CompositeBytes, int64(max(after, freeComposites)-max(before, freeComposites)))
+}
+
+// WaiveDerived runs write, which belongs to a deletion or a recovery, and prevents the composite
+// index entries and model records that it adds from rejecting the command. They are still charged.
+func (l *Ledger) WaiveDerived(write func()) {
+	composites, records := l.charged[tables.CompositeBytes], l.charged[tables.ModelBytes]
+	write()
+	l.charged[tables.CompositeBytes], l.charged[tables.ModelBytes] = composites, records
+}
+
+// RequireSpace makes [Ledger.CheckAllowances] reject the command if an allowance is above the
+// ceiling of administrators. A deletion is never rejected, so the records that it leaves behind are
+// limited by calling RequireSpace when the data is created.
+func (l *Ledger) RequireSpace(a tables.Allowance) { l.required[a] = true }
 
 // ChargeJournal charges a new entry of a collection's journal, if the application has a quota.
 func (l *Ledger) ChargeJournal(app entity.AppID, c entity.CollectionID, bytes int) {
@@ -178,11 +210,18 @@ func (l *Ledger) ChargeTask(t *entity.Task, sign int64) {
 // beyond its ceiling.
 func (l *Ledger) CheckAllowances(app entity.AppID, ceiling Ceiling) error {
 	for a := tables.OutcomeBytes; a <= tables.LastAllowance; a++ {
+		grown := l.HasGrown(a) && a.Rejects()
+		if !grown && !l.required[a] {
+			continue
+		}
 		c := ceiling
-		if a == tables.JobBytes { // Only administrators start jobs, so their tasks need no lower ceiling.
+		switch {
+		case a == tables.AccountBytes:
+			c = l.AccountCeiling
+		case !grown, a == tables.JobBytes: // Only administrators start jobs.
 			c = AdminCeiling
 		}
-		if a.Rejects() && l.HasGrown(a) && l.ExceedsCeiling(app, a, c) {
+		if l.ExceedsCeiling(app, a, c) {
 			return command.Reject(fault.QuotaExceeded, "write exceeds the space that the application's storage quota allows for %s", a.String())
 		}
 	}

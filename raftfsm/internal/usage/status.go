@@ -27,16 +27,21 @@ const (
 
 // statusSize returns the number of bytes of e that are exempt from quotas. e may be nil.
 func statusSize(collection string, e *entity.Entity) int64 {
-	var names []string
-	var limit int
-	switch {
-	case e == nil:
-		return 0
-	case collection == "users":
-		names, limit = userStatus, maxUserStatus
-	case collection == "notifications":
-		names, limit = notificationStatus, maxNotificationStatus
-	default:
+	switch collection {
+	case "users":
+		return min(propertySize(e, userStatus), maxUserStatus)
+	case "notifications":
+		return min(propertySize(e, notificationStatus), maxNotificationStatus)
+	}
+	return 0
+}
+
+// userNames lists the properties, other than the status, that the recovery of an account writes.
+var userNames = []string{"email", "username"}
+
+// propertySize returns the size of the named properties of e, which may be nil.
+func propertySize(e *entity.Entity, names []string) int64 {
+	if e == nil {
 		return 0
 	}
 	size := 0
@@ -45,5 +50,5 @@ func statusSize(collection string, e *entity.Entity) int64 {
 			size += len(`,"":`) + len(names[i]) + len(member.Value)
 		}
 	}
-	return int64(min(size, limit))
+	return int64(size)
 }

@@ -27,6 +27,10 @@ import (
 // maxCached is the maximum number of applications whose usage record is cached.
 const maxCached = 4096
 
+// maxWaived is the number of bytes above its quota from which an application is overdrawn. It is
+// part of the replication protocol.
+const maxWaived = 64 << 10
+
 // Ledger manages the usage counters of a partition. It is not safe for concurrent use.
 //
 // The methods that report a change return no error. After a storage failure they have no effect,
@@ -34,6 +38,9 @@ const maxCached = 4096
 type Ledger struct {
 	// HasAllowances reports whether the protocol of the current command scales limits to quotas.
 	HasAllowances bool
+	// AccountCeiling is the current command's ceiling for [tables.AccountBytes]. It depends on the
+	// purpose of the command, because the server changes accounts on behalf of all callers.
+	AccountCeiling Ceiling
 
 	meter *work.Meter // charged only for measuring allowances
 	batch *storage.Batch
@@ -41,10 +48,17 @@ type Ledger struct {
 	known map[entity.AppID]*entity.Usage // records as they are in batch; nil if counting is not enabled
 	err   error
 
+	// The most recently used entry of known, which a command reads many times.
+	lastApp entity.AppID
+	last    *entity.Usage
+
 	// Net growth since [Ledger.StartCommand] that is subject to quotas, in bytes.
 	growth     int64
 	userGrowth map[entity.ID]int64
 	charged    [tables.LastAllowance + 1]int64
+
+	required  [tables.LastAllowance + 1]bool // see [Ledger.RequireSpace]
+	overdrawn bool                           // whether the application was overdrawn when the command started
 
 	key []byte // reusable buffer
 }
@@ -65,11 +79,17 @@ func (l *Ledger) failed(err error) bool {
 }
 
 // Reset clears the cache. Call it after the state has been replaced.
-func (l *Ledger) Reset() { clear(l.known) }
+func (l *Ledger) Reset() {
+	clear(l.known)
+	l.lastApp = entity.NoApp
+}
 
 // Forget evicts an application from the cache. Call it after the application has been purged, or
 // after its changes to the batch have been rolled back.
-func (l *Ledger) Forget(app entity.AppID) { delete(l.known, app) }
+func (l *Ledger) Forget(app entity.AppID) {
+	delete(l.known, app)
+	l.lastApp = entity.NoApp
+}
 
 // record returns an application's usage record, or nil if counting is not enabled. A caller that
 // modifies the record must call put.
@@ -77,8 +97,12 @@ func (l *Ledger) record(app entity.AppID) *entity.Usage {
 	if app < entity.FirstApp {
 		return nil
 	}
+	if app == l.lastApp {
+		return l.last
+	}
 	u, known := l.known[app]
 	if known {
+		l.lastApp, l.last = app, u
 		return u
 	}
 	stored, enabled, err := tables.Usage.In(app).Get(l.batch)
@@ -128,6 +152,8 @@ func IsCounted(u *entity.Usage, key []byte) bool {
 func (l *Ledger) StartCommand(app entity.AppID) (enforced bool) {
 	l.growth, l.userGrowth = 0, nil
 	clear(l.charged[:])
+	clear(l.required[:])
+	l.AccountCeiling, l.overdrawn = AdminCeiling, l.HasAllowances && !l.Fits(app, -maxWaived)
 	u := l.record(app)
 	return u != nil && u.Enforced()
 }
@@ -163,20 +189,23 @@ func (l *Ledger) Fits(app entity.AppID, size int64) bool {
 	return u == nil || u.Quota == 0 || u.Counting() || u.Bytes+size <= u.Quota
 }
 
-// Waive runs write and exempts the growth that it causes from the application's quota. The growth
-// is still counted.
+// Waive runs write and exempts the growth that it causes from the application's quota, unless the
+// application is overdrawn. The growth is still counted.
 func (l *Ledger) Waive(write func()) {
 	growth := l.growth
-	write()
-	l.growth = growth
+	if write(); !l.overdrawn {
+		l.growth = growth
+	}
 }
 
-// WaiveAll is like [Ledger.Waive], but also exempts the growth from the quotas of users.
-func (l *Ledger) WaiveAll(write func()) {
-	userGrowth := l.userGrowth
+// WaiveAccount runs write, which may change only the names and the status of an account, and
+// exempts it from all quotas. The waived bytes are limited per account, because an overdrawn
+// application cannot exchange names for other data.
+func (l *Ledger) WaiveAccount(write func()) {
+	growth, userGrowth := l.growth, l.userGrowth
 	l.userGrowth = nil
-	l.Waive(write)
-	l.userGrowth = userGrowth
+	l.WaiveDerived(write)
+	l.growth, l.userGrowth = growth, userGrowth
 }
 
 // EntityChange describes the creation, update or deletion of an entity.
@@ -207,6 +236,9 @@ func (l *Ledger) ChangeEntity(c *EntityChange) {
 		growth -= statusSize(c.Collection, c.New) - statusSize(c.Collection, c.Old)
 	}
 	l.growth += growth
+	if l.overdrawn && c.Collection == "users" { // See [Ledger.WaiveAccount].
+		l.growth += max(0, propertySize(c.Old, userNames)-propertySize(c.New, userNames))
+	}
 	if delta == 0 {
 		return
 	}
