@@ -45,3 +45,9 @@ func TestEveryFormatLimitsValues(t *testing.T) {
 		t.Errorf("many application properties: %v", err)
 	}
 }
+
+func TestFlatteningDoesNotEscapeHTML(t *testing.T) {
+	if text, _, err := flattenEntity([]byte(`{"dynamic_properties":{"a":"<&>"}}`)); err != nil || string(text) != `{"a":"<&>"}` {
+		t.Errorf("got %q, %v", text, err)
+	}
+}

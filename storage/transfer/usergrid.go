@@ -152,10 +152,13 @@ func flattenEntity(raw []byte) ([]byte, object, error) {
 	// client's own "size" property is not affected, because it is nested under dynamic_properties.
 	delete(value, "size")
 	flatten(value)
-	text, err := json.Marshal(value)
-	if err != nil {
+	var encoded bytes.Buffer
+	e := json.NewEncoder(&encoded)
+	e.SetEscapeHTML(false) // Escaping can make a string six times as long.
+	if err := e.Encode(value); err != nil {
 		return nil, nil, fault.Wrap(err, fault.JSONParse, "failed to encode the flattened entity")
 	}
+	text := bytes.TrimSpace(encoded.Bytes())
 	var o object
 	if err := json.Unmarshal(text, &o); err != nil {
 		return nil, nil, fault.Wrap(err, fault.JSONParse, "failed to decode the flattened entity")
