@@ -6,6 +6,7 @@ import (
 	"github.com/trellisdb/trellis/api/internal/route"
 	"github.com/trellisdb/trellis/api/internal/wire"
 	"github.com/trellisdb/trellis/api/openapi"
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // openAPIHandler returns the handler that serves the OpenAPI document. The document is built on the
@@ -25,6 +26,12 @@ func (p *Parts) describeApplication(c *route.Call) (*wire.Response, error) {
 		return nil, err
 	}
 	name := c.Req.App.OrganizationName + "/" + c.Req.App.Name
+	select {
+	case p.describing <- struct{}{}:
+		defer func() { <-p.describing }()
+	case <-c.Req.Context().Done():
+		return nil, fault.New(fault.Overloaded, "too many OpenAPI documents are being built; retry later")
+	}
 	var document []byte
 	// Compute treats work as CPU-intensive if its first argument, a size in bytes, is large.
 	// Building the document is always CPU-intensive, so pass the maximum response size.

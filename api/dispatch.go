@@ -121,9 +121,10 @@ type Parts struct {
 	// PeerCalls holds the handlers for [Server.CallPeer], by path.
 	PeerCalls map[string]func(body []byte) ([]byte, error)
 
-	tables tables
-	apiDoc *openapi.API
-	meter  *fairshare.Meter // request counters for rate limiting
+	tables     tables
+	apiDoc     *openapi.API
+	describing chan struct{}    // semaphore for application documents, which can take 60 MB to build
+	meter      *fairshare.Meter // request counters for rate limiting
 }
 
 func (p *Parts) validate() error {

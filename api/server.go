@@ -85,6 +85,7 @@ func (s *Server) Install(parts Parts) error {
 	}
 	parts.tables, parts.meter = t, fairshare.NewMeter(maxMetered)
 	parts.apiDoc = &openapi.API{Version: s.cfg.Version, Routes: t.entries}
+	parts.describing = make(chan struct{}, 2)
 	s.metrics.instrument(&parts.tables)
 	s.parts.Store(&parts)
 	return nil
