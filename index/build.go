@@ -42,7 +42,9 @@ const dedupThreshold = 64
 func (b *builder) release() {
 	b.set, b.c, b.plan, b.e, b.numberErr = nil, nil, nil, nil, nil
 	b.flat.visitor, b.flat.skip, b.flat.meter = nil, nil, nil
-	b.survey.plan = nil
+	if b.survey.plan = nil; cap(b.survey.paths) > maxKeptPaths {
+		b.survey = survey{}
+	}
 	if cap(b.omitted) > maxKeptPaths {
 		b.omitted = nil
 	}

@@ -17,7 +17,7 @@ import (
 // indexed, and queries treat it as missing.
 const MaxPath = 512
 
-// maxDepth is the maximum nesting depth of objects. Stored JSON never reaches this depth.
+// maxDepth is the maximum nesting depth of objects. Deeper JSON counts as malformed.
 const maxDepth = 512
 
 // maxSkipDepth is the maximum nesting depth at which a traversal tries to skip an array by scanning

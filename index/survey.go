@@ -152,7 +152,7 @@ const maxKeptPaths = 4096
 const maxPresized = 1 << 17
 
 func (s *survey) reset() {
-	if s.byHash == nil || cap(s.paths) > maxKeptPaths {
+	if s.byHash == nil {
 		*s = survey{byHash: make(map[uint64]int32), objects: make(map[uint64]int32), kept: make(map[uint64]bool)}
 	}
 	clear(s.byHash)

@@ -45,6 +45,9 @@ type Config struct {
 	// OnChange, if non-nil, is called after each commit, once for every [ChangeScope] that the
 	// commit affected. It is also called after [Machine.Restore]. It must return quickly.
 	OnChange func(ChangeScope)
+	// AdmitLarge, if non-nil, blocks until the current log entry may use more than 8 MiB of working
+	// memory. The machine calls release after that entry, and waits only for storage until then.
+	AdmitLarge func() (release func())
 	// DedupEntries is the size of the deduplication window in log entries. Zero means
 	// [DefaultDedupEntries]. The value must be the same on all replicas and must never change.
 	DedupEntries uint64
@@ -72,6 +75,9 @@ type Machine struct {
 	// entries have been applied. The limit bounds memory use, because a command's index entries can
 	// be much larger than the command itself.
 	maxApply int
+
+	allocated int    // bytes that the current entry has passed to [work.Meter.Allocate]
+	release   func() // result of Config.AdmitLarge for the current entry, or nil
 
 	// Scratch space that is reused across commands.
 	decoder command.Decoder
@@ -113,6 +119,7 @@ func Open(cfg Config) (*Machine, error) {
 		m.log = slog.New(slog.DiscardHandler)
 	}
 	m.tx = data.NewTx(txn.New(cfg.State, cfg.Partition, m.dispatch))
+	m.tx.Meter.OnAllocate = m.allocate
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("partition %d: open state machine: %w", cfg.Partition, err), m.tx.Batch.Close())
 	}
@@ -183,6 +190,7 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 	if m.halted {
 		return responses
 	}
+	defer m.releaseMemory() // A halted machine must not block the others.
 	before := m.tx.Index
 	for i, entry := range entries {
 		if entry.Index <= m.tx.Index {
@@ -208,6 +216,7 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 				return m.halt(len(entries), fmt.Errorf("partition %d: commit up to log entry %d: %w", m.cfg.Partition, m.tx.Index, err))
 			}
 		}
+		m.releaseMemory()
 	}
 	if m.tx.Index == before {
 		return responses
@@ -217,6 +226,21 @@ func (m *Machine) ApplyBatch(entries []*raft.Log) []any {
 	}
 	m.publish()
 	return responses
+}
+
+// allocate implements [work.Meter.OnAllocate]; see [Config.AdmitLarge].
+func (m *Machine) allocate(bytes int) {
+	const largeEntry = 8 << 20
+	if m.allocated += bytes; m.allocated > largeEntry && m.release == nil && m.cfg.AdmitLarge != nil {
+		m.release = m.cfg.AdmitLarge()
+	}
+}
+
+func (m *Machine) releaseMemory() {
+	if m.release != nil {
+		m.release()
+	}
+	m.allocated, m.release = 0, nil
 }
 
 // publish announces the committed changes. It invalidates caches before it wakes any reader.
@@ -296,6 +320,7 @@ func (m *Machine) run(entry *raft.Log) ([]command.Outcome, error) {
 	m.usage.work.Add(uint64(used))
 	clear(cmds) // Drop the commands because they alias the log entry.
 	m.cmds = cmds[:0]
+	m.tx.EndEntry()
 	return outcomes, nil
 }
 

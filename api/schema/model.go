@@ -205,6 +205,9 @@ func (t *Type) parseDefaults(text json.RawMessage) (string, error) {
 	if text[0] != '{' || json.Compact(&compact, text) != nil {
 		return "", fault.New(fault.IllegalArgument, "setting defaults must be an object")
 	}
+	if jsontext.IsTooDeep(text) {
+		return "", fault.New(fault.IllegalArgument, "setting defaults must not be nested more than %d levels deep", jsontext.MaxDepth)
+	}
 	var members [][]byte
 	for m := range jsontext.Members(compact.Bytes()) {
 		value, err := Convert(m.Name(), t.Class(m.Name()), m.Value)

@@ -78,7 +78,7 @@ type Writer struct {
 // for callers outside the state machine.
 func New(host Host, app entity.AppID, collection string, s *entity.Settings) *Writer {
 	return &Writer{
-		Host: host, Protocol: entity.Protocol, Meter: &work.Meter{Limit: command.DefaultBudget}, Merger: new(jsontext.Merger),
+		Host: host, Protocol: entity.Protocol, Meter: &work.Meter{Limit: command.DefaultBudget}, Merger: &jsontext.Merger{Bounded: true},
 		App: app, Collection: collection, Settings: s, Model: model.Compile(s), Paths: model.CompilePaths(collection, s),
 	}
 }

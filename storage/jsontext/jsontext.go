@@ -311,3 +311,28 @@ func (m Member) Text() (string, bool) {
 	}
 	return Unquote(m.Value), true
 }
+
+// MaxDepth is the maximum nesting depth of the JSON that a client may supply.
+const MaxDepth = 100
+
+// IsTooDeep reports whether b, which need not be valid JSON, has more than [MaxDepth] levels.
+func IsTooDeep(b []byte) bool {
+	depth := 0
+	for i := 0; i < len(b); i++ {
+		switch b[i] {
+		case '"':
+			size := StringEnd(b[i:])
+			if size <= 0 {
+				return false
+			}
+			i += size - 1
+		case '{', '[':
+			if depth++; depth > MaxDepth {
+				return true
+			}
+		case '}', ']':
+			depth--
+		}
+	}
+	return false
+}

@@ -3,6 +3,8 @@ package jsontext
 import (
 	"bytes"
 	"slices"
+
+	"github.com/trellisdb/trellis/storage/fault"
 )
 
 // change is the update that a patch makes to one property.
@@ -16,9 +18,14 @@ type change struct {
 // search.
 const mapThreshold = 8
 
+const maxRepeated = 8 << 20 // exceeds the size of any entity
+
 // Merger applies patches to JSON objects, reusing its memory between calls. The zero value is ready
 // to use.
 type Merger struct {
+	// Bounded rejects a merge that repeats more than maxRepeated bytes for duplicate names.
+	Bounded bool
+
 	changes []change
 	byName  map[string]int // index into changes by case-folded name; used only for large patches
 }
@@ -41,11 +48,14 @@ func (m *Merger) MergeSpellings(stored, patch []byte, required []string, respell
 		return nil, err
 	}
 	merged := BuildObject(make([]byte, 0, len(stored)+len(patch)))
-	o := NewObject(stored)
+	o, left := NewObject(stored), len(patch)+maxRepeated
 	for p, ok := o.Next(); ok; p, ok = o.Next() {
 		if c := m.find(p); c != nil {
 			c.done = true
 			if !IsEmpty(c.Value) {
+				if left -= len(c.Value); left < 0 && m.Bounded {
+					return nil, fault.Replicated(fault.EntityTooLarge, "entity is too large after replacing its duplicate properties")
+				}
 				p.Value = c.Value
 				if respell != nil && !bytes.Equal(p.Key, c.Key) && !p.IsExactly(c.Name()) {
 					if replace, err := respell(c.Member); err != nil {

@@ -39,6 +39,16 @@ type Meter struct {
 	Ceiling Units
 	// Aborted reports whether a call to Charge has failed solely because of Ceiling.
 	Aborted bool
+	// OnAllocate, if not nil, receives the sizes that are passed to [Meter.Allocate].
+	OnAllocate func(bytes int)
+}
+
+// Allocate reports memory that can be far larger than the computation's input, and may block until
+// it is available. It never affects a result, so the size may depend on caches. m may be nil.
+func (m *Meter) Allocate(bytes int) {
+	if m != nil && m.OnAllocate != nil {
+		m.OnAllocate(bytes)
+	}
 }
 
 // Charge counts work that the caller is about to do. If the work would exceed the limit, Charge

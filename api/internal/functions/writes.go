@@ -88,6 +88,9 @@ func checkBody(c *collection, body []byte, isUpdate bool) error {
 	if jsontext.First(body) != '{' {
 		return invalid("properties must be an object")
 	}
+	if jsontext.IsTooDeep(body) {
+		return invalid("properties must not be nested more than %d levels deep", jsontext.MaxDepth)
+	}
 	for m := range jsontext.Members(body) {
 		if name := m.Folded(); schema.Dropped(name) || isUpdate && schema.DroppedOnUpdate(name) || c.Secret(name) {
 			return invalid("a mutation cannot write property %.100q in collection %s", m.Name(), c.Collection)

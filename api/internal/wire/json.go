@@ -10,14 +10,14 @@ import (
 )
 
 // MaxDepth is the maximum nesting depth of a JSON body.
-const MaxDepth = 100
+const MaxDepth = jsontext.MaxDepth
 
 // CheckJSON returns a JSONParse error unless b is a single valid JSON value (RFC 8259) in UTF-8,
 // nested at most [MaxDepth] levels deep, whose numbers are within the range of a float64. Input
 // that passes this check is safe for a lenient parser.
 func CheckJSON(b []byte) error {
-	if err := checkDepth(b); err != nil {
-		return err
+	if jsontext.IsTooDeep(b) { // This check comes first, to bound the parser's stack.
+		return fault.New(fault.JSONParse, "body must not be nested more than %d levels deep", MaxDepth)
 	}
 	if !utf8.Valid(b) {
 		return fault.New(fault.JSONParse, "body is not valid UTF-8")
@@ -26,24 +26,6 @@ func CheckJSON(b []byte) error {
 		return fault.New(fault.JSONParse, "body is not valid JSON")
 	}
 	return checkNumbers(b)
-}
-
-// checkDepth checks the nesting depth. It runs before the JSON parser to bound the parser's stack.
-func checkDepth(b []byte) error {
-	depth := 0
-	for i := 0; i < len(b); i++ {
-		switch b[i] {
-		case '"':
-			i = endOfString(b, i)
-		case '{', '[':
-			if depth++; depth > MaxDepth {
-				return fault.New(fault.JSONParse, "body must not be nested more than %d levels deep", MaxDepth)
-			}
-		case '}', ']':
-			depth--
-		}
-	}
-	return nil
 }
 
 // endOfString returns the index of the quote that closes the string starting at b[i], or the last

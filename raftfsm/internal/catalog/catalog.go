@@ -36,6 +36,7 @@ type Catalog struct {
 	OnName func(app entity.AppID, owner entity.CollectionID, name string, number uint32)
 	// PrunesBitmaps reports whether the current command deletes the presence bitmaps that it empties.
 	PrunesBitmaps bool
+	ChargesSize   bool // whether the current command pays for the size of the settings that it uses
 
 	state *storage.State
 	batch *storage.Batch
@@ -90,11 +91,12 @@ func (cat *Catalog) Cached(app entity.AppID, collection string) *Collection {
 // Exists set to false and the settings that a new collection would receive. Read consults only
 // committed collection data, because every collection that the current batch has changed is cached.
 func (cat *Catalog) Read(app entity.AppID, collection string) (*Collection, error) {
-	view := cat.state.View(cat.batch.Partition())
+	view, before := cat.state.View(cat.batch.Partition()), cat.bytes
 	found, err := cat.readFrom(view, app, collection)
 	if closed := view.Close(); err == nil {
 		err = closed
 	}
+	cat.meter.Allocate(cat.bytes - before)
 	return found, err
 }
 

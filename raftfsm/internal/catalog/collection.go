@@ -340,6 +340,7 @@ func (c *Collection) Paths() *model.Paths {
 	if p.Paths == nil {
 		p.Paths = model.CompilePaths(c.Name, &c.Settings)
 		c.catalog.paths += p.Size / 16
+		c.Meter.Allocate(model.BytesPerStep * p.Size)
 	}
 	if c.catalog.firstUse(&p.paid) {
 		c.Meter.Add(p.Cost)

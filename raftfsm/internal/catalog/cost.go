@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"github.com/trellisdb/trellis/query/model"
+	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/work"
 )
 
@@ -15,6 +16,7 @@ const (
 
 	priceField    work.Units = 300 // cost of each property listed in a collection's index plans
 	priceNameByte work.Units = 10  // cost per byte of a property path
+	priceSizeByte work.Units = 4   // cost per byte of [Collection.SettingsSize]
 	priceName     work.Units = 300 // cost of each collection name that NameOf may have to scan
 )
 
@@ -45,6 +47,41 @@ func (c *Collection) cost() work.Units {
 // whether or not they were cached.
 func (c *Collection) ChargeLoad() {
 	if c.catalog.firstUse(&c.paid) {
-		c.Meter.Add(c.cost())
+		if c.Meter.Add(c.cost()); c.catalog.ChargesSize {
+			c.Meter.Add(work.Of(c.SettingsSize(), priceSizeByte))
+		}
 	}
+}
+
+// SettingsSize returns the approximate size, in bytes, of the settings that can be large.
+func (c *Collection) SettingsSize() int {
+	s := &c.Settings
+	size := planSize(&s.Plan) + len(s.Schema) + len(s.Stamp) + len(s.Model.Defaults)
+	for i := range s.Older {
+		size += planSize(&s.Older[i])
+	}
+	for i := range s.Rules {
+		size += len(s.Rules[i].Text) + len(s.Rules[i].Tree)
+	}
+	return size
+}
+
+func planSize(p *entity.IndexPlan) int {
+	size := namesSize(p.Fields) + namesSize(p.Declared) + namesSize(p.Stamped) + namesSize(p.Required)
+	for i := range p.Constraints {
+		size += namesSize(p.Constraints[i].Properties)
+	}
+	for i := range p.Composites {
+		for _, key := range p.Composites[i].Keys {
+			size += len(key.Property)
+		}
+	}
+	return size
+}
+
+func namesSize(names []string) (size int) {
+	for _, name := range names {
+		size += len(name)
+	}
+	return size
 }

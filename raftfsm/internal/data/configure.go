@@ -214,7 +214,7 @@ func validateLinks(tx *Tx, name string) error {
 	for i := range c.Model().References {
 		r := &c.Model().References[i]
 		target, err := tx.Peek(r.Collection)
-		if err != nil {
+		if err := cmp.Or(err, checkBudget(tx)); err != nil {
 			return err
 		}
 		switch n := len(target.Settings.Referrers); {
@@ -232,7 +232,7 @@ func validateLinks(tx *Tx, name string) error {
 		return nil
 	}
 	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
-		return modelError(model.ValidateLink(source.Name, r, c.Model()))
+		return cmp.Or(modelError(model.ValidateLink(source.Name, r, c.Model())), checkBudget(tx))
 	})
 }
 

@@ -39,14 +39,6 @@ func draftAt(tx *Tx, i int) *draft {
 	return &tx.drafts[i]
 }
 
-// releaseDrafts frees the reusable buffers in tx.drafts if a large command has made that slice grow
-// too long.
-func releaseDrafts(tx *Tx) {
-	if len(tx.drafts) > 64 {
-		tx.drafts = nil
-	}
-}
-
 // CreateEntities applies a [command.CreateEntities].
 func CreateEntities(tx *Tx, op *command.CreateEntities) (txn.Result, error) {
 	return createEntities(tx, op, nil)
@@ -55,7 +47,6 @@ func CreateEntities(tx *Tx, op *command.CreateEntities) (txn.Result, error) {
 // createEntities implements [CreateEntities]. The optional callback extraCost returns the
 // cost of any additional work that the caller will perform after item i is created.
 func createEntities(tx *Tx, op *command.CreateEntities, extraCost func(i int) work.Units) (txn.Result, error) {
-	defer releaseDrafts(tx)
 	c, err := Open(tx, op.Rules.Collection, op.Rules.Unique)
 	if err != nil {
 		return txn.Result{}, err

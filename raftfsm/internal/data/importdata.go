@@ -119,7 +119,6 @@ func importChunk(tx *Tx, op *command.ImportData, p *locatedEntity, b *entity.Blo
 // previous blob.
 func attachImported(tx *Tx, p *locatedEntity, op *command.ImportData, b *entity.Blob) error {
 	d := draftAt(tx, 0)
-	defer releaseDrafts(tx)
 	metadata := fileMetadataPatch(orEmpty(op.Metadata))
 	json, err := merge(tx, p.JSON, metadata)
 	if err != nil {

@@ -19,7 +19,6 @@ import (
 
 // ImportEntities applies a [command.ImportEntities].
 func ImportEntities(tx *Tx, op *command.ImportEntities) (txn.Result, error) {
-	defer releaseDrafts(tx)
 	if len(op.Items) > command.MaxMany {
 		return txn.Result{}, command.Reject(fault.IllegalArgument, "too many entities: %d (maximum %d)", len(op.Items), command.MaxMany)
 	}

@@ -1,6 +1,8 @@
 package data
 
 import (
+	"cmp"
+
 	"github.com/trellisdb/trellis/index"
 	"github.com/trellisdb/trellis/query/model"
 	"github.com/trellisdb/trellis/raftfsm/command"
@@ -45,13 +47,13 @@ func checkRevision(tx *Tx, c *catalog.Collection, old, e *entity.Entity) error {
 	}
 	return eachReferrer(tx, c, func(source *catalog.Collection, r *model.Reference) error {
 		if changed, err := differ(tx, old, e, r.Match); err != nil || !changed {
-			return err
+			return cmp.Or(err, checkBudget(tx))
 		}
 		found, err := hasDependent(tx, c, old, source, r, 0)
 		if found {
 			err = command.Reject(fault.EntityReferenced, "cannot change a matched property of an entity that collection %s refers to", source.Name)
 		}
-		return err
+		return cmp.Or(err, checkBudget(tx))
 	})
 }
 
@@ -182,6 +184,7 @@ func readReferenced(tx *Tx, collection string, id entity.ID) (*referenced, error
 		return nil, err
 	}
 	tx.referenced.bytes += len(target.JSON)
+	tx.Meter.Allocate(len(target.JSON))
 	switch {
 	case !tx.caller.subjectToRules:
 	case collection == groups:
@@ -251,7 +254,7 @@ func checkDependents(tx *Tx, c *catalog.Collection, e *entity.Entity) (dependent
 			restricted = command.Reject(fault.EntityReferenced, "cannot delete an entity that collection %s refers to", source.Name)
 		}
 		dependents = dependents || found
-		return err
+		return cmp.Or(err, checkBudget(tx))
 	})
 	if err == nil {
 		err = restricted

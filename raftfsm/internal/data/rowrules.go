@@ -157,7 +157,16 @@ func matchesRule(tx *Tx, r *rule.Rule, e *entity.Entity, v rule.Version) (bool, 
 	}
 	tx.batchUsage.read += len(e.JSON)
 	ok, err := r.MatchesMetered(&tx.Meter, &tx.caller.identity, e, v)
-	return ok, txn.OverBudget(err)
+	return ok, evaluationError(err)
+}
+
+// evaluationError converts the error of a rule or condition to a rejection. The evaluation depends
+// only on the entity's JSON, so halting would stop every replica, and again after each restart.
+func evaluationError(err error) error {
+	if err != nil && fault.Is(err, fault.Corrupt) {
+		return command.Reject(fault.IllegalArgument, "cannot evaluate a rule or condition: entity is malformed or nested too deeply")
+	}
+	return txn.OverBudget(err)
 }
 
 // checkRead rejects the command with a not-found error if the caller may not read a stored entity.

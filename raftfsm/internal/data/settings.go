@@ -207,6 +207,10 @@ func compositesOf(list [][]entity.CompositeKey) (composites []entity.Composite, 
 	return composites, nil
 }
 
+// maxReplannedBytes is the size of a collection's settings above which it gets no further older
+// plan. It bounds the memory of a cascade, which loads all referrers regardless of its budget.
+const maxReplannedBytes = 512 << 10
+
 // applySettings replaces a collection's settings. If the index plan changes, it schedules a task
 // that reindexes the existing entities. Until then, those entities keep the index entries of the
 // old plan.
@@ -224,7 +228,7 @@ func applySettings(tx *Tx, c *catalog.Collection, next entity.Settings, task ent
 	older := c.Older
 	if changes {
 		if current > 0 {
-			if len(next.Older) >= entity.MaxPlans {
+			if len(next.Older) >= entity.MaxPlans || tx.Protocol >= 12 && len(next.Older) > 0 && c.SettingsSize() > maxReplannedBytes {
 				return command.Reject(fault.Conflict, "%d earlier settings changes are still being indexed; retry later", len(next.Older))
 			}
 			next.Older = append(slices.Clip(next.Older), c.Settings.Plan)

@@ -2,6 +2,7 @@ package data
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/trellisdb/trellis/query/rule"
@@ -129,7 +130,7 @@ func checkLeaving(tx *Tx, user entity.ID, targets []command.Ref) error {
 		default:
 			err = checkOtherAdmin(tx, user, group.ID)
 		}
-		if err != nil {
+		if err := cmp.Or(err, checkBudget(tx)); err != nil {
 			return err
 		}
 	}

@@ -59,6 +59,33 @@ func (tx *Tx) Begin(cmd *command.Command) {
 		Tx: tx.Tx, buffers: tx.buffers, accounts: accountEvidence{op: cmd.Op, session: cmd.Session},
 		caller: callerOf(cmd.By), validation: validationOf(cmd), strict: cmd.Strict, noTriggers: skipsTriggers(cmd.Op),
 	}
+	tx.merger.Bounded = tx.Protocol >= 12
+}
+
+// EndEntry drops all references to the log entry and to the data that its commands have loaded. It
+// keeps only the small buffers that the write of one entity needs.
+func (tx *Tx) EndEntry() {
+	*tx = Tx{Tx: tx.Tx, buffers: tx.buffers}
+	tx.writer, tx.host = revision.Writer{}, writerHost{}
+	tx.before.Reset()
+	if len(tx.drafts) == 1 {
+		d := &tx.drafts[0]
+		d.entries.Reset()
+		*d = draft{entries: d.entries, modelWrites: d.modelWrites[:0]}
+	} else {
+		tx.drafts = nil
+	}
+	if max(cap(tx.stored), cap(tx.Value)) > txn.MaxBuffer {
+		tx.stored, tx.Value = nil, nil
+	}
+}
+
+// checkBudget stops a loop whose reads have exhausted the budget. Earlier protocols read on.
+func checkBudget(tx *Tx) error {
+	if tx.Protocol < 12 {
+		return nil
+	}
+	return tx.Charge(0)
 }
 
 // hasRulesOf11 reports whether the corrections of protocol 11 apply to a collection. A command of

@@ -97,7 +97,7 @@ func checkConditions(tx *Tx, op *command.When, change *command.UpdateEntity, e *
 	if err == nil && failed != "" {
 		err = reject(": " + failed + " does not hold")
 	}
-	return txn.OverBudget(err)
+	return evaluationError(err)
 }
 
 // displayName returns the alias or ID by which a command refers to an entity, for use in error

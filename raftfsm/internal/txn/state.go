@@ -40,6 +40,7 @@ type State struct {
 
 	journaled   uint32                              // number of journal entries written by the current log entry
 	deployments map[entity.AppID]*entity.Deployment // cache of [Tx.Deployment]
+	deployed    int                                 // headers and bindings added to deployments
 	savepoint   savepoint
 }
 
@@ -120,8 +121,8 @@ func (tx *Tx) Peek(name string) (c *catalog.Collection, err error) {
 	return c, err
 }
 
-// maxDeployments is the maximum number of applications whose deployment header is cached.
-const maxDeployments = 4096
+// maxDeployments limits the cached deployment headers. Each of their bindings also counts as one.
+const maxDeployments = 16384
 
 // Deployment returns an application's cached deployment header, which must not be modified. The
 // read is not metered, because it depends on the cache and happens for every write.
@@ -133,9 +134,10 @@ func (tx *Tx) Deployment(app entity.AppID) (*entity.Deployment, error) {
 	if err != nil {
 		return nil, err
 	}
-	if tx.deployments == nil || len(tx.deployments) >= maxDeployments {
-		tx.deployments = make(map[entity.AppID]*entity.Deployment)
+	if tx.deployments == nil || tx.deployed >= maxDeployments {
+		tx.deployments, tx.deployed = make(map[entity.AppID]*entity.Deployment), 0
 	}
+	tx.deployed += 1 + len(d.Bindings)
 	tx.deployments[app] = &d
 	return &d, nil
 }

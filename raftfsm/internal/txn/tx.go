@@ -81,13 +81,13 @@ func (tx *Tx) Begin(cmd *command.Command) {
 	byAdmin := !cmd.By.SubjectToRules && !isTaskStep
 	*tx = Tx{
 		State: tx.State, App: cmd.App, By: cmd.By, Time: cmd.Time, Protocol: protocol, isTaskStep: isTaskStep,
-		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget}, Slice: command.Slice(cmd.Budget),
+		Budget: cmd.Budget, Meter: work.Meter{Limit: cmd.Budget, OnAllocate: tx.Meter.OnAllocate}, Slice: command.Slice(cmd.Budget),
 		MayStop: protocol >= 10 && command.MayStop(cmd.Op),
 		Calls:   CallContext{Cause: entity.Cause{User: cmd.By.User, Admin: byAdmin}},
 	}
 	tx.Catalog.StartCommand()
 	tx.Ledger.HasAllowances = protocol >= 12
-	tx.Catalog.PrunesBitmaps = protocol >= 12
+	tx.Catalog.PrunesBitmaps, tx.Catalog.ChargesSize = protocol >= 12, protocol >= 12
 }
 
 // ceiling returns the share of each allowance that the command may fill. It depends on the cause
