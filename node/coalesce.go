@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,7 +35,8 @@ type coalescer[Q, A any] struct {
 
 type pendingRequest[Q, A any] struct {
 	q        Q
-	callback func(A, error) // called exactly once with the response; must not block
+	callback func(A, error) // called once with the response, unless withdrawn; must not block
+	id       any            // identifies the request for withdraw; may be nil
 }
 
 // maxWaiting is the maximum number of requests that a coalescer queues.
@@ -42,7 +44,7 @@ const maxWaiting = 16384
 
 // submit queues the request q. The callback receives the response and may be called before submit
 // returns.
-func (c *coalescer[Q, A]) submit(q Q, callback func(A, error)) {
+func (c *coalescer[Q, A]) submit(q Q, id any, callback func(A, error)) {
 	c.mu.Lock()
 	var rejection error
 	switch {
@@ -57,7 +59,7 @@ func (c *coalescer[Q, A]) submit(q Q, callback func(A, error)) {
 		callback(none, rejection)
 		return
 	}
-	c.mu.waiting = append(c.mu.waiting, pendingRequest[Q, A]{q, callback})
+	c.mu.waiting = append(c.mu.waiting, pendingRequest[Q, A]{q, callback, id})
 	c.addCaller()
 	c.mu.Unlock()
 }
@@ -86,16 +88,25 @@ func (c *coalescer[Q, A]) do(ctx context.Context, leaderChanged <-chan struct{},
 		err error
 	}
 	done := make(chan result, 1)
-	c.submit(q, func(a A, err error) { done <- result{a, err} })
+	c.submit(q, done, func(a A, err error) { done <- result{a, err} })
 	var none A
 	select {
 	case r := <-done:
 		return r.a, r.err
 	case <-leaderChanged:
+		c.withdraw(done)
 		return none, fault.New(fault.NoQuorum, "partition leader changed; try again")
 	case <-ctx.Done():
+		c.withdraw(done)
 		return none, context.Cause(ctx)
 	}
+}
+
+// withdraw drops a request if it is still queued, because its caller no longer reserves its memory.
+func (c *coalescer[Q, A]) withdraw(id any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.waiting = slices.DeleteFunc(c.mu.waiting, func(r pendingRequest[Q, A]) bool { return r.id == id })
 }
 
 // run sends batches of queued requests until the coalescer is closed.

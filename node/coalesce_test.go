@@ -130,3 +130,13 @@ func TestCoalescerErrors(t *testing.T) {
 		t.Errorf("closed: %v", err)
 	}
 }
+
+func TestCoalescerDropsAbandonedRequests(t *testing.T) {
+	c := new(doubler).coalescer(0, 10) // It never sends a request.
+	c.submit(1, nil, func(int, error) {})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := c.do(ctx, nil, 2); err == nil || len(c.mu.waiting) != 1 || c.mu.waiting[0].q != 1 {
+		t.Errorf("got error %v and %d queued requests, want only the first request", err, len(c.mu.waiting))
+	}
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/trellisdb/trellis/node/internal/rpc"
 	"github.com/trellisdb/trellis/raftfsm/command"
 	"github.com/trellisdb/trellis/storage/entity"
 	"github.com/trellisdb/trellis/storage/metrics/metricstest"
@@ -54,4 +55,9 @@ func (n *Node) FirstLogIndex(p entity.Partition) uint64 { return n.store.Log().F
 func (n *Node) ProposeIn(ctx context.Context, p entity.Partition, app entity.AppID, cmd command.Command) (command.Outcome, error) {
 	cmd.App = app
 	return n.proposeIn(ctx, p, cmd)
+}
+
+// ServePropose handles proposals as if another node had forwarded them.
+func (n *Node) ServePropose(ctx context.Context, list []rpc.Proposal) []rpc.ProposalResult {
+	return n.servePropose(ctx, list)
 }

@@ -47,7 +47,7 @@ func (b *heartbeats) send(ctx context.Context, h rpc.Heartbeat) (rpc.HeartbeatRe
 		b.mu.Unlock()
 		return rpc.HeartbeatResponse{}, replica.Stopping()
 	}
-	b.mu.waiting = append(b.mu.waiting, pendingRequest[rpc.Heartbeat, rpc.HeartbeatResponse]{h, func(p rpc.HeartbeatResponse, err error) { done <- result{p, err} }})
+	b.mu.waiting = append(b.mu.waiting, pendingRequest[rpc.Heartbeat, rpc.HeartbeatResponse]{q: h, callback: func(p rpc.HeartbeatResponse, err error) { done <- result{p, err} }})
 	if len(b.mu.waiting) == 1 {
 		b.running.Go(b.flush)
 	}

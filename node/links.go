@@ -169,7 +169,7 @@ func (o peers) Progress(p entity.Partition, of entity.Replica, callback func(rpc
 		callback(rpc.ReplicaProgress{}, err)
 		return
 	}
-	k.progress.submit(rpc.Replica{Partition: p, Server: of.ServerID()}, callback)
+	k.progress.submit(rpc.Replica{Partition: p, Server: of.ServerID()}, nil, callback)
 }
 
 // addressOf returns the cluster address of a node. It prefers the address from gossip, which is the

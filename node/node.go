@@ -40,6 +40,8 @@ type Node struct {
 	links      *links
 	advertised struct{ cluster, gossip string }
 
+	largeApplies chan struct{} // see [replica.Config.LargeApplies]
+
 	replicas atomic.Pointer[[]*replica.Replica] // indexed by partition; nil for partitions without a local replica
 	// owners caches the organization that owns each application, for the task runner. It maps an
 	// entity.AppID to an entity.ID.
@@ -117,6 +119,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: cfg, log: cfg.Log.With("part", "node"), started: time.Now(), lastSeen: map[entity.NodeID]time.Time{}, converged: map[entity.Partition]uint64{}}
 	n.counters = newCounters(cfg.Metrics)
+	n.largeApplies = make(chan struct{}, 1)
 	n.replicas.Store(&[]*replica.Replica{})
 	n.leaving.Store(&[]entity.Partition{})
 	n.loads.Store(&Loads{})

@@ -249,14 +249,17 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 			results[i].Fault = toProposalError(err)
 		}
 	}
+	kept := 0 // total size of the outcomes in results
 	for i, p := range waits {
 		if p == nil {
 			continue
 		}
 		out, err := p.Wait(ctx)
-		switch {
+		switch size := outcomeSize(&out); {
+		case kept >= maxOutcomeBytes && size > maxOutcomeBytes/rpc.MaxProposals:
+			results[i].Fault = fault.New(fault.Timeout, "write was not confirmed because the leader's response is full")
 		case err == nil:
-			results[i].Outcome = out
+			results[i].Outcome, kept = out, kept+size
 		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			results[i] = n.notLeaderResult(n.hosted(list[i].Partition))
 		default:
@@ -264,6 +267,27 @@ func (n *Node) servePropose(ctx context.Context, list []rpc.Proposal) []rpc.Prop
 		}
 	}
 	return results
+}
+
+// maxOutcomeBytes is the size after which a response to forwarded proposals omits large outcomes.
+// The sender retries those proposals, and deduplication replays their outcomes.
+const maxOutcomeBytes = 16 << 20
+
+// outcomeSize returns the total size of the entity versions in an outcome.
+func outcomeSize(out *command.Outcome) (size int) {
+	for i := range out.Entities {
+		size += len(out.Entities[i].JSON)
+	}
+	for _, u := range out.Unvalidated {
+		size += len(u.JSON) + len(u.Schema)
+	}
+	for i := range out.Unhooked {
+		size += len(out.Unhooked[i].Schema)
+		for _, v := range out.Unhooked[i].Versions {
+			size += len(v.Former) + len(v.Entity)
+		}
+	}
+	return size
 }
 
 func (n *Node) notLeaderResult(r *replica.Replica) rpc.ProposalResult {

@@ -119,6 +119,16 @@ func (m *meteredMachine) ApplyBatch(entries []*raft.Log) []any {
 	return m.Machine.ApplyBatch(entries)
 }
 
+// admitLarge implements [raftfsm.Config.AdmitLarge]. The state machine counts as idle while it
+// waits, so that only the partition that causes a delay can be reported as slow.
+func (r *Replica) admitLarge() (release func()) {
+	elapsed := r.fsm.elapsed()
+	r.fsm.started.Store(0)
+	r.cfg.LargeApplies <- struct{}{}
+	r.fsm.started.Store(max(1, int64(time.Since(r.fsm.opened)-elapsed)))
+	return func() { <-r.cfg.LargeApplies }
+}
+
 // elapsed returns how long the current batch of entries has been applying, or 0 if the state
 // machine is idle.
 func (m *meteredMachine) elapsed() time.Duration {

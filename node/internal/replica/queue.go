@@ -315,6 +315,7 @@ func (q *queue) complete(f *inFlightEntry, outcomes []command.Outcome, err error
 	if !f.responded.CompareAndSwap(false, true) {
 		return
 	}
+	q.newest.CompareAndSwap(f, nil) // An idle queue must not keep its last entry in memory.
 	if err == nil && len(outcomes) != len(f.batch) {
 		err = fault.New(fault.Uncaught, "state machine returned %d results for %d commands", len(outcomes), len(f.batch))
 	}

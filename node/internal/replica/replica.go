@@ -59,6 +59,8 @@ type Config struct {
 	Peers     Peers          // may be nil if Network is nil
 	Space     Space          // if nil, disk space is assumed to be unlimited
 	Metrics   *Metrics
+	// LargeApplies is the node's semaphore for [raftfsm.Config.AdmitLarge]. It must not be nil.
+	LargeApplies chan struct{}
 
 	QueueCommands   int           // maximum number of queued commands; Enqueue rejects further commands
 	QueueBytes      int           // maximum size of queued and in-flight commands, in bytes
@@ -174,7 +176,7 @@ func Open(cfg Config, bootstrap []raft.Server) (*Replica, error) {
 	var err error
 	r.queue = newQueue(&r.cfg, r.mayRespondEarly, r.batchDelayLimit)
 	r.machine, err = raftfsm.Open(raftfsm.Config{
-		Partition: p, State: cfg.Store.State(), Halt: cfg.Halt, Log: r.log,
+		Partition: p, State: cfg.Store.State(), Halt: cfg.Halt, Log: r.log, AdmitLarge: r.admitLarge,
 		OnConfiguration: r.onConfiguration, OnOutcomes: r.queue.onDecided, OnTasksChanged: cfg.Wake, OnChange: cfg.Changed,
 	})
 	if err != nil {

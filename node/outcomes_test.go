@@ -1,0 +1,33 @@
+package node_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/trellisdb/trellis/node/internal/rpc"
+	"github.com/trellisdb/trellis/node/simtest"
+	"github.com/trellisdb/trellis/raftfsm/command"
+	"github.com/trellisdb/trellis/storage/entity"
+	"github.com/trellisdb/trellis/storage/fault"
+)
+
+func TestLeaderLimitsForwardedOutcomes(t *testing.T) {
+	t.Parallel()
+	simtest.Run(t, func(t *testing.T) {
+		n := startInMemory(t)
+		cmd := create("a")
+		cmd.App, cmd.Request = newAppIn(t, n, "acme", 1), command.RequestID(entity.NewID())
+		cmd.Protocol, cmd.Budget = entity.Protocol, command.DefaultBudget
+		proposal := rpc.Proposal{Partition: 1, Data: command.AppendCommand(nil, &cmd)}
+		// The small proposal has the request ID of a large command, so it replays a large outcome.
+		cmd.Op.(command.CreateEntities).Items[0].JSON = []byte(`{"a":"` + strings.Repeat("a", 4<<20) + `"}`)
+		if out, err := n.Propose(t.Context(), cmd.App, cmd); err != nil || out.Fault != nil {
+			t.Fatal(err, out.Fault)
+		}
+		for i, r := range n.ServePropose(t.Context(), []rpc.Proposal{proposal, proposal, proposal, proposal, proposal}) {
+			if retry := r.Fault != nil && r.Fault.Code == fault.Timeout; retry != (i == 4) || retry != (len(r.Outcome.Entities) == 0) {
+				t.Errorf("result %d has %d entities and error %v", i, len(r.Outcome.Entities), r.Fault)
+			}
+		}
+	})
+}
